@@ -21,6 +21,8 @@ type StagedSweeper interface {
 	StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error]
 	// Unstage removes a blob unless it was staged at or after the given time, and tells whether it did.
 	Unstage(ctx context.Context, sum [32]byte, before time.Time) (bool, error)
+	// Reclaim erases the bytes of removed blobs, and gives their space back.
+	Reclaim(ctx context.Context) error
 }
 
 // Swept says what a sweep did.
@@ -92,7 +94,10 @@ func (s *Store) sweepLog(ctx context.Context, w *sweep) error {
 			w.done.Bytes += int64(len(data))
 		}
 	}
-	return nil
+	if w.dry {
+		return nil
+	}
+	return log.Reclaim(ctx)
 }
 
 // listAttempts is how often one part of a bucket is listed anew when files vanish under the listing, as those of

@@ -254,3 +254,6 @@ func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (bool
 	delete(l.staged, sum)
 	return true, nil
 }
+
+// Reclaim has nothing to do: Unstage leaves no bytes behind.
+func (l *Log) Reclaim(context.Context) error { return nil }

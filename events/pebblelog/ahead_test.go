@@ -104,7 +104,7 @@ func TestAStuckDiskIsTold(t *testing.T) {
 	var hangs atomic.Bool
 	stuck, release := make(chan struct{}, 1), make(chan struct{})
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if isWAL(op.Path) && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && hangs.CompareAndSwap(true, false) {
+		if isSegment(op.Path) && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && hangs.CompareAndSwap(true, false) {
 			stuck <- struct{}{}
 			<-release
 		}

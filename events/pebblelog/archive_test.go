@@ -26,7 +26,7 @@ type archivist struct {
 
 func (a *archivist) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	if n := a.appends.Add(1); n < 64 && n%8 == 3 || n%1000 == 0 {
-		if _, err := a.Archive(ctx, time.Now().Add(time.Hour)); err != nil && !errors.Is(err, errArchiving) && ctx.Err() == nil && !errors.Is(err, events.ErrClosed) {
+		if _, err := a.Archive(ctx, time.Now().Add(time.Hour)); err != nil && ctx.Err() == nil && !errors.Is(err, events.ErrClosed) {
 			a.failed(err)
 		}
 	}
@@ -36,7 +36,7 @@ func (a *archivist) Append(ctx context.Context, stream string, want events.Expec
 // TestContractOfArchives: nobody who reads or appends can tell where events lie.
 func TestContractOfArchives(t *testing.T) {
 	eventstest.Run(t, func(t *testing.T) events.Log {
-		return &archivist{Log: open(t, t.TempDir(), Options{HeadStreams: 1, RecentRecords: 1}), failed: func(err error) { t.Error(err) }}
+		return &archivist{Log: open(t, t.TempDir(), Options{generationEntries: 8}), failed: func(err error) { t.Error(err) }}
 	})
 }
 
@@ -77,6 +77,11 @@ func all(t *testing.T, l *Log) (records []events.Record) {
 }
 
 func TestArchive(t *testing.T) {
+	t.Run("segments", func(t *testing.T) { testArchive(t, false) })
+	t.Run("begun in format 1", func(t *testing.T) { testArchive(t, true) })
+}
+
+func testArchive(t *testing.T, tables bool) {
 	dir := t.TempDir()
 	l := open(t, dir, Options{})
 	write := func(from, to int) {
@@ -92,21 +97,31 @@ func TestArchive(t *testing.T) {
 	if err := l.Stage(t.Context(), sumOf(blob), blob); err != nil {
 		t.Fatal(err)
 	}
+	must(t, l.roll(t.Context()))
 	middle := time.Now()
 	for time.Since(middle) < time.Millisecond { // records know microseconds
 	}
-	write(700, 1500)
+	write(700, 1200)
+	if tables {
+		must(t, l.Close())
+		dir = inFormat1(t, dir)
+		l = open(t, dir, Options{})
+	}
+	write(1200, 1500)
 	want := all(t, l)
 	for _, c := range []struct {
 		before time.Time
 		last   events.Position
-	}{{middle.Add(-time.Hour), 0}, {middle, 700}, {middle, 700}, {time.Now().Add(time.Hour), 1499}} {
+	}{{middle.Add(-time.Hour), 0}, {middle, 700}, {middle, 700}, {time.Now().Add(time.Hour), 1500}} {
 		if last, err := l.Archive(t.Context(), c.before); err != nil || last != c.last {
 			t.Fatalf("archived up to %d, %v; want %d", last, err, c.last)
 		}
 		if got := all(t, l); !reflect.DeepEqual(got, want) {
 			t.Fatalf("up to %d archived: %d other records", c.last, len(got))
 		}
+	}
+	if left, err := l.segments.list(l.segments.dir); err != nil || len(left) != 1 || l.tip().end != firstGroup(left[0]) {
+		t.Errorf("segments %v are left in the log's own folder, %v; want an empty one", left, err)
 	}
 	copied := filepath.Join(t.TempDir(), "copy")
 	if err := l.Backup(t.Context(), copied); err != nil {
@@ -152,11 +167,11 @@ func TestArchive(t *testing.T) {
 // TestArchiveThatWasNotEnded: what a process left behind that died over an archive is made anew.
 func TestArchiveThatWasNotEnded(t *testing.T) {
 	dir := t.TempDir()
-	left := filepath.Join(dir, "archive", "1-9")
+	left := filepath.Join(dir, "archive", "1-9.new")
 	if err := os.MkdirAll(left, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(left, "000004.sst"), []byte("half"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(left, segmentName(1)), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	l := open(t, dir, Options{})
@@ -165,11 +180,14 @@ func TestArchiveThatWasNotEnded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if last, err := l.Archive(t.Context(), time.Now().Add(time.Hour)); err != nil || last != 9 {
+	if last, err := l.Archive(t.Context(), time.Now().Add(time.Hour)); err != nil || last != 10 {
 		t.Fatalf("%d, %v", last, err)
 	}
 	if got := all(t, l); len(got) != 10 {
 		t.Errorf("%d records", len(got))
+	}
+	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the unfinished archive is still there: %v", err)
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -184,13 +202,17 @@ func TestArchivingByItself(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for l.archives.last.Load() < 150 {
+	var made []archive
+	for len(made) == 0 || made[len(made)-1].last <= 150 {
+		var err error
+		made, err = listArchives(l.opts.fs, l.archiveDir())
+		must(t, err)
 		time.Sleep(time.Millisecond)
 	}
 	if got := all(t, l); len(got) != 200 {
 		t.Errorf("%d records", len(got))
 	}
-	for _, p := range *l.archives.parts.Load() {
+	for _, p := range made {
 		if p.last-p.first < 49 {
 			t.Errorf("an archive of %d to %d", p.first, p.last)
 		}

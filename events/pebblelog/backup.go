@@ -2,9 +2,9 @@ package pebblelog
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -21,35 +21,38 @@ func (l *Log) Backup(ctx context.Context, dir string) error {
 	if l.disk.frozen() {
 		return l.unavailable()
 	}
-	if err := l.db.Checkpoint(dir, pebble.WithFlushedWAL()); err != nil {
-		return fmt.Errorf("backup: %w", typed(err))
+	l.moving.RLock()
+	defer l.moving.RUnlock()
+	// The index first: it may lack the end of the segments, but must not know of more.
+	err := typed(l.db.Checkpoint(dir, pebble.WithFlushedWAL()))
+	if err == nil {
+		err = l.copyArchives(filepath.Join(dir, archiveDir))
 	}
-	if err := l.archives.copyTo(filepath.Join(dir, archiveDir), l.disk.FS); err != nil {
+	if err == nil {
+		err = l.copySegments(filepath.Join(dir, segmentDir))
+	}
+	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
 	return nil
 }
 
-// copyTo copies the archives, by hard links where that is possible: they never change.
-func (a *archives) copyTo(dir string, fs vfs.FS) error {
-	for _, p := range *a.parts.Load() {
-		to := filepath.Join(dir, p.name())
-		if err := fs.MkdirAll(to, 0o700); err != nil {
-			return err
-		}
-		files, err := fs.List(p.dir)
+func (l *Log) copyArchives(to string) error {
+	fs := l.opts.fs
+	archives, err := listArchives(fs, l.archiveDir())
+	if err != nil || len(archives) == 0 {
+		return err
+	}
+	if err := makeDir(fs, to); err != nil {
+		return err
+	}
+	for _, a := range archives {
+		names, err := fs.List(a.dir)
 		if err != nil {
 			return err
 		}
-		for _, name := range files {
-			if name == lockFile { // a linked one would lock both
-				continue
-			}
-			if err := vfs.LinkOrCopy(fs, filepath.Join(p.dir, name), filepath.Join(to, name)); err != nil {
-				return err
-			}
-		}
-		if err := syncDir(fs, to); err != nil {
+		names = slices.DeleteFunc(names, func(name string) bool { return name == lockFile }) // a linked one would lock both
+		if err := linkAll(fs, a.dir, filepath.Join(to, a.name()), names); err != nil {
 			return err
 		}
 	}
@@ -58,10 +61,37 @@ func (a *archives) copyTo(dir string, fs vfs.FS) error {
 
 const lockFile = "LOCK"
 
-func syncDir(fs vfs.FS, dir string) error {
-	d, err := fs.OpenDir(dir)
-	if err != nil {
+// copySegments copies the last segment, which may still grow, and links the others.
+func (l *Log) copySegments(to string) error {
+	s, end := l.segments, l.tip().end
+	if end.segment == 0 {
+		return nil
+	}
+	var names []string
+	for n := uint32(1); n < end.segment; n++ {
+		if s.folder(n) == s.dir {
+			names = append(names, segmentName(n))
+		}
+	}
+	if err := linkAll(s.fs, s.dir, to, names); err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	name := filepath.Join(to, segmentName(end.segment))
+	if err := s.copy(name+unfinished, end, nil); err != nil {
+		return err
+	}
+	return giveName(s.fs, name)
+}
+
+// linkAll makes a folder with files of another one that never change, by hard links where that is possible.
+func linkAll(fs vfs.FS, from, to string, names []string) error {
+	if err := makeDir(fs, to); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := vfs.LinkOrCopy(fs, filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+			return err
+		}
+	}
+	return syncDir(fs, to)
 }

@@ -1,71 +1,85 @@
 package pebblelog
 
-import (
-	"time"
+import "time"
 
-	"github.com/cockroachdb/pebble/v2"
-)
-
-// commit is the committer goroutine. It ends when the log is closed and everything is written.
+// commit is the committer goroutine. It ends when the log is closed, and everything is written and indexed.
 func (l *Log) commit() {
 	defer close(l.committer)
-	empty := newGroup(l.db)
-	for {
-		g := l.next(empty)
-		if g == nil {
-			return
+	for g := l.next(new(group)); g != nil; g = l.next(g) {
+		if !l.finish(g) {
+			g = new(group) // blobs that never reached the disk still lie in the other
 		}
-		l.finish(g)
-		empty = g
+	}
+	<-l.desk.old.indexed
+	if young := l.desk.young; young.bytes > 0 { // so that the next start replays nothing
+		l.index(young, l.writer.tip)
+	}
+	if err := l.writer.close(); err != nil {
+		l.disk.fail(err)
 	}
 }
 
-// finish syncs a group, makes it visible and answers it, in this order.
-func (l *Log) finish(g *group) {
-	var failure error
-	if !g.batch.Empty() {
+// finish syncs a group, makes it visible and answers it, in this order. It reports whether the group is durable.
+func (l *Log) finish(g *group) bool {
+	if (g.bytes() > 0 || g.roll) && !l.disk.frozen() {
 		began := time.Now()
-		err := g.batch.Commit(pebble.Sync)
+		err := l.upgrade()
+		if err == nil {
+			err = l.writer.write(g, began.UnixMicro())
+		}
 		now := time.Now()
 		l.disk.slow.commit(now.Sub(began), now)
 		if err != nil {
 			l.disk.fail(err)
 		}
 	}
-	if l.disk.cause() != nil {
+	d := &l.desk
+	d.mu.Lock()
+	var failure error
+	if l.disk.frozen() {
 		failure = l.unavailable()
 	} else {
 		l.publish(g)
-		l.desk.heads.durable.Store(g.number)
 	}
-	d := &l.desk
+	told := g.told
+	g.told = nil
+	d.mu.Unlock()
+	if g.ends != nil {
+		go l.index(g.ends, l.writer.tip)
+	}
+	if g.events > 0 {
+		l.news.tell()
+	}
+	for _, synced := range told {
+		synced(failure)
+	}
 	d.mu.Lock()
 	d.flight = nil
 	d.mu.Unlock()
-	for _, b := range g.blobs {
-		l.blobs.settle(b, failure == nil)
+	if g.outcome != nil {
+		g.outcome.err = failure
+		close(g.outcome.done)
 	}
-	for _, r := range g.calls {
-		err := r.err
-		if failure != nil { // also for refusals: they were made in the light of what failed
-			err = failure
-		}
-		l.answer(r, err)
+	if failure != nil {
+		return false
 	}
+	clear(told)
+	g.told = told
 	g.reset()
+	return true
 }
 
-// publish shows a durable group to the readers.
+// publish shows a durable group to the readers. The desk must be locked.
 func (l *Log) publish(g *group) {
-	if len(g.fresh) == 0 {
-		return
+	for _, b := range g.blobs {
+		b.address, b.in = g.at.plus(int(b.offset)), nil
 	}
-	l.recent.add(g.last-uint64(len(g.fresh))+1, g.fresh)
-	l.durable.Store(g.last)
-	l.recent.tell()
+	l.blocks.add(g.blocks...)
+	l.desk.tip = l.writer.tip
+	l.durable.Store(l.writer.tip.last)
 }
 
-// abandon answers those who do not wait themselves once the disk has failed: the committer may be stuck in the engine.
+// abandon answers those who do not wait themselves once the disk has failed: the committer may be stuck in a write.
 func (l *Log) abandon() {
 	select {
 	case <-l.disk.failed:
@@ -74,15 +88,14 @@ func (l *Log) abandon() {
 	}
 	d := &l.desk
 	d.mu.Lock() // whoever comes later is refused
-	defer d.mu.Unlock()
+	var told []func(error)
 	for _, g := range []*group{d.flight, d.open} {
-		if g == nil {
-			continue
+		if g != nil {
+			told, g.told = append(told, g.told...), nil
 		}
-		for _, r := range g.calls {
-			if r.synced != nil && r.state.CompareAndSwap(waiting, answered) {
-				r.synced(l.unavailable())
-			}
-		}
+	}
+	d.mu.Unlock()
+	for _, synced := range told {
+		synced(l.unavailable())
 	}
 }

@@ -54,7 +54,7 @@ func payload(stream string, rev uint64) []byte {
 // writer appends from many goroutines until it is killed, each event with a staged blob that it names, and says on
 // stdout what was acknowledged: "stream revision position".
 func writer() int {
-	l, err := Open(os.Getenv(envDir), Options{Logger: quiet, MemTableBytes: 1})
+	l, err := Open(os.Getenv(envDir), Options{Logger: quiet, MemTableBytes: 256 << 10, generationEntries: 2000, segmentBytes: 256 << 10})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

@@ -283,10 +283,12 @@ func (d *disk) listener() *pebble.EventListener {
 			d.log.Warn("event log stalls: the disk does not keep up", "reason", info.Reason)
 		},
 		WriteStallEnd: func() { d.log.Warn("event log goes on after a stall") },
-		DiskSlow: func(info pebble.DiskSlowInfo) {
-			d.slow.tell(info.OpType.String()+" "+filepath.Base(info.Path), info.Duration, time.Now())
-		},
+		DiskSlow:      d.stuck,
 	}
+}
+
+func (d *disk) stuck(info vfs.DiskSlowInfo) {
+	d.slow.tell(info.OpType.String()+" "+filepath.Base(info.Path), info.Duration, time.Now())
 }
 
 // Infof leaves out the engine's chatter.

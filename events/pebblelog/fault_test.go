@@ -69,7 +69,7 @@ func work(ctx context.Context, l *Log, n int) (acked int, err error) {
 // TestEveryWriteMayFail lets each write of a log's life fail in turn, once or for good. The log must stop cleanly or
 // go on; after a loss of power every acknowledged event and its blob must be there.
 func TestEveryWriteMayFail(t *testing.T) {
-	step := int64(101)
+	step := int64(23)
 	if testing.Short() {
 		step = 197
 	}
@@ -97,7 +97,7 @@ const fewAppends = 120 // enough for flushes and compactions
 
 // oneLife fills a log, and tells whether it was stopped.
 func oneLife(t *testing.T, disk *faulty, appends int) (stopped bool) {
-	l, err := Open("log", Options{Logger: quiet, MemTableBytes: 256 << 10, fs: disk.fs})
+	l, err := Open("log", Options{Logger: quiet, MemTableBytes: 1, generationEntries: 4, segmentBytes: 256 << 10, fs: disk.fs})
 	if err != nil {
 		if !errors.Is(err, errDisk) && !errors.Is(err, events.ErrUnavailable) {
 			t.Fatalf("open: %v", err)
@@ -177,7 +177,7 @@ func TestTheListOfTablesMayFail(t *testing.T) {
 func TestFailureAnswersAllWhoWait(t *testing.T) {
 	var stuck atomic.Bool
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if stuck.Load() && isWAL(op.Path) && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+		if stuck.Load() && isSegment(op.Path) && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 			return errDisk
 		}
 		return nil

@@ -1,12 +1,13 @@
 package pebblelog
 
 import (
-	"crypto/sha256"
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -55,7 +56,7 @@ func (d *Damage) Is(target error) bool { return target == events.ErrCorrupt }
 // Unwrap returns what the engine says.
 func (d *Damage) Unwrap() error { return d.Err }
 
-// Fsck reads a whole log that is not open and holds it against its format: the checksum of every record, dense
+// Fsck reads a whole log that is not open and holds it against its format: the checksum of every frame and record, dense
 // positions, dense revisions, streams and records naming each other one to one, digests in envelopes, blobs and their
 // names. It changes nothing. The first damage is a *Damage; it fails with ErrLocked or ErrFormat before that.
 func Fsck(dir string) (Report, error) {
@@ -64,97 +65,45 @@ func Fsck(dir string) (Report, error) {
 
 func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 	opts := Options{Logger: slog.New(slog.DiscardHandler), fs: fs}.withDefaults()
-	db, lock, err := openDB(dir, opts, newDisk(fs, opts.Logger), true)
+	l, err := load(dir, opts, true)
+	if errors.Is(err, events.ErrCorrupt) {
+		return rep, &Damage{What: "it cannot be opened", Err: err}
+	}
 	if err != nil {
-		if errors.Is(err, events.ErrCorrupt) {
-			err = &Damage{What: "the engine cannot open it", Err: err}
+		return rep, err
+	}
+	defer func() { err = errors.Join(err, l.closeFiles(), l.lock.Close()) }()
+	c := &checker{log: l, rep: &rep, heads: map[string]*head{}}
+	for _, pass := range []func() error{c.events, c.streams, c.blobs, c.frames, c.strangers} {
+		err := pass()
+		if d, ok := errors.AsType[*Damage](err); ok {
+			return rep, d
 		}
-		return rep, err
-	}
-	defer func() { err = errors.Join(err, db.Close(), lock.Close()) }()
-	v, closer, err := db.Get(keyFormat)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return rep, ErrFormat
-	}
-	if err != nil {
-		return rep, &Damage{What: "the format cannot be read", Err: err}
-	}
-	known := string(v) == string(formatValue) || string(v) == string(archivingFormat)
-	if err := closer.Close(); err != nil || !known {
-		return rep, errors.Join(ErrFormat, err)
-	}
-	old, err := openArchives(dir, db, opts)
-	if err != nil {
-		return rep, err
-	}
-	defer func() { err = errors.Join(err, old.close()) }()
-	c := &checker{db: db, archives: old, rep: &rep}
-	for _, pass := range []func() error{c.events, c.streams, c.blobs, c.strangers} {
-		if err := pass(); err != nil {
-			return rep, err
+		if err != nil {
+			return rep, &Damage{What: "a part of it cannot be read", Err: err}
 		}
 	}
 	return rep, nil
 }
 
 type checker struct {
-	db       *pebble.DB
-	archives *archives
-	rep      *Report
-}
-
-// each goes through a range of keys.
-func (c *checker) each(lower, upper string, what string, f func(k, v []byte) error) error {
-	return c.eachOf(c.db, lower, upper, what, f)
-}
-
-func (c *checker) eachOf(db *pebble.DB, lower, upper string, what string, f func(k, v []byte) error) error {
-	bounds := &pebble.IterOptions{UpperBound: []byte(upper)}
-	if lower != "" {
-		bounds.LowerBound = []byte(lower)
-	}
-	it, err := db.NewIter(bounds)
-	if err != nil {
-		return &Damage{What: what + " cannot be read", Err: err}
-	}
-	defer it.Close()
-	for more := it.First(); more; more = it.Next() {
-		v, err := it.ValueAndErr()
-		if err != nil {
-			return &Damage{What: what + " cannot be read", Pos: c.rep.Head + 1, Err: err}
-		}
-		if err := f(it.Key(), v); err != nil {
-			return err
-		}
-	}
-	if err := it.Error(); err != nil {
-		return &Damage{What: what + " cannot be read, behind", Pos: c.rep.Head, Err: err}
-	}
-	return nil
+	log   *Log
+	rep   *Report
+	heads map[string]*head // of the streams met last
 }
 
 // events checks every record, and that its stream names it.
-func (c *checker) events() error {
-	for _, p := range *c.archives.parts.Load() {
-		if err := c.eventsOf(p.db, string(eventKey(nil, p.first)), string(eventKey(nil, p.last+1))); err != nil {
-			return err
+func (c *checker) events() (err error) {
+	var b block
+	for pos, last := uint64(1), c.log.durable.Load(); pos <= last; pos++ {
+		if !b.has(pos) {
+			if b, err = c.log.block(pos, last); err != nil {
+				return c.unreadable("a record is missing, or its block is damaged", pos, err)
+			}
 		}
-	}
-	return c.eventsOf(c.db, eventPrefix, eventsEnd)
-}
-
-func (c *checker) eventsOf(db *pebble.DB, lower, upper string) error {
-	return c.eachOf(db, lower, upper, "a record", func(k, v []byte) error {
-		pos, err := parseEventKey(k)
+		r, err := parseRecord(pos, b.at(pos))
 		if err != nil {
-			return &Damage{What: fmt.Sprintf("key %q is not a position", k)}
-		}
-		if want := uint64(c.rep.Head) + 1; pos != want {
-			return &Damage{What: "a record is missing", Pos: events.Position(want)}
-		}
-		r, err := parseRecord(pos, v)
-		if err != nil {
-			return c.unreadable(pos, err)
+			return c.unreadable("a record is damaged", pos, err)
 		}
 		at := Damage{Stream: string(r.stream), Rev: r.rev, Pos: events.Position(pos)}
 		if err := c.named(&at); err != nil {
@@ -165,27 +114,23 @@ func (c *checker) eventsOf(db *pebble.DB, lower, upper string) error {
 		}
 		c.rep.Events++
 		c.rep.Head = events.Position(pos)
-		return nil
-	})
+	}
+	return nil
 }
 
 // unreadable names the stream of a damaged record by the entry that points to it, for what the record says of itself
 // cannot be believed.
-func (c *checker) unreadable(pos uint64, cause error) error {
-	d := &Damage{What: "a record is damaged", Pos: events.Position(pos), Err: cause}
-	found := errors.New("found")
-	err := c.each(streamPrefix, streamsEnd, "a stream", func(k, v []byte) error {
-		stream, rev, err := parseStreamKey(k)
-		if err != nil {
-			return nil // the record's damage is told first
-		}
-		if p, _, err := parseStreamValue(rev, v); err == nil && p == pos {
-			d.Stream, d.Rev = string(stream), rev
-			return found
+func (c *checker) unreadable(what string, pos uint64, cause error) error {
+	d := &Damage{What: what, Pos: events.Position(pos), Err: cause}
+	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
+		e, _ := parseStreamEntry(k, v) // the record's damage is told first
+		if i := slices.Index(e.run, pos); i >= 0 {
+			d.Stream, d.Rev = string(e.stream), e.rev+uint64(i)
+			return errLeft
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, found) {
+	if err != nil && !errors.Is(err, errLeft) {
 		d.Err = errors.Join(cause, err)
 	}
 	return d
@@ -193,18 +138,29 @@ func (c *checker) unreadable(pos uint64, cause error) error {
 
 // named checks that a record's stream has an entry for it.
 func (c *checker) named(at *Damage) error {
-	v, closer, err := c.db.Get(streamKey(nil, at.Stream, at.Rev))
-	if err != nil {
-		at.What, at.Err = "a record has no entry in its stream", err
-		return at
+	const maxHeads = 1 << 14
+	if len(c.heads) >= maxHeads {
+		clear(c.heads)
 	}
-	pos, _, err := parseStreamValue(at.Rev, v)
-	closer.Close()
-	if err != nil || pos != uint64(at.Pos) {
-		at.What, at.Err = "the entry in the stream names another record", err
-		return at
+	h := c.heads[at.Stream]
+	if h == nil {
+		h = new(head)
+		*h, at.Err = c.log.durableHead(at.Stream)
+		c.heads[at.Stream] = h
 	}
-	return nil
+	var found []uint64
+	if at.Err == nil && at.Rev < h.next {
+		found, at.Err = c.log.positions(h, at.Rev, at.Rev+1)
+	}
+	switch {
+	case len(found) == 0:
+		at.What = "a record has no entry in its stream"
+	case found[0] != uint64(at.Pos):
+		at.What = "the entry in the stream names another record"
+	default:
+		return nil
+	}
+	return at
 }
 
 // sealed checks the digest of the data in the envelope.
@@ -232,68 +188,80 @@ func (c *checker) streams() error {
 		}
 		return nil
 	}
-	err := c.each(streamPrefix, streamsEnd, "a stream", func(k, v []byte) error {
-		stream, rev, err := parseStreamKey(k)
+	indexed := c.log.indexed.last // what follows was checked when it was read again
+	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
+		e, err := parseStreamEntry(k, v)
 		if err != nil {
-			return &Damage{What: fmt.Sprintf("key %q is not a stream's", k)}
+			return &Damage{What: "an entry of a stream is damaged", Stream: string(e.stream), Rev: e.rev, Err: err}
 		}
-		if string(stream) != name || c.rep.Streams == 0 {
+		if string(e.stream) != name {
 			if err := end(); err != nil {
 				return err
 			}
-			name, next, last, hidden = string(stream), 0, 0, 0
+			name, next, last, hidden = string(e.stream), 0, 0, 0
 			c.rep.Streams++
 		}
-		pos, hid, err := parseStreamValue(rev, v)
-		at := &Damage{Stream: name, Rev: next, Pos: events.Position(pos), Err: err}
-		switch {
-		case err != nil:
-			at.What = "an entry of the stream is damaged"
-		case rev != next:
-			at.What = "a revision is missing"
-		case pos <= last:
-			at.What = "revisions and positions are not in the same order"
-		case pos > uint64(c.rep.Head):
-			at.What = "a stream names a record that is not there"
-		default:
-			next, last, hidden = next+1, pos, hidden+hid
-			entries++
-			return nil
+		damage := func(what string, pos uint64) error {
+			return &Damage{What: what, Stream: name, Rev: next, Pos: events.Position(pos)}
 		}
-		return at
+		if e.rev != next {
+			return damage("a revision is missing", cmp.Or(e.run...))
+		}
+		hidden = max(hidden, e.hidden)
+		for _, pos := range e.run {
+			if pos <= last {
+				return damage("revisions and positions are not in the same order", pos)
+			}
+			if pos > indexed {
+				return damage("a stream names a record that is not there", pos)
+			}
+			next, last, entries = next+1, pos, entries+1
+		}
+		return nil
 	})
-	if err != nil {
+	if err := cmp.Or(err, end()); err != nil {
 		return err
 	}
-	if err := end(); err != nil {
-		return err
+	if entries != indexed {
+		return &Damage{What: fmt.Sprintf("streams name %d records, there are %d", entries, indexed)}
 	}
-	if entries != c.rep.Events {
-		return &Damage{What: fmt.Sprintf("streams name %d records, there are %d", entries, c.rep.Events)}
+	for _, h := range c.log.desk.young.heads.byKey {
+		if h.base() == 0 {
+			c.rep.Streams++
+		}
 	}
 	return nil
 }
 
 // blobs checks that every blob is what its name says.
 func (c *checker) blobs() error {
-	return c.each(blobPrefix, blobsEnd, "a blob", func(k, v []byte) error {
-		sum, err := parseBlobKey(k)
-		if err != nil {
-			return &Damage{What: fmt.Sprintf("key %q is not a blob's", k)}
-		}
-		_, data, err := parseBlob(v)
-		if err != nil || sha256.Sum256(data) != sum {
-			return &Damage{What: "a blob is not what its name says", Blob: fmt.Sprintf("%x", sum), Err: err}
+	return c.log.eachBlob(func(b *blob) error {
+		if _, err := c.log.content(b); err != nil {
+			return &Damage{What: "a blob is not what its name says", Blob: fmt.Sprintf("%x", b.sum), Err: err}
 		}
 		c.rep.Blobs++
 		return nil
 	})
 }
 
+// frames checks what no key points to, but a new index would be made from.
+func (c *checker) frames() (err error) {
+	s := c.log.segments
+	for to := c.log.tip(); to.end.segment > 0 && err == nil; to, err = s.after(to.end.segment - 1) {
+		if err := s.scan(firstGroup(to.end.segment), to.end, func(frame) error { return nil }); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 // strangers looks for keys that no log has.
 func (c *checker) strangers() error {
-	for _, gap := range [][2]string{{"", blobPrefix}, {blobsEnd, eventPrefix}, {eventsEnd, string(keyArchived)}, {string(keyArchived) + "\x00", string(keyFormat)}, {string(keyFormat) + "\x00", streamPrefix}, {streamsEnd, "\xff"}} {
-		err := c.each(gap[0], gap[1], "a key", func(k, _ []byte) error {
+	for _, gap := range [][2]string{{"", blobPrefix}, {blobsEnd, eventPrefix}, {eventsEnd, blockPrefix}, {blocksEnd, streamPrefix}, {streamsEnd, keysEnd}} {
+		err := eachKey(c.log.db, gap[0], gap[1], func(k, _ []byte) error {
+			if bytes.Equal(k, keyFormat) || bytes.Equal(k, keyIndexed) || bytes.Equal(k, keyArchived) {
+				return nil
+			}
 			return &Damage{What: fmt.Sprintf("key %q belongs to nothing", k)}
 		})
 		if err != nil {

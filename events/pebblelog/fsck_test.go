@@ -66,7 +66,7 @@ func TestFsckPassesAGoodLog(t *testing.T) {
 	}
 }
 
-// TestFsckNamesTheDamage alters one thing of a good log at a time.
+// TestFsckNamesTheDamage alters one thing of a good log at a time. In format 1 each has a key of its own.
 func TestFsckNamesTheDamage(t *testing.T) {
 	u64 := func(vs ...uint64) (b []byte) {
 		for _, v := range vs {
@@ -96,7 +96,7 @@ func TestFsckNamesTheDamage(t *testing.T) {
 			},
 			Damage{Stream: "b", Rev: 1, Pos: 4, What: "digest"},
 		},
-		"record gone":      {func(db *pebble.DB) error { return db.Delete(eventKey(nil, 3), nil) }, Damage{Pos: 3, What: "missing"}},
+		"record gone":      {func(db *pebble.DB) error { return db.Delete(eventKey(nil, 3), nil) }, Damage{Stream: "b", Pos: 3, What: "missing"}},
 		"last record gone": {func(db *pebble.DB) error { return db.Delete(eventKey(nil, 7), nil) }, Damage{Stream: "foreign", Pos: 7, What: "not there"}},
 		"entry gone": {
 			func(db *pebble.DB) error { return db.Delete(streamKey(nil, "b", 1), nil) },
@@ -124,7 +124,7 @@ func TestFsckNamesTheDamage(t *testing.T) {
 		},
 		"entry cut": {
 			func(db *pebble.DB) error { return db.Set(streamKey(nil, "a", 0), []byte{1}, nil) },
-			Damage{Stream: "a", Pos: 1, What: "another record"},
+			Damage{Stream: "a", Pos: 1, What: "no entry"},
 		},
 		"blob altered": {
 			func(db *pebble.DB) error {
@@ -133,18 +133,13 @@ func TestFsckNamesTheDamage(t *testing.T) {
 			Damage{What: "blob"},
 		},
 		"stray key": {func(db *pebble.DB) error { return db.Set([]byte("x/y"), nil, nil) }, Damage{What: "belongs to nothing"}},
-		"bad key":   {func(db *pebble.DB) error { return db.Set([]byte("e/zz"), nil, nil) }, Damage{What: "not a position"}},
+		"bad key":   {func(db *pebble.DB) error { return db.Set([]byte("e/zz"), nil, nil) }, Damage{What: "cannot be opened"}},
 	} {
 		t.Run(what, func(t *testing.T) {
 			var dir string
 			dir, blob = sample(t)
-			db, err := pebble.Open(dir, &pebble.Options{Logger: newDisk(nil, quiet), FormatMajorVersion: pebble.FormatNewest})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := errors.Join(c.harm(db), db.Close()); err != nil {
-				t.Fatal(err)
-			}
+			dir = inFormat1(t, dir)
+			inEngine(t, dir, c.harm)
 			rep, err := Fsck(dir)
 			var d *Damage
 			if !errors.As(err, &d) || !errors.Is(err, events.ErrCorrupt) {
@@ -173,14 +168,8 @@ func alter(db *pebble.DB, key []byte, f func(v []byte)) error {
 // TestReadersTellDamage: what fsck would find is an error for readers too, behind what was good before it.
 func TestReadersTellDamage(t *testing.T) {
 	dir, _ := sample(t)
-	db, err := pebble.Open(dir, &pebble.Options{Logger: newDisk(nil, quiet), FormatMajorVersion: pebble.FormatNewest})
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = alter(db, eventKey(nil, 4), func(v []byte) { v[len(v)-1] ^= 1 })
-	if err := errors.Join(err, db.Close()); err != nil {
-		t.Fatal(err)
-	}
+	dir = inFormat1(t, dir)
+	inEngine(t, dir, func(db *pebble.DB) error { return alter(db, eventKey(nil, 4), func(v []byte) { v[len(v)-1] ^= 1 }) })
 	l := open(t, dir, Options{})
 	defer l.Close()
 	good := map[string]int{"read": 1, "read all": 3, "tail": 3} // what lies before the damage
@@ -242,6 +231,25 @@ func TestBitRotOnDisk(t *testing.T) {
 	}
 	if _, err := Fsck(dir); err != nil {
 		t.Errorf("put right again: %v", err)
+	}
+}
+
+// TestBitRotInASegment: no byte of it changes unnoticed, and a damaged record is named by its stream.
+func TestBitRotInASegment(t *testing.T) {
+	dir, _ := sample(t)
+	l := open(t, dir, Options{})
+	name, end := l.segments.path(1), l.tip().end.offset
+	fourth, err := l.findBlock(4)
+	must(t, errors.Join(err, l.Close()))
+	good, err := os.ReadFile(name)
+	must(t, err)
+	for at := uint32(0); at < end; at += 7 {
+		must(t, os.WriteFile(name, flipped(good, int(at)), 0o600))
+		_, err := Fsck(dir)
+		d, ok := errors.AsType[*Damage](err)
+		if !ok || at >= fourth.offset && at < fourth.offset+fourth.size && (d.Stream != "b" || d.Rev != 1 || d.Pos != 4) {
+			t.Fatalf("byte %d: %v", at, err)
+		}
 	}
 }
 

@@ -1,8 +1,6 @@
 package pebblelog
 
-import (
-	"github.com/cockroachdb/pebble/v2"
-)
+import "github.com/shardy-network/orchestrator/events"
 
 // Bounds of a group, checked before each call, so that one call may exceed them.
 const (
@@ -10,36 +8,65 @@ const (
 	maxGroupBytes  = 2 << 20
 )
 
-// group is what one sync makes durable: a batch of the engine, and those who wait for it.
+// blockBytes is how many bytes of records are compressed together, and so decompressed to read one of them.
+const blockBytes = 16 << 10
+
+// group is what one sync makes durable, and who waits for it. The desk's lock guards it while it is open, and told and
+// outcome until it is answered.
 type group struct {
-	batch  *pebble.Batch
-	calls  []*request // each with its verdict in request.err
-	blobs  []*blob
-	fresh  []entry // for recent, in the order of their positions; their bytes are the batch's
-	last   uint64  // position of the last of them
-	number uint64  // groups are counted from 1
-	events int
-	bytes  int
+	frames  []byte // all but those of records, without checksums
+	records []byte // each behind its length
+	cuts    []cut  // of records into blocks
+	blobs   []*blob
+	events  int
+	members int  // calls that it serves
+	roll    bool // it begins a segment
+
+	told    []func(error) // of those who do not wait
+	outcome *outcome      // of those who do; nil: nobody
+
+	// The committer's.
+	at     address
+	blocks []blockEntry
+	ends   *generation // not nil: it is the last group of that one
 }
 
-func newGroup(db *pebble.DB) *group {
-	return &group{batch: db.NewBatch(pebble.WithInitialSizeBytes(64<<10), pebble.WithMaxRetainedSizeBytes(4*maxGroupBytes))}
+// cut is a block of a group's records.
+type cut struct {
+	begin, end int
+	last       uint64 // position
 }
 
-// members is how many calls and blobs the group serves.
-func (g *group) members() int { return len(g.calls) + len(g.blobs) }
+// outcome is what became of a group.
+type outcome struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
 
-func (g *group) add(r *request) {
-	g.calls = append(g.calls, r)
-	g.events += len(r.recs)
-	g.bytes += len(r.buf)
+func (g *group) bytes() int { return len(g.frames) + len(g.records) }
+
+func (g *group) awaited() *outcome {
+	if g.outcome == nil {
+		g.outcome = &outcome{done: make(chan struct{})}
+	}
+	return g.outcome
+}
+
+func (g *group) addRecord(stream string, d *events.Draft, pos, rev uint64, micros int64) {
+	from := len(g.records)
+	g.records = appendRecord(append(g.records, 0, 0, 0, 0), stream, d)
+	body := g.records[from+4:]
+	le.PutUint32(g.records[from:], uint32(len(body)))
+	seal(body, pos, rev, micros)
+	if n := len(g.cuts); n == 0 || len(g.records)-g.cuts[n-1].begin > blockBytes {
+		g.cuts = append(g.cuts, cut{begin: from})
+	}
+	c := &g.cuts[len(g.cuts)-1]
+	c.end, c.last = len(g.records), pos
+	g.events++
 }
 
 // reset makes an answered group empty.
 func (g *group) reset() {
-	g.batch.Reset()
-	clear(g.calls)
-	clear(g.blobs)
-	clear(g.fresh)
-	g.calls, g.blobs, g.fresh, g.events, g.bytes = g.calls[:0], g.blobs[:0], g.fresh[:0], 0, 0
+	*g = group{frames: g.frames[:0], records: g.records[:0], cuts: g.cuts[:0], blobs: g.blobs[:0], told: g.told[:0], blocks: g.blocks[:0]}
 }

@@ -1,9 +1,9 @@
 package pebblelog
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
-	"sync/atomic"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -12,12 +12,17 @@ import (
 
 // head is where a stream ends.
 type head struct {
+	stream string
 	next   uint64    // revision of the next event; 0: the stream never existed
 	hidden uint64    // revisions below are deleted; buried: for good
-	pos    uint64    // position of the last event
-	id     events.ID // of the last event
-	group  uint64    // the latest group that has something of the stream; 0: none of this process
+	id     events.ID // of the last event; zero: not known
+	masked bool      // its generation has changed hidden
+	run    []uint64  // positions of the last revisions: in a generation those that it has added
+	short  [4]uint64 // holds the run of most streams
 }
+
+// base is the first revision of the run.
+func (h *head) base() uint64 { return h.next - uint64(len(h.run)) }
 
 func (h *head) exists() bool { return h.next > h.hidden }
 
@@ -28,185 +33,128 @@ func (h *head) expect() events.Expect {
 	return events.At(h.next - 1)
 }
 
-func (h *head) conflict(p *part) error {
+func (h *head) conflict(want events.Expect) error {
 	if h.hidden == buried {
 		return events.ErrDeleted
 	}
 	got := h.expect()
-	if p.want == events.Any || p.want == got || p.want == events.Exists && h.exists() {
+	if want == events.Any || want == got || want == events.Exists && h.exists() {
 		return nil
 	}
-	if !h.exists() && h.next > 0 && p.want == events.At(h.next-1) {
+	if !h.exists() && h.next > 0 && want == events.At(h.next-1) {
 		return nil // a deleted stream is absent, and at its last revision too
 	}
-	return &events.Conflict{Stream: p.stream, Want: p.want, Got: got}
+	return &events.Conflict{Stream: h.stream, Want: want, Got: got}
 }
 
-// heads remembers the ends of the streams used last. It forgets by halves: when the young half is full, the old half
-// is dropped and the young one becomes old. A head that is used moves to the young half. One that is not durable stays: the
-// engine does not know it yet.
-type heads struct {
-	young, old map[string]head
-	half       int
-	open       uint64        // number of the open group
-	turned     uint64        // it, when the young half became old
-	durable    atomic.Uint64 // number of the last group that is
-}
-
-func (c *heads) init(limit int) {
-	c.half, c.open = limit/2, 1
-	c.young = make(map[string]head)
-}
-
-func (c *heads) get(stream string) (head, bool) {
-	if h, ok := c.young[stream]; ok {
-		return h, true
+// head returns a stream's end in the young generation. It is good while the desk stays locked.
+func (l *Log) head(stream string) (*head, error) {
+	d := &l.desk
+	if h := d.young.heads.byKey[stream]; h != nil {
+		return h, nil
 	}
-	h, ok := c.old[stream]
-	if ok {
-		c.put(stream, h)
+	var was head
+	if d.seen.add(stream) {
+		var err error
+		if old := d.old.heads.byKey[stream]; old != nil {
+			was = *old
+		} else if was, err = l.indexedHead(stream); err != nil {
+			return nil, fmt.Errorf("event log: stream %q: %w", stream, err)
+		}
+	}
+	h := d.young.heads.add(stream)
+	*h = head{stream: stream, next: was.next, hidden: was.hidden, id: was.id}
+	h.run = h.short[:0]
+	return h, nil
+}
+
+// advance notes a stream's next record. The desk must be locked.
+func (d *desk) advance(h *head, id events.ID) {
+	d.last++
+	d.young.records++
+	h.next, h.id, h.run = h.next+1, id, append(h.run, d.last)
+}
+
+// unindexed returns a copy of a stream's end with all the positions that are in memory. The desk must be locked.
+func (d *desk) unindexed(stream string) (h head, ok bool) {
+	for _, g := range []*generation{d.old, d.young} {
+		if x := g.heads.byKey[stream]; x != nil {
+			h = head{stream: stream, next: x.next, hidden: x.hidden, masked: h.masked || x.masked, run: append(h.run, x.run...)}
+			ok = true
+		}
 	}
 	return h, ok
 }
 
-func (c *heads) put(stream string, h head) {
-	if len(c.young) >= c.half {
-		if _, ok := c.young[stream]; !ok {
-			c.turn()
-		}
+// durableHead returns a stream's end for a reader.
+func (l *Log) durableHead(stream string) (head, error) {
+	l.desk.mu.Lock()
+	h, ok := l.desk.unindexed(stream)
+	durable := l.durable.Load()
+	l.desk.mu.Unlock()
+	if !ok {
+		return l.indexedHead(stream)
 	}
-	c.young[stream] = h
-}
-
-func (c *heads) turn() {
-	dropped, durable := c.old, c.durable.Load()
-	c.old, c.young = c.young, make(map[string]head, c.half/4)
-	if c.turned > durable {
-		for stream, h := range dropped {
-			if h.group > durable {
-				c.young[stream] = h
-			}
-		}
-	}
-	c.turned = c.open
-}
-
-// head returns a stream's end, from memory or from disk. Streams of the open group are always in memory.
-func (l *Log) head(stream string) (head, error) {
-	if h, ok := l.desk.heads.get(stream); ok {
-		return h, nil
-	}
-	var h head
-	if !l.desk.seen.never(stream) {
-		var err error
-		if h, err = l.readHead(stream); err != nil {
-			return head{}, fmt.Errorf("event log: stream %q: %w", stream, err)
-		}
-	}
-	l.desk.seen.add(stream)
-	l.desk.heads.put(stream, h)
+	n, _ := slices.BinarySearch(h.run, durable+1)
+	h.next, h.run = h.base()+uint64(n), h.run[:n]
 	return h, nil
 }
 
-func (l *Log) readHead(stream string) (h head, err error) {
-	// The filter of the first revision's key tells almost always that a new stream is new.
-	_, h.hidden, err = l.streamEntry(stream, 0)
-	if errors.Is(err, events.ErrNotFound) {
-		return head{}, nil
-	}
-	if err != nil {
-		return head{}, err
-	}
+func (l *Log) streamEntries(stream string) (*pebble.Iterator, error) {
 	it, err := l.db.NewIter(&pebble.IterOptions{LowerBound: streamKey(nil, stream, 0), UpperBound: streamEnd(nil, stream)})
+	return it, typed(err)
+}
+
+// indexedHead returns a stream's end as the engine has it, with the positions of its last entry.
+func (l *Log) indexedHead(stream string) (head, error) {
+	h := head{stream: stream}
+	it, err := l.streamEntries(stream)
 	if err != nil {
-		return head{}, typed(err)
+		return h, err
 	}
 	defer it.Close()
-	if !it.Last() {
-		return head{}, errors.Join(events.ErrCorrupt, typed(it.Error()))
-	}
-	_, rev, err := parseStreamKey(it.Key())
-	if err != nil {
-		return head{}, err
-	}
-	h.pos, _, err = parseStreamValue(rev, it.Value())
-	if err != nil {
-		return head{}, err
-	}
-	h.next = rev + 1
-	h.id, err = l.eventID(h.pos, stream, rev)
-	return h, err
-}
-
-// usualKey has room for the keys of most streams, so that they need no memory of their own.
-const usualKey = 256
-
-// streamEntry reads the position of one revision, and on revision 0 how many are hidden.
-func (l *Log) streamEntry(stream string, rev uint64) (pos, hidden uint64, err error) {
-	v, closer, err := l.db.Get(streamKey(make([]byte, 0, usualKey), stream, rev))
-	if errors.Is(err, pebble.ErrNotFound) {
-		return 0, 0, events.ErrNotFound
-	}
-	if err != nil {
-		return 0, 0, typed(err)
-	}
-	defer closer.Close()
-	return parseStreamValue(rev, v)
-}
-
-// eventID reads the id of the record at a position, which must be this one of the stream.
-func (l *Log) eventID(pos uint64, stream string, rev uint64) (events.ID, error) {
-	v, closer, err := l.value(pos)
-	if err != nil {
-		return events.ID{}, err
-	}
-	defer closer.Close()
-	r, err := parseRecord(pos, v)
-	if err != nil {
-		return events.ID{}, err
-	}
-	if string(r.stream) != stream || r.rev != rev {
-		return events.ID{}, damaged(pos, "is not the one that its stream names")
-	}
-	return r.id, nil
-}
-
-// isRepeat looks for a part's events where its expectation would have put them. For Any and Exists, which always
-// hold, it looks at the stream's end.
-func (l *Log) isRepeat(r *request, p *part, h head) (bool, error) {
-	from, n := h.hidden, uint64(p.n)
-	switch rev, ok := p.want.Rev(); {
-	case ok:
-		from = rev + 1
-		if from == 0 { // overflow
-			return false, nil
+	for _, move := range []func() bool{it.Last, it.First} { // format 1 says in the first entry what is hidden
+		if !move() {
+			return h, typed(it.Error())
 		}
-	case p.want != events.Absent:
-		if h.next < n || r.recs[p.first+p.n-1].id != h.id {
-			return false, nil
-		}
-		from = h.next - n
-	}
-	if !h.exists() || from < h.hidden || from >= h.next || h.next-from < n {
-		return false, nil
-	}
-	if h.pos > l.durable.Load() {
-		return false, errOpenGroup
-	}
-	var pos uint64
-	for i := range n {
-		var err error
-		if pos, _, err = l.streamEntry(p.stream, from+i); err != nil {
-			return false, err
-		}
-		id, err := l.eventID(pos, p.stream, from+i)
+		e, err := parseStreamEntry(it.Key(), it.Value())
 		if err != nil {
-			return false, err
+			return h, err
 		}
-		if id != r.recs[p.first+int(i)].id {
-			return false, nil
+		if h.hidden = max(h.hidden, e.hidden); h.next == 0 {
+			h.next, h.run = e.rev+uint64(len(e.run)), e.run
+		}
+		if e.rev == 0 {
+			break
 		}
 	}
-	p.got = events.Appended{Rev: from + n - 1, Pos: events.Position(pos)}
-	return true, nil
+	return h, nil
+}
+
+// positions returns where the revisions [from, to) lie. The head is one of unindexed or durableHead, and has them all.
+func (l *Log) positions(h *head, from, to uint64) ([]uint64, error) {
+	base := h.base()
+	if from >= base {
+		return h.run[from-base : to-base], nil
+	}
+	it, err := l.streamEntries(h.stream)
+	if err != nil {
+		return nil, err
+	}
+	defer it.Close()
+	found := make([]uint64, 0, to-from)
+	rev, end := from, min(to, base)
+	for more := it.SeekLT(streamKey(nil, h.stream, from+1)); more && rev < end; more = it.Next() {
+		e, err := parseStreamEntry(it.Key(), it.Value())
+		if err != nil {
+			return nil, err
+		}
+		for ; rev < end && rev >= e.rev && rev-e.rev < uint64(len(e.run)); rev++ {
+			found = append(found, e.run[rev-e.rev])
+		}
+	}
+	if rev < end {
+		return nil, cmp.Or(typed(it.Error()), fmt.Errorf("%w: stream %q lacks revision %d", events.ErrCorrupt, h.stream, rev))
+	}
+	return append(found, h.run[:to-end]...), nil
 }

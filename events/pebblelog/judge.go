@@ -1,183 +1,120 @@
 package pebblelog
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// errOpenGroup: the open group must become visible before the request can be judged.
-var errOpenGroup = errors.New("needs the open group")
+// errNotDurable: what was placed must become durable before the call can be judged.
+var errNotDurable = errors.New("needs what is not durable yet")
 
-func (l *Log) judge(r *request) error {
-	l.desk.now = time.Now().UnixMicro()
-	switch r.kind {
-	case kindUnstage:
-		return l.removeBlob(r)
-	case kindDelete:
-		return l.hide(r)
-	case kindTombstone:
-		return l.bury(r)
-	default:
-		return l.place(r)
-	}
+// part is one stream's part of an append. Everything in this file runs with the desk locked.
+type part struct {
+	events.Batch
+	head     *head
+	got      events.Appended
+	repeated bool // it was found to be there already
 }
 
-// place checks an append's expectations and writes its records into the batch.
-func (l *Log) place(r *request) error {
+// place checks an append's expectations and writes its records into the open group.
+func (l *Log) place(parts []part) (err error) {
 	var conflict error
-	for i := range r.parts {
-		p := &r.parts[i]
-		h, err := l.head(p.stream)
-		if err != nil {
+	var repeated *part
+	fresh := false
+	for i := range parts {
+		p := &parts[i]
+		if p.head, err = l.head(p.Stream); err != nil {
 			return err
 		}
-		p.repeated = false
-		if p.n > 0 {
-			if p.repeated, err = l.isRepeat(r, p, h); err != nil {
-				return err
-			}
+		if p.repeated, err = l.isRepeat(p); err != nil {
+			return err
+		}
+		if p.repeated && repeated == nil {
+			repeated = p
 		}
 		if !p.repeated && conflict == nil {
-			conflict = h.conflict(p)
+			conflict = p.head.conflict(p.Want)
 		}
+		fresh = fresh || !p.repeated && len(p.Events) > 0
 	}
-	if whollyRepeated(r) {
+	switch {
+	case repeated != nil && !fresh:
 		return nil
-	}
-	if conflict != nil {
+	case conflict != nil:
 		return conflict
+	case repeated != nil: // some parts are there and others are not: ids were used twice, in different appends
+		return &events.Conflict{Stream: repeated.Stream, Want: repeated.Want, Got: repeated.head.expect()}
 	}
-	for i := range r.parts {
-		if p := &r.parts[i]; p.repeated {
-			// Some parts are there and others are not: ids were used twice, in different appends.
-			h, err := l.head(p.stream)
-			if err != nil {
-				return err
-			}
-			return &events.Conflict{Stream: p.stream, Want: p.want, Got: h.expect()}
-		}
-	}
-	for i := range r.parts {
-		if r.parts[i].n > 0 {
-			if err := l.write(r, &r.parts[i]); err != nil {
-				return err
-			}
-		}
+	for i := range parts {
+		parts[i].got = l.write(parts[i].head, parts[i].Events)
 	}
 	return nil
 }
 
-// whollyRepeated tells whether all that the request would write is there already.
-func whollyRepeated(r *request) bool {
-	found := false
-	for i := range r.parts {
-		if r.parts[i].n > 0 && !r.parts[i].repeated {
-			return false
+// isRepeat looks for a part's events where its expectation would have put them. For Any and Exists, which always
+// hold, it looks at the stream's end.
+func (l *Log) isRepeat(p *part) (bool, error) {
+	h := p.head
+	from, n := h.hidden, uint64(len(p.Events))
+	switch rev, ok := p.Want.Rev(); {
+	case n == 0:
+		return false, nil
+	case ok:
+		from = rev + 1
+		if from == 0 { // overflow
+			return false, nil
 		}
-		found = found || r.parts[i].repeated
+	case p.Want != events.Absent:
+		if h.next < n || h.id != (events.ID{}) && h.id != p.Events[n-1].ID {
+			return false, nil
+		}
+		from = h.next - n
 	}
-	return found
+	if !h.exists() || from < h.hidden || from >= h.next || h.next-from < n {
+		return false, nil
+	}
+	known, _ := l.desk.unindexed(p.Stream)
+	positions, err := l.positions(&known, from, from+n)
+	if err != nil {
+		return false, err
+	}
+	if last := positions[n-1]; last > l.durable.Load() && last <= l.desk.last {
+		return false, errNotDurable
+	}
+	for i, pos := range positions {
+		if r, err := l.streamRecord(pos, p.Stream, from+uint64(i)); err != nil || r.id != p.Events[i].ID {
+			return false, err
+		}
+	}
+	p.got = events.Appended{Rev: from + n - 1, Pos: events.Position(positions[n-1])}
+	return true, nil
 }
 
-// write puts one part's records into the batch and moves the stream's head.
-func (l *Log) write(r *request, p *part) error {
-	d := &l.desk
-	g := d.open
-	h, err := l.head(p.stream)
-	if err != nil {
-		return err
+// write puts records into the open group and moves the stream's head.
+func (l *Log) write(h *head, evs []events.Draft) (got events.Appended) {
+	d, now := &l.desk, time.Now().UnixMicro()
+	for i := range evs {
+		d.advance(h, evs[i].ID)
+		got = events.Appended{Rev: h.next - 1, Pos: events.Position(d.last)}
+		d.open.addRecord(h.stream, &evs[i], d.last, got.Rev, now)
 	}
-	for _, rec := range r.recs[p.first : p.first+p.n] {
-		d.last++
-		body := r.buf[rec.from:rec.to]
-		seal(body, d.last, h.next, d.now)
-		op := g.batch.SetDeferred(eventKeyLen, len(body))
-		eventKey(op.Key[:0], d.last)
-		copy(op.Value, body)
-		g.fresh = append(g.fresh, entry{body: op.Value, stream: p.stream, typ: rec.typ})
-		if err := op.Finish(); err != nil {
-			return fmt.Errorf("event log: %w", err)
-		}
-		op = g.batch.SetDeferred(streamKeyLen(p.stream), 8)
-		streamKey(op.Key[:0], p.stream, h.next)
-		binary.BigEndian.PutUint64(op.Value, d.last)
-		if err := op.Finish(); err != nil {
-			return fmt.Errorf("event log: %w", err)
-		}
-		p.got = events.Appended{Rev: h.next, Pos: events.Position(d.last)}
-		h.next++
-		h.pos, h.id = d.last, rec.id
-	}
-	g.last, h.group = d.last, d.heads.open
-	d.heads.put(p.stream, h)
-	return nil
+	return got
 }
 
-// hide marks all of a stream's records as hidden, in the entry of its revision 0.
-func (l *Log) hide(r *request) error {
-	p := &r.parts[0]
-	h, err := l.head(p.stream)
+// expected returns the head of a stream that is as the caller expects.
+func (l *Log) expected(stream string, want events.Expect) (*head, error) {
+	h, err := l.head(stream)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := h.conflict(p); err != nil {
-		return err
-	}
-	if !h.exists() {
-		return events.ErrNotFound
-	}
-	if h.pos > l.durable.Load() {
-		return errOpenGroup
-	}
-	pos, _, err := l.streamEntry(p.stream, 0)
-	if err != nil {
-		return err
-	}
-	h.hidden = h.next
-	return l.mask(p.stream, h, pos)
+	return h, h.conflict(want)
 }
 
-// mask writes how many of a stream's records are hidden beside the position of the first.
-func (l *Log) mask(stream string, h head, first uint64) error {
-	value := binary.BigEndian.AppendUint64(nil, first)
-	value = binary.BigEndian.AppendUint64(value, h.hidden)
-	if err := l.desk.open.batch.Set(streamKey(nil, stream, 0), value, nil); err != nil {
-		return fmt.Errorf("event log: %w", err)
-	}
-	h.group = l.desk.heads.open
-	l.desk.heads.put(stream, h)
-	return nil
-}
-
-// bury hides all of a stream's records for good and writes the last one.
-func (l *Log) bury(r *request) error {
-	p := &r.parts[0]
-	h, err := l.head(p.stream)
-	if err != nil {
-		return err
-	}
-	if err := h.conflict(p); err != nil {
-		return err
-	}
-	first := l.desk.last + 1
-	if h.next > 0 {
-		if h.pos > l.durable.Load() {
-			return errOpenGroup
-		}
-		if first, _, err = l.streamEntry(p.stream, 0); err != nil {
-			return err
-		}
-	}
-	if err := l.write(r, p); err != nil {
-		return err
-	}
-	if h, err = l.head(p.stream); err != nil {
-		return err
-	}
-	h.hidden = buried
-	return l.mask(p.stream, h, first)
+// mask hides a stream's revisions below one.
+func (l *Log) mask(h *head, hidden uint64) {
+	h.hidden, h.masked = hidden, true
+	g := l.desk.open
+	g.frames = appendFrame(g.frames, frameHide, func(b []byte) []byte { return append(le.AppendUint64(b, hidden), h.stream...) })
 }

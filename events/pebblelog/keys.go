@@ -8,14 +8,21 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// The keys of a log:
+// The keys of the engine. Positions and revisions in them have 8 bytes, big endian.
 //
 //	m/format                    the format's name
-//	e/<position>                record; position from 1, dense, 8 bytes, big endian
-//	s/<stream> 0x00 <revision>  position of the record, 8 bytes, big endian; revision likewise
-//	                            revision 0 may carry 8 bytes more: revisions below are hidden by Delete; all bits
-//	                            set: the stream has ended for good
-//	b/<sha256>                  staged blob: time of staging in microseconds, 8 bytes, big endian; then the bytes
+//	m/indexed                   the tip up to which the keys below tell of the segments; how many streams they have
+//	p/<position>                extent of the block that ends with this position
+//	s/<stream> 0x00 <revision>  0x01, then uvarints: how many revisions are hidden (all bits set: the stream has ended for
+//	                            good); the positions from this revision on, each less the one before
+//	b/<sha256>                  0x01, time of staging in microseconds, extent of the blob
+//
+// What formats 1 and 2 wrote stays. Their numbers have 8 bytes, big endian, and so begin with 0x00:
+//
+//	m/archived                  the last position of the tables that is in an archive
+//	e/<position>                record
+//	s/<stream> 0x00 <revision>  one position; on revision 0 maybe also how many revisions are hidden
+//	b/<sha256>                  time of staging, content
 //
 // Stream names hold no control characters, so that 0x00 ends them.
 const (
@@ -25,21 +32,65 @@ const (
 	streamsEnd   = "s0"
 	blobPrefix   = "b/"
 	blobsEnd     = "b0"
+	blockPrefix  = "p/"
+	blocksEnd    = "p0"
+	keysEnd      = "\xff\xff"
 )
 
 // buried stands for the number of hidden revisions in a stream that has ended for good.
 const buried = math.MaxUint64
 
+const format = "shardy event log 3"
+
 var (
+	olderFormats = []string{"shardy event log 1", "shardy event log 2"}
+
 	keyFormat   = []byte("m/format")
-	formatValue = []byte("shardy event log 1")
+	keyIndexed  = []byte("m/indexed")
+	keyArchived = []byte("m/archived")
 )
 
 const (
 	eventKeyLen = len(eventPrefix) + 8
 	blobKeyLen  = len(blobPrefix) + 32
-	blobHeader  = 8
+	extentSize  = 3 * 4
+	ofSegments  = 0x01 // begins a value of today's format
+	maxRun      = 256  // positions in one entry of a stream
 )
+
+// indexState is the value of keyIndexed.
+type indexState struct {
+	tip
+	streams uint64
+}
+
+func (s indexState) append(b []byte) []byte { return le.AppendUint64(s.tip.append(b), s.streams) }
+
+func parseIndexState(v []byte) (indexState, error) {
+	if len(v) != tipSize+8 {
+		return indexState{}, malformed("the state of the index", v)
+	}
+	return indexState{parseTip((*[tipSize]byte)(v)), le.Uint64(v[tipSize:])}, nil
+}
+
+func malformed(what string, v []byte) error {
+	return fmt.Errorf("%w: %s of %d bytes is malformed", events.ErrCorrupt, what, len(v))
+}
+
+func blockKey(b []byte, last uint64) []byte {
+	return binary.BigEndian.AppendUint64(append(b, blockPrefix...), last)
+}
+
+func appendExtent(b []byte, e extent) []byte {
+	return le.AppendUint32(le.AppendUint32(le.AppendUint32(b, e.segment), e.offset), e.size)
+}
+
+func parseExtent(v []byte) (extent, error) {
+	if len(v) != extentSize || le.Uint32(v[8:]) < frameHeader || le.Uint32(v[8:]) > maxFrame {
+		return extent{}, malformed("an extent", v)
+	}
+	return extent{address{le.Uint32(v), le.Uint32(v[4:])}, le.Uint32(v[8:])}, nil
+}
 
 func eventKey(b []byte, pos uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, eventPrefix...), pos)
@@ -51,8 +102,6 @@ func parseEventKey(k []byte) (uint64, error) {
 	}
 	return binary.BigEndian.Uint64(k[len(eventPrefix):]), nil
 }
-
-func streamKeyLen(stream string) int { return len(streamPrefix) + len(stream) + 1 + 8 }
 
 func streamKey(b []byte, stream string, rev uint64) []byte {
 	b = append(append(append(b, streamPrefix...), stream...), 0)
@@ -72,22 +121,72 @@ func parseStreamKey(k []byte) (stream []byte, rev uint64, err error) {
 	return k[len(streamPrefix):n], binary.BigEndian.Uint64(k[n+1:]), nil
 }
 
-// parseStreamValue returns a record's position and, on revision 0, how many revisions are hidden.
-func parseStreamValue(rev uint64, v []byte) (pos, hidden uint64, err error) {
-	switch {
-	case len(v) == 8:
-		return binary.BigEndian.Uint64(v), 0, nil
-	case len(v) == 16 && rev == 0:
-		return binary.BigEndian.Uint64(v), binary.BigEndian.Uint64(v[8:]), nil
+func appendRun(b []byte, hidden uint64, run []uint64) []byte {
+	b = binary.AppendUvarint(append(b, ofSegments), hidden)
+	var before uint64
+	for _, pos := range run {
+		b, before = binary.AppendUvarint(b, pos-before), pos
 	}
-	return 0, 0, fmt.Errorf("%w: stream entry of %d bytes", events.ErrCorrupt, len(v))
+	return b
+}
+
+// streamEntry is a key of a stream with its value.
+type streamEntry struct {
+	stream      []byte // a part of the key
+	rev, hidden uint64
+	run         []uint64 // positions from rev on; none where the entry only hides
+}
+
+func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
+	if e.stream, e.rev, err = parseStreamKey(k); err != nil {
+		return e, err
+	}
+	switch {
+	case len(v) > 1 && v[0] == ofSegments:
+	case len(v) == 16 && e.rev == 0:
+		e.hidden = binary.BigEndian.Uint64(v[8:])
+		fallthrough
+	case len(v) == 8:
+		e.run = []uint64{binary.BigEndian.Uint64(v)}
+		return e, nil
+	default:
+		return e, malformed("a stream's entry", v)
+	}
+	numbers := make([]uint64, 0, len(v)/2)
+	for rest := v[1:]; len(rest) > 0; {
+		x, n := binary.Uvarint(rest)
+		if n <= 0 {
+			return e, malformed("a stream's entry", v)
+		}
+		numbers, rest = append(numbers, x), rest[n:]
+	}
+	e.hidden, e.run = numbers[0], numbers[1:]
+	for i := 1; i < len(e.run); i++ {
+		e.run[i] += e.run[i-1]
+	}
+	return e, nil
 }
 
 func blobKey(b []byte, sum *[32]byte) []byte { return append(append(b, blobPrefix...), sum[:]...) }
 
-func parseBlobKey(k []byte) (sum [32]byte, err error) {
+func appendBlobValue(v []byte, b *blob) []byte {
+	return appendExtent(le.AppendUint64(append(v, ofSegments), uint64(b.micros)), b.extent)
+}
+
+// parseBlobEntry shares the bytes of a content that is inline.
+func parseBlobEntry(k, v []byte) (b blob, err error) {
 	if len(k) != blobKeyLen || string(k[:len(blobPrefix)]) != blobPrefix {
-		return sum, fmt.Errorf("%w: key %q is not a blob's", events.ErrCorrupt, k)
+		return b, fmt.Errorf("%w: key %q is not a blob's", events.ErrCorrupt, k)
 	}
-	return [32]byte(k[len(blobPrefix):]), nil
+	b.sum = [32]byte(k[len(blobPrefix):])
+	switch {
+	case len(v) > 8 && v[0] == ofSegments:
+		b.micros = int64(le.Uint64(v[1:]))
+		b.extent, err = parseExtent(v[1+8:])
+	case len(v) >= 8 && len(v) <= 8+events.MaxStagedBytes:
+		b.micros, b.inline = int64(binary.BigEndian.Uint64(v)), v[8:]
+	default:
+		err = malformed("a blob's entry", v)
+	}
+	return b, err
 }

@@ -109,10 +109,10 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-// TestStagedBlobsOutliveCacheAndProcess, also those that were never named.
-func TestStagedBlobsOutliveCacheAndProcess(t *testing.T) {
+// TestStagedBlobsOutliveTheProcess, also those that were never named.
+func TestStagedBlobsOutliveTheProcess(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
-	l := open(t, dir, Options{BlobCacheBytes: 10_000})
+	l := open(t, dir, Options{generationEntries: 10})
 	var sums [][32]byte
 	for i := range 200 {
 		data := fmt.Appendf(make([]byte, 500), "%d", i)
@@ -133,9 +133,6 @@ func TestStagedBlobsOutliveCacheAndProcess(t *testing.T) {
 		}
 	}
 	check()
-	if l.blobs.bytes > 5000 {
-		t.Errorf("the cache holds %d bytes", l.blobs.bytes)
-	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +175,6 @@ func TestUnstage(t *testing.T) {
 		if ok, err := l.Unstage(ctx, sum, time.Now().Add(-time.Hour)); ok || err != nil {
 			t.Fatalf("a young blob was removed: %v, %v", ok, err)
 		}
-		l.blobs.init(1000)
 		if _, err := l.Staged(ctx, sum); err != nil {
 			t.Fatal(err)
 		}
@@ -227,7 +223,7 @@ func TestAbandonedAppends(t *testing.T) {
 }
 
 func TestOptions(t *testing.T) {
-	for _, o := range []Options{{Linger: -1}, {Linger: time.Second}, {RecentBytes: -1}, {MemTableBytes: 2 << 30}} {
+	for _, o := range []Options{{Linger: -1}, {Linger: time.Second}, {BlockCacheBytes: -1}, {MemTableBytes: 2 << 30}} {
 		if l, err := Open(t.TempDir(), o); err == nil {
 			l.Close()
 			t.Errorf("%+v was taken", o)

@@ -3,6 +3,7 @@ package pebblelog
 import (
 	"crypto/sha256"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -12,6 +13,15 @@ import (
 var quiet = slog.New(slog.DiscardHandler)
 
 func sumOf(b []byte) [32]byte { return sha256.Sum256(b) }
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func isSegment(name string) bool { return strings.Contains(name, segmentSuffix) }
 
 // open opens a log that is expected to open.
 func open(t testing.TB, dir string, opts Options) *Log {
@@ -30,7 +40,7 @@ func TestContract(t *testing.T) {
 	for name, opts := range map[string]Options{
 		"defaults": {},
 		"nothing in memory": {
-			BlobCacheBytes: 1, RecentRecords: 1, RecentBytes: 1, HeadStreams: 1, groupEvents: 1, groupBytes: 1,
+			generationEntries: 1, segmentBytes: 16 << 10, groupEvents: 1, groupBytes: 1,
 		},
 		"lingering": {Linger: MaxLinger},
 	} {

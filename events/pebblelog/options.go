@@ -21,17 +21,10 @@ type Options struct {
 	// Default: 0, the commit only lets those go first who are ready to append. On disks that sync within 0.3 ms no
 	// linger was ever measured to gain anything over that, at 1 to 1,000 appenders; it is for slower disks.
 	Linger time.Duration
-	// HeadStreams is how many streams' last revisions are remembered (about 100 bytes each). Default: 131072.
-	HeadStreams int
-	// BlobCacheBytes bounds the staged blobs kept in memory for those who read them next. Default: 32 MiB.
-	BlobCacheBytes int
-	// BlockCacheBytes is the engine's read cache. Default: 64 MiB.
+	// BlockCacheBytes is the read cache of the index, its write buffers included. Default: 32 MiB.
 	BlockCacheBytes int64
-	// MemTableBytes is the engine's write buffer; up to three exist at a time, and the write-ahead logs on disk
-	// are up to four times as large. Default: 16 MiB.
+	// MemTableBytes is the write buffer of the index; up to three exist at a time. Default: 8 MiB.
 	MemTableBytes int
-	// RecentRecords and RecentBytes bound the records kept in memory for live tails. Default: 8192 and 8 MiB.
-	RecentRecords, RecentBytes int
 	// ArchiveAfter moves events that are older into archives now and then, many at a time. Default: 0, never.
 	ArchiveAfter time.Duration
 	// Logger hears of stalls, damage and the failure that stops the log. Default: slog.Default().
@@ -42,6 +35,8 @@ type Options struct {
 	archiveLeast uint64        // how many make an archive
 
 	groupEvents, groupBytes int // after which appenders wait for the next group
+	generationEntries       int // records, streams and blobs after which the engine is told of them
+	segmentBytes            int // after which a segment ends
 }
 
 // Validate refuses settings out of range.
@@ -52,8 +47,7 @@ func (o Options) Validate() error {
 	if o.ArchiveAfter < 0 {
 		return errors.New("event log: the age of events to archive must not be negative")
 	}
-	if o.HeadStreams < 0 || o.BlobCacheBytes < 0 || o.BlockCacheBytes < 0 || o.MemTableBytes < 0 ||
-		o.RecentRecords < 0 || o.RecentBytes < 0 {
+	if o.BlockCacheBytes < 0 || o.MemTableBytes < 0 {
 		return errors.New("event log: sizes must not be negative")
 	}
 	if o.MemTableBytes > 1<<30 {
@@ -63,16 +57,11 @@ func (o Options) Validate() error {
 }
 
 func (o Options) withDefaults() Options {
-	def(&o.HeadStreams, 128<<10)
-	o.HeadStreams = max(o.HeadStreams, 4*maxGroupEvents) // with fewer they would be dropped in each group
-	def(&o.BlobCacheBytes, 32<<20)
-	def(&o.BlockCacheBytes, 64<<20)
-	def(&o.MemTableBytes, 16<<20)
-	if o.fs == nil { // tests may go below
-		o.MemTableBytes = max(o.MemTableBytes, 4*maxGroupBytes) // a group must fit
-	}
-	def(&o.RecentRecords, 8<<10)
-	def(&o.RecentBytes, 8<<20)
+	def(&o.BlockCacheBytes, 32<<20)
+	def(&o.MemTableBytes, 8<<20)
+	o.MemTableBytes = max(o.MemTableBytes, 16<<10)
+	def(&o.generationEntries, 32<<10)
+	def(&o.segmentBytes, 64<<20)
 	def(&o.groupEvents, maxGroupEvents)
 	def(&o.groupBytes, maxGroupBytes)
 	def(&o.archiveEvery, time.Hour)
@@ -92,8 +81,8 @@ func def[T int | int64 | uint64 | time.Duration](v *T, d T) {
 	}
 }
 
-// pebble is the engine's part of the options: the newest format, Snappy above and Zstandard in the bottom level,
-// filters so that a stream's first append looks nowhere in vain.
+// pebble is the engine's part of the options. Keys are mostly hashes, which are not worth a slow compression; the filters are
+// for those of blobs.
 func (o Options) pebble(d *disk, cache *pebble.Cache) *pebble.Options {
 	po := &pebble.Options{
 		FS:                          d,
@@ -111,10 +100,10 @@ func (o Options) pebble(d *disk, cache *pebble.Cache) *pebble.Options {
 	}
 	po.WithFSDefaults() // watches the disk: without that the engine never tells of a slow one
 	for i := range po.Levels {
-		po.Levels[i].BlockSize = 16 << 10
+		po.Levels[i].BlockSize = 8 << 10
 		po.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 		po.Levels[i].FilterType = pebble.TableFilter
 	}
-	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionBalanced })
+	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
 	return po
 }

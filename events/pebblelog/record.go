@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// A record is kept under its position as
+// A record is encoded as
 //
 //	offset 0   version, 1 byte
 //	offset 1   flags, 1 byte: 1 = JSON
@@ -34,7 +35,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// appendRecord encodes all that the appender knows; seal adds what the committer decides.
+// appendRecord encodes all that the appender knows; seal adds what the log decides.
 func appendRecord(b []byte, stream string, d *events.Draft) []byte {
 	var head [offNames]byte
 	head[0] = recordVersion
@@ -60,10 +61,11 @@ func seal(b []byte, pos, rev uint64, micros int64) {
 }
 
 func checksum(b []byte, pos uint64) uint32 {
-	var p [8]byte
-	binary.BigEndian.PutUint64(p[:], pos)
-	sum := crc32.Update(0, castagnoli, p[:])
-	sum = crc32.Update(sum, castagnoli, b[:offSum])
+	sum := ^uint32(0)
+	for shift := 56; shift >= 0; shift -= 8 { // bytes handed to crc32 would be allocated
+		sum = castagnoli[byte(sum)^byte(pos>>shift)] ^ sum>>8
+	}
+	sum = crc32.Update(^sum, castagnoli, b[:offSum])
 	return crc32.Update(sum, castagnoli, b[offTime:])
 }
 
@@ -109,19 +111,16 @@ func damaged(pos uint64, what string) error {
 	return fmt.Errorf("%w: record at position %d %s", events.ErrCorrupt, pos, what)
 }
 
-// record makes a reader's own copy.
-func (r *raw) record(pos uint64, stream, typ string) events.Record {
-	own := make([]byte, len(r.meta)+len(r.data))
-	copy(own, r.meta)
-	copy(own[len(r.meta):], r.data)
-	return r.recordIn(own, pos, stream, typ)
+// detach gives metadata and data memory of their own.
+func (r *raw) detach() {
+	own := append(append(make([]byte, 0, len(r.meta)+len(r.data)), r.meta...), r.data...)
+	r.meta, r.data = own[:len(r.meta)], own[len(r.meta):]
 }
 
-// recordIn is the record with its metadata and data, which lie in own one after the other.
-func (r *raw) recordIn(own []byte, pos uint64, stream, typ string) events.Record {
-	n := len(r.meta)
+// record shares the bytes of metadata and data.
+func (r *raw) record(pos uint64, stream, typ string) events.Record {
 	return events.Record{
-		Draft:  events.Draft{ID: r.id, Type: typ, JSON: r.json, Meta: own[:n:n], Data: own[n:]},
+		Draft:  events.Draft{ID: r.id, Type: typ, JSON: r.json, Meta: slices.Clip(r.meta), Data: r.data},
 		Stream: stream, Rev: r.rev, Pos: events.Position(pos),
 		Time: time.UnixMicro(r.micros).UTC(),
 	}

@@ -3,6 +3,7 @@ package pebblelog
 import (
 	"bytes"
 	"errors"
+	"reflect"
 	"testing"
 	"time"
 
@@ -74,6 +75,9 @@ func FuzzKeys(f *testing.F) {
 	f.Add(eventKey(nil, 5))
 	f.Add(streamKey(nil, "job-1", 7))
 	f.Add(blobKey(nil, &[32]byte{1}))
+	f.Add(appendRun(nil, 1, []uint64{5, 900}))
+	f.Add(appendBlobValue(nil, &blob{extent: extent{firstGroup(1), 100}}))
+	f.Add(indexState{streams: 1}.append(nil))
 	f.Fuzz(func(t *testing.T, k []byte) {
 		if pos, err := parseEventKey(k); err == nil && !bytes.Equal(eventKey(nil, pos), k) {
 			t.Errorf("event key %q", k)
@@ -81,21 +85,27 @@ func FuzzKeys(f *testing.F) {
 		if stream, rev, err := parseStreamKey(k); err == nil && !bytes.Equal(streamKey(nil, string(stream), rev), k) {
 			t.Errorf("stream key %q", k)
 		}
-		if sum, err := parseBlobKey(k); err == nil && !bytes.Equal(blobKey(nil, &sum), k) {
+		if b, err := parseBlobEntry(k, make([]byte, 8)); err == nil && !bytes.Equal(blobKey(nil, &b.sum), k) {
 			t.Errorf("blob key %q", k)
 		}
-		if _, hidden, err := parseStreamValue(1, k); err == nil && hidden != 0 {
-			t.Errorf("value %q hides", k)
+		key := streamKey(nil, "s", 0)
+		if e, err := parseStreamEntry(key, k); err == nil {
+			if again, err := parseStreamEntry(key, appendRun(nil, e.hidden, e.run)); err != nil || !reflect.DeepEqual(again, e) {
+				t.Errorf("entry %+v became %+v, %v", e, again, err)
+			}
 		}
-		if _, data, err := parseBlob(k); err == nil && len(data) != len(k)-blobHeader {
+		if b, err := parseBlobEntry(blobKey(nil, &[32]byte{}), k); err == nil && len(b.inline) != len(k)-8 && !bytes.Equal(appendBlobValue(nil, &b), k) {
 			t.Errorf("blob %q", k)
+		}
+		if s, err := parseIndexState(k); err == nil && !bytes.Equal(s.append(nil), k) {
+			t.Errorf("state %q", k)
 		}
 	})
 }
 
 // TestStreamsAreNotMixedUp: names that are prefixes of each other, or that look like keys, keep apart.
 func TestStreamsAreNotMixedUp(t *testing.T) {
-	l := open(t, t.TempDir(), Options{HeadStreams: 1})
+	l := open(t, t.TempDir(), Options{generationEntries: 1})
 	defer l.Close()
 	streams := []string{"a", "a-", "a-0", "aa", "s/a", "a/", "é", "a b", "~"}
 	for round := range 3 {

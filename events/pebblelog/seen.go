@@ -1,123 +1,113 @@
 package pebblelog
 
 import (
-	"bytes"
 	"hash/maphash"
 	"math/bits"
 	"sync/atomic"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
-// seen tells of most streams that never existed that they never did, without asking the engine: three of four appends
+// seen tells of most streams that never existed that they never did, without asking the engine: three of seven appends
 // of a short-lived job begin a stream. It is a set of filters that never miss a member (Bloom filters): the streams of
 // this process, and those that the log held when it was opened, which are read in the background.
 type seen struct {
 	seed  maphash.Seed
-	fresh sieve                 // streams looked at since the log was opened; owned by the committer
+	fresh sieve                 // streams looked at since the log was opened; guarded by the desk's lock
 	older atomic.Pointer[sieve] // streams of before; nil until all have been read
 }
 
 func (s *seen) init() { s.seed = maphash.MakeSeed() }
 
-// never reports that a stream does not exist. It may fail to know, and is then false.
-func (s *seen) never(stream string) bool {
-	older := s.older.Load()
-	if older == nil {
-		return false
-	}
-	h := maphash.String(s.seed, stream)
-	return !older.has(h) && !s.fresh.has(h)
+// add notes a stream, and reports whether it may have been there before.
+func (s *seen) add(stream string) bool {
+	h, older := maphash.String(s.seed, stream), s.older.Load()
+	return older != nil && older.has(h) || s.fresh.add(h) || older == nil
 }
 
-func (s *seen) add(stream string) { s.fresh.add(maphash.String(s.seed, stream)) }
-
-// learn reads the streams that are in the log. It runs in a goroutine of its own, which ends with the log.
-func (l *Log) learn(it *pebble.Iterator) {
+// learn reads the streams that are in the engine, about so many. It runs in a goroutine of its own, which ends with the log.
+func (l *Log) learn(streams uint64) {
 	defer l.calls.Done()
-	defer it.Close()
 	older := new(sieve)
-	var last []byte
-	for ok := it.First(); ok; ok = it.Next() {
-		stream, rev, err := parseStreamKey(it.Key())
-		if err != nil {
-			return // damage: whoever needs the stream reports it
-		}
-		if rev&1023 == 0 && l.isClosed() {
-			return
-		}
-		if !bytes.Equal(stream, last) {
+	older.grow(int(min(streams, maxSieve)))
+	err := eachKey(l.db, streamPrefix, streamsEnd, func(k, _ []byte) error {
+		stream, rev, err := parseStreamKey(k)
+		if err == nil && rev == 0 {
 			older.add(maphash.Bytes(l.desk.seen.seed, stream))
-			last = append(last[:0], stream...)
 		}
-	}
-	if it.Error() == nil {
+		if l.isClosed() {
+			return errLeft
+		}
+		return err
+	})
+	if err == nil { // whoever needs a damaged stream reports it
 		l.desk.seen.older.Store(older)
 	}
 }
 
-func (l *Log) isClosed() bool {
-	select {
-	case <-l.done:
-		return true
-	default:
-		return false
-	}
-}
-
-// sieve is a set of hashes that grows by layers, each twice as large as the one before. At most about 64 MiB, which is
-// enough for 50 million members; when it is full it claims to have everything.
+// sieve is a set of hashes that grows by layers. A member's bits lie in one cache line of a layer (Putze, Sanders and
+// Singler, 2007). When it is full it claims to have everything.
 type sieve struct {
-	layers [][]uint64 // bits
-	room   int        // members that the last layer still takes
+	layers [][]line
+	size   int // members that all layers take
+	room   int // members that the last layer still takes
 	full   bool
 }
 
+type line [8]uint64
+
 const (
-	sieveBits   = 10 // per member; with six probes one stranger in a hundred passes
-	sieveProbes = 6
-	firstSieve  = 1 << 16 // members of the first layer
-	sieveLayers = 10
+	lineMembers = 42 // 12 bits each: one stranger in 200 passes a layer
+	firstSieve  = 1 << 18
+	maxSieve    = 1 << 26 // members; 100 MB
 )
 
-func (s *sieve) has(h uint64) bool {
-	if s.full {
-		return true
+// pattern is a bit in each word of a line.
+func pattern(h uint64) (p line) {
+	h = (h ^ h>>32) * 0x9e3779b97f4a7c15
+	for i := range p {
+		p[i], h = 1<<(h>>58), h<<6
 	}
+	return p
+}
+
+func lineOf(layer []line, h uint64) *line {
+	at, _ := bits.Mul64(h, uint64(len(layer)))
+	return &layer[at]
+}
+
+func (s *sieve) has(h uint64) bool {
+	p := pattern(h)
 	for _, layer := range s.layers {
-		if probe(layer, h, func(word *uint64, bit uint64) bool { return *word&bit != 0 }) {
+		var missing uint64
+		for i, word := range lineOf(layer, h) {
+			missing |= p[i] &^ word
+		}
+		if missing == 0 {
 			return true
 		}
+	}
+	return s.full
+}
+
+// add reports whether the sieve had the hash.
+func (s *sieve) add(h uint64) bool {
+	if s.has(h) {
+		return true
+	}
+	if s.room == 0 && s.size >= maxSieve {
+		s.layers, s.full = nil, true
+		return false
+	}
+	if s.room == 0 {
+		s.grow(min(max(2*s.size, firstSieve), maxSieve-s.size))
+	}
+	s.room--
+	l := lineOf(s.layers[len(s.layers)-1], h)
+	for i, bit := range pattern(h) {
+		l[i] |= bit
 	}
 	return false
 }
 
-func (s *sieve) add(h uint64) {
-	if s.has(h) {
-		return
-	}
-	if s.room == 0 {
-		n := len(s.layers)
-		if n == sieveLayers {
-			s.layers, s.full = nil, true
-			return
-		}
-		s.room = firstSieve << n
-		s.layers = append(s.layers, make([]uint64, s.room*sieveBits/64))
-	}
-	s.room--
-	probe(s.layers[len(s.layers)-1], h, func(word *uint64, bit uint64) bool { *word |= bit; return true })
-}
-
-// probe visits the bits of a hash until one visit says no (double hashing: Kirsch and Mitzenmacher, 2006).
-func probe(layer []uint64, h uint64, visit func(word *uint64, bit uint64) bool) bool {
-	step := h>>32 | 1
-	for range sieveProbes {
-		at, _ := bits.Mul64(h, uint64(len(layer)*64))
-		if !visit(&layer[at/64], 1<<(at%64)) {
-			return false
-		}
-		h += step * 0x9e3779b97f4a7c15
-	}
-	return true
+func (s *sieve) grow(members int) {
+	s.layers, s.size, s.room = append(s.layers, make([]line, 1+members/lineMembers)), s.size+members, members
 }

@@ -24,16 +24,16 @@ func TestSieve(t *testing.T) {
 	var s seen
 	s.init()
 	s.older.Store(new(sieve))
-	const n = 3 * firstSieve // three layers
+	const n = firstSieve + 1000 // two layers
 	for i := range n {
 		s.add(fmt.Sprint("member-", i))
 	}
 	strangers := 0
 	for i := range n {
-		if s.never(fmt.Sprint("member-", i)) {
+		if !s.add(fmt.Sprint("member-", i)) {
 			t.Fatalf("member %d never existed", i)
 		}
-		if !s.never(fmt.Sprint("stranger-", i)) {
+		if s.add(fmt.Sprint("stranger-", i)) {
 			strangers++
 		}
 	}
@@ -51,7 +51,7 @@ func TestSeenAcrossReopening(t *testing.T) {
 	dir := t.TempDir()
 	const streams = 300
 	for round := range 3 {
-		l, err := Open(dir, Options{HeadStreams: 16})
+		l, err := Open(dir, Options{generationEntries: 16})
 		if err != nil {
 			t.Fatal(err)
 		}

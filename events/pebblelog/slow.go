@@ -6,9 +6,11 @@ import (
 	"time"
 )
 
-// slowCommit is how long a group may take to become durable before the log says that its disk is slow. What hangs is
-// told of by the engine while it does, after 5 s.
+// slowCommit is how long a group may take to become durable before the log says that its disk is slow.
 const slowCommit = time.Second
+
+// stuckWrite is after how long a write that hangs is told of while it does.
+const stuckWrite = 5 * time.Second
 
 // slowPause lies between two complaints, so that a disk that stays slow does not fill the log with them.
 const slowPause = time.Minute

@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// slowFS delays every sync of a write-ahead log.
+// slowFS delays every sync of a segment.
 type slowFS struct {
 	vfs.FS
 	delay *atomic.Int64
@@ -28,7 +28,7 @@ func (s slowFS) Unwrap() vfs.FS { return s.FS }
 
 func (s slowFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := s.FS.Create(name, c)
-	if err == nil && isWAL(name) {
+	if err == nil && isSegment(name) {
 		f = &slowFile{f, s.delay}
 	}
 	return f, err

@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -15,7 +17,7 @@ import (
 
 // TestStagedBlobs outlive flushes and compactions, are copied, and go when they are removed.
 func TestStagedBlobs(t *testing.T) {
-	l := open(t, t.TempDir(), Options{BlobCacheBytes: 1000})
+	l := open(t, t.TempDir(), Options{generationEntries: 10})
 	defer l.Close()
 	ctx := t.Context()
 	compact := func() {
@@ -71,5 +73,39 @@ func TestStagedBlobs(t *testing.T) {
 	compact()
 	for sum, err := range l.StagedBefore(ctx, time.Now().Add(time.Hour)) {
 		t.Fatalf("%x is still there, %v", sum, err)
+	}
+}
+
+// TestReclaim: a removed blob is in no file of the log any more, and a backup that shared the file still has it.
+func TestReclaim(t *testing.T) {
+	dir, ctx := t.TempDir(), t.Context()
+	l := open(t, dir, Options{generationEntries: 1})
+	defer l.Close()
+	dice := rand.New(rand.NewPCG(1, 1))
+	removed, large, small := make([]byte, 40_000), make([]byte, 40_000), make([]byte, 400)
+	for _, data := range [][]byte{removed, large, small} {
+		noise(dice, data)
+		for range 5 {
+			must(t, errors.Join(l.Stage(ctx, sumOf(data), data), l.Synced(ctx)))
+			<-l.desk.old.indexed
+		}
+	}
+	copies := func(dir string, data []byte) int {
+		segment, err := os.ReadFile(filepath.Join(dir, segmentDir, segmentName(1)))
+		must(t, err)
+		return bytes.Count(segment, data[:16])
+	}
+	if a, b := copies(dir, large), copies(dir, small); a != 1 || b != 5 {
+		t.Errorf("a large blob was written %d times, a small one %d times", a, b)
+	}
+	backup := filepath.Join(t.TempDir(), "copy")
+	must(t, errors.Join(l.roll(ctx), l.Backup(ctx, backup)))
+	_, err := l.Unstage(ctx, sumOf(removed), time.Now().Add(time.Hour))
+	must(t, errors.Join(err, l.Reclaim(ctx), l.Close()))
+	if got := [...]int{copies(dir, removed), copies(dir, large), copies(dir, small), copies(backup, removed)}; got != [...]int{0, 1, 1, 1} {
+		t.Errorf("copies of the removed, the large and the small blob, and of the removed one in the backup: %v", got)
+	}
+	if rep, err := Fsck(dir); err != nil || rep.Blobs != 2 {
+		t.Errorf("%+v, %v", rep, err)
 	}
 }

@@ -1,0 +1,158 @@
+package pebblelog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+// Open opens the log in a folder and makes it when it is not there. It fails with ErrLocked, ErrFormat, ErrArchive or
+// events.ErrCorrupt.
+func Open(dir string, opts Options) (*Log, error) {
+	if err := opts.Validate(); err != nil {
+		return nil, err
+	}
+	l, err := load(dir, opts.withDefaults(), false)
+	if err != nil {
+		return nil, err
+	}
+	l.writer = segmentWriter{segments: l.segments, limit: uint32(l.opts.segmentBytes), tip: l.desk.tip}
+	l.writer.fs, l.watch = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.stuck)
+	l.calls.Add(1)
+	go l.learn(l.indexed.streams)
+	go l.commit()
+	go l.abandon()
+	if opts.ArchiveAfter > 0 {
+		l.calls.Add(1)
+		go l.keepArchiving()
+	}
+	return l, nil
+}
+
+// load opens a log as far as reading needs it.
+func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
+	l := &Log{
+		dir: dir, disk: newDisk(opts.fs, opts.Logger), log: opts.Logger, opts: opts,
+		committer: make(chan struct{}), done: make(chan struct{}),
+	}
+	if l.db, l.lock, err = openDB(dir, opts, l.disk, readOnly); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, l.closeFiles(), l.lock.Close())
+		}
+	}()
+	if err := l.checkFormat(readOnly); err != nil {
+		return nil, err
+	}
+	archives, err := listArchives(opts.fs, l.archiveDir())
+	if err != nil {
+		return nil, err
+	}
+	if l.tables, err = openTables(l.db, archives, opts); err != nil {
+		return nil, err
+	}
+	if l.segments, err = findSegments(opts.fs, dir, archives); err != nil {
+		return nil, err
+	}
+	l.indexed.last = l.tables.last
+	state, err := get(l.db, keyIndexed)
+	if state != nil {
+		l.indexed, err = parseIndexState(state)
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.blocks.after = l.indexed.last
+	l.desk.init(l.indexed.tip)
+	return l, l.recover(readOnly)
+}
+
+func (l *Log) closeFiles() (err error) {
+	if l.segments != nil {
+		l.segments.close()
+	}
+	if l.tables != nil {
+		err = l.tables.close()
+	}
+	return errors.Join(err, l.db.Close())
+}
+
+// openDB locks the folder and opens the engine.
+func openDB(dir string, opts Options, d *disk, readOnly bool) (*pebble.DB, *pebble.Lock, error) {
+	if !readOnly {
+		if err := d.MkdirAll(dir, 0o700); err != nil {
+			return nil, nil, fmt.Errorf("event log: %w", err)
+		}
+	}
+	lock, err := pebble.LockDirectory(dir, d)
+	if err != nil {
+		if _, serr := d.Stat(dir); serr != nil {
+			return nil, nil, fmt.Errorf("event log: %w", serr)
+		}
+		return nil, nil, fmt.Errorf("%w: %s: %w", ErrLocked, dir, err)
+	}
+	cache := pebble.NewCache(opts.BlockCacheBytes)
+	defer cache.Unref()
+	po := opts.pebble(d, cache)
+	po.Lock = lock
+	po.ReadOnly = readOnly
+	po.ErrorIfNotExists = readOnly
+	db, err := pebble.Open(dir, po)
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("event log: %w", typed(err)), lock.Close())
+	}
+	if err := d.cause(); err != nil && !readOnly { // the engine did not see that a journal failed
+		return nil, nil, errors.Join(fmt.Errorf("%w: %w", events.ErrUnavailable, err), db.Close(), lock.Close())
+	}
+	return db, lock, nil
+}
+
+// checkFormat refuses what is no log that this program knows, and marks an empty engine as one.
+func (l *Log) checkFormat(readOnly bool) error {
+	v, err := get(l.db, keyFormat)
+	l.upgraded = string(v) == format
+	switch {
+	case err != nil:
+		return err
+	case l.upgraded || slices.Contains(olderFormats, string(v)):
+		return nil
+	case readOnly:
+		return ErrFormat
+	}
+	if err := eachKey(l.db, "", keysEnd, func(_, _ []byte) error { return ErrFormat }); err != nil {
+		return err
+	}
+	return l.upgrade()
+}
+
+// upgrade marks the log as one of today's format, which older programs refuse. A log that is only read stays as it is.
+func (l *Log) upgrade() error {
+	if l.upgraded {
+		return nil
+	}
+	l.upgraded = true
+	if err := l.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
+		return fmt.Errorf("event log: %w", err)
+	}
+	return l.disk.cause()
+}
+
+// get returns a copy of a key's value, or nil.
+func get(db *pebble.DB, key []byte) ([]byte, error) {
+	v, closer, err := db.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("event log: %w", typed(err))
+	}
+	defer closer.Close()
+	return append([]byte{}, v...), nil
+}

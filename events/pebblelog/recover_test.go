@@ -1,0 +1,250 @@
+package pebblelog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/memlog"
+)
+
+// unindexedLog returns a segment with one group for each of three events, and where these end.
+func unindexedLog(t *testing.T) (segment []byte, ends []int) {
+	l := open(t, t.TempDir(), Options{})
+	defer l.Close()
+	for range 3 {
+		_, err := l.Append(t.Context(), "s", events.Any, eventstest.Draft("A"))
+		must(t, err)
+		ends = append(ends, int(l.tip().end.offset))
+	}
+	segment, err := os.ReadFile(l.segments.path(1))
+	must(t, err)
+	return segment[:ends[2]], ends
+}
+
+// withSegment is a disk with a log that has this segment and no index.
+func withSegment(t *testing.T, segment []byte) vfs.FS {
+	fs := vfs.NewMem()
+	must(t, fs.MkdirAll("log/segments", 0o700))
+	f, err := fs.Create("log/segments/"+segmentName(1), vfs.WriteCategoryUnspecified)
+	must(t, err)
+	_, err = f.WriteAt(segment, 0)
+	must(t, errors.Join(err, f.Close()))
+	return fs
+}
+
+func flipped(b []byte, at int) []byte {
+	b = bytes.Clone(b)
+	b[at] ^= 0x10
+	return b
+}
+
+// TestATornGroupIsDropped, whichever of its bytes did not reach the disk, and the log goes on behind the one before.
+func TestATornGroupIsDropped(t *testing.T) {
+	segment, ends := unindexedLog(t)
+	for at := ends[1]; at < ends[2]; at += 3 {
+		for _, torn := range [][]byte{segment[:at], flipped(segment, at)} {
+			fs := withSegment(t, torn)
+			l := open(t, "log", Options{fs: fs})
+			got, err := l.Append(t.Context(), "s", events.At(1), eventstest.Draft("B"))
+			must(t, errors.Join(err, l.Close()))
+			if rep, err := fsck("log", fs); err != nil || rep.Events != 3 || got.Pos != 3 {
+				t.Fatalf("torn at %d: appended at %d; %+v, %v", at, got.Pos, rep, err)
+			}
+		}
+	}
+}
+
+// TestDamageIsNotTakenForATornGroup: acknowledged events would be dropped without a word.
+func TestDamageIsNotTakenForATornGroup(t *testing.T) {
+	segment, ends := unindexedLog(t)
+	for at := range ends[1] {
+		if _, err := Open("log", Options{Logger: quiet, fs: withSegment(t, flipped(segment, at))}); !errors.Is(err, events.ErrCorrupt) {
+			t.Fatalf("byte %d changed: %v", at, err)
+		}
+	}
+}
+
+func TestALostEndIsRefused(t *testing.T) {
+	for what, harm := range map[string]func(string) error{"removed": os.Remove, "cut": func(name string) error { return os.Truncate(name, 100) }} {
+		dir, _ := sample(t)
+		must(t, harm(filepath.Join(dir, segmentDir, segmentName(1))))
+		if _, err := Open(dir, Options{Logger: quiet}); !errors.Is(err, events.ErrCorrupt) || !strings.Contains(err.Error(), segmentName(1)) {
+			t.Errorf("last segment %s: %v", what, err)
+		}
+	}
+}
+
+// TestAgainstALogInMemory does the same to both. This one has tiny segments and generations, and meanwhile loses power, loses
+// its index, is archived, swept and restored from backups.
+func TestAgainstALogInMemory(t *testing.T) {
+	for seed := range uint64(8) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			w := &twins{t: t, dice: rand.New(rand.NewPCG(seed, 1)), fs: vfs.NewCrashableMem(), dir: "log", model: memlog.New()}
+			w.open()
+			for range 300 {
+				w.change()
+				if w.dice.IntN(8) == 0 {
+					w.upset()
+					w.compare()
+				}
+			}
+			must(t, errors.Join(w.log.Close(), w.model.Close()))
+		})
+	}
+}
+
+type twins struct {
+	t     *testing.T
+	dice  *rand.Rand
+	fs    *vfs.MemFS
+	dir   string
+	log   *Log
+	model *memlog.Log
+}
+
+const twinNames = 9 // of streams, and of blobs
+
+func twinBlob(n int) []byte { return bytes.Repeat([]byte{byte(n)}, n*1000) }
+
+func (w *twins) open() {
+	w.log = open(w.t, w.dir, Options{fs: w.fs, segmentBytes: 2000, generationEntries: 1 + w.dice.IntN(40)})
+}
+
+type wholeLog interface {
+	events.Log
+	events.Stager
+	events.Tombstoner
+	Unstage(context.Context, [32]byte, time.Time) (bool, error)
+}
+
+// both holds the answers of the two logs against each other.
+func (w *twins) both(call func(wholeLog) (any, error)) {
+	w.t.Helper()
+	got, err := call(w.log)
+	want, wantErr := call(w.model)
+	if !reflect.DeepEqual(got, want) || (err == nil) != (wantErr == nil) || errors.Is(err, events.ErrCorrupt) {
+		w.t.Fatalf("got %v, %v\nwant %v, %v", got, err, want, wantErr)
+	}
+}
+
+func (w *twins) change() {
+	ctx, n, what := w.t.Context(), w.dice.IntN(twinNames), w.dice.IntN(100)
+	stream, blob := fmt.Sprint("s", n), twinBlob(n)
+	evs := make([]events.Draft, 1+what%3)
+	if what == 99 {
+		evs = make([]events.Draft, maxRun+n)
+	}
+	for i := range evs {
+		evs[i] = eventstest.Draft("A")
+	}
+	w.both(func(l wholeLog) (any, error) {
+		switch {
+		case what < 1:
+			return l.Tombstone(ctx, stream, events.Any, evs[0])
+		case what < 6:
+			return nil, l.Delete(ctx, stream, events.Any)
+		case what < 16:
+			return l.Unstage(ctx, sumOf(blob), time.Now().Add(time.Hour))
+		case what < 40:
+			return nil, l.Stage(ctx, sumOf(blob), blob)
+		}
+		return l.Append(ctx, stream, events.Any, evs...)
+	})
+}
+
+func (w *twins) upset() {
+	t, ctx := w.t, w.t.Context()
+	must(t, w.log.Synced(ctx))
+	what := w.dice.IntN(6)
+	switch what {
+	case 0:
+		_, err := w.log.Archive(ctx, time.Now().Add(time.Hour))
+		must(t, err)
+		return
+	case 1:
+		must(t, w.log.Reclaim(ctx))
+		return
+	case 2:
+		w.dir += "+"
+		must(t, w.log.Backup(ctx, w.dir))
+	}
+	w.fs = w.fs.CrashClone(vfs.CrashCloneCfg{})
+	must(t, w.log.Close())
+	_, err := fsck(w.dir, w.fs)
+	must(t, err)
+	if what == 3 {
+		names, err := w.fs.List(w.dir)
+		must(t, err)
+		for _, name := range names {
+			if name != segmentDir && name != archiveDir {
+				must(t, w.fs.Remove(filepath.Join(w.dir, name)))
+			}
+		}
+	}
+	w.open()
+}
+
+func (w *twins) compare() {
+	ctx := w.t.Context()
+	list := func(records iter.Seq2[events.Record, error]) (all []string, _ error) {
+		for r, err := range records {
+			if err != nil {
+				return all, err
+			}
+			all = append(all, fmt.Sprint(r.Pos, r.Stream, r.Rev, r.ID, string(r.Data)))
+		}
+		return all, nil
+	}
+	w.both(func(l wholeLog) (any, error) { return list(l.ReadAll(ctx, 0, events.Filter{})) })
+	for n := range twinNames {
+		span := events.Span{From: w.dice.Uint64N(20), Limit: w.dice.IntN(3) * 7, Back: w.dice.IntN(2) == 0}
+		w.both(func(l wholeLog) (any, error) { return list(l.Read(ctx, fmt.Sprint("s", n), span)) })
+		w.both(func(l wholeLog) (any, error) {
+			data, err := l.Staged(ctx, sumOf(twinBlob(n)))
+			return string(data), err
+		})
+	}
+}
+
+func FuzzFrames(f *testing.F) {
+	var g group
+	g.addRecord("s", &events.Draft{ID: events.ID{1}, Type: "T"}, 1, 0, 1)
+	f.Add(byte(frameBlock), appendPacked(le.AppendUint64(nil, 1), g.records))
+	f.Add(byte(frameBlob), appendPacked(make([]byte, blobFront), []byte("content")))
+	f.Add(byte(frameHide), []byte("12345678s"))
+	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
+		at := firstGroup(1)
+		b := appendFrame(nil, kind, func(b []byte) []byte { return append(b, body...) })
+		sealFrames(b, 7, at.offset)
+		if _, err := parseFrame(b, 7, at.plus(1)); err == nil || hasLaterGroup(body, 7, at) {
+			t.Fatal("bytes pass for a frame at a place that they were not written to")
+		}
+		frame, err := parseFrame(b, 7, at)
+		if err == nil && kind == frameBlob {
+			_, err = frame.content()
+		}
+		if err == nil {
+			l := new(Log)
+			l.desk.init(tip{})
+			l.desk.seen.older.Store(new(sieve))
+			err = l.replay(frame)
+		}
+		if err != nil && !errors.Is(err, events.ErrCorrupt) {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,261 @@
+package pebblelog
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+const (
+	segmentDir    = "segments"
+	segmentSuffix = ".seg"
+	unfinished    = ".new" // ends the name of a file or folder until it is whole
+
+	maxOpenSegments = 64 // beside those that are being read
+)
+
+func segmentName(n uint32) string { return fmt.Sprintf("%010d%s", n, segmentSuffix) }
+
+// segments finds and reads the files that hold records and blobs, in the log's folder and in its archives.
+type segments struct {
+	fs      vfs.FS
+	dir     string    // of those that are in no archive
+	buffers sync.Pool // of *[]byte
+
+	mu      sync.Mutex        // guards what follows
+	folders map[uint32]string // of every segment
+	open    map[uint32]*segment
+}
+
+// segment is a file that is open for reading.
+type segment struct {
+	file   vfs.File
+	salt   uint32
+	before tip
+	users  int // readers, and segments.open; guarded by segments.mu
+}
+
+// findSegments lists the segments of a log. One that is in an archive is read there.
+func findSegments(disk vfs.FS, dir string, archives []archive) (*segments, error) {
+	s := &segments{fs: disk, dir: filepath.Join(dir, segmentDir), folders: map[uint32]string{}, open: map[uint32]*segment{}}
+	s.buffers.New = func() any { return new([]byte) }
+	folders := []string{s.dir}
+	for _, a := range archives {
+		folders = append(folders, a.dir)
+	}
+	for _, folder := range folders {
+		numbers, err := s.list(folder)
+		if err != nil {
+			return nil, fmt.Errorf("event log: %w", err)
+		}
+		for _, n := range numbers {
+			s.folders[n] = folder
+		}
+	}
+	return s, nil
+}
+
+// list returns the numbers of the segments in a folder, in order.
+func (s *segments) list(folder string) (numbers []uint32, err error) {
+	names, err := s.fs.List(folder)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, name := range names {
+		n, err := strconv.ParseUint(strings.TrimSuffix(name, segmentSuffix), 10, 32)
+		if err == nil && n > 0 && segmentName(uint32(n)) == name {
+			numbers = append(numbers, uint32(n))
+		}
+	}
+	slices.Sort(numbers)
+	return numbers, nil
+}
+
+// folder is where a segment lies; empty: nowhere.
+func (s *segments) folder(n uint32) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.folders[n]
+}
+
+func (s *segments) path(n uint32) string { return filepath.Join(s.folder(n), segmentName(n)) }
+
+// put notes a segment that is new, has moved, or was replaced.
+func (s *segments) put(n uint32, folder string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.folders[n] = folder
+	s.evict(n)
+}
+
+// evict must be called with the lock held, like leave.
+func (s *segments) evict(n uint32) {
+	if seg := s.open[n]; seg != nil {
+		delete(s.open, n)
+		seg.leave()
+	}
+}
+
+func (seg *segment) leave() {
+	if seg.users--; seg.users == 0 {
+		_ = seg.file.Close() // nothing was written through it
+	}
+}
+
+func (s *segments) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n := range s.open {
+		s.evict(n)
+	}
+}
+
+// acquire returns an open segment, which the caller releases. Files are opened without the lock: an archive may be slow.
+func (s *segments) acquire(n uint32) (*segment, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.open[n] == nil {
+		folder := s.folders[n]
+		s.mu.Unlock()
+		seg, err := openSegment(s.fs, folder, n)
+		s.mu.Lock()
+		if s.folders[n] != folder || s.open[n] != nil { // it has moved, or somebody was faster
+			if err == nil {
+				seg.leave()
+			}
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		for other := range s.open {
+			if len(s.open) >= maxOpenSegments {
+				s.evict(other)
+			}
+		}
+		s.open[n] = seg
+	}
+	s.open[n].users++
+	return s.open[n], nil
+}
+
+func (s *segments) release(seg *segment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	seg.leave()
+}
+
+func openSegment(disk vfs.FS, folder string, n uint32) (*segment, error) {
+	at := address{segment: n}
+	if folder == "" {
+		return nil, at.damaged("is missing")
+	}
+	file, err := disk.Open(filepath.Join(folder, segmentName(n)))
+	if err != nil {
+		return nil, fmt.Errorf("event log: %w", err)
+	}
+	seg := &segment{file: file, users: 1}
+	f, err := seg.frame(at, make([]byte, beginSize))
+	if err == nil && f.kind == frameBegin {
+		seg.salt, seg.before = le.Uint32(f.body), parseTip((*[tipSize]byte)(f.body[4:]))
+	}
+	if err == nil && (f.kind != frameBegin || seg.before.end.segment != n-1) {
+		err = at.damaged("begins like another one")
+	}
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return seg, nil
+}
+
+// frame reads a frame that is as long as buf.
+func (seg *segment) frame(at address, buf []byte) (frame, error) {
+	n, err := seg.file.ReadAt(buf, int64(at.offset))
+	if err != nil && !errors.Is(err, io.EOF) {
+		return frame{}, fmt.Errorf("event log: %w", err)
+	}
+	return parseFrame(buf[:n], seg.salt, at)
+}
+
+// scan shows the frames from an address up to an offset, or up to the first error. A body is good until each returns.
+func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
+	in := bufio.NewReaderSize(seg.from(at), 256<<10)
+	var buf []byte
+	for at.offset < end {
+		size := frameHeader
+		header, err := in.Peek(frameHeader)
+		if err == nil {
+			size = frameSize(header)
+		} else if !errors.Is(err, io.EOF) {
+			return fmt.Errorf("event log: %w", err)
+		}
+		buf = slices.Grow(buf[:0], size)
+		n, err := io.ReadFull(in, buf[:size])
+		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return fmt.Errorf("event log: %w", err)
+		}
+		f, err := parseFrame(buf[:n], seg.salt, at)
+		if err != nil {
+			return err
+		}
+		if err := each(f); err != nil {
+			return err
+		}
+		at = at.plus(n)
+	}
+	return nil
+}
+
+func (seg *segment) from(at address) io.Reader {
+	return io.NewSectionReader(seg.file, int64(at.offset), math.MaxUint32)
+}
+
+// scan shows the frames between two addresses of one segment.
+func (s *segments) scan(from, end address, each func(frame) error) error {
+	seg, err := s.acquire(from.segment)
+	if err != nil {
+		return err
+	}
+	defer s.release(seg)
+	return seg.scan(from, end.offset, each)
+}
+
+// firstGroup is where the groups of a segment begin.
+func firstGroup(segment uint32) address { return address{segment, beginSize} }
+
+// after is the tip of the log at the end of a segment that is not the last: the next one says so.
+func (s *segments) after(n uint32) (tip, error) {
+	seg, err := s.acquire(n + 1)
+	if err != nil {
+		return tip{}, err
+	}
+	defer s.release(seg)
+	return seg.before, nil
+}
+
+// readFrame returns what decode makes of a frame. decode MUST NOT keep the body.
+func readFrame[T any](s *segments, at extent, decode func(frame) (T, error)) (none T, err error) {
+	seg, err := s.acquire(at.segment)
+	if err != nil {
+		return none, err
+	}
+	defer s.release(seg)
+	buf := s.buffers.Get().(*[]byte)
+	defer s.buffers.Put(buf)
+	*buf = slices.Grow((*buf)[:0], int(at.size))
+	f, err := seg.frame(at.address, (*buf)[:at.size])
+	if err != nil {
+		return none, err
+	}
+	return decode(f)
+}

@@ -1,0 +1,204 @@
+package pebblelog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// StagedBefore yields the sums of the blobs that were last staged before the given time.
+func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error] {
+	return reading(ctx, l, func(emit func([32]byte) error) error {
+		return l.eachBlob(func(b *blob) error {
+			if b.micros >= at.UnixMicro() {
+				return l.ended(ctx)
+			}
+			return emit(b.sum)
+		})
+	})
+}
+
+// eachBlob shows every blob once.
+func (l *Log) eachBlob(each func(*blob) error) error {
+	recent := map[[32]byte]blob{}
+	l.desk.mu.Lock()
+	for _, g := range []*generation{l.desk.old, l.desk.young} {
+		for sum, b := range g.blobs.byKey {
+			recent[sum] = *b
+		}
+	}
+	l.desk.mu.Unlock()
+	for _, b := range recent {
+		if b.removed() {
+			continue
+		}
+		if err := each(&b); err != nil {
+			return err
+		}
+	}
+	return eachKey(l.db, blobPrefix, blobsEnd, func(k, v []byte) error {
+		b, err := parseBlobEntry(k, v)
+		if _, shown := recent[b.sum]; err != nil || shown {
+			return err
+		}
+		return each(&b)
+	})
+}
+
+// eachKey goes through a range of keys. It takes a new iterator now and then, so that a slow caller keeps no old files.
+func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) error {
+	const atOnce = 4096
+	for from := []byte(lower); from != nil; {
+		bounds := &pebble.IterOptions{UpperBound: []byte(upper)}
+		if len(from) > 0 {
+			bounds.LowerBound = from
+		}
+		it, err := db.NewIter(bounds)
+		if err != nil {
+			return typed(err)
+		}
+		more := it.First()
+		for n := 0; more && err == nil && n < atOnce; n++ {
+			err, more = each(it.Key(), it.Value()), it.Next()
+		}
+		if from = nil; more {
+			from = bytes.Clone(it.Key())
+		}
+		if err := errors.Join(err, typed(it.Close())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Unstage removes a blob, unless it was staged again at or after the given time. It tells whether it did. The bytes stay in
+// their segment until Reclaim.
+func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (removed bool, err error) {
+	d := &l.desk
+	err = l.run(ctx, func() error {
+		b := d.blob(sum)
+		if b == nil {
+			indexed, err := l.indexedBlob(sum)
+			if err != nil {
+				return err
+			}
+			b = &indexed
+		}
+		if removed = !b.removed() && b.micros < before.UnixMicro(); removed {
+			d.note(blob{sum: sum})
+			d.forgotten++
+			d.open.frames = appendFrame(d.open.frames, frameUnstage, func(b []byte) []byte { return append(b, sum[:]...) })
+		}
+		return nil
+	})
+	return removed && err == nil, err
+}
+
+// Reclaim erases removed blobs, and surplus copies of others, from the segments that are in no archive. A segment that has
+// some is replaced by a file with holes in their place, so that no address changes, and no backup that shares the old file.
+func (l *Log) Reclaim(ctx context.Context) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.calls.Done()
+	l.moving.Lock()
+	defer l.moving.Unlock()
+	if err := l.roll(ctx); err != nil {
+		return err
+	}
+	for n, last := uint32(1), l.tip().end.segment; n < last; n++ {
+		if l.segments.folder(n) != l.segments.dir {
+			continue
+		}
+		if err := l.reclaim(ctx, n); err != nil {
+			return fmt.Errorf("reclaim: %w", err)
+		}
+	}
+	return nil
+}
+
+func (l *Log) reclaim(ctx context.Context, n uint32) error {
+	after, err := l.segments.after(n)
+	if err != nil {
+		return err
+	}
+	var holes []extent
+	fresh := false
+	err = l.segments.scan(firstGroup(n), after.end, func(f frame) error {
+		unused := f.kind == frameErased
+		if f.kind == frameBlob {
+			b, err := l.findBlob([32]byte(f.body[8:]))
+			if err != nil {
+				return err
+			}
+			unused = b.extent != f.extent
+			fresh = fresh || unused
+		}
+		if unused {
+			holes = addHole(holes, f.extent)
+		}
+		return l.ended(ctx)
+	})
+	if err != nil || !fresh {
+		return err
+	}
+	if err := l.run(ctx, func() error { return nil }); err != nil { // what has made them unused must be durable first
+		return err
+	}
+	name := l.segments.path(n)
+	if err := l.segments.copy(name+unfinished, after.end, holes); err != nil {
+		return errors.Join(err, l.opts.fs.RemoveAll(name+unfinished))
+	}
+	defer l.segments.put(n, l.segments.dir)
+	return giveName(l.opts.fs, name)
+}
+
+// addHole joins neighbours: a file system frees whole pages only.
+func addHole(holes []extent, next extent) []extent {
+	if n := len(holes) - 1; n >= 0 && holes[n].offset+holes[n].size == next.offset && holes[n].size+next.size < maxFrame {
+		holes[n].size += next.size
+		return holes
+	}
+	return append(holes, next)
+}
+
+// copy writes a segment up to an address into a new file, with erased frames in the holes, and syncs it.
+func (s *segments) copy(name string, end address, holes []extent) (err error) {
+	seg, err := s.acquire(end.segment)
+	if err != nil {
+		return err
+	}
+	defer s.release(seg)
+	file, err := s.fs.Create(name, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	at := address{segment: end.segment}
+	copyUpTo := func(to address) error {
+		_, err := io.CopyN(io.NewOffsetWriter(file, int64(at.offset)), seg.from(at), int64(to.offset-at.offset))
+		return err
+	}
+	for _, hole := range holes {
+		if err := copyUpTo(hole.address); err != nil {
+			return err
+		}
+		erased := appendFrame(nil, frameErased, func(b []byte) []byte { return append(b, make([]byte, hole.size-frameHeader)...) })
+		sealFrames(erased, seg.salt, hole.offset)
+		if _, err := file.WriteAt(erased[:frameHeader], int64(hole.offset)); err != nil {
+			return err
+		}
+		at = hole.plus(len(erased))
+	}
+	if err := copyUpTo(end); err != nil {
+		return err
+	}
+	return file.Sync()
+}

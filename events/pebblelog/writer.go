@@ -1,0 +1,155 @@
+package pebblelog
+
+import (
+	"crypto/rand"
+	"errors"
+	"path/filepath"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// A sync of a file that has grown writes its size and its blocks too, which takes half as long again. So a small group that
+// reaches the end of the file brings zeros for the next ones to overwrite. For large groups that would only double the bytes.
+const (
+	smallGroup = 8 << 10
+	zerosAhead = 64 << 10
+	pageSize   = 4 << 10
+)
+
+// segmentWriter appends groups to the last segment. The committer owns it.
+//
+// It never writes to a segment that it has not begun: what a crash has torn stays behind the end that the next segment
+// names, and a backup may share every segment but the last.
+type segmentWriter struct {
+	fs       vfs.FS
+	segments *segments
+	limit    uint32 // bytes after which a segment ends
+
+	tip   tip
+	file  vfs.File // nil: none was begun
+	salt  uint32
+	size  uint32 // up to which zeros were written
+	usual int    // bytes of recent groups, a moving average
+	out   []byte
+}
+
+// write makes a group durable, and notes in it where its frames lie.
+func (w *segmentWriter) write(g *group, micros int64) error {
+	if w.file == nil || w.tip.end.offset >= w.limit || g.roll {
+		if err := w.begin(); err != nil {
+			return err
+		}
+	}
+	if g.bytes() == 0 {
+		return nil
+	}
+	g.at = w.tip.end
+	out, last, from := append(w.out[:0], g.frames...), w.tip.last, 0
+	for _, c := range g.cuts {
+		begin := len(out)
+		out = appendFrame(out, frameBlock, func(b []byte) []byte {
+			return appendPacked(le.AppendUint64(b, last+1), g.records[from:c.end])
+		})
+		g.blocks = append(g.blocks, blockEntry{c.last, extent{g.at.plus(begin), uint32(len(out) - begin)}})
+		last, from = c.last, c.end
+	}
+	out = appendFrame(out, frameCommit, func(b []byte) []byte {
+		return le.AppendUint64(le.AppendUint32(b, g.at.offset), uint64(micros))
+	})
+	sealFrames(out, w.salt, g.at.offset)
+	end := g.at.plus(len(out))
+	w.out = out
+	if err := w.put(out); err != nil {
+		return err
+	}
+	if err := w.file.SyncData(); err != nil {
+		return err
+	}
+	w.tip = tip{end, last, micros}
+	return nil
+}
+
+// put writes at the tip.
+func (w *segmentWriter) put(b []byte) error {
+	_, err := w.file.WriteAt(b, int64(w.tip.end.offset))
+	w.usual += (len(b) - w.usual) / 16
+	end := w.tip.end.plus(len(b)).offset
+	if end <= w.size || w.usual >= smallGroup {
+		return err
+	}
+	// Page by page: Linux caches one long write as one large page, and each sync would go through all of it.
+	zeros := make([]byte, pageSize)
+	for w.size = end; w.size < end+zerosAhead && err == nil; w.size += pageSize - w.size%pageSize {
+		_, err = w.file.WriteAt(zeros[w.size%pageSize:], int64(w.size))
+	}
+	return err
+}
+
+// begin starts the next segment. It gets its name when its first frame is durable.
+func (w *segmentWriter) begin() (err error) {
+	if err := w.close(); err != nil {
+		return err
+	}
+	n, dir := w.tip.end.segment+1, w.segments.dir
+	if err := makeDir(w.fs, dir); err != nil {
+		return err
+	}
+	name := filepath.Join(dir, segmentName(n))
+	if w.file, err = w.fs.Create(name+unfinished, vfs.WriteCategoryUnspecified); err != nil {
+		return err
+	}
+	var salt [4]byte
+	rand.Read(salt[:])
+	w.salt = le.Uint32(salt[:])
+	if _, err := w.file.WriteAt(beginFrame(w.salt, w.tip), 0); err != nil {
+		return err
+	}
+	if err := w.file.Sync(); err != nil {
+		return err
+	}
+	if err := giveName(w.fs, name); err != nil {
+		return err
+	}
+	w.segments.put(n, dir)
+	w.tip.end, w.size = firstGroup(n), beginSize
+	return nil
+}
+
+func beginFrame(salt uint32, before tip) []byte {
+	b := appendFrame(nil, frameBegin, func(b []byte) []byte { return before.append(le.AppendUint32(b, salt)) })
+	sealFrames(b, 0, 0)
+	return b
+}
+
+func (w *segmentWriter) close() error {
+	if w.file == nil {
+		return nil
+	}
+	file := w.file
+	w.file = nil
+	return file.Close()
+}
+
+// giveName renames an unfinished file or folder, durably.
+func giveName(fs vfs.FS, name string) error {
+	if err := fs.Rename(name+unfinished, name); err != nil {
+		return err
+	}
+	return syncDir(fs, filepath.Dir(name))
+}
+
+// makeDir makes a folder in one that is there, durably.
+func makeDir(fs vfs.FS, dir string) error {
+	if err := fs.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return syncDir(fs, filepath.Dir(dir))
+}
+
+func syncDir(fs vfs.FS, dir string) error {
+	d, err := fs.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
