@@ -51,7 +51,7 @@ func (s Statement) Bytes() []byte {
 }
 
 // Sign makes the worker's attestation.
-func (s Statement) Sign(key ed25519.PrivateKey) []byte { return ed25519.Sign(key, s.Bytes()) }
+func (s Statement) Sign(key ed25519.PrivateKey) []byte { return signatures.Sign(key, s.Bytes()) }
 
 // Verify reports whether the attestation is the worker's. A malformed key or signature is not.
 func (s Statement) Verify(worker, signature []byte) bool {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/signatures"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -94,7 +95,7 @@ func SignRecorded(key ed25519.PrivateKey, worker []byte, atUs int64, results []b
 		text = protowire.AppendVarint(text, uint64(atUs))
 	}
 	text = append(text, results...)
-	return &workerv1.Receipts{Body: text[len(recordedTag):], Signature: ed25519.Sign(key, text)}
+	return &workerv1.Receipts{Body: text[len(recordedTag):], Signature: signatures.Sign(key, text)}
 }
 
 // RecordedText is what an orchestrator signs of an encoded ReceiptsBody.

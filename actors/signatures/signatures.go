@@ -18,3 +18,6 @@ func Verify(key, text, signature []byte) bool {
 	return len(key) == ed25519.PublicKeySize && len(signature) == ed25519.SignatureSize &&
 		fast.VerifyWithOptions(key, text, signature, asStandard)
 }
+
+// Sign makes the signature that crypto/ed25519 makes.
+func Sign(key ed25519.PrivateKey, text []byte) []byte { return fast.Sign(fast.PrivateKey(key), text) }

@@ -3,11 +3,15 @@ package signatures
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/sha512"
 	"encoding/binary"
 	"encoding/hex"
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/oasisprotocol/curve25519-voi/curve"
+	"github.com/oasisprotocol/curve25519-voi/curve/scalar"
 )
 
 // order is that of the group, little endian.
@@ -46,6 +50,9 @@ func same(t *testing.T, key, text, signature []byte) bool {
 	if got := Verify(key, text, signature); got != want {
 		t.Errorf("key %x, text %x, signature %x: %v, and %v by the standard library", key, text, signature, got, want)
 	}
+	if got := Prepare([32]byte(key)).Verify(text, signature); got != want {
+		t.Errorf("prepared key %x, text %x, signature %x: %v", key, text, signature, got)
+	}
 	return want
 }
 
@@ -77,6 +84,9 @@ func TestChangedSignaturesAsInTheStandardLibrary(t *testing.T) {
 		private := ed25519.NewKeyFromSeed(seed)
 		key := bytes.Clone(private.Public().(ed25519.PublicKey))
 		signature := ed25519.Sign(private, text)
+		if !bytes.Equal(Sign(private, text), signature) {
+			t.Fatal("the standard library signs otherwise")
+		}
 		if !same(t, key, text, signature) {
 			t.Fatal("an honest signature is refused")
 		}
@@ -112,4 +122,50 @@ func FuzzVerify(f *testing.F) {
 			same(t, key, text, signature)
 		}
 	})
+}
+
+// TestMixedOrdersAsInTheStandardLibrary signs for keys with a part of small order. A rule with the cofactor takes all these
+// signatures, the standard library's only some.
+func TestMixedOrdersAsInTheStandardLibrary(t *testing.T) {
+	right, all := 0, 0
+	for _, encoded := range small {
+		var point curve.EdwardsPoint
+		if _, err := point.SetCompressedY((*curve.CompressedEdwardsY)(encoded)); err != nil {
+			t.Fatal(err)
+		}
+		key := curve.NewCompressedEdwardsY().SetEdwardsPoint(point.Add(&point, curve.ED25519_BASEPOINT_POINT))[:]
+		for i := range byte(16) { // secret and nonce are 1
+			r, text, s := curve.ED25519_BASEPOINT_COMPRESSED[:], []byte{i}, make([]byte, 32)
+			sum := sha512.Sum512(slices.Concat(r, key, text))
+			k, err := scalar.NewFromBytesModOrderWide(sum[:])
+			if err != nil || k.Add(k, scalar.One()).ToBytes(s) != nil {
+				t.Fatal(err)
+			}
+			if all++; same(t, key, text, slices.Concat(r, s)) {
+				right++
+			}
+		}
+	}
+	if right == 0 || right == all {
+		t.Errorf("%d of %d are right: the test tests nothing", right, all)
+	}
+}
+
+func BenchmarkSignatures(b *testing.B) {
+	private, text := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), make([]byte, 160)
+	key, signature := private[32:], Sign(private, text)
+	prepared := Prepare([32]byte(key))
+	for name, f := range map[string]func(){
+		"sign":            func() { Sign(private, text) },
+		"sign standard":   func() { ed25519.Sign(private, text) },
+		"prepare":         func() { Prepare([32]byte(key)) },
+		"verify":          func() { Verify(key, text, signature) },
+		"verify prepared": func() { prepared.Verify(text, signature) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				f()
+			}
+		})
+	}
 }

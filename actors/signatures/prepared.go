@@ -1,0 +1,46 @@
+package signatures
+
+import (
+	"crypto/ed25519"
+	"crypto/sha512"
+
+	"github.com/oasisprotocol/curve25519-voi/curve"
+	"github.com/oasisprotocol/curve25519-voi/curve/scalar"
+)
+
+// Prepared is a public key with a table of its multiples, 40 KB, which saves a check all its doublings. It is safe for
+// concurrent use.
+type Prepared struct {
+	key       [ed25519.PublicKeySize]byte
+	multiples *curve.EdwardsBasepointTable // nil: the key is no point
+}
+
+// Prepare takes as long as a few checks.
+func Prepare(key [ed25519.PublicKeySize]byte) *Prepared {
+	p := &Prepared{key: key}
+	if point, err := curve.NewEdwardsPoint().SetCompressedY((*curve.CompressedEdwardsY)(&key)); err == nil {
+		p.multiples = curve.NewEdwardsBasepointTable(point)
+	}
+	return p
+}
+
+// Verify answers as the function of that name does: [S]B - [k]A must encode to R (RFC 8032, section 5.1.7, without the
+// cofactor).
+func (p *Prepared) Verify(text, signature []byte) bool {
+	if p.multiples == nil || len(signature) != ed25519.SignatureSize {
+		return false
+	}
+	r := signature[:32]
+	var s, k scalar.Scalar
+	if _, err := s.SetCanonicalBytes(signature[32:]); err != nil {
+		return false
+	}
+	sum := sha512.Sum512(append(append(append(make([]byte, 0, 256), r...), p.key[:]...), text...))
+	if _, err := k.SetBytesModOrderWide(sum[:]); err != nil {
+		return false
+	}
+	var sB, kA curve.EdwardsPoint
+	var encoded curve.CompressedEdwardsY
+	encoded.SetEdwardsPoint(sB.Sub(sB.MulBasepoint(curve.ED25519_BASEPOINT_TABLE, &s), kA.MulBasepoint(p.multiples, &k)))
+	return encoded == curve.CompressedEdwardsY(r)
+}
