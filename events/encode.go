@@ -2,9 +2,11 @@ package events
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/runtime/protoiface"
 )
 
 // Numbers of the fields of Envelope, which Encode writes by hand: the envelope is most of what a decision writes, and
@@ -20,60 +22,61 @@ const (
 	envelopeDigest      = 8
 )
 
-// envelopeRoom bounds an envelope without its texts and its command: tags and the longest numbers.
-const envelopeRoom = 8*2 + 5*10 + DigestSize
-
-// cached marshals a message right after proto.Size has measured it.
-var cached = proto.MarshalOptions{UseCachedSize: true}
-
-// Encode turns the facts of one decision into drafts: the command travels on the first one. The drafts share a buffer.
+// Encode turns the facts of one decision into drafts: the command travels on the first one.
 func Encode(o Origin, facts []Fact) ([]Draft, error) {
-	room := len(facts) * (envelopeRoom + len(o.Correlation) + len(o.Node))
-	commandSize := 0
+	const usualRecord = 256 // bytes
+	e := Encoder{buf: make([]byte, 0, usualRecord*(len(facts)+1))}
+	return e.Encode(o, facts)
+}
+
+// Encoder encodes one decision after the other in the same memory. The zero value is ready.
+type Encoder struct {
+	buf, command []byte
+	drafts       []Draft
+}
+
+// Encode is the function of that name, but its drafts are good until the next call only.
+func (e *Encoder) Encode(o Origin, facts []Fact) (_ []Draft, err error) {
+	e.buf, e.drafts = e.buf[:0], e.drafts[:0]
 	if o.Command != nil {
-		commandSize = proto.Size(o.Command)
-		room += commandSize
+		if e.command, err = appendMessage(e.command[:0], o.Command); err != nil {
+			return nil, fmt.Errorf("encode command: %w", err)
+		}
 	}
-	for _, f := range facts {
-		room += proto.Size(f)
-	}
-	buf := make([]byte, 0, room)
-	drafts := make([]Draft, len(facts))
 	for i, f := range facts {
-		begin := len(buf)
-		var err error
-		if buf, err = cached.MarshalAppend(buf, f); err != nil {
+		begin := len(e.buf)
+		if e.buf, err = appendMessage(e.buf, f); err != nil {
 			return nil, fmt.Errorf("encode %s: %w", TypeOf(f), err)
 		}
-		data := buf[begin:len(buf):len(buf)]
-		begin = len(buf)
-		if buf, err = o.appendEnvelope(buf, i, len(facts), commandSize, Digest(data)); err != nil {
-			return nil, fmt.Errorf("encode envelope of %s: %w", TypeOf(f), err)
-		}
-		drafts[i] = Draft{ID: o.ID.Event(i), Type: TypeOf(f), Data: data, Meta: buf[begin:len(buf):len(buf)]}
+		data, end := slices.Clip(e.buf[begin:]), len(e.buf)
+		e.buf = o.appendEnvelope(e.buf, i, len(facts), e.command, Digest(data))
+		e.drafts = append(e.drafts, Draft{ID: o.ID.Event(i), Type: TypeOf(f), Data: data, Meta: slices.Clip(e.buf[end:])})
 	}
-	return drafts, nil
+	return e.drafts, nil
+}
+
+// appendMessage is proto.MarshalOptions.MarshalAppend without its first pass, which only finds out how much room to make.
+func appendMessage(b []byte, m proto.Message) ([]byte, error) {
+	r := m.ProtoReflect()
+	out, err := r.ProtoMethods().Marshal(protoiface.MarshalInput{Message: r, Buf: b})
+	return out.Buf, err
 }
 
 // appendEnvelope encodes the Envelope of the record with this index. Fields without a value are left out, as everywhere
 // in protobuf.
-func (o Origin) appendEnvelope(b []byte, index, count, commandSize int, digest [DigestSize]byte) ([]byte, error) {
+func (o Origin) appendEnvelope(b []byte, index, count int, command []byte, digest [DigestSize]byte) []byte {
 	b = appendNumber(b, envelopeIndex, uint64(index))
 	b = appendNumber(b, envelopeCount, uint64(count))
 	if index == 0 && o.Command != nil {
 		b = protowire.AppendTag(b, envelopeCommand, protowire.BytesType)
-		b = protowire.AppendVarint(b, uint64(commandSize))
-		var err error
-		if b, err = cached.MarshalAppend(b, o.Command); err != nil {
-			return nil, err
-		}
+		b = protowire.AppendBytes(b, command)
 	}
 	b = appendText(b, envelopeCorrelation, o.Correlation)
 	b = appendText(b, envelopeNode, o.Node)
 	b = appendNumber(b, envelopeEpoch, o.Epoch)
 	b = appendNumber(b, envelopeRules, uint64(o.Rules))
 	b = protowire.AppendTag(b, envelopeDigest, protowire.BytesType)
-	return protowire.AppendBytes(b, digest[:]), nil
+	return protowire.AppendBytes(b, digest[:])
 }
 
 func appendNumber(b []byte, field protowire.Number, v uint64) []byte {

@@ -32,6 +32,8 @@ type Record struct {
 	Rev    uint64 // place in its stream, from 0
 	Pos    Position
 	Time   time.Time // of the append, UTC; never read by a decision
+	// Shared is Data decoded, where one reader has done that for several; nobody changes it. Logs leave it nil.
+	Shared Fact
 }
 
 // Expect is what the writer believes about a stream. The zero value means: it does not exist.

@@ -23,8 +23,10 @@ type Backward interface {
 type Ahead interface {
 	// AppendAhead adds events like Append and returns when they have their place. It then calls synced once, maybe before it
 	// returns: with nil when the events are durable, or with why that is unknown. These calls come in the order of positions, and
-	// MUST NOT block. Reads do not show the events earlier.
+	// MUST NOT block. Reads do not show the events earlier. The drafts are the caller's again when it returns.
 	AppendAhead(ctx context.Context, stream string, want Expect, synced func(error), evs ...Draft) (Appended, error)
 	// Synced returns when everything is durable that had its place before the call.
 	Synced(ctx context.Context) error
+	// StreamSynced does the same for the events of one stream.
+	StreamSynced(ctx context.Context, stream string) error
 }

@@ -88,10 +88,20 @@ func checkName(what, name string, limit int) error {
 		return fmt.Errorf("%w: empty %s name", ErrInvalid, what)
 	case len(name) > limit:
 		return fmt.Errorf("%w: %s name of %d bytes, limit %d", ErrInvalid, what, len(name), limit)
+	case printableASCII(name):
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
 		return fmt.Errorf("%w: %s name %q", ErrInvalid, what, name)
 	}
 	return nil
+}
+
+func printableASCII(s string) bool {
+	for i := range len(s) {
+		if s[i] < ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	return true
 }
 
 // CheckStaged refuses a blob that no Stager takes.

@@ -36,7 +36,7 @@ func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, 
 		case actors.Seek, actors.Hold, actors.Forget:
 			h.system.Root.Send(h.dispatch, x)
 		case actors.Release:
-			h.system.Root.Send(h.dispatch, x)
+			h.system.Root.Send(h.dispatch, effect)
 			if h.afar != nil {
 				h.afar.over(x)
 			}

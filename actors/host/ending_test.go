@@ -65,6 +65,8 @@ func (l *patientLog) Synced(context.Context) error {
 	return nil
 }
 
+func (l *patientLog) StreamSynced(ctx context.Context, _ string) error { return l.Synced(ctx) }
+
 // TestNothingLeavesBeforeItIsDurable submits a job to a log that does not sync: its slots are given to workers in the log, but
 // neither the client nor the workers hear of anything.
 func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
@@ -101,6 +103,23 @@ func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
 	f.close()
 	if s := f.state(id); s.Phase != job.Verified {
 		t.Errorf("job is %v", s.Phase)
+	}
+}
+
+// TestARepeatWaitsForTheFirstSubmission: it writes nothing, but tells the client that the job is there.
+func TestARepeatWaitsForTheFirstSubmission(t *testing.T) {
+	log := newPatientLog()
+	f := newField(t, log, nil)
+	f.host.Start(t.Context(), Open{})
+	defer f.close()
+	id, first := submission(1)
+	_, repeat := submission(1)
+	f.host.Tell(actors.JobAddress(id), first, nil)
+	_, err := f.host.Do(t.Context(), actors.JobAddress(id), repeat)
+	log.mu.Lock()
+	defer log.mu.Unlock()
+	if err != nil || len(log.waiting) > 0 {
+		t.Errorf("answered %v while %d appends were not durable", err, len(log.waiting))
 	}
 }
 

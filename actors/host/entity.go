@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"sync"
 
 	"github.com/asynkron/protoactor-go/actor"
 
@@ -26,6 +27,7 @@ const maxConflicts = 5
 // in Receive while the log appends: the mailbox is the stash.
 type entityActor struct {
 	shard  *shard
+	entry  *entry // of the order in hand, which may be sent on before it is handled
 	addr   actors.Address
 	kind   actors.Kind
 	stream string
@@ -84,8 +86,9 @@ func (e *entityActor) outlast(err error, try int) bool {
 // is lost with an entity that has no facts: after a start there are two slots a job that nobody has had yet.
 func (e *entityActor) take(o *order) {
 	e.become(o.to)
+	e.entry = o.entry
 	e.handle(o)
-	if e.shard.handled(e.addr, e.loaded && (e.entity.Done() || e.expect == events.Absent)) {
+	if e.shard.handled(e.entry, e.loaded && (e.entity.Done() || e.expect == events.Absent)) {
 		e.forget()
 	}
 }
@@ -106,7 +109,7 @@ func (e *entityActor) become(addr actors.Address) {
 func (e *entityActor) logPanic(ctx actor.Context) {
 	if r := recover(); r != nil {
 		if o, ok := ctx.Message().(*order); ok {
-			e.shard.handled(e.addr, false)
+			e.shard.handled(e.entry, false)
 			o.answer(nil, fmt.Errorf("%w: %v", errFailed, r))
 		}
 		e.shard.host.counters.panics.Add(1)
@@ -133,13 +136,19 @@ func (e *entityActor) load(each func(events.Record)) error {
 
 // fold reads the stream, with what this process has written to it just now.
 func (e *entityActor) fold(entity actors.Entity, each func(events.Record)) (rev uint64, err error) {
-	h := e.shard.host
-	if h.ahead != nil {
-		if err := h.ahead.Synced(h.ctx); err != nil {
-			return 0, err
-		}
+	if err := e.synced(); err != nil {
+		return 0, err
 	}
+	h := e.shard.host
 	return fold(h.ctx, h.cfg.Log, e.stream, entity, each)
+}
+
+// synced returns when the entity's facts are durable.
+func (e *entityActor) synced() error {
+	if h := e.shard.host; h.ahead != nil {
+		return h.ahead.StreamSynced(h.ctx, e.stream)
+	}
+	return nil
 }
 
 // repeat carries out what a crash may have cost: the open effects of an entity that was loaded.
@@ -247,6 +256,11 @@ func (e *entityActor) attempt(o *order, sent *actors.Decision) (*actors.Decision
 	for range maxConflicts {
 		e.shard.host.allowed.draw(e.entity, o.cmd)
 		d, err := e.entity.Decide(actors.Rules, o.cmd)
+		if len(d.Facts) == 0 { // the answer to a repeat, like a refusal, rests on earlier facts
+			if err := e.synced(); err != nil {
+				return nil, err
+			}
+		}
 		if err != nil {
 			o.answer(nil, err)
 			return nil, nil
@@ -262,7 +276,7 @@ func (e *entityActor) attempt(o *order, sent *actors.Decision) (*actors.Decision
 		}
 		switch outcome, err := e.append(o, d.Facts, later); {
 		case err != nil:
-			return &d, err
+			return new(d), err
 		case outcome == appended:
 			e.evolve(o, d.Facts)
 			e.follow(o, d, later)
@@ -292,10 +306,18 @@ const (
 	decideNew         // somebody else wrote; the stream is loaded anew
 )
 
+var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
+
 // append writes the facts of one decision under the expected revision. With an ending it does not wait until they are durable.
 func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outcome, error) {
 	h := e.shard.host
-	drafts, err := events.Encode(events.Origin{
+	encode := events.Encode
+	if later != nil {
+		encoder := encoders.Get().(*events.Encoder)
+		defer encoders.Put(encoder)
+		encode = encoder.Encode
+	}
+	drafts, err := encode(events.Origin{
 		ID: o.id, Command: o.cmd, Node: h.cfg.Node, Epoch: e.shard.epoch, Rules: actors.Rules,
 	}, facts)
 	if err != nil {
@@ -311,6 +333,7 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 	if err == nil {
 		e.expect = events.At(at.Rev)
 		h.wrote(at.Pos)
+		e.written(o, facts, at.Rev)
 		return appended, nil
 	}
 	h.counters.conflicts.Add(1)
@@ -328,6 +351,17 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 	}
 	e.loaded = false
 	return 0, err
+}
+
+// written tells of the facts that end at a revision. Those of other rooms are few, and may be large.
+func (e *entityActor) written(o *order, facts []events.Fact, last uint64) {
+	tell := e.shard.host.cfg.Written
+	if tell == nil || e.addr.Room != actors.JobRoom && e.addr.Room != actors.AssignmentRoom {
+		return
+	}
+	for i, f := range facts {
+		tell(o.id.Event(i), e.stream, last-uint64(len(facts)-1-i), f)
+	}
 }
 
 // find loads the entity anew and says whether the order's facts are in its stream: an append that failed may have been

@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -76,6 +77,10 @@ type Config struct {
 	// referee has caught it with a lie. Nil: nobody looks back.
 	Agreed func(ctx context.Context, worker []byte, most int) ([]string, error)
 
+	// Written, if set, hears of each fact of a job or a slot when it has its place in the log, maybe before it is durable. It
+	// MUST NOT block.
+	Written func(id events.ID, stream string, rev uint64, fact events.Fact)
+
 	// Paid says that verdicts are paid on a ledger. It wants two signatures or the referee: no result stands alone.
 	Paid bool
 
@@ -131,19 +136,20 @@ func (c Config) withDefaults() (Config, error) {
 
 // Host owns the actor system. Its methods are safe for concurrent use.
 type Host struct {
-	cfg      Config
-	system   *actor.ActorSystem
-	shards   []*shard
-	crew     *crew.Crew
-	dispatch *actor.PID
-	settle   *settler
-	counts   *counter
-	referees *referees
-	chunks   *chunkWork
-	allowed  *allowances
-	lookBack *lookBack
-	ringers  *ringers // nil: none are wanted
-	surveys  surveys
+	cfg       Config
+	system    *actor.ActorSystem
+	shards    []*shard
+	crew      *crew.Crew
+	mailboxes scheduler // of entities and the dispatcher
+	dispatch  *actor.PID
+	settle    *settler
+	counts    *counter
+	referees  *referees
+	chunks    *chunkWork
+	allowed   *allowances
+	lookBack  *lookBack
+	ringers   *ringers // nil: none are wanted
+	surveys   surveys
 
 	ahead   events.Ahead // the log, if entities need not wait until it is synced; else nil
 	endings endings
@@ -205,6 +211,10 @@ func New(cfg Config) (*Host, error) {
 		h.ringers = newRingers(h, cfg.RingerKey)
 	}
 	h.crew = crew.New(idleGoroutines)
+	h.mailboxes = h.crew.Go // an entity that waits for the log keeps its goroutine
+	if h.ahead != nil {
+		h.mailboxes = h.crew.Queue(runtime.GOMAXPROCS(0) / 2).Go
+	}
 	if cfg.Cluster != nil {
 		h.placer, h.abroad, h.afar = newPlacer(h), newAbroad(h), newAfar(h)
 	}
@@ -390,7 +400,7 @@ func (h *Host) shardOf(to actors.Address) *shard {
 
 // spawn starts one of the host's own actors. Other processes know it by its name.
 func (h *Host) spawn(name string, receive actor.ReceiveFunc) *actor.PID {
-	props := actor.PropsFromFunc(receive, actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(warm{h}))
+	props := actor.PropsFromFunc(receive, actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(h.mailboxes))
 	pid, err := h.system.Root.SpawnNamed(props, name)
 	if err != nil {
 		panic(fmt.Errorf("spawn %s: %w", name, err)) // another host has this actor system

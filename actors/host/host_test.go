@@ -543,11 +543,12 @@ func TestFreedActorForgets(t *testing.T) {
 	give := func(cmd *eventv1.Command) {
 		s.mu.Lock()
 		if s.kids[addr] == nil {
-			s.settle(s.enter(addr), actor.NewPID("nowhere", "test"))
+			s.enter(&entry{pid: actor.NewPID("nowhere", "test")}, addr)
 		}
-		s.kids[addr].pending++
+		in := s.kids[addr]
+		in.pending++
 		s.mu.Unlock()
-		e.take(&order{to: addr, id: randomCommandID(), cmd: cmd})
+		e.take(&order{to: addr, id: randomCommandID(), cmd: cmd, entry: in})
 	}
 	give(submit)
 	if e.addr != addr || e.entity.Done() {
@@ -558,7 +559,7 @@ func TestFreedActorForgets(t *testing.T) {
 		t.Errorf("the freed actor still knows %v", e.addr)
 	}
 	s.mu.Lock()
-	ours := func(pid *actor.PID) bool { return pid.Id == "test" }
+	ours := func(x *entry) bool { return x.pid.Id == "test" }
 	if s.kids[addr] != nil || !slices.ContainsFunc(s.free, ours) { // beside those of entities that heard of the job
 		t.Errorf("the entity is still in memory, or its actor is not free")
 	}

@@ -13,6 +13,7 @@ type order struct {
 	cmd   *eventv1.Command
 	fresh bool        // the stream is probably empty: decide on the zero state, the append will tell
 	job   *jobContext // for a slot: its job's spec and policy
+	entry *entry      // of the actor that it was sent to
 	due   bool        // a deadline: it is put off when it falls into an outage of the log
 	// prompt: somebody waits for the answer and repeats the command himself. Without it the order outlasts an outage.
 	prompt bool
@@ -40,12 +41,12 @@ func (o *order) answer(reply any, err error) {
 	}
 }
 
-// mailboxes run on goroutines that are used again: a new one would grow its stack through every decision. An entity
-// that waits for the log keeps its goroutine, so there is no limit here; mailboxes and shards have theirs.
-type warm struct{ h *Host }
+// scheduler runs mailboxes on goroutines that are used again: a new one would grow its stack through every decision. There
+// is no limit here; mailboxes and shards have theirs.
+type scheduler func(run func())
 
-func (w warm) Schedule(run func()) { w.h.crew.Go(run) }
-func (warm) Throughput() int       { return 300 }
+func (s scheduler) Schedule(run func()) { s(run) }
+func (scheduler) Throughput() int       { return 300 }
 
 // idleGoroutines is how many wait for a mailbox to run.
 const idleGoroutines = 1024

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"container/list"
 	"context"
 	"fmt"
 	"strconv"
@@ -31,25 +30,22 @@ type shard struct {
 
 	mu        sync.Mutex
 	kids      map[actors.Address]*entry
-	byPID     map[string]*entry
-	lru       *list.List   // of *entry with a live actor, least recently used first; workers have their own
-	workers   *list.List   // the same of workers
-	free      []*actor.PID // actors whose entity has left memory, ready for the next one; at most maxFree
+	byPID     map[string]*entry // free ones too
+	free      []*entry          // whose entity has left memory, ready for the next one; at most maxFree
 	deadlines deadlines
 	closed    bool
 	mine      bool          // this process has the shard; a host without others has them all
 	drained   chan struct{} // closed when closed and the last kid is gone
 }
 
-// entry is one entity in memory. Guarded by the shard's mu.
+// entry is an actor, and the entity in it. Guarded by the shard's mu.
 type entry struct {
-	addr     actors.Address
-	pid      *actor.PID // nil while the shard's actor has not spawned it
-	pending  int        // orders sent to pid that it has not handled
-	stopping bool       // poisoned: orders wait in buf until it is gone
-	buf      []*order   // limited like a mailbox
-	used     time.Time
-	at       *list.Element
+	addr     actors.Address // zero: it is free
+	pid      *actor.PID     // nil while the shard's actor has not spawned it
+	pending  int            // orders sent to pid that it has not handled
+	stopping bool           // poisoned: orders wait in buf until it is gone
+	buf      []*order       // limited like a mailbox
+	idle     time.Time      // when the first sweep after its last order was; zero: there was none
 }
 
 type spawn struct{ addr actors.Address }
@@ -57,14 +53,14 @@ type spawn struct{ addr actors.Address }
 func newShard(h *Host, index int) *shard {
 	s := &shard{
 		host: h, index: index, drained: make(chan struct{}),
-		mine: h.cfg.Cluster == nil, kids: map[actors.Address]*entry{}, byPID: map[string]*entry{}, lru: list.New(), workers: list.New(),
+		mine: h.cfg.Cluster == nil, kids: map[actors.Address]*entry{}, byPID: map[string]*entry{},
 	}
 	s.deadlines.init(s)
 	s.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{shard: s} },
-		actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(warm{h}))
+		actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(h.mailboxes))
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return (*shardActor)(s) },
-		actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(warm{h}),
+		actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(scheduler(h.crew.Go)),
 		actor.WithSupervisor(backoff{shard: s, min: 50 * time.Millisecond, max: 5 * time.Second, window: time.Minute}),
 	)
 	pid, err := h.system.Root.SpawnNamed(props, shardName(index))
@@ -121,8 +117,6 @@ func (s *shard) route(o *order) {
 		o.answer(nil, ErrBusy)
 		return
 	default:
-		e.used = time.Now()
-		s.order(e.addr).MoveToBack(e.at)
 		s.send(e, o)
 	}
 	s.mu.Unlock()
@@ -131,33 +125,25 @@ func (s *shard) route(o *order) {
 // admit makes an entry for an entity that is not in memory: in an actor that is free, or in one to be spawned. The
 // caller holds mu.
 func (s *shard) admit(addr actors.Address) *entry {
-	e := s.enter(addr)
 	if last := len(s.free) - 1; last >= 0 {
-		s.settle(e, s.free[last])
+		e := s.free[last]
 		s.free = s.free[:last]
-		return e
+		return s.enter(e, addr)
 	}
 	s.host.system.Root.Send(s.pid, &spawn{addr})
-	return e
+	return s.enter(new(entry), addr)
 }
 
-func (s *shard) enter(addr actors.Address) *entry {
-	e := &entry{addr: addr}
-	s.kids[addr] = e
+func (s *shard) enter(e *entry, addr actors.Address) *entry {
+	e.addr, s.kids[addr] = addr, e
 	return e
-}
-
-// settle gives an entity its actor. The caller holds mu.
-func (s *shard) settle(e *entry, pid *actor.PID) {
-	e.pid, e.used = pid, time.Now()
-	e.at = s.order(e.addr).PushBack(e)
-	s.byPID[pid.Id] = e
 }
 
 // send hands an order to an entity's actor. The caller holds mu: no order may be queued behind the poison, nor after
 // the actor was set free.
 func (s *shard) send(e *entry, o *order) {
 	e.pending++
+	e.idle, o.entry = time.Time{}, e
 	s.host.system.Root.Send(e.pid, o)
 }
 
@@ -178,7 +164,7 @@ func (s *shard) spawn(ctx actor.Context, addr actors.Address) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.kids[addr]
-	s.settle(e, pid)
+	e.pid, s.byPID[pid.Id] = pid, e
 	for _, o := range e.buf {
 		s.send(e, o)
 	}
@@ -287,13 +273,9 @@ const maxFree = 64
 // handled follows every order that an entity's actor has dealt with. An entity that is done, or has not begun, and has no
 // more orders leaves memory, and its actor is free for the next one: most entities live for a few milliseconds. A freed actor MUST
 // forget its entity before it handles another message: what it knows is soon out of date.
-func (s *shard) handled(addr actors.Address, done bool) (freed bool) {
+func (s *shard) handled(e *entry, done bool) (freed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := s.kids[addr]
-	if e == nil {
-		return false
-	}
 	e.pending--
 	if !done || e.pending > 0 || e.stopping || s.closed {
 		return false
@@ -302,10 +284,8 @@ func (s *shard) handled(addr actors.Address, done bool) (freed bool) {
 		s.bury(e)
 		return false
 	}
-	s.order(addr).Remove(e.at)
-	delete(s.byPID, e.pid.Id)
-	delete(s.kids, addr)
-	s.free = append(s.free, e.pid)
+	delete(s.kids, e.addr)
+	e.addr, s.free = actors.Address{}, append(s.free, e)
 	return true
 }
 
@@ -317,13 +297,12 @@ func (s *shard) entityOf(pid *actor.PID) (actors.Address, bool) {
 	if e == nil {
 		return actors.Address{}, false
 	}
-	return e.addr, true
+	return e.addr, e.addr != actors.Address{}
 }
 
 // bury poisons an entity's actor. The caller holds mu.
 func (s *shard) bury(e *entry) {
 	e.stopping = true
-	s.order(e.addr).Remove(e.at)
 	s.host.system.Root.Poison(e.pid)
 }
 
@@ -335,11 +314,8 @@ func (s *shard) buried(ctx actor.Context, who *actor.PID) {
 		s.mu.Unlock()
 		return
 	}
-	if !e.stopping {
-		s.order(e.addr).Remove(e.at)
-	}
 	delete(s.byPID, who.Id)
-	e.pid, e.at, e.stopping, e.pending = nil, nil, false, 0
+	e.pid, e.stopping, e.pending = nil, false, 0
 	again := len(e.buf) > 0 && !s.closed
 	if !again {
 		delete(s.kids, e.addr)
@@ -359,30 +335,18 @@ func (s *shard) buried(ctx actor.Context, who *actor.PID) {
 	}
 }
 
-// order is the list that an entity is in while its actor lives.
-func (s *shard) order(addr actors.Address) *list.List {
-	if addr.Room == actors.WorkerRoom {
-		return s.workers
-	}
-	return s.lru
-}
-
-// sweep lets workers leave that have had no order since quiet, and other entities that have had none since before.
-func (s *shard) sweep(before, quiet time.Time) {
+// sweep lets entities leave that have had no order for IdleAfter, workers already after quiet.
+func (s *shard) sweep(now time.Time, quiet time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.buryUnused(s.lru, before)
-	s.buryUnused(s.workers, quiet)
-}
-
-// buryUnused buries who has had no order since before. The caller holds mu.
-func (s *shard) buryUnused(order *list.List, before time.Time) {
-	for el := order.Front(); el != nil; el = order.Front() {
-		e := el.Value.(*entry)
-		if e.used.After(before) {
-			return
+	for _, e := range s.kids {
+		switch idle := now.Sub(e.idle); {
+		case e.pid == nil || e.stopping:
+		case e.idle.IsZero():
+			e.idle = now
+		case idle >= s.host.cfg.IdleAfter, idle >= quiet && e.addr.Room == actors.WorkerRoom:
+			s.bury(e)
 		}
-		s.bury(e)
 	}
 }
 
@@ -395,8 +359,8 @@ func (s *shard) close() {
 	}
 	s.closed = true
 	s.deadlines.stop()
-	for _, pid := range s.free { // they are waited for like entities
-		s.settle(s.enter(actors.Address{ID: pid.Id}), pid)
+	for _, e := range s.free { // they are waited for like entities
+		s.enter(e, actors.Address{ID: e.pid.Id})
 	}
 	s.free = nil
 	for _, e := range s.kids {
@@ -451,7 +415,7 @@ func (h *Host) sweep() {
 		select {
 		case now := <-t.C:
 			for _, s := range h.shards {
-				s.sweep(now.Add(-h.cfg.IdleAfter), now.Add(-quiet))
+				s.sweep(now, quiet)
 			}
 		case <-h.ctx.Done():
 			return

@@ -1,11 +1,13 @@
 package pebblelog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -99,7 +101,7 @@ func TestRefusedAppendsAhead(t *testing.T) {
 	}
 }
 
-// TestAStuckDiskIsTold: the engine hangs in a sync when the log fails; who appended ahead hears of it all the same.
+// TestAStuckDiskIsTold: the committer hangs in a sync when the log fails; who appended ahead hears of it all the same.
 func TestAStuckDiskIsTold(t *testing.T) {
 	var hangs atomic.Bool
 	stuck, release := make(chan struct{}, 1), make(chan struct{})
@@ -120,6 +122,11 @@ func TestAStuckDiskIsTold(t *testing.T) {
 		if i == 0 {
 			<-stuck
 		}
+	}
+	soon, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if own, other := l.StreamSynced(soon, "s1"), l.StreamSynced(t.Context(), "other"); own == nil || other != nil {
+		t.Errorf("a stream that waits for the disk is synced: %v; another one: %v", own, other)
 	}
 	l.disk.fail(errDisk)
 	for range 2 {

@@ -133,6 +133,17 @@ func (l *Log) Synced(ctx context.Context) error {
 	return l.await(ctx, o)
 }
 
+// StreamSynced returns when the events are durable that a stream had before the call.
+func (l *Log) StreamSynced(ctx context.Context, stream string) error {
+	l.desk.mu.Lock()
+	h, _ := l.desk.unindexed(stream)
+	l.desk.mu.Unlock()
+	if n := len(h.run); n == 0 || h.run[n-1] <= l.durable.Load() {
+		return nil
+	}
+	return l.Synced(ctx)
+}
+
 func (l *Log) await(ctx context.Context, o *outcome) (err error) {
 	select {
 	case <-o.done:

@@ -3,6 +3,7 @@ package pebblelog
 import (
 	"bytes"
 	"errors"
+	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -72,8 +73,10 @@ func (t *table[K, V]) reset() {
 // sorted returns the values that keys have now.
 func (t *table[K, V]) sorted(order func(a, b *V) int) []*V {
 	values := make([]*V, 0, len(t.byKey))
-	for _, v := range t.byKey {
-		values = append(values, v)
+	if len(t.byKey) == t.used { // no key has had two; in this order they lie side by side
+		values = append(values, t.values[:t.used]...)
+	} else {
+		values = slices.AppendSeq(values, maps.Values(t.byKey))
 	}
 	slices.SortFunc(values, order)
 	return values
