@@ -84,13 +84,25 @@ func (b *buffer) take(ctx context.Context) (batch []events.Record, upTo events.P
 
 // gather waits until the buffer is full, for so long at most, or until somebody is in a hurry.
 func (b *buffer) gather(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
+	gather(ctx, d, hurry, b.filled, func() bool {
+		_, full := b.place()
+		return full
+	})
+}
+
+// gather asks full again at each signal: one may be left from an earlier batch.
+func gather(ctx context.Context, d time.Duration, hurry, filled <-chan struct{}, full func() bool) {
 	t := time.NewTimer(d)
 	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-b.filled:
-	case <-hurry:
-	case <-ctx.Done():
+	for !full() {
+		select {
+		case <-filled:
+			continue
+		case <-t.C:
+		case <-hurry:
+		case <-ctx.Done():
+		}
+		return
 	}
 }
 

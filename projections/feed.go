@@ -12,8 +12,8 @@ import (
 
 // Bounds of what a feed holds for those who have not taken it yet.
 const (
-	feedRecords = 1 << 16
-	feedBytes   = 48 << 20
+	feedRecords = 1 << 14
+	feedBytes   = 16 << 20
 )
 
 // segmentRecords is how many records lie in one piece.
@@ -25,12 +25,13 @@ var (
 	errTailEnded  = errors.New("tail ended without a reason")
 )
 
-// feed reads the log once for all projections that are near its end, so that each record is copied out of the log once.
+// feed reads the log once for all projections that are near its end, so that each record is read and decoded once.
 // A projection that is not there yet, or falls too far behind, reads on its own.
 //
 // Records lie in a chain of segments that only grow: who has a place in the chain keeps what follows, nobody else does.
 type feed struct {
 	log            Log
+	written        written
 	records, bytes int           // most that a seat may be behind
 	wanted         chan struct{} // of capacity 1: somebody sat down while nothing was read
 
@@ -48,7 +49,7 @@ type feed struct {
 
 // segment is a piece of the feed. Records below n do not change any more; n, next and weight are guarded by the feed.
 type segment struct {
-	records [segmentRecords]events.Record
+	records [segmentRecords]*events.Record
 	n       int
 	next    *segment
 	weight  uint64 // of all that was put before it
@@ -114,6 +115,9 @@ func (f *feed) follow(ctx context.Context, after events.Position) error {
 		if err != nil {
 			return err
 		}
+		if r := tick.Event; r != nil {
+			r.Shared = f.written.factOf(r)
+		}
 		f.put(tick)
 	}
 	if ctx.Err() != nil {
@@ -160,7 +164,7 @@ func (f *feed) put(t events.Tick) {
 			s = s.next
 			f.leaveBehind()
 		}
-		s.records[s.n] = *t.Event
+		s.records[s.n] = t.Event
 		s.n++
 		f.total++
 		if f.weight += uint64(len(t.Event.Data) + len(t.Event.Meta)); f.weight-f.checked > uint64(f.bytes)/16 {
@@ -266,7 +270,7 @@ func (s *seat) collect(into []events.Record) (batch []events.Record, upTo events
 		}
 		n := int(min(left, uint64(segmentRecords-at)))
 		for i := at; i < at+n; i++ {
-			if r := &from.records[i]; r.Pos > s.begin && s.filter.Match(r.Stream, r.Type) {
+			if r := from.records[i]; r.Pos > s.begin && s.filter.Match(r.Stream, r.Type) {
 				into = append(into, *r)
 			}
 		}
@@ -293,21 +297,12 @@ func (s *seat) advance(n uint64) {
 
 // gather waits until there is enough for a batch, for so long at most, or until somebody is in a hurry.
 func (s *seat) gather(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
-	s.f.mu.Lock()
-	s.gathers = s.err == nil && !s.full()
-	ready := !s.gathers
-	s.f.mu.Unlock()
-	if ready {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-s.filled:
-	case <-hurry:
-	case <-ctx.Done():
-	}
+	gather(ctx, d, hurry, s.filled, func() bool {
+		s.f.mu.Lock()
+		defer s.f.mu.Unlock()
+		s.gathers = s.err == nil && !s.full()
+		return !s.gathers
+	})
 }
 
 // more adds to a batch what has come since it was taken.

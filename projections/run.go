@@ -1,6 +1,7 @@
 package projections
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -9,9 +10,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 )
-
-// smallBatch is a batch that is worth waiting for company.
-const smallBatch = 64
 
 // run is one projection at work.
 type run struct {
@@ -169,6 +167,9 @@ func (r *run) from(src source) {
 // the log, it returns a seat in the feed to go on with.
 func (r *run) follow(ctx context.Context, src source) (*seat, error) {
 	var took time.Duration // by the last Apply
+	if f, ok := r.p.(Folder); ok {
+		defer f.Unfold()
+	}
 	var next *seat
 	defer func() {
 		if next != nil {
@@ -176,29 +177,21 @@ func (r *run) follow(ctx context.Context, src source) (*seat, error) {
 		}
 	}()
 	for {
-		batch, upTo, live, err := src.take(ctx)
+		b, err := r.collect(ctx, src, took)
 		if err != nil {
 			return nil, err
 		}
-		if d := r.patience(len(batch), took); d > 0 {
-			src.gather(ctx, d, r.hurry)
-			if batch, upTo, live, err = src.more(ctx, batch, upTo, live); err != nil {
-				return nil, err
-			}
-		}
+		upTo, live := b.upTo, b.live
 		took = 0
-		if len(batch) > 0 || upTo != r.p.Position() {
+		if b.count > 0 || upTo != r.p.Position() {
 			begin := time.Now()
-			if err := r.p.Apply(ctx, batch, upTo); err != nil {
-				if ctx.Err() != nil {
-					return nil, context.Cause(ctx)
-				}
-				return nil, err
+			if err := r.p.Apply(ctx, b.records, upTo); err != nil {
+				return nil, cmp.Or(context.Cause(ctx), err)
 			}
 			took = time.Since(begin)
 		}
-		r.applied(upTo, len(batch), live, took)
-		src.give(batch)
+		r.applied(upTo, b.count, live, b.folding+took)
+		src.give(b.records)
 		if r.feed == nil || !live {
 			continue
 		}
@@ -214,18 +207,6 @@ func (r *run) follow(ctx context.Context, src source) (*seat, error) {
 			return s, nil
 		}
 	}
-}
-
-// patience is for how long a batch waits for company.
-func (r *run) patience(records int, took time.Duration) time.Duration {
-	if records == 0 || records >= r.opts.MaxBatch || r.opts.Coalesce < 0 || r.hurried() {
-		return 0
-	}
-	d := max(r.opts.minCoalesce, min(10*took, r.opts.maxCoalesce))
-	if records < smallBatch {
-		d = max(d, r.opts.Coalesce)
-	}
-	return d
 }
 
 func pause(ctx context.Context, d time.Duration) {

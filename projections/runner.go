@@ -39,7 +39,7 @@ type Projection interface {
 // Batch is how large the batches are that a projection likes when there is much to do. Zero fields mean the runner's.
 type Batch struct {
 	Records, Bytes int
-	// MaxCoalesce is how long a batch may wait for company: as long as the one before took to apply, ten times over,
+	// MaxCoalesce is how long a batch may wait for company: as long as the one before took to apply, a hundred times over,
 	// but no longer than this, and not at all while somebody waits for the projection.
 	MaxCoalesce time.Duration
 	// MinCoalesce is how long any batch waits for company while nobody waits for the projection.
@@ -48,6 +48,16 @@ type Batch struct {
 
 // Batcher is a projection that has likings.
 type Batcher interface{ Batch() Batch }
+
+// Folder is a projection that writes the less the more records come in one Apply, and needs less memory for them folded
+// than they take. The runner gives it several batches, and then applies an empty one.
+type Folder interface {
+	// Fold takes in some events in memory: Position stays, and the next Apply writes them. It reports whether it is time for
+	// that. What Apply says of the slice holds here too.
+	Fold(ctx context.Context, batch []events.Record) (full bool)
+	// Unfold forgets what was folded and not applied.
+	Unfold()
+}
 
 // Loser is a projection that may find between two batches that it has lost what it had applied.
 type Loser interface {
@@ -70,7 +80,7 @@ var (
 
 // Options tune a runner. The zero value is right for most.
 type Options struct {
-	// MaxBatch bounds the records of one batch and those read ahead. Default: 4096.
+	// MaxBatch bounds the records of one batch and those read ahead. Default: 512.
 	MaxBatch int
 	// MaxBatchBytes bounds their data and metadata likewise. Default: 8 MiB.
 	MaxBatchBytes int
@@ -103,7 +113,7 @@ func (o Options) liked(p Projection) Options {
 
 func (o Options) withDefaults() Options {
 	if o.MaxBatch <= 0 {
-		o.MaxBatch = 4096
+		o.MaxBatch = 512
 	}
 	if o.MaxBatchBytes <= 0 {
 		o.MaxBatchBytes = 8 << 20

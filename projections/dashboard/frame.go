@@ -5,8 +5,10 @@ import (
 	"embed"
 	"fmt"
 	"html/template"
+	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -82,7 +84,7 @@ func (f frame) has(s source) bool {
 // screen is a page with its templates.
 type screen struct {
 	page      page
-	templates *template.Template
+	templates func() (*template.Template, error)
 }
 
 type templates struct {
@@ -103,16 +105,24 @@ func loadTemplates(a *assets) (templates, error) {
 	return templates{t}, err
 }
 
-// screen parses a page's own file over the layout.
-func (t templates) screen(p page) (*screen, error) {
-	own, err := t.layout.Clone()
+// screen parses a page's own file over the layout when it is first shown. All pages together are megabytes of small objects,
+// which every garbage collection would visit.
+func (t templates) screen(p page) *screen {
+	return &screen{p, sync.OnceValues(func() (*template.Template, error) {
+		own, err := t.layout.Clone()
+		if err != nil {
+			return nil, err
+		}
+		return own.ParseFS(templateFiles, "templates/"+p.name+".html")
+	})}
+}
+
+func (s *screen) execute(w io.Writer, name string, f frame) error {
+	t, err := s.templates()
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("page %s: %w", s.page.name, err)
 	}
-	if own, err = own.ParseFS(templateFiles, "templates/"+p.name+".html"); err != nil {
-		return nil, fmt.Errorf("page %s: %w", p.name, err)
-	}
-	return &screen{p, own}, nil
+	return t.ExecuteTemplate(w, name, f)
 }
 
 // frame fills in what every page shows of the request.
@@ -132,7 +142,7 @@ func (d *Dashboard) frame(w http.ResponseWriter, r *http.Request, p page) frame 
 // send renders a whole page, and only then begins the answer.
 func (d *Dashboard) send(w http.ResponseWriter, status int, s *screen, f frame) error {
 	var b bytes.Buffer
-	if err := s.templates.ExecuteTemplate(&b, "layout", f); err != nil {
+	if err := s.execute(&b, "layout", f); err != nil {
 		return fmt.Errorf("page %s: %w", s.page.name, err)
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -157,7 +167,7 @@ func (d *Dashboard) renderBare(w http.ResponseWriter, r *http.Request, status in
 // renderLive renders the live block of a page.
 func (s *screen) renderLive(f frame) ([]byte, error) {
 	var b bytes.Buffer
-	if err := s.templates.ExecuteTemplate(&b, "live", f); err != nil {
+	if err := s.execute(&b, "live", f); err != nil {
 		return nil, fmt.Errorf("page %s: %w", s.page.name, err)
 	}
 	return []byte(strings.TrimSpace(b.String())), nil

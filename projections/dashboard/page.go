@@ -155,17 +155,11 @@ func (d *Dashboard) routes() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.screens["login"], err = templates.screen(page{name: "login"}); err != nil {
-		return nil, err
-	}
-	if d.screens["error"], err = templates.screen(page{name: "error"}); err != nil {
-		return nil, err
-	}
+	d.screens["login"] = templates.screen(page{name: "login"})
+	d.screens["error"] = templates.screen(page{name: "error"})
 	for _, s := range d.subjects() {
 		for _, p := range s.pages {
-			if d.screens[p.name], err = templates.screen(p); err != nil {
-				return nil, err
-			}
+			d.screens[p.name] = templates.screen(p)
 			mux.Handle("GET "+p.route, d.guarded(p.needs, d.servePage(d.screens[p.name])))
 			if p.follows() {
 				mux.Handle("GET /live"+p.route, d.guarded(p.needs, d.serveLive(d.screens[p.name])))

@@ -18,7 +18,6 @@ var labelled = map[string]bool{
 // count moves the series by one record. fact is nil unless its type is labelled.
 func (m *Metrics) count(r *events.Record, fact events.Fact) {
 	s := m.series
-	s.events.WithLabelValues(typeLabel(r.Type)).Inc()
 	switch f := fact.(type) {
 	case *eventv1.JobSubmitted:
 		kind := f.GetSpec().GetKind()

@@ -79,7 +79,7 @@ func (m *Metrics) Name() string { return Name }
 
 // Batch asks the runner to count a few times a second: nobody scrapes more often.
 func (m *Metrics) Batch() projections.Batch {
-	return projections.Batch{MinCoalesce: 500 * time.Millisecond, Records: 32 << 10}
+	return projections.Batch{MinCoalesce: 500 * time.Millisecond}
 }
 
 // Filter passes every fact.
@@ -99,7 +99,7 @@ func (m *Metrics) Apply(_ context.Context, batch []events.Record, upTo events.Po
 		if !labelled[batch[i].Type] {
 			continue
 		}
-		f, err := events.Decode(batch[i])
+		f, err := projections.Fact(&batch[i])
 		if err != nil && !errors.Is(err, events.ErrUnknownType) {
 			return fmt.Errorf("metrics: %w", err)
 		}
@@ -107,8 +107,13 @@ func (m *Metrics) Apply(_ context.Context, batch []events.Record, upTo events.Po
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	types := map[string]float64{}
 	for i := range batch {
+		types[batch[i].Type]++
 		m.count(&batch[i], facts[i])
+	}
+	for t, n := range types {
+		m.series.events.WithLabelValues(typeLabel(t)).Add(n)
 	}
 	m.at = upTo
 	return nil

@@ -1,12 +1,14 @@
 package readmodel
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -23,6 +25,8 @@ type batch struct {
 	ordinal int64          // of it
 	at      int64          // when it was appended, microseconds since 1970
 	err     error          // the first one of a read-back: the batch is worth nothing then
+	place   place          // of the last record, without a position
+	bytes   int            // of the facts
 
 	jobs      []*job // touched, in the order in which they were
 	attempts  []*attempt
@@ -39,14 +43,29 @@ type batch struct {
 	packed    []byte // the body written last
 }
 
-func newBatch(ctx context.Context, s *store) *batch {
-	return &batch{ctx: ctx, s: s, ordinal: s.place.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
+func newBatch(s *store) *batch {
+	return &batch{s: s, place: s.place, ordinal: s.place.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
 }
+
+// Bounds of a batch. A job with its attempts is some 1.5 KiB.
+const (
+	maxBatchJobs    = 6000
+	maxBatchRecords = 60_000
+	maxBatchBytes   = 16 << 20
+)
+
+func (b *batch) full() bool {
+	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.ordinal-b.s.place.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
+}
+
+// data is a copy of the record's fact: the record shares its memory with its neighbours in the log.
+func (b *batch) data() []byte { return bytes.Clone(b.rec.Data) }
 
 // take folds one record. A record that does not decode changes nothing: it is the audit that names it.
 func (b *batch) take(r *events.Record) {
 	b.rec, b.at = r, r.Time.UnixMicro()
 	b.ordinal++
+	b.bytes += len(r.Data)
 	p := b.point()
 	p.Events++
 	room, id, ok := strings.Cut(r.Stream, "-")
@@ -58,7 +77,7 @@ func (b *batch) take(r *events.Record) {
 	default:
 		return
 	}
-	fact, err := events.Decode(*r)
+	fact, err := projections.Fact(r)
 	if err != nil {
 		if errors.Is(err, events.ErrMalformed) {
 			b.malformed++
@@ -120,7 +139,7 @@ type module struct {
 }
 
 func (b *batch) foldModule(fact events.Fact) {
-	m := module{seq: b.ordinal, position: int64(b.rec.Pos), at: b.at, fact: b.rec.Data}
+	m := module{seq: b.ordinal, position: int64(b.rec.Pos), at: b.at, fact: b.data()}
 	switch f := fact.(type) {
 	case *eventv1.ModuleAdmitted:
 		m.original, m.admitted = f.GetOriginal(), true

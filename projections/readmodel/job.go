@@ -89,7 +89,7 @@ func (b *batch) turn(j *job) {
 	if j.shelved {
 		b.touch(j)
 	}
-	b.turns = append(b.turns, turn{j.seq, b.ordinal, b.at, int64(b.rec.Pos), b.rec.Type, b.rec.Data})
+	b.turns = append(b.turns, turn{j.seq, b.ordinal, b.at, int64(b.rec.Pos), b.rec.Type, b.data()})
 }
 
 func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
@@ -167,7 +167,7 @@ func (j *job) end(s operatorv1.JobState, at int64, detail string) {
 func (j *job) verify(f *eventv1.TaskVerified, b *batch) {
 	j.end(verified, b.moment(f.GetAtUs()), "")
 	j.basis, j.contradicted = f.GetBasis(), uint32(len(f.GetContradicted()))
-	j.verdictSeq, j.verdictPosition, j.verdict = b.ordinal, int64(b.rec.Pos), b.rec.Data
+	j.verdictSeq, j.verdictPosition, j.verdict = b.ordinal, int64(b.rec.Pos), b.data()
 	if f.GetCorrects() {
 		return
 	}
@@ -182,7 +182,7 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 	spec := f.GetSpec()
 	j := &job{
 		seq: b.ordinal, id: id, kind: spec.GetKind(), state: open, tenant: spec.GetTenant(), pipeline: spec.GetPipeline(),
-		module: spec.GetModule(), submitted: b.moment(f.GetAtUs()), begun: b.rec.Data,
+		module: spec.GetModule(), submitted: b.moment(f.GetAtUs()), begun: b.data(),
 		jobBody: jobBody{
 			position: int64(b.rec.Pos), stage: spec.GetStage(), chunk: spec.GetChunk(), priority: spec.GetPriority(),
 			tier: spec.GetMinTier(), round: 1, wave: 1, slots: f.GetSlots(),
@@ -192,7 +192,8 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 		j.kind = eventv1.JobKind_JOB_KIND_STANDARD
 	}
 	if len(spec.GetKnownChecksum()) > 0 {
-		spec.KnownChecksum = nil
+		f = proto.CloneOf(f)
+		f.Spec.KnownChecksum = nil
 		begun, err := proto.Marshal(f)
 		if err != nil {
 			begun = nil // nothing is better than the answer

@@ -37,6 +37,7 @@ type Model struct {
 var (
 	_ projections.Projection = (*Model)(nil)
 	_ projections.Batcher    = (*Model)(nil)
+	_ projections.Folder     = (*Model)(nil)
 	_ projections.Loser      = (*Model)(nil)
 )
 
@@ -158,7 +159,7 @@ func (m *Model) Filter() events.Filter { return events.Filter{} }
 // Batch asks the runner for large batches when there is much to do: the more of a job falls into one, the less there is
 // to write.
 func (m *Model) Batch() projections.Batch {
-	return projections.Batch{Records: 60_000, Bytes: 48 << 20, MaxCoalesce: maxCoalesce}
+	return projections.Batch{MaxCoalesce: maxCoalesce}
 }
 
 // Position is the place up to which everything was applied: that of the rebuild, if there is one.
@@ -176,17 +177,37 @@ func (m *Model) target() *store {
 	return m.current
 }
 
-// Apply takes in a batch and writes it in one transaction.
-func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+// writing returns the database that is being written, and whether the model is closed.
+func (m *Model) writing() (s *store, closed bool) {
 	m.mu.RLock()
-	s, closed := m.target(), m.closed
-	m.mu.RUnlock()
+	defer m.mu.RUnlock()
+	return m.target(), m.closed
+}
+
+// Fold takes in records for the next Apply, which also tells of a failure.
+func (m *Model) Fold(ctx context.Context, batch []events.Record) (full bool) {
+	s, closed := m.writing()
+	return closed || s.dead.Load() || s.fold(ctx, batch).full()
+}
+
+// Unfold forgets what Fold has taken in since the last Apply.
+func (m *Model) Unfold() {
+	if s, _ := m.writing(); s.folded != nil {
+		s.folded = nil
+		s.forgetCaches()
+	}
+}
+
+// Apply takes in a batch and writes it, with what was folded, in one transaction.
+func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+	s, closed := m.writing()
 	if closed {
 		return ErrClosed
 	}
 	if s.dead.Load() {
 		return errors.Join(errLost, m.replace(ctx, s, errLost))
 	}
+	changes := len(batch) > 0 || s.folded != nil
 	malformed, err := s.apply(ctx, batch, upTo)
 	switch {
 	case useless(err):
@@ -200,7 +221,7 @@ func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 	if err := m.finishRebuild(ctx); err != nil {
 		return err
 	}
-	if len(batch) > 0 {
+	if changes {
 		m.announce()
 	}
 	return nil

@@ -10,9 +10,11 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // tb is a testing.TB or a *rapid.T.
@@ -208,5 +210,40 @@ func TestRebuild(t *testing.T) {
 				t.Fatalf("jobs after the rebuild: %d, %v", len(after), err)
 			}
 		})
+	}
+}
+
+// TestFoldingDoesNotMatter: records that are folded, forgotten and folded again give the same rows, and the facts that other
+// projections share stay as they are.
+func TestFoldingDoesNotMatter(t *testing.T) {
+	for seed := range uint64(4) {
+		w, dice := played(seed, 400), rand.New(rand.NewPCG(seed, 2))
+		w.write("job-ringer", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{KnownChecksum: []byte("answer")}})
+		recs := slices.Clone(w.records)
+		whole, m := openFor(t, recs, "", Options{}), openFor(t, recs, "", Options{shelveFrom: 1})
+		apply(t, whole, recs)
+		for i := range recs {
+			recs[i].Shared, _ = events.Decode(recs[i])
+		}
+		for applied, at := 0, 0; applied < len(recs); {
+			next := min(at+1+dice.IntN(40), len(recs))
+			m.Fold(t.Context(), recs[at:next])
+			switch at = next; dice.IntN(5) {
+			case 0:
+				m.Unfold()
+				at = applied
+			case 1:
+				if err := m.Apply(t.Context(), nil, recs[at-1].Pos); err != nil {
+					t.Fatal(err)
+				}
+				applied = at
+			}
+		}
+		sameRows(t, whole, m)
+		for _, r := range recs {
+			if fact, _ := events.Decode(r); !proto.Equal(fact, r.Shared) {
+				t.Fatalf("seed %d: a shared %s was changed", seed, r.Type)
+			}
+		}
 	}
 }

@@ -78,6 +78,13 @@ func pack(b body, into []byte) []byte {
 	return c.bytes
 }
 
+// add packs a body behind the others and returns its bytes.
+func (c *coder) add(b body) []byte {
+	from := len(c.bytes)
+	b.fields(c)
+	return c.bytes[from:]
+}
+
 // unpack leaves what the bytes do not hold as it is: rows are written by this package alone.
 func unpack(b body, bytes []byte) { b.fields(&coder{bytes: bytes}) }
 

@@ -129,7 +129,7 @@ func (b *batch) beginPipeline(id string, f *eventv1.PipelineSubmitted) {
 	spec := f.GetSpec()
 	p := &pipeline{
 		seq: b.ordinal, position: int64(b.rec.Pos), id: id, name: brief(spec.GetName()), tenant: spec.GetTenant(),
-		state: running, stages: uint32(len(spec.GetStages())), submitted: b.at, begun: b.rec.Data,
+		state: running, stages: uint32(len(spec.GetStages())), submitted: b.at, begun: b.data(),
 	}
 	b.s.pipelines.put(id, p)
 	b.touchPipeline(p)

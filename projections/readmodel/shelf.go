@@ -133,28 +133,36 @@ func tenantMark(tenant string, kind int64) string {
 // marksOf are the lists that a row with these jobs is in.
 func marksOf(jobs []shelved) map[mark]bool {
 	all := make(map[mark]bool)
+	add := func(list int, value []byte) {
+		if !all[mark{list, string(value)}] { // looking needs no copy of the value
+			all[mark{list, string(value)}] = true
+		}
+	}
 	for i := range jobs {
 		j := &jobs[i]
-		all[mark{shelfKind, tenantMark("", int64(j.kind))}] = true
-		all[mark{shelfTenant, tenantMark(j.tenant, int64(j.kind))}] = true
-		all[mark{shelfModule, string(j.module)}] = true
+		if i == 0 || j.kind != jobs[i-1].kind || j.tenant != jobs[i-1].tenant {
+			all[mark{shelfKind, tenantMark("", int64(j.kind))}] = true
+			all[mark{shelfTenant, tenantMark(j.tenant, int64(j.kind))}] = true
+		}
+		add(shelfModule, j.module)
 		if j.pipeline != "" {
 			all[mark{shelfPipeline, j.pipeline}] = true
 		}
 		for t := range j.tries {
-			all[mark{shelfWorker, string(j.tries[t].worker)}] = true
+			add(shelfWorker, j.tries[t].worker)
 		}
 	}
 	return all
 }
 
-// packShelf makes the value of a row; raw is memory to use again.
+// packShelf makes the value of a row; raw is memory to use again, and holds the value until then.
 func packShelf(jobs []shelved, raw []byte) (data, used []byte) {
 	c := coder{bytes: raw[:0], writes: true}
 	for i := range jobs {
 		jobs[i].fields(&c)
 	}
-	return s2.Encode(nil, c.bytes), c.bytes
+	used = slices.Grow(c.bytes, s2.MaxEncodedLen(len(c.bytes)))
+	return s2.Encode(used[len(used):cap(used)], used), used
 }
 
 func unpackShelf(data []byte) ([]shelved, error) {
@@ -202,10 +210,12 @@ func (b *batch) shelve(ctx context.Context) error {
 	}
 	slices.SortFunc(plain, func(a, b *job) int { return int(a.seq - b.seq) })
 	most := int64(0)
+	row, bodies := make([]shelved, shelfJobs), &coder{writes: true}
 	for part := range slices.Chunk(plain, shelfJobs) {
-		jobs := make([]shelved, len(part))
+		jobs := row[:len(part)]
+		bodies.bytes = bodies.bytes[:0]
 		for i, j := range part {
-			jobs[i] = j.shelf()
+			jobs[i] = j.shelf(bodies, jobs[i].tries[:0])
 			most = max(most, j.verdictSeq)
 			b.countMove(j)
 			j.shelved = true
@@ -237,14 +247,14 @@ func (s *store) mark(ctx context.Context, first int64, marks map[mark]bool, text
 	return nil
 }
 
-// shelf is the job as it lies on the shelf.
-func (j *job) shelf() shelved {
+// shelf is the job as it lies on the shelf, in memory that the caller uses again.
+func (j *job) shelf(bodies *coder, tries []shelvedTry) shelved {
 	x := shelved{
 		seq: j.seq, id: j.id, kind: j.kind, tenant: j.tenant, pipeline: j.pipeline, module: j.module, submitted: j.submitted, decided: j.decided,
-		verdictSeq: j.verdictSeq, body: pack(&j.jobBody, nil), begun: j.begun, tries: make([]shelvedTry, len(j.live)),
+		verdictSeq: j.verdictSeq, body: bodies.add(&j.jobBody), begun: j.begun, tries: tries,
 	}
-	for i, a := range j.live {
-		x.tries[i] = shelvedTry{a.slot, a.attempt, a.seq, a.worker, pack(&a.attemptBody, nil)}
+	for _, a := range j.live {
+		x.tries = append(x.tries, shelvedTry{a.slot, a.attempt, a.seq, a.worker, bodies.add(&a.attemptBody)})
 	}
 	slices.SortFunc(x.tries, func(a, b shelvedTry) int {
 		if a.slot != b.slot {

@@ -1,7 +1,6 @@
 package readmodel
 
 import (
-	"bytes"
 	"strconv"
 	"strings"
 
@@ -31,7 +30,7 @@ func (b *batch) attempt(j *job, slot, n uint32) *attempt {
 			return a
 		}
 	}
-	if !j.stored || b.err != nil {
+	if !j.stored || int(j.attempts) == len(j.live) || b.err != nil {
 		return nil
 	}
 	a, err := b.s.readAttempt(b.ctx, j, slot, n)
@@ -145,7 +144,7 @@ func (b *batch) dispatched(j *job, slot uint32, f *eventv1.AssignmentDispatched)
 		return // a repeat: no decision makes one
 	}
 	a := &attempt{
-		job: j, slot: slot, attempt: f.GetAttempt(), seq: b.ordinal, worker: bytes.Clone(f.GetWorker()), outcome: OutcomeDispatched,
+		job: j, slot: slot, attempt: f.GetAttempt(), seq: b.ordinal, worker: f.GetWorker(), outcome: OutcomeDispatched,
 		attemptBody: attemptBody{position: int64(b.rec.Pos), group: f.GetGroup(), dispatched: b.at, ackDeadline: f.GetAckDeadlineUs()},
 	}
 	j.attempts++

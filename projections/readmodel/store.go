@@ -13,9 +13,11 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// cachedRows is how many rows of each kind a store remembers between batches, twice that at most. A job with its
-// attempts is some 1.5 KiB.
-const cachedRows = 16_384
+// cachedWorkers is how many workers a store remembers between batches, twice that at most.
+const cachedWorkers = 16_384
+
+// cachedJobs is the same of jobs: those that wait in line are read back when their turn comes.
+const cachedJobs = 4096
 
 // store is one database: a connection that writes and some that read.
 //
@@ -32,6 +34,7 @@ type store struct {
 	place   place         // of the writer
 	reached atomic.Uint64 // the place's position, for everybody
 	dead    atomic.Bool   // closed for its damage, and nothing could be begun in its place yet
+	folded  *batch        // not written yet; nil: nothing
 	// What the writer knows of the rows; only good for as long as every transaction succeeds.
 	jobs      cache[string, *job]
 	pipelines cache[string, *pipeline]
@@ -54,11 +57,11 @@ func dsn(path string, reader bool) string {
 		return ":memory:?_pragma=temp_store(MEMORY)&_pragma=cache_size(-8192)"
 	}
 	q := "_pragma=journal_mode(WAL)&_pragma=synchronous(NORMAL)&_pragma=busy_timeout(5000)&_pragma=temp_store(MEMORY)" +
-		"&_pragma=wal_autocheckpoint(4000)&_pragma=journal_size_limit(67108864)&_pragma=cell_size_check(1)"
+		"&_pragma=wal_autocheckpoint(500)&_pragma=journal_size_limit(67108864)&_pragma=cell_size_check(1)"
 	if reader {
 		q += "&_pragma=query_only(1)&_pragma=cache_size(-4096)"
 	} else {
-		q += "&_pragma=cache_size(-65536)"
+		q += "&_pragma=cache_size(-16384)"
 	}
 	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + q
 }
@@ -267,27 +270,17 @@ func (s *store) position() events.Position { return events.Position(s.reached.Lo
 func (s *store) partial() bool { return s.dead.Load() || s.position() < s.goal }
 
 func (s *store) forgetCaches() {
-	s.jobs, s.pipelines, s.workers = newCache[string, *job](cachedRows), newCache[string, *pipeline](1024), newCache[string, *worker](cachedRows)
+	s.jobs, s.pipelines, s.workers = newCache[string, *job](cachedJobs), newCache[string, *pipeline](1024), newCache[string, *worker](cachedWorkers)
 	s.closed, s.ended, s.known = -1, -1, -1
 }
 
 // apply folds a batch and writes it in one transaction, with the place that it leads to.
 func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Position) (malformed int, err error) {
-	if s.path == "" {
-		c := <-s.readers
-		defer func() { s.readers <- c }()
-	}
-	defer func() { s.w.rows = nil }()
-	b := newBatch(ctx, s)
-	for i := range recs {
-		b.take(&recs[i])
-	}
-	to := s.place
-	to.position, to.ordinal = upTo, b.ordinal
-	if n := len(recs); n > 0 {
-		last := &recs[n-1]
-		to.stream, to.rev, to.at, to.id = last.Stream, last.Rev, last.Pos, last.ID
-	}
+	b := s.fold(ctx, recs)
+	s.folded = nil
+	defer s.useWriter()()
+	to := b.place
+	to.position = upTo
 	err = b.err
 	if err == nil {
 		err = s.transact(b, to)
@@ -307,6 +300,36 @@ func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Pos
 	s.pipelines.age()
 	s.workers.age()
 	return b.malformed, nil
+}
+
+// fold adds records to the batch that is not written yet.
+func (s *store) fold(ctx context.Context, recs []events.Record) *batch {
+	defer s.useWriter()()
+	if s.folded == nil {
+		s.folded = newBatch(s)
+	}
+	b := s.folded
+	b.ctx = ctx
+	for i := range recs {
+		b.take(&recs[i])
+	}
+	if n := len(recs); n > 0 {
+		last := &recs[n-1]
+		b.place = place{ordinal: b.ordinal, stream: last.Stream, rev: last.Rev, at: last.Pos, id: last.ID}
+	}
+	return b
+}
+
+// useWriter waits for the writer's connection, which a database in memory shares with the readers.
+func (s *store) useWriter() (done func()) {
+	if s.path == "" {
+		<-s.readers
+	}
+	return func() {
+		if s.w.rows = nil; s.path == "" {
+			s.readers <- s.w
+		}
+	}
 }
 
 // transact writes the batch, all or nothing. A statement is not interrupted: between them the batch looks whether its

@@ -153,7 +153,7 @@ func (t *Tree) Filter() events.Filter { return events.Filter{} }
 
 // Batch asks the runner for a few batches a second: what is signed is signed every few seconds.
 func (t *Tree) Batch() projections.Batch {
-	return projections.Batch{MinCoalesce: 500 * time.Millisecond, Records: 32 << 10}
+	return projections.Batch{MinCoalesce: 500 * time.Millisecond}
 }
 
 // Position is the place up to which the log was taken in.

@@ -1,0 +1,69 @@
+package projections
+
+import (
+	"context"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+// smallBatch is a batch that is worth waiting for company.
+const smallBatch = 64
+
+// collected is what one Apply is about.
+type collected struct {
+	records []events.Record // that were not folded
+	count   int             // those that were, too
+	upTo    events.Position
+	live    bool
+	folding time.Duration
+}
+
+// collect waits for news, and then for company. took is the time of the last Apply.
+func (r *run) collect(ctx context.Context, src source, took time.Duration) (b collected, err error) {
+	if b.records, b.upTo, b.live, err = src.take(ctx); err != nil || len(b.records) == 0 {
+		return b, err
+	}
+	until := time.Now().Add(r.patience(len(b.records), took))
+	folder, folds := r.p.(Folder)
+	for {
+		if left := time.Until(until); left > 0 && len(b.records) < r.opts.MaxBatch && !r.hurried() {
+			src.gather(ctx, left, r.hurry)
+		}
+		if len(b.records) < r.opts.MaxBatch {
+			if b.records, b.upTo, b.live, err = src.more(ctx, b.records, b.upTo, b.live); err != nil {
+				return b, err
+			}
+		}
+		n := len(b.records)
+		if b.count += n; !folds || n == 0 {
+			return b, nil
+		}
+		begin := time.Now()
+		full := folder.Fold(ctx, b.records)
+		b.folding += time.Since(begin)
+		clear(b.records)
+		b.records = b.records[:0]
+		if full || b.live && n < r.opts.MaxBatch && (r.hurried() || begin.After(until)) {
+			return b, nil
+		}
+		if !b.live { // there is more, which the tail may not have read yet
+			src.gather(ctx, readAhead, nil)
+		}
+	}
+}
+
+// readAhead is how long a projection that is behind waits for the next batch before it applies what it has folded.
+const readAhead = 5 * time.Millisecond
+
+// patience is for how long a batch waits for company.
+func (r *run) patience(records int, took time.Duration) time.Duration {
+	if r.opts.Coalesce < 0 {
+		return 0
+	}
+	d := max(r.opts.minCoalesce, min(100*took, r.opts.maxCoalesce))
+	if records < smallBatch {
+		d = max(d, r.opts.Coalesce)
+	}
+	return d
+}
