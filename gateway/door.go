@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -39,6 +40,7 @@ type Door struct {
 	cancel context.CancelFunc
 	jobs   sync.WaitGroup                  // goroutines of the door: sessions, tests, sweeper
 	crew   *crew.Crew                      // writers and settlements
+	small  *crew.Queue                     // fetches and stores small contents
 	lobby  *socket.Lobby                   // watches sessions that rest
 	soon   atomic.Pointer[context.Context] // a deadline for many short questions; the sweeper renews it
 
@@ -92,6 +94,7 @@ func New(cfg Config, deps Deps) (*Door, error) {
 		crew:      crew.New(512),
 		lobby:     socket.NewLobby(),
 	}
+	d.small = d.crew.Queue(runtime.GOMAXPROCS(0) / 2)
 	d.acks = newAcks(d.acknowledge)
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.renew()
@@ -381,3 +384,12 @@ func (d *Door) renew() {
 
 // bounded is a context for a question that is asked for every task: it costs no timer of its own.
 func (d *Door) bounded() context.Context { return *d.soon.Load() }
+
+// withContent runs f, which fetches or stores so many bytes. The log does that for small contents in microseconds.
+func (d *Door) withContent(size uint64, f func()) {
+	if size > events.MaxStagedBytes {
+		d.crew.Go(f)
+		return
+	}
+	d.small.Go(f)
+}

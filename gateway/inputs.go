@@ -2,7 +2,13 @@ package gateway
 
 import "sync"
 
-// inputCache keeps inputs for the few moments between the deliveries of a job's replicas. First in, first out.
+// Expect tells the door of an input that was just stored and will soon be delivered. Nobody changes it afterwards.
+func (d *Door) Expect(sum [32]byte, input []byte) { d.inputs.put(sum, input) }
+
+// maxInputs bounds how many are kept, however small.
+const maxInputs = 2048
+
+// inputCache keeps inputs for the few moments until a job's replicas are delivered. First in, first out.
 type inputCache struct {
 	mu    sync.Mutex
 	limit uint64
@@ -36,7 +42,7 @@ func (c *inputCache) put(sum [32]byte, data []byte) {
 	c.m[sum] = data
 	c.order = append(c.order, sum)
 	c.size += n
-	for c.size > c.limit || len(c.m) > 1<<16 {
+	for c.size > c.limit || len(c.m) > maxInputs {
 		oldest := c.order[c.head]
 		c.size -= uint64(len(c.m[oldest]))
 		delete(c.m, oldest)

@@ -55,10 +55,15 @@ func (s *session) result(m *workerv1.TaskResult, in wire.Incoming[*workerv1.From
 	a.check()
 	n := uint64(len(in.Payload))
 	s.reserve(n)
-	s.door.crew.Go(func() {
+	run := func() {
 		defer s.release(n)
 		a.run()
-	})
+	}
+	if t.Spec.GetProof() != nil { // which takes its time
+		s.door.crew.Go(run)
+	} else {
+		s.door.withContent(n, run)
+	}
 	return nil
 }
 

@@ -44,7 +44,8 @@ func (s *session) send(t actors.Task) {
 		s.assign(t, input)
 		return
 	}
-	s.door.crew.Go(func() { s.fetchAndAssign(t, sum) })
+	later := t // only this copy goes to the heap
+	s.door.withContent(ref.GetSize(), func() { s.fetchAndAssign(later, sum) })
 }
 
 // sleeps reports whether a task was not acknowledged in time, and nothing was heard since it left.

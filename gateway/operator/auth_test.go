@@ -30,7 +30,7 @@ func guarded() operator.Config {
 // allowed is the matrix as people read it: r admin, o operator, a client, e viewer, * everybody without a token.
 var allowed = map[string]string{
 	"SubmitJobs": "roa", "GetJob": "roae", "ListJobs": "roae", "WatchJobs": "roae", "CancelJob": "roa",
-	"ExplainJob": "roae", "DownloadResult": "roa",
+	"ExplainJob": "roae", "DownloadResult": "roa", "RunJobs": "roa",
 	"SubmitPipeline": "roa", "GetPipeline": "roae", "ListPipelines": "roae", "WatchPipeline": "roae",
 	"CancelPipeline": "roa", "DownloadOutput": "roa",
 	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae",
@@ -55,7 +55,11 @@ func call(t *testing.T, url, token string, stream bool) string {
 		t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", kind)
-	res, err := operatortest.Client(token).Do(req)
+	client := operatortest.Client(token)
+	if strings.HasSuffix(url, "/RunJobs") {
+		client = operatortest.HTTP2Client(t, token)
+	}
+	res, err := client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,6 +95,7 @@ func TestEveryProcedureAsksForItsRole(t *testing.T) {
 	for _, file := range []protoreflect.FileDescriptor{
 		operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 		operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
+		operatorv1.File_shardy_operator_v1_stream_proto,
 	} {
 		all := file.Services()
 		for i := range all.Len() {

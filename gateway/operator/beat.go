@@ -25,6 +25,7 @@ func empty(made proto.Message) beat {
 // beats has every procedure that streams; a test looks.
 var beats = map[string]beat{
 	op.JobServiceWatchJobsProcedure:              beatOfJobs,
+	op.JobStreamServiceRunJobsProcedure:          empty(&operatorv1.RunJobsResponse{}),
 	op.JobServiceDownloadResultProcedure:         empty(&operatorv1.DownloadResultResponse{}),
 	op.PipelineServiceWatchPipelineProcedure:     again,
 	op.PipelineServiceDownloadOutputProcedure:    beatOfOutput,

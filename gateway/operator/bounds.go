@@ -14,6 +14,7 @@ import (
 // tightly than here. A repeated field that is missing here is refused whenever it comes, and a test fails.
 var bounds = map[protoreflect.FullName]int{
 	"shardy.operator.v1.SubmitJobsRequest.jobs":       MaxBatch,
+	"shardy.operator.v1.RunJobsRequest.jobs":          MaxBatch,
 	"shardy.operator.v1.WatchJobsRequest.ids":         MaxWatched,
 	"shardy.operator.v1.SubmitPipelineRequest.chunks": MaxChunks,
 	"shardy.operator.v1.DeadLetterIds.ids":            MaxLetters,

@@ -19,13 +19,16 @@ type hub struct {
 
 	mu        sync.RWMutex // guards the maps; the watches guard themselves
 	all       map[*jobWatch]struct{}
-	byJob     map[string][]*jobWatch
+	byJob     map[string][]jobWatcher
 	pipelines map[string][]*wakeup
 }
 
+// jobWatcher hears of a job. push MUST NOT block.
+type jobWatcher interface{ push(*operatorv1.JobUpdate) }
+
 func newHub(limit int) *hub {
 	return &hub{
-		limit: limit, all: map[*jobWatch]struct{}{}, byJob: map[string][]*jobWatch{}, pipelines: map[string][]*wakeup{},
+		limit: limit, all: map[*jobWatch]struct{}{}, byJob: map[string][]jobWatcher{}, pipelines: map[string][]*wakeup{},
 	}
 }
 
@@ -85,9 +88,21 @@ func (h *hub) watchJobs(ids []string) (w *jobWatch, end func()) {
 		defer h.mu.Unlock()
 		delete(h.all, w)
 		for _, id := range ids {
-			without(h.byJob, id, w)
+			without(h.byJob, id, jobWatcher(w))
 		}
 	}
+}
+
+func (h *hub) watchJob(id string, w jobWatcher) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.byJob[id] = append(h.byJob[id], w)
+}
+
+func (h *hub) unwatchJob(id string, w jobWatcher) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	without(h.byJob, id, w)
 }
 
 // watchPipeline subscribes to news that a pipeline has changed. The end function MUST be called.

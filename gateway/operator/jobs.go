@@ -68,14 +68,13 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	}
 	for i, job := range req.Jobs {
 		res.Jobs[i] = &out[i]
-		cmd, err := a.prepareJob(ctx, c, now, job)
+		id, cmd, err := a.submission(ctx, c, now, job)
 		if err != nil {
 			settle(i, err)
 			continue
 		}
-		spec := cmd.SubmitJob.Spec
-		out[i].Id = a.idFor("job", spec.Tenant, spec.RequestId, actors.JobAddress)
-		a.deps.Orchestrator.Tell(actors.JobAddress(out[i].Id), &eventv1.Command{Kind: cmd}, func(_ any, err error) { settle(i, err) })
+		out[i].Id = id
+		a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { settle(i, err) })
 	}
 	select {
 	case <-done:
@@ -93,6 +92,16 @@ func refusal(to *operatorv1.SubmittedJob, err error) {
 	if e, ok := err.(*connect.Error); ok {
 		to.Detail = e.Message()
 	}
+}
+
+// submission is the id of a job and the command that submits it.
+func (a *API) submission(ctx context.Context, c *caller, now standing, job *operatorv1.NewJob) (string, *eventv1.Command, error) {
+	cmd, err := a.prepareJob(ctx, c, now, job)
+	if err != nil {
+		return "", nil, err
+	}
+	spec := cmd.SubmitJob.Spec
+	return a.idFor("job", spec.Tenant, spec.RequestId, actors.JobAddress), &eventv1.Command{Kind: cmd}, nil
 }
 
 // prepareJob checks a job, stores its payload and resolves its policy.
@@ -135,6 +144,9 @@ func (a *API) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload [
 		spec.Input = ref
 		if err != nil {
 			return err
+		}
+		if a.deps.Expect != nil {
+			a.deps.Expect([32]byte(ref.Sha256), payload)
 		}
 	} else if err := a.checkContent(ctx, "input", spec.Input, limit); err != nil {
 		return err

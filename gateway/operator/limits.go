@@ -1,14 +1,18 @@
 package operator
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
 	"net/url"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
+
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // counter bounds how many are inside.
@@ -89,7 +93,9 @@ func (a *API) visited(next http.Handler) http.Handler {
 func timed(cfg Config, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
-		if r.Body != nil && r.Body != http.NoBody {
+		if r.URL.Path == op.JobStreamServiceRunJobsProcedure && r.ProtoMajor > 1 { // its body lasts as long as the call
+			r = r.WithContext(context.WithValue(r.Context(), controllerKey{}, rc))
+		} else if r.Body != nil && r.Body != http.NoBody {
 			if rc.SetReadDeadline(time.Now().Add(cfg.ReadTimeout)) == nil {
 				// On a copy: the server looks at the body of its own request to see whether the connection can be used
 				// again. With a foreign one it takes the rest of a body that was given up for the next request.
@@ -99,11 +105,22 @@ func timed(cfg Config, next http.Handler) http.Handler {
 			}
 		}
 		tw := &timedWriter{ResponseWriter: w, rc: rc, timeout: cfg.WriteTimeout}
-		tw.lift()         // of the request before, on the same connection
-		defer tw.extend() // what the server still has to write when the handler is done
+		_ = rc.SetWriteDeadline(time.Time{}) // of the request before, on the same connection
+		defer tw.end()
 		next.ServeHTTP(tw, r)
 	})
 }
+
+type controllerKey struct{}
+
+// stopReading ends a wait for the next message of a stream. The call's handler MUST NOT have returned.
+func stopReading(ctx context.Context) {
+	if rc, ok := ctx.Value(controllerKey{}).(*http.ResponseController); ok {
+		_ = rc.SetReadDeadline(longAgo) // fails when the connection is gone, which ends the wait too
+	}
+}
+
+var longAgo = time.Unix(1, 0)
 
 // timedBody lifts the read deadline once the body was read: a stream's reply may take longer.
 type timedBody struct {
@@ -121,29 +138,49 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// timedWriter gives each write its own deadline: a reader that stands still is cut off. Between writes there is none,
-// because a stream of HTTP/2 ends at its deadline even when nothing is being written.
+// timedWriter gives each write its own time: a reader that stands still is cut off. It has a timer of its own, because a
+// stream of HTTP/2 ends at its deadline even when nothing is being written, and each change of that wakes a goroutine.
+// Errors of deadlines are those of a connection that is gone: the next write says so.
 type timedWriter struct {
 	http.ResponseWriter
 	rc      *http.ResponseController
 	timeout time.Duration
+	timer   *time.Timer // runs during a write; nil: there was none
+
+	mu   sync.Mutex
+	over bool // the handler has returned, or the reader was cut off; guarded by mu
 }
 
 func (w *timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// Errors of deadlines are those of a connection that is gone: the next write says so.
-func (w *timedWriter) extend() { _ = w.rc.SetWriteDeadline(time.Now().Add(w.timeout)) }
-func (w *timedWriter) lift()   { _ = w.rc.SetWriteDeadline(time.Time{}) }
+func (w *timedWriter) begin() *time.Timer {
+	if w.timer == nil {
+		w.timer = time.AfterFunc(w.timeout, func() { w.lastDeadline(longAgo) })
+	} else {
+		w.timer.Reset(w.timeout)
+	}
+	return w.timer
+}
+
+// end bounds what the server still has to write when the handler is done.
+func (w *timedWriter) end() { w.lastDeadline(time.Now().Add(w.timeout)) }
+
+func (w *timedWriter) lastDeadline(at time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.over {
+		w.over = true
+		_ = w.rc.SetWriteDeadline(at)
+	}
+}
 
 func (w *timedWriter) Write(p []byte) (int, error) {
-	w.extend()
-	defer w.lift()
+	defer w.begin().Stop()
 	return w.ResponseWriter.Write(p)
 }
 
 func (w *timedWriter) Flush() {
-	w.extend()
-	defer w.lift()
+	defer w.begin().Stop()
 	_ = w.rc.Flush() // a failed flush fails the next write
 }
 

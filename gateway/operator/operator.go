@@ -56,6 +56,7 @@ type API struct {
 var files = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
+	operatorv1.File_shardy_operator_v1_stream_proto,
 }
 
 // services of the schema, and which of their procedures stream.
@@ -156,6 +157,7 @@ func (a *API) routes() http.Handler {
 	}
 	mux := http.NewServeMux()
 	mux.Handle(op.NewJobServiceHandler(a, opts...))
+	mux.Handle(op.NewJobStreamServiceHandler(a, append(opts, connect.WithReadMaxBytes(min(a.cfg.MaxRequestBytes, maxStreamedBytes)))...))
 	mux.Handle(op.NewPipelineServiceHandler(a, opts...))
 	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...)) // JSON takes a third more
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))

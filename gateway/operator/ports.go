@@ -102,4 +102,6 @@ type Deps struct {
 	Address func(r *http.Request) netip.Prefix
 	// Ready reports why the process cannot serve yet, or no longer. Optional.
 	Ready func(ctx context.Context) error
+	// Expect, if set, hears of each payload that was stored for a job. It may keep it, and MUST NOT block.
+	Expect func(sum [32]byte, input []byte)
 }

@@ -24,6 +24,7 @@ var roleBits = map[Role]roles{Admin: byAdmin, Operator: byOperator, Client: byCl
 // procedures says who may call what. A procedure that is missing here is refused to everyone, and a test fails.
 var procedures = map[string]roles{
 	op.JobServiceSubmitJobsProcedure:     workers,
+	op.JobStreamServiceRunJobsProcedure:  workers,
 	op.JobServiceGetJobProcedure:         everyone,
 	op.JobServiceListJobsProcedure:       everyone,
 	op.JobServiceWatchJobsProcedure:      everyone,

@@ -71,16 +71,15 @@ func (a *API) sendStates(ctx context.Context, c *caller, ids []string, out *jobS
 	return nil
 }
 
-// jobState reads a job's first fact, for its tenant, and its last, for its state.
+// jobState reads a job's first fact, for its tenant, and the last one that changed its state: a referee may have spoken since.
 func (a *API) jobState(ctx context.Context, c *caller, id string) (*operatorv1.JobUpdate, error) {
 	if _, err := a.jobSpec(ctx, c, id); err != nil {
 		return nil, err
 	}
 	var update *operatorv1.JobUpdate
-	last := events.Span{Back: true, Limit: 1}
-	err := a.readFacts(ctx, actors.JobAddress(id).Stream(), last, func(f events.Fact, _ events.Record) bool {
+	err := a.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true}, func(f events.Fact, _ events.Record) bool {
 		update = jobUpdate(id, []events.Fact{f})
-		return false
+		return update == nil
 	})
 	if update == nil {
 		update = &operatorv1.JobUpdate{Id: id, State: operatorv1.JobState_JOB_STATE_OPEN}

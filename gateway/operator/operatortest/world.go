@@ -225,15 +225,26 @@ func (c contents) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error
 
 // Client is an HTTP client that sends a bearer token.
 func Client(token string) *http.Client {
-	return &http.Client{Transport: bearer{token}}
+	return &http.Client{Transport: bearer{token, http.DefaultTransport}}
 }
 
-type bearer struct{ token string }
+// HTTP2Client is the same for calls that stream both ways.
+func HTTP2Client(t testing.TB, token string) *http.Client {
+	next := &http.Transport{Protocols: new(http.Protocols)}
+	next.Protocols.SetUnencryptedHTTP2(true)
+	t.Cleanup(next.CloseIdleConnections)
+	return &http.Client{Transport: bearer{token, next}}
+}
+
+type bearer struct {
+	token string
+	next  http.RoundTripper
+}
 
 func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	if b.token != "" {
 		r.Header.Set("Authorization", "Bearer "+b.token)
 	}
-	return http.DefaultTransport.RoundTrip(r)
+	return b.next.RoundTrip(r)
 }
