@@ -14,6 +14,8 @@ const attestedLimit = 1 << 15
 // attested remembers which attestations were verified, since the door sees each some seconds before the ledger does, and a
 // signature is most of the work of both. It holds two generations: when the young one is full, the old one is forgotten.
 type attested struct {
+	keys keyring
+
 	mu         sync.Mutex
 	young, old map[[32]byte]struct{}
 }
@@ -24,7 +26,7 @@ func (a *attested) Verify(s proof.Statement, worker, signature []byte) bool {
 	if a.knows(key) {
 		return true
 	}
-	if !s.Verify(worker, signature) {
+	if !a.keys.Verify(s, worker, signature) {
 		return false
 	}
 	a.learn(key)

@@ -207,6 +207,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Policy: o.policy.Load, RingerKey: ringerKey, Node: o.cfg.Node, Logger: o.cfg.Logger,
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
 		Agreed:         o.agreed,
+		Written:        o.runner.Written,
 		RefereeRuns:    1 + checksAtOnce*min(len(o.cfg.Door.Referees), 64),
 		Paid:           o.node != nil || o.party != nil, // another process may have the ledger
 	}
@@ -293,7 +294,7 @@ func (o *Orchestrator) buildDoor(context.Context) error {
 	deps := gateway.Deps{
 		Orchestrator: o.host, Blobs: store{o.blobs}, Challenges: o.pool,
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
-		Paused: o.host.Paused,
+		Paused: o.host.Paused, Attested: new(keyring).Verify,
 	}
 	if o.attested != nil {
 		deps.Attested = o.attested.Verify
@@ -318,7 +319,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	deps := operator.Deps{
 		Orchestrator: o.host, Log: o.log, Blobs: o.blobs, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.public, Ticket: o.door.Honours, Status: o.status, Ready: o.ready,
-		Address: o.door.AddressOf,
+		Address: o.door.AddressOf, Expect: o.door.Expect,
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.door.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok
@@ -433,6 +434,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(context.Background())
 	defer stop()
 	var working sync.WaitGroup
+	working.Go(func() { paceCollector(work) })
 	working.Go(func() { o.pool.refill(work) })
 	if o.node != nil {
 		working.Go(func() { o.countCapacity(work) })

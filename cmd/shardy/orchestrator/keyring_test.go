@@ -1,0 +1,32 @@
+package orchestrator
+
+import (
+	"crypto/ed25519"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/proof"
+)
+
+// TestKeyringPreparesBusyKeysOnly, answers the same before and after, and forgets who has stopped.
+func TestKeyringPreparesBusyKeysOnly(t *testing.T) {
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	worker, s := [32]byte(key[32:]), proof.Statement{Job: "job"}
+	signature := s.Sign(key)
+	var k keyring
+	for range busyFrom {
+		if !k.Verify(s, worker[:], signature) || k.Verify(proof.Statement{Job: "other"}, worker[:], signature) {
+			t.Fatalf("wrong answer after %d checks", k.checks)
+		}
+	}
+	if k.count(worker) == nil {
+		t.Error("a busy key is not prepared")
+	}
+	for i := range 2 * keyringRound {
+		if k.count([32]byte{byte(i), byte(i >> 8)}) != nil {
+			t.Fatal("a stranger's key is prepared")
+		}
+	}
+	if k.count(worker) != nil || len(k.signers) > keyringRound {
+		t.Errorf("%d keys are kept, or the one that was busy", len(k.signers))
+	}
+}
