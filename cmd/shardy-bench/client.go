@@ -26,11 +26,26 @@ var (
 	errNotVerified = errors.New("job was not verified")
 )
 
+func refused(answer *operatorv1.SubmittedJob) error {
+	if answer.GetCode() == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: %s (code %d)", errRefused, answer.GetDetail(), answer.GetCode())
+}
+
+func unverified(end *operatorv1.JobUpdate) error {
+	if end.GetState() == operatorv1.JobState_JOB_STATE_VERIFIED {
+		return nil
+	}
+	return fmt.Errorf("%w: %s: %s %s", errNotVerified, end.GetId(), end.GetState(), end.GetDeadLetter().GetDetail())
+}
+
 // client submits jobs over the operator API and hears of their verdicts. Submissions that wait while calls are in flight
 // go out together in the next call; nothing waits for company.
 type client struct {
 	web     *http.Client
 	jobs    operatorv1connect.JobServiceClient
+	streams operatorv1connect.JobStreamServiceClient
 	others  []operatorv1connect.JobServiceClient // of further nodes, which take submissions in turn
 	modules operatorv1connect.ModuleServiceClient
 	system  operatorv1connect.SystemServiceClient
@@ -68,6 +83,7 @@ func newClient(address string) *client {
 	return &client{
 		web:     web,
 		jobs:    operatorv1connect.NewJobServiceClient(web, base, plain),
+		streams: operatorv1connect.NewJobStreamServiceClient(web, base, plain),
 		modules: operatorv1connect.NewModuleServiceClient(web, base, plain),
 		system:  operatorv1connect.NewSystemServiceClient(web, base, plain),
 		events:  operatorv1connect.NewEventServiceClient(web, base, plain),
@@ -114,14 +130,10 @@ func (c *client) watch(ctx context.Context) error {
 func (c *client) updates(m *operatorv1.WatchJobsResponse) {
 	at := time.Now().UnixNano()
 	for _, u := range m.GetUpdates() {
-		var err error
-		switch u.GetState() {
-		case operatorv1.JobState_JOB_STATE_VERIFIED:
-		case operatorv1.JobState_JOB_STATE_DEAD_LETTERED, operatorv1.JobState_JOB_STATE_CANCELLED, operatorv1.JobState_JOB_STATE_DISCARDED:
-			err = fmt.Errorf("%w: %s: %s %s", errNotVerified, u.GetId(), u.GetState(), u.GetDeadLetter().GetDetail())
-		default:
+		if u.GetState() == operatorv1.JobState_JOB_STATE_OPEN {
 			continue
 		}
+		err := unverified(u)
 		c.mu.Lock()
 		j := c.known[u.GetId()]
 		if j == nil {
@@ -198,8 +210,8 @@ func (c *client) call(ctx context.Context, batch []submission) {
 			continue
 		}
 		answer := res.GetJobs()[i]
-		if answer.GetCode() != 0 {
-			s.answer <- fmt.Errorf("%w: %s (code %d)", errRefused, answer.GetDetail(), answer.GetCode())
+		if err := refused(answer); err != nil {
+			s.answer <- err
 			continue
 		}
 		c.accepted(answer.GetId(), s.j)

@@ -53,7 +53,7 @@ func compareWith(ctx context.Context, cfg config, with func(*config), out io.Wri
 // compare runs the ceiling of the peers' harness and this program in turn (A B A B), so that both see the same machine,
 // and prints every line and the median ratio over the pairs.
 func compare(ctx context.Context, cfg config, out io.Writer) error {
-	var speed, cost []float64
+	var all ratios
 	for range cfg.pairs {
 		bare, err := ceiling(ctx, cfg)
 		if err != nil {
@@ -66,13 +66,24 @@ func compare(ctx context.Context, cfg config, out io.Writer) error {
 		if err := errors.Join(bare.print(out), own.print(out)); err != nil {
 			return err
 		}
-		speed = append(speed, ratio(bare.number("jobs_per_s"), own.number("jobs_per_s")))
-		cost = append(cost, ratio(own.number("cpu_server_s_per_1k"), bare.number("cpu_server_s_per_1k")))
+		all.add(bare, own)
 	}
+	return all.medians(cfg).print(out)
+}
+
+// ratios hold runs of this program against runs of the ceiling.
+type ratios struct{ speed, cost []float64 }
+
+func (r *ratios) add(bare, own figures) {
+	r.speed = append(r.speed, ratio(bare.number("jobs_per_s"), own.number("jobs_per_s")))
+	r.cost = append(r.cost, ours(own, bare, "cpu_server_s_per_1k"))
+}
+
+func (r *ratios) medians(cfg config) figures {
 	return figures{
 		"pairs": cfg.pairs, "mode": cfg.mode, "variant": cfg.label(),
-		"ceiling_to_shardy_jobs_per_s": round(median(speed), 2), "shardy_to_ceiling_server_cpu": round(median(cost), 2),
-	}.print(out)
+		"ceiling_to_shardy_jobs_per_s": round(median(r.speed), 2), "shardy_to_ceiling_server_cpu": round(median(r.cost), 2),
+	}
 }
 
 // number is a figure as a float; 0 when it is none.

@@ -14,6 +14,7 @@ import (
 // config is one run. Flags that the harness of the peers has too mean the same here.
 type config struct {
 	mode      string
+	modeGiven bool
 	window    int
 	rate      float64
 	warm      time.Duration
@@ -24,6 +25,7 @@ type config struct {
 	keep      bool
 	data      string
 	attest    bool
+	stream    bool
 	allowance bool
 	mesh      int
 	share     float64
@@ -68,12 +70,13 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.BoolVar(&c.keep, "keep", false, "keep the data folder")
 	f.StringVar(&c.data, "data", "data", "folder under which the run's data folder is made")
 	f.BoolVar(&c.attest, "attest", true, "require a signature on every result")
+	f.BoolVar(&c.stream, "stream", true, "jobs and verdicts travel on one call of RunJobs; false, or several nodes: SubmitJobs and WatchJobs")
 	f.BoolVar(&c.allowance, "allowance", false, "jobs are promised an allowance for wrong results: each verdict makes a draw")
 	f.IntVar(&c.mesh, "mesh", 0, "1: the server has a ledger, is its only validator, and pays for every verified job; 0: it has none")
 	f.Float64Var(&c.share, "share", 0, "mesh: the part of the processors that settling may take; 0: the server's default")
 	f.IntVar(&c.agents, "agents", 4, "connections of each worker process")
 	f.StringVar(&c.profile, "profile", "", "folder for profiles of the server: CPU and allocations of the measured window, of idle the heap")
-	f.StringVar(&c.compare, "compare", "", "path of the harness's ceiling: runs it and this program in turn, with -mode table under every load that we are held to; \"mesh\" or \"allowance\": runs this program without and with that in turn")
+	f.StringVar(&c.compare, "compare", "", "path of the harness's ceiling: runs it and this program in turn, without -mode under every load that we are held to; \"mesh\" or \"allowance\": runs this program without and with that in turn")
 	f.IntVar(&c.pairs, "pairs", 2, "compare: number of pairs")
 	f.IntVar(&c.n, "n", 15_000, "idle: connections; reassign: sockets to drop; takeover: rounds")
 	f.IntVar(&c.open, "open", 100_000, "restart: open jobs")
@@ -104,6 +107,10 @@ func parse(args []string, out io.Writer) (config, error) {
 	}
 	if f.NArg() > 0 {
 		return c, fmt.Errorf("%w: unexpected %q", errFlag, f.Arg(0))
+	}
+	f.Visit(func(given *flag.Flag) { c.modeGiven = c.modeGiven || given.Name == "mode" })
+	if !c.modeGiven && c.compare != "" && additions[c.compare] == nil {
+		c.mode = "table"
 	}
 	if c.mode == "takeover" && c.nodes == 1 {
 		c.nodes = 3
@@ -139,6 +146,9 @@ func (c *config) label() string {
 		return c.variant
 	}
 	label := "attest-" + strconv.FormatBool(c.attest)
+	if !c.stream {
+		label += " calls"
+	}
 	if c.mesh > 0 {
 		label += " mesh"
 	}

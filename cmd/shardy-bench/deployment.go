@@ -55,9 +55,6 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	d := &deployment{cfg: cfg, run: rand.Text(), dir: dir, addr: "127.0.0.1:0", meter: &meter{groups: map[string][]int{}}}
 	d.meter.dirs = []string{d.data()}
 	err = enrol(ctx, d.data(), members(d.run, r.processes, r.each, r.owned))
-	if err == nil && cfg.past > 0 {
-		err = writePast(ctx, d.data(), cfg.past)
-	}
 	if err == nil {
 		err = d.startServer(ctx)
 	}
@@ -68,7 +65,10 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	for _, n := range d.nodes[min(1, len(d.nodes)):] {
 		d.client.others = append(d.client.others, newClient(n.addr).jobs)
 	}
-	if err := d.client.admit(ctx); err != nil {
+	if err = d.client.admit(ctx); err == nil && cfg.past > 0 {
+		err = d.makePast(ctx, cfg.past)
+	}
+	if err != nil {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
@@ -93,6 +93,13 @@ func (d *deployment) startServer(ctx context.Context) error {
 	}
 	d.meter.groups[serverGroup] = []int{d.server.pid()}
 	return nil
+}
+
+func (d *deployment) stopWorkers() {
+	for _, w := range d.workers {
+		w.stop()
+	}
+	d.workers, d.meter.groups[workerGroup] = nil, nil
 }
 
 // startWorker starts one more worker process, which is an identity group of its own, and does not wait for its admission.
@@ -149,9 +156,7 @@ func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
 
 // close ends all processes and removes the run's folder.
 func (d *deployment) close() error {
-	for _, w := range d.workers {
-		w.stop()
-	}
+	d.stopWorkers()
 	if d.server != nil && len(d.nodes) == 0 {
 		d.server.stop()
 	}

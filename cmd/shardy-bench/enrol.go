@@ -14,7 +14,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/pebblelog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -64,30 +63,24 @@ func members(run string, processes, each int, owned bool) []member {
 // proof still stands, so that the server admits it without another test. The history is what the worker's own rules
 // answer to the commands of a first visit; an audit finds nothing to say about it.
 func enrol(ctx context.Context, dir string, all []member) error {
-	at := time.Now().Add(-time.Hour).UnixMicro()
-	return fill(ctx, dir, len(all), func(ctx context.Context, log *pebblelog.Log, i int) error {
-		drafts, err := visit(all[i], at)
-		if err != nil {
-			return fmt.Errorf("enrol worker %x: %w", all[i].key, err)
-		}
-		_, err = log.Append(ctx, actors.WorkerAddress(all[i].key).Stream(), events.Absent, drafts...)
-		return err
-	})
-}
-
-// fill writes n histories into a log that no server has opened yet, many at a time.
-func fill(ctx context.Context, dir string, n int, write func(ctx context.Context, log *pebblelog.Log, i int) error) (err error) {
 	log, err := openLog(dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, log.Close()) }()
+	at := time.Now().Add(-time.Hour).UnixMicro()
 	lanes, ctx := errgroup.WithContext(ctx)
 	lanes.SetLimit(512)
-	for i := range n {
-		lanes.Go(func() error { return write(ctx, log, i) })
+	for _, m := range all {
+		lanes.Go(func() error {
+			drafts, err := visit(m, at)
+			if err != nil {
+				return fmt.Errorf("enrol worker %x: %w", m.key, err)
+			}
+			_, err = log.Append(ctx, actors.WorkerAddress(m.key).Stream(), events.Absent, drafts...)
+			return err
+		})
 	}
-	return lanes.Wait()
+	return errors.Join(lanes.Wait(), log.Close())
 }
 
 // visit is the record of a worker's first session.

@@ -7,18 +7,21 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"os"
+	"path/filepath"
 	"time"
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/projections/audit"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // looks is how often each list and screen is read.
 const looks = 50
 
-// measureGrowth starts a server on a folder with -past jobs, twice, and measures what operators wait for: the start, the
-// lists that are built from the log, pages of lists, screens; then the load of -mode sat.
+// measureGrowth starts a server again that has verified -past jobs, and measures what operators wait for: the start, pages of
+// lists, screens, the load of -mode sat, a replay, and lists that are made again from the log.
 func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 	begun := time.Now()
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
@@ -27,11 +30,6 @@ func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
 	f = figures{"written_s": round(time.Since(begun).Seconds(), 1)}
-	begun = time.Now()
-	if err := d.awaitLists(ctx); err != nil {
-		return nil, err
-	}
-	f["lists_built_s"] = round(time.Since(begun).Seconds(), 1)
 	d.server.stop()
 	begun = time.Now()
 	if err := d.startServer(ctx); err != nil {
@@ -56,7 +54,27 @@ func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 	}
 	maps.Copy(f, run)
 	f["peer"], f["variant"], f["mode"], f["disk_mib"] = "shardy", cfg.label(), cfg.mode, d.meter.disk()>>20
-	return f, nil
+	report, err := d.replay(ctx, audit.Options{SkipEvidence: true})
+	if err != nil {
+		return nil, err
+	}
+	f["events"], f["events_per_s"], f["divergences"] = report.Events, round(report.EventsPerS, 0), report.Divergences
+	return f, d.rebuildLists(ctx, f)
+}
+
+// rebuildLists starts a stopped server without its read model.
+func (d *deployment) rebuildLists(ctx context.Context, f figures) error {
+	if err := os.Remove(filepath.Join(d.data(), "readmodel.db")); err != nil {
+		return err
+	}
+	begun := time.Now()
+	if err := d.startServer(ctx); err != nil {
+		return err
+	}
+	d.client = reconnected(d.client, d.addr)
+	err := d.awaitLists(ctx)
+	f["lists_built_s"] = round(time.Since(begun).Seconds(), 1)
+	return err
 }
 
 // awaitLists waits until lists show all that is in the log.

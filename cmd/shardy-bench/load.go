@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -105,6 +106,23 @@ func (l *load) one(ctx context.Context, scheduled time.Time, wait bool) {
 	case <-late.C:
 		l.fail(errNoVerdict)
 	}
+}
+
+// many submits n jobs, so many at a time, each up to its verdict or not. It stops at a failure.
+func (l *load) many(ctx context.Context, n, lanes int, wait bool) error {
+	var all sync.WaitGroup
+	for lane := range lanes {
+		all.Go(func() {
+			for i := lane; i < n && l.failures.Load() == 0; i += lanes {
+				l.one(ctx, time.Now(), wait)
+			}
+		})
+	}
+	all.Wait()
+	if failed := l.failures.Load(); failed > 0 {
+		return fmt.Errorf("%d of %d jobs failed: %v", failed, n, l.lastErr.Load())
+	}
+	return nil
 }
 
 // closed keeps a window of jobs in flight until stop is closed, then waits for the last ones.

@@ -33,7 +33,7 @@ func command(ctx context.Context, args []string, out, errs io.Writer) int {
 	case errors.Is(err, flag.ErrHelp):
 		return 0
 	case err == nil:
-		err = run(ctx, cfg, out)
+		err = run(ctx, cfg, out, errs)
 	}
 	if err != nil {
 		_, _ = fmt.Fprintln(errs, "shardy-bench:", err)
@@ -42,7 +42,7 @@ func command(ctx context.Context, args []string, out, errs io.Writer) int {
 	return 0
 }
 
-func run(ctx context.Context, cfg config, out io.Writer) error {
+func run(ctx context.Context, cfg config, out, errs io.Writer) error {
 	switch cfg.role {
 	case "":
 	case roleServer:
@@ -56,8 +56,11 @@ func run(ctx context.Context, cfg config, out io.Writer) error {
 	default:
 		return fmt.Errorf("%w: -role", errFlag)
 	}
-	if cfg.mode == "table" {
-		return table(ctx, cfg, out)
+	if cfg.mode == "table" && cfg.modeGiven {
+		return table(ctx, cfg, out, out)
+	}
+	if cfg.mode == "table" { // scripts read what -compare alone prints as lines of JSON
+		return table(ctx, cfg, out, errs)
 	}
 	if with := additions[cfg.compare]; with != nil {
 		return compareWith(ctx, cfg, with, out)

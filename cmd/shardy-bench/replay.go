@@ -22,16 +22,7 @@ func measureReplay(ctx context.Context, cfg config) (f figures, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, w := range d.workers {
-		w.stop()
-	}
-	d.server.stop()
-	log, err := openLog(d.data())
-	if err != nil {
-		return nil, fmt.Errorf("open the run's log: %w", err)
-	}
-	defer func() { err = errors.Join(err, log.Close()) }()
-	report, err := audit.Replay(ctx, log, audit.Options{})
+	report, err := d.replay(ctx, audit.Options{})
 	if err != nil {
 		return nil, err
 	}
@@ -45,4 +36,16 @@ func measureReplay(ctx context.Context, cfg config) (f figures, err error) {
 		f["first"] = first.String()
 	}
 	return f, nil
+}
+
+// replay stops everything and audits the log.
+func (d *deployment) replay(ctx context.Context, opts audit.Options) (audit.Report, error) {
+	d.stopWorkers()
+	d.server.stop()
+	log, err := openLog(d.data())
+	if err != nil {
+		return audit.Report{}, fmt.Errorf("open the run's log: %w", err)
+	}
+	report, err := audit.Replay(ctx, log, opts)
+	return report, errors.Join(err, log.Close())
 }

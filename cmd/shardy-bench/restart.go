@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -21,9 +20,8 @@ func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
 	l := newLoad(d.client)
 	d.client.verified, d.client.failed = l.verified, l.fail
 	begun := time.Now()
-	pileUp(ctx, l, cfg.open, cfg.window)
-	if n := l.failures.Load(); n > 0 {
-		return nil, fmt.Errorf("%d of %d jobs were not accepted: %v", n, cfg.open, l.lastErr.Load())
+	if err := l.many(ctx, cfg.open, cfg.window, false); err != nil {
+		return nil, err
 	}
 	f = figures{
 		"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "open": cfg.open,
@@ -44,19 +42,6 @@ func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
 		return nil, err
 	}
 	return f, d.recovery(ctx, f, killed, l)
-}
-
-// pileUp submits n jobs without waiting for verdicts.
-func pileUp(ctx context.Context, l *load, n, lanes int) {
-	var all sync.WaitGroup
-	for lane := range lanes {
-		all.Go(func() {
-			for i := lane; i < n; i += lanes {
-				l.one(ctx, time.Now(), false)
-			}
-		})
-	}
-	all.Wait()
 }
 
 // recovery watches a server that came back: when it is admitted what it may dispatch to, when the first dispatch after
@@ -103,6 +88,7 @@ func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, 
 	f["drained_per_s"] = round(float64(l.done.Load()-from)/time.Since(begun).Seconds(), 1)
 	f["verified"], f["errors"], f["dups"] = l.done.Load(), l.failures.Load(), l.dups.Load()
 	f.sizes(d.meter)
+	f["peak_server_mib"] = d.meter.memory("status", "VmHWM:")[serverGroup]
 	return nil
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
+	"slices"
 	"text/tabwriter"
 )
 
@@ -34,34 +34,41 @@ var rows = []row{
 
 func ours(own, bare figures, name string) float64 { return ratio(own.number(name), bare.number(name)) }
 
-// table runs the ceiling and this program in turn, under every load that we are held to, and prints the median of each figure.
-func table(ctx context.Context, cfg config, out io.Writer) error {
+// table runs the ceiling and this program in turn, under every load that we are held to, and prints each run to out.
+// The median and the range of each figure go to text.
+func table(ctx context.Context, cfg config, out, text io.Writer) error {
+	var saturated ratios
 	values := make([][]float64, len(rows))
 	for range cfg.pairs {
 		t, err := oneTurn(ctx, cfg, out)
 		if err != nil {
 			return err
 		}
+		if cfg.attest {
+			saturated.add(t.bare, t.attested)
+		} else {
+			saturated.add(t.bare, t.plain)
+		}
 		for i, r := range rows {
 			values[i] = append(values[i], r.of(&t))
 		}
 	}
-	again := cfg
-	again.mode = "restart"
+	again, sat := cfg, cfg
+	again.mode, sat.mode = "restart", "sat"
 	restart, err := measure(ctx, again)
 	if err == nil {
-		err = restart.print(out)
+		err = errors.Join(restart.print(out), saturated.medians(sat).print(out))
 	}
 	if err != nil {
 		return err
 	}
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	w := tabwriter.NewWriter(text, 0, 0, 2, ' ', 0)
 	_, err = fmt.Fprintln(w, "\nfigure\tmeasured\tgoal")
 	for i, r := range rows {
-		_, e := fmt.Fprintf(w, "%s\t%s\t%s\n", r.what, strconv.FormatFloat(median(values[i]), 'g', 3, 64), r.goal)
+		_, e := fmt.Fprintf(w, "%s\t%.3g (%.3g-%.3g)\t%s\n", r.what, median(values[i]), slices.Min(values[i]), slices.Max(values[i]), r.goal)
 		err = errors.Join(err, e)
 	}
-	_, e := fmt.Fprintf(w, "restart with %d open jobs, memory in MiB\t%.0f\t<= 300\n", cfg.open, restart.number("rss_server_mib"))
+	_, e := fmt.Fprintf(w, "restart with %d open jobs, most memory in MB\t%.0f\t<= 300\n", cfg.open, restart.number("peak_server_mib")*(1<<20)/1e6)
 	return errors.Join(err, e, w.Flush())
 }
 

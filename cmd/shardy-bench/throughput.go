@@ -78,6 +78,9 @@ func (d *deployment) underLoad(ctx context.Context) (figures, error) {
 
 // newLoad connects a load to the deployment's client.
 func (d *deployment) newLoad(ctx context.Context) (*load, error) {
+	if d.cfg.stream && d.cfg.nodes == 1 {
+		return d.client.streamed(ctx)
+	}
 	l := newLoad(d.client)
 	d.client.verified, d.client.failed = l.verified, l.fail
 	return l, d.client.watch(ctx)

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// streamer submits jobs and hears of their verdicts on one call of RunJobs. Submissions that wait while a message is being
+// sent go out together in the next one; nothing waits for company.
+type streamer struct {
+	stream *connect.BidiStreamForClientSimple[operatorv1.RunJobsRequest, operatorv1.RunJobsResponse]
+	spec   *eventv1.JobSpec
+	load   *load
+
+	mu      sync.Mutex // guards what follows
+	waiting []*operatorv1.NewJob
+	sending bool
+	next    uint64
+	open    map[uint64]*job // by index
+}
+
+// streamed returns a load that goes through a streamer, until ctx ends.
+func (c *client) streamed(ctx context.Context) (*load, error) {
+	stream, err := c.streams.RunJobs(ctx)
+	if err == nil {
+		_, err = stream.Receive()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("run jobs: %w", err)
+	}
+	s := &streamer{stream: stream, spec: c.spec, open: map[uint64]*job{}}
+	s.load = newLoad(s)
+	context.AfterFunc(ctx, func() { _ = stream.CloseRequest() })
+	go s.receive()
+	return s.load, nil
+}
+
+// submit does not wait for the server: a refusal is a failure of the load.
+func (s *streamer) submit(_ context.Context, j *job, payload []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting, s.open[s.next] = append(s.waiting, &operatorv1.NewJob{Spec: s.spec, Payload: payload}), j
+	s.next++
+	if !s.sending {
+		s.sending = true
+		go s.send()
+	}
+	return nil
+}
+
+func (s *streamer) send() {
+	for {
+		runtime.Gosched() // those who were woken by the same verdicts submit first
+		s.mu.Lock()
+		batch := s.waiting[:min(len(s.waiting), maxBatch)]
+		s.waiting, s.sending = s.waiting[len(batch):], len(batch) > 0
+		s.mu.Unlock()
+		if len(batch) == 0 || s.stream.Send(&operatorv1.RunJobsRequest{Jobs: batch}) != nil { // receive says why
+			return
+		}
+	}
+}
+
+func (s *streamer) receive() {
+	for {
+		res, err := s.stream.Receive()
+		if err != nil {
+			s.load.fail(fmt.Errorf("run jobs: %w", err))
+			return
+		}
+		at := time.Now().UnixNano()
+		for _, answer := range res.GetSubmitted() {
+			if err := refused(answer); err != nil {
+				s.load.fail(err)
+			}
+		}
+		for _, end := range res.GetEnded() {
+			s.mu.Lock()
+			j := s.open[end.GetIndex()]
+			delete(s.open, end.GetIndex())
+			s.mu.Unlock()
+			switch err := unverified(end.GetUpdate()); {
+			case j == nil:
+				s.load.dups.Add(1)
+			case err != nil:
+				s.load.fail(err)
+			default:
+				s.load.verified(j, at)
+			}
+		}
+	}
+}
