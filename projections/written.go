@@ -1,7 +1,6 @@
 package projections
 
 import (
-	"encoding/binary"
 	"sync"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -15,34 +14,34 @@ type written struct {
 }
 
 type writtenFact struct {
-	id     events.ID
-	stream string
-	rev    uint64
-	fact   events.Fact
+	pos  events.Position
+	fact events.Fact // nil: it was taken
 }
 
 // slot must be called with the lock held.
-func (w *written) slot(id events.ID, rev uint64) *writtenFact {
-	return &w.slots[(binary.LittleEndian.Uint64(id[:])+rev)%uint64(len(w.slots))]
+func (w *written) slot(pos events.Position) *writtenFact {
+	return &w.slots[uint64(pos)%uint64(len(w.slots))]
 }
 
 // Written tells the runner of a fact that this process has appended, and that nobody changes any more. Projections still
 // get it only when its record comes out of the log.
-func (r *Runner) Written(id events.ID, stream string, rev uint64, fact events.Fact) {
+func (r *Runner) Written(pos events.Position, fact events.Fact) {
 	if r.feed == nil {
 		return
 	}
 	w := &r.feed.written
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	*w.slot(id, rev) = writtenFact{id, stream, rev, fact}
+	if s := w.slot(pos); pos > s.pos { // a repeated append is told the position of the first, whose fact may differ
+		*s = writtenFact{pos, fact}
+	}
 }
 
 // factOf returns a record's fact, or nil if it does not decode: who needs it decodes it again, and has the error.
 func (w *written) factOf(r *events.Record) (fact events.Fact) {
 	w.mu.Lock()
-	if s := w.slot(r.ID, r.Rev); s.id == r.ID && s.rev == r.Rev && s.stream == r.Stream {
-		fact, *s = s.fact, writtenFact{}
+	if s := w.slot(r.Pos); s.pos == r.Pos {
+		fact, s.fact = s.fact, nil
 	}
 	w.mu.Unlock()
 	if fact == nil {

@@ -333,7 +333,9 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 	if err == nil {
 		e.expect = events.At(at.Rev)
 		h.wrote(at.Pos)
-		e.written(o, facts, at.Rev)
+		if later != nil && h.cfg.Written != nil && e.addr.Room != actors.PipelineRoom { // whose facts may be large
+			h.cfg.Written(at.Pos, facts[len(facts)-1])
+		}
 		return appended, nil
 	}
 	h.counters.conflicts.Add(1)
@@ -351,17 +353,6 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 	}
 	e.loaded = false
 	return 0, err
-}
-
-// written tells of the facts that end at a revision. Those of other rooms are few, and may be large.
-func (e *entityActor) written(o *order, facts []events.Fact, last uint64) {
-	tell := e.shard.host.cfg.Written
-	if tell == nil || e.addr.Room != actors.JobRoom && e.addr.Room != actors.AssignmentRoom {
-		return
-	}
-	for i, f := range facts {
-		tell(o.id.Event(i), e.stream, last-uint64(len(facts)-1-i), f)
-	}
 }
 
 // find loads the entity anew and says whether the order's facts are in its stream: an append that failed may have been

@@ -77,9 +77,8 @@ type Config struct {
 	// referee has caught it with a lie. Nil: nobody looks back.
 	Agreed func(ctx context.Context, worker []byte, most int) ([]string, error)
 
-	// Written, if set, hears of each fact of a job or a slot when it has its place in the log, maybe before it is durable. It
-	// MUST NOT block.
-	Written func(id events.ID, stream string, rev uint64, fact events.Fact)
+	// Written, if set, hears of facts that have their place in the embedded log, before they are durable. It MUST NOT block.
+	Written func(events.Position, events.Fact)
 
 	// Paid says that verdicts are paid on a ledger. It wants two signatures or the referee: no result stands alone.
 	Paid bool
