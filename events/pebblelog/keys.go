@@ -92,6 +92,18 @@ func parseExtent(v []byte) (extent, error) {
 	return extent{address{le.Uint32(v), le.Uint32(v[4:])}, le.Uint32(v[8:])}, nil
 }
 
+// kindEnd is where the keys end that are of one kind with this one; nil: nowhere. The engine's tables end there too. Keys of
+// blocks, and of most jobs and slots, come in their order: a table with one kind of them overlaps no older one, and is not
+// written again.
+func kindEnd(key []byte) []byte {
+	for _, end := range []string{blobsEnd, blockPrefix, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job."} {
+		if string(key) < end {
+			return []byte(end)
+		}
+	}
+	return nil
+}
+
 func eventKey(b []byte, pos uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, eventPrefix...), pos)
 }

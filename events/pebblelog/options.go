@@ -91,9 +91,9 @@ func (o Options) pebble(d *disk, cache *pebble.Cache) *pebble.Options {
 		FormatMajorVersion:          pebble.FormatNewest,
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: 3,
-		L0CompactionThreshold:       10, // hardly anybody reads there: fewer, larger merges write less
-		L0StopWritesThreshold:       40,
-		LBaseMaxBytes:               128 << 20,
+		L0CompactionThreshold:       20, // hardly anybody reads there: fewer, larger merges write less
+		L0StopWritesThreshold:       60,
+		LBaseMaxBytes:               32 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) },
 		Logger:                      d,
 		EventListener:               d.listener(),
@@ -105,5 +105,6 @@ func (o Options) pebble(d *disk, cache *pebble.Cache) *pebble.Options {
 		po.Levels[i].FilterType = pebble.TableFilter
 	}
 	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
+	po.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) { return pebble.SpanPolicy{}, kindEnd(key), nil }
 	return po
 }
