@@ -12,7 +12,7 @@ import (
 
 // Bounds of what a feed holds for those who have not taken it yet.
 const (
-	feedRecords = 1 << 14
+	feedRecords = 1 << 15
 	feedBytes   = 16 << 20
 )
 

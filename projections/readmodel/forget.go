@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"math"
 	"slices"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -19,7 +20,7 @@ const (
 	sumEnded    = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = '' AND a > 1`
 	sumKnown    = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = ''`
 	listKinds   = `SELECT DISTINCT a FROM counters WHERE what = ? AND scope = ''`
-	oldClosed   = `SELECT seq, id, tenant, pipeline FROM jobs WHERE kind = ? AND state = ? ORDER BY seq LIMIT ?`
+	oldClosed   = `SELECT seq, id, tenant, pipeline FROM jobs WHERE kind = ? AND state = ? AND seq < ? ORDER BY seq LIMIT ?`
 	deleteJob   = `DELETE FROM jobs WHERE seq = ?`
 	dropTurns   = `DELETE FROM turns WHERE job = ?`
 	dropTries   = `DELETE FROM attempts WHERE job = ?`
@@ -84,6 +85,14 @@ func (b *batch) forgetJobs(ctx context.Context) error {
 	if n <= 0 || err != nil {
 		return err
 	}
+	all, err := b.oldShelf(ctx, n)
+	if err != nil {
+		return err
+	}
+	before := int64(math.MaxInt64)
+	if len(all) >= n { // no later job is among the oldest
+		before = all[n-1].seq
+	}
 	kinds := map[int64]bool{}
 	err = b.s.w.each(ctx, listKinds, []any{countJobs}, func(r row) error { kinds[r.int(0)] = true; return nil })
 	for c := range b.counts {
@@ -91,11 +100,10 @@ func (b *batch) forgetJobs(ctx context.Context) error {
 			kinds[c.a] = true
 		}
 	}
-	var all []old
 	for kind := range kinds {
 		for _, state := range closedStates {
 			if err == nil {
-				err = b.s.w.each(ctx, oldClosed, []any{kind, int64(state), n}, func(r row) error {
+				err = b.s.w.each(ctx, oldClosed, []any{kind, int64(state), before, n}, func(r row) error {
 					all = append(all, old{r.int(0), r.text(1), r.text(2), r.text(3), kind, int64(state), false})
 					return nil
 				})
@@ -105,11 +113,7 @@ func (b *batch) forgetJobs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	shelf, err := b.oldShelf(ctx, n)
-	if err != nil {
-		return err
-	}
-	all = oldest(append(all, shelf...), n)
+	all = oldest(all, n)
 	var off []int64
 	for _, o := range all {
 		if o.shelved {
@@ -137,6 +141,7 @@ func (b *batch) forgetJobs(ctx context.Context) error {
 
 // oldShelf are the jobs that have been on the shelf for longest.
 func (b *batch) oldShelf(ctx context.Context, n int) (all []old, err error) {
+	all = make([]old, 0, n+shelfJobs)
 	err = b.s.w.each(ctx, oldShelf, nil, func(r row) error {
 		if len(all) >= n {
 			return errEnough
