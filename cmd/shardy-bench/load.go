@@ -103,6 +103,8 @@ func (l *load) one(ctx context.Context, scheduled time.Time, wait bool) {
 	defer late.Stop()
 	select {
 	case <-j.done:
+	case <-ctx.Done():
+		l.fail(context.Cause(ctx))
 	case <-late.C:
 		l.fail(errNoVerdict)
 	}

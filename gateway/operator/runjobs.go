@@ -88,8 +88,8 @@ func (r *jobRun) receive(ctx context.Context) error {
 			r.news.ring()
 			return nil
 		}
-		if err == nil && r.caller.limit != nil {
-			err = r.caller.limit.Wait(ctx)
+		if err == nil && r.caller.limit != nil && r.caller.limit.Wait(ctx) != nil { // the call ends before its turn
+			err = errRate
 		}
 		for i := 0; err == nil && i < len(req.Jobs); i++ {
 			err = r.submit(ctx, req.Jobs[i])
