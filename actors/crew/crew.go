@@ -1,7 +1,7 @@
 // Package crew runs short jobs on goroutines that are used again, because a new goroutine pays for growing its stack
 // before it encodes its first message.
 //
-// It promises that Go never blocks and never queues: a job starts at once, on the goroutine that became idle last, whose
+// It promises that Crew.Go never blocks and never queues: a job starts at once, on the goroutine that became idle last, whose
 // stack is warm, or on a new one. It does not limit how many run: whoever hands out jobs does.
 package crew
 

@@ -1,4 +1,4 @@
-// Package signatures verifies Ed25519 signatures by the rule of crypto/ed25519, in about half the time: two of them are checked for
+// Package signatures makes and verifies Ed25519 signatures as crypto/ed25519 does, in about half the time: two are checked for
 // every verified job, and the ledger checks one for every transaction.
 //
 // Every process, and every audit, MUST come to the same answer, for keys and signatures made to cause a dispute too. So there is one
