@@ -141,7 +141,7 @@ type Filter struct {
 
 // Tick is one step of a tail: an event, or news about the reader's place.
 type Tick struct {
-	Event *Record  // nil when the tick carries only a place
+	Event *Record  // the reader's own; nil when the tick carries only a place
 	Pos   Position // everything up to here was seen or filtered out; safe to checkpoint after handling
 	Live  bool     // the tail has reached the end of the log and now follows it
 }

@@ -25,7 +25,7 @@ func (r *run) collect(ctx context.Context, src source, took time.Duration) (b co
 		return b, err
 	}
 	until := time.Now().Add(r.patience(len(b.records), took))
-	folder, folds := r.p.(Folder)
+	lazy, folds := r.p.(Lazy)
 	for {
 		if left := time.Until(until); left > 0 && len(b.records) < r.opts.MaxBatch && !r.hurried() {
 			src.gather(ctx, left, r.hurry)
@@ -40,7 +40,7 @@ func (r *run) collect(ctx context.Context, src source, took time.Duration) (b co
 			return b, nil
 		}
 		begin := time.Now()
-		full := folder.Fold(ctx, b.records)
+		full := lazy.Fold(ctx, b.records)
 		b.folding += time.Since(begin)
 		clear(b.records)
 		b.records = b.records[:0]

@@ -34,8 +34,8 @@ func (f *folding) Apply(ctx context.Context, batch []events.Record, upTo events.
 	return err
 }
 
-// TestAFolderWritesManyBatchesAtOnce, while it catches up and in the feed, and sees each record once although a write fails.
-func TestAFolderWritesManyBatchesAtOnce(t *testing.T) {
+// TestALazyProjectionWritesManyBatchesAtOnce, while it catches up and in the feed, and sees each record once although a write fails.
+func TestALazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		f := &folding{relaxed: relaxed{diary{name: "f", fail: errors.New("disk is full")}}}

@@ -167,7 +167,7 @@ func (r *run) from(src source) {
 // the log, it returns a seat in the feed to go on with.
 func (r *run) follow(ctx context.Context, src source) (*seat, error) {
 	var took time.Duration // by the last Apply
-	if f, ok := r.p.(Folder); ok {
+	if f, ok := r.p.(Lazy); ok {
 		defer f.Unfold()
 	}
 	var next *seat

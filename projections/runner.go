@@ -49,9 +49,9 @@ type Batch struct {
 // Batcher is a projection that has likings.
 type Batcher interface{ Batch() Batch }
 
-// Folder is a projection that writes the less the more records come in one Apply, and needs less memory for them folded
+// Lazy is a projection that writes the less the more records come in one Apply, and needs less memory for them folded
 // than they take. The runner gives it several batches, and then applies an empty one.
-type Folder interface {
+type Lazy interface {
 	// Fold takes in some events in memory: Position stays, and the next Apply writes them. It reports whether it is time for
 	// that. What Apply says of the slice holds here too.
 	Fold(ctx context.Context, batch []events.Record) (full bool)

@@ -120,7 +120,7 @@ func (t templates) screen(p page) *screen {
 func (s *screen) execute(w io.Writer, name string, f frame) error {
 	t, err := s.templates()
 	if err != nil {
-		return fmt.Errorf("page %s: %w", s.page.name, err)
+		return err
 	}
 	return t.ExecuteTemplate(w, name, f)
 }

@@ -37,7 +37,7 @@ type Model struct {
 var (
 	_ projections.Projection = (*Model)(nil)
 	_ projections.Batcher    = (*Model)(nil)
-	_ projections.Folder     = (*Model)(nil)
+	_ projections.Lazy       = (*Model)(nil)
 	_ projections.Loser      = (*Model)(nil)
 )
 
