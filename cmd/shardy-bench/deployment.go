@@ -134,15 +134,21 @@ func (d *deployment) startWorkers(ctx context.Context, n int) error {
 func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, fmt.Errorf("%d workers were not admitted in time", n))
 	defer cancel()
+	doors := []*client{d.client} // each node counts its own workers
+	for _, other := range d.nodes[min(1, len(d.nodes)):] {
+		doors = append(doors, newClient(other.addr))
+	}
 	for {
-		st, err := d.client.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
-		if err != nil {
-			return fmt.Errorf("get status: %w", errors.Join(err, context.Cause(ctx)))
-		}
 		connected := 0
-		for _, t := range st.GetWorkers() {
-			if t.GetTier() > 0 {
-				connected += int(t.GetConnected())
+		for _, door := range doors {
+			st, err := door.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+			if err != nil {
+				return fmt.Errorf("get status: %w", errors.Join(err, context.Cause(ctx)))
+			}
+			for _, t := range st.GetWorkers() {
+				if t.GetTier() > 0 {
+					connected += int(t.GetConnected())
+				}
 			}
 		}
 		if connected >= n {
