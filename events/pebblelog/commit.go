@@ -11,9 +11,7 @@ func (l *Log) commit() {
 		}
 	}
 	<-l.desk.old.indexed
-	if young := l.desk.young; young.bytes > 0 { // so that the next start replays nothing
-		l.index(young, l.writer.tip)
-	}
+	l.index(l.desk.young, l.writer.tip) // so that the next start replays nothing
 	if err := l.writer.close(); err != nil {
 		l.disk.fail(err)
 	}

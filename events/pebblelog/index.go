@@ -21,8 +21,8 @@ const generationBytes = 32 << 20
 // durable, and is dropped only when the engine has it: who looks at the young one, the old one and the engine in this order
 // misses nothing.
 type generation struct {
-	heads   table[string, head]
-	blobs   table[[32]byte, blob]
+	heads   reusedMap[string, head]
+	blobs   reusedMap[[32]byte, blob]
 	records int
 	bytes   int
 	indexed chan struct{} // closed when the engine has it, or the log has failed
@@ -41,15 +41,15 @@ func (l *Log) exceeds(g *generation, times int) bool {
 	return g.records+g.heads.used+g.blobs.used >= times*l.opts.generationEntries || g.bytes >= times*generationBytes
 }
 
-// table is a map that uses its values again after a reset: a busy log fills one in less than a second.
-type table[K comparable, V any] struct {
+// reusedMap is a map that uses its values again after a reset: a busy log fills one in less than a second.
+type reusedMap[K comparable, V any] struct {
 	byKey  map[K]*V
 	values []*V
 	used   int
 }
 
 // add gives a key another value, which the caller overwrites.
-func (t *table[K, V]) add(key K) *V {
+func (t *reusedMap[K, V]) add(key K) *V {
 	if t.byKey == nil {
 		t.byKey = map[K]*V{}
 	}
@@ -65,13 +65,13 @@ func (t *table[K, V]) add(key K) *V {
 	return v
 }
 
-func (t *table[K, V]) reset() {
+func (t *reusedMap[K, V]) reset() {
 	clear(t.byKey)
 	t.used = 0
 }
 
 // sorted returns the values that keys have now.
-func (t *table[K, V]) sorted(order func(a, b *V) int) []*V {
+func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
 	values := make([]*V, 0, len(t.byKey))
 	if len(t.byKey) == t.used { // no key has had two; in this order they lie side by side
 		values = append(values, t.values[:t.used]...)

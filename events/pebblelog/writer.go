@@ -44,14 +44,14 @@ func (w *segmentWriter) write(g *group, micros int64) error {
 		return nil
 	}
 	g.at = w.tip.end
-	out, last, from := append(w.out[:0], g.frames...), w.tip.last, 0
+	out, last := append(w.out[:0], g.frames...), w.tip.last
 	for _, c := range g.cuts {
 		begin := len(out)
 		out = appendFrame(out, frameBlock, func(b []byte) []byte {
-			return appendPacked(le.AppendUint64(b, last+1), g.records[from:c.end])
+			return appendPacked(le.AppendUint64(b, last+1), g.records[c.begin:c.end])
 		})
 		g.blocks = append(g.blocks, blockEntry{c.last, extent{g.at.plus(begin), uint32(len(out) - begin)}})
-		last, from = c.last, c.end
+		last = c.last
 	}
 	out = appendFrame(out, frameCommit, func(b []byte) []byte {
 		return le.AppendUint64(le.AppendUint32(b, g.at.offset), uint64(micros))
