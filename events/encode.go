@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/runtime/protoiface"
 )
 
 // Numbers of the fields of Envelope, which Encode writes by hand: the envelope is most of what a decision writes, and
@@ -39,7 +37,7 @@ type Encoder struct {
 func (e *Encoder) Encode(o Origin, facts []Fact) (_ []Draft, err error) {
 	e.buf, e.drafts = e.buf[:0], e.drafts[:0]
 	if o.Command != nil {
-		if e.command, err = appendMessage(e.command[:0], o.Command); err != nil {
+		if e.command, err = appendCommand(e.command[:0], o.Command); err != nil {
 			return nil, fmt.Errorf("encode command: %w", err)
 		}
 	}
@@ -53,13 +51,6 @@ func (e *Encoder) Encode(o Origin, facts []Fact) (_ []Draft, err error) {
 		e.drafts = append(e.drafts, Draft{ID: o.ID.Event(i), Type: TypeOf(f), Data: data, Meta: slices.Clip(e.buf[end:])})
 	}
 	return e.drafts, nil
-}
-
-// appendMessage is proto.MarshalOptions.MarshalAppend without its first pass, which only finds out how much room to make.
-func appendMessage(b []byte, m proto.Message) ([]byte, error) {
-	r := m.ProtoReflect()
-	out, err := r.ProtoMethods().Marshal(protoiface.MarshalInput{Message: r, Buf: b})
-	return out.Buf, err
 }
 
 // appendEnvelope encodes the Envelope of the record with this index. Fields without a value are left out, as everywhere

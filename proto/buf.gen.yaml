@@ -8,3 +8,18 @@ plugins:
     opt:
       - paths=source_relative
       - simple=true
+  - local: ["go", "tool", "-modfile=tools.mod", "protoc-gen-go-vtproto"] # encodes what every job writes: see events/marshal.go
+    out: .
+    types:
+      - shardy.event.v1.SubmitJob
+      - shardy.event.v1.JobSubmitted
+      - shardy.event.v1.DispatchSlot
+      - shardy.event.v1.AssignmentDispatched
+      - shardy.event.v1.ReturnResult
+      - shardy.event.v1.ResultReturned
+      - shardy.event.v1.RecordReplica
+      - shardy.event.v1.ReplicaReturned
+      - shardy.event.v1.TaskVerified
+    opt:
+      - paths=source_relative
+      - features=marshal+size

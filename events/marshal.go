@@ -1,0 +1,100 @@
+package events
+
+import (
+	"slices"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// generated is a message that every job writes. It has an encoder of its own (proto/buf.gen.yaml), which writes the bytes of
+// the protobuf library in a third of the time.
+type generated interface {
+	proto.Message
+	SizeVT() int
+	MarshalToSizedBufferVT([]byte) (int, error)
+}
+
+// appendMessage is proto.MarshalOptions.MarshalAppend.
+func appendMessage(b []byte, m proto.Message) ([]byte, error) {
+	if g, ok := m.(generated); ok && validText(g) {
+		return appendGenerated(b, g, g.SizeVT())
+	}
+	return proto.MarshalOptions{}.MarshalAppend(b, m)
+}
+
+func appendGenerated(b []byte, m generated, size int) ([]byte, error) {
+	b = slices.Grow(b, size)[:len(b)+size]
+	_, err := m.MarshalToSizedBufferVT(b[len(b)-size:])
+	return b, err
+}
+
+// Numbers of fields of Command.
+const (
+	commandAtUs          = 1
+	commandSubmitJob     = 10
+	commandRecordReplica = 11
+	commandDispatchSlot  = 30
+	commandReturnResult  = 32
+)
+
+// appendCommand is appendMessage for a command.
+func appendCommand(b []byte, c *eventv1.Command) ([]byte, error) {
+	var field protowire.Number
+	var m generated
+	switch k := c.Kind.(type) {
+	case *eventv1.Command_SubmitJob:
+		field, m = commandSubmitJob, k.SubmitJob
+	case *eventv1.Command_RecordReplica:
+		field, m = commandRecordReplica, k.RecordReplica
+	case *eventv1.Command_DispatchSlot:
+		field, m = commandDispatchSlot, k.DispatchSlot
+	case *eventv1.Command_ReturnResult:
+		field, m = commandReturnResult, k.ReturnResult
+	}
+	if !validText(m) {
+		return appendMessage(b, c)
+	}
+	size := m.SizeVT()
+	b = protowire.AppendTag(appendNumber(b, commandAtUs, uint64(c.AtUs)), field, protowire.BytesType)
+	return appendGenerated(protowire.AppendVarint(b, uint64(size)), m, size)
+}
+
+// validText reports whether a message is known to hold UTF-8 only. Its own encoder does not look, and a record with other text
+// could never be read again.
+func validText(m generated) bool {
+	switch m := m.(type) {
+	case *eventv1.SubmitJob:
+		return validSpec(m.GetSpec())
+	case *eventv1.JobSubmitted:
+		return validSpec(m.GetSpec())
+	case *eventv1.DispatchSlot:
+		return utf8.ValidString(m.GetGroup())
+	case *eventv1.AssignmentDispatched:
+		return utf8.ValidString(m.GetGroup())
+	case *eventv1.ReturnResult:
+		return utf8.ValidString(m.GetDetail())
+	case *eventv1.RecordReplica:
+		return utf8.ValidString(m.GetGroup())
+	case *eventv1.ReplicaReturned:
+		return utf8.ValidString(m.GetGroup())
+	case *eventv1.ResultReturned, *eventv1.TaskVerified:
+		return true
+	}
+	return false
+}
+
+func validSpec(s *eventv1.JobSpec) bool {
+	valid := utf8.ValidString
+	ok := valid(s.GetTenant()) && valid(s.GetPipeline()) && valid(s.GetRequestId()) && valid(s.GetReplaces())
+	for _, l := range s.GetLabels() {
+		ok = ok && valid(l.GetKey()) && valid(l.GetValue())
+	}
+	for _, p := range s.GetBarred() {
+		ok = ok && valid(p.GetGroup())
+	}
+	return ok
+}

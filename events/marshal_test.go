@@ -1,0 +1,99 @@
+package events
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// filler gives every field of a message a value, so that a field which the schema gains is tested too.
+type filler struct {
+	dice   *rand.Rand
+	texts  int // so far
+	broken int // which of them is not UTF-8, from 1
+}
+
+func (f *filler) fill(m protoreflect.Message) {
+	fields := m.Descriptor().Fields()
+	for i := range fields.Len() {
+		field := fields.Get(i)
+		if !field.IsList() {
+			m.Set(field, f.value(field, m.NewField(field)))
+			continue
+		}
+		for list := m.Mutable(field).List(); list.Len() < 2; {
+			list.Append(f.value(field, list.NewElement()))
+		}
+	}
+}
+
+func (f *filler) value(field protoreflect.FieldDescriptor, empty protoreflect.Value) protoreflect.Value {
+	n := f.dice.Uint64() >> f.dice.IntN(80)
+	switch v := empty.Interface().(type) {
+	case protoreflect.Message:
+		f.fill(v)
+		return empty
+	case string:
+		if f.texts++; f.texts == f.broken {
+			return protoreflect.ValueOf("caf\xe9")
+		}
+		return protoreflect.ValueOf(string(field.Name()) + "é")
+	case []byte:
+		return protoreflect.ValueOf(bytes.Repeat([]byte{byte(n)}, int(n%200)))
+	case bool:
+		return protoreflect.ValueOf(n%2 == 1)
+	case protoreflect.EnumNumber:
+		return protoreflect.ValueOf(protoreflect.EnumNumber(n))
+	case int32:
+		return protoreflect.ValueOf(int32(n))
+	case int64:
+		return protoreflect.ValueOf(-int64(n))
+	case uint32:
+		return protoreflect.ValueOf(uint32(n))
+	}
+	return protoreflect.ValueOf(n)
+}
+
+// likeTheLibrary has a message filled and encoded many times: whole, and with each of its texts broken.
+func likeTheLibrary(t *testing.T, encode func(f *filler, front []byte) (proto.Message, []byte, error)) {
+	for round := range 100 {
+		f := &filler{dice: rand.New(rand.NewPCG(1, uint64(round))), broken: round}
+		m, got, err := encode(f, []byte("front"))
+		want, refusal := proto.MarshalOptions{}.MarshalAppend([]byte("front"), m)
+		if (err == nil) != (refusal == nil) || err == nil && !bytes.Equal(got, want) {
+			t.Fatalf("%T, round %d: %x, %v; the library has %x, %v", m, round, got, err, want, refusal)
+		}
+	}
+}
+
+func TestFactsAreEncodedAsByTheLibrary(t *testing.T) {
+	for _, fact := range facts {
+		likeTheLibrary(t, func(f *filler, front []byte) (proto.Message, []byte, error) {
+			m := fact.ProtoReflect().New()
+			f.fill(m)
+			b, err := appendMessage(front, m.Interface())
+			return m.Interface(), b, err
+		})
+	}
+}
+
+func TestCommandsAreEncodedAsByTheLibrary(t *testing.T) {
+	schema := new(eventv1.Command).ProtoReflect().Descriptor()
+	kinds := schema.Oneofs().Get(0).Fields()
+	if schema.Fields().Len() != kinds.Len()+1 {
+		t.Fatal("appendCommand knows no field of a command but its time and its kind")
+	}
+	for i := range kinds.Len() {
+		likeTheLibrary(t, func(f *filler, front []byte) (proto.Message, []byte, error) {
+			c := &eventv1.Command{AtUs: f.dice.Int64N(3) - 1}
+			f.fill(c.ProtoReflect().Mutable(kinds.Get(i)).Message())
+			b, err := appendCommand(front, c)
+			return c, b, err
+		})
+	}
+}
