@@ -21,9 +21,10 @@ type Backward interface {
 // Ahead is the optional power to tell where an append lies before it is durable. Whatever is appended afterwards, by anybody,
 // becomes durable with it or later: what only leads to more appends need not wait.
 type Ahead interface {
-	// AppendAhead adds events like Append and returns when they have their place. It then calls synced once, maybe before it
-	// returns: with nil when the events are durable, or with why that is unknown. These calls come in the order of positions, and
-	// MUST NOT block. Reads do not show the events earlier. The drafts are the caller's again when it returns.
+	// AppendAhead adds events like Append and returns when they have their place, at consecutive positions. It then calls
+	// synced once, maybe before it returns: with nil when the events are durable, or with why that is unknown. These calls
+	// come in the order of positions, and MUST NOT block. Reads do not show the events earlier.
+	// The drafts are the caller's again when it returns.
 	AppendAhead(ctx context.Context, stream string, want Expect, synced func(error), evs ...Draft) (Appended, error)
 	// Synced returns when everything is durable that had its place before the call.
 	Synced(ctx context.Context) error

@@ -385,11 +385,11 @@ func (d *Door) renew() {
 // bounded is a context for a question that is asked for every task: it costs no timer of its own.
 func (d *Door) bounded() context.Context { return *d.soon.Load() }
 
-// withContent runs f, which fetches or stores so many bytes. The log does that for small contents in microseconds.
-func (d *Door) withContent(size uint64, f func()) {
+// withContent runs a job that fetches or stores so many bytes. The log does that for small contents in microseconds.
+func (d *Door) withContent(size uint64, job crew.Job) {
 	if size > events.MaxStagedBytes {
-		d.crew.Go(f)
+		d.crew.Go(job.Run)
 		return
 	}
-	d.small.Go(f)
+	d.small.Go(job)
 }

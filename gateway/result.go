@@ -26,6 +26,7 @@ type arrival struct {
 	output   []byte
 	sum      [32]byte // of output
 	buf      *buffer
+	reserved uint64 // of the session's bytes in flight
 	verdict  verdict
 	since    time.Time
 	upload   time.Duration    // since the task was acknowledged: of this result, and of those that it had to wait for
@@ -43,7 +44,7 @@ func (s *session) result(m *workerv1.TaskResult, in wire.Incoming[*workerv1.From
 	if t == nil {
 		releaseBuffer(buf)
 		s.door.count.stale.Add(1)
-		s.thank(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
+		s.decline(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
 		return nil
 	}
 	a := &arrival{
@@ -53,16 +54,12 @@ func (s *session) result(m *workerv1.TaskResult, in wire.Incoming[*workerv1.From
 		a.sinceAck = max(a.since.Sub(at), time.Millisecond)
 	}
 	a.check()
-	n := uint64(len(in.Payload))
-	s.reserve(n)
-	run := func() {
-		defer s.release(n)
-		a.run()
-	}
+	a.reserved = uint64(len(in.Payload))
+	s.reserve(a.reserved)
 	if t.Spec.GetProof() != nil { // which takes its time
-		s.door.crew.Go(run)
+		s.door.crew.Go(a.Run)
 	} else {
-		s.door.withContent(n, run)
+		s.door.withContent(a.reserved, a)
 	}
 	return nil
 }
@@ -94,7 +91,7 @@ func (s *session) misfit(in wire.Incoming[*workerv1.FromWorker], err error) {
 		return
 	}
 	a := &arrival{session: s, task: t, meta: m, verdict: refuseResult(why, "%s", err), since: time.Now()}
-	s.door.crew.Go(a.run)
+	s.door.crew.Go(a.Run)
 }
 
 // surrender moves a task from flight to settlement; what is in neither is stale, what is in the latter a duplicate.
@@ -130,8 +127,9 @@ func (s *session) await(t *task) {
 	s.settling[t.Token] = t
 }
 
-// run verifies what takes time, stages the output and tells the slot.
-func (a *arrival) run() {
+// Run verifies what takes time, stages the output and tells the slot.
+func (a *arrival) Run() {
+	defer a.session.release(a.reserved)
 	defer releaseBuffer(a.buf)
 	d := a.session.door
 	r := &eventv1.ReturnResult{
@@ -267,13 +265,16 @@ func (a *arrival) tell() {
 
 // settled thanks the worker, or says why not. The facts are durable.
 func (a *arrival) settled(err error) {
-	token := a.task.Token
-	m := &workerv1.TaskSettled{Tokens: []uint64{token}, AtUs: time.Now().UnixMicro()}
 	d := a.session.door
-	switch {
-	case err == nil && a.verdict.reject == 0:
-		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_RECORDED
+	if err == nil && a.verdict.reject == 0 {
 		d.count.recorded.Add(1)
+		s := a.leave()
+		a.acknowledge(s) // first: whoever was thanked is owed a receipt, however the session ends
+		s.thank(a.task.Token)
+		return
+	}
+	m := &workerv1.TaskSettled{Tokens: []uint64{a.task.Token}, AtUs: time.Now().UnixMicro()}
+	switch {
 	case err == nil:
 		refuse := func() { a.refuse(m) }
 		if !d.enter(refuse) { // a signature takes longer than an entity's goroutine should wait, but the door is closing
@@ -290,7 +291,7 @@ func (a *arrival) settled(err error) {
 		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_STALE
 		d.count.stale.Add(1)
 	}
-	a.answer(m)
+	a.leave().decline(m)
 }
 
 // refuse adds the receipt of a rejected result.
@@ -298,11 +299,11 @@ func (a *arrival) refuse(m *workerv1.TaskSettled) {
 	s := a.session
 	m.Outcome, m.Reason, m.Detail = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED, uint32(a.verdict.reject), clip(a.verdict.detail)
 	m.Receipt = ed25519.Sign(s.door.cfg.Key, wire.RefusedText(s.key[:], a.task.Token, m.Reason, m.AtUs))
-	a.answer(m)
+	a.leave().decline(m)
 }
 
-// answer gives the outcome to the worker's session of now, which may be a later one than took the result.
-func (a *arrival) answer(m *workerv1.TaskSettled) {
+// leave returns the session that hears the outcome: the worker's of now, which may be a later one than took the result.
+func (a *arrival) leave() *session {
 	a.give()
 	s := a.session
 	if now := s.door.table.get(s.key[:]); now != nil && now != s {
@@ -311,10 +312,7 @@ func (a *arrival) answer(m *workerv1.TaskSettled) {
 		now.mu.Unlock()
 		s = now
 	}
-	if m.Outcome == workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
-		a.acknowledge(s) // first: whoever was thanked is owed a receipt, however the session ends
-	}
-	s.thank(m)
+	return s
 }
 
 // acknowledge has the recorded result go into the worker's next receipt.
@@ -336,46 +334,4 @@ func (a *arrival) give() {
 	s.mu.Lock()
 	delete(s.settling, a.task.Token)
 	s.mu.Unlock()
-}
-
-// thank queues an answer; gather sends it with what has come together by then.
-func (s *session) thank(m *workerv1.TaskSettled) {
-	s.mu.Lock()
-	ended := s.ended
-	if !ended {
-		s.settled = append(s.settled, m)
-	}
-	s.mu.Unlock()
-	if !ended {
-		s.conn.Kick()
-	}
-}
-
-// gather merges the thanks that have come together into one message. The connection asks before each write.
-func (s *session) gather() {
-	s.mu.Lock()
-	if len(s.settled) == 0 || !s.welcomed {
-		s.mu.Unlock()
-		return
-	}
-	notes := s.settled
-	s.settled = nil
-	s.mu.Unlock()
-	var merged *workerv1.TaskSettled
-	for _, m := range notes {
-		switch {
-		case m.Outcome != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED:
-			s.say(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: m}})
-		case merged == nil || len(merged.Tokens) >= wire.MaxTokens:
-			if merged != nil {
-				s.say(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: merged}})
-			}
-			merged = m
-		default:
-			merged.Tokens = append(merged.Tokens, m.Tokens...)
-		}
-	}
-	if merged != nil {
-		s.say(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: merged}})
-	}
 }

@@ -54,7 +54,8 @@ type session struct {
 	strays   map[uint64]*stray       // what it has and nobody knows; nil: nothing; guarded by mu
 	kept     uint64                  // bytes of results of strays; guarded by mu
 	patience *time.Timer             // with strays; nil until needed; guarded by mu
-	settled  []*workerv1.TaskSettled // answers that have not been sent; guarded by mu
+	thanks   []uint64                // tokens of recorded results, not sent yet; guarded by mu
+	declined []*workerv1.TaskSettled // other answers, likewise
 	owed     []*batch                // receipts to be signed; results are added to the last one; guarded by mu
 	due      *time.Timer             // of owed; nil until needed; guarded by mu
 	ready    dispatch.Worker         // what the dispatcher was told, or will be; Tier 0: not admitted; guarded by mu

@@ -154,7 +154,7 @@ func (s *session) receive(x *stray, t actors.Task) {
 	s.door.crew.Go(func() {
 		defer s.door.budget.give(x.size)
 		a.check()
-		a.run()
+		a.Run()
 	})
 }
 

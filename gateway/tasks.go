@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -45,7 +46,7 @@ func (s *session) send(t actors.Task) {
 		return
 	}
 	later := t // only this copy goes to the heap
-	s.door.withContent(ref.GetSize(), func() { s.fetchAndAssign(later, sum) })
+	s.door.withContent(ref.GetSize(), crew.Func(func() { s.fetchAndAssign(later, sum) }))
 }
 
 // sleeps reports whether a task was not acknowledged in time, and nothing was heard since it left.

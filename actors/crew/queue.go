@@ -13,6 +13,15 @@ const (
 	stallTime = 10 * time.Millisecond
 )
 
+// Job is what a queue runs.
+type Job interface{ Run() }
+
+// Func is a function as a job.
+type Func func()
+
+// Run calls it.
+func (f Func) Run() { f() }
+
 // Queue runs jobs that take microseconds, in the order in which they come, on few goroutines of a crew: to wake a goroutine
 // costs more than such a job. Jobs that block all the same hold up the others for a moment only. Like a crew it does
 // not limit how many jobs there are.
@@ -22,8 +31,7 @@ type Queue struct {
 	worker func() // work, made once
 
 	mu      sync.Mutex // guards what follows
-	jobs    []func()   // those from next on wait
-	next    int
+	jobs    Line[Job]
 	working int // goroutines
 	begun   int // jobs since the watch last looked
 	watched bool
@@ -36,17 +44,12 @@ func (c *Crew) Queue(width int) *Queue {
 	return q
 }
 
-// Go runs f after the jobs before it have begun. It does not block.
-func (q *Queue) Go(f func()) {
+// Go runs a job after those before it have begun. It does not block.
+func (q *Queue) Go(job Job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.jobs) == cap(q.jobs) && 2*q.next >= len(q.jobs) {
-		n := copy(q.jobs, q.jobs[q.next:])
-		clear(q.jobs[n:])
-		q.jobs, q.next = q.jobs[:n], 0
-	}
-	q.jobs = append(q.jobs, f)
-	if q.working < q.width && len(q.jobs)-q.next > helpFrom*q.working {
+	q.jobs.Push(job)
+	if q.working < q.width && q.jobs.Len() > helpFrom*q.working {
 		q.hire()
 	} else if !q.watched {
 		q.watched, q.begun = true, 0
@@ -62,13 +65,11 @@ func (q *Queue) hire() {
 
 func (q *Queue) work() {
 	q.mu.Lock()
-	for q.next < len(q.jobs) {
-		f := q.jobs[q.next]
-		q.jobs[q.next] = nil
-		q.next++
+	for q.jobs.Len() > 0 {
+		job := q.jobs.Pop()
 		q.begun++
 		q.mu.Unlock()
-		f()
+		job.Run()
 		q.mu.Lock()
 	}
 	q.working--
@@ -80,11 +81,11 @@ func (q *Queue) watch() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.begun < stallJobs {
-		for range min(3*q.working, len(q.jobs)-q.next) {
+		for range min(3*q.working, q.jobs.Len()) {
 			q.hire()
 		}
 	}
-	if q.begun, q.watched = 0, q.next < len(q.jobs); q.watched {
+	if q.begun, q.watched = 0, q.jobs.Len() > 0; q.watched {
 		time.AfterFunc(stallTime, q.watch)
 	}
 }

@@ -14,7 +14,7 @@ func TestAQueueKeepsTheOrder(t *testing.T) {
 		q := c.Queue(1)
 		var ran []int // without a lock: one job runs at a time
 		for i := range 5000 {
-			q.Go(func() { ran = append(ran, i) })
+			q.Go(Func(func() { ran = append(ran, i) }))
 		}
 		c.Close()
 		if len(ran) != 5000 || !slices.IsSorted(ran) {
@@ -36,10 +36,10 @@ func TestJobsThatWaitDoNotHoldUpAQueue(t *testing.T) {
 			var begun sync.WaitGroup
 			begun.Add(jobs)
 			for range jobs {
-				q.Go(func() {
+				q.Go(Func(func() {
 					begun.Done()
 					wait(&begun)
-				})
+				}))
 			}
 			c.Close()
 			if took := time.Since(start); took > 200*time.Millisecond {

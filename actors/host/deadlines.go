@@ -16,7 +16,7 @@ type deadlines struct {
 	shard *shard
 
 	mu      sync.Mutex
-	byAddr  map[actors.Address]*deadline
+	parked  map[actors.Address]*deadline // those of the queue whose entities are not in memory: the others hold their own
 	queue   deadlineQueue
 	timer   *time.Timer // fires at the first deadline
 	next    time.Time   // what timer is set to; zero: not set
@@ -29,16 +29,16 @@ type deadline struct {
 	due   time.Time // by the steady clock
 	cmd   *eventv1.Command
 	job   *jobContext
-	index int // in the queue
+	index int // in the queue; -1: it has left
 }
 
 func (d *deadlines) init(s *shard) {
-	d.shard, d.byAddr = s, map[actors.Address]*deadline{}
+	d.shard, d.parked = s, map[actors.Address]*deadline{}
 }
 
 // arm sets an entity's deadline, which is due not before earliest. The same one armed again stays when it was: the wall
 // clock may have been set meanwhile.
-func (d *deadlines) arm(addr actors.Address, a actors.Arm, earliest time.Time, job *jobContext) {
+func (d *deadlines) arm(e *entityActor, a actors.Arm, earliest time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	left := time.Duration(a.AtUs-d.shard.host.wallUs()) * time.Microsecond
@@ -46,45 +46,60 @@ func (d *deadlines) arm(addr actors.Address, a actors.Arm, earliest time.Time, j
 		left = min(left, time.Duration(a.LongestMs)*time.Millisecond)
 	}
 	due := time.Now().Add(left)
-	if x := d.byAddr[addr]; x != nil && x.atUs == a.AtUs {
+	if x := d.remove(e); x != nil && x.atUs == a.AtUs {
 		due = x.due
 	}
 	if due.Before(earliest) {
 		due = earliest
 	}
-	d.add(&deadline{addr: addr, atUs: a.AtUs, due: due, cmd: a.Command, job: job})
+	d.add(e, &deadline{addr: e.addr, atUs: a.AtUs, due: due, cmd: a.Command, job: e.job})
 }
 
 // putOff arms the deadline of an order that was due at a bad time anew.
-func (d *deadlines) putOff(o *order, until time.Time) {
+func (d *deadlines) putOff(e *entityActor, o *order, until time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.add(&deadline{addr: o.to, atUs: o.cmd.AtUs, due: until, cmd: o.cmd, job: o.job})
+	d.remove(e)
+	d.add(e, &deadline{addr: o.to, atUs: o.cmd.AtUs, due: until, cmd: o.cmd, job: o.job})
 }
 
-// add replaces an entity's deadline. The caller holds mu.
-func (d *deadlines) add(x *deadline) {
+func (d *deadlines) disarm(e *entityActor) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.remove(e)
+}
+
+// park keeps the deadline of an entity that leaves memory, for it to be found when it is back.
+func (d *deadlines) park(x *deadline) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if x.index >= 0 {
+		d.parked[x.addr] = x
+	}
+}
+
+// add gives a deadline to an entity that has none. The caller holds mu.
+func (d *deadlines) add(e *entityActor, x *deadline) {
 	if d.stopped {
 		return
 	}
-	if old := d.byAddr[x.addr]; old != nil {
-		x.index = old.index
-		d.queue[x.index] = x
-		heap.Fix(&d.queue, x.index)
-	} else {
-		heap.Push(&d.queue, x)
-	}
-	d.byAddr[x.addr] = x
+	e.deadline = x
+	heap.Push(&d.queue, x)
 	d.set()
 }
 
-func (d *deadlines) disarm(addr actors.Address) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if x := d.byAddr[addr]; x != nil {
-		heap.Remove(&d.queue, x.index)
-		delete(d.byAddr, addr)
+// remove takes an entity's deadline away and returns it, if it has one. The caller holds mu.
+func (d *deadlines) remove(e *entityActor) *deadline {
+	x := e.deadline
+	if e.deadline = nil; x == nil {
+		x = d.parked[e.addr]
+		delete(d.parked, e.addr)
 	}
+	if x == nil || x.index < 0 {
+		return nil
+	}
+	heap.Remove(&d.queue, x.index)
+	return x
 }
 
 // set makes the timer fire at the first deadline; a timer that fires early finds nothing due. The caller holds mu.
@@ -116,7 +131,7 @@ func (d *deadlines) fire() {
 			continue
 		}
 		x := heap.Pop(&d.queue).(*deadline)
-		delete(d.byAddr, x.addr)
+		delete(d.parked, x.addr)
 		due = append(due, x)
 	}
 	d.next = time.Time{}
@@ -148,7 +163,10 @@ func (d *deadlines) restart() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.stopped, d.next = false, time.Time{}
-	d.byAddr, d.queue = map[actors.Address]*deadline{}, nil
+	for _, x := range d.queue {
+		x.index = -1
+	}
+	d.parked, d.queue = map[actors.Address]*deadline{}, nil
 }
 
 // deadlineQueue is a heap by time; container/heap's five methods.
@@ -171,7 +189,7 @@ func (q *deadlineQueue) Pop() any {
 	old := *q
 	last := len(old) - 1
 	d := old[last]
-	old[last] = nil
+	old[last], d.index = nil, -1
 	*q = old[:last]
 	return d
 }

@@ -17,6 +17,9 @@ func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, 
 	if repeated {
 		job = e.openingOf(effects)
 	}
+	if later != nil {
+		later.effects = effects[:0]
+	}
 	for i, effect := range effects {
 		switch x := effect.(type) {
 		case actors.Tell:
@@ -30,9 +33,9 @@ func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, 
 			if repeated {
 				earliest = h.startGrace()
 			}
-			e.shard.deadlines.arm(e.addr, x, earliest, e.job)
+			e.shard.deadlines.arm(e, x, earliest)
 		case actors.Disarm:
-			e.shard.deadlines.disarm(e.addr)
+			e.shard.deadlines.disarm(e)
 		case actors.Seek, actors.Hold, actors.Forget:
 			h.system.Root.Send(h.dispatch, x)
 		case actors.Release:

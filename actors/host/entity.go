@@ -33,10 +33,11 @@ type entityActor struct {
 	stream string
 
 	// Owned by the actor's goroutine. Invariant: when loaded, entity is the fold of the stream up to expect.
-	entity actors.Entity
-	expect events.Expect
-	loaded bool
-	job    *jobContext
+	entity   actors.Entity
+	expect   events.Expect
+	loaded   bool
+	job      *jobContext
+	deadline *deadline // that it has armed last; nil: none, or one that is parked
 }
 
 func (e *entityActor) Receive(ctx actor.Context) {
@@ -44,7 +45,7 @@ func (e *entityActor) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case *order:
 		e.take(m)
-	case *actor.Stopped:
+	case *actor.Stopped, *actor.Restarting:
 		e.forget() // the actor library's list of children keeps some of the dead until it grows again
 	case wake:
 		e.become(m.addr)
@@ -88,20 +89,35 @@ func (e *entityActor) take(o *order) {
 	e.become(o.to)
 	e.entry = o.entry
 	e.handle(o)
-	if e.shard.handled(e.entry, e.loaded && (e.entity.Done() || e.expect == events.Absent)) {
+	done := e.loaded && (e.entity.Done() || e.expect == events.Absent)
+	if done { // first: once this actor is free, another may have the entity
+		e.parkDeadline()
+	}
+	if e.shard.handled(e.entry, done) {
 		e.forget()
 	}
 }
 
 // forget leaves nothing of the entity in the actor.
-func (e *entityActor) forget() { *e = entityActor{shard: e.shard} }
+func (e *entityActor) forget() {
+	e.parkDeadline()
+	*e = entityActor{shard: e.shard}
+}
+
+func (e *entityActor) parkDeadline() {
+	if e.deadline != nil {
+		e.shard.deadlines.park(e.deadline)
+		e.deadline = nil
+	}
+}
 
 // become makes the actor the shell of this entity, which is not loaded yet; the one before has left memory.
 func (e *entityActor) become(addr actors.Address) {
 	if e.addr == addr {
 		return
 	}
-	*e = entityActor{shard: e.shard, addr: addr, stream: addr.Stream()}
+	e.forget()
+	e.addr, e.stream = addr, addr.Stream()
 	e.kind, _ = e.shard.host.cfg.Rooms(addr.Room)
 }
 
@@ -204,7 +220,7 @@ func (e *entityActor) handle(o *order) {
 
 // putOff gives a deadline that fell into an outage the time that is granted after one.
 func (e *entityActor) putOff(o *order) {
-	e.shard.deadlines.putOff(o, e.shard.host.gate.graceUntil())
+	e.shard.deadlines.putOff(e, o, e.shard.host.gate.graceUntil())
 }
 
 // attempt carries an order out. An error comes with the decision whose append it left open, if there is one; then the
@@ -334,7 +350,9 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 		e.expect = events.At(at.Rev)
 		h.wrote(at.Pos)
 		if later != nil && h.cfg.Written != nil && e.addr.Room != actors.PipelineRoom { // whose facts may be large
-			h.cfg.Written(at.Pos, facts[len(facts)-1])
+			for i, f := range facts {
+				h.cfg.Written(at.Pos-events.Position(len(facts)-1-i), f)
+			}
 		}
 		return appended, nil
 	}

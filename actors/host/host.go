@@ -139,7 +139,7 @@ type Host struct {
 	system    *actor.ActorSystem
 	shards    []*shard
 	crew      *crew.Crew
-	mailboxes scheduler // of entities and the dispatcher
+	mailboxes func(crew.Job) // runs those of entities and the dispatcher
 	dispatch  *actor.PID
 	settle    *settler
 	counts    *counter
@@ -210,7 +210,7 @@ func New(cfg Config) (*Host, error) {
 		h.ringers = newRingers(h, cfg.RingerKey)
 	}
 	h.crew = crew.New(idleGoroutines)
-	h.mailboxes = h.crew.Go // an entity that waits for the log keeps its goroutine
+	h.mailboxes = h.runAlone
 	if h.ahead != nil {
 		h.mailboxes = h.crew.Queue(runtime.GOMAXPROCS(0) / 2).Go
 	}
@@ -399,7 +399,7 @@ func (h *Host) shardOf(to actors.Address) *shard {
 
 // spawn starts one of the host's own actors. Other processes know it by its name.
 func (h *Host) spawn(name string, receive actor.ReceiveFunc) *actor.PID {
-	props := actor.PropsFromFunc(receive, actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(h.mailboxes))
+	props := actor.PropsFromFunc(receive, withMailbox(h.mailboxes))
 	pid, err := h.system.Root.SpawnNamed(props, name)
 	if err != nil {
 		panic(fmt.Errorf("spawn %s: %w", name, err)) // another host has this actor system

@@ -40,13 +40,3 @@ func (o *order) answer(reply any, err error) {
 		done(reply, err)
 	}
 }
-
-// scheduler runs mailboxes on goroutines that are used again: a new one would grow its stack through every decision. There
-// is no limit here; mailboxes and shards have theirs.
-type scheduler func(run func())
-
-func (s scheduler) Schedule(run func()) { s(run) }
-func (scheduler) Throughput() int       { return 300 }
-
-// idleGoroutines is how many wait for a mailbox to run.
-const idleGoroutines = 1024

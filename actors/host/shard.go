@@ -25,6 +25,7 @@ type shard struct {
 	pid      *actor.PID
 	entities *actor.Props  // of every entity: its name tells whose it is
 	spawned  int           // actors so far; owned by the shard's actor
+	spawning *entry        // whose actor is made right now; likewise
 	epoch    uint64        // revision of this shard's newest ShardTaken, plus one; set before an entity is spawned
 	taken    atomic.Uint64 // position of that ShardTaken
 
@@ -38,7 +39,7 @@ type shard struct {
 	drained   chan struct{} // closed when closed and the last kid is gone
 }
 
-// entry is an actor, and the entity in it. Guarded by the shard's mu.
+// entry is an actor, and the entity in it. Guarded by the shard's mu, but for the mailbox.
 type entry struct {
 	addr     actors.Address // zero: it is free
 	pid      *actor.PID     // nil while the shard's actor has not spawned it
@@ -46,6 +47,7 @@ type entry struct {
 	stopping bool           // poisoned: orders wait in buf until it is gone
 	buf      []*order       // limited like a mailbox
 	idle     time.Time      // when the first sweep after its last order was; zero: there was none
+	mailbox  mailbox
 }
 
 type spawn struct{ addr actors.Address }
@@ -57,10 +59,10 @@ func newShard(h *Host, index int) *shard {
 	}
 	s.deadlines.init(s)
 	s.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{shard: s} },
-		actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(h.mailboxes))
+		actor.WithMailbox(func() actor.Mailbox { return &s.spawning.mailbox }))
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return (*shardActor)(s) },
-		actor.WithMailbox(actor.UnboundedLockfree()), actor.WithDispatcher(scheduler(h.crew.Go)),
+		withMailbox(h.runAlone),
 		actor.WithSupervisor(backoff{shard: s, min: 50 * time.Millisecond, max: 5 * time.Second, window: time.Minute}),
 	)
 	pid, err := h.system.Root.SpawnNamed(props, shardName(index))
@@ -144,7 +146,7 @@ func (s *shard) enter(e *entry, addr actors.Address) *entry {
 func (s *shard) send(e *entry, o *order) {
 	e.pending++
 	e.idle, o.entry = time.Time{}, e
-	s.host.system.Root.Send(e.pid, o)
+	e.mailbox.PostUserMessage(o)
 }
 
 // spawn brings an entity to life and hands it what waited. It runs in the shard's actor.
@@ -156,6 +158,10 @@ func (s *shard) spawn(ctx actor.Context, addr actors.Address) {
 		s.postpone(addr, fmt.Errorf("take shard %d: %w", s.index, err))
 		return
 	}
+	s.mu.Lock()
+	e := s.kids[addr]
+	s.mu.Unlock()
+	s.spawning, e.mailbox.start = e, s.host.mailboxes
 	s.spawned++
 	pid, err := ctx.SpawnNamed(s.entities, strconv.Itoa(s.spawned))
 	if err != nil {
@@ -163,7 +169,6 @@ func (s *shard) spawn(ctx actor.Context, addr actors.Address) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := s.kids[addr]
 	e.pid, s.byPID[pid.Id] = pid, e
 	for _, o := range e.buf {
 		s.send(e, o)
@@ -315,14 +320,12 @@ func (s *shard) buried(ctx actor.Context, who *actor.PID) {
 		return
 	}
 	delete(s.byPID, who.Id)
-	e.pid, e.stopping, e.pending = nil, false, 0
-	again := len(e.buf) > 0 && !s.closed
-	if !again {
-		delete(s.kids, e.addr)
-	}
+	delete(s.kids, e.addr)
 	left := e.buf
-	if !again {
-		e.buf = nil
+	e.buf = nil
+	again := len(left) > 0 && !s.closed
+	if again { // the old mailbox may still be running
+		s.enter(&entry{buf: left}, e.addr)
 	}
 	s.checkDrained()
 	s.mu.Unlock()

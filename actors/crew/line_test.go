@@ -1,0 +1,33 @@
+package crew
+
+import (
+	"math/rand/v2"
+	"testing"
+)
+
+func TestALineKeepsTheOrderAndNothingElse(t *testing.T) {
+	dice := rand.New(rand.NewPCG(1, 2))
+	var l Line[int]
+	in, out := 0, 0
+	for _, burst := range []int{2, 5, 100, 3 * maxKept} {
+		for range 200 {
+			for range dice.IntN(burst) {
+				in++
+				l.Push(in)
+			}
+			for range dice.IntN(l.Len() + 1) {
+				if out++; l.Pop() != out || l.Len() != in-out {
+					t.Fatalf("value %d of %d is not the next, or %d wait", out, in, l.Len())
+				}
+			}
+		}
+		for ; l.Len() > 0; out++ {
+			l.Pop()
+		}
+		for _, v := range append(l.single[:], l.values[:cap(l.values)]...) {
+			if v != 0 || cap(l.values) > maxKept {
+				t.Fatalf("an empty line keeps %d, in room for %d", v, cap(l.values))
+			}
+		}
+	}
+}

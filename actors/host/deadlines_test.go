@@ -1,0 +1,30 @@
+package host
+
+import (
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/memlog"
+)
+
+// TestADeadlineIsFoundByTheEntitysNextActor, which neither doubles it nor leaves it behind.
+func TestADeadlineIsFoundByTheEntitysNextActor(t *testing.T) {
+	f := newField(t, memlog.New(), nil)
+	defer f.close()
+	addr := actors.SlotAddress("job", 0)
+	s := f.host.shardOf(addr)
+	d, e := &s.deadlines, &entityActor{shard: s}
+	for round := range 3 {
+		e.become(addr)
+		d.arm(e, actors.Arm{AtUs: time.Now().Add(time.Hour).UnixMicro()}, time.Time{})
+		e.forget()
+		if d.len() != 1 {
+			t.Fatalf("round %d: %d deadlines", round, d.len())
+		}
+	}
+	e.become(addr)
+	if d.disarm(e); d.len() != 0 || len(d.parked) != 0 {
+		t.Errorf("%d deadlines are left, %d parked", d.len(), len(d.parked))
+	}
+}
