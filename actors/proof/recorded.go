@@ -108,7 +108,7 @@ func VerifyRecorded(orchestrator, worker []byte, r *workerv1.Receipts) (*workerv
 	if len(r.GetBody()) == 0 || len(r.Body) > MaxRecordedBytes || len(r.Signature) != ed25519.SignatureSize {
 		return nil, fmt.Errorf("%w: body of %d bytes, signature of %d", ErrReceipt, len(r.GetBody()), len(r.GetSignature()))
 	}
-	if len(orchestrator) != ed25519.PublicKeySize || !ed25519.Verify(orchestrator, RecordedText(r.Body), r.Signature) {
+	if !signatures.Verify(orchestrator, RecordedText(r.Body), r.Signature) {
 		return nil, ErrForged
 	}
 	body := new(workerv1.ReceiptsBody)

@@ -24,6 +24,7 @@ type session struct {
 	at        door
 	conn      *socket.Conn
 	reader    *wire.Reader[*workerv1.FromOrchestrator] // owned by the reading goroutine
+	meta      bytes.Buffer                             // the last message that was no payload; likewise
 	challenge *workerv1.Challenge                      // nil until introduced
 	serverKey []byte
 	limits    *workerv1.Limits
@@ -285,16 +286,16 @@ func (s *session) next() (wire.Incoming[*workerv1.FromOrchestrator], error) {
 		if err != nil {
 			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.ended(err)
 		}
-		limit := uint64(wire.MaxMeta)
 		size, payload := s.reader.Pending()
 		var data []byte
 		if payload {
-			limit = size
 			data = make([]byte, size) // within MaxPayload: Feed saw to that
 			n, _, rerr := s.conn.Read(body, data)
 			data, err = data[:n], rerr
 		} else {
-			data, err = io.ReadAll(io.LimitReader(body, int64(limit)+1))
+			s.meta.Reset()
+			_, err = s.meta.ReadFrom(io.LimitReader(body, wire.MaxMeta+1))
+			data = s.meta.Bytes()
 		}
 		if errors.Is(err, socket.ErrTooLong) {
 			data, err = make([]byte, size+1), nil // one byte too many: Feed says so
