@@ -198,15 +198,3 @@ type Batch struct {
 type Atomic interface {
 	AppendAll(ctx context.Context, parts ...Batch) ([]Appended, error)
 }
-
-// Stager is the optional power to keep small blobs beside the events and make both durable with one sync.
-type Stager interface {
-	// Stage takes a copy of data under its SHA-256 and returns at once. Every Append that begins after Stage
-	// returned MUST fail if the blob does not become durable with it or before it. Staging what is there is free.
-	Stage(ctx context.Context, sum [32]byte, data []byte) error
-	// Staged returns what Stage kept, or ErrNotFound.
-	Staged(ctx context.Context, sum [32]byte) ([]byte, error)
-}
-
-// MaxStagedBytes bounds one staged blob.
-const MaxStagedBytes = 64 << 10

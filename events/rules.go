@@ -1,7 +1,6 @@
 package events
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"strings"
 	"unicode"
@@ -102,17 +101,6 @@ func printableASCII(s string) bool {
 		}
 	}
 	return true
-}
-
-// CheckStaged refuses a blob that no Stager takes.
-func CheckStaged(sum [32]byte, data []byte) error {
-	if len(data) > MaxStagedBytes {
-		return fmt.Errorf("%w: blob of %d bytes", ErrTooLarge, len(data))
-	}
-	if sha256.Sum256(data) != sum {
-		return fmt.Errorf("%w: blob is not what its sum says", ErrInvalid)
-	}
-	return nil
 }
 
 // Match reports whether the filter passes an event.

@@ -117,9 +117,10 @@ func (s *Store) Put(ctx context.Context, data []byte) (Ref, error) {
 	if int64(len(data)) > s.max {
 		return Ref{}, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(data), s.max)
 	}
-	ref := Ref{Sum: sha256.Sum256(data), Size: uint64(len(data))}
+	content := events.NewBlob(data)
+	ref := Ref{Sum: content.Sum(), Size: uint64(len(data))}
 	if s.stager != nil && len(data) <= events.MaxStagedBytes {
-		if err := s.stager.Stage(ctx, ref.Sum, data); err != nil {
+		if err := s.stager.Stage(ctx, content); err != nil {
 			return Ref{}, fmt.Errorf("put blob: %w", err)
 		}
 		return ref, nil

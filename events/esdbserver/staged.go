@@ -3,6 +3,7 @@ package esdbserver
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/shardy-network/orchestrator/events"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
@@ -33,7 +34,11 @@ func (s *Server) stage(ctx context.Context, b *esdbv1.LinkBlob) error {
 	if len(b.GetSha256()) != 32 {
 		return invalid("a blob's name of %d bytes", len(b.GetSha256()))
 	}
-	return st.Stage(ctx, [32]byte(b.GetSha256()), b.GetData())
+	blob := events.NewBlob(b.GetData())
+	if blob.Sum() != [32]byte(b.GetSha256()) {
+		return fmt.Errorf("%w: blob is not what its sum says", events.ErrInvalid)
+	}
+	return st.Stage(ctx, blob)
 }
 
 func (s *Server) staged(ctx context.Context, q *esdbv1.StagedRequest) (*esdbv1.StagedResponse, error) {

@@ -198,7 +198,7 @@ func (f *Faults) Delete(ctx context.Context, stream string, want events.Expect) 
 }
 
 // Stage stages, except during an outage.
-func (f *Faults) Stage(ctx context.Context, sum [32]byte, data []byte) error {
+func (f *Faults) Stage(ctx context.Context, b events.Blob) error {
 	st, ok := f.log.(events.Stager)
 	if !ok {
 		return events.ErrUnsupported
@@ -206,7 +206,7 @@ func (f *Faults) Stage(ctx context.Context, sum [32]byte, data []byte) error {
 	if _, err := f.state(); err != nil {
 		return err
 	}
-	return st.Stage(ctx, sum, data)
+	return st.Stage(ctx, b)
 }
 
 // Staged returns a staged blob, except during an outage.

@@ -69,7 +69,7 @@ func testStager(t *testing.T, l events.Log) {
 	_, err := st.Staged(ctx, sum)
 	wantErr(t, "before it was staged", err, events.ErrNotFound)
 	for range 3 {
-		if err := st.Stage(ctx, sum, data); err != nil {
+		if err := st.Stage(ctx, events.NewBlob(data)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -83,24 +83,24 @@ func testStager(t *testing.T, l events.Log) {
 	if got, err = st.Staged(ctx, sum); err != nil || sha256.Sum256(got) != sum {
 		t.Errorf("staged is not the reader's own: %v", err)
 	}
-	wantErr(t, "too large", st.Stage(ctx, sum, make([]byte, events.MaxStagedBytes+1)), events.ErrTooLarge)
-	wantErr(t, "not what the sum says", st.Stage(ctx, sum, data), events.ErrInvalid)
+	wantErr(t, "too large", st.Stage(ctx, events.NewBlob(make([]byte, events.MaxStagedBytes+1))), events.ErrTooLarge)
+	wantErr(t, "without a name", st.Stage(ctx, events.Blob{}), events.ErrInvalid)
 	empty := sha256.Sum256(nil)
-	if err := st.Stage(ctx, empty, nil); err != nil {
+	if err := st.Stage(ctx, events.NewBlob(nil)); err != nil {
 		t.Error(err)
 	}
 	if got, err := st.Staged(ctx, empty); err != nil || len(got) != 0 {
 		t.Errorf("empty blob: %v, %v", got, err)
 	}
 	full := make([]byte, events.MaxStagedBytes)
-	if err := st.Stage(ctx, sha256.Sum256(full), full); err != nil {
+	if err := st.Stage(ctx, events.NewBlob(full)); err != nil {
 		t.Error(err)
 	}
 	var wg sync.WaitGroup
 	for i := range 200 {
 		wg.Go(func() {
 			sum, data := blob(2 + i%50)
-			if err := st.Stage(ctx, sum, data); err != nil {
+			if err := st.Stage(ctx, events.NewBlob(data)); err != nil {
 				t.Error(err)
 			}
 			if got, err := st.Staged(ctx, sum); err != nil || !bytes.Equal(got, data) {

@@ -124,7 +124,7 @@ func TestABlobOutlivesTheServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	sum, data := blob(1, 1000)
-	if err := l.(events.Stager).Stage(t.Context(), sum, data); err != nil {
+	if err := l.(events.Stager).Stage(t.Context(), events.NewBlob(data)); err != nil {
 		t.Fatal(err)
 	}
 	for err := events.ErrNotFound; err != nil; time.Sleep(time.Millisecond) {
@@ -154,9 +154,9 @@ func TestBlobsWithoutAppends(t *testing.T) {
 		wg.Go(func() {
 			for j := range each {
 				sum, data := blob(i*each+j, events.MaxStagedBytes)
-				err := l.(events.Stager).Stage(t.Context(), sum, data)
+				err := l.(events.Stager).Stage(t.Context(), events.NewBlob(data))
 				for errors.Is(err, events.ErrUnavailable) {
-					err = l.(events.Stager).Stage(t.Context(), sum, data)
+					err = l.(events.Stager).Stage(t.Context(), events.NewBlob(data))
 				}
 				if err != nil {
 					t.Error(err)
@@ -187,7 +187,7 @@ func TestBlobsAreForTheCluster(t *testing.T) {
 	mem := memlog.New()
 	l := serve(t, mem, esdbserver.Config{Anonymous: esdbserver.RoleWriter}).open(kurrent.Options{})
 	sum, data := blob(1, 100)
-	if err := mem.Stage(t.Context(), sum, data); err != nil {
+	if err := mem.Stage(t.Context(), events.NewBlob(data)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := l.Append(t.Context(), "s", events.Absent, eventstest.Draft("A")); err != nil {
@@ -197,7 +197,7 @@ func TestBlobsAreForTheCluster(t *testing.T) {
 		t.Errorf("read %d bytes, %v", len(got), err)
 	}
 	sum, data = blob(2, 100)
-	if err := l.(events.Stager).Stage(t.Context(), sum, data); err != nil {
+	if err := l.(events.Stager).Stage(t.Context(), events.NewBlob(data)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := l.Append(t.Context(), "s", events.At(0), eventstest.Draft("A")); !errors.Is(err, events.ErrDenied) {

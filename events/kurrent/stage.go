@@ -93,11 +93,12 @@ func (ls *logLinks) owes() bool {
 	return len(ls.blobs.queue) > 0
 }
 
-// Stage takes a copy of data under its SHA-256. It waits for the server only when much was staged since the last append.
-func (l linked) Stage(ctx context.Context, sum [32]byte, data []byte) error {
-	if err := events.CheckStaged(sum, data); err != nil {
+// Stage takes a copy of a blob. It waits for the server only when much was staged since the last append.
+func (l linked) Stage(ctx context.Context, content events.Blob) error {
+	if err := events.CheckStaged(content); err != nil {
 		return err
 	}
+	sum, data := content.Sum(), content.Data()
 	if err := l.begin(ctx); err != nil {
 		return err
 	}

@@ -176,11 +176,12 @@ func (l *Log) tell() {
 
 func now() time.Time { return time.Now().UTC().Round(0).Truncate(time.Microsecond) }
 
-// Stage keeps a copy of data under its SHA-256.
-func (l *Log) Stage(ctx context.Context, sum [32]byte, data []byte) error {
-	if err := events.CheckStaged(sum, data); err != nil {
+// Stage keeps a copy of a blob.
+func (l *Log) Stage(ctx context.Context, content events.Blob) error {
+	if err := events.CheckStaged(content); err != nil {
 		return err
 	}
+	sum, data := content.Sum(), content.Data()
 	if err := l.begin(ctx); err != nil {
 		return err
 	}

@@ -94,7 +94,7 @@ func testArchive(t *testing.T, tables bool) {
 	}
 	write(0, 700)
 	blob := bytes.Repeat([]byte("blob"), 1000)
-	if err := l.Stage(t.Context(), sumOf(blob), blob); err != nil {
+	if err := l.Stage(t.Context(), events.NewBlob(blob)); err != nil {
 		t.Fatal(err)
 	}
 	must(t, l.roll(t.Context()))

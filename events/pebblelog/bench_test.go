@@ -2,7 +2,6 @@ package pebblelog
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"io/fs"
@@ -51,41 +50,39 @@ func report(b *testing.B, n int, start time.Time, used time.Duration) {
 // BenchmarkAppend appends single events, each to a stream of its own appender, from so many at once.
 func BenchmarkAppend(b *testing.B) {
 	for _, appenders := range []int{1, 16, 256, 1000} {
-		for _, linger := range []time.Duration{0, 200 * time.Microsecond, MaxLinger} {
-			b.Run(fmt.Sprintf("%d/linger=%v", appenders, linger), func(b *testing.B) {
-				l := open(b, b.TempDir(), Options{Linger: linger})
-				defer l.Close()
-				var left atomic.Int64
-				left.Store(int64(b.N))
-				var nap atomic.Int64
-				b.ReportAllocs()
-				b.ResetTimer()
-				start, used := time.Now(), cpu()
-				var wg sync.WaitGroup
-				for a := range appenders {
-					wg.Go(func() {
-						d := events.Draft{Type: "ReplicaReturned", Data: make([]byte, 125), Meta: make([]byte, 125)}
-						stream, want := fmt.Sprintf("job-01kq3x5t6a7r8e9n0m1d2%06d", a), events.Absent
-						for left.Add(-1) >= 0 {
-							binary.BigEndian.PutUint64(d.ID[:], uint64(left.Load())+1)
-							d.ID[15] = byte(a)
-							t0 := time.Now()
-							got, err := l.Append(context.Background(), stream, want, d)
-							if err != nil {
-								b.Error(err)
-								return
-							}
-							nap.Add(int64(time.Since(t0)))
-							want = events.At(got.Rev)
+		b.Run(fmt.Sprint(appenders), func(b *testing.B) {
+			l := open(b, b.TempDir(), Options{})
+			defer l.Close()
+			var left atomic.Int64
+			left.Store(int64(b.N))
+			var nap atomic.Int64
+			b.ReportAllocs()
+			b.ResetTimer()
+			start, used := time.Now(), cpu()
+			var wg sync.WaitGroup
+			for a := range appenders {
+				wg.Go(func() {
+					d := events.Draft{Type: "ReplicaReturned", Data: make([]byte, 125), Meta: make([]byte, 125)}
+					stream, want := fmt.Sprintf("job-01kq3x5t6a7r8e9n0m1d2%06d", a), events.Absent
+					for left.Add(-1) >= 0 {
+						binary.BigEndian.PutUint64(d.ID[:], uint64(left.Load())+1)
+						d.ID[15] = byte(a)
+						t0 := time.Now()
+						got, err := l.Append(context.Background(), stream, want, d)
+						if err != nil {
+							b.Error(err)
+							return
 						}
-					})
-				}
-				wg.Wait()
-				b.StopTimer()
-				report(b, b.N, start, cpu()-used)
-				b.ReportMetric(float64(nap.Load())/float64(b.N)/1e3, "wait-µs/event")
-			})
-		}
+						nap.Add(int64(time.Since(t0)))
+						want = events.At(got.Rev)
+					}
+				})
+			}
+			wg.Wait()
+			b.StopTimer()
+			report(b, b.N, start, cpu()-used)
+			b.ReportMetric(float64(nap.Load())/float64(b.N)/1e3, "wait-µs/event")
+		})
 	}
 }
 
@@ -94,7 +91,7 @@ func road(ctx context.Context, l *Log, n uint64, dice *rand.Rand) error {
 	id := events.NewEntityID(time.UnixMilli(1_800_000_000_000+int64(n)), [10]byte(binary.BigEndian.AppendUint64([]byte{byte(n), 1}, dice.Uint64())))
 	payload := make([]byte, 1024)
 	noise(dice, payload)
-	if err := l.Stage(ctx, sha256.Sum256(payload), payload); err != nil {
+	if err := l.Stage(ctx, events.NewBlob(payload)); err != nil {
 		return err
 	}
 	type step struct {

@@ -70,7 +70,7 @@ func writer() int {
 				for n := uint64(0); n < 20; {
 					data := payload(stream, n)
 					sum := sha256.Sum256(data)
-					err := l.Stage(ctx, sum, data)
+					err := l.Stage(ctx, events.NewBlob(data))
 					evs := make([]events.Draft, 1+n%3)
 					for i := range evs {
 						evs[i] = events.Draft{ID: events.ID{1, byte(n), byte(i)}, Type: "T", Data: sum[:], Meta: make([]byte, 100)}
@@ -211,7 +211,7 @@ func fill(dir string, fail func(string, ...any) int) int {
 	if _, err := l.Append(ctx, "s2", events.Any, events.Draft{ID: events.ID{2}, Type: "T"}); !errors.Is(err, events.ErrUnavailable) {
 		return fail("next append: %v", err)
 	}
-	if err := l.Stage(ctx, sha256.Sum256(data), data); !errors.Is(err, events.ErrUnavailable) {
+	if err := l.Stage(ctx, events.NewBlob(data)); !errors.Is(err, events.ErrUnavailable) {
 		return fail("stage: %v", err)
 	}
 	n := uint64(0)

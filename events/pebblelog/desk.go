@@ -31,7 +31,6 @@ type desk struct {
 func (d *desk) init(at tip) {
 	d.young, d.old = newGeneration(), newGeneration()
 	close(d.old.indexed)
-	d.seen.init()
 	d.open, d.tip, d.last = new(group), at, at.last
 	d.wake = make(chan struct{}, 1)
 }
@@ -158,7 +157,7 @@ func (l *Log) gather() {
 		d.mu.Unlock()
 		runtime.Gosched()
 		d.mu.Lock()
-		if l.opts.Linger > 0 && usual >= 16 && d.open.members < usual && !d.closed {
+		if usual >= l.opts.lingerFrom && d.open.members < usual && !d.closed {
 			l.doze(usual)
 			l.linger()
 			d.mu.Lock()
@@ -167,10 +166,14 @@ func (l *Log) gather() {
 	l.usual += d.open.members - usual
 }
 
-// linger waits until the committer is woken, or for so long.
+// maxLinger is how long a commit waits until its group is as large as the last ones. Only a log whose groups take longer than
+// that to make waits at all: it is short of processor time, of which each sync takes some.
+const maxLinger = time.Millisecond
+
+// linger waits until the committer is woken, or for maxLinger.
 func (l *Log) linger() {
 	d := &l.desk
-	timer := time.NewTimer(l.opts.Linger)
+	timer := time.NewTimer(maxLinger)
 	defer timer.Stop()
 	select {
 	case <-d.wake:

@@ -54,7 +54,7 @@ func work(ctx context.Context, l *Log, n int) (acked int, err error) {
 		data := make([]byte, 20_000)
 		noise(dice, data)
 		sum := sha256.Sum256(data)
-		if err := l.Stage(ctx, sum, data); err != nil {
+		if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 			return acked, err
 		}
 		d := events.Draft{ID: events.ID{1}, Type: "T", Data: append(sum[:], data[:5000]...)}

@@ -38,7 +38,7 @@ func sample(t *testing.T) (dir string, blob [32]byte) {
 	for i := range 2 {
 		data := []byte(strings.Repeat("blob", 300+i))
 		blob = sumOf(data)
-		if err := l.Stage(ctx, blob, data); err != nil {
+		if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 			t.Fatal(err)
 		}
 	}

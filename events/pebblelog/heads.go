@@ -54,13 +54,11 @@ func (l *Log) head(stream string) (*head, error) {
 		return h, nil
 	}
 	var was head
-	if d.seen.add(stream) {
-		var err error
-		if old := d.old.heads.byKey[stream]; old != nil {
-			was = *old
-		} else if was, err = l.indexedHead(stream); err != nil {
-			return nil, fmt.Errorf("event log: stream %q: %w", stream, err)
-		}
+	var err error
+	if old := d.old.heads.byKey[stream]; old != nil {
+		was = *old
+	} else if was, err = l.storedHead(stream); err != nil {
+		return nil, fmt.Errorf("event log: stream %q: %w", stream, err)
 	}
 	h := d.young.heads.add(stream)
 	*h = head{stream: stream, next: was.next, hidden: was.hidden, id: was.id}

@@ -106,9 +106,15 @@ func (l *Log) turn() *generation {
 		return nil
 	}
 	d.young, d.old = d.old, d.young
-	d.young.reset()
-	d.forgotten++
+	d.forget(d.young)
 	return d.old
+}
+
+// forget empties a generation that the engine has. The desk must be locked.
+func (d *desk) forget(g *generation) {
+	d.seen.dropped(g)
+	d.forgotten++
+	g.reset()
 }
 
 // index gives the engine a generation that is durable up to a tip. Calls come one after the other.

@@ -67,7 +67,7 @@ func TestBackup(t *testing.T) {
 		wg.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
 				data := fmt.Appendf(nil, "blob %d %d", g, i)
-				err := l.Stage(ctx, sha256.Sum256(data), data)
+				err := l.Stage(ctx, events.NewBlob(data))
 				if err == nil {
 					_, err = l.Append(ctx, fmt.Sprint("s", g), events.Any, eventstest.Draft("A"))
 				}
@@ -117,7 +117,7 @@ func TestStagedBlobsOutliveTheProcess(t *testing.T) {
 	for i := range 200 {
 		data := fmt.Appendf(make([]byte, 500), "%d", i)
 		sums = append(sums, sha256.Sum256(data))
-		if err := l.Stage(ctx, sums[i], data); err != nil {
+		if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -159,7 +159,7 @@ func TestUnstage(t *testing.T) {
 			}
 		})
 		wg.Go(func() {
-			if err := l.Stage(ctx, sum, data); err != nil {
+			if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 				t.Error(err)
 			}
 			if _, err := l.Append(ctx, "s", events.Any, eventstest.Draft("A")); err != nil {
@@ -169,7 +169,7 @@ func TestUnstage(t *testing.T) {
 		wg.Wait()
 		// Staged before the removal began: it may be gone. Else it is there. Put it there, and look with the
 		// eyes of the disk.
-		if err := l.Stage(ctx, sum, data); err != nil {
+		if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 			t.Fatal(err)
 		}
 		if ok, err := l.Unstage(ctx, sum, time.Now().Add(-time.Hour)); ok || err != nil {
@@ -223,7 +223,7 @@ func TestAbandonedAppends(t *testing.T) {
 }
 
 func TestOptions(t *testing.T) {
-	for _, o := range []Options{{Linger: -1}, {Linger: time.Second}, {BlockCacheBytes: -1}, {MemTableBytes: 2 << 30}} {
+	for _, o := range []Options{{ArchiveAfter: -1}, {BlockCacheBytes: -1}, {MemTableBytes: 2 << 30}} {
 		if l, err := Open(t.TempDir(), o); err == nil {
 			l.Close()
 			t.Errorf("%+v was taken", o)

@@ -42,7 +42,7 @@ func TestContract(t *testing.T) {
 		"nothing in memory": {
 			generationEntries: 1, segmentBytes: 16 << 10, groupEvents: 1, groupBytes: 1,
 		},
-		"lingering": {Linger: MaxLinger},
+		"lingering": {lingerFrom: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eventstest.Run(t, func(t *testing.T) events.Log { return open(t, t.TempDir(), opts) })

@@ -11,16 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// MaxLinger is the longest that a commit may wait for company.
-const MaxLinger = time.Millisecond
-
 // Options tune a log. The zero value is right for most.
 type Options struct {
-	// Linger is how long a commit may wait for company, up to MaxLinger. It waits only while the last groups were
-	// large, and no longer than until the group is as large as they were: a lone appender never waits.
-	// Default: 0, the commit only lets those go first who are ready to append. On disks that sync within 0.3 ms no
-	// linger was ever measured to gain anything over that, at 1 to 1,000 appenders; it is for slower disks.
-	Linger time.Duration
 	// BlockCacheBytes is the read cache of the index, its write buffers included. Default: 32 MiB.
 	BlockCacheBytes int64
 	// MemTableBytes is the write buffer of the index; up to three exist at a time. Default: 8 MiB.
@@ -34,16 +26,15 @@ type Options struct {
 	archiveEvery time.Duration // how often it looks for old events
 	archiveLeast uint64        // how many make an archive
 
-	groupEvents, groupBytes int // after which appenders wait for the next group
-	generationEntries       int // records, streams and blobs after which the engine is told of them
-	segmentBytes            int // after which a segment ends
+	groupEvents, groupBytes int    // after which appenders wait for the next group
+	generationEntries       int    // records, streams and blobs after which the engine is told of them
+	lingerFrom              int    // calls in recent groups from which on a commit waits for company
+	vainLookups             uint64 // of new streams, after which a small log makes its filters
+	segmentBytes            int    // after which a segment ends
 }
 
 // Validate refuses settings out of range.
 func (o Options) Validate() error {
-	if o.Linger < 0 || o.Linger > MaxLinger {
-		return errors.New("event log: linger must be 0 to 1ms")
-	}
 	if o.ArchiveAfter < 0 {
 		return errors.New("event log: the age of events to archive must not be negative")
 	}
@@ -61,6 +52,8 @@ func (o Options) withDefaults() Options {
 	def(&o.MemTableBytes, 8<<20)
 	o.MemTableBytes = max(o.MemTableBytes, 16<<10)
 	def(&o.generationEntries, 32<<10)
+	def(&o.lingerFrom, 128)
+	def(&o.vainLookups, 4096)
 	def(&o.segmentBytes, 64<<20)
 	def(&o.groupEvents, maxGroupEvents)
 	def(&o.groupBytes, maxGroupBytes)

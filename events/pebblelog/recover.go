@@ -51,7 +51,7 @@ func (l *Log) recover(readOnly bool) error {
 			if err := l.writeIndex(d.young, d.tip); err != nil {
 				return fmt.Errorf("event log: %w", typed(err))
 			}
-			d.young.reset()
+			d.forget(d.young)
 		}
 	}
 	l.durable.Store(d.last)

@@ -160,7 +160,7 @@ func (w *twins) change() {
 		case what < 16:
 			return l.Unstage(ctx, sumOf(blob), time.Now().Add(time.Hour))
 		case what < 40:
-			return nil, l.Stage(ctx, sumOf(blob), blob)
+			return nil, l.Stage(ctx, events.NewBlob(blob))
 		}
 		return l.Append(ctx, stream, events.Any, evs...)
 	})
@@ -240,7 +240,7 @@ func FuzzFrames(f *testing.F) {
 		if err == nil {
 			l := new(Log)
 			l.desk.init(tip{})
-			l.desk.seen.older.Store(new(sieve))
+			l.desk.seen.gaps[0].to = strings.Repeat("\xff", 1+maxFrame) // there is no engine to ask
 			err = l.replay(frame)
 		}
 		if err != nil && !errors.Is(err, events.ErrCorrupt) {

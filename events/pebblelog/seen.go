@@ -1,26 +1,110 @@
 package pebblelog
 
 import (
+	"context"
 	"hash/maphash"
-	"math/bits"
+	"slices"
 	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
-// seen tells of most streams that never existed that they never did, without asking the engine: three of seven appends
-// of a short-lived job begin a stream. It is a set of filters that never miss a member (Bloom filters): the streams of
-// this process, and those that the log held when it was opened, which are read in the background.
+// seen tells of most new streams that they are new, without asking the engine: three of seven appends of a short-lived job
+// begin a stream. The desk's lock guards it.
+//
+// Ids that sort by time fall into a gap behind those of their kind, which one look finds, however large the log is. Hashed ids
+// need filters that never miss a member, and these a scan of all streams. So the filters are made only once vain looks have
+// cost as much as that scan.
 type seen struct {
+	gaps     [8]gap // good until the next generation is dropped
+	next     int    // which of them is replaced
+	streams  uint64 // about how many there are
+	patience uint64 // vain looks until the filters are made; 0: they are, or never will be
+
 	seed  maphash.Seed
-	fresh sieve                 // streams looked at since the log was opened; guarded by the desk's lock
-	older atomic.Pointer[sieve] // streams of before; nil until all have been read
+	fresh *sieve                // streams that were in a generation since then; nil: there are no filters
+	older atomic.Pointer[sieve] // streams that the engine had; nil until all have been read
 }
 
-func (s *seen) init() { s.seed = maphash.MakeSeed() }
+// scanPerLookup is how many streams a scan reads in the time of one look.
+const scanPerLookup = 64
 
-// add notes a stream, and reports whether it may have been there before.
+// gap is a range [from, to) of names of which the engine has none.
+type gap struct{ from, to string }
+
+// add notes a stream that enters the young generation, and reports whether the engine may have it.
 func (s *seen) add(stream string) bool {
-	h, older := maphash.String(s.seed, stream), s.older.Load()
-	return older != nil && older.has(h) || s.fresh.add(h) || older == nil
+	if s.fresh != nil {
+		h, older := maphash.String(s.seed, stream), s.older.Load()
+		if older != nil && older.has(h) {
+			return !s.inGap(stream)
+		}
+		if !s.fresh.add(h) && older != nil {
+			return false
+		}
+	}
+	return !s.inGap(stream)
+}
+
+func (s *seen) inGap(stream string) bool {
+	return slices.ContainsFunc(s.gaps[:], func(g gap) bool { return g.from <= stream && stream < g.to })
+}
+
+// dropped follows a generation that only the engine knows from now on.
+func (s *seen) dropped(g *generation) {
+	clear(s.gaps[:])
+	s.streams += uint64(g.heads.used)
+	if s.patience > 0 {
+		s.patience += uint64(g.heads.used) / scanPerLookup
+	}
+}
+
+// storedHead is indexedHead for a stream that is in no generation, and about to enter one. The desk must be locked.
+func (l *Log) storedHead(stream string) (head, error) {
+	s := &l.desk.seen
+	if !s.add(stream) {
+		return head{}, nil
+	}
+	next, err := l.streamFrom(stream)
+	if err != nil || next == stream { // a damaged neighbour does not count against this one
+		return l.indexedHead(stream)
+	}
+	s.gaps[s.next], s.next = gap{stream, next}, (s.next+1)%len(s.gaps)
+	if s.patience == 1 {
+		l.makeFilters(stream)
+	}
+	s.patience -= min(s.patience, 1)
+	return head{}, nil
+}
+
+// streamFrom is the engine's first stream that is not before this one, or a name behind all.
+func (l *Log) streamFrom(stream string) (string, error) {
+	it, err := l.db.NewIter(&pebble.IterOptions{LowerBound: streamKey(nil, stream, 0), UpperBound: []byte(streamsEnd)})
+	if err != nil {
+		return "", err
+	}
+	defer it.Close()
+	if !it.First() {
+		return keysEnd, it.Error()
+	}
+	name, _, err := parseStreamKey(it.Key())
+	return string(name), err
+}
+
+// makeFilters begins them with the streams that the engine may still lack.
+func (l *Log) makeFilters(entering string) {
+	if l.begin(context.Background()) != nil {
+		return
+	}
+	d, s := &l.desk, &l.desk.seen
+	s.seed, s.fresh = maphash.MakeSeed(), new(sieve)
+	s.add(entering)
+	for _, g := range []*generation{d.old, d.young} {
+		for stream := range g.heads.byKey {
+			s.add(stream)
+		}
+	}
+	go l.learn(s.streams)
 }
 
 // learn reads the streams that are in the engine, about so many. It runs in a goroutine of its own, which ends with the log.
@@ -41,73 +125,4 @@ func (l *Log) learn(streams uint64) {
 	if err == nil { // whoever needs a damaged stream reports it
 		l.desk.seen.older.Store(older)
 	}
-}
-
-// sieve is a set of hashes that grows by layers. A member's bits lie in one cache line of a layer (Putze, Sanders and
-// Singler, 2007). When it is full it claims to have everything.
-type sieve struct {
-	layers [][]line
-	size   int // members that all layers take
-	room   int // members that the last layer still takes
-	full   bool
-}
-
-type line [8]uint64
-
-const (
-	lineMembers = 42 // 12 bits each: one stranger in 200 passes a layer
-	firstSieve  = 1 << 18
-	maxSieve    = 1 << 26 // members; 100 MB
-)
-
-// pattern is a bit in each word of a line.
-func pattern(h uint64) (p line) {
-	h = (h ^ h>>32) * 0x9e3779b97f4a7c15
-	for i := range p {
-		p[i], h = 1<<(h>>58), h<<6
-	}
-	return p
-}
-
-func lineOf(layer []line, h uint64) *line {
-	at, _ := bits.Mul64(h, uint64(len(layer)))
-	return &layer[at]
-}
-
-func (s *sieve) has(h uint64) bool {
-	p := pattern(h)
-	for _, layer := range s.layers {
-		var missing uint64
-		for i, word := range lineOf(layer, h) {
-			missing |= p[i] &^ word
-		}
-		if missing == 0 {
-			return true
-		}
-	}
-	return s.full
-}
-
-// add reports whether the sieve had the hash.
-func (s *sieve) add(h uint64) bool {
-	if s.has(h) {
-		return true
-	}
-	if s.room == 0 && s.size >= maxSieve {
-		s.layers, s.full = nil, true
-		return false
-	}
-	if s.room == 0 {
-		s.grow(min(max(2*s.size, firstSieve), maxSieve-s.size))
-	}
-	s.room--
-	l := lineOf(s.layers[len(s.layers)-1], h)
-	for i, bit := range pattern(h) {
-		l[i] |= bit
-	}
-	return false
-}
-
-func (s *sieve) grow(members int) {
-	s.layers, s.size, s.room = append(s.layers, make([]line, 1+members/lineMembers)), s.size+members, members
 }

@@ -1,9 +1,13 @@
 package pebblelog
 
 import (
+	"errors"
 	"fmt"
+	"hash/maphash"
+	"math/rand/v2"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -21,8 +25,7 @@ func TestSieve(t *testing.T) {
 			}
 		}
 	})
-	var s seen
-	s.init()
+	s := seen{seed: maphash.MakeSeed(), fresh: new(sieve)}
 	s.older.Store(new(sieve))
 	const n = firstSieve + 1000 // two layers
 	for i := range n {
@@ -46,33 +49,49 @@ func TestSieve(t *testing.T) {
 	}
 }
 
-// TestSeenAcrossReopening begins streams, forgets their heads, opens the log again and tries to begin them once more.
-func TestSeenAcrossReopening(t *testing.T) {
-	dir := t.TempDir()
-	const streams = 300
-	for round := range 3 {
-		l, err := Open(dir, Options{generationEntries: 16})
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.calls.Wait() // the background reading has ended
-		if l.desk.seen.older.Load() == nil {
-			t.Fatal("the streams of before were not learned")
-		}
-		for i := range streams {
-			stream := fmt.Sprint("job-", i)
-			_, err := l.Append(t.Context(), stream, events.Absent, eventstest.Draft("A"))
-			if round == 0 && err != nil || round > 0 && err == nil {
-				t.Fatalf("round %d: begin %s: %v", round, stream, err)
-			}
-			if i > 32 { // long out of memory
-				if _, err := l.Append(t.Context(), fmt.Sprint("job-", i-32), events.Absent, eventstest.Draft("A")); err == nil {
-					t.Fatalf("round %d: stream %d was begun twice", round, i-32)
+// TestNoStreamIsBegunTwice, be it in a generation, in the engine, beside a gap, or from before the filters or the start.
+func TestNoStreamIsBegunTwice(t *testing.T) {
+	for seed := range uint64(8) {
+		dice, begun := rand.New(rand.NewPCG(seed, 0)), map[string]bool{}
+		opts := Options{fs: vfs.NewMem(), generationEntries: 16, vainLookups: 1 + 20*seed}
+		for round := range 3 {
+			l, err := Open("log", opts)
+			must(t, err)
+			for i := range 600 {
+				stream := fmt.Sprintf("%c-%04d", 'a'+dice.IntN(2), dice.IntN(1000))
+				if i%2 == 0 { // nearly in order
+					stream = fmt.Sprintf("b-%04d", (600*round+i)/4+dice.IntN(12))
 				}
+				_, err := l.Append(t.Context(), stream, events.Absent, eventstest.Draft("A"))
+				if begun[stream] && !errors.Is(err, events.ErrConflict) || !begun[stream] && err != nil {
+					t.Fatalf("seed %d, round %d: %s, begun before: %v: %v", seed, round, stream, begun[stream], err)
+				}
+				begun[stream] = true
+			}
+			must(t, l.Close())
+		}
+	}
+}
+
+// TestOnlyHashedNamesNeedFilters, and with them a scan of all streams.
+func TestOnlyHashedNamesNeedFilters(t *testing.T) {
+	for _, hashed := range []bool{false, true} {
+		l, err := Open("log", Options{fs: vfs.NewMem(), generationEntries: 1024, vainLookups: 50})
+		must(t, err)
+		for i := range 4000 {
+			id := fmt.Sprintf("%05d", i)
+			if hashed {
+				id = events.DeriveEntityID([]byte(id))
+			}
+			for _, room := range []string{"job-", "assignment-"} {
+				_, err := l.Append(t.Context(), room+id, events.Absent, eventstest.Draft("A"))
+				must(t, err)
 			}
 		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
+		l.calls.Wait() // for the scan
+		if made := l.desk.seen.older.Load() != nil; made != hashed {
+			t.Errorf("hashed names: %v, filters: %v", hashed, made)
 		}
+		must(t, l.Close())
 	}
 }

@@ -40,12 +40,13 @@ func (d *desk) note(b blob) *blob {
 	return entry
 }
 
-// Stage takes a copy of data under its SHA-256 and places it before every append that begins later. It does not wait
+// Stage takes a copy of a blob and places it before every append that begins later. It does not wait
 // for the disk, only for room in the open group.
-func (l *Log) Stage(ctx context.Context, sum [32]byte, data []byte) error {
-	if err := events.CheckStaged(sum, data); err != nil {
+func (l *Log) Stage(ctx context.Context, content events.Blob) error {
+	if err := events.CheckStaged(content); err != nil {
 		return err
 	}
+	sum, data := content.Sum(), content.Data()
 	var stored blob
 	var forgotten uint64
 	if len(data) >= lookupBytes {

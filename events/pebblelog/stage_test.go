@@ -28,7 +28,7 @@ func TestStagedBlobs(t *testing.T) {
 	var blobs [][]byte
 	for i := range 300 {
 		data := bytes.Repeat(binary.BigEndian.AppendUint32(nil, uint32(i)), 200)
-		if err := l.Stage(ctx, sha256.Sum256(data), data); err != nil {
+		if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 			t.Fatal(err)
 		}
 		blobs = append(blobs, data)
@@ -86,7 +86,7 @@ func TestReclaim(t *testing.T) {
 	for _, data := range [][]byte{removed, large, small} {
 		noise(dice, data)
 		for range 5 {
-			must(t, errors.Join(l.Stage(ctx, sumOf(data), data), l.Synced(ctx)))
+			must(t, errors.Join(l.Stage(ctx, events.NewBlob(data)), l.Synced(ctx)))
 			<-l.desk.old.indexed
 		}
 	}

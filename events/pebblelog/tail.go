@@ -11,13 +11,20 @@ import (
 // tellEvery is after how many records that were filtered out a tail tells its place.
 const tellEvery = 512
 
+// tailRoom is how many records of a tail share one piece of memory.
+const tailRoom = 16
+
 // Tail yields the events after a position and then follows the log. What was just written comes from the system's cache.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return reading(ctx, l, func(emit func(events.Tick) error) (err error) {
 		at, told, live := uint64(after), uint64(after), false
+		var room []events.Record // made for many at a time
 		record := func(r events.Record) error {
-			told = uint64(r.Pos)
-			return emit(events.Tick{Event: &r, Pos: r.Pos, Live: live})
+			if len(room) == cap(room) {
+				room = make([]events.Record, 0, min(l.durable.Load()+1-uint64(r.Pos), tailRoom))
+			}
+			room, told = append(room, r), uint64(r.Pos)
+			return emit(events.Tick{Event: &room[len(room)-1], Pos: r.Pos, Live: live})
 		}
 		for err == nil {
 			switch end := l.durable.Load(); {
