@@ -26,6 +26,7 @@ type batch struct {
 	at      int64          // when it was appended, microseconds since 1970
 	err     error          // the first one of a read-back: the batch is worth nothing then
 	place   place          // of the last record, without a position
+	rows    int            // jobs of earlier batches that it has touched
 	bytes   int            // of the facts
 
 	jobs      []*job // touched, in the order in which they were
@@ -47,15 +48,18 @@ func newBatch(s *store) *batch {
 	return &batch{s: s, place: s.place, ordinal: s.place.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
 }
 
-// Bounds of a batch. A job with its attempts is some 1.5 KiB.
+// Bounds of a batch. A job with its attempts is some 1.5 KiB. Those that are open when a batch ends cost ten times
+// as much as the others, so that a batch should take a busy second's jobs.
 const (
-	maxBatchJobs    = 6000
-	maxBatchRecords = 60_000
+	maxBatchJobs    = 16_000
+	maxBatchRecords = 160_000
 	maxBatchBytes   = 16 << 20
+	maxBatchRows    = 4000 // jobs of earlier batches
 )
 
 func (b *batch) full() bool {
-	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.ordinal-b.s.place.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
+	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.rows >= maxBatchRows ||
+		b.ordinal-b.s.place.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
 }
 
 // data is a copy of the record's fact: the record shares its memory with its neighbours in the log.

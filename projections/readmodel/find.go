@@ -2,10 +2,15 @@ package readmodel
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"strings"
 )
 
 const (
-	findJobs      = `SELECT id FROM jobs INDEXED BY jobs_id WHERE id >= ?1 AND id < ?2 UNION ALL SELECT id FROM shelf_ids WHERE id >= ?1 AND id < ?2 ORDER BY id DESC`
+	findJobs    = `SELECT id FROM jobs INDEXED BY jobs_id WHERE id >= ?1 AND id < ?2 ORDER BY id DESC`
+	findShelved = `SELECT k.value, s.first, s.data FROM shelf_marks k CROSS JOIN shelf s ON s.first = k.first
+		WHERE k.list = ?1 AND k.value >= ?2 AND k.value < ?3 ORDER BY k.value DESC`
 	findPipelines = `SELECT p.seq, p.id, p.tenant FROM pipelines p INDEXED BY pipelines_id WHERE p.id >= ?1 AND p.id < ?2 ORDER BY p.id DESC`
 	moduleByHash  = `SELECT seq, original, position, at, admitted, fact FROM modules WHERE original = ?`
 
@@ -17,32 +22,65 @@ func behind(prefix string) string { return prefix + "\x7f" }
 
 // FindJobs returns up to limit jobs whose ids begin with prefix and that pass, the newest first where ids tell the time.
 func (m *Model) FindJobs(ctx context.Context, prefix string, limit int, pass func(*JobRow) bool) (rows []JobRow, err error) {
-	looked := 0
 	err = m.read(ctx, func(c *conn) error {
-		return c.each(ctx, findJobs, []any{prefix, behind(prefix)}, func(r row) error {
-			if looked++; looked > maxFound || len(rows) == limit {
-				return errEnough
-			}
-			id := r.text(0)
-			take := func(r row) {
-				if j := r.job(); pass(&j) {
-					rows = append(rows, j)
-				}
-			}
-			if found, err := c.one(ctx, jobByID, []any{id}, take); found || err != nil {
+		rows = nil
+		for _, find := range []func(context.Context, *search) error{c.findJobs, c.findShelved} {
+			s := &search{prefix: prefix, limit: limit, pass: pass}
+			if err := find(ctx, s); err != nil && !errors.Is(err, errEnough) {
 				return err
 			}
-			j, err := c.shelved(ctx, id)
-			if j != nil {
-				take(j.row())
-			}
-			return err
-		})
+			rows = append(rows, s.found...)
+		}
+		return nil
 	})
-	if err == errEnough {
-		err = nil
+	slices.SortFunc(rows, func(a, b JobRow) int { return strings.Compare(b.ID, a.ID) })
+	return rows[:min(len(rows), limit)], err
+}
+
+// search collects jobs by the beginning of their ids.
+type search struct {
+	prefix string
+	limit  int
+	pass   func(*JobRow) bool
+	looked int
+	found  []JobRow
+}
+
+func (s *search) take(r row) {
+	s.looked++
+	if j := r.job(); s.pass(&j) {
+		s.found = append(s.found, j)
 	}
-	return rows, err
+}
+
+func (s *search) over() bool { return s.looked >= maxFound || len(s.found) >= s.limit }
+
+func (c *conn) findJobs(ctx context.Context, s *search) error {
+	return c.each(ctx, findJobs, []any{s.prefix, behind(s.prefix)}, func(r row) error {
+		if s.over() {
+			return errEnough
+		}
+		_, err := c.one(ctx, jobByID, []any{r.text(0)}, s.take)
+		return err
+	})
+}
+
+// findShelved ends with a whole stem, since its jobs come in no order.
+func (c *conn) findShelved(ctx context.Context, s *search) error {
+	stem := stemOf(s.prefix)
+	return c.each(ctx, findShelved, []any{shelfStem, []byte(stem), []byte(behind(stem))}, func(r row) error {
+		if stem != string(r.blob(0)) && s.over() {
+			return errEnough
+		}
+		stem = string(r.blob(0))
+		jobs, err := c.unpacked(r.int(1), r.blob(2))
+		for i := range jobs {
+			if j := &jobs[i]; stemOf(j.id) == stem && strings.HasPrefix(j.id, s.prefix) {
+				s.take(j.row())
+			}
+		}
+		return err
+	})
 }
 
 // FindPipelines does the same with pipelines, and returns their ids.

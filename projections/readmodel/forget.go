@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"sort"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -85,7 +86,7 @@ func (b *batch) forgetJobs(ctx context.Context) error {
 	if n <= 0 || err != nil {
 		return err
 	}
-	all, err := b.oldShelf(ctx, n)
+	all, rows, err := b.oldShelf(ctx, n)
 	if err != nil {
 		return err
 	}
@@ -114,14 +115,14 @@ func (b *batch) forgetJobs(ctx context.Context) error {
 		return err
 	}
 	all = oldest(all, n)
-	var off []int64
-	for _, o := range all {
-		if o.shelved {
-			off = append(off, o.seq)
+	for _, r := range rows {
+		gone := sort.Search(len(r.jobs), func(i int) bool { return r.jobs[i].seq > all[len(all)-1].seq })
+		if gone == 0 {
+			break
 		}
-	}
-	if err := b.s.takeOff(ctx, off); err != nil {
-		return err
+		if err := b.s.leave(ctx, r.first, r.jobs, r.jobs[gone:]); err != nil {
+			return err
+		}
 	}
 	for _, o := range all {
 		for _, text := range []string{deleteJob, dropTurns, dropTries} {
@@ -139,14 +140,20 @@ func (b *batch) forgetJobs(ctx context.Context) error {
 	return err
 }
 
-// oldShelf are the jobs that have been on the shelf for longest.
-func (b *batch) oldShelf(ctx context.Context, n int) (all []old, err error) {
+type shelfRow struct {
+	first int64
+	jobs  []shelved
+}
+
+// oldShelf are the jobs that have been on the shelf for longest, and their rows.
+func (b *batch) oldShelf(ctx context.Context, n int) (all []old, rows []shelfRow, err error) {
 	all = make([]old, 0, n+shelfJobs)
 	err = b.s.w.each(ctx, oldShelf, nil, func(r row) error {
 		if len(all) >= n {
 			return errEnough
 		}
 		jobs, err := unpackShelf(r.blob(1))
+		rows = append(rows, shelfRow{r.int(0), jobs})
 		for i := range jobs {
 			j := &jobs[i]
 			all = append(all, old{j.seq, j.id, j.tenant, j.pipeline, int64(j.kind), int64(verified), true})
@@ -156,7 +163,7 @@ func (b *batch) oldShelf(ctx context.Context, n int) (all []old, err error) {
 	if errors.Is(err, errEnough) {
 		err = nil
 	}
-	return all, err
+	return all, rows, err
 }
 
 func (b *batch) forgetPipelines(ctx context.Context) error {

@@ -81,6 +81,9 @@ func (b *batch) touch(j *job) {
 	if !j.touched {
 		j.touched = true
 		b.jobs = append(b.jobs, j)
+		if j.stored {
+			b.rows++
+		}
 	}
 }
 

@@ -82,7 +82,7 @@ func dump(t tb, s *store) map[string][]string {
 			tables["attempts"] = append(tables["attempts"], line[any](j.seq, a.slot, a.attempt, a.seq, a.worker, uint8(OutcomeReturned), a.body))
 		}
 	}
-	for _, name := range []string{"place", "shelf", "shelf_ids", "shelf_marks"} {
+	for _, name := range []string{"place", "shelf", "shelf_marks"} {
 		delete(tables, name)
 	}
 	for _, lines := range tables {
@@ -116,7 +116,6 @@ func onTheShelf(t tb, s *store) (all []shelved) {
 				t.Fatalf("job %d of row %d, most %d, after %d", j.seq, r.int(0), r.int(1), last)
 			}
 			last = j.seq
-			want[line[any](j.id, j.seq)] = true
 			for m := range marksOf(jobs[i : i+1]) {
 				want[line[any](m.list, []byte(m.value), r.int(0))] = true
 			}
@@ -124,10 +123,8 @@ func onTheShelf(t tb, s *store) (all []shelved) {
 		all = append(all, jobs...)
 		return err
 	})
-	for _, text := range []string{"SELECT id, seq FROM shelf_ids", "SELECT list, value, first FROM shelf_marks"} {
-		if err == nil {
-			err = s.w.each(ctx, text, nil, func(r row) error { have[line(r...)] = true; return nil })
-		}
+	if err == nil {
+		err = s.w.each(ctx, "SELECT list, value, first FROM shelf_marks", nil, func(r row) error { have[line(r...)] = true; return nil })
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -1,7 +1,7 @@
 package readmodel
 
-// Version of the schema and of what is put into it, kept in the file. Another one there means: build anew.
-const version = 4
+// Version of the schema and of what is put into it, kept in the file. Another one there means: upgrade, or build anew.
+const version = 5
 
 // application marks the file as a read model ("shrd").
 const application = 0x73687264
@@ -9,8 +9,6 @@ const application = 0x73687264
 // schema is built for three things: a job that begins and ends within a batch costs few entries; every list walks an
 // index in its own order, so that a page costs the same however many rows there are; what is rare is indexed by
 // partial indexes, which cost nothing otherwise.
-//
-// The shelf was added in version 4: one of version 3 is a database without it, and gets it when it is opened.
 //
 // Rows are numbered by the ordinal of the record that began them, counted from the begin of the log: a rebuild gives
 // them the same numbers. Times are microseconds since 1970, 0: not yet.
@@ -23,7 +21,6 @@ CREATE TABLE shelf ( -- jobs that began and were verified within one batch
 	at INTEGER NOT NULL, -- when the first was submitted
 	data BLOB NOT NULL -- see unpackShelf
 );
-CREATE TABLE shelf_ids (id TEXT PRIMARY KEY, seq INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE shelf_marks ( -- rows of the shelf that have a job with a value
 	list INTEGER NOT NULL, value BLOB NOT NULL, first INTEGER NOT NULL,
 	PRIMARY KEY (list, value, first)

@@ -1,10 +1,11 @@
 package readmodel
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"slices"
+	"strings"
 
 	"github.com/klauspost/compress/s2"
 
@@ -37,19 +38,23 @@ const (
 	shelfModule   //
 	shelfPipeline // jobs that were submitted alone have none
 	shelfWorker   // of an attempt
+	shelfStem     // of its id
 )
 
+// stemLen is how much of an id leads to its row. Ids that tell the time share it for 8 ms, so that a row needs few entries;
+// hashed ones share it with nobody.
+const stemLen = 9
+
+func stemOf(id string) string { return id[:min(len(id), stemLen)] }
+
 const (
-	insertShelf   = `INSERT INTO shelf (first, most, at, data) VALUES (?, ?, ?, ?)`
-	updateShelf   = `UPDATE shelf SET data = ? WHERE first = ?`
-	deleteShelf   = `DELETE FROM shelf WHERE first = ?`
-	insertShelfID = `INSERT INTO shelf_ids (id, seq) VALUES (?, ?)`
-	deleteShelfID = `DELETE FROM shelf_ids WHERE id = ?`
-	insertMark    = `INSERT INTO shelf_marks (list, value, first) VALUES (?, ?, ?)`
-	deleteMark    = `DELETE FROM shelf_marks WHERE list = ? AND value = ? AND first = ?`
-	oldShelf      = `SELECT first, data FROM shelf ORDER BY first`
-	shelfSeqOfID  = `SELECT seq FROM shelf_ids WHERE id = ?`
-	shelfOfSeq    = `SELECT first, data FROM shelf WHERE first <= ? ORDER BY first DESC LIMIT 1`
+	insertShelf = `INSERT INTO shelf (first, most, at, data) VALUES (?, ?, ?, ?)`
+	updateShelf = `UPDATE shelf SET data = ? WHERE first = ?`
+	deleteShelf = `DELETE FROM shelf WHERE first = ?`
+	insertMark  = `INSERT INTO shelf_marks (list, value, first) VALUES (?, ?, ?)`
+	deleteMark  = `DELETE FROM shelf_marks WHERE list = ? AND value = ? AND first = ?`
+	oldShelf    = `SELECT first, data FROM shelf ORDER BY first`
+	shelfOfSeq  = `SELECT first, data FROM shelf WHERE first <= ? ORDER BY first DESC LIMIT 1`
 )
 
 // shelved is a job on the shelf: the values of its row, and those of its attempts.
@@ -144,6 +149,7 @@ func marksOf(jobs []shelved) map[mark]bool {
 			all[mark{shelfKind, tenantMark("", int64(j.kind))}] = true
 			all[mark{shelfTenant, tenantMark(j.tenant, int64(j.kind))}] = true
 		}
+		all[mark{shelfStem, stemOf(j.id)}] = true
 		add(shelfModule, j.module)
 		if j.pipeline != "" {
 			all[mark{shelfPipeline, j.pipeline}] = true
@@ -209,7 +215,7 @@ func (b *batch) shelve(ctx context.Context) error {
 		return nil
 	}
 	slices.SortFunc(plain, func(a, b *job) int { return int(a.seq - b.seq) })
-	most := int64(0)
+	most, entries := int64(0), []markedRow(nil)
 	row, bodies := make([]shelved, shelfJobs), &coder{writes: true}
 	for part := range slices.Chunk(plain, shelfJobs) {
 		jobs := row[:len(part)]
@@ -225,22 +231,26 @@ func (b *batch) shelve(ctx context.Context) error {
 		if err := b.s.w.run(ctx, insertShelf, jobs[0].seq, most, jobs[0].submitted, data); err != nil {
 			return err
 		}
-		if err := b.s.mark(ctx, jobs[0].seq, marksOf(jobs), insertMark); err != nil {
-			return err
+		for m := range marksOf(jobs) {
+			entries = append(entries, markedRow{m, jobs[0].seq})
 		}
 	}
-	slices.SortFunc(plain, func(a, b *job) int { return bytes.Compare([]byte(a.id), []byte(b.id)) }) // neighbours share a page
-	for _, j := range plain {
-		if err := b.s.w.run(ctx, insertShelfID, j.id, j.seq); err != nil {
-			return err
-		}
-	}
-	return nil
+	return b.s.mark(ctx, entries)
 }
 
-func (s *store) mark(ctx context.Context, first int64, marks map[mark]bool, text string) error {
-	for m := range marks {
-		if err := s.w.run(ctx, text, m.list, []byte(m.value), first); err != nil {
+// markedRow is a row of the shelf in a list.
+type markedRow struct {
+	mark
+	first int64
+}
+
+// mark writes entries in their order: neighbours share a page.
+func (s *store) mark(ctx context.Context, entries []markedRow) error {
+	slices.SortFunc(entries, func(a, b markedRow) int {
+		return cmp.Or(a.list-b.list, strings.Compare(a.value, b.value), cmp.Compare(a.first, b.first))
+	})
+	for _, e := range entries {
+		if err := s.w.run(ctx, insertMark, e.list, []byte(e.value), e.first); err != nil {
 			return err
 		}
 	}
@@ -322,9 +332,6 @@ func (s *store) takeOff(ctx context.Context, seqs []int64) error {
 				continue
 			}
 			seqs = seqs[1:]
-			if err := s.w.run(ctx, deleteShelfID, j.id); err != nil {
-				return err
-			}
 		}
 		if len(seqs) == left {
 			return &damage{"shelf", "a job is not where its id says"}
@@ -338,12 +345,14 @@ func (s *store) takeOff(ctx context.Context, seqs []int64) error {
 
 // leave writes a row of the shelf anew with those of its jobs that stay.
 func (s *store) leave(ctx context.Context, first int64, jobs, stay []shelved) error {
-	gone := marksOf(jobs)
-	for m := range marksOf(stay) {
-		delete(gone, m)
-	}
-	if err := s.mark(ctx, first, gone, deleteMark); err != nil {
-		return err
+	kept := marksOf(stay)
+	for m := range marksOf(jobs) {
+		if kept[m] {
+			continue
+		}
+		if err := s.w.run(ctx, deleteMark, m.list, []byte(m.value), first); err != nil {
+			return err
+		}
 	}
 	if len(stay) == 0 {
 		return s.w.run(ctx, deleteShelf, first)

@@ -39,25 +39,19 @@ func (c *conn) unpacked(first int64, data []byte) ([]shelved, error) {
 }
 
 // shelved is a job that lies on the shelf, nil if it does not.
-func (c *conn) shelved(ctx context.Context, id string) (*shelved, error) {
-	var seq, first int64
-	found, err := c.one(ctx, shelfSeqOfID, []any{id}, func(r row) { seq = r.int(0) })
-	if !found || err != nil {
-		return nil, err
-	}
-	var data []byte
-	if _, err := c.one(ctx, shelfOfSeq, []any{seq}, func(r row) { first, data = r.int(0), r.blob(1) }); err != nil {
-		return nil, err
-	}
-	jobs, err := c.unpacked(first, data)
-	if err != nil {
-		return nil, err
-	}
-	i, ok := slices.BinarySearchFunc(jobs, seq, func(j shelved, seq int64) int { return int(j.seq - seq) })
-	if !ok {
-		return nil, &damage{"shelf", "a job is not where its id says"}
-	}
-	return &jobs[i], nil
+func (c *conn) shelved(ctx context.Context, id string) (found *shelved, err error) {
+	w := &shelfWalk{list: shelfStem, value: stemOf(id), before: math.MaxInt64}
+	err = c.eachRow(ctx, w, func(_ int64, unpack func() ([]shelved, error)) error {
+		jobs, err := unpack()
+		for i := range jobs {
+			if jobs[i].id == id {
+				found = &jobs[i]
+				return errEnough
+			}
+		}
+		return err
+	})
+	return found, err
 }
 
 // shelfWalk goes through a list of the shelf, from the newest down.

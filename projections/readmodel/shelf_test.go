@@ -2,9 +2,11 @@ package readmodel
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -110,7 +112,7 @@ func TestShelfShowsTheSame(t *testing.T) {
 			return pages(t, limit, func(p Page) ([]Verdict, string, error) { q.Page = p; return m.Verdicts(t.Context(), q) })
 		})
 	}
-	for _, prefix := range []string{"", all[0].ID[:1], all[1].ID, "nobody"} {
+	for _, prefix := range []string{"", all[0].ID[:1], "06", all[2].ID[:stemLen-1], all[3].ID[:stemLen], all[4].ID[:stemLen+1], all[1].ID, "nobody"} {
 		same(t, "search for "+prefix, want, got, func(m *Model, limit int) any {
 			rows, err := m.FindJobs(t.Context(), prefix, limit, func(j *JobRow) bool { return j.State != dead })
 			must(t, err)
@@ -169,7 +171,7 @@ func TestVersionBeforeTheShelf(t *testing.T) {
 	must(t, err)
 	apply(t, m, w.records[:half])
 	must(t, m.Close())
-	for _, text := range []string{"DROP TABLE shelf", "DROP TABLE shelf_ids", "DROP TABLE shelf_marks", "PRAGMA user_version = 3"} {
+	for _, text := range []string{"DROP TABLE shelf", "DROP TABLE shelf_marks", "PRAGMA user_version = 3"} {
 		sql(t, path, text)
 	}
 	m = openFor(t, w.records, path, quiet)
@@ -183,6 +185,26 @@ func TestVersionBeforeTheShelf(t *testing.T) {
 	if len(onTheShelf(t, m.current)) == 0 {
 		t.Fatal("nothing went to the shelf")
 	}
+}
+
+// TestVersionWithATableOfIDs: the jobs on its shelf are found by their stems.
+func TestVersionWithATableOfIDs(t *testing.T) {
+	w := busy(t)
+	path := filepath.Join(t.TempDir(), "rows.db")
+	m, err := Open(t.Context(), path, recordsOf(w.records), quiet)
+	must(t, err)
+	apply(t, m, w.records)
+	jobs := onTheShelf(t, m.current)
+	must(t, m.Close())
+	script := fmt.Sprintf("BEGIN; %s DELETE FROM shelf_marks WHERE list = %d; PRAGMA user_version = 4;", schemaShelfIDs, shelfStem)
+	var ids []string
+	for _, j := range jobs {
+		ids = append(ids, fmt.Sprintf("('%s', %d)", j.id, j.seq))
+	}
+	sql(t, path, script+"INSERT INTO shelf_ids VALUES "+strings.Join(ids, ",")+"; COMMIT")
+	want := openFor(t, w.records, "", shelfless)
+	apply(t, want, w.records)
+	sameRows(t, want, openFor(t, w.records, path, quiet))
 }
 
 // TestDamagedShelf: a row that cannot be unpacked is damage like any other.

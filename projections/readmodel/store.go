@@ -104,8 +104,8 @@ func (s *store) begin(ctx context.Context) error {
 		return err
 	}
 	if found != "" {
-		if app == application && had == version-1 {
-			if found, err = s.addShelf(ctx, found); err != nil {
+		if u, ok := upgrades[had]; ok && app == application {
+			if found, err = s.upgrade(ctx, u, found); err != nil {
 				return err
 			}
 			had = version
@@ -145,18 +145,6 @@ func shapeOf(schema string) (text string, err error) {
 }
 
 var wantedShape = sync.OnceValues(func() (string, error) { return shapeOf(schema) })
-
-// addShelf makes a database of the version before one of this version: it keeps its rows, and new jobs go to the shelf.
-func (s *store) addShelf(ctx context.Context, found string) (shape string, err error) {
-	want, err := shapeOf(schemaRows)
-	if err != nil || found != want {
-		return found, err
-	}
-	if err := s.script(ctx, fmt.Sprintf("BEGIN; %s PRAGMA user_version = %d; COMMIT", schemaShelf, version)); err != nil {
-		return found, err
-	}
-	return s.w.shape(ctx)
-}
 
 // script runs several statements.
 func (s *store) script(ctx context.Context, text string) error {

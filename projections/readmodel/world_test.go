@@ -162,6 +162,9 @@ func (w *world) submit() string {
 	}
 	w.count++
 	id := events.DeriveEntityID(binary.BigEndian.AppendUint64(nil, w.count))
+	if w.count%3 > 0 { // many of these begin alike
+		id = events.NewEntityID(time.UnixMilli(1_800_000_000_000+int64(w.count/10)), [10]byte([]byte(id)))
+	}
 	w.jobs = append(w.jobs, id)
 	w.submitJob(id, spec, redundancy)
 	return id
