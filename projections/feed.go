@@ -3,6 +3,7 @@ package projections
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -44,7 +45,7 @@ type feed struct {
 	checked uint64 // weight when it was last looked for those who are behind
 	seen    events.Position
 	live    bool
-	seats   map[*seat]struct{}
+	seats   []*seat // replaced when one leaves
 }
 
 // segment is a piece of the feed. Records below n do not change any more; n, next and weight are guarded by the feed.
@@ -56,7 +57,7 @@ type segment struct {
 }
 
 func newFeed(log Log, records, bytes int) *feed {
-	return &feed{log: log, records: records, bytes: bytes, wanted: make(chan struct{}, 1), seats: make(map[*seat]struct{})}
+	return &feed{log: log, records: records, bytes: bytes, wanted: make(chan struct{}, 1)}
 }
 
 // shareable tells whether all that a filter passes comes by in the feed: it leaves out the store's own events.
@@ -83,7 +84,7 @@ func (f *feed) sit(at events.Position, filter events.Filter, records, bytes int)
 		at: f.last, i: f.last.n, taken: f.total, light: f.weight, seen: f.seen,
 		changed: make(chan struct{}, 1), filled: make(chan struct{}, 1),
 	}
-	f.seats[s] = struct{}{}
+	f.seats = append(f.seats, s)
 	return s
 }
 
@@ -140,17 +141,22 @@ func (f *feed) end(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.running, f.last, f.stop = false, nil, nil
-	for s := range f.seats {
+	for _, s := range f.seats {
 		f.drop(s, err)
 	}
 }
 
 // drop must be called with the lock held, like put's helpers.
 func (f *feed) drop(s *seat, why error) {
-	delete(f.seats, s)
-	s.err, s.at = why, nil
+	f.unseat(s)
+	s.err = why
 	signal(s.changed)
 	signal(s.filled)
+}
+
+func (f *feed) unseat(s *seat) {
+	f.seats = slices.DeleteFunc(slices.Clone(f.seats), func(x *seat) bool { return x == s })
+	s.at = nil
 }
 
 func (f *feed) put(t events.Tick) {
@@ -172,7 +178,7 @@ func (f *feed) put(t events.Tick) {
 		}
 	}
 	f.seen, f.live = t.Pos, t.Live
-	for s := range f.seats {
+	for _, s := range f.seats {
 		if s.waits {
 			s.waits = false
 			signal(s.changed)
@@ -187,7 +193,7 @@ func (f *feed) put(t events.Tick) {
 // leaveBehind drops those for whom too much is held.
 func (f *feed) leaveBehind() {
 	f.checked = f.weight
-	for s := range f.seats {
+	for _, s := range f.seats {
 		if f.total-s.taken >= uint64(f.records) || f.weight-s.light >= uint64(f.bytes) {
 			f.drop(s, errLeftBehind)
 		}
@@ -335,6 +341,5 @@ func (s *seat) place() (events.Position, bool) {
 func (s *seat) leave() {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
-	delete(s.f.seats, s)
-	s.at = nil
+	s.f.unseat(s)
 }

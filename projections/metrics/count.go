@@ -24,7 +24,7 @@ func (m *Metrics) count(r *events.Record, fact events.Fact) {
 		if kind == eventv1.JobKind_JOB_KIND_UNSPECIFIED {
 			kind = eventv1.JobKind_JOB_KIND_STANDARD
 		}
-		s.submitted.WithLabelValues(label(kind.String(), "JOB_KIND_")).Inc()
+		s.counter(s.submitted, int32(kind), func() []string { return []string{label(kind.String(), "JOB_KIND_")} }).Inc()
 		m.open.put(r.Stream, f.GetAtUs())
 	case *eventv1.TaskVerified:
 		m.verified(r.Stream, f)
@@ -44,7 +44,7 @@ func (m *Metrics) count(r *events.Record, fact events.Fact) {
 			s.refuted.Inc()
 		}
 	case *eventv1.ResultReturned:
-		s.returned.WithLabelValues(label(f.GetStatus().String(), "RESULT_STATUS_")).Inc()
+		s.counter(s.returned, int32(f.GetStatus()), func() []string { return []string{label(f.GetStatus().String(), "RESULT_STATUS_")} }).Inc()
 		if ms := f.GetRunMs(); ms > 0 {
 			s.run.Observe(float64(ms) / 1000)
 		}
@@ -93,7 +93,7 @@ func (m *Metrics) verified(stream string, f *eventv1.TaskVerified) {
 		s.corrected.Inc()
 		return
 	}
-	s.decided.WithLabelValues("verified", label(f.GetBasis().String(), "VERDICT_BASIS_")).Inc()
+	s.counter(s.decided, int32(f.GetBasis()), func() []string { return []string{"verified", label(f.GetBasis().String(), "VERDICT_BASIS_")} }).Inc()
 	s.replicas.WithLabelValues("agreeing").Add(float64(len(f.GetAgreeing())))
 	s.replicas.WithLabelValues("contradicted").Add(float64(len(f.GetContradicted())))
 	s.fuel.Add(float64(f.GetFuel()))

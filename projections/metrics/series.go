@@ -34,6 +34,29 @@ type series struct {
 	pipelines   *prometheus.CounterVec // by outcome
 	latency     prometheus.Histogram
 	run         prometheus.Histogram
+
+	kept map[keptAs]prometheus.Counter
+}
+
+// keptAs names a counter of a vector by a value from a closed set.
+type keptAs struct {
+	vector *prometheus.CounterVec
+	value  int32
+}
+
+// maxKept bounds the counters that are kept: a log may have values that the schema has not.
+const maxKept = 256
+
+// counter finds one that every job moves without making its labels again.
+func (s *series) counter(vector *prometheus.CounterVec, value int32, labels func() []string) prometheus.Counter {
+	c := s.kept[keptAs{vector, value}]
+	if c == nil {
+		c = vector.WithLabelValues(labels()...)
+		if len(s.kept) < maxKept {
+			s.kept[keptAs{vector, value}] = c
+		}
+	}
+	return c
 }
 
 func newSeries() *series {
@@ -47,6 +70,7 @@ func newSeries() *series {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: "shardy_" + name, Help: help, Buckets: durations})
 	}
 	return &series{
+		kept:        map[keptAs]prometheus.Counter{},
 		events:      vector("log_events_total", "Events of the log, by type of fact.", "type"),
 		submitted:   vector("jobs_submitted_total", "Jobs submitted.", "kind"),
 		decided:     vector("jobs_decided_total", "Jobs that came to an end; basis is what a verdict rests on.", "outcome", "basis"),
