@@ -172,5 +172,9 @@ func (l *Log) writeIndex(g *generation, to tip) (err error) {
 	}
 	l.indexed = state
 	l.blocks.dropUpTo(to.last)
+	select {
+	case l.grown <- struct{}{}:
+	default:
+	}
 	return nil
 }

@@ -93,10 +93,9 @@ func parseExtent(v []byte) (extent, error) {
 }
 
 // kindEnd is where the keys end that are of one kind with this one; nil: nowhere. The engine's tables end there too. Keys of
-// blocks, and of most jobs and slots, come in their order: a table with one kind of them overlaps no older one, and is not
-// written again.
+// most jobs and slots come in their order: a table with one kind of them overlaps few older ones, and is seldom written again.
 func kindEnd(key []byte) []byte {
-	for _, end := range []string{blobsEnd, blockPrefix, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job."} {
+	for _, end := range []string{blobsEnd, eventsEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job."} {
 		if string(key) < end {
 			return []byte(end)
 		}

@@ -53,6 +53,7 @@ type Log struct {
 	names     names
 	durable   atomic.Uint64 // last position on disk; readers never look beyond it
 	committer chan struct{} // closed when the committer has ended
+	grown     chan struct{} // of capacity 1: the index has taken a generation
 	done      chan struct{} // closed by Close
 
 	mu     sync.RWMutex // guards closed

@@ -25,6 +25,8 @@ func Open(dir string, opts Options) (*Log, error) {
 	l.writer.fs, l.watch = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.stuck)
 	l.desk.seen.streams = l.indexed.streams
 	l.desk.seen.patience = l.opts.vainLookups + l.indexed.streams/scanPerLookup
+	l.calls.Add(1)
+	go l.keepTidy()
 	go l.commit()
 	go l.abandon()
 	if opts.ArchiveAfter > 0 {
@@ -38,7 +40,7 @@ func Open(dir string, opts Options) (*Log, error) {
 func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 	l := &Log{
 		dir: dir, disk: newDisk(opts.fs, opts.Logger), log: opts.Logger, opts: opts,
-		committer: make(chan struct{}), done: make(chan struct{}),
+		committer: make(chan struct{}), done: make(chan struct{}), grown: make(chan struct{}, 1),
 	}
 	if l.db, l.lock, err = openDB(dir, opts, l.disk, readOnly); err != nil {
 		return nil, err

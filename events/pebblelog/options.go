@@ -84,8 +84,9 @@ func (o Options) pebble(d *disk, cache *pebble.Cache) *pebble.Options {
 		FormatMajorVersion:          pebble.FormatNewest,
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: 3,
-		L0CompactionThreshold:       20, // hardly anybody reads there: fewer, larger merges write less
+		L0CompactionThreshold:       32, // hardly anybody reads there: fewer, larger merges write less
 		L0StopWritesThreshold:       60,
+		MaxManifestFileSize:         64 << 10, // a start reads all of it
 		LBaseMaxBytes:               32 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) },
 		Logger:                      d,

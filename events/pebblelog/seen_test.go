@@ -88,8 +88,7 @@ func TestOnlyHashedNamesNeedFilters(t *testing.T) {
 				must(t, err)
 			}
 		}
-		l.calls.Wait() // for the scan
-		if made := l.desk.seen.older.Load() != nil; made != hashed {
+		if made := l.desk.seen.fresh != nil; made != hashed {
 			t.Errorf("hashed names: %v, filters: %v", hashed, made)
 		}
 		must(t, l.Close())
