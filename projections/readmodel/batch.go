@@ -26,7 +26,7 @@ type batch struct {
 	at      int64          // when it was appended, microseconds since 1970
 	err     error          // the first one of a read-back: the batch is worth nothing then
 	place   place          // of the last record, without a position
-	rows    int            // jobs of earlier batches that it has touched
+	rows    int            // of its jobs, about how many need rows of their own
 	bytes   int            // of the facts
 
 	jobs      []*job // touched, in the order in which they were
@@ -54,7 +54,7 @@ const (
 	maxBatchJobs    = 16_000
 	maxBatchRecords = 160_000
 	maxBatchBytes   = 16 << 20
-	maxBatchRows    = 4000 // jobs of earlier batches
+	maxBatchRows    = 6000
 )
 
 func (b *batch) full() bool {

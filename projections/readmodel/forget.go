@@ -83,9 +83,14 @@ func oldest(all []old, n int) []old {
 func (b *batch) forgetJobs(ctx context.Context) error {
 	isClosed := func(c counter) bool { return slices.Contains(closedStates, operatorv1.JobState(c.b)) }
 	n, err := b.excess(ctx, &b.s.closed, sumClosed, countJobs, b.s.opts.ClosedJobs, isClosed)
-	if n <= 0 || err != nil {
-		return err
+	const atOnce = 16 * shelfJobs // all of them are unpacked
+	for ; n > 0 && err == nil; n -= atOnce {
+		err = b.forgetOldest(ctx, min(n, atOnce))
 	}
+	return err
+}
+
+func (b *batch) forgetOldest(ctx context.Context, n int) error {
 	all, rows, err := b.oldShelf(ctx, n)
 	if err != nil {
 		return err

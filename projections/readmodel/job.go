@@ -81,9 +81,7 @@ func (b *batch) touch(j *job) {
 	if !j.touched {
 		j.touched = true
 		b.jobs = append(b.jobs, j)
-		if j.stored {
-			b.rows++
-		}
+		b.rows++
 	}
 }
 
@@ -175,6 +173,9 @@ func (j *job) verify(f *eventv1.TaskVerified, b *batch) {
 		return
 	}
 	b.counts[counter{what: countTotals, a: totalVerdicts}]++
+	if !j.stored {
+		b.rows--
+	}
 	b.took(j)
 	if j.contradicted > 0 {
 		b.counts[counter{what: countTotals, a: totalContradicted}]++
