@@ -96,19 +96,18 @@ func (l *Log) block(pos, towards uint64) (block, error) {
 	return b, err
 }
 
-func (l *Log) findBlock(pos uint64) (extent, error) {
+func (l *Log) findBlock(pos uint64) (at extent, err error) {
 	if at, ok := l.blocks.find(pos); ok {
 		return at, nil
 	}
-	it, err := l.db.NewIter(&pebble.IterOptions{LowerBound: blockKey(nil, pos), UpperBound: []byte(blocksEnd)})
-	if err != nil {
-		return extent{}, typed(err)
-	}
-	defer it.Close()
-	if !it.First() {
-		return extent{}, cmp.Or(typed(it.Error()), damaged(pos, "is missing"))
-	}
-	return parseExtent(it.Value())
+	err = l.look(blockKey(nil, pos), []byte(blocksEnd), func(it *pebble.Iterator) (err error) {
+		if !it.First() {
+			return damaged(pos, "is missing")
+		}
+		at, err = parseExtent(it.Value())
+		return err
+	})
+	return at, err
 }
 
 // recordAt reads a durable record. Others may share its bytes.

@@ -98,26 +98,25 @@ func (l *Log) durableHead(stream string) (head, error) {
 	return h, nil
 }
 
-func (l *Log) streamEntries(stream string) (*pebble.Iterator, error) {
-	it, err := l.db.NewIter(&pebble.IterOptions{LowerBound: streamKey(nil, stream, 0), UpperBound: streamEnd(nil, stream)})
-	return it, typed(err)
+func (l *Log) streamEntries(stream string, f func(*pebble.Iterator) error) error {
+	return l.look(streamKey(nil, stream, 0), streamEnd(nil, stream), f)
 }
 
 // indexedHead returns a stream's end as the engine has it, with the positions of its last entry.
 func (l *Log) indexedHead(stream string) (head, error) {
 	h := head{stream: stream}
-	it, err := l.streamEntries(stream)
-	if err != nil {
-		return h, err
-	}
-	defer it.Close()
+	err := l.streamEntries(stream, h.read)
+	return h, err
+}
+
+func (h *head) read(it *pebble.Iterator) error {
 	for _, move := range []func() bool{it.Last, it.First} { // format 1 says in the first entry what is hidden
 		if !move() {
-			return h, typed(it.Error())
+			break
 		}
 		e, err := parseStreamEntry(it.Key(), it.Value())
 		if err != nil {
-			return h, err
+			return err
 		}
 		if h.hidden = max(h.hidden, e.hidden); h.next == 0 {
 			h.next, h.run = e.rev+uint64(len(e.run)), e.run
@@ -126,7 +125,7 @@ func (l *Log) indexedHead(stream string) (head, error) {
 			break
 		}
 	}
-	return h, nil
+	return nil
 }
 
 // positions returns where the revisions [from, to) lie. The head is one of unindexed or durableHead, and has them all.
@@ -135,24 +134,22 @@ func (l *Log) positions(h *head, from, to uint64) ([]uint64, error) {
 	if from >= base {
 		return h.run[from-base : to-base], nil
 	}
-	it, err := l.streamEntries(h.stream)
-	if err != nil {
-		return nil, err
-	}
-	defer it.Close()
 	found := make([]uint64, 0, to-from)
 	rev, end := from, min(to, base)
-	for more := it.SeekLT(streamKey(nil, h.stream, from+1)); more && rev < end; more = it.Next() {
-		e, err := parseStreamEntry(it.Key(), it.Value())
-		if err != nil {
-			return nil, err
+	err := l.streamEntries(h.stream, func(it *pebble.Iterator) error {
+		for more := it.SeekLT(streamKey(nil, h.stream, from+1)); more && rev < end; more = it.Next() {
+			e, err := parseStreamEntry(it.Key(), it.Value())
+			if err != nil {
+				return err
+			}
+			for ; rev < end && rev >= e.rev && rev-e.rev < uint64(len(e.run)); rev++ {
+				found = append(found, e.run[rev-e.rev])
+			}
 		}
-		for ; rev < end && rev >= e.rev && rev-e.rev < uint64(len(e.run)); rev++ {
-			found = append(found, e.run[rev-e.rev])
-		}
-	}
+		return nil
+	})
 	if rev < end {
-		return nil, cmp.Or(typed(it.Error()), fmt.Errorf("%w: stream %q lacks revision %d", events.ErrCorrupt, h.stream, rev))
+		return nil, cmp.Or(err, fmt.Errorf("%w: stream %q lacks revision %d", events.ErrCorrupt, h.stream, rev))
 	}
 	return append(found, h.run[:to-end]...), nil
 }

@@ -171,6 +171,7 @@ func (l *Log) writeIndex(g *generation, to tip) (err error) {
 		return err
 	}
 	l.indexed = state
+	l.cursors.expire()
 	l.blocks.dropUpTo(to.last)
 	select {
 	case l.grown <- struct{}{}:

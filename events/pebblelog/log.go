@@ -49,6 +49,7 @@ type Log struct {
 	segments  *segments
 	tables    *tables
 	blocks    blocks
+	cursors   cursors
 	news      news
 	names     names
 	durable   atomic.Uint64 // last position on disk; readers never look beyond it

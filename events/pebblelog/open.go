@@ -77,6 +77,7 @@ func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 }
 
 func (l *Log) closeFiles() (err error) {
+	l.cursors.expire()
 	if l.segments != nil {
 		l.segments.close()
 	}

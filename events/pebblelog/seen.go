@@ -79,16 +79,16 @@ func (l *Log) storedHead(stream string) (head, error) {
 
 // streamFrom is the engine's first stream that is not before this one, or a name behind all.
 func (l *Log) streamFrom(stream string) (string, error) {
-	it, err := l.db.NewIter(&pebble.IterOptions{LowerBound: streamKey(nil, stream, 0), UpperBound: []byte(streamsEnd)})
-	if err != nil {
-		return "", err
-	}
-	defer it.Close()
-	if !it.First() {
-		return keysEnd, it.Error()
-	}
-	name, _, err := parseStreamKey(it.Key())
-	return string(name), err
+	next := keysEnd
+	err := l.look(streamKey(nil, stream, 0), []byte(streamsEnd), func(it *pebble.Iterator) error {
+		if !it.First() {
+			return nil
+		}
+		name, _, err := parseStreamKey(it.Key())
+		next = string(name)
+		return err
+	})
+	return next, err
 }
 
 // makeFilters begins them with the streams that the engine may still lack.
