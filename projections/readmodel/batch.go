@@ -26,7 +26,8 @@ type batch struct {
 	at      int64          // when it was appended, microseconds since 1970
 	err     error          // the first one of a read-back: the batch is worth nothing then
 	place   place          // of the last record, without a position
-	rows    int            // of its jobs, about how many need rows of their own
+	rows    int            // about how many of its jobs need new rows of their own
+	changed int            // how many have rows already
 	bytes   int            // of the facts
 
 	jobs      []*job // touched, in the order in which they were
@@ -55,10 +56,11 @@ const (
 	maxBatchRecords = 160_000
 	maxBatchBytes   = 16 << 20
 	maxBatchRows    = 6000
+	maxBatchChanged = 2000
 )
 
 func (b *batch) full() bool {
-	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.rows >= maxBatchRows ||
+	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.rows >= maxBatchRows || b.changed >= maxBatchChanged ||
 		b.ordinal-b.s.place.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
 }
 

@@ -81,7 +81,11 @@ func (b *batch) touch(j *job) {
 	if !j.touched {
 		j.touched = true
 		b.jobs = append(b.jobs, j)
-		b.rows++
+		if j.stored {
+			b.changed++
+		} else {
+			b.rows++
+		}
 	}
 }
 

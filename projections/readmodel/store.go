@@ -61,7 +61,7 @@ func dsn(path string, reader bool) string {
 	if reader {
 		q += "&_pragma=query_only(1)&_pragma=cache_size(-4096)"
 	} else {
-		q += "&_pragma=cache_size(-16384)"
+		q += "&_pragma=cache_size(-8192)" // KiB, of which the driver's allocator makes twice as many
 	}
 	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + q
 }
