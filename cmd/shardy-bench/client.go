@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+
+	"google.golang.org/protobuf/proto"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -43,15 +46,16 @@ func unverified(end *operatorv1.JobUpdate) error {
 // client submits jobs over the operator API and hears of their verdicts. Submissions that wait while calls are in flight
 // go out together in the next call; nothing waits for company.
 type client struct {
-	web     *http.Client
-	jobs    operatorv1connect.JobServiceClient
-	streams operatorv1connect.JobStreamServiceClient
-	others  []operatorv1connect.JobServiceClient // of further nodes, which take submissions in turn
-	modules operatorv1connect.ModuleServiceClient
-	system  operatorv1connect.SystemServiceClient
-	events  operatorv1connect.EventServiceClient
-	ledger  operatorv1connect.LedgerServiceClient
-	spec    *eventv1.JobSpec // of every job; the payload becomes its input
+	web        *http.Client
+	jobs       operatorv1connect.JobServiceClient
+	streams    operatorv1connect.JobStreamServiceClient
+	others     []operatorv1connect.JobServiceClient // of further nodes, which take submissions in turn
+	modules    operatorv1connect.ModuleServiceClient
+	system     operatorv1connect.SystemServiceClient
+	events     operatorv1connect.EventServiceClient
+	ledger     operatorv1connect.LedgerServiceClient
+	spec       *eventv1.JobSpec // of every job; the payload becomes its input
+	requestIDs bool
 
 	verified func(j *job, at int64)
 	failed   func(err error)
@@ -198,7 +202,7 @@ func (c *client) send(ctx context.Context) {
 func (c *client) call(ctx context.Context, batch []submission) {
 	req := &operatorv1.SubmitJobsRequest{Jobs: make([]*operatorv1.NewJob, len(batch))}
 	for i, s := range batch {
-		req.Jobs[i] = &operatorv1.NewJob{Spec: c.spec, Payload: s.payload}
+		req.Jobs[i] = c.newJob(s.payload)
 	}
 	res, err := c.door().SubmitJobs(ctx, req)
 	if err == nil && len(res.GetJobs()) != len(batch) {
@@ -250,3 +254,12 @@ func (c *client) accepted(id string, j *job) {
 
 // plain asks for uncompressed answers, as the clients of the other systems get them.
 var plain = connect.WithAcceptCompression("gzip", nil, nil)
+
+func (c *client) newJob(payload []byte) *operatorv1.NewJob {
+	spec := c.spec
+	if c.requestIDs {
+		spec = proto.CloneOf(spec)
+		spec.RequestId = rand.Text()
+	}
+	return &operatorv1.NewJob{Spec: spec, Payload: payload}
+}

@@ -13,31 +13,34 @@ import (
 
 // config is one run. Flags that the harness of the peers has too mean the same here.
 type config struct {
-	mode      string
-	modeGiven bool
-	window    int
-	rate      float64
-	warm      time.Duration
-	dur       time.Duration
-	drain     time.Duration
-	uniform   bool
-	variant   string
-	keep      bool
-	data      string
-	attest    bool
-	stream    bool
-	allowance bool
-	mesh      int
-	share     float64
-	agents    int
-	profile   string
-	compare   string
-	pairs     int
-	n         int
-	open      int
-	past      int
-	procs     int
-	nodes     int
+	mode       string
+	modeGiven  bool
+	window     int
+	rate       float64
+	warm       time.Duration
+	dur        time.Duration
+	drain      time.Duration
+	uniform    bool
+	variant    string
+	keep       bool
+	data       string
+	folder     string
+	replay     bool
+	requestIDs bool
+	attest     bool
+	stream     bool
+	allowance  bool
+	mesh       int
+	share      float64
+	agents     int
+	profile    string
+	compare    string
+	pairs      int
+	n          int
+	open       int
+	past       int
+	procs      int
+	nodes      int
 
 	// Of children only.
 	role   string
@@ -69,6 +72,9 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.StringVar(&c.variant, "variant", "", "label in the result; default: from the flags")
 	f.BoolVar(&c.keep, "keep", false, "keep the data folder")
 	f.StringVar(&c.data, "data", "data", "folder under which the run's data folder is made")
+	f.StringVar(&c.folder, "folder", "", "the server's data folder, which is kept and may be that of an earlier run; default: a new one")
+	f.BoolVar(&c.replay, "replay", true, "growth: also replay the log, and make the lists again from it")
+	f.BoolVar(&c.requestIDs, "request-ids", false, "jobs have request ids, so that their ids are hashes like those of a pipeline's jobs")
 	f.BoolVar(&c.attest, "attest", true, "require a signature on every result")
 	f.BoolVar(&c.stream, "stream", true, "jobs and verdicts travel on one call of RunJobs; false, or several nodes: SubmitJobs and WatchJobs")
 	f.BoolVar(&c.allowance, "allowance", false, "jobs are promised an allowance for wrong results: each verdict makes a draw")
@@ -128,6 +134,7 @@ func (c *config) validate() error {
 		"share":  c.share != 0 && !(c.share >= 0.01 && c.share <= 1),
 		"agents": c.agents < 1 || c.agents > 1000,
 		"pairs":  c.pairs < 1,
+		"folder": c.folder != "" && (c.nodes > 1 || c.mesh > 0 || c.compare == "mesh"),
 		"nodes":  c.nodes < 1 || c.nodes > 9 || c.nodes > 1 && (c.mesh > 0 || !slices.Contains([]string{"sat", "open", "takeover"}, c.mode)),
 		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && c.nodes > 1, "procs": c.procs < 1,
 		"compare": c.compare != "" && !slices.Contains([]string{"sat", "open", "table"}, c.mode) ||
@@ -148,6 +155,9 @@ func (c *config) label() string {
 	label := "attest-" + strconv.FormatBool(c.attest)
 	if !c.stream {
 		label += " calls"
+	}
+	if c.requestIDs {
+		label += " request-ids"
 	}
 	if c.mesh > 0 {
 		label += " mesh"

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -62,6 +63,7 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 		return nil, errors.Join(err, d.close())
 	}
 	d.client = newClient(d.addr)
+	d.client.requestIDs = cfg.requestIDs
 	for _, n := range d.nodes[min(1, len(d.nodes)):] {
 		d.client.others = append(d.client.others, newClient(n.addr).jobs)
 	}
@@ -74,7 +76,7 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	return d, nil
 }
 
-func (d *deployment) data() string { return filepath.Join(d.dir, "server") }
+func (d *deployment) data() string { return cmp.Or(d.cfg.folder, filepath.Join(d.dir, "server")) }
 
 // startServer starts the server; a second time it comes back on the same address and folder.
 func (d *deployment) startServer(ctx context.Context) error {

@@ -54,6 +54,9 @@ func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 	}
 	maps.Copy(f, run)
 	f["peer"], f["variant"], f["mode"], f["disk_mib"] = "shardy", cfg.label(), cfg.mode, d.meter.disk()>>20
+	if !cfg.replay {
+		return f, nil
+	}
 	report, err := d.replay(ctx, audit.Options{SkipEvidence: true})
 	if err != nil {
 		return nil, err

@@ -96,5 +96,6 @@ func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, 
 func reconnected(c *client, addr string) *client {
 	n := newClient(addr)
 	n.spec, n.verified, n.failed, n.known, n.early = c.spec, c.verified, c.failed, c.known, c.early
+	n.requestIDs = c.requestIDs
 	return n
 }

@@ -9,7 +9,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -17,7 +16,7 @@ import (
 // sent go out together in the next one; nothing waits for company.
 type streamer struct {
 	stream *connect.BidiStreamForClientSimple[operatorv1.RunJobsRequest, operatorv1.RunJobsResponse]
-	spec   *eventv1.JobSpec
+	client *client
 	load   *load
 
 	mu      sync.Mutex // guards what follows
@@ -36,7 +35,7 @@ func (c *client) streamed(ctx context.Context) (*load, error) {
 	if err != nil {
 		return nil, fmt.Errorf("run jobs: %w", err)
 	}
-	s := &streamer{stream: stream, spec: c.spec, open: map[uint64]*job{}}
+	s := &streamer{stream: stream, client: c, open: map[uint64]*job{}}
 	s.load = newLoad(s)
 	context.AfterFunc(ctx, func() { _ = stream.CloseRequest() })
 	go s.receive()
@@ -47,7 +46,7 @@ func (c *client) streamed(ctx context.Context) (*load, error) {
 func (s *streamer) submit(_ context.Context, j *job, payload []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.waiting, s.open[s.next] = append(s.waiting, &operatorv1.NewJob{Spec: s.spec, Payload: payload}), j
+	s.waiting, s.open[s.next] = append(s.waiting, s.client.newJob(payload)), j
 	s.next++
 	if !s.sending {
 		s.sending = true
