@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
@@ -50,6 +52,45 @@ func TestALazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 		time.Sleep(2 * time.Second) // nobody asks for the last ones
 		if got, s := f.entries(), r.Status()[0]; !slices.Equal(got, want) || s.Records != 1005 || s.Batches > 30 {
 			t.Errorf("%d of %d entries; %+v", len(got), len(want), s)
+		}
+	})
+}
+
+// hoarding folds more between two writes than the feed keeps, and each write takes a while.
+type hoarding struct {
+	relaxed
+	shared atomic.Bool // the last record came from the feed
+}
+
+func (h *hoarding) Fold(_ context.Context, batch []events.Record) bool {
+	h.shared.Store(batch[len(batch)-1].Shared != nil)
+	return false
+}
+
+func (h *hoarding) Unfold() {}
+
+func (h *hoarding) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+	time.Sleep(20 * time.Millisecond)
+	return h.diary.Apply(ctx, batch, upTo)
+}
+
+func TestALazyProjectionJoinsTheFeedUnderLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := memlog.New()
+		h := &hoarding{relaxed: relaxed{diary{name: "h"}}}
+		start(t, l, Options{}, h, &diary{name: "other"})
+		for range 500 {
+			for range feedRecords / 100 {
+				d := eventstest.Draft("TaskAcked")
+				d.Data = nil
+				if _, err := l.Append(t.Context(), "s", events.Any, d); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(7 * time.Millisecond)
+		}
+		if !h.shared.Load() {
+			t.Error("it still reads and decodes the log by itself")
 		}
 	})
 }

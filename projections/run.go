@@ -177,7 +177,7 @@ func (r *run) follow(ctx context.Context, src source) (*seat, error) {
 		}
 	}()
 	for {
-		b, err := r.collect(ctx, src, took)
+		b, err := r.collect(ctx, src, took, next)
 		if err != nil {
 			return nil, err
 		}
