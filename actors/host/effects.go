@@ -18,7 +18,7 @@ func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, 
 		job = e.openingOf(effects)
 	}
 	if later != nil {
-		later.effects = effects[:0]
+		later.effects = effects[:0] // it keeps some of them, in place
 	}
 	for i, effect := range effects {
 		switch x := effect.(type) {

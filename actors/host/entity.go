@@ -46,7 +46,7 @@ func (e *entityActor) Receive(ctx actor.Context) {
 	case *order:
 		e.take(m)
 	case *actor.Stopped, *actor.Restarting:
-		e.forget() // the actor library's list of children keeps some of the dead until it grows again
+		e.forget() // for its deadline, and since the actor library's list of children keeps some of the dead
 	case wake:
 		e.become(m.addr)
 		if !e.loaded {

@@ -81,14 +81,16 @@ func TestRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
+	kept := t.TempDir()
 	for _, args := range [][]string{
 		{"-mode", "sat", "-window", "64"},
 		{"-mode", "open", "-rate", "100", "-attest=false"},
 		{"-mode", "sat", "-window", "64", "-mesh", "1", "-share", "1"},
-		{"-mode", "replay", "-window", "64"},
+		{"-mode", "replay", "-window", "64", "-folder", kept},
 		{"-mode", "idle", "-n", "40", "-procs", "2"},
 		{"-mode", "reassign", "-n", "4", "-rate", "50"},
 		{"-mode", "restart", "-open", "200"},
+		{"-mode", "sat", "-window", "64", "-folder", kept, "-request-ids"},
 	} {
 		t.Run(args[1], func(t *testing.T) {
 			f := figuresOf(t, append(args, "-dur", "1s"))

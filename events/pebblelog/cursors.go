@@ -35,7 +35,7 @@ func (l *Log) look(lower, upper []byte, f func(*pebble.Iterator) error) (err err
 	if err = f(it); it.Error() == nil && l.cursors.put(it, version) {
 		return err
 	}
-	return cmp.Or(typed(it.Close()), err)
+	return cmp.Or(typed(it.Error()), typed(it.Close()), err)
 }
 
 func (c *cursors) take() (it *pebble.Iterator, version uint64) {

@@ -1,0 +1,23 @@
+package esdbserver
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/memlog"
+	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
+)
+
+func TestABlobIsStagedUnderItsOwnNameOnly(t *testing.T) {
+	s := &Server{log: memlog.New()}
+	ctx := context.WithValue(t.Context(), callerKey{}, caller{role: RoleCluster})
+	sum := sha256.Sum256([]byte("right"))
+	for data, want := range map[string]error{"right": nil, "wrong": events.ErrInvalid} {
+		if err := s.stage(ctx, &esdbv1.LinkBlob{Sha256: sum[:], Data: []byte(data)}); !errors.Is(err, want) {
+			t.Errorf("the %s content: %v", data, err)
+		}
+	}
+}
