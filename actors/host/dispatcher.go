@@ -22,6 +22,7 @@ type dispatcher struct {
 	jobs    map[string]*openJob // by id: those that are new, and those that were dispatched
 	opening map[string]*opening // by job
 	loans   *loans              // nil: there are no other processes
+	due     bool                // there was news since it placed last
 }
 
 // openJob is what slots of a job are told on dispatch.
@@ -42,6 +43,7 @@ type (
 		key []byte
 		on  bool
 	}
+	placeNow       struct{}
 	workerGone     struct{ key []byte }
 	dispatchFailed struct {
 		job    string
@@ -70,6 +72,13 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 			return
 		}
 		d.loans.see(ctx.Message())
+	}
+	switch ctx.Message().(type) {
+	case placeNow, *rested, *outOfPatience, *dispatchQuery: // nobody is shown a slot that waits for no reason
+		if d.due {
+			d.due = false
+			d.place()
+		}
 	}
 	switch m := ctx.Message().(type) {
 	case actors.Seek:
@@ -111,7 +120,19 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	default:
 		return
 	}
-	d.place()
+	d.placeSoon()
+}
+
+// placeSoon places when the news that waits already has been heard: a job's slots then mostly go out together. Processes that
+// lend each other workers act on each piece of news.
+func (d *dispatcher) placeSoon() {
+	switch {
+	case d.loans != nil:
+		d.place()
+	case !d.due:
+		d.due = true
+		d.host.system.Root.Send(d.host.dispatch, placeNow{})
+	}
 }
 
 func (d *dispatcher) place() {
