@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -56,6 +57,7 @@ func work(ctx context.Context, cfg config) error {
 	defer cancel()
 	owner := keyOf(cfg.run, cfg.id, ownerIndex)
 	var alive sync.WaitGroup
+	alive.Go(func() { collector.Pace(ctx, collector.WorkerFloor) }) // as `shardy worker` does
 	for i := range cfg.agents {
 		a, err := newAgent(cfg, i, owner, agentSize{runners: 32, prefetch: 8}, func() {})
 		if err != nil {

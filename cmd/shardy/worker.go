@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -175,7 +176,10 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	}
 	defer wait()
 	defer quitAtSecondInterrupt(cmd.Context(), a)()
-	return a.Run(cmd.Context())
+	ctx, stop := context.WithCancel(cmd.Context())
+	defer stop()
+	go collector.Pace(ctx, collector.WorkerFloor)
+	return a.Run(ctx)
 }
 
 // cacheDir is where modules and compiled code are kept: a large program takes seconds to compile.

@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
@@ -434,7 +435,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(context.Background())
 	defer stop()
 	var working sync.WaitGroup
-	working.Go(func() { paceCollector(work) })
+	working.Go(func() { collector.Pace(work, collector.OrchestratorFloor) })
 	working.Go(func() { o.pool.refill(work) })
 	if o.node != nil {
 		working.Go(func() { o.countCapacity(work) })
