@@ -9,11 +9,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// deadlines are a shard's timers: at most one an entity, kept apart from the entity so that it can leave memory. A due
+// deadlines are a parent's timers: at most one an entity, kept apart from the entity so that it can leave memory. A due
 // one is an order to the entity like any other. Entities reckon with the wall clock, as the log does; how long is left is
 // read off it once, when a deadline is armed, and measured by the steady one.
 type deadlines struct {
-	shard *shard
+	host *Host
 
 	mu      sync.Mutex
 	parked  map[actors.Address]*deadline // those of the queue whose entities are not in memory: the others hold their own
@@ -32,8 +32,8 @@ type deadline struct {
 	index int // in the queue; -1: it has left
 }
 
-func (d *deadlines) init(s *shard) {
-	d.shard, d.parked = s, map[actors.Address]*deadline{}
+func (d *deadlines) init(h *Host) {
+	d.host, d.parked = h, map[actors.Address]*deadline{}
 }
 
 // arm sets an entity's deadline, which is due not before earliest. The same one armed again stays when it was: the wall
@@ -41,7 +41,7 @@ func (d *deadlines) init(s *shard) {
 func (d *deadlines) arm(e *entityActor, a actors.Arm, earliest time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	left := time.Duration(a.AtUs-d.shard.host.wallUs()) * time.Microsecond
+	left := time.Duration(a.AtUs-d.host.wallUs()) * time.Microsecond
 	if a.LongestMs > 0 {
 		left = min(left, time.Duration(a.LongestMs)*time.Millisecond)
 	}
@@ -121,7 +121,7 @@ func (d *deadlines) set() {
 }
 
 func (d *deadlines) fire() {
-	h := d.shard.host
+	h := d.host
 	d.mu.Lock()
 	var due []*deadline
 	for now := time.Now(); len(d.queue) > 0 && !d.queue[0].due.After(now) && !d.stopped; {
@@ -147,6 +147,15 @@ func (d *deadlines) len() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.queue)
+}
+
+// each visits the entities that have a deadline.
+func (d *deadlines) each(visit func(actors.Address)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, x := range d.queue {
+		visit(x.addr)
+	}
 }
 
 func (d *deadlines) stop() {

@@ -14,7 +14,7 @@ func TestADeadlineIsFoundByTheEntitysNextActor(t *testing.T) {
 	defer f.close()
 	addr := actors.SlotAddress("job", 0)
 	s := f.host.shardOf(addr)
-	d, e := &s.deadlines, &entityActor{shard: s}
+	d, e := &s.deadlines, &entityActor{parent: s.parent}
 	for round := range 3 {
 		e.become(addr)
 		d.arm(e, actors.Arm{AtUs: time.Now().Add(time.Hour).UnixMicro()}, time.Time{})

@@ -12,7 +12,7 @@
 // protoactor-go is imported here only. Its persistence, cluster, futures, receive timeouts, stash, bounded mailboxes
 // and exponential strategy are not used: each was measured to lose messages or to race.
 //
-// Roads: Tell -> shard (router, parent, timers) -> entity (Decide, append, Evolve, answer, effects) -> Tell, dispatcher,
+// Roads: Tell -> shard's parent (router, timers) -> entity (Decide, append, Evolve, answer, effects) -> Tell, dispatcher,
 // courier. Entities never wait for each other. An entity waits for the log only, and for the embedded one not even until
 // it has synced: what has to follow that is an ending.
 package host

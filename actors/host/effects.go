@@ -12,7 +12,7 @@ import (
 // been carried out before: deadlines among them are not fired before the reconnect grace is over. What goes out of the process
 // is left to the ending, if there is one.
 func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, repeated bool, later *ending) {
-	h := e.shard.host
+	h := e.parent.host
 	var job *opening
 	if repeated {
 		job = e.openingOf(effects)
@@ -33,9 +33,9 @@ func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, 
 			if repeated {
 				earliest = h.startGrace()
 			}
-			e.shard.deadlines.arm(e, x, earliest)
+			e.parent.deadlines.arm(e, x, earliest)
 		case actors.Disarm:
-			e.shard.deadlines.disarm(e)
+			e.parent.deadlines.disarm(e)
 		case actors.Seek, actors.Hold, actors.Forget:
 			h.system.Root.Send(h.dispatch, x)
 		case actors.Release:

@@ -80,7 +80,7 @@ func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
 	answered := make(chan error, 1)
 	f.host.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { answered <- err })
 	log.mu.Lock()
-	for len(log.waiting) < 3 { // the job and its two slots
+	for len(log.waiting) < 4 { // the shard, the job and its two slots
 		log.told.Wait()
 	}
 	log.mu.Unlock()
@@ -91,7 +91,7 @@ func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
 		t.Error("a worker was given a task")
 	default:
 	}
-	log.sync(3, nil)
+	log.sync(4, nil)
 	if err := <-answered; err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestWhoWaitedHearsThatTheLogFailed(t *testing.T) {
 	id, cmd := submission(1)
 	answered := make(chan error, 1)
 	f.host.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { answered <- err })
-	log.sync(1, fmt.Errorf("%w: disk on fire", events.ErrUnavailable))
+	log.sync(2, fmt.Errorf("%w: disk on fire", events.ErrUnavailable)) // the shard and the job
 	if err := <-answered; !errors.Is(err, events.ErrUnavailable) {
 		t.Errorf("the client heard %v", err)
 	}

@@ -26,7 +26,7 @@ const maxConflicts = 5
 // entityActor is the shell around one entity: load, decide, append, evolve, answer, effects, in that order. It blocks
 // in Receive while the log appends: the mailbox is the stash.
 type entityActor struct {
-	shard  *shard
+	parent *parent
 	entry  *entry // of the order in hand, which may be sent on before it is handled
 	addr   actors.Address
 	kind   actors.Kind
@@ -71,7 +71,7 @@ func (e *entityActor) revive() {
 
 // outlast waits until the log is back. It reports false when the host closes, and panics when the error is no outage.
 func (e *entityActor) outlast(err error, try int) bool {
-	h := e.shard.host
+	h := e.parent.host
 	e.loaded = false
 	if h.ctx.Err() != nil {
 		return false
@@ -83,7 +83,7 @@ func (e *entityActor) outlast(err error, try int) bool {
 	return h.gate.wait(try)
 }
 
-// take handles an order as the shell of its entity, and forgets the entity when the shard has set the actor free. Nothing
+// take handles an order as the shell of its entity, and forgets the entity when the parent has set the actor free. Nothing
 // is lost with an entity that has no facts: after a start there are two slots a job that nobody has had yet.
 func (e *entityActor) take(o *order) {
 	e.become(o.to)
@@ -93,7 +93,7 @@ func (e *entityActor) take(o *order) {
 	if done { // first: once this actor is free, another may have the entity
 		e.parkDeadline()
 	}
-	if e.shard.handled(e.entry, done) {
+	if e.parent.handled(e.entry, done) {
 		e.forget()
 	}
 }
@@ -101,12 +101,12 @@ func (e *entityActor) take(o *order) {
 // forget leaves nothing of the entity in the actor.
 func (e *entityActor) forget() {
 	e.parkDeadline()
-	*e = entityActor{shard: e.shard}
+	*e = entityActor{parent: e.parent}
 }
 
 func (e *entityActor) parkDeadline() {
 	if e.deadline != nil {
-		e.shard.deadlines.park(e.deadline)
+		e.parent.deadlines.park(e.deadline)
 		e.deadline = nil
 	}
 }
@@ -118,18 +118,18 @@ func (e *entityActor) become(addr actors.Address) {
 	}
 	e.forget()
 	e.addr, e.stream = addr, addr.Stream()
-	e.kind, _ = e.shard.host.cfg.Rooms(addr.Room)
+	e.kind, _ = e.parent.host.cfg.Rooms(addr.Room)
 }
 
 // logPanic keeps the stack that the supervisor does not log.
 func (e *entityActor) logPanic(ctx actor.Context) {
 	if r := recover(); r != nil {
 		if o, ok := ctx.Message().(*order); ok {
-			e.shard.handled(e.entry, false)
+			e.parent.handled(e.entry, false)
 			o.answer(nil, fmt.Errorf("%w: %v", errFailed, r))
 		}
-		e.shard.host.counters.panics.Add(1)
-		e.shard.host.cfg.Logger.Error("entity failed", "stream", e.stream, "reason", r, "stack", string(debug.Stack()))
+		e.parent.host.counters.panics.Add(1)
+		e.parent.host.cfg.Logger.Error("entity failed", "stream", e.stream, "reason", r, "stack", string(debug.Stack()))
 		panic(r)
 	}
 }
@@ -155,13 +155,13 @@ func (e *entityActor) fold(entity actors.Entity, each func(events.Record)) (rev 
 	if err := e.synced(); err != nil {
 		return 0, err
 	}
-	h := e.shard.host
+	h := e.parent.host
 	return fold(h.ctx, h.cfg.Log, e.stream, entity, each)
 }
 
 // synced returns when the entity's facts are durable.
 func (e *entityActor) synced() error {
-	if h := e.shard.host; h.ahead != nil {
+	if h := e.parent.host; h.ahead != nil {
 		return h.ahead.StreamSynced(h.ctx, e.stream)
 	}
 	return nil
@@ -189,19 +189,19 @@ func (e *entityActor) handle(o *order) {
 		if sent, err = e.attempt(o, sent); err == nil {
 			return
 		}
-		if e.shard.host.cfg.Cluster != nil && errors.Is(err, ErrFenced) { // nothing was written: it is the new owner's
+		if e.parent.host.cfg.Cluster != nil && errors.Is(err, ErrFenced) { // nothing was written: it is the new owner's
 			e.loaded = false
 			if !o.due {
-				e.shard.refuse(o)
+				o.shard.refuse(o)
 			}
 			return
 		}
-		if o.prompt && unavailable(err) || !unavailable(err) && e.shard.host.ctx.Err() == nil {
+		if o.prompt && unavailable(err) || !unavailable(err) && e.parent.host.ctx.Err() == nil {
 			o.answer(nil, err)
 		}
 		if o.prompt && sent == nil && unavailable(err) { // nothing was begun
 			e.loaded = false
-			e.shard.host.gate.lost(err)
+			e.parent.host.gate.lost(err)
 			return
 		}
 		if !e.outlast(err, try) {
@@ -213,14 +213,14 @@ func (e *entityActor) handle(o *order) {
 			return
 		}
 		if !o.prompt { // else the command is the sender's again
-			o.cmd.AtUs = e.shard.host.wallUs() // the outage is not held against anybody
+			o.cmd.AtUs = e.parent.host.wallUs() // the outage is not held against anybody
 		}
 	}
 }
 
 // putOff gives a deadline that fell into an outage the time that is granted after one.
 func (e *entityActor) putOff(o *order) {
-	e.shard.deadlines.putOff(e, o, e.shard.host.gate.graceUntil())
+	e.parent.deadlines.putOff(e, o, e.parent.host.gate.graceUntil())
 }
 
 // attempt carries an order out. An error comes with the decision whose append it left open, if there is one; then the
@@ -270,7 +270,7 @@ func (e *entityActor) attempt(o *order, sent *actors.Decision) (*actors.Decision
 		}
 	}
 	for range maxConflicts {
-		e.shard.host.allowed.draw(e.entity, o.cmd)
+		e.parent.host.allowed.draw(e.entity, o.cmd)
 		d, err := e.entity.Decide(actors.Rules, o.cmd)
 		if len(d.Facts) == 0 { // the answer to a repeat, like a refusal, rests on earlier facts
 			if err := e.synced(); err != nil {
@@ -287,7 +287,7 @@ func (e *entityActor) attempt(o *order, sent *actors.Decision) (*actors.Decision
 			return nil, nil
 		}
 		var later *ending
-		if h := e.shard.host; h.ahead != nil {
+		if h := e.parent.host; h.ahead != nil {
 			later = &ending{host: h, of: e.addr, order: o}
 		}
 		switch outcome, err := e.append(o, d.Facts, later); {
@@ -326,7 +326,7 @@ var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 
 // append writes the facts of one decision under the expected revision. With an ending it does not wait until they are durable.
 func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outcome, error) {
-	h := e.shard.host
+	h := e.parent.host
 	encode := events.Encode
 	if later != nil {
 		encoder := encoders.Get().(*events.Encoder)
@@ -334,7 +334,7 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 		encode = encoder.Encode
 	}
 	drafts, err := encode(events.Origin{
-		ID: o.id, Command: o.cmd, Node: h.cfg.Node, Epoch: e.shard.epoch, Rules: actors.Rules,
+		ID: o.id, Command: o.cmd, Node: h.cfg.Node, Epoch: o.shard.epoch, Rules: actors.Rules,
 	}, facts)
 	if err != nil {
 		return 0, err
@@ -345,7 +345,7 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 		ctx, cancel = context.WithTimeout(ctx, h.cfg.AppendTimeout)
 		defer cancel()
 	}
-	at, err := e.shard.write(ctx, e.stream, e.expect, drafts, later)
+	at, err := o.shard.write(ctx, e.stream, e.expect, drafts, later)
 	if err == nil {
 		e.expect = events.At(at.Rev)
 		h.wrote(at.Pos)
@@ -425,7 +425,7 @@ func (e *entityActor) evolve(o *order, facts []events.Fact) {
 // follow is what comes after the facts: observers hear of them, the answer leaves, effects begin. What must not happen before
 // the facts are durable is left to the ending, if there is one.
 func (e *entityActor) follow(o *order, d actors.Decision, later *ending) {
-	h := e.shard.host
+	h := e.parent.host
 	h.counters.events.Add(int64(len(d.Facts)))
 	h.allowed.see(e.entity, d.Facts)
 	h.surveys.see(e.addr)

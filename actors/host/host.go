@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"log/slog"
 	"math/rand/v2"
 	"runtime"
@@ -138,6 +137,7 @@ type Host struct {
 	cfg       Config
 	system    *actor.ActorSystem
 	shards    []*shard
+	parents   []*parent
 	crew      *crew.Crew
 	mailboxes func(crew.Job) // runs those of entities and the dispatcher
 	dispatch  *actor.PID
@@ -218,10 +218,7 @@ func New(cfg Config) (*Host, error) {
 		h.placer, h.abroad, h.afar = newPlacer(h), newAbroad(h), newAfar(h)
 	}
 	h.dispatch = h.spawnDispatcher()
-	h.shards = make([]*shard, cfg.Shards)
-	for i := range h.shards {
-		h.shards[i] = newShard(h, i)
-	}
+	h.spawnShards()
 	return h, nil
 }
 
@@ -279,12 +276,12 @@ func (h *Host) Close(ctx context.Context) error {
 	if h.gate.close() {
 		h.stop() // appends in flight would wait for a log that is away
 	}
-	for _, s := range h.shards {
-		s.close()
+	for _, p := range h.parents {
+		p.close()
 	}
 	var err error
-	for _, s := range h.shards {
-		if e := s.wait(ctx); e != nil {
+	for _, p := range h.parents {
+		if e := p.wait(ctx); e != nil {
 			err = e
 		}
 	}
@@ -382,19 +379,6 @@ func (h *Host) wrote(at events.Position) {
 			return
 		}
 	}
-}
-
-// shardOf hashes the entity that owns the address: a job and its slots share a shard.
-func (h *Host) shardOf(to actors.Address) *shard {
-	id := to.ID
-	if to.Room == actors.AssignmentRoom {
-		if job, _, err := actors.ParseSlotID(id); err == nil {
-			id = job
-		}
-	}
-	f := fnv.New32a()
-	f.Write([]byte(id))
-	return h.shards[f.Sum32()%uint32(len(h.shards))]
 }
 
 // spawn starts one of the host's own actors. Other processes know it by its name.

@@ -539,7 +539,7 @@ func TestFreedActorForgets(t *testing.T) {
 	id, submit := submission(1)
 	addr := actors.JobAddress(id)
 	s := f.host.shardOf(addr)
-	e := &entityActor{shard: s}
+	e := &entityActor{parent: s.parent}
 	give := func(cmd *eventv1.Command) {
 		s.mu.Lock()
 		if s.kids[addr] == nil {
@@ -548,7 +548,7 @@ func TestFreedActorForgets(t *testing.T) {
 		in := s.kids[addr]
 		in.pending++
 		s.mu.Unlock()
-		e.take(&order{to: addr, id: randomCommandID(), cmd: cmd, entry: in})
+		e.take(&order{to: addr, id: randomCommandID(), cmd: cmd, shard: s, entry: in})
 	}
 	give(submit)
 	if e.addr != addr || e.entity.Done() {

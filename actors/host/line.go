@@ -125,12 +125,3 @@ func (h *Host) letRest() {
 		}
 	}
 }
-
-// rest lets an entity leave memory that has nothing to do.
-func (s *shard) rest(addr actors.Address) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if e := s.kids[addr]; e != nil && e.pid != nil && !e.stopping && e.pending == 0 && !s.closed {
-		s.bury(e)
-	}
-}

@@ -36,7 +36,7 @@ func (e *entityActor) openingOf(effects []actors.Effect) *opening {
 	if o.left == 0 {
 		return nil
 	}
-	e.shard.host.system.Root.Send(e.shard.host.dispatch, o)
+	e.parent.host.system.Root.Send(e.parent.host.dispatch, o)
 	return o
 }
 

@@ -13,6 +13,7 @@ type order struct {
 	cmd   *eventv1.Command
 	fresh bool        // the stream is probably empty: decide on the zero state, the append will tell
 	job   *jobContext // for a slot: its job's spec and policy
+	shard *shard      // of the entity, once it is routed
 	entry *entry      // of the actor that it was sent to
 	due   bool        // a deadline: it is put off when it falls into an outage of the log
 	// prompt: somebody waits for the answer and repeats the command himself. Without it the order outlasts an outage.

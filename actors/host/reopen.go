@@ -43,7 +43,10 @@ func (h *Host) reopen(ctx context.Context, open Open, anew bool) {
 }
 
 // claim asks a shard to write down that it is this process's.
-type claim struct{ done chan<- struct{} }
+type claim struct {
+	shard *shard
+	done  chan<- struct{}
+}
 
 // claim has the shards of these jobs taken: nobody else writes to the jobs then while they are read.
 func (h *Host) claim(jobs []string) {
@@ -53,7 +56,7 @@ func (h *Host) claim(jobs []string) {
 	for _, id := range jobs {
 		if s := h.shardOf(actors.JobAddress(id)); !asked[s.index] && s.taken.Load() == 0 {
 			asked[s.index] = true
-			h.system.Root.Send(s.pid, &claim{done})
+			h.system.Root.Send(s.pid, &claim{s, done})
 			n++
 		}
 	}

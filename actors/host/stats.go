@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 )
 
@@ -54,8 +55,8 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 		LogAway: h.gate.away(), Fenced: h.counters.fenced.Load(), Taking: h.counters.taking.Load() > 0,
 	}
 	s.Outages, s.Pauses = h.gate.count()
-	for _, shard := range h.shards {
-		entities, armed := shard.size()
+	for _, p := range h.parents {
+		entities, armed := p.size()
 		s.Entities += entities
 		s.Deadlines += armed
 	}
@@ -77,22 +78,33 @@ type ShardStats struct {
 func (h *Host) Shards() []ShardStats {
 	all := make([]ShardStats, len(h.shards))
 	for i, s := range h.shards {
-		all[i] = s.stats()
+		all[i] = s.ownership()
+	}
+	for _, p := range h.parents {
+		p.count(all)
 	}
 	return all
 }
 
-func (s *shard) stats() ShardStats {
+func (s *shard) ownership() ShardStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := ShardStats{Shard: s.index, Entities: len(s.kids), Deadlines: s.deadlines.len(), Mine: s.mine}
-	if s.mine && s.epoch > 0 {
+	st := ShardStats{Shard: s.index, Mine: s.mine}
+	if s.mine && s.taken.Load() > 0 {
 		st.Epoch = s.epoch - 1
 	}
-	for _, e := range s.kids {
-		n := e.pending + len(e.buf)
+	return st
+}
+
+// count adds the parent's entities and deadlines to the figures of their shards.
+func (p *parent) count(all []ShardStats) {
+	p.deadlines.each(func(addr actors.Address) { all[p.host.shardOf(addr).index].Deadlines++ })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for addr, e := range p.kids {
+		st, n := &all[p.host.shardOf(addr).index], e.pending+len(e.buf)
+		st.Entities++
 		st.Waiting += n
 		st.Longest = max(st.Longest, n)
 	}
-	return st
 }

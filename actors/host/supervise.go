@@ -14,7 +14,7 @@ import (
 // the truth, and an entity that cannot be loaded must not be forgotten. While the host closes there is nothing to wait
 // for: the entity is stopped.
 type backoff struct {
-	shard            *shard
+	parent           *parent
 	min, max, window time.Duration
 }
 
@@ -29,16 +29,16 @@ func (b backoff) HandleFailure(sys *actor.ActorSystem, sup actor.Supervisor, chi
 	}
 	delay = delay/2 + rand.N(delay/2+1)
 	sys.EventStream.Publish(&actor.SupervisorEvent{Child: child, Reason: reason, Directive: actor.RestartDirective})
-	if b.shard.isClosed() {
+	if b.parent.isClosed() {
 		delay = 0
 	}
 	time.AfterFunc(delay, func() {
-		if b.shard.isClosed() {
+		if b.parent.isClosed() {
 			sup.StopChildren(child)
 			return
 		}
 		sup.RestartChildren(child)
-		if addr, ok := b.shard.entityOf(child); ok {
+		if addr, ok := b.parent.entityOf(child); ok {
 			sys.Root.Send(child, wake{addr})
 		}
 	})

@@ -1,0 +1,67 @@
+package host
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/pebblelog"
+)
+
+// TestShardsOfOneParentKeepTheirEpochs: an actor that one shard has set free works for another only once that is taken.
+func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
+	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	const starts, jobs = 3, 80
+	var f *field
+	for start := range starts { // each takes some of the shards
+		f = newField(t, log, func(c *Config) { c.Shards = DefaultShards })
+		f.onDeliver = func(task actors.Task) { f.finish(task, "right") }
+		f.host.Start(t.Context(), Open{})
+		f.workers(2)
+		for i := range jobs {
+			f.submit(start*jobs + i)
+			<-f.decided
+		}
+		f.close()
+	}
+	epochs, again := map[string]uint64{}, false
+	for r, err := range log.ReadAll(t.Context(), 0, events.Filter{}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		room, id, _ := strings.Cut(r.Stream, "-")
+		if room == actors.ShardRoom {
+			epochs[id], again = r.Rev+1, again || r.Rev > 0
+			continue
+		}
+		want := epochs[f.host.shardOf(actors.Address{Room: room, ID: id}).id()]
+		if e, err := events.DecodeEnvelope(r); err != nil || want == 0 || e.Epoch != want {
+			t.Fatalf("%s has epoch %d, its shard %d: %v", r.Stream, e.GetEpoch(), want, err)
+		}
+	}
+	if !again {
+		t.Error("no shard was taken twice")
+	}
+}
+
+func TestShardsOfOneParentAreCountedApart(t *testing.T) {
+	log := newPatientLog()
+	f := newField(t, log, func(c *Config) { c.Shards = DefaultShards })
+	defer f.close()
+	want := map[int]int{}
+	for i := range 40 {
+		id, cmd := submission(i)
+		f.host.Tell(actors.JobAddress(id), cmd, nil)
+		want[f.host.shardOf(actors.JobAddress(id)).index]++
+	}
+	for i, st := range f.host.Shards() {
+		if st.Shard != i || st.Entities != want[i] {
+			t.Errorf("shard %d: %+v, want %d entities", i, st, want[i])
+		}
+	}
+}
