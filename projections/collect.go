@@ -19,16 +19,15 @@ type collected struct {
 	folding time.Duration
 }
 
-// collect waits for news, and then for company. took is the time of the last Apply. A batch ends early where the next
-// seat begins, if there is one: the feed does not keep it for long.
-func (r *run) collect(ctx context.Context, src source, took time.Duration, next *seat) (b collected, err error) {
+// collect waits for news, and then for company. took is the time of the last Apply.
+func (r *run) collect(ctx context.Context, src source, took time.Duration) (b collected, err error) {
 	if b.records, b.upTo, b.live, err = src.take(ctx); err != nil || len(b.records) == 0 {
 		return b, err
 	}
 	until := time.Now().Add(r.patience(len(b.records), took))
 	lazy, folds := r.p.(Lazy)
 	for {
-		if left := time.Until(until); left > 0 && len(b.records) < r.opts.MaxBatch && !r.hurried() && next == nil {
+		if left := time.Until(until); left > 0 && len(b.records) < r.opts.MaxBatch && !r.hurried() {
 			src.gather(ctx, left, r.hurry)
 		}
 		if len(b.records) < r.opts.MaxBatch {
@@ -45,8 +44,7 @@ func (r *run) collect(ctx context.Context, src source, took time.Duration, next 
 		b.folding += time.Since(begin)
 		clear(b.records)
 		b.records = b.records[:0]
-		arrived := next != nil && b.upTo >= next.begin
-		if full || arrived || b.live && n < r.opts.MaxBatch && (r.hurried() || begin.After(until)) {
+		if full || b.live && n < r.opts.MaxBatch && (r.hurried() || begin.After(until)) {
 			return b, nil
 		}
 		if !b.live { // there is more, which the tail may not have read yet

@@ -59,6 +59,7 @@ func TestALazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 // hoarding folds more between two writes than the feed keeps, and each write takes a while.
 type hoarding struct {
 	relaxed
+	write  time.Duration
 	shared atomic.Bool // the last record came from the feed
 }
 
@@ -70,27 +71,48 @@ func (h *hoarding) Fold(_ context.Context, batch []events.Record) bool {
 func (h *hoarding) Unfold() {}
 
 func (h *hoarding) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
-	time.Sleep(20 * time.Millisecond)
+	time.Sleep(h.write)
 	return h.diary.Apply(ctx, batch, upTo)
+}
+
+// flood appends five times what the feed keeps, in 3.5 seconds.
+func flood(t *testing.T, l events.Log) (records uint64) {
+	for range 500 {
+		for range feedRecords / 100 {
+			d := eventstest.Draft("TaskAcked")
+			d.Data = nil
+			if _, err := l.Append(t.Context(), "s", events.Any, d); err != nil {
+				t.Fatal(err)
+			}
+			records++
+		}
+		time.Sleep(7 * time.Millisecond)
+	}
+	return records
 }
 
 func TestALazyProjectionJoinsTheFeedUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		h := &hoarding{relaxed: relaxed{diary{name: "h"}}}
+		h := &hoarding{relaxed: relaxed{diary{name: "h"}}, write: 20 * time.Millisecond}
 		start(t, l, Options{}, h, &diary{name: "other"})
-		for range 500 {
-			for range feedRecords / 100 {
-				d := eventstest.Draft("TaskAcked")
-				d.Data = nil
-				if _, err := l.Append(t.Context(), "s", events.Any, d); err != nil {
-					t.Fatal(err)
-				}
-			}
-			time.Sleep(7 * time.Millisecond)
-		}
+		flood(t, l)
 		if !h.shared.Load() {
 			t.Error("it still reads and decodes the log by itself")
+		}
+	})
+}
+
+// TestAChangeOfSourceCostsNoWrite: the feed leaves this projection behind during each of its writes.
+func TestAChangeOfSourceCostsNoWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := memlog.New()
+		h := &hoarding{relaxed: relaxed{diary{name: "h"}}, write: 800 * time.Millisecond}
+		r := start(t, l, Options{}, h, &diary{name: "other"})
+		records := flood(t, l) + flood(t, l)
+		time.Sleep(5 * time.Second)
+		if s := r.Status()[0]; s.Records != records || s.Batches > 6 || !h.shared.Load() {
+			t.Errorf("%d of %d records in %d writes; from the feed: %t", s.Records, records, s.Batches, h.shared.Load())
 		}
 	})
 }

@@ -74,15 +74,6 @@ func (r *run) work(ctx context.Context) error {
 	}
 }
 
-// source is where a projection takes records from: a tail of its own with what it has read ahead, or a seat in the feed.
-type source interface {
-	take(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error)
-	gather(ctx context.Context, d time.Duration, hurry <-chan struct{})
-	more(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error)
-	give(batch []events.Record)
-	place() (events.Position, bool)
-}
-
 // attempt follows the log from the projection's place until something fails. Up to three goroutines share the work: one
 // reads ahead unless the feed does, one applies (this one), one watches.
 func (r *run) attempt(ctx context.Context) error {
@@ -109,26 +100,11 @@ func (r *run) attempt(ctx context.Context) error {
 			}
 		})
 	}
-	watched := false
-	for {
-		b, end := r.tail(ctx, stop, &wg)
-		r.from(b)
-		if !watched {
-			watched = true
-			wg.Go(func() { r.watch(ctx, stop) })
-		}
-		s, err := r.follow(ctx, b)
-		end()
-		if err != nil {
-			return err
-		}
-		r.from(s)
-		_, err = r.follow(ctx, s)
-		s.leave()
-		if !errors.Is(err, errLeftBehind) {
-			return err
-		}
-	}
+	src := &relay{run: r, tail: func() (*buffer, func()) { return r.tail(ctx, stop, &wg) }}
+	src.toTail()
+	defer src.leave()
+	wg.Go(func() { r.watch(ctx, stop) })
+	return r.follow(ctx, src)
 }
 
 // tail begins to read the log from the projection's place.
@@ -163,49 +139,28 @@ func (r *run) from(src source) {
 	r.src = src
 }
 
-// follow applies what a source has until something fails. Where a tail of its own has led the projection to the end of
-// the log, it returns a seat in the feed to go on with.
-func (r *run) follow(ctx context.Context, src source) (*seat, error) {
+// follow applies what a source has until something fails.
+func (r *run) follow(ctx context.Context, src source) error {
 	var took time.Duration // by the last Apply
 	if f, ok := r.p.(Lazy); ok {
 		defer f.Unfold()
 	}
-	var next *seat
-	defer func() {
-		if next != nil {
-			next.leave()
-		}
-	}()
 	for {
-		b, err := r.collect(ctx, src, took, next)
+		b, err := r.collect(ctx, src, took)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		upTo, live := b.upTo, b.live
 		took = 0
 		if b.count > 0 || upTo != r.p.Position() {
 			begin := time.Now()
 			if err := r.p.Apply(ctx, b.records, upTo); err != nil {
-				return nil, cmp.Or(context.Cause(ctx), err)
+				return cmp.Or(context.Cause(ctx), err)
 			}
 			took = time.Since(begin)
 		}
 		r.applied(upTo, b.count, live, b.folding+took)
 		src.give(b.records)
-		if r.feed == nil || !live {
-			continue
-		}
-		if _, ok := src.(*seat); ok {
-			continue
-		}
-		if next == nil {
-			next = r.feed.sit(upTo, r.p.Filter(), r.opts.MaxBatch, r.opts.MaxBatchBytes)
-		}
-		if next.begin <= upTo {
-			s := next
-			s.begin, next = upTo, nil
-			return s, nil
-		}
 	}
 }
 
