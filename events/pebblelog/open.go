@@ -23,8 +23,8 @@ func Open(dir string, opts Options) (*Log, error) {
 	}
 	l.writer = segmentWriter{segments: l.segments, limit: uint32(l.opts.segmentBytes), tip: l.desk.tip}
 	l.writer.fs, l.watch = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.stuck)
-	l.desk.seen.streams = l.indexed.streams
-	l.desk.seen.patience = l.opts.vainLookups + l.indexed.streams/scanPerLookup
+	l.desk.seen.streams, l.desk.seen.least = l.indexed.streams, l.opts.vainLookups
+	l.desk.seen.patience = l.desk.seen.mostPatience()
 	l.calls.Add(1)
 	go l.keepTidy()
 	go l.commit()

@@ -20,14 +20,22 @@ type seen struct {
 	next     int    // which of them is replaced
 	streams  uint64 // about how many there are
 	patience uint64 // vain looks until the filters are made; 0: they are, or never will be
+	least    uint64 // patience of an empty log
 
 	seed  maphash.Seed
 	fresh *sieve                // streams that were in a generation since then; nil: there are no filters
 	older atomic.Pointer[sieve] // streams that the engine had; nil until all have been read
 }
 
-// scanPerLookup is how many streams a scan reads in the time of one look.
-const scanPerLookup = 64
+const (
+	// scanPerLookup is how many streams a scan reads in the time of one look that finds nothing in the cache.
+	scanPerLookup = 1024
+	// One vain look in forgivenPer streams does not count: gaps are found by such.
+	forgivenPer = 64
+)
+
+// mostPatience is how many vain looks cost as much as the filters.
+func (s *seen) mostPatience() uint64 { return s.least + s.streams/scanPerLookup }
 
 // gap is a range [from, to) of names of which the engine has none.
 type gap struct{ from, to string }
@@ -55,7 +63,7 @@ func (s *seen) dropped(g *generation) {
 	clear(s.gaps[:])
 	s.streams += uint64(g.heads.used)
 	if s.patience > 0 {
-		s.patience += uint64(g.heads.used) / scanPerLookup
+		s.patience = min(s.patience+uint64(g.heads.used)/forgivenPer, s.mostPatience())
 	}
 }
 

@@ -40,7 +40,7 @@ func TestSieve(t *testing.T) {
 			strangers++
 		}
 	}
-	if strangers > n/20 {
+	if strangers > n/400 {
 		t.Errorf("%d of %d strangers pass", strangers, n)
 	}
 	full := sieve{full: true}
@@ -92,5 +92,17 @@ func TestOnlyHashedNamesNeedFilters(t *testing.T) {
 			t.Errorf("hashed names: %v, filters: %v", hashed, made)
 		}
 		must(t, l.Close())
+	}
+}
+
+// TestPatienceIsNotSavedUp: after ten million jobs whose ids sort by time, the first large pipeline soon gets its filters.
+func TestPatienceIsNotSavedUp(t *testing.T) {
+	s, g := seen{least: 4096, patience: 4096}, new(generation)
+	g.heads.used = 10_000
+	for range 3000 {
+		s.dropped(g)
+	}
+	if s.patience < 4096 || s.patience > 40_000 {
+		t.Errorf("%d vain looks until the filters are made", s.patience)
 	}
 }

@@ -14,9 +14,9 @@ type sieve struct {
 type line [8]uint64
 
 const (
-	lineMembers = 42 // 12 bits each: one stranger in 200 passes a layer
+	lineMembers = 32 // 16 bits each: one stranger in 1,000 passes a layer
 	firstSieve  = 1 << 18
-	maxSieve    = 1 << 26 // members; 100 MB
+	maxSieve    = 1 << 26 // members; 128 MiB
 )
 
 // pattern is a bit in each word of a line.
