@@ -33,6 +33,7 @@ type batch struct {
 	jobs      []*job // touched, in the order in which they were
 	attempts  []*attempt
 	turns     []turn
+	marks     []markChange
 	pipelines []*pipeline
 	holes     []holeTurn
 	workers   []*worker

@@ -125,7 +125,7 @@ func (b *batch) forgetOldest(ctx context.Context, n int) error {
 		if gone == 0 {
 			break
 		}
-		if err := b.s.leave(ctx, r.first, r.jobs, r.jobs[gone:]); err != nil {
+		if err := b.leave(ctx, r.first, r.jobs, r.jobs[gone:]); err != nil {
 			return err
 		}
 	}

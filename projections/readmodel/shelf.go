@@ -215,7 +215,7 @@ func (b *batch) shelve(ctx context.Context) error {
 		return nil
 	}
 	slices.SortFunc(plain, func(a, b *job) int { return int(a.seq - b.seq) })
-	most, entries := int64(0), []markedRow(nil)
+	most := int64(0)
 	row, bodies := make([]shelved, shelfJobs), &coder{writes: true}
 	for part := range slices.Chunk(plain, shelfJobs) {
 		jobs := row[:len(part)]
@@ -232,29 +232,35 @@ func (b *batch) shelve(ctx context.Context) error {
 			return err
 		}
 		for m := range marksOf(jobs) {
-			entries = append(entries, markedRow{m, jobs[0].seq})
+			b.changeMark(insertMark, m, jobs[0].seq)
 		}
 	}
-	return b.s.mark(ctx, entries)
+	return nil
 }
 
-// markedRow is a row of the shelf in a list.
-type markedRow struct {
+// markChange puts a row of the shelf into a list, or takes it out.
+type markChange struct {
 	mark
-	first int64
+	first     int64
+	statement string // insertMark or deleteMark
+	nth       int    // of the batch
 }
 
-// mark writes entries in their order: neighbours share a page.
-func (s *store) mark(ctx context.Context, entries []markedRow) error {
-	slices.SortFunc(entries, func(a, b markedRow) int {
-		return cmp.Or(a.list-b.list, strings.Compare(a.value, b.value), cmp.Compare(a.first, b.first))
+// writeMarks makes all changes in one pass over the index, where hashed ids touch every page.
+func (b *batch) writeMarks(ctx context.Context) error {
+	slices.SortFunc(b.marks, func(x, y markChange) int {
+		return cmp.Or(x.list-y.list, strings.Compare(x.value, y.value), cmp.Compare(x.first, y.first), x.nth-y.nth)
 	})
-	for _, e := range entries {
-		if err := s.w.run(ctx, insertMark, e.list, []byte(e.value), e.first); err != nil {
+	for _, c := range b.marks {
+		if err := b.s.w.run(ctx, c.statement, c.list, []byte(c.value), c.first); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (b *batch) changeMark(statement string, m mark, first int64) {
+	b.marks = append(b.marks, markChange{m, first, statement, len(b.marks)})
 }
 
 // shelf is the job as it lies on the shelf, in memory that the caller uses again.
@@ -308,16 +314,16 @@ func (b *batch) unshelve(ctx context.Context) error {
 		}
 	}
 	slices.Sort(seqs)
-	return b.s.takeOff(ctx, seqs)
+	return b.takeOff(ctx, seqs)
 }
 
 // takeOff removes jobs from the shelf. Their numbers are in order.
-func (s *store) takeOff(ctx context.Context, seqs []int64) error {
+func (b *batch) takeOff(ctx context.Context, seqs []int64) error {
 	for len(seqs) > 0 {
 		left := len(seqs)
 		var first int64
 		var data []byte
-		if _, err := s.w.one(ctx, shelfOfSeq, []any{seqs[0]}, func(r row) { first, data = r.int(0), r.blob(1) }); err != nil {
+		if _, err := b.s.w.one(ctx, shelfOfSeq, []any{seqs[0]}, func(r row) { first, data = r.int(0), r.blob(1) }); err != nil {
 			return err
 		}
 		jobs, err := unpackShelf(data)
@@ -336,7 +342,7 @@ func (s *store) takeOff(ctx context.Context, seqs []int64) error {
 		if len(seqs) == left {
 			return &damage{"shelf", "a job is not where its id says"}
 		}
-		if err := s.leave(ctx, first, jobs, stay); err != nil {
+		if err := b.leave(ctx, first, jobs, stay); err != nil {
 			return err
 		}
 	}
@@ -344,19 +350,16 @@ func (s *store) takeOff(ctx context.Context, seqs []int64) error {
 }
 
 // leave writes a row of the shelf anew with those of its jobs that stay.
-func (s *store) leave(ctx context.Context, first int64, jobs, stay []shelved) error {
+func (b *batch) leave(ctx context.Context, first int64, jobs, stay []shelved) error {
 	kept := marksOf(stay)
 	for m := range marksOf(jobs) {
-		if kept[m] {
-			continue
-		}
-		if err := s.w.run(ctx, deleteMark, m.list, []byte(m.value), first); err != nil {
-			return err
+		if !kept[m] {
+			b.changeMark(deleteMark, m, first)
 		}
 	}
 	if len(stay) == 0 {
-		return s.w.run(ctx, deleteShelf, first)
+		return b.s.w.run(ctx, deleteShelf, first)
 	}
 	data, _ := packShelf(stay, nil)
-	return s.w.run(ctx, updateShelf, data, first)
+	return b.s.w.run(ctx, updateShelf, data, first)
 }

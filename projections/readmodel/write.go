@@ -46,19 +46,11 @@ const keptRefusals = 10_000
 func (b *batch) write(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
 		b.writeJobs, b.writeAttempts, b.writePipelines, b.writeWorkers, b.writeSessions, b.writeModules,
+		b.forget, b.writeMarks, b.writeSeries, b.writeLatencies,
 	} {
 		if err := part(ctx); err != nil {
 			return err
 		}
-	}
-	if err := b.forget(ctx); err != nil {
-		return err
-	}
-	if err := b.writeSeries(ctx); err != nil {
-		return err
-	}
-	if err := b.writeLatencies(ctx); err != nil {
-		return err
 	}
 	return b.writeCounters(ctx)
 }
