@@ -119,7 +119,7 @@ func (l *Log) makeFilters(entering string) {
 func (l *Log) learn(streams uint64) {
 	defer l.calls.Done()
 	older := new(sieve)
-	older.grow(int(min(streams, maxSieve)))
+	older.grow(int(min(streams+streams/16, maxSieve))) // more come meanwhile, and one too many would triple its size
 	err := eachKey(l.db, streamPrefix, streamsEnd, func(k, _ []byte) error {
 		stream, rev, err := parseStreamKey(k)
 		if err == nil && rev == 0 {
