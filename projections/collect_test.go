@@ -60,6 +60,7 @@ func TestALazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 type hoarding struct {
 	relaxed
 	write  time.Duration
+	writes atomic.Int64
 	shared atomic.Bool // the last record came from the feed
 }
 
@@ -71,6 +72,7 @@ func (h *hoarding) Fold(_ context.Context, batch []events.Record) bool {
 func (h *hoarding) Unfold() {}
 
 func (h *hoarding) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+	h.writes.Add(1)
 	time.Sleep(h.write)
 	return h.diary.Apply(ctx, batch, upTo)
 }
@@ -109,10 +111,11 @@ func TestAChangeOfSourceCostsNoWrite(t *testing.T) {
 		l := memlog.New()
 		h := &hoarding{relaxed: relaxed{diary{name: "h"}}, write: 800 * time.Millisecond}
 		r := start(t, l, Options{}, h, &diary{name: "other"})
+		synctest.Wait() // it has its seat
 		records := flood(t, l) + flood(t, l)
 		time.Sleep(5 * time.Second)
-		if s := r.Status()[0]; s.Records != records || s.Batches > 6 || !h.shared.Load() {
-			t.Errorf("%d of %d records in %d writes; from the feed: %t", s.Records, records, s.Batches, h.shared.Load())
+		if s := r.Status()[0]; s.Records != records || h.writes.Load() > 6 || !h.shared.Load() {
+			t.Errorf("%d of %d records in %d writes; from the feed: %t", s.Records, records, h.writes.Load(), h.shared.Load())
 		}
 	})
 }
