@@ -154,7 +154,7 @@ func (p *parent) spawn(ctx actor.Context, addr actors.Address) {
 		if unavailable(err) {
 			p.host.gate.lost(err)
 		}
-		p.postpone(addr, fmt.Errorf("take shard %d: %w", s.index, err))
+		p.postpone(s, addr, fmt.Errorf("take shard %d: %w", s.index, err))
 		return
 	}
 	p.mu.Lock()
@@ -183,9 +183,9 @@ const retryTake = 250 * time.Millisecond
 
 // postpone tries an entity again later whose shard could not be taken. Who waits for an answer hears why; the others
 // wait for the next try.
-func (p *parent) postpone(addr actors.Address, cause error) {
+func (p *parent) postpone(s *shard, addr actors.Address, cause error) {
 	if !unavailable(cause) { // an outage is told once
-		p.host.cfg.Logger.Error("shard not taken", "shard", p.host.shardOf(addr).index, "error", cause)
+		p.host.cfg.Logger.Error("shard not taken", "shard", s.index, "error", cause)
 	}
 	p.mu.Lock()
 	e := p.kids[addr]
@@ -206,7 +206,7 @@ func (p *parent) postpone(addr actors.Address, cause error) {
 	p.mu.Unlock()
 	for _, o := range told {
 		if p.isClosed() {
-			o.shard.refuse(o)
+			s.refuse(o)
 			continue
 		}
 		o.answer(nil, cause)
