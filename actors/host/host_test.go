@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	shardroom "github.com/shardy-network/orchestrator/actors/shard"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -76,6 +77,10 @@ func newField(t *testing.T, log events.Log, edit func(*Config)) *field {
 	if edit != nil {
 		edit(&cfg)
 	}
+	if _, has := cfg.Log.(events.Ahead); appendAhead && !has {
+		cfg.Log = eventstest.WithAhead(cfg.Log, 0)
+	}
+	t.Logf("append ahead: %v", appendAhead)
 	var err error
 	if f.host, err = New(cfg); err != nil {
 		t.Fatal(err)

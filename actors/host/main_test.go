@@ -1,0 +1,23 @@
+package host
+
+import (
+	"flag"
+	"os"
+	"testing"
+)
+
+// appendAhead makes newField give its host a log with events.Ahead.
+var appendAhead bool
+
+// TestMain runs every test in both append modes: first without waiting for the sync, as on the embedded log of
+// `serve --data-dir`, and then waiting for it, as on a remote log. A host in a cluster always waits.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	appendAhead = true
+	code := m.Run()
+	if code == 0 && flag.Lookup("test.fuzz").Value.String() == "" {
+		appendAhead = false
+		code = m.Run()
+	}
+	os.Exit(code)
+}
