@@ -84,7 +84,7 @@ func (a *abroad) send(shard int, o *order) {
 		o.answer(nil, ErrStopped)
 		return
 	}
-	if len(b.open) >= a.host.cfg.EntityMailbox {
+	if o.prompt && len(b.open) >= a.host.cfg.EntityMailbox {
 		b.mu.Unlock()
 		o.answer(nil, ErrBusy)
 		return

@@ -31,7 +31,6 @@ type chunkWork struct {
 const (
 	maxGatherBytes = 256 << 20 // of the outputs that one stage joins
 	maxGatherCuts  = 100_000
-	submitRetry    = 100 * time.Millisecond // after a full mailbox or an unavailable log
 )
 
 func newChunkWork(h *Host) *chunkWork {
@@ -79,18 +78,31 @@ func (c *chunkWork) run(id string) {
 		if !ok {
 			return
 		}
-		var err error
+		if err := c.carryOut(x); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, ErrStopped) {
+			c.host.cfg.Logger.Error("pipeline cannot go on", "pipeline", id, "error", err)
+			c.tell(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
+		}
+	}
+}
+
+// carryOut runs one effect, and retries it while the blob store is unavailable: an outage must not fail a pipeline.
+func (c *chunkWork) carryOut(x actors.Effect) (err error) {
+	for pause := minProbe; ; pause = min(2*pause, maxProbe) {
 		switch x := x.(type) {
 		case actors.SubmitChunks:
 			err = c.submit(x)
 		case actors.CancelChunks:
-			err = c.cancel(x)
+			c.cancel(x)
 		case actors.GatherStage:
 			err = c.gather(x)
 		}
-		if err != nil && c.host.ctx.Err() == nil {
-			c.host.cfg.Logger.Error("pipeline cannot go on", "pipeline", id, "error", err)
-			c.tell(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
+		if !unavailable(err) {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-c.host.ctx.Done():
+			return ErrStopped
 		}
 	}
 }
@@ -122,7 +134,7 @@ func (c *chunkWork) submit(x actors.SubmitChunks) error {
 		cmd := &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}}
 		to := actors.JobAddress(ChunkJobID(x.Pipeline, x.Stage, i))
 		group.Go(func() {
-			if err := c.insist(to, cmd); err != nil {
+			if _, err := c.host.perform(c.host.ctx, to, cmd); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				if first == nil {
@@ -135,30 +147,13 @@ func (c *chunkWork) submit(x actors.SubmitChunks) error {
 	return first
 }
 
-// insist repeats a command while the host is busy or the log away.
-func (c *chunkWork) insist(to actors.Address, cmd *eventv1.Command) error {
-	for {
-		_, err := c.host.Do(c.host.ctx, to, cmd)
-		if !errors.Is(err, ErrBusy) && !errors.Is(err, events.ErrUnavailable) {
-			return err
-		}
-		select {
-		case <-time.After(submitRetry):
-		case <-c.host.ctx.Done():
-			return ErrStopped
-		}
-	}
-}
-
-func (c *chunkWork) cancel(x actors.CancelChunks) error {
+// cancel cancels a range of jobs, which is at most as long as the pipeline's window. A job that is decided, or was never
+// submitted, refuses the command.
+func (c *chunkWork) cancel(x actors.CancelChunks) {
 	for i := x.From; i < x.To; i++ {
 		cmd := &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}
-		// A job that is decided, or was never submitted, refuses: nothing to cancel.
-		if err := c.insist(actors.JobAddress(ChunkJobID(x.Pipeline, x.Stage, i)), cmd); errors.Is(err, ErrStopped) {
-			return err
-		}
+		c.host.Tell(actors.JobAddress(ChunkJobID(x.Pipeline, x.Stage, i)), cmd, nil)
 	}
-	return nil
 }
 
 func (c *chunkWork) gather(x actors.GatherStage) error {
@@ -280,7 +275,7 @@ func (c *chunkWork) put(data []byte) (*eventv1.BlobRef, error) {
 }
 
 func (c *chunkWork) tell(pipeline string, cmd *eventv1.Command) {
-	if err := c.insist(actors.PipelineAddress(pipeline), cmd); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, context.Canceled) {
+	if _, err := c.host.perform(c.host.ctx, actors.PipelineAddress(pipeline), cmd); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, context.Canceled) {
 		c.host.cfg.Logger.Warn("pipeline refused", "pipeline", pipeline, "error", err)
 	}
 }

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -71,13 +70,7 @@ func (s *settler) flush() {
 func (s *settler) send(key stageKey, jobs []*eventv1.SettledJob) {
 	slices.SortStableFunc(jobs, func(a, b *eventv1.SettledJob) int { return int(a.Chunk) - int(b.Chunk) })
 	cmd := &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{Stage: key.stage, Jobs: jobs}}}
-	s.host.Tell(actors.PipelineAddress(key.pipeline), cmd, func(_ any, err error) {
-		if errors.Is(err, ErrBusy) {
-			for _, j := range jobs {
-				s.add(actors.SettleChunk{Pipeline: key.pipeline, Stage: key.stage, Job: j})
-			}
-		}
-	})
+	s.host.Tell(actors.PipelineAddress(key.pipeline), cmd, nil)
 }
 
 func (s *settler) stop() {
@@ -142,13 +135,8 @@ func (c *counter) flush() {
 	c.pending, c.timer = map[string]*eventv1.RecordWork{}, nil
 	c.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(pending)) {
-		w := pending[key]
-		cmd := &eventv1.Command{Kind: &eventv1.Command_RecordWork{RecordWork: w}}
-		c.host.Tell(actors.WorkerAddress([]byte(key)), cmd, func(_ any, err error) {
-			if errors.Is(err, ErrBusy) {
-				c.add(actors.CountWork{Worker: []byte(key), Delta: w.Delta, FuelPerMs: w.FastestFuelPerMs})
-			}
-		})
+		cmd := &eventv1.Command{Kind: &eventv1.Command_RecordWork{RecordWork: pending[key]}}
+		c.host.Tell(actors.WorkerAddress([]byte(key)), cmd, nil)
 	}
 }
 

@@ -182,7 +182,7 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 	h.route(o)
 }
 
-// retryDispatch is how long a slot waits that could not be told of its worker because the log or its mailbox refused.
+// retryDispatch is the pause before a slot that refused a dispatch is asked for its state.
 const retryDispatch = 250 * time.Millisecond
 
 // failed frees the worker. The job is asked whether it still wants the slot: a slot that refused because it is closed

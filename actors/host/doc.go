@@ -4,7 +4,8 @@
 // decides one command at a time on the state its stream gives; that a failed or passivated entity is rebuilt from the
 // log without losing a deadline; that a log which goes away is waited for: what was under way goes on when it is back,
 // who waits for an answer hears ErrUnavailable at once, and no deadline that fell into the outage is held against anybody;
-// and that every mailbox and buffer has a limit, beyond which the sender hears ErrBusy.
+// and that no command between entities and no timer is dropped. Back-pressure applies to external callers only: they get
+// ErrBusy when an entity's mailbox is full. Internal commands are bounded by the number of open slots.
 // It does not promise that an effect is carried out once: effects are repeated after a restart, receivers answer
 // repeats. A second process is fenced where the log takes appends on conditions; the
 // embedded log is locked by its folder.

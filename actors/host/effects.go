@@ -103,3 +103,14 @@ func (h *Host) deliver(x actors.Deliver, job *jobContext) {
 	}
 	h.cfg.Courier.Deliver(x.Task, x.Restored)
 }
+
+// cancels reports whether an effect cancels a child of its entity: a job of a pipeline, or a slot of a job.
+func cancels(effect actors.Effect) bool {
+	switch x := effect.(type) {
+	case actors.CancelChunks:
+		return true
+	case actors.Tell:
+		return x.Command.GetCancelJob() != nil || x.Command.GetCancelSlot() != nil
+	}
+	return false
+}

@@ -16,7 +16,7 @@ import (
 type ending struct {
 	host    *Host
 	of      actors.Address
-	order   *order
+	sender  func(reply any, err error) // nil: nobody waits, or the answer has been given
 	reply   any
 	facts   []events.Fact
 	job     *jobContext
@@ -36,31 +36,40 @@ func (x *ending) done() {
 	}
 }
 
+func (x *ending) answer(reply any, err error) {
+	if sender := x.sender; sender != nil {
+		x.sender = nil
+		sender(reply, err)
+	}
+}
+
 func (x *ending) run() {
 	defer func() {
 		if r := recover(); r != nil {
 			x.host.counters.panics.Add(1)
 			x.host.cfg.Logger.Error("ending failed", "stream", x.of.Stream(), "reason", r, "stack", string(debug.Stack()))
-			x.order.answer(nil, fmt.Errorf("%w: %v", errFailed, r))
+			x.answer(nil, fmt.Errorf("%w: %v", errFailed, r))
 		}
 	}()
 	if x.err != nil {
-		x.order.answer(nil, x.err)
+		x.answer(nil, x.err)
 		return
 	}
 	x.host.notify(x.of, x.facts)
-	x.order.answer(x.reply, nil)
+	x.answer(x.reply, nil)
 	for _, effect := range x.effects {
 		x.host.sendOut(effect, x.job)
 	}
 }
 
-// maxEndings bounds the endings that wait. Then the log waits for them.
+// maxEndings is the length of the queue at which entities stop appending. The queue can exceed it by the appends that the
+// log has not synced yet.
 const maxEndings = 1 << 16
 
 // endings are carried out one after the other, in the order in which they became durable.
 type endings struct {
 	host *Host
+	full atomic.Bool // the queue has reached maxEndings; written under mu
 
 	mu     sync.Mutex // guards what follows
 	moved  sync.Cond  // of mu: the line is shorter, or nobody is at work any more
@@ -69,17 +78,30 @@ type endings struct {
 	closed bool
 }
 
-func (q *endings) add(x *ending) {
+// awaitCapacity blocks while the queue is full. Entities call it before they append.
+func (q *endings) awaitCapacity() {
+	if !q.full.Load() {
+		return
+	}
 	q.mu.Lock()
-	for len(q.line) >= maxEndings && !q.closed {
+	defer q.mu.Unlock()
+	for q.full.Load() {
 		q.moved.Wait()
 	}
+}
+
+// add queues an ending. It runs on the log's committer, and so MUST NOT block.
+func (q *endings) add(x *ending) {
+	q.mu.Lock()
 	if q.closed {
 		q.mu.Unlock()
 		x.run()
 		return
 	}
 	q.line = append(q.line, x)
+	if len(q.line) == maxEndings {
+		q.full.Store(true)
+	}
 	idle := !q.busy
 	q.busy = true
 	q.mu.Unlock()
@@ -95,6 +117,7 @@ func (q *endings) work() {
 		line := q.line
 		q.line = spare[:0]
 		q.busy = len(line) > 0
+		q.full.Store(false)
 		q.moved.Broadcast()
 		q.mu.Unlock()
 		if len(line) == 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"sync"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -167,14 +168,29 @@ func (e *entityActor) synced() error {
 	return nil
 }
 
-// repeat carries out what a crash may have cost: the open effects of an entity that was loaded.
-func (e *entityActor) repeat() {
+// repeat carries out the open effects of an entity that was loaded, because a crash may have lost them.
+func (e *entityActor) repeat() { e.repeatExcept(func(actors.Effect) bool { return false }) }
+
+// resume is repeat for an entity that was loaded to handle an order.
+//
+// A finished entity leaves memory after every order, and reports its end to its parent (slot to job, job to pipeline)
+// whenever it is loaded. If it also cancelled its children at every load, parent and child would load each other for ever.
+// It therefore repeats its cancellations only when it is reopened explicitly.
+func (e *entityActor) resume(o *order) {
+	if !e.entity.Done() || reopens(o.cmd) {
+		e.repeat()
+		return
+	}
+	e.repeatExcept(cancels)
+}
+
+func (e *entityActor) repeatExcept(skip func(actors.Effect) bool) {
 	rev, exists := e.expect.Rev()
 	if !exists {
 		return
 	}
 	id := events.NewCommandID([]byte("load"), []byte(e.stream), fmt.Append(nil, rev))
-	e.carryOut(id, e.entity.React(nil), true, nil)
+	e.carryOut(id, slices.DeleteFunc(e.entity.React(nil), skip), true, nil)
 }
 
 // handle sees an order through: to its end, or, when the log goes away meanwhile, to the answer that it did. What
@@ -256,46 +272,46 @@ func (e *entityActor) attempt(o *order, sent *actors.Decision) (*actors.Decision
 	if o.anew {
 		o.anew, e.loaded = false, false
 	}
-	if !e.loaded {
-		if o.fresh {
-			e.entity, e.expect, e.loaded = e.kind.Open(e.addr.ID), events.Absent, true
-		} else if err := e.load(nil); err != nil {
+	guessed := !e.loaded && o.fresh
+	if guessed {
+		e.entity, e.expect, e.loaded = e.kind.Open(e.addr.ID), events.Absent, true
+	} else if !e.loaded {
+		if err := e.load(nil); err != nil {
 			return nil, err
-		} else {
-			e.repeat()
 		}
+		e.resume(o)
 		if reopens(o.cmd) && e.expect != events.Absent { // loading did it
 			o.answer(nil, nil)
 			return nil, nil
 		}
 	}
+	return e.decide(o, guessed)
+}
+
+// decide decides an order on the loaded state and appends its facts. guessed says that the stream was assumed to be empty
+// without reading it. Only an append can confirm that guess, so a decision without facts is made again on the real state.
+func (e *entityActor) decide(o *order, guessed bool) (*actors.Decision, error) {
 	for range maxConflicts {
 		e.parent.host.allowed.draw(e.entity, o.cmd)
-		d, err := e.entity.Decide(actors.Rules, o.cmd)
-		if len(d.Facts) == 0 { // the answer to a repeat, like a refusal, rests on earlier facts
-			if err := e.synced(); err != nil {
-				return nil, err
+		d, refusal := e.entity.Decide(actors.Rules, o.cmd)
+		if refusal != nil || len(d.Facts) == 0 {
+			if !guessed {
+				return nil, e.answerUnchanged(o, d, refusal)
 			}
+			o.fresh, e.loaded = false, false
+			return e.attempt(o, nil)
 		}
-		if err != nil {
-			o.answer(nil, err)
-			return nil, nil
-		}
-		if len(d.Facts) == 0 {
-			e.carryOut(o.id, d.Effects, true, nil)
-			o.answer(d.Reply, nil)
-			return nil, nil
-		}
+		guessed = false
 		var later *ending
 		if h := e.parent.host; h.ahead != nil {
-			later = &ending{host: h, of: e.addr, order: o}
+			h.endings.awaitCapacity()
+			later = &ending{host: h, of: e.addr}
 		}
 		switch outcome, err := e.append(o, d.Facts, later); {
 		case err != nil:
 			return new(d), err
 		case outcome == appended:
-			e.evolve(o, d.Facts)
-			e.follow(o, d, later)
+			e.apply(o, d, later)
 			return nil, nil
 		case outcome == found:
 			e.follow(o, d, nil)
@@ -303,6 +319,21 @@ func (e *entityActor) attempt(o *order, sent *actors.Decision) (*actors.Decision
 		}
 	}
 	return nil, fmt.Errorf("%s: lost %d races: %w", e.stream, maxConflicts, events.ErrConflict)
+}
+
+// answerUnchanged answers an order that writes nothing: a refusal or a repeat. The answer rests on earlier facts, so it
+// waits until they are durable.
+func (e *entityActor) answerUnchanged(o *order, d actors.Decision, refusal error) error {
+	if err := e.synced(); err != nil {
+		return err
+	}
+	if refusal != nil {
+		o.answer(nil, refusal)
+		return nil
+	}
+	e.carryOut(o.id, d.Effects, true, nil)
+	o.answer(d.Reply, nil)
+	return nil
 }
 
 // reopens reports whether a command asks for nothing but what loading an entity does anyway.
@@ -356,9 +387,11 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 		}
 		return appended, nil
 	}
-	h.counters.conflicts.Add(1)
 	if unavailable(err) {
 		return 0, err
+	}
+	if isConflict(err) {
+		h.counters.conflicts.Add(1)
 	}
 	switch mine, findErr := e.find(o); {
 	case findErr != nil:
@@ -411,19 +444,26 @@ func (e *entityActor) lookFor(o *order) (done bool, err error) {
 	return done, nil
 }
 
-// evolve takes the facts that were appended into the entity.
-func (e *entityActor) evolve(o *order, facts []events.Fact) {
-	for _, f := range facts {
+// apply evolves the entity by the facts that were just appended, and carries out what follows from them.
+func (e *entityActor) apply(o *order, d actors.Decision, later *ending) {
+	if later != nil {
+		// The facts become durable even if Evolve or React panics below, so the sender and the observers must hear of them.
+		later.facts, later.reply, later.job = d.Facts, d.Reply, e.job
+		later.sender, o.done = o.done, nil
+		defer later.done()
+	}
+	for _, f := range d.Facts {
 		if err := e.entity.Evolve(f); err != nil {
 			e.loaded = false
 			o.answer(nil, err)
 			panic(fmt.Errorf("evolve %s: %w", e.stream, err))
 		}
 	}
+	e.follow(o, d, later)
 }
 
-// follow is what comes after the facts: observers hear of them, the answer leaves, effects begin. What must not happen before
-// the facts are durable is left to the ending, if there is one.
+// follow notifies observers of a decision's facts, answers the sender and starts the effects. With an ending, everything
+// that must wait until the facts are durable is left to it.
 func (e *entityActor) follow(o *order, d actors.Decision, later *ending) {
 	h := e.parent.host
 	h.counters.events.Add(int64(len(d.Facts)))
@@ -432,10 +472,6 @@ func (e *entityActor) follow(o *order, d actors.Decision, later *ending) {
 	if later == nil {
 		h.notify(e.addr, d.Facts)
 		o.answer(d.Reply, nil)
-		e.carryOut(o.id, e.entity.React(d.Facts), false, nil)
-		return
 	}
-	later.facts, later.reply, later.job = d.Facts, d.Reply, e.job
 	e.carryOut(o.id, e.entity.React(d.Facts), false, later)
-	later.done()
 }

@@ -88,7 +88,7 @@ type Config struct {
 	Cluster *Cluster
 
 	Shards          int           // default DefaultShards
-	EntityMailbox   int           // commands waiting for one entity; default 1,024
+	EntityMailbox   int           // commands queued for one entity before callers get ErrBusy; default 1,024
 	IdleAfter       time.Duration // an open entity without commands leaves memory; default 1 min; a worker after 3 CountEvery
 	AppendTimeout   time.Duration // after which the outcome of an append is unknown; 0: as long as the log takes (embedded logs)
 	ReconnectGrace  time.Duration // after a start with open work, before anything restored is timed out; default 15 s
@@ -304,18 +304,26 @@ func (h *Host) Close(ctx context.Context) error {
 	return err
 }
 
-// Do sends a command and waits for its answer. A context that ends leaves the outcome unknown, as does ErrUnavailable,
-// which comes at once while the log is away.
+// Do sends a command and waits for its answer. It returns ErrBusy when the entity's mailbox is full. A context that ends
+// leaves the outcome unknown, as does ErrUnavailable, which is returned at once while the log is unavailable.
 func (h *Host) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
+	return h.await(ctx, &order{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd), prompt: true})
+}
+
+// perform is Do for the host's own background work: the command waits for a full mailbox and for an unavailable log.
+func (h *Host) perform(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
+	return h.await(ctx, &order{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd)})
+}
+
+// await routes an order and waits for its answer.
+func (h *Host) await(ctx context.Context, o *order) (any, error) {
 	type answer struct {
 		reply any
 		err   error
 	}
 	ch := make(chan answer, 1)
-	h.route(&order{
-		to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd), prompt: true,
-		done: func(reply any, err error) { ch <- answer{reply, err} },
-	})
+	o.done = func(reply any, err error) { ch <- answer{reply, err} }
+	h.route(o)
 	select {
 	case a := <-ch:
 		return a.reply, a.err
@@ -326,8 +334,10 @@ func (h *Host) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) 
 	}
 }
 
-// Tell sends a command. done may be nil; it is called once, on a goroutine that others wait for, and must not block. While
-// the log is away the command waits for it; one that creates an entity is refused with ErrUnavailable instead.
+// Tell sends a command. done may be nil; it is called once, on a goroutine that others wait for, and must not block.
+//
+// A submission with a callback is subject to back-pressure: like Do, it fails with ErrBusy or ErrUnavailable. Any other
+// command waits for a full mailbox and for an unavailable log, so the caller MUST bound how many it has outstanding.
 func (h *Host) Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
 	fresh := creates(cmd)
 	h.route(&order{to: to, id: randomCommandID(), cmd: cmd, fresh: fresh, prompt: fresh && done != nil, done: done})

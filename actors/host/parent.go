@@ -41,7 +41,7 @@ type entry struct {
 	pid      *actor.PID     // nil while the parent's actor has not spawned it
 	pending  int            // orders sent to pid that it has not handled
 	stopping bool           // poisoned: orders wait in buf until it is gone
-	buf      []*order       // limited like a mailbox
+	buf      []*order       // counts towards the limit of the mailbox
 	idle     time.Time      // when the first sweep after its last order was; zero: there was none
 	mailbox  mailbox
 }
@@ -90,7 +90,8 @@ func (a *parentActor) Receive(ctx actor.Context) {
 	}
 }
 
-// route hands an order to its entity, which is loaded on demand.
+// route hands an order to its entity, which is loaded on demand. A full mailbox refuses only orders whose callers wait and
+// can retry. All other orders are effects, timers or messages about a task, and their number is bounded by the open slots.
 func (s *shard) route(o *order) {
 	p := s.parent
 	o.shard = s
@@ -105,17 +106,12 @@ func (s *shard) route(o *order) {
 		e = p.admit(s, o.to)
 	}
 	switch {
-	case e.pid == nil || e.stopping:
-		if len(e.buf) >= p.host.cfg.EntityMailbox {
-			p.mu.Unlock()
-			o.answer(nil, ErrBusy)
-			return
-		}
-		e.buf = append(e.buf, o)
-	case e.pending >= p.host.cfg.EntityMailbox:
+	case o.prompt && e.pending+len(e.buf) >= p.host.cfg.EntityMailbox:
 		p.mu.Unlock()
 		o.answer(nil, ErrBusy)
 		return
+	case e.pid == nil || e.stopping:
+		e.buf = append(e.buf, o)
 	default:
 		p.send(e, o)
 	}

@@ -2,11 +2,8 @@ package host
 
 import (
 	"context"
-	"errors"
-	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -69,17 +66,13 @@ func (h *Host) claim(jobs []string) {
 	}
 }
 
-// reopenOne tries until the entity has been loaded; done is called once.
+// reopenOne loads an entity, which repeats its open effects. done is called once.
 func (h *Host) reopenOne(to actors.Address, anew bool, done func()) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
 	if to.Room == actors.PipelineRoom {
 		cmd.Kind = &eventv1.Command_ReopenPipeline{ReopenPipeline: &eventv1.ReopenPipeline{}}
 	}
 	h.route(&order{to: to, id: randomCommandID(), cmd: cmd, anew: anew, done: func(_ any, err error) {
-		if (errors.Is(err, ErrBusy) || errors.Is(err, events.ErrUnavailable)) && h.ctx.Err() == nil {
-			time.AfterFunc(submitRetry, func() { h.reopenOne(to, anew, done) })
-			return
-		}
 		if err != nil {
 			h.cfg.Logger.Error("cannot reopen", "stream", to.Stream(), "error", err)
 		}

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -93,7 +92,7 @@ func (r *ringers) issue(ctx context.Context, original string) error {
 		r.host.counters.ringersSkipped.Add(1)
 		return nil
 	}
-	reply, err := r.submit(ctx, again)
+	reply, err := r.host.perform(ctx, actors.JobAddress(again.ID), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: again.Submit}})
 	if err != nil {
 		r.closed(again.ID)
 		return err
@@ -104,21 +103,6 @@ func (r *ringers) issue(ctx context.Context, original string) error {
 	}
 	r.host.counters.ringers.Add(1)
 	return nil
-}
-
-// submit repeats the submission while the host is busy or the log away.
-func (r *ringers) submit(ctx context.Context, x *ringer.Ringer) (any, error) {
-	for {
-		reply, err := r.host.Do(ctx, actors.JobAddress(x.ID), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: x.Submit}})
-		if !errors.Is(err, ErrBusy) && !errors.Is(err, events.ErrUnavailable) {
-			return reply, err
-		}
-		select {
-		case <-time.After(submitRetry):
-		case <-ctx.Done():
-			return nil, ErrStopped
-		}
-	}
 }
 
 // admit takes a ringer among the open ones, and cancels the one that makes room for it.

@@ -27,7 +27,7 @@ type Stats struct {
 	Entities       int   // in memory
 	Deadlines      int   // armed
 	Events         int64 // appended since the start
-	Conflicts      int64 // appends that had to be looked up or decided again
+	Conflicts      int64 // appends that the log refused because the stream was not at the expected revision
 	Panics         int64 // entities that failed and were restarted
 	DispatchFailed int64
 	Abandoned      int64 // slots given up because nobody who was connected might have them

@@ -1,0 +1,247 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/memlog"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// heldLog blocks appends to the streams with a prefix from hold until release, and counts reads.
+type heldLog struct {
+	events.Log
+	prefix   string
+	holding  atomic.Bool
+	released chan struct{}
+	reads    atomic.Int64
+}
+
+func newHeldLog(prefix string) *heldLog {
+	return &heldLog{Log: memlog.New(), prefix: prefix, released: make(chan struct{})}
+}
+
+func (l *heldLog) hold()    { l.holding.Store(true) }
+func (l *heldLog) release() { close(l.released) }
+
+func (l *heldLog) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+	if strings.HasPrefix(stream, l.prefix) && l.holding.Load() {
+		<-l.released
+	}
+	return l.Log.Append(ctx, stream, want, evs...)
+}
+
+// Read takes a millisecond, so that virtual time advances even if entities load each other without end.
+func (l *heldLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+	l.reads.Add(1)
+	time.Sleep(time.Millisecond)
+	return l.Log.Read(ctx, stream, span)
+}
+
+// inBubble runs a test in virtual time on a started host, and closes the host afterwards.
+func inBubble(t *testing.T, prefix string, edit func(*Config), test func(*field, *heldLog)) {
+	synctest.Test(t, func(t *testing.T) {
+		log := newHeldLog(prefix)
+		f := newField(t, log, edit)
+		f.host.Start(t.Context(), Open{})
+		test(f, log)
+		f.close()
+		time.Sleep(3 * time.Second) // the actor system's throttle goroutine ends
+	})
+}
+
+func (f *field) tasks() []actors.Task {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return append([]actors.Task(nil), f.delivered...)
+}
+
+// fillMailbox repeats the submission of job 1 until the host refuses it.
+func (f *field) fillMailbox(to actors.Address) {
+	f.t.Helper()
+	var busy atomic.Bool
+	for range 2 * f.host.cfg.EntityMailbox {
+		_, cmd := submission(1)
+		f.host.Tell(to, cmd, func(_ any, err error) {
+			if errors.Is(err, ErrBusy) {
+				busy.Store(true)
+			}
+		})
+	}
+	if !busy.Load() {
+		f.t.Error("a full mailbox did not refuse an external caller")
+	}
+}
+
+func cancellation() *eventv1.Command {
+	return &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "test", Reason: "test"}}}
+}
+
+func TestFullMailboxKeepsVote(t *testing.T) {
+	inBubble(t, "job-", nil, func(f *field, log *heldLog) {
+		f.workers(2)
+		id := f.submit(1)
+		time.Sleep(time.Second)
+		log.hold()
+		f.finish(f.tasks()[0], "right")
+		time.Sleep(time.Second)
+		f.fillMailbox(actors.JobAddress(id))
+		f.finish(f.tasks()[1], "right")
+		time.Sleep(time.Second)
+		log.release()
+		time.Sleep(time.Second)
+		if phase := f.state(id).Phase; phase != job.Verified {
+			f.t.Errorf("the job is %v, want it verified", phase)
+		}
+	})
+}
+
+func TestFullMailboxKeepsTimeout(t *testing.T) {
+	inBubble(t, "assignment-", nil, func(f *field, log *heldLog) {
+		f.workers(1)
+		f.submit(1)
+		time.Sleep(time.Second)
+		task := f.tasks()[0]
+		log.hold()
+		f.ack(task)
+		time.Sleep(time.Second)
+		slot := actors.SlotAddress(task.Job, task.Slot)
+		f.fillMailbox(slot)
+		waiting := func() int { return f.host.Shards()[f.host.shardOf(slot).index].Longest }
+		before := waiting()
+		time.Sleep(time.Until(time.UnixMicro(task.AckDeadlineUs)) + time.Second)
+		if got := waiting(); got != before+1 {
+			f.t.Errorf("%d commands wait after the deadline, want the %d from before and the timeout", got, before)
+		}
+		log.release()
+	})
+}
+
+func TestRefusedSubmissionLeavesNoEmptyState(t *testing.T) {
+	inBubble(t, "", nil, func(f *field, _ *heldLog) {
+		id := f.submit(1)
+		time.Sleep(5 * time.Minute) // the open job leaves memory
+		_, invalid := submission(1)
+		invalid.GetSubmitJob().Spec.FuelLimit = 0
+		refused, cancelled := make(chan error, 1), make(chan error, 1)
+		f.host.Tell(actors.JobAddress(id), invalid, func(_ any, err error) {
+			refused <- err
+			f.host.Tell(actors.JobAddress(id), cancellation(), func(_ any, err error) { cancelled <- err })
+		})
+		if err := <-refused; !errors.Is(err, job.ErrRequestConflict) {
+			f.t.Errorf("another spec under the id of an open job: %v", err)
+		}
+		if err := <-cancelled; err != nil {
+			f.t.Errorf("cancel of an open job: %v", err)
+		}
+	})
+}
+
+// TestCancelledJobWithLateResultGoesIdle has a result cross a cancellation: the slot has returned, and the job never
+// records it.
+func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
+	inBubble(t, "job-", nil, func(f *field, log *heldLog) {
+		f.workers(2)
+		id := f.submit(1)
+		time.Sleep(time.Second)
+		log.hold()
+		f.host.Tell(actors.JobAddress(id), cancellation(), nil)
+		f.finish(f.tasks()[0], "right")
+		time.Sleep(time.Second)
+		log.release()
+		time.Sleep(time.Second)
+		f.ack(f.tasks()[0]) // loads the finished slot
+		time.Sleep(time.Second)
+		before := log.reads.Load()
+		time.Sleep(time.Second)
+		if n := log.reads.Load() - before; n > 0 {
+			f.t.Errorf("the idle host read %d streams in a second", n)
+		}
+	})
+}
+
+func TestObserversHearFactsWhenReactPanics(t *testing.T) {
+	room := job.Room
+	room.React = func(s job.State, facts []events.Fact) []actors.Effect {
+		if len(facts) > 0 && s.Phase == job.Cancelled {
+			panic("react failed")
+		}
+		return job.React(s, facts)
+	}
+	rooms := func(prefix string) (actors.Kind, bool) {
+		if prefix == actors.JobRoom {
+			return &room, true
+		}
+		return someRooms(prefix)
+	}
+	inBubble(t, "", func(c *Config) { c.Rooms = rooms }, func(f *field, _ *heldLog) {
+		id := f.submit(1)
+		if _, err := f.host.Do(f.t.Context(), actors.JobAddress(id), cancellation()); err != nil {
+			f.t.Errorf("the cancellation is durable, but its sender got %v", err)
+		}
+		time.Sleep(time.Second)
+		if len(f.decided) != 1 {
+			f.t.Errorf("observers heard of %d cancellations, want 1", len(f.decided))
+		}
+	})
+}
+
+func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := eventstest.Faulty(memlog.New())
+		f := newField(t, log, nil)
+		f.host.Start(t.Context(), Open{})
+		id := f.submit(1)
+		log.FailAppend(1, eventstest.NotPersisted)
+		f.host.Tell(actors.JobAddress(id), cancellation(), nil)
+		<-f.decided
+		if s, err := f.host.Stats(t.Context()); err != nil || s.Conflicts != 0 || s.Outages != 1 {
+			t.Errorf("%d conflicts and %d outages, want 0 and 1; error %v", s.Conflicts, s.Outages, err)
+		}
+		f.close()
+		time.Sleep(3 * time.Second)
+	})
+}
+
+// TestFullEndingQueueBlocksEntitiesNotTheLog stalls an observer. The log's callbacks must still return, and new appends
+// must wait.
+func TestFullEndingQueueBlocksEntitiesNotTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newField(t, eventstest.WithAhead(memlog.New(), 0), nil)
+		f.host.Start(t.Context(), Open{})
+		proceed := make(chan struct{})
+		f.host.Observe(func(actors.Address, []events.Fact) { <-proceed })
+		for i := range maxEndings + 10 {
+			x := &ending{host: f.host}
+			x.done()
+			x.synced(nil) // the bubble deadlocks if this blocks
+			if i == 0 {
+				synctest.Wait()
+			}
+		}
+		id, cmd := submission(1)
+		f.host.Tell(actors.JobAddress(id), cmd, nil)
+		time.Sleep(time.Second)
+		jobs := events.Filter{Streams: []string{"job-"}}
+		if got := types(t, f.log, jobs); len(got) != 0 {
+			t.Errorf("appended %v while the queue was full", got)
+		}
+		close(proceed)
+		time.Sleep(time.Second)
+		if got := types(t, f.log, jobs); len(got) != 1 {
+			t.Errorf("appended %v after the queue had drained, want the submission", got)
+		}
+		f.close()
+		time.Sleep(3 * time.Second)
+	})
+}
