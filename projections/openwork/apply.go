@@ -26,7 +26,12 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 		}
 	}
 	switch f := fact.(type) {
-	case *eventv1.JobSubmitted, *eventv1.JobRequeued:
+	case *eventv1.JobSubmitted:
+		open()
+		if pipeline := f.GetSpec().GetPipeline(); pipeline != "" {
+			w.chunks.begin(strings.Clone(id), uint64(r.Pos), pipeline)
+		}
+	case *eventv1.JobRequeued:
 		open()
 	case *eventv1.RefereeRequested:
 		if f.Again { // its verdict stands, but the referee has to be asked again after a restart
@@ -38,6 +43,7 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 		}
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled:
 		w.jobs.drop(id)
+		w.chunks.drop(id)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -28,7 +29,7 @@ import (
 //	checksum   CRC-32C of all before, 4 bytes, big endian
 //
 // Entry kinds, each kind in the order of its places: s (the last event's stream), j and p (ids of open jobs and
-// pipelines), m (ModuleAdmitted).
+// pipelines), c (the ids of an open job and of its pipeline, separated by a space), m (ModuleAdmitted).
 const (
 	checkpointMagic = "shardyw2"
 	headLen         = len(checkpointMagic) + 8 + 8 + 16
@@ -50,6 +51,7 @@ var errOtherLog = errors.New("checkpoint is of another log")
 type snapshot struct {
 	anchor    anchor
 	jobs      []entryOf[struct{}]
+	chunks    []entryOf[string]
 	pipelines []entryOf[struct{}]
 	modules   []entryOf[*eventv1.ModuleAdmitted]
 }
@@ -71,7 +73,9 @@ func rowsOf[T any](t *table[T]) []entryOf[T] {
 
 // snapshot must be called with the lock held.
 func (w *Work) snapshot() *snapshot {
-	return &snapshot{anchor: w.anchor, jobs: rowsOf(&w.jobs), pipelines: rowsOf(&w.pipelines), modules: rowsOf(&w.modules)}
+	return &snapshot{
+		anchor: w.anchor, jobs: rowsOf(&w.jobs), chunks: rowsOf(&w.chunks), pipelines: rowsOf(&w.pipelines), modules: rowsOf(&w.modules),
+	}
 }
 
 // saveIfDue starts a checkpoint behind the projection's back. It must be called with the lock held.
@@ -133,6 +137,9 @@ func (s *snapshot) encode() ([]byte, error) {
 	b = appendEntry(b, 's', 0, []byte(s.anchor.stream))
 	for _, e := range s.jobs {
 		b = appendEntry(b, 'j', e.at, []byte(e.id))
+	}
+	for _, e := range s.chunks {
+		b = appendEntry(b, 'c', e.at, []byte(e.id+" "+e.v))
 	}
 	for _, e := range s.pipelines {
 		b = appendEntry(b, 'p', e.at, []byte(e.id))
@@ -244,6 +251,12 @@ func (w *Work) decodeEntry(kind byte, at uint64, b []byte) error {
 	switch kind {
 	case 'j':
 		return beginOnce(&w.jobs, string(b), at, struct{}{})
+	case 'c':
+		job, pipeline, ok := strings.Cut(string(b), " ")
+		if !ok {
+			return fmt.Errorf("%w: job %q lacks its pipeline", ErrCheckpoint, job)
+		}
+		return beginOnce(&w.chunks, job, at, pipeline)
 	case 'p':
 		return beginOnce(&w.pipelines, string(b), at, struct{}{})
 	case 'm':

@@ -41,6 +41,21 @@ func (w *Work) OpenPipelines() []string {
 	return w.pipelines.ids()
 }
 
+// PipelinesToReopen lists the open pipelines, followed by the ended ones that still have open jobs. A process that stopped
+// just after a pipeline failed or was cancelled may not have cancelled all of its jobs.
+func (w *Work) PipelinesToReopen() []string {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	ids, ended := w.pipelines.ids(), map[string]bool{}
+	w.chunks.oldest(func(_ string, _ uint64, pipeline string) bool {
+		if _, open := w.pipelines.get(pipeline); !open && !ended[pipeline] {
+			ids, ended[pipeline] = append(ids, pipeline), true
+		}
+		return true
+	})
+	return ids
+}
+
 // Counts is how much of everything there is.
 type Counts struct{ OpenJobs, OpenPipelines, Modules int }
 

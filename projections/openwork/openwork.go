@@ -48,6 +48,7 @@ type Work struct {
 	at        events.Position
 	anchor    anchor
 	jobs      table[struct{}]
+	chunks    table[string] // the pipeline of each open job that a pipeline submitted, by job
 	pipelines table[struct{}]
 	modules   table[*eventv1.ModuleAdmitted] // rows are replaced, never changed
 	dirty     bool                           // changed since the last checkpoint
@@ -98,6 +99,7 @@ func Open(ctx context.Context, path string, log projections.StreamReader, opts O
 func (w *Work) clear() {
 	w.at, w.anchor, w.dirty = 0, anchor{}, false
 	w.jobs, w.pipelines, w.modules = newTable[struct{}](), newTable[struct{}](), newTable[*eventv1.ModuleAdmitted]()
+	w.chunks = newTable[string]()
 	w.saved = time.Now()
 }
 

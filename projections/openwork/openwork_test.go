@@ -386,3 +386,27 @@ func BenchmarkOpenWork(b *testing.B) {
 	}
 	b.ReportMetric(float64(n)/b.Elapsed().Seconds(), "events/s")
 }
+
+func TestEndedPipelineIsReopenedWhileItHasOpenJobs(t *testing.T) {
+	l, path := memlog.New(), filepath.Join(t.TempDir(), "openwork")
+	write(t, l, "pipeline-running", &eventv1.PipelineSubmitted{})
+	write(t, l, "pipeline-cancelled", &eventv1.PipelineSubmitted{}, &eventv1.PipelineCancelled{})
+	write(t, l, "job-a", submitted("", "cancelled"))
+	write(t, l, "job-b", submitted("", "cancelled"))
+	write(t, l, "job-c", submitted("", "running"))
+	w := openWork(t, path, l, Options{})
+	catchUp(t, w, l)
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	w = openWork(t, path, l, Options{})
+	if got := w.PipelinesToReopen(); !slices.Equal(got, []string{"running", "cancelled"}) {
+		t.Errorf("from the checkpoint: %v", got)
+	}
+	write(t, l, "job-a", &eventv1.JobCancelled{})
+	write(t, l, "job-b", &eventv1.JobCancelled{})
+	catchUp(t, w, l)
+	if got := w.PipelinesToReopen(); !slices.Equal(got, []string{"running"}) {
+		t.Errorf("after its jobs were cancelled: %v", got)
+	}
+}

@@ -244,7 +244,7 @@ func (o *Orchestrator) reopened(ctx context.Context, at events.Position) (host.O
 	if err := o.runner.WaitFor(ctx, o.open.Name(), at); err != nil {
 		return host.Open{}, err
 	}
-	return host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.OpenPipelines()}, nil
+	return host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen()}, nil
 }
 
 // handOver leaves the cluster while others are there to take the work, and waits until they can.

@@ -445,7 +445,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	}
 	open := host.Open{}
 	if o.party == nil {
-		open = host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.OpenPipelines(), Since: o.open.Since()}
+		open = host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Since: o.open.Since()}
 	}
 	o.host.Start(work, open)
 	err := o.join(ctx)
