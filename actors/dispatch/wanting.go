@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -92,4 +93,29 @@ func (m *Matcher) Drop(id string) {
 		}
 	}
 	delete(m.jobs, id)
+}
+
+// InFlight is the number of slots that count against a worker's credits.
+func (m *Matcher) InFlight(key []byte) uint32 {
+	if w := m.workers[string(key)]; w != nil {
+		return w.inflight
+	}
+	return 0
+}
+
+// Evict drops every job that the predicate selects, whether it waits or not, and returns the holders of its slots.
+func (m *Matcher) Evict(selected func(job string) bool) []actors.Holder {
+	var holders []actors.Holder
+	for _, id := range slices.Sorted(maps.Keys(m.jobs)) {
+		if !selected(id) {
+			continue
+		}
+		for _, s := range m.jobs[id].slots {
+			if s.state == slotHeld {
+				holders = append(holders, actors.Holder{Slot: s.number, Worker: []byte(s.party.key), Group: s.party.group})
+			}
+		}
+		m.Drop(id)
+	}
+	return holders
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
@@ -17,6 +16,8 @@ type abroad struct {
 	host  *Host
 	pid   *actor.PID // hears the answers
 	boxes []outbox   // by shard
+
+	received receivedOrders
 }
 
 // outbox is the orders for one shard.
@@ -25,10 +26,15 @@ type outbox struct {
 	owner string   // address of the process that has the shard; empty: nobody, or this one
 	open  []*order // not answered yet, oldest first
 	sent  int      // so many of them are with the owner
+	stale *order   // the oldest open order at the last call of resendStale
 }
 
 // retryAbroad is how long orders wait whose owner did not have the shard after all, or could not be reached.
 const retryAbroad = 100 * time.Millisecond
+
+// resendEvery is the interval at which unanswered orders are looked for. The transport may lose an order or its answer
+// without reporting a broken link.
+const resendEvery = time.Second
 
 // watchAgain is how long after a connection broke the next one is watched, if the process is still a member.
 const watchAgain = 500 * time.Millisecond
@@ -166,6 +172,35 @@ func (a *abroad) broken(address string) {
 	}
 }
 
+// resendStale sends a shard's orders again when the oldest has been unanswered since the previous call.
+func (a *abroad) resendStale() {
+	for i := range a.boxes {
+		b := &a.boxes[i]
+		b.mu.Lock()
+		switch {
+		case len(b.open) == 0:
+			b.stale = nil
+		case b.open[0] == b.stale:
+			b.stale, b.sent = nil, 0
+			a.flush(i)
+		default:
+			b.stale = b.open[0]
+		}
+		b.mu.Unlock()
+	}
+}
+
+// pending counts the orders that are unanswered, in both directions.
+func (a *abroad) pending() (n int) {
+	for i := range a.boxes {
+		b := &a.boxes[i]
+		b.mu.Lock()
+		n += len(b.open)
+		b.mu.Unlock()
+	}
+	return n + a.received.len()
+}
+
 // place sends the orders of a shard that has a new owner there. An empty address keeps them.
 func (a *abroad) place(shard int, owner string) {
 	b := &a.boxes[shard]
@@ -209,27 +244,4 @@ func (a *abroad) stop() {
 			o.answer(nil, ErrStopped)
 		}
 	}
-}
-
-// ordered takes an order of another process.
-func (s *shard) ordered(from *actor.PID, m *clusterv1.Order) {
-	h := s.host
-	if from == nil || len(m.CommandId) != len(events.CommandID{}) || m.Command == nil {
-		return // not of our making: nobody waits
-	}
-	id := events.CommandID(m.CommandId)
-	answer := func(a *clusterv1.Answer) {
-		a.CommandId, a.Shard = id[:], uint32(s.index)
-		h.system.Root.RequestWithCustomSender(from, a, s.pid)
-	}
-	to := actors.Address{Room: m.Room, ID: m.Id}
-	if h.shardOf(to) != s {
-		answer(&clusterv1.Answer{Elsewhere: true})
-		return
-	}
-	h.route(&order{
-		to: to, id: id, cmd: m.Command, prompt: m.Prompt, again: m.Repeated, fresh: creates(m.Command) && !m.Repeated,
-		done:      func(reply any, err error) { answer(answerOf(reply, err)) },
-		elsewhere: func() { answer(&clusterv1.Answer{Elsewhere: true}) },
-	})
 }

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -23,19 +24,20 @@ type afar struct {
 	mu       sync.Mutex
 	others   []string            // addresses of the other processes
 	lenders  map[string]string   // by worker: the process that has lent it
-	tasks    farTasks            // in the hands of workers at other doors
+	tasks    farTasks            // the open attempts of this process's shards
 	restores []actors.Task       // that are asked for with the next message
 	asked    map[uint64]*restore // by token: nobody has said yet that he has its worker
 	visits   map[string]*visit   // by session: what other processes say of a worker that has come here
 }
 
-// farTask is an attempt in the hands of a worker at another door.
+// farTask is an open attempt, and the member that its worker is connected to.
 type farTask struct {
 	actors.Task
-	at string // the process
+	at string // the member's address; empty: this process, or not known yet
 }
 
-// farTasks are attempts by worker and token.
+// farTasks are attempts by worker and token. Only the effects of a slot add an entry or remove it, so a late message from
+// another member cannot bring back an attempt that has ended.
 type farTasks map[string]map[uint64]farTask
 
 func (f farTasks) put(t actors.Task, at string) {
@@ -47,11 +49,24 @@ func (f farTasks) put(t actors.Task, at string) {
 	w[t.Token] = farTask{t, at}
 }
 
-func (f farTasks) drop(worker []byte, token uint64) {
-	w := f[string(worker)]
-	delete(w, token)
-	if len(w) == 0 {
-		delete(f, string(worker))
+// locate records where the worker of an attempt is, if the attempt is still open.
+func (f farTasks) locate(t actors.Task, at string) {
+	if known, open := f[string(t.Worker)][t.Token]; open {
+		f.put(known.Task, at)
+	}
+}
+
+// unlocated reports whether an attempt is open and no other member is known to have its worker.
+func (f farTasks) unlocated(t actors.Task) bool {
+	known, open := f[string(t.Worker)][t.Token]
+	return open && known.at == ""
+}
+
+// drop removes those attempts of a worker that the predicate selects.
+func (f farTasks) drop(worker string, selected func(farTask) bool) {
+	maps.DeleteFunc(f[worker], func(_ uint64, t farTask) bool { return selected(t) })
+	if len(f[worker]) == 0 {
+		delete(f, worker)
 	}
 }
 
@@ -129,33 +144,34 @@ func (a *afar) lent(worker []byte, at string) {
 	a.lenders[string(worker)] = at
 }
 
-// deliver hands an attempt to the door that has its worker.
+// deliver hands an attempt to the member that has its worker.
 func (a *afar) deliver(t actors.Task, restored bool) {
-	if restored {
-		a.restore(t)
-		return
-	}
 	a.mu.Lock()
-	at := a.lenders[string(t.Worker)]
-	if at != "" {
+	at := ""
+	if !restored {
+		at = a.lenders[string(t.Worker)]
+	}
+	if a.host.Near(actors.JobAddress(t.Job)) { // else dropShards may have run already
 		a.tasks.put(t, at)
 	}
 	a.mu.Unlock()
-	if at == "" {
+	switch {
+	case restored:
+		a.restore(t)
+	case at == "":
 		a.host.cfg.Courier.Deliver(t, false)
-		return
+	default:
+		a.send(at, &clusterv1.Deliver{Task: wireTask(t)})
 	}
-	a.send(at, &clusterv1.Deliver{Task: wireTask(t)})
 }
 
-// recall tells the door that has the worker, or may have.
+// recall tells every member to recall an attempt, because its worker may be moving between them. Recalls are rare.
 func (a *afar) recall(x actors.Recall) {
 	a.host.cfg.Courier.Recall(x.Worker, x.Token, x.Reason)
 	a.mu.Lock()
-	at := a.tasks[string(x.Worker)][x.Token].at
-	a.tasks.drop(x.Worker, x.Token)
+	others := a.others
 	a.mu.Unlock()
-	if at != "" {
+	for _, at := range others {
 		a.send(at, &clusterv1.Recall{Worker: x.Worker, Token: x.Token, Reason: x.Reason})
 	}
 }
@@ -164,11 +180,26 @@ func (a *afar) recall(x actors.Recall) {
 func (a *afar) over(x actors.Release) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for token, t := range a.tasks[string(x.Holder.Worker)] {
-		if t.Job == x.Job && t.Slot == x.Holder.Slot {
-			a.tasks.drop(x.Holder.Worker, token)
-		}
+	a.tasks.drop(string(x.Holder.Worker), func(t farTask) bool { return t.Job == x.Job && t.Slot == x.Holder.Slot })
+}
+
+// dropShards forgets the attempts of shards that this process no longer owns.
+func (a *afar) dropShards(shards []int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for worker := range a.tasks {
+		a.tasks.drop(worker, func(t farTask) bool { return slices.Contains(shards, a.host.shardOf(actors.JobAddress(t.Job)).index) })
 	}
+}
+
+// pending counts the attempts that are tracked.
+func (a *afar) pending() (n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, tasks := range a.tasks {
+		n += len(tasks)
+	}
+	return n + len(a.asked) + len(a.restores)
 }
 
 // peers takes note of who is there. What workers of a process have that is gone is looked for at the others: they may
@@ -183,10 +214,10 @@ func (a *afar) peers(members []string) {
 	a.others = slices.Clone(members)
 	var lost []actors.Task
 	for _, tasks := range a.tasks {
-		for token, t := range tasks {
-			if !slices.Contains(members, t.at) {
+		for _, t := range tasks {
+			if t.at != "" && !slices.Contains(members, t.at) {
 				lost = append(lost, t.Task)
-				a.tasks.drop(t.Worker, token)
+				a.tasks.locate(t.Task, "")
 			}
 		}
 	}
@@ -229,7 +260,8 @@ func (a *afar) restore(t actors.Task) {
 // askAll asks every process for the workers of what was restored.
 func (a *afar) askAll() {
 	a.mu.Lock()
-	tasks, others := a.restores, a.others
+	tasks := slices.DeleteFunc(a.restores, func(t actors.Task) bool { return !a.tasks.unlocated(t) })
+	others := a.others
 	a.restores = nil
 	a.mu.Unlock()
 	for len(tasks) > 0 {
@@ -272,8 +304,9 @@ func (a *afar) awaitHere(token uint64) {
 	a.mu.Lock()
 	r := a.asked[token]
 	delete(a.asked, token)
+	missing := r != nil && a.tasks.unlocated(r.task)
 	a.mu.Unlock()
-	if r != nil && a.host.ctx.Err() == nil {
+	if missing && a.host.ctx.Err() == nil {
 		a.host.cfg.Courier.Deliver(r.task, true)
 	}
 }
@@ -300,7 +333,7 @@ func (a *afar) restored(from string, m *clusterv1.Restored) {
 			continue
 		}
 		if slices.Contains(m.Tokens, token) {
-			a.tasks.put(r.task, from)
+			a.tasks.locate(r.task, from)
 			delete(a.asked, token)
 			continue
 		}
@@ -325,9 +358,11 @@ func (h *Host) Elsewhere(ctx context.Context, worker, session []byte, held []uin
 		v.waiting[at] = true
 	}
 	for _, t := range a.tasks[string(worker)] { // given to it through another door
-		v.tasks = append(v.tasks, t.Task)
+		if t.at != "" {
+			v.tasks = append(v.tasks, t.Task)
+			a.tasks.locate(t.Task, "")
+		}
 	}
-	delete(a.tasks, string(worker))
 	delete(a.lenders, string(worker))
 	if len(others) == 0 {
 		a.mu.Unlock()
@@ -354,14 +389,12 @@ func (a *afar) yield(from string, m *clusterv1.Resume) {
 	answer := &clusterv1.Resumed{Worker: m.Worker, Session: m.Session}
 	a.mu.Lock()
 	for _, t := range tasks { // they were at this door, and may be this process's own
-		if a.host.Near(actors.JobAddress(t.Job)) {
-			a.tasks.put(t, from)
-		}
+		a.tasks.locate(t, from)
 	}
 	for token, t := range a.tasks[string(m.Worker)] {
 		if t.at != from && slices.Contains(m.Held, token) { // its door has ended, or is about to
 			tasks = append(tasks, t.Task)
-			a.tasks.put(t.Task, from)
+			a.tasks.locate(t.Task, from)
 		}
 	}
 	a.mu.Unlock()

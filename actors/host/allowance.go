@@ -9,7 +9,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
-	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -213,8 +212,8 @@ func (a *allowances) open(ctx context.Context) error {
 	if err := a.commit(ctx, next, was.Openings); err != nil {
 		return err
 	}
-	_, err = query(ctx, a.host, func(m *dispatch.Matcher) bool {
-		m.UseKey(next, was.Openings+1)
+	_, err = query(ctx, a.host, func(d *dispatcher) bool {
+		d.matcher.UseKey(next, was.Openings+1)
 		return true
 	})
 	if err != nil {

@@ -25,6 +25,9 @@ type Cluster struct {
 	Heard  func(from string, b *clusterv1.Beat)
 	Broke  func(address string)
 	Retire func()
+	// Held, if set, returns how many tasks a worker that is connected to this process holds. It must not block. Without it,
+	// the tasks of a shard that has moved stop counting against their workers' credits at once.
+	Held func(worker []byte) uint32
 	// From is where observers begin to hear of what other processes write.
 	From events.Position
 }

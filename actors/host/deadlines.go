@@ -158,24 +158,24 @@ func (d *deadlines) each(visit func(actors.Address)) {
 	}
 }
 
+// stop discards all deadlines, and arms none until restart. The shard's next owner finds them in the log.
 func (d *deadlines) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stopped = true
+	d.stopped, d.next = true, time.Time{}
 	if d.timer != nil {
 		d.timer.Stop()
 	}
-}
-
-// restart lets deadlines be armed again. Those of before are forgotten: the log knows them.
-func (d *deadlines) restart() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.stopped, d.next = false, time.Time{}
 	for _, x := range d.queue {
 		x.index = -1
 	}
 	d.parked, d.queue = map[actors.Address]*deadline{}, nil
+}
+
+func (d *deadlines) restart() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stopped = false
 }
 
 // deadlineQueue is a heap by time; container/heap's five methods.

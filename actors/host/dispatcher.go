@@ -49,7 +49,7 @@ type (
 		job    string
 		holder actors.Holder
 	}
-	dispatchQuery struct{ answer func(*dispatch.Matcher) }
+	dispatchQuery struct{ answer func(*dispatcher) }
 )
 
 // matchBatch bounds the placements made per message, so that a long queue cannot hold up the mailbox.
@@ -115,7 +115,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		d.abandon(m.patience)
 		return
 	case *dispatchQuery:
-		m.answer(d.matcher)
+		m.answer(d)
 		return
 	default:
 		return
@@ -221,9 +221,10 @@ func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
 	return lines, err
 }
 
-func query[T any](ctx context.Context, h *Host, ask func(*dispatch.Matcher) T) (T, error) {
+// query runs ask on the dispatcher's actor.
+func query[T any](ctx context.Context, h *Host, ask func(*dispatcher) T) (T, error) {
 	ch := make(chan T, 1)
-	h.system.Root.Send(h.dispatch, &dispatchQuery{func(m *dispatch.Matcher) { ch <- ask(m) }})
+	h.system.Root.Send(h.dispatch, &dispatchQuery{func(d *dispatcher) { ch <- ask(d) }})
 	var zero T
 	select {
 	case v := <-ch:

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/dispatch"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
@@ -24,7 +23,7 @@ const explainPatience = 2 * time.Second
 func (h *Host) explain(ctx context.Context, job string) ([]string, error) {
 	to := actors.JobAddress(job)
 	if h.afar == nil || h.Near(to) {
-		return query(ctx, h, func(m *dispatch.Matcher) []string { return m.Explain(job) })
+		return query(ctx, h, func(d *dispatcher) []string { return d.matcher.Explain(job) })
 	}
 	owner := h.abroad.owner(h.shardOf(to).index)
 	if owner == "" {
@@ -75,7 +74,7 @@ func (q *questions) answered(m *clusterv1.Explained) {
 
 // explainFor answers another process.
 func (a *afar) explainFor(from string, m *clusterv1.Explain) {
-	lines, err := query(a.host.ctx, a.host, func(x *dispatch.Matcher) []string { return x.Explain(m.Job) })
+	lines, err := query(a.host.ctx, a.host, func(d *dispatcher) []string { return d.matcher.Explain(m.Job) })
 	if err == nil {
 		a.send(from, &clusterv1.Explained{Question: m.Question, Lines: lines})
 	}

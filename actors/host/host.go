@@ -258,7 +258,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	}
 	if h.cfg.Cluster != nil { // the others say what is this process's
 		h.wg.Go(h.placer.run)
-		h.wg.Go(h.lendInTurn)
+		h.wg.Go(h.runClusterTimers)
 		h.wg.Go(func() { h.hearOthers(h.cfg.Cluster.From) })
 		return
 	}

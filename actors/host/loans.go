@@ -14,25 +14,29 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// loans let slots of one process have the workers of another. Who has slots that nobody idle may take says which; the
-// others put them in line with their own, and lend a worker when it is the slot's turn. A loan is one task at a time. It
-// belongs to the dispatcher's actor.
+// loans lets the slots of one member use the workers of another. A member announces the slots for which it has no idle
+// worker. The others queue those slots with their own, and lend one credit of a worker when it is a slot's turn.
+//
+// Messages between members can be lost, and members can disagree about who is a member. A loan is therefore a lease: the
+// borrower names its loans in every announcement, the lender ends those that are not named in time, and it answers the
+// names of loans that have ended. Only the dispatcher's actor uses this type.
 type loans struct {
-	d    *dispatcher
-	near map[string]dispatch.Worker // by key: workers of this door, as they were announced
+	d       *dispatcher
+	near    map[string]dispatch.Worker // by key: the workers connected to this process, as they were announced
+	owned   []bool                     // by shard, in the order of the dispatcher's mailbox
+	orphans orphans
 
-	// What this process has borrowed.
+	// The borrower's state.
 	peers    []string
 	borrowed map[string]*borrowed        // by worker
-	wanted   map[dispatch.Slot]time.Time // what the others are told, since when
-	told     time.Time
-	may      map[string]time.Time // by job: when another process last said that somebody there may have it
-	orphans  map[string]time.Time // jobs that others have now: until when their slots count against our workers
+	wanted   map[dispatch.Slot]time.Time // the announced slots, and since when they have been
+	told     time.Time                   // of the last announcement
+	may      map[string]time.Time        // by job: when another member last said that one of its workers is eligible
 
-	// What it has lent.
+	// The lender's state.
 	next    uint64
 	lent    map[uint64]*loan
-	waiting map[string]map[string]*clusterv1.Want // by process, by the name that the want has in the matcher
+	waiting map[string]*wants // by member
 }
 
 // borrowed is a worker of another process.
@@ -44,29 +48,35 @@ type borrowed struct {
 	used   time.Time // when it last had something of ours
 }
 
-// loan is the right to give a worker one task, in the hands of another process.
+// loan is one credit of a local worker that another member may use.
 type loan struct {
-	to     string
-	holder actors.Holder
-	job    string    // its name in the matcher
-	until  time.Time // zero: until it is given back
+	to      string
+	worker  []byte
+	job     string // the name under which the matcher counts the credit as taken
+	expires time.Time
+}
+
+// wants are the slots that another member last announced, by their names in the matcher.
+type wants struct {
+	names   map[string]bool
+	expires time.Time
 }
 
 // The times of loans.
 const (
-	lendTick    = 50 * time.Millisecond
-	tellAgain   = 500 * time.Millisecond // that slots still wait
-	idleLoan    = 2 * time.Second        // until one that nobody uses is given back
-	longLoan    = 10 * time.Second       // until one is given back at the next chance: the lender has work too
-	orphanGrace = 30 * time.Second       // that a worker has for what a process gave it that is gone
-	mayFor      = 3 * time.Second        // for so long a process's word counts
-	maxWants    = 64
+	lendTick  = 50 * time.Millisecond
+	tellAgain = 500 * time.Millisecond // between announcements, while slots wait or loans are held
+	leaseTime = 3 * time.Second        // for which an announcement, or the answer to it, is valid
+	idleLoan  = 2 * time.Second        // until one that nobody uses is given back
+	longLoan  = 10 * time.Second       // until one is given back at the next chance: the lender has work too
+	maxWants  = 64
 )
 
-// What the dispatcher of a cluster is told beside.
+// Messages that only the dispatcher of a cluster member receives.
 type (
 	lendTurn   struct{}
 	peersAre   struct{ members []string }
+	shardTaken int
 	shardsGone struct{ shards []int }
 )
 
@@ -75,8 +85,8 @@ const dispatcherActor = "dispatcher"
 
 func newLoans(d *dispatcher) *loans {
 	return &loans{
-		d: d, near: map[string]dispatch.Worker{}, borrowed: map[string]*borrowed{}, may: map[string]time.Time{}, orphans: map[string]time.Time{},
-		lent: map[uint64]*loan{}, waiting: map[string]map[string]*clusterv1.Want{},
+		d: d, near: map[string]dispatch.Worker{}, owned: make([]bool, d.host.cfg.Shards), orphans: newOrphans(d.matcher, d.host.cfg.Cluster.Held),
+		borrowed: map[string]*borrowed{}, may: map[string]time.Time{}, lent: map[uint64]*loan{}, waiting: map[string]*wants{},
 	}
 }
 
@@ -85,9 +95,16 @@ func (l *loans) send(to string, m any) {
 	h.system.Root.RequestWithCustomSender(actor.NewPID(to, dispatcherActor), m, h.dispatch)
 }
 
-// turn tells the others what waits, and gives back what is not needed.
+// turn runs every lendTick.
 func (l *loans) turn(now time.Time) {
 	l.giveBack(now)
+	l.expire(now)
+	l.orphans.release()
+	l.announce(now)
+}
+
+// announce tells the other members which slots wait here, and renews the loans that this process holds.
+func (l *loans) announce(now time.Time) {
 	if len(l.peers) == 0 {
 		return
 	}
@@ -100,20 +117,26 @@ func (l *loans) turn(now time.Time) {
 		}
 		since[w.Slot] = at
 	}
-	if !news && (len(l.wanted) == 0 || len(wants) > 0 && now.Sub(l.told) < tellAgain) {
+	satisfied := len(wants) == 0 && len(l.wanted) > 0
+	due := len(wants)+len(l.borrowed) > 0 && now.Sub(l.told) >= tellAgain
+	if !news && !satisfied && !due {
 		return
 	}
 	l.wanted, l.told = since, now
-	m := new(clusterv1.Borrow)
+	var announced []*clusterv1.Want
 	for _, w := range wants {
 		x := &clusterv1.Want{Job: w.Job, Slot: w.Number, Spec: w.Spec, SinceUs: w.SinceUs}
 		for _, b := range w.Barred {
 			x.Barred = append(x.Barred, &clusterv1.Party{Worker: b.Worker, Group: b.Group})
 		}
-		m.Wants = append(m.Wants, x)
+		announced = append(announced, x)
+	}
+	held := map[string][]uint64{}
+	for _, b := range l.borrowed {
+		held[b.at] = append(held[b.at], b.loans...)
 	}
 	for _, p := range l.peers {
-		l.send(p, m)
+		l.send(p, &clusterv1.Borrow{Wants: announced, Loans: held[p]})
 	}
 }
 
@@ -130,33 +153,37 @@ func (l *loans) giveBack(now time.Time) {
 		}
 		n := min(idle, len(b.loans))
 		back[b.at] = append(back[b.at], b.loans[:n]...)
-		b.loans = b.loans[n:]
-		if len(b.loans) == 0 {
-			l.forget(key)
-			continue
-		}
-		l.d.matcher.Credits([]byte(key), uint32(len(b.loans)))
+		l.keep(key, b.loans[n:])
 	}
 	for at, ids := range back {
 		slices.Sort(ids)
 		l.send(at, &clusterv1.GiveBack{Loans: ids})
 	}
+}
+
+// keep reduces the loans of a borrowed worker to the given ones.
+func (l *loans) keep(key string, loans []uint64) {
+	if len(loans) == 0 {
+		l.forget(key)
+		return
+	}
+	l.borrowed[key].loans = loans
+	l.d.matcher.Credits([]byte(key), uint32(len(loans)))
+}
+
+// expire ends the loans, announcements and answers that were not renewed in time.
+func (l *loans) expire(now time.Time) {
 	for id, x := range l.lent {
-		if !x.until.IsZero() && now.After(x.until) {
-			l.end(id)
+		if now.After(x.expires) {
+			l.withdraw(id)
 		}
 	}
-	for job, until := range l.orphans {
-		if now.After(until) {
-			l.d.matcher.Drop(job)
-			delete(l.orphans, job)
+	for from, w := range l.waiting {
+		if now.After(w.expires) {
+			l.forgetWants(from)
 		}
 	}
-	for job, at := range l.may {
-		if now.Sub(at) > mayFor {
-			delete(l.may, job)
-		}
-	}
+	maps.DeleteFunc(l.may, func(_ string, at time.Time) bool { return now.Sub(at) > leaseTime })
 }
 
 // forget takes a borrowed worker out: it is given nothing more. What it has it may finish.
@@ -176,6 +203,9 @@ func (l *loans) take(from string, m *clusterv1.Lend) {
 		if b := l.borrowed[string(key)]; b != nil && b.at == from {
 			l.forget(string(key))
 		}
+	}
+	if len(m.Ended) > 0 {
+		l.dropEnded(from, m.Ended)
 	}
 	for _, x := range m.Loans {
 		key := string(x.Worker)
@@ -198,22 +228,46 @@ func (l *loans) take(from string, m *clusterv1.Lend) {
 	}
 }
 
+// dropEnded stops using loans that their lender has ended.
+func (l *loans) dropEnded(lender string, ids []uint64) {
+	slices.Sort(ids)
+	for key, b := range l.borrowed {
+		if b.at == lender {
+			l.keep(key, slices.DeleteFunc(b.loans, func(id uint64) bool {
+				_, ended := slices.BinarySearch(ids, id)
+				return ended
+			}))
+		}
+	}
+}
+
 // foreign begins the names that other processes' slots have in the matcher. No job's id does.
 const foreign = "~"
 
-// want puts another process's slots in line with the own ones, in place of those before.
+// want handles an announcement: it renews the sender's loans, and queues its slots in place of those announced before.
 func (l *loans) want(from string, m *clusterv1.Borrow) {
-	before := l.waiting[from]
-	now := make(map[string]*clusterv1.Want, len(m.Wants))
+	expires := time.Now().Add(leaseTime)
 	answer := new(clusterv1.Lend)
+	for _, id := range m.Loans {
+		if x := l.lent[id]; x != nil && x.to == from {
+			x.expires = expires
+		} else {
+			answer.Ended = append(answer.Ended, id)
+		}
+	}
+	var before map[string]bool
+	if w := l.waiting[from]; w != nil {
+		before = w.names
+	}
+	now := make(map[string]bool, len(m.Wants))
 	for _, w := range m.Wants[:min(len(m.Wants), maxWants)] {
 		name := fmt.Sprint(foreign, from, foreign, w.Job, foreign, w.Slot)
-		now[name] = w
+		now[name] = true
 		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs}
 		for _, b := range w.Barred {
 			seek.Barred = append(seek.Barred, actors.Holder{Worker: b.Worker, Group: b.Group})
 		}
-		if before[name] == nil {
+		if !before[name] {
 			l.d.matcher.Seek(seek)
 		}
 		if l.d.matcher.Anyone(w.Spec, seek.Barred) && !slices.Contains(answer.May, w.Job) {
@@ -221,20 +275,28 @@ func (l *loans) want(from string, m *clusterv1.Borrow) {
 		}
 	}
 	for name := range before {
-		if now[name] == nil {
+		if !now[name] {
 			l.d.matcher.Forget(name)
 		}
 	}
-	l.waiting[from] = now
-	if len(answer.May) > 0 {
+	l.waiting[from] = &wants{now, expires}
+	if len(answer.May)+len(answer.Ended) > 0 {
 		l.send(from, answer)
 	}
+}
+
+// forgetWants takes the announced slots of another member out of the queue.
+func (l *loans) forgetWants(from string) {
+	for _, name := range slices.Sorted(maps.Keys(l.waiting[from].names)) {
+		l.d.matcher.Forget(name)
+	}
+	delete(l.waiting, from)
 }
 
 // lend hands a worker over whom the matcher has given to another process's slot.
 func (l *loans) lend(p dispatch.Placement) {
 	to, _, _ := strings.Cut(p.Job[len(foreign):], foreign)
-	delete(l.waiting[to], p.Job)
+	delete(l.waiting[to].names, p.Job)
 	w, here := l.near[string(p.Dispatch.Worker)]
 	if !here {
 		l.d.matcher.Drop(p.Job)
@@ -242,10 +304,9 @@ func (l *loans) lend(p dispatch.Placement) {
 	}
 	l.next++
 	name := fmt.Sprint(foreign, "lent", foreign, l.next) // the same slot may be wanted again
-	holder := actors.Holder{Worker: w.Key, Group: w.Group}
 	l.d.matcher.Drop(p.Job)
-	l.d.matcher.Hold(actors.Hold{Job: name, Holder: holder})
-	l.lent[l.next] = &loan{to: to, holder: holder, job: name}
+	l.d.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
+	l.lent[l.next] = &loan{to: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
 	l.send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{{
 		Id: l.next, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,
 		FuelPerMs: w.FuelPerMs, SharedData: w.SharedData, Referee: w.Referee,
@@ -266,6 +327,13 @@ func (l *loans) end(id uint64) {
 	delete(l.lent, id)
 }
 
+// withdraw ends a loan that was not given back. The worker may still be computing the borrower's task.
+func (l *loans) withdraw(id uint64) {
+	worker := l.lent[id].worker
+	l.end(id)
+	l.orphans.add(worker)
+}
+
 // stays notes a worker of this door, and gives back what others have lent of it while it was theirs.
 func (l *loans) stays(w dispatch.Worker) {
 	key := string(w.Key)
@@ -281,14 +349,14 @@ func (l *loans) stays(w dispatch.Worker) {
 func (l *loans) leaves(key []byte) {
 	told := map[string]bool{}
 	for id, x := range l.lent {
-		if string(x.holder.Worker) != string(key) {
+		if string(x.worker) != string(key) {
 			continue
 		}
 		if !told[x.to] {
 			told[x.to] = true
 			l.send(x.to, &clusterv1.Lend{Gone: [][]byte{key}})
 		}
-		l.end(id)
+		l.withdraw(id)
 	}
 }
 
@@ -299,19 +367,15 @@ func (l *loans) members(now []string) {
 			l.forget(key)
 		}
 	}
-	for _, x := range l.lent {
-		if !slices.Contains(now, x.to) && x.until.IsZero() {
-			x.until = time.Now().Add(orphanGrace)
+	for id, x := range l.lent {
+		if !slices.Contains(now, x.to) {
+			l.withdraw(id)
 		}
 	}
-	for at, wants := range l.waiting {
-		if slices.Contains(now, at) {
-			continue
+	for from := range l.waiting {
+		if !slices.Contains(now, from) {
+			l.forgetWants(from)
 		}
-		for _, name := range slices.Sorted(maps.Keys(wants)) {
-			l.d.matcher.Forget(name)
-		}
-		delete(l.waiting, at)
 	}
 	l.peers, l.wanted = now, nil
 }
@@ -323,25 +387,42 @@ func (l *loans) mayElsewhere(s dispatch.Slot) bool {
 	}
 	_, may := l.may[s.Job]
 	since, asked := l.wanted[s]
-	return may || !asked || time.Since(since) < mayFor
+	return may || !asked || time.Since(since) < leaseTime
 }
 
-// moved forgets the jobs of shards that others have now.
+// owns reports whether a job belongs to a shard of this process.
+func (l *loans) owns(job string) bool {
+	return l.owned[l.d.host.shardOf(actors.JobAddress(job)).index]
+}
+
+// moved forgets the jobs of shards that this process has lost. Their slots end at the new owner, so no Release will come.
 func (l *loans) moved(shards []int) {
-	gone := func(job string) bool {
-		return slices.Contains(shards, l.d.host.shardOf(actors.JobAddress(job)).index)
+	for _, i := range shards {
+		l.owned[i] = false
 	}
-	for _, id := range l.d.matcher.Jobs() {
-		if !strings.HasPrefix(id, foreign) && gone(id) {
-			l.d.matcher.Forget(id)
-			delete(l.d.jobs, id)
-			l.orphans[id] = time.Now().Add(orphanGrace)
-		}
+	lost := func(job string) bool { return !strings.HasPrefix(job, foreign) && !l.owns(job) }
+	for _, holder := range l.d.matcher.Evict(lost) {
+		l.orphans.add(holder.Worker)
 	}
-	maps.DeleteFunc(l.d.opening, func(id string, _ *opening) bool { return gone(id) })
+	maps.DeleteFunc(l.d.jobs, func(id string, _ *openJob) bool { return lost(id) })
+	maps.DeleteFunc(l.d.opening, func(id string, _ *opening) bool { return lost(id) })
 }
 
-// receive takes what the dispatcher of a cluster hears beside. It reports whether it was such a message.
+// outdated reports whether a message is about a job of a lost shard. Its entities may finish their work after the loss.
+func (l *loans) outdated(message any) bool {
+	switch m := message.(type) {
+	case actors.Seek:
+		return !l.owns(m.Job)
+	case actors.Hold:
+		return !l.owns(m.Job)
+	case *opening:
+		return !l.owns(m.job)
+	}
+	return false
+}
+
+// receive handles the messages that are specific to a cluster, and discards outdated ones. It reports whether it has
+// dealt with the message.
 func (l *loans) receive(ctx actor.Context) bool {
 	from := addressOf(ctx.Sender())
 	switch m := ctx.Message().(type) {
@@ -349,6 +430,8 @@ func (l *loans) receive(ctx actor.Context) bool {
 		l.turn(time.Now())
 	case *peersAre:
 		l.members(m.members)
+	case shardTaken:
+		l.owned[m] = true
 	case *shardsGone:
 		l.moved(m.shards)
 	case *clusterv1.Borrow:
@@ -358,20 +441,14 @@ func (l *loans) receive(ctx actor.Context) bool {
 	case *clusterv1.GiveBack:
 		l.back(from, m)
 	default:
-		return false
+		return l.outdated(m)
 	}
 	return true
 }
 
-// see notes what happens to workers and jobs of this process.
+// see notes what happens to the workers of this process.
 func (l *loans) see(message any) {
 	switch m := message.(type) {
-	case actors.Seek:
-		delete(l.orphans, m.Job)
-	case *inLine:
-		delete(l.orphans, m.seek.Job)
-	case actors.Hold:
-		delete(l.orphans, m.Job)
 	case *workerReady:
 		l.stays(m.worker)
 	case *workerCredits:

@@ -83,8 +83,7 @@ func (s *shard) fenced() {
 		return
 	}
 	s.release()
-	h.allowed.moved([]int{s.index})
-	h.system.Root.Send(h.dispatch, &shardsGone{[]int{s.index}})
+	h.lostShards([]int{s.index})
 	time.AfterFunc(retakeFenced, h.placer.ring)
 }
 
@@ -124,16 +123,26 @@ func (h *Host) Moves() (last []Move, all int) {
 	return append([]Move(nil), h.moves.last...), h.moves.n
 }
 
-// lendInTurn has the dispatcher look after its loans, until the host is closed.
-func (h *Host) lendInTurn() {
-	tick := time.NewTicker(lendTick)
-	defer tick.Stop()
+// runClusterTimers drives the dispatcher's loans and the retransmission of orders, until the host is closed.
+func (h *Host) runClusterTimers() {
+	lend, resend := time.NewTicker(lendTick), time.NewTicker(resendEvery)
+	defer lend.Stop()
+	defer resend.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-lend.C:
 			h.system.Root.Send(h.dispatch, &lendTurn{})
+		case <-resend.C:
+			h.abroad.resendStale()
 		case <-h.ctx.Done():
 			return
 		}
 	}
+}
+
+// lostShards discards what this process keeps in memory about shards that it no longer owns.
+func (h *Host) lostShards(shards []int) {
+	h.allowed.moved(shards)
+	h.system.Root.Send(h.dispatch, &shardsGone{shards})
+	h.afar.dropShards(shards)
 }

@@ -113,8 +113,7 @@ func (p *placer) leave(v View) {
 		case <-ctx.Done(): // the new owner's epoch ends what is still under way
 		}
 	}
-	h.allowed.moved(left)
-	h.system.Root.Send(h.dispatch, &shardsGone{left})
+	h.lostShards(left)
 	for to, shards := range gone {
 		h.afar.send(to, &clusterv1.Released{Shards: shards})
 	}
@@ -207,6 +206,7 @@ func (p *placer) come(v View) {
 		h.restored.Store(&until)
 	}
 	for _, s := range taken {
+		h.system.Root.Send(h.dispatch, shardTaken(s.index))
 		s.own()
 	}
 	h.allowed.ring() // its part of the allowance has grown

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/ringer"
 	"github.com/shardy-network/orchestrator/events"
@@ -84,7 +83,7 @@ func (r *ringers) issue(ctx context.Context, original string) error {
 	if err != nil {
 		return err
 	}
-	anyone, err := query(ctx, r.host, func(m *dispatch.Matcher) bool { return m.Anyone(again.Submit.Spec, again.Barred) })
+	anyone, err := query(ctx, r.host, func(d *dispatcher) bool { return d.matcher.Anyone(again.Submit.Spec, again.Barred) })
 	if err != nil {
 		return err
 	}

@@ -26,6 +26,7 @@ type counters struct {
 type Stats struct {
 	Entities       int   // in memory
 	Deadlines      int   // armed
+	Tracked        int   // other records of unfinished work: dispatched jobs, attempts, commands between members
 	Events         int64 // appended since the start
 	Conflicts      int64 // appends that the log refused because the stream was not at the expected revision
 	Panics         int64 // entities that failed and were restarted
@@ -44,15 +45,19 @@ type Stats struct {
 
 // Stats counts what is in memory and under way.
 func (h *Host) Stats(ctx context.Context) (Stats, error) {
-	d, err := query(ctx, h, func(m *dispatch.Matcher) dispatch.Stats { return m.Stats() })
+	s, err := query(ctx, h, func(d *dispatcher) Stats {
+		return Stats{Dispatch: d.matcher.Stats(), Tracked: len(d.jobs) + len(d.opening)}
+	})
 	if err != nil {
 		return Stats{}, err
 	}
-	s := Stats{
-		Events: h.counters.events.Load(), Conflicts: h.counters.conflicts.Load(), Panics: h.counters.panics.Load(),
-		DispatchFailed: h.counters.dispatchFailed.Load(), Abandoned: h.counters.abandoned.Load(),
-		Ringers: h.counters.ringers.Load(), RingersSkipped: h.counters.ringersSkipped.Load(), Recovering: h.counters.recovering.Load(), Dispatch: d,
-		LogAway: h.gate.away(), Fenced: h.counters.fenced.Load(), Taking: h.counters.taking.Load() > 0,
+	c := &h.counters
+	s.Events, s.Conflicts, s.Panics = c.events.Load(), c.conflicts.Load(), c.panics.Load()
+	s.DispatchFailed, s.Abandoned = c.dispatchFailed.Load(), c.abandoned.Load()
+	s.Ringers, s.RingersSkipped = c.ringers.Load(), c.ringersSkipped.Load()
+	s.Recovering, s.Fenced, s.Taking, s.LogAway = c.recovering.Load(), c.fenced.Load(), c.taking.Load() > 0, h.gate.away()
+	if h.cfg.Cluster != nil {
+		s.Tracked += h.abroad.pending() + h.afar.pending()
 	}
 	s.Outages, s.Pauses = h.gate.count()
 	for _, p := range h.parents {

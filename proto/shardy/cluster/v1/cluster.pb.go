@@ -1368,6 +1368,7 @@ func (x *Released) GetShards() []uint32 {
 type Borrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wants         []*Want                `protobuf:"bytes,1,rep,name=wants,proto3" json:"wants,omitempty"`
+	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"` // the receiver's loans that the sender still holds; naming a loan renews it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1405,6 +1406,13 @@ func (*Borrow) Descriptor() ([]byte, []int) {
 func (x *Borrow) GetWants() []*Want {
 	if x != nil {
 		return x.Wants
+	}
+	return nil
+}
+
+func (x *Borrow) GetLoans() []uint64 {
+	if x != nil {
+		return x.Loans
 	}
 	return nil
 }
@@ -1542,8 +1550,9 @@ func (x *Party) GetGroup() string {
 type Lend struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Loans         []*Loan                `protobuf:"bytes,1,rep,name=loans,proto3" json:"loans,omitempty"`
-	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`   // jobs among those wanted that somebody who is connected here may have, now or later
-	Gone          [][]byte               `protobuf:"bytes,3,rep,name=gone,proto3" json:"gone,omitempty"` // workers that were lent and take nothing more
+	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`             // jobs among those wanted that somebody who is connected here may have, now or later
+	Gone          [][]byte               `protobuf:"bytes,3,rep,name=gone,proto3" json:"gone,omitempty"`           // workers that were lent and take nothing more
+	Ended         []uint64               `protobuf:"varint,4,rep,packed,name=ended,proto3" json:"ended,omitempty"` // loans that Borrow named, and that have expired or been withdrawn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1595,6 +1604,13 @@ func (x *Lend) GetMay() []string {
 func (x *Lend) GetGone() [][]byte {
 	if x != nil {
 		return x.Gone
+	}
+	return nil
+}
+
+func (x *Lend) GetEnded() []uint64 {
+	if x != nil {
+		return x.Ended
 	}
 	return nil
 }
@@ -2303,9 +2319,10 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x05lines\x18\x02 \x03(\tR\x05lines\"\b\n" +
 	"\x06Retire\"\"\n" +
 	"\bReleased\x12\x16\n" +
-	"\x06shards\x18\x01 \x03(\rR\x06shards\"7\n" +
+	"\x06shards\x18\x01 \x03(\rR\x06shards\"M\n" +
 	"\x06Borrow\x12-\n" +
-	"\x05wants\x18\x01 \x03(\v2\x17.shardy.cluster.v1.WantR\x05wants\"\xa7\x01\n" +
+	"\x05wants\x18\x01 \x03(\v2\x17.shardy.cluster.v1.WantR\x05wants\x12\x14\n" +
+	"\x05loans\x18\x02 \x03(\x04R\x05loans\"\xa7\x01\n" +
 	"\x04Want\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12,\n" +
@@ -2314,11 +2331,12 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\bsince_us\x18\x05 \x01(\x03R\asinceUs\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"[\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"q\n" +
 	"\x04Lend\x12-\n" +
 	"\x05loans\x18\x01 \x03(\v2\x17.shardy.cluster.v1.LoanR\x05loans\x12\x10\n" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12\x12\n" +
-	"\x04gone\x18\x03 \x03(\fR\x04gone\"\x8f\x02\n" +
+	"\x04gone\x18\x03 \x03(\fR\x04gone\x12\x14\n" +
+	"\x05ended\x18\x04 \x03(\x04R\x05ended\"\x8f\x02\n" +
 	"\x04Loan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +

@@ -1,0 +1,48 @@
+package host
+
+import (
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+)
+
+// orphans accounts for tasks that local workers may still hold, although this dispatcher will never be told of their end:
+// the task's shard has moved, or the loan that covered it has ended. Each orphan takes one credit until the gateway reports
+// that the worker holds fewer tasks than the matcher counts. Only the dispatcher's actor uses this type.
+type orphans struct {
+	matcher *dispatch.Matcher
+	held    func(worker []byte) uint32 // nil: unknown
+	next    uint64
+	names   map[string][]string // by worker: the names under which the matcher counts its orphans
+}
+
+func newOrphans(m *dispatch.Matcher, held func([]byte) uint32) orphans {
+	return orphans{matcher: m, held: held, names: map[string][]string{}}
+}
+
+// add takes one credit of a worker, unless it holds no task here.
+func (o *orphans) add(worker []byte) {
+	if o.held == nil || o.held(worker) == 0 {
+		return
+	}
+	o.next++
+	name := fmt.Sprint(foreign, "orphan", foreign, o.next)
+	o.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: worker}})
+	o.names[string(worker)] = append(o.names[string(worker)], name)
+}
+
+// release frees the credits of the orphans that have ended.
+func (o *orphans) release() {
+	for key, names := range o.names {
+		held := o.held([]byte(key))
+		for len(names) > 0 && (int(held) < len(names) || held < o.matcher.InFlight([]byte(key))) {
+			o.matcher.Drop(names[0])
+			names = names[1:]
+		}
+		o.names[key] = names
+		if len(names) == 0 {
+			delete(o.names, key)
+		}
+	}
+}
