@@ -17,7 +17,7 @@
 //
 //	403  Origin       the page's origin is not allowed
 //	429  RATE         handshakes or connections of one address, or handshakes over all
-//	503  UNAVAILABLE  the door is full
+//	503  UNAVAILABLE  the gateway is full, or its process is isolated from the cluster
 //	503  DRAINING     the door is closing
 //
 // Refusals after it are an Error (or Rejected) message and a close frame; wire.CloseCode has the table.

@@ -48,18 +48,20 @@ type Door struct {
 	closed bool       // guarded by entry
 	once   sync.Once  // of Close
 
-	table    table
-	absences absences
-	arrears  arrears
-	inputs   *inputCache
-	guard    *guard
-	budget   *budget
-	acks     *acks
-	turns    *turns
-	verifies chan struct{} // signature checks of handshakes at a time
-	draining atomic.Bool
-	count    counters
-	stop     func() // of Observe
+	table      table
+	absences   absences
+	arrears    arrears
+	inputs     *inputCache
+	guard      *guard
+	budget     *budget
+	acks       *acks
+	turns      *turns
+	verifies   chan struct{} // signature checks of handshakes at a time
+	draining   atomic.Bool
+	suspended  atomic.Pointer[wire.Error] // why sessions are refused for now; nil: they are not
+	stationary stationary
+	count      counters
+	stop       func() // of Observe
 }
 
 // New returns an open door. Close ends it.
@@ -124,12 +126,16 @@ func (d *Door) enter(f func()) bool {
 // ServeHTTP upgrades a worker's request. What can be refused cheaply is refused before the upgrade.
 func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ip := d.clientIP(r)
-	if err := d.guard.admit(ip, d.draining.Load(), time.Now()); err != nil {
+	refusal := d.refusal()
+	if refusal == nil {
+		refusal = d.guard.admit(ip, time.Now())
+	}
+	if refusal != nil {
 		d.count.refused.Add(1)
-		refuse(w, err)
+		refuse(w, refusal)
 		return
 	}
-	s := &session{door: d, ip: ip, reader: wire.NewWorkerReader(d.cfg.MaxFrameTier3)}
+	s := &session{door: d, ip: ip, browser: r.Header.Get("Origin") != "", reader: wire.NewWorkerReader(d.cfg.MaxFrameTier3)}
 	conn, err := socket.Accept(w, r, wire.Subprotocol, d.origin(), socket.Options{
 		MaxQueue: d.cfg.MaxQueue, WriteTimeout: d.cfg.WriteTimeout, Gather: s.gather, Go: d.crew.Go, Lobby: d.lobby,
 	})

@@ -85,26 +85,26 @@ func TestGuardCountsByHost(t *testing.T) {
 	g, now := newGuard(cfg), time.Unix(1000, 0)
 	a, sibling, b := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"), netip.MustParseAddr("203.0.113.1")
 	for i, ip := range []netip.Addr{a, sibling, a} {
-		if err := g.admit(ip, false, now); err != nil {
+		if err := g.admit(ip, now); err != nil {
 			t.Fatalf("%d: %v", i, err)
 		}
 	}
-	if err := g.admit(sibling, false, now); err == nil {
+	if err := g.admit(sibling, now); err == nil {
 		t.Fatal("a fourth connection of one /64")
 	}
-	if err := g.admit(b, false, now); err != nil {
+	if err := g.admit(b, now); err != nil {
 		t.Fatal(err)
 	}
 	g.leave(a)
-	if err := g.admit(sibling, false, now); err != nil {
+	if err := g.admit(sibling, now); err != nil {
 		t.Fatalf("after one left: %v", err)
 	}
 	for range 6 {
-		if err := g.admit(netip.MustParseAddr("127.0.0.1"), false, now); err != nil {
+		if err := g.admit(netip.MustParseAddr("127.0.0.1"), now); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := g.admit(netip.MustParseAddr("127.0.0.1"), false, now); err == nil || g.connections() != 10 {
+	if err := g.admit(netip.MustParseAddr("127.0.0.1"), now); err == nil || g.connections() != 10 {
 		t.Fatalf("%v with %d open", err, g.connections())
 	}
 	for _, ip := range []netip.Addr{a, sibling, sibling, b} {

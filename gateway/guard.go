@@ -40,10 +40,7 @@ func newGuard(cfg Config) *guard {
 }
 
 // admit counts a connection in, or says why not. Every admitted one MUST leave.
-func (g *guard) admit(ip netip.Addr, draining bool, now time.Time) *wire.Error {
-	if draining {
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
-	}
+func (g *guard) admit(ip netip.Addr, now time.Time) *wire.Error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.open >= g.cfg.MaxConnections {

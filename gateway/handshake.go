@@ -48,6 +48,9 @@ func (s *session) handshake() error {
 	}
 	s.phase.Store(uint32(wire.PhaseProfile))
 	s.takeOver(proof.GetHeld())
+	if why := s.door.suspended.Load(); why != nil { // Suspend may have missed this session
+		return why
+	}
 	s.welcome(proof.GetHeld())
 	for s.profile == nil { // tasks that the worker took along may end before it has said what it is
 		binary, body, err := s.conn.Next()

@@ -20,12 +20,13 @@ import (
 
 // session is one WebSocket of a worker. One goroutine reads; everything else may be called from any.
 type session struct {
-	door   *Door
-	conn   *socket.Conn
-	ip     netip.Addr
-	reader *wire.Reader[*workerv1.FromWorker] // owned by the reading goroutine
-	window messageWindow                      // owned by the reading goroutine
-	upload time.Duration                      // that payloads have taken so far; owned by the reading goroutine
+	door    *Door
+	conn    *socket.Conn
+	ip      netip.Addr
+	browser bool                               // the request came from a web page
+	reader  *wire.Reader[*workerv1.FromWorker] // owned by the reading goroutine
+	window  messageWindow                      // owned by the reading goroutine
+	upload  time.Duration                      // that payloads have taken so far; owned by the reading goroutine
 
 	// Set by the handshake before the session is in the table, then fixed.
 	key     [32]byte
@@ -35,14 +36,15 @@ type session struct {
 	proven  bool             // a proof on record is still valid
 	profile *eventv1.Profile // the claim; set before the first test
 
-	phase     atomic.Uint32 // wire.Phase
-	maxFrame  atomic.Uint64
-	maxOutput atomic.Uint64            // of the tasks that it was given: what it was asked for as tier 3 it may return as tier 2
-	working   atomic.Bool              // was given a task since it was quiet last: keeps its reading goroutine
-	awaiting  atomic.Int64             // when the meta of a payload that is still to come arrived, by socket.Clock; 0: none
-	overdue   atomic.Int64             // when the first task since the worker's last word is to be acknowledged, by socket.Clock; 0: none
-	asked     atomic.Pointer[question] // the last one
-	exam      exam                     // owned by the goroutine that tests
+	phase      atomic.Uint32 // wire.Phase
+	maxFrame   atomic.Uint64
+	maxOutput  atomic.Uint64            // of the tasks that it was given: what it was asked for as tier 3 it may return as tier 2
+	working    atomic.Bool              // was given a task since it was quiet last: keeps its reading goroutine
+	awaiting   atomic.Int64             // when the meta of a payload that is still to come arrived, by socket.Clock; 0: none
+	overdue    atomic.Int64             // when the first task since the worker's last word is to be acknowledged, by socket.Clock; 0: none
+	redirected atomic.Bool              // the worker was asked to move to another member
+	asked      atomic.Pointer[question] // the last one
+	exam       exam                     // owned by the goroutine that tests
 
 	mu       sync.Mutex
 	ended    bool                    // guarded by mu; nothing is put into the maps afterwards
@@ -190,7 +192,7 @@ func (s *session) close(why *wire.Error) {
 // it leaves.
 func (s *session) drop(err error) {
 	grace := s.door.cfg.DropGrace
-	if s.door.draining.Load() && s.door.deps.Elsewhere != nil {
+	if s.redirected.Load() || s.door.draining.Load() && s.door.deps.Elsewhere != nil {
 		grace = max(grace, moveGrace) // it was told to go to another door
 	}
 	s.gone(err, grace)

@@ -283,7 +283,7 @@ func (a *Agent) connect(ctx context.Context, at door) (*session, error) {
 	defer cancel()
 	s := &session{agent: a, at: at, reader: wire.NewOrchestratorReader(a.cfg.MaxPayload), acks: make(map[uint64]struct{})}
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(at.base, "http")+workerPath, wire.Subprotocol,
-		socket.Options{Gather: s.gather, Go: a.crew.Go})
+		socket.Options{Gather: s.gather, Go: a.crew.Go, Dial: a.cfg.Dial})
 	if err != nil {
 		return nil, err
 	}

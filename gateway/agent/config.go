@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/url"
 	"runtime"
@@ -87,6 +88,8 @@ type Config struct {
 	OnSession func(tier uint32)
 	// HTTP fetches blobs. Default: a client with a timeout of 60 s.
 	HTTP *http.Client
+	// Dial, if set, opens the network connection of a session. Default: TCP.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Log defaults to slog.Default.
 	Log *slog.Logger
 }

@@ -2,13 +2,15 @@ package agent
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
-// move leaves an orchestrator that closes, as soon as another one answers. The tasks come along.
-func (s *session) move(ctx, life context.Context) {
+// move leaves an orchestrator that has asked for it, as soon as another one answers. It tries the suggested WebSocket URLs
+// first. The worker keeps its tasks.
+func (s *session) move(ctx, life context.Context, suggested []string) {
 	for failures := 0; ; failures++ {
-		for _, at := range s.agent.doors.others() {
+		for _, at := range preferring(s.agent.doors.others(), suggested) {
 			next, err := s.agent.connect(life, at)
 			if err == nil {
 				next.conn.SetReadDeadline(time.Now().Add(dialTimeout))
@@ -38,4 +40,17 @@ func (s *session) move(ctx, life context.Context) {
 		case <-time.After(s.agent.pause(failures, nil)):
 		}
 	}
+}
+
+// preferring moves the servers that the WebSocket URLs name to the front of the list.
+func preferring(servers []door, urls []string) []door {
+	var first, rest []door
+	for _, server := range servers {
+		if slices.ContainsFunc(urls, func(url string) bool { base, _ := baseOf(url, false); return base == server.base }) {
+			first = append(first, server)
+		} else {
+			rest = append(rest, server)
+		}
+	}
+	return append(first, rest...)
 }

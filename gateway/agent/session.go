@@ -173,7 +173,7 @@ func (s *session) read(ctx, life context.Context) error {
 			if len(k.Drain.GetDoors()) > 0 && !s.moving {
 				s.moving = true
 				s.agent.doors.learn(k.Drain.GetDoors(), s.serverKey)
-				s.tests.Go(func() { s.move(ctx, life) })
+				s.tests.Go(func() { s.move(ctx, life, k.Drain.GetDoors()) })
 			}
 		default:
 			return s.unexpected(in.Message)

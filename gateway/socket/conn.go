@@ -42,6 +42,8 @@ type Options struct {
 	Go func(func())
 	// Lobby, if set, watches the connection while it rests. It MUST be closed after the connection.
 	Lobby *Lobby
+	// Dial, if set, opens the network connection of an outgoing WebSocket. Default: TCP.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Conn is one WebSocket connection. Next and Read belong to one goroutine; everything else is for any.
@@ -97,13 +99,16 @@ func (e *ErrRefused) Error() string { return fmt.Sprintf("refused with HTTP stat
 
 // Dial opens a connection to a ws or wss URL.
 func Dial(ctx context.Context, url, subprotocol string, opt Options) (*Conn, error) {
+	if opt.Dial == nil {
+		opt.Dial = new(net.Dialer).DialContext
+	}
 	c := newConn(opt)
 	d := websocket.Dialer{
 		ReadBufferSize: readBuffer, WriteBufferSize: dialWriteBuffer, WriteBufferPool: &dialBuffers,
 		Subprotocols: []string{subprotocol},
 		Proxy:        http.ProxyFromEnvironment,
 		NetDialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			raw, err := new(net.Dialer).DialContext(ctx, network, address)
+			raw, err := opt.Dial(ctx, network, address)
 			if err != nil {
 				return nil, err
 			}

@@ -63,10 +63,13 @@ func (d *Dashboard) cluster(ctx context.Context, _ *ask) (any, error) {
 
 // clusterSaying says whether everything has somebody who works on it.
 func clusterSaying(c *operatorv1.GetClusterResponse, free int) (saying, tone) {
-	var doubted []string
+	var doubted, withoutLog []string
 	for _, m := range c.GetMembers() {
 		if m.GetDoubted() {
 			doubted = append(doubted, clip(plain(m.GetNode()), 40))
+		}
+		if m.GetLogUnavailableMs() > 0 {
+			withoutLog = append(withoutLog, clip(plain(m.GetNode()), 40))
 		}
 	}
 	all := strconv.Itoa(len(c.GetMembers())) + " processes"
@@ -76,6 +79,8 @@ func clusterSaying(c *operatorv1.GetClusterResponse, free int) (saying, tone) {
 	switch {
 	case !c.GetMember():
 		return saying{say("This process is no member now: it works on nothing.")}, toneDead
+	case len(withoutLog) > 0:
+		return saying{say("%s: %s cannot reach the event log.", all, strings.Join(withoutLog[:min(len(withoutLog), 3)], ", "))}, toneDead
 	case len(doubted) > 0:
 		return saying{say("%s: %s does not answer, and others are about to take over.", all, strings.Join(doubted[:min(len(doubted), 3)], ", "))}, toneMismatch
 	case free > 0:
@@ -117,6 +122,8 @@ func memberBadge(m *operatorv1.ClusterMember) cell {
 		return state(toneDead, "doubted").with(fromWhom("by ", m.GetDoubtedBy()))
 	case !m.GetHeard():
 		return state(toneMismatch, "not heard")
+	case m.GetLogUnavailableMs() > 0:
+		return state(toneDead, "log unreachable")
 	case m.GetDraining():
 		return state(toneRunning, "draining")
 	}

@@ -15,14 +15,15 @@ import (
 type peer struct {
 	address    string // that its last beat came from
 	multiaddrs []string
-	beat, both time.Time // when its last beat came; when the last one came that names us
-	broken     bool      // the connection broke, and no beat came since
-	away       time.Duration
-	workers    uint32    // connected to it, as its last beat said
-	joined     time.Time // when we read that it joined
-	since      time.Time // when it joined, by the log's clock
-	read       time.Time // when we read the newest fact about it
-	told       time.Time // when we read whom it hears
+	beat, both time.Time     // when its last beat came; when the last one came that names us
+	broken     bool          // the connection broke, and no beat came since
+	away       time.Duration // for which it had been unable to reach the log, as its last beat said
+	logBack    time.Time     // when its last beat came that reported such an outage
+	workers    uint32        // connected to it, as its last beat said
+	joined     time.Time     // when we read that it joined
+	since      time.Time     // when it joined, by the log's clock
+	read       time.Time     // when we read the newest fact about it
+	told       time.Time     // when we read whom it hears
 }
 
 // maxPeers bounds those that are remembered: members, and strangers who speak to us.
@@ -125,6 +126,9 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	p := m.peer(node)
 	p.address, p.multiaddrs, p.beat, p.broken = from, b.Addresses, now, false
 	p.away, p.workers = time.Duration(min(b.LogAwayMs, 1<<40))*time.Millisecond, b.Workers
+	if p.away > 0 {
+		p.logBack = now
+	}
 	if slices.Contains(b.Hears, m.me.Node) {
 		p.both = now
 	}
@@ -136,6 +140,8 @@ type Peer struct {
 	Heard   bool   // lately, and it hears us
 	Workers uint32
 	Since   time.Time // it joined, by the log's clock
+	// LogUnavailable is for how long it had been unable to reach the log at its last heartbeat, or zero.
+	LogUnavailable time.Duration
 }
 
 // Peers lists what is known of the others, by node.
@@ -144,7 +150,7 @@ func (m *Membership) Peers() map[string]Peer {
 	defer m.mu.Unlock()
 	peers := make(map[string]Peer, len(m.peers))
 	for node, p := range m.peers {
-		peers[node] = Peer{p.address, !p.broken && time.Since(p.both) < cluster.Silence, p.workers, p.since}
+		peers[node] = Peer{p.address, !p.broken && time.Since(p.both) < cluster.Silence, p.workers, p.since, p.away}
 	}
 	return peers
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -44,6 +45,9 @@ func (a *app) clusterStatus() *cobra.Command {
 			if !c.Member {
 				answers += ", which is no member now"
 			}
+			if slices.ContainsFunc(c.Members, func(m *operatorv1.ClusterMember) bool { return m.Node == c.Node && m.LogUnavailableMs > 0 }) {
+				answers += "; it cannot reach the log, so this list may be out of date"
+			}
 			n := c.GetCounters()
 			pairs := []any{
 				"answers", answers, "counted since", when(n.GetSinceUs()),
@@ -77,6 +81,9 @@ func memberState(m *operatorv1.ClusterMember) string {
 	}
 	if !m.Heard {
 		all = append(all, "not heard")
+	}
+	if m.LogUnavailableMs > 0 {
+		all = append(all, fmt.Sprintf("cannot reach the log for %d s", (m.LogUnavailableMs+999)/1000))
 	}
 	if m.Draining {
 		all = append(all, "draining")

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/mesh/transport"
@@ -198,8 +198,6 @@ func (o *Orchestrator) relocate(s cluster.State, me cluster.Run) {
 		default:
 		}
 	}
-	heard := o.member.Peers()
-	v := host.View{Owners: make([]string, host.DefaultShards), Before: make([]string, host.DefaultShards)}
 	for _, m := range s.Members {
 		if m.Run == me {
 			continue
@@ -207,37 +205,22 @@ func (o *Orchestrator) relocate(s cluster.State, me cluster.Run) {
 		if err := p.road.Know(m.Seat.GetPeerId(), m.Seat.GetAddresses()); err != nil {
 			o.cfg.Logger.Warn("a process of the cluster cannot be reached", "node", m.Node, "error", err)
 		}
-		v.Members = append(v.Members, m.Seat.GetPeerId())
 	}
+	change := member.Change{Before: before, Now: s, Me: me, Peers: o.member.Peers()}
 	now := time.Now()
 	p.mu.Lock()
-	for i := range v.Owners {
+	for i := range host.DefaultShards {
 		owner, _ := s.Place(i)
-		old, had := before.Place(i)
-		v.Owners[i] = owner.Seat.GetPeerId()
-		if owner.Run == old.Run {
-			continue
+		if old, had := before.Place(i); owner.Run != old.Run {
+			p.note(move{shard: i, from: old.Node, to: owner.Node, at: now, why: reason(had, s.Has(old.Run), change.Left(old))})
 		}
-		left := had && !s.Has(old.Run) && old.Run != me && heard[old.Node].Heard && heard[old.Node].Address == old.Seat.GetPeerId()
-		if had && (s.Has(old.Run) || left) {
-			v.Before[i] = old.Seat.GetPeerId()
-		}
-		p.note(move{shard: i, from: old.Node, to: owner.Node, at: now, why: reason(had, s.Has(old.Run), left)})
 	}
 	p.mu.Unlock()
-	o.host.Place(v)
+	o.host.Place(change.View(host.DefaultShards))
 }
 
-// doors are the worker doors of the other processes.
-func (o *Orchestrator) doors() (urls []string) {
-	s, me := o.member.List()
-	for _, m := range s.Members {
-		if at, ok := strings.CutPrefix(m.Seat.GetApiUrl(), "http"); ok && m.Run != me {
-			urls = append(urls, "ws"+strings.TrimSuffix(at, "/")+"/ws/worker")
-		}
-	}
-	return urls
-}
+// doors lists the URLs at which the other members accept workers.
+func (o *Orchestrator) doors() []string { return member.GatewayURLs(o.member.List()) }
 
 // reopened lists the open work as the log has it at a position, or later.
 func (o *Orchestrator) reopened(ctx context.Context, at events.Position) (host.Open, error) {
@@ -268,6 +251,11 @@ func (d farDoor) Restore(t actors.Task) bool { return d.o.door.Restore(t) }
 
 func (d farDoor) Yield(worker, session []byte, held []uint64) []actors.Task {
 	return d.o.door.Yield(worker, session, held)
+}
+
+func (d farDoor) held(worker []byte) uint32 {
+	_, held, _ := d.o.door.Live(worker)
+	return held
 }
 
 // blobPatience is how long a blob is waited for that another process has just written: buckets may be slow to show it.

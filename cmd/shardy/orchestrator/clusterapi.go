@@ -61,7 +61,7 @@ func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequ
 		return nil, err
 	}
 	has := map[string]uint32{}
-	res := &operatorv1.GetClusterResponse{Node: o.cfg.Node, Member: s.Has(me)}
+	res := &operatorv1.GetClusterResponse{Node: o.cfg.Node, Member: s.Has(me) && o.member.Isolation() == nil}
 	for i, st := range shards {
 		owner, _ := s.Place(i)
 		sh := &operatorv1.ClusterShard{Number: uint32(i), Owner: owner.Node}
@@ -86,9 +86,9 @@ func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequ
 		switch {
 		case m.Run == me:
 			x.Heard, x.Draining = true, o.draining.Load()
-			x.Workers = new(uint32(o.door.Stats().Sessions))
+			x.Workers, x.LogUnavailableMs = new(uint32(o.door.Stats().Sessions)), uint64(o.member.LogUnavailable().Milliseconds())
 		case peer.Heard:
-			x.Workers = new(peer.Workers)
+			x.Workers, x.LogUnavailableMs = new(peer.Workers), uint64(peer.LogUnavailable.Milliseconds())
 		}
 		x.Works = x.Works || x.GetWorkers() > 0
 		res.Members = append(res.Members, x)

@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
@@ -214,7 +215,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	}
 	if o.party != nil {
 		cfg.Cluster = &host.Cluster{
-			System: o.party.road.System(), Open: o.reopened, Door: farDoor{o}, From: begin,
+			System: o.party.road.System(), Open: o.reopened, Door: farDoor{o}, Held: farDoor{o}.held, From: begin,
 			Heard: o.member.Hear, Broke: o.member.Broke, Retire: o.retire,
 		}
 	}
@@ -461,6 +462,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 			err = nil // it was stopped while it started: that is no failure
 		}
 		return errors.Join(err, o.release())
+	}
+	if o.party != nil {
+		working.Go(func() { member.Steer(work, o.member, o.door, o.cfg.Logger) })
 	}
 	served := make(chan error, 1)
 	go func() { served <- o.serve() }()

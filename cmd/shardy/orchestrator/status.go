@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -85,6 +86,12 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	return res, nil
 }
 
+// logUnavailable reports whether the event log is unreachable. The host notices that only when one of its calls fails, which
+// may take long or never happen in an idle process. The membership probes a remote log all the time.
+func (o *Orchestrator) logUnavailable(stats host.Stats) bool {
+	return stats.LogAway || o.member != nil && o.member.LogUnavailable() > 0
+}
+
 // ready reports why the process cannot serve yet, or no longer.
 func (o *Orchestrator) ready(ctx context.Context) error {
 	stats, err := o.host.Stats(ctx)
@@ -92,7 +99,7 @@ func (o *Orchestrator) ready(ctx context.Context) error {
 		return err
 	}
 	switch {
-	case stats.LogAway:
+	case o.logUnavailable(stats):
 		return fmt.Errorf("%w: the event log is away", events.ErrUnavailable)
 	case stats.Recovering > 0 || stats.Taking:
 		return ErrRecovering

@@ -116,7 +116,7 @@ func (*GetClusterRequest) Descriptor() ([]byte, []int) {
 type GetClusterResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`       // who answers
-	Member        bool                   `protobuf:"varint,2,opt,name=member,proto3" json:"member,omitempty"`  // it is one: not before it has joined, nor after it has left
+	Member        bool                   `protobuf:"varint,2,opt,name=member,proto3" json:"member,omitempty"`  // it works as a member: it has joined, has not left, and is not isolated from the log or the others
 	Members       []*ClusterMember       `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"` // oldest first
 	Shards        []*ClusterShard        `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`   // all, by number
 	Counters      *ClusterCounters       `protobuf:"bytes,5,opt,name=counters,proto3" json:"counters,omitempty"`
@@ -198,23 +198,24 @@ func (x *GetClusterResponse) GetMoves() []*ClusterMove {
 }
 
 type ClusterMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Run           uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`                             // tells a restart from the run before
-	Url           string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`                              // of its API
-	PeerId        string                 `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`          // libp2p's
-	SinceUs       int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`      // it joined
-	Doubted       bool                   `protobuf:"varint,6,opt,name=doubted,proto3" json:"doubted,omitempty"`                     // somebody does not hear it, and it has not answered yet
-	DoubtedBy     string                 `protobuf:"bytes,7,opt,name=doubted_by,json=doubtedBy,proto3" json:"doubted_by,omitempty"` // node
-	Heard         bool                   `protobuf:"varint,8,opt,name=heard,proto3" json:"heard,omitempty"`                         // by who answers; true for itself
-	Works         bool                   `protobuf:"varint,9,opt,name=works,proto3" json:"works,omitempty"`                         // it has workers
-	Workers       *uint32                `protobuf:"varint,10,opt,name=workers,proto3,oneof" json:"workers,omitempty"`              // how many, if who answers knows
-	Shards        uint32                 `protobuf:"varint,11,opt,name=shards,proto3" json:"shards,omitempty"`                      // that it has
-	Ledger        bool                   `protobuf:"varint,12,opt,name=ledger,proto3" json:"ledger,omitempty"`                      // it speaks for all on the ledger
-	Draining      bool                   `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`                  // it hands over and leaves
-	Lean          bool                   `protobuf:"varint,14,opt,name=lean,proto3" json:"lean,omitempty"`                          // it keeps no lists, screens and proofs: others answer for it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Node             string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Run              uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`                                                      // tells a restart from the run before
+	Url              string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`                                                       // of its API
+	PeerId           string                 `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`                                   // libp2p's
+	SinceUs          int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`                               // it joined
+	Doubted          bool                   `protobuf:"varint,6,opt,name=doubted,proto3" json:"doubted,omitempty"`                                              // somebody does not hear it, and it has not answered yet
+	DoubtedBy        string                 `protobuf:"bytes,7,opt,name=doubted_by,json=doubtedBy,proto3" json:"doubted_by,omitempty"`                          // node
+	Heard            bool                   `protobuf:"varint,8,opt,name=heard,proto3" json:"heard,omitempty"`                                                  // by who answers; true for itself
+	Works            bool                   `protobuf:"varint,9,opt,name=works,proto3" json:"works,omitempty"`                                                  // it has workers
+	Workers          *uint32                `protobuf:"varint,10,opt,name=workers,proto3,oneof" json:"workers,omitempty"`                                       // how many, if who answers knows
+	Shards           uint32                 `protobuf:"varint,11,opt,name=shards,proto3" json:"shards,omitempty"`                                               // that it has
+	Ledger           bool                   `protobuf:"varint,12,opt,name=ledger,proto3" json:"ledger,omitempty"`                                               // it speaks for all on the ledger
+	Draining         bool                   `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`                                           // it hands over and leaves
+	Lean             bool                   `protobuf:"varint,14,opt,name=lean,proto3" json:"lean,omitempty"`                                                   // it keeps no lists, screens and proofs: others answer for it
+	LogUnavailableMs uint64                 `protobuf:"varint,15,opt,name=log_unavailable_ms,json=logUnavailableMs,proto3" json:"log_unavailable_ms,omitempty"` // for how long it has been unable to reach the event log; 0: it reaches the log
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterMember) Reset() {
@@ -343,6 +344,13 @@ func (x *ClusterMember) GetLean() bool {
 		return x.Lean
 	}
 	return false
+}
+
+func (x *ClusterMember) GetLogUnavailableMs() uint64 {
+	if x != nil {
+		return x.LogUnavailableMs
+	}
+	return 0
 }
 
 type ClusterShard struct {
@@ -682,7 +690,7 @@ const file_shardy_operator_v1_cluster_proto_rawDesc = "" +
 	"\amembers\x18\x03 \x03(\v2!.shardy.operator.v1.ClusterMemberR\amembers\x128\n" +
 	"\x06shards\x18\x04 \x03(\v2 .shardy.operator.v1.ClusterShardR\x06shards\x12?\n" +
 	"\bcounters\x18\x05 \x01(\v2#.shardy.operator.v1.ClusterCountersR\bcounters\x125\n" +
-	"\x05moves\x18\x06 \x03(\v2\x1f.shardy.operator.v1.ClusterMoveR\x05moves\"\xeb\x02\n" +
+	"\x05moves\x18\x06 \x03(\v2\x1f.shardy.operator.v1.ClusterMoveR\x05moves\"\x99\x03\n" +
 	"\rClusterMember\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x10\n" +
@@ -699,7 +707,8 @@ const file_shardy_operator_v1_cluster_proto_rawDesc = "" +
 	"\x06shards\x18\v \x01(\rR\x06shards\x12\x16\n" +
 	"\x06ledger\x18\f \x01(\bR\x06ledger\x12\x1a\n" +
 	"\bdraining\x18\r \x01(\bR\bdraining\x12\x12\n" +
-	"\x04lean\x18\x0e \x01(\bR\x04leanB\n" +
+	"\x04lean\x18\x0e \x01(\bR\x04lean\x12,\n" +
+	"\x12log_unavailable_ms\x18\x0f \x01(\x04R\x10logUnavailableMsB\n" +
 	"\n" +
 	"\b_workers\"\x94\x01\n" +
 	"\fClusterShard\x12\x16\n" +

@@ -1,0 +1,61 @@
+package membership
+
+import (
+	"errors"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/cluster"
+)
+
+// The causes of isolation.
+var (
+	errNoMember = errors.New("this process is not a member of its cluster")
+	errNoLog    = errors.New("this process cannot reach the event log, but other members can")
+	errCutOff   = errors.New("this process can reach neither the event log nor the other members")
+)
+
+// noticeOutage is how long a process may take to notice that the log is unavailable, or that it is available again.
+const noticeOutage = every + timeout + every
+
+// LogUnavailable is for how long this process has been unable to reach the log, or zero. The log is probed four times a
+// second, so an outage is noticed within 1.25 seconds even when the process is idle.
+func (m *Membership) LogUnavailable() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.away.IsZero() {
+		return 0
+	}
+	return max(time.Since(m.away), time.Millisecond)
+}
+
+// Isolation returns why this process cannot work while other members may be able to, or nil. An outage of the log that
+// affects all members isolates none of them.
+func (m *Membership) Isolation() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.state.Has(m.me) && !m.leaving {
+		return errNoMember
+	}
+	if m.away.IsZero() {
+		return nil
+	}
+	others, heard := 0, 0
+	for _, x := range m.state.Members {
+		if x.Run == m.me {
+			continue
+		}
+		others++
+		p := m.peer(x.Node)
+		if time.Since(p.beat) >= cluster.Silence {
+			continue
+		}
+		heard++
+		if p.away == 0 && p.beat.Sub(later(m.away, p.logBack)) >= noticeOutage {
+			return errNoLog
+		}
+	}
+	if others > 0 && heard == 0 && time.Since(m.away) >= noticeOutage {
+		return errCutOff
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+// Package member connects the membership list of a cluster with the host and the worker gateway of one process.
+//
+// It derives the placement of shards from the list, sends workers away while the process is isolated from its cluster, and
+// spreads workers evenly over the members. All decisions use only what this process knows. Members that briefly disagree
+// may move a worker more often than necessary, but never lose its tasks.
+package member
+
+import (
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/cluster"
+	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/actors/host/membership"
+)
+
+// Change is a change of the membership list, as one process sees it.
+type Change struct {
+	Before, Now cluster.State
+	Me          cluster.Run
+	Peers       map[string]membership.Peer // by node
+}
+
+// View is the placement of the given number of shards after the change.
+func (c Change) View(shards int) host.View {
+	v := host.View{Owners: make([]string, shards), Before: make([]string, shards)}
+	for _, m := range c.Now.Members {
+		if m.Run != c.Me {
+			v.Members = append(v.Members, m.Seat.GetPeerId())
+		}
+	}
+	for i := range shards {
+		owner, _ := c.Now.Place(i)
+		v.Owners[i] = owner.Seat.GetPeerId()
+		if old, had := c.Before.Place(i); had && old.Run != owner.Run && (c.Now.Has(old.Run) || c.Left(old)) {
+			v.Before[i] = old.Seat.GetPeerId()
+		}
+	}
+	return v
+}
+
+// Left reports whether another process is no longer a member but still answers, and so can hand over its shards.
+func (c Change) Left(m cluster.Member) bool {
+	peer := c.Peers[m.Node]
+	return !c.Now.Has(m.Run) && m.Run != c.Me && peer.Heard && peer.Address == m.Seat.GetPeerId()
+}
+
+// GatewayURLs lists the WebSocket URLs at which the other members accept workers.
+func GatewayURLs(s cluster.State, me cluster.Run) (urls []string) {
+	for _, m := range s.Members {
+		if url := gatewayURL(m); url != "" && m.Run != me {
+			urls = append(urls, url)
+		}
+	}
+	return urls
+}
+
+// gatewayURL is empty when the member has announced no API.
+func gatewayURL(m cluster.Member) string {
+	rest, ok := strings.CutPrefix(m.Seat.GetApiUrl(), "http")
+	if !ok {
+		return ""
+	}
+	return "ws" + strings.TrimSuffix(rest, "/") + "/ws/worker"
+}

@@ -1,0 +1,73 @@
+package member
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/host/membership"
+	"github.com/shardy-network/orchestrator/gateway"
+)
+
+const (
+	isolationTick = 100 * time.Millisecond
+	// balanceTick is longer than a worker has for its move, so that each round sees the result of the previous one.
+	balanceTick = 6 * time.Second
+)
+
+// Steer decides which member the workers of this process should be connected to, until ctx ends.
+func Steer(ctx context.Context, m *membership.Membership, door *gateway.Door, logger *slog.Logger) {
+	isolation, balance := time.NewTicker(isolationTick), time.NewTicker(balanceTick)
+	defer isolation.Stop()
+	defer balance.Stop()
+	suspended := false
+	for {
+		select {
+		case <-isolation.C:
+			switch cause := m.Isolation(); {
+			case cause != nil && !suspended:
+				logger.Warn("sending workers to other members", "cause", cause, "workers", door.Stats().Sessions)
+				door.Suspend(cause.Error())
+				suspended = true
+			case cause == nil && suspended:
+				logger.Info("accepting workers again")
+				door.Resume()
+				suspended = false
+			}
+		case <-balance.C:
+			rebalance(m, door, logger)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// rebalance carries out this process's part of the plan. It does nothing while any member is in trouble.
+func rebalance(m *membership.Membership, door *gateway.Door, logger *slog.Logger) {
+	list, me := m.List()
+	if !list.Has(me) || m.LogUnavailable() > 0 {
+		return
+	}
+	peers, self := m.Peers(), 0
+	loads := make([]int, len(list.Members))
+	for i, x := range list.Members {
+		peer := peers[x.Node]
+		switch {
+		case x.Run == me:
+			self, loads[i] = i, door.Stats().Sessions
+		case x.Doubted || !peer.Heard || peer.LogUnavailable > 0:
+			return
+		default:
+			loads[i] = int(peer.Workers)
+		}
+	}
+	for i, n := range transfers(loads, self) {
+		to := list.Members[i]
+		if n == 0 || gatewayURL(to) == "" {
+			continue
+		}
+		if asked := door.Redirect(n, gatewayURL(to)); asked > 0 {
+			logger.Info("moving workers to a member that has fewer", "workers", asked, "node", to.Node)
+		}
+	}
+}
