@@ -1,0 +1,159 @@
+// Package hosttest connects the actor systems of several hosts in memory, for tests in virtual time.
+//
+// A Network behaves like mesh/transport: messages between two processes arrive in order, a message may be lost, sending
+// never blocks, and watchers are notified when a link breaks but not when it only stalls.
+package hosttest
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/asynkron/protoactor-go/actor"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/host"
+)
+
+// Condition is the state of the path from one process to another.
+type Condition int
+
+// The conditions of a path.
+const (
+	Up      Condition = iota
+	Lossy             // messages are dropped, and nobody is notified
+	Stalled           // messages wait
+	Down              // the link breaks, and waiting messages are dropped
+)
+
+const (
+	latency    = 500 * time.Microsecond
+	stallProbe = 100 * time.Millisecond // between two looks at a stalled path
+)
+
+// Network carries messages between processes.
+type Network struct {
+	condition func(from, to string) Condition
+
+	mu      sync.Mutex                    // guards the maps, and the links in them
+	systems map[string]*actor.ActorSystem // by address
+	links   map[path]*link
+}
+
+type path struct{ from, to string }
+
+// link is one direction of the connection between two processes.
+type link struct {
+	queue   []parcel
+	busy    bool // a goroutine is delivering the queue
+	watches []watch
+}
+
+type parcel struct {
+	to, sender *actor.PID
+	message    proto.Message
+}
+
+type watch struct{ watcher, watched *actor.PID }
+
+// NewNetwork returns a network that asks condition about a path whenever it has messages for it.
+func NewNetwork(condition func(from, to string) Condition) *Network {
+	return &Network{condition: condition, systems: map[string]*actor.ActorSystem{}, links: map[path]*link{}}
+}
+
+// Join returns the actor system of a new process.
+func (n *Network) Join(address string, logger *slog.Logger) *actor.ActorSystem {
+	system := host.NewSystem(logger)
+	system.ProcessRegistry.Address = address
+	system.ProcessRegistry.RegisterAddressResolver(func(*actor.PID) (actor.Process, bool) { return remote{n, address}, true })
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.systems[address] = system
+	return system
+}
+
+// Leave ends a process: its links break.
+func (n *Network) Leave(address string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.systems, address)
+	for p := range n.links {
+		if p.from == address || p.to == address {
+			n.breakLink(p)
+		}
+	}
+}
+
+// breakLink ends both directions of a link and notifies their watchers. The caller holds mu.
+func (n *Network) breakLink(broken path) {
+	for _, p := range []path{broken, {broken.to, broken.from}} {
+		l, system := n.links[p], n.systems[p.from]
+		if l == nil {
+			continue
+		}
+		for _, w := range l.watches {
+			if system == nil {
+				break
+			}
+			if ref, ok := system.ProcessRegistry.GetLocal(w.watcher.Id); ok {
+				ref.SendSystemMessage(w.watcher, &actor.Terminated{Who: w.watched, Why: actor.TerminatedReason_AddressTerminated})
+			}
+		}
+		l.queue, l.watches = nil, nil
+	}
+}
+
+// use lets add change a link, and starts its delivery.
+func (n *Network) use(p path, add func(*link)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := n.links[p]
+	if l == nil {
+		l = new(link)
+		n.links[p] = l
+	}
+	add(l)
+	if !l.busy {
+		l.busy = true
+		time.AfterFunc(latency, func() { n.deliver(p, l) })
+	}
+}
+
+func (n *Network) deliver(p path, l *link) {
+	condition := n.condition(p.from, p.to)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	system := n.systems[p.to]
+	switch {
+	case system == nil || n.systems[p.from] == nil || condition == Down:
+		n.breakLink(p)
+	case condition == Stalled:
+		time.AfterFunc(stallProbe, func() { n.deliver(p, l) })
+		return
+	case condition == Up:
+		for _, x := range l.queue {
+			system.Root.RequestWithCustomSender(system.NewLocalPID(x.to.Id), x.message, x.sender)
+		}
+	}
+	l.queue, l.busy = nil, false
+}
+
+// remote stands for the actors of all other processes, as seen from one address.
+type remote struct {
+	network *Network
+	from    string
+}
+
+func (r remote) SendUserMessage(pid *actor.PID, message any) {
+	_, m, sender := actor.UnwrapEnvelope(message)
+	x := parcel{pid, sender, proto.Clone(m.(proto.Message))}
+	r.network.use(path{r.from, pid.Address}, func(l *link) { l.queue = append(l.queue, x) })
+}
+
+func (r remote) SendSystemMessage(pid *actor.PID, message any) {
+	if w, ok := message.(*actor.Watch); ok {
+		r.network.use(path{r.from, pid.Address}, func(l *link) { l.watches = append(l.watches, watch{w.Watcher, pid}) })
+	}
+}
+
+func (remote) Stop(*actor.PID) {}

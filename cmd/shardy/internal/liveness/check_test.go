@@ -1,0 +1,161 @@
+package liveness
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/audit"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// unsettled lists everything that keeps the system from being at rest.
+func (s *simulation) unsettled() []string {
+	problems := s.openWork()
+	connections, loads := map[string]int{}, []int{}
+	for _, n := range s.nodes {
+		p := n.process.Load()
+		if !p.serving.Load() {
+			problems = append(problems, n.name+" does not serve")
+			continue
+		}
+		problems = append(problems, s.leftovers(p, connections)...)
+		loads = append(loads, p.door.Stats().Sessions)
+	}
+	for _, w := range s.workers {
+		if held := w.run.Load().agent.Stats().Held; held > 0 || connections[w.name] != 1 {
+			problems = append(problems, fmt.Sprintf("%s holds %d tasks and has %d sessions", w.name, held, connections[w.name]))
+		}
+	}
+	if len(loads) > 0 && slices.Max(loads)-slices.Min(loads) > 1 {
+		problems = append(problems, fmt.Sprintf("the workers are not spread evenly: %v", loads))
+	}
+	return problems
+}
+
+// openWork lists the jobs and pipelines in the log that have not ended, and the accepted ones that are not in the log.
+func (s *simulation) openWork() (problems []string) {
+	open := map[string]bool{}
+	begins, ends := []string{"JobSubmitted", "PipelineSubmitted"},
+		[]string{"TaskVerified", "JobDeadLettered", "JobCancelled", "PipelineCompleted", "PipelineFailed", "PipelineCancelled"}
+	for _, r := range s.records(events.Filter{Types: slices.Concat(begins, ends)}) {
+		open[r.Stream] = slices.Contains(begins, r.Type)
+	}
+	for stream, is := range open {
+		if is {
+			problems = append(problems, stream+" is open")
+		}
+	}
+	for to := range s.accepted.Range {
+		if _, known := open[to.(actors.Address).Stream()]; !known {
+			problems = append(problems, to.(actors.Address).Stream()+" was accepted and is not in the log")
+		}
+	}
+	slices.Sort(problems)
+	return problems
+}
+
+// leftovers lists what a process still has in memory or has taken. It counts the sessions of each worker in connections.
+func (s *simulation) leftovers(p *process, connections map[string]int) (problems []string) {
+	stats, err := p.host.Stats(s.t.Context())
+	if err != nil {
+		return []string{fmt.Sprintf("%s: %v", p.address, err)}
+	}
+	expect := func(what string, got, want int) {
+		if got != want {
+			problems = append(problems, fmt.Sprintf("%s: %s: %d, want %d", p.address, what, got, want))
+		}
+	}
+	credits, door := 0, p.door.Stats()
+	for _, w := range s.workers {
+		if _, held, connected := p.door.Live(w.public()); connected {
+			connections[w.name]++
+			credits += w.credits()
+			expect("tasks in the session of "+w.name, int(held), 0)
+		}
+	}
+	expect("entities", stats.Entities, 0)
+	expect("deadlines", stats.Deadlines, 0)
+	expect("tracked records", stats.Tracked, 0)
+	expect("entities to reopen", int(stats.Recovering), 0)
+	expect("jobs in the dispatcher", stats.Dispatch.Jobs, 0)
+	expect("slots in flight", stats.Dispatch.InFlight, 0)
+	expect("workers in the dispatcher", stats.Dispatch.Workers, door.Sessions)
+	expect("free credits", stats.Dispatch.FreeCredits, credits)
+	expect("tasks of absent workers", door.Waiting, 0)
+	expect("connections", door.Connections, door.Sessions)
+	expect("panics", int(stats.Panics), 0)
+	if p.member != nil {
+		list, _ := p.member.List()
+		expect("members", len(list.Members), len(s.nodes))
+	}
+	if stats.LogAway || stats.Taking {
+		problems = append(problems, p.address+" is not ready")
+	}
+	return problems
+}
+
+// awaitRest waits until the system is at rest, and checks that it stays so without using the log.
+func (s *simulation) awaitRest(limit time.Duration) {
+	const idleTime = 7 * time.Second // longer than every periodic timer of a process
+	var problems []string
+	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(2 * time.Second) {
+		if problems = s.unsettled(); len(problems) > 0 {
+			continue
+		}
+		before := s.logCalls.Load()
+		time.Sleep(idleTime)
+		problems = s.unsettled()
+		if n := s.logCalls.Load() - before; n > 0 {
+			problems = append(problems, fmt.Sprintf("%d calls to the log in %v without work", n, idleTime))
+		}
+		if len(problems) == 0 {
+			s.note("at rest for %v", idleTime)
+			return
+		}
+	}
+	s.t.Errorf("not at rest after %v:\n%s", limit, strings.Join(problems, "\n"))
+}
+
+// checkHistory replays the log, and checks that every verdict is right and that no fault has failed a pipeline directly.
+func (s *simulation) checkHistory() {
+	report, err := audit.Replay(s.t.Context(), s.log.Load(), audit.Options{SkipEvidence: true, Unfenced: s.topology == plainCluster})
+	if err != nil || report.Divergences > 0 {
+		s.t.Errorf("replay: %v, divergences %+v", err, report.Found)
+	}
+	inputs := map[string][32]byte{}
+	for _, r := range s.records(events.Filter{Types: []string{"JobSubmitted", "TaskVerified", "PipelineFailed"}}) {
+		fact, err := events.Decode(r)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		switch f := fact.(type) {
+		case *eventv1.JobSubmitted:
+			inputs[r.Stream] = [32]byte(f.Spec.Input.Sha256)
+		case *eventv1.TaskVerified:
+			in, _ := s.blobs.get(inputs[r.Stream])
+			if want := sha256.Sum256(reversed(in)); !bytes.Equal(f.Output.GetSha256(), want[:]) {
+				s.t.Errorf("%s was verified with a wrong output", r.Stream)
+			}
+		case *eventv1.PipelineFailed:
+			if !strings.Contains(f.Detail, "dead-lettered") {
+				s.t.Errorf("%s failed: %s", r.Stream, f.Detail)
+			}
+		}
+	}
+}
+
+func (s *simulation) records(filter events.Filter) (all []events.Record) {
+	for r, err := range s.log.Load().ReadAll(s.t.Context(), 0, filter) {
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		all = append(all, r)
+	}
+	return all
+}

@@ -1,0 +1,106 @@
+package liveness
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/shardy-network/orchestrator/gateway"
+	"github.com/shardy-network/orchestrator/gateway/agent"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// module stands for the one program of the simulation. The program reverses its input.
+var module = []byte("reverse")
+
+const fuel = 100
+
+// input makes the program run for a time, and trap if so told. It reads the same backwards, so that it can feed a second
+// stage.
+func input(name string, runs time.Duration, traps bool) []byte {
+	half := fmt.Appendf(nil, "%d %t %s|", runs, traps, name)
+	return append(half, reversed(half)...)
+}
+
+func reversed(b []byte) []byte {
+	b = bytes.Clone(b)
+	slices.Reverse(b)
+	return b
+}
+
+// compute runs the program.
+func compute(ctx context.Context, in []byte) (agent.Result, error) {
+	var runs time.Duration
+	var traps bool
+	_, _ = fmt.Sscanf(string(in), "%d %t", &runs, &traps) // challenges have neither
+	select {
+	case <-time.After(runs):
+	case <-ctx.Done():
+		return agent.Result{}, context.Cause(ctx)
+	}
+	if traps {
+		return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Fuel: fuel}, nil
+	}
+	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: reversed(in)}, nil
+}
+
+// runner is a worker's sandbox. A test can make its next task fail, hang or return a wrong result.
+type runner struct{ fails, hangs, lies atomic.Bool }
+
+func (*runner) Load(context.Context, [32]byte, []byte) error { return nil }
+
+func (r *runner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
+	if t.Job == "" {
+		return compute(ctx, t.Input)
+	}
+	if r.fails.Swap(false) {
+		return agent.Result{}, errors.New("the sandbox crashed")
+	}
+	if r.hangs.Swap(false) {
+		select {
+		case <-time.After(t.Timeout): // as a sandbox does
+		case <-ctx.Done():
+		}
+		return agent.Result{}, errors.New("the sandbox hung")
+	}
+	result, err := compute(ctx, t.Input)
+	if len(result.Output) > 0 && r.lies.Swap(false) {
+		result.Output = binary.BigEndian.AppendUint64(nil, t.Token) // no two lies agree
+	}
+	return result, err
+}
+
+// referee computes disputed jobs.
+type referee struct{ store *blobStore }
+
+func (r referee) Run(ctx context.Context, spec *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
+	in, err := r.store.get([32]byte(spec.Input.Sha256))
+	var result agent.Result
+	if err == nil {
+		result, err = compute(ctx, in)
+	}
+	if err != nil {
+		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
+	}
+	verdict := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: result.Status, Fuel: result.Fuel}
+	if result.Status == eventv1.ResultStatus_RESULT_STATUS_OK {
+		verdict.Output = r.store.put(result.Output)
+	}
+	return verdict
+}
+
+// challenges are admission tests that the program passes.
+type challenges struct{ issued atomic.Uint64 }
+
+func (c *challenges) Take(_ context.Context, _ eventv1.ChallengeKind, size uint64) (gateway.Challenge, error) {
+	nonce := binary.BigEndian.AppendUint64([]byte("nonce---"), c.issued.Add(1))
+	return gateway.Challenge{
+		Nonce: nonce, Module: sha256.Sum256(module), Input: nonce, Digest: sha256.Sum256(reversed(nonce)), FuelLimit: 1000, Fuel: fuel, Work: size,
+	}, nil
+}

@@ -1,0 +1,146 @@
+package liveness
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// workloads are the things that clients do. Each has a random generator of its own, and runs in its own goroutine.
+var workloads = []func(*simulation, *rand.Rand){
+	(*simulation).submitJobs, (*simulation).submitJobs, (*simulation).submitPipeline, (*simulation).submitPipeline, (*simulation).burst,
+}
+
+func (s *simulation) template() *eventv1.JobSpec {
+	sum := sha256.Sum256(module)
+	return &eventv1.JobSpec{Module: sum[:], FuelLimit: 1000, Kind: eventv1.JobKind_JOB_KIND_STANDARD, MinTier: 1}
+}
+
+// chunk stores a new input. Most run for milliseconds, and some for seconds.
+func (s *simulation) chunk(random *rand.Rand, traps bool) *eventv1.BlobRef {
+	runs := between(random, 0, 40*time.Millisecond)
+	if random.IntN(3) == 0 {
+		runs = between(random, 0, 3*time.Second)
+	}
+	return s.blobs.put(input(fmt.Sprint(random.Uint64()), runs, traps))
+}
+
+func newID(random *rand.Rand) string { return events.DeriveEntityID(fmt.Append(nil, random.Uint64())) }
+
+func (s *simulation) newJob(random *rand.Rand) (actors.Address, *eventv1.Command) {
+	spec := s.template()
+	spec.Input = s.chunk(random, random.IntN(10) == 0)
+	return actors.JobAddress(newID(random)), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{
+		SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: s.policy.Standard},
+	}}
+}
+
+// submitJobs submits a few jobs, and cancels some of them.
+func (s *simulation) submitJobs(random *rand.Rand) {
+	var jobs []actors.Address
+	for range 1 + random.IntN(8) {
+		to, cmd := s.newJob(random)
+		s.submit(random, to, cmd)
+		jobs = append(jobs, to)
+	}
+	for _, to := range jobs {
+		if random.IntN(4) == 0 {
+			time.Sleep(between(random, 0, 50*time.Millisecond<<random.IntN(6)))
+			cancel := &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "test", Reason: "test"}}}
+			_ = s.call(random, to, cancel) // the job may have ended
+		}
+	}
+}
+
+// submitPipeline submits a pipeline of one or two stages. A quarter of them have a chunk that traps, and a quarter are
+// cancelled.
+func (s *simulation) submitPipeline(random *rand.Rand) {
+	manifest, n, fate := new(eventv1.ChunkManifest), 2+random.IntN(12), random.IntN(4)
+	bad := random.IntN(n)
+	for i := range n {
+		manifest.Chunks = append(manifest.Chunks, s.chunk(random, fate == 0 && i == bad))
+	}
+	data, err := proto.Marshal(manifest)
+	if err != nil {
+		panic(err)
+	}
+	spec := &eventv1.PipelineSpec{Manifest: s.blobs.put(data), Chunks: uint32(n)}
+	for i := range 1 + random.IntN(2) {
+		stage := &eventv1.StageSpec{Template: s.template(), Policy: s.policy.Standard}
+		if i > 0 {
+			stage.Feed = eventv1.StageFeed_STAGE_FEED_EACH
+		}
+		spec.Stages = append(spec.Stages, stage)
+	}
+	to := actors.PipelineAddress(newID(random))
+	s.submit(random, to, &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
+	if fate == 1 {
+		time.Sleep(between(random, 0, 20*time.Millisecond<<random.IntN(8)))
+		cancel := &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{CancelPipeline: &eventv1.CancelPipeline{By: "test", Reason: "test"}}}
+		_ = s.call(random, to, cancel) // the pipeline may have ended
+	}
+}
+
+// burst keeps a job's mailbox full with repeats of its submission, some of them invalid, while the job is computed.
+func (s *simulation) burst(random *rand.Rand) {
+	to, cmd := s.newJob(random)
+	s.submit(random, to, cmd)
+	for range 10 {
+		if p := s.anyProcess(random); p != nil {
+			for range 2 * mailbox {
+				repeat := proto.CloneOf(cmd)
+				if random.IntN(4) == 0 {
+					repeat.GetSubmitJob().Spec.FuelLimit = 0
+				}
+				p.host.Tell(to, repeat, func(any, error) {})
+			}
+		}
+		time.Sleep(between(random, 0, 10*time.Millisecond))
+	}
+}
+
+func (s *simulation) submit(random *rand.Rand, to actors.Address, cmd *eventv1.Command) {
+	if err := s.call(random, to, cmd); err != nil {
+		s.t.Errorf("submit %s: %v", to.Stream(), err)
+		return
+	}
+	s.accepted.Store(to, true)
+}
+
+// call sends a command as a client does: to any process, again and again until an entity has answered.
+func (s *simulation) call(random *rand.Rand, to actors.Address, cmd *eventv1.Command) error {
+	err := errDown
+	for end := time.Now().Add(faultTime + recoveryTime); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+		p := s.anyProcess(random)
+		if p == nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(p.alive, 3*time.Second)
+		_, err = p.host.Do(ctx, to, proto.CloneOf(cmd))
+		timedOut := ctx.Err() != nil
+		cancel()
+		if !timedOut && !errors.Is(err, host.ErrBusy) && !errors.Is(err, host.ErrStopped) && !errors.Is(err, events.ErrUnavailable) {
+			return err
+		}
+	}
+	s.t.Errorf("no answer from %s: %v", to.Stream(), err)
+	return err
+}
+
+// anyProcess picks a node at random, and returns its process if it serves.
+func (s *simulation) anyProcess(random *rand.Rand) *process {
+	if p := pick(random, s.nodes).process.Load(); p.serving.Load() {
+		return p
+	}
+	return nil
+}
