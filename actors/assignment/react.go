@@ -32,8 +32,9 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		if !s.Recalled {
 			return nil
 		}
+		// A slot that was loaded for this command has repeated its Hold after the job's own Forget, so it repeats that too.
 		return []actors.Effect{
-			actors.Disarm{}, s.release(), actors.Recall{Worker: s.Worker, Token: s.Token, Reason: f.Reason},
+			actors.Disarm{}, s.release(), actors.Recall{Worker: s.Worker, Token: s.Token, Reason: f.Reason}, actors.Forget{Job: s.Job},
 		}
 	}
 	return nil

@@ -270,7 +270,7 @@ func TestCancel(t *testing.T) {
 		When(&eventv1.CancelSlot{Reason: "enough"}).Then(&eventv1.AssignmentCancelled{Reason: "enough"}).
 		Effects(
 			actors.Disarm{}, actors.Release{Job: job, Holder: holder(1)},
-			actors.Recall{Worker: key(1), Token: token(1), Reason: "enough"},
+			actors.Recall{Worker: key(1), Token: token(1), Reason: "enough"}, actors.Forget{Job: job},
 		).
 		When(result(1)).Refuses(assignment.ErrClosed).
 		IsDone(true).Reloaded(actors.Release{Job: job, Holder: holder(1)})

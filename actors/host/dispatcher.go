@@ -95,8 +95,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	case actors.Hold:
 		d.matcher.Hold(m)
 	case actors.Release:
-		d.returned(m)
-		d.matcher.Release(m)
+		d.release(m)
 	case actors.Forget:
 		delete(d.jobs, m.Job)
 		delete(d.opening, m.Job)
@@ -121,6 +120,20 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		return
 	}
 	d.placeSoon()
+}
+
+// release frees the credit of an attempt that has ended. A slot may repeat its Release, which then frees nothing.
+func (d *dispatcher) release(r actors.Release) {
+	d.returned(r)
+	if d.loans == nil || r.Returned {
+		d.matcher.Release(r)
+		return
+	}
+	before := d.matcher.InFlight(r.Holder.Worker)
+	d.matcher.Release(r)
+	if d.matcher.InFlight(r.Holder.Worker) < before {
+		d.loans.returnOne(r.Holder.Worker)
+	}
 }
 
 // placeSoon places when the news that waits already has been heard: a job's slots then mostly go out together. Processes that

@@ -334,14 +334,21 @@ func (l *loans) withdraw(id uint64) {
 	l.orphans.add(worker)
 }
 
-// stays notes a worker of this door, and gives back what others have lent of it while it was theirs.
-func (l *loans) stays(w dispatch.Worker) {
-	key := string(w.Key)
-	l.near[key] = w
-	if b := l.borrowed[key]; b != nil {
+// returnAll gives back every loan of a worker that the local gateway has reported on. The report changes the worker's entry
+// in the matcher, which then no longer matches the loans. If the worker is still at the lender, it is lent again.
+func (l *loans) returnAll(worker []byte) {
+	if b := l.borrowed[string(worker)]; b != nil {
 		l.send(b.at, &clusterv1.GiveBack{Loans: b.loans})
-		delete(l.borrowed, key)
-		l.d.host.afar.lent(w.Key, "")
+		l.forget(string(worker))
+	}
+}
+
+// returnOne gives back a loan after an attempt has ended without a result. The worker may have left its lender, and the
+// slot would otherwise use up its attempts on it within milliseconds.
+func (l *loans) returnOne(worker []byte) {
+	if b := l.borrowed[string(worker)]; b != nil {
+		l.send(b.at, &clusterv1.GiveBack{Loans: b.loans[:1]})
+		l.keep(string(worker), b.loans[1:])
 	}
 }
 
@@ -450,16 +457,20 @@ func (l *loans) receive(ctx actor.Context) bool {
 func (l *loans) see(message any) {
 	switch m := message.(type) {
 	case *workerReady:
-		l.stays(m.worker)
+		l.returnAll(m.worker.Key)
+		l.near[string(m.worker.Key)] = m.worker
 	case *workerCredits:
+		l.returnAll(m.key)
 		if w, ok := l.near[string(m.key)]; ok && m.n == 0 && w.Credits > 0 {
 			l.leaves(m.key)
 		}
 	case *workerDrain:
+		l.returnAll(m.key)
 		if m.on {
 			l.leaves(m.key)
 		}
 	case *workerGone:
+		l.returnAll(m.key)
 		delete(l.near, string(m.key))
 		l.leaves(m.key)
 	}

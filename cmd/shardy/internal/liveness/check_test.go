@@ -122,14 +122,18 @@ func (s *simulation) awaitRest(limit time.Duration) {
 	s.t.Errorf("not at rest after %v:\n%s", limit, strings.Join(problems, "\n"))
 }
 
-// checkHistory replays the log, and checks that every verdict is right and that no fault has failed a pipeline directly.
+// manyAttempts is more than the faults of one run can cost a slot, unless it is dispatched to an absent worker in a loop.
+const manyAttempts = 20
+
+// checkHistory replays the log. It also checks that every verdict is right, that no slot was dispatched in a loop, and that
+// no fault has failed a pipeline directly.
 func (s *simulation) checkHistory() {
 	report, err := audit.Replay(s.t.Context(), s.log.Load(), audit.Options{SkipEvidence: true, Unfenced: s.topology == plainCluster})
 	if err != nil || report.Divergences > 0 {
 		s.t.Errorf("replay: %v, divergences %+v", err, report.Found)
 	}
 	inputs := map[string][32]byte{}
-	for _, r := range s.records(events.Filter{Types: []string{"JobSubmitted", "TaskVerified", "PipelineFailed"}}) {
+	for _, r := range s.records(events.Filter{Types: []string{"JobSubmitted", "AssignmentDispatched", "TaskVerified", "PipelineFailed"}}) {
 		fact, err := events.Decode(r)
 		if err != nil {
 			s.t.Fatal(err)
@@ -137,6 +141,10 @@ func (s *simulation) checkHistory() {
 		switch f := fact.(type) {
 		case *eventv1.JobSubmitted:
 			inputs[r.Stream] = [32]byte(f.Spec.Input.Sha256)
+		case *eventv1.AssignmentDispatched:
+			if f.Attempt == manyAttempts {
+				s.t.Errorf("%s was dispatched %d times", r.Stream, f.Attempt)
+			}
 		case *eventv1.TaskVerified:
 			in, _ := s.blobs.get(inputs[r.Stream])
 			if want := sha256.Sum256(reversed(in)); !bytes.Equal(f.Output.GetSha256(), want[:]) {
