@@ -124,6 +124,22 @@ func TestRules(t *testing.T) {
 	}
 }
 
+func TestOneWorkerInTwoSlotsIsExplainedOnlyByALateDispatch(t *testing.T) {
+	onTime := []line{clustered(), taken("anna"), submitted(), given(slot0, 1), taken("bert")}
+	late := []line{clustered(), taken("anna"), submitted(), taken("bert"), given(slot0, 1)}
+	end := []line{counted(0, "w"), counted(1, "w"), counted(2, "v"), verified(0, 1, 2)}
+	for _, c := range []struct {
+		begin []line
+		want  []string
+	}{{onTime, []string{"paid_once at 8"}}, {late, nil}} {
+		checker := New()
+		checker.Unfenced = true
+		if got := read(t, checker, slices.Concat(c.begin, end)); !slices.Equal(got, c.want) {
+			t.Errorf("breaks %q, want %q", got, c.want)
+		}
+	}
+}
+
 func TestCounts(t *testing.T) {
 	c := New()
 	c.Unfenced = true

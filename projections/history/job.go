@@ -3,6 +3,7 @@ package history
 import (
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -10,6 +11,7 @@ import (
 // job is one that has not ended for good.
 type job struct {
 	dead    bool
+	raced   bool     // a former owner of its shard has dispatched one of its slots, unknown to the new owner
 	results []result // of this round
 }
 
@@ -110,6 +112,14 @@ func (c *Checker) count(j *job, r *events.Record) {
 	j.results = append(j.results, result{f.Slot, string(f.Worker)})
 }
 
+// lateDispatch notes that a former owner of the shard has dispatched a slot. On a log that cannot refuse this, the new owner
+// may give another slot of the job to the same worker. The vote counts that worker once, and the ledger pays it once.
+func (c *Checker) lateDispatch(slot string) {
+	if id, _, err := actors.ParseSlotID(slot); err == nil && c.jobs[id] != nil {
+		c.jobs[id].raced = true
+	}
+}
+
 // pay looks at whom a verdict pays.
 func (c *Checker) pay(j *job, r *events.Record) {
 	fact, err := events.Decode(*r)
@@ -127,7 +137,7 @@ func (c *Checker) pay(j *job, r *events.Record) {
 			switch {
 			case p.slot == slot:
 				c.wrong(PaidOnce, "slot %d is paid twice", slot)
-			case p.worker == now.worker && now.worker != "":
+			case p.worker == now.worker && now.worker != "" && !(c.Unfenced && j.raced):
 				c.wrong(PaidOnce, "worker %x is paid for slots %d and %d", now.worker, p.slot, slot)
 			}
 		}

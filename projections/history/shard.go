@@ -55,6 +55,9 @@ func (c *Checker) owned(room, id string, r *events.Record) {
 	shard := shardOf(room, id)
 	if taken := c.shards.taken[shard]; epoch < taken {
 		c.counts.LateWrites++
+		if r.Type == "AssignmentDispatched" {
+			c.lateDispatch(id)
+		}
 		if c.shards.fenced && !c.Unfenced {
 			c.wrong(OneOwner, "written under epoch %d of shard %d, which %q has taken since under epoch %d", epoch, shard, c.shards.nodes[shard], taken)
 		}
