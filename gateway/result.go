@@ -151,8 +151,7 @@ func (a *arrival) Run() {
 			return
 		}
 		if !a.pause(attempt) {
-			d.log.Error("result lost: the store is away", "job", a.task.Job, "slot", a.task.Slot, "error", err)
-			a.give()
+			a.postpone(err)
 			return
 		}
 	}
@@ -284,14 +283,34 @@ func (a *arrival) settled(err error) {
 	case errors.Is(err, assignment.ErrDuplicate):
 		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE
 	case temporary(err):
-		d.log.Error("result lost: the log is away", "job", a.task.Job, "slot", a.task.Slot, "error", err)
-		a.give()
+		a.postpone(err)
 		return
 	default:
 		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_STALE
 		d.count.stale.Add(1)
 	}
 	a.leave().decline(m)
+}
+
+// postpone gives up on a result that cannot be stored now. The worker keeps a result until it is answered, and sends it again
+// only in a new session. The task therefore counts as in flight again, and the worker is asked to reconnect.
+func (a *arrival) postpone(cause error) {
+	d := a.session.door
+	d.log.Error("result cannot be stored; its worker will send it again", "job", a.task.Job, "slot", a.task.Slot, "error", cause)
+	s, t := a.leave(), &task{Task: a.task.Task, acked: true}
+	s.mu.Lock()
+	ended := s.ended
+	if !ended {
+		s.hold(t)
+	}
+	s.mu.Unlock()
+	if ended {
+		d.await(s.key, d.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, t)
+		return
+	}
+	d.enter(func() {
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the result cannot be stored now"))
+	})
 }
 
 // refuse adds the receipt of a rejected result.

@@ -459,6 +459,7 @@ func (l *loans) see(message any) {
 	case *workerReady:
 		l.returnAll(m.worker.Key)
 		l.near[string(m.worker.Key)] = m.worker
+		l.orphans.adopt(m.worker.Key)
 	case *workerCredits:
 		l.returnAll(m.key)
 		if w, ok := l.near[string(m.key)]; ok && m.n == 0 && w.Credits > 0 {

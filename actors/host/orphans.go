@@ -8,8 +8,9 @@ import (
 )
 
 // orphans accounts for tasks that local workers may still hold, although this dispatcher will never be told of their end:
-// the task's shard has moved, or the loan that covered it has ended. Each orphan takes one credit until the gateway reports
-// that the worker holds fewer tasks than the matcher counts. Only the dispatcher's actor uses this type.
+// the task's shard has moved, the loan that covered it has ended, or the worker has brought it from another member. Each
+// orphan takes one credit until the gateway reports that the worker holds fewer tasks than the matcher counts. Only the
+// dispatcher's actor uses this type.
 type orphans struct {
 	matcher *dispatch.Matcher
 	held    func(worker []byte) uint32 // nil: unknown
@@ -30,6 +31,16 @@ func (o *orphans) add(worker []byte) {
 	name := fmt.Sprint(foreign, "orphan", foreign, o.next)
 	o.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: worker}})
 	o.names[string(worker)] = append(o.names[string(worker)], name)
+}
+
+// adopt accounts for the tasks that a worker has brought from another member.
+func (o *orphans) adopt(worker []byte) {
+	if o.held == nil {
+		return
+	}
+	for range int(o.held(worker)) - int(o.matcher.InFlight(worker)) {
+		o.add(worker)
+	}
 }
 
 // release frees the credits of the orphans that have ended.

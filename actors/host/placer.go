@@ -267,7 +267,7 @@ func (h *Host) within(open Open, shards []*shard) Open {
 // their ends.
 func (p *placer) remind() {
 	h := p.host
-	open, err := h.cfg.Cluster.Open(h.ctx, 0)
+	open, err := h.cfg.Cluster.Open(h.ctx, events.Position(h.head.Load()))
 	if err != nil {
 		return // the next view, or the end of the process
 	}

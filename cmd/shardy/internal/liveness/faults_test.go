@@ -22,8 +22,11 @@ func (s *simulation) faults() []fault {
 	return all
 }
 
-// duration is the length of a fault: from a few milliseconds to longer than most timeouts.
+// duration is the length of a fault: from a few milliseconds to longer than every timeout.
 func duration(random *rand.Rand) time.Duration {
+	if random.IntN(25) == 0 {
+		return between(random, 30*time.Second, time.Minute)
+	}
 	return between(random, 0, pick(random, []time.Duration{50 * time.Millisecond, 2 * time.Second, 6 * time.Second, 20 * time.Second}))
 }
 

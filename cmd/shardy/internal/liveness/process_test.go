@@ -25,11 +25,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Both are smaller than in the product: few shards keep a run short, and a small mailbox is often full.
-const (
-	shards  = 16 // a divisor of host.DefaultShards, which the audit assumes
-	mailbox = 8
-)
+// mailbox is smaller than in the product, so that mailboxes are often full.
+const mailbox = 8
 
 // node is a machine on which an orchestrator runs, one process after another.
 type node struct {
@@ -175,7 +172,7 @@ func (p *process) build(head events.Position) (err error) {
 	blobs := blobClient{&s.blobs, p.client}
 	cfg := host.Config{
 		Log: p.log, Rooms: rooms.Of, Courier: p, Blobs: blobs, Referee: referee{&s.blobs}, Node: p.node.name, Logger: p.logger,
-		Policy: func() *eventv1.Policy { return s.policy }, RingerKey: []byte("the key of ringers"), Shards: shards, EntityMailbox: mailbox,
+		Policy: func() *eventv1.Policy { return s.policy }, RingerKey: []byte("the key of ringers"), EntityMailbox: mailbox,
 	}
 	if s.topology == remote || s.topology == fencedCluster {
 		cfg.Fence = p.client
@@ -205,7 +202,7 @@ func (p *process) cluster(head events.Position) *host.Cluster {
 		Changed: func(now cluster.State, me cluster.Run) {
 			p.sim.listMu.Lock()
 			defer p.sim.listMu.Unlock()
-			p.host.Place(member.Change{Before: p.list, Now: now, Me: me, Peers: p.member.Peers()}.View(shards))
+			p.host.Place(member.Change{Before: p.list, Now: now, Me: me, Peers: p.member.Peers()}.View(host.DefaultShards))
 			p.list = now
 		},
 	}})
