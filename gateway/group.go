@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
 // clientIP is the peer's address: the connection's, or, behind trusted proxies, the last one in X-Forwarded-For that
@@ -43,14 +45,19 @@ func (d *Door) trusted(ip netip.Addr) bool {
 	return false
 }
 
-// identityGroup names who a worker may be one and the same with: its owner if that is proven, else its network
-// (/24, /48) unless that is loopback or private. Empty: the worker is its own group. It is a keyed hash, so that the
-// log holds no addresses.
+// identityGroup returns a worker's identity group: its proven owner, if any, and its network. The owner never replaces
+// the network, because owner keys are free. Both are keyed hashes, so that the log holds no addresses.
 func identityGroup(groupKey, owner []byte, ip netip.Addr) string {
-	switch {
-	case len(owner) > 0:
-		return groupHash(groupKey, "owner", owner)
-	case !ip.IsValid() || ip.IsLoopback() || ip.IsPrivate() || ip.IsLinkLocalUnicast():
+	ownerHash := ""
+	if len(owner) > 0 {
+		ownerHash = groupHash(groupKey, "owner", owner)
+	}
+	return quorum.JoinGroup(ownerHash, networkHash(groupKey, ip))
+}
+
+// networkHash names the /24 or /48 of an address. It is empty for loopback and private addresses, which are not grouped.
+func networkHash(groupKey []byte, ip netip.Addr) string {
+	if !ip.IsValid() || ip.IsLoopback() || ip.IsPrivate() || ip.IsLinkLocalUnicast() {
 		return ""
 	}
 	bits := 48

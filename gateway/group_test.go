@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
 func TestIdentityGroups(t *testing.T) {
@@ -35,8 +37,22 @@ func TestIdentityGroups(t *testing.T) {
 			t.Errorf("%s and %s: same group %v", c.a, c.b, got)
 		}
 	}
-	if group(owner, "203.0.113.1") != group(owner, "127.0.0.1") {
-		t.Error("an owner's workers are in two groups")
+	other := bytes.Repeat([]byte{2}, 32)
+	for name, c := range map[string]struct {
+		a, b string
+		same bool
+	}{
+		"one owner, a public and a local address": {group(owner, "203.0.113.1"), group(owner, "127.0.0.1"), true},
+		"one owner, two networks":                 {group(owner, "203.0.113.1"), group(owner, "198.51.100.1"), true},
+		"two owners, one network":                 {group(owner, "203.0.113.1"), group(other, "203.0.113.2"), true},
+		"an owner and none, one network":          {group(owner, "203.0.113.1"), group(nil, "203.0.113.2"), true},
+		"a recorded group of the owner alone":     {group(owner, "203.0.113.1"), groupHash(key, "owner", owner), true},
+		"two owners, two networks":                {group(owner, "203.0.113.1"), group(other, "198.51.100.1"), false},
+		"two owners, one private network":         {group(owner, "10.0.0.1"), group(other, "10.0.0.1"), false},
+	} {
+		if got := quorum.SameGroup(&quorum.Result{Group: c.a}, &quorum.Result{Group: c.b}); got != c.same {
+			t.Errorf("%s: same group %v, want %v", name, got, c.same)
+		}
 	}
 	if identityGroup([]byte("another key 0000"), nil, netip.MustParseAddr("203.0.113.1")) == group(nil, "203.0.113.1") {
 		t.Error("the hash does not depend on the key")

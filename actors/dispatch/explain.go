@@ -158,7 +158,7 @@ func (m *Matcher) why(j *job) string {
 		{t.shared, "not able to take shared data"},
 		{t.draining, "draining"},
 		{t.paused, "taking no work (0 credits)"},
-		{t.barred, "already had a slot of this job, or share the identity of one that had"},
+		{t.barred, "already had a slot of this job, or share an owner or an address prefix with one that had"},
 		{t.lost, "lost a slot of this job before"},
 		{t.busy, "busy (0 credits free)"},
 		{t.idle, "idle: next in turn"},

@@ -145,8 +145,8 @@ func (r *round) next() *clan {
 	return r.pools[r.at].idle[r.i-1]
 }
 
-// walk goes round the idle clans of the queue's pools, from where it stopped last. It passes over no more clans than
-// the job bars.
+// walk goes round the idle clans of the queue's pools, from where it stopped last. It passes over only the clans whose
+// idle members are all barred.
 func (m *Matcher) walk(q *queue, b *bars, soft bool) (list [maxCandidates]*worker, n int) {
 	if q.idle == 0 {
 		return list, 0
@@ -176,7 +176,7 @@ func (c *clan) offer(b *bars, soft bool) *worker {
 	for range c.idle {
 		w := c.idle[c.cursor%uint64(len(c.idle))]
 		c.cursor++
-		if !b.barKey(w.key, soft) {
+		if !b.bar(w, soft) {
 			return w
 		}
 	}
@@ -184,14 +184,14 @@ func (c *clan) offer(b *bars, soft bool) *worker {
 }
 
 // someone reports whether some willing worker of the pools, busy or not, is not barred; soft says whether those that
-// lost a slot of the job count as barred. It looks at no more clans than are barred, and one.
+// lost a slot of the job count as barred. It stops at the first worker that is not barred.
 func someone(pools []*pool, b *bars, soft bool) bool {
 	for _, p := range pools {
 		for _, c := range p.all {
 			if b.barGroup(c.group) {
 				continue
 			}
-			if slices.ContainsFunc(c.members, func(w *worker) bool { return !b.barKey(w.key, soft) }) {
+			if slices.ContainsFunc(c.members, func(w *worker) bool { return !b.bar(w, soft) }) {
 				return true
 			}
 		}

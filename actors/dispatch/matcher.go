@@ -1,5 +1,5 @@
-// Package dispatch matches waiting slots with idle workers. It promises that no job gives two slots to one worker or to
-// one identity group, that no worker holds more than it has credits for, and that a slot which some idle worker may take
+// Package dispatch matches waiting slots with idle workers. It promises that no job gives two slots to one worker, one
+// owner or one network, that no worker holds more than it has credits for, and that a slot which some idle worker may take
 // does not wait; the same calls in the same order give the same placements, and each placement carries what an auditor
 // needs to draw it again.
 //
@@ -20,8 +20,8 @@
 //
 // A connected worker that is not draining, has free credits, and has the job's tier, memory and chunk size, and takes
 // shared data if the job has some. Barred for
-// good are the workers and identity groups that hold a slot of the job, returned one (Seek.Used) or must not get one
-// (Seek.Barred). A worker that lost
+// good are the workers that hold a slot of the job, returned one (Seek.Used) or must not get one (Seek.Barred), and all
+// workers that share an owner or a network with them. A worker that lost
 // a slot of the job (Seek.Excluded) is barred as long as another worker, busy or not, could take it, and is taken again
 // when there is none: two workers finish their jobs after one of them dropped its socket.
 //

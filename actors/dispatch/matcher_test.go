@@ -87,6 +87,48 @@ func TestReplicasGoToDifferentIdentityGroups(t *testing.T) {
 	expect(t, m, "j/1>w4")
 }
 
+func TestReplicasDifferInOwnerAndNetwork(t *testing.T) {
+	for name, begin := range map[string]func(*actors.Seek, actors.Holder){
+		"a later wave": func(s *actors.Seek, h actors.Holder) { s.Used = []actors.Holder{h} },
+		"a ringer":     func(s *actors.Seek, h actors.Holder) { s.Barred = []actors.Holder{h} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := dispatch.New(dispatch.Config{})
+			ready := func(name, group string) {
+				w := worker(name)
+				w.Group = group
+				m.Ready(w)
+			}
+			first := actors.Holder{Worker: []byte("first"), Group: "ada+north"}
+			s := seek("j", 1)
+			begin(&s, first)
+			m.Seek(s)
+			for _, group := range []string{"bob+north", "north", "ada+south", "ada"} {
+				ready(group, group)
+			}
+			expect(t, m, "")
+			if m.Anyone(s.Spec, []actors.Holder{first}) {
+				t.Error("a worker with the same owner or network would be lent")
+			}
+			ready("other", "bob+south")
+			expect(t, m, "j/1>other")
+		})
+	}
+}
+
+func TestOwnerKeysAddNoCandidates(t *testing.T) {
+	m := dispatch.New(dispatch.Config{})
+	for i := range 10 {
+		w := worker(fmt.Sprint("w", i))
+		w.Group = fmt.Sprint("owner", i, "+north")
+		m.Ready(w)
+	}
+	m.Seek(seek("j", 0, 1))
+	if placed := m.Match(7, 0, 10); len(placed) != 1 || len(placed[0].Dispatch.Candidates) != 1 {
+		t.Fatalf("placed %v, want one slot drawn from one candidate", placed)
+	}
+}
+
 func TestReturnedReplicaStillBarsItsWorker(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Ready(worker("w1"))
@@ -415,7 +457,7 @@ func TestExplain(t *testing.T) {
 	m.Ready(off)
 	m.Match(0, 3_500_000, 9)
 	explain(t, m,
-		"waiting for 1 of 2 workers: 3 connected workers are of tier 2 or better: 1 draining, 1 already had a slot of this job, or share the identity of one that had, 1 busy (0 credits free)",
+		"waiting for 1 of 2 workers: 3 connected workers are of tier 2 or better: 1 draining, 1 already had a slot of this job, or share an owner or an address prefix with one that had, 1 busy (0 credits free)",
 		"slot 0 is in the hands of worker 7731.. since 2.5 s")
 	m.Forget("j")
 	m.Release(actors.Release{Job: "j", Holder: holder(0, "w1")})
@@ -458,7 +500,7 @@ func TestPatienceBeginsWhenNobodyIsLeft(t *testing.T) {
 	m := stuck(t)
 	abandons(t, m, 100*second, "[]")
 	abandons(t, m, 129*second, "[]")
-	explain(t, m, "waiting for 2 of 4 workers: 2 connected workers are of tier 2 or better: 2 already had a slot of this job, or share the identity of one that had",
+	explain(t, m, "waiting for 2 of 4 workers: 2 connected workers are of tier 2 or better: 2 already had a slot of this job, or share an owner or an address prefix with one that had",
 		"nobody who is connected may have it: the referee is asked in 1 s")
 	abandons(t, m, 130*second, "[{j 2} {j 3}]")
 	m.Abandon(dispatch.Slot{Job: "j", Number: 2})

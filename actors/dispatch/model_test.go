@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -133,7 +134,9 @@ func (w *modelWorker) fit(spec *eventv1.JobSpec) bool {
 
 func (j *modelJob) barred(w *modelWorker) bool {
 	same := func(h actors.Holder) bool {
-		return bytes.Equal(h.Worker, w.Key) || h.Group != "" && h.Group == w.Group
+		return bytes.Equal(h.Worker, w.Key) || h.Group != "" && slices.ContainsFunc(strings.Split(h.Group, "+"), func(part string) bool {
+			return slices.Contains(strings.Split(w.Group, "+"), part)
+		})
 	}
 	for _, h := range j.held {
 		if same(h.Holder) {
@@ -239,7 +242,7 @@ type system struct {
 
 var (
 	keys   = []string{"w1", "w2", "w3", "w4"}
-	groups = []string{"", "", "", "", "north", "south"}
+	groups = []string{"", "", "", "", "north", "south", "ada", "ada+north", "ada+south", "bob+north", "bob+south"}
 	ids    = []string{"j1", "j2", "j3", "j4", "j5"}
 	sizes  = []uint64{0, 0, 1000, 1024, 1025}
 )

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/quorum"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -104,7 +105,7 @@ func (j *job) before(o *job) bool {
 
 // bars are the workers and identity groups that may not take a job's slots.
 type bars struct {
-	groups []string // identity groups, not empty, sorted
+	groups []string // owners and networks (the parts of identity groups), sorted
 	keys   []string // sorted
 	soft   []string // keys, sorted: only while another worker could take the job
 	only   string   // key of the worker that alone may; empty: there is none
@@ -114,8 +115,8 @@ func (j *job) bars() bars {
 	var b bars
 	add := func(p party) {
 		b.keys = append(b.keys, p.key)
-		if p.group != "" {
-			b.groups = append(b.groups, p.group)
+		for part := range quorum.GroupParts(p.group) {
+			b.groups = append(b.groups, part)
 		}
 	}
 	for i := range j.slots {

@@ -112,7 +112,7 @@ func (m *Matcher) stocked(j *job, sl *slot, q *queue, b *bars) (list [maxCandida
 		}
 		for i := range min(len(c.idle), kinsmen) {
 			w := c.idle[(c.cursor+uint64(i))%uint64(len(c.idle))]
-			if 2*w.inflight >= w.credits || b.barKey(w.key, true) {
+			if 2*w.inflight >= w.credits || b.bar(w, true) {
 				continue
 			}
 			if has, _ := m.stock.has(w.key, j.terms.data); has {

@@ -3,12 +3,14 @@ package dispatch
 import (
 	"cmp"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
 // Worker is what the gateway says of an admitted, connected worker.
 type Worker struct {
 	Key         []byte
-	Group       string // identity group; empty: the worker is its own
+	Group       string // identity group (see quorum.JoinGroup); empty: the worker is its own
 	Tier        uint32 // proven, from 1
 	MemoryBytes uint64 // proven; counts as rounded down to a power of two
 	ChunkBytes  uint64 // largest input offered to it; counts as rounded down to a power of two
@@ -72,9 +74,10 @@ type pool struct {
 	queues []*queue
 }
 
-// clan is the willing workers of one identity group in a pool.
+// clan is the willing workers of a pool that share a network or, if they have none, an owner. A clan offers one
+// candidate per draw, so more owner keys in one network do not raise its chance of being drawn.
 type clan struct {
-	group   string // empty: one worker alone
+	group   string // the primary part of its members' identity groups; empty: one worker alone
 	id      party
 	pool    *pool
 	members []*worker
@@ -189,13 +192,13 @@ func (m *Matcher) enlist(w *worker) {
 		m.pools[w.cap] = p
 		m.open(p)
 	}
-	id := party{group: w.group}
-	if w.group == "" {
+	id := party{group: quorum.PrimaryPart(w.group)}
+	if id.group == "" {
 		id.key = w.key
 	}
 	c := p.clans[id]
 	if c == nil {
-		c = &clan{group: w.group, id: id, pool: p, allAt: len(p.all), idleAt: -1}
+		c = &clan{group: id.group, id: id, pool: p, allAt: len(p.all), idleAt: -1}
 		p.clans[id] = c
 		p.all = append(p.all, c)
 	}
@@ -314,7 +317,18 @@ func (b *bars) bar(w *worker, soft bool) bool {
 	return b.barGroup(w.group) || b.barKey(w.key, soft)
 }
 
-func (b *bars) barGroup(group string) bool { return group != "" && slices.Contains(b.groups, group) }
+// barGroup reports whether the owner or the network of an identity group is barred.
+func (b *bars) barGroup(group string) bool {
+	if len(b.groups) == 0 {
+		return false
+	}
+	for part := range quorum.GroupParts(group) {
+		if slices.Contains(b.groups, part) {
+			return true
+		}
+	}
+	return false
+}
 
 func (b *bars) barKey(key string, soft bool) bool {
 	return slices.Contains(b.keys, key) || soft && slices.Contains(b.soft, key) || b.only != "" && b.only != key

@@ -18,7 +18,7 @@ import (
 type Result struct {
 	Slot, Attempt uint32
 	Worker        []byte // ed25519 public key
-	Group         string // identity group; empty: the worker stands for itself
+	Group         string // identity group (see JoinGroup); empty: the worker stands for itself
 	Status        eventv1.ResultStatus
 	Fuel          uint64
 	Output        *eventv1.BlobRef
@@ -107,7 +107,7 @@ type Vote struct {
 	Fuel     uint64
 	Output   *eventv1.BlobRef
 	Slots    []uint32 // ascending
-	Groups   uint32   // distinct identity groups: what counts
+	Groups   uint32   // results that share neither an owner nor a network; this is the number that counts
 }
 
 // well reports whether the vote is for a result that the job can have.
@@ -192,7 +192,7 @@ func count(results []Result) []Vote {
 				v.Output = r.Output // of the lowest slot, whichever came first
 			}
 		}
-		if firstOfGroup(results[:i], r) {
+		if counts(results, i) {
 			v.Groups++
 		}
 	}
@@ -218,20 +218,24 @@ func find(votes *[]Vote, r *Result, room int) *Vote {
 	return &(*votes)[len(*votes)-1]
 }
 
-// firstOfGroup reports whether nobody of the result's identity group has voted for the same before.
-func firstOfGroup(before []Result, r *Result) bool {
-	for i := range before {
-		if before[i].Checksum == r.Checksum && SameGroup(&before[i], r) {
+// counts reports whether results[i] adds a voice to its vote. It does not if a worker with the same owner or network
+// returned the same result for a lower slot. Slots, not arrival, decide this, so the count is the same in every order.
+func counts(results []Result, i int) bool {
+	r := &results[i]
+	for k := range results {
+		other := &results[k]
+		earlier := other.Slot < r.Slot || other.Slot == r.Slot && k < i
+		if earlier && other.Checksum == r.Checksum && SameGroup(other, r) {
 			return false
 		}
 	}
 	return true
 }
 
-// SameGroup reports whether two results come from one identity.
+// SameGroup reports whether two results come from one worker, one owner or one network.
 func SameGroup(a, b *Result) bool {
 	if a.Group == "" && b.Group == "" {
 		return bytes.Equal(a.Worker, b.Worker)
 	}
-	return a.Group == b.Group
+	return groupsOverlap(a.Group, b.Group)
 }

@@ -45,6 +45,26 @@ func ballot(text string) []quorum.Result {
 	return results
 }
 
+func TestSharedOwnerOrNetworkIsOneVoice(t *testing.T) {
+	for text, want := range map[string]uint32{
+		"a:ada+north a:bob+north":             1,
+		"a:ada+north a:ada+south":             1,
+		"a:ada a:ada+south":                   1,
+		"a:north a:bob+north":                 1,
+		"a:ada+north a:bob+south":             2,
+		"a:ada+north a:":                      2,
+		"a:ada+north a:bob+south a:ada+south": 2,
+	} {
+		results := ballot(text)
+		for range 2 {
+			if got := quorum.Decide(results, 0, quorum.Rule{Margin: 2, MaxReplicas: 5}).Lead; got != want {
+				t.Errorf("%s: %d voices, want %d", text, got, want)
+			}
+			slices.Reverse(results)
+		}
+	}
+}
+
 func TestDecide(t *testing.T) {
 	for _, c := range []struct {
 		name         string

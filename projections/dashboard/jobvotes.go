@@ -86,7 +86,7 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 
 func newVoice(a *readmodel.Attempt, s badge, staff, hidden bool) voice {
 	v := voice{
-		Key: fmt.Sprintf("%d", a.Slot), Slot: a.Slot, Worker: shortKey(a.Worker), Full: hex.EncodeToString(a.Worker), Group: plain(clip(a.Group, 40)),
+		Key: fmt.Sprintf("%d", a.Slot), Slot: a.Slot, Worker: shortKey(a.Worker), Full: hex.EncodeToString(a.Worker), Group: plain(clip(a.Group, 48)),
 		Checksum: shortKey(a.Checksum), Took: "–", Fuel: thousands(a.Fuel), Size: "hidden until decided", Status: endText(a.Status, a.Misfit),
 		Attested: a.Attested, Standing: s,
 	}

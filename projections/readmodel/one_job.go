@@ -170,7 +170,7 @@ func (v *jobView) finish() *Job {
 		}
 	}
 	votes := map[string]*Vote{}
-	parties := map[string]map[string]bool{}
+	results := map[string][]quorum.Result{}
 	for _, t := range v.tries {
 		i, ok := index[t.Slot]
 		if !ok {
@@ -181,7 +181,7 @@ func (v *jobView) finish() *Job {
 		t.Contradicted = slices.Contains(j.Verdict.GetContradicted(), t.Slot) && t.Outcome == OutcomeReturned
 		a.Attempts = append(a.Attempts, t.Attempt)
 		if t.Outcome == OutcomeReturned && t.recorded && a.Round == j.Round {
-			v.vote(votes, parties, &t.Attempt)
+			v.vote(votes, results, &t.Attempt)
 		}
 	}
 	for i := range j.Assignments {
@@ -199,19 +199,14 @@ func (v *jobView) finish() *Job {
 	return j
 }
 
-func (v *jobView) vote(votes map[string]*Vote, parties map[string]map[string]bool, a *Attempt) {
+func (v *jobView) vote(votes map[string]*Vote, results map[string][]quorum.Result, a *Attempt) {
 	key := string(a.Checksum)
 	if votes[key] == nil {
 		votes[key] = &Vote{Checksum: a.Checksum, Status: a.Status, Misfit: a.Misfit, Decided: v.job.Verdict != nil && bytes.Equal(a.Checksum, v.job.Verdict.GetChecksum())}
-		parties[key] = map[string]bool{}
 	}
-	party := a.Group
-	if party == "" {
-		party = "\x00" + string(a.Worker)
-	}
-	parties[key][party] = true
+	results[key] = append(results[key], quorum.Result{Slot: a.Slot, Worker: a.Worker, Group: a.Group})
 	votes[key].Slots = append(votes[key].Slots, a.Slot)
-	votes[key].Groups = uint32(len(parties[key]))
+	votes[key].Groups = quorum.Decide(results[key], 0, quorum.Rule{}).Votes[0].Groups
 }
 
 // state names where a slot stands.
