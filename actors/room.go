@@ -131,4 +131,5 @@ const (
 	ShardRoom      = "shard"
 	ClusterRoom    = "cluster"
 	AllowanceRoom  = "allowance"
+	ContentRoom    = "content"
 )

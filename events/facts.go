@@ -37,6 +37,8 @@ var facts = []Fact{
 	&eventv1.MemberJoined{}, &eventv1.MemberDoubted{}, &eventv1.MemberConfirmed{}, &eventv1.MemberLost{}, &eventv1.MemberLeft{},
 
 	&eventv1.DrawsOpened{}, &eventv1.AllowanceNoted{},
+
+	&eventv1.ContentClaimed{},
 }
 
 var factTypes = func() map[string]protoreflect.MessageType {

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/cluster"
+	"github.com/shardy-network/orchestrator/actors/internal/content"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
@@ -22,7 +23,7 @@ import (
 func All() []actors.Kind {
 	return []actors.Kind{
 		&job.Room, &assignment.Room, &worker.Room, &pipeline.Room, &module.Room, &policy.Room, &shard.Room, &cluster.Room,
-		&allowance.Room,
+		&allowance.Room, &content.Room,
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"connectrpc.com/connect"
 	"golang.org/x/time/rate"
+
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 )
 
 // caller is whoever sent a request.
@@ -19,6 +21,7 @@ type caller struct {
 	name    string
 	role    Role
 	tenants []string      // of a client
+	owner   string        // of a client: the owner of what it uploads; see ownership.Owner
 	limit   *rate.Limiter // nil: none
 	streams *counter
 }
@@ -57,7 +60,7 @@ type guard struct {
 func newGuard(cfg Config) *guard {
 	g := &guard{}
 	newCaller := func(name string, role Role, tenants []string) *caller {
-		c := &caller{name: name, role: role, tenants: tenants, streams: newCounter(cfg.MaxStreamsToken)}
+		c := &caller{name: name, role: role, tenants: tenants, owner: ownership.Owner(tenants), streams: newCounter(cfg.MaxStreamsToken)}
 		if cfg.RequestRate > 0 && len(cfg.Tokens) > 0 {
 			c.limit = rate.NewLimiter(rate.Limit(cfg.RequestRate), cfg.RequestBurst)
 		}

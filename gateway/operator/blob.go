@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -19,10 +20,13 @@ import (
 // partBytes is the size of one message of a download.
 const partBytes = 256 << 10
 
-// checkContent refuses a name whose content is not in the store, or has another size.
-func (a *API) checkContent(ctx context.Context, field string, ref *eventv1.BlobRef, limit uint64) error {
+// checkContent refuses a name whose content is not the tenant's, is not in the store, or has another size.
+func (a *API) checkContent(ctx context.Context, tenant, field string, ref *eventv1.BlobRef, limit uint64) error {
 	if err := checkRef(field, ref, limit); err != nil {
 		return err
+	}
+	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil {
+		return fmt.Errorf("%s: %w", field, err)
 	}
 	content, size, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
 	if errors.Is(err, blobs.ErrNotFound) {
@@ -61,13 +65,25 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 	if err != nil {
 		return nil, err
 	}
+	if c := callerOf(ctx); c.role == Client {
+		if err := a.owners.Claim(ctx, c.owner, [32]byte(ref.Sha256)); err != nil {
+			return nil, err
+		}
+	}
 	return &operatorv1.PutBlobResponse{Ref: ref}, nil
 }
 
-// findBlob spares a client that sends something once more the sending.
+// findBlob tells a caller that it need not upload some content again. A client learns only about its own uploads: the
+// request names no tenant, and these are what it may use for each of its tenants.
 func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobResponse, error) {
 	if len(name) != 32 {
 		return nil, refuse("sha256", "has 32 bytes")
+	}
+	if c := callerOf(ctx); c.role == Client {
+		claimed, err := a.owners.Claimed(ctx, c.owner, [32]byte(name))
+		if !claimed {
+			return nil, cmp.Or(err, errBlob)
+		}
 	}
 	content, size, err := a.deps.Blobs.Open(ctx, [32]byte(name))
 	if errors.Is(err, blobs.ErrNotFound) {

@@ -87,8 +87,8 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	if err := c.checkWork(alone, now.policy); err != nil {
 		return nil, err
 	}
-	if !a.modules.admitted(e.spec.Module) {
-		return nil, errModule
+	if err := a.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
+		return nil, err
 	}
 	if err := a.prepareEditedInput(ctx, e.spec, edit, now.policy.GetMaxInputBytes(), dry); err != nil {
 		return nil, err
@@ -153,7 +153,7 @@ func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edi
 		}
 		sum := sha256.Sum256(payload)
 		spec.Input = &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(payload))}
-		return a.checkKey(ctx, spec.GetProof())
+		return a.checkKey(ctx, spec.Tenant, spec.GetProof())
 	}
 	if len(payload) > 0 {
 		spec.Input = nil

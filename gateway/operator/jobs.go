@@ -118,8 +118,8 @@ func (a *API) prepareJob(ctx context.Context, c *caller, now standing, job *oper
 	if err := c.checkWork(spec, now.policy); err != nil {
 		return nil, err
 	}
-	if !a.modules.admitted(spec.Module) {
-		return nil, errModule
+	if err := a.checkModule(ctx, tenant, spec.Module); err != nil {
+		return nil, err
 	}
 	policy, err := now.resolve(spec.Kind, job.Overrides)
 	if err != nil {
@@ -145,26 +145,29 @@ func (a *API) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload [
 		if err != nil {
 			return err
 		}
+		if callerOf(ctx).role == Client { // the next job of the batch may name it before this one is in the log
+			a.owners.Remember(spec.Tenant, [32]byte(ref.Sha256))
+		}
 		if a.deps.Expect != nil {
 			a.deps.Expect([32]byte(ref.Sha256), payload)
 		}
-	} else if err := a.checkContent(ctx, "input", spec.Input, limit); err != nil {
+	} else if err := a.checkContent(ctx, spec.Tenant, "input", spec.Input, limit); err != nil {
 		return err
 	}
-	if err := a.checkShared(ctx, spec.GetShared()); err != nil {
+	if err := a.checkShared(ctx, spec.Tenant, spec.GetShared()); err != nil {
 		return err
 	}
-	return a.checkKey(ctx, spec.GetProof())
+	return a.checkKey(ctx, spec.Tenant, spec.GetProof())
 }
 
 // checkShared refuses shared data that is not there, or that no job may have.
-func (a *API) checkShared(ctx context.Context, shared []*eventv1.BlobRef) error {
+func (a *API) checkShared(ctx context.Context, tenant string, shared []*eventv1.BlobRef) error {
 	if len(shared) > job.MaxShared {
 		return refuse("shared", "at most 64 blobs")
 	}
 	left := job.MaxSharedBytes
 	for _, b := range shared {
-		if err := a.checkContent(ctx, "shared", b, left); err != nil {
+		if err := a.checkContent(ctx, tenant, "shared", b, left); err != nil {
 			return err
 		}
 		if b.Size == 0 {

@@ -96,6 +96,9 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 		return nil, err
 	}
 	a.modules.add(known.Name)
+	if err := a.claimModule(ctx, known.Name); err != nil {
+		return nil, err
+	}
 	return &operatorv1.AdmitModuleResponse{Module: known}, nil
 }
 
@@ -225,13 +228,13 @@ var moduleReasons = []struct {
 	{kernel.ErrRefused, "kernel"},
 }
 
-// ListModules lists the admitted modules.
+// ListModules lists the admitted modules. A client sees those that its tenants have admitted or run.
 func (a *API) ListModules(ctx context.Context, req *operatorv1.ListModulesRequest) (*operatorv1.ListModulesResponse, error) {
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "modules")
 	if err != nil {
 		return nil, err
 	}
-	rows, next, err := a.deps.Catalogue.Modules(ctx, page)
+	rows, next, err := a.visibleModules(ctx, page)
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,8 @@
 // orchestrators.
 //
 // It promises that nothing is answered before it is durable, that every refusal is typed (a Connect code and an
-// ErrorInfo with a reason), that a client sees its own tenants' work alone, that the content of a result stays hidden
+// ErrorInfo with a reason), that a client sees its own tenants' work alone and names only their content (owners.go),
+// that the content of a result stays hidden
 // until its job is decided (package secrecy says what that is), and that visitors, who read the ledger without a token,
 // take neither places nor time from those who have one beyond their own limits (visitors.go). Limits: it decides nothing
 // and keeps nothing (states are read from the log, lists come from the Catalogue, the ledger is behind a port); watches
@@ -22,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -37,6 +39,7 @@ type API struct {
 	modules  *moduleIndex
 	policies *policyCache
 	tenants  tenantBook
+	owners   *ownership.Registry
 	keys     goodKeys
 	trials   chan struct{} // one token per module admission at work
 	audits   audits
@@ -105,6 +108,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		scans: make(turns, maxScans), checks: make(turns, maxChecks), proofs: make(turns, maxProofs),
 		hub: newHub(cfg.WatchQueue), modules: newModuleIndex(), policies: &policyCache{},
 	}
+	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
 	a.ctx, a.end = context.WithCancelCause(context.Background())
 	a.stop = sync.OnceFunc(deps.Orchestrator.Observe(a.observe)) // before loading: no fact falls between
 	if err := a.load(ctx); err != nil {

@@ -91,13 +91,13 @@ func (a *API) prepareStage(ctx context.Context, c *caller, now standing, tenant 
 	if err := c.checkWork(work, now.policy); err != nil {
 		return err
 	}
-	if !a.modules.admitted(work.Module) {
-		return errModule
-	}
-	if err := a.checkKey(ctx, work.Proof); err != nil {
+	if err := a.checkModule(ctx, tenant, work.Module); err != nil {
 		return err
 	}
-	if err := a.checkShared(ctx, work.Shared); err != nil {
+	if err := a.checkKey(ctx, tenant, work.Proof); err != nil {
+		return err
+	}
+	if err := a.checkShared(ctx, tenant, work.Shared); err != nil {
 		return err
 	}
 	policy, err := now.resolve(work.Kind, wishes(stage.Policy))
@@ -123,7 +123,7 @@ func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, c
 		if spec.Manifest != nil {
 			return refuse("chunks", "give the chunks or the manifest, not both")
 		}
-		if err := a.checkChunks(ctx, chunks, limit); err != nil {
+		if err := a.checkChunks(ctx, spec.Tenant, chunks, limit); err != nil {
 			return err
 		}
 		data, err := proto.Marshal(&eventv1.ChunkManifest{Chunks: chunks})
@@ -134,7 +134,7 @@ func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, c
 		spec.Chunks = uint32(len(chunks))
 		return err
 	}
-	if err := a.checkContent(ctx, "manifest", spec.Manifest, maxManifestBytes); err != nil {
+	if err := a.checkContent(ctx, spec.Tenant, "manifest", spec.Manifest, maxManifestBytes); err != nil {
 		return err
 	}
 	manifest, err := a.readManifest(ctx, spec.Manifest)
@@ -144,7 +144,7 @@ func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, c
 	if len(manifest.Chunks) == 0 || spec.Chunks != uint32(len(manifest.Chunks)) {
 		return refuse("chunks", "not as many as the manifest has")
 	}
-	return a.checkChunks(ctx, manifest.Chunks, limit)
+	return a.checkChunks(ctx, spec.Tenant, manifest.Chunks, limit)
 }
 
 func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.ChunkManifest, error) {
@@ -168,7 +168,7 @@ func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.
 }
 
 // checkChunks looks each distinct chunk up once.
-func (a *API) checkChunks(ctx context.Context, chunks []*eventv1.BlobRef, limit uint64) error {
+func (a *API) checkChunks(ctx context.Context, tenant string, chunks []*eventv1.BlobRef, limit uint64) error {
 	if len(chunks) > MaxChunks {
 		return refuse("chunks", "at most 100,000")
 	}
@@ -178,7 +178,7 @@ func (a *API) checkChunks(ctx context.Context, chunks []*eventv1.BlobRef, limit 
 		if size, ok := seen[string(ref.GetSha256())]; ok && size == ref.GetSize() {
 			continue
 		}
-		if err := a.checkContent(ctx, field, ref, limit); err != nil {
+		if err := a.checkContent(ctx, tenant, field, ref, limit); err != nil {
 			return err
 		}
 		seen[string(ref.Sha256)] = ref.Size

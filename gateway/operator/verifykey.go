@@ -46,7 +46,7 @@ func (k *goodKeys) add(sum [32]byte, size uint64) {
 
 // checkKey refuses a proof whose verification key is not in the store or no key: its results would be unverifiable,
 // whoever computed them. checkProof was there before, so that whoever has a key needs one.
-func (a *API) checkKey(ctx context.Context, p *eventv1.ProofSpec) error {
+func (a *API) checkKey(ctx context.Context, tenant string, p *eventv1.ProofSpec) error {
 	ref := p.GetVerificationKey()
 	if ref == nil {
 		return nil
@@ -55,10 +55,13 @@ func (a *API) checkKey(ctx context.Context, p *eventv1.ProofSpec) error {
 	if err := checkRef(field, ref, MaxKeyBytes); err != nil {
 		return err
 	}
+	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil { // the cache of good keys is shared by all tenants
+		return fmt.Errorf("%s: %w", field, err)
+	}
 	if a.keys.has([32]byte(ref.Sha256), ref.Size) {
 		return nil
 	}
-	if err := a.checkContent(ctx, field, ref, MaxKeyBytes); err != nil {
+	if err := a.checkContent(ctx, tenant, field, ref, MaxKeyBytes); err != nil {
 		return err
 	}
 	content, _, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))

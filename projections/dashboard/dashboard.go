@@ -46,6 +46,9 @@ type Deps struct {
 	Join string
 	// ModuleNames are the names of modules that everybody knows, by the SHA-256 of their original bytes. Optional.
 	ModuleNames map[[32]byte]string
+	// TenantModules returns a test of whether a module, given by its name, belongs to a viewer with these tenants.
+	// Optional: without it every viewer sees all admitted modules.
+	TenantModules func(ctx context.Context, tenants []string) (func(name []byte) bool, error)
 	// Diagnostics lists what only the process knows: shards, mailboxes, counters, configuration. Secrets are already
 	// redacted. Build, memory and goroutines are added here. Optional.
 	Diagnostics func(ctx context.Context) ([]Section, error)

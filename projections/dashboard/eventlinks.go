@@ -356,6 +356,8 @@ func asker(c *eventv1.Command) string {
 		return by(k.CancelPipeline.GetBy(), "cancelled it")
 	case *eventv1.Command_AdmitModule, *eventv1.Command_RefuseModule:
 		return "module admission found it"
+	case *eventv1.Command_ClaimContent:
+		return "a client uploaded it"
 	case *eventv1.Command_ChangePolicy:
 		return by(k.ChangePolicy.GetBy(), "changed it")
 	case *eventv1.Command_TakeShard:

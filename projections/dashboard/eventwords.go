@@ -275,6 +275,8 @@ func tellDeployment(f events.Fact) saying {
 		return saying{say("module %s admitted as %s: %s, %s of memory", shortHex(f.Original), shortHex(f.Name), phrase.Of(f.Class), sizeOf(f.MemoryBytes))}
 	case *eventv1.ModuleRefused:
 		return saying{say("module %s refused: %s%s", shortHex(f.Original), f.Code, after(": ", f.Detail))}
+	case *eventv1.ContentClaimed:
+		return saying{say("uploaded for %s", f.Owner)}
 	case *eventv1.PolicyChanged:
 		return saying{say("policy changed by %s%s", f.By, after(": ", f.Reason))}
 	case *eventv1.ShardTaken:

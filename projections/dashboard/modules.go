@@ -74,13 +74,25 @@ func (d *Dashboard) nameModule(ctx context.Context, f *filterForm, module []byte
 	}
 }
 
+// visibleModules returns a page of the modules that the viewer may see.
+func (d *Dashboard) visibleModules(ctx context.Context, v Viewer, page readmodel.Page) ([]readmodel.Module, string, error) {
+	if v.Staff() || d.deps.TenantModules == nil {
+		return d.deps.Model.Modules(ctx, page)
+	}
+	owns, err := d.deps.TenantModules(ctx, v.Tenants)
+	if err != nil {
+		return nil, "", err
+	}
+	return readmodel.FilterPage(ctx, page, d.deps.Model.Modules, func(m readmodel.Module) bool { return owns(m.Admitted.GetName()) })
+}
+
 type modulesView struct {
 	Modules table
 	Pager   pager
 }
 
 func (d *Dashboard) modules(ctx context.Context, q *ask) (any, error) {
-	rows, next, err := d.deps.Model.Modules(ctx, readmodel.Page{After: q.Query.Get("after")})
+	rows, next, err := d.visibleModules(ctx, q.Viewer, readmodel.Page{After: q.Query.Get("after")})
 	if err != nil {
 		return nil, err
 	}

@@ -147,7 +147,7 @@ func (s *search) workers(ctx context.Context) error {
 
 // modules finds admitted modules by their name, their hash or that of their original bytes, among the newest.
 func (s *search) modules(ctx context.Context) error {
-	rows, _, err := s.d.deps.Model.Modules(ctx, readmodel.Page{Limit: readmodel.MaxPage})
+	rows, _, err := s.d.visibleModules(ctx, s.q.Viewer, readmodel.Page{Limit: readmodel.MaxPage})
 	n := 0
 	for _, m := range rows {
 		if m.Admitted == nil || n == foundPerKind {

@@ -57,7 +57,7 @@ func (d *Dashboard) submitForm(ctx context.Context, q *ask) (any, error) {
 			v.Value[name] = clip(plain(s), 128)
 		}
 	}
-	rows, _, err := d.deps.Model.Modules(ctx, readmodel.Page{Limit: offered})
+	rows, _, err := d.visibleModules(ctx, q.Viewer, readmodel.Page{Limit: offered})
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,8 @@ func (c *Checker) owned(room, id string, r *events.Record) {
 			c.take(id, r)
 		}
 		return
-	case actors.JobRoom, actors.AssignmentRoom, actors.WorkerRoom, actors.PipelineRoom, actors.ModuleRoom, actors.PolicyRoom:
+	case actors.JobRoom, actors.AssignmentRoom, actors.WorkerRoom, actors.PipelineRoom, actors.ModuleRoom, actors.PolicyRoom,
+		actors.ContentRoom:
 	default:
 		c.shards.fenced = c.shards.fenced || r.Type == "MemberJoined"
 		return

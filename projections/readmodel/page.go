@@ -177,3 +177,24 @@ func distinct[T comparable](values []T) []T {
 	}
 	return out
 }
+
+// FilterPage returns a page of those rows of a list that keep accepts. It reads on until the page is full or the list
+// ends, so a page is empty only at the end.
+func FilterPage[R any](ctx context.Context, p Page, list func(context.Context, Page) ([]R, string, error), keep func(R) bool) (kept []R, next string, err error) {
+	for {
+		rows, next, err := list(ctx, p)
+		if err != nil {
+			return nil, "", err
+		}
+		p.After, p.Limit = next, len(rows)
+		for _, r := range rows {
+			if keep(r) {
+				kept = append(kept, r)
+				p.Limit--
+			}
+		}
+		if next == "" || p.Limit == 0 {
+			return kept, next, nil
+		}
+	}
+}

@@ -29,8 +29,9 @@ func (o *Orchestrator) buildScreens(context.Context) (err error) {
 			credits, held, ok := o.door.Live(key)
 			return dashboard.LiveWorker{Credits: credits, InFlight: int(held), Node: o.cfg.Node}, ok
 		},
-		Address:     func(r *http.Request) string { return o.door.AddressOf(r).String() },
-		ModuleNames: exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
+		Address:       func(r *http.Request) string { return o.door.AddressOf(r).String() },
+		TenantModules: o.api.TenantModules,
+		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
 	}
 	if !o.cfg.NoBrowsers {
 		deps.Join = browser.Path

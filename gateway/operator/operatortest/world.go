@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/gateway/operator"
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -168,7 +169,7 @@ func (w *World) Return(t actors.Task, status eventv1.ResultStatus, output *event
 	}}, nil)
 }
 
-// Module admits the echo module and returns its name.
+// Module admits the echo module for every tenant, as an operator would, and returns its name.
 func (w *World) Module(t testing.TB) []byte {
 	t.Helper()
 	rewritten, err := wasm.Rewrite(EchoModule, wasm.Options{})
@@ -185,6 +186,12 @@ func (w *World) Module(t testing.TB) []byte {
 		t.Fatal(err)
 	}
 	if _, err := w.Blobs.Put(t.Context(), rewritten); err != nil {
+		t.Fatal(err)
+	}
+	_, err = w.Host.Do(t.Context(), actors.Address{Room: actors.ContentRoom, ID: hex.EncodeToString(name[:])}, &eventv1.Command{
+		Kind: &eventv1.Command_ClaimContent{ClaimContent: &eventv1.ClaimContent{Owner: ownership.Everyone}},
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	return name[:]

@@ -69,6 +69,7 @@ type Command struct {
 	//	*Command_LeaveCluster
 	//	*Command_OpenDraws
 	//	*Command_NoteAllowance
+	//	*Command_ClaimContent
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -496,6 +497,15 @@ func (x *Command) GetNoteAllowance() *NoteAllowance {
 	return nil
 }
 
+func (x *Command) GetClaimContent() *ClaimContent {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ClaimContent); ok {
+			return x.ClaimContent
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -668,6 +678,10 @@ type Command_NoteAllowance struct {
 	NoteAllowance *NoteAllowance `protobuf:"bytes,97,opt,name=note_allowance,json=noteAllowance,proto3,oneof"`
 }
 
+type Command_ClaimContent struct {
+	ClaimContent *ClaimContent `protobuf:"bytes,110,opt,name=claim_content,json=claimContent,proto3,oneof"`
+}
+
 func (*Command_SubmitJob) isCommand_Kind() {}
 
 func (*Command_RecordReplica) isCommand_Kind() {}
@@ -751,6 +765,8 @@ func (*Command_LeaveCluster) isCommand_Kind() {}
 func (*Command_OpenDraws) isCommand_Kind() {}
 
 func (*Command_NoteAllowance) isCommand_Kind() {}
+
+func (*Command_ClaimContent) isCommand_Kind() {}
 
 // Envelope is the metadata of every record.
 //
@@ -860,7 +876,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xcb\x16\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\x91\x17\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -921,7 +937,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\rleave_cluster\x18_ \x01(\v2\x1d.shardy.event.v1.LeaveClusterH\x00R\fleaveCluster\x12;\n" +
 	"\n" +
 	"open_draws\x18` \x01(\v2\x1a.shardy.event.v1.OpenDrawsH\x00R\topenDraws\x12G\n" +
-	"\x0enote_allowance\x18a \x01(\v2\x1e.shardy.event.v1.NoteAllowanceH\x00R\rnoteAllowanceB\x06\n" +
+	"\x0enote_allowance\x18a \x01(\v2\x1e.shardy.event.v1.NoteAllowanceH\x00R\rnoteAllowance\x12D\n" +
+	"\rclaim_content\x18n \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContentB\x06\n" +
 	"\x04kind\"\xe4\x01\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
@@ -991,6 +1008,7 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*LeaveCluster)(nil),     // 41: shardy.event.v1.LeaveCluster
 	(*OpenDraws)(nil),        // 42: shardy.event.v1.OpenDraws
 	(*NoteAllowance)(nil),    // 43: shardy.event.v1.NoteAllowance
+	(*ClaimContent)(nil),     // 44: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1035,12 +1053,13 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	41, // 39: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
 	42, // 40: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
 	43, // 41: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	0,  // 42: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	44, // 42: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 43: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1051,6 +1070,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_allowance_proto_init()
 	file_shardy_event_v1_assignment_proto_init()
 	file_shardy_event_v1_cluster_proto_init()
+	file_shardy_event_v1_content_proto_init()
 	file_shardy_event_v1_deployment_proto_init()
 	file_shardy_event_v1_job_proto_init()
 	file_shardy_event_v1_pipeline_proto_init()
@@ -1098,6 +1118,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_LeaveCluster)(nil),
 		(*Command_OpenDraws)(nil),
 		(*Command_NoteAllowance)(nil),
+		(*Command_ClaimContent)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

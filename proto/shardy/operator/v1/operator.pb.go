@@ -2441,7 +2441,7 @@ func (x *DownloadOutputResponse) GetAt() uint64 {
 type PutBlobRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"` // in place of data: answers if that content is there, and with BLOB_UNKNOWN if not
+	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"` // in place of data: answers if that content is there (for a client: if it uploaded it), and with BLOB_UNKNOWN if not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

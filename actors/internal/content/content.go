@@ -1,0 +1,49 @@
+// Package content records who uploaded a piece of content. There is one entity per SHA-256, and one fact per owner.
+package content
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// ErrNoOwner refuses a claim that names no owner.
+var ErrNoOwner = errors.New("a claim of content needs an owner")
+
+// State is the owners of the content, in the order of their claims.
+type State struct{ Owners []string }
+
+// Room is the entity type. Its commands have no reply.
+var Room = actors.Room[State]{
+	Name:     actors.ContentRoom,
+	Zero:     func(string) State { return State{} },
+	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:   Evolve,
+}
+
+// Decide records a claim, unless the owner has one already.
+func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	c := cmd.GetClaimContent()
+	switch {
+	case c == nil:
+		return actors.Decision{}, fmt.Errorf("content: %w: %T", actors.ErrUnknownCommand, cmd.GetKind())
+	case c.Owner == "":
+		return actors.Decision{}, ErrNoOwner
+	case slices.Contains(s.Owners, c.Owner):
+		return actors.Decision{}, nil
+	}
+	return actors.Decision{Facts: []events.Fact{&eventv1.ContentClaimed{Owner: c.Owner}}}, nil
+}
+
+// Evolve adds the owner of a claim to the state.
+func Evolve(s State, fact events.Fact) (State, error) {
+	f, ok := fact.(*eventv1.ContentClaimed)
+	if !ok {
+		return s, fmt.Errorf("content: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))
+	}
+	return State{Owners: append(slices.Clip(s.Owners), f.Owner)}, nil
+}

@@ -1,0 +1,143 @@
+// Package ownership decides which content a tenant may name by its hash.
+//
+// The log is the only record, so the answer survives a restart and is the same on every member of a cluster. An owner
+// has content for one of two reasons:
+//
+//   - It uploaded the bytes. That is a ContentClaimed fact in the content's own stream, and costs one read to find.
+//   - One of its jobs or pipelines named or produced the content. Nothing extra is written for this, so it is free for
+//     inline input and also covers logs that hold no claims. Finding it takes an index of the log, which is built in
+//     memory when it is first needed.
+package ownership
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Everyone is the owner of modules that every tenant may use. It is not a valid tenant name.
+const Everyone = "*"
+
+// Owner returns the owner of what a token with these tenants uploads. For one tenant it is the tenant. An upload does
+// not say which of several tenants it is for, so it belongs to none of them alone until a job names it.
+func Owner(tenants []string) string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(tenants))), ",")
+}
+
+// Log is the part of the event log that a Registry reads.
+type Log interface {
+	Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error]
+	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
+	Head(ctx context.Context) (events.Position, error)
+}
+
+// Host runs commands. Do MUST return only after the command's facts are durable.
+type Host interface {
+	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
+}
+
+// ChunksFunc returns the chunks that a manifest lists.
+type ChunksFunc func(ctx context.Context, manifest *eventv1.BlobRef) ([]*eventv1.BlobRef, error)
+
+// Registry records and looks up owners. It is safe for concurrent use. Ownership is never revoked, so only positive
+// answers are cached.
+type Registry struct {
+	log    Log
+	host   Host
+	recent cache[holding, struct{}]
+	index  *index
+}
+
+// holding is the statement that an owner has some content.
+type holding struct {
+	owner string
+	sum   [32]byte
+}
+
+// New returns a registry. It reads nothing until it is asked.
+func New(log Log, host Host, chunks ChunksFunc) *Registry {
+	return &Registry{log: log, host: host, index: newIndex(log, chunks)}
+}
+
+func address(sum [32]byte) actors.Address {
+	return actors.Address{Room: actors.ContentRoom, ID: hex.EncodeToString(sum[:])}
+}
+
+// Claim durably records that the owner has sent the content's bytes.
+func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte) error {
+	_, err := r.host.Do(ctx, address(sum), &eventv1.Command{Kind: &eventv1.Command_ClaimContent{
+		ClaimContent: &eventv1.ClaimContent{Owner: owner},
+	}})
+	// During a rolling upgrade the shard may be on a member that does not know claims. The claim then holds in this
+	// process only, until a job names the content.
+	if err != nil && !errors.Is(err, host.ErrUnknownRoom) {
+		return err
+	}
+	r.Remember(owner, sum)
+	return nil
+}
+
+// Remember notes, in this process and for a while, that the owner has the content.
+func (r *Registry) Remember(owner string, sum [32]byte) {
+	r.recent.put(holding{owner, sum}, struct{}{})
+}
+
+// Claimed reports whether the log holds the owner's claim of the content.
+func (r *Registry) Claimed(ctx context.Context, owner string, sum [32]byte) (bool, error) {
+	return r.claimedByAny(ctx, sum, []string{owner})
+}
+
+func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []string) (bool, error) {
+	for record, err := range r.log.Read(ctx, address(sum).Stream(), events.Span{}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		if err != nil {
+			return false, err
+		}
+		fact, err := events.Decode(record)
+		if err != nil {
+			return false, err
+		}
+		if claim, ok := fact.(*eventv1.ContentClaimed); ok && slices.Contains(owners, claim.Owner) {
+			r.Remember(claim.Owner, sum)
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// Owns reports whether one of the owners has the content, by everything that was in the log when it was called.
+func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bool, error) {
+	for _, owner := range owners {
+		if _, ok := r.recent.get(holding{owner, sum}); ok {
+			return true, nil
+		}
+	}
+	if r.index.has(sum, owners) {
+		return true, nil
+	}
+	if claimed, err := r.claimedByAny(ctx, sum, owners); claimed || err != nil {
+		return claimed, err
+	}
+	if err := r.index.catchUp(ctx); err != nil {
+		return false, err
+	}
+	return r.index.has(sum, owners), nil
+}
+
+// OwnedBy returns a test for checking many hashes: it answers like Owns, from memory.
+func (r *Registry) OwnedBy(ctx context.Context, owners ...string) (func(sum [32]byte) bool, error) {
+	if err := r.index.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	return func(sum [32]byte) bool { return r.index.has(sum, owners) }, nil
+}
