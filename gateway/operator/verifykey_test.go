@@ -24,11 +24,7 @@ func TestUnusableVerificationKeysAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	put := func(data []byte) *eventv1.BlobRef {
-		ref, err := w.Blobs.Put(t.Context(), data)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return &eventv1.BlobRef{Sha256: ref.Sum[:], Size: ref.Size}
+		return upload(t, alice, string(data))
 	}
 	key := put(good)
 	for _, c := range []struct {

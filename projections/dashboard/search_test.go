@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
@@ -76,6 +77,29 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 	if events.CheckEntityID(id) != nil {
 		t.Error("the scene has no real id")
 	}
+}
+
+func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
+	own, foreign := bytes.Repeat([]byte{0xa7}, 32), bytes.Repeat([]byte{0xb9}, 32)
+	s := newScene(t, func(d *Deps) {
+		d.Actions = &fakeActions{}
+		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "ann": {Name: "ann", Role: RoleOperator, Tenants: []string{"acme"}}}
+		d.TenantModules = func(_ context.Context, tenants []string) (func([]byte) bool, error) {
+			return func(name []byte) bool { return tenants[0] == "acme" && bytes.Equal(name, own) }, nil
+		}
+	})
+	for _, name := range [][]byte{own, foreign} {
+		original := sha256.Sum256(name)
+		s.plant.must(actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(original[:])}, admitted(original, name))
+	}
+	s.settle()
+	s.login("op")
+	s.page("/modules", hex.EncodeToString(own), hex.EncodeToString(foreign))
+	s.login("ann")
+	for _, path := range []string{"/modules", "/submit"} {
+		hides(t, s.page(path, hex.EncodeToString(own)), hex.EncodeToString(foreign))
+	}
+	s.page("/search?q=b9b9b9", "Nothing here begins with")
 }
 
 // TestModulesHaveNames: where the log says that a module was made from bytes that have a name, pages show it; others keep their hash.
