@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/crew"
@@ -48,20 +50,22 @@ type Door struct {
 	closed bool       // guarded by entry
 	once   sync.Once  // of Close
 
-	table      table
-	absences   absences
-	arrears    arrears
-	inputs     *inputCache
-	guard      *guard
-	budget     *budget
-	acks       *acks
-	turns      *turns
-	verifies   chan struct{} // signature checks of handshakes at a time
-	draining   atomic.Bool
-	suspended  atomic.Pointer[wire.Error] // why sessions are refused for now; nil: they are not
-	stationary stationary
-	count      counters
-	stop       func() // of Observe
+	table    table
+	absences absences
+	arrears  arrears
+	inputs   *inputCache
+	guard    *guard
+	budget   *budget
+	acks     *acks
+	turns    *turns
+	verifies chan struct{} // signature checks of handshakes at a time
+	draining atomic.Bool
+	count    counters
+	stop     func() // of Observe
+
+	suspended    atomic.Pointer[wire.Error] // why sessions are refused for now; nil: they are not
+	stationary   stationary
+	proxyWarning rate.Sometimes
 }
 
 // New returns an open door. Close ends it.
@@ -86,7 +90,8 @@ func New(cfg Config, deps Deps) (*Door, error) {
 		}
 	}
 	d := &Door{
-		cfg: cfg, deps: deps, log: deps.Log,
+		proxyWarning: rate.Sometimes{Interval: proxyWarningInterval},
+		cfg:          cfg, deps: deps, log: deps.Log,
 		publicKey: cfg.Key.Public().(ed25519.PublicKey),
 		inputs:    newInputCache(cfg.InputCache),
 		guard:     newGuard(cfg),
@@ -125,6 +130,7 @@ func (d *Door) enter(f func()) bool {
 
 // ServeHTTP upgrades a worker's request. What can be refused cheaply is refused before the upgrade.
 func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	d.warnOfProxy(r)
 	ip := d.clientIP(r)
 	refusal := d.refusal()
 	if refusal == nil {

@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"log/slog"
 	"net/http/httptest"
 	"net/netip"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -87,6 +89,32 @@ func TestForwardedForIsBelievedFromTrustedProxiesAlone(t *testing.T) {
 	}
 	if r.RemoteAddr = "@"; d.AddressOf(r).IsValid() {
 		t.Error("a peer without an address has one")
+	}
+}
+
+func TestUnusedForwardingHeadersAreReportedOnce(t *testing.T) {
+	for _, c := range []struct{ remote, header, want string }{
+		{"127.0.0.1:1", "X-Forwarded-For", "--trusted-proxy"},
+		{"127.0.0.1:1", "Forwarded", "--trusted-proxy"},
+		{"127.0.0.1:1", "X-Real-IP", "--trusted-proxy"},
+		{"127.0.0.1:1", "Accept", ""},
+		{"10.0.0.1:1", "X-Forwarded-For", ""},
+		{"10.0.0.1:1", "X-Real-IP", "sends no X-Forwarded-For"},
+	} {
+		var log strings.Builder
+		d := &Door{
+			cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}},
+			log: slog.New(slog.NewTextHandler(&log, nil)),
+		}
+		d.proxyWarning.Interval = proxyWarningInterval
+		r := httptest.NewRequest("GET", "/", nil)
+		r.RemoteAddr = c.remote
+		r.Header.Set(c.header, "203.0.113.7")
+		d.warnOfProxy(r)
+		d.warnOfProxy(r)
+		if got := log.String(); strings.Count(got, "\n") != min(len(c.want), 1) || !strings.Contains(got, c.want) {
+			t.Errorf("%s from %s: logged %q, want %q", c.header, c.remote, got, c.want)
+		}
 	}
 }
 
