@@ -6,16 +6,27 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 )
 
+// redactAttr hides the secrets of URLs in a log attribute.
+func redactAttr(_ []string, a slog.Attr) slog.Attr {
+	text := a.Value.String()
+	if hidden := redact.Text(text); hidden != text {
+		return slog.String(a.Key, hidden)
+	}
+	return a
+}
+
 // plainAttr keeps what strangers wrote from the terminal that log lines go to. The handler quotes values, but where it
-// colours it lets escape sequences through, written out (\x1b) or not, and messages it prints as they are.
+// colours it lets escape sequences through, written out (\x1b) or not, and messages it prints as they are. It also
+// hides the secrets of URLs.
 func plainAttr(groups []string, a slog.Attr) slog.Attr {
 	if len(groups) == 0 && (a.Key == slog.TimeKey || a.Key == slog.LevelKey) {
 		return a
 	}
 	text := a.Value.String()
-	plain := strings.ReplaceAll(text, `\x1b`, `\u001b`)
+	plain := strings.ReplaceAll(redact.Text(text), `\x1b`, `\u001b`)
 	quoted := strconv.Quote(plain) // as the handler does
 	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") || cli.OneLine(quoted) != quoted {
 		plain = cli.OneLine(plain)

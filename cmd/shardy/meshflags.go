@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/mesh/chain"
@@ -62,6 +64,12 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 	if !f.on {
 		return nil, nil
+	}
+	for _, at := range f.bootstrap { // the errors of the parsers would quote parts of a password
+		if u, err := url.Parse(at); strings.Contains(at, "@") && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+			return nil, cli.Usage(fmt.Errorf("--mesh-bootstrap %q: want a multiaddr, or http://host:port with reserved characters escaped",
+				redact.Passwords(strings.Join(f.bootstrap, ","))))
+		}
 	}
 	c := &orchestrator.MeshConfig{
 		Listen: f.listen, Announce: f.announce, Bootstrap: f.bootstrap, MDNS: f.mdns, Private: f.private, FreshLog: f.freshLog,

@@ -4,9 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/url"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -15,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -169,7 +168,11 @@ func readConfig(name string) (map[string]written.Field, error) {
 // shown is a flag's value as a file would have it, without secrets.
 func shown(f *pflag.Flag) any {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return append([]string{}, list.GetSlice()...)
+		texts := []string{}
+		for _, text := range list.GetSlice() {
+			texts = append(texts, redact.Text(text))
+		}
+		return texts
 	}
 	text := f.Value.String()
 	switch f.Value.Type() {
@@ -179,34 +182,9 @@ func shown(f *pflag.Flag) any {
 		return text == "true"
 	}
 	if strings.HasSuffix(f.Name, "-url") || f.Name == "log" || f.Name == "traces-endpoint" {
-		return redacted(text)
+		return redact.URL(text)
 	}
 	return text
-}
-
-// secretWords mark the parameters of a bucket's address that are not shown.
-var secretWords = []string{"secret", "password", "token", "key", "sig", "cred"}
-
-// redacted hides the password and the secret parameters of an address.
-func redacted(address string) string {
-	if !strings.Contains(address, "://") {
-		return address
-	}
-	u, err := url.Parse(address)
-	if err != nil {
-		return "xxxxx"
-	}
-	if q, err := url.ParseQuery(u.RawQuery); err != nil {
-		u.RawQuery = "xxxxx"
-	} else if len(q) > 0 {
-		for name := range q {
-			if slices.ContainsFunc(secretWords, func(w string) bool { return strings.Contains(strings.ToLower(name), w) }) {
-				q[name] = []string{"xxxxx"}
-			}
-		}
-		u.RawQuery = q.Encode()
-	}
-	return u.Redacted()
 }
 
 // printSettings writes them as a table, or with --json as one document.

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
@@ -182,7 +183,7 @@ func TestSecretsOfAddressesAreHidden(t *testing.T) {
 		"s3://b?a=%zzhunter2":    "s3://b?xxxxx",
 		"s3://b:hunter2:%zz":     "xxxxx",
 	} {
-		if got := redacted(address); got != want {
+		if got := redact.URL(address); got != want {
 			t.Errorf("%s: %s, want %s", address, got, want)
 		}
 	}

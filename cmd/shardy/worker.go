@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -96,9 +97,12 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if len(f.servers) == 0 {
 		return cli.Usage(errors.New("--server: want an address"))
 	}
-	for i, server := range f.servers {
-		if f.servers[i], err = cli.CleanAddress(strings.TrimSpace(server)); err != nil {
-			return err
+	if f.servers, err = cli.CleanAddresses(strings.Join(f.servers, ",")); err != nil {
+		return err
+	}
+	for _, server := range f.servers {
+		if u, err := url.Parse(server); err == nil && u.User != nil {
+			return cli.Usage(fmt.Errorf("--server %s: a worker cannot log in with a user name or password: remove them from the URL", redact.URL(server)))
 		}
 	}
 	if err := f.checkCard(); err != nil {

@@ -53,14 +53,14 @@ func localPath(at string) (path string, local bool, err error) {
 		return at, true, nil
 	}
 	u, err := url.Parse(at)
-	if err != nil {
-		return "", false, fmt.Errorf("%w: %w", ErrConfig, err)
+	if err != nil { // the error would quote the URL, which may hold a password
+		return "", false, fmt.Errorf("%w: the address is not a valid URL: escape reserved characters", ErrConfig)
 	}
 	if u.Scheme != "file" {
 		return "", false, nil
 	}
 	if u.Host != "" && u.Host != "." || u.RawQuery != "" || u.Path == "" {
-		return "", false, fmt.Errorf("%w: %q: want file:///path", ErrConfig, at)
+		return "", false, fmt.Errorf("%w: %q: want file:///path", ErrConfig, u.Redacted())
 	}
 	return filepath.FromSlash(u.Path), true, nil
 }

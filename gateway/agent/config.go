@@ -101,8 +101,11 @@ func (c Config) Validate() error {
 }
 
 func (c Config) withDefaults() (Config, error) {
-	for _, server := range append([]string{c.Server}, c.Servers...) {
+	for i, server := range append([]string{c.Server}, c.Servers...) {
 		u, err := url.Parse(server)
+		if strings.Contains(server, "@") && (err != nil || u.Host == "" || u.User != nil) { // it may hold a password: do not quote it
+			return c, fmt.Errorf("%w: server %d: want an http or https URL without a user name or password", ErrConfig, i+1)
+		}
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 			return c, fmt.Errorf("%w: server %q is no http or https URL", ErrConfig, server)
 		}

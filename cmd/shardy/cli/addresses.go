@@ -15,6 +15,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -27,6 +28,9 @@ func CleanAddresses(text string) ([]string, error) {
 	var all []string
 	for part := range strings.SplitSeq(text, ",") {
 		at, err := CleanAddress(strings.TrimSpace(part))
+		if hidden := redact.Passwords(text); err != nil && hidden != text { // a comma may have cut a password in two
+			return nil, usage("address %q: want http://host:port, with reserved characters escaped", hidden)
+		}
 		if err != nil {
 			return nil, err
 		}

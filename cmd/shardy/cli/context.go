@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -101,7 +102,7 @@ func (a *app) contextList() *cobra.Command {
 			rows := []savedContext{}
 			for _, name := range slices.Sorted(maps.Keys(b.Contexts)) {
 				s := b.Contexts[name]
-				rows = append(rows, savedContext{name, s.Address, s.Token != "", name == b.Selected})
+				rows = append(rows, savedContext{name, redact.Passwords(s.Address), s.Token != "", name == b.Selected})
 			}
 			if a.json {
 				return a.printJSON(map[string]any{"contexts": rows})
@@ -139,7 +140,7 @@ func (a *app) contextShow() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.Token.Value = masked(r.Token.Value)
+			r.Address.Value, r.Token.Value = redact.Passwords(r.Address.Value), masked(r.Token.Value)
 			if a.json {
 				return a.printJSON(r)
 			}

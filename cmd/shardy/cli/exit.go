@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -85,7 +86,7 @@ type failure struct {
 
 // report prints an error and returns the exit code.
 func (a *app) report(err error) int {
-	f := failure{Error: err.Error(), Exit: exitCode(err)}
+	f := failure{Error: redact.Text(err.Error()), Exit: exitCode(err)}
 	switch {
 	case f.Exit == exitTimeout && a.timeout > 0:
 		f.Error = fmt.Sprintf("gave up after %s", a.timeout)
@@ -99,7 +100,7 @@ func (a *app) report(err error) int {
 		f.Reason = e.reason()
 	}
 	if !a.json {
-		if f.Error == err.Error() {
+		if f.Error == redact.Text(err.Error()) {
 			for _, text := range errorLines(err) {
 				a.tell("shardy: " + text)
 			}

@@ -7,6 +7,8 @@ import (
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 )
 
 // Everything that goes to people goes through OneLine, whoever wrote it: names of workers, details of failures, labels, reasons
@@ -83,4 +85,4 @@ func (a *app) say(format string, args ...any) {
 }
 
 // tell prints a line to stderr.
-func (a *app) tell(text string) { fmt.Fprintln(a.err, OneLine(text)) }
+func (a *app) tell(text string) { fmt.Fprintln(a.err, OneLine(redact.Text(text))) }

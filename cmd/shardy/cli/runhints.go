@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -20,7 +21,7 @@ func (a *app) command(format string, args ...any) string {
 		line += "--context " + a.flags.Context + " "
 	}
 	if a.flags.Address != "" {
-		line += "--address " + a.flags.Address + " "
+		line += "--address " + redact.Passwords(a.flags.Address) + " "
 	}
 	return line + fmt.Sprintf(format, args...)
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
@@ -145,7 +146,7 @@ func CleanAddress(s string) (string, error) {
 	}
 	u, err := url.Parse(s)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return "", usage("address %q: want http://host:port", s)
+		return "", usage("address %q: want http://host:port", redact.Passwords(s))
 	}
 	return strings.TrimSuffix(s, "/"), nil
 }

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 )
 
@@ -64,8 +65,12 @@ func (c ClusterConfig) validate(whole Config) error {
 		}
 	}
 	if c.URL != "" {
-		if u, err := url.Parse(c.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-			return fmt.Errorf("%w: API URL %q: want http://host:port", ErrConfig, c.URL)
+		u, err := url.Parse(c.URL)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+			return fmt.Errorf("%w: API URL %q: want http://host:port", ErrConfig, redact.Passwords(c.URL))
+		}
+		if _, ok := u.User.Password(); ok {
+			return fmt.Errorf("%w: API URL %q is stored in the log and sent to every worker: remove its password", ErrConfig, u.Redacted())
 		}
 	}
 	return nil

@@ -5,13 +5,15 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 )
 
 // CheckOrigin refuses what no browser names as the origin of a page: scheme, host and port, and nothing else.
 func CheckOrigin(text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || text != u.Scheme+"://"+u.Host {
-		return fmt.Errorf("%w: origin %q: https://HOST or https://HOST:PORT", ErrConfig, text)
+		return fmt.Errorf("%w: origin %q: https://HOST or https://HOST:PORT", ErrConfig, redact.Passwords(text))
 	}
 	return nil
 }
