@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -35,14 +37,14 @@ type index struct {
 
 	reading  chan struct{} // a lock that can be waited for with a context; guards position
 	position events.Position
-	tenants  cache[string, string] // by stream, because only a stream's first fact names its tenant
+	tenants  *lru.Cache[string, string] // by stream, because only a stream's first fact names its tenant
 
 	mu   sync.RWMutex // guards held
 	held map[fingerprint]struct{}
 }
 
 func newIndex(log Log, chunks ChunksFunc) *index {
-	return &index{log: log, chunks: chunks, reading: make(chan struct{}, 1), held: map[fingerprint]struct{}{}}
+	return &index{log: log, chunks: chunks, reading: make(chan struct{}, 1), tenants: newCache[string, string](), held: map[fingerprint]struct{}{}}
 }
 
 func (x *index) has(sum [32]byte, owners []string) bool {
@@ -154,10 +156,10 @@ func (x *index) tenantOf(ctx context.Context, stream string, fact events.Fact) (
 		return "", nil
 	}
 	if tenant, ok := submitter(fact); ok {
-		x.tenants.put(stream, tenant)
+		x.tenants.Add(stream, tenant)
 		return tenant, nil
 	}
-	if tenant, ok := x.tenants.get(stream); ok {
+	if tenant, ok := x.tenants.Get(stream); ok {
 		return tenant, nil
 	}
 	for record, err := range x.log.Read(ctx, stream, events.Span{Limit: 1}) {

@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strings"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
@@ -52,7 +54,7 @@ type ChunksFunc func(ctx context.Context, manifest *eventv1.BlobRef) ([]*eventv1
 type Registry struct {
 	log    Log
 	host   Host
-	recent cache[holding, struct{}]
+	recent *lru.Cache[holding, struct{}]
 	index  *index
 }
 
@@ -64,7 +66,15 @@ type holding struct {
 
 // New returns a registry. It reads nothing until it is asked.
 func New(log Log, host Host, chunks ChunksFunc) *Registry {
-	return &Registry{log: log, host: host, index: newIndex(log, chunks)}
+	return &Registry{log: log, host: host, recent: newCache[holding, struct{}](), index: newIndex(log, chunks)}
+}
+
+// cacheSize is the number of entries in each of the package's caches.
+const cacheSize = 1 << 16
+
+func newCache[K comparable, V any]() *lru.Cache[K, V] {
+	cache, _ := lru.New[K, V](cacheSize) // it fails only for a size below one
+	return cache
 }
 
 func address(sum [32]byte) actors.Address {
@@ -87,7 +97,7 @@ func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte) error 
 
 // Remember notes, in this process and for a while, that the owner has the content.
 func (r *Registry) Remember(owner string, sum [32]byte) {
-	r.recent.put(holding{owner, sum}, struct{}{})
+	r.recent.Add(holding{owner, sum}, struct{}{})
 }
 
 // Claimed reports whether the log holds the owner's claim of the content.
@@ -118,7 +128,7 @@ func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []stri
 // Owns reports whether one of the owners has the content, by everything that was in the log when it was called.
 func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bool, error) {
 	for _, owner := range owners {
-		if _, ok := r.recent.get(holding{owner, sum}); ok {
+		if _, ok := r.recent.Get(holding{owner, sum}); ok {
 			return true, nil
 		}
 	}
