@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// TestMemberWithoutLogHandsOverItsWorkers cuts the member that has all workers off from the log. The work must finish during
+// the cut, and the member must get its share of the workers back afterwards.
+func TestMemberWithoutLogHandsOverItsWorkers(t *testing.T) {
+	u := prepare(t, false)
+	toLog, err := relay.Start(u.logAt)
+	u.Must(err)
+	defer toLog.Close()
+	healthy, cut := u.add(), u.add()
+	cut.flags[1] = "esdb://" + toLog.Addr() + "?tls=false"
+	u.start()
+	u.Admitted(u.Work("worker-a", cut.addr), u.Work("worker-b", cut.addr), u.Work("worker-c", cut.addr))
+	l := u.load(t, 10)
+
+	toLog.Freeze()
+	u.Poll("the member reports that it is not ready", func() bool { return !cut.ready(t) })
+	u.Poll("all workers are at the other member", func() bool { return healthy.workers(t) == 3 })
+	status := u.Shardy("--address", "http://"+cut.addr, "cluster", "status")
+	if !strings.Contains(status.Out, "cannot reach the log") || !strings.Contains(status.Out, "no member now") {
+		t.Errorf("cluster status at the member without a log:\n%s%s", status.Out, status.ErrOut)
+	}
+	u.Completed(l.pipeline)
+
+	toLog.Thaw()
+	u.Poll("the member is ready and has a worker again", func() bool { return cut.ready(t) && cut.workers(t) == 1 })
+	l.done()
+}
+
+func (x *node) ready(t *testing.T) bool {
+	t.Helper()
+	res, err := http.Get("http://" + x.addr + "/readyz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	return res.StatusCode == http.StatusOK
+}
+
+// workers is the number of workers that are connected to the process, by its own account.
+func (x *node) workers(t *testing.T) uint32 {
+	t.Helper()
+	res, err := x.cluster.GetCluster(t.Context(), &operatorv1.GetClusterRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range res.Members {
+		if m.Node == x.name {
+			return m.GetWorkers()
+		}
+	}
+	return 0
+}

@@ -1,0 +1,82 @@
+package gateway_test
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway"
+	"github.com/shardy-network/orchestrator/gateway/agent"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+)
+
+func TestSuspendedGatewaySendsWorkersAwayWithTheirTasks(t *testing.T) {
+	a, b := neighbours(t, nil)
+	worker, runner := atWork(t, a, a.url)
+	a.door.Suspend("the log is unreachable")
+	eventually(t, "moved", func() bool { _, held, _ := b.door.Live(worker.PublicKey()); return held == 1 })
+	computedOnce(t, b, worker, runner)
+
+	res, err := http.Get(a.url + "/ws/worker")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = res.Body.Close()
+	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Shardy-Error") != "UNAVAILABLE" {
+		t.Errorf("a new worker got status %d and error %q", res.StatusCode, res.Header.Get("Shardy-Error"))
+	}
+	a.door.Resume()
+	a.join(t, nil)
+}
+
+func TestRedirectedWorkerMovesWithItsTasks(t *testing.T) {
+	a, b := neighbours(t, nil)
+	worker, runner := atWork(t, a, a.url)
+	if asked := a.door.Redirect(5, b.socket()); asked != 1 {
+		t.Fatalf("asked %d workers, want 1", asked)
+	}
+	eventually(t, "moved", func() bool { _, held, _ := b.door.Live(worker.PublicKey()); return held == 1 })
+	computedOnce(t, b, worker, runner)
+}
+
+func TestWorkerThatCannotMoveKeepsItsTasksAndIsNotAskedAgain(t *testing.T) {
+	t.Parallel()
+	a, b := neighbours(t, nil)
+	w, _ := a.join(t, nil)
+	m, _ := w.give("job", a.spec(t, []byte("a")))
+	w.ack(m)
+	a.door.Redirect(1, b.socket())
+	w.closes(workerv1.ErrorCode_ERROR_CODE_DRAINING)
+	again, resume := a.join(t, w.key, m.GetToken())
+	if !slices.Equal(resume, []uint64{m.GetToken()}) {
+		t.Fatalf("resumed %v", resume)
+	}
+	again.recorded(m)
+	if asked := a.door.Redirect(1, b.socket()); asked != 0 {
+		t.Error("the worker was asked again")
+	}
+	a.stripsAre(t, 0)
+}
+
+func TestResultIsSentAgainAfterALongOutageOfTheStore(t *testing.T) {
+	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.SettleTimeout = time.Millisecond })
+	runner := &mirror{hold: make(chan struct{}), began: make(chan string, 8)}
+	worker, _, _ := runAgent(t, r, func(c *agent.Config) { c.Runner = runner })
+	r.host.waitReady(t, worker.PublicKey())
+	r.host.submit("job", r.spec(t, []byte("input")))
+	r.host.dispatch(t, "job", 0, worker.PublicKey())
+	<-runner.began
+	r.blobs.away.Store(true)
+	close(runner.hold)
+	eventually(t, "the gateway gives up", func() bool { return r.door.Stats().Closed["UNAVAILABLE"] > 0 })
+	r.blobs.away.Store(false)
+	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
+	eventually(t, "acknowledged", func() bool { return worker.Stats().Held == 0 })
+	if len(runner.began) > 0 {
+		t.Error("the task was computed again")
+	}
+	r.stripsAre(t, 0)
+}
