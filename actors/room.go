@@ -132,4 +132,5 @@ const (
 	ClusterRoom    = "cluster"
 	AllowanceRoom  = "allowance"
 	ContentRoom    = "content"
+	DeploymentRoom = "deployment"
 )

@@ -39,6 +39,7 @@ var facts = []Fact{
 	&eventv1.DrawsOpened{}, &eventv1.AllowanceNoted{},
 
 	&eventv1.ContentClaimed{},
+	&eventv1.DeploymentIdentified{},
 }
 
 var factTypes = func() map[string]protoreflect.MessageType {

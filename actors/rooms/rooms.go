@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/internal/content"
+	"github.com/shardy-network/orchestrator/actors/internal/deployment"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
@@ -23,7 +24,7 @@ import (
 func All() []actors.Kind {
 	return []actors.Kind{
 		&job.Room, &assignment.Room, &worker.Room, &pipeline.Room, &module.Room, &policy.Room, &shard.Room, &cluster.Room,
-		&allowance.Room, &content.Room,
+		&allowance.Room, &content.Room, &deployment.Room,
 	}
 }
 

@@ -93,7 +93,7 @@ type Config struct {
 
 // DefaultProtected are the product's own streams.
 func DefaultProtected() []string {
-	return []string{"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-"}
+	return []string{"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "deployment-"}
 }
 
 // minMessage leaves room for the largest append in one message.

@@ -281,6 +281,8 @@ func tellDeployment(f events.Fact) saying {
 		return saying{say("policy changed by %s%s", f.By, after(": ", f.Reason))}
 	case *eventv1.ShardTaken:
 		return saying{say("taken by %s", f.Node)}
+	case *eventv1.DeploymentIdentified:
+		return saying{say("the deployment got the identity %s", shortHex(f.Id))}
 	case *eventv1.DrawsOpened:
 		return saying{say("verdicts are drawn for checks with a new key; the one before is shown")}
 	case *eventv1.AllowanceNoted:

@@ -819,6 +819,95 @@ func (x *TakeShard) GetNode() string {
 	return ""
 }
 
+// DeploymentIdentified gives a log its identity, once. The data directories and the bucket of the log store the same id.
+type DeploymentIdentified struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 random bytes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeploymentIdentified) Reset() {
+	*x = DeploymentIdentified{}
+	mi := &file_shardy_event_v1_deployment_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeploymentIdentified) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeploymentIdentified) ProtoMessage() {}
+
+func (x *DeploymentIdentified) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_deployment_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeploymentIdentified.ProtoReflect.Descriptor instead.
+func (*DeploymentIdentified) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_deployment_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DeploymentIdentified) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+type IdentifyDeployment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IdentifyDeployment) Reset() {
+	*x = IdentifyDeployment{}
+	mi := &file_shardy_event_v1_deployment_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IdentifyDeployment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IdentifyDeployment) ProtoMessage() {}
+
+func (x *IdentifyDeployment) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_deployment_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IdentifyDeployment.ProtoReflect.Descriptor instead.
+func (*IdentifyDeployment) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_deployment_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *IdentifyDeployment) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
 var File_shardy_event_v1_deployment_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_deployment_proto_rawDesc = "" +
@@ -885,7 +974,11 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"ShardTaken\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\x1f\n" +
 	"\tTakeShard\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node*v\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"&\n" +
+	"\x14DeploymentIdentified\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\"$\n" +
+	"\x12IdentifyDeployment\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id*v\n" +
 	"\vModuleClass\x12\x1c\n" +
 	"\x18MODULE_CLASS_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MODULE_CLASS_INTEGER\x10\x01\x12\x16\n" +
@@ -905,29 +998,31 @@ func file_shardy_event_v1_deployment_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_deployment_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_event_v1_deployment_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_shardy_event_v1_deployment_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_shardy_event_v1_deployment_proto_goTypes = []any{
-	(ModuleClass)(0),        // 0: shardy.event.v1.ModuleClass
-	(*ModuleAdmitted)(nil),  // 1: shardy.event.v1.ModuleAdmitted
-	(*ModuleRefused)(nil),   // 2: shardy.event.v1.ModuleRefused
-	(*AdmitModule)(nil),     // 3: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),    // 4: shardy.event.v1.RefuseModule
-	(*Policy)(nil),          // 5: shardy.event.v1.Policy
-	(*AllowancePolicy)(nil), // 6: shardy.event.v1.AllowancePolicy
-	(*PolicyChanged)(nil),   // 7: shardy.event.v1.PolicyChanged
-	(*ChangePolicy)(nil),    // 8: shardy.event.v1.ChangePolicy
-	(*ShardTaken)(nil),      // 9: shardy.event.v1.ShardTaken
-	(*TakeShard)(nil),       // 10: shardy.event.v1.TakeShard
-	(*JobPolicy)(nil),       // 11: shardy.event.v1.JobPolicy
-	(*AdmissionPolicy)(nil), // 12: shardy.event.v1.AdmissionPolicy
+	(ModuleClass)(0),             // 0: shardy.event.v1.ModuleClass
+	(*ModuleAdmitted)(nil),       // 1: shardy.event.v1.ModuleAdmitted
+	(*ModuleRefused)(nil),        // 2: shardy.event.v1.ModuleRefused
+	(*AdmitModule)(nil),          // 3: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),         // 4: shardy.event.v1.RefuseModule
+	(*Policy)(nil),               // 5: shardy.event.v1.Policy
+	(*AllowancePolicy)(nil),      // 6: shardy.event.v1.AllowancePolicy
+	(*PolicyChanged)(nil),        // 7: shardy.event.v1.PolicyChanged
+	(*ChangePolicy)(nil),         // 8: shardy.event.v1.ChangePolicy
+	(*ShardTaken)(nil),           // 9: shardy.event.v1.ShardTaken
+	(*TakeShard)(nil),            // 10: shardy.event.v1.TakeShard
+	(*DeploymentIdentified)(nil), // 11: shardy.event.v1.DeploymentIdentified
+	(*IdentifyDeployment)(nil),   // 12: shardy.event.v1.IdentifyDeployment
+	(*JobPolicy)(nil),            // 13: shardy.event.v1.JobPolicy
+	(*AdmissionPolicy)(nil),      // 14: shardy.event.v1.AdmissionPolicy
 }
 var file_shardy_event_v1_deployment_proto_depIdxs = []int32{
 	0,  // 0: shardy.event.v1.ModuleAdmitted.class:type_name -> shardy.event.v1.ModuleClass
 	0,  // 1: shardy.event.v1.AdmitModule.class:type_name -> shardy.event.v1.ModuleClass
-	11, // 2: shardy.event.v1.Policy.standard:type_name -> shardy.event.v1.JobPolicy
-	11, // 3: shardy.event.v1.Policy.stress:type_name -> shardy.event.v1.JobPolicy
-	11, // 4: shardy.event.v1.Policy.lite_test:type_name -> shardy.event.v1.JobPolicy
-	12, // 5: shardy.event.v1.Policy.admission:type_name -> shardy.event.v1.AdmissionPolicy
+	13, // 2: shardy.event.v1.Policy.standard:type_name -> shardy.event.v1.JobPolicy
+	13, // 3: shardy.event.v1.Policy.stress:type_name -> shardy.event.v1.JobPolicy
+	13, // 4: shardy.event.v1.Policy.lite_test:type_name -> shardy.event.v1.JobPolicy
+	14, // 5: shardy.event.v1.Policy.admission:type_name -> shardy.event.v1.AdmissionPolicy
 	6,  // 6: shardy.event.v1.Policy.allowance:type_name -> shardy.event.v1.AllowancePolicy
 	5,  // 7: shardy.event.v1.PolicyChanged.policy:type_name -> shardy.event.v1.Policy
 	5,  // 8: shardy.event.v1.ChangePolicy.policy:type_name -> shardy.event.v1.Policy
@@ -951,7 +1046,7 @@ func file_shardy_event_v1_deployment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_deployment_proto_rawDesc), len(file_shardy_event_v1_deployment_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

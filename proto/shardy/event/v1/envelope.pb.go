@@ -70,6 +70,7 @@ type Command struct {
 	//	*Command_OpenDraws
 	//	*Command_NoteAllowance
 	//	*Command_ClaimContent
+	//	*Command_IdentifyDeployment
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -506,6 +507,15 @@ func (x *Command) GetClaimContent() *ClaimContent {
 	return nil
 }
 
+func (x *Command) GetIdentifyDeployment() *IdentifyDeployment {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_IdentifyDeployment); ok {
+			return x.IdentifyDeployment
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -682,6 +692,10 @@ type Command_ClaimContent struct {
 	ClaimContent *ClaimContent `protobuf:"bytes,110,opt,name=claim_content,json=claimContent,proto3,oneof"`
 }
 
+type Command_IdentifyDeployment struct {
+	IdentifyDeployment *IdentifyDeployment `protobuf:"bytes,98,opt,name=identify_deployment,json=identifyDeployment,proto3,oneof"`
+}
+
 func (*Command_SubmitJob) isCommand_Kind() {}
 
 func (*Command_RecordReplica) isCommand_Kind() {}
@@ -767,6 +781,8 @@ func (*Command_OpenDraws) isCommand_Kind() {}
 func (*Command_NoteAllowance) isCommand_Kind() {}
 
 func (*Command_ClaimContent) isCommand_Kind() {}
+
+func (*Command_IdentifyDeployment) isCommand_Kind() {}
 
 // Envelope is the metadata of every record.
 //
@@ -876,7 +892,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\x91\x17\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xe9\x17\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -938,7 +954,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
 	"open_draws\x18` \x01(\v2\x1a.shardy.event.v1.OpenDrawsH\x00R\topenDraws\x12G\n" +
 	"\x0enote_allowance\x18a \x01(\v2\x1e.shardy.event.v1.NoteAllowanceH\x00R\rnoteAllowance\x12D\n" +
-	"\rclaim_content\x18n \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContentB\x06\n" +
+	"\rclaim_content\x18n \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContent\x12V\n" +
+	"\x13identify_deployment\x18b \x01(\v2#.shardy.event.v1.IdentifyDeploymentH\x00R\x12identifyDeploymentB\x06\n" +
 	"\x04kind\"\xe4\x01\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
@@ -964,51 +981,52 @@ func file_shardy_event_v1_envelope_proto_rawDescGZIP() []byte {
 
 var file_shardy_event_v1_envelope_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_shardy_event_v1_envelope_proto_goTypes = []any{
-	(*Command)(nil),          // 0: shardy.event.v1.Command
-	(*Envelope)(nil),         // 1: shardy.event.v1.Envelope
-	(*SubmitJob)(nil),        // 2: shardy.event.v1.SubmitJob
-	(*RecordReplica)(nil),    // 3: shardy.event.v1.RecordReplica
-	(*RecordFailure)(nil),    // 4: shardy.event.v1.RecordFailure
-	(*RecordReferee)(nil),    // 5: shardy.event.v1.RecordReferee
-	(*CancelJob)(nil),        // 6: shardy.event.v1.CancelJob
-	(*RequeueJob)(nil),       // 7: shardy.event.v1.RequeueJob
-	(*DiscardJob)(nil),       // 8: shardy.event.v1.DiscardJob
-	(*ReseekSlot)(nil),       // 9: shardy.event.v1.ReseekSlot
-	(*ReopenJob)(nil),        // 10: shardy.event.v1.ReopenJob
-	(*ReviewJob)(nil),        // 11: shardy.event.v1.ReviewJob
-	(*DispatchSlot)(nil),     // 12: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),          // 13: shardy.event.v1.AckTask
-	(*ReturnResult)(nil),     // 14: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),        // 15: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),  // 16: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),        // 17: shardy.event.v1.StripSlot
-	(*CancelSlot)(nil),       // 18: shardy.event.v1.CancelSlot
-	(*OpenSlot)(nil),         // 19: shardy.event.v1.OpenSlot
-	(*AbandonSlot)(nil),      // 20: shardy.event.v1.AbandonSlot
-	(*ConnectWorker)(nil),    // 21: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),    // 22: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),  // 23: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),      // 24: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil), // 25: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),       // 26: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),      // 27: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),        // 28: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),  // 29: shardy.event.v1.ReinstateWorker
-	(*SubmitPipeline)(nil),   // 30: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),       // 31: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),       // 32: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),     // 33: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),   // 34: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),   // 35: shardy.event.v1.ReopenPipeline
-	(*AdmitModule)(nil),      // 36: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),     // 37: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),     // 38: shardy.event.v1.ChangePolicy
-	(*TakeShard)(nil),        // 39: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),     // 40: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),     // 41: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),        // 42: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),    // 43: shardy.event.v1.NoteAllowance
-	(*ClaimContent)(nil),     // 44: shardy.event.v1.ClaimContent
+	(*Command)(nil),            // 0: shardy.event.v1.Command
+	(*Envelope)(nil),           // 1: shardy.event.v1.Envelope
+	(*SubmitJob)(nil),          // 2: shardy.event.v1.SubmitJob
+	(*RecordReplica)(nil),      // 3: shardy.event.v1.RecordReplica
+	(*RecordFailure)(nil),      // 4: shardy.event.v1.RecordFailure
+	(*RecordReferee)(nil),      // 5: shardy.event.v1.RecordReferee
+	(*CancelJob)(nil),          // 6: shardy.event.v1.CancelJob
+	(*RequeueJob)(nil),         // 7: shardy.event.v1.RequeueJob
+	(*DiscardJob)(nil),         // 8: shardy.event.v1.DiscardJob
+	(*ReseekSlot)(nil),         // 9: shardy.event.v1.ReseekSlot
+	(*ReopenJob)(nil),          // 10: shardy.event.v1.ReopenJob
+	(*ReviewJob)(nil),          // 11: shardy.event.v1.ReviewJob
+	(*DispatchSlot)(nil),       // 12: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),            // 13: shardy.event.v1.AckTask
+	(*ReturnResult)(nil),       // 14: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),          // 15: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),    // 16: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),          // 17: shardy.event.v1.StripSlot
+	(*CancelSlot)(nil),         // 18: shardy.event.v1.CancelSlot
+	(*OpenSlot)(nil),           // 19: shardy.event.v1.OpenSlot
+	(*AbandonSlot)(nil),        // 20: shardy.event.v1.AbandonSlot
+	(*ConnectWorker)(nil),      // 21: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 22: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 23: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 24: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 25: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 26: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 27: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 28: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 29: shardy.event.v1.ReinstateWorker
+	(*SubmitPipeline)(nil),     // 30: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 31: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 32: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 33: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 34: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 35: shardy.event.v1.ReopenPipeline
+	(*AdmitModule)(nil),        // 36: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 37: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 38: shardy.event.v1.ChangePolicy
+	(*TakeShard)(nil),          // 39: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 40: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 41: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 42: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 43: shardy.event.v1.NoteAllowance
+	(*ClaimContent)(nil),       // 44: shardy.event.v1.ClaimContent
+	(*IdentifyDeployment)(nil), // 45: shardy.event.v1.IdentifyDeployment
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1054,12 +1072,13 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	42, // 40: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
 	43, // 41: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
 	44, // 42: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 43: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	45, // 43: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	0,  // 44: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1119,6 +1138,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_OpenDraws)(nil),
 		(*Command_NoteAllowance)(nil),
 		(*Command_ClaimContent)(nil),
+		(*Command_IdentifyDeployment)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,52 @@
+// Package deployment records the identity of a log. A log gets its identity once and never changes it.
+package deployment
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// The refusals of IdentifyDeployment.
+var (
+	ErrInvalid    = errors.New("a deployment identity has 16 bytes")
+	ErrIdentified = errors.New("the log already has a deployment identity")
+)
+
+const idBytes = 16
+
+// State says whether the log has an identity.
+type State struct{ Identified bool }
+
+// Room is the entity type of the deployment.
+var Room = actors.Room[State]{
+	Name:     actors.DeploymentRoom,
+	Zero:     func(string) State { return State{} },
+	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:   Evolve,
+}
+
+// Decide accepts the first identity and refuses every later one.
+func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	c := cmd.GetIdentifyDeployment()
+	switch {
+	case c == nil:
+		return actors.Decision{}, fmt.Errorf("deployment: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
+	case len(c.Id) != idBytes:
+		return actors.Decision{}, fmt.Errorf("%w, not %d", ErrInvalid, len(c.Id))
+	case s.Identified:
+		return actors.Decision{}, ErrIdentified
+	}
+	return actors.Decision{Facts: []events.Fact{&eventv1.DeploymentIdentified{Id: c.Id}}}, nil
+}
+
+// Evolve folds a fact into the state. It refuses the facts of other entity types.
+func Evolve(s State, fact events.Fact) (State, error) {
+	if _, ok := fact.(*eventv1.DeploymentIdentified); !ok {
+		return s, fmt.Errorf("deployment: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))
+	}
+	return State{Identified: true}, nil
+}
