@@ -13,7 +13,7 @@ func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs
 		return events.Appended{}, err
 	}
 	parts := []part{{Batch: events.Batch{Stream: stream, Want: want, Events: evs}}}
-	if err := l.run(ctx, func() error { return l.place(parts) }); err != nil {
+	if err := l.run(ctx, parts, func() error { return l.place(parts) }); err != nil {
 		return events.Appended{}, err
 	}
 	return parts[0].got, nil
@@ -28,7 +28,7 @@ func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.
 	for i := range batches {
 		parts[i].Batch = batches[i]
 	}
-	if err := l.run(ctx, func() error { return l.place(parts) }); err != nil {
+	if err := l.run(ctx, parts, func() error { return l.place(parts) }); err != nil {
 		return nil, err
 	}
 	got := make([]events.Appended, len(parts))
@@ -43,10 +43,10 @@ func (l *Log) AppendAhead(ctx context.Context, stream string, want events.Expect
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
 	}
-	if err := l.enter(ctx); err != nil {
+	parts := []part{{Batch: events.Batch{Stream: stream, Want: want, Events: evs}}}
+	if err := l.enterWith(ctx, parts); err != nil {
 		return events.Appended{}, err
 	}
-	parts := []part{{Batch: events.Batch{Stream: stream, Want: want, Events: evs}}}
 	if l.place(parts) == nil && !parts[0].repeated {
 		l.desk.open.told = append(l.desk.open.told, synced)
 		l.leave()
@@ -65,7 +65,7 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 	if err := events.CheckStream(stream); err != nil {
 		return err
 	}
-	return l.run(ctx, func() error {
+	return l.run(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
 		h, err := l.expected(stream, want)
 		if err != nil {
 			return err
@@ -84,7 +84,7 @@ func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, 
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return got, err
 	}
-	err = l.run(ctx, func() error {
+	err = l.run(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
 		h, err := l.expected(stream, want)
 		if err == nil {
 			got = l.write(h, evs)
@@ -96,10 +96,10 @@ func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, 
 }
 
 // run calls judge with the desk locked, and returns its verdict when the open group is durable: a refusal, too, is worth as
-// much as what it rests on.
-func (l *Log) run(ctx context.Context, judge func() error) error {
+// much as what it rests on. The parts name the streams that judge looks at.
+func (l *Log) run(ctx context.Context, parts []part, judge func() error) error {
 	for {
-		if err := l.enter(ctx); err != nil {
+		if err := l.enterWith(ctx, parts); err != nil {
 			return err
 		}
 		verdict, o := judge(), l.desk.open.awaited()

@@ -46,7 +46,7 @@ func (l *Log) roll(ctx context.Context) error {
 	if err := l.Synced(ctx); err != nil {
 		return err
 	}
-	return l.run(ctx, func() error {
+	return l.run(ctx, nil, func() error {
 		l.desk.open.roll = l.desk.tip.end.offset > beginSize
 		return nil
 	})

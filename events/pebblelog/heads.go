@@ -47,23 +47,37 @@ func (h *head) conflict(want events.Expect) error {
 	return &events.Conflict{Stream: h.stream, Want: want, Got: got}
 }
 
-// head returns a stream's end in the young generation. It is good while the desk stays locked.
+// head returns a stream's end in the young generation. It is good while the desk stays locked. Only recovery reads the engine
+// here: all other callers come through enterWith.
 func (l *Log) head(stream string) (*head, error) {
 	d := &l.desk
 	if h := d.young.heads.byKey[stream]; h != nil {
 		return h, nil
 	}
-	var was head
-	var err error
 	if old := d.old.heads.byKey[stream]; old != nil {
-		was = *old
-	} else if was, err = l.storedHead(stream); err != nil {
-		return nil, fmt.Errorf("event log: stream %q: %w", stream, err)
+		return d.addHead(old), nil
 	}
-	h := d.young.heads.add(stream)
-	*h = head{stream: stream, next: was.next, hidden: was.hidden, id: was.id}
+	if !d.resolve(stream) {
+		found, err := l.lookUp(stream)
+		if err != nil {
+			return nil, err
+		}
+		l.admit(found)
+	}
+	return d.young.heads.byKey[stream], nil
+}
+
+// inMemory reports whether a generation has a stream's head. The desk must be locked.
+func (d *desk) inMemory(stream string) bool {
+	return d.young.heads.byKey[stream] != nil || d.old.heads.byKey[stream] != nil
+}
+
+// addHead continues a stream in the young generation. The desk must be locked.
+func (d *desk) addHead(was *head) *head {
+	h := d.young.heads.add(was.stream)
+	*h = head{stream: was.stream, next: was.next, hidden: was.hidden, id: was.id}
 	h.run = h.short[:0]
-	return h, nil
+	return h
 }
 
 // advance notes a stream's next record. The desk must be locked.

@@ -2,6 +2,7 @@ package pebblelog
 
 import (
 	"context"
+	"fmt"
 	"hash/maphash"
 	"slices"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 type seen struct {
 	gaps     [8]gap // good until the next generation is dropped
 	next     int    // which of them is replaced
+	drops    uint64 // generations dropped so far
 	streams  uint64 // about how many there are
 	patience uint64 // vain looks until the filters are made; 0: they are, or never will be
 	least    uint64 // patience of an empty log
@@ -61,28 +63,107 @@ func (s *seen) inGap(stream string) bool {
 // dropped follows a generation that only the engine knows from now on.
 func (s *seen) dropped(g *generation) {
 	clear(s.gaps[:])
+	s.drops++
 	s.streams += uint64(g.heads.used)
 	if s.patience > 0 {
 		s.patience = min(s.patience+uint64(g.heads.used)/forgivenPer, s.mostPatience())
 	}
 }
 
-// storedHead is indexedHead for a stream that is in no generation, and about to enter one. The desk must be locked.
-func (l *Log) storedHead(stream string) (head, error) {
-	s := &l.desk.seen
-	if !s.add(stream) {
-		return head{}, nil
-	}
+// lookup is what the engine knows of a stream that is in no generation.
+type lookup struct {
+	head head
+	gap  gap // begins with the stream if the engine lacks it, else zero
+}
+
+// lookUp reads the engine. It does not need the desk's lock.
+func (l *Log) lookUp(stream string) (found lookup, err error) {
 	next, err := l.streamFrom(stream)
-	if err != nil || next == stream { // a damaged neighbour does not count against this one
-		return l.indexedHead(stream)
+	if err == nil && next != stream {
+		return lookup{head: head{stream: stream}, gap: gap{stream, next}}, nil
 	}
-	s.gaps[s.next], s.next = gap{stream, next}, (s.next+1)%len(s.gaps)
+	if found.head, err = l.indexedHead(stream); err != nil { // a damaged neighbour does not count against this stream
+		return found, fmt.Errorf("event log: stream %q: %w", stream, err)
+	}
+	return found, nil
+}
+
+// admit puts a stream that was looked up into the young generation, unless another call has done so. The desk must be locked,
+// and no generation may have been dropped since the lookup began.
+func (l *Log) admit(found lookup) {
+	d, s, stream := &l.desk, &l.desk.seen, found.head.stream
+	if d.inMemory(stream) {
+		return
+	}
+	d.addHead(&found.head)
+	s.add(stream) // the filters may have been made during the lookup
+	if found.gap == (gap{}) || s.inGap(stream) {
+		return
+	}
+	s.gaps[s.next], s.next = found.gap, (s.next+1)%len(s.gaps)
 	if s.patience == 1 {
-		l.makeFilters(stream)
+		l.makeFilters()
 	}
 	s.patience -= min(s.patience, 1)
-	return head{}, nil
+}
+
+// enterWith is enter for a call that judges streams: when it returns nil, each stream's head is in a generation. It reads the
+// engine with the desk unlocked, so that a slow read delays no other append and no commit.
+func (l *Log) enterWith(ctx context.Context, parts []part) error {
+	d := &l.desk
+	var found []lookup
+	var drops uint64
+	for {
+		if err := l.enter(ctx); err != nil {
+			return err
+		}
+		if drops == d.seen.drops { // otherwise the engine may have learned more about these streams
+			for _, f := range found {
+				l.admit(f)
+			}
+		}
+		var unknown []string
+		for i := range parts {
+			if stream := parts[i].Stream; !d.resolve(stream) {
+				unknown = append(unknown, stream)
+			}
+		}
+		if len(unknown) == 0 {
+			return nil
+		}
+		drops = d.seen.drops
+		d.mu.Unlock()
+		var err error
+		if found, err = l.lookUpAll(ctx, unknown); err != nil {
+			return err
+		}
+	}
+}
+
+// resolve reports whether a stream's head is known without the engine. The desk must be locked.
+func (d *desk) resolve(stream string) bool {
+	if d.inMemory(stream) {
+		return true
+	}
+	if d.seen.add(stream) {
+		return false
+	}
+	d.addHead(&head{stream: stream})
+	return true
+}
+
+func (l *Log) lookUpAll(ctx context.Context, streams []string) (found []lookup, err error) {
+	if err := l.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer l.calls.Done()
+	found = make([]lookup, len(streams))
+	for i, stream := range streams {
+		if found[i], err = l.lookUp(stream); err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
 }
 
 // streamFrom is the engine's first stream that is not before this one, or a name behind all.
@@ -100,13 +181,12 @@ func (l *Log) streamFrom(stream string) (string, error) {
 }
 
 // makeFilters begins them with the streams that the engine may still lack.
-func (l *Log) makeFilters(entering string) {
+func (l *Log) makeFilters() {
 	if l.begin(context.Background()) != nil {
 		return
 	}
 	d, s := &l.desk, &l.desk.seen
 	s.seed, s.fresh = maphash.MakeSeed(), new(sieve)
-	s.add(entering)
 	for _, g := range []*generation{d.old, d.young} {
 		for stream := range g.heads.byKey {
 			s.add(stream)

@@ -5,9 +5,14 @@ import (
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
+	"runtime"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -104,5 +109,59 @@ func TestPatienceIsNotSavedUp(t *testing.T) {
 	}
 	if s.patience < 4096 || s.patience > 40_000 {
 		t.Errorf("%d vain looks until the filters are made", s.patience)
+	}
+}
+
+// TestASlowIndexReadDelaysNoOtherAppend blocks the read of one stream's head. The result of that read is stale when it
+// arrives, because the stream has grown and left memory again in the meantime.
+func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
+	var block atomic.Bool
+	blocked, release := make(chan struct{}), make(chan struct{})
+	opts := Options{generationEntries: 16, fs: errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if strings.HasSuffix(op.Path, ".sst") && op.Kind == errorfs.OpFileReadAt && block.CompareAndSwap(true, false) {
+			close(blocked)
+			<-release
+		}
+		return nil
+	}))}
+	l, err := Open("log", opts)
+	must(t, err)
+	defer func() { must(t, l.Close()) }()
+	churn := func() { // pushes every other stream out of memory
+		for range 200 {
+			_, err := l.Append(t.Context(), "busy", events.Any, eventstest.Draft("A"))
+			must(t, err)
+		}
+	}
+	_, err = l.Append(t.Context(), "cold", events.Absent, eventstest.Draft("A"))
+	must(t, err)
+	churn()
+	must(t, l.db.Flush())
+	l.cursors.expire()
+	for !l.db.Metrics().Table.InitialStatsCollectionComplete || l.db.Metrics().Table.PendingStatsCollectionCount > 0 {
+		runtime.Gosched() // the engine reads a new table once by itself
+	}
+
+	block.Store(true)
+	late := make(chan error, 1)
+	go func() {
+		_, err := l.Append(t.Context(), "cold", events.At(0), eventstest.Draft("Late"))
+		late <- err
+	}()
+	<-blocked
+	unblock := time.AfterFunc(20*time.Second, func() { close(release) })
+	churn()
+	if !unblock.Stop() {
+		t.Fatal("appends waited for the index read of another stream")
+	}
+	l.desk.mu.Lock()
+	l.desk.addHead(&head{stream: "cold", next: 1}) // as a second, faster lookup would
+	l.desk.mu.Unlock()
+	_, err = l.Append(t.Context(), "cold", events.At(0), eventstest.Draft("Early"))
+	churn()
+	close(release)
+	must(t, err)
+	if err := <-late; !errors.Is(err, events.ErrConflict) {
+		t.Errorf("append at a revision that was taken during its lookup: %v", err)
 	}
 }

@@ -82,7 +82,7 @@ func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) e
 // their segment until Reclaim.
 func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (removed bool, err error) {
 	d := &l.desk
-	err = l.run(ctx, func() error {
+	err = l.run(ctx, nil, func() error {
 		b := d.blob(sum)
 		if b == nil {
 			indexed, err := l.indexedBlob(sum)
@@ -149,7 +149,7 @@ func (l *Log) reclaim(ctx context.Context, n uint32) error {
 	if err != nil || !fresh {
 		return err
 	}
-	if err := l.run(ctx, func() error { return nil }); err != nil { // what has made them unused must be durable first
+	if err := l.run(ctx, nil, func() error { return nil }); err != nil { // what has made them unused must be durable first
 		return err
 	}
 	name := l.segments.path(n)
