@@ -31,6 +31,9 @@ func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs
 	c, cancel := l.bound(ctx)
 	defer cancel()
 	got, err := l.append(c, stream, want, evs)
+	if err == nil {
+		l.opts.Guard.saw(stream, got, &evs[len(evs)-1])
+	}
 	return got, l.fault(ctx, err)
 }
 

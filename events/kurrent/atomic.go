@@ -35,11 +35,16 @@ func (l linked) appendAll(ctx context.Context, parts []events.Batch) ([]events.A
 		return nil, err
 	}
 	for i, p := range parts {
-		if last := len(p.Events) - 1; last >= 0 && got[i].Pos == 0 {
+		last := len(p.Events) - 1
+		if last < 0 {
+			continue
+		}
+		if got[i].Pos == 0 {
 			if got[i], err = l.locate(ctx, p.Stream, got[i].Rev, p.Events[last].ID); err != nil {
 				return nil, err
 			}
 		}
+		l.opts.Guard.saw(p.Stream, got[i], &p.Events[last])
 	}
 	return got, nil
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
@@ -26,10 +27,12 @@ const maxMessage = 17 << 20
 
 // dialer makes connections to nodes.
 type dialer struct {
-	cfg     *esdb.Configuration
-	seeds   []string
-	cluster bool // seeds are asked for the node to talk to
-	opts    []grpc.DialOption
+	cfg      *esdb.Configuration
+	seeds    []string
+	cluster  bool // seeds are asked for the node to talk to
+	opts     []grpc.DialOption
+	security credentials.TransportCredentials
+	breaks   atomic.Uint64 // see checkedConn
 }
 
 func newDialer(cfg *esdb.Configuration) (*dialer, error) {
@@ -57,7 +60,7 @@ func newDialer(cfg *esdb.Configuration) (*dialer, error) {
 		d.opts = append(d.opts, grpc.WithKeepaliveParams(k))
 	}
 	if cfg.DisableTLS {
-		d.opts = append(d.opts, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		d.security = insecure.NewCredentials()
 		return d, nil
 	}
 	t := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: cfg.RootCAs, InsecureSkipVerify: cfg.SkipCertificateVerification}
@@ -68,15 +71,20 @@ func newDialer(cfg *esdb.Configuration) (*dialer, error) {
 		}
 		t.Certificates = []tls.Certificate{cert}
 	}
-	d.opts = append(d.opts, grpc.WithTransportCredentials(credentials.NewTLS(t)))
+	d.security = credentials.NewTLS(t)
 	if cfg.Username != "" {
 		d.opts = append(d.opts, grpc.WithPerRPCCredentials(login(base64.StdEncoding.EncodeToString([]byte(cfg.Username+":"+cfg.Password)))))
 	}
 	return d, nil
 }
 
-func (d *dialer) dial(addr string) (*grpc.ClientConn, error) {
-	cc, err := grpc.NewClient(addr, d.opts...)
+// dial makes a connection. Its calls are subject to checked, unless that is nil.
+func (d *dialer) dial(addr string, checked *checkedConn) (*grpc.ClientConn, error) {
+	opts := []grpc.DialOption{grpc.WithTransportCredentials(d.security)}
+	if checked != nil {
+		opts = checked.dialOptions(d.security)
+	}
+	cc, err := grpc.NewClient(addr, append(opts, d.opts...)...)
 	if err != nil {
 		return nil, unavailable("dial: %v", err)
 	}
@@ -115,7 +123,7 @@ func (d *dialer) find(ctx context.Context, writes bool) (string, error) {
 
 // ask asks one seed for the members of its cluster.
 func (d *dialer) ask(ctx context.Context, seed string, writes bool) (string, error) {
-	cc, err := d.dial(seed)
+	cc, err := d.dial(seed, nil)
 	if err != nil {
 		return "", err
 	}

@@ -175,6 +175,7 @@ func (f *feed) take(resp *streams.ReadResp) error {
 	if err != nil || !ok {
 		return err
 	}
+	f.l.opts.Guard.sawRecord(&r)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.Pos <= f.upto {

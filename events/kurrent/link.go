@@ -1,7 +1,9 @@
 package kurrent
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -21,9 +23,11 @@ type link struct {
 	log      *slog.Logger
 	writes   bool
 	patience time.Duration
+	guard    *Guard // may be nil
 
 	mu      sync.Mutex       // guards what follows
 	cc      *grpc.ClientConn // nil: a node must be found first
+	checked *checkedConn     // of cc; nil without a guard
 	found   bool             // the node was not named by the user: it may be wrong later
 	finding chan struct{}    // not nil while somebody looks for a node; closed at the end
 	lost    bool             // an outage was logged whose end was not
@@ -31,15 +35,15 @@ type link struct {
 }
 
 func newLink(d *dialer, o Options, writes bool) *link {
-	return &link{dialer: d, log: o.Logger.With("writes", writes), writes: writes, patience: o.Patience}
+	return &link{dialer: d, log: o.Logger.With("writes", writes), writes: writes, patience: o.Patience, guard: o.Guard}
 }
 
-// conn returns a connection that is up. It waits for it as long as the link has patience, and not beyond ctx.
+// conn returns a connection that is up and has passed the guard's check. It waits for one until the link's timeout or ctx ends.
 func (k *link) conn(ctx context.Context) (*grpc.ClientConn, error) {
 	k.mu.Lock()
-	cc := k.cc
+	cc, checked := k.cc, k.checked
 	k.mu.Unlock()
-	if cc != nil && cc.GetState() == connectivity.Ready {
+	if cc != nil && cc.GetState() == connectivity.Ready && checked.current() {
 		return cc, nil
 	}
 	patient, cancel := context.WithTimeout(ctx, k.patience)
@@ -50,13 +54,20 @@ func (k *link) conn(ctx context.Context) (*grpc.ClientConn, error) {
 			err = k.ready(patient, cc)
 		}
 		if err == nil {
+			err = k.check(patient, cc)
+		}
+		if err == nil {
 			k.told(nil)
 			return cc, nil
+		}
+		if errors.Is(err, events.ErrDenied) {
+			return nil, err
 		}
 		if cc != nil {
 			k.forget(cc)
 		}
 		if patient.Err() != nil || pause(patient, retryPause) != nil {
+			err = cmp.Or(k.guard.Err(), err)
 			k.told(err)
 			return nil, &unreachable{err}
 		}
@@ -103,7 +114,11 @@ func (k *link) node(ctx context.Context) (*grpc.ClientConn, error) {
 
 // use makes the link talk to another node.
 func (k *link) use(addr string, found bool) error {
-	cc, err := k.dialer.dial(addr)
+	var checked *checkedConn
+	if k.guard != nil {
+		checked = &checkedConn{breaks: &k.dialer.breaks, turn: make(chan struct{}, 1)}
+	}
+	cc, err := k.dialer.dial(addr, checked)
 	if err != nil {
 		return err
 	}
@@ -112,7 +127,7 @@ func (k *link) use(addr string, found bool) error {
 	if k.closed {
 		old = cc
 	} else {
-		k.cc, k.found = cc, found
+		k.cc, k.checked, k.found = cc, checked, found
 	}
 	k.mu.Unlock()
 	if old != nil {
@@ -156,7 +171,7 @@ func (k *link) reason(cc *grpc.ClientConn) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	if cc.GetState() == connectivity.TransientFailure { // then it answers at once
-		if _, err := serverfeatures.NewServerFeaturesClient(cc).GetSupportedMethods(ctx, &shared.Empty{}); err != nil {
+		if _, err := serverfeatures.NewServerFeaturesClient(cc).GetSupportedMethods(unchecked(ctx), &shared.Empty{}); err != nil {
 			return typed(err, nil, "")
 		}
 	}

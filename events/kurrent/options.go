@@ -28,6 +28,8 @@ type Options struct {
 	Watch time.Duration
 	// Plain keeps to EventStoreDB's protocol even where the server offers the log link.
 	Plain bool
+	// Guard refuses a server that comes back with another log. Default: none, any log is used.
+	Guard *Guard
 }
 
 // Validate refuses what is out of range.

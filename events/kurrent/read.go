@@ -97,6 +97,7 @@ func (l *Log) page(ctx context.Context, q *query) (rs []events.Record, more bool
 			continue
 		}
 		seen++
+		l.opts.Guard.sawRecord(&r)
 		if q.stream == "" && (!q.back && r.Pos <= q.after || q.back && !q.fromEnd && r.Pos >= q.before) {
 			continue // a server may begin with the event that was asked from
 		}

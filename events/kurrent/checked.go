@@ -1,0 +1,141 @@
+package kurrent
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"net"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+// checkedConn tracks whether the Guard has checked the server behind one grpc.ClientConn.
+//
+// gRPC reconnects on its own, possibly between a check and the next call. So the transport credentials count the
+// connections, and the per-call credentials, which gRPC asks after it has chosen the connection for a call, refuse every call
+// on a connection that is newer than the last check.
+type checkedConn struct {
+	connections atomic.Uint64 // handshakes begun
+	checked     atomic.Uint64 // value of connections when the last successful check began
+
+	// A proxy keeps the connection open while the server behind it is replaced. Only the broken calls show it.
+	breaks        *atomic.Uint64 // broken calls on all connections of the Log
+	checkedBreaks atomic.Uint64  // value of breaks when the last successful check began
+
+	turn chan struct{} // holds a token during a check
+}
+
+// dialOptions attach c to a connection with the given transport security.
+func (c *checkedConn) dialOptions(security credentials.TransportCredentials) []grpc.DialOption {
+	return []grpc.DialOption{
+		grpc.WithTransportCredentials(countedHandshakes{security, &c.connections}),
+		grpc.WithPerRPCCredentials(c),
+		grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
+			if code := status.Code(err); code == codes.Unavailable || code == codes.Internal || code == codes.Unknown {
+				c.breaks.Add(1)
+			}
+		})),
+	}
+}
+
+type countedHandshakes struct {
+	credentials.TransportCredentials
+	count *atomic.Uint64
+}
+
+func (h countedHandshakes) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	h.count.Add(1)
+	return h.TransportCredentials.ClientHandshake(ctx, authority, conn)
+}
+
+// uncheckedKey marks the context of a call that may use a connection before its check.
+type uncheckedKey struct{}
+
+func unchecked(ctx context.Context) context.Context {
+	return context.WithValue(ctx, uncheckedKey{}, true)
+}
+
+// GetRequestMetadata refuses a call on a connection that has not been checked.
+func (c *checkedConn) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+	if c.checked.Load() != c.connections.Load() && ctx.Value(uncheckedKey{}) == nil {
+		return nil, status.Error(codes.Unavailable, "the log has not been checked since the reconnect")
+	}
+	return nil, nil
+}
+
+// RequireTransportSecurity is false because no credentials are sent.
+func (*checkedConn) RequireTransportSecurity() bool { return false }
+
+// current reports whether nothing has happened since the last check. Without a Guard c is nil, and always current.
+func (c *checkedConn) current() bool {
+	return c == nil || c.checked.Load() == c.connections.Load() && c.checkedBreaks.Load() == c.breaks.Load()
+}
+
+// check has the Guard check the server, unless the last check still holds.
+func (k *link) check(ctx context.Context, cc *grpc.ClientConn) error {
+	k.mu.Lock()
+	c, left := k.checked, k.cc != cc
+	k.mu.Unlock()
+	switch {
+	case c == nil:
+		return nil
+	case left:
+		return unavailable("the node was left")
+	}
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return unavailable("the log was not checked in time")
+	}
+	if c.current() {
+		return nil
+	}
+	connections, breaks := c.connections.Load(), c.breaks.Load()
+	first, err := k.guard.check(unchecked(ctx), func(ctx context.Context, b events.Bookmark) (bool, error) { return b.In(ctx, reader{cc}.read) })
+	if first {
+		k.log.Error("event log was replaced", "error", err)
+	}
+	if err == nil {
+		c.checked.Store(connections)
+		c.checkedBreaks.Store(breaks)
+	}
+	return err
+}
+
+// reader reads from one node, whether it is the leader or not.
+type reader struct{ cc *grpc.ClientConn }
+
+// read yields the first event of a span, if there is one.
+func (n reader) read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		var trailer metadata.MD
+		q := query{stream: stream, rev: span.From, limit: 1}
+		s, err := streams.NewStreamsClient(n.cc).Read(ctx, q.request(), grpc.Trailer(&trailer))
+		for err == nil {
+			var resp *streams.ReadResp
+			if resp, err = s.Recv(); err != nil {
+				break
+			}
+			if r, ok, err := answered(resp, stream); ok || err != nil {
+				yield(r, err)
+				return
+			}
+		}
+		if !errors.Is(err, io.EOF) {
+			yield(events.Record{}, typed(err, trailer, stream))
+		}
+	}
+}

@@ -1,0 +1,100 @@
+package kurrent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+// ErrReplaced means that the server lacks an event that this process has seen: it came back with an empty log, a different
+// log or an older copy. Errors that wrap it also wrap events.ErrUnavailable, because the right log may still return.
+var ErrReplaced = errors.New("the server's event log is empty, different or shorter than before")
+
+// Guard keeps a Log from using a server whose log was replaced. It remembers the newest event that the Log has appended or
+// read. After every reconnect the server must show that event, and the pinned one, before any other call reaches it.
+//
+// A Guard serves one Log and is safe for concurrent use.
+type Guard struct {
+	streams []string
+	at      atomic.Uint64 // position of newest; written under mu
+
+	mu       sync.Mutex // guards what follows
+	pinned   events.Bookmark
+	newest   events.Bookmark
+	replaced error // result of the last completed check
+}
+
+// NewGuard returns a guard that remembers events of streams with the given prefixes. Nobody may delete or truncate them.
+func NewGuard(streams ...string) *Guard { return &Guard{streams: slices.Clone(streams)} }
+
+// Pin names an event that identifies the log.
+func (g *Guard) Pin(b events.Bookmark) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pinned = b
+}
+
+// Newest returns the newest event that the Log has appended or read.
+func (g *Guard) Newest() events.Bookmark {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.newest
+}
+
+// Err returns an ErrReplaced from a failed check until a later check passes. A nil Guard returns nil.
+func (g *Guard) Err() error {
+	if g == nil {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.replaced
+}
+
+// saw notes a durable event. A nil Guard ignores it.
+func (g *Guard) saw(stream string, at events.Appended, d *events.Draft) {
+	if g == nil || uint64(at.Pos) <= g.at.Load() ||
+		!slices.ContainsFunc(g.streams, func(prefix string) bool { return strings.HasPrefix(stream, prefix) }) {
+		return
+	}
+	b := d.Bookmark(stream, at.Rev)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if uint64(at.Pos) > g.at.Load() {
+		g.newest = b
+		g.at.Store(uint64(at.Pos))
+	}
+}
+
+func (g *Guard) sawRecord(r *events.Record) {
+	g.saw(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
+}
+
+// check looks for the remembered events with has. It reports whether the log has just turned out to be replaced.
+func (g *Guard) check(ctx context.Context, has func(context.Context, events.Bookmark) (bool, error)) (first bool, err error) {
+	g.mu.Lock()
+	wanted := []events.Bookmark{g.pinned, g.newest}
+	g.mu.Unlock()
+	var replaced error
+	for _, b := range wanted {
+		found, err := has(ctx, b)
+		if err != nil {
+			return false, err
+		}
+		if !found {
+			replaced = fmt.Errorf("%w: %w: it lacks the event %v, and nothing is written to it; start the server on the right log, "+
+				"or, after a deliberate restore, stop this process and run `shardy log adopt`", events.ErrUnavailable, ErrReplaced, b)
+			break
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	first, g.replaced = g.replaced == nil && replaced != nil, replaced
+	return first, replaced
+}

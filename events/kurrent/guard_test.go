@@ -1,0 +1,136 @@
+package kurrent_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/esdbserver"
+	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/events/memlog"
+)
+
+// logOf returns a log that has these events in the stream job-1.
+func logOf(t *testing.T, drafts ...events.Draft) *memlog.Log {
+	t.Helper()
+	log := memlog.New()
+	t.Cleanup(func() { _ = log.Close() })
+	for _, d := range drafts {
+		if _, err := log.Append(t.Context(), "job-1", events.Any, d); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return log
+}
+
+// replace restarts the server on another log.
+func (s *site) replace(log events.Log) {
+	s.stop()
+	s.log = log
+	s.start()
+}
+
+// refused appends until the guard has noticed the replacement, and fails the test if an append gets through.
+func refused(t *testing.T, l events.Log) {
+	t.Helper()
+	for end := time.Now().Add(patient); time.Now().Before(end); {
+		_, err := l.Append(t.Context(), "job-2", events.Any, eventstest.Draft("B"))
+		if !errors.Is(err, events.ErrUnavailable) {
+			t.Fatalf("append to a replaced log: %v", err)
+		}
+		if errors.Is(err, kurrent.ErrReplaced) {
+			return
+		}
+	}
+	t.Fatal("the replacement was not reported")
+}
+
+func TestAReplacedLogIsNotUsed(t *testing.T) {
+	first, second := eventstest.Draft("A"), eventstest.Draft("A")
+	redone := second
+	redone.Meta = []byte("decided again")
+	for name, c := range map[string]struct {
+		drafts  []events.Draft
+		proxied bool
+	}{
+		"empty":                {},
+		"empty behind a proxy": {proxied: true},
+		"shorter":              {drafts: []events.Draft{first}},
+		"diverged and longer":  {drafts: []events.Draft{first, eventstest.Draft("A"), eventstest.Draft("A")}},
+		"same ids":             {drafts: []events.Draft{first, redone}},
+		"without the pin":      {drafts: []events.Draft{eventstest.Draft("A"), second}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			roads(t, func(t *testing.T, o kurrent.Options) {
+				right, wrong := logOf(t, first), logOf(t, c.drafts...)
+				s := serve(t, right, esdbserver.Config{})
+				uri := s.uri()
+				if c.proxied {
+					uri = "esdb://" + proxied(t, s.addr).addr + "?tls=false"
+				}
+				o.Guard, o.Patience = kurrent.NewGuard("job-"), 200*time.Millisecond
+				o.Guard.Pin(first.Bookmark("job-1", 0))
+				l := open(t, uri, o)
+				sure(t, l, "job-1", events.At(0), second)
+				before, _ := wrong.Head(t.Context())
+
+				s.replace(wrong)
+				if c.proxied { // the proxy ends the open calls a moment after the server has gone
+					for _, err := l.Head(t.Context()); err == nil; {
+						_, err = l.Head(t.Context())
+					}
+				}
+				refused(t, l)
+				if _, err := l.Head(t.Context()); !errors.Is(err, kurrent.ErrReplaced) || o.Guard.Err() == nil {
+					t.Errorf("read of a replaced log: %v; the guard says %v", err, o.Guard.Err())
+				}
+				if after, _ := wrong.Head(t.Context()); after != before {
+					t.Errorf("the replaced log grew from %d to %d", before, after)
+				}
+
+				s.replace(right)
+				sure(t, l, "job-1", events.At(1), eventstest.Draft("A"))
+				if err := o.Guard.Err(); err != nil {
+					t.Errorf("the right log is back: %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestTheGuardRemembersEventsOfOtherProcesses(t *testing.T) {
+	first, second := eventstest.Draft("A"), eventstest.Draft("A")
+	right := logOf(t, first)
+	s := serve(t, right, esdbserver.Config{})
+	guard := kurrent.NewGuard("job-")
+	l := s.open(kurrent.Options{Guard: guard})
+	ctx, cancel := context.WithTimeout(t.Context(), patient)
+	defer cancel()
+	written := false
+	for tick, err := range l.Tail(ctx, 0, events.Filter{}) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if tick.Live && !written {
+			written = true
+			sure(t, right, "job-1", events.Any, second)
+			sure(t, right, "foreign", events.Any, eventstest.Draft("F")) // its owner may delete it
+		}
+		if tick.Event != nil && tick.Event.Stream == "foreign" {
+			break
+		}
+	}
+	if got, want := guard.Newest(), second.Bookmark("job-1", 1); got != want {
+		t.Errorf("the newest event is %v, want %v", got, want)
+	}
+}
+
+func TestContractWithAGuard(t *testing.T) {
+	eventstest.Run(t, func(t *testing.T) events.Log {
+		return serve(t, memlog.New(), esdbserver.Config{}).open(kurrent.Options{Guard: kurrent.NewGuard("job-")})
+	})
+}
