@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"time"
 )
 
 // keyLen is the length of a key: "ab/cd/" and 64 hex digits.
@@ -35,9 +34,9 @@ func ParseKey(key string) (sum [32]byte, err error) {
 	return sum, nil
 }
 
-// isLeftover recognises what an upload to a folder leaves when the process dies in the middle of it.
-func isLeftover(key string) bool {
-	if len(key) <= keyLen || !strings.HasSuffix(key, ".tmp") {
+// isTemporary recognises a blob's key that is followed by a random part and a suffix.
+func isTemporary(key, suffix string) bool {
+	if len(key) <= keyLen || !strings.HasSuffix(key, suffix) {
 		return false
 	}
 	_, err := ParseKey(key[:keyLen])
@@ -83,46 +82,27 @@ func (v *verified) Read(p []byte) (int, error) {
 
 func (v *verified) Close() error { return v.r.Close() }
 
-// known remembers which blobs this process put into the bucket lately, and when. It forgets by halves.
+// known remembers which blobs this process wrote to the bucket lately: if such a blob still exists, it is complete and
+// durable. It forgets by halves.
 type known struct {
 	mu         sync.Mutex // guards what follows
-	young, old map[[32]byte]time.Time
+	young, old map[[32]byte]bool
 }
 
 // maxKnown bounds one half.
 const maxKnown = 32 << 10
 
-func (k *known) add(sum [32]byte, at time.Time) {
+func (k *known) add(sum [32]byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.young == nil || len(k.young) >= maxKnown {
-		k.old, k.young = k.young, make(map[[32]byte]time.Time)
+		k.old, k.young = k.young, make(map[[32]byte]bool)
 	}
-	k.young[sum] = at
+	k.young[sum] = true
 }
 
-// touch renews a blob's time, if it is known.
-func (k *known) touch(sum [32]byte, at time.Time) bool {
-	_, ok := k.last(sum)
-	if ok {
-		k.add(sum, at)
-	}
-	return ok
-}
-
-func (k *known) last(sum [32]byte) (time.Time, bool) {
+func (k *known) has(sum [32]byte) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if at, ok := k.young[sum]; ok {
-		return at, true
-	}
-	at, ok := k.old[sum]
-	return at, ok
-}
-
-func (k *known) forget(sum [32]byte) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	delete(k.young, sum)
-	delete(k.old, sum)
+	return k.young[sum] || k.old[sum]
 }

@@ -16,6 +16,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"gocloud.dev/blob"
@@ -32,6 +33,8 @@ var (
 	ErrTooLarge       = errors.New("blob is too large")
 	ErrCorrupt        = errors.New("blob is not what its name says")
 	ErrConfig         = errors.New("blob store is not configured well")
+	// ErrUnavailable means that the bucket cannot be used now. It says nothing about whether a blob exists.
+	ErrUnavailable = errors.New("blob store is unavailable")
 )
 
 type notFound struct{}
@@ -63,6 +66,10 @@ type Store struct {
 	folder *folder // of a local bucket, else nil
 	stager events.Stager
 	max    int64
+	slack  time.Duration // objectStoreSlack, or 0 for a directory or memory
+
+	required    atomic.Pointer[marker] // nil until RequireMarker
+	writeFailed atomic.Bool            // the last write to the bucket failed
 
 	// A stripe is held while a blob of the bucket is written, or judged and removed, so that a sweep cannot remove
 	// what is being put.
@@ -101,6 +108,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 		if !blob.DefaultURLMux().ValidBucketScheme(scheme) {
 			return nil, fmt.Errorf("%w: no driver for %s:// is built in: folders always are, S3 with `go build -tags s3`", ErrConfig, scheme)
 		}
+		s.slack = objectStoreSlack
 		s.bucket, err = blob.OpenBucket(ctx, at)
 	}
 	if err != nil {
@@ -112,7 +120,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 // Close releases the bucket. The log is the caller's.
 func (s *Store) Close() error { return s.bucket.Close() }
 
-// Put keeps data. Putting what is there again is allowed, and cheap if it was put lately.
+// Put keeps data. Putting a blob again renews it for sweeps, and is cheap if it was put lately.
 func (s *Store) Put(ctx context.Context, data []byte) (Ref, error) {
 	if int64(len(data)) > s.max {
 		return Ref{}, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(data), s.max)
@@ -125,21 +133,23 @@ func (s *Store) Put(ctx context.Context, data []byte) (Ref, error) {
 		}
 		return ref, nil
 	}
-	return ref, s.upload(ctx, ref, bytes.NewReader(data))
+	return ref, s.upload(ctx, ref.Sum, data)
 }
 
-// upload writes a blob to the bucket unless it was written lately.
-func (s *Store) upload(ctx context.Context, ref Ref, r io.Reader) error {
-	stripe := &s.stripes[ref.Sum[0]]
+// upload writes a blob to the bucket, or renews it if this process wrote it lately and it is still there.
+func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
+	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if s.known.touch(ref.Sum, time.Now()) {
-		return nil
+	if s.known.has(sum) {
+		if size, ok := s.touch(ctx, sum); ok && size == int64(len(data)) {
+			return nil
+		}
 	}
-	if err := s.write(ctx, Key(ref.Sum), r); err != nil {
+	if err := s.writeChecked(ctx, Key(sum), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
-	s.known.add(ref.Sum, time.Now())
+	s.known.add(sum)
 	return nil
 }
 
@@ -203,7 +213,7 @@ func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, err
 	}
 	data = make([]byte, size)
 	if _, err := io.ReadFull(r, data); err != nil {
-		return nil, fmt.Errorf("get blob %x: %w", sum, err)
+		return nil, fmt.Errorf("get blob %x: %w", sum, unavailable(ctx, err))
 	}
 	if sha256.Sum256(data) != sum {
 		return nil, fmt.Errorf("%w: %x", ErrCorrupt, sum)
@@ -247,7 +257,7 @@ func nowhere(logErr, bucketErr error) error {
 func (s *Store) fromBucket(ctx context.Context, sum [32]byte) (*blob.Reader, int64, error) {
 	r, err := s.bucket.NewReader(ctx, Key(sum), nil)
 	if err != nil {
-		return nil, 0, missing(sum, err)
+		return nil, 0, s.readFailure(ctx, sum, err)
 	}
 	if size := r.Size(); size < 0 || size > s.max {
 		r.Close()
@@ -256,11 +266,15 @@ func (s *Store) fromBucket(ctx context.Context, sum [32]byte) (*blob.Reader, int
 	return r, r.Size(), nil
 }
 
-func missing(sum [32]byte, err error) error {
-	if gcerrors.Code(err) == gcerrors.NotFound {
-		return fmt.Errorf("%w: %x", ErrNotFound, sum)
+// readFailure classifies a failed read of the bucket. A blob counts as missing only if the right bucket is there.
+func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error {
+	if gcerrors.Code(err) != gcerrors.NotFound {
+		return fmt.Errorf("blob %x: %w", sum, unavailable(ctx, err))
 	}
-	return fmt.Errorf("blob %x: %w", sum, err)
+	if err := s.checkMarker(ctx); err != nil {
+		return fmt.Errorf("blob %x: %w", sum, err)
+	}
+	return fmt.Errorf("%w: %x", ErrNotFound, sum)
 }
 
 // Open returns a blob's content as a stream. Its Read returns ErrCorrupt in place of io.EOF if the content was not
@@ -288,23 +302,16 @@ func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
 	}
 	a, bucketErr := s.bucket.Attributes(ctx, Key(sum))
 	if bucketErr != nil {
-		return 0, nowhere(err, missing(sum, bucketErr))
+		return 0, nowhere(err, s.readFailure(ctx, sum, bucketErr))
 	}
 	return a.Size, nil
 }
 
 // Has tells whether a blob is there, without reading it from the bucket.
 func (s *Store) Has(ctx context.Context, sum [32]byte) (bool, error) {
-	_, err := s.staged(ctx, sum)
-	if !elsewhere(err) {
-		return err == nil, err
+	_, err := s.Size(ctx, sum)
+	if errors.Is(err, ErrNotFound) {
+		return false, nil
 	}
-	ok, bucketErr := s.bucket.Exists(ctx, Key(sum))
-	switch {
-	case bucketErr != nil:
-		return false, fmt.Errorf("blob %x: %w", sum, bucketErr)
-	case !ok && !errors.Is(err, ErrNotFound):
-		return false, err
-	}
-	return ok, nil
+	return err == nil, err
 }

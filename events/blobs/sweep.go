@@ -32,9 +32,11 @@ type Swept struct {
 	Leftovers     int   // remains of interrupted uploads that were removed
 }
 
-// Sweep removes the blobs that were last put at least olderThan ago and that keep does not want. A blob that is put
-// while the sweep runs stays. Blobs beside a log on a server are swept where that log is. olderThan must exceed the time between a Put and the append of the event that names the
-// blob, and so must be positive.
+// Sweep removes the blobs that were last put or renewed at least olderThan ago and that keep does not want. olderThan must
+// exceed the time between a Put and the append of the event that names the blob. Blobs in a remote log are not swept.
+//
+// A blob that any process puts or renews during the sweep stays. An object store has no conditional delete, so there a Put
+// by another process can be lost in the one round trip between the last look at the blob and its removal.
 func (s *Store) Sweep(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep}, olderThan)
 }
@@ -42,6 +44,22 @@ func (s *Store) Sweep(ctx context.Context, keep func(sum [32]byte) bool, olderTh
 // Orphans says what Sweep would do, and removes nothing.
 func (s *Store) Orphans(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep, dry: true}, olderThan)
+}
+
+// UnwantedSince returns the key of a blob in the bucket that was put after a time and that keep does not want, or "".
+func (s *Store) UnwantedSince(ctx context.Context, keep func(sum [32]byte) bool, since time.Time) (string, error) {
+	for list := s.bucket.List(nil); ; {
+		obj, err := list.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			return "", nil
+		}
+		if err != nil {
+			return "", unavailable(ctx, err)
+		}
+		if sum, err := ParseKey(obj.Key); err == nil && obj.ModTime.After(since) && !keep(sum) {
+			return obj.Key, nil
+		}
+	}
 }
 
 // sweep is one walk over all blobs.
@@ -60,6 +78,7 @@ func (s *Store) sweep(ctx context.Context, w *sweep, olderThan time.Duration) (S
 	if err := s.sweepLog(ctx, w); err != nil {
 		return w.done, fmt.Errorf("sweep blobs: %w", err)
 	}
+	w.before = w.before.Add(-s.slack)
 	if err := s.sweepBucket(ctx, w); err != nil {
 		return w.done, fmt.Errorf("sweep blobs: %w", err)
 	}
@@ -133,6 +152,12 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 		if err != nil {
 			return err
 		}
+		if s.folder != nil && !w.dry && isTemporary(obj.Key, sweptSuffix) { // a sweep was interrupted before it had decided
+			if err := s.folder.putBack(obj.Key); err != nil {
+				return err
+			}
+			continue
+		}
 		if obj.IsDir || !obj.ModTime.Before(w.before) {
 			continue
 		}
@@ -145,7 +170,7 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep) error {
 	sum, err := ParseKey(obj.Key)
 	if err != nil {
-		if s.folder == nil || !isLeftover(obj.Key) {
+		if s.folder == nil || !isTemporary(obj.Key, ".tmp") {
 			return nil // not ours
 		}
 		if !w.dry {
@@ -178,8 +203,8 @@ func (s *Store) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListOb
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if at, ok := s.known.last(sum); ok && !at.Before(before) {
-		return false, nil
+	if s.folder != nil {
+		return s.folder.removeOlder(listed.Key, before)
 	}
 	now, err := s.bucket.Attributes(ctx, listed.Key)
 	if err != nil {
@@ -188,7 +213,6 @@ func (s *Store) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListOb
 	if !now.ModTime.Before(before) {
 		return false, nil
 	}
-	s.known.forget(sum)
 	return true, gone(s.bucket.Delete(ctx, listed.Key))
 }
 
@@ -212,7 +236,6 @@ func (s *Store) Delete(ctx context.Context, sum [32]byte) error {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	s.known.forget(sum)
 	if err := gone(s.bucket.Delete(ctx, Key(sum))); err != nil {
 		return fmt.Errorf("delete blob %x: %w", sum, err)
 	}

@@ -28,14 +28,13 @@ func (a *API) checkContent(ctx context.Context, tenant, field string, ref *event
 	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil {
 		return fmt.Errorf("%s: %w", field, err)
 	}
-	content, size, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
+	size, err := a.renew(ctx, [32]byte(ref.Sha256))
 	if errors.Is(err, blobs.ErrNotFound) {
 		return fmt.Errorf("%s: %w", field, errBlob)
 	}
 	if err != nil {
 		return err
 	}
-	content.Close()
 	if uint64(size) != ref.Size {
 		return refuse(field, "the content has another size")
 	}
@@ -85,14 +84,16 @@ func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobRes
 			return nil, cmp.Or(err, errBlob)
 		}
 	}
-	content, size, err := a.deps.Blobs.Open(ctx, [32]byte(name))
+	size, err := a.renew(ctx, [32]byte(name))
+	if err == nil && size <= events.MaxStagedBytes {
+		err = a.putAgain(ctx, [32]byte(name))
+	}
 	if errors.Is(err, blobs.ErrNotFound) {
 		return nil, errBlob
 	}
 	if err != nil {
 		return nil, err
 	}
-	content.Close()
 	return &operatorv1.PutBlobResponse{Ref: &eventv1.BlobRef{Sha256: name, Size: uint64(size)}}, nil
 }
 

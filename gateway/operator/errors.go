@@ -124,6 +124,7 @@ var mappings = []mapping{
 	{transparency.ErrProof, connect.CodeDataLoss, "CORRUPT"},
 
 	{blobs.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
+	{blobs.ErrUnavailable, connect.CodeUnavailable, "BLOBS_UNAVAILABLE"},
 	{blobs.ErrTooLarge, connect.CodeInvalidArgument, "TOO_LARGE"},
 	{blobs.ErrCorrupt, connect.CodeDataLoss, "CORRUPT"},
 

@@ -1,0 +1,114 @@
+package blobs
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"gocloud.dev/gcerrors"
+)
+
+// A marker is a small named object at the top of the bucket. It is not a blob, and a sweep leaves it alone.
+type marker struct {
+	name string
+	data []byte
+}
+
+// maxMarkerBytes bounds what ReadMarker reads.
+const maxMarkerBytes = 16 << 10
+
+// ReadMarker returns the content of a marker, or ErrNotFound.
+func (s *Store) ReadMarker(ctx context.Context, name string) ([]byte, error) {
+	r, err := s.bucket.NewReader(ctx, name, nil)
+	if gcerrors.Code(err) == gcerrors.NotFound {
+		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
+	}
+	if err != nil {
+		return nil, unavailable(ctx, err)
+	}
+	defer r.Close()
+	data, err := io.ReadAll(io.LimitReader(r, maxMarkerBytes))
+	return data, unavailable(ctx, err)
+}
+
+// WriteMarker durably creates or replaces a marker.
+func (s *Store) WriteMarker(ctx context.Context, name string, data []byte) error {
+	return s.writeChecked(ctx, name, data)
+}
+
+// DeleteMarker removes a marker. Removing one that does not exist is no error.
+func (s *Store) DeleteMarker(ctx context.Context, name string) error {
+	return unavailable(ctx, gone(s.bucket.Delete(ctx, name)))
+}
+
+// RequireMarker makes the bucket count as unavailable whenever it lacks a marker with this content. That tells a missing
+// directory or an empty mount point from a missing blob.
+func (s *Store) RequireMarker(name string, data []byte) {
+	s.required.Store(&marker{name, bytes.Clone(data)})
+}
+
+// Check returns ErrUnavailable while the bucket cannot be read, lacks its required marker, or still refuses writes after one
+// has failed.
+func (s *Store) Check(ctx context.Context) error {
+	if err := s.checkMarker(ctx); err != nil || !s.writeFailed.Load() {
+		return err
+	}
+	return s.writeChecked(ctx, writeTestMarker, []byte("Shardy writes this file to test the store after a failed write.\n"))
+}
+
+const writeTestMarker = "write-test"
+
+func (s *Store) checkMarker(ctx context.Context) error {
+	want := s.required.Load()
+	if want == nil {
+		return nil
+	}
+	got, err := s.ReadMarker(ctx, want.name)
+	switch {
+	case errors.Is(err, ErrNotFound):
+		return fmt.Errorf("%w: its file %q is missing; check that the right directory or bucket is mounted", ErrUnavailable, want.name)
+	case err == nil && !bytes.Equal(got, want.data):
+		return fmt.Errorf("%w: its file %q has changed; check that the right directory or bucket is mounted", ErrUnavailable, want.name)
+	}
+	return err
+}
+
+// writeChecked writes an object. A write to a directory also succeeds on an empty mount point, so the required marker must
+// be there before and after it.
+func (s *Store) writeChecked(ctx context.Context, key string, data []byte) error {
+	mounted := func() error {
+		if s.folder == nil {
+			return nil
+		}
+		return s.checkMarker(ctx)
+	}
+	if err := mounted(); err != nil {
+		return err
+	}
+	err := s.write(ctx, key, bytes.NewReader(data))
+	if ctx.Err() == nil {
+		s.writeFailed.Store(err != nil)
+	}
+	if err != nil {
+		return unavailable(ctx, err)
+	}
+	return mounted()
+}
+
+// unavailable turns a failure of the bucket into an ErrUnavailable, unless the caller gave up. Clients see the text, so it
+// leaves out the server's paths.
+func unavailable(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		err = e.Err
+	}
+	return fmt.Errorf("%w: %v", ErrUnavailable, err)
+}

@@ -1,0 +1,41 @@
+package blobs
+
+import (
+	"context"
+	"time"
+)
+
+// A sweep, possibly in another process, judges a blob by its modification time. So every acknowledgement of a blob in the
+// bucket first moves that time to the present.
+
+// objectStoreSlack is how far the modification time in an object store may lag behind the last acknowledgement. There the
+// time changes only by writing the whole blob again. A sweep adds the slack to its minimum age.
+const objectStoreSlack = 10 * time.Minute
+
+// Renew makes a blob count as just put, so that a sweep leaves it alone until an event names it. It returns the blob's size,
+// or ErrNotFound. It does not renew a blob in the log, which is swept only while the log takes no appends.
+func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
+	data, err := s.staged(ctx, sum)
+	if !elsewhere(err) {
+		return int64(len(data)), err
+	}
+	if size, ok := s.touch(ctx, sum); ok {
+		return size, nil
+	}
+	if data, err = s.Get(ctx, sum, s.max); err != nil {
+		return 0, err
+	}
+	return int64(len(data)), s.upload(ctx, sum, data)
+}
+
+// touch renews a blob in the bucket without writing it. If it reports false, the blob must be written.
+func (s *Store) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
+	if s.folder != nil {
+		return s.folder.touch(Key(sum))
+	}
+	a, err := s.bucket.Attributes(ctx, Key(sum))
+	if err != nil {
+		return 0, false
+	}
+	return a.Size, time.Since(a.ModTime) < s.slack
+}
