@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/events"
@@ -79,6 +80,9 @@ func logServeCommand() *cobra.Command {
 				return cli.Usage(errors.New("--data-dir and --listen are needed"))
 			}
 			if err := cli.CheckFile(addressFile); err != nil {
+				return err
+			}
+			if err := deployment.RefuseBackup(dataDir); err != nil {
 				return err
 			}
 			ignoreFileSizeSignal()

@@ -162,8 +162,32 @@ func appendEntry(b []byte, kind byte, at uint64, data []byte) []byte {
 	return append(b, data...)
 }
 
-// load reads the checkpoint file and holds it against the log.
+// OfOtherLog reports whether the checkpoint file at a path was made from an event that the log lacks. A file that is missing
+// or damaged says nothing about the log.
+func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) (bool, error) {
+	w := &Work{path: path}
+	w.clear()
+	if w.readFile() != nil || w.anchor.stream == "" {
+		return false, nil
+	}
+	for r, err := range log.Read(ctx, w.anchor.stream, events.Span{From: w.anchor.rev, Limit: 1}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		return err == nil && r.ID != w.anchor.id, err
+	}
+	return true, nil
+}
+
+// load reads the checkpoint file and compares it with the log.
 func (w *Work) load(ctx context.Context, log projections.StreamReader) error {
+	if err := w.readFile(); err != nil {
+		return err
+	}
+	return w.anchor.check(ctx, log)
+}
+
+func (w *Work) readFile() error {
 	f, err := os.Open(w.path)
 	if err != nil {
 		return err
@@ -176,10 +200,7 @@ func (w *Work) load(ctx context.Context, log projections.StreamReader) error {
 	if len(data) > maxCheckpoint {
 		return fmt.Errorf("%w: too large", ErrCheckpoint)
 	}
-	if err := w.decode(data); err != nil {
-		return err
-	}
-	return w.anchor.check(ctx, log)
+	return w.decode(data)
 }
 
 // check looks for the last event applied where the checkpoint saw it.

@@ -75,7 +75,7 @@ func (l *logFlags) openLog(ctx context.Context) (events.Log, error) {
 	case l.dir != "" && l.uri != "":
 		return nil, usage("give --data-dir or --log, not both")
 	case l.uri != "":
-		return openServed(ctx, l.uri)
+		return openServed(ctx, l.uri, nil)
 	}
 	return openLog(l.dir)
 }
@@ -83,11 +83,11 @@ func (l *logFlags) openLog(ctx context.Context) (events.Log, error) {
 // serverPatience is how long a log's server is waited for.
 const serverPatience = 15 * time.Second
 
-// openServed connects to a server that has a log.
-func openServed(ctx context.Context, uri string) (events.Log, error) {
+// openServed connects to a server that has a log. The guard may be nil.
+func openServed(ctx context.Context, uri string, guard *kurrent.Guard) (events.Log, error) {
 	ctx, cancel := context.WithTimeout(ctx, serverPatience)
 	defer cancel()
-	log, err := kurrent.Open(ctx, uri, kurrent.Options{})
+	log, err := kurrent.Open(ctx, uri, kurrent.Options{Guard: guard})
 	switch {
 	case errors.Is(err, kurrent.ErrURI):
 		return nil, Usage(err)

@@ -11,7 +11,9 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/events/blobs"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -70,7 +72,12 @@ func exitCode(err error) int {
 	if code, ok := exitCodes[connect.CodeOf(err)]; ok {
 		return code
 	}
-	if errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case errors.Is(err, deployment.ErrMismatch):
+		return exitRefused
+	case errors.Is(err, blobs.ErrUnavailable):
+		return exitUnavailable
+	case errors.Is(err, fs.ErrNotExist):
 		return exitNotFound
 	}
 	return exitFailed

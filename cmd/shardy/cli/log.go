@@ -6,22 +6,27 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
 func (a *app) logCommand() *cobra.Command {
 	c := &cobra.Command{Use: "log", Short: "Look after the event log of a data folder (the orchestrator must be stopped)"}
-	c.AddCommand(a.logFsck(), a.logBackup(), a.logSweep(), a.logArchive())
+	c.AddCommand(a.logFsck(), a.logBackup(), a.logSweep(), a.logArchive(), a.logAdopt())
 	return c
 }
 
-// logDir is where a data folder keeps its log.
-func logDir(dataDir string) string { return filepath.Join(dataDir, "log") }
+// logDir is where the log of a data directory or of a backup is.
+func logDir(dataDir string) string {
+	if deployment.IsBackup(dataDir) {
+		return dataDir
+	}
+	return deployment.LogDir(dataDir)
+}
 
 // needLog refuses a data folder without a log: opening it would make one.
 func needLog(dataDir string) error {
@@ -89,7 +94,9 @@ func (a *app) logFsck() *cobra.Command {
 func (a *app) logBackup() *cobra.Command {
 	var dir string
 	c := &cobra.Command{
-		Use: "backup FOLDER", Short: "Copy the event log into a new folder, from which a log can be opened", Args: cobra.ExactArgs(1),
+		Use: "backup FOLDER", Short: "Copy the event log into a new directory", Args: cobra.ExactArgs(1),
+		Long: "Backup copies the event log with the content up to 64 KiB. Copy the blob store and the *.key files separately.\n" +
+			"The audit commands and log fsck take the backup as --data-dir. To restore it, copy it to DIR/log and run log adopt.",
 		Example: "  shardy log backup /backup/2026-11-22 --data-dir /var/lib/shardy",
 		RunE: a.call(func(ctx context.Context, args []string) (err error) {
 			log, err := openLog(dir)

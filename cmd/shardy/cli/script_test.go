@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"os"
@@ -46,6 +47,7 @@ func TestMain(m *testing.M) {
 //	                    SERVER the key that signed
 //	servelog FOLDER     the log of a data folder on a server; LOG is its address
 //	putblob FOLDER A    content in the store of a data folder that no fact names
+//	putbucket FOLDER A  the same in its blob directory, without a later event
 //	serveledger A KEY...  a ledger that begins with the genesis A, with the validators' data folders; LEDGER is its address
 //	servemesh A FOLDER  a whole orchestrator on its data folder, alone on the ledger with the genesis A; LEDGER is its address
 //	servecluster        a process of a cluster with anna, bert and carl; CLUSTER is its address
@@ -271,6 +273,8 @@ func (s *script) prepare(w []string) string {
 		data := []byte(s.read(w[1]))
 		data[len(data)-1] ^= 1
 		s.write(w[2], data)
+	case "putbucket":
+		err = putInBucket(s.path(w[1]), []byte(s.read(w[2])))
 	case "putblob":
 		err = putBlob(s.path(w[1]), []byte(s.read(w[2])))
 	case "mode", "chmod":
@@ -346,6 +350,12 @@ func firstWord(text string) string {
 		return words[0]
 	}
 	return ""
+}
+
+// putInBucket puts content into the blob directory of a data directory, as an orchestrator on a remote log does.
+func putInBucket(dataDir string, data []byte) error {
+	name := filepath.Join(dataDir, "blobs", blobs.Key(sha256.Sum256(data)))
+	return errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, data, 0o600), os.Chtimes(name, time.Time{}, time.Now()))
 }
 
 // putBlob puts content into the store of a stopped orchestrator's data folder, and a fact after it: content that is

@@ -29,8 +29,8 @@ type challenges struct {
 
 	mu      sync.Mutex
 	ready   map[challengeKey][]gateway.Challenge
-	wanted  []challengeKey // to be made, first first; at most keep per key
-	modules map[[32]byte]bool
+	wanted  []challengeKey      // to be made, first first; at most keep per key
+	modules map[[32]byte][]byte // published ones, by name
 	wake    chan struct{}
 }
 
@@ -44,7 +44,7 @@ type challengeKey struct {
 func newChallenges(box *sandbox.Sandbox, blobs store, keep int, log *slog.Logger) *challenges {
 	return &challenges{
 		box: box, blobs: blobs, keep: keep, log: log,
-		ready: map[challengeKey][]gateway.Challenge{}, modules: map[[32]byte]bool{}, wake: make(chan struct{}, 1),
+		ready: map[challengeKey][]gateway.Challenge{}, modules: map[[32]byte][]byte{}, wake: make(chan struct{}, 1),
 	}
 }
 
@@ -67,15 +67,19 @@ func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size 
 	if n := len(list) - 1; n >= 0 {
 		made, c.ready[key] = list[n], list[:n] // refill writes to this place as soon as mu is free
 	}
+	module := c.modules[made.Module]
 	c.mu.Unlock()
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
-	if len(list) > 0 {
-		return made, nil
+	switch {
+	case len(list) == 0:
+		return c.prepare(ctx, key)
+	case module != nil:
+		return made, c.publish(ctx, made.Module, module)
 	}
-	return c.prepare(ctx, key)
+	return made, nil
 }
 
 // refill makes what was asked for, until ctx ends. The sandbox runs at low priority and serves those who wait for a
@@ -123,7 +127,7 @@ func (c *challenges) next() (challengeKey, bool) {
 func (c *challenges) public(sum [32]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.modules[sum]
+	return c.modules[sum] != nil
 }
 
 var errChallengeKind = errors.New("no such challenge")
@@ -180,15 +184,12 @@ func (c *challenges) module(ctx context.Context, q challenge.Question) ([32]byte
 	return name, c.publish(ctx, name, metered)
 }
 
-// publish lets workers that were not admitted fetch a module.
+// publish lets workers that were not admitted fetch a module. No fact names it, so a sweep may remove it at any time: it is
+// stored again for every challenge.
 func (c *challenges) publish(ctx context.Context, name [32]byte, module []byte) error {
 	c.mu.Lock()
-	published := c.modules[name]
-	c.modules[name] = true
+	c.modules[name] = module
 	c.mu.Unlock()
-	if published {
-		return nil
-	}
 	_, err := c.blobs.Put(ctx, module)
 	return err
 }

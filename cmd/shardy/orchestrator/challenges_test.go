@@ -1,8 +1,11 @@
 package orchestrator
 
 import (
+	"crypto/sha256"
+	"errors"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -33,4 +36,23 @@ func TestAChallengeIsGivenOnce(t *testing.T) {
 		given[x.Fuel] = true
 	}
 	<-added
+}
+
+func TestAChallengeModuleIsStoredAgainAfterASweep(t *testing.T) {
+	ctx, module := t.Context(), []byte("module")
+	bucket, err := blobs.Open(ctx, memoryBlobs, blobs.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bucket.Close()
+	c, name := newChallenges(nil, store{bucket}, 1, nil), sha256.Sum256(module)
+	key := challengeKey{eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, 1}
+	c.ready[key] = []gateway.Challenge{{Module: name}}
+	if err := errors.Join(c.publish(ctx, name, module), bucket.Delete(ctx, name)); err != nil {
+		t.Fatal(err)
+	}
+	_, err = c.Take(ctx, key.kind, key.size)
+	if found, _ := bucket.Has(ctx, name); err != nil || !found {
+		t.Errorf("the module is stored: %v, %v", found, err)
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -82,7 +83,7 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 			return err
 		}
 	}
-	return o.shareBlobs(ctx, state)
+	return o.checkProbe(ctx, state)
 }
 
 // listenedOn turns host:port into a multiaddr that can be listened on.
@@ -129,7 +130,7 @@ func oneLedger(s cluster.State, node string) error {
 	return nil
 }
 
-// probe is a blob that all processes of a cluster can make, and that is too large to lie beside the log.
+// probe is the blob with which releases without a deployment identity mark the bucket of a cluster.
 func (o *Orchestrator) probe() []byte {
 	sum := sha256.Sum256(append([]byte("shardy cluster probe\x00"), o.cfg.Cluster.Secrets.Network[:]...))
 	data := make([]byte, events.MaxStagedBytes+1)
@@ -139,23 +140,21 @@ func (o *Orchestrator) probe() []byte {
 	return data
 }
 
-// shareBlobs checks that this process reads what the others have written, or leaves the first blob for them.
-func (o *Orchestrator) shareBlobs(ctx context.Context, s cluster.State) error {
-	data := o.probe()
-	for _, m := range s.Members {
-		if m.Seat.GetPeerId() == "" || m.Node == o.cfg.Node {
-			continue
-		}
-		found, err := o.blobs.Has(ctx, sha256.Sum256(data))
-		if err == nil && !found {
-			err = fmt.Errorf("%w: give it the --blob-url that node %q has", ErrBlobsApart, m.Node)
-		}
+// checkProbe keeps the first upgraded member of a cluster from giving the deployment's identity to the wrong bucket. Until the
+// log has an identity, only the probe shows which bucket the other members use.
+func (o *Orchestrator) checkProbe(ctx context.Context, s cluster.State) error {
+	other := slices.IndexFunc(s.Members, func(m cluster.Member) bool { return m.Seat.GetPeerId() != "" && m.Node != o.cfg.Node })
+	if other < 0 {
+		return nil
+	}
+	if identified, err := deployment.Identified(ctx, o.log); identified || err != nil {
 		return err
 	}
-	if _, err := o.blobs.Put(ctx, data); err != nil {
-		return fmt.Errorf("blob store: %w", err)
+	found, err := o.blobs.Has(ctx, sha256.Sum256(o.probe()))
+	if err == nil && !found {
+		err = fmt.Errorf("%w: give it the --blob-url that node %q has; if it has that one, run `shardy log adopt`", ErrBlobsApart, s.Members[other].Node)
 	}
-	return nil
+	return err
 }
 
 // join makes the process a member. From then on it has a part of the work.

@@ -41,7 +41,7 @@ func (c ClusterConfig) validate(whole Config) error {
 		return fmt.Errorf("%w: a cluster needs a log that all its processes share (--log)", ErrConfig)
 	case whole.DataDir == "":
 		return fmt.Errorf("%w: a cluster needs a data folder for each process (--data-dir)", ErrConfig)
-	case whole.BlobURL == "" || whole.BlobURL == "mem://":
+	case whole.BlobURL == "" || whole.BlobURL == memoryBlobs:
 		return fmt.Errorf("%w: a cluster needs a bucket or folder that all its processes share (--blob-url)", ErrConfig)
 	case whole.Node == "" || whole.Node == defaultNode:
 		return fmt.Errorf("%w: in a cluster each process needs a name of its own (--node)", ErrConfig)

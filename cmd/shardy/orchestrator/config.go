@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"regexp"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/gateway"
@@ -73,7 +73,10 @@ type Config struct {
 	Settings []Setting
 }
 
-const defaultNode = "node"
+const (
+	defaultNode = "node"
+	memoryBlobs = "mem://"
+)
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9-]{0,31}$`)
 
@@ -94,9 +97,9 @@ func (c Config) withDefaults() Config {
 		c.Logger = slog.Default()
 	}
 	if c.BlobURL == "" {
-		c.BlobURL = "mem://"
+		c.BlobURL = memoryBlobs
 		if c.DataDir != "" {
-			c.BlobURL = filepath.Join(c.DataDir, "blobs")
+			c.BlobURL = deployment.BlobDir(c.DataDir)
 		}
 	}
 	return c
@@ -150,4 +153,4 @@ func (c Config) api() operator.Config {
 }
 
 // LogDir is where a data folder keeps the event log.
-func LogDir(dataDir string) string { return filepath.Join(dataDir, "log") }
+func LogDir(dataDir string) string { return deployment.LogDir(dataDir) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -15,13 +16,17 @@ import (
 func (o *Orchestrator) openLog(ctx context.Context) (events.Log, error) {
 	switch {
 	case o.cfg.LogURL != "":
-		log, err := kurrent.Open(ctx, o.cfg.LogURL, kurrent.Options{Logger: o.cfg.Logger})
+		o.guard = deployment.NewGuard()
+		log, err := kurrent.Open(ctx, o.cfg.LogURL, kurrent.Options{Logger: o.cfg.Logger, Guard: o.guard})
 		if err != nil {
 			return nil, fmt.Errorf("event log: %w", err)
 		}
 		return log, nil
 	case o.cfg.DataDir == "":
 		return memlog.New(), nil
+	}
+	if err := deployment.RefuseNewLog(o.cfg.DataDir); err != nil {
+		return nil, err
 	}
 	opts := o.cfg.Log
 	opts.Logger = o.cfg.Logger

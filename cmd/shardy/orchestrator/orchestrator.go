@@ -24,11 +24,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -52,6 +54,8 @@ type Orchestrator struct {
 	begin time.Time
 
 	log       events.Log
+	guard     *kurrent.Guard // nil unless the log is remote
+	monitor   *deployment.Monitor
 	member    *membership.Membership // nil: nobody else can reach the log
 	party     *party                 // nil: this process works alone
 	logServer *logserver.Server      // nil: the log is not served
@@ -116,6 +120,9 @@ func (o *Orchestrator) release() error {
 
 func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 	if o.cfg.DataDir != "" {
+		if err := deployment.RefuseBackup(o.cfg.DataDir); err != nil {
+			return err
+		}
 		if err := os.MkdirAll(o.cfg.DataDir, 0o700); err != nil {
 			return fmt.Errorf("data folder: %w", err)
 		}
@@ -132,6 +139,18 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	o.onClose(o.log.Close)
+	if o.blobs, err = blobs.Open(ctx, o.cfg.BlobURL, blobs.Options{Log: o.log}); err != nil {
+		return err
+	}
+	o.onClose(o.blobs.Close)
+	if o.cfg.Cluster != nil {
+		if err := o.openCluster(ctx); err != nil {
+			return err
+		}
+	}
+	if err := o.bindStores(ctx); err != nil {
+		return err
+	}
 	if o.cfg.LogURL != "" && o.cfg.Cluster == nil {
 		o.member = membership.New(membership.Config{Log: o.log, Node: o.cfg.Node, Logger: o.cfg.Logger})
 		if err := o.member.Join(ctx); err != nil {
@@ -144,13 +163,6 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 			return err
 		}
 		o.onClose(o.logServer.Close)
-	}
-	if o.blobs, err = blobs.Open(ctx, o.cfg.BlobURL, blobs.Options{Log: o.log}); err != nil {
-		return err
-	}
-	o.onClose(o.blobs.Close)
-	if o.cfg.Cluster != nil {
-		return o.openCluster(ctx)
 	}
 	return nil
 }
@@ -205,7 +217,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		fence, _ = o.log.(events.Atomic)
 	}
 	cfg := host.Config{
-		Log: o.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: content, Referee: ref, Fence: fence,
+		Log: o.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: retried{content}, Referee: ref, Fence: fence,
 		Policy: o.policy.Load, RingerKey: ringerKey, Node: o.cfg.Node, Logger: o.cfg.Logger,
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
 		Agreed:         o.agreed,

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/metrics"
@@ -61,7 +62,7 @@ func (o *Orchestrator) inDataDir(name string) string {
 }
 
 func (o *Orchestrator) openWork(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	o.open, err = openwork.Open(ctx, o.inDataDir("openwork"), o.log, openwork.Options{Logger: o.cfg.Logger})
+	o.open, err = openwork.Open(ctx, o.inDataDir(deployment.OpenWorkFile), o.log, openwork.Options{Logger: o.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open work: %w", err)
 	}

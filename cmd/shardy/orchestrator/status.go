@@ -94,6 +94,9 @@ func (o *Orchestrator) logUnavailable(stats host.Stats) bool {
 
 // ready reports why the process cannot serve yet, or no longer.
 func (o *Orchestrator) ready(ctx context.Context) error {
+	if err := o.monitor.Err(); err != nil {
+		return err
+	}
 	stats, err := o.host.Stats(ctx)
 	if err != nil {
 		return err

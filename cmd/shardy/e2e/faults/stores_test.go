@@ -1,0 +1,150 @@
+package faults
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// large is content that goes to the bucket.
+var large = bytes.Repeat([]byte("x"), events.MaxStagedBytes+1)
+
+// get returns the status and the body of a page of the orchestrator.
+func get(s *site.Site, path string) (int, string) {
+	s.Helper()
+	req, err := http.NewRequestWithContext(s.Context(), http.MethodGet, s.URL()+path, nil)
+	s.Must(err)
+	req.Close = true
+	res, err := http.DefaultClient.Do(req)
+	s.Must(err)
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	s.Must(err)
+	return res.StatusCode, string(body)
+}
+
+func awaitReadyz(s *site.Site, status int, text string) {
+	s.Helper()
+	s.Poll("/readyz says "+text, func() bool {
+		got, body := get(s, "/readyz")
+		return got == status && strings.Contains(body, text)
+	})
+}
+
+// refusedWith runs a command that must end with exit code 4 and say a text.
+func refusedWith(s *site.Site, text string, args ...string) {
+	s.Helper()
+	if r := s.Shardy(args...); r.Code != 4 || !strings.Contains(r.ErrOut, text) {
+		s.Fatalf("shardy %q: exit %d, want 4 and %q\n%s", args, r.Code, text, r.ErrOut)
+	}
+}
+
+func TestAnEmptyMountMakesTheBlobStoreUnavailable(t *testing.T) {
+	t.Parallel()
+	s := site.Open(t, site.QuickPolicy())
+	dir := filepath.Join(s.Dir, "blobs")
+	s.Must(os.Rename(dir, dir+".away"))
+	s.Must(os.Mkdir(dir, 0o700))
+	awaitReadyz(s, http.StatusServiceUnavailable, "blob store is unavailable")
+	if _, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large}); connect.CodeOf(err) != connect.CodeUnavailable {
+		t.Errorf("upload: %v", err)
+	}
+
+	s.Must(os.Remove(dir))
+	s.Must(os.Rename(dir+".away", dir))
+	awaitReadyz(s, http.StatusOK, "ready")
+	_, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
+	s.Must(err)
+}
+
+func TestARemoteLogIsSweptBesideItsOrchestrator(t *testing.T) {
+	t.Parallel()
+	s, l := remote(t)
+	sweep := func() string {
+		return s.OK("log", "sweep", "--log", "esdb://"+l.at+"?tls=false", "--data-dir", s.Dir, "--older-than", "1h", "--json").Out
+	}
+	uploadLongAgo := func() []byte {
+		res, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
+		s.Must(err)
+		old := time.Now().Add(-2 * time.Hour)
+		s.Must(os.Chtimes(filepath.Join(s.Dir, "blobs", blobs.Key([32]byte(res.Ref.Sha256))), old, old))
+		return res.Ref.Sha256
+	}
+	uploadLongAgo()
+	if out := sweep(); !strings.Contains(out, `"removed":1,`) {
+		t.Fatalf("sweep of an unused upload: %s", out)
+	}
+	_, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Sha256: uploadLongAgo()})
+	s.Must(err)
+	if out := sweep(); !strings.Contains(out, `"removed":0,`) {
+		t.Errorf("sweep of content that was just acknowledged: %s", out)
+	}
+	awaitReadyz(s, http.StatusOK, "ready")
+	refusedWith(s, "has no log", "log", "sweep", "--data-dir", s.Dir)
+}
+
+func TestAnOrchestratorWaitsForItsOwnLog(t *testing.T) {
+	t.Parallel()
+	s, l := remote(t)
+	own := l.folder
+	l.folder = t.TempDir()
+	l.outage(0)
+	awaitReadyz(s, http.StatusServiceUnavailable, "empty, different or shorter")
+	l.Kill()
+	if out := s.OK("log", "fsck", "--data-dir", l.folder, "--json").Out; !strings.Contains(out, `"events":0,`) {
+		t.Errorf("the empty log was written to: %s", out)
+	}
+	l.folder = own
+	l.run()
+	awaitReadyz(s, http.StatusOK, "ready")
+	l.end()
+}
+
+// TestABackupIsRestored follows the manual.
+func TestABackupIsRestored(t *testing.T) {
+	t.Parallel()
+	s := site.Open(t, site.QuickPolicy())
+	s.Stop()
+	backup, log := filepath.Join(t.TempDir(), "copy"), filepath.Join(s.Dir, "log")
+	s.OK("log", "backup", backup, "--data-dir", s.Dir)
+	s.OK("audit", "replay", "--data-dir", backup)
+	for _, serve := range [][]string{{"serve"}, {"log", "serve"}} {
+		if r := s.Shardy(append(serve, "--data-dir", backup, "--listen", "127.0.0.1:0")...); r.Code == 0 || !strings.Contains(r.ErrOut, "is a backup") {
+			t.Errorf("%q on a backup: exit %d\n%s", serve, r.Code, r.ErrOut)
+		}
+	}
+	s.Start()
+	s.Crew(1)[0].Kill()
+	s.Stop()
+
+	s.Must(os.RemoveAll(log))
+	s.Must(os.Rename(backup, log))
+	serve, _ := s.ServeArgs()
+	refusedWith(s, "older copy", serve...)
+	refusedWith(s, "older copy", "log", "sweep", "--data-dir", s.Dir)
+	s.OK("log", "adopt", "--data-dir", s.Dir)
+	s.Must(os.Rename(filepath.Join(s.Dir, "tree"), filepath.Join(s.Dir, "tree.before-restore")))
+	s.Start()
+	if out := s.OK("worker", "list", "--json").Out; strings.Contains(out, `"key"`) {
+		t.Errorf("the list has a worker from after the backup: %s", out)
+	}
+	s.Poll("a checkpoint is signed", func() bool {
+		status, _ := get(s, "/checkpoint")
+		return status == http.StatusOK
+	})
+	s.Stop()
+	s.Sound()
+	s.OK("audit", "verify", "--data-dir", s.Dir)
+}

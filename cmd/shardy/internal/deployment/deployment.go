@@ -1,0 +1,221 @@
+// Package deployment keeps a log, its data directories and its bucket together. All three store the deployment's identity.
+// The directories and the bucket also store a bookmark of a recent event, which exposes an older copy of the right log.
+//
+// The log decides the identity. It is written in this order, so that a crash between any two steps and any number of
+// processes that start at once end with one identity and one bucket:
+//
+//  1. A process draws an id and writes a claim with that id to its bucket.
+//  2. It appends the id to the log, unless another process was first.
+//  3. A process whose bucket has the claim of the log's id writes the bucket's marker and removes the claim.
+//  4. It writes the record of its data directory.
+//
+// Readers look in the opposite order. The bookmarks lag behind the log by up to a second in a directory and ten seconds in the
+// bucket, so after a crash the loss of only those last events goes unnoticed.
+package deployment
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/projections/openwork"
+)
+
+// Stores are the parts of a deployment that one process has opened.
+type Stores struct {
+	Log events.Log
+	// Guard is the guard of a remote log, from NewGuard. It is nil for an embedded log.
+	Guard *kurrent.Guard
+	// Dir is the data directory, or empty.
+	Dir string
+	// Bucket is nil if large content is kept in memory or is not needed.
+	Bucket *blobs.Store
+	// SelfContained says that the log and the bucket are at their default places in Dir.
+	SelfContained bool
+}
+
+// observe reads what the stores say about each other.
+func (s Stores) observe(ctx context.Context) (o observation, err error) {
+	o = observation{dirName: s.Dir, hasBucket: s.Bucket != nil, selfContained: s.SelfContained}
+	dir, err := readDir(s.Dir)
+	if err != nil {
+		return o, err
+	}
+	seenByBucket, err := s.bucketRecord(ctx)
+	if err != nil {
+		return o, err
+	}
+	if o.bucket, err = s.bucketID(ctx); err != nil {
+		return o, err
+	}
+	if o.log, o.logEvent, err = readIdentity(ctx, s.Log); err != nil {
+		return o, err
+	}
+	if o.hasBucket && o.bucket.isZero() && !o.log.isZero() {
+		if o.claimed, err = s.hasClaim(ctx, o.log); err != nil {
+			return o, err
+		}
+		if o.bucket, err = s.bucketID(ctx); err != nil { // another process may just have replaced the claim with the marker
+			return o, err
+		}
+	}
+	o.dir = dir.ID
+	if o.lostByDir, err = s.lost(ctx, dir.Last); err != nil {
+		return o, err
+	}
+	if o.lostByBucket, err = s.lost(ctx, seenByBucket.Last); err != nil {
+		return o, err
+	}
+	if s.Dir != "" && o.dir.isZero() {
+		o.otherCheckpoint, err = openwork.OfOtherLog(ctx, filepath.Join(s.Dir, OpenWorkFile), s.Log)
+	}
+	return o, err
+}
+
+// lost returns the bookmark if the log lacks its event, and otherwise the zero bookmark.
+func (s Stores) lost(ctx context.Context, b events.Bookmark) (events.Bookmark, error) {
+	if found, err := b.In(ctx, s.Log.Read); found || err != nil {
+		return events.Bookmark{}, err
+	}
+	return b, nil
+}
+
+// check observes the stores and returns their mismatch, if any.
+func (s Stores) check(ctx context.Context) (observation, error) {
+	o, err := s.observe(ctx)
+	if err != nil {
+		return o, fmt.Errorf("deployment identity: %w", err)
+	}
+	if s.Guard != nil {
+		s.Guard.Pin(o.logEvent)
+	}
+	return o, o.mismatch()
+}
+
+// Verify returns an ErrMismatch unless the stores belong together. It writes nothing, and it reports whether the log has an
+// identity: stores of earlier releases have none, and little can be checked there.
+func (s Stores) Verify(ctx context.Context) (identified bool, err error) {
+	o, err := s.check(ctx)
+	return !o.log.isZero(), err
+}
+
+// Bind verifies the stores and writes the identity to those that have none. From then on the bucket counts as unavailable
+// while it lacks the identity.
+func (s Stores) Bind(ctx context.Context, logger *slog.Logger) (*Monitor, error) {
+	o, err := s.check(ctx)
+	if err == nil && s.Dir == "" {
+		return s.bindInMemory(ctx, logger)
+	}
+	if err == nil && o.log.isZero() {
+		if err = s.propose(ctx, newID()); err == nil {
+			o, err = s.check(ctx)
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case o.log.isZero():
+		return nil, fmt.Errorf("%w: the log does not show its deployment identity yet; start again", events.ErrUnavailable)
+	case o.unclaimedBucket():
+		logger.Warn("the log came here without its blob store; copy the store here, or content above 64 KiB is missing", "blobs", BlobDir(s.Dir))
+	}
+	if err := s.mark(ctx, o, o.logEvent, false); err != nil {
+		return nil, err
+	}
+	if s.Bucket != nil {
+		s.Bucket.RequireMarker(bucketIDMarker, o.log.marker())
+	}
+	return &Monitor{stores: s, id: o.log, logger: logger}, nil
+}
+
+// bindInMemory handles a process without a data directory. Its log ends with it, so its bucket gets no identity and can be
+// used again. A marker without an identity still shows whether the bucket is mounted.
+func (s Stores) bindInMemory(ctx context.Context, logger *slog.Logger) (*Monitor, error) {
+	if s.Bucket != nil {
+		text := []byte("An orchestrator without a data directory has used this blob store.\n")
+		if err := s.Bucket.WriteMarker(ctx, inMemoryMarker, text); err != nil {
+			return nil, err
+		}
+		s.Bucket.RequireMarker(inMemoryMarker, text)
+	}
+	return &Monitor{stores: s, logger: logger}, nil
+}
+
+func newID() (id ID) {
+	rand.Read(id[:]) // never fails
+	return id
+}
+
+// propose claims the bucket for an id and appends the id to the log. It is no error if another process was first.
+func (s Stores) propose(ctx context.Context, id ID) error {
+	if err := s.writeClaim(ctx, id); err != nil {
+		return err
+	}
+	err := appendIdentity(ctx, s.Log, id)
+	if errors.Is(err, events.ErrConflict) {
+		return s.deleteClaim(ctx, id)
+	}
+	return err // the append may have succeeded all the same, so the claim stays
+}
+
+// mark writes the log's identity and a bookmark to the stores that have no identity, or with overwrite to both.
+func (s Stores) mark(ctx context.Context, o observation, last events.Bookmark, overwrite bool) error {
+	r := record{ID: o.log, Last: last}
+	if s.Bucket != nil && overwrite {
+		if err := s.writeBucketRecord(ctx, r); err != nil {
+			return err
+		}
+	}
+	if s.Bucket != nil && o.bucket.isZero() {
+		if err := s.writeBucketID(ctx, o.log); err != nil {
+			return err
+		}
+		if err := s.deleteClaim(ctx, o.log); err != nil {
+			return err
+		}
+	}
+	if o.dir.isZero() || overwrite {
+		return writeDir(s.Dir, r)
+	}
+	return nil
+}
+
+// Adopted is the result of Adopt.
+type Adopted struct {
+	ID ID
+	// Shorter says that the log lacks events that the directory or the bucket had seen.
+	Shorter bool
+}
+
+// Adopt makes the directory and the bucket accept the log as it is now, after a deliberate restore or move. It refuses an
+// empty log and the stores of another deployment.
+func (s Stores) Adopt(ctx context.Context) (Adopted, error) {
+	o, err := s.observe(ctx)
+	if err != nil {
+		return Adopted{}, err
+	}
+	last, err := LastEvent(ctx, s.Log, 0)
+	if err != nil {
+		return Adopted{}, err
+	}
+	id, err := o.adoptable(last.Pos == 0)
+	if err != nil {
+		return Adopted{}, err
+	}
+	if o.log.isZero() { // a backup from before the log had an identity
+		if id.isZero() {
+			id = newID()
+		}
+		if err := appendIdentity(ctx, s.Log, id); err != nil {
+			return Adopted{}, err
+		}
+		o.log = id
+	}
+	return Adopted{ID: id, Shorter: o.shorter()}, s.mark(ctx, o, last.Bookmark(last.Stream, last.Rev), true)
+}

@@ -1,0 +1,51 @@
+package deployment
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// OpenWorkFile is the checkpoint of the open work in a data directory.
+const OpenWorkFile = "openwork"
+
+// LogDir is where a data directory keeps an embedded log.
+func LogDir(dataDir string) string { return filepath.Join(dataDir, "log") }
+
+// BlobDir is where a data directory keeps large content by default.
+func BlobDir(dataDir string) string { return filepath.Join(dataDir, "blobs") }
+
+func lacksLog(dataDir string) bool {
+	_, err := os.Stat(LogDir(dataDir))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// IsBackup reports whether a directory holds the files of a log itself, as `shardy log backup` writes them.
+func IsBackup(dir string) bool {
+	entries, _ := os.ReadDir(dir) // whoever opens the directory reports why it cannot be read
+	return lacksLog(dir) && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), "MANIFEST-") })
+}
+
+// RefuseBackup returns an error if a backup was given in place of a data directory.
+func RefuseBackup(dir string) error {
+	if !IsBackup(dir) {
+		return nil
+	}
+	return fmt.Errorf("%s is a backup of an event log, not a data directory. To restore it, copy it to DIR/log, "+
+		"run `shardy log adopt --data-dir DIR`, and use --data-dir DIR", dir)
+}
+
+// RefuseNewLog returns an ErrMismatch if opening the embedded log would create an empty one in a directory that belongs to a
+// deployment.
+func RefuseNewLog(dataDir string) error {
+	r, err := readDir(dataDir)
+	if err != nil || r.ID.isZero() || !lacksLog(dataDir) {
+		return err
+	}
+	return fmt.Errorf("%w: the data directory %s belongs to deployment %s, but has no log. Name the deployment's log with --log, "+
+		"or put it back at %s; a new log needs a new data directory", ErrMismatch, dataDir, r.ID, LogDir(dataDir))
+}

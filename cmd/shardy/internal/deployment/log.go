@@ -1,0 +1,89 @@
+package deployment
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/kurrent"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+var identityAddress = actors.Address{Room: actors.DeploymentRoom, ID: "identity"}
+
+// NewGuard returns the guard for a remote log. It watches the product's own streams, which are never deleted.
+func NewGuard() *kurrent.Guard {
+	var prefixes []string
+	for _, kind := range rooms.All() {
+		prefixes = append(prefixes, kind.Prefix()+"-")
+	}
+	return kurrent.NewGuard(prefixes...)
+}
+
+// Identified reports whether a log has an identity.
+func Identified(ctx context.Context, log events.Log) (bool, error) {
+	id, _, err := readIdentity(ctx, log)
+	return !id.isZero(), err
+}
+
+// readIdentity returns a log's identity and the event that holds it, or zero values.
+func readIdentity(ctx context.Context, log events.Log) (ID, events.Bookmark, error) {
+	for r, err := range log.Read(ctx, identityAddress.Stream(), events.Span{Limit: 1}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		if err != nil {
+			return ID{}, events.Bookmark{}, err
+		}
+		fact, err := events.Decode(r)
+		if f, ok := fact.(*eventv1.DeploymentIdentified); err == nil && ok && len(f.Id) == len(ID{}) {
+			return ID(f.Id), r.Bookmark(r.Stream, r.Rev), nil
+		}
+		return ID{}, events.Bookmark{}, fmt.Errorf("%w: the stream %s does not begin with an identity", events.ErrMalformed, r.Stream)
+	}
+	return ID{}, events.Bookmark{}, nil
+}
+
+// appendIdentity gives a log its identity, or fails with events.ErrConflict if it has one.
+func appendIdentity(ctx context.Context, log events.Log, id ID) error {
+	command := &eventv1.Command{
+		AtUs: time.Now().UnixMicro(),
+		Kind: &eventv1.Command_IdentifyDeployment{IdentifyDeployment: &eventv1.IdentifyDeployment{Id: id[:]}},
+	}
+	kind, _ := rooms.Of(identityAddress.Room)
+	decision, err := kind.Open(identityAddress.ID).Decide(actors.Rules, command)
+	if err != nil {
+		return err
+	}
+	origin := events.Origin{ID: events.NewCommandID([]byte(identityAddress.Stream()), id[:]), Command: command, Rules: actors.Rules}
+	drafts, err := events.Encode(origin, decision.Facts)
+	if err == nil {
+		_, err = log.Append(ctx, identityAddress.Stream(), events.Absent, drafts...)
+	}
+	if err != nil {
+		return fmt.Errorf("write the deployment identity: %w", err)
+	}
+	return nil
+}
+
+// LastEvent returns the newest event of the product's own streams after a position, or the zero record.
+func LastEvent(ctx context.Context, log events.Log, after events.Position) (events.Record, error) {
+	back, ok := log.(events.Backward)
+	if !ok {
+		return events.Record{}, fmt.Errorf("read the log backwards: %w", events.ErrUnsupported)
+	}
+	for r, err := range back.ReadAllBack(ctx, math.MaxInt64, events.Filter{}) {
+		if err != nil || r.Pos <= after {
+			return events.Record{}, err
+		}
+		if _, _, ours := rooms.ByStream(r.Stream); ours {
+			return r, nil
+		}
+	}
+	return events.Record{}, nil
+}

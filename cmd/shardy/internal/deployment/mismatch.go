@@ -1,0 +1,95 @@
+package deployment
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+// ErrMismatch refuses stores that do not belong together.
+var ErrMismatch = errors.New("the log, the data directory and the blob store do not belong together")
+
+// ErrBucket is the ErrMismatch of a bucket that is not the log's.
+var ErrBucket = fmt.Errorf("%w", ErrMismatch)
+
+// observation is what the stores say. A zero ID means that a store has no identity.
+type observation struct {
+	log, dir, bucket ID
+	logEvent         events.Bookmark // the event that holds the log's identity
+
+	dirName       string
+	hasBucket     bool
+	selfContained bool
+	claimed       bool // the bucket has the claim of the log's identity
+
+	lostByDir, lostByBucket events.Bookmark // events that the store has seen and the log lacks
+	otherCheckpoint         bool            // a directory without an identity has a checkpoint that is not of this log
+}
+
+const (
+	rightLog     = "Check --log and the disk of the log"
+	afterRestore = "If you restored the log from a backup on purpose, run `shardy log adopt`"
+)
+
+// mismatch decides whether the stores may be used together.
+func (o observation) mismatch() error {
+	if err := o.foreign(); err != nil {
+		return err
+	}
+	switch {
+	case o.log.isZero() && !o.dir.isZero():
+		return fmt.Errorf("%w: the data directory %s belongs to deployment %s, but the log is empty or has no identity. %s; "+
+			"a new log needs a new data directory and blob store. %s", ErrMismatch, o.dirName, o.dir, rightLog, afterRestore)
+	case o.log.isZero() && !o.bucket.isZero():
+		return fmt.Errorf("%w: the blob store belongs to deployment %s, but the log is empty or has no identity. %s; "+
+			"a new log needs a new blob store. %s", ErrMismatch, o.bucket, rightLog, afterRestore)
+	case o.otherCheckpoint:
+		return fmt.Errorf("%w: the data directory %s was last used with another log, or with a longer one. %s. %s",
+			ErrMismatch, o.dirName, rightLog, afterRestore)
+	case o.shorter():
+		return fmt.Errorf("%w: the log is an older copy: it lacks the event %v, which this deployment has recorded. %s. %s",
+			ErrMismatch, cmp.Or(o.lostByDir, o.lostByBucket), rightLog, afterRestore)
+	case o.unclaimedBucket() && !o.unpackedBackup():
+		return fmt.Errorf("%w: the log belongs to deployment %s, but the blob store is empty or has no identity. Mount the "+
+			"deployment's blob store or name it with --blob-url. If you replaced it on purpose, run `shardy log adopt`", ErrBucket, o.log)
+	}
+	return nil
+}
+
+// foreign refuses two different identities.
+func (o observation) foreign() error {
+	differ := func(a, b ID) bool { return !a.isZero() && !b.isZero() && a != b }
+	switch {
+	case differ(o.dir, o.log):
+		return fmt.Errorf("%w: the data directory %s belongs to deployment %s and the log to deployment %s. %s, "+
+			"or use a new data directory", ErrMismatch, o.dirName, o.dir, o.log, rightLog)
+	case differ(o.bucket, cmp.Or(o.log, o.dir)):
+		return fmt.Errorf("%w: the blob store belongs to deployment %s, not to deployment %s. Name the right one with --blob-url; "+
+			"two deployments cannot share a blob store", ErrBucket, o.bucket, cmp.Or(o.log, o.dir))
+	}
+	return nil
+}
+
+// shorter reports whether the log lacks events that were seen in it.
+func (o observation) shorter() bool {
+	return o.otherCheckpoint || cmp.Or(o.lostByDir, o.lostByBucket) != events.Bookmark{}
+}
+
+// unclaimedBucket reports whether the log got its identity together with some other bucket than this unmarked one.
+func (o observation) unclaimedBucket() bool {
+	return o.hasBucket && o.bucket.isZero() && !o.log.isZero() && !o.claimed
+}
+
+// unpackedBackup reports whether somebody has put a log into a new directory of its own. Nothing there is shared with the
+// deployment that the log came from.
+func (o observation) unpackedBackup() bool { return o.selfContained && o.dir.isZero() }
+
+// adoptable returns the identity under which an operator may join the stores. It is zero if none of them has one.
+func (o observation) adoptable(emptyLog bool) (ID, error) {
+	if emptyLog {
+		return ID{}, fmt.Errorf("%w: the log is empty. Restore it first; a new log needs a new data directory and blob store", ErrMismatch)
+	}
+	return cmp.Or(o.log, o.dir, o.bucket), o.foreign()
+}

@@ -1,0 +1,40 @@
+package orchestrator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+)
+
+// stores are the log, the data directory and the bucket, once they are open.
+func (o *Orchestrator) stores() deployment.Stores {
+	s := deployment.Stores{Log: o.log, Guard: o.guard, Dir: o.cfg.DataDir}
+	if o.cfg.BlobURL != memoryBlobs {
+		s.Bucket = o.blobs
+	}
+	s.SelfContained = o.cfg.LogURL == "" && o.cfg.BlobURL == deployment.BlobDir(o.cfg.DataDir)
+	return s
+}
+
+// bindStores refuses stores that do not belong together, and watches them from then on. It precedes every other append.
+func (o *Orchestrator) bindStores(ctx context.Context) (err error) {
+	o.monitor, err = o.stores().Bind(ctx, o.cfg.Logger)
+	if o.cfg.Cluster != nil && errors.Is(err, deployment.ErrBucket) {
+		return fmt.Errorf("%w: %w", ErrBlobsApart, err)
+	}
+	if err != nil {
+		return err
+	}
+	work, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { o.monitor.Run(work) })
+	o.onClose(func() error {
+		stop()
+		running.Wait()
+		return nil
+	})
+	return nil
+}
