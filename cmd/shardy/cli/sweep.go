@@ -43,7 +43,7 @@ func (a *app) logSweep() *cobra.Command {
 			if age <= 0 {
 				return usage("--older-than %s: must be positive", age)
 			}
-			s, err := sweep(ctx, from, age, dry)
+			s, err := a.sweep(ctx, from, age, dry)
 			if err != nil {
 				return err
 			}
@@ -87,7 +87,7 @@ func sweptBucket(from logFlags) (at string, none bool, err error) {
 }
 
 // sweep holds an embedded log open all the while, so that no orchestrator can start.
-func sweep(ctx context.Context, from logFlags, age time.Duration, dry bool) (res swept, err error) {
+func (a *app) sweep(ctx context.Context, from logFlags, age time.Duration, dry bool) (res swept, err error) {
 	at, none, err := sweptBucket(from)
 	if err != nil {
 		return res, err
@@ -117,6 +117,9 @@ func sweep(ctx context.Context, from logFlags, age time.Duration, dry bool) (res
 		if err := refuseNewerContent(ctx, s.Log, store, named); err != nil {
 			return res, err
 		}
+	}
+	if _, staged := s.Log.(events.Stager); staged && from.uri != "" {
+		a.tell("Content up to 64 KiB is on the log server and is not swept. To sweep it, stop the server and give its directory as --data-dir.")
 	}
 	do := store.Sweep
 	if dry {

@@ -58,14 +58,14 @@ func TestAnEmptyMountMakesTheBlobStoreUnavailable(t *testing.T) {
 	s.Must(os.Rename(dir, dir+".away"))
 	s.Must(os.Mkdir(dir, 0o700))
 	awaitReadyz(s, http.StatusServiceUnavailable, "blob store is unavailable")
-	if _, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large}); connect.CodeOf(err) != connect.CodeUnavailable {
+	if _, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large}); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("upload: %v", err)
 	}
 
 	s.Must(os.Remove(dir))
 	s.Must(os.Rename(dir+".away", dir))
 	awaitReadyz(s, http.StatusOK, "ready")
-	_, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
+	_, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
 	s.Must(err)
 }
 
@@ -76,7 +76,7 @@ func TestARemoteLogIsSweptBesideItsOrchestrator(t *testing.T) {
 		return s.OK("log", "sweep", "--log", "esdb://"+l.at+"?tls=false", "--data-dir", s.Dir, "--older-than", "1h", "--json").Out
 	}
 	uploadLongAgo := func() []byte {
-		res, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
+		res, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
 		s.Must(err)
 		old := time.Now().Add(-2 * time.Hour)
 		s.Must(os.Chtimes(filepath.Join(s.Dir, "blobs", blobs.Key([32]byte(res.Ref.Sha256))), old, old))
@@ -86,7 +86,7 @@ func TestARemoteLogIsSweptBesideItsOrchestrator(t *testing.T) {
 	if out := sweep(); !strings.Contains(out, `"removed":1,`) {
 		t.Fatalf("sweep of an unused upload: %s", out)
 	}
-	_, err := s.Jobs.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Sha256: uploadLongAgo()})
+	_, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Sha256: uploadLongAgo()})
 	s.Must(err)
 	if out := sweep(); !strings.Contains(out, `"removed":0,`) {
 		t.Errorf("sweep of content that was just acknowledged: %s", out)

@@ -69,8 +69,8 @@ type Command struct {
 	//	*Command_LeaveCluster
 	//	*Command_OpenDraws
 	//	*Command_NoteAllowance
-	//	*Command_ClaimContent
 	//	*Command_IdentifyDeployment
+	//	*Command_ClaimContent
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -498,19 +498,19 @@ func (x *Command) GetNoteAllowance() *NoteAllowance {
 	return nil
 }
 
-func (x *Command) GetClaimContent() *ClaimContent {
+func (x *Command) GetIdentifyDeployment() *IdentifyDeployment {
 	if x != nil {
-		if x, ok := x.Kind.(*Command_ClaimContent); ok {
-			return x.ClaimContent
+		if x, ok := x.Kind.(*Command_IdentifyDeployment); ok {
+			return x.IdentifyDeployment
 		}
 	}
 	return nil
 }
 
-func (x *Command) GetIdentifyDeployment() *IdentifyDeployment {
+func (x *Command) GetClaimContent() *ClaimContent {
 	if x != nil {
-		if x, ok := x.Kind.(*Command_IdentifyDeployment); ok {
-			return x.IdentifyDeployment
+		if x, ok := x.Kind.(*Command_ClaimContent); ok {
+			return x.ClaimContent
 		}
 	}
 	return nil
@@ -688,12 +688,12 @@ type Command_NoteAllowance struct {
 	NoteAllowance *NoteAllowance `protobuf:"bytes,97,opt,name=note_allowance,json=noteAllowance,proto3,oneof"`
 }
 
-type Command_ClaimContent struct {
-	ClaimContent *ClaimContent `protobuf:"bytes,110,opt,name=claim_content,json=claimContent,proto3,oneof"`
-}
-
 type Command_IdentifyDeployment struct {
 	IdentifyDeployment *IdentifyDeployment `protobuf:"bytes,98,opt,name=identify_deployment,json=identifyDeployment,proto3,oneof"`
+}
+
+type Command_ClaimContent struct {
+	ClaimContent *ClaimContent `protobuf:"bytes,99,opt,name=claim_content,json=claimContent,proto3,oneof"`
 }
 
 func (*Command_SubmitJob) isCommand_Kind() {}
@@ -780,9 +780,9 @@ func (*Command_OpenDraws) isCommand_Kind() {}
 
 func (*Command_NoteAllowance) isCommand_Kind() {}
 
-func (*Command_ClaimContent) isCommand_Kind() {}
-
 func (*Command_IdentifyDeployment) isCommand_Kind() {}
+
+func (*Command_ClaimContent) isCommand_Kind() {}
 
 // Envelope is the metadata of every record.
 //
@@ -953,9 +953,9 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\rleave_cluster\x18_ \x01(\v2\x1d.shardy.event.v1.LeaveClusterH\x00R\fleaveCluster\x12;\n" +
 	"\n" +
 	"open_draws\x18` \x01(\v2\x1a.shardy.event.v1.OpenDrawsH\x00R\topenDraws\x12G\n" +
-	"\x0enote_allowance\x18a \x01(\v2\x1e.shardy.event.v1.NoteAllowanceH\x00R\rnoteAllowance\x12D\n" +
-	"\rclaim_content\x18n \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContent\x12V\n" +
-	"\x13identify_deployment\x18b \x01(\v2#.shardy.event.v1.IdentifyDeploymentH\x00R\x12identifyDeploymentB\x06\n" +
+	"\x0enote_allowance\x18a \x01(\v2\x1e.shardy.event.v1.NoteAllowanceH\x00R\rnoteAllowance\x12V\n" +
+	"\x13identify_deployment\x18b \x01(\v2#.shardy.event.v1.IdentifyDeploymentH\x00R\x12identifyDeployment\x12D\n" +
+	"\rclaim_content\x18c \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContentB\x06\n" +
 	"\x04kind\"\xe4\x01\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
@@ -1025,8 +1025,8 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*LeaveCluster)(nil),       // 41: shardy.event.v1.LeaveCluster
 	(*OpenDraws)(nil),          // 42: shardy.event.v1.OpenDraws
 	(*NoteAllowance)(nil),      // 43: shardy.event.v1.NoteAllowance
-	(*ClaimContent)(nil),       // 44: shardy.event.v1.ClaimContent
-	(*IdentifyDeployment)(nil), // 45: shardy.event.v1.IdentifyDeployment
+	(*IdentifyDeployment)(nil), // 44: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 45: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1071,8 +1071,8 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	41, // 39: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
 	42, // 40: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
 	43, // 41: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	44, // 42: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	45, // 43: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	44, // 42: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	45, // 43: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
 	0,  // 44: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
 	45, // [45:45] is the sub-list for method output_type
 	45, // [45:45] is the sub-list for method input_type
@@ -1137,8 +1137,8 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_LeaveCluster)(nil),
 		(*Command_OpenDraws)(nil),
 		(*Command_NoteAllowance)(nil),
-		(*Command_ClaimContent)(nil),
 		(*Command_IdentifyDeployment)(nil),
+		(*Command_ClaimContent)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
