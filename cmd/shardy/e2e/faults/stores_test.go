@@ -98,6 +98,7 @@ func TestARemoteLogIsSweptBesideItsOrchestrator(t *testing.T) {
 func TestAnOrchestratorWaitsForItsOwnLog(t *testing.T) {
 	t.Parallel()
 	s, l := remote(t)
+	awaitReadyz(s, http.StatusOK, "ready")
 	own := l.folder
 	l.folder = t.TempDir()
 	l.outage(0)
