@@ -93,7 +93,9 @@ type Config struct {
 
 // DefaultProtected are the product's own streams.
 func DefaultProtected() []string {
-	return []string{"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "deployment-"}
+	return []string{
+		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
+	}
 }
 
 // minMessage leaves room for the largest append in one message.
