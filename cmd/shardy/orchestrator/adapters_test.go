@@ -3,21 +3,17 @@ package orchestrator
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
 
-func TestPipelinesWaitForAnUnavailableStoreButNotForAMissingBlob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		answers := []error{blobs.ErrUnavailable, events.ErrUnavailable, blobs.ErrNotFound, nil}
-		_, err := whenAvailable(t.Context(), func() (_ []byte, err error) {
-			err, answers = answers[0], answers[1:]
-			return nil, err
-		})
-		if !errors.Is(err, blobs.ErrNotFound) {
-			t.Errorf("got %v", err)
+// The host retries a pipeline's step after events.ErrUnavailable, and fails the pipeline after any other error.
+func TestOnlyAnOutageOfTheBlobStoreCountsAsUnavailable(t *testing.T) {
+	for cause, want := range map[error]bool{blobs.ErrUnavailable: true, blobs.ErrNotFound: false, blobs.ErrCorrupt: false} {
+		err := asLogError(cause)
+		if errors.Is(err, events.ErrUnavailable) != want || !errors.Is(err, cause) {
+			t.Errorf("%v became %v; unavailable should be %v", cause, err, want)
 		}
-	})
+	}
 }

@@ -217,7 +217,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		fence, _ = o.log.(events.Atomic)
 	}
 	cfg := host.Config{
-		Log: o.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: retried{content}, Referee: ref, Fence: fence,
+		Log: o.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: content, Referee: ref, Fence: fence,
 		Policy: o.policy.Load, RingerKey: ringerKey, Node: o.cfg.Node, Logger: o.cfg.Logger,
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
 		Agreed:         o.agreed,
