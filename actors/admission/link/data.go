@@ -1,62 +1,122 @@
 package link
 
-// gap is how many zeroes between two segments are cheaper than a segment of their own.
-const gap = 12
+import (
+	"cmp"
+	"slices"
 
-// data returns the program's data section with the arguments added, and how many segments it has. Go cuts its data into tens of thousands of
-// segments wherever there are some zeroes, and engines take long to start them: neighbours are joined. That changes nothing as long
-// as all are active, in order, and nobody counts them.
-func (l *linker) data() (out []byte, segments uint32) {
-	var s reader
-	n := uint32(0)
-	if raw := l.raw[11]; raw != nil {
-		s.b = raw
-		n = s.u32()
-	}
-	last := signed([]byte{0, i32Const}, int64(int32(l.floor())))
-	last = append(u32(append(last, end), uint32(len(l.args))), l.args...)
-	if joined, segments, ok := l.join(s, n); ok {
-		return append(append(u32(nil, segments+1), joined...), last...), segments + 1
-	}
-	return append(append(u32(nil, n+1), s.b[s.at:]...), last...), n + 1
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+)
+
+const (
+	// gap is the number of zero bytes between two segments that is cheaper than a separate segment.
+	gap = 12
+	// maxSegments is the number of data segments that browsers accept. Go's linker and wasm-opt produce up to exactly so many.
+	maxSegments = 100_000
+)
+
+// segment is an active data segment.
+type segment struct {
+	at   int64
+	data []byte
 }
 
-// join copies n segments with the neighbours joined; not ok: they must stay as they are.
-func (l *linker) join(s reader, n uint32) (out []byte, segments uint32, ok bool) {
-	if _, counted := l.raw[12]; counted {
-		return nil, 0, false
+func (s segment) end() int64 { return s.at + int64(len(s.data)) }
+
+// data returns the program's data section with one segment added for the arguments, and the number of segments in it.
+//
+// Go starts a new segment after every run of zeros, and engines are slow to instantiate tens of thousands of them. Neighbouring
+// segments are therefore joined where that cannot change the program's behaviour, which also makes room for the added one.
+func (l *linker) data() (out []byte, count uint32) {
+	var section reader
+	if raw := l.raw[11]; raw != nil {
+		section.b = raw
+		count = section.u32()
 	}
-	out = make([]byte, 0, len(s.b))
-	var bytes []byte // of the segment under way
-	var begin, next int64
-	flush := func() {
-		if len(bytes) > 0 {
-			out = append(signed(append(out, 0, i32Const), int64(int32(begin))), end)
-			out = append(u32(out, uint32(len(bytes))), bytes...)
-			segments++
+	out = section.b[section.at:]
+	if segments, ok := readSegments(section, count); ok && !l.namesSegments() {
+		out, count = join(segments, maxSegments-1)
+	}
+	return appendSegment(append(u32(nil, count+1), out...), segment{int64(l.floor()), l.args}), count + 1
+}
+
+func appendSegment(b []byte, s segment) []byte {
+	b = append(signed(append(b, 0, i32Const), int64(int32(s.at))), end)
+	return append(u32(b, uint32(len(s.data))), s.data...)
+}
+
+// namesSegments reports whether an instruction refers to a data segment by its index.
+func (l *linker) namesSegments() (found bool) {
+	if _, counted := l.raw[12]; !counted { // such instructions are invalid without a data count section
+		return false
+	}
+	for _, f := range l.functions {
+		l.instructions(f, func(i instruction, _ *reader) {
+			found = found || i.op == misc && (i.arg == memoryInit || i.arg == dataDrop)
+		})
+	}
+	return found
+}
+
+// readSegments returns the non-empty segments sorted by address. It reports false if one is passive or has a computed address,
+// or if two overlap so that their order matters.
+func readSegments(r reader, count uint32) (segments []segment, ok bool) {
+	for range count {
+		if flags := r.u32(); flags != 0 {
+			return nil, false
+		}
+		i := r.instruction()
+		if i.op != i32Const || r.byte() != end {
+			return nil, false
+		}
+		at := int64(uint32((&reader{b: r.b, at: i.at + 1}).signed()))
+		if data := r.take(r.u32()); len(data) > 0 {
+			segments = append(segments, segment{at, data})
 		}
 	}
-	for range n {
-		if flags := s.u32(); flags != 0 {
-			return nil, 0, false
+	slices.SortFunc(segments, func(a, b segment) int { return cmp.Compare(a.at, b.at) })
+	for i := 1; i < len(segments); i++ {
+		if segments[i].at < segments[i-1].end() {
+			return nil, false
 		}
-		i := s.instruction()
-		if i.op != i32Const || s.byte() != end {
-			return nil, 0, false
-		}
-		at := int64(uint32((&reader{b: s.b, at: i.at + 1}).signed()))
-		data := s.take(s.u32())
-		if at < next { // one overwrites another: the order counts
-			return nil, 0, false
-		}
-		if at-next <= gap && len(bytes) > 0 {
-			bytes = append(append(bytes, make([]byte, at-next)...), data...)
-		} else {
-			flush()
-			begin, bytes = at, append(bytes[:0], data...)
-		}
-		next = at + int64(len(data))
 	}
-	flush()
-	return out, segments, true
+	return segments, true
+}
+
+// join encodes sorted, disjoint segments as at most limit segments. It fills every gap of up to [gap] bytes with zeros, and
+// as many of the smallest other gaps as the limit requires.
+func join(segments []segment, limit int) (out []byte, count uint32) {
+	before := func(i int) int64 { return segments[i].at - segments[i-1].end() }
+	var starts []int // indices of the segments that begin a joined segment
+	for i := 1; i < len(segments); i++ {
+		if before(i) > gap {
+			starts = append(starts, i)
+		}
+	}
+	if len(starts) >= limit {
+		slices.SortStableFunc(starts, func(a, b int) int { return cmp.Compare(before(b), before(a)) })
+		starts = starts[:limit-1]
+		slices.Sort(starts)
+	}
+	first := 0
+	for _, next := range append(starts, len(segments)) {
+		if group := segments[first:next]; len(group) > 0 {
+			out, count = appendJoined(out, group), count+1
+		}
+		first = next
+	}
+	return out, count
+}
+
+// appendJoined encodes a group of segments as one.
+func appendJoined(out []byte, group []segment) []byte {
+	at := group[0].at
+	size := group[len(group)-1].end() - at
+	if int64(len(out))+size > maxLinked {
+		fail(wasm.ErrTooLarge, "data of more than %d bytes when it is joined into %d segments", maxLinked, maxSegments)
+	}
+	data := make([]byte, size)
+	for _, s := range group {
+		copy(data[s.at-at:], s.data)
+	}
+	return appendSegment(out, segment{at, data})
 }

@@ -29,12 +29,15 @@ const (
 	i64Or        = 0x84
 	i64ExtendU   = 0xad
 	refFunc      = 0xd2
+	misc         = 0xfc // prefix of the next two, among others
+	memoryInit   = 8
+	dataDrop     = 9
 	empty        = 0x40 // block without a value
 )
 
 type instruction struct {
 	op       byte
-	arg      uint32 // of call, ref.func: function; of call_indirect: type
+	arg      uint32 // of call, ref.func: function; of call_indirect: type; of 0xfc: the second opcode
 	at, next int
 }
 
@@ -68,8 +71,8 @@ func (r *reader) instruction() instruction {
 		r.take(4)
 	case op == 0x44:
 		r.take(8)
-	case op == 0xfc:
-		r.misc()
+	case op == misc:
+		i.arg = r.misc()
 	case op == 0xfd:
 		r.vector()
 	case op == 0xfe:
@@ -81,8 +84,9 @@ func (r *reader) instruction() instruction {
 	return i
 }
 
-func (r *reader) misc() {
-	switch sub := r.u32(); sub {
+func (r *reader) misc() uint32 {
+	sub := r.u32()
+	switch sub {
 	case 0, 1, 2, 3, 4, 5, 6, 7:
 	case 9, 11, 13, 15, 16, 17:
 		r.u32()
@@ -92,6 +96,7 @@ func (r *reader) misc() {
 	default:
 		fail(wasm.ErrUnsupported, "opcode 0xfc %#x", sub)
 	}
+	return sub
 }
 
 func (r *reader) vector() {

@@ -17,7 +17,7 @@ type Form struct {
 // Metering of a linked program. Compiling it decides whether it is too complex: the sandbox bounds time and memory.
 var Metering = wasm.Options{CanonicalNaN: true, Blocks: true, Limits: wasm.Limits{
 	ModuleBytes: maxLinked, RewrittenBytes: maxLinked, Types: 50_000, Functions: 200_000, Globals: 10_000, TableElements: 1 << 20,
-	Segments: 100_000, BodyBytes: 4 << 20, Locals: 20_000, LoopsPerFunction: 2000, Loops: 500_000, Nesting: 20_000, Counted: true,
+	Segments: maxSegments, BodyBytes: 4 << 20, Locals: 20_000, LoopsPerFunction: 2000, Loops: 500_000, Nesting: 20_000, Counted: true,
 	MemoryPages: MaxMemory >> 16,
 }}
 

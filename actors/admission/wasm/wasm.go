@@ -15,8 +15,9 @@ import (
 
 // RewriterVersion names the rules of Lint, Rewrite and the packages link and kernel together. It changes whenever the same input
 // may give other bytes or another verdict. Modules that an earlier version admitted keep their bytes and their names: 1 and 2,
-// where ordinary programs came, made NaNs canonical as Options.First does; 4 knows kernels.
-const RewriterVersion = 4
+// where ordinary programs came, made NaNs canonical as Options.First does; 4 knows kernels; 5 has a WASI host that follows
+// POSIX more closely, and joins data segments in any order.
+const RewriterVersion = 5
 
 // FuelGlobal is the exported mutable i64 that Rewrite adds. The host sets it to the fuel limit after
 // instantiation; what it has lost is the fuel used; once negative, the module traps.

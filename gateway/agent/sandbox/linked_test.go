@@ -152,7 +152,7 @@ data/Ä b: "01234", "56789" at 20971515 <nil>
 /data/../data/./words.txt: "hello", "world" at 6 <nil>
 open /data/Words.txt: No such file or directory true
 open /etc/passwd: No such file or directory true
-open /data/none/x: No such file or directory true
+open /data/none/x: Not a directory false
 open /data/words.txt: Read-only file system
 open /data/new.txt: Read-only file system
 `},

@@ -1,0 +1,115 @@
+package link
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+)
+
+// withData returns a program with 4 MiB of memory whose _start function runs code.
+func withData(segments []segment, counted bool, code ...byte) []byte {
+	module := []byte(header)
+	section := func(id byte, data []byte) { module = append(u32(append(module, id), uint32(len(data))), data...) }
+	section(1, []byte{1, 0x60, 0, 0})
+	section(3, []byte{1, 0})
+	section(5, []byte{1, 0, 64})
+	section(7, append(text([]byte{1}, "_start"), 0, 0))
+	data := u32(nil, uint32(len(segments)))
+	if counted {
+		section(12, data)
+	}
+	section(10, text([]byte{1}, "\x00"+string(code)+"\x0b"))
+	for _, s := range segments {
+		data = appendSegment(data, s)
+	}
+	section(11, data)
+	return module
+}
+
+// initialMemory applies a data section in order, as an engine does. It returns the first size bytes and the number of segments.
+func initialMemory(section []byte, size int64) (memory []byte, count uint32) {
+	memory = make([]byte, size)
+	r := &reader{b: section}
+	count = r.u32()
+	for range count {
+		r.take(2)
+		at := r.signed()
+		r.byte()
+		copy(memory[min(at, size):], r.take(r.u32()))
+	}
+	return memory, count
+}
+
+// A program may use all the segments that browsers accept, in any order and too far apart to be joined cheaply.
+func TestProgramWithMostSegments(t *testing.T) {
+	segments := make([]segment, maxSegments)
+	for i := range segments {
+		segments[i] = segment{int64((i + 500) % maxSegments * 30), []byte{byte(i) | 1}}
+	}
+	for _, counted := range []bool{false, true} {
+		program := withData(segments, counted)
+		form, err := Prepare(program, false)
+		if err != nil {
+			t.Fatalf("data count section %v: %v", counted, err)
+		}
+		want, _ := initialMemory(parse(program).raw[11], 4<<20)
+		got, count := initialMemory(parse(form.Metered).raw[11], 4<<20)
+		if count > 100_000 || !bytes.Equal(got, want) {
+			t.Errorf("data count section %v: %d segments, same memory: %v", counted, count, bytes.Equal(got, want))
+		}
+	}
+}
+
+func TestLinkingKeepsInitialMemory(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		segments := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) segment {
+			return segment{rapid.Int64Range(0, 400).Draw(t, "at"), rapid.SliceOfN(rapid.Byte(), 0, 5).Draw(t, "data")}
+		}), 0, 12).Draw(t, "segments")
+		program := withData(segments, rapid.Bool().Draw(t, "counted"))
+		linked, err := Link(program, DefaultTurn)
+		if err != nil {
+			t.Fatal(err)
+		}
+		want, _ := initialMemory(parse(program).raw[11], 512)
+		if got, _ := initialMemory(parse(linked).raw[11], 512); !bytes.Equal(got, want) {
+			t.Fatalf("memory is %x, want %x", got, want)
+		}
+	})
+}
+
+func TestSegmentsNamedByCodeAreNotJoined(t *testing.T) {
+	linked, err := Link(withData([]segment{{0, []byte("a")}, {1, []byte("b")}}, true, misc, dataDrop, 1), DefaultTurn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, count := initialMemory(parse(linked).raw[11], 2); count != 3 {
+		t.Errorf("%d segments, want the program's two and the arguments", count)
+	}
+}
+
+func TestJoinedDataIsBounded(t *testing.T) {
+	segments := make([]segment, 2*maxSegments)
+	for i := range segments {
+		segments[i] = segment{int64(i) * 20_000, []byte{1}}
+	}
+	if _, err := Link(withData(segments, false), DefaultTurn); !errors.Is(err, wasm.ErrTooLarge) {
+		t.Errorf("got %v, want a refusal instead of 2 GB of zeros", err)
+	}
+}
+
+// Orchestrators judge a refused module again only under a newer version, so the linker's output must not change without one.
+func TestProgramNameBelongsToRewriterVersion(t *testing.T) {
+	form, err := Prepare(program(t, "echo"), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "5 c0352f374e21391eea4665f9af2e5239f5482cfdb8fa9d96a4464f7478c4e5f3"
+	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
+		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
+	}
+}
