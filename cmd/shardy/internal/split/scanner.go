@@ -1,0 +1,164 @@
+// Package split cuts a stream of text into chunks of whole lines or whole CSV records.
+//
+// Chunks are consecutive ranges of the input. Only a UTF-8 byte-order mark and the lines above a CSV header are in none of
+// them, and [Scanner.Notes] reports the latter. Input that is not text, or whose records could be read in two ways, is refused
+// with an [Error]. Time is linear in the input, and memory is a small multiple of [Options.MaxChunk].
+//
+// The line ends, the delimiter and the header are inferred from the first MiB.
+package split
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+)
+
+// sampleBytes is how much of the input is examined to infer its format, and the least that is read at a time.
+const sampleBytes = 1 << 20
+
+// Error is a refusal of the input. Its text names the cause and the remedy, in terms of the flags of shardy run.
+type Error string
+
+func (e Error) Error() string { return string(e) }
+
+func refuse(format string, args ...any) error { return Error(fmt.Sprintf(format, args...)) }
+
+// ErrEmpty refuses an input without any text.
+const ErrEmpty = Error("the input is empty")
+
+// Options say how the input is cut. The last three apply to CSV only.
+type Options struct {
+	MaxChunk   int  // the most bytes that a line, or a record together with the header, may have
+	CSV        bool // cut between records instead of lines
+	HeaderLine int  // the header's line, counted from 1; 0 requires the first line that is not blank to look like a header
+	Delimiter  byte // 0 infers it
+	NoQuotes   bool // quotes are ordinary characters, so every line is a record
+}
+
+// Scanner reads chunks from a stream.
+type Scanner struct {
+	opts    Options
+	dialect dialect
+	header  []byte
+	notes   []string
+
+	r       io.Reader
+	readErr error  // why r has ended; it is reported once buf has been used up
+	buf     []byte // the bytes that were read and are in no chunk yet
+	offset  int64  // of buf[0] in the input
+	line    int    // the number of the line that the next record starts on
+}
+
+// NewScanner reads the beginning of the input, including the header of a CSV file.
+func NewScanner(r io.Reader, o Options) (*Scanner, error) {
+	s := &Scanner{opts: o, r: r, line: 1}
+	s.fill()
+	if err := refuseBinary(s.buf); err != nil {
+		return nil, err
+	}
+	if bom := "\ufeff"; bytes.HasPrefix(s.buf, []byte(bom)) {
+		s.take(len(bom))
+	}
+	if len(s.buf) == 0 && s.atEOF() {
+		return nil, ErrEmpty
+	}
+	if s.dialect.cr = endsLinesWithCR(s.buf, o.CSV); s.dialect.cr {
+		s.notes = append(s.notes, "lines end with CR; the program receives them with LF")
+	}
+	if o.CSV {
+		if err := s.readHeader(); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// Header returns the CSV header with its line end, or nil for lines.
+func (s *Scanner) Header() []byte { return s.header }
+
+// Notes describes what was left out of the input or is changed in it.
+func (s *Scanner) Notes() []string { return s.notes }
+
+// Offset returns the position in the input at which the next chunk starts.
+func (s *Scanner) Offset() int64 { return s.offset }
+
+// Next returns as many records as fit into size bytes together with the header, and at least one. The caller may keep them.
+// After the last record it returns io.EOF.
+func (s *Scanner) Next(size int) ([]byte, error) {
+	size = min(size, s.opts.MaxChunk) - len(s.header)
+	used := 0
+	for used == 0 || used < size {
+		r, err := s.record(used)
+		if err != nil {
+			return nil, err
+		}
+		if r.size == 0 || used > 0 && used+r.size > size {
+			break
+		}
+		used += r.size
+		s.line += r.lines
+	}
+	if used == 0 {
+		return nil, io.EOF
+	}
+	return s.take(used), nil
+}
+
+// Chunk returns what a program receives for records that Next returned: the header and the records, with LF in place of a CR
+// that ends a record. It is safe for concurrent use.
+func (s *Scanner) Chunk(records []byte) []byte {
+	chunk := slices.Concat(s.header, records)
+	s.dialect.replaceCR(chunk[:len(s.header)])
+	s.dialect.replaceCR(chunk[len(s.header):])
+	return chunk
+}
+
+func (s *Scanner) atEOF() bool { return s.readErr == io.EOF }
+
+func (s *Scanner) take(n int) []byte {
+	taken := s.buf[:n:n]
+	s.buf, s.offset = s.buf[n:], s.offset+int64(n)
+	return taken
+}
+
+// fill at least doubles the buffer, so that rescanning an incomplete record takes linear time overall.
+func (s *Scanner) fill() {
+	buf := append(make([]byte, 0, 2*len(s.buf)+sampleBytes), s.buf...)
+	for len(buf) < cap(buf) && s.readErr == nil {
+		var n int
+		n, s.readErr = s.r.Read(buf[len(buf):cap(buf)])
+		buf = buf[:len(buf)+n]
+	}
+	s.buf = buf
+}
+
+// record finds the record that starts at buf[at], reading more input as necessary. Its size is 0 at the end of the input.
+func (s *Scanner) record(at int) (record, error) {
+	for {
+		r, err := s.dialect.scan(s.buf[at:], s.atEOF(), nil)
+		switch {
+		case bytes.IndexByte(s.buf[at:at+r.size], 0) >= 0:
+			return r, refuseNUL(s.line)
+		case len(s.header)+r.size > s.opts.MaxChunk:
+			return r, s.refuseLong()
+		case err == nil:
+			return r, nil
+		case !errors.Is(err, errIncomplete):
+			return r, refuse("the record on line %d %v: double each quote inside a quoted field, or add --no-quotes if fields "+
+				"are never quoted, or name the delimiter with --delimiter", s.line, err)
+		case s.readErr != nil:
+			return r, s.readErr
+		}
+		s.fill()
+	}
+}
+
+func (s *Scanner) refuseLong() error {
+	remedy := ": cut it anywhere with --split bytes=N"
+	if s.dialect.quotes {
+		remedy = ": is a quote left open? If fields are never quoted, add --no-quotes"
+	}
+	return refuse("line %d is longer than a chunk may be, %.1f MiB%s", s.line, float64(s.opts.MaxChunk)/(1<<20), remedy)
+}
