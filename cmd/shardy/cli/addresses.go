@@ -88,7 +88,14 @@ func (s sender) Do(r *http.Request) (*http.Response, error) {
 		r = r.Clone(r.Context())
 		r.URL, r.Host = u, u.Host
 	}
-	return s.Client.Do(r)
+	res, err := s.Client.Do(r)
+	if err == nil {
+		err = checkResponse(r, res)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return res, nil
 }
 
 // reaching brings a call to an orchestrator that answers. Reads, and calls whose repetition changes nothing, are made again
@@ -113,6 +120,10 @@ func (x reaching) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			res, err := askAt(ctx, at, !last && isBrief(req), next, req)
 			if err == nil {
 				x.answered.Store(true)
+				switch req.Any().(type) {
+				case *operatorv1.SubmitJobsRequest, *operatorv1.SubmitPipelineRequest:
+					x.submitted.Store(true)
+				}
 				return res, nil
 			}
 			where := x.to.all[at]
@@ -149,13 +160,17 @@ func askAt(ctx context.Context, at int, brief bool, next connect.UnaryFunc, req 
 
 // isAway reports whether an error is of the way to an orchestrator, or says that this one cannot serve now.
 func isAway(err error) bool {
+	if isRefusal(err) { // the proxy of another address may accept the request, but credentials and paths are the same everywhere
+		code := connect.CodeOf(err)
+		return code == connect.CodeResourceExhausted || code == connect.CodeFailedPrecondition
+	}
 	return broke(err) && connect.CodeOf(err) != connect.CodeResourceExhausted
 }
 
 // unheard reports whether nobody was there who could have heard a call.
 func unheard(err error) bool {
 	e, ok := errors.AsType[*net.OpError](err)
-	return ok && e.Op == "dial"
+	return ok && e.Op == "dial" || isRefusal(err)
 }
 
 // repeatable reports whether a call may be made twice: it changes nothing, carries a request id, or names what it makes by

@@ -31,6 +31,9 @@ type app struct {
 	yes     bool
 	flags   settings // what the flags say
 	timeout time.Duration
+
+	files fileGuard
+	notes []string // what was left out of the input, or changed in it
 }
 
 // NewRoot returns the whole command with its subcommands and the given ones.
@@ -77,6 +80,7 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	add(groupLook, a.assignmentCommand(), a.eventCommand(), a.logCommand(), a.auditCommand())
 	add(groupLedger, a.ledgerCommand(), a.genesisCommand(), a.meshCommand())
 	add(groupSelf, a.contextCommand(), a.versionCommand())
+	watchInputFlags(root)
 	graft(root, extra)
 	checkUsage(root)
 	ReadNumbers(root)
@@ -147,7 +151,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	return a.report(err)
 }
 
-// call gives a command its time limit, and begins none whose output could not be written.
+// call gives a command its time limit, and does not start one whose output could not be written or would replace its input.
 func (a *app) call(do func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		ctx := c.Context()
@@ -157,6 +161,9 @@ func (a *app) call(do func(ctx context.Context, args []string) error) func(*cobr
 			defer cancel()
 		}
 		if err := checkOutputs(c); err != nil {
+			return err
+		}
+		if err := a.checkFiles(c); err != nil {
 			return err
 		}
 		return do(ctx, args)

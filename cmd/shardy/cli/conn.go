@@ -32,8 +32,8 @@ type api struct {
 	*answers
 }
 
-// answers remembers whether any orchestrator has ever answered.
-type answers struct{ answered atomic.Bool }
+// answers remembers whether any orchestrator has ever answered, and whether one has accepted work from this command.
+type answers struct{ answered, submitted atomic.Bool }
 
 // dial reads the settings; the first call connects.
 func (a *app) dial() (*api, error) {
@@ -89,7 +89,7 @@ var insistent = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connec
 		for wait := 100 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
 			res, err := next(ctx, req)
 			if connect.CodeOf(err) != connect.CodeResourceExhausted || req.Spec().IdempotencyLevel != connect.IdempotencyNoSideEffects ||
-				!ofLedger(req.Spec().Procedure) {
+				!ofLedger(req.Spec().Procedure) || isRefusal(err) {
 				return res, err
 			}
 			select {

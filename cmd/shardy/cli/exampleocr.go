@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"image"
 	"image/color"
@@ -19,7 +20,10 @@ import (
 
 const sheetChunks = 9 // of the page that the example brings along, for all networks
 
-type ocrFlags struct{ input, output, models string }
+type ocrFlags struct {
+	input, output, models string
+	hidden                bool
+}
 
 func (a *app) exampleOCR() *cobra.Command {
 	var f ocrFlags
@@ -34,6 +38,7 @@ func (a *app) exampleOCR() *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&f.input, "input", "", "a picture of a page (PNG, JPEG), or a folder of them")
+	hiddenFlag(c, &f.hidden)
 	c.Flags().StringVar(&f.output, "output", "-", "where the text goes: a file, - for stdout, or a folder (NAME/) for a file of each page")
 	c.Flags().StringVar(&f.models, "models", "", "folder with the unpacked npm package "+ocr.Package+" "+ocr.Version)
 	return c
@@ -61,14 +66,15 @@ type ranOCR struct {
 	Right     *bool      `json:"right,omitempty"` // of the page that the example brings along
 	Pages     []readPage `json:"pages"`
 	Output    string     `json:"output,omitempty"`
+	Notes     []string   `json:"notes,omitempty"`
 }
 
 func (a *app) runOCR(ctx context.Context, f *ocrFlags) error {
-	if err := f.checkOutput(); err != nil {
+	pages, err := f.pages(a)
+	if err != nil {
 		return err
 	}
-	pages, err := f.pages()
-	if err != nil {
+	if err := f.checkOutput(a, pages); err != nil {
 		return err
 	}
 	r := reading{app: a}
@@ -89,7 +95,7 @@ func (a *app) runOCR(ctx context.Context, f *ocrFlags) error {
 		}
 	}
 	texts, lines := make([]string, len(pages)), 0
-	done := ranOCR{Example: "ocr", Pipelines: r.pipelines}
+	done := ranOCR{Example: "ocr", Pipelines: r.pipelines, Notes: a.notes}
 	for i, p := range pages {
 		texts[i] = p.text()
 		lines += len(p.lines)
@@ -145,7 +151,7 @@ func (p *scan) described() readPage {
 }
 
 // pages looks at what is to be read.
-func (f *ocrFlags) pages() ([]*scan, error) {
+func (f *ocrFlags) pages(a *app) ([]*scan, error) {
 	if f.input == "" {
 		picture, err := ocr.DrawSheet()
 		if err != nil {
@@ -160,7 +166,7 @@ func (f *ocrFlags) pages() ([]*scan, error) {
 	}
 	files, names := []string{f.input}, []string{filepath.Base(f.input)}
 	if info.IsDir() {
-		if files, names, err = pictureFiles(f.input); err != nil {
+		if files, names, err = a.pictureFiles(f.input, f.hidden); err != nil {
 			return nil, err
 		}
 	}
@@ -191,14 +197,21 @@ func (f *ocrFlags) inFolder() bool {
 	return strings.HasSuffix(f.output, "/") || err == nil && info.IsDir()
 }
 
-func (f *ocrFlags) checkOutput() error {
+func (f *ocrFlags) checkOutput(a *app, pages []*scan) error {
 	if f.output == "" {
 		f.output = "-"
 	}
-	if f.inFolder() {
-		return outputFolder(f.output)
+	if !f.inFolder() {
+		return errors.Join(a.writes(f.output), checkOutput(f.output))
 	}
-	return checkOutput(f.output)
+	names := make([]string, len(pages))
+	for i, p := range pages {
+		names[i] = p.name + ".txt"
+	}
+	if err := a.writesFiles(f.output, names, f.input); err != nil {
+		return err
+	}
+	return outputFolder(f.output)
 }
 
 func (f *ocrFlags) write(ctx context.Context, a *app, pages []*scan, texts []string) error {

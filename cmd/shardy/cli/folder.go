@@ -29,12 +29,15 @@ func (a *app) downloadFiles(ctx context.Context, api *api, done ran, names []str
 		to.chunk = m.Chunk
 		return m.Data
 	})
-	if err = to.end(err); err != nil || done.Failed > 0 { // what is missing may have failed
+	if err = to.end(err); err != nil {
 		return size, err
 	}
-	for i := range names { // what was empty did not come
-		if !to.have[uint32(i)] {
-			to.chunk = uint32(i)
+	for i, name := range names { // an empty output is not sent
+		switch to.chunk = uint32(i); {
+		case to.have[to.chunk]:
+		case done.Failed > 0:
+			a.note(name + " has no new output: it failed, or its output is empty")
+		default:
 			if _, err := to.Write(nil); err != nil {
 				return size, err
 			}

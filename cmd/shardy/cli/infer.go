@@ -60,6 +60,7 @@ func (a *app) inferCommand() *cobra.Command {
 	}
 	fl := c.Flags()
 	fl.StringVar(&f.input, "input", "", "samples: a picture, a folder of pictures, a NumPy array or a table; - for a table on stdin")
+	hiddenFlag(c, &f.hidden)
 	outputFlag(c, &f.output, "output", "o", "-", "file to write, - for stdout")
 	fl.StringVar(&f.format, "format", "", "csv, json or npy (default: as the output's name ends, else csv)")
 	fl.StringArrayVar(&f.sizes, "size", nil, "size of an input that the network leaves open, for example 1x3x224x224 or NAME=1x3x224x224; may be repeated")
@@ -78,16 +79,17 @@ func (a *app) inferCommand() *cobra.Command {
 
 // network is a model, and its plan or why there is none.
 type network struct {
-	file    string
-	bytes   int
-	model   *onnx.Model
-	plan    *plan.Plan // of all stages together: what goes in, what comes out, and how much work it is
-	stages  []stage
-	refused error
-	sizes   map[string][]int // of the inputs, as the user says
-	pixels  *plan.Pixels     // nil: inputs are numbers
-	wanted  int              // stages; 0: as many as there must be
-	room    uint64           // memory of a job
+	file        string
+	weightFiles []string // beside it
+	bytes       int
+	model       *onnx.Model
+	plan        *plan.Plan // of all stages together: what goes in, what comes out, and how much work it is
+	stages      []stage
+	refused     error
+	sizes       map[string][]int // of the inputs, as the user says
+	pixels      *plan.Pixels     // nil: inputs are numbers
+	wanted      int              // stages; 0: as many as there must be
+	room        uint64           // memory of a job
 }
 
 // openNetwork reads a model. Only a file that is none is an error: what cannot be computed can still be described.
@@ -96,7 +98,16 @@ func (a *app) openNetwork(file string, sizes, fixed []string, stages int) (*netw
 	if err != nil {
 		return nil, err
 	}
-	return newNetwork(file, data, sizes, fixed, stages)
+	n, err := newNetwork(file, data, sizes, fixed, stages)
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range n.weightFiles {
+		if err := a.reads(path); err != nil {
+			return nil, err
+		}
+	}
+	return n, nil
 }
 
 func newNetwork(file string, data []byte, sizes, fixed []string, stages int) (n *network, err error) {
@@ -115,7 +126,7 @@ func newNetwork(file string, data []byte, sizes, fixed []string, stages int) (n 
 		n.refused = fmt.Errorf("the network has %s of weights, at most %s are supported", bytesText(uint64(weights)), bytesText(maxWeights))
 		return n, nil
 	}
-	if err := attachWeights(file, n.model); err != nil {
+	if err := n.attachWeights(); err != nil {
 		return nil, failed(exitRefused, "%s: %w", file, err)
 	}
 	n.sizes = dims
@@ -183,7 +194,8 @@ func fixInputs(m *onnx.Model, fixed []string, sizes map[string][]int) error {
 }
 
 // attachWeights reads the files beside a model in which it keeps its weights.
-func attachWeights(file string, m *onnx.Model) error {
+func (n *network) attachWeights() error {
+	file, m := n.file, n.model
 	have := map[string][]byte{}
 	for _, name := range slices.Sorted(maps.Keys(m.Graph.Weights)) {
 		w := m.Graph.Weights[name]
@@ -206,7 +218,7 @@ func attachWeights(file string, m *onnx.Model) error {
 			if data, err = os.ReadFile(path); err != nil {
 				return err
 			}
-			have[w.File] = data
+			have[w.File], n.weightFiles = data, append(n.weightFiles, path)
 		}
 		if err := w.Attach(name, data); err != nil {
 			return err

@@ -231,12 +231,14 @@ func readArchive(ports []plan.Port, in *kept) (*samples, error) {
 		return nil, usage("%s: %w", in.name, err)
 	}
 	var arrays []*array
+	used := map[*zip.File]bool{}
 	for _, p := range ports {
 		at := slices.IndexFunc(z.File, func(f *zip.File) bool { return f.Name == p.Name+".npy" || len(ports) == 1 && len(z.File) == 1 })
 		if at < 0 {
 			return nil, usage("%s has no array %q: the network wants %s", in.name, p.Name, portsText(ports))
 		}
 		f := z.File[at]
+		used[f] = true
 		name := in.name + ": " + f.Name
 		from, size, err := in.member(f)
 		if err != nil {
@@ -248,7 +250,13 @@ func readArchive(ports []plan.Port, in *kept) (*samples, error) {
 		}
 		arrays = append(arrays, a)
 	}
-	return samplesOfArrays(ports, arrays)
+	s, err := samplesOfArrays(ports, arrays)
+	for _, f := range z.File {
+		if err == nil && !used[f] {
+			s.notes = append(s.notes, fmt.Sprintf("%s in %s is left out: the network has no such input", f.Name, in.name))
+		}
+	}
+	return s, err
 }
 
 // member makes a part of an archive one that can be read anywhere.

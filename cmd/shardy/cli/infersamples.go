@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -20,6 +19,7 @@ type samples struct {
 	names    []string                            // for people; nil: they are numbered
 	read     func(at, count int) ([]byte, error) // as the workers get them; several may call it at once
 	pictures *target                             // nil: they are none
+	notes    []string                            // what was left out of the input
 	input    *kept                               // that they are read from; may be nil
 }
 
@@ -97,7 +97,7 @@ func (a *app) readSamples(n *network, f *inferFlags) (s *samples, err error) {
 			return nil, err
 		}
 		if info.IsDir() {
-			files, names, err := pictureFiles(f.input)
+			files, names, err := a.pictureFiles(f.input, f.hidden)
 			if err != nil {
 				return nil, err
 			}
@@ -116,6 +116,7 @@ func (a *app) readSamples(n *network, f *inferFlags) (s *samples, err error) {
 		return nil, errors.Join(err, in.close())
 	}
 	s.input = in
+	a.note(s.notes...)
 	return s, nil
 }
 
@@ -136,15 +137,20 @@ func (n *network) samplesOf(f *inferFlags, in *kept, head []byte) (*samples, err
 // clutter is what systems leave in folders.
 var clutter = map[string]bool{"Thumbs.db": true, "desktop.ini": true}
 
-// pictureFiles finds every file below a folder that should be a picture, in the order of their names. Hidden ones are left out.
-func pictureFiles(folder string) (files, names []string, err error) {
-	err = eachFile(folder, func(path, name string, d fs.DirEntry) error {
-		if !clutter[d.Name()] {
-			files, names = append(files, path), append(names, name)
+// pictureFiles finds every file below a directory that should be a picture, in the order of their names.
+func (a *app) pictureFiles(folder string, hidden bool) (files, names []string, err error) {
+	all, err := a.listFiles(folder, hidden)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, f := range all {
+		if clutter[filepath.Base(f.name)] {
+			a.note(f.path + " is left out: it is a system file of Windows")
+		} else {
+			files, names = append(files, f.path), append(names, f.name)
 		}
-		return nil
-	})
-	if err == nil && len(files) == 0 {
+	}
+	if len(files) == 0 {
 		err = usage("%s has no pictures", folder)
 	}
 	return files, names, err

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/csv"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"slices"
@@ -46,6 +47,7 @@ func readTable(ports []plan.Port, in *kept, head []byte) (*samples, error) {
 	}
 	t.comma = delimiter(head[start:], t.want)
 	count := 0
+	var notes []string
 	r := t.from(start)
 	for row := 1; ; row++ {
 		at := start + r.InputOffset()
@@ -59,6 +61,9 @@ func readTable(ports []plan.Port, in *kept, head []byte) (*samples, error) {
 		line, _ := r.FieldPos(0)
 		_, bad := t.numbers(nil, fields)
 		if bad != "" && row == 1 {
+			if slices.ContainsFunc(fields, t.isNumber) {
+				notes = append(notes, fmt.Sprintf("line %d of %s is left out as a header, because %q is not a number", line, in.name, bad))
+			}
 			continue // the header
 		}
 		if len(fields) != t.want {
@@ -75,7 +80,12 @@ func readTable(ports []plan.Port, in *kept, head []byte) (*samples, error) {
 	if count == 0 {
 		return nil, usage("%s has no rows of numbers", in.name)
 	}
-	return &samples{count: count, read: t.read}, nil
+	return &samples{count: count, read: t.read, notes: notes}, nil
+}
+
+func (t *table) isNumber(field string) bool {
+	_, bad := t.numbers(nil, []string{field})
+	return field != "" && bad == ""
 }
 
 func (t *table) from(at int64) *csv.Reader {

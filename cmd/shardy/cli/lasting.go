@@ -60,7 +60,11 @@ func lasting[T any](
 			err = &unreached{missed.at, missed.errs}
 		}
 		missed = unreached{}
-		if !api.answered.Load() || !out.wait(ctx, a, err) {
+		meanwhile := ""
+		if api.submitted.Load() {
+			meanwhile = "the work goes on, "
+		}
+		if !api.answered.Load() || !out.wait(ctx, a, meanwhile, err) {
 			return err
 		}
 	}
@@ -125,8 +129,8 @@ type outage struct {
 	told  bool
 }
 
-// wait reports whether to try again, after a pause that grows.
-func (o *outage) wait(ctx context.Context, a *app, err error) bool {
+// wait reports whether to try again, after a pause that grows. Meanwhile tells the user the state of the work.
+func (o *outage) wait(ctx context.Context, a *app, meanwhile string, err error) bool {
 	if o.since.IsZero() {
 		o.since, o.pause = time.Now(), firstPause
 	}
@@ -136,7 +140,7 @@ func (o *outage) wait(ctx context.Context, a *app, err error) bool {
 	}
 	if away > quietly && !o.told {
 		o.told = true
-		a.say("the connection to the orchestrator broke; the work goes on, trying again for %s: %s", patience, err)
+		a.say("the connection to the orchestrator broke; %strying again for %s: %s", meanwhile, patience, err)
 	}
 	select {
 	case <-time.After(o.pause):

@@ -190,6 +190,7 @@ func (a *app) petitionApprove(noun string, fits func(*operatorv1.Petition) bool)
 			if err := checkOutput(to); err != nil {
 				return err
 			}
+			a.files = fileGuard{} // the flags have been checked, and the approval may replace the petition that it extends
 			p, err := a.readPetition(args[0], fits)
 			if err != nil {
 				return err

@@ -192,6 +192,9 @@ func (a *app) confirm(format string, args ...any) error {
 
 // readInput reads a file, or stdin for "-", up to a limit.
 func (a *app) readInput(name string, limit int64) ([]byte, error) {
+	if err := a.reads(name); err != nil {
+		return nil, err
+	}
 	var r io.Reader = a.in
 	if name != "-" {
 		f, err := os.Open(name)

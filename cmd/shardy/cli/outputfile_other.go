@@ -17,3 +17,6 @@ func mayWrite(name string) error {
 }
 
 func keepOwner(*os.File, fs.FileInfo) {}
+
+// fileNumber returns a number that is the same for all names of a file, and rarely for different files.
+func fileNumber(info fs.FileInfo) uint64 { return uint64(info.ModTime().UnixNano() ^ info.Size()) }

@@ -25,3 +25,11 @@ func keepOwner(f *os.File, old fs.FileInfo) {
 		_ = f.Chown(int(s.Uid), int(s.Gid))
 	}
 }
+
+// fileNumber returns a number that is the same for all names of a file, and rarely for different files.
+func fileNumber(info fs.FileInfo) uint64 {
+	if s, ok := info.Sys().(*syscall.Stat_t); ok {
+		return s.Ino
+	}
+	return 0
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -23,6 +24,8 @@ type runFlags struct {
 	workFlags
 	programFlags
 	split                 string
+	csv                   csvFlags
+	hidden                bool
 	input, output, canary string
 	chunk                 uint64
 	failures              uint32
@@ -38,7 +41,8 @@ func (a *app) runCommand() *cobra.Command {
 		Long: "Run admits the module, cuts the input into chunks, has each chunk computed and verified, and writes the\n" +
 			"outputs one after the other. Progress goes to stderr.\n\n" +
 			"An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and\n" +
-			"writes its result to standard output. A kernel (WGSL) takes as much at a time as its buffers hold.",
+			"writes its result to standard output. A kernel (WGSL) takes as much at a time as its buffers hold.\n\n" +
+			"With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.",
 		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
 			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 		RunE: a.call(func(ctx context.Context, args []string) error {
@@ -53,6 +57,8 @@ func (a *app) runCommand() *cobra.Command {
 	outputFlag(c, &f.output, "output", "o", "-", "file to write, - for stdout")
 	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "bytes of a chunk (0: the whole input is one, or as --split has it)")
 	c.Flags().StringVar(&f.split, "split", "", "where to cut: lines; csv, whose header goes to every chunk; bytes=N; files of a folder")
+	f.csv.flags(c)
+	hiddenFlag(c, &f.hidden)
 	c.Flags().StringVar(&f.canary, "canary", "", "file with an input for the module's trial (default: the first chunk, up to 64 KiB)")
 	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "failed chunks to tolerate")
 	c.Flags().StringVar(&f.name, "name", "", "name of the pipeline (default: the module's file)")
@@ -65,13 +71,14 @@ func (a *app) runCommand() *cobra.Command {
 
 // ran is what run prints with --json.
 type ran struct {
-	ID          string `json:"id"`
-	Module      string `json:"module"`
-	Chunks      int    `json:"chunks"`
-	Failed      uint32 `json:"failed"`
-	InputBytes  int    `json:"input_bytes"`
-	OutputBytes uint64 `json:"output_bytes"`
-	Output      string `json:"output"`
+	ID          string   `json:"id"`
+	Module      string   `json:"module"`
+	Chunks      int      `json:"chunks"`
+	Failed      uint32   `json:"failed"`
+	InputBytes  int      `json:"input_bytes"`
+	OutputBytes uint64   `json:"output_bytes"`
+	Output      string   `json:"output"`
+	Notes       []string `json:"notes,omitempty"` // what was left out of the input, or changed in it
 }
 
 // batch is a module and the chunks that it is to compute.
@@ -79,6 +86,7 @@ type batch struct {
 	title          string
 	file           string // of the module
 	module, canary []byte
+	program        bool   // the module is the user's own WASI program
 	data           pieces // that all chunks need beside the module
 	later          []stageWork
 	pieces
@@ -96,9 +104,18 @@ func (a *app) run(ctx context.Context, api *api, file string, f *runFlags) error
 	if a.json && !f.detach && (f.output == "-" || f.output == "") {
 		return usage("with --json the output needs a file: --output F")
 	}
+	if f.input == "-" && f.canary == "-" {
+		return usage("--input and --canary cannot both read stdin: name a file for one of them")
+	}
 	b, err := a.readBatch(file, f)
 	if err != nil {
 		return err
+	}
+	a.note(b.notes...)
+	if !f.detach && b.names != nil && f.output != "-" && f.output != "" {
+		if err := a.writesFiles(f.output, b.names, f.input); err != nil {
+			return err
+		}
 	}
 	if !f.detach {
 		if err := outputReady(f.output, b.names != nil); err != nil {
@@ -114,6 +131,7 @@ func (a *app) run(ctx context.Context, api *api, file string, f *runFlags) error
 	}
 	if b.names != nil {
 		done.OutputBytes, err = a.downloadFiles(ctx, api, done, b.names)
+		done.Notes = a.notes
 	} else {
 		done.OutputBytes, err = a.download(ctx, api, done.ID, f.output)
 	}
@@ -170,7 +188,7 @@ func (a *app) readBatch(file string, f *runFlags) (b batch, err error) {
 		return b, err
 	}
 	b.data = f.beside
-	if link.IsProgram(b.module) {
+	if b.program = link.IsProgram(b.module); b.program {
 		f.suit(b.module)
 	}
 	if b.pieces, err = a.cut(f); err != nil {
@@ -212,7 +230,11 @@ func (a *app) compute(ctx context.Context, api *api, b batch, f *runFlags) (done
 	if err != nil {
 		return done, err
 	}
-	done = ran{Module: hexID(admitted.Module.Name), Output: f.output}
+	done = ran{Module: hexID(admitted.Module.Name), Output: f.output, Notes: a.notes}
+	if b.program && admitted.Module.Rewriter < wasm.RewriterVersion {
+		a.say("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
+			"again if it changes, for example with --env REVISION=2", b.file)
+	}
 	if err = a.submitRun(ctx, api, admitted.Module.Name, b, f, &done); err != nil {
 		return done, err
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -68,7 +69,7 @@ func (a *app) runSource(ctx context.Context, api *api, s examples.Source, to str
 
 // cutSource makes a few chunks of a program's input, which is small.
 func cutSource(s examples.Source, text []byte) (pieces, error) {
-	return input{data: text, size: int64(len(text))}.cutText(uint64(len(text)/2), s.Split == "csv")
+	return input{data: text, size: int64(len(text))}.cutText(uint64(len(text)/2), split.Options{MaxChunk: maxInput, CSV: s.Split == "csv"})
 }
 
 // writeSource puts a program's files into a folder.

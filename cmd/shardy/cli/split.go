@@ -3,12 +3,12 @@ package cli
 import (
 	"errors"
 	"io"
-	"io/fs"
 	"iter"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
 const (
@@ -23,9 +23,10 @@ type pieces struct {
 	chunks [][]byte
 	names  []string // of the files that the chunks are, relative to their folder; nil: one input was cut
 	places []place
-	data   []byte // that places without a file are in
-	head   []byte // goes before every place
-	sizes  []int  // of chunks that are made when they are needed
+	data   []byte         // that places without a file are in
+	text   *split.Scanner // that found the places, and adds the header to each; nil: they are chunks as they are
+	notes  []string       // what was left out of the input, or is changed in it
+	sizes  []int          // of chunks that are made when they are needed
 	make   func(i int) ([]byte, error)
 }
 
@@ -47,7 +48,10 @@ func (p *pieces) bytes(i int) int {
 	if p.make != nil {
 		return p.sizes[i]
 	}
-	return len(p.head) + p.places[i].size
+	if p.text != nil {
+		return len(p.text.Header()) + p.places[i].size
+	}
+	return p.places[i].size
 }
 
 // largest is the size of the largest chunk, of a pipe that of the first.
@@ -69,18 +73,24 @@ func (p *pieces) chunk(i int) ([]byte, error) {
 	if p.make != nil {
 		return p.make(i)
 	}
-	x := p.places[i]
+	data, err := p.read(p.places[i])
+	if err == nil && p.text != nil {
+		data = p.text.Chunk(data)
+	}
+	return data, err
+}
+
+func (p *pieces) read(x place) ([]byte, error) {
 	if x.file == "" {
-		part := p.data[x.at : x.at+int64(x.size)]
-		return append(p.head[:len(p.head):len(p.head)], part...), nil
+		return p.data[x.at:][:x.size:x.size], nil
 	}
 	f, err := os.Open(x.file)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	out := make([]byte, len(p.head)+x.size)
-	n, err := f.ReadAt(out[copy(out, p.head):], x.at)
+	out := make([]byte, x.size)
+	n, err := f.ReadAt(out, x.at)
 	info, serr := f.Stat()
 	switch {
 	case serr != nil:
@@ -118,6 +128,9 @@ type input struct {
 
 // openInput looks at a file. Of what is none, as standard input, it reads the beginning, which may be all.
 func (a *app) openInput(name string) (in input, err error) {
+	if err := a.reads(name); err != nil {
+		return in, err
+	}
 	var r io.Reader = a.in
 	if name != "-" {
 		f, err := os.Open(name)
@@ -128,11 +141,19 @@ func (a *app) openInput(name string) (in input, err error) {
 		if err != nil {
 			return in, errors.Join(err, f.Close())
 		}
+		if info.IsDir() {
+			return in, errors.Join(usage("%s is a directory: name a file, or use --input with --split files", name), f.Close())
+		}
 		if info.Mode().IsRegular() {
 			return input{file: name, size: info.Size(), as: info.ModTime().UnixNano()}, f.Close()
 		}
 		r = f // open until the end: whoever writes into a pipe would notice
 	}
+	return readStream(r)
+}
+
+// readStream reads as much of a stream as one chunk may hold, which may be all of it.
+func readStream(r io.Reader) (in input, err error) {
 	in.data, err = io.ReadAll(io.LimitReader(r, maxInput+1))
 	if in.size = int64(len(in.data)); in.size > maxInput {
 		in.rest = r
@@ -149,24 +170,32 @@ func (a *app) cut(f *runFlags) (p pieces, err error) {
 		}
 		how = ""
 	}
+	text, err := f.csv.options(how)
+	if err != nil {
+		return p, err
+	}
 	switch how {
 	case "", "lines", "csv":
 	case "files":
-		return readFolder(f.input)
+		return a.readFolder(f.input, f.hidden)
 	default:
 		return p, usage("--split %s: want lines, csv, bytes=N or files", how)
 	}
 	in, err := a.openInput(f.input)
-	if err != nil {
+	if err == nil && how != "" {
+		in, err = in.decompressed()
+	}
+	switch {
+	case err != nil:
 		return p, err
-	}
-	if in.rest != nil {
-		return in.cutPipe(how, size)
-	}
-	if how == "" {
+	case how == "" && in.rest != nil:
+		return in.cutPipeBytes(size)
+	case how == "":
 		return in.cutBytes(size)
+	case in.rest != nil:
+		return in.cutPipeText(size, text)
 	}
-	return in.cutText(size, how == "csv")
+	return in.cutText(size, text)
 }
 
 // cutBytes cuts anywhere; the last chunk may be shorter.
@@ -189,54 +218,31 @@ func (in input) cutBytes(size uint64) (p pieces, err error) {
 	return p, nil
 }
 
-// readFolder makes a chunk of every file below a folder, in the order of their names. Hidden ones are left out.
-func readFolder(folder string) (p pieces, err error) {
-	err = eachFile(folder, func(path, name string, d fs.DirEntry) error {
-		info, err := d.Info()
-		if err != nil {
-			return err
-		}
-		if info.Size() > maxInput {
-			return usage("%s has %s: a chunk has at most %s", path, bytesText(uint64(info.Size())), bytesText(maxInput))
-		}
-		if len(p.places) == maxChunks {
-			return usage("%s has more than 100,000 files", folder)
-		}
-		f, err := os.Open(path) // who may not read one file wants to know before the others are computed
-		if err != nil {
-			return err
-		}
-		p.places = append(p.places, place{path, 0, int(info.Size()), info.ModTime().UnixNano()})
-		p.names = append(p.names, name)
-		return f.Close()
-	})
-	if err == nil && len(p.places) == 0 {
-		err = usage("%s has no files", folder)
+// readFolder makes a chunk of every file below a directory, in the order of their names.
+func (a *app) readFolder(folder string, hidden bool) (p pieces, err error) {
+	if info, err := os.Stat(folder); err == nil && !info.IsDir() {
+		return p, usage("--split files: %s is no folder", folder)
 	}
-	return p, err
-}
-
-// eachFile visits the files below a folder in the order of their names, which are relative to it. Hidden ones, and what is no
-// regular file, are left out.
-func eachFile(folder string, visit func(path, name string, d fs.DirEntry) error) error {
-	return filepath.WalkDir(folder, func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case path != folder && strings.HasPrefix(d.Name(), "."):
-			if d.IsDir() {
-				return fs.SkipDir
-			}
-			return nil
-		case path == folder && !d.IsDir():
-			return usage("--split files: %s is no folder", folder)
-		case !d.Type().IsRegular():
-			return nil
+	files, err := a.listFiles(folder, hidden)
+	switch {
+	case err != nil:
+		return p, err
+	case len(files) == 0:
+		return p, usage("%s has no files", folder)
+	case len(files) > maxChunks:
+		return p, usage("%s has more than 100,000 files", folder)
+	}
+	for _, f := range files {
+		if f.info.Size() > maxInput {
+			return p, usage("%s has %s: a chunk has at most %s", f.path, bytesText(uint64(f.info.Size())), bytesText(maxInput))
 		}
-		name, err := filepath.Rel(folder, path)
+		opened, err := os.Open(f.path) // an unreadable file is reported before the others are uploaded
 		if err != nil {
-			return err
+			return p, err
 		}
-		return visit(path, name, d)
-	})
+		opened.Close()
+		p.places = append(p.places, place{f.path, 0, int(f.info.Size()), f.info.ModTime().UnixNano()})
+		p.names = append(p.names, f.name)
+	}
+	return p, nil
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
 // cutText cuts a text in memory and as a file; both give the same.
@@ -29,7 +31,7 @@ func cutText(t interface {
 		t.Fatalf("%v", err)
 	}
 	for _, in := range []input{{data: []byte(text), size: int64(len(text))}, onDisk} {
-		p, failed := in.cutText(size, table)
+		p, failed := in.cutText(size, split.Options{MaxChunk: maxInput, CSV: table})
 		if failed != nil {
 			return nil, failed
 		}
@@ -128,7 +130,7 @@ func TestUnreadableFileIsToldFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := readFolder(dir); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), filepath.Join(dir, "b")) {
+	if _, err := (&app{}).readFolder(dir, false); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), filepath.Join(dir, "b")) {
 		t.Errorf("%v", err)
 	}
 }

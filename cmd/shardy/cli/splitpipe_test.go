@@ -11,7 +11,16 @@ import (
 	"testing/iotest"
 
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
+
+func (in input) cutPipe(how string, size uint64) (pieces, error) {
+	if how == "" {
+		return in.cutPipeBytes(size)
+	}
+	return in.cutPipeText(size, split.Options{MaxChunk: maxInput, CSV: how == "csv"})
+}
 
 // piped cuts a text as if nobody had known its end.
 func piped(text string, how string, size uint64) (chunks [][]byte, err error) {
@@ -38,7 +47,7 @@ func piped(text string, how string, size uint64) (chunks [][]byte, err error) {
 func TestPipesAreCutLikeFiles(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
-		text := strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "bc", "\n", "\r\n", "\"", ",", "\ufeff"}), 2, 60).Draw(t, "text"), "")
+		text := strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "bc", "\n", "\r\n", "\r", "\"", ",", "\ufeff"}), 2, 60).Draw(t, "text"), "")
 		size := rapid.Uint64Range(1, 20).Draw(t, "size")
 		how := rapid.SampledFrom([]string{"", "lines", "csv"}).Draw(t, "how")
 		var want [][]byte
@@ -49,10 +58,7 @@ func TestPipesAreCutLikeFiles(t *testing.T) {
 			want, failed = cutText(t, dir, text, size, how == "csv")
 		}
 		got, err := piped(text, how, size)
-		if how == "csv" && len(want) == 1 && len(got) == 0 {
-			return // nothing but a header, which a pipe of this length never is
-		}
-		if (err != nil) != (failed != nil) && !errors.Is(err, io.EOF) || !slices.EqualFunc(got, want, bytes.Equal) {
+		if (err != nil) != (failed != nil) || !slices.EqualFunc(got, want, bytes.Equal) {
 			t.Fatalf("%q as a pipe gives %q, %v; as a file %q, %v", text, got, err, want, failed)
 		}
 	})
@@ -95,7 +101,7 @@ func TestChangedFileIsNoticed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := in.cutText(4, false)
+	p, err := in.cutText(4, split.Options{MaxChunk: maxInput})
 	if err != nil {
 		t.Fatal(err)
 	}

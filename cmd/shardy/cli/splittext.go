@@ -1,62 +1,107 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"io"
 	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-// cutText cuts between lines, or between the records of a table whose first one goes to every chunk. A mark of UTF-8 at the
-// beginning is no text, and goes. It reads the input once, and keeps nothing but the places.
-func (in input) cutText(size uint64, table bool) (p pieces, err error) {
+// csvFlags say how to read a table whose format cannot be inferred.
+type csvFlags struct {
+	headerLine uint32
+	delimiter  string
+	noQuotes   bool
+}
+
+func (f *csvFlags) flags(c *cobra.Command) {
+	c.Flags().Uint32Var(&f.headerLine, "header-line", 0, "with --split csv: line number of the header; the lines above it are left out (0: the first line)")
+	c.Flags().StringVar(&f.delimiter, "delimiter", "", "with --split csv: character between fields, or tab (default: inferred)")
+	c.Flags().BoolVar(&f.noQuotes, "no-quotes", false, "with --split csv: treat quotes as ordinary characters, so that every line is a record")
+}
+
+// options returns the scanner's options for a value of --split.
+func (f csvFlags) options(how string) (split.Options, error) {
+	o := split.Options{MaxChunk: maxInput, CSV: how == "csv", HeaderLine: int(f.headerLine), NoQuotes: f.noQuotes}
+	switch d := f.delimiter; {
+	case !o.CSV && f != csvFlags{}:
+		return o, usage("--header-line, --delimiter and --no-quotes need --split csv")
+	case d == "tab" || d == `\t`:
+		o.Delimiter = '\t'
+	case len(d) == 1 && d != `"` && d != "\r" && d != "\n":
+		o.Delimiter = d[0]
+	case d != "":
+		return o, usage("--delimiter %q: want tab, or one ASCII character other than a quote or a line end", d)
+	}
+	return o, nil
+}
+
+// textError makes the scanner's refusals usage errors.
+func textError(err error) error {
+	if _, refused := errors.AsType[split.Error](err); refused {
+		return Usage(err)
+	}
+	return err
+}
+
+// decompressed returns the content of a compressed input, which can then be read only once, or else the input itself.
+func (in input) decompressed() (input, error) {
+	raw, err := in.open()
+	if err != nil {
+		return in, err
+	}
+	content, format, err := split.Decompress(raw)
+	if err != nil || format == "" && in.file != "" {
+		return in, errors.Join(textError(err), raw.Close())
+	}
+	out, err := readStream(content)
+	if out.rest == nil { // otherwise the upload reads on, and the file stays open until the command ends
+		err = errors.Join(textError(err), raw.Close())
+	}
+	return out, err
+}
+
+// cutText cuts an input of known size between lines or records. It reads the input once, and keeps only the chunks' positions.
+func (in input) cutText(size uint64, o split.Options) (p pieces, err error) {
 	text, err := in.open()
 	if err != nil {
 		return p, err
 	}
 	defer text.Close()
-	s := scanner{text: bufio.NewReaderSize(text, 1<<20), table: table, line: 1}
-	at, err := s.begin()
+	s, err := split.NewScanner(text, o)
 	if err != nil {
-		return p, err
-	}
-	if at == in.size {
-		return p, usage("the input is empty")
+		return p, textError(err)
 	}
 	if size == 0 {
-		size = max(min(max(uint64(in.size-at)/32, leastPieces), mostPieces), uint64(in.size)/(maxChunks*9/10))
+		rest := uint64(in.size-s.Offset()) + uint64(len(s.Header()))
+		size = max(min(max(rest/32, leastPieces), mostPieces), uint64(in.size)/(maxChunks*9/10))
 	}
 	size = min(size, maxInput)
-	p.data = in.data
-	if table {
-		n, err := s.next(0)
-		if err != nil {
-			return p, err
-		}
-		p.places = []place{{in.file, at, n, in.as}}
-		if at += int64(n); at == in.size { // nothing but a header
-			return p, nil
-		}
-		if p.head, err = p.chunk(0); err != nil {
-			return p, err
-		}
-		p.places = nil
-	}
+	p = pieces{data: in.data, text: s, notes: s.Notes()}
 	for {
-		n, err := s.chunk(len(p.head), size)
-		if err != nil || n == 0 {
-			return p, err
-		}
-		if len(p.places) == maxChunks {
+		at := s.Offset()
+		records, err := s.Next(int(size))
+		switch {
+		case errors.Is(err, io.EOF) && len(p.places) > 0:
+			return p, nil
+		case err != nil && !errors.Is(err, io.EOF): // a header without records is a chunk too
+			return p, textError(err)
+		case len(p.places) == maxChunks:
 			return p, usage("chunks of %s make more than 100,000 of them: see --chunk-size", bytesText(size))
 		}
-		p.places = append(p.places, place{in.file, at, n, in.as})
-		at += int64(n)
+		p.places = append(p.places, place{in.file, at, len(records), in.as})
 	}
 }
 
+// open reads the input from its start. A file is read only up to the size that it had when it was first examined.
 func (in input) open() (io.ReadCloser, error) {
+	if in.rest != nil {
+		return io.NopCloser(io.MultiReader(bytes.NewReader(in.data), in.rest)), nil
+	}
 	if in.file == "" {
 		return io.NopCloser(bytes.NewReader(in.data)), nil
 	}
@@ -64,76 +109,8 @@ func (in input) open() (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	return struct { // not beyond what was there when it was looked at
+	return struct {
 		io.Reader
 		io.Closer
 	}{io.LimitReader(f, in.size), f}, nil
-}
-
-// scanner finds lines, or the records of a table.
-type scanner struct {
-	text  *bufio.Reader
-	table bool
-	line  int // that comes
-	ahead int // bytes of a line or record that was found, and belongs to the chunk that comes
-
-	keeps bool   // the text cannot be read again
-	kept  []byte // what was found of it, until it is taken
-}
-
-// begin passes over a mark of UTF-8, and returns its length.
-func (s *scanner) begin() (int64, error) {
-	mark, _ := s.text.Peek(3)
-	if bytes.HasPrefix(mark, []byte{0xff, 0xfe}) || bytes.HasPrefix(mark, []byte{0xfe, 0xff}) {
-		return 0, usage("the input is UTF-16: save it as UTF-8 to have it cut by lines")
-	}
-	if string(mark) != "\ufeff" {
-		return 0, nil
-	}
-	n, err := s.text.Discard(3)
-	return int64(n), err
-}
-
-// chunk returns the length of as many lines or records as fit a size with the head, and of one at least; 0 at the end.
-func (s *scanner) chunk(head int, size uint64) (n int, err error) {
-	for {
-		n += s.ahead
-		s.ahead, err = s.next(head)
-		if err != nil || s.ahead == 0 || n > 0 && uint64(head+n+s.ahead) > size {
-			return n, err
-		}
-	}
-}
-
-// next returns the length of the next one, 0 at the end. A record may have several lines within quotes.
-func (s *scanner) next(head int) (n int, err error) {
-	first, quoted := s.line, false
-	for {
-		part, err := s.text.ReadSlice('\n')
-		n += len(part)
-		if s.keeps {
-			s.kept = append(s.kept, part...)
-		}
-		if s.table && bytes.Count(part, []byte{'"'})%2 == 1 {
-			quoted = !quoted
-		}
-		if head+n > maxInput {
-			open := ""
-			if s.table {
-				open = ": is a quote left open?"
-			}
-			return 0, usage("line %d is longer than a chunk may be, %s%s", first, bytesText(maxInput), open)
-		}
-		switch {
-		case errors.Is(err, bufio.ErrBufferFull):
-			continue
-		case errors.Is(err, io.EOF):
-			return n, nil
-		case err != nil:
-			return 0, err
-		}
-		if s.line++; !quoted {
-			return n, nil
-		}
-	}
 }

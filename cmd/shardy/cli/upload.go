@@ -72,7 +72,7 @@ func (u *upload) send(ctx context.Context, data []byte) error {
 		if err == nil {
 			u.outage.over(u.show.app)
 		}
-		again := err != nil && ctx.Err() == nil && broke(err) && u.outage.wait(ctx, u.show.app, err)
+		again := err != nil && ctx.Err() == nil && broke(err) && u.outage.wait(ctx, u.show.app, "this input has not been submitted yet, ", err)
 		u.breaks.Unlock()
 		if !again {
 			return err

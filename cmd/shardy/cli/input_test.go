@@ -1,0 +1,191 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+// check is expect for a command line without quoting.
+func (s *script) check(line string, code int, want string) {
+	s.t.Helper()
+	s.expect(s.t, code, want, strings.Fields(line)...)
+}
+
+func (s *script) expectNothingSubmitted() {
+	s.t.Helper()
+	if s.check("pipeline list --json", exitOK, ""); strings.Contains(s.out, `"id"`) {
+		s.t.Errorf("work was submitted: %s", s.out)
+	}
+}
+
+func TestNoCommandOverwritesItsInput(t *testing.T) {
+	s := newScript(t)
+	for _, name := range []string{"photos/a", "photos/deep/b", "in", "nested/nested/a", "nested/a", "folder/server.key"} {
+		s.write(name, []byte("original"))
+	}
+	if err := errors.Join(
+		os.Symlink("in", "soft"), os.Link("in", "hard"), os.Symlink("photos", "album"), os.Symlink("photos/deep", "inner"),
+		os.Mkdir("links", 0o700), os.Symlink("../photos/deep/b", "links/a"), os.Mkdir("copies", 0o700), os.Link("photos/a", "copies/a"),
+	); err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{
+		"run echo.wasm --input in -o in", "run echo.wasm --input in -o soft", "run echo.wasm --input soft -o hard",
+		"run echo.wasm --input in -o photos/../in", "run echo.wasm --input in -o echo.wasm", "run echo.wasm --input in --canary nested/a -o nested/a",
+		"run program.wasm --input in --data d=photos/a -o album/a",
+		"run echo.wasm --split files --input photos -o photos/", "run echo.wasm --split files --input album -o photos",
+		"run echo.wasm --split files --input photos -o photos/new/out", "run echo.wasm --split files --input photos -o inner/out",
+		"run echo.wasm --split files --input photos -o links", "run echo.wasm --split files --input photos -o copies",
+		"run echo.wasm --split files --input links -o links/../links", "run echo.wasm --split files --input nested/nested -o nested/nested/.",
+		"wasm run echo.wasm --input in -o hard", "wasm run echo.wasm --input in -o echo.wasm", "gpu run in --input soft -o in",
+		"infer in -o soft", "infer echo.wasm --input photos/a -o album/a", "infer echo.wasm --input in --classes photos/a -o photos/a",
+		"audit bundle 01k9x2 --data-dir folder -o folder/server.key", "ledger validators approve in --key folder -o folder/server.key",
+	} {
+		s.check(line, exitUsage, "would overwrite")
+	}
+	s.write("colors.onnx", colors.Bytes())
+	s.check("infer colors.onnx --input photos -o copies/a", exitUsage, "would overwrite")
+	s.expectNothingSubmitted()
+	if _, err := os.Stat("photos/new"); err == nil {
+		t.Error("a refused output directory was created")
+	}
+	s.check("run echo.wasm --split files --input photos/deep -o photos --timeout 1m", exitOK, "") // the parent has no file b
+}
+
+func TestRedirectedStreamsAreFilesToo(t *testing.T) {
+	s := newScript(t)
+	s.write("in", []byte("original"))
+	file, err := os.OpenFile("in", os.O_RDWR|os.O_APPEND, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	for _, line := range []string{"wasm run echo.wasm -o in", "wasm run echo.wasm --input in"} {
+		var stderr strings.Builder
+		if code := run(t.Context(), strings.Fields(line), file, file, &stderr, func(string) string { return "" }); code != exitUsage || s.read("in") != "original" {
+			t.Errorf("%s: exit code %d, %q", line, code, &stderr)
+		}
+	}
+}
+
+func TestEveryDirectoryEntryIsProcessedOrReported(t *testing.T) {
+	s := newScript(t)
+	for _, name := range []string{"dir/a", "dir/.dot", "dir/.git/x", "elsewhere/b"} {
+		s.write(name, []byte(name))
+	}
+	if err := errors.Join(
+		os.Symlink("../elsewhere/b", "dir/file-link"), os.Symlink("..", "dir/dir-link"), os.Symlink("nothing", "dir/broken"),
+		syscall.Mkfifo("dir/fifo", 0o600), os.Symlink("dir", "root-link"),
+	); err != nil {
+		t.Fatal(err)
+	}
+	s.check("run echo.wasm --split files --input dir -o out --timeout 1m", exitOK, "2 chunks")
+	for _, name := range []string{".dot", ".git", "dir-link", "broken", "fifo"} {
+		if !strings.Contains(s.err, "dir/"+name+" is left out") {
+			t.Errorf("%s is not reported: %s", name, s.err)
+		}
+	}
+	if got := s.read("out/file-link"); got != "elsewhere/b" {
+		t.Errorf("the output for a link is %q", got)
+	}
+	s.check("run echo.wasm --split files --input root-link --hidden --detach --json", exitOK, "")
+	var done ran
+	if err := json.Unmarshal([]byte(s.out), &done); err != nil || done.Chunks != 4 || len(done.Notes) != 3 {
+		t.Errorf("with --hidden: %s, %v", s.out, err)
+	}
+}
+
+func TestFailedFilesAreNamed(t *testing.T) {
+	s := newScript(t)
+	s.step([]string{"workers", "trap"})
+	s.write("dir/a", []byte("a"))
+	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", exitOK, "a has no new output")
+}
+
+func TestInferReportsWhatItLeavesOut(t *testing.T) {
+	s := newScript(t)
+	s.step([]string{"workers", "compute"})
+	s.write("line.onnx", line.Bytes())
+	s.write("typo.csv", []byte("1,2o\n3,4\n"))
+	s.check("infer line.onnx --input typo.csv --timeout 1m", exitOK, `line 1 of typo.csv is left out as a header, because "2o" is not a number`)
+	s.write("colors.onnx", colors.Bytes())
+	s.write("photos/Thumbs.db", nil)
+	s.write("photos/.a.png", nil)
+	s.check("infer colors.onnx --input photos", exitUsage, "photos/Thumbs.db is left out")
+	s.check("infer colors.onnx --input photos", exitUsage, "photos/.a.png is left out")
+}
+
+func TestSurplusInputIsRefused(t *testing.T) {
+	s := newScript(t)
+	for _, command := range []string{"run m", "infer m", "wasm run m", "wasm bench m", "gpu run k", "job submit m", "dlq edit j", "example run ocr"} {
+		s.check(command+" --input a --input b", exitUsage, `--input takes one value but was given "a" and "b"`)
+		s.check(command+" --input a b", exitUsage, `"b" is too much`)
+	}
+	s.check("run echo.wasm --canary -", exitUsage, "cannot both read stdin")
+	root, _ := newRoot(strings.NewReader(""), io.Discard, io.Discard, func(string) string { return "" }, nil)
+	everyCommand(root, func(c *cobra.Command) {
+		if c.Runnable() && c.Args == nil && !strings.Contains(c.Use, "...") {
+			t.Errorf("%s ignores surplus arguments", c.CommandPath())
+		}
+	})
+}
+
+func gzipped(t *testing.T, text string) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	if _, err := io.WriteString(w, text); errors.Join(err, w.Close()) != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+func TestCompressedInput(t *testing.T) {
+	s := newScript(t)
+	small, large := "one\ntwo\n", strings.Repeat(strings.Repeat("x", 1023)+"\n", maxInput/1024+2048)
+	packed := gzipped(t, large)
+	s.write("cut-short", packed[:len(packed)-6])
+	s.check("run echo.wasm --input cut-short --split lines --detach", exitFailed, "gzip input is truncated or corrupt")
+	s.write("twice", gzipped(t, string(gzipped(t, small))))
+	s.check("run echo.wasm --input twice --split lines --detach", exitUsage, "still compressed")
+	s.expectNothingSubmitted()
+
+	s.write("small", gzipped(t, small))
+	s.check("run echo.wasm --input small --split lines --chunk-size 1 --timeout 1m", exitOK, "2 chunks")
+	if s.out != small {
+		t.Errorf("the output is %q", s.out)
+	}
+	if s.check("run echo.wasm --input small --timeout 1m", exitOK, ""); s.out != s.read("small") {
+		t.Errorf("without --split the input was changed to %q", s.out)
+	}
+	s.in = packed
+	s.check("run echo.wasm --split lines --detach --json", exitOK, "")
+	var done ran
+	if err := json.Unmarshal([]byte(s.out), &done); err != nil || done.InputBytes != len(large) {
+		t.Errorf("from stdin: %s, %v", s.out, err)
+	}
+}
+
+func TestCSVFlags(t *testing.T) {
+	s := newScript(t)
+	s.write("in", []byte("Title\ra\tb\r\"x\t1\ry\t2\r"))
+	s.check("run echo.wasm --input in --split csv --no-quotes", exitUsage, "add --header-line 2")
+	s.check("run echo.wasm --input in --split csv --header-line 2", exitUsage, "add --no-quotes")
+	s.check("run echo.wasm --input in --split lines --no-quotes", exitUsage, "need --split csv")
+	s.check("run echo.wasm --input in --split csv --delimiter ab", exitUsage, "one ASCII character")
+	s.check("run echo.wasm --input in --split csv --header-line 2 --no-quotes --delimiter tab --chunk-size 1 --timeout 1m", exitOK, "is left out")
+	if want := "a\tb\n\"x\t1\na\tb\ny\t2\n"; s.out != want {
+		t.Errorf("the output is %q, want %q", s.out, want)
+	}
+}

@@ -1,0 +1,100 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+// proxyThatAnswers passes requests on to the script's orchestrator, except those for one procedure. It counts those.
+func (s *script) proxyThatAnswers(procedure string, answer http.HandlerFunc) (address string, requests *atomic.Int32) {
+	to, err := url.Parse(s.world.URL)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	forward, requests := httputil.NewSingleHostReverseProxy(to), new(atomic.Int32)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/"+procedure) {
+			forward.ServeHTTP(w, r)
+			return
+		}
+		requests.Add(1)
+		answer(w, r)
+	}))
+	s.t.Cleanup(proxy.Close)
+	return proxy.URL, requests
+}
+
+func respond(status int, contentType, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		w.WriteHeader(status)
+		fmt.Fprint(w, body)
+	}
+}
+
+func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
+	s := newScript(t)
+	s.write("in", []byte("text"))
+	for _, c := range []struct {
+		procedure string
+		answer    http.HandlerFunc
+		want      string
+	}{
+		{"PutBlob", respond(413, "text/html", "<html>"), "HTTP 413 Request Entity Too Large: a proxy limits the size"},
+		{"PutBlob", respond(413, "application/json", `{"message":"too large"}`), "client_max_body_size"},
+		{"PutBlob", respond(400, "text/plain", "bad\nrequest"), `HTTP 400 Bad Request ("bad")`},
+		{"PutBlob", respond(501, "text/html", ""), "HTTP 501"},
+		{"PutBlob", respond(200, "text/html", "<form>"), "a web page"},
+		{"AdmitModule", respond(413, "text/html", ""), "HTTP 413"},
+		{"SubmitPipeline", respond(403, "text/html", ""), "HTTP 403 Forbidden"},
+		{"DownloadOutput", respond(405, "text/html", ""), "HTTP 405"},
+	} {
+		address, requests := s.proxyThatAnswers(c.procedure, c.answer)
+		s.check("run echo.wasm --input in --timeout 1m --address "+address, exitRefused, c.want)
+		if requests.Load() != 1 || strings.Contains(s.err, "the work goes on") {
+			t.Errorf("%s: %d requests, %s", c.want, requests.Load(), s.err)
+		}
+	}
+}
+
+// A proxy may answer and close the connection while the chunk is still being sent.
+func TestRefusalDuringUpload(t *testing.T) {
+	s := newScript(t)
+	s.write("in", bytes.Repeat([]byte("x"), maxInput))
+	address, _ := s.proxyThatAnswers("PutBlob", func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		fmt.Fprint(conn, "HTTP/1.1 413 Request Entity Too Large\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+		conn.Close()
+	})
+	s.check("run echo.wasm --input in --timeout 1m --address "+address, exitRefused, "HTTP 413")
+	s.check("run echo.wasm --input in --detach --timeout 1m --address "+address+","+s.world.URL, exitOK, "")
+}
+
+func TestOnlySubmittedWorkIsSaidToGoOn(t *testing.T) {
+	s := newScript(t)
+	s.write("in", []byte("text"))
+	for procedure, submitted := range map[string]bool{"PutBlob": false, "DownloadOutput": true} {
+		address, _ := s.proxyThatAnswers(procedure, respond(502, "text/html", ""))
+		ctx, cancel := context.WithCancel(t.Context())
+		out, code := s.started(ctx, "run", "echo.wasm", "--input", "in", "--address", address)
+		eventually(t, "a retry is announced", func() bool { return strings.Contains(out.String(), "trying again") })
+		cancel()
+		if <-code; strings.Contains(out.String(), "the work goes on") != submitted {
+			t.Errorf("%s fails: %s", procedure, out)
+		}
+	}
+}
