@@ -14,6 +14,9 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
 // check is expect for a command line without quoting.
@@ -108,9 +111,16 @@ func TestEveryDirectoryEntryIsProcessedOrReported(t *testing.T) {
 
 func TestFailedFilesAreNamed(t *testing.T) {
 	s := newScript(t)
-	s.step([]string{"workers", "trap"})
-	s.write("dir/a", []byte("a"))
-	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", exitOK, "a has no new output")
+	s.world.Release(func(w *operatortest.World, task actors.Task) {
+		if task.Spec.Input.Size == 1 {
+			operatortest.Echo(w, task)
+		} else {
+			operatortest.Trap(w, task)
+		}
+	})
+	s.write("dir/good", []byte("a"))
+	s.write("dir/bad", []byte("ab"))
+	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", exitOK, "bad has no new output")
 }
 
 func TestInferReportsWhatItLeavesOut(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"testing/iotest"
 
 	"github.com/klauspost/compress/zstd"
+	"pgregory.net/rapid"
 )
 
 var (
@@ -102,6 +103,31 @@ func TestStrayQuotesAreText(t *testing.T) {
 			t.Errorf("delimiter %q: %q, %v", delimiter, got, err)
 		}
 	}
+}
+
+// Tables with any usual delimiter and line end, with stray quotes and with anything inside quotes, are cut at their records.
+func TestGeneratedTables(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		delimiter := rapid.SampledFrom(strings.Split(usualDelimiters, "")).Draw(t, "delimiter")
+		end := rapid.SampledFrom([]string{"\n", "\r\n", "\r"}).Draw(t, "line end")
+		field := rapid.OneOf(
+			rapid.StringMatching(`"([a ,;|\t\r\n\\]|""){0,5}"`),
+			rapid.StringMatching(`[a5][a" ,;|\t]{0,4}`).Filter(func(s string) bool { return !strings.Contains(s, delimiter) }),
+		)
+		header := strings.Join([]string{"a", "b", "c"}, delimiter)
+		text, delivered := header+end, end
+		if end == "\r" {
+			delivered = "\n"
+		}
+		var want []string
+		for _, fields := range rapid.SliceOfN(rapid.SliceOfN(field, 3, 3), 1, 5).Draw(t, "records") {
+			record := strings.Join(fields, delimiter)
+			text, want = text+record+end, append(want, header+delivered+record+delivered)
+		}
+		if got, _, err := cut(text, 1, asCSV); err != nil || !slices.Equal(got, want) {
+			t.Fatalf("%q is cut into %q, %v", text, got, err)
+		}
+	})
 }
 
 // The refusal of a title names the header's line, and that remedy works.
