@@ -147,8 +147,8 @@ func refuseBinary(head []byte) error {
 			return refuse("the input is %s: %s", f.name, f.remedy)
 		}
 	}
-	if i := bytes.IndexByte(head, 0); i >= 0 {
-		return refuseNUL(1 + bytes.Count(head[:i], []byte("\n")))
+	if before, _, ok := bytes.Cut(head, []byte{0}); ok {
+		return refuseNUL(1 + bytes.Count(before, []byte("\n")))
 	}
 	return nil
 }

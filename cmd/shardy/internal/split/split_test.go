@@ -275,13 +275,14 @@ func FuzzScanner(f *testing.F) {
 			} else if err != nil {
 				t.Fatal(err)
 			}
-			all := string(s.Chunk(nil))
+			var all strings.Builder
+			all.Write(s.Chunk(nil))
 			for _, chunk := range chunks {
-				all += chunk[len(s.Header()):]
+				all.WriteString(chunk[len(s.Header()):])
 			}
 			noCR := strings.NewReplacer("\r", "\n").Replace
-			dropped, ok := strings.CutSuffix(noCR(text), noCR(all))
-			if !ok || len(s.Notes()) == 0 && (strings.Trim(dropped, "\ufeff \n") != "" || !strings.HasSuffix(text, all)) {
+			dropped, ok := strings.CutSuffix(noCR(text), noCR(all.String()))
+			if !ok || len(s.Notes()) == 0 && (strings.Trim(dropped, "\ufeff \n") != "" || !strings.HasSuffix(text, all.String())) {
 				t.Fatalf("%+v: the chunks are %q", o, chunks)
 			}
 		}
