@@ -137,8 +137,8 @@ var (
 	inputFlags = []string{"input", "canary", "classes", "fork", "check", "verify"}
 	// otherFileFlags name further files that a command reads.
 	otherFileFlags = []string{"genesis", "key", "key-file", "receipts-dir"}
-	// storeFlags name directories that a command reads through another package. No existing file in them may be an output.
-	storeFlags = []string{"data-dir", "blobs", "tiles", "receipts-dir"}
+	// inputDirFlags name directories that a command reads through another package. No existing file in them may be an output.
+	inputDirFlags = []string{"data-dir", "blobs", "tiles", "receipts-dir"}
 )
 
 // givenValues is the value of an input flag. It remembers everything that it was set to.
@@ -195,13 +195,13 @@ func (a *app) checkFileFlag(c *cobra.Command, f *pflag.Flag) error {
 	return a.reads(name)
 }
 
-// checkStores refuses an output that would replace a file in a directory that one of the storeFlags names.
+// checkStores refuses an output that would replace a file in a directory that one of the inputDirFlags names.
 func checkStores(c *cobra.Command, output string) error {
 	target, err := filepath.EvalSymlinks(output)
 	if err != nil || output == "-" || output == "" {
 		return nil // there is no file to replace
 	}
-	for _, name := range storeFlags {
+	for _, name := range inputDirFlags {
 		if f := c.Flags().Lookup(name); f != nil && isWithin(target, f.Value.String()) {
 			return usage("writing to %s would overwrite a file of --%s %s: choose another output", output, name, f.Value)
 		}
