@@ -187,7 +187,8 @@ func (v *jobView) finish() *Job {
 	for i := range j.Assignments {
 		v.state(&j.Assignments[i])
 	}
-	for _, vote := range votes {
+	for key, vote := range votes {
+		vote.Groups = quorum.Decide(results[key], 0, quorum.Rule{}).Votes[0].Groups
 		j.Votes = append(j.Votes, *vote)
 	}
 	slices.SortFunc(j.Votes, func(a, b Vote) int {
@@ -206,7 +207,6 @@ func (v *jobView) vote(votes map[string]*Vote, results map[string][]quorum.Resul
 	}
 	results[key] = append(results[key], quorum.Result{Slot: a.Slot, Worker: a.Worker, Group: a.Group})
 	votes[key].Slots = append(votes[key].Slots, a.Slot)
-	votes[key].Groups = quorum.Decide(results[key], 0, quorum.Rule{}).Votes[0].Groups
 }
 
 // state names where a slot stands.
