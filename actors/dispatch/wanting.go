@@ -103,19 +103,18 @@ func (m *Matcher) InFlight(key []byte) uint32 {
 	return 0
 }
 
-// Evict drops every job that the predicate selects, whether it waits or not, and returns the holders of its slots.
-func (m *Matcher) Evict(selected func(job string) bool) []actors.Holder {
-	var holders []actors.Holder
+// Evict drops every job that the predicate selects, whether it waits or not, and returns the worker of each held slot.
+func (m *Matcher) Evict(selected func(job string) bool) (workers [][]byte) {
 	for _, id := range slices.Sorted(maps.Keys(m.jobs)) {
 		if !selected(id) {
 			continue
 		}
 		for _, s := range m.jobs[id].slots {
 			if s.state == slotHeld {
-				holders = append(holders, actors.Holder{Slot: s.number, Worker: []byte(s.party.key), Group: s.party.group})
+				workers = append(workers, []byte(s.party.key))
 			}
 		}
 		m.Drop(id)
 	}
-	return holders
+	return workers
 }

@@ -408,8 +408,8 @@ func (l *loans) moved(shards []int) {
 		l.owned[i] = false
 	}
 	lost := func(job string) bool { return !strings.HasPrefix(job, foreign) && !l.owns(job) }
-	for _, holder := range l.d.matcher.Evict(lost) {
-		l.orphans.add(holder.Worker)
+	for _, worker := range l.d.matcher.Evict(lost) {
+		l.orphans.add(worker)
 	}
 	maps.DeleteFunc(l.d.jobs, func(id string, _ *openJob) bool { return lost(id) })
 	maps.DeleteFunc(l.d.opening, func(id string, _ *opening) bool { return lost(id) })
