@@ -93,7 +93,8 @@ type failure struct {
 
 // report prints an error and returns the exit code.
 func (a *app) report(err error) int {
-	f := failure{Error: redact.Text(err.Error()), Exit: exitCode(err)}
+	message := redact.Text(err.Error())
+	f := failure{Error: message, Exit: exitCode(err)}
 	switch {
 	case f.Exit == exitTimeout && a.timeout > 0:
 		f.Error = fmt.Sprintf("gave up after %s", a.timeout)
@@ -107,7 +108,7 @@ func (a *app) report(err error) int {
 		f.Reason = e.reason()
 	}
 	if !a.json {
-		if f.Error == redact.Text(err.Error()) {
+		if f.Error == message {
 			for _, text := range errorLines(err) {
 				a.tell("shardy: " + text)
 			}
