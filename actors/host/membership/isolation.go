@@ -14,7 +14,7 @@ var (
 	errCutOff   = errors.New("this process can reach neither the event log nor the other members")
 )
 
-// noticeOutage is how long a process may take to notice that the log is unavailable, or that it is available again.
+// noticeOutage is how long a process may take to notice that the log is unavailable, with a margin for latency.
 const noticeOutage = every + timeout + every
 
 // LogUnavailable is for how long this process has been unable to reach the log, or zero. The log is probed four times a
@@ -50,7 +50,9 @@ func (m *Membership) Isolation() error {
 			continue
 		}
 		heard++
-		if p.away == 0 && p.beat.Sub(later(m.away, p.logBack)) >= noticeOutage {
+		// A probe that began before the peer recovered may have failed in their common outage, so it is no evidence.
+		// The peer must also have had time to notice an outage of its own.
+		if p.away == 0 && m.failed.After(p.logBack) && p.beat.Sub(later(m.away, p.logBack)) >= noticeOutage {
 			return errNoLog
 		}
 	}

@@ -3,6 +3,7 @@ package membership_test
 import (
 	"context"
 	"iter"
+	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,13 +16,15 @@ import (
 // droppingLog does not answer reads while it is cut, like a log behind a firewall that drops packets.
 type droppingLog struct {
 	events.Log
-	cut atomic.Bool
+	cut     atomic.Bool
+	latency atomic.Int64 // of a read, as a time.Duration
 }
 
 func (l *droppingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	if l.cut.Load() {
 		<-ctx.Done()
 	}
+	time.Sleep(time.Duration(l.latency.Load()))
 	return l.Log.Read(ctx, stream, span)
 }
 
@@ -73,17 +76,36 @@ func TestMemberThatAloneLosesTheLogIsIsolated(t *testing.T) {
 	})
 }
 
+// The members notice the start and the end of an outage at different times, depending on the phases of their probes and
+// heartbeats. Different latencies make the phases drift, and outages of many lengths sample them.
 func TestOutageForAllIsolatesNobody(t *testing.T) {
 	withTwoMembers(t, func(t *testing.T, _ *air, members [2]*voice, logs [2]*droppingLog) {
-		for _, cut := range []bool{true, false} {
+		logs[0].latency.Store(int64(7 * time.Millisecond))
+		logs[1].latency.Store(int64(31 * time.Millisecond))
+		random := rand.New(rand.NewPCG(1, 2))
+		for round := range 1000 {
+			cut := round%2 == 0
 			logs[0].cut.Store(cut)
 			logs[1].cut.Store(cut)
-			for range 1000 {
+			for step := range 300 + random.IntN(200) {
 				time.Sleep(10 * time.Millisecond)
-				if members[0].Isolation() != nil || members[1].Isolation() != nil {
-					t.Fatalf("isolated: %v and %v", members[0].Isolation(), members[1].Isolation())
+				if a, b := members[0].Isolation(), members[1].Isolation(); a != nil || b != nil {
+					t.Fatalf("round %d (outage: %v), step %d: isolation of the members: %v and %v", round, cut, step, a, b)
 				}
 			}
+		}
+	})
+}
+
+func TestMemberThatAloneStaysWithoutTheLogIsIsolated(t *testing.T) {
+	withTwoMembers(t, func(t *testing.T, _ *air, members [2]*voice, logs [2]*droppingLog) {
+		logs[0].cut.Store(true)
+		logs[1].cut.Store(true)
+		time.Sleep(10 * time.Second)
+		logs[0].cut.Store(false)
+		time.Sleep(4 * time.Second)
+		if a, b := members[0].Isolation(), members[1].Isolation(); a != nil || b == nil {
+			t.Errorf("isolation of the members: %v and %v, want only the second", a, b)
 		}
 	})
 }

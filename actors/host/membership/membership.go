@@ -89,6 +89,7 @@ type Membership struct {
 	awake   time.Time     // the end of our last pause
 	slept   bool          // there was a pause, and the list has not been read since
 	away    time.Time     // since when the log does not answer; zero: it does
+	failed  time.Time     // when the last probe of the log that failed began
 	logBack time.Time     // the end of its last absence
 	asked   time.Time     // when the last append began
 	skew    time.Duration // by which our clock was ahead of the log's when we joined, if that is too much
@@ -301,6 +302,7 @@ func (m *Membership) look(ctx context.Context) error {
 	if errors.Is(err, events.ErrUnavailable) || call.Err() != nil && ctx.Err() == nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
+		m.failed = now
 		if m.away.IsZero() {
 			m.away = now
 		}

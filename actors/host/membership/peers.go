@@ -18,7 +18,7 @@ type peer struct {
 	beat, both time.Time     // when its last beat came; when the last one came that names us
 	broken     bool          // the connection broke, and no beat came since
 	away       time.Duration // for which it had been unable to reach the log, as its last beat said
-	logBack    time.Time     // when its last beat came that reported such an outage
+	logBack    time.Time     // when its first beat came that reported the end of such an outage
 	workers    uint32        // connected to it, as its last beat said
 	joined     time.Time     // when we read that it joined
 	since      time.Time     // when it joined, by the log's clock
@@ -125,10 +125,10 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	now := time.Now()
 	p := m.peer(node)
 	p.address, p.multiaddrs, p.beat, p.broken = from, b.Addresses, now, false
-	p.away, p.workers = time.Duration(min(b.LogAwayMs, 1<<40))*time.Millisecond, b.Workers
-	if p.away > 0 {
+	if p.away > 0 && b.LogAwayMs == 0 {
 		p.logBack = now
 	}
+	p.away, p.workers = time.Duration(min(b.LogAwayMs, 1<<40))*time.Millisecond, b.Workers
 	if slices.Contains(b.Hears, m.me.Node) {
 		p.both = now
 	}
