@@ -87,7 +87,7 @@ func TestOutageForAllIsolatesNobody(t *testing.T) {
 			cut := round%2 == 0
 			logs[0].cut.Store(cut)
 			logs[1].cut.Store(cut)
-			for step := range 300 + random.IntN(200) {
+			for step := range 300 + random.IntN(900) {
 				time.Sleep(10 * time.Millisecond)
 				if a, b := members[0].Isolation(), members[1].Isolation(); a != nil || b != nil {
 					t.Fatalf("round %d (outage: %v), step %d: isolation of the members: %v and %v", round, cut, step, a, b)
