@@ -195,13 +195,13 @@ func ParseSlotID(id string) (job string, slot uint32, err error) {
 }
 
 // JobAddress names a job.
-func JobAddress(id string) Address { return Address{JobRoom, id} }
+func JobAddress(id string) Address { return Address{JobType, id} }
 
 // SlotAddress names a job's assignment.
-func SlotAddress(job string, slot uint32) Address { return Address{AssignmentRoom, SlotID(job, slot)} }
+func SlotAddress(job string, slot uint32) Address { return Address{AssignmentType, SlotID(job, slot)} }
 
 // PipelineAddress names a pipeline.
-func PipelineAddress(id string) Address { return Address{PipelineRoom, id} }
+func PipelineAddress(id string) Address { return Address{PipelineType, id} }
 
 // WorkerAddress names a worker by its key.
-func WorkerAddress(key []byte) Address { return Address{WorkerRoom, fmt.Sprintf("%x", key)} }
+func WorkerAddress(key []byte) Address { return Address{WorkerType, fmt.Sprintf("%x", key)} }

@@ -145,7 +145,7 @@ func (a *absences) len() int {
 
 // await keeps the tasks of a worker that is away until its time is up. When this process stood still just now, or cannot
 // let anybody in because the log is away, the worker is not to blame.
-func (d *Door) await(worker [32]byte, grace time.Duration, why eventv1.StripReason, tasks ...*task) {
+func (d *Gateway) await(worker [32]byte, grace time.Duration, why eventv1.StripReason, tasks ...*task) {
 	until := time.Now().Add(grace)
 	if _, forgiven := d.paused(); forgiven.After(until) {
 		until, why = forgiven, eventv1.StripReason_STRIP_REASON_NOT_RESUMED
@@ -155,7 +155,7 @@ func (d *Door) await(worker [32]byte, grace time.Duration, why eventv1.StripReas
 
 // missed takes the tasks away from a worker that did not come back. A door that is closing lets nobody in: it leaves
 // them assigned, to be resumed after the next start.
-func (d *Door) missed(worker [32]byte) {
+func (d *Gateway) missed(worker [32]byte) {
 	if d.ctx.Err() != nil || d.draining.Load() {
 		return
 	}

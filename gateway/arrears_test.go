@@ -48,7 +48,7 @@ func BenchmarkReceipt(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	d := &Door{cfg: Config{Key: key}}
+	d := &Gateway{cfg: Config{Key: key}}
 	worker := make([]byte, 32)
 	b.ReportAllocs()
 	for b.Loop() {

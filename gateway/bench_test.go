@@ -31,7 +31,7 @@ import (
 // treadmill gives a worker the next task as soon as a result is in: it costs nothing, so that what is measured is the
 // door and the agents.
 type treadmill struct {
-	door     *gateway.Door
+	door     *gateway.Gateway
 	spec     *eventv1.JobSpec
 	policy   *eventv1.JobPolicy
 	token    atomic.Uint64

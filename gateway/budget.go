@@ -95,7 +95,7 @@ type Stats struct {
 }
 
 // Stats counts.
-func (d *Door) Stats() Stats {
+func (d *Gateway) Stats() Stats {
 	s := Stats{
 		Connections: d.guard.connections(), Sessions: d.table.len(), Waiting: d.absences.len(),
 		Refused: d.count.refused.Load(), Delivered: d.count.delivered.Load(), Stripped: d.count.stripped.Load(),

@@ -19,7 +19,7 @@ const cardLimit = 30 * time.Second
 // counts. Whatever comes of it, the worker is admitted for the rest: who answers late or wrongly has no card, which is no fault.
 // It takes no turn among the hosts that are tested, since it costs this machine next to nothing.
 func (s *session) weigh() error {
-	if s.exam.weighed || !admission.CardUnproven(s.profile, s.exam.proven) {
+	if s.exam.weighed || !admission.GPUUnproven(s.profile, s.exam.proven) {
 		return nil
 	}
 	s.exam.weighed = true

@@ -23,7 +23,7 @@ const (
 // Restore looks for the worker of an attempt that its slot's new owner has read from the log, after another process has
 // died. It reports whether this door looks after the attempt from now on; if not, nothing has happened. What the worker
 // has, or is awaited with, is not sent again. It does not block.
-func (d *Door) Restore(t actors.Task) (here bool) {
+func (d *Gateway) Restore(t actors.Task) (here bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
 		return false
 	}
@@ -64,7 +64,7 @@ func (s *session) restore(t actors.Task) bool {
 // Yield ends the session or the absence of a worker that has a new session at another process, and returns what that one
 // is to look after: of the worker's attempts those that it still holds, and those that never arrived. What it has lost is
 // stripped. Results on their way to the log go on. Nothing happens when the session named is the one that is here.
-func (d *Door) Yield(worker, session []byte, held []uint64) []actors.Task {
+func (d *Gateway) Yield(worker, session []byte, held []uint64) []actors.Task {
 	if len(worker) != ed25519.PublicKeySize {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (s *session) yield(has map[uint64]bool) (left []actors.Task) {
 }
 
 // part adds to left what a worker takes along to another door, and strips what it has lost.
-func (d *Door) part(left []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason) []actors.Task {
+func (d *Gateway) part(left []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason) []actors.Task {
 	for token, t := range tasks {
 		if t.acked && !has[token] {
 			d.strip(t.Task, why, "the worker went on without it")
@@ -123,7 +123,7 @@ func (t *task) left() actors.Task {
 
 // fetch asks the other processes for the tasks of a worker that has proven its key here. Until it has a session they wait
 // as in an absence, and so does what a new owner asks for.
-func (d *Door) fetch(worker [32]byte, session []byte, held []uint64) {
+func (d *Gateway) fetch(worker [32]byte, session []byte, held []uint64) {
 	if d.deps.Elsewhere == nil {
 		return
 	}
@@ -148,7 +148,7 @@ func (d *Door) fetch(worker [32]byte, session []byte, held []uint64) {
 }
 
 // doors are those of the other processes that workers are told of.
-func (d *Door) doors() (urls []string) {
+func (d *Gateway) doors() (urls []string) {
 	if d.deps.Doors == nil {
 		return nil
 	}

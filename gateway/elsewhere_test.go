@@ -23,9 +23,9 @@ import (
 // neighbours are the doors of two processes over one log.
 func neighbours(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a, b *rig) {
 	t.Helper()
-	var first, second atomic.Pointer[gateway.Door]
+	var first, second atomic.Pointer[gateway.Gateway]
 	urls := make(chan string, 1)
-	ask := func(other *atomic.Pointer[gateway.Door]) func(context.Context, []byte, []byte, []uint64) []actors.Task {
+	ask := func(other *atomic.Pointer[gateway.Gateway]) func(context.Context, []byte, []byte, []uint64) []actors.Task {
 		return func(_ context.Context, worker, session []byte, held []uint64) []actors.Task {
 			if d := other.Load(); d != nil {
 				return d.Yield(worker, session, held)

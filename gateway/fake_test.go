@@ -31,8 +31,8 @@ import (
 // fakeHost runs the real rooms of workers and assignments one command at a time, without a log. Its dispatcher is the
 // test: dispatch hands a slot to a worker.
 type fakeHost struct {
-	door  *gateway.Door
-	other *gateway.Door // of neighbours
+	door  *gateway.Gateway
+	other *gateway.Gateway // of neighbours
 
 	mu        sync.Mutex
 	entities  map[actors.Address]actors.Entity
@@ -80,10 +80,10 @@ func (h *fakeHost) entity(to actors.Address) actors.Entity {
 	e := h.entities[to]
 	if e == nil {
 		switch to.Room {
-		case actors.WorkerRoom:
-			e = worker.Room.Open(to.ID)
-		case actors.AssignmentRoom:
-			e = assignment.Room.Open(to.ID)
+		case actors.WorkerType:
+			e = worker.EntityType.Open(to.ID)
+		case actors.AssignmentType:
+			e = assignment.EntityType.Open(to.ID)
 		default:
 			panic("no such room: " + to.Room)
 		}
@@ -162,7 +162,7 @@ func (h *fakeHost) effect(x actors.Effect) {
 }
 
 // doorOf is the door that the worker is connected to, or the first one.
-func (h *fakeHost) doorOf(worker []byte) *gateway.Door {
+func (h *fakeHost) doorOf(worker []byte) *gateway.Gateway {
 	if h.other != nil {
 		if _, _, connected := h.other.Live(worker); connected {
 			return h.other
@@ -391,14 +391,14 @@ type rig struct {
 	host       *fakeHost
 	blobs      *fakeBlobs
 	challenges *fakeChallenges
-	door       *gateway.Door
+	door       *gateway.Gateway
 	cfg        gateway.Config
 	deps       gateway.Deps
 	url        string
 	mux        *http.ServeMux
 	module     []byte
 	key        ed25519.PrivateKey
-	peer       *atomic.Pointer[gateway.Door] // of neighbours: the other one, as long as it answers
+	peer       *atomic.Pointer[gateway.Gateway] // of neighbours: the other one, as long as it answers
 }
 
 func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
@@ -437,9 +437,11 @@ func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 }
 
 // swapHandler is an address whose owner changes; nobody answers 503.
-type swapHandler struct{ now atomic.Pointer[gateway.Door] }
+type swapHandler struct {
+	now atomic.Pointer[gateway.Gateway]
+}
 
-func (s *swapHandler) set(d *gateway.Door) { s.now.Store(d) }
+func (s *swapHandler) set(d *gateway.Gateway) { s.now.Store(d) }
 
 func (s *swapHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if d := s.now.Load(); d != nil {

@@ -13,7 +13,7 @@ import (
 
 // clientIP is the peer's address: the connection's, or, behind trusted proxies, the last one in X-Forwarded-For that
 // is not a trusted proxy itself.
-func (d *Door) clientIP(r *http.Request) netip.Addr {
+func (d *Gateway) clientIP(r *http.Request) netip.Addr {
 	ip, ok := addrOf(r.RemoteAddr)
 	if !ok || !d.trusted(ip) {
 		return ip
@@ -34,9 +34,9 @@ func (d *Door) clientIP(r *http.Request) netip.Addr {
 
 // AddressOf is the address that limits count a request by, at this door and at others that have no proxies of their own
 // to trust: see clientIP and host.
-func (d *Door) AddressOf(r *http.Request) netip.Prefix { return host(d.clientIP(r)) }
+func (d *Gateway) AddressOf(r *http.Request) netip.Prefix { return host(d.clientIP(r)) }
 
-func (d *Door) trusted(ip netip.Addr) bool {
+func (d *Gateway) trusted(ip netip.Addr) bool {
 	for _, p := range d.cfg.TrustedProxies {
 		if p.Contains(ip) {
 			return true

@@ -62,7 +62,7 @@ func TestIdentityGroups(t *testing.T) {
 }
 
 func TestForwardedForIsBelievedFromTrustedProxiesAlone(t *testing.T) {
-	d := &Door{cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	d := &Gateway{cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	for _, c := range []struct{ remote, header, want string }{
 		{"203.0.113.9:1", "1.2.3.4", "203.0.113.9"},
 		{"10.0.0.1:1", "1.2.3.4", "1.2.3.4"},
@@ -102,7 +102,7 @@ func TestUnusedForwardingHeadersAreReportedOnce(t *testing.T) {
 		{"10.0.0.1:1", "X-Real-IP", "sends no X-Forwarded-For"},
 	} {
 		var log strings.Builder
-		d := &Door{
+		d := &Gateway{
 			cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}},
 			log: slog.New(slog.NewTextHandler(&log, nil)),
 		}

@@ -1,7 +1,7 @@
 package gateway
 
 // Live is what the door knows of a worker that is connected now.
-func (d *Door) Live(key []byte) (credits, held uint32, connected bool) {
+func (d *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
 	if len(key) != 32 {
 		return 0, 0, false
 	}

@@ -14,7 +14,7 @@ var forwardingHeaders = []string{"X-Forwarded-For", "Forwarded", "X-Real-Ip"}
 
 // warnOfProxy warns if a request seems to come through a proxy, but is attributed to the proxy's own address: either the
 // proxy is not trusted, or it sends no X-Forwarded-For. Its workers are then all in one network, or in none.
-func (d *Door) warnOfProxy(r *http.Request) {
+func (d *Gateway) warnOfProxy(r *http.Request) {
 	peer, _ := addrOf(r.RemoteAddr)
 	for _, header := range forwardingHeaders {
 		if r.Header.Get(header) == "" {

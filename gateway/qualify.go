@@ -103,7 +103,7 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
 	s.open(verdict)
-	if admission.Short(s.profile, verdict.Proven, policy) || admission.CardUnproven(s.profile, verdict.Proven) && !s.exam.weighed {
+	if admission.Short(s.profile, verdict.Proven, policy) || admission.GPUUnproven(s.profile, verdict.Proven) && !s.exam.weighed {
 		s.lookLater()
 	}
 	return nil

@@ -42,7 +42,7 @@ func (b *batch) drop() {
 }
 
 // receipt signs a batch, which is gone afterwards.
-func (d *Door) receipt(worker []byte, b *batch) *workerv1.FromOrchestrator {
+func (d *Gateway) receipt(worker []byte, b *batch) *workerv1.FromOrchestrator {
 	m := proof.SignRecorded(d.cfg.Key, worker, time.Now().UnixMicro(), b.buf.b[:b.size])
 	b.drop()
 	d.count.receipts.Add(1)
@@ -144,7 +144,7 @@ func (s *session) keepOwed() {
 }
 
 // handOver gives a worker that is back what came into its arrears after it had looked there.
-func (d *Door) handOver(worker [32]byte) {
+func (d *Gateway) handOver(worker [32]byte) {
 	if now := d.table.get(worker[:]); now != nil && !now.hasEnded() {
 		now.inherit(d.arrears.take(worker))
 	}

@@ -20,7 +20,7 @@ import (
 
 // session is one WebSocket of a worker. One goroutine reads; everything else may be called from any.
 type session struct {
-	door    *Door
+	door    *Gateway
 	conn    *socket.Conn
 	ip      netip.Addr
 	browser bool                               // the request came from a web page

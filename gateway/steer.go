@@ -11,7 +11,7 @@ import (
 
 // Suspend sends all workers to the other members of the cluster, and refuses new sessions until Resume is called. The
 // workers keep their tasks. Call it when this process cannot give out work or record results, but other members can.
-func (d *Door) Suspend(reason string) {
+func (d *Gateway) Suspend(reason string) {
 	why := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "%s", reason)
 	d.suspended.Store(why)
 	doors := d.doors()
@@ -24,10 +24,10 @@ func (d *Door) Suspend(reason string) {
 }
 
 // Resume accepts sessions again after Suspend.
-func (d *Door) Resume() { d.suspended.Store(nil) }
+func (d *Gateway) Resume() { d.suspended.Store(nil) }
 
 // refusal is why the gateway accepts no session now, or nil.
-func (d *Door) refusal() *wire.Error {
+func (d *Gateway) refusal() *wire.Error {
 	if d.draining.Load() {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
 	}
@@ -37,7 +37,7 @@ func (d *Door) refusal() *wire.Error {
 // Redirect asks at most n workers to continue, with their tasks, at the gateway with the given WebSocket URL. It returns
 // how many it has asked. A worker that is still here after five seconds is told to reconnect, and is not asked again for an
 // hour: it may be unable to reach other members. Browser tabs are never asked, because they cannot change their server.
-func (d *Door) Redirect(n int, url string) (asked int) {
+func (d *Gateway) Redirect(n int, url string) (asked int) {
 	d.stationary.expire(time.Now())
 	d.table.each(func(s *session) {
 		if asked < n && !s.browser && !d.stationary.has(s.key) && s.redirect(url) {

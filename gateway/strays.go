@@ -159,7 +159,7 @@ func (s *session) receive(x *stray, t actors.Task) {
 }
 
 // acknowledge tells a slot since when its worker has the task.
-func (d *Door) acknowledge(t actors.Task, since time.Time) {
+func (d *Gateway) acknowledge(t actors.Task, since time.Time) {
 	d.tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{
 		AtUs: since.UnixMicro(), Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}},
 	}, 0)

@@ -10,7 +10,7 @@ import (
 
 // sweep is the one clock of all sessions: in the course of a ping interval it visits every shard of the table once,
 // pings who is quiet, and ends who was silent too long or owes a payload.
-func (d *Door) sweep() {
+func (d *Gateway) sweep() {
 	tick := time.NewTicker(max(d.cfg.PingInterval/tableShards, time.Millisecond))
 	defer tick.Stop()
 	var scratch []*session
@@ -51,7 +51,7 @@ func (s *session) visit(woke time.Time) {
 }
 
 // paused is what Deps.Paused says.
-func (d *Door) paused() (woke, forgiven time.Time) {
+func (d *Gateway) paused() (woke, forgiven time.Time) {
 	if d.deps.Paused == nil {
 		return woke, forgiven
 	}
@@ -59,7 +59,7 @@ func (d *Door) paused() (woke, forgiven time.Time) {
 }
 
 // forgives reports whether what workers are late with now may be the doing of a pause of this process.
-func (d *Door) forgives() bool {
+func (d *Gateway) forgives() bool {
 	_, forgiven := d.paused()
 	return time.Now().Before(forgiven)
 }

@@ -159,7 +159,7 @@ func (s *session) holds(token uint64) bool {
 }
 
 // input reads a blob, a few times: a store that is away for a moment must not cost a job its attempts.
-func (d *Door) input(sum [32]byte) ([]byte, error) {
+func (d *Gateway) input(sum [32]byte) ([]byte, error) {
 	if data, ok := d.inputs.get(sum); ok {
 		return data, nil
 	}

@@ -43,12 +43,12 @@ func TestTierWithCard(t *testing.T) {
 		if tier, err := admission.PassesAdmission(claim, proven, p, 0); tier != want || err != nil {
 			t.Errorf("%d Mops: tier %d, %v, want %d", mops, tier, err, want)
 		}
-		if admission.Short(claim, admission.Sure(claim, proven), p) || admission.CardUnproven(claim, proven) != (mops == 0) {
+		if admission.Short(claim, admission.Sure(claim, proven), p) || admission.GPUUnproven(claim, proven) != (mops == 0) {
 			t.Errorf("%d Mops: what to test again", mops)
 		}
 	}
 	claim.Gpu = nil
-	if tier, _ := admission.PassesAdmission(claim, proven, p, 0); tier != 2 || admission.CardUnproven(claim, &eventv1.Proven{}) {
+	if tier, _ := admission.PassesAdmission(claim, proven, p, 0); tier != 2 || admission.GPUUnproven(claim, &eventv1.Proven{}) {
 		t.Errorf("a card that is claimed no longer gives tier %d", tier)
 	}
 	p.Tiers[0].GpuMops = 1

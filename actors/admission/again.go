@@ -25,7 +25,7 @@ func claimed(claim *eventv1.Profile, card uint64) *eventv1.Proven {
 }
 
 // CardUnproven reports whether a worker claims a graphics card and has proven none.
-func CardUnproven(claim *eventv1.Profile, proven *eventv1.Proven) bool {
+func GPUUnproven(claim *eventv1.Profile, proven *eventv1.Proven) bool {
 	return claim.GetGpu() != nil && proven.GetGpuMops() == 0
 }
 

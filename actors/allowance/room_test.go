@@ -24,7 +24,7 @@ func opened(c *eventv1.OpenDraws) *eventv1.DrawsOpened {
 }
 
 func TestKeysAreShownInTurn(t *testing.T) {
-	story.Of(t, &allowance.Room, "n").
+	story.Of(t, &allowance.EntityType, "n").
 		When(open(2, true)).Refuses(allowance.ErrWrongKey).
 		When(&eventv1.OpenDraws{}).Refuses(allowance.ErrInvalid).
 		When(open(1, false)).Then(opened(open(1, false))).
@@ -46,7 +46,7 @@ func TestFullAccountsAreForgotten(t *testing.T) {
 	}
 	note := func(x ...*eventv1.Allowance) *eventv1.NoteAllowance { return &eventv1.NoteAllowance{Accounts: x} }
 	noted := func(x ...*eventv1.Allowance) *eventv1.AllowanceNoted { return &eventv1.AllowanceNoted{Accounts: x} }
-	s := story.Of(t, &allowance.Room, "n").
+	s := story.Of(t, &allowance.EntityType, "n").
 		When(note()).Nothing().
 		When(note(&eventv1.Allowance{})).Refuses(allowance.ErrInvalid).
 		When(note(&eventv1.Allowance{Full: true})).Refuses(allowance.ErrInvalid).

@@ -90,8 +90,8 @@ type ReturnReply struct {
 }
 
 // Room is the room of assignments.
-var Room = actors.Room[State]{
-	Name:     actors.AssignmentRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.AssignmentType,
 	Zero:     zero,
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

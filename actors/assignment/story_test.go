@@ -103,7 +103,7 @@ const (
 )
 
 func TestHandedOutAckedReturned(t *testing.T) {
-	story.Of(t, &assignment.Room, slot).
+	story.Of(t, &assignment.EntityType, slot).
 		When(dispatch(1)).Then(dispatched(1, 1)).
 		Effects(actors.Deliver{Task: task(1, 1, false)}, armAck(1)).
 		When(&eventv1.AckTask{Token: token(1)}).Then(acked(1)).
@@ -124,14 +124,14 @@ func TestUploadIsNoRunTime(t *testing.T) {
 	for transfer, run := range map[uint32]uint32{0: 40, 30: 10, 40: 0, 50: 0} {
 		r := result(1)
 		r.TransferMs = transfer
-		story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1), acked(1)).
+		story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), acked(1)).
 			At(40_000).When(r).
 			Then(&eventv1.ResultReturned{Attempt: 1, Status: 1, Output: blob("x"), Fuel: 7, RunMs: run})
 	}
 }
 
 func TestReturnWithoutAckIsAccepted(t *testing.T) {
-	story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1)).
+	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).
 		When(result(1)).Then(returned(1)).
 		Effects(actors.Disarm{}, actors.Release{Job: job, Holder: holder(1), Returned: true}, recorded(1, 1))
 }
@@ -141,7 +141,7 @@ func TestRunTimeWithoutAckOnRecord(t *testing.T) {
 	for transfer, run := range map[uint32]uint32{0: 30, 10: 20, 40: 0} {
 		r := result(1)
 		r.SinceAckMs, r.TransferMs = 30, transfer
-		story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1)).
+		story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).
 			When(r).Then(&eventv1.ResultReturned{Attempt: 1, Status: 1, Output: blob("x"), Fuel: 7, RunMs: run})
 	}
 }
@@ -155,7 +155,7 @@ func TestRejectedResultGoesToAnotherWorkerThenDeadLetters(t *testing.T) {
 	}
 	again := result(2)
 	again.Reject = checksum
-	story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1), acked(1)).
+	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), acked(1)).
 		When(bad).Then(evidence, stripped(1, rejected, true)).
 		Replies(assignment.ReturnReply{Reject: checksum}).
 		Effects(
@@ -176,7 +176,7 @@ func TestRejectedResultGoesToAnotherWorkerThenDeadLetters(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1)).
+	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).
 		At(4_999_999).When(&eventv1.ExpireAck{Attempt: 1}).Then().Effects(armAck(1)).
 		At(5_000_000).When(&eventv1.ExpireExecution{Attempt: 1}).Refuses(assignment.ErrStaleTimer).
 		When(&eventv1.ExpireAck{Attempt: 1}).
@@ -211,7 +211,7 @@ func TestWhichLossesCount(t *testing.T) {
 	} {
 		t.Run(reason, func(t *testing.T) {
 			why := eventv1.StripReason(eventv1.StripReason_value["STRIP_REASON_"+reason])
-			s := story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1)).
+			s := story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).
 				When(&eventv1.StripSlot{Token: token(1), Reason: why}).Then(stripped(1, why, want.counts))
 			d, _ := s.Outcome()
 			var got *eventv1.Tally
@@ -229,7 +229,7 @@ func TestWhichLossesCount(t *testing.T) {
 
 // TestFreeLossesEnd holds that a slot whose attempts are lost without counting still comes to an end.
 func TestFreeLossesEnd(t *testing.T) {
-	s := story.Of(t, &assignment.Room, slot)
+	s := story.Of(t, &assignment.EntityType, slot)
 	for attempt := uint32(1); ; attempt++ {
 		if attempt > 200 {
 			t.Fatal("the slot never ends")
@@ -254,19 +254,19 @@ func TestRememberedWorkersAreBounded(t *testing.T) {
 		facts = append(facts, d, stripped(d.Attempt, dropped, true))
 	}
 	facts = append(facts, dispatched(101, 99), stripped(101, dropped, true)) // once more: not twice in the list
-	s := story.Of(t, &assignment.Room, slot).Given(facts...).State().(assignment.State)
+	s := story.Of(t, &assignment.EntityType, slot).Given(facts...).State().(assignment.State)
 	if len(s.Excluded) != assignment.MaxExcluded || !bytes.Equal(s.Excluded[len(s.Excluded)-1], key(99)) {
 		t.Errorf("remembers %d workers, the last is %x", len(s.Excluded), s.Excluded[len(s.Excluded)-1][:1])
 	}
 }
 
 func TestCancel(t *testing.T) {
-	story.Of(t, &assignment.Room, slot).
+	story.Of(t, &assignment.EntityType, slot).
 		When(&eventv1.CancelSlot{Reason: "enough"}).Then(&eventv1.AssignmentCancelled{Reason: "enough"}).Effects().
 		When(&eventv1.CancelSlot{Reason: "enough"}).Nothing().
 		When(dispatch(1)).Refuses(assignment.ErrClosed).
 		Reloaded()
-	story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1), acked(1)).
+	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), acked(1)).
 		When(&eventv1.CancelSlot{Reason: "enough"}).Then(&eventv1.AssignmentCancelled{Reason: "enough"}).
 		Effects(
 			actors.Disarm{}, actors.Release{Job: job, Holder: holder(1)},
@@ -278,13 +278,13 @@ func TestCancel(t *testing.T) {
 
 func TestAbandonedWhileItWaits(t *testing.T) {
 	gone := tell(&eventv1.RecordFailure{Slot: 3, Reason: nobody})
-	story.Of(t, &assignment.Room, slot).
+	story.Of(t, &assignment.EntityType, slot).
 		When(&eventv1.AbandonSlot{Reason: nobody}).Then(&eventv1.AssignmentDeadLettered{Reason: nobody}).
 		Effects(gone).
 		IsDone(true).
 		When(&eventv1.AbandonSlot{Reason: nobody}).Nothing().
 		When(dispatch(1)).Refuses(assignment.ErrClosed)
-	story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1), stripped(1, dropped, true)).
+	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), stripped(1, dropped, true)).
 		When(&eventv1.AbandonSlot{Reason: nobody}).Then(&eventv1.AssignmentDeadLettered{Reason: nobody, Attempts: 1}).
 		Effects(gone). // its last holder was released when the attempt was lost
 		Reloaded(actors.Release{Job: job, Holder: holder(1)}, gone)
@@ -309,7 +309,7 @@ func TestOpenSlotRepeatsWhatIsOpen(t *testing.T) {
 		{"dead-lettered", []events.Fact{dispatched(1, 1), stripped(1, dropped, true), &eventv1.AssignmentDeadLettered{Reason: 1, Attempts: 1}}, []actors.Effect{release, failure}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			story.Of(t, &assignment.Room, slot).Given(c.given...).
+			story.Of(t, &assignment.EntityType, slot).Given(c.given...).
 				When(&eventv1.OpenSlot{}).Then().Effects(c.want...).Reloaded(c.want...)
 		})
 	}
@@ -347,10 +347,10 @@ func TestTableOfRefusals(t *testing.T) {
 		{"time before all times", inHand, &eventv1.Command{AtUs: -1}, assignment.ErrInvalid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			story.Of(t, &assignment.Room, slot).Given(c.given...).When(c.cmd).Refuses(c.want)
+			story.Of(t, &assignment.EntityType, slot).Given(c.given...).When(c.cmd).Refuses(c.want)
 		})
 	}
-	story.Of(t, &assignment.Room, "no slot").When(dispatch(1)).Refuses(assignment.ErrInvalid)
+	story.Of(t, &assignment.EntityType, "no slot").When(dispatch(1)).Refuses(assignment.ErrInvalid)
 }
 
 func TestMalformedDispatchesAndResults(t *testing.T) {
@@ -371,7 +371,7 @@ func TestMalformedDispatchesAndResults(t *testing.T) {
 		t.Run("dispatch/"+name, func(t *testing.T) {
 			c := dispatch(1)
 			spoil(c)
-			story.Of(t, &assignment.Room, slot).When(c).Refuses(assignment.ErrInvalid)
+			story.Of(t, &assignment.EntityType, slot).When(c).Refuses(assignment.ErrInvalid)
 		})
 	}
 	for name, spoil := range map[string]func(*eventv1.ReturnResult){
@@ -390,7 +390,7 @@ func TestMalformedDispatchesAndResults(t *testing.T) {
 		t.Run("result/"+name, func(t *testing.T) {
 			c := result(1)
 			spoil(c)
-			story.Of(t, &assignment.Room, slot).Given(dispatched(1, 1)).When(c).Refuses(assignment.ErrInvalid)
+			story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).When(c).Refuses(assignment.ErrInvalid)
 		})
 	}
 }
@@ -412,7 +412,7 @@ func BenchmarkSlotFromDispatchToResult(b *testing.B) {
 	to, ack, ret := story.Command(story.Start, dispatch(1)), story.Command(story.Start, &eventv1.AckTask{Token: token(1)}), story.Command(story.Start, result(1))
 	b.ReportAllocs()
 	for b.Loop() {
-		e := assignment.Room.Open(slot)
+		e := assignment.EntityType.Open(slot)
 		for _, cmd := range [...]*eventv1.Command{to, ack, ret} {
 			d, err := e.Decide(actors.Rules, cmd)
 			if err != nil {

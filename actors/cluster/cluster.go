@@ -21,7 +21,7 @@ import (
 const ID = "members"
 
 // Address names the list of members.
-var Address = actors.Address{Room: actors.ClusterRoom, ID: ID}
+var Address = actors.Address{Room: actors.ClusterType, ID: ID}
 
 // Run is one run of a process. The node's name is the operator's and places shards; the number tells a restart from the
 // run before.
@@ -46,8 +46,8 @@ type State struct {
 }
 
 // Room is the room of the members.
-var Room = actors.Room[State]{
-	Name:     actors.ClusterRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.ClusterType,
 	Zero:     func(string) State { return State{} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

@@ -88,7 +88,7 @@ func TestDecide(t *testing.T) {
 					}
 				}
 			}
-			s := story.Of(t, &cluster.Room, cluster.ID).Given(x.given...).When(w)
+			s := story.Of(t, &cluster.EntityType, cluster.ID).Given(x.given...).When(w)
 			if x.want == nil {
 				s.Nothing()
 				return
@@ -99,7 +99,7 @@ func TestDecide(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	story.Of(t, &cluster.Room, cluster.ID).
+	story.Of(t, &cluster.EntityType, cluster.ID).
 		When(&eventv1.WatchMembers{}).Refuses(cluster.ErrInvalid).
 		When(&eventv1.WatchMembers{Me: id("a", 0)}).Refuses(cluster.ErrInvalid).
 		When(&eventv1.LeaveCluster{Me: id("a", 1)}).Refuses(cluster.ErrNoMember).
@@ -111,7 +111,7 @@ func TestRefusals(t *testing.T) {
 
 // TestTwin: the process of that name answers, so the newcomer must end.
 func TestTwin(t *testing.T) {
-	s := story.Of(t, &cluster.Room, cluster.ID).Given(joined("a")...).
+	s := story.Of(t, &cluster.EntityType, cluster.ID).Given(joined("a")...).
 		When(calm(id("a", 7))).ThenTypes("MemberDoubted").
 		When(calm(id("a", 1))).ThenTypes("MemberConfirmed")
 	state := s.State().(cluster.State)

@@ -8,7 +8,7 @@ package crew
 import "sync"
 
 // Crew is a set of goroutines. Its methods are safe for concurrent use.
-type Crew struct {
+type Pool struct {
 	most int // idle goroutines
 	all  sync.WaitGroup
 
@@ -18,10 +18,10 @@ type Crew struct {
 }
 
 // New returns a crew of which at most idle goroutines wait for work. Close ends it.
-func New(idle int) *Crew { return &Crew{most: idle} }
+func New(idle int) *Pool { return &Pool{most: idle} }
 
 // Go runs f soon, on some goroutine. After Close it MUST NOT be called from outside a job.
-func (c *Crew) Go(f func()) {
+func (c *Pool) Go(f func()) {
 	c.mu.Lock()
 	if n := len(c.idle); n > 0 {
 		next := c.idle[n-1]
@@ -35,7 +35,7 @@ func (c *Crew) Go(f func()) {
 	go c.work(f)
 }
 
-func (c *Crew) work(f func()) {
+func (c *Pool) work(f func()) {
 	defer c.all.Done()
 	jobs := make(chan func(), 1)
 	for f != nil {
@@ -48,7 +48,7 @@ func (c *Crew) work(f func()) {
 }
 
 // rest puts a goroutine among the idle ones, if there is room.
-func (c *Crew) rest(jobs chan func()) bool {
+func (c *Pool) rest(jobs chan func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || len(c.idle) >= c.most {
@@ -59,7 +59,7 @@ func (c *Crew) rest(jobs chan func()) bool {
 }
 
 // Close waits until every job has ended and the idle goroutines are gone.
-func (c *Crew) Close() {
+func (c *Pool) Close() {
 	c.mu.Lock()
 	c.closed = true
 	for _, jobs := range c.idle {

@@ -26,7 +26,7 @@ func (f Func) Run() { f() }
 // costs more than such a job. Jobs that block all the same hold up the others for a moment only. Like a crew it does
 // not limit how many jobs there are.
 type Queue struct {
-	crew   *Crew
+	crew   *Pool
 	width  int
 	worker func() // work, made once
 
@@ -38,7 +38,7 @@ type Queue struct {
 }
 
 // Queue returns a queue that at most width goroutines work on while it does not stall.
-func (c *Crew) Queue(width int) *Queue {
+func (c *Pool) Queue(width int) *Queue {
 	q := &Queue{crew: c, width: max(width, 1)}
 	q.worker = q.work
 	return q

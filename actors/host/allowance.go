@@ -47,7 +47,7 @@ func newAllowances(h *Host) *allowances {
 }
 
 func (a *allowances) address() actors.Address {
-	return actors.Address{Room: actors.AllowanceRoom, ID: a.id}
+	return actors.Address{Room: actors.AllowanceType, ID: a.id}
 }
 
 // full is an account that nobody has used.
@@ -87,7 +87,7 @@ func (a *allowances) draw(entity actors.Entity, cmd *eventv1.Command) {
 		a.ring()
 		return
 	}
-	job.SetDraw(cmd, s.Draw(closing, &job.Dice{
+	job.SetDraw(cmd, s.Draw(closing, &job.Sampler{
 		Book: a.book, Key: a.key, Opening: a.opening, Caution: allowance.Caution(a.host.cfg.Policy().GetAllowance()), Known: a.standings.has,
 		Pairs: a.host.cfg.Paid,
 	}))
@@ -162,7 +162,7 @@ func (a *allowances) ring() {
 func (a *allowances) run() {
 	ctx := a.host.ctx
 	a.host.Observe(func(to actors.Address, facts []events.Fact) {
-		if to.Room == actors.PolicyRoom {
+		if to.Room == actors.PolicyType {
 			a.ring()
 		}
 		a.standings.recorded(to, facts)

@@ -51,7 +51,7 @@ var refusals = map[string]error{
 	"events.ErrCorrupt": events.ErrCorrupt, "events.ErrUnknownType": events.ErrUnknownType, "events.ErrMalformed": events.ErrMalformed,
 	"events.ErrBadID": events.ErrBadID,
 
-	"host.ErrBusy": ErrBusy, "host.ErrStopped": ErrStopped, "host.ErrUnknownRoom": ErrUnknownRoom, "host.ErrFenced": ErrFenced,
+	"host.ErrBusy": ErrBusy, "host.ErrStopped": ErrStopped, "host.ErrUnknownRoom": ErrUnknownEntityType, "host.ErrFenced": ErrFenced,
 	"context.DeadlineExceeded": context.DeadlineExceeded, "context.Canceled": context.Canceled,
 }
 

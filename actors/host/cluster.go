@@ -19,7 +19,7 @@ type Cluster struct {
 	System *actor.ActorSystem
 	// Open lists what is not finished as the log has it at this position, or later.
 	Open func(ctx context.Context, at events.Position) (Open, error)
-	Door Door
+	Door Gateway
 	// Heard takes a beat of another process, Broke that a member cannot be reached any more, Retire that an operator wants
 	// this one out. None may block.
 	Heard  func(from string, b *clusterv1.Beat)
@@ -34,7 +34,7 @@ type Cluster struct {
 
 // Door is what a host in a cluster needs of its worker door beside a Courier. Its methods MUST NOT wait for other
 // processes.
-type Door interface {
+type Gateway interface {
 	// Restore takes in an attempt that was read from the log after its owner had died. It reports whether the worker is
 	// connected here, or awaited with this attempt.
 	Restore(t actors.Task) (here bool)

@@ -81,7 +81,7 @@ func (h *Host) sendOut(effect actors.Effect, job *jobContext) {
 
 // contextFor gives a slot what its job knows.
 func (e *entityActor) contextFor(to actors.Address) *jobContext {
-	if to.Room != actors.AssignmentRoom || !e.loaded {
+	if to.Room != actors.AssignmentType || !e.loaded {
 		return nil
 	}
 	if s, ok := e.entity.State().(job.State); ok {

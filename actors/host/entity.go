@@ -380,7 +380,7 @@ func (e *entityActor) append(o *order, facts []events.Fact, later *ending) (outc
 	if err == nil {
 		e.expect = events.At(at.Rev)
 		h.wrote(at.Pos)
-		if later != nil && h.cfg.Written != nil && e.addr.Room != actors.PipelineRoom { // whose facts may be large
+		if later != nil && h.cfg.Written != nil && e.addr.Room != actors.PipelineType { // whose facts may be large
 			for i, f := range facts {
 				h.cfg.Written(at.Pos-events.Position(len(facts)-1-i), f)
 			}

@@ -24,7 +24,7 @@ func (s *shard) write(
 	if h.cfg.Fence == nil {
 		return h.cfg.Log.Append(ctx, stream, want, drafts...)
 	}
-	own := events.Batch{Stream: actors.Address{Room: actors.ShardRoom, ID: s.id()}.Stream(), Want: events.At(s.epoch - 1)}
+	own := events.Batch{Stream: actors.Address{Room: actors.ShardType, ID: s.id()}.Stream(), Want: events.At(s.epoch - 1)}
 	at, err := h.cfg.Fence.AppendAll(ctx, own, events.Batch{Stream: stream, Want: want, Events: drafts})
 	if err == nil {
 		return at[1], nil

@@ -23,9 +23,9 @@ import (
 
 // The refusals of the host itself; rooms have their own.
 var (
-	ErrBusy        = errors.New("mailbox is full")
-	ErrStopped     = errors.New("host is stopped")
-	ErrUnknownRoom = errors.New("no such room")
+	ErrBusy              = errors.New("mailbox is full")
+	ErrStopped           = errors.New("host is stopped")
+	ErrUnknownEntityType = errors.New("no such room")
 )
 
 // Courier takes attempts to workers. Its methods MUST NOT block.
@@ -138,7 +138,7 @@ type Host struct {
 	system    *actor.ActorSystem
 	shards    []*shard
 	parents   []*parent
-	crew      *crew.Crew
+	crew      *crew.Pool
 	mailboxes func(crew.Job) // runs those of entities and the dispatcher
 	dispatch  *actor.PID
 	settle    *settler
@@ -371,7 +371,7 @@ func (h *Host) route(o *order) {
 		o.cmd.AtUs = h.wallUs()
 	}
 	if _, ok := h.cfg.Rooms(o.to.Room); !ok {
-		o.answer(nil, fmt.Errorf("%w: %q", ErrUnknownRoom, o.to.Room))
+		o.answer(nil, fmt.Errorf("%w: %q", ErrUnknownEntityType, o.to.Room))
 		return
 	}
 	if o.prompt && h.gate.away() {
@@ -449,7 +449,7 @@ func (h *Host) tellObservers(to actors.Address, facts []events.Fact) {
 func (h *Host) Inspect(ctx context.Context, to actors.Address) (state any, rev uint64, err error) {
 	kind, ok := h.cfg.Rooms(to.Room)
 	if !ok {
-		return nil, 0, fmt.Errorf("%w: %q", ErrUnknownRoom, to.Room)
+		return nil, 0, fmt.Errorf("%w: %q", ErrUnknownEntityType, to.Room)
 	}
 	if h.gate.away() {
 		return nil, 0, errAway

@@ -30,7 +30,7 @@ import (
 // someRooms are the rooms that these tests need.
 func someRooms(prefix string) (actors.Kind, bool) {
 	k, ok := map[string]actors.Kind{
-		actors.JobRoom: &job.Room, actors.AssignmentRoom: &assignment.Room, actors.ShardRoom: &shardroom.Room,
+		actors.JobType: &job.EntityType, actors.AssignmentType: &assignment.EntityType, actors.ShardType: &shardroom.EntityType,
 	}[prefix]
 	return k, ok
 }
@@ -578,7 +578,7 @@ func TestUnknownRoom(t *testing.T) {
 	f := newField(t, memlog.New(), nil)
 	defer f.close()
 	f.host.Start(t.Context(), Open{})
-	if _, err := f.host.Do(t.Context(), actors.Address{Room: "cellar", ID: "1"}, &eventv1.Command{}); !errors.Is(err, ErrUnknownRoom) {
+	if _, err := f.host.Do(t.Context(), actors.Address{Room: "cellar", ID: "1"}, &eventv1.Command{}); !errors.Is(err, ErrUnknownEntityType) {
 		t.Errorf("got %v", err)
 	}
 	if _, _, err := f.host.Inspect(t.Context(), actors.JobAddress("none")); !errors.Is(err, events.ErrNotFound) {

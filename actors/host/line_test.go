@@ -50,7 +50,7 @@ type readCounter struct {
 }
 
 func (l *readCounter) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
-	if strings.HasPrefix(stream, actors.JobRoom+"-") {
+	if strings.HasPrefix(stream, actors.JobType+"-") {
 		l.jobs.Add(1)
 	}
 	return l.Log.Read(ctx, stream, span)

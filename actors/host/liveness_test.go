@@ -171,7 +171,7 @@ func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
 }
 
 func TestObserversHearFactsWhenReactPanics(t *testing.T) {
-	room := job.Room
+	room := job.EntityType
 	room.React = func(s job.State, facts []events.Fact) []actors.Effect {
 		if len(facts) > 0 && s.Phase == job.Cancelled {
 			panic("react failed")
@@ -179,7 +179,7 @@ func TestObserversHearFactsWhenReactPanics(t *testing.T) {
 		return job.React(s, facts)
 	}
 	rooms := func(prefix string) (actors.Kind, bool) {
-		if prefix == actors.JobRoom {
+		if prefix == actors.JobType {
 			return &room, true
 		}
 		return someRooms(prefix)

@@ -24,7 +24,7 @@ type slotOpened struct{ of *opening }
 
 // openingOf announces a loaded job to the dispatcher if its effects ask slots.
 func (e *entityActor) openingOf(effects []actors.Effect) *opening {
-	if e.addr.Room != actors.JobRoom {
+	if e.addr.Room != actors.JobType {
 		return nil
 	}
 	o := &opening{job: e.addr.ID}

@@ -19,7 +19,7 @@ type slowSlots struct {
 }
 
 func (l *slowSlots) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
-	if strings.HasPrefix(stream, actors.AssignmentRoom) && strings.HasSuffix(stream, "-0") {
+	if strings.HasPrefix(stream, actors.AssignmentType) && strings.HasSuffix(stream, "-0") {
 		time.Sleep(50 * time.Millisecond)
 	}
 	return l.Log.Read(ctx, stream, span)

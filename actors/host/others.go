@@ -70,7 +70,7 @@ func (h *Host) hearOther(r events.Record) {
 // the middle of an append. A log without conditions on other streams cannot refuse that, and nobody here knows of a job that
 // was submitted so.
 func (h *Host) hearLate(addr actors.Address, pos events.Position) {
-	if addr.Room != actors.JobRoom && addr.Room != actors.PipelineRoom {
+	if addr.Room != actors.JobType && addr.Room != actors.PipelineType {
 		return
 	}
 	if s := h.shardOf(addr); s.isMine() && uint64(pos) > s.taken.Load() {

@@ -284,7 +284,7 @@ func (p *parent) sweep(now time.Time, quiet time.Duration) {
 		case e.pid == nil || e.stopping:
 		case e.idle.IsZero():
 			e.idle = now
-		case idle >= p.host.cfg.IdleAfter, idle >= quiet && e.addr.Room == actors.WorkerRoom:
+		case idle >= p.host.cfg.IdleAfter, idle >= quiet && e.addr.Room == actors.WorkerType:
 			p.bury(e)
 		}
 	}

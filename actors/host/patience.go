@@ -27,12 +27,12 @@ type outOfPatience struct{ patience time.Duration }
 
 // watchPatience asks the dispatcher from time to time, until the host is closed.
 func (h *Host) watchPatience() {
-	tick := time.NewTimer(patienceTick(policy.NoWorkerPatience(h.cfg.Policy())))
+	tick := time.NewTimer(patienceTick(policy.NoWorkerTimeout(h.cfg.Policy())))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			patience := policy.NoWorkerPatience(h.cfg.Policy())
+			patience := policy.NoWorkerTimeout(h.cfg.Policy())
 			h.system.Root.Send(h.dispatch, &outOfPatience{patience})
 			tick.Reset(patienceTick(patience))
 		case <-h.ctx.Done():

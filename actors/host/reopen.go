@@ -69,7 +69,7 @@ func (h *Host) claim(jobs []string) {
 // reopenOne loads an entity, which repeats its open effects. done is called once.
 func (h *Host) reopenOne(to actors.Address, anew bool, done func()) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
-	if to.Room == actors.PipelineRoom {
+	if to.Room == actors.PipelineType {
 		cmd.Kind = &eventv1.Command_ReopenPipeline{ReopenPipeline: &eventv1.ReopenPipeline{}}
 	}
 	h.route(&order{to: to, id: randomCommandID(), cmd: cmd, anew: anew, done: func(_ any, err error) {

@@ -31,7 +31,7 @@ func newRingers(h *Host, key []byte) *ringers {
 
 // see takes note of verdicts. It runs on the goroutines of all jobs, and decides most of them by one look.
 func (r *ringers) see(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.JobRoom || len(facts) == 0 {
+	if to.Room != actors.JobType || len(facts) == 0 {
 		return
 	}
 	switch f := facts[len(facts)-1].(type) {

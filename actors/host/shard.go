@@ -38,7 +38,7 @@ func (h *Host) spawnShards() {
 // shardOf hashes the entity that owns the address: a job and its slots share a shard.
 func (h *Host) shardOf(to actors.Address) *shard {
 	id := to.ID
-	if to.Room == actors.AssignmentRoom {
+	if to.Room == actors.AssignmentType {
 		if job, _, err := actors.ParseSlotID(id); err == nil {
 			id = job
 		}
@@ -67,10 +67,10 @@ func (s *shard) claim() error {
 // take records that this process owns the shard from here on. The fact's revision plus one is the epoch.
 func (s *shard) take() error {
 	h := s.host
-	addr := actors.Address{Room: actors.ShardRoom, ID: s.id()}
+	addr := actors.Address{Room: actors.ShardType, ID: s.id()}
 	kind, ok := h.cfg.Rooms(addr.Room)
 	if !ok {
-		return fmt.Errorf("%w: %q", ErrUnknownRoom, addr.Room)
+		return fmt.Errorf("%w: %q", ErrUnknownEntityType, addr.Room)
 	}
 	for {
 		entity := kind.Open(addr.ID)

@@ -35,7 +35,7 @@ func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
 			t.Fatal(err)
 		}
 		room, id, _ := strings.Cut(r.Stream, "-")
-		if room == actors.ShardRoom {
+		if room == actors.ShardType {
 			epochs[id], again = r.Rev+1, again || r.Rev > 0
 			continue
 		}

@@ -62,7 +62,7 @@ func (a *standings) exposed(worker []byte) {
 // recorded has strangers looked up again whose records tell of new checks: enough of them make a worker known, and spare
 // most checks of its later results.
 func (a *standings) recorded(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.WorkerRoom || !slices.ContainsFunc(facts, func(f events.Fact) bool {
+	if to.Room != actors.WorkerType || !slices.ContainsFunc(facts, func(f events.Fact) bool {
 		r, ok := f.(*eventv1.ReliabilityChanged)
 		return ok && r.Delta.GetChecksPassed() > 0
 	}) {

@@ -96,8 +96,8 @@ func (s *survey) take(ctx context.Context, open Open) {
 func (s *survey) happened(to actors.Address) {
 	id := to.ID
 	switch to.Room {
-	case actors.JobRoom:
-	case actors.AssignmentRoom:
+	case actors.JobType:
+	case actors.AssignmentType:
 		id, _, _ = actors.ParseSlotID(id)
 	default:
 		return
@@ -133,7 +133,7 @@ func (s *survey) scan(ctx context.Context, after events.Position) {
 			s.happened(actors.Address{Room: room, ID: id})
 		}
 	}
-	kind, ok := s.host.cfg.Rooms(actors.JobRoom)
+	kind, ok := s.host.cfg.Rooms(actors.JobType)
 	if !ok {
 		return
 	}

@@ -58,7 +58,7 @@ func SetDraw(cmd *eventv1.Command, d *eventv1.Draw) bool {
 }
 
 // Dice are what a process draws with.
-type Dice struct {
+type Sampler struct {
 	Book    *allowance.Book
 	Key     allowance.Key
 	Opening uint32
@@ -68,7 +68,7 @@ type Dice struct {
 }
 
 // Draw is what a command that closes a wave has to bring.
-func (s *State) Draw(c Closing, by *Dice) *eventv1.Draw {
+func (s *State) Draw(c Closing, by *Sampler) *eventv1.Draw {
 	check, opinion := by.Key.Number(s.ID, s.Round)
 	of := allowance.NameOf(s.Spec, s.Policy)
 	d := &eventv1.Draw{Number: check, Opening: by.Opening, Caution: by.Caution}

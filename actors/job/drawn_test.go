@@ -34,7 +34,7 @@ func referee(text string) *eventv1.RecordReferee {
 func checking(t *testing.T) *story.Story {
 	begun := submitted()
 	begun.Policy = promised()
-	return story.Of(t, &job.Room, id).Given(begun, said(0, "x"))
+	return story.Of(t, &job.EntityType, id).Given(begun, said(0, "x"))
 }
 
 // wanting is the draw that wants a check.
@@ -115,7 +115,7 @@ func TestChecksThatFail(t *testing.T) {
 func TestInTurn(t *testing.T) {
 	p := rules()
 	p.InTurn = true
-	story.Of(t, &job.Room, id).
+	story.Of(t, &job.EntityType, id).
 		When(&eventv1.SubmitJob{Spec: spec(), Policy: p}).ThenTypes("JobSubmitted").
 		When(says(0, "x")).Then(said(0, "x"), &eventv1.WaveOpened{Wave: 2, FirstSlot: 1, Slots: 1, Why: "lead 1 of 2"}).
 		When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
@@ -137,7 +137,7 @@ func TestClosing(t *testing.T) {
 		{one, cmd(1, "y"), true, true, 2},
 		{one, story.Command(0, &eventv1.RecordFailure{Slot: 1}), false, true, 1},
 		{one, story.Command(0, &eventv1.CancelJob{}), false, false, 0},
-		{story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).State().(job.State), cmd(1, "x"), false, false, 0},
+		{story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).State().(job.State), cmd(1, "x"), false, false, 0},
 	} {
 		if got, closes := c.state.Closes(c.cmd); got.Disputed != c.disputed || closes != c.closes || len(got.Workers) != c.workers {
 			t.Errorf("%v: %+v, closes %v", c.cmd, got, closes)
@@ -153,19 +153,19 @@ func TestAKnownWorker(t *testing.T) {
 	begun.Policy, begun.Slots = p, 1
 	alone := last(0, "x", 1<<63)
 	alone.Draw.Alone, alone.Draw.Backing = true, eventv1.Backing_BACKING_KNOWN
-	s := story.Of(t, &job.Room, id).Given(begun).When(alone).ThenTypes("ReplicaReturned", "TaskVerified").Effects(actors.Forget{Job: id})
+	s := story.Of(t, &job.EntityType, id).Given(begun).When(alone).ThenTypes("ReplicaReturned", "TaskVerified").Effects(actors.Forget{Job: id})
 	if v := s.State().(job.State).Verdict; v.Basis != eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER || v.CheckedPerMillion != 100_000 {
 		t.Errorf("verdict %s", story.Sketch(v))
 	}
-	story.Of(t, &job.Room, id).Given(begun).When(last(0, "x", 1<<63)).ThenTypes("ReplicaReturned", "WaveOpened")
+	story.Of(t, &job.EntityType, id).Given(begun).When(last(0, "x", 1<<63)).ThenTypes("ReplicaReturned", "WaveOpened")
 	checked := last(0, "x", 5)
 	checked.Draw.Alone = true
-	story.Of(t, &job.Room, id).Given(begun).When(checked).ThenTypes("ReplicaReturned", "RefereeRequested").
+	story.Of(t, &job.EntityType, id).Given(begun).When(checked).ThenTypes("ReplicaReturned", "RefereeRequested").
 		When(referee("x")).ThenTypes("RefereeDecided", "TaskVerified").
 		Effects(actors.Forget{Job: id}, actors.CountWork{Worker: key(1), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5, ChecksPassed: 1}})
 	trapped := last(0, "", 1<<63)
 	trapped.Draw.Alone, trapped.Status, trapped.Output = true, eventv1.ResultStatus_RESULT_STATUS_TRAP, nil
-	story.Of(t, &job.Room, id).Given(begun).When(trapped).ThenTypes("ReplicaReturned", "WaveOpened")
+	story.Of(t, &job.EntityType, id).Given(begun).When(trapped).ThenTypes("ReplicaReturned", "WaveOpened")
 }
 
 // TestWhoseDraw: the dice say who stands behind a verdict.
@@ -173,7 +173,7 @@ func TestWhoseDraw(t *testing.T) {
 	p := promised()
 	p.KnownAlone, p.MaxWrongPerMillion = true, 10_000
 	s := job.State{ID: id, Spec: spec(), Policy: p, Round: 1}
-	dice := &job.Dice{
+	dice := &job.Sampler{
 		Book:  allowance.NewBook(func(of allowance.Name) allowance.Accounts { return allowance.Promise(of.MaxWrong, nil, 1, 1) }),
 		Known: func(w []byte) bool { return w[0] == 1 },
 	}

@@ -116,8 +116,8 @@ type SubmitReply struct {
 }
 
 // Room is the room of jobs.
-var Room = actors.Room[State]{
-	Name:     actors.JobRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.JobType,
 	Zero:     func(id string) State { return State{ID: id} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

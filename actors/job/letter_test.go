@@ -21,7 +21,7 @@ func letter(t *testing.T, pipeline string) *story.Story {
 	if pipeline != "" {
 		begun.Spec.Pipeline, begun.Spec.Stage, begun.Spec.Chunk = pipeline, 1, 4
 	}
-	return story.Of(t, &job.Room, id).Given(
+	return story.Of(t, &job.EntityType, id).Given(
 		begun, &eventv1.ReplicaFailed{Slot: 0, Reason: exhausted}, &eventv1.ReplicaFailed{Slot: 1, Reason: exhausted},
 		&eventv1.JobDeadLettered{Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED},
 	)
@@ -85,7 +85,7 @@ func TestPipelineIsToldWhatIsOpen(t *testing.T) {
 	edit := spec
 	edit.Replaces, edit.ReplacedRound = someJob, 2
 	of := &eventv1.SettledJob{Chunk: 4, Job: id, Replaces: someJob, ReplacedRound: 2, Open: true}
-	e := story.Of(t, &job.Room, id).When(&eventv1.SubmitJob{Spec: edit, Policy: rules()})
+	e := story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: edit, Policy: rules()})
 	e.Effects(actors.Seek{Job: id, Spec: edit, Policy: rules(), Slots: []uint32{0, 1}, SinceUs: story.Start}, news(of))
 	e.Reloaded(slot(0), slot(1), news(of))
 	e.When(says(0, "x")).ThenTypes("ReplicaReturned")
@@ -105,7 +105,7 @@ func TestReplacementsThatAreNone(t *testing.T) {
 		s := spec()
 		s.Replaces, s.ReplacedRound = c.of, c.round
 		t.Run(name, func(t *testing.T) {
-			story.Of(t, &job.Room, id).When(&eventv1.SubmitJob{Spec: s, Policy: rules()}).Refuses(job.ErrInvalid)
+			story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: s, Policy: rules()}).Refuses(job.ErrInvalid)
 		})
 	}
 }

@@ -35,7 +35,7 @@ func misfitted(slot uint32, text string) *eventv1.ReplicaReturned {
 
 // TestAgreedMisfitIsNobodysFault: it costs the first wave and no more, and goes on the workers' records as agreed work.
 func TestAgreedMisfitIsNobodysFault(t *testing.T) {
-	story.Of(t, &job.Room, id).Given(shaped(), misfitted(0, "abc")).
+	story.Of(t, &job.EntityType, id).Given(shaped(), misfitted(0, "abc")).
 		When(misfits(1, "abc")).
 		Then(misfitted(1, "abc"), &eventv1.JobDeadLettered{
 			Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, Status: 1, Misfit: wrongLength,
@@ -50,7 +50,7 @@ func TestAgreedMisfitIsNobodysFault(t *testing.T) {
 
 // TestLoneMisfitIsContradicted: one worker that sends garbage does not fail a job whose others agree.
 func TestLoneMisfitIsContradicted(t *testing.T) {
-	s := story.Of(t, &job.Room, id).Given(shaped(), misfitted(0, "junk!")).
+	s := story.Of(t, &job.EntityType, id).Given(shaped(), misfitted(0, "junk!")).
 		When(says(1, "good")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
 		When(says(2, "good")).Then(said(2, "good")).
 		When(says(3, "good")).ThenTypes("ReplicaReturned", "TaskVerified").State().(job.State)
@@ -63,7 +63,7 @@ func TestRefereeFindsAMisfit(t *testing.T) {
 	f := shaped()
 	f.Policy.MaxReplicas = 3
 	decided := eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED
-	s := story.Of(t, &job.Room, id).
+	s := story.Of(t, &job.EntityType, id).
 		Given(f, misfitted(0, "abc"), said(1, "good"), &eventv1.RefereeRequested{Why: "cap"}).
 		When(&eventv1.RecordReferee{Outcome: decided, Status: 1, Output: blob("abc"), Fuel: 5, Misfit: wrongLength}).
 		ThenTypes("RefereeDecided", "JobDeadLettered").State().(job.State)
@@ -76,7 +76,7 @@ func TestRefereeFindsAMisfit(t *testing.T) {
 func TestMalformedMisfits(t *testing.T) {
 	unknown, trapped := misfits(1, "x"), misfits(1, "x")
 	unknown.Misfit, trapped.Status = 99, eventv1.ResultStatus_RESULT_STATUS_TRAP
-	story.Of(t, &job.Room, id).Given(shaped()).When(unknown).Refuses(job.ErrInvalid).When(trapped).Refuses(job.ErrInvalid)
+	story.Of(t, &job.EntityType, id).Given(shaped()).When(unknown).Refuses(job.ErrInvalid).When(trapped).Refuses(job.ErrInvalid)
 }
 
 // TestLimitOfTheDeployment: a job that names none learns it when it is submitted, and keeps it.
@@ -100,7 +100,7 @@ func TestLimitOfTheDeployment(t *testing.T) {
 			kept.Output.MaxBytes = c.want
 			changed := rules()
 			changed.OutputLimit = 500
-			story.Of(t, &job.Room, id).
+			story.Of(t, &job.EntityType, id).
 				When(&eventv1.SubmitJob{Spec: spec, Policy: policy}).
 				Then(events.Fact(&eventv1.JobSubmitted{Spec: kept, Policy: policy, Slots: 2, AtUs: story.Start})).
 				When(&eventv1.SubmitJob{Spec: spec, Policy: changed}).Nothing().

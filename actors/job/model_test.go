@@ -32,7 +32,7 @@ func TestAnyCommandsKeepTheInvariants(t *testing.T) {
 			p.Referee = eventv1.RefereeMode_REFEREE_MODE_NEVER
 		}
 		submit := &eventv1.SubmitJob{Spec: spec(), Policy: p}
-		scene := story.NewScene(t, &job.Room, &assignment.Room)
+		scene := story.NewScene(t, &job.EntityType, &assignment.EntityType)
 		if _, err := scene.Do(actors.JobAddress(id), submit); err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +60,7 @@ func TestAnyDisputeKeepsTheInvariants(t *testing.T) {
 		p := rules()
 		p.Redundancy = rapid.Uint32Range(2, 7).Draw(t, "replicas")
 		p.MaxReplicas, p.Margin = p.Redundancy, rapid.Uint32Range(1, min(3, p.Redundancy)).Draw(t, "margin")
-		scene := story.NewScene(t, &job.Room, &assignment.Room)
+		scene := story.NewScene(t, &job.EntityType, &assignment.EntityType)
 		do := func(cmd proto.Message) { _, _ = scene.Do(actors.JobAddress(id), cmd) }
 		do(&eventv1.SubmitJob{Spec: spec(), Policy: p})
 		for slot := range p.Redundancy {
@@ -313,7 +313,7 @@ func checkSlot(t *rapid.T, scene *story.Scene, j *job.State, n uint32, p *eventv
 
 // FuzzForeignLog folds facts that no decision made: they are refused, or at least nobody falls over them.
 func FuzzForeignLog(f *testing.F) {
-	kinds := []actors.Kind{&job.Room, &assignment.Room}
+	kinds := []actors.Kind{&job.EntityType, &assignment.EntityType}
 	for _, history := range [][]events.Fact{
 		{submitted(), said(0, "x"), said(1, "x"), &eventv1.TaskVerified{Agreeing: []uint32{0, 9}}},
 		{kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, ""), said(0, "x")},

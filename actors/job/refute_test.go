@@ -53,7 +53,7 @@ func fourSaid() []events.Fact {
 
 // TestAPartIsEnough: without the results that a part of the chunk refutes, the votes decide.
 func TestAPartIsEnough(t *testing.T) {
-	story.Of(t, &job.Room, id).Given(fourSaid()...).
+	story.Of(t, &job.EntityType, id).Given(fourSaid()...).
 		When(refutes(1, 3)).
 		Then(
 			&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1, 3}, Detail: "1 workgroup of 9"},
@@ -76,7 +76,7 @@ func TestAPartIsEnough(t *testing.T) {
 func TestAPartIsNotEnough(t *testing.T) {
 	whole := &eventv1.RefereeRequested{Whole: true, Why: "a part of the chunk refuted 1 result, and the lead of the others is 1 of 2"}
 	after := func() *story.Story {
-		return story.Of(t, &job.Room, id).Given(disputed()...).
+		return story.Of(t, &job.EntityType, id).Given(disputed()...).
 			Reloaded(about(candidate("x", 0), candidate("y", 1))).
 			When(refutes(1)).
 			Then(&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1}, Detail: "1 workgroup of 9"}, whole).
@@ -105,7 +105,7 @@ func TestAPartIsNotEnough(t *testing.T) {
 		When(says(2, "x")).ThenTypes("ReplicaReturned").
 		When(says(3, "x")).ThenTypes("ReplicaReturned", "TaskVerified") // nothing of the round before counts
 	// All lied.
-	story.Of(t, &job.Room, id).Given(fourSaid()...).
+	story.Of(t, &job.EntityType, id).Given(fourSaid()...).
 		When(refutes(0, 1, 2, 3)).ThenTypes("RefereeDecided", "RefereeRequested").
 		When(referee("right")).ThenTypes("RefereeDecided", "TaskVerified")
 }
@@ -114,7 +114,7 @@ func TestAPartIsNotEnough(t *testing.T) {
 func TestAgreedFailureOfTheRest(t *testing.T) {
 	f := submitted()
 	f.Slots, f.Policy.MaxReplicas, f.Spec.Output = 3, 3, &eventv1.OutputSpec{Dtype: eventv1.ElementType_ELEMENT_TYPE_F32}
-	s := story.Of(t, &job.Room, id).
+	s := story.Of(t, &job.EntityType, id).
 		Given(f, misfitted(0, "abc"), misfitted(1, "abc"), said(2, "good"), &eventv1.RefereeRequested{Why: "cap"}).
 		When(refutes(2)).ThenTypes("RefereeDecided", "JobDeadLettered").State().(job.State)
 	if d := s.DeadLetter; d.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED || !slices.Equal(d.Contradicted, []uint32{2}) {
@@ -126,7 +126,7 @@ func TestAgreedFailureOfTheRest(t *testing.T) {
 func TestEvidenceStays(t *testing.T) {
 	answer := refutes(1, 3)
 	answer.Evidence = []string{lie}
-	s := story.Of(t, &job.Room, id).Given(fourSaid()...)
+	s := story.Of(t, &job.EntityType, id).Given(fourSaid()...)
 	for _, evidence := range [][]string{{"a lie"}, slices.Repeat([]string{lie}, job.MaxEvidence+1)} {
 		s.When(&eventv1.RecordReferee{Outcome: refuted, RefutedSlots: []uint32{1, 3}, Evidence: evidence}).Refuses(job.ErrInvalid)
 	}
@@ -145,18 +145,18 @@ func TestWhatCannotBeRefuted(t *testing.T) {
 		"slots in disorder": {3, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			story.Of(t, &job.Room, id).Given(fourSaid()...).When(refutes(slots...)).Refuses(job.ErrInvalid)
+			story.Of(t, &job.EntityType, id).Given(fourSaid()...).When(refutes(slots...)).Refuses(job.ErrInvalid)
 		})
 	}
 	t.Run("one result alone", func(t *testing.T) {
-		story.Of(t, &job.Room, id).Given(submitted(), said(0, "x"), &eventv1.ReplicaFailed{Slot: 1, Reason: nobody}, &eventv1.RefereeRequested{}).
+		story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x"), &eventv1.ReplicaFailed{Slot: 1, Reason: nobody}, &eventv1.RefereeRequested{}).
 			Reloaded(actors.Referee{Job: id, Spec: spec()}).
 			When(refutes(0)).Refuses(job.ErrInvalid)
 	})
 	t.Run("a job with an allowance", func(t *testing.T) {
 		facts := disputed()
 		facts[0].(*eventv1.JobSubmitted).Policy.MaxWrongPerMillion = 1000
-		story.Of(t, &job.Room, id).Given(facts...).
+		story.Of(t, &job.EntityType, id).Given(facts...).
 			Reloaded(actors.Referee{Job: id, Spec: spec()}).
 			When(refutes(0)).Refuses(job.ErrInvalid)
 	})

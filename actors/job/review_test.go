@@ -82,7 +82,7 @@ func TestNothingToLookAt(t *testing.T) {
 		When(last(1, "x", 5)).ThenTypes("ReplicaReturned", "RefereeRequested").
 		When(referee("x")).ThenTypes("RefereeDecided", "TaskVerified").
 		When(&eventv1.ReviewJob{Lie: lie}).Then()
-	story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).
+	story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
 		When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified").
 		When(&eventv1.ReviewJob{Lie: lie}).Then()
 }

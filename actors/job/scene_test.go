@@ -20,7 +20,7 @@ import (
 // TestScenes plays a job and its slots together: testdata/scenes holds the transcripts, -rewrite writes them anew.
 func TestScenes(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenes", func(t *testing.T, path string) {
-		p := &play{scene: story.NewScene(t, &job.Room, &assignment.Room), spec: spec(), policy: rules()}
+		p := &play{scene: story.NewScene(t, &job.EntityType, &assignment.EntityType), spec: spec(), policy: rules()}
 		datadriven.RunTest(t, path, p.run)
 	})
 }
@@ -167,7 +167,7 @@ func TestSketchesAreStable(t *testing.T) {
 
 // BenchmarkReplay folds the ten records of a verified job and its two slots, decoding included.
 func BenchmarkReplay(b *testing.B) {
-	scene := story.NewScene(b, &job.Room, &assignment.Room)
+	scene := story.NewScene(b, &job.EntityType, &assignment.EntityType)
 	to := []actors.Address{actors.JobAddress(id), actors.SlotAddress(id, 0), actors.SlotAddress(id, 1)}
 	do := func(at actors.Address, cmd proto.Message) {
 		if _, err := scene.Do(at, cmd); err != nil {
@@ -185,7 +185,7 @@ func BenchmarkReplay(b *testing.B) {
 			Token: assignment.Token(seed, 1), Status: 1, Output: blob("x"), Fuel: 5, Attestation: make([]byte, 64),
 		})
 	}
-	kinds := []actors.Kind{&job.Room, &assignment.Room, &assignment.Room}
+	kinds := []actors.Kind{&job.EntityType, &assignment.EntityType, &assignment.EntityType}
 	streams := make([][]events.Record, len(to))
 	for i, of := range to {
 		for _, fact := range scene.History(of) {

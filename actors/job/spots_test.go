@@ -22,7 +22,7 @@ var (
 
 // voted is a job that two agree on, by votes alone.
 func voted(t *testing.T) *story.Story {
-	return story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
+	return story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 }
 
 // TestPartsOfAVerdictAreRight: the verdict stays, and is not looked at twice.
@@ -98,8 +98,8 @@ func TestACheckOfPartsIsGivenUp(t *testing.T) {
 // TestNoPartsToLookAt: jobs with an allowance have checks of their own, and open ones no verdict.
 func TestNoPartsToLookAt(t *testing.T) {
 	wrongly(t).When(drawn).Then()
-	story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).When(drawn).Then()
-	story.Of(t, &job.Room, id).Given(disputed()...).
+	story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).When(drawn).Then()
+	story.Of(t, &job.EntityType, id).Given(disputed()...).
 		When(rightful).Refuses(job.ErrInvalid).
 		When(referee("x")).ThenTypes("RefereeDecided", "TaskVerified").
 		When(drawn).Then()

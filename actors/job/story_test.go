@@ -66,7 +66,7 @@ func TestSubmit(t *testing.T) {
 	other.FuelLimit++
 	changed := rules()
 	changed.Redundancy = 3
-	story.Of(t, &job.Room, id).
+	story.Of(t, &job.EntityType, id).
 		When(&eventv1.RecordReplica{}).Refuses(job.ErrNotFound).
 		When(&eventv1.ReopenJob{}).Refuses(job.ErrNotFound).
 		When(&eventv1.SubmitJob{Spec: spec(), Policy: rules()}).Then(submitted()).
@@ -81,7 +81,7 @@ func TestSubmit(t *testing.T) {
 }
 
 func TestAgreement(t *testing.T) {
-	story.Of(t, &job.Room, id).Given(submitted()).
+	story.Of(t, &job.EntityType, id).Given(submitted()).
 		When(says(1, "x")).Then(said(1, "x")).Effects().
 		When(says(1, "x")).Nothing().
 		When(&eventv1.RecordFailure{Slot: 1, Reason: exhausted}).Refuses(job.ErrSlotClosed).
@@ -108,7 +108,7 @@ func TestAgreement(t *testing.T) {
 }
 
 func TestMismatchOpensExactlyWhatTheLeadLacks(t *testing.T) {
-	s := story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).
+	s := story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
 		When(says(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
 		Effects(actors.Seek{
 			Job: id, Spec: spec(), Policy: rules(), Slots: []uint32{2, 3}, SinceUs: story.Start,
@@ -125,7 +125,7 @@ func TestMismatchOpensExactlyWhatTheLeadLacks(t *testing.T) {
 }
 
 func TestLostSlots(t *testing.T) {
-	story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).
+	story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
 		When(&eventv1.RecordFailure{Slot: 1, Reason: exhausted}).
 		Then(&eventv1.ReplicaFailed{Slot: 1, Reason: exhausted}, &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 1, Why: "lead 1 of 2"}).
 		When(&eventv1.RecordFailure{Slot: 1, Reason: exhausted}).Nothing().
@@ -147,7 +147,7 @@ func TestLostSlots(t *testing.T) {
 // TestNobodyLeftToAsk: when the workers run out before the votes decide, the referee does.
 func TestNobodyLeftToAsk(t *testing.T) {
 	t.Run("an honest worker and a liar", func(t *testing.T) {
-		story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).
+		story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
 			When(says(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
 			When(&eventv1.RecordFailure{Slot: 2, Reason: nobody}).ThenTypes("ReplicaFailed").
 			When(&eventv1.RecordFailure{Slot: 3, Reason: nobody}).
@@ -156,7 +156,7 @@ func TestNobodyLeftToAsk(t *testing.T) {
 			When(&eventv1.RecordFailure{Slot: 3, Reason: nobody}).Nothing()
 	})
 	t.Run("one worker alone", func(t *testing.T) {
-		story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).
+		story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
 			When(&eventv1.RecordFailure{Slot: 1, Reason: nobody}).
 			Then(&eventv1.ReplicaFailed{Slot: 1, Reason: nobody}, &eventv1.RefereeRequested{
 				Why: "lead 1 of 2, and nobody who is connected may take another replica",
@@ -165,7 +165,7 @@ func TestNobodyLeftToAsk(t *testing.T) {
 	t.Run("no referee", func(t *testing.T) {
 		f := submitted()
 		f.Policy.Referee = eventv1.RefereeMode_REFEREE_MODE_NEVER
-		story.Of(t, &job.Room, id).Given(f, said(0, "x"), said(1, "y"), &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 2}).
+		story.Of(t, &job.EntityType, id).Given(f, said(0, "x"), said(1, "y"), &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 2}).
 			When(&eventv1.RecordFailure{Slot: 2, Reason: exhausted}).ThenTypes("ReplicaFailed").
 			When(&eventv1.RecordFailure{Slot: 3, Reason: nobody}).ThenTypes("ReplicaFailed", "ConsensusMismatch", "JobDeadLettered").
 			Effects(actors.Forget{Job: id})
@@ -173,18 +173,18 @@ func TestNobodyLeftToAsk(t *testing.T) {
 	t.Run("decided all the same", func(t *testing.T) {
 		f := submitted()
 		f.Slots = 3
-		story.Of(t, &job.Room, id).Given(f, said(0, "x"), &eventv1.ReplicaFailed{Slot: 2, Reason: nobody}).
+		story.Of(t, &job.EntityType, id).Given(f, said(0, "x"), &eventv1.ReplicaFailed{Slot: 2, Reason: nobody}).
 			When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 	})
 	t.Run("nobody ever returned", func(t *testing.T) {
-		s := story.Of(t, &job.Room, id).Given(submitted(), &eventv1.ReplicaFailed{Slot: 0, Reason: nobody}).
+		s := story.Of(t, &job.EntityType, id).Given(submitted(), &eventv1.ReplicaFailed{Slot: 0, Reason: nobody}).
 			When(&eventv1.RecordFailure{Slot: 1, Reason: nobody}).ThenTypes("ReplicaFailed", "JobDeadLettered").State().(job.State)
 		if s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED {
 			t.Errorf("got %s", story.Sketch(s.DeadLetter))
 		}
 	})
 	t.Run("an earlier wave's shortage is forgotten", func(t *testing.T) {
-		story.Of(t, &job.Room, id).
+		story.Of(t, &job.EntityType, id).
 			Given(submitted(), said(0, "x"), &eventv1.ReplicaFailed{Slot: 1, Reason: nobody}, &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 1}).
 			When(says(2, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened")
 	})
@@ -193,7 +193,7 @@ func TestNobodyLeftToAsk(t *testing.T) {
 func TestOneIdentityHasOneVoice(t *testing.T) {
 	one, two := says(0, "x"), says(1, "x")
 	one.Group, two.Group = "house", "house"
-	story.Of(t, &job.Room, id).Given(submitted()).
+	story.Of(t, &job.EntityType, id).Given(submitted()).
 		When(one).ThenTypes("ReplicaReturned").
 		When(two).ThenTypes("ReplicaReturned", "WaveOpened").
 		When(says(2, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
@@ -209,7 +209,7 @@ func kindOf(kind eventv1.JobKind, known string) *eventv1.JobSubmitted {
 }
 
 func TestStressIsBelieved(t *testing.T) {
-	story.Of(t, &job.Room, id).Given(kindOf(eventv1.JobKind_JOB_KIND_STRESS, "")).
+	story.Of(t, &job.EntityType, id).Given(kindOf(eventv1.JobKind_JOB_KIND_STRESS, "")).
 		When(says(0, "x")).
 		Then(said(0, "x"), &eventv1.TaskVerified{
 			Checksum: checksum("x"), Output: blob("x"), Fuel: 5, Agreeing: []uint32{0},
@@ -219,14 +219,14 @@ func TestStressIsBelieved(t *testing.T) {
 }
 
 func TestRingers(t *testing.T) {
-	story.Of(t, &job.Room, id).Given(kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, "x")).
+	story.Of(t, &job.EntityType, id).Given(kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, "x")).
 		When(says(0, "x")).
 		Then(said(0, "x"), &eventv1.TaskVerified{
 			Checksum: checksum("x"), Output: blob("x"), Fuel: 5, Agreeing: []uint32{0},
 			Basis: eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER, AtUs: story.Start,
 		}).
 		Effects(actors.Forget{Job: id}, actors.CountWork{Worker: key(1), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5, RingersPassed: 1}})
-	story.Of(t, &job.Room, id).Given(kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, "x")).
+	story.Of(t, &job.EntityType, id).Given(kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, "x")).
 		When(says(0, "y")).
 		Then(said(0, "y"), &eventv1.JobDeadLettered{
 			Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED, Detail: "the answer is not the known one",
@@ -243,13 +243,13 @@ func TestRingerLooksLikeAnyReplica(t *testing.T) {
 		Job: id, Spec: f.Spec, Policy: f.Policy, Slots: []uint32{1}, SinceUs: story.Start,
 		Barred: []actors.Holder{{Worker: key(8), Group: "house"}, {Worker: key(9)}},
 	}
-	story.Of(t, &job.Room, id).
+	story.Of(t, &job.EntityType, id).
 		When(&eventv1.SubmitJob{Spec: f.Spec, Policy: f.Policy, FirstSlot: 1}).Then(f).Effects(seek).
 		When(says(0, "x")).Refuses(job.ErrNoSlot).
 		When(&eventv1.ReseekSlot{Slot: 1}).Then().Effects(seek).
 		When(says(1, "y")).ThenTypes("ReplicaReturned", "JobDeadLettered").
 		At(3).When(&eventv1.RequeueJob{}).Then(&eventv1.JobRequeued{Round: 2, FirstSlot: 2, Slots: 1, AtUs: story.Start + 3})
-	story.Of(t, &job.Room, id).
+	story.Of(t, &job.EntityType, id).
 		When(&eventv1.SubmitJob{Spec: f.Spec, Policy: f.Policy, FirstSlot: policy.MaxReplicas + 1}).Refuses(job.ErrInvalid)
 }
 
@@ -262,7 +262,7 @@ func disputed() []events.Fact {
 
 func TestReferee(t *testing.T) {
 	decided := eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED
-	story.Of(t, &job.Room, id).Given(disputed()...).
+	story.Of(t, &job.EntityType, id).Given(disputed()...).
 		Reloaded(about(candidate("x", 0), candidate("y", 1))).
 		When(&eventv1.RecordReferee{}).Refuses(job.ErrInvalid).
 		When(&eventv1.RecordReferee{Outcome: 9}).Refuses(job.ErrInvalid).
@@ -286,14 +286,14 @@ func TestReferee(t *testing.T) {
 		{"trap", &eventv1.RecordReferee{Outcome: decided, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP}, eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := story.Of(t, &job.Room, id).Given(disputed()...).
+			s := story.Of(t, &job.EntityType, id).Given(disputed()...).
 				When(c.cmd).ThenTypes("RefereeDecided", "JobDeadLettered").State().(job.State)
 			if s.DeadLetter.Reason != c.reason || len(s.DeadLetter.Contradicted) != c.wrong {
 				t.Errorf("got %s", story.Sketch(s.DeadLetter))
 			}
 		})
 	}
-	story.Of(t, &job.Room, id).Given(submitted()).
+	story.Of(t, &job.EntityType, id).Given(submitted()).
 		When(&eventv1.RecordReferee{Outcome: decided}).Refuses(job.ErrNotRefereed)
 }
 
@@ -302,7 +302,7 @@ func TestCancelTellsOpenSlotsAndPipeline(t *testing.T) {
 	f.Spec.Pipeline, f.Spec.Stage, f.Spec.Chunk = id, 1, 4
 	settled := actors.SettleChunk{Pipeline: id, Stage: 1, Job: &eventv1.SettledJob{Chunk: 4}}
 	tell := actors.Tell{To: actors.SlotAddress(id, 1), Command: story.Command(0, &eventv1.CancelSlot{Reason: "enough"})}
-	story.Of(t, &job.Room, id).Given(f, said(0, "x")).
+	story.Of(t, &job.EntityType, id).Given(f, said(0, "x")).
 		When(&eventv1.CancelJob{By: "op", Reason: "enough"}).
 		Then(&eventv1.JobCancelled{By: "op", Reason: "enough", AtUs: story.Start}).
 		Effects(actors.Forget{Job: id}, tell, settled).
@@ -312,7 +312,7 @@ func TestCancelTellsOpenSlotsAndPipeline(t *testing.T) {
 
 func TestReseek(t *testing.T) {
 	lost := [][]byte{key(9)}
-	story.Of(t, &job.Room, id).Given(submitted(), said(0, "x")).
+	story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
 		When(&eventv1.ReseekSlot{Slot: 1, Excluded: lost}).Then().
 		Effects(actors.Seek{
 			Job: id, Spec: spec(), Policy: rules(), Slots: []uint32{1}, Excluded: lost, SinceUs: story.Start,
@@ -327,7 +327,7 @@ func TestReseek(t *testing.T) {
 
 func TestRoundsEnd(t *testing.T) {
 	dead := &eventv1.JobDeadLettered{Reason: 1}
-	story.Of(t, &job.Room, id).
+	story.Of(t, &job.EntityType, id).
 		Given(submitted(), dead, &eventv1.JobRequeued{Round: job.MaxRounds, FirstSlot: 9, Slots: 1}, dead).
 		When(&eventv1.RequeueJob{}).Refuses(job.ErrTooManyRounds).
 		When(&eventv1.DiscardJob{By: "\xff"}).Refuses(job.ErrInvalid).
@@ -347,10 +347,10 @@ func TestMalformedReplicas(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := says(0, "x")
 			spoil(c)
-			story.Of(t, &job.Room, id).Given(submitted()).When(c).Refuses(job.ErrInvalid)
+			story.Of(t, &job.EntityType, id).Given(submitted()).When(c).Refuses(job.ErrInvalid)
 		})
 	}
-	story.Of(t, &job.Room, id).Given(submitted()).
+	story.Of(t, &job.EntityType, id).Given(submitted()).
 		When(&eventv1.RecordFailure{Slot: 0}).Refuses(job.ErrInvalid).
 		When(&eventv1.CancelJob{Reason: strings.Repeat("x", job.MaxText+1)}).Refuses(job.ErrInvalid)
 }
@@ -420,20 +420,20 @@ func TestMalformedJobs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, p := spec(), rules()
 			spoil(s, p)
-			story.Of(t, &job.Room, id).When(&eventv1.SubmitJob{Spec: s, Policy: p}).Refuses(job.ErrInvalid)
+			story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: s, Policy: p}).Refuses(job.ErrInvalid)
 		})
 	}
-	story.Of(t, &job.Room, id).When(&eventv1.SubmitJob{}).Refuses(job.ErrInvalid)
-	story.Of(t, &job.Room, id).When(&eventv1.SubmitJob{Spec: spec()}).Refuses(policy.ErrInvalid)
+	story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{}).Refuses(job.ErrInvalid)
+	story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: spec()}).Refuses(policy.ErrInvalid)
 	whole := proto.CloneOf(spec())
 	whole.Output = &eventv1.OutputSpec{Dtype: f32, Shape: []uint64{2, 2}, MaxBytes: 16}
 	whole.Proof = &eventv1.ProofSpec{System: 2, VerificationKey: blob("k")}
 	whole.Labels = []*eventv1.Label{label("team", "")}
-	story.Of(t, &job.Room, id).When(&eventv1.SubmitJob{Spec: whole, Policy: rules()}).ThenTypes("JobSubmitted")
+	story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: whole, Policy: rules()}).ThenTypes("JobSubmitted")
 }
 
 func TestFactsAboutForeignSlotsAreRefused(t *testing.T) {
-	e := job.Room.Open(id)
+	e := job.EntityType.Open(id)
 	if err := e.Evolve(said(0, "x")); err == nil {
 		t.Error("a job that was never submitted took a result")
 	}
@@ -452,7 +452,7 @@ func BenchmarkVerifiedJob(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		e := job.Room.Open(id)
+		e := job.EntityType.Open(id)
 		for _, cmd := range cmds {
 			d, err := e.Decide(actors.Rules, cmd)
 			if err != nil {

@@ -38,8 +38,8 @@ type State struct {
 
 // Room is the room of modules. Its commands are answered with the standing verdict: an *eventv1.ModuleAdmitted or an
 // *eventv1.ModuleRefused.
-var Room = actors.Room[State]{
-	Name:     actors.ModuleRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.ModuleType,
 	Zero:     func(id string) State { return State{ID: id} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

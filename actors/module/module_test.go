@@ -42,21 +42,21 @@ func refused(rewriter uint32, code string) *eventv1.ModuleRefused {
 }
 
 func TestFirstVerdictStands(t *testing.T) {
-	s := story.Of(t, &module.Room, id)
+	s := story.Of(t, &module.EntityType, id)
 	s.When(admit(1, 6)).Then(admitted(1, 6)).Replies(admitted(1, 6)).IsDone(true)
 	s.When(admit(1, 7)).Nothing().Replies(admitted(1, 6))
 	s.When(refuse(1, "threads")).Nothing().Replies(admitted(1, 6))
 }
 
 func TestRefusalStandsAsWell(t *testing.T) {
-	s := story.Of(t, &module.Room, id)
+	s := story.Of(t, &module.EntityType, id)
 	s.When(refuse(1, "threads")).Then(refused(1, "threads")).Replies(refused(1, "threads"))
 	s.When(admit(1, 6)).Nothing().Replies(refused(1, "threads"))
 	s.When(refuse(1, "imports")).Nothing().Replies(refused(1, "threads"))
 }
 
 func TestNewerRewriterJudgesAnew(t *testing.T) {
-	s := story.Of(t, &module.Room, id)
+	s := story.Of(t, &module.EntityType, id)
 	s.When(refuse(1, "threads"))
 	s.When(admit(2, 6)).Then(admitted(2, 6))
 	s.When(admit(1, 9)).Nothing().Replies(admitted(2, 6))
@@ -83,7 +83,7 @@ func TestMalformedFindingsAreRefused(t *testing.T) {
 		"long code":       refuse(1, strings.Repeat("c", module.MaxCode+1)),
 		"binary code":     refuse(1, "\xff"),
 	} {
-		t.Run(name, func(t *testing.T) { story.Of(t, &module.Room, id).When(cmd).Refuses(module.ErrInvalid) })
+		t.Run(name, func(t *testing.T) { story.Of(t, &module.EntityType, id).When(cmd).Refuses(module.ErrInvalid) })
 	}
-	story.Of(t, &module.Room, id).When(&eventv1.OpenSlot{}).Refuses(actors.ErrUnknownCommand)
+	story.Of(t, &module.EntityType, id).When(&eventv1.OpenSlot{}).Refuses(actors.ErrUnknownCommand)
 }

@@ -199,7 +199,7 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 			p.Stages = append(p.Stages, s)
 		}
 		p.MaxFailures = rapid.Uint32Range(0, 10).Draw(rt, "tolerated")
-		g := &game{t: rt, scene: story.NewScene(rt, &job.Room, &assignment.Room, &pipeline.Room), news: map[uint32][]*eventv1.SettledJob{}, known: map[string]replayed{}}
+		g := &game{t: rt, scene: story.NewScene(rt, &job.EntityType, &assignment.EntityType, &pipeline.EntityType), news: map[uint32][]*eventv1.SettledJob{}, known: map[string]replayed{}}
 		if err := g.do(actors.PipelineAddress(id), &eventv1.SubmitPipeline{Spec: p}); err != nil {
 			rt.Fatal(err)
 		}

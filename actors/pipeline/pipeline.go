@@ -90,8 +90,8 @@ type SubmitReply struct {
 }
 
 // Room is the room of pipelines.
-var Room = actors.Room[State]{
-	Name:     actors.PipelineRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.PipelineType,
 	Zero:     func(id string) State { return State{ID: id} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

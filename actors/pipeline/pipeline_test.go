@@ -48,7 +48,7 @@ const (
 )
 
 func submitted(t *testing.T, p *eventv1.PipelineSpec) *story.Story {
-	return story.Of(t, &pipeline.Room, id).When(&eventv1.SubmitPipeline{Spec: p})
+	return story.Of(t, &pipeline.EntityType, id).When(&eventv1.SubmitPipeline{Spec: p})
 }
 
 func verified(chunk uint32) *eventv1.SettledJob {
@@ -227,8 +227,8 @@ func TestMalformedPipelinesAreRefused(t *testing.T) {
 		})
 	}
 	submitted(t, nil).Refuses(pipeline.ErrInvalid)
-	story.Of(t, &pipeline.Room, "no-id").When(&eventv1.SubmitPipeline{Spec: spec(1, stage(each))}).Refuses(pipeline.ErrInvalid)
-	story.Of(t, &pipeline.Room, id).When(settle(0, verified(0))).Refuses(pipeline.ErrNotFound)
+	story.Of(t, &pipeline.EntityType, "no-id").When(&eventv1.SubmitPipeline{Spec: spec(1, stage(each))}).Refuses(pipeline.ErrInvalid)
+	story.Of(t, &pipeline.EntityType, id).When(settle(0, verified(0))).Refuses(pipeline.ErrNotFound)
 	bare := verified(0)
 	bare.Output = nil
 	submitted(t, spec(1, stage(each))).When(settle(0, bare)).Refuses(pipeline.ErrInvalid)
@@ -236,7 +236,7 @@ func TestMalformedPipelinesAreRefused(t *testing.T) {
 }
 
 func TestChunksBeyondAllBoundsDoNotFold(t *testing.T) {
-	e := pipeline.Room.Open(id)
+	e := pipeline.EntityType.Open(id)
 	err := e.Evolve(&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Chunk: 1 << 31}}})
 	if err == nil {
 		t.Fatal("folded")
@@ -283,9 +283,9 @@ func TestAnyOrderOfSettling(t *testing.T) {
 		}
 		p.MaxFailures = rapid.Uint32Range(0, 4).Draw(rt, "tolerated")
 		w := &world{open: map[uint32]bool{}, settled: map[uint32]*eventv1.SettledJob{}}
-		e, history := pipeline.Room.Open(id), []events.Fact(nil)
+		e, history := pipeline.EntityType.Open(id), []events.Fact(nil)
 		tell := func(cmd proto.Message) {
-			d, err := story.Decide(t, &pipeline.Room, id, e, history, story.Command(story.Start, cmd))
+			d, err := story.Decide(t, &pipeline.EntityType, id, e, history, story.Command(story.Start, cmd))
 			if err != nil {
 				rt.Fatalf("%s: %v", story.Sketch(cmd), err)
 			}
@@ -298,7 +298,7 @@ func TestAnyOrderOfSettling(t *testing.T) {
 				rt.Fatal("the pipeline does not end")
 			}
 			if rapid.IntRange(0, 9).Draw(rt, "restart") == 0 {
-				e = story.Replay(t, &pipeline.Room, id, history)
+				e = story.Replay(t, &pipeline.EntityType, id, history)
 				w.carryOut(rt, e.React(nil))
 			}
 			if g := w.pending; g != nil {
@@ -366,7 +366,7 @@ func (w *world) judge(t *rapid.T, s pipeline.State) {
 func BenchmarkSettle(b *testing.B) {
 	jobs := 0
 	for b.Loop() {
-		s := pipeline.Room.Zero(id)
+		s := pipeline.EntityType.Zero(id)
 		for _, f := range []events.Fact{
 			&eventv1.PipelineSubmitted{Spec: spec(pipeline.MaxChunks, stage(each))}, &eventv1.StageStarted{Chunks: pipeline.MaxChunks},
 		} {

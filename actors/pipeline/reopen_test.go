@@ -154,7 +154,7 @@ func TestMalformedNews(t *testing.T) {
 	}
 	s.When(settle(0, open(200, 2))).Nothing().Effects() // no such chunk
 	for _, c := range []*eventv1.ReopenedChunk{{Chunk: 1 << 31, Job: own, Round: 1}, {Job: "x", Round: 1}, {Job: own}, nil} {
-		if err := pipeline.Room.Open(id).Evolve(reopened(c)); err == nil {
+		if err := pipeline.EntityType.Open(id).Evolve(reopened(c)); err == nil {
 			t.Errorf("%v folds", c)
 		}
 	}

@@ -65,7 +65,7 @@ const defaultPatienceMs = 30_000
 
 // NoWorkerPatience is how long a slot of a job that has results waits while nobody who is connected may have it. Then
 // it is given up, and the referee decides.
-func NoWorkerPatience(p *eventv1.Policy) time.Duration {
+func NoWorkerTimeout(p *eventv1.Policy) time.Duration {
 	ms := p.GetNoWorkerPatienceMs()
 	if ms == 0 {
 		ms = defaultPatienceMs

@@ -174,7 +174,7 @@ func TestChange(t *testing.T) {
 	bad := policy.Default()
 	bad.Standard = nil
 
-	s := story.Of(t, &policy.Room, policy.ID).
+	s := story.Of(t, &policy.EntityType, policy.ID).
 		When(&eventv1.ChangePolicy{Policy: policy.Default()}).Nothing(). // in force already
 		When(&eventv1.ChangePolicy{Policy: wish, By: "op", Reason: "more certainty"}).Then(changed).Effects().
 		When(&eventv1.ChangePolicy{Policy: wish}).Nothing().

@@ -23,8 +23,8 @@ import (
 // All lists the rooms. The slice belongs to the caller.
 func All() []actors.Kind {
 	return []actors.Kind{
-		&job.Room, &assignment.Room, &worker.Room, &pipeline.Room, &module.Room, &policy.Room, &shard.Room, &cluster.Room,
-		&allowance.Room, &content.Room, &deployment.Room,
+		&job.EntityType, &assignment.EntityType, &worker.EntityType, &pipeline.EntityType, &module.EntityType, &policy.EntityType, &shard.EntityType, &cluster.EntityType,
+		&allowance.EntityType, &content.EntityType, &deployment.EntityType,
 	}
 }
 

@@ -25,10 +25,10 @@ func Ends(s operatorv1.JobState) bool {
 
 // JobOf is the job whose stream, or whose slot's stream, it is: the one that must be decided. Empty: none.
 func JobOf(stream string) string {
-	if id, ok := strings.CutPrefix(stream, actors.JobRoom+"-"); ok {
+	if id, ok := strings.CutPrefix(stream, actors.JobType+"-"); ok {
 		return id
 	}
-	if id, ok := strings.CutPrefix(stream, actors.AssignmentRoom+"-"); ok {
+	if id, ok := strings.CutPrefix(stream, actors.AssignmentType+"-"); ok {
 		if job, _, err := actors.ParseSlotID(id); err == nil {
 			return job
 		}

@@ -27,11 +27,11 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 		return
 	}
 	s.state.Position = uint64(at)
-	if id, ok := strings.CutPrefix(stream, actors.JobRoom+"-"); ok {
+	if id, ok := strings.CutPrefix(stream, actors.JobType+"-"); ok {
 		s.hearJob(id, fact)
 		return
 	}
-	if id, ok := strings.CutPrefix(stream, actors.AssignmentRoom+"-"); ok {
+	if id, ok := strings.CutPrefix(stream, actors.AssignmentType+"-"); ok {
 		if job, slot, err := actors.ParseSlotID(id); err == nil && s.jobs[job] != nil {
 			hearSlot(s.jobs[job], slot, fact)
 		}

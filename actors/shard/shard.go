@@ -34,8 +34,8 @@ func (s State) Epoch() uint64 { return max(s.Taken, 1) - 1 }
 type TakeReply struct{ Epoch uint64 }
 
 // Room is the room of shards.
-var Room = actors.Room[State]{
-	Name:     actors.ShardRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.ShardType,
 	Zero:     func(string) State { return State{} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

@@ -11,7 +11,7 @@ import (
 )
 
 func TestTake(t *testing.T) {
-	s := story.Of(t, &shard.Room, "17").
+	s := story.Of(t, &shard.EntityType, "17").
 		When(&eventv1.TakeShard{Node: "a"}).Then(&eventv1.ShardTaken{Node: "a"}).
 		Replies(shard.TakeReply{Epoch: 0}).Effects().
 		When(&eventv1.TakeShard{Node: "b"}).Then(&eventv1.ShardTaken{Node: "b"}).

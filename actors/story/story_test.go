@@ -15,8 +15,8 @@ import (
 // ledger is a small room: it counts what it is told.
 type ledger struct{ Seen []string }
 
-func room() *actors.Room[*ledger] {
-	return &actors.Room[*ledger]{
+func room() *actors.EntityType[*ledger] {
+	return &actors.EntityType[*ledger]{
 		Name: "ledger",
 		Zero: func(string) *ledger { return &ledger{} },
 		Versions: map[uint32]actors.DecideFunc[*ledger]{actors.Rules: func(_ *ledger, c *eventv1.Command) (actors.Decision, error) {
@@ -43,37 +43,37 @@ func TestLawsHaveTeeth(t *testing.T) {
 	refusal := errors.New("no")
 	for _, c := range []struct {
 		name, want string
-		spoil      func(*actors.Room[*ledger])
+		spoil      func(*actors.EntityType[*ledger])
 	}{
-		{"nothing", "", func(*actors.Room[*ledger]) {}},
-		{"deciding changes the state", "changed its state", func(r *actors.Room[*ledger]) {
+		{"nothing", "", func(*actors.EntityType[*ledger]) {}},
+		{"deciding changes the state", "changed its state", func(r *actors.EntityType[*ledger]) {
 			r.Versions[actors.Rules] = func(l *ledger, _ *eventv1.Command) (actors.Decision, error) {
 				l.Seen = append(l.Seen, "smuggled")
 				return actors.Decision{}, nil
 			}
 		}},
-		{"deciding changes the command", "changed its command", func(r *actors.Room[*ledger]) {
+		{"deciding changes the command", "changed its command", func(r *actors.EntityType[*ledger]) {
 			r.Versions[actors.Rules] = func(_ *ledger, c *eventv1.Command) (actors.Decision, error) {
 				c.AtUs++
 				return actors.Decision{}, nil
 			}
 		}},
-		{"a refusal with facts", "came with facts", func(r *actors.Room[*ledger]) {
+		{"a refusal with facts", "came with facts", func(r *actors.EntityType[*ledger]) {
 			r.Versions[actors.Rules] = func(*ledger, *eventv1.Command) (actors.Decision, error) {
 				return actors.Decision{Facts: []events.Fact{&eventv1.ShardTaken{}}}, refusal
 			}
 		}},
-		{"facts with effects beside them", "effects of its own", func(r *actors.Room[*ledger]) {
+		{"facts with effects beside them", "effects of its own", func(r *actors.EntityType[*ledger]) {
 			r.Versions[actors.Rules] = func(*ledger, *eventv1.Command) (actors.Decision, error) {
 				return actors.Decision{Facts: []events.Fact{&eventv1.ShardTaken{}}, Effects: []actors.Effect{actors.Disarm{}}}, nil
 			}
 		}},
-		{"a fact that cannot be encoded", "encode ShardTaken", func(r *actors.Room[*ledger]) {
+		{"a fact that cannot be encoded", "encode ShardTaken", func(r *actors.EntityType[*ledger]) {
 			r.Versions[actors.Rules] = func(*ledger, *eventv1.Command) (actors.Decision, error) {
 				return actors.Decision{Facts: []events.Fact{&eventv1.ShardTaken{Node: "\xff"}}}, nil
 			}
 		}},
-		{"replay that differs", "replay differs", func(r *actors.Room[*ledger]) {
+		{"replay that differs", "replay differs", func(r *actors.EntityType[*ledger]) {
 			turns := 0
 			r.Evolve = func(l *ledger, _ events.Fact) (*ledger, error) {
 				turns++

@@ -93,8 +93,8 @@ type AdmitReply struct {
 }
 
 // Room is the room of workers.
-var Room = actors.Room[State]{
-	Name:     actors.WorkerRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.WorkerType,
 	Zero:     func(id string) State { return State{ID: id} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

@@ -61,7 +61,7 @@ func filled(nonce byte, bytes uint64) *eventv1.RecordChallenge {
 
 // proven is the story of a worker that has passed everything.
 func proven(t *testing.T) *story.Story {
-	s := story.Of(t, &worker.Room, id)
+	s := story.Of(t, &worker.EntityType, id)
 	s.When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
 	return s.When(passed(1)).When(filled(2, 64*mib)).When(filled(3, 256*mib))
 }
@@ -116,7 +116,7 @@ func TestCardIsProvenApart(t *testing.T) {
 }
 
 func TestSessions(t *testing.T) {
-	s := story.Of(t, &worker.Room, id)
+	s := story.Of(t, &worker.EntityType, id)
 	s.When(&eventv1.DisconnectWorker{Session: session}).Refuses(worker.ErrNotRegistered)
 	s.When(connect(session)).Then(
 		&eventv1.WorkerRegistered{Key: key}, &eventv1.WorkerConnected{Session: session, Group: "house", Node: "n1"},
@@ -159,7 +159,7 @@ func TestMalformedCommandsAreRefused(t *testing.T) {
 			proven(t).When(cmd).Refuses(worker.ErrInvalid)
 		})
 	}
-	story.Of(t, &worker.Room, id).When(connect(session)).When(passed(1)).Refuses(worker.ErrNoProfile)
+	story.Of(t, &worker.EntityType, id).When(connect(session)).When(passed(1)).Refuses(worker.ErrNoProfile)
 	admitted(t).When(&eventv1.OpenSlot{}).Refuses(actors.ErrUnknownCommand)
 }
 
@@ -167,7 +167,7 @@ func TestProofIsTheBestOfItsSeriesAndNeverAboveTheClaim(t *testing.T) {
 	slow, quick := passed(1), passed(2)
 	slow.ElapsedUs *= 4
 	quick.Work = math.MaxUint64
-	s := story.Of(t, &worker.Room, id).When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
+	s := story.Of(t, &worker.EntityType, id).When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
 	check := func(mflops, bytes uint64, expires int64) {
 		t.Helper()
 		if p := s.State().(worker.State).Proven; p.Mflops != mflops || p.MemoryBytes != bytes || p.ExpiresUs != story.Start+expires {
@@ -202,7 +202,7 @@ func TestMemoryIsProvenUpToTheFirstSizeThatFails(t *testing.T) {
 	for _, reason := range []eventv1.RejectionReason{
 		eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT, eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED,
 	} {
-		s := story.Of(t, &worker.Room, id).When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
+		s := story.Of(t, &worker.EntityType, id).When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
 		s.When(passed(1)).When(filled(2, 64*mib))
 		s.When(&eventv1.RecordChallenge{Kind: memory, Nonce: []byte{3}, Failure: reason}).ThenTypes("ChallengeFailed")
 		s.When(&eventv1.AdmitWorker{Policy: policy}).ThenTypes("WorkerAdmitted")
@@ -213,7 +213,7 @@ func TestMemoryIsProvenUpToTheFirstSizeThatFails(t *testing.T) {
 }
 
 func TestAbsurdProfileIsRejectedOnce(t *testing.T) {
-	s := story.Of(t, &worker.Room, id).When(connect(session))
+	s := story.Of(t, &worker.EntityType, id).When(connect(session))
 	absurd := &eventv1.ReportProfile{Profile: &eventv1.Profile{Mflops: math.MaxUint64, MaxAllocationBytes: 1}}
 	s.When(absurd).ThenTypes("AdmissionRejected")
 	s.When(absurd).Then()
@@ -305,12 +305,12 @@ func TestWorkThatSaysNothingWritesNothing(t *testing.T) {
 // TestAnyLife holds the laws of a worker's life over random commands.
 func TestAnyLife(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		at, e, history := story.Start, worker.Room.Open(id), []events.Fact(nil)
+		at, e, history := story.Start, worker.EntityType.Open(id), []events.Fact(nil)
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
 			at += rapid.Int64Range(0, hour/4).Draw(rt, "pass")
 			before := e.State().(worker.State)
 			cmd := story.Command(at, anyCommand(rt))
-			d, err := story.Decide(t, &worker.Room, id, e, history, cmd)
+			d, err := story.Decide(t, &worker.EntityType, id, e, history, cmd)
 			history = append(history, d.Facts...)
 			check(rt, before, e.State().(worker.State), cmd, d, err)
 		}

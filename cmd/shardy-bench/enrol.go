@@ -87,7 +87,7 @@ func enrol(ctx context.Context, dir string, all []member) error {
 func visit(m member, at int64) ([]events.Draft, error) {
 	session := m.key[:worker.SessionSize]
 	return history(
-		&worker.Room, actors.WorkerAddress(m.key), at,
+		&worker.EntityType, actors.WorkerAddress(m.key), at,
 		&eventv1.Command{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: m.key, Owner: m.owner, Session: session}}},
 		&eventv1.Command{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{Profile: claim()}}},
 		&eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{

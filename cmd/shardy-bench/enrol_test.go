@@ -44,7 +44,7 @@ func TestEnrolledWorkersNeedNoTest(t *testing.T) {
 		t.Fatalf("audit: %+v, %v", r, err)
 	}
 	to := actors.WorkerAddress(all[4].key)
-	e := worker.Room.Open(to.ID)
+	e := worker.EntityType.Open(to.ID)
 	for rec, err := range log.Read(t.Context(), to.Stream(), events.Span{}) {
 		if err != nil {
 			t.Fatal(err)

@@ -79,7 +79,7 @@ func (d *deployment) tail(ctx context.Context, see func(events.Record, time.Time
 	}
 	go func() {
 		defer log.Close()
-		for tick, err := range log.Tail(ctx, head, events.Filter{Streams: []string{actors.JobRoom + "-", actors.AssignmentRoom + "-"}}) {
+		for tick, err := range log.Tail(ctx, head, events.Filter{Streams: []string{actors.JobType + "-", actors.AssignmentType + "-"}}) {
 			if err != nil {
 				return
 			}
@@ -130,7 +130,7 @@ func (b *bereaved) see(r events.Record, now time.Time) {
 		return
 	}
 	room, id, _ := strings.Cut(r.Stream, "-")
-	if room == actors.AssignmentRoom {
+	if room == actors.AssignmentType {
 		if id, _, err = actors.ParseSlotID(id); err != nil {
 			return
 		}

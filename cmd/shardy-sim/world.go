@@ -60,7 +60,7 @@ type world struct {
 	machines map[string]*machine
 	games    map[string]*game
 	book     *allowance.Book
-	draws    job.Dice
+	draws    job.Sampler
 	ringers  *ringer.Key
 	money    *money // nil: nobody is paid
 
@@ -93,7 +93,7 @@ func newWorld(c config, ruleName string, a attack, share float64, seed uint64) *
 	}
 	secret := binary.BigEndian.AppendUint64(nil, seed)
 	w.book, w.ringers = allowance.NewBook(w.full), ringer.NewKey(secret)
-	w.draws = job.Dice{
+	w.draws = job.Sampler{
 		Book: w.book, Key: allowance.KeyOf(secret, "sim", 1), Opening: 1, Caution: allowance.Caution(w.policy.Allowance), Known: w.known,
 	}
 	w.match.UseKey(w.draws.Key, 1)
@@ -177,7 +177,7 @@ func (w *world) submit() {
 		g.value, rules = dearValue, w.dear
 	}
 	id := fmt.Sprintf("%026d", w.submitted)
-	g.state = job.Room.Zero(id)
+	g.state = job.EntityType.Zero(id)
 	w.games[id] = g
 	w.do(g, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: work, Policy: rules}}})
 }
@@ -331,7 +331,7 @@ func (w *world) test(g *game) {
 		w.fault = err
 		return
 	}
-	t := &game{state: job.Room.Zero(again.ID), value: 1, ringer: true}
+	t := &game{state: job.EntityType.Zero(again.ID), value: 1, ringer: true}
 	w.games[again.ID] = t
 	w.do(t, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: again.Submit}})
 }

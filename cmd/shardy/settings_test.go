@@ -76,7 +76,7 @@ func TestFlagBeforeVariableBeforeFileBeforeDefault(t *testing.T) {
 		}
 	}
 	if want := (operator.Config{
-		RequestRate: 7.5, MaxRequests: 512, MaxRequestBytes: 20 << 20, MaxStreams: 7, MaxStreamsToken: 6, MaxModuleMemory: 512 << 20, Visitors: operator.Visitors{Rate: 50},
+		RequestRate: 7.5, MaxRequests: 512, MaxRequestBytes: 20 << 20, MaxStreams: 7, MaxStreamsToken: 6, MaxModuleMemory: 512 << 20, Visitors: operator.AnonymousLimits{Rate: 50},
 	}); !reflect.DeepEqual(cfg.API, want) {
 		t.Errorf("API %+v, want %+v", cfg.API, want)
 	}

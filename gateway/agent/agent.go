@@ -52,7 +52,7 @@ type Agent struct {
 	library *library
 	doors   *doors
 	desk    *desk
-	crew    *crew.Crew // writers
+	crew    *crew.Pool // writers
 
 	graphics *graphics // the runner, if there is a card; else nil
 

@@ -17,7 +17,7 @@ import (
 )
 
 // Card computes kernels on a graphics card. An error says that the card has not done it, and nothing about the kernel.
-type Card interface {
+type GPU interface {
 	// Compute is given an input of the kernel's length. It MUST return soon after ctx has ended.
 	Compute(ctx context.Context, k *gpu.Kernel, input []byte) (output []byte, took time.Duration, err error)
 }
@@ -26,7 +26,7 @@ type Card interface {
 // not compute. So a driver that is wrong, or crashes, costs nobody anything.
 type graphics struct {
 	Runner
-	card Card
+	card GPU
 	log  *slog.Logger
 
 	turn   chan struct{} // holds one token; its holder alone uses the card and the next two fields

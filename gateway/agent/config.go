@@ -41,7 +41,7 @@ type Config struct {
 	// Runner runs modules. The agent does not close it.
 	Runner Runner
 	// Card, if set, computes kernels that suit it, once it has computed samples as Runner does. The agent does not close it.
-	Card Card
+	Card GPU
 	// Runners is how many tasks run at once. Default: the number of processors.
 	Runners int
 	// Prefetch is how many tasks are asked for per runner, the running one included. Default 2.

@@ -91,7 +91,7 @@ globalThis.covered = () => {
 func withCard(t *testing.T) *browsertest.Tab {
 	t.Helper()
 	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: cards, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
-	tab := browsertest.Open(t, browsertest.Start(t, browsertest.Card...), serve(t, nil).URL+Path, patience)
+	tab := browsertest.Open(t, browsertest.Start(t, browsertest.SoftwareGPU...), serve(t, nil).URL+Path, patience)
 	browsertest.Say[any](tab, string(script)+";null")
 	return tab
 }

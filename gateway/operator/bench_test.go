@@ -59,7 +59,7 @@ func newDoor(b *testing.B) (clients, *prompt, []byte) {
 	server.Start()
 	b.Cleanup(func() { api.Close(); server.Close() })
 	module := bytes.Repeat([]byte{1}, 32)
-	p.see(actors.Address{Room: actors.ModuleRoom, ID: "m"}, []events.Fact{&eventv1.ModuleAdmitted{Name: module}})
+	p.see(actors.Address{Room: actors.ModuleType, ID: "m"}, []events.Fact{&eventv1.ModuleAdmitted{Name: module}})
 	return dial(&operatortest.World{URL: server.URL}, ""), p, module
 }
 

@@ -50,19 +50,19 @@ type Config struct {
 	Listen string
 	Tokens []Token
 
-	MaxRequestBytes int           // of one decoded request. Default 20 MiB, at least 64 KiB
-	MaxRequests     int           // at work at once, streams aside. Default 512
-	MaxStreams      int           // watches, downloads and tails at once. Default 1,024
-	MaxStreamsToken int           // the same, of one token. Default 256
-	WatchQueue      int           // updates that a watch may lag behind. Default 65,536
-	RequestRate     float64       // requests a second and token; without tokens there is no limit. Default 5,000; negative: none
-	RequestBurst    int           // Default twice RequestRate
-	ReadTimeout     time.Duration // for a request's body. Default 30 s
-	WriteTimeout    time.Duration // for one write of a reply. Default 30 s
-	Heartbeat       time.Duration // a stream says something at least so often: proxies cut quiet ones. Default 15 s
-	Trials          int           // module admissions at once. Default 2
-	MaxModuleMemory uint64        // of an admitted module, in bytes. Default 512 MiB, at most 2 GiB
-	Visitors        Visitors      // limits of LedgerService, which needs no token
+	MaxRequestBytes int             // of one decoded request. Default 20 MiB, at least 64 KiB
+	MaxRequests     int             // at work at once, streams aside. Default 512
+	MaxStreams      int             // watches, downloads and tails at once. Default 1,024
+	MaxStreamsToken int             // the same, of one token. Default 256
+	WatchQueue      int             // updates that a watch may lag behind. Default 65,536
+	RequestRate     float64         // requests a second and token; without tokens there is no limit. Default 5,000; negative: none
+	RequestBurst    int             // Default twice RequestRate
+	ReadTimeout     time.Duration   // for a request's body. Default 30 s
+	WriteTimeout    time.Duration   // for one write of a reply. Default 30 s
+	Heartbeat       time.Duration   // a stream says something at least so often: proxies cut quiet ones. Default 15 s
+	Trials          int             // module admissions at once. Default 2
+	MaxModuleMemory uint64          // of an admitted module, in bytes. Default 512 MiB, at most 2 GiB
+	Visitors        AnonymousLimits // limits of LedgerService, which needs no token
 }
 
 func orDefault[T comparable](v *T, def T) {

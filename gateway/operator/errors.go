@@ -130,7 +130,7 @@ var mappings = []mapping{
 
 	{host.ErrBusy, connect.CodeResourceExhausted, "BUSY"},
 	{host.ErrStopped, connect.CodeUnavailable, "CLOSING"},
-	{host.ErrUnknownRoom, connect.CodeInternal, "UNKNOWN_ROOM"},
+	{host.ErrUnknownEntityType, connect.CodeInternal, "UNKNOWN_ROOM"},
 
 	{job.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
 	{job.ErrInvalid, connect.CodeInvalidArgument, "JOB_INVALID"},

@@ -65,17 +65,17 @@ func (a *API) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEv
 func (a *API) ownsStream(ctx context.Context, c *caller, stream string) error {
 	room, id, _ := strings.Cut(stream, "-")
 	switch room {
-	case actors.JobRoom:
+	case actors.JobType:
 		_, err := a.jobSpec(ctx, c, id)
 		return err
-	case actors.AssignmentRoom:
+	case actors.AssignmentType:
 		job, _, err := actors.ParseSlotID(id)
 		if err != nil {
 			return refuse("stream", "malformed")
 		}
 		_, err = a.jobSpec(ctx, c, job)
 		return err
-	case actors.PipelineRoom:
+	case actors.PipelineType:
 		_, err := a.readPipeline(ctx, c, id)
 		return err
 	default:

@@ -455,7 +455,7 @@ func TestAdmittedModulesKeepTheirNames(t *testing.T) {
 		} else {
 			cmd.GetRefuseModule().Original = sum[:]
 		}
-		if _, err := w.Host.Do(t.Context(), actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(sum[:])}, cmd); err != nil {
+		if _, err := w.Host.Do(t.Context(), actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(sum[:])}, cmd); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -35,16 +35,16 @@ func newHub(limit int) *hub {
 // observe is called for every append, on the entity's goroutine.
 func (a *API) observe(to actors.Address, facts []events.Fact) {
 	switch to.Room {
-	case actors.JobRoom:
+	case actors.JobType:
 		a.tenants.observe(to.ID, facts)
 		if u := jobUpdate(to.ID, facts); u != nil {
 			a.hub.job(u)
 		}
-	case actors.PolicyRoom:
+	case actors.PolicyType:
 		a.policies.changed()
-	case actors.PipelineRoom:
+	case actors.PipelineType:
 		a.hub.pipeline(to.ID)
-	case actors.ModuleRoom:
+	case actors.ModuleType:
 		for _, f := range facts {
 			if m, ok := f.(*eventv1.ModuleAdmitted); ok {
 				a.modules.add(m.Name)

@@ -72,7 +72,7 @@ func FuzzSubmitTransaction(f *testing.F) {
 	state := stateAfter(f, ledger.State{})
 	f.Fuzz(func(t *testing.T, tx []byte, wait uint32) {
 		q := &queue{paper: &paper{state: state}}
-		a := &API{deps: Deps{Ledger: q}, ctx: t.Context(), checks: make(turns, 1), visitors: newVisitors(Visitors{}.withDefaults())}
+		a := &API{deps: Deps{Ledger: q}, ctx: t.Context(), checks: make(turns, 1), visitors: newVisitors(AnonymousLimits{}.withDefaults())}
 		if wait <= 60_000 {
 			wait = 0
 		}

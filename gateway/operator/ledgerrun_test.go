@@ -136,7 +136,7 @@ func TestRunsArePaid(t *testing.T) {
 			for i := range l.sizes {
 				l.sizes[i] = c.size
 			}
-			v, err := newVisitors(Visitors{}.withDefaults()).enter(netip.MustParsePrefix("192.0.2.1/32"))
+			v, err := newVisitors(AnonymousLimits{}.withDefaults()).enter(netip.MustParsePrefix("192.0.2.1/32"))
 			if err != nil {
 				t.Fatal(err)
 			}

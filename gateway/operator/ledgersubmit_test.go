@@ -87,7 +87,7 @@ func (f fromAddress) Do(r *http.Request) (*http.Response, error) {
 	return operatortest.Client(f.token).Do(r)
 }
 
-func shareAmong(t *testing.T, limits operator.Visitors) (*shared, func(ip, token string) op.LedgerServiceClient) {
+func shareAmong(t *testing.T, limits operator.AnonymousLimits) (*shared, func(ip, token string) op.LedgerServiceClient) {
 	t.Helper()
 	cfg := guarded()
 	cfg.Visitors, cfg.ReadTimeout = limits, patience
@@ -106,7 +106,7 @@ func shareAmong(t *testing.T, limits operator.Visitors) (*shared, func(ip, token
 
 // TestFloodOfOneAddress hurts nobody else: not another address, not a token from the same one, not this machine.
 func TestFloodOfOneAddress(t *testing.T) {
-	_, from := shareAmong(t, operator.Visitors{Rate: 0.001, Burst: 20})
+	_, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 20})
 	ask := func(c op.LedgerServiceClient) error {
 		_, err := c.GetLedger(t.Context(), &operatorv1.GetLedgerRequest{})
 		return err
@@ -134,7 +134,7 @@ func TestFloodOfOneAddress(t *testing.T) {
 
 // TestLargeAnswersArePaid after they were given: the next request waits.
 func TestLargeAnswersArePaid(t *testing.T) {
-	s, from := shareAmong(t, operator.Visitors{Rate: 0.001, Burst: 100})
+	s, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(1, 2000) })
 	c, paid := from("192.0.2.9", ""), 0
 	for ; paid < 100; paid++ {
@@ -153,7 +153,7 @@ func TestLargeAnswersArePaid(t *testing.T) {
 
 // TestReadingAChainIsPaid: in runs a visitor comes further than block by block, and to an end.
 func TestReadingAChainIsPaid(t *testing.T) {
-	s, from := shareAmong(t, operator.Visitors{Rate: 0.001, Burst: 100})
+	s, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(600, 0) })
 	c, blocks := from("192.0.2.9", ""), 0
 	for {
@@ -174,7 +174,7 @@ func TestReadingAChainIsPaid(t *testing.T) {
 
 // TestTransactionsArePaidByTheirSize, as their signatures have to be verified.
 func TestTransactionsArePaidByTheirSize(t *testing.T) {
-	_, from := shareAmong(t, operator.Visitors{Rate: 0.001, Burst: 100})
+	_, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	c := from("192.0.2.1", "")
 	n := 0
 	for ; n < 100; n++ {
@@ -190,7 +190,7 @@ func TestTransactionsArePaidByTheirSize(t *testing.T) {
 
 // TestWaitsAreBounded, of one address and of all, and end when the waiters go or the server does.
 func TestWaitsAreBounded(t *testing.T) {
-	s, from := shareAmong(t, operator.Visitors{Rate: -1, Waits: 4, WaitsAddress: 2})
+	s, from := shareAmong(t, operator.AnonymousLimits{Rate: -1, Waits: 4, WaitsAddress: 2})
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wait := func(ctx context.Context, ip string) chan error {
@@ -239,7 +239,7 @@ func TestWaitsAreBounded(t *testing.T) {
 
 // TestRequestsAtOnceAreBounded of one address, before their messages are read: bodies that never come keep nobody out.
 func TestRequestsAtOnceAreBounded(t *testing.T) {
-	s, from := shareAmong(t, operator.Visitors{Rate: -1, Requests: 6, RequestsAddress: 3})
+	s, from := shareAmong(t, operator.AnonymousLimits{Rate: -1, Requests: 6, RequestsAddress: 3})
 	// The server asks for a body when it reads the message, so whoever is asked has a place.
 	asking := &http.Transport{ExpectContinueTimeout: patience}
 	t.Cleanup(asking.CloseIdleConnections)

@@ -67,7 +67,7 @@ func (x *moduleIndex) load(ctx context.Context, list Catalogue) error {
 
 func moduleAddress(original []byte) actors.Address {
 	sum := sha256.Sum256(original)
-	return actors.Address{Room: actors.ModuleRoom, ID: fmt.Sprintf("%x", sum)}
+	return actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", sum)}
 }
 
 // AdmitModule lints, rewrites and tries a module, and records the outcome. What the module itself cannot be blamed for

@@ -18,7 +18,7 @@ import (
 )
 
 // policyAddress is the deployment's one policy.
-var policyAddress = actors.Address{Room: actors.PolicyRoom, ID: policy.ID}
+var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
 
 // policyCache holds the policy as it stands. Facts replace it; nobody changes it in place.
 type policyCache struct {

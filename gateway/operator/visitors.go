@@ -18,7 +18,7 @@ import (
 // Visitors are the limits of those who need no token, by address (an IPv4 address, a /64 of IPv6). A request costs one
 // unit and more for what it makes the server do: see the costs below. This machine has more of everything, so behind a
 // proxy of its own that is not trusted to name its clients all of them share that. Zero numbers mean the defaults.
-type Visitors struct {
+type AnonymousLimits struct {
 	Rate            float64 // units a second and address. Default 50; negative: no limit
 	Burst           int     // units. Default 500
 	Requests        int     // at work at once. Default 256
@@ -44,7 +44,7 @@ const (
 	bodyBytes      = 128 << 10
 )
 
-func (v Visitors) withDefaults() Visitors {
+func (v AnonymousLimits) withDefaults() AnonymousLimits {
 	orDefault(&v.Rate, 50)
 	orDefault(&v.Burst, 500)
 	orDefault(&v.Requests, 256)
@@ -55,7 +55,7 @@ func (v Visitors) withDefaults() Visitors {
 	return v
 }
 
-func (v Visitors) validate() error {
+func (v AnonymousLimits) validate() error {
 	if math.IsNaN(v.Rate) || math.IsInf(v.Rate, 0) || v.Burst < 1 || v.Burst > 1<<30 || v.Requests < 1 || v.RequestsAddress < 1 || v.Waits < 1 || v.WaitsAddress < 1 || v.AnswerBytes < 32<<20 {
 		return fmt.Errorf("%w: a limit of visitors is out of range", ErrConfig)
 	}
@@ -99,7 +99,7 @@ func (v *visitor) idle() bool {
 
 // visitors knows the addresses.
 type visitors struct {
-	cfg             Visitors
+	cfg             AnonymousLimits
 	requests, waits *counter // of all
 	answers         *counter // bytes
 
@@ -109,7 +109,7 @@ type visitors struct {
 	swept time.Time                 // guarded by mu
 }
 
-func newVisitors(cfg Visitors) *visitors {
+func newVisitors(cfg AnonymousLimits) *visitors {
 	return &visitors{
 		cfg: cfg, requests: newCounter(cfg.Requests), waits: newCounter(cfg.Waits), answers: newCounter(cfg.AnswerBytes),
 		known: map[netip.Prefix]*visitor{},

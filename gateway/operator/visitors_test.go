@@ -37,7 +37,7 @@ func TestAddressesOfVisitors(t *testing.T) {
 // TestFullTableOfVisitors: who finds no place shares one allowance, and whoever is idle gives its place up.
 func TestFullTableOfVisitors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		vs := newVisitors(Visitors{Rate: 1, Burst: 10, Requests: 1 << 20}.withDefaults())
+		vs := newVisitors(AnonymousLimits{Rate: 1, Burst: 10, Requests: 1 << 20}.withDefaults())
 		address := func(i int) netip.Prefix {
 			return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 32)
 		}
@@ -204,7 +204,7 @@ func TestHashesOfLargeBlocks(t *testing.T) {
 
 // TestAnswersOnTheirWayAreBounded: whoever reads slowly holds memory, and all of them together hold no more than this.
 func TestAnswersOnTheirWayAreBounded(t *testing.T) {
-	vs := newVisitors(Visitors{AnswerBytes: 100}.withDefaults())
+	vs := newVisitors(AnonymousLimits{AnswerBytes: 100}.withDefaults())
 	var inside []*visit
 	for i := range 3 {
 		v, err := vs.enter(netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32))
@@ -232,7 +232,7 @@ func TestAnswersOnTheirWayAreBounded(t *testing.T) {
 // TestWhenToComeBack: a refusal says after how long the next request will be let in, whatever was paid since.
 func TestWhenToComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := newVisitors(Visitors{Rate: 4, Burst: 10}.withDefaults()).newVisitor(false)
+		v := newVisitors(AnonymousLimits{Rate: 4, Burst: 10}.withDefaults()).newVisitor(false)
 		for range 10 {
 			if err := v.spend(1); err != nil {
 				t.Fatal(err)

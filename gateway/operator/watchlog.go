@@ -64,7 +64,7 @@ func toldBy(r *events.Record) (*operatorv1.JobUpdate, error) {
 	if r == nil {
 		return nil, nil
 	}
-	id, ok := strings.CutPrefix(r.Stream, actors.JobRoom+"-")
+	id, ok := strings.CutPrefix(r.Stream, actors.JobType+"-")
 	if !ok {
 		return nil, nil
 	}

@@ -22,7 +22,7 @@ import (
 type Config struct {
 	Dir string // for what is downloaded of snapshots; empty: no snapshots are taken
 
-	Patience Patience
+	Patience Timeouts
 	Ban      time.Duration // how long a liar is not asked, 10 min
 	// SnapshotBehind is how many blocks a chain must be behind to go on from a snapshot although the blocks can be had,
 	// 10,000. A snapshot is trusted because validators signed its root; blocks are executed.

@@ -89,14 +89,14 @@ func serving(t testing.TB, m *chaintest.Maker, n int, cfg chain.Config, allow Al
 }
 
 // quick is enough for a machine that does other things too.
-var quick = Patience{Open: time.Minute, Message: time.Minute, Total: 2 * time.Minute, Status: time.Minute}
+var quick = Timeouts{Open: time.Minute, Message: time.Minute, Total: 2 * time.Minute, Status: time.Minute}
 
 // impatient is for peers that never answer.
-var impatient = Patience{Open: time.Minute, Message: 700 * time.Millisecond, Total: 2 * time.Second, Status: time.Minute}
+var impatient = Timeouts{Open: time.Minute, Message: 700 * time.Millisecond, Total: 2 * time.Second, Status: time.Minute}
 
 // patienceWith is for a joiner that meets a peer with this vice: who lies is caught however late it is, who stalls is not
 // waited for.
-func patienceWith(vice string) Patience {
+func patienceWith(vice string) Timeouts {
 	switch vice {
 	case "never answers", "drips a prefix", "drips":
 		return impatient
@@ -110,7 +110,7 @@ func joiner(t testing.TB, m *chaintest.Maker, cfg Config, to ...host.Host) (*Cli
 	c := openChain(t, chain.Config{Genesis: m.Genesis})
 	h := newHost(t, 5000)
 	connect(t, h, to...)
-	if cfg.Patience == (Patience{}) {
+	if cfg.Patience == (Timeouts{}) {
 		cfg.Patience = quick
 	}
 	return NewClient(h, c, cfg), c

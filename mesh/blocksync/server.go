@@ -34,7 +34,7 @@ type Source interface {
 // ServerConfig bounds what a Server gives away.
 type ServerConfig struct {
 	Allowance Allowance
-	Patience  Patience
+	Patience  Timeouts
 	Log       *slog.Logger // nil: nothing
 }
 

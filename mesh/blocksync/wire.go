@@ -42,14 +42,14 @@ var (
 )
 
 // Patience is how long a peer is waited for. Zero durations mean their defaults.
-type Patience struct {
+type Timeouts struct {
 	Open    time.Duration // until a stream is open, 5 s
 	Message time.Duration // for one whole message, 10 s
 	Total   time.Duration // for a whole answer, 60 s
 	Status  time.Duration // for a status, 3 s
 }
 
-func (p Patience) withDefaults() Patience {
+func (p Timeouts) withDefaults() Timeouts {
 	def := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {
 			*d = v
@@ -80,7 +80,7 @@ type call struct {
 }
 
 // ask opens a stream and sends the only request of it. The answer is given up when ctx ends; hang must be called.
-func ask(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p Patience, limit int, request proto.Message) (*call, func(), error) {
+func ask(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p Timeouts, limit int, request proto.Message) (*call, func(), error) {
 	opening, cancel := context.WithTimeout(ctx, p.Open)
 	defer cancel()
 	s, err := h.NewStream(opening, to, id)

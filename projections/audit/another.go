@@ -30,7 +30,7 @@ type another struct {
 // under plays the recorded results, in the order of their slots, under another policy. It is the job's own rules that
 // decide: the rules of today, as for every new job.
 func (l *life) under(p *eventv1.JobPolicy, known truth) (another, error) {
-	a := another{state: job.Room.Zero(l.id)}
+	a := another{state: job.EntityType.Zero(l.id)}
 	if err := policy.CheckJob(p); err != nil {
 		return a, err
 	}
@@ -97,7 +97,7 @@ func (l *life) drawAnew(s *job.State, cmd *eventv1.Command) {
 		return
 	}
 	book := allowance.NewBook(func(of allowance.Name) allowance.Accounts { return allowance.Promise(of.MaxWrong, nil, 1, 1) })
-	d := s.Draw(closing, &job.Dice{
+	d := s.Draw(closing, &job.Sampler{
 		Book: book, Key: drawKey, Caution: allowance.DefaultCaution, Known: func([]byte) bool { return true },
 	})
 	if check, recorded := l.drawn[s.Round]; recorded && s.Policy.MaxWrongPerMillion == l.policy.GetMaxWrongPerMillion() {

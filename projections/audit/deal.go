@@ -118,8 +118,8 @@ func (d dealer) hand() []events.Record {
 }
 
 const (
-	jobPrefix        = actors.JobRoom + "-"
-	assignmentPrefix = actors.AssignmentRoom + "-"
+	jobPrefix        = actors.JobType + "-"
+	assignmentPrefix = actors.AssignmentType + "-"
 )
 
 // family is what a job's stream and the streams of its assignments have in common: the job's id. Other streams are a

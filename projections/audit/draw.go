@@ -25,7 +25,7 @@ func newDraws() *draws {
 	return &draws{openings: map[string]uint32{}, keys: map[opening]allowance.Key{}}
 }
 
-const allowancePrefix = actors.AllowanceRoom + "-"
+const allowancePrefix = actors.AllowanceType + "-"
 
 // see takes a record of the whole log, in its order. That a key is the one that was committed to is a rule of its room.
 func (d *draws) see(r *events.Record) {

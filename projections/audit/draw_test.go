@@ -26,7 +26,7 @@ func promised(t *testing.T, jobs int, cheat func(number uint64) uint64) (w *audi
 			cmd.LastKey = last[:]
 		}
 		opening++
-		w.Do(actors.Address{Room: actors.AllowanceRoom, ID: "n"}, &eventv1.Command{Kind: &eventv1.Command_OpenDraws{OpenDraws: cmd}})
+		w.Do(actors.Address{Room: actors.AllowanceType, ID: "n"}, &eventv1.Command{Kind: &eventv1.Command_OpenDraws{OpenDraws: cmd}})
 	}
 	w.Draw = func(s *job.State) *eventv1.Draw {
 		number, _ := allowance.KeyOf(secret, "n", opening).Number(s.ID, s.Round)

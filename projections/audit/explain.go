@@ -78,7 +78,7 @@ type toldSlot struct {
 func newTeller(c *Case) *teller {
 	t := &teller{
 		story: &auditv1.Story{Job: c.Job, Phase: auditv1.JobPhase_JOB_PHASE_OPEN, Records: uint64(len(c.records))},
-		state: job.Room.Zero(c.Job), slots: make(map[uint32]*toldSlot), clock: make(map[string]int64),
+		state: job.EntityType.Zero(c.Job), slots: make(map[uint32]*toldSlot), clock: make(map[string]int64),
 	}
 	if n := len(c.records); n > 0 {
 		t.story.FirstPosition, t.story.LastPosition = uint64(c.records[0].Pos), uint64(c.records[n-1].Pos)

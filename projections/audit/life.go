@@ -53,7 +53,7 @@ type counted struct {
 	agreed bool
 }
 
-func newLife(id string) *life { return &life{id: id, state: job.Room.Zero(id)} }
+func newLife(id string) *life { return &life{id: id, state: job.EntityType.Zero(id)} }
 
 // take folds a fact of the job.
 func (l *life) take(f events.Fact) {

@@ -496,7 +496,7 @@ func TestStreamsWithoutARoom(t *testing.T) {
 
 // TestRulesThatPanic holds that a forged command cannot take the auditor down.
 func TestRulesThatPanic(t *testing.T) {
-	bomb := &actors.Room[int]{
+	bomb := &actors.EntityType[int]{
 		Name:     "elsewhere",
 		Zero:     func(string) int { return 0 },
 		Versions: map[uint32]actors.DecideFunc[int]{1: func(int, *eventv1.Command) (actors.Decision, error) { panic("boom") }},

@@ -163,7 +163,7 @@ func (d *Dashboard) readSpan(ctx context.Context, stream string, span events.Spa
 
 // pipelineOf is the pipeline of the job whose stream it is.
 func (d *Dashboard) pipelineOf(ctx context.Context, at decoded) (string, error) {
-	if _, ok := idOfStream(at.Stream, actors.JobRoom); !ok {
+	if _, ok := idOfStream(at.Stream, actors.JobType); !ok {
 		return "", nil
 	}
 	first, err := d.readSpan(ctx, at.Stream, events.Span{Limit: 1})

@@ -194,7 +194,7 @@ func settlesChunk(cause, effect decoded) bool {
 	if !ok || !endsJob(cause.Fact) {
 		return false
 	}
-	pipeline, ok := idOfStream(effect.Stream, actors.PipelineRoom)
+	pipeline, ok := idOfStream(effect.Stream, actors.PipelineType)
 	if !ok {
 		return false
 	}
@@ -228,7 +228,7 @@ func idOfStream(stream, room string) (string, bool) {
 }
 
 func slotOfStream(stream string) (job string, slot uint32, ok bool) {
-	id, ok := idOfStream(stream, actors.AssignmentRoom)
+	id, ok := idOfStream(stream, actors.AssignmentType)
 	if !ok {
 		return "", 0, false
 	}
@@ -239,7 +239,7 @@ func slotOfStream(stream string) (job string, slot uint32, ok bool) {
 // kin lists the other streams in which causes and effects of a fact may lie. Of names a job's pipeline, if it has one.
 func kin(of decoded, pipeline string) []string {
 	var streams []string
-	if job, ok := idOfStream(of.Stream, actors.JobRoom); ok {
+	if job, ok := idOfStream(of.Stream, actors.JobType); ok {
 		for _, slot := range slotsOf(of.Fact) {
 			streams = append(streams, actors.SlotAddress(job, slot).Stream())
 		}
@@ -250,7 +250,7 @@ func kin(of decoded, pipeline string) []string {
 	if job, _, ok := slotOfStream(of.Stream); ok {
 		streams = append(streams, actors.JobAddress(job).Stream())
 	}
-	if id, ok := idOfStream(of.Stream, actors.PipelineRoom); ok {
+	if id, ok := idOfStream(of.Stream, actors.PipelineType); ok {
 		for _, job := range jobsOf(id, of.Fact) {
 			streams = append(streams, actors.JobAddress(job).Stream())
 		}

@@ -48,8 +48,8 @@ func (f eventFilter) passes(r *events.Record) bool {
 
 // eventRooms are the kinds of streams.
 var eventRooms = []string{
-	actors.JobRoom + "-", "Jobs", actors.AssignmentRoom + "-", "Assignments", actors.PipelineRoom + "-", "Pipelines",
-	actors.WorkerRoom + "-", "Workers", actors.ModuleRoom + "-", "Modules", actors.PolicyRoom + "-", "Policy", actors.ShardRoom + "-", "Shards",
+	actors.JobType + "-", "Jobs", actors.AssignmentType + "-", "Assignments", actors.PipelineType + "-", "Pipelines",
+	actors.WorkerType + "-", "Workers", actors.ModuleType + "-", "Modules", actors.PolicyType + "-", "Policy", actors.ShardType + "-", "Shards",
 }
 
 func (d *Dashboard) events(ctx context.Context, q *ask) (any, error) {

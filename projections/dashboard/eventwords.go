@@ -389,15 +389,15 @@ func after(sep, text string) string {
 func streamWords(stream string) (what string, where word) {
 	room, id, _ := strings.Cut(stream, "-")
 	switch room {
-	case actors.JobRoom:
+	case actors.JobType:
 		return "job", sayJob(id)
-	case actors.AssignmentRoom:
+	case actors.AssignmentType:
 		if job, slot, err := actors.ParseSlotID(id); err == nil {
 			return fmt.Sprintf("slot %d of job", slot), sayJob(job)
 		}
-	case actors.PipelineRoom:
+	case actors.PipelineType:
 		return "pipeline", sayPipeline(id)
-	case actors.WorkerRoom:
+	case actors.WorkerType:
 		if key, err := hex.DecodeString(id); err == nil && len(key) == 32 {
 			return "worker", sayWorker(key)
 		}

@@ -32,7 +32,7 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 	s.fleet()
 	w := s.plant
 	module := bytes.Repeat([]byte{7}, 32) // what the plant's jobs run
-	w.must(actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(original[:])}, admitted(original, module))
+	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, module))
 	id := w.submit(nil)
 	pipe := w.pipeline("two", [][]byte{[]byte("a")}, nil)
 	w.work()
@@ -62,7 +62,7 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 	s.page("/search?q="+strings.Repeat("a", 500), "This is no id")
 	s.page("/search", "Search for any id")
 	refused := bytes.Repeat([]byte{3}, 32)
-	w.must(actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(refused)}, &eventv1.Command{Kind: &eventv1.Command_RefuseModule{
+	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(refused)}, &eventv1.Command{Kind: &eventv1.Command_RefuseModule{
 		RefuseModule: &eventv1.RefuseModule{Original: refused, Code: "imports", Detail: "asks for a clock", Rewriter: 1},
 	}})
 	s.settle()
@@ -90,7 +90,7 @@ func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
 	})
 	for _, name := range [][]byte{own, foreign} {
 		original := sha256.Sum256(name)
-		s.plant.must(actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(original[:])}, admitted(original, name))
+		s.plant.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, name))
 	}
 	s.settle()
 	s.login("op")
@@ -108,8 +108,8 @@ func TestModulesHaveNames(t *testing.T) {
 	s := newScene(t, func(d *Deps) { d.ModuleNames = map[[32]byte]string{original: "primes"} })
 	w := s.plant
 	module, other := bytes.Repeat([]byte{7}, 32), bytes.Repeat([]byte{9}, 32)
-	w.must(actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(original[:])}, admitted(original, module))
-	w.must(actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(unknown[:])}, admitted(unknown, other))
+	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, module))
+	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(unknown[:])}, admitted(unknown, other))
 	pipe := w.pipeline("two", [][]byte{[]byte("a")}, nil)
 	w.work()
 	s.settle()

@@ -59,7 +59,7 @@ func TestSubmitFromThePage(t *testing.T) {
 	})
 	w := s.plant
 	module := hex.EncodeToString(bytes.Repeat([]byte{7}, 32))
-	w.must(actors.Address{Room: actors.ModuleRoom, ID: strings.Repeat("ab", 32)}, admitted([32]byte(bytes.Repeat([]byte{0xab}, 32)), bytes.Repeat([]byte{7}, 32)))
+	w.must(actors.Address{Room: actors.ModuleType, ID: strings.Repeat("ab", 32)}, admitted([32]byte(bytes.Repeat([]byte{0xab}, 32)), bytes.Repeat([]byte{7}, 32)))
 	did.made = w.submit(nil)
 	s.settle()
 	s.login("ann")

@@ -85,9 +85,9 @@ func (c *Checker) Take(r *events.Record) []Fault {
 	room, id, _ := strings.Cut(r.Stream, "-")
 	c.owned(room, id, r)
 	switch room {
-	case actors.JobRoom:
+	case actors.JobType:
 		c.takeJob(id, r)
-	case actors.AssignmentRoom:
+	case actors.AssignmentType:
 		c.takeSlot(id, r)
 	}
 	return c.found

@@ -25,7 +25,7 @@ type owners struct {
 
 // shardOf is the shard of an entity: a job and its slots share one.
 func shardOf(room, id string) int {
-	if room == actors.AssignmentRoom {
+	if room == actors.AssignmentType {
 		if job, _, err := actors.ParseSlotID(id); err == nil {
 			id = job
 		}
@@ -38,13 +38,13 @@ func shardOf(room, id string) int {
 // owned checks that a record was written by who had its shard.
 func (c *Checker) owned(room, id string, r *events.Record) {
 	switch room {
-	case actors.ShardRoom:
+	case actors.ShardType:
 		if r.Type == "ShardTaken" {
 			c.take(id, r)
 		}
 		return
-	case actors.JobRoom, actors.AssignmentRoom, actors.WorkerRoom, actors.PipelineRoom, actors.ModuleRoom, actors.PolicyRoom,
-		actors.ContentRoom:
+	case actors.JobType, actors.AssignmentType, actors.WorkerType, actors.PipelineType, actors.ModuleType, actors.PolicyType,
+		actors.ContentType:
 	default:
 		c.shards.fenced = c.shards.fenced || r.Type == "MemberJoined"
 		return

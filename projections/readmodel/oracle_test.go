@@ -254,7 +254,7 @@ func expected(w *world, q JobQuery) int {
 	n := 0
 	for to, l := range w.alive {
 		s, ok := l.entity.State().(jobroom.State)
-		if !ok || l.next == 0 || to.Room != actors.JobRoom {
+		if !ok || l.next == 0 || to.Room != actors.JobType {
 			continue
 		}
 		handed := len(q.Worker) == 0

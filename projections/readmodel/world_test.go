@@ -376,7 +376,7 @@ func (w *world) session(of actors.Address) []byte {
 
 func (w *world) stepModule() {
 	original := moduleOf(100 + w.roll(4))
-	to := actors.Address{Room: actors.ModuleRoom, ID: fmt.Sprintf("%x", original)}
+	to := actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", original)}
 	if w.roll(2) == 0 {
 		w.do(to, &eventv1.Command{Kind: &eventv1.Command_AdmitModule{AdmitModule: &eventv1.AdmitModule{
 			Original: original, Name: moduleOf(w.roll(3)), Rewriter: uint32(1 + w.roll(3)), Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, Size: 100, MemoryBytes: 1 << 16,

@@ -41,15 +41,15 @@ const maxHeld = 64
 func (t *Traces) follow(r *events.Record, fact events.Fact) {
 	room, id, _ := strings.Cut(r.Stream, "-")
 	switch room {
-	case actors.JobRoom:
+	case actors.JobType:
 		t.followJob(id, r, fact)
-	case actors.AssignmentRoom:
+	case actors.AssignmentType:
 		if i := strings.LastIndexByte(id, '-'); i > 0 {
 			if j := t.open[id[:i]]; j != nil {
 				t.followSlot(id[:i], j, id[i+1:], r, fact)
 			}
 		}
-	case actors.PipelineRoom:
+	case actors.PipelineType:
 		t.followPipeline(id, r, fact)
 	}
 }

@@ -51,7 +51,7 @@ const tile = 4
 
 // CardKernel returns the kernel for matrices of a side, a power of two from [MinSide] to [MaxSide]. Its input is a
 // nonce, its output the sum of each row.
-func CardKernel(side int) (*kernel.Kernel, error) {
+func GPUKernel(side int) (*kernel.Kernel, error) {
 	if side < MinSide || side > MaxSide || side&(side-1) != 0 {
 		return nil, fmt.Errorf("%w: matrices of side %d, want a power of two from %d to %d", ErrSize, side, MinSide, MaxSide)
 	}
@@ -72,7 +72,7 @@ func CardKernel(side int) (*kernel.Kernel, error) {
 }
 
 // CardWork is how many operations, multiplications and additions of int8, a product takes.
-func CardWork(side int) uint64 { return 2 * uint64(side) * uint64(side) * uint64(side) }
+func GPUWork(side int) uint64 { return 2 * uint64(side) * uint64(side) * uint64(side) }
 
 // NextSide is the side of the next matrices for a card that took so many microseconds for a product: the largest that it is likely
 // to finish within a second; 0 when it has computed that already. A card that was given nothing yet (side 0) begins with the
@@ -138,8 +138,8 @@ func mix(x uint32) uint32 {
 }
 
 // CardModule compiles the kernel as admission does. Fuel is what it costs.
-func CardModule(side int) (module []byte, fuel uint64, err error) {
-	k, err := CardKernel(side)
+func GPUModule(side int) (module []byte, fuel uint64, err error) {
+	k, err := GPUKernel(side)
 	if err != nil {
 		return nil, 0, err
 	}

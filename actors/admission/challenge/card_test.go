@@ -7,14 +7,14 @@ import (
 
 func TestCardModules(t *testing.T) {
 	for side := MinSide; side <= MaxSide; side *= 2 {
-		module, fuel, err := CardModule(side)
+		module, fuel, err := GPUModule(side)
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("side %d: %d bytes, %d fuel, %d operations", side, len(module), fuel, CardWork(side))
+		t.Logf("side %d: %d bytes, %d fuel, %d operations", side, len(module), fuel, GPUWork(side))
 	}
 	for _, side := range []int{0, MinSide / 2, MinSide + 1, 2 * MaxSide} {
-		if _, _, err := CardModule(side); !errors.Is(err, ErrSize) {
+		if _, _, err := GPUModule(side); !errors.Is(err, ErrSize) {
 			t.Errorf("side %d: %v", side, err)
 		}
 	}

@@ -18,8 +18,8 @@ var ErrNoOwner = errors.New("a claim of content needs an owner")
 type State struct{ Owners []string }
 
 // Room is the entity type. Its commands have no reply.
-var Room = actors.Room[State]{
-	Name:     actors.ContentRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.ContentType,
 	Zero:     func(string) State { return State{} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

@@ -8,7 +8,7 @@ import (
 )
 
 func TestEachOwnerIsRecordedOnce(t *testing.T) {
-	entity := content.Room.Open("ab")
+	entity := content.EntityType.Open("ab")
 	for _, c := range []struct {
 		owner string
 		facts int

@@ -22,8 +22,8 @@ const idBytes = 16
 type State struct{ Identified bool }
 
 // Room is the entity type of the deployment.
-var Room = actors.Room[State]{
-	Name:     actors.DeploymentRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.DeploymentType,
 	Zero:     func(string) State { return State{} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

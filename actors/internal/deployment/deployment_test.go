@@ -12,7 +12,7 @@ import (
 
 func TestALogIsIdentifiedOnce(t *testing.T) {
 	first, second := bytes.Repeat([]byte{1}, 16), bytes.Repeat([]byte{2}, 16)
-	story.Of(t, &deployment.Room, "identity").
+	story.Of(t, &deployment.EntityType, "identity").
 		When(&eventv1.IdentifyDeployment{Id: first[:15]}).Refuses(deployment.ErrInvalid).
 		When(&eventv1.TakeShard{}).Refuses(actors.ErrUnknownCommand).
 		When(&eventv1.IdentifyDeployment{Id: first}).Then(&eventv1.DeploymentIdentified{Id: first}).

@@ -53,7 +53,7 @@ func (a *app) assignmentEvents(use, short, example string, follow bool) *cobra.C
 		Use: use + " JOB-SLOT", Short: short, Args: cobra.ExactArgs(1), Example: example,
 		RunE: about(a, (*api).slotID, func(ctx context.Context, api *api, id string) error {
 			return a.printEvents(ctx, api, &operatorv1.ReadEventsRequest{
-				Stream: fmt.Sprintf("%s-%s", actors.AssignmentRoom, id), Follow: follow,
+				Stream: fmt.Sprintf("%s-%s", actors.AssignmentType, id), Follow: follow,
 			})
 		}),
 	}

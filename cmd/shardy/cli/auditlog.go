@@ -130,7 +130,7 @@ func (h *heldLog) jobID(ctx context.Context, text string) (string, error) {
 			if err != nil {
 				return nil, "", err
 			}
-			if ids = append(ids, strings.TrimPrefix(r.Stream, actors.JobRoom+"-")); len(ids) > 2 {
+			if ids = append(ids, strings.TrimPrefix(r.Stream, actors.JobType+"-")); len(ids) > 2 {
 				break
 			}
 		}

@@ -131,7 +131,7 @@ func TestVerifyIsPatient(t *testing.T) {
 	d := newDesk(t)
 	d.grow(700, 1)
 	narrow := scriptConfig()
-	narrow.Visitors = operator.Visitors{Rate: 10, Burst: 1} // this machine has twenty times as much
+	narrow.Visitors = operator.AnonymousLimits{Rate: 10, Burst: 1} // this machine has twenty times as much
 	d.w.url = operatortest.StartWith(t, narrow, func(deps *operator.Deps) { deps.Ledger = d.w }).URL
 	out, _ := d.want(exitOK, "ledger", "verify", "--genesis", d.genesis)
 	if !strings.Contains(out, "700, from 1 to 700") {

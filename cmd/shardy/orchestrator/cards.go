@@ -15,7 +15,7 @@ const checkedRows = 8
 
 // card makes a challenge for a graphics card. Nothing is computed before there is an answer, and then a few rows alone.
 func (c *challenges) card(ctx context.Context, side int) (gateway.Challenge, error) {
-	module, fuel, err := challenge.CardModule(side)
+	module, fuel, err := challenge.GPUModule(side)
 	if err != nil {
 		return gateway.Challenge{}, err
 	}
@@ -28,7 +28,7 @@ func (c *challenges) card(ctx context.Context, side int) (gateway.Challenge, err
 		return gateway.Challenge{}, err
 	}
 	return gateway.Challenge{
-		Nonce: nonce[:], Module: name, Input: nonce[:], FuelLimit: fuel, Fuel: fuel, Work: challenge.CardWork(side),
+		Nonce: nonce[:], Module: name, Input: nonce[:], FuelLimit: fuel, Fuel: fuel, Work: challenge.GPUWork(side),
 		Holds: func(output []byte) bool {
 			return challenge.RowsHold(side, nonce, output, mathrand.Perm(side)[:checkedRows])
 		},

@@ -38,7 +38,7 @@ func newMachines(o *Orchestrator) *machines {
 
 // see wakes those who wait for a check.
 func (m *machines) see(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.JobRoom || m.waits.Load() == 0 {
+	if to.Room != actors.JobType || m.waits.Load() == 0 {
 		return
 	}
 	switch facts[len(facts)-1].(type) {

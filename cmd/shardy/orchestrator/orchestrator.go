@@ -66,7 +66,7 @@ type Orchestrator struct {
 	tree      *transparency.Tree
 	metrics   *metrics.Metrics
 	host      *host.Host
-	door      *gateway.Door
+	door      *gateway.Gateway
 	api       *operator.API
 	screens   *dashboard.Dashboard
 	pool      *challenges
@@ -246,7 +246,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	return nil
 }
 
-var policyAddress = actors.Address{Room: actors.PolicyRoom, ID: policy.ID}
+var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
 
 // loadPolicy reads the standing policy, or takes the built-in one.
 func (o *Orchestrator) loadPolicy(ctx context.Context) error {

@@ -99,7 +99,7 @@ func (o *Orchestrator) recompute(ctx context.Context, job string) (sum [32]byte,
 
 // specOf reads what a job was submitted as.
 func (o *Orchestrator) specOf(ctx context.Context, job string) (*eventv1.JobSpec, error) {
-	stream := actors.Address{Room: actors.JobRoom, ID: job}.Stream()
+	stream := actors.Address{Room: actors.JobType, ID: job}.Stream()
 	for r, err := range o.log.Read(ctx, stream, events.Span{Limit: 1}) {
 		if err != nil {
 			return nil, err

@@ -45,7 +45,7 @@ type Config struct {
 }
 
 // Card is a graphics card of this machine. Its methods may be called from any goroutine; runs take turns.
-type Card struct {
+type GPU struct {
 	Name Name
 
 	cfg   Config
@@ -56,7 +56,7 @@ type Card struct {
 }
 
 // Open starts a child that loads the library and opens the best card that it finds.
-func Open(ctx context.Context, cfg Config) (*Card, error) {
+func Open(ctx context.Context, cfg Config) (*GPU, error) {
 	if cfg.Library == "" {
 		return nil, errors.New("no library is named")
 	}
@@ -72,7 +72,7 @@ func Open(ctx context.Context, cfg Config) (*Card, error) {
 			return nil, err
 		}
 	}
-	c := &Card{cfg: cfg, turn: make(chan struct{}, 1)}
+	c := &GPU{cfg: cfg, turn: make(chan struct{}, 1)}
 	c.ended, c.end = context.WithCancelCause(context.Background())
 	var err error
 	if c.Name, err = c.start(ctx); err != nil {
@@ -86,7 +86,7 @@ func Open(ctx context.Context, cfg Config) (*Card, error) {
 const patience = 2 * time.Minute
 
 // start starts a child. The caller has the turn.
-func (c *Card) start(ctx context.Context) (Name, error) {
+func (c *GPU) start(ctx context.Context) (Name, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, errors.New("the library did not answer within "+patience.String()))
 	defer cancel()
 	child, err := begin(c.cfg)
@@ -107,7 +107,7 @@ func (c *Card) start(ctx context.Context) (Name, error) {
 
 // Compute computes a kernel over an input of its length, and tells how long the card took. An error says that the card did not do it,
 // and nothing about the kernel. When ctx ends, the child is killed.
-func (c *Card) Compute(ctx context.Context, k *Kernel, input []byte) (output []byte, took time.Duration, err error) {
+func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	if len(input) != k.Input() {
 		return nil, 0, fmt.Errorf("the kernel takes %d bytes at a time, not %d", k.Input(), len(input))
 	}
@@ -149,7 +149,7 @@ func (c *Card) Compute(ctx context.Context, k *Kernel, input []byte) (output []b
 }
 
 // Run is Compute for a kernel that was not read from a module.
-func (c *Card) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
+func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	_, module, _ := k.Twin()
 	read := Read(module)
 	if read == nil {
@@ -159,7 +159,7 @@ func (c *Card) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output 
 }
 
 // Close kills the child. A run under way returns [ErrClosed], and so does every later one.
-func (c *Card) Close() {
+func (c *GPU) Close() {
 	c.end(ErrClosed)
 	<-c.turn
 	defer func() { c.turn <- struct{}{} }()

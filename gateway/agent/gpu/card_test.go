@@ -38,7 +38,7 @@ func named(t *testing.T) string {
 	return path
 }
 
-func need(t *testing.T) *Card {
+func need(t *testing.T) *GPU {
 	t.Helper()
 	c, err := Open(t.Context(), Config{Library: named(t)})
 	if err != nil {

@@ -97,7 +97,7 @@ func TestOtherLibraries(t *testing.T) {
 }
 
 // stopped has a child stand still, so that no card is fast enough to answer before the test goes on.
-func stopped(t *testing.T, c *Card) (*kernel.Kernel, []byte) {
+func stopped(t *testing.T, c *GPU) (*kernel.Kernel, []byte) {
 	t.Helper()
 	if err := c.child.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func ask(t *testing.T, s *Sandbox, q challenge.Question, interpreter bool) (Resu
 
 // TestCardChallenge: what the orchestrator repeats is what the kernel's twin computes.
 func TestCardChallenge(t *testing.T) {
-	module, fuel, err := challenge.CardModule(challenge.MinSide)
+	module, fuel, err := challenge.GPUModule(challenge.MinSide)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // Card gives a browser a graphics card that is a program, and computes everywhere alike.
-var Card = []chromedp.ExecAllocatorOption{
+var SoftwareGPU = []chromedp.ExecAllocatorOption{
 	chromedp.Flag("enable-unsafe-webgpu", true), chromedp.Flag("use-webgpu-adapter", "swiftshader"),
 }
 

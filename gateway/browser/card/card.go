@@ -28,7 +28,7 @@ import (
 var ErrNone = errors.New("no graphics card: Chromium offers none on this machine (chrome://gpu says why)")
 
 // Card is a browser that was opened for its graphics card. One run at a time.
-type Card struct {
+type GPU struct {
 	Name string // as the browser says; may be empty
 
 	browser context.Context
@@ -61,8 +61,8 @@ globalThis.compute = async (fuel) => {
 </script>`
 
 // Open opens the browser. Flags go after its own.
-func Open(ctx context.Context, flags ...chromedp.ExecAllocatorOption) (*Card, error) {
-	c := &Card{}
+func Open(ctx context.Context, flags ...chromedp.ExecAllocatorOption) (*GPU, error) {
+	c := &GPU{}
 	if err := c.open(ctx, flags); err != nil {
 		c.Close()
 		return nil, err
@@ -70,7 +70,7 @@ func Open(ctx context.Context, flags ...chromedp.ExecAllocatorOption) (*Card, er
 	return c, nil
 }
 
-func (c *Card) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) error {
+func (c *GPU) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) error {
 	path, err := headless.Find()
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (c *Card) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) e
 }
 
 // Close ends the browser.
-func (c *Card) Close() {
+func (c *GPU) Close() {
 	for len(c.ends) > 0 {
 		last := len(c.ends) - 1
 		c.ends[last]()
@@ -112,7 +112,7 @@ func (c *Card) Close() {
 }
 
 // serve serves the page and what it computes with, to who knows the address.
-func (c *Card) serve(ctx context.Context) (address string, err error) {
+func (c *GPU) serve(ctx context.Context) (address string, err error) {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -147,7 +147,7 @@ func (c *Card) serve(ctx context.Context) (address string, err error) {
 }
 
 // Run computes a kernel over an input of its length, and tells how long the card took.
-func (c *Card) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
+func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	if len(input) != k.Input() {
 		return nil, 0, fmt.Errorf("the kernel takes %d bytes at a time, not %d", k.Input(), len(input))
 	}

@@ -17,7 +17,7 @@ import (
 // TestCard has a card in software compute what the orchestrator would ask it, and then another kernel.
 func TestCard(t *testing.T) {
 	browsertest.Need(t)
-	c, err := Open(t.Context(), append(browsertest.Card, chromedp.NoSandbox)...)
+	c, err := Open(t.Context(), append(browsertest.SoftwareGPU, chromedp.NoSandbox)...)
 	if err != nil {
 		t.Fatal(err)
 	}

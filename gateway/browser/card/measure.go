@@ -29,7 +29,7 @@ type Runner interface {
 // Measure asks a card what an orchestrator asks it, until an answer is wrong.
 func Measure(ctx context.Context, c Runner) (best Speed, err error) {
 	for side := challenge.NextSide(0, 0); side > 0; {
-		k, err := challenge.CardKernel(side)
+		k, err := challenge.GPUKernel(side)
 		if err != nil {
 			return best, err
 		}
@@ -43,7 +43,7 @@ func Measure(ctx context.Context, c Runner) (best Speed, err error) {
 			return best, err
 		}
 		us := uint64(max(took.Microseconds(), 1))
-		now := Speed{side, took, challenge.CardWork(side) / us, challenge.RowsHold(side, nonce, output, mathrand.Perm(side)[:rows])}
+		now := Speed{side, took, challenge.GPUWork(side) / us, challenge.RowsHold(side, nonce, output, mathrand.Perm(side)[:rows])}
 		if !now.Agrees {
 			return now, nil
 		}

@@ -177,7 +177,7 @@ func (w *World) Module(t testing.TB) []byte {
 		t.Fatal(err)
 	}
 	name, original := sha256.Sum256(rewritten), sha256.Sum256(EchoModule)
-	to := actors.Address{Room: actors.ModuleRoom, ID: hex.EncodeToString(original[:])}
+	to := actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}
 	_, err = w.Host.Do(t.Context(), to, &eventv1.Command{Kind: &eventv1.Command_AdmitModule{AdmitModule: &eventv1.AdmitModule{
 		Original: original[:], Name: name[:], Rewriter: wasm.RewriterVersion, Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER,
 		MemoryBytes: 1 << 16, Size: uint64(len(rewritten)),
@@ -188,7 +188,7 @@ func (w *World) Module(t testing.TB) []byte {
 	if _, err := w.Blobs.Put(t.Context(), rewritten); err != nil {
 		t.Fatal(err)
 	}
-	_, err = w.Host.Do(t.Context(), actors.Address{Room: actors.ContentRoom, ID: hex.EncodeToString(name[:])}, &eventv1.Command{
+	_, err = w.Host.Do(t.Context(), actors.Address{Room: actors.ContentType, ID: hex.EncodeToString(name[:])}, &eventv1.Command{
 		Kind: &eventv1.Command_ClaimContent{ClaimContent: &eventv1.ClaimContent{Owner: ownership.Everyone}},
 	})
 	if err != nil {

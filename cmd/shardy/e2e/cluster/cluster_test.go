@@ -24,10 +24,10 @@ type load struct {
 
 func (u *union) load(t *testing.T, batches int) *load {
 	t.Helper()
-	l := &load{u: u, tasks: site.Small(site.Dice(t), batches*10), program: examples.NewCNN(true), sent: make(chan error, 1)}
+	l := &load{u: u, tasks: site.Small(site.Rand(t), batches*10), program: examples.NewCNN(true), sent: make(chan error, 1)}
 	primes := u.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	l.pipeline = u.SubmitProgram(l.program)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Patience(90*time.Second))
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	t.Cleanup(cancel)
 	go func() { l.sent <- u.Insist(ctx, primes, l.tasks, 10) }()
 	return l
@@ -65,7 +65,7 @@ func dieAndFreeze(t *testing.T, plain bool, rounds int) {
 	u := open(t, 3, plain)
 	u.crew(4)
 	u.Work("dropper", u.nodes[0].addr, "--dishonest", "drop")
-	d := site.Dice(t)
+	d := site.Rand(t)
 	l := u.load(t, 60)
 	for round := range rounds {
 		time.Sleep(time.Duration(500+d.IntN(1500)) * time.Millisecond)
@@ -107,7 +107,7 @@ func TestRollingRestart(t *testing.T) {
 
 	l := u.load(t, 60)
 	for _, x := range u.nodes {
-		ctx, cancel := context.WithTimeout(t.Context(), site.Patience(20*time.Second))
+		ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(20*time.Second))
 		begin := time.Now()
 		if err := x.Stop(ctx); err != nil {
 			t.Errorf("%s: %v", x.name, err)

@@ -16,7 +16,7 @@ func TestALeanProcess(t *testing.T) {
 	u.start()
 	u.crew(2)
 	primes := u.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Dice(t), 10)
+	tasks := site.Small(site.Rand(t), 10)
 	u.Submit(primes, "lean", tasks, nil)
 	u.Settled(tasks)
 

@@ -53,7 +53,7 @@ func open(t *testing.T, n int, plain bool) *union {
 func prepare(t *testing.T, plain bool) *union {
 	t.Helper()
 	site.Long(t)
-	u := &union{Site: site.Folder(t, site.QuickPolicy()), folder: filepath.Join(t.TempDir(), "log"), logAt: site.FreeAddress(t), plain: plain}
+	u := &union{Site: site.OnDataDir(t, site.QuickPolicy()), folder: filepath.Join(t.TempDir(), "log"), logAt: site.FreeAddress(t), plain: plain}
 	u.runLog()
 	site.Command(t, nil, "cluster", "invite", filepath.Join(u.Logs, "cluster.json"))
 	return u
@@ -86,7 +86,7 @@ func (u *union) start() {
 func (u *union) run(x *node) {
 	u.Helper()
 	address := filepath.Join(u.Logs, x.name+".address")
-	ctx, cancel := context.WithTimeout(u.Context(), site.Patience(20*time.Second))
+	ctx, cancel := context.WithTimeout(u.Context(), site.Timeout(20*time.Second))
 	defer cancel()
 	p, err := u.Group.Start(x.name, append(append([]string{
 		"serve", "--node", x.name, "--data-dir", filepath.Join(u.Dir, x.name), "--listen", x.addr, "--address-file", address,
@@ -103,7 +103,7 @@ func (u *union) run(x *node) {
 func (u *union) runLog() {
 	u.Helper()
 	address := filepath.Join(u.Logs, "log-address")
-	ctx, cancel := context.WithTimeout(u.Context(), site.Patience(20*time.Second))
+	ctx, cancel := context.WithTimeout(u.Context(), site.Timeout(20*time.Second))
 	defer cancel()
 	p, err := u.Group.Start("log-server", "log", "serve", "--data-dir", u.folder, "--listen", u.logAt, "--address-file", address,
 		"--plain="+strconv.FormatBool(u.plain))
@@ -154,7 +154,7 @@ func (u *union) crew(n int, args ...string) (all []*site.Worker) {
 // end stops everything and reads what the log says of it all.
 func (u *union) end() *site.History {
 	u.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.Context()), site.Patience(30*time.Second))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.Context()), site.Timeout(30*time.Second))
 	defer cancel()
 	for _, x := range u.nodes {
 		if err := x.Stop(ctx); err != nil {

@@ -139,7 +139,7 @@ func TestAnInterruptedDemoLeavesNoProcess(t *testing.T) {
 			if err := c.Start(); err != nil {
 				t.Fatal(err)
 			}
-			watchdog := time.AfterFunc(site.Patience(60*time.Second), func() { _ = c.Process.Kill() })
+			watchdog := time.AfterFunc(site.Timeout(60*time.Second), func() { _ = c.Process.Kill() })
 			defer watchdog.Stop()
 			var all strings.Builder
 			buf := make([]byte, 4096)
@@ -167,7 +167,7 @@ func TestAnInterruptedDemoLeavesNoProcess(t *testing.T) {
 				t.Errorf("it never said %q:\n%s", until, all.String())
 			}
 			var left []string
-			for end := time.Now().Add(site.Patience(30 * time.Second)); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+			for end := time.Now().Add(site.Timeout(30 * time.Second)); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 				if left = marked(t, mark); len(left) == 0 {
 					return
 				}

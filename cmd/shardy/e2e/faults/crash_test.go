@@ -14,8 +14,8 @@ import (
 // random moments. Whatever was accepted is verified once, and the workers, the same processes, come back by themselves.
 func TestTheOrchestratorIsKilledAgainAndAgain(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	d := site.Dice(t)
-	crew := s.Crew(3)
+	d := site.Rand(t)
+	crew := s.StartWorkers(3)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	program := examples.NewCNN(true)
 	pipeline := s.SubmitProgram(program)
@@ -23,7 +23,7 @@ func TestTheOrchestratorIsKilledAgainAndAgain(t *testing.T) {
 	const kills, batches, batch = 7, 30, 10
 	tasks := site.Small(d, batches*batch)
 	sent := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Patience(90*time.Second))
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
 	go func() { sent <- s.Insist(ctx, primes, tasks, batch) }()
 	for i := range kills {
@@ -75,7 +75,7 @@ func TestTheOrchestratorIsKilledAgainAndAgain(t *testing.T) {
 // TestWorkersThatNobodySawLeave: a worker that went while its orchestrator was dead is not shown as connected for ever.
 func TestWorkersThatNobodySawLeave(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	crew := s.Crew(2)
+	crew := s.StartWorkers(2)
 	s.Server.Kill()
 	crew[0].Kill()
 	s.Start()

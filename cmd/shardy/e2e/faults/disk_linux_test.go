@@ -41,7 +41,7 @@ func TestAFullDiskStopsItCleanly(t *testing.T) {
 	site.Long(t)
 	for _, c := range cramped {
 		t.Run(c.name, func(t *testing.T) {
-			s := site.Folder(t, site.QuickPolicy())
+			s := site.OnDataDir(t, site.QuickPolicy())
 			s.Must(os.MkdirAll(s.Dir, 0o700))
 			s.Must(os.MkdirAll(s.Dir+".small", 0o700))
 			cmd, said := cramp(s, c.script, c.namespace)
@@ -62,7 +62,7 @@ func TestAFullDiskStopsItCleanly(t *testing.T) {
 				t.Errorf("fsck: %v", err)
 			}
 			s.Start()
-			s.Crew(2)
+			s.StartWorkers(2)
 			s.Settled(tasks)
 			s.Stop()
 			h := s.History()
@@ -94,7 +94,7 @@ func cramp(s *site.Site, script string, namespace bool) (*exec.Cmd, *bytes.Buffe
 		s.Fatal(err)
 	}
 	s.Cleanup(func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
-	for end := time.Now().Add(site.Patience(20 * time.Second)); ; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(site.Timeout(20 * time.Second)); ; time.Sleep(10 * time.Millisecond) {
 		if data, err := os.ReadFile(address); err == nil && bytes.HasSuffix(data, []byte("\n")) {
 			s.Connect(strings.TrimSpace(string(data)))
 			return cmd, said
@@ -116,10 +116,10 @@ func cramp(s *site.Site, script string, namespace bool) (*exec.Cmd, *bytes.Buffe
 func fill(s *site.Site, module []byte) []*site.Task {
 	s.Helper()
 	var kept []*site.Task
-	d := site.Dice(s.T)
+	d := site.Rand(s.T)
 	for i := range 2000 {
 		part := site.Small(d, 2)
-		ctx, cancel := context.WithTimeout(s.Context(), site.Patience(10*time.Second))
+		ctx, cancel := context.WithTimeout(s.Context(), site.Timeout(10*time.Second))
 		res, err := s.Jobs.SubmitJobs(ctx, site.Request(module, fmt.Sprint("fill-", i), part, nil))
 		if err == nil && site.Accepted(part, res) == nil {
 			kept = append(kept, part...)
@@ -140,7 +140,7 @@ func fill(s *site.Site, module []byte) []*site.Task {
 
 func ended(s *site.Site, cmd *exec.Cmd) int {
 	s.Helper()
-	timer := time.AfterFunc(site.Patience(30*time.Second), func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
+	timer := time.AfterFunc(site.Timeout(30*time.Second), func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
 	defer timer.Stop()
 	_ = cmd.Wait() // the state says it all
 	return cmd.ProcessState.ExitCode()

@@ -100,7 +100,7 @@ func holds(s *site.Site, w *site.Worker, after uint64, acked bool) {
 // and a worker that comes back is of use again.
 func TestWorkersFailInEveryPhase(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(2)
+	s.StartWorkers(2)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	var all []*site.Task
 	for _, f := range faults {
@@ -158,7 +158,7 @@ func TestWorkersFailInEveryPhase(t *testing.T) {
 // useful sends jobs until the worker has returned one that counts.
 func useful(s *site.Site, w *site.Worker, module []byte, name string, after uint64) {
 	s.Helper()
-	end := time.Now().Add(site.Patience(30 * time.Second))
+	end := time.Now().Add(site.Timeout(30 * time.Second))
 	for i := 0; time.Now().Before(end); i++ {
 		tasks := []*site.Task{{Low: 1000, High: 2000 + uint64(i)}, {Low: 3000, High: 4000 + uint64(i)}}
 		s.Submit(module, fmt.Sprintf("%s-after-%d", name, i), tasks, site.Hurried())
@@ -183,7 +183,7 @@ func useful(s *site.Site, w *site.Worker, module []byte, name string, after uint
 func TestANetworkThatStaysSilent(t *testing.T) {
 	ping := site.Pace(300 * time.Millisecond)
 	s := site.Open(t, site.QuickPolicy(), "--ping-interval", ping.String())
-	s.Crew(2)
+	s.StartWorkers(2)
 	v := newVictim(s, "victim")
 	s.Admitted(v.Worker)
 	s.Idle(3)
@@ -214,9 +214,9 @@ func TestANetworkThatStaysSilent(t *testing.T) {
 // TestAllWorkersGoneThenBack kills every worker with tasks in their hands, and starts the same ones again later.
 func TestAllWorkersGoneThenBack(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	crew := s.Crew(3)
+	crew := s.StartWorkers(3)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := append(site.Lasting(4), site.Small(site.Dice(t), 40)...)
+	tasks := append(site.Lasting(4), site.Small(site.Rand(t), 40)...)
 	after := s.Head()
 	s.Submit(primes, "gone", tasks, nil)
 	holds(s, crew[0], after, true)

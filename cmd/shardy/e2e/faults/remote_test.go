@@ -28,7 +28,7 @@ type logSite struct {
 func remote(t *testing.T) (*site.Site, *logSite) {
 	t.Helper()
 	site.Long(t)
-	s := site.Folder(t, site.QuickPolicy())
+	s := site.OnDataDir(t, site.QuickPolicy())
 	l := &logSite{Site: s, folder: filepath.Join(t.TempDir(), "log"), at: site.FreeAddress(t)}
 	l.run()
 	s.Flags = append(s.Flags, "--log", "esdb://"+l.at+"?tls=false")
@@ -40,7 +40,7 @@ func remote(t *testing.T) (*site.Site, *logSite) {
 func (l *logSite) run() {
 	l.Helper()
 	address := filepath.Join(l.Logs, "log-address")
-	ctx, cancel := context.WithTimeout(l.Context(), site.Patience(20*time.Second))
+	ctx, cancel := context.WithTimeout(l.Context(), site.Timeout(20*time.Second))
 	defer cancel()
 	p, err := l.Group.Start("log-server", "log", "serve", "--data-dir", l.folder, "--listen", l.at, "--address-file", address)
 	l.Must(err)
@@ -62,7 +62,7 @@ func (l *logSite) outage(away time.Duration) {
 func (l *logSite) end() *site.History {
 	l.Helper()
 	l.Site.Stop()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.Context()), site.Patience(20*time.Second))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.Context()), site.Timeout(20*time.Second))
 	defer cancel()
 	if err := l.Process.Stop(ctx); err != nil {
 		l.Errorf("stop of the log server: %v", err)
@@ -77,15 +77,15 @@ func (l *logSite) end() *site.History {
 // orchestrator waits and goes on, and so do the workers in their sessions: nothing is lost, nothing is done twice.
 func TestTheLogServerIsKilledAgainAndAgain(t *testing.T) {
 	s, l := remote(t)
-	d := site.Dice(t)
-	crew := s.Crew(3)
+	d := site.Rand(t)
+	crew := s.StartWorkers(3)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	program := examples.NewCNN(true)
 	pipeline := s.SubmitProgram(program)
 	const batches, batch = 40, 10
 	tasks := site.Small(d, batches*batch)
 	sent := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Patience(90*time.Second))
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
 	go func() { sent <- s.Insist(ctx, primes, tasks, batch) }()
 	for _, away := range []time.Duration{0, 300 * time.Millisecond, 4 * time.Second, 0, 1500 * time.Millisecond} {
@@ -131,12 +131,12 @@ func TestTheLogServerIsKilledAgainAndAgain(t *testing.T) {
 // in the log, wherever that is.
 func TestTheOrchestratorIsKilledBesideItsLogServer(t *testing.T) {
 	s, l := remote(t)
-	d := site.Dice(t)
-	s.Crew(2)
+	d := site.Rand(t)
+	s.StartWorkers(2)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	tasks := site.Small(d, 120)
 	sent := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Patience(60*time.Second))
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(60*time.Second))
 	defer cancel()
 	go func() { sent <- s.Insist(ctx, primes, tasks, 10) }()
 	time.Sleep(time.Duration(d.IntN(500)) * time.Millisecond) // the moment is what the dice say
@@ -165,12 +165,12 @@ func TestTheOrchestratorIsKilledBesideItsLogServer(t *testing.T) {
 // TestAnAnswerWhileTheLogIsAway holds what a client hears meanwhile, and that the orchestrator can be stopped.
 func TestAnAnswerWhileTheLogIsAway(t *testing.T) {
 	s, l := remote(t)
-	s.Crew(2)
+	s.StartWorkers(2)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	l.Kill()
 	s.Poll("the orchestrator has noticed", func() bool {
 		begin := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), site.Patience(20*time.Second))
+		ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(20*time.Second))
 		defer cancel()
 		res, err := s.Jobs.SubmitJobs(ctx, site.Request(primes, "away", []*site.Task{{Low: 1, High: 1000}}, nil))
 		return unavailable(res, err) && time.Since(begin) < site.Pace(3*time.Second)

@@ -127,7 +127,7 @@ func TestABackupIsRestored(t *testing.T) {
 		}
 	}
 	s.Start()
-	s.Crew(1)[0].Kill()
+	s.StartWorkers(1)[0].Kill()
 	s.Stop()
 
 	s.Must(os.RemoveAll(log))

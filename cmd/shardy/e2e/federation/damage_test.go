@@ -67,7 +67,7 @@ func (o *member) last(place string) string {
 func TestTornFilesMakeNoFork(t *testing.T) {
 	t.Parallel()
 	f := federate(t, charter{validators: 4, clients: 8})
-	d := site.Dice(t)
+	d := site.Rand(t)
 	tr := f.traffic(50*time.Millisecond, f.operators...)
 	f.operators[0].reaches(10)
 	for i, c := range damages {
@@ -106,7 +106,7 @@ func (f *federation) refuses(o *member, why string) {
 	f.must(err)
 	select {
 	case <-p.Done():
-	case <-time.After(site.Patience(20 * time.Second)):
+	case <-time.After(site.Timeout(20 * time.Second)):
 		p.Kill()
 		f.Errorf("%s: it starts", why)
 	}

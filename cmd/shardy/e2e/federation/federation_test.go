@@ -124,7 +124,7 @@ func (f *federation) settler(name string, c charter) *member {
 	p := policy.Default()
 	p.ReconnectGraceMs = uint32(site.Pace(3 * time.Second).Milliseconds())
 	p.RingerPerMillion = 0 // every job is one that somebody asked for, and has to be paid
-	o := &member{Site: site.Folder(f.T, p, c.flags...), fed: f, name: name}
+	o := &member{Site: site.OnDataDir(f.T, p, c.flags...), fed: f, name: name}
 	f.Cleanup(o.unbroken)
 	o.Addr, o.mesh = site.FreeAddress(f), multiaddr(site.FreeAddress(f))
 	var err error
@@ -193,7 +193,7 @@ func (o *member) public() ed25519.PublicKey { return public(o.key) }
 func (o *member) join(addr string) {
 	o.Addr = ""
 	o.Connect(addr)
-	web := &http.Client{Transport: &http.Transport{}, Timeout: site.Patience(90 * time.Second)}
+	web := &http.Client{Transport: &http.Transport{}, Timeout: site.Timeout(90 * time.Second)}
 	o.Cleanup(web.CloseIdleConnections)
 	o.ledger = operatorv1connect.NewLedgerServiceClient(web, o.URL())
 	o.meshes = operatorv1connect.NewMeshServiceClient(web, o.URL())
@@ -209,7 +209,7 @@ func (f *federation) launch(all ...*member) {
 		o.Server, err = o.Group.Start("orchestrator", args...)
 		f.must(err)
 	}
-	ctx, cancel := context.WithTimeout(f.Context(), site.Patience(30*time.Second))
+	ctx, cancel := context.WithTimeout(f.Context(), site.Timeout(30*time.Second))
 	defer cancel()
 	for _, o := range all {
 		_, address := o.ServeArgs()

@@ -76,7 +76,7 @@ func (o *member) visit(h *hand) []events.Draft {
 	o.Helper()
 	key, at := h.public(), time.Now().Add(-time.Hour).UnixMicro()
 	session, to := key[:rules.SessionSize], actors.WorkerAddress(key)
-	e := rules.Room.Open(to.ID)
+	e := rules.EntityType.Open(to.ID)
 	var all []events.Draft
 	for i, cmd := range []*eventv1.Command{
 		{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: key, Session: session}}},

@@ -189,8 +189,8 @@ func (h hostile) recorded() map[string]struct {
 func TestHostileClientsAndPeers(t *testing.T) {
 	t.Parallel()
 	f := federate(t, charter{validators: 4, hands: 2, clients: 6})
-	d := site.Dice(t)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Patience(90*time.Second))
+	d := site.Rand(t)
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
 	key := f.clients[len(f.clients)-1]
 	f.clients = f.clients[:len(f.clients)-1] // honest ones

@@ -26,7 +26,7 @@ func (f *federation) does(at *member, key ed25519.PrivateKey, actions ...*ledger
 	tx := ledger.Sign(&ledgerv1.Transaction{
 		ChainId: f.chain, Sender: public(key), Salt: salt, ValidUntil: at.height() + goodFor, Actions: actions,
 	}, key)
-	res, err := at.ledger.SubmitTransaction(f.Context(), &operatorv1.SubmitTransactionRequest{Transaction: tx, WaitMs: uint32(min(site.Patience(20*time.Second), time.Minute).Milliseconds())})
+	res, err := at.ledger.SubmitTransaction(f.Context(), &operatorv1.SubmitTransactionRequest{Transaction: tx, WaitMs: uint32(min(site.Timeout(20*time.Second), time.Minute).Milliseconds())})
 	f.must(err)
 	return res.Receipt
 }
@@ -150,7 +150,7 @@ func voted(c *ledgerv1.Certificate, by *member) bool {
 func (o *member) inStep() {
 	o.Helper()
 	o.Poll(o.name+" is in step", func() bool {
-		ctx, cancel := context.WithTimeout(o.Context(), site.Patience(2*time.Second))
+		ctx, cancel := context.WithTimeout(o.Context(), site.Timeout(2*time.Second))
 		defer cancel()
 		res, err := o.ledger.GetBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: o.height()}})
 		return err == nil && voted(res.Block.Certificate, o)

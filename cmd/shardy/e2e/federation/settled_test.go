@@ -46,7 +46,7 @@ func (o *member) quiet() {
 	o.Helper()
 	var now *operatorv1.SettlementStatus
 	head := uint64(0)
-	for end := time.Now().Add(site.Patience(60 * time.Second)); ; time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(site.Timeout(60 * time.Second)); ; time.Sleep(20 * time.Millisecond) {
 		if now = o.look().GetSettlement(); now != nil {
 			if head == 0 {
 				head = now.LogHead
@@ -112,8 +112,8 @@ func (f *federation) judged(all []*order) {
 func TestAllOrchestratorsLosePower(t *testing.T) {
 	t.Parallel()
 	f := federate(t, charter{validators: 4, hands: 2, clients: 4})
-	d := site.Dice(t)
-	ctx, cancel := context.WithTimeout(t.Context(), site.Patience(90*time.Second))
+	d := site.Rand(t)
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
 	work := f.orders(ctx, d, 25, f.operators...)
 	tr := f.traffic(100*time.Millisecond, f.operators...)
@@ -142,9 +142,9 @@ func TestJobsDoNotWaitForTheLedger(t *testing.T) {
 	t.Parallel()
 	f := federate(t, charter{validators: 4, hands: 2, clients: 2})
 	one, rest := f.operators[0], f.operators[1:]
-	ctx, cancel := context.WithTimeout(t.Context(), site.Patience(60*time.Second))
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(60*time.Second))
 	defer cancel()
-	d := site.Dice(t)
+	d := site.Rand(t)
 	before := site.Small(d, 20)
 	one.Submit(one.primes(), "before", before, nil)
 	one.Settled(before)
@@ -182,8 +182,8 @@ func TestASettlingOrchestratorIsKilledAgainAndAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := federate(t, charter{validators: 1, hands: 3, clients: 1, flags: append(flags, "--anchor-every", "1s", "--mesh-snapshot-blocks", "1")})
-			o, d := f.operators[0], site.Dice(t)
-			ctx, cancel := context.WithTimeout(t.Context(), site.Patience(90*time.Second))
+			o, d := f.operators[0], site.Rand(t)
+			ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 			defer cancel()
 			work := f.orders(ctx, d, 60, o)
 			const kills = 7

@@ -56,7 +56,7 @@ func unpack(t *testing.T, to string) {
 // TestAStoredFolderOpens replays, verifies and checks what a release stored, serves it and finds its dead letters.
 func TestAStoredFolderOpens(t *testing.T) {
 	site.Long(t)
-	s := site.Folder(t, site.QuickPolicy())
+	s := site.OnDataDir(t, site.QuickPolicy())
 	unpack(t, filepath.Dir(s.Dir))
 	for _, args := range [][]string{{"audit", "replay"}, {"audit", "verify"}, {"log", "fsck"}} {
 		s.OK(append(args, "--data-dir", s.Dir)...)

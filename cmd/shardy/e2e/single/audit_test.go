@@ -18,12 +18,12 @@ func TestALiarIsProvenOffline(t *testing.T) {
 	p.NoWorkerPatienceMs = uint32(site.Pace(time.Second).Milliseconds())
 	p.RingerPerMillion = 0
 	s := site.Open(t, p)
-	s.Crew(1)
+	s.StartWorkers(1)
 	liar := s.Work("liar", s.Addr, "--dishonest", "lie")
 	s.Admitted(liar)
 	s.Idle(2)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Dice(t), 1)
+	tasks := site.Small(site.Rand(t), 1)
 	s.Submit(primes, "disputed", tasks, nil)
 	s.Settled(tasks)
 	id := tasks[0].ID

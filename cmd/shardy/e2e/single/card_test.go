@@ -20,7 +20,7 @@ func TestWorkerWithCard(t *testing.T) {
 		t.Skip("WEBGPU_LIBRARY names no library with the interface webgpu.h")
 	}
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(1)
+	s.StartWorkers(1)
 	card := s.Work("card", s.Addr, "--gpu", library)
 	s.Admitted(card)
 	s.Idle(2)

@@ -46,12 +46,12 @@ func TestEveryClientCommand(t *testing.T) {
 	s.Want(2, "job", "dance")
 
 	tailing := follow(s, "event", "tail", "--after", fmt.Sprint(s.Head()), "--type", "TaskVerified", "--limit", "1", "--json")
-	crew := s.Crew(2)
+	crew := s.StartWorkers(2)
 	id = s.Submitted("job", "submit", module.Name, "--input", chunk, "--min-tier", "1", "--request-id", "mine", "--label", "a=b")
 	if again := s.Submitted("job", "submit", module.Name, "--input", chunk, "--min-tier", "1", "--request-id", "mine", "--label", "a=b"); again != id {
 		t.Errorf("the same request made jobs %s and %s", id, again)
 	}
-	s.Want(0, "job", "watch", id, "--timeout", site.Patience(30*time.Second).String())
+	s.Want(0, "job", "watch", id, "--timeout", site.Timeout(30*time.Second).String())
 	s.State("verified", "job", "describe", id)
 	if out := tailing(); !strings.Contains(out, id) {
 		t.Errorf("event tail printed %s", out)
@@ -90,7 +90,7 @@ func follow(s *site.Site, args ...string) (wait func() string) {
 	var out strings.Builder
 	c.Stdout, c.Env = &out, append(os.Environ(), "SHARDY_ADDRESS="+s.URL(), "HOME="+s.Logs)
 	s.Must(c.Start())
-	watchdog := time.AfterFunc(site.Patience(60*time.Second), func() { _ = c.Process.Kill() })
+	watchdog := time.AfterFunc(site.Timeout(60*time.Second), func() { _ = c.Process.Kill() })
 	return func() string {
 		defer watchdog.Stop()
 		if err := c.Wait(); err != nil {
@@ -118,7 +118,7 @@ func pipelineCommands(s *site.Site, module string, good site.Task) {
 	})
 	s.Must(err)
 	id := s.Submitted("pipeline", "submit", s.File("pipeline.json", text))
-	s.Want(0, "pipeline", "watch", id, "--timeout", site.Patience(30*time.Second).String())
+	s.Want(0, "pipeline", "watch", id, "--timeout", site.Timeout(30*time.Second).String())
 	s.State("completed", "pipeline", "describe", id)
 	s.Listed(id, "pipeline", "list", "--state", "completed")
 	if r := s.OK("pipeline", "output", id); r.Out != string(good.Answer())+string(other.Answer()) {
@@ -132,7 +132,7 @@ func pipelineCommands(s *site.Site, module string, good site.Task) {
 // deadLetterCommands has a job dead-lettered: its module traps, and the workers agree on that.
 func deadLetterCommands(s *site.Site, module, bad, verified string) {
 	s.Helper()
-	s.Want(1, "job", "submit", module, "--input", bad, "--min-tier", "1", "--wait", "--timeout", site.Patience(30*time.Second).String())
+	s.Want(1, "job", "submit", module, "--input", bad, "--min-tier", "1", "--wait", "--timeout", site.Timeout(30*time.Second).String())
 	var list struct {
 		DeadLetters []struct{ ID, Reason string } `json:"dead_letters"`
 	}

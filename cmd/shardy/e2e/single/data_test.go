@@ -18,7 +18,7 @@ func TestProgramWithLargeData(t *testing.T) {
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Pace(time.Second).Milliseconds())
 	s := site.Open(t, p)
-	s.Crew(1)
+	s.StartWorkers(1)
 	s.Admitted(s.Work("liar", s.Addr, "--dishonest", "lie"))
 	s.Idle(2)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
@@ -26,7 +26,7 @@ func TestProgramWithLargeData(t *testing.T) {
 	title := bytes.Repeat([]byte("A long title. "), 150_000) // of which the program prints 4 KiB before the chunk
 	output := filepath.Join(t.TempDir(), "output")
 	r := s.OK("run", s.File("echo.wasm", program), "--input", s.File("poem.txt", []byte("roses\nviolets\n")), "--split", "lines",
-		"--chunk-size", "1", "--data", "title="+s.File("title.txt", title), "--output", output, "--json", "--timeout", site.Patience(60e9).String())
+		"--chunk-size", "1", "--data", "title="+s.File("title.txt", title), "--output", output, "--json", "--timeout", site.Timeout(60e9).String())
 	var done struct {
 		ID             string
 		Chunks, Failed int
@@ -56,14 +56,14 @@ func TestDataIsComputedWhereItIs(t *testing.T) {
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 0 // whose tests would keep somebody busy
 	s := site.Open(t, p)
-	s.Crew(5)
+	s.StartWorkers(5)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
 	wasm, title := s.File("echo.wasm", program), s.File("title.txt", bytes.Repeat([]byte("A long title. "), 100_000))
 	var jobs []string
 	for i := range 5 {
 		r := s.OK("run", wasm, "--input", s.File("poem.txt", fmt.Append(nil, "roses ", i)), "--data", "title="+title,
-			"--output", filepath.Join(t.TempDir(), "output"), "--json", "--timeout", site.Patience(60e9).String())
+			"--output", filepath.Join(t.TempDir(), "output"), "--json", "--timeout", site.Timeout(60e9).String())
 		var done struct{ ID string }
 		r.JSON(t, &done)
 		var list struct{ Jobs []struct{ ID string } }

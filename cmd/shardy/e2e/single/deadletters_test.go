@@ -53,7 +53,7 @@ func signal(crew []*site.Worker, sig syscall.Signal) {
 // little. Requeued together, or edited, all of them are verified, and the log that says so stands an audit.
 func TestDeadLettersComeBack(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	crew := s.Crew(2, "--sandboxes", "2") // a chunk that lasts must not hold up the one beside it
+	crew := s.StartWorkers(2, "--sandboxes", "2") // a chunk that lasts must not hold up the one beside it
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 
 	// Nobody answers: both workers stand still, and one attempt is all there is. They are handed as much as they have asked
@@ -61,7 +61,7 @@ func TestDeadLettersComeBack(t *testing.T) {
 	signal(crew, syscall.SIGSTOP)
 	wish := site.Hurried()
 	wish.MaxAttempts = 1
-	lost := site.Small(site.Dice(t), 4)
+	lost := site.Small(site.Rand(t), 4)
 	s.Submit(primes, "lost", lost, wish)
 	var ids []string
 	for _, x := range lost {
@@ -77,7 +77,7 @@ func TestDeadLettersComeBack(t *testing.T) {
 	if n := outcomes(t, r)["requeued"]; n != len(lost) {
 		t.Errorf("requeued %d of %d", n, len(lost))
 	}
-	s.Want(0, append([]string{"job", "watch", "--timeout", site.Patience(50 * time.Second).String()}, ids...)...)
+	s.Want(0, append([]string{"job", "watch", "--timeout", site.Timeout(50 * time.Second).String()}, ids...)...)
 
 	// The module fails: one input is not what it takes, one job has too little fuel.
 	good := site.Task{Low: 1000, High: 9000}
@@ -96,7 +96,7 @@ func TestDeadLettersComeBack(t *testing.T) {
 	good.ID = did.ID
 	s.Want(0, "dlq", "edit", poor, "--fuel-limit", "2e9", "--reason", "more fuel").JSON(t, &did)
 	hungry.ID = did.ID
-	s.Want(0, "job", "watch", good.ID, hungry.ID, "--timeout", site.Patience(50*time.Second).String())
+	s.Want(0, "job", "watch", good.ID, hungry.ID, "--timeout", site.Timeout(50*time.Second).String())
 	s.State("discarded", "job", "describe", bad)
 	if r := s.OK("dlq", "payload", bad); r.Out != "fifteen bytes.." {
 		t.Errorf("the payload is %q", r.Out)
@@ -149,7 +149,7 @@ func mendedPipeline(s *site.Site, module []byte, crew []*site.Worker) *site.Task
 	var did struct{ ID string }
 	s.Want(0, "dlq", "edit", strings.TrimPrefix(letter, "job-"), "--input", s.File("whole", whole.Chunk()), "--reason", "mended").JSON(s.T, &did)
 	signal(crew, syscall.SIGCONT)
-	s.Want(0, "pipeline", "watch", res.Id, "--timeout", site.Patience(50*time.Second).String())
+	s.Want(0, "pipeline", "watch", res.Id, "--timeout", site.Timeout(50*time.Second).String())
 	if r := s.OK("pipeline", "output", res.Id); r.Out != string(whole.Answer())+string(long.Answer()) {
 		s.Errorf("the pipeline's output is %x", r.Out)
 	}

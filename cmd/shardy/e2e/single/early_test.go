@@ -15,7 +15,7 @@ import (
 // any worker has hears of it at once.
 func TestWhatCannotWorkIsToldFirst(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(1)
+	s.StartWorkers(1)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
 	wasm, input := s.File("echo.wasm", program), s.File("input", []byte("one\n"))

@@ -18,12 +18,12 @@ import (
 // TestLiarsAmongHonestWorkers has two liars, each with a lie of its own, among four honest workers.
 func TestLiarsAmongHonestWorkers(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	honest := s.Crew(4)
+	honest := s.StartWorkers(4)
 	liars := []*site.Worker{s.Work("liar-a", s.Addr, "--dishonest", "lie"), s.Work("liar-b", s.Addr, "--dishonest", "lie")}
 	s.Admitted(liars...)
 	s.Idle(6)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Dice(t), 200)
+	tasks := site.Small(site.Rand(t), 200)
 	s.Submit(primes, "lied", tasks, nil)
 	s.Settled(tasks)
 	s.Stop()
@@ -67,12 +67,12 @@ func TestOneLiarAndOneHonestWorker(t *testing.T) {
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Pace(time.Second).Milliseconds())
 	s := site.Open(t, p)
-	honest := s.Crew(1)[0]
+	honest := s.StartWorkers(1)[0]
 	liar := s.Work("liar", s.Addr, "--dishonest", "lie")
 	s.Admitted(liar)
 	s.Idle(2)
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Dice(t), 10)
+	tasks := site.Small(site.Rand(t), 10)
 	s.Submit(primes, "disputed", tasks, nil)
 	s.Settled(tasks)
 	s.Stop()
@@ -98,9 +98,9 @@ func TestEverybodyColludes(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
 	s := site.Open(t, p)
-	ring := s.Crew(2, "--dishonest", "collude")
+	ring := s.StartWorkers(2, "--dishonest", "collude")
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Dice(t), 20)
+	tasks := site.Small(site.Rand(t), 20)
 	s.Submit(primes, "wrong", tasks, nil)
 	s.Settled(tasks)
 	s.Stop()
@@ -125,9 +125,9 @@ func TestAMachineOfTheOperators(t *testing.T) {
 	s.Flags = append(s.Flags, "--referee", own.Key)
 	s.Start()
 	s.Admitted(own)
-	s.Crew(2, "--dishonest", "collude")
+	s.StartWorkers(2, "--dishonest", "collude")
 	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Dice(t), 20)
+	tasks := site.Small(site.Rand(t), 20)
 	s.Submit(primes, "first", tasks[:10], nil)
 	s.Settled(tasks[:10])
 	own.Kill()
@@ -166,7 +166,7 @@ func TestOneWorkgroupRefutesALiar(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.Margin, p.RingerPerMillion = 1, 0
 	s := site.Open(t, p)
-	honest := s.Crew(2)
+	honest := s.StartWorkers(2)
 	liar := s.Work("liar", s.Addr, "--dishonest", "lie")
 	s.Admitted(liar)
 	s.Idle(3)
@@ -222,7 +222,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = 2 * a[id.x]; }
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 1_000_000
 	s := site.Open(t, p)
-	ring := s.Crew(2, "--dishonest", "collude")
+	ring := s.StartWorkers(2, "--dishonest", "collude")
 	k, err := kernel.Parse([]byte(twice))
 	s.Must(err)
 	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(twice)})
@@ -272,7 +272,7 @@ func TestWorkersTellWhereTheyPart(t *testing.T) {
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 0
 	s := site.Open(t, p)
-	s.Crew(2)
+	s.StartWorkers(2)
 	liar := s.Work("liar", s.Addr, "--dishonest", "lie")
 	s.Admitted(liar)
 	s.Idle(3)

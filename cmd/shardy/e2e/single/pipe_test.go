@@ -34,7 +34,7 @@ func (s *stalling) Read(p []byte) (int, error) {
 // way is followed by one that gets the same input again; another input under its name is refused.
 func TestPipedInput(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(2)
+	s.StartWorkers(2)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
 	var text bytes.Buffer
@@ -44,7 +44,7 @@ func TestPipedInput(t *testing.T) {
 	output, wasm := filepath.Join(t.TempDir(), "output"), s.File("echo.wasm", program)
 	run := func(in io.Reader) (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
 		c := exec.Command(site.Product, "run", wasm, "--input", "-", "--split", "lines", "--request-id", "piped", "--output", output,
-			"--json", "--timeout", site.Patience(60*time.Second).String())
+			"--json", "--timeout", site.Timeout(60*time.Second).String())
 		c.Env = append(os.Environ(), "SHARDY_ADDRESS="+s.URL(), "HOME="+s.Logs, "XDG_CONFIG_HOME=")
 		var out, errs bytes.Buffer
 		c.Stdin, c.Stdout, c.Stderr = in, &out, &errs

@@ -15,7 +15,7 @@ import (
 // TestRunGivesWhatTheModuleGivesHere runs shipped modules over files by workers and, chunk by chunk, on this machine.
 func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(3)
+	s.StartWorkers(3)
 	dir := t.TempDir()
 	for _, name := range []string{"primes", "mc", "raytrace"} {
 		t.Run(name, func(t *testing.T) {
@@ -30,7 +30,7 @@ func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
 			s.Must(os.WriteFile(input, bytes.Join(chunks, nil), 0o600))
 			fuel := fmt.Sprint(program.Fuel())
 			r := s.OK("run", module, "--input", input, "--chunk-size", fmt.Sprint(size), "--output", output,
-				"--fuel", fuel, "--min-tier", "1", "--json", "--timeout", site.Patience(60e9).String())
+				"--fuel", fuel, "--min-tier", "1", "--json", "--timeout", site.Timeout(60e9).String())
 			var done struct {
 				ID             string
 				Chunks, Failed int
@@ -65,7 +65,7 @@ func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
 		})
 	}
 	if r := s.Shardy("run", filepath.Join(dir, "primes.wasm"), "--input", filepath.Join(dir, "primes.in"), "--chunk-size", "15",
-		"--min-tier", "1", "--output", filepath.Join(dir, "never"), "--timeout", site.Patience(30e9).String()); r.Code != 1 {
+		"--min-tier", "1", "--output", filepath.Join(dir, "never"), "--timeout", site.Timeout(30e9).String()); r.Code != 1 {
 		t.Errorf("chunks that the module refuses: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "never")); err == nil {

@@ -14,7 +14,7 @@ import (
 // TestTokensAndRoles has an orchestrator with tokens: nobody gets in without one, and nobody beyond his role.
 func TestTokensAndRoles(t *testing.T) {
 	site.Long(t)
-	s := site.Folder(t, site.QuickPolicy())
+	s := site.OnDataDir(t, site.QuickPolicy())
 	tokens, err := json.Marshal([]operator.Token{
 		{Name: "root", SHA256: operator.HashToken("root-secret"), Role: operator.Admin},
 		{Name: "ops", SHA256: operator.HashToken("ops-secret"), Role: operator.Operator},
@@ -40,7 +40,7 @@ func TestTokensAndRoles(t *testing.T) {
 		t.Fatalf("a client may not admit a module: exit %d %s", r.Code, r.ErrOut)
 	}
 	submit := []string{"job", "submit", admitted.Name, "--input", chunk, "--min-tier", "1"}
-	r := as("ann-secret", append(submit, "--wait", "--timeout", site.Patience(60e9).String())...)
+	r := as("ann-secret", append(submit, "--wait", "--timeout", site.Timeout(60e9).String())...)
 	if r.Code != 0 {
 		t.Fatalf("ann's job: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
 	}
@@ -97,7 +97,7 @@ func TestTokensAndRoles(t *testing.T) {
 // TestAnOpenAddressNeedsTokens keeps an orchestrator without tokens off the network.
 func TestAnOpenAddressNeedsTokens(t *testing.T) {
 	site.Long(t)
-	s := site.Folder(t, site.QuickPolicy())
+	s := site.OnDataDir(t, site.QuickPolicy())
 	for _, bad := range [][]string{
 		{"--listen", "0.0.0.0:0"},
 		{"--tokens", s.File("none.json", []byte("[]"))},

@@ -105,7 +105,7 @@ func (s *Site) ShardyEnv(env []string, args ...string) Result {
 // Command runs the binary to its end.
 func Command(t testing.TB, env []string, args ...string) Result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), Patience(60*time.Second))
+	ctx, cancel := context.WithTimeout(t.Context(), Timeout(60*time.Second))
 	defer cancel()
 	c := exec.CommandContext(ctx, Product, args...)
 	var out, errOut bytes.Buffer

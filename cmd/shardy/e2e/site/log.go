@@ -28,7 +28,7 @@ var errLate = errors.New("waited too long")
 // record that made it so.
 func (s *Site) Until(what string, after uint64, types []string, done func(*Seen) bool) uint64 {
 	s.Helper()
-	ctx, cancel := context.WithTimeoutCause(s.Context(), Patience(60*time.Second), errLate)
+	ctx, cancel := context.WithTimeoutCause(s.Context(), Timeout(60*time.Second), errLate)
 	defer cancel()
 	stream, err := s.Events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{Follow: true, After: after, Types: types})
 	s.Must(err)

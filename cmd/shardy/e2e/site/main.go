@@ -53,7 +53,7 @@ func Long(t *testing.T) {
 }
 
 // Dice are a test's own. The seed is printed when it fails.
-func Dice(t *testing.T) *rand.Rand {
+func Rand(t *testing.T) *rand.Rand {
 	t.Helper()
 	seed := *seedFlag
 	if seed == 0 {
@@ -65,7 +65,7 @@ func Dice(t *testing.T) *rand.Rand {
 
 // Patience bounds a wait that takes d at most on a quiet machine. Others may need the machine at the same time: nobody is
 // to fail because of them, and who waits for a fact goes on as soon as it is there.
-func Patience(d time.Duration) time.Duration { return 4 * Pace(d) }
+func Timeout(d time.Duration) time.Duration { return 4 * Pace(d) }
 
 // Pace is a time that the product is given, or that a fault lasts: longer where processes look for races.
 func Pace(d time.Duration) time.Duration {

@@ -73,13 +73,13 @@ func QuickPolicy() *eventv1.Policy {
 func Open(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
 	Long(t)
-	s := Folder(t, p, flags...)
+	s := OnDataDir(t, p, flags...)
 	s.Start()
 	return s
 }
 
 // Folder prepares a site and starts nothing.
-func Folder(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
+func OnDataDir(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
 	s := &Site{T: t, Dir: filepath.Join(t.TempDir(), "data"), Logs: t.TempDir(), Addr: FreeAddress(t)}
 	text, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(p) // a policy is whole
@@ -128,7 +128,7 @@ func (s *Site) ServeArgs() (args []string, address string) {
 func (s *Site) Start() {
 	s.Helper()
 	args, address := s.ServeArgs()
-	ctx, cancel := context.WithTimeout(s.Context(), Patience(20*time.Second))
+	ctx, cancel := context.WithTimeout(s.Context(), Timeout(20*time.Second))
 	defer cancel()
 	for {
 		s.Must(os.RemoveAll(address))
@@ -172,7 +172,7 @@ func (s *Site) URL() string { return "http://" + s.Addr }
 // Stop ends the orchestrator as an operator does.
 func (s *Site) Stop() {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.Context()), Patience(20*time.Second))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.Context()), Timeout(20*time.Second))
 	defer cancel()
 	begin := time.Now()
 	if err := s.Server.Stop(ctx); err != nil {
@@ -202,7 +202,7 @@ func (s *Site) Work(name, addr string, args ...string) *Worker {
 }
 
 // Crew starts honest workers and waits for their admission.
-func (s *Site) Crew(n int, args ...string) []*Worker {
+func (s *Site) StartWorkers(n int, args ...string) []*Worker {
 	s.Helper()
 	var all []*Worker
 	for i := range n {
@@ -243,7 +243,7 @@ func (s *Site) Idle(want uint32) {
 // Poll asks until the answer is yes, where nobody tells.
 func (s *Site) Poll(what string, done func() bool) {
 	s.Helper()
-	for end := time.Now().Add(Patience(30 * time.Second)); !done(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(Timeout(30 * time.Second)); !done(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			s.Fatalf("waiting until %s", what)
 		}

@@ -21,7 +21,7 @@ func (s *Site) Insist(ctx context.Context, module []byte, tasks []*Task, batch i
 	for i := 0; i < len(tasks); i += batch {
 		part := tasks[i : i+batch]
 		for {
-			once, cancel := context.WithTimeout(ctx, Patience(5*time.Second))
+			once, cancel := context.WithTimeout(ctx, Timeout(5*time.Second))
 			res, err := s.Jobs.SubmitJobs(once, Request(module, fmt.Sprintf("batch-%d", i), part, nil))
 			cancel()
 			if err == nil {

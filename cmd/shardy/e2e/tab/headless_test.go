@@ -18,18 +18,18 @@ import (
 func TestBrowserWithoutWindow(t *testing.T) {
 	browsertest.Need(t)
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(1)
+	s.StartWorkers(1)
 	module := s.Admit("primes", site.Task{Low: 2, High: 100}.Chunk())
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
 		ended <- headless.Run(ctx, headless.Config{
-			Server: s.URL(), Profile: t.TempDir(), Drain: site.Patience(time.Second), Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-			Flags: append(browsertest.Card, chromedp.NoSandbox),
+			Server: s.URL(), Profile: t.TempDir(), Drain: site.Timeout(time.Second), Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+			Flags: append(browsertest.SoftwareGPU, chromedp.NoSandbox),
 		})
 	}()
 	s.Idle(2)
-	tasks := site.Small(site.Dice(t), 20)
+	tasks := site.Small(site.Rand(t), 20)
 	s.Submit(module, "first", tasks, nil)
 	s.Settled(tasks)
 	stop()

@@ -38,9 +38,9 @@ WebSocket.prototype.send = function (m) {
 
 // TestCardThatLies is given no kernels, and the worker is admitted as if it had none.
 func TestCardThatLies(t *testing.T) {
-	browser := browsertest.Start(t, browsertest.Card...)
+	browser := browsertest.Start(t, browsertest.SoftwareGPU...)
 	s := site.Open(t, site.QuickPolicy())
-	tab := browsertest.Open(t, browser, s.URL()+"/join", site.Patience(30*time.Second))
+	tab := browsertest.Open(t, browser, s.URL()+"/join", site.Timeout(30*time.Second))
 	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: lying}); err != nil {
 		t.Fatal(err)
 	}
@@ -62,9 +62,9 @@ func TestCardThatLies(t *testing.T) {
 
 // TestTabComputesKernels: the graphics card of a tab and the processor of a native worker agree, and are right.
 func TestTabComputesKernels(t *testing.T) {
-	browser := browsertest.Start(t, browsertest.Card...)
+	browser := browsertest.Start(t, browsertest.SoftwareGPU...)
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(1)
+	s.StartWorkers(1)
 	tab := join(s, browser)
 	state(tab, "Ready", "Works")
 	s.Idle(2)

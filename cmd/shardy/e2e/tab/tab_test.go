@@ -19,7 +19,7 @@ import (
 // join opens the page and presses the button.
 func join(s *site.Site, browser context.Context) *browsertest.Tab {
 	s.Helper()
-	tab := browsertest.Open(s.T, browser, s.URL()+"/join", site.Patience(30*time.Second))
+	tab := browsertest.Open(s.T, browser, s.URL()+"/join", site.Timeout(30*time.Second))
 	tab.Await(`document.getElementById("go").disabled === false`)
 	tab.Do(chromedp.Click("#go"))
 	return tab
@@ -49,14 +49,14 @@ func live(tab *browsertest.Tab, state page.SetWebLifecycleStateState) {
 func TestTabWorks(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
-	s.Crew(1)
+	s.StartWorkers(1)
 	module := s.Admit("primes", site.Task{Low: 2, High: 100}.Chunk())
 	tab := join(s, browser)
 	state(tab, "Ready", "Works")
 	key := keyOf(tab)
 	s.Idle(2)
 
-	tasks := site.Small(site.Dice(t), 40)
+	tasks := site.Small(site.Rand(t), 40)
 	s.Submit(module, "first", tasks, nil)
 	s.Settled(tasks)
 	tab.Await(`Number(document.getElementById("recorded").textContent) >= 40`)
@@ -94,7 +94,7 @@ func TestTabWorks(t *testing.T) {
 	state(tab, "Ready", "Works")
 	second := join(s, browser)
 	state(second, "Waits")
-	more := site.Small(site.Dice(t), 10)
+	more := site.Small(site.Rand(t), 10)
 	s.Submit(module, "second", more, nil)
 	s.Settled(more)
 	state(second, "Waits")
@@ -104,7 +104,7 @@ func TestTabWorks(t *testing.T) {
 	// A frozen page says goodbye, and comes back when it is woken: hidden, and shown by its work only.
 	passed("the frozen tab is gone", "WorkerDisconnected", func() { live(second, "frozen") })
 	passed("the woken tab is back", "WorkerConnected", func() { live(second, "active") })
-	last := site.Small(site.Dice(t), 10)
+	last := site.Small(site.Rand(t), 10)
 	s.Submit(module, "third", last, nil)
 	s.Settled(last)
 	passed("the stopped tab is gone", "WorkerDisconnected", func() { second.Do(chromedp.Click("#go")) })
@@ -137,7 +137,7 @@ func TestTabClosedInMidTask(t *testing.T) {
 	s.Until("the tab has a task", 0, []string{"TaskAcked"}, func(*site.Seen) bool { return true })
 	tab.Close()
 	s.Until("it is taken from it", 0, []string{"AssignmentStripped"}, func(*site.Seen) bool { return true })
-	s.Crew(2)
+	s.StartWorkers(2)
 	s.Settled(tasks)
 	s.Stop()
 	s.Judge(s.History(), tasks)
@@ -149,7 +149,7 @@ func TestTabOutlivesTheOrchestrator(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
 	module := s.Admit("primes", site.Task{Low: 2, High: 100}.Chunk())
-	s.Crew(1)
+	s.StartWorkers(1)
 	tab := join(s, browser)
 	state(tab, "Ready")
 	s.Idle(2)

@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-var identityAddress = actors.Address{Room: actors.DeploymentRoom, ID: "identity"}
+var identityAddress = actors.Address{Room: actors.DeploymentType, ID: "identity"}
 
 // NewGuard returns the guard for a remote log. It watches the product's own streams, which are never deleted.
 func NewGuard() *kurrent.Guard {

@@ -56,7 +56,7 @@ type process struct {
 	runner   *projections.Runner
 	open     *openwork.Work
 	host     *host.Host
-	door     *gateway.Door
+	door     *gateway.Gateway
 	member   *membership.Membership // nil without a cluster
 	list     cluster.State          // as the membership reported it last
 }

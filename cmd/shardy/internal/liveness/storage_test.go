@@ -86,7 +86,7 @@ func (c *logClient) Head(ctx context.Context) (events.Position, error) {
 }
 
 func (c *logClient) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
-	if !strings.HasPrefix(stream, actors.ClusterRoom) {
+	if !strings.HasPrefix(stream, actors.ClusterType) {
 		c.calls.Add(1)
 	}
 	return across(ctx, c, c.Log.Read(ctx, stream, span))

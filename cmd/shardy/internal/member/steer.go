@@ -16,7 +16,7 @@ const (
 )
 
 // Steer decides which member the workers of this process should be connected to, until ctx ends.
-func Steer(ctx context.Context, m *membership.Membership, door *gateway.Door, logger *slog.Logger) {
+func Steer(ctx context.Context, m *membership.Membership, door *gateway.Gateway, logger *slog.Logger) {
 	isolation, balance := time.NewTicker(isolationTick), time.NewTicker(balanceTick)
 	defer isolation.Stop()
 	defer balance.Stop()
@@ -43,7 +43,7 @@ func Steer(ctx context.Context, m *membership.Membership, door *gateway.Door, lo
 }
 
 // rebalance carries out this process's part of the plan. It does nothing while any member is in trouble.
-func rebalance(m *membership.Membership, door *gateway.Door, logger *slog.Logger) {
+func rebalance(m *membership.Membership, door *gateway.Gateway, logger *slog.Logger) {
 	list, me := m.List()
 	if !list.Has(me) || m.LogUnavailable() > 0 {
 		return

@@ -22,14 +22,14 @@ var ErrWhole = errors.New("the chunk has to be computed as a whole")
 var errLength = errors.New("an output has another length than the kernel's result")
 
 // Shelf is where results lie.
-type Shelf interface {
+type Store interface {
 	// Output reads what a candidate names.
 	Output(ctx context.Context, of *eventv1.BlobRef) ([]byte, error)
 }
 
 // Bench is where results lie and modules run.
 type Bench interface {
-	Shelf
+	Store
 	// Run runs a module over the job's input and returns its output.
 	Run(ctx context.Context, module []byte, fuel uint64) ([]byte, error)
 }
@@ -91,7 +91,7 @@ func possible(k *kernel.Kernel, c actors.Candidate) bool {
 	return c.Status == eventv1.ResultStatus_RESULT_STATUS_OK && c.Fuel == k.Cost() && c.Output.GetSize() == uint64(k.Output())
 }
 
-func outputOf(ctx context.Context, s Shelf, of *eventv1.BlobRef, size int) ([]byte, error) {
+func outputOf(ctx context.Context, s Store, of *eventv1.BlobRef, size int) ([]byte, error) {
 	output, err := s.Output(ctx, of)
 	if err == nil && len(output) != size {
 		err = errLength

@@ -13,7 +13,7 @@ import (
 
 // Court is where those are heard whose results differ.
 type Court interface {
-	Shelf
+	Store
 	// Ask has a worker compute a kernel over the job's input, and returns what it signed with the job that this was. An error says that
 	// there is no answer, and nothing about the worker. It MUST return soon after ctx has ended, and may be called twice at once.
 	Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (said actors.Candidate, job string, err error)

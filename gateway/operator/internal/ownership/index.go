@@ -107,7 +107,7 @@ func (x *index) apply(ctx context.Context, record events.Record) error {
 	}
 	switch f := fact.(type) {
 	case *eventv1.ContentClaimed:
-		if sum, err := hex.DecodeString(strings.TrimPrefix(record.Stream, actors.ContentRoom+"-")); err == nil {
+		if sum, err := hex.DecodeString(strings.TrimPrefix(record.Stream, actors.ContentType+"-")); err == nil {
 			x.add(f.Owner, sum)
 		}
 	case *eventv1.JobSubmitted:

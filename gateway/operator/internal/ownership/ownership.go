@@ -78,7 +78,7 @@ func newCache[K comparable, V any]() *lru.Cache[K, V] {
 }
 
 func address(sum [32]byte) actors.Address {
-	return actors.Address{Room: actors.ContentRoom, ID: hex.EncodeToString(sum[:])}
+	return actors.Address{Room: actors.ContentType, ID: hex.EncodeToString(sum[:])}
 }
 
 // Claim durably records that the owner has sent the content's bytes.
@@ -88,7 +88,7 @@ func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte) error 
 	}})
 	// During a rolling upgrade the shard may be on a member that does not know claims. The claim then holds in this
 	// process only, until a job names the content.
-	if err != nil && !errors.Is(err, host.ErrUnknownRoom) {
+	if err != nil && !errors.Is(err, host.ErrUnknownEntityType) {
 		return err
 	}
 	r.Remember(owner, sum)

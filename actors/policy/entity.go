@@ -34,8 +34,8 @@ func (s State) Current() *eventv1.Policy {
 }
 
 // Room is the room of the policy.
-var Room = actors.Room[State]{
-	Name:     actors.PolicyRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.PolicyType,
 	Zero:     func(string) State { return State{} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

@@ -33,8 +33,8 @@ type State struct {
 }
 
 // Room is the room of allowances, one for each node.
-var Room = actors.Room[State]{
-	Name:     actors.AllowanceRoom,
+var EntityType = actors.EntityType[State]{
+	Name:     actors.AllowanceType,
 	Zero:     func(string) State { return State{} },
 	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
 	Evolve:   Evolve,

@@ -40,7 +40,7 @@ type Decision struct {
 type DecideFunc[S any] func(S, *eventv1.Command) (Decision, error)
 
 // Room is one kind of entity.
-type Room[S any] struct {
+type EntityType[S any] struct {
 	Name     string // prefix of its streams
 	Zero     func(id string) S
 	Versions map[uint32]DecideFunc[S] // by the rules version since which it decides so; 1 is always there
@@ -69,30 +69,30 @@ type Kind interface {
 }
 
 // Prefix is the room's name.
-func (r *Room[S]) Prefix() string { return r.Name }
+func (r *EntityType[S]) Prefix() string { return r.Name }
 
 // Open returns a new entity in its zero state.
-func (r *Room[S]) Open(id string) Entity { return &entity[S]{room: r, state: r.Zero(id)} }
+func (r *EntityType[S]) Open(id string) Entity { return &entity[S]{entityType: r, state: r.Zero(id)} }
 
 type entity[S any] struct {
-	room  *Room[S]
-	state S
+	entityType *EntityType[S]
+	state      S
 }
 
 func (e *entity[S]) Decide(rules uint32, cmd *eventv1.Command) (Decision, error) {
-	decide, ok := e.room.Versions[rules]
+	decide, ok := e.entityType.Versions[rules]
 	for v := rules; !ok && v > 1 && rules <= Rules; { // nothing changed in this room since
 		v--
-		decide, ok = e.room.Versions[v]
+		decide, ok = e.entityType.Versions[v]
 	}
 	if !ok {
-		return Decision{}, fmt.Errorf("%w: %s rules %d", ErrUndecidable, e.room.Name, rules)
+		return Decision{}, fmt.Errorf("%w: %s rules %d", ErrUndecidable, e.entityType.Name, rules)
 	}
 	return decide(e.state, cmd)
 }
 
 func (e *entity[S]) Evolve(f events.Fact) error {
-	next, err := e.room.Evolve(e.state, f)
+	next, err := e.entityType.Evolve(e.state, f)
 	if err != nil {
 		return err
 	}
@@ -101,13 +101,13 @@ func (e *entity[S]) Evolve(f events.Fact) error {
 }
 
 func (e *entity[S]) React(facts []events.Fact) []Effect {
-	if e.room.React == nil {
+	if e.entityType.React == nil {
 		return nil
 	}
-	return e.room.React(e.state, facts)
+	return e.entityType.React(e.state, facts)
 }
 
-func (e *entity[S]) Done() bool { return e.room.Done == nil || e.room.Done(e.state) }
+func (e *entity[S]) Done() bool { return e.entityType.Done == nil || e.entityType.Done(e.state) }
 func (e *entity[S]) State() any { return e.state }
 func (e *entity[S]) Look() any  { return &e.state }
 
@@ -122,15 +122,15 @@ func (a Address) Stream() string { return a.Room + "-" + a.ID }
 
 // The rooms' names.
 const (
-	JobRoom        = "job"
-	AssignmentRoom = "assignment"
-	WorkerRoom     = "worker"
-	PipelineRoom   = "pipeline"
-	ModuleRoom     = "module"
-	PolicyRoom     = "policy"
-	ShardRoom      = "shard"
-	ClusterRoom    = "cluster"
-	AllowanceRoom  = "allowance"
-	ContentRoom    = "content"
-	DeploymentRoom = "deployment"
+	JobType        = "job"
+	AssignmentType = "assignment"
+	WorkerType     = "worker"
+	PipelineType   = "pipeline"
+	ModuleType     = "module"
+	PolicyType     = "policy"
+	ShardType      = "shard"
+	ClusterType    = "cluster"
+	AllowanceType  = "allowance"
+	ContentType    = "content"
+	DeploymentType = "deployment"
 )

@@ -17,7 +17,7 @@ import (
 const module = "github.com/shardy-network/orchestrator"
 
 // floors says on which floor a package lives; the longest matching prefix counts.
-var floors = map[string]int{
+var layers = map[string]int{
 	"proto":                 0,
 	"events":                1,
 	"gateway/wire":          1,
@@ -120,9 +120,9 @@ func sources(t *testing.T) []source {
 	return out
 }
 
-func floorOf(dir string) (int, bool) {
+func layerOf(dir string) (int, bool) {
 	for d := dir; d != "." && d != "/"; d = path.Dir(d) {
-		if f, ok := floors[d]; ok {
+		if f, ok := layers[d]; ok {
 			return f, true
 		}
 	}
@@ -136,9 +136,9 @@ func under(dir string, roots []string) bool {
 }
 
 // TestFloors holds the plan: a package imports lower floors, or its own folder's rooms on its own floor.
-func TestFloors(t *testing.T) {
+func TestImportsPointToLowerLayers(t *testing.T) {
 	for _, s := range sources(t) {
-		own, ok := floorOf(s.dir)
+		own, ok := layerOf(s.dir)
 		if !ok {
 			t.Errorf("%s: no floor for %s", s.file, s.dir)
 			continue
@@ -154,13 +154,13 @@ func TestFloors(t *testing.T) {
 				checkForeign(t, s, name, test)
 				continue
 			}
-			floor, ok := floorOf(rel)
+			layer, ok := layerOf(rel)
 			switch {
 			case !ok:
 				t.Errorf("%s imports %s, which has no floor", s.file, rel)
-			case floor > own:
-				t.Errorf("%s (floor %d) looks up to %s (floor %d)", s.file, own, rel, floor)
-			case floor == own && top(rel) != top(s.dir) && !test:
+			case layer > own:
+				t.Errorf("%s (floor %d) looks up to %s (floor %d)", s.file, own, rel, layer)
+			case layer == own && top(rel) != top(s.dir) && !test:
 				t.Errorf("%s (floor %d) looks sideways to %s", s.file, own, rel)
 			}
 		}
@@ -186,7 +186,7 @@ func checkForeign(t *testing.T, s source, name string, test bool) {
 var clock = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
 
 // TestPureRooms holds that decisions see no clock, dice, goroutine, channel, lock or file.
-func TestPureRooms(t *testing.T) {
+func TestDecisionPackagesArePure(t *testing.T) {
 	shells := []string{"actors/host", "actors/crew", "actors/story"}
 	forbidden := []string{"sync", "sync/atomic", "crypto/rand", "os", "context", "net", "net/http", "log/slog", "io/fs"}
 	for _, s := range sources(t) {
@@ -229,14 +229,14 @@ func TestBannedCalls(t *testing.T) {
 }
 
 // TestRooms holds that every package says once what it is, has a name of the domain, and that nothing else lies at the top.
-func TestRooms(t *testing.T) {
-	drawers := []string{"util", "utils", "common", "helper", "helpers", "manager", "base", "impl", "types", "misc"}
+func TestPackageLayout(t *testing.T) {
+	vagueNames := []string{"util", "utils", "common", "helper", "helpers", "manager", "base", "impl", "types", "misc"}
 	docs := map[string]int{}
 	for _, s := range sources(t) {
 		if strings.HasSuffix(s.ast.Name.Name, "_test") || strings.HasSuffix(s.file, "_test.go") {
 			continue
 		}
-		if slices.Contains(drawers, s.ast.Name.Name) {
+		if slices.Contains(vagueNames, s.ast.Name.Name) {
 			t.Errorf("%s: package %s is a drawer, not a room", s.file, s.ast.Name.Name)
 		}
 		n := docs[s.dir]
@@ -263,9 +263,9 @@ func TestRooms(t *testing.T) {
 			t.Errorf("%s does not belong at the top", e.Name())
 		}
 	}
-	for _, folder := range rootEntries[:7] {
-		if _, err := os.Stat(filepath.Join("..", folder, "doc.go")); err != nil {
-			t.Errorf("%s has no doc.go", folder)
+	for _, dir := range rootEntries[:7] {
+		if _, err := os.Stat(filepath.Join("..", dir, "doc.go")); err != nil {
+			t.Errorf("%s has no doc.go", dir)
 		}
 	}
 }

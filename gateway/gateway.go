@@ -32,7 +32,7 @@ import (
 
 // Door is the http.Handler of /ws/worker, and the courier that effects are handed to. Its methods are safe for
 // concurrent use.
-type Door struct {
+type Gateway struct {
 	cfg       Config
 	deps      Deps
 	log       *slog.Logger
@@ -41,7 +41,7 @@ type Door struct {
 	ctx    context.Context // ends with Close: the parent of everything that a session asks of others
 	cancel context.CancelFunc
 	jobs   sync.WaitGroup                  // goroutines of the door: sessions, tests, sweeper
-	crew   *crew.Crew                      // writers and settlements
+	crew   *crew.Pool                      // writers and settlements
 	small  *crew.Queue                     // fetches and stores small contents
 	lobby  *socket.Lobby                   // watches sessions that rest
 	soon   atomic.Pointer[context.Context] // a deadline for many short questions; the sweeper renews it
@@ -69,7 +69,7 @@ type Door struct {
 }
 
 // New returns an open door. Close ends it.
-func New(cfg Config, deps Deps) (*Door, error) {
+func New(cfg Config, deps Deps) (*Gateway, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func New(cfg Config, deps Deps) (*Door, error) {
 			eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254: proof.Groth16{},
 		}
 	}
-	d := &Door{
+	d := &Gateway{
 		proxyWarning: rate.Sometimes{Interval: proxyWarningInterval},
 		cfg:          cfg, deps: deps, log: deps.Log,
 		publicKey: cfg.Key.Public().(ed25519.PublicKey),
@@ -111,14 +111,14 @@ func New(cfg Config, deps Deps) (*Door, error) {
 }
 
 // spawn runs f in a goroutine that Close waits for.
-func (d *Door) spawn(f func()) {
+func (d *Gateway) spawn(f func()) {
 	d.jobs.Go(func() {
 		f()
 	})
 }
 
 // enter is spawn for callers that are not goroutines of the door themselves. It reports false when the door is closed.
-func (d *Door) enter(f func()) bool {
+func (d *Gateway) enter(f func()) bool {
 	d.entry.Lock()
 	defer d.entry.Unlock()
 	if d.closed {
@@ -129,7 +129,7 @@ func (d *Door) enter(f func()) bool {
 }
 
 // ServeHTTP upgrades a worker's request. What can be refused cheaply is refused before the upgrade.
-func (d *Door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.warnOfProxy(r)
 	ip := d.clientIP(r)
 	refusal := d.refusal()
@@ -173,7 +173,7 @@ func refuse(w http.ResponseWriter, err *wire.Error) {
 
 // Deliver hands an attempt to its worker's session. A restored attempt was delivered before a restart: it waits for
 // its worker to say that it still has it. Deliver does not block.
-func (d *Door) Deliver(t actors.Task, restored bool) {
+func (d *Gateway) Deliver(t actors.Task, restored bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
 		d.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "malformed key")
 		return
@@ -193,7 +193,7 @@ func (d *Door) Deliver(t actors.Task, restored bool) {
 }
 
 // Recall tells a worker to drop an attempt. It does not block.
-func (d *Door) Recall(worker []byte, token uint64, reason string) {
+func (d *Gateway) Recall(worker []byte, token uint64, reason string) {
 	if len(worker) != ed25519.PublicKeySize {
 		return
 	}
@@ -208,7 +208,7 @@ func (d *Door) Recall(worker []byte, token uint64, reason string) {
 
 // Drain refuses new sessions and new tasks, tells every worker, and waits until nobody has a task or ctx ends. What
 // is then still in flight stays assigned: its worker may resume it when the orchestrator is back.
-func (d *Door) Drain(ctx context.Context) error {
+func (d *Gateway) Drain(ctx context.Context) error {
 	d.draining.Store(true)
 	doors := d.doors()
 	d.table.each(func(s *session) { s.drainFromHere("the orchestrator is closing", doors) })
@@ -232,12 +232,12 @@ func (d *Door) Drain(ctx context.Context) error {
 
 // Close ends every session with DRAINING and waits for the door's goroutines. Tasks in flight stay assigned. It may be
 // called more than once.
-func (d *Door) Close() error {
+func (d *Gateway) Close() error {
 	d.once.Do(d.shut)
 	return nil
 }
 
-func (d *Door) shut() {
+func (d *Gateway) shut() {
 	d.draining.Store(true)
 	d.acks.close()
 	d.stop()
@@ -253,7 +253,7 @@ func (d *Door) shut() {
 }
 
 // strip tells a slot that its worker does not have the task.
-func (d *Door) strip(t actors.Task, why eventv1.StripReason, detail string) {
+func (d *Gateway) strip(t actors.Task, why eventv1.StripReason, detail string) {
 	d.count.stripped.Add(1)
 	d.tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{
 		StripSlot: &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: detail},
@@ -262,7 +262,7 @@ func (d *Door) strip(t actors.Task, why eventv1.StripReason, detail string) {
 
 // tell sends a command whose loss would leave a task or a worker hanging: while the entity is busy or its store away
 // it is repeated.
-func (d *Door) tell(to actors.Address, cmd *eventv1.Command, attempt int) {
+func (d *Gateway) tell(to actors.Address, cmd *eventv1.Command, attempt int) {
 	d.deps.Orchestrator.Tell(to, cmd, func(_ any, err error) {
 		if err == nil || !temporary(err) || attempt >= maxTells || d.ctx.Err() != nil {
 			return
@@ -283,8 +283,8 @@ func backoff(attempt int) time.Duration {
 }
 
 // observe hears of facts about workers that change what their sessions may do. It does not block.
-func (d *Door) observe(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.WorkerRoom {
+func (d *Gateway) observe(to actors.Address, facts []events.Fact) {
+	if to.Room != actors.WorkerType {
 		return
 	}
 	for _, f := range facts {
@@ -306,7 +306,7 @@ func (d *Door) observe(to actors.Address, facts []events.Fact) {
 }
 
 // withWorker runs f for the worker's session, if there is one, off the caller's goroutine.
-func (d *Door) withWorker(to actors.Address, f func(*session)) {
+func (d *Gateway) withWorker(to actors.Address, f func(*session)) {
 	key, ok := parseKey(to.ID)
 	if !ok {
 		return
@@ -316,7 +316,7 @@ func (d *Door) withWorker(to actors.Address, f func(*session)) {
 	}
 }
 
-func (d *Door) do(to actors.Address, cmd *eventv1.Command) (any, error) {
+func (d *Gateway) do(to actors.Address, cmd *eventv1.Command) (any, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, d.cfg.CommandTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
@@ -349,7 +349,7 @@ var refusals = []error{
 	actors.ErrUnknownCommand, actors.ErrUndecidable,
 }
 
-func (d *Door) origin() func(*http.Request) bool {
+func (d *Gateway) origin() func(*http.Request) bool {
 	if len(d.cfg.Origins) == 0 {
 		return nil // the library's: same origin, or no origin at all
 	}
@@ -388,17 +388,17 @@ func codeName(code int) string {
 }
 
 // renew makes the deadline that questions asked from now on share: between one and two CommandTimeouts away.
-func (d *Door) renew() {
+func (d *Gateway) renew() {
 	ctx, cancel := context.WithTimeout(d.ctx, 2*d.cfg.CommandTimeout)
 	context.AfterFunc(ctx, cancel)
 	d.soon.Store(&ctx)
 }
 
 // bounded is a context for a question that is asked for every task: it costs no timer of its own.
-func (d *Door) bounded() context.Context { return *d.soon.Load() }
+func (d *Gateway) bounded() context.Context { return *d.soon.Load() }
 
 // withContent runs a job that fetches or stores so many bytes. The log does that for small contents in microseconds.
-func (d *Door) withContent(size uint64, job crew.Job) {
+func (d *Gateway) withContent(size uint64, job crew.Job) {
 	if size > events.MaxStagedBytes {
 		d.crew.Go(job.Run)
 		return

@@ -1,0 +1,6 @@
+package crew
+
+// Crew is the former name of [Pool].
+//
+// Deprecated: Use [Pool].
+type Crew = Pool

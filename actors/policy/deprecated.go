@@ -1,0 +1,17 @@
+package policy
+
+import (
+	"time"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Room is the former name of [EntityType].
+//
+// Deprecated: Use [EntityType].
+var Room = EntityType
+
+// NoWorkerPatience is the former name of [NoWorkerTimeout].
+//
+// Deprecated: Use [NoWorkerTimeout].
+func NoWorkerPatience(p *eventv1.Policy) time.Duration { return NoWorkerTimeout(p) }

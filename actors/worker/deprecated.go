@@ -1,0 +1,6 @@
+package worker
+
+// Room is the former name of [EntityType].
+//
+// Deprecated: Use [EntityType].
+var Room = EntityType

@@ -1,0 +1,6 @@
+package agent
+
+// Card is the former name of [GPU].
+//
+// Deprecated: Use [GPU].
+type Card = GPU

@@ -1,0 +1,6 @@
+package gpu
+
+// Card is the former name of [GPU].
+//
+// Deprecated: Use [GPU].
+type Card = GPU

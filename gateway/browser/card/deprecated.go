@@ -1,0 +1,6 @@
+package card
+
+// Card is the former name of [GPU].
+//
+// Deprecated: Use [GPU].
+type Card = GPU
