@@ -1,0 +1,20 @@
+// Package ctxtime provides a sleep that a context can interrupt. It lives in the lowest layer
+// because packages in every layer use it.
+package ctxtime
+
+import (
+	"context"
+	"time"
+)
+
+// Sleep waits for d and returns nil, or returns the context's error as soon as ctx is done.
+func Sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

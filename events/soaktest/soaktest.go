@@ -1,0 +1,42 @@
+// Package soaktest chooses how much work a test does. There are three levels:
+//
+//   - go test -short runs the quick tests with few iterations.
+//   - go test runs every kind of test at a moderate size.
+//   - SHARDY_SOAK=1 go test adds the long runs and uses the full sizes. CI sets this variable.
+package soaktest
+
+import (
+	"os"
+	"testing"
+)
+
+// Enabled reports whether the long runs are requested. The -short flag takes precedence.
+func Enabled() bool { return os.Getenv("SHARDY_SOAK") != "" && !testing.Short() }
+
+// Only skips the test unless the long runs are requested.
+func Only(t testing.TB) {
+	t.Helper()
+	if !Enabled() {
+		t.Skip("this is a long run; set SHARDY_SOAK=1 to include it")
+	}
+}
+
+// SkipShort skips the test under -short.
+func SkipShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("this test is too slow for -short")
+	}
+}
+
+// Size returns the argument for the current level, such as a number of seeds or iterations.
+func Size[T any](short, normal, soak T) T {
+	switch {
+	case testing.Short():
+		return short
+	case Enabled():
+		return soak
+	default:
+		return normal
+	}
+}
