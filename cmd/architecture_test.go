@@ -151,7 +151,7 @@ func TestImportsPointToLowerLayers(t *testing.T) {
 			}
 			rel, ours := strings.CutPrefix(name, module+"/")
 			if !ours {
-				checkForeign(t, s, name, test)
+				checkExternalImport(t, s, name, test)
 				continue
 			}
 			layer, ok := layerOf(rel)
@@ -167,7 +167,7 @@ func TestImportsPointToLowerLayers(t *testing.T) {
 	}
 }
 
-func checkForeign(t *testing.T, s source, name string, test bool) {
+func checkExternalImport(t *testing.T, s source, name string, test bool) {
 	t.Helper()
 	for prefix, roots := range importers {
 		if name != prefix && !strings.HasPrefix(name, prefix+"/") || test && (prefix == "net" || prefix == "math/rand") {
@@ -183,7 +183,7 @@ func checkForeign(t *testing.T, s source, name string, test bool) {
 }
 
 // clock is what of package time reads or waits for a clock. Durations and seeded generators are values.
-var clock = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
+var clockFuncs = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
 
 // TestPureRooms holds that decisions see no clock, dice, goroutine, channel, lock or file.
 func TestDecisionPackagesArePure(t *testing.T) {
@@ -203,7 +203,7 @@ func TestDecisionPackagesArePure(t *testing.T) {
 			case *ast.GoStmt, *ast.ChanType, *ast.SelectStmt, *ast.SendStmt:
 				t.Errorf("%s is a pure room and uses goroutines or channels", s.file)
 			case *ast.SelectorExpr:
-				if pkg, ok := n.X.(*ast.Ident); ok && (pkg.Name == "time" && slices.Contains(clock, n.Sel.Name) ||
+				if pkg, ok := n.X.(*ast.Ident); ok && (pkg.Name == "time" && slices.Contains(clockFuncs, n.Sel.Name) ||
 					pkg.Name == "rand" && !strings.HasPrefix(n.Sel.Name, "New")) {
 					t.Errorf("%s is a pure room and uses %s.%s", s.file, pkg.Name, n.Sel.Name)
 				}

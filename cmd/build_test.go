@@ -8,7 +8,7 @@ import (
 
 // TestNothingIdleIsBuilt holds that the binary is free of transports that are never switched on: they made up a tenth of
 // the packages, and whoever tries the product first waits for its build.
-func TestNothingIdleIsBuilt(t *testing.T) {
+func TestUnusedTransportsAreNotLinked(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "./shardy").Output()
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ var (
 	linked  = regexp.MustCompile(`\]\(([^)\s]+)\)|src="([^"]+)"`)
 	dropped = regexp.MustCompile("[^a-z0-9 _-]")
 	// named is how comments in the code speak of a page of the manual.
-	named = regexp.MustCompile(`\bdocs/[a-z-]+\.(?:md|mjs)(?:#[a-z0-9-]+)?`)
+	manualReference = regexp.MustCompile(`\bdocs/[a-z-]+\.(?:md|mjs)(?:#[a-z0-9-]+)?`)
 )
 
 // anchors are the names that GitHub gives to the headings of a page.
@@ -30,7 +30,7 @@ func anchors(page []byte) map[string]bool {
 }
 
 // follow says what is wrong with a link that stands in a file of this folder.
-func follow(dir, link string) string {
+func checkLink(dir, link string) string {
 	if strings.Contains(link, "://") {
 		return ""
 	}
@@ -80,7 +80,7 @@ func TestLinks(t *testing.T) {
 			if strings.HasPrefix(link, "#") {
 				dir, link = ".", rel+link
 			}
-			if wrong := follow(dir, link); wrong != "" {
+			if wrong := checkLink(dir, link); wrong != "" {
 				t.Errorf("%s links to %s: %s", rel, link, wrong)
 			}
 		}
@@ -99,8 +99,8 @@ func TestLinks(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		for _, m := range named.FindAll(text, -1) {
-			if wrong := follow(".", string(m)); wrong != "" {
+		for _, m := range manualReference.FindAll(text, -1) {
+			if wrong := checkLink(".", string(m)); wrong != "" {
 				t.Errorf("%s names %s: %s", p, m, wrong)
 			}
 		}
