@@ -16,7 +16,7 @@ import (
 
 const module = "github.com/shardy-network/orchestrator"
 
-// floors says on which floor a package lives; the longest matching prefix counts.
+// layers assigns each package to a layer. The longest matching prefix applies.
 var layers = map[string]int{
 	"proto":                 0,
 	"events":                1,
@@ -41,12 +41,13 @@ var layers = map[string]int{
 	"cmd/shardy-sim":        6,
 }
 
-// importers names the only folders that may import a foreign thing, tests included.
+// importers lists, for each external dependency, the only directories that may import it. The rule
+// covers tests too, except for net and math/rand.
 var importers = map[string][]string{
 	"github.com/asynkron/protoactor-go": {"actors/host", "mesh/transport"},
 	"github.com/libp2p":                 {"mesh"},
 	"github.com/hyperledger-labs":       {"mesh/consensus"},
-	"github.com/EventStore":             {"events/kurrent", "events/esdbserver"}, // in the server: its tests
+	"github.com/EventStore":             {"events/kurrent", "events/esdbserver"}, // esdbserver uses it only in tests
 	"google.golang.org/grpc":            {"events/kurrent", "events/esdbserver", "proto"},
 	"github.com/gorilla/websocket":      {"gateway/socket"},
 	"github.com/cockroachdb/pebble":     {"events/pebblelog"},
@@ -68,7 +69,7 @@ var importers = map[string][]string{
 	"math/rand":                         {},
 }
 
-// banned are calls of protoactor-go that were measured to lose messages or to race.
+// banned lists the protoactor-go functions that were observed to lose messages or to race.
 var banned = []string{
 	"RequestFuture", "SetReceiveTimeout", "SendRepeatedly", "Stash", "Bounded", "BoundedDropping",
 	"NewExponentialBackoffStrategy", "SubscribeWithPredicate", "WithMetricProviders",
@@ -80,7 +81,7 @@ var rootEntries = []string{
 }
 
 type source struct {
-	dir, file string // dir relative to the root, slashes
+	dir, file string // slash-separated, relative to the repository root
 	ast       *ast.File
 	lines     int
 }
@@ -135,12 +136,13 @@ func under(dir string, roots []string) bool {
 	return slices.ContainsFunc(roots, func(r string) bool { return dir == r || strings.HasPrefix(dir, r+"/") })
 }
 
-// TestFloors holds the plan: a package imports lower floors, or its own folder's rooms on its own floor.
+// TestImportsPointToLowerLayers checks that a package imports only lower layers, or packages of its
+// own layer within the same top-level directory.
 func TestImportsPointToLowerLayers(t *testing.T) {
 	for _, s := range sources(t) {
 		own, ok := layerOf(s.dir)
 		if !ok {
-			t.Errorf("%s: no floor for %s", s.file, s.dir)
+			t.Errorf("%s: no layer is assigned to %s", s.file, s.dir)
 			continue
 		}
 		test := strings.HasSuffix(s.file, "_test.go") || strings.HasSuffix(s.dir, "test") || path.Base(s.dir) == "story"
@@ -157,11 +159,11 @@ func TestImportsPointToLowerLayers(t *testing.T) {
 			layer, ok := layerOf(rel)
 			switch {
 			case !ok:
-				t.Errorf("%s imports %s, which has no floor", s.file, rel)
+				t.Errorf("%s imports %s, which has no layer", s.file, rel)
 			case layer > own:
-				t.Errorf("%s (floor %d) looks up to %s (floor %d)", s.file, own, rel, layer)
+				t.Errorf("%s (layer %d) imports %s from a higher layer (%d)", s.file, own, rel, layer)
 			case layer == own && top(rel) != top(s.dir) && !test:
-				t.Errorf("%s (floor %d) looks sideways to %s", s.file, own, rel)
+				t.Errorf("%s (layer %d) imports %s, which is in the same layer but another top-level directory", s.file, own, rel)
 			}
 		}
 	}
@@ -182,10 +184,12 @@ func checkExternalImport(t *testing.T, s source, name string, test bool) {
 	}
 }
 
-// clock is what of package time reads or waits for a clock. Durations and seeded generators are values.
+// clockFuncs lists the functions of package time that read or wait for a clock. Durations are plain
+// values and are allowed, as are seeded random number generators.
 var clockFuncs = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "NewTimer", "NewTicker", "Tick"}
 
-// TestPureRooms holds that decisions see no clock, dice, goroutine, channel, lock or file.
+// TestDecisionPackagesArePure checks that decision code uses no clock, unseeded randomness,
+// goroutine, channel, lock or file.
 func TestDecisionPackagesArePure(t *testing.T) {
 	shells := []string{"actors/host", "actors/crew", "actors/story"}
 	forbidden := []string{"sync", "sync/atomic", "crypto/rand", "os", "context", "net", "net/http", "log/slog", "io/fs"}
@@ -195,17 +199,17 @@ func TestDecisionPackagesArePure(t *testing.T) {
 		}
 		for _, imp := range s.ast.Imports {
 			if name, _ := strconv.Unquote(imp.Path.Value); slices.Contains(forbidden, name) {
-				t.Errorf("%s is a pure room and imports %s", s.file, name)
+				t.Errorf("%s must be pure but imports %s", s.file, name)
 			}
 		}
 		ast.Inspect(s.ast, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.GoStmt, *ast.ChanType, *ast.SelectStmt, *ast.SendStmt:
-				t.Errorf("%s is a pure room and uses goroutines or channels", s.file)
+				t.Errorf("%s must be pure but uses goroutines or channels", s.file)
 			case *ast.SelectorExpr:
 				if pkg, ok := n.X.(*ast.Ident); ok && (pkg.Name == "time" && slices.Contains(clockFuncs, n.Sel.Name) ||
 					pkg.Name == "rand" && !strings.HasPrefix(n.Sel.Name, "New")) {
-					t.Errorf("%s is a pure room and uses %s.%s", s.file, pkg.Name, n.Sel.Name)
+					t.Errorf("%s must be pure but uses %s.%s", s.file, pkg.Name, n.Sel.Name)
 				}
 			}
 			return true
@@ -213,7 +217,8 @@ func TestDecisionPackagesArePure(t *testing.T) {
 	}
 }
 
-// TestBannedCalls keeps the parts of protoactor-go out that lose or race.
+// TestBannedCalls checks that the host avoids the parts of protoactor-go that lose messages or
+// race.
 func TestBannedCalls(t *testing.T) {
 	for _, s := range sources(t) {
 		if s.dir != "actors/host" {
@@ -228,7 +233,8 @@ func TestBannedCalls(t *testing.T) {
 	}
 }
 
-// TestRooms holds that every package says once what it is, has a name of the domain, and that nothing else lies at the top.
+// TestPackageLayout checks that every package has exactly one package comment and a specific name,
+// that no source file is too long, and that the repository root contains only the expected entries.
 func TestPackageLayout(t *testing.T) {
 	vagueNames := []string{"util", "utils", "common", "helper", "helpers", "manager", "base", "impl", "types", "misc"}
 	docs := map[string]int{}
@@ -237,7 +243,7 @@ func TestPackageLayout(t *testing.T) {
 			continue
 		}
 		if slices.Contains(vagueNames, s.ast.Name.Name) {
-			t.Errorf("%s: package %s is a drawer, not a room", s.file, s.ast.Name.Name)
+			t.Errorf("%s: package name %s is too vague; name the package after its subject", s.file, s.ast.Name.Name)
 		}
 		n := docs[s.dir]
 		if s.ast.Doc != nil {
@@ -246,7 +252,7 @@ func TestPackageLayout(t *testing.T) {
 		docs[s.dir] = n
 		generated := strings.HasSuffix(s.file, ".pb.go") || strings.HasSuffix(s.file, ".connect.go")
 		if s.lines > 700 && !generated {
-			t.Errorf("%s has %d lines: more than one subject", s.file, s.lines)
+			t.Errorf("%s has %d lines, more than the limit of 700; split it by subject", s.file, s.lines)
 		}
 	}
 	for dir, n := range docs {
@@ -260,7 +266,7 @@ func TestPackageLayout(t *testing.T) {
 	}
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), ".") && !slices.Contains(rootEntries, e.Name()) {
-			t.Errorf("%s does not belong at the top", e.Name())
+			t.Errorf("%s does not belong in the repository root", e.Name())
 		}
 	}
 	for _, dir := range rootEntries[:7] {

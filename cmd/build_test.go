@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// TestNothingIdleIsBuilt holds that the binary is free of transports that are never switched on: they made up a tenth of
-// the packages, and whoever tries the product first waits for its build.
+// TestUnusedTransportsAreNotLinked checks that the binary does not depend on libp2p transports that
+// are never enabled. They would add a tenth to the number of packages and slow down a new user's
+// first build.
 func TestUnusedTransportsAreNotLinked(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "./shardy").Output()
 	if err != nil {
@@ -16,7 +17,7 @@ func TestUnusedTransportsAreNotLinked(t *testing.T) {
 	for name := range strings.FieldsSeq(string(out)) {
 		for _, idle := range []string{"github.com/quic-go/", "github.com/pion/", "github.com/libp2p/go-libp2p/config"} {
 			if strings.HasPrefix(name, idle) {
-				t.Errorf("cmd/shardy is built with %s", name)
+				t.Errorf("cmd/shardy depends on %s", name)
 			}
 		}
 	}

@@ -1,10 +1,19 @@
-// Package cmd is the top floor: binaries that wire every port below, and the tests that hold the house together.
+// Package cmd is the top layer. Its subdirectories hold the binaries, which wire the lower layers
+// together, and its tests enforce the repository's architecture.
 //
-// What lives here: shardy, the one binary, shardy-bench, the load generator, and shardy-sim, which attacks the product's
-// decisions in virtual time. Below shardy: orchestrator (the process
-// that serves, as a value), logserver (a log served to others), cli (the commands that ask, look, sign and audit), receipts (what a worker keeps of orchestrators' words), demo,
-// process and relay (what demo and tests run it with), examples (programs for jobs), e2e (the whole, tried). What must
-// never: a decision, a frame, a query; those have rooms below.
+// There are three binaries: shardy, the product; shardy-bench, a load generator; and shardy-sim,
+// which simulates attacks on the verification logic in virtual time.
 //
-// The road of data ends here as exit codes, text and JSON (shardy/JSON.md is the contract), and begins here as flags.
+// The main packages below shardy are:
+//
+//   - orchestrator: the server process, as a value that tests can start too.
+//   - logserver: serves an event log to other processes.
+//   - cli: the client commands, which submit, inspect, sign and audit.
+//   - receipts: a worker's store of the receipts that orchestrators have signed.
+//   - demo: the demonstration. Like the end-to-end tests, it uses the packages process and relay.
+//   - examples: sample programs for jobs.
+//   - e2e: the end-to-end tests.
+//
+// The commands parse flags and produce exit codes, text and JSON; shardy/JSON.md specifies the
+// JSON. Entity decisions, wire formats and queries belong in the lower layers.
 package cmd

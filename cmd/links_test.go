@@ -16,11 +16,11 @@ var (
 	heading = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	linked  = regexp.MustCompile(`\]\(([^)\s]+)\)|src="([^"]+)"`)
 	dropped = regexp.MustCompile("[^a-z0-9 _-]")
-	// named is how comments in the code speak of a page of the manual.
+	// manualReference matches a reference to a page of the manual in source code.
 	manualReference = regexp.MustCompile(`\bdocs/[a-z-]+\.(?:md|mjs)(?:#[a-z0-9-]+)?`)
 )
 
-// anchors are the names that GitHub gives to the headings of a page.
+// anchors returns the anchor names that GitHub generates for the headings of a page.
 func anchors(page []byte) map[string]bool {
 	all := make(map[string]bool)
 	for _, h := range heading.FindAllSubmatch(fenced.ReplaceAll(page, nil), -1) {
@@ -29,7 +29,8 @@ func anchors(page []byte) map[string]bool {
 	return all
 }
 
-// follow says what is wrong with a link that stands in a file of this folder.
+// checkLink resolves a link relative to dir. It returns a description of the problem, or "" if the
+// link is valid.
 func checkLink(dir, link string) string {
 	if strings.Contains(link, "://") {
 		return ""
@@ -52,8 +53,8 @@ func checkLink(dir, link string) string {
 	return ""
 }
 
-// TestLinks holds that the pages of the manual can be reached from the README, that their links into each other and into
-// the code lead somewhere, and that the code names no page that is not there.
+// TestLinks checks that the README links to every page of the manual, that all relative links in
+// the manual resolve, and that source code refers only to pages that exist.
 func TestLinks(t *testing.T) {
 	pages, err := filepath.Glob("../docs/*.md")
 	if err != nil || len(pages) < 10 {
@@ -65,7 +66,7 @@ func TestLinks(t *testing.T) {
 	}
 	for _, p := range pages {
 		if !bytes.Contains(readme, []byte("](docs/"+filepath.Base(p)+")")) {
-			t.Errorf("the README does not lead to %s", p)
+			t.Errorf("the README does not link to %s", p)
 		}
 	}
 	for _, p := range append(pages, "../README.md", "../cmd/shardy/JSON.md", "../cmd/shardy/examples/template/README.md") {
@@ -101,7 +102,7 @@ func TestLinks(t *testing.T) {
 		}
 		for _, m := range manualReference.FindAll(text, -1) {
 			if wrong := checkLink(".", string(m)); wrong != "" {
-				t.Errorf("%s names %s: %s", p, m, wrong)
+				t.Errorf("%s refers to %s: %s", p, m, wrong)
 			}
 		}
 		return nil
