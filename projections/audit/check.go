@@ -170,7 +170,7 @@ func (out *Checked) verdict(s *auditv1.Story) {
 
 func ruling(v *auditv1.Verdict) *Ruling {
 	r := &Ruling{
-		Status: endText(v.Status, v.Misfit), Fuel: v.Fuel, Checksum: hex.EncodeToString(v.Checksum),
+		Status: rulingStatus(v), Fuel: v.Fuel, Checksum: hex.EncodeToString(v.Checksum),
 		Output: hex.EncodeToString(v.GetOutput().GetSha256()), Agreeing: append([]uint32{}, v.Agreeing...),
 		Contradicted: append([]uint32{}, v.Contradicted...),
 	}
@@ -181,6 +181,18 @@ func ruling(v *auditv1.Verdict) *Ruling {
 		r.DeadLetter = phrase.Of(v.DeadLetter)
 	}
 	return r
+}
+
+// rulingStatus returns the value of Ruling.Status. These strings are part of the JSON contract, so
+// they do not follow the wording of package narrate.
+func rulingStatus(v *auditv1.Verdict) string {
+	switch v.Misfit {
+	case eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH:
+		return "an output of another length than the job wants"
+	case eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE:
+		return "an output with NaN or infinity, which the job does not allow"
+	}
+	return phrase.Of(v.Status)
 }
 
 // complete looks for what a bundle must hold and a part of the log need not: the submission, and the records of every

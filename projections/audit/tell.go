@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -96,10 +97,10 @@ func (t *telling) submission() {
 func (t *telling) tellRound(r *auditv1.Round) {
 	if r.Round > 1 {
 		t.gap()
-		t.line("Round %d: %s requeued the job at %s%s.", r.Round, name(r.By), stamp(r.AtUs), because(r.Reason))
+		t.line("Round %d began at %s, when the job was %s.", r.Round, stamp(r.AtUs), narrate.Action("requeued", r.By, r.Reason))
 	}
 	for _, w := range r.Waves {
-		t.tellWave(r, w)
+		t.tellWave(w)
 	}
 	if r.Referee != nil {
 		t.tellReferee(r.Referee)
@@ -109,20 +110,13 @@ func (t *telling) tellRound(r *auditv1.Round) {
 	}
 }
 
-func (t *telling) tellWave(r *auditv1.Round, w *auditv1.Wave) {
+func (t *telling) tellWave(w *auditv1.Wave) {
 	t.gap()
 	slots := make([]uint32, len(w.Slots))
 	for i, s := range w.Slots {
 		slots[i] = s.Slot
 	}
-	why := "with the submission"
-	switch {
-	case w.Wave > 1:
-		why = "because " + w.Why
-	case r.Round > 1:
-		why = "with the requeue"
-	}
-	t.line("Wave %d opened %s %s.", w.Wave, slotList(slots), why)
+	t.line("%s.", capitalise(narrate.WaveOpened(w.Wave, narrate.Slots(slots), w.Why)))
 	for _, s := range w.Slots {
 		t.tellSlot(s)
 	}
@@ -133,7 +127,7 @@ func (t *telling) tellWave(r *auditv1.Round, w *auditv1.Wave) {
 
 func (t *telling) tellSlot(s *auditv1.Slot) {
 	if len(s.Attempts) == 0 {
-		t.line("  Slot %d was never handed out: it %s.", s.Slot, slotEnd(s))
+		t.line("  Slot %d was never assigned. It %s.", s.Slot, slotEnd(s))
 		return
 	}
 	for _, a := range s.Attempts {
@@ -147,10 +141,7 @@ func (t *telling) tellSlot(s *auditv1.Slot) {
 func slotEnd(s *auditv1.Slot) string {
 	switch s.Phase {
 	case auditv1.SlotPhase_SLOT_PHASE_DEAD_LETTERED:
-		if s.Failure == eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER {
-			return "was given up: nobody who was connected might have it"
-		}
-		return "was given up after its last delivery"
+		return "was " + narrate.Abandoned(s.Failure)
 	case auditv1.SlotPhase_SLOT_PHASE_CANCELLED:
 		return "was cancelled"
 	}
@@ -159,27 +150,24 @@ func slotEnd(s *auditv1.Slot) string {
 
 func (t *telling) tellAttempt(s *auditv1.Slot, a *auditv1.Attempt) {
 	var b strings.Builder
-	fmt.Fprintf(&b, "  Slot %d, attempt %d: %s got it %s after the submission", s.Slot, a.Attempt, worker(a.Worker, a.Group), span(a.DispatchedUs-t.s.SubmittedUs))
+	fmt.Fprintf(&b, "  Slot %d, attempt %d: %s was assigned the task %s after submission", s.Slot, a.Attempt, worker(a.Worker, a.Group), span(a.DispatchedUs-t.s.SubmittedUs))
 	last := a.DispatchedUs
 	if a.AckedUs > 0 {
-		fmt.Fprintf(&b, ", acknowledged it %s later", span(a.AckedUs-last))
+		fmt.Fprintf(&b, " and acknowledged it %s later", span(a.AckedUs-last))
 		last = a.AckedUs
 	}
 	took := span(a.EndedUs - last)
 	switch a.End {
 	case auditv1.AttemptEnd_ATTEMPT_END_RETURNED:
-		fmt.Fprintf(&b, ", returned %s %s later", result(a.Result), took)
+		fmt.Fprintf(&b, ". After another %s it returned %s", took, result(a.Result))
 	case auditv1.AttemptEnd_ATTEMPT_END_REJECTED:
-		fmt.Fprintf(&b, ", and its result was rejected %s later: %s%s", took, phrase.Of(a.Reject), because(a.Detail))
+		fmt.Fprintf(&b, ". After another %s its result was %s", took, narrate.Rejected(a.Reject, a.Detail))
 	case auditv1.AttemptEnd_ATTEMPT_END_STRIPPED:
-		fmt.Fprintf(&b, ", and lost it %s later: %s%s", took, stripText(a.Strip), because(a.Detail))
-		if !a.Counts {
-			b.WriteString("; that does not count against the slot")
-		}
+		fmt.Fprintf(&b, ". After another %s the task was %s", took, narrate.Revoked(a.Strip, a.Detail, a.Counts))
 	case auditv1.AttemptEnd_ATTEMPT_END_CANCELLED:
-		fmt.Fprintf(&b, ", and it was taken back %s later%s", took, because(a.Detail))
+		fmt.Fprintf(&b, ". After another %s the task was %s", took, narrate.Action("cancelled", "", a.Detail))
 	default:
-		b.WriteString(", and holds it")
+		b.WriteString(". The attempt has not ended")
 	}
 	b.WriteString(". ")
 	b.WriteString(backing(a))
@@ -215,7 +203,7 @@ func (t *telling) tellTally(v *auditv1.Tally) {
 		return
 	}
 	for _, vote := range v.Votes {
-		t.line("  Vote: %s (%s), %s, %s.", value(vote.Checksum), endText(vote.Status, vote.Misfit), slotList(vote.Slots), phrase.Count(int(vote.Groups), "identity group"))
+		t.line("  Vote: %s (%s), %s, %s.", value(vote.Checksum), narrate.RunStatus(vote.Status, vote.Misfit), narrate.Slots(vote.Slots), phrase.Count(int(vote.Groups), "identity group"))
 	}
 	if t.s.GetSpec().GetKind() == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return // the known answer decides, not the lead
@@ -229,24 +217,17 @@ func (t *telling) tellTally(v *auditv1.Tally) {
 
 func (t *telling) tellReferee(r *auditv1.Referee) {
 	t.gap()
-	t.line("The referee was asked at %s because %s.", stamp(r.AskedUs), name(r.Why))
-	switch {
-	case r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED:
-		t.line("The orchestrator ran a part of the chunk itself (%s). %s later it had found wrong results in %s.",
-			r.Detail, span(r.AnsweredUs-r.AskedUs), slotList(r.RefutedSlots))
-		if len(r.Evidence) > 0 {
-			t.line("What their workers had signed to have before and after it is in %s.", strings.Join(r.Evidence, ", "))
-		}
-	case r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT:
-		t.line("The orchestrator ran a part of the chunk itself (%s). %s later it had found it right.", r.Detail, span(r.AnsweredUs-r.AskedUs))
-	case r.AnsweredUs == 0:
+	t.line("At %s %s.", stamp(r.AskedUs), narrate.RefereeRequested(r.Why))
+	if r.AnsweredUs == 0 {
 		t.line("It has not answered yet.")
-	case r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
-		t.line("The orchestrator ran the chunk itself. %s later it had %s (%s, %d fuel).",
-			span(r.AnsweredUs-r.AskedUs), value(r.Checksum), endText(r.Status, r.Misfit), r.Fuel)
-	case r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED:
-		t.line("%s later, when its turn came, the same draw wanted no check any more.", span(r.AnsweredUs-r.AskedUs))
-	default:
-		t.line("There is no answer: %s%s.", phrase.Of(r.Outcome), because(r.Detail))
+		return
+	}
+	outcome := capitalise(narrate.Referee(r.Outcome, r.Detail, r.RefutedSlots))
+	if r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
+		outcome += fmt.Sprintf(" and got %s (%s, %d fuel)", value(r.Checksum), narrate.RunStatus(r.Status, r.Misfit), r.Fuel)
+	}
+	t.line("%s. This was recorded %s after the call.", outcome, span(r.AnsweredUs-r.AskedUs))
+	if r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED && len(r.Evidence) > 0 {
+		t.line("These jobs hold the intermediate states that the workers signed for the start and end of that part: %s.", strings.Join(r.Evidence, ", "))
 	}
 }

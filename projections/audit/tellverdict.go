@@ -6,6 +6,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -32,7 +33,7 @@ func (t *telling) tellVerdict(r *auditv1.Round) {
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED:
 		t.line("Verdict at %s: the ringer failed, its answer is not the known one.", stamp(v.AtUs))
 	default:
-		t.line("Verdict at %s: none, the job is a dead letter: %s%s.", stamp(v.AtUs), phrase.Of(v.DeadLetter), because(v.Detail))
+		t.line("Verdict at %s: none. The job was %s.", stamp(v.AtUs), narrate.DeadLettered(v.DeadLetter, v.Detail))
 	}
 	if rule := ruleText(r); rule != "" {
 		t.line("Rule: %s", rule)
@@ -154,10 +155,10 @@ func (t *telling) ending() {
 	switch s.Phase {
 	case auditv1.JobPhase_JOB_PHASE_CANCELLED:
 		t.gap()
-		t.line("%s cancelled it at %s%s. There is no verdict, and nobody is contradicted.", name(s.By), stamp(s.DecidedUs), because(s.Reason))
+		t.line("At %s the job was %s. There is no verdict, and no worker is contradicted.", stamp(s.DecidedUs), narrate.Action("cancelled", s.By, s.Reason))
 	case auditv1.JobPhase_JOB_PHASE_DISCARDED:
 		t.gap()
-		t.line("%s discarded the dead letter%s.", name(s.By), because(s.Reason))
+		t.line("The dead letter was %s.", narrate.Action("discarded", s.By, s.Reason))
 		if s.ReplacedBy != "" {
 			t.line("Job %s was edited out of it and stands in for it.", s.ReplacedBy)
 		}

@@ -117,7 +117,7 @@ func TestDeadLetterIsLookedIntoAndRequeued(t *testing.T) {
 	if a := s.post(linkDeadLetter(id)+"/requeue", "reason", "workers are back"); a.path != linkJob(id) || !strings.Contains(a.body, "is requeued") {
 		t.Errorf("requeued: %s %s", a.path, visible(a.body))
 	}
-	s.shows(linkJob(id), "Open", "round 2", "requeued by local: round 2 opens", "workers are back")
+	s.shows(linkJob(id), "Open", "round 2", "requeued by local (workers are back); round 2 opened")
 	s.shows("/deadletters", "All 0")
 	if a := s.post(linkDeadLetter(id)+"/discard", "reason", "late"); !strings.Contains(a.body, "The job is not dead-lettered.") {
 		t.Errorf("an open job was discarded: %s", visible(a.body))

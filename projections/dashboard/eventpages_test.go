@@ -212,7 +212,7 @@ func TestWorkerEventsSayWhoActed(t *testing.T) {
 	s := newScene(t, nil)
 	s.join(s.plant.key(0), 900, 620, nil)
 	s.plant.must(actors.WorkerAddress(s.plant.key(0)), workerCmd(&eventv1.DrainWorker{By: "carol", Reason: "disk full"}))
-	page := s.shows("/events?type=WorkerDrained", "drained by carol: disk full")
+	page := s.shows("/events?type=WorkerDrained", "drained by carol (disk full)")
 	_ = page
 	rec := find(t, s.plant.records("worker-"), "WorkerDrained", 0)
 	if page := s.shows(linkRecord(rec.Stream, rec.Rev), "carol drained the worker"); !strings.Contains(page, linkWorker(s.plant.key(0))) {

@@ -4,12 +4,12 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
@@ -107,21 +107,7 @@ func shortKey(b []byte) string {
 
 // thousands writes a number with thin separators, for example 12 345.
 func thousands[T int | int32 | int64 | uint | uint32 | uint64](n T) string {
-	s := strconv.FormatUint(uint64(max(n, -n)), 10)
-	if n > 0 || n == 0 {
-		s = strconv.FormatUint(uint64(n), 10)
-	}
-	var b strings.Builder
-	for i, c := range s {
-		if i > 0 && (len(s)-i)%3 == 0 {
-			b.WriteRune('\u202f')
-		}
-		b.WriteRune(c)
-	}
-	if n < 0 {
-		return "−" + b.String()
-	}
-	return b.String()
+	return narrate.Thousands(n)
 }
 
 // counted writes a count of the read model. One under filters may end at the model's limit.
@@ -152,28 +138,7 @@ func anyCount(n any) (string, error) {
 }
 
 // sizeOf writes bytes in binary units, three digits: 1.50 MiB.
-func sizeOf(n uint64) string {
-	if n < 1024 {
-		return thousands(n) + " B"
-	}
-	f, units := float64(n), []string{"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
-	i := -1
-	for f >= 1024 && i < len(units)-1 {
-		f /= 1024
-		i++
-	}
-	return threeDigits(f) + " " + units[i]
-}
-
-func threeDigits(f float64) string {
-	switch {
-	case f == math.Trunc(f) && f < 1000, f >= 100:
-		return strconv.FormatFloat(f, 'f', 0, 64)
-	case f >= 10:
-		return strconv.FormatFloat(f, 'f', 1, 64)
-	}
-	return strconv.FormatFloat(f, 'f', 2, 64)
-}
+func sizeOf(n uint64) string { return narrate.Size(n) }
 
 // rateOf writes a number a second.
 func rateOf(f float64) string {
@@ -183,45 +148,17 @@ func rateOf(f float64) string {
 	case f >= 1000:
 		return thousands(int64(math.Round(f)))
 	}
-	return threeDigits(f)
+	return narrate.ThreeDigits(f)
 }
 
 // gops writes million operations a second.
-func gops(million uint64) string { return threeDigits(float64(million)/1000) + " GOPS" }
+func gops(million uint64) string { return narrate.ThreeDigits(float64(million)/1000) + " GOPS" }
 
 // gflops writes milli-GFLOPS.
-func gflops(milli uint64) string { return threeDigits(float64(milli)/1000) + " GFLOPS" }
+func gflops(milli uint64) string { return narrate.GFLOPS(milli) }
 
 // lasting writes a duration for people: 850 µs, 12 ms, 3.2 s, 4 min 10 s, 3 h 5 min, 2 d 4 h.
-func lasting(d time.Duration) string {
-	if d < 0 {
-		return "−" + lasting(-max(d, -math.MaxInt64))
-	}
-	switch {
-	case d == 0:
-		return "0 s"
-	case d < time.Millisecond:
-		return strconv.FormatInt(d.Microseconds(), 10) + " µs"
-	case d < time.Second:
-		return strconv.FormatInt(d.Milliseconds(), 10) + " ms"
-	case d < 10*time.Second:
-		return strconv.FormatFloat(d.Seconds(), 'f', 1, 64) + " s"
-	case d < time.Minute:
-		return strconv.FormatInt(int64(d.Seconds()), 10) + " s"
-	case d < time.Hour:
-		return pair(int64(d/time.Minute), "min", int64(d%time.Minute/time.Second), "s")
-	case d < 24*time.Hour:
-		return pair(int64(d/time.Hour), "h", int64(d%time.Hour/time.Minute), "min")
-	}
-	return pair(int64(d/(24*time.Hour)), "d", int64(d%(24*time.Hour)/time.Hour), "h")
-}
-
-func pair(a int64, unitA string, b int64, unitB string) string {
-	if b == 0 {
-		return fmt.Sprintf("%d %s", a, unitA)
-	}
-	return fmt.Sprintf("%d %s %d %s", a, unitA, b, unitB)
-}
+func lasting(d time.Duration) string { return narrate.Duration(d) }
 
 // ago writes how long a time lies back: "now", "5 s ago", "3 min ago", "in 2 h". app.js writes the same words.
 func ago(t, now time.Time) string {

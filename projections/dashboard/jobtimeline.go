@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -217,7 +218,7 @@ func outcomeBadge(a *readmodel.Attempt) badge {
 	case a.Outcome == readmodel.OutcomeReturned && a.Status == eventv1.ResultStatus_RESULT_STATUS_OK && a.Misfit == 0:
 		return badge{toneVerified, "returned"}
 	case a.Outcome == readmodel.OutcomeReturned:
-		return badge{toneDead, "failed: " + endText(a.Status, a.Misfit)} // the module, not the worker
+		return badge{toneDead, "failed: " + narrate.RunStatus(a.Status, a.Misfit)} // the module, not the worker
 	case a.Outcome == readmodel.OutcomeRejected && a.Rejected != 0:
 		return badge{toneDead, "rejected: " + phrase.Of(a.Rejected)}
 	case a.Outcome.Lost():

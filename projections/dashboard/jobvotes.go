@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -64,7 +65,7 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 	for i := range j.Votes {
 		v := &j.Votes[i]
 		g := ballotGroup{
-			Checksum: shortKey(v.Checksum), Full: hex.EncodeToString(v.Checksum), Status: endText(v.Status, v.Misfit),
+			Checksum: shortKey(v.Checksum), Full: hex.EncodeToString(v.Checksum), Status: narrate.RunStatus(v.Status, v.Misfit),
 			Groups: phrase.Count(int(v.Groups), "identity group"), Standing: standing(j, v),
 		}
 		if voices > 0 {
@@ -87,7 +88,7 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 func newVoice(a *readmodel.Attempt, s badge, staff, hidden bool) voice {
 	v := voice{
 		Key: fmt.Sprintf("%d", a.Slot), Slot: a.Slot, Worker: shortKey(a.Worker), Full: hex.EncodeToString(a.Worker), Group: plain(clip(a.Group, 48)),
-		Checksum: shortKey(a.Checksum), Took: "–", Fuel: thousands(a.Fuel), Size: "hidden until decided", Status: endText(a.Status, a.Misfit),
+		Checksum: shortKey(a.Checksum), Took: "–", Fuel: thousands(a.Fuel), Size: "hidden until decided", Status: narrate.RunStatus(a.Status, a.Misfit),
 		Attested: a.Attested, Standing: s,
 	}
 	if staff {
@@ -119,7 +120,7 @@ func standing(j *readmodel.Job, v *readmodel.Vote) badge {
 	case slices.Contains(j.DeadLetter.GetContradicted(), v.Slots[0]):
 		return badge{toneDead, contradictedText}
 	case slices.Contains(j.DeadLetter.GetAgreeing(), v.Slots[0]):
-		return badge{toneDead, "agrees: " + endText(v.Status, v.Misfit)}
+		return badge{toneDead, "agrees: " + narrate.RunStatus(v.Status, v.Misfit)}
 	case j.State == operatorv1.JobState_JOB_STATE_OPEN:
 		return badge{toneRunning, "undecided"}
 	}
@@ -138,7 +139,7 @@ func verdictSaying(j *readmodel.Job, staff bool) (saying, tone) {
 	switch j.State {
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		if f := j.DeadLetter; f.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
-			s := saying{say("The module failed: %s say %q.", phrase.Count(len(f.Agreeing), "result"), endText(f.Status, f.Misfit))}
+			s := saying{say("The module failed: %s say %q.", phrase.Count(len(f.Agreeing), "result"), narrate.RunStatus(f.Status, f.Misfit))}
 			if len(f.Contradicted) > 0 {
 				s = append(s, contradictedSaying(j, f.Contradicted, staff)...)
 			}
@@ -182,7 +183,7 @@ func verdictBasis(j *readmodel.Job) string {
 		if j.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
 			computed = "a part of the chunk"
 		}
-		return fmt.Sprintf("Verified by the referee, which computed %s itself: %s", computed, agreement(len(v.Agreeing), len(v.Contradicted)))
+		return fmt.Sprintf("Verified by the referee, which computed %s itself: %s", computed, narrate.Agreement(len(v.Agreeing), len(v.Contradicted)))
 	case eventv1.VerdictBasis_VERDICT_BASIS_SINGLE:
 		return "Accepted from one worker: a stress job is not compared"
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
@@ -246,7 +247,7 @@ func contradictedSaying(j *readmodel.Job, slots []uint32, staff bool) saying {
 		}
 	}
 	if n == 0 {
-		return append(s, say("%s.", slotList(slots)))
+		return append(s, say("%s.", narrate.FirstSlots(slots)))
 	}
 	return append(s, say("."))
 }

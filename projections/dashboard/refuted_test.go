@@ -24,10 +24,10 @@ func TestRefutedInWords(t *testing.T) {
 	ofDead, _ := verdictSaying(dead, true)
 	right := &eventv1.RefereeDecided{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT, Detail: "8 workgroups of 1024"}
 	for got, want := range map[string]string{
-		tellJob(right).String(): "the referee computed a part of it (8 workgroups of 1024), and it is right",
-		tellJob(fact).String():  "the referee computed a part of it (1 workgroup of 1024), and found 2 results wrong",
-		ofVerified.String():     "Verified by the referee, which computed a part of the chunk itself: 2 agree, 2 contradicted. Contradicted: slots 1, 4.",
-		ofDead.String():         "No verdict: no quorum. Contradicted: slot 1.",
+		tell(right).String(): "the referee ran part of the chunk (8 workgroups of 1024) and found that part correct",
+		tell(fact).String():  "the referee ran part of the chunk (1 workgroup of 1024) and found wrong results in slots 1 and 4",
+		ofVerified.String():  "Verified by the referee, which computed a part of the chunk itself: 2 agree, 2 contradicted. Contradicted: slots 1 and 4.",
+		ofDead.String():      "No verdict: no quorum. Contradicted: slot 1.",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -1,0 +1,108 @@
+package narrate
+
+import (
+	"time"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// workerFact describes a fact of a worker's stream. It returns nil for any other fact.
+func workerFact(f events.Fact) Sentence {
+	switch f := f.(type) {
+	case *eventv1.WorkerRegistered:
+		return Sentence{text("worker "), worker(f.Key), text(" registered")}
+	case *eventv1.ProfileReported:
+		p := f.GetProfile()
+		return sentence("claims %s and %s, %s, %s", GFLOPS(p.GetMflops()), Size(p.GetMaxAllocationBytes()), phrase.Count(int(p.GetCores()), "core"), p.GetAgent())
+	case *eventv1.ChallengePassed:
+		return sentence("passed a %s challenge in %s", phrase.Of(f.Kind), Duration(time.Duration(f.ElapsedUs)*time.Microsecond))
+	case *eventv1.ChallengeFailed:
+		return sentence("failed a %s challenge: %s%s", phrase.Of(f.Kind), phrase.Of(f.Reason), colon(f.Detail))
+	case *eventv1.WorkerAdmitted:
+		return sentence("admitted to tier %d with a measured %s and %s", f.Tier, GFLOPS(f.GetProven().GetMflops()), Size(f.GetProven().GetMemoryBytes()))
+	case *eventv1.AdmissionRejected:
+		return sentence("not admitted: %s%s", phrase.Of(f.Reason), colon(f.Detail))
+	case *eventv1.TierChanged:
+		return sentence("moved from tier %d to tier %d: %s", f.From, f.To, f.Why)
+	case *eventv1.WorkerConnected:
+		return sentence("connected to %s", f.Node)
+	case *eventv1.WorkerDisconnected:
+		return sentence("disconnected%s", colon(f.Why))
+	case *eventv1.ReliabilityChanged:
+		d := f.GetDelta()
+		return sentence("%d agreed, %d contradicted, %d rejected, %d timed out, %d dropped, %d failed",
+			d.GetAgreed(), d.GetContradicted(), d.GetRejected(), d.GetTimedOut(), d.GetDropped(), d.GetFailed())
+	case *eventv1.WorkerDrained:
+		return sentence("%s", Action("drained", f.By, f.Reason))
+	case *eventv1.WorkerBanned:
+		return sentence("%s", Action("banned", f.By, f.Reason))
+	case *eventv1.WorkerReinstated:
+		return sentence("%s", Action("reinstated", f.By, f.Reason))
+	}
+	return nil
+}
+
+// pipelineFact describes a fact of a pipeline's stream. It returns nil for any other fact.
+func pipelineFact(f events.Fact) Sentence {
+	switch f := f.(type) {
+	case *eventv1.PipelineSubmitted:
+		return sentence("submitted: %q, %s, %s", f.GetSpec().GetName(), phrase.Count(len(f.GetSpec().GetStages()), "stage"), phrase.Count(int(f.GetSpec().GetChunks()), "chunk"))
+	case *eventv1.StageStarted:
+		return sentence("stage %d started: %s", f.Stage, phrase.Count(int(f.Chunks), "chunk"))
+	case *eventv1.JobsSettled:
+		verified := 0
+		for _, j := range f.Jobs {
+			if j.GetVerified() {
+				verified++
+			}
+		}
+		return sentence("stage %d: %s verified, %d failed", f.Stage, phrase.Count(verified, "chunk"), len(f.Jobs)-verified)
+	case *eventv1.ChunksReopened:
+		return sentence("stage %d is waiting again for %s", f.Stage, phrase.Count(len(f.Chunks), "chunk"))
+	case *eventv1.StageCompleted:
+		return sentence("stage %d is complete", f.Stage)
+	case *eventv1.PipelineCompleted:
+		return sentence("complete: %s of output", Size(f.OutputBytes))
+	case *eventv1.PipelineFailed:
+		return sentence("failed: %s", f.Detail)
+	case *eventv1.PipelineCancelled:
+		return sentence("%s", Action("cancelled", f.By, f.Reason))
+	}
+	return nil
+}
+
+// deploymentFact describes a fact about modules, content, policy or the cluster. It returns nil for
+// any other fact.
+func deploymentFact(f events.Fact) Sentence {
+	switch f := f.(type) {
+	case *eventv1.ModuleAdmitted:
+		return sentence("module %s admitted as %s: %s, %s of memory", ShortHex(f.Original), ShortHex(f.Name), phrase.Of(f.Class), Size(f.MemoryBytes))
+	case *eventv1.ModuleRefused:
+		return sentence("module %s refused: %s%s", ShortHex(f.Original), f.Code, colon(f.Detail))
+	case *eventv1.ContentClaimed:
+		return sentence("uploaded for %s", f.Owner)
+	case *eventv1.PolicyChanged:
+		return sentence("%s", Action("policy changed", f.By, f.Reason))
+	case *eventv1.ShardTaken:
+		return sentence("shard acquired by %s", f.Node)
+	case *eventv1.DeploymentIdentified:
+		return sentence("the deployment was assigned the ID %s", ShortHex(f.Id))
+	case *eventv1.DrawsOpened:
+		return sentence("a new key now selects verdicts for checks; the previous key is revealed")
+	case *eventv1.AllowanceNoted:
+		return sentence("the allowance for wrong results changed: %s", phrase.Count(len(f.Accounts), "account"))
+	case *eventv1.MemberJoined:
+		return sentence("%s joined the cluster", f.Who.GetNode())
+	case *eventv1.MemberDoubted:
+		return sentence("%s suspects that %s has failed", f.By.GetNode(), f.Who.GetNode())
+	case *eventv1.MemberConfirmed:
+		return sentence("%s responded and is no longer suspected", f.Who.GetNode())
+	case *eventv1.MemberLost:
+		return sentence("%s did not respond and was declared lost by %s", f.Who.GetNode(), f.By.GetNode())
+	case *eventv1.MemberLeft:
+		return sentence("%s left the cluster", f.Who.GetNode())
+	}
+	return nil
+}
