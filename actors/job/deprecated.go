@@ -1,9 +1,11 @@
 package job
 
+import "github.com/shardy-network/orchestrator/actors"
+
 // Room is the former name of [EntityType].
 //
 // Deprecated: Use [EntityType].
-var Room = EntityType
+var Room = actors.Room[State](EntityType)
 
 // Dice is the former name of [Sampler].
 //

@@ -3,13 +3,14 @@ package policy
 import (
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Room is the former name of [EntityType].
 //
 // Deprecated: Use [EntityType].
-var Room = EntityType
+var Room = actors.Room[State](EntityType)
 
 // NoWorkerPatience is the former name of [NoWorkerTimeout].
 //
