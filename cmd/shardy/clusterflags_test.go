@@ -24,7 +24,7 @@ func TestClusterFlags(t *testing.T) {
 		"--cluster", file, "--log", "esdb://127.0.0.1:2113?tls=false", "--data-dir", "a", "--blob-url", "shared", "--node", "a",
 		"--cluster-listen", "0.0.0.0:7440", "--cluster-announce", "anna:7440",
 	}
-	_, f := parsed(t, whole...)
+	_, f := parseServeFlags(t, whole...)
 	cfg, err := f.config(os.Stderr)
 	if err != nil || cfg.Validate() != nil {
 		t.Fatal(err, cfg.Validate())
@@ -32,23 +32,23 @@ func TestClusterFlags(t *testing.T) {
 	if c := cfg.Cluster; *c.Secrets != *secrets || c.Listen != "0.0.0.0:7440" || c.Announce != "anna:7440" {
 		t.Errorf("%+v", c)
 	}
-	if _, f = parsed(t); f.cluster != (clusterFlags{listen: clusterListen}) {
+	if _, f = parseServeFlags(t); f.cluster != (clusterFlags{listen: clusterListen}) {
 		t.Errorf("without flags: %+v", f.cluster)
 	} else if cfg, err := f.config(os.Stderr); err != nil || cfg.Cluster != nil {
 		t.Errorf("a cluster of its own accord: %+v, %v", cfg.Cluster, err)
 	}
-	_, f = parsed(t, "--cluster-announce", "anna:7440")
+	_, f = parseServeFlags(t, "--cluster-announce", "anna:7440")
 	if _, err := f.config(os.Stderr); err == nil || !strings.Contains(err.Error(), "shardy cluster invite") {
 		t.Errorf("an address without a cluster: %v", err)
 	}
-	_, f = parsed(t, "--cluster", file+"x")
+	_, f = parseServeFlags(t, "--cluster", file+"x")
 	if _, err := f.config(os.Stderr); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no such file: %v", err)
 	}
 	if err := os.WriteFile(file, []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, f = parsed(t, "--cluster", file)
+	_, f = parseServeFlags(t, "--cluster", file)
 	if _, err := f.config(os.Stderr); !errors.Is(err, identity.ErrClusterFile) {
 		t.Errorf("a file of something else: %v", err)
 	}

@@ -12,10 +12,10 @@ import (
 )
 
 // TestDeploymentsCallWhatThereIs: the commands in docs/cluster, for systemd and for containers, are commands of this binary.
-func TestDeploymentsCallWhatThereIs(t *testing.T) {
-	folder := filepath.Join("..", "..", "docs", "cluster")
+func TestDeploymentFilesUseValidCommands(t *testing.T) {
+	dir := filepath.Join("..", "..", "docs", "cluster")
 	calls := map[string][]string{}
-	units, err := filepath.Glob(filepath.Join(folder, "*.service"))
+	units, err := filepath.Glob(filepath.Join(dir, "*.service"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func TestDeploymentsCallWhatThereIs(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"compose.yaml", "log.yaml"} {
-		text, err := os.ReadFile(filepath.Join(folder, name))
+		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			t.Fatal(err)
 		}

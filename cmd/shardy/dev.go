@@ -61,11 +61,11 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return errors.Join(err, o.Close())
 	}
-	server, closeDoor, err := openDoor(cfg, o.Addr())
+	server, closeProxy, err := localGateway(cfg, o.Addr())
 	if err != nil {
 		return errors.Join(err, o.Close())
 	}
-	defer func() { _ = closeDoor() }() // the workers have ended
+	defer func() { _ = closeProxy() }() // the workers have ended
 	at := localURL(cfg, o.Addr())
 	cfg.Logger.Info("in a browser", "open", at)
 	if !cfg.NoBrowsers {

@@ -94,11 +94,11 @@ func TestDevWithCertificate(t *testing.T) {
 	}
 }
 
-func TestReachable(t *testing.T) {
+func TestDialAddress(t *testing.T) {
 	for in, want := range map[string]string{
 		"0.0.0.0:7420": "127.0.0.1:7420", "[::]:7420": "127.0.0.1:7420", "127.0.0.1:1": "127.0.0.1:1", "[::1]:2": "[::1]:2", "10.0.0.7:3": "10.0.0.7:3",
 	} {
-		if got := reachable(in); got != want {
+		if got := dialAddress(in); got != want {
 			t.Errorf("%s is reached at %s, want %s", in, got, want)
 		}
 	}

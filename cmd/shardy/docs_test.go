@@ -17,7 +17,7 @@ import (
 var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 
 // told is something that the snippets of a page print when all went well.
-var told = map[string][]string{
+var wantOutput = map[string][]string{
 	"docs/api.md":             {"serverKey"},
 	"docs/cluster.md":         {"664,579 primes", "late writes:"},
 	"docs/event-log.md":       {"ModuleAdmitted: 1", "verdict:   clean"},
@@ -29,7 +29,7 @@ var told = map[string][]string{
 }
 
 // before is what a page goes on from, in the same shell.
-var before = map[string]string{"docs/tour.md": "README.md"}
+var prerequisite = map[string]string{"docs/tour.md": "README.md"}
 
 // TestDocs runs the shell snippets of the README and of the manual's pages, those of a page one after another in one shell,
 // as a reader would from the root of the repository: only the ports are others, and the binary is built once.
@@ -38,8 +38,8 @@ func TestDocs(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	for _, program := range []string{"bash", "python3", "curl"} {
-		if !have(program) {
-			missing(t, program)
+		if !installed(program) {
+			reportMissing(t, program)
 			t.Skip("the snippets need it")
 		}
 	}
@@ -64,13 +64,13 @@ func TestDocs(t *testing.T) {
 			continue
 		}
 		ran++
-		if first := before[page]; first != "" {
+		if first := prerequisite[page]; first != "" {
 			blocks = append(snippets(t, root, first), blocks...)
 		}
 		t.Run(page, func(t *testing.T) { runPage(t, root, bin, page, blocks) })
 	}
-	if ran != len(told) {
-		t.Errorf("%d pages have snippets that can be run, want %d: a page or this test has changed", ran, len(told))
+	if ran != len(wantOutput) {
+		t.Errorf("%d pages have snippets that can be run, want %d: a page or this test has changed", ran, len(wantOutput))
 	}
 }
 
@@ -89,16 +89,16 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 	script := new(strings.Builder)
 	script.WriteString("set -euo pipefail -m\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n")
 	for _, b := range blocks {
-		if strings.Contains(b, "build.sh") && !have("clang-19", "wasm-ld-19") {
-			missing(t, "clang-19 and lld-19")
+		if strings.Contains(b, "build.sh") && !installed("clang-19", "wasm-ld-19") {
+			reportMissing(t, "clang-19 and lld-19")
 			t.Skip("the snippets need them")
 		}
-		if strings.Contains(b, "secrets.sh") && !have("openssl") {
-			missing(t, "openssl")
+		if strings.Contains(b, "secrets.sh") && !installed("openssl") {
+			reportMissing(t, "openssl")
 			t.Skip("the snippets need it")
 		}
-		if strings.Contains(b, "npm install") && (os.Getenv("CI") == "" || !have("node", "npm")) {
-			missing(t, "node and the npm registry")
+		if strings.Contains(b, "npm install") && (os.Getenv("CI") == "" || !installed("node", "npm")) {
+			reportMissing(t, "node and the npm registry")
 			t.Skip("the snippets need them")
 		}
 		for line := range strings.Lines(b) {
@@ -108,8 +108,8 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 		}
 	}
 	dir := t.TempDir()
-	for _, folder := range []string{"cmd", "docs"} {
-		if err := os.Symlink(filepath.Join(root, folder), filepath.Join(dir, folder)); err != nil {
+	for _, name := range []string{"cmd", "docs"} {
+		if err := os.Symlink(filepath.Join(root, name), filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -130,17 +130,17 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	if len(told[page]) == 0 {
+	if len(wantOutput[page]) == 0 {
 		t.Error("nothing is known that these snippets should print")
 	}
-	for _, want := range told[page] {
+	for _, want := range wantOutput[page] {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("no %q in what the snippets print:\n%s", want, out)
 		}
 	}
 }
 
-func have(programs ...string) bool {
+func installed(programs ...string) bool {
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			return false
@@ -150,7 +150,7 @@ func have(programs ...string) bool {
 }
 
 // missing lets a reader's test run pass without an extra, and fails where everything must be there.
-func missing(t *testing.T, what string) {
+func reportMissing(t *testing.T, what string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
 		t.Fatalf("not installed: %s", what)

@@ -108,7 +108,7 @@ func logServeCommand() *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, s.Close()) }()
-			if err := announce(cmd.Context(), addressFile, s.Addr()); err != nil {
+			if err := writeAddressFile(cmd.Context(), addressFile, s.Addr()); err != nil {
 				return err
 			}
 			logger.Info("serving the log", "address", s.Addr(), "data_dir", dataDir)

@@ -11,7 +11,7 @@ import (
 )
 
 // TestLogLinesAreText: with colours or without, what a stranger wrote stays text within its line.
-func TestLogLinesAreText(t *testing.T) {
+func TestLogLinesEscapeControlCharacters(t *testing.T) {
 	for _, text := range []string{"\x1b[2Jforged", "a \x1b[2J b", `a \x1b[2J b`, "a\nforged", "a\u202eb", "a\u3164b", "a\u009b2Jb"} {
 		for _, colour := range []bool{true, false} {
 			var out bytes.Buffer

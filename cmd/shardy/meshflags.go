@@ -22,19 +22,19 @@ import (
 
 // meshFlags say whether and how an orchestrator meets others, and what it pays.
 type meshFlags struct {
-	on                          bool
-	genesisFile                 string
-	listen, announce, bootstrap []string
-	mdns, private, freshLog     bool
-	trust                       string
-	heartbeat                   time.Duration
-	snapshotBlocks, keepBlocks  uint64
-	segmentBytes                uint64
-	observe                     bool // settle nothing
-	perMegafuel, least, most    uint64
-	ahead                       bool
-	anchorEvery                 time.Duration
-	share                       float64
+	on                              bool
+	genesisFile                     string
+	listen, announce, bootstrap     []string
+	mdns, private, freshLog         bool
+	trust                           string
+	heartbeat                       time.Duration
+	snapshotBlocks, keepBlocks      uint64
+	segmentBytes                    uint64
+	observe                         bool // settle nothing
+	perMegafuel, minPrice, maxPrice uint64
+	escrowAhead                     bool
+	anchorEvery                     time.Duration
+	settleShare                     float64
 }
 
 func (f *meshFlags) register(flags *pflag.FlagSet) {
@@ -53,11 +53,11 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 	flags.Uint64Var(&f.segmentBytes, "mesh-segment-bytes", 64<<20, "from when a segment of blocks is full")
 	flags.BoolVar(&f.observe, "mesh-observe", false, "follow the ledger, but settle nothing on it")
 	flags.Uint64Var(&f.perMegafuel, "price-per-megafuel", 10, "micro-units that a replica earns for a million units of fuel, rounded up")
-	flags.Uint64Var(&f.least, "price-least", 1000, "micro-units that a replica earns at least")
-	flags.Uint64Var(&f.most, "price-most", 0, "micro-units that a replica earns at most; 0: no bound")
-	flags.BoolVar(&f.ahead, "escrow-ahead", false, "lock the money when a job is submitted, where its workers can see it; otherwise it is locked and paid at once")
+	flags.Uint64Var(&f.minPrice, "price-least", 1000, "micro-units that a replica earns at least")
+	flags.Uint64Var(&f.maxPrice, "price-most", 0, "micro-units that a replica earns at most; 0: no bound")
+	flags.BoolVar(&f.escrowAhead, "escrow-ahead", false, "lock the money when a job is submitted, where its workers can see it; otherwise it is locked and paid at once")
 	flags.DurationVar(&f.anchorEvery, "anchor-every", 30*time.Second, "how often the newest signed checkpoint of the event log is anchored on the ledger")
-	flags.Float64Var(&f.share, "settle-share", 0.03, "part of the processors that settlement may take while it lags behind, 0.01 to 1")
+	flags.Float64Var(&f.settleShare, "settle-share", 0.03, "part of the processors that settlement may take while it lags behind, 0.01 to 1")
 }
 
 // config turns the flags into a configuration; nil without --mesh.
@@ -74,9 +74,9 @@ func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 	c := &orchestrator.MeshConfig{
 		Listen: f.listen, Announce: f.announce, Bootstrap: f.bootstrap, MDNS: f.mdns, Private: f.private, FreshLog: f.freshLog,
 		Heartbeat: f.heartbeat, SnapshotBlocks: f.snapshotBlocks, KeepBlocks: f.keepBlocks, SegmentBytes: int64(min(f.segmentBytes, math.MaxInt64)), Observe: f.observe,
-		Ahead: f.ahead, AnchorEvery: f.anchorEvery, Share: f.share,
+		Ahead: f.escrowAhead, AnchorEvery: f.anchorEvery, Share: f.settleShare,
 	}
-	c.Prices.PerMegafuel, c.Prices.Least, c.Prices.Most = f.perMegafuel, f.least, f.most
+	c.Prices.PerMegafuel, c.Prices.Least, c.Prices.Most = f.perMegafuel, f.minPrice, f.maxPrice
 	var err error
 	if c.Trusted, err = parseTrust(f.trust); err != nil {
 		return nil, err

@@ -94,7 +94,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 // load completes the flags from environment and file and turns them into a configuration. It reports whether the
 // command is to go on with it.
 func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool, err error) {
-	all, err := settle(cmd, os.Getenv)
+	all, err := resolveSettings(cmd, os.Getenv)
 	if err != nil {
 		return cfg, false, err
 	}
@@ -107,7 +107,7 @@ func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool,
 		err = cfg.Validate()
 	}
 	if cfg.Logger != nil {
-		for _, name := range strangers(all, os.Environ()) {
+		for _, name := range unknownVariables(all, os.Environ()) {
 			cfg.Logger.Warn("no flag has the name of this variable: it changes nothing", "variable", name)
 		}
 	}
@@ -284,10 +284,10 @@ func (f *serveFlags) start(ctx context.Context, cfg orchestrator.Config) (*orche
 		return nil, err
 	}
 	if o.LogAddr() != "" {
-		err = announce(ctx, f.logAddressFile, o.LogAddr())
+		err = writeAddressFile(ctx, f.logAddressFile, o.LogAddr())
 	}
 	if err == nil {
-		err = announce(ctx, f.addressFile, o.Addr())
+		err = writeAddressFile(ctx, f.addressFile, o.Addr())
 	}
 	if err != nil {
 		return nil, errors.Join(err, o.Close())
@@ -296,7 +296,7 @@ func (f *serveFlags) start(ctx context.Context, cfg orchestrator.Config) (*orche
 }
 
 // announce writes an address to a file, whole; an empty name is no file.
-func announce(ctx context.Context, name, addr string) error {
+func writeAddressFile(ctx context.Context, name, addr string) error {
 	if name == "" {
 		return nil
 	}

@@ -35,7 +35,7 @@ type setting struct {
 }
 
 // settle fills in the flags that the command line left open, and returns what is then in force, by name.
-func settle(cmd *cobra.Command, env func(string) string) ([]setting, error) {
+func resolveSettings(cmd *cobra.Command, env func(string) string) ([]setting, error) {
 	name, err := cmd.Flags().GetString(configFlag)
 	if err != nil {
 		return nil, err
@@ -52,10 +52,10 @@ func settle(cmd *cobra.Command, env func(string) string) ([]setting, error) {
 		if f.Name == configFlag || f.Name == printFlag || f.Name == "help" {
 			return
 		}
-		source, serr := fill(f, env, file, name)
+		source, serr := resolveFlag(f, env, file, name)
 		err = errors.Join(err, serr)
 		delete(file, f.Name)
-		all = append(all, setting{f.Name, shown(f), source})
+		all = append(all, setting{f.Name, displayValue(f), source})
 	})
 	for field, value := range file {
 		err = errors.Join(err, cli.Usage(fmt.Errorf("%s: line %d: unknown field %q", name, value.Line, field)))
@@ -68,17 +68,17 @@ func envName(flag string) string {
 }
 
 // foreign begin variables that others set: those of the client commands, and of Kubernetes for a service called shardy.
-var foreign = regexp.MustCompile(`^SHARDY_(ADDRESS|TOKEN|CONTEXT|CONFIG|SERVICE_.*|PORT|PORT_.*)$`)
+var otherVariables = regexp.MustCompile(`^SHARDY_(ADDRESS|TOKEN|CONTEXT|CONFIG|SERVICE_.*|PORT|PORT_.*)$`)
 
 // strangers are the variables of an environment that look like settings and are none, such as misspelt ones.
-func strangers(all []setting, environ []string) (names []string) {
+func unknownVariables(all []setting, environ []string) (names []string) {
 	known := map[string]bool{}
 	for _, s := range all {
 		known[envName(s.Name)] = true
 	}
 	for _, pair := range environ {
 		name, _, _ := strings.Cut(pair, "=")
-		if plain := strings.TrimPrefix(name, "\ufeff"); strings.HasPrefix(plain, "SHARDY_") && !known[name] && !foreign.MatchString(name) {
+		if plain := strings.TrimPrefix(name, "\ufeff"); strings.HasPrefix(plain, "SHARDY_") && !known[name] && !otherVariables.MatchString(name) {
 			names = append(names, name)
 		}
 	}
@@ -86,7 +86,7 @@ func strangers(all []setting, environ []string) (names []string) {
 }
 
 // fill sets a flag from the first place that has it.
-func fill(f *pflag.Flag, env func(string) string, file map[string]written.Field, fileName string) (source string, err error) {
+func resolveFlag(f *pflag.Flag, env func(string) string, file map[string]written.Field, fileName string) (source string, err error) {
 	if f.Changed {
 		return "flag", nil
 	}
@@ -166,7 +166,7 @@ func readConfig(name string) (map[string]written.Field, error) {
 }
 
 // shown is a flag's value as a file would have it, without secrets.
-func shown(f *pflag.Flag) any {
+func displayValue(f *pflag.Flag) any {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		texts := []string{}
 		for _, text := range list.GetSlice() {

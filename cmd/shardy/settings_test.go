@@ -21,7 +21,7 @@ import (
 )
 
 // parsed is a command that shares the flags of serve, with a command line that was read.
-func parsed(t *testing.T, args ...string) (*cobra.Command, *serveFlags) {
+func parseServeFlags(t *testing.T, args ...string) (*cobra.Command, *serveFlags) {
 	t.Helper()
 	var f serveFlags
 	cmd := &cobra.Command{Use: "serve"}
@@ -42,14 +42,14 @@ func configFile(t *testing.T, text string) string {
 	return name
 }
 
-func TestFlagBeforeVariableBeforeFileBeforeDefault(t *testing.T) {
+func TestSettingPrecedence(t *testing.T) {
 	file := configFile(t, `{"node": "file", "listen" : "file:1", "request-rate": 7.5, "max-streams":7,
 		"blob-url":"file:///file", "trusted-proxy": [ "10.0.0.0/8", "::1/128" ]}`)
 	env := map[string]string{
 		"SHARDY_CONFIG": file, "SHARDY_NODE": "env", "SHARDY_LISTEN": "env:1", "SHARDY_MAX_STREAMS_PER_TOKEN": "6", "SHARDY_BLOB_URL": "",
 	}
-	cmd, f := parsed(t, "--node", "flag")
-	all, err := settle(cmd, func(k string) string { return env[k] })
+	cmd, f := parseServeFlags(t, "--node", "flag")
+	all, err := resolveSettings(cmd, func(k string) string { return env[k] })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestFlagBeforeVariableBeforeFileBeforeDefault(t *testing.T) {
 	}
 }
 
-func TestConfigurationsThatAreRefused(t *testing.T) {
+func TestInvalidConfigFilesAreRejected(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\n\"max-conections\": 1}":            `line 2: unknown field "max-conections"`,
 		"{\n\"max-streams\": 0512}":            "line 2, column 17",
@@ -105,22 +105,22 @@ func TestConfigurationsThatAreRefused(t *testing.T) {
 		`{"node":"a"} {}`:                      "behind",
 		strings.Repeat(" ", maxConfigBytes+1):  "more than",
 	} {
-		cmd, _ := parsed(t, "--config", configFile(t, text))
-		if _, err := settle(cmd, func(string) string { return "" }); err == nil || !strings.Contains(err.Error(), want) {
+		cmd, _ := parseServeFlags(t, "--config", configFile(t, text))
+		if _, err := resolveSettings(cmd, func(string) string { return "" }); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60s: %v, want %q", text, err, want)
 		}
 	}
-	cmd, _ := parsed(t, "--config", filepath.Join(t.TempDir(), "missing"))
-	if _, err := settle(cmd, func(string) string { return "" }); !errors.Is(err, fs.ErrNotExist) {
+	cmd, _ := parseServeFlags(t, "--config", filepath.Join(t.TempDir(), "missing"))
+	if _, err := resolveSettings(cmd, func(string) string { return "" }); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing file: %v", err)
 	}
-	cmd, _ = parsed(t)
-	if _, err := settle(cmd, func(k string) string { return map[string]string{"SHARDY_MAX_STREAMS": "many"}[k] }); err == nil || !strings.Contains(err.Error(), "SHARDY_MAX_STREAMS") {
+	cmd, _ = parseServeFlags(t)
+	if _, err := resolveSettings(cmd, func(k string) string { return map[string]string{"SHARDY_MAX_STREAMS": "many"}[k] }); err == nil || !strings.Contains(err.Error(), "SHARDY_MAX_STREAMS") {
 		t.Errorf("bad variable: %v", err)
 	}
 }
 
-func TestTokensAreReadWhole(t *testing.T) {
+func TestReadTokens(t *testing.T) {
 	const one = `[{"Name": "ann", "SHA256": "00", "Role": "admin"},` + "\n" + ` {"name": "bob", "sha256": "01", "role": "client", "tenants": ["t"]}]`
 	for _, text := range []string{one, "\ufeff" + one + "\r\n"} {
 		tokens, err := readTokens(configFile(t, text))
@@ -141,13 +141,13 @@ func TestTokensAreReadWhole(t *testing.T) {
 	}
 }
 
-func TestVariablesThatAreNoSettings(t *testing.T) {
-	cmd, _ := parsed(t)
-	all, err := settle(cmd, func(string) string { return "" })
+func TestUnknownVariables(t *testing.T) {
+	cmd, _ := parseServeFlags(t)
+	all, err := resolveSettings(cmd, func(string) string { return "" })
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := strangers(all, []string{
+	got := unknownVariables(all, []string{
 		"SHARDY_MAX_STREAMS=1", "SHARDY_MAXSTREAMS=1", "SHARDY_TOKEN=x", "SHARDY_PORT_7420_TCP=tcp://10.0.0.1:7420", "PATH=/bin", "\ufeffSHARDY_NODE=a",
 	})
 	if want := []string{"SHARDY_MAXSTREAMS", "\ufeffSHARDY_NODE"}; !slices.Equal(got, want) {
@@ -156,24 +156,24 @@ func TestVariablesThatAreNoSettings(t *testing.T) {
 }
 
 // TestNumbersAsProgramsWriteThem: in JSON the point is always the decimal one.
-func TestNumbersAsProgramsWriteThem(t *testing.T) {
-	cmd, f := parsed(t, "--config", configFile(t, `{"max-streams": 512.0, "request-rate": 5.000}`))
-	if _, err := settle(cmd, func(string) string { return "" }); err != nil || f.api.MaxStreams != 512 || f.api.RequestRate != 5 {
+func TestConfigAcceptsWholeNumbersWithDecimalPoint(t *testing.T) {
+	cmd, f := parseServeFlags(t, "--config", configFile(t, `{"max-streams": 512.0, "request-rate": 5.000}`))
+	if _, err := resolveSettings(cmd, func(string) string { return "" }); err != nil || f.api.MaxStreams != 512 || f.api.RequestRate != 5 {
 		t.Errorf("%d, %v, %v", f.api.MaxStreams, f.api.RequestRate, err)
 	}
 }
 
-func TestVariablesOfFilesThatOthersRead(t *testing.T) {
+func TestMalformedEnvironmentValues(t *testing.T) {
 	for value, want := range map[string]string{"0512": "", "512\r": "CR LF", `"512"`: "quotes", "1,024": "write 1024"} {
-		cmd, f := parsed(t)
-		_, err := settle(cmd, func(k string) string { return map[string]string{"SHARDY_MAX_STREAMS": value}[k] })
+		cmd, f := parseServeFlags(t)
+		_, err := resolveSettings(cmd, func(k string) string { return map[string]string{"SHARDY_MAX_STREAMS": value}[k] })
 		if want == "" && (err != nil || f.api.MaxStreams != 512) || want != "" && (err == nil || !strings.Contains(err.Error(), "SHARDY_MAX_STREAMS: ") || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %d, %v, want %q", value, f.api.MaxStreams, err, want)
 		}
 	}
 }
 
-func TestSecretsOfAddressesAreHidden(t *testing.T) {
+func TestURLSecretsAreRedacted(t *testing.T) {
 	for address, want := range map[string]string{
 		"":                      "",
 		"/var/lib/shardy/blobs": "/var/lib/shardy/blobs",
@@ -226,8 +226,8 @@ func TestPrintConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd, f := parsed(t, "--config", configFile(t, string(file)))
-	if _, err := settle(cmd, func(string) string { return "" }); err != nil {
+	cmd, f := parseServeFlags(t, "--config", configFile(t, string(file)))
+	if _, err := resolveSettings(cmd, func(string) string { return "" }); err != nil {
 		t.Fatal(err)
 	}
 	if f.pingInterval != 3*time.Second || f.api.MaxStreams != 9 || f.api.RequestRate != 5000 || f.logLevel != "warn" || !slices.Equal(f.trustedProxies, []string{"10.0.0.0/8"}) {

@@ -14,7 +14,7 @@ import (
 var surface string
 
 // TestWhatWasReleasedIsOffered finds every command and flag of the release where it was.
-func TestWhatWasReleasedIsOffered(t *testing.T) {
+func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	root := cli.NewRoot(serveCommand(), workerCommand(), devCommand(), demoCommand(), logCommand())
 	lines := strings.Split(strings.TrimSpace(surface), "\n")
 	if len(lines) < 500 {

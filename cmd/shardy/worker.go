@@ -105,7 +105,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 			return cli.Usage(fmt.Errorf("--server %s: a worker cannot log in with a user name or password: remove them from the URL", redact.URL(server)))
 		}
 	}
-	if err := f.checkCard(); err != nil {
+	if err := f.checkBrowser(); err != nil {
 		return err
 	}
 	begin := rand.IntN(len(f.servers)) // workers with the same list spread
@@ -133,7 +133,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	defer func() { err = errors.Join(err, pool.Close()) }()
 	cfg := agent.Config{
 		Server: f.servers[0], Servers: f.servers[1:], KeyFile: f.keyFile, Runner: pool, Runners: f.sandboxes, Prefetch: f.prefetch,
-		MaxAllocation: f.memoryMiB * mebibyte, Profile: &eventv1.Profile{Mflops: f.mflops}, Measure: measure,
+		MaxAllocation: f.memoryMiB * mebibyte, Profile: &eventv1.Profile{Mflops: f.mflops}, Measure: measureSpeed,
 		CacheDir: f.cacheDir, DiskBytes: disk, DrainTimeout: f.drain, Version: "shardy/" + version(), Log: log,
 	}
 	if f.ownerKeyFile != "" {
@@ -163,18 +163,18 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	default:
 		return cli.Usage(fmt.Errorf("--dishonest %q: lie, collude or drop", f.dishonest))
 	}
-	closeCard, err := f.openCard(cmd.Context(), &cfg)
+	closeGPU, err := f.openGPU(cmd.Context(), &cfg)
 	if err != nil {
 		return err
 	}
-	defer closeCard()
+	defer closeGPU()
 	a, err := agent.New(cfg)
 	if err != nil {
 		return err
 	}
 	log.Info("worker", "key", fmt.Sprintf("%x", []byte(a.PublicKey())), "server", strings.Join(f.servers, ","), "sandboxes", f.sandboxes,
 		"engine", f.engine)
-	wait, err := f.lendCard(cmd.Context(), log)
+	wait, err := f.runBrowser(cmd.Context(), log)
 	if err != nil {
 		return err
 	}
@@ -236,7 +236,7 @@ func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeSt
 }
 
 // measure runs the orchestrator's own compute challenge, so that the claim is what the proof will say.
-func measure(ctx context.Context, r agent.Runner) (mflops uint64, err error) {
+func measureSpeed(ctx context.Context, r agent.Runner) (mflops uint64, err error) {
 	q, err := challenge.NewCompute(1<<28, [challenge.NonceSize]byte{})
 	if err != nil {
 		return 0, err
@@ -282,7 +282,7 @@ const (
 	// dropEvery is how many tasks a dropper takes for each connection that it cuts.
 	dropEvery = 3
 	// dropAway is how long it then stays away: who is back within the orchestrator's --drop-grace loses nothing.
-	dropAway = 2 * time.Second
+	dropDowntime = 2 * time.Second
 )
 
 // dropConnections puts a relay between worker and orchestrator, the first one only, and cuts it while every third task is
@@ -310,7 +310,7 @@ type dropper struct {
 
 func (d *dropper) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	if t.Job != "" && d.tasks.Add(1)%dropEvery == 0 {
-		d.relay.Bar(dropAway)
+		d.relay.Bar(dropDowntime)
 		d.relay.CutAll()
 	}
 	return d.Runner.Run(ctx, t)

@@ -16,14 +16,14 @@ func keepReceipts(cfg *agent.Config, dir string, mib int64, worker []byte, log *
 		return nil, err
 	}
 	cfg.OnReceipt = func(r agent.Receipt) {
-		if err := store.Keep(kept(r, worker, time.Now())); err != nil {
+		if err := store.Keep(storedReceipt(r, worker, time.Now())); err != nil {
 			log.Error("receipt not kept", "folder", dir, "error", err)
 		}
 	}
 	return store.Close, nil
 }
 
-func kept(r agent.Receipt, worker []byte, now time.Time) *workerv1.KeptReceipt {
+func storedReceipt(r agent.Receipt, worker []byte, now time.Time) *workerv1.KeptReceipt {
 	k := &workerv1.KeptReceipt{Orchestrator: r.Orchestrator, Worker: worker, KeptUs: now.UnixMicro()}
 	switch {
 	case r.Recorded != nil:

@@ -16,7 +16,7 @@ import (
 )
 
 // Whatever an orchestrator signs is in the worker's folder, beside its key.
-func TestAWorkerKeepsItsReceipts(t *testing.T) {
+func TestWorkerStoresReceipts(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	f := workerFlags{keyFile: filepath.Join(t.TempDir(), "pia.key"), receiptsMiB: 1}
 	var cfg agent.Config
@@ -47,7 +47,7 @@ func TestAWorkerKeepsItsReceipts(t *testing.T) {
 }
 
 // A key in a place where nothing can be written keeps nobody from working, but a folder that was asked for must be there.
-func TestAWorkerWithoutAFolderForReceipts(t *testing.T) {
+func TestWorkerWithUnwritableReceiptsDirectory(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	dir := t.TempDir()
 	f := workerFlags{keyFile: filepath.Join(dir, "pia.key"), receiptsMiB: 1}

@@ -16,7 +16,7 @@ import (
 )
 
 // checkCard refuses a browser that is not there.
-func (f *workerFlags) checkCard() error {
+func (f *workerFlags) checkBrowser() error {
 	if f.gpu != cli.Browser {
 		return nil
 	}
@@ -28,23 +28,23 @@ func (f *workerFlags) checkCard() error {
 }
 
 // openCard gives the worker the card that a library reaches, if one is named.
-func (f *workerFlags) openCard(ctx context.Context, cfg *agent.Config) (closeCard func(), err error) {
+func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU func(), err error) {
 	if f.gpu == "" || f.gpu == cli.Browser {
 		return func() {}, nil
 	}
-	card, err := gpu.Open(ctx, gpu.Config{Library: f.gpu})
+	device, err := gpu.Open(ctx, gpu.Config{Library: f.gpu})
 	if err != nil {
 		return nil, fmt.Errorf("--gpu: %w", err)
 	}
-	cfg.Log.Info("graphics card", "name", card.Name.String())
-	cfg.Card = card
-	cfg.Profile.Gpu = &eventv1.Gpu{Vendor: card.Name.Vendor, Architecture: card.Name.Architecture, Description: card.Name.Description}
-	return card.Close, nil
+	cfg.Log.Info("graphics card", "name", device.Name.String())
+	cfg.Card = device
+	cfg.Profile.Gpu = &eventv1.Gpu{Vendor: device.Name.Vendor, Architecture: device.Name.Architecture, Description: device.Name.Description}
+	return device.Close, nil
 }
 
 // lendCard runs a browser beside the worker until ctx ends, and another one when it dies. The function that it returns waits
 // for the end.
-func (f *workerFlags) lendCard(ctx context.Context, log *slog.Logger) (wait func(), err error) {
+func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait func(), err error) {
 	if f.gpu != cli.Browser {
 		return func() {}, nil
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // reachable is an address that is served as one to connect to on this machine.
-func reachable(addr string) string {
+func dialAddress(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err == nil && ip.IsUnspecified() {
 		return net.JoinHostPort("127.0.0.1", port)
@@ -31,12 +31,12 @@ func localURL(cfg orchestrator.Config, addr string) string {
 	if cfg.TLSCert != "" {
 		scheme = "https://"
 	}
-	return scheme + reachable(addr)
+	return scheme + dialAddress(addr)
 }
 
 // openDoor returns where workers of this machine reach the orchestrator. Its certificate may be for any name, and signed by
 // nobody: they then come through a door of their own on the loopback, which knows that very certificate.
-func openDoor(cfg orchestrator.Config, addr string) (at string, closeDoor func() error, err error) {
+func localGateway(cfg orchestrator.Config, addr string) (at string, closeProxy func() error, err error) {
 	target, err := url.Parse(localURL(cfg, addr))
 	if err != nil {
 		return "", nil, err
