@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 )
 
-// clusterFlags say whether and how a process shares its work with others of the same operator.
+// clusterFlags configure clustering, in which several processes of one operator share the work.
 type clusterFlags struct {
 	file, listen, announce, url string
 	lean                        bool
@@ -20,18 +20,18 @@ type clusterFlags struct {
 const clusterListen = "127.0.0.1:0"
 
 func (f *clusterFlags) register(flags *pflag.FlagSet) {
-	flags.StringVar(&f.file, "cluster", "", "share the work with other processes on the same --log: file with their secrets (shardy cluster invite); needs --node, --data-dir, and a --blob-url that all reach")
-	flags.StringVar(&f.listen, "cluster-listen", clusterListen, "host:port where the other processes are met")
-	flags.StringVar(&f.announce, "cluster-announce", "", "host:port that they are told; default: the one that is listened on")
-	flags.BoolVar(&f.lean, "lean", false, "keep no lists, screens and proofs: others of the cluster answer for this process, which has more time for jobs")
-	flags.StringVar(&f.url, "cluster-url", "", "URL of this process's API that clients and workers of the others are told; default: made of the addresses")
+	flags.StringVar(&f.file, "cluster", "", "join a cluster of processes that share --log, using the secrets in this file (see shardy cluster invite); requires --node, --data-dir and a --blob-url that all members can reach")
+	flags.StringVar(&f.listen, "cluster-listen", clusterListen, "host:port to listen on for other cluster members")
+	flags.StringVar(&f.announce, "cluster-announce", "", "host:port advertised to other cluster members (default: the --cluster-listen address)")
+	flags.BoolVar(&f.lean, "lean", false, "keep no read model or Merkle tree, leaving more CPU time for jobs; other cluster members serve lists, the dashboard and proofs for this process")
+	flags.StringVar(&f.url, "cluster-url", "", "URL of this process's API, advertised to clients and workers by the other members (default: derived from the listen addresses)")
 }
 
-// config turns the flags into a configuration; nil without --cluster.
+// config builds the cluster configuration from the flags. It returns nil if --cluster is not set.
 func (f *clusterFlags) config() (*orchestrator.ClusterConfig, error) {
 	if f.file == "" {
 		if f.listen != clusterListen || f.announce != "" || f.url != "" || f.lean {
-			return nil, cli.Usage(errors.New("--cluster-listen, --cluster-announce, --cluster-url and --lean need --cluster: shardy cluster invite writes its file"))
+			return nil, cli.Usage(errors.New("--cluster-listen, --cluster-announce, --cluster-url and --lean require --cluster; create its file with shardy cluster invite"))
 		}
 		return nil, nil
 	}

@@ -35,11 +35,11 @@ func TestClusterFlags(t *testing.T) {
 	if _, f = parseServeFlags(t); f.cluster != (clusterFlags{listen: clusterListen}) {
 		t.Errorf("without flags: %+v", f.cluster)
 	} else if cfg, err := f.config(os.Stderr); err != nil || cfg.Cluster != nil {
-		t.Errorf("a cluster of its own accord: %+v, %v", cfg.Cluster, err)
+		t.Errorf("cluster is configured without --cluster: %+v, %v", cfg.Cluster, err)
 	}
 	_, f = parseServeFlags(t, "--cluster-announce", "anna:7440")
 	if _, err := f.config(os.Stderr); err == nil || !strings.Contains(err.Error(), "shardy cluster invite") {
-		t.Errorf("an address without a cluster: %v", err)
+		t.Errorf("--cluster-announce without --cluster: %v", err)
 	}
 	_, f = parseServeFlags(t, "--cluster", file+"x")
 	if _, err := f.config(os.Stderr); !errors.Is(err, fs.ErrNotExist) {
@@ -50,6 +50,6 @@ func TestClusterFlags(t *testing.T) {
 	}
 	_, f = parseServeFlags(t, "--cluster", file)
 	if _, err := f.config(os.Stderr); !errors.Is(err, identity.ErrClusterFile) {
-		t.Errorf("a file of something else: %v", err)
+		t.Errorf("invalid cluster file: %v", err)
 	}
 }

@@ -14,14 +14,14 @@ func demoCommand() *cobra.Command {
 	var cfg demo.FederationConfig
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Watch real work being verified while workers lie, vanish and die",
-		Long: "Start an orchestrator and workers as processes of their own, render a picture and classify 2,000 images with a\n" +
-			"neural network, each chunk computed by two workers; kill one worker, expose the liars, and hold every output against\n" +
-			"a reference. Exits with 0 only if every output is right.\n\n" +
-			"With --processes 3: the orchestrator runs as three processes on one log. One is killed in mid-run and one frozen for\n" +
-			"five seconds; the others take over.\n\n" +
-			"With --orchestrators 4: four operators who do not trust each other. Each has an orchestrator, workers and work of its\n" +
-			"own; verdicts become payments and punishments on a ledger that all four agree on, and every balance is proven.",
+		Short: "Run a demonstration of verified work with dishonest and failing workers",
+		Long: "Start an orchestrator and workers as separate processes, render an image, and classify 2,000 images with a neural\n" +
+			"network. Two workers compute each chunk. The demo kills one worker, detects the dishonest ones, and compares every\n" +
+			"output with a reference. It exits with status 0 only if every output is correct.\n\n" +
+			"With --processes 3, the orchestrator runs as three processes that share one log. One is killed during the run and\n" +
+			"another is paused for five seconds; the others take over.\n\n" +
+			"With --orchestrators 4, there are four operators who do not trust each other, each with its own orchestrator, workers\n" +
+			"and jobs. Verdicts become payments and penalties on a shared ledger, and every balance is verified with a proof.",
 		Example: "  shardy demo --quick\n  shardy demo --workers 6 --liars 2 --json\n  shardy demo --processes 3\n  shardy demo --orchestrators 4",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -32,7 +32,7 @@ func demoCommand() *cobra.Command {
 			}
 			for _, name := range []string{"workers", "liars", "droppers", "processes"} {
 				if cfg.Orchestrators != 1 && cmd.Flags().Changed(name) {
-					return cli.Usage(fmt.Errorf("--%s: with --orchestrators the demo plans its workers itself", name))
+					return cli.Usage(fmt.Errorf("--%s cannot be combined with --orchestrators: the demo then chooses its own workers", name))
 				}
 			}
 			if cfg.Processes > 1 && !cmd.Flags().Changed("log") {
@@ -50,13 +50,13 @@ func demoCommand() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep log, blobs and picture here, in a folder without a log; default: a new temporary folder")
-	flags.StringVar((*string)(&cfg.Log), "log", string(demo.Embedded), "where the event log is: embedded, memory, or server (a log server of its own, over EventStoreDB's protocol)")
-	flags.IntVar(&cfg.Orchestrators, "orchestrators", 1, "operators: 1 alone, or 4 to 7 on one ledger, whose workers are planned for them")
-	flags.IntVar(&cfg.Processes, "processes", 1, "processes of the orchestrator: 1, or 3 to 7 that share the work; one is killed, one frozen")
-	flags.IntVar(&cfg.Workers, "workers", 4, "honest workers")
-	flags.IntVar(&cfg.Liars, "liars", 1, "workers that sign wrong results")
-	flags.IntVar(&cfg.Droppers, "droppers", 1, "workers that cut their connection in mid-task")
-	flags.BoolVar(&cfg.Quick, "quick", false, "a rougher picture: ends within 30 s on two cores")
+	flags.StringVar(&cfg.DataDir, "data-dir", "", "directory for the log, blobs and rendered image; must not already contain a log (default: a new temporary directory)")
+	flags.StringVar((*string)(&cfg.Log), "log", string(demo.Embedded), "event log to use: embedded, memory, or server (a separate log server that speaks the EventStoreDB protocol)")
+	flags.IntVar(&cfg.Orchestrators, "orchestrators", 1, "number of independent operators: 1, or 4 to 7 sharing a ledger (the demo then chooses the workers)")
+	flags.IntVar(&cfg.Processes, "processes", 1, "number of orchestrator processes: 1, or 3 to 7 as a cluster in which one is killed and one is paused")
+	flags.IntVar(&cfg.Workers, "workers", 4, "number of honest workers")
+	flags.IntVar(&cfg.Liars, "liars", 1, "number of workers that sign wrong results")
+	flags.IntVar(&cfg.Droppers, "droppers", 1, "number of workers that drop their connection during a task")
+	flags.BoolVar(&cfg.Quick, "quick", false, "render a smaller image, to finish within 30 seconds on two cores")
 	return cmd
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 )
 
-// TestDeploymentsCallWhatThereIs: the commands in docs/cluster, for systemd and for containers, are commands of this binary.
+// TestDeploymentFilesUseValidCommands checks that this binary accepts the command lines in the
+// systemd units and Compose files in docs/cluster.
 func TestDeploymentFilesUseValidCommands(t *testing.T) {
 	dir := filepath.Join("..", "..", "docs", "cluster")
 	calls := map[string][]string{}

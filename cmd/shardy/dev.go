@@ -17,7 +17,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser"
 )
 
-// devCommand is serve with workers beside it, for a first look and for writing modules.
+// devCommand returns the dev command, which is serve plus local workers. It is meant for trying the
+// product and for developing modules.
 func devCommand() *cobra.Command {
 	var f serveFlags
 	var workers, liars, colluders int
@@ -32,15 +33,15 @@ func devCommand() *cobra.Command {
 				return err
 			}
 			if workers < 0 || liars < 0 || colluders < 0 || max(workers, liars, colluders) > 64 || workers+liars+colluders > 64 {
-				return cli.Usage(fmt.Errorf("--workers %d --liars %d --colluders %d: at most 64 together", workers, liars, colluders))
+				return cli.Usage(fmt.Errorf("--workers %d --liars %d --colluders %d: none may be negative, and the total must be at most 64", workers, liars, colluders))
 			}
 			return f.dev(cmd.Context(), cfg, workers, liars, colluders)
 		},
 	}
 	f.register(cmd)
-	cmd.Flags().IntVar(&workers, "workers", 3, "honest workers")
-	cmd.Flags().IntVar(&liars, "liars", 0, "workers that sign wrong results")
-	cmd.Flags().IntVar(&colluders, "colluders", 0, "workers that sign the same wrong results")
+	cmd.Flags().IntVar(&workers, "workers", 3, "number of honest workers")
+	cmd.Flags().IntVar(&liars, "liars", 0, "number of workers that sign wrong results")
+	cmd.Flags().IntVar(&colluders, "colluders", 0, "number of workers that all sign the same wrong results")
 	return cmd
 }
 
@@ -53,7 +54,8 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 	if err != nil {
 		return err
 	}
-	cfg.Sandbox.CacheDir = filepath.Join(dir, "modules") // what is compiled for the trial need not be for the workers
+	// The workers share this cache, so they reuse the code compiled during module validation.
+	cfg.Sandbox.CacheDir = filepath.Join(dir, "modules")
 	o, err := f.start(ctx, cfg)
 	if err != nil {
 		return err
@@ -65,11 +67,11 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 	if err != nil {
 		return errors.Join(err, o.Close())
 	}
-	defer func() { _ = closeProxy() }() // the workers have ended
+	defer func() { _ = closeProxy() }() // the workers have exited by then
 	at := localURL(cfg, o.Addr())
-	cfg.Logger.Info("in a browser", "open", at)
+	cfg.Logger.Info("dashboard is available", "open", at)
 	if !cfg.NoBrowsers {
-		cfg.Logger.Info("as a worker", "open", at+browser.Path)
+		cfg.Logger.Info("a browser tab can join as a worker", "open", at+browser.Path)
 	}
 	cfg.Logger.Info("in another terminal, try", "command", "shardy --address "+at+" worker list")
 	ctx, cancel := context.WithCancel(ctx)

@@ -20,7 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// TestMain lets the test's own binary be the workers that shardy dev starts.
+// TestMain lets the test binary act as the worker processes that shardy dev starts.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && (os.Args[1] == "worker" || os.Args[1] == "sandbox-child") {
 		main()
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// selfSigned writes a certificate for a name that this machine does not have.
+// selfSigned writes a self-signed certificate for a host name that is not this machine's.
 func selfSigned(t *testing.T) (cert, key string, roots *x509.CertPool) {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(rand.Reader)
@@ -54,7 +54,8 @@ func selfSigned(t *testing.T) (cert, key string, roots *x509.CertPool) {
 	return cert, key, roots
 }
 
-// TestDevWithCertificate: the address is told, and workers reach an orchestrator whose certificate is for another name.
+// TestDevWithCertificate checks that dev writes its address file and that its workers connect even
+// though the certificate is for another host name.
 func TestDevWithCertificate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs processes; not with -short")
@@ -71,7 +72,7 @@ func TestDevWithCertificate(t *testing.T) {
 		for !there() {
 			select {
 			case err := <-ended:
-				t.Fatalf("no %s, and dev ended: %v", what, err)
+				t.Fatalf("dev exited while the test waited for the %s: %v", what, err)
 			case <-time.After(50 * time.Millisecond):
 			}
 		}
@@ -99,7 +100,7 @@ func TestDialAddress(t *testing.T) {
 		"0.0.0.0:7420": "127.0.0.1:7420", "[::]:7420": "127.0.0.1:7420", "127.0.0.1:1": "127.0.0.1:1", "[::1]:2": "[::1]:2", "10.0.0.7:3": "10.0.0.7:3",
 	} {
 		if got := dialAddress(in); got != want {
-			t.Errorf("%s is reached at %s, want %s", in, got, want)
+			t.Errorf("dialAddress(%s) = %s, want %s", in, got, want)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// reachable is an address that is served as one to connect to on this machine.
+// dialAddress converts a listen address into one that can be dialled from this machine.
 func dialAddress(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err == nil && ip.IsUnspecified() {
@@ -25,7 +25,7 @@ func dialAddress(addr string) string {
 	return addr
 }
 
-// localURL is where the orchestrator is reached from this machine.
+// localURL returns the URL at which the orchestrator can be reached from this machine.
 func localURL(cfg orchestrator.Config, addr string) string {
 	scheme := "http://"
 	if cfg.TLSCert != "" {
@@ -34,8 +34,9 @@ func localURL(cfg orchestrator.Config, addr string) string {
 	return scheme + dialAddress(addr)
 }
 
-// openDoor returns where workers of this machine reach the orchestrator. Its certificate may be for any name, and signed by
-// nobody: they then come through a door of their own on the loopback, which knows that very certificate.
+// localGateway returns the gateway address for workers on this machine. With TLS, the
+// orchestrator's certificate may be self-signed or issued for another name, so the workers connect
+// through a loopback proxy that pins that certificate.
 func localGateway(cfg orchestrator.Config, addr string) (at string, closeProxy func() error, err error) {
 	target, err := url.Parse(localURL(cfg, addr))
 	if err != nil {
@@ -55,17 +56,17 @@ func localGateway(cfg orchestrator.Config, addr string) (at string, closeProxy f
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) },
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{
-			InsecureSkipVerify: true, // no name is looked at, the certificate itself is
+			InsecureSkipVerify: true, // VerifyConnection pins the certificate instead
 			VerifyConnection: func(s tls.ConnectionState) error {
 				if !bytes.Equal(s.PeerCertificates[0].Raw, own.Certificate[0]) {
-					return errors.New("another certificate than --tls-cert")
+					return errors.New("the server's certificate differs from --tls-cert")
 				}
 				return nil
 			},
 		}},
-		ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug), // the worker says it too
+		ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug), // the worker logs the same errors
 	}
 	server := &http.Server{Handler: proxy, ReadHeaderTimeout: 10 * time.Second}
-	go func() { _ = server.Serve(ln) }() // until it is closed
+	go func() { _ = server.Serve(ln) }() // returns when the server is closed
 	return "http://" + ln.Addr().String(), server.Close, nil
 }

@@ -16,7 +16,7 @@ import (
 
 var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 
-// told is something that the snippets of a page print when all went well.
+// wantOutput lists, for each page, strings that its snippets print when they succeed.
 var wantOutput = map[string][]string{
 	"docs/api.md":             {"serverKey"},
 	"docs/cluster.md":         {"664,579 primes", "late writes:"},
@@ -28,11 +28,12 @@ var wantOutput = map[string][]string{
 	"docs/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
 }
 
-// before is what a page goes on from, in the same shell.
+// prerequisite maps a page to another page whose snippets must run first, in the same shell.
 var prerequisite = map[string]string{"docs/tour.md": "README.md"}
 
-// TestDocs runs the shell snippets of the README and of the manual's pages, those of a page one after another in one shell,
-// as a reader would from the root of the repository: only the ports are others, and the binary is built once.
+// TestDocs runs the shell snippets of the README and the manual. The snippets of a page run in
+// order in one shell, as a reader would run them from the repository root, except that the ports
+// are replaced and the binary is built only once.
 func TestDocs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -70,7 +71,7 @@ func TestDocs(t *testing.T) {
 		t.Run(page, func(t *testing.T) { runPage(t, root, bin, page, blocks) })
 	}
 	if ran != len(wantOutput) {
-		t.Errorf("%d pages have snippets that can be run, want %d: a page or this test has changed", ran, len(wantOutput))
+		t.Errorf("%d pages have runnable snippets, want %d; update wantOutput", ran, len(wantOutput))
 	}
 }
 
@@ -114,7 +115,9 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 		}
 	}
 	ctx := t.Context()
-	if end, ok := t.Deadline(); ok { // a busy machine takes its time; what hangs shows what it printed
+	// Allow a slow machine all the time there is, but stop early enough to print the output of a
+	// hung script.
+	if end, ok := t.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, end.Add(-20*time.Second))
 		defer cancel()
@@ -131,11 +134,11 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	if len(wantOutput[page]) == 0 {
-		t.Error("nothing is known that these snippets should print")
+		t.Error("wantOutput has no entry for this page")
 	}
 	for _, want := range wantOutput[page] {
 		if !strings.Contains(string(out), want) {
-			t.Errorf("no %q in what the snippets print:\n%s", want, out)
+			t.Errorf("the output of the snippets does not contain %q:\n%s", want, out)
 		}
 	}
 }
@@ -149,7 +152,8 @@ func installed(programs ...string) bool {
 	return true
 }
 
-// missing lets a reader's test run pass without an extra, and fails where everything must be there.
+// reportMissing reports a program that is not installed. It fails the test in CI, where everything
+// must be installed, and only logs elsewhere.
 func reportMissing(t *testing.T, what string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {

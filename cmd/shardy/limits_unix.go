@@ -7,6 +7,6 @@ import (
 	"syscall"
 )
 
-// ignoreFileSizeSignal makes a limit on the size of files the same as a full disk: an error of the write, which stops
-// the log cleanly, and not the end of the process.
+// ignoreFileSizeSignal ignores SIGXFSZ, so that reaching the file size limit behaves like a full
+// disk: the write fails and the log stops cleanly, instead of the process being killed.
 func ignoreFileSizeSignal() { signal.Ignore(syscall.SIGXFSZ) }

@@ -22,16 +22,17 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// logCommand takes the place of the client's command of that name, and has its verbs too.
+// logCommand returns the log command. It replaces the client's command of the same name and
+// inherits its subcommands.
 func logCommand() *cobra.Command {
-	c := &cobra.Command{Use: "log", Short: "Serve the event log of a data folder, and look after it"}
+	c := &cobra.Command{Use: "log", Short: "Serve and maintain the event log of a data directory"}
 	c.AddCommand(logServeCommand(), hashPasswordCommand())
 	return c
 }
 
 func hashPasswordCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "hash-password", Short: "Read a password from the standard input and print what a users' file holds of it", Args: cobra.NoArgs,
+		Use: "hash-password", Short: "Read a password from standard input and print its hash for the users file", Args: cobra.NoArgs,
 		Example: "  shardy log hash-password < password.txt",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			line, err := bufio.NewReader(io.LimitReader(cmd.InOrStdin(), esdbserver.MaxPassword+2)).ReadString('\n')
@@ -53,7 +54,7 @@ func hashPasswordCommand() *cobra.Command {
 }
 
 func archiveFlag(f *pflag.FlagSet, to *time.Duration) {
-	f.DurationVar(to, "archive-after", 0, "move events that are older into archives, 20 million and more at a time, for example 2160h; 0: never")
+	f.DurationVar(to, "archive-after", 0, "archive events older than this (for example 2160h), in batches of at least 20 million; 0 disables archiving")
 }
 
 func logServeCommand() *cobra.Command {
@@ -62,9 +63,9 @@ func logServeCommand() *cobra.Command {
 	var plain bool
 	var archiveAfter time.Duration
 	c := &cobra.Command{
-		Use: "serve", Short: "Serve the event log of a data folder, without an orchestrator",
-		Long: "Serve the event log of a data folder over EventStoreDB's gRPC protocol, so that orchestrators elsewhere keep their\n" +
-			"events in it (shardy serve --log esdb://...) and official clients of any language read it.",
+		Use: "serve", Short: "Serve the event log of a data directory without running an orchestrator",
+		Long: "Serve the event log of a data directory over the EventStoreDB gRPC protocol. Remote orchestrators can store their\n" +
+			"events in it (shardy serve --log esdb://...), and the official EventStoreDB clients for any language can read it.",
 		Example: "  shardy log serve --data-dir /var/lib/shardy-log --listen 127.0.0.1:2113",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -77,7 +78,7 @@ func logServeCommand() *cobra.Command {
 				return cli.Usage(err)
 			}
 			if dataDir == "" || f.Listen == "" {
-				return cli.Usage(errors.New("--data-dir and --listen are needed"))
+				return cli.Usage(errors.New("--data-dir and --listen are required"))
 			}
 			if err := cli.CheckFile(addressFile); err != nil {
 				return err
@@ -124,10 +125,10 @@ func logServeCommand() *cobra.Command {
 	}
 	f.Register(c.Flags(), "")
 	archiveFlag(c.Flags(), &archiveAfter)
-	c.Flags().StringVar(&dataDir, "data-dir", "", "folder whose log is served; made when it is not there")
-	c.Flags().BoolVar(&plain, "plain", false, "offer only what EventStoreDB does, to see how orchestrators run on one")
-	c.Flags().StringVar(&addressFile, "address-file", "", "write the address that is served to this file once it is")
-	c.Flags().StringVar(&logFormat, "log-format", "text", "text or json")
-	c.Flags().StringVar(&logLevel, "log-level", "info", "debug, info, warn or error")
+	c.Flags().StringVar(&dataDir, "data-dir", "", "data directory whose log to serve; created if it does not exist")
+	c.Flags().BoolVar(&plain, "plain", false, "disable the extensions that EventStoreDB lacks, to test how orchestrators behave without them")
+	c.Flags().StringVar(&addressFile, "address-file", "", "write the listen address to this file when the server is ready")
+	c.Flags().StringVar(&logFormat, "log-format", "text", "format of diagnostic output: text or json")
+	c.Flags().StringVar(&logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	return c
 }

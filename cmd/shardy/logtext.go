@@ -18,16 +18,16 @@ func redactAttr(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// plainAttr keeps what strangers wrote from the terminal that log lines go to. The handler quotes values, but where it
-// colours it lets escape sequences through, written out (\x1b) or not, and messages it prints as they are. It also
-// hides the secrets of URLs.
+// plainAttr escapes untrusted text in a log attribute so that it cannot control the terminal. The
+// handler quotes values, but in colour mode it passes escape sequences through, whether raw or
+// spelled out as \x1b, and it prints messages verbatim. plainAttr also redacts secrets in URLs.
 func plainAttr(groups []string, a slog.Attr) slog.Attr {
 	if len(groups) == 0 && (a.Key == slog.TimeKey || a.Key == slog.LevelKey) {
 		return a
 	}
 	text := a.Value.String()
 	plain := strings.ReplaceAll(redact.Text(text), `\x1b`, `\u001b`)
-	quoted := strconv.Quote(plain) // as the handler does
+	quoted := strconv.Quote(plain) // the handler quotes values in the same way
 	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") || cli.OneLine(quoted) != quoted {
 		plain = cli.OneLine(plain)
 	}

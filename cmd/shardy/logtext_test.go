@@ -10,7 +10,8 @@ import (
 	"github.com/lmittmann/tint"
 )
 
-// TestLogLinesAreText: with colours or without, what a stranger wrote stays text within its line.
+// TestLogLinesEscapeControlCharacters checks that untrusted text cannot emit control characters or
+// start a new line, with or without colour.
 func TestLogLinesEscapeControlCharacters(t *testing.T) {
 	for _, text := range []string{"\x1b[2Jforged", "a \x1b[2J b", `a \x1b[2J b`, "a\nforged", "a\u202eb", "a\u3164b", "a\u009b2Jb"} {
 		for _, colour := range []bool{true, false} {

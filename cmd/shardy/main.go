@@ -1,6 +1,8 @@
-// Command shardy is the whole product in one binary: orchestrator, worker, client and audit.
+// Command shardy is the single binary that contains the orchestrator, the worker, the client and
+// the audit tools.
 //
-// Its client commands are in package cli; those that run processes (serve, worker, dev, demo) are here.
+// The client commands are in package cli. This package holds the commands that run long-lived
+// processes: serve, worker, dev, demo and log serve.
 package main
 
 import (

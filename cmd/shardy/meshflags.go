@@ -20,7 +20,8 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/chain"
 )
 
-// meshFlags say whether and how an orchestrator meets others, and what it pays.
+// meshFlags configure the peer-to-peer mesh, the ledger shared over it, and the prices that this
+// orchestrator pays.
 type meshFlags struct {
 	on                              bool
 	genesisFile                     string
@@ -30,7 +31,7 @@ type meshFlags struct {
 	heartbeat                       time.Duration
 	snapshotBlocks, keepBlocks      uint64
 	segmentBytes                    uint64
-	observe                         bool // settle nothing
+	observe                         bool // follow the ledger without settling
 	perMegafuel, minPrice, maxPrice uint64
 	escrowAhead                     bool
 	anchorEvery                     time.Duration
@@ -38,34 +39,34 @@ type meshFlags struct {
 }
 
 func (f *meshFlags) register(flags *pflag.FlagSet) {
-	flags.BoolVar(&f.on, "mesh", false, "share a ledger with other orchestrators; needs --data-dir, and --mesh-genesis at the first start")
-	flags.StringVar(&f.genesisFile, "mesh-genesis", "", "genesis file of the chain (shardy genesis create)")
-	flags.StringSliceVar(&f.listen, "mesh-listen", []string{"/ip4/127.0.0.1/tcp/7430"}, "multiaddrs where other orchestrators are met")
-	flags.StringSliceVar(&f.announce, "mesh-announce", nil, "multiaddrs told to others in place of those")
-	flags.StringSliceVar(&f.bootstrap, "mesh-bootstrap", nil, "orchestrators to begin with: multiaddrs with /p2p, or the addresses of their API (http://host:7420)")
-	flags.BoolVar(&f.mdns, "mesh-mdns", false, "find orchestrators in the local network, for development")
-	flags.BoolVar(&f.private, "mesh-private", false, "refuse peers that are no validators")
-	flags.StringVar(&f.trust, "mesh-trust", "", "HEIGHT:HASH of a block that somebody you trust has named: begin with a snapshot behind it")
-	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false, "this key has never voted although its log of votes is missing: your word for it")
-	flags.DurationVar(&f.heartbeat, "mesh-heartbeat", 3*time.Second, "how long a silent leader is waited for: 2s on hosts of their own in one place, 5s and more on distant ones")
-	flags.Uint64Var(&f.snapshotBlocks, "mesh-snapshot-blocks", 1000, "a snapshot of the ledger at every multiple of this height")
-	flags.Uint64Var(&f.keepBlocks, "mesh-keep-blocks", 0, "how many blocks are kept, in whole segments; 0: all")
-	flags.Uint64Var(&f.segmentBytes, "mesh-segment-bytes", 64<<20, "from when a segment of blocks is full")
-	flags.BoolVar(&f.observe, "mesh-observe", false, "follow the ledger, but settle nothing on it")
-	flags.Uint64Var(&f.perMegafuel, "price-per-megafuel", 10, "micro-units that a replica earns for a million units of fuel, rounded up")
-	flags.Uint64Var(&f.minPrice, "price-least", 1000, "micro-units that a replica earns at least")
-	flags.Uint64Var(&f.maxPrice, "price-most", 0, "micro-units that a replica earns at most; 0: no bound")
-	flags.BoolVar(&f.escrowAhead, "escrow-ahead", false, "lock the money when a job is submitted, where its workers can see it; otherwise it is locked and paid at once")
-	flags.DurationVar(&f.anchorEvery, "anchor-every", 30*time.Second, "how often the newest signed checkpoint of the event log is anchored on the ledger")
-	flags.Float64Var(&f.settleShare, "settle-share", 0.03, "part of the processors that settlement may take while it lags behind, 0.01 to 1")
+	flags.BoolVar(&f.on, "mesh", false, "share a ledger with other orchestrators; requires --data-dir, and --mesh-genesis on the first start")
+	flags.StringVar(&f.genesisFile, "mesh-genesis", "", "genesis file of the chain (see shardy genesis create)")
+	flags.StringSliceVar(&f.listen, "mesh-listen", []string{"/ip4/127.0.0.1/tcp/7430"}, "multiaddrs to listen on for other orchestrators")
+	flags.StringSliceVar(&f.announce, "mesh-announce", nil, "multiaddrs to advertise instead of the --mesh-listen addresses")
+	flags.StringSliceVar(&f.bootstrap, "mesh-bootstrap", nil, "orchestrators to connect to first: multiaddrs with /p2p, or API URLs (http://host:7420)")
+	flags.BoolVar(&f.mdns, "mesh-mdns", false, "discover orchestrators on the local network with mDNS, for development")
+	flags.BoolVar(&f.private, "mesh-private", false, "reject peers that are not validators")
+	flags.StringVar(&f.trust, "mesh-trust", "", "HEIGHT:HASH of a block from a source you trust; allows starting from a snapshot at or after that block")
+	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false, "start without a vote log; safe only if this key has never voted")
+	flags.DurationVar(&f.heartbeat, "mesh-heartbeat", 3*time.Second, "timeout for an unresponsive leader; use 2s for dedicated hosts in one location, 5s or more for distant hosts")
+	flags.Uint64Var(&f.snapshotBlocks, "mesh-snapshot-blocks", 1000, "take a snapshot of the ledger every this many blocks")
+	flags.Uint64Var(&f.keepBlocks, "mesh-keep-blocks", 0, "number of blocks to keep, rounded to whole segments; 0 keeps all")
+	flags.Uint64Var(&f.segmentBytes, "mesh-segment-bytes", 64<<20, "size in bytes at which a new block segment file is started")
+	flags.BoolVar(&f.observe, "mesh-observe", false, "follow the ledger without settling payments on it")
+	flags.Uint64Var(&f.perMegafuel, "price-per-megafuel", 10, "price paid per replica for one million units of fuel, in micro-units (the total is rounded up)")
+	flags.Uint64Var(&f.minPrice, "price-least", 1000, "minimum price paid per replica, in micro-units")
+	flags.Uint64Var(&f.maxPrice, "price-most", 0, "maximum price paid per replica, in micro-units; 0 means no limit")
+	flags.BoolVar(&f.escrowAhead, "escrow-ahead", false, "put the payment in escrow when a job is submitted, so that workers can see it; by default it is locked and paid in one step")
+	flags.DurationVar(&f.anchorEvery, "anchor-every", 30*time.Second, "interval at which the event log's latest signed checkpoint is anchored on the ledger")
+	flags.Float64Var(&f.settleShare, "settle-share", 0.03, "fraction of total CPU time that settlement may use while catching up, 0.01 to 1")
 }
 
-// config turns the flags into a configuration; nil without --mesh.
+// config builds the mesh configuration from the flags. It returns nil if --mesh is not set.
 func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 	if !f.on {
 		return nil, nil
 	}
-	for _, at := range f.bootstrap { // the errors of the parsers would quote parts of a password
+	for _, at := range f.bootstrap { // Check here, because the parsers' own errors would quote parts of a password.
 		if u, err := url.Parse(at); strings.Contains(at, "@") && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 			return nil, cli.Usage(fmt.Errorf("--mesh-bootstrap %q: want a multiaddr, or http://host:port with reserved characters escaped",
 				redact.Passwords(strings.Join(f.bootstrap, ","))))
@@ -106,7 +107,7 @@ func readGenesis(name string) ([]byte, error) {
 	return encoded, nil
 }
 
-// parseTrust reads HEIGHT:HASH.
+// parseTrust parses the HEIGHT:HASH value of --mesh-trust.
 func parseTrust(text string) (t chain.Trusted, err error) {
 	if text == "" {
 		return t, nil
@@ -116,7 +117,7 @@ func parseTrust(text string) (t chain.Trusted, err error) {
 		return t, cli.Usage(fmt.Errorf("--mesh-trust %q: want HEIGHT:HASH", text))
 	}
 	if t.Hash, err = hex.DecodeString(hash); err != nil || len(t.Hash) != len(ledger.Hash{}) {
-		return t, cli.Usage(fmt.Errorf("--mesh-trust %q: the hash has 64 hexadecimal digits", text))
+		return t, cli.Usage(fmt.Errorf("--mesh-trust %q: the hash must be 64 hexadecimal digits", text))
 	}
 	return t, nil
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// serveFlags are those that serve and dev share.
+// serveFlags are the flags shared by serve and dev.
 type serveFlags struct {
 	dataDir, listen, node, blobURL  string
 	policyFile, tokenFile           string
@@ -36,7 +36,7 @@ type serveFlags struct {
 	maxConnections, handshakesPerIP int
 	pingInterval, dropGrace         time.Duration
 	archiveAfter                    time.Duration
-	api                             operator.Config // its limits
+	api                             operator.Config // only the limits are set
 	moduleMiB                       uint64
 	logURL, logAddressFile          string
 	logServer                       logserver.Flags
@@ -51,48 +51,49 @@ type serveFlags struct {
 
 func (f *serveFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.dataDir, "data-dir", "", "folder of the log, blobs and keys; empty: everything is in memory and lost at the end")
-	flags.StringVar(&f.listen, "listen", "127.0.0.1:7420", "address of the API and of the worker door; without tokens a loopback one")
-	flags.StringVar(&f.node, "node", "node", "name of this process in the log")
-	flags.StringVar(&f.blobURL, "blob-url", "", "where large blobs lie: a folder, or s3://BUCKET?region=... of a binary built with -tags s3; default: a folder in the data folder")
+	flags.StringVar(&f.dataDir, "data-dir", "", "directory for the log, blobs and keys; if empty, everything is kept in memory and lost on exit")
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:7420", "host:port of the API and the worker gateway; must be a loopback address unless --tokens is set")
+	flags.StringVar(&f.node, "node", "node", "name of this process, as recorded in the event log")
+	flags.StringVar(&f.blobURL, "blob-url", "", "location of large blobs: a directory, or s3://BUCKET?region=... in a binary built with -tags s3 (default: a subdirectory of --data-dir)")
 	flags.StringVar(&f.policyFile, "policy", "", "file with the deployment's policy (JSON of shardy.event.v1.Policy)")
 	flags.StringVar(&f.tokenFile, "tokens", "", "file with the API's bearer tokens (JSON: [{Name, SHA256, Role, Tenants}])")
-	flags.StringVar(&f.tlsCert, "tls-cert", "", "certificate, PEM")
-	flags.StringVar(&f.tlsKey, "tls-key", "", "key of the certificate, PEM")
-	flags.StringVar(&f.addressFile, "address-file", "", "write the address that is served to this file once it is")
-	flags.StringSliceVar(&f.trustedProxies, "trusted-proxy", nil, "prefix whose X-Forwarded-For is believed, for example 10.0.0.0/8")
-	flags.BoolVar(&f.secureCookies, "secure-cookies", false, "a proxy in front speaks TLS: browsers send the dashboard's cookies over TLS only (implied by --tls-cert)")
-	flags.BoolVar(&f.browsers, "browser-workers", true, "offer /join, the page that makes a browser tab a worker")
-	flags.StringSliceVar(&f.workerOrigins, "worker-origin", nil, "origin of other pages that may be workers here, for example https://pages.example")
-	flags.StringSliceVar(&f.referees, "referee", nil, "key of a worker of your own: it takes the referee's checks, and nothing else")
-	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "workers at once")
-	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10, "handshakes a second and address")
-	flags.Float64Var(&f.api.RequestRate, "request-rate", 5000, "API requests a second and token, without tokens unlimited; negative: no limit")
-	flags.IntVar(&f.api.RequestBurst, "request-burst", 0, "API requests of a token at once; 0: twice the rate")
-	flags.DurationVar(&f.pingInterval, "ping-interval", 20*time.Second, "how often a quiet worker is pinged; one that was silent for two and a half of them is gone")
-	flags.DurationVar(&f.dropGrace, "drop-grace", time.Second, "how long the tasks of a worker whose connection broke wait for it to come back, at most 1m; 0: not at all")
-	flags.IntVar(&f.api.MaxRequests, "max-requests", 512, "API requests at work at once, streams aside")
-	flags.IntVar(&f.api.MaxRequestBytes, "max-request-bytes", 20<<20, "size of one API request, at least 65536")
-	flags.Uint64Var(&f.moduleMiB, "module-memory", 512, "memory of the largest module that is admitted, in MiB, at most 2048; a referee here needs as much, and its shared data again")
-	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024, "watches, downloads and tails at once")
-	flags.IntVar(&f.api.MaxStreamsToken, "max-streams-per-token", 256, "the same, of one token")
-	flags.Float64Var(&f.api.Visitors.Rate, "visitor-rate", 50, "units a second and address for questions about the ledger, which need no token; negative: no limit")
-	flags.StringVar(&f.logURL, "log", "", "keep the event log elsewhere: connection string of EventStoreDB, KurrentDB or shardy log serve (esdb://user:password@host:2113?tls=true); --data-dir still holds keys and blobs")
+	flags.StringVar(&f.tlsCert, "tls-cert", "", "TLS certificate file (PEM)")
+	flags.StringVar(&f.tlsKey, "tls-key", "", "TLS private key file (PEM)")
+	flags.StringVar(&f.addressFile, "address-file", "", "write the listen address to this file when the server is ready")
+	flags.StringSliceVar(&f.trustedProxies, "trusted-proxy", nil, "IP prefix of proxies whose X-Forwarded-For header is trusted, for example 10.0.0.0/8")
+	flags.BoolVar(&f.secureCookies, "secure-cookies", false, "mark the dashboard's cookies Secure; set this behind a proxy that terminates TLS (implied by --tls-cert)")
+	flags.BoolVar(&f.browsers, "browser-workers", true, "serve /join, the page that turns a browser tab into a worker")
+	flags.StringSliceVar(&f.workerOrigins, "worker-origin", nil, "additional web origin whose pages may connect as workers, for example https://pages.example")
+	flags.StringSliceVar(&f.referees, "referee", nil, "public key (hex) of a worker that you operate; it runs the referee's checks and no other jobs")
+	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "maximum number of connected workers")
+	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10, "rate limit for worker handshakes, per second and IP address")
+	flags.Float64Var(&f.api.RequestRate, "request-rate", 5000, "rate limit for API requests, per second and token; not applied without --tokens; negative means no limit")
+	flags.IntVar(&f.api.RequestBurst, "request-burst", 0, "maximum burst of API requests per token; 0 means twice --request-rate")
+	flags.DurationVar(&f.pingInterval, "ping-interval", 20*time.Second, "interval at which an idle worker is pinged; a worker is disconnected after 2.5 intervals of silence")
+	flags.DurationVar(&f.dropGrace, "drop-grace", time.Second, "how long a disconnected worker keeps its tasks while it reconnects, at most 1m; 0 reassigns them immediately")
+	flags.IntVar(&f.api.MaxRequests, "max-requests", 512, "maximum number of concurrent API requests, excluding streams")
+	flags.IntVar(&f.api.MaxRequestBytes, "max-request-bytes", 20<<20, "maximum size of an API request in bytes, at least 65536")
+	flags.Uint64Var(&f.moduleMiB, "module-memory", 512, "maximum memory that a module may use, in MiB, at most 2048; the local referee needs this much, plus a copy of the job's shared data")
+	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024, "maximum number of concurrent streams (watches, downloads and tails)")
+	flags.IntVar(&f.api.MaxStreamsToken, "max-streams-per-token", 256, "maximum number of concurrent streams per token")
+	flags.Float64Var(&f.api.Visitors.Rate, "visitor-rate", 50, "rate limit per IP address for anonymous ledger queries, in cost units per second; negative means no limit")
+	flags.StringVar(&f.logURL, "log", "", "use a remote event log: the connection string of EventStoreDB, KurrentDB or shardy log serve (esdb://user:password@host:2113?tls=true); --data-dir still holds keys and blobs")
 	archiveFlag(flags, &f.archiveAfter)
 	f.logServer.Register(flags, "log-")
-	flags.StringVar(&f.logAddressFile, "log-address-file", "", "write the address that the log is served on to this file once it is")
-	flags.StringVar(&f.tracesEndpoint, "traces-endpoint", "", "OpenTelemetry collector over HTTP (OTLP), for example http://127.0.0.1:4318; empty: no traces")
-	flags.Float64Var(&f.tracesRatio, "traces-ratio", 1, "part of the traces that is sent, above 0 and at most 1")
+	flags.StringVar(&f.logAddressFile, "log-address-file", "", "write the log server's listen address to this file when it is ready")
+	flags.StringVar(&f.tracesEndpoint, "traces-endpoint", "", "URL of an OpenTelemetry collector (OTLP over HTTP), for example http://127.0.0.1:4318; empty disables tracing")
+	flags.Float64Var(&f.tracesRatio, "traces-ratio", 1, "fraction of traces to export, greater than 0 and at most 1")
 	f.mesh.register(flags)
 	f.cluster.register(flags)
-	flags.StringVar(&f.logFormat, "log-format", "text", "text or json")
-	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
-	flags.StringVar(&f.configFile, configFlag, "", "JSON file whose fields have the names of these flags (a flag wins over SHARDY_<FLAG>, that over the file)")
-	flags.BoolVar(&f.printConfig, printFlag, false, "check the configuration, print what is in force and where it is from, and end")
+	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
+	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
+	flags.StringVar(&f.configFile, configFlag, "", "JSON file whose fields are named like these flags; a flag overrides SHARDY_<FLAG>, which overrides the file")
+	flags.BoolVar(&f.printConfig, printFlag, false, "validate the configuration, print each setting with its source, and exit")
 }
 
-// load completes the flags from environment and file and turns them into a configuration. It reports whether the
-// command is to go on with it.
+// load fills in unset flags from the environment and the config file, and builds the configuration.
+// ok reports whether the command should continue; it is false after an error and after
+// --print-config.
 func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool, err error) {
 	all, err := resolveSettings(cmd, os.Getenv)
 	if err != nil {
@@ -108,7 +109,7 @@ func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool,
 	}
 	if cfg.Logger != nil {
 		for _, name := range unknownVariables(all, os.Environ()) {
-			cfg.Logger.Warn("no flag has the name of this variable: it changes nothing", "variable", name)
+			cfg.Logger.Warn("ignoring environment variable that matches no flag", "variable", name)
 		}
 	}
 	for _, s := range all {
@@ -117,7 +118,7 @@ func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool,
 	return cfg, err == nil && !f.printConfig, err
 }
 
-// config turns the flags into a configuration.
+// config builds the orchestrator configuration from the flags.
 func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	cfg := orchestrator.Config{
 		DataDir: f.dataDir, Listen: f.listen, Node: f.node, BlobURL: f.blobURL, TLSCert: f.tlsCert, TLSKey: f.tlsKey,
@@ -128,7 +129,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		return cfg, err
 	}
 	if f.moduleMiB < 64 || f.moduleMiB > link.MaxMemory/mebibyte {
-		return cfg, cli.Usage(fmt.Errorf("--module-memory %d: 64 to %d MiB", f.moduleMiB, link.MaxMemory/mebibyte))
+		return cfg, cli.Usage(fmt.Errorf("--module-memory %d: must be 64 to %d MiB", f.moduleMiB, link.MaxMemory/mebibyte))
 	}
 	if f.policyFile != "" {
 		data, err := written.File(f.policyFile, cli.MaxPolicyFile)
@@ -164,15 +165,15 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	}
 	cfg.Door.MaxConnections, cfg.Door.HandshakesPerIPPerSecond = f.maxConnections, f.handshakesPerIP
 	if f.pingInterval <= 0 {
-		return cfg, cli.Usage(fmt.Errorf("--ping-interval %s: 100ms to 1h", f.pingInterval))
+		return cfg, cli.Usage(fmt.Errorf("--ping-interval %s: must be 100ms to 1h", f.pingInterval))
 	}
 	cfg.Door.PingInterval = f.pingInterval
 	if f.dropGrace < 0 || f.dropGrace > time.Minute {
-		return cfg, cli.Usage(fmt.Errorf("--drop-grace %s: 0 to 1m", f.dropGrace))
+		return cfg, cli.Usage(fmt.Errorf("--drop-grace %s: must be 0 to 1m", f.dropGrace))
 	}
 	cfg.Door.DropGrace = cmp.Or(f.dropGrace, -1)
 	if f.archiveAfter != 0 && f.logURL != "" {
-		return cfg, cli.Usage(errors.New("--archive-after is for the log in the data folder: give it to the log's server"))
+		return cfg, cli.Usage(errors.New("--archive-after applies only to the embedded log; with --log, pass it to the log server instead"))
 	}
 	cfg.Log.ArchiveAfter = f.archiveAfter
 	for _, p := range f.trustedProxies {
@@ -191,7 +192,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	for _, text := range f.referees {
 		key, err := hex.DecodeString(text)
 		if err != nil || len(key) != ed25519.PublicKeySize {
-			return cfg, cli.Usage(fmt.Errorf("--referee %q: want the key of a worker, 64 hexadecimal digits", text))
+			return cfg, cli.Usage(fmt.Errorf("--referee %q: want a worker's public key as 64 hexadecimal digits", text))
 		}
 		cfg.Door.Referees = append(cfg.Door.Referees, key)
 	}
@@ -208,7 +209,7 @@ func readTokens(name string) ([]operator.Token, error) {
 		return nil, cli.Usage(fmt.Errorf("tokens %s: %w", name, err))
 	}
 	if len(tokens) == 0 {
-		return nil, cli.Usage(fmt.Errorf("tokens %s: the file names none", name))
+		return nil, cli.Usage(fmt.Errorf("tokens %s: the file contains no tokens", name))
 	}
 	return tokens, nil
 }
@@ -224,7 +225,7 @@ func logger(w io.Writer, format, level string) (*slog.Logger, error) {
 	case "text":
 		return slog.New(tint.NewTextHandler(w, &tint.Options{Level: l, NoColor: !isTerminal(w), ReplaceAttr: plainAttr})), nil
 	}
-	return nil, cli.Usage(errors.New("--log-format: text or json"))
+	return nil, cli.Usage(errors.New("--log-format: must be text or json"))
 }
 
 func isTerminal(w io.Writer) bool {
@@ -248,9 +249,9 @@ func serveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run an orchestrator",
-		Long: "Run an orchestrator: take jobs over the API, hand them to workers, keep every step in the log.\n\n" +
-			"Each flag can also be a variable of the environment (--max-streams: SHARDY_MAX_STREAMS) or a field of the JSON\n" +
-			"file that --config names ({\"max-streams\": 1024}). A flag wins over a variable, a variable over the file.",
+		Long: "Run an orchestrator. It accepts jobs over the API, assigns them to workers, and records every step in the event log.\n\n" +
+			"Each flag can also be set by an environment variable (SHARDY_MAX_STREAMS for --max-streams) or by a field of the\n" +
+			"JSON file given with --config ({\"max-streams\": 1024}). A flag overrides a variable, which overrides the file.",
 		Example: "  shardy serve --data-dir /var/lib/shardy --listen 127.0.0.1:7420\n  shardy serve --config /etc/shardy.json --print-config",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -260,7 +261,7 @@ func serveCommand() *cobra.Command {
 			}
 			o, err := f.start(cmd.Context(), cfg)
 			if errors.Is(err, context.Canceled) && cmd.Context().Err() != nil {
-				return nil // it was stopped while it started: that is no failure either
+				return nil // being stopped during startup is not a failure
 			}
 			if err != nil {
 				return err
@@ -272,8 +273,8 @@ func serveCommand() *cobra.Command {
 	return cmd
 }
 
-// start opens an orchestrator and tells its addresses: connections are accepted from here on, even if they are served a
-// moment later.
+// start creates an orchestrator and writes its address files. The sockets accept connections from
+// then on, although requests are not served until Run is called.
 func (f *serveFlags) start(ctx context.Context, cfg orchestrator.Config) (*orchestrator.Orchestrator, error) {
 	if err := errors.Join(cli.CheckFile(f.addressFile), cli.CheckFile(f.logAddressFile)); err != nil {
 		return nil, err
@@ -295,7 +296,7 @@ func (f *serveFlags) start(ctx context.Context, cfg orchestrator.Config) (*orche
 	return o, nil
 }
 
-// announce writes an address to a file, whole; an empty name is no file.
+// writeAddressFile atomically writes addr to the named file. It does nothing if name is empty.
 func writeAddressFile(ctx context.Context, name, addr string) error {
 	if name == "" {
 		return nil

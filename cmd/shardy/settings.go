@@ -17,24 +17,27 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// Every flag of a command that serves can also be an environment variable (SHARDY_ and the flag's name in capitals, with
-// underscores) or a field of a JSON file, under the flag's name. The flag wins over the variable, the variable over the
-// file, the file over the default. Fields that are no flags are refused, and so are values of another type.
+// Every flag of serve and dev can also be set by an environment variable (SHARDY_ followed by the
+// flag's name in upper case, with underscores) or by a field of a JSON file that has the flag's
+// name. The order of precedence is flag, variable, file, default. Unknown fields and values of the
+// wrong type are rejected.
 const (
 	configFlag = "config"
 	printFlag  = "print-config"
-	// maxConfigBytes bounds the file.
+	// maxConfigBytes is the maximum size of the config file.
 	maxConfigBytes = 1 << 20
 )
 
-// setting is one value that is in force, and where it is from: "flag", "env NAME", "file NAME" or "default".
+// A setting is a flag's effective value and its source: "flag", "env NAME", "file NAME" or
+// "default".
 type setting struct {
 	Name   string `json:"name"`
-	Value  any    `json:"value"` // in the form that the file has it
+	Value  any    `json:"value"` // in the form used by the config file
 	Source string `json:"source"`
 }
 
-// settle fills in the flags that the command line left open, and returns what is then in force, by name.
+// resolveSettings sets the flags that were not given on the command line, and returns all effective
+// settings sorted by name.
 func resolveSettings(cmd *cobra.Command, env func(string) string) ([]setting, error) {
 	name, err := cmd.Flags().GetString(configFlag)
 	if err != nil {
@@ -67,10 +70,12 @@ func envName(flag string) string {
 	return "SHARDY_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// foreign begin variables that others set: those of the client commands, and of Kubernetes for a service called shardy.
+// otherVariables matches SHARDY_ variables that are not server settings: those of the client
+// commands, and those that Kubernetes sets for a service named shardy.
 var otherVariables = regexp.MustCompile(`^SHARDY_(ADDRESS|TOKEN|CONTEXT|CONFIG|SERVICE_.*|PORT|PORT_.*)$`)
 
-// strangers are the variables of an environment that look like settings and are none, such as misspelt ones.
+// unknownVariables returns the SHARDY_ variables in environ that match no setting, such as misspelt
+// ones.
 func unknownVariables(all []setting, environ []string) (names []string) {
 	known := map[string]bool{}
 	for _, s := range all {
@@ -85,13 +90,13 @@ func unknownVariables(all []setting, environ []string) (names []string) {
 	return names
 }
 
-// fill sets a flag from the first place that has it.
+// resolveFlag sets a flag from the source with the highest precedence, and returns that source.
 func resolveFlag(f *pflag.Flag, env func(string) string, file map[string]written.Field, fileName string) (source string, err error) {
 	if f.Changed {
 		return "flag", nil
 	}
 	if text := env(envName(f.Name)); text != "" {
-		if _, list := f.Value.(pflag.SliceValue); !list { // the members of a list may be in quotes
+		if _, list := f.Value.(pflag.SliceValue); !list { // list elements may be quoted
 			err = written.Variable(text)
 		}
 		if err == nil {
@@ -111,12 +116,12 @@ func resolveFlag(f *pflag.Flag, env func(string) string, file map[string]written
 	return "default", nil
 }
 
-// setJSON sets a flag from a value of a file, whose type must be the flag's.
+// setJSON sets a flag from a JSON value of the config file. The value's type must match the flag's.
 func setJSON(v pflag.Value, raw []byte) error {
 	if list, ok := v.(pflag.SliceValue); ok {
 		var texts []string
 		if raw[0] != '[' || json.Unmarshal(raw, &texts) != nil {
-			return errors.New("want a list of texts")
+			return errors.New("want a list of strings")
 		}
 		return list.Replace(texts)
 	}
@@ -124,7 +129,7 @@ func setJSON(v pflag.Value, raw []byte) error {
 	case "string", "duration":
 		var text string
 		if raw[0] != '"' || json.Unmarshal(raw, &text) != nil {
-			return errors.New("want a text")
+			return errors.New("want a string")
 		}
 		return v.Set(text)
 	case "bool":
@@ -139,14 +144,14 @@ func setJSON(v pflag.Value, raw []byte) error {
 			return errors.New("want a number")
 		}
 		if whole, places, ok := strings.Cut(n.String(), "."); ok && strings.Trim(places, "0") == "" {
-			return v.Set(whole) // in JSON 5.000 is nothing but five
+			return v.Set(whole) // in JSON, 5.000 always means five
 		}
 		return v.Set(n.String())
 	}
-	return fmt.Errorf("a %s cannot be set here", v.Type())
+	return fmt.Errorf("a flag of type %s cannot be set in the config file", v.Type())
 }
 
-// readConfig reads the fields of a file; without a name there are none.
+// readConfig reads the fields of the named config file. It returns no fields if name is empty.
 func readConfig(name string) (map[string]written.Field, error) {
 	if name == "" {
 		return nil, nil
@@ -165,7 +170,7 @@ func readConfig(name string) (map[string]written.Field, error) {
 	return fields, nil
 }
 
-// shown is a flag's value as a file would have it, without secrets.
+// displayValue returns a flag's value in the form used by the config file, with secrets redacted.
 func displayValue(f *pflag.Flag) any {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		texts := []string{}
@@ -187,7 +192,7 @@ func displayValue(f *pflag.Flag) any {
 	return text
 }
 
-// printSettings writes them as a table, or with --json as one document.
+// printSettings prints the settings as a table or, with --json, as one JSON document.
 func printSettings(cmd *cobra.Command, all []setting) error {
 	if asJSON, err := cmd.Flags().GetBool("json"); err == nil && asJSON {
 		e := json.NewEncoder(cmd.OutOrStdout())

@@ -20,7 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
-// parsed is a command that shares the flags of serve, with a command line that was read.
+// parseServeFlags returns a command that has the flags of serve and has parsed args.
 func parseServeFlags(t *testing.T, args ...string) (*cobra.Command, *serveFlags) {
 	t.Helper()
 	var f serveFlags
@@ -96,7 +96,7 @@ func TestInvalidConfigFilesAreRejected(t *testing.T) {
 		`{"max-streams":null}`:                 "want a number",
 		`{"max-streams":7.5}`:                  "max-streams",
 		`{"max-streams":99999999999999999999}`: "max-streams",
-		`{"node":7}`:                           "want a text",
+		`{"node":7}`:                           "want a string",
 		`{"trusted-proxy":"10.0.0.0/8"}`:       "want a list",
 		`{"trusted-proxy":[1]}`:                "want a list",
 		`[]`:                                   "want an object",
@@ -133,7 +133,7 @@ func TestReadTokens(t *testing.T) {
 		`[{"Name": "ann", "Role": "viewer", "Role": "admin"}]`: `field "Role" is there twice`,
 		`[{"Name": "ann", "Role": "viewer", "role": "admin"}]`: `field "role" is there twice`,
 		`[{"Name": "ann", "Rolle": "viewer"}]`:                 `unknown field "Rolle"`,
-		"[]":                                                   "names none", "null": "nothing but null",
+		"[]":                                                   "contains no tokens", "null": "nothing but null",
 	} {
 		if tokens, err := readTokens(configFile(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %+v, %v, want %q", text, tokens, err, want)
@@ -155,7 +155,8 @@ func TestUnknownVariables(t *testing.T) {
 	}
 }
 
-// TestNumbersAsProgramsWriteThem: in JSON the point is always the decimal one.
+// TestConfigAcceptsWholeNumbersWithDecimalPoint checks that a point in a JSON number is always read
+// as a decimal point, never as a thousands separator.
 func TestConfigAcceptsWholeNumbersWithDecimalPoint(t *testing.T) {
 	cmd, f := parseServeFlags(t, "--config", configFile(t, `{"max-streams": 512.0, "request-rate": 5.000}`))
 	if _, err := resolveSettings(cmd, func(string) string { return "" }); err != nil || f.api.MaxStreams != 512 || f.api.RequestRate != 5 {
@@ -189,7 +190,8 @@ func TestURLSecretsAreRedacted(t *testing.T) {
 	}
 }
 
-// TestPrintConfig: what it prints can be a configuration file again.
+// TestPrintConfig checks, among other things, that the printed settings can be used as a config
+// file.
 func TestPrintConfig(t *testing.T) {
 	run := func(args ...string) (string, error) {
 		root := cli.NewRoot(serveCommand(), devCommand())

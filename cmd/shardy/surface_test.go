@@ -8,12 +8,13 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 )
 
-// surface is what a release offered: each command, and each flag of it, a line each.
+// surface lists every released command and flag, one per line.
 //
 //go:embed testdata/surface.txt
 var surface string
 
-// TestWhatWasReleasedIsOffered finds every command and flag of the release where it was.
+// TestReleasedCommandsAndFlagsStillExist checks that no released command or flag has been moved or
+// removed.
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	root := cli.NewRoot(serveCommand(), workerCommand(), devCommand(), demoCommand(), logCommand())
 	lines := strings.Split(strings.TrimSpace(surface), "\n")
@@ -25,9 +26,9 @@ func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 		c, _, err := root.Find(strings.Fields(path)[1:])
 		switch {
 		case err != nil || c.CommandPath() != path:
-			t.Errorf("gone: %q. People's scripts call it: keep it, hidden if there is a better one", path)
+			t.Errorf("released command %q is missing; scripts depend on it, so keep it (hidden if it has a replacement)", path)
 		case flag != "" && c.Flag(flag) == nil:
-			t.Errorf("gone: --%s of %q. People's scripts use it: keep it, hidden if there is a better one", flag, path)
+			t.Errorf("released flag --%s of %q is missing; scripts depend on it, so keep it (hidden if it has a replacement)", flag, path)
 		}
 	}
 }

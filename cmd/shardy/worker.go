@@ -50,32 +50,33 @@ type workerFlags struct {
 func (f *workerFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.servers, "server", []string{"http://127.0.0.1:7420"},
-		"the orchestrator; more of the same operator, with commas or repeated, are for when it is away")
-	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(), "the worker's identity; made if it is not there")
-	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "", "key of the owner of several workers")
-	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0), "tasks run at once, each in a process of its own")
-	flags.IntVar(&f.prefetch, "prefetch", 2, "tasks held per sandbox, the running one included")
-	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory offered to a task, in MiB")
-	flags.Uint64Var(&f.mflops, "mflops", 0, "milli-GFLOPS to claim; 0: measure at the start")
-	flags.IntVar(&f.nice, "nice", 10, "how far tasks give way to other programs of this machine, 0 (not at all) to 19")
+		"URL of the orchestrator; further URLs of the same operator (comma-separated or repeated) are used for failover")
+	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(), "file with the worker's private key; created if it does not exist")
+	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "", "file with the private key of an owner who runs several workers")
+	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0), "number of tasks to run concurrently, each in its own process")
+	flags.IntVar(&f.prefetch, "prefetch", 2, "number of tasks to hold per sandbox, including the running one")
+	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory available to each task, in MiB")
+	flags.Uint64Var(&f.mflops, "mflops", 0, "compute speed to claim, in milli-GFLOPS; 0 measures it at startup")
+	flags.IntVar(&f.nice, "nice", 10, "niceness of task processes, from 0 (normal priority) to 19 (lowest)")
 	cli.EngineFlag(cmd, &f.engine)
-	flags.StringVar(&f.gpu, "gpu", "", "compute kernels on the graphics card; what reaches it: the file of wgpu-native's library, or browser (an installed Chromium works too, without a window and with a key of its own)")
-	flags.StringVar(&f.cacheDir, "cache-dir", "", "keep up to 1 GiB, or twice --memory, of modules, shared data and compiled code here; none: nowhere (default: the user's cache folder)")
-	flags.StringVar(&f.receiptsDir, "receipts-dir", "", "keep what orchestrators sign about this worker here (default: beside the key file)")
-	flags.Int64Var(&f.receiptsMiB, "receipts", 64, "receipts kept of each orchestrator, in MiB; the oldest give way; 0: keep none")
-	flags.DurationVar(&f.drain, "drain-timeout", 8*time.Second, "how long to finish tasks after SIGTERM; those that take longer are handed back")
-	flags.StringVar(&f.dishonest, "dishonest", "", "for demonstrations of verification: lie (sign wrong results), collude (sign the same wrong ones as others who do) or drop (cut the connection in mid-task)")
-	flags.StringVar(&f.logFormat, "log-format", "text", "text or json")
-	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
+	flags.StringVar(&f.gpu, "gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
+	flags.StringVar(&f.cacheDir, "cache-dir", "", "directory for cached modules, shared data and compiled code, up to 1 GiB or twice --memory; none disables it (default: the user's cache directory)")
+	flags.StringVar(&f.receiptsDir, "receipts-dir", "", "directory for the receipts that orchestrators sign for this worker (default: next to the key file)")
+	flags.Int64Var(&f.receiptsMiB, "receipts", 64, "disk space for receipts per orchestrator, in MiB; the oldest are deleted first; 0 keeps none")
+	flags.DurationVar(&f.drain, "drain-timeout", 8*time.Second, "time allowed for finishing tasks after SIGTERM; unfinished tasks are returned to the orchestrator")
+	flags.StringVar(&f.dishonest, "dishonest", "", "misbehave, to demonstrate verification: lie (sign wrong results), collude (sign the same wrong results as other colluders) or drop (disconnect during a task)")
+	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
+	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 }
 
-// workerCommand runs a worker; the client's verbs (list, describe, ...) hang below it.
+// workerCommand returns the command that runs a worker. The client's subcommands (list, describe
+// and so on) are attached below it.
 func workerCommand() *cobra.Command {
 	var f workerFlags
 	cmd := &cobra.Command{
 		Use:     "worker",
-		Short:   "Run a worker, or look after the workers of an orchestrator",
-		Long:    "Run a worker: join an orchestrator, prove the hardware, take tasks and return signed results.\nWith a verb: look after the workers of an orchestrator.",
+		Short:   "Run a worker, or manage an orchestrator's workers",
+		Long:    "Run a worker. It connects to an orchestrator, passes a benchmark, runs tasks and returns signed results.\nThe subcommands manage the workers of an orchestrator.",
 		Example: "  shardy worker --server http://127.0.0.1:7420 --sandboxes 2\n  shardy worker list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -92,7 +93,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if f.memoryMiB < 1 || f.memoryMiB > 4096 {
-		return cli.Usage(fmt.Errorf("--memory %d: 1 to 4096 MiB", f.memoryMiB))
+		return cli.Usage(fmt.Errorf("--memory %d: must be 1 to 4096 MiB", f.memoryMiB))
 	}
 	if len(f.servers) == 0 {
 		return cli.Usage(errors.New("--server: want an address"))
@@ -108,7 +109,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.checkBrowser(); err != nil {
 		return err
 	}
-	begin := rand.IntN(len(f.servers)) // workers with the same list spread
+	begin := rand.IntN(len(f.servers)) // spreads workers that have the same list over the servers
 	f.servers = slices.Concat(f.servers[begin:], f.servers[:begin])
 	if dir := filepath.Dir(f.keyFile); dir != "." {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -116,13 +117,14 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		}
 	}
 	if f.nice < 0 || f.nice > 19 {
-		return cli.Usage(fmt.Errorf("--nice %d: 0 to 19", f.nice))
+		return cli.Usage(fmt.Errorf("--nice %d: must be 0 to 19", f.nice))
 	}
 	if f.nice == 0 {
-		f.nice = -1 // as the sandbox has it: 0 is its default
+		f.nice = -1 // in sandbox.Config, 0 selects the default and a negative value means no niceness
 	}
 	f.cacheDir = cacheDir(f.cacheDir)
-	disk := int64(max(1024, 2*f.memoryMiB)) * mebibyte // shared data fills memory: two sets have room
+	// Shared data can be as large as memory; leave space for two sets.
+	disk := int64(max(1024, 2*f.memoryMiB)) * mebibyte
 	box := sandbox.Config{
 		Engine: f.engine, CacheDir: f.cacheDir, CacheBytes: disk, Nice: f.nice, MaxModuleMemory: max(f.memoryMiB, 64) * mebibyte,
 	}
@@ -161,7 +163,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		}
 		defer func() { err = errors.Join(err, closeRelay()) }()
 	default:
-		return cli.Usage(fmt.Errorf("--dishonest %q: lie, collude or drop", f.dishonest))
+		return cli.Usage(fmt.Errorf("--dishonest %q: must be lie, collude or drop", f.dishonest))
 	}
 	closeGPU, err := f.openGPU(cmd.Context(), &cfg)
 	if err != nil {
@@ -186,7 +188,8 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	return a.Run(ctx)
 }
 
-// cacheDir is where modules and compiled code are kept: a large program takes seconds to compile.
+// cacheDir returns the directory for cached modules and compiled code, or "" for none. The cache
+// matters because a large program takes seconds to compile.
 func cacheDir(given string) string {
 	switch given {
 	case "none":
@@ -197,28 +200,29 @@ func cacheDir(given string) string {
 			return ""
 		}
 		given = filepath.Join(own, "shardy", "modules")
-		if os.MkdirAll(given, 0o700) != nil { // a service may have no home
+		if os.MkdirAll(given, 0o700) != nil { // a service account may have no home directory
 			return ""
 		}
 	}
 	return given
 }
 
-// quitAtSecondInterrupt makes an agent that finishes its tasks stop at once when Ctrl+C is pressed again. SIGTERM does not:
-// supervisors repeat it.
+// quitAtSecondInterrupt makes a draining agent stop immediately when Ctrl+C is pressed a second
+// time. A second SIGTERM has no such effect, because supervisors send it repeatedly.
 func quitAtSecondInterrupt(ctx context.Context, a *agent.Agent) (stop func() bool) {
 	return context.AfterFunc(ctx, func() {
 		again := make(chan os.Signal, 1)
-		signal.Notify(again, os.Interrupt) // until the process ends, which is soon
+		signal.Notify(again, os.Interrupt) // never stopped, since the process is about to exit
 		<-again
 		a.Quit()
 	})
 }
 
-// keepReceipts loads the key, because receipts are kept for it.
+// keepReceipts opens the receipt store and connects it to cfg. It also loads the worker's key,
+// because each stored receipt names the worker.
 func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeStore func() error, err error) {
 	if f.receiptsMiB < 1 || f.receiptsMiB > 1<<20 {
-		return nil, cli.Usage(fmt.Errorf("--receipts %d: 1 MiB to 1 TiB, or 0", f.receiptsMiB))
+		return nil, cli.Usage(fmt.Errorf("--receipts %d: must be 1 MiB to 1 TiB, or 0", f.receiptsMiB))
 	}
 	if cfg.Key, err = agent.LoadKey(f.keyFile); err != nil {
 		return nil, err
@@ -228,14 +232,15 @@ func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeSt
 		return keepReceipts(cfg, f.receiptsDir, f.receiptsMiB, public, log)
 	}
 	closeStore, err = keepReceipts(cfg, receipts.Beside(f.keyFile), f.receiptsMiB, public, log)
-	if err != nil { // the key may lie where nothing can be written
-		log.Warn("receipts are not kept: name a folder with --receipts-dir", "error", err)
+	if err != nil { // the key may be in a read-only directory
+		log.Warn("cannot store receipts; set --receipts-dir to a writable directory", "error", err)
 		return func() error { return nil }, nil
 	}
 	return closeStore, nil
 }
 
-// measure runs the orchestrator's own compute challenge, so that the claim is what the proof will say.
+// measureSpeed runs the same compute challenge as the orchestrator's benchmark, so that the claimed
+// speed matches the one that the orchestrator will measure.
 func measureSpeed(ctx context.Context, r agent.Runner) (mflops uint64, err error) {
 	q, err := challenge.NewCompute(1<<28, [challenge.NonceSize]byte{})
 	if err != nil {
@@ -262,7 +267,8 @@ func measureSpeed(ctx context.Context, r agent.Runner) (mflops uint64, err error
 	return challenge.MilliGFLOPS(q.Work(), best), nil
 }
 
-// lie changes a result to one that looks right. Each liar has a lie of its own: liars that do not collude.
+// lie corrupts one byte of a successful result. The corruption depends on the process ID, so
+// separate dishonest workers disagree with each other.
 func lie(t agent.Task, r *agent.Result) {
 	if r.Status != eventv1.ResultStatus_RESULT_STATUS_OK || len(r.Output) == 0 {
 		return
@@ -271,7 +277,7 @@ func lie(t agent.Task, r *agent.Result) {
 	r.Output[at] ^= byte(1 + os.Getpid()%255)
 }
 
-// collude changes a result as all colluders do.
+// collude corrupts a successful result in the same way in every process.
 func collude(_ agent.Task, r *agent.Result) {
 	if r.Status == eventv1.ResultStatus_RESULT_STATUS_OK && len(r.Output) > 0 {
 		r.Output[0] ^= 1
@@ -279,14 +285,15 @@ func collude(_ agent.Task, r *agent.Result) {
 }
 
 const (
-	// dropEvery is how many tasks a dropper takes for each connection that it cuts.
+	// dropEvery is the number of tasks that a dropper runs per dropped connection.
 	dropEvery = 3
-	// dropAway is how long it then stays away: who is back within the orchestrator's --drop-grace loses nothing.
+	// dropDowntime is how long a dropper stays disconnected. It exceeds the default --drop-grace,
+	// because a worker that reconnects within that period keeps its tasks.
 	dropDowntime = 2 * time.Second
 )
 
-// dropConnections puts a relay between worker and orchestrator, the first one only, and cuts it while every third task is
-// being run.
+// dropConnections routes the worker's connection through a relay to its first server only, and
+// breaks the connection during every third task.
 func dropConnections(cfg *agent.Config) (closeRelay func() error, err error) {
 	u, err := url.Parse(cfg.Server)
 	if err != nil {
@@ -297,7 +304,7 @@ func dropConnections(cfg *agent.Config) (closeRelay func() error, err error) {
 		return nil, err
 	}
 	u.Host = r.Addr()
-	cfg.Servers, cfg.OnlyNamed = nil, true // or it would lose nothing
+	cfg.Servers, cfg.OnlyNamed = nil, true // otherwise the worker would fail over and keep its tasks
 	cfg.Server, cfg.Runner = u.String(), &dropper{Runner: cfg.Runner, relay: r}
 	return r.Close, nil
 }

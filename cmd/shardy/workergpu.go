@@ -15,7 +15,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// checkCard refuses a browser that is not there.
+// checkBrowser returns an error if --gpu browser is set but no browser is installed or it cannot
+// run sandboxed.
 func (f *workerFlags) checkBrowser() error {
 	if f.gpu != cli.Browser {
 		return nil
@@ -27,7 +28,7 @@ func (f *workerFlags) checkBrowser() error {
 	return err
 }
 
-// openCard gives the worker the card that a library reaches, if one is named.
+// openGPU opens the GPU through the native library that --gpu names, if any, and adds it to cfg.
 func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU func(), err error) {
 	if f.gpu == "" || f.gpu == cli.Browser {
 		return func() {}, nil
@@ -36,14 +37,15 @@ func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU 
 	if err != nil {
 		return nil, fmt.Errorf("--gpu: %w", err)
 	}
-	cfg.Log.Info("graphics card", "name", device.Name.String())
+	cfg.Log.Info("using GPU", "name", device.Name.String())
 	cfg.Card = device
 	cfg.Profile.Gpu = &eventv1.Gpu{Vendor: device.Name.Vendor, Architecture: device.Name.Architecture, Description: device.Name.Description}
 	return device.Close, nil
 }
 
-// lendCard runs a browser beside the worker until ctx ends, and another one when it dies. The function that it returns waits
-// for the end.
+// runBrowser runs a headless browser as an additional worker if --gpu browser is set. It restarts
+// the browser after a failure, with backoff, until ctx ends. The returned function waits for the
+// browser to exit.
 func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait func(), err error) {
 	if f.gpu != cli.Browser {
 		return func() {}, nil
@@ -63,7 +65,7 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait fu
 			if time.Since(begun) > time.Minute {
 				pause = time.Second
 			}
-			log.Warn("the browser does not work", "error", err, "again_in", pause)
+			log.Warn("browser failed; restarting it", "error", err, "again_in", pause)
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():

@@ -9,7 +9,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// keepReceipts has an agent keep what orchestrators sign about it. A disk that is full costs receipts, not work.
+// keepReceipts configures an agent to store the receipts that orchestrators sign for it. If the
+// disk is full, receipts are lost but the worker keeps working.
 func keepReceipts(cfg *agent.Config, dir string, mib int64, worker []byte, log *slog.Logger) (closeStore func() error, err error) {
 	store, err := receipts.Open(dir, receipts.Config{MaxBytes: mib * mebibyte})
 	if err != nil {
@@ -17,7 +18,7 @@ func keepReceipts(cfg *agent.Config, dir string, mib int64, worker []byte, log *
 	}
 	cfg.OnReceipt = func(r agent.Receipt) {
 		if err := store.Keep(storedReceipt(r, worker, time.Now())); err != nil {
-			log.Error("receipt not kept", "folder", dir, "error", err)
+			log.Error("cannot store receipt", "folder", dir, "error", err)
 		}
 	}
 	return store.Close, nil

@@ -15,7 +15,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// Whatever an orchestrator signs is in the worker's folder, beside its key.
+// TestWorkerStoresReceipts checks that every kind of receipt is stored in a directory next to the
+// worker's key.
 func TestWorkerStoresReceipts(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	f := workerFlags{keyFile: filepath.Join(t.TempDir(), "pia.key"), receiptsMiB: 1}
@@ -46,12 +47,14 @@ func TestWorkerStoresReceipts(t *testing.T) {
 	}
 }
 
-// A key in a place where nothing can be written keeps nobody from working, but a folder that was asked for must be there.
+// TestWorkerWithUnwritableReceiptsDirectory checks that the worker still starts if the default
+// directory cannot be created, but not if the directory was set explicitly.
 func TestWorkerWithUnwritableReceiptsDirectory(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	dir := t.TempDir()
 	f := workerFlags{keyFile: filepath.Join(dir, "pia.key"), receiptsMiB: 1}
-	if err := os.WriteFile(filepath.Join(dir, "pia.receipts"), nil, 0o600); err != nil { // a file where the folder should be
+	// a file in place of the directory
+	if err := os.WriteFile(filepath.Join(dir, "pia.receipts"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	var cfg agent.Config
@@ -61,10 +64,10 @@ func TestWorkerWithUnwritableReceiptsDirectory(t *testing.T) {
 	}
 	f.receiptsDir = filepath.Join(dir, "pia.receipts")
 	if _, err := f.keepReceipts(&cfg, log); err == nil {
-		t.Fatal("the folder that was asked for is none")
+		t.Fatal("a regular file was accepted as --receipts-dir")
 	}
 	f.receiptsDir, f.receiptsMiB = filepath.Join(dir, "there"), -1
 	if _, err := f.keepReceipts(&cfg, log); err == nil || errors.Is(err, os.ErrNotExist) {
-		t.Fatalf("a negative bound: %v", err)
+		t.Fatalf("negative size limit: %v", err)
 	}
 }
