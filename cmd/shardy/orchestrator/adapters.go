@@ -12,14 +12,14 @@ import (
 )
 
 // store is the blob store in the shape that the rooms above it want.
-type store struct{ *blobs.Store }
+type blobStore struct{ *blobs.Store }
 
-func (s store) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
+func (s blobStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	data, err := s.Store.Get(ctx, sum, blobs.DefaultMaxBytes)
 	return data, asLogError(err)
 }
 
-func (s store) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
+func (s blobStore) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
 	ref, err := s.Store.Put(ctx, data)
 	if err != nil {
 		return nil, asLogError(err)
@@ -47,8 +47,8 @@ func (e unavailableStore) Unwrap() []error { return []error{e.error, events.ErrU
 // courier lets the host be built before the door. Nothing is delivered until the host is started, which is after.
 type courier struct{ o *Orchestrator }
 
-func (c courier) Deliver(t actors.Task, restored bool) { c.o.door.Deliver(t, restored) }
+func (c courier) Deliver(t actors.Task, restored bool) { c.o.gateway.Deliver(t, restored) }
 
 func (c courier) Recall(worker []byte, token uint64, reason string) {
-	c.o.door.Recall(worker, token, reason)
+	c.o.gateway.Recall(worker, token, reason)
 }

@@ -9,11 +9,11 @@ import (
 )
 
 // attestedLimit bounds one generation of what is remembered: some 80 bytes each, two generations.
-const attestedLimit = 1 << 15
+const attestationCacheSize = 1 << 15
 
 // attested remembers which attestations were verified, since the door sees each some seconds before the ledger does, and a
 // signature is most of the work of both. It holds two generations: when the young one is full, the old one is forgotten.
-type attested struct {
+type attestationCache struct {
 	keys keyring
 
 	mu         sync.Mutex
@@ -21,20 +21,20 @@ type attested struct {
 }
 
 // Verify answers as proof.Statement.Verify does.
-func (a *attested) Verify(s proof.Statement, worker, signature []byte) bool {
-	key := attestedKey(s, worker, signature)
-	if a.knows(key) {
+func (a *attestationCache) Verify(s proof.Statement, worker, signature []byte) bool {
+	key := attestationKey(s, worker, signature)
+	if a.contains(key) {
 		return true
 	}
 	if !a.keys.Verify(s, worker, signature) {
 		return false
 	}
-	a.learn(key)
+	a.add(key)
 	return true
 }
 
 // attestedKey names what was signed, by whom and how: each part behind its length.
-func attestedKey(s proof.Statement, worker, signature []byte) [32]byte {
+func attestationKey(s proof.Statement, worker, signature []byte) [32]byte {
 	text := s.Bytes()
 	b := make([]byte, 0, 12+len(worker)+len(signature)+len(text))
 	for _, part := range [][]byte{worker, signature, text} {
@@ -43,7 +43,7 @@ func attestedKey(s proof.Statement, worker, signature []byte) [32]byte {
 	return sha256.Sum256(b)
 }
 
-func (a *attested) knows(key [32]byte) bool {
+func (a *attestationCache) contains(key [32]byte) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	_, young := a.young[key]
@@ -51,11 +51,11 @@ func (a *attested) knows(key [32]byte) bool {
 	return young || old
 }
 
-func (a *attested) learn(key [32]byte) {
+func (a *attestationCache) add(key [32]byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.young == nil || len(a.young) >= attestedLimit {
-		a.old, a.young = a.young, make(map[[32]byte]struct{}, attestedLimit/8)
+	if a.young == nil || len(a.young) >= attestationCacheSize {
+		a.old, a.young = a.young, make(map[[32]byte]struct{}, attestationCacheSize/8)
 	}
 	a.young[key] = struct{}{}
 }

@@ -8,12 +8,12 @@ import (
 )
 
 // TestAttested: what is remembered of one attestation says nothing about any other.
-func TestAttested(t *testing.T) {
+func TestAttestationCacheDistinguishesAttestations(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	worker := []byte(key.Public().(ed25519.PublicKey))
 	s := proof.Statement{Job: "job", Slot: 1, Token: 2, Fuel: 3}
 	signature := s.Sign(key)
-	a := new(attested)
+	a := new(attestationCache)
 	for range 2 {
 		if !a.Verify(s, worker, signature) {
 			t.Fatal("a good attestation is refused")
@@ -37,18 +37,18 @@ func TestAttested(t *testing.T) {
 }
 
 // TestAttestedIsBounded: of many, the oldest are forgotten, and are verified again.
-func TestAttestedIsBounded(t *testing.T) {
-	a := new(attested)
-	for i := range 3 * attestedLimit {
-		a.learn([32]byte{byte(i), byte(i >> 8), byte(i >> 16), 1})
+func TestAttestationCacheIsBounded(t *testing.T) {
+	a := new(attestationCache)
+	for i := range 3 * attestationCacheSize {
+		a.add([32]byte{byte(i), byte(i >> 8), byte(i >> 16), 1})
 	}
-	if n := len(a.young) + len(a.old); n > 2*attestedLimit {
+	if n := len(a.young) + len(a.old); n > 2*attestationCacheSize {
 		t.Errorf("%d are remembered", n)
 	}
-	if a.knows([32]byte{0, 0, 0, 1}) {
+	if a.contains([32]byte{0, 0, 0, 1}) {
 		t.Error("the first is still remembered")
 	}
-	if !a.knows([32]byte{0xff, 0x7f, 0x01, 1}) {
+	if !a.contains([32]byte{0xff, 0x7f, 0x01, 1}) {
 		t.Error("the last is forgotten")
 	}
 }

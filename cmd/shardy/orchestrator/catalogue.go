@@ -14,21 +14,21 @@ import (
 
 // listPatience is how long a list waits for the read model to reach the head that the log has when the question comes,
 // so that a client finds what it wrote. A list that has waited so long answers without the newest.
-const listPatience = 2 * time.Second
+const listTimeout = 2 * time.Second
 
 // catalogue answers the API's lists and counts from the read model, and the admitted modules, which the start needs,
 // from the open work.
 type catalogue struct{ o *Orchestrator }
 
 // upToDate waits for a projection to have seen what is in the log now.
-func (c catalogue) upToDate(ctx context.Context, projection string) error {
+func (c catalogue) awaitProjection(ctx context.Context, projection string) error {
 	head, err := c.o.log.Head(ctx)
 	if err != nil {
 		return err
 	}
-	patient, cancel := context.WithTimeout(ctx, listPatience)
+	deadline, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	if err := c.o.runner.WaitFor(patient, projection, head); err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
+	if err := c.o.runner.WaitFor(deadline, projection, head); err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
 		return err
 	}
 	return nil
@@ -37,9 +37,9 @@ func (c catalogue) upToDate(ctx context.Context, projection string) error {
 // ready waits for the read model, and refuses to answer from one that has not seen what was there before the start.
 func (c catalogue) ready(ctx context.Context) error {
 	if c.o.lean() {
-		return errNoKeeper
+		return errNoFullNode
 	}
-	if err := c.upToDate(ctx, c.o.model.Name()); err != nil {
+	if err := c.awaitProjection(ctx, c.o.model.Name()); err != nil {
 		return err
 	}
 	if c.o.model.Partial() {
@@ -57,7 +57,7 @@ func micros(t time.Time) int64 {
 }
 
 // listed turns the rows of a page into messages.
-func listed[R, M any](rows []R, next string, err error, message func(R) M) ([]M, string, error) {
+func convertRows[R, M any](rows []R, next string, err error, message func(R) M) ([]M, string, error) {
 	out := make([]M, len(rows))
 	for i := range rows {
 		out[i] = message(rows[i])
@@ -71,7 +71,7 @@ func (c catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv
 		return nil, "", err
 	}
 	rows, next, err := c.o.model.Jobs(ctx, q)
-	return listed(rows, next, err, func(j readmodel.JobRow) *operatorv1.JobRow {
+	return convertRows(rows, next, err, func(j readmodel.JobRow) *operatorv1.JobRow {
 		return &operatorv1.JobRow{
 			Id: j.ID, State: j.State, Kind: j.Kind, Tenant: j.Tenant, Pipeline: j.Pipeline, SubmittedUs: micros(j.Submitted), DecidedUs: micros(j.Decided),
 			DeadLetter: j.Reason, Basis: j.Basis, Stage: j.Stage, Chunk: j.Chunk, Module: j.Module, Round: j.Round, Attempts: j.Attempts,
@@ -86,7 +86,7 @@ func (c catalogue) Pipelines(ctx context.Context, q readmodel.PipelineQuery) ([]
 		return nil, "", err
 	}
 	rows, next, err := c.o.model.Pipelines(ctx, q)
-	return listed(rows, next, err, func(p readmodel.PipelineRow) *operatorv1.Pipeline {
+	return convertRows(rows, next, err, func(p readmodel.PipelineRow) *operatorv1.Pipeline {
 		return &operatorv1.Pipeline{
 			Id: p.ID, State: p.State, Name: p.Name, Tenant: p.Tenant, Stage: p.Stage, Stages: p.Stages, Settled: p.Settled, Chunks: p.Chunks,
 			Failed: p.Failed, SubmittedUs: micros(p.Submitted), EndedUs: micros(p.Ended), Detail: p.Detail, OutputBytes: p.OutputBytes,
@@ -100,7 +100,7 @@ func (c catalogue) DeadLetters(ctx context.Context, q readmodel.DeadLetterQuery)
 		return nil, "", err
 	}
 	rows, next, err := c.o.model.DeadLetters(ctx, q)
-	return listed(rows, next, err, func(d readmodel.DeadLetter) *operatorv1.DeadLetter {
+	return convertRows(rows, next, err, func(d readmodel.DeadLetter) *operatorv1.DeadLetter {
 		return &operatorv1.DeadLetter{
 			Id: d.Job, Reason: d.Reason, Detail: d.Detail, Tenant: d.Tenant, Pipeline: d.Pipeline, AtUs: micros(d.At), Round: d.Round,
 			Kind: d.Kind, Module: d.Module, Stage: d.Stage, Chunk: d.Chunk,
@@ -114,7 +114,7 @@ func (c catalogue) Workers(ctx context.Context, q readmodel.WorkerQuery) ([]*ope
 		return nil, "", err
 	}
 	rows, next, err := c.o.model.Workers(ctx, q)
-	return listed(rows, next, err, func(w readmodel.Worker) *operatorv1.Worker {
+	return convertRows(rows, next, err, func(w readmodel.Worker) *operatorv1.Worker {
 		return &operatorv1.Worker{
 			Key: w.Key, State: string(w.State), Tier: w.Tier, Claim: w.Claim, Proven: w.Proven, Group: w.Group, Record: w.Record,
 			LastSeenUs: micros(w.LastSeen), Detail: w.Detail,
@@ -124,7 +124,7 @@ func (c catalogue) Workers(ctx context.Context, q readmodel.WorkerQuery) ([]*ope
 
 // Modules lists the admitted modules.
 func (c catalogue) Modules(ctx context.Context, p readmodel.Page) ([]*eventv1.ModuleAdmitted, string, error) {
-	if err := c.upToDate(ctx, c.o.open.Name()); err != nil {
+	if err := c.awaitProjection(ctx, c.o.open.Name()); err != nil {
 		return nil, "", err
 	}
 	rows, next, err := c.o.open.ListModules(p.After, p.Limit)
@@ -177,12 +177,12 @@ func (c catalogue) CountWorkers(ctx context.Context, q readmodel.WorkerQuery) (c
 }
 
 // agreed lists the latest jobs whose verdict a worker agreed to.
-func (o *Orchestrator) agreed(ctx context.Context, worker []byte, most int) ([]string, error) {
+func (o *Orchestrator) agreedJobs(ctx context.Context, worker []byte, limit int) ([]string, error) {
 	if o.model == nil {
 		return nil, nil
 	}
 	rows, _, err := o.model.Attempts(ctx, readmodel.AttemptQuery{
-		Page: readmodel.Page{Limit: most}, Worker: worker, Outcomes: []readmodel.Outcome{readmodel.OutcomeReturned},
+		Page: readmodel.Page{Limit: limit}, Worker: worker, Outcomes: []readmodel.Outcome{readmodel.OutcomeReturned},
 	})
 	var jobs []string
 	for _, a := range rows {

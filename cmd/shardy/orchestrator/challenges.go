@@ -23,13 +23,13 @@ const maxChallengeSizes = 16
 // one that was taken is replaced in idle time, so that a storm of workers costs no more than it takes from the pool.
 type challenges struct {
 	box   *sandbox.Sandbox
-	blobs store
+	blobs blobStore
 	keep  int // ready ones per kind and size
 	log   *slog.Logger
 
 	mu      sync.Mutex
 	ready   map[challengeKey][]gateway.Challenge
-	wanted  []challengeKey      // to be made, first first; at most keep per key
+	refills []challengeKey      // to be made, first first; at most keep per key
 	modules map[[32]byte][]byte // published ones, by name
 	wake    chan struct{}
 }
@@ -41,7 +41,7 @@ type challengeKey struct {
 	size uint64
 }
 
-func newChallenges(box *sandbox.Sandbox, blobs store, keep int, log *slog.Logger) *challenges {
+func newChallenges(box *sandbox.Sandbox, blobs blobStore, keep int, log *slog.Logger) *challenges {
 	return &challenges{
 		box: box, blobs: blobs, keep: keep, log: log,
 		ready: map[challengeKey][]gateway.Challenge{}, modules: map[[32]byte][]byte{}, wake: make(chan struct{}, 1),
@@ -51,7 +51,7 @@ func newChallenges(box *sandbox.Sandbox, blobs store, keep int, log *slog.Logger
 // Take returns a prepared challenge, or makes one while the worker waits.
 func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size uint64) (gateway.Challenge, error) {
 	if kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
-		return c.card(ctx, int(min(size, challenge.MaxSide+1)))
+		return c.gpuChallenge(ctx, int(min(size, challenge.MaxSide+1)))
 	}
 	key := challengeKey{kind, size}
 	c.mu.Lock()
@@ -61,7 +61,7 @@ func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size 
 		known = true
 	}
 	if known {
-		c.wanted = append(c.wanted, key)
+		c.refills = append(c.refills, key)
 	}
 	var made gateway.Challenge
 	if n := len(list) - 1; n >= 0 {
@@ -86,7 +86,7 @@ func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size 
 // challenge in turn with this.
 func (c *challenges) refill(ctx context.Context) {
 	for {
-		key, ok := c.next()
+		key, ok := c.nextRefill()
 		if !ok {
 			select {
 			case <-c.wake:
@@ -110,12 +110,12 @@ func (c *challenges) refill(ctx context.Context) {
 }
 
 // next takes the first wish that is not fulfilled yet.
-func (c *challenges) next() (challengeKey, bool) {
+func (c *challenges) nextRefill() (challengeKey, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.wanted) > 0 {
-		key := c.wanted[0]
-		c.wanted = c.wanted[1:]
+	for len(c.refills) > 0 {
+		key := c.refills[0]
+		c.refills = c.refills[1:]
 		if len(c.ready[key]) < c.keep {
 			return key, true
 		}
@@ -124,7 +124,7 @@ func (c *challenges) next() (challengeKey, bool) {
 }
 
 // public reports whether workers that were not admitted may fetch this content.
-func (c *challenges) public(sum [32]byte) bool {
+func (c *challenges) isPublic(sum [32]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.modules[sum] != nil
@@ -134,11 +134,11 @@ var errChallengeKind = errors.New("no such challenge")
 
 // prepare draws a nonce and computes the answer.
 func (c *challenges) prepare(ctx context.Context, key challengeKey) (gateway.Challenge, error) {
-	q, err := draw(key)
+	q, err := newQuestion(key)
 	if err != nil {
 		return gateway.Challenge{}, err
 	}
-	name, err := c.module(ctx, q)
+	name, err := c.loadModule(ctx, q)
 	if err != nil {
 		return gateway.Challenge{}, err
 	}
@@ -155,7 +155,7 @@ func (c *challenges) prepare(ctx context.Context, key challengeKey) (gateway.Cha
 	}, nil
 }
 
-func draw(key challengeKey) (challenge.Question, error) {
+func newQuestion(key challengeKey) (challenge.Question, error) {
 	var nonce [challenge.NonceSize]byte
 	if _, err := rand.Read(nonce[:]); err != nil {
 		return challenge.Question{}, err
@@ -170,7 +170,7 @@ func draw(key challengeKey) (challenge.Question, error) {
 }
 
 // module loads the question's metered module and publishes it for workers.
-func (c *challenges) module(ctx context.Context, q challenge.Question) ([32]byte, error) {
+func (c *challenges) loadModule(ctx context.Context, q challenge.Question) ([32]byte, error) {
 	metered, err := wasm.Rewrite(q.Module(), wasm.Options{Limits: wasm.Limits{MemoryPages: challenge.MaxMemory / pageBytes}})
 	if err != nil {
 		return [32]byte{}, err

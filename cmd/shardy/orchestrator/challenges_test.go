@@ -11,9 +11,9 @@ import (
 )
 
 // TestAChallengeIsGivenOnce: also while others are added, which take the places of those that are gone.
-func TestAChallengeIsGivenOnce(t *testing.T) {
+func TestChallengeIsHandedOutOnce(t *testing.T) {
 	const n = 2000
-	c := newChallenges(nil, store{}, n, nil)
+	c := newChallenges(nil, blobStore{}, n, nil)
 	key := challengeKey{eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, 1}
 	for i := range uint64(n) {
 		c.ready[key] = append(c.ready[key], gateway.Challenge{Fuel: i})
@@ -45,7 +45,7 @@ func TestAChallengeModuleIsStoredAgainAfterASweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer bucket.Close()
-	c, name := newChallenges(nil, store{bucket}, 1, nil), sha256.Sum256(module)
+	c, name := newChallenges(nil, blobStore{bucket}, 1, nil), sha256.Sum256(module)
 	key := challengeKey{eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, 1}
 	c.ready[key] = []gateway.Challenge{{Module: name}}
 	if err := errors.Join(c.publish(ctx, name, module), bucket.Delete(ctx, name)); err != nil {

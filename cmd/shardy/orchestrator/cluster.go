@@ -33,45 +33,45 @@ var (
 )
 
 // party is what an orchestrator needs to be one process of several.
-type party struct {
-	road   *transport.Transport
-	web    *http.Transport       // to the others' APIs
-	seat   *eventv1.MemberJoined // complete when the process joins
-	retire chan struct{}         // an operator wants this process out
-	lost   chan struct{}         // a member went without its workers having been seen off
+type clusterNode struct {
+	transport    *transport.Transport
+	apiTransport *http.Transport       // to the others' APIs
+	joined       *eventv1.MemberJoined // complete when the process joins
+	retire       chan struct{}         // an operator wants this process out
+	lost         chan struct{}         // a member went without its workers having been seen off
 
-	mu    sync.Mutex
-	state cluster.State // as it was told last; guarded by mu
-	moves []move        // newest last; guarded by mu
-	taken uint64        // shards whose owner did not answer; guarded by mu
-	moved uint64        // shards that were handed over; guarded by mu
+	mu        sync.Mutex
+	state     cluster.State // as it was told last; guarded by mu
+	moves     []move        // newest last; guarded by mu
+	takeovers uint64        // shards whose owner did not answer; guarded by mu
+	handovers uint64        // shards that were handed over; guarded by mu
 }
 
 // openCluster listens for the other processes. Nobody is told of this one before join.
 func (o *Orchestrator) openCluster(ctx context.Context) error {
 	c := o.cfg.Cluster.withDefaults()
-	listen, err := listenedOn(ctx, c.Listen)
+	listen, err := listenMultiaddr(ctx, c.Listen)
 	if err != nil {
 		return fmt.Errorf("%w: where the cluster listens: %w", ErrConfig, err)
 	}
 	var announce []string
 	if c.Announce != "" {
-		announce = []string{toldAddress(c.Announce)}
+		announce = []string{toMultiaddr(c.Announce)}
 	}
-	p := &party{web: webRoad(), retire: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
-	p.road, err = transport.Open(transport.Config{
+	p := &clusterNode{apiTransport: newAPITransport(), retire: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
+	p.transport, err = transport.Open(transport.Config{
 		System: host.NewSystem(o.cfg.Logger), Network: c.Secrets.Network, Listen: []string{listen}, Announce: announce, Logger: o.cfg.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	o.onClose(p.road.Close)
-	o.onClose(func() error { p.web.CloseIdleConnections(); return nil })
-	p.seat = &eventv1.MemberJoined{PeerId: p.road.ID(), Addresses: p.road.Addresses(), Ledger: o.cfg.Mesh != nil, Lean: c.Lean}
-	o.party = p
+	o.onClose(p.transport.Close)
+	o.onClose(func() error { p.apiTransport.CloseIdleConnections(); return nil })
+	p.joined = &eventv1.MemberJoined{PeerId: p.transport.ID(), Addresses: p.transport.Addresses(), Ledger: o.cfg.Mesh != nil, Lean: c.Lean}
+	o.cluster = p
 	o.member = membership.New(membership.Config{
 		Log: o.log, Node: o.cfg.Node, Logger: o.cfg.Logger, Cluster: &membership.Cluster{
-			Seat: p.seat, Say: o.say, Workers: func() uint32 { return uint32(o.door.Stats().Sessions) }, Changed: o.relocate,
+			Seat: p.joined, Say: o.sendHeartbeat, Workers: func() uint32 { return uint32(o.gateway.Stats().Sessions) }, Changed: o.onMembershipChange,
 		},
 	})
 	state, err := o.member.Read(ctx)
@@ -79,7 +79,7 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 		return fmt.Errorf("members of the cluster: %w", err)
 	}
 	if o.cfg.Mesh != nil { // before the ledger is opened: a key that votes in two places is a traitor's
-		if err := oneLedger(state, o.cfg.Node); err != nil {
+		if err := checkSingleLedgerNode(state, o.cfg.Node); err != nil {
 			return err
 		}
 	}
@@ -87,7 +87,7 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 }
 
 // listenedOn turns host:port into a multiaddr that can be listened on.
-func listenedOn(ctx context.Context, address string) (string, error) {
+func listenMultiaddr(ctx context.Context, address string) (string, error) {
 	name, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", err
@@ -96,7 +96,7 @@ func listenedOn(ctx context.Context, address string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return toldAddress(net.JoinHostPort(ips[0].Unmap().String(), port)), nil
+	return toMultiaddr(net.JoinHostPort(ips[0].Unmap().String(), port)), nil
 }
 
 func nonempty(s, or string) string {
@@ -107,7 +107,7 @@ func nonempty(s, or string) string {
 }
 
 // toldAddress turns a checked host:port into a multiaddr.
-func toldAddress(address string) string {
+func toMultiaddr(address string) string {
 	name, port, _ := net.SplitHostPort(address)
 	kind := "dns"
 	if ip := net.ParseIP(name); ip != nil {
@@ -121,7 +121,7 @@ func toldAddress(address string) string {
 
 // oneLedger refuses to be the second process that speaks for the operator on the ledger. One that moves to another machine
 // keeps its name.
-func oneLedger(s cluster.State, node string) error {
+func checkSingleLedgerNode(s cluster.State, node string) error {
 	for _, m := range s.Members {
 		if m.Seat.GetLedger() && m.Node != node {
 			return fmt.Errorf("%w: node %q has --mesh; start this one without it, or with that one's name and folder in its place", ErrTwoLedgers, m.Node)
@@ -159,22 +159,22 @@ func (o *Orchestrator) checkProbe(ctx context.Context, s cluster.State) error {
 
 // join makes the process a member. From then on it has a part of the work.
 func (o *Orchestrator) join(ctx context.Context) error {
-	if o.party == nil {
+	if o.cluster == nil {
 		return nil
 	}
-	o.party.seat.ApiUrl = o.cfg.Cluster.PublicURL(o.Addr(), o.cfg.TLSCert != "")
+	o.cluster.joined.ApiUrl = o.cfg.Cluster.PublicURL(o.Addr(), o.cfg.TLSCert != "")
 	if err := o.member.Join(ctx); err != nil {
 		return err
 	}
 	o.onClose(o.member.Close)
 	if s, _ := o.member.List(); o.cfg.Mesh != nil { // two may have started at once
-		return oneLedger(s, o.cfg.Node)
+		return checkSingleLedgerNode(s, o.cfg.Node)
 	}
 	return nil
 }
 
-func (o *Orchestrator) say(address string, multiaddrs []string, b *clusterv1.Beat) {
-	if err := o.party.road.Know(address, multiaddrs); err != nil {
+func (o *Orchestrator) sendHeartbeat(address string, multiaddrs []string, b *clusterv1.Beat) {
+	if err := o.cluster.transport.Know(address, multiaddrs); err != nil {
 		o.cfg.Logger.Warn("a process of the cluster cannot be reached", "address", address, "error", err)
 		return
 	}
@@ -182,8 +182,8 @@ func (o *Orchestrator) say(address string, multiaddrs []string, b *clusterv1.Bea
 }
 
 // relocate has the host take and hand over shards when the list of members has changed.
-func (o *Orchestrator) relocate(s cluster.State, me cluster.Run) {
-	p := o.party
+func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
+	p := o.cluster
 	p.mu.Lock()
 	before := p.state
 	p.state = s
@@ -201,7 +201,7 @@ func (o *Orchestrator) relocate(s cluster.State, me cluster.Run) {
 		if m.Run == me {
 			continue
 		}
-		if err := p.road.Know(m.Seat.GetPeerId(), m.Seat.GetAddresses()); err != nil {
+		if err := p.transport.Know(m.Seat.GetPeerId(), m.Seat.GetAddresses()); err != nil {
 			o.cfg.Logger.Warn("a process of the cluster cannot be reached", "node", m.Node, "error", err)
 		}
 	}
@@ -211,7 +211,7 @@ func (o *Orchestrator) relocate(s cluster.State, me cluster.Run) {
 	for i := range host.DefaultShards {
 		owner, _ := s.Place(i)
 		if old, had := before.Place(i); owner.Run != old.Run {
-			p.note(move{shard: i, from: old.Node, to: owner.Node, at: now, why: reason(had, s.Has(old.Run), change.Left(old))})
+			p.recordMove(move{shard: i, from: old.Node, to: owner.Node, at: now, why: moveReason(had, s.Has(old.Run), change.Left(old))})
 		}
 	}
 	p.mu.Unlock()
@@ -219,10 +219,10 @@ func (o *Orchestrator) relocate(s cluster.State, me cluster.Run) {
 }
 
 // doors lists the URLs at which the other members accept workers.
-func (o *Orchestrator) doors() []string { return member.GatewayURLs(o.member.List()) }
+func (o *Orchestrator) peerGatewayURLs() []string { return member.GatewayURLs(o.member.List()) }
 
 // reopened lists the open work as the log has it at a position, or later.
-func (o *Orchestrator) reopened(ctx context.Context, at events.Position) (host.Open, error) {
+func (o *Orchestrator) openWorkAt(ctx context.Context, at events.Position) (host.Open, error) {
 	if err := o.runner.WaitFor(ctx, o.open.Name(), at); err != nil {
 		return host.Open{}, err
 	}
@@ -231,7 +231,7 @@ func (o *Orchestrator) reopened(ctx context.Context, at events.Position) (host.O
 
 // handOver leaves the cluster while others are there to take the work, and waits until they can.
 func (o *Orchestrator) handOver(ctx context.Context) {
-	if o.party == nil {
+	if o.cluster == nil {
 		return
 	}
 	if s, me := o.member.List(); len(s.Members) == 0 || len(s.Members) == 1 && s.Has(me) {
@@ -244,36 +244,36 @@ func (o *Orchestrator) handOver(ctx context.Context) {
 }
 
 // farDoor is the worker door as the host in a cluster wants it. The host is built before the door.
-type farDoor struct{ o *Orchestrator }
+type clusterGateway struct{ o *Orchestrator }
 
-func (d farDoor) Restore(t actors.Task) bool { return d.o.door.Restore(t) }
+func (d clusterGateway) Restore(t actors.Task) bool { return d.o.gateway.Restore(t) }
 
-func (d farDoor) Yield(worker, session []byte, held []uint64) []actors.Task {
-	return d.o.door.Yield(worker, session, held)
+func (d clusterGateway) Yield(worker, session []byte, held []uint64) []actors.Task {
+	return d.o.gateway.Yield(worker, session, held)
 }
 
-func (d farDoor) held(worker []byte) uint32 {
-	_, held, _ := d.o.door.Live(worker)
+func (d clusterGateway) held(worker []byte) uint32 {
+	_, held, _ := d.o.gateway.Live(worker)
 	return held
 }
 
 // blobPatience is how long a blob is waited for that another process has just written: buckets may be slow to show it.
-const blobPatience = 5 * time.Second
+const blobVisibilityTimeout = 5 * time.Second
 
 // waited is the blob store of a cluster for rooms that must not give up because a blob is late.
-type waited struct{ store }
+type retryingStore struct{ blobStore }
 
-func (s waited) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
-	patient, cancel := context.WithTimeout(ctx, blobPatience)
+func (s retryingStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
+	deadline, cancel := context.WithTimeout(ctx, blobVisibilityTimeout)
 	defer cancel()
 	for wait := 50 * time.Millisecond; ; wait *= 2 {
-		data, err := s.store.Get(ctx, sum)
+		data, err := s.blobStore.Get(ctx, sum)
 		if !errors.Is(err, blobs.ErrNotFound) {
 			return data, err
 		}
 		select {
 		case <-time.After(wait):
-		case <-patient.Done():
+		case <-deadline.Done():
 			return data, err
 		}
 	}

@@ -22,12 +22,12 @@ type move struct {
 const maxMoves = 512
 
 // note counts and keeps a move. The caller holds mu.
-func (p *party) note(m move) {
+func (p *clusterNode) recordMove(m move) {
 	switch m.why {
 	case operatorv1.MoveReason_MOVE_REASON_LOST:
-		p.taken++
+		p.takeovers++
 	case operatorv1.MoveReason_MOVE_REASON_LEFT, operatorv1.MoveReason_MOVE_REASON_BALANCED:
-		p.moved++
+		p.handovers++
 	}
 	p.moves = append(p.moves, m)
 	if len(p.moves) > maxMoves {
@@ -36,7 +36,7 @@ func (p *party) note(m move) {
 }
 
 // reason says why a shard moved: whether it had an owner, who is still a member, or has left and answers.
-func reason(had, stays, left bool) operatorv1.MoveReason {
+func moveReason(had, stays, left bool) operatorv1.MoveReason {
 	switch {
 	case !had:
 		return operatorv1.MoveReason_MOVE_REASON_FREE
@@ -53,7 +53,7 @@ type clusterAPI struct{ o *Orchestrator }
 
 // GetCluster answers from memory.
 func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
-	o, p := c.o, c.o.party
+	o, p := c.o, c.o.cluster
 	s, me := o.member.List()
 	peers, shards := o.member.Peers(), o.host.Shards()
 	stats, err := o.host.Stats(ctx)
@@ -86,7 +86,7 @@ func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequ
 		switch {
 		case m.Run == me:
 			x.Heard, x.Draining = true, o.draining.Load()
-			x.Workers, x.LogUnavailableMs = new(uint32(o.door.Stats().Sessions)), uint64(o.member.LogUnavailable().Milliseconds())
+			x.Workers, x.LogUnavailableMs = new(uint32(o.gateway.Stats().Sessions)), uint64(o.member.LogUnavailable().Milliseconds())
 		case peer.Heard:
 			x.Workers, x.LogUnavailableMs = new(peer.Workers), uint64(peer.LogUnavailable.Milliseconds())
 		}
@@ -96,14 +96,14 @@ func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequ
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	res.Counters = &operatorv1.ClusterCounters{
-		SinceUs: micros(o.begin), Takeovers: p.taken, Moved: p.moved, LateWritesRefused: uint64(stats.Fenced),
+		SinceUs: micros(o.started), Takeovers: p.takeovers, Moved: p.handovers, LateWritesRefused: uint64(stats.Fenced),
 	}
-	res.Moves = p.shown(o.host)
+	res.Moves = p.listMoves(o.host)
 	return res, nil
 }
 
 // shown lists the moves, newest first, with how long orders waited for those that ended here. The caller holds mu.
-func (p *party) shown(h *host.Host) (all []*operatorv1.ClusterMove) {
+func (p *clusterNode) listMoves(h *host.Host) (all []*operatorv1.ClusterMove) {
 	opened := map[int]time.Time{}
 	last, _ := h.Moves()
 	for _, m := range last {
@@ -121,7 +121,7 @@ func (p *party) shown(h *host.Host) (all []*operatorv1.ClusterMove) {
 }
 
 // agreed is how long a process may take to leave the list once it is asked.
-const agreed = 5 * time.Second
+const drainNodeTimeout = 5 * time.Second
 
 // DrainNode asks a process to hand over what it has.
 func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
@@ -144,12 +144,12 @@ func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequ
 		}
 	}
 	if m.Run == me {
-		res.Workers = uint32(o.door.Stats().Sessions)
+		res.Workers = uint32(o.gateway.Stats().Sessions)
 		o.retire()
 	} else {
 		o.host.Retire(m.Seat.GetPeerId())
 	}
-	ctx, cancel := context.WithTimeout(ctx, agreed)
+	ctx, cancel := context.WithTimeout(ctx, drainNodeTimeout)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -168,7 +168,7 @@ func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequ
 // retire has Run take this process out of the cluster. It does not block.
 func (o *Orchestrator) retire() {
 	select {
-	case o.party.retire <- struct{}{}:
+	case o.cluster.retire <- struct{}{}:
 	default:
 	}
 }

@@ -87,8 +87,8 @@ func (c ClusterConfig) PublicURL(served string, tls bool) string {
 		return ""
 	}
 	if unspecified(host) {
-		if told, _, err := net.SplitHostPort(cmp.Or(c.Announce, c.withDefaults().Listen)); err == nil {
-			host = told
+		if announced, _, err := net.SplitHostPort(cmp.Or(c.Announce, c.withDefaults().Listen)); err == nil {
+			host = announced
 		}
 	}
 	scheme := "http"

@@ -8,7 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 )
 
-func TestAClusterNamesWhatItShares(t *testing.T) {
+func TestClusterConfigValidation(t *testing.T) {
 	for what, c := range map[string]struct {
 		change func(*Config)
 		want   string // in the refusal; empty: none

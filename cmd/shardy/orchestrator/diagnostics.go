@@ -16,13 +16,13 @@ import (
 type Setting struct{ Name, Value, Source string }
 
 // screenFigures is what the screens say of this moment.
-func (o *Orchestrator) screenFigures(ctx context.Context) (dashboard.Figures, error) {
+func (o *Orchestrator) dashboardStats(ctx context.Context) (dashboard.Figures, error) {
 	stats, err := o.host.Stats(ctx)
 	if err != nil {
 		return dashboard.Figures{}, err
 	}
 	f := dashboard.Figures{
-		WaitingSlots: stats.Dispatch.WaitingSlots, InFlight: stats.Dispatch.InFlight, Sessions: o.door.Stats().Sessions,
+		WaitingSlots: stats.Dispatch.WaitingSlots, InFlight: stats.Dispatch.InFlight, Sessions: o.gateway.Stats().Sessions,
 		Recovering: stats.Recovering, Draining: o.draining.Load(),
 	}
 	for _, t := range stats.Dispatch.Tiers {

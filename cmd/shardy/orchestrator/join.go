@@ -11,7 +11,7 @@ import (
 )
 
 // offerPage serves the page that makes a browser tab a worker.
-func (o *Orchestrator) offerPage(mux *http.ServeMux) error {
+func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 	style, mark := dashboard.Look()
 	page, err := browser.New(browser.Config{Style: style, Mark: mark, Record: o.recordOf})
 	if err != nil {
@@ -20,7 +20,7 @@ func (o *Orchestrator) offerPage(mux *http.ServeMux) error {
 	mux.Handle("GET "+browser.Path, page)
 	mux.Handle("GET "+browser.Path+"/", page)
 	if o.lean() {
-		mux.Handle("GET "+browser.RecordPath, o.handOn(page, o.keeperURL))
+		mux.Handle("GET "+browser.RecordPath, o.forward(page, o.fullNodeURL))
 	}
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 // A key is prepared when it has signed busyFrom results of a round. So a round has 256 such keys at most, 10 MB, and nobody
 // makes the orchestrator prepare one for nothing.
 const (
-	keyringRound = 8192
-	busyFrom     = 32
+	keyringRound  = 8192
+	busyThreshold = 32
 )
 
 // keyring checks the attestations of busy workers with prepared keys. The zero value is ready.
@@ -44,7 +44,7 @@ func (k *keyring) count(worker [ed25519.PublicKeySize]byte) *signatures.Prepared
 	if k.checks%keyringRound == 0 {
 		busy := map[[ed25519.PublicKeySize]byte]signer{}
 		for key, s := range k.signers {
-			if s.checks >= busyFrom {
+			if s.checks >= busyThreshold {
 				busy[key] = signer{prepared: s.prepared}
 			}
 		}
@@ -52,7 +52,7 @@ func (k *keyring) count(worker [ed25519.PublicKeySize]byte) *signatures.Prepared
 	}
 	s := k.signers[worker]
 	k.checks++
-	if s.checks++; s.checks == busyFrom && s.prepared == nil {
+	if s.checks++; s.checks == busyThreshold && s.prepared == nil {
 		s.prepared = signatures.Prepare(worker)
 	}
 	k.signers[worker] = s

@@ -13,7 +13,7 @@ func TestKeyringPreparesBusyKeysOnly(t *testing.T) {
 	worker, s := [32]byte(key[32:]), proof.Statement{Job: "job"}
 	signature := s.Sign(key)
 	var k keyring
-	for range busyFrom {
+	for range busyThreshold {
 		if !k.Verify(s, worker[:], signature) || k.Verify(proof.Statement{Job: "other"}, worker[:], signature) {
 			t.Fatalf("wrong answer after %d checks", k.checks)
 		}

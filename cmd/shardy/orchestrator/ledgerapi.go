@@ -40,17 +40,17 @@ func (l ledgerAPI) State() ledger.State { return l.chain.State() }
 
 func (l ledgerAPI) Block(height uint64) (operator.LedgerBlock, error) {
 	b, err := l.chain.At(height)
-	return operator.LedgerBlock{Hash: b.Hash, Block: b.Block, Receipts: b.Receipts}, onLedger(err)
+	return operator.LedgerBlock{Hash: b.Hash, Block: b.Block, Receipts: b.Receipts}, ledgerAPIError(err)
 }
 
-func (l ledgerAPI) Prove(place ledger.Hash) (header, certificate []byte, proof *ledgerv1.TrieProof, err error) {
-	header, certificate, proof, err = l.chain.Prove(place)
-	return header, certificate, proof, onLedger(err)
+func (l ledgerAPI) Prove(key ledger.Hash) (header, certificate []byte, proof *ledgerv1.TrieProof, err error) {
+	header, certificate, proof, err = l.chain.Prove(key)
+	return header, certificate, proof, ledgerAPIError(err)
 }
 
 func (l ledgerAPI) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof, bool, error) {
 	proofs, more, err := l.chain.Changes(after, limit)
-	return proofs, more, onLedger(err)
+	return proofs, more, ledgerAPIError(err)
 }
 
 func (l ledgerAPI) Check(encoded []byte) (ledger.Checked, error) { return l.chain.Check(encoded) }
@@ -64,17 +64,17 @@ func (l ledgerAPI) Submit(ctx context.Context, encoded []byte) error {
 		}
 		return &operator.LedgerRefusal{Code: r.Code, Detail: r.Detail}
 	}
-	return onLedger(err)
+	return ledgerAPIError(err)
 }
 
 func (l ledgerAPI) Find(id ledger.Hash) (operator.LedgerOutcome, error) {
 	at, err := l.chain.Find(id)
-	return operator.LedgerOutcome(at), onLedger(err)
+	return operator.LedgerOutcome(at), ledgerAPIError(err)
 }
 
 func (l ledgerAPI) Await(ctx context.Context, id ledger.Hash) (operator.LedgerOutcome, error) {
 	at, err := l.chain.Await(ctx, id)
-	return operator.LedgerOutcome(at), onLedger(err)
+	return operator.LedgerOutcome(at), ledgerAPIError(err)
 }
 
 // Genesis reads the file anew, as it is seldom asked for, and holds it against the header of block 0.
@@ -85,7 +85,7 @@ func (l ledgerAPI) Genesis() ([]byte, error) {
 	}
 	first, err := l.chain.Block(0)
 	if err != nil {
-		return nil, onLedger(err)
+		return nil, ledgerAPIError(err)
 	}
 	h, err := light.ParseHeader(l.chain.ID(), first.Block.Header)
 	if err != nil {
@@ -113,8 +113,8 @@ func (l ledgerAPI) Standing() operator.LedgerStatus {
 }
 
 // onLedger says in the API's words what a chain or a node refuses.
-func onLedger(err error) error {
-	for _, word := range []struct{ theirs, ours error }{
+func ledgerAPIError(err error) error {
+	for _, pair := range []struct{ theirs, ours error }{
 		{chain.ErrNotFound, operator.ErrNotOnLedger},
 		{chain.ErrPruned, operator.ErrLedgerPruned},
 		{node.ErrFull, operator.ErrLedgerFull},
@@ -123,28 +123,28 @@ func onLedger(err error) error {
 		{node.ErrClosed, operator.ErrLedgerDown},
 		{node.ErrFailed, operator.ErrLedgerDown},
 	} {
-		if errors.Is(err, word.theirs) {
-			return fmt.Errorf("%w: %w", word.ours, err)
+		if errors.Is(err, pair.theirs) {
+			return fmt.Errorf("%w: %w", pair.ours, err)
 		}
 	}
 	return err
 }
 
 // ledgerScreens is the ledger in the shape that the screens want: what the API answers, and refuses, in their words.
-type ledgerScreens struct {
+type dashboardLedger struct {
 	api   *operator.API
 	chain *chain.Chain
 }
 
 var (
-	_ dashboard.Ledger = ledgerScreens{}
-	_ dashboard.Mesh   = ledgerScreens{}
+	_ dashboard.Ledger = dashboardLedger{}
+	_ dashboard.Mesh   = dashboardLedger{}
 )
 
-func (s ledgerScreens) Height() uint64 { return s.chain.Height() }
+func (s dashboardLedger) Height() uint64 { return s.chain.Height() }
 
 // Await reads nothing from disk: the next block of all is in memory, and one that is no longer there has been there.
-func (s ledgerScreens) Await(ctx context.Context, height uint64) error {
+func (s dashboardLedger) Await(ctx context.Context, height uint64) error {
 	if height <= s.chain.Height() {
 		return nil
 	}
@@ -155,39 +155,39 @@ func (s ledgerScreens) Await(ctx context.Context, height uint64) error {
 	return err
 }
 
-func (s ledgerScreens) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
-	return shown(ctx, s.api.ListBlocks, req)
+func (s dashboardLedger) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
+	return callForDashboard(ctx, s.api.ListBlocks, req)
 }
 
-func (s ledgerScreens) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
-	return shown(ctx, s.api.GetBlock, req)
+func (s dashboardLedger) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
+	return callForDashboard(ctx, s.api.GetBlock, req)
 }
 
-func (s ledgerScreens) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
-	return shown(ctx, s.api.ListTransactions, req)
+func (s dashboardLedger) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
+	return callForDashboard(ctx, s.api.ListTransactions, req)
 }
 
-func (s ledgerScreens) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
-	return shown(ctx, s.api.GetTransaction, req)
+func (s dashboardLedger) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
+	return callForDashboard(ctx, s.api.GetTransaction, req)
 }
 
-func (s ledgerScreens) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
-	return shown(ctx, s.api.GetLedger, req)
+func (s dashboardLedger) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
+	return callForDashboard(ctx, s.api.GetLedger, req)
 }
 
-func (s ledgerScreens) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
-	return shown(ctx, s.api.GetProof, req)
+func (s dashboardLedger) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
+	return callForDashboard(ctx, s.api.GetProof, req)
 }
 
-func (s ledgerScreens) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
-	return shown(ctx, s.api.ListAccounts, req)
+func (s dashboardLedger) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
+	return callForDashboard(ctx, s.api.ListAccounts, req)
 }
 
-func (s ledgerScreens) GetMesh(ctx context.Context, req *operatorv1.GetMeshRequest) (*operatorv1.GetMeshResponse, error) {
-	return shown(ctx, s.api.GetMesh, req)
+func (s dashboardLedger) GetMesh(ctx context.Context, req *operatorv1.GetMeshRequest) (*operatorv1.GetMeshResponse, error) {
+	return callForDashboard(ctx, s.api.GetMesh, req)
 }
 
-func shown[Req, Res any](ctx context.Context, method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+func callForDashboard[Req, Res any](ctx context.Context, method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
 	res, err := method(ctx, req)
-	return res, refusal(err)
+	return res, dashboardError(err)
 }

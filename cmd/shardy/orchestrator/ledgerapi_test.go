@@ -30,7 +30,7 @@ import (
 )
 
 // alone is an API over a node that is the only validator of its chain.
-type alone struct {
+type soloValidator struct {
 	op.LedgerServiceClient
 	mesh  op.MeshServiceClient
 	api   *operator.API
@@ -38,7 +38,7 @@ type alone struct {
 	maker *chaintest.Maker // its keys; its state is that of genesis
 }
 
-func startAlone(t *testing.T) *alone {
+func startSoloValidator(t *testing.T) *soloValidator {
 	t.Helper()
 	m, dir := chaintest.New(t, 1, 4), t.TempDir()
 	n, err := node.Open(t.Context(), node.Config{
@@ -60,12 +60,12 @@ func startAlone(t *testing.T) *alone {
 		}
 	})
 	c := operatortest.Client("")
-	return &alone{op.NewLedgerServiceClient(c, w.URL), op.NewMeshServiceClient(c, w.URL), w.API, n, m}
+	return &soloValidator{op.NewLedgerServiceClient(c, w.URL), op.NewMeshServiceClient(c, w.URL), w.API, n, m}
 }
 
 // TestLedgerOfARealChain: what is submitted over the wire is ordered by a real engine, lies on disk, and is proven.
-func TestLedgerOfARealChain(t *testing.T) {
-	s := startAlone(t)
+func TestLedgerAPIOverRealChain(t *testing.T) {
+	s := startSoloValidator(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	tx := s.maker.Transfer(chaintest.Key(1000), chaintest.Key(2000), 41)
@@ -125,69 +125,71 @@ func TestLedgerOfARealChain(t *testing.T) {
 }
 
 // TestLedgerOnTheScreens has refusals in the words of the screens.
-func TestLedgerOnTheScreens(t *testing.T) {
-	s := startAlone(t)
-	screens := ledgerScreens{s.api, s.node.Chain()}
-	_, err := screens.GetBlock(t.Context(), &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: 1 << 40}})
+func TestDashboardLedger(t *testing.T) {
+	s := startSoloValidator(t)
+	view := dashboardLedger{s.api, s.node.Chain()}
+	_, err := view.GetBlock(t.Context(), &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: 1 << 40}})
 	if !errors.Is(err, dashboard.ErrNotFound) {
 		t.Error(err)
 	}
-	_, err = screens.GetTransaction(t.Context(), &operatorv1.GetTransactionRequest{Id: []byte{1}})
+	_, err = view.GetTransaction(t.Context(), &operatorv1.GetTransactionRequest{Id: []byte{1}})
 	if r, ok := errors.AsType[*dashboard.Refusal](err); !ok || r.Code != "INVALID" {
 		t.Error(err)
 	}
-	before := screens.Height() // the chain grows as it likes
-	if res, err := screens.GetLedger(t.Context(), &operatorv1.GetLedgerRequest{}); err != nil || res.Height < before || res.Height > screens.Height() {
+	before := view.Height() // the chain grows as it likes
+	if res, err := view.GetLedger(t.Context(), &operatorv1.GetLedgerRequest{}); err != nil || res.Height < before || res.Height > view.Height() {
 		t.Error(res, err)
 	}
-	gone, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := screens.Await(gone, 0); err != nil {
+	if err := view.Await(cancelled, 0); err != nil {
 		t.Error("a block that is there:", err)
 	}
-	if err := screens.Await(gone, 1<<40); !errors.Is(err, context.Canceled) {
+	if err := view.Await(cancelled, 1<<40); !errors.Is(err, context.Canceled) {
 		t.Error("a block of the future:", err)
 	}
 	if _, err := s.node.Submit(t.Context(), s.maker.Transfer(chaintest.Key(1000), chaintest.Key(2000), 1)); err != nil {
 		t.Fatal(err)
 	}
-	if err := screens.Await(t.Context(), 1); err != nil || screens.Height() < 1 {
+	if err := view.Await(t.Context(), 1); err != nil || view.Height() < 1 {
 		t.Error(err)
 	}
 }
 
 // TestWordsOfTheLedger: every refusal of a chain and a node has one of the API's.
-func TestWordsOfTheLedger(t *testing.T) {
+func TestLedgerErrorMapping(t *testing.T) {
 	for theirs, ours := range map[error]error{
 		chain.ErrNotFound: operator.ErrNotOnLedger, chain.ErrPruned: operator.ErrLedgerPruned, chain.ErrClosed: operator.ErrLedgerDown,
 		chain.ErrFailed: operator.ErrLedgerDown, node.ErrClosed: operator.ErrLedgerDown, node.ErrFailed: operator.ErrLedgerDown,
 		node.ErrFull: operator.ErrLedgerFull, ledger.ErrEvidence: ledger.ErrEvidence,
 	} {
-		if err := onLedger(fmt.Errorf("somewhere: %w", theirs)); !errors.Is(err, ours) || !errors.Is(err, theirs) {
+		if err := ledgerAPIError(fmt.Errorf("somewhere: %w", theirs)); !errors.Is(err, ours) || !errors.Is(err, theirs) {
 			t.Errorf("%v became %v", theirs, err)
 		}
 	}
-	if onLedger(nil) != nil {
+	if ledgerAPIError(nil) != nil {
 		t.Error("success became a failure")
 	}
-	refusing := ledgerAPI{node: refuser{&node.Refusal{Code: ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED, Detail: "late"}}}
+	refusing := ledgerAPI{node: failingNode{&node.Refusal{Code: ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED, Detail: "late"}}}
 	if r, ok := errors.AsType[*operator.LedgerRefusal](refusing.Submit(t.Context(), nil)); !ok || r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED || r.Detail != "late" {
 		t.Error(r)
 	}
-	failed := ledgerAPI{node: refuser{errors.New("on fire")}, settled: func() *operatorv1.SettlementStatus { return &operatorv1.SettlementStatus{Paid: 3} }}
+	failed := ledgerAPI{node: failingNode{errors.New("on fire")}, settled: func() *operatorv1.SettlementStatus { return &operatorv1.SettlementStatus{Paid: 3} }}
 	if s := failed.Standing(); s.Consensus.Failure != "on fire" || s.Settlement.Paid != 3 {
 		t.Error(s)
 	}
 }
 
-type refuser struct{ err error }
+type failingNode struct{ err error }
 
-func (r refuser) Submit(context.Context, []byte) (ledger.Hash, error) { return ledger.Hash{}, r.err }
+func (r failingNode) Submit(context.Context, []byte) (ledger.Hash, error) {
+	return ledger.Hash{}, r.err
+}
 
-func (r refuser) Status() node.Status { return node.Status{Failure: r.err} }
+func (r failingNode) Status() node.Status { return node.Status{Failure: r.err} }
 
 // TestGenesisOfAnotherChain is not handed out.
-func TestGenesisOfAnotherChain(t *testing.T) {
+func TestGenesisOfAnotherChainIsNotServed(t *testing.T) {
 	m, other := chaintest.New(t, 1, 1), chaintest.New(t, 1, 2)
 	dir := t.TempDir()
 	c, err := chain.Open(chain.Config{Dir: dir, Genesis: m.Genesis})
@@ -211,7 +213,7 @@ func TestGenesisOfAnotherChain(t *testing.T) {
 }
 
 // TestNothingOfTheMeshIsLeftOut: every field of the answer is filled in when there is something to say.
-func TestNothingOfTheMeshIsLeftOut(t *testing.T) {
+func TestMeshStatusSetsEveryField(t *testing.T) {
 	at := time.UnixMicro(1_700_000_000_000_000)
 	topic := mesh.TopicStatus{Name: "t", Peers: 1, Counts: mesh.Counts{
 		In: 2, Out: 3, Bytes: 4, Duplicates: 5, Rejected: 6, Ignored: 7, Throttled: 8, Overflowed: 9, NotSent: 10,

@@ -39,14 +39,14 @@ func (o *Orchestrator) openLog(ctx context.Context) (events.Log, error) {
 
 // failed is closed when the log has stopped for good: a full or broken disk. Then nothing can be promised any more. A
 // log elsewhere never does: it is waited for.
-func (o *Orchestrator) failed() <-chan struct{} {
+func (o *Orchestrator) logFailed() <-chan struct{} {
 	if l, ok := o.log.(*pebblelog.Log); ok {
 		return l.Failed()
 	}
 	return nil
 }
 
-func (o *Orchestrator) cause() error {
+func (o *Orchestrator) logFailure() error {
 	if l, ok := o.log.(*pebblelog.Log); ok {
 		return fmt.Errorf("event log stopped: %w", l.Cause())
 	}

@@ -18,27 +18,27 @@ import (
 )
 
 const (
-	checksAtOnce = 4                // on each machine
-	awayFor      = 15 * time.Second // then the orchestrator computes itself
+	checksPerWorker   = 4                // on each machine
+	disconnectTimeout = 15 * time.Second // then the orchestrator computes itself
 )
 
 // machines are the workers that the operator named as referees. A check is a job of one replica that nobody else may have,
 // so that it outlives lost connections like any other.
-type machines struct {
+type checkJobs struct {
 	o *Orchestrator
 
-	waits   atomic.Int32 // how many wait: nearly always nobody does, and every verdict comes by
-	mu      sync.Mutex
-	waiting map[string][]chan struct{} // by job; guarded by mu
+	numWaiting atomic.Int32 // how many wait: nearly always nobody does, and every verdict comes by
+	mu         sync.Mutex
+	waiting    map[string][]chan struct{} // by job; guarded by mu
 }
 
-func newMachines(o *Orchestrator) *machines {
-	return &machines{o: o, waiting: map[string][]chan struct{}{}}
+func newCheckJobs(o *Orchestrator) *checkJobs {
+	return &checkJobs{o: o, waiting: map[string][]chan struct{}{}}
 }
 
 // see wakes those who wait for a check.
-func (m *machines) see(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.JobType || m.waits.Load() == 0 {
+func (m *checkJobs) observe(to actors.Address, facts []events.Fact) {
+	if to.Room != actors.JobType || m.numWaiting.Load() == 0 {
 		return
 	}
 	switch facts[len(facts)-1].(type) {
@@ -53,14 +53,14 @@ func (m *machines) see(to actors.Address, facts []events.Fact) {
 }
 
 // await is closed when the job ends; forget MUST be called.
-func (m *machines) await(id string) (done <-chan struct{}, forget func()) {
-	m.waits.Add(1)
+func (m *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func()) {
+	m.numWaiting.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	ch := make(chan struct{})
 	m.waiting[id] = append(m.waiting[id], ch)
 	return ch, func() {
-		m.waits.Add(-1)
+		m.numWaiting.Add(-1)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.waiting[id] = slices.DeleteFunc(m.waiting[id], func(c chan struct{}) bool { return c == ch }); len(m.waiting[id]) == 0 {
@@ -70,9 +70,9 @@ func (m *machines) await(id string) (done <-chan struct{}, forget func()) {
 }
 
 // connected reports whether one of them is at this process's door.
-func (m *machines) connected() bool {
+func (m *checkJobs) trustedWorkerConnected() bool {
 	for _, key := range m.o.cfg.Door.Referees {
-		if _, _, here := m.o.door.Live(key); here {
+		if _, _, here := m.o.gateway.Live(key); here {
 			return true
 		}
 	}
@@ -80,17 +80,17 @@ func (m *machines) connected() bool {
 }
 
 // run has a chunk computed; nil when no machine did.
-func (m *machines) run(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
-	ruling, _ := m.compute(ctx, spec, m.connected)
+func (m *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
+	ruling, _ := m.compute(ctx, spec, m.trustedWorkerConnected)
 	return ruling
 }
 
 // compute submits a check and waits for it, as long as somebody is here who may have it. The ruling is nil when nobody did it.
-func (m *machines) compute(ctx context.Context, spec *eventv1.JobSpec, here func() bool) (ruling *eventv1.RecordReferee, job string) {
-	if !here() {
+func (m *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connected func() bool) (ruling *eventv1.RecordReferee, job string) {
+	if !connected() {
 		return nil, ""
 	}
-	check, err := m.check(spec)
+	check, err := m.newCheck(spec)
 	if err != nil {
 		m.o.cfg.Logger.Warn("check was not made", "error", err)
 		return nil, ""
@@ -101,12 +101,12 @@ func (m *machines) compute(ctx context.Context, spec *eventv1.JobSpec, here func
 		return nil, ""
 	}
 	to := actors.JobAddress(events.DeriveEntityID([]byte("check"), content))
-	return m.submit(ctx, to, check, here), to.ID
+	return m.submit(ctx, to, check, connected), to.ID
 }
 
-func (m *machines) submit(ctx context.Context, to actors.Address, check *eventv1.SubmitJob, here func() bool) *eventv1.RecordReferee {
-	done, forget := m.await(to.ID)
-	defer forget()
+func (m *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv1.SubmitJob, connected func() bool) *eventv1.RecordReferee {
+	done, unsubscribe := m.subscribe(to.ID)
+	defer unsubscribe()
 	reply, err := m.o.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
 	if err != nil {
 		if ctx.Err() == nil {
@@ -115,24 +115,24 @@ func (m *machines) submit(ctx context.Context, to actors.Address, check *eventv1
 		return nil
 	}
 	if was, ok := reply.(job.SubmitReply); ok && was.Existing {
-		if ruling, over := m.ruling(ctx, to); over {
+		if ruling, ended := m.result(ctx, to); ended {
 			return ruling
 		}
 	}
-	if !m.wait(ctx, done, here) {
+	if !m.wait(ctx, done, connected) {
 		m.o.host.Tell(to, &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 			CancelJob: &eventv1.CancelJob{By: "referee", Reason: "nobody who may compute it is connected, or has done so in time"},
 		}}, nil)
 		return nil
 	}
-	ruling, _ := m.ruling(ctx, to)
+	ruling, _ := m.result(ctx, to)
 	return ruling
 }
 
 // wait ends with the check, or when those who may have it have been away for too long.
-func (m *machines) wait(ctx context.Context, done <-chan struct{}, here func() bool) bool {
-	look := time.NewTicker(time.Second)
-	defer look.Stop()
+func (m *checkJobs) wait(ctx context.Context, done <-chan struct{}, connected func() bool) bool {
+	ticker := time.NewTicker(time.Second)
+	defer ticker.Stop()
 	last := time.Now()
 	for {
 		select {
@@ -140,11 +140,11 @@ func (m *machines) wait(ctx context.Context, done <-chan struct{}, here func() b
 			return true
 		case <-ctx.Done():
 			return false
-		case now := <-look.C:
-			if here() {
+		case now := <-ticker.C:
+			if connected() {
 				last = now
 			}
-			if now.Sub(last) > awayFor {
+			if now.Sub(last) > disconnectTimeout {
 				return false
 			}
 		}
@@ -152,7 +152,7 @@ func (m *machines) wait(ctx context.Context, done <-chan struct{}, here func() b
 }
 
 // check is the work of a job without whose it was.
-func (m *machines) check(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
+func (m *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 	p := proto.CloneOf(m.o.policy.Load().GetStress())
 	if p == nil {
 		return nil, errors.New("the policy has no rules for jobs of one replica")
@@ -165,7 +165,7 @@ func (m *machines) check(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 }
 
 // ruling reads what the machine found; over says that the check has ended.
-func (m *machines) ruling(ctx context.Context, of actors.Address) (ruling *eventv1.RecordReferee, over bool) {
+func (m *checkJobs) result(ctx context.Context, of actors.Address) (ruling *eventv1.RecordReferee, ended bool) {
 	state, _, err := m.o.host.Inspect(ctx, of)
 	s, ok := state.(job.State)
 	if err != nil || !ok || s.Phase == job.Open {

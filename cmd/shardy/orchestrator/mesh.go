@@ -55,15 +55,15 @@ func (o *Orchestrator) openMesh(ctx context.Context) (err error) {
 	if c == nil {
 		return nil
 	}
-	o.attested = new(attested)
+	o.attestations = new(attestationCache)
 	addresses, urls := splitBootstrap(c.Bootstrap)
 	o.node, err = node.Open(ctx, node.Config{
 		Key: o.key, Genesis: c.Genesis, Dir: o.meshDir(),
 		Mesh: mesh.Config{
 			Node: o.cfg.Node, Version: o.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,
-			MDNS: c.MDNS, Private: c.Private, Logger: o.cfg.Logger, Ports: mesh.Ports{Capacity: o.toldCapacity},
+			MDNS: c.MDNS, Private: c.Private, Logger: o.cfg.Logger, Ports: mesh.Ports{Capacity: o.lastCapacity},
 		},
-		Attested: o.attested.Verify, Meet: 500 * time.Millisecond, Heartbeat: c.Heartbeat, FreshLog: c.FreshLog, Trusted: c.Trusted,
+		Attested: o.attestations.Verify, Meet: 500 * time.Millisecond, Heartbeat: c.Heartbeat, FreshLog: c.FreshLog, Trusted: c.Trusted,
 		SnapshotBlocks: c.SnapshotBlocks, KeepBlocks: c.KeepBlocks, SegmentBytes: c.SegmentBytes, Logger: o.cfg.Logger,
 	})
 	if err != nil {
@@ -96,7 +96,7 @@ func splitBootstrap(all []string) (addresses, urls []string) {
 func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
 	client := &http.Client{Timeout: 10 * time.Second}
 	for wait := 250 * time.Millisecond; ; wait = min(2*wait, 30*time.Second) {
-		err := o.meet(ctx, client, url)
+		err := o.connectVia(ctx, client, url)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
@@ -112,7 +112,7 @@ func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
 }
 
 // meet connects with the first that another orchestrator names and that can be reached.
-func (o *Orchestrator) meet(ctx context.Context, client *http.Client, url string) error {
+func (o *Orchestrator) connectVia(ctx context.Context, client *http.Client, url string) error {
 	addresses, err := mesh.AskBootstrap(ctx, client, url, o.node.Chain().ID())
 	if err != nil {
 		return err
@@ -131,11 +131,11 @@ func (o *Orchestrator) meet(ctx context.Context, client *http.Client, url string
 }
 
 // capacityEvery is how often it is counted anew what others hear of this orchestrator's workers.
-const capacityEvery = 2 * time.Second
+const capacityInterval = 2 * time.Second
 
 // countCapacity keeps what the mesh is told of the workers, until ctx ends. The mesh must not wait when it asks.
 func (o *Orchestrator) countCapacity(ctx context.Context) {
-	for tick := time.NewTicker(capacityEvery); ; {
+	for tick := time.NewTicker(capacityInterval); ; {
 		if stats, err := o.host.Stats(ctx); err == nil {
 			o.capacity.Store(new(capacityOf(stats)))
 		}
@@ -149,7 +149,7 @@ func (o *Orchestrator) countCapacity(ctx context.Context) {
 }
 
 // toldCapacity is what was counted last.
-func (o *Orchestrator) toldCapacity() mesh.Capacity {
+func (o *Orchestrator) lastCapacity() mesh.Capacity {
 	if c := o.capacity.Load(); c != nil {
 		return *c
 	}
@@ -176,7 +176,7 @@ func (o *Orchestrator) ledgerAPI() (ledgerAPI, error) {
 		chain: o.node.Chain(), first: first.Hash, node: o.node, key: o.node.Key(), genesis: o.meshDir("chain", "genesis"),
 	}
 	if o.settlement != nil {
-		l.settled = o.settled
+		l.settled = o.settlementStatus
 	}
 	return l, nil
 }

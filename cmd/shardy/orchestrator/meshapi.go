@@ -15,7 +15,7 @@ func meshAPI(m *mesh.Mesh) func(context.Context) (*operatorv1.GetMeshResponse, e
 	}
 }
 
-func meshStatus(s mesh.Status, living []mesh.Orchestrator) *operatorv1.GetMeshResponse {
+func meshStatus(s mesh.Status, orchestrators []mesh.Orchestrator) *operatorv1.GetMeshResponse {
 	out := &operatorv1.GetMeshResponse{
 		Peer: s.Peer, ChainId: s.Chain, Node: s.Node, Version: s.Version, SinceUs: microseconds(s.Since), Validator: s.Validator,
 		Height: s.Height, Listen: s.Listen, Validators: count32(s.Validators), ValidatorsReached: count32(s.Reached),
@@ -36,7 +36,7 @@ func meshStatus(s mesh.Status, living []mesh.Orchestrator) *operatorv1.GetMeshRe
 			Throttled: count(t.Throttled), Overflowed: count(t.Overflowed), NotSent: count(t.NotSent),
 		})
 	}
-	for _, o := range living {
+	for _, o := range orchestrators {
 		out.Orchestrators = append(out.Orchestrators, &operatorv1.MeshOrchestrator{
 			Peer: o.Peer, Key: o.Key, Validator: o.Validator, Node: o.Node, Version: o.Version, Height: o.Height,
 			Idle: o.Capacity.Idle[:], FreeCredits: o.Capacity.FreeCredits, SeenUs: microseconds(o.Seen),

@@ -49,33 +49,33 @@ import (
 
 // Orchestrator is the process. It owns everything below it; Close releases it in the order of the floors.
 type Orchestrator struct {
-	cfg   Config
-	key   ed25519.PrivateKey
-	begin time.Time
+	cfg     Config
+	key     ed25519.PrivateKey
+	started time.Time
 
-	log       events.Log
-	guard     *kurrent.Guard // nil unless the log is remote
-	monitor   *deployment.Monitor
-	member    *membership.Membership // nil: nobody else can reach the log
-	party     *party                 // nil: this process works alone
-	logServer *logserver.Server      // nil: the log is not served
-	blobs     *blobs.Store
-	runner    *projections.Runner
-	open      *openwork.Work
-	model     *readmodel.Model
-	tree      *transparency.Tree
-	metrics   *metrics.Metrics
-	host      *host.Host
-	door      *gateway.Gateway
-	api       *operator.API
-	screens   *dashboard.Dashboard
-	pool      *challenges
+	log        events.Log
+	guard      *kurrent.Guard // nil unless the log is remote
+	monitor    *deployment.Monitor
+	member     *membership.Membership // nil: nobody else can reach the log
+	cluster    *clusterNode           // nil: this process works alone
+	logServer  *logserver.Server      // nil: the log is not served
+	blobs      *blobs.Store
+	runner     *projections.Runner
+	open       *openwork.Work
+	model      *readmodel.Model
+	tree       *transparency.Tree
+	metrics    *metrics.Metrics
+	host       *host.Host
+	gateway    *gateway.Gateway
+	api        *operator.API
+	dashboard  *dashboard.Dashboard
+	challenges *challenges
 
-	node       *node.Node             // nil: without a mesh
-	settlement *settlement.Settlement // nil: nothing is settled here
-	attested   *attested              // nil: without a mesh
-	capacity   atomic.Pointer[mesh.Capacity]
-	referee    atomic.Pointer[referee] // from when the host is built
+	node         *node.Node             // nil: without a mesh
+	settlement   *settlement.Settlement // nil: nothing is settled here
+	attestations *attestationCache      // nil: without a mesh
+	capacity     atomic.Pointer[mesh.Capacity]
+	referee      atomic.Pointer[referee] // from when the host is built
 
 	policy atomic.Pointer[eventv1.Policy]
 
@@ -91,14 +91,14 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	o = &Orchestrator{cfg: cfg.withDefaults(), begin: time.Now()}
+	o = &Orchestrator{cfg: cfg.withDefaults(), started: time.Now()}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, o.release())
 			o = nil
 		}
 	}()
-	for _, build := range []func(context.Context) error{o.openStores, o.openMesh, o.buildProjections, o.buildHost, o.buildDoor, o.buildAPI, o.buildScreens, o.listen} {
+	for _, build := range []func(context.Context) error{o.openStores, o.openMesh, o.buildProjections, o.buildHost, o.buildGateway, o.buildAPI, o.buildDashboard, o.listen} {
 		if err := build(ctx); err != nil {
 			return o, err
 		}
@@ -204,12 +204,12 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		return err
 	}
 	p := o.policy.Load()
-	var content host.Blobs = store{o.blobs}
-	if o.party != nil {
-		content = waited{store{o.blobs}}
+	var content host.Blobs = blobStore{o.blobs}
+	if o.cluster != nil {
+		content = retryingStore{blobStore{o.blobs}}
 	}
 	ref := &referee{
-		box: box, blobs: content, machines: newMachines(o),
+		box: box, blobs: content, jobs: newCheckJobs(o),
 		budget: newCPUBudget(time.Duration(min(p.RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond),
 	}
 	var fence events.Atomic
@@ -220,14 +220,14 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Log: o.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: content, Referee: ref, Fence: fence,
 		Policy: o.policy.Load, RingerKey: ringerKey, Node: o.cfg.Node, Logger: o.cfg.Logger,
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
-		Agreed:         o.agreed,
+		Agreed:         o.agreedJobs,
 		Written:        o.runner.Written,
-		RefereeRuns:    1 + checksAtOnce*min(len(o.cfg.Door.Referees), 64),
-		Paid:           o.node != nil || o.party != nil, // another process may have the ledger
+		RefereeRuns:    1 + checksPerWorker*min(len(o.cfg.Door.Referees), 64),
+		Paid:           o.node != nil || o.cluster != nil, // another process may have the ledger
 	}
-	if o.party != nil {
+	if o.cluster != nil {
 		cfg.Cluster = &host.Cluster{
-			System: o.party.road.System(), Open: o.reopened, Door: farDoor{o}, Held: farDoor{o}.held, From: begin,
+			System: o.cluster.transport.System(), Open: o.openWorkAt, Door: clusterGateway{o}, Held: clusterGateway{o}.held, From: begin,
 			Heard: o.member.Hear, Broke: o.member.Broke, Retire: o.retire,
 		}
 	}
@@ -240,9 +240,9 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		return o.host.Close(ctx)
 	})
 	o.referee.Store(ref)
-	o.host.Observe(ref.machines.see)
-	unsee := o.host.Observe(o.seePolicy)
-	o.onClose(func() error { unsee(); return nil })
+	o.host.Observe(ref.jobs.observe)
+	stopObserving := o.host.Observe(o.observePolicy)
+	o.onClose(func() error { stopObserving(); return nil })
 	return nil
 }
 
@@ -262,12 +262,12 @@ func (o *Orchestrator) loadPolicy(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("policy: %w", err)
 		}
-		o.seePolicy(policyAddress, []events.Fact{f})
+		o.observePolicy(policyAddress, []events.Fact{f})
 	}
 	return nil
 }
 
-func (o *Orchestrator) seePolicy(to actors.Address, facts []events.Fact) {
+func (o *Orchestrator) observePolicy(to actors.Address, facts []events.Fact) {
 	if to != policyAddress {
 		return
 	}
@@ -292,7 +292,7 @@ func (o *Orchestrator) applyPolicy(ctx context.Context) error {
 // clusterPing is how often workers hear of a process that others can replace: soon after it freezes they go elsewhere.
 const clusterPing = 1500 * time.Millisecond
 
-func (o *Orchestrator) buildDoor(context.Context) error {
+func (o *Orchestrator) buildGateway(context.Context) error {
 	box, err := o.sandbox(challenge.MaxMemory, challengeNice)
 	if err != nil {
 		return err
@@ -301,27 +301,27 @@ func (o *Orchestrator) buildDoor(context.Context) error {
 	if err != nil {
 		return err
 	}
-	o.pool = newChallenges(box, store{o.blobs}, o.cfg.Challenges, o.cfg.Logger)
+	o.challenges = newChallenges(box, blobStore{o.blobs}, o.cfg.Challenges, o.cfg.Logger)
 	cfg := o.cfg.Door
 	cfg.Key, cfg.GroupKey, cfg.Node = o.key, groupKey, o.cfg.Node
 	cfg.ReconnectGrace = time.Duration(o.policy.Load().ReconnectGraceMs) * time.Millisecond
 	deps := gateway.Deps{
-		Orchestrator: o.host, Blobs: store{o.blobs}, Challenges: o.pool,
+		Orchestrator: o.host, Blobs: blobStore{o.blobs}, Challenges: o.challenges,
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
 		Paused: o.host.Paused, Attested: new(keyring).Verify,
 	}
-	if o.attested != nil {
-		deps.Attested = o.attested.Verify
+	if o.attestations != nil {
+		deps.Attested = o.attestations.Verify
 	}
-	if o.party != nil {
-		deps.Elsewhere, deps.Doors = o.host.Elsewhere, o.doors
+	if o.cluster != nil {
+		deps.Elsewhere, deps.Doors = o.host.Elsewhere, o.peerGatewayURLs
 		every := cmp.Or(cfg.PingInterval, 20*time.Second)
 		cfg.PingInterval, cfg.Silence = min(every, clusterPing), cmp.Or(cfg.Silence, every*5/2)
 	}
-	if o.door, err = gateway.New(cfg, deps); err != nil {
+	if o.gateway, err = gateway.New(cfg, deps); err != nil {
 		return err
 	}
-	o.onClose(o.door.Close)
+	o.onClose(o.gateway.Close)
 	return nil
 }
 
@@ -332,10 +332,10 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	}
 	deps := operator.Deps{
 		Orchestrator: o.host, Log: o.log, Blobs: o.blobs, Catalogue: catalogue{o}, Counts: catalogue{o},
-		Trial: trial{box}, Public: o.public, Ticket: o.door.Honours, Status: o.status, Ready: o.ready,
-		Address: o.door.AddressOf, Expect: o.door.Expect,
+		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
+		Address: o.gateway.AddressOf, Expect: o.gateway.Expect,
 		Live: func(key []byte) (operator.Live, bool) {
-			credits, held, ok := o.door.Live(key)
+			credits, held, ok := o.gateway.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok
 		},
 	}
@@ -349,7 +349,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		}
 		deps.Ledger, deps.Mesh = l, meshAPI(o.node.Mesh())
 	}
-	if o.party != nil {
+	if o.cluster != nil {
 		deps.Cluster = clusterAPI{o}
 	}
 	if o.api, err = operator.New(ctx, o.cfg.api(), deps); err != nil {
@@ -365,16 +365,16 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 		return err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /ws/worker", o.door)
+	mux.Handle("GET /ws/worker", o.gateway)
 	mux.Handle("GET /metrics", o.api.Protect(o.metrics))
 	if o.lean() {
-		o.leaveToKeepers(mux)
+		o.forwardToFullNodes(mux)
 	} else {
 		tree := o.api.Local(o.tree.Handler())
 		for _, path := range []string{"GET /checkpoint", "GET /tile/", "GET /proof/"} {
 			mux.Handle(path, tree)
 		}
-		mux.Handle("/", o.screens)
+		mux.Handle("/", o.dashboard)
 	}
 	serves := o.services()
 	for _, path := range operator.Paths() {
@@ -388,7 +388,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 		mux.Handle("GET "+mesh.BootstrapPath, o.api.Local(o.node.Mesh().BootstrapHandler()))
 	}
 	if !o.cfg.NoBrowsers {
-		if err := o.offerPage(mux); err != nil {
+		if err := o.serveJoinPage(mux); err != nil {
 			return err
 		}
 	}
@@ -409,7 +409,7 @@ func (o *Orchestrator) LogAddr() string {
 }
 
 // logServed yields why the log is no longer served; nil when it never was.
-func (o *Orchestrator) logServed() <-chan error {
+func (o *Orchestrator) logServerEnded() <-chan error {
 	if o.logServer == nil {
 		return nil
 	}
@@ -417,7 +417,7 @@ func (o *Orchestrator) logServed() <-chan error {
 }
 
 // ordered yields why this orchestrator can no longer follow the ledger; nil without a mesh.
-func (o *Orchestrator) ordered() <-chan error {
+func (o *Orchestrator) ledgerFailed() <-chan error {
 	if o.node == nil {
 		return nil
 	}
@@ -425,7 +425,7 @@ func (o *Orchestrator) ordered() <-chan error {
 }
 
 // replaced is closed when this process can be no member any more; nil when nobody else reaches the log.
-func (o *Orchestrator) replaced() <-chan struct{} {
+func (o *Orchestrator) membershipEnded() <-chan struct{} {
 	if o.member == nil {
 		return nil
 	}
@@ -434,10 +434,10 @@ func (o *Orchestrator) replaced() <-chan struct{} {
 
 // retired yields when an operator wants this process out of its cluster; nil without one.
 func (o *Orchestrator) retired() <-chan struct{} {
-	if o.party == nil {
+	if o.cluster == nil {
 		return nil
 	}
-	return o.party.retire
+	return o.cluster.retire
 }
 
 // Close releases an orchestrator that was never run.
@@ -449,15 +449,15 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	defer stop()
 	var working sync.WaitGroup
 	working.Go(func() { collector.Pace(work, collector.OrchestratorFloor) })
-	working.Go(func() { o.pool.refill(work) })
+	working.Go(func() { o.challenges.refill(work) })
 	if o.node != nil {
 		working.Go(func() { o.countCapacity(work) })
 	}
 	if !o.lean() {
-		working.Go(func() { o.endMissing(work) })
+		working.Go(func() { o.endStaleSessions(work) })
 	}
 	open := host.Open{}
-	if o.party == nil {
+	if o.cluster == nil {
 		open = host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Since: o.open.Since()}
 	}
 	o.host.Start(work, open)
@@ -475,8 +475,8 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		}
 		return errors.Join(err, o.release())
 	}
-	if o.party != nil {
-		working.Go(func() { member.Steer(work, o.member, o.door, o.cfg.Logger) })
+	if o.cluster != nil {
+		working.Go(func() { member.Steer(work, o.member, o.gateway, o.cfg.Logger) })
 	}
 	served := make(chan error, 1)
 	go func() { served <- o.serve() }()
@@ -485,15 +485,15 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	for serving := true; serving; {
 		select {
 		case <-o.retired():
-			o.retreat()
+			o.leaveCluster()
 			continue
 		case <-ctx.Done():
-		case <-o.failed():
-			err = o.cause()
+		case <-o.logFailed():
+			err = o.logFailure()
 		case err = <-served:
-		case err = <-o.logServed():
-		case err = <-o.ordered():
-		case <-o.replaced():
+		case err = <-o.logServerEnded():
+		case err = <-o.ledgerFailed():
+		case <-o.membershipEnded():
 			err = o.member.Cause()
 		case <-o.host.Fenced():
 			err = membership.ErrLost
@@ -532,31 +532,31 @@ func (o *Orchestrator) drain() {
 	o.draining.Store(true)
 	o.handOver(ctx)
 	o.api.Close()
-	if o.screens != nil {
-		if err := o.screens.Close(); err != nil {
+	if o.dashboard != nil {
+		if err := o.dashboard.Close(); err != nil {
 			o.cfg.Logger.Warn("screens", "error", err)
 		}
 	}
-	o.drainDoor(ctx)
-	if o.party != nil { // what clients have asked is answered, and they ask others next
+	o.drainGateway(ctx)
+	if o.cluster != nil { // what clients have asked is answered, and they ask others next
 		if err := o.server.Shutdown(ctx); err != nil {
 			o.cfg.Logger.Warn("calls were cut off", "error", err)
 		}
 	}
 }
 
-func (o *Orchestrator) drainDoor(ctx context.Context) {
-	if err := o.door.Drain(ctx); err != nil {
+func (o *Orchestrator) drainGateway(ctx context.Context) {
+	if err := o.gateway.Drain(ctx); err != nil {
 		o.cfg.Logger.Warn("workers still hold tasks; they may resume them after the next start", "error", err)
 	}
 }
 
 // retreat takes the process out of its cluster. It still answers calls, with what the others know.
-func (o *Orchestrator) retreat() {
+func (o *Orchestrator) leaveCluster() {
 	ctx, cancel := context.WithTimeout(context.Background(), o.cfg.DrainTimeout)
 	defer cancel()
 	o.draining.Store(true)
 	o.handOver(ctx)
-	o.drainDoor(ctx)
+	o.drainGateway(ctx)
 	o.cfg.Logger.Info("left the cluster; it stays out until it is started anew")
 }

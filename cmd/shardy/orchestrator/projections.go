@@ -94,7 +94,7 @@ func (o *Orchestrator) openTree(ctx context.Context, _ events.Position) (_ proje
 func (o *Orchestrator) openMetrics(_ context.Context, head events.Position) (projections.Projection, error) {
 	o.metrics = metrics.New(head, metrics.Sources{
 		Projections: func() []projections.Status { return o.runner.Status() },
-		Figures:     o.figures,
+		Figures:     o.processMetrics,
 	})
 	return o.metrics, nil
 }

@@ -20,37 +20,37 @@ import (
 // referee runs disputed chunks on the operator's own machines, or in the orchestrator's sandbox child within a budget of
 // processor time.
 type referee struct {
-	machines *machines
-	box      *sandbox.Sandbox
-	blobs    host.Blobs
-	budget   *cpuBudget
-	one      sync.Mutex // held by the run in the sandbox
-	lent     loans
+	jobs      *checkJobs
+	box       *sandbox.Sandbox
+	blobs     host.Blobs
+	budget    *cpuBudget
+	sandboxMu sync.Mutex // held by the run in the sandbox
+	public    moduleSet
 
-	partsLock sync.Mutex
-	parts     map[[32]byte]bool // modules of which single workgroups can be computed, and others; guarded by partsLock
+	divisibleMu sync.Mutex
+	divisible   map[[32]byte]bool // modules of which single workgroups can be computed, and others; guarded by partsLock
 }
 
 // refereePatience is how long a job waits for processor time when the budget is used up: on a busy machine each run takes
 // more of it.
-const refereePatience = time.Minute
+const budgetTimeout = time.Minute
 
 // Run answers with a verdict, or says why there is none. The sandbox's own failures are not a verdict.
 func (r *referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
-	if ruling := r.machines.run(ctx, spec); ruling != nil {
+	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
 		return ruling
 	}
-	r.one.Lock()
-	defer r.one.Unlock()
-	patience, reserve := refereePatience, time.Duration(0)
+	r.sandboxMu.Lock()
+	defer r.sandboxMu.Unlock()
+	timeout, reserve := budgetTimeout, time.Duration(0)
 	if check {
-		patience, reserve = 0, r.budget.perMinute/4
+		timeout, reserve = 0, r.budget.perMinute/4
 	}
-	if !r.budget.await(ctx, patience, reserve) {
-		return noTime()
+	if !r.budget.await(ctx, timeout, reserve) {
+		return budgetExhausted()
 	}
 	begin := time.Now()
-	res, err := r.run(ctx, spec)
+	res, err := r.runInSandbox(ctx, spec)
 	r.budget.spend(time.Since(begin))
 	if err != nil {
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
@@ -70,7 +70,7 @@ func (r *referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *e
 	}
 }
 
-func noTime() *eventv1.RecordReferee {
+func budgetExhausted() *eventv1.RecordReferee {
 	return &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
 		Detail:  "the referee has used up its processor time of this minute",
@@ -78,7 +78,7 @@ func noTime() *eventv1.RecordReferee {
 }
 
 // run executes the chunk and keeps its output, so that the verdict's output can be read.
-func (r *referee) run(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Result, error) {
+func (r *referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Result, error) {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return sandbox.Result{}, errors.New("job names no module or input")
 	}
@@ -97,7 +97,7 @@ func (r *referee) run(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Resul
 		return sandbox.Result{}, fmt.Errorf("input: %w", err)
 	}
 	res, err := r.box.Run(ctx, sandbox.Task{
-		Module: name, Shared: r.shared(spec.Shared), Input: input, FuelLimit: spec.FuelLimit, MaxOutput: spec.GetOutput().GetMaxBytes(),
+		Module: name, Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit, MaxOutput: spec.GetOutput().GetMaxBytes(),
 	})
 	if err != nil {
 		return sandbox.Result{}, err
@@ -109,7 +109,7 @@ func (r *referee) run(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Resul
 }
 
 // shared is the data that the job shares with others; nil: none.
-func (r *referee) shared(list []*eventv1.BlobRef) *sandbox.Shared {
+func (r *referee) sharedData(list []*eventv1.BlobRef) *sandbox.Shared {
 	if len(list) == 0 {
 		return nil
 	}
@@ -148,7 +148,7 @@ func newCPUBudget(perMinute time.Duration) *cpuBudget {
 }
 
 // opens says how long it takes until there is something left beside the reserve; a bucket without a flow never opens.
-func (b *cpuBudget) opens(now time.Time, reserve time.Duration) time.Duration {
+func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.at.IsZero() {
@@ -165,9 +165,9 @@ func (b *cpuBudget) opens(now time.Time, reserve time.Duration) time.Duration {
 }
 
 // await waits until there is something left beside the reserve, and reports false if that would take longer than the patience.
-func (b *cpuBudget) await(ctx context.Context, patience, reserve time.Duration) bool {
-	wait := b.opens(time.Now(), reserve)
-	if wait > patience {
+func (b *cpuBudget) await(ctx context.Context, timeout, reserve time.Duration) bool {
+	wait := b.delay(time.Now(), reserve)
+	if wait > timeout {
 		return false
 	}
 	select {

@@ -11,7 +11,7 @@ func TestCPUBudget(t *testing.T) {
 	wait := func(after, least, most time.Duration) {
 		t.Helper()
 		now = now.Add(after)
-		if got := b.opens(now, 0); got < least || got > most {
+		if got := b.delay(now, 0); got < least || got > most {
 			t.Errorf("opens in %v, want %v to %v", got, least, most)
 		}
 	}
@@ -25,7 +25,7 @@ func TestCPUBudget(t *testing.T) {
 	wait(time.Hour, 0, 0)
 	b.spend(16 * time.Second) // an hour saves up no more than a minute
 	wait(0, 4*time.Second, 5*time.Second)
-	if got := newCPUBudget(0).opens(now, 0); got < 24*time.Hour {
+	if got := newCPUBudget(0).delay(now, 0); got < 24*time.Hour {
 		t.Errorf("without a budget it opens in %v", got)
 	}
 }

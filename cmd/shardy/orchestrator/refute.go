@@ -17,7 +17,7 @@ import (
 
 // soonDone is the fuel of what the sandbox computes in about a second. Up to there a run of the whole chunk is better, because it
 // decides.
-const soonDone = 1_000_000_000
+const minRefuteFuel = 1_000_000_000
 
 // Refute computes single workgroups of a kernel whose results differ, and names those that are wrong. Whatever is in its way, the
 // answer is nil: then the whole chunk has to be run.
@@ -30,48 +30,48 @@ func (r *referee) Refute(ctx context.Context, spec *eventv1.JobSpec, candidates 
 		return nil
 	}
 	k := dispute.Kernel(module, spec)
-	if k == nil || k.Cost() < soonDone {
+	if k == nil || k.Cost() < minRefuteFuel {
 		return nil
 	}
 	if len(k.Plan().Passes) > 1 {
 		return r.trace(ctx, spec, k, candidates)
 	}
-	r.one.Lock()
-	defer r.one.Unlock()
-	if !r.budget.await(ctx, refereePatience, 0) {
-		return noTime()
+	r.sandboxMu.Lock()
+	defer r.sandboxMu.Unlock()
+	if !r.budget.await(ctx, budgetTimeout, 0) {
+		return budgetExhausted()
 	}
 	begin := time.Now()
 	defer func() { r.budget.spend(time.Since(begin)) }()
-	slots, groups, err := dispute.Refute(ctx, k, candidates, bench{r, spec})
+	slots, groups, err := dispute.Refute(ctx, k, candidates, partRunner{r, spec})
 	if err != nil || len(slots) == 0 {
 		return nil
 	}
-	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: slots, Detail: share(groups, k)}
+	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: slots, Detail: describeWorkgroups(groups, k)}
 }
 
 // share says which part of a kernel was computed.
-func share(groups int, k *kernel.Kernel) string {
+func describeWorkgroups(groups int, k *kernel.Kernel) string {
 	all := k.Plan().Passes[0].Groups
 	return fmt.Sprintf("%s of %d", phrase.Count(groups, "workgroup"), uint64(all[0])*uint64(all[1])*uint64(all[2]))
 }
 
 // bench lets a dispute use the referee's sandbox.
-type bench struct {
+type partRunner struct {
 	r    *referee
 	spec *eventv1.JobSpec
 }
 
-func (b bench) Output(ctx context.Context, of *eventv1.BlobRef) ([]byte, error) {
+func (b partRunner) Output(ctx context.Context, of *eventv1.BlobRef) ([]byte, error) {
 	return b.r.blobs.Get(ctx, [32]byte(of.Sha256))
 }
 
-func (b bench) Run(ctx context.Context, module []byte, fuel uint64) ([]byte, error) {
+func (b partRunner) Run(ctx context.Context, module []byte, fuel uint64) ([]byte, error) {
 	return b.run(ctx, module, fuel, nil)
 }
 
 // run runs a module over the job's input and what goes behind it.
-func (b bench) run(ctx context.Context, module []byte, fuel uint64, more []byte) ([]byte, error) {
+func (b partRunner) run(ctx context.Context, module []byte, fuel uint64, more []byte) ([]byte, error) {
 	input, err := b.r.blobs.Get(ctx, [32]byte(b.spec.Input.Sha256))
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (b bench) run(ctx context.Context, module []byte, fuel uint64, more []byte)
 	if err := b.r.box.Load(ctx, name, module); err != nil {
 		return nil, err
 	}
-	res, err := b.r.box.Run(ctx, sandbox.Task{Module: name, Shared: b.r.shared(b.spec.Shared), Input: input, FuelLimit: fuel})
+	res, err := b.r.box.Run(ctx, sandbox.Task{Module: name, Shared: b.r.sharedData(b.spec.Shared), Input: input, FuelLimit: fuel})
 	if err == nil && res.Status != sandbox.OK {
 		err = fmt.Errorf("a part of the kernel: %s: %s", res.Status, res.Detail)
 	}

@@ -24,22 +24,22 @@ func TestMain(m *testing.M) {
 }
 
 // shelf keeps blobs in memory.
-type shelf map[[32]byte][]byte
+type memoryStore map[[32]byte][]byte
 
-func (s shelf) Get(_ context.Context, sum [32]byte) ([]byte, error) {
+func (s memoryStore) Get(_ context.Context, sum [32]byte) ([]byte, error) {
 	if data, ok := s[sum]; ok {
 		return data, nil
 	}
 	return nil, events.ErrNotFound
 }
 
-func (s shelf) Put(_ context.Context, data []byte) (*eventv1.BlobRef, error) {
+func (s memoryStore) Put(_ context.Context, data []byte) (*eventv1.BlobRef, error) {
 	sum := sha256.Sum256(data)
 	s[sum] = data
 	return &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))}, nil
 }
 
-func (s shelf) keep(data []byte) *eventv1.BlobRef {
+func (s memoryStore) mustPut(data []byte) *eventv1.BlobRef {
 	ref, _ := s.Put(context.Background(), data)
 	return ref
 }
@@ -62,7 +62,7 @@ func TestRefereeRefutes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer box.Close()
-	blobs := shelf{}
+	blobs := memoryStore{}
 	r := &referee{box: box, blobs: blobs, budget: newCPUBudget(time.Minute)}
 	job := func(turns int) (*eventv1.JobSpec, []actors.Candidate) {
 		k, err := kernel.Parse(fmt.Appendf(nil, doubled, turns))
@@ -77,11 +77,11 @@ func TestRefereeRefutes(t *testing.T) {
 		}
 		lie := slices.Clone(right)
 		lie[4*777]++
-		says := func(output []byte, slots ...uint32) actors.Candidate {
-			return actors.Candidate{Slots: slots, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: k.Cost(), Output: blobs.keep(output)}
+		candidate := func(output []byte, slots ...uint32) actors.Candidate {
+			return actors.Candidate{Slots: slots, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: k.Cost(), Output: blobs.mustPut(output)}
 		}
-		return &eventv1.JobSpec{Module: blobs.keep(module).Sha256, Input: blobs.keep(input), FuelLimit: k.Cost()},
-			[]actors.Candidate{says(lie, 0, 2), says(right, 1, 3)}
+		return &eventv1.JobSpec{Module: blobs.mustPut(module).Sha256, Input: blobs.mustPut(input), FuelLimit: k.Cost()},
+			[]actors.Candidate{candidate(lie, 0, 2), candidate(right, 1, 3)}
 	}
 	spec, candidates := job(20_000)
 	for range 2 { // the second time with the same workgroup

@@ -12,7 +12,7 @@ import (
 )
 
 // maxParted bounds the modules of which is known whether single workgroups can be computed.
-const maxParted = 1024
+const divisibleCacheSize = 1024
 
 // HasSpots tells whether a job's module is a kernel of which single workgroups can be computed.
 func (r *referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
@@ -20,9 +20,9 @@ func (r *referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 		return false
 	}
 	name := [32]byte(spec.Module)
-	r.partsLock.Lock()
-	has, known := r.parts[name]
-	r.partsLock.Unlock()
+	r.divisibleMu.Lock()
+	has, known := r.divisible[name]
+	r.divisibleMu.Unlock()
 	if known {
 		return has
 	}
@@ -33,12 +33,12 @@ func (r *referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 	if k := kernel.Of(module); k != nil {
 		_, has = k.Writers(0)
 	}
-	r.partsLock.Lock()
-	defer r.partsLock.Unlock()
-	if r.parts == nil || len(r.parts) >= maxParted {
-		r.parts = map[[32]byte]bool{}
+	r.divisibleMu.Lock()
+	defer r.divisibleMu.Unlock()
+	if r.divisible == nil || len(r.divisible) >= divisibleCacheSize {
+		r.divisible = map[[32]byte]bool{}
 	}
-	r.parts[name] = has
+	r.divisible[name] = has
 	return has
 }
 
@@ -54,20 +54,20 @@ func (r *referee) Spot(ctx context.Context, spec *eventv1.JobSpec, accepted acto
 		wrong.Detail = "no run of this job ends well"
 		return wrong
 	}
-	r.one.Lock()
-	defer r.one.Unlock()
+	r.sandboxMu.Lock()
+	defer r.sandboxMu.Unlock()
 	if !r.budget.await(ctx, 0, r.budget.perMinute/4) {
-		return noTime()
+		return budgetExhausted()
 	}
 	begin := time.Now()
-	groups, right, err := dispute.Spot(ctx, k, accepted, seed, bench{r, spec})
+	groups, right, err := dispute.Spot(ctx, k, accepted, seed, partRunner{r, spec})
 	r.budget.spend(time.Since(begin))
 	switch {
 	case err != nil:
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
 	case right:
-		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT, Detail: share(groups, k)}
+		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT, Detail: describeWorkgroups(groups, k)}
 	}
-	wrong.Detail = share(groups, k)
+	wrong.Detail = describeWorkgroups(groups, k)
 	return wrong
 }

@@ -20,7 +20,7 @@ func TestRefereeSpots(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer box.Close()
-	blobs := shelf{}
+	blobs := memoryStore{}
 	r := &referee{box: box, blobs: blobs, budget: newCPUBudget(time.Minute)}
 	k, err := kernel.Parse(fmt.Appendf(nil, doubled, 2))
 	if err != nil {
@@ -33,20 +33,20 @@ func TestRefereeSpots(t *testing.T) {
 		right = binary.LittleEndian.AppendUint32(right, 2*n)
 		wrong = binary.LittleEndian.AppendUint32(wrong, 2*n+1)
 	}
-	spec := &eventv1.JobSpec{Module: blobs.keep(module).Sha256, Input: blobs.keep(input), FuelLimit: k.Cost()}
+	spec := &eventv1.JobSpec{Module: blobs.mustPut(module).Sha256, Input: blobs.mustPut(input), FuelLimit: k.Cost()}
 	for range 2 { // the second time it is known
 		if !r.HasSpots(t.Context(), spec) {
 			t.Error("single workgroups of it can be computed, and that is not seen")
 		}
 	}
-	other := &eventv1.JobSpec{Module: blobs.keep([]byte("\x00asm\x01\x00\x00\x00")).Sha256, Input: spec.Input}
+	other := &eventv1.JobSpec{Module: blobs.mustPut([]byte("\x00asm\x01\x00\x00\x00")).Sha256, Input: spec.Input}
 	if r.HasSpots(t.Context(), other) || r.HasSpots(t.Context(), &eventv1.JobSpec{}) {
 		t.Error("a module that is no kernel has workgroups")
 	}
 
 	spot := func(output []byte, spec *eventv1.JobSpec) *eventv1.RecordReferee {
 		said := actors.Candidate{
-			Slots: []uint32{0, 1}, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: k.Cost(), Output: blobs.keep(output),
+			Slots: []uint32{0, 1}, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: k.Cost(), Output: blobs.mustPut(output),
 		}
 		return r.Spot(t.Context(), spec, said, make([]byte, 32))
 	}

@@ -30,9 +30,9 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if err != nil {
 		return nil, err
 	}
-	counts, door := o.open.Counts(), o.door.Stats()
+	counts, gw := o.open.Counts(), o.gateway.Stats()
 	if o.lean() {
-		return nil, errNoKeeper
+		return nil, errNoFullNode
 	}
 	totals, err := o.model.Totals(ctx)
 	if err != nil {
@@ -46,14 +46,14 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 		Version: o.cfg.Version, Node: o.cfg.Node, ServerKey: o.key.Public().(ed25519.PublicKey), Head: uint64(head),
 		OpenJobs: uint64(counts.OpenJobs), DeadLetters: uint64(letters),
 		WaitingSlots: uint64(stats.Dispatch.WaitingSlots), InFlight: uint64(stats.Dispatch.InFlight),
-		StartedUs: o.begin.UnixMicro(), Recovering: stats.Recovering > 0, Draining: o.draining.Load(),
+		StartedUs: o.started.UnixMicro(), Recovering: stats.Recovering > 0, Draining: o.draining.Load(),
 	}
 	if at := o.open.Position(); head > at {
 		res.Lag = uint64(head - at)
 	}
 	for _, t := range stats.Dispatch.Tiers {
 		x := &operatorv1.TierCount{Tier: t.Tier, Connected: uint32(t.Workers), Idle: uint32(t.Idle)}
-		if o.party == nil {
+		if o.cluster == nil {
 			x.MaxMemoryBytes, x.MaxInputBytes = t.MemoryBytes, t.ChunkBytes
 		}
 		res.Workers = append(res.Workers, x)
@@ -70,18 +70,18 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 		{Name: "slots_abandoned", Value: uint64(stats.Abandoned)},
 		{Name: "ringers_issued", Value: uint64(stats.Ringers)},
 		{Name: "ringers_skipped", Value: uint64(stats.RingersSkipped)},
-		{Name: "sessions", Value: uint64(door.Sessions)},
-		{Name: "handshakes_refused", Value: door.Refused},
-		{Name: "tasks_delivered", Value: door.Delivered},
-		{Name: "tasks_stripped", Value: door.Stripped},
-		{Name: "results_recorded", Value: door.Recorded},
-		{Name: "results_rejected", Value: door.Rejected},
-		{Name: "stale_messages", Value: door.Stale},
-		{Name: "sessions_replaced", Value: door.Replaced},
-		{Name: "workers_tested", Value: door.Tested},
+		{Name: "sessions", Value: uint64(gw.Sessions)},
+		{Name: "handshakes_refused", Value: gw.Refused},
+		{Name: "tasks_delivered", Value: gw.Delivered},
+		{Name: "tasks_stripped", Value: gw.Stripped},
+		{Name: "results_recorded", Value: gw.Recorded},
+		{Name: "results_rejected", Value: gw.Rejected},
+		{Name: "stale_messages", Value: gw.Stale},
+		{Name: "sessions_replaced", Value: gw.Replaced},
+		{Name: "workers_tested", Value: gw.Tested},
 	}
-	for _, code := range slices.Sorted(maps.Keys(door.Closed)) {
-		res.Counters = append(res.Counters, &operatorv1.Counter{Name: "closed_" + strings.ToLower(code), Value: door.Closed[code]})
+	for _, code := range slices.Sorted(maps.Keys(gw.Closed)) {
+		res.Counters = append(res.Counters, &operatorv1.Counter{Name: "closed_" + strings.ToLower(code), Value: gw.Closed[code]})
 	}
 	return res, nil
 }
@@ -106,7 +106,7 @@ func (o *Orchestrator) ready(ctx context.Context) error {
 		return fmt.Errorf("%w: the event log is away", events.ErrUnavailable)
 	case stats.Recovering > 0 || stats.Taking:
 		return ErrRecovering
-	case o.party != nil && (o.draining.Load() || !o.member.Has()):
+	case o.cluster != nil && (o.draining.Load() || !o.member.Has()):
 		return ErrOutside
 	}
 	return nil

@@ -41,7 +41,7 @@ func (a actions) Submit(ctx context.Context, by string, w dashboard.Work) (job, 
 			return j.GetId(), "", nil
 		}
 	}
-	chunks, err := a.store(ctx, by, w.Chunks)
+	chunks, err := a.storeChunks(ctx, by, w.Chunks)
 	if err != nil {
 		return "", "", err
 	}
@@ -54,10 +54,10 @@ func (a actions) Submit(ctx context.Context, by string, w dashboard.Work) (job, 
 }
 
 // store keeps the chunks of one form: for the caller's rate they are one request.
-func (a actions) store(ctx context.Context, by string, chunks [][]byte) ([]*eventv1.BlobRef, error) {
+func (a actions) storeChunks(ctx context.Context, by string, chunks [][]byte) ([]*eventv1.BlobRef, error) {
 	ctx, err := a.api.Act(ctx, a.api.Named(by), op.ModuleServicePutBlobProcedure)
 	if err != nil {
-		return nil, refusal(err)
+		return nil, dashboardError(err)
 	}
 	refs := make([]*eventv1.BlobRef, len(chunks))
 	work, ctx := errgroup.WithContext(ctx)
@@ -69,5 +69,5 @@ func (a actions) store(ctx context.Context, by string, chunks [][]byte) ([]*even
 			return err
 		})
 	}
-	return refs, refusal(work.Wait())
+	return refs, dashboardError(work.Wait())
 }

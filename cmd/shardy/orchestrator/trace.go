@@ -19,35 +19,35 @@ import (
 )
 
 const (
-	traceTime  = 5 * time.Minute // for a dispute: then the whole chunk has to be run
-	answerTime = time.Minute     // for one question to a worker
+	traceTimeout  = 5 * time.Minute // for a dispute: then the whole chunk has to be run
+	answerTimeout = time.Minute     // for one question to a worker
 )
 
 var (
-	errNoAnswer = errors.New("no answer")
-	errNoTime   = errors.New("the referee has used up its processor time of this minute")
+	errNoAnswer        = errors.New("no answer")
+	errBudgetExhausted = errors.New("the referee has used up its processor time of this minute")
 )
 
 // trace has the workers themselves tell where their results part, and computes a few workgroups there. Whatever is in its way, the
 // answer is nil.
 func (r *referee) trace(ctx context.Context, spec *eventv1.JobSpec, k *kernel.Kernel, candidates []actors.Candidate) *eventv1.RecordReferee {
-	if r.machines == nil {
+	if r.jobs == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, traceTime)
+	ctx, cancel := context.WithTimeout(ctx, traceTimeout)
 	defer cancel()
-	f, err := dispute.Trace(ctx, k, candidates, court{bench{r, spec}})
+	f, err := dispute.Trace(ctx, k, candidates, traceRunner{partRunner{r, spec}})
 	if err != nil {
 		return nil
 	}
 	return &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: f.Slots, Evidence: f.Evidence,
-		Detail: traced(f, len(k.Plan().Passes)),
+		Detail: describeFinding(f, len(k.Plan().Passes)),
 	}
 }
 
 // traced says which part of a kernel was computed.
-func traced(f dispute.Finding, passes int) string {
+func describeFinding(f dispute.Finding, passes int) string {
 	if len(f.Passes) == 0 {
 		return "0 workgroups: no run can do that"
 	}
@@ -57,22 +57,22 @@ func traced(f dispute.Finding, passes int) string {
 }
 
 // court lets workers be heard by jobs that they alone may have. To them these are jobs like others.
-type court struct{ bench }
+type traceRunner struct{ partRunner }
 
-func (c court) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (said actors.Candidate, job string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+func (c traceRunner) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (said actors.Candidate, job string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	_, module, _ := k.Twin()
 	ref, err := c.r.blobs.Put(ctx, module)
 	if err != nil {
 		return said, "", err
 	}
-	defer c.r.lent.lend([32]byte(ref.Sha256))()
+	defer c.r.public.retain([32]byte(ref.Sha256))()
 	spec := proto.CloneOf(c.spec)
 	spec.Module, spec.FuelLimit, spec.Only = ref.Sha256, k.Cost(), worker
 	spec.Output = &eventv1.OutputSpec{MaxBytes: uint64(k.Output())}
-	ruling, job := c.r.machines.compute(ctx, spec, func() bool {
-		_, _, here := c.r.machines.o.door.Live(worker)
+	ruling, job := c.r.jobs.compute(ctx, spec, func() bool {
+		_, _, here := c.r.jobs.o.gateway.Live(worker)
 		return here
 	})
 	if ruling == nil {
@@ -81,11 +81,11 @@ func (c court) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (said a
 	return actors.Candidate{Status: ruling.Status, Fuel: ruling.Fuel, Output: ruling.Output}, job, nil
 }
 
-func (c court) Step(ctx context.Context, module []byte, fuel uint64, state []byte) ([]byte, error) {
-	c.r.one.Lock()
-	defer c.r.one.Unlock()
-	if !c.r.budget.await(ctx, refereePatience, 0) {
-		return nil, errNoTime
+func (c traceRunner) Step(ctx context.Context, module []byte, fuel uint64, state []byte) ([]byte, error) {
+	c.r.sandboxMu.Lock()
+	defer c.r.sandboxMu.Unlock()
+	if !c.r.budget.await(ctx, budgetTimeout, 0) {
+		return nil, errBudgetExhausted
 	}
 	begin := time.Now()
 	defer func() { c.r.budget.spend(time.Since(begin)) }()
@@ -93,35 +93,35 @@ func (c court) Step(ctx context.Context, module []byte, fuel uint64, state []byt
 }
 
 // loans are modules that nobody has admitted and workers may fetch all the same, while they are asked to run them.
-type loans struct {
+type moduleSet struct {
 	mu   sync.Mutex
-	lent map[[32]byte]int // how often; guarded by mu
+	refs map[[32]byte]int // how often; guarded by mu
 }
 
-func (l *loans) lend(module [32]byte) (end func()) {
-	l.add(module, 1)
-	return func() { l.add(module, -1) }
+func (l *moduleSet) retain(module [32]byte) (release func()) {
+	l.adjust(module, 1)
+	return func() { l.adjust(module, -1) }
 }
 
-func (l *loans) add(module [32]byte, n int) {
+func (l *moduleSet) adjust(module [32]byte, n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lent == nil {
-		l.lent = map[[32]byte]int{}
+	if l.refs == nil {
+		l.refs = map[[32]byte]int{}
 	}
-	if l.lent[module] += n; l.lent[module] == 0 {
-		delete(l.lent, module)
+	if l.refs[module] += n; l.refs[module] == 0 {
+		delete(l.refs, module)
 	}
 }
 
-func (l *loans) has(module [32]byte) bool {
+func (l *moduleSet) has(module [32]byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lent[module] > 0
+	return l.refs[module] > 0
 }
 
 // public tells which modules everybody may fetch although nobody has admitted them.
-func (o *Orchestrator) public(sum [32]byte) bool {
+func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
 	r := o.referee.Load()
-	return o.pool.public(sum) || r != nil && r.lent.has(sum)
+	return o.challenges.isPublic(sum) || r != nil && r.public.has(sum)
 }

@@ -65,7 +65,7 @@ func Refute(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate
 		}
 	}
 	for len(left) > 1 {
-		word := difference(left)
+		word := firstDifference(left)
 		writers, ok := k.Writers(word)
 		if !ok {
 			return nil, 0, ErrWhole
@@ -119,7 +119,7 @@ func compute(ctx context.Context, k *kernel.Kernel, writers [][3]uint32, word in
 }
 
 // difference is the first word in which any two of the outputs are not the same.
-func difference(outputs map[int][]byte) (word int) {
+func firstDifference(outputs map[int][]byte) (word int) {
 	var first []byte
 	end := 0 // one byte behind the first that differs
 	for _, o := range outputs {

@@ -45,7 +45,7 @@ func stepped(t testing.TB, turns int) *kernel.Kernel {
 }
 
 // truth is what the kernel gives, computed here.
-func truth(seed uint32, turns int) []byte {
+func expectedOutput(seed uint32, turns int) []byte {
 	output := make([]byte, 65537*4)
 	for n := range uint32(65536) {
 		x := seed + n
@@ -58,7 +58,7 @@ func truth(seed uint32, turns int) []byte {
 }
 
 // desk is a Bench over one input.
-type desk struct {
+type fakeBench struct {
 	box     *sandbox.Sandbox
 	input   []byte
 	outputs map[[32]byte][]byte
@@ -66,21 +66,21 @@ type desk struct {
 	broken  error
 }
 
-func newDesk(t testing.TB) *desk {
+func newFakeBench(t testing.TB) *fakeBench {
 	t.Helper()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = box.Close() })
-	return &desk{box: box, input: []byte{7, 0, 0, 0}, outputs: map[[32]byte][]byte{}}
+	return &fakeBench{box: box, input: []byte{7, 0, 0, 0}, outputs: map[[32]byte][]byte{}}
 }
 
-func (d *desk) Output(_ context.Context, of *eventv1.BlobRef) ([]byte, error) {
+func (d *fakeBench) Output(_ context.Context, of *eventv1.BlobRef) ([]byte, error) {
 	return d.outputs[[32]byte(of.Sha256)], nil
 }
 
-func (d *desk) Run(ctx context.Context, module []byte, fuel uint64) ([]byte, error) {
+func (d *fakeBench) Run(ctx context.Context, module []byte, fuel uint64) ([]byte, error) {
 	d.runs++
 	if d.broken != nil {
 		return nil, d.broken
@@ -97,7 +97,7 @@ func (d *desk) Run(ctx context.Context, module []byte, fuel uint64) ([]byte, err
 }
 
 // says is a candidate with this output.
-func (d *desk) says(k *kernel.Kernel, output []byte, slots ...uint32) actors.Candidate {
+func (d *fakeBench) candidate(k *kernel.Kernel, output []byte, slots ...uint32) actors.Candidate {
 	sum := sha256.Sum256(output)
 	d.outputs[sum] = output
 	return actors.Candidate{
@@ -108,7 +108,7 @@ func (d *desk) says(k *kernel.Kernel, output []byte, slots ...uint32) actors.Can
 
 func TestRefute(t *testing.T) {
 	const turns = 10
-	k, d, right := stepped(t, turns), newDesk(t), truth(7, turns)
+	k, d, right := stepped(t, turns), newFakeBench(t), expectedOutput(7, turns)
 	lie := func(words ...int) []byte {
 		output := bytes.Clone(right)
 		for _, w := range words {
@@ -118,8 +118,8 @@ func TestRefute(t *testing.T) {
 	}
 	worse := lie(5)
 	worse[20]++
-	honest := d.says(k, right, 1, 4)
-	short, trapped, thrifty := d.says(k, right[4:], 0), d.says(k, nil, 2), d.says(k, right, 3)
+	honest := d.candidate(k, right, 1, 4)
+	short, trapped, thrifty := d.candidate(k, right[4:], 0), d.candidate(k, nil, 2), d.candidate(k, right, 3)
 	trapped.Status = eventv1.ResultStatus_RESULT_STATUS_TRAP
 	thrifty.Fuel--
 	for _, c := range []struct {
@@ -128,13 +128,13 @@ func TestRefute(t *testing.T) {
 		wrong        []uint32
 		runs, groups int
 	}{
-		{"one wrong word", []actors.Candidate{honest, d.says(k, lie(40_000), 0)}, []uint32{0}, 1, 1},
-		{"the same lie from many", []actors.Candidate{d.says(k, lie(65_535), 0, 2, 3), honest}, []uint32{0, 2, 3}, 1, 1},
-		{"different lies", []actors.Candidate{d.says(k, lie(9), 0), d.says(k, lie(99), 2), honest, d.says(k, lie(9999), 3)}, []uint32{0, 2, 3}, 3, 3},
-		{"lies that share a word", []actors.Candidate{d.says(k, lie(5, 70), 3), d.says(k, lie(5, 90), 0), honest}, []uint32{0, 3}, 1, 1},
-		{"all wrong in one word", []actors.Candidate{d.says(k, lie(5), 0), d.says(k, worse, 1)}, []uint32{0, 1}, 1, 1},
-		{"all wrong, and one left", []actors.Candidate{d.says(k, lie(5, 7), 0), d.says(k, lie(7, 9), 1)}, []uint32{0}, 1, 1},
-		{"a lie where nobody writes", []actors.Candidate{honest, d.says(k, lie(65_536), 0)}, []uint32{0}, 0, 0},
+		{"one wrong word", []actors.Candidate{honest, d.candidate(k, lie(40_000), 0)}, []uint32{0}, 1, 1},
+		{"the same lie from many", []actors.Candidate{d.candidate(k, lie(65_535), 0, 2, 3), honest}, []uint32{0, 2, 3}, 1, 1},
+		{"different lies", []actors.Candidate{d.candidate(k, lie(9), 0), d.candidate(k, lie(99), 2), honest, d.candidate(k, lie(9999), 3)}, []uint32{0, 2, 3}, 3, 3},
+		{"lies that share a word", []actors.Candidate{d.candidate(k, lie(5, 70), 3), d.candidate(k, lie(5, 90), 0), honest}, []uint32{0, 3}, 1, 1},
+		{"all wrong in one word", []actors.Candidate{d.candidate(k, lie(5), 0), d.candidate(k, worse, 1)}, []uint32{0, 1}, 1, 1},
+		{"all wrong, and one left", []actors.Candidate{d.candidate(k, lie(5, 7), 0), d.candidate(k, lie(7, 9), 1)}, []uint32{0}, 1, 1},
+		{"a lie where nobody writes", []actors.Candidate{honest, d.candidate(k, lie(65_536), 0)}, []uint32{0}, 0, 0},
 		{"other lengths, ends and fuel", []actors.Candidate{short, trapped, honest, thrifty}, []uint32{0, 2, 3}, 0, 0},
 		{"nothing that could be right", []actors.Candidate{short, trapped, thrifty}, []uint32{0, 2, 3}, 0, 0},
 	} {
@@ -147,14 +147,14 @@ func TestRefute(t *testing.T) {
 		})
 	}
 	d.broken = errors.New("no sandbox")
-	if slots, _, err := Refute(t.Context(), k, []actors.Candidate{honest, d.says(k, lie(1), 0)}, d); !errors.Is(err, d.broken) || slots != nil {
+	if slots, _, err := Refute(t.Context(), k, []actors.Candidate{honest, d.candidate(k, lie(1), 0)}, d); !errors.Is(err, d.broken) || slots != nil {
 		t.Errorf("without a sandbox: %v, %v", slots, err)
 	}
 }
 
 // TestWhole: where parts are no help the chunk has to be computed as a whole.
-func TestWhole(t *testing.T) {
-	d := newDesk(t)
+func TestRefuteFallsBackToWholeChunk(t *testing.T) {
+	d := newFakeBench(t)
 	for name, text := range map[string]string{
 		"several passes": "//! dispatch main 2 1 1\n//! dispatch main 2 1 1\n",
 		"one workgroup":  "//! dispatch main 1 1 1\n",
@@ -166,7 +166,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = a[0]; }`))
 		if err != nil {
 			t.Fatal(err)
 		}
-		list := []actors.Candidate{d.says(k, make([]byte, 512), 0), d.says(k, bytes.Repeat([]byte{1}, 512), 1)}
+		list := []actors.Candidate{d.candidate(k, make([]byte, 512), 0), d.candidate(k, bytes.Repeat([]byte{1}, 512), 1)}
 		if slots, _, err := Refute(t.Context(), k, list, d); !errors.Is(err, ErrWhole) || slots != nil {
 			t.Errorf("%s: %v, %v", name, slots, err)
 		}
@@ -174,7 +174,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = a[0]; }`))
 }
 
 // TestKernelThatMayFail: of a job that does not let its kernel end well, other results are right.
-func TestKernelThatMayFail(t *testing.T) {
+func TestKernelRejectsJobsThatMayFail(t *testing.T) {
 	k := stepped(t, 10)
 	_, module, _ := k.Twin()
 	spec := func() *eventv1.JobSpec {
@@ -200,7 +200,7 @@ func TestKernelThatMayFail(t *testing.T) {
 
 // BenchmarkRefute computes one workgroup of 1,024, and for comparison all of them.
 func BenchmarkRefute(b *testing.B) {
-	k, d := stepped(b, 20_000), newDesk(b)
+	k, d := stepped(b, 20_000), newFakeBench(b)
 	part, cost := k.Part([][3]uint32{{512, 0, 0}})
 	_, whole, _ := k.Twin()
 	for _, c := range []struct {

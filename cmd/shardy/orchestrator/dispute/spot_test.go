@@ -13,8 +13,8 @@ func seedOf(n int) []byte { return binary.BigEndian.AppendUint64(make([]byte, 24
 
 func TestSpot(t *testing.T) {
 	const turns = 10
-	k, d, right := stepped(t, turns), newDesk(t), truth(7, turns)
-	honest := d.says(k, right, 0, 1)
+	k, d, right := stepped(t, turns), newFakeBench(t), expectedOutput(7, turns)
+	honest := d.candidate(k, right, 0, 1)
 	groups, same, err := Spot(t.Context(), k, honest, seedOf(1), d)
 	if err != nil || !same || groups < maxSpots-2 || groups > maxSpots || d.runs != 1 {
 		t.Errorf("of the right result %d workgroups in %d runs are the same: %v, %v", groups, d.runs, same, err)
@@ -27,7 +27,7 @@ func TestSpot(t *testing.T) {
 	}
 	found := 0
 	for n := range 40 {
-		if _, same, err := Spot(t.Context(), k, d.says(k, lie, 0, 1), seedOf(n), d); err != nil {
+		if _, same, err := Spot(t.Context(), k, d.candidate(k, lie, 0, 1), seedOf(n), d); err != nil {
 			t.Fatal(err)
 		} else if !same {
 			found++
@@ -51,7 +51,7 @@ func TestSpot(t *testing.T) {
 }
 
 // TestSpotWhereNobodyWrites: a word that no workgroup writes is zero.
-func TestSpotWhereNobodyWrites(t *testing.T) {
+func TestSpotChecksUnwrittenWords(t *testing.T) {
 	k, err := kernel.Parse([]byte(`//! dispatch main 1 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 1>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 65536>;
@@ -60,12 +60,12 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = a[0]; }`))
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, right := newDesk(t), make([]byte, 4*65536)
+	d, right := newFakeBench(t), make([]byte, 4*65536)
 	right[0] = 7
-	if groups, same, err := Spot(t.Context(), k, d.says(k, right, 0), seedOf(1), d); groups != 0 || !same || err != nil || d.runs != 0 {
+	if groups, same, err := Spot(t.Context(), k, d.candidate(k, right, 0), seedOf(1), d); groups != 0 || !same || err != nil || d.runs != 0 {
 		t.Errorf("%d workgroups in %d runs, %v, %v", groups, d.runs, same, err)
 	}
-	if _, same, err := Spot(t.Context(), k, d.says(k, bytes.Repeat([]byte{7, 0, 0, 0}, 65536), 0), seedOf(1), d); same || err != nil {
+	if _, same, err := Spot(t.Context(), k, d.candidate(k, bytes.Repeat([]byte{7, 0, 0, 0}, 65536), 0), seedOf(1), d); same || err != nil {
 		t.Errorf("a lie where nobody writes: %v, %v", same, err)
 	}
 }

@@ -36,7 +36,7 @@ type Finding struct {
 // An honest worker is never found wrong: it is held against its own words alone. So each one whose result is wrong has to be
 // heard, also where several agree.
 func Trace(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate, c Court) (f Finding, err error) {
-	t := &trial{k: k, court: c, candidates: candidates, found: &f}
+	t := &tracer{k: k, court: c, candidates: candidates, found: &f}
 	for i, said := range candidates {
 		if !possible(k, said) {
 			f.Slots = append(f.Slots, said.Slots...)
@@ -63,7 +63,7 @@ func Trace(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate,
 	return f, nil
 }
 
-type trial struct {
+type tracer struct {
 	k          *kernel.Kernel
 	court      Court
 	candidates []actors.Candidate
@@ -73,11 +73,11 @@ type trial struct {
 
 // witness is a worker that has signed a result.
 type witness struct {
-	slot          uint32
-	worker        []byte
-	value         int           // index of the candidate
-	states        map[int]state // what it said that it has, by the number of passes
-	silent, wrong bool
+	slot                uint32
+	worker              []byte
+	value               int           // index of the candidate
+	states              map[int]state // what it said that it has, by the number of passes
+	unresponsive, wrong bool
 }
 
 type state struct {
@@ -86,13 +86,13 @@ type state struct {
 }
 
 // pair returns two witnesses of different results that can be heard; b is nil when there are none.
-func (t *trial) pair() (a, b *witness) {
+func (t *tracer) pair() (a, b *witness) {
 	for i, w := range t.witnesses {
-		if w.silent || w.wrong {
+		if w.unresponsive || w.wrong {
 			continue
 		}
 		for _, other := range t.witnesses[i+1:] {
-			if !other.silent && !other.wrong && other.value != w.value {
+			if !other.unresponsive && !other.wrong && other.value != w.value {
 				return w, other
 			}
 		}
@@ -101,11 +101,11 @@ func (t *trial) pair() (a, b *witness) {
 }
 
 // compare finds one of two witnesses wrong, or both; or somebody falls silent.
-func (t *trial) compare(ctx context.Context, a, b *witness) error {
+func (t *tracer) compare(ctx context.Context, a, b *witness) error {
 	same, differ := 0, len(t.k.Plan().Passes)
 	for differ-same > 1 {
 		middle := (same + differ) / 2
-		if !t.hear(ctx, middle, a, b) {
+		if !t.askStates(ctx, middle, a, b) {
 			return ctx.Err()
 		}
 		if bytes.Equal(a.states[middle].output.Sha256, b.states[middle].output.Sha256) {
@@ -125,7 +125,7 @@ func (t *trial) compare(ctx context.Context, a, b *witness) error {
 	if err != nil {
 		return err
 	}
-	word := difference(claims)
+	word := firstDifference(claims)
 	right, err := t.compute(ctx, differ-1, from/4+word, before)
 	if err != nil {
 		return err
@@ -148,7 +148,7 @@ func (t *trial) compare(ctx context.Context, a, b *witness) error {
 
 // claims are what two witnesses have after a pass in which they part, and where in the state it begins: of the last pass only the
 // result is known.
-func (t *trial) claims(ctx context.Context, passes int, a, b *witness) (claims map[int][]byte, from int, err error) {
+func (t *tracer) claims(ctx context.Context, passes int, a, b *witness) (claims map[int][]byte, from int, err error) {
 	claims, size := map[int][]byte{}, t.k.State()
 	last := passes == len(t.k.Plan().Passes)
 	if last {
@@ -167,11 +167,11 @@ func (t *trial) claims(ctx context.Context, passes int, a, b *witness) (claims m
 }
 
 // hear asks two witnesses at once for their states after some passes. Who has no answer, or one that no run can give, is silent.
-func (t *trial) hear(ctx context.Context, passes int, both ...*witness) bool {
+func (t *tracer) askStates(ctx context.Context, passes int, both ...*witness) bool {
 	k := t.k.After(passes)
 	if k == nil {
 		for _, w := range both {
-			w.silent = true
+			w.unresponsive = true
 		}
 		return false
 	}
@@ -182,17 +182,17 @@ func (t *trial) hear(ctx context.Context, passes int, both ...*witness) bool {
 		}
 		asked.Go(func() {
 			said, job, err := t.court.Ask(ctx, w.worker, k)
-			if w.silent = err != nil || !possible(k, said); !w.silent {
+			if w.unresponsive = err != nil || !possible(k, said); !w.unresponsive {
 				w.states[passes] = state{said.Output, job}
 			}
 		})
 	}
 	asked.Wait()
-	return !slices.ContainsFunc(both, func(w *witness) bool { return w.silent })
+	return !slices.ContainsFunc(both, func(w *witness) bool { return w.unresponsive })
 }
 
 // compute is a word of the state after a pass, from 0.
-func (t *trial) compute(ctx context.Context, pass, word int, before []byte) ([]byte, error) {
+func (t *tracer) compute(ctx context.Context, pass, word int, before []byte) ([]byte, error) {
 	groups, ok := t.k.Changes(pass, word)
 	if ok && len(groups) == 0 {
 		return before[4*word:][:4], nil

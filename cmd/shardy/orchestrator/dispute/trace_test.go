@@ -37,8 +37,8 @@ const mixed = `//! dispatch spread 64 1 1
 const passes = 5
 
 // hall is a Court over workers that go on from lies of theirs.
-type hall struct {
-	*desk
+type fakeCourt struct {
+	*fakeBench
 	k    *kernel.Kernel
 	lies map[string]lie // by worker; others are honest
 
@@ -49,19 +49,19 @@ type hall struct {
 // lie is a word of the state that a worker changes after some passes. It goes on with what it has then, or only says so.
 type lie struct {
 	after, word int
-	said        bool
+	claimOnly   bool
 	silent      bool
 }
 
-func newHall(t *testing.T, lies map[string]lie) *hall {
+func newFakeCourt(t *testing.T, lies map[string]lie) *fakeCourt {
 	k, err := kernel.Parse([]byte(mixed))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &hall{desk: newDesk(t), k: k, lies: lies, asked: map[string]int{}}
+	return &fakeCourt{fakeBench: newFakeBench(t), k: k, lies: lies, asked: map[string]int{}}
 }
 
-func (h *hall) Step(ctx context.Context, module []byte, fuel uint64, state []byte) ([]byte, error) {
+func (h *fakeCourt) Step(ctx context.Context, module []byte, fuel uint64, state []byte) ([]byte, error) {
 	name := wasm.Name(module)
 	if err := h.box.Load(ctx, name, module); err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (h *hall) Step(ctx context.Context, module []byte, fuel uint64, state []byt
 }
 
 // state is what a worker has after some passes.
-func (h *hall) state(ctx context.Context, worker string, after int) ([]byte, error) {
+func (h *fakeCourt) state(ctx context.Context, worker string, after int) ([]byte, error) {
 	state := make([]byte, h.k.State())
 	for pass := range after {
 		module, fuel := h.k.Step(pass, nil)
@@ -83,14 +83,14 @@ func (h *hall) state(ctx context.Context, worker string, after int) ([]byte, err
 			return nil, err
 		}
 		state = next
-		if l, ok := h.lies[worker]; ok && l.after == pass+1 && (!l.said || after == pass+1) {
+		if l, ok := h.lies[worker]; ok && l.after == pass+1 && (!l.claimOnly || after == pass+1) {
 			state[4*l.word]++
 		}
 	}
 	return state, nil
 }
 
-func (h *hall) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (actors.Candidate, string, error) {
+func (h *fakeCourt) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (actors.Candidate, string, error) {
 	name := string(worker)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -101,20 +101,20 @@ func (h *hall) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (actors
 	for after := 1; after < passes; after++ {
 		if k.Cost() == h.k.After(after).Cost() {
 			state, err := h.state(ctx, name, after)
-			return h.says(k, state), name + string(rune('0'+after)), err
+			return h.candidate(k, state), name + string(rune('0'+after)), err
 		}
 	}
 	return actors.Candidate{}, "", errors.New("another kernel")
 }
 
 // signed groups the results of workers, in the order of their names.
-func (h *hall) signed(t *testing.T, names ...string) (list []actors.Candidate) {
+func (h *fakeCourt) signed(t *testing.T, names ...string) (list []actors.Candidate) {
 	for slot, name := range names {
 		state, err := h.state(t.Context(), name, passes)
 		if err != nil {
 			t.Fatal(err)
 		}
-		said := h.says(h.k, state[len(state)-h.k.Output():])
+		said := h.candidate(h.k, state[len(state)-h.k.Output():])
 		i := slices.IndexFunc(list, func(c actors.Candidate) bool { return bytes.Equal(c.Output.Sha256, said.Output.Sha256) })
 		if i < 0 {
 			i = len(list)
@@ -193,7 +193,7 @@ func TestTrace(t *testing.T) {
 		{
 			// It signed the right result, as an honest one did, and would bring that one down.
 			"a traitor",
-			map[string]lie{"t": {after: 2, word: 5, said: true}, "l": {after: 2, word: 77}},
+			map[string]lie{"t": {after: 2, word: 5, claimOnly: true}, "l": {after: 2, word: 77}},
 			[]string{"t", "a", "l"},
 			[]uint32{0, 2},
 			2,
@@ -202,7 +202,7 @@ func TestTrace(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := newHall(t, c.lies)
+			h := newFakeCourt(t, c.lies)
 			got, err := Trace(t.Context(), h.k, h.signed(t, c.signed...), h)
 			if err != nil || !slices.Equal(got.Slots, c.wrong) || got.Groups != c.groups || !slices.Equal(got.Passes, c.passes) {
 				t.Errorf("got %+v, %v", got, err)
@@ -220,8 +220,8 @@ func TestTrace(t *testing.T) {
 }
 
 // TestTraceInVain: who is silent costs the short cut, and nobody else is found wrong for it.
-func TestTraceInVain(t *testing.T) {
-	h := newHall(t, map[string]lie{"l": {after: 2, word: 77, silent: true}, "m": {after: 2, word: 77}})
+func TestTraceWithUnresponsiveWorkers(t *testing.T) {
+	h := newFakeCourt(t, map[string]lie{"l": {after: 2, word: 77, silent: true}, "m": {after: 2, word: 77}})
 	for _, signed := range [][]string{{"a", "l"}, {"a", "b", "l", "m"}} {
 		if got, err := Trace(t.Context(), h.k, h.signed(t, signed...), h); !errors.Is(err, ErrWhole) || got.Slots != nil {
 			t.Errorf("%v: %+v, %v", signed, got, err)
@@ -247,17 +247,17 @@ func TestTraceInVain(t *testing.T) {
 }
 
 // TestNobodyHonestIsFoundWrong whatever others have signed and say.
-func TestNobodyHonestIsFoundWrong(t *testing.T) {
+func TestTraceNeverBlamesHonestWorker(t *testing.T) {
 	found := 0
 	for seed := range uint64(40) {
-		dice := rand.New(rand.NewPCG(seed, 0))
-		h := newHall(t, map[string]lie{})
+		rng := rand.New(rand.NewPCG(seed, 0))
+		h := newFakeCourt(t, map[string]lie{})
 		var names []string
-		for i := range 2 + dice.IntN(5) {
+		for i := range 2 + rng.IntN(5) {
 			name := string(rune('a' + i))
 			names = append(names, name)
-			if dice.IntN(3) > 0 {
-				h.lies[name] = lie{after: 1 + dice.IntN(passes), word: dice.IntN(h.k.State() / 4), said: dice.IntN(4) == 0, silent: dice.IntN(5) == 0}
+			if rng.IntN(3) > 0 {
+				h.lies[name] = lie{after: 1 + rng.IntN(passes), word: rng.IntN(h.k.State() / 4), claimOnly: rng.IntN(4) == 0, silent: rng.IntN(5) == 0}
 			}
 		}
 		signed := h.signed(t, names...)

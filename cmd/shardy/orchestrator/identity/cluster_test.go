@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-func TestAClusterComesBackAsItWasWritten(t *testing.T) {
+func TestClusterFileRoundTrip(t *testing.T) {
 	c, err := NewCluster("")
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +59,7 @@ func TestAClusterComesBackAsItWasWritten(t *testing.T) {
 }
 
 // TestAClusterGrowsFromAFolder: the first process goes on as who it was, and the others become it.
-func TestAClusterGrowsFromAFolder(t *testing.T) {
+func TestClusterAdoptsKeysOfDataDir(t *testing.T) {
 	old := t.TempDir()
 	if _, err := NewCluster(old); !errors.Is(err, ErrNoKeys) {
 		t.Errorf("from an empty folder: %v", err)
@@ -91,15 +91,15 @@ func TestAClusterGrowsFromAFolder(t *testing.T) {
 			}
 		}
 	}
-	stranger := t.TempDir()
-	before, err := Server(stranger)
+	foreign := t.TempDir()
+	before, err := Server(foreign)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Install(stranger); !errors.Is(err, ErrOtherKeys) {
+	if err := c.Install(foreign); !errors.Is(err, ErrOtherKeys) {
 		t.Errorf("into another orchestrator's folder: %v", err)
 	}
-	if after, err := Server(stranger); err != nil || !after.Equal(before) {
+	if after, err := Server(foreign); err != nil || !after.Equal(before) {
 		t.Errorf("its key was changed, %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(old, GroupKey), []byte("short"), 0o600); err != nil {
@@ -110,7 +110,7 @@ func TestAClusterGrowsFromAFolder(t *testing.T) {
 	}
 }
 
-func TestAClusterFileIsReadWholeOrRefused(t *testing.T) {
+func TestMalformedClusterFilesAreRejected(t *testing.T) {
 	c, err := NewCluster("")
 	if err != nil {
 		t.Fatal(err)

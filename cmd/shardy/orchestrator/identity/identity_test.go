@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAKeyIsMadeOnce(t *testing.T) {
+func TestServerKeyIsCreatedOnce(t *testing.T) {
 	dir := t.TempDir()
 	first, err := Server(dir)
 	if err != nil {

@@ -12,10 +12,10 @@ import (
 // endMissing records that workers are gone whose process ended without a word, and who did not come back: nobody else would,
 // and lists would show them as connected for ever. It looks once the time is over that workers have after a start, and again
 // after each loss of another process, until ctx ends.
-func (o *Orchestrator) endMissing(ctx context.Context) {
+func (o *Orchestrator) endStaleSessions(ctx context.Context) {
 	var lost <-chan struct{}
-	if o.party != nil {
-		lost = o.party.lost
+	if o.cluster != nil {
+		lost = o.cluster.lost
 	}
 	for {
 		wait := time.NewTimer(time.Duration(o.policy.Load().GetReconnectGraceMs()) * time.Millisecond)
@@ -44,7 +44,7 @@ func (o *Orchestrator) endSessions(ctx context.Context) error {
 			return err
 		}
 		for _, w := range rows {
-			if !w.Connected || !o.missing(w) {
+			if !w.Connected || !o.isStale(w) {
 				continue
 			}
 			sessions, _, err := o.model.Sessions(ctx, w.Key, readmodel.Page{Limit: 1})
@@ -52,7 +52,7 @@ func (o *Orchestrator) endSessions(ctx context.Context) error {
 				return err
 			}
 			for _, s := range sessions {
-				if !s.Ended.IsZero() || w.Node == o.cfg.Node && s.Connected.After(o.begin) { // it is just coming in
+				if !s.Ended.IsZero() || w.Node == o.cfg.Node && s.Connected.After(o.started) { // it is just coming in
 					continue
 				}
 				if _, err := o.host.Do(ctx, actors.WorkerAddress(w.Key), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
@@ -70,11 +70,11 @@ func (o *Orchestrator) endSessions(ctx context.Context) error {
 
 // missing reports whether a worker that counts as connected is at no door. Each process answers for its own door, and the
 // oldest that keeps lists for those that are gone.
-func (o *Orchestrator) missing(w readmodel.Worker) bool {
-	if _, _, here := o.door.Live(w.Key); here {
+func (o *Orchestrator) isStale(w readmodel.Worker) bool {
+	if _, _, here := o.gateway.Live(w.Key); here {
 		return false
 	}
-	if o.party == nil || w.Node == o.cfg.Node {
+	if o.cluster == nil || w.Node == o.cfg.Node {
 		return true
 	}
 	s, me := o.member.List()

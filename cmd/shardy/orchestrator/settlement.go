@@ -26,7 +26,7 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 	}
 	s, err := settlement.Open(ctx, settlement.Config{
 		Key: o.key, Ledger: settlement.On(o.node.Chain(), o.node), Log: o.log, File: o.meshDir("settlement"),
-		Prices: c.Prices, Ahead: c.Ahead, Referee: o.recompute, Checkpoint: o.latestCheckpoint, Hold: o.holdLog,
+		Prices: c.Prices, Ahead: c.Ahead, Referee: o.recompute, Checkpoint: o.latestCheckpoint, Hold: o.checkAnchor,
 		AnchorEvery: c.AnchorEvery, Share: c.Share, Logger: o.cfg.Logger,
 	})
 	if err != nil {
@@ -49,17 +49,17 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 }
 
 // holdLog holds the log's tree against a checkpoint that the ledger has anchored.
-func (o *Orchestrator) holdLog(size uint64, root [32]byte) error {
+func (o *Orchestrator) checkAnchor(size uint64, root [32]byte) error {
 	if size > transparency.MaxSize {
 		return transparency.ErrAhead
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), holdTime)
+	ctx, cancel := context.WithTimeout(context.Background(), checkAnchorTimeout)
 	defer cancel()
 	return o.tree.Hold(ctx, int64(size), root)
 }
 
 // holdTime bounds how long tiles of the tree may be made good from the log.
-const holdTime = time.Minute
+const checkAnchorTimeout = time.Minute
 
 // latestCheckpoint is the newest signed head of the log, or nothing as long as none was signed. While blocks are being
 // fetched there is none to anchor: one of them may hold an anchor that contradicts it.
@@ -116,10 +116,10 @@ func (o *Orchestrator) specOf(ctx context.Context, job string) (*eventv1.JobSpec
 }
 
 // settled is how far verdicts have become transactions, as the API shows it.
-func (o *Orchestrator) settled() *operatorv1.SettlementStatus {
+func (o *Orchestrator) settlementStatus() *operatorv1.SettlementStatus {
 	s := o.settlement.Status()
 	out := &operatorv1.SettlementStatus{
-		Position: uint64(s.Position), LogHead: uint64(max(o.seenHead(), s.Position)), Paid: s.Paid, Refused: s.Refused, Unpaid: s.Unpaid,
+		Position: uint64(s.Position), LogHead: uint64(max(o.knownHead(), s.Position)), Paid: s.Paid, Refused: s.Refused, Unpaid: s.Unpaid,
 		Open: count(s.Open), Waiting: count(s.Waiting), Sent: count(s.Sent), Doubts: count(s.Doubts),
 		Passed: s.Passed, Anchored: s.Anchored, Trouble: settlementTrouble(s),
 	}
@@ -148,7 +148,7 @@ func settlementTrouble(s settlement.Status) string {
 }
 
 // seenHead is the farthest that anybody who follows the log has seen it. It asks nobody.
-func (o *Orchestrator) seenHead() (head events.Position) {
+func (o *Orchestrator) knownHead() (head events.Position) {
 	for _, s := range o.runner.Status() {
 		head = max(head, s.Head, s.Position)
 	}

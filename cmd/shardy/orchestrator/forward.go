@@ -14,53 +14,53 @@ import (
 )
 
 // forwarded marks a call that another process has handed on: it goes no further.
-const forwarded = "Shardy-Forwarded-By"
+const forwardedHeader = "Shardy-Forwarded-By"
 
 // ledgerCalls are the services that only the process with the ledger can answer.
-var ledgerCalls = []string{"/" + op.LedgerServiceName + "/", "/" + op.MeshServiceName + "/"}
+var ledgerServices = []string{"/" + op.LedgerServiceName + "/", "/" + op.MeshServiceName + "/"}
 
 // What only processes can answer that keep lists and the log's tree: whole services, single calls, and pages.
 var (
-	keepersServices = []string{"/" + op.DeadLetterServiceName + "/", "/" + op.AuditServiceName + "/"}
-	keepersCalls    = []string{
+	fullNodeServices = []string{"/" + op.DeadLetterServiceName + "/", "/" + op.AuditServiceName + "/"}
+	fullNodeCalls    = []string{
 		op.JobServiceListJobsProcedure, op.PipelineServiceListPipelinesProcedure, op.WorkerServiceListWorkersProcedure,
 		op.SystemServiceGetStatusProcedure,
 	}
-	keepersPages = []string{"GET /checkpoint", "GET /tile/", "GET /proof/", "/"}
+	fullNodePages = []string{"GET /checkpoint", "GET /tile/", "GET /proof/", "/"}
 )
 
 // errNoKeeper says that a lean process found nobody to ask.
-var errNoKeeper = fmt.Errorf("%w: this process is lean, and no other of its cluster keeps lists and proofs", events.ErrUnavailable)
+var errNoFullNode = fmt.Errorf("%w: this process is lean, and no other of its cluster keeps lists and proofs", events.ErrUnavailable)
 
 // lean reports whether others answer lists, screens and proofs for this process.
 func (o *Orchestrator) lean() bool { return o.cfg.Cluster != nil && o.cfg.Cluster.Lean }
 
 // leaveToKeepers hands on what a lean process does not know.
-func (o *Orchestrator) leaveToKeepers(mux *http.ServeMux) {
-	calls := o.handOn(o.api, o.keeperURL)
-	for _, path := range keepersCalls {
+func (o *Orchestrator) forwardToFullNodes(mux *http.ServeMux) {
+	calls := o.forward(o.api, o.fullNodeURL)
+	for _, path := range fullNodeCalls {
 		mux.Handle(path, calls)
 	}
-	pages := o.handOn(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, errNoKeeper.Error(), http.StatusServiceUnavailable)
-	}), o.keeperURL)
-	for _, path := range keepersPages {
+	pages := o.forward(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, errNoFullNode.Error(), http.StatusServiceUnavailable)
+	}), o.fullNodeURL)
+	for _, path := range fullNodePages {
 		mux.Handle(path, pages)
 	}
 }
 
 // services is who answers each service of the API: this process, or one that knows more.
 func (o *Orchestrator) services() func(path string) http.Handler {
-	if o.party == nil {
+	if o.cluster == nil {
 		return func(string) http.Handler { return o.api }
 	}
-	ledger, keeper := o.handOn(o.api, o.ledgerURL), o.handOn(o.api, o.keeperURL)
+	ledger, fullNode := o.forward(o.api, o.ledgerURL), o.forward(o.api, o.fullNodeURL)
 	return func(path string) http.Handler {
 		switch {
-		case o.node == nil && slices.Contains(ledgerCalls, path):
+		case o.node == nil && slices.Contains(ledgerServices, path):
 			return ledger
-		case o.lean() && slices.Contains(keepersServices, path):
-			return keeper
+		case o.lean() && slices.Contains(fullNodeServices, path):
+			return fullNode
 		}
 		return o.api
 	}
@@ -68,19 +68,19 @@ func (o *Orchestrator) services() func(path string) http.Handler {
 
 // handOn gives calls to another process of the cluster. When there is none to, own answers. The caller's token goes along:
 // the other process judges it.
-func (o *Orchestrator) handOn(own http.Handler, to func() *url.URL) http.Handler {
+func (o *Orchestrator) forward(own http.Handler, to func() *url.URL) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		at := to()
-		if at == nil || r.Header.Get(forwarded) != "" {
+		if at == nil || r.Header.Get(forwardedHeader) != "" {
 			own.ServeHTTP(w, r)
 			return
 		}
 		(&httputil.ReverseProxy{
-			Transport: o.party.web, FlushInterval: -1,
+			Transport: o.cluster.apiTransport, FlushInterval: -1,
 			Rewrite: func(p *httputil.ProxyRequest) {
 				p.SetURL(at)
 				p.Out.Host = p.In.Host // forms are taken only from the page's own host
-				p.Out.Header.Set(forwarded, o.cfg.Node)
+				p.Out.Header.Set(forwardedHeader, o.cfg.Node)
 			},
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 				o.cfg.Logger.Warn("a process of the cluster does not answer", "url", at.String(), "error", err)
@@ -91,7 +91,7 @@ func (o *Orchestrator) handOn(own http.Handler, to func() *url.URL) http.Handler
 }
 
 // webRoad is the way to the APIs of the other processes.
-func webRoad() *http.Transport {
+func newAPITransport() *http.Transport {
 	var p http.Protocols // gRPC's trailers need HTTP/2
 	p.SetHTTP2(true)
 	p.SetUnencryptedHTTP2(true)
@@ -100,21 +100,21 @@ func webRoad() *http.Transport {
 
 // ledgerURL is the API of the process that speaks for the cluster on the ledger; nil: there is none.
 func (o *Orchestrator) ledgerURL() *url.URL {
-	return o.another(func(m *eventv1.MemberJoined) bool { return m.GetLedger() })
+	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return m.GetLedger() })
 }
 
 // keeperURL is the API of a process that keeps lists and proofs; nil: there is none.
-func (o *Orchestrator) keeperURL() *url.URL {
-	return o.another(func(m *eventv1.MemberJoined) bool { return !m.GetLean() })
+func (o *Orchestrator) fullNodeURL() *url.URL {
+	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return !m.GetLean() })
 }
 
 // another picks a member of some kind that answers.
-func (o *Orchestrator) another(kind func(*eventv1.MemberJoined) bool) *url.URL {
+func (o *Orchestrator) pickPeer(match func(*eventv1.MemberJoined) bool) *url.URL {
 	s, me := o.member.List()
-	heard := o.member.Peers()
+	peers := o.member.Peers()
 	var found []*url.URL
 	for _, m := range s.Members {
-		if m.Run == me || !kind(m.Seat) || !heard[m.Node].Heard {
+		if m.Run == me || !match(m.Seat) || !peers[m.Node].Heard {
 			continue
 		}
 		if u, err := url.Parse(m.Seat.GetApiUrl()); err == nil && u.Host != "" {

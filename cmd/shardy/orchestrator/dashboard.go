@@ -18,41 +18,41 @@ import (
 )
 
 // buildScreens plugs the dashboard into the rooms below it.
-func (o *Orchestrator) buildScreens(context.Context) (err error) {
+func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 	if o.lean() {
 		return nil
 	}
 	deps := dashboard.Deps{
 		Model: o.model, Runner: o.runner, Log: o.log, Blobs: o.blobs,
-		Actions: actions{o.api}, Figures: o.screenFigures, Explain: o.host.Explain, Diagnostics: o.diagnostics,
+		Actions: actions{o.api}, Figures: o.dashboardStats, Explain: o.host.Explain, Diagnostics: o.diagnostics,
 		Live: func(key []byte) (dashboard.LiveWorker, bool) {
-			credits, held, ok := o.door.Live(key)
+			credits, held, ok := o.gateway.Live(key)
 			return dashboard.LiveWorker{Credits: credits, InFlight: int(held), Node: o.cfg.Node}, ok
 		},
-		Address:       func(r *http.Request) string { return o.door.AddressOf(r).String() },
+		Address:       func(r *http.Request) string { return o.gateway.AddressOf(r).String() },
 		TenantModules: o.api.TenantModules,
 		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
 	}
 	if !o.cfg.NoBrowsers {
 		deps.Join = browser.Path
 	}
-	if o.party != nil {
+	if o.cluster != nil {
 		deps.LoginKey = o.cfg.Cluster.Secrets.Login[:]
 	}
 	if o.node != nil {
-		shown := ledgerScreens{o.api, o.node.Chain()}
+		shown := dashboardLedger{o.api, o.node.Chain()}
 		deps.Ledger, deps.Mesh = shown, shown
 	}
-	if o.party != nil {
+	if o.cluster != nil {
 		deps.Cluster = clusterAPI{o}
 	}
 	if o.api.Open() == nil {
 		deps.Access = access{o.api}
 	}
-	if o.screens, err = dashboard.New(deps); err != nil {
+	if o.dashboard, err = dashboard.New(deps); err != nil {
 		return err
 	}
-	o.onClose(o.screens.Close)
+	o.onClose(o.dashboard.Close)
 	return nil
 }
 
@@ -92,14 +92,14 @@ type actions struct{ api *operator.API }
 func act[Req, Res any](ctx context.Context, a actions, by, procedure string, method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
 	ctx, err := a.api.Act(ctx, a.api.Named(by), procedure)
 	if err != nil {
-		return nil, refusal(err)
+		return nil, dashboardError(err)
 	}
 	res, err := method(ctx, req)
-	return res, refusal(err)
+	return res, dashboardError(err)
 }
 
 // refusal is an error as the screens want it. What is the server's own fault stays an error.
-func refusal(err error) error {
+func dashboardError(err error) error {
 	if err == nil {
 		return nil
 	}

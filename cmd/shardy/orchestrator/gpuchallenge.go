@@ -14,7 +14,7 @@ import (
 const checkedRows = 8
 
 // card makes a challenge for a graphics card. Nothing is computed before there is an answer, and then a few rows alone.
-func (c *challenges) card(ctx context.Context, side int) (gateway.Challenge, error) {
+func (c *challenges) gpuChallenge(ctx context.Context, side int) (gateway.Challenge, error) {
 	module, fuel, err := challenge.GPUModule(side)
 	if err != nil {
 		return gateway.Challenge{}, err
