@@ -11,7 +11,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// store is the blob store in the shape that the rooms above it want.
+// blobStore adapts the blob store to the interfaces that the host and the gateway expect.
 type blobStore struct{ *blobs.Store }
 
 func (s blobStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
@@ -27,8 +27,8 @@ func (s blobStore) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, erro
 	return &eventv1.BlobRef{Sha256: ref.Sum[:], Size: ref.Size}, nil
 }
 
-// asLogError makes an error of the blob store match the log's error of the same meaning, for callers that do not know the
-// store.
+// asLogError wraps a blob store error so that it also matches the equivalent error of package
+// events, for callers that do not import the store.
 func asLogError(err error) error {
 	switch {
 	case errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, events.ErrNotFound):
@@ -44,7 +44,8 @@ type unavailableStore struct{ error }
 
 func (e unavailableStore) Unwrap() []error { return []error{e.error, events.ErrUnavailable} }
 
-// courier lets the host be built before the door. Nothing is delivered until the host is started, which is after.
+// courier forwards the host's deliveries to the gateway. The indirection lets the host be built
+// first; it delivers nothing until it is started, and the gateway exists by then.
 type courier struct{ o *Orchestrator }
 
 func (c courier) Deliver(t actors.Task, restored bool) { c.o.gateway.Deliver(t, restored) }

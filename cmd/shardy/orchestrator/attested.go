@@ -8,11 +8,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/proof"
 )
 
-// attestedLimit bounds one generation of what is remembered: some 80 bytes each, two generations.
+// attestationCacheSize is the number of entries in one of the cache's two generations. An entry
+// takes about 80 bytes.
 const attestationCacheSize = 1 << 15
 
-// attested remembers which attestations were verified, since the door sees each some seconds before the ledger does, and a
-// signature is most of the work of both. It holds two generations: when the young one is full, the old one is forgotten.
+// attestationCache remembers which attestations have been verified. The gateway checks each
+// attestation a few seconds before the ledger does, and signature verification is most of the work
+// for both.
 type attestationCache struct {
 	keys keyring
 
@@ -20,7 +22,7 @@ type attestationCache struct {
 	young, old map[[32]byte]struct{}
 }
 
-// Verify answers as proof.Statement.Verify does.
+// Verify returns the same result as proof.Statement.Verify.
 func (a *attestationCache) Verify(s proof.Statement, worker, signature []byte) bool {
 	key := attestationKey(s, worker, signature)
 	if a.contains(key) {
@@ -33,7 +35,8 @@ func (a *attestationCache) Verify(s proof.Statement, worker, signature []byte) b
 	return true
 }
 
-// attestedKey names what was signed, by whom and how: each part behind its length.
+// attestationKey hashes the worker's key, the signature and the statement, each prefixed with its
+// length.
 func attestationKey(s proof.Statement, worker, signature []byte) [32]byte {
 	text := s.Bytes()
 	b := make([]byte, 0, 12+len(worker)+len(signature)+len(text))

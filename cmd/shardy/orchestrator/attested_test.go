@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/proof"
 )
 
-// TestAttested: what is remembered of one attestation says nothing about any other.
+// TestAttestationCacheDistinguishesAttestations checks that a cached attestation does not make a
+// different one pass.
 func TestAttestationCacheDistinguishesAttestations(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	worker := []byte(key.Public().(ed25519.PublicKey))
@@ -16,7 +17,7 @@ func TestAttestationCacheDistinguishesAttestations(t *testing.T) {
 	a := new(attestationCache)
 	for range 2 {
 		if !a.Verify(s, worker, signature) {
-			t.Fatal("a good attestation is refused")
+			t.Fatal("a valid attestation was rejected")
 		}
 	}
 	other := s
@@ -31,24 +32,24 @@ func TestAttestationCacheDistinguishesAttestations(t *testing.T) {
 		"no worker":         a.Verify(s, nil, signature),
 	} {
 		if bad {
-			t.Errorf("%s passes", name)
+			t.Errorf("verification succeeded with %s", name)
 		}
 	}
 }
 
-// TestAttestedIsBounded: of many, the oldest are forgotten, and are verified again.
+// TestAttestationCacheIsBounded checks that the oldest entries are evicted.
 func TestAttestationCacheIsBounded(t *testing.T) {
 	a := new(attestationCache)
 	for i := range 3 * attestationCacheSize {
 		a.add([32]byte{byte(i), byte(i >> 8), byte(i >> 16), 1})
 	}
 	if n := len(a.young) + len(a.old); n > 2*attestationCacheSize {
-		t.Errorf("%d are remembered", n)
+		t.Errorf("the cache holds %d entries", n)
 	}
 	if a.contains([32]byte{0, 0, 0, 1}) {
-		t.Error("the first is still remembered")
+		t.Error("the oldest entry was not evicted")
 	}
 	if !a.contains([32]byte{0xff, 0x7f, 0x01, 1}) {
-		t.Error("the last is forgotten")
+		t.Error("the newest entry was evicted")
 	}
 }

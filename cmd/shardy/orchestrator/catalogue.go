@@ -12,15 +12,17 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// listPatience is how long a list waits for the read model to reach the head that the log has when the question comes,
-// so that a client finds what it wrote. A list that has waited so long answers without the newest.
+// listTimeout is how long a list query waits for the read model to reach the log's head as of the
+// request, so that clients can read their own writes. After the timeout the query is answered
+// without the newest events.
 const listTimeout = 2 * time.Second
 
-// catalogue answers the API's lists and counts from the read model, and the admitted modules, which the start needs,
-// from the open work.
+// catalogue answers the API's list and count queries from the read model. Admitted modules come
+// from the open-work projection instead, because they are needed at startup.
 type catalogue struct{ o *Orchestrator }
 
-// upToDate waits for a projection to have seen what is in the log now.
+// awaitProjection waits for a projection to reach the log's current head. Reaching listTimeout is
+// not an error.
 func (c catalogue) awaitProjection(ctx context.Context, projection string) error {
 	head, err := c.o.log.Head(ctx)
 	if err != nil {
@@ -34,7 +36,8 @@ func (c catalogue) awaitProjection(ctx context.Context, projection string) error
 	return nil
 }
 
-// ready waits for the read model, and refuses to answer from one that has not seen what was there before the start.
+// ready waits for the read model to catch up. It returns an error if the process has no read model,
+// or if the model has not yet processed the events that existed at startup.
 func (c catalogue) ready(ctx context.Context) error {
 	if c.o.lean() {
 		return errNoFullNode
@@ -48,7 +51,7 @@ func (c catalogue) ready(ctx context.Context) error {
 	return nil
 }
 
-// micros is a time in microseconds since 1970; 0 is none.
+// micros returns t in microseconds since the Unix epoch, or 0 for the zero time.
 func micros(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
@@ -56,7 +59,7 @@ func micros(t time.Time) int64 {
 	return t.UnixMicro()
 }
 
-// listed turns the rows of a page into messages.
+// convertRows converts a page of read model rows into API messages.
 func convertRows[R, M any](rows []R, next string, err error, message func(R) M) ([]M, string, error) {
 	out := make([]M, len(rows))
 	for i := range rows {
@@ -176,7 +179,8 @@ func (c catalogue) CountWorkers(ctx context.Context, q readmodel.WorkerQuery) (c
 	return counts, err
 }
 
-// agreed lists the latest jobs whose verdict a worker agreed to.
+// agreedJobs lists the most recent jobs for which the worker returned a result that was not
+// contradicted.
 func (o *Orchestrator) agreedJobs(ctx context.Context, worker []byte, limit int) ([]string, error) {
 	if o.model == nil {
 		return nil, nil

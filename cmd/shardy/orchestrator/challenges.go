@@ -16,25 +16,27 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// maxChallengeSizes bounds the kinds and sizes that are kept ready; admission plans use a handful.
+// maxChallengeSizes limits the combinations of kind and size that are prepared in advance.
+// Benchmark plans use only a few.
 const maxChallengeSizes = 16
 
-// challenges is a pool of questions whose answers the orchestrator's own sandbox has computed. Each is given out once;
-// one that was taken is replaced in idle time, so that a storm of workers costs no more than it takes from the pool.
+// challenges is a pool of benchmark challenges whose answers the orchestrator has computed in its
+// own sandbox. Each challenge is handed out once and then replaced in the background, so a burst of
+// new workers causes no more background work than the challenges that it consumes.
 type challenges struct {
 	box   *sandbox.Sandbox
 	blobs blobStore
-	keep  int // ready ones per kind and size
+	keep  int // challenges kept ready per kind and size
 	log   *slog.Logger
 
 	mu      sync.Mutex
 	ready   map[challengeKey][]gateway.Challenge
-	refills []challengeKey      // to be made, first first; at most keep per key
-	modules map[[32]byte][]byte // published ones, by name
+	refills []challengeKey      // FIFO queue of challenges to prepare; skipped once a key has keep ready
+	modules map[[32]byte][]byte // published modules, by name
 	wake    chan struct{}
 }
 
-const pageBytes = 64 << 10 // of WebAssembly
+const pageBytes = 64 << 10 // size of a WebAssembly page
 
 type challengeKey struct {
 	kind eventv1.ChallengeKind
@@ -48,7 +50,7 @@ func newChallenges(box *sandbox.Sandbox, blobs blobStore, keep int, log *slog.Lo
 	}
 }
 
-// Take returns a prepared challenge, or makes one while the worker waits.
+// Take returns a prepared challenge, or prepares one while the worker waits.
 func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size uint64) (gateway.Challenge, error) {
 	if kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
 		return c.gpuChallenge(ctx, int(min(size, challenge.MaxSide+1)))
@@ -65,7 +67,8 @@ func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size 
 	}
 	var made gateway.Challenge
 	if n := len(list) - 1; n >= 0 {
-		made, c.ready[key] = list[n], list[:n] // refill writes to this place as soon as mu is free
+		// Copy the element now: refill may overwrite it as soon as mu is released.
+		made, c.ready[key] = list[n], list[:n]
 	}
 	module := c.modules[made.Module]
 	c.mu.Unlock()
@@ -82,8 +85,8 @@ func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size 
 	return made, nil
 }
 
-// refill makes what was asked for, until ctx ends. The sandbox runs at low priority and serves those who wait for a
-// challenge in turn with this.
+// refill prepares replacements for challenges that were taken, until ctx ends. The sandbox runs at
+// low priority and is shared with calls to Take that found the pool empty.
 func (c *challenges) refill(ctx context.Context) {
 	for {
 		key, ok := c.nextRefill()
@@ -100,7 +103,7 @@ func (c *challenges) refill(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			c.log.Error("challenge could not be prepared", "kind", key.kind, "size", key.size, "error", err)
+			c.log.Error("cannot prepare a benchmark challenge", "kind", key.kind, "size", key.size, "error", err)
 			continue
 		}
 		c.mu.Lock()
@@ -109,7 +112,7 @@ func (c *challenges) refill(ctx context.Context) {
 	}
 }
 
-// next takes the first wish that is not fulfilled yet.
+// nextRefill dequeues the first key that has fewer than keep challenges ready.
 func (c *challenges) nextRefill() (challengeKey, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,7 +126,8 @@ func (c *challenges) nextRefill() (challengeKey, bool) {
 	return challengeKey{}, false
 }
 
-// public reports whether workers that were not admitted may fetch this content.
+// isPublic reports whether sum names a challenge module, which workers may fetch before they have
+// passed the benchmark.
 func (c *challenges) isPublic(sum [32]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -132,7 +136,7 @@ func (c *challenges) isPublic(sum [32]byte) bool {
 
 var errChallengeKind = errors.New("no such challenge")
 
-// prepare draws a nonce and computes the answer.
+// prepare creates a challenge with a random nonce and computes its answer.
 func (c *challenges) prepare(ctx context.Context, key challengeKey) (gateway.Challenge, error) {
 	q, err := newQuestion(key)
 	if err != nil {
@@ -169,7 +173,7 @@ func newQuestion(key challengeKey) (challenge.Question, error) {
 	return challenge.Question{}, fmt.Errorf("%w: kind %v", errChallengeKind, key.kind)
 }
 
-// module loads the question's metered module and publishes it for workers.
+// loadModule loads the question's metered module into the sandbox and publishes it for workers.
 func (c *challenges) loadModule(ctx context.Context, q challenge.Question) ([32]byte, error) {
 	metered, err := wasm.Rewrite(q.Module(), wasm.Options{Limits: wasm.Limits{MemoryPages: challenge.MaxMemory / pageBytes}})
 	if err != nil {
@@ -184,8 +188,9 @@ func (c *challenges) loadModule(ctx context.Context, q challenge.Question) ([32]
 	return name, c.publish(ctx, name, metered)
 }
 
-// publish lets workers that were not admitted fetch a module. No fact names it, so a sweep may remove it at any time: it is
-// stored again for every challenge.
+// publish makes a module available to workers that have not passed the benchmark yet. No fact
+// refers to the module, so a sweep may delete it at any time; it is therefore stored again for
+// every challenge.
 func (c *challenges) publish(ctx context.Context, name [32]byte, module []byte) error {
 	c.mu.Lock()
 	c.modules[name] = module

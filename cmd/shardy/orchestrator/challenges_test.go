@@ -10,7 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestAChallengeIsGivenOnce: also while others are added, which take the places of those that are gone.
+// TestChallengeIsHandedOutOnce checks that no challenge is returned twice while new ones are
+// concurrently appended to the same slice.
 func TestChallengeIsHandedOutOnce(t *testing.T) {
 	const n = 2000
 	c := newChallenges(nil, blobStore{}, n, nil)
@@ -31,7 +32,7 @@ func TestChallengeIsHandedOutOnce(t *testing.T) {
 	for range n {
 		x, err := c.Take(t.Context(), key.kind, key.size)
 		if err != nil || given[x.Fuel] {
-			t.Fatalf("challenge %d is given again, %v", x.Fuel, err)
+			t.Fatalf("challenge %d was handed out twice, or Take failed: %v", x.Fuel, err)
 		}
 		given[x.Fuel] = true
 	}

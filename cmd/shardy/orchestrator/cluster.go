@@ -26,33 +26,34 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals of a cluster whose processes do not share what they must.
+// Errors returned when a process is configured inconsistently with the rest of its cluster.
 var (
-	ErrBlobsApart = errors.New("this process does not see the blobs of its cluster")
-	ErrTwoLedgers = errors.New("another process of the cluster speaks for it on the ledger")
+	ErrBlobsApart = errors.New("this process does not use the cluster's blob store")
+	ErrTwoLedgers = errors.New("another process of the cluster already runs the ledger node")
 )
 
-// party is what an orchestrator needs to be one process of several.
+// clusterNode is the additional state of an orchestrator that is a member of a cluster.
 type clusterNode struct {
 	transport    *transport.Transport
-	apiTransport *http.Transport       // to the others' APIs
-	joined       *eventv1.MemberJoined // complete when the process joins
-	retire       chan struct{}         // an operator wants this process out
-	lost         chan struct{}         // a member went without its workers having been seen off
+	apiTransport *http.Transport       // for forwarding requests to other members' APIs
+	joined       *eventv1.MemberJoined // this member's description; completed by join
+	retire       chan struct{}         // signalled when an operator drains this process
+	lost         chan struct{}         // signalled when a member is gone, possibly leaving worker sessions open
 
 	mu        sync.Mutex
-	state     cluster.State // as it was told last; guarded by mu
+	state     cluster.State // latest member list; guarded by mu
 	moves     []move        // newest last; guarded by mu
-	takeovers uint64        // shards whose owner did not answer; guarded by mu
-	handovers uint64        // shards that were handed over; guarded by mu
+	takeovers uint64        // shards taken from an unresponsive owner; guarded by mu
+	handovers uint64        // shards handed over by their owner; guarded by mu
 }
 
-// openCluster listens for the other processes. Nobody is told of this one before join.
+// openCluster starts listening for other members. They do not learn of this process until join is
+// called.
 func (o *Orchestrator) openCluster(ctx context.Context) error {
 	c := o.cfg.Cluster.withDefaults()
 	listen, err := listenMultiaddr(ctx, c.Listen)
 	if err != nil {
-		return fmt.Errorf("%w: where the cluster listens: %w", ErrConfig, err)
+		return fmt.Errorf("%w: cluster listen address: %w", ErrConfig, err)
 	}
 	var announce []string
 	if c.Announce != "" {
@@ -76,9 +77,11 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 	})
 	state, err := o.member.Read(ctx)
 	if err != nil {
-		return fmt.Errorf("members of the cluster: %w", err)
+		return fmt.Errorf("read cluster members: %w", err)
 	}
-	if o.cfg.Mesh != nil { // before the ledger is opened: a key that votes in two places is a traitor's
+	// Check this before opening the ledger: a key that votes from two processes is a faulty
+	// validator.
+	if o.cfg.Mesh != nil {
 		if err := checkSingleLedgerNode(state, o.cfg.Node); err != nil {
 			return err
 		}
@@ -86,7 +89,7 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 	return o.checkProbe(ctx, state)
 }
 
-// listenedOn turns host:port into a multiaddr that can be listened on.
+// listenMultiaddr resolves host:port to a multiaddr that can be listened on.
 func listenMultiaddr(ctx context.Context, address string) (string, error) {
 	name, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -106,7 +109,7 @@ func nonempty(s, or string) string {
 	return s
 }
 
-// toldAddress turns a checked host:port into a multiaddr.
+// toMultiaddr converts a validated host:port to a multiaddr.
 func toMultiaddr(address string) string {
 	name, port, _ := net.SplitHostPort(address)
 	kind := "dns"
@@ -119,18 +122,20 @@ func toMultiaddr(address string) string {
 	return multiaddr.Join(multiaddr.StringCast("/"+kind+"/"+name), multiaddr.StringCast("/tcp/"+port)).String()
 }
 
-// oneLedger refuses to be the second process that speaks for the operator on the ledger. One that moves to another machine
-// keeps its name.
+// checkSingleLedgerNode returns an error if a member with a different name already represents the
+// operator on the ledger. A process that moves to another machine keeps its name and so passes the
+// check.
 func checkSingleLedgerNode(s cluster.State, node string) error {
 	for _, m := range s.Members {
 		if m.Seat.GetLedger() && m.Node != node {
-			return fmt.Errorf("%w: node %q has --mesh; start this one without it, or with that one's name and folder in its place", ErrTwoLedgers, m.Node)
+			return fmt.Errorf("%w: node %q has --mesh; start this process without --mesh, or replace that node by using its name and data directory", ErrTwoLedgers, m.Node)
 		}
 	}
 	return nil
 }
 
-// probe is the blob with which releases without a deployment identity mark the bucket of a cluster.
+// probe returns the blob with which releases that have no deployment identity mark a cluster's
+// bucket.
 func (o *Orchestrator) probe() []byte {
 	sum := sha256.Sum256(append([]byte("shardy cluster probe\x00"), o.cfg.Cluster.Secrets.Network[:]...))
 	data := make([]byte, events.MaxStagedBytes+1)
@@ -152,12 +157,12 @@ func (o *Orchestrator) checkProbe(ctx context.Context, s cluster.State) error {
 	}
 	found, err := o.blobs.Has(ctx, sha256.Sum256(o.probe()))
 	if err == nil && !found {
-		err = fmt.Errorf("%w: give it the --blob-url that node %q has; if it has that one, run `shardy log adopt`", ErrBlobsApart, s.Members[other].Node)
+		err = fmt.Errorf("%w: use the same --blob-url as node %q; if it already is the same, run `shardy log adopt`", ErrBlobsApart, s.Members[other].Node)
 	}
 	return err
 }
 
-// join makes the process a member. From then on it has a part of the work.
+// join adds the process to the cluster, after which it is assigned a share of the shards.
 func (o *Orchestrator) join(ctx context.Context) error {
 	if o.cluster == nil {
 		return nil
@@ -167,7 +172,7 @@ func (o *Orchestrator) join(ctx context.Context) error {
 		return err
 	}
 	o.onClose(o.member.Close)
-	if s, _ := o.member.List(); o.cfg.Mesh != nil { // two may have started at once
+	if s, _ := o.member.List(); o.cfg.Mesh != nil { // check again, since two processes may have started at once
 		return checkSingleLedgerNode(s, o.cfg.Node)
 	}
 	return nil
@@ -175,13 +180,14 @@ func (o *Orchestrator) join(ctx context.Context) error {
 
 func (o *Orchestrator) sendHeartbeat(address string, multiaddrs []string, b *clusterv1.Beat) {
 	if err := o.cluster.transport.Know(address, multiaddrs); err != nil {
-		o.cfg.Logger.Warn("a process of the cluster cannot be reached", "address", address, "error", err)
+		o.cfg.Logger.Warn("cannot reach a cluster member", "address", address, "error", err)
 		return
 	}
 	o.host.Say(address, b)
 }
 
-// relocate has the host take and hand over shards when the list of members has changed.
+// onMembershipChange records a new member list and tells the host to acquire and hand over shards
+// accordingly.
 func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
 	p := o.cluster
 	p.mu.Lock()
@@ -202,7 +208,7 @@ func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
 			continue
 		}
 		if err := p.transport.Know(m.Seat.GetPeerId(), m.Seat.GetAddresses()); err != nil {
-			o.cfg.Logger.Warn("a process of the cluster cannot be reached", "node", m.Node, "error", err)
+			o.cfg.Logger.Warn("cannot reach a cluster member", "node", m.Node, "error", err)
 		}
 	}
 	change := member.Change{Before: before, Now: s, Me: me, Peers: o.member.Peers()}
@@ -218,10 +224,10 @@ func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
 	o.host.Place(change.View(host.DefaultShards))
 }
 
-// doors lists the URLs at which the other members accept workers.
+// peerGatewayURLs lists the URLs at which the other members accept workers.
 func (o *Orchestrator) peerGatewayURLs() []string { return member.GatewayURLs(o.member.List()) }
 
-// reopened lists the open work as the log has it at a position, or later.
+// openWorkAt lists the open jobs and pipelines as of the given log position or a later one.
 func (o *Orchestrator) openWorkAt(ctx context.Context, at events.Position) (host.Open, error) {
 	if err := o.runner.WaitFor(ctx, o.open.Name(), at); err != nil {
 		return host.Open{}, err
@@ -229,7 +235,8 @@ func (o *Orchestrator) openWorkAt(ctx context.Context, at events.Position) (host
 	return host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen()}, nil
 }
 
-// handOver leaves the cluster while others are there to take the work, and waits until they can.
+// handOver leaves the cluster and waits until the other members can take over this process's
+// shards. It does nothing if there are no other members.
 func (o *Orchestrator) handOver(ctx context.Context) {
 	if o.cluster == nil {
 		return
@@ -239,11 +246,12 @@ func (o *Orchestrator) handOver(ctx context.Context) {
 	}
 	o.member.Leave()
 	if err := o.host.HandedOver(ctx); err != nil {
-		o.cfg.Logger.Warn("shards were not handed over in time; they are taken", "error", err)
+		o.cfg.Logger.Warn("shards were not handed over in time; other members will take them over", "error", err)
 	}
 }
 
-// farDoor is the worker door as the host in a cluster wants it. The host is built before the door.
+// clusterGateway adapts the gateway to the interface that the host needs in a cluster. The
+// indirection lets the host be built before the gateway.
 type clusterGateway struct{ o *Orchestrator }
 
 func (d clusterGateway) Restore(t actors.Task) bool { return d.o.gateway.Restore(t) }
@@ -257,10 +265,12 @@ func (d clusterGateway) held(worker []byte) uint32 {
 	return held
 }
 
-// blobPatience is how long a blob is waited for that another process has just written: buckets may be slow to show it.
+// blobVisibilityTimeout is how long to wait for a blob that another process has just written. A
+// bucket may take time to make it visible.
 const blobVisibilityTimeout = 5 * time.Second
 
-// waited is the blob store of a cluster for rooms that must not give up because a blob is late.
+// retryingStore is a blob store whose Get retries a missing blob for up to blobVisibilityTimeout.
+// It is used in a cluster by components that must not fail because a blob is not visible yet.
 type retryingStore struct{ blobStore }
 
 func (s retryingStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {

@@ -11,17 +11,17 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// move is a shard whose owner changed, as this process learned it.
+// A move is a change of a shard's owner, as observed by this process.
 type move struct {
 	shard    int
-	from, to string // nodes; empty: nobody
+	from, to string // node names; empty means no owner
 	at       time.Time
 	why      operatorv1.MoveReason
 }
 
 const maxMoves = 512
 
-// note counts and keeps a move. The caller holds mu.
+// recordMove counts a move and adds it to the history. The caller must hold mu.
 func (p *clusterNode) recordMove(m move) {
 	switch m.why {
 	case operatorv1.MoveReason_MOVE_REASON_LOST:
@@ -35,7 +35,8 @@ func (p *clusterNode) recordMove(m move) {
 	}
 }
 
-// reason says why a shard moved: whether it had an owner, who is still a member, or has left and answers.
+// moveReason classifies a move by whether the shard had an owner, whether that owner is still a
+// member, and whether it left voluntarily and still responds.
 func moveReason(had, stays, left bool) operatorv1.MoveReason {
 	switch {
 	case !had:
@@ -48,10 +49,10 @@ func moveReason(had, stays, left bool) operatorv1.MoveReason {
 	return operatorv1.MoveReason_MOVE_REASON_LOST
 }
 
-// clusterAPI shows the cluster as this process sees it.
+// clusterAPI serves this process's view of the cluster.
 type clusterAPI struct{ o *Orchestrator }
 
-// GetCluster answers from memory.
+// GetCluster returns the members, shards and recent moves. It does not read the log.
 func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
 	o, p := c.o, c.o.cluster
 	s, me := o.member.List()
@@ -102,7 +103,8 @@ func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequ
 	return res, nil
 }
 
-// shown lists the moves, newest first, with how long orders waited for those that ended here. The caller holds mu.
+// listMoves lists the moves, newest first. For shards that moved to this process it includes how
+// long requests had to wait. The caller must hold mu.
 func (p *clusterNode) listMoves(h *host.Host) (all []*operatorv1.ClusterMove) {
 	opened := map[int]time.Time{}
 	last, _ := h.Moves()
@@ -114,23 +116,23 @@ func (p *clusterNode) listMoves(h *host.Host) (all []*operatorv1.ClusterMove) {
 		if at, ok := opened[m.shard]; ok && at.After(m.at) {
 			x.WaitedUs = at.Sub(m.at).Microseconds()
 		}
-		delete(opened, m.shard) // it belongs to the newest move
+		delete(opened, m.shard) // the time applies only to the shard's newest move
 		all = append(all, x)
 	}
 	return all
 }
 
-// agreed is how long a process may take to leave the list once it is asked.
+// drainNodeTimeout is how long a process may take to leave the member list after it is asked to.
 const drainNodeTimeout = 5 * time.Second
 
-// DrainNode asks a process to hand over what it has.
+// DrainNode asks a process to leave the cluster and hand over its shards and workers.
 func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
 	o := c.o
 	s, me := o.member.List()
 	peer := o.member.Peers()[req.Node]
 	m, member := s.ByNode(req.Node)
 	switch {
-	case !member && (peer.Heard || req.Node == o.cfg.Node): // it has done so
+	case !member && (peer.Heard || req.Node == o.cfg.Node): // already drained
 		return &operatorv1.DrainNodeResponse{Workers: peer.Workers}, nil
 	case !member:
 		return nil, fmt.Errorf("%w: %q", operator.ErrNoNode, req.Node)
@@ -165,7 +167,7 @@ func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequ
 	}
 }
 
-// retire has Run take this process out of the cluster. It does not block.
+// retire asks Run to take this process out of the cluster. It does not block.
 func (o *Orchestrator) retire() {
 	select {
 	case o.cluster.retire <- struct{}{}:

@@ -11,17 +11,19 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 )
 
-// ClusterConfig says how processes that share a log meet.
+// ClusterConfig configures a cluster, which is a group of processes that share one log.
 type ClusterConfig struct {
-	// Secrets are the same in all of them.
+	// Secrets must be the same in all members.
 	Secrets *identity.Cluster
-	// Listen is the host:port where other processes are met. Default 127.0.0.1:0.
+	// Listen is the host:port on which to listen for other members. The default is 127.0.0.1:0.
 	Listen string
-	// Announce is the host:port that they are told. Default: what is listened on.
+	// Announce is the host:port advertised to other members. The default is the listen address.
 	Announce string
-	// URL of this process's API and worker door, as clients and workers are told. Default: see PublicURL.
+	// URL is the address of this process's API and worker gateway, as advertised to clients and
+	// workers. See PublicURL for the default.
 	URL string
-	// Lean processes keep no read model and no tree of the log: others answer lists, screens and proofs for them.
+	// Lean disables the read model and the log's Merkle tree in this process. Other members serve
+	// lists, the dashboard and proofs on its behalf.
 	Lean bool
 }
 
@@ -30,38 +32,38 @@ func (c ClusterConfig) withDefaults() ClusterConfig {
 	return c
 }
 
-// validate checks a cluster's part of a configuration whose defaults are not filled in: what the processes share must be
-// named.
+// validate checks the cluster configuration. The defaults of whole must not be filled in yet,
+// because the stores that the members share have to be named explicitly.
 func (c ClusterConfig) validate(whole Config) error {
 	c = c.withDefaults()
 	switch {
 	case c.Secrets == nil:
-		return fmt.Errorf("%w: a cluster needs its secrets", ErrConfig)
+		return fmt.Errorf("%w: a cluster requires its secrets", ErrConfig)
 	case whole.LogURL == "":
-		return fmt.Errorf("%w: a cluster needs a log that all its processes share (--log)", ErrConfig)
+		return fmt.Errorf("%w: a cluster requires a log that all its processes share (--log)", ErrConfig)
 	case whole.DataDir == "":
-		return fmt.Errorf("%w: a cluster needs a data folder for each process (--data-dir)", ErrConfig)
+		return fmt.Errorf("%w: a cluster requires a data directory for each process (--data-dir)", ErrConfig)
 	case whole.BlobURL == "" || whole.BlobURL == memoryBlobs:
-		return fmt.Errorf("%w: a cluster needs a bucket or folder that all its processes share (--blob-url)", ErrConfig)
+		return fmt.Errorf("%w: a cluster requires a bucket or directory that all its processes share (--blob-url)", ErrConfig)
 	case whole.Node == "" || whole.Node == defaultNode:
-		return fmt.Errorf("%w: in a cluster each process needs a name of its own (--node)", ErrConfig)
+		return fmt.Errorf("%w: each process of a cluster requires a unique name (--node)", ErrConfig)
 	case c.Lean && whole.Mesh != nil:
-		return fmt.Errorf("%w: who speaks for the cluster on the ledger (--mesh) needs the log's tree, which a lean process does not keep", ErrConfig)
+		return fmt.Errorf("%w: --mesh cannot be combined with --lean: the ledger node needs the log's Merkle tree, which a lean process does not keep", ErrConfig)
 	}
 	host, _, err := splitAddress(c.Listen)
 	if err != nil {
-		return fmt.Errorf("%w: where the cluster listens: %w", ErrConfig, err)
+		return fmt.Errorf("%w: cluster listen address: %w", ErrConfig, err)
 	}
 	if c.Announce == "" && unspecified(host) {
-		return fmt.Errorf("%w: listening on %s, a process must say where others reach it (--cluster-announce)", ErrConfig, c.Listen)
+		return fmt.Errorf("%w: %s is a wildcard address; set the address at which other members can reach this process (--cluster-announce)", ErrConfig, c.Listen)
 	}
 	if c.Announce != "" {
 		host, port, err := splitAddress(c.Announce)
 		if err == nil && (unspecified(host) || port == 0) {
-			err = fmt.Errorf("%q: nobody can be reached there", c.Announce)
+			err = fmt.Errorf("%q is unreachable: want a specific host and a non-zero port", c.Announce)
 		}
 		if err != nil {
-			return fmt.Errorf("%w: what the cluster is told: %w", ErrConfig, err)
+			return fmt.Errorf("%w: cluster announce address: %w", ErrConfig, err)
 		}
 	}
 	if c.URL != "" {
@@ -76,8 +78,9 @@ func (c ClusterConfig) validate(whole Config) error {
 	return nil
 }
 
-// PublicURL is where clients and workers reach a process whose API is served on an address, with TLS or without. Unless the
-// operator has said it, the host is the one that other processes are told when the API listens on all.
+// PublicURL returns the URL at which clients and workers reach a process whose API listens on
+// served. If c.URL is set, it is returned unchanged. If the API listens on all interfaces, the host
+// is the one advertised to other members.
 func (c ClusterConfig) PublicURL(served string, tls bool) string {
 	if c.URL != "" {
 		return c.URL
@@ -104,12 +107,12 @@ func splitAddress(address string) (host string, port uint64, err error) {
 		return "", 0, fmt.Errorf("%q: want host:port", address)
 	}
 	if port, err = strconv.ParseUint(text, 10, 16); err != nil {
-		return "", 0, fmt.Errorf("%q: the port is a number up to 65535", address)
+		return "", 0, fmt.Errorf("%q: the port must be a number up to 65535", address)
 	}
 	return host, port, nil
 }
 
-// unspecified reports a host that means every address of the machine.
+// unspecified reports whether host is a wildcard for all of the machine's addresses.
 func unspecified(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "" || ip != nil && ip.IsUnspecified()

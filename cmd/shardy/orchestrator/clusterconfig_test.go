@@ -11,22 +11,22 @@ import (
 func TestClusterConfigValidation(t *testing.T) {
 	for what, c := range map[string]struct {
 		change func(*Config)
-		want   string // in the refusal; empty: none
+		want   string // substring of the error; empty if the configuration is valid
 	}{
-		"as it should be":          {func(*Config) {}, ""},
+		"valid":                    {func(*Config) {}, ""},
 		"without secrets":          {func(c *Config) { c.Cluster.Secrets = nil }, "secrets"},
 		"with its own log":         {func(c *Config) { c.LogURL = "" }, "--log"},
-		"without a data folder":    {func(c *Config) { c.DataDir = "" }, "data folder"},
+		"without a data directory": {func(c *Config) { c.DataDir = "" }, "data directory"},
 		"with its own blobs":       {func(c *Config) { c.BlobURL = "" }, "--blob-url"},
 		"with blobs in memory":     {func(c *Config) { c.BlobURL = "mem://" }, "--blob-url"},
 		"without a name":           {func(c *Config) { c.Node = "" }, "--node"},
-		"with everybody's name":    {func(c *Config) { c.Node = "node" }, "--node"},
+		"with the default name":    {func(c *Config) { c.Node = "node" }, "--node"},
 		"on all addresses":         {func(c *Config) { c.Cluster.Listen = "0.0.0.0:7440" }, "--cluster-announce"},
-		"on all, and says where":   {func(c *Config) { c.Cluster.Listen, c.Cluster.Announce = ":7440", "anna:7440" }, ""},
-		"told to go nowhere":       {func(c *Config) { c.Cluster.Announce = "[::]:7440" }, "nobody"},
-		"told a port of chance":    {func(c *Config) { c.Cluster.Announce = "anna:0" }, "nobody"},
+		"on all, with announce":    {func(c *Config) { c.Cluster.Listen, c.Cluster.Announce = ":7440", "anna:7440" }, ""},
+		"announcing a wildcard":    {func(c *Config) { c.Cluster.Announce = "[::]:7440" }, "unreachable"},
+		"announcing port zero":     {func(c *Config) { c.Cluster.Announce = "anna:0" }, "unreachable"},
 		"listening on no port":     {func(c *Config) { c.Cluster.Listen = "127.0.0.1" }, "host:port"},
-		"listening on a wide port": {func(c *Config) { c.Cluster.Listen = "127.0.0.1:70000" }, "65535"},
+		"with a port out of range": {func(c *Config) { c.Cluster.Listen = "127.0.0.1:70000" }, "65535"},
 		"with a URL of a file":     {func(c *Config) { c.Cluster.URL = "file:///etc" }, "http://host:port"},
 	} {
 		cfg := Config{

@@ -18,58 +18,70 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrConfig refuses a configuration.
+// ErrConfig is wrapped by errors that report an invalid configuration.
 var ErrConfig = errors.New("orchestrator configuration")
 
-// Config of an orchestrator. The zero value runs in memory on the default address.
+// Config configures an orchestrator. The zero value runs in memory on the default address.
 type Config struct {
-	// DataDir holds the log, the blobs and the keys. Empty: everything is in memory and ends with the process.
+	// DataDir is the directory for the log, the blobs and the keys. If it is empty, everything is
+	// kept in memory and is lost when the process exits.
 	DataDir string
-	// BlobURL is where large blobs go: any bucket URL. Default: the folder blobs in DataDir.
+	// BlobURL is the URL of the bucket for large blobs. The default is the subdirectory blobs of
+	// DataDir.
 	BlobURL string
-	// Listen is the address of API and worker door. Default 127.0.0.1:7420. Without tokens it must be a loopback one.
+	// Listen is the address of the API and the worker gateway. The default is 127.0.0.1:7420. It
+	// must be a loopback address if there are no Tokens.
 	Listen string
-	// TLSCert and TLSKey are PEM files. Both or none.
+	// TLSCert and TLSKey are the names of PEM files. Set both or neither.
 	TLSCert, TLSKey string
-	// SecureCookies says that a proxy in front speaks TLS: the dashboard's cookies then never travel without it.
+	// SecureCookies marks the dashboard's cookies Secure. Set it behind a proxy that terminates
+	// TLS.
 	SecureCookies bool
-	// Node names this process in the log: at most 32 letters, digits and dashes. Default "node".
+	// Node identifies this process in the log. It consists of at most 32 letters, digits and
+	// dashes. The default is "node".
 	Node string
-	// Policy, if set, replaces the deployment's policy at the start when it differs.
+	// Policy, if set and different from the deployment's current policy, replaces it at startup.
 	Policy *eventv1.Policy
-	// Tokens of the API.
+	// Tokens are the bearer tokens that the API accepts.
 	Tokens []operator.Token
-	// API limits what clients may ask for. Listen and Tokens are filled in.
+	// API holds the limits for API clients. The orchestrator sets its Listen and Tokens fields.
 	API operator.Config
-	// Door tunes the worker door. Key, GroupKey and Node are filled in.
+	// Door configures the worker gateway. The orchestrator sets its Key, GroupKey and Node fields.
 	Door gateway.Config
-	// NoBrowsers leaves out the page that makes a browser tab a worker.
+	// NoBrowsers disables the page that turns a browser tab into a worker.
 	NoBrowsers bool
-	// Sandbox tunes the child processes that try modules, prepare challenges and referee.
+	// Sandbox configures the child processes that validate modules, prepare challenges and run the
+	// referee.
 	Sandbox sandbox.Config
-	// LogURL names an event log elsewhere: the connection string of EventStoreDB, KurrentDB or another process's log. It
-	// needs a DataDir, for the keys and the blobs. Default: the log in DataDir.
+	// LogURL selects a remote event log. It is the connection string of EventStoreDB, KurrentDB or
+	// another process's log server. DataDir is still required for the keys and the blobs. By
+	// default the log is embedded in DataDir.
 	LogURL string
-	// LogListen is where the log is served to others over EventStoreDB's protocol, and LogServer to whom. Empty: it is not.
+	// LogListen is the address on which the log is served over the EventStoreDB protocol; if it is
+	// empty, the log is not served. LogServer configures that server and its users.
 	LogListen string
 	LogServer esdbserver.Config
-	// Log tunes the embedded log.
+	// Log configures the embedded log.
 	Log pebblelog.Options
-	// Mesh shares a ledger with other orchestrators. It needs a DataDir. Nil: without.
+	// Mesh, if not nil, makes the orchestrator share a ledger with other orchestrators. It requires
+	// a DataDir.
 	Mesh *MeshConfig
-	// Cluster shares the log and the work with other processes of the same operator. Nil: this one works alone.
+	// Cluster, if not nil, makes the process share the log and the work with other processes of the
+	// same operator.
 	Cluster *ClusterConfig
-	// Traces are sent if an endpoint is set. Node, Version and Logger are filled in.
+	// Traces configures trace export, which is enabled if an endpoint is set. The orchestrator sets
+	// its Node, Version and Logger fields.
 	Traces traces.Config
-	// DrainTimeout bounds the wait for workers at the end. Default 5 s.
+	// DrainTimeout limits how long shutdown waits for workers. The default is 5 seconds.
 	DrainTimeout time.Duration
-	// Challenges kept ready for workers that join. Default 16.
+	// Challenges is the number of benchmark challenges of each kind and size that are kept ready
+	// for new workers. The default is 16.
 	Challenges int
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
-	// Version is shown by the API and on the screens.
+	// Version is reported by the API and shown on the dashboard.
 	Version string
-	// Settings are shown on the screens.
+	// Settings are shown on the dashboard.
 	Settings []Setting
 }
 
@@ -105,23 +117,24 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports the first value that is out of range. The rooms check theirs when they are built.
+// Validate returns an error for the first invalid value. The components check their own
+// configuration when they are built.
 func (c Config) Validate() error {
 	given := c
 	c = c.withDefaults()
 	switch {
 	case !nodeName.MatchString(c.Node):
-		return fmt.Errorf("%w: node %q: at most 32 letters, digits and dashes", ErrConfig, c.Node)
+		return fmt.Errorf("%w: node %q: want at most 32 letters, digits and dashes", ErrConfig, c.Node)
 	case (c.TLSCert == "") != (c.TLSKey == ""):
 		return fmt.Errorf("%w: TLS needs both a certificate and a key", ErrConfig)
 	case c.LogURL != "" && c.DataDir == "":
-		return fmt.Errorf("%w: a log elsewhere needs a data folder for the keys and the blobs", ErrConfig)
+		return fmt.Errorf("%w: a remote log requires a data directory for the keys and the blobs (--data-dir)", ErrConfig)
 	case c.Mesh != nil && c.DataDir == "":
-		return fmt.Errorf("%w: the mesh needs a data folder: a key that has voted must not forget it", ErrConfig)
+		return fmt.Errorf("%w: the mesh requires a data directory, because a validator must remember its votes (--data-dir)", ErrConfig)
 	case c.DrainTimeout < 0:
 		return fmt.Errorf("%w: negative drain timeout", ErrConfig)
 	case c.Challenges < 0 || c.Challenges > 1024:
-		return fmt.Errorf("%w: %d challenges, at most 1,024", ErrConfig, c.Challenges)
+		return fmt.Errorf("%w: %d challenges, want 0 to 1,024", ErrConfig, c.Challenges)
 	}
 	if c.Cluster != nil {
 		if err := c.Cluster.validate(given); err != nil {
@@ -146,11 +159,11 @@ func (c Config) Validate() error {
 	return c.api().Validate()
 }
 
-// api is the configuration of the API.
+// api returns the complete configuration of the API.
 func (c Config) api() operator.Config {
 	c.API.Listen, c.API.Tokens = c.Listen, c.Tokens
 	return c.API
 }
 
-// LogDir is where a data folder keeps the event log.
+// LogDir returns the directory of the event log within a data directory.
 func LogDir(dataDir string) string { return deployment.LogDir(dataDir) }

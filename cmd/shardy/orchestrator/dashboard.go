@@ -17,7 +17,7 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// buildScreens plugs the dashboard into the rooms below it.
+// buildDashboard creates the dashboard and connects it to the other components.
 func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 	if o.lean() {
 		return nil
@@ -56,7 +56,8 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 	return nil
 }
 
-// exampleNames are the names of the programs that come with this binary, by the SHA-256 of their modules.
+// exampleNames returns the names of the example programs in this binary, by the SHA-256 of their
+// modules.
 func exampleNames() map[[32]byte]string {
 	names := map[[32]byte]string{}
 	for _, name := range slices.Concat(examples.Names(), examples.Kernels()) {
@@ -65,7 +66,7 @@ func exampleNames() map[[32]byte]string {
 	return names
 }
 
-// access lets the bearers of the API's tokens look at the screens.
+// access authenticates dashboard users with the API's bearer tokens.
 type access struct{ api *operator.API }
 
 func (a access) Identify(_ context.Context, token string) (dashboard.Viewer, error) {
@@ -85,10 +86,10 @@ func (a access) Identify(_ context.Context, token string) (dashboard.Viewer, err
 	return v, nil
 }
 
-// actions calls the API in the name of whoever looks at the screens.
+// actions performs the dashboard's actions by calling the API on behalf of the logged-in user.
 type actions struct{ api *operator.API }
 
-// act runs one method of the API, and turns its refusals into what the screens show.
+// act authorises and calls one API method, and converts its error for the dashboard.
 func act[Req, Res any](ctx context.Context, a actions, by, procedure string, method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
 	ctx, err := a.api.Act(ctx, a.api.Named(by), procedure)
 	if err != nil {
@@ -98,7 +99,8 @@ func act[Req, Res any](ctx context.Context, a actions, by, procedure string, met
 	return res, dashboardError(err)
 }
 
-// refusal is an error as the screens want it. What is the server's own fault stays an error.
+// dashboardError converts an API error that the user caused into the dashboard's error types.
+// Server-side failures are returned unchanged.
 func dashboardError(err error) error {
 	if err == nil {
 		return nil

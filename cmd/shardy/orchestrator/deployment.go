@@ -9,7 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 )
 
-// stores are the log, the data directory and the bucket, once they are open.
+// stores returns the log, the data directory and the bucket. They must already be open.
 func (o *Orchestrator) stores() deployment.Stores {
 	s := deployment.Stores{Log: o.log, Guard: o.guard, Dir: o.cfg.DataDir}
 	if o.cfg.BlobURL != memoryBlobs {
@@ -19,7 +19,8 @@ func (o *Orchestrator) stores() deployment.Stores {
 	return s
 }
 
-// bindStores refuses stores that do not belong together, and watches them from then on. It precedes every other append.
+// bindStores verifies that the stores belong to the same deployment and starts monitoring them. It
+// must run before any other append.
 func (o *Orchestrator) bindStores(ctx context.Context) (err error) {
 	o.monitor, err = o.stores().Bind(ctx, o.cfg.Logger)
 	if o.cfg.Cluster != nil && errors.Is(err, deployment.ErrBucket) {

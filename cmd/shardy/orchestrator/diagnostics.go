@@ -12,10 +12,10 @@ import (
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
-// Setting is a configured value as people see it, secrets already redacted, and where it is from.
+// A Setting is a configuration value for display, with secrets already redacted, and its source.
 type Setting struct{ Name, Value, Source string }
 
-// screenFigures is what the screens say of this moment.
+// dashboardStats returns the current statistics for the dashboard.
 func (o *Orchestrator) dashboardStats(ctx context.Context) (dashboard.Figures, error) {
 	stats, err := o.host.Stats(ctx)
 	if err != nil {
@@ -31,26 +31,27 @@ func (o *Orchestrator) dashboardStats(ctx context.Context) (dashboard.Figures, e
 	return f, nil
 }
 
-// diagnostics is what only the process knows.
+// diagnostics returns the sections of the diagnostics page that describe this process's in-memory
+// state.
 func (o *Orchestrator) diagnostics(ctx context.Context) ([]dashboard.Section, error) {
 	status, err := o.status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	counters := dashboard.Section{Title: "Counters", Note: "Since the process began."}
+	counters := dashboard.Section{Title: "Counters", Note: "Totals since the process started."}
 	for _, c := range status.Counters {
 		counters.Rows = append(counters.Rows, dashboard.SectionRow{Name: c.Name, Value: strconv.FormatUint(c.Value, 10)})
 	}
-	config := dashboard.Section{Title: "Configuration", Note: "What is in force, and where each value is from. Secrets are left out."}
+	config := dashboard.Section{Title: "Configuration", Note: "The effective settings and their sources. Secrets are redacted."}
 	for _, s := range o.cfg.Settings {
 		config.Rows = append(config.Rows, dashboard.SectionRow{Name: s.Name, Value: s.Value, Origin: s.Source})
 	}
 	return []dashboard.Section{o.treeSection(), shardSection(o.host.Shards()), counters, config}, nil
 }
 
-// treeSection shows how far the log is under signed checkpoints.
+// treeSection describes how much of the log is covered by signed checkpoints.
 func (o *Orchestrator) treeSection() dashboard.Section {
-	s := dashboard.Section{Title: "Log tree", Note: "Merkle tree over the event log; keep a checkpoint elsewhere: GET /checkpoint."}
+	s := dashboard.Section{Title: "Log tree", Note: "Merkle tree over the event log. Fetch a checkpoint with GET /checkpoint and store it elsewhere."}
 	state := "signing"
 	if err := o.tree.Err(); err != nil {
 		state = err.Error()
@@ -66,13 +67,13 @@ func (o *Orchestrator) treeSection() dashboard.Section {
 	return s
 }
 
-// shownShards bounds the table of shards.
+// shownShards is the maximum number of rows in the table of shards.
 const shownShards = 32
 
-// shardSection shows the busiest shards.
+// shardSection describes the busiest shards.
 func shardSection(all []host.ShardStats) dashboard.Section {
 	s := dashboard.Section{
-		Title: "Shards", Note: "The busiest of " + strconv.Itoa(len(all)) + ": entities in memory, orders that wait in their mailboxes, deadlines.",
+		Title: "Shards", Note: "The busiest of " + strconv.Itoa(len(all)) + ": entities in memory, requests waiting in their mailboxes, and pending deadlines.",
 		Columns: []string{"Shard#", "Entities#", "Waiting#", "Fullest mailbox#", "Deadlines#"},
 	}
 	slices.SortStableFunc(all, func(a, b host.ShardStats) int {

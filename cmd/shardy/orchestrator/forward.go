@@ -13,13 +13,15 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// forwarded marks a call that another process has handed on: it goes no further.
+// forwardedHeader marks a request that another member has forwarded. Such a request is not
+// forwarded again.
 const forwardedHeader = "Shardy-Forwarded-By"
 
-// ledgerCalls are the services that only the process with the ledger can answer.
+// ledgerServices are the services that only the member with the ledger node can serve.
 var ledgerServices = []string{"/" + op.LedgerServiceName + "/", "/" + op.MeshServiceName + "/"}
 
-// What only processes can answer that keep lists and the log's tree: whole services, single calls, and pages.
+// These services, calls and pages can be served only by a full node, which is a member that keeps
+// the read model and the log's Merkle tree.
 var (
 	fullNodeServices = []string{"/" + op.DeadLetterServiceName + "/", "/" + op.AuditServiceName + "/"}
 	fullNodeCalls    = []string{
@@ -29,13 +31,13 @@ var (
 	fullNodePages = []string{"GET /checkpoint", "GET /tile/", "GET /proof/", "/"}
 )
 
-// errNoKeeper says that a lean process found nobody to ask.
-var errNoFullNode = fmt.Errorf("%w: this process is lean, and no other of its cluster keeps lists and proofs", events.ErrUnavailable)
+// errNoFullNode is returned when a lean process has no full node to forward a request to.
+var errNoFullNode = fmt.Errorf("%w: this process runs with --lean, and no other cluster member is available to serve lists and proofs", events.ErrUnavailable)
 
-// lean reports whether others answer lists, screens and proofs for this process.
+// lean reports whether this process relies on other members for lists, the dashboard and proofs.
 func (o *Orchestrator) lean() bool { return o.cfg.Cluster != nil && o.cfg.Cluster.Lean }
 
-// leaveToKeepers hands on what a lean process does not know.
+// forwardToFullNodes registers handlers that forward the requests that a lean process cannot serve.
 func (o *Orchestrator) forwardToFullNodes(mux *http.ServeMux) {
 	calls := o.forward(o.api, o.fullNodeURL)
 	for _, path := range fullNodeCalls {
@@ -49,7 +51,8 @@ func (o *Orchestrator) forwardToFullNodes(mux *http.ServeMux) {
 	}
 }
 
-// services is who answers each service of the API: this process, or one that knows more.
+// services returns a function that picks the handler for an API service: the local API, or a proxy
+// to a member that has the necessary data.
 func (o *Orchestrator) services() func(path string) http.Handler {
 	if o.cluster == nil {
 		return func(string) http.Handler { return o.api }
@@ -66,8 +69,9 @@ func (o *Orchestrator) services() func(path string) http.Handler {
 	}
 }
 
-// handOn gives calls to another process of the cluster. When there is none to, own answers. The caller's token goes along:
-// the other process judges it.
+// forward returns a handler that proxies requests to the member that to returns. If there is no
+// such member, or the request was already forwarded, own serves it. The caller's token is passed
+// along for the other member to check.
 func (o *Orchestrator) forward(own http.Handler, to func() *url.URL) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		at := to()
@@ -79,36 +83,37 @@ func (o *Orchestrator) forward(own http.Handler, to func() *url.URL) http.Handle
 			Transport: o.cluster.apiTransport, FlushInterval: -1,
 			Rewrite: func(p *httputil.ProxyRequest) {
 				p.SetURL(at)
-				p.Out.Host = p.In.Host // forms are taken only from the page's own host
+				p.Out.Host = p.In.Host // the dashboard accepts forms only from its own host
 				p.Out.Header.Set(forwardedHeader, o.cfg.Node)
 			},
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-				o.cfg.Logger.Warn("a process of the cluster does not answer", "url", at.String(), "error", err)
-				http.Error(w, "the process that could answer this is away", http.StatusServiceUnavailable)
+				o.cfg.Logger.Warn("cannot forward a request to a cluster member", "url", at.String(), "error", err)
+				http.Error(w, "the cluster member that serves this request is unavailable", http.StatusServiceUnavailable)
 			},
 		}).ServeHTTP(w, r)
 	})
 }
 
-// webRoad is the way to the APIs of the other processes.
+// newAPITransport returns the HTTP transport for requests to other members' APIs.
 func newAPITransport() *http.Transport {
-	var p http.Protocols // gRPC's trailers need HTTP/2
+	var p http.Protocols // gRPC trailers require HTTP/2
 	p.SetHTTP2(true)
 	p.SetUnencryptedHTTP2(true)
 	return &http.Transport{Protocols: &p}
 }
 
-// ledgerURL is the API of the process that speaks for the cluster on the ledger; nil: there is none.
+// ledgerURL returns the API URL of the member that runs the ledger node, or nil if there is none.
 func (o *Orchestrator) ledgerURL() *url.URL {
 	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return m.GetLedger() })
 }
 
-// keeperURL is the API of a process that keeps lists and proofs; nil: there is none.
+// fullNodeURL returns the API URL of a member that is not lean, or nil if there is none.
 func (o *Orchestrator) fullNodeURL() *url.URL {
 	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return !m.GetLean() })
 }
 
-// another picks a member of some kind that answers.
+// pickPeer returns the API URL of another member, chosen at random among those that match and are
+// responsive. It returns nil if there is none.
 func (o *Orchestrator) pickPeer(match func(*eventv1.MemberJoined) bool) *url.URL {
 	s, me := o.member.List()
 	peers := o.member.Peers()

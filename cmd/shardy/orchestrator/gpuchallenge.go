@@ -10,10 +10,12 @@ import (
 	"github.com/shardy-network/orchestrator/gateway"
 )
 
-// checkedRows is how many rows of a graphics card's answer are computed again: who leaves out half of them passes once in 256.
+// checkedRows is the number of rows of a GPU's answer that are recomputed. A worker that skips half
+// of the rows passes once in 256 attempts.
 const checkedRows = 8
 
-// card makes a challenge for a graphics card. Nothing is computed before there is an answer, and then a few rows alone.
+// gpuChallenge creates a benchmark challenge for a GPU. The orchestrator computes nothing until the
+// answer arrives, and then only a few rows.
 func (c *challenges) gpuChallenge(ctx context.Context, side int) (gateway.Challenge, error) {
 	module, fuel, err := challenge.GPUModule(side)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// offerPage serves the page that makes a browser tab a worker.
+// serveJoinPage registers the page that turns a browser tab into a worker.
 func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 	style, mark := dashboard.Look()
 	page, err := browser.New(browser.Config{Style: style, Mark: mark, Record: o.recordOf})
@@ -25,7 +25,7 @@ func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 	return nil
 }
 
-// recordOf is what a worker may know of its record.
+// recordOf returns the part of a worker's track record that the worker itself may see.
 func (o *Orchestrator) recordOf(ctx context.Context, key []byte) (browser.Record, error) {
 	if o.lean() {
 		return browser.Record{}, browser.ErrUnknown

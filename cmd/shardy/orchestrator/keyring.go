@@ -8,26 +8,28 @@ import (
 	"github.com/shardy-network/orchestrator/actors/signatures"
 )
 
-// A key is prepared when it has signed busyFrom results of a round. So a round has 256 such keys at most, 10 MB, and nobody
-// makes the orchestrator prepare one for nothing.
+// A key is prepared for fast verification once it has signed busyThreshold of the keyringRound
+// results of a round. A round therefore prepares at most 256 keys (10 MB), and a worker cannot
+// trigger the costly preparation without sending results.
 const (
 	keyringRound  = 8192
 	busyThreshold = 32
 )
 
-// keyring checks the attestations of busy workers with prepared keys. The zero value is ready.
+// keyring verifies attestations, using precomputed tables for the keys of busy workers. The zero
+// value is ready to use.
 type keyring struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	signers map[[ed25519.PublicKeySize]byte]signer
-	checks  int // of this round
+	checks  int // verifications in this round
 }
 
 type signer struct {
-	checks   int // of this round
+	checks   int // verifications in this round
 	prepared *signatures.Prepared
 }
 
-// Verify answers as proof.Statement.Verify does.
+// Verify returns the same result as proof.Statement.Verify.
 func (k *keyring) Verify(s proof.Statement, worker, signature []byte) bool {
 	if len(worker) == ed25519.PublicKeySize {
 		if key := k.count([ed25519.PublicKeySize]byte(worker)); key != nil {
@@ -37,7 +39,8 @@ func (k *keyring) Verify(s proof.Statement, worker, signature []byte) bool {
 	return s.Verify(worker, signature)
 }
 
-// count notes a check, and returns the worker's key if it is prepared.
+// count records a verification for the worker. It returns the worker's prepared key, or nil if the
+// key is not prepared.
 func (k *keyring) count(worker [ed25519.PublicKeySize]byte) *signatures.Prepared {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/proof"
 )
 
-// TestKeyringPreparesBusyKeysOnly, answers the same before and after, and forgets who has stopped.
+// TestKeyringPreparesBusyKeysOnly also checks that preparing a key does not change results, and
+// that idle keys are evicted.
 func TestKeyringPreparesBusyKeysOnly(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	worker, s := [32]byte(key[32:]), proof.Statement{Job: "job"}
@@ -23,10 +24,10 @@ func TestKeyringPreparesBusyKeysOnly(t *testing.T) {
 	}
 	for i := range 2 * keyringRound {
 		if k.count([32]byte{byte(i), byte(i >> 8)}) != nil {
-			t.Fatal("a stranger's key is prepared")
+			t.Fatal("a rarely used key was prepared")
 		}
 	}
 	if k.count(worker) != nil || len(k.signers) > keyringRound {
-		t.Errorf("%d keys are kept, or the one that was busy", len(k.signers))
+		t.Errorf("the idle key is still prepared, or too many keys are kept (%d)", len(k.signers))
 	}
 }

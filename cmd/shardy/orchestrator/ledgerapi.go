@@ -18,20 +18,20 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ledgerNode is the part of a *node.Node that the API asks for.
+// ledgerNode is the subset of *node.Node that the API uses.
 type ledgerNode interface {
 	Submit(ctx context.Context, tx []byte) (ledger.Hash, error)
 	Status() node.Status
 }
 
-// ledgerAPI is the ledger in the shape that the API wants.
+// ledgerAPI adapts the chain and the ledger node to operator.Ledger.
 type ledgerAPI struct {
 	chain   *chain.Chain
-	first   ledger.Hash // of the header of block 0
+	first   ledger.Hash // hash of the header of block 0
 	node    ledgerNode
-	key     []byte                              // of this orchestrator
-	genesis string                              // file that holds it
-	settled func() *operatorv1.SettlementStatus // nil: this orchestrator settles nothing; MUST NOT wait
+	key     []byte                              // this orchestrator's public key
+	genesis string                              // path of the genesis file
+	settled func() *operatorv1.SettlementStatus // nil if settlement is disabled; MUST NOT block
 }
 
 var _ operator.Ledger = ledgerAPI{}
@@ -55,7 +55,8 @@ func (l ledgerAPI) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof
 
 func (l ledgerAPI) Check(encoded []byte) (ledger.Checked, error) { return l.chain.Check(encoded) }
 
-// Submit takes what was in a block for submitted.
+// Submit passes a transaction to the node. A transaction that is already in a block counts as
+// successfully submitted.
 func (l ledgerAPI) Submit(ctx context.Context, encoded []byte) error {
 	_, err := l.node.Submit(ctx, encoded)
 	if r, ok := errors.AsType[*node.Refusal](err); ok {
@@ -77,7 +78,8 @@ func (l ledgerAPI) Await(ctx context.Context, id ledger.Hash) (operator.LedgerOu
 	return operator.LedgerOutcome(at), ledgerAPIError(err)
 }
 
-// Genesis reads the file anew, as it is seldom asked for, and holds it against the header of block 0.
+// Genesis returns the genesis after checking it against the header of block 0. It reads the file on
+// every call, since calls are rare.
 func (l ledgerAPI) Genesis() ([]byte, error) {
 	encoded, err := os.ReadFile(l.genesis)
 	if err != nil {
@@ -92,7 +94,7 @@ func (l ledgerAPI) Genesis() ([]byte, error) {
 		return nil, fmt.Errorf("genesis: %w", err)
 	}
 	if sum := sha256.Sum256(encoded); !bytes.Equal(sum[:], h.Parent) {
-		return nil, fmt.Errorf("genesis: the file is of %x, the chain of %x", sum, h.Parent)
+		return nil, fmt.Errorf("genesis: the file has hash %x, but the chain started from %x", sum, h.Parent)
 	}
 	return encoded, nil
 }
@@ -112,7 +114,7 @@ func (l ledgerAPI) Standing() operator.LedgerStatus {
 	return out
 }
 
-// onLedger says in the API's words what a chain or a node refuses.
+// ledgerAPIError wraps an error of the chain or the node with the corresponding error of the API.
 func ledgerAPIError(err error) error {
 	for _, pair := range []struct{ theirs, ours error }{
 		{chain.ErrNotFound, operator.ErrNotOnLedger},
@@ -130,7 +132,8 @@ func ledgerAPIError(err error) error {
 	return err
 }
 
-// ledgerScreens is the ledger in the shape that the screens want: what the API answers, and refuses, in their words.
+// dashboardLedger adapts the API's ledger and mesh calls, including their errors, to the
+// dashboard's interfaces.
 type dashboardLedger struct {
 	api   *operator.API
 	chain *chain.Chain
@@ -143,7 +146,8 @@ var (
 
 func (s dashboardLedger) Height() uint64 { return s.chain.Height() }
 
-// Await reads nothing from disk: the next block of all is in memory, and one that is no longer there has been there.
+// Await waits until the chain has reached height. It reads nothing from disk: the next block is
+// delivered from memory, and a pruned block has evidently been reached.
 func (s dashboardLedger) Await(ctx context.Context, height uint64) error {
 	if height <= s.chain.Height() {
 		return nil

@@ -29,13 +29,13 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// alone is an API over a node that is the only validator of its chain.
+// soloValidator is an API server backed by a node that is the only validator of its chain.
 type soloValidator struct {
 	op.LedgerServiceClient
 	mesh  op.MeshServiceClient
 	api   *operator.API
 	node  *node.Node
-	maker *chaintest.Maker // its keys; its state is that of genesis
+	maker *chaintest.Maker // used for its keys; its state stays at genesis
 }
 
 func startSoloValidator(t *testing.T) *soloValidator {
@@ -63,7 +63,8 @@ func startSoloValidator(t *testing.T) *soloValidator {
 	return &soloValidator{op.NewLedgerServiceClient(c, w.URL), op.NewMeshServiceClient(c, w.URL), w.API, n, m}
 }
 
-// TestLedgerOfARealChain: what is submitted over the wire is ordered by a real engine, lies on disk, and is proven.
+// TestLedgerAPIOverRealChain checks that a transaction submitted through the API is ordered by the
+// real consensus engine, stored on disk, and provable.
 func TestLedgerAPIOverRealChain(t *testing.T) {
 	s := startSoloValidator(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -78,7 +79,7 @@ func TestLedgerAPIOverRealChain(t *testing.T) {
 		t.Error("sent twice:", again, err)
 	}
 	if err := (ledgerAPI{chain: s.node.Chain(), node: s.node}).Submit(ctx, tx); err != nil {
-		t.Error("what is in a block is submitted:", err)
+		t.Error("resubmitting a committed transaction:", err)
 	}
 	genesis, err := s.GetGenesis(ctx, &operatorv1.GetGenesisRequest{})
 	if err != nil || !bytes.Equal(genesis.Genesis, s.maker.Genesis) {
@@ -101,7 +102,7 @@ func TestLedgerAPIOverRealChain(t *testing.T) {
 	}
 	zero, err := s.GetBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Hash{Hash: now.Genesis}})
 	if err != nil || zero.Block.Certificate != nil || seal.HeaderHash(zero.Block.Block.Header) != ledger.Hash(now.Genesis) {
-		t.Error("the block that the chain begins with:", zero, err)
+		t.Error("genesis block:", zero, err)
 	}
 	list, err := s.ListTransactions(ctx, &operatorv1.ListTransactionsRequest{Account: key})
 	if err != nil || len(list.Transactions) != 1 || list.Transactions[0].Height != sent.Height || list.NextPageToken != "" {
@@ -124,7 +125,8 @@ func TestLedgerAPIOverRealChain(t *testing.T) {
 	}
 }
 
-// TestLedgerOnTheScreens has refusals in the words of the screens.
+// TestDashboardLedger checks that the adapter returns the dashboard's error types and waits for
+// blocks.
 func TestDashboardLedger(t *testing.T) {
 	s := startSoloValidator(t)
 	view := dashboardLedger{s.api, s.node.Chain()}
@@ -136,17 +138,17 @@ func TestDashboardLedger(t *testing.T) {
 	if r, ok := errors.AsType[*dashboard.Refusal](err); !ok || r.Code != "INVALID" {
 		t.Error(err)
 	}
-	before := view.Height() // the chain grows as it likes
+	before := view.Height() // the chain may grow at any time
 	if res, err := view.GetLedger(t.Context(), &operatorv1.GetLedgerRequest{}); err != nil || res.Height < before || res.Height > view.Height() {
 		t.Error(res, err)
 	}
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := view.Await(cancelled, 0); err != nil {
-		t.Error("a block that is there:", err)
+		t.Error("waiting for an existing block:", err)
 	}
 	if err := view.Await(cancelled, 1<<40); !errors.Is(err, context.Canceled) {
-		t.Error("a block of the future:", err)
+		t.Error("waiting for a future block:", err)
 	}
 	if _, err := s.node.Submit(t.Context(), s.maker.Transfer(chaintest.Key(1000), chaintest.Key(2000), 1)); err != nil {
 		t.Fatal(err)
@@ -156,7 +158,8 @@ func TestDashboardLedger(t *testing.T) {
 	}
 }
 
-// TestWordsOfTheLedger: every refusal of a chain and a node has one of the API's.
+// TestLedgerErrorMapping checks that every error of the chain and the node maps to an error of the
+// API.
 func TestLedgerErrorMapping(t *testing.T) {
 	for theirs, ours := range map[error]error{
 		chain.ErrNotFound: operator.ErrNotOnLedger, chain.ErrPruned: operator.ErrLedgerPruned, chain.ErrClosed: operator.ErrLedgerDown,
@@ -188,7 +191,7 @@ func (r failingNode) Submit(context.Context, []byte) (ledger.Hash, error) {
 
 func (r failingNode) Status() node.Status { return node.Status{Failure: r.err} }
 
-// TestGenesisOfAnotherChain is not handed out.
+// TestGenesisOfAnotherChainIsNotServed checks that Genesis verifies the file against the chain.
 func TestGenesisOfAnotherChainIsNotServed(t *testing.T) {
 	m, other := chaintest.New(t, 1, 1), chaintest.New(t, 1, 2)
 	dir := t.TempDir()
@@ -200,7 +203,7 @@ func TestGenesisOfAnotherChainIsNotServed(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "genesis")
 	l := ledgerAPI{chain: c, genesis: file}
 	if _, err := l.Genesis(); err == nil {
-		t.Error("a genesis that is not there")
+		t.Error("Genesis succeeded without a genesis file")
 	}
 	for _, g := range [][]byte{other.Genesis, m.Genesis} {
 		if err := os.WriteFile(file, g, 0o600); err != nil {
@@ -212,7 +215,8 @@ func TestGenesisOfAnotherChainIsNotServed(t *testing.T) {
 	}
 }
 
-// TestNothingOfTheMeshIsLeftOut: every field of the answer is filled in when there is something to say.
+// TestMeshStatusSetsEveryField checks that a fully populated status leaves no field of the response
+// empty.
 func TestMeshStatusSetsEveryField(t *testing.T) {
 	at := time.UnixMicro(1_700_000_000_000_000)
 	topic := mesh.TopicStatus{Name: "t", Peers: 1, Counts: mesh.Counts{

@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// openLog opens the event log that the configuration names: one elsewhere, the one in the data folder, or one that
-// ends with the process.
+// openLog opens the configured event log: a remote one, the one in the data directory, or an
+// in-memory one.
 func (o *Orchestrator) openLog(ctx context.Context) (events.Log, error) {
 	switch {
 	case o.cfg.LogURL != "":
@@ -37,8 +37,9 @@ func (o *Orchestrator) openLog(ctx context.Context) (events.Log, error) {
 	return log, nil
 }
 
-// failed is closed when the log has stopped for good: a full or broken disk. Then nothing can be promised any more. A
-// log elsewhere never does: it is waited for.
+// logFailed returns a channel that is closed when the embedded log fails permanently, for example
+// on a full or broken disk, after which nothing can be made durable. It returns nil for other logs;
+// the orchestrator waits for a remote log to come back.
 func (o *Orchestrator) logFailed() <-chan struct{} {
 	if l, ok := o.log.(*pebblelog.Log); ok {
 		return l.Failed()
@@ -53,7 +54,7 @@ func (o *Orchestrator) logFailure() error {
 	return nil
 }
 
-// slowCommits is how often the disk of an embedded log kept appends waiting.
+// slowCommits returns how often the embedded log's disk has delayed appends.
 func (o *Orchestrator) slowCommits() uint64 {
 	if l, ok := o.log.(*pebblelog.Log); ok {
 		return l.SlowCommits()

@@ -18,25 +18,28 @@ import (
 )
 
 const (
-	checksPerWorker   = 4                // on each machine
-	disconnectTimeout = 15 * time.Second // then the orchestrator computes itself
+	checksPerWorker   = 4                // concurrent checks per trusted worker
+	disconnectTimeout = 15 * time.Second // how long a check waits for a disconnected worker
 )
 
-// machines are the workers that the operator named as referees. A check is a job of one replica that nobody else may have,
-// so that it outlives lost connections like any other.
+// checkJobs runs the referee's computations on workers: on the operator's trusted workers or,
+// during a trace, on one particular worker. A check is a job with one replica that no other worker
+// may run, so it survives lost connections like any other job.
 type checkJobs struct {
 	o *Orchestrator
 
-	numWaiting atomic.Int32 // how many wait: nearly always nobody does, and every verdict comes by
+	// Number of waiters. It lets observe, which sees every verdict, skip the lock in the common
+	// case of none.
+	numWaiting atomic.Int32
 	mu         sync.Mutex
-	waiting    map[string][]chan struct{} // by job; guarded by mu
+	waiting    map[string][]chan struct{} // by job ID; guarded by mu
 }
 
 func newCheckJobs(o *Orchestrator) *checkJobs {
 	return &checkJobs{o: o, waiting: map[string][]chan struct{}{}}
 }
 
-// see wakes those who wait for a check.
+// observe wakes the goroutines that wait for a job when the facts end that job.
 func (m *checkJobs) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.JobType || m.numWaiting.Load() == 0 {
 		return
@@ -52,7 +55,7 @@ func (m *checkJobs) observe(to actors.Address, facts []events.Fact) {
 	}
 }
 
-// await is closed when the job ends; forget MUST be called.
+// subscribe returns a channel that is closed when the job ends. The caller MUST call unsubscribe.
 func (m *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func()) {
 	m.numWaiting.Add(1)
 	m.mu.Lock()
@@ -69,7 +72,7 @@ func (m *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func
 	}
 }
 
-// connected reports whether one of them is at this process's door.
+// trustedWorkerConnected reports whether any trusted worker is connected to this process.
 func (m *checkJobs) trustedWorkerConnected() bool {
 	for _, key := range m.o.cfg.Door.Referees {
 		if _, _, here := m.o.gateway.Live(key); here {
@@ -79,23 +82,25 @@ func (m *checkJobs) trustedWorkerConnected() bool {
 	return false
 }
 
-// run has a chunk computed; nil when no machine did.
+// runOnTrustedWorker computes a chunk on a trusted worker. It returns nil if none computed it.
 func (m *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
 	ruling, _ := m.compute(ctx, spec, m.trustedWorkerConnected)
 	return ruling
 }
 
-// compute submits a check and waits for it, as long as somebody is here who may have it. The ruling is nil when nobody did it.
+// compute submits a check and waits for it for as long as connected reports that an eligible worker
+// is connected. The ruling is nil if no worker computed the check.
 func (m *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connected func() bool) (ruling *eventv1.RecordReferee, job string) {
 	if !connected() {
 		return nil, ""
 	}
 	check, err := m.newCheck(spec)
 	if err != nil {
-		m.o.cfg.Logger.Warn("check was not made", "error", err)
+		m.o.cfg.Logger.Warn("cannot create a check job", "error", err)
 		return nil, ""
 	}
-	// The same work has the same name: asked again after a restart, it is not computed again.
+	// The job ID is derived from the spec, so a check that is requested again after a restart is
+	// not computed twice.
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(check.Spec)
 	if err != nil {
 		return nil, ""
@@ -110,7 +115,7 @@ func (m *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv
 	reply, err := m.o.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
 	if err != nil {
 		if ctx.Err() == nil {
-			m.o.cfg.Logger.Warn("check was not submitted", "error", err)
+			m.o.cfg.Logger.Warn("cannot submit a check job", "error", err)
 		}
 		return nil
 	}
@@ -121,7 +126,7 @@ func (m *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv
 	}
 	if !m.wait(ctx, done, connected) {
 		m.o.host.Tell(to, &eventv1.Command{Kind: &eventv1.Command_CancelJob{
-			CancelJob: &eventv1.CancelJob{By: "referee", Reason: "nobody who may compute it is connected, or has done so in time"},
+			CancelJob: &eventv1.CancelJob{By: "referee", Reason: "no eligible worker is connected, or none computed it in time"},
 		}}, nil)
 		return nil
 	}
@@ -129,7 +134,8 @@ func (m *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv
 	return ruling
 }
 
-// wait ends with the check, or when those who may have it have been away for too long.
+// wait waits for the check to end. It returns false if ctx ends first or if no eligible worker has
+// been connected for disconnectTimeout.
 func (m *checkJobs) wait(ctx context.Context, done <-chan struct{}, connected func() bool) bool {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
@@ -151,11 +157,12 @@ func (m *checkJobs) wait(ctx context.Context, done <-chan struct{}, connected fu
 	}
 }
 
-// check is the work of a job without whose it was.
+// newCheck returns a command that submits the same computation as the given job, without its tenant
+// and other metadata.
 func (m *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 	p := proto.CloneOf(m.o.policy.Load().GetStress())
 	if p == nil {
-		return nil, errors.New("the policy has no rules for jobs of one replica")
+		return nil, errors.New("the policy has no rules for single-replica jobs")
 	}
 	p.RequireAttestation = true
 	return &eventv1.SubmitJob{Policy: p, Spec: &eventv1.JobSpec{
@@ -164,7 +171,8 @@ func (m *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 	}}, nil
 }
 
-// ruling reads what the machine found; over says that the check has ended.
+// result returns the worker's result for a check, or nil if there is none. ended reports whether
+// the check has ended.
 func (m *checkJobs) result(ctx context.Context, of actors.Address) (ruling *eventv1.RecordReferee, ended bool) {
 	state, _, err := m.o.host.Inspect(ctx, of)
 	s, ok := state.(job.State)

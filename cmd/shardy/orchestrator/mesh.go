@@ -17,39 +17,49 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/node"
 )
 
-// MeshConfig says how an orchestrator meets others, and what it pays on their ledger.
+// MeshConfig configures how an orchestrator connects to other orchestrators and the prices that it
+// pays on their shared ledger.
 type MeshConfig struct {
-	// Genesis is what the chain begins with, encoded. It may be empty when the data folder has the chain.
+	// Genesis is the encoded genesis of the chain. It may be empty if the data directory already
+	// holds the chain.
 	Genesis []byte
-	// Listen and Announce are multiaddrs, Bootstrap multiaddrs with /p2p or the http addresses of other orchestrators' APIs.
+	// Listen and Announce are multiaddrs. Bootstrap holds multiaddrs with /p2p, or the HTTP URLs of
+	// other orchestrators' APIs.
 	Listen, Announce, Bootstrap []string
-	// MDNS finds orchestrators in the local network; Private refuses peers that are no validators.
+	// MDNS enables discovery of orchestrators on the local network. Private rejects peers that are
+	// not validators.
 	MDNS, Private bool
-	// Trusted and FreshLog are the operator's word (package chain, package consensus).
+	// Trusted and FreshLog are assertions by the operator that cannot be verified. Trusted names a
+	// block to trust (see package chain). FreshLog states that this key has never voted, so that it
+	// may start without a vote log (see package consensus).
 	Trusted  chain.Trusted
 	FreshLog bool
-	// Heartbeat is how long a silent leader is waited for. Default 3 s.
+	// Heartbeat is the timeout for an unresponsive leader. The default is 3 seconds.
 	Heartbeat time.Duration
-	// SnapshotBlocks, KeepBlocks and SegmentBytes: package chain. Zero: its defaults.
+	// SnapshotBlocks, KeepBlocks and SegmentBytes are passed to package chain. Zero selects its
+	// defaults.
 	SnapshotBlocks, KeepBlocks uint64
 	SegmentBytes               int64
-	// Observe follows the ledger without settling anything on it.
+	// Observe makes the orchestrator follow the ledger without settling payments on it.
 	Observe bool
-	// Prices are what this orchestrator pays, Ahead locks the money when a job is submitted.
+	// Prices is the schedule by which this orchestrator pays workers. Ahead puts the payment in
+	// escrow when a job is submitted.
 	Prices settle.Schedule
 	Ahead  bool
-	// AnchorEvery is how often the log's newest checkpoint is anchored. Default 30 s.
+	// AnchorEvery is the interval at which the log's latest checkpoint is anchored on the ledger.
+	// The default is 30 seconds.
 	AnchorEvery time.Duration
-	// Share is the part of the processors that settlement takes at most while it lags, 0.01 to 1. Default 0.03.
+	// Share is the largest fraction of total CPU time that settlement may use while catching up,
+	// from 0.01 to 1. The default is 0.03.
 	Share float64
 }
 
-// meshDir is where a data folder keeps what belongs to the mesh.
+// meshDir returns a path within the mesh's part of the data directory.
 func (o *Orchestrator) meshDir(parts ...string) string {
 	return filepath.Join(append([]string{o.cfg.DataDir, "mesh"}, parts...)...)
 }
 
-// openMesh opens the ledger and goes on the mesh, if that is configured.
+// openMesh opens the ledger and joins the mesh, if one is configured.
 func (o *Orchestrator) openMesh(ctx context.Context) (err error) {
 	c := o.cfg.Mesh
 	if c == nil {
@@ -79,7 +89,7 @@ func (o *Orchestrator) openMesh(ctx context.Context) (err error) {
 	return nil
 }
 
-// splitBootstrap tells the addresses of APIs from multiaddrs.
+// splitBootstrap separates multiaddrs from API URLs.
 func splitBootstrap(all []string) (addresses, urls []string) {
 	for _, a := range all {
 		if strings.HasPrefix(a, "http://") || strings.HasPrefix(a, "https://") {
@@ -91,8 +101,8 @@ func splitBootstrap(all []string) (addresses, urls []string) {
 	return addresses, urls
 }
 
-// bootstrap asks another orchestrator's API where it can be met, until one connection stands. From then on the mesh
-// remembers whom it met.
+// bootstrap asks another orchestrator's API for mesh addresses, retrying until a connection
+// succeeds. After that, the mesh remembers its peers by itself.
 func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
 	client := &http.Client{Timeout: 10 * time.Second}
 	for wait := 250 * time.Millisecond; ; wait = min(2*wait, 30*time.Second) {
@@ -101,7 +111,7 @@ func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
 			return
 		}
 		if wait > time.Second {
-			o.cfg.Logger.Warn("nobody was met through this address yet", "bootstrap", url, "error", err)
+			o.cfg.Logger.Warn("cannot connect to any peer through this bootstrap address yet", "bootstrap", url, "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -111,7 +121,8 @@ func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
 	}
 }
 
-// meet connects with the first that another orchestrator names and that can be reached.
+// connectVia fetches mesh addresses from another orchestrator's API and connects to the first
+// reachable one.
 func (o *Orchestrator) connectVia(ctx context.Context, client *http.Client, url string) error {
 	addresses, err := mesh.AskBootstrap(ctx, client, url, o.node.Chain().ID())
 	if err != nil {
@@ -130,10 +141,11 @@ func (o *Orchestrator) connectVia(ctx context.Context, client *http.Client, url 
 	return err
 }
 
-// capacityEvery is how often it is counted anew what others hear of this orchestrator's workers.
+// capacityInterval is how often the worker capacity advertised to peers is refreshed.
 const capacityInterval = 2 * time.Second
 
-// countCapacity keeps what the mesh is told of the workers, until ctx ends. The mesh must not wait when it asks.
+// countCapacity refreshes the advertised worker capacity until ctx ends. The value is cached
+// because the mesh's callback must not block.
 func (o *Orchestrator) countCapacity(ctx context.Context) {
 	for tick := time.NewTicker(capacityInterval); ; {
 		if stats, err := o.host.Stats(ctx); err == nil {
@@ -148,7 +160,7 @@ func (o *Orchestrator) countCapacity(ctx context.Context) {
 	}
 }
 
-// toldCapacity is what was counted last.
+// lastCapacity returns the capacity most recently stored by countCapacity.
 func (o *Orchestrator) lastCapacity() mesh.Capacity {
 	if c := o.capacity.Load(); c != nil {
 		return *c
@@ -166,7 +178,7 @@ func capacityOf(stats host.Stats) mesh.Capacity {
 	return c
 }
 
-// ledgerAPI is the ledger as the API shows it.
+// ledgerAPI returns the adapter through which the API accesses the ledger.
 func (o *Orchestrator) ledgerAPI() (ledgerAPI, error) {
 	first, err := o.node.Chain().At(0)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// meshAPI shows the mesh in the shape that the API wants.
+// meshAPI returns the function through which the API reads the mesh's status.
 func meshAPI(m *mesh.Mesh) func(context.Context) (*operatorv1.GetMeshResponse, error) {
 	return func(context.Context) (*operatorv1.GetMeshResponse, error) {
 		return meshStatus(m.Status(), m.Orchestrators()), nil
@@ -45,7 +45,7 @@ func meshStatus(s mesh.Status, orchestrators []mesh.Orchestrator) *operatorv1.Ge
 	return out
 }
 
-// microseconds since 1970; 0 for the zero time.
+// microseconds returns t in microseconds since the Unix epoch, or 0 for the zero time.
 func microseconds(t time.Time) int64 {
 	if t.IsZero() {
 		return 0

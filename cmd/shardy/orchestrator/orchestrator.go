@@ -47,7 +47,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Orchestrator is the process. It owns everything below it; Close releases it in the order of the floors.
+// Orchestrator is the server process. It owns all of its components and closes them in the reverse
+// order of their creation.
 type Orchestrator struct {
 	cfg     Config
 	key     ed25519.PrivateKey
@@ -56,9 +57,9 @@ type Orchestrator struct {
 	log        events.Log
 	guard      *kurrent.Guard // nil unless the log is remote
 	monitor    *deployment.Monitor
-	member     *membership.Membership // nil: nobody else can reach the log
-	cluster    *clusterNode           // nil: this process works alone
-	logServer  *logserver.Server      // nil: the log is not served
+	member     *membership.Membership // nil unless the log is remote
+	cluster    *clusterNode           // nil outside a cluster
+	logServer  *logserver.Server      // nil unless the log is served
 	blobs      *blobs.Store
 	runner     *projections.Runner
 	open       *openwork.Work
@@ -71,11 +72,11 @@ type Orchestrator struct {
 	dashboard  *dashboard.Dashboard
 	challenges *challenges
 
-	node         *node.Node             // nil: without a mesh
-	settlement   *settlement.Settlement // nil: nothing is settled here
-	attestations *attestationCache      // nil: without a mesh
+	node         *node.Node             // nil without a mesh
+	settlement   *settlement.Settlement // nil if settlement is disabled
+	attestations *attestationCache      // nil without a mesh
 	capacity     atomic.Pointer[mesh.Capacity]
-	referee      atomic.Pointer[referee] // from when the host is built
+	referee      atomic.Pointer[referee] // set once the host is built
 
 	policy atomic.Pointer[eventv1.Policy]
 
@@ -83,10 +84,11 @@ type Orchestrator struct {
 	listener net.Listener
 	server   *http.Server
 
-	closers []func() error // run backwards by Close
+	closers []func() error // run in reverse order by release
 }
 
-// New opens the data folder and builds every room. Nothing is served before Run.
+// New opens the data directory and builds all components. No requests are served until Run is
+// called.
 func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -108,7 +110,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 
 func (o *Orchestrator) onClose(f func() error) { o.closers = append(o.closers, f) }
 
-// release closes what was opened, last first.
+// release closes everything that was opened, in reverse order.
 func (o *Orchestrator) release() error {
 	var err error
 	for i := len(o.closers) - 1; i >= 0; i-- {
@@ -124,7 +126,7 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 			return err
 		}
 		if err := os.MkdirAll(o.cfg.DataDir, 0o700); err != nil {
-			return fmt.Errorf("data folder: %w", err)
+			return fmt.Errorf("data directory: %w", err)
 		}
 	}
 	if o.cfg.Cluster != nil {
@@ -167,12 +169,14 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 	return nil
 }
 
-// challengeNice is how far the making of challenges gives way to others: less than what else runs in sandboxes, because
-// on a busy machine workers would wait for minutes to be tested.
+// challengeNice is the niceness of the sandbox that prepares challenges. It is lower than that of
+// other sandboxes, because on a busy machine new workers would otherwise wait minutes for their
+// benchmark.
 const challengeNice = 3
 
-// sandbox makes a sandbox that lives as long as the orchestrator, with room for modules of at least the given memory.
-// Where the configuration says nothing it gives way to other processes by nice; 0: as sandboxes do.
+// sandbox creates a sandbox that lives as long as the orchestrator and accepts modules that use at
+// least the given memory. nice applies unless the configuration sets a niceness; 0 selects the
+// sandbox's default.
 func (o *Orchestrator) sandbox(memory uint64, nice int) (*sandbox.Sandbox, error) {
 	cfg := o.cfg.Sandbox
 	if cfg.Nice == 0 {
@@ -188,7 +192,7 @@ func (o *Orchestrator) sandbox(memory uint64, nice int) (*sandbox.Sandbox, error
 }
 
 func (o *Orchestrator) buildHost(ctx context.Context) error {
-	begin, err := o.log.Head(ctx) // before what is known here is read: observers hear of the rest
+	begin, err := o.log.Head(ctx) // Read the head before loading any state, so that observers receive all later events.
 	if err != nil {
 		return err
 	}
@@ -223,7 +227,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Agreed:         o.agreedJobs,
 		Written:        o.runner.Written,
 		RefereeRuns:    1 + checksPerWorker*min(len(o.cfg.Door.Referees), 64),
-		Paid:           o.node != nil || o.cluster != nil, // another process may have the ledger
+		Paid:           o.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
 	if o.cluster != nil {
 		cfg.Cluster = &host.Cluster{
@@ -248,7 +252,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 
 var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
 
-// loadPolicy reads the standing policy, or takes the built-in one.
+// loadPolicy loads the current policy from the log, or the built-in policy if the log has none.
 func (o *Orchestrator) loadPolicy(ctx context.Context) error {
 	o.policy.Store(policy.Default())
 	for r, err := range o.log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
@@ -278,18 +282,19 @@ func (o *Orchestrator) observePolicy(to actors.Address, facts []events.Fact) {
 	}
 }
 
-// applyPolicy makes the configured policy the standing one.
+// applyPolicy makes the configured policy, if any, the current one.
 func (o *Orchestrator) applyPolicy(ctx context.Context) error {
 	if o.cfg.Policy == nil || proto.Equal(o.cfg.Policy, o.policy.Load()) {
 		return nil
 	}
 	_, err := o.host.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
-		ChangePolicy: &eventv1.ChangePolicy{Policy: o.cfg.Policy, By: "configuration", Reason: "configured at the start"},
+		ChangePolicy: &eventv1.ChangePolicy{Policy: o.cfg.Policy, By: "configuration", Reason: "configured at startup"},
 	}})
 	return err
 }
 
-// clusterPing is how often workers hear of a process that others can replace: soon after it freezes they go elsewhere.
+// clusterPing is the longest interval at which a cluster member pings its workers. It is short so
+// that workers move to another member soon after this one freezes.
 const clusterPing = 1500 * time.Millisecond
 
 func (o *Orchestrator) buildGateway(context.Context) error {
@@ -297,7 +302,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 	if err != nil {
 		return err
 	}
-	groupKey, err := identity.Secret(o.cfg.DataDir, "group.key") // keys the hashes of addresses in facts
+	groupKey, err := identity.Secret(o.cfg.DataDir, "group.key") // key for hashing workers' IP addresses in facts
 	if err != nil {
 		return err
 	}
@@ -359,7 +364,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	return nil
 }
 
-// listen binds the address, so that it is known before Run.
+// listen binds the listen address, so that Addr is known before Run, and sets up the HTTP routes.
 func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	if o.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", o.cfg.Listen); err != nil {
 		return err
@@ -397,10 +402,10 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	return nil
 }
 
-// Addr is the address that is served, once New has returned.
+// Addr returns the address on which the orchestrator listens.
 func (o *Orchestrator) Addr() string { return o.listener.Addr().String() }
 
-// LogAddr is the address that the event log is served on, or empty.
+// LogAddr returns the address on which the event log is served, or "" if it is not served.
 func (o *Orchestrator) LogAddr() string {
 	if o.logServer == nil {
 		return ""
@@ -408,7 +413,8 @@ func (o *Orchestrator) LogAddr() string {
 	return o.logServer.Addr()
 }
 
-// logServed yields why the log is no longer served; nil when it never was.
+// logServerEnded returns a channel that delivers the reason why the log server stopped. It returns
+// nil if there is no log server.
 func (o *Orchestrator) logServerEnded() <-chan error {
 	if o.logServer == nil {
 		return nil
@@ -416,7 +422,8 @@ func (o *Orchestrator) logServerEnded() <-chan error {
 	return o.logServer.Ended()
 }
 
-// ordered yields why this orchestrator can no longer follow the ledger; nil without a mesh.
+// ledgerFailed returns a channel that delivers the reason why this orchestrator can no longer
+// follow the ledger. It returns nil without a mesh.
 func (o *Orchestrator) ledgerFailed() <-chan error {
 	if o.node == nil {
 		return nil
@@ -424,7 +431,8 @@ func (o *Orchestrator) ledgerFailed() <-chan error {
 	return o.node.Failed()
 }
 
-// replaced is closed when this process can be no member any more; nil when nobody else reaches the log.
+// membershipEnded returns a channel that is closed when this process can no longer be a member. It
+// returns nil unless the log is remote.
 func (o *Orchestrator) membershipEnded() <-chan struct{} {
 	if o.member == nil {
 		return nil
@@ -432,7 +440,8 @@ func (o *Orchestrator) membershipEnded() <-chan struct{} {
 	return o.member.Ended()
 }
 
-// retired yields when an operator wants this process out of its cluster; nil without one.
+// retired returns a channel that is signalled when an operator drains this process. It returns nil
+// outside a cluster.
 func (o *Orchestrator) retired() <-chan struct{} {
 	if o.cluster == nil {
 		return nil
@@ -440,10 +449,11 @@ func (o *Orchestrator) retired() <-chan struct{} {
 	return o.cluster.retire
 }
 
-// Close releases an orchestrator that was never run.
+// Close releases the resources of an orchestrator on which Run was never called.
 func (o *Orchestrator) Close() error { return o.release() }
 
-// Run serves until ctx ends or the log fails, then drains and closes everything. It is called once.
+// Run serves until ctx ends or a component such as the log fails. It drains workers if ctx ended,
+// and then closes everything. Run must be called at most once.
 func (o *Orchestrator) Run(ctx context.Context) error {
 	work, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -471,7 +481,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		stop()
 		working.Wait()
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
-			err = nil // it was stopped while it started: that is no failure
+			err = nil // being stopped during startup is not a failure
 		}
 		return errors.Join(err, o.release())
 	}
@@ -525,7 +535,8 @@ func (o *Orchestrator) serve() error {
 	return fmt.Errorf("serve: %w", err)
 }
 
-// drain lets workers finish what they hold; what is left is resumed after the next start.
+// drain gives workers time to finish their tasks. Unfinished tasks are resumed after the next
+// start.
 func (o *Orchestrator) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), o.cfg.DrainTimeout)
 	defer cancel()
@@ -534,13 +545,13 @@ func (o *Orchestrator) drain() {
 	o.api.Close()
 	if o.dashboard != nil {
 		if err := o.dashboard.Close(); err != nil {
-			o.cfg.Logger.Warn("screens", "error", err)
+			o.cfg.Logger.Warn("cannot close the dashboard", "error", err)
 		}
 	}
 	o.drainGateway(ctx)
-	if o.cluster != nil { // what clients have asked is answered, and they ask others next
+	if o.cluster != nil { // Finish the requests in flight; clients send their next ones to other members.
 		if err := o.server.Shutdown(ctx); err != nil {
-			o.cfg.Logger.Warn("calls were cut off", "error", err)
+			o.cfg.Logger.Warn("API requests were interrupted by shutdown", "error", err)
 		}
 	}
 }
@@ -551,12 +562,13 @@ func (o *Orchestrator) drainGateway(ctx context.Context) {
 	}
 }
 
-// retreat takes the process out of its cluster. It still answers calls, with what the others know.
+// leaveCluster takes the process out of its cluster. It continues to serve API calls by way of the
+// other members.
 func (o *Orchestrator) leaveCluster() {
 	ctx, cancel := context.WithTimeout(context.Background(), o.cfg.DrainTimeout)
 	defer cancel()
 	o.draining.Store(true)
 	o.handOver(ctx)
 	o.drainGateway(ctx)
-	o.cfg.Logger.Info("left the cluster; it stays out until it is started anew")
+	o.cfg.Logger.Info("left the cluster; restart this process to rejoin")
 }

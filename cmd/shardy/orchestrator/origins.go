@@ -9,16 +9,18 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 )
 
-// CheckOrigin refuses what no browser names as the origin of a page: scheme, host and port, and nothing else.
+// CheckOrigin returns an error unless text is a web origin as browsers send it: a scheme, a host
+// and an optional port.
 func CheckOrigin(text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || text != u.Scheme+"://"+u.Host {
-		return fmt.Errorf("%w: origin %q: https://HOST or https://HOST:PORT", ErrConfig, redact.Passwords(text))
+		return fmt.Errorf("%w: origin %q: want https://HOST or https://HOST:PORT", ErrConfig, redact.Passwords(text))
 	}
 	return nil
 }
 
-// shareBlobs lets workers in pages of other origins fetch what workers fetch. Cookies and tokens do not come along.
+// shareBlobs adds CORS headers that let browser workers on the given origins fetch blobs. It does
+// not allow cookies or tokens in these requests.
 func shareBlobs(origins []string, next http.Handler) http.Handler {
 	if len(origins) == 0 {
 		return next
@@ -28,7 +30,7 @@ func shareBlobs(origins []string, next http.Handler) http.Handler {
 		if origin := r.Header.Get("Origin"); slices.Contains(origins, origin) {
 			w.Header().Set("Access-Control-Allow-Origin", origin)
 			r = r.Clone(r.Context())
-			r.Header.Del("Origin") // an API without tokens refuses all but its own
+			r.Header.Del("Origin") // an API without tokens rejects all foreign origins
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -16,8 +16,8 @@ import (
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
-// buildProjections opens what is derived from the log as it ends now, sets it running, and waits for the list of open
-// work to reach that head: the start needs it. The others catch up on their own.
+// buildProjections opens and starts the projections. It waits for the open-work projection, which
+// startup needs, to reach the log's current head. The other projections catch up in the background.
 func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	head, err := o.log.Head(ctx)
 	if err != nil {
@@ -53,7 +53,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	return nil
 }
 
-// inDataDir is a file of the data folder, or empty when everything is in memory.
+// inDataDir returns the path of a file in the data directory, or "" if everything is in memory.
 func (o *Orchestrator) inDataDir(name string) string {
 	if o.cfg.DataDir == "" {
 		return ""
@@ -70,7 +70,8 @@ func (o *Orchestrator) openWork(ctx context.Context, _ events.Position) (_ proje
 	return o.open, nil
 }
 
-// openModel opens what lists and screens are made from. It is rebuilt from the log when it is not of this log.
+// openModel opens the read model, which backs lists and the dashboard. A model that belongs to
+// another log is rebuilt.
 func (o *Orchestrator) openModel(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
 	o.model, err = readmodel.Open(ctx, o.inDataDir("readmodel.db"), o.log, readmodel.Options{Logger: o.cfg.Logger})
 	if err != nil {
@@ -90,7 +91,7 @@ func (o *Orchestrator) openTree(ctx context.Context, _ events.Position) (_ proje
 	return o.tree, nil
 }
 
-// openMetrics counts from the head on.
+// openMetrics creates the metrics projection, which counts events after head.
 func (o *Orchestrator) openMetrics(_ context.Context, head events.Position) (projections.Projection, error) {
 	o.metrics = metrics.New(head, metrics.Sources{
 		Projections: func() []projections.Status { return o.runner.Status() },
@@ -99,7 +100,8 @@ func (o *Orchestrator) openMetrics(_ context.Context, head events.Position) (pro
 	return o.metrics, nil
 }
 
-// openTraces follows the log from the head on, if a collector is configured.
+// openTraces creates the tracing projection, which follows the log after head, if a collector is
+// configured.
 func (o *Orchestrator) openTraces(ctx context.Context, head events.Position) (projections.Projection, error) {
 	if o.cfg.Traces.Endpoint == "" {
 		return nil, nil
@@ -114,7 +116,7 @@ func (o *Orchestrator) openTraces(ctx context.Context, head events.Position) (pr
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		if err := t.Close(ctx); err != nil {
-			o.cfg.Logger.Warn("the last traces were not sent", "error", err)
+			o.cfg.Logger.Warn("cannot export the remaining traces", "error", err)
 		}
 		return nil
 	})

@@ -10,10 +10,11 @@ import (
 	"github.com/shardy-network/orchestrator/projections/audit"
 )
 
-// treePatience is how long a bundle waits for the log's tree to take its records in.
+// treeTimeout is how long a request for an audit bundle waits for the log's Merkle tree to include
+// its records.
 const treeTimeout = 10 * time.Second
 
-// prover ties the records of bundles to the log's tree.
+// prover returns the prover that links the records of audit bundles to the log's Merkle tree.
 func (o *Orchestrator) prover() audit.Prover {
 	return audit.TreeProver{
 		Tree: o.tree, Key: o.key.Public().(ed25519.PublicKey),
@@ -21,7 +22,7 @@ func (o *Orchestrator) prover() audit.Prover {
 			ctx, cancel := context.WithTimeout(ctx, treeTimeout)
 			defer cancel()
 			if err := o.runner.WaitFor(ctx, o.tree.Name(), pos); err != nil {
-				return fmt.Errorf("%w: the log's tree lags behind: %w", events.ErrUnavailable, err)
+				return fmt.Errorf("%w: the log's Merkle tree has not caught up: %w", events.ErrUnavailable, err)
 			}
 			return nil
 		},

@@ -17,25 +17,28 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// referee runs disputed chunks on the operator's own machines, or in the orchestrator's sandbox child within a budget of
-// processor time.
+// Referee recomputes chunks to decide disputes and check verdicts. It implements [host.Referee],
+// [host.Refuter] and [host.Spotter], and is safe for concurrent use.
 type referee struct {
 	jobs      *checkJobs
 	box       *sandbox.Sandbox
 	blobs     host.Blobs
 	budget    *cpuBudget
-	sandboxMu sync.Mutex // held by the run in the sandbox
+	sandboxMu sync.Mutex // held while the sandbox runs
 	public    moduleSet
 
 	divisibleMu sync.Mutex
-	divisible   map[[32]byte]bool // modules of which single workgroups can be computed, and others; guarded by partsLock
+	divisible   map[[32]byte]bool // cached results of HasSpots, by module; guarded by divisibleMu
 }
 
-// refereePatience is how long a job waits for processor time when the budget is used up: on a busy machine each run takes
-// more of it.
+// budgetTimeout is how long a job waits for CPU time when the budget is exhausted. On a busy
+// machine every run consumes more of the budget, which is charged in elapsed time.
 const budgetTimeout = time.Minute
 
-// Run answers with a verdict, or says why there is none. The sandbox's own failures are not a verdict.
+// Run computes a whole chunk, on a trusted worker if one is connected and in the local sandbox
+// otherwise. It returns the result or the reason why there is none; a failure of the sandbox itself
+// is not a result. If check is set, the run does not wait for CPU time and leaves a quarter of the
+// budget for disputes.
 func (r *referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
 	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
 		return ruling
@@ -73,11 +76,12 @@ func (r *referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *e
 func budgetExhausted() *eventv1.RecordReferee {
 	return &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
-		Detail:  "the referee has used up its processor time of this minute",
+		Detail:  "the referee has used up its CPU time for this minute",
 	}
 }
 
-// run executes the chunk and keeps its output, so that the verdict's output can be read.
+// runInSandbox computes the chunk locally and stores its output, so that the output of the verdict
+// can be downloaded.
 func (r *referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Result, error) {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return sandbox.Result{}, errors.New("job names no module or input")
@@ -103,12 +107,12 @@ func (r *referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sand
 		return sandbox.Result{}, err
 	}
 	if _, err := r.blobs.Put(ctx, res.Output); err != nil {
-		return sandbox.Result{}, fmt.Errorf("keep output: %w", err)
+		return sandbox.Result{}, fmt.Errorf("store output: %w", err)
 	}
 	return res, nil
 }
 
-// shared is the data that the job shares with others; nil: none.
+// sharedData describes a job's shared data to the sandbox. It returns nil if the job has none.
 func (r *referee) sharedData(list []*eventv1.BlobRef) *sandbox.Shared {
 	if len(list) == 0 {
 		return nil
@@ -133,21 +137,23 @@ func (r *referee) sharedData(list []*eventv1.BlobRef) *sandbox.Shared {
 	return x
 }
 
-// cpuBudget is a bucket of processor time that fills once a minute's worth a minute, by the steady clock. A run may
-// overdraw it: the next one then waits for the debt to be paid.
+// cpuBudget is a token bucket of CPU time that holds at most perMinute and refills at that rate,
+// measured by the monotonic clock. A run may overdraw it; the next run then waits until the debt is
+// repaid.
 type cpuBudget struct {
 	perMinute time.Duration
 
 	mu   sync.Mutex
 	left time.Duration // guarded by mu
-	at   time.Time     // when left was reckoned; guarded by mu
+	at   time.Time     // when left was last updated; guarded by mu
 }
 
 func newCPUBudget(perMinute time.Duration) *cpuBudget {
 	return &cpuBudget{perMinute: perMinute, left: perMinute}
 }
 
-// opens says how long it takes until there is something left beside the reserve; a bucket without a flow never opens.
+// delay returns how long it will take until more than reserve is available. For a bucket that never
+// refills, it returns the maximum duration.
 func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -164,7 +170,8 @@ func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
 	return time.Duration(min(float64(time.Millisecond+reserve-b.left)/float64(b.perMinute)*float64(time.Minute), 1e18))
 }
 
-// await waits until there is something left beside the reserve, and reports false if that would take longer than the patience.
+// await waits until more than reserve is available or ctx ends. It returns false immediately if the
+// wait would exceed timeout.
 func (b *cpuBudget) await(ctx context.Context, timeout, reserve time.Duration) bool {
 	wait := b.delay(time.Now(), reserve)
 	if wait > timeout {

@@ -15,12 +15,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// soonDone is the fuel of what the sandbox computes in about a second. Up to there a run of the whole chunk is better, because it
-// decides.
+// minRefuteFuel is the fuel that the sandbox consumes in about one second. For a cheaper chunk a
+// full run is better than a partial one, because it also establishes the correct result.
 const minRefuteFuel = 1_000_000_000
 
-// Refute computes single workgroups of a kernel whose results differ, and names those that are wrong. Whatever is in its way, the
-// answer is nil: then the whole chunk has to be run.
+// Refute identifies wrong results of a kernel by computing individual workgroups. It returns nil if
+// that is not possible for any reason, in which case the whole chunk must be run.
 func (r *referee) Refute(ctx context.Context, spec *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return nil
@@ -50,13 +50,13 @@ func (r *referee) Refute(ctx context.Context, spec *eventv1.JobSpec, candidates 
 	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: slots, Detail: describeWorkgroups(groups, k)}
 }
 
-// share says which part of a kernel was computed.
+// describeWorkgroups describes which part of a single-pass kernel was computed.
 func describeWorkgroups(groups int, k *kernel.Kernel) string {
 	all := k.Plan().Passes[0].Groups
 	return fmt.Sprintf("%s of %d", phrase.Count(groups, "workgroup"), uint64(all[0])*uint64(all[1])*uint64(all[2]))
 }
 
-// bench lets a dispute use the referee's sandbox.
+// partRunner implements dispute.Bench for one job, using the referee's sandbox.
 type partRunner struct {
 	r    *referee
 	spec *eventv1.JobSpec
@@ -70,7 +70,7 @@ func (b partRunner) Run(ctx context.Context, module []byte, fuel uint64) ([]byte
 	return b.run(ctx, module, fuel, nil)
 }
 
-// run runs a module over the job's input and what goes behind it.
+// run runs a module on the job's input with more appended to it.
 func (b partRunner) run(ctx context.Context, module []byte, fuel uint64, more []byte) ([]byte, error) {
 	input, err := b.r.blobs.Get(ctx, [32]byte(b.spec.Input.Sha256))
 	if err != nil {
@@ -83,7 +83,7 @@ func (b partRunner) run(ctx context.Context, module []byte, fuel uint64, more []
 	}
 	res, err := b.r.box.Run(ctx, sandbox.Task{Module: name, Shared: b.r.sharedData(b.spec.Shared), Input: input, FuelLimit: fuel})
 	if err == nil && res.Status != sandbox.OK {
-		err = fmt.Errorf("a part of the kernel: %s: %s", res.Status, res.Detail)
+		err = fmt.Errorf("partial run of the kernel: %s: %s", res.Status, res.Detail)
 	}
 	return res.Output, err
 }

@@ -17,13 +17,13 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestMain makes the test binary the sandbox's child.
+// TestMain lets the test binary act as the sandbox's child process.
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
 	os.Exit(m.Run())
 }
 
-// shelf keeps blobs in memory.
+// memoryStore is an in-memory blob store.
 type memoryStore map[[32]byte][]byte
 
 func (s memoryStore) Get(_ context.Context, sum [32]byte) ([]byte, error) {
@@ -44,7 +44,7 @@ func (s memoryStore) mustPut(data []byte) *eventv1.BlobRef {
 	return ref
 }
 
-// doubled is a kernel that doubles its input, after so many idle turns.
+// doubled is a kernel that doubles its input after %d loop iterations that only consume fuel.
 const doubled = `//! dispatch main 1024 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 65536>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 65536>;
@@ -55,7 +55,8 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) {
   b[id.x] = 2 * a[id.x] + x;
 }`
 
-// TestRefereeRefutes computes one workgroup of 1,024 where a run of all would take long.
+// TestRefereeRefutes checks that only one of 1,024 workgroups is computed when a full run would be
+// expensive.
 func TestRefereeRefutes(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -84,7 +85,7 @@ func TestRefereeRefutes(t *testing.T) {
 			[]actors.Candidate{candidate(lie, 0, 2), candidate(right, 1, 3)}
 	}
 	spec, candidates := job(20_000)
-	for range 2 { // the second time with the same workgroup
+	for range 2 { // the second run finds the partial module already loaded
 		got := r.Refute(t.Context(), spec, candidates)
 		if got.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED || !slices.Equal(got.GetRefutedSlots(), []uint32{0, 2}) ||
 			got.GetDetail() != "1 workgroup of 1024" {
@@ -92,12 +93,12 @@ func TestRefereeRefutes(t *testing.T) {
 		}
 	}
 	if left := r.budget.left; left == time.Minute {
-		t.Error("it took no processor time")
+		t.Error("no CPU time was charged to the budget")
 	}
 
 	cheap, same := job(2)
 	if got := r.Refute(t.Context(), cheap, same); got != nil {
-		t.Errorf("of what is soon computed as a whole: %v", got)
+		t.Errorf("for a cheap kernel, got %v, want nil", got)
 	}
 	for name, missing := range map[string][]byte{"module": spec.Module, "input": spec.Input.Sha256, "result": candidates[0].Output.Sha256} {
 		data := blobs[[32]byte(missing)]
@@ -109,6 +110,6 @@ func TestRefereeRefutes(t *testing.T) {
 	}
 	r.budget = newCPUBudget(0)
 	if r.budget.spend(1); r.Refute(t.Context(), spec, candidates).GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
-		t.Error("there is no processor time, and it was taken")
+		t.Error("Refute ran although the budget is exhausted")
 	}
 }

@@ -18,7 +18,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// openSettlement turns verdicts into payments and punishments, if there is a ledger to do so on.
+// openSettlement starts the projection that turns verdicts into payments and slashes, if settlement
+// is enabled.
 func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (projections.Projection, error) {
 	c := o.cfg.Mesh
 	if c == nil || c.Observe {
@@ -37,7 +38,7 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 	var working sync.WaitGroup
 	working.Go(func() {
 		if err := s.Run(work); err != nil {
-			o.cfg.Logger.Error("nothing is settled any more; jobs go on", "error", err)
+			o.cfg.Logger.Error("settlement has stopped; jobs are not affected", "error", err)
 		}
 	})
 	o.onClose(func() error {
@@ -48,7 +49,7 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 	return s, nil
 }
 
-// holdLog holds the log's tree against a checkpoint that the ledger has anchored.
+// checkAnchor compares the log's Merkle tree with a checkpoint that is anchored on the ledger.
 func (o *Orchestrator) checkAnchor(size uint64, root [32]byte) error {
 	if size > transparency.MaxSize {
 		return transparency.ErrAhead
@@ -58,11 +59,13 @@ func (o *Orchestrator) checkAnchor(size uint64, root [32]byte) error {
 	return o.tree.Hold(ctx, int64(size), root)
 }
 
-// holdTime bounds how long tiles of the tree may be made good from the log.
+// checkAnchorTimeout limits how long checkAnchor may spend repairing tiles of the tree from the
+// log.
 const checkAnchorTimeout = time.Minute
 
-// latestCheckpoint is the newest signed head of the log, or nothing as long as none was signed. While blocks are being
-// fetched there is none to anchor: one of them may hold an anchor that contradicts it.
+// latestCheckpoint returns the log's latest signed checkpoint, or nil if none has been signed. It
+// also returns nil while the node is fetching blocks, because one of them may hold an anchor that
+// contradicts the checkpoint.
 func (o *Orchestrator) latestCheckpoint() ([]byte, error) {
 	if s := o.node.Status(); s.Sync.Phase == node.Asking || s.Sync.Phase == node.Behind && s.Heard > s.Height {
 		return nil, nil
@@ -74,14 +77,15 @@ func (o *Orchestrator) latestCheckpoint() ([]byte, error) {
 	return signed, err
 }
 
-// errNotComputed says that a job cannot be computed here now.
+// errNotComputed reports that the referee cannot compute a job at the moment.
 var errNotComputed = errors.New("not computed")
 
-// recompute has the referee compute a job of the log once more: a punishment waits for its word.
+// recompute has the referee compute a job again and returns the checksum of the result. Settlement
+// needs this confirmation before it slashes a worker.
 func (o *Orchestrator) recompute(ctx context.Context, job string) (sum [32]byte, err error) {
 	r := o.referee.Load()
 	if r == nil {
-		return sum, settlement.ErrBudget // the host is being built
+		return sum, settlement.ErrBudget // the host is still being built
 	}
 	spec, err := o.specOf(ctx, job)
 	if err != nil {
@@ -97,7 +101,7 @@ func (o *Orchestrator) recompute(ctx context.Context, job string) (sum [32]byte,
 	}
 }
 
-// specOf reads what a job was submitted as.
+// specOf reads a job's spec from the first event of its stream.
 func (o *Orchestrator) specOf(ctx context.Context, job string) (*eventv1.JobSpec, error) {
 	stream := actors.Address{Room: actors.JobType, ID: job}.Stream()
 	for r, err := range o.log.Read(ctx, stream, events.Span{Limit: 1}) {
@@ -115,7 +119,7 @@ func (o *Orchestrator) specOf(ctx context.Context, job string) (*eventv1.JobSpec
 	return nil, fmt.Errorf("%w: %s does not begin with its submission", events.ErrNotFound, stream)
 }
 
-// settled is how far verdicts have become transactions, as the API shows it.
+// settlementStatus reports the progress of settlement for the API.
 func (o *Orchestrator) settlementStatus() *operatorv1.SettlementStatus {
 	s := o.settlement.Status()
 	out := &operatorv1.SettlementStatus{
@@ -132,7 +136,8 @@ func (o *Orchestrator) settlementStatus() *operatorv1.SettlementStatus {
 	return out
 }
 
-// settlementTrouble says why payments wait, or why there are none any more.
+// settlementTrouble explains why payments are delayed or have stopped. It returns "" if they are
+// not.
 func settlementTrouble(s settlement.Status) string {
 	switch {
 	case s.Failed != nil:
@@ -140,14 +145,15 @@ func settlementTrouble(s settlement.Status) string {
 	case s.Poor != nil:
 		return fmt.Sprintf("the account has %d micro-units, the next payment needs %d", s.Poor.Balance, s.Poor.Needed)
 	case s.Stale:
-		return "the book is new: it waits for a block from after its own beginning"
+		return "settlement started with empty state and is waiting for a new block"
 	case s.Err != nil:
 		return s.Err.Error()
 	}
 	return ""
 }
 
-// seenHead is the farthest that anybody who follows the log has seen it. It asks nobody.
+// knownHead returns the highest log position that any projection has seen. It does not query the
+// log.
 func (o *Orchestrator) knownHead() (head events.Position) {
 	for _, s := range o.runner.Status() {
 		head = max(head, s.Head, s.Position)

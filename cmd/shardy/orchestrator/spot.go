@@ -11,10 +11,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// maxParted bounds the modules of which is known whether single workgroups can be computed.
+// divisibleCacheSize is the maximum number of modules for which the result of HasSpots is cached.
 const divisibleCacheSize = 1024
 
-// HasSpots tells whether a job's module is a kernel of which single workgroups can be computed.
+// HasSpots reports whether a job's module is a kernel whose workgroups can be computed
+// individually.
 func (r *referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return false
@@ -42,7 +43,8 @@ func (r *referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 	return has
 }
 
-// Spot computes a few workgroups of a settled kernel, and leaves a quarter of the processor time to disputes.
+// Spot checks the accepted result of a kernel by computing a few workgroups chosen by seed. It does
+// not wait for CPU time, and leaves a quarter of the budget for disputes.
 func (r *referee) Spot(ctx context.Context, spec *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee {
 	module, err := r.blobs.Get(ctx, [32]byte(spec.Module))
 	if err != nil {
@@ -51,7 +53,7 @@ func (r *referee) Spot(ctx context.Context, spec *eventv1.JobSpec, accepted acto
 	wrong := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: accepted.Slots}
 	k := dispute.Kernel(module, spec)
 	if k == nil {
-		wrong.Detail = "no run of this job ends well"
+		wrong.Detail = "no run of this job can succeed"
 		return wrong
 	}
 	r.sandboxMu.Lock()

@@ -13,7 +13,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestRefereeSpots holds a few workgroups of an accepted result against its own.
+// TestRefereeSpots checks spot checks of correct and wrong results.
 func TestRefereeSpots(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -34,14 +34,14 @@ func TestRefereeSpots(t *testing.T) {
 		wrong = binary.LittleEndian.AppendUint32(wrong, 2*n+1)
 	}
 	spec := &eventv1.JobSpec{Module: blobs.mustPut(module).Sha256, Input: blobs.mustPut(input), FuelLimit: k.Cost()}
-	for range 2 { // the second time it is known
+	for range 2 { // the second call is served from the cache
 		if !r.HasSpots(t.Context(), spec) {
-			t.Error("single workgroups of it can be computed, and that is not seen")
+			t.Error("HasSpots = false for a divisible kernel")
 		}
 	}
 	other := &eventv1.JobSpec{Module: blobs.mustPut([]byte("\x00asm\x01\x00\x00\x00")).Sha256, Input: spec.Input}
 	if r.HasSpots(t.Context(), other) || r.HasSpots(t.Context(), &eventv1.JobSpec{}) {
-		t.Error("a module that is no kernel has workgroups")
+		t.Error("HasSpots = true for a module that is not a kernel")
 	}
 
 	spot := func(output []byte, spec *eventv1.JobSpec) *eventv1.RecordReferee {
@@ -51,19 +51,19 @@ func TestRefereeSpots(t *testing.T) {
 		return r.Spot(t.Context(), spec, said, make([]byte, 32))
 	}
 	if got := spot(right, spec); got.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT || got.Detail != "16 workgroups of 1024" {
-		t.Errorf("the right result: %v", got)
+		t.Errorf("correct result: %v", got)
 	}
 	refuted := eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED
 	if got := spot(wrong, spec); got.Outcome != refuted || !slices.Equal(got.RefutedSlots, []uint32{0, 1}) {
-		t.Errorf("a wrong one: %v", got)
+		t.Errorf("wrong result: %v", got)
 	}
 	short := &eventv1.JobSpec{Module: spec.Module, Input: spec.Input, FuelLimit: k.Cost() - 1}
 	if got := spot(right, short); got.Outcome != refuted {
-		t.Errorf("a result where the fuel cannot be enough: %v", got)
+		t.Errorf("result of a job with too little fuel: %v", got)
 	}
-	r.budget.spend(50 * time.Second) // the rest is for disputes
+	r.budget.spend(50 * time.Second) // the remainder is reserved for disputes
 	if got := spot(right, spec); got.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
-		t.Errorf("without time: %v", got)
+		t.Errorf("with an exhausted budget: %v", got)
 	}
 	delete(blobs, [32]byte(spec.Module))
 	if got := spot(right, spec); got.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED {

@@ -9,9 +9,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// endMissing records that workers are gone whose process ended without a word, and who did not come back: nobody else would,
-// and lists would show them as connected for ever. It looks once the time is over that workers have after a start, and again
-// after each loss of another process, until ctx ends.
+// endStaleSessions records the disconnection of workers whose orchestrator process crashed and that
+// did not reconnect. Nothing else would end those sessions, and lists would show the workers as
+// connected forever. It scans once the reconnect grace period after startup has passed, and again
+// after each loss of another member, until ctx ends.
 func (o *Orchestrator) endStaleSessions(ctx context.Context) {
 	var lost <-chan struct{}
 	if o.cluster != nil {
@@ -26,7 +27,7 @@ func (o *Orchestrator) endStaleSessions(ctx context.Context) {
 			return
 		}
 		if err := o.endSessions(ctx); err != nil && ctx.Err() == nil {
-			o.cfg.Logger.Warn("workers that did not come back are still shown as connected", "error", err)
+			o.cfg.Logger.Warn("cannot end stale worker sessions; they are still listed as connected", "error", err)
 		}
 		select {
 		case <-lost:
@@ -52,11 +53,12 @@ func (o *Orchestrator) endSessions(ctx context.Context) error {
 				return err
 			}
 			for _, s := range sessions {
-				if !s.Ended.IsZero() || w.Node == o.cfg.Node && s.Connected.After(o.started) { // it is just coming in
+				// already ended, or the worker is connecting right now
+				if !s.Ended.IsZero() || w.Node == o.cfg.Node && s.Connected.After(o.started) {
 					continue
 				}
 				if _, err := o.host.Do(ctx, actors.WorkerAddress(w.Key), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
-					DisconnectWorker: &eventv1.DisconnectWorker{Session: s.ID, Why: "its orchestrator ended, and it did not come back"},
+					DisconnectWorker: &eventv1.DisconnectWorker{Session: s.ID, Why: "its orchestrator stopped and it did not reconnect"},
 				}}); err != nil {
 					return err
 				}
@@ -68,8 +70,9 @@ func (o *Orchestrator) endSessions(ctx context.Context) error {
 	}
 }
 
-// missing reports whether a worker that counts as connected is at no door. Each process answers for its own door, and the
-// oldest that keeps lists for those that are gone.
+// isStale reports whether a worker that is listed as connected is in fact not, and whether this
+// process should end its session. Each process is responsible for its own gateway; the oldest full
+// node is also responsible for members that are gone.
 func (o *Orchestrator) isStale(w readmodel.Worker) bool {
 	if _, _, here := o.gateway.Live(w.Key); here {
 		return false

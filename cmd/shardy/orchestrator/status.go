@@ -14,13 +14,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ErrRecovering says that work from before the start is still being reopened.
-var ErrRecovering = errors.New("open work is still being read")
+// ErrRecovering reports that jobs and pipelines that were open at startup are still being
+// recovered.
+var ErrRecovering = errors.New("open jobs and pipelines are still being recovered")
 
-// ErrOutside says that the process has no part in the work of its cluster: it has left, or was cut off.
-var ErrOutside = errors.New("this process is no member of its cluster now")
+// ErrOutside reports that the process is doing no work for its cluster, because it has left or has
+// been cut off.
+var ErrOutside = errors.New("this process is not currently a member of its cluster")
 
-// status is what only the process knows.
+// status returns the part of the API's status response that comes from this process's state.
 func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusResponse, error) {
 	head, err := o.log.Head(ctx)
 	if err != nil {
@@ -92,7 +94,7 @@ func (o *Orchestrator) logUnavailable(stats host.Stats) bool {
 	return stats.LogAway || o.member != nil && o.member.LogUnavailable() > 0
 }
 
-// ready reports why the process cannot serve yet, or no longer.
+// ready returns nil if the process can serve requests, and the reason otherwise.
 func (o *Orchestrator) ready(ctx context.Context) error {
 	if err := o.monitor.Err(); err != nil {
 		return err
@@ -103,7 +105,7 @@ func (o *Orchestrator) ready(ctx context.Context) error {
 	}
 	switch {
 	case o.logUnavailable(stats):
-		return fmt.Errorf("%w: the event log is away", events.ErrUnavailable)
+		return fmt.Errorf("%w: cannot reach the event log", events.ErrUnavailable)
 	case stats.Recovering > 0 || stats.Taking:
 		return ErrRecovering
 	case o.cluster != nil && (o.draining.Load() || !o.member.Has()):

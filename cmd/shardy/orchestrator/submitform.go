@@ -11,10 +11,11 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// canaryBytes is how much of the first chunk a module is tried with.
+// canaryBytes is how much of the first chunk is used for a module's trial run.
 const canaryBytes = 64 << 10
 
-// Submit has work computed as shardy run does: one chunk is a job, several are a pipeline.
+// Submit submits work in the same way as shardy run: a single chunk becomes a job, and several
+// become a pipeline.
 func (a actions) Submit(ctx context.Context, by string, w dashboard.Work) (job, pipeline string, err error) {
 	module := w.Module
 	if len(w.Upload) > 0 {
@@ -53,7 +54,8 @@ func (a actions) Submit(ctx context.Context, by string, w dashboard.Work) (job, 
 	return "", res.GetId(), err
 }
 
-// store keeps the chunks of one form: for the caller's rate they are one request.
+// storeChunks uploads the chunks of one form. They count as one request against the caller's rate
+// limit.
 func (a actions) storeChunks(ctx context.Context, by string, chunks [][]byte) ([]*eventv1.BlobRef, error) {
 	ctx, err := a.api.Act(ctx, a.api.Named(by), op.ModuleServicePutBlobProcedure)
 	if err != nil {

@@ -19,17 +19,18 @@ import (
 )
 
 const (
-	traceTimeout  = 5 * time.Minute // for a dispute: then the whole chunk has to be run
-	answerTimeout = time.Minute     // for one question to a worker
+	traceTimeout  = 5 * time.Minute // per dispute; afterwards the whole chunk must be run
+	answerTimeout = time.Minute     // per request to a worker
 )
 
 var (
 	errNoAnswer        = errors.New("no answer")
-	errBudgetExhausted = errors.New("the referee has used up its processor time of this minute")
+	errBudgetExhausted = errors.New("the referee has used up its CPU time for this minute")
 )
 
-// trace has the workers themselves tell where their results part, and computes a few workgroups there. Whatever is in its way, the
-// answer is nil.
+// trace resolves a dispute about a multi-pass kernel. It asks the workers for intermediate states
+// to find the pass in which they diverge, and computes a few workgroups of that pass. It returns
+// nil if this fails for any reason.
 func (r *referee) trace(ctx context.Context, spec *eventv1.JobSpec, k *kernel.Kernel, candidates []actors.Candidate) *eventv1.RecordReferee {
 	if r.jobs == nil {
 		return nil
@@ -46,17 +47,18 @@ func (r *referee) trace(ctx context.Context, spec *eventv1.JobSpec, k *kernel.Ke
 	}
 }
 
-// traced says which part of a kernel was computed.
+// describeFinding describes which part of a multi-pass kernel was computed.
 func describeFinding(f dispute.Finding, passes int) string {
 	if len(f.Passes) == 0 {
-		return "0 workgroups: no run can do that"
+		return "0 workgroups: no run can produce that result"
 	}
 	slices.Sort(f.Passes)
 	list := strings.Trim(strings.ReplaceAll(fmt.Sprint(f.Passes), " ", ", "), "[]")
 	return fmt.Sprintf("%s in pass %s of %d", phrase.Count(f.Groups, "workgroup"), list, passes)
 }
 
-// court lets workers be heard by jobs that they alone may have. To them these are jobs like others.
+// traceRunner implements dispute.Court for one job. It queries a worker with a job that only that
+// worker may run, which the worker cannot distinguish from an ordinary job.
 type traceRunner struct{ partRunner }
 
 func (c traceRunner) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (said actors.Candidate, job string, err error) {
@@ -92,10 +94,10 @@ func (c traceRunner) Step(ctx context.Context, module []byte, fuel uint64, state
 	return c.run(ctx, module, fuel, state)
 }
 
-// loans are modules that nobody has admitted and workers may fetch all the same, while they are asked to run them.
+// moduleSet is a reference-counted set of module hashes. The zero value is empty and ready to use.
 type moduleSet struct {
 	mu   sync.Mutex
-	refs map[[32]byte]int // how often; guarded by mu
+	refs map[[32]byte]int // reference counts; guarded by mu
 }
 
 func (l *moduleSet) retain(module [32]byte) (release func()) {
@@ -120,7 +122,8 @@ func (l *moduleSet) has(module [32]byte) bool {
 	return l.refs[module] > 0
 }
 
-// public tells which modules everybody may fetch although nobody has admitted them.
+// isPublicModule reports whether any worker may fetch a module even though it has not been
+// admitted.
 func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
 	r := o.referee.Load()
 	return o.challenges.isPublic(sum) || r != nil && r.public.has(sum)

@@ -9,17 +9,17 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
-// trial compiles and runs modules that want to be admitted, in a sandbox child of its own: a compile bomb must not
-// hold up the referee.
+// trial compiles and runs modules as part of their validation. It has its own sandbox process, so
+// that a module that takes very long to compile cannot delay the referee.
 type trial struct{ box *sandbox.Sandbox }
 
-// refusals are the sandbox's errors that say something about the module, with their typed reasons. Everything else
-// says something about this machine.
+// refusals maps the sandbox errors that are the module's fault to reason codes. All other errors
+// indicate a problem with this machine.
 var refusals = []struct {
 	err  error
 	code string
 }{
-	{sandbox.ErrTimeout, "timeout"}, // before compile: an endless compilation is both
+	{sandbox.ErrTimeout, "timeout"}, // must precede ErrCompile: a compilation timeout matches both
 	{sandbox.ErrCompile, "compile"},
 	{sandbox.ErrABI, "abi"},
 	{sandbox.ErrUnmetered, "unmetered"},
@@ -29,7 +29,7 @@ var refusals = []struct {
 	{sandbox.ErrTooLarge, "too_large"},
 }
 
-// Trial tries a module with its canary.
+// Trial runs a module on its canary input.
 func (t trial) Trial(ctx context.Context, original, rewritten, canary []byte) (operator.TrialResult, error) {
 	found, err := t.box.Trial(ctx, original, rewritten, canary, sandbox.CanaryFuel)
 	if err == nil {

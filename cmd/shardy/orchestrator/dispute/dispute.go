@@ -1,8 +1,9 @@
-// Package dispute finds wrong results of kernels by computing single workgroups, so that work which no processor can repeat as a
-// whole can still be judged.
+// Package dispute identifies wrong results of GPU kernels by computing individual workgroups. This
+// makes it possible to judge work that is too large to repeat in full on a CPU.
 //
-// Limits: it proves results wrong, never right. Of values that differ at most one is left; that it differs from the truth as well, in
-// another place, remains possible. Kernels of several passes take the help of those who computed them.
+// The method proves results wrong; it never proves one correct. Of several differing results at
+// most one remains, and that one may still be wrong at another position. Kernels with several
+// passes require the cooperation of the workers that computed them.
 package dispute
 
 import (
@@ -16,26 +17,28 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrWhole says that the workgroups in question are most of the work, or not known.
-var ErrWhole = errors.New("the chunk has to be computed as a whole")
+// ErrWhole reports that the whole chunk must be computed, because the relevant workgroups are
+// unknown or make up most of the work.
+var ErrWhole = errors.New("the whole chunk must be computed")
 
-var errLength = errors.New("an output has another length than the kernel's result")
+var errLength = errors.New("an output's length differs from that of the kernel's result")
 
-// Shelf is where results lie.
+// Store provides access to workers' outputs.
 type Store interface {
-	// Output reads what a candidate names.
+	// Output returns the content of a candidate's output.
 	Output(ctx context.Context, of *eventv1.BlobRef) ([]byte, error)
 }
 
-// Bench is where results lie and modules run.
+// Bench is a Store that can also run modules for the disputed job.
 type Bench interface {
 	Store
-	// Run runs a module over the job's input and returns its output.
+	// Run runs a module on the job's input and returns its output.
 	Run(ctx context.Context, module []byte, fuel uint64) ([]byte, error)
 }
 
-// Kernel is the kernel that a job's module was made of, if every right run of it ends well: the input fills it, and fuel and output
-// are within what the job allows. Else nil.
+// Kernel returns the kernel from which a job's module was compiled, provided that every correct run
+// of the job succeeds: the input has exactly the kernel's size, and the job's fuel and output
+// limits are sufficient. Otherwise it returns nil.
 func Kernel(module []byte, spec *eventv1.JobSpec) *kernel.Kernel {
 	k := kernel.Of(module)
 	if k == nil || k.Cost() > spec.GetFuelLimit() {
@@ -51,8 +54,8 @@ func Kernel(module []byte, spec *eventv1.JobSpec) *kernel.Kernel {
 	return k
 }
 
-// Refute returns the slots, in their order, of all candidates but one at most, and how many workgroups were computed for that. Each
-// run finds out at least one candidate.
+// Refute eliminates wrong candidates until at most one remains. It returns their slots in ascending
+// order, and the number of workgroups that it computed. Each run eliminates at least one candidate.
 func Refute(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate, b Bench) (slots []uint32, groups int, err error) {
 	left := map[int][]byte{}
 	for i, c := range candidates {
@@ -86,7 +89,8 @@ func Refute(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate
 	return slots, groups, nil
 }
 
-// possible tells whether a run of the kernel can end like that, whatever it computes.
+// possible reports whether a candidate's status, fuel and output size are those of a correct run of
+// the kernel.
 func possible(k *kernel.Kernel, c actors.Candidate) bool {
 	return c.Status == eventv1.ResultStatus_RESULT_STATUS_OK && c.Fuel == k.Cost() && c.Output.GetSize() == uint64(k.Output())
 }
@@ -99,7 +103,8 @@ func outputOf(ctx context.Context, s Store, of *eventv1.BlobRef, size int) ([]by
 	return output, err
 }
 
-// compute is a word of the result, which these workgroups may write. What nobody writes stays zero.
+// compute returns one word of the correct result by running the workgroups that may write it. A
+// word that no workgroup writes is zero.
 func compute(ctx context.Context, k *kernel.Kernel, writers [][3]uint32, word int, b Bench) ([]byte, error) {
 	if len(writers) == 0 {
 		return make([]byte, 4), nil
@@ -118,10 +123,10 @@ func compute(ctx context.Context, k *kernel.Kernel, writers [][3]uint32, word in
 	return output[4*word:][:4], nil
 }
 
-// difference is the first word in which any two of the outputs are not the same.
+// firstDifference returns the index of the first 32-bit word in which any two outputs differ.
 func firstDifference(outputs map[int][]byte) (word int) {
 	var first []byte
-	end := 0 // one byte behind the first that differs
+	end := 0 // offset just past the first differing byte
 	for _, o := range outputs {
 		if first == nil {
 			first, end = o, len(o)

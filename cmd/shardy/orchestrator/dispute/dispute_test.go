@@ -18,13 +18,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestMain makes the test binary the sandbox's child.
+// TestMain lets the test binary act as the sandbox's child process.
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
 	os.Exit(m.Run())
 }
 
-// steps is a kernel of 1,024 workgroups that write 64 words each, but for the last word, which nobody writes.
+// steps is a kernel with 1,024 workgroups that write 64 words each. No workgroup writes the last
+// word of the result.
 const steps = `//! dispatch main 1024 1 1
 @group(0) @binding(0) var<storage, read> seed: array<u32, 1>;
 @group(0) @binding(1) var<storage, read_write> result: array<u32, 65537>;
@@ -44,7 +45,7 @@ func stepped(t testing.TB, turns int) *kernel.Kernel {
 	return k
 }
 
-// truth is what the kernel gives, computed here.
+// expectedOutput computes the result of the steps kernel in Go.
 func expectedOutput(seed uint32, turns int) []byte {
 	output := make([]byte, 65537*4)
 	for n := range uint32(65536) {
@@ -57,7 +58,7 @@ func expectedOutput(seed uint32, turns int) []byte {
 	return output
 }
 
-// desk is a Bench over one input.
+// fakeBench is a Bench with a fixed input.
 type fakeBench struct {
 	box     *sandbox.Sandbox
 	input   []byte
@@ -96,7 +97,7 @@ func (d *fakeBench) Run(ctx context.Context, module []byte, fuel uint64) ([]byte
 	return r.Output, err
 }
 
-// says is a candidate with this output.
+// candidate stores output and returns a successful candidate that refers to it.
 func (d *fakeBench) candidate(k *kernel.Kernel, output []byte, slots ...uint32) actors.Candidate {
 	sum := sha256.Sum256(output)
 	d.outputs[sum] = output
@@ -134,9 +135,9 @@ func TestRefute(t *testing.T) {
 		{"lies that share a word", []actors.Candidate{d.candidate(k, lie(5, 70), 3), d.candidate(k, lie(5, 90), 0), honest}, []uint32{0, 3}, 1, 1},
 		{"all wrong in one word", []actors.Candidate{d.candidate(k, lie(5), 0), d.candidate(k, worse, 1)}, []uint32{0, 1}, 1, 1},
 		{"all wrong, and one left", []actors.Candidate{d.candidate(k, lie(5, 7), 0), d.candidate(k, lie(7, 9), 1)}, []uint32{0}, 1, 1},
-		{"a lie where nobody writes", []actors.Candidate{honest, d.candidate(k, lie(65_536), 0)}, []uint32{0}, 0, 0},
-		{"other lengths, ends and fuel", []actors.Candidate{short, trapped, honest, thrifty}, []uint32{0, 2, 3}, 0, 0},
-		{"nothing that could be right", []actors.Candidate{short, trapped, thrifty}, []uint32{0, 2, 3}, 0, 0},
+		{"a lie in an unwritten word", []actors.Candidate{honest, d.candidate(k, lie(65_536), 0)}, []uint32{0}, 0, 0},
+		{"wrong length, status and fuel", []actors.Candidate{short, trapped, honest, thrifty}, []uint32{0, 2, 3}, 0, 0},
+		{"no possible result", []actors.Candidate{short, trapped, thrifty}, []uint32{0, 2, 3}, 0, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d.runs = 0
@@ -152,7 +153,8 @@ func TestRefute(t *testing.T) {
 	}
 }
 
-// TestWhole: where parts are no help the chunk has to be computed as a whole.
+// TestRefuteFallsBackToWholeChunk checks that Refute returns ErrWhole when computing individual
+// workgroups does not help.
 func TestRefuteFallsBackToWholeChunk(t *testing.T) {
 	d := newFakeBench(t)
 	for name, text := range map[string]string{
@@ -173,7 +175,8 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = a[0]; }`))
 	}
 }
 
-// TestKernelThatMayFail: of a job that does not let its kernel end well, other results are right.
+// TestKernelRejectsJobsThatMayFail checks that Kernel returns nil if the job's limits or input can
+// make a correct run fail, since a failure is then a correct result.
 func TestKernelRejectsJobsThatMayFail(t *testing.T) {
 	k := stepped(t, 10)
 	_, module, _ := k.Twin()
@@ -183,7 +186,7 @@ func TestKernelRejectsJobsThatMayFail(t *testing.T) {
 	shared := spec()
 	shared.Input.Size, shared.Shared = 1, []*eventv1.BlobRef{{Size: 2}, {Size: 1}}
 	if Kernel(module, spec()) == nil || Kernel(module, shared) == nil {
-		t.Error("it ends well, and that is not seen")
+		t.Error("Kernel returned nil for a job that always succeeds")
 	}
 	for name, spoil := range map[string]func(*eventv1.JobSpec){
 		"fuel":   func(s *eventv1.JobSpec) { s.FuelLimit-- },
@@ -193,7 +196,7 @@ func TestKernelRejectsJobsThatMayFail(t *testing.T) {
 	} {
 		s := spec()
 		if spoil(s); Kernel(module, s) != nil {
-			t.Errorf("%s: it may not end well", name)
+			t.Errorf("%s: Kernel accepted a job that may fail", name)
 		}
 	}
 }

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	maxSpots = 16      // words that a check draws
-	spotFuel = 1 << 28 // and what it may take, unless a single word takes more: a quarter of a second
+	maxSpots = 16      // maximum number of words that a spot check samples
+	spotFuel = 1 << 28 // fuel limit of a spot check (about 0.25 s), unless its first word needs more
 )
 
-// Spot computes the workgroups that write some words of the accepted result, drawn from the seed, and says how many they were and
-// whether the result is the same there.
+// Spot samples some words of the accepted result, chosen by seed, and computes the workgroups that
+// write them. It returns the number of workgroups and whether the result matches at those words.
 func Spot(ctx context.Context, k *kernel.Kernel, accepted actors.Candidate, seed []byte, b Bench) (groups int, right bool, err error) {
 	if !possible(k, accepted) {
 		return 0, false, nil
@@ -43,8 +43,9 @@ func Spot(ctx context.Context, k *kernel.Kernel, accepted actors.Candidate, seed
 	return len(writers), kernel.Fits(part, output, words), nil
 }
 
-// spots are the words that a seed draws, and the workgroups that may write them. Word i is the first eight bytes of SHA-256 over the
-// seed and i (four bytes, big endian), as a fraction of the result.
+// spots returns the words that seed selects and the workgroups that may write them. The position of
+// word i is the first eight bytes of the SHA-256 of seed and i (four bytes, big endian), read as a
+// fraction of the result's length.
 func spots(k *kernel.Kernel, seed []byte) (words []int, writers [][3]uint32, err error) {
 	pass := k.Plan().Passes[0]
 	cost := pass.Cost / (uint64(pass.Groups[0]) * uint64(pass.Groups[1]) * uint64(pass.Groups[2]))

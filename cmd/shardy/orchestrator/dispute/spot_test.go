@@ -17,7 +17,7 @@ func TestSpot(t *testing.T) {
 	honest := d.candidate(k, right, 0, 1)
 	groups, same, err := Spot(t.Context(), k, honest, seedOf(1), d)
 	if err != nil || !same || groups < maxSpots-2 || groups > maxSpots || d.runs != 1 {
-		t.Errorf("of the right result %d workgroups in %d runs are the same: %v, %v", groups, d.runs, same, err)
+		t.Errorf("correct result: %d workgroups in %d runs, match %v, error %v", groups, d.runs, same, err)
 	}
 
 	// A lie in a quarter of the workgroups is found by 99 of 100 seeds.
@@ -37,12 +37,12 @@ func TestSpot(t *testing.T) {
 		t.Errorf("%d of 40 seeds find a lie in a quarter of the workgroups", found)
 	}
 
-	// What no run of the kernel can give needs none.
+	// An impossible result is rejected without running anything.
 	d.runs = 0
 	thrifty := honest
 	thrifty.Fuel--
 	if groups, same, err := Spot(t.Context(), k, thrifty, seedOf(1), d); groups != 0 || same || err != nil || d.runs != 0 {
-		t.Errorf("another fuel: %d workgroups, %v, %v", groups, same, err)
+		t.Errorf("wrong fuel: %d workgroups, %v, %v", groups, same, err)
 	}
 	d.broken = errors.New("no sandbox")
 	if _, same, err := Spot(t.Context(), k, honest, seedOf(1), d); same || !errors.Is(err, d.broken) {
@@ -50,7 +50,7 @@ func TestSpot(t *testing.T) {
 	}
 }
 
-// TestSpotWhereNobodyWrites: a word that no workgroup writes is zero.
+// TestSpotChecksUnwrittenWords checks that a word that no workgroup writes must be zero.
 func TestSpotChecksUnwrittenWords(t *testing.T) {
 	k, err := kernel.Parse([]byte(`//! dispatch main 1 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 1>;
@@ -66,24 +66,24 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = a[0]; }`))
 		t.Errorf("%d workgroups in %d runs, %v, %v", groups, d.runs, same, err)
 	}
 	if _, same, err := Spot(t.Context(), k, d.candidate(k, bytes.Repeat([]byte{7, 0, 0, 0}, 65536), 0), seedOf(1), d); same || err != nil {
-		t.Errorf("a lie where nobody writes: %v, %v", same, err)
+		t.Errorf("a lie in an unwritten word: %v, %v", same, err)
 	}
 }
 
-// TestSpotsStayCheap: what a check computes is bounded, but for the first word.
+// TestSpotsStayCheap checks that the fuel of a spot check is bounded, except for its first word.
 func TestSpotsStayCheap(t *testing.T) {
 	for turns, want := range map[int]int{10: maxSpots, 100_000: 2} {
 		k := stepped(t, turns)
 		words, writers, err := spots(k, seedOf(3))
 		if err != nil || len(words) != want {
-			t.Errorf("%d turns: %d words, %v; want %d", turns, len(words), err, want)
+			t.Errorf("%d iterations: %d words, %v; want %d", turns, len(words), err, want)
 		}
 		if _, fuel := k.Part(writers); len(words) > 1 && fuel > spotFuel+2 {
-			t.Errorf("%d turns: it takes %d", turns, fuel)
+			t.Errorf("%d iterations: the check needs %d fuel", turns, fuel)
 		}
 	}
 	again, _, _ := spots(stepped(t, 10), seedOf(3))
 	if other, _, _ := spots(stepped(t, 10), seedOf(4)); again[0] == other[0] && again[1] == other[1] {
-		t.Error("another seed draws the same")
+		t.Error("different seeds selected the same words")
 	}
 }

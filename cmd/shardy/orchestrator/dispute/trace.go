@@ -11,30 +11,36 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Court is where those are heard whose results differ.
+// Court is a Store that can also query the workers of a dispute and compute single passes. [Trace]
+// uses it.
 type Court interface {
 	Store
-	// Ask has a worker compute a kernel over the job's input, and returns what it signed with the job that this was. An error says that
-	// there is no answer, and nothing about the worker. It MUST return soon after ctx has ended, and may be called twice at once.
+	// Ask has a worker compute a kernel on the job's input. It returns the result that the worker
+	// signed and the ID of the job that carried the request. An error means only that there is no
+	// answer; it is not evidence against the worker. Ask MUST return soon after ctx ends, and may
+	// be called from two goroutines at once.
 	Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (said actors.Candidate, job string, err error)
-	// Step runs a module over the job's input with a state behind it, and returns its output.
+	// Step runs a module on the job's input with state appended, and returns its output.
 	Step(ctx context.Context, module []byte, fuel uint64, state []byte) ([]byte, error)
 }
 
-// Finding is what a trace has come to.
+// A Finding is the outcome of [Trace].
 type Finding struct {
-	Slots    []uint32 // whose results are wrong, in their order
-	Groups   int      // workgroups that were computed
-	Passes   []int    // that lies were found in, from 1
-	Evidence []string // jobs that show what workers said they had before and after these passes
+	Slots    []uint32 // slots with wrong results, in ascending order
+	Groups   int      // number of workgroups computed
+	Passes   []int    // passes in which wrong values were found, counted from 1
+	Evidence []string // IDs of the jobs in which workers reported their states before and after those passes
 }
 
-// Trace finds wrong results of a kernel of several passes. Two workers whose results differ tell what they have after some pass, by
-// computing a kernel that ends there, until a pass is found that they begin alike and end differently. The workgroups that write the
-// first word that differs are computed, from the state that both have signed. Who has another word there is wrong.
+// Trace identifies wrong results of a multi-pass kernel by bisection. Two workers whose results
+// differ report their state after some pass, by computing a kernel that stops there, until a pass
+// is found that they start with equal states and finish with different ones. Trace then computes
+// the workgroups that write the first differing word, starting from the state that both have
+// signed. A worker that reported another value for that word is wrong.
 //
-// An honest worker is never found wrong: it is held against its own words alone. So each one whose result is wrong has to be
-// heard, also where several agree.
+// An honest worker is never found wrong, because each worker is judged only on states that it has
+// signed itself. For the same reason every worker with a wrong result must be queried, even if
+// several returned the same result.
 func Trace(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate, c Court) (f Finding, err error) {
 	t := &tracer{k: k, court: c, candidates: candidates, found: &f}
 	for i, said := range candidates {
@@ -71,12 +77,12 @@ type tracer struct {
 	found      *Finding
 }
 
-// witness is a worker that has signed a result.
+// A witness is a worker that has signed a result.
 type witness struct {
 	slot                uint32
 	worker              []byte
 	value               int           // index of the candidate
-	states              map[int]state // what it said that it has, by the number of passes
+	states              map[int]state // states that it reported, by number of completed passes
 	unresponsive, wrong bool
 }
 
@@ -85,7 +91,8 @@ type state struct {
 	job    string
 }
 
-// pair returns two witnesses of different results that can be heard; b is nil when there are none.
+// pair returns two responsive witnesses that have different results and have not been found wrong.
+// b is nil if there is no such pair.
 func (t *tracer) pair() (a, b *witness) {
 	for i, w := range t.witnesses {
 		if w.unresponsive || w.wrong {
@@ -100,7 +107,7 @@ func (t *tracer) pair() (a, b *witness) {
 	return nil, nil
 }
 
-// compare finds one of two witnesses wrong, or both; or somebody falls silent.
+// compare finds one or both of two witnesses wrong, or marks at least one of them unresponsive.
 func (t *tracer) compare(ctx context.Context, a, b *witness) error {
 	same, differ := 0, len(t.k.Plan().Passes)
 	for differ-same > 1 {
@@ -146,8 +153,8 @@ func (t *tracer) compare(ctx context.Context, a, b *witness) error {
 	return nil
 }
 
-// claims are what two witnesses have after a pass in which they part, and where in the state it begins: of the last pass only the
-// result is known.
+// claims returns the data that two witnesses reported after the pass in which they diverge, and its
+// byte offset in the state. After the last pass only the result is known, not the whole state.
 func (t *tracer) claims(ctx context.Context, passes int, a, b *witness) (claims map[int][]byte, from int, err error) {
 	claims, size := map[int][]byte{}, t.k.State()
 	last := passes == len(t.k.Plan().Passes)
@@ -166,7 +173,9 @@ func (t *tracer) claims(ctx context.Context, passes int, a, b *witness) (claims 
 	return claims, from, nil
 }
 
-// hear asks two witnesses at once for their states after some passes. Who has no answer, or one that no run can give, is silent.
+// askStates concurrently asks two witnesses for their states after the given number of passes, and
+// reports whether both answered. A witness that gives no answer, or an impossible one, is marked
+// unresponsive.
 func (t *tracer) askStates(ctx context.Context, passes int, both ...*witness) bool {
 	k := t.k.After(passes)
 	if k == nil {
@@ -191,7 +200,7 @@ func (t *tracer) askStates(ctx context.Context, passes int, both ...*witness) bo
 	return !slices.ContainsFunc(both, func(w *witness) bool { return w.unresponsive })
 }
 
-// compute is a word of the state after a pass, from 0.
+// compute returns one word of the correct state after a pass. Passes are counted from 0.
 func (t *tracer) compute(ctx context.Context, pass, word int, before []byte) ([]byte, error) {
 	groups, ok := t.k.Changes(pass, word)
 	if ok && len(groups) == 0 {

@@ -36,17 +36,19 @@ const mixed = `//! dispatch spread 64 1 1
 
 const passes = 5
 
-// hall is a Court over workers that go on from lies of theirs.
+// fakeCourt is a Court with simulated workers. A dishonest one corrupts its state and continues
+// computing from it.
 type fakeCourt struct {
 	*fakeBench
 	k    *kernel.Kernel
-	lies map[string]lie // by worker; others are honest
+	lies map[string]lie // by worker; workers without an entry are honest
 
 	mu    sync.Mutex
-	asked map[string]int // by worker; guarded by mu
+	asked map[string]int // number of Ask calls by worker; guarded by mu
 }
 
-// lie is a word of the state that a worker changes after some passes. It goes on with what it has then, or only says so.
+// A lie changes one word of a worker's state after some pass. The worker continues from the changed
+// state or, if claimOnly is set, only reports it. A silent worker does not answer Ask.
 type lie struct {
 	after, word int
 	claimOnly   bool
@@ -73,7 +75,7 @@ func (h *fakeCourt) Step(ctx context.Context, module []byte, fuel uint64, state 
 	return r.Output, err
 }
 
-// state is what a worker has after some passes.
+// state returns a worker's state after the given number of passes.
 func (h *fakeCourt) state(ctx context.Context, worker string, after int) ([]byte, error) {
 	state := make([]byte, h.k.State())
 	for pass := range after {
@@ -107,7 +109,7 @@ func (h *fakeCourt) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (a
 	return actors.Candidate{}, "", errors.New("another kernel")
 }
 
-// signed groups the results of workers, in the order of their names.
+// signed groups the workers' results into candidates. Slots are numbered in the order of names.
 func (h *fakeCourt) signed(t *testing.T, names ...string) (list []actors.Candidate) {
 	for slot, name := range names {
 		state, err := h.state(t.Context(), name, passes)
@@ -126,7 +128,7 @@ func (h *fakeCourt) signed(t *testing.T, names ...string) (list []actors.Candida
 }
 
 func TestTrace(t *testing.T) {
-	const result = 1024 + 4 // where it begins in the state
+	const result = 1024 + 4 // offset of the result in the state, in words
 	for _, c := range []struct {
 		name     string
 		lies     map[string]lie
@@ -164,7 +166,7 @@ func TestTrace(t *testing.T) {
 			[]string{"a4", "l4"},
 		},
 		{
-			"a lie in a sum of all",
+			"a lie in an atomic sum",
 			map[string]lie{"l": {after: 3, word: 1024 + 1}},
 			[]string{"a", "l"},
 			[]uint32{1},
@@ -182,7 +184,7 @@ func TestTrace(t *testing.T) {
 			[]string{"a3", "a4", "m3", "m4"},
 		},
 		{
-			"two who collude, and one with a lie of its own",
+			"two colluders and one independent lie",
 			map[string]lie{"l": {after: 2, word: 77}, "m": {after: 2, word: 77}, "n": {after: 4, word: 1000}},
 			[]string{"l", "m", "a", "n", "b"},
 			[]uint32{0, 1, 3},
@@ -191,8 +193,9 @@ func TestTrace(t *testing.T) {
 			nil,
 		},
 		{
-			// It signed the right result, as an honest one did, and would bring that one down.
-			"a traitor",
+			// Worker t signed the correct result, like an honest worker, and reports a wrong state
+			// to discredit that result.
+			"a correct result with a false state",
 			map[string]lie{"t": {after: 2, word: 5, claimOnly: true}, "l": {after: 2, word: 77}},
 			[]string{"t", "a", "l"},
 			[]uint32{0, 2},
@@ -219,7 +222,8 @@ func TestTrace(t *testing.T) {
 	}
 }
 
-// TestTraceInVain: who is silent costs the short cut, and nobody else is found wrong for it.
+// TestTraceWithUnresponsiveWorkers checks that an unresponsive worker can force a full run but
+// cannot cause another worker to be blamed.
 func TestTraceWithUnresponsiveWorkers(t *testing.T) {
 	h := newFakeCourt(t, map[string]lie{"l": {after: 2, word: 77, silent: true}, "m": {after: 2, word: 77}})
 	for _, signed := range [][]string{{"a", "l"}, {"a", "b", "l", "m"}} {
@@ -227,7 +231,7 @@ func TestTraceWithUnresponsiveWorkers(t *testing.T) {
 			t.Errorf("%v: %+v, %v", signed, got, err)
 		}
 	}
-	// A silent worker harms nobody whose result it shares.
+	// An unresponsive worker does not harm the workers that returned the same result.
 	h.lies["s"] = lie{silent: true}
 	if got, err := Trace(t.Context(), h.k, h.signed(t, "s", "a", "m"), h); err != nil || !slices.Equal(got.Slots, []uint32{2}) {
 		t.Errorf("%+v, %v", got, err)
@@ -236,17 +240,18 @@ func TestTraceWithUnresponsiveWorkers(t *testing.T) {
 	trapped[1].Status = eventv1.ResultStatus_RESULT_STATUS_TRAP
 	clear(h.asked)
 	if got, err := Trace(t.Context(), h.k, trapped, h); err != nil || !slices.Equal(got.Slots, []uint32{1}) || len(h.asked) > 0 {
-		t.Errorf("what no run can give: %+v, %v", got, err)
+		t.Errorf("impossible result: %+v, %v", got, err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	list := h.signed(t, "a", "m")
 	cancel()
 	if got, err := Trace(ctx, h.k, list, h); err == nil || got.Slots != nil {
-		t.Errorf("after the end: %+v", got)
+		t.Errorf("with a cancelled context: %+v", got)
 	}
 }
 
-// TestNobodyHonestIsFoundWrong whatever others have signed and say.
+// TestTraceNeverBlamesHonestWorker runs Trace against random combinations of dishonest and
+// unresponsive workers.
 func TestTraceNeverBlamesHonestWorker(t *testing.T) {
 	found := 0
 	for seed := range uint64(40) {

@@ -18,18 +18,18 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// The refusals of a cluster's secrets.
+// Errors concerning a cluster's secrets.
 var (
-	// ErrClusterFile refuses a file that does not hold them as they were written.
+	// ErrClusterFile reports a malformed cluster file.
 	ErrClusterFile = errors.New("malformed cluster file")
-	// ErrClusterVersion refuses a file of a release to come.
-	ErrClusterVersion = errors.New("cluster file of a newer release")
-	// ErrClusterOpen refuses a file that everybody on the machine can read.
-	ErrClusterOpen = errors.New("the cluster's secrets are open to everybody")
-	// ErrNoKeys refuses to take the keys of a folder that has none.
-	ErrNoKeys = errors.New("no data folder of an orchestrator")
-	// ErrOtherKeys refuses a data folder that belongs to another orchestrator or cluster.
-	ErrOtherKeys = errors.New("the data folder has other keys than the cluster")
+	// ErrClusterVersion reports a cluster file that was written by a newer release.
+	ErrClusterVersion = errors.New("the cluster file was written by a newer release")
+	// ErrClusterOpen reports a cluster file that all users of the machine can access.
+	ErrClusterOpen = errors.New("the cluster file is accessible to all users")
+	// ErrNoKeys reports an attempt to adopt the keys of a directory that has none.
+	ErrNoKeys = errors.New("not an orchestrator's data directory")
+	// ErrOtherKeys reports a data directory that belongs to another orchestrator or cluster.
+	ErrOtherKeys = errors.New("the data directory's keys differ from the cluster's")
 )
 
 const (
@@ -37,24 +37,26 @@ const (
 	maxClusterBytes = 64 << 10
 )
 
-// The other secrets of a data folder, beside ServerKey.
+// Names of the key files in a data directory, besides ServerKey.
 const (
-	// GroupKey is the file of the key that hashes workers' addresses in facts.
+	// GroupKey is the file with the key for hashing workers' IP addresses in facts.
 	GroupKey = "group.key"
-	// RingerKey is the file of the key that draws which jobs test workers.
+	// RingerKey is the file with the key that selects the jobs used as ringers to test workers.
 	RingerKey = "ringer.key"
 )
 
-// Cluster holds the secrets that all processes of a cluster share: outwards they are one orchestrator. None is zero.
+// Cluster holds the secrets that all processes of a cluster share, so that they appear as one
+// orchestrator. None of the secrets is zero.
 type Cluster struct {
-	Server  [32]byte // seed of the ed25519 key that signs the log, and on the ledger is the orchestrator's account
-	Group   [32]byte // hashes workers' addresses in facts
-	Ringer  [32]byte // draws which jobs test workers
-	Network [32]byte // lets processes talk to each other: libp2p's private network
-	Login   [32]byte // seals logins on the screens, so that one holds at every process
+	Server  [32]byte // seed of the ed25519 key that signs the log and identifies the orchestrator's ledger account
+	Group   [32]byte // key for hashing workers' IP addresses in facts
+	Ringer  [32]byte // key that selects the jobs used as ringers
+	Network [32]byte // pre-shared key of the members' private libp2p network
+	Login   [32]byte // key that seals dashboard logins, so that a login is valid on every member
 }
 
-// secret is one of them: its name in the cluster's file, and its file in a data folder, if it has one.
+// A secret is one of a Cluster's keys, with its field name in the cluster file and its file name in
+// a data directory, if it has one.
 type secret struct {
 	name, file string
 	key        *[32]byte
@@ -70,8 +72,9 @@ func (c *Cluster) secrets() []secret {
 	}
 }
 
-// NewCluster draws the secrets of a new cluster. With a data folder it takes over the keys that lie there, and with them the
-// orchestrator's name and account; the folder stays as it is.
+// NewCluster generates the secrets of a new cluster. If dataDir is not empty, the cluster adopts
+// the keys in that directory, and with them the orchestrator's identity and ledger account. The
+// directory is not modified.
 func NewCluster(dataDir string) (*Cluster, error) {
 	c := new(Cluster)
 	for _, s := range c.secrets() {
@@ -102,8 +105,9 @@ func readKey(dir, file string) (key [32]byte, err error) {
 	return key, err
 }
 
-// Install puts the keys that a data folder holds where everything looks for them. It changes no key that is there: a folder
-// with another one is ErrOtherKeys, because its log is signed, and its account used, with that.
+// Install writes the cluster's keys to their files in a data directory. It never replaces an
+// existing key: if the directory holds a different one, Install returns ErrOtherKeys, because that
+// key has signed the log and owns the account.
 func (c *Cluster) Install(dataDir string) error {
 	var missing []secret
 	for _, s := range c.secrets() {
@@ -120,7 +124,7 @@ func (c *Cluster) Install(dataDir string) error {
 			return fmt.Errorf("%w: %s", ErrOtherKeys, filepath.Join(dataDir, s.file))
 		}
 	}
-	for _, s := range missing { // not before all others are known to fit
+	for _, s := range missing { // write only after all existing keys are known to match
 		if err := durable.Replace(filepath.Join(dataDir, s.file), s.key[:]); err != nil {
 			return err
 		}
@@ -128,7 +132,8 @@ func (c *Cluster) Install(dataDir string) error {
 	return nil
 }
 
-// Write makes the cluster's file, for its owner alone. One that is there stays: fs.ErrExist.
+// Write creates the cluster file, accessible only to its owner. If the file exists, Write leaves it
+// unchanged and returns an error that matches fs.ErrExist.
 func (c *Cluster) Write(file string) (err error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -151,7 +156,8 @@ func (c *Cluster) encode() []byte {
 	return out.Bytes()
 }
 
-// ReadCluster reads a cluster's file. A group may read it too: so containers are given their secrets.
+// ReadCluster reads a cluster file. The file may be readable by its group, since containers receive
+// their secrets that way, but not by other users.
 func ReadCluster(file string) (*Cluster, error) {
 	info, err := os.Stat(file)
 	if err != nil {
@@ -174,7 +180,8 @@ func ReadCluster(file string) (*Cluster, error) {
 	return c, nil
 }
 
-// parseCluster reads the version first: what else a newer release writes is not known here. No refusal quotes a secret.
+// parseCluster parses a cluster file. It checks the version first, because a newer release may
+// write fields that are unknown here. Its errors never include a secret.
 func parseCluster(data []byte) (*Cluster, error) {
 	fields, err := written.Fields(data)
 	if err != nil {
@@ -184,11 +191,11 @@ func parseCluster(data []byte) (*Cluster, error) {
 	field, ok := fields["version"]
 	switch {
 	case !ok:
-		return nil, fmt.Errorf("%w: it does not say its version", ErrClusterFile)
+		return nil, fmt.Errorf("%w: the version field is missing", ErrClusterFile)
 	case json.Unmarshal(field.Value, &version) != nil || version == 0:
-		return nil, fmt.Errorf("%w: line %d: version: want a whole number from 1", ErrClusterFile, field.Line)
+		return nil, fmt.Errorf("%w: line %d: version: want a positive integer", ErrClusterFile, field.Line)
 	case version > clusterVersion:
-		return nil, fmt.Errorf("%w: version %d, this one reads %d", ErrClusterVersion, version, clusterVersion)
+		return nil, fmt.Errorf("%w: it has version %d, and this release reads up to %d", ErrClusterVersion, version, clusterVersion)
 	}
 	delete(fields, "version")
 	c := new(Cluster)

@@ -20,7 +20,7 @@ func TestClusterFileRoundTrip(t *testing.T) {
 	seen := map[[32]byte]string{{}: "nothing"}
 	for _, s := range c.secrets() {
 		if other, ok := seen[*s.key]; ok {
-			t.Errorf("%s is %s", s.name, other)
+			t.Errorf("secret %s equals %s", s.name, other)
 		}
 		seen[*s.key] = s.name
 	}
@@ -32,19 +32,19 @@ func TestClusterFileRoundTrip(t *testing.T) {
 		t.Errorf("mode %v, %v", info.Mode(), err)
 	}
 	if again, err := ReadCluster(file); err != nil || *again != *c {
-		t.Errorf("another cluster, %v", err)
+		t.Errorf("ReadCluster returned different secrets, or failed: %v", err)
 	}
 	other, err := NewCluster("")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := other.Write(file); !errors.Is(err, fs.ErrExist) {
-		t.Errorf("over one that is there: %v", err)
+		t.Errorf("writing over an existing file: %v", err)
 	}
 	if again, err := ReadCluster(file); err != nil || *again != *c {
-		t.Errorf("the first one is gone, %v", err)
+		t.Errorf("the existing file was changed: %v", err)
 	}
-	if err := os.Chmod(file, 0o640); err != nil { // as containers are given it
+	if err := os.Chmod(file, 0o640); err != nil { // the mode that containers use
 		t.Fatal(err)
 	}
 	if _, err := ReadCluster(file); err != nil {
@@ -54,15 +54,16 @@ func TestClusterFileRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := ReadCluster(file); !errors.Is(err, ErrClusterOpen) {
-		t.Errorf("readable by everybody: %v", err)
+		t.Errorf("readable by all users: %v", err)
 	}
 }
 
-// TestAClusterGrowsFromAFolder: the first process goes on as who it was, and the others become it.
+// TestClusterAdoptsKeysOfDataDir checks that the first process keeps its identity and that the
+// other members receive the same one.
 func TestClusterAdoptsKeysOfDataDir(t *testing.T) {
 	old := t.TempDir()
 	if _, err := NewCluster(old); !errors.Is(err, ErrNoKeys) {
-		t.Errorf("from an empty folder: %v", err)
+		t.Errorf("from an empty directory: %v", err)
 	}
 	server, err := Server(old)
 	if err != nil {
@@ -74,7 +75,7 @@ func TestClusterAdoptsKeysOfDataDir(t *testing.T) {
 	}
 	c, err := NewCluster(old)
 	if err != nil || string(c.Server[:]) != string(server.Seed()) || string(c.Group[:]) != string(group) || c.Ringer == [32]byte{} {
-		t.Fatalf("not the folder's keys: %v", err)
+		t.Fatalf("the cluster did not adopt the directory's keys: %v", err)
 	}
 	fresh := t.TempDir()
 	for range 2 {
@@ -84,10 +85,10 @@ func TestClusterAdoptsKeysOfDataDir(t *testing.T) {
 			}
 			same, err := Server(dir)
 			if err != nil || !same.Equal(server) {
-				t.Errorf("another orchestrator, %v", err)
+				t.Errorf("the server key differs after Install: %v", err)
 			}
 			if ringer, err := Secret(dir, RingerKey); err != nil || string(ringer) != string(c.Ringer[:]) {
-				t.Errorf("another ringer key, %v", err)
+				t.Errorf("the ringer key differs after Install: %v", err)
 			}
 		}
 	}
@@ -97,7 +98,7 @@ func TestClusterAdoptsKeysOfDataDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := c.Install(foreign); !errors.Is(err, ErrOtherKeys) {
-		t.Errorf("into another orchestrator's folder: %v", err)
+		t.Errorf("into another orchestrator's directory: %v", err)
 	}
 	if after, err := Server(foreign); err != nil || !after.Equal(before) {
 		t.Errorf("its key was changed, %v", err)
@@ -119,7 +120,7 @@ func TestMalformedClusterFilesAreRejected(t *testing.T) {
 	hidden := fmt.Sprintf("%x", c.Group)
 	for _, saved := range []string{"\ufeff" + good, strings.ReplaceAll(good, "\n", "\r\n")} {
 		if again, err := parseCluster([]byte(saved)); err != nil || *again != *c {
-			t.Errorf("as an editor saves it: %v", err)
+			t.Errorf("with a BOM or CRLF line endings: %v", err)
 		}
 	}
 	for text, want := range map[string]struct {
@@ -145,7 +146,7 @@ func TestMalformedClusterFilesAreRejected(t *testing.T) {
 			t.Errorf("%.40q: %v, want %v: %q", text, err, want.err, want.say)
 		}
 		if err != nil && strings.Contains(err.Error(), hidden[2:]) {
-			t.Errorf("the refusal tells a secret: %v", err)
+			t.Errorf("the error includes a secret: %v", err)
 		}
 	}
 	large := filepath.Join(t.TempDir(), "large")
@@ -156,6 +157,6 @@ func TestMalformedClusterFilesAreRejected(t *testing.T) {
 		t.Errorf("too large: %v", err)
 	}
 	if _, err := ReadCluster(large + "r"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("one that is not there: %v", err)
+		t.Errorf("missing file: %v", err)
 	}
 }

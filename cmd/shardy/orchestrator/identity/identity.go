@@ -1,8 +1,8 @@
-// Package identity keeps an orchestrator's secrets in its data folder, and in a file those that the processes of a cluster
-// share.
+// Package identity stores an orchestrator's secret keys in its data directory, and the secrets
+// shared by the processes of a cluster in a cluster file.
 //
-// It promises that a secret is made once, is on disk before it is used, and is never seen half. It does not encrypt: who
-// can read the folder is the orchestrator.
+// A secret is generated once, is durable before it is used, and is never visible partially written.
+// Secrets are not encrypted: any user who can read the directory can impersonate the orchestrator.
 package identity
 
 import (
@@ -17,13 +17,14 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// ErrKeyFile refuses a key file that is not one.
+// ErrKeyFile reports a malformed key file.
 var ErrKeyFile = errors.New("malformed key file")
 
-// ServerKey is the file of the orchestrator's ed25519 seed: it signs its log, and on the ledger it is its account.
+// ServerKey is the file with the orchestrator's ed25519 seed. The key signs the log and identifies
+// the orchestrator's ledger account.
 const ServerKey = "server.key"
 
-// Server reads the orchestrator's key, or makes one.
+// Server returns the orchestrator's private key, creating it if necessary.
 func Server(dir string) (ed25519.PrivateKey, error) {
 	seed, err := Secret(dir, ServerKey)
 	if err != nil {
@@ -32,8 +33,9 @@ func Server(dir string) (ed25519.PrivateKey, error) {
 	return ed25519.NewKeyFromSeed(seed), nil
 }
 
-// Secret reads a secret of 32 bytes that lies beside the log, as long as the log, or makes one. Without a folder it lives
-// as long as the process.
+// Secret returns the 32-byte secret stored in the named file of the data directory, creating it if
+// necessary. The secret lasts as long as the log beside it. If dir is empty, Secret returns a new
+// secret that is not stored.
 func Secret(dir, file string) ([]byte, error) {
 	key := make([]byte, 32)
 	rand.Read(key) // never fails

@@ -15,11 +15,11 @@ func TestServerKeyIsCreatedOnce(t *testing.T) {
 	}
 	again, err := Server(dir)
 	if err != nil || !again.Equal(first) {
-		t.Fatalf("another key, %v", err)
+		t.Fatalf("the second call returned a different key, or failed: %v", err)
 	}
 	other, err := Server(t.TempDir())
 	if err != nil || other.Equal(first) {
-		t.Fatalf("the same key in two folders, %v", err)
+		t.Fatalf("two directories have the same key, or Server failed: %v", err)
 	}
 	name := filepath.Join(dir, ServerKey)
 	info, err := os.Stat(name)
@@ -33,10 +33,10 @@ func TestServerKeyIsCreatedOnce(t *testing.T) {
 		t.Fatalf("a short key file: %v", err)
 	}
 	if _, err := Server(filepath.Join(dir, "nowhere")); err == nil {
-		t.Fatal("a key in a folder that is not there")
+		t.Fatal("Server succeeded for a directory that does not exist")
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 1 {
-		t.Fatalf("left behind: %v, %v", entries, err)
+		t.Fatalf("unexpected files in the directory: %v, %v", entries, err)
 	}
 }
