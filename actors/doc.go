@@ -1,10 +1,14 @@
-// Package actors is the vocabulary of the pure rooms below it: what a room decides, and what follows from it.
+// Package actors defines the terms shared by the pure packages below it: entity types, decisions and effects.
 //
-// Every entity (job, assignment, worker, pipeline, module, policy, shard) is a room with the same furniture: State,
-// Decide (state and command give facts, or a refusal), Evolve (state and fact give the next state), React (facts give
-// effects). Rooms know no clock, dice, goroutine, lock or socket: time and dice arrive inside the command. What lives
-// here must never read anything but its arguments; only host, which runs the rooms, and its crew of goroutines do.
+// Every entity type (job, assignment, worker, pipeline, module, policy, shard) has the same parts: a State, Decide
+// (state and command to facts, or a refusal), Evolve (state and fact to the next state) and React (facts to effects).
+// These functions read nothing but their arguments. They use no clock, random source, goroutine, lock or socket; time
+// and random numbers arrive in the command. The exceptions are package host, which runs the entities, and the goroutine
+// pool in package crew.
 //
-// The road of data: host, one floor up, loads a room's state from its stream, hands it a command, appends the facts
-// under the expected revision, evolves, answers, and only then carries out the effects.
+// For each command, the host loads the entity's state from its stream, calls Decide, appends the facts at the expected
+// revision, and calls Evolve and React. Effects that can only lead to further appends, such as commands to other
+// entities, start at once; on the embedded log that can be before the facts are synced. Observers, the reply and the
+// effects that are visible outside the entities follow, in that order, when the facts are durable. The documentation of
+// package host explains why this is safe.
 package actors

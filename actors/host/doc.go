@@ -1,19 +1,78 @@
-// Package host runs the pure rooms as supervised actors over the event log.
+// Package host runs the entity types of package actors as supervised actors over the event log.
 //
-// It promises that a command is answered, and that anybody outside hears of it, only after its facts are durable; that one entity
-// decides one command at a time on the state its stream gives; that a failed or passivated entity is rebuilt from the
-// log without losing a deadline; that a log which goes away is waited for: what was under way goes on when it is back,
-// who waits for an answer hears ErrUnavailable at once, and no deadline that fell into the outage is held against anybody;
-// and that no command between entities and no timer is dropped. Back-pressure applies to external callers only: they get
-// ErrBusy when an entity's mailbox is full. Internal commands are bounded by the number of open slots.
-// It does not promise that an effect is carried out once: effects are repeated after a restart, receivers answer
-// repeats. A second process is fenced where the log takes appends on conditions; the
-// embedded log is locked by its folder.
+// # Guarantees
 //
-// protoactor-go is imported here only. Its persistence, cluster, futures, receive timeouts, stash, bounded mailboxes
-// and exponential strategy are not used: each was measured to lose messages or to race.
+//   - No caller, observer or worker learns of a fact before it is durable.
+//   - An entity decides one command at a time, on the state that its stream gives.
+//   - An entity that fails or is evicted from memory is rebuilt from the log and keeps its deadline.
+//   - Commands between entities and timers are never dropped. Their number is bounded by the open slots. Backpressure
+//     applies only to external callers, which get ErrBusy when an entity's mailbox is full.
+//   - While the log is unavailable, external callers get events.ErrUnavailable at once and all other work waits.
+//     Deadlines that expire during the outage are postponed, so that no worker is blamed for it.
 //
-// Roads: Tell -> shard's parent (router, timers) -> entity (Decide, append, Evolve, answer, effects) -> Tell, dispatcher,
-// courier. Entities never wait for each other. An entity waits for the log only, and for the embedded one not even until
-// it has synced: what has to follow that is an ending.
+// Effects run at least once, not exactly once. An entity repeats its open effects when it is loaded, and their
+// receivers are idempotent.
+//
+// # The path of a command
+//
+// Do and Tell hash the entity's address to a shard. The shard's parent loads the entity on demand and puts the request
+// in its mailbox. The entity's actor then takes these steps:
+//
+//  1. Decide turns the state and the command into facts, or refuses the command.
+//  2. The facts are appended to the entity's stream at the expected revision.
+//  3. Evolve applies the facts to the state, and React derives the effects.
+//  4. The internal effects start: commands to other entities, deadlines and messages to the dispatcher.
+//
+// The post-commit action runs when step 4 is complete and the log has synced the facts:
+//
+//  5. The observers are notified.
+//  6. The caller gets its reply.
+//  7. The external effects start: delivering and recalling tasks, asking the referee, and the chunk work of pipelines.
+//
+// A command that produces no facts, such as a refusal or a duplicate, is answered after the entity's earlier facts are
+// durable, because the answer depends on them. Loading an entity waits for them too. Entities wait only for the log,
+// never for each other.
+//
+// # Modes
+//
+// The steps are the same in every mode. The modes differ in where the sync falls, and in how other writers are kept
+// out. New derives the mode from the Config.
+//
+//	mode            chosen by                    sync         other writers
+//	append-ahead    Log implements events.Ahead  after 2      the embedded log locks its directory
+//	synchronous     any other Log                within 2     expected revisions only
+//	fenced          Fence                        within 2     a takeover closes Host.Fenced
+//	cluster         Cluster                      within 2     expected revisions; late writes are reloaded
+//	fenced cluster  Cluster and Fence            within 2     a takeover moves the shard to its new owner
+//
+// In append-ahead mode, step 2 returns as soon as the facts have their positions. Steps 3 and 4, the entity's next
+// commands and the decisions of other entities all proceed while the sync is pending, so one sync can cover a whole
+// chain of decisions. Steps 5 to 7 run later, one action at a time, on the goroutine of the post-commit queue.
+//
+// This is safe because the log becomes durable in the order of its positions. An internal effect can only lead to
+// further appends, which get later positions, so a crash that loses a fact also loses everything that was derived from
+// it. Nothing outside the process has seen the lost facts, because replies, observers and external effects wait for the
+// sync. If the sync fails, the caller gets the error, and steps 5 and 7 are skipped.
+//
+// In all other modes, step 2 returns only when the facts are durable, and the entity's own goroutine runs steps 3 to 7
+// before it takes the next command. A fenced append succeeds only if no other process has taken the shard since this
+// one did. If the outcome of an append is unknown, the entity waits for the log and then searches its stream for the
+// command's ID, so that the command is not applied twice.
+//
+// In every mode, observers see the facts of one entity in order. There is no such guarantee across entities.
+//
+// # Waiting jobs have no actors
+//
+// A backlog can hold far more jobs than fit in memory as actors. A job that waits for its first worker has no deadline
+// and no attempt in progress, and the dispatcher's matcher already holds what is needed to choose a worker for it. Such
+// a job therefore exists only as its stream and an entry in the matcher. A new job keeps its actor for a few seconds,
+// because most jobs are dispatched by then, and is evicted afterwards (backlog.go). After a restart, the recovery scan
+// queues such jobs straight from the log without starting their actors (recovery.go). When a worker is found, the
+// dispatcher loads the job to get its spec and policy, and then sends the assignment to the slot.
+//
+// # Use of protoactor-go
+//
+// The host uses the library's actors, supervision and remote addressing. It does not use its persistence, cluster,
+// futures, receive timeouts, stash, bounded mailboxes or exponential backoff strategy: each was measured to lose
+// messages or to race.
 package host
