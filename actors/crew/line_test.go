@@ -5,17 +5,17 @@ import (
 	"testing"
 )
 
-func TestALineKeepsTheOrderAndNothingElse(t *testing.T) {
-	dice := rand.New(rand.NewPCG(1, 2))
+func TestLineIsFIFOAndReleasesValues(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
 	var l Line[int]
 	in, out := 0, 0
 	for _, burst := range []int{2, 5, 100, 3 * maxKept} {
 		for range 200 {
-			for range dice.IntN(burst) {
+			for range rng.IntN(burst) {
 				in++
 				l.Push(in)
 			}
-			for range dice.IntN(l.Len() + 1) {
+			for range rng.IntN(l.Len() + 1) {
 				if out++; l.Pop() != out || l.Len() != in-out {
 					t.Fatalf("value %d of %d is not the next, or %d wait", out, in, l.Len())
 				}

@@ -7,7 +7,7 @@ import (
 
 const (
 	// helpFrom is how many jobs wait for each goroutine at work before another one joins.
-	helpFrom = 16
+	jobsPerWorker = 16
 	// A queue stalls when it begins fewer jobs than stallJobs in stallTime. Then it gets four times the goroutines.
 	stallJobs = 64
 	stallTime = 10 * time.Millisecond
@@ -26,20 +26,20 @@ func (f Func) Run() { f() }
 // costs more than such a job. Jobs that block all the same hold up the others for a moment only. Like a crew it does
 // not limit how many jobs there are.
 type Queue struct {
-	crew   *Pool
+	pool   *Pool
 	width  int
 	worker func() // work, made once
 
 	mu      sync.Mutex // guards what follows
 	jobs    Line[Job]
 	working int // goroutines
-	begun   int // jobs since the watch last looked
+	started int // jobs since the watch last looked
 	watched bool
 }
 
 // Queue returns a queue that at most width goroutines work on while it does not stall.
-func (c *Pool) Queue(width int) *Queue {
-	q := &Queue{crew: c, width: max(width, 1)}
+func (p *Pool) Queue(width int) *Queue {
+	q := &Queue{pool: p, width: max(width, 1)}
 	q.worker = q.work
 	return q
 }
@@ -49,25 +49,25 @@ func (q *Queue) Go(job Job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.jobs.Push(job)
-	if q.working < q.width && q.jobs.Len() > helpFrom*q.working {
-		q.hire()
+	if q.working < q.width && q.jobs.Len() > jobsPerWorker*q.working {
+		q.addWorker()
 	} else if !q.watched {
-		q.watched, q.begun = true, 0
-		time.AfterFunc(stallTime, q.watch)
+		q.watched, q.started = true, 0
+		time.AfterFunc(stallTime, q.checkForStall)
 	}
 }
 
 // hire adds a goroutine, which stays until the queue is empty. The caller holds mu.
-func (q *Queue) hire() {
+func (q *Queue) addWorker() {
 	q.working++
-	q.crew.Go(q.worker)
+	q.pool.Go(q.worker)
 }
 
 func (q *Queue) work() {
 	q.mu.Lock()
 	for q.jobs.Len() > 0 {
 		job := q.jobs.Pop()
-		q.begun++
+		q.started++
 		q.mu.Unlock()
 		job.Run()
 		q.mu.Lock()
@@ -77,15 +77,15 @@ func (q *Queue) work() {
 }
 
 // watch looks again and again while jobs wait.
-func (q *Queue) watch() {
+func (q *Queue) checkForStall() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.begun < stallJobs {
+	if q.started < stallJobs {
 		for range min(3*q.working, q.jobs.Len()) {
-			q.hire()
+			q.addWorker()
 		}
 	}
-	if q.begun, q.watched = 0, q.jobs.Len() > 0; q.watched {
-		time.AfterFunc(stallTime, q.watch)
+	if q.started, q.watched = 0, q.jobs.Len() > 0; q.watched {
+		time.AfterFunc(stallTime, q.checkForStall)
 	}
 }

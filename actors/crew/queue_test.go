@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAQueueKeepsTheOrder(t *testing.T) {
+func TestQueueKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(4)
 		q := c.Queue(1)
@@ -24,7 +24,7 @@ func TestAQueueKeepsTheOrder(t *testing.T) {
 }
 
 // TestJobsThatWaitDoNotHoldUpAQueue, whether they wait for each other or each for a moment.
-func TestJobsThatWaitDoNotHoldUpAQueue(t *testing.T) {
+func TestBlockedJobsDoNotStallQueue(t *testing.T) {
 	const jobs = 1000
 	for name, wait := range map[string]func(*sync.WaitGroup){
 		"for all others": (*sync.WaitGroup).Wait,

@@ -21,63 +21,63 @@ type afar struct {
 
 	questions questions
 
-	mu       sync.Mutex
-	others   []string            // addresses of the other processes
-	lenders  map[string]string   // by worker: the process that has lent it
-	tasks    farTasks            // the open attempts of this process's shards
-	restores []actors.Task       // that are asked for with the next message
-	asked    map[uint64]*restore // by token: nobody has said yet that he has its worker
-	visits   map[string]*visit   // by session: what other processes say of a worker that has come here
+	mu          sync.Mutex
+	others      []string               // addresses of the other processes
+	lenders     map[string]string      // by worker: the process that has lent it
+	tasks       taskTable              // the open attempts of this process's shards
+	searchQueue []actors.Task          // that are asked for with the next message
+	searches    map[uint64]*search     // by token: nobody has said yet that he has its worker
+	resumptions map[string]*resumption // by session: what other processes say of a worker that has come here
 }
 
 // farTask is an open attempt, and the member that its worker is connected to.
-type farTask struct {
+type trackedTask struct {
 	actors.Task
-	at string // the member's address; empty: this process, or not known yet
+	member string // the member's address; empty: this process, or not known yet
 }
 
 // farTasks are attempts by worker and token. Only the effects of a slot add an entry or remove it, so a late message from
 // another member cannot bring back an attempt that has ended.
-type farTasks map[string]map[uint64]farTask
+type taskTable map[string]map[uint64]trackedTask
 
-func (f farTasks) put(t actors.Task, at string) {
+func (f taskTable) put(t actors.Task, at string) {
 	w := f[string(t.Worker)]
 	if w == nil {
-		w = map[uint64]farTask{}
+		w = map[uint64]trackedTask{}
 		f[string(t.Worker)] = w
 	}
-	w[t.Token] = farTask{t, at}
+	w[t.Token] = trackedTask{t, at}
 }
 
 // locate records where the worker of an attempt is, if the attempt is still open.
-func (f farTasks) locate(t actors.Task, at string) {
+func (f taskTable) locate(t actors.Task, at string) {
 	if known, open := f[string(t.Worker)][t.Token]; open {
 		f.put(known.Task, at)
 	}
 }
 
 // unlocated reports whether an attempt is open and no other member is known to have its worker.
-func (f farTasks) unlocated(t actors.Task) bool {
+func (f taskTable) unlocated(t actors.Task) bool {
 	known, open := f[string(t.Worker)][t.Token]
-	return open && known.at == ""
+	return open && known.member == ""
 }
 
 // drop removes those attempts of a worker that the predicate selects.
-func (f farTasks) drop(worker string, selected func(farTask) bool) {
-	maps.DeleteFunc(f[worker], func(_ uint64, t farTask) bool { return selected(t) })
+func (f taskTable) drop(worker string, selected func(trackedTask) bool) {
+	maps.DeleteFunc(f[worker], func(_ uint64, t trackedTask) bool { return selected(t) })
 	if len(f[worker]) == 0 {
 		delete(f, worker)
 	}
 }
 
 // restore is an attempt whose worker is looked for.
-type restore struct {
+type search struct {
 	task    actors.Task
 	waiting int // processes that have not answered
 }
 
 // visit collects the attempts of a worker that has come from elsewhere.
-type visit struct {
+type resumption struct {
 	waiting map[string]bool
 	tasks   []actors.Task
 	done    chan struct{} // closed when nobody is waited for
@@ -85,9 +85,9 @@ type visit struct {
 
 // The times of questions to the other processes.
 const (
-	gatherRestores = 20 * time.Millisecond
-	waitRestored   = time.Second
-	maxRestores    = 256 // attempts in one message
+	searchBatchDelay = 20 * time.Millisecond
+	searchTimeout    = time.Second
+	maxSearchBatch   = 256 // attempts in one message
 )
 
 // clerkActor is the name of the actor that hears what processes tell each other of workers and shards.
@@ -95,7 +95,7 @@ const clerkActor = "clerk"
 
 func newAfar(h *Host) *afar {
 	a := &afar{
-		host: h, lenders: map[string]string{}, tasks: farTasks{}, asked: map[uint64]*restore{}, visits: map[string]*visit{},
+		host: h, lenders: map[string]string{}, tasks: taskTable{}, searches: map[uint64]*search{}, resumptions: map[string]*resumption{},
 	}
 	a.pid = h.spawn(clerkActor, a.receive)
 	return a
@@ -111,19 +111,19 @@ func (a *afar) receive(ctx actor.Context) {
 	case *clusterv1.Released:
 		h.placer.handedOver(from, m.Shards)
 	case *clusterv1.Deliver:
-		h.crew.Go(func() { h.cfg.Courier.Deliver(taskOf(m.Task), false) })
+		h.pool.Go(func() { h.cfg.Courier.Deliver(decodeTask(m.Task), false) })
 	case *clusterv1.Recall:
 		h.cfg.Courier.Recall(m.Worker, m.Token, m.Reason)
 	case *clusterv1.Restore:
-		h.crew.Go(func() { a.restoreFor(from, m) })
+		h.pool.Go(func() { a.restoreFor(from, m) })
 	case *clusterv1.Restored:
 		a.restored(from, m)
 	case *clusterv1.Resume:
-		h.crew.Go(func() { a.yield(from, m) })
+		h.pool.Go(func() { a.yield(from, m) })
 	case *clusterv1.Resumed:
 		a.resumed(from, m)
 	case *clusterv1.Explain:
-		h.crew.Go(func() { a.explainFor(from, m) })
+		h.pool.Go(func() { a.explainFor(from, m) })
 	case *clusterv1.Explained:
 		a.questions.answered(m)
 	}
@@ -157,11 +157,11 @@ func (a *afar) deliver(t actors.Task, restored bool) {
 	a.mu.Unlock()
 	switch {
 	case restored:
-		a.restore(t)
+		a.startSearch(t)
 	case at == "":
 		a.host.cfg.Courier.Deliver(t, false)
 	default:
-		a.send(at, &clusterv1.Deliver{Task: wireTask(t)})
+		a.send(at, &clusterv1.Deliver{Task: encodeTask(t)})
 	}
 }
 
@@ -180,7 +180,7 @@ func (a *afar) recall(x actors.Recall) {
 func (a *afar) over(x actors.Release) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.tasks.drop(string(x.Holder.Worker), func(t farTask) bool { return t.Job == x.Job && t.Slot == x.Holder.Slot })
+	a.tasks.drop(string(x.Holder.Worker), func(t trackedTask) bool { return t.Job == x.Job && t.Slot == x.Holder.Slot })
 }
 
 // dropShards forgets the attempts of shards that this process no longer owns.
@@ -188,7 +188,9 @@ func (a *afar) dropShards(shards []int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for worker := range a.tasks {
-		a.tasks.drop(worker, func(t farTask) bool { return slices.Contains(shards, a.host.shardOf(actors.JobAddress(t.Job)).index) })
+		a.tasks.drop(worker, func(t trackedTask) bool {
+			return slices.Contains(shards, a.host.shardOf(actors.JobAddress(t.Job)).index)
+		})
 	}
 }
 
@@ -199,7 +201,7 @@ func (a *afar) pending() (n int) {
 	for _, tasks := range a.tasks {
 		n += len(tasks)
 	}
-	return n + len(a.asked) + len(a.restores)
+	return n + len(a.searches) + len(a.searchQueue)
 }
 
 // peers takes note of who is there. What workers of a process have that is gone is looked for at the others: they may
@@ -215,7 +217,7 @@ func (a *afar) peers(members []string) {
 	var lost []actors.Task
 	for _, tasks := range a.tasks {
 		for _, t := range tasks {
-			if t.at != "" && !slices.Contains(members, t.at) {
+			if t.member != "" && !slices.Contains(members, t.member) {
 				lost = append(lost, t.Task)
 				a.tasks.locate(t.Task, "")
 			}
@@ -226,18 +228,18 @@ func (a *afar) peers(members []string) {
 			delete(a.lenders, worker)
 		}
 	}
-	for _, v := range a.visits {
+	for _, v := range a.resumptions {
 		for at := range v.waiting {
 			if !slices.Contains(members, at) {
-				v.heard(at)
+				v.markAnswered(at)
 			}
 		}
 	}
 	a.mu.Unlock()
 	for _, t := range lost {
-		a.restore(t)
+		a.startSearch(t)
 	}
-	a.host.system.Root.Send(a.host.dispatch, &peersAre{slices.Clone(members)})
+	a.host.system.Root.Send(a.host.dispatch, &membersChanged{slices.Clone(members)})
 }
 
 // has reports whether a process is a member.
@@ -248,30 +250,30 @@ func (a *afar) has(at string) bool {
 }
 
 // restore looks for the door that has an attempt's worker. When none has, the worker is awaited at this one.
-func (a *afar) restore(t actors.Task) {
+func (a *afar) startSearch(t actors.Task) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.restores = append(a.restores, t)
-	if len(a.restores) == 1 {
-		time.AfterFunc(gatherRestores, a.askAll)
+	a.searchQueue = append(a.searchQueue, t)
+	if len(a.searchQueue) == 1 {
+		time.AfterFunc(searchBatchDelay, a.flushSearches)
 	}
 }
 
 // askAll asks every process for the workers of what was restored.
-func (a *afar) askAll() {
+func (a *afar) flushSearches() {
 	a.mu.Lock()
-	tasks := slices.DeleteFunc(a.restores, func(t actors.Task) bool { return !a.tasks.unlocated(t) })
+	tasks := slices.DeleteFunc(a.searchQueue, func(t actors.Task) bool { return !a.tasks.unlocated(t) })
 	others := a.others
-	a.restores = nil
+	a.searchQueue = nil
 	a.mu.Unlock()
 	for len(tasks) > 0 {
-		part := tasks[:min(len(tasks), maxRestores)]
+		part := tasks[:min(len(tasks), maxSearchBatch)]
 		tasks = tasks[len(part):]
-		a.ask(part, others)
+		a.searchBatch(part, others)
 	}
 }
 
-func (a *afar) ask(tasks []actors.Task, others []string) {
+func (a *afar) searchBatch(tasks []actors.Task, others []string) {
 	m := new(clusterv1.Restore)
 	for _, t := range tasks {
 		if a.host.cfg.Cluster.Door.Restore(t) {
@@ -281,9 +283,9 @@ func (a *afar) ask(tasks []actors.Task, others []string) {
 			a.host.cfg.Courier.Deliver(t, true)
 			continue
 		}
-		m.Tasks = append(m.Tasks, wireTask(t))
+		m.Tasks = append(m.Tasks, encodeTask(t))
 		a.mu.Lock()
-		a.asked[t.Token] = &restore{t, len(others)}
+		a.searches[t.Token] = &search{t, len(others)}
 		a.mu.Unlock()
 	}
 	if len(m.Tasks) == 0 {
@@ -292,18 +294,18 @@ func (a *afar) ask(tasks []actors.Task, others []string) {
 	for _, at := range others {
 		a.send(at, m)
 	}
-	time.AfterFunc(waitRestored, func() {
+	time.AfterFunc(searchTimeout, func() {
 		for _, t := range m.Tasks {
-			a.awaitHere(t.Token)
+			a.awaitLocally(t.Token)
 		}
 	})
 }
 
 // awaitHere keeps an attempt at this door until its worker comes back.
-func (a *afar) awaitHere(token uint64) {
+func (a *afar) awaitLocally(token uint64) {
 	a.mu.Lock()
-	r := a.asked[token]
-	delete(a.asked, token)
+	r := a.searches[token]
+	delete(a.searches, token)
 	missing := r != nil && a.tasks.unlocated(r.task)
 	a.mu.Unlock()
 	if missing && a.host.ctx.Err() == nil {
@@ -316,7 +318,7 @@ func (a *afar) restoreFor(from string, m *clusterv1.Restore) {
 	here := new(clusterv1.Restored)
 	for _, t := range m.Tasks {
 		here.Asked = append(here.Asked, t.GetToken())
-		if a.host.cfg.Cluster.Door.Restore(taskOf(t)) {
+		if a.host.cfg.Cluster.Door.Restore(decodeTask(t)) {
 			here.Tokens = append(here.Tokens, t.Token)
 		}
 	}
@@ -328,13 +330,13 @@ func (a *afar) restored(from string, m *clusterv1.Restored) {
 	var nowhere []uint64
 	a.mu.Lock()
 	for _, token := range m.Asked {
-		r := a.asked[token]
+		r := a.searches[token]
 		if r == nil {
 			continue
 		}
 		if slices.Contains(m.Tokens, token) {
 			a.tasks.locate(r.task, from)
-			delete(a.asked, token)
+			delete(a.searches, token)
 			continue
 		}
 		if r.waiting--; r.waiting <= 0 {
@@ -343,7 +345,7 @@ func (a *afar) restored(from string, m *clusterv1.Restored) {
 	}
 	a.mu.Unlock()
 	for _, token := range nowhere {
-		a.awaitHere(token)
+		a.awaitLocally(token)
 	}
 }
 
@@ -351,14 +353,14 @@ func (a *afar) restored(from string, m *clusterv1.Restored) {
 // has, or should have. It waits for the others' answers until ctx ends.
 func (h *Host) Elsewhere(ctx context.Context, worker, session []byte, held []uint64) []actors.Task {
 	a := h.afar
-	v := &visit{waiting: map[string]bool{}, done: make(chan struct{})}
+	v := &resumption{waiting: map[string]bool{}, done: make(chan struct{})}
 	a.mu.Lock()
 	others := a.others
 	for _, at := range others {
 		v.waiting[at] = true
 	}
 	for _, t := range a.tasks[string(worker)] { // given to it through another door
-		if t.at != "" {
+		if t.member != "" {
 			v.tasks = append(v.tasks, t.Task)
 			a.tasks.locate(t.Task, "")
 		}
@@ -368,7 +370,7 @@ func (h *Host) Elsewhere(ctx context.Context, worker, session []byte, held []uin
 		a.mu.Unlock()
 		return v.tasks
 	}
-	a.visits[string(session)] = v
+	a.resumptions[string(session)] = v
 	a.mu.Unlock()
 	for _, at := range others {
 		a.send(at, &clusterv1.Resume{Worker: worker, Session: session, Held: held})
@@ -379,7 +381,7 @@ func (h *Host) Elsewhere(ctx context.Context, worker, session []byte, held []uin
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.visits, string(session))
+	delete(a.resumptions, string(session))
 	return v.tasks
 }
 
@@ -392,14 +394,14 @@ func (a *afar) yield(from string, m *clusterv1.Resume) {
 		a.tasks.locate(t, from)
 	}
 	for token, t := range a.tasks[string(m.Worker)] {
-		if t.at != from && slices.Contains(m.Held, token) { // its door has ended, or is about to
+		if t.member != from && slices.Contains(m.Held, token) { // its door has ended, or is about to
 			tasks = append(tasks, t.Task)
 			a.tasks.locate(t.Task, from)
 		}
 	}
 	a.mu.Unlock()
 	for _, t := range tasks {
-		answer.Tasks = append(answer.Tasks, wireTask(t))
+		answer.Tasks = append(answer.Tasks, encodeTask(t))
 	}
 	a.send(from, answer)
 }
@@ -407,20 +409,20 @@ func (a *afar) yield(from string, m *clusterv1.Resume) {
 func (a *afar) resumed(from string, m *clusterv1.Resumed) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	v := a.visits[string(m.Session)]
+	v := a.resumptions[string(m.Session)]
 	if v == nil {
 		return
 	}
 	for _, t := range m.Tasks {
 		if !slices.ContainsFunc(v.tasks, func(x actors.Task) bool { return x.Token == t.GetToken() }) {
-			v.tasks = append(v.tasks, taskOf(t))
+			v.tasks = append(v.tasks, decodeTask(t))
 		}
 	}
-	v.heard(from)
+	v.markAnswered(from)
 }
 
 // heard notes that a process has answered. The caller holds the mutex of afar.
-func (v *visit) heard(from string) {
+func (v *resumption) markAnswered(from string) {
 	if !v.waiting[from] {
 		return
 	}
@@ -430,14 +432,14 @@ func (v *visit) heard(from string) {
 	}
 }
 
-func wireTask(t actors.Task) *clusterv1.Task {
+func encodeTask(t actors.Task) *clusterv1.Task {
 	return &clusterv1.Task{
 		Job: t.Job, Slot: t.Slot, Attempt: t.Attempt, Token: t.Token, Worker: t.Worker, Group: t.Group, AckDeadlineUs: t.AckDeadlineUs,
 		ExecutionTimeoutMs: t.ExecutionTimeoutMs, Acked: t.Acked, Spec: t.Spec, Policy: t.Policy,
 	}
 }
 
-func taskOf(t *clusterv1.Task) actors.Task {
+func decodeTask(t *clusterv1.Task) actors.Task {
 	return actors.Task{
 		Job: t.GetJob(), Slot: t.GetSlot(), Attempt: t.GetAttempt(), Token: t.GetToken(), Worker: t.GetWorker(), Group: t.GetGroup(),
 		AckDeadlineUs: t.GetAckDeadlineUs(), ExecutionTimeoutMs: t.GetExecutionTimeoutMs(), Acked: t.GetAcked(), Spec: t.GetSpec(),

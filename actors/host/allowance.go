@@ -33,8 +33,8 @@ type allowances struct {
 }
 
 const (
-	noteEvery = time.Minute
-	keyLife   = 24 * time.Hour // then its draws can be made again by everybody
+	saveInterval = time.Minute
+	keyLifetime  = 24 * time.Hour // then its draws can be made again by everybody
 )
 
 func newAllowances(h *Host) *allowances {
@@ -42,7 +42,7 @@ func newAllowances(h *Host) *allowances {
 	if a.id == "" {
 		a.id = "node"
 	}
-	a.book = allowance.NewBook(a.full)
+	a.book = allowance.NewBook(a.fullAccounts)
 	return a
 }
 
@@ -51,13 +51,13 @@ func (a *allowances) address() actors.Address {
 }
 
 // full is an account that nobody has used.
-func (a *allowances) full(of allowance.Name) allowance.Accounts { return a.sizes()(of) }
+func (a *allowances) fullAccounts(of allowance.Name) allowance.Accounts { return a.accountSizes()(of) }
 
 // sizes tells how large accounts are now. Processes that share the work share the promise like the shards.
-func (a *allowances) sizes() func(allowance.Name) allowance.Accounts {
+func (a *allowances) accountSizes() func(allowance.Name) allowance.Accounts {
 	mine := 0
 	for _, s := range a.host.shards {
-		if s.isMine() {
+		if s.isOwned() {
 			mine++
 		}
 	}
@@ -88,13 +88,13 @@ func (a *allowances) draw(entity actors.Entity, cmd *eventv1.Command) {
 		return
 	}
 	job.SetDraw(cmd, s.Draw(closing, &job.Sampler{
-		Book: a.book, Key: a.key, Opening: a.opening, Caution: allowance.Caution(a.host.cfg.Policy().GetAllowance()), Known: a.standings.has,
+		Book: a.book, Key: a.key, Opening: a.opening, Caution: allowance.Caution(a.host.cfg.Policy().GetAllowance()), Known: a.standings.isKnown,
 		Pairs: a.host.cfg.Paid,
 	}))
 }
 
 // hold takes the price of a check that is about to run.
-func (a *allowances) hold(x actors.Referee) {
+func (a *allowances) reserve(x actors.Referee) {
 	if x.Check == nil {
 		return
 	}
@@ -104,7 +104,7 @@ func (a *allowances) hold(x actors.Referee) {
 }
 
 // turn asks whether a check whose turn has come is still wanted, and says so to the job otherwise.
-func (a *allowances) turn(x *actors.Referee) (wanted bool) {
+func (a *allowances) stillWanted(x *actors.Referee) (wanted bool) {
 	if x.Check == nil || x.Check.Draw == nil {
 		return true
 	}
@@ -112,7 +112,7 @@ func (a *allowances) turn(x *actors.Referee) (wanted bool) {
 	balance, wanted := a.book.Turn(x.Job, x.Check.Draw, allowance.Value(x.Check.Policy))
 	a.mu.Unlock()
 	if !wanted {
-		a.host.referees.answer(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED, Balance: balance})
+		a.host.referees.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED, Balance: balance})
 	}
 	return wanted
 }
@@ -125,11 +125,11 @@ func (a *allowances) see(entity actors.Entity, facts []events.Fact) {
 	}
 	if s.Verdict != nil {
 		for _, n := range s.Verdict.Contradicted {
-			a.standings.exposed(s.Slots[n-s.First].Result.Worker)
+			a.standings.markContradicted(s.Slots[n-s.First].Result.Worker)
 		}
 	}
 	for _, worker := range s.Caught(facts) {
-		a.host.lookBack.add(caught{worker: worker, job: s.ID})
+		a.host.lookBack.add(caughtWorker{worker: worker, job: s.ID})
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -165,11 +165,11 @@ func (a *allowances) run() {
 		if to.Room == actors.PolicyType {
 			a.ring()
 		}
-		a.standings.recorded(to, facts)
+		a.standings.observe(to, facts)
 	})
 	a.ring()
 	a.host.wg.Go(func() { a.standings.run(ctx) })
-	tick := time.NewTicker(noteEvery)
+	tick := time.NewTicker(saveInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -178,7 +178,7 @@ func (a *allowances) run() {
 		case <-ctx.Done():
 			return
 		}
-		if err := a.keep(ctx); err != nil && ctx.Err() == nil {
+		if err := a.refresh(ctx); err != nil && ctx.Err() == nil {
 			a.host.cfg.Logger.Warn("allowance was not recorded", "error", err)
 			time.AfterFunc(time.Second, a.ring)
 		}
@@ -186,15 +186,15 @@ func (a *allowances) run() {
 }
 
 // keep opens draws where there are none, or none that are fresh, and records what has changed.
-func (a *allowances) keep(ctx context.Context) error {
-	now := a.sizes()
+func (a *allowances) refresh(ctx context.Context) error {
+	now := a.accountSizes()
 	a.mu.Lock()
 	a.wanted = a.wanted || a.host.cfg.Policy().GetStandard().GetMaxWrongPerMillion() > 0 // before the first job asks
-	stale := a.wanted && a.opening == 0 || a.opening > 0 && time.Since(a.opened) > keyLife
+	stale := a.wanted && a.opening == 0 || a.opening > 0 && time.Since(a.opened) > keyLifetime
 	a.book.Refit(now)
 	a.mu.Unlock()
 	if stale && len(a.host.cfg.RingerKey) > 0 {
-		if err := a.open(ctx); err != nil {
+		if err := a.openDraws(ctx); err != nil {
 			return err
 		}
 	}
@@ -202,14 +202,14 @@ func (a *allowances) keep(ctx context.Context) error {
 }
 
 // open reads the entity and commits to a new key.
-func (a *allowances) open(ctx context.Context) error {
+func (a *allowances) openDraws(ctx context.Context) error {
 	state, _, err := a.host.Inspect(ctx, a.address())
 	if err != nil && !errors.Is(err, events.ErrNotFound) {
 		return err
 	}
 	was, _ := state.(allowance.State)
 	next := allowance.KeyOf(a.host.cfg.RingerKey, a.id, was.Openings+1)
-	if err := a.commit(ctx, next, was.Openings); err != nil {
+	if err := a.commitKey(ctx, next, was.Openings); err != nil {
 		return err
 	}
 	_, err = query(ctx, a.host, func(d *dispatcher) bool {
@@ -229,7 +229,7 @@ func (a *allowances) open(ctx context.Context) error {
 }
 
 // commit records the hash of the next key, and the last key.
-func (a *allowances) commit(ctx context.Context, next allowance.Key, last uint32) error {
+func (a *allowances) commitKey(ctx context.Context, next allowance.Key, last uint32) error {
 	sum := next.Commitment()
 	c := &eventv1.OpenDraws{Commitment: sum[:]}
 	if last > 0 {
@@ -250,11 +250,11 @@ func (a *allowances) commit(ctx context.Context, next allowance.Key, last uint32
 }
 
 // note records the accounts that have changed by much, or at the end at all.
-func (a *allowances) note(ctx context.Context, end bool) error {
+func (a *allowances) note(ctx context.Context, final bool) error {
 	a.mu.Lock()
 	var changed []*eventv1.Allowance
 	if a.opening > 0 {
-		changed = a.book.Changed(end)
+		changed = a.book.Changed(final)
 	}
 	a.mu.Unlock()
 	if len(changed) == 0 {

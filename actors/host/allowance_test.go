@@ -16,14 +16,14 @@ import (
 )
 
 // promising is a host that lets one result in ten be wrong, over a hundred jobs.
-func promising(c *Config) {
+func withAllowance(c *Config) {
 	p := policy.Default()
 	p.Allowance = &eventv1.AllowancePolicy{Span: 100}
 	c.Policy = func() *eventv1.Policy { return p }
-	c.Rooms, c.Referee, c.RingerKey = rooms.Of, judge{}, []byte("secret")
+	c.Rooms, c.Referee, c.RingerKey = rooms.Of, honestReferee{}, []byte("secret")
 }
 
-func (f *field) submitPromised(n int) string {
+func (f *fixture) submitWithAllowance(n int) string {
 	f.t.Helper()
 	id, cmd := submission(n)
 	p := cmd.GetSubmitJob().Policy
@@ -35,18 +35,18 @@ func (f *field) submitPromised(n int) string {
 }
 
 // TestEverybodyLies: the promise holds, and over a restart too.
-func TestEverybodyLies(t *testing.T) {
+func TestAllowanceHoldsWhenAllWorkersCollude(t *testing.T) {
 	const jobs = 300
 	log := memlog.New()
 	wrong, submitted := 0, 0
 	run := func() (left allowance.State) {
-		f := newField(t, log, promising)
+		f := newFixture(t, log, withAllowance)
 		f.onDeliver = func(task actors.Task) { f.finish(task, "wrong") }
 		f.host.Start(t.Context(), Open{})
-		f.workers(2)
+		f.addWorkers(2)
 		for range jobs {
 			submitted++
-			id := f.submitPromised(submitted)
+			id := f.submitWithAllowance(submitted)
 			<-f.decided
 			switch s := f.state(id); {
 			case s.Phase != job.Verified:
@@ -75,7 +75,7 @@ func TestEverybodyLies(t *testing.T) {
 }
 
 // recorded calls each with the facts of a type and their records.
-func recorded[F events.Fact](t *testing.T, log events.Log, each func(events.Record, F)) {
+func forEachFact[F events.Fact](t *testing.T, log events.Log, each func(events.Record, F)) {
 	t.Helper()
 	var f F
 	for r, err := range log.ReadAll(t.Context(), 0, events.Filter{Types: []string{events.TypeOf(f)}}) {
@@ -94,9 +94,9 @@ func recorded[F events.Fact](t *testing.T, log events.Log, each func(events.Reco
 func checkDraws(t *testing.T, log events.Log) {
 	t.Helper()
 	var key allowance.Key
-	recorded(t, log, func(_ events.Record, f *eventv1.DrawsOpened) { copy(key[:], f.LastKey) })
+	forEachFact(t, log, func(_ events.Record, f *eventv1.DrawsOpened) { copy(key[:], f.LastKey) })
 	draws, placed := 0, 0
-	recorded(t, log, func(r events.Record, _ *eventv1.ReplicaReturned) {
+	forEachFact(t, log, func(r events.Record, _ *eventv1.ReplicaReturned) {
 		env, err := events.DecodeEnvelope(r)
 		if err != nil {
 			t.Fatal(err)
@@ -110,7 +110,7 @@ func checkDraws(t *testing.T, log events.Log) {
 			t.Fatalf("the draw of %s is not the key's", r.Stream)
 		}
 	})
-	recorded(t, log, func(r events.Record, d *eventv1.AssignmentDispatched) {
+	forEachFact(t, log, func(r events.Record, d *eventv1.AssignmentDispatched) {
 		if d.Opening != 1 {
 			return
 		}
@@ -126,15 +126,15 @@ func checkDraws(t *testing.T, log events.Log) {
 }
 
 // TestNothingIsRecordedWithoutAPromise: who counts votes alone pays nothing for allowances.
-func TestNothingIsRecordedWithoutAPromise(t *testing.T) {
-	f := newField(t, memlog.New(), promising)
-	f.answers()
+func TestNothingIsRecordedWithoutAnAllowance(t *testing.T) {
+	f := newFixture(t, memlog.New(), withAllowance)
+	f.answerTasks()
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	f.submit(1)
 	<-f.decided
 	f.close()
-	if got := types(t, f.log, events.Filter{Types: []string{"DrawsOpened", "AllowanceNoted", "RefereeRequested"}}); len(got) > 0 {
+	if got := eventTypes(t, f.log, events.Filter{Types: []string{"DrawsOpened", "AllowanceNoted", "RefereeRequested"}}); len(got) > 0 {
 		t.Errorf("recorded are %v", got)
 	}
 }

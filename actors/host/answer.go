@@ -22,7 +22,7 @@ import (
 
 // refusals are the errors that callers tell apart, by the names under which they travel between processes. A test holds
 // that none is missing.
-var refusals = map[string]error{
+var namedErrors = map[string]error{
 	"job.ErrNotFound": job.ErrNotFound, "job.ErrInvalid": job.ErrInvalid, "job.ErrRequestConflict": job.ErrRequestConflict,
 	"job.ErrDecided": job.ErrDecided, "job.ErrDeadLettered": job.ErrDeadLettered, "job.ErrNotDeadLettered": job.ErrNotDeadLettered,
 	"job.ErrNoSlot": job.ErrNoSlot, "job.ErrSlotClosed": job.ErrSlotClosed, "job.ErrNotRefereed": job.ErrNotRefereed,
@@ -56,14 +56,14 @@ var refusals = map[string]error{
 }
 
 // errReply is an answer that another process gave and this one does not understand.
-var errReply = errors.New("answer of another process is malformed")
+var errMalformedReply = errors.New("answer of another process is malformed")
 
 // answerOf is the answer of an entity as it travels.
-func answerOf(reply any, err error) *clusterv1.Answer {
+func encodeReply(reply any, err error) *clusterv1.Answer {
 	a := new(clusterv1.Answer)
 	if err != nil {
 		a.Refusal = &clusterv1.Refusal{Text: err.Error()}
-		for name, refusal := range refusals {
+		for name, refusal := range namedErrors {
 			if errors.Is(err, refusal) {
 				a.Refusal.Names = append(a.Refusal.Names, name)
 			}
@@ -94,26 +94,26 @@ func answerOf(reply any, err error) *clusterv1.Answer {
 	case *eventv1.ModuleRefused:
 		a.Reply = &clusterv1.Answer_ModuleRefused{ModuleRefused: r}
 	default:
-		a.Refusal = &clusterv1.Refusal{Text: fmt.Sprintf("%s: %T does not travel", errReply, reply)}
+		a.Refusal = &clusterv1.Refusal{Text: fmt.Sprintf("%s: %T does not travel", errMalformedReply, reply)}
 	}
 	return a
 }
 
 // refused is a refusal of another process: errors.Is holds as it did there.
-type refused struct {
+type remoteError struct {
 	text  string
 	wraps []error
 }
 
-func (r *refused) Error() string   { return r.text }
-func (r *refused) Unwrap() []error { return r.wraps }
+func (r *remoteError) Error() string   { return r.text }
+func (r *remoteError) Unwrap() []error { return r.wraps }
 
 // replyOf is the inverse of answerOf.
-func replyOf(a *clusterv1.Answer) (any, error) {
+func decodeReply(a *clusterv1.Answer) (any, error) {
 	if r := a.Refusal; r != nil {
-		err := &refused{text: r.Text}
+		err := &remoteError{text: r.Text}
 		for _, name := range r.Names {
-			if known := refusals[name]; known != nil {
+			if known := namedErrors[name]; known != nil {
 				err.wraps = append(err.wraps, known)
 			}
 		}
@@ -145,5 +145,5 @@ func replyOf(a *clusterv1.Answer) (any, error) {
 	case *clusterv1.Answer_ModuleRefused:
 		return r.ModuleRefused, nil
 	}
-	return nil, fmt.Errorf("%w: %T", errReply, a.Reply)
+	return nil, fmt.Errorf("%w: %T", errMalformedReply, a.Reply)
 }

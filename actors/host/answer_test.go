@@ -23,9 +23,9 @@ import (
 )
 
 // travel takes an answer over the wire.
-func travel(t *testing.T, reply any, err error) (any, error) {
+func roundTrip(t *testing.T, reply any, err error) (any, error) {
 	t.Helper()
-	b, failed := proto.Marshal(answerOf(reply, err))
+	b, failed := proto.Marshal(encodeReply(reply, err))
 	if failed != nil {
 		t.Fatal(failed)
 	}
@@ -33,10 +33,10 @@ func travel(t *testing.T, reply any, err error) (any, error) {
 	if failed := proto.Unmarshal(b, a); failed != nil {
 		t.Fatal(failed)
 	}
-	return replyOf(a)
+	return decodeReply(a)
 }
 
-func TestRepliesTravel(t *testing.T) {
+func TestRepliesRoundTrip(t *testing.T) {
 	for _, want := range []any{
 		nil,
 		job.SubmitReply{ID: "j", Existing: true},
@@ -49,24 +49,24 @@ func TestRepliesTravel(t *testing.T) {
 		&eventv1.ModuleAdmitted{Size: 4},
 		&eventv1.ModuleRefused{Code: "c"},
 	} {
-		got, err := travel(t, want, nil)
+		got, err := roundTrip(t, want, nil)
 		if err != nil || fmt.Sprintf("%T%+v", got, got) != fmt.Sprintf("%T%+v", want, want) && !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v became %+v, %v", want, got, err)
 		}
 	}
-	if _, err := travel(t, 7, nil); err == nil {
+	if _, err := roundTrip(t, 7, nil); err == nil {
 		t.Error("a reply that nobody knows arrived")
 	}
 }
 
 // TestRefusalsTravel holds that errors.Is is true on both sides, and that no refusal of the rooms is forgotten.
-func TestRefusalsTravel(t *testing.T) {
-	for name, refusal := range refusals {
-		_, err := travel(t, nil, fmt.Errorf("slot 3: %w", refusal))
+func TestErrorsRoundTrip(t *testing.T) {
+	for name, refusal := range namedErrors {
+		_, err := roundTrip(t, nil, fmt.Errorf("slot 3: %w", refusal))
 		if !errors.Is(err, refusal) || err.Error() != "slot 3: "+refusal.Error() {
 			t.Errorf("%s became %v", name, err)
 		}
-		for other, x := range refusals {
+		for other, x := range namedErrors {
 			if errors.Is(err, x) != errors.Is(refusal, x) {
 				t.Errorf("%s arrives as %s", name, other)
 			}
@@ -91,7 +91,7 @@ func TestRefusalsTravel(t *testing.T) {
 					return true
 				}
 				for _, name := range v.Names {
-					if full := f.Name.Name + "." + name.Name; strings.HasPrefix(name.Name, "Err") && refusals[full] == nil {
+					if full := f.Name.Name + "." + name.Name; strings.HasPrefix(name.Name, "Err") && namedErrors[full] == nil {
 						t.Errorf("%s would lose its kind on the way", full)
 					}
 				}

@@ -18,13 +18,13 @@ import (
 
 // chunkWork carries out the effects of pipelines that read and write blobs. Effects of one pipeline are carried out
 // one after another, in order; each pipeline under way has one goroutine, which ends when its list is empty.
-type chunkWork struct {
+type chunkRunner struct {
 	host *Host
 
-	mu      sync.Mutex
-	waiting map[string][]actors.Effect // by pipeline; present while its goroutine lives
-	last    string                     // SHA-256 of the manifest that was read last
-	data    []byte                     // its content
+	mu           sync.Mutex
+	waiting      map[string][]actors.Effect // by pipeline; present while its goroutine lives
+	lastSum      string                     // SHA-256 of the manifest that was read last
+	lastManifest []byte                     // its content
 }
 
 // Limits of a pipeline's blobs.
@@ -33,11 +33,11 @@ const (
 	maxGatherCuts  = 100_000
 )
 
-func newChunkWork(h *Host) *chunkWork {
-	return &chunkWork{host: h, waiting: map[string][]actors.Effect{}}
+func newChunkRunner(h *Host) *chunkRunner {
+	return &chunkRunner{host: h, waiting: map[string][]actors.Effect{}}
 }
 
-func (c *chunkWork) add(x actors.Effect) {
+func (c *chunkRunner) add(x actors.Effect) {
 	id := pipelineOf(x)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,7 +60,7 @@ func pipelineOf(x actors.Effect) string {
 	return ""
 }
 
-func (c *chunkWork) next(id string) (actors.Effect, bool) {
+func (c *chunkRunner) next(id string) (actors.Effect, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	list := c.waiting[id]
@@ -72,21 +72,21 @@ func (c *chunkWork) next(id string) (actors.Effect, bool) {
 	return list[0], true
 }
 
-func (c *chunkWork) run(id string) {
+func (c *chunkRunner) run(id string) {
 	for {
 		x, ok := c.next(id)
 		if !ok {
 			return
 		}
-		if err := c.carryOut(x); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, ErrStopped) {
+		if err := c.runEffect(x); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, ErrStopped) {
 			c.host.cfg.Logger.Error("pipeline cannot go on", "pipeline", id, "error", err)
-			c.tell(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
+			c.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
 		}
 	}
 }
 
 // carryOut runs one effect, and retries it while the blob store is unavailable: an outage must not fail a pipeline.
-func (c *chunkWork) carryOut(x actors.Effect) (err error) {
+func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 	for pause := minProbe; ; pause = min(2*pause, maxProbe) {
 		switch x := x.(type) {
 		case actors.SubmitChunks:
@@ -112,7 +112,7 @@ func ChunkJobID(pipeline string, stage, chunk uint32) string {
 	return pipelines.JobID(pipeline, stage, chunk)
 }
 
-func (c *chunkWork) submit(x actors.SubmitChunks) error {
+func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 	manifest, err := c.manifest(x.Manifest)
 	if err != nil {
 		return err
@@ -149,14 +149,14 @@ func (c *chunkWork) submit(x actors.SubmitChunks) error {
 
 // cancel cancels a range of jobs, which is at most as long as the pipeline's window. A job that is decided, or was never
 // submitted, refuses the command.
-func (c *chunkWork) cancel(x actors.CancelChunks) {
+func (c *chunkRunner) cancel(x actors.CancelChunks) {
 	for i := x.From; i < x.To; i++ {
 		cmd := &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}
 		c.host.Tell(actors.JobAddress(ChunkJobID(x.Pipeline, x.Stage, i)), cmd, nil)
 	}
 }
 
-func (c *chunkWork) gather(x actors.GatherStage) error {
+func (c *chunkRunner) gather(x actors.GatherStage) error {
 	chunks := x.Outputs
 	if x.Recut {
 		var err error
@@ -172,14 +172,14 @@ func (c *chunkWork) gather(x actors.GatherStage) error {
 	if err != nil {
 		return err
 	}
-	c.tell(x.Pipeline, &eventv1.Command{Kind: &eventv1.Command_StartStage{StartStage: &eventv1.StartStage{
+	c.commandPipeline(x.Pipeline, &eventv1.Command{Kind: &eventv1.Command_StartStage{StartStage: &eventv1.StartStage{
 		Stage: x.Stage, Manifest: ref, Chunks: uint32(len(chunks)),
 	}}})
 	return nil
 }
 
 // recut joins outputs in order and cuts them into chunks of the given size; 0 makes one.
-func (c *chunkWork) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
+func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
 	var joined []byte
 	for _, ref := range outputs {
 		if uint64(len(joined))+ref.Size > maxGatherBytes {
@@ -210,9 +210,9 @@ func (c *chunkWork) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.B
 }
 
 // manifest reads one, unless it is the last that was read: a large one is asked for again with every hand-out.
-func (c *chunkWork) manifest(ref *eventv1.BlobRef) ([]byte, error) {
+func (c *chunkRunner) manifest(ref *eventv1.BlobRef) ([]byte, error) {
 	c.mu.Lock()
-	last, data := c.last, c.data
+	last, data := c.lastSum, c.lastManifest
 	c.mu.Unlock()
 	if data != nil && last == string(ref.GetSha256()) {
 		return data, nil
@@ -222,7 +222,7 @@ func (c *chunkWork) manifest(ref *eventv1.BlobRef) ([]byte, error) {
 		return nil, fmt.Errorf("manifest: %w", err)
 	}
 	c.mu.Lock()
-	c.last, c.data = string(ref.GetSha256()), data
+	c.lastSum, c.lastManifest = string(ref.GetSha256()), data
 	c.mu.Unlock()
 	return data, nil
 }
@@ -260,21 +260,21 @@ func chunksOf(manifest []byte, from, to uint32) ([]*eventv1.BlobRef, error) {
 	return chunks, nil
 }
 
-func (c *chunkWork) get(ref *eventv1.BlobRef) ([]byte, error) {
+func (c *chunkRunner) get(ref *eventv1.BlobRef) ([]byte, error) {
 	if c.host.cfg.Blobs == nil || len(ref.GetSha256()) != 32 {
 		return nil, fmt.Errorf("blob %x: %w", ref.GetSha256(), events.ErrNotFound)
 	}
 	return c.host.cfg.Blobs.Get(c.host.ctx, [32]byte(ref.Sha256))
 }
 
-func (c *chunkWork) put(data []byte) (*eventv1.BlobRef, error) {
+func (c *chunkRunner) put(data []byte) (*eventv1.BlobRef, error) {
 	if c.host.cfg.Blobs == nil {
 		return nil, events.ErrUnsupported
 	}
 	return c.host.cfg.Blobs.Put(c.host.ctx, data)
 }
 
-func (c *chunkWork) tell(pipeline string, cmd *eventv1.Command) {
+func (c *chunkRunner) commandPipeline(pipeline string, cmd *eventv1.Command) {
 	if _, err := c.host.perform(c.host.ctx, actors.PipelineAddress(pipeline), cmd); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, context.Canceled) {
 		c.host.cfg.Logger.Warn("pipeline refused", "pipeline", pipeline, "error", err)
 	}

@@ -25,19 +25,19 @@ import (
 )
 
 // union is several hosts over one log. Their messages are copied as if they had crossed a network.
-type union struct {
-	t     *testing.T
-	log   *memlog.Log
-	parts []*part
+type testCluster struct {
+	t       *testing.T
+	log     *memlog.Log
+	members []*testMember
 }
 
 // part is one process of a union.
-type part struct {
-	*field
-	union   *union
+type testMember struct {
+	*fixture
+	cluster *testCluster
 	address string
 	system  *actor.ActorSystem
-	line    *line
+	logLink *logLink
 	dead    atomic.Bool
 
 	mu        sync.Mutex
@@ -47,39 +47,39 @@ type part struct {
 }
 
 type watcher struct {
-	by   *part
-	pid  *actor.PID
-	whom *actor.PID
+	by      *testMember
+	pid     *actor.PID
+	watched *actor.PID
 }
 
 // line is a process's way to the log.
-type line struct {
+type logLink struct {
 	*memlog.Log
 	cut atomic.Bool
 }
 
-func (l *line) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+func (l *logLink) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	if l.cut.Load() {
 		return events.Appended{}, events.ErrUnavailable
 	}
 	return l.Log.Append(ctx, stream, want, evs...)
 }
 
-func (l *line) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
+func (l *logLink) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
 	if l.cut.Load() {
 		return nil, events.ErrUnavailable
 	}
 	return l.Log.AppendAll(ctx, parts...)
 }
 
-func (l *line) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (l *logLink) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	if l.cut.Load() {
 		return func(yield func(events.Record, error) bool) { yield(events.Record{}, events.ErrUnavailable) }
 	}
 	return l.Log.Read(ctx, stream, span)
 }
 
-func (l *line) Head(ctx context.Context) (events.Position, error) {
+func (l *logLink) Head(ctx context.Context) (events.Position, error) {
 	if l.cut.Load() {
 		return 0, events.ErrUnavailable
 	}
@@ -87,10 +87,10 @@ func (l *line) Head(ctx context.Context) (events.Position, error) {
 }
 
 // road takes messages of one process to the others.
-type road struct{ from *part }
+type memTransport struct{ from *testMember }
 
-func (r road) to(pid *actor.PID) *part {
-	for _, p := range r.from.union.parts {
+func (r memTransport) to(pid *actor.PID) *testMember {
+	for _, p := range r.from.cluster.members {
 		if p.address == pid.Address && !p.dead.Load() && !r.from.dead.Load() {
 			return p
 		}
@@ -98,19 +98,19 @@ func (r road) to(pid *actor.PID) *part {
 	return nil
 }
 
-func (r road) SendUserMessage(pid *actor.PID, message any) {
+func (r memTransport) SendUserMessage(pid *actor.PID, message any) {
 	_, m, sender := actor.UnwrapEnvelope(message)
 	if p := r.to(pid); p != nil {
 		p.system.Root.RequestWithCustomSender(p.system.NewLocalPID(pid.Id), proto.Clone(m.(proto.Message)), sender)
 	}
 }
 
-func (r road) SendSystemMessage(pid *actor.PID, message any) {
+func (r memTransport) SendSystemMessage(pid *actor.PID, message any) {
 	w, ok := message.(*actor.Watch)
 	if !ok {
 		return
 	}
-	for _, p := range r.from.union.parts {
+	for _, p := range r.from.cluster.members {
 		if p.address == pid.Address {
 			p.mu.Lock()
 			p.watchers = append(p.watchers, watcher{r.from, w.Watcher, pid})
@@ -119,18 +119,18 @@ func (r road) SendSystemMessage(pid *actor.PID, message any) {
 	}
 }
 
-func (road) Stop(*actor.PID) {}
+func (memTransport) Stop(*actor.PID) {}
 
-func newUnion(t *testing.T, n int, edits ...func(*Config)) *union {
-	u := &union{t: t, log: memlog.New()}
+func newTestCluster(t *testing.T, n int, edits ...func(*Config)) *testCluster {
+	u := &testCluster{t: t, log: memlog.New()}
 	for i := range n {
-		p := &part{union: u, address: fmt.Sprint("p", i), line: &line{Log: u.log}, connected: map[string]bool{}}
+		p := &testMember{cluster: u, address: fmt.Sprint("p", i), logLink: &logLink{Log: u.log}, connected: map[string]bool{}}
 		p.system = NewSystem(slog.New(slog.DiscardHandler))
 		p.system.ProcessRegistry.Address = p.address
-		p.system.ProcessRegistry.RegisterAddressResolver(func(*actor.PID) (actor.Process, bool) { return road{p}, true })
-		u.parts = append(u.parts, p)
-		p.field = newField(t, p.line, func(c *Config) {
-			c.Node, c.Shards, c.Fence = p.address, 16, p.line
+		p.system.ProcessRegistry.RegisterAddressResolver(func(*actor.PID) (actor.Process, bool) { return memTransport{p}, true })
+		u.members = append(u.members, p)
+		p.fixture = newFixture(t, p.logLink, func(c *Config) {
+			c.Node, c.Shards, c.Fence = p.address, 16, p.logLink
 			c.Cluster = &Cluster{System: p.system, Open: p.open, Door: p, Broke: func(string) {}}
 			for _, edit := range edits {
 				edit(c)
@@ -143,9 +143,9 @@ func newUnion(t *testing.T, n int, edits ...func(*Config)) *union {
 }
 
 // open folds the log, as the projection of open work does.
-func (p *part) open(ctx context.Context, _ events.Position) (Open, error) {
+func (p *testMember) open(ctx context.Context, _ events.Position) (Open, error) {
 	open := map[string]bool{}
-	for r, err := range p.union.log.ReadAll(ctx, 0, events.Filter{Streams: []string{"job-"}}) {
+	for r, err := range p.cluster.log.ReadAll(ctx, 0, events.Filter{Streams: []string{"job-"}}) {
 		if err != nil {
 			return Open{}, err
 		}
@@ -163,7 +163,7 @@ func (p *part) open(ctx context.Context, _ events.Position) (Open, error) {
 	return o, nil
 }
 
-func (p *part) Restore(t actors.Task) bool {
+func (p *testMember) Restore(t actors.Task) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.connected[string(t.Worker)] {
@@ -173,10 +173,10 @@ func (p *part) Restore(t actors.Task) bool {
 	return true
 }
 
-func (p *part) Yield(_, _ []byte, _ []uint64) []actors.Task { return nil }
+func (p *testMember) Yield(_, _ []byte, _ []uint64) []actors.Task { return nil }
 
 // worker connects a worker to this process.
-func (p *part) worker(i int, credits uint32) {
+func (p *testMember) worker(i int, credits uint32) {
 	p.mu.Lock()
 	p.connected[string(key(i))] = true
 	p.mu.Unlock()
@@ -186,14 +186,14 @@ func (p *part) worker(i int, credits uint32) {
 }
 
 // place spreads the shards over the processes that live.
-func (u *union) place() {
+func (u *testCluster) place() {
 	var alive []string
-	for _, p := range u.parts {
+	for _, p := range u.members {
 		if !p.dead.Load() {
 			alive = append(alive, p.address)
 		}
 	}
-	for _, p := range u.parts {
+	for _, p := range u.members {
 		if p.dead.Load() {
 			continue
 		}
@@ -211,31 +211,31 @@ func (u *union) place() {
 }
 
 // kill ends a process for all others.
-func (u *union) kill(p *part) {
+func (u *testCluster) kill(p *testMember) {
 	p.dead.Store(true)
-	p.line.cut.Store(true)
+	p.logLink.cut.Store(true)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, w := range p.watchers {
 		if ref, ok := w.by.system.ProcessRegistry.GetLocal(w.pid.Id); ok {
-			ref.SendSystemMessage(w.pid, &actor.Terminated{Who: w.whom, Why: actor.TerminatedReason_AddressTerminated})
+			ref.SendSystemMessage(w.pid, &actor.Terminated{Who: w.watched, Why: actor.TerminatedReason_AddressTerminated})
 		}
 	}
 }
 
-func (u *union) close() {
-	for _, p := range u.parts {
+func (u *testCluster) close() {
+	for _, p := range u.members {
 		p.close()
 	}
 	time.Sleep(3 * time.Second) // the actor systems' throttle goroutines end
 }
 
 // verified waits until all jobs are, and holds that each was once.
-func (u *union) verified(ids []string) {
+func (u *testCluster) waitVerified(ids []string) {
 	u.t.Helper()
 	end := time.Now().Add(10 * time.Minute)
 	for {
-		open, err := u.parts[0].open(u.t.Context(), 0)
+		open, err := u.members[0].open(u.t.Context(), 0)
 		if err != nil {
 			u.t.Fatal(err)
 		}
@@ -264,8 +264,8 @@ func (u *union) verified(ids []string) {
 // TestWorkersAreLent: each process has one worker, and every job wants two.
 func TestWorkersAreLent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := newUnion(t, 2)
-		for i, p := range u.parts {
+		u := newTestCluster(t, 2)
+		for i, p := range u.members {
 			p.onDeliver = func(task actors.Task) {
 				if !bytes.Equal(task.Worker, key(i)) {
 					t.Errorf("process %d delivers to a worker of another one", i)
@@ -277,22 +277,22 @@ func TestWorkersAreLent(t *testing.T) {
 		}
 		var ids []string
 		for n := range 40 {
-			ids = append(ids, u.parts[n%2].submit(n))
+			ids = append(ids, u.members[n%2].submit(n))
 		}
-		u.verified(ids)
+		u.waitVerified(ids)
 		u.close()
 	})
 }
 
 // TestAnyProcessKnowsWhyAJobWaits, also one that has nothing to do with it.
-func TestAnyProcessKnowsWhyAJobWaits(t *testing.T) {
+func TestAnyMemberExplainsAWaitingJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := newUnion(t, 2)
+		u := newTestCluster(t, 2)
 		time.Sleep(time.Second)
 		for n := range 4 { // some are here, some there
-			id := u.parts[0].submit(n)
+			id := u.members[0].submit(n)
 			time.Sleep(time.Second)
-			for i, p := range u.parts {
+			for i, p := range u.members {
 				lines, err := p.host.Explain(t.Context(), id)
 				if err != nil || len(lines) == 0 || !strings.HasPrefix(lines[0], "waiting for 2 of 2 workers") {
 					t.Errorf("process %d: %q, %v", i, lines, err)
@@ -306,10 +306,10 @@ func TestAnyProcessKnowsWhyAJobWaits(t *testing.T) {
 // TestTakeover: a process dies while workers of the others compute its jobs. They go on, and nothing is sent twice.
 func TestTakeover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := newUnion(t, 3)
+		u := newTestCluster(t, 3)
 		var mu sync.Mutex
 		var held []func()
-		for i, p := range u.parts[1:] {
+		for i, p := range u.members[1:] {
 			p.onDeliver = func(task actors.Task) {
 				p.ack(task)
 				mu.Lock()
@@ -320,7 +320,7 @@ func TestTakeover(t *testing.T) {
 		}
 		var ids []string
 		for n := range 30 {
-			ids = append(ids, u.parts[0].submit(n))
+			ids = append(ids, u.members[0].submit(n))
 		}
 		time.Sleep(5 * time.Second)
 		mu.Lock()
@@ -328,7 +328,7 @@ func TestTakeover(t *testing.T) {
 			t.Errorf("%d slots are with workers, want 60", len(held))
 		}
 		mu.Unlock()
-		u.kill(u.parts[0])
+		u.kill(u.members[0])
 		time.Sleep(2 * time.Second)
 		u.place()
 		time.Sleep(5 * time.Second)
@@ -340,29 +340,29 @@ func TestTakeover(t *testing.T) {
 			finish()
 		}
 		mu.Unlock()
-		u.verified(ids)
+		u.waitVerified(ids)
 		u.close()
 	})
 }
 
 // allTo gives all shards to one process, in the view of a process that has one other beside it.
-func allTo(owner, other *part) View {
+func allTo(owner, other *testMember) View {
 	return View{Owners: slices.Repeat([]string{owner.address}, 16), Before: make([]string, 16), Members: []string{other.address}}
 }
 
 // TestALateOwnerIsRefused: a process that does not know that its shards were taken writes nothing more, and its order is
 // carried out by the new owner.
-func TestALateOwnerIsRefused(t *testing.T) {
+func TestFormerOwnerIsFenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := newUnion(t, 2)
+		u := newTestCluster(t, 2)
 		time.Sleep(time.Second)
-		late, next := u.parts[0], u.parts[1]
+		late, next := u.members[0], u.members[1]
 		next.host.Place(allTo(next, late))
 		time.Sleep(3 * time.Second)
 		begin := time.Now()
 		done := make(chan string)
 		go func() { done <- late.submit(1) }()
-		time.Sleep(retakeFenced / 2)
+		time.Sleep(retakeDelay / 2)
 		late.host.Place(allTo(next, next))
 		id := <-done
 		if d := time.Since(begin); d > 5*time.Second {
@@ -389,11 +389,11 @@ func TestALateOwnerIsRefused(t *testing.T) {
 
 // TestALateJobIsHeard: on a log that cannot refuse it, a process submits a job whose shard was taken, and then learns of it. The
 // new owner has the job computed.
-func TestALateJobIsHeard(t *testing.T) {
+func TestLateSubmissionReachesNewOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := newUnion(t, 2, func(c *Config) { c.Fence = nil })
+		u := newTestCluster(t, 2, func(c *Config) { c.Fence = nil })
 		time.Sleep(time.Second)
-		late, next := u.parts[0], u.parts[1]
+		late, next := u.members[0], u.members[1]
 		next.onDeliver = func(task actors.Task) {
 			next.ack(task)
 			next.finish(task, "right")
@@ -407,23 +407,23 @@ func TestALateJobIsHeard(t *testing.T) {
 			ids = append(ids, late.submit(n))
 		}
 		late.host.Place(allTo(next, next))
-		u.verified(ids)
+		u.waitVerified(ids)
 		u.close()
 	})
 }
 
 // TestARepeatedOrderIsCarriedOutOnce: the answer of the process that had the shard got lost.
-func TestARepeatedOrderIsCarriedOutOnce(t *testing.T) {
+func TestResentRequestIsAppliedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), nil)
+		f := newFixture(t, memlog.New(), nil)
 		f.host.Start(t.Context(), Open{})
 		id, cmd := submission(1)
 		cmdID := randomCommandID()
 		for try := range 3 {
 			answer := make(chan any, 1)
-			f.host.route(&order{
+			f.host.route(&request{
 				to: actors.JobAddress(id), id: cmdID, cmd: cmd, fresh: try == 0, again: try > 0, prompt: true,
-				done: func(reply any, err error) {
+				onReply: func(reply any, err error) {
 					if err != nil {
 						t.Error(err)
 					}
@@ -434,7 +434,7 @@ func TestARepeatedOrderIsCarriedOutOnce(t *testing.T) {
 				t.Errorf("try %d: %+v", try, got)
 			}
 		}
-		if got := types(t, f.log, events.Filter{Streams: []string{"job-"}}); len(got) != 1 {
+		if got := eventTypes(t, f.log, events.Filter{Streams: []string{"job-"}}); len(got) != 1 {
 			t.Errorf("records %v", got)
 		}
 		f.close()

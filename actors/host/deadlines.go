@@ -56,11 +56,11 @@ func (d *deadlines) arm(e *entityActor, a actors.Arm, earliest time.Time) {
 }
 
 // putOff arms the deadline of an order that was due at a bad time anew.
-func (d *deadlines) putOff(e *entityActor, o *order, until time.Time) {
+func (d *deadlines) postpone(e *entityActor, req *request, until time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.remove(e)
-	d.add(e, &deadline{addr: o.to, atUs: o.cmd.AtUs, due: until, cmd: o.cmd, job: o.job})
+	d.add(e, &deadline{addr: req.to, atUs: req.cmd.AtUs, due: until, cmd: req.cmd, job: req.job})
 }
 
 func (d *deadlines) disarm(e *entityActor) {
@@ -85,7 +85,7 @@ func (d *deadlines) add(e *entityActor, x *deadline) {
 	}
 	e.deadline = x
 	heap.Push(&d.queue, x)
-	d.set()
+	d.resetTimer()
 }
 
 // remove takes an entity's deadline away and returns it, if it has one. The caller holds mu.
@@ -103,7 +103,7 @@ func (d *deadlines) remove(e *entityActor) *deadline {
 }
 
 // set makes the timer fire at the first deadline; a timer that fires early finds nothing due. The caller holds mu.
-func (d *deadlines) set() {
+func (d *deadlines) resetTimer() {
 	if len(d.queue) == 0 {
 		return
 	}
@@ -125,7 +125,7 @@ func (d *deadlines) fire() {
 	d.mu.Lock()
 	var due []*deadline
 	for now := time.Now(); len(d.queue) > 0 && !d.queue[0].due.After(now) && !d.stopped; {
-		if later, ok := h.gate.postponed(d.queue[0].due); ok {
+		if later, ok := h.health.postponed(d.queue[0].due); ok {
 			d.queue[0].due = later
 			heap.Fix(&d.queue, 0)
 			continue
@@ -135,11 +135,11 @@ func (d *deadlines) fire() {
 		due = append(due, x)
 	}
 	d.next = time.Time{}
-	d.set()
+	d.resetTimer()
 	d.mu.Unlock()
 	for _, x := range due {
 		x.cmd.AtUs = max(h.wallUs(), x.atUs) // the entity must see that it is due, also when the clock was set back
-		h.route(&order{to: x.addr, id: randomCommandID(), cmd: x.cmd, job: x.job, due: true})
+		h.route(&request{to: x.addr, id: randomCommandID(), cmd: x.cmd, job: x.job, due: true})
 	}
 }
 

@@ -9,21 +9,21 @@ import (
 )
 
 // TestADeadlineIsFoundByTheEntitysNextActor, which neither doubles it nor leaves it behind.
-func TestADeadlineIsFoundByTheEntitysNextActor(t *testing.T) {
-	f := newField(t, memlog.New(), nil)
+func TestDeadlineSurvivesEviction(t *testing.T) {
+	f := newFixture(t, memlog.New(), nil)
 	defer f.close()
 	addr := actors.SlotAddress("job", 0)
 	s := f.host.shardOf(addr)
 	d, e := &s.deadlines, &entityActor{parent: s.parent}
 	for round := range 3 {
-		e.become(addr)
+		e.bind(addr)
 		d.arm(e, actors.Arm{AtUs: time.Now().Add(time.Hour).UnixMicro()}, time.Time{})
-		e.forget()
+		e.reset()
 		if d.len() != 1 {
 			t.Fatalf("round %d: %d deadlines", round, d.len())
 		}
 	}
-	e.become(addr)
+	e.bind(addr)
 	if d.disarm(e); d.len() != 0 || len(d.parked) != 0 {
 		t.Errorf("%d deadlines are left, %d parked", d.len(), len(d.parked))
 	}

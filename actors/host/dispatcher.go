@@ -17,12 +17,12 @@ import (
 // dispatcher is the actor around the pure matcher: one a process, no stream of its own, rebuilt at start from what
 // jobs and slots repeat, and a survey finds.
 type dispatcher struct {
-	host    *Host
-	matcher *dispatch.Matcher
-	jobs    map[string]*openJob // by id: those that are new, and those that were dispatched
-	opening map[string]*opening // by job
-	loans   *loans              // nil: there are no other processes
-	due     bool                // there was news since it placed last
+	host     *Host
+	matcher  *dispatch.Matcher
+	jobs     map[string]*openJob    // by id: those that are new, and those that were dispatched
+	loading  map[string]*loadingJob // by job
+	loans    *loans                 // nil: there are no other processes
+	placeDue bool                   // there was news since it placed last
 }
 
 // openJob is what slots of a job are told on dispatch.
@@ -49,14 +49,14 @@ type (
 		job    string
 		holder actors.Holder
 	}
-	dispatchQuery struct{ answer func(*dispatcher) }
+	dispatchQuery struct{ run func(*dispatcher) }
 )
 
 // matchBatch bounds the placements made per message, so that a long queue cannot hold up the mailbox.
 const matchBatch = 64
 
 func (h *Host) spawnDispatcher() *actor.PID {
-	d := &dispatcher{host: h, matcher: dispatch.New(h.cfg.Dispatch), jobs: map[string]*openJob{}, opening: map[string]*opening{}}
+	d := &dispatcher{host: h, matcher: dispatch.New(h.cfg.Dispatch), jobs: map[string]*openJob{}, loading: map[string]*loadingJob{}}
 	if h.cfg.Cluster != nil {
 		d.loans = newLoans(d)
 	}
@@ -74,31 +74,31 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		d.loans.see(ctx.Message())
 	}
 	switch ctx.Message().(type) {
-	case placeNow, *rested, *outOfPatience, *dispatchQuery: // nobody is shown a slot that waits for no reason
-		if d.due {
-			d.due = false
+	case placeNow, *evictionQuery, *abandonCheck, *dispatchQuery: // nobody is shown a slot that waits for no reason
+		if d.placeDue {
+			d.placeDue = false
 			d.place()
 		}
 	}
 	switch m := ctx.Message().(type) {
 	case actors.Seek:
 		d.seek(m)
-	case *inLine:
-		d.line(m)
-	case *rested:
-		m.jobs <- d.rest(time.Now())
+	case *recoveredJob:
+		d.enqueueRecovered(m)
+	case *evictionQuery:
+		m.jobs <- d.jobsToEvict(time.Now())
 		return
-	case *opening:
-		d.open(m)
-	case *slotOpened:
-		d.opened(m)
+	case *loadingJob:
+		d.beginLoading(m)
+	case *slotReported:
+		d.slotReported(m)
 	case actors.Hold:
 		d.matcher.Hold(m)
 	case actors.Release:
 		d.release(m)
 	case actors.Forget:
 		delete(d.jobs, m.Job)
-		delete(d.opening, m.Job)
+		delete(d.loading, m.Job)
 		d.matcher.Forget(m.Job)
 	case *workerReady:
 		d.matcher.Ready(m.worker)
@@ -109,12 +109,12 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	case *workerGone:
 		d.matcher.Gone(m.key)
 	case *dispatchFailed:
-		d.failed(m)
-	case *outOfPatience:
-		d.abandon(m.patience)
+		d.handleFailure(m)
+	case *abandonCheck:
+		d.abandon(m.timeout)
 		return
 	case *dispatchQuery:
-		m.answer(d)
+		m.run(d)
 		return
 	default:
 		return
@@ -124,7 +124,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 
 // release frees the credit of an attempt that has ended. A slot may repeat its Release, which then frees nothing.
 func (d *dispatcher) release(r actors.Release) {
-	d.returned(r)
+	d.noteReturned(r)
 	if d.loans == nil || r.Returned {
 		d.matcher.Release(r)
 		return
@@ -142,8 +142,8 @@ func (d *dispatcher) placeSoon() {
 	switch {
 	case d.loans != nil:
 		d.place()
-	case !d.due:
-		d.due = true
+	case !d.placeDue:
+		d.placeDue = true
 		d.host.system.Root.Send(d.host.dispatch, placeNow{})
 	}
 }
@@ -151,7 +151,7 @@ func (d *dispatcher) placeSoon() {
 func (d *dispatcher) place() {
 	h := d.host
 	for {
-		placements := d.matcher.Match(h.head.Load(), h.steadyUs(), matchBatch)
+		placements := d.matcher.Match(h.head.Load(), h.monotonicUs(), matchBatch)
 		for _, p := range placements {
 			d.dispatch(p)
 		}
@@ -163,7 +163,7 @@ func (d *dispatcher) place() {
 
 func (d *dispatcher) dispatch(p dispatch.Placement) {
 	h := d.host
-	if d.loans != nil && strings.HasPrefix(p.Job, foreign) {
+	if d.loans != nil && strings.HasPrefix(p.Job, foreignPrefix) {
 		d.loans.lend(p)
 		return
 	}
@@ -175,24 +175,24 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 	fresh := p.Slot < 64 && job.placed&(1<<p.Slot) == 0
 	job.placed |= 1 << (p.Slot & 63)
 	holder := actors.Holder{Slot: p.Slot, Worker: p.Dispatch.Worker, Group: p.Dispatch.Group}
-	o := &order{
+	req := &request{
 		to:    actors.SlotAddress(p.Job, p.Slot),
 		id:    events.NewCommandID([]byte("dispatch"), []byte(p.Job), p.Dispatch.Seed),
 		cmd:   &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{DispatchSlot: p.Dispatch}},
 		fresh: fresh,
 		near:  true,
 		job:   job.context,
-		done: func(_ any, err error) {
+		onReply: func(_ any, err error) {
 			if err != nil {
 				h.system.Root.Send(h.dispatch, &dispatchFailed{p.Job, holder})
 			}
 		},
 	}
-	if o.job == nil {
-		h.call(p.Job, o)
+	if req.job == nil {
+		h.loadJobAndDispatch(p.Job, req)
 		return
 	}
-	h.route(o)
+	h.route(req)
 }
 
 // retryDispatch is the pause before a slot that refused a dispatch is asked for its state.
@@ -200,7 +200,7 @@ const retryDispatch = 250 * time.Millisecond
 
 // failed frees the worker. The job is asked whether it still wants the slot: a slot that refused because it is closed
 // is not sought again.
-func (d *dispatcher) failed(m *dispatchFailed) {
+func (d *dispatcher) handleFailure(m *dispatchFailed) {
 	d.matcher.Release(actors.Release{Job: m.job, Holder: m.holder})
 	h := d.host
 	h.counters.dispatchFailed.Add(1)
@@ -228,7 +228,7 @@ func (h *Host) WorkerGone(key []byte) { h.system.Root.Send(h.dispatch, &workerGo
 // Explain says why a job's slots wait, in words.
 func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
 	lines, err := h.explain(ctx, job)
-	if since, away := h.gate.awaySince(); away && err == nil {
+	if since, away := h.health.outageSince(); away && err == nil {
 		lines = append([]string{fmt.Sprintf("the event log is away for %s; everything waits for it", time.Since(since).Round(time.Second))}, lines...)
 	}
 	return lines, err

@@ -11,11 +11,11 @@ import (
 // carryOut runs an entity's effects, on its goroutine. Nothing here may block. repeated says that the effects may have
 // been carried out before: deadlines among them are not fired before the reconnect grace is over. What goes out of the process
 // is left to the ending, if there is one.
-func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, repeated bool, later *ending) {
+func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actors.Effect, repeated bool, later *postCommit) {
 	h := e.parent.host
-	var job *opening
+	var job *loadingJob
 	if repeated {
-		job = e.openingOf(effects)
+		job = e.announceLoading(effects)
 	}
 	if later != nil {
 		later.effects = effects[:0] // it keeps some of them, in place
@@ -23,15 +23,15 @@ func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, 
 	for i, effect := range effects {
 		switch x := effect.(type) {
 		case actors.Tell:
-			o := &order{to: x.To, id: cause.Effect(i), cmd: x.Command, job: e.contextFor(x.To)}
-			if job != nil && asksSlot(x) {
-				o.done = func(any, error) { h.system.Root.Send(h.dispatch, &slotOpened{job}) }
+			req := &request{to: x.To, id: cause.Effect(i), cmd: x.Command, job: e.contextFor(x.To)}
+			if job != nil && opensSlot(x) {
+				req.onReply = func(any, error) { h.system.Root.Send(h.dispatch, &slotReported{job}) }
 			}
-			h.route(o)
+			h.route(req)
 		case actors.Arm:
 			var earliest time.Time
 			if repeated {
-				earliest = h.startGrace()
+				earliest = h.startGraceEnd()
 			}
 			e.parent.deadlines.arm(e, x, earliest)
 		case actors.Disarm:
@@ -44,24 +44,24 @@ func (e *entityActor) carryOut(cause events.CommandID, effects []actors.Effect, 
 				h.afar.over(x)
 			}
 		case actors.SettleChunk:
-			h.settle.add(x)
+			h.settlements.add(x)
 		case actors.CountWork:
-			if x.FuelPerMs > 0 && h.gate.isBlurred() {
+			if x.FuelPerMs > 0 && h.health.timingsUnreliable() {
 				x.FuelPerMs = 0
 			}
-			h.counts.add(x)
+			h.workCounts.add(x)
 		default:
 			if later != nil {
 				later.effects = append(later.effects, x)
 			} else {
-				h.sendOut(x, e.job)
+				h.runExternalEffect(x, e.job)
 			}
 		}
 	}
 }
 
 // sendOut carries out what somebody notices outside of the entities: workers, the referee, the store of contents.
-func (h *Host) sendOut(effect actors.Effect, job *jobContext) {
+func (h *Host) runExternalEffect(effect actors.Effect, job *jobContext) {
 	switch x := effect.(type) {
 	case actors.Deliver:
 		h.deliver(x, job)
@@ -72,7 +72,7 @@ func (h *Host) sendOut(effect actors.Effect, job *jobContext) {
 			h.cfg.Courier.Recall(x.Worker, x.Token, x.Reason)
 		}
 	case actors.Referee:
-		h.allowed.hold(x)
+		h.allowed.reserve(x)
 		h.referees.ask(x)
 	case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage:
 		h.chunks.add(x)

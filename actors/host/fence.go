@@ -15,7 +15,7 @@ var ErrFenced = errors.New("another process has taken over this work")
 // stream, the log refuses what this process writes after another one took the shard: a frozen process that wakes up
 // cannot decide anything more.
 func (s *shard) write(
-	ctx context.Context, stream string, want events.Expect, drafts []events.Draft, later *ending,
+	ctx context.Context, stream string, want events.Expect, drafts []events.Draft, later *postCommit,
 ) (events.Appended, error) {
 	h := s.host
 	if later != nil {
@@ -31,16 +31,16 @@ func (s *shard) write(
 	}
 	if conflict, ok := errors.AsType[*events.Conflict](err); ok && conflict.Stream == own.Stream {
 		if h.cfg.Cluster == nil {
-			h.fence()
+			h.markFenced()
 		} else {
-			s.fenced()
+			s.handleFenced()
 		}
 		return events.Appended{}, ErrFenced
 	}
 	return events.Appended{}, err
 }
 
-func (h *Host) fence() { h.fenceOnce.Do(func() { close(h.fenced) }) }
+func (h *Host) markFenced() { h.fenceOnce.Do(func() { close(h.fenced) }) }
 
 // Fenced is closed when the log has refused an append because another process has taken over.
 func (h *Host) Fenced() <-chan struct{} { return h.fenced }

@@ -15,7 +15,7 @@ func TestFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		fenced := func(c *Config) { c.Fence = log }
-		first := newField(t, log, fenced)
+		first := newFixture(t, log, fenced)
 		id, submit := submission(1)
 		cancel := func() *eventv1.Command {
 			return &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "me", Reason: "test"}}}
@@ -23,7 +23,7 @@ func TestFence(t *testing.T) {
 		if _, err := first.host.Do(t.Context(), actors.JobAddress(id), submit); err != nil {
 			t.Fatal(err)
 		}
-		next := newField(t, log, fenced)
+		next := newFixture(t, log, fenced)
 		if _, err := next.host.Do(t.Context(), actors.JobAddress(id), cancel()); err != nil { // takes the shard
 			t.Fatal(err)
 		}

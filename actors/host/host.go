@@ -134,24 +134,24 @@ func (c Config) withDefaults() (Config, error) {
 
 // Host owns the actor system. Its methods are safe for concurrent use.
 type Host struct {
-	cfg       Config
-	system    *actor.ActorSystem
-	shards    []*shard
-	parents   []*parent
-	crew      *crew.Pool
-	mailboxes func(crew.Job) // runs those of entities and the dispatcher
-	dispatch  *actor.PID
-	settle    *settler
-	counts    *counter
-	referees  *referees
-	chunks    *chunkWork
-	allowed   *allowances
-	lookBack  *lookBack
-	ringers   *ringers // nil: none are wanted
-	surveys   surveys
+	cfg         Config
+	system      *actor.ActorSystem
+	shards      []*shard
+	parents     []*parent
+	pool        *crew.Pool
+	runMailbox  func(crew.Job) // runs those of entities and the dispatcher
+	dispatch    *actor.PID
+	settlements *settlementBatcher
+	workCounts  *workCountBatcher
+	referees    *referees
+	chunks      *chunkRunner
+	allowed     *allowances
+	lookBack    *lookBack
+	ringers     *ringers // nil: none are wanted
+	scans       recoveryScans
 
-	ahead   events.Ahead // the log, if entities need not wait until it is synced; else nil
-	endings endings
+	ahead       events.Ahead // the log, if entities need not wait until it is synced; else nil
+	postCommits postCommitQueue
 
 	// Of a host in a cluster, else nil.
 	placer *placer
@@ -167,12 +167,12 @@ type Host struct {
 	observers atomic.Pointer[[]*observer] // copied on write, under observeMu
 	observeMu sync.Mutex
 
-	gate      *gate
+	health    *health
 	fenced    chan struct{} // closed when another process has taken over
 	fenceOnce sync.Once
 	head      atomic.Uint64 // the last position that this host has appended
-	began     time.Time
-	restored  atomic.Pointer[time.Time] // deadlines restored from the log fire no earlier; nil: none were
+	started   time.Time
+	graceEnd  atomic.Pointer[time.Time] // deadlines restored from the log fire no earlier; nil: none were
 	wall      func() time.Time          // the wall clock; tests set it
 	counters  counters
 }
@@ -187,32 +187,32 @@ func New(cfg Config) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{cfg: cfg, fenced: make(chan struct{}), began: time.Now(), wall: wallClock}
+	h := &Host{cfg: cfg, fenced: make(chan struct{}), started: time.Now(), wall: wallClock}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	if cfg.Cluster != nil {
 		h.system = cfg.Cluster.System
 	} else {
 		h.system = NewSystem(cfg.Logger)
 	}
-	h.endings.host = h
-	h.endings.moved.L = &h.endings.mu
+	h.postCommits.host = h
+	h.postCommits.changed.L = &h.postCommits.mu
 	if cfg.Cluster == nil && cfg.Fence == nil {
 		h.ahead, _ = cfg.Log.(events.Ahead)
 	}
-	h.gate = newGate(h)
-	h.settle = newSettler(h, cfg.FlushEvery)
-	h.counts = newCounter(h, cfg.CountEvery)
+	h.health = newHealth(h)
+	h.settlements = newSettlementBatcher(h, cfg.FlushEvery)
+	h.workCounts = newWorkCountBatcher(h, cfg.CountEvery)
 	h.referees = newReferees(h, cfg.RefereeQueue)
-	h.chunks = newChunkWork(h)
+	h.chunks = newChunkRunner(h)
 	h.allowed = newAllowances(h)
 	h.lookBack = newLookBack(h)
 	if len(cfg.RingerKey) > 0 {
 		h.ringers = newRingers(h, cfg.RingerKey)
 	}
-	h.crew = crew.New(idleGoroutines)
-	h.mailboxes = h.runAlone
+	h.pool = crew.New(idleGoroutines)
+	h.runMailbox = h.runOnOwnGoroutine
 	if h.ahead != nil {
-		h.mailboxes = h.crew.Queue(runtime.GOMAXPROCS(0) / 2).Go
+		h.runMailbox = h.pool.Queue(runtime.GOMAXPROCS(0) / 2).Go
 	}
 	if cfg.Cluster != nil {
 		h.placer, h.abroad, h.afar = newPlacer(h), newAbroad(h), newAfar(h)
@@ -223,8 +223,8 @@ func New(cfg Config) (*Host, error) {
 }
 
 // startGrace is the end of the time after a start in which nothing is taken from workers.
-func (h *Host) startGrace() time.Time {
-	if until := h.restored.Load(); until != nil {
+func (h *Host) startGraceEnd() time.Time {
+	if until := h.graceEnd.Load(); until != nil {
 		return *until
 	}
 	return time.Time{}
@@ -242,15 +242,15 @@ type Open struct {
 func (h *Host) Start(ctx context.Context, open Open) {
 	if len(open.Jobs) > 0 {
 		until := time.Now().Add(h.cfg.ReconnectGrace)
-		h.restored.Store(&until)
+		h.graceEnd.Store(&until)
 	}
-	h.wg.Go(h.gate.watch)
-	h.wg.Go(h.sweep)
+	h.wg.Go(h.health.watchForPauses)
+	h.wg.Go(h.runIdleEviction)
 	for range h.cfg.RefereeRuns {
 		h.wg.Go(h.referees.run)
 	}
-	h.wg.Go(h.watchPatience)
-	h.wg.Go(h.letRest)
+	h.wg.Go(h.runAbandonTimer)
+	h.wg.Go(h.runBacklogEviction)
 	h.wg.Go(h.allowed.run)
 	h.wg.Go(h.lookBack.run)
 	if h.ringers != nil {
@@ -268,12 +268,12 @@ func (h *Host) Start(ctx context.Context, open Open) {
 
 // Close stops the actors, waits for the appends in flight and ends the background work.
 func (h *Host) Close(ctx context.Context) error {
-	h.settle.flush()
-	h.counts.flush()
+	h.settlements.flush()
+	h.workCounts.flush()
 	if err := h.allowed.note(ctx, true); err != nil {
 		h.cfg.Logger.Warn("allowance was not recorded", "error", err)
 	}
-	if h.gate.close() {
+	if h.health.close() {
 		h.stop() // appends in flight would wait for a log that is away
 	}
 	for _, p := range h.parents {
@@ -287,7 +287,7 @@ func (h *Host) Close(ctx context.Context) error {
 	}
 	if h.ahead != nil {
 		_ = h.ahead.Synced(ctx) // a log that failed has told everybody who waits
-		h.endings.close()
+		h.postCommits.close()
 	}
 	h.stop()
 	h.system.Root.Stop(h.dispatch)
@@ -297,33 +297,33 @@ func (h *Host) Close(ctx context.Context) error {
 		h.system.Root.Stop(h.afar.pid)
 	}
 	h.wg.Wait()
-	h.settle.stop()
-	h.counts.stop()
+	h.settlements.stop()
+	h.workCounts.stop()
 	h.system.Shutdown()
-	h.crew.Close()
+	h.pool.Close()
 	return err
 }
 
 // Do sends a command and waits for its answer. It returns ErrBusy when the entity's mailbox is full. A context that ends
 // leaves the outcome unknown, as does ErrUnavailable, which is returned at once while the log is unavailable.
 func (h *Host) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
-	return h.await(ctx, &order{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd), prompt: true})
+	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd), prompt: true})
 }
 
 // perform is Do for the host's own background work: the command waits for a full mailbox and for an unavailable log.
 func (h *Host) perform(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
-	return h.await(ctx, &order{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd)})
+	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd)})
 }
 
 // await routes an order and waits for its answer.
-func (h *Host) await(ctx context.Context, o *order) (any, error) {
+func (h *Host) await(ctx context.Context, req *request) (any, error) {
 	type answer struct {
 		reply any
 		err   error
 	}
 	ch := make(chan answer, 1)
-	o.done = func(reply any, err error) { ch <- answer{reply, err} }
-	h.route(o)
+	req.onReply = func(reply any, err error) { ch <- answer{reply, err} }
+	h.route(req)
 	select {
 	case a := <-ch:
 		return a.reply, a.err
@@ -340,7 +340,7 @@ func (h *Host) await(ctx context.Context, o *order) (any, error) {
 // command waits for a full mailbox and for an unavailable log, so the caller MUST bound how many it has outstanding.
 func (h *Host) Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
 	fresh := creates(cmd)
-	h.route(&order{to: to, id: randomCommandID(), cmd: cmd, fresh: fresh, prompt: fresh && done != nil, done: done})
+	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, fresh: fresh, prompt: fresh && done != nil, onReply: done})
 }
 
 // creates reports whether a command usually finds an empty stream, so that looking is left to the append.
@@ -366,23 +366,23 @@ func randomCommandID() events.CommandID {
 	return id
 }
 
-func (h *Host) route(o *order) {
-	if o.cmd.AtUs == 0 {
-		o.cmd.AtUs = h.wallUs()
+func (h *Host) route(req *request) {
+	if req.cmd.AtUs == 0 {
+		req.cmd.AtUs = h.wallUs()
 	}
-	if _, ok := h.cfg.Rooms(o.to.Room); !ok {
-		o.answer(nil, fmt.Errorf("%w: %q", ErrUnknownEntityType, o.to.Room))
+	if _, ok := h.cfg.Rooms(req.to.Room); !ok {
+		req.reply(nil, fmt.Errorf("%w: %q", ErrUnknownEntityType, req.to.Room))
 		return
 	}
-	if o.prompt && h.gate.away() {
-		o.answer(nil, errAway)
+	if req.prompt && h.health.inOutage() {
+		req.reply(nil, errOutage)
 		return
 	}
-	h.shardOf(o.to).route(o)
+	h.shardOf(req.to).route(req)
 }
 
 // wrote notes how far the log goes.
-func (h *Host) wrote(at events.Position) {
+func (h *Host) advanceHead(at events.Position) {
 	for {
 		old := h.head.Load()
 		if uint64(at) <= old || h.head.CompareAndSwap(old, uint64(at)) {
@@ -393,7 +393,7 @@ func (h *Host) wrote(at events.Position) {
 
 // spawn starts one of the host's own actors. Other processes know it by its name.
 func (h *Host) spawn(name string, receive actor.ReceiveFunc) *actor.PID {
-	props := actor.PropsFromFunc(receive, withMailbox(h.mailboxes))
+	props := actor.PropsFromFunc(receive, withMailbox(h.runMailbox))
 	pid, err := h.system.Root.SpawnNamed(props, name)
 	if err != nil {
 		panic(fmt.Errorf("spawn %s: %w", name, err)) // another host has this actor system
@@ -434,10 +434,10 @@ func (h *Host) notify(to actors.Address, facts []events.Fact) {
 	if h.ringers != nil {
 		h.ringers.see(to, facts)
 	}
-	h.tellObservers(to, facts)
+	h.notifyObservers(to, facts)
 }
 
-func (h *Host) tellObservers(to actors.Address, facts []events.Fact) {
+func (h *Host) notifyObservers(to actors.Address, facts []events.Fact) {
 	if p := h.observers.Load(); p != nil {
 		for _, o := range *p {
 			o.fn(to, facts)
@@ -451,8 +451,8 @@ func (h *Host) Inspect(ctx context.Context, to actors.Address) (state any, rev u
 	if !ok {
 		return nil, 0, fmt.Errorf("%w: %q", ErrUnknownEntityType, to.Room)
 	}
-	if h.gate.away() {
-		return nil, 0, errAway
+	if h.health.inOutage() {
+		return nil, 0, errOutage
 	}
 	entity := kind.Open(to.ID)
 	rev, err = fold(ctx, h.cfg.Log, to.Stream(), entity, nil)

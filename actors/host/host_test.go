@@ -28,7 +28,7 @@ import (
 )
 
 // someRooms are the rooms that these tests need.
-func someRooms(prefix string) (actors.Kind, bool) {
+func testEntityTypes(prefix string) (actors.Kind, bool) {
 	k, ok := map[string]actors.Kind{
 		actors.JobType: &job.EntityType, actors.AssignmentType: &assignment.EntityType, actors.ShardType: &shardroom.EntityType,
 	}[prefix]
@@ -36,7 +36,7 @@ func someRooms(prefix string) (actors.Kind, bool) {
 }
 
 // field is a host with a courier whose workers do what the test says.
-type field struct {
+type fixture struct {
 	t    *testing.T
 	host *Host
 	log  events.Log
@@ -50,7 +50,7 @@ type field struct {
 	decided chan actors.Address // jobs, as they end
 }
 
-func (f *field) Deliver(t actors.Task, restored bool) {
+func (f *fixture) Deliver(t actors.Task, restored bool) {
 	f.mu.Lock()
 	if restored {
 		f.restored = append(f.restored, t)
@@ -64,16 +64,16 @@ func (f *field) Deliver(t actors.Task, restored bool) {
 	}
 }
 
-func (f *field) Recall(_ []byte, token uint64, _ string) {
+func (f *fixture) Recall(_ []byte, token uint64, _ string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.recalled = append(f.recalled, token)
 }
 
-func newField(t *testing.T, log events.Log, edit func(*Config)) *field {
+func newFixture(t *testing.T, log events.Log, edit func(*Config)) *fixture {
 	t.Helper()
-	f := &field{t: t, log: log, decided: make(chan actors.Address, 1<<16)}
-	cfg := Config{Log: log, Rooms: someRooms, Courier: f, Node: "n", Shards: 4, Logger: slog.New(slog.DiscardHandler)}
+	f := &fixture{t: t, log: log, decided: make(chan actors.Address, 1<<16)}
+	cfg := Config{Log: log, Rooms: testEntityTypes, Courier: f, Node: "n", Shards: 4, Logger: slog.New(slog.DiscardHandler)}
 	if edit != nil {
 		edit(&cfg)
 	}
@@ -96,16 +96,16 @@ func newField(t *testing.T, log events.Log, edit func(*Config)) *field {
 	return f
 }
 
-func (f *field) close() {
+func (f *fixture) close() {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := f.host.Close(ctx); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-func (f *field) workers(n int) {
+func (f *fixture) addWorkers(n int) {
 	for i := range n {
 		f.host.WorkerReady(anyWorker(i))
 	}
@@ -139,7 +139,7 @@ func submission(n int) (id string, cmd *eventv1.Command) {
 	}}}
 }
 
-func (f *field) submit(n int) string {
+func (f *fixture) submit(n int) string {
 	f.t.Helper()
 	id, cmd := submission(n)
 	if _, err := f.host.Do(context.Background(), actors.JobAddress(id), cmd); err != nil {
@@ -148,11 +148,11 @@ func (f *field) submit(n int) string {
 	return id
 }
 
-func (f *field) ack(t actors.Task) {
+func (f *fixture) ack(t actors.Task) {
 	f.host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}}}, nil)
 }
 
-func (f *field) finish(t actors.Task, output string) {
+func (f *fixture) finish(t actors.Task, output string) {
 	sum := sha256.Sum256([]byte(output))
 	f.host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: &eventv1.ReturnResult{
 		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 7,
@@ -160,7 +160,7 @@ func (f *field) finish(t actors.Task, output string) {
 	}}}, nil)
 }
 
-func (f *field) state(id string) job.State {
+func (f *fixture) state(id string) job.State {
 	f.t.Helper()
 	s, _, err := f.host.Inspect(context.Background(), actors.JobAddress(id))
 	if err != nil {
@@ -169,7 +169,7 @@ func (f *field) state(id string) job.State {
 	return s.(job.State)
 }
 
-func types(t *testing.T, log events.Log, filter events.Filter) []string {
+func eventTypes(t *testing.T, log events.Log, filter events.Filter) []string {
 	t.Helper()
 	var out []string
 	for r, err := range log.ReadAll(t.Context(), 0, filter) {
@@ -182,14 +182,14 @@ func types(t *testing.T, log events.Log, filter events.Filter) []string {
 }
 
 // TestRoadToOneVerifiedJob holds the budget: ten records, none more.
-func TestRoadToOneVerifiedJob(t *testing.T) {
-	f := newField(t, memlog.New(), nil)
+func TestVerifiedJobWritesTenRecords(t *testing.T) {
+	f := newFixture(t, memlog.New(), nil)
 	f.onDeliver = func(task actors.Task) {
 		f.ack(task)
 		f.finish(task, "right")
 	}
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	id := f.submit(1)
 	<-f.decided
 	f.close()
@@ -197,7 +197,7 @@ func TestRoadToOneVerifiedJob(t *testing.T) {
 		t.Fatalf("job is %v with verdict %v", s.Phase, s.Verdict)
 	}
 	got := map[string]int{}
-	for _, typ := range types(t, f.log, events.Filter{Streams: []string{"job-", "assignment-"}}) {
+	for _, typ := range eventTypes(t, f.log, events.Filter{Streams: []string{"job-", "assignment-"}}) {
 		got[typ]++
 	}
 	want := map[string]int{"JobSubmitted": 1, "AssignmentDispatched": 2, "TaskAcked": 2, "ResultReturned": 2, "ReplicaReturned": 2, "TaskVerified": 1}
@@ -210,9 +210,9 @@ func TestRoadToOneVerifiedJob(t *testing.T) {
 // dead letter. Entities leave memory meanwhile and are woken by their own deadlines.
 func TestSilentWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), func(c *Config) { c.IdleAfter = time.Minute })
+		f := newFixture(t, memlog.New(), func(c *Config) { c.IdleAfter = time.Minute })
 		f.host.Start(t.Context(), Open{})
-		f.workers(12)
+		f.addWorkers(12)
 		id := f.submit(1)
 		begin := time.Now()
 		<-f.decided
@@ -240,7 +240,7 @@ func TestSilentWorkers(t *testing.T) {
 // TestSlowWorker lets one worker overrun its execution timeout: the client sees a verdict all the same.
 func TestSlowWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), nil)
+		f := newFixture(t, memlog.New(), nil)
 		slow := string(key(0))
 		f.onDeliver = func(task actors.Task) {
 			f.ack(task)
@@ -249,7 +249,7 @@ func TestSlowWorker(t *testing.T) {
 			}
 		}
 		f.host.Start(t.Context(), Open{})
-		f.workers(3)
+		f.addWorkers(3)
 		var ids []string
 		for i := range 20 {
 			ids = append(ids, f.submit(i))
@@ -262,7 +262,7 @@ func TestSlowWorker(t *testing.T) {
 				t.Errorf("job %s is %v", id, s.Phase)
 			}
 		}
-		if len(types(t, f.log, events.Filter{Types: []string{"ExecutionTimedOut"}})) == 0 {
+		if len(eventTypes(t, f.log, events.Filter{Types: []string{"ExecutionTimedOut"}})) == 0 {
 			t.Error("the slow worker never overran: the test tests nothing")
 		}
 		f.close()
@@ -273,7 +273,7 @@ func TestSlowWorker(t *testing.T) {
 // TestRestart ends a host with work in every phase and starts another on the same log.
 func TestRestart(t *testing.T) {
 	log := memlog.New()
-	f := newField(t, log, nil)
+	f := newFixture(t, log, nil)
 	var held []actors.Task
 	f.onDeliver = func(task actors.Task) {
 		switch n := task.Spec.Input.Size; {
@@ -285,7 +285,7 @@ func TestRestart(t *testing.T) {
 		}
 	}
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	var open []string
 	for i := range 50 {
 		open = append(open, f.submit(i))
@@ -293,7 +293,7 @@ func TestRestart(t *testing.T) {
 	waitFor(t, func() bool {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return len(f.delivered) == 100 && len(types(t, log, events.Filter{Types: []string{"ReplicaReturned"}})) == 50
+		return len(f.delivered) == 100 && len(eventTypes(t, log, events.Filter{Types: []string{"ReplicaReturned"}})) == 50
 	})
 	f.close()
 	for _, d := range f.delivered {
@@ -305,9 +305,9 @@ func TestRestart(t *testing.T) {
 		t.Fatalf("%d slots are in flight, want 50", len(held))
 	}
 
-	g := newField(t, log, func(c *Config) { c.ReconnectGrace = time.Hour })
+	g := newFixture(t, log, func(c *Config) { c.ReconnectGrace = time.Hour })
 	g.host.Start(t.Context(), Open{Jobs: open})
-	g.workers(2)
+	g.addWorkers(2)
 	waitFor(t, func() bool {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -323,19 +323,19 @@ func TestRestart(t *testing.T) {
 		<-g.decided
 	}
 	g.close()
-	verdicts := types(t, log, events.Filter{Types: []string{"TaskVerified"}})
+	verdicts := eventTypes(t, log, events.Filter{Types: []string{"TaskVerified"}})
 	if len(verdicts) != 50 || len(g.delivered) != 0 {
 		t.Errorf("%d verdicts, %d delivered anew; want 50 and none", len(verdicts), len(g.delivered))
 	}
 }
 
 // patience is for a machine that does other things as well.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 // waitFor polls at a process-like border: the log is the only witness.
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out")
@@ -345,13 +345,13 @@ func waitFor(t *testing.T, ok func() bool) {
 }
 
 // flaky fails appends as the test says: before or after they are durable.
-type flaky struct {
+type flakyLog struct {
 	events.Log
 	mu   sync.Mutex
 	fail func(stream string) (before, after bool)
 }
 
-func (l *flaky) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+func (l *flakyLog) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	l.mu.Lock()
 	before, after := l.fail(stream)
 	l.mu.Unlock()
@@ -369,7 +369,7 @@ func (l *flaky) Append(ctx context.Context, stream string, want events.Expect, e
 func TestUnreliableLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, taken := 0, 0
-		log := &flaky{Log: memlog.New(), fail: func(stream string) (bool, bool) {
+		log := &flakyLog{Log: memlog.New(), fail: func(stream string) (bool, bool) {
 			if strings.HasPrefix(stream, "shard-") {
 				taken++
 				return taken%2 == 1, false
@@ -377,13 +377,13 @@ func TestUnreliableLog(t *testing.T) {
 			n++
 			return n%7 == 0, n%5 == 0
 		}}
-		f := newField(t, log, nil)
+		f := newFixture(t, log, nil)
 		f.onDeliver = func(task actors.Task) {
 			// A worker whose result was not taken sends it again.
-			f.retry(task)
+			f.returnWithRetry(task)
 		}
 		f.host.Start(t.Context(), Open{})
-		f.workers(3)
+		f.addWorkers(3)
 		const jobs = 40
 		for i := range jobs {
 			id, cmd := submission(i)
@@ -405,7 +405,7 @@ func TestUnreliableLog(t *testing.T) {
 				t.Fatal("a job is stuck")
 			}
 		}
-		if got := len(types(t, log, events.Filter{Types: []string{"TaskVerified"}})); got != jobs {
+		if got := len(eventTypes(t, log, events.Filter{Types: []string{"TaskVerified"}})); got != jobs {
 			t.Errorf("%d verdicts for %d jobs", got, jobs)
 		}
 		f.close()
@@ -413,14 +413,14 @@ func TestUnreliableLog(t *testing.T) {
 	})
 }
 
-func (f *field) retry(t actors.Task) {
+func (f *fixture) returnWithRetry(t actors.Task) {
 	sum := sha256.Sum256([]byte("right"))
 	cmd := &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: &eventv1.ReturnResult{
 		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 7, Output: &eventv1.BlobRef{Sha256: sum[:], Size: 5},
 	}}}
 	f.host.Tell(actors.SlotAddress(t.Job, t.Slot), cmd, func(_ any, err error) {
 		if errors.Is(err, events.ErrUnavailable) {
-			time.AfterFunc(time.Second, func() { f.retry(t) })
+			time.AfterFunc(time.Second, func() { f.returnWithRetry(t) })
 		}
 	})
 }
@@ -428,10 +428,10 @@ func (f *field) retry(t actors.Task) {
 // TestCloseWithoutALog closes at once when the log has gone for good, whatever waits for it.
 func TestCloseWithoutALog(t *testing.T) {
 	gone := false
-	log := &flaky{Log: memlog.New(), fail: func(string) (bool, bool) { return gone, false }}
-	f := newField(t, log, func(c *Config) { c.Shards = 64 })
+	log := &flakyLog{Log: memlog.New(), fail: func(string) (bool, bool) { return gone, false }}
+	f := newFixture(t, log, func(c *Config) { c.Shards = 64 })
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	for i := range 5 {
 		f.submit(i)
 	}
@@ -442,7 +442,7 @@ func TestCloseWithoutALog(t *testing.T) {
 		id, cmd := submission(100 + i)
 		f.host.Tell(actors.JobAddress(id), cmd, nil)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := f.host.Close(ctx); err != nil {
 		t.Error(err)
@@ -452,8 +452,8 @@ func TestCloseWithoutALog(t *testing.T) {
 // TestFullMailbox answers busy at once and loses nothing that it took.
 func TestFullMailbox(t *testing.T) {
 	gate := make(chan struct{})
-	log := &gated{Log: memlog.New(), gate: gate}
-	f := newField(t, log, func(c *Config) { c.EntityMailbox = 10 })
+	log := &gatedLog{Log: memlog.New(), gate: gate}
+	f := newFixture(t, log, func(c *Config) { c.EntityMailbox = 10 })
 	f.host.Start(t.Context(), Open{})
 	id, _ := submission(1)
 	answers := make(chan error, 100)
@@ -482,20 +482,20 @@ func TestFullMailbox(t *testing.T) {
 	}
 }
 
-type gated struct {
+type gatedLog struct {
 	events.Log
 	gate chan struct{}
 }
 
-func (l *gated) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+func (l *gatedLog) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	<-l.gate
 	return l.Log.Append(ctx, stream, want, evs...)
 }
 
 // TestRequeuedOverAndOver lets jobs leave memory and come back, in whichever actor is free: none of them may meet what
 // an actor knew of it a round ago.
-func TestRequeuedOverAndOver(t *testing.T) {
-	f := newField(t, memlog.New(), func(c *Config) { c.Shards = 1 })
+func TestRepeatedRequeuesReuseActorsSafely(t *testing.T) {
+	f := newFixture(t, memlog.New(), func(c *Config) { c.Shards = 1 })
 	const jobs, rounds = 24, 6
 	var mu sync.Mutex
 	round := map[string]int{}
@@ -521,39 +521,39 @@ func TestRequeuedOverAndOver(t *testing.T) {
 		f.host.Tell(to, &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "test", Reason: "again"}}}, nil)
 	})
 	f.host.Start(t.Context(), Open{})
-	f.workers(3)
+	f.addWorkers(3)
 	for i := range jobs {
 		f.submit(i)
 	}
 	for range jobs * (rounds + 1) {
 		select {
 		case <-f.decided:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("a job is stuck")
 		}
 	}
 	f.close()
-	if n := len(types(t, f.log, events.Filter{Types: []string{"TaskVerified"}})); n != jobs {
+	if n := len(eventTypes(t, f.log, events.Filter{Types: []string{"TaskVerified"}})); n != jobs {
 		t.Errorf("%d verdicts for %d jobs", n, jobs)
 	}
 }
 
 // TestFreedActorForgets: what a freed actor remembered would be stale when it meets the same entity again.
-func TestFreedActorForgets(t *testing.T) {
-	f := newField(t, memlog.New(), nil)
+func TestFreedActorDropsItsState(t *testing.T) {
+	f := newFixture(t, memlog.New(), nil)
 	id, submit := submission(1)
 	addr := actors.JobAddress(id)
 	s := f.host.shardOf(addr)
 	e := &entityActor{parent: s.parent}
 	give := func(cmd *eventv1.Command) {
 		s.mu.Lock()
-		if s.kids[addr] == nil {
-			s.enter(&entry{pid: actor.NewPID("nowhere", "test")}, addr)
+		if s.children[addr] == nil {
+			s.register(&entry{pid: actor.NewPID("nowhere", "test")}, addr)
 		}
-		in := s.kids[addr]
+		in := s.children[addr]
 		in.pending++
 		s.mu.Unlock()
-		e.take(&order{to: addr, id: randomCommandID(), cmd: cmd, shard: s, entry: in})
+		e.process(&request{to: addr, id: randomCommandID(), cmd: cmd, shard: s, entry: in})
 	}
 	give(submit)
 	if e.addr != addr || e.entity.Done() {
@@ -565,7 +565,7 @@ func TestFreedActorForgets(t *testing.T) {
 	}
 	s.mu.Lock()
 	ours := func(x *entry) bool { return x.pid.Id == "test" }
-	if s.kids[addr] != nil || !slices.ContainsFunc(s.free, ours) { // beside those of entities that heard of the job
+	if s.children[addr] != nil || !slices.ContainsFunc(s.free, ours) { // beside those of entities that heard of the job
 		t.Errorf("the entity is still in memory, or its actor is not free")
 	}
 	s.free = slices.DeleteFunc(s.free, ours) // it never was an actor
@@ -574,8 +574,8 @@ func TestFreedActorForgets(t *testing.T) {
 }
 
 // TestUnknownRoom refuses an address that nobody lives at.
-func TestUnknownRoom(t *testing.T) {
-	f := newField(t, memlog.New(), nil)
+func TestUnknownEntityType(t *testing.T) {
+	f := newFixture(t, memlog.New(), nil)
 	defer f.close()
 	f.host.Start(t.Context(), Open{})
 	if _, err := f.host.Do(t.Context(), actors.Address{Room: "cellar", ID: "1"}, &eventv1.Command{}); !errors.Is(err, ErrUnknownEntityType) {

@@ -49,10 +49,10 @@ func (l *heldLog) Read(ctx context.Context, stream string, span events.Span) ite
 }
 
 // inBubble runs a test in virtual time on a started host, and closes the host afterwards.
-func inBubble(t *testing.T, prefix string, edit func(*Config), test func(*field, *heldLog)) {
+func inBubble(t *testing.T, prefix string, edit func(*Config), test func(*fixture, *heldLog)) {
 	synctest.Test(t, func(t *testing.T) {
 		log := newHeldLog(prefix)
-		f := newField(t, log, edit)
+		f := newFixture(t, log, edit)
 		f.host.Start(t.Context(), Open{})
 		test(f, log)
 		f.close()
@@ -60,14 +60,14 @@ func inBubble(t *testing.T, prefix string, edit func(*Config), test func(*field,
 	})
 }
 
-func (f *field) tasks() []actors.Task {
+func (f *fixture) tasks() []actors.Task {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]actors.Task(nil), f.delivered...)
 }
 
 // fillMailbox repeats the submission of job 1 until the host refuses it.
-func (f *field) fillMailbox(to actors.Address) {
+func (f *fixture) fillMailbox(to actors.Address) {
 	f.t.Helper()
 	var busy atomic.Bool
 	for range 2 * f.host.cfg.EntityMailbox {
@@ -88,8 +88,8 @@ func cancellation() *eventv1.Command {
 }
 
 func TestFullMailboxKeepsVote(t *testing.T) {
-	inBubble(t, "job-", nil, func(f *field, log *heldLog) {
-		f.workers(2)
+	inBubble(t, "job-", nil, func(f *fixture, log *heldLog) {
+		f.addWorkers(2)
 		id := f.submit(1)
 		time.Sleep(time.Second)
 		log.hold()
@@ -107,8 +107,8 @@ func TestFullMailboxKeepsVote(t *testing.T) {
 }
 
 func TestFullMailboxKeepsTimeout(t *testing.T) {
-	inBubble(t, "assignment-", nil, func(f *field, log *heldLog) {
-		f.workers(1)
+	inBubble(t, "assignment-", nil, func(f *fixture, log *heldLog) {
+		f.addWorkers(1)
 		f.submit(1)
 		time.Sleep(time.Second)
 		task := f.tasks()[0]
@@ -128,7 +128,7 @@ func TestFullMailboxKeepsTimeout(t *testing.T) {
 }
 
 func TestRefusedSubmissionLeavesNoEmptyState(t *testing.T) {
-	inBubble(t, "", nil, func(f *field, _ *heldLog) {
+	inBubble(t, "", nil, func(f *fixture, _ *heldLog) {
 		id := f.submit(1)
 		time.Sleep(5 * time.Minute) // the open job leaves memory
 		_, invalid := submission(1)
@@ -150,8 +150,8 @@ func TestRefusedSubmissionLeavesNoEmptyState(t *testing.T) {
 // TestCancelledJobWithLateResultGoesIdle has a result cross a cancellation: the slot has returned, and the job never
 // records it.
 func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
-	inBubble(t, "job-", nil, func(f *field, log *heldLog) {
-		f.workers(2)
+	inBubble(t, "job-", nil, func(f *fixture, log *heldLog) {
+		f.addWorkers(2)
 		id := f.submit(1)
 		time.Sleep(time.Second)
 		log.hold()
@@ -170,21 +170,21 @@ func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
 	})
 }
 
-func TestObserversHearFactsWhenReactPanics(t *testing.T) {
-	room := job.EntityType
-	room.React = func(s job.State, facts []events.Fact) []actors.Effect {
+func TestObserversAreNotifiedWhenReactPanics(t *testing.T) {
+	entityType := job.EntityType
+	entityType.React = func(s job.State, facts []events.Fact) []actors.Effect {
 		if len(facts) > 0 && s.Phase == job.Cancelled {
 			panic("react failed")
 		}
 		return job.React(s, facts)
 	}
-	rooms := func(prefix string) (actors.Kind, bool) {
+	entityTypes := func(prefix string) (actors.Kind, bool) {
 		if prefix == actors.JobType {
-			return &room, true
+			return &entityType, true
 		}
-		return someRooms(prefix)
+		return testEntityTypes(prefix)
 	}
-	inBubble(t, "", func(c *Config) { c.Rooms = rooms }, func(f *field, _ *heldLog) {
+	inBubble(t, "", func(c *Config) { c.Rooms = entityTypes }, func(f *fixture, _ *heldLog) {
 		id := f.submit(1)
 		if _, err := f.host.Do(f.t.Context(), actors.JobAddress(id), cancellation()); err != nil {
 			f.t.Errorf("the cancellation is durable, but its sender got %v", err)
@@ -199,7 +199,7 @@ func TestObserversHearFactsWhenReactPanics(t *testing.T) {
 func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := eventstest.Faulty(memlog.New())
-		f := newField(t, log, nil)
+		f := newFixture(t, log, nil)
 		f.host.Start(t.Context(), Open{})
 		id := f.submit(1)
 		log.FailAppend(1, eventstest.NotPersisted)
@@ -215,15 +215,15 @@ func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
 
 // TestFullEndingQueueBlocksEntitiesNotTheLog stalls an observer. The log's callbacks must still return, and new appends
 // must wait.
-func TestFullEndingQueueBlocksEntitiesNotTheLog(t *testing.T) {
+func TestFullPostCommitQueueBlocksEntitiesNotTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, eventstest.WithAhead(memlog.New(), 0), nil)
+		f := newFixture(t, eventstest.WithAhead(memlog.New(), 0), nil)
 		f.host.Start(t.Context(), Open{})
 		proceed := make(chan struct{})
 		f.host.Observe(func(actors.Address, []events.Fact) { <-proceed })
-		for i := range maxEndings + 10 {
-			x := &ending{host: f.host}
-			x.done()
+		for i := range maxPostCommits + 10 {
+			x := &postCommit{host: f.host}
+			x.arrive()
 			x.synced(nil) // the bubble deadlocks if this blocks
 			if i == 0 {
 				synctest.Wait()
@@ -233,12 +233,12 @@ func TestFullEndingQueueBlocksEntitiesNotTheLog(t *testing.T) {
 		f.host.Tell(actors.JobAddress(id), cmd, nil)
 		time.Sleep(time.Second)
 		jobs := events.Filter{Streams: []string{"job-"}}
-		if got := types(t, f.log, jobs); len(got) != 0 {
+		if got := eventTypes(t, f.log, jobs); len(got) != 0 {
 			t.Errorf("appended %v while the queue was full", got)
 		}
 		close(proceed)
 		time.Sleep(time.Second)
-		if got := types(t, f.log, jobs); len(got) != 1 {
+		if got := eventTypes(t, f.log, jobs); len(got) != 1 {
 			t.Errorf("appended %v after the queue had drained, want the submission", got)
 		}
 		f.close()

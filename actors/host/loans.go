@@ -22,62 +22,62 @@ import (
 // names of loans that have ended. Only the dispatcher's actor uses this type.
 type loans struct {
 	d       *dispatcher
-	near    map[string]dispatch.Worker // by key: the workers connected to this process, as they were announced
+	local   map[string]dispatch.Worker // by key: the workers connected to this process, as they were announced
 	owned   []bool                     // by shard, in the order of the dispatcher's mailbox
 	orphans orphans
 
 	// The borrower's state.
-	peers    []string
-	borrowed map[string]*borrowed        // by worker
-	wanted   map[dispatch.Slot]time.Time // the announced slots, and since when they have been
-	told     time.Time                   // of the last announcement
-	may      map[string]time.Time        // by job: when another member last said that one of its workers is eligible
+	peers       []string
+	borrowed    map[string]*borrowedWorker  // by worker
+	wanted      map[dispatch.Slot]time.Time // the announced slots, and since when they have been
+	announcedAt time.Time                   // of the last announcement
+	eligibleAt  map[string]time.Time        // by job: when another member last said that one of its workers is eligible
 
 	// The lender's state.
-	next    uint64
-	lent    map[uint64]*loan
-	waiting map[string]*wants // by member
+	lastLoanID uint64
+	lent       map[uint64]*loan
+	announced  map[string]*announcement // by member
 }
 
 // borrowed is a worker of another process.
-type borrowed struct {
-	worker dispatch.Worker
-	at     string
-	loans  []uint64
-	since  time.Time
-	used   time.Time // when it last had something of ours
+type borrowedWorker struct {
+	worker   dispatch.Worker
+	lender   string
+	loans    []uint64
+	since    time.Time
+	lastUsed time.Time // when it last had something of ours
 }
 
 // loan is one credit of a local worker that another member may use.
 type loan struct {
-	to      string
-	worker  []byte
-	job     string // the name under which the matcher counts the credit as taken
-	expires time.Time
+	borrower string
+	worker   []byte
+	job      string // the name under which the matcher counts the credit as taken
+	expires  time.Time
 }
 
 // wants are the slots that another member last announced, by their names in the matcher.
-type wants struct {
+type announcement struct {
 	names   map[string]bool
 	expires time.Time
 }
 
 // The times of loans.
 const (
-	lendTick  = 50 * time.Millisecond
-	tellAgain = 500 * time.Millisecond // between announcements, while slots wait or loans are held
-	leaseTime = 3 * time.Second        // for which an announcement, or the answer to it, is valid
-	idleLoan  = 2 * time.Second        // until one that nobody uses is given back
-	longLoan  = 10 * time.Second       // until one is given back at the next chance: the lender has work too
-	maxWants  = 64
+	lendTick         = 50 * time.Millisecond
+	announceInterval = 500 * time.Millisecond // between announcements, while slots wait or loans are held
+	leaseTime        = 3 * time.Second        // for which an announcement, or the answer to it, is valid
+	maxLoanIdle      = 2 * time.Second        // until one that nobody uses is given back
+	maxLoanAge       = 10 * time.Second       // until one is given back at the next chance: the lender has work too
+	maxAnnounced     = 64
 )
 
 // Messages that only the dispatcher of a cluster member receives.
 type (
-	lendTurn   struct{}
-	peersAre   struct{ members []string }
-	shardTaken int
-	shardsGone struct{ shards []int }
+	lendingTick    struct{}
+	membersChanged struct{ members []string }
+	shardTaken     int
+	shardsLost     struct{ shards []int }
 )
 
 // dispatcherActor is the name under which the dispatchers of other processes reach this one's.
@@ -85,8 +85,8 @@ const dispatcherActor = "dispatcher"
 
 func newLoans(d *dispatcher) *loans {
 	return &loans{
-		d: d, near: map[string]dispatch.Worker{}, owned: make([]bool, d.host.cfg.Shards), orphans: newOrphans(d.matcher, d.host.cfg.Cluster.Held),
-		borrowed: map[string]*borrowed{}, may: map[string]time.Time{}, lent: map[uint64]*loan{}, waiting: map[string]*wants{},
+		d: d, local: map[string]dispatch.Worker{}, owned: make([]bool, d.host.cfg.Shards), orphans: newOrphans(d.matcher, d.host.cfg.Cluster.Held),
+		borrowed: map[string]*borrowedWorker{}, eligibleAt: map[string]time.Time{}, lent: map[uint64]*loan{}, announced: map[string]*announcement{},
 	}
 }
 
@@ -97,7 +97,7 @@ func (l *loans) send(to string, m any) {
 
 // turn runs every lendTick.
 func (l *loans) turn(now time.Time) {
-	l.giveBack(now)
+	l.returnUnused(now)
 	l.expire(now)
 	l.orphans.release()
 	l.announce(now)
@@ -108,21 +108,21 @@ func (l *loans) announce(now time.Time) {
 	if len(l.peers) == 0 {
 		return
 	}
-	wants := slices.DeleteFunc(l.d.matcher.Wanting(maxWants), func(w dispatch.Want) bool { return strings.HasPrefix(w.Job, foreign) })
-	since, news := make(map[dispatch.Slot]time.Time, len(wants)), false
+	wants := slices.DeleteFunc(l.d.matcher.Wanting(maxAnnounced), func(w dispatch.Want) bool { return strings.HasPrefix(w.Job, foreignPrefix) })
+	since, hasNew := make(map[dispatch.Slot]time.Time, len(wants)), false
 	for _, w := range wants {
 		at, known := l.wanted[w.Slot]
 		if !known {
-			at, news = now, true
+			at, hasNew = now, true
 		}
 		since[w.Slot] = at
 	}
 	satisfied := len(wants) == 0 && len(l.wanted) > 0
-	due := len(wants)+len(l.borrowed) > 0 && now.Sub(l.told) >= tellAgain
-	if !news && !satisfied && !due {
+	due := len(wants)+len(l.borrowed) > 0 && now.Sub(l.announcedAt) >= announceInterval
+	if !hasNew && !satisfied && !due {
 		return
 	}
-	l.wanted, l.told = since, now
+	l.wanted, l.announcedAt = since, now
 	var announced []*clusterv1.Want
 	for _, w := range wants {
 		x := &clusterv1.Want{Job: w.Job, Slot: w.Number, Spec: w.Spec, SinceUs: w.SinceUs}
@@ -133,7 +133,7 @@ func (l *loans) announce(now time.Time) {
 	}
 	held := map[string][]uint64{}
 	for _, b := range l.borrowed {
-		held[b.at] = append(held[b.at], b.loans...)
+		held[b.lender] = append(held[b.lender], b.loans...)
 	}
 	for _, p := range l.peers {
 		l.send(p, &clusterv1.Borrow{Wants: announced, Loans: held[p]})
@@ -141,19 +141,19 @@ func (l *loans) announce(now time.Time) {
 }
 
 // giveBack returns loans that are not used, or have been here for long.
-func (l *loans) giveBack(now time.Time) {
+func (l *loans) returnUnused(now time.Time) {
 	back := map[string][]uint64{}
 	for key, b := range l.borrowed {
 		idle := int(l.d.matcher.Idle([]byte(key)))
 		if idle < len(b.loans) {
-			b.used = now
+			b.lastUsed = now
 		}
-		if idle == 0 || now.Sub(b.used) < idleLoan && now.Sub(b.since) < longLoan {
+		if idle == 0 || now.Sub(b.lastUsed) < maxLoanIdle && now.Sub(b.since) < maxLoanAge {
 			continue
 		}
 		n := min(idle, len(b.loans))
-		back[b.at] = append(back[b.at], b.loans[:n]...)
-		l.keep(key, b.loans[n:])
+		back[b.lender] = append(back[b.lender], b.loans[:n]...)
+		l.reduceLoans(key, b.loans[n:])
 	}
 	for at, ids := range back {
 		slices.Sort(ids)
@@ -162,9 +162,9 @@ func (l *loans) giveBack(now time.Time) {
 }
 
 // keep reduces the loans of a borrowed worker to the given ones.
-func (l *loans) keep(key string, loans []uint64) {
+func (l *loans) reduceLoans(key string, loans []uint64) {
 	if len(loans) == 0 {
-		l.forget(key)
+		l.removeBorrowed(key)
 		return
 	}
 	l.borrowed[key].loans = loans
@@ -178,16 +178,16 @@ func (l *loans) expire(now time.Time) {
 			l.withdraw(id)
 		}
 	}
-	for from, w := range l.waiting {
+	for from, w := range l.announced {
 		if now.After(w.expires) {
-			l.forgetWants(from)
+			l.removeAnnouncement(from)
 		}
 	}
-	maps.DeleteFunc(l.may, func(_ string, at time.Time) bool { return now.Sub(at) > leaseTime })
+	maps.DeleteFunc(l.eligibleAt, func(_ string, at time.Time) bool { return now.Sub(at) > leaseTime })
 }
 
 // forget takes a borrowed worker out: it is given nothing more. What it has it may finish.
-func (l *loans) forget(key string) {
+func (l *loans) removeBorrowed(key string) {
 	delete(l.borrowed, key)
 	l.d.host.afar.lent([]byte(key), "")
 	l.d.matcher.Gone([]byte(key))
@@ -197,11 +197,11 @@ func (l *loans) forget(key string) {
 func (l *loans) take(from string, m *clusterv1.Lend) {
 	now := time.Now()
 	for _, job := range m.May {
-		l.may[job] = now
+		l.eligibleAt[job] = now
 	}
 	for _, key := range m.Gone {
-		if b := l.borrowed[string(key)]; b != nil && b.at == from {
-			l.forget(string(key))
+		if b := l.borrowed[string(key)]; b != nil && b.lender == from {
+			l.removeBorrowed(string(key))
 		}
 	}
 	if len(m.Ended) > 0 {
@@ -209,17 +209,17 @@ func (l *loans) take(from string, m *clusterv1.Lend) {
 	}
 	for _, x := range m.Loans {
 		key := string(x.Worker)
-		if _, here := l.near[key]; here || !slices.Contains(l.peers, from) {
+		if _, here := l.local[key]; here || !slices.Contains(l.peers, from) {
 			l.send(from, &clusterv1.GiveBack{Loans: []uint64{x.Id}})
 			continue
 		}
 		b := l.borrowed[key]
-		if b == nil || b.at != from {
-			b = &borrowed{at: from, since: now}
+		if b == nil || b.lender != from {
+			b = &borrowedWorker{lender: from, since: now}
 			l.borrowed[key] = b
 			l.d.host.afar.lent(x.Worker, from)
 		}
-		b.loans, b.used = append(b.loans, x.Id), now
+		b.loans, b.lastUsed = append(b.loans, x.Id), now
 		b.worker = dispatch.Worker{
 			Key: x.Worker, Group: x.Group, Tier: x.Tier, MemoryBytes: x.MemoryBytes, ChunkBytes: x.ChunkBytes, MFlops: x.Mflops,
 			FuelPerMs: x.FuelPerMs, Credits: uint32(len(b.loans)), SharedData: x.SharedData, Referee: x.Referee,
@@ -232,8 +232,8 @@ func (l *loans) take(from string, m *clusterv1.Lend) {
 func (l *loans) dropEnded(lender string, ids []uint64) {
 	slices.Sort(ids)
 	for key, b := range l.borrowed {
-		if b.at == lender {
-			l.keep(key, slices.DeleteFunc(b.loans, func(id uint64) bool {
+		if b.lender == lender {
+			l.reduceLoans(key, slices.DeleteFunc(b.loans, func(id uint64) bool {
 				_, ended := slices.BinarySearch(ids, id)
 				return ended
 			}))
@@ -242,26 +242,26 @@ func (l *loans) dropEnded(lender string, ids []uint64) {
 }
 
 // foreign begins the names that other processes' slots have in the matcher. No job's id does.
-const foreign = "~"
+const foreignPrefix = "~"
 
 // want handles an announcement: it renews the sender's loans, and queues its slots in place of those announced before.
 func (l *loans) want(from string, m *clusterv1.Borrow) {
 	expires := time.Now().Add(leaseTime)
 	answer := new(clusterv1.Lend)
 	for _, id := range m.Loans {
-		if x := l.lent[id]; x != nil && x.to == from {
+		if x := l.lent[id]; x != nil && x.borrower == from {
 			x.expires = expires
 		} else {
 			answer.Ended = append(answer.Ended, id)
 		}
 	}
 	var before map[string]bool
-	if w := l.waiting[from]; w != nil {
+	if w := l.announced[from]; w != nil {
 		before = w.names
 	}
 	now := make(map[string]bool, len(m.Wants))
-	for _, w := range m.Wants[:min(len(m.Wants), maxWants)] {
-		name := fmt.Sprint(foreign, from, foreign, w.Job, foreign, w.Slot)
+	for _, w := range m.Wants[:min(len(m.Wants), maxAnnounced)] {
+		name := fmt.Sprint(foreignPrefix, from, foreignPrefix, w.Job, foreignPrefix, w.Slot)
 		now[name] = true
 		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs}
 		for _, b := range w.Barred {
@@ -279,36 +279,36 @@ func (l *loans) want(from string, m *clusterv1.Borrow) {
 			l.d.matcher.Forget(name)
 		}
 	}
-	l.waiting[from] = &wants{now, expires}
+	l.announced[from] = &announcement{now, expires}
 	if len(answer.May)+len(answer.Ended) > 0 {
 		l.send(from, answer)
 	}
 }
 
 // forgetWants takes the announced slots of another member out of the queue.
-func (l *loans) forgetWants(from string) {
-	for _, name := range slices.Sorted(maps.Keys(l.waiting[from].names)) {
+func (l *loans) removeAnnouncement(from string) {
+	for _, name := range slices.Sorted(maps.Keys(l.announced[from].names)) {
 		l.d.matcher.Forget(name)
 	}
-	delete(l.waiting, from)
+	delete(l.announced, from)
 }
 
 // lend hands a worker over whom the matcher has given to another process's slot.
 func (l *loans) lend(p dispatch.Placement) {
-	to, _, _ := strings.Cut(p.Job[len(foreign):], foreign)
-	delete(l.waiting[to].names, p.Job)
-	w, here := l.near[string(p.Dispatch.Worker)]
+	to, _, _ := strings.Cut(p.Job[len(foreignPrefix):], foreignPrefix)
+	delete(l.announced[to].names, p.Job)
+	w, here := l.local[string(p.Dispatch.Worker)]
 	if !here {
 		l.d.matcher.Drop(p.Job)
 		return
 	}
-	l.next++
-	name := fmt.Sprint(foreign, "lent", foreign, l.next) // the same slot may be wanted again
+	l.lastLoanID++
+	name := fmt.Sprint(foreignPrefix, "lent", foreignPrefix, l.lastLoanID) // the same slot may be wanted again
 	l.d.matcher.Drop(p.Job)
 	l.d.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
-	l.lent[l.next] = &loan{to: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
+	l.lent[l.lastLoanID] = &loan{borrower: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
 	l.send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{{
-		Id: l.next, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,
+		Id: l.lastLoanID, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,
 		FuelPerMs: w.FuelPerMs, SharedData: w.SharedData, Referee: w.Referee,
 	}}})
 }
@@ -316,7 +316,7 @@ func (l *loans) lend(p dispatch.Placement) {
 // back ends loans that were given back.
 func (l *loans) back(from string, m *clusterv1.GiveBack) {
 	for _, id := range m.Loans {
-		if x := l.lent[id]; x != nil && x.to == from {
+		if x := l.lent[id]; x != nil && x.borrower == from {
 			l.end(id)
 		}
 	}
@@ -338,8 +338,8 @@ func (l *loans) withdraw(id uint64) {
 // in the matcher, which then no longer matches the loans. If the worker is still at the lender, it is lent again.
 func (l *loans) returnAll(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
-		l.send(b.at, &clusterv1.GiveBack{Loans: b.loans})
-		l.forget(string(worker))
+		l.send(b.lender, &clusterv1.GiveBack{Loans: b.loans})
+		l.removeBorrowed(string(worker))
 	}
 }
 
@@ -347,21 +347,21 @@ func (l *loans) returnAll(worker []byte) {
 // slot would otherwise use up its attempts on it within milliseconds.
 func (l *loans) returnOne(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
-		l.send(b.at, &clusterv1.GiveBack{Loans: b.loans[:1]})
-		l.keep(string(worker), b.loans[1:])
+		l.send(b.lender, &clusterv1.GiveBack{Loans: b.loans[:1]})
+		l.reduceLoans(string(worker), b.loans[1:])
 	}
 }
 
 // leaves tells those who have borrowed a worker that it takes nothing more.
-func (l *loans) leaves(key []byte) {
+func (l *loans) withdrawWorker(key []byte) {
 	told := map[string]bool{}
 	for id, x := range l.lent {
 		if string(x.worker) != string(key) {
 			continue
 		}
-		if !told[x.to] {
-			told[x.to] = true
-			l.send(x.to, &clusterv1.Lend{Gone: [][]byte{key}})
+		if !told[x.borrower] {
+			told[x.borrower] = true
+			l.send(x.borrower, &clusterv1.Lend{Gone: [][]byte{key}})
 		}
 		l.withdraw(id)
 	}
@@ -370,18 +370,18 @@ func (l *loans) leaves(key []byte) {
 // members takes note of who is there.
 func (l *loans) members(now []string) {
 	for key, b := range l.borrowed {
-		if !slices.Contains(now, b.at) {
-			l.forget(key)
+		if !slices.Contains(now, b.lender) {
+			l.removeBorrowed(key)
 		}
 	}
 	for id, x := range l.lent {
-		if !slices.Contains(now, x.to) {
+		if !slices.Contains(now, x.borrower) {
 			l.withdraw(id)
 		}
 	}
-	for from := range l.waiting {
+	for from := range l.announced {
 		if !slices.Contains(now, from) {
-			l.forgetWants(from)
+			l.removeAnnouncement(from)
 		}
 	}
 	l.peers, l.wanted = now, nil
@@ -392,7 +392,7 @@ func (l *loans) mayElsewhere(s dispatch.Slot) bool {
 	if len(l.peers) == 0 {
 		return false
 	}
-	_, may := l.may[s.Job]
+	_, may := l.eligibleAt[s.Job]
 	since, asked := l.wanted[s]
 	return may || !asked || time.Since(since) < leaseTime
 }
@@ -407,12 +407,12 @@ func (l *loans) moved(shards []int) {
 	for _, i := range shards {
 		l.owned[i] = false
 	}
-	lost := func(job string) bool { return !strings.HasPrefix(job, foreign) && !l.owns(job) }
+	lost := func(job string) bool { return !strings.HasPrefix(job, foreignPrefix) && !l.owns(job) }
 	for _, worker := range l.d.matcher.Evict(lost) {
 		l.orphans.add(worker)
 	}
 	maps.DeleteFunc(l.d.jobs, func(id string, _ *openJob) bool { return lost(id) })
-	maps.DeleteFunc(l.d.opening, func(id string, _ *opening) bool { return lost(id) })
+	maps.DeleteFunc(l.d.loading, func(id string, _ *loadingJob) bool { return lost(id) })
 }
 
 // outdated reports whether a message is about a job of a lost shard. Its entities may finish their work after the loss.
@@ -422,7 +422,7 @@ func (l *loans) outdated(message any) bool {
 		return !l.owns(m.Job)
 	case actors.Hold:
 		return !l.owns(m.Job)
-	case *opening:
+	case *loadingJob:
 		return !l.owns(m.job)
 	}
 	return false
@@ -433,13 +433,13 @@ func (l *loans) outdated(message any) bool {
 func (l *loans) receive(ctx actor.Context) bool {
 	from := addressOf(ctx.Sender())
 	switch m := ctx.Message().(type) {
-	case *lendTurn:
+	case *lendingTick:
 		l.turn(time.Now())
-	case *peersAre:
+	case *membersChanged:
 		l.members(m.members)
 	case shardTaken:
 		l.owned[m] = true
-	case *shardsGone:
+	case *shardsLost:
 		l.moved(m.shards)
 	case *clusterv1.Borrow:
 		l.want(from, m)
@@ -458,21 +458,21 @@ func (l *loans) see(message any) {
 	switch m := message.(type) {
 	case *workerReady:
 		l.returnAll(m.worker.Key)
-		l.near[string(m.worker.Key)] = m.worker
+		l.local[string(m.worker.Key)] = m.worker
 		l.orphans.adopt(m.worker.Key)
 	case *workerCredits:
 		l.returnAll(m.key)
-		if w, ok := l.near[string(m.key)]; ok && m.n == 0 && w.Credits > 0 {
-			l.leaves(m.key)
+		if w, ok := l.local[string(m.key)]; ok && m.n == 0 && w.Credits > 0 {
+			l.withdrawWorker(m.key)
 		}
 	case *workerDrain:
 		l.returnAll(m.key)
 		if m.on {
-			l.leaves(m.key)
+			l.withdrawWorker(m.key)
 		}
 	case *workerGone:
 		l.returnAll(m.key)
-		delete(l.near, string(m.key))
-		l.leaves(m.key)
+		delete(l.local, string(m.key))
+		l.withdrawWorker(m.key)
 	}
 }

@@ -9,19 +9,19 @@ import (
 // lookBack has the latest verdicts checked again that a caught worker agreed to.
 type lookBack struct {
 	host  *Host
-	queue chan caught
+	queue chan caughtWorker
 }
 
 // caught is a worker whose result the referee found wrong.
-type caught struct {
+type caughtWorker struct {
 	worker []byte
 	job    string
 }
 
-func newLookBack(h *Host) *lookBack { return &lookBack{host: h, queue: make(chan caught, 1024)} }
+func newLookBack(h *Host) *lookBack { return &lookBack{host: h, queue: make(chan caughtWorker, 1024)} }
 
 // add never blocks. When very many are caught at once, some are left to their next lie.
-func (l *lookBack) add(c caught) {
+func (l *lookBack) add(c caughtWorker) {
 	if l.host.cfg.Agreed == nil {
 		return
 	}
@@ -35,14 +35,14 @@ func (l *lookBack) run() {
 	for {
 		select {
 		case c := <-l.queue:
-			l.look(c)
+			l.reviewVerdicts(c)
 		case <-l.host.ctx.Done():
 			return
 		}
 	}
 }
 
-func (l *lookBack) look(c caught) {
+func (l *lookBack) reviewVerdicts(c caughtWorker) {
 	h := l.host
 	jobs, err := h.cfg.Agreed(h.ctx, c.worker, allowance.LookBack(h.cfg.Policy().GetAllowance()))
 	if err != nil {

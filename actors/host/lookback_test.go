@@ -15,12 +15,12 @@ import (
 
 // TestOneLieBringsDownTheOthers: two workers who always agree on the same wrong result get some accepted. When the referee
 // finds one, it looks at the earlier ones, and they are corrected.
-func TestOneLieBringsDownTheOthers(t *testing.T) {
+func TestCaughtWorkersEarlierVerdictsAreCorrected(t *testing.T) {
 	var mu sync.Mutex
 	var accepted []string // guarded by mu
 	asked := make(chan []byte, 1024)
-	f := newField(t, memlog.New(), func(c *Config) {
-		promising(c)
+	f := newFixture(t, memlog.New(), func(c *Config) {
+		withAllowance(c)
 		c.Agreed = func(_ context.Context, worker []byte, most int) ([]string, error) {
 			if most != 20 {
 				return nil, errors.New("the policy's number is another")
@@ -34,7 +34,7 @@ func TestOneLieBringsDownTheOthers(t *testing.T) {
 	defer f.close()
 	f.onDeliver = func(task actors.Task) { f.finish(task, "wrong") }
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	corrected := 0
 	next := func() (string, *eventv1.TaskVerified) {
 		id := (<-f.decided).ID
@@ -48,7 +48,7 @@ func TestOneLieBringsDownTheOthers(t *testing.T) {
 		return id, v
 	}
 	for n := 1; corrected < 3; n++ {
-		id := f.submitPromised(n)
+		id := f.submitWithAllowance(n)
 		done, v := next()
 		for done != id {
 			done, v = next()
@@ -63,7 +63,7 @@ func TestOneLieBringsDownTheOthers(t *testing.T) {
 		select {
 		case worker := <-asked:
 			seen[string(worker)] = true
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("one of the two is not looked into")
 		}
 	}

@@ -97,7 +97,7 @@ func withMailbox(start func(crew.Job)) actor.PropsOption {
 }
 
 // runAlone gives a mailbox a goroutine of its own, for an actor that waits for the log.
-func (h *Host) runAlone(m crew.Job) { h.crew.Go(m.Run) }
+func (h *Host) runOnOwnGoroutine(m crew.Job) { h.pool.Go(m.Run) }
 
 // idleGoroutines is how many wait for a mailbox to run.
 const idleGoroutines = 1024

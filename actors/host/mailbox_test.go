@@ -13,11 +13,11 @@ import (
 
 // TestAMailboxOutlastsItsActorsFailures: every message is heard once and in its sender's order, and none by an actor that
 // has failed.
-func TestAMailboxOutlastsItsActorsFailures(t *testing.T) {
+func TestMailboxSurvivesActorFailures(t *testing.T) {
 	const senders, each = 4, 2000
 	system := NewSystem(slog.New(slog.DiscardHandler))
 	defer system.Shutdown()
-	heard := make([][]int, senders) // without a lock: one message at a time
+	received := make([][]int, senders) // without a lock: one message at a time
 	failed := false
 	pid := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
@@ -27,7 +27,7 @@ func TestAMailboxOutlastsItsActorsFailures(t *testing.T) {
 			if failed {
 				t.Errorf("%v came before the restart", m)
 			}
-			heard[m[0]] = append(heard[m[0]], m[1])
+			received[m[0]] = append(received[m[0]], m[1])
 			if failed = m[1] == each/2; failed {
 				panic("on purpose")
 			}
@@ -45,7 +45,7 @@ func TestAMailboxOutlastsItsActorsFailures(t *testing.T) {
 	if err := system.Root.PoisonFuture(pid).Wait(); err != nil {
 		t.Fatal(err)
 	}
-	for sender, list := range heard {
+	for sender, list := range received {
 		if len(list) != each || !slices.IsSorted(list) {
 			t.Errorf("%d messages of sender %d, in order: %v", len(list), sender, slices.IsSorted(list))
 		}

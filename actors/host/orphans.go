@@ -28,7 +28,7 @@ func (o *orphans) add(worker []byte) {
 		return
 	}
 	o.next++
-	name := fmt.Sprint(foreign, "orphan", foreign, o.next)
+	name := fmt.Sprint(foreignPrefix, "orphan", foreignPrefix, o.next)
 	o.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: worker}})
 	o.names[string(worker)] = append(o.names[string(worker)], name)
 }

@@ -17,13 +17,13 @@ var observed = events.Filter{Types: []string{
 }}
 
 // submitted begins a job. Observers hear of it from its owner alone.
-const submitted = "JobSubmitted"
+const typeJobSubmitted = "JobSubmitted"
 
 // hearOthers tells observers what other processes write, until the host is closed.
 func (h *Host) hearOthers(from events.Position) {
 	heard := observed
 	if h.cfg.Fence == nil {
-		heard.Types = append(slices.Clone(heard.Types), submitted)
+		heard.Types = append(slices.Clone(heard.Types), typeJobSubmitted)
 	}
 	for h.ctx.Err() == nil {
 		for t, err := range h.cfg.Log.Tail(h.ctx, from, heard) {
@@ -36,7 +36,7 @@ func (h *Host) hearOthers(from events.Position) {
 			}
 		}
 		select {
-		case <-time.After(retryPlace):
+		case <-time.After(retryInterval):
 		case <-h.ctx.Done():
 		}
 	}
@@ -55,7 +55,7 @@ func (h *Host) hearOther(r events.Record) {
 	if h.cfg.Fence == nil {
 		h.hearLate(addr, r.Pos)
 	}
-	if r.Type == submitted {
+	if r.Type == typeJobSubmitted {
 		return
 	}
 	f, err := events.Decode(r)
@@ -63,7 +63,7 @@ func (h *Host) hearOther(r events.Record) {
 		h.cfg.Logger.Error("fact of another process", "stream", r.Stream, "error", err)
 		return
 	}
-	h.tellObservers(addr, []events.Fact{f})
+	h.notifyObservers(addr, []events.Fact{f})
 }
 
 // hearLate loads work anew to which the process before has written after its shard was taken, as one does that stood still in
@@ -73,7 +73,7 @@ func (h *Host) hearLate(addr actors.Address, pos events.Position) {
 	if addr.Room != actors.JobType && addr.Room != actors.PipelineType {
 		return
 	}
-	if s := h.shardOf(addr); s.isMine() && uint64(pos) > s.taken.Load() {
+	if s := h.shardOf(addr); s.isOwned() && uint64(pos) > s.takenAt.Load() {
 		h.reopenOne(addr, true, func() {})
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 // remote is a log as a client sees one over a network that fails: calls of an outage hang for a while, and what was
 // under way when it began was written or not.
-type remote struct {
+type remoteLog struct {
 	events.Log
 	mu    sync.Mutex
 	down  chan struct{} // not nil: away; closed when it is back
@@ -28,7 +28,7 @@ type remote struct {
 	calls int
 }
 
-func (l *remote) fail(down bool) {
+func (l *remoteLog) setDown(down bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
@@ -41,26 +41,26 @@ func (l *remote) fail(down bool) {
 }
 
 // there waits like a client that is not connected. In every third call of an outage the server still hears it.
-func (l *remote) there(ctx context.Context) (heard bool, err error) {
+func (l *remoteLog) call(ctx context.Context) (reachedServer bool, err error) {
 	l.mu.Lock()
 	down := l.down
 	l.calls++
-	heard = l.calls%3 == 0
+	reachedServer = l.calls%3 == 0
 	l.mu.Unlock()
 	if down == nil {
 		return true, nil
 	}
 	select {
 	case <-time.After(l.hang):
-		return heard, fmt.Errorf("%w: no connection", events.ErrUnavailable)
+		return reachedServer, fmt.Errorf("%w: no connection", events.ErrUnavailable)
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}
 }
 
-func (l *remote) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
-	heard, err := l.there(ctx)
-	if !heard {
+func (l *remoteLog) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+	reachedServer, err := l.call(ctx)
+	if !reachedServer {
 		return events.Appended{}, err
 	}
 	at, appendErr := l.Log.Append(ctx, stream, want, evs...)
@@ -70,9 +70,9 @@ func (l *remote) Append(ctx context.Context, stream string, want events.Expect, 
 	return at, appendErr
 }
 
-func (l *remote) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (l *remoteLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
-		if _, err := l.there(ctx); err != nil {
+		if _, err := l.call(ctx); err != nil {
 			yield(events.Record{}, err)
 			return
 		}
@@ -80,8 +80,8 @@ func (l *remote) Read(ctx context.Context, stream string, span events.Span) iter
 	}
 }
 
-func (l *remote) Head(ctx context.Context) (events.Position, error) {
-	if _, err := l.there(ctx); err != nil {
+func (l *remoteLog) Head(ctx context.Context) (events.Position, error) {
+	if _, err := l.call(ctx); err != nil {
 		return 0, err
 	}
 	return l.Log.Head(ctx)
@@ -98,8 +98,8 @@ func TestOutagesOfTheLog(t *testing.T) {
 }
 
 func outages(t *testing.T, hang time.Duration) {
-	log := &remote{Log: memlog.New(), hang: hang}
-	f := newField(t, log, nil)
+	log := &remoteLog{Log: memlog.New(), hang: hang}
+	f := newFixture(t, log, nil)
 	f.onDeliver = func(task actors.Task) {
 		go func() { // a worker that takes its time, not longer than it may
 			f.ack(task)
@@ -108,7 +108,7 @@ func outages(t *testing.T, hang time.Duration) {
 		}()
 	}
 	f.host.Start(t.Context(), Open{})
-	f.workers(8)
+	f.addWorkers(8)
 	const jobs = 200
 	var submitted sync.WaitGroup
 	for i := range jobs {
@@ -130,11 +130,11 @@ func outages(t *testing.T, hang time.Duration) {
 			}
 		})
 	}
-	for _, away := range []time.Duration{50 * time.Millisecond, 5 * time.Second, 700 * time.Millisecond, 40 * time.Second} {
+	for _, duration := range []time.Duration{50 * time.Millisecond, 5 * time.Second, 700 * time.Millisecond, 40 * time.Second} {
 		time.Sleep(2500 * time.Millisecond)
-		log.fail(true)
-		time.Sleep(away)
-		log.fail(false)
+		log.setDown(true)
+		time.Sleep(duration)
+		log.setDown(false)
 	}
 	submitted.Wait()
 	for range jobs {
@@ -144,39 +144,39 @@ func outages(t *testing.T, hang time.Duration) {
 			t.Fatal("a job is stuck")
 		}
 	}
-	if got := len(types(t, log, events.Filter{Types: []string{"TaskVerified"}})); got != jobs {
+	if got := len(eventTypes(t, log, events.Filter{Types: []string{"TaskVerified"}})); got != jobs {
 		t.Errorf("%d verdicts for %d jobs", got, jobs)
 	}
-	if got := types(t, log, events.Filter{Types: []string{"AssignmentStripped", "AckTimedOut", "ExecutionTimedOut"}}); len(got) != 0 {
+	if got := eventTypes(t, log, events.Filter{Types: []string{"AssignmentStripped", "AckTimedOut", "ExecutionTimedOut"}}); len(got) != 0 {
 		t.Errorf("workers were blamed for the log's outages: %v", got)
 	}
 	s, err := f.host.Stats(t.Context())
 	if err != nil || s.Outages == 0 || s.LogAway || s.Panics != 0 {
 		t.Errorf("%+v, %v", s, err)
 	}
-	f.end()
+	f.closeInBubble()
 	time.Sleep(time.Minute)
 }
 
 // TestADeadWorkerIsStrippedAfterAnOutage: the grace ends.
 func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := &remote{Log: memlog.New(), hang: time.Second}
-		f := newField(t, log, func(c *Config) { c.ReconnectGrace = 4 * time.Second })
+		log := &remoteLog{Log: memlog.New(), hang: time.Second}
+		f := newFixture(t, log, func(c *Config) { c.ReconnectGrace = 4 * time.Second })
 		f.host.Start(t.Context(), Open{})
-		f.workers(2)
+		f.addWorkers(2)
 		id, cmd := submission(1)
 		cmd.GetSubmitJob().Policy.AckTimeoutMs = 2000
 		if _, err := f.host.Do(t.Context(), actors.JobAddress(id), cmd); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
-		log.fail(true)
+		log.setDown(true)
 		began := time.Now()
 		time.Sleep(20 * time.Second) // the deadline falls into it
-		log.fail(false)
+		log.setDown(false)
 		back := time.Now()
-		for len(types(t, log.Log, events.Filter{Types: []string{"AssignmentStripped"}})) < 2 {
+		for len(eventTypes(t, log.Log, events.Filter{Types: []string{"AssignmentStripped"}})) < 2 {
 			if time.Sleep(100 * time.Millisecond); time.Since(began) > time.Hour {
 				t.Fatal("nobody was stripped")
 			}
@@ -184,7 +184,7 @@ func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
 		if took := time.Since(back); took < 4*time.Second || took > 10*time.Second {
 			t.Errorf("stripped %v after the log came back, want the grace of 4 s", took)
 		}
-		f.end()
+		f.closeInBubble()
 		time.Sleep(time.Minute)
 	})
 }
@@ -194,7 +194,7 @@ func TestCommandsInAnOutage(t *testing.T) { synctest.Test(t, commandsInAnOutage)
 
 func commandsInAnOutage(t *testing.T) {
 	log := eventstest.Faulty(memlog.New())
-	f := newField(t, log, nil)
+	f := newFixture(t, log, nil)
 	f.host.Start(t.Context(), Open{})
 	first := f.submit(1)
 	end := log.Outage()
@@ -202,7 +202,7 @@ func commandsInAnOutage(t *testing.T) {
 	if _, err := f.host.Do(t.Context(), actors.JobAddress(id), cmd); !errors.Is(err, events.ErrUnavailable) {
 		t.Errorf("submission in an outage: %v", err)
 	}
-	waitFor(t, f.host.gate.away)
+	waitFor(t, f.host.health.inOutage)
 	lines, err := f.host.Explain(t.Context(), first)
 	if err != nil || len(lines) == 0 || !strings.Contains(lines[0], "the event log is away") {
 		t.Errorf("explained in an outage: %q, %v", lines, err)
@@ -231,23 +231,23 @@ func commandsInAnOutage(t *testing.T) {
 	if to := <-f.decided; to.ID != first {
 		t.Errorf("%s was cancelled", to.ID)
 	}
-	f.end()
+	f.closeInBubble()
 }
 
 // TestCloseInAnOutage does not wait for the log.
 func TestCloseInAnOutage(t *testing.T) { synctest.Test(t, closeInAnOutage) }
 
 func closeInAnOutage(t *testing.T) {
-	log := &remote{Log: memlog.New(), hang: 30 * time.Second}
-	f := newField(t, log, func(c *Config) { c.AppendTimeout = 100 * time.Millisecond })
+	log := &remoteLog{Log: memlog.New(), hang: 30 * time.Second}
+	f := newFixture(t, log, func(c *Config) { c.AppendTimeout = 100 * time.Millisecond })
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	ids := []string{f.submit(1), f.submit(2)}
-	log.fail(true)
+	log.setDown(true)
 	for _, id := range ids {
 		f.host.Tell(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "me", Reason: "test"}}}, nil)
 	}
-	waitFor(t, f.host.gate.away)
+	waitFor(t, f.host.health.inOutage)
 	began := time.Now()
 	f.close()
 	if took := time.Since(began); took > 5*time.Second {

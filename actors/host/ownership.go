@@ -10,85 +10,85 @@ import (
 var errMoved = errors.New("the shard has moved to another process")
 
 // isMine reports whether this process has the shard.
-func (s *shard) isMine() bool {
+func (s *shard) isOwned() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mine
+	return s.owned
 }
 
 // isBusy reports whether this process has the shard, or still writes what it had begun.
-func (s *shard) isBusy() bool { return s.isMine() || !s.mayTake() }
+func (s *shard) isBusy() bool { return s.isOwned() || !s.canTake() }
 
 // refuse hands an order back that the shard cannot take: to the process that has it now, or to its sender when the host
 // closes.
-func (s *shard) refuse(o *order) {
+func (s *shard) redirect(req *request) {
 	h := s.host
 	s.mu.Lock()
-	mine, closed := s.mine, s.closed
+	mine, closed := s.owned, s.closed
 	s.mu.Unlock()
 	switch {
 	case mine && !closed: // since a moment ago
-		s.route(o)
+		s.route(req)
 	case h.cfg.Cluster == nil || h.ctx.Err() != nil || mine:
-		o.answer(nil, ErrStopped)
-	case o.due: // the new owner has its own deadlines
-	case o.near:
-		o.answer(nil, errMoved)
-	case o.elsewhere != nil:
-		o.elsewhere()
+		req.reply(nil, ErrStopped)
+	case req.due: // the new owner has its own deadlines
+	case req.near:
+		req.reply(nil, errMoved)
+	case req.elsewhere != nil:
+		req.elsewhere()
 	default:
-		h.abroad.send(s.index, o)
+		h.abroad.send(s.index, req)
 	}
 }
 
 // release begins to hand the shard over: its entities finish what they have, and nothing else is decided here.
 func (s *shard) release() {
 	s.mu.Lock()
-	s.mine = false
+	s.owned = false
 	s.mu.Unlock()
 	s.close()
 }
 
 // empty is closed when nothing of a released shard is in memory any more.
-func (s *shard) empty() <-chan struct{} {
+func (s *shard) drainedChan() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.drained
 }
 
 // mayTake reports whether nothing of an earlier ownership is under way any more.
-func (s *shard) mayTake() bool {
+func (s *shard) canTake() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.closed || len(s.kids) == 0
+	return !s.closed || len(s.children) == 0
 }
 
 // own opens the shard after it was taken. Nothing of the time before is in memory.
-func (s *shard) own() {
+func (s *shard) activate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		s.closed, s.drained = false, make(chan struct{})
 		s.deadlines.restart()
 	}
-	s.mine = true
+	s.owned = true
 }
 
 // fenced gives up the shard because another process has taken it. If the view still says that it is this one's, it is
 // taken back.
-func (s *shard) fenced() {
+func (s *shard) handleFenced() {
 	h := s.host
 	h.counters.fenced.Add(1)
-	if !s.isMine() {
+	if !s.isOwned() {
 		return
 	}
 	s.release()
 	h.lostShards([]int{s.index})
-	time.AfterFunc(retakeFenced, h.placer.ring)
+	time.AfterFunc(retakeDelay, h.placer.ring)
 }
 
 // retakeFenced is how long a shard stays away that another process has taken: most often that one knows more.
-const retakeFenced = time.Second
+const retakeDelay = time.Second
 
 // Move is a shard that this process has taken.
 type Move struct {
@@ -125,13 +125,13 @@ func (h *Host) Moves() (last []Move, all int) {
 
 // runClusterTimers drives the dispatcher's loans and the retransmission of orders, until the host is closed.
 func (h *Host) runClusterTimers() {
-	lend, resend := time.NewTicker(lendTick), time.NewTicker(resendEvery)
+	lend, resend := time.NewTicker(lendTick), time.NewTicker(resendInterval)
 	defer lend.Stop()
 	defer resend.Stop()
 	for {
 		select {
 		case <-lend.C:
-			h.system.Root.Send(h.dispatch, &lendTurn{})
+			h.system.Root.Send(h.dispatch, &lendingTick{})
 		case <-resend.C:
 			h.abroad.resendStale()
 		case <-h.ctx.Done():
@@ -143,6 +143,6 @@ func (h *Host) runClusterTimers() {
 // lostShards discards what this process keeps in memory about shards that it no longer owns.
 func (h *Host) lostShards(shards []int) {
 	h.allowed.moved(shards)
-	h.system.Root.Send(h.dispatch, &shardsGone{shards})
+	h.system.Root.Send(h.dispatch, &shardsLost{shards})
 	h.afar.dropShards(shards)
 }

@@ -17,33 +17,33 @@ import (
 // in memory is its business. Its actor spawns and buries entities; routing itself is done under mu by whoever
 // sends, which saves a mailbox on the way.
 type parent struct {
-	host     *Host
-	pid      *actor.PID
-	first    int          // of its shards; in a cluster the only one
-	maxFree  int          // bounds free
-	entities *actor.Props // of every entity: its name tells whose it is
-	spawned  int          // actors so far; owned by the parent's actor
-	spawning *entry       // whose actor is made right now; likewise
+	host       *Host
+	pid        *actor.PID
+	firstShard int          // of its shards; in a cluster the only one
+	maxFree    int          // bounds free
+	entities   *actor.Props // of every entity: its name tells whose it is
+	spawned    int          // actors so far; owned by the parent's actor
+	spawning   *entry       // whose actor is made right now; likewise
 
 	mu        sync.Mutex
-	kids      map[actors.Address]*entry
+	children  map[actors.Address]*entry
 	byPID     map[string]*entry // free ones too
 	free      []*entry          // whose entity has left memory, ready for the next one
 	deadlines deadlines
 	closed    bool
-	mine      bool          // this process has its shards; a host without others has them all
+	owned     bool          // this process has its shards; a host without others has them all
 	drained   chan struct{} // closed when closed and the last kid is gone
 }
 
 // entry is an actor, and the entity in it. Guarded by the parent's mu, but for the mailbox.
 type entry struct {
-	addr     actors.Address // zero: it is free
-	pid      *actor.PID     // nil while the parent's actor has not spawned it
-	pending  int            // orders sent to pid that it has not handled
-	stopping bool           // poisoned: orders wait in buf until it is gone
-	buf      []*order       // counts towards the limit of the mailbox
-	idle     time.Time      // when the first sweep after its last order was; zero: there was none
-	mailbox  mailbox
+	addr      actors.Address // zero: it is free
+	pid       *actor.PID     // nil while the parent's actor has not spawned it
+	pending   int            // orders sent to pid that it has not handled
+	stopping  bool           // poisoned: orders wait in buf until it is gone
+	buf       []*request     // counts towards the limit of the mailbox
+	idleSince time.Time      // when the first sweep after its last order was; zero: there was none
+	mailbox   mailbox
 }
 
 type spawn struct{ addr actors.Address }
@@ -53,15 +53,15 @@ const freePerShard = 64
 
 func newParent(h *Host, first, shards int) *parent {
 	p := &parent{
-		host: h, first: first, maxFree: shards * freePerShard, drained: make(chan struct{}),
-		mine: h.cfg.Cluster == nil, kids: map[actors.Address]*entry{}, byPID: map[string]*entry{},
+		host: h, firstShard: first, maxFree: shards * freePerShard, drained: make(chan struct{}),
+		owned: h.cfg.Cluster == nil, children: map[actors.Address]*entry{}, byPID: map[string]*entry{},
 	}
 	p.deadlines.init(h)
 	p.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{parent: p} },
 		actor.WithMailbox(func() actor.Mailbox { return &p.spawning.mailbox }))
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return (*parentActor)(p) },
-		withMailbox(h.runAlone),
+		withMailbox(h.runOnOwnGoroutine),
 		actor.WithSupervisor(backoff{parent: p, min: 50 * time.Millisecond, max: 5 * time.Second, window: time.Minute}),
 	)
 	pid, err := h.system.Root.SpawnNamed(props, shardName(first))
@@ -84,63 +84,63 @@ func (a *parentActor) Receive(ctx actor.Context) {
 		_ = m.shard.claim() // whoever spawns an entity tries again, and tells
 		m.done <- struct{}{}
 	case *actor.Terminated:
-		p.buried(ctx, m.Who)
+		p.childStopped(ctx, m.Who)
 	case *clusterv1.Order:
-		p.host.shards[p.first].ordered(ctx.Sender(), m)
+		p.host.shards[p.firstShard].ordered(ctx.Sender(), m)
 	}
 }
 
 // route hands an order to its entity, which is loaded on demand. A full mailbox refuses only orders whose callers wait and
 // can retry. All other orders are effects, timers or messages about a task, and their number is bounded by the open slots.
-func (s *shard) route(o *order) {
+func (s *shard) route(req *request) {
 	p := s.parent
-	o.shard = s
+	req.shard = s
 	p.mu.Lock()
-	if p.closed || !p.mine {
+	if p.closed || !p.owned {
 		p.mu.Unlock()
-		s.refuse(o)
+		s.redirect(req)
 		return
 	}
-	e := p.kids[o.to]
+	e := p.children[req.to]
 	if e == nil {
-		e = p.admit(s, o.to)
+		e = p.addEntry(s, req.to)
 	}
 	switch {
-	case o.prompt && e.pending+len(e.buf) >= p.host.cfg.EntityMailbox:
+	case req.prompt && e.pending+len(e.buf) >= p.host.cfg.EntityMailbox:
 		p.mu.Unlock()
-		o.answer(nil, ErrBusy)
+		req.reply(nil, ErrBusy)
 		return
 	case e.pid == nil || e.stopping:
-		e.buf = append(e.buf, o)
+		e.buf = append(e.buf, req)
 	default:
-		p.send(e, o)
+		p.send(e, req)
 	}
 	p.mu.Unlock()
 }
 
 // admit makes an entry for an entity that is not in memory: in an actor that is free, or in one to be spawned. The
 // caller holds mu.
-func (p *parent) admit(s *shard, addr actors.Address) *entry {
-	if last := len(p.free) - 1; last >= 0 && s.taken.Load() > 0 { // spawning takes the shard
+func (p *parent) addEntry(s *shard, addr actors.Address) *entry {
+	if last := len(p.free) - 1; last >= 0 && s.takenAt.Load() > 0 { // spawning takes the shard
 		e := p.free[last]
 		p.free = p.free[:last]
-		return p.enter(e, addr)
+		return p.register(e, addr)
 	}
 	p.host.system.Root.Send(p.pid, &spawn{addr})
-	return p.enter(new(entry), addr)
+	return p.register(new(entry), addr)
 }
 
-func (p *parent) enter(e *entry, addr actors.Address) *entry {
-	e.addr, p.kids[addr] = addr, e
+func (p *parent) register(e *entry, addr actors.Address) *entry {
+	e.addr, p.children[addr] = addr, e
 	return e
 }
 
 // send hands an order to an entity's actor. The caller holds mu: no order may be queued behind the poison, nor after
 // the actor was set free.
-func (p *parent) send(e *entry, o *order) {
+func (p *parent) send(e *entry, req *request) {
 	e.pending++
-	e.idle, o.entry = time.Time{}, e
-	e.mailbox.PostUserMessage(o)
+	e.idleSince, req.entry = time.Time{}, e
+	e.mailbox.PostUserMessage(req)
 }
 
 // spawn brings an entity to life and hands it what waited. It runs in the parent's actor.
@@ -148,15 +148,15 @@ func (p *parent) spawn(ctx actor.Context, addr actors.Address) {
 	s := p.host.shardOf(addr)
 	if err := s.claim(); err != nil {
 		if unavailable(err) {
-			p.host.gate.lost(err)
+			p.host.health.beginOutage(err)
 		}
-		p.postpone(s, addr, fmt.Errorf("take shard %d: %w", s.index, err))
+		p.retrySpawn(s, addr, fmt.Errorf("take shard %d: %w", s.index, err))
 		return
 	}
 	p.mu.Lock()
-	e := p.kids[addr]
+	e := p.children[addr]
 	p.mu.Unlock()
-	p.spawning, e.mailbox.start = e, p.host.mailboxes
+	p.spawning, e.mailbox.start = e, p.host.runMailbox
 	p.spawned++
 	pid, err := ctx.SpawnNamed(p.entities, strconv.Itoa(p.spawned))
 	if err != nil {
@@ -165,12 +165,12 @@ func (p *parent) spawn(ctx actor.Context, addr actors.Address) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e.pid, p.byPID[pid.Id] = pid, e
-	for _, o := range e.buf {
-		p.send(e, o)
+	for _, req := range e.buf {
+		p.send(e, req)
 	}
 	e.buf = nil
 	if p.closed {
-		p.bury(e)
+		p.stopChild(e)
 	}
 }
 
@@ -179,33 +179,33 @@ const retryTake = 250 * time.Millisecond
 
 // postpone tries an entity again later whose shard could not be taken. Who waits for an answer hears why; the others
 // wait for the next try.
-func (p *parent) postpone(s *shard, addr actors.Address, cause error) {
+func (p *parent) retrySpawn(s *shard, addr actors.Address, cause error) {
 	if !unavailable(cause) { // an outage is told once
 		p.host.cfg.Logger.Error("shard not taken", "shard", s.index, "error", cause)
 	}
 	p.mu.Lock()
-	e := p.kids[addr]
-	var told []*order
+	e := p.children[addr]
+	var rejected []*request
 	kept := e.buf[:0:0]
-	for _, o := range e.buf {
-		if o.prompt || p.closed {
-			told = append(told, o)
+	for _, req := range e.buf {
+		if req.prompt || p.closed {
+			rejected = append(rejected, req)
 		} else {
-			kept = append(kept, o)
+			kept = append(kept, req)
 		}
 	}
 	e.buf = kept
 	if len(kept) == 0 {
-		delete(p.kids, addr)
+		delete(p.children, addr)
 		p.checkDrained()
 	}
 	p.mu.Unlock()
-	for _, o := range told {
+	for _, req := range rejected {
 		if p.isClosed() {
-			s.refuse(o)
+			s.redirect(req)
 			continue
 		}
-		o.answer(nil, cause)
+		req.reply(nil, cause)
 	}
 	if len(kept) > 0 {
 		time.AfterFunc(retryTake, func() { p.host.system.Root.Send(p.pid, &spawn{addr}) })
@@ -223,10 +223,10 @@ func (p *parent) handled(e *entry, done bool) (freed bool) {
 		return false
 	}
 	if len(p.free) >= p.maxFree {
-		p.bury(e)
+		p.stopChild(e)
 		return false
 	}
-	delete(p.kids, e.addr)
+	delete(p.children, e.addr)
 	e.addr, p.free = actors.Address{}, append(p.free, e)
 	return true
 }
@@ -243,13 +243,13 @@ func (p *parent) entityOf(pid *actor.PID) (actors.Address, bool) {
 }
 
 // bury poisons an entity's actor. The caller holds mu.
-func (p *parent) bury(e *entry) {
+func (p *parent) stopChild(e *entry) {
 	e.stopping = true
 	p.host.system.Root.Poison(e.pid)
 }
 
 // buried follows the end of an entity's actor: orders that came meanwhile bring it back.
-func (p *parent) buried(ctx actor.Context, who *actor.PID) {
+func (p *parent) childStopped(ctx actor.Context, who *actor.PID) {
 	p.mu.Lock()
 	e := p.byPID[who.Id]
 	if e == nil {
@@ -257,12 +257,12 @@ func (p *parent) buried(ctx actor.Context, who *actor.PID) {
 		return
 	}
 	delete(p.byPID, who.Id)
-	delete(p.kids, e.addr)
+	delete(p.children, e.addr)
 	left := e.buf
 	e.buf = nil
 	again := len(left) > 0 && !p.closed
 	if again { // the old mailbox may still be running
-		p.enter(&entry{buf: left}, e.addr)
+		p.register(&entry{buf: left}, e.addr)
 	}
 	p.checkDrained()
 	p.mu.Unlock()
@@ -270,32 +270,32 @@ func (p *parent) buried(ctx actor.Context, who *actor.PID) {
 		p.spawn(ctx, e.addr)
 		return
 	}
-	for _, o := range left {
-		o.shard.refuse(o)
+	for _, req := range left {
+		req.shard.redirect(req)
 	}
 }
 
 // sweep lets entities leave that have had no order for IdleAfter, workers already after quiet.
-func (p *parent) sweep(now time.Time, quiet time.Duration) {
+func (p *parent) evictIdle(now time.Time, workerIdleAfter time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, e := range p.kids {
-		switch idle := now.Sub(e.idle); {
+	for _, e := range p.children {
+		switch idle := now.Sub(e.idleSince); {
 		case e.pid == nil || e.stopping:
-		case e.idle.IsZero():
-			e.idle = now
-		case idle >= p.host.cfg.IdleAfter, idle >= quiet && e.addr.Room == actors.WorkerType:
-			p.bury(e)
+		case e.idleSince.IsZero():
+			e.idleSince = now
+		case idle >= p.host.cfg.IdleAfter, idle >= workerIdleAfter && e.addr.Room == actors.WorkerType:
+			p.stopChild(e)
 		}
 	}
 }
 
 // rest lets an entity leave memory that has nothing to do.
-func (p *parent) rest(addr actors.Address) {
+func (p *parent) evict(addr actors.Address) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if e := p.kids[addr]; e != nil && e.pid != nil && !e.stopping && e.pending == 0 && !p.closed {
-		p.bury(e)
+	if e := p.children[addr]; e != nil && e.pid != nil && !e.stopping && e.pending == 0 && !p.closed {
+		p.stopChild(e)
 	}
 }
 
@@ -309,12 +309,12 @@ func (p *parent) close() {
 	p.closed = true
 	p.deadlines.stop()
 	for _, e := range p.free { // they are waited for like entities
-		p.enter(e, actors.Address{ID: e.pid.Id})
+		p.register(e, actors.Address{ID: e.pid.Id})
 	}
 	p.free = nil
-	for _, e := range p.kids {
+	for _, e := range p.children {
 		if e.pid != nil && !e.stopping {
-			p.bury(e)
+			p.stopChild(e)
 		}
 	}
 	p.checkDrained()
@@ -327,7 +327,7 @@ func (p *parent) isClosed() bool {
 }
 
 func (p *parent) checkDrained() {
-	if p.closed && len(p.kids) == 0 {
+	if p.closed && len(p.children) == 0 {
 		select {
 		case <-p.drained:
 		default:
@@ -343,7 +343,7 @@ func (p *parent) wait(ctx context.Context) error {
 	case <-p.drained:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("shard %d: %w", p.first, context.Cause(ctx))
+		return fmt.Errorf("shard %d: %w", p.firstShard, context.Cause(ctx))
 	}
 }
 
@@ -351,20 +351,20 @@ func (p *parent) wait(ctx context.Context) error {
 func (p *parent) size() (entities, armed int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.kids), p.deadlines.len()
+	return len(p.children), p.deadlines.len()
 }
 
 // sweep is the host's one ticker for passivation.
-func (h *Host) sweep() {
+func (h *Host) runIdleEviction() {
 	// Of a worker that works something is recorded every CountEvery: it stays. Thousands that only wait do not.
-	quiet := min(3*h.cfg.CountEvery, h.cfg.IdleAfter)
-	t := time.NewTicker(max(quiet/4, time.Millisecond))
+	workerIdleAfter := min(3*h.cfg.CountEvery, h.cfg.IdleAfter)
+	t := time.NewTicker(max(workerIdleAfter/4, time.Millisecond))
 	defer t.Stop()
 	for {
 		select {
 		case now := <-t.C:
 			for _, p := range h.parents {
-				p.sweep(now, quiet)
+				p.evictIdle(now, workerIdleAfter)
 			}
 		case <-h.ctx.Done():
 			return

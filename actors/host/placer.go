@@ -12,24 +12,24 @@ import (
 
 // The times of a move. Orders wait meanwhile.
 const (
-	handover   = time.Second            // that the owner before has to finish
-	retryPlace = 250 * time.Millisecond // after a shard could not be taken
-	takeAtOnce = 32
+	handoverTimeout    = time.Second            // that the owner before has to finish
+	retryInterval      = 250 * time.Millisecond // after a shard could not be taken
+	maxConcurrentTakes = 32
 )
 
 // placer takes the shards that a view gives to this process, and hands over those that it gives to others.
 type placer struct {
 	host *Host
-	bell chan struct{} // a view came, or something is to be tried again
+	wake chan struct{} // a view came, or something is to be tried again
 
-	mu       sync.Mutex
-	view     View
-	released map[int]string // shards that the process before has handed over; guarded by mu
-	news     chan struct{}  // closed and renewed when released grows; guarded by mu
+	mu              sync.Mutex
+	view            View
+	released        map[int]string // shards that the process before has handed over; guarded by mu
+	releasedChanged chan struct{}  // closed and renewed when released grows; guarded by mu
 }
 
 func newPlacer(h *Host) *placer {
-	return &placer{host: h, bell: make(chan struct{}, 1), released: map[int]string{}, news: make(chan struct{})}
+	return &placer{host: h, wake: make(chan struct{}, 1), released: map[int]string{}, releasedChanged: make(chan struct{})}
 }
 
 // Place tells a host in a cluster how the shards lie from now on. It does not block.
@@ -44,7 +44,7 @@ func (h *Host) Place(v View) {
 
 func (p *placer) ring() {
 	select {
-	case p.bell <- struct{}{}:
+	case p.wake <- struct{}{}:
 	default:
 	}
 }
@@ -53,23 +53,23 @@ func (p *placer) run() {
 	var members []string
 	for {
 		select {
-		case <-p.bell:
+		case <-p.wake:
 		case <-p.host.ctx.Done():
 			return
 		}
 		p.mu.Lock()
 		v := p.view
 		p.mu.Unlock()
-		p.leave(v)
-		p.come(v)
-		if fewer(members, v.Members) {
+		p.handOver(v)
+		p.takeOver(v)
+		if anyLeft(members, v.Members) {
 			p.remind()
 		}
 		members = v.Members
 	}
 }
 
-func fewer(before, now []string) bool {
+func anyLeft(before, now []string) bool {
 	left := map[string]bool{}
 	for _, m := range now {
 		left[m] = true
@@ -83,13 +83,13 @@ func fewer(before, now []string) bool {
 }
 
 // leave hands over what is others' now, and tells the new owners when nothing more will be written.
-func (p *placer) leave(v View) {
+func (p *placer) handOver(v View) {
 	h := p.host
 	self := h.system.Address()
 	var leaving []*shard
 	for i, s := range h.shards {
 		if v.Owners[i] != self {
-			if s.isMine() {
+			if s.isOwned() {
 				leaving = append(leaving, s)
 				s.release()
 			}
@@ -99,14 +99,14 @@ func (p *placer) leave(v View) {
 	if len(leaving) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(h.ctx, handover)
+	ctx, cancel := context.WithTimeout(h.ctx, handoverTimeout)
 	defer cancel()
 	gone := map[string][]uint32{}
 	left := make([]int, 0, len(leaving))
 	for _, s := range leaving {
 		left = append(left, s.index)
 		select {
-		case <-s.empty():
+		case <-s.drainedChan():
 			if to := v.Owners[s.index]; to != "" {
 				gone[to] = append(gone[to], uint32(s.index))
 			}
@@ -129,17 +129,17 @@ func (p *placer) handedOver(from string, shards []uint32) {
 			p.released[int(i)] = from
 		}
 	}
-	close(p.news)
-	p.news = make(chan struct{})
+	close(p.releasedChanged)
+	p.releasedChanged = make(chan struct{})
 }
 
 // await returns when the shards' owners before have finished, or have had their time.
-func (p *placer) await(v View, coming []*shard) {
-	end := time.NewTimer(handover)
+func (p *placer) awaitHandover(v View, coming []*shard) {
+	end := time.NewTimer(handoverTimeout)
 	defer end.Stop()
 	for {
 		p.mu.Lock()
-		waits, news := false, p.news
+		waits, news := false, p.releasedChanged
 		for _, s := range coming {
 			before := v.Before[s.index]
 			waits = waits || before != "" && p.released[s.index] != before
@@ -164,15 +164,15 @@ func (p *placer) await(v View, coming []*shard) {
 }
 
 // come takes what is this process's now and reopens its work.
-func (p *placer) come(v View) {
+func (p *placer) takeOver(v View) {
 	h := p.host
 	var coming []*shard
 	for i, s := range h.shards {
-		if v.Owners[i] != h.system.Address() || s.isMine() {
+		if v.Owners[i] != h.system.Address() || s.isOwned() {
 			continue
 		}
-		if !s.mayTake() {
-			time.AfterFunc(retryPlace, p.ring)
+		if !s.canTake() {
+			time.AfterFunc(retryInterval, p.ring)
 			continue
 		}
 		coming = append(coming, s)
@@ -182,12 +182,12 @@ func (p *placer) come(v View) {
 	}
 	h.counters.taking.Add(1)
 	defer h.counters.taking.Add(-1)
-	p.await(v, coming)
+	p.awaitHandover(v, coming)
 	begin := time.Now()
-	taken, err := p.take(coming)
+	taken, err := p.takeAll(coming)
 	if err != nil {
 		h.cfg.Logger.Warn("shards could not be taken; trying again", "error", err)
-		time.AfterFunc(retryPlace, p.ring)
+		time.AfterFunc(retryInterval, p.ring)
 	}
 	if len(taken) == 0 {
 		return
@@ -196,18 +196,18 @@ func (p *placer) come(v View) {
 	if err != nil { // they are taken anew
 		if h.ctx.Err() == nil {
 			h.cfg.Logger.Warn("open work could not be read; trying again", "error", err)
-			time.AfterFunc(retryPlace, p.ring)
+			time.AfterFunc(retryInterval, p.ring)
 		}
 		return
 	}
-	open = h.within(open, taken)
+	open = h.filterByShards(open, taken)
 	if len(open.Jobs) > 0 {
 		until := time.Now().Add(h.cfg.ReconnectGrace)
-		h.restored.Store(&until)
+		h.graceEnd.Store(&until)
 	}
 	for _, s := range taken {
 		h.system.Root.Send(h.dispatch, shardTaken(s.index))
-		s.own()
+		s.activate()
 	}
 	h.allowed.ring() // its part of the allowance has grown
 	for _, s := range taken {
@@ -221,10 +221,10 @@ func (p *placer) come(v View) {
 }
 
 // take writes down that the shards are this process's.
-func (p *placer) take(coming []*shard) (taken []*shard, failed error) {
+func (p *placer) takeAll(coming []*shard) (taken []*shard, failed error) {
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	limit := make(chan struct{}, takeAtOnce)
+	limit := make(chan struct{}, maxConcurrentTakes)
 	for _, s := range coming {
 		limit <- struct{}{}
 		all.Go(func() {
@@ -244,7 +244,7 @@ func (p *placer) take(coming []*shard) (taken []*shard, failed error) {
 }
 
 // within keeps the work of these shards.
-func (h *Host) within(open Open, shards []*shard) Open {
+func (h *Host) filterByShards(open Open, shards []*shard) Open {
 	in := make([]bool, len(h.shards))
 	for _, s := range shards {
 		in[s.index] = true
@@ -273,14 +273,14 @@ func (p *placer) remind() {
 	}
 	var mine []*shard
 	for _, s := range h.shards {
-		if s.isMine() {
+		if s.isOwned() {
 			mine = append(mine, s)
 		}
 	}
-	open = h.within(Open{Pipelines: open.Pipelines}, mine)
+	open = h.filterByShards(Open{Pipelines: open.Pipelines}, mine)
 	h.counters.recovering.Add(int64(len(open.Pipelines)))
 	h.wg.Go(func() { h.reopen(h.ctx, open, true) })
 }
 
 // Near reports whether an entity of this id would be this process's own.
-func (h *Host) Near(to actors.Address) bool { return h.shardOf(to).isMine() }
+func (h *Host) Near(to actors.Address) bool { return h.shardOf(to).isOwned() }

@@ -70,15 +70,15 @@ func (s *shard) ordered(from *actor.PID, m *clusterv1.Order) {
 		elsewhere()
 		return
 	}
-	h.route(&order{
+	h.route(&request{
 		to: to, id: key.id, cmd: m.Command, prompt: m.Prompt, again: m.Repeated, fresh: creates(m.Command) && !m.Repeated,
 		elsewhere: elsewhere,
-		done: func(reply any, err error) {
+		onReply: func(reply any, err error) {
 			if errors.Is(err, ErrStopped) { // the sender keeps the order for the shard's next owner
 				elsewhere()
 				return
 			}
-			answer(answerOf(reply, err))
+			answer(encodeReply(reply, err))
 		},
 	})
 }

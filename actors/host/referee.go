@@ -10,16 +10,16 @@ import (
 // referees has chunks run, disputed ones first and verdicts that stand last. A full queue answers "no budget": for a dispute a dead
 // letter beats a verdict that never comes, and a drawn check is asked for again.
 type referees struct {
-	host    *Host
-	queue   chan actors.Referee
-	checks  chan actors.Referee
-	reviews chan actors.Referee // of verdicts that stand
-	parts   chan struct{}       // holds a token for each dispute whose parts are looked at
+	host     *Host
+	disputes chan actors.Referee
+	checks   chan actors.Referee
+	reviews  chan actors.Referee // of verdicts that stand
+	refuting chan struct{}       // holds a token for each dispute whose parts are looked at
 }
 
 const (
-	checkQueue = 4096
-	partsMost  = 8
+	checkQueueSize       = 4096
+	maxConcurrentRefutes = 8
 )
 
 // Refuter is what a Referee may be besides: who can compute a part of a chunk, and so tell wrong results from those that may be
@@ -39,17 +39,17 @@ type Spotter interface {
 
 func newReferees(h *Host, limit int) *referees {
 	return &referees{
-		host: h, queue: make(chan actors.Referee, limit), checks: make(chan actors.Referee, checkQueue),
-		reviews: make(chan actors.Referee, checkQueue), parts: make(chan struct{}, partsMost),
+		host: h, disputes: make(chan actors.Referee, limit), checks: make(chan actors.Referee, checkQueueSize),
+		reviews: make(chan actors.Referee, checkQueueSize), refuting: make(chan struct{}, maxConcurrentRefutes),
 	}
 }
 
 func (r *referees) ask(x actors.Referee) {
 	if r.host.cfg.Referee == nil {
-		r.answer(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "this orchestrator has no referee"})
+		r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "this orchestrator has no referee"})
 		return
 	}
-	queue := r.queue
+	queue := r.disputes
 	switch {
 	case x.Again:
 		queue = r.reviews
@@ -59,12 +59,12 @@ func (r *referees) ask(x actors.Referee) {
 	select {
 	case queue <- x:
 	default:
-		r.answer(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "the referee's queue is full"})
+		r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "the referee's queue is full"})
 	}
 }
 
 // room is how many more requests the queue takes.
-func (r *referees) room() int { return cap(r.queue) - len(r.queue) }
+func (r *referees) room() int { return cap(r.disputes) - len(r.disputes) }
 
 func (r *referees) run() {
 	for {
@@ -72,42 +72,42 @@ func (r *referees) run() {
 		if !ok {
 			return
 		}
-		if !r.host.allowed.turn(&x) || r.refute(x) {
+		if !r.host.allowed.stillWanted(&x) || r.refute(x) {
 			continue
 		}
 		verdict := r.decide(&x)
 		if r.host.ctx.Err() != nil {
 			return // the job asks again when it is reopened
 		}
-		r.answer(x.Job, verdict)
+		r.record(x.Job, verdict)
 	}
 }
 
 // refute has parts of a disputed chunk looked at, beside the runs of others: it may wait for workers. If that decides nothing, the
 // request comes back for a run of the whole. It returns false if there is nothing to be refuted, or too much at once.
 func (r *referees) refute(x actors.Referee) bool {
-	by, ok := r.host.cfg.Referee.(Refuter)
+	refuter, ok := r.host.cfg.Referee.(Refuter)
 	if !ok || len(x.Candidates) < 2 {
 		return false
 	}
 	select {
-	case r.parts <- struct{}{}:
+	case r.refuting <- struct{}{}:
 	default:
 		return false
 	}
 	r.host.wg.Go(func() {
-		defer func() { <-r.parts }()
-		verdict := by.Refute(r.host.ctx, x.Spec, x.Candidates)
+		defer func() { <-r.refuting }()
+		verdict := refuter.Refute(r.host.ctx, x.Spec, x.Candidates)
 		if r.host.ctx.Err() != nil {
 			return
 		}
 		if verdict != nil {
-			r.answer(x.Job, verdict)
+			r.record(x.Job, verdict)
 			return
 		}
 		x.Candidates = nil
 		select {
-		case r.queue <- x:
+		case r.disputes <- x:
 		case <-r.host.ctx.Done():
 		}
 	})
@@ -116,17 +116,17 @@ func (r *referees) refute(x actors.Referee) bool {
 
 func (r *referees) decide(x *actors.Referee) *eventv1.RecordReferee {
 	if len(x.Spots) > 0 {
-		by, ok := r.host.cfg.Referee.(Spotter)
+		spotter, ok := r.host.cfg.Referee.(Spotter)
 		if !ok || len(x.Candidates) != 1 {
 			return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "this orchestrator computes no parts"}
 		}
-		return by.Spot(r.host.ctx, x.Spec, x.Candidates[0], x.Spots)
+		return spotter.Spot(r.host.ctx, x.Spec, x.Candidates[0], x.Spots)
 	}
 	return r.host.cfg.Referee.Run(r.host.ctx, x.Spec, x.Check != nil || x.Again)
 }
 
 func (r *referees) next() (x actors.Referee, ok bool) {
-	for _, queue := range []chan actors.Referee{r.queue, r.checks} {
+	for _, queue := range []chan actors.Referee{r.disputes, r.checks} {
 		select {
 		case x = <-queue:
 			return x, true
@@ -134,7 +134,7 @@ func (r *referees) next() (x actors.Referee, ok bool) {
 		}
 	}
 	select {
-	case x = <-r.queue:
+	case x = <-r.disputes:
 		return x, true
 	case x = <-r.checks:
 		return x, true
@@ -145,6 +145,6 @@ func (r *referees) next() (x actors.Referee, ok bool) {
 	}
 }
 
-func (r *referees) answer(job string, verdict *eventv1.RecordReferee) {
+func (r *referees) record(job string, verdict *eventv1.RecordReferee) {
 	r.host.Tell(actors.JobAddress(job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, nil)
 }

@@ -15,12 +15,12 @@ import (
 )
 
 // finder is a judge that knows a lie by a part of the chunk, if it can have one.
-type finder struct {
-	judge
+type refutingReferee struct {
+	honestReferee
 	parts bool
 }
 
-func (f finder) Refute(_ context.Context, _ *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee {
+func (f refutingReferee) Refute(_ context.Context, _ *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee {
 	if !f.parts {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (f finder) Refute(_ context.Context, _ *eventv1.JobSpec, candidates []actor
 
 // TestAPartComesFirst: a dispute begins with a part of the chunk where the referee can compute one, and goes on to the whole when
 // that does not decide.
-func TestAPartComesFirst(t *testing.T) {
+func TestDisputeTriesRefutationFirst(t *testing.T) {
 	for _, c := range []struct {
 		name             string
 		parts            bool
@@ -49,10 +49,10 @@ func TestAPartComesFirst(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newField(t, memlog.New(), func(cfg *Config) { cfg.Referee = finder{parts: c.parts} })
-				f.answers(string(key(1)))
+				f := newFixture(t, memlog.New(), func(cfg *Config) { cfg.Referee = refutingReferee{parts: c.parts} })
+				f.answerTasks(string(key(1)))
 				f.host.Start(t.Context(), Open{})
-				f.workers(c.workers)
+				f.addWorkers(c.workers)
 				id, cmd := submission(1)
 				p := cmd.GetSubmitJob().Policy
 				p.Referee, p.Redundancy, p.MaxReplicas = eventv1.RefereeMode_REFEREE_MODE_ON_NO_QUORUM, uint32(c.workers), uint32(c.workers)
@@ -65,10 +65,10 @@ func TestAPartComesFirst(t *testing.T) {
 					len(s.Verdict.Agreeing) != c.workers-1 || len(s.Verdict.Contradicted) != 1 {
 					t.Errorf("job is %v: %v", s.Phase, s.Verdict)
 				}
-				if got := types(t, f.log, events.Filter{Types: []string{"RefereeDecided"}}); len(got) != c.answers {
+				if got := eventTypes(t, f.log, events.Filter{Types: []string{"RefereeDecided"}}); len(got) != c.answers {
 					t.Errorf("%d answers of the referee, want %d", len(got), c.answers)
 				}
-				f.end()
+				f.closeInBubble()
 			})
 		})
 	}

@@ -11,9 +11,9 @@ import (
 // others makes them and their slots repeat every effect that a crash may have cost.
 //
 // anew has pipelines that are in memory load again: they too repeat their effects then.
-func (h *Host) reopen(ctx context.Context, open Open, anew bool) {
+func (h *Host) reopen(ctx context.Context, open Open, reload bool) {
 	limit := make(chan struct{}, h.cfg.RecoverInFlight)
-	begin := func() (done func(), ok bool) {
+	acquire := func() (done func(), ok bool) {
 		select {
 		case limit <- struct{}{}:
 		case <-ctx.Done():
@@ -27,15 +27,15 @@ func (h *Host) reopen(ctx context.Context, open Open, anew bool) {
 		}, true
 	}
 	if len(open.Jobs) > 0 {
-		h.claim(open.Jobs)
-		newSurvey(h, open.Jobs, begin).take(ctx, open)
+		h.claimShardsOf(open.Jobs)
+		newRecoveryScan(h, open.Jobs, acquire).run(ctx, open)
 	}
 	for _, id := range open.Pipelines {
-		done, ok := begin()
+		done, ok := acquire()
 		if !ok {
 			return
 		}
-		h.reopenOne(actors.PipelineAddress(id), anew, done)
+		h.reopenOne(actors.PipelineAddress(id), reload, done)
 	}
 }
 
@@ -46,12 +46,12 @@ type claim struct {
 }
 
 // claim has the shards of these jobs taken: nobody else writes to the jobs then while they are read.
-func (h *Host) claim(jobs []string) {
+func (h *Host) claimShardsOf(jobs []string) {
 	asked := make([]bool, len(h.shards))
 	done := make(chan struct{}, len(h.shards))
 	n := 0
 	for _, id := range jobs {
-		if s := h.shardOf(actors.JobAddress(id)); !asked[s.index] && s.taken.Load() == 0 {
+		if s := h.shardOf(actors.JobAddress(id)); !asked[s.index] && s.takenAt.Load() == 0 {
 			asked[s.index] = true
 			h.system.Root.Send(s.pid, &claim{s, done})
 			n++
@@ -67,12 +67,12 @@ func (h *Host) claim(jobs []string) {
 }
 
 // reopenOne loads an entity, which repeats its open effects. done is called once.
-func (h *Host) reopenOne(to actors.Address, anew bool, done func()) {
+func (h *Host) reopenOne(to actors.Address, reload bool, done func()) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
 	if to.Room == actors.PipelineType {
 		cmd.Kind = &eventv1.Command_ReopenPipeline{ReopenPipeline: &eventv1.ReopenPipeline{}}
 	}
-	h.route(&order{to: to, id: randomCommandID(), cmd: cmd, anew: anew, done: func(_ any, err error) {
+	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, anew: reload, onReply: func(_ any, err error) {
 		if err != nil {
 			h.cfg.Logger.Error("cannot reopen", "stream", to.Stream(), "error", err)
 		}

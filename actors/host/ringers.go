@@ -23,10 +23,10 @@ type ringers struct {
 	open ringer.Open
 }
 
-const ringerQueue = 1024
+const ringerQueueSize = 1024
 
 func newRingers(h *Host, key []byte) *ringers {
-	return &ringers{host: h, key: ringer.NewKey(key), queue: make(chan string, ringerQueue)}
+	return &ringers{host: h, key: ringer.NewKey(key), queue: make(chan string, ringerQueueSize)}
 }
 
 // see takes note of verdicts. It runs on the goroutines of all jobs, and decides most of them by one look.
@@ -38,7 +38,7 @@ func (r *ringers) see(to actors.Address, facts []events.Fact) {
 	case *eventv1.TaskVerified:
 		switch f.Basis {
 		case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
-			r.closed(to.ID)
+			r.markClosed(to.ID)
 		case eventv1.VerdictBasis_VERDICT_BASIS_QUORUM:
 			if !r.key.Chooses(to.ID, r.host.cfg.Policy().GetRingerPerMillion()) {
 				return
@@ -50,7 +50,7 @@ func (r *ringers) see(to actors.Address, facts []events.Fact) {
 			}
 		}
 	case *eventv1.JobDeadLettered, *eventv1.JobCancelled:
-		r.closed(to.ID)
+		r.markClosed(to.ID)
 	}
 }
 
@@ -78,26 +78,26 @@ func (r *ringers) issue(ctx context.Context, original string) error {
 	if !ok || !ringer.Fits(&s) {
 		return nil
 	}
-	r.host.referees.spot(ctx, &s)
-	again, err := r.key.Of(&s, r.host.cfg.Policy())
+	r.host.referees.requestSpotCheck(ctx, &s)
+	chosen, err := r.key.Of(&s, r.host.cfg.Policy())
 	if err != nil {
 		return err
 	}
-	anyone, err := query(ctx, r.host, func(d *dispatcher) bool { return d.matcher.Anyone(again.Submit.Spec, again.Barred) })
+	eligible, err := query(ctx, r.host, func(d *dispatcher) bool { return d.matcher.Anyone(chosen.Submit.Spec, chosen.Barred) })
 	if err != nil {
 		return err
 	}
-	if !anyone || !r.admit(again.ID) {
+	if !eligible || !r.admit(chosen.ID) {
 		r.host.counters.ringersSkipped.Add(1)
 		return nil
 	}
-	reply, err := r.host.perform(ctx, actors.JobAddress(again.ID), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: again.Submit}})
+	reply, err := r.host.perform(ctx, actors.JobAddress(chosen.ID), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: chosen.Submit}})
 	if err != nil {
-		r.closed(again.ID)
+		r.markClosed(chosen.ID)
 		return err
 	}
 	if was, ok := reply.(job.SubmitReply); ok && was.Existing {
-		r.closed(again.ID) // it may have been decided long ago
+		r.markClosed(chosen.ID) // it may have been decided long ago
 		return nil
 	}
 	r.host.counters.ringers.Add(1)
@@ -118,7 +118,7 @@ func (r *ringers) admit(id string) bool {
 }
 
 // closed forgets a ringer that is decided.
-func (r *ringers) closed(id string) {
+func (r *ringers) markClosed(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.open.Close(id)

@@ -21,7 +21,7 @@ import (
 )
 
 // ringing makes a host whose verified jobs are issued again, as many per million.
-func ringing(perMillion uint32) func(*Config) {
+func withRingers(perMillion uint32) func(*Config) {
 	p := policy.Default()
 	p.RingerPerMillion = perMillion
 	return func(c *Config) {
@@ -50,8 +50,8 @@ func ringerJobs(t *testing.T, log events.Log) map[string]*eventv1.JobSubmitted {
 }
 
 // loner lies whenever nobody else was given the same job within a second.
-type loner struct {
-	*field
+type loneCheater struct {
+	*fixture
 	key string
 
 	mu      sync.Mutex
@@ -59,7 +59,7 @@ type loner struct {
 	answers map[string]string
 }
 
-func (l *loner) deliver(task actors.Task) {
+func (l *loneCheater) deliver(task actors.Task) {
 	l.mu.Lock()
 	l.holders[task.Job]++
 	l.mu.Unlock()
@@ -81,12 +81,12 @@ func (l *loner) deliver(task actors.Task) {
 
 // TestRingersCatchWhoLiesAlone: every standard job comes out right, for the liar is never alone with one of them, and
 // yet it is found out, and nobody else. The log of all this replays without a divergence.
-func TestRingersCatchWhoLiesAlone(t *testing.T) {
+func TestRingersCatchWorkerThatCheatsWhenAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, workers = 40, 4
-		f := newField(t, memlog.New(), ringing(policy.PerMillion))
-		liar := &loner{field: f, key: string(key(3)), holders: map[string]int{}, answers: map[string]string{}}
-		f.onDeliver = liar.deliver
+		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
+		cheater := &loneCheater{fixture: f, key: string(key(3)), holders: map[string]int{}, answers: map[string]string{}}
+		f.onDeliver = cheater.deliver
 		f.host.Start(t.Context(), Open{})
 		for i := range workers {
 			_, err := f.host.Do(t.Context(), actors.WorkerAddress(key(i)), &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
@@ -96,7 +96,7 @@ func TestRingersCatchWhoLiesAlone(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		f.workers(workers)
+		f.addWorkers(workers)
 		for i := range jobs {
 			f.submit(i)
 		}
@@ -118,9 +118,9 @@ func TestRingersCatchWhoLiesAlone(t *testing.T) {
 		for id, submitted := range found {
 			slots[submitted.FirstSlot]++
 			s := f.state(id)
-			if checkRinger(t, id, &s, liar.key) {
+			if checkRinger(t, id, &s, cheater.key) {
 				failed++
-				if liar.answers[id] != "wrong" {
+				if cheater.answers[id] != "wrong" {
 					t.Errorf("ringer %s failed, but nobody lied", id)
 				}
 			}
@@ -134,14 +134,14 @@ func TestRingersCatchWhoLiesAlone(t *testing.T) {
 				t.Fatal(err)
 			}
 			want := uint64(0)
-			if string(key(i)) == liar.key {
+			if string(key(i)) == cheater.key {
 				want = failed
 			}
 			if got := state.(worker.State).Record; got.RingersFailed != want || got.Contradicted != want {
 				t.Errorf("worker %d: record %v, want %d ringers failed", i, got, want)
 			}
 		}
-		if n := len(types(t, f.log, events.Filter{Types: []string{"TaskVerified"}})); uint64(n) != 2*jobs-failed {
+		if n := len(eventTypes(t, f.log, events.Filter{Types: []string{"TaskVerified"}})); uint64(n) != 2*jobs-failed {
 			t.Errorf("%d verdicts, want %d", n, 2*jobs-failed)
 		}
 		report, err := audit.Replay(t.Context(), f.log, audit.Options{})
@@ -153,7 +153,7 @@ func TestRingersCatchWhoLiesAlone(t *testing.T) {
 }
 
 // checkRinger holds a decided ringer to its promises and reports whether it failed.
-func checkRinger(t *testing.T, id string, s *job.State, liar string) (failed bool) {
+func checkRinger(t *testing.T, id string, s *job.State, cheater string) (failed bool) {
 	t.Helper()
 	spec := s.Spec
 	if spec.Tenant != "" || spec.Pipeline != "" || spec.RequestId != "" || len(spec.Labels) != 0 || len(spec.Barred) != 2 ||
@@ -170,7 +170,7 @@ func checkRinger(t *testing.T, id string, s *job.State, liar string) (failed boo
 			t.Errorf("ringer %s: %v", id, s.Verdict)
 		}
 	case job.DeadLettered:
-		if s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED || string(by) != liar {
+		if s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED || string(by) != cheater {
 			t.Errorf("ringer %s was failed by %x: %v", id, by[:1], s.DeadLetter)
 		}
 		return true
@@ -183,10 +183,10 @@ func checkRinger(t *testing.T, id string, s *job.State, liar string) (failed boo
 // TestRingerIsIssuedOnce: the same verdict seen again, by this process or the next, makes the same ringer.
 func TestRingerIsIssuedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), ringing(policy.PerMillion))
-		f.answers()
+		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
+		f.answerTasks()
 		f.host.Start(t.Context(), Open{})
-		f.workers(4)
+		f.addWorkers(4)
 		derived := f.submit(1)
 		sorted := events.NewEntityID(time.Now(), [10]byte{1, 2, 3})
 		_, cmd := submission(2)
@@ -216,7 +216,7 @@ func TestRingerIsIssuedOnce(t *testing.T) {
 		if n := len(f.host.ringers.open); n != 0 {
 			t.Errorf("%d ringers are thought to be open", n)
 		}
-		f.end()
+		f.closeInBubble()
 	})
 }
 
@@ -228,17 +228,17 @@ func TestNoRingers(t *testing.T) {
 		kind    eventv1.JobKind
 		skipped int64
 	}{
-		"nobody else":   {ringing(policy.PerMillion), 2, eventv1.JobKind_JOB_KIND_STANDARD, 1},
-		"none wanted":   {ringing(0), 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
-		"no key":        {func(c *Config) { ringing(policy.PerMillion)(c); c.RingerKey = nil }, 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
-		"a stress test": {ringing(policy.PerMillion), 4, eventv1.JobKind_JOB_KIND_STRESS, 0},
+		"nobody else":   {withRingers(policy.PerMillion), 2, eventv1.JobKind_JOB_KIND_STANDARD, 1},
+		"none wanted":   {withRingers(0), 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
+		"no key":        {func(c *Config) { withRingers(policy.PerMillion)(c); c.RingerKey = nil }, 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
+		"a stress test": {withRingers(policy.PerMillion), 4, eventv1.JobKind_JOB_KIND_STRESS, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newField(t, memlog.New(), c.edit)
-				f.answers()
+				f := newFixture(t, memlog.New(), c.edit)
+				f.answerTasks()
 				f.host.Start(t.Context(), Open{})
-				f.workers(c.workers)
+				f.addWorkers(c.workers)
 				id, cmd := submission(1)
 				cmd.GetSubmitJob().Spec.Kind = c.kind
 				if _, err := f.host.Do(t.Context(), actors.JobAddress(id), cmd); err != nil {
@@ -250,7 +250,7 @@ func TestNoRingers(t *testing.T) {
 				if err != nil || stats.Ringers != 0 || stats.RingersSkipped != c.skipped || len(ringerJobs(t, f.log)) != 0 {
 					t.Errorf("%d ringers, %d skipped, %v", stats.Ringers, stats.RingersSkipped, err)
 				}
-				f.end()
+				f.closeInBubble()
 			})
 		})
 	}
@@ -259,7 +259,7 @@ func TestNoRingers(t *testing.T) {
 // TestOpenRingersAreBounded: those that wait in vain make room when they are old.
 func TestOpenRingersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), ringing(policy.PerMillion))
+		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
 		f.host.Start(t.Context(), Open{})
 		r := f.host.ringers
 		first, cmd := submission(0)
@@ -283,6 +283,6 @@ func TestOpenRingersAreBounded(t *testing.T) {
 		if s := f.state(first); s.Phase != job.Cancelled {
 			t.Errorf("the oldest ringer is %v", s.Phase)
 		}
-		f.end()
+		f.closeInBubble()
 	})
 }

@@ -15,9 +15,9 @@ import (
 // shard is a part of the entities, which one process owns at a time. The log says which.
 type shard struct {
 	*parent
-	index int
-	epoch uint64        // revision of its newest ShardTaken, plus one; set before any of its entities has an order
-	taken atomic.Uint64 // position of that ShardTaken
+	index   int
+	epoch   uint64        // revision of its newest ShardTaken, plus one; set before any of its entities has an order
+	takenAt atomic.Uint64 // position of that ShardTaken
 }
 
 // spawnShards gives every shard a parent of its own, so that it can move, or wait for the log, alone. On the embedded log
@@ -58,8 +58,8 @@ func (s *shard) claim() error {
 	switch {
 	case s.epoch > 0:
 		return nil
-	case s.host.gate.away():
-		return errAway
+	case s.host.health.inOutage():
+		return errOutage
 	}
 	return s.take()
 }
@@ -104,9 +104,9 @@ func (s *shard) take() error {
 		if err != nil {
 			return err
 		}
-		s.host.wrote(at.Pos)
+		s.host.advanceHead(at.Pos)
 		s.epoch = at.Rev + 1
-		s.taken.Store(uint64(at.Pos))
+		s.takenAt.Store(uint64(at.Pos))
 		return nil
 	}
 }

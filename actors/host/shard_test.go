@@ -17,12 +17,12 @@ func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
 	}
 	defer log.Close()
 	const starts, jobs = 3, 80
-	var f *field
+	var f *fixture
 	for start := range starts { // each takes some of the shards
-		f = newField(t, log, func(c *Config) { c.Shards = DefaultShards })
+		f = newFixture(t, log, func(c *Config) { c.Shards = DefaultShards })
 		f.onDeliver = func(task actors.Task) { f.finish(task, "right") }
 		f.host.Start(t.Context(), Open{})
-		f.workers(2)
+		f.addWorkers(2)
 		for i := range jobs {
 			f.submit(start*jobs + i)
 			<-f.decided
@@ -34,12 +34,12 @@ func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		room, id, _ := strings.Cut(r.Stream, "-")
-		if room == actors.ShardType {
+		entityType, id, _ := strings.Cut(r.Stream, "-")
+		if entityType == actors.ShardType {
 			epochs[id], again = r.Rev+1, again || r.Rev > 0
 			continue
 		}
-		want := epochs[f.host.shardOf(actors.Address{Room: room, ID: id}).id()]
+		want := epochs[f.host.shardOf(actors.Address{Room: entityType, ID: id}).id()]
 		if e, err := events.DecodeEnvelope(r); err != nil || want == 0 || e.Epoch != want {
 			t.Fatalf("%s has epoch %d, its shard %d: %v", r.Stream, e.GetEpoch(), want, err)
 		}
@@ -49,9 +49,9 @@ func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
 	}
 }
 
-func TestShardsOfOneParentAreCountedApart(t *testing.T) {
-	log := newPatientLog()
-	f := newField(t, log, func(c *Config) { c.Shards = DefaultShards })
+func TestShardsOfOneParentAreCountedSeparately(t *testing.T) {
+	log := newManualSyncLog()
+	f := newFixture(t, log, func(c *Config) { c.Shards = DefaultShards })
 	defer f.close()
 	want := map[int]int{}
 	for i := range 40 {

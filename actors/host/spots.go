@@ -11,9 +11,9 @@ import (
 
 // spot has parts of a verified job computed again, if its module has parts. The jobs are those that ringers are made of: as many as
 // the policy says, and nobody can tell which.
-func (r *referees) spot(ctx context.Context, s *job.State) {
-	by, ok := r.host.cfg.Referee.(Spotter)
-	if !ok || s.Policy.GetMaxWrongPerMillion() > 0 || !by.HasSpots(ctx, s.Spec) {
+func (r *referees) requestSpotCheck(ctx context.Context, s *job.State) {
+	spotter, ok := r.host.cfg.Referee.(Spotter)
+	if !ok || s.Policy.GetMaxWrongPerMillion() > 0 || !spotter.HasSpots(ctx, s.Spec) {
 		return
 	}
 	seed := make([]byte, job.SeedSize)

@@ -15,14 +15,14 @@ import (
 )
 
 // spotter is a judge that knows a lie by a part of the accepted result.
-type spotter struct {
-	judge
+type spottingReferee struct {
+	honestReferee
 	parts bool
 }
 
-func (s spotter) HasSpots(context.Context, *eventv1.JobSpec) bool { return s.parts }
+func (s spottingReferee) HasSpots(context.Context, *eventv1.JobSpec) bool { return s.parts }
 
-func (s spotter) Spot(_ context.Context, _ *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee {
+func (s spottingReferee) Spot(_ context.Context, _ *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee {
 	if right := sha256.Sum256([]byte("right")); [32]byte(accepted.Output.Sha256) != right || len(seed) != job.SeedSize {
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: accepted.Slots}
 	}
@@ -30,7 +30,7 @@ func (s spotter) Spot(_ context.Context, _ *eventv1.JobSpec, accepted actors.Can
 }
 
 // TestSettledJobsAreSpotted: two workers who sign the same lie win the vote, and a check of some parts corrects it.
-func TestSettledJobsAreSpotted(t *testing.T) {
+func TestSpotChecksCorrectCollusion(t *testing.T) {
 	for _, c := range []struct {
 		name             string
 		says             string
@@ -43,13 +43,13 @@ func TestSettledJobsAreSpotted(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newField(t, memlog.New(), func(cfg *Config) {
-					ringing(policy.PerMillion)(cfg)
-					cfg.Referee = spotter{parts: c.parts}
+				f := newFixture(t, memlog.New(), func(cfg *Config) {
+					withRingers(policy.PerMillion)(cfg)
+					cfg.Referee = spottingReferee{parts: c.parts}
 				})
 				f.onDeliver = func(task actors.Task) { f.finish(task, c.says) }
 				f.host.Start(t.Context(), Open{})
-				f.workers(2)
+				f.addWorkers(2)
 				id := f.submitRefereed(1)
 				for range c.verdicts {
 					<-f.decided
@@ -59,10 +59,10 @@ func TestSettledJobsAreSpotted(t *testing.T) {
 				if s.Phase != job.Verified || s.Verdict.Corrects != (c.verdicts > 1) || s.Refereeing {
 					t.Errorf("job is %v: %v", s.Phase, s.Verdict)
 				}
-				if got := types(t, f.log, events.Filter{Types: []string{"RefereeDecided"}}); len(got) != c.looked {
+				if got := eventTypes(t, f.log, events.Filter{Types: []string{"RefereeDecided"}}); len(got) != c.looked {
 					t.Errorf("the referee looked %d times, want %d", len(got), c.looked)
 				}
-				f.end()
+				f.closeInBubble()
 			})
 		})
 	}

@@ -17,35 +17,35 @@ import (
 // standings remembers which workers passed enough checks, as their records in the log have it. Who was not looked up
 // yet is a stranger.
 type standings struct {
-	log events.Log
-	ask chan string
+	log     events.Log
+	lookups chan string
 
 	mu    sync.Mutex
 	known map[string]standing // by key; guarded by mu
 }
 
 type standing struct {
-	known bool
-	until time.Time // then it is looked up again
+	known   bool
+	expires time.Time // then it is looked up again
 }
 
 const (
-	maxStandings = 100_000
-	knownFor     = 5 * time.Minute
-	recordsBack  = 2000 // records of a worker that are looked at
+	maxStandings   = 100_000
+	standingTTL    = 5 * time.Minute
+	maxRecordsRead = 2000 // records of a worker that are looked at
 )
 
 func newStandings(log events.Log) *standings {
-	return &standings{log: log, ask: make(chan string, 1024), known: map[string]standing{}}
+	return &standings{log: log, lookups: make(chan string, 1024), known: map[string]standing{}}
 }
 
-func (a *standings) has(worker []byte) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	x, found := a.known[string(worker)]
-	if !found || time.Now().After(x.until) {
+func (s *standings) isKnown(worker []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x, found := s.known[string(worker)]
+	if !found || time.Now().After(x.expires) {
 		select {
-		case a.ask <- string(worker):
+		case s.lookups <- string(worker):
 		default: // the next result asks again
 		}
 	}
@@ -53,15 +53,15 @@ func (a *standings) has(worker []byte) bool {
 }
 
 // exposed forgets a worker that was contradicted.
-func (a *standings) exposed(worker []byte) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.known[string(worker)] = standing{until: time.Now().Add(knownFor)}
+func (s *standings) markContradicted(worker []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.known[string(worker)] = standing{expires: time.Now().Add(standingTTL)}
 }
 
 // recorded has strangers looked up again whose records tell of new checks: enough of them make a worker known, and spare
 // most checks of its later results.
-func (a *standings) recorded(to actors.Address, facts []events.Fact) {
+func (s *standings) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.WorkerType || !slices.ContainsFunc(facts, func(f events.Fact) bool {
 		r, ok := f.(*eventv1.ReliabilityChanged)
 		return ok && r.Delta.GetChecksPassed() > 0
@@ -72,47 +72,47 @@ func (a *standings) recorded(to actors.Address, facts []events.Fact) {
 	if err != nil {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !a.known[string(key)].known {
-		delete(a.known, string(key))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.known[string(key)].known {
+		delete(s.known, string(key))
 	}
 }
 
-func (a *standings) run(ctx context.Context) {
+func (s *standings) run(ctx context.Context) {
 	for {
 		select {
-		case key := <-a.ask:
-			a.look(ctx, key)
+		case key := <-s.lookups:
+			s.lookUp(ctx, key)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (a *standings) look(ctx context.Context, key string) {
-	a.mu.Lock()
-	x, found := a.known[key]
-	a.mu.Unlock()
-	if found && time.Now().Before(x.until) {
+func (s *standings) lookUp(ctx context.Context, key string) {
+	s.mu.Lock()
+	x, found := s.known[key]
+	s.mu.Unlock()
+	if found && time.Now().Before(x.expires) {
 		return // somebody asked twice
 	}
-	known, err := passed(ctx, a.log, key)
+	known, err := passedEnoughChecks(ctx, s.log, key)
 	if err != nil {
 		return // the next result asks again
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.known) >= maxStandings {
-		clear(a.known)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.known) >= maxStandings {
+		clear(s.known)
 	}
-	a.known[key] = standing{known, time.Now().Add(knownFor)}
+	s.known[key] = standing{known, time.Now().Add(standingTTL)}
 }
 
 // passed reads a worker's record from its end, until it has passed enough checks in a row or was contradicted.
-func passed(ctx context.Context, log events.Log, key string) (bool, error) {
+func passedEnoughChecks(ctx context.Context, log events.Log, key string) (bool, error) {
 	checks := uint64(0)
-	for r, err := range log.Read(ctx, actors.WorkerAddress([]byte(key)).Stream(), events.Span{Back: true, Limit: recordsBack}) {
+	for r, err := range log.Read(ctx, actors.WorkerAddress([]byte(key)).Stream(), events.Span{Back: true, Limit: maxRecordsRead}) {
 		if errors.Is(err, events.ErrNotFound) {
 			return false, nil
 		}

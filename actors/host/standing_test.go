@@ -11,13 +11,13 @@ import (
 )
 
 // TestAStrangerBecomesKnown as soon as its record says so, and not when what was looked up is old.
-func TestAStrangerBecomesKnown(t *testing.T) {
+func TestWorkerBecomesKnownAfterEnoughChecks(t *testing.T) {
 	log, key := memlog.New(), "a worker's key"
 	a := newStandings(log)
 	to, fact := actors.WorkerAddress([]byte(key)), &eventv1.ReliabilityChanged{Delta: &eventv1.Tally{Agreed: 12, ChecksPassed: allowance.KnownAt}}
 	known := func() bool {
-		a.look(t.Context(), key)
-		return a.has([]byte(key))
+		a.lookUp(t.Context(), key)
+		return a.isKnown([]byte(key))
 	}
 	if known() {
 		t.Fatal("nobody has checked it")
@@ -29,11 +29,11 @@ func TestAStrangerBecomesKnown(t *testing.T) {
 	if _, err := log.Append(t.Context(), to.Stream(), events.Absent, drafts...); err != nil {
 		t.Fatal(err)
 	}
-	a.recorded(to, []events.Fact{&eventv1.ReliabilityChanged{Delta: &eventv1.Tally{Agreed: 1}}})
+	a.observe(to, []events.Fact{&eventv1.ReliabilityChanged{Delta: &eventv1.Tally{Agreed: 1}}})
 	if known() {
 		t.Error("a record without checks is no reason to look again")
 	}
-	a.recorded(to, []events.Fact{fact})
+	a.observe(to, []events.Fact{fact})
 	if !known() {
 		t.Error("still a stranger")
 	}

@@ -46,7 +46,7 @@ type Stats struct {
 // Stats counts what is in memory and under way.
 func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	s, err := query(ctx, h, func(d *dispatcher) Stats {
-		return Stats{Dispatch: d.matcher.Stats(), Tracked: len(d.jobs) + len(d.opening)}
+		return Stats{Dispatch: d.matcher.Stats(), Tracked: len(d.jobs) + len(d.loading)}
 	})
 	if err != nil {
 		return Stats{}, err
@@ -55,11 +55,11 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	s.Events, s.Conflicts, s.Panics = c.events.Load(), c.conflicts.Load(), c.panics.Load()
 	s.DispatchFailed, s.Abandoned = c.dispatchFailed.Load(), c.abandoned.Load()
 	s.Ringers, s.RingersSkipped = c.ringers.Load(), c.ringersSkipped.Load()
-	s.Recovering, s.Fenced, s.Taking, s.LogAway = c.recovering.Load(), c.fenced.Load(), c.taking.Load() > 0, h.gate.away()
+	s.Recovering, s.Fenced, s.Taking, s.LogAway = c.recovering.Load(), c.fenced.Load(), c.taking.Load() > 0, h.health.inOutage()
 	if h.cfg.Cluster != nil {
 		s.Tracked += h.abroad.pending() + h.afar.pending()
 	}
-	s.Outages, s.Pauses = h.gate.count()
+	s.Outages, s.Pauses = h.health.count()
 	for _, p := range h.parents {
 		entities, armed := p.size()
 		s.Entities += entities
@@ -86,7 +86,7 @@ func (h *Host) Shards() []ShardStats {
 		all[i] = s.ownership()
 	}
 	for _, p := range h.parents {
-		p.count(all)
+		p.addStats(all)
 	}
 	return all
 }
@@ -94,19 +94,19 @@ func (h *Host) Shards() []ShardStats {
 func (s *shard) ownership() ShardStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st := ShardStats{Shard: s.index, Mine: s.mine}
-	if s.mine && s.taken.Load() > 0 {
+	st := ShardStats{Shard: s.index, Mine: s.owned}
+	if s.owned && s.takenAt.Load() > 0 {
 		st.Epoch = s.epoch - 1
 	}
 	return st
 }
 
 // count adds the parent's entities and deadlines to the figures of their shards.
-func (p *parent) count(all []ShardStats) {
+func (p *parent) addStats(all []ShardStats) {
 	p.deadlines.each(func(addr actors.Address) { all[p.host.shardOf(addr).index].Deadlines++ })
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for addr, e := range p.kids {
+	for addr, e := range p.children {
 		st, n := &all[p.host.shardOf(addr).index], e.pending+len(e.buf)
 		st.Entities++
 		st.Waiting += n

@@ -39,7 +39,7 @@ func (b backoff) HandleFailure(sys *actor.ActorSystem, sup actor.Supervisor, chi
 		}
 		sup.RestartChildren(child)
 		if addr, ok := b.parent.entityOf(child); ok {
-			sys.Root.Send(child, wake{addr})
+			sys.Root.Send(child, restarted{addr})
 		}
 	})
 }

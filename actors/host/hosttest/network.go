@@ -44,12 +44,12 @@ type path struct{ from, to string }
 
 // link is one direction of the connection between two processes.
 type link struct {
-	queue   []parcel
+	queue   []envelope
 	busy    bool // a goroutine is delivering the queue
 	watches []watch
 }
 
-type parcel struct {
+type envelope struct {
 	to, sender *actor.PID
 	message    proto.Message
 }
@@ -104,7 +104,7 @@ func (n *Network) breakLink(broken path) {
 }
 
 // use lets add change a link, and starts its delivery.
-func (n *Network) use(p path, add func(*link)) {
+func (n *Network) enqueue(p path, add func(*link)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[p]
@@ -146,13 +146,13 @@ type remote struct {
 
 func (r remote) SendUserMessage(pid *actor.PID, message any) {
 	_, m, sender := actor.UnwrapEnvelope(message)
-	x := parcel{pid, sender, proto.Clone(m.(proto.Message))}
-	r.network.use(path{r.from, pid.Address}, func(l *link) { l.queue = append(l.queue, x) })
+	x := envelope{pid, sender, proto.Clone(m.(proto.Message))}
+	r.network.enqueue(path{r.from, pid.Address}, func(l *link) { l.queue = append(l.queue, x) })
 }
 
 func (r remote) SendSystemMessage(pid *actor.PID, message any) {
 	if w, ok := message.(*actor.Watch); ok {
-		r.network.use(path{r.from, pid.Address}, func(l *link) { l.watches = append(l.watches, watch{w.Watcher, pid}) })
+		r.network.enqueue(path{r.from, pid.Address}, func(l *link) { l.watches = append(l.watches, watch{w.Watcher, pid}) })
 	}
 }
 

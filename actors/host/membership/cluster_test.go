@@ -22,23 +22,23 @@ import (
 )
 
 // air is what beats travel through.
-type air struct {
+type testNetwork struct {
 	t   *testing.T
 	log events.Log
 
-	mu    sync.Mutex
-	heard map[string]*voice // by address
+	mu      sync.Mutex
+	members map[string]*testMember // by address
 }
 
 // voice is one process of a cluster.
-type voice struct {
+type testMember struct {
 	*membership.Membership
 	lists chan []string
 	mute  bool
 }
 
-func (a *air) join(node string) (*voice, error) {
-	v := &voice{lists: make(chan []string, 1000)}
+func (a *testNetwork) join(node string) (*testMember, error) {
+	v := &testMember{lists: make(chan []string, 1000)}
 	v.Membership = membership.New(membership.Config{
 		Log: a.log, Node: node, Logger: slog.New(slog.DiscardHandler),
 		Cluster: &membership.Cluster{
@@ -47,7 +47,7 @@ func (a *air) join(node string) (*voice, error) {
 			Say: func(address string, _ []string, b *clusterv1.Beat) {
 				a.mu.Lock()
 				defer a.mu.Unlock()
-				if to := a.heard[address]; to != nil && !to.mute && !v.mute {
+				if to := a.members[address]; to != nil && !to.mute && !v.mute {
 					to.Hear("at "+node, proto.Clone(b).(*clusterv1.Beat))
 				}
 			},
@@ -61,25 +61,25 @@ func (a *air) join(node string) (*voice, error) {
 		},
 	})
 	a.mu.Lock()
-	before := a.heard["at "+node]
-	a.heard["at "+node] = v
+	before := a.members["at "+node]
+	a.members["at "+node] = v
 	a.mu.Unlock()
 	err := v.Join(a.t.Context())
 	if err != nil {
 		a.mu.Lock()
-		a.heard["at "+node] = before
+		a.members["at "+node] = before
 		a.mu.Unlock()
 	}
 	return v, err
 }
 
-func (a *air) silence(node string, mute bool) {
+func (a *testNetwork) setMuted(node string, mute bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.heard["at "+node].mute = mute
+	a.members["at "+node].mute = mute
 }
 
-func (v *voice) list() (last []string) {
+func (v *testMember) list() (last []string) {
 	for {
 		select {
 		case last = <-v.lists:
@@ -91,8 +91,8 @@ func (v *voice) list() (last []string) {
 
 func TestCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &air{t: t, log: memlog.New(), heard: map[string]*voice{}}
-		var all []*voice
+		a := &testNetwork{t: t, log: memlog.New(), members: map[string]*testMember{}}
+		var all []*testMember
 		for _, node := range []string{"a", "b", "c"} {
 			begin := time.Now()
 			v, err := a.join(node)
@@ -110,13 +110,13 @@ func TestCluster(t *testing.T) {
 				t.Errorf("%d sees %v", i, got)
 			}
 		}
-		want(t, a.log, "MemberJoined", "MemberJoined", "MemberJoined") // an idle cluster writes nothing
+		wantFacts(t, a.log, "MemberJoined", "MemberJoined", "MemberJoined") // an idle cluster writes nothing
 
 		if _, err := a.join("b"); !errors.Is(err, membership.ErrName) {
 			t.Errorf("a second b: %v", err)
 		}
 
-		a.silence("c", true) // nobody hears it, but it reaches the log: of two that are cut off, the younger leaves
+		a.setMuted("c", true) // nobody hears it, but it reaches the log: of two that are cut off, the younger leaves
 		time.Sleep(20 * time.Second)
 		if all[2].Has() {
 			t.Error("c is a member though nobody hears it")
@@ -124,7 +124,7 @@ func TestCluster(t *testing.T) {
 		if got := all[0].list(); !slices.Equal(got, []string{"a", "b"}) {
 			t.Errorf("a sees %v", got)
 		}
-		a.silence("c", false)
+		a.setMuted("c", false)
 		time.Sleep(time.Minute)
 		if !all[2].Has() {
 			t.Error("c did not come back")
@@ -143,7 +143,7 @@ func TestCluster(t *testing.T) {
 // TestBrokenConnection: a process that was killed is lost soon after its connections broke.
 func TestBrokenConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &air{t: t, log: memlog.New(), heard: map[string]*voice{}}
+		a := &testNetwork{t: t, log: memlog.New(), members: map[string]*testMember{}}
 		first, err := a.join("a")
 		if err != nil {
 			t.Fatal(err)
@@ -155,7 +155,7 @@ func TestBrokenConnection(t *testing.T) {
 		time.Sleep(300 * time.Millisecond) // a reads it
 		begin := time.Now()
 		first.Broke("at b")
-		for slices.Contains(last(first), "b") {
+		for slices.Contains(memberNames(first), "b") {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if d := time.Since(begin); d > 1300*time.Millisecond {
@@ -168,12 +168,12 @@ func TestBrokenConnection(t *testing.T) {
 }
 
 // late is a log whose clock is behind.
-type late struct {
+type skewedLog struct {
 	events.Log
 	by time.Duration
 }
 
-func (l late) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (l skewedLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for r, err := range l.Log.Read(ctx, stream, span) {
 			r.Time = r.Time.Add(-l.by)
@@ -187,7 +187,7 @@ func (l late) Read(ctx context.Context, stream string, span events.Span) iter.Se
 func TestWrongClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
-		a := &air{t: t, log: late{log, 1900 * time.Millisecond}, heard: map[string]*voice{}}
+		a := &testNetwork{t: t, log: skewedLog{log, 1900 * time.Millisecond}, members: map[string]*testMember{}}
 		v, err := a.join("a")
 		if err != nil {
 			t.Fatal(err)
@@ -196,16 +196,16 @@ func TestWrongClock(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, by := range []time.Duration{time.Minute, -time.Minute} {
-			a.log = late{log, by}
+			a.log = skewedLog{log, by}
 			if _, err := a.join("a"); !errors.Is(err, membership.ErrClock) {
 				t.Errorf("%v: %v", by, err)
 			}
 		}
-		want(t, log, "MemberJoined", "MemberLeft", "MemberJoined", "MemberLeft", "MemberJoined", "MemberLeft")
+		wantFacts(t, log, "MemberJoined", "MemberLeft", "MemberJoined", "MemberLeft", "MemberJoined", "MemberLeft")
 	})
 }
 
-func last(v *voice) (nodes []string) {
+func memberNames(v *testMember) (nodes []string) {
 	s, _ := v.List()
 	for _, m := range s.Members {
 		nodes = append(nodes, m.Node)
@@ -213,7 +213,7 @@ func last(v *voice) (nodes []string) {
 	return nodes
 }
 
-func deadMember(t *testing.T, log events.Log, _ *voice) error {
+func deadMember(t *testing.T, log events.Log, _ *testMember) error {
 	t.Helper()
 	fact := &eventv1.MemberJoined{Who: &eventv1.MemberId{Node: "b", Run: 7}, PeerId: "at b"}
 	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte("b")), Node: "b", Rules: 1}, []events.Fact{fact})

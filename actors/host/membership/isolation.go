@@ -15,17 +15,17 @@ var (
 )
 
 // noticeOutage is how long a process may take to notice that the log is unavailable, with a margin for latency.
-const noticeOutage = every + timeout + every
+const outageDetectionTime = pollInterval + logTimeout + pollInterval
 
 // LogUnavailable is for how long this process has been unable to reach the log, or zero. The log is probed four times a
 // second, so an outage is noticed within 1.25 seconds even when the process is idle.
 func (m *Membership) LogUnavailable() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.away.IsZero() {
+	if m.outageStart.IsZero() {
 		return 0
 	}
-	return max(time.Since(m.away), time.Millisecond)
+	return max(time.Since(m.outageStart), time.Millisecond)
 }
 
 // Isolation returns why this process cannot work while other members may be able to, or nil. An outage of the log that
@@ -36,27 +36,27 @@ func (m *Membership) Isolation() error {
 	if !m.state.Has(m.me) && !m.leaving {
 		return errNoMember
 	}
-	if m.away.IsZero() {
+	if m.outageStart.IsZero() {
 		return nil
 	}
-	others, heard := 0, 0
+	others, reachable := 0, 0
 	for _, x := range m.state.Members {
 		if x.Run == m.me {
 			continue
 		}
 		others++
 		p := m.peer(x.Node)
-		if time.Since(p.beat) >= cluster.Silence {
+		if time.Since(p.heartbeatAt) >= cluster.Silence {
 			continue
 		}
-		heard++
+		reachable++
 		// A probe that began before the peer recovered may have failed in their common outage, so it is no evidence.
 		// The peer must also have had time to notice an outage of its own.
-		if p.away == 0 && m.failed.After(p.logBack) && p.beat.Sub(later(m.away, p.logBack)) >= noticeOutage {
+		if p.outage == 0 && m.failedProbeAt.After(p.outageEnd) && p.heartbeatAt.Sub(later(m.outageStart, p.outageEnd)) >= outageDetectionTime {
 			return errNoLog
 		}
 	}
-	if others > 0 && heard == 0 && time.Since(m.away) >= noticeOutage {
+	if others > 0 && reachable == 0 && time.Since(m.outageStart) >= outageDetectionTime {
 		return errCutOff
 	}
 	return nil

@@ -29,10 +29,10 @@ func (l *droppingLog) Read(ctx context.Context, stream string, span events.Span)
 }
 
 // withTwoMembers runs a test on an idle cluster in which each member has its own connection to the log.
-func withTwoMembers(t *testing.T, test func(t *testing.T, a *air, members [2]*voice, logs [2]*droppingLog)) {
+func withTwoMembers(t *testing.T, test func(t *testing.T, a *testNetwork, members [2]*testMember, logs [2]*droppingLog)) {
 	synctest.Test(t, func(t *testing.T) {
-		log, a := memlog.New(), &air{t: t, heard: map[string]*voice{}}
-		var members [2]*voice
+		log, a := memlog.New(), &testNetwork{t: t, members: map[string]*testMember{}}
+		var members [2]*testMember
 		var logs [2]*droppingLog
 		for i, node := range []string{"a", "b"} {
 			logs[i] = &droppingLog{Log: log}
@@ -50,7 +50,7 @@ func withTwoMembers(t *testing.T, test func(t *testing.T, a *air, members [2]*vo
 }
 
 func TestMemberThatAloneLosesTheLogIsIsolated(t *testing.T) {
-	withTwoMembers(t, func(t *testing.T, _ *air, members [2]*voice, logs [2]*droppingLog) {
+	withTwoMembers(t, func(t *testing.T, _ *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		logs[1].cut.Store(true)
 		time.Sleep(1300 * time.Millisecond)
 		if members[1].LogUnavailable() == 0 {
@@ -78,8 +78,8 @@ func TestMemberThatAloneLosesTheLogIsIsolated(t *testing.T) {
 
 // The members notice the start and the end of an outage at different times, depending on the phases of their probes and
 // heartbeats. Different latencies make the phases drift, and outages of many lengths sample them.
-func TestOutageForAllIsolatesNobody(t *testing.T) {
-	withTwoMembers(t, func(t *testing.T, _ *air, members [2]*voice, logs [2]*droppingLog) {
+func TestCommonOutageIsolatesNoMember(t *testing.T) {
+	withTwoMembers(t, func(t *testing.T, _ *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		logs[0].latency.Store(int64(7 * time.Millisecond))
 		logs[1].latency.Store(int64(31 * time.Millisecond))
 		random := rand.New(rand.NewPCG(1, 2))
@@ -98,7 +98,7 @@ func TestOutageForAllIsolatesNobody(t *testing.T) {
 }
 
 func TestMemberThatAloneStaysWithoutTheLogIsIsolated(t *testing.T) {
-	withTwoMembers(t, func(t *testing.T, _ *air, members [2]*voice, logs [2]*droppingLog) {
+	withTwoMembers(t, func(t *testing.T, _ *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		logs[0].cut.Store(true)
 		logs[1].cut.Store(true)
 		time.Sleep(10 * time.Second)
@@ -111,8 +111,8 @@ func TestMemberThatAloneStaysWithoutTheLogIsIsolated(t *testing.T) {
 }
 
 func TestMemberThatReachesNothingIsIsolated(t *testing.T) {
-	withTwoMembers(t, func(t *testing.T, a *air, members [2]*voice, logs [2]*droppingLog) {
-		a.silence("b", true)
+	withTwoMembers(t, func(t *testing.T, a *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
+		a.setMuted("b", true)
 		logs[1].cut.Store(true)
 		time.Sleep(2100 * time.Millisecond)
 		if members[1].Isolation() == nil {

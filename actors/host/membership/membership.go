@@ -38,10 +38,10 @@ var (
 )
 
 const (
-	every   = 250 * time.Millisecond // between two looks at the list
-	late    = time.Second            // by which a look may be late; more is a pause of this process
-	timeout = time.Second            // of a call to the log
-	maxSkew = 2 * time.Second        // between our clock and the log's
+	pollInterval = 250 * time.Millisecond // between two looks at the list
+	minPause     = time.Second            // by which a look may be late; more is a pause of this process
+	logTimeout   = time.Second            // of a call to the log
+	maxSkew      = 2 * time.Second        // between our clock and the log's
 )
 
 // Config of a membership. Log, Node and Logger are required.
@@ -72,35 +72,35 @@ type Membership struct {
 	stop  context.CancelFunc
 	done  chan struct{} // closed when nobody looks at the list any more
 	ended chan struct{} // closed when the process cannot be a member any more
-	bell  chan struct{} // somebody's connection broke: look now
+	wake  chan struct{} // somebody's connection broke: look now
 
-	mu      sync.Mutex
-	cause   error // why ended is closed
-	me      cluster.Run
-	state   cluster.State
-	next    uint64 // revision of the next fact
-	peers   map[string]*peer
-	told    time.Time // when our own newest doubt or answer was read
-	outside time.Time // since when we are no member
-	wait    time.Duration
-	joined  time.Time     // when we last became one
-	leaving bool          // for good
-	looked  time.Time     // the last look
-	awake   time.Time     // the end of our last pause
-	slept   bool          // there was a pause, and the list has not been read since
-	away    time.Time     // since when the log does not answer; zero: it does
-	failed  time.Time     // when the last probe of the log that failed began
-	logBack time.Time     // the end of its last absence
-	asked   time.Time     // when the last append began
-	skew    time.Duration // by which our clock was ahead of the log's when we joined, if that is too much
+	mu            sync.Mutex
+	cause         error // why ended is closed
+	me            cluster.Run
+	state         cluster.State
+	nextRev       uint64 // revision of the next fact
+	peers         map[string]*peer
+	reportedAt    time.Time // when our own newest doubt or answer was read
+	outsideSince  time.Time // since when we are no member
+	rejoinDelay   time.Duration
+	joinedAt      time.Time     // when we last became one
+	leaving       bool          // for good
+	polledAt      time.Time     // the last look
+	resumedAt     time.Time     // the end of our last pause
+	paused        bool          // there was a pause, and the list has not been read since
+	outageStart   time.Time     // since when the log does not answer; zero: it does
+	failedProbeAt time.Time     // when the last probe of the log that failed began
+	outageEnd     time.Time     // the end of its last absence
+	appendedAt    time.Time     // when the last append began
+	skew          time.Duration // by which our clock was ahead of the log's when we joined, if that is too much
 }
 
 // New returns a process that is no member yet, but hears others.
 func New(cfg Config) *Membership {
 	now := time.Now()
 	return &Membership{
-		cfg: cfg, me: newRun(cfg.Node), done: make(chan struct{}), ended: make(chan struct{}), bell: make(chan struct{}, 1),
-		peers: map[string]*peer{}, told: now, outside: now, looked: now, awake: now, logBack: now,
+		cfg: cfg, me: newRun(cfg.Node), done: make(chan struct{}), ended: make(chan struct{}), wake: make(chan struct{}, 1),
+		peers: map[string]*peer{}, reportedAt: now, outsideSince: now, polledAt: now, resumedAt: now, outageEnd: now,
 	}
 }
 
@@ -112,23 +112,23 @@ func (m *Membership) Join(ctx context.Context) error {
 	beating := make(chan struct{})
 	go func() {
 		defer close(beating)
-		m.beat(work)
+		m.sendHeartbeats(work)
 	}()
-	told := time.Time{}
+	loggedAt := time.Time{}
 	for {
-		err := m.look(ctx)
+		err := m.poll(ctx)
 		if err == nil && m.Has() {
-			if err = m.refused(); err == nil {
+			if err = m.joinError(); err == nil {
 				break
 			}
 			m.Leave()
 		}
 		if err == nil {
-			if others := m.others(); len(others) > 0 && time.Since(told) > 10*time.Second {
-				told = time.Now()
+			if others := m.memberNames(); len(others) > 0 && time.Since(loggedAt) > 10*time.Second {
+				loggedAt = time.Now()
 				m.cfg.Logger.Info("asking the processes that work on this log", "nodes", others)
 			}
-			err = m.pause(ctx)
+			err = m.awaitNextPoll(ctx)
 		}
 		if err != nil {
 			stop()
@@ -138,7 +138,7 @@ func (m *Membership) Join(ctx context.Context) error {
 	}
 	go func() {
 		defer close(m.done)
-		m.keep(work)
+		m.maintain(work)
 		<-beating
 	}()
 	return nil
@@ -147,23 +147,23 @@ func (m *Membership) Join(ctx context.Context) error {
 func newRun(node string) cluster.Run { return cluster.Run{Node: node, Number: max(rand.Uint64(), 1)} }
 
 // pause returns when it is time for the next look: at once when somebody's time to speak or to answer is over.
-func (m *Membership) pause(ctx context.Context) error {
-	wait := every
+func (m *Membership) awaitNextPoll(ctx context.Context) error {
+	wait := pollInterval
 	m.mu.Lock()
 	for _, x := range m.state.Members {
 		p := m.peer(x.Node)
-		if left := cluster.Silence - time.Since(p.beat); left > 0 {
+		if left := cluster.Silence - time.Since(p.heartbeatAt); left > 0 {
 			wait = min(wait, left+time.Millisecond)
 		}
 		if x.Doubted {
-			wait = min(wait, max(cluster.Answer-time.Since(p.read)+time.Millisecond, time.Millisecond))
+			wait = min(wait, max(cluster.Answer-time.Since(p.factReadAt)+time.Millisecond, time.Millisecond))
 		}
 	}
 	m.mu.Unlock()
 	select {
 	case <-time.After(wait):
 		return nil
-	case <-m.bell:
+	case <-m.wake:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -191,7 +191,7 @@ func (m *Membership) List() (cluster.State, cluster.Run) {
 	return m.state, m.me
 }
 
-func (m *Membership) others() (nodes []string) {
+func (m *Membership) memberNames() (nodes []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, x := range m.state.Members {
@@ -225,7 +225,7 @@ func (m *Membership) Leave() {
 	m.mu.Lock()
 	m.leaving = true
 	m.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), logTimeout)
 	defer cancel()
 	for {
 		err := m.catchUp(ctx)
@@ -253,9 +253,9 @@ func (m *Membership) Close() error {
 }
 
 // keep answers doubts until the membership is closed, or cannot be kept.
-func (m *Membership) keep(ctx context.Context) {
-	for m.pause(ctx) == nil {
-		err := m.look(ctx)
+func (m *Membership) maintain(ctx context.Context) {
+	for m.awaitNextPoll(ctx) == nil {
+		err := m.poll(ctx)
 		if errors.Is(err, ErrName) || errors.Is(err, ErrClock) {
 			m.end(err)
 			return
@@ -271,25 +271,25 @@ func (m *Membership) keep(ctx context.Context) {
 }
 
 // look reads what is new in the list and writes what follows from it. A log that does not answer is no error.
-func (m *Membership) look(ctx context.Context) error {
+func (m *Membership) poll(ctx context.Context) error {
 	now := time.Now()
 	m.mu.Lock()
-	m.slept = m.slept || now.Sub(m.looked) > every+late
-	m.looked = now
-	was := m.state.Has(m.me)
+	m.paused = m.paused || now.Sub(m.polledAt) > pollInterval+minPause
+	m.polledAt = now
+	wasMember := m.state.Has(m.me)
 	m.mu.Unlock()
-	call, cancel := context.WithTimeout(ctx, timeout)
+	call, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
 	err := m.catchUp(call)
 	if err == nil {
-		m.present()
-		if was && !m.Has() { // lost
+		m.markCaughtUp()
+		if wasMember && !m.Has() { // lost
 			return nil
 		}
-		if err := m.refused(); err != nil {
+		if err := m.joinError(); err != nil {
 			return err
 		}
-		if cmd := m.senses(); cmd != nil {
+		if cmd := m.watchCommand(); cmd != nil {
 			err = m.decide(call, cmd)
 		}
 		if err == nil {
@@ -302,9 +302,9 @@ func (m *Membership) look(ctx context.Context) error {
 	if errors.Is(err, events.ErrUnavailable) || call.Err() != nil && ctx.Err() == nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.failed = now
-		if m.away.IsZero() {
-			m.away = now
+		m.failedProbeAt = now
+		if m.outageStart.IsZero() {
+			m.outageStart = now
 		}
 		return nil
 	}
@@ -312,7 +312,7 @@ func (m *Membership) look(ctx context.Context) error {
 }
 
 // refused says why the process cannot join, if a member has answered its doubt.
-func (m *Membership) refused() error {
+func (m *Membership) joinError() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.skew != 0 {
@@ -335,25 +335,25 @@ func (m *Membership) refused() error {
 }
 
 // present notes that the list was read to its end: pauses and absences of the log are over.
-func (m *Membership) present() {
+func (m *Membership) markCaughtUp() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	if m.slept {
-		m.slept, m.awake = false, now
+	if m.paused {
+		m.paused, m.resumedAt = false, now
 	}
-	if !m.away.IsZero() {
-		if now.Sub(m.away) >= late {
-			m.logBack = now
+	if !m.outageStart.IsZero() {
+		if now.Sub(m.outageStart) >= minPause {
+			m.outageEnd = now
 		}
-		m.away = time.Time{}
+		m.outageStart = time.Time{}
 	}
 }
 
 // catchUp reads what is new in the list.
 func (m *Membership) catchUp(ctx context.Context) error {
 	m.mu.Lock()
-	from := m.next
+	from := m.nextRev
 	m.mu.Unlock()
 	changed := false
 	for r, err := range m.cfg.Log.Read(ctx, cluster.Address.Stream(), events.Span{From: from}) {
@@ -367,7 +367,7 @@ func (m *Membership) catchUp(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := m.take(f, r); err != nil {
+		if err := m.apply(f, r); err != nil {
 			return err
 		}
 		changed = true
@@ -384,19 +384,19 @@ func (m *Membership) catchUp(ctx context.Context) error {
 // decide appends what follows from the command at the revision that it was decided on.
 func (m *Membership) decide(ctx context.Context, cmd *eventv1.Command) error {
 	m.mu.Lock()
-	state, next := m.state, m.next
-	m.asked = time.Now()
+	state, next := m.state, m.nextRev
+	m.appendedAt = time.Now()
 	m.mu.Unlock()
 	cmd.AtUs = time.Now().UnixMicro()
 	d, err := cluster.Decide(state, cmd)
 	if err != nil || len(d.Facts) == 0 {
 		return err
 	}
-	var dice [16]byte
-	for i := range dice {
-		dice[i] = byte(rand.Uint32())
+	var seed [16]byte
+	for i := range seed {
+		seed[i] = byte(rand.Uint32())
 	}
-	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID(dice[:]), Command: cmd, Node: m.cfg.Node, Rules: actors.Rules}, d.Facts)
+	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID(seed[:]), Command: cmd, Node: m.cfg.Node, Rules: actors.Rules}, d.Facts)
 	if err != nil {
 		return err
 	}

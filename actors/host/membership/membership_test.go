@@ -17,19 +17,19 @@ import (
 )
 
 // road is one process's way to the log, which may be cut.
-type road struct {
+type logLink struct {
 	events.Log
 	cut atomic.Bool
 }
 
-func (r *road) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (r *logLink) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	if r.cut.Load() {
 		return func(yield func(events.Record, error) bool) { yield(events.Record{}, events.ErrUnavailable) }
 	}
 	return r.Log.Read(ctx, stream, span)
 }
 
-func (r *road) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+func (r *logLink) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	if r.cut.Load() {
 		return events.Appended{}, events.ErrUnavailable
 	}
@@ -53,7 +53,7 @@ func facts(t *testing.T, log events.Log) (types []string) {
 	return types
 }
 
-func want(t *testing.T, log events.Log, types ...string) {
+func wantFacts(t *testing.T, log events.Log, types ...string) {
 	t.Helper()
 	got := facts(t, log)
 	if len(got) != len(types) {
@@ -67,7 +67,7 @@ func want(t *testing.T, log events.Log, types ...string) {
 }
 
 // TestAlone: who is alone joins at once, writes nothing for hours, and leaves a clean list to the next one.
-func TestAlone(t *testing.T) {
+func TestSingleProcessJoinsAndLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		for range 2 {
@@ -84,12 +84,12 @@ func TestAlone(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		want(t, log, "MemberJoined", "MemberLeft", "MemberJoined", "MemberLeft")
+		wantFacts(t, log, "MemberJoined", "MemberLeft", "MemberJoined", "MemberLeft")
 	})
 }
 
 // TestOccupied: a second process is refused, whatever its name, and the first goes on.
-func TestOccupied(t *testing.T) {
+func TestSecondProcessIsRefused(t *testing.T) {
 	for _, node := range []string{"a", "b"} {
 		t.Run(node, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -114,17 +114,17 @@ func TestOccupied(t *testing.T) {
 				if err := m.Close(); err != nil {
 					t.Fatal(err)
 				}
-				want(t, log, "MemberJoined", "MemberDoubted", "MemberConfirmed", "MemberLeft")
+				wantFacts(t, log, "MemberJoined", "MemberDoubted", "MemberConfirmed", "MemberLeft")
 			})
 		})
 	}
 }
 
 // TestDead: who does not answer is replaced, and learns of it when it is back.
-func TestDead(t *testing.T) {
+func TestUnresponsiveProcessIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
-		first := &road{Log: log}
+		first := &logLink{Log: log}
 		m, err := join(t, first, "a")
 		if err != nil {
 			t.Fatal(err)
@@ -142,15 +142,15 @@ func TestDead(t *testing.T) {
 		if err := next.Close(); err != nil {
 			t.Fatal(err)
 		}
-		want(t, log, "MemberJoined", "MemberDoubted", "MemberLost", "MemberJoined", "MemberLeft")
+		wantFacts(t, log, "MemberJoined", "MemberDoubted", "MemberLost", "MemberJoined", "MemberLeft")
 	})
 }
 
 // TestOutage: a log that is away for long costs nobody its place.
-func TestOutage(t *testing.T) {
+func TestLogOutageRemovesNoMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
-		first := &road{Log: log}
+		first := &logLink{Log: log}
 		m, err := join(t, first, "a")
 		if err != nil {
 			t.Fatal(err)
@@ -162,6 +162,6 @@ func TestOutage(t *testing.T) {
 		if err := m.Close(); err != nil {
 			t.Fatal(err)
 		}
-		want(t, log, "MemberJoined", "MemberLeft")
+		wantFacts(t, log, "MemberJoined", "MemberLeft")
 	})
 }

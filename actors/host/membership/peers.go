@@ -13,17 +13,17 @@ import (
 
 // peer is what the process knows of another one, by its node's name. Zero times: never.
 type peer struct {
-	address    string // that its last beat came from
-	multiaddrs []string
-	beat, both time.Time     // when its last beat came; when the last one came that names us
-	broken     bool          // the connection broke, and no beat came since
-	away       time.Duration // for which it had been unable to reach the log, as its last beat said
-	logBack    time.Time     // when its first beat came that reported the end of such an outage
-	workers    uint32        // connected to it, as its last beat said
-	joined     time.Time     // when we read that it joined
-	since      time.Time     // when it joined, by the log's clock
-	read       time.Time     // when we read the newest fact about it
-	told       time.Time     // when we read whom it hears
+	address               string // that its last beat came from
+	multiaddrs            []string
+	heartbeatAt, mutualAt time.Time     // when its last beat came; when the last one came that names us
+	broken                bool          // the connection broke, and no beat came since
+	outage                time.Duration // for which it had been unable to reach the log, as its last beat said
+	outageEnd             time.Time     // when its first beat came that reported the end of such an outage
+	workers               uint32        // connected to it, as its last beat said
+	joinReadAt            time.Time     // when we read that it joined
+	joinedAt              time.Time     // when it joined, by the log's clock
+	factReadAt            time.Time     // when we read the newest fact about it
+	reportReadAt          time.Time     // when we read whom it hears
 }
 
 // maxPeers bounds those that are remembered: members, and strangers who speak to us.
@@ -37,7 +37,7 @@ func (m *Membership) peer(node string) *peer {
 		if len(m.peers) >= maxPeers { // forget who was silent for longest
 			oldest := ""
 			for name, x := range m.peers {
-				if _, member := m.state.ByNode(name); !member && (oldest == "" || x.beat.Before(m.peers[oldest].beat)) {
+				if _, member := m.state.ByNode(name); !member && (oldest == "" || x.heartbeatAt.Before(m.peers[oldest].heartbeatAt)) {
 					oldest = name
 				}
 			}
@@ -49,18 +49,18 @@ func (m *Membership) peer(node string) *peer {
 }
 
 // take folds a fact into the list and notes when it was read: waiting is measured from there, by our own clock.
-func (m *Membership) take(f events.Fact, r events.Record) error {
+func (m *Membership) apply(f events.Fact, r events.Record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	state, err := cluster.Evolve(m.state, f)
 	if err != nil {
 		return err
 	}
-	was := m.state.Has(m.me)
-	m.state, m.next = state, r.Rev+1
+	wasMember := m.state.Has(m.me)
+	m.state, m.nextRev = state, r.Rev+1
 	now := time.Now()
 	about := f.(interface{ GetWho() *eventv1.MemberId }).GetWho()
-	m.peer(about.GetNode()).read = now
+	m.peer(about.GetNode()).factReadAt = now
 	by := about
 	if f, ok := f.(interface{ GetBy() *eventv1.MemberId }); ok {
 		by = f.GetBy()
@@ -68,21 +68,21 @@ func (m *Membership) take(f events.Fact, r events.Record) error {
 	switch f.(type) {
 	case *eventv1.MemberJoined:
 		p := m.peer(about.GetNode())
-		p.joined, p.since = now, r.Time
+		p.joinReadAt, p.joinedAt = now, r.Time
 		if about.GetRun() == m.me.Number {
-			m.joined = now
+			m.joinedAt = now
 			if m.cfg.Cluster != nil {
-				m.skew = skew(m.asked, r.Time, now)
+				m.skew = skew(m.appendedAt, r.Time, now)
 			}
 		}
 	case *eventv1.MemberDoubted, *eventv1.MemberConfirmed:
-		m.peer(by.GetNode()).told = now
+		m.peer(by.GetNode()).reportReadAt = now
 		if by.GetRun() == m.me.Number {
-			m.told = now
+			m.reportedAt = now
 		}
 	}
-	if was && !state.Has(m.me) && m.cfg.Cluster != nil {
-		m.left(now)
+	if wasMember && !state.Has(m.me) && m.cfg.Cluster != nil {
+		m.prepareRejoin(now)
 	}
 	return nil
 }
@@ -100,14 +100,14 @@ func skew(from, written, to time.Time) time.Duration {
 }
 
 // left begins the time outside after the process has left the list or was taken for dead. The caller holds mu.
-func (m *Membership) left(now time.Time) {
-	if now.Sub(m.joined) > cluster.Calm {
-		m.wait = 0
+func (m *Membership) prepareRejoin(now time.Time) {
+	if now.Sub(m.joinedAt) > cluster.Calm {
+		m.rejoinDelay = 0
 	}
-	m.wait = min(max(cluster.Return, 2*m.wait), cluster.MaxWait)
-	m.outside, m.me = now, newRun(m.me.Node)
+	m.rejoinDelay = min(max(cluster.Return, 2*m.rejoinDelay), cluster.MaxWait)
+	m.outsideSince, m.me = now, newRun(m.me.Node)
 	if !m.leaving {
-		m.cfg.Logger.Warn("this process is no member any more; it joins again", "after_ms", m.wait.Milliseconds())
+		m.cfg.Logger.Warn("this process is no member any more; it joins again", "after_ms", m.rejoinDelay.Milliseconds())
 	}
 }
 
@@ -124,13 +124,13 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	}
 	now := time.Now()
 	p := m.peer(node)
-	p.address, p.multiaddrs, p.beat, p.broken = from, b.Addresses, now, false
-	if p.away > 0 && b.LogAwayMs == 0 {
-		p.logBack = now
+	p.address, p.multiaddrs, p.heartbeatAt, p.broken = from, b.Addresses, now, false
+	if p.outage > 0 && b.LogAwayMs == 0 {
+		p.outageEnd = now
 	}
-	p.away, p.workers = time.Duration(min(b.LogAwayMs, 1<<40))*time.Millisecond, b.Workers
+	p.outage, p.workers = time.Duration(min(b.LogAwayMs, 1<<40))*time.Millisecond, b.Workers
 	if slices.Contains(b.Hears, m.me.Node) {
-		p.both = now
+		p.mutualAt = now
 	}
 }
 
@@ -150,7 +150,7 @@ func (m *Membership) Peers() map[string]Peer {
 	defer m.mu.Unlock()
 	peers := make(map[string]Peer, len(m.peers))
 	for node, p := range m.peers {
-		peers[node] = Peer{p.address, !p.broken && time.Since(p.both) < cluster.Silence, p.workers, p.since, p.away}
+		peers[node] = Peer{p.address, !p.broken && time.Since(p.mutualAt) < cluster.Silence, p.workers, p.joinedAt, p.outage}
 	}
 	return peers
 }
@@ -165,20 +165,20 @@ func (m *Membership) Broke(address string) {
 	}
 	m.mu.Unlock()
 	select {
-	case m.bell <- struct{}{}:
+	case m.wake <- struct{}{}:
 	default:
 	}
 }
 
 // beat tells all others that this process is there, until ctx ends.
-func (m *Membership) beat(ctx context.Context) {
+func (m *Membership) sendHeartbeats(ctx context.Context) {
 	if m.cfg.Cluster == nil {
 		return
 	}
 	tick := time.NewTicker(cluster.Beat)
 	defer tick.Stop()
 	for {
-		m.sayAll()
+		m.broadcastHeartbeat()
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -187,7 +187,7 @@ func (m *Membership) beat(ctx context.Context) {
 	}
 }
 
-func (m *Membership) sayAll() {
+func (m *Membership) broadcastHeartbeat() {
 	type listener struct {
 		address    string
 		multiaddrs []string
@@ -196,15 +196,15 @@ func (m *Membership) sayAll() {
 	workers := c.Workers()
 	m.mu.Lock()
 	b := &clusterv1.Beat{Who: m.me.Wire(), Workers: workers, Addresses: c.Seat.Addresses}
-	if !m.away.IsZero() {
-		b.LogAwayMs = uint64(now.Sub(m.away).Milliseconds()) + 1
+	if !m.outageStart.IsZero() {
+		b.LogAwayMs = uint64(now.Sub(m.outageStart).Milliseconds()) + 1
 	}
 	listeners := map[string]listener{}
 	for node, p := range m.peers {
-		if now.Sub(p.beat) < cluster.Silence {
+		if now.Sub(p.heartbeatAt) < cluster.Silence {
 			b.Hears = append(b.Hears, node)
 		}
-		if now.Sub(p.beat) < cluster.Cut {
+		if now.Sub(p.heartbeatAt) < cluster.Cut {
 			listeners[p.address] = listener{p.address, p.multiaddrs}
 		}
 	}
@@ -221,10 +221,10 @@ func (m *Membership) sayAll() {
 }
 
 // never is for how long somebody was silent who was never heard.
-const never = 1 << 40
+const neverMs = 1 << 40
 
 // senses is what the process knows of the others; nil when it wants nothing more of the list.
-func (m *Membership) senses() *eventv1.Command {
+func (m *Membership) watchCommand() *eventv1.Command {
 	works := m.cfg.Cluster == nil || m.cfg.Cluster.Workers() > 0
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -235,16 +235,16 @@ func (m *Membership) senses() *eventv1.Command {
 	now := time.Now()
 	ms := func(since time.Time) uint64 {
 		if since.IsZero() {
-			return never
+			return neverMs
 		}
 		return uint64(now.Sub(since).Milliseconds())
 	}
 	w := &eventv1.WatchMembers{
-		Me: m.me.Wire(), AwakeMs: ms(m.awake), LogBackMs: ms(m.logBack), ToldMs: ms(m.told), OutsideMs: ms(m.outside),
-		WaitMs: uint64(m.wait.Milliseconds()), Works: works,
+		Me: m.me.Wire(), AwakeMs: ms(m.resumedAt), LogBackMs: ms(m.outageEnd), ToldMs: ms(m.reportedAt), OutsideMs: ms(m.outsideSince),
+		WaitMs: uint64(m.rejoinDelay.Milliseconds()), Works: works,
 	}
 	if !member {
-		w.Seat = m.seat()
+		w.Seat = m.joinFact()
 	}
 	for _, x := range m.state.Members {
 		if x.Run == m.me {
@@ -253,12 +253,12 @@ func (m *Membership) senses() *eventv1.Command {
 		p := m.peer(x.Node)
 		since := time.Time{}
 		if member { // who joins has as long as everybody to be heard
-			since = later(p.joined, m.joined)
+			since = later(p.joinReadAt, m.joinedAt)
 		}
-		w.Works = w.Works || p.workers > 0 && now.Sub(p.both) < cluster.Silence
+		w.Works = w.Works || p.workers > 0 && now.Sub(p.mutualAt) < cluster.Silence
 		w.Members = append(w.Members, &eventv1.SensedMember{
-			Node: x.Node, SilentMs: ms(later(p.beat, since)), CutMs: ms(later(p.both, since)), Broken: p.broken,
-			LogAwayMs: uint64(p.away.Milliseconds()), ReadMs: ms(p.read), ToldMs: ms(p.told),
+			Node: x.Node, SilentMs: ms(later(p.heartbeatAt, since)), CutMs: ms(later(p.mutualAt, since)), Broken: p.broken,
+			LogAwayMs: uint64(p.outage.Milliseconds()), ReadMs: ms(p.factReadAt), ToldMs: ms(p.reportReadAt),
 		})
 	}
 	slices.SortFunc(w.Members, func(a, b *eventv1.SensedMember) int {
@@ -270,7 +270,7 @@ func (m *Membership) senses() *eventv1.Command {
 	return &eventv1.Command{Kind: &eventv1.Command_WatchMembers{WatchMembers: w}}
 }
 
-func (m *Membership) seat() *eventv1.MemberJoined {
+func (m *Membership) joinFact() *eventv1.MemberJoined {
 	s := &eventv1.MemberJoined{Who: m.me.Wire()}
 	if c := m.cfg.Cluster; c != nil {
 		s.PeerId, s.Addresses, s.ApiUrl, s.Ledger, s.Lean = c.Seat.PeerId, c.Seat.Addresses, c.Seat.ApiUrl, c.Seat.Ledger, c.Seat.Lean

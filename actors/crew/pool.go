@@ -9,8 +9,8 @@ import "sync"
 
 // Crew is a set of goroutines. Its methods are safe for concurrent use.
 type Pool struct {
-	most int // idle goroutines
-	all  sync.WaitGroup
+	maxIdle int // idle goroutines
+	all     sync.WaitGroup
 
 	mu     sync.Mutex
 	idle   []chan func() // each of capacity 1, of a goroutine that waits on it; the last became idle last
@@ -18,29 +18,29 @@ type Pool struct {
 }
 
 // New returns a crew of which at most idle goroutines wait for work. Close ends it.
-func New(idle int) *Pool { return &Pool{most: idle} }
+func New(idle int) *Pool { return &Pool{maxIdle: idle} }
 
 // Go runs f soon, on some goroutine. After Close it MUST NOT be called from outside a job.
-func (c *Pool) Go(f func()) {
-	c.mu.Lock()
-	if n := len(c.idle); n > 0 {
-		next := c.idle[n-1]
-		c.idle = c.idle[:n-1]
-		c.mu.Unlock()
+func (p *Pool) Go(f func()) {
+	p.mu.Lock()
+	if n := len(p.idle); n > 0 {
+		next := p.idle[n-1]
+		p.idle = p.idle[:n-1]
+		p.mu.Unlock()
 		next <- f
 		return
 	}
-	c.mu.Unlock()
-	c.all.Add(1)
-	go c.work(f)
+	p.mu.Unlock()
+	p.all.Add(1)
+	go p.work(f)
 }
 
-func (c *Pool) work(f func()) {
-	defer c.all.Done()
+func (p *Pool) work(f func()) {
+	defer p.all.Done()
 	jobs := make(chan func(), 1)
 	for f != nil {
 		f()
-		if !c.rest(jobs) {
+		if !p.park(jobs) {
 			return
 		}
 		f = <-jobs
@@ -48,24 +48,24 @@ func (c *Pool) work(f func()) {
 }
 
 // rest puts a goroutine among the idle ones, if there is room.
-func (c *Pool) rest(jobs chan func()) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed || len(c.idle) >= c.most {
+func (p *Pool) park(jobs chan func()) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed || len(p.idle) >= p.maxIdle {
 		return false
 	}
-	c.idle = append(c.idle, jobs)
+	p.idle = append(p.idle, jobs)
 	return true
 }
 
 // Close waits until every job has ended and the idle goroutines are gone.
-func (c *Pool) Close() {
-	c.mu.Lock()
-	c.closed = true
-	for _, jobs := range c.idle {
+func (p *Pool) Close() {
+	p.mu.Lock()
+	p.closed = true
+	for _, jobs := range p.idle {
 		jobs <- nil
 	}
-	c.idle = nil
-	c.mu.Unlock()
-	c.all.Wait()
+	p.idle = nil
+	p.mu.Unlock()
+	p.all.Wait()
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // began is where a job was submitted.
-func began(t *testing.T, log events.Log, id string) events.Position {
+func submittedAt(t *testing.T, log events.Log, id string) events.Position {
 	t.Helper()
 	for r, err := range log.Read(t.Context(), actors.JobAddress(id).Stream(), events.Span{Limit: 1}) {
 		if err != nil {
@@ -32,7 +32,7 @@ func began(t *testing.T, log events.Log, id string) events.Position {
 }
 
 // inMemory waits until so many jobs are in line, and so many entities in memory.
-func (f *field) inMemory(waiting, entities int) {
+func (f *fixture) waitForCounts(waiting, entities int) {
 	f.t.Helper()
 	waitFor(f.t, func() bool {
 		s, err := f.host.Stats(f.t.Context())
@@ -63,7 +63,7 @@ func TestOpenJobsAfterARestart(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			const jobs, held = 200, 5
 			log := memlog.New()
-			f := newField(t, log, nil)
+			f := newFixture(t, log, nil)
 			given := make(chan actors.Task, 2*jobs)
 			f.onDeliver = func(task actors.Task) { given <- task }
 			f.host.Start(t.Context(), Open{})
@@ -88,12 +88,12 @@ func TestOpenJobsAfterARestart(t *testing.T) {
 
 			again := Open{Jobs: open}
 			if way == "read in one go" {
-				again.Since = began(t, log, open[0])
+				again.Since = submittedAt(t, log, open[0])
 			}
 			counter := &readCounter{Log: log}
-			g := newField(t, counter, nil)
+			g := newFixture(t, counter, nil)
 			g.host.Start(t.Context(), again)
-			g.inMemory(jobs-1, 2*held) // jobs of which somebody has a slot, and that slot
+			g.waitForCounts(jobs-1, 2*held) // jobs of which somebody has a slot, and that slot
 			if n := counter.jobs.Load(); (n < jobs) != (again.Since > 0) {
 				t.Errorf("%d jobs were read by themselves", n)
 			}
@@ -118,7 +118,7 @@ func TestOpenJobsAfterARestart(t *testing.T) {
 					t.Errorf("job %s is %v", id, s.Phase)
 				}
 			}
-			if n := len(types(t, log, events.Filter{Types: []string{"AssignmentDispatched"}})); n != 2*(jobs-1) {
+			if n := len(eventTypes(t, log, events.Filter{Types: []string{"AssignmentDispatched"}})); n != 2*(jobs-1) {
 				t.Errorf("%d attempts, want %d", n, 2*(jobs-1))
 			}
 		})
@@ -127,18 +127,18 @@ func TestOpenJobsAfterARestart(t *testing.T) {
 
 // TestJobsThatWaitLeaveMemory: nobody has had them for long. Who is cancelled meanwhile is given to nobody, the others are
 // when a worker comes.
-func TestJobsThatWaitLeaveMemory(t *testing.T) {
+func TestWaitingJobsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), nil)
+		f := newFixture(t, memlog.New(), nil)
 		f.onDeliver = func(task actors.Task) { f.finish(task, "right") }
 		f.host.Start(t.Context(), Open{})
 		var ids []string
 		for i := range 20 {
 			ids = append(ids, f.submit(i))
 		}
-		f.inMemory(20, 20)
-		time.Sleep(restAfter + 2*restEvery)
-		f.inMemory(20, 0)
+		f.waitForCounts(20, 20)
+		time.Sleep(evictWaitingAfter + 2*evictWaitingEvery)
+		f.waitForCounts(20, 0)
 		if lines, err := f.host.Explain(t.Context(), ids[0]); err != nil || len(lines) == 0 || lines[0] != "waiting for 2 of 2 workers: no worker is connected" {
 			t.Errorf("waits because %q, %v", lines, err)
 		}
@@ -147,7 +147,7 @@ func TestJobsThatWaitLeaveMemory(t *testing.T) {
 		}}); err != nil {
 			t.Fatal(err)
 		}
-		f.workers(2)
+		f.addWorkers(2)
 		for range ids {
 			<-f.decided
 		}
@@ -166,21 +166,21 @@ func TestJobsThatWaitLeaveMemory(t *testing.T) {
 }
 
 // TestTheNewestRestFirst: of more jobs than may wait in memory, those that are served last leave.
-func TestTheNewestRestFirst(t *testing.T) {
+func TestNewestWaitingJobsAreEvictedFirst(t *testing.T) {
 	now := time.Unix(1000, 0)
 	d := &dispatcher{jobs: map[string]*openJob{}}
-	for i := range maxAwake + 3 {
+	for i := range maxResidentWaiting + 3 {
 		d.jobs[fmt.Sprint("job", i)] = &openJob{since: now.Add(time.Duration(i) * time.Microsecond)}
 	}
-	d.jobs["old"] = &openJob{since: now.Add(-restAfter)}
-	d.jobs["old, in somebody's hands"] = &openJob{since: now.Add(-restAfter), placed: 1}
-	got := d.rest(now.Add(time.Second))
+	d.jobs["old"] = &openJob{since: now.Add(-evictWaitingAfter)}
+	d.jobs["old, in somebody's hands"] = &openJob{since: now.Add(-evictWaitingAfter), placed: 1}
+	got := d.jobsToEvict(now.Add(time.Second))
 	slices.Sort(got)
-	want := []string{fmt.Sprint("job", maxAwake), fmt.Sprint("job", maxAwake+1), fmt.Sprint("job", maxAwake+2), "old"}
+	want := []string{fmt.Sprint("job", maxResidentWaiting), fmt.Sprint("job", maxResidentWaiting+1), fmt.Sprint("job", maxResidentWaiting+2), "old"}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q leave, want %q", got, want)
 	}
-	if len(d.jobs) != maxAwake+1 {
-		t.Errorf("%d jobs stay, want %d", len(d.jobs), maxAwake+1)
+	if len(d.jobs) != maxResidentWaiting+1 {
+		t.Errorf("%d jobs stay, want %d", len(d.jobs), maxResidentWaiting+1)
 	}
 }

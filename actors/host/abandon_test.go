@@ -19,9 +19,9 @@ import (
 )
 
 // judge is a referee that computes rightly.
-type judge struct{}
+type honestReferee struct{}
 
-func (judge) Run(context.Context, *eventv1.JobSpec, bool) *eventv1.RecordReferee {
+func (honestReferee) Run(context.Context, *eventv1.JobSpec, bool) *eventv1.RecordReferee {
 	sum := sha256.Sum256([]byte("right"))
 	return &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 7,
@@ -30,7 +30,7 @@ func (judge) Run(context.Context, *eventv1.JobSpec, bool) *eventv1.RecordReferee
 }
 
 // submitRefereed submits a job that may go to the referee.
-func (f *field) submitRefereed(n int) string {
+func (f *fixture) submitRefereed(n int) string {
 	f.t.Helper()
 	id, cmd := submission(n)
 	cmd.GetSubmitJob().Policy.Referee = eventv1.RefereeMode_REFEREE_MODE_ON_NO_QUORUM
@@ -41,9 +41,9 @@ func (f *field) submitRefereed(n int) string {
 }
 
 // answers makes honest workers of all but those with the given keys, who lie.
-func (f *field) answers(liars ...string) {
+func (f *fixture) answerTasks(dishonest ...string) {
 	f.onDeliver = func(task actors.Task) {
-		if slices.Contains(liars, string(task.Worker)) {
+		if slices.Contains(dishonest, string(task.Worker)) {
 			f.finish(task, "wrong")
 			return
 		}
@@ -51,18 +51,18 @@ func (f *field) answers(liars ...string) {
 	}
 }
 
-func (f *field) end() {
+func (f *fixture) closeInBubble() {
 	f.close()
 	time.Sleep(3 * time.Second) // the actor system's throttle goroutine ends
 }
 
 // TestAnHonestWorkerAndALiar: two more votes are sought in vain, then the referee decides against the liar.
-func TestAnHonestWorkerAndALiar(t *testing.T) {
+func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), func(c *Config) { c.Referee = judge{} })
-		f.answers(string(key(1)))
+		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
+		f.answerTasks(string(key(1)))
 		f.host.Start(t.Context(), Open{})
-		f.workers(2)
+		f.addWorkers(2)
 		begin := time.Now()
 		id := f.submitRefereed(1)
 		time.Sleep(22 * time.Second)
@@ -84,19 +84,19 @@ func TestAnHonestWorkerAndALiar(t *testing.T) {
 		if err != nil || stats.Abandoned != 2 || stats.Dispatch.WaitingSlots != 0 || stats.Dispatch.Jobs != 0 {
 			t.Errorf("stats %+v, %v", stats, err)
 		}
-		f.end()
+		f.closeInBubble()
 	})
 }
 
 // TestPatienceOfThePolicy: the standing policy says how long, and a job without referee is dead-lettered.
-func TestPatienceOfThePolicy(t *testing.T) {
+func TestPolicySetsNoWorkerTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := policy.Default()
 		p.NoWorkerPatienceMs = 3600_000
-		f := newField(t, memlog.New(), func(c *Config) { c.Policy = func() *eventv1.Policy { return p } })
-		f.answers()
+		f := newFixture(t, memlog.New(), func(c *Config) { c.Policy = func() *eventv1.Policy { return p } })
+		f.answerTasks()
 		f.host.Start(t.Context(), Open{})
-		f.workers(1)
+		f.addWorkers(1)
 		begin := time.Now()
 		id := f.submit(1)
 		<-f.decided
@@ -106,34 +106,34 @@ func TestPatienceOfThePolicy(t *testing.T) {
 		if s := f.state(id); s.Phase != job.DeadLettered || s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM {
 			t.Errorf("job is %v: %v", s.Phase, s.DeadLetter)
 		}
-		f.end()
+		f.closeInBubble()
 	})
 }
 
 // TestWorkersThatComeBackAreWaitedFor: a job without results waits for ever, an outage is no shortage, and whoever
 // comes in time takes the slot.
-func TestWorkersThatComeBackAreWaitedFor(t *testing.T) {
+func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), func(c *Config) { c.Referee = judge{} })
-		f.answers()
+		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
+		f.answerTasks()
 		f.host.Start(t.Context(), Open{})
 		id := f.submitRefereed(1)
 		time.Sleep(10 * time.Hour)
-		f.workers(1)
+		f.addWorkers(1)
 		time.Sleep(20 * time.Second) // one replica is there
 		f.host.WorkerGone(key(0))
 		time.Sleep(10 * time.Hour)
-		f.workers(1)
+		f.addWorkers(1)
 		time.Sleep(20 * time.Second)
 		if s := f.state(id); s.Phase != job.Open || len(s.Slots) != 2 || s.Slots[1].Phase != job.SlotOpen {
 			t.Fatalf("job is %v: %+v", s.Phase, s.Slots)
 		}
-		f.workers(2)
+		f.addWorkers(2)
 		<-f.decided
 		if s := f.state(id); s.Phase != job.Verified || s.Verdict.Basis != eventv1.VerdictBasis_VERDICT_BASIS_QUORUM {
 			t.Errorf("job is %v: %v", s.Phase, s.Verdict)
 		}
-		f.end()
+		f.closeInBubble()
 	})
 }
 
@@ -141,30 +141,30 @@ func TestWorkersThatComeBackAreWaitedFor(t *testing.T) {
 func TestAbandonedAcrossRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
-		f := newField(t, log, func(c *Config) { c.Referee = stubborn{} })
-		f.answers(string(key(1)))
+		f := newFixture(t, log, func(c *Config) { c.Referee = silentReferee{} })
+		f.answerTasks(string(key(1)))
 		f.host.Start(t.Context(), Open{})
-		f.workers(2)
+		f.addWorkers(2)
 		id := f.submitRefereed(1)
 		time.Sleep(time.Minute)
 		if s := f.state(id); !s.Refereeing {
 			t.Fatalf("the referee was not asked: %+v", s)
 		}
-		f.end()
-		g := newField(t, log, func(c *Config) { c.Referee = judge{} })
+		f.closeInBubble()
+		g := newFixture(t, log, func(c *Config) { c.Referee = honestReferee{} })
 		g.host.Start(t.Context(), Open{Jobs: []string{id}})
 		<-g.decided
 		if s := g.state(id); s.Phase != job.Verified {
 			t.Errorf("job is %v", s.Phase)
 		}
-		g.end()
+		g.closeInBubble()
 	})
 }
 
 // stubborn is a referee that never answers.
-type stubborn struct{}
+type silentReferee struct{}
 
-func (stubborn) Run(ctx context.Context, _ *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
+func (silentReferee) Run(ctx context.Context, _ *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
 	<-ctx.Done()
 	return nil
 }
@@ -173,19 +173,19 @@ func (stubborn) Run(ctx context.Context, _ *eventv1.JobSpec, _ bool) *eventv1.Re
 func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, broken := 0, false
-		log := &flaky{Log: memlog.New(), fail: func(stream string) (bool, bool) {
+		log := &flakyLog{Log: memlog.New(), fail: func(stream string) (bool, bool) {
 			n++
 			return broken && n%3 == 0, broken && n%4 == 0
 		}}
-		f := newField(t, log, func(c *Config) { c.Referee = judge{} })
-		f.answers(string(key(1)))
+		f := newFixture(t, log, func(c *Config) { c.Referee = honestReferee{} })
+		f.answerTasks(string(key(1)))
 		f.host.Start(t.Context(), Open{})
-		f.workers(2)
+		f.addWorkers(2)
 		const jobs = 20
 		for i := range jobs {
 			f.submitRefereed(i)
 		}
-		waitFor(t, func() bool { return len(types(t, log, events.Filter{Types: []string{"WaveOpened"}})) == jobs })
+		waitFor(t, func() bool { return len(eventTypes(t, log, events.Filter{Types: []string{"WaveOpened"}})) == jobs })
 		log.mu.Lock()
 		broken = true
 		log.mu.Unlock()
@@ -196,8 +196,8 @@ func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 				t.Fatal("a job is stuck")
 			}
 		}
-		f.end()
-		if got := len(types(t, log, events.Filter{Types: []string{"TaskVerified"}})); got != jobs {
+		f.closeInBubble()
+		if got := len(eventTypes(t, log, events.Filter{Types: []string{"TaskVerified"}})); got != jobs {
 			t.Errorf("%d verdicts for %d jobs", got, jobs)
 		}
 		time.Sleep(time.Minute)
@@ -205,11 +205,11 @@ func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 }
 
 // TestAbandonIsRefusedInHand: a slot that a worker took meanwhile stays with the worker.
-func TestAbandonIsRefusedInHand(t *testing.T) {
+func TestAssignedSlotIsNotAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newField(t, memlog.New(), nil)
+		f := newFixture(t, memlog.New(), nil)
 		f.host.Start(t.Context(), Open{})
-		f.workers(2)
+		f.addWorkers(2)
 		id := f.submit(1)
 		synctest.Wait()
 		f.host.abandon(dispatch.Slot{Job: id, Number: 1})
@@ -224,6 +224,6 @@ func TestAbandonIsRefusedInHand(t *testing.T) {
 		if s := f.state(id); s.Phase != job.Verified {
 			t.Errorf("job is %v", s.Phase)
 		}
-		f.end()
+		f.closeInBubble()
 	})
 }

@@ -42,7 +42,7 @@ func TestOneSlotForAWorkerAfterARestart(t *testing.T) {
 			if returned {
 				log.refuse = "ReplicaReturned"
 			}
-			f := newField(t, log, func(c *Config) { c.AppendTimeout = time.Hour })
+			f := newFixture(t, log, func(c *Config) { c.AppendTimeout = time.Hour })
 			given := make(chan actors.Task, 10)
 			f.onDeliver = func(task actors.Task) {
 				if returned {
@@ -51,22 +51,22 @@ func TestOneSlotForAWorkerAfterARestart(t *testing.T) {
 				given <- task
 			}
 			f.host.Start(t.Context(), Open{})
-			f.workers(1)
+			f.addWorkers(1)
 			id := f.submit(1)
 			first := <-given
 			if returned {
 				waitFor(t, func() bool {
-					return len(types(t, log, events.Filter{Types: []string{"ResultReturned"}})) == 1
+					return len(eventTypes(t, log, events.Filter{Types: []string{"ResultReturned"}})) == 1
 				})
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
 			_ = f.host.Close(ctx) // what it could not write is lost, as if it were killed
 
-			g := newField(t, &slowSlots{Log: log.Log}, nil) // the first one may still be at work
+			g := newFixture(t, &slowSlots{Log: log.Log}, nil) // the first one may still be at work
 			again := make(chan actors.Task, 10)
 			g.onDeliver = func(task actors.Task) { again <- task }
-			g.workers(1)
+			g.addWorkers(1)
 			g.host.Start(t.Context(), Open{Jobs: []string{id}})
 			waitFor(t, func() bool {
 				s, err := g.host.Stats(t.Context())

@@ -15,9 +15,9 @@ const settleBatch = 128
 
 // settler coalesces the ends of jobs into one command a pipeline. What it holds is lost with the process: a reopened
 // pipeline submits its unsettled chunks again, and their jobs answer with their verdicts.
-type settler struct {
-	host  *Host
-	every time.Duration
+type settlementBatcher struct {
+	host     *Host
+	interval time.Duration
 
 	mu      sync.Mutex
 	pending map[stageKey][]*eventv1.SettledJob
@@ -30,11 +30,11 @@ type stageKey struct {
 	stage    uint32
 }
 
-func newSettler(h *Host, every time.Duration) *settler {
-	return &settler{host: h, every: every, pending: map[stageKey][]*eventv1.SettledJob{}}
+func newSettlementBatcher(h *Host, every time.Duration) *settlementBatcher {
+	return &settlementBatcher{host: h, interval: every, pending: map[stageKey][]*eventv1.SettledJob{}}
 }
 
-func (s *settler) add(x actors.SettleChunk) {
+func (s *settlementBatcher) add(x actors.SettleChunk) {
 	key := stageKey{x.Pipeline, x.Stage}
 	s.mu.Lock()
 	if s.stopped {
@@ -46,7 +46,7 @@ func (s *settler) add(x actors.SettleChunk) {
 	if len(full) < settleBatch {
 		full = nil
 		if s.timer == nil {
-			s.timer = time.AfterFunc(s.every, s.flush)
+			s.timer = time.AfterFunc(s.interval, s.flush)
 		}
 	} else {
 		delete(s.pending, key)
@@ -57,7 +57,7 @@ func (s *settler) add(x actors.SettleChunk) {
 	}
 }
 
-func (s *settler) flush() {
+func (s *settlementBatcher) flush() {
 	s.mu.Lock()
 	pending := s.pending
 	s.pending, s.timer = map[stageKey][]*eventv1.SettledJob{}, nil
@@ -67,13 +67,13 @@ func (s *settler) flush() {
 	}
 }
 
-func (s *settler) send(key stageKey, jobs []*eventv1.SettledJob) {
+func (s *settlementBatcher) send(key stageKey, jobs []*eventv1.SettledJob) {
 	slices.SortStableFunc(jobs, func(a, b *eventv1.SettledJob) int { return int(a.Chunk) - int(b.Chunk) })
 	cmd := &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{Stage: key.stage, Jobs: jobs}}}
 	s.host.Tell(actors.PipelineAddress(key.pipeline), cmd, nil)
 }
 
-func (s *settler) stop() {
+func (s *settlementBatcher) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopped = true
@@ -84,9 +84,9 @@ func (s *settler) stop() {
 
 // counter coalesces what becomes of workers' results into one command a worker. Up to CountEvery of it is lost with
 // the process; verdicts do not depend on it.
-type counter struct {
-	host  *Host
-	every time.Duration
+type workCountBatcher struct {
+	host     *Host
+	interval time.Duration
 
 	mu      sync.Mutex
 	pending map[string]*eventv1.RecordWork // by key
@@ -94,11 +94,11 @@ type counter struct {
 	stopped bool
 }
 
-func newCounter(h *Host, every time.Duration) *counter {
-	return &counter{host: h, every: every, pending: map[string]*eventv1.RecordWork{}}
+func newWorkCountBatcher(h *Host, every time.Duration) *workCountBatcher {
+	return &workCountBatcher{host: h, interval: every, pending: map[string]*eventv1.RecordWork{}}
 }
 
-func (c *counter) add(x actors.CountWork) {
+func (c *workCountBatcher) add(x actors.CountWork) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stopped {
@@ -112,7 +112,7 @@ func (c *counter) add(x actors.CountWork) {
 	addTally(w.Delta, x.Delta)
 	w.FastestFuelPerMs = max(w.FastestFuelPerMs, x.FuelPerMs)
 	if c.timer == nil {
-		c.timer = time.AfterFunc(c.every, c.flush)
+		c.timer = time.AfterFunc(c.interval, c.flush)
 	}
 }
 
@@ -129,7 +129,7 @@ func addTally(to, from *eventv1.Tally) {
 	to.RingersFailed += from.RingersFailed
 }
 
-func (c *counter) flush() {
+func (c *workCountBatcher) flush() {
 	c.mu.Lock()
 	pending := c.pending
 	c.pending, c.timer = map[string]*eventv1.RecordWork{}, nil
@@ -140,7 +140,7 @@ func (c *counter) flush() {
 	}
 }
 
-func (c *counter) stop() {
+func (c *workCountBatcher) stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stopped = true

@@ -20,20 +20,20 @@ import (
 )
 
 // patientLog gives appends their places at once and syncs them when the test says so.
-type patientLog struct {
+type manualSyncLog struct {
 	*memlog.Log
-	mu      sync.Mutex
-	waiting []func(error)
-	told    sync.Cond
+	mu       sync.Mutex
+	waiting  []func(error)
+	appended sync.Cond
 }
 
-func newPatientLog() *patientLog {
-	l := &patientLog{Log: memlog.New()}
-	l.told.L = &l.mu
+func newManualSyncLog() *manualSyncLog {
+	l := &manualSyncLog{Log: memlog.New()}
+	l.appended.L = &l.mu
 	return l
 }
 
-func (l *patientLog) AppendAhead(
+func (l *manualSyncLog) AppendAhead(
 	ctx context.Context, stream string, want events.Expect, synced func(error), evs ...events.Draft,
 ) (events.Appended, error) {
 	l.mu.Lock()
@@ -41,16 +41,16 @@ func (l *patientLog) AppendAhead(
 	at, err := l.Append(ctx, stream, want, evs...)
 	if err == nil {
 		l.waiting = append(l.waiting, synced)
-		l.told.Broadcast()
+		l.appended.Broadcast()
 	}
 	return at, err
 }
 
 // sync waits until so many appends have their place, and makes them durable.
-func (l *patientLog) sync(n int, err error) {
+func (l *manualSyncLog) sync(n int, err error) {
 	l.mu.Lock()
 	for len(l.waiting) < n {
-		l.told.Wait()
+		l.appended.Wait()
 	}
 	waiting := l.waiting
 	l.waiting = nil
@@ -60,28 +60,28 @@ func (l *patientLog) sync(n int, err error) {
 	}
 }
 
-func (l *patientLog) Synced(context.Context) error {
+func (l *manualSyncLog) Synced(context.Context) error {
 	l.sync(0, nil)
 	return nil
 }
 
-func (l *patientLog) StreamSynced(ctx context.Context, _ string) error { return l.Synced(ctx) }
+func (l *manualSyncLog) StreamSynced(ctx context.Context, _ string) error { return l.Synced(ctx) }
 
 // TestNothingLeavesBeforeItIsDurable submits a job to a log that does not sync: its slots are given to workers in the log, but
 // neither the client nor the workers hear of anything.
-func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
-	log := newPatientLog()
-	f := newField(t, log, nil)
+func TestRepliesAndTasksWaitForSync(t *testing.T) {
+	log := newManualSyncLog()
+	f := newFixture(t, log, nil)
 	delivered := make(chan actors.Task, 2)
 	f.onDeliver = func(task actors.Task) { delivered <- task }
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	id, cmd := submission(1)
 	answered := make(chan error, 1)
 	f.host.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { answered <- err })
 	log.mu.Lock()
 	for len(log.waiting) < 4 { // the shard, the job and its two slots
-		log.told.Wait()
+		log.appended.Wait()
 	}
 	log.mu.Unlock()
 	select {
@@ -107,9 +107,9 @@ func TestNothingLeavesBeforeItIsDurable(t *testing.T) {
 }
 
 // TestARepeatWaitsForTheFirstSubmission: it writes nothing, but tells the client that the job is there.
-func TestARepeatWaitsForTheFirstSubmission(t *testing.T) {
-	log := newPatientLog()
-	f := newField(t, log, nil)
+func TestDuplicateSubmissionWaitsForSync(t *testing.T) {
+	log := newManualSyncLog()
+	f := newFixture(t, log, nil)
 	f.host.Start(t.Context(), Open{})
 	defer f.close()
 	id, first := submission(1)
@@ -124,9 +124,9 @@ func TestARepeatWaitsForTheFirstSubmission(t *testing.T) {
 }
 
 // TestWhoWaitedHearsThatTheLogFailed.
-func TestWhoWaitedHearsThatTheLogFailed(t *testing.T) {
-	log := newPatientLog()
-	f := newField(t, log, nil)
+func TestCallerGetsSyncError(t *testing.T) {
+	log := newManualSyncLog()
+	f := newFixture(t, log, nil)
 	f.host.Start(t.Context(), Open{})
 	id, cmd := submission(1)
 	answered := make(chan error, 1)
@@ -139,13 +139,13 @@ func TestWhoWaitedHearsThatTheLogFailed(t *testing.T) {
 }
 
 // TestSlotsAreReadAsTheyWereJustWritten repeats each result at once: its slot has left memory, and may not be on disk yet.
-func TestSlotsAreReadAsTheyWereJustWritten(t *testing.T) {
+func TestReloadedSlotSeesUnsyncedFacts(t *testing.T) {
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	f := newField(t, log, nil)
+	f := newFixture(t, log, nil)
 	const jobs = 200
 	again := make(chan error, 2*jobs)
 	f.onDeliver = func(task actors.Task) {
@@ -155,7 +155,7 @@ func TestSlotsAreReadAsTheyWereJustWritten(t *testing.T) {
 		}}, func(_ any, err error) { again <- err })
 	}
 	f.host.Start(t.Context(), Open{})
-	f.workers(2)
+	f.addWorkers(2)
 	for i := range jobs {
 		_, cmd := submission(i)
 		f.host.Tell(actors.JobAddress(events.DeriveEntityID([]byte("test"), fmt.Append(nil, i))), cmd, nil)
@@ -168,12 +168,12 @@ func TestSlotsAreReadAsTheyWereJustWritten(t *testing.T) {
 	for range jobs {
 		select {
 		case <-f.decided:
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatal("a job has no verdict")
 		}
 	}
 	f.close()
-	if n := len(types(t, log, events.Filter{Types: []string{"TaskVerified"}})); n != jobs {
+	if n := len(eventTypes(t, log, events.Filter{Types: []string{"TaskVerified"}})); n != jobs {
 		t.Errorf("%d verdicts", n)
 	}
 }

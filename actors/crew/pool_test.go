@@ -8,7 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/leaktest"
 )
 
-func TestEveryJobRunsAndNobodyStays(t *testing.T) {
+func TestPoolRunsEveryJobAndLeaksNoGoroutine(t *testing.T) {
 	defer func() {
 		if err := leaktest.Find(); err != nil {
 			t.Error(err)

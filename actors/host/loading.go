@@ -10,37 +10,37 @@ import (
 
 // opening is a job that was loaded and has asked its open slots how they stand. Until all have answered, the dispatcher
 // does not know who has or had one of them, and could give a second slot to the same worker.
-type opening struct {
+type loadingJob struct {
 	job string
 
 	// The dispatcher's.
-	left     int // slots that have not answered
+	pending  int // slots that have not answered
 	seeks    []actors.Seek
 	returned []actors.Holder // whose results the job may not know yet
 }
 
 // slotOpened says that a slot has answered: what it had to tell the dispatcher lies before this.
-type slotOpened struct{ of *opening }
+type slotReported struct{ job *loadingJob }
 
 // openingOf announces a loaded job to the dispatcher if its effects ask slots.
-func (e *entityActor) openingOf(effects []actors.Effect) *opening {
+func (e *entityActor) announceLoading(effects []actors.Effect) *loadingJob {
 	if e.addr.Room != actors.JobType {
 		return nil
 	}
-	o := &opening{job: e.addr.ID}
+	o := &loadingJob{job: e.addr.ID}
 	for _, effect := range effects {
-		if asksSlot(effect) {
-			o.left++
+		if opensSlot(effect) {
+			o.pending++
 		}
 	}
-	if o.left == 0 {
+	if o.pending == 0 {
 		return nil
 	}
 	e.parent.host.system.Root.Send(e.parent.host.dispatch, o)
 	return o
 }
 
-func asksSlot(effect actors.Effect) bool {
+func opensSlot(effect actors.Effect) bool {
 	t, ok := effect.(actors.Tell)
 	if !ok {
 		return false
@@ -50,17 +50,17 @@ func asksSlot(effect actors.Effect) bool {
 }
 
 // open begins to hold a job's slots back. A job that is loaded again begins again.
-func (d *dispatcher) open(o *opening) {
-	if before := d.opening[o.job]; before != nil {
+func (d *dispatcher) beginLoading(o *loadingJob) {
+	if before := d.loading[o.job]; before != nil {
 		o.seeks, o.returned = before.seeks, before.returned
 	}
-	d.opening[o.job] = o
+	d.loading[o.job] = o
 }
 
-func (d *dispatcher) opened(m *slotOpened) {
-	o := m.of
-	o.left--
-	if o.left > 0 || d.opening[o.job] != o {
+func (d *dispatcher) slotReported(m *slotReported) {
+	o := m.job
+	o.pending--
+	if o.pending > 0 || d.loading[o.job] != o {
 		return
 	}
 	seeks := o.seeks
@@ -69,13 +69,13 @@ func (d *dispatcher) opened(m *slotOpened) {
 		d.seek(s)
 	}
 	if len(o.returned) == 0 {
-		delete(d.opening, o.job)
+		delete(d.loading, o.job)
 	}
 }
 
 // returned notes the worker of a result that a slot of a loaded job has.
-func (d *dispatcher) returned(r actors.Release) {
-	o := d.opening[r.Job]
+func (d *dispatcher) noteReturned(r actors.Release) {
+	o := d.loading[r.Job]
 	if o == nil || !r.Returned {
 		return
 	}
@@ -86,8 +86,8 @@ func (d *dispatcher) returned(r actors.Release) {
 
 // seek puts slots in line, when it is known who may not have them.
 func (d *dispatcher) seek(s actors.Seek) {
-	if o := d.opening[s.Job]; o != nil {
-		if o.left > 0 {
+	if o := d.loading[s.Job]; o != nil {
+		if o.pending > 0 {
 			o.seeks = append(o.seeks, s)
 			return
 		}

@@ -14,44 +14,44 @@ import (
 
 // The dispatcher is asked several times within the patience that the policy grants, but not too often.
 const (
-	patienceTicks   = 6
-	minPatienceTick = 50 * time.Millisecond
-	maxPatienceTick = 5 * time.Second
+	abandonChecksPerTimeout = 6
+	minAbandonInterval      = 50 * time.Millisecond
+	maxAbandonInterval      = 5 * time.Second
 	// abandonBatch bounds the slots given up a tick, as does the room in the referee's queue: each may lead there, and
 	// a full queue is a dead letter. Those that wait longest come first, the others wait for the next tick.
 	abandonBatch = 128
 )
 
 // outOfPatience tells the dispatcher to give up the slots that nobody may have.
-type outOfPatience struct{ patience time.Duration }
+type abandonCheck struct{ timeout time.Duration }
 
 // watchPatience asks the dispatcher from time to time, until the host is closed.
-func (h *Host) watchPatience() {
-	tick := time.NewTimer(patienceTick(policy.NoWorkerTimeout(h.cfg.Policy())))
+func (h *Host) runAbandonTimer() {
+	tick := time.NewTimer(abandonInterval(policy.NoWorkerTimeout(h.cfg.Policy())))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			patience := policy.NoWorkerTimeout(h.cfg.Policy())
-			h.system.Root.Send(h.dispatch, &outOfPatience{patience})
-			tick.Reset(patienceTick(patience))
+			timeout := policy.NoWorkerTimeout(h.cfg.Policy())
+			h.system.Root.Send(h.dispatch, &abandonCheck{timeout})
+			tick.Reset(abandonInterval(timeout))
 		case <-h.ctx.Done():
 			return
 		}
 	}
 }
 
-func patienceTick(patience time.Duration) time.Duration {
-	return min(max(patience/patienceTicks, minPatienceTick), maxPatienceTick)
+func abandonInterval(timeout time.Duration) time.Duration {
+	return min(max(timeout/abandonChecksPerTimeout, minAbandonInterval), maxAbandonInterval)
 }
 
 // abandon gives up what waits in vain. Until the reconnect grace is over workers may still be on their way back.
-func (d *dispatcher) abandon(patience time.Duration) {
+func (d *dispatcher) abandon(timeout time.Duration) {
 	h := d.host
-	if now := time.Now(); now.Before(h.startGrace()) || h.gate.away() || now.Before(h.gate.graceUntil()) || h.counters.recovering.Load() > 0 {
+	if now := time.Now(); now.Before(h.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0 {
 		return
 	}
-	slots := d.matcher.Abandoned(h.steadyUs(), patience)
+	slots := d.matcher.Abandoned(h.monotonicUs(), timeout)
 	if d.loans != nil {
 		slots = slices.DeleteFunc(slots, d.loans.mayElsewhere)
 	}

@@ -16,17 +16,17 @@ import (
 
 // survey goes through the open jobs after a start. Those of whose slots nobody has had one are put in line without their
 // actors: the log is read in one go where few other events lie between them, else job by job.
-type survey struct {
-	host  *Host
-	begin func() (done func(), ok bool) // waits for its turn to take up another job; not ok: it is over
-	asked chan struct{}                 // one for each job that the dispatcher has not put in line yet
+type recoveryScan struct {
+	host     *Host
+	acquire  func() (done func(), ok bool) // waits for its turn to take up another job; not ok: it is over
+	inFlight chan struct{}                 // one for each job that the dispatcher has not put in line yet
 
 	mu   sync.Mutex
 	jobs map[string]bool // that were not taken up yet; true: something has happened since they were submitted. Guarded by mu
 }
 
-func newSurvey(h *Host, jobs []string, begin func() (func(), bool)) *survey {
-	s := &survey{host: h, begin: begin, asked: make(chan struct{}, maxAsked), jobs: make(map[string]bool, len(jobs))}
+func newRecoveryScan(h *Host, jobs []string, acquire func() (func(), bool)) *recoveryScan {
+	s := &recoveryScan{host: h, acquire: acquire, inFlight: make(chan struct{}, maxRecoveredInFlight), jobs: make(map[string]bool, len(jobs))}
 	for _, id := range jobs {
 		s.jobs[id] = false
 	}
@@ -34,58 +34,58 @@ func newSurvey(h *Host, jobs []string, begin func() (func(), bool)) *survey {
 }
 
 // surveys are those under way, of which a host in a cluster may have several.
-type surveys struct {
-	some atomic.Bool // spares others the mutex
-	mu   sync.Mutex
-	list []*survey // guarded by mu
+type recoveryScans struct {
+	active atomic.Bool // spares others the mutex
+	mu     sync.Mutex
+	list   []*recoveryScan // guarded by mu
 }
 
-func (x *surveys) add(s *survey) {
+func (x *recoveryScans) add(s *recoveryScan) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.list = append(x.list, s)
-	x.some.Store(true)
+	x.active.Store(true)
 }
 
-func (x *surveys) remove(s *survey) {
+func (x *recoveryScans) remove(s *recoveryScan) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.list = slices.DeleteFunc(x.list, func(o *survey) bool { return o == s })
-	x.some.Store(len(x.list) > 0)
+	x.list = slices.DeleteFunc(x.list, func(o *recoveryScan) bool { return o == s })
+	x.active.Store(len(x.list) > 0)
 }
 
 // see hears of every decision that was written, before anything follows from it.
-func (x *surveys) see(to actors.Address) {
-	if !x.some.Load() {
+func (x *recoveryScans) noteAppend(to actors.Address) {
+	if !x.active.Load() {
 		return
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, s := range x.list {
-		s.happened(to)
+		s.markChanged(to)
 	}
 }
 
 // maxAsked bounds the jobs that were read and wait for the dispatcher, some 1 KB each.
-const maxAsked = 4096
+const maxRecoveredInFlight = 4096
 
 // take takes up every job.
-func (s *survey) take(ctx context.Context, open Open) {
+func (s *recoveryScan) run(ctx context.Context, open Open) {
 	h := s.host
-	h.surveys.add(s)
-	defer h.surveys.remove(s)
+	h.scans.add(s)
+	defer h.scans.remove(s)
 	if h.ahead != nil { // what was decided before is read, what is decided from here on is heard of
 		_ = h.ahead.Synced(h.ctx) // a log that failed is not read either
 	}
 	if h.cfg.Cluster == nil && open.Since > 0 {
-		s.scan(ctx, open.Since)
+		s.scanLog(ctx, open.Since)
 	}
-	s.each(open.Jobs, func(id string) bool {
-		happened, left := s.left(id)
-		if !left {
+	s.forEach(open.Jobs, func(id string) bool {
+		changed, pending := s.status(id)
+		if !pending {
 			return true
 		}
-		if !happened && s.read(id) {
+		if !changed && s.readAndEnqueue(id) {
 			return ctx.Err() == nil
 		}
 		return s.load(id)
@@ -93,7 +93,7 @@ func (s *survey) take(ctx context.Context, open Open) {
 }
 
 // happened notes a fact of a job or of one of its slots.
-func (s *survey) happened(to actors.Address) {
+func (s *recoveryScan) markChanged(to actors.Address) {
 	id := to.ID
 	switch to.Room {
 	case actors.JobType:
@@ -104,45 +104,45 @@ func (s *survey) happened(to actors.Address) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, left := s.jobs[id]; left {
+	if _, pending := s.jobs[id]; pending {
 		s.jobs[id] = true
 	}
 }
 
-func (s *survey) left(id string) (happened, left bool) {
+func (s *recoveryScan) status(id string) (changed, pending bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	happened, left = s.jobs[id]
-	return happened, left
+	changed, pending = s.jobs[id]
+	return changed, pending
 }
 
 // scanned is how many events are read in one go for each open job; with more, jobs are read one by one.
-const scanned = 4
+const maxScannedPerJob = 4
 
 // scan puts the jobs in line that were submitted after a position.
-func (s *survey) scan(ctx context.Context, after events.Position) {
+func (s *recoveryScan) scanLog(ctx context.Context, after events.Position) {
 	log := s.host.cfg.Log
-	most, end := scanned*len(s.jobs), after
+	budget, end := maxScannedPerJob*len(s.jobs), after
 	for r, err := range log.ReadAll(ctx, after, events.Filter{}) {
-		if err != nil || most == 0 {
+		if err != nil || budget == 0 {
 			return
 		}
-		most--
+		budget--
 		end = r.Pos
-		if room, id, _ := strings.Cut(r.Stream, "-"); r.Type != submitted {
-			s.happened(actors.Address{Room: room, ID: id})
+		if entityType, id, _ := strings.Cut(r.Stream, "-"); r.Type != typeJobSubmitted {
+			s.markChanged(actors.Address{Room: entityType, ID: id})
 		}
 	}
 	kind, ok := s.host.cfg.Rooms(actors.JobType)
 	if !ok {
 		return
 	}
-	for r, err := range log.ReadAll(ctx, after, events.Filter{Types: []string{submitted}}) {
+	for r, err := range log.ReadAll(ctx, after, events.Filter{Types: []string{typeJobSubmitted}}) {
 		if err != nil || r.Pos > end {
 			return
 		}
 		_, id, _ := strings.Cut(r.Stream, "-")
-		if happened, left := s.left(id); happened || !left {
+		if changed, pending := s.status(id); changed || !pending {
 			continue
 		}
 		fact, err := events.Decode(r)
@@ -153,15 +153,15 @@ func (s *survey) scan(ctx context.Context, after events.Position) {
 		if entity.Evolve(fact) != nil {
 			continue
 		}
-		if !s.line(entity, id, nobody) && !s.load(id) {
+		if !s.enqueue(entity, id, noFacts) && !s.load(id) {
 			return
 		}
 	}
 }
 
 // load has the job's actor see to it. It reports false when it is over.
-func (s *survey) load(id string) bool {
-	done, ok := s.begin()
+func (s *recoveryScan) load(id string) bool {
+	done, ok := s.acquire()
 	if ok {
 		s.host.reopenOne(actors.JobAddress(id), false, done)
 	}
@@ -169,10 +169,10 @@ func (s *survey) load(id string) bool {
 }
 
 // nobody has had a slot of a job that only was submitted.
-func nobody(actors.Address) (bool, error) { return false, nil }
+func noFacts(actors.Address) (bool, error) { return false, nil }
 
 // read puts a job in line whose stream is read for it. It reports false when its actor has to see to the job.
-func (s *survey) read(id string) bool {
+func (s *recoveryScan) readAndEnqueue(id string) bool {
 	h, to := s.host, actors.JobAddress(id)
 	kind, ok := h.cfg.Rooms(to.Room)
 	if !ok {
@@ -182,47 +182,47 @@ func (s *survey) read(id string) bool {
 	if _, err := fold(h.ctx, h.cfg.Log, to.Stream(), entity, nil); err != nil {
 		return false
 	}
-	return s.line(entity, id, h.begun)
+	return s.enqueue(entity, id, h.hasFacts)
 }
 
 // line puts a job in line if there is nothing else to do for it, and nothing has happened since it was read.
-func (s *survey) line(entity actors.Entity, id string, begun func(actors.Address) (bool, error)) bool {
-	seek, ok := untouched(entity, begun)
+func (s *recoveryScan) enqueue(entity actors.Entity, id string, hasFacts func(actors.Address) (bool, error)) bool {
+	seek, ok := seekIfUnstarted(entity, hasFacts)
 	select {
-	case s.asked <- struct{}{}:
+	case s.inFlight <- struct{}{}:
 	case <-s.host.ctx.Done():
 		return false
 	}
 	shard := s.host.shardOf(actors.JobAddress(id))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	happened := s.jobs[id]
+	changed := s.jobs[id]
 	delete(s.jobs, id)
-	if !ok || happened {
-		<-s.asked
+	if !ok || changed {
+		<-s.inFlight
 		return false
 	}
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
-	if shard.closed || !shard.mine {
-		<-s.asked
+	if shard.closed || !shard.owned {
+		<-s.inFlight
 		return false
 	}
 	// With both locks held: the dispatcher hears later of what happens to the job, or to the shard.
-	s.host.system.Root.Send(s.host.dispatch, &inLine{seek, s.lined})
+	s.host.system.Root.Send(s.host.dispatch, &recoveredJob{seek, s.enqueued})
 	return true
 }
 
 // lined follows every job that the dispatcher has put in line.
-func (s *survey) lined() {
+func (s *recoveryScan) enqueued() {
 	s.host.counters.recovering.Add(-1)
-	<-s.asked
+	<-s.inFlight
 }
 
 // untouched is the request for workers of a job that has nothing else to repeat: none of its open slots has begun.
-func untouched(entity actors.Entity, begun func(actors.Address) (bool, error)) (seek actors.Seek, ok bool) {
+func seekIfUnstarted(entity actors.Entity, begun func(actors.Address) (bool, error)) (seek actors.Seek, ok bool) {
 	for _, effect := range entity.React(nil) {
-		if !asksSlot(effect) {
+		if !opensSlot(effect) {
 			return seek, false
 		}
 		to := effect.(actors.Tell).To
@@ -249,7 +249,7 @@ func untouched(entity actors.Entity, begun func(actors.Address) (bool, error)) (
 }
 
 // begun reports whether an entity has facts.
-func (h *Host) begun(to actors.Address) (bool, error) {
+func (h *Host) hasFacts(to actors.Address) (bool, error) {
 	for _, err := range h.cfg.Log.Read(h.ctx, to.Stream(), events.Span{Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {
 			return false, nil
@@ -262,24 +262,24 @@ func (h *Host) begun(to actors.Address) (bool, error) {
 // How many read jobs at once: a log on this machine is read as fast as there are processors, one that is further away keeps
 // them waiting.
 const (
-	readers    = 8
-	readersFar = 128
+	localReaders  = 8
+	remoteReaders = 128
 	// readInRow is how many jobs are read before others have the processor, who serve meanwhile.
-	readInRow = 16
+	readsPerYield = 16
 )
 
 // each calls one for each id, a few at a time and about in their order, until it says no.
-func (s *survey) each(ids []string, one func(id string) bool) {
-	n := readers
+func (s *recoveryScan) forEach(ids []string, visit func(id string) bool) {
+	n := localReaders
 	if s.host.cfg.Cluster != nil {
-		n = readersFar
+		n = remoteReaders
 	}
 	var next atomic.Int64
 	var all sync.WaitGroup
 	for range min(n, len(ids)) {
 		all.Go(func() {
-			for i := next.Add(1); i <= int64(len(ids)) && one(ids[i-1]); i = next.Add(1) {
-				if i%readInRow == 0 {
+			for i := next.Add(1); i <= int64(len(ids)) && visit(ids[i-1]); i = next.Add(1) {
+				if i%readsPerYield == 0 {
 					runtime.Gosched()
 				}
 			}

@@ -7,7 +7,7 @@ import (
 )
 
 // order is a command on its way to an entity.
-type order struct {
+type request struct {
 	to    actors.Address
 	id    events.CommandID
 	cmd   *eventv1.Command
@@ -19,11 +19,11 @@ type order struct {
 	// prompt: somebody waits for the answer and repeats the command himself. Without it the order outlasts an outage.
 	prompt bool
 	// again: it may have been carried out before, by the process that had the shard. Its facts are looked for first.
-	again  bool
-	anew   bool // the entity is loaded again first, and so repeats its effects
-	called bool // the job's turn has come: what its slots need of it is the answer
-	near   bool // it is about this process's workers: no other owner of the shard could carry it out
-	done   func(reply any, err error)
+	again   bool
+	anew    bool // the entity is loaded again first, and so repeats its effects
+	called  bool // the job's turn has come: what its slots need of it is the answer
+	near    bool // it is about this process's workers: no other owner of the shard could carry it out
+	onReply func(reply any, err error)
 	// elsewhere, of an order of another process, says that the shard is not here. Nil: it is this process's own.
 	elsewhere func()
 }
@@ -35,9 +35,9 @@ type jobContext struct {
 }
 
 // answer tells whoever waits, once.
-func (o *order) answer(reply any, err error) {
-	if done := o.done; done != nil {
-		o.done = nil
+func (req *request) reply(reply any, err error) {
+	if done := req.onReply; done != nil {
+		req.onReply = nil
 		done(reply, err)
 	}
 }
