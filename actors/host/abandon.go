@@ -52,7 +52,7 @@ func (d *dispatcher) abandon(timeout time.Duration) {
 		return
 	}
 	slots := d.matcher.Abandoned(h.monotonicUs(), timeout)
-	if d.loans != nil {
+	if d.host.mode.clustered() {
 		slots = slices.DeleteFunc(slots, d.loans.mayElsewhere)
 	}
 	for _, slot := range slots[:min(len(slots), abandonBatch, h.referees.room())] {

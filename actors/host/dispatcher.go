@@ -57,7 +57,7 @@ const matchBatch = 64
 
 func (h *Host) spawnDispatcher() *actor.PID {
 	d := &dispatcher{host: h, matcher: dispatch.New(h.cfg.Dispatch), jobs: map[string]*openJob{}, loading: map[string]*loadingJob{}}
-	if h.cfg.Cluster != nil {
+	if h.mode.clustered() {
 		d.loans = newLoans(d)
 	}
 	return h.spawn(dispatcherActor, d.Receive)
@@ -66,7 +66,7 @@ func (h *Host) spawnDispatcher() *actor.PID {
 // Receive takes news and places what can be placed. Its mailbox is bounded by its senders: each has at most a few
 // messages per open slot or session under way.
 func (d *dispatcher) Receive(ctx actor.Context) {
-	if d.loans != nil {
+	if d.host.mode.clustered() {
 		if d.loans.receive(ctx) {
 			d.place()
 			return
@@ -125,7 +125,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 // release frees the credit of an attempt that has ended. A slot may repeat its Release, which then frees nothing.
 func (d *dispatcher) release(r actors.Release) {
 	d.noteReturned(r)
-	if d.loans == nil || r.Returned {
+	if !d.host.mode.clustered() || r.Returned {
 		d.matcher.Release(r)
 		return
 	}
@@ -140,7 +140,7 @@ func (d *dispatcher) release(r actors.Release) {
 // lend each other workers act on each piece of news.
 func (d *dispatcher) placeSoon() {
 	switch {
-	case d.loans != nil:
+	case d.host.mode.clustered():
 		d.place()
 	case !d.placeDue:
 		d.placeDue = true
@@ -163,7 +163,7 @@ func (d *dispatcher) place() {
 
 func (d *dispatcher) dispatch(p dispatch.Placement) {
 	h := d.host
-	if d.loans != nil && strings.HasPrefix(p.Job, foreignPrefix) {
+	if d.host.mode.clustered() && strings.HasPrefix(p.Job, foreignPrefix) {
 		d.loans.lend(p)
 		return
 	}

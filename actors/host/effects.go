@@ -11,15 +11,13 @@ import (
 // carryOut runs an entity's effects, on its goroutine. Nothing here may block. repeated says that the effects may have
 // been carried out before: deadlines among them are not fired before the reconnect grace is over. What goes out of the process
 // is left to the ending, if there is one.
-func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actors.Effect, repeated bool, later *postCommit) {
+func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actors.Effect, repeated bool) (external []actors.Effect) {
 	h := e.parent.host
 	var job *loadingJob
 	if repeated {
 		job = e.announceLoading(effects)
 	}
-	if later != nil {
-		later.effects = effects[:0] // it keeps some of them, in place
-	}
+	external = effects[:0]
 	for i, effect := range effects {
 		switch x := effect.(type) {
 		case actors.Tell:
@@ -40,7 +38,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			h.system.Root.Send(h.dispatch, x)
 		case actors.Release:
 			h.system.Root.Send(h.dispatch, effect)
-			if h.afar != nil {
+			if h.mode.clustered() {
 				h.afar.over(x)
 			}
 		case actors.SettleChunk:
@@ -51,31 +49,35 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			}
 			h.workCounts.add(x)
 		default:
-			if later != nil {
-				later.effects = append(later.effects, x)
-			} else {
-				h.runExternalEffect(x, e.job)
-			}
+			external = append(external, x)
 		}
 	}
+	return external
+}
+
+// repeatAll runs effects that may have run before. They follow from durable facts, so the external ones need not wait.
+func (e *entityActor) repeatAll(cause events.CommandID, effects []actors.Effect) {
+	e.parent.host.runExternalEffects(e.runInternalEffects(cause, effects, true), e.job)
 }
 
 // sendOut carries out what somebody notices outside of the entities: workers, the referee, the store of contents.
-func (h *Host) runExternalEffect(effect actors.Effect, job *jobContext) {
-	switch x := effect.(type) {
-	case actors.Deliver:
-		h.deliver(x, job)
-	case actors.Recall:
-		if h.afar != nil {
-			h.afar.recall(x)
-		} else {
-			h.cfg.Courier.Recall(x.Worker, x.Token, x.Reason)
+func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
+	for _, effect := range effects {
+		switch x := effect.(type) {
+		case actors.Deliver:
+			h.deliver(x, job)
+		case actors.Recall:
+			if h.mode.clustered() {
+				h.afar.recall(x)
+			} else {
+				h.cfg.Courier.Recall(x.Worker, x.Token, x.Reason)
+			}
+		case actors.Referee:
+			h.allowed.reserve(x)
+			h.referees.ask(x)
+		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage:
+			h.chunks.add(x)
 		}
-	case actors.Referee:
-		h.allowed.reserve(x)
-		h.referees.ask(x)
-	case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage:
-		h.chunks.add(x)
 	}
 }
 
@@ -97,7 +99,7 @@ func (h *Host) deliver(x actors.Deliver, job *jobContext) {
 		return
 	}
 	x.Task.Spec, x.Task.Policy = job.spec, job.policy
-	if h.afar != nil {
+	if h.mode.clustered() {
 		h.afar.deliver(x.Task, x.Restored)
 		return
 	}

@@ -162,10 +162,8 @@ func (e *entityActor) fold(entity actors.Entity, each func(events.Record)) (rev 
 
 // synced returns when the entity's facts are durable.
 func (e *entityActor) awaitDurable() error {
-	if h := e.parent.host; h.ahead != nil {
-		return h.ahead.StreamSynced(h.ctx, e.stream)
-	}
-	return nil
+	h := e.parent.host
+	return h.log.StreamSynced(h.ctx, e.stream)
 }
 
 // repeat carries out the open effects of an entity that was loaded, because a crash may have lost them.
@@ -192,7 +190,7 @@ func (e *entityActor) repeatEffectsExcept(skip func(actors.Effect) bool) {
 		return
 	}
 	id := events.NewCommandID([]byte("load"), []byte(e.stream), fmt.Append(nil, rev))
-	e.runInternalEffects(id, slices.DeleteFunc(e.entity.React(nil), skip), true, nil)
+	e.repeatAll(id, slices.DeleteFunc(e.entity.React(nil), skip))
 }
 
 // handle sees an order through: to its end, or, when the log goes away meanwhile, to the answer that it did. What
@@ -207,7 +205,7 @@ func (e *entityActor) handle(req *request) {
 		if unconfirmed, err = e.attempt(req, unconfirmed); err == nil {
 			return
 		}
-		if e.parent.host.cfg.Cluster != nil && errors.Is(err, ErrFenced) { // nothing was written: it is the new owner's
+		if e.parent.host.mode.clustered() && errors.Is(err, ErrFenced) { // nothing was written: it is the new owner's
 			e.loaded = false
 			if !req.due {
 				req.shard.redirect(req)
@@ -250,7 +248,7 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 		case err != nil:
 			return unconfirmed, err
 		case written:
-			e.react(req, *unconfirmed, nil)
+			e.completeWritten(req, *unconfirmed)
 			return nil, nil
 		}
 		if req.fresh { // what was taken for empty may not have been
@@ -304,19 +302,16 @@ func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, erro
 			return e.attempt(req, nil)
 		}
 		guessed = false
-		var later *postCommit
-		if h := e.parent.host; h.ahead != nil {
-			h.postCommits.awaitCapacity()
-			later = &postCommit{host: h, entity: e.addr}
-		}
-		switch outcome, err := e.append(req, d.Facts, later); {
+		e.parent.host.postCommits.awaitCapacity()
+		commit := &postCommit{host: e.parent.host, entity: e.addr}
+		switch outcome, err := e.append(req, d.Facts, commit); {
 		case err != nil:
 			return new(d), err
 		case outcome == appended:
-			e.apply(req, d, later)
+			e.apply(req, d, commit)
 			return nil, nil
 		case outcome == alreadyWritten:
-			e.react(req, d, nil)
+			e.completeWritten(req, d)
 			return nil, nil
 		}
 	}
@@ -333,7 +328,7 @@ func (e *entityActor) replyWithoutFacts(req *request, d actors.Decision, refusal
 		req.reply(nil, refusal)
 		return nil
 	}
-	e.runInternalEffects(req.id, d.Effects, true, nil)
+	e.repeatAll(req.id, d.Effects)
 	req.reply(d.Reply, nil)
 	return nil
 }
@@ -358,15 +353,11 @@ const (
 var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 
 // append writes the facts of one decision under the expected revision. With an ending it does not wait until they are durable.
-func (e *entityActor) append(req *request, facts []events.Fact, later *postCommit) (appendOutcome, error) {
+func (e *entityActor) append(req *request, facts []events.Fact, commit *postCommit) (appendOutcome, error) {
 	h := e.parent.host
-	encode := events.Encode
-	if later != nil {
-		encoder := encoders.Get().(*events.Encoder)
-		defer encoders.Put(encoder)
-		encode = encoder.Encode
-	}
-	drafts, err := encode(events.Origin{
+	encoder := encoders.Get().(*events.Encoder)
+	defer encoders.Put(encoder)
+	drafts, err := encoder.Encode(events.Origin{
 		ID: req.id, Command: req.cmd, Node: h.cfg.Node, Epoch: req.shard.epoch, Rules: actors.Rules,
 	}, facts)
 	if err != nil {
@@ -378,11 +369,11 @@ func (e *entityActor) append(req *request, facts []events.Fact, later *postCommi
 		ctx, cancel = context.WithTimeout(ctx, h.cfg.AppendTimeout)
 		defer cancel()
 	}
-	at, err := req.shard.write(ctx, e.stream, e.expect, drafts, later)
+	at, err := req.shard.log.AppendAhead(ctx, e.stream, e.expect, commit.synced, drafts...)
 	if err == nil {
 		e.expect = events.At(at.Rev)
 		h.advanceHead(at.Pos)
-		if later != nil && h.cfg.Written != nil && e.addr.Room != actors.PipelineType { // whose facts may be large
+		if h.cfg.Written != nil && e.addr.Room != actors.PipelineType { // whose facts may be large
 			for i, f := range facts {
 				h.cfg.Written(at.Pos-events.Position(len(facts)-1-i), f)
 			}
@@ -446,34 +437,35 @@ func (e *entityActor) replyIfDuplicate(req *request) (done bool, err error) {
 	return done, nil
 }
 
-// apply evolves the entity by the facts that were just appended, and carries out what follows from them.
-func (e *entityActor) apply(req *request, d actors.Decision, later *postCommit) {
-	if later != nil {
-		// The facts become durable even if Evolve or React panics below, so the sender and the observers must hear of them.
-		later.facts, later.result, later.job = d.Facts, d.Reply, e.job
-		later.onReply, req.onReply = req.onReply, nil
-		defer later.arrive()
-	}
+// apply evolves the entity by the facts that were just appended, and starts their effects.
+func (e *entityActor) apply(req *request, d actors.Decision, commit *postCommit) {
+	// The facts become durable even if Evolve or React panics, so the post-commit action must run in any case.
+	commit.adopt(req, d, e.job)
+	defer commit.arrive()
 	for _, f := range d.Facts {
 		if err := e.entity.Evolve(f); err != nil {
 			e.loaded = false
-			req.reply(nil, err)
 			panic(fmt.Errorf("evolve %s: %w", e.stream, err))
 		}
 	}
-	e.react(req, d, later)
+	e.react(req, d, commit)
 }
 
-// follow notifies observers of a decision's facts, answers the sender and starts the effects. With an ending, everything
-// that must wait until the facts are durable is left to it.
-func (e *entityActor) react(req *request, d actors.Decision, later *postCommit) {
+// completeWritten completes a request whose append reported an error, but whose facts were found when the entity was
+// reloaded. They are durable, and the state includes them.
+func (e *entityActor) completeWritten(req *request, d actors.Decision) {
+	commit := &postCommit{host: e.parent.host, entity: e.addr}
+	commit.synced(nil)
+	commit.adopt(req, d, e.job)
+	defer commit.arrive()
+	e.react(req, d, commit)
+}
+
+// react starts the internal effects of a decision, and leaves the external ones to the post-commit action.
+func (e *entityActor) react(req *request, d actors.Decision, commit *postCommit) {
 	h := e.parent.host
 	h.counters.events.Add(int64(len(d.Facts)))
 	h.allowed.see(e.entity, d.Facts)
 	h.scans.noteAppend(e.addr)
-	if later == nil {
-		h.notify(e.addr, d.Facts)
-		req.reply(d.Reply, nil)
-	}
-	e.runInternalEffects(req.id, e.entity.React(d.Facts), false, later)
+	commit.effects = e.runInternalEffects(req.id, e.entity.React(d.Facts), false)
 }

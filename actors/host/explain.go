@@ -22,7 +22,7 @@ const explainPatience = 2 * time.Second
 // explain asks who dispatches the job: this process, or the one that has its shard.
 func (h *Host) explain(ctx context.Context, job string) ([]string, error) {
 	to := actors.JobAddress(job)
-	if h.afar == nil || h.Near(to) {
+	if !h.mode.clustered() || h.Near(to) {
 		return query(ctx, h, func(d *dispatcher) []string { return d.matcher.Explain(job) })
 	}
 	owner := h.abroad.owner(h.shardOf(to).index)

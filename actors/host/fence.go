@@ -11,33 +11,28 @@ import (
 // ErrFenced refuses to write for a shard that another process has taken since.
 var ErrFenced = errors.New("another process has taken over this work")
 
-// write appends an entity's events. Where others reach the log too, and it can hold one append to the state of another
-// stream, the log refuses what this process writes after another one took the shard: a frozen process that wakes up
-// cannot decide anything more.
-func (s *shard) write(
-	ctx context.Context, stream string, want events.Expect, drafts []events.Draft, later *postCommit,
-) (events.Appended, error) {
+// fencedLog returns the log through which the shard's entities write in the fenced modes. Each append is conditional on
+// the shard's own stream being unchanged since this process took the shard. A process that was paused and replaced
+// therefore cannot write any further decision when it resumes.
+func (s *shard) fencedLog() events.Ahead {
 	h := s.host
-	if later != nil {
-		return h.ahead.AppendAhead(ctx, stream, want, later.synced, drafts...)
-	}
-	if h.cfg.Fence == nil {
-		return h.cfg.Log.Append(ctx, stream, want, drafts...)
-	}
-	own := events.Batch{Stream: actors.Address{Room: actors.ShardType, ID: s.id()}.Stream(), Want: events.At(s.epoch - 1)}
-	at, err := h.cfg.Fence.AppendAll(ctx, own, events.Batch{Stream: stream, Want: want, Events: drafts})
-	if err == nil {
-		return at[1], nil
-	}
-	if conflict, ok := errors.AsType[*events.Conflict](err); ok && conflict.Stream == own.Stream {
-		if h.cfg.Cluster == nil {
-			h.markFenced()
-		} else {
+	shardStream := actors.Address{Room: actors.ShardType, ID: s.id()}.Stream()
+	return synchronousLog(func(ctx context.Context, stream string, want events.Expect, drafts ...events.Draft) (events.Appended, error) {
+		stillOwner := events.Batch{Stream: shardStream, Want: events.At(s.epoch - 1)}
+		at, err := h.cfg.Fence.AppendAll(ctx, stillOwner, events.Batch{Stream: stream, Want: want, Events: drafts})
+		if err == nil {
+			return at[1], nil
+		}
+		if conflict, ok := errors.AsType[*events.Conflict](err); !ok || conflict.Stream != shardStream {
+			return events.Appended{}, err
+		}
+		if h.mode.clustered() {
 			s.handleFenced()
+		} else {
+			h.markFenced()
 		}
 		return events.Appended{}, ErrFenced
-	}
-	return events.Appended{}, err
+	})
 }
 
 func (h *Host) markFenced() { h.fenceOnce.Do(func() { close(h.fenced) }) }

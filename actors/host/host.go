@@ -150,7 +150,8 @@ type Host struct {
 	ringers     *ringers // nil: none are wanted
 	scans       recoveryScans
 
-	ahead       events.Ahead // the log, if entities need not wait until it is synced; else nil
+	mode        mode
+	log         events.Ahead // cfg.Log, adapted unless the mode is modeAppendAhead
 	postCommits postCommitQueue
 
 	// Of a host in a cluster, else nil.
@@ -187,18 +188,18 @@ func New(cfg Config) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{cfg: cfg, fenced: make(chan struct{}), started: time.Now(), wall: wallClock}
+	h := &Host{cfg: cfg, mode: cfg.mode(), fenced: make(chan struct{}), started: time.Now(), wall: wallClock}
 	h.ctx, h.stop = context.WithCancel(context.Background())
-	if cfg.Cluster != nil {
+	h.log = h.mode.aheadLog(cfg.Log)
+	if h.mode.waitsForSync() {
+		h.cfg.Written = nil
+	}
+	if h.mode.clustered() {
 		h.system = cfg.Cluster.System
 	} else {
 		h.system = NewSystem(cfg.Logger)
 	}
-	h.postCommits.host = h
-	h.postCommits.changed.L = &h.postCommits.mu
-	if cfg.Cluster == nil && cfg.Fence == nil {
-		h.ahead, _ = cfg.Log.(events.Ahead)
-	}
+	h.postCommits.init(h)
 	h.health = newHealth(h)
 	h.settlements = newSettlementBatcher(h, cfg.FlushEvery)
 	h.workCounts = newWorkCountBatcher(h, cfg.CountEvery)
@@ -211,10 +212,10 @@ func New(cfg Config) (*Host, error) {
 	}
 	h.pool = crew.New(idleGoroutines)
 	h.runMailbox = h.runOnOwnGoroutine
-	if h.ahead != nil {
+	if !h.mode.waitsForSync() {
 		h.runMailbox = h.pool.Queue(runtime.GOMAXPROCS(0) / 2).Go
 	}
-	if cfg.Cluster != nil {
+	if h.mode.clustered() {
 		h.placer, h.abroad, h.afar = newPlacer(h), newAbroad(h), newAfar(h)
 	}
 	h.dispatch = h.spawnDispatcher()
@@ -256,7 +257,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	if h.ringers != nil {
 		h.wg.Go(h.ringers.run)
 	}
-	if h.cfg.Cluster != nil { // the others say what is this process's
+	if h.mode.clustered() { // the others say what is this process's
 		h.wg.Go(h.placer.run)
 		h.wg.Go(h.runClusterTimers)
 		h.wg.Go(func() { h.hearOthers(h.cfg.Cluster.From) })
@@ -285,13 +286,11 @@ func (h *Host) Close(ctx context.Context) error {
 			err = e
 		}
 	}
-	if h.ahead != nil {
-		_ = h.ahead.Synced(ctx) // a log that failed has told everybody who waits
-		h.postCommits.close()
-	}
+	_ = h.log.Synced(ctx) // a log that failed has told everybody who waits
+	h.postCommits.close()
 	h.stop()
 	h.system.Root.Stop(h.dispatch)
-	if h.abroad != nil {
+	if h.mode.clustered() {
 		h.abroad.stop()
 		h.system.Root.Stop(h.abroad.pid)
 		h.system.Root.Stop(h.afar.pid)

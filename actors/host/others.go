@@ -22,7 +22,7 @@ const typeJobSubmitted = "JobSubmitted"
 // hearOthers tells observers what other processes write, until the host is closed.
 func (h *Host) hearOthers(from events.Position) {
 	heard := observed
-	if h.cfg.Fence == nil {
+	if !h.mode.fenced() {
 		heard.Types = append(slices.Clone(heard.Types), typeJobSubmitted)
 	}
 	for h.ctx.Err() == nil {
@@ -52,7 +52,7 @@ func (h *Host) hearOther(r events.Record) {
 		return
 	}
 	addr := actors.Address{Room: room, ID: id}
-	if h.cfg.Fence == nil {
+	if !h.mode.fenced() {
 		h.hearLate(addr, r.Pos)
 	}
 	if r.Type == typeJobSubmitted {

@@ -29,7 +29,7 @@ func (s *shard) redirect(req *request) {
 	switch {
 	case mine && !closed: // since a moment ago
 		s.route(req)
-	case h.cfg.Cluster == nil || h.ctx.Err() != nil || mine:
+	case !h.mode.clustered() || h.ctx.Err() != nil || mine:
 		req.reply(nil, ErrStopped)
 	case req.due: // the new owner has its own deadlines
 	case req.near:

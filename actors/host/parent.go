@@ -54,7 +54,7 @@ const freePerShard = 64
 func newParent(h *Host, first, shards int) *parent {
 	p := &parent{
 		host: h, firstShard: first, maxFree: shards * freePerShard, drained: make(chan struct{}),
-		owned: h.cfg.Cluster == nil, children: map[actors.Address]*entry{}, byPID: map[string]*entry{},
+		owned: !h.mode.clustered(), children: map[actors.Address]*entry{}, byPID: map[string]*entry{},
 	}
 	p.deadlines.init(h)
 	p.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{parent: p} },

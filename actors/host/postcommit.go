@@ -25,11 +25,19 @@ type postCommit struct {
 	arrivals atomic.Uint32 // of two who have to be through with it: the entity and the log
 }
 
+// adopt takes over the reply to a request whose facts have been appended.
+func (c *postCommit) adopt(req *request, d actors.Decision, job *jobContext) {
+	c.facts, c.result, c.job = d.Facts, d.Reply, job
+	c.onReply, req.onReply = req.onReply, nil
+}
+
+// synced is the log's callback. It records the outcome of the sync.
 func (c *postCommit) synced(err error) {
 	c.err = err
 	c.arrive()
 }
 
+// arrive is called once by the entity and once by the log. The second call releases the action.
 func (c *postCommit) arrive() {
 	if c.arrivals.Add(1) == 2 {
 		c.host.postCommits.add(c)
@@ -57,9 +65,7 @@ func (c *postCommit) run() {
 	}
 	c.host.notify(c.entity, c.facts)
 	c.reply(c.result, nil)
-	for _, effect := range c.effects {
-		c.host.runExternalEffect(effect, c.job)
-	}
+	c.host.runExternalEffects(c.effects, c.job)
 }
 
 // maxEndings is the length of the queue at which entities stop appending. The queue can exceed it by the appends that the
@@ -78,6 +84,10 @@ type postCommitQueue struct {
 	closed  bool
 }
 
+func (q *postCommitQueue) init(h *Host) {
+	q.host, q.changed.L = h, &q.mu
+}
+
 // awaitCapacity blocks while the queue is full. Entities call it before they append.
 func (q *postCommitQueue) awaitCapacity() {
 	if !q.full.Load() {
@@ -91,14 +101,18 @@ func (q *postCommitQueue) awaitCapacity() {
 }
 
 // add queues an ending. It runs on the log's committer, and so MUST NOT block.
-func (q *postCommitQueue) add(x *postCommit) {
+func (q *postCommitQueue) add(c *postCommit) {
+	if q.host.mode.waitsForSync() {
+		c.run()
+		return
+	}
 	q.mu.Lock()
 	if q.closed {
 		q.mu.Unlock()
-		x.run()
+		c.run()
 		return
 	}
-	q.actions = append(q.actions, x)
+	q.actions = append(q.actions, c)
 	if len(q.actions) == maxPostCommits {
 		q.full.Store(true)
 	}
@@ -123,9 +137,9 @@ func (q *postCommitQueue) work() {
 		if len(batch) == 0 {
 			return
 		}
-		for i, x := range batch {
+		for i, c := range batch {
 			batch[i] = nil
-			x.run()
+			c.run()
 		}
 		spare = batch
 	}

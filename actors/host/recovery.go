@@ -74,10 +74,10 @@ func (s *recoveryScan) run(ctx context.Context, open Open) {
 	h := s.host
 	h.scans.add(s)
 	defer h.scans.remove(s)
-	if h.ahead != nil { // what was decided before is read, what is decided from here on is heard of
-		_ = h.ahead.Synced(h.ctx) // a log that failed is not read either
-	}
-	if h.cfg.Cluster == nil && open.Since > 0 {
+	// The scan reads the facts that were decided before this point, and noteAppend reports all later ones. If the sync
+	// fails, the reads below fail too.
+	_ = h.log.Synced(h.ctx)
+	if !h.mode.clustered() && open.Since > 0 {
 		s.scanLog(ctx, open.Since)
 	}
 	s.forEach(open.Jobs, func(id string) bool {
@@ -271,7 +271,7 @@ const (
 // each calls one for each id, a few at a time and about in their order, until it says no.
 func (s *recoveryScan) forEach(ids []string, visit func(id string) bool) {
 	n := localReaders
-	if s.host.cfg.Cluster != nil {
+	if s.host.mode.clustered() {
 		n = remoteReaders
 	}
 	var next atomic.Int64

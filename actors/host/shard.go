@@ -16,6 +16,7 @@ import (
 type shard struct {
 	*parent
 	index   int
+	log     events.Ahead  // the log that the shard's entities append to
 	epoch   uint64        // revision of its newest ShardTaken, plus one; set before any of its entities has an order
 	takenAt atomic.Uint64 // position of that ShardTaken
 }
@@ -24,14 +25,18 @@ type shard struct {
 // neither happens. There shards share parents, whose few tables and free actors stay in the processor's cache.
 func (h *Host) spawnShards() {
 	n := h.cfg.Shards
-	if h.ahead != nil {
+	if !h.mode.waitsForSync() {
 		n = min(n, runtime.GOMAXPROCS(0))
 	}
 	for i := range n {
 		h.parents = append(h.parents, newParent(h, i, h.cfg.Shards/n))
 	}
 	for i := range h.cfg.Shards {
-		h.shards = append(h.shards, &shard{parent: h.parents[i%n], index: i})
+		s := &shard{parent: h.parents[i%n], index: i, log: h.log}
+		if h.mode.fenced() {
+			s.log = s.fencedLog()
+		}
+		h.shards = append(h.shards, s)
 	}
 }
 
@@ -92,12 +97,9 @@ func (s *shard) take() error {
 		if err != nil {
 			return err
 		}
-		var at events.Appended
-		if h.ahead != nil { // the parent's other shards would wait for the sync; what rests on this fact is durable after it
-			at, err = h.ahead.AppendAhead(h.ctx, addr.Stream(), want, func(error) {}, drafts...)
-		} else {
-			at, err = h.cfg.Log.Append(h.ctx, addr.Stream(), want, drafts...)
-		}
+		// In append-ahead mode this does not wait for the sync, which would stall the parent's other shards. Every fact
+		// that depends on this one has a later position, so it cannot become durable earlier.
+		at, err := h.log.AppendAhead(h.ctx, addr.Stream(), want, func(error) {}, drafts...)
 		if isConflict(err) {
 			continue
 		}

@@ -56,7 +56,7 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	s.DispatchFailed, s.Abandoned = c.dispatchFailed.Load(), c.abandoned.Load()
 	s.Ringers, s.RingersSkipped = c.ringers.Load(), c.ringersSkipped.Load()
 	s.Recovering, s.Fenced, s.Taking, s.LogAway = c.recovering.Load(), c.fenced.Load(), c.taking.Load() > 0, h.health.inOutage()
-	if h.cfg.Cluster != nil {
+	if h.mode.clustered() {
 		s.Tracked += h.abroad.pending() + h.afar.pending()
 	}
 	s.Outages, s.Pauses = h.health.count()
