@@ -90,7 +90,7 @@ func (a *abroad) send(shard int, req *request) {
 		req.reply(nil, ErrStopped)
 		return
 	}
-	if req.prompt && len(b.requests) >= a.host.cfg.EntityMailbox {
+	if req.kind.failsFast() && len(b.requests) >= a.host.cfg.EntityMailbox {
 		b.mu.Unlock()
 		req.reply(nil, ErrBusy)
 		return
@@ -109,9 +109,9 @@ func (a *abroad) flush(shard int) {
 	to := actor.NewPID(b.owner, shardName(shard))
 	for _, req := range b.requests[b.sent:] {
 		a.host.system.Root.RequestWithCustomSender(to, &clusterv1.Order{
-			Room: req.to.Room, Id: req.to.ID, CommandId: req.id[:], Command: req.cmd, Prompt: req.prompt, Repeated: req.again,
+			Room: req.to.Room, Id: req.to.ID, CommandId: req.id[:], Command: req.cmd, Prompt: req.kind.failsFast(), Repeated: req.load == checkDuplicate,
 		}, a.pid)
-		req.again = true
+		req.load = checkDuplicate
 	}
 	b.sent = len(b.requests)
 }

@@ -30,7 +30,7 @@ type (
 // call reads a job whose turn has come, and sends the slot's order on with what its job knows.
 func (h *Host) loadJobAndDispatch(id string, slot *request) {
 	h.route(&request{
-		to: actors.JobAddress(id), id: randomCommandID(), near: true, called: true,
+		to: actors.JobAddress(id), id: randomCommandID(), kind: kindJobContext,
 		cmd: &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}},
 		onReply: func(reply any, err error) {
 			if err != nil {

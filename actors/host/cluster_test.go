@@ -419,10 +419,10 @@ func TestResentRequestIsAppliedOnce(t *testing.T) {
 		f.host.Start(t.Context(), Open{})
 		id, cmd := submission(1)
 		cmdID := randomCommandID()
-		for try := range 3 {
+		for try, load := range []loadHint{assumeEmpty, checkDuplicate, checkDuplicate} {
 			answer := make(chan any, 1)
 			f.host.route(&request{
-				to: actors.JobAddress(id), id: cmdID, cmd: cmd, fresh: try == 0, again: try > 0, prompt: true,
+				to: actors.JobAddress(id), id: cmdID, cmd: cmd, kind: kindExternal, load: load,
 				onReply: func(reply any, err error) {
 					if err != nil {
 						t.Error(err)

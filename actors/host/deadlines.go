@@ -139,7 +139,7 @@ func (d *deadlines) fire() {
 	d.mu.Unlock()
 	for _, x := range due {
 		x.cmd.AtUs = max(h.wallUs(), x.atUs) // the entity must see that it is due, also when the clock was set back
-		h.route(&request{to: x.addr, id: randomCommandID(), cmd: x.cmd, job: x.job, due: true})
+		h.route(&request{to: x.addr, id: randomCommandID(), cmd: x.cmd, job: x.job, kind: kindTimer})
 	}
 }
 

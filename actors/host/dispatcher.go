@@ -172,16 +172,19 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 		job = new(openJob)
 		d.jobs[p.Job] = job
 	}
-	fresh := p.Slot < 64 && job.placed&(1<<p.Slot) == 0
+	load := loadIfNeeded
+	if p.Slot < 64 && job.placed&(1<<p.Slot) == 0 {
+		load = assumeEmpty
+	}
 	job.placed |= 1 << (p.Slot & 63)
 	holder := actors.Holder{Slot: p.Slot, Worker: p.Dispatch.Worker, Group: p.Dispatch.Group}
 	req := &request{
-		to:    actors.SlotAddress(p.Job, p.Slot),
-		id:    events.NewCommandID([]byte("dispatch"), []byte(p.Job), p.Dispatch.Seed),
-		cmd:   &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{DispatchSlot: p.Dispatch}},
-		fresh: fresh,
-		near:  true,
-		job:   job.context,
+		to:   actors.SlotAddress(p.Job, p.Slot),
+		id:   events.NewCommandID([]byte("dispatch"), []byte(p.Job), p.Dispatch.Seed),
+		cmd:  &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{DispatchSlot: p.Dispatch}},
+		kind: kindDispatch,
+		load: load,
+		job:  job.context,
 		onReply: func(_ any, err error) {
 			if err != nil {
 				h.system.Root.Send(h.dispatch, &dispatchFailed{p.Job, holder})

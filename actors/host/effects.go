@@ -21,7 +21,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 	for i, effect := range effects {
 		switch x := effect.(type) {
 		case actors.Tell:
-			req := &request{to: x.To, id: cause.Effect(i), cmd: x.Command, job: e.contextFor(x.To)}
+			req := &request{to: x.To, id: cause.Effect(i), cmd: x.Command, kind: kindInternal, job: e.contextFor(x.To)}
 			if job != nil && opensSlot(x) {
 				req.onReply = func(any, error) { h.system.Root.Send(h.dispatch, &slotReported{job}) }
 			}

@@ -207,15 +207,15 @@ func (e *entityActor) handle(req *request) {
 		}
 		if e.parent.host.mode.clustered() && errors.Is(err, ErrFenced) { // nothing was written: it is the new owner's
 			e.loaded = false
-			if !req.due {
+			if req.kind != kindTimer {
 				req.shard.redirect(req)
 			}
 			return
 		}
-		if req.prompt && unavailable(err) || !unavailable(err) && e.parent.host.ctx.Err() == nil {
+		if req.kind.failsFast() && unavailable(err) || !unavailable(err) && e.parent.host.ctx.Err() == nil {
 			req.reply(nil, err)
 		}
-		if req.prompt && unconfirmed == nil && unavailable(err) { // nothing was begun
+		if req.kind.failsFast() && unconfirmed == nil && unavailable(err) { // nothing was begun
 			e.loaded = false
 			e.parent.host.health.beginOutage(err)
 			return
@@ -224,11 +224,11 @@ func (e *entityActor) handle(req *request) {
 			req.reply(nil, ErrStopped)
 			return
 		}
-		if req.due && unconfirmed == nil {
+		if req.kind == kindTimer && unconfirmed == nil {
 			e.postponeTimer(req)
 			return
 		}
-		if !req.prompt { // else the command is the sender's again
+		if !req.kind.failsFast() { // else the command is the sender's again
 			req.cmd.AtUs = e.parent.host.wallUs() // the outage is not held against anybody
 		}
 	}
@@ -239,53 +239,64 @@ func (e *entityActor) postponeTimer(req *request) {
 	e.parent.deadlines.postpone(e, req, e.parent.host.health.graceUntil())
 }
 
-// attempt carries an order out. An error comes with the decision whose append it left open, if there is one; then the
-// next attempt looks for it first.
+// attempt tries once to complete a request. If it fails in or after the append, it returns the decision with the error.
+// The caller passes that decision to the next attempt, which first checks whether it was written.
 func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*actors.Decision, error) {
 	if unconfirmed != nil {
-		written, err := e.reloadAndFind(req)
-		switch {
-		case err != nil:
+		if finished, err := e.resolve(req, *unconfirmed); err != nil {
 			return unconfirmed, err
-		case written:
-			e.completeWritten(req, *unconfirmed)
-			return nil, nil
-		}
-		if req.fresh { // what was taken for empty may not have been
-			e.repeatEffects()
-		}
-		if req.due {
-			e.postponeTimer(req)
-		}
-		if req.due || req.prompt { // who sent it heard that it failed
+		} else if finished {
 			return nil, nil
 		}
 	}
-	if req.called {
+	if req.kind == kindJobContext {
 		return nil, e.replyWithJobContext(req)
 	}
-	if req.again {
-		if done, err := e.replyIfDuplicate(req); done || err != nil {
+	if req.load == checkDuplicate {
+		if duplicate, err := e.replyIfDuplicate(req); duplicate || err != nil {
 			return nil, err
 		}
 	}
-	if req.anew {
-		req.anew, e.loaded = false, false
+	if req.kind == kindReload {
+		req.kind, e.loaded = kindInternal, false
 	}
-	guessed := !e.loaded && req.fresh
-	if guessed {
+	if e.loaded {
+		return e.decide(req, false)
+	}
+	if req.load == assumeEmpty {
 		e.entity, e.expect, e.loaded = e.kind.Open(e.addr.ID), events.Absent, true
-	} else if !e.loaded {
-		if err := e.load(nil); err != nil {
-			return nil, err
-		}
-		e.repeatEffectsFor(req)
-		if reopens(req.cmd) && e.expect != events.Absent { // loading did it
-			req.reply(nil, nil)
-			return nil, nil
-		}
+		return e.decide(req, true)
 	}
-	return e.decide(req, guessed)
+	if err := e.load(nil); err != nil {
+		return nil, err
+	}
+	e.repeatEffectsFor(req)
+	if reopens(req.cmd) && e.expect != events.Absent { // Loading has done all that the command asks for.
+		req.reply(nil, nil)
+		return nil, nil
+	}
+	return e.decide(req, false)
+}
+
+// resolve reloads the entity after an append with an unknown outcome. It reports whether the request is finished; if
+// not, the command must be decided again.
+func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, err error) {
+	written, err := e.reloadAndFind(req)
+	if err != nil {
+		return false, err
+	}
+	if written {
+		e.completeWritten(req, d)
+		return true, nil
+	}
+	if req.load == assumeEmpty { // The stream may have had facts after all, whose effects were not repeated.
+		e.repeatEffects()
+	}
+	if req.kind == kindTimer {
+		e.postponeTimer(req)
+		return true, nil
+	}
+	return req.kind.failsFast(), nil // Such a caller has been given the error already.
 }
 
 // decide decides an order on the loaded state and appends its facts. guessed says that the stream was assumed to be empty
@@ -298,7 +309,7 @@ func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, erro
 			if !guessed {
 				return nil, e.replyWithoutFacts(req, d, refusal)
 			}
-			req.fresh, e.loaded = false, false
+			req.load, e.loaded = loadIfNeeded, false
 			return e.attempt(req, nil)
 		}
 		guessed = false
@@ -427,7 +438,7 @@ func (e *entityActor) replyIfDuplicate(req *request) (done bool, err error) {
 	default:
 		e.expect = events.At(rev)
 	}
-	e.entity, e.loaded, req.again, req.fresh = entity, true, false, false
+	e.entity, e.loaded, req.load = entity, true, loadIfNeeded
 	if !wasLoaded {
 		e.repeatEffects()
 	}

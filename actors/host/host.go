@@ -264,7 +264,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 		return
 	}
 	h.counters.recovering.Store(int64(len(open.Jobs) + len(open.Pipelines)))
-	h.wg.Go(func() { h.reopen(ctx, open, false) })
+	h.wg.Go(func() { h.reopen(ctx, open, kindInternal) })
 }
 
 // Close stops the actors, waits for the appends in flight and ends the background work.
@@ -306,12 +306,12 @@ func (h *Host) Close(ctx context.Context) error {
 // Do sends a command and waits for its answer. It returns ErrBusy when the entity's mailbox is full. A context that ends
 // leaves the outcome unknown, as does ErrUnavailable, which is returned at once while the log is unavailable.
 func (h *Host) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
-	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd), prompt: true})
+	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, kind: kindExternal, load: hintFor(cmd)})
 }
 
 // perform is Do for the host's own background work: the command waits for a full mailbox and for an unavailable log.
 func (h *Host) perform(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
-	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, fresh: creates(cmd)})
+	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, kind: kindInternal, load: hintFor(cmd)})
 }
 
 // await routes an order and waits for its answer.
@@ -338,17 +338,11 @@ func (h *Host) await(ctx context.Context, req *request) (any, error) {
 // A submission with a callback is subject to back-pressure: like Do, it fails with ErrBusy or ErrUnavailable. Any other
 // command waits for a full mailbox and for an unavailable log, so the caller MUST bound how many it has outstanding.
 func (h *Host) Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
-	fresh := creates(cmd)
-	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, fresh: fresh, prompt: fresh && done != nil, onReply: done})
-}
-
-// creates reports whether a command usually finds an empty stream, so that looking is left to the append.
-func creates(cmd *eventv1.Command) bool {
-	switch cmd.Kind.(type) {
-	case *eventv1.Command_SubmitJob, *eventv1.Command_SubmitPipeline:
-		return true
+	kind := kindInternal
+	if done != nil && creates(cmd) {
+		kind = kindExternal
 	}
-	return false
+	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, kind: kind, load: hintFor(cmd), onReply: done})
 }
 
 func randomCommandID() events.CommandID {
@@ -373,7 +367,7 @@ func (h *Host) route(req *request) {
 		req.reply(nil, fmt.Errorf("%w: %q", ErrUnknownEntityType, req.to.Room))
 		return
 	}
-	if req.prompt && h.health.inOutage() {
+	if req.kind.failsFast() && h.health.inOutage() {
 		req.reply(nil, errOutage)
 		return
 	}

@@ -74,6 +74,6 @@ func (h *Host) hearLate(addr actors.Address, pos events.Position) {
 		return
 	}
 	if s := h.shardOf(addr); s.isOwned() && uint64(pos) > s.takenAt.Load() {
-		h.reopenOne(addr, true, func() {})
+		h.reopenOne(addr, kindReload, func() {})
 	}
 }

@@ -31,11 +31,9 @@ func (s *shard) redirect(req *request) {
 		s.route(req)
 	case !h.mode.clustered() || h.ctx.Err() != nil || mine:
 		req.reply(nil, ErrStopped)
-	case req.due: // the new owner has its own deadlines
-	case req.near:
+	case req.kind == kindTimer: // the new owner has its own deadlines
+	case req.kind == kindDispatch, req.kind == kindJobContext, req.kind == kindPeerInternal, req.kind == kindPeerExternal:
 		req.reply(nil, errMoved)
-	case req.elsewhere != nil:
-		req.elsewhere()
 	default:
 		h.abroad.send(s.index, req)
 	}

@@ -106,7 +106,7 @@ func (s *shard) route(req *request) {
 		e = p.addEntry(s, req.to)
 	}
 	switch {
-	case req.prompt && e.pending+len(e.buf) >= p.host.cfg.EntityMailbox:
+	case req.kind.failsFast() && e.pending+len(e.buf) >= p.host.cfg.EntityMailbox:
 		p.mu.Unlock()
 		req.reply(nil, ErrBusy)
 		return
@@ -188,7 +188,7 @@ func (p *parent) retrySpawn(s *shard, addr actors.Address, cause error) {
 	var rejected []*request
 	kept := e.buf[:0:0]
 	for _, req := range e.buf {
-		if req.prompt || p.closed {
+		if req.kind.failsFast() || p.closed {
 			rejected = append(rejected, req)
 		} else {
 			kept = append(kept, req)

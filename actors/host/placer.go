@@ -217,7 +217,7 @@ func (p *placer) takeOver(v View) {
 	h.counters.recovering.Add(int64(len(open.Jobs) + len(open.Pipelines)))
 	h.cfg.Logger.Info("took shards", "shards", len(taken), "jobs", len(open.Jobs), "pipelines", len(open.Pipelines),
 		"after_ms", time.Since(begin).Milliseconds())
-	h.wg.Go(func() { h.reopen(h.ctx, open, false) })
+	h.wg.Go(func() { h.reopen(h.ctx, open, kindInternal) })
 }
 
 // take writes down that the shards are this process's.
@@ -279,7 +279,7 @@ func (p *placer) remind() {
 	}
 	open = h.filterByShards(Open{Pipelines: open.Pipelines}, mine)
 	h.counters.recovering.Add(int64(len(open.Pipelines)))
-	h.wg.Go(func() { h.reopen(h.ctx, open, true) })
+	h.wg.Go(func() { h.reopen(h.ctx, open, kindReload) })
 }
 
 // Near reports whether an entity of this id would be this process's own.

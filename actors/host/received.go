@@ -70,11 +70,17 @@ func (s *shard) ordered(from *actor.PID, m *clusterv1.Order) {
 		elsewhere()
 		return
 	}
+	kind, load := kindPeerInternal, hintFor(m.Command)
+	if m.Prompt {
+		kind = kindPeerExternal
+	}
+	if m.Repeated {
+		load = checkDuplicate
+	}
 	h.route(&request{
-		to: to, id: key.id, cmd: m.Command, prompt: m.Prompt, again: m.Repeated, fresh: creates(m.Command) && !m.Repeated,
-		elsewhere: elsewhere,
+		to: to, id: key.id, cmd: m.Command, kind: kind, load: load,
 		onReply: func(reply any, err error) {
-			if errors.Is(err, ErrStopped) { // the sender keeps the order for the shard's next owner
+			if errors.Is(err, errMoved) || errors.Is(err, ErrStopped) { // the sender keeps the order for the shard's next owner
 				elsewhere()
 				return
 			}

@@ -163,7 +163,7 @@ func (s *recoveryScan) scanLog(ctx context.Context, after events.Position) {
 func (s *recoveryScan) load(id string) bool {
 	done, ok := s.acquire()
 	if ok {
-		s.host.reopenOne(actors.JobAddress(id), false, done)
+		s.host.reopenOne(actors.JobAddress(id), kindInternal, done)
 	}
 	return ok
 }

@@ -11,7 +11,7 @@ import (
 // others makes them and their slots repeat every effect that a crash may have cost.
 //
 // anew has pipelines that are in memory load again: they too repeat their effects then.
-func (h *Host) reopen(ctx context.Context, open Open, reload bool) {
+func (h *Host) reopen(ctx context.Context, open Open, kind requestKind) {
 	limit := make(chan struct{}, h.cfg.RecoverInFlight)
 	acquire := func() (done func(), ok bool) {
 		select {
@@ -35,7 +35,7 @@ func (h *Host) reopen(ctx context.Context, open Open, reload bool) {
 		if !ok {
 			return
 		}
-		h.reopenOne(actors.PipelineAddress(id), reload, done)
+		h.reopenOne(actors.PipelineAddress(id), kind, done)
 	}
 }
 
@@ -67,12 +67,12 @@ func (h *Host) claimShardsOf(jobs []string) {
 }
 
 // reopenOne loads an entity, which repeats its open effects. done is called once.
-func (h *Host) reopenOne(to actors.Address, reload bool, done func()) {
+func (h *Host) reopenOne(to actors.Address, kind requestKind, done func()) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
 	if to.Room == actors.PipelineType {
 		cmd.Kind = &eventv1.Command_ReopenPipeline{ReopenPipeline: &eventv1.ReopenPipeline{}}
 	}
-	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, anew: reload, onReply: func(_ any, err error) {
+	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, kind: kind, onReply: func(_ any, err error) {
 		if err != nil {
 			h.cfg.Logger.Error("cannot reopen", "stream", to.Stream(), "error", err)
 		}

@@ -6,26 +6,71 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// order is a command on its way to an entity.
+// A request is a command on its way to an entity.
 type request struct {
-	to    actors.Address
-	id    events.CommandID
-	cmd   *eventv1.Command
-	fresh bool        // the stream is probably empty: decide on the zero state, the append will tell
-	job   *jobContext // for a slot: its job's spec and policy
-	shard *shard      // of the entity, once it is routed
-	entry *entry      // of the actor that it was sent to
-	due   bool        // a deadline: it is put off when it falls into an outage of the log
-	// prompt: somebody waits for the answer and repeats the command himself. Without it the order outlasts an outage.
-	prompt bool
-	// again: it may have been carried out before, by the process that had the shard. Its facts are looked for first.
-	again   bool
-	anew    bool // the entity is loaded again first, and so repeats its effects
-	called  bool // the job's turn has come: what its slots need of it is the answer
-	near    bool // it is about this process's workers: no other owner of the shard could carry it out
-	onReply func(reply any, err error)
-	// elsewhere, of an order of another process, says that the shard is not here. Nil: it is this process's own.
-	elsewhere func()
+	to   actors.Address
+	id   events.CommandID
+	cmd  *eventv1.Command
+	kind requestKind
+	load loadHint
+
+	job     *jobContext                 // the spec and policy of the job, if the entity is a slot
+	shard   *shard                      // the entity's shard; set by route
+	entry   *entry                      // the actor that received the request; set by parent.send
+	onReply func(result any, err error) // nil if no caller waits, or if the reply has been sent
+}
+
+// A requestKind says where a request comes from. That determines what happens to it when the mailbox is full, the log is
+// unavailable or the shard has moved.
+type requestKind uint8
+
+const (
+	// kindInternal is a command that its sender will not repeat, such as an effect. It is accepted by a full mailbox,
+	// waits for the end of an outage, and is forwarded to the shard's owner.
+	kindInternal requestKind = iota
+	// kindExternal is a command whose caller waits for the reply and can retry. It fails at once with ErrBusy or
+	// events.ErrUnavailable, and is forwarded to the shard's owner.
+	kindExternal
+	// kindReload is like kindInternal, but the entity is first loaded again, so that it repeats its open effects.
+	kindReload
+	// kindTimer is an expired deadline. It is postponed by an outage. It is dropped if the shard has moved, because the
+	// new owner arms its own deadlines.
+	kindTimer
+	// kindDispatch assigns a slot to a worker that this process's dispatcher has chosen. It fails with errMoved if the
+	// shard has moved, because no other member could honour the choice.
+	kindDispatch
+	// kindJobContext asks a job for its *jobContext on behalf of the dispatcher, without a decision. It fails like
+	// kindDispatch.
+	kindJobContext
+	// kindPeerInternal and kindPeerExternal are kindInternal and kindExternal requests that another member has
+	// forwarded. They are not forwarded again: they fail with errMoved, and their sender finds the new owner.
+	kindPeerInternal
+	kindPeerExternal
+)
+
+// failsFast reports whether the request is refused, rather than queued, by a full mailbox and during an outage.
+func (k requestKind) failsFast() bool { return k == kindExternal || k == kindPeerExternal }
+
+// A loadHint says how the entity obtains its state before it decides a request.
+type loadHint uint8
+
+const (
+	// loadIfNeeded reads the stream unless the entity is in memory.
+	loadIfNeeded loadHint = iota
+	// assumeEmpty saves that read for a stream that probably does not exist. The entity decides on the zero state, and
+	// the expected revision of the append exposes a wrong guess.
+	assumeEmpty
+	// checkDuplicate always reads the stream and searches it for the command's ID, because a previous owner of the shard
+	// may have applied the command already.
+	checkDuplicate
+)
+
+// hintFor returns the hint for a command that is sent for the first time.
+func hintFor(cmd *eventv1.Command) loadHint {
+	if creates(cmd) {
+		return assumeEmpty
+	}
+	return loadIfNeeded
 }
 
 // jobContext travels with orders to slots, which keep none of it in their own facts.
@@ -40,4 +85,13 @@ func (req *request) reply(reply any, err error) {
 		req.onReply = nil
 		done(reply, err)
 	}
+}
+
+// creates reports whether a command usually finds an empty stream, so that looking is left to the append.
+func creates(cmd *eventv1.Command) bool {
+	switch cmd.Kind.(type) {
+	case *eventv1.Command_SubmitJob, *eventv1.Command_SubmitPipeline:
+		return true
+	}
+	return false
 }
