@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 The deprecated variable Room must keep its deprecated type.
+
 package shard
 
 import "github.com/shardy-network/orchestrator/actors"
