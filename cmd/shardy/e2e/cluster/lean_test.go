@@ -53,7 +53,7 @@ func TestALeanProcess(t *testing.T) {
 		names, _ := lean.members(t.Context())
 		return len(names) == 1
 	})
-	if r := ask("job", "list"); r.Code == 0 || !strings.Contains(r.ErrOut, "no other of its cluster keeps lists") {
+	if r := ask("job", "list"); r.Code == 0 || !strings.Contains(r.ErrOut, "no other cluster member is available to serve lists") {
 		t.Errorf("without a keeper: exit %d\n%s", r.Code, r.ErrOut)
 	}
 	if r := ask("job", "describe", tasks[0].ID); r.Code != 0 {
