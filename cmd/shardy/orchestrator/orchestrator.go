@@ -26,6 +26,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
@@ -76,7 +77,7 @@ type Orchestrator struct {
 	settlement   *settlement.Settlement // nil if settlement is disabled
 	attestations *attestationCache      // nil without a mesh
 	capacity     atomic.Pointer[mesh.Capacity]
-	referee      atomic.Pointer[referee] // set once the host is built
+	referee      atomic.Pointer[referee.Referee] // set once the host is built
 
 	policy atomic.Pointer[eventv1.Policy]
 
@@ -212,10 +213,15 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	if o.cluster != nil {
 		content = retryingStore{blobStore{o.blobs}}
 	}
-	ref := &referee{
-		box: box, blobs: content, jobs: newCheckJobs(o),
-		budget: newCPUBudget(time.Duration(min(p.RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond),
-	}
+	ref := referee.New(referee.Config{
+		Sandbox: box, Blobs: content, Policy: o.policy.Load, Logger: o.cfg.Logger,
+		CPUPerMinute:   time.Duration(min(p.RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond,
+		TrustedWorkers: o.cfg.Door.Referees,
+		Connected: func(worker []byte) bool {
+			_, _, connected := o.gateway.Live(worker)
+			return connected
+		},
+	})
 	var fence events.Atomic
 	if o.member != nil {
 		fence, _ = o.log.(events.Atomic)
@@ -226,7 +232,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
 		Agreed:         o.agreedJobs,
 		Written:        o.runner.Written,
-		RefereeRuns:    1 + checksPerWorker*min(len(o.cfg.Door.Referees), 64),
+		RefereeRuns:    ref.Concurrency(),
 		Paid:           o.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
 	if o.cluster != nil {
@@ -243,8 +249,8 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		defer cancel()
 		return o.host.Close(ctx)
 	})
+	ref.Attach(o.host)
 	o.referee.Store(ref)
-	o.host.Observe(ref.jobs.observe)
 	stopObserving := o.host.Observe(o.observePolicy)
 	o.onClose(func() error { stopObserving(); return nil })
 	return nil
@@ -362,6 +368,13 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	}
 	o.onClose(func() error { o.api.Close(); return nil })
 	return nil
+}
+
+// isPublicModule reports whether any worker may fetch a module even though it has not been
+// admitted.
+func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
+	r := o.referee.Load()
+	return o.challenges.isPublic(sum) || r != nil && r.IsPublic(sum)
 }
 
 // listen binds the listen address, so that Addr is known before Run, and sets up the HTTP routes.

@@ -1,9 +1,10 @@
-package orchestrator
+package referee
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,7 +27,11 @@ const (
 // during a trace, on one particular worker. A check is a job with one replica that no other worker
 // may run, so it survives lost connections like any other job.
 type checkJobs struct {
-	o *Orchestrator
+	host      Host // set by Referee.Attach
+	trusted   [][]byte
+	connected func(worker []byte) bool
+	policy    func() *eventv1.Policy
+	logger    *slog.Logger
 
 	// Number of waiters. It lets observe, which sees every verdict, skip the lock in the common
 	// case of none.
@@ -35,68 +40,66 @@ type checkJobs struct {
 	waiting    map[string][]chan struct{} // by job ID; guarded by mu
 }
 
-func newCheckJobs(o *Orchestrator) *checkJobs {
-	return &checkJobs{o: o, waiting: map[string][]chan struct{}{}}
+func newCheckJobs(cfg Config) *checkJobs {
+	return &checkJobs{
+		trusted: cfg.TrustedWorkers, connected: cfg.Connected, policy: cfg.Policy, logger: cfg.Logger,
+		waiting: map[string][]chan struct{}{},
+	}
 }
 
 // observe wakes the goroutines that wait for a job when the facts end that job.
-func (m *checkJobs) observe(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.JobType || m.numWaiting.Load() == 0 {
+func (j *checkJobs) observe(to actors.Address, facts []events.Fact) {
+	if to.Room != actors.JobType || j.numWaiting.Load() == 0 {
 		return
 	}
 	switch facts[len(facts)-1].(type) {
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobCancelled:
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		for _, ch := range m.waiting[to.ID] {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		for _, ch := range j.waiting[to.ID] {
 			close(ch)
 		}
-		delete(m.waiting, to.ID)
+		delete(j.waiting, to.ID)
 	}
 }
 
 // subscribe returns a channel that is closed when the job ends. The caller MUST call unsubscribe.
-func (m *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func()) {
-	m.numWaiting.Add(1)
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (j *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func()) {
+	j.numWaiting.Add(1)
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	ch := make(chan struct{})
-	m.waiting[id] = append(m.waiting[id], ch)
+	j.waiting[id] = append(j.waiting[id], ch)
 	return ch, func() {
-		m.numWaiting.Add(-1)
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		if m.waiting[id] = slices.DeleteFunc(m.waiting[id], func(c chan struct{}) bool { return c == ch }); len(m.waiting[id]) == 0 {
-			delete(m.waiting, id)
+		j.numWaiting.Add(-1)
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if j.waiting[id] = slices.DeleteFunc(j.waiting[id], func(c chan struct{}) bool { return c == ch }); len(j.waiting[id]) == 0 {
+			delete(j.waiting, id)
 		}
 	}
 }
 
 // trustedWorkerConnected reports whether any trusted worker is connected to this process.
-func (m *checkJobs) trustedWorkerConnected() bool {
-	for _, key := range m.o.cfg.Door.Referees {
-		if _, _, here := m.o.gateway.Live(key); here {
-			return true
-		}
-	}
-	return false
+func (j *checkJobs) trustedWorkerConnected() bool {
+	return slices.ContainsFunc(j.trusted, j.connected)
 }
 
 // runOnTrustedWorker computes a chunk on a trusted worker. It returns nil if none computed it.
-func (m *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
-	ruling, _ := m.compute(ctx, spec, m.trustedWorkerConnected)
+func (j *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
+	ruling, _ := j.compute(ctx, spec, j.trustedWorkerConnected)
 	return ruling
 }
 
 // compute submits a check and waits for it for as long as connected reports that an eligible worker
 // is connected. The ruling is nil if no worker computed the check.
-func (m *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connected func() bool) (ruling *eventv1.RecordReferee, job string) {
+func (j *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connected func() bool) (ruling *eventv1.RecordReferee, job string) {
 	if !connected() {
 		return nil, ""
 	}
-	check, err := m.newCheck(spec)
+	check, err := j.newCheck(spec)
 	if err != nil {
-		m.o.cfg.Logger.Warn("cannot create a check job", "error", err)
+		j.logger.Warn("cannot create a check job", "error", err)
 		return nil, ""
 	}
 	// The job ID is derived from the spec, so a check that is requested again after a restart is
@@ -106,37 +109,37 @@ func (m *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connecte
 		return nil, ""
 	}
 	to := actors.JobAddress(events.DeriveEntityID([]byte("check"), content))
-	return m.submit(ctx, to, check, connected), to.ID
+	return j.submit(ctx, to, check, connected), to.ID
 }
 
-func (m *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv1.SubmitJob, connected func() bool) *eventv1.RecordReferee {
-	done, unsubscribe := m.subscribe(to.ID)
+func (j *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv1.SubmitJob, connected func() bool) *eventv1.RecordReferee {
+	done, unsubscribe := j.subscribe(to.ID)
 	defer unsubscribe()
-	reply, err := m.o.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
+	reply, err := j.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
 	if err != nil {
 		if ctx.Err() == nil {
-			m.o.cfg.Logger.Warn("cannot submit a check job", "error", err)
+			j.logger.Warn("cannot submit a check job", "error", err)
 		}
 		return nil
 	}
 	if was, ok := reply.(job.SubmitReply); ok && was.Existing {
-		if ruling, ended := m.result(ctx, to); ended {
+		if ruling, ended := j.result(ctx, to); ended {
 			return ruling
 		}
 	}
-	if !m.wait(ctx, done, connected) {
-		m.o.host.Tell(to, &eventv1.Command{Kind: &eventv1.Command_CancelJob{
+	if !j.wait(ctx, done, connected) {
+		j.host.Tell(to, &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 			CancelJob: &eventv1.CancelJob{By: "referee", Reason: "no eligible worker is connected, or none computed it in time"},
 		}}, nil)
 		return nil
 	}
-	ruling, _ := m.result(ctx, to)
+	ruling, _ := j.result(ctx, to)
 	return ruling
 }
 
 // wait waits for the check to end. It returns false if ctx ends first or if no eligible worker has
 // been connected for disconnectTimeout.
-func (m *checkJobs) wait(ctx context.Context, done <-chan struct{}, connected func() bool) bool {
+func (j *checkJobs) wait(ctx context.Context, done <-chan struct{}, connected func() bool) bool {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	last := time.Now()
@@ -159,8 +162,8 @@ func (m *checkJobs) wait(ctx context.Context, done <-chan struct{}, connected fu
 
 // newCheck returns a command that submits the same computation as the given job, without its tenant
 // and other metadata.
-func (m *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
-	p := proto.CloneOf(m.o.policy.Load().GetStress())
+func (j *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
+	p := proto.CloneOf(j.policy().GetStress())
 	if p == nil {
 		return nil, errors.New("the policy has no rules for single-replica jobs")
 	}
@@ -173,8 +176,8 @@ func (m *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 
 // result returns the worker's result for a check, or nil if there is none. ended reports whether
 // the check has ended.
-func (m *checkJobs) result(ctx context.Context, of actors.Address) (ruling *eventv1.RecordReferee, ended bool) {
-	state, _, err := m.o.host.Inspect(ctx, of)
+func (j *checkJobs) result(ctx context.Context, of actors.Address) (ruling *eventv1.RecordReferee, ended bool) {
+	state, _, err := j.host.Inspect(ctx, of)
 	s, ok := state.(job.State)
 	if err != nil || !ok || s.Phase == job.Open {
 		return nil, false

@@ -1,4 +1,4 @@
-package orchestrator
+package referee
 
 import (
 	"context"
@@ -64,7 +64,7 @@ func TestRefereeRefutes(t *testing.T) {
 	}
 	defer box.Close()
 	blobs := memoryStore{}
-	r := &referee{box: box, blobs: blobs, budget: newCPUBudget(time.Minute)}
+	r := New(Config{Sandbox: box, Blobs: blobs, CPUPerMinute: time.Minute})
 	job := func(turns int) (*eventv1.JobSpec, []actors.Candidate) {
 		k, err := kernel.Parse(fmt.Appendf(nil, doubled, turns))
 		if err != nil {

@@ -1,4 +1,4 @@
-package orchestrator
+package referee
 
 import (
 	"context"
@@ -16,7 +16,7 @@ const divisibleCacheSize = 1024
 
 // HasSpots reports whether a job's module is a kernel whose workgroups can be computed
 // individually.
-func (r *referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
+func (r *Referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return false
 	}
@@ -45,7 +45,7 @@ func (r *referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 
 // Spot checks the accepted result of a kernel by computing a few workgroups chosen by seed. It does
 // not wait for CPU time, and leaves a quarter of the budget for disputes.
-func (r *referee) Spot(ctx context.Context, spec *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee {
+func (r *Referee) Spot(ctx context.Context, spec *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee {
 	module, err := r.blobs.Get(ctx, [32]byte(spec.Module))
 	if err != nil {
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "module: " + err.Error()}

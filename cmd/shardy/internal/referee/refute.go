@@ -1,4 +1,4 @@
-package orchestrator
+package referee
 
 import (
 	"context"
@@ -21,7 +21,7 @@ const minRefuteFuel = 1_000_000_000
 
 // Refute identifies wrong results of a kernel by computing individual workgroups. It returns nil if
 // that is not possible for any reason, in which case the whole chunk must be run.
-func (r *referee) Refute(ctx context.Context, spec *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee {
+func (r *Referee) Refute(ctx context.Context, spec *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return nil
 	}
@@ -58,7 +58,7 @@ func describeWorkgroups(groups int, k *kernel.Kernel) string {
 
 // partRunner implements dispute.Bench for one job, using the referee's sandbox.
 type partRunner struct {
-	r    *referee
+	r    *Referee
 	spec *eventv1.JobSpec
 }
 

@@ -1,4 +1,4 @@
-package orchestrator
+package referee
 
 import (
 	"encoding/binary"
@@ -21,7 +21,7 @@ func TestRefereeSpots(t *testing.T) {
 	}
 	defer box.Close()
 	blobs := memoryStore{}
-	r := &referee{box: box, blobs: blobs, budget: newCPUBudget(time.Minute)}
+	r := New(Config{Sandbox: box, Blobs: blobs, CPUPerMinute: time.Minute})
 	k, err := kernel.Parse(fmt.Appendf(nil, doubled, 2))
 	if err != nil {
 		t.Fatal(err)

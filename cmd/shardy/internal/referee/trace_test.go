@@ -1,4 +1,4 @@
-package orchestrator
+package referee
 
 import (
 	"testing"

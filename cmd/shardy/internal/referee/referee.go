@@ -1,4 +1,4 @@
-package orchestrator
+package referee
 
 import (
 	"context"
@@ -6,30 +6,87 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math"
+	"log/slog"
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
+// Config configures a [Referee].
+type Config struct {
+	// Sandbox runs the local computations. The referee does not close it.
+	Sandbox *sandbox.Sandbox
+	// Blobs holds modules, inputs and outputs.
+	Blobs host.Blobs
+	// CPUPerMinute is how long the sandbox may run per minute.
+	CPUPerMinute time.Duration
+	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
+	// for the referee.
+	TrustedWorkers [][]byte
+	// Connected reports whether a worker is connected to this process.
+	Connected func(worker []byte) bool
+	// Policy returns the deployment's current policy.
+	Policy func() *eventv1.Policy
+	// Logger receives warnings about check jobs that cannot be submitted.
+	Logger *slog.Logger
+}
+
+// Host is the subset of [host.Host] through which the referee runs jobs on workers.
+type Host interface {
+	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
+	Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
+	Inspect(ctx context.Context, to actors.Address) (state any, rev uint64, err error)
+	Observe(fn func(to actors.Address, facts []events.Fact)) (stop func())
+}
+
 // Referee recomputes chunks to decide disputes and check verdicts. It implements [host.Referee],
 // [host.Refuter] and [host.Spotter], and is safe for concurrent use.
-type referee struct {
+type Referee struct {
 	jobs      *checkJobs
 	box       *sandbox.Sandbox
 	blobs     host.Blobs
 	budget    *cpuBudget
 	sandboxMu sync.Mutex // held while the sandbox runs
-	public    moduleSet
+	public    moduleSet  // modules that workers are currently asked to run for a trace
 
 	divisibleMu sync.Mutex
 	divisible   map[[32]byte]bool // cached results of HasSpots, by module; guarded by divisibleMu
 }
+
+var (
+	_ host.Referee = (*Referee)(nil)
+	_ host.Refuter = (*Referee)(nil)
+	_ host.Spotter = (*Referee)(nil)
+)
+
+// New returns a referee. Call [Referee.Attach] before using it.
+func New(cfg Config) *Referee {
+	return &Referee{jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute)}
+}
+
+// Attach connects the referee to the host for the rest of the host's life. It is separate from [New]
+// because the host's configuration refers to the referee.
+func (r *Referee) Attach(h Host) {
+	r.jobs.host = h
+	h.Observe(r.jobs.observe)
+}
+
+// Concurrency returns the number of concurrent calls to [Referee.Run] that can make progress: one in
+// the sandbox, and a few on each of up to 64 trusted workers.
+func (r *Referee) Concurrency() int {
+	return 1 + checksPerWorker*min(len(r.jobs.trusted), 64)
+}
+
+// IsPublic reports whether workers must be allowed to fetch a module that has not been admitted,
+// because the referee has generated it and is waiting for a worker to run it.
+func (r *Referee) IsPublic(module [32]byte) bool { return r.public.has(module) }
 
 // budgetTimeout is how long a job waits for CPU time when the budget is exhausted. On a busy
 // machine every run consumes more of the budget, which is charged in elapsed time.
@@ -39,7 +96,7 @@ const budgetTimeout = time.Minute
 // otherwise. It returns the result or the reason why there is none; a failure of the sandbox itself
 // is not a result. If check is set, the run does not wait for CPU time and leaves a quarter of the
 // budget for disputes.
-func (r *referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
+func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
 	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
 		return ruling
 	}
@@ -82,7 +139,7 @@ func budgetExhausted() *eventv1.RecordReferee {
 
 // runInSandbox computes the chunk locally and stores its output, so that the output of the verdict
 // can be downloaded.
-func (r *referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Result, error) {
+func (r *Referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Result, error) {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return sandbox.Result{}, errors.New("job names no module or input")
 	}
@@ -113,7 +170,7 @@ func (r *referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sand
 }
 
 // sharedData describes a job's shared data to the sandbox. It returns nil if the job has none.
-func (r *referee) sharedData(list []*eventv1.BlobRef) *sandbox.Shared {
+func (r *Referee) sharedData(list []*eventv1.BlobRef) *sandbox.Shared {
 	if len(list) == 0 {
 		return nil
 	}
@@ -135,57 +192,4 @@ func (r *referee) sharedData(list []*eventv1.BlobRef) *sandbox.Shared {
 		}
 	}
 	return x
-}
-
-// cpuBudget is a token bucket of CPU time that holds at most perMinute and refills at that rate,
-// measured by the monotonic clock. A run may overdraw it; the next run then waits until the debt is
-// repaid.
-type cpuBudget struct {
-	perMinute time.Duration
-
-	mu   sync.Mutex
-	left time.Duration // guarded by mu
-	at   time.Time     // when left was last updated; guarded by mu
-}
-
-func newCPUBudget(perMinute time.Duration) *cpuBudget {
-	return &cpuBudget{perMinute: perMinute, left: perMinute}
-}
-
-// delay returns how long it will take until more than reserve is available. For a bucket that never
-// refills, it returns the maximum duration.
-func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.at.IsZero() {
-		b.left = min(b.perMinute, b.left+time.Duration(float64(b.perMinute)*min(now.Sub(b.at).Minutes(), 1e6)))
-	}
-	b.at = now
-	switch {
-	case b.left > reserve:
-		return 0
-	case b.perMinute <= 0:
-		return math.MaxInt64
-	}
-	return time.Duration(min(float64(time.Millisecond+reserve-b.left)/float64(b.perMinute)*float64(time.Minute), 1e18))
-}
-
-// await waits until more than reserve is available or ctx ends. It returns false immediately if the
-// wait would exceed timeout.
-func (b *cpuBudget) await(ctx context.Context, timeout, reserve time.Duration) bool {
-	wait := b.delay(time.Now(), reserve)
-	if wait > timeout {
-		return false
-	}
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-	}
-	return true
-}
-
-func (b *cpuBudget) spend(d time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.left -= d
 }

@@ -1,4 +1,4 @@
-package orchestrator
+package referee
 
 import (
 	"context"
@@ -31,10 +31,7 @@ var (
 // trace resolves a dispute about a multi-pass kernel. It asks the workers for intermediate states
 // to find the pass in which they diverge, and computes a few workgroups of that pass. It returns
 // nil if this fails for any reason.
-func (r *referee) trace(ctx context.Context, spec *eventv1.JobSpec, k *kernel.Kernel, candidates []actors.Candidate) *eventv1.RecordReferee {
-	if r.jobs == nil {
-		return nil
-	}
+func (r *Referee) trace(ctx context.Context, spec *eventv1.JobSpec, k *kernel.Kernel, candidates []actors.Candidate) *eventv1.RecordReferee {
 	ctx, cancel := context.WithTimeout(ctx, traceTimeout)
 	defer cancel()
 	f, err := dispute.Trace(ctx, k, candidates, traceRunner{partRunner{r, spec}})
@@ -73,10 +70,7 @@ func (c traceRunner) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (
 	spec := proto.CloneOf(c.spec)
 	spec.Module, spec.FuelLimit, spec.Only = ref.Sha256, k.Cost(), worker
 	spec.Output = &eventv1.OutputSpec{MaxBytes: uint64(k.Output())}
-	ruling, job := c.r.jobs.compute(ctx, spec, func() bool {
-		_, _, here := c.r.jobs.o.gateway.Live(worker)
-		return here
-	})
+	ruling, job := c.r.jobs.compute(ctx, spec, func() bool { return c.r.jobs.connected(worker) })
 	if ruling == nil {
 		return said, "", errNoAnswer
 	}
@@ -120,11 +114,4 @@ func (l *moduleSet) has(module [32]byte) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.refs[module] > 0
-}
-
-// isPublicModule reports whether any worker may fetch a module even though it has not been
-// admitted.
-func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
-	r := o.referee.Load()
-	return o.challenges.isPublic(sum) || r != nil && r.public.has(sum)
 }

@@ -1,0 +1,61 @@
+package referee
+
+import (
+	"context"
+	"math"
+	"sync"
+	"time"
+)
+
+// cpuBudget is a token bucket of CPU time that holds at most perMinute and refills at that rate,
+// measured by the monotonic clock. A run may overdraw it; the next run then waits until the debt is
+// repaid.
+type cpuBudget struct {
+	perMinute time.Duration
+
+	mu   sync.Mutex
+	left time.Duration // guarded by mu
+	at   time.Time     // when left was last updated; guarded by mu
+}
+
+func newCPUBudget(perMinute time.Duration) *cpuBudget {
+	return &cpuBudget{perMinute: perMinute, left: perMinute}
+}
+
+// delay returns how long it will take until more than reserve is available. For a bucket that never
+// refills, it returns the maximum duration.
+func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.at.IsZero() {
+		b.left = min(b.perMinute, b.left+time.Duration(float64(b.perMinute)*min(now.Sub(b.at).Minutes(), 1e6)))
+	}
+	b.at = now
+	switch {
+	case b.left > reserve:
+		return 0
+	case b.perMinute <= 0:
+		return math.MaxInt64
+	}
+	return time.Duration(min(float64(time.Millisecond+reserve-b.left)/float64(b.perMinute)*float64(time.Minute), 1e18))
+}
+
+// await waits until more than reserve is available or ctx ends. It returns false immediately if the
+// wait would exceed timeout.
+func (b *cpuBudget) await(ctx context.Context, timeout, reserve time.Duration) bool {
+	wait := b.delay(time.Now(), reserve)
+	if wait > timeout {
+		return false
+	}
+	select {
+	case <-time.After(wait):
+	case <-ctx.Done():
+	}
+	return true
+}
+
+func (b *cpuBudget) spend(d time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.left -= d
+}
