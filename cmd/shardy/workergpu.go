@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
@@ -66,10 +67,7 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait fu
 				pause = time.Second
 			}
 			log.Warn("browser failed; restarting it", "error", err, "again_in", pause)
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-			}
+			_ = ctxtime.Sleep(ctx, pause) // the loop condition checks ctx
 		}
 	})
 	return running.Wait, nil

@@ -3,35 +3,38 @@ package orchestrator
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"sync"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
 )
 
-// attestationCacheSize is the number of entries in one of the cache's two generations. An entry
-// takes about 80 bytes.
+// attestationCacheSize is the number of attestations that the cache holds, in about 5 MB.
 const attestationCacheSize = 1 << 15
 
 // attestationCache remembers which attestations have been verified. The gateway checks each
 // attestation a few seconds before the ledger does, and signature verification is most of the work
 // for both.
 type attestationCache struct {
-	keys keyring
+	keys     keyring
+	verified *lru.Cache[[32]byte, struct{}] // by attestationKey
+}
 
-	mu         sync.Mutex
-	young, old map[[32]byte]struct{}
+func newAttestationCache() *attestationCache {
+	verified, _ := lru.New[[32]byte, struct{}](attestationCacheSize) // fails only for a size below 1
+	return &attestationCache{verified: verified}
 }
 
 // Verify returns the same result as proof.Statement.Verify.
 func (a *attestationCache) Verify(s proof.Statement, worker, signature []byte) bool {
 	key := attestationKey(s, worker, signature)
-	if a.contains(key) {
+	if a.verified.Contains(key) {
 		return true
 	}
 	if !a.keys.Verify(s, worker, signature) {
 		return false
 	}
-	a.add(key)
+	a.verified.Add(key, struct{}{})
 	return true
 }
 
@@ -44,21 +47,4 @@ func attestationKey(s proof.Statement, worker, signature []byte) [32]byte {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(part))), part...)
 	}
 	return sha256.Sum256(b)
-}
-
-func (a *attestationCache) contains(key [32]byte) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	_, young := a.young[key]
-	_, old := a.old[key]
-	return young || old
-}
-
-func (a *attestationCache) add(key [32]byte) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.young == nil || len(a.young) >= attestationCacheSize {
-		a.old, a.young = a.young, make(map[[32]byte]struct{}, attestationCacheSize/8)
-	}
-	a.young[key] = struct{}{}
 }

@@ -14,7 +14,7 @@ func TestAttestationCacheDistinguishesAttestations(t *testing.T) {
 	worker := []byte(key.Public().(ed25519.PublicKey))
 	s := proof.Statement{Job: "job", Slot: 1, Token: 2, Fuel: 3}
 	signature := s.Sign(key)
-	a := new(attestationCache)
+	a := newAttestationCache()
 	for range 2 {
 		if !a.Verify(s, worker, signature) {
 			t.Fatal("a valid attestation was rejected")
@@ -39,17 +39,17 @@ func TestAttestationCacheDistinguishesAttestations(t *testing.T) {
 
 // TestAttestationCacheIsBounded checks that the oldest entries are evicted.
 func TestAttestationCacheIsBounded(t *testing.T) {
-	a := new(attestationCache)
+	a := newAttestationCache()
 	for i := range 3 * attestationCacheSize {
-		a.add([32]byte{byte(i), byte(i >> 8), byte(i >> 16), 1})
+		a.verified.Add([32]byte{byte(i), byte(i >> 8), byte(i >> 16), 1}, struct{}{})
 	}
-	if n := len(a.young) + len(a.old); n > 2*attestationCacheSize {
+	if n := a.verified.Len(); n > attestationCacheSize {
 		t.Errorf("the cache holds %d entries", n)
 	}
-	if a.contains([32]byte{0, 0, 0, 1}) {
+	if a.verified.Contains([32]byte{0, 0, 0, 1}) {
 		t.Error("the oldest entry was not evicted")
 	}
-	if !a.contains([32]byte{0xff, 0x7f, 0x01, 1}) {
+	if !a.verified.Contains([32]byte{0xff, 0x7f, 0x01, 1}) {
 		t.Error("the newest entry was evicted")
 	}
 }

@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -21,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh/transport"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -95,18 +97,11 @@ func listenMultiaddr(ctx context.Context, address string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", nonempty(name, "0.0.0.0"))
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", cmp.Or(name, "0.0.0.0"))
 	if err != nil {
 		return "", err
 	}
 	return toMultiaddr(net.JoinHostPort(ips[0].Unmap().String(), port)), nil
-}
-
-func nonempty(s, or string) string {
-	if s == "" {
-		return or
-	}
-	return s
 }
 
 // toMultiaddr converts a validated host:port to a multiaddr.
@@ -281,9 +276,7 @@ func (s retryingStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 		if !errors.Is(err, blobs.ErrNotFound) {
 			return data, err
 		}
-		select {
-		case <-time.After(wait):
-		case <-deadline.Done():
+		if ctxtime.Sleep(deadline, wait) != nil {
 			return data, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/settle"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/node"
@@ -65,7 +66,7 @@ func (o *Orchestrator) openMesh(ctx context.Context) (err error) {
 	if c == nil {
 		return nil
 	}
-	o.attestations = new(attestationCache)
+	o.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
 	o.node, err = node.Open(ctx, node.Config{
 		Key: o.key, Genesis: c.Genesis, Dir: o.meshDir(),
@@ -113,10 +114,8 @@ func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
 		if wait > time.Second {
 			o.cfg.Logger.Warn("cannot connect to any peer through this bootstrap address yet", "bootstrap", url, "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, wait) != nil {
 			return
-		case <-time.After(wait):
 		}
 	}
 }

@@ -2,7 +2,6 @@ package orchestrator
 
 import (
 	"context"
-	"time"
 
 	"github.com/shardy-network/orchestrator/mesh"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -17,7 +16,7 @@ func meshAPI(m *mesh.Mesh) func(context.Context) (*operatorv1.GetMeshResponse, e
 
 func meshStatus(s mesh.Status, orchestrators []mesh.Orchestrator) *operatorv1.GetMeshResponse {
 	out := &operatorv1.GetMeshResponse{
-		Peer: s.Peer, ChainId: s.Chain, Node: s.Node, Version: s.Version, SinceUs: microseconds(s.Since), Validator: s.Validator,
+		Peer: s.Peer, ChainId: s.Chain, Node: s.Node, Version: s.Version, SinceUs: micros(s.Since), Validator: s.Validator,
 		Height: s.Height, Listen: s.Listen, Validators: count32(s.Validators), ValidatorsReached: count32(s.Reached),
 		Routes: count32(s.Routes), Known: count32(s.Book), Refused: count(s.Refused), Cut: count(s.Cut), Queued: count(s.Queued),
 		BytesIn: count(s.Bandwidth.In), BytesOut: count(s.Bandwidth.Out),
@@ -25,7 +24,7 @@ func meshStatus(s mesh.Status, orchestrators []mesh.Orchestrator) *operatorv1.Ge
 	for _, p := range s.Peers {
 		out.Peers = append(out.Peers, &operatorv1.MeshPeer{
 			Peer: p.Peer, Node: p.Node, Validator: p.Validator, Addresses: p.Addresses, Direction: p.Direction,
-			SinceUs: microseconds(p.Since), LatencyUs: p.Latency.Microseconds(), Score: p.Score, Height: p.Height, Agent: p.Agent,
+			SinceUs: micros(p.Since), LatencyUs: p.Latency.Microseconds(), Score: p.Score, Height: p.Height, Agent: p.Agent,
 			Protocols: p.Protocols, BytesIn: count(p.In), BytesOut: count(p.Out),
 		})
 	}
@@ -39,18 +38,10 @@ func meshStatus(s mesh.Status, orchestrators []mesh.Orchestrator) *operatorv1.Ge
 	for _, o := range orchestrators {
 		out.Orchestrators = append(out.Orchestrators, &operatorv1.MeshOrchestrator{
 			Peer: o.Peer, Key: o.Key, Validator: o.Validator, Node: o.Node, Version: o.Version, Height: o.Height,
-			Idle: o.Capacity.Idle[:], FreeCredits: o.Capacity.FreeCredits, SeenUs: microseconds(o.Seen),
+			Idle: o.Capacity.Idle[:], FreeCredits: o.Capacity.FreeCredits, SeenUs: micros(o.Seen),
 		})
 	}
 	return out
-}
-
-// microseconds returns t in microseconds since the Unix epoch, or 0 for the zero time.
-func microseconds(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMicro()
 }
 
 func count[T int | int64](n T) uint64 { return uint64(max(n, 0)) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -19,11 +20,8 @@ func (o *Orchestrator) endStaleSessions(ctx context.Context) {
 		lost = o.cluster.lost
 	}
 	for {
-		wait := time.NewTimer(time.Duration(o.policy.Load().GetReconnectGraceMs()) * time.Millisecond)
-		select {
-		case <-wait.C:
-		case <-ctx.Done():
-			wait.Stop()
+		grace := time.Duration(o.policy.Load().GetReconnectGraceMs()) * time.Millisecond
+		if ctxtime.Sleep(ctx, grace) != nil {
 			return
 		}
 		if err := o.endSessions(ctx); err != nil && ctx.Err() == nil {

@@ -5,6 +5,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // cpuBudget is a token bucket of CPU time that holds at most perMinute and refills at that rate,
@@ -47,10 +49,7 @@ func (b *cpuBudget) await(ctx context.Context, timeout, reserve time.Duration) b
 	if wait > timeout {
 		return false
 	}
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-	}
+	_ = ctxtime.Sleep(ctx, wait) // if ctx has ended, the run itself fails
 	return true
 }
 

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
@@ -56,8 +58,7 @@ type Referee struct {
 	sandboxMu sync.Mutex // held while the sandbox runs
 	public    moduleSet  // modules that workers are currently asked to run for a trace
 
-	divisibleMu sync.Mutex
-	divisible   map[[32]byte]bool // cached results of HasSpots, by module; guarded by divisibleMu
+	divisible *lru.Cache[[32]byte, bool] // results of HasSpots, by module
 }
 
 var (
@@ -68,7 +69,10 @@ var (
 
 // New returns a referee. Call [Referee.Attach] before using it.
 func New(cfg Config) *Referee {
-	return &Referee{jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute)}
+	divisible, _ := lru.New[[32]byte, bool](divisibleCacheSize) // fails only for a size below 1
+	return &Referee{
+		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute), divisible: divisible,
+	}
 }
 
 // Attach connects the referee to the host for the rest of the host's life. It is separate from [New]

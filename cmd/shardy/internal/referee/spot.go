@@ -21,9 +21,7 @@ func (r *Referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 		return false
 	}
 	name := [32]byte(spec.Module)
-	r.divisibleMu.Lock()
-	has, known := r.divisible[name]
-	r.divisibleMu.Unlock()
+	has, known := r.divisible.Get(name)
 	if known {
 		return has
 	}
@@ -34,12 +32,7 @@ func (r *Referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 	if k := kernel.Of(module); k != nil {
 		_, has = k.Writers(0)
 	}
-	r.divisibleMu.Lock()
-	defer r.divisibleMu.Unlock()
-	if r.divisible == nil || len(r.divisible) >= divisibleCacheSize {
-		r.divisible = map[[32]byte]bool{}
-	}
-	r.divisible[name] = has
+	r.divisible.Add(name, has)
 	return has
 }
 
