@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 )
 
-func TestUsersAreReadWhole(t *testing.T) {
+func TestReadUsers(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "users.json")
 	const two = "[{\"name\": \"ann\", \"hash\": \"h\", \"role\": \"writer\"},\n {\"name\": \"bob\", \"role\": \"reader\"}]"
 	for text, want := range map[string]string{

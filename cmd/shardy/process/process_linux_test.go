@@ -8,19 +8,19 @@ import (
 )
 
 // A process lives on when the thread that asked for it ends, as threads of Go do.
-func TestProcessOutlivesTheThreadThatAsked(t *testing.T) {
+func TestProcessOutlivesCallingThread(t *testing.T) {
 	g := &Group{Binary: "/bin/sleep", LogDir: t.TempDir()}
 	defer g.Stop(0)
-	type asked struct {
+	type result struct {
 		thread int
 		p      *Process
 	}
-	answers, over := make(chan asked), make(chan struct{})
+	results, over := make(chan result), make(chan struct{})
 	defer close(over)
-	ask := func() {
+	start := func() {
 		runtime.LockOSThread() // never unlocked: the thread ends with this goroutine
 		if syscall.Gettid() == syscall.Getpid() {
-			answers <- asked{}
+			results <- result{}
 			<-over // the first thread of a process does not end
 			return
 		}
@@ -28,13 +28,13 @@ func TestProcessOutlivesTheThreadThatAsked(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		answers <- asked{syscall.Gettid(), p}
+		results <- result{syscall.Gettid(), p}
 	}
-	go ask()
-	a := <-answers
+	go start()
+	a := <-results
 	if a.thread == 0 {
-		go ask()
-		a = <-answers
+		go start()
+		a = <-results
 	}
 	tid, p := a.thread, a.p
 	if p == nil {

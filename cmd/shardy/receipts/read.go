@@ -25,24 +25,24 @@ var ErrTorn = errors.New("receipts: torn")
 // returns how many files are torn; what they hold before was read.
 func Read(dir string, do func(*workerv1.KeptReceipt) bool) (torn int, err error) {
 	if info, err := os.Stat(dir); err == nil && info.Mode().IsRegular() {
-		bad, err := readPart(dir, "", do)
+		bad, err := readSegment(dir, "", do)
 		if bad {
 			torn++
 		}
 		return torn, err
 	}
-	keys, err := folders(dir)
+	keys, err := orchestratorDirs(dir)
 	if err != nil {
 		return 0, err
 	}
 	for _, key := range keys {
-		names, err := partsOf(filepath.Join(dir, key))
+		names, err := listSegments(filepath.Join(dir, key))
 		if err != nil {
 			return torn, err
 		}
 		for _, name := range names {
 			more := true
-			bad, err := readPart(filepath.Join(dir, key, name), key, func(k *workerv1.KeptReceipt) bool {
+			bad, err := readSegment(filepath.Join(dir, key, name), key, func(k *workerv1.KeptReceipt) bool {
 				more = do(k)
 				return more
 			})
@@ -58,10 +58,10 @@ func Read(dir string, do func(*workerv1.KeptReceipt) bool) (torn int, err error)
 }
 
 // maxPart bounds what is read of one file.
-const maxPart = 1 << 30
+const maxFileBytes = 1 << 30
 
 // readPart reads a file with receipts of one orchestrator; of any, if key is empty.
-func readPart(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bool, err error) {
+func readSegment(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bool, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil // it gave way meanwhile
@@ -70,7 +70,7 @@ func readPart(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bool,
 		return false, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxPart))
+	data, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	if err != nil {
 		return false, err
 	}

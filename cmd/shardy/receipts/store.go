@@ -36,9 +36,9 @@ const (
 	// MaxEntry is the largest encoded receipt.
 	MaxEntry = 512 << 10
 
-	parts      = 8 // a folder is rotated in such parts of its bound
-	headerSize = 8 // of an entry: length and CRC-32C, big endian
-	suffix     = ".receipts"
+	segmentsPerDir = 8 // a folder is rotated in such parts of its bound
+	headerSize     = 8 // of an entry: length and CRC-32C, big endian
+	suffix         = ".receipts"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -56,16 +56,16 @@ type Store struct {
 	dir string
 	cfg Config
 
-	mu     sync.Mutex
-	shelf  map[string]*shelf // by orchestrator; guarded by mu
-	sync   *time.Timer       // pending when something is not synced; guarded by mu
-	armed  bool              // guarded by mu
-	failed error             // of a sync in the background; told by the next call; guarded by mu
-	closed bool              // guarded by mu
+	mu      sync.Mutex
+	writers map[string]*segmentWriter // by orchestrator; guarded by mu
+	sync    *time.Timer               // pending when something is not synced; guarded by mu
+	armed   bool                      // guarded by mu
+	failed  error                     // of a sync in the background; told by the next call; guarded by mu
+	closed  bool                      // guarded by mu
 }
 
 // shelf is the folder of one orchestrator.
-type shelf struct {
+type segmentWriter struct {
 	dir   string
 	file  *os.File // the last part; nil: none is open
 	size  int64    // of file
@@ -86,7 +86,7 @@ func Open(dir string, cfg Config) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	return &Store{dir: dir, cfg: cfg, shelf: make(map[string]*shelf)}, nil
+	return &Store{dir: dir, cfg: cfg, writers: make(map[string]*segmentWriter)}, nil
 }
 
 // Keep appends a receipt. When it returns nil the receipt has left this process; it is synced within SyncAfter.
@@ -127,31 +127,31 @@ func encode(k *workerv1.KeptReceipt) ([]byte, error) {
 }
 
 // open finds an orchestrator's shelf. The caller holds mu.
-func (s *Store) open(name string) (*shelf, error) {
-	if f := s.shelf[name]; f != nil {
+func (s *Store) open(name string) (*segmentWriter, error) {
+	if f := s.writers[name]; f != nil {
 		return f, nil
 	}
-	all, err := folders(s.dir)
+	all, err := orchestratorDirs(s.dir)
 	if err != nil {
 		return nil, err
 	}
 	if !slices.Contains(all, name) && len(all) >= MaxOrchestrators {
 		return nil, fmt.Errorf("%w: %d", ErrFull, len(all))
 	}
-	f := &shelf{dir: filepath.Join(s.dir, name)}
+	f := &segmentWriter{dir: filepath.Join(s.dir, name)}
 	if err := os.MkdirAll(f.dir, 0o700); err != nil {
 		return nil, err
 	}
 	if err := durable.SyncDir(s.dir); err != nil {
 		return nil, err
 	}
-	s.shelf[name] = f
+	s.writers[name] = f
 	return f, nil
 }
 
 // append writes an entry with one call, so that two processes do not mix theirs. The caller holds mu.
-func (s *Store) append(f *shelf, entry []byte) error {
-	if f.file == nil || f.size+int64(len(entry)) > s.cfg.MaxBytes/parts {
+func (s *Store) append(f *segmentWriter, entry []byte) error {
+	if f.file == nil || f.size+int64(len(entry)) > s.cfg.MaxBytes/segmentsPerDir {
 		if err := s.rotate(f, int64(len(entry))); err != nil {
 			return err
 		}
@@ -175,25 +175,25 @@ func (s *Store) append(f *shelf, entry []byte) error {
 
 // rotate opens the part that more bytes go to: the last one if it is sound and has room, or a new one, for which the
 // oldest give way.
-func (s *Store) rotate(f *shelf, more int64) error {
+func (s *Store) rotate(f *segmentWriter, more int64) error {
 	fresh := f.file == nil
 	if err := f.finish(); err != nil {
 		return err
 	}
-	names, err := partsOf(f.dir)
+	names, err := listSegments(f.dir)
 	if err != nil {
 		return err
 	}
 	last := 0
 	if n := len(names); n > 0 {
-		last = number(names[n-1])
+		last = segmentNumber(names[n-1])
 		if fresh {
-			if ok, err := f.resume(filepath.Join(f.dir, names[n-1]), s.cfg.MaxBytes/parts-more); ok || err != nil {
+			if ok, err := f.resume(filepath.Join(f.dir, names[n-1]), s.cfg.MaxBytes/segmentsPerDir-more); ok || err != nil {
 				return err
 			}
 		}
 	}
-	if err := prune(f.dir, names, s.cfg.MaxBytes-s.cfg.MaxBytes/parts); err != nil {
+	if err := prune(f.dir, names, s.cfg.MaxBytes-s.cfg.MaxBytes/segmentsPerDir); err != nil {
 		return err
 	}
 	for { // another process may have been faster
@@ -211,13 +211,13 @@ func (s *Store) rotate(f *shelf, more int64) error {
 }
 
 // resume goes on with a part that an earlier run has left, if it ends with a whole entry and has room.
-func (f *shelf) resume(path string, room int64) (bool, error) {
+func (f *segmentWriter) resume(path string, capacity int64) (bool, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return false, err
 	}
 	end, err := entries(data, func(*workerv1.KeptReceipt) bool { return true })
-	if err != nil || int64(end) > room {
+	if err != nil || int64(end) > capacity {
 		return false, nil // what is torn is left as it is
 	}
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0o600)
@@ -255,7 +255,7 @@ func prune(dir string, names []string, limit int64) error {
 }
 
 // finish syncs and closes the part.
-func (f *shelf) finish() error {
+func (f *segmentWriter) finish() error {
 	if f.file == nil {
 		return nil
 	}
@@ -265,7 +265,7 @@ func (f *shelf) finish() error {
 	return err
 }
 
-func (f *shelf) flush() error {
+func (f *segmentWriter) flush() error {
 	if !f.dirty {
 		return nil
 	}
@@ -278,7 +278,7 @@ func (s *Store) flush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.armed = false
-	for _, f := range s.shelf {
+	for _, f := range s.writers {
 		if f.file != nil {
 			s.failed = errors.Join(s.failed, f.flush())
 		}
@@ -297,14 +297,14 @@ func (s *Store) Close() error {
 		s.sync.Stop()
 	}
 	err := s.failed
-	for _, f := range s.shelf {
+	for _, f := range s.writers {
 		err = errors.Join(err, f.finish())
 	}
 	return err
 }
 
 // folders lists the orchestrators.
-func folders(dir string) (names []string, err error) {
+func orchestratorDirs(dir string) (names []string, err error) {
 	all, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -318,19 +318,19 @@ func folders(dir string) (names []string, err error) {
 }
 
 // partsOf lists the files of a shelf, the oldest first.
-func partsOf(dir string) (names []string, err error) {
+func listSegments(dir string) (names []string, err error) {
 	all, err := os.ReadDir(dir)
 	for _, e := range all {
-		if number(e.Name()) > 0 {
+		if segmentNumber(e.Name()) > 0 {
 			names = append(names, e.Name())
 		}
 	}
-	slices.SortFunc(names, func(a, b string) int { return number(a) - number(b) })
+	slices.SortFunc(names, func(a, b string) int { return segmentNumber(a) - segmentNumber(b) })
 	return names, err
 }
 
 // number is that of a part, or 0.
-func number(name string) int {
+func segmentNumber(name string) int {
 	digits, ok := strings.CutSuffix(name, suffix)
 	n, err := strconv.Atoi(digits)
 	if !ok || err != nil || n < 0 {

@@ -70,7 +70,7 @@ func files(t testing.TB, dir string, orchestrator byte) []string {
 	return names
 }
 
-func TestReceiptsOutliveTheirProcess(t *testing.T) {
+func TestReceiptsSurviveReopening(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir, Config{})
 	keep(t, s, receipt(1, "a"))
@@ -92,7 +92,7 @@ func TestReceiptsOutliveTheirProcess(t *testing.T) {
 }
 
 // Wherever a crash tears the last file, what is before is read, and the next run loses nothing.
-func TestATornTailIsPassedOver(t *testing.T) {
+func TestTornTailIsSkipped(t *testing.T) {
 	whole := t.TempDir()
 	keep(t, open(t, whole, Config{}), receipt(1, "first"))
 	keep(t, open(t, whole, Config{}), receipt(1, "second"))
@@ -121,7 +121,7 @@ func TestATornTailIsPassedOver(t *testing.T) {
 	}
 }
 
-func TestFoldersAreBounded(t *testing.T) {
+func TestDirectoriesAreBounded(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir, Config{MaxBytes: 1 << 20})
 	big := string(make([]byte, 30<<10))
@@ -171,7 +171,7 @@ func TestBadValuesAreRefused(t *testing.T) {
 }
 
 // Two processes of one worker do not spoil each other's.
-func TestTwoStoresOfOneFolder(t *testing.T) {
+func TestTwoStoresShareDirectory(t *testing.T) {
 	dir := t.TempDir()
 	var writers sync.WaitGroup
 	const each = 200
@@ -192,7 +192,7 @@ func TestTwoStoresOfOneFolder(t *testing.T) {
 	}
 }
 
-func TestReadingMayStop(t *testing.T) {
+func TestReadStopsWhenCallbackReturnsFalse(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir, Config{})
 	for i := range 5 {

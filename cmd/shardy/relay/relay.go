@@ -21,19 +21,19 @@ type Relay struct {
 	ended  chan struct{} // closed by Close
 	held   atomic.Int64
 
-	mu     sync.Mutex
-	closed bool
-	links  map[*Link]struct{}
-	frozen chan struct{} // closed by Thaw; nil: not frozen
-	barred time.Time     // until when nobody is let in
+	mu          sync.Mutex
+	closed      bool
+	links       map[*Link]struct{}
+	frozen      chan struct{} // closed by Thaw; nil: not frozen
+	barredUntil time.Time     // until when nobody is let in
 }
 
 // Link is one forwarded connection.
 type Link struct {
-	near, far net.Conn // of those who dialled the relay, and of the target
-	since     time.Time
-	cut       chan struct{} // closed by Cut
-	once      sync.Once
+	client, server net.Conn // of those who dialled the relay, and of the target
+	since          time.Time
+	cut            chan struct{} // closed by Cut
+	once           sync.Once
 }
 
 // Start opens a relay to the target on a free port of this machine.
@@ -52,32 +52,32 @@ func (r *Relay) Addr() string { return r.ln.Addr().String() }
 
 func (r *Relay) accept() {
 	for {
-		near, err := r.ln.Accept()
+		client, err := r.ln.Accept()
 		if err != nil {
 			return
 		}
 		if r.isBarred() {
-			_ = near.Close()
+			_ = client.Close()
 			continue
 		}
-		r.alive.Go(func() { r.link(near) })
+		r.alive.Go(func() { r.link(client) })
 	}
 }
 
 // link joins a connection with a new one to the target. In a frozen relay it waits before that: a lost network
 // answers nobody.
-func (r *Relay) link(near net.Conn) {
-	l := &Link{near: near, since: time.Now(), cut: make(chan struct{})}
-	if !r.pass(l) {
-		_ = near.Close()
+func (r *Relay) link(client net.Conn) {
+	l := &Link{client: client, since: time.Now(), cut: make(chan struct{})}
+	if !r.awaitThaw(l) {
+		_ = client.Close()
 		return
 	}
-	far, err := net.Dial("tcp", r.target)
+	server, err := net.Dial("tcp", r.target)
 	if err != nil {
-		_ = near.Close()
+		_ = client.Close()
 		return
 	}
-	l.far = far
+	l.server = server
 	r.mu.Lock()
 	closed := r.closed
 	if !closed {
@@ -93,8 +93,8 @@ func (r *Relay) link(near net.Conn) {
 
 func (r *Relay) forward(l *Link) {
 	var both sync.WaitGroup
-	both.Go(func() { r.move(l, l.far, l.near, &r.held) })
-	both.Go(func() { r.move(l, l.near, l.far, new(atomic.Int64)) })
+	both.Go(func() { r.pipe(l, l.server, l.client, &r.held) })
+	both.Go(func() { r.pipe(l, l.client, l.server, new(atomic.Int64)) })
 	both.Wait()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,13 +103,13 @@ func (r *Relay) forward(l *Link) {
 
 // move forwards one direction until it ends, and then ends the other side of it. While the relay is frozen it keeps
 // what it has read, the end included.
-func (r *Relay) move(l *Link, to, from net.Conn, held *atomic.Int64) {
+func (r *Relay) pipe(l *Link, to, from net.Conn, held *atomic.Int64) {
 	defer to.Close()
 	b := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(b)
 		held.Add(int64(n))
-		passed := r.pass(l)
+		passed := r.awaitThaw(l)
 		held.Add(int64(-n))
 		if !passed {
 			return
@@ -126,7 +126,7 @@ func (r *Relay) move(l *Link, to, from net.Conn, held *atomic.Int64) {
 }
 
 // pass waits until the relay is not frozen. It is false when the link has ended meanwhile.
-func (r *Relay) pass(l *Link) bool {
+func (r *Relay) awaitThaw(l *Link) bool {
 	for {
 		r.mu.Lock()
 		frozen := r.frozen
@@ -158,13 +158,13 @@ func (r *Relay) Freeze() {
 func (r *Relay) Bar(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.barred = time.Now().Add(d)
+	r.barredUntil = time.Now().Add(d)
 }
 
 func (r *Relay) isBarred() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return time.Now().Before(r.barred)
+	return time.Now().Before(r.barredUntil)
 }
 
 // Thaw ends a freeze; what was kept is delivered.
@@ -197,7 +197,7 @@ func (r *Relay) Oldest(age time.Duration) *Link {
 // Cut ends both halves at once with a reset, and says when.
 func (l *Link) Cut() time.Time {
 	at := time.Now()
-	for _, c := range []net.Conn{l.far, l.near} {
+	for _, c := range []net.Conn{l.server, l.client} {
 		if tcp, ok := c.(*net.TCPConn); ok {
 			_ = tcp.SetLinger(0)
 		}

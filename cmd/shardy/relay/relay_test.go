@@ -12,7 +12,7 @@ import (
 )
 
 // patience is the time that what must happen has: a busy machine may take long, and nobody waits for it otherwise.
-const patience = 2 * time.Minute
+const timeout = 2 * time.Minute
 
 // echo answers every byte, and forwards to a relay in front of it.
 func echo(t *testing.T) *relay.Relay {
@@ -51,23 +51,23 @@ func dial(t *testing.T, r *relay.Relay) net.Conn {
 	return c
 }
 
-func say(t *testing.T, c net.Conn, text string) {
+func send(t *testing.T, c net.Conn, text string) {
 	t.Helper()
 	if _, err := c.Write([]byte(text)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func hear(t *testing.T, c net.Conn, text string) {
+func expectRead(t *testing.T, c net.Conn, text string) {
 	t.Helper()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(timeout))
 	got := make([]byte, len(text))
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != text {
 		t.Fatalf("heard %q, %v, want %q", got, err, text)
 	}
 }
 
-func silent(t *testing.T, c net.Conn) {
+func expectSilence(t *testing.T, c net.Conn) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if n, err := c.Read(make([]byte, 1)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -75,25 +75,25 @@ func silent(t *testing.T, c net.Conn) {
 	}
 }
 
-func held(t *testing.T, r *relay.Relay, want int64) {
+func awaitHeld(t *testing.T, r *relay.Relay, want int64) {
 	t.Helper()
-	for end := time.Now().Add(patience); r.Held() != want; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(timeout); r.Held() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("holds %d bytes, want %d", r.Held(), want)
 		}
 	}
 }
 
-func TestItForwardsUntilItIsCut(t *testing.T) {
+func TestRelayForwardsUntilCut(t *testing.T) {
 	r := echo(t)
 	c := dial(t, r)
-	say(t, c, "echo")
-	hear(t, c, "echo")
+	send(t, c, "echo")
+	expectRead(t, c, "echo")
 	if r.Oldest(time.Hour) != nil {
 		t.Error("a young connection was taken for an old one")
 	}
 	r.Oldest(0).Cut()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(timeout))
 	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the connection outlived its cut: %v", err)
 	}
@@ -102,60 +102,60 @@ func TestItForwardsUntilItIsCut(t *testing.T) {
 	}
 }
 
-func TestAFrozenNetworkIsSilentAndLosesNothing(t *testing.T) {
+func TestFreezeDelaysDataWithoutLoss(t *testing.T) {
 	r := echo(t)
 	defer r.Close()
 	c := dial(t, r)
-	say(t, c, "before")
-	hear(t, c, "before")
+	send(t, c, "before")
+	expectRead(t, c, "before")
 	r.Freeze()
 	r.Freeze()
-	say(t, c, "during")
-	held(t, r, 6)
+	send(t, c, "during")
+	awaitHeld(t, r, 6)
 	late := dial(t, r)
-	say(t, late, "late")
-	silent(t, c)
-	silent(t, late)
+	send(t, late, "late")
+	expectSilence(t, c)
+	expectSilence(t, late)
 	r.Thaw()
 	r.Thaw()
-	hear(t, c, "during")
-	hear(t, late, "late")
-	held(t, r, 0)
+	expectRead(t, c, "during")
+	expectRead(t, late, "late")
+	awaitHeld(t, r, 0)
 }
 
-func TestAFrozenNetworkHidesThatThePeerHasGone(t *testing.T) {
+func TestFreezeDelaysEOF(t *testing.T) {
 	r := echo(t)
 	defer r.Close()
 	c := dial(t, r)
-	say(t, c, "x")
-	hear(t, c, "x")
+	send(t, c, "x")
+	expectRead(t, c, "x")
 	r.Freeze()
 	if err := c.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	silent(t, c)
+	expectSilence(t, c)
 	r.Thaw()
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(timeout))
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("got %v, want the end that the freeze held back", err)
 	}
 }
 
-func TestAFrozenRelayCloses(t *testing.T) {
+func TestCloseWhileFrozen(t *testing.T) {
 	r := echo(t)
 	c := dial(t, r)
-	say(t, c, "x")
-	hear(t, c, "x")
+	send(t, c, "x")
+	expectRead(t, c, "x")
 	r.Freeze()
-	say(t, c, "y")
-	held(t, r, 1)
+	send(t, c, "y")
+	awaitHeld(t, r, 1)
 	waiting := dial(t, r)
-	say(t, waiting, "z")
+	send(t, waiting, "z")
 	if err := r.Close(); err != nil {
 		t.Error(err)
 	}
 	for _, c := range []net.Conn{c, waiting} {
-		_ = c.SetReadDeadline(time.Now().Add(patience))
+		_ = c.SetReadDeadline(time.Now().Add(timeout))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("a connection outlived its relay: %v", err)
 		}

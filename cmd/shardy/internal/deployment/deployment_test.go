@@ -180,7 +180,7 @@ func TestProcessesThatStartAtOnceAgreeOnOneBucket(t *testing.T) {
 	}
 }
 
-func TestADirectoryOfAnEarlierReleaseKnowsItsLogByItsCheckpoint(t *testing.T) {
+func TestDirectoryWithoutIdentityIsMatchedByCheckpoint(t *testing.T) {
 	ctx, s := t.Context(), newStores(t)
 	d := eventstest.Draft("Unknown")
 	at, err := s.Log.Append(ctx, "job-1", events.Any, d)

@@ -15,7 +15,7 @@ import (
 )
 
 // unsettled lists everything that keeps the system from being at rest.
-func (s *simulation) unsettled() []string {
+func (s *simulation) idleViolations() []string {
 	problems := s.openWork()
 	connections, loads := map[string]int{}, []int{}
 	for _, n := range s.nodes {
@@ -25,7 +25,7 @@ func (s *simulation) unsettled() []string {
 			continue
 		}
 		problems = append(problems, s.leftovers(p, connections)...)
-		loads = append(loads, p.door.Stats().Sessions)
+		loads = append(loads, p.gateway.Stats().Sessions)
 	}
 	for _, w := range s.workers {
 		if held := w.run.Load().agent.Stats().Held; held > 0 || connections[w.name] != 1 {
@@ -71,9 +71,9 @@ func (s *simulation) leftovers(p *process, connections map[string]int) (problems
 			problems = append(problems, fmt.Sprintf("%s: %s: %d, want %d", p.address, what, got, want))
 		}
 	}
-	credits, door := 0, p.door.Stats()
+	credits, gw := 0, p.gateway.Stats()
 	for _, w := range s.workers {
-		if _, held, connected := p.door.Live(w.public()); connected {
+		if _, held, connected := p.gateway.Live(w.public()); connected {
 			connections[w.name]++
 			credits += w.credits()
 			expect("tasks in the session of "+w.name, int(held), 0)
@@ -85,10 +85,10 @@ func (s *simulation) leftovers(p *process, connections map[string]int) (problems
 	expect("entities to reopen", int(stats.Recovering), 0)
 	expect("jobs in the dispatcher", stats.Dispatch.Jobs, 0)
 	expect("slots in flight", stats.Dispatch.InFlight, 0)
-	expect("workers in the dispatcher", stats.Dispatch.Workers, door.Sessions)
+	expect("workers in the dispatcher", stats.Dispatch.Workers, gw.Sessions)
 	expect("free credits", stats.Dispatch.FreeCredits, credits)
-	expect("tasks of absent workers", door.Waiting, 0)
-	expect("connections", door.Connections, door.Sessions)
+	expect("tasks of absent workers", gw.Waiting, 0)
+	expect("connections", gw.Connections, gw.Sessions)
 	expect("panics", int(stats.Panics), 0)
 	if p.member != nil {
 		list, _ := p.member.List()
@@ -101,16 +101,16 @@ func (s *simulation) leftovers(p *process, connections map[string]int) (problems
 }
 
 // awaitRest waits until the system is at rest, and checks that it stays so without using the log.
-func (s *simulation) awaitRest(limit time.Duration) {
+func (s *simulation) awaitIdle(limit time.Duration) {
 	const idleTime = 7 * time.Second // longer than every periodic timer of a process
 	var problems []string
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(2 * time.Second) {
-		if problems = s.unsettled(); len(problems) > 0 {
+		if problems = s.idleViolations(); len(problems) > 0 {
 			continue
 		}
 		before := s.logCalls.Load()
 		time.Sleep(idleTime)
-		problems = s.unsettled()
+		problems = s.idleViolations()
 		if n := s.logCalls.Load() - before; n > 0 {
 			problems = append(problems, fmt.Sprintf("%d calls to the log in %v without work", n, idleTime))
 		}

@@ -12,7 +12,7 @@ type fault func(*simulation, *rand.Rand)
 
 // faults lists the faults that can happen in the simulation's topology.
 func (s *simulation) faults() []fault {
-	all := []fault{(*simulation).restartProcess, (*simulation).restartWorker, (*simulation).disturbWorker, (*simulation).spoilTask}
+	all := []fault{(*simulation).restartProcess, (*simulation).restartWorker, (*simulation).disturbWorker, (*simulation).sabotageTask}
 	if s.topology != embedded {
 		all = append(all, (*simulation).loseLogEverywhere, (*simulation).loseLogAtOneNode)
 	}
@@ -107,7 +107,7 @@ func (s *simulation) restart(random *rand.Rand, name string, program stoppable) 
 	time.Sleep(d)
 }
 
-func (s *simulation) spoilTask(random *rand.Rand) {
+func (s *simulation) sabotageTask(random *rand.Rand) {
 	w := pick(random, s.workers)
 	switch random.IntN(3) {
 	case 0:

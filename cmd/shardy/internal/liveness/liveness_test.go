@@ -51,7 +51,7 @@ func (t topology) String() string {
 	return [...]string{"embedded", "remote", "fenced-cluster", "plain-cluster"}[t]
 }
 
-func TestComesToRestAfterFaults(t *testing.T) {
+func TestGoesIdleAfterFaults(t *testing.T) {
 	first, n := *firstSeed, *seeds
 	if *onlySeed > 0 {
 		first, n = *onlySeed, 1
@@ -103,7 +103,7 @@ func simulate(t *testing.T, seed uint64, shape topology) {
 	time.Sleep(between(random, 0, 3*time.Second))
 	s.disturbAndLoad(random)
 	s.note("the faults have ended")
-	s.awaitRest(recoveryTime)
+	s.awaitIdle(recoveryTime)
 	s.checkHistory()
 }
 

@@ -56,7 +56,7 @@ type process struct {
 	runner   *projections.Runner
 	open     *openwork.Work
 	host     *host.Host
-	door     *gateway.Gateway
+	gateway  *gateway.Gateway
 	member   *membership.Membership // nil without a cluster
 	list     cluster.State          // as the membership reported it last
 }
@@ -121,7 +121,7 @@ func (p *process) run(ctx context.Context) error {
 		return err
 	}
 	defer p.closeHost()
-	defer p.door.Close()
+	defer p.gateway.Close()
 	if p.member == nil {
 		p.host.Start(work, host.Open{Jobs: p.open.OpenJobs(), Pipelines: p.open.PipelinesToReopen(), Since: p.open.Since()})
 	} else {
@@ -130,7 +130,7 @@ func (p *process) run(ctx context.Context) error {
 			return err
 		}
 		defer p.member.Close()
-		background.Go(func() { member.Steer(work, p.member, p.door, p.logger) })
+		background.Go(func() { member.Steer(work, p.member, p.gateway, p.logger) })
 	}
 	server := &http.Server{Handler: p.routes()}
 	background.Go(func() { _ = server.Serve(p.listener) })
@@ -177,11 +177,11 @@ func (p *process) build(head events.Position) (err error) {
 	if s.topology == remote || s.topology == fencedCluster {
 		cfg.Fence = p.client
 	}
-	door := gateway.Config{Node: p.node.name, Key: s.key, GroupKey: []byte("the key of groups")}
+	gatewayCfg := gateway.Config{Node: p.node.name, Key: s.key, GroupKey: []byte("the key of groups")}
 	deps := gateway.Deps{Blobs: blobs, Challenges: &s.challenges, Admission: s.policy.GetAdmission, Log: p.logger}
 	if len(s.nodes) > 1 {
 		cfg.Cluster = p.cluster(head)
-		door.PingInterval, door.Silence = 1500*time.Millisecond, 50*time.Second
+		gatewayCfg.PingInterval, gatewayCfg.Silence = 1500*time.Millisecond, 50*time.Second
 	}
 	if p.host, err = host.New(cfg); err != nil {
 		return err
@@ -190,7 +190,7 @@ func (p *process) build(head events.Position) (err error) {
 	if p.member != nil {
 		deps.Elsewhere, deps.Doors = p.host.Elsewhere, func() []string { return member.GatewayURLs(p.member.List()) }
 	}
-	p.door, err = gateway.New(door, deps)
+	p.gateway, err = gateway.New(gatewayCfg, deps)
 	return err
 }
 
@@ -198,7 +198,7 @@ func (p *process) cluster(head events.Position) *host.Cluster {
 	p.member = membership.New(membership.Config{Log: p.log, Node: p.node.name, Logger: p.logger, Cluster: &membership.Cluster{
 		Seat:    &eventv1.MemberJoined{PeerId: p.address, ApiUrl: "http://" + p.node.address},
 		Say:     func(address string, _ []string, b *clusterv1.Beat) { p.host.Say(address, b) },
-		Workers: func() uint32 { return uint32(p.door.Stats().Sessions) },
+		Workers: func() uint32 { return uint32(p.gateway.Stats().Sessions) },
 		Changed: func(now cluster.State, me cluster.Run) {
 			p.sim.listMu.Lock()
 			defer p.sim.listMu.Unlock()
@@ -213,7 +213,7 @@ func (p *process) cluster(head events.Position) *host.Cluster {
 			return host.Open{Jobs: p.open.OpenJobs(), Pipelines: p.open.PipelinesToReopen()}, err
 		},
 		Held: func(worker []byte) uint32 {
-			_, held, _ := p.door.Live(worker)
+			_, held, _ := p.gateway.Live(worker)
 			return held
 		},
 	}
@@ -221,7 +221,7 @@ func (p *process) cluster(head events.Position) *host.Cluster {
 
 func (p *process) routes() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/ws/worker", p.door)
+	mux.Handle("/ws/worker", p.gateway)
 	mux.HandleFunc("/blob/{sum}", func(w http.ResponseWriter, r *http.Request) {
 		sum, _ := hex.DecodeString(r.PathValue("sum"))
 		data, err := p.sim.blobs.get([32]byte(sum))
@@ -243,7 +243,7 @@ func (p *process) drain() {
 			_ = p.host.HandedOver(ctx) // others take what is left
 		}
 	}
-	_ = p.door.Drain(ctx) // workers resume what is left
+	_ = p.gateway.Drain(ctx) // workers resume what is left
 }
 
 func (p *process) closeHost() {
@@ -256,13 +256,15 @@ func (p *process) closeHost() {
 
 // The host is built before the gateway, and reaches it through these methods.
 
-func (p *process) Deliver(t actors.Task, restored bool) { p.door.Deliver(t, restored) }
+func (p *process) Deliver(t actors.Task, restored bool) { p.gateway.Deliver(t, restored) }
 
-func (p *process) Recall(worker []byte, token uint64, why string) { p.door.Recall(worker, token, why) }
-func (p *process) Restore(t actors.Task) bool                     { return p.door.Restore(t) }
+func (p *process) Recall(worker []byte, token uint64, why string) {
+	p.gateway.Recall(worker, token, why)
+}
+func (p *process) Restore(t actors.Task) bool { return p.gateway.Restore(t) }
 
 func (p *process) Yield(worker, session []byte, held []uint64) []actors.Task {
-	return p.door.Yield(worker, session, held)
+	return p.gateway.Yield(worker, session, held)
 }
 
 // sleep reports false when ctx ends first.

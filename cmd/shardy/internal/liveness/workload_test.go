@@ -65,10 +65,10 @@ func (s *simulation) submitJobs(random *rand.Rand) {
 // submitPipeline submits a pipeline of one or two stages. A quarter of them have a chunk that traps, and a quarter are
 // cancelled.
 func (s *simulation) submitPipeline(random *rand.Rand) {
-	manifest, n, fate := new(eventv1.ChunkManifest), 2+random.IntN(12), random.IntN(4)
+	manifest, n, outcome := new(eventv1.ChunkManifest), 2+random.IntN(12), random.IntN(4)
 	bad := random.IntN(n)
 	for i := range n {
-		manifest.Chunks = append(manifest.Chunks, s.chunk(random, fate == 0 && i == bad))
+		manifest.Chunks = append(manifest.Chunks, s.chunk(random, outcome == 0 && i == bad))
 	}
 	data, err := proto.Marshal(manifest)
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 	}
 	to := actors.PipelineAddress(newID(random))
 	s.submit(random, to, &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
-	if fate == 1 {
+	if outcome == 1 {
 		time.Sleep(between(random, 0, 20*time.Millisecond<<random.IntN(8)))
 		cancel := &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{CancelPipeline: &eventv1.CancelPipeline{By: "test", Reason: "test"}}}
 		_ = s.call(random, to, cancel) // the pipeline may have ended

@@ -16,7 +16,7 @@ const (
 )
 
 // Steer decides which member the workers of this process should be connected to, until ctx ends.
-func Steer(ctx context.Context, m *membership.Membership, door *gateway.Gateway, logger *slog.Logger) {
+func Steer(ctx context.Context, m *membership.Membership, gw *gateway.Gateway, logger *slog.Logger) {
 	isolation, balance := time.NewTicker(isolationTick), time.NewTicker(balanceTick)
 	defer isolation.Stop()
 	defer balance.Stop()
@@ -26,16 +26,16 @@ func Steer(ctx context.Context, m *membership.Membership, door *gateway.Gateway,
 		case <-isolation.C:
 			switch cause := m.Isolation(); {
 			case cause != nil && !suspended:
-				logger.Warn("sending workers to other members", "cause", cause, "workers", door.Stats().Sessions)
-				door.Suspend(cause.Error())
+				logger.Warn("sending workers to other members", "cause", cause, "workers", gw.Stats().Sessions)
+				gw.Suspend(cause.Error())
 				suspended = true
 			case cause == nil && suspended:
 				logger.Info("accepting workers again")
-				door.Resume()
+				gw.Resume()
 				suspended = false
 			}
 		case <-balance.C:
-			rebalance(m, door, logger)
+			rebalance(m, gw, logger)
 		case <-ctx.Done():
 			return
 		}
@@ -43,7 +43,7 @@ func Steer(ctx context.Context, m *membership.Membership, door *gateway.Gateway,
 }
 
 // rebalance carries out this process's part of the plan. It does nothing while any member is in trouble.
-func rebalance(m *membership.Membership, door *gateway.Gateway, logger *slog.Logger) {
+func rebalance(m *membership.Membership, gw *gateway.Gateway, logger *slog.Logger) {
 	list, me := m.List()
 	if !list.Has(me) || m.LogUnavailable() > 0 {
 		return
@@ -54,7 +54,7 @@ func rebalance(m *membership.Membership, door *gateway.Gateway, logger *slog.Log
 		peer := peers[x.Node]
 		switch {
 		case x.Run == me:
-			self, loads[i] = i, door.Stats().Sessions
+			self, loads[i] = i, gw.Stats().Sessions
 		case x.Doubted || !peer.Heard || peer.LogUnavailable > 0:
 			return
 		default:
@@ -66,7 +66,7 @@ func rebalance(m *membership.Membership, door *gateway.Gateway, logger *slog.Log
 		if n == 0 || gatewayURL(to) == "" {
 			continue
 		}
-		if asked := door.Redirect(n, gatewayURL(to)); asked > 0 {
+		if asked := gw.Redirect(n, gatewayURL(to)); asked > 0 {
 			logger.Info("moving workers to a member that has fewer", "workers", asked, "node", to.Node)
 		}
 	}

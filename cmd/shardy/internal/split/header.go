@@ -55,7 +55,7 @@ func (s *Scanner) readHeader() error {
 	if err != nil {
 		return err
 	}
-	s.header = bytes.Clone(s.take(r.size))
+	s.header = bytes.Clone(s.consume(r.size))
 	s.line += r.lines
 	return nil
 }
@@ -93,7 +93,7 @@ func (s *Scanner) skipToHeader() (delimiter byte, err error) {
 		case s.opts.HeaderLine == 0 && !blank(line):
 			return delimiter, nil
 		}
-		s.take(r.size)
+		s.consume(r.size)
 	}
 }
 

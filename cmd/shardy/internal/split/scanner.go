@@ -59,7 +59,7 @@ func NewScanner(r io.Reader, o Options) (*Scanner, error) {
 		return nil, err
 	}
 	if bom := "\ufeff"; bytes.HasPrefix(s.buf, []byte(bom)) {
-		s.take(len(bom))
+		s.consume(len(bom))
 	}
 	if len(s.buf) == 0 && s.atEOF() {
 		return nil, ErrEmpty
@@ -103,7 +103,7 @@ func (s *Scanner) Next(size int) ([]byte, error) {
 	if used == 0 {
 		return nil, io.EOF
 	}
-	return s.take(used), nil
+	return s.consume(used), nil
 }
 
 // Chunk returns what a program receives for records that Next returned: the header and the records, with LF in place of a CR
@@ -117,7 +117,7 @@ func (s *Scanner) Chunk(records []byte) []byte {
 
 func (s *Scanner) atEOF() bool { return s.readErr == io.EOF }
 
-func (s *Scanner) take(n int) []byte {
+func (s *Scanner) consume(n int) []byte {
 	taken := s.buf[:n:n]
 	s.buf, s.offset = s.buf[n:], s.offset+int64(n)
 	return taken
