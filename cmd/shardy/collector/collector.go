@@ -1,6 +1,7 @@
-// Package collector keeps a process with a small heap and much garbage from collecting many times a second.
+// Package collector tunes Go's garbage collector, so that a process with a small live heap and a
+// high allocation rate does not collect many times a second.
 //
-// It sets GOGC for the whole process: one caller at a time.
+// It sets GOGC for the whole process, so only one call to [Pace] should run at a time.
 package collector
 
 import (
@@ -11,19 +12,23 @@ import (
 	"time"
 )
 
-// Floors are the sizes up to which a heap grows between two collections, however little of it is alive. A job leaves some
-// 20 KB of garbage in the orchestrator, and its input in each worker.
+// A floor is the size in bytes to which the heap may grow between two collections when little of it
+// is live. A job allocates about 20 KB of garbage in the orchestrator, and a copy of its input in
+// each worker.
 const (
 	OrchestratorFloor = 128 << 20
 	WorkerFloor       = 32 << 20
 )
 
-// gcPercent is the GOGC that lets a heap with so many live bytes grow to the floor, and a large one by half.
+// gcPercent returns the GOGC value that lets a heap with the given live bytes grow to the floor.
+// The result is clamped so that the heap may always grow by half, and never to more than five times
+// its live size.
 func gcPercent(floor, live uint64) int {
 	return int(min(max(100*floor/max(live, 1), 150), 500)) - 100
 }
 
-// Pace sets the process's GOGC until ctx ends, unless the operator has. GOMEMLIMIT holds either way.
+// Pace adjusts GOGC to the live heap size until ctx ends. It does nothing if the GOGC environment
+// variable is set. GOMEMLIMIT applies in either case.
 func Pace(ctx context.Context, floor uint64) {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -39,7 +44,8 @@ func Pace(ctx context.Context, floor uint64) {
 			return
 		}
 		metrics.Read(live)
-		if want := gcPercent(floor, live[0].Value.Uint64()); want < percent*9/10 || want > percent*11/10 { // a change stops the world
+		// Skip small changes, because each change stops the world.
+		if want := gcPercent(floor, live[0].Value.Uint64()); want < percent*9/10 || want > percent*11/10 {
 			percent = want
 			debug.SetGCPercent(percent)
 		}

@@ -1,7 +1,8 @@
-// Package logserver is how commands serve an event log to others: the flags that say to whom, and the life of the server.
+// Package logserver lets commands serve an event log to other processes. It provides the flags that
+// configure access, and starts and stops the server.
 //
-// It promises that a log which strangers can reach asks them who they are. Limits: everything else about the protocol is
-// events/esdbserver's.
+// A log that is reachable from other machines always requires authentication. The protocol itself
+// is implemented by package events/esdbserver.
 package logserver
 
 import (
@@ -17,10 +18,10 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// ErrFlags refuses flags that make no sense together, or name files that do not.
+// ErrFlags is wrapped by errors that report inconsistent flags or an invalid file named by a flag.
 var ErrFlags = errors.New("log server")
 
-// Flags say where a log is served, and to whom.
+// Flags configure the log server's address and access control.
 type Flags struct {
 	Listen                    string
 	users                     string
@@ -29,23 +30,23 @@ type Flags struct {
 	readOnly                  bool
 }
 
-// Register adds the flags. Their names begin with prefix.
+// Register adds the flags to a flag set, with prefix prepended to their names.
 func (f *Flags) Register(flags *pflag.FlagSet, prefix string) {
-	flags.StringVar(&f.Listen, prefix+"listen", f.Listen, "serve the event log over EventStoreDB's gRPC protocol on this address, for example 127.0.0.1:2113; without users a loopback one")
-	flags.StringVar(&f.users, prefix+"users", "", "file with those who may call (JSON: [{\"name\", \"hash\", \"role\"}]; roles reader, writer, cluster; hashes from shardy log hash-password)")
-	flags.StringVar(&f.tlsCert, prefix+"tls-cert", "", "certificate of the log server, PEM")
-	flags.StringVar(&f.tlsKey, prefix+"tls-key", "", "key of the certificate, PEM")
-	flags.StringVar(&f.clientCA, prefix+"client-ca", "", "authority whose client certificates are taken, PEM; their common names are users")
-	flags.StringVar(&f.advertise, prefix+"advertise", "", "host:port that clients are told to call; default: where it listens")
-	flags.BoolVar(&f.readOnly, prefix+"read-only", false, "refuse every write by clients")
+	flags.StringVar(&f.Listen, prefix+"listen", f.Listen, "host:port on which to serve the event log over the EventStoreDB gRPC protocol, for example 127.0.0.1:2113; must be a loopback address unless users are configured")
+	flags.StringVar(&f.users, prefix+"users", "", "file with the log server's users (JSON: [{\"name\", \"hash\", \"role\"}]); the roles are reader, writer and cluster; create hashes with shardy log hash-password")
+	flags.StringVar(&f.tlsCert, prefix+"tls-cert", "", "TLS certificate file of the log server (PEM)")
+	flags.StringVar(&f.tlsKey, prefix+"tls-key", "", "TLS private key file of the log server (PEM)")
+	flags.StringVar(&f.clientCA, prefix+"client-ca", "", "CA certificate file (PEM) for verifying client certificates; a client certificate's common name is its user name")
+	flags.StringVar(&f.advertise, prefix+"advertise", "", "host:port that the log server advertises to clients (default: the listen address)")
+	flags.BoolVar(&f.readOnly, prefix+"read-only", false, "reject all writes by the log server's clients")
 }
 
-// Config is what the flags say.
+// Config builds and validates the server configuration from the flags.
 func (f *Flags) Config(logger *slog.Logger) (esdbserver.Config, error) {
 	cfg := esdbserver.Config{ReadOnly: f.readOnly, Advertise: f.advertise, Logger: logger}
 	if f.Listen == "" {
 		if f.users != "" || f.tlsCert != "" || f.tlsKey != "" || f.clientCA != "" || f.advertise != "" || f.readOnly {
-			return cfg, fmt.Errorf("%w: it is not served: no address to listen on", ErrFlags)
+			return cfg, fmt.Errorf("%w: options are set, but there is no address to listen on", ErrFlags)
 		}
 		return cfg, nil
 	}
@@ -82,19 +83,19 @@ func (f *Flags) tls() (*tls.Config, error) {
 	}
 	cfg.ClientCAs = x509.NewCertPool()
 	if !cfg.ClientCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("%w: %s holds no certificate", ErrFlags, f.clientCA)
+		return nil, fmt.Errorf("%w: %s contains no certificate", ErrFlags, f.clientCA)
 	}
 	return cfg, nil
 }
 
-// user is one of the users' file.
+// A user is an entry of the users file.
 type user struct {
 	Name string `json:"name"`
-	Hash string `json:"hash"` // empty: by certificate alone
+	Hash string `json:"hash"` // empty if the user authenticates only by certificate
 	Role string `json:"role"`
 }
 
-// maxUsersBytes bounds the users' file.
+// maxUsersBytes is the maximum size of the users file.
 const maxUsersBytes = 1 << 20
 
 func readUsers(name string) ([]esdbserver.User, error) {
@@ -107,7 +108,7 @@ func readUsers(name string) ([]esdbserver.User, error) {
 		return nil, fmt.Errorf("%w: users %s: %w", ErrFlags, name, err)
 	}
 	if len(rows) == 0 {
-		return nil, fmt.Errorf("%w: users %s: the file names none", ErrFlags, name)
+		return nil, fmt.Errorf("%w: users %s: the file contains no users", ErrFlags, name)
 	}
 	users := make([]esdbserver.User, len(rows))
 	for i, r := range rows {

@@ -19,7 +19,7 @@ func TestReadUsers(t *testing.T) {
 		`[{"name": "ann", "role": "reader", "role": "cluster"}]`: `field "role" is there twice`,
 		`[{"name": "ann", "rights": "all"}]`:                     `unknown field "rights"`,
 		`[{"name": "ann", "role": "king"}]`:                      "ann",
-		"[]":                                                     "names none",
+		"[]":                                                     "contains no users",
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

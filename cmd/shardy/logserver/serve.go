@@ -9,14 +9,15 @@ import (
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 )
 
-// Server is one that serves.
+// A Server is a running log server.
 type Server struct {
 	server *esdbserver.Server
 	addr   string
 	ended  chan error
 }
 
-// Start listens and serves the log, which must outlive the server.
+// Start listens on the given address and serves the log in the background. The log must stay open
+// until the server is closed.
 func Start(ctx context.Context, log events.Log, listen string, cfg esdbserver.Config) (*Server, error) {
 	server, err := esdbserver.New(log, cfg)
 	if err != nil {
@@ -38,13 +39,14 @@ func Start(ctx context.Context, log events.Log, listen string, cfg esdbserver.Co
 	return s, nil
 }
 
-// Addr is the address that is served.
+// Addr returns the address on which the server listens.
 func (s *Server) Addr() string { return s.addr }
 
-// Ended yields why the server ended by itself, or is closed after Close.
+// Ended returns a channel that delivers the server's error if it stops by itself, or nil after
+// Close. The channel is then closed.
 func (s *Server) Ended() <-chan error { return s.ended }
 
-// Close ends every call and waits for all of it.
+// Close terminates all calls and waits for the server to stop.
 func (s *Server) Close() error {
 	err := s.server.Close()
 	return errors.Join(err, <-s.ended)

@@ -1,7 +1,7 @@
-// Package process starts orchestrators and workers as operating-system processes of their own, for commands that show
-// or try the whole system on one machine.
+// Package process runs orchestrators and workers as child processes, for the commands and tests
+// that run the whole system on one machine.
 //
-// It promises that no process outlives its Group. It does not restart what dies.
+// No process outlives its [Group]. Processes that exit are not restarted.
 package process
 
 import (
@@ -20,28 +20,28 @@ import (
 	"time"
 )
 
-// ErrExited says that a process ended before it was ready.
+// ErrExited reports that a process exited before it was ready.
 var ErrExited = errors.New("process exited")
 
-// Group is a set of processes of this very binary.
+// A Group is a set of child processes that run the same binary.
 type Group struct {
-	Binary string // default: the running executable
-	LogDir string // each process writes NAME.log there
+	Binary string // defaults to the running executable
+	LogDir string // directory in which each process writes NAME.log
 
 	mu    sync.Mutex
 	procs []*Process
 }
 
-// Process is one of them.
+// A Process is a member of a [Group].
 type Process struct {
 	Name string
 
 	cmd  *exec.Cmd
-	done chan struct{} // closed when it was reaped
-	err  error         // of Wait; read after done
+	done chan struct{} // closed once the process has been reaped
+	err  error         // result of Wait; valid after done is closed
 }
 
-// Start runs the binary with the arguments.
+// Start runs the binary with the given arguments. Its output is appended to NAME.log in LogDir.
 func (g *Group) Start(name string, args ...string) (*Process, error) {
 	binary := g.Binary
 	if binary == "" {
@@ -68,8 +68,9 @@ func (g *Group) Start(name string, args ...string) (*Process, error) {
 	return p, nil
 }
 
-// start forks the process from a thread that waits for its end: the death signal that ties the two together comes when
-// the thread ends that forked, not when its process does.
+// start forks the process from a locked thread that then waits for it to exit. This is necessary
+// because the parent-death signal is sent when the forking thread exits, not when the parent
+// process does.
 func (p *Process) start() error {
 	started := make(chan error, 1)
 	go func() {
@@ -85,7 +86,8 @@ func (p *Process) start() error {
 	return <-started
 }
 
-// Stop asks every process to end, waits for the grace, then kills what is left. Later ones go first.
+// Stop sends SIGTERM to all processes, newest first, and kills those that are still running after
+// the grace period.
 func (g *Group) Stop(grace time.Duration) {
 	g.mu.Lock()
 	procs := g.procs
@@ -110,28 +112,28 @@ func (g *Group) Stop(grace time.Duration) {
 	}
 }
 
-// Pid is the process id.
+// Pid returns the process ID.
 func (p *Process) Pid() int { return p.cmd.Process.Pid }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Signal sends a signal. A process that has ended already is fine.
+// Signal sends a signal to the process. It does nothing if the process has already exited.
 func (p *Process) Signal(s syscall.Signal) {
 	select {
 	case <-p.done:
 	default:
-		_ = p.cmd.Process.Signal(s) // it may end meanwhile
+		_ = p.cmd.Process.Signal(s) // the process may have exited in the meantime
 	}
 }
 
-// Kill ends the process at once and reaps it.
+// Kill kills the process and waits until it has been reaped.
 func (p *Process) Kill() {
 	p.Signal(syscall.SIGKILL)
 	<-p.done
 }
 
-// Stop asks the process to end and waits; when ctx ends first it is killed.
+// Stop sends SIGTERM and waits for the process to exit. If ctx ends first, it kills the process.
 func (p *Process) Stop(ctx context.Context) error {
 	p.Signal(syscall.SIGTERM)
 	select {
@@ -143,8 +145,8 @@ func (p *Process) Stop(ctx context.Context) error {
 	}
 }
 
-// AwaitFile waits until the process has written the file, whole lines only, and returns its first line. The file
-// system tells nobody, so it is looked at every few milliseconds.
+// AwaitFile waits until the named file contains a complete line, and returns that line. It polls
+// every few milliseconds, and fails if the process exits first.
 func (p *Process) AwaitFile(ctx context.Context, name string) (string, error) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -164,7 +166,7 @@ func (p *Process) AwaitFile(ctx context.Context, name string) (string, error) {
 	}
 }
 
-// LastLines returns the end of a process's log, for people.
+// LastLines returns up to the last n lines of a process's log, for display.
 func (g *Group) LastLines(name string, n int) []string {
 	f, err := os.Open(filepath.Join(g.LogDir, name+".log"))
 	if err != nil {

@@ -2,7 +2,7 @@ package process
 
 import "syscall"
 
-// dieWithParent makes the kernel end the process when the one that started it dies.
+// dieWithParent makes the kernel kill the child when its parent dies.
 func dieWithParent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

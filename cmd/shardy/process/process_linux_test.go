@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A process lives on when the thread that asked for it ends, as threads of Go do.
+// TestProcessOutlivesCallingThread checks that a child survives the exit of the thread that called
+// Start. The Go runtime may end threads at any time.
 func TestProcessOutlivesCallingThread(t *testing.T) {
 	g := &Group{Binary: "/bin/sleep", LogDir: t.TempDir()}
 	defer g.Stop(0)
@@ -18,10 +19,10 @@ func TestProcessOutlivesCallingThread(t *testing.T) {
 	results, over := make(chan result), make(chan struct{})
 	defer close(over)
 	start := func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with this goroutine
+		runtime.LockOSThread() // never unlocked, so the thread exits with this goroutine
 		if syscall.Gettid() == syscall.Getpid() {
 			results <- result{}
-			<-over // the first thread of a process does not end
+			<-over // the main thread never exits, so keep it occupied and try another
 			return
 		}
 		p, err := g.Start("sleeper", "60")
@@ -42,12 +43,12 @@ func TestProcessOutlivesCallingThread(t *testing.T) {
 	}
 	for end := time.Now().Add(2 * time.Minute); syscall.Tgkill(syscall.Getpid(), tid, 0) == nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("the thread does not end")
+			t.Fatal("the thread did not exit")
 		}
 	}
 	select {
 	case <-p.Done():
 		t.Fatal("the process was killed with the thread")
-	case <-time.After(200 * time.Millisecond): // the signal, if there were one, would have come with the thread's end
+	case <-time.After(200 * time.Millisecond): // a parent-death signal would have been sent when the thread exited
 	}
 }

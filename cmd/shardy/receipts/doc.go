@@ -1,9 +1,13 @@
-// Package receipts keeps on disk what orchestrators have signed about a worker, so that it can prove later how it was
-// treated.
+// Package receipts stores the receipts that orchestrators sign for a worker, so that the worker can
+// later prove how its results were handled.
 //
-// It promises that a receipt which was kept survives the process at once and a power cut after a second, that reading
-// passes over what a crash has torn, and that no orchestrator can fill the disk or push out what another one has signed:
-// each has its own folder, which is bounded, and so is their number. Within its own folder an orchestrator can push out
-// its oldest receipts, by signing very many. It believes what it is given: signatures are checked by the agent before,
-// and by whoever uses a receipt afterwards.
+// A stored receipt survives a crash of the process immediately, and a power failure after one
+// second. Reading skips data that a crash has torn.
+//
+// No orchestrator can fill the disk or evict another's receipts: each has its own directory of
+// limited size, and the number of directories is limited too. An orchestrator can evict its own
+// oldest receipts by signing very many new ones.
+//
+// The package does not verify signatures. The agent verifies them before a receipt is stored, and
+// any code that uses a stored receipt verifies them again.
 package receipts

@@ -17,12 +17,14 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// ErrTorn says that a file ends in the middle of a receipt, or holds something else. What comes before it was read.
-var ErrTorn = errors.New("receipts: torn")
+// ErrTorn reports a file that ends in the middle of a receipt or contains other data. The receipts
+// before that point are still read.
+var ErrTorn = errors.New("receipts: file is truncated or corrupt")
 
-// Read calls do for every receipt that is kept in a folder, the oldest of each orchestrator first, until do returns false.
-// A folder that is not there holds none; a file is one that a browser has saved, with receipts of any orchestrator. It
-// returns how many files are torn; what they hold before was read.
+// Read calls do for every receipt stored in a directory, oldest first for each orchestrator, until
+// do returns false. A missing directory counts as empty. dir may also be a single file saved by a
+// browser worker, which can hold receipts of any orchestrator. Read returns the number of torn
+// files; their receipts up to the damage are still delivered.
 func Read(dir string, do func(*workerv1.KeptReceipt) bool) (torn int, err error) {
 	if info, err := os.Stat(dir); err == nil && info.Mode().IsRegular() {
 		bad, err := readSegment(dir, "", do)
@@ -57,14 +59,15 @@ func Read(dir string, do func(*workerv1.KeptReceipt) bool) (torn int, err error)
 	return torn, nil
 }
 
-// maxPart bounds what is read of one file.
+// maxFileBytes is the maximum number of bytes read from one file.
 const maxFileBytes = 1 << 30
 
-// readPart reads a file with receipts of one orchestrator; of any, if key is empty.
+// readSegment reads the receipts of one orchestrator from a file, or those of all orchestrators if
+// key is empty.
 func readSegment(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bool, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil // it gave way meanwhile
+		return false, nil // the segment was pruned in the meantime
 	}
 	if err != nil {
 		return false, err
@@ -79,12 +82,14 @@ func readSegment(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bo
 		return false, err
 	}
 	_, err = entries(data, func(k *workerv1.KeptReceipt) bool {
-		return key != "" && !bytes.Equal(k.Orchestrator, orchestrator) || do(k) // in the wrong folder: somebody has moved it
+		// skip receipts that were moved into the wrong directory
+		return key != "" && !bytes.Equal(k.Orchestrator, orchestrator) || do(k)
 	})
 	return errors.Is(err, ErrTorn), nil
 }
 
-// entries calls do for the entries of a file and returns where the last whole one ends.
+// entries calls do for each entry in data, and returns the offset at which the last complete entry
+// ends.
 func entries(data []byte, do func(*workerv1.KeptReceipt) bool) (end int, err error) {
 	for end < len(data) {
 		rest := data[end:]

@@ -22,7 +22,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// The refusals.
+// Errors returned by Open and by the methods of Store.
 var (
 	ErrConfig = errors.New("receipts: bad configuration")
 	ErrTooBig = errors.New("receipts: receipt is too large")
@@ -31,48 +31,52 @@ var (
 )
 
 const (
-	// MaxOrchestrators is how many keys receipts are kept of: a key costs nothing, and each may fill a folder.
+	// MaxOrchestrators is the maximum number of orchestrators for which receipts are stored. It is
+	// limited because keys are free to create and each could fill a directory.
 	MaxOrchestrators = 16
-	// MaxEntry is the largest encoded receipt.
+	// MaxEntry is the maximum size of an encoded receipt, in bytes.
 	MaxEntry = 512 << 10
 
-	segmentsPerDir = 8 // a folder is rotated in such parts of its bound
-	headerSize     = 8 // of an entry: length and CRC-32C, big endian
+	segmentsPerDir = 8 // a segment file is rotated at this fraction of Config.MaxBytes
+	headerSize     = 8 // entry header: length and CRC-32C, both big endian
 	suffix         = ".receipts"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Config of a store. The zero value of a field means the default that is named with it.
+// Config configures a Store. A zero field selects its default.
 type Config struct {
-	// MaxBytes bounds what is kept of each orchestrator; the oldest goes first. Default 64 MiB, at least 1 MiB.
+	// MaxBytes limits the disk space per orchestrator; the oldest receipts are deleted first. The
+	// default is 64 MiB and the minimum is 1 MiB.
 	MaxBytes int64
-	// SyncAfter is how long a receipt may wait for the disk. Default 1 s.
+	// SyncAfter is the longest time that a written receipt remains unsynced. The default is one
+	// second.
 	SyncAfter time.Duration
 }
 
-// Store writes. Its methods are safe for concurrent use, and two processes may write to one folder.
+// A Store writes receipts. Its methods are safe for concurrent use, and two processes may write to
+// the same directory.
 type Store struct {
 	dir string
 	cfg Config
 
 	mu      sync.Mutex
 	writers map[string]*segmentWriter // by orchestrator; guarded by mu
-	sync    *time.Timer               // pending when something is not synced; guarded by mu
-	armed   bool                      // guarded by mu
-	failed  error                     // of a sync in the background; told by the next call; guarded by mu
+	sync    *time.Timer               // pending while there is unsynced data; guarded by mu
+	armed   bool                      // whether sync is pending; guarded by mu
+	failed  error                     // error of a background sync, returned by the next call; guarded by mu
 	closed  bool                      // guarded by mu
 }
 
-// shelf is the folder of one orchestrator.
+// A segmentWriter appends to the segment files in one orchestrator's directory.
 type segmentWriter struct {
 	dir   string
-	file  *os.File // the last part; nil: none is open
-	size  int64    // of file
-	dirty bool     // file holds what is not synced
+	file  *os.File // the newest segment, or nil if none is open
+	size  int64    // size of file
+	dirty bool     // whether file has unsynced data
 }
 
-// Open makes the folder.
+// Open returns a store in dir, creating the directory if necessary.
 func Open(dir string, cfg Config) (*Store, error) {
 	if cfg.MaxBytes == 0 {
 		cfg.MaxBytes = 64 << 20
@@ -89,7 +93,8 @@ func Open(dir string, cfg Config) (*Store, error) {
 	return &Store{dir: dir, cfg: cfg, writers: make(map[string]*segmentWriter)}, nil
 }
 
-// Keep appends a receipt. When it returns nil the receipt has left this process; it is synced within SyncAfter.
+// Keep appends a receipt. If it returns nil, the receipt has been written to the operating system
+// and will be synced within SyncAfter.
 func (s *Store) Keep(k *workerv1.KeptReceipt) error {
 	if len(k.GetOrchestrator()) != ed25519.PublicKeySize {
 		return fmt.Errorf("%w: key of %d bytes", ErrConfig, len(k.GetOrchestrator()))
@@ -112,7 +117,7 @@ func (s *Store) Keep(k *workerv1.KeptReceipt) error {
 	return err
 }
 
-// encode makes an entry.
+// encode returns the on-disk entry for a receipt.
 func encode(k *workerv1.KeptReceipt) ([]byte, error) {
 	b, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, headerSize), k)
 	if err != nil {
@@ -126,7 +131,8 @@ func encode(k *workerv1.KeptReceipt) ([]byte, error) {
 	return b, nil
 }
 
-// open finds an orchestrator's shelf. The caller holds mu.
+// open returns the writer for an orchestrator, creating its directory if necessary. The caller must
+// hold mu.
 func (s *Store) open(name string) (*segmentWriter, error) {
 	if f := s.writers[name]; f != nil {
 		return f, nil
@@ -149,7 +155,8 @@ func (s *Store) open(name string) (*segmentWriter, error) {
 	return f, nil
 }
 
-// append writes an entry with one call, so that two processes do not mix theirs. The caller holds mu.
+// append writes an entry with a single system call, so that the entries of two processes do not
+// interleave. The caller must hold mu.
 func (s *Store) append(f *segmentWriter, entry []byte) error {
 	if f.file == nil || f.size+int64(len(entry)) > s.cfg.MaxBytes/segmentsPerDir {
 		if err := s.rotate(f, int64(len(entry))); err != nil {
@@ -158,7 +165,7 @@ func (s *Store) append(f *segmentWriter, entry []byte) error {
 	}
 	n, err := f.file.Write(entry)
 	f.size += int64(n)
-	if err != nil { // the entry is torn: what follows goes to another file
+	if err != nil { // The entry may be torn, so later entries go to a new file.
 		return errors.Join(err, f.finish())
 	}
 	f.dirty = true
@@ -173,8 +180,8 @@ func (s *Store) append(f *segmentWriter, entry []byte) error {
 	return nil
 }
 
-// rotate opens the part that more bytes go to: the last one if it is sound and has room, or a new one, for which the
-// oldest give way.
+// rotate opens a segment with space for more bytes. It reuses the newest segment if that is intact
+// and has space. Otherwise it prunes the oldest segments and creates a new one.
 func (s *Store) rotate(f *segmentWriter, more int64) error {
 	fresh := f.file == nil
 	if err := f.finish(); err != nil {
@@ -196,7 +203,7 @@ func (s *Store) rotate(f *segmentWriter, more int64) error {
 	if err := prune(f.dir, names, s.cfg.MaxBytes-s.cfg.MaxBytes/segmentsPerDir); err != nil {
 		return err
 	}
-	for { // another process may have been faster
+	for { // another process may have created the file first
 		last++
 		f.file, err = os.OpenFile(filepath.Join(f.dir, fmt.Sprintf("%08d%s", last, suffix)), os.O_CREATE|os.O_EXCL|os.O_APPEND|os.O_WRONLY, 0o600)
 		if !errors.Is(err, fs.ErrExist) {
@@ -210,7 +217,8 @@ func (s *Store) rotate(f *segmentWriter, more int64) error {
 	return durable.SyncDir(f.dir)
 }
 
-// resume goes on with a part that an earlier run has left, if it ends with a whole entry and has room.
+// resume reopens a segment left by an earlier run, if it ends with a complete entry and is no
+// larger than capacity.
 func (f *segmentWriter) resume(path string, capacity int64) (bool, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -218,7 +226,7 @@ func (f *segmentWriter) resume(path string, capacity int64) (bool, error) {
 	}
 	end, err := entries(data, func(*workerv1.KeptReceipt) bool { return true })
 	if err != nil || int64(end) > capacity {
-		return false, nil // what is torn is left as it is
+		return false, nil // a torn or full segment is left unchanged
 	}
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -228,7 +236,7 @@ func (f *segmentWriter) resume(path string, capacity int64) (bool, error) {
 	return true, nil
 }
 
-// prune takes the oldest parts away until the others fit.
+// prune deletes the oldest segments until the total size is at most limit.
 func prune(dir string, names []string, limit int64) error {
 	var total int64
 	sizes := make([]int64, len(names))
@@ -254,7 +262,7 @@ func prune(dir string, names []string, limit int64) error {
 	return nil
 }
 
-// finish syncs and closes the part.
+// finish syncs and closes the open segment.
 func (f *segmentWriter) finish() error {
 	if f.file == nil {
 		return nil
@@ -273,7 +281,7 @@ func (f *segmentWriter) flush() error {
 	return f.file.Sync()
 }
 
-// flush syncs what was written.
+// flush syncs all open segments.
 func (s *Store) flush() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -285,7 +293,7 @@ func (s *Store) flush() {
 	}
 }
 
-// Close syncs everything.
+// Close syncs and closes all files.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -303,7 +311,7 @@ func (s *Store) Close() error {
 	return err
 }
 
-// folders lists the orchestrators.
+// orchestratorDirs lists the subdirectories of dir that are named after an orchestrator's key.
 func orchestratorDirs(dir string) (names []string, err error) {
 	all, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -317,7 +325,7 @@ func orchestratorDirs(dir string) (names []string, err error) {
 	return names, err
 }
 
-// partsOf lists the files of a shelf, the oldest first.
+// listSegments lists the segment files in an orchestrator's directory, oldest first.
 func listSegments(dir string) (names []string, err error) {
 	all, err := os.ReadDir(dir)
 	for _, e := range all {
@@ -329,7 +337,7 @@ func listSegments(dir string) (names []string, err error) {
 	return names, err
 }
 
-// number is that of a part, or 0.
+// segmentNumber returns the number in a segment's file name, or 0 if name is not a segment.
 func segmentNumber(name string) int {
 	digits, ok := strings.CutSuffix(name, suffix)
 	n, err := strconv.Atoi(digits)
@@ -339,5 +347,5 @@ func segmentNumber(name string) int {
 	return n
 }
 
-// Beside is the folder for the receipts of the worker whose key is in a file.
+// Beside returns the default receipts directory for the worker with the given key file.
 func Beside(keyFile string) string { return strings.TrimSuffix(keyFile, ".key") + suffix }

@@ -76,7 +76,7 @@ func TestReceiptsSurviveReopening(t *testing.T) {
 	keep(t, s, receipt(1, "a"))
 	keep(t, s, receipt(2, "b"))
 	keep(t, s, receipt(1, "c"))
-	expect(t, dir, 0, "a", "c", "b") // also before anything is closed
+	expect(t, dir, 0, "a", "c", "b") // readable before Close
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -86,12 +86,13 @@ func TestReceiptsSurviveReopening(t *testing.T) {
 	keep(t, open(t, dir, Config{}), receipt(1, "d"))
 	expect(t, dir, 0, "a", "c", "d", "b")
 	if n := len(files(t, dir, 1)); n != 1 {
-		t.Fatalf("%d files: a new run goes on with the last one", n)
+		t.Fatalf("%d files, want 1: a reopened store should append to the newest segment", n)
 	}
 	expect(t, filepath.Join(dir, "elsewhere"), 0)
 }
 
-// Wherever a crash tears the last file, what is before is read, and the next run loses nothing.
+// TestTornTailIsSkipped checks that, wherever a crash tears the newest segment, earlier receipts
+// remain readable and the next run loses none.
 func TestTornTailIsSkipped(t *testing.T) {
 	whole := t.TempDir()
 	keep(t, open(t, whole, Config{}), receipt(1, "first"))
@@ -144,7 +145,7 @@ func TestDirectoriesAreBounded(t *testing.T) {
 	}
 	last := bodies[len(bodies)-2]
 	if last != fmt.Sprint(n-1)+big || bodies[len(bodies)-1] != "of another" {
-		t.Fatal("the youngest are gone")
+		t.Fatal("the newest receipts were deleted")
 	}
 	for i := byte(3); i <= MaxOrchestrators; i++ {
 		keep(t, s, receipt(i, "x"))
@@ -170,7 +171,8 @@ func TestBadValuesAreRefused(t *testing.T) {
 	}
 }
 
-// Two processes of one worker do not spoil each other's.
+// TestTwoStoresShareDirectory checks that two processes of one worker do not corrupt each other's
+// receipts.
 func TestTwoStoresShareDirectory(t *testing.T) {
 	dir := t.TempDir()
 	var writers sync.WaitGroup

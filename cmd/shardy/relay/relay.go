@@ -1,8 +1,8 @@
-// Package relay is a TCP relay whose connections can be cut in the middle or frozen: the abrupt end of a network that
-// neither side expects, and the silence of one that drops every packet. Demonstrations, measurements and end-to-end
+// Package relay is a TCP proxy that simulates network faults. It can reset connections abruptly, or
+// freeze them as if the network dropped every packet. Demonstrations, benchmarks and end-to-end
 // tests put it in front of an orchestrator.
 //
-// It forwards bytes and knows nothing of them. It is not for production traffic.
+// It forwards bytes without interpreting them, and is not meant for production traffic.
 package relay
 
 import (
@@ -24,19 +24,19 @@ type Relay struct {
 	mu          sync.Mutex
 	closed      bool
 	links       map[*Link]struct{}
-	frozen      chan struct{} // closed by Thaw; nil: not frozen
-	barredUntil time.Time     // until when nobody is let in
+	frozen      chan struct{} // closed by Thaw; nil unless frozen
+	barredUntil time.Time     // new connections are refused until this time
 }
 
 // Link is one forwarded connection.
 type Link struct {
-	client, server net.Conn // of those who dialled the relay, and of the target
+	client, server net.Conn // connections to the dialling client and to the target
 	since          time.Time
 	cut            chan struct{} // closed by Cut
 	once           sync.Once
 }
 
-// Start opens a relay to the target on a free port of this machine.
+// Start starts a relay to the target on a free loopback port.
 func Start(target string) (*Relay, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -47,7 +47,7 @@ func Start(target string) (*Relay, error) {
 	return r, nil
 }
 
-// Addr is where the relay listens.
+// Addr returns the address on which the relay listens.
 func (r *Relay) Addr() string { return r.ln.Addr().String() }
 
 func (r *Relay) accept() {
@@ -64,8 +64,8 @@ func (r *Relay) accept() {
 	}
 }
 
-// link joins a connection with a new one to the target. In a frozen relay it waits before that: a lost network
-// answers nobody.
+// link connects a client to the target. While the relay is frozen it waits before dialling, because
+// a connection attempt would not get through a failed network either.
 func (r *Relay) link(client net.Conn) {
 	l := &Link{client: client, since: time.Now(), cut: make(chan struct{})}
 	if !r.awaitThaw(l) {
@@ -101,8 +101,8 @@ func (r *Relay) forward(l *Link) {
 	delete(r.links, l)
 }
 
-// move forwards one direction until it ends, and then ends the other side of it. While the relay is frozen it keeps
-// what it has read, the end included.
+// pipe copies one direction of a link until it ends, and then closes the destination. While the
+// relay is frozen it holds back the data that it has read, as well as EOF.
 func (r *Relay) pipe(l *Link, to, from net.Conn, held *atomic.Int64) {
 	defer to.Close()
 	b := make([]byte, 32<<10)
@@ -125,7 +125,8 @@ func (r *Relay) pipe(l *Link, to, from net.Conn, held *atomic.Int64) {
 	}
 }
 
-// pass waits until the relay is not frozen. It is false when the link has ended meanwhile.
+// awaitThaw waits until the relay is not frozen. It returns false if the link or the relay is
+// closed first.
 func (r *Relay) awaitThaw(l *Link) bool {
 	for {
 		r.mu.Lock()
@@ -144,8 +145,8 @@ func (r *Relay) awaitThaw(l *Link) bool {
 	}
 }
 
-// Freeze stops forwarding, in both directions, and closes nothing: both sides see a peer that says nothing more. What
-// they send meanwhile is kept.
+// Freeze stops forwarding in both directions without closing any connection, so each side sees a
+// silent peer. Data sent in the meantime is delivered after Thaw.
 func (r *Relay) Freeze() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +155,8 @@ func (r *Relay) Freeze() {
 	}
 }
 
-// Bar lets nobody in for a while: who was cut has to stay away.
+// Bar rejects new connections for the duration d, so that a client whose link was cut cannot
+// reconnect.
 func (r *Relay) Bar(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -167,7 +169,7 @@ func (r *Relay) isBarred() bool {
 	return time.Now().Before(r.barredUntil)
 }
 
-// Thaw ends a freeze; what was kept is delivered.
+// Thaw ends a freeze and delivers the data that was held back.
 func (r *Relay) Thaw() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,11 +179,11 @@ func (r *Relay) Thaw() {
 	}
 }
 
-// Held is how many bytes on their way to the target are in the relay's hands. It grows to no more than 32 KiB a link:
-// then the sender has to keep the rest.
+// Held returns the number of bytes bound for the target that the relay has read but not forwarded.
+// The relay holds at most 32 KiB per link; beyond that, TCP applies backpressure to the sender.
 func (r *Relay) Held() int64 { return r.held.Load() }
 
-// Oldest is the link that has stood longest, if it has stood for as long as asked; else nil.
+// Oldest returns the oldest link if it is at least age old, and nil otherwise.
 func (r *Relay) Oldest(age time.Duration) *Link {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -194,7 +196,7 @@ func (r *Relay) Oldest(age time.Duration) *Link {
 	return found
 }
 
-// Cut ends both halves at once with a reset, and says when.
+// Cut resets both connections of the link and returns the time at which it did so.
 func (l *Link) Cut() time.Time {
 	at := time.Now()
 	for _, c := range []net.Conn{l.server, l.client} {
@@ -220,7 +222,7 @@ func (r *Relay) CutAll() {
 	}
 }
 
-// Close ends the relay and its links. It is called once.
+// Close stops the relay and cuts its links. It must be called at most once.
 func (r *Relay) Close() error {
 	err := r.ln.Close()
 	r.mu.Lock()

@@ -11,10 +11,11 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 )
 
-// patience is the time that what must happen has: a busy machine may take long, and nobody waits for it otherwise.
+// timeout limits the wait for expected events. It is generous to allow for a busy machine; a
+// passing test never waits that long.
 const timeout = 2 * time.Minute
 
-// echo answers every byte, and forwards to a relay in front of it.
+// echo starts an echo server and returns a relay in front of it.
 func echo(t *testing.T) *relay.Relay {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -63,7 +64,7 @@ func expectRead(t *testing.T, c net.Conn, text string) {
 	_ = c.SetReadDeadline(time.Now().Add(timeout))
 	got := make([]byte, len(text))
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != text {
-		t.Fatalf("heard %q, %v, want %q", got, err, text)
+		t.Fatalf("read %q, %v, want %q", got, err, text)
 	}
 }
 
@@ -71,7 +72,7 @@ func expectSilence(t *testing.T, c net.Conn) {
 	t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 	if n, err := c.Read(make([]byte, 1)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("heard %d bytes, %v, want silence", n, err)
+		t.Fatalf("read %d bytes, %v, want a timeout", n, err)
 	}
 }
 
@@ -79,7 +80,7 @@ func awaitHeld(t *testing.T, r *relay.Relay, want int64) {
 	t.Helper()
 	for end := time.Now().Add(timeout); r.Held() != want; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("holds %d bytes, want %d", r.Held(), want)
+			t.Fatalf("Held() = %d, want %d", r.Held(), want)
 		}
 	}
 }
@@ -90,12 +91,12 @@ func TestRelayForwardsUntilCut(t *testing.T) {
 	send(t, c, "echo")
 	expectRead(t, c, "echo")
 	if r.Oldest(time.Hour) != nil {
-		t.Error("a young connection was taken for an old one")
+		t.Error("Oldest returned a connection that is too young")
 	}
 	r.Oldest(0).Cut()
 	_ = c.SetReadDeadline(time.Now().Add(timeout))
 	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the connection outlived its cut: %v", err)
+		t.Errorf("the connection is still open after Cut: %v", err)
 	}
 	if err := r.Close(); err != nil {
 		t.Error(err)
@@ -137,7 +138,7 @@ func TestFreezeDelaysEOF(t *testing.T) {
 	r.Thaw()
 	_ = c.SetReadDeadline(time.Now().Add(timeout))
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("got %v, want the end that the freeze held back", err)
+		t.Errorf("got %v, want the EOF that the freeze delayed", err)
 	}
 }
 
@@ -157,7 +158,7 @@ func TestCloseWhileFrozen(t *testing.T) {
 	for _, c := range []net.Conn{c, waiting} {
 		_ = c.SetReadDeadline(time.Now().Add(timeout))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a connection outlived its relay: %v", err)
+			t.Errorf("a connection is still open after Close: %v", err)
 		}
 	}
 }

@@ -1,16 +1,20 @@
-// Package deployment keeps a log, its data directories and its bucket together. All three store the deployment's identity.
-// The directories and the bucket also store a bookmark of a recent event, which exposes an older copy of the right log.
+// Package deployment ensures that a log, its data directories and its bucket are only used
+// together. All three store the deployment's identity. The directories and the bucket also store a
+// bookmark of a recent event, which detects an older copy of the right log.
 //
-// The log decides the identity. It is written in this order, so that a crash between any two steps and any number of
-// processes that start at once end with one identity and one bucket:
+// The log is the authority on the identity. The identity is written in the following order, so that
+// there is exactly one identity and one bucket even after a crash between any two steps, or when
+// many processes start at once:
 //
-//  1. A process draws an id and writes a claim with that id to its bucket.
+//  1. A process generates a random id and writes a claim with that id to its bucket.
 //  2. It appends the id to the log, unless another process was first.
-//  3. A process whose bucket has the claim of the log's id writes the bucket's marker and removes the claim.
+//  3. A process whose bucket has the claim of the log's id writes the bucket's marker and removes
+//     the claim.
 //  4. It writes the record of its data directory.
 //
-// Readers look in the opposite order. The bookmarks lag behind the log by up to a second in a directory and ten seconds in the
-// bucket, so after a crash the loss of only those last events goes unnoticed.
+// Readers check the stores in the opposite order. The bookmarks lag behind the log by up to a
+// second in a directory and ten seconds in the bucket, so after a crash the loss of only those last
+// events goes unnoticed.
 package deployment
 
 import (
@@ -36,11 +40,11 @@ type Stores struct {
 	Dir string
 	// Bucket is nil if large content is kept in memory or is not needed.
 	Bucket *blobs.Store
-	// SelfContained says that the log and the bucket are at their default places in Dir.
+	// SelfContained reports that the log and the bucket are at their default locations in Dir.
 	SelfContained bool
 }
 
-// observe reads what the stores say about each other.
+// observe reads the identities and bookmarks of all stores.
 func (s Stores) observe(ctx context.Context) (o observation, err error) {
 	o = observation{dirName: s.Dir, hasBucket: s.Bucket != nil, selfContained: s.SelfContained}
 	dir, err := readDir(s.Dir)
@@ -123,7 +127,7 @@ func (s Stores) Bind(ctx context.Context, logger *slog.Logger) (*Monitor, error)
 	case o.log.isZero():
 		return nil, fmt.Errorf("%w: the log does not show its deployment identity yet; start again", events.ErrUnavailable)
 	case o.unclaimedBucket():
-		logger.Warn("the log came here without its blob store; copy the store here, or content above 64 KiB is missing", "blobs", BlobDir(s.Dir))
+		logger.Warn("the log was copied here without its blob store; copy the store too, or content above 64 KiB will be missing", "blobs", BlobDir(s.Dir))
 	}
 	if err := s.mark(ctx, o, o.logEvent, false); err != nil {
 		return nil, err
@@ -189,7 +193,7 @@ func (s Stores) mark(ctx context.Context, o observation, last events.Bookmark, o
 // Adopted is the result of Adopt.
 type Adopted struct {
 	ID ID
-	// Shorter says that the log lacks events that the directory or the bucket had seen.
+	// Shorter reports that the log lacks events that the directory or the bucket had recorded.
 	Shorter bool
 }
 

@@ -46,7 +46,7 @@ func newStores(t *testing.T) Stores {
 	return Stores{Log: newLog(t), Dir: t.TempDir(), Bucket: bucketAt(t, t.TempDir())}
 }
 
-// serve does what an orchestrator does with its stores between its start and its end.
+// serve uses the stores as an orchestrator does from startup to shutdown.
 func serve(t *testing.T, s Stores) error {
 	m, err := s.Bind(t.Context(), quiet)
 	if err != nil {

@@ -13,10 +13,10 @@ import (
 // OpenWorkFile is the checkpoint of the open work in a data directory.
 const OpenWorkFile = "openwork"
 
-// LogDir is where a data directory keeps an embedded log.
+// LogDir returns the directory of the embedded log within a data directory.
 func LogDir(dataDir string) string { return filepath.Join(dataDir, "log") }
 
-// BlobDir is where a data directory keeps large content by default.
+// BlobDir returns the default directory of the blob store within a data directory.
 func BlobDir(dataDir string) string { return filepath.Join(dataDir, "blobs") }
 
 func lacksLog(dataDir string) bool {
@@ -26,7 +26,7 @@ func lacksLog(dataDir string) bool {
 
 // IsBackup reports whether a directory holds the files of a log itself, as `shardy log backup` writes them.
 func IsBackup(dir string) bool {
-	entries, _ := os.ReadDir(dir) // whoever opens the directory reports why it cannot be read
+	entries, _ := os.ReadDir(dir) // the error is reported when the directory is opened
 	return lacksLog(dir) && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), "MANIFEST-") })
 }
 

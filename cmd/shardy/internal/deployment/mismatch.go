@@ -8,13 +8,13 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// ErrMismatch refuses stores that do not belong together.
+// ErrMismatch reports stores that do not belong together.
 var ErrMismatch = errors.New("the log, the data directory and the blob store do not belong together")
 
-// ErrBucket is the ErrMismatch of a bucket that is not the log's.
+// ErrBucket is the ErrMismatch for a bucket that does not belong to the log.
 var ErrBucket = fmt.Errorf("%w", ErrMismatch)
 
-// observation is what the stores say. A zero ID means that a store has no identity.
+// An observation is the recorded state of all stores. A zero ID means that a store has no identity.
 type observation struct {
 	log, dir, bucket ID
 	logEvent         events.Bookmark // the event that holds the log's identity
@@ -24,7 +24,7 @@ type observation struct {
 	selfContained bool
 	claimed       bool // the bucket has the claim of the log's identity
 
-	lostByDir, lostByBucket events.Bookmark // events that the store has seen and the log lacks
+	lostByDir, lostByBucket events.Bookmark // events that the store has bookmarked but the log lacks
 	otherCheckpoint         bool            // a directory without an identity has a checkpoint that is not of this log
 }
 
@@ -58,7 +58,7 @@ func (o observation) mismatch() error {
 	return nil
 }
 
-// foreign refuses two different identities.
+// foreign returns an error if two stores have different identities.
 func (o observation) foreign() error {
 	differ := func(a, b ID) bool { return !a.isZero() && !b.isZero() && a != b }
 	switch {
@@ -72,7 +72,7 @@ func (o observation) foreign() error {
 	return nil
 }
 
-// shorter reports whether the log lacks events that were seen in it.
+// shorter reports whether the log lacks events that it once had.
 func (o observation) shorter() bool {
 	return o.otherCheckpoint || cmp.Or(o.lostByDir, o.lostByBucket) != events.Bookmark{}
 }
@@ -82,8 +82,8 @@ func (o observation) unclaimedBucket() bool {
 	return o.hasBucket && o.bucket.isZero() && !o.log.isZero() && !o.claimed
 }
 
-// unpackedBackup reports whether somebody has put a log into a new directory of its own. Nothing there is shared with the
-// deployment that the log came from.
+// unpackedBackup reports whether a log has been placed in a new, self-contained directory. Such a
+// directory shares nothing with the deployment that the log came from.
 func (o observation) unpackedBackup() bool { return o.selfContained && o.dir.isZero() }
 
 // adoptable returns the identity under which an operator may join the stores. It is zero if none of them has one.

@@ -27,8 +27,8 @@ type Monitor struct {
 	checks     singleflight.Group // one check of the bucket at a time, also when it hangs
 	bucketDown bool               // owned by the running check
 
-	// The rest belongs to the goroutine of Run.
-	head            events.Position // of an embedded log when newest was looked for
+	// The remaining fields are owned by the goroutine that calls Run.
+	head            events.Position // head of an embedded log when newest was last updated
 	newest          events.Bookmark
 	inDir, inBucket events.Bookmark // as last written
 	dirFailed       bool

@@ -41,7 +41,8 @@ const (
 	claimPrefix        = "deployment-claim-"
 )
 
-// record says which deployment a store belongs to, and names an event that its log must have.
+// A record names the deployment that a store belongs to, and an event that the deployment's log
+// must contain.
 type record struct {
 	ID   ID
 	Last events.Bookmark

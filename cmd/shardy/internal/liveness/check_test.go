@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// unsettled lists everything that keeps the system from being at rest.
+// idleViolations lists every reason why the system is not idle.
 func (s *simulation) idleViolations() []string {
 	problems := s.openWork()
 	connections, loads := map[string]int{}, []int{}
@@ -60,7 +60,8 @@ func (s *simulation) openWork() (problems []string) {
 	return problems
 }
 
-// leftovers lists what a process still has in memory or has taken. It counts the sessions of each worker in connections.
+// leftovers lists the state and resources that a process still holds. It adds each worker's
+// sessions to connections.
 func (s *simulation) leftovers(p *process, connections map[string]int) (problems []string) {
 	stats, err := p.host.Stats(s.t.Context())
 	if err != nil {
@@ -100,7 +101,7 @@ func (s *simulation) leftovers(p *process, connections map[string]int) (problems
 	return problems
 }
 
-// awaitRest waits until the system is at rest, and checks that it stays so without using the log.
+// awaitIdle waits until the system is idle, and checks that it stays idle without using the log.
 func (s *simulation) awaitIdle(limit time.Duration) {
 	const idleTime = 7 * time.Second // longer than every periodic timer of a process
 	var problems []string
@@ -115,11 +116,11 @@ func (s *simulation) awaitIdle(limit time.Duration) {
 			problems = append(problems, fmt.Sprintf("%d calls to the log in %v without work", n, idleTime))
 		}
 		if len(problems) == 0 {
-			s.note("at rest for %v", idleTime)
+			s.note("idle for %v", idleTime)
 			return
 		}
 	}
-	s.t.Errorf("not at rest after %v:\n%s", limit, strings.Join(problems, "\n"))
+	s.t.Errorf("not idle after %v:\n%s", limit, strings.Join(problems, "\n"))
 }
 
 // manyAttempts is more than the faults of one run can cost a slot, unless it is dispatched to an absent worker in a loop.

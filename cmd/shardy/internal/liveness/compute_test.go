@@ -21,8 +21,8 @@ var module = []byte("reverse")
 
 const fuel = 100
 
-// input makes the program run for a time, and trap if so told. It reads the same backwards, so that it can feed a second
-// stage.
+// input returns an input that makes the program run for the given time and optionally trap. It is a
+// palindrome, so that the output can feed a second stage.
 func input(name string, runs time.Duration, traps bool) []byte {
 	half := fmt.Appendf(nil, "%d %t %s|", runs, traps, name)
 	return append(half, reversed(half)...)
@@ -95,7 +95,7 @@ func (r referee) Run(ctx context.Context, spec *eventv1.JobSpec, _ bool) *eventv
 	return verdict
 }
 
-// challenges are admission tests that the program passes.
+// challenges issues benchmark challenges that the simulated program passes.
 type challenges struct{ issued atomic.Uint64 }
 
 func (c *challenges) Take(_ context.Context, _ eventv1.ChallengeKind, size uint64) (gateway.Challenge, error) {

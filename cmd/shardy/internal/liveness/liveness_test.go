@@ -31,8 +31,9 @@ var (
 const (
 	// faultTime is the period in which faults and workloads begin.
 	faultTime = 12 * time.Second
-	// recoveryTime is how long the system may take to come to rest after the last fault. It covers an attempt that times
-	// out, a worker's longest reconnect pause, and the wait of a member that was expelled several times.
+	// recoveryTime is how long the system may take to become idle after the last fault. It covers
+	// an attempt that times out, a worker's longest reconnect pause, and the wait of a member that
+	// was expelled several times.
 	recoveryTime = 3 * time.Minute
 )
 

@@ -240,10 +240,10 @@ func (p *process) drain() {
 	if p.member != nil {
 		if list, me := p.member.List(); len(list.Members) > 1 || len(list.Members) == 1 && !list.Has(me) {
 			p.member.Leave()
-			_ = p.host.HandedOver(ctx) // others take what is left
+			_ = p.host.HandedOver(ctx) // other members take over any remaining shards
 		}
 	}
-	_ = p.gateway.Drain(ctx) // workers resume what is left
+	_ = p.gateway.Drain(ctx) // workers resume any remaining tasks
 }
 
 func (p *process) closeHost() {

@@ -158,7 +158,7 @@ func (c blobClient) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	return c.store.get(sum)
 }
 
-// truncated copies a log up to a position: what a crash leaves of it.
+// truncated copies a log up to a position, to simulate the loss of later events in a crash.
 func truncated(log *memlog.Log, end events.Position) (*memlog.Log, error) {
 	ctx, kept := context.Background(), memlog.New()
 	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {

@@ -14,7 +14,7 @@ var errDown = errors.New("the connection is down")
 type valve struct {
 	mu      sync.Mutex
 	active  [hosttest.Down + 1]int // faults by condition; guarded by mu
-	changed chan struct{}          // closed at the next change; nil while nobody waits; guarded by mu
+	changed chan struct{}          // closed at the next change; nil if there are no waiters; guarded by mu
 }
 
 // impose applies a condition until the returned function is called.

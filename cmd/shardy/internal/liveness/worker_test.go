@@ -69,7 +69,7 @@ func (s *simulation) startWorker(w *worker) {
 	}()
 }
 
-// crash ends the agent without a word to the orchestrator.
+// crash kills the agent without notifying the orchestrator.
 func (w *worker) crash() {
 	run := w.run.Load()
 	defer w.uplink.impose(hosttest.Down)()

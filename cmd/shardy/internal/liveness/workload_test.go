@@ -16,7 +16,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// workloads are the things that clients do. Each has a random generator of its own, and runs in its own goroutine.
+// workloads are the possible client behaviours. Each has its own random number generator and runs
+// in its own goroutine.
 var workloads = []func(*simulation, *rand.Rand){
 	(*simulation).submitJobs, (*simulation).submitJobs, (*simulation).submitPipeline, (*simulation).submitPipeline, (*simulation).burst,
 }
@@ -117,7 +118,8 @@ func (s *simulation) submit(random *rand.Rand, to actors.Address, cmd *eventv1.C
 	s.accepted.Store(to, true)
 }
 
-// call sends a command as a client does: to any process, again and again until an entity has answered.
+// call sends a command as a client does: to a random process, retrying until an entity has
+// answered.
 func (s *simulation) call(random *rand.Rand, to actors.Address, cmd *eventv1.Command) error {
 	err := errDown
 	for end := time.Now().Add(faultTime + recoveryTime); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {

@@ -1,8 +1,10 @@
-// Package member connects the membership list of a cluster with the host and the worker gateway of one process.
+// Package member connects the membership list of a cluster with the host and the worker gateway of
+// one process.
 //
-// It derives the placement of shards from the list, sends workers away while the process is isolated from its cluster, and
-// spreads workers evenly over the members. All decisions use only what this process knows. Members that briefly disagree
-// may move a worker more often than necessary, but never lose its tasks.
+// It derives the placement of shards from the list, redirects workers to other members while the
+// process is isolated from its cluster, and spreads workers evenly over the members. All decisions
+// use only this process's local state. Members that briefly disagree may move a worker more often
+// than necessary, but never lose its tasks.
 package member
 
 import (
@@ -20,7 +22,7 @@ type Change struct {
 	Peers       map[string]membership.Peer // by node
 }
 
-// View is the placement of the given number of shards after the change.
+// View returns the placement of the given number of shards after the change.
 func (c Change) View(shards int) host.View {
 	v := host.View{Owners: make([]string, shards), Before: make([]string, shards)}
 	for _, m := range c.Now.Members {
@@ -54,7 +56,7 @@ func GatewayURLs(s cluster.State, me cluster.Run) (urls []string) {
 	return urls
 }
 
-// gatewayURL is empty when the member has announced no API.
+// gatewayURL returns a member's gateway address, or "" if the member has announced no API.
 func gatewayURL(m cluster.Member) string {
 	rest, ok := strings.CutPrefix(m.Seat.GetApiUrl(), "http")
 	if !ok {

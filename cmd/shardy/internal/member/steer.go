@@ -11,7 +11,8 @@ import (
 
 const (
 	isolationTick = 100 * time.Millisecond
-	// balanceTick is longer than a worker has for its move, so that each round sees the result of the previous one.
+	// balanceTick is longer than the time a worker is given to move, so that each round sees the
+	// result of the previous one.
 	balanceTick = 6 * time.Second
 )
 
@@ -42,7 +43,8 @@ func Steer(ctx context.Context, m *membership.Membership, gw *gateway.Gateway, l
 	}
 }
 
-// rebalance carries out this process's part of the plan. It does nothing while any member is in trouble.
+// rebalance carries out this process's part of the plan. It does nothing while any member is
+// suspected, unresponsive or cut off from the log.
 func rebalance(m *membership.Membership, gw *gateway.Gateway, logger *slog.Logger) {
 	list, me := m.List()
 	if !list.Has(me) || m.LogUnavailable() > 0 {

@@ -58,7 +58,8 @@ func Passwords(value string) string {
 	return strings.Join(parts, "://")
 }
 
-// Text hides the secrets of the URLs in a message. It recognizes only URLs that have a scheme and no spaces.
+// Text hides the secrets of the URLs in a message. It recognises only URLs that have a scheme and
+// no spaces.
 func Text(message string) string {
 	if !strings.Contains(message, "://") {
 		return message

@@ -35,10 +35,12 @@ func compression(head []byte) string {
 	return ""
 }
 
-// Decompress returns the content of a gzip, zstd or bzip2 stream, which it recognizes by its first bytes, and the name of the
-// format. Concatenated streams are read to the end. Any other input is returned as it is, with an empty name.
+// Decompress returns the content of a gzip, zstd or bzip2 stream, which it recognises by its first
+// bytes, and the name of the format. Concatenated streams are read to the end. Any other input is
+// returned unchanged, with an empty name.
 //
-// If the stream is truncated or corrupt, the reader fails with an error that is neither io.EOF nor io.ErrUnexpectedEOF.
+// If the stream is truncated or corrupt, the reader fails with an error that is neither io.EOF nor
+// io.ErrUnexpectedEOF.
 func Decompress(r io.Reader) (content io.Reader, format string, err error) {
 	in := bufio.NewReaderSize(r, 64<<10)
 	head, err := in.Peek(magicBytes)
@@ -74,7 +76,8 @@ func (d decompressor) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// damaged does not wrap its cause, which callers could take for the end of the input.
+// damaged returns the error for a corrupt stream. It does not wrap the cause, which callers could
+// mistake for the end of the input.
 func damaged(format string, cause error) error {
 	if errors.Is(cause, zstd.ErrWindowSizeExceeded) {
 		return refuse("the zstd input needs too much memory to decompress: pipe it through zstd -dc --long=31")

@@ -16,7 +16,7 @@ const usualDelimiters = ",;\t|"
 // sampleRows is the number of records from which the delimiter and the header are inferred.
 const sampleRows = 200
 
-// sepLine is the first line by which Excel is told the delimiter.
+// sepLine matches the "sep=" line with which a file declares its delimiter to Excel.
 var sepLine = regexp.MustCompile(`^(?i)"?sep=([^"\r\n\x{80}-\x{10ffff}])"?[,;\t ]*[\r\n]*$`)
 
 // readHeader skips what precedes the header, chooses the dialect, and reads the header.
@@ -60,8 +60,9 @@ func (s *Scanner) readHeader() error {
 	return nil
 }
 
-// punctuation stands in for the delimiter of a table that has one column or an unusual delimiter. Taking too many bytes for
-// delimiters can join or refuse records, whereas missing the real one would cut quoted fields in two.
+// punctuation returns the delimiters to assume for a table that has one column or an unusual
+// delimiter. Assuming too many delimiters can join or reject records, whereas missing the real one
+// would cut quoted fields in two.
 func punctuation() (set [256]bool) {
 	for c := range rune(unicode.MaxASCII) {
 		set[c] = !unicode.IsLetter(c) && !unicode.IsDigit(c) && c != '"' && c != '\r' && c != '\n'
@@ -69,8 +70,8 @@ func punctuation() (set [256]bool) {
 	return set
 }
 
-// skipToHeader drops the lines above Options.HeaderLine, or else blank lines and a sep= line. It returns the delimiter that a
-// sep= line names, or 0.
+// skipToHeader drops the lines above Options.HeaderLine, or else blank lines and a sep= line. It
+// returns the delimiter that a sep= line declares, or 0.
 func (s *Scanner) skipToHeader() (delimiter byte, err error) {
 	for ; ; s.line++ {
 		r, err := s.record(0)
@@ -99,7 +100,7 @@ func (s *Scanner) skipToHeader() (delimiter byte, err error) {
 
 func blank(line []byte) bool { return len(bytes.Trim(line, " \r\n")) == 0 }
 
-// table is the beginning of the input as it reads with one delimiter. Blank lines are omitted.
+// A table is the beginning of the input, parsed with one delimiter. Blank lines are omitted.
 type table struct {
 	delimiter byte
 	rows      []row
@@ -161,7 +162,7 @@ func count(rows []row, is func(row) bool) (n int) {
 	return n
 }
 
-// rowsWith returns the number of rows that have so many fields.
+// rowsWith returns the number of rows that have the given number of fields.
 func (t table) rowsWith(fields int) int {
 	return count(t.rows, func(r row) bool { return r.fields == fields })
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// dialect says where records end. The zero value reads lines that end with LF.
+// A dialect defines where records end. The zero value reads lines that end with LF.
 type dialect struct {
 	cr         bool      // a CR that no LF follows ends a line too
 	quotes     bool      // a field may be quoted, and may then contain line ends
@@ -129,7 +129,8 @@ type quoting struct {
 	broken    bool // text followed the closing quote of a multiline field, which suggests that two stray quotes were paired
 }
 
-// ambiguous is called at the end of each line.
+// ambiguous reports whether stray quotes make the end of the record unclear. It is called at the
+// end of each line.
 func (q *quoting) ambiguous() bool {
 	return q.broken || q.doubtful && q.odd && q.state != quoted && !q.bareQuote
 }

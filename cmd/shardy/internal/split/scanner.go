@@ -18,19 +18,20 @@ import (
 // sampleBytes is how much of the input is examined to infer its format, and the least that is read at a time.
 const sampleBytes = 1 << 20
 
-// Error is a refusal of the input. Its text names the cause and the remedy, in terms of the flags of shardy run.
+// An Error reports input that cannot be split. Its text names the cause and the remedy, in terms of
+// the flags of shardy run.
 type Error string
 
 func (e Error) Error() string { return string(e) }
 
 func refuse(format string, args ...any) error { return Error(fmt.Sprintf(format, args...)) }
 
-// ErrEmpty refuses an input without any text.
+// ErrEmpty reports an input without any text.
 const ErrEmpty = Error("the input is empty")
 
-// Options say how the input is cut. The last three apply to CSV only.
+// Options control how the input is cut. The last three fields apply to CSV only.
 type Options struct {
-	MaxChunk   int  // the most bytes that a line, or a record together with the header, may have
+	MaxChunk   int  // maximum size in bytes of a line, or of a record together with the header
 	CSV        bool // cut between records instead of lines
 	HeaderLine int  // the header's line, counted from 1; 0 requires the first line that is not blank to look like a header
 	Delimiter  byte // 0 infers it
@@ -78,7 +79,7 @@ func NewScanner(r io.Reader, o Options) (*Scanner, error) {
 // Header returns the CSV header with its line end, or nil for lines.
 func (s *Scanner) Header() []byte { return s.header }
 
-// Notes describes what was left out of the input or is changed in it.
+// Notes describes the parts of the input that were left out or changed.
 func (s *Scanner) Notes() []string { return s.notes }
 
 // Offset returns the position in the input at which the next chunk starts.
@@ -106,8 +107,8 @@ func (s *Scanner) Next(size int) ([]byte, error) {
 	return s.consume(used), nil
 }
 
-// Chunk returns what a program receives for records that Next returned: the header and the records, with LF in place of a CR
-// that ends a record. It is safe for concurrent use.
+// Chunk builds a program's input from records that Next returned: the header and the records, with
+// LF in place of a CR that ends a record. It is safe for concurrent use.
 func (s *Scanner) Chunk(records []byte) []byte {
 	chunk := slices.Concat(s.header, records)
 	s.dialect.replaceCR(chunk[:len(s.header)])
