@@ -18,33 +18,33 @@ import (
 // slots are where they were, and what is in flight is delivered as restored.
 func (r *rig) restart(t *testing.T, swap *swapHandler, restored ...actors.Task) {
 	t.Helper()
-	_ = r.door.Close()
+	_ = r.gw.Close()
 	r.host.mu.Lock()
 	r.host.observers = nil
 	r.host.mu.Unlock()
-	door, err := gateway.New(r.cfg, r.deps)
+	gw, err := gateway.New(r.cfg, r.deps)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = door.Close() })
-	r.door, r.host.door = door, door
+	t.Cleanup(func() { _ = gw.Close() })
+	r.gw, r.host.gw = gw, gw
 	for _, task := range restored {
-		door.Deliver(task, true)
+		gw.Deliver(task, true)
 	}
-	swap.set(door)
+	swap.set(gw)
 }
 
 func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
 	r := newRig(t, nil)
 	swap := &swapHandler{}
-	swap.set(r.door)
+	swap.set(r.gw)
 	mux := http.NewServeMux()
 	mux.Handle("/ws/worker", swap)
 	mux.Handle("/blob/{sum}", r.blobs)
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	hold := make(chan struct{})
-	key, a, stop := startAgent(t, r, func(c *agent.Config) { c.Server, c.Runner = server.URL, &mirror{hold: hold} })
+	key, a, stop := startAgent(t, r, func(c *agent.Config) { c.Server, c.Runner = server.URL, &reverseRunner{hold: hold} })
 	defer stop()
 	r.host.waitReady(t, key)
 	spec := r.spec(t, []byte("input"))
@@ -55,7 +55,7 @@ func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
 	dispatched := factOf[*eventv1.AssignmentDispatched](t, r.host, slot, nil)
 
 	swap.set(nil) // nobody answers while the result is made
-	_ = r.door.Close()
+	_ = r.gw.Close()
 	r.host.eventually(t, "gone", func() bool { _, ok := r.host.ready[string(key)]; return !ok })
 	close(hold)
 	eventually(t, "result made", func() bool { return a.Stats().Held == 1 })
@@ -76,7 +76,7 @@ func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
 func TestAgentDrainsWhenItIsStopped(t *testing.T) {
 	r := newRig(t, nil)
 	hold := make(chan struct{})
-	key, a, stop := startAgent(t, r, func(c *agent.Config) { c.Runner = &mirror{hold: hold} })
+	key, a, stop := startAgent(t, r, func(c *agent.Config) { c.Runner = &reverseRunner{hold: hold} })
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))
 	r.host.dispatch(t, "job", 0, key)
@@ -96,7 +96,7 @@ func TestAgentDrainsWhenItIsStopped(t *testing.T) {
 
 func TestAgentDropsCancelledRuns(t *testing.T) {
 	r := newRig(t, nil)
-	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &mirror{hold: make(chan struct{})} })
+	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &reverseRunner{hold: make(chan struct{})} })
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))
 	r.host.dispatch(t, "job", 0, key)
@@ -109,19 +109,19 @@ func TestAgentDropsCancelledRuns(t *testing.T) {
 	eventually(t, "cancelled", func() bool { s := a.Stats(); return s.Cancelled == 1 && s.Held == 0 })
 }
 
-type failing struct{ err error }
+type failingRunner struct{ err error }
 
-func (f failing) Load(context.Context, [32]byte, []byte) error { return nil }
-func (f failing) Run(_ context.Context, t agent.Task) (agent.Result, error) {
+func (f failingRunner) Load(context.Context, [32]byte, []byte) error { return nil }
+func (f failingRunner) Run(_ context.Context, t agent.Task) (agent.Result, error) {
 	if t.Job == "" { // a challenge
 		return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: reversed(t.Input)}, nil
 	}
 	return agent.Result{}, f.err
 }
 
-func TestAgentSaysWhatItCannotRun(t *testing.T) {
+func TestAgentReportsFailedTask(t *testing.T) {
 	r := newRig(t, nil)
-	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = failing{errors.New("sandbox overran")} })
+	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = failingRunner{errors.New("sandbox overran")} })
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))
 	r.host.dispatch(t, "job", 0, key)
@@ -133,7 +133,7 @@ func TestAgentSaysWhatItCannotRun(t *testing.T) {
 }
 
 // A liar's signature is in order; that its result is wrong is for the verdict to find out.
-func TestDishonestAgentSignsItsLie(t *testing.T) {
+func TestDishonestAgentSignsWrongResult(t *testing.T) {
 	r := newRig(t, nil)
 	key, _, _ := startAgent(t, r, func(c *agent.Config) {
 		c.Dishonesty = func(_ agent.Task, res *agent.Result) { res.Output[0] ^= 1 }
@@ -147,7 +147,7 @@ func TestDishonestAgentSignsItsLie(t *testing.T) {
 	}
 }
 
-func TestAgentRefusesAModuleThatIsNotTheOneNamed(t *testing.T) {
+func TestAgentRefusesModuleWithWrongHash(t *testing.T) {
 	r := newRig(t, nil)
 	key, _, _ := startAgent(t, r, nil)
 	r.host.waitReady(t, key)
@@ -158,7 +158,7 @@ func TestAgentRefusesAModuleThatIsNotTheOneNamed(t *testing.T) {
 	r.blobs.mu.Unlock()
 	r.host.submit("job", spec)
 	r.host.dispatch(t, "job", 0, key)
-	r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_WORKER_FAILED)
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_WORKER_FAILED)
 }
 
 func TestAgentEndsWhenItIsBanned(t *testing.T) {

@@ -18,15 +18,15 @@ import (
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // mirror answers every task with its input reversed.
-type mirror struct {
+type reverseRunner struct {
 	loads atomic.Int64
 	hold  chan struct{} // nil: answer at once
 	began chan string   // hears of jobs; may be nil
 }
 
-func (m *mirror) Load(context.Context, [32]byte, []byte) error { m.loads.Add(1); return nil }
+func (m *reverseRunner) Load(context.Context, [32]byte, []byte) error { m.loads.Add(1); return nil }
 
-func (m *mirror) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
+func (m *reverseRunner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	if m.began != nil && t.Job != "" {
 		m.began <- t.Job
 	}
@@ -56,8 +56,8 @@ func runAgent(t *testing.T, r *rig, edit func(*agent.Config)) (a *agent.Agent, e
 	t.Helper()
 	_, private, _ := ed25519.GenerateKey(nil)
 	cfg := agent.Config{
-		Server: r.url, Key: private, Runner: &mirror{}, Runners: 2, MinBackoff: 5 * time.Millisecond,
-		MaxBackoff: 20 * time.Millisecond, Profile: &eventv1.Profile{Mflops: 3000}, Log: quiet(),
+		Server: r.url, Key: private, Runner: &reverseRunner{}, Runners: 2, MinBackoff: 5 * time.Millisecond,
+		MaxBackoff: 20 * time.Millisecond, Profile: &eventv1.Profile{Mflops: 3000}, Log: discardLogger(),
 	}
 	if edit != nil {
 		edit(&cfg)
@@ -86,13 +86,13 @@ func await(t *testing.T, ended <-chan error) error {
 	select {
 	case err := <-ended:
 		return err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("agent did not end")
 		return nil
 	}
 }
 
-func TestAgentTakesATaskToItsThanks(t *testing.T) {
+func TestAgentRunsTaskUntilResultIsAcknowledged(t *testing.T) {
 	r := newRig(t, nil)
 	key, a, stop := startAgent(t, r, nil)
 	w := r.host.waitReady(t, key)
@@ -126,15 +126,15 @@ func TestAgentTakesATaskToItsThanks(t *testing.T) {
 }
 
 // patience is for a machine that has other work to do; nobody waits for it where all is well.
-const patience = time.Minute
+const testTimeout = time.Minute
 
 // eventually polls: what it asks has no event of its own.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		if ok() {
 			return
 		}
 	}
-	t.Fatalf("%s: not within %s", what, patience)
+	t.Fatalf("%s: not within %s", what, testTimeout)
 }

@@ -30,8 +30,8 @@ import (
 
 // treadmill gives a worker the next task as soon as a result is in: it costs nothing, so that what is measured is the
 // door and the agents.
-type treadmill struct {
-	door     *gateway.Gateway
+type instantHost struct {
+	gw       *gateway.Gateway
 	spec     *eventv1.JobSpec
 	policy   *eventv1.JobPolicy
 	token    atomic.Uint64
@@ -44,7 +44,7 @@ type treadmill struct {
 	gate     chan struct{}
 }
 
-func (m *treadmill) Do(_ context.Context, _ actors.Address, cmd *eventv1.Command) (any, error) {
+func (m *instantHost) Do(_ context.Context, _ actors.Address, cmd *eventv1.Command) (any, error) {
 	switch cmd.Kind.(type) {
 	case *eventv1.Command_ConnectWorker:
 		return worker.ConnectReply{ProofValid: true}, nil
@@ -54,7 +54,7 @@ func (m *treadmill) Do(_ context.Context, _ actors.Address, cmd *eventv1.Command
 	return nil, nil
 }
 
-func (m *treadmill) Tell(_ actors.Address, cmd *eventv1.Command, done func(any, error)) {
+func (m *instantHost) Tell(_ actors.Address, cmd *eventv1.Command, done func(any, error)) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_ReturnResult:
 		key, _ := m.holders.LoadAndDelete(k.ReturnResult.Token)
@@ -62,7 +62,7 @@ func (m *treadmill) Tell(_ actors.Address, cmd *eventv1.Command, done func(any, 
 		if n := m.settled.Add(1); n == m.want {
 			close(m.done)
 		}
-		m.give(key.([]byte))
+		m.assignNext(key.([]byte))
 	case *eventv1.Command_AckTask:
 		m.acked.Add(1)
 		done(nil, nil)
@@ -73,30 +73,30 @@ func (m *treadmill) Tell(_ actors.Address, cmd *eventv1.Command, done func(any, 
 	}
 }
 
-func (m *treadmill) give(key []byte) {
+func (m *instantHost) assignNext(key []byte) {
 	n := m.token.Add(1)
 	if int64(n) > m.want {
 		return
 	}
 	m.holders.Store(n, key)
-	m.door.Deliver(actors.Task{
+	m.gw.Deliver(actors.Task{
 		Job: "01234567890123456789012345", Token: n, Attempt: 1, Worker: key, ExecutionTimeoutMs: 10_000, Spec: m.spec, Policy: m.policy,
 	}, false)
 }
 
-func (m *treadmill) Observe(func(actors.Address, []events.Fact)) func() { return func() {} }
-func (m *treadmill) WorkerReady(w dispatch.Worker) {
+func (m *instantHost) Observe(func(actors.Address, []events.Fact)) func() { return func() {} }
+func (m *instantHost) WorkerReady(w dispatch.Worker) {
 	m.admitted.Add(1)
 	go func() {
 		<-m.gate
 		for range w.Credits {
-			m.give(w.Key)
+			m.assignNext(w.Key)
 		}
 	}()
 }
-func (m *treadmill) WorkerCredits([]byte, uint32) {}
-func (m *treadmill) WorkerDrain([]byte, bool)     {}
-func (m *treadmill) WorkerGone([]byte)            {}
+func (m *instantHost) WorkerCredits([]byte, uint32) {}
+func (m *instantHost) WorkerDrain([]byte, bool)     {}
+func (m *instantHost) WorkerGone([]byte)            {}
 
 func BenchmarkTasks(b *testing.B) {
 	for _, signed := range []bool{false, true} {
@@ -105,19 +105,19 @@ func BenchmarkTasks(b *testing.B) {
 			input := make([]byte, 1024)
 			ref, _ := blobs.Put(b.Context(), input)
 			module, _ := blobs.Put(b.Context(), []byte("module"))
-			m := &treadmill{
+			m := &instantHost{
 				spec: &eventv1.JobSpec{Module: module.Sha256, Input: ref, FuelLimit: 1000}, policy: &eventv1.JobPolicy{RequireAttestation: signed},
 				want: int64(b.N), done: make(chan struct{}), gate: make(chan struct{}),
 			}
 			_, key, _ := ed25519.GenerateKey(nil)
-			door, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16), MessagesPerSecond: 1e9},
+			gw, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16), MessagesPerSecond: 1e9},
 				gateway.Deps{Orchestrator: m, Blobs: blobs, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }})
 			if err != nil {
 				b.Fatal(err)
 			}
-			m.door = door
+			m.gw = gw
 			mux := http.NewServeMux()
-			mux.Handle("/ws/worker", door)
+			mux.Handle("/ws/worker", gw)
 			mux.Handle("/blob/{sum}", blobs)
 			server := httptest.NewServer(mux)
 			ctx, cancel := context.WithCancel(context.Background())
@@ -126,7 +126,7 @@ func BenchmarkTasks(b *testing.B) {
 				_, key, _ := ed25519.GenerateKey(nil)
 				a, err := agent.New(agent.Config{
 					Server: server.URL, Key: key, Runner: &echo{}, Runners: 4, Prefetch: 32, Unsigned: !signed,
-					Profile: honestProfile(), DrainTimeout: time.Second, Log: quiet(),
+					Profile: honestProfile(), DrainTimeout: time.Second, Log: discardLogger(),
 				})
 				if err != nil {
 					b.Fatal(err)
@@ -146,7 +146,7 @@ func BenchmarkTasks(b *testing.B) {
 			b.ReportMetric(float64(m.acked.Load())/float64(b.N), "acks/task")
 			cancel()
 			agents.Wait()
-			_ = door.Close()
+			_ = gw.Close()
 			server.Close()
 		})
 	}
@@ -169,21 +169,21 @@ func TestIdleWorkersAreCheap(t *testing.T) {
 	if s := os.Getenv("SHARDY_IDLE"); s != "" {
 		n, _ = strconv.Atoi(s)
 	}
-	m := &treadmill{want: 0, done: make(chan struct{}), gate: make(chan struct{})}
+	m := &instantHost{want: 0, done: make(chan struct{}), gate: make(chan struct{})}
 	_, key, _ := ed25519.GenerateKey(nil)
 	cfg := gateway.Config{Key: key, GroupKey: make([]byte, 16), Silence: time.Hour} // they answer no pings, and to let all of them in takes time
-	door, err := gateway.New(cfg, gateway.Deps{
-		Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }, Log: quiet(),
+	gw, err := gateway.New(cfg, gateway.Deps{
+		Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }, Log: discardLogger(),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.door = door
+	m.gw = gw
 	mux := http.NewServeMux()
-	mux.Handle("/ws/worker", door)
+	mux.Handle("/ws/worker", gw)
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	defer door.Close()
+	defer gw.Close()
 	before := memory()
 	conns := make([]net.Conn, 0, n)
 	defer func() {
@@ -198,10 +198,10 @@ func TestIdleWorkersAreCheap(t *testing.T) {
 		}
 		conns = append(conns, c)
 	}
-	eventually(t, "sessions", func() bool { return door.Stats().Sessions == n && m.admitted.Load() == int64(n) })
+	eventually(t, "sessions", func() bool { return gw.Stats().Sessions == n && m.admitted.Load() == int64(n) })
 	close(m.gate)
 	each := int64(0)
-	for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) { // what let them in may still be ending
+	for end := time.Now().Add(testTimeout); ; time.Sleep(100 * time.Millisecond) { // what let them in may still be ending
 		if each = (int64(memory()) - int64(before)) / int64(n); each <= 16<<10 || time.Now().After(end) {
 			break
 		}

@@ -19,7 +19,7 @@ func newBudget(limit uint64) *budget {
 	return b
 }
 
-func (b *budget) take(n uint64) {
+func (b *budget) acquire(n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for b.used > 0 && b.used+n > b.limit {
@@ -29,7 +29,7 @@ func (b *budget) take(n uint64) {
 }
 
 // try takes n if half of the limit stays free: what may stay for a while is no burden to what goes on.
-func (b *budget) try(n uint64) bool {
+func (b *budget) tryAcquireLongLived(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used+n > b.limit/2 {
@@ -39,7 +39,7 @@ func (b *budget) try(n uint64) bool {
 	return true
 }
 
-func (b *budget) give(n uint64) {
+func (b *budget) release(n uint64) {
 	b.mu.Lock()
 	b.used -= n
 	b.mu.Unlock()
@@ -48,9 +48,9 @@ func (b *budget) give(n uint64) {
 
 // reserve waits until the session and the door have room for n more bytes: the worker's socket fills meanwhile. What
 // is being staged always comes to an end, so this does too.
-func (s *session) reserve(n uint64) {
+func (s *session) acquireBytes(n uint64) {
 	s.mu.Lock()
-	for s.inFlight > 0 && s.inFlight+n > s.door.cfg.SessionBytesInFlight && !s.ended {
+	for s.inFlight > 0 && s.inFlight+n > s.gw.cfg.SessionBytesInFlight && !s.ended {
 		if s.freed == nil {
 			s.freed = sync.NewCond(&s.mu)
 		}
@@ -58,11 +58,11 @@ func (s *session) reserve(n uint64) {
 	}
 	s.inFlight += n
 	s.mu.Unlock()
-	s.door.budget.take(n)
+	s.gw.budget.acquire(n)
 }
 
-func (s *session) release(n uint64) {
-	s.door.budget.give(n)
+func (s *session) releaseBytes(n uint64) {
+	s.gw.budget.release(n)
 	s.mu.Lock()
 	s.inFlight -= n
 	if s.freed != nil {
@@ -73,8 +73,8 @@ func (s *session) release(n uint64) {
 
 // counters are what the door saw. They are for people: nothing is decided by them.
 type counters struct {
-	refused, delivered, stripped, recorded, rejected, stale, replaced, tested, receipts atomic.Uint64
-	closed                                                                              [16]atomic.Uint64 // by error code
+	refused, delivered, stripped, recorded, rejected, stale, replaced, benchmarked, receipts atomic.Uint64
+	closed                                                                                   [16]atomic.Uint64 // by error code
 }
 
 // Stats is a moment of the door.
@@ -95,15 +95,15 @@ type Stats struct {
 }
 
 // Stats counts.
-func (d *Gateway) Stats() Stats {
+func (g *Gateway) Stats() Stats {
 	s := Stats{
-		Connections: d.guard.connections(), Sessions: d.table.len(), Waiting: d.absences.len(),
-		Refused: d.count.refused.Load(), Delivered: d.count.delivered.Load(), Stripped: d.count.stripped.Load(),
-		Recorded: d.count.recorded.Load(), Rejected: d.count.rejected.Load(), Stale: d.count.stale.Load(),
-		Replaced: d.count.replaced.Load(), Tested: d.count.tested.Load(), Receipts: d.count.receipts.Load(), Closed: make(map[string]uint64),
+		Connections: g.limiter.connections(), Sessions: g.sessions.len(), Waiting: g.disconnected.taskCount(),
+		Refused: g.count.refused.Load(), Delivered: g.count.delivered.Load(), Stripped: g.count.stripped.Load(),
+		Recorded: g.count.recorded.Load(), Rejected: g.count.rejected.Load(), Stale: g.count.stale.Load(),
+		Replaced: g.count.replaced.Load(), Tested: g.count.benchmarked.Load(), Receipts: g.count.receipts.Load(), Closed: make(map[string]uint64),
 	}
-	for code := range d.count.closed {
-		if n := d.count.closed[code].Load(); n > 0 {
+	for code := range g.count.closed {
+		if n := g.count.closed[code].Load(); n > 0 {
 			s.Closed[codeName(code)] = n
 		}
 	}

@@ -19,10 +19,10 @@ type buffer struct {
 	class int
 }
 
-var classes [maxClass + 1]sync.Pool
+var bufferPools [maxClass + 1]sync.Pool
 
 // takeBuffer returns a buffer of at least n bytes.
-func takeBuffer(n int) *buffer {
+func getBuffer(n int) *buffer {
 	class := minClass
 	if n > 1<<minClass {
 		class = bits.Len(uint(n - 1))
@@ -30,7 +30,7 @@ func takeBuffer(n int) *buffer {
 	if class > maxClass {
 		return &buffer{b: make([]byte, n), class: class}
 	}
-	if b, ok := classes[class].Get().(*buffer); ok {
+	if b, ok := bufferPools[class].Get().(*buffer); ok {
 		return b
 	}
 	return &buffer{b: make([]byte, 1<<class), class: class}
@@ -39,7 +39,7 @@ func takeBuffer(n int) *buffer {
 // releaseBuffer gives a buffer back; nil is allowed.
 func releaseBuffer(b *buffer) {
 	if b != nil && b.class <= maxClass {
-		classes[b.class].Put(b)
+		bufferPools[b.class].Put(b)
 	}
 }
 
@@ -49,7 +49,7 @@ type messageWindow struct {
 	count  int
 }
 
-func (w *messageWindow) take(now time.Time, limit int) bool {
+func (w *messageWindow) allow(now time.Time, limit int) bool {
 	if second := now.Unix(); second != w.second {
 		w.second, w.count = second, 0
 	}

@@ -12,27 +12,27 @@ import (
 )
 
 // verdict is what the door's own checks say of a result. The zero value means that it is sound.
-type verdict struct {
-	reject eventv1.RejectReason
-	detail string
-	misfit eventv1.OutputMisfit // of a result that is not rejected: others will say whether the worker is to blame
+type checkOutcome struct {
+	reject    eventv1.RejectReason
+	detail    string
+	violation eventv1.OutputMisfit // of a result that is not rejected: others will say whether the worker is to blame
 }
 
-func refuseResult(why eventv1.RejectReason, format string, args ...any) verdict {
-	return verdict{reject: why, detail: fmt.Sprintf(format, args...)}
+func refuseResult(why eventv1.RejectReason, format string, args ...any) checkOutcome {
+	return checkOutcome{reject: why, detail: fmt.Sprintf(format, args...)}
 }
 
 // checkResult measures a result whose length and digest are already known to be what was announced: status, size, type
 // and shape, finite numbers, fuel, signature. It is pure and reads the payload once, if at all.
-func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, payload []byte, sum [32]byte, attested proof.Attested) verdict {
+func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, payload []byte, sum [32]byte, attested proof.Attested) checkOutcome {
 	spec := t.Spec
-	misfit := eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
+	violation := eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
 	switch m.GetStatus() {
 	case eventv1.ResultStatus_RESULT_STATUS_OK:
 		if v := checkOutput(spec.GetOutput(), maxOutput, m, payload); v.reject != 0 {
 			return v
 		}
-		misfit = job.Misfit(spec.GetOutput(), payload)
+		violation = job.Misfit(spec.GetOutput(), payload)
 	case eventv1.ResultStatus_RESULT_STATUS_TRAP, eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL,
 		eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT:
 		if len(payload) > 0 {
@@ -46,13 +46,13 @@ func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResul
 	}
 	v := checkAttestation(t, worker, m, sum, attested)
 	if v.reject == 0 {
-		v.misfit = misfit
+		v.violation = violation
 	}
 	return v
 }
 
 // checkOutput refuses what no faithful worker sends: more than it may, or a type and shape that it was not asked for.
-func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskResult, payload []byte) verdict {
+func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskResult, payload []byte) checkOutcome {
 	limit := maxOutput
 	if want.GetMaxBytes() > 0 {
 		limit = want.GetMaxBytes()
@@ -67,11 +67,11 @@ func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskRes
 }
 
 // checkShape holds the claimed shape against the wanted one, and one that the worker chose against the payload's length.
-func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) verdict {
+func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) checkOutcome {
 	element, _ := job.ElementSize(want.GetDtype())
 	if element == 0 {
 		if want.GetDtype() == eventv1.ElementType_ELEMENT_TYPE_UNSPECIFIED && len(shape) == 0 && len(want.GetShape()) == 0 {
-			return verdict{}
+			return checkOutcome{}
 		}
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "a shape without an element type")
 	}
@@ -82,7 +82,7 @@ func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) verdict {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "shape %v, want %v", shape, want.GetShape())
 	}
 	if len(shape) == 0 || len(want.GetShape()) > 0 {
-		return verdict{}
+		return checkOutcome{}
 	}
 	total := element
 	for _, dim := range shape {
@@ -98,16 +98,16 @@ func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) verdict {
 	if total != size {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "%d bytes, shape %v makes %d", size, shape, total)
 	}
-	return verdict{}
+	return checkOutcome{}
 }
 
 // checkAttestation verifies the signature where the policy asks for one, and wherever one is given.
-func checkAttestation(t *task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested) verdict {
+func checkAttestation(t *task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested) checkOutcome {
 	if len(m.GetAttestation()) == 0 {
 		if t.Policy.GetRequireAttestation() {
 			return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "no attestation")
 		}
-		return verdict{}
+		return checkOutcome{}
 	}
 	spec := t.Spec
 	input, ok := proof.InputOf(spec)
@@ -122,5 +122,5 @@ func checkAttestation(t *task, worker []byte, m *workerv1.TaskResult, sum [32]by
 	if !attested(statement, worker, m.GetAttestation()) {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the attestation is not the worker's over this result")
 	}
-	return verdict{}
+	return checkOutcome{}
 }

@@ -108,7 +108,7 @@ type BenchmarkConfig struct {
 }
 
 // pause is how long a worker rests after so many tests.
-func (b BenchmarkConfig) pause(tests int) time.Duration {
+func (b BenchmarkConfig) retryDelay(tests int) time.Duration {
 	return min(b.Pause<<min(tests-1, 16), b.MaxPause)
 }
 

@@ -31,7 +31,7 @@ import (
 // fakeHost runs the real rooms of workers and assignments one command at a time, without a log. Its dispatcher is the
 // test: dispatch hands a slot to a worker.
 type fakeHost struct {
-	door  *gateway.Gateway
+	gw    *gateway.Gateway
 	other *gateway.Gateway // of neighbours
 
 	mu        sync.Mutex
@@ -45,9 +45,9 @@ type fakeHost struct {
 	gone      map[string]int // how often it was said
 	changed   chan struct{}  // closed and replaced at every change
 
-	away   atomic.Bool // commands fail as if the log were away
-	orders chan func()
-	idle   sync.WaitGroup
+	unavailable atomic.Bool // commands fail as if the log were away
+	requests    chan func()
+	idle        sync.WaitGroup
 }
 
 type recorded struct {
@@ -58,19 +58,19 @@ type recorded struct {
 func newFakeHost(t *testing.T) *fakeHost {
 	h := &fakeHost{
 		entities: map[actors.Address]actors.Entity{}, specs: map[string]*eventv1.JobSpec{}, policies: map[string]*eventv1.JobPolicy{},
-		ready: map[string]dispatch.Worker{}, draining: map[string]bool{}, gone: map[string]int{}, changed: make(chan struct{}), orders: make(chan func(), 1<<14),
+		ready: map[string]dispatch.Worker{}, draining: map[string]bool{}, gone: map[string]int{}, changed: make(chan struct{}), requests: make(chan func(), 1<<14),
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for f := range h.orders {
+		for f := range h.requests {
 			f()
 			h.idle.Done()
 		}
 	}()
 	t.Cleanup(func() {
 		h.idle.Wait()
-		close(h.orders)
+		close(h.requests)
 		<-done
 	})
 	return h
@@ -93,7 +93,7 @@ func (h *fakeHost) entity(to actors.Address) actors.Entity {
 }
 
 func (h *fakeHost) Do(_ context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
-	if h.away.Load() {
+	if h.unavailable.Load() {
 		return nil, events.ErrUnavailable
 	}
 	if cmd.AtUs == 0 {
@@ -118,7 +118,7 @@ func (h *fakeHost) Do(_ context.Context, to actors.Address, cmd *eventv1.Command
 		effects = d.Effects
 	}
 	observers := h.observers
-	h.touch()
+	h.notifyChange()
 	h.mu.Unlock()
 	for _, o := range observers {
 		o(to, d.Facts)
@@ -144,7 +144,7 @@ func (h *fakeHost) announce(to actors.Address, f events.Fact) {
 }
 
 // touch wakes those that wait for a change. The caller holds mu.
-func (h *fakeHost) touch() {
+func (h *fakeHost) notifyChange() {
 	close(h.changed)
 	h.changed = make(chan struct{})
 }
@@ -155,25 +155,25 @@ func (h *fakeHost) effect(x actors.Effect) {
 		h.mu.Lock()
 		x.Task.Spec, x.Task.Policy = h.specs[x.Task.Job], h.policies[x.Task.Job]
 		h.mu.Unlock()
-		h.doorOf(x.Task.Worker).Deliver(x.Task, x.Restored)
+		h.gatewayOf(x.Task.Worker).Deliver(x.Task, x.Restored)
 	case actors.Recall:
-		h.doorOf(x.Worker).Recall(x.Worker, x.Token, x.Reason)
+		h.gatewayOf(x.Worker).Recall(x.Worker, x.Token, x.Reason)
 	}
 }
 
 // doorOf is the door that the worker is connected to, or the first one.
-func (h *fakeHost) doorOf(worker []byte) *gateway.Gateway {
+func (h *fakeHost) gatewayOf(worker []byte) *gateway.Gateway {
 	if h.other != nil {
 		if _, _, connected := h.other.Live(worker); connected {
 			return h.other
 		}
 	}
-	return h.door
+	return h.gw
 }
 
 func (h *fakeHost) Tell(to actors.Address, cmd *eventv1.Command, done func(any, error)) {
 	h.idle.Add(1)
-	h.orders <- func() {
+	h.requests <- func() {
 		reply, err := h.Do(context.Background(), to, cmd)
 		if done != nil {
 			done(reply, err)
@@ -192,7 +192,7 @@ func (h *fakeHost) WorkerReady(w dispatch.Worker) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ready[string(w.Key)] = w
-	h.touch()
+	h.notifyChange()
 }
 
 func (h *fakeHost) WorkerCredits(key []byte, n uint32) {
@@ -202,14 +202,14 @@ func (h *fakeHost) WorkerCredits(key []byte, n uint32) {
 		w.Credits = n
 		h.ready[string(key)] = w
 	}
-	h.touch()
+	h.notifyChange()
 }
 
 func (h *fakeHost) WorkerDrain(key []byte, on bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.draining[string(key)] = on
-	h.touch()
+	h.notifyChange()
 }
 
 func (h *fakeHost) WorkerGone(key []byte) {
@@ -217,13 +217,13 @@ func (h *fakeHost) WorkerGone(key []byte) {
 	defer h.mu.Unlock()
 	delete(h.ready, string(key))
 	h.gone[string(key)]++
-	h.touch()
+	h.notifyChange()
 }
 
 // eventually waits until ok holds of the host.
 func (h *fakeHost) eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	limit := time.After(patience)
+	limit := time.After(testTimeout)
 	for {
 		h.mu.Lock()
 		holds, changed := ok(), h.changed
@@ -239,7 +239,7 @@ func (h *fakeHost) eventually(t *testing.T, what string, ok func() bool) {
 			for _, f := range h.facts {
 				t.Logf("%s: %T %v", f.to, f.fact, f.fact)
 			}
-			t.Fatalf("%s: not within %s", what, patience)
+			t.Fatalf("%s: not within %s", what, testTimeout)
 		}
 	}
 }
@@ -290,7 +290,7 @@ func (h *fakeHost) submit(job string, spec *eventv1.JobSpec) {
 
 func (h *fakeHost) dispatch(t *testing.T, job string, slot uint32, key []byte) {
 	t.Helper()
-	h.assign(t, job, slot, key, patience)
+	h.assign(t, job, slot, key, testTimeout)
 }
 
 // assign is dispatch with a time for the acknowledgement.
@@ -300,7 +300,7 @@ func (h *fakeHost) assign(t *testing.T, job string, slot uint32, key []byte, ack
 	_, _ = rand.Read(seed)
 	_, err := h.Do(t.Context(), actors.SlotAddress(job, slot), &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{
 		DispatchSlot: &eventv1.DispatchSlot{
-			Worker: key, AckTimeoutMs: uint32(ack.Milliseconds()), ExecutionTimeoutMs: uint32(patience.Milliseconds()), MaxAttempts: 5, Seed: seed, Candidates: [][]byte{key[:8]},
+			Worker: key, AckTimeoutMs: uint32(ack.Milliseconds()), ExecutionTimeoutMs: uint32(testTimeout.Milliseconds()), MaxAttempts: 5, Seed: seed, Candidates: [][]byte{key[:8]},
 		},
 	}})
 	if err != nil {
@@ -310,14 +310,14 @@ func (h *fakeHost) assign(t *testing.T, job string, slot uint32, key []byte, ack
 
 // fakeBlobs keeps blobs in memory and serves them as the orchestrator does.
 type fakeBlobs struct {
-	mu   sync.Mutex
-	m    map[[32]byte][]byte
-	away atomic.Bool
-	lost atomic.Int32 // reads that still fail
+	mu           sync.Mutex
+	m            map[[32]byte][]byte
+	unavailable  atomic.Bool
+	failingReads atomic.Int32 // reads that still fail
 }
 
 func (b *fakeBlobs) Put(_ context.Context, data []byte) (*eventv1.BlobRef, error) {
-	if b.away.Load() {
+	if b.unavailable.Load() {
 		return nil, events.ErrUnavailable
 	}
 	sum := sha256.Sum256(data)
@@ -331,7 +331,7 @@ func (b *fakeBlobs) Put(_ context.Context, data []byte) (*eventv1.BlobRef, error
 }
 
 func (b *fakeBlobs) Get(_ context.Context, sum [32]byte) ([]byte, error) {
-	if b.lost.Add(-1) >= 0 {
+	if b.failingReads.Add(-1) >= 0 {
 		return nil, events.ErrUnavailable
 	}
 	b.mu.Lock()
@@ -391,7 +391,7 @@ type rig struct {
 	host       *fakeHost
 	blobs      *fakeBlobs
 	challenges *fakeChallenges
-	door       *gateway.Gateway
+	gw         *gateway.Gateway
 	cfg        gateway.Config
 	deps       gateway.Deps
 	url        string
@@ -407,7 +407,7 @@ func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 	ref, _ := r.blobs.Put(t.Context(), r.module)
 	r.challenges = &fakeChallenges{module: [32]byte(ref.Sha256)}
 	_, r.key, _ = ed25519.GenerateKey(nil)
-	cfg := gateway.Config{Node: "test", Key: r.key, GroupKey: []byte("0123456789abcdef"), CloseLinger: patience} // or last words are lost on a busy machine
+	cfg := gateway.Config{Node: "test", Key: r.key, GroupKey: []byte("0123456789abcdef"), CloseLinger: testTimeout} // or last words are lost on a busy machine
 	deps := gateway.Deps{
 		Orchestrator: r.host, Blobs: r.blobs, Challenges: r.challenges, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		Admission: func() *eventv1.AdmissionPolicy {
@@ -420,17 +420,17 @@ func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 		edit(&cfg, &deps)
 	}
 	var err error
-	if r.door, err = gateway.New(cfg, deps); err != nil {
+	if r.gw, err = gateway.New(cfg, deps); err != nil {
 		t.Fatal(err)
 	}
-	r.host.door, r.cfg, r.deps = r.door, cfg, deps
+	r.host.gw, r.cfg, r.deps = r.gw, cfg, deps
 	r.mux = http.NewServeMux()
-	r.mux.Handle("/ws/worker", r.door)
+	r.mux.Handle("/ws/worker", r.gw)
 	r.mux.Handle("/blob/{sum}", r.blobs)
 	server := httptest.NewServer(r.mux)
 	r.url = server.URL
 	t.Cleanup(func() {
-		_ = r.door.Close()
+		_ = r.gw.Close()
 		server.Close()
 	})
 	return r

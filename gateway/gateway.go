@@ -38,33 +38,33 @@ type Gateway struct {
 	log       *slog.Logger
 	publicKey []byte
 
-	ctx    context.Context // ends with Close: the parent of everything that a session asks of others
-	cancel context.CancelFunc
-	jobs   sync.WaitGroup                  // goroutines of the door: sessions, tests, sweeper
-	crew   *crew.Pool                      // writers and settlements
-	small  *crew.Queue                     // fetches and stores small contents
-	lobby  *socket.Lobby                   // watches sessions that rest
-	soon   atomic.Pointer[context.Context] // a deadline for many short questions; the sweeper renews it
+	ctx            context.Context // ends with Close: the parent of everything that a session asks of others
+	cancel         context.CancelFunc
+	goroutines     sync.WaitGroup                  // goroutines of the door: sessions, tests, sweeper
+	pool           *crew.Pool                      // writers and settlements
+	smallBlobQueue *crew.Queue                     // fetches and stores small contents
+	poller         *socket.Lobby                   // watches sessions that rest
+	sharedDeadline atomic.Pointer[context.Context] // a deadline for many short questions; the sweeper renews it
 
-	entry  sync.Mutex // keeps enter and Close apart
-	closed bool       // guarded by entry
-	once   sync.Once  // of Close
+	spawnMu   sync.Mutex // keeps enter and Close apart
+	closed    bool       // guarded by entry
+	closeOnce sync.Once  // of Close
 
-	table    table
-	absences absences
-	arrears  arrears
-	inputs   *inputCache
-	guard    *guard
-	budget   *budget
-	acks     *acks
-	turns    *turns
-	verifies chan struct{} // signature checks of handshakes at a time
-	draining atomic.Bool
-	count    counters
-	stop     func() // of Observe
+	sessions        sessionTable
+	disconnected    disconnectedWorkers
+	offlineReceipts offlineReceipts
+	inputs          *inputCache
+	limiter         *connLimiter
+	budget          *budget
+	taskAcks        *ackDelayer
+	benchmarkSlots  *benchmarkSlots
+	verifySlots     chan struct{} // signature checks of handshakes at a time
+	draining        atomic.Bool
+	count           counters
+	stopObserving   func() // of Observe
 
 	suspended    atomic.Pointer[wire.Error] // why sessions are refused for now; nil: they are not
-	stationary   stationary
+	unmovable    unmovableWorkers
 	proxyWarning rate.Sometimes
 }
 
@@ -89,75 +89,75 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 			eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254: proof.Groth16{},
 		}
 	}
-	d := &Gateway{
+	g := &Gateway{
 		proxyWarning: rate.Sometimes{Interval: proxyWarningInterval},
 		cfg:          cfg, deps: deps, log: deps.Log,
-		publicKey: cfg.Key.Public().(ed25519.PublicKey),
-		inputs:    newInputCache(cfg.InputCache),
-		guard:     newGuard(cfg),
-		budget:    newBudget(cfg.MaxBytesInFlight),
-		turns:     newTurns(cfg.Benchmark.Parallel),
-		verifies:  make(chan struct{}, 4),
-		crew:      crew.New(512),
-		lobby:     socket.NewLobby(),
+		publicKey:      cfg.Key.Public().(ed25519.PublicKey),
+		inputs:         newInputCache(cfg.InputCache),
+		limiter:        newConnLimiter(cfg),
+		budget:         newBudget(cfg.MaxBytesInFlight),
+		benchmarkSlots: newBenchmarkSlots(cfg.Benchmark.Parallel),
+		verifySlots:    make(chan struct{}, 4),
+		pool:           crew.New(512),
+		poller:         socket.NewLobby(),
 	}
-	d.small = d.crew.Queue(runtime.GOMAXPROCS(0) / 2)
-	d.acks = newAcks(d.acknowledge)
-	d.ctx, d.cancel = context.WithCancel(context.Background())
-	d.renew()
-	d.stop = deps.Orchestrator.Observe(d.observe)
-	d.spawn(d.sweep)
-	return d, nil
+	g.smallBlobQueue = g.pool.Queue(runtime.GOMAXPROCS(0) / 2)
+	g.taskAcks = newAckDelayer(g.recordTaskAck)
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	g.renewSharedDeadline()
+	g.stopObserving = deps.Orchestrator.Observe(g.observe)
+	g.spawn(g.sweep)
+	return g, nil
 }
 
 // spawn runs f in a goroutine that Close waits for.
-func (d *Gateway) spawn(f func()) {
-	d.jobs.Go(func() {
+func (g *Gateway) spawn(f func()) {
+	g.goroutines.Go(func() {
 		f()
 	})
 }
 
 // enter is spawn for callers that are not goroutines of the door themselves. It reports false when the door is closed.
-func (d *Gateway) enter(f func()) bool {
-	d.entry.Lock()
-	defer d.entry.Unlock()
-	if d.closed {
+func (g *Gateway) trySpawn(f func()) bool {
+	g.spawnMu.Lock()
+	defer g.spawnMu.Unlock()
+	if g.closed {
 		return false
 	}
-	d.spawn(f)
+	g.spawn(f)
 	return true
 }
 
 // ServeHTTP upgrades a worker's request. What can be refused cheaply is refused before the upgrade.
-func (d *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	d.warnOfProxy(r)
-	ip := d.clientIP(r)
-	refusal := d.refusal()
+func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	g.warnOfProxy(r)
+	ip := g.clientIP(r)
+	refusal := g.refusal()
 	if refusal == nil {
-		refusal = d.guard.admit(ip, time.Now())
+		refusal = g.limiter.acquire(ip, time.Now())
 	}
 	if refusal != nil {
-		d.count.refused.Add(1)
-		refuse(w, refusal)
+		g.count.refused.Add(1)
+		writeHTTPError(w, refusal)
 		return
 	}
-	s := &session{door: d, ip: ip, browser: r.Header.Get("Origin") != "", reader: wire.NewWorkerReader(d.cfg.MaxFrameTier3)}
-	conn, err := socket.Accept(w, r, wire.Subprotocol, d.origin(), socket.Options{
-		MaxQueue: d.cfg.MaxQueue, WriteTimeout: d.cfg.WriteTimeout, Gather: s.gather, Go: d.crew.Go, Lobby: d.lobby,
+	s := &session{gw: g, ip: ip, browser: r.Header.Get("Origin") != "", reader: wire.NewWorkerReader(g.cfg.MaxFrameTier3)}
+	conn, err := socket.Accept(w, r, wire.Subprotocol, g.originCheck(), socket.Options{
+		MaxQueue: g.cfg.MaxQueue, WriteTimeout: g.cfg.WriteTimeout, Gather: s.sendReplies, Go: g.pool.Go, Lobby: g.poller,
 	})
 	if err != nil {
-		d.guard.leave(ip)
+		g.limiter.release(ip)
 		return
 	}
 	s.conn = conn
 	// The request's goroutine and buffers go back to the server; the session has its own goroutine.
-	if !d.enter(s.begin) {
+	if !g.trySpawn(s.start) {
 		_ = conn.Close()
-		d.guard.leave(ip)
+		g.limiter.release(ip)
 	}
 }
 
-func refuse(w http.ResponseWriter, err *wire.Error) {
+func writeHTTPError(w http.ResponseWriter, err *wire.Error) {
 	status := http.StatusServiceUnavailable
 	name := "UNAVAILABLE"
 	switch err.Code {
@@ -173,34 +173,34 @@ func refuse(w http.ResponseWriter, err *wire.Error) {
 
 // Deliver hands an attempt to its worker's session. A restored attempt was delivered before a restart: it waits for
 // its worker to say that it still has it. Deliver does not block.
-func (d *Gateway) Deliver(t actors.Task, restored bool) {
+func (g *Gateway) Deliver(t actors.Task, restored bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
-		d.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "malformed key")
+		g.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "malformed key")
 		return
 	}
-	if restored && d.table.get(t.Worker) == nil {
-		d.await([32]byte(t.Worker), d.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, &task{Task: t, acked: t.Acked})
-		if d.table.get(t.Worker) == nil || !d.absences.take(t.Worker, t.Token) {
+	if restored && g.sessions.get(t.Worker) == nil {
+		g.awaitReconnect([32]byte(t.Worker), g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, &task{Task: t, acked: t.Acked})
+		if g.sessions.get(t.Worker) == nil || !g.disconnected.deleteTask(t.Worker, t.Token) {
 			return
 		}
 	}
-	s := d.table.get(t.Worker)
+	s := g.sessions.get(t.Worker)
 	if s == nil {
-		d.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker is not connected")
+		g.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker is not connected")
 		return
 	}
 	s.deliver(t)
 }
 
 // Recall tells a worker to drop an attempt. It does not block.
-func (d *Gateway) Recall(worker []byte, token uint64, reason string) {
+func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 	if len(worker) != ed25519.PublicKeySize {
 		return
 	}
 	for {
-		s := d.table.get(worker)
+		s := g.sessions.get(worker)
 		here := s != nil && s.recall(token, reason)
-		if d.absences.take(worker, token) || here || d.table.get(worker) == s {
+		if g.disconnected.deleteTask(worker, token) || here || g.sessions.get(worker) == s {
 			return
 		} // else the worker came, or came back, between the looks
 	}
@@ -208,16 +208,16 @@ func (d *Gateway) Recall(worker []byte, token uint64, reason string) {
 
 // Drain refuses new sessions and new tasks, tells every worker, and waits until nobody has a task or ctx ends. What
 // is then still in flight stays assigned: its worker may resume it when the orchestrator is back.
-func (d *Gateway) Drain(ctx context.Context) error {
-	d.draining.Store(true)
-	doors := d.doors()
-	d.table.each(func(s *session) { s.drainFromHere("the orchestrator is closing", doors) })
+func (g *Gateway) Drain(ctx context.Context) error {
+	g.draining.Store(true)
+	addresses := g.peerAddresses()
+	g.sessions.each(func(s *session) { s.requestDrain("the orchestrator is closing", addresses) })
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		busy := d.table.busy()
-		if d.deps.Elsewhere != nil { // who is on the way to another door comes for its tasks from there
-			busy += d.absences.awaited(time.Now())
+		busy := g.sessions.taskCount()
+		if g.deps.Elsewhere != nil { // who is on the way to another door comes for its tasks from there
+			busy += g.disconnected.awaitedTasks(time.Now())
 		}
 		if busy == 0 {
 			return nil
@@ -232,50 +232,50 @@ func (d *Gateway) Drain(ctx context.Context) error {
 
 // Close ends every session with DRAINING and waits for the door's goroutines. Tasks in flight stay assigned. It may be
 // called more than once.
-func (d *Gateway) Close() error {
-	d.once.Do(d.shut)
+func (g *Gateway) Close() error {
+	g.closeOnce.Do(g.shutdown)
 	return nil
 }
 
-func (d *Gateway) shut() {
-	d.draining.Store(true)
-	d.acks.close()
-	d.stop()
+func (g *Gateway) shutdown() {
+	g.draining.Store(true)
+	g.taskAcks.close()
+	g.stopObserving()
 	err := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
-	d.entry.Lock()
-	d.closed = true
-	d.entry.Unlock()
-	d.cancel() // ends handshakes
-	d.table.each(func(s *session) { s.close(err) })
-	d.jobs.Wait()
-	d.crew.Close()
-	d.lobby.Close()
+	g.spawnMu.Lock()
+	g.closed = true
+	g.spawnMu.Unlock()
+	g.cancel() // ends handshakes
+	g.sessions.each(func(s *session) { s.close(err) })
+	g.goroutines.Wait()
+	g.pool.Close()
+	g.poller.Close()
 }
 
 // strip tells a slot that its worker does not have the task.
-func (d *Gateway) strip(t actors.Task, why eventv1.StripReason, detail string) {
-	d.count.stripped.Add(1)
-	d.tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{
+func (g *Gateway) strip(t actors.Task, why eventv1.StripReason, detail string) {
+	g.count.stripped.Add(1)
+	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{
 		StripSlot: &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: detail},
 	}}, 0)
 }
 
 // tell sends a command whose loss would leave a task or a worker hanging: while the entity is busy or its store away
 // it is repeated.
-func (d *Gateway) tell(to actors.Address, cmd *eventv1.Command, attempt int) {
-	d.deps.Orchestrator.Tell(to, cmd, func(_ any, err error) {
-		if err == nil || !temporary(err) || attempt >= maxTells || d.ctx.Err() != nil {
+func (g *Gateway) sendCommand(to actors.Address, cmd *eventv1.Command, attempt int) {
+	g.deps.Orchestrator.Tell(to, cmd, func(_ any, err error) {
+		if err == nil || !temporary(err) || attempt >= maxCommandRetries || g.ctx.Err() != nil {
 			return
 		}
 		time.AfterFunc(backoff(attempt), func() {
-			if d.ctx.Err() == nil {
-				d.tell(to, cmd, attempt+1)
+			if g.ctx.Err() == nil {
+				g.sendCommand(to, cmd, attempt+1)
 			}
 		})
 	})
 }
 
-const maxTells = 12
+const maxCommandRetries = 12
 
 // backoff is 10 ms doubled, at most 5 s.
 func backoff(attempt int) time.Duration {
@@ -283,44 +283,44 @@ func backoff(attempt int) time.Duration {
 }
 
 // observe hears of facts about workers that change what their sessions may do. It does not block.
-func (d *Gateway) observe(to actors.Address, facts []events.Fact) {
+func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.WorkerType {
 		return
 	}
 	for _, f := range facts {
 		switch f := f.(type) {
 		case *eventv1.WorkerBanned:
-			d.withWorker(to, func(s *session) {
+			g.withSession(to, func(s *session) {
 				s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_BANNED, "%s", clip(f.GetReason())))
 			})
 		case *eventv1.WorkerDrained:
-			d.withWorker(to, func(s *session) { s.drainFromHere(clip(f.GetReason()), nil) })
+			g.withSession(to, func(s *session) { s.requestDrain(clip(f.GetReason()), nil) })
 		case *eventv1.WorkerReinstated:
-			d.withWorker(to, func(s *session) { s.reinstate() })
+			g.withSession(to, func(s *session) { s.reinstate() })
 		case *eventv1.TierChanged:
 			if f.GetTo() == 0 { // any other change is the door's own asking
-				d.withWorker(to, func(s *session) { s.retest() })
+				g.withSession(to, func(s *session) { s.requalify() })
 			}
 		}
 	}
 }
 
 // withWorker runs f for the worker's session, if there is one, off the caller's goroutine.
-func (d *Gateway) withWorker(to actors.Address, f func(*session)) {
+func (g *Gateway) withSession(to actors.Address, f func(*session)) {
 	key, ok := parseKey(to.ID)
 	if !ok {
 		return
 	}
-	if s := d.table.get(key); s != nil {
-		d.enter(func() { f(s) })
+	if s := g.sessions.get(key); s != nil {
+		g.trySpawn(func() { f(s) })
 	}
 }
 
-func (d *Gateway) do(to actors.Address, cmd *eventv1.Command) (any, error) {
-	ctx, cancel := context.WithTimeout(d.ctx, d.cfg.CommandTimeout)
+func (g *Gateway) execute(to actors.Address, cmd *eventv1.Command) (any, error) {
+	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.CommandTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
-		reply, err := d.deps.Orchestrator.Do(ctx, to, cmd)
+		reply, err := g.deps.Orchestrator.Do(ctx, to, cmd)
 		if err == nil || !temporary(err) || ctx.Err() != nil {
 			return reply, err
 		}
@@ -334,7 +334,7 @@ func (d *Gateway) do(to actors.Address, cmd *eventv1.Command) (any, error) {
 
 // temporary reports whether the same command may succeed later: no entity has refused it.
 func temporary(err error) bool {
-	for _, refusal := range refusals {
+	for _, refusal := range permanentErrors {
 		if errors.Is(err, refusal) {
 			return false
 		}
@@ -342,15 +342,15 @@ func temporary(err error) bool {
 	return !errors.Is(err, context.Canceled)
 }
 
-var refusals = []error{
+var permanentErrors = []error{
 	assignment.ErrInvalid, assignment.ErrNotWaiting, assignment.ErrStaleToken, assignment.ErrStaleTimer,
 	assignment.ErrDuplicate, assignment.ErrClosed,
 	worker.ErrInvalid, worker.ErrNotRegistered, worker.ErrBanned, worker.ErrNoProfile,
 	actors.ErrUnknownCommand, actors.ErrUndecidable,
 }
 
-func (d *Gateway) origin() func(*http.Request) bool {
-	if len(d.cfg.Origins) == 0 {
+func (g *Gateway) originCheck() func(*http.Request) bool {
+	if len(g.cfg.Origins) == 0 {
 		return nil // the library's: same origin, or no origin at all
 	}
 	return func(r *http.Request) bool {
@@ -358,7 +358,7 @@ func (d *Gateway) origin() func(*http.Request) bool {
 		if origin == "" || origin == "http://"+r.Host || origin == "https://"+r.Host {
 			return true
 		}
-		return slices.Contains(d.cfg.Origins, origin)
+		return slices.Contains(g.cfg.Origins, origin)
 	}
 }
 
@@ -375,7 +375,7 @@ func clip(s string) string {
 	return s
 }
 
-func addrOf(text string) (netip.Addr, bool) {
+func parseAddr(text string) (netip.Addr, bool) {
 	if p, err := netip.ParseAddrPort(text); err == nil {
 		return p.Addr().Unmap(), true
 	}
@@ -388,20 +388,20 @@ func codeName(code int) string {
 }
 
 // renew makes the deadline that questions asked from now on share: between one and two CommandTimeouts away.
-func (d *Gateway) renew() {
-	ctx, cancel := context.WithTimeout(d.ctx, 2*d.cfg.CommandTimeout)
+func (g *Gateway) renewSharedDeadline() {
+	ctx, cancel := context.WithTimeout(g.ctx, 2*g.cfg.CommandTimeout)
 	context.AfterFunc(ctx, cancel)
-	d.soon.Store(&ctx)
+	g.sharedDeadline.Store(&ctx)
 }
 
 // bounded is a context for a question that is asked for every task: it costs no timer of its own.
-func (d *Gateway) bounded() context.Context { return *d.soon.Load() }
+func (g *Gateway) sharedContext() context.Context { return *g.sharedDeadline.Load() }
 
 // withContent runs a job that fetches or stores so many bytes. The log does that for small contents in microseconds.
-func (d *Gateway) withContent(size uint64, job crew.Job) {
+func (g *Gateway) runBlobJob(size uint64, job crew.Job) {
 	if size > events.MaxStagedBytes {
-		d.crew.Go(job.Run)
+		g.pool.Go(job.Run)
 		return
 	}
-	d.small.Go(job)
+	g.smallBlobQueue.Go(job)
 }

@@ -13,19 +13,19 @@ import (
 
 // clientIP is the peer's address: the connection's, or, behind trusted proxies, the last one in X-Forwarded-For that
 // is not a trusted proxy itself.
-func (d *Gateway) clientIP(r *http.Request) netip.Addr {
-	ip, ok := addrOf(r.RemoteAddr)
-	if !ok || !d.trusted(ip) {
+func (g *Gateway) clientIP(r *http.Request) netip.Addr {
+	ip, ok := parseAddr(r.RemoteAddr)
+	if !ok || !g.trusted(ip) {
 		return ip
 	}
 	hops := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
 	for i := len(hops) - 1; i >= 0; i-- {
-		hop, ok := addrOf(strings.TrimSpace(hops[i]))
+		hop, ok := parseAddr(strings.TrimSpace(hops[i]))
 		if !ok {
 			break
 		}
 		ip = hop
-		if !d.trusted(hop) {
+		if !g.trusted(hop) {
 			break
 		}
 	}
@@ -34,10 +34,10 @@ func (d *Gateway) clientIP(r *http.Request) netip.Addr {
 
 // AddressOf is the address that limits count a request by, at this door and at others that have no proxies of their own
 // to trust: see clientIP and host.
-func (d *Gateway) AddressOf(r *http.Request) netip.Prefix { return host(d.clientIP(r)) }
+func (g *Gateway) AddressOf(r *http.Request) netip.Prefix { return hostPrefix(g.clientIP(r)) }
 
-func (d *Gateway) trusted(ip netip.Addr) bool {
-	for _, p := range d.cfg.TrustedProxies {
+func (g *Gateway) trusted(ip netip.Addr) bool {
+	for _, p := range g.cfg.TrustedProxies {
 		if p.Contains(ip) {
 			return true
 		}
@@ -80,7 +80,7 @@ func groupHash(key []byte, kind string, value []byte) string {
 }
 
 // host is the address prefix that limits count by: an IPv6 host has a whole /64 at its hands.
-func host(ip netip.Addr) netip.Prefix {
+func hostPrefix(ip netip.Addr) netip.Prefix {
 	bits := 64
 	if ip.Is4() {
 		bits = 32

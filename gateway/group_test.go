@@ -61,7 +61,7 @@ func TestIdentityGroups(t *testing.T) {
 	}
 }
 
-func TestForwardedForIsBelievedFromTrustedProxiesAlone(t *testing.T) {
+func TestForwardedForIsOnlyUsedFromTrustedProxies(t *testing.T) {
 	d := &Gateway{cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	for _, c := range []struct{ remote, header, want string }{
 		{"203.0.113.9:1", "1.2.3.4", "203.0.113.9"},
@@ -118,7 +118,7 @@ func TestUnusedForwardingHeadersAreReportedOnce(t *testing.T) {
 	}
 }
 
-func TestGuardCountsByHost(t *testing.T) {
+func TestConnLimiterCountsByHost(t *testing.T) {
 	_, key, _ := ed25519.GenerateKey(nil)
 	cfg, err := Config{
 		Key: key, GroupKey: make([]byte, 16), MaxConnections: 10, MaxConnectionsPerIP: 3, HandshakesPerIPPerSecond: 100, HandshakeBurstPerIP: 100,
@@ -126,33 +126,33 @@ func TestGuardCountsByHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, now := newGuard(cfg), time.Unix(1000, 0)
+	g, now := newConnLimiter(cfg), time.Unix(1000, 0)
 	a, sibling, b := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"), netip.MustParseAddr("203.0.113.1")
 	for i, ip := range []netip.Addr{a, sibling, a} {
-		if err := g.admit(ip, now); err != nil {
+		if err := g.acquire(ip, now); err != nil {
 			t.Fatalf("%d: %v", i, err)
 		}
 	}
-	if err := g.admit(sibling, now); err == nil {
+	if err := g.acquire(sibling, now); err == nil {
 		t.Fatal("a fourth connection of one /64")
 	}
-	if err := g.admit(b, now); err != nil {
+	if err := g.acquire(b, now); err != nil {
 		t.Fatal(err)
 	}
-	g.leave(a)
-	if err := g.admit(sibling, now); err != nil {
+	g.release(a)
+	if err := g.acquire(sibling, now); err != nil {
 		t.Fatalf("after one left: %v", err)
 	}
 	for range 6 {
-		if err := g.admit(netip.MustParseAddr("127.0.0.1"), now); err != nil {
+		if err := g.acquire(netip.MustParseAddr("127.0.0.1"), now); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := g.admit(netip.MustParseAddr("127.0.0.1"), now); err == nil || g.connections() != 10 {
+	if err := g.acquire(netip.MustParseAddr("127.0.0.1"), now); err == nil || g.connections() != 10 {
 		t.Fatalf("%v with %d open", err, g.connections())
 	}
 	for _, ip := range []netip.Addr{a, sibling, sibling, b} {
-		g.leave(ip)
+		g.release(ip)
 	}
 	g.sweep(now.Add(2 * time.Minute))
 	if len(g.hosts) != 0 {
@@ -161,8 +161,8 @@ func TestGuardCountsByHost(t *testing.T) {
 }
 
 // One worker of a host is measured at a time, and never more hosts than there are places.
-func TestTurns(t *testing.T) {
-	turns := newTurns(2)
+func TestBenchmarkSlots(t *testing.T) {
+	slots := newBenchmarkSlots(2)
 	hosts := []netip.Prefix{netip.MustParsePrefix("1.0.0.0/32"), netip.MustParsePrefix("2.0.0.0/32"), netip.MustParsePrefix("3.0.0.0/32")}
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -171,7 +171,7 @@ func TestTurns(t *testing.T) {
 	for i := range 60 {
 		all.Go(func() {
 			h := hosts[i%3]
-			done, err := turns.take(t.Context(), h)
+			done, err := slots.acquire(t.Context(), h)
 			if err != nil {
 				t.Error(err)
 				return
@@ -191,13 +191,13 @@ func TestTurns(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if len(turns.hosts) != 0 {
-		t.Fatalf("%d hosts remembered", len(turns.hosts))
+	if len(slots.hosts) != 0 {
+		t.Fatalf("%d hosts remembered", len(slots.hosts))
 	}
-	done, _ := turns.take(t.Context(), hosts[0])
+	done, _ := slots.acquire(t.Context(), hosts[0])
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := turns.take(ctx, hosts[0]); !errors.Is(err, context.Canceled) {
+	if _, err := slots.acquire(ctx, hosts[0]); !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v", err)
 	}
 	done()

@@ -26,48 +26,48 @@ func (r *rejection) Error() string { return "rejected: " + r.reason.String() + "
 
 // handshake leads from the upgrade to the profile: who the worker is, what it still has, what it claims.
 func (s *session) handshake() error {
-	deadline := time.Now().Add(s.door.cfg.HandshakeTimeout)
+	deadline := time.Now().Add(s.gw.cfg.HandshakeTimeout)
 	s.conn.SetReadDeadline(deadline)
-	nonce, err := s.introduce()
+	nonce, err := s.exchangeHello()
 	if err != nil {
-		return timedOut(err)
+		return wrapHandshakeTimeout(err)
 	}
 	s.phase.Store(uint32(wire.PhaseProof))
-	in, err := s.expect()
+	in, err := s.readHandshakeMessage()
 	if err != nil {
-		return timedOut(err)
+		return wrapHandshakeTimeout(err)
 	}
 	proof := in.GetProof()
-	if err := s.verify(nonce, proof); err != nil {
+	if err := s.verifyKeys(nonce, proof); err != nil {
 		return err
 	}
-	s.door.absences.prolong(s.key, time.Now().Add(s.door.cfg.CommandTimeout)) // from here on it is we who are slow
-	s.door.fetch(s.key, s.id, proof.GetHeld())
-	if err := s.connect(); err != nil {
+	s.gw.disconnected.extendDeadline(s.key, time.Now().Add(s.gw.cfg.CommandTimeout)) // from here on it is we who are slow
+	s.gw.fetchRemoteTasks(s.key, s.id, proof.GetHeld())
+	if err := s.recordConnection(); err != nil {
 		return err
 	}
 	s.phase.Store(uint32(wire.PhaseProfile))
-	s.takeOver(proof.GetHeld())
-	if why := s.door.suspended.Load(); why != nil { // Suspend may have missed this session
+	s.register(proof.GetHeld())
+	if why := s.gw.suspended.Load(); why != nil { // Suspend may have missed this session
 		return why
 	}
-	s.welcome(proof.GetHeld())
+	s.sendWelcome(proof.GetHeld())
 	for s.profile == nil { // tasks that the worker took along may end before it has said what it is
 		binary, body, err := s.conn.Next()
 		if err == nil {
-			err = s.step(binary, body)
+			err = s.processFrame(binary, body)
 		}
 		if err != nil {
-			return timedOut(err)
+			return wrapHandshakeTimeout(err)
 		}
 	}
 	s.conn.SetReadDeadline(time.Time{})
-	return s.present()
+	return s.recordProfile()
 }
 
 // introduce takes Hello and answers with a Challenge.
-func (s *session) introduce() (nonce []byte, err error) {
-	in, err := s.expect()
+func (s *session) exchangeHello() (nonce []byte, err error) {
+	in, err := s.readHandshakeMessage()
 	if err != nil {
 		return nil, err
 	}
@@ -79,14 +79,14 @@ func (s *session) introduce() (nonce []byte, err error) {
 	s.owner = bytes.Clone(hello.GetOwnerKey())
 	s.id = randomBytes(16)
 	nonce = randomBytes(32)
-	s.say(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Challenge{
-		Challenge: &workerv1.Challenge{Nonce: nonce, ServerKey: s.door.publicKey},
+	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Challenge{
+		Challenge: &workerv1.Challenge{Nonce: nonce, ServerKey: s.gw.publicKey},
 	}})
 	return nonce, nil
 }
 
 // expect reads the one message that the phase allows.
-func (s *session) expect() (*workerv1.FromWorker, error) {
+func (s *session) readHandshakeMessage() (*workerv1.FromWorker, error) {
 	for {
 		binary, body, err := s.conn.Next()
 		if err != nil {
@@ -104,38 +104,38 @@ func (s *session) expect() (*workerv1.FromWorker, error) {
 }
 
 // verify checks the signatures of Proof; few at a time, so that a storm of handshakes leaves processors for work.
-func (s *session) verify(nonce []byte, p *workerv1.Proof) error {
+func (s *session) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 	select {
-	case s.door.verifies <- struct{}{}:
-	case <-s.door.ctx.Done():
+	case s.gw.verifySlots <- struct{}{}:
+	case <-s.gw.ctx.Done():
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
 	}
-	defer func() { <-s.door.verifies }()
-	if !ed25519.Verify(s.key[:], wire.HelloText(nonce, s.door.publicKey, s.key[:], s.owner), p.GetSignature()) {
+	defer func() { <-s.gw.verifySlots }()
+	if !ed25519.Verify(s.key[:], wire.HelloText(nonce, s.gw.publicKey, s.key[:], s.owner), p.GetSignature()) {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the signature is not by public_key over this challenge")
 	}
 	if len(s.owner) == 0 {
 		return nil
 	}
 	if len(p.GetOwnerSignature()) != ed25519.SignatureSize ||
-		!ed25519.Verify(s.owner, wire.OwnerText(nonce, s.door.publicKey, s.key[:]), p.GetOwnerSignature()) {
+		!ed25519.Verify(s.owner, wire.OwnerText(nonce, s.gw.publicKey, s.key[:]), p.GetOwnerSignature()) {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the owner's signature is not by owner_key over this challenge")
 	}
 	return nil
 }
 
 // connect records the session.
-func (s *session) connect() error {
-	s.group = identityGroup(s.door.cfg.GroupKey, s.owner, s.ip)
-	reply, err := s.door.do(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
-		ConnectWorker: &eventv1.ConnectWorker{Key: s.key[:], Owner: s.owner, Session: s.id, Group: s.group, Node: s.door.cfg.Node},
+func (s *session) recordConnection() error {
+	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, s.ip)
+	reply, err := s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
+		ConnectWorker: &eventv1.ConnectWorker{Key: s.key[:], Owner: s.owner, Session: s.id, Group: s.group, Node: s.gw.cfg.Node},
 	}})
 	if err != nil {
 		return s.refused(err)
 	}
 	if known, ok := reply.(worker.ConnectReply); ok {
-		s.drained, s.proven = known.Drained, known.ProofValid
-		if s.proven {
+		s.drained, s.hasValidProof = known.Drained, known.ProofValid
+		if s.hasValidProof {
 			s.exam.proven = known.Proven
 		}
 	}
@@ -153,25 +153,25 @@ func (s *session) refused(err error) error {
 	case errors.Is(err, worker.ErrInvalid):
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s", clip(err.Error()))
 	}
-	s.door.log.Error("worker command failed", "worker", s.short(), "error", err)
+	s.gw.log.Error("worker command failed", "worker", s.shortKey(), "error", err)
 	return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
 }
 
 // takeOver makes this the worker's session. It takes what the worker still has: from a session that it replaces, from one
 // whose connection broke, from another process, or from before a restart of the orchestrator.
-func (s *session) takeOver(held []uint64) {
+func (s *session) register(held []uint64) {
 	s.mu.Lock()
 	s.held = setOf(held)
 	s.mu.Unlock()
-	if old := s.door.table.swap(s); old != nil {
+	if old := s.gw.sessions.swap(s); old != nil {
 		// Nothing new until this session is admitted. The worker is not gone: what it holds counts against its credits.
-		s.door.deps.Orchestrator.WorkerCredits(s.key[:], 0)
-		old.replace(s)
+		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
+		old.handOverTo(s)
 	}
-	s.inherit(s.door.arrears.take(s.key))
-	if away := s.door.absences.end(s.key); away != nil {
-		for _, t := range away.tasks {
-			s.claim(t, away.why)
+	s.inheritReceipts(s.gw.offlineReceipts.remove(s.key))
+	if waiting := s.gw.disconnected.remove(s.key); waiting != nil {
+		for _, t := range waiting.tasks {
+			s.resumeTask(t, waiting.reason)
 		}
 	}
 }
@@ -187,14 +187,14 @@ func setOf(tokens []uint64) map[uint64]bool {
 // claim takes over a task that was in the worker's hands if it still has it. What it never acknowledged may not have
 // arrived: that is sent again. The rest is stripped for the reason given. When the session has ended meanwhile the worker
 // is away again.
-func (s *session) claim(t *task, why eventv1.StripReason) {
-	if lost := s.adopt(t, why); lost != keepTasks {
-		s.door.strip(t.Task, lost, "the worker came back without it")
+func (s *session) resumeTask(t *task, why eventv1.StripReason) {
+	if lost := s.tryResumeTask(t, why); lost != keepTasks {
+		s.gw.strip(t.Task, lost, "the worker came back without it")
 	}
 }
 
 // adopt is claim without the strip, whose reason it returns.
-func (s *session) adopt(t *task, why eventv1.StripReason) eventv1.StripReason {
+func (s *session) tryResumeTask(t *task, why eventv1.StripReason) eventv1.StripReason {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -203,22 +203,22 @@ func (s *session) adopt(t *task, why eventv1.StripReason) eventv1.StripReason {
 	case s.held[t.Token]:
 	case t.acked:
 		return why
-	case s.proven && !s.drained:
+	case s.hasValidProof && !s.drained:
 		t.unsent = true
 	default: // it could not have it soon
 		return eventv1.StripReason_STRIP_REASON_NOT_RESUMED
 	}
 	if s.ended {
-		s.door.await(s.key, max(s.door.cfg.DropGrace, 0), eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, t)
+		s.gw.awaitReconnect(s.key, max(s.gw.cfg.DropGrace, 0), eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, t)
 		return keepTasks
 	}
-	t.upload = 0 // this session has had none yet
+	t.uploadAtAck = 0 // this session has had none yet
 	s.hold(t)
 	return keepTasks
 }
 
 // resend sends what got lost on its way when the connection before this one broke.
-func (s *session) resend() {
+func (s *session) sendUnsentTasks() {
 	s.mu.Lock()
 	var lost []actors.Task
 	for _, t := range s.tasks {
@@ -229,41 +229,41 @@ func (s *session) resend() {
 	}
 	s.mu.Unlock()
 	for _, t := range lost {
-		s.send(t)
+		s.sendTask(t)
 	}
 }
 
 // replace ends the session because its worker has a new one, which keeps the tasks that it has.
-func (s *session) replace(by *session) {
-	tasks, _, ok := s.seal(0)
+func (s *session) handOverTo(next *session) {
+	tasks, _, ok := s.markEnded(0)
 	if !ok {
 		return
 	}
 	for _, t := range tasks {
-		by.claim(t, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+		next.resumeTask(t, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 	}
 	s.mu.Lock()
 	for _, t := range s.settling { // received whole: their thanks go to the new session
-		by.settle(t)
+		next.inheritRecording(t)
 	}
 	s.mu.Unlock()
-	by.inherit(s.unpaid())
-	s.replaced()
+	next.inheritReceipts(s.takeUnsignedReceipts())
+	s.closeAsReplaced()
 }
 
 // replaced says the last words to a connection whose worker has another one.
-func (s *session) replaced(words ...[]byte) {
-	s.door.count.replaced.Add(1)
+func (s *session) closeAsReplaced(messages ...[]byte) {
+	s.gw.count.replaced.Add(1)
 	why := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_REPLACED, "the same key connected again")
 	last, _ := wire.AppendFromOrchestrator(nil, &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Error{
 		Error: &workerv1.Error{Code: why.Code, Detail: why.Detail},
 	}})
-	s.end(wire.CloseCode(why.Code), why.Error(), append(words, last)...)
+	s.closeConn(wire.CloseCode(why.Code), why.Error(), append(messages, last)...)
 }
 
 // welcome names what still counts of the tokens held. Nobody may change that before it is said, so it is said under mu.
-func (s *session) welcome(held []uint64) {
-	cfg := s.door.cfg
+func (s *session) sendWelcome(held []uint64) {
+	cfg := s.gw.cfg
 	s.maxFrame.Store(cfg.MaxFrame)
 	m := &workerv1.Welcome{
 		Session: s.id,
@@ -271,35 +271,35 @@ func (s *session) welcome(held []uint64) {
 			MaxFrameBytes: cfg.MaxFrame, MaxCredits: cfg.MaxCredits, MaxBytesInFlight: cfg.SessionBytesInFlight,
 			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()),
 		},
-		Doors: s.door.doors(),
+		Doors: s.gw.peerAddresses(),
 	}
-	buf := takeBuffer(metaBuffer)
+	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
 	s.mu.Lock()
-	m.Resume = s.muster(held)
+	m.Resume = s.resumableTokens(held)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Welcome{Welcome: m}})
 	if err == nil {
 		err = s.conn.Send(b)
 	}
 	s.welcomed = true
 	if !s.ended {
-		s.sign()
+		s.flushReceiptsLocked()
 	}
 	s.mu.Unlock()
 	if err != nil {
-		s.unsaid(err)
+		s.handleSendError(err)
 	}
 	s.conn.Kick()
 }
 
 // muster lists those of the tokens held that still count, or may. The caller holds mu.
-func (s *session) muster(held []uint64) (resume []uint64) {
+func (s *session) resumableTokens(held []uint64) (resume []uint64) {
 	for _, token := range held {
 		switch {
 		case !s.held[token]: // recalled, or named twice
 			continue
 		case s.tasks[token] != nil, s.settling[token] != nil:
-		case s.door.deps.Elsewhere == nil || s.ended:
+		case s.gw.deps.Elsewhere == nil || s.ended:
 			continue
 		default:
 			s.stray(token)
@@ -312,8 +312,8 @@ func (s *session) muster(held []uint64) (resume []uint64) {
 }
 
 // present records the profile and goes on to the test, or, with a proof on record that is still valid, to work.
-func (s *session) present() error {
-	reply, err := s.door.do(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
+func (s *session) recordProfile() error {
+	reply, err := s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
 		ReportProfile: &eventv1.ReportProfile{Profile: s.profile},
 	}})
 	if err != nil {
@@ -326,12 +326,12 @@ func (s *session) present() error {
 	s.mu.Lock()
 	s.testing = true
 	s.mu.Unlock()
-	s.door.spawn(func() { s.qualify(s.proven) })
+	s.gw.spawn(func() { s.qualify(s.hasValidProof) })
 	return nil
 }
 
 // timedOut names the handshake's deadline.
-func timedOut(err error) error {
+func wrapHandshakeTimeout(err error) error {
 	var timeout net.Error // the WebSocket library wraps away everything else
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the handshake took too long")

@@ -3,7 +3,7 @@ package gateway
 import "sync"
 
 // Expect tells the door of an input that was just stored and will soon be delivered. Nobody changes it afterwards.
-func (d *Gateway) Expect(sum [32]byte, input []byte) { d.inputs.put(sum, input) }
+func (g *Gateway) Expect(sum [32]byte, input []byte) { g.inputs.put(sum, input) }
 
 // maxInputs bounds how many are kept, however small.
 const maxInputs = 2048

@@ -1,11 +1,11 @@
 package gateway
 
 // Live is what the door knows of a worker that is connected now.
-func (d *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
+func (g *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
 	if len(key) != 32 {
 		return 0, 0, false
 	}
-	s := d.table.get(key)
+	s := g.sessions.get(key)
 	if s == nil {
 		return 0, 0, false
 	}

@@ -29,7 +29,7 @@ func TestOwnersWorkersAreOneGroup(t *testing.T) {
 }
 
 // A further proof is checked with a seed that was drawn after the result arrived; a wrong product is the worker's fault.
-func TestFurtherProofs(t *testing.T) {
+func TestResultProofsAreVerified(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	input := make([]byte, 16, 18) // 1 x 1 x 1: 3 times 5
@@ -43,9 +43,9 @@ func TestFurtherProofs(t *testing.T) {
 	} {
 		spec := r.spec(t, input)
 		spec.Proof = &eventv1.ProofSpec{System: eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8}
-		m, _ := w.give("job-"+string('a'+product), spec)
+		m, _ := w.assign("job-"+string('a'+product), spec)
 		output := []byte{product, 0, 0, 0}
-		w.finish(w.result(m, output), output)
+		w.sendResult(w.result(m, output), output)
 		got := w.outcome(m.GetToken())
 		if got.GetOutcome() != want {
 			t.Fatalf("%d: %v", product, got)

@@ -11,7 +11,7 @@ import (
 )
 
 // What falls into a pause of the door's own process is not held against workers: neither silence nor having left.
-func TestOwnPausesAreForgiven(t *testing.T) {
+func TestWorkersAreNotBlamedForProcessPause(t *testing.T) {
 	var paused atomic.Bool
 	paused.Store(true)
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
@@ -24,23 +24,23 @@ func TestOwnPausesAreForgiven(t *testing.T) {
 		}
 	})
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
 	w.ack(m)
 	time.Sleep(500 * time.Millisecond) // it answers no pings: four intervals long
-	if s := r.door.Stats(); s.Sessions != 1 || len(s.Closed) != 0 {
+	if s := r.gw.Stats(); s.Sessions != 1 || len(s.Closed) != 0 {
 		t.Fatalf("%+v", s)
 	}
 	_ = w.conn.Close()
-	eventually(t, "away", func() bool { return r.door.Stats().Waiting == 1 })
+	eventually(t, "away", func() bool { return r.gw.Stats().Waiting == 1 })
 	if _, resume := r.join(t, w.key, m.GetToken()); len(resume) != 1 {
 		t.Fatal("not resumed")
 	}
 	paused.Store(false)
-	r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED) // the silence counts again
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED) // the silence counts again
 }
 
 // A question whose answer took long because this process stood still is asked again, and leaves no trace.
-func TestOwnPauseInATest(t *testing.T) {
+func TestChallengeIsRepeatedAfterProcessPause(t *testing.T) {
 	var woke atomic.Pointer[time.Time]
 	woke.Store(&time.Time{})
 	r := newRig(t, func(_ *gateway.Config, d *gateway.Deps) {
@@ -51,7 +51,7 @@ func TestOwnPauseInATest(t *testing.T) {
 	w.prove()
 	w.profile(honestProfile())
 	asked := 0
-	m := w.pass(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		if !c.GetPrepare() {
 			if asked++; asked == 1 {
 				now := time.Now()

@@ -14,21 +14,21 @@ var forwardingHeaders = []string{"X-Forwarded-For", "Forwarded", "X-Real-Ip"}
 
 // warnOfProxy warns if a request seems to come through a proxy, but is attributed to the proxy's own address: either the
 // proxy is not trusted, or it sends no X-Forwarded-For. Its workers are then all in one network, or in none.
-func (d *Gateway) warnOfProxy(r *http.Request) {
-	peer, _ := addrOf(r.RemoteAddr)
+func (g *Gateway) warnOfProxy(r *http.Request) {
+	peer, _ := parseAddr(r.RemoteAddr)
 	for _, header := range forwardingHeaders {
 		if r.Header.Get(header) == "" {
 			continue
 		}
 		switch {
-		case !d.trusted(peer):
-			d.proxyWarning.Do(func() {
-				d.log.Warn("forwarding header from an untrusted peer is ignored, so workers behind it are not grouped by their own addresses; if the peer is your proxy, add it to --trusted-proxy",
+		case !g.trusted(peer):
+			g.proxyWarning.Do(func() {
+				g.log.Warn("forwarding header from an untrusted peer is ignored, so workers behind it are not grouped by their own addresses; if the peer is your proxy, add it to --trusted-proxy",
 					"peer", peer, "header", header)
 			})
 		case header != "X-Forwarded-For":
-			d.proxyWarning.Do(func() {
-				d.log.Warn("trusted proxy sends no X-Forwarded-For, so workers behind it are not grouped by their own addresses; configure it to send that header",
+			g.proxyWarning.Do(func() {
+				g.log.Warn("trusted proxy sends no X-Forwarded-For, so workers behind it are not grouped by their own addresses; configure it to send that header",
 					"peer", peer, "header", header)
 			})
 		}

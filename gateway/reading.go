@@ -12,27 +12,27 @@ import (
 
 // read takes messages until the session rests, or the connection or the protocol breaks. Its frame is all of ours that
 // stays on the stack of a session that waits, so it is kept small: everything else is behind step.
-func (s *session) read() error {
+func (s *session) readUntilParked() error {
 	for {
 		if s.conn.Await() {
 			binary, body, err := s.conn.Next()
 			if err == nil {
-				err = s.step(binary, body)
+				err = s.processFrame(binary, body)
 			}
 			if err != nil {
 				return err
 			}
 		} else if s.working.Load() {
-			s.calm()
+			s.markInactive()
 		}
-		if !s.working.Load() && s.conn.Rest(s.listen) {
-			return errRests
+		if !s.working.Load() && s.conn.Rest(s.readLoop) {
+			return errParked
 		}
 	}
 }
 
 // calm lets a session rest that has no tasks, and from which nothing but answers to pings has come for a while.
-func (s *session) calm() {
+func (s *session) markInactive() {
 	const while = 2 // seconds
 	if s.conn.Heard().Unix()-s.window.second < while {
 		return
@@ -48,17 +48,17 @@ func (s *session) calm() {
 // step acts on one WebSocket message.
 //
 //go:noinline
-func (s *session) step(binary bool, body io.Reader) error {
+func (s *session) processFrame(binary bool, body io.Reader) error {
 	in, buf, done, err := s.take(binary, body)
 	switch {
 	case err != nil:
-		s.misfit(in, err)
+		s.rejectBadPayload(in, err)
 		return err
 	case !done:
 		return nil
 	}
-	if s.overdue.Load() != 0 {
-		s.heard()
+	if s.ackDeadline.Load() != 0 {
+		s.markResponsive()
 	}
 	if err := wire.Phase(s.phase.Load()).Check(in.Message); err != nil {
 		releaseBuffer(buf)
@@ -70,8 +70,8 @@ func (s *session) step(binary bool, body io.Reader) error {
 // take reads one WebSocket message. done says that in is whole; then buf holds the payload, if it carries one, and
 // belongs to the caller.
 func (s *session) take(binary bool, body io.Reader) (in wire.Incoming[*workerv1.FromWorker], buf *buffer, done bool, err error) {
-	if !s.window.take(s.conn.Heard(), s.door.cfg.MessagesPerSecond) {
-		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "more than %d messages a second", s.door.cfg.MessagesPerSecond)
+	if !s.window.allow(s.conn.Heard(), s.gw.cfg.MessagesPerSecond) {
+		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "more than %d messages a second", s.gw.cfg.MessagesPerSecond)
 	}
 	s.reader.SetMaxPayload(max(s.maxFrame.Load(), s.maxOutput.Load()))
 	size, payload := s.reader.Pending()
@@ -104,12 +104,12 @@ func (s *session) take(binary bool, body io.Reader) (in wire.Incoming[*workerv1.
 }
 
 // slowLine is the slowest line, in bytes a second, that a payload is excused by.
-const slowLine = 64 << 10
+const minUploadRate = 64 << 10
 
 // uploadTime is how much of the time that a payload took counts as its upload: whoever dawdles with a small one gains
 // nothing by it.
 func uploadTime(took time.Duration, size int) time.Duration {
-	return min(max(took, 0), time.Duration(size)*time.Second/slowLine)
+	return min(max(took, 0), time.Duration(size)*time.Second/minUploadRate)
 }
 
 func (s *session) body(body io.Reader, limit int, payload bool) ([]byte, *buffer, error) {
@@ -117,7 +117,7 @@ func (s *session) body(body io.Reader, limit int, payload bool) ([]byte, *buffer
 	if !payload {
 		first = metaBuffer
 	}
-	buf := takeBuffer(first)
+	buf := getBuffer(first)
 	n, next, err := s.conn.Read(body, buf.b[:first])
 	if err == nil {
 		return buf.b[:n], buf, nil
@@ -127,7 +127,7 @@ func (s *session) body(body io.Reader, limit int, payload bool) ([]byte, *buffer
 		return nil, nil, err
 	}
 	limit = wire.MaxMeta
-	long := takeBuffer(limit) // a rare long meta, or something else than the announced payload
+	long := getBuffer(limit) // a rare long meta, or something else than the announced payload
 	copy(long.b, buf.b[:n])
 	long.b[n] = next
 	k, _, err := s.conn.Read(body, long.b[n+1:limit])
@@ -142,19 +142,19 @@ func (s *session) body(body io.Reader, limit int, payload bool) ([]byte, *buffer
 func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
 	switch m := in.Message.GetKind().(type) {
 	case *workerv1.FromWorker_TaskResult:
-		return s.result(m.TaskResult, in, buf)
+		return s.handleResult(m.TaskResult, in, buf)
 	case *workerv1.FromWorker_TaskAck:
-		s.ack(m.TaskAck.GetTokens())
+		s.handleAck(m.TaskAck.GetTokens())
 	case *workerv1.FromWorker_TaskProgress:
-		s.progress(m.TaskProgress)
+		s.handleProgress(m.TaskProgress)
 	case *workerv1.FromWorker_TaskFailed:
-		s.taskFailed(m.TaskFailed)
+		s.handleTaskFailed(m.TaskFailed)
 	case *workerv1.FromWorker_Credits:
 		s.setCredits(m.Credits.GetCredits())
 	case *workerv1.FromWorker_Drain:
-		s.drainFromThere()
+		s.handleDrain()
 	case *workerv1.FromWorker_BenchmarkAnswer:
-		s.answered(m.BenchmarkAnswer)
+		s.handleAnswer(m.BenchmarkAnswer)
 	case *workerv1.FromWorker_ProfileV2:
 		s.profile = m.ProfileV2.GetProfile()
 	}

@@ -10,24 +10,24 @@ import (
 )
 
 // batch is results that were recorded and whose receipt is still to be signed. It has one owner.
-type batch struct {
+type receiptBatch struct {
 	buf  *buffer // encoded results; nil: none yet
 	size int     // bytes of buf that are in use
 	n    int     // results, at most proof.MaxRecorded
 }
 
 const (
-	firstBatch  = 1 << minClass // bytes: a dozen results
-	recordedMax = 96            // of an encoded result, without its job
+	initialBatchSize    = 1 << minClass // bytes: a dozen results
+	maxRecordedOverhead = 96            // of an encoded result, without its job
 )
 
-func (b *batch) add(r proof.Recorded) {
-	room := b.size + len(r.Job) + recordedMax
+func (b *receiptBatch) add(r proof.Recorded) {
+	need := b.size + len(r.Job) + maxRecordedOverhead
 	switch {
 	case b.buf == nil:
-		b.buf = takeBuffer(max(firstBatch, room))
-	case room > len(b.buf.b):
-		next := takeBuffer(max(4*len(b.buf.b), room))
+		b.buf = getBuffer(max(initialBatchSize, need))
+	case need > len(b.buf.b):
+		next := getBuffer(max(4*len(b.buf.b), need))
 		copy(next.b, b.buf.b[:b.size])
 		releaseBuffer(b.buf)
 		b.buf = next
@@ -36,35 +36,35 @@ func (b *batch) add(r proof.Recorded) {
 	b.n++
 }
 
-func (b *batch) drop() {
+func (b *receiptBatch) free() {
 	releaseBuffer(b.buf)
 	b.buf = nil
 }
 
 // receipt signs a batch, which is gone afterwards.
-func (d *Gateway) receipt(worker []byte, b *batch) *workerv1.FromOrchestrator {
-	m := proof.SignRecorded(d.cfg.Key, worker, time.Now().UnixMicro(), b.buf.b[:b.size])
-	b.drop()
-	d.count.receipts.Add(1)
+func (g *Gateway) signReceipt(worker []byte, b *receiptBatch) *workerv1.FromOrchestrator {
+	m := proof.SignRecorded(g.cfg.Key, worker, time.Now().UnixMicro(), b.buf.b[:b.size])
+	b.free()
+	g.count.receipts.Add(1)
 	return &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Receipts{Receipts: m}}
 }
 
 // owe notes a recorded result for the worker's next receipt. It reports false when the session has ended. It signs
 // nothing itself: its caller is an entity's goroutine.
-func (s *session) owe(r proof.Recorded) bool {
+func (s *session) addToReceipt(r proof.Recorded) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
 		return false
 	}
 	if n := len(s.owed); n == 0 || s.owed[n-1].n >= proof.MaxRecorded {
-		s.owed = append(s.owed, &batch{})
+		s.owed = append(s.owed, &receiptBatch{})
 	}
 	last := s.owed[len(s.owed)-1]
 	last.add(r)
 	switch {
-	case last.n >= proof.MaxRecorded || s.leaving():
-		s.sign()
+	case last.n >= proof.MaxRecorded || s.needsReceiptsNow():
+		s.flushReceiptsLocked()
 	case last.n == 1 && len(s.owed) == 1:
 		s.remind()
 	}
@@ -73,31 +73,31 @@ func (s *session) owe(r proof.Recorded) bool {
 
 // leaving says that nothing more will come from a worker that drains, or that it may go to another door at any moment. The
 // caller holds mu.
-func (s *session) leaving() bool {
-	return s.drained && (len(s.tasks)+len(s.settling) == 0 || s.door.deps.Elsewhere != nil && s.door.draining.Load())
+func (s *session) needsReceiptsNow() bool {
+	return s.drained && (len(s.tasks)+len(s.settling) == 0 || s.gw.deps.Elsewhere != nil && s.gw.draining.Load())
 }
 
 // remind has the receipts signed in a while. The caller holds mu.
 func (s *session) remind() {
 	if s.due == nil {
-		s.due = time.AfterFunc(s.door.cfg.ReceiptInterval, s.settleUp)
+		s.due = time.AfterFunc(s.gw.cfg.ReceiptInterval, s.flushReceipts)
 		return
 	}
-	s.due.Reset(s.door.cfg.ReceiptInterval)
+	s.due.Reset(s.gw.cfg.ReceiptInterval)
 }
 
 // settleUp has receipts signed for all that is owed.
-func (s *session) settleUp() {
+func (s *session) flushReceipts() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.ended {
-		s.sign()
+		s.flushReceiptsLocked()
 	}
 }
 
 // sign hands what is owed to a goroutine that signs it. Before the worker is welcome nothing else may be said to it, so
 // it waits. The caller holds mu, and the session has not ended: so the crew has not either.
-func (s *session) sign() {
+func (s *session) flushReceiptsLocked() {
 	if !s.welcomed || len(s.owed) == 0 {
 		return
 	}
@@ -106,30 +106,30 @@ func (s *session) sign() {
 	}
 	owed := s.owed
 	s.owed = nil
-	s.door.crew.Go(func() {
+	s.gw.pool.Go(func() {
 		for _, b := range owed {
-			s.say(s.door.receipt(s.key[:], b))
+			s.send(s.gw.signReceipt(s.key[:], b))
 		}
 	})
 }
 
 // inherit takes over what another session owed the worker.
-func (s *session) inherit(owed []*batch) {
+func (s *session) inheritReceipts(batches []*receiptBatch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case len(owed) == 0:
+	case len(batches) == 0:
 		return
 	case s.ended:
-		s.door.arrears.put(s.key, owed, time.Now().Add(arrearsGrace))
+		s.gw.offlineReceipts.addBatches(s.key, batches, time.Now().Add(offlineReceiptTTL))
 		return
 	}
-	s.owed = append(owed, s.owed...)
-	s.sign()
+	s.owed = append(batches, s.owed...)
+	s.flushReceiptsLocked()
 }
 
 // unpaid takes what an ended session still owes.
-func (s *session) unpaid() []*batch {
+func (s *session) takeUnsignedReceipts() []*receiptBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	owed := s.owed
@@ -138,22 +138,22 @@ func (s *session) unpaid() []*batch {
 }
 
 // keepOwed keeps what an ended session still owes for the next one of its worker.
-func (s *session) keepOwed() {
-	s.door.arrears.put(s.key, s.unpaid(), time.Now().Add(arrearsGrace))
-	s.door.handOver(s.key)
+func (s *session) saveUnsignedReceipts() {
+	s.gw.offlineReceipts.addBatches(s.key, s.takeUnsignedReceipts(), time.Now().Add(offlineReceiptTTL))
+	s.gw.deliverOfflineReceipts(s.key)
 }
 
 // handOver gives a worker that is back what came into its arrears after it had looked there.
-func (d *Gateway) handOver(worker [32]byte) {
-	if now := d.table.get(worker[:]); now != nil && !now.hasEnded() {
-		now.inherit(d.arrears.take(worker))
+func (g *Gateway) deliverOfflineReceipts(worker [32]byte) {
+	if now := g.sessions.get(worker[:]); now != nil && !now.hasEnded() {
+		now.inheritReceipts(g.offlineReceipts.remove(worker))
 	}
 }
 
 // lastReceipts are the receipts that go out with the last words.
-func (s *session) lastReceipts() (encoded [][]byte) {
-	for _, b := range s.unpaid() {
-		if m, err := wire.AppendFromOrchestrator(nil, s.door.receipt(s.key[:], b)); err == nil {
+func (s *session) finalReceipts() (encoded [][]byte) {
+	for _, b := range s.takeUnsignedReceipts() {
+		if m, err := wire.AppendFromOrchestrator(nil, s.gw.signReceipt(s.key[:], b)); err == nil {
 			encoded = append(encoded, m)
 		}
 	}
@@ -161,98 +161,98 @@ func (s *session) lastReceipts() (encoded [][]byte) {
 }
 
 // arrears keeps what is owed to workers whose socket is gone, for those that come back soon.
-type arrears struct {
+type offlineReceipts struct {
 	mu   sync.Mutex
-	m    map[[32]byte]*arrear // guarded by mu
-	size int                  // bytes of the buffers in m; guarded by mu
+	m    map[[32]byte]*offlineBatches // guarded by mu
+	size int                          // bytes of the buffers in m; guarded by mu
 }
 
-type arrear struct {
-	owed  []*batch
-	until time.Time
+type offlineBatches struct {
+	batches []*receiptBatch
+	until   time.Time
 }
 
 const (
 	// maxArrears is how many bytes of results are kept for workers that are away.
-	maxArrears = 16 * mebibyte
+	maxOfflineReceiptBytes = 16 * mebibyte
 	// arrearsGrace is for how long.
-	arrearsGrace = time.Minute
+	offlineReceiptTTL = time.Minute
 )
 
-func (a *arrears) put(worker [32]byte, owed []*batch, until time.Time) {
-	if len(owed) == 0 {
+func (o *offlineReceipts) addBatches(worker [32]byte, batches []*receiptBatch, until time.Time) {
+	if len(batches) == 0 {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, b := range owed {
-		if a.size+len(b.buf.b) > maxArrears {
-			b.drop()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, b := range batches {
+		if o.size+len(b.buf.b) > maxOfflineReceiptBytes {
+			b.free()
 			continue
 		}
-		a.size += len(b.buf.b)
-		x := a.of(worker)
-		x.owed, x.until = append(x.owed, b), until
+		o.size += len(b.buf.b)
+		x := o.entryLocked(worker)
+		x.batches, x.until = append(x.batches, b), until
 	}
 }
 
 // add notes a result that was recorded while its worker was away.
-func (a *arrears) add(worker [32]byte, r proof.Recorded, until time.Time) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.size > maxArrears {
+func (o *offlineReceipts) addResult(worker [32]byte, r proof.Recorded, until time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.size > maxOfflineReceiptBytes {
 		return
 	}
-	x := a.of(worker)
-	if n := len(x.owed); n == 0 || x.owed[n-1].n >= proof.MaxRecorded {
-		x.owed = append(x.owed, &batch{buf: takeBuffer(firstBatch)})
-		a.size += firstBatch
+	x := o.entryLocked(worker)
+	if n := len(x.batches); n == 0 || x.batches[n-1].n >= proof.MaxRecorded {
+		x.batches = append(x.batches, &receiptBatch{buf: getBuffer(initialBatchSize)})
+		o.size += initialBatchSize
 	}
-	last := x.owed[len(x.owed)-1]
+	last := x.batches[len(x.batches)-1]
 	before := len(last.buf.b)
 	last.add(r)
-	a.size += len(last.buf.b) - before
+	o.size += len(last.buf.b) - before
 	x.until = until
 }
 
 // of is a worker's. The caller holds mu.
-func (a *arrears) of(worker [32]byte) *arrear {
-	if a.m == nil {
-		a.m = make(map[[32]byte]*arrear)
+func (o *offlineReceipts) entryLocked(worker [32]byte) *offlineBatches {
+	if o.m == nil {
+		o.m = make(map[[32]byte]*offlineBatches)
 	}
-	if a.m[worker] == nil {
-		a.m[worker] = &arrear{}
+	if o.m[worker] == nil {
+		o.m[worker] = &offlineBatches{}
 	}
-	return a.m[worker]
+	return o.m[worker]
 }
 
-func (a *arrears) take(worker [32]byte) []*batch {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.remove(worker)
+func (o *offlineReceipts) remove(worker [32]byte) []*receiptBatch {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.removeLocked(worker)
 }
 
 // remove takes a worker's out. The caller holds mu.
-func (a *arrears) remove(worker [32]byte) []*batch {
-	x := a.m[worker]
+func (o *offlineReceipts) removeLocked(worker [32]byte) []*receiptBatch {
+	x := o.m[worker]
 	if x == nil {
 		return nil
 	}
-	delete(a.m, worker)
-	for _, b := range x.owed {
-		a.size -= len(b.buf.b)
+	delete(o.m, worker)
+	for _, b := range x.batches {
+		o.size -= len(b.buf.b)
 	}
-	return x.owed
+	return x.batches
 }
 
 // forget drops what nobody has come for.
-func (a *arrears) forget(now time.Time) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for worker, x := range a.m {
+func (o *offlineReceipts) expire(now time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for worker, x := range o.m {
 		if now.After(x.until) {
-			for _, b := range a.remove(worker) {
-				b.drop()
+			for _, b := range o.removeLocked(worker) {
+				b.free()
 			}
 		}
 	}

@@ -23,7 +23,7 @@ func receiptsAfter(d time.Duration) func(*gateway.Config, *gateway.Deps) {
 }
 
 // receipt waits for receipts and verifies them as a stranger would.
-func (w *raw) receipt() *workerv1.ReceiptsBody {
+func (w *scriptedWorker) receipt() *workerv1.ReceiptsBody {
 	w.t.Helper()
 	if len(w.receipts) == 0 {
 		m, _ := w.await("receipts", func(m *workerv1.FromOrchestrator) bool { return m.GetReceipts() != nil })
@@ -37,7 +37,7 @@ func (w *raw) receipt() *workerv1.ReceiptsBody {
 	return body
 }
 
-func (w *raw) expectReceipt(results ...*workerv1.TaskAssign) {
+func (w *scriptedWorker) expectReceipt(results ...*workerv1.TaskAssign) {
 	w.t.Helper()
 	body := w.receipt()
 	if len(body.Results) != len(results) {
@@ -52,39 +52,39 @@ func (w *raw) expectReceipt(results ...*workerv1.TaskAssign) {
 	}
 }
 
-func (w *raw) recorded(m *workerv1.TaskAssign) {
+func (w *scriptedWorker) expectRecorded(m *workerv1.TaskAssign) {
 	w.t.Helper()
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		w.t.Fatalf("outcome %s", o)
 	}
 }
 
-func TestReceiptsFollowTheThanks(t *testing.T) {
+func TestReceiptFollowsResultAcknowledgement(t *testing.T) {
 	r := newRig(t, receiptsAfter(20*time.Millisecond))
 	w, _ := r.join(t, nil)
 	for i := range 3 {
-		m, _ := w.give(fmt.Sprint("job-", i), r.spec(t, []byte("input")))
-		w.recorded(m)
+		m, _ := w.assign(fmt.Sprint("job-", i), r.spec(t, []byte("input")))
+		w.expectRecorded(m)
 		w.expectReceipt(m)
 	}
 }
 
 // Results that come together have one signature.
-func TestReceiptsWaitForEachOther(t *testing.T) {
+func TestResultsAreBatchedIntoOneReceipt(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
 	var all []*workerv1.TaskAssign
 	for i := range 5 {
-		m, _ := w.give(fmt.Sprint("job-", i), r.spec(t, []byte("input")))
+		m, _ := w.assign(fmt.Sprint("job-", i), r.spec(t, []byte("input")))
 		all = append(all, m)
 	}
 	for _, m := range all {
-		w.recorded(m)
+		w.expectRecorded(m)
 	}
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
 	w.expectReceipt(all...)
-	if n := r.door.Stats().Receipts; n != 1 {
+	if n := r.gw.Stats().Receipts; n != 1 {
 		t.Fatalf("%d signatures", n)
 	}
 }
@@ -94,31 +94,31 @@ func TestAFullReceiptDoesNotWait(t *testing.T) {
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("input"))
 	for i := range proof.MaxRecorded {
-		m, _ := w.give(fmt.Sprint("job-", i), spec)
-		w.finish(w.result(m, []byte("x")), []byte("x"))
+		m, _ := w.assign(fmt.Sprint("job-", i), spec)
+		w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	}
 	body := w.receipt()
 	if len(body.Results) != proof.MaxRecorded {
 		t.Fatalf("%d results", len(body.Results))
 	}
-	last, _ := w.give("last", spec)
-	w.recorded(last)
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
+	last, _ := w.assign("last", spec)
+	w.expectRecorded(last)
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
 	w.expectReceipt(last)
 }
 
-func TestReceiptsComeWithTheLastWords(t *testing.T) {
-	for name, end := range map[string]func(*rig, *raw){
-		"door closes": func(r *rig, _ *raw) { go r.door.Close() },
-		"the worker breaks the protocol": func(_ *rig, w *raw) {
-			w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: w.public(), Version: 1}}})
+func TestReceiptsAreSentBeforeClose(t *testing.T) {
+	for name, end := range map[string]func(*rig, *scriptedWorker){
+		"door closes": func(r *rig, _ *scriptedWorker) { go r.gw.Close() },
+		"the worker breaks the protocol": func(_ *rig, w *scriptedWorker) {
+			w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: w.public(), Version: 1}}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, receiptsAfter(time.Minute))
 			w, _ := r.join(t, nil)
-			m, _ := w.give("job", r.spec(t, []byte("input")))
-			w.recorded(m)
+			m, _ := w.assign("job", r.spec(t, []byte("input")))
+			w.expectRecorded(m)
 			end(r, w)
 			w.expectReceipt(m)
 		})
@@ -129,28 +129,28 @@ func TestReceiptsComeWithTheLastWords(t *testing.T) {
 func TestReceiptsComeWhenTheLastTaskOfADrainIsDone(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
-	a, _ := w.give("a", r.spec(t, []byte("input")))
-	b, _ := w.give("b", r.spec(t, []byte("input")))
-	w.recorded(a)
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
-	w.recorded(b)
+	a, _ := w.assign("a", r.spec(t, []byte("input")))
+	b, _ := w.assign("b", r.spec(t, []byte("input")))
+	w.expectRecorded(a)
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
+	w.expectRecorded(b)
 	w.expectReceipt(a, b)
 }
 
 // A worker that lost its connection, or opened a second one, gets what it is owed by the session before.
-func TestReceiptsFollowTheWorker(t *testing.T) {
-	for name, leave := range map[string]func(*rig, *raw){
-		"after a drop": func(r *rig, w *raw) {
+func TestReceiptsAreSentInNextSession(t *testing.T) {
+	for name, leave := range map[string]func(*rig, *scriptedWorker){
+		"after a drop": func(r *rig, w *scriptedWorker) {
 			_ = w.conn.Close()
 			r.host.eventually(t, "gone", func() bool { return r.host.gone[string(w.public())] == 1 })
 		},
-		"replaced": func(*rig, *raw) {},
+		"replaced": func(*rig, *scriptedWorker) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, receiptsAfter(time.Minute))
 			w, _ := r.join(t, nil)
-			m, _ := w.give("job", r.spec(t, []byte("input")))
-			w.recorded(m)
+			m, _ := w.assign("job", r.spec(t, []byte("input")))
+			w.expectRecorded(m)
 			leave(r, w)
 			again := r.dial(t, w.key)
 			again.hello()
@@ -163,31 +163,31 @@ func TestReceiptsFollowTheWorker(t *testing.T) {
 func TestRejectedResultsAreInNoReceipt(t *testing.T) {
 	r := newRig(t, receiptsAfter(20*time.Millisecond))
 	w, _ := r.join(t, nil)
-	bad, _ := w.give("bad", r.spec(t, []byte("input")))
+	bad, _ := w.assign("bad", r.spec(t, []byte("input")))
 	result := w.result(bad, []byte("x"))
 	result.Attestation[0] ^= 1
-	w.finish(result, []byte("x"))
+	w.sendResult(result, []byte("x"))
 	if o := w.outcome(bad.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_REJECTED {
 		t.Fatalf("outcome %s", o)
 	}
-	good, _ := w.give("good", r.spec(t, []byte("input")))
-	w.recorded(good)
+	good, _ := w.assign("good", r.spec(t, []byte("input")))
+	w.expectRecorded(good)
 	w.expectReceipt(good)
 }
 
 // shelf keeps what an agent is given.
-type shelf struct {
+type receiptStore struct {
 	mu   sync.Mutex
 	kept []agent.Receipt
 }
 
-func (s *shelf) put(r agent.Receipt) {
+func (s *receiptStore) put(r agent.Receipt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.kept = append(s.kept, r)
 }
 
-func (s *shelf) list() []agent.Receipt {
+func (s *receiptStore) list() []agent.Receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]agent.Receipt(nil), s.kept...)
@@ -195,7 +195,7 @@ func (s *shelf) list() []agent.Receipt {
 
 func TestAgentKeepsReceipts(t *testing.T) {
 	r := newRig(t, receiptsAfter(20*time.Millisecond))
-	var kept shelf
+	var kept receiptStore
 	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.OnReceipt = kept.put })
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))
@@ -213,7 +213,7 @@ func TestAgentKeepsReceipts(t *testing.T) {
 // An agent that is stopped leaves with its receipts, however long the interval is.
 func TestAgentLeavesWithItsReceipts(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
-	var kept shelf
+	var kept receiptStore
 	key, a, stop := startAgent(t, r, func(c *agent.Config) { c.OnReceipt = kept.put })
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))
@@ -230,10 +230,10 @@ func TestAgentLeavesWithItsReceipts(t *testing.T) {
 
 func TestAgentKeepsTheReceiptOfARefusal(t *testing.T) {
 	r := newRig(t, nil)
-	var kept shelf
+	var kept receiptStore
 	key, _, _ := startAgent(t, r, func(c *agent.Config) {
 		c.OnReceipt = kept.put
-		c.Runner = overrun{}
+		c.Runner = excessFuelRunner{}
 	})
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))
@@ -250,12 +250,12 @@ func TestAgentKeepsTheReceiptOfARefusal(t *testing.T) {
 }
 
 // overrun claims more fuel than it was given.
-type overrun struct{}
+type excessFuelRunner struct{}
 
-func (overrun) Load(context.Context, [32]byte, []byte) error { return nil }
+func (excessFuelRunner) Load(context.Context, [32]byte, []byte) error { return nil }
 
-func (overrun) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
-	r, err := (&mirror{}).Run(ctx, t)
+func (excessFuelRunner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
+	r, err := (&reverseRunner{}).Run(ctx, t)
 	if t.Job != "" {
 		r.Fuel = 1 << 40
 	}
@@ -264,11 +264,11 @@ func (overrun) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 
 // The task that a drain waits for is given up: what was recorded before it is receipted.
 func TestReceiptsComeWhenTheLastTaskOfADrainIsGivenUp(t *testing.T) {
-	for name, giveUp := range map[string]func(*rig, *raw, *workerv1.TaskAssign){
-		"by the worker": func(_ *rig, w *raw, m *workerv1.TaskAssign) {
-			w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken()}}})
+	for name, giveUp := range map[string]func(*rig, *scriptedWorker, *workerv1.TaskAssign){
+		"by the worker": func(_ *rig, w *scriptedWorker, m *workerv1.TaskAssign) {
+			w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken()}}})
 		},
-		"by the orchestrator": func(r *rig, _ *raw, _ *workerv1.TaskAssign) {
+		"by the orchestrator": func(r *rig, _ *scriptedWorker, _ *workerv1.TaskAssign) {
 			if _, err := r.host.Do(t.Context(), actors.SlotAddress("b", 0), &eventv1.Command{Kind: &eventv1.Command_CancelSlot{
 				CancelSlot: &eventv1.CancelSlot{Reason: "decided"},
 			}}); err != nil {
@@ -279,10 +279,10 @@ func TestReceiptsComeWhenTheLastTaskOfADrainIsGivenUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, receiptsAfter(time.Minute))
 			w, _ := r.join(t, nil)
-			a, _ := w.give("a", r.spec(t, []byte("input")))
-			b, _ := w.give("b", r.spec(t, []byte("input")))
-			w.recorded(a)
-			w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
+			a, _ := w.assign("a", r.spec(t, []byte("input")))
+			b, _ := w.assign("b", r.spec(t, []byte("input")))
+			w.expectRecorded(a)
+			w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
 			r.host.eventually(t, "draining", func() bool { return r.host.draining[string(w.public())] })
 			giveUp(r, w, b)
 			w.expectReceipt(a)
@@ -294,14 +294,14 @@ func TestReceiptsComeWhenTheLastTaskOfADrainIsGivenUp(t *testing.T) {
 func TestReceiptsOfResultsThatWereRecordedMeanwhile(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("input")))
-	r.host.away.Store(true) // the log takes nothing yet
-	w.finish(w.result(m, []byte("x")), []byte("x"))
-	eventually(t, "result on its way", func() bool { return w.taken(m.GetToken()) })
+	m, _ := w.assign("job", r.spec(t, []byte("input")))
+	r.host.unavailable.Store(true) // the log takes nothing yet
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
+	eventually(t, "result on its way", func() bool { return w.resultIsPending(m.GetToken()) })
 	_ = w.conn.Close()
-	eventually(t, "gone", func() bool { return r.door.Stats().Sessions == 0 })
-	r.host.away.Store(false)
-	eventually(t, "recorded", func() bool { return r.door.Stats().Recorded == 1 })
+	eventually(t, "gone", func() bool { return r.gw.Stats().Sessions == 0 })
+	r.host.unavailable.Store(false)
+	eventually(t, "recorded", func() bool { return r.gw.Stats().Recorded == 1 })
 	again := r.dial(t, w.key)
 	again.hello()
 	again.prove()
@@ -309,8 +309,8 @@ func TestReceiptsOfResultsThatWereRecordedMeanwhile(t *testing.T) {
 }
 
 // taken reports whether the door has the whole result: whoever sends it again is told that it is a duplicate.
-func (w *raw) taken(token uint64) bool {
+func (w *scriptedWorker) resultIsPending(token uint64) bool {
 	none := sha256.Sum256(nil)
-	w.finish(&workerv1.TaskResult{Token: token, OutputSha256: none[:]}, nil)
+	w.sendResult(&workerv1.TaskResult{Token: token, OutputSha256: none[:]}, nil)
 	return w.outcome(token).GetOutcome() == workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE
 }

@@ -22,20 +22,20 @@ func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		blobs := &fakeBlobs{}
 		input, _ := blobs.Put(t.Context(), []byte("input"))
-		m := &treadmill{
+		m := &instantHost{
 			spec: &eventv1.JobSpec{Module: make([]byte, 32), Input: input, FuelLimit: 1000}, policy: &eventv1.JobPolicy{},
 			want: 3, done: make(chan struct{}), gate: make(chan struct{}),
 		}
 		_, key, _ := ed25519.GenerateKey(nil)
-		door, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16)}, gateway.Deps{
-			Orchestrator: m, Blobs: blobs, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }, Log: quiet(),
+		gw, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16)}, gateway.Deps{
+			Orchestrator: m, Blobs: blobs, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }, Log: discardLogger(),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.door = door
-		listener := &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
-		server := &http.Server{Handler: door}
+		m.gw = gw
+		listener := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+		server := &http.Server{Handler: gw}
 		served := make(chan struct{})
 		go func() {
 			_ = server.Serve(listener)
@@ -54,7 +54,7 @@ func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
 		computeBare(t, c, r)
 		computeBare(t, c, r)
 		for {
-			message, err := hearBare(r)
+			message, err := readBareMessage(r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -68,7 +68,7 @@ func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
 			break
 		}
 		_ = c.Close()
-		_ = door.Close()
+		_ = gw.Close()
 		_ = server.Close()
 		<-served
 	})
@@ -78,7 +78,7 @@ func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
 func computeBare(t *testing.T, c net.Conn, r *bufio.Reader) {
 	t.Helper()
 	for {
-		message, err := hearBare(r)
+		message, err := readBareMessage(r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +86,7 @@ func computeBare(t *testing.T, c net.Conn, r *bufio.Reader) {
 		if assign == nil {
 			continue
 		}
-		payload, err := frameBare(r)
+		payload, err := readBareFrame(r)
 		if err != nil {
 			t.Fatal(err)
 		}

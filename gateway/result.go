@@ -19,58 +19,58 @@ import (
 var errUnverifiable = errors.New("proof cannot be checked")
 
 // arrival is a result on its way to its slot.
-type arrival struct {
-	session  *session
-	task     *task
-	meta     *workerv1.TaskResult
-	output   []byte
-	sum      [32]byte // of output
-	buf      *buffer
-	reserved uint64 // of the session's bytes in flight
-	verdict  verdict
-	since    time.Time
-	upload   time.Duration    // since the task was acknowledged: of this result, and of those that it had to wait for
-	sinceAck time.Duration    // since the task was acknowledged, if only the result is recorded; else 0
-	command  *eventv1.Command // once staged
-	tries    int
+type pendingResult struct {
+	session    *session
+	task       *task
+	meta       *workerv1.TaskResult
+	output     []byte
+	sum        [32]byte // of output
+	buf        *buffer
+	reserved   uint64 // of the session's bytes in flight
+	outcome    checkOutcome
+	receivedAt time.Time
+	upload     time.Duration    // since the task was acknowledged: of this result, and of those that it had to wait for
+	sinceAck   time.Duration    // since the task was acknowledged, if only the result is recorded; else 0
+	command    *eventv1.Command // once staged
+	tries      int
 }
 
 // result takes a whole TaskResult. It runs on the reading goroutine up to the point where others must be asked.
-func (s *session) result(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
-	if s.door.deps.Elsewhere != nil && s.holdBack(m, in, buf) {
+func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
+	if s.gw.deps.Elsewhere != nil && s.holdOrphanResult(m, in, buf) {
 		return nil
 	}
-	t, outcome := s.surrender(m.GetToken())
+	t, outcome := s.startRecording(m.GetToken())
 	if t == nil {
 		releaseBuffer(buf)
-		s.door.count.stale.Add(1)
-		s.decline(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
+		s.gw.count.stale.Add(1)
+		s.replyNotRecorded(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
 		return nil
 	}
-	a := &arrival{
-		session: s, task: t, meta: m, output: in.Payload, sum: in.Sum, buf: buf, since: time.Now(), upload: s.upload - t.upload,
+	a := &pendingResult{
+		session: s, task: t, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.upload - t.uploadAtAck,
 	}
-	if at := s.door.acks.overtaken(m.GetToken()); !at.IsZero() {
-		a.sinceAck = max(a.since.Sub(at), time.Millisecond)
+	if at := s.gw.taskAcks.cancel(m.GetToken()); !at.IsZero() {
+		a.sinceAck = max(a.receivedAt.Sub(at), time.Millisecond)
 	}
 	a.check()
 	a.reserved = uint64(len(in.Payload))
-	s.reserve(a.reserved)
+	s.acquireBytes(a.reserved)
 	if t.Spec.GetProof() != nil { // which takes its time
-		s.door.crew.Go(a.Run)
+		s.gw.pool.Go(a.Run)
 	} else {
-		s.door.withContent(a.reserved, a)
+		s.gw.runBlobJob(a.reserved, a)
 	}
 	return nil
 }
 
-func (a *arrival) check() {
-	d := a.session.door
-	a.verdict = checkResult(a.task, a.session.key[:], d.cfg.MaxOutput, a.meta, a.output, a.sum, d.deps.Attested)
+func (p *pendingResult) check() {
+	g := p.session.gw
+	p.outcome = checkResult(p.task, p.session.key[:], g.cfg.MaxOutput, p.meta, p.output, p.sum, g.deps.Attested)
 }
 
 // misfit reports a result whose payload broke the protocol: its slot hears why before the session ends.
-func (s *session) misfit(in wire.Incoming[*workerv1.FromWorker], err error) {
+func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err error) {
 	m := in.Message.GetTaskResult()
 	code, ok := wire.CodeOf(err)
 	if m == nil || !ok {
@@ -85,17 +85,17 @@ func (s *session) misfit(in wire.Incoming[*workerv1.FromWorker], err error) {
 	default:
 		why = eventv1.RejectReason_REJECT_REASON_LENGTH
 	}
-	t, _ := s.surrender(m.GetToken())
+	t, _ := s.startRecording(m.GetToken())
 	if t == nil {
-		s.door.count.stale.Add(1)
+		s.gw.count.stale.Add(1)
 		return
 	}
-	a := &arrival{session: s, task: t, meta: m, verdict: refuseResult(why, "%s", err), since: time.Now()}
-	s.door.crew.Go(a.Run)
+	a := &pendingResult{session: s, task: t, meta: m, outcome: refuseResult(why, "%s", err), receivedAt: time.Now()}
+	s.gw.pool.Go(a.Run)
 }
 
 // surrender moves a task from flight to settlement; what is in neither is stale, what is in the latter a duplicate.
-func (s *session) surrender(token uint64) (*task, workerv1.TaskOutcome) {
+func (s *session) startRecording(token uint64) (*task, workerv1.TaskOutcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.settling[token]; ok {
@@ -111,7 +111,7 @@ func (s *session) surrender(token uint64) (*task, workerv1.TaskOutcome) {
 }
 
 // settle notes a task whose result was received by the session before, if the worker waits for the thanks.
-func (s *session) settle(t *task) {
+func (s *session) inheritRecording(t *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.ended && s.held[t.Token] {
@@ -128,58 +128,58 @@ func (s *session) await(t *task) {
 }
 
 // Run verifies what takes time, stages the output and tells the slot.
-func (a *arrival) Run() {
-	defer a.session.release(a.reserved)
-	defer releaseBuffer(a.buf)
-	d := a.session.door
+func (p *pendingResult) Run() {
+	defer p.session.releaseBytes(p.reserved)
+	defer releaseBuffer(p.buf)
+	g := p.session.gw
 	r := &eventv1.ReturnResult{
-		Token: a.task.Token, Status: a.meta.GetStatus(), Fuel: a.meta.GetFuel(), Attestation: a.meta.GetAttestation(),
-		Misfit: a.verdict.misfit,
+		Token: p.task.Token, Status: p.meta.GetStatus(), Fuel: p.meta.GetFuel(), Attestation: p.meta.GetAttestation(),
+		Misfit: p.outcome.violation,
 	}
 	if len(r.Attestation) > ed25519.SignatureSize {
 		r.Attestation = r.Attestation[:ed25519.SignatureSize]
 	}
-	for attempt := 0; a.verdict.reject == 0; attempt++ {
-		err := a.stage(r)
+	for attempt := 0; p.outcome.reject == 0; attempt++ {
+		err := p.stage(r)
 		if err == nil {
 			break
 		}
 		if errors.Is(err, errUnverifiable) {
-			d.log.Error("proof cannot be checked", "job", a.task.Job, "slot", a.task.Slot, "error", err)
-			a.give()
-			d.strip(a.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
+			g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
+			p.endRecording()
+			g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
 			return
 		}
-		if !a.pause(attempt) {
-			a.postpone(err)
+		if !p.waitBeforeRetry(attempt) {
+			p.postpone(err)
 			return
 		}
 	}
-	if a.verdict.reject != 0 {
-		r.Reject, r.Detail, r.Misfit = a.verdict.reject, clip(a.verdict.detail), 0
-		r.Output = &eventv1.BlobRef{Sha256: a.meta.GetOutputSha256(), Size: a.meta.GetOutputSize()} // as it was claimed
-		d.count.rejected.Add(1)
+	if p.outcome.reject != 0 {
+		r.Reject, r.Detail, r.Misfit = p.outcome.reject, clip(p.outcome.detail), 0
+		r.Output = &eventv1.BlobRef{Sha256: p.meta.GetOutputSha256(), Size: p.meta.GetOutputSize()} // as it was claimed
+		g.count.rejected.Add(1)
 	}
-	r.TransferMs = uint32(min((a.upload + time.Since(a.since)).Milliseconds(), 1<<31))
-	if a.sinceAck > 0 {
-		r.SinceAckMs = uint32(min((a.sinceAck + time.Since(a.since)).Milliseconds(), 1<<31))
+	r.TransferMs = uint32(min((p.upload + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
+	if p.sinceAck > 0 {
+		r.SinceAckMs = uint32(min((p.sinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	}
-	a.command = &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}
-	a.output = nil // staged; the buffer goes back
-	a.tell()
+	p.command = &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}
+	p.output = nil // staged; the buffer goes back
+	p.submit()
 }
 
 // stage checks the further proof and makes output and proof durable. An error is this process's trouble.
-func (a *arrival) stage(r *eventv1.ReturnResult) error {
-	d := a.session.door
-	ctx := d.bounded()
-	if err := a.prove(ctx, r); err != nil || a.verdict.reject != 0 {
+func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
+	g := p.session.gw
+	ctx := g.sharedContext()
+	if err := p.verifyProof(ctx, r); err != nil || p.outcome.reject != 0 {
 		return err
 	}
-	if a.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
+	if p.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
 		return nil
 	}
-	ref, err := d.deps.Blobs.Put(ctx, a.output)
+	ref, err := g.deps.Blobs.Put(ctx, p.output)
 	if err != nil {
 		return err
 	}
@@ -189,28 +189,28 @@ func (a *arrival) stage(r *eventv1.ReturnResult) error {
 
 // prove runs the verifier that the job asks for. The seed is drawn now, when the worker can no longer choose its
 // output to fit.
-func (a *arrival) prove(ctx context.Context, r *eventv1.ReturnResult) error {
-	spec := a.task.Spec
+func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult) error {
+	spec := p.task.Spec
 	system := spec.GetProof().GetSystem()
-	if system == eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED || a.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
+	if system == eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED || p.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
 		return nil
 	}
-	if a.verdict.misfit != 0 {
+	if p.outcome.violation != 0 {
 		return nil // whatever is proven of it, the job does not want it
 	}
-	d := a.session.door
-	verifier := d.deps.Verifiers[system]
+	g := p.session.gw
+	verifier := g.deps.Verifiers[system]
 	if verifier == nil {
-		a.verdict = refuseResult(eventv1.RejectReason_REJECT_REASON_PROOF, "no verifier for %s", system)
+		p.outcome = refuseResult(eventv1.RejectReason_REJECT_REASON_PROOF, "no verifier for %s", system)
 		return nil
 	}
-	e := proof.Evidence{Output: a.output, Proof: a.meta.GetProof()}
+	e := proof.Evidence{Output: p.output, Proof: p.meta.GetProof()}
 	var err error
-	if e.Input, err = d.input([32]byte(spec.GetInput().GetSha256())); err != nil {
+	if e.Input, err = g.readBlob([32]byte(spec.GetInput().GetSha256())); err != nil {
 		return err
 	}
 	if key := spec.GetProof().GetVerificationKey().GetSha256(); len(key) == 32 {
-		if e.Key, err = d.input([32]byte(key)); err != nil {
+		if e.Key, err = g.readBlob([32]byte(key)); err != nil {
 			return err
 		}
 	}
@@ -222,11 +222,11 @@ func (a *arrival) prove(ctx context.Context, r *eventv1.ReturnResult) error {
 	case errors.Is(err, proof.ErrKey), errors.Is(err, proof.ErrSeed):
 		return fmt.Errorf("%w: %w", errUnverifiable, err)
 	case err != nil:
-		a.verdict = refuseResult(eventv1.RejectReason_REJECT_REASON_PROOF, "%s", clip(err.Error()))
+		p.outcome = refuseResult(eventv1.RejectReason_REJECT_REASON_PROOF, "%s", clip(err.Error()))
 		return nil
 	}
-	if len(a.meta.GetProof()) > 0 {
-		ref, err := d.deps.Blobs.Put(ctx, a.meta.GetProof())
+	if len(p.meta.GetProof()) > 0 {
+		ref, err := g.deps.Blobs.Put(ctx, p.meta.GetProof())
 		if err != nil {
 			return err
 		}
@@ -236,13 +236,13 @@ func (a *arrival) prove(ctx context.Context, r *eventv1.ReturnResult) error {
 }
 
 // pause waits before another try and reports whether there may be one.
-func (a *arrival) pause(attempt int) bool {
-	d := a.session.door
-	if time.Since(a.since) > d.cfg.SettleTimeout {
+func (p *pendingResult) waitBeforeRetry(attempt int) bool {
+	g := p.session.gw
+	if time.Since(p.receivedAt) > g.cfg.SettleTimeout {
 		return false
 	}
 	select {
-	case <-d.ctx.Done():
+	case <-g.ctx.Done():
 		return false
 	case <-time.After(backoff(attempt)):
 		return true
@@ -250,54 +250,54 @@ func (a *arrival) pause(attempt int) bool {
 }
 
 // tell hands the command to the slot. The answer comes on the entity's goroutine.
-func (a *arrival) tell() {
-	d := a.session.door
-	d.deps.Orchestrator.Tell(actors.SlotAddress(a.task.Job, a.task.Slot), a.command, func(_ any, err error) {
-		if err != nil && temporary(err) && time.Since(a.since) < d.cfg.SettleTimeout && d.ctx.Err() == nil {
-			a.tries++
-			time.AfterFunc(backoff(a.tries), a.tell)
+func (p *pendingResult) submit() {
+	g := p.session.gw
+	g.deps.Orchestrator.Tell(actors.SlotAddress(p.task.Job, p.task.Slot), p.command, func(_ any, err error) {
+		if err != nil && temporary(err) && time.Since(p.receivedAt) < g.cfg.SettleTimeout && g.ctx.Err() == nil {
+			p.tries++
+			time.AfterFunc(backoff(p.tries), p.submit)
 			return
 		}
-		a.settled(err)
+		p.finish(err)
 	})
 }
 
 // settled thanks the worker, or says why not. The facts are durable.
-func (a *arrival) settled(err error) {
-	d := a.session.door
-	if err == nil && a.verdict.reject == 0 {
-		d.count.recorded.Add(1)
-		s := a.leave()
-		a.acknowledge(s) // first: whoever was thanked is owed a receipt, however the session ends
-		s.thank(a.task.Token)
+func (p *pendingResult) finish(err error) {
+	g := p.session.gw
+	if err == nil && p.outcome.reject == 0 {
+		g.count.recorded.Add(1)
+		s := p.detach()
+		p.addToReceipt(s) // first: whoever was thanked is owed a receipt, however the session ends
+		s.replyRecorded(p.task.Token)
 		return
 	}
-	m := &workerv1.TaskSettled{Tokens: []uint64{a.task.Token}, AtUs: time.Now().UnixMicro()}
+	m := &workerv1.TaskSettled{Tokens: []uint64{p.task.Token}, AtUs: time.Now().UnixMicro()}
 	switch {
 	case err == nil:
-		refuse := func() { a.refuse(m) }
-		if !d.enter(refuse) { // a signature takes longer than an entity's goroutine should wait, but the door is closing
+		refuse := func() { p.replyRejected(m) }
+		if !g.trySpawn(refuse) { // a signature takes longer than an entity's goroutine should wait, but the door is closing
 			refuse()
 		}
 		return
 	case errors.Is(err, assignment.ErrDuplicate):
 		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE
 	case temporary(err):
-		a.postpone(err)
+		p.postpone(err)
 		return
 	default:
 		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_STALE
-		d.count.stale.Add(1)
+		g.count.stale.Add(1)
 	}
-	a.leave().decline(m)
+	p.detach().replyNotRecorded(m)
 }
 
 // postpone gives up on a result that cannot be stored now. The worker keeps a result until it is answered, and sends it again
 // only in a new session. The task therefore counts as in flight again, and the worker is asked to reconnect.
-func (a *arrival) postpone(cause error) {
-	d := a.session.door
-	d.log.Error("result cannot be stored; its worker will send it again", "job", a.task.Job, "slot", a.task.Slot, "error", cause)
-	s, t := a.leave(), &task{Task: a.task.Task, acked: true}
+func (p *pendingResult) postpone(cause error) {
+	g := p.session.gw
+	g.log.Error("result cannot be stored; its worker will send it again", "job", p.task.Job, "slot", p.task.Slot, "error", cause)
+	s, t := p.detach(), &task{Task: p.task.Task, acked: true}
 	s.mu.Lock()
 	ended := s.ended
 	if !ended {
@@ -305,52 +305,52 @@ func (a *arrival) postpone(cause error) {
 	}
 	s.mu.Unlock()
 	if ended {
-		d.await(s.key, d.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, t)
+		g.awaitReconnect(s.key, g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, t)
 		return
 	}
-	d.enter(func() {
+	g.trySpawn(func() {
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the result cannot be stored now"))
 	})
 }
 
 // refuse adds the receipt of a rejected result.
-func (a *arrival) refuse(m *workerv1.TaskSettled) {
-	s := a.session
-	m.Outcome, m.Reason, m.Detail = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED, uint32(a.verdict.reject), clip(a.verdict.detail)
-	m.Receipt = ed25519.Sign(s.door.cfg.Key, wire.RefusedText(s.key[:], a.task.Token, m.Reason, m.AtUs))
-	a.leave().decline(m)
+func (p *pendingResult) replyRejected(m *workerv1.TaskSettled) {
+	s := p.session
+	m.Outcome, m.Reason, m.Detail = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED, uint32(p.outcome.reject), clip(p.outcome.detail)
+	m.Receipt = ed25519.Sign(s.gw.cfg.Key, wire.RefusedText(s.key[:], p.task.Token, m.Reason, m.AtUs))
+	p.detach().replyNotRecorded(m)
 }
 
 // leave returns the session that hears the outcome: the worker's of now, which may be a later one than took the result.
-func (a *arrival) leave() *session {
-	a.give()
-	s := a.session
-	if now := s.door.table.get(s.key[:]); now != nil && now != s {
-		now.mu.Lock()
-		delete(now.settling, a.task.Token)
-		now.mu.Unlock()
-		s = now
+func (p *pendingResult) detach() *session {
+	p.endRecording()
+	s := p.session
+	if current := s.gw.sessions.get(s.key[:]); current != nil && current != s {
+		current.mu.Lock()
+		delete(current.settling, p.task.Token)
+		current.mu.Unlock()
+		s = current
 	}
 	return s
 }
 
 // acknowledge has the recorded result go into the worker's next receipt.
-func (a *arrival) acknowledge(s *session) {
-	m := a.meta
+func (p *pendingResult) addToReceipt(s *session) {
+	m := p.meta
 	r := proof.Recorded{
-		Job: a.task.Job, Slot: a.task.Slot, Token: a.task.Token, Attested: len(m.GetAttestation()) > 0,
+		Job: p.task.Job, Slot: p.task.Slot, Token: p.task.Token, Attested: len(m.GetAttestation()) > 0,
 		Checksum: proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256())),
 	}
-	if !s.owe(r) {
-		s.door.arrears.add(s.key, r, time.Now().Add(arrearsGrace))
-		s.door.handOver(s.key)
+	if !s.addToReceipt(r) {
+		s.gw.offlineReceipts.addResult(s.key, r, time.Now().Add(offlineReceiptTTL))
+		s.gw.deliverOfflineReceipts(s.key)
 	}
 }
 
 // give ends the settlement in the session that took the result.
-func (a *arrival) give() {
-	s := a.session
+func (p *pendingResult) endRecording() {
+	s := p.session
 	s.mu.Lock()
-	delete(s.settling, a.task.Token)
+	delete(s.settling, p.task.Token)
 	s.mu.Unlock()
 }

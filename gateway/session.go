@@ -20,7 +20,7 @@ import (
 
 // session is one WebSocket of a worker. One goroutine reads; everything else may be called from any.
 type session struct {
-	door    *Gateway
+	gw      *Gateway
 	conn    *socket.Conn
 	ip      netip.Addr
 	browser bool                               // the request came from a web page
@@ -29,22 +29,22 @@ type session struct {
 	upload  time.Duration                      // that payloads have taken so far; owned by the reading goroutine
 
 	// Set by the handshake before the session is in the table, then fixed.
-	key     [32]byte
-	owner   []byte
-	group   string
-	id      []byte           // 16 bytes
-	proven  bool             // a proof on record is still valid
-	profile *eventv1.Profile // the claim; set before the first test
+	key           [32]byte
+	owner         []byte
+	group         string
+	id            []byte           // 16 bytes
+	hasValidProof bool             // a proof on record is still valid
+	profile       *eventv1.Profile // the claim; set before the first test
 
-	phase      atomic.Uint32 // wire.Phase
-	maxFrame   atomic.Uint64
-	maxOutput  atomic.Uint64            // of the tasks that it was given: what it was asked for as tier 3 it may return as tier 2
-	working    atomic.Bool              // was given a task since it was quiet last: keeps its reading goroutine
-	awaiting   atomic.Int64             // when the meta of a payload that is still to come arrived, by socket.Clock; 0: none
-	overdue    atomic.Int64             // when the first task since the worker's last word is to be acknowledged, by socket.Clock; 0: none
-	redirected atomic.Bool              // the worker was asked to move to another member
-	asked      atomic.Pointer[question] // the last one
-	exam       exam                     // owned by the goroutine that tests
+	phase       atomic.Uint32 // wire.Phase
+	maxFrame    atomic.Uint64
+	maxOutput   atomic.Uint64                    // of the tasks that it was given: what it was asked for as tier 3 it may return as tier 2
+	working     atomic.Bool                      // was given a task since it was quiet last: keeps its reading goroutine
+	awaiting    atomic.Int64                     // when the meta of a payload that is still to come arrived, by socket.Clock; 0: none
+	ackDeadline atomic.Int64                     // when the first task since the worker's last word is to be acknowledged, by socket.Clock; 0: none
+	redirected  atomic.Bool                      // the worker was asked to move to another member
+	asked       atomic.Pointer[pendingChallenge] // the last one
+	exam        benchmarkProgress                // owned by the goroutine that tests
 
 	mu       sync.Mutex
 	ended    bool                    // guarded by mu; nothing is put into the maps afterwards
@@ -53,12 +53,12 @@ type session struct {
 	settling map[uint64]*task        // whose results are on their way to the log; nil until needed; guarded by mu
 	held     map[uint64]bool         // what the worker says it has; nil once it is welcome; guarded by mu
 	recalled []uint64                // before the worker is welcome; guarded by mu
-	strays   map[uint64]*stray       // what it has and nobody knows; nil: nothing; guarded by mu
+	strays   map[uint64]*orphan      // what it has and nobody knows; nil: nothing; guarded by mu
 	kept     uint64                  // bytes of results of strays; guarded by mu
 	patience *time.Timer             // with strays; nil until needed; guarded by mu
 	thanks   []uint64                // tokens of recorded results, not sent yet; guarded by mu
 	declined []*workerv1.TaskSettled // other answers, likewise
-	owed     []*batch                // receipts to be signed; results are added to the last one; guarded by mu
+	owed     []*receiptBatch         // receipts to be signed; results are added to the last one; guarded by mu
 	due      *time.Timer             // of owed; nil until needed; guarded by mu
 	ready    dispatch.Worker         // what the dispatcher was told, or will be; Tier 0: not admitted; guarded by mu
 	credits  uint32                  // what the worker asked for last; guarded by mu
@@ -75,87 +75,87 @@ type session struct {
 // task is an attempt in this worker's hands.
 type task struct {
 	actors.Task
-	acked  bool          // guarded by the session's mu
-	unsent bool          // got lost when a connection broke, and is to be sent again; guarded by the session's mu
-	upload time.Duration // the session's when the task was acknowledged; guarded by the session's mu
+	acked       bool          // guarded by the session's mu
+	unsent      bool          // got lost when a connection broke, and is to be sent again; guarded by the session's mu
+	uploadAtAck time.Duration // the session's when the task was acknowledged; guarded by the session's mu
 }
 
 // renewed is the task with what is known of it now; t may be nil.
-func (t *task) renewed(now actors.Task) *task {
+func (t *task) updated(latest actors.Task) *task {
 	if t == nil {
-		return &task{Task: now, acked: now.Acked}
+		return &task{Task: latest, acked: latest.Acked}
 	}
-	return &task{Task: now, acked: t.acked || now.Acked, unsent: t.unsent, upload: t.upload}
+	return &task{Task: latest, acked: t.acked || latest.Acked, unsent: t.unsent, uploadAtAck: t.uploadAtAck}
 }
 
 // begin is the session's first goroutine: the handshake, on a stack that may grow. The reading goes on in others, so
 // that an idle session has a small one, or none. The door waits until finish.
-func (s *session) begin() {
-	s.door.jobs.Add(1)
+func (s *session) start() {
+	s.gw.goroutines.Add(1)
 	s.conn.Ping()
-	stop := context.AfterFunc(s.door.ctx, func() {
+	stop := context.AfterFunc(s.gw.ctx, func() {
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing"))
 	})
 	err := s.handshake()
 	stop()
 	if s.hasEnded() { // the handshake may have taken back the deadline of the end
-		s.conn.SetReadDeadline(time.Now().Add(s.door.cfg.CloseLinger))
+		s.conn.SetReadDeadline(time.Now().Add(s.gw.cfg.CloseLinger))
 	}
 	if err != nil {
-		s.failed(err)
+		s.handleReadError(err)
 		s.finish()
 		return
 	}
-	if !s.conn.Rest(s.listen) {
-		go s.listen()
+	if !s.conn.Rest(s.readLoop) {
+		go s.readLoop()
 	}
 }
 
 // listen is the goroutine that reads. A session that has nothing to do rests without one.
-func (s *session) listen() {
-	if err := s.read(); err != errRests {
-		s.failed(err)
+func (s *session) readLoop() {
+	if err := s.readUntilParked(); err != errParked {
+		s.handleReadError(err)
 		s.finish()
 	}
 }
 
 // errRests means that the session has not ended: listen is called again.
-var errRests = errors.New("gateway: session rests")
+var errParked = errors.New("gateway: session rests")
 
 // finish waits for the peer to take our last words, then frees what the connection held.
 func (s *session) finish() {
-	defer s.door.jobs.Done()
+	defer s.gw.goroutines.Done()
 	s.conn.Discard()
-	s.door.guard.leave(s.ip)
+	s.gw.limiter.release(s.ip)
 }
 
 // failed ends the session for the error that reading or the handshake ended with.
-func (s *session) failed(err error) {
+func (s *session) handleReadError(err error) {
 	var rejected *rejection
 	if errors.As(err, &rejected) {
 		s.reject(rejected)
 		return
 	}
-	var breach *wire.Error
-	if errors.As(err, &breach) {
-		s.close(breach)
+	var protocolErr *wire.Error
+	if errors.As(err, &protocolErr) {
+		s.close(protocolErr)
 		return
 	}
 	if socket.Broke(err) {
-		s.drop(err)
+		s.handleBrokenConn(err)
 		return
 	}
-	if end := s.reader.End(); end != nil && errors.As(end, &breach) {
-		s.close(breach)
+	if end := s.reader.End(); end != nil && errors.As(end, &protocolErr) {
+		s.close(protocolErr)
 		return
 	}
-	s.farewell(err)
+	s.handlePeerClose(err)
 }
 
 // close ends the session for a typed reason. The first end counts.
-func (s *session) close(why *wire.Error) {
+func (s *session) close(cause *wire.Error) {
 	reason := eventv1.StripReason_STRIP_REASON_PROTOCOL
-	switch why.Code {
+	switch cause.Code {
 	case workerv1.ErrorCode_ERROR_CODE_BANNED:
 		reason = eventv1.StripReason_STRIP_REASON_BANNED
 	case workerv1.ErrorCode_ERROR_CODE_TIMEOUT, workerv1.ErrorCode_ERROR_CODE_SLOW_READER:
@@ -165,56 +165,56 @@ func (s *session) close(why *wire.Error) {
 	}
 	var grace time.Duration
 	switch {
-	case why.Code == workerv1.ErrorCode_ERROR_CODE_TIMEOUT && s.door.forgives(): // it may be we who were late
-		grace = s.door.cfg.DropGrace
-	case reason == keepTasks && (!s.door.draining.Load() || s.door.deps.Elsewhere != nil): // here or elsewhere it is let in
-		grace = s.door.cfg.ReconnectGrace
+	case cause.Code == workerv1.ErrorCode_ERROR_CODE_TIMEOUT && s.gw.inPauseGrace(): // it may be we who were late
+		grace = s.gw.cfg.DropGrace
+	case reason == keepTasks && (!s.gw.draining.Load() || s.gw.deps.Elsewhere != nil): // here or elsewhere it is let in
+		grace = s.gw.cfg.ReconnectGrace
 	}
-	if !s.leave(reason, why.Error(), grace) {
+	if !s.unregister(reason, cause.Error(), grace) {
 		return
 	}
-	s.door.count.closed[min(int(why.Code), len(s.door.count.closed)-1)].Add(1)
-	var words [][]byte
+	s.gw.count.closed[min(int(cause.Code), len(s.gw.count.closed)-1)].Add(1)
+	var messages [][]byte
 	if reason != eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED { // such a peer does not read
-		words = s.lastReceipts()
+		messages = s.finalReceipts()
 	}
 	last, err := wire.AppendFromOrchestrator(nil, &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Error{
-		Error: &workerv1.Error{Code: why.Code, Detail: clip(why.Detail)},
+		Error: &workerv1.Error{Code: cause.Code, Detail: clip(cause.Detail)},
 	}})
 	if err == nil {
-		words = append(words, last)
+		messages = append(messages, last)
 	}
-	s.end(wire.CloseCode(why.Code), why.Error(), words...)
-	s.keepOwed()
+	s.closeConn(wire.CloseCode(cause.Code), cause.Error(), messages...)
+	s.saveUnsignedReceipts()
 }
 
 // drop ends the session because its connection broke. The worker may come back for its tasks, unless it has said that
 // it leaves.
-func (s *session) drop(err error) {
-	grace := s.door.cfg.DropGrace
-	if s.redirected.Load() || s.door.draining.Load() && s.door.deps.Elsewhere != nil {
+func (s *session) handleBrokenConn(err error) {
+	grace := s.gw.cfg.DropGrace
+	if s.redirected.Load() || s.gw.draining.Load() && s.gw.deps.Elsewhere != nil {
 		grace = max(grace, moveGrace) // it was told to go to another door
 	}
-	s.gone(err, grace)
+	s.handleDisconnect(err, grace)
 }
 
 // farewell ends the session because the worker has closed it: the close is answered.
-func (s *session) farewell(err error) { s.gone(err, 0) }
+func (s *session) handlePeerClose(err error) { s.handleDisconnect(err, 0) }
 
-func (s *session) gone(err error, grace time.Duration) {
-	if s.leave(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, "", grace) {
-		s.door.log.Debug("worker gone", "worker", s.short(), "cause", err)
-		s.keepOwed()
+func (s *session) handleDisconnect(err error, grace time.Duration) {
+	if s.unregister(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, "", grace) {
+		s.gw.log.Debug("worker gone", "worker", s.shortKey(), "cause", err)
+		s.saveUnsignedReceipts()
 	}
 	if socket.Broke(err) {
 		_ = s.conn.Close()
 		return
 	}
-	s.end(wire.CloseCode(workerv1.ErrorCode_ERROR_CODE_UNSPECIFIED), "")
+	s.closeConn(wire.CloseCode(workerv1.ErrorCode_ERROR_CODE_UNSPECIFIED), "")
 }
 
-func (s *session) end(code int, reason string, last ...[]byte) {
-	s.conn.End(code, reason, s.door.cfg.CloseLinger, last...)
+func (s *session) closeConn(code int, reason string, last ...[]byte) {
+	s.conn.End(code, reason, s.gw.cfg.CloseLinger, last...)
 }
 
 // keepTasks stands for no strip at all: the tasks stay assigned.
@@ -222,23 +222,23 @@ const keepTasks = eventv1.StripReason_STRIP_REASON_UNSPECIFIED
 
 // leave takes the session out of the table, once, and has its tasks stripped: at once, or, with a grace, when the worker
 // is not back by then. It reports whether it was this call.
-func (s *session) leave(reason eventv1.StripReason, why string, grace time.Duration) bool {
-	tasks, awaited, ok := s.seal(grace)
+func (s *session) unregister(reason eventv1.StripReason, why string, grace time.Duration) bool {
+	tasks, awaited, ok := s.markEnded(grace)
 	if !ok {
 		return false
 	}
-	gone := func() { s.door.deps.Orchestrator.WorkerGone(s.key[:]) }
+	gone := func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) }
 	if awaited { // what it holds counts against its credits until it is back, or given up
-		gone = func() { s.door.deps.Orchestrator.WorkerCredits(s.key[:], 0) }
+		gone = func() { s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0) }
 	}
-	in := s.door.table.remove(s, gone)
+	in := s.gw.sessions.remove(s, gone)
 	if reason != keepTasks {
 		for _, t := range tasks { // also when a session that came just now found this one sealed, and took nothing over
-			s.door.strip(t.Task, reason, why)
+			s.gw.strip(t.Task, reason, why)
 		}
 	}
 	if in { // else it never got in, or was replaced: the new session speaks for the worker
-		s.door.tell(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
+		s.gw.sendCommand(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
 			DisconnectWorker: &eventv1.DisconnectWorker{Session: s.id, Why: clip(why)},
 		}}, 0)
 	}
@@ -247,7 +247,7 @@ func (s *session) leave(reason eventv1.StripReason, why string, grace time.Durat
 
 // seal marks the session as ended and takes its tasks. With a grace it leaves them to the worker, which is then awaited:
 // in one step, so that a session that replaces this one finds them here or there.
-func (s *session) seal(grace time.Duration) (tasks map[uint64]*task, awaited, ok bool) {
+func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaited, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
@@ -266,14 +266,14 @@ func (s *session) seal(grace time.Duration) (tasks map[uint64]*task, awaited, ok
 		s.freed.Broadcast()
 	}
 	if grace > 0 && len(tasks) > 0 && !s.parting {
-		s.door.await(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, slices.Collect(maps.Values(tasks))...)
+		s.gw.awaitReconnect(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, slices.Collect(maps.Values(tasks))...)
 		return nil, true, true
 	}
 	return tasks, false, true
 }
 
 // busy counts tasks in flight and in settlement.
-func (s *session) busy() int {
+func (s *session) taskCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.tasks) + len(s.settling)
@@ -286,27 +286,27 @@ func (s *session) hasEnded() bool {
 }
 
 // say queues one message.
-func (s *session) say(m *workerv1.FromOrchestrator) {
-	buf := takeBuffer(metaBuffer)
+func (s *session) send(m *workerv1.FromOrchestrator) {
+	buf := getBuffer(metaBuffer)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], m)
 	if err == nil {
 		err = s.conn.Send(b)
 	}
 	releaseBuffer(buf)
 	if err != nil {
-		s.unsaid(err)
+		s.handleSendError(err)
 	}
 }
 
 // unsaid ends the session for a message that could not be queued.
-func (s *session) unsaid(err error) {
+func (s *session) handleSendError(err error) {
 	switch {
 	case errors.Is(err, socket.ErrQueueFull):
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER, "%d bytes wait to be read", s.conn.Queued()))
 	case errors.Is(err, socket.ErrCloseSent): // the goroutine that reads knows why
 	case !s.hasEnded():
-		s.drop(err)
+		s.handleBrokenConn(err)
 	}
 }
 
-func (s *session) short() string { return shortKey(s.key[:]) }
+func (s *session) shortKey() string { return shortKey(s.key[:]) }

@@ -17,12 +17,12 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-func TestAckIsPassedOn(t *testing.T) {
+func TestTaskAckIsRecorded(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	a, _ := w.give("a", r.spec(t, []byte("a")))
-	b, _ := w.give("b", r.spec(t, []byte("b")))
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{a.GetToken(), b.GetToken()}}}})
+	a, _ := w.assign("a", r.spec(t, []byte("a")))
+	b, _ := w.assign("b", r.spec(t, []byte("b")))
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{a.GetToken(), b.GetToken()}}}})
 	factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("a", 0), nil)
 	factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("b", 0), nil)
 }
@@ -31,10 +31,10 @@ func TestAckIsPassedOn(t *testing.T) {
 func TestQuickTasksAreMeasured(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	m, input := w.give("quick", r.spec(t, []byte("input")))
+	m, input := w.assign("quick", r.spec(t, []byte("input")))
 	w.ack(m)
 	time.Sleep(10 * time.Millisecond) // the task
-	w.finish(w.result(m, input), input)
+	w.sendResult(w.result(m, input), input)
 	f := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("quick", 0), nil)
 	if f.RunMs == 0 {
 		t.Errorf("recorded %v", f)
@@ -44,18 +44,18 @@ func TestQuickTasksAreMeasured(t *testing.T) {
 func TestWorkerMayFailATask(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "out of memory"}}})
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "out of memory"}}})
 	f := factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress("job", 0), nil)
 	if f.GetReason() != eventv1.StripReason_STRIP_REASON_WORKER_FAILED || f.GetDetail() != "out of memory" {
 		t.Fatalf("stripped %v", f)
 	}
 }
 
-func TestRecallTellsTheWorker(t *testing.T) {
+func TestRecallCancelsTaskOnWorker(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
 	if _, err := r.host.Do(t.Context(), actors.SlotAddress("job", 0), &eventv1.Command{Kind: &eventv1.Command_CancelSlot{
 		CancelSlot: &eventv1.CancelSlot{Reason: "decided"},
 	}}); err != nil {
@@ -65,7 +65,7 @@ func TestRecallTellsTheWorker(t *testing.T) {
 	if !slices.Equal(got.GetTaskCancel().GetTokens(), []uint64{m.GetToken()}) {
 		t.Fatalf("cancelled %v", got)
 	}
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_STALE {
 		t.Fatalf("result of a cancelled task: %s", o)
 	}
@@ -75,21 +75,21 @@ func TestRecallTellsTheWorker(t *testing.T) {
 func TestSameKeyConnectsAgain(t *testing.T) {
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
-	kept, _ := old.give("kept", r.spec(t, []byte("a")))
-	lost, _ := old.give("lost", r.spec(t, []byte("b")))
+	kept, _ := old.assign("kept", r.spec(t, []byte("a")))
+	lost, _ := old.assign("lost", r.spec(t, []byte("b")))
 	old.ack(lost)
 	w, resume := r.join(t, old.key, kept.GetToken(), 4711)
 	if !slices.Equal(resume, []uint64{kept.GetToken()}) {
 		t.Fatalf("resumed %v, want %d", resume, kept.GetToken())
 	}
-	old.closes(workerv1.ErrorCode_ERROR_CODE_REPLACED)
+	old.expectClose(workerv1.ErrorCode_ERROR_CODE_REPLACED)
 	r.host.mu.Lock()
 	if n := r.host.gone[string(w.public())]; n != 0 { // or the dispatcher forgets what the worker holds
 		t.Errorf("gone %d times", n)
 	}
 	r.host.mu.Unlock()
-	r.stripped(t, "lost", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	w.finish(w.result(kept, []byte("x")), []byte("x"))
+	r.expectStripped(t, "lost", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+	w.sendResult(w.result(kept, []byte("x")), []byte("x"))
 	if o := w.outcome(kept.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		t.Fatalf("resumed task: %s", o)
 	}
@@ -99,7 +99,7 @@ func TestSameKeyConnectsAgain(t *testing.T) {
 }
 
 // A worker whose proof still stands is not tested again.
-func TestProofOnRecordSkipsTheTest(t *testing.T) {
+func TestValidProofSkipsBenchmark(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	_ = w.conn.Close()
@@ -146,14 +146,14 @@ func TestTasksFromBeforeARestart(t *testing.T) {
 		public, key, _ := ed25519.GenerateKey(nil)
 		spec := r.spec(t, []byte("a"))
 		token := r.host.seedSlot(t, "job", spec, public)
-		r.door.Deliver(restoredTask(r, "job", public, spec, token), true)
+		r.gw.Deliver(restoredTask(r, "job", public, spec, token), true)
 		w, resume := r.join(t, key, token)
 		if !slices.Equal(resume, []uint64{token}) {
 			t.Fatalf("resumed %v", resume)
 		}
 		sum := []byte("out")
 		assign := &workerv1.TaskAssign{Token: token, Job: "job", Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256()}
-		w.finish(w.result(assign, sum), sum)
+		w.sendResult(w.result(assign, sum), sum)
 		if o := w.outcome(token).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 			t.Fatalf("outcome %s", o)
 		}
@@ -163,9 +163,9 @@ func TestTasksFromBeforeARestart(t *testing.T) {
 		public, key, _ := ed25519.GenerateKey(nil)
 		spec := r.spec(t, []byte("a"))
 		token := r.host.seedSlot(t, "job", spec, public)
-		r.door.Deliver(restoredTask(r, "job", public, spec, token), true)
+		r.gw.Deliver(restoredTask(r, "job", public, spec, token), true)
 		r.join(t, key)
-		r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
 	})
 	t.Run("worker stays away", func(t *testing.T) {
 		r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) {
@@ -174,15 +174,15 @@ func TestTasksFromBeforeARestart(t *testing.T) {
 		public, _, _ := ed25519.GenerateKey(nil)
 		spec := r.spec(t, []byte("a"))
 		token := r.host.seedSlot(t, "job", spec, public)
-		r.door.Deliver(restoredTask(r, "job", public, spec, token), true)
-		r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
+		r.gw.Deliver(restoredTask(r, "job", public, spec, token), true)
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
 	})
 	t.Run("worker was faster than the reopening", func(t *testing.T) {
 		r := newRig(t, nil)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))
 		token := r.host.seedSlot(t, "job", spec, w.public())
-		r.door.Deliver(restoredTask(r, "job", w.public(), spec, token), true)
+		r.gw.Deliver(restoredTask(r, "job", w.public(), spec, token), true)
 		m, payload := w.await("task", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskAssign() != nil })
 		if m.GetTaskAssign().GetToken() != token || string(payload) != "a" {
 			t.Fatalf("got %v", m)
@@ -195,22 +195,22 @@ func TestUndeliverable(t *testing.T) {
 	public, _, _ := ed25519.GenerateKey(nil)
 	r.host.submit("job", r.spec(t, []byte("a")))
 	r.host.dispatch(t, "job", 0, public)
-	r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
 }
 
 func TestBannedWorkerIsClosed(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	w.give("job", r.spec(t, []byte("a")))
+	w.assign("job", r.spec(t, []byte("a")))
 	address := actors.WorkerAddress(w.public())
 	if _, err := r.host.Do(t.Context(), address, &eventv1.Command{Kind: &eventv1.Command_BanWorker{BanWorker: &eventv1.BanWorker{By: "op", Reason: "lies"}}}); err != nil {
 		t.Fatal(err)
 	}
-	w.closes(workerv1.ErrorCode_ERROR_CODE_BANNED)
-	r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_BANNED)
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_BANNED)
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_BANNED)
 	again := r.dial(t, w.key)
 	again.hello()
-	again.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: again.proof()}})
+	again.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: again.proof()}})
 	m, _ := again.await("rejected", func(m *workerv1.FromOrchestrator) bool { return m.GetRejected() != nil })
 	if m.GetRejected().GetReason() != eventv1.RejectionReason_REJECTION_REASON_BANNED {
 		t.Fatalf("got %v", m)
@@ -223,28 +223,28 @@ func TestDemotedWorkerIsTestedAgain(t *testing.T) {
 	before := r.challenges.n.Load()
 	address := actors.WorkerAddress(w.public())
 	r.host.announce(address, &eventv1.TierChanged{From: 2, To: 0, Why: "drift"})
-	if m := w.pass(rightAnswer); m.GetAdmitted().GetTier() != 2 {
+	if m := w.answerChallenges(rightAnswer); m.GetAdmitted().GetTier() != 2 {
 		t.Fatalf("got %v", m)
 	}
 	if r.challenges.n.Load() == before {
 		t.Fatal("admitted again without a test")
 	}
 	r.host.waitReady(t, w.public())
-	m, _ := w.give("job", r.spec(t, []byte("a")))
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		t.Fatalf("outcome %s", o)
 	}
 }
 
-func TestDrainBothWays(t *testing.T) {
+func TestDrainWaitsForTasksAndRefusesNewWorkers(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
 	ended := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	go func() { ended <- r.door.Drain(ctx) }()
+	go func() { ended <- r.gw.Drain(ctx) }()
 	w.await("drain", func(m *workerv1.FromOrchestrator) bool { return m.GetDrain() != nil })
 	r.host.eventually(t, "draining", func() bool { return r.host.draining[string(w.public())] })
 	select {
@@ -260,12 +260,12 @@ func TestDrainBothWays(t *testing.T) {
 	if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Shardy-Error") != "DRAINING" {
 		t.Fatalf("newcomer got %s %v", resp.Status, resp.Header)
 	}
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if err := <-ended; err != nil {
 		t.Fatal(err)
 	}
-	go r.door.Close()
-	w.closes(workerv1.ErrorCode_ERROR_CODE_DRAINING)
+	go r.gw.Close()
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
 		t.Fatalf("%d strips", n)
 	}
@@ -275,9 +275,9 @@ func TestDrainBothWays(t *testing.T) {
 func TestCloseKeepsTasksAssigned(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	w.give("job", r.spec(t, []byte("a")))
-	go r.door.Close()
-	w.closes(workerv1.ErrorCode_ERROR_CODE_DRAINING)
+	w.assign("job", r.spec(t, []byte("a")))
+	go r.gw.Close()
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
 	factOf[*eventv1.WorkerDisconnected](t, r.host, actors.WorkerAddress(w.public()), nil)
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
 		t.Fatalf("%d strips", n)
@@ -287,27 +287,27 @@ func TestCloseKeepsTasksAssigned(t *testing.T) {
 func TestWorkerDrainStopsNewWork(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
 	r.host.eventually(t, "draining", func() bool { return r.host.draining[string(w.public())] })
 	r.host.submit("job", r.spec(t, []byte("a")))
 	r.host.dispatch(t, "job", 0, w.public())
-	r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
 }
 
 // A store that is away for a moment costs nobody a result.
 func TestResultWaitsForTheStore(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
-	r.blobs.away.Store(true)
-	w.finish(w.result(m, []byte("x")), []byte("x"))
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
+	r.blobs.unavailable.Store(true)
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE {
 		t.Fatalf("second: %s", o)
 	}
-	r.host.away.Store(true)
-	r.blobs.away.Store(false)
-	time.AfterFunc(50*time.Millisecond, func() { r.host.away.Store(false) })
+	r.host.unavailable.Store(true)
+	r.blobs.unavailable.Store(false)
+	time.AfterFunc(50*time.Millisecond, func() { r.host.unavailable.Store(false) })
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		t.Fatalf("first: %s", o)
 	}
@@ -318,12 +318,12 @@ func TestInputWaitsForTheStore(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("a"))
-	r.blobs.lost.Store(10)
-	if _, input := w.give("job", spec); string(input) != "a" {
+	r.blobs.failingReads.Store(10)
+	if _, input := w.assign("job", spec); string(input) != "a" {
 		t.Fatalf("got %q", input)
 	}
-	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 || r.blobs.lost.Load() >= 0 {
-		t.Fatalf("%d strips, %d reads left to fail", n, r.blobs.lost.Load())
+	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 || r.blobs.failingReads.Load() >= 0 {
+		t.Fatalf("%d strips, %d reads left to fail", n, r.blobs.failingReads.Load())
 	}
 }
 
@@ -336,8 +336,8 @@ func TestSlowReader(t *testing.T) {
 		r.host.submit(job, spec)
 		r.host.dispatch(t, job, 0, w.public())
 	}
-	r.stripped(t, "a", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	eventually(t, "closed as a slow reader", func() bool { return r.door.Stats().Closed["SLOW_READER"] == 1 })
+	r.expectStripped(t, "a", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+	eventually(t, "closed as a slow reader", func() bool { return r.gw.Stats().Closed["SLOW_READER"] == 1 })
 }
 
 func TestSilentWorkerTimesOut(t *testing.T) {
@@ -352,21 +352,21 @@ func TestSilentWorkerTimesOut(t *testing.T) {
 		}
 	})
 	w, _ := r.join(t, nil)
-	w.give("job", r.spec(t, []byte("a"))) // from here on it does not even answer pings
+	w.assign("job", r.spec(t, []byte("a"))) // from here on it does not even answer pings
 	watched.Store(true)
-	r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	eventually(t, "counted as a timeout", func() bool { return r.door.Stats().Closed["TIMEOUT"] == 1 })
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+	eventually(t, "counted as a timeout", func() bool { return r.gw.Stats().Closed["TIMEOUT"] == 1 })
 }
 
 func TestPayloadThatNeverComes(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) {
-		c.PayloadTimeout, c.PingInterval, c.Silence = 50*time.Millisecond, 100*time.Millisecond, patience
+		c.PayloadTimeout, c.PingInterval, c.Silence = 50*time.Millisecond, 100*time.Millisecond, testTimeout
 	})
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(m, []byte("x"))}})
-	w.closes(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING)
-	r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_PROTOCOL)
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(m, []byte("x"))}})
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING)
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_PROTOCOL)
 }
 
 func TestTooManyMessages(t *testing.T) {
@@ -374,7 +374,7 @@ func TestTooManyMessages(t *testing.T) {
 	w, _ := r.join(t, nil)
 	credits := w.encode(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 1}}})
 	w.send(slices.Repeat([][]byte{credits}, 1000)...) // ten seconds' worth
-	w.closes(workerv1.ErrorCode_ERROR_CODE_RATE)
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_RATE)
 }
 
 // A storm of handshakes is answered without being looked at.
@@ -387,7 +387,7 @@ func TestTenThousandHandshakes(t *testing.T) {
 		req := httptest.NewRequest(http.MethodGet, "/ws/worker", nil)
 		req.RemoteAddr = "203.0.113." + string(rune('0'+i%10)) + ":1234"
 		rec := httptest.NewRecorder()
-		r.door.ServeHTTP(rec, req)
+		r.gw.ServeHTTP(rec, req)
 		if rec.Code == http.StatusTooManyRequests {
 			if rec.Header().Get("Shardy-Error") != "RATE" {
 				t.Fatal("untyped refusal")
@@ -396,16 +396,16 @@ func TestTenThousandHandshakes(t *testing.T) {
 		}
 	}
 	took := time.Since(begin)
-	if let := 1 + 100 + int(100*took.Seconds()); refused < 10_000-let || took > patience {
+	if let := 1 + 100 + int(100*took.Seconds()); refused < 10_000-let || took > testTimeout {
 		t.Fatalf("%d refused in %s", refused, took)
 	}
 	t.Logf("%d of 10,000 refused in %s", refused, took)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		t.Fatalf("outcome %s", o)
 	}
-	if n := r.door.Stats().Connections; n != 1 {
+	if n := r.gw.Stats().Connections; n != 1 {
 		t.Fatalf("%d connections counted", n)
 	}
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // joiner answers with all that the module is given.
-type joiner struct{ mirror }
+type concatRunner struct{ reverseRunner }
 
-func (j *joiner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
+func (j *concatRunner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	if t.Shared == nil { // a challenge
-		return j.mirror.Run(ctx, t)
+		return j.reverseRunner.Run(ctx, t)
 	}
 	var all []byte
 	for part, err := range t.Shared.Load(ctx) {
@@ -31,7 +31,7 @@ func (j *joiner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 // A worker fetches shared data with the ticket that it got, and signs what it was given.
 func TestSharedDataReachesTheWorker(t *testing.T) {
 	r := newRig(t, nil)
-	key, _, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &joiner{} })
+	key, _, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &concatRunner{} })
 	if w := r.host.waitReady(t, key); !w.SharedData {
 		t.Fatal("the worker does not say that it takes shared data")
 	}
@@ -59,7 +59,7 @@ func TestSharedDataReachesTheWorker(t *testing.T) {
 	if !statement.Verify(key, got.Attestation) {
 		t.Error("the attestation on record does not name the shared data")
 	}
-	if sum := [32]byte(spec.Shared[0].Sha256); r.door.Honours(sum, "") || r.door.Honours(sum, "0123456789abcdef0123") {
+	if sum := [32]byte(spec.Shared[0].Sha256); r.gw.Honours(sum, "") || r.gw.Honours(sum, "0123456789abcdef0123") {
 		t.Error("a ticket that nobody gave out is good")
 	}
 }

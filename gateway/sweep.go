@@ -10,40 +10,40 @@ import (
 
 // sweep is the one clock of all sessions: in the course of a ping interval it visits every shard of the table once,
 // pings who is quiet, and ends who was silent too long or owes a payload.
-func (d *Gateway) sweep() {
-	tick := time.NewTicker(max(d.cfg.PingInterval/tableShards, time.Millisecond))
+func (g *Gateway) sweep() {
+	tick := time.NewTicker(max(g.cfg.PingInterval/tableShards, time.Millisecond))
 	defer tick.Stop()
 	var scratch []*session
 	renewed := time.Now()
 	for shard := 0; ; shard = (shard + 1) % tableShards {
 		select {
-		case <-d.ctx.Done():
+		case <-g.ctx.Done():
 			return
 		case now := <-tick.C:
-			woke, _ := d.paused()
-			scratch = d.table.eachOf(shard, scratch, func(s *session) { s.visit(woke) })
-			if now.Sub(renewed) >= d.cfg.CommandTimeout {
+			resumedAt, _ := g.lastPause()
+			scratch = g.sessions.eachInShard(shard, scratch, func(s *session) { s.checkLiveness(resumedAt) })
+			if now.Sub(renewed) >= g.cfg.CommandTimeout {
 				renewed = now
-				d.renew()
+				g.renewSharedDeadline()
 			}
 			if shard == 0 {
-				d.guard.sweep(now)
-				d.arrears.forget(now)
+				g.limiter.sweep(now)
+				g.offlineReceipts.expire(now)
 			}
 		}
 	}
 }
 
 // visit looks after a session. Nobody is called silent for the time that we stood still ourselves.
-func (s *session) visit(woke time.Time) {
-	cfg := s.door.cfg
-	still := time.Since(woke)
-	silent := min(time.Since(s.conn.Heard()), still)
-	owed := s.awaiting.Load()
+func (s *session) checkLiveness(resumedAt time.Time) {
+	cfg := s.gw.cfg
+	sinceResume := time.Since(resumedAt)
+	silent := min(time.Since(s.conn.Heard()), sinceResume)
+	announced := s.awaiting.Load()
 	switch {
 	case silent > cfg.Silence:
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "silent for %s", silent.Round(time.Millisecond)))
-	case owed != 0 && min(time.Duration(socket.Clock()-owed), still) > cfg.PayloadTimeout:
+	case announced != 0 && min(time.Duration(socket.Clock()-announced), sinceResume) > cfg.PayloadTimeout:
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload did not come within %s", cfg.PayloadTimeout))
 	default:
 		s.conn.Ping()
@@ -51,15 +51,15 @@ func (s *session) visit(woke time.Time) {
 }
 
 // paused is what Deps.Paused says.
-func (d *Gateway) paused() (woke, forgiven time.Time) {
-	if d.deps.Paused == nil {
-		return woke, forgiven
+func (g *Gateway) lastPause() (resumedAt, graceEnd time.Time) {
+	if g.deps.Paused == nil {
+		return resumedAt, graceEnd
 	}
-	return d.deps.Paused()
+	return g.deps.Paused()
 }
 
 // forgives reports whether what workers are late with now may be the doing of a pause of this process.
-func (d *Gateway) forgives() bool {
-	_, forgiven := d.paused()
-	return time.Now().Before(forgiven)
+func (g *Gateway) inPauseGrace() bool {
+	_, graceEnd := g.lastPause()
+	return time.Now().Before(graceEnd)
 }

@@ -16,61 +16,61 @@ import (
 
 // deliver sends a task, unless the worker has it, or strips it when the session cannot have it. It does not block.
 func (s *session) deliver(t actors.Task) {
-	if s.recognise(t) {
+	if s.matchKnownTask(t) {
 		return
 	}
-	if !t.Acked && s.sleeps() {
-		s.snooze()
-		s.door.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker does not answer")
+	if !t.Acked && s.ackOverdue() {
+		s.markUnresponsive()
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker does not answer")
 		return
 	}
-	fresh, why := s.enter(t)
+	fresh, why := s.addNewTask(t)
 	switch {
 	case why != "":
-		s.door.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, why)
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, why)
 	case fresh:
-		s.send(t)
+		s.sendTask(t)
 	}
 }
 
 // send takes a task that was entered to the worker.
-func (s *session) send(t actors.Task) {
+func (s *session) sendTask(t actors.Task) {
 	ref := t.Spec.GetInput()
 	if len(ref.GetSha256()) != 32 || ref.GetSize() > s.maxFrame.Load() {
 		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "input is larger than the session's frames")
 		return
 	}
 	sum := [32]byte(ref.GetSha256())
-	if input, ok := s.door.inputs.get(sum); ok {
+	if input, ok := s.gw.inputs.get(sum); ok {
 		s.assign(t, input)
 		return
 	}
 	later := t // only this copy goes to the heap
-	s.door.withContent(ref.GetSize(), crew.Func(func() { s.fetchAndAssign(later, sum) }))
+	s.gw.runBlobJob(ref.GetSize(), crew.Func(func() { s.fetchAndAssign(later, sum) }))
 }
 
 // sleeps reports whether a task was not acknowledged in time, and nothing was heard since it left.
-func (s *session) sleeps() bool {
-	due := s.overdue.Load()
+func (s *session) ackOverdue() bool {
+	due := s.ackDeadline.Load()
 	return due != 0 && socket.Clock() >= due
 }
 
 // snooze keeps new tasks from a worker that sleeps: a closed laptop, a frozen page. Answers to pings do not wake it,
 // because a browser gives them for its frozen pages too.
-func (s *session) snooze() {
+func (s *session) markUnresponsive() {
 	s.mu.Lock()
 	first := !s.asleep && !s.ended
 	s.asleep = true
 	s.mu.Unlock()
 	if first {
-		s.door.log.Debug("worker does not answer", "worker", s.short())
-		s.door.deps.Orchestrator.WorkerCredits(s.key[:], 0)
+		s.gw.log.Debug("worker does not answer", "worker", s.shortKey())
+		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
 	}
 }
 
 // heard notes that the worker has said something, and gives it tasks again if it slept.
-func (s *session) heard() {
-	s.overdue.Store(0)
+func (s *session) markResponsive() {
+	s.ackDeadline.Store(0)
 	s.mu.Lock()
 	woke := s.asleep
 	s.asleep = false
@@ -78,13 +78,13 @@ func (s *session) heard() {
 	credits := s.ready.Credits
 	s.mu.Unlock()
 	if working {
-		s.door.deps.Orchestrator.WorkerCredits(s.key[:], credits)
+		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], credits)
 	}
 }
 
 // enter registers a task before it is sent, so that it is stripped if the socket goes meanwhile. It is fresh unless
 // somebody else has just done so.
-func (s *session) enter(t actors.Task) (fresh bool, why string) {
+func (s *session) addNewTask(t actors.Task) (fresh bool, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -105,7 +105,7 @@ func (s *session) hold(t *task) {
 		s.tasks = make(map[uint64]*task)
 	}
 	s.tasks[t.Token] = t
-	if n := min(t.Spec.GetOutput().GetMaxBytes(), s.door.cfg.MaxFrameTier3); n > s.maxOutput.Load() {
+	if n := min(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxFrameTier3); n > s.maxOutput.Load() {
 		s.maxOutput.Store(n)
 	}
 	if !s.working.Load() {
@@ -114,20 +114,20 @@ func (s *session) hold(t *task) {
 }
 
 // forget takes a task out and reports whether it was there.
-func (s *session) forget(token uint64) (*task, bool) {
+func (s *session) deleteTask(token uint64) (*task, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t, ok := s.tasks[token]
 	delete(s.tasks, token)
-	if s.leaving() && !s.ended {
-		s.sign()
+	if s.needsReceiptsNow() && !s.ended {
+		s.flushReceiptsLocked()
 	}
 	return t, ok
 }
 
 func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail string) {
-	if _, ok := s.forget(t.Token); ok {
-		s.door.strip(t, why, detail)
+	if _, ok := s.deleteTask(t.Token); ok {
+		s.gw.strip(t, why, detail)
 	}
 }
 
@@ -138,13 +138,13 @@ const fetchAttempts = 4
 func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
 	const spare = time.Second // for the strip, before the deadline blames the worker
 	for end := time.UnixMicro(t.AckDeadlineUs).Add(-spare); ; {
-		input, err := s.door.input(sum)
+		input, err := s.gw.readBlob(sum)
 		if err == nil {
 			s.assign(t, input)
 			return
 		}
-		if time.Now().After(end) || s.door.ctx.Err() != nil || !s.holds(t.Token) {
-			s.door.log.Error("input is not readable", "job", t.Job, "slot", t.Slot, "error", err)
+		if time.Now().After(end) || s.gw.ctx.Err() != nil || !s.hasTask(t.Token) {
+			s.gw.log.Error("input is not readable", "job", t.Job, "slot", t.Slot, "error", err)
 			s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "input is not readable")
 			return
 		}
@@ -152,24 +152,24 @@ func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
 }
 
 // holds reports whether a task is in flight here.
-func (s *session) holds(token uint64) bool {
+func (s *session) hasTask(token uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.tasks[token] != nil
 }
 
 // input reads a blob, a few times: a store that is away for a moment must not cost a job its attempts.
-func (d *Gateway) input(sum [32]byte) ([]byte, error) {
-	if data, ok := d.inputs.get(sum); ok {
+func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
+	if data, ok := g.inputs.get(sum); ok {
 		return data, nil
 	}
 	for attempt := 0; ; attempt++ {
-		data, err := d.deps.Blobs.Get(d.bounded(), sum)
+		data, err := g.deps.Blobs.Get(g.sharedContext(), sum)
 		if err == nil {
-			d.inputs.put(sum, data)
+			g.inputs.put(sum, data)
 			return data, nil
 		}
-		if attempt+1 >= fetchAttempts || d.ctx.Err() != nil {
+		if attempt+1 >= fetchAttempts || g.ctx.Err() != nil {
 			return nil, err
 		}
 		pause := 50 * time.Millisecond << attempt
@@ -177,7 +177,7 @@ func (d *Gateway) input(sum [32]byte) ([]byte, error) {
 			pause = time.Second // it will hardly come; do not let the slot spin
 		}
 		select {
-		case <-d.ctx.Done():
+		case <-g.ctx.Done():
 			return nil, err
 		case <-time.After(pause):
 		}
@@ -192,24 +192,24 @@ func (s *session) assign(t actors.Task, input []byte) {
 		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
 		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
-		Shared: s.door.shared(spec),
+		Shared: s.gw.sharedData(spec),
 	}}}
-	buf := takeBuffer(metaBuffer)
+	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
 	if err != nil || uint64(len(input)) != spec.GetInput().GetSize() {
-		s.door.log.Error("task cannot be sent", "job", t.Job, "slot", t.Slot, "error", err)
+		s.gw.log.Error("task cannot be sent", "job", t.Job, "slot", t.Slot, "error", err)
 		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "task cannot be encoded")
 		return
 	}
 	if !t.Acked && ack > 0 {
-		s.overdue.CompareAndSwap(0, socket.Clock()+ack*int64(time.Millisecond))
+		s.ackDeadline.CompareAndSwap(0, socket.Clock()+ack*int64(time.Millisecond))
 	}
 	if err := s.conn.Send(b, input); err != nil {
-		s.unsaid(err)
+		s.handleSendError(err)
 		return
 	}
-	s.door.count.delivered.Add(1)
+	s.gw.count.delivered.Add(1)
 }
 
 // recall tells the worker to drop a task that no longer counts. It reports false when the session has ended: then the
@@ -227,85 +227,85 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 	delete(s.held, token)
 	stray := s.dropStray(token)
 	s.mu.Unlock()
-	if _, ok := s.forget(token); early || !ok && !stray {
+	if _, ok := s.deleteTask(token); early || !ok && !stray {
 		return true // its result is on the way, or it was stripped by us
 	}
-	if s.sleeps() {
-		s.snooze()
+	if s.ackOverdue() {
+		s.markUnresponsive()
 	}
-	s.say(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
+	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
 		TaskCancel: &workerv1.TaskCancel{Tokens: []uint64{token}, Reason: clip(reason)},
 	}})
 	return true
 }
 
 // ack passes on what the worker has taken. A token that is not in flight here is stale: counted, nothing written.
-func (s *session) ack(tokens []uint64) {
+func (s *session) handleAck(tokens []uint64) {
 	for _, token := range tokens {
 		s.mu.Lock()
 		t := s.tasks[token]
 		fresh := t != nil && !t.acked
 		if fresh {
-			t.acked, t.upload = true, s.upload
+			t.acked, t.uploadAtAck = true, s.upload
 		}
 		x := s.strays[token]
 		if x != nil {
-			x.acked, x.upload = true, s.upload
+			x.acked, x.uploadAtAck = true, s.upload
 		}
 		s.mu.Unlock()
 		if x != nil {
 			continue
 		}
 		if t == nil {
-			s.door.count.stale.Add(1)
+			s.gw.count.stale.Add(1)
 			continue
 		}
 		if fresh {
-			s.door.acks.add(t.Task)
+			s.gw.taskAcks.add(t.Task)
 		}
 	}
 }
 
-func (s *session) progress(m *workerv1.TaskProgress) {
-	if s.door.deps.Progress == nil {
+func (s *session) handleProgress(m *workerv1.TaskProgress) {
+	if s.gw.deps.Progress == nil {
 		return
 	}
 	s.mu.Lock()
 	t := s.tasks[m.GetToken()]
 	s.mu.Unlock()
 	if t == nil {
-		s.door.count.stale.Add(1)
+		s.gw.count.stale.Add(1)
 		return
 	}
-	s.door.deps.Progress(s.key[:], t.Job, t.Slot, m.GetPermille())
+	s.gw.deps.Progress(s.key[:], t.Job, t.Slot, m.GetPermille())
 }
 
 // taskFailed strips a task that the worker could not run, or hands back because it leaves.
-func (s *session) taskFailed(m *workerv1.TaskFailed) {
-	if s.strayFailed(m) {
+func (s *session) handleTaskFailed(m *workerv1.TaskFailed) {
+	if s.holdOrphanFailure(m) {
 		return
 	}
-	t, ok := s.forget(m.GetToken())
+	t, ok := s.deleteTask(m.GetToken())
 	if !ok {
-		s.door.count.stale.Add(1)
+		s.gw.count.stale.Add(1)
 		return
 	}
-	s.failedBy(t.Task, m.GetDetail())
+	s.stripFailedTask(t.Task, m.GetDetail())
 }
 
-func (s *session) failedBy(t actors.Task, detail string) {
+func (s *session) stripFailedTask(t actors.Task, detail string) {
 	why := eventv1.StripReason_STRIP_REASON_WORKER_FAILED
 	s.mu.Lock()
 	if s.drained || s.parting {
 		why = eventv1.StripReason_STRIP_REASON_DRAINED
 	}
 	s.mu.Unlock()
-	s.door.strip(t, why, strings.ToValidUTF8(clip(detail), "?"))
+	s.gw.strip(t, why, strings.ToValidUTF8(clip(detail), "?"))
 }
 
 // setCredits takes what the worker is willing to hold and tells the dispatcher.
 func (s *session) setCredits(n uint32) {
-	n = min(n, s.door.cfg.MaxCredits)
+	n = min(n, s.gw.cfg.MaxCredits)
 	s.mu.Lock()
 	s.credits = n
 	working := s.ready.Tier > 0 && !s.ended && !s.testing && !s.asleep
@@ -317,39 +317,39 @@ func (s *session) setCredits(n uint32) {
 	case first:
 		s.announce(ready)
 	case working:
-		s.door.deps.Orchestrator.WorkerCredits(s.key[:], n)
+		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], n)
 	}
 }
 
 // drainFromThere is the worker's wish to leave: it finishes what it has and gets nothing new.
-func (s *session) drainFromThere() {
-	s.stopWork()
+func (s *session) handleDrain() {
+	s.startDraining()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.parting = true
-	if s.leaving() && !s.ended {
-		s.sign()
+	if s.needsReceiptsNow() && !s.ended {
+		s.flushReceiptsLocked()
 	}
 }
 
 // drainFromHere asks the worker to finish what it has, or to go on with it at one of the doors named.
-func (s *session) drainFromHere(reason string, doors []string) {
-	if s.stopWork() || len(doors) > 0 && !s.hasEnded() { // who was drained before has not heard of the doors
-		s.say(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: doors}}})
+func (s *session) requestDrain(reason string, addresses []string) {
+	if s.startDraining() || len(addresses) > 0 && !s.hasEnded() { // who was drained before has not heard of the doors
+		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}}})
 	}
-	if len(doors) > 0 {
-		s.settleUp()
+	if len(addresses) > 0 {
+		s.flushReceipts()
 	}
 }
 
-func (s *session) stopWork() bool {
+func (s *session) startDraining() bool {
 	s.mu.Lock()
 	again := s.drained || s.ended
 	s.drained = true
 	s.ready.Draining = true
 	s.mu.Unlock()
 	if !again {
-		s.door.deps.Orchestrator.WorkerDrain(s.key[:], true)
+		s.gw.deps.Orchestrator.WorkerDrain(s.key[:], true)
 	}
 	return !again
 }
@@ -359,7 +359,7 @@ func (s *session) reinstate() {
 	s.mu.Lock()
 	drained := s.drained
 	s.mu.Unlock()
-	if drained && !s.door.draining.Load() {
+	if drained && !s.gw.draining.Load() {
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "reinstated: connect again"))
 	}
 }

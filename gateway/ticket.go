@@ -12,22 +12,22 @@ import (
 const ticketDay = 24 * time.Hour
 
 // shared names a task's shared data, with the tickets that it is fetched with.
-func (d *Gateway) shared(spec *eventv1.JobSpec) []*workerv1.SharedData {
+func (g *Gateway) sharedData(spec *eventv1.JobSpec) []*workerv1.SharedData {
 	var list []*workerv1.SharedData
 	day := time.Now().Unix() / int64(ticketDay.Seconds())
 	for _, b := range spec.GetShared() {
-		list = append(list, &workerv1.SharedData{Sha256: b.GetSha256(), Size: b.GetSize(), Ticket: d.ticket(b.GetSha256(), day)})
+		list = append(list, &workerv1.SharedData{Sha256: b.GetSha256(), Size: b.GetSize(), Ticket: g.ticket(b.GetSha256(), day)})
 	}
 	return list
 }
 
 // ticket lets its holder fetch one blob. Every process of a cluster makes and takes the same ones.
-func (d *Gateway) ticket(sum []byte, day int64) string {
-	return groupHash(d.cfg.GroupKey, "blob", binary.BigEndian.AppendUint64(sum[:len(sum):len(sum)], uint64(day)))
+func (g *Gateway) ticket(sum []byte, day int64) string {
+	return groupHash(g.cfg.GroupKey, "blob", binary.BigEndian.AppendUint64(sum[:len(sum):len(sum)], uint64(day)))
 }
 
 // Honours reports whether a ticket is one for that blob, of this day or the one before.
-func (d *Gateway) Honours(sum [32]byte, ticket string) bool {
+func (g *Gateway) Honours(sum [32]byte, ticket string) bool {
 	day := time.Now().Unix() / int64(ticketDay.Seconds())
-	return hmac.Equal([]byte(ticket), []byte(d.ticket(sum[:], day))) || hmac.Equal([]byte(ticket), []byte(d.ticket(sum[:], day-1)))
+	return hmac.Equal([]byte(ticket), []byte(g.ticket(sum[:], day))) || hmac.Equal([]byte(ticket), []byte(g.ticket(sum[:], day-1)))
 }

@@ -15,12 +15,12 @@ import (
 )
 
 // pipes is a listener without a network: its connections are net.Pipes, so that time in a bubble can stand still.
-type pipes struct {
+type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
 }
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -29,38 +29,38 @@ func (p *pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *pipes) Close() error {
+func (p *pipeListener) Close() error {
 	close(p.done)
 	return nil
 }
 
-func (p *pipes) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+func (p *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
 // addressed gives a pipe a peer's address.
-type addressed struct{ net.Conn }
+type addressedConn struct{ net.Conn }
 
-func (addressed) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 2} }
+func (addressedConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 2} }
 
-func (p *pipes) dial() net.Conn {
+func (p *pipeListener) dial() net.Conn {
 	here, there := net.Pipe()
-	p.conns <- addressed{there}
+	p.conns <- addressedConn{there}
 	return here
 }
 
 // Hours of pings pass in no time: who answers stays, who does not is closed after two and a half intervals.
 func TestHoursOfPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &treadmill{done: make(chan struct{}), gate: make(chan struct{})}
+		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
 		_, key, _ := ed25519.GenerateKey(nil)
-		door, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16), PingInterval: 20 * time.Second}, gateway.Deps{
-			Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }, Log: quiet(),
+		gw, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16), PingInterval: 20 * time.Second}, gateway.Deps{
+			Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }, Log: discardLogger(),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.door = door
-		listener := &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
-		server := &http.Server{Handler: door}
+		m.gw = gw
+		listener := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+		server := &http.Server{Handler: gw}
 		served := make(chan struct{})
 		go func() {
 			_ = server.Serve(listener)
@@ -79,25 +79,25 @@ func TestHoursOfPings(t *testing.T) {
 		synctest.Wait()
 		time.Sleep(3 * time.Hour)
 		synctest.Wait()
-		if n := door.Stats().Sessions; n != 1 {
+		if n := gw.Stats().Sessions; n != 1 {
 			t.Fatalf("%d sessions after three hours of answered pings", n)
 		}
 		silent := join()
 		go func() { _, _ = io.Copy(io.Discard, silent) }() // reads, answers nothing
 		time.Sleep(45 * time.Second)
 		synctest.Wait()
-		if n := door.Stats().Sessions; n != 2 {
+		if n := gw.Stats().Sessions; n != 2 {
 			t.Fatalf("%d sessions after 45 s of silence", n)
 		}
 		time.Sleep(26 * time.Second) // two and a half intervals, and one round of the sweep
 		synctest.Wait()
-		if s := door.Stats(); s.Sessions != 1 || s.Closed["TIMEOUT"] != 1 {
+		if s := gw.Stats(); s.Sessions != 1 || s.Closed["TIMEOUT"] != 1 {
 			t.Fatalf("after 71 s of silence: %+v", s)
 		}
 		close(m.gate)
 		_ = lively.Close()
 		_ = silent.Close()
-		_ = door.Close()
+		_ = gw.Close()
 		_ = server.Close()
 		<-served
 	})

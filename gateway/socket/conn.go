@@ -49,19 +49,19 @@ type Options struct {
 // Conn is one WebSocket connection. Next and Read belong to one goroutine; everything else is for any.
 type Conn struct {
 	ws       *websocket.Conn
-	duct     *duct
+	buffered *bufferedConn
 	maxQueue int
 	rtt      atomic.Int64 // lowest round trip seen, nanoseconds; 0: none yet
-	pinged   atomic.Int64 // when the last ping left, by Clock
+	lastPing atomic.Int64 // when the last ping left, by Clock
 	pongs    atomic.Int64
 	next     [1]byte // scratch of Read
 
 	// Of an accepted connection: what ws reads from, and the pooled reader whose buffer it has, nil while there is none.
 	// Owned by the one who reads.
-	in     *bufio.Reader
-	lender *bufio.Reader
+	in           *bufio.Reader
+	pooledReader *bufio.Reader
 
-	send sync.Mutex // held while messages are handed to ws: keeps those of one Send together
+	sendMu sync.Mutex // held while messages are handed to ws: keeps those of one Send together
 }
 
 // Accept takes over a request. On an error the answer has been given.
@@ -72,19 +72,19 @@ func Accept(w http.ResponseWriter, r *http.Request, subprotocol string, origin f
 		Subprotocols: []string{subprotocol}, CheckOrigin: origin,
 	}
 	c := newConn(opt)
-	ws, err := up.Upgrade(&hijack{ResponseWriter: w, conn: c, opt: opt}, r, nil)
+	ws, err := up.Upgrade(&hijacker{ResponseWriter: w, conn: c, opt: opt}, r, nil)
 	if err != nil {
-		if c.duct != nil {
-			c.duct.end(time.Second)
+		if c.buffered != nil {
+			c.buffered.end(time.Second)
 		}
 		return nil, fmt.Errorf("accept: %w", err)
 	}
 	if ws.Subprotocol() != subprotocol {
 		_ = ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseProtocolError, "subprotocol"), time.Time{})
-		c.duct.end(time.Second)
+		c.buffered.end(time.Second)
 		return nil, fmt.Errorf("accept: subprotocol %s was not asked for", subprotocol)
 	}
-	c.duct.lend = true
+	c.buffered.zeroCopy = true
 	c.start(ws)
 	return c, nil
 }
@@ -112,14 +112,14 @@ func Dial(ctx context.Context, url, subprotocol string, opt Options) (*Conn, err
 			if err != nil {
 				return nil, err
 			}
-			c.duct = newDuct(raw, opt)
-			return c.duct, nil
+			c.buffered = newBufferedConn(raw, opt)
+			return c.buffered, nil
 		},
 	}
 	ws, resp, err := d.DialContext(ctx, url, nil)
 	if err != nil {
-		if c.duct != nil {
-			_ = c.duct.Close()
+		if c.buffered != nil {
+			_ = c.buffered.Close()
 		}
 		if errors.Is(err, websocket.ErrBadHandshake) && resp != nil {
 			return nil, &ErrRefused{Status: resp.StatusCode, RetryAfter: resp.Header.Get("Retry-After")}
@@ -127,7 +127,7 @@ func Dial(ctx context.Context, url, subprotocol string, opt Options) (*Conn, err
 		return nil, fmt.Errorf("dial: %w", err)
 	}
 	if ws.Subprotocol() != subprotocol {
-		_ = c.duct.Close()
+		_ = c.buffered.Close()
 		return nil, fmt.Errorf("dial: server does not speak %s", subprotocol)
 	}
 	c.start(ws)
@@ -152,7 +152,7 @@ func (o Options) writeTimeout() time.Duration {
 func (c *Conn) start(ws *websocket.Conn) {
 	c.ws = ws
 	ws.SetReadLimit(0) // readers bound what they take
-	ws.SetPongHandler(c.pong)
+	ws.SetPongHandler(c.handlePong)
 }
 
 // Next waits for the next message. The reader is valid until the next call. Its errors are final.
@@ -194,9 +194,9 @@ func (c *Conn) Send(messages ...[]byte) error {
 	for _, m := range messages {
 		total += len(m)
 	}
-	c.send.Lock()
-	defer c.send.Unlock()
-	if err := c.duct.room(total, c.maxQueue); err != nil {
+	c.sendMu.Lock()
+	defer c.sendMu.Unlock()
+	if err := c.buffered.checkCapacity(total, c.maxQueue); err != nil {
 		return err
 	}
 	for _, m := range messages {
@@ -208,27 +208,27 @@ func (c *Conn) Send(messages ...[]byte) error {
 }
 
 // Kick makes Gather be asked soon.
-func (c *Conn) Kick() { c.duct.kick() }
+func (c *Conn) Kick() { c.buffered.kick() }
 
 // Queued is how many bytes wait to be written.
 func (c *Conn) Queued() int {
-	c.duct.mu.Lock()
-	defer c.duct.mu.Unlock()
-	return c.duct.queued
+	c.buffered.mu.Lock()
+	defer c.buffered.mu.Unlock()
+	return c.buffered.queued
 }
 
 // Ping asks the peer for a sign of life; the answer also measures the round trip.
 func (c *Conn) Ping() {
 	now := Clock()
-	c.pinged.Store(now)
+	c.lastPing.Store(now)
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], uint64(now))
 	_ = c.ws.WriteControl(websocket.PingMessage, b[:], time.Time{})
 }
 
-func (c *Conn) pong(data string) error {
+func (c *Conn) handlePong(data string) error {
 	if len(data) == 8 {
-		c.answered(binary.BigEndian.Uint64([]byte(data)))
+		c.recordPong(binary.BigEndian.Uint64([]byte(data)))
 	} else {
 		c.pongs.Add(1)
 	}
@@ -236,10 +236,10 @@ func (c *Conn) pong(data string) error {
 }
 
 // answered takes what a ping of ours said, or what a peer makes up.
-func (c *Conn) answered(said uint64) {
+func (c *Conn) recordPong(echoed uint64) {
 	c.pongs.Add(1)
-	sent := c.pinged.Load()
-	if said != uint64(sent) {
+	sent := c.lastPing.Load()
+	if echoed != uint64(sent) {
 		return
 	}
 	took := max(Clock()-sent, 1)
@@ -255,13 +255,13 @@ func (c *Conn) RTT() time.Duration { return time.Duration(c.rtt.Load()) }
 func (c *Conn) Pongs() int64 { return c.pongs.Load() }
 
 // Heard is when bytes last arrived.
-func (c *Conn) Heard() time.Time { return epoch.Add(time.Duration(c.duct.heard.Load())) }
+func (c *Conn) Heard() time.Time { return epoch.Add(time.Duration(c.buffered.lastRead.Load())) }
 
 // SetReadDeadline ends Next with an error at t; the zero time means never.
-func (c *Conn) SetReadDeadline(t time.Time) { _ = c.duct.SetReadDeadline(t) }
+func (c *Conn) SetReadDeadline(t time.Time) { _ = c.buffered.SetReadDeadline(t) }
 
 // RemoteAddr is the peer's address.
-func (c *Conn) RemoteAddr() net.Addr { return c.duct.RemoteAddr() }
+func (c *Conn) RemoteAddr() net.Addr { return c.buffered.RemoteAddr() }
 
 // End sends last words, if any, and a close frame behind what is queued, and then ends the outgoing half. The goroutine
 // that reads MUST go on to Discard, which closes the connection.
@@ -269,13 +269,13 @@ func (c *Conn) End(code int, reason string, linger time.Duration, last ...[]byte
 	if len(reason) > 120 {
 		reason = reason[:120]
 	}
-	c.send.Lock()
+	c.sendMu.Lock()
 	for _, m := range last {
 		_ = c.ws.WriteMessage(websocket.BinaryMessage, m)
 	}
 	_ = c.ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(code, reason), time.Time{})
-	c.send.Unlock()
-	c.duct.end(linger)
+	c.sendMu.Unlock()
+	c.buffered.end(linger)
 }
 
 // Discard reads until the peer has closed, or until the linger of End has passed, and has the connection closed behind its
@@ -283,18 +283,18 @@ func (c *Conn) End(code int, reason string, linger time.Duration, last ...[]byte
 func (c *Conn) Discard() {
 	var buf [512]byte // thousands may wait here for their peers
 	for {
-		if _, err := c.duct.Read(buf[:]); err != nil {
-			c.duct.finish()
+		if _, err := c.buffered.Read(buf[:]); err != nil {
+			c.buffered.finish()
 			return
 		}
 	}
 }
 
 // Close closes at once.
-func (c *Conn) Close() error { return c.duct.Close() }
+func (c *Conn) Close() error { return c.buffered.Close() }
 
 // Closed is closed when the connection is.
-func (c *Conn) Closed() <-chan struct{} { return c.duct.closed }
+func (c *Conn) Closed() <-chan struct{} { return c.buffered.closed }
 
 // CloseCode is the code of the peer's close frame, if err is one.
 func CloseCode(err error) (code int, reason string, ok bool) {

@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // patience is the time that what must happen has: a busy machine may take long, and nobody waits for it otherwise.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 // countedConn counts the writes that reach the system.
 type countedConn struct {
@@ -60,7 +60,7 @@ func pair(t *testing.T, server, client Options, wrap func(net.Listener) net.List
 	}
 	s.Start()
 	t.Cleanup(s.Close)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	dialled, err := Dial(ctx, "ws"+strings.TrimPrefix(s.URL, "http"), "test", client)
 	if err != nil {
@@ -76,7 +76,7 @@ func pair(t *testing.T, server, client Options, wrap func(net.Listener) net.List
 
 func readOne(t *testing.T, c *Conn) []byte {
 	t.Helper()
-	c.SetReadDeadline(time.Now().Add(patience))
+	c.SetReadDeadline(time.Now().Add(testTimeout))
 	_, body, err := c.Next()
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func TestWritesAreCoalesced(t *testing.T) {
 	}
 }
 
-func TestGatherIsAskedAfterAKick(t *testing.T) {
+func TestKickCallsGather(t *testing.T) {
 	var c *Conn
 	var pending atomic.Bool
 	ready := make(chan struct{})
@@ -219,14 +219,14 @@ func TestReadIsBounded(t *testing.T) {
 }
 
 // Last words arrive although the other side has written what nobody reads any more.
-func TestLastWordsArrive(t *testing.T) {
+func TestFinalMessagesArrive(t *testing.T) {
 	a, b := pair(t, Options{}, Options{}, nil)
 	for range 50 {
 		if err := b.Send(make([]byte, 8<<10)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	a.End(4321, "enough", patience, []byte("goodbye"))
+	a.End(4321, "enough", testTimeout, []byte("goodbye"))
 	go a.Discard()
 	if got := string(readOne(t, b)); got != "goodbye" {
 		t.Fatalf("got %q", got)
@@ -252,7 +252,7 @@ func TestPingMeasuresTheRoundTrip(t *testing.T) {
 	for a.Pongs() == 0 {
 		time.Sleep(time.Millisecond)
 	}
-	if rtt := a.RTT(); rtt <= 0 || rtt > patience {
+	if rtt := a.RTT(); rtt <= 0 || rtt > testTimeout {
 		t.Fatalf("round trip %s", rtt)
 	}
 	_, _ = a.Close(), b.Close()

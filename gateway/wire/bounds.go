@@ -38,17 +38,17 @@ const (
 
 type bounds struct{ err *Error }
 
-func (b *bounds) check(ok bool, what string) {
+func (b *bounds) check(ok bool, field string) {
 	if !ok && b.err == nil {
-		b.err = Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s out of bounds", what)
+		b.err = Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s out of bounds", field)
 	}
 }
 
-func (b *bounds) size(n, want int, what string) { b.check(n == want, what) }
+func (b *bounds) size(n, want int, field string) { b.check(n == want, field) }
 
-func (b *bounds) optional(n, want int, what string) { b.check(n == 0 || n == want, what) }
+func (b *bounds) optional(n, want int, field string) { b.check(n == 0 || n == want, field) }
 
-func (b *bounds) atMost(n, limit int, what string) { b.check(n <= limit, what) }
+func (b *bounds) atMost(n, limit int, field string) { b.check(n <= limit, field) }
 
 func (b *bounds) result() error {
 	if b.err == nil {

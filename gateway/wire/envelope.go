@@ -18,14 +18,14 @@ const (
 )
 
 // appendInner encodes m as field num of an envelope.
-func appendInner(b []byte, num protowire.Number, m proto.Message) ([]byte, error) {
+func appendEnvelope(b []byte, num protowire.Number, m proto.Message) ([]byte, error) {
 	b = protowire.AppendTag(b, num, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(proto.Size(m)))
 	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
 }
 
 // inner returns what an envelope holds when it is exactly one field of length-delimited content.
-func inner(b []byte) (num protowire.Number, content []byte, ok bool) {
+func parseEnvelope(b []byte) (num protowire.Number, content []byte, ok bool) {
 	num, kind, n := protowire.ConsumeTag(b)
 	if n < 0 || kind != protowire.BytesType {
 		return 0, nil, false
@@ -37,11 +37,11 @@ func inner(b []byte) (num protowire.Number, content []byte, ok bool) {
 	return num, content, true
 }
 
-var strict = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 16}
+var unmarshalOptions = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 16}
 
 // fastFromWorker decodes the common kinds; ok is false for all others, and for what is malformed.
 func fastFromWorker(b []byte) (m *workerv1.FromWorker, ok bool) {
-	num, content, ok := inner(b)
+	num, content, ok := parseEnvelope(b)
 	if !ok {
 		return nil, false
 	}
@@ -53,7 +53,7 @@ func fastFromWorker(b []byte) (m *workerv1.FromWorker, ok bool) {
 			r workerv1.TaskResult
 		}{}
 		v.k.TaskResult, v.m.Kind = &v.r, &v.k
-		return &v.m, strict.Unmarshal(content, &v.r) == nil
+		return &v.m, unmarshalOptions.Unmarshal(content, &v.r) == nil
 	case fieldTaskAck:
 		v := &struct {
 			m workerv1.FromWorker
@@ -61,14 +61,14 @@ func fastFromWorker(b []byte) (m *workerv1.FromWorker, ok bool) {
 			a workerv1.TaskAck
 		}{}
 		v.k.TaskAck, v.m.Kind = &v.a, &v.k
-		return &v.m, strict.Unmarshal(content, &v.a) == nil
+		return &v.m, unmarshalOptions.Unmarshal(content, &v.a) == nil
 	}
 	return nil, false
 }
 
 // fastFromOrchestrator is the same for the other direction.
 func fastFromOrchestrator(b []byte) (m *workerv1.FromOrchestrator, ok bool) {
-	num, content, ok := inner(b)
+	num, content, ok := parseEnvelope(b)
 	if !ok {
 		return nil, false
 	}
@@ -80,7 +80,7 @@ func fastFromOrchestrator(b []byte) (m *workerv1.FromOrchestrator, ok bool) {
 			a workerv1.TaskAssign
 		}{}
 		v.k.TaskAssign, v.m.Kind = &v.a, &v.k
-		return &v.m, strict.Unmarshal(content, &v.a) == nil
+		return &v.m, unmarshalOptions.Unmarshal(content, &v.a) == nil
 	case fieldTaskSettled:
 		v := &struct {
 			m workerv1.FromOrchestrator
@@ -88,7 +88,7 @@ func fastFromOrchestrator(b []byte) (m *workerv1.FromOrchestrator, ok bool) {
 			s workerv1.TaskSettled
 		}{}
 		v.k.TaskSettled, v.m.Kind = &v.s, &v.k
-		return &v.m, strict.Unmarshal(content, &v.s) == nil
+		return &v.m, unmarshalOptions.Unmarshal(content, &v.s) == nil
 	}
 	return nil, false
 }

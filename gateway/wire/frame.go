@@ -39,13 +39,13 @@ func AppendFromWorker(b []byte, m *workerv1.FromWorker) ([]byte, error) {
 	var err error
 	switch k := m.GetKind().(type) {
 	case *workerv1.FromWorker_TaskResult:
-		b, err = appendInner(b, fieldTaskResult, k.TaskResult)
+		b, err = appendEnvelope(b, fieldTaskResult, k.TaskResult)
 	case *workerv1.FromWorker_TaskAck:
-		b, err = appendInner(b, fieldTaskAck, k.TaskAck)
+		b, err = appendEnvelope(b, fieldTaskAck, k.TaskAck)
 	default:
 		b, err = proto.MarshalOptions{}.MarshalAppend(b, m)
 	}
-	return encoded(b, begin, err)
+	return checkEncoded(b, begin, err)
 }
 
 // AppendFromOrchestrator encodes a message behind b. A message outside its bounds is an *Error.
@@ -57,13 +57,13 @@ func AppendFromOrchestrator(b []byte, m *workerv1.FromOrchestrator) ([]byte, err
 	var err error
 	switch k := m.GetKind().(type) {
 	case *workerv1.FromOrchestrator_TaskAssign:
-		b, err = appendInner(b, fieldTaskAssign, k.TaskAssign)
+		b, err = appendEnvelope(b, fieldTaskAssign, k.TaskAssign)
 	case *workerv1.FromOrchestrator_TaskSettled:
-		b, err = appendInner(b, fieldTaskSettled, k.TaskSettled)
+		b, err = appendEnvelope(b, fieldTaskSettled, k.TaskSettled)
 	default:
 		b, err = proto.MarshalOptions{}.MarshalAppend(b, m)
 	}
-	return encoded(b, begin, err)
+	return checkEncoded(b, begin, err)
 }
 
 func decode(b []byte, m proto.Message) error {
@@ -71,14 +71,14 @@ func decode(b []byte, m proto.Message) error {
 		return Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "message of %d bytes, limit %d", len(b), MaxMeta)
 	}
 	// Unknown fields are dropped: a newer peer may say more than this version understands.
-	if err := strict.Unmarshal(b, m); err != nil {
+	if err := unmarshalOptions.Unmarshal(b, m); err != nil {
 		return Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "not a message of %s", Subprotocol)
 	}
 	return nil
 }
 
 // encoded judges what was appended from begin on.
-func encoded(b []byte, begin int, err error) ([]byte, error) {
+func checkEncoded(b []byte, begin int, err error) ([]byte, error) {
 	if err != nil {
 		return b[:begin], Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "cannot encode: %v", err)
 	}

@@ -21,7 +21,7 @@ type Reader[M any] struct {
 	decode     func([]byte) (M, error)
 	announces  func(M) (size uint64, sum []byte, ok bool)
 	maxPayload uint64
-	broken     error // sticky
+	err        error // sticky
 
 	pending bool // the next message is the payload of meta
 	meta    M
@@ -61,11 +61,11 @@ func (r *Reader[M]) Pending() (size uint64, payload bool) { return r.size, r.pen
 // the payload should be) and PAYLOAD_MISMATCH (length or SHA-256). With the last two in.Message is the meta that the
 // payload did not fit.
 func (r *Reader[M]) Feed(binary bool, data []byte) (in Incoming[M], done bool, err error) {
-	if r.broken != nil {
-		return in, false, r.broken
+	if r.err != nil {
+		return in, false, r.err
 	}
 	in, done, err = r.feed(binary, data)
-	r.broken = err
+	r.err = err
 	return in, done, err
 }
 
@@ -98,7 +98,7 @@ func (r *Reader[M]) payload(data []byte) (in Incoming[M], done bool, err error) 
 	var none M
 	r.pending, r.meta, r.size, r.sum = false, none, 0, nil
 	if uint64(len(data)) != size {
-		return in, false, r.misfit(data, size)
+		return in, false, r.lengthError(data, size)
 	}
 	in.Sum = sha256.Sum256(data)
 	if !bytes.Equal(in.Sum[:], sum) {
@@ -108,7 +108,7 @@ func (r *Reader[M]) payload(data []byte) (in Incoming[M], done bool, err error) 
 }
 
 // misfit tells a missing payload from a wrong one: a peer that forgot it goes on with the next message.
-func (r *Reader[M]) misfit(data []byte, size uint64) error {
+func (r *Reader[M]) lengthError(data []byte, size uint64) error {
 	if len(data) > 0 && len(data) <= MaxMeta {
 		if _, err := r.decode(data); err == nil {
 			return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "a message instead of the announced payload of %d bytes", size)
@@ -119,8 +119,8 @@ func (r *Reader[M]) misfit(data []byte, size uint64) error {
 
 // End is called when the connection ends: an announced payload that never came is PAYLOAD_MISSING.
 func (r *Reader[M]) End() error {
-	if r.broken == nil && r.pending {
-		r.broken = Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the connection ended before the announced payload of %d bytes", r.size)
+	if r.err == nil && r.pending {
+		r.err = Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the connection ended before the announced payload of %d bytes", r.size)
 	}
-	return r.broken
+	return r.err
 }

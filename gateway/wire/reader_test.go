@@ -141,7 +141,7 @@ func TestBounds(t *testing.T) {
 	}
 }
 
-func TestOrder(t *testing.T) {
+func TestPhaseCheck(t *testing.T) {
 	hello := &workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{}}
 	proofMsg := &workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{}}
 	profile := &workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{}}
@@ -165,7 +165,7 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-func TestEnvelopeBytesAreTheLibrarys(t *testing.T) {
+func TestEnvelopeEncodingMatchesProtobuf(t *testing.T) {
 	sum := make([]byte, 32)
 	for _, m := range []*workerv1.FromWorker{
 		{Kind: &workerv1.FromWorker_TaskResult{TaskResult: &workerv1.TaskResult{Token: 1 << 60, OutputSha256: sum, Shape: []uint64{3, 4}}}},
@@ -227,7 +227,7 @@ func TestCloseCodesAreDistinctAndLegal(t *testing.T) {
 }
 
 // Any sequence of messages, cut anywhere, is read back as it was sent.
-func TestReaderReadsWhatWasSent(t *testing.T) {
+func TestReaderRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := NewWorkerReader(1 << 16)
 		for range rapid.IntRange(0, 20).Draw(t, "messages") {
@@ -261,13 +261,13 @@ func checkEnvelope(t *testing.T, b []byte) {
 	t.Helper()
 	var slowW workerv1.FromWorker
 	if m, ok := fastFromWorker(b); ok {
-		if err := strict.Unmarshal(b, &slowW); err != nil || !proto.Equal(m, &slowW) {
+		if err := unmarshalOptions.Unmarshal(b, &slowW); err != nil || !proto.Equal(m, &slowW) {
 			t.Fatalf("worker: fast %v, library %v (%v)", m, &slowW, err)
 		}
 	}
 	var slowO workerv1.FromOrchestrator
 	if m, ok := fastFromOrchestrator(b); ok {
-		if err := strict.Unmarshal(b, &slowO); err != nil || !proto.Equal(m, &slowO) {
+		if err := unmarshalOptions.Unmarshal(b, &slowO); err != nil || !proto.Equal(m, &slowO) {
 			t.Fatalf("orchestrator: fast %v, library %v (%v)", m, &slowO, err)
 		}
 	}

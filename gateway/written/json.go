@@ -26,7 +26,7 @@ func JSON(data []byte, to any) error {
 	if bytes.Equal(bytes.TrimSpace(text), []byte("null")) {
 		return fmt.Errorf("%w: it holds nothing but null", ErrText)
 	}
-	return refusal(text, json.Unmarshal(text, to, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true)))
+	return describeJSONError(text, json.Unmarshal(text, to, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true)))
 }
 
 // Field is a value in an object, as it is written, and the line of its name.
@@ -43,37 +43,37 @@ func Fields(data []byte) (map[string]Field, error) {
 	}
 	d := jsontext.NewDecoder(bytes.NewReader(text))
 	if kind := d.PeekKind(); kind != '{' && kind != 0 {
-		return nil, fault(text, start(text, 0), "want an object")
+		return nil, errorAt(text, nextTokenOffset(text, 0), "want an object")
 	}
 	if _, err := d.ReadToken(); err != nil {
-		return nil, refusal(text, err)
+		return nil, describeJSONError(text, err)
 	}
 	fields := map[string]Field{}
 	for d.PeekKind() != '}' {
 		token, err := d.ReadToken()
 		if err != nil {
-			return nil, refusal(text, err)
+			return nil, describeJSONError(text, err)
 		}
 		name, line := token.String(), 1+bytes.Count(text[:d.InputOffset()], []byte("\n"))
 		value, err := d.ReadValue()
 		if err != nil {
-			return nil, refusal(text, err)
+			return nil, describeJSONError(text, err)
 		}
 		fields[name] = Field{line, bytes.Clone(value)}
 	}
 	if _, err := d.ReadToken(); err != nil {
-		return nil, refusal(text, err)
+		return nil, describeJSONError(text, err)
 	}
-	if behind := d.InputOffset(); len(bytes.TrimSpace(text[behind:])) > 0 {
-		return nil, fault(text, start(text, behind), more)
+	if end := d.InputOffset(); len(bytes.TrimSpace(text[end:])) > 0 {
+		return nil, errorAt(text, nextTokenOffset(text, end), trailingData)
 	}
 	return fields, nil
 }
 
-const more = "there is more behind the value"
+const trailingData = "there is more behind the value"
 
 // refusal says in plain words what is wrong with a text, and where.
-func refusal(text []byte, err error) error {
+func describeJSONError(text []byte, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -81,36 +81,36 @@ func refusal(text []byte, err error) error {
 		return fmt.Errorf("%w: it is empty", ErrText)
 	}
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
-		at := start(text, syntax.ByteOffset)
+		at := nextTokenOffset(text, syntax.ByteOffset)
 		switch {
 		case errors.Is(syntax.Err, jsontext.ErrDuplicateName):
-			return fault(text, at, "field %q is there twice", syntax.JSONPointer.LastToken())
+			return errorAt(text, at, "field %q is there twice", syntax.JSONPointer.LastToken())
 		case strings.Contains(syntax.Err.Error(), "after top-level value"):
-			return fault(text, at, more)
+			return errorAt(text, at, trailingData)
 		}
-		return fault(text, at, "%w", syntax.Err)
+		return errorAt(text, at, "%w", syntax.Err)
 	}
-	wrong, ok := errors.AsType[*json.SemanticError](err)
+	semantic, ok := errors.AsType[*json.SemanticError](err)
 	if !ok {
 		return fmt.Errorf("%w: %w", ErrText, err)
 	}
-	at := start(text, wrong.ByteOffset)
+	at := nextTokenOffset(text, semantic.ByteOffset)
 	switch {
-	case errors.Is(wrong.Err, json.ErrUnknownName):
-		return fault(text, at, "unknown field %q", wrong.JSONPointer.LastToken())
-	case wrong.Err != nil && !errors.Is(wrong.Err, strconv.ErrSyntax):
-		return fault(text, at, "%s%w", field(wrong.JSONPointer), wrong.Err)
+	case errors.Is(semantic.Err, json.ErrUnknownName):
+		return errorAt(text, at, "unknown field %q", semantic.JSONPointer.LastToken())
+	case semantic.Err != nil && !errors.Is(semantic.Err, strconv.ErrSyntax):
+		return errorAt(text, at, "%s%w", fieldPrefix(semantic.JSONPointer), semantic.Err)
 	}
-	return fault(text, at, "%swant %s", field(wrong.JSONPointer), kind(wrong.GoType))
+	return errorAt(text, at, "%swant %s", fieldPrefix(semantic.JSONPointer), jsonTypeName(semantic.GoType))
 }
 
 // start passes over the blanks, colon or comma between the end of the last token and the one that is meant.
-func start(text []byte, offset int64) int {
+func nextTokenOffset(text []byte, offset int64) int {
 	at := min(int(offset), len(text))
 	return at + len(text[at:]) - len(bytes.TrimLeft(text[at:], " \t\r\n,:"))
 }
 
-func field(at jsontext.Pointer) string {
+func fieldPrefix(at jsontext.Pointer) string {
 	if at == "" {
 		return ""
 	}
@@ -118,7 +118,7 @@ func field(at jsontext.Pointer) string {
 }
 
 // kind is what a Go type wants, in JSON's words.
-func kind(t reflect.Type) string {
+func jsonTypeName(t reflect.Type) string {
 	if t == nil {
 		return "another type"
 	}
@@ -138,7 +138,7 @@ func kind(t reflect.Type) string {
 }
 
 // place is how protojson begins its errors.
-var place = regexp.MustCompile(`^(?:proto:[ \x{a0}]+)?(?:syntax error )?(?:\(line (\d+):(\d+)\): )?`)
+var protojsonPrefix = regexp.MustCompile(`^(?:proto:[ \x{a0}]+)?(?:syntax error )?(?:\(line (\d+):(\d+)\): )?`)
 
 // Message reads a message in protobuf's JSON form, as strictly as JSON does.
 func Message(data []byte, to proto.Message) error {
@@ -148,7 +148,7 @@ func Message(data []byte, to proto.Message) error {
 	}
 	if err := protojson.Unmarshal(text, to); err != nil {
 		why := err.Error()
-		at := place.FindStringSubmatch(why)
+		at := protojsonPrefix.FindStringSubmatch(why)
 		if why = strings.TrimSpace(why[len(at[0]):]); at[1] == "" {
 			return fmt.Errorf("%w: %s", ErrText, why)
 		}
@@ -164,32 +164,32 @@ func Missing(data []byte, m protoreflect.MessageDescriptor, optional ...protoref
 	if err := JSON(data, &fields); err != nil {
 		return nil, err
 	}
-	may := map[protoreflect.Name]bool{}
+	isOptional := map[protoreflect.Name]bool{}
 	for _, name := range optional {
-		may[name] = true
+		isOptional[name] = true
 	}
-	return missing(fields, m, may, ""), nil
+	return missing(fields, m, isOptional, ""), nil
 }
 
-func missing(has map[string]any, m protoreflect.MessageDescriptor, may map[protoreflect.Name]bool, above string) (names []string) {
+func missing(has map[string]any, m protoreflect.MessageDescriptor, optional map[protoreflect.Name]bool, prefix string) (names []string) {
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
 		value := has[string(f.Name())]
 		if value == nil {
 			value = has[f.JSONName()]
 		}
-		name := above + string(f.Name())
+		name := prefix + string(f.Name())
 		switch value := value.(type) {
 		case nil:
-			if !may[f.Name()] {
+			if !optional[f.Name()] {
 				names = append(names, name)
 			}
 		case map[string]any:
-			names = append(names, missing(value, f.Message(), may, name+".")...)
+			names = append(names, missing(value, f.Message(), optional, name+".")...)
 		case []any:
 			for n, item := range value {
 				if item, ok := item.(map[string]any); ok {
-					names = append(names, missing(item, f.Message(), may, fmt.Sprintf("%s[%d].", name, n))...)
+					names = append(names, missing(item, f.Message(), optional, fmt.Sprintf("%s[%d].", name, n))...)
 				}
 			}
 		}

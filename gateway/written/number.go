@@ -7,10 +7,10 @@ import (
 )
 
 var (
-	thousands = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}(?:[,.' \x{a0}\x{202f}]\d{3})+$`)
-	pointed   = regexp.MustCompile(`^[+-]?\d+\.\d+$`)
-	comma     = regexp.MustCompile(`^([+-]?\d+),(\d+)$`)
-	zeros     = regexp.MustCompile(`^([+-]?)0[0_]*([0-9][0-9_]*)$`) // not those of 0x, 0o and 0b
+	thousands    = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}(?:[,.' \x{a0}\x{202f}]\d{3})+$`)
+	decimalPoint = regexp.MustCompile(`^[+-]?\d+\.\d+$`)
+	decimalComma = regexp.MustCompile(`^([+-]?\d+),(\d+)$`)
+	leadingZeros = regexp.MustCompile(`^([+-]?)0[0_]*([0-9][0-9_]*)$`) // not those of 0x, 0o and 0b
 )
 
 // Whole brings a whole number to a form in which Go reads it as it is meant: 0512 is 512, not octal. Thousands that are set
@@ -20,7 +20,7 @@ func Whole(text string) (string, error) {
 	if plain, ok := Thousands(text); ok {
 		return "", fmt.Errorf("%w: %s: thousands are not set apart: write %s", ErrText, text, plain)
 	}
-	return zeros.ReplaceAllString(text, "$1$2"), nil
+	return leadingZeros.ReplaceAllString(text, "$1$2"), nil
 }
 
 // Fraction returns a number that may have a decimal point. It refuses 5.000: that is five to some, five thousand to others.
@@ -28,12 +28,12 @@ func Fraction(text string) (string, error) {
 	text = strings.TrimSpace(text)
 	plain, ok := Thousands(text)
 	switch whole, even := strings.CutSuffix(text, ".000"); {
-	case ok && !pointed.MatchString(text):
+	case ok && !decimalPoint.MatchString(text):
 		return "", fmt.Errorf("%w: %s: thousands are not set apart: write %s", ErrText, text, plain)
 	case ok && even:
 		return "", fmt.Errorf("%w: %s can be two numbers: write %s or %s", ErrText, text, whole, plain)
-	case comma.MatchString(text):
-		return "", fmt.Errorf("%w: %s: the decimal sign is a point: write %s", ErrText, text, comma.ReplaceAllString(text, "$1.$2"))
+	case decimalComma.MatchString(text):
+		return "", fmt.Errorf("%w: %s: the decimal sign is a point: write %s", ErrText, text, decimalComma.ReplaceAllString(text, "$1.$2"))
 	}
 	return text, nil
 }

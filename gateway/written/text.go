@@ -53,10 +53,10 @@ func Text(data []byte) ([]byte, error) {
 		r, size := utf8.DecodeRune(rest)
 		at := len(text) - len(rest)
 		if r == utf8.RuneError && size == 1 {
-			return nil, fault(text, at, "byte 0x%02x is not UTF-8 (a legacy code page?): save the file as UTF-8", rest[0])
+			return nil, errorAt(text, at, "byte 0x%02x is not UTF-8 (a legacy code page?): save the file as UTF-8", rest[0])
 		}
 		if r == 0 {
-			return nil, fault(text, at, "a zero byte: no text, or UTF-16 without a byte-order mark: save the file as UTF-8")
+			return nil, errorAt(text, at, "a zero byte: no text, or UTF-16 without a byte-order mark: save the file as UTF-8")
 		}
 		rest = rest[size:]
 	}
@@ -74,11 +74,11 @@ func Signed(data []byte) ([]byte, error) {
 	}
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	if at := bytes.IndexByte(text, '\r'); at >= 0 {
-		return nil, fault(text, at, "a carriage return within a line: the line ends were changed")
+		return nil, errorAt(text, at, "a carriage return within a line: the line ends were changed")
 	}
 	text = append(bytes.TrimRight(text, " \t\n"), '\n')
 	if blank := trailing.FindIndex(text); blank != nil {
-		return nil, fault(text, blank[0], "the line ends in blanks, which were not signed: take them away")
+		return nil, errorAt(text, blank[0], "the line ends in blanks, which were not signed: take them away")
 	}
 	return text, nil
 }
@@ -115,7 +115,7 @@ func Binary(data []byte) error {
 }
 
 // fault is a refusal with the place, counted from 1; columns are characters.
-func fault(text []byte, at int, format string, args ...any) error {
+func errorAt(text []byte, at int, format string, args ...any) error {
 	before := text[:min(at, len(text))]
 	line := 1 + bytes.Count(before, []byte("\n"))
 	column := 1 + utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:])

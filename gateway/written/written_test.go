@@ -17,7 +17,7 @@ import (
 const bom = "\ufeff"
 
 // wide is a text in UTF-16 with a byte-order mark.
-func wide(text string, little bool) []byte {
+func encodeUTF16(text string, little bool) []byte {
 	var out []byte
 	for _, u := range utf16.Encode([]rune(bom + text)) {
 		if little {
@@ -29,25 +29,25 @@ func wide(text string, little bool) []byte {
 }
 
 // saved are the ways in which programs save a text.
-func saved(text string) map[string][]byte {
+func savedVariants(text string) map[string][]byte {
 	return map[string][]byte{
-		"as it is": []byte(text), "byte-order mark": []byte(bom + text), "UTF-16LE": wide(text, true), "UTF-16BE": wide(text, false),
+		"as it is": []byte(text), "byte-order mark": []byte(bom + text), "UTF-16LE": encodeUTF16(text, true), "UTF-16BE": encodeUTF16(text, false),
 		"CRLF": []byte(strings.ReplaceAll(text, "\n", "\r\n")), "blank lines": []byte(text + "\n  \n"),
 		"no last line end": []byte(strings.TrimSuffix(text, "\n")), "Notepad": []byte(bom + strings.ReplaceAll(text, "\n", "\r\n") + "\r\n"),
-		"PowerShell": wide(strings.ReplaceAll(text, "\n", "\r\n"), true),
+		"PowerShell": encodeUTF16(strings.ReplaceAll(text, "\n", "\r\n"), true),
 	}
 }
 
-const noted = "shardy/0011223344556677\n12\nAAAA\n\n— shardy/0011223344556677 c2ln\n"
+const signedNote = "shardy/0011223344556677\n12\nAAAA\n\n— shardy/0011223344556677 c2ln\n"
 
-func TestSignedTextComesBackAsItWasSigned(t *testing.T) {
-	for how, data := range saved(noted) {
-		if got, err := written.Signed(data); err != nil || string(got) != noted {
+func TestSignedRestoresSignedForm(t *testing.T) {
+	for how, data := range savedVariants(signedNote) {
+		if got, err := written.Signed(data); err != nil || string(got) != signedNote {
 			t.Errorf("%s: %q, %v", how, got, err)
 		}
 	}
 	for what, data := range map[string]string{
-		"blank in front": " " + noted, "line in front": "\n" + noted,
+		"blank in front": " " + signedNote, "line in front": "\n" + signedNote,
 	} {
 		if got, err := written.Signed([]byte(data)); err != nil || string(got) != data {
 			t.Errorf("%s was altered: %q, %v", what, got, err)
@@ -64,7 +64,7 @@ func TestTextNamesTheCause(t *testing.T) {
 			t.Errorf("%q: %v, want %q", data, err, want)
 		}
 	}
-	if _, err := written.Signed([]byte(strings.Replace(noted, "12\n", "12 \n", 1))); err == nil || !strings.Contains(err.Error(), "line 2, column 3: the line ends in blanks") {
+	if _, err := written.Signed([]byte(strings.Replace(signedNote, "12\n", "12 \n", 1))); err == nil || !strings.Contains(err.Error(), "line 2, column 3: the line ends in blanks") {
 		t.Error(err)
 	}
 	if _, err := written.Signed([]byte("a\rb\n")); err == nil || !strings.Contains(err.Error(), "line 1, column 2: a carriage return") {
@@ -79,7 +79,7 @@ type person struct {
 }
 
 func TestJSONIsReadWholeOrRefused(t *testing.T) {
-	for how, data := range saved("[{\"Name\": \"Zoë\",\n \"age\": 7}]\n") {
+	for how, data := range savedVariants("[{\"Name\": \"Zoë\",\n \"age\": 7}]\n") {
 		var got []person
 		if err := written.JSON(data, &got); err != nil || len(got) != 1 || got[0].Name != "Zoë" || got[0].Age != 7 {
 			t.Errorf("%s: %v, %v", how, got, err)
@@ -108,7 +108,7 @@ func TestJSONIsReadWholeOrRefused(t *testing.T) {
 }
 
 func TestFieldsAreReadWholeOrRefused(t *testing.T) {
-	for how, data := range saved("{\"a\": [1, 2],\n \"b\": \"x\"}\n") {
+	for how, data := range savedVariants("{\"a\": [1, 2],\n \"b\": \"x\"}\n") {
 		got, err := written.Fields(data)
 		if err != nil || len(got) != 2 || got["a"].Line != 1 || string(got["a"].Value) != "[1, 2]" || got["b"].Line != 2 || string(got["b"].Value) != `"x"` {
 			t.Errorf("%s: %v, %v", how, got, err)
@@ -126,7 +126,7 @@ func TestFieldsAreReadWholeOrRefused(t *testing.T) {
 }
 
 func TestMessageIsReadWholeOrRefused(t *testing.T) {
-	for how, data := range saved("{\"standard\": {\"redundancy\": 3},\n \"max_fuel\": \"7\"}\n") {
+	for how, data := range savedVariants("{\"standard\": {\"redundancy\": 3},\n \"max_fuel\": \"7\"}\n") {
 		p := new(eventv1.Policy)
 		if err := written.Message(data, p); err != nil || p.GetStandard().GetRedundancy() != 3 || p.MaxFuel != 7 {
 			t.Errorf("%s: %v, %v", how, p, err)
@@ -178,7 +178,7 @@ func TestNumbers(t *testing.T) {
 }
 
 func FuzzText(f *testing.F) {
-	for _, data := range saved(noted) {
+	for _, data := range savedVariants(signedNote) {
 		f.Add(data)
 	}
 	f.Add([]byte("\xff\xfe\x00\xd8"))

@@ -11,5 +11,5 @@ func NewLobby() *Lobby { return &Lobby{} }
 // Close ends the lobby.
 func (*Lobby) Close() {}
 
-func (*Lobby) watch(*duct) bool { return false }
-func (*Lobby) forget(*duct)     {}
+func (*Lobby) watch(*bufferedConn) bool { return false }
+func (*Lobby) remove(*bufferedConn)     {}

@@ -19,7 +19,7 @@ import (
 )
 
 // raw is a worker that says exactly what the test makes it say.
-type raw struct {
+type scriptedWorker struct {
 	t         *testing.T
 	rig       *rig
 	key       ed25519.PrivateKey
@@ -31,24 +31,24 @@ type raw struct {
 	receipts  []*workerv1.Receipts    // likewise
 }
 
-func (r *rig) dial(t *testing.T, key ed25519.PrivateKey) *raw {
+func (r *rig) dial(t *testing.T, key ed25519.PrivateKey) *scriptedWorker {
 	t.Helper()
 	if key == nil {
 		_, key, _ = ed25519.GenerateKey(nil)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(r.url, "http")+"/ws/worker", wire.Subprotocol, socket.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return &raw{t: t, rig: r, key: key, conn: conn, reader: wire.NewOrchestratorReader(64 << 20)}
+	return &scriptedWorker{t: t, rig: r, key: key, conn: conn, reader: wire.NewOrchestratorReader(64 << 20)}
 }
 
-func (w *raw) public() ed25519.PublicKey { return w.key.Public().(ed25519.PublicKey) }
+func (w *scriptedWorker) public() ed25519.PublicKey { return w.key.Public().(ed25519.PublicKey) }
 
-func (w *raw) encode(m *workerv1.FromWorker) []byte {
+func (w *scriptedWorker) encode(m *workerv1.FromWorker) []byte {
 	w.t.Helper()
 	b, err := wire.AppendFromWorker(nil, m)
 	if err != nil {
@@ -57,12 +57,12 @@ func (w *raw) encode(m *workerv1.FromWorker) []byte {
 	return b
 }
 
-func (w *raw) say(m *workerv1.FromWorker) {
+func (w *scriptedWorker) sendMessage(m *workerv1.FromWorker) {
 	w.t.Helper()
 	w.send(w.encode(m))
 }
 
-func (w *raw) send(frames ...[]byte) {
+func (w *scriptedWorker) send(frames ...[]byte) {
 	w.t.Helper()
 	if err := w.conn.Send(frames...); err != nil {
 		w.t.Fatalf("send: %v", err)
@@ -70,8 +70,8 @@ func (w *raw) send(frames ...[]byte) {
 }
 
 // hear returns the next message, or the end of the connection.
-func (w *raw) hear() (*workerv1.FromOrchestrator, []byte, error) {
-	w.conn.SetReadDeadline(time.Now().Add(patience))
+func (w *scriptedWorker) receive() (*workerv1.FromOrchestrator, []byte, error) {
+	w.conn.SetReadDeadline(time.Now().Add(testTimeout))
 	for {
 		binary, body, err := w.conn.Next()
 		if err != nil {
@@ -92,10 +92,10 @@ func (w *raw) hear() (*workerv1.FromOrchestrator, []byte, error) {
 }
 
 // await skips what is not asked for.
-func (w *raw) await(what string, ok func(*workerv1.FromOrchestrator) bool) (*workerv1.FromOrchestrator, []byte) {
+func (w *scriptedWorker) await(what string, ok func(*workerv1.FromOrchestrator) bool) (*workerv1.FromOrchestrator, []byte) {
 	w.t.Helper()
 	for {
-		m, payload, err := w.hear()
+		m, payload, err := w.receive()
 		if err != nil {
 			w.t.Fatalf("%s: connection ended: %v", what, err)
 		}
@@ -111,27 +111,27 @@ func (w *raw) await(what string, ok func(*workerv1.FromOrchestrator) bool) (*wor
 	}
 }
 
-func (w *raw) hello() {
+func (w *scriptedWorker) hello() {
 	w.t.Helper()
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: w.public(), Version: 1}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: w.public(), Version: 1}}})
 	m, _ := w.await("challenge", func(m *workerv1.FromOrchestrator) bool { return m.GetChallenge() != nil })
 	w.nonce, w.serverKey = m.GetChallenge().GetNonce(), m.GetChallenge().GetServerKey()
 }
 
-func (w *raw) proof(held ...uint64) *workerv1.Proof {
+func (w *scriptedWorker) proof(held ...uint64) *workerv1.Proof {
 	return &workerv1.Proof{Signature: ed25519.Sign(w.key, wire.HelloText(w.nonce, w.serverKey, w.public(), nil)), Held: held}
 }
 
-func (w *raw) prove(held ...uint64) (resume []uint64) {
+func (w *scriptedWorker) prove(held ...uint64) (resume []uint64) {
 	w.t.Helper()
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: w.proof(held...)}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: w.proof(held...)}})
 	m, _ := w.await("welcome", func(m *workerv1.FromOrchestrator) bool { return m.GetWelcome() != nil })
 	return m.GetWelcome().GetResume()
 }
 
-func (w *raw) profile(p *eventv1.Profile) {
+func (w *scriptedWorker) profile(p *eventv1.Profile) {
 	w.t.Helper()
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: p}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: p}}})
 }
 
 func honestProfile() *eventv1.Profile {
@@ -141,7 +141,7 @@ func honestProfile() *eventv1.Profile {
 }
 
 // pass answers challenges until the door has decided.
-func (w *raw) pass(answer func(*workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer) *workerv1.FromOrchestrator {
+func (w *scriptedWorker) answerChallenges(answer func(*workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer) *workerv1.FromOrchestrator {
 	w.t.Helper()
 	for {
 		m, _ := w.await("admission", func(m *workerv1.FromOrchestrator) bool {
@@ -151,7 +151,7 @@ func (w *raw) pass(answer func(*workerv1.BenchmarkChallenge) *workerv1.Benchmark
 		if c == nil {
 			return m
 		}
-		w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: answer(c)}})
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: answer(c)}})
 	}
 }
 
@@ -165,22 +165,22 @@ func rightAnswer(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 }
 
 // join leads a raw worker to work.
-func (r *rig) join(t *testing.T, key ed25519.PrivateKey, held ...uint64) (*raw, []uint64) {
+func (r *rig) join(t *testing.T, key ed25519.PrivateKey, held ...uint64) (*scriptedWorker, []uint64) {
 	t.Helper()
 	w := r.dial(t, key)
 	w.hello()
 	resume := w.prove(held...)
 	w.profile(honestProfile())
-	if m := w.pass(rightAnswer); m.GetAdmitted() == nil {
+	if m := w.answerChallenges(rightAnswer); m.GetAdmitted() == nil {
 		t.Fatalf("not admitted: %v", m)
 	}
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 8}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 8}}})
 	r.host.waitReady(t, w.public())
 	return w, resume
 }
 
 // give dispatches a job's slot to the worker and returns what arrives.
-func (w *raw) give(job string, spec *eventv1.JobSpec) (*workerv1.TaskAssign, []byte) {
+func (w *scriptedWorker) assign(job string, spec *eventv1.JobSpec) (*workerv1.TaskAssign, []byte) {
 	w.t.Helper()
 	w.rig.host.submit(job, spec)
 	w.rig.host.dispatch(w.t, job, 0, w.public())
@@ -189,14 +189,14 @@ func (w *raw) give(job string, spec *eventv1.JobSpec) (*workerv1.TaskAssign, []b
 }
 
 // ack acknowledges a task and waits until that is on record.
-func (w *raw) ack(m *workerv1.TaskAssign) {
+func (w *scriptedWorker) ack(m *workerv1.TaskAssign) {
 	w.t.Helper()
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
 	factOf(w.t, w.rig.host, actors.SlotAddress(m.GetJob(), m.GetSlot()), func(f *eventv1.TaskAcked) bool { return f.GetAttempt() == m.GetAttempt() })
 }
 
 // result is an honest one; tests spoil it.
-func (w *raw) result(m *workerv1.TaskAssign, output []byte) *workerv1.TaskResult {
+func (w *scriptedWorker) result(m *workerv1.TaskAssign, output []byte) *workerv1.TaskResult {
 	sum := sha256.Sum256(output)
 	r := &workerv1.TaskResult{
 		Token: m.GetToken(), Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 100, OutputSha256: sum[:], OutputSize: uint64(len(output)),
@@ -206,20 +206,20 @@ func (w *raw) result(m *workerv1.TaskAssign, output []byte) *workerv1.TaskResult
 	return r
 }
 
-func (w *raw) attest(m *workerv1.TaskAssign, r *workerv1.TaskResult) {
+func (w *scriptedWorker) attest(m *workerv1.TaskAssign, r *workerv1.TaskResult) {
 	r.Attestation = proof.Statement{
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()), Input: [32]byte(m.GetInputSha256()),
 		Status: r.GetStatus(), Fuel: r.GetFuel(), Output: [32]byte(r.GetOutputSha256()),
 	}.Sign(w.key)
 }
 
-func (w *raw) finish(r *workerv1.TaskResult, output []byte) {
+func (w *scriptedWorker) sendResult(r *workerv1.TaskResult, output []byte) {
 	w.t.Helper()
 	w.send(w.encode(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: r}}), output)
 }
 
 // outcome waits for what became of a token.
-func (w *raw) outcome(token uint64) *workerv1.TaskSettled {
+func (w *scriptedWorker) outcome(token uint64) *workerv1.TaskSettled {
 	w.t.Helper()
 	has := func(s *workerv1.TaskSettled) bool {
 		return slices.Contains(s.GetTokens(), token)
@@ -235,11 +235,11 @@ func (w *raw) outcome(token uint64) *workerv1.TaskSettled {
 }
 
 // closes waits for the typed end of the session, and then hangs up as workers do: the door waits for that.
-func (w *raw) closes(code workerv1.ErrorCode) {
+func (w *scriptedWorker) expectClose(code workerv1.ErrorCode) {
 	w.t.Helper()
 	var last *workerv1.Error
 	for {
-		m, _, err := w.hear()
+		m, _, err := w.receive()
 		if err != nil {
 			got, _, ok := socket.CloseCode(err)
 			if !ok || got != wire.CloseCode(code) {
@@ -257,7 +257,7 @@ func (w *raw) closes(code workerv1.ErrorCode) {
 	}
 }
 
-func (r *rig) stripped(t *testing.T, job string, why eventv1.StripReason) {
+func (r *rig) expectStripped(t *testing.T, job string, why eventv1.StripReason) {
 	t.Helper()
 	f := factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress(job, 0), nil)
 	if f.GetReason() != why {

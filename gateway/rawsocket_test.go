@@ -13,7 +13,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
+func discardLogger() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
 
 // bareHandshake leads a plain socket to credits, with the WebSocket framing done by hand.
 func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
@@ -38,7 +38,7 @@ func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 	if err := say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: public, Version: 1}}}); err != nil {
 		return err
 	}
-	m, err := hearBare(r)
+	m, err := readBareMessage(r)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 		return err
 	}
 	for {
-		m, err := hearBare(r)
+		m, err := readBareMessage(r)
 		if err != nil {
 			return err
 		}
@@ -62,8 +62,8 @@ func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 }
 
 // hearBare reads the next message; pings are passed over.
-func hearBare(r *bufio.Reader) (*workerv1.FromOrchestrator, error) {
-	body, err := frameBare(r)
+func readBareMessage(r *bufio.Reader) (*workerv1.FromOrchestrator, error) {
+	body, err := readBareFrame(r)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func hearBare(r *bufio.Reader) (*workerv1.FromOrchestrator, error) {
 }
 
 // frameBare reads the next binary frame.
-func frameBare(r *bufio.Reader) ([]byte, error) {
+func readBareFrame(r *bufio.Reader) ([]byte, error) {
 	for {
 		head := make([]byte, 2)
 		if _, err := io.ReadFull(r, head); err != nil {

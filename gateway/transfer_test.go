@@ -21,7 +21,7 @@ import (
 )
 
 // neighbours are the doors of two processes over one log.
-func neighbours(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a, b *rig) {
+func newGatewayPair(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a, b *rig) {
 	t.Helper()
 	var first, second atomic.Pointer[gateway.Gateway]
 	urls := make(chan string, 1)
@@ -34,7 +34,7 @@ func neighbours(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a, b *
 		}
 	}
 	a = newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		long(c, d)
+		longDropGrace(c, d)
 		if edit != nil {
 			edit(c, d)
 		}
@@ -45,36 +45,36 @@ func neighbours(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a, b *
 			return []string{"http://no.door", url}
 		}
 	})
-	first.Store(a.door)
+	first.Store(a.gw)
 	cfg, deps := a.cfg, a.deps
 	deps.Elsewhere, deps.Doors = ask(&first), nil
-	door, err := gateway.New(cfg, deps)
+	gw, err := gateway.New(cfg, deps)
 	if err != nil {
 		t.Fatal(err)
 	}
-	second.Store(door)
+	second.Store(gw)
 	other := *a
 	b = &other
-	b.door, b.deps = door, deps
+	b.gw, b.deps = gw, deps
 	a.peer, b.peer = &second, &first
-	a.host.other = door
+	a.host.other = gw
 	b.mux = http.NewServeMux()
-	b.mux.Handle("/ws/worker", door)
+	b.mux.Handle("/ws/worker", gw)
 	b.mux.Handle("/blob/{sum}", b.blobs)
 	server := httptest.NewServer(b.mux)
 	b.url = server.URL
-	urls <- b.socket()
+	urls <- b.wsURL()
 	t.Cleanup(func() {
-		_ = door.Close()
+		_ = gw.Close()
 		server.Close()
 	})
 	return a, b
 }
 
 // socket is the door's URL as other processes name it.
-func (r *rig) socket() string { return "ws" + strings.TrimPrefix(r.url, "http") + "/ws/worker" }
+func (r *rig) wsURL() string { return "ws" + strings.TrimPrefix(r.url, "http") + "/ws/worker" }
 
-func (r *rig) stripsAre(t *testing.T, want int) {
+func (r *rig) expectStripCount(t *testing.T, want int) {
 	t.Helper()
 	r.host.idle.Wait()
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != want {
@@ -83,13 +83,13 @@ func (r *rig) stripsAre(t *testing.T, want int) {
 }
 
 // sentAre holds the doors to how many tasks they have sent together. They count one when it has left: its worker may be faster.
-func sentAre(t *testing.T, want uint64, doors ...*rig) {
+func expectDelivered(t *testing.T, want uint64, rigs ...*rig) {
 	t.Helper()
 	n := uint64(0)
 	eventually(t, fmt.Sprintf("%d tasks are sent", want), func() bool {
 		n = 0
-		for _, r := range doors {
-			n += r.door.Stats().Delivered
+		for _, r := range rigs {
+			n += r.gw.Stats().Delivered
 		}
 		return n >= want
 	})
@@ -99,93 +99,93 @@ func sentAre(t *testing.T, want uint64, doors ...*rig) {
 }
 
 // A worker that goes to another process goes on with what it has, whether its connection broke before or not.
-func TestAWorkerGoesToAnotherProcess(t *testing.T) {
+func TestWorkerMovesToAnotherMember(t *testing.T) {
 	for name, broken := range map[string]bool{"connected": false, "broken": true} {
 		t.Run(name, func(t *testing.T) {
-			a, b := neighbours(t, nil)
+			a, b := newGatewayPair(t, nil)
 			old, _ := a.join(t, nil)
-			kept, _ := old.give("kept", a.spec(t, []byte("a")))
+			kept, _ := old.assign("kept", a.spec(t, []byte("a")))
 			old.ack(kept)
-			lost, _ := old.give("lost", a.spec(t, []byte("b")))
+			lost, _ := old.assign("lost", a.spec(t, []byte("b")))
 			old.ack(lost)
-			late, _ := old.give("late", a.spec(t, []byte("c")))
+			late, _ := old.assign("late", a.spec(t, []byte("c")))
 			if broken {
 				_ = old.conn.Close()
-				eventually(t, "absent", func() bool { return a.door.Stats().Waiting == 3 })
+				eventually(t, "absent", func() bool { return a.gw.Stats().Waiting == 3 })
 			}
 			w, resume := b.join(t, old.key, kept.GetToken())
 			if !slices.Equal(resume, []uint64{kept.GetToken()}) {
 				t.Fatalf("resumed %v, want %d", resume, kept.GetToken())
 			}
 			if !broken {
-				old.closes(workerv1.ErrorCode_ERROR_CODE_REPLACED)
+				old.expectClose(workerv1.ErrorCode_ERROR_CODE_REPLACED)
 			}
 			if again, _ := w.await("what never arrived", isAssign); again.GetTaskAssign().GetToken() != late.GetToken() {
 				t.Fatalf("sent again: %v", again)
 			}
-			w.recorded(kept)
-			w.recorded(late)
-			a.stripped(t, "lost", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-			a.stripsAre(t, 1)
-			if s := a.door.Stats(); s.Sessions != 0 || s.Waiting != 0 {
+			w.expectRecorded(kept)
+			w.expectRecorded(late)
+			a.expectStripped(t, "lost", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+			a.expectStripCount(t, 1)
+			if s := a.gw.Stats(); s.Sessions != 0 || s.Waiting != 0 {
 				t.Errorf("left behind: %+v", s)
 			}
-			sentAre(t, 1, b)
+			expectDelivered(t, 1, b)
 		})
 	}
 }
 
 // A result that is on its way to the log gets there, and the worker is told at the other door.
-func TestAResultUnderWayWhenItsWorkerGoes(t *testing.T) {
-	a, b := neighbours(t, nil)
+func TestPendingResultSurvivesMove(t *testing.T) {
+	a, b := newGatewayPair(t, nil)
 	old, _ := a.join(t, nil)
-	m, _ := old.give("job", a.spec(t, []byte("a")))
-	a.blobs.away.Store(true)
-	old.finish(old.result(m, []byte("x")), []byte("x"))
-	eventually(t, "settling", func() bool { _, held, _ := a.door.Live(old.public()); return held == 0 })
+	m, _ := old.assign("job", a.spec(t, []byte("a")))
+	a.blobs.unavailable.Store(true)
+	old.sendResult(old.result(m, []byte("x")), []byte("x"))
+	eventually(t, "settling", func() bool { _, held, _ := a.gw.Live(old.public()); return held == 0 })
 	w, resume := b.join(t, old.key, m.GetToken())
 	if !slices.Equal(resume, []uint64{m.GetToken()}) {
 		t.Fatalf("resumed %v", resume)
 	}
-	a.blobs.away.Store(false)
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	a.blobs.unavailable.Store(false)
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED && o != workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE {
 		t.Fatalf("outcome %s", o)
 	}
-	a.stripsAre(t, 0)
+	a.expectStripCount(t, 0)
 	if n := countFacts[*eventv1.ResultReturned](a.host); n != 1 {
 		t.Errorf("%d results", n)
 	}
 }
 
-func TestYieldOfTheSessionThatIsHere(t *testing.T) {
+func TestYieldIgnoresCurrentSession(t *testing.T) {
 	r := newRig(t, nil)
 	w := r.dial(t, nil)
 	w.hello()
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: w.proof()}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: w.proof()}})
 	m, _ := w.await("welcome", func(m *workerv1.FromOrchestrator) bool { return m.GetWelcome() != nil })
-	if left := r.door.Yield(w.public(), m.GetWelcome().GetSession(), nil); left != nil || r.door.Stats().Sessions != 1 {
-		t.Fatalf("left %v, %+v", left, r.door.Stats())
+	if left := r.gw.Yield(w.public(), m.GetWelcome().GetSession(), nil); left != nil || r.gw.Stats().Sessions != 1 {
+		t.Fatalf("left %v, %+v", left, r.gw.Stats())
 	}
-	if left := r.door.Yield([]byte("short"), nil, nil); left != nil {
+	if left := r.gw.Yield([]byte("short"), nil, nil); left != nil {
 		t.Fatalf("left %v", left)
 	}
-	r.door.Yield(w.public(), []byte("another one"), nil)
-	w.closes(workerv1.ErrorCode_ERROR_CODE_REPLACED)
+	r.gw.Yield(w.public(), []byte("another one"), nil)
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_REPLACED)
 }
 
 // Restore sends a task only to a worker that has it not.
 func TestRestore(t *testing.T) {
-	r := newRig(t, long)
+	r := newRig(t, longDropGrace)
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("a"))
-	running, _ := w.give("running", spec)
-	if !r.door.Restore(restoredTask(r, "running", w.public(), spec, running.GetToken())) {
+	running, _ := w.assign("running", spec)
+	if !r.gw.Restore(restoredTask(r, "running", w.public(), spec, running.GetToken())) {
 		t.Fatal("not here, but in flight")
 	}
 	fresh := r.host.seedSlot(t, "fresh", spec, w.public())
 	for range 2 {
-		if !r.door.Restore(restoredTask(r, "fresh", w.public(), spec, fresh)) {
+		if !r.gw.Restore(restoredTask(r, "fresh", w.public(), spec, fresh)) {
 			t.Fatal("not here, but connected")
 		}
 	}
@@ -193,33 +193,33 @@ func TestRestore(t *testing.T) {
 	if m.GetTaskAssign().GetToken() != fresh {
 		t.Fatalf("sent %v", m)
 	}
-	w.recorded(running)
-	w.recorded(m.GetTaskAssign())
-	sentAre(t, 2, r)
+	w.expectRecorded(running)
+	w.expectRecorded(m.GetTaskAssign())
+	expectDelivered(t, 2, r)
 
 	stranger, _, _ := ed25519.GenerateKey(nil)
-	if r.door.Restore(restoredTask(r, "other", stranger, spec, 4711)) || r.door.Restore(actors.Task{}) {
+	if r.gw.Restore(restoredTask(r, "other", stranger, spec, 4711)) || r.gw.Restore(actors.Task{}) {
 		t.Fatal("here, but nobody knows the worker")
 	}
-	away, _ := w.give("away", spec)
-	w.ack(away)
+	pending, _ := w.assign("away", spec)
+	w.ack(pending)
 	_ = w.conn.Close()
-	eventually(t, "absent", func() bool { return r.door.Stats().Waiting == 1 })
-	if !r.door.Restore(restoredTask(r, "away", w.public(), spec, away.GetToken())) {
+	eventually(t, "absent", func() bool { return r.gw.Stats().Waiting == 1 })
+	if !r.gw.Restore(restoredTask(r, "away", w.public(), spec, pending.GetToken())) {
 		t.Fatal("not here, but awaited")
 	}
-	if r.door.Restore(restoredTask(r, "other", w.public(), spec, 4711)) {
+	if r.gw.Restore(restoredTask(r, "other", w.public(), spec, 4711)) {
 		t.Fatal("here, but awaited with something else")
 	}
-	r.stripsAre(t, 0)
+	r.expectStripCount(t, 0)
 }
 
 // The new owner may ask for a task at any moment of the handshake.
-func TestRestoreWhileTheWorkerIsLetIn(t *testing.T) {
+func TestRestoreDuringHandshake(t *testing.T) {
 	var r *rig
 	var restored func() bool
 	r = newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		long(c, d)
+		longDropGrace(c, d)
 		d.Elsewhere = func(ctx context.Context, _, _ []byte, _ []uint64) []actors.Task {
 			if _, ok := ctx.Deadline(); !ok {
 				t.Error("asked without a deadline")
@@ -234,34 +234,34 @@ func TestRestoreWhileTheWorkerIsLetIn(t *testing.T) {
 	_ = w.conn.Close()
 	spec := r.spec(t, []byte("a"))
 	token := r.host.seedSlot(t, "job", spec, w.public())
-	restored = func() bool { return r.door.Restore(restoredTask(r, "job", w.public(), spec, token)) }
+	restored = func() bool { return r.gw.Restore(restoredTask(r, "job", w.public(), spec, token)) }
 	again, resume := r.join(t, w.key, token)
 	if !slices.Equal(resume, []uint64{token}) {
 		t.Fatalf("resumed %v", resume)
 	}
-	again.recorded(&workerv1.TaskAssign{Token: token, Job: "job", Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256()})
-	if n := r.door.Stats().Delivered; n != 0 {
+	again.expectRecorded(&workerv1.TaskAssign{Token: token, Job: "job", Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256()})
+	if n := r.gw.Stats().Delivered; n != 0 {
 		t.Errorf("%d tasks sent", n)
 	}
-	r.stripsAre(t, 0)
+	r.expectStripCount(t, 0)
 }
 
 // A door that closes names the others, and waits until the tasks have left with their workers.
-func TestDrainNamesOtherDoors(t *testing.T) {
-	a, b := neighbours(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = -1 })
+func TestDrainAdvertisesOtherGateways(t *testing.T) {
+	a, b := newGatewayPair(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = -1 })
 	w, _ := a.join(t, nil)
-	m, _ := w.give("job", a.spec(t, []byte("a")))
+	m, _ := w.assign("job", a.spec(t, []byte("a")))
 	w.ack(m)
 	drained := make(chan error, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	go func() { drained <- a.door.Drain(ctx) }()
+	go func() { drained <- a.gw.Drain(ctx) }()
 	told, _ := w.await("drain", func(m *workerv1.FromOrchestrator) bool { return m.GetDrain() != nil })
-	if got := told.GetDrain().GetDoors(); !slices.Equal(got, []string{b.socket()}) {
+	if got := told.GetDrain().GetDoors(); !slices.Equal(got, []string{b.wsURL()}) {
 		t.Fatalf("doors %v", got)
 	}
 	_ = w.conn.Close()
-	eventually(t, "under way", func() bool { return a.door.Stats().Waiting == 1 })
+	eventually(t, "under way", func() bool { return a.gw.Stats().Waiting == 1 })
 	select {
 	case <-drained:
 		t.Fatal("drained while a task is under way to another door")
@@ -274,18 +274,18 @@ func TestDrainNamesOtherDoors(t *testing.T) {
 	if err := <-drained; err != nil {
 		t.Fatal(err)
 	}
-	there.recorded(m)
-	a.stripsAre(t, 0)
+	there.expectRecorded(m)
+	a.expectStripCount(t, 0)
 }
 
 // TestMovesInAnyOrder has a worker go from door to door, between and amid all that happens to its tasks, while new owners
 // ask for what they have read from the log. Each task is sent once, and none is lost.
-func TestMovesInAnyOrder(t *testing.T) {
+func TestRandomMovesBetweenGateways(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			dice := rand.New(rand.NewPCG(seed, 2))
-			a, b := neighbours(t, nil)
-			doors := []*rig{a, b}
+			rng := rand.New(rand.NewPCG(seed, 2))
+			a, b := newGatewayPair(t, nil)
+			rigs := []*rig{a, b}
 			w, _ := a.join(t, nil)
 			held := map[uint64]*workerv1.TaskAssign{}
 			specs := map[uint64]*eventv1.JobSpec{}
@@ -293,28 +293,28 @@ func TestMovesInAnyOrder(t *testing.T) {
 			move := func() {
 				var sent *workerv1.TaskAssign
 				for _, m := range held {
-					if dice.IntN(4) == 0 {
-						w.finish(w.result(m, []byte("x")), []byte("x"))
+					if rng.IntN(4) == 0 {
+						w.sendResult(w.result(m, []byte("x")), []byte("x"))
 						sent = m
 						break
 					}
 				}
-				if dice.IntN(2) == 0 {
+				if rng.IntN(2) == 0 {
 					_ = w.conn.Close()
 				}
 				asked := make(chan struct{})
 				go func() {
 					defer close(asked)
 					for token, m := range held {
-						for _, r := range doors {
+						for _, r := range rigs {
 							if m == sent { // the log has it returned, or soon
 								continue
 							}
-							r.door.Restore(restoredTask(r, m.GetJob(), w.public(), specs[token], token))
+							r.gw.Restore(restoredTask(r, m.GetJob(), w.public(), specs[token], token))
 						}
 					}
 				}()
-				next, resume := doors[dice.IntN(2)].join(t, w.key, slices.Collect(maps.Keys(held))...)
+				next, resume := rigs[rng.IntN(2)].join(t, w.key, slices.Collect(maps.Keys(held))...)
 				<-asked
 				w = next
 				for token, m := range held {
@@ -323,22 +323,22 @@ func TestMovesInAnyOrder(t *testing.T) {
 					}
 				}
 				if sent != nil { // it got through, or it has to be sent again
-					w.finish(w.result(sent, []byte("x")), []byte("x"))
+					w.sendResult(w.result(sent, []byte("x")), []byte("x"))
 					factOf[*eventv1.ResultReturned](t, a.host, actors.SlotAddress(sent.GetJob(), 0), nil)
 					delete(held, sent.GetToken())
 				}
 			}
 			for range 25 {
-				switch dice.IntN(3) {
+				switch rng.IntN(3) {
 				case 0:
 					spec := a.spec(t, fmt.Append(nil, jobs))
-					m, _ := w.give(fmt.Sprint("job", jobs), spec)
+					m, _ := w.assign(fmt.Sprint("job", jobs), spec)
 					w.ack(m)
 					jobs++
 					held[m.GetToken()], specs[m.GetToken()] = m, spec
 				case 1:
 					for token, m := range held {
-						w.recorded(m)
+						w.expectRecorded(m)
 						delete(held, token)
 						break
 					}
@@ -347,13 +347,13 @@ func TestMovesInAnyOrder(t *testing.T) {
 				}
 			}
 			for _, m := range held {
-				w.recorded(m)
+				w.expectRecorded(m)
 			}
-			a.stripsAre(t, 0)
+			a.expectStripCount(t, 0)
 			if n := countFacts[*eventv1.ResultReturned](a.host); n != jobs {
 				t.Errorf("%d results of %d jobs", n, jobs)
 			}
-			sentAre(t, uint64(jobs), a, b)
+			expectDelivered(t, uint64(jobs), a, b)
 		})
 	}
 }

@@ -15,9 +15,9 @@ import (
 )
 
 // atWork is an agent that runs one task, until the gate opens. Its second try at the same address would come in an hour.
-func atWork(t *testing.T, r *rig, server string) (a *agent.Agent, runner *mirror) {
+func startWorkingAgent(t *testing.T, r *rig, server string) (a *agent.Agent, runner *reverseRunner) {
 	t.Helper()
-	runner = &mirror{hold: make(chan struct{}), began: make(chan string, 8)}
+	runner = &reverseRunner{hold: make(chan struct{}), began: make(chan string, 8)}
 	a, _, _ = runAgent(t, r, func(c *agent.Config) {
 		c.Server, c.Runner, c.MinBackoff, c.MaxBackoff = server, runner, time.Hour, time.Hour
 	})
@@ -30,7 +30,7 @@ func atWork(t *testing.T, r *rig, server string) (a *agent.Agent, runner *mirror
 }
 
 // computedOnce ends the task of atWork, at the door that the agent went to.
-func computedOnce(t *testing.T, r *rig, a *agent.Agent, runner *mirror) {
+func finishAndExpectOneRun(t *testing.T, r *rig, a *agent.Agent, runner *reverseRunner) {
 	t.Helper()
 	close(runner.hold)
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
@@ -38,28 +38,28 @@ func computedOnce(t *testing.T, r *rig, a *agent.Agent, runner *mirror) {
 	if n := len(runner.began); n != 0 {
 		t.Errorf("computed %d times more", n)
 	}
-	if n := r.door.Stats().Delivered; n != 0 {
+	if n := r.gw.Stats().Delivered; n != 0 {
 		t.Errorf("%d tasks sent again", n)
 	}
-	r.stripsAre(t, 0)
+	r.expectStripCount(t, 0)
 }
 
 // A process that closes sends its workers to the others, where they go on at once.
-func TestAgentLeavesADoorThatCloses(t *testing.T) {
-	a, b := neighbours(t, nil)
-	worker, runner := atWork(t, a, a.url)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func TestAgentMovesWhenGatewayDrains(t *testing.T) {
+	a, b := newGatewayPair(t, nil)
+	worker, runner := startWorkingAgent(t, a, a.url)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := a.door.Drain(ctx); err != nil {
+	if err := a.gw.Drain(ctx); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "moved", func() bool { _, held, _ := b.door.Live(worker.PublicKey()); return held == 1 })
-	computedOnce(t, b, worker, runner)
+	eventually(t, "moved", func() bool { _, held, _ := b.gw.Live(worker.PublicKey()); return held == 1 })
+	finishAndExpectOneRun(t, b, worker, runner)
 }
 
 // A worker whose process dies takes its tasks to another one, before anybody there knows of them.
-func TestAgentLeavesADoorThatDies(t *testing.T) {
-	a, b := neighbours(t, nil)
+func TestAgentMovesWhenGatewayDies(t *testing.T) {
+	a, b := newGatewayPair(t, nil)
 	server := httptest.NewUnstartedServer(a.mux)
 	taken := make(chan net.Conn, 8)
 	server.Config.ConnState = func(c net.Conn, state http.ConnState) {
@@ -68,27 +68,27 @@ func TestAgentLeavesADoorThatDies(t *testing.T) {
 		}
 	}
 	server.Start()
-	worker, runner := atWork(t, a, server.URL)
+	worker, runner := startWorkingAgent(t, a, server.URL)
 	spec := b.host.specs["job"]
 	token := factOf[*eventv1.AssignmentDispatched](t, a.host, actors.SlotAddress("job", 0), nil).GetToken()
 	b.peer.Store(nil) // the dead do not answer
 	_ = server.Listener.Close()
 	_ = (<-taken).Close()
-	eventually(t, "moved", func() bool { _, _, connected := b.door.Live(worker.PublicKey()); return connected })
-	if !b.door.Restore(restoredTask(b, "job", worker.PublicKey(), spec, token)) {
+	eventually(t, "moved", func() bool { _, _, connected := b.gw.Live(worker.PublicKey()); return connected })
+	if !b.gw.Restore(restoredTask(b, "job", worker.PublicKey(), spec, token)) {
 		t.Fatal("not here")
 	}
-	computedOnce(t, b, worker, runner)
+	finishAndExpectOneRun(t, b, worker, runner)
 	server.Close()
 }
 
 // What belongs to somebody else by now is not told what the worker has: it would have it dropped.
-func TestAgentKeepsAwayFromStrangers(t *testing.T) {
+func TestAgentAvoidsGatewayWithDifferentKey(t *testing.T) {
 	stranger := newRig(t, nil)
-	knocks := make(chan struct{}, 1)
+	attempts := make(chan struct{}, 1)
 	taken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case knocks <- struct{}{}:
+		case attempts <- struct{}{}:
 		default:
 		}
 		stranger.mux.ServeHTTP(w, r)
@@ -96,21 +96,21 @@ func TestAgentKeepsAwayFromStrangers(t *testing.T) {
 	defer taken.Close()
 	stranger.url = taken.URL
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		long(c, d)
-		d.Elsewhere = nobodyElse
-		d.Doors = func() []string { return []string{stranger.socket()} }
+		longDropGrace(c, d)
+		d.Elsewhere = noRemoteTasks
+		d.Doors = func() []string { return []string{stranger.wsURL()} }
 	})
-	worker, runner := atWork(t, r, r.url)
+	worker, runner := startWorkingAgent(t, r, r.url)
 	drained := make(chan error, 1)
-	go func() { drained <- r.door.Drain(t.Context()) }()
-	<-knocks
-	eventually(t, "gone again", func() bool { return stranger.door.Stats().Connections == 0 })
+	go func() { drained <- r.gw.Drain(t.Context()) }()
+	<-attempts
+	eventually(t, "gone again", func() bool { return stranger.gw.Stats().Connections == 0 })
 	close(runner.hold)
 	if err := <-drained; err != nil {
 		t.Fatal(err)
 	}
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
-	if _, _, connected := stranger.door.Live(worker.PublicKey()); connected {
+	if _, _, connected := stranger.gw.Live(worker.PublicKey()); connected {
 		t.Error("connected to a stranger")
 	}
 }

@@ -14,23 +14,23 @@ import (
 )
 
 // sleeper reads a connection as a session does: it rests whenever nothing is there.
-type sleeper struct {
-	conn  *Conn
-	got   chan string
-	turns atomic.Int64 // goroutines that read
-	ended chan error
+type parkingReader struct {
+	conn       *Conn
+	got        chan string
+	goroutines atomic.Int64 // goroutines that read
+	ended      chan error
 }
 
-func sleep(c *Conn) *sleeper {
-	s := &sleeper{conn: c, got: make(chan string, 1024), ended: make(chan error, 1)}
-	if !c.Rest(s.turn) {
-		go s.turn()
+func startParkingReader(c *Conn) *parkingReader {
+	s := &parkingReader{conn: c, got: make(chan string, 1024), ended: make(chan error, 1)}
+	if !c.Rest(s.read) {
+		go s.read()
 	}
 	return s
 }
 
-func (s *sleeper) turn() {
-	s.turns.Add(1)
+func (s *parkingReader) read() {
+	s.goroutines.Add(1)
 	for {
 		if s.conn.Await() {
 			_, body, err := s.conn.Next()
@@ -45,7 +45,7 @@ func (s *sleeper) turn() {
 			}
 			s.got <- string(b)
 		}
-		if s.conn.Rest(s.turn) {
+		if s.conn.Rest(s.read) {
 			return
 		}
 	}
@@ -54,12 +54,12 @@ func (s *sleeper) turn() {
 func (l *Lobby) size() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.resting)
+	return len(l.parked)
 }
 
 func until(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !f(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !f(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("never: " + what)
 		}
@@ -77,10 +77,10 @@ func newLobby(t *testing.T) *Lobby {
 	return l
 }
 
-func TestRestingConnectionWakesForMessages(t *testing.T) {
+func TestParkedConnectionWakesForMessages(t *testing.T) {
 	l := newLobby(t)
 	a, b := pair(t, Options{Lobby: l}, Options{}, nil)
-	s := sleep(a)
+	s := startParkingReader(a)
 	for i := range 100 {
 		until(t, "rests", func() bool { return l.size() == 1 })
 		if err := b.Send(fmt.Appendf(nil, "%d", i), make([]byte, i*1000)); err != nil {
@@ -96,10 +96,10 @@ func TestRestingConnectionWakesForMessages(t *testing.T) {
 }
 
 // The answer to a ping wakes the reader, which takes it and rests again; nothing is read as a message.
-func TestPongsAreTakenOnTheWay(t *testing.T) {
+func TestAwaitConsumesPongs(t *testing.T) {
 	l := newLobby(t)
 	a, b := pair(t, Options{Lobby: l}, Options{}, nil)
-	s := sleep(a)
+	s := startParkingReader(a)
 	var peer sync.WaitGroup
 	peer.Go(func() { _, _, _ = b.Next() }) // answers pings
 	for i := range int64(10) {
@@ -130,7 +130,7 @@ func masked(head byte, data []byte) []byte {
 }
 
 // Pongs of every kind, alone, in a row, cut anywhere, and before and behind messages: the messages come through.
-func TestPongsInAnyCut(t *testing.T) {
+func TestPongsWithAnySegmentation(t *testing.T) {
 	var nonce [8]byte
 	binary.BigEndian.PutUint64(nonce[:], 0xfedcba9876543210)
 	var stream []byte
@@ -161,9 +161,9 @@ func TestPongsInAnyCut(t *testing.T) {
 	l := newLobby(t)
 	for cut := 1; cut < len(stream); cut += 3 {
 		a, b := pair(t, Options{Lobby: l}, Options{}, nil)
-		a.pinged.Store(int64(-0x123456789abcdf0)) // what nonce says
-		s := sleep(a)
-		raw := b.duct.raw
+		a.lastPing.Store(int64(-0x123456789abcdf0)) // what nonce says
+		s := startParkingReader(a)
+		raw := b.buffered.raw
 		for at := 0; at < len(stream); at += cut {
 			if _, err := raw.Write(stream[at:min(at+cut, len(stream))]); err != nil {
 				t.Fatal(err)
@@ -183,7 +183,7 @@ func TestPongsInAnyCut(t *testing.T) {
 	}
 }
 
-func TestTheEndWakesWhoRests(t *testing.T) {
+func TestClosingWakesParkedReader(t *testing.T) {
 	for name, end := range map[string]func(a, b *Conn){
 		"peer closes":     func(_, b *Conn) { _ = b.Close() },
 		"peer says bye":   func(_, b *Conn) { b.End(1000, "", time.Second) },
@@ -194,12 +194,12 @@ func TestTheEndWakesWhoRests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLobby(t)
 			a, b := pair(t, Options{Lobby: l}, Options{}, nil)
-			s := sleep(a)
+			s := startParkingReader(a)
 			until(t, "rests", func() bool { return l.size() == 1 })
 			end(a, b)
 			select {
 			case <-s.ended:
-			case <-time.After(patience):
+			case <-time.After(testTimeout):
 				t.Fatal("still rests")
 			}
 			_ = a.Close()
@@ -211,14 +211,14 @@ func TestTheEndWakesWhoRests(t *testing.T) {
 }
 
 // Connections come, talk, rest and go at once from many sides; their descriptors are used again all the time.
-func TestManyRestAndGo(t *testing.T) {
+func TestConcurrentParkAndClose(t *testing.T) {
 	l := newLobby(t)
 	var all sync.WaitGroup
-	for lane := range 8 {
+	for client := range 8 {
 		all.Go(func() {
 			for i := range 12 {
 				a, b := pair(t, Options{Lobby: l}, Options{}, nil)
-				s := sleep(a)
+				s := startParkingReader(a)
 				for m := range i {
 					if err := b.Send(fmt.Append(nil, m)); err != nil {
 						t.Error(err)
@@ -238,7 +238,7 @@ func TestManyRestAndGo(t *testing.T) {
 						return
 					}
 				}
-				switch (lane + i) % 3 {
+				switch (client + i) % 3 {
 				case 0:
 					go func() { _ = b.Close() }()
 					_ = a.Close()
@@ -256,7 +256,7 @@ func TestManyRestAndGo(t *testing.T) {
 	all.Wait()
 }
 
-func TestWithoutALobbyNobodyRests(t *testing.T) {
+func TestConnectionIsNotParkedWithoutPollerOrDescriptor(t *testing.T) {
 	l := newLobby(t)
 	wrap := func(inner net.Listener) net.Listener { return countedListener{inner, new(atomic.Int64)} }
 	for name, opt := range map[string]struct {
@@ -269,7 +269,7 @@ func TestWithoutALobbyNobodyRests(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := pair(t, opt.options, Options{}, opt.wrap)
-			s := sleep(a)
+			s := startParkingReader(a)
 			for i := range 10 {
 				a.Ping()
 				if err := b.Send(fmt.Append(nil, i)); err != nil {
@@ -279,7 +279,7 @@ func TestWithoutALobbyNobodyRests(t *testing.T) {
 					t.Fatalf("got %q", got)
 				}
 			}
-			if n := s.turns.Load(); n != 1 {
+			if n := s.goroutines.Load(); n != 1 {
 				t.Errorf("%d turns", n)
 			}
 			_ = a.Close()
@@ -288,7 +288,7 @@ func TestWithoutALobbyNobodyRests(t *testing.T) {
 	}
 }
 
-func TestClosedLobbyWatchesNobody(t *testing.T) {
+func TestClosedPollerRefusesToPark(t *testing.T) {
 	l := NewLobby()
 	a, _ := pair(t, Options{Lobby: l}, Options{}, nil)
 	l.Close()

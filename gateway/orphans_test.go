@@ -18,13 +18,13 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-func nobodyElse(context.Context, []byte, []byte, []uint64) []actors.Task { return nil }
+func noRemoteTasks(context.Context, []byte, []byte, []uint64) []actors.Task { return nil }
 
 // orphan is a worker that has come with a task whose owner has died.
-func orphan(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (r *rig, w *raw, m *workerv1.TaskAssign, task actors.Task) {
+func joinWithOrphan(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (r *rig, w *scriptedWorker, m *workerv1.TaskAssign, task actors.Task) {
 	t.Helper()
 	r = newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		d.Elsewhere = nobodyElse
+		d.Elsewhere = noRemoteTasks
 		if edit != nil {
 			edit(c, d)
 		}
@@ -43,97 +43,97 @@ func orphan(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (r *rig, w 
 }
 
 // nothingSent is for the end of a test: the worker computed once, and lost nothing.
-func (r *rig) nothingSent(t *testing.T) {
+func (r *rig) expectNothingSent(t *testing.T) {
 	t.Helper()
-	if n := r.door.Stats().Delivered; n != 0 {
+	if n := r.gw.Stats().Delivered; n != 0 {
 		t.Errorf("%d tasks sent", n)
 	}
-	r.stripsAre(t, 0)
+	r.expectStripCount(t, 0)
 }
 
-func (w *raw) barrier() {
+func (w *scriptedWorker) barrier() {
 	w.t.Helper()
 	empty := sha256.Sum256(nil)
-	w.finish(&workerv1.TaskResult{Token: 4711, OutputSha256: empty[:]}, nil)
+	w.sendResult(&workerv1.TaskResult{Token: 4711, OutputSha256: empty[:]}, nil)
 	w.outcome(4711)
 }
 
 // What the worker says of a task before its new owner asks is not lost.
 func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 	t.Run("running", func(t *testing.T) {
-		r, w, m, task := orphan(t, nil)
-		w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
+		r, w, m, task := joinWithOrphan(t, nil)
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
 		w.barrier()
-		if !r.door.Restore(task) {
+		if !r.gw.Restore(task) {
 			t.Fatal("not here")
 		}
 		factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("job", 0), nil)
-		w.recorded(m)
-		r.nothingSent(t)
+		w.expectRecorded(m)
+		r.expectNothingSent(t)
 	})
 	t.Run("finished", func(t *testing.T) {
-		r, w, m, task := orphan(t, nil)
-		w.finish(w.result(m, []byte("x")), []byte("x"))
+		r, w, m, task := joinWithOrphan(t, nil)
+		w.sendResult(w.result(m, []byte("x")), []byte("x"))
 		w.barrier()
 		if n := countFacts[*eventv1.ResultReturned](r.host); n != 0 {
 			t.Fatalf("%d results before anybody knew the task", n)
 		}
 		for range 2 { // the second time nothing is left to do
-			if !r.door.Restore(task) {
+			if !r.gw.Restore(task) {
 				t.Fatal("not here")
 			}
 		}
 		if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 			t.Fatalf("outcome %s", o)
 		}
-		r.nothingSent(t)
+		r.expectNothingSent(t)
 	})
 	t.Run("finished, without room", func(t *testing.T) {
-		r, w, m, task := orphan(t, func(c *gateway.Config, _ *gateway.Deps) {
+		r, w, m, task := joinWithOrphan(t, func(c *gateway.Config, _ *gateway.Deps) {
 			c.MaxFrame, c.MaxFrameTier3, c.SessionBytesInFlight, c.MaxBytesInFlight = 1<<20, 1<<20, 1<<20, 1<<20
 		})
 		out := make([]byte, 1<<20)
-		w.finish(w.result(m, out), out)
+		w.sendResult(w.result(m, out), out)
 		w.barrier()
-		if !r.door.Restore(task) {
+		if !r.gw.Restore(task) {
 			t.Fatal("not here")
 		}
 		if again, _ := w.await("asked once more", isAssign); again.GetTaskAssign().GetToken() != m.GetToken() {
 			t.Fatalf("sent %v", again)
 		}
-		w.finish(w.result(m, out), out)
+		w.sendResult(w.result(m, out), out)
 		if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 			t.Fatalf("outcome %s", o)
 		}
-		r.stripsAre(t, 0)
+		r.expectStripCount(t, 0)
 	})
 	t.Run("given up", func(t *testing.T) {
-		r, w, m, task := orphan(t, nil)
-		w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "no memory"}}})
+		r, w, m, task := joinWithOrphan(t, nil)
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "no memory"}}})
 		w.barrier()
-		if !r.door.Restore(task) {
+		if !r.gw.Restore(task) {
 			t.Fatal("not here")
 		}
-		r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_WORKER_FAILED)
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_WORKER_FAILED)
 	})
 	t.Run("recalled", func(t *testing.T) {
-		r, w, m, _ := orphan(t, nil)
-		r.door.Recall(w.public(), m.GetToken(), "decided")
+		r, w, m, _ := joinWithOrphan(t, nil)
+		r.gw.Recall(w.public(), m.GetToken(), "decided")
 		got, _ := w.await("cancel", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
 		if !slices.Equal(got.GetTaskCancel().GetTokens(), []uint64{m.GetToken()}) {
 			t.Fatalf("cancelled %v", got)
 		}
-		r.nothingSent(t)
+		r.expectNothingSent(t)
 	})
 }
 
 // After half a minute a task that nobody asks for is given up, and what was kept of it is gone.
-func TestNobodyAsksForATask(t *testing.T) {
+func TestUnclaimedOrphanIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &treadmill{done: make(chan struct{}), gate: make(chan struct{})}
+		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
 		_, key, _ := ed25519.GenerateKey(nil)
-		door, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16)}, gateway.Deps{
-			Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Log: quiet(),
+		gw, err := gateway.New(gateway.Config{Key: key, GroupKey: make([]byte, 16)}, gateway.Deps{
+			Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Log: discardLogger(),
 			Admission: func() *eventv1.AdmissionPolicy { return nil },
 			Elsewhere: func(ctx context.Context, _, _ []byte, _ []uint64) []actors.Task {
 				<-ctx.Done() // the others do not answer
@@ -143,9 +143,9 @@ func TestNobodyAsksForATask(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.door = door
-		listener := &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
-		server := &http.Server{Handler: door}
+		m.gw = gw
+		listener := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+		server := &http.Server{Handler: gw}
 		served := make(chan struct{})
 		go func() {
 			_ = server.Serve(listener)
@@ -161,11 +161,11 @@ func TestNobodyAsksForATask(t *testing.T) {
 			t.Fatalf("the handshake took %s", took)
 		}
 		public := worker.Public().(ed25519.PublicKey)
-		if !door.Restore(actors.Task{Job: "job", Token: 8, Worker: public}) {
+		if !gw.Restore(actors.Task{Job: "job", Token: 8, Worker: public}) {
 			t.Fatal("not here")
 		}
 		for r := bufio.NewReader(c); ; {
-			message, err := hearBare(r)
+			message, err := readBareMessage(r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -177,12 +177,12 @@ func TestNobodyAsksForATask(t *testing.T) {
 			}
 			break
 		}
-		if _, held, _ := door.Live(public); held != 1 {
+		if _, held, _ := gw.Live(public); held != 1 {
 			t.Fatalf("%d tasks held, want the one that was asked for", held)
 		}
 		close(m.gate)
 		_ = c.Close()
-		_ = door.Close()
+		_ = gw.Close()
 		_ = server.Close()
 		<-served
 	})

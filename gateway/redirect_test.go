@@ -13,12 +13,12 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-func TestSuspendedGatewaySendsWorkersAwayWithTheirTasks(t *testing.T) {
-	a, b := neighbours(t, nil)
-	worker, runner := atWork(t, a, a.url)
-	a.door.Suspend("the log is unreachable")
-	eventually(t, "moved", func() bool { _, held, _ := b.door.Live(worker.PublicKey()); return held == 1 })
-	computedOnce(t, b, worker, runner)
+func TestSuspendMovesWorkersWithTheirTasks(t *testing.T) {
+	a, b := newGatewayPair(t, nil)
+	worker, runner := startWorkingAgent(t, a, a.url)
+	a.gw.Suspend("the log is unreachable")
+	eventually(t, "moved", func() bool { _, held, _ := b.gw.Live(worker.PublicKey()); return held == 1 })
+	finishAndExpectOneRun(t, b, worker, runner)
 
 	res, err := http.Get(a.url + "/ws/worker")
 	if err != nil {
@@ -28,55 +28,55 @@ func TestSuspendedGatewaySendsWorkersAwayWithTheirTasks(t *testing.T) {
 	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Shardy-Error") != "UNAVAILABLE" {
 		t.Errorf("a new worker got status %d and error %q", res.StatusCode, res.Header.Get("Shardy-Error"))
 	}
-	a.door.Resume()
+	a.gw.Resume()
 	a.join(t, nil)
 }
 
 func TestRedirectedWorkerMovesWithItsTasks(t *testing.T) {
-	a, b := neighbours(t, nil)
-	worker, runner := atWork(t, a, a.url)
-	if asked := a.door.Redirect(5, b.socket()); asked != 1 {
+	a, b := newGatewayPair(t, nil)
+	worker, runner := startWorkingAgent(t, a, a.url)
+	if asked := a.gw.Redirect(5, b.wsURL()); asked != 1 {
 		t.Fatalf("asked %d workers, want 1", asked)
 	}
-	eventually(t, "moved", func() bool { _, held, _ := b.door.Live(worker.PublicKey()); return held == 1 })
-	computedOnce(t, b, worker, runner)
+	eventually(t, "moved", func() bool { _, held, _ := b.gw.Live(worker.PublicKey()); return held == 1 })
+	finishAndExpectOneRun(t, b, worker, runner)
 }
 
 func TestWorkerThatCannotMoveKeepsItsTasksAndIsNotAskedAgain(t *testing.T) {
 	t.Parallel()
-	a, b := neighbours(t, nil)
+	a, b := newGatewayPair(t, nil)
 	w, _ := a.join(t, nil)
-	m, _ := w.give("job", a.spec(t, []byte("a")))
+	m, _ := w.assign("job", a.spec(t, []byte("a")))
 	w.ack(m)
-	a.door.Redirect(1, b.socket())
-	w.closes(workerv1.ErrorCode_ERROR_CODE_DRAINING)
+	a.gw.Redirect(1, b.wsURL())
+	w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
 	again, resume := a.join(t, w.key, m.GetToken())
 	if !slices.Equal(resume, []uint64{m.GetToken()}) {
 		t.Fatalf("resumed %v", resume)
 	}
-	again.recorded(m)
-	if asked := a.door.Redirect(1, b.socket()); asked != 0 {
+	again.expectRecorded(m)
+	if asked := a.gw.Redirect(1, b.wsURL()); asked != 0 {
 		t.Error("the worker was asked again")
 	}
-	a.stripsAre(t, 0)
+	a.expectStripCount(t, 0)
 }
 
 func TestResultIsSentAgainAfterALongOutageOfTheStore(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.SettleTimeout = time.Millisecond })
-	runner := &mirror{hold: make(chan struct{}), began: make(chan string, 8)}
+	runner := &reverseRunner{hold: make(chan struct{}), began: make(chan string, 8)}
 	worker, _, _ := runAgent(t, r, func(c *agent.Config) { c.Runner = runner })
 	r.host.waitReady(t, worker.PublicKey())
 	r.host.submit("job", r.spec(t, []byte("input")))
 	r.host.dispatch(t, "job", 0, worker.PublicKey())
 	<-runner.began
-	r.blobs.away.Store(true)
+	r.blobs.unavailable.Store(true)
 	close(runner.hold)
-	eventually(t, "the gateway gives up", func() bool { return r.door.Stats().Closed["UNAVAILABLE"] > 0 })
-	r.blobs.away.Store(false)
+	eventually(t, "the gateway gives up", func() bool { return r.gw.Stats().Closed["UNAVAILABLE"] > 0 })
+	r.blobs.unavailable.Store(false)
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
 	eventually(t, "acknowledged", func() bool { return worker.Stats().Held == 0 })
 	if len(runner.began) > 0 {
 		t.Error("the task was computed again")
 	}
-	r.stripsAre(t, 0)
+	r.expectStripCount(t, 0)
 }

@@ -9,10 +9,10 @@ import (
 )
 
 // thank queues the news that a result is recorded.
-func (s *session) thank(token uint64) { queue(s, &s.thanks, token) }
+func (s *session) replyRecorded(token uint64) { queue(s, &s.thanks, token) }
 
 // decline queues why a result is not.
-func (s *session) decline(m *workerv1.TaskSettled) { queue(s, &s.declined, m) }
+func (s *session) replyNotRecorded(m *workerv1.TaskSettled) { queue(s, &s.declined, m) }
 
 func queue[T any](s *session, answers *[]T, answer T) {
 	s.mu.Lock()
@@ -27,7 +27,7 @@ func queue[T any](s *session, answers *[]T, answer T) {
 }
 
 // gather sends the answers that are queued, all thanks in one message. The connection asks before each write.
-func (s *session) gather() {
+func (s *session) sendReplies() {
 	s.mu.Lock()
 	if !s.welcomed {
 		s.mu.Unlock()
@@ -42,6 +42,6 @@ func (s *session) gather() {
 		})
 	}
 	for _, m := range answers {
-		s.say(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: m}})
+		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: m}})
 	}
 }

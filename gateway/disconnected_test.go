@@ -21,15 +21,15 @@ import (
 func isAssign(m *workerv1.FromOrchestrator) bool { return m.GetTaskAssign() != nil }
 
 // long is a grace that no test waits for, not even on a slow machine.
-func long(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = time.Minute }
+func longDropGrace(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = time.Minute }
 
 // A worker whose connection broke goes on with what it has, and gets what was lost on the way once more.
-func TestABrokenConnectionCostsNoAttempt(t *testing.T) {
-	r := newRig(t, long)
+func TestBrokenConnectionCostsNoAttempt(t *testing.T) {
+	r := newRig(t, longDropGrace)
 	w, _ := r.join(t, nil)
-	running, _ := w.give("running", r.spec(t, []byte("a")))
+	running, _ := w.assign("running", r.spec(t, []byte("a")))
 	w.ack(running)
-	lost, _ := w.give("lost", r.spec(t, []byte("b")))
+	lost, _ := w.assign("lost", r.spec(t, []byte("b")))
 	_ = w.conn.Close()
 	r.host.eventually(t, "no new work for who is away", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
 	again, resume := r.join(t, w.key, running.GetToken())
@@ -41,7 +41,7 @@ func TestABrokenConnectionCostsNoAttempt(t *testing.T) {
 		t.Fatalf("sent again: %v with %q", m, input)
 	}
 	for _, task := range []*workerv1.TaskAssign{running, lost} {
-		again.finish(again.result(task, []byte("x")), []byte("x"))
+		again.sendResult(again.result(task, []byte("x")), []byte("x"))
 		if o := again.outcome(task.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 			t.Errorf("%s: %s", task.GetJob(), o)
 		}
@@ -56,63 +56,63 @@ func TestABrokenConnectionCostsNoAttempt(t *testing.T) {
 	}
 }
 
-func TestWhoStaysAwayLosesItsTasks(t *testing.T) {
+func TestWorkerThatDoesNotReconnectLosesItsTasks(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = 50 * time.Millisecond })
 	w, _ := r.join(t, nil)
-	w.give("a", r.spec(t, []byte("a")))
-	w.give("b", r.spec(t, []byte("b")))
+	w.assign("a", r.spec(t, []byte("a")))
+	w.assign("b", r.spec(t, []byte("b")))
 	_ = w.conn.Close()
-	r.stripped(t, "a", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	r.stripped(t, "b", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+	r.expectStripped(t, "a", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+	r.expectStripped(t, "b", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 	factOf[*eventv1.WorkerDisconnected](t, r.host, actors.WorkerAddress(w.public()), nil)
 	r.host.eventually(t, "gone", func() bool { return r.host.gone[string(w.public())] == 1 })
-	if n := r.door.Stats().Waiting; n != 0 {
+	if n := r.gw.Stats().Waiting; n != 0 {
 		t.Errorf("%d tasks still wait", n)
 	}
 }
 
 // Who says goodbye, or breaks the protocol, is not waited for.
-func TestAGoodbyeIsTakenAtItsWord(t *testing.T) {
-	for name, end := range map[string]func(*raw){
-		"close frame": func(w *raw) { w.conn.End(1000, "bye", patience) },
-		"drain": func(w *raw) {
-			w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
+func TestDeliberateDisconnectGetsNoGracePeriod(t *testing.T) {
+	for name, end := range map[string]func(*scriptedWorker){
+		"close frame": func(w *scriptedWorker) { w.conn.End(1000, "bye", testTimeout) },
+		"drain": func(w *scriptedWorker) {
+			w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
 			w.rig.host.eventually(w.t, "draining", func() bool { return w.rig.host.draining[string(w.public())] })
 			_ = w.conn.Close()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, long)
+			r := newRig(t, longDropGrace)
 			w, _ := r.join(t, nil)
-			w.give("job", r.spec(t, []byte("a")))
+			w.assign("job", r.spec(t, []byte("a")))
 			end(w)
-			r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+			r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 		})
 	}
 	t.Run("no grace", func(t *testing.T) {
 		r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = -1 })
 		w, _ := r.join(t, nil)
-		w.give("job", r.spec(t, []byte("a")))
+		w.assign("job", r.spec(t, []byte("a")))
 		_ = w.conn.Close()
-		r.stripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 	})
 }
 
 // TestBreaksInAnyOrder breaks a worker's connection again and again, between and amid everything that can happen to its
 // tasks. Each slot is in one hand, what the worker still has goes on, and an attempt is lost only by its deadline or by a
 // worker that forgot it.
-func TestBreaksInAnyOrder(t *testing.T) {
+func TestRandomReconnects(t *testing.T) {
 	for seed := range uint64(8) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { newFlapping(t, seed).run(25) })
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { newFlakyWorker(t, seed).run(25) })
 	}
 }
 
 // flapping is a worker on a bad line, and what must have become of its tasks.
-type flapping struct {
+type flakyWorker struct {
 	*testing.T
 	rig   *rig
-	dice  *rand.Rand
-	w     *raw
+	rng   *rand.Rand
+	w     *scriptedWorker
 	held  map[uint64]*workerv1.TaskAssign
 	acked map[uint64]bool
 	jobs  int
@@ -120,30 +120,30 @@ type flapping struct {
 	returned, lost int // slots
 }
 
-func newFlapping(t *testing.T, seed uint64) *flapping {
-	f := &flapping{T: t, rig: newRig(t, long), dice: rand.New(rand.NewPCG(seed, 1)), held: map[uint64]*workerv1.TaskAssign{}, acked: map[uint64]bool{}}
+func newFlakyWorker(t *testing.T, seed uint64) *flakyWorker {
+	f := &flakyWorker{T: t, rig: newRig(t, longDropGrace), rng: rand.New(rand.NewPCG(seed, 1)), held: map[uint64]*workerv1.TaskAssign{}, acked: map[uint64]bool{}}
 	f.w, _ = f.rig.join(t, nil)
 	return f
 }
 
-func (f *flapping) run(steps int) {
+func (f *flakyWorker) run(steps int) {
 	for range steps {
-		switch f.dice.IntN(5) {
+		switch f.rng.IntN(5) {
 		case 0, 1:
-			m, _ := f.w.give(fmt.Sprint("job", f.jobs), f.rig.spec(f.T, fmt.Append(nil, f.jobs)))
+			m, _ := f.w.assign(fmt.Sprint("job", f.jobs), f.rig.spec(f.T, fmt.Append(nil, f.jobs)))
 			f.jobs++
 			f.held[m.GetToken()] = m
 		case 2:
-			if m := f.any(); m != nil && !f.acked[m.GetToken()] {
+			if m := f.randomTask(); m != nil && !f.acked[m.GetToken()] {
 				f.w.ack(m)
 				f.acked[m.GetToken()] = true
 			}
 		case 3:
-			if m := f.any(); m != nil {
+			if m := f.randomTask(); m != nil {
 				f.finish(m)
 			}
 		case 4:
-			f.flap()
+			f.reconnect()
 		}
 	}
 	for _, m := range f.held {
@@ -155,23 +155,23 @@ func (f *flapping) run(steps int) {
 	if got := countFacts[*eventv1.AssignmentStripped](f.rig.host); got != f.lost {
 		f.Errorf("%d attempts lost, want %d", got, f.lost)
 	}
-	if f.returned+f.lost != f.jobs || f.rig.door.Stats().Waiting != 0 {
-		f.Errorf("%d jobs, %d returned, %d lost; %+v", f.jobs, f.returned, f.lost, f.rig.door.Stats())
+	if f.returned+f.lost != f.jobs || f.rig.gw.Stats().Waiting != 0 {
+		f.Errorf("%d jobs, %d returned, %d lost; %+v", f.jobs, f.returned, f.lost, f.rig.gw.Stats())
 	}
 }
 
 // any is a task that the worker holds.
-func (f *flapping) any() *workerv1.TaskAssign {
+func (f *flakyWorker) randomTask() *workerv1.TaskAssign {
 	if len(f.held) == 0 {
 		return nil
 	}
 	tokens := slices.SortedFunc(maps.Keys(f.held), func(a, b uint64) int { return int(f.held[a].GetJob()[3]) - int(f.held[b].GetJob()[3]) })
-	return f.held[tokens[f.dice.IntN(len(tokens))]]
+	return f.held[tokens[f.rng.IntN(len(tokens))]]
 }
 
-func (f *flapping) finish(m *workerv1.TaskAssign) {
+func (f *flakyWorker) finish(m *workerv1.TaskAssign) {
 	f.Helper()
-	f.w.finish(f.w.result(m, []byte("x")), []byte("x"))
+	f.w.sendResult(f.w.result(m, []byte("x")), []byte("x"))
 	if o := f.w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		f.Fatalf("%s: %s", m.GetJob(), o)
 	}
@@ -181,23 +181,23 @@ func (f *flapping) finish(m *workerv1.TaskAssign) {
 
 // flap breaks the connection, or lets the worker come back before the break is noticed. Meanwhile a deadline may pass, a
 // result may be on its way, and the worker may forget a task.
-func (f *flapping) flap() {
+func (f *flakyWorker) reconnect() {
 	f.Helper()
-	late, sent, forgotten := f.any(), f.any(), f.any()
-	if sent != nil && f.dice.IntN(2) == 0 {
-		f.w.finish(f.w.result(sent, []byte("x")), []byte("x"))
+	late, sent, forgotten := f.randomTask(), f.randomTask(), f.randomTask()
+	if sent != nil && f.rng.IntN(2) == 0 {
+		f.w.sendResult(f.w.result(sent, []byte("x")), []byte("x"))
 	} else {
 		sent = nil
 	}
-	if f.dice.IntN(4) > 0 {
+	if f.rng.IntN(4) > 0 {
 		_ = f.w.conn.Close()
 	}
-	if late != nil && late != sent && f.dice.IntN(3) == 0 {
+	if late != nil && late != sent && f.rng.IntN(3) == 0 {
 		f.expire(late)
 	} else {
 		late = nil
 	}
-	if forgotten == late || forgotten == sent || f.dice.IntN(3) == 0 {
+	if forgotten == late || forgotten == sent || f.rng.IntN(3) == 0 {
 		forgotten = nil
 	}
 	var held []uint64
@@ -223,7 +223,7 @@ func (f *flapping) flap() {
 			delete(f.held, token)
 			f.lost++
 		case m == sent: // the result came whole, or it did not, and is sent again
-			f.w.finish(f.w.result(m, []byte("x")), []byte("x"))
+			f.w.sendResult(f.w.result(m, []byte("x")), []byte("x"))
 			f.w.outcome(token)
 			factOf[*eventv1.ResultReturned](f.T, f.rig.host, actors.SlotAddress(m.GetJob(), 0), nil)
 			delete(f.held, token)
@@ -239,7 +239,7 @@ func (f *flapping) flap() {
 }
 
 // expire lets the deadline of a task pass.
-func (f *flapping) expire(m *workerv1.TaskAssign) {
+func (f *flakyWorker) expire(m *workerv1.TaskAssign) {
 	f.Helper()
 	cmd := &eventv1.Command{AtUs: time.Now().Add(time.Hour).UnixMicro(), Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: m.GetAttempt()}}}
 	if f.acked[m.GetToken()] {
@@ -255,8 +255,8 @@ func (f *flapping) expire(m *workerv1.TaskAssign) {
 }
 
 // The worker's first try to come back is an immediate one: this one's second would come in an hour.
-func TestAgentIsBackAtOnce(t *testing.T) {
-	r := newRig(t, long)
+func TestAgentReconnectsImmediately(t *testing.T) {
+	r := newRig(t, longDropGrace)
 	server := httptest.NewUnstartedServer(r.mux)
 	taken := make(chan net.Conn, 8)
 	server.Config.ConnState = func(c net.Conn, state http.ConnState) {
@@ -268,7 +268,7 @@ func TestAgentIsBackAtOnce(t *testing.T) {
 	defer server.Close()
 	hold := make(chan struct{})
 	key, a, _ := startAgent(t, r, func(c *agent.Config) {
-		c.Server, c.Runner, c.MinBackoff, c.MaxBackoff = server.URL, &mirror{hold: hold}, time.Hour, time.Hour
+		c.Server, c.Runner, c.MinBackoff, c.MaxBackoff = server.URL, &reverseRunner{hold: hold}, time.Hour, time.Hour
 	})
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))

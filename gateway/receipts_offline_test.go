@@ -10,33 +10,33 @@ import (
 )
 
 // What is owed to workers that are away is bounded, counted right, and forgotten in the end.
-func TestArrearsAreBounded(t *testing.T) {
-	var a arrears
+func TestOfflineReceiptsAreBounded(t *testing.T) {
+	var a offlineReceipts
 	now := time.Now()
 	worker := func(n int) [32]byte { return [32]byte{byte(n), byte(n >> 8), byte(n >> 16)} }
 	long := proof.Recorded{Job: string(make([]byte, 200))}
 	for n := range 100 { // each of several batches
 		for range proof.MaxRecorded + 1 {
-			a.add(worker(n), long, now.Add(time.Duration(n)*time.Second))
+			a.addResult(worker(n), long, now.Add(time.Duration(n)*time.Second))
 		}
 	}
-	for n := range maxArrears / firstBatch {
-		b := &batch{}
+	for n := range maxOfflineReceiptBytes / initialBatchSize {
+		b := &receiptBatch{}
 		b.add(proof.Recorded{Job: "job"})
-		a.put(worker(1000+n), []*batch{b}, now)
+		a.addBatches(worker(1000+n), []*receiptBatch{b}, now)
 	}
-	if a.size > maxArrears+firstBatch<<6 {
-		t.Fatalf("%d bytes are kept, limit %d", a.size, maxArrears)
+	if a.size > maxOfflineReceiptBytes+initialBatchSize<<6 {
+		t.Fatalf("%d bytes are kept, limit %d", a.size, maxOfflineReceiptBytes)
 	}
-	owed := a.take(worker(99))
-	if len(owed) != 2 || owed[0].n != proof.MaxRecorded || owed[1].n != 1 || a.take(worker(99)) != nil {
-		t.Fatalf("owed %d batches", len(owed))
+	batches := a.remove(worker(99))
+	if len(batches) != 2 || batches[0].n != proof.MaxRecorded || batches[1].n != 1 || a.remove(worker(99)) != nil {
+		t.Fatalf("owed %d batches", len(batches))
 	}
-	a.forget(now.Add(50*time.Second + time.Millisecond))
+	a.expire(now.Add(50*time.Second + time.Millisecond))
 	if len(a.m) != 48 || a.m[worker(51)] == nil || a.m[worker(50)] != nil {
 		t.Fatalf("%d workers are remembered", len(a.m))
 	}
-	a.forget(now.Add(time.Hour))
+	a.expire(now.Add(time.Hour))
 	if len(a.m) != 0 || a.size != 0 {
 		t.Fatalf("%d workers and %d bytes are left", len(a.m), a.size)
 	}
@@ -52,14 +52,14 @@ func BenchmarkReceipt(b *testing.B) {
 	worker := make([]byte, 32)
 	b.ReportAllocs()
 	for b.Loop() {
-		var x batch
+		var x receiptBatch
 		for n := range uint64(proof.MaxRecorded) {
 			x.add(proof.Recorded{
 				Job: "01234567890123456789012345", Token: n << 40, Attested: true,
 				Checksum: proof.Checksum(eventv1.ResultStatus_RESULT_STATUS_OK, n, [32]byte{}),
 			})
 		}
-		d.receipt(worker, &x)
+		d.signReceipt(worker, &x)
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/proof.MaxRecorded, "ns/result")
 }

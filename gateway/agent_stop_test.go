@@ -15,7 +15,7 @@ import (
 )
 
 // busyAgent is an agent that runs one task and has another one waiting, until the runner's gate opens.
-func busyAgent(t *testing.T, r *rig, runner *mirror, drain time.Duration) (a *agent.Agent, ended <-chan error, cancel context.CancelFunc) {
+func busyAgent(t *testing.T, r *rig, runner *reverseRunner, drain time.Duration) (a *agent.Agent, ended <-chan error, cancel context.CancelFunc) {
 	t.Helper()
 	runner.began = make(chan string, 2)
 	a, ended, cancel = runAgent(t, r, func(c *agent.Config) { c.Runner, c.Runners, c.DrainTimeout = runner, 1, drain })
@@ -32,12 +32,12 @@ func busyAgent(t *testing.T, r *rig, runner *mirror, drain time.Duration) (a *ag
 }
 
 // An agent that stops finishes what it has begun. The rest goes elsewhere at once, and costs its job no attempt.
-func TestAgentHandsBackWhatItHasNotBegun(t *testing.T) {
+func TestStoppingAgentReturnsUnstartedTasks(t *testing.T) {
 	r := newRig(t, nil)
-	runner := &mirror{hold: make(chan struct{})}
+	runner := &reverseRunner{hold: make(chan struct{})}
 	_, ended, cancel := busyAgent(t, r, runner, time.Minute)
 	cancel()
-	r.stripped(t, "waiting", eventv1.StripReason_STRIP_REASON_DRAINED)
+	r.expectStripped(t, "waiting", eventv1.StripReason_STRIP_REASON_DRAINED)
 	close(runner.hold)
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("begun", 0), nil)
 	if err := await(t, ended); err != nil {
@@ -46,21 +46,21 @@ func TestAgentHandsBackWhatItHasNotBegun(t *testing.T) {
 }
 
 // What takes longer than the agent may stay is handed back too: when the time is over, or when somebody is in a hurry.
-func TestAgentHandsBackWhatItCannotFinish(t *testing.T) {
+func TestStoppingAgentReturnsUnfinishedTasks(t *testing.T) {
 	for name, c := range map[string]struct {
 		drain time.Duration
 		quit  bool
 	}{"the time is over": {50 * time.Millisecond, false}, "told to quit": {time.Minute, true}} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, nil)
-			a, ended, cancel := busyAgent(t, r, &mirror{hold: make(chan struct{})}, c.drain)
+			a, ended, cancel := busyAgent(t, r, &reverseRunner{hold: make(chan struct{})}, c.drain)
 			cancel()
 			if c.quit {
-				r.stripped(t, "waiting", eventv1.StripReason_STRIP_REASON_DRAINED)
+				r.expectStripped(t, "waiting", eventv1.StripReason_STRIP_REASON_DRAINED)
 				a.Quit()
 				a.Quit()
 			}
-			r.stripped(t, "begun", eventv1.StripReason_STRIP_REASON_DRAINED)
+			r.expectStripped(t, "begun", eventv1.StripReason_STRIP_REASON_DRAINED)
 			if err := await(t, ended); err != nil {
 				t.Fatal(err)
 			}

@@ -11,36 +11,36 @@ import (
 
 // Suspend sends all workers to the other members of the cluster, and refuses new sessions until Resume is called. The
 // workers keep their tasks. Call it when this process cannot give out work or record results, but other members can.
-func (d *Gateway) Suspend(reason string) {
+func (g *Gateway) Suspend(reason string) {
 	why := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "%s", reason)
-	d.suspended.Store(why)
-	doors := d.doors()
-	d.table.each(func(s *session) {
-		if len(doors) > 0 && s.isWelcomed() { // the worker may not know members that joined after it connected
-			s.drainFromHere(reason, doors)
+	g.suspended.Store(why)
+	addresses := g.peerAddresses()
+	g.sessions.each(func(s *session) {
+		if len(addresses) > 0 && s.isWelcomed() { // the worker may not know members that joined after it connected
+			s.requestDrain(reason, addresses)
 		}
 		s.close(why)
 	})
 }
 
 // Resume accepts sessions again after Suspend.
-func (d *Gateway) Resume() { d.suspended.Store(nil) }
+func (g *Gateway) Resume() { g.suspended.Store(nil) }
 
 // refusal is why the gateway accepts no session now, or nil.
-func (d *Gateway) refusal() *wire.Error {
-	if d.draining.Load() {
+func (g *Gateway) refusal() *wire.Error {
+	if g.draining.Load() {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
 	}
-	return d.suspended.Load()
+	return g.suspended.Load()
 }
 
 // Redirect asks at most n workers to continue, with their tasks, at the gateway with the given WebSocket URL. It returns
 // how many it has asked. A worker that is still here after five seconds is told to reconnect, and is not asked again for an
 // hour: it may be unable to reach other members. Browser tabs are never asked, because they cannot change their server.
-func (d *Gateway) Redirect(n int, url string) (asked int) {
-	d.stationary.expire(time.Now())
-	d.table.each(func(s *session) {
-		if asked < n && !s.browser && !d.stationary.has(s.key) && s.redirect(url) {
+func (g *Gateway) Redirect(n int, url string) (asked int) {
+	g.unmovable.expire(time.Now())
+	g.sessions.each(func(s *session) {
+		if asked < n && !s.browser && !g.unmovable.has(s.key) && s.redirect(url) {
 			asked++
 		}
 	})
@@ -56,11 +56,11 @@ func (s *session) redirect(url string) bool {
 		return false
 	}
 	s.redirected.Store(true)
-	s.drainFromHere("another member of the cluster has fewer workers", []string{url})
+	s.requestDrain("another member of the cluster has fewer workers", []string{url})
 	time.AfterFunc(moveGrace, func() {
 		if !s.hasEnded() {
-			s.door.stationary.add(s.key, time.Now().Add(stationaryFor))
-			s.door.enter(s.reinstate)
+			s.gw.unmovable.add(s.key, time.Now().Add(unmovableTTL))
+			s.gw.trySpawn(s.reinstate)
 		}
 	})
 	return true
@@ -73,35 +73,35 @@ func (s *session) isWelcomed() bool {
 }
 
 const (
-	stationaryFor = time.Hour
-	maxStationary = 1 << 16
+	unmovableTTL = time.Hour
+	maxUnmovable = 1 << 16
 )
 
 // stationary is the set of workers that did not move when they were asked to.
-type stationary struct {
+type unmovableWorkers struct {
 	mu    sync.Mutex
 	until map[[32]byte]time.Time // guarded by mu
 }
 
-func (x *stationary) add(worker [32]byte, until time.Time) {
+func (x *unmovableWorkers) add(worker [32]byte, until time.Time) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.until == nil {
 		x.until = map[[32]byte]time.Time{}
 	}
-	if len(x.until) < maxStationary {
+	if len(x.until) < maxUnmovable {
 		x.until[worker] = until
 	}
 }
 
-func (x *stationary) has(worker [32]byte) bool {
+func (x *unmovableWorkers) has(worker [32]byte) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	_, found := x.until[worker]
 	return found
 }
 
-func (x *stationary) expire(now time.Time) {
+func (x *unmovableWorkers) expire(now time.Time) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	maps.DeleteFunc(x.until, func(_ [32]byte, until time.Time) bool { return now.After(until) })

@@ -10,18 +10,18 @@ import (
 var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, readBuffer) }}
 
 // borrow gives the library's reader a buffer.
-func (c *Conn) borrow() {
-	c.lender = readers.Get().(*bufio.Reader)
-	c.lender.Reset(c.duct)
-	*c.in = *c.lender
+func (c *Conn) acquireReadBuffer() {
+	c.pooledReader = readers.Get().(*bufio.Reader)
+	c.pooledReader.Reset(c.buffered)
+	*c.in = *c.pooledReader
 }
 
 // giveBack takes the empty buffer from the library's reader.
-func (c *Conn) giveBack() {
+func (c *Conn) releaseReadBuffer() {
 	*c.in = bufio.Reader{}
-	c.lender.Reset(nil)
-	readers.Put(c.lender)
-	c.lender = nil
+	c.pooledReader.Reset(nil)
+	readers.Put(c.pooledReader)
+	c.pooledReader = nil
 }
 
 // Rest gives the waiting for more to the lobby. When it reports true the caller MUST read no more: wake is called,
@@ -29,45 +29,45 @@ func (c *Conn) giveBack() {
 // there is something to read already, or that nobody can watch: then the caller goes on. It belongs to the goroutine
 // that reads, between messages; no read deadline may be set.
 func (c *Conn) Rest(wake func()) bool {
-	if c.in == nil || c.duct.lobby == nil || c.duct.readable == nil || c.unread() {
+	if c.in == nil || c.buffered.poller == nil || c.buffered.rawConn == nil || c.hasUnread() {
 		return false
 	}
-	c.giveBack()
-	if c.duct.rest(wake) {
+	c.releaseReadBuffer()
+	if c.buffered.park(wake) {
 		return true
 	}
-	c.borrow()
+	c.acquireReadBuffer()
 	return false
 }
 
 // unread reports whether something has arrived that was not read.
-func (c *Conn) unread() bool { return c.in.Buffered() > 0 || c.duct.in != nil }
+func (c *Conn) hasUnread() bool { return c.in.Buffered() > 0 || c.buffered.in != nil }
 
 // Await waits for something to read, on less stack than Next needs, and takes the answers to pings. It reports false
 // when there was nothing else; else Next is next. It belongs to the goroutine that reads, between messages.
 func (c *Conn) Await() bool {
-	if c.in == nil || c.duct.readable == nil {
+	if c.in == nil || c.buffered.rawConn == nil {
 		return true
 	}
-	if c.lender == nil {
-		c.borrow()
+	if c.pooledReader == nil {
+		c.acquireReadBuffer()
 	}
-	if !c.unread() && c.duct.fill() != nil {
+	if !c.hasUnread() && c.buffered.fill() != nil {
 		return true // Next says why
 	}
 	answered := false
-	for c.takePong() {
+	for c.consumePong() {
 		answered = true
 	}
-	return !answered || c.unread()
+	return !answered || c.hasUnread()
 }
 
 // pongFrame is the length of a worker's answer to Ping: head, mask, the eight bytes that it repeats.
 const pongFrame = 2 + 4 + 8
 
 // takePong takes an answer to a ping off the front, if one is there as a whole. Any other pong is the library's.
-func (c *Conn) takePong() bool {
-	for c.in.Buffered() < pongFrame && c.duct.in != nil {
+func (c *Conn) consumePong() bool {
+	for c.in.Buffered() < pongFrame && c.buffered.in != nil {
 		if _, err := c.in.Peek(c.in.Buffered() + 1); err != nil {
 			return false
 		}
@@ -81,42 +81,42 @@ func (c *Conn) takePong() bool {
 		return false
 	}
 	mask := uint64(binary.BigEndian.Uint32(b[2:]))
-	c.answered(binary.BigEndian.Uint64(b[6:]) ^ (mask<<32 | mask))
+	c.recordPong(binary.BigEndian.Uint64(b[6:]) ^ (mask<<32 | mask))
 	_, _ = c.in.Discard(pongFrame)
 	return true
 }
 
 // rest lets the lobby call wake. It reports false when it cannot.
-func (d *duct) rest(wake func()) bool {
-	d.mu.Lock()
-	if d.err != nil || d.ending {
-		d.mu.Unlock()
+func (bc *bufferedConn) park(wake func()) bool {
+	bc.mu.Lock()
+	if bc.err != nil || bc.ending {
+		bc.mu.Unlock()
 		return false
 	}
-	d.sleeper = wake
-	d.mu.Unlock()
-	if !d.lobby.watch(d) {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		mine := d.sleeper != nil // else somebody was quicker: wake has been called
-		d.sleeper = nil
-		return !mine
+	bc.onReadable = wake
+	bc.mu.Unlock()
+	if !bc.poller.watch(bc) {
+		bc.mu.Lock()
+		defer bc.mu.Unlock()
+		stillParked := bc.onReadable != nil // else somebody was quicker: wake has been called
+		bc.onReadable = nil
+		return !stillParked
 	}
-	d.mu.Lock()
-	gone := d.err != nil
-	d.mu.Unlock()
+	bc.mu.Lock()
+	gone := bc.err != nil
+	bc.mu.Unlock()
 	if gone { // Close may have come before watch
-		d.lobby.forget(d)
+		bc.poller.remove(bc)
 	}
 	return true
 }
 
 // rouse wakes the reader, if it rests.
-func (d *duct) rouse() {
-	d.mu.Lock()
-	wake := d.sleeper
-	d.sleeper = nil
-	d.mu.Unlock()
+func (bc *bufferedConn) unpark() {
+	bc.mu.Lock()
+	wake := bc.onReadable
+	bc.onReadable = nil
+	bc.mu.Unlock()
 	if wake != nil {
 		go wake()
 	}

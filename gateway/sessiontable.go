@@ -5,16 +5,16 @@ import "sync"
 const tableShards = 64
 
 // table finds sessions by worker. A worker has at most one.
-type table struct {
+type sessionTable struct {
 	shards [tableShards]struct {
 		mu sync.Mutex
 		m  map[[32]byte]*session // guarded by mu
 	}
 }
 
-func (t *table) shard(key [32]byte) int { return int(key[0]) % tableShards }
+func (t *sessionTable) shard(key [32]byte) int { return int(key[0]) % tableShards }
 
-func (t *table) get(key []byte) *session {
+func (t *sessionTable) get(key []byte) *session {
 	k := [32]byte(key)
 	sh := &t.shards[t.shard(k)]
 	sh.mu.Lock()
@@ -23,7 +23,7 @@ func (t *table) get(key []byte) *session {
 }
 
 // swap makes s the worker's session and returns the one before.
-func (t *table) swap(s *session) *session {
+func (t *sessionTable) swap(s *session) *session {
 	sh := &t.shards[t.shard(s.key)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -37,7 +37,7 @@ func (t *table) swap(s *session) *session {
 
 // remove takes s out, unless another session took its place. It reports whether s was there. Then it calls gone before
 // another session may come: gone MUST NOT block.
-func (t *table) remove(s *session, gone func()) bool {
+func (t *sessionTable) remove(s *session, gone func()) bool {
 	sh := &t.shards[t.shard(s.key)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -50,7 +50,7 @@ func (t *table) remove(s *session, gone func()) bool {
 }
 
 // without calls f if the worker has no session, before one may come: f MUST NOT block.
-func (t *table) without(key [32]byte, f func()) {
+func (t *sessionTable) ifAbsent(key [32]byte, f func()) {
 	sh := &t.shards[t.shard(key)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -60,7 +60,7 @@ func (t *table) without(key [32]byte, f func()) {
 }
 
 // eachOf calls f for the sessions of one shard, without holding its lock.
-func (t *table) eachOf(shard int, scratch []*session, f func(*session)) []*session {
+func (t *sessionTable) eachInShard(shard int, scratch []*session, f func(*session)) []*session {
 	sh := &t.shards[shard]
 	scratch = scratch[:0]
 	sh.mu.Lock()
@@ -75,14 +75,14 @@ func (t *table) eachOf(shard int, scratch []*session, f func(*session)) []*sessi
 	return scratch
 }
 
-func (t *table) each(f func(*session)) {
+func (t *sessionTable) each(f func(*session)) {
 	var scratch []*session
 	for i := range tableShards {
-		scratch = t.eachOf(i, scratch, f)
+		scratch = t.eachInShard(i, scratch, f)
 	}
 }
 
-func (t *table) len() int {
+func (t *sessionTable) len() int {
 	n := 0
 	for i := range t.shards {
 		t.shards[i].mu.Lock()
@@ -93,8 +93,8 @@ func (t *table) len() int {
 }
 
 // busy counts the tasks in flight and in settlement.
-func (t *table) busy() int {
+func (t *sessionTable) taskCount() int {
 	n := 0
-	t.each(func(s *session) { n += s.busy() })
+	t.each(func(s *session) { n += s.taskCount() })
 	return n
 }

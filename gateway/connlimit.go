@@ -15,61 +15,61 @@ import (
 const maxHosts = 1 << 16
 
 // guard refuses connections before anything was spent on them.
-type guard struct {
+type connLimiter struct {
 	cfg    Config
 	global *rate.Limiter
 
 	mu    sync.Mutex
-	open  int                    // connections; guarded by mu
-	hosts map[netip.Prefix]*room // guarded by mu
+	open  int                         // connections; guarded by mu
+	hosts map[netip.Prefix]*hostUsage // guarded by mu
 }
 
 // room is what one address prefix has taken.
-type room struct {
-	open    int
-	limiter *rate.Limiter
-	seen    time.Time
+type hostUsage struct {
+	open     int
+	limiter  *rate.Limiter
+	lastSeen time.Time
 }
 
-func newGuard(cfg Config) *guard {
-	return &guard{
+func newConnLimiter(cfg Config) *connLimiter {
+	return &connLimiter{
 		cfg:    cfg,
 		global: rate.NewLimiter(rate.Limit(cfg.HandshakesPerSecond), cfg.HandshakeBurst),
-		hosts:  make(map[netip.Prefix]*room),
+		hosts:  make(map[netip.Prefix]*hostUsage),
 	}
 }
 
 // admit counts a connection in, or says why not. Every admitted one MUST leave.
-func (g *guard) admit(ip netip.Addr, now time.Time) *wire.Error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.open >= g.cfg.MaxConnections {
+func (l *connLimiter) acquire(ip netip.Addr, now time.Time) *wire.Error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open >= l.cfg.MaxConnections {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the orchestrator is full")
 	}
 	if !ip.IsLoopback() {
-		if err := g.admitHost(host(ip), now); err != nil {
+		if err := l.acquireHost(hostPrefix(ip), now); err != nil {
 			return err
 		}
 	}
-	if !g.global.AllowN(now, 1) {
-		g.leaveHost(ip)
+	if !l.global.AllowN(now, 1) {
+		l.releaseHost(ip)
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "too many handshakes")
 	}
-	g.open++
+	l.open++
 	return nil
 }
 
-func (g *guard) admitHost(h netip.Prefix, now time.Time) *wire.Error {
-	r := g.hosts[h]
+func (l *connLimiter) acquireHost(h netip.Prefix, now time.Time) *wire.Error {
+	r := l.hosts[h]
 	if r == nil {
-		if len(g.hosts) >= maxHosts {
+		if len(l.hosts) >= maxHosts {
 			return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "too many addresses at once")
 		}
-		r = &room{limiter: rate.NewLimiter(rate.Limit(g.cfg.HandshakesPerIPPerSecond), g.cfg.HandshakeBurstPerIP)}
-		g.hosts[h] = r
+		r = &hostUsage{limiter: rate.NewLimiter(rate.Limit(l.cfg.HandshakesPerIPPerSecond), l.cfg.HandshakeBurstPerIP)}
+		l.hosts[h] = r
 	}
-	r.seen = now
-	if r.open >= g.cfg.MaxConnectionsPerIP {
+	r.lastSeen = now
+	if r.open >= l.cfg.MaxConnectionsPerIP {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "too many connections from this address")
 	}
 	if !r.limiter.AllowN(now, 1) {
@@ -79,35 +79,35 @@ func (g *guard) admitHost(h netip.Prefix, now time.Time) *wire.Error {
 	return nil
 }
 
-func (g *guard) leave(ip netip.Addr) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.open--
-	g.leaveHost(ip)
+func (l *connLimiter) release(ip netip.Addr) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.open--
+	l.releaseHost(ip)
 }
 
-func (g *guard) leaveHost(ip netip.Addr) {
+func (l *connLimiter) releaseHost(ip netip.Addr) {
 	if ip.IsLoopback() {
 		return
 	}
-	if r := g.hosts[host(ip)]; r != nil {
+	if r := l.hosts[hostPrefix(ip)]; r != nil {
 		r.open--
 	}
 }
 
 // sweep forgets addresses that have nothing open and whose allowance is whole again.
-func (g *guard) sweep(now time.Time) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for h, r := range g.hosts {
-		if r.open == 0 && now.Sub(r.seen) > time.Minute {
-			delete(g.hosts, h)
+func (l *connLimiter) sweep(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for h, r := range l.hosts {
+		if r.open == 0 && now.Sub(r.lastSeen) > time.Minute {
+			delete(l.hosts, h)
 		}
 	}
 }
 
-func (g *guard) connections() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.open
+func (l *connLimiter) connections() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.open
 }

@@ -11,16 +11,16 @@ import (
 // It asks the system about descriptors by number. A number is only registered while its connection cannot be closed, and
 // an event for a number that has changed hands wakes the new connection for nothing, which does no harm.
 type Lobby struct {
-	mu      sync.Mutex
-	resting map[int32]*duct // by descriptor; guarded by mu
-	epoll   *os.File        // nil until the first connection rests; guarded by mu
-	events  syscall.RawConn // of epoll; guarded by mu
-	closed  bool            // guarded by mu
-	ended   sync.WaitGroup
+	mu     sync.Mutex
+	parked map[int32]*bufferedConn // by descriptor; guarded by mu
+	epoll  *os.File                // nil until the first connection rests; guarded by mu
+	events syscall.RawConn         // of epoll; guarded by mu
+	closed bool                    // guarded by mu
+	ended  sync.WaitGroup
 }
 
 // NewLobby returns a lobby. Close ends it.
-func NewLobby() *Lobby { return &Lobby{resting: make(map[int32]*duct)} }
+func NewLobby() *Lobby { return &Lobby{parked: make(map[int32]*bufferedConn)} }
 
 // Close ends the lobby. Its connections MUST have been closed.
 func (l *Lobby) Close() {
@@ -58,9 +58,9 @@ func (l *Lobby) open() error {
 }
 
 // watch has the connection's sleeper called when there is something to read. It reports false when it cannot.
-func (l *Lobby) watch(d *duct) bool {
+func (l *Lobby) watch(bc *bufferedConn) bool {
 	var err error
-	closed := d.readable.Control(func(fd uintptr) {
+	closed := bc.rawConn.Control(func(fd uintptr) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.closed {
@@ -68,16 +68,16 @@ func (l *Lobby) watch(d *duct) bool {
 			return
 		}
 		if err = l.open(); err == nil {
-			err = l.arm(d, int32(fd))
+			err = l.arm(bc, int32(fd))
 		}
 	})
 	return err == nil && closed == nil
 }
 
 // arm asks for one event. The caller holds mu and keeps the descriptor open.
-func (l *Lobby) arm(d *duct, fd int32) error {
+func (l *Lobby) arm(bc *bufferedConn, fd int32) error {
 	op := syscall.EPOLL_CTL_ADD
-	if d.watched {
+	if bc.watched {
 		op = syscall.EPOLL_CTL_MOD
 	}
 	e := syscall.EpollEvent{Events: syscall.EPOLLIN | syscall.EPOLLRDHUP | oneShot, Fd: fd}
@@ -88,18 +88,18 @@ func (l *Lobby) arm(d *duct, fd int32) error {
 	if err != nil {
 		return os.NewSyscallError("epoll_ctl", err)
 	}
-	d.watched, d.fd = true, fd
-	l.resting[fd] = d // in time: run waits for mu
+	bc.watched, bc.fd = true, fd
+	l.parked[fd] = bc // in time: run waits for mu
 	return nil
 }
 
 const oneShot = 1 << 30 // EPOLLONESHOT, which package syscall lacks
 
 // forget drops a connection that is about to be closed; the system drops its descriptor with the closing.
-func (l *Lobby) forget(d *duct) {
+func (l *Lobby) remove(bc *bufferedConn) {
 	l.mu.Lock()
-	if l.resting[d.fd] == d {
-		delete(l.resting, d.fd)
+	if l.parked[bc.fd] == bc {
+		delete(l.parked, bc.fd)
 	}
 	l.mu.Unlock()
 }
@@ -118,11 +118,11 @@ func (l *Lobby) run(events syscall.RawConn) {
 		}
 		for _, e := range batch[:n] {
 			l.mu.Lock()
-			d := l.resting[e.Fd]
-			delete(l.resting, e.Fd)
+			bc := l.parked[e.Fd]
+			delete(l.parked, e.Fd)
 			l.mu.Unlock()
-			if d != nil {
-				d.rouse()
+			if bc != nil {
+				bc.unpark()
 			}
 		}
 	}

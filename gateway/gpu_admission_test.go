@@ -9,9 +9,9 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-const card = eventv1.ChallengeKind_CHALLENGE_KIND_GPU
+const gpuChallenge = eventv1.ChallengeKind_CHALLENGE_KIND_GPU
 
-func withCard() *eventv1.Profile {
+func gpuProfile() *eventv1.Profile {
 	p := honestProfile()
 	p.Gpu = &eventv1.Gpu{Vendor: "acme"}
 	return p
@@ -20,14 +20,14 @@ func withCard() *eventv1.Profile {
 // withOutput answers what a card is asked, too.
 func withOutput(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 	a := rightAnswer(c)
-	if c.GetKind() == card && !c.GetPrepare() {
+	if c.GetKind() == gpuChallenge && !c.GetPrepare() {
 		a.Output = reversed(c.GetInput())
 	}
 	return a
 }
 
 // TestCardIsNoCondition: whatever a worker answers for its graphics card, it is admitted for the rest.
-func TestCardIsNoCondition(t *testing.T) {
+func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 	for name, spoil := range map[string]func(*workerv1.BenchmarkChallenge, *workerv1.BenchmarkAnswer){
 		"right": nil,
 		"wrong": func(_ *workerv1.BenchmarkChallenge, a *workerv1.BenchmarkAnswer) {
@@ -50,11 +50,11 @@ func TestCardIsNoCondition(t *testing.T) {
 			w := r.dial(t, nil)
 			w.hello()
 			w.prove()
-			w.profile(withCard())
+			w.profile(gpuProfile())
 			asked := 0
-			m := w.pass(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+			m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 				a := withOutput(c)
-				if c.GetKind() == card {
+				if c.GetKind() == gpuChallenge {
 					asked++
 					if spoil != nil {
 						spoil(c, a)
@@ -73,18 +73,18 @@ func TestCardIsNoCondition(t *testing.T) {
 }
 
 // TestCardOfAKnownWorker: who comes back with a card works at once, and is measured when it has nothing to do.
-func TestCardOfAKnownWorker(t *testing.T) {
-	r := newRig(t, hasty)
+func TestGPUOfKnownWorkerIsMeasuredWhenIdle(t *testing.T) {
+	r := newRig(t, fastRetries)
 	before, _ := r.join(t, nil)
 	_ = before.conn.Close()
 	w := r.dial(t, before.key)
 	w.hello()
 	w.prove()
-	w.profile(withCard())
-	if m := w.pass(withOutput); m.GetAdmitted() == nil || m.GetAdmitted().GetProven().GetGpuMops() > 0 {
+	w.profile(gpuProfile())
+	if m := w.answerChallenges(withOutput); m.GetAdmitted() == nil || m.GetAdmitted().GetProven().GetGpuMops() > 0 {
 		t.Fatalf("first %v", m)
 	}
-	if m := w.pass(withOutput); m.GetAdmitted().GetProven().GetGpuMops() == 0 {
+	if m := w.answerChallenges(withOutput); m.GetAdmitted().GetProven().GetGpuMops() == 0 {
 		t.Fatalf("then %v", m)
 	}
 }

@@ -15,15 +15,15 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-func say(a *workerv1.BenchmarkAnswer) *workerv1.FromWorker {
+func answerMessage(a *workerv1.BenchmarkAnswer) *workerv1.FromWorker {
 	return &workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}}
 }
 
 // works has the worker finish a task: its session goes on.
-func (w *raw) works(job string) {
+func (w *scriptedWorker) completeTask(job string) {
 	w.t.Helper()
-	m, _ := w.give(job, w.rig.spec(w.t, []byte(job)))
-	w.finish(w.result(m, []byte("out")), []byte("out"))
+	m, _ := w.assign(job, w.rig.spec(w.t, []byte(job)))
+	w.sendResult(w.result(m, []byte("out")), []byte("out"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		w.t.Fatalf("%s: %s", job, o)
 	}
@@ -35,25 +35,25 @@ func TestLateAnswersAreSkipped(t *testing.T) {
 	w := r.dial(t, nil)
 	w.hello()
 	w.prove()
-	w.say(say(&workerv1.BenchmarkAnswer{Nonce: []byte("of the session before")}))
+	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: []byte("of the session before")}))
 	w.profile(honestProfile())
 	var last *workerv1.BenchmarkAnswer
-	m := w.pass(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		if last != nil {
-			w.say(say(last)) // again, when the next question is open already
+			w.sendMessage(answerMessage(last)) // again, when the next question is open already
 		}
 		last = rightAnswer(c)
-		w.say(say(last))
+		w.sendMessage(answerMessage(last))
 		return last
 	})
 	if m.GetAdmitted().GetTier() != 2 {
 		t.Fatalf("got %v", m)
 	}
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 8}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 8}}})
 	r.host.waitReady(t, w.public())
-	w.say(say(last))
-	w.say(say(&workerv1.BenchmarkAnswer{}))
-	w.works("job")
+	w.sendMessage(answerMessage(last))
+	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{}))
+	w.completeTask("job")
 	if n := countFacts[*eventv1.ChallengeFailed](r.host); n != 0 {
 		t.Fatalf("%d answers were taken for those to other questions", n)
 	}
@@ -63,16 +63,16 @@ func TestLateAnswersAreSkipped(t *testing.T) {
 func TestResultBeforeTheProfile(t *testing.T) {
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
-	m, _ := old.give("job", r.spec(t, []byte("a")))
+	m, _ := old.assign("job", r.spec(t, []byte("a")))
 	w := r.dial(t, old.key)
 	w.hello()
 	w.prove(m.GetToken())
-	w.finish(w.result(m, []byte("x")), []byte("x"))
+	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		t.Fatalf("outcome %s", o)
 	}
 	w.profile(honestProfile())
-	if m := w.pass(rightAnswer); m.GetAdmitted() == nil {
+	if m := w.answerChallenges(rightAnswer); m.GetAdmitted() == nil {
 		t.Fatalf("got %v", m)
 	}
 }
@@ -83,29 +83,29 @@ func TestLargeResultOfAnEarlierSession(t *testing.T) {
 	old, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("a"))
 	spec.Output = &eventv1.OutputSpec{MaxBytes: 20 << 20}
-	m, _ := old.give("job", spec)
+	m, _ := old.assign("job", spec)
 	w, _ := r.join(t, old.key, m.GetToken())
 	out := make([]byte, 17<<20) // above the frames of tier 2
-	w.finish(w.result(m, out), out)
+	w.sendResult(w.result(m, out), out)
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		t.Fatalf("outcome %s", o)
 	}
 }
 
 // hasty makes pauses between tests short.
-func hasty(c *gateway.Config, _ *gateway.Deps) {
+func fastRetries(c *gateway.Config, _ *gateway.Deps) {
 	c.Benchmark.Pause, c.Benchmark.Look, c.Benchmark.MaxRTT = 10*time.Millisecond, 10*time.Millisecond, time.Millisecond
 }
 
 // A worker that could not run a test, or was not ready for it, stays connected, hears why, and is tested again.
 func TestBusyWorkerIsTestedAgain(t *testing.T) {
-	r := newRig(t, hasty)
+	r := newRig(t, fastRetries)
 	w := r.dial(t, nil)
 	w.hello()
 	w.prove()
 	w.profile(honestProfile())
 	runs, told := 0, ""
-	m := w.pass(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		a := rightAnswer(c)
 		if c.GetAgain() != "" {
 			told = c.GetAgain()
@@ -129,16 +129,16 @@ func TestBusyWorkerIsTestedAgain(t *testing.T) {
 }
 
 // The tests have an end: then the worker hears when to come back.
-func TestWorkerThatNeverPassesIsToldWhenToComeBack(t *testing.T) {
+func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		hasty(c, d)
+		fastRetries(c, d)
 		c.Benchmark.Tests, c.Benchmark.MaxPause = 3, 7*time.Second
 	})
 	w := r.dial(t, nil)
 	w.hello()
 	w.prove()
 	w.profile(honestProfile())
-	m := w.pass(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		return &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "no memory"}
 	})
 	if got := m.GetRejected(); got.GetRetryAfterS() != 7 || !strings.Contains(got.GetDetail(), "tested 3 times") {
@@ -147,30 +147,30 @@ func TestWorkerThatNeverPassesIsToldWhenToComeBack(t *testing.T) {
 }
 
 // A worker that proved less than it claims works with that, and is tested for the rest when it has nothing to do.
-func TestRestOfTheClaimIsTestedLater(t *testing.T) {
-	r := newRig(t, hasty)
+func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
+	r := newRig(t, fastRetries)
 	w := r.dial(t, nil)
 	w.hello()
 	w.prove()
 	w.profile(honestProfile())
 	fail := true
 	answer := func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
-		if fail && !c.GetPrepare() && c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && r.proves(w) {
+		if fail && !c.GetPrepare() && c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && r.passedMemoryChallenge(w) {
 			fail = false
 			return &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "busy"}
 		}
 		return rightAnswer(c)
 	}
-	if m := w.pass(answer); m.GetAdmitted().GetTier() != 1 {
+	if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 1 {
 		t.Fatalf("first %v", m)
 	}
-	if m := w.pass(answer); m.GetAdmitted().GetTier() != 2 {
+	if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 2 {
 		t.Fatalf("then %v", m)
 	}
 }
 
 // proves reports whether the worker has passed a memory challenge.
-func (r *rig) proves(w *raw) bool {
+func (r *rig) passedMemoryChallenge(w *scriptedWorker) bool {
 	r.host.mu.Lock()
 	defer r.host.mu.Unlock()
 	for _, f := range r.host.facts {
@@ -182,7 +182,7 @@ func (r *rig) proves(w *raw) bool {
 }
 
 // A worker that leaves a task unanswered gets no other before it says something.
-func TestSleepingWorkerGetsNothingNew(t *testing.T) {
+func TestUnresponsiveWorkerGetsNoNewTasks(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	var m *workerv1.TaskAssign
@@ -202,19 +202,19 @@ func TestSleepingWorkerGetsNothingNew(t *testing.T) {
 	r.host.eventually(t, "no credits", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
 	r.host.submit("next", r.spec(t, []byte("b")))
 	r.host.dispatch(t, "next", 0, w.public()) // was on its way
-	r.stripped(t, "next", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
+	r.expectStripped(t, "next", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
 	r.host.eventually(t, "credits again", func() bool { return r.host.ready[string(w.public())].Credits == 8 })
-	w.works("awake")
+	w.completeTask("awake")
 }
 
 // A worker that closes gets its close frame back (RFC 6455, 5.5.1).
 func TestCloseIsAnswered(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	w.conn.End(1000, "done", patience)
+	w.conn.End(1000, "done", testTimeout)
 	for {
-		_, _, err := w.hear()
+		_, _, err := w.receive()
 		if err == nil {
 			continue
 		}
@@ -229,9 +229,9 @@ func TestCloseIsAnswered(t *testing.T) {
 func TestTaskHandedBackByALeavingWorker(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	m, _ := w.give("job", r.spec(t, []byte("a")))
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "stopping"}}})
+	m, _ := w.assign("job", r.spec(t, []byte("a")))
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "stopping"}}})
 	f := factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress("job", 0), nil)
 	if f.GetReason() != eventv1.StripReason_STRIP_REASON_DRAINED || f.GetCounts() {
 		t.Fatalf("stripped %v", f)
@@ -239,19 +239,19 @@ func TestTaskHandedBackByALeavingWorker(t *testing.T) {
 }
 
 // A slow line does not make a worker look slow: neither the result's own upload counts, nor one that it waited behind.
-func TestUploadIsNotComputing(t *testing.T) {
+func TestUploadTimeIsNotCountedAsRunTime(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	out := make([]byte, 64<<10)
-	first, _ := w.give("first", r.spec(t, []byte("a")))
-	second, _ := w.give("second", r.spec(t, []byte("b")))
+	first, _ := w.assign("first", r.spec(t, []byte("a")))
+	second, _ := w.assign("second", r.spec(t, []byte("b")))
 	begin := time.Now()
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{first.GetToken(), second.GetToken()}}}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{first.GetToken(), second.GetToken()}}}})
 	const upload = 900 * time.Millisecond
-	w.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(first, out)}})
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(first, out)}})
 	time.Sleep(upload)
 	w.send(out)
-	w.finish(w.result(second, []byte("x")), []byte("x"))
+	w.sendResult(w.result(second, []byte("x")), []byte("x"))
 	for _, job := range []string{"first", "second"} {
 		f := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress(job, 0), nil)
 		if most := time.Since(begin) - upload/2; time.Duration(f.GetRunMs())*time.Millisecond > most {
@@ -275,11 +275,11 @@ func (p *slowPool) Take(ctx context.Context, kind eventv1.ChallengeKind, size ui
 }
 
 // It may be the orchestrator that is busy.
-func TestOrchestratorThatHasNoTestReadyTriesAgain(t *testing.T) {
+func TestBenchmarkIsRetriedWhenNoChallengeIsReady(t *testing.T) {
 	pool := &slowPool{}
 	pool.slow.Store(2)
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		hasty(c, d)
+		fastRetries(c, d)
 		c.Benchmark.Wait = 50 * time.Millisecond
 		pool.Challenges, d.Challenges = d.Challenges, pool
 	})
@@ -287,7 +287,7 @@ func TestOrchestratorThatHasNoTestReadyTriesAgain(t *testing.T) {
 	w.hello()
 	w.prove()
 	w.profile(honestProfile())
-	if m := w.pass(rightAnswer); m.GetAdmitted() == nil {
+	if m := w.answerChallenges(rightAnswer); m.GetAdmitted() == nil {
 		t.Fatalf("got %v", m)
 	}
 }

@@ -1,0 +1,90 @@
+package gateway
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+)
+
+// turns lets few hosts be measured at once, and of one host one worker: two at a time would slow each other, and one
+// machine could pass for two.
+type benchmarkSlots struct {
+	slots chan struct{}
+
+	mu    sync.Mutex
+	hosts map[netip.Prefix]*hostSlot // guarded by mu
+}
+
+type hostSlot struct {
+	free chan struct{} // holds one token
+	refs int           // those that hold or want it; guarded by turns.mu
+}
+
+func newBenchmarkSlots(parallel int) *benchmarkSlots {
+	return &benchmarkSlots{slots: make(chan struct{}, parallel), hosts: make(map[netip.Prefix]*hostSlot)}
+}
+
+// take waits for the host's turn. done gives it back.
+func (b *benchmarkSlots) acquire(ctx context.Context, h netip.Prefix) (done func(), err error) {
+	own := b.ref(h)
+	select {
+	case <-own.free:
+	case <-ctx.Done():
+		b.unref(h, own)
+		return nil, context.Cause(ctx)
+	}
+	select {
+	case b.slots <- struct{}{}:
+	case <-ctx.Done():
+		own.free <- struct{}{}
+		b.unref(h, own)
+		return nil, context.Cause(ctx)
+	}
+	return func() { b.release(h, own) }, nil
+}
+
+// try takes the host's turn if it is free now.
+func (b *benchmarkSlots) tryAcquire(h netip.Prefix) (done func(), ok bool) {
+	own := b.ref(h)
+	select {
+	case <-own.free:
+	default:
+		b.unref(h, own)
+		return nil, false
+	}
+	select {
+	case b.slots <- struct{}{}:
+	default:
+		own.free <- struct{}{}
+		b.unref(h, own)
+		return nil, false
+	}
+	return func() { b.release(h, own) }, true
+}
+
+func (b *benchmarkSlots) release(h netip.Prefix, own *hostSlot) {
+	<-b.slots
+	own.free <- struct{}{}
+	b.unref(h, own)
+}
+
+func (b *benchmarkSlots) ref(h netip.Prefix) *hostSlot {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	own := b.hosts[h]
+	if own == nil {
+		own = &hostSlot{free: make(chan struct{}, 1)}
+		own.free <- struct{}{}
+		b.hosts[h] = own
+	}
+	own.refs++
+	return own
+}
+
+func (b *benchmarkSlots) unref(h netip.Prefix, own *hostSlot) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if own.refs--; own.refs == 0 {
+		delete(b.hosts, h)
+	}
+}
