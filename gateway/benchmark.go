@@ -6,13 +6,32 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/gateway/socket"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
+
+// benchmarker measures one worker: it sends challenges, times the answers, and records the outcomes with the worker's
+// entity. It does not decide on admission. The session's reader goroutine calls handleAnswer. All other methods belong to
+// the benchmark goroutine, of which a session has at most one.
+type benchmarker struct {
+	gw     *Gateway
+	conn   *socket.Conn
+	worker *workerIdentity
+	out    messageSender
+
+	pending  atomic.Pointer[pendingChallenge] // the most recent challenge
+	progress benchmarkProgress
+}
+
+// messageSender queues a message for a worker, and ends the worker's session if that fails.
+type messageSender interface {
+	send(*workerv1.FromOrchestrator)
+}
 
 // question is a challenge on its way. Each has a nonce of its own: an answer that comes late, or twice, is never taken
 // for the answer to another one.
@@ -93,63 +112,63 @@ func (p *benchmarkProgress) predictRejection(claim *eventv1.Profile, policy *eve
 }
 
 // measure waits for the host's turn and goes on with the challenges of the plan.
-func (s *session) run(policy *eventv1.AdmissionPolicy) error {
-	ctx, cancel := context.WithTimeout(s.gw.ctx, s.gw.cfg.Benchmark.Wait)
+func (b *benchmarker) run(policy *eventv1.AdmissionPolicy) error {
+	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
 	defer cancel()
-	done, err := s.gw.benchmarkSlots.acquire(ctx, hostPrefix(s.ip))
+	done, err := b.gw.benchmarkSlots.acquire(ctx, hostPrefix(b.worker.ip))
 	if err != nil {
 		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "too many workers wait for their test"}
 	}
 	defer done()
-	return s.runChallenges(ctx, policy)
+	return b.runChallenges(ctx, policy)
 }
 
 // examine asks until the plan is done or an answer fails, and records what came of it. The caller has the host's turn.
-func (s *session) runChallenges(ctx context.Context, policy *eventv1.AdmissionPolicy) error {
-	s.gw.count.benchmarked.Add(1)
-	e := &s.exam
-	if len(e.steps) == 0 {
-		e.plan(s.profile, policy)
+func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.AdmissionPolicy) error {
+	b.gw.count.benchmarked.Add(1)
+	p := &b.progress
+	if len(p.steps) == 0 {
+		p.plan(b.worker.profile, policy)
 	}
 	prepared := make(map[[32]byte]bool)
-	for len(e.steps) > 0 {
-		step := e.steps[0]
-		if admission.Covers(e.proven, s.profile, step) {
-			e.steps = e.steps[1:]
+	for len(p.steps) > 0 {
+		step := p.steps[0]
+		if admission.Covers(p.proven, b.worker.profile, step) {
+			p.steps = p.steps[1:]
 			continue
 		}
-		c, err := s.gw.deps.Challenges.Take(ctx, step.Kind, step.Size)
-		if err != nil && ctx.Err() != nil && s.gw.ctx.Err() == nil {
+		c, err := b.gw.deps.Challenges.Take(ctx, step.Kind, step.Size)
+		if err != nil && ctx.Err() != nil && b.gw.ctx.Err() == nil {
 			return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "no test was ready in time"}
 		}
 		if err != nil {
 			return fmt.Errorf("take challenge: %w", err)
 		}
-		e.module = c.Module[:]
+		p.module = c.Module[:]
 		if !prepared[c.Module] {
-			if err := s.prepare(step.Kind, c); err != nil {
+			if err := b.prepare(step.Kind, c); err != nil {
 				return err
 			}
 			prepared[c.Module] = true
 		}
 		begin := time.Now()
-		record, err := s.timeChallenge(step, c)
+		record, err := b.timeChallenge(step, c)
 		if err != nil {
 			return err
 		}
-		if resumedAt, _ := s.gw.lastPause(); resumedAt.After(begin) && e.pauseRetries < maxPauseRetries && record.Failure != eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
-			e.pauseRetries++
-			if err := s.awaitLateAnswer(); err != nil { // the time taken is ours too, and says nothing: the next question will
+		if resumedAt, _ := b.gw.lastPause(); resumedAt.After(begin) && p.pauseRetries < maxPauseRetries && record.Failure != eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
+			p.pauseRetries++
+			if err := b.awaitLateAnswer(); err != nil { // the time taken is ours too, and says nothing: the next question will
 				return err
 			}
 			continue
 		}
 		record.ProofTtlS = policy.GetProofTtlS()
-		_, err = s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: record}})
+		_, err = b.gw.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: record}})
 		if err != nil {
-			return s.refused(err)
+			return err
 		}
-		if !e.record(record) {
+		if !p.record(record) {
 			return nil // the verdict is the entity's
 		}
 	}
@@ -157,10 +176,10 @@ func (s *session) runChallenges(ctx context.Context, policy *eventv1.AdmissionPo
 }
 
 // prepare has the worker fetch and compile a challenge's module, so that this is not timed.
-func (s *session) prepare(kind eventv1.ChallengeKind, c Challenge) error {
-	answer, _, err := s.sendChallenge(&workerv1.BenchmarkChallenge{
+func (b *benchmarker) prepare(kind eventv1.ChallengeKind, c Challenge) error {
+	answer, _, err := b.sendChallenge(&workerv1.BenchmarkChallenge{
 		Kind: kind, Nonce: randomBytes(len(c.Nonce)), Module: c.Module[:], FuelLimit: c.FuelLimit, Prepare: true,
-	}, s.gw.cfg.Benchmark.PrepareTimeout)
+	}, b.gw.cfg.Benchmark.PrepareTimeout)
 	switch {
 	case err != nil:
 		return err
@@ -173,16 +192,16 @@ func (s *session) prepare(kind eventv1.ChallengeKind, c Challenge) error {
 }
 
 // challenge times one answer. What went wrong with it is part of the record, not an error.
-func (s *session) timeChallenge(step admission.Challenge, c Challenge) (*eventv1.RecordChallenge, error) {
+func (b *benchmarker) timeChallenge(step admission.Challenge, c Challenge) (*eventv1.RecordChallenge, error) {
 	limit := time.Duration(step.DeadlineMs) * time.Millisecond
-	answer, took, err := s.sendChallenge(&workerv1.BenchmarkChallenge{
+	answer, took, err := b.sendChallenge(&workerv1.BenchmarkChallenge{
 		Kind: step.Kind, Nonce: c.Nonce, Module: c.Module[:], Input: c.Input, FuelLimit: c.FuelLimit,
-	}, limit+s.gw.cfg.Benchmark.MaxRTT)
+	}, limit+b.gw.cfg.Benchmark.MaxRTT)
 	if err != nil {
 		return nil, err
 	}
 	r := &eventv1.RecordChallenge{Kind: step.Kind, Nonce: c.Nonce, Work: c.Work, Fuel: c.Fuel}
-	took = s.withoutRTT(took)
+	took = b.withoutRTT(took)
 	r.ElapsedUs = uint64(max(took.Microseconds(), 1))
 	switch {
 	case answer == nil || took > limit:
@@ -191,42 +210,42 @@ func (s *session) timeChallenge(step admission.Challenge, c Challenge) (*eventv1
 	case answer.GetFailure() != "":
 		r.Failure, r.Detail = eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, clip(answer.GetFailure())
 	case !bytes.Equal(answer.GetDigest(), c.Digest[:]):
-		s.exam.wrongAnswer = true
+		b.progress.wrongAnswer = true
 		r.Failure, r.Detail = eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, "wrong answer"
 	}
 	return r, nil
 }
 
 // net is a time without the round trip.
-func (s *session) withoutRTT(took time.Duration) time.Duration {
-	return took - min(s.conn.RTT(), s.gw.cfg.Benchmark.MaxRTT, took/4)
+func (b *benchmarker) withoutRTT(took time.Duration) time.Duration {
+	return took - min(b.conn.RTT(), b.gw.cfg.Benchmark.MaxRTT, took/4)
 }
 
 // ask sends a challenge and times the answer; nil when none came in time. Then the exam remembers that it is late.
-func (s *session) sendChallenge(c *workerv1.BenchmarkChallenge, limit time.Duration) (*workerv1.BenchmarkAnswer, time.Duration, error) {
+func (b *benchmarker) sendChallenge(c *workerv1.BenchmarkChallenge, limit time.Duration) (*workerv1.BenchmarkAnswer, time.Duration, error) {
 	q := &pendingChallenge{nonce: c.GetNonce(), answer: make(chan *workerv1.BenchmarkAnswer, 1)}
-	s.asked.Store(q)
-	s.exam.timedOut = nil
+	b.pending.Store(q)
+	b.progress.timedOut = nil
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	begin := time.Now()
-	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: c}})
+	b.out.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: c}})
 	select {
 	case a := <-q.answer:
 		return a, time.Since(begin), nil
 	case <-timer.C:
-		s.exam.timedOut = q
+		b.progress.timedOut = q
 		return nil, limit, nil
-	case <-s.conn.Closed():
+	case <-b.conn.Closed():
 		return nil, 0, errSessionEnded
-	case <-s.gw.ctx.Done():
+	case <-b.gw.ctx.Done():
 		return nil, 0, errSessionEnded
 	}
 }
 
 // answered takes an answer to the question of now. Any other is late or a repeat, and proves nothing.
-func (s *session) handleAnswer(a *workerv1.BenchmarkAnswer) {
-	if q := s.asked.Load(); q != nil && bytes.Equal(a.GetNonce(), q.nonce) {
+func (b *benchmarker) handleAnswer(a *workerv1.BenchmarkAnswer) {
+	if q := b.pending.Load(); q != nil && bytes.Equal(a.GetNonce(), q.nonce) {
 		select {
 		case q.answer <- a:
 		default:
@@ -236,41 +255,47 @@ func (s *session) handleAnswer(a *workerv1.BenchmarkAnswer) {
 
 // again lets a worker that may only have been busy rest before its next test: until the answer that is late has come,
 // and then for the pause. It tells the worker why, in a request to prepare what it has prepared already.
-func (s *session) waitBeforeRetry(why error, pause time.Duration) error {
+func (b *benchmarker) waitBeforeRetry(why error, pause time.Duration) error {
 	r := new(rejection)
 	errors.As(why, &r)
-	if s.exam.module != nil {
-		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
-			Nonce: randomBytes(16), Module: s.exam.module, Prepare: true, Again: clip(r.detail) + "; the next test is in " + pause.String(),
+	if b.progress.module != nil {
+		b.out.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
+			Nonce: randomBytes(16), Module: b.progress.module, Prepare: true, Again: clip(r.detail) + "; the next test is in " + pause.String(),
 		}}})
 	}
-	if err := s.awaitLateAnswer(); err != nil {
+	if err := b.awaitLateAnswer(); err != nil {
 		return err
 	}
-	return s.wait(nil, pause)
+	return b.wait(nil, pause)
 }
 
 // catchUp waits for the answer that is late, if there is one: until then the worker is busy with it.
-func (s *session) awaitLateAnswer() error {
-	late := s.exam.timedOut
+func (b *benchmarker) awaitLateAnswer() error {
+	late := b.progress.timedOut
 	if late == nil {
 		return nil
 	}
-	s.exam.timedOut = nil
-	return s.wait(late.answer, s.gw.cfg.Benchmark.PrepareTimeout)
+	b.progress.timedOut = nil
+	return b.wait(late.answer, b.gw.cfg.Benchmark.PrepareTimeout)
 }
 
 // wait ends with the answer, if one is waited for, or after the limit. It is errEnded when the session ends first.
-func (s *session) wait(answer <-chan *workerv1.BenchmarkAnswer, limit time.Duration) error {
+func (b *benchmarker) wait(answer <-chan *workerv1.BenchmarkAnswer, limit time.Duration) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
 	case <-answer:
 	case <-timer.C:
-	case <-s.conn.Closed():
+	case <-b.conn.Closed():
 		return errSessionEnded
-	case <-s.gw.ctx.Done():
+	case <-b.gw.ctx.Done():
 		return errSessionEnded
 	}
 	return nil
+}
+
+// mayPass reports whether err is a rejection that a busy machine may be to blame for.
+func (b *benchmarker) isRetryable(err error) bool {
+	var rejected *rejection
+	return errors.As(err, &rejected) && !b.progress.wrongAnswer && admission.MayPass(rejected.reason, b.worker.profile, b.gw.deps.Admission())
 }

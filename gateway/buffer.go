@@ -1,10 +1,8 @@
 package gateway
 
 import (
-	"encoding/hex"
 	"math/bits"
 	"sync"
-	"time"
 )
 
 const (
@@ -42,19 +40,3 @@ func releaseBuffer(b *buffer) {
 		bufferPools[b.class].Put(b)
 	}
 }
-
-// messageWindow counts a session's messages by whole seconds.
-type messageWindow struct {
-	second int64
-	count  int
-}
-
-func (w *messageWindow) allow(now time.Time, limit int) bool {
-	if second := now.Unix(); second != w.second {
-		w.second, w.count = second, 0
-	}
-	w.count++
-	return w.count <= limit
-}
-
-func shortKey(key []byte) string { return hex.EncodeToString(key[:min(4, len(key))]) }

@@ -11,12 +11,9 @@ import (
 	"net/netip"
 	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
@@ -24,10 +21,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+	"golang.org/x/time/rate"
 )
 
 // Door is the http.Handler of /ws/worker, and the courier that effects are handed to. Its methods are safe for
@@ -141,7 +141,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeHTTPError(w, refusal)
 		return
 	}
-	s := &session{gw: g, ip: ip, browser: r.Header.Get("Origin") != "", reader: wire.NewWorkerReader(g.cfg.MaxFrameTier3)}
+	s := newSession(g, ip, r.Header.Get("Origin") != "")
 	conn, err := socket.Accept(w, r, wire.Subprotocol, g.originCheck(), socket.Options{
 		MaxQueue: g.cfg.MaxQueue, WriteTimeout: g.cfg.WriteTimeout, Gather: s.sendReplies, Go: g.pool.Go, Lobby: g.poller,
 	})
@@ -149,7 +149,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.limiter.release(ip)
 		return
 	}
-	s.conn = conn
+	s.attach(conn)
 	// The request's goroutine and buffers go back to the server; the session has its own goroutine.
 	if !g.trySpawn(s.start) {
 		_ = conn.Close()
@@ -316,6 +316,7 @@ func (g *Gateway) withSession(to actors.Address, f func(*session)) {
 	}
 }
 
+// execute sends a command and waits for the reply. It retries temporary errors until CommandTimeout has passed.
 func (g *Gateway) execute(to actors.Address, cmd *eventv1.Command) (any, error) {
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.CommandTimeout)
 	defer cancel()
@@ -324,12 +325,26 @@ func (g *Gateway) execute(to actors.Address, cmd *eventv1.Command) (any, error) 
 		if err == nil || !temporary(err) || ctx.Err() != nil {
 			return reply, err
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, backoff(attempt)) != nil {
 			return nil, err
-		case <-time.After(backoff(attempt)):
 		}
 	}
+}
+
+// workerCommand executes a command on a worker's entity. It converts a failure into the *rejection or *wire.Error that
+// the session should end with.
+func (g *Gateway) workerCommand(w *workerIdentity, cmd *eventv1.Command) (any, error) {
+	reply, err := g.execute(actors.WorkerAddress(w.key[:]), cmd)
+	switch {
+	case err == nil:
+		return reply, nil
+	case errors.Is(err, worker.ErrBanned):
+		return nil, &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, detail: "the worker is banned"}
+	case errors.Is(err, worker.ErrInvalid):
+		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s", clip(err.Error()))
+	}
+	g.log.Error("worker command failed", "worker", w.shortKey(), "error", err)
+	return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
 }
 
 // temporary reports whether the same command may succeed later: no entity has refused it.
@@ -368,12 +383,8 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-func clip(s string) string {
-	if len(s) > 256 {
-		return s[:256]
-	}
-	return s
-}
+// clip shortens a text to 256 bytes of valid UTF-8, for use in a message or an event.
+func clip(s string) string { return phrase.ClipBytes(s, 256) }
 
 func parseAddr(text string) (netip.Addr, bool) {
 	if p, err := netip.ParseAddrPort(text); err == nil {
@@ -381,10 +392,6 @@ func parseAddr(text string) (netip.Addr, bool) {
 	}
 	a, err := netip.ParseAddr(text)
 	return a.Unmap(), err == nil
-}
-
-func codeName(code int) string {
-	return strings.TrimPrefix(workerv1.ErrorCode(code).String(), "ERROR_CODE_")
 }
 
 // renew makes the deadline that questions asked from now on share: between one and two CommandTimeouts away.

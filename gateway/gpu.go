@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -18,20 +17,20 @@ const gpuTimeout = 30 * time.Second
 // weigh measures the graphics card that the worker claims, once a session: products of growing matrices, of which the fastest
 // counts. Whatever comes of it, the worker is admitted for the rest: who answers late or wrongly has no card, which is no fault.
 // It takes no turn among the hosts that are tested, since it costs this machine next to nothing.
-func (s *session) measureGPU() error {
-	if s.exam.gpuMeasured || !admission.GPUUnproven(s.profile, s.exam.proven) {
+func (b *benchmarker) measureGPU() error {
+	if b.progress.gpuMeasured || !admission.GPUUnproven(b.worker.profile, b.progress.proven) {
 		return nil
 	}
-	s.exam.gpuMeasured = true
+	b.progress.gpuMeasured = true
 	var best *eventv1.RecordChallenge
 	for side := challenge.NextSide(0, 0); side > 0; {
-		r, err := s.timeMatrixProduct(side)
-		s.exam.timedOut = nil // a card that is busy keeps nobody from the rest
+		r, err := b.timeMatrixProduct(side)
+		b.progress.timedOut = nil // a card that is busy keeps nobody from the rest
 		if errors.Is(err, errSessionEnded) {
 			return err
 		}
 		if err != nil {
-			s.gw.log.Error("graphics card could not be tested", "worker", s.shortKey(), "error", err)
+			b.gw.log.Error("graphics card could not be tested", "worker", b.worker.shortKey(), "error", err)
 			break
 		}
 		best = betterGPUResult(best, r)
@@ -43,9 +42,9 @@ func (s *session) measureGPU() error {
 	if best == nil {
 		return nil
 	}
-	best.ProofTtlS = s.gw.deps.Admission().GetProofTtlS()
-	_, err := s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: best}})
-	return s.refused(err)
+	best.ProofTtlS = b.gw.deps.Admission().GetProofTtlS()
+	_, err := b.gw.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: best}})
+	return err
 }
 
 const (
@@ -67,23 +66,23 @@ func betterGPUResult(best, next *eventv1.RecordChallenge) *eventv1.RecordChallen
 }
 
 // multiply times one product. What went wrong with it is part of the record; a card that could not compute it counts as late.
-func (s *session) timeMatrixProduct(side int) (*eventv1.RecordChallenge, error) {
+func (b *benchmarker) timeMatrixProduct(side int) (*eventv1.RecordChallenge, error) {
 	const kind = eventv1.ChallengeKind_CHALLENGE_KIND_GPU
-	ctx, cancel := context.WithTimeout(s.gw.ctx, s.gw.cfg.CommandTimeout)
+	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.CommandTimeout)
 	defer cancel()
-	c, err := s.gw.deps.Challenges.Take(ctx, kind, uint64(side))
+	c, err := b.gw.deps.Challenges.Take(ctx, kind, uint64(side))
 	if err != nil {
 		return nil, err
 	}
 	q := &workerv1.BenchmarkChallenge{ // another input, with which the card gets into its stride
 		Kind: kind, Nonce: randomBytes(len(c.Nonce)), Module: c.Module[:], Input: randomBytes(len(c.Input)), FuelLimit: c.FuelLimit, Prepare: true,
 	}
-	answer, _, err := s.sendChallenge(q, s.gw.cfg.Benchmark.PrepareTimeout)
+	answer, _, err := b.sendChallenge(q, b.gw.cfg.Benchmark.PrepareTimeout)
 	took := time.Duration(0)
 	if err == nil && answer != nil && answer.GetFailure() == "" {
 		q.Nonce, q.Input, q.Prepare = c.Nonce, c.Input, false
-		answer, took, err = s.sendChallenge(q, gpuTimeout+s.gw.cfg.Benchmark.MaxRTT)
-		took = s.withoutRTT(took)
+		answer, took, err = b.sendChallenge(q, gpuTimeout+b.gw.cfg.Benchmark.MaxRTT)
+		took = b.withoutRTT(took)
 	}
 	if err != nil {
 		return nil, err

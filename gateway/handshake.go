@@ -5,10 +5,8 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"net"
-	"slices"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -92,7 +90,7 @@ func (s *session) readHandshakeMessage() (*workerv1.FromWorker, error) {
 		if err != nil {
 			return nil, err
 		}
-		in, buf, done, err := s.take(binary, body)
+		in, buf, done, err := s.in.read(binary, body)
 		releaseBuffer(buf)
 		if err != nil {
 			return nil, err
@@ -127,144 +125,25 @@ func (s *session) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 // connect records the session.
 func (s *session) recordConnection() error {
 	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, s.ip)
-	reply, err := s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
+	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
 		ConnectWorker: &eventv1.ConnectWorker{Key: s.key[:], Owner: s.owner, Session: s.id, Group: s.group, Node: s.gw.cfg.Node},
 	}})
 	if err != nil {
-		return s.refused(err)
+		return err
 	}
 	if known, ok := reply.(worker.ConnectReply); ok {
-		s.drained, s.hasValidProof = known.Drained, known.ProofValid
+		s.status.draining, s.hasValidProof = known.Drained, known.ProofValid
 		if s.hasValidProof {
-			s.exam.proven = known.Proven
+			s.bench.progress.proven = known.Proven
 		}
 	}
 	return nil
 }
 
-// refused turns the answer of the worker's entity into the end of the session, if it is one.
-func (s *session) refused(err error) error {
-	if err == nil {
-		return nil
-	}
-	switch {
-	case errors.Is(err, worker.ErrBanned):
-		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, detail: "the worker is banned"}
-	case errors.Is(err, worker.ErrInvalid):
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s", clip(err.Error()))
-	}
-	s.gw.log.Error("worker command failed", "worker", s.shortKey(), "error", err)
-	return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
-}
-
-// takeOver makes this the worker's session. It takes what the worker still has: from a session that it replaces, from one
-// whose connection broke, from another process, or from before a restart of the orchestrator.
-func (s *session) register(held []uint64) {
-	s.mu.Lock()
-	s.held = setOf(held)
-	s.mu.Unlock()
-	if old := s.gw.sessions.swap(s); old != nil {
-		// Nothing new until this session is admitted. The worker is not gone: what it holds counts against its credits.
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
-		old.handOverTo(s)
-	}
-	s.inheritReceipts(s.gw.offlineReceipts.remove(s.key))
-	if waiting := s.gw.disconnected.remove(s.key); waiting != nil {
-		for _, t := range waiting.tasks {
-			s.resumeTask(t, waiting.reason)
-		}
-	}
-}
-
-func setOf(tokens []uint64) map[uint64]bool {
-	set := make(map[uint64]bool, len(tokens))
-	for _, t := range tokens {
-		set[t] = true
-	}
-	return set
-}
-
-// claim takes over a task that was in the worker's hands if it still has it. What it never acknowledged may not have
-// arrived: that is sent again. The rest is stripped for the reason given. When the session has ended meanwhile the worker
-// is away again.
-func (s *session) resumeTask(t *task, why eventv1.StripReason) {
-	if lost := s.tryResumeTask(t, why); lost != keepTasks {
-		s.gw.strip(t.Task, lost, "the worker came back without it")
-	}
-}
-
-// adopt is claim without the strip, whose reason it returns.
-func (s *session) tryResumeTask(t *task, why eventv1.StripReason) eventv1.StripReason {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.tasks[t.Token] != nil, slices.Contains(s.recalled, t.Token): // its owner was faster
-		return keepTasks
-	case s.held[t.Token]:
-	case t.acked:
-		return why
-	case s.hasValidProof && !s.drained:
-		t.unsent = true
-	default: // it could not have it soon
-		return eventv1.StripReason_STRIP_REASON_NOT_RESUMED
-	}
-	if s.ended {
-		s.gw.awaitReconnect(s.key, max(s.gw.cfg.DropGrace, 0), eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, t)
-		return keepTasks
-	}
-	t.uploadAtAck = 0 // this session has had none yet
-	s.hold(t)
-	return keepTasks
-}
-
-// resend sends what got lost on its way when the connection before this one broke.
-func (s *session) sendUnsentTasks() {
-	s.mu.Lock()
-	var lost []actors.Task
-	for _, t := range s.tasks {
-		if t.unsent {
-			t.unsent = false
-			lost = append(lost, t.Task)
-		}
-	}
-	s.mu.Unlock()
-	for _, t := range lost {
-		s.sendTask(t)
-	}
-}
-
-// replace ends the session because its worker has a new one, which keeps the tasks that it has.
-func (s *session) handOverTo(next *session) {
-	tasks, _, ok := s.markEnded(0)
-	if !ok {
-		return
-	}
-	for _, t := range tasks {
-		next.resumeTask(t, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	}
-	s.mu.Lock()
-	for _, t := range s.settling { // received whole: their thanks go to the new session
-		next.inheritRecording(t)
-	}
-	s.mu.Unlock()
-	next.inheritReceipts(s.takeUnsignedReceipts())
-	s.closeAsReplaced()
-}
-
-// replaced says the last words to a connection whose worker has another one.
-func (s *session) closeAsReplaced(messages ...[]byte) {
-	s.gw.count.replaced.Add(1)
-	why := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_REPLACED, "the same key connected again")
-	last, _ := wire.AppendFromOrchestrator(nil, &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Error{
-		Error: &workerv1.Error{Code: why.Code, Detail: why.Detail},
-	}})
-	s.closeConn(wire.CloseCode(why.Code), why.Error(), append(messages, last)...)
-}
-
 // welcome names what still counts of the tokens held. Nobody may change that before it is said, so it is said under mu.
 func (s *session) sendWelcome(held []uint64) {
 	cfg := s.gw.cfg
-	s.maxFrame.Store(cfg.MaxFrame)
+	s.in.maxFrame.Store(cfg.MaxFrame)
 	m := &workerv1.Welcome{
 		Session: s.id,
 		Limits: &workerv1.Limits{
@@ -292,39 +171,20 @@ func (s *session) sendWelcome(held []uint64) {
 	s.conn.Kick()
 }
 
-// muster lists those of the tokens held that still count, or may. The caller holds mu.
-func (s *session) resumableTokens(held []uint64) (resume []uint64) {
-	for _, token := range held {
-		switch {
-		case !s.held[token]: // recalled, or named twice
-			continue
-		case s.tasks[token] != nil, s.settling[token] != nil:
-		case s.gw.deps.Elsewhere == nil || s.ended:
-			continue
-		default:
-			s.stray(token)
-		}
-		delete(s.held, token)
-		resume = append(resume, token)
-	}
-	s.held, s.recalled = nil, nil
-	return resume
-}
-
 // present records the profile and goes on to the test, or, with a proof on record that is still valid, to work.
 func (s *session) recordProfile() error {
-	reply, err := s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
+	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
 		ReportProfile: &eventv1.ReportProfile{Profile: s.profile},
 	}})
 	if err != nil {
-		return s.refused(err)
+		return err
 	}
 	if verdict, ok := reply.(worker.AdmitReply); ok && verdict.Rejection != nil {
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
 	s.phase.Store(uint32(wire.PhaseTest))
 	s.mu.Lock()
-	s.testing = true
+	s.status.benchmarking = true
 	s.mu.Unlock()
 	s.gw.spawn(func() { s.qualify(s.hasValidProof) })
 	return nil

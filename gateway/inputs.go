@@ -1,6 +1,13 @@
 package gateway
 
-import "sync"
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+)
 
 // Expect tells the door of an input that was just stored and will soon be delivered. Nobody changes it afterwards.
 func (g *Gateway) Expect(sum [32]byte, input []byte) { g.inputs.put(sum, input) }
@@ -51,5 +58,32 @@ func (c *inputCache) put(sum [32]byte, data []byte) {
 	if c.head > 1024 && c.head > len(c.order)/2 {
 		c.order = append(c.order[:0], c.order[c.head:]...)
 		c.head = 0
+	}
+}
+
+// fetchAttempts is the number of times that readBlob tries to read a blob.
+const fetchAttempts = 4
+
+// input reads a blob, a few times: a store that is away for a moment must not cost a job its attempts.
+func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
+	if data, ok := g.inputs.get(sum); ok {
+		return data, nil
+	}
+	for attempt := 0; ; attempt++ {
+		data, err := g.deps.Blobs.Get(g.sharedContext(), sum)
+		if err == nil {
+			g.inputs.put(sum, data)
+			return data, nil
+		}
+		if attempt+1 >= fetchAttempts || g.ctx.Err() != nil {
+			return nil, err
+		}
+		pause := 50 * time.Millisecond << attempt
+		if errors.Is(err, events.ErrNotFound) {
+			pause = time.Second // it will hardly come; do not let the slot spin
+		}
+		if ctxtime.Sleep(g.ctx, pause) != nil {
+			return nil, err
+		}
 	}
 }

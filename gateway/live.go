@@ -11,5 +11,5 @@ func (g *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ready.Credits, uint32(len(s.tasks)), true
+	return s.status.ready.Credits, uint32(len(s.tasks.inFlight)), true
 }

@@ -1,13 +1,10 @@
 package gateway
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/gateway/wire"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -25,21 +22,79 @@ type orphan struct {
 	resultDropped bool                 // a result came for which there was no room: the worker still has it
 }
 
-// stray keeps an attempt. The caller holds mu.
-func (s *session) stray(token uint64) {
-	if s.strays == nil {
-		s.strays = make(map[uint64]*orphan)
-		s.patience = time.AfterFunc(orphanTimeout, s.cancelOrphans)
-		s.maxOutput.Store(s.gw.cfg.MaxFrameTier3) // nobody knows what it was asked for
+// orphanTable holds a session's orphans by token. The timer runs exactly while the table is not empty. The session's
+// mu guards all fields.
+type orphanTable struct {
+	m     map[uint64]*orphan // nil if the table is empty
+	bytes uint64             // total size of the buffered results
+	timer *time.Timer
+}
+
+// add adds an orphan. If it is the first, add arranges for onTimeout to be called after orphanTimeout.
+func (ot *orphanTable) add(token uint64, onTimeout func()) {
+	if ot.m == nil {
+		ot.m = make(map[uint64]*orphan)
+		ot.timer = time.AfterFunc(orphanTimeout, onTimeout)
 	}
-	s.strays[token] = &orphan{}
+	ot.m[token] = &orphan{}
+}
+
+// get returns the orphan with the given token, or nil.
+func (ot *orphanTable) get(token uint64) *orphan { return ot.m[token] }
+
+func (ot *orphanTable) len() int { return len(ot.m) }
+
+// reserve accounts for a result of n bytes for x. It reports false if x already has a result, if the table would hold
+// more than limit bytes, or if the gateway's budget is too low.
+func (ot *orphanTable) reserve(x *orphan, n, limit uint64, b *budget) bool {
+	if x.result != nil || ot.bytes+n > limit || !b.tryAcquireLongLived(n) {
+		x.resultDropped = x.result == nil
+		return false
+	}
+	ot.bytes += n
+	x.size, x.resultDropped = n, false
+	return true
+}
+
+// remove removes and returns an orphan, or returns nil if the token is unknown. The caller takes over the orphan's
+// buffered result and its share of the gateway's budget.
+func (ot *orphanTable) remove(token uint64) *orphan {
+	x := ot.m[token]
+	if x == nil {
+		return nil
+	}
+	delete(ot.m, token)
+	ot.bytes -= x.size
+	if len(ot.m) == 0 {
+		ot.m = nil
+		ot.timer.Stop()
+	}
+	return x
+}
+
+// discard removes an orphan, frees its buffered result, and reports whether the orphan existed.
+func (ot *orphanTable) discard(token uint64, b *budget) bool {
+	x := ot.remove(token)
+	if x != nil && x.result != nil {
+		releaseBuffer(x.result.buf)
+		b.release(x.size)
+	}
+	return x != nil
+}
+
+// discardAll discards all orphans and returns their tokens.
+func (ot *orphanTable) discardAll(b *budget) (tokens []uint64) {
+	for token := range ot.m {
+		ot.discard(token, b)
+		tokens = append(tokens, token)
+	}
+	return tokens
 }
 
 // cancelStrays ends the worker's patience.
 func (s *session) cancelOrphans() {
 	s.mu.Lock()
-	tokens := slices.Collect(maps.Keys(s.strays))
-	s.dropStrays()
+	tokens := s.orphans.discardAll(s.gw.budget)
 	s.mu.Unlock()
 	if len(tokens) > 0 { // else the session has ended, or all have been asked for
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
@@ -48,55 +103,19 @@ func (s *session) cancelOrphans() {
 	}
 }
 
-// dropStrays forgets all. The caller holds mu.
-func (s *session) dropStrays() {
-	for token := range s.strays {
-		s.dropStray(token)
-	}
-}
-
-// dropStray forgets one and reports whether it was there. The caller holds mu.
-func (s *session) dropStray(token uint64) bool {
-	x := s.forgetStray(token)
-	if x != nil && x.result != nil {
-		releaseBuffer(x.result.buf)
-		s.gw.budget.release(x.size)
-	}
-	return x != nil
-}
-
-// forgetStray takes one out; nil when it is none. Its result and the bytes of that are the caller's, who holds mu.
-func (s *session) forgetStray(token uint64) *orphan {
-	x := s.strays[token]
-	if x == nil {
-		return nil
-	}
-	delete(s.strays, token)
-	s.kept -= x.size
-	if len(s.strays) == 0 {
-		s.strays = nil
-		s.patience.Stop()
-	}
-	return x
-}
-
 // holdBack keeps the result of a stray, if it is one. One that there is no room for the worker is asked for again.
 func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := s.strays[m.GetToken()]
+	x := s.orphans.get(m.GetToken())
 	if x == nil {
 		return false
 	}
-	n := uint64(len(in.Payload))
-	if x.result != nil || s.kept+n > s.gw.cfg.SessionBytesInFlight || !s.gw.budget.tryAcquireLongLived(n) {
-		x.resultDropped = x.result == nil
+	if !s.orphans.reserve(x, uint64(len(in.Payload)), s.gw.cfg.SessionBytesInFlight, s.gw.budget) {
 		releaseBuffer(buf)
 		return true
 	}
-	s.kept += n
-	x.size, x.resultDropped = n, false
-	x.result = &pendingResult{session: s, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.upload - x.uploadAtAck}
+	x.result = &pendingResult{session: s, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.in.totalUpload - x.uploadAtAck}
 	return true
 }
 
@@ -104,7 +123,7 @@ func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*wor
 func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x := s.strays[m.GetToken()]
+	x := s.orphans.get(m.GetToken())
 	if x != nil && x.result == nil {
 		x.failed = m
 	}
@@ -115,24 +134,24 @@ func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
 // that is so. What the worker has said meanwhile is passed on.
 func (s *session) matchKnownTask(t actors.Task) bool {
 	s.mu.Lock()
-	old := s.tasks[t.Token]
-	x := s.forgetStray(t.Token)
+	old := s.tasks.get(t.Token)
+	x := s.orphans.remove(t.Token)
 	switch {
 	case s.ended:
 	case old != nil:
-		s.hold(old.updated(t))
-	case s.settling[t.Token] != nil:
-	case s.held[t.Token]: // Welcome is still to come
-		s.hold(&task{Task: t, acked: t.Acked})
+		s.addTaskLocked(old.updated(t))
+	case s.tasks.isRecording(t.Token):
+	case s.tasks.isReported(t.Token): // Welcome is still to come
+		s.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil && x.failed != nil:
 	case x != nil && x.result != nil:
 		s.processOrphanResult(x, t)
 	case x != nil && x.resultDropped: // it is sent again, and acknowledged again
-		s.hold(&task{Task: t, acked: t.Acked})
+		s.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil:
-		s.hold(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})
+		s.addTaskLocked(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})
 	}
-	known := !s.ended && (old != nil || s.held[t.Token] || x != nil || s.settling[t.Token] != nil)
+	known := !s.ended && (old != nil || s.tasks.isReported(t.Token) || x != nil || s.tasks.isRecording(t.Token))
 	s.mu.Unlock()
 	switch {
 	case x != nil && x.failed != nil:
@@ -150,17 +169,10 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 func (s *session) processOrphanResult(x *orphan, t actors.Task) {
 	a := x.result
 	a.task = &task{Task: t, acked: true}
-	s.await(a.task)
+	s.tasks.addRecording(a.task)
 	s.gw.pool.Go(func() {
 		defer s.gw.budget.release(x.size)
 		a.check()
 		a.Run()
 	})
-}
-
-// acknowledge tells a slot since when its worker has the task.
-func (g *Gateway) recordTaskAck(t actors.Task, since time.Time) {
-	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{
-		AtUs: since.UnixMicro(), Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}},
-	}, 0)
 }

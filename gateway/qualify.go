@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/worker"
@@ -27,35 +26,35 @@ var errSessionEnded = errors.New("gateway: session ended")
 func (s *session) qualify(proven bool) {
 	if proven {
 		err := s.admit(s.gw.deps.Admission())
-		if !s.isRetryable(err) {
+		if !s.bench.isRetryable(err) {
 			s.closeIfFailed(err)
 			return
 		}
-		s.exam.proven, s.exam.steps = nil, nil // it has expired meanwhile, or the policy asks for more
+		s.bench.progress.proven, s.bench.progress.steps = nil, nil // it has expired meanwhile, or the policy asks for more
 	}
 	begin := time.Now()
 	for tests := 1; ; tests++ {
 		cfg := s.gw.cfg.Benchmark
 		policy := s.gw.deps.Admission()
-		err := s.run(policy)
+		err := s.bench.run(policy)
 		failure := err
 		if err == nil {
-			failure = s.exam.predictRejection(s.profile, policy)
+			failure = s.bench.progress.predictRejection(s.profile, policy)
 		}
-		if s.isRetryable(failure) && tests < cfg.Tests {
-			if s.waitBeforeRetry(failure, cfg.retryDelay(tests)) != nil {
+		if s.bench.isRetryable(failure) && tests < cfg.Tests {
+			if s.bench.waitBeforeRetry(failure, cfg.retryDelay(tests)) != nil {
 				return
 			}
 			continue
 		}
 		if err == nil && failure == nil {
-			err = s.measureGPU()
+			err = s.bench.measureGPU()
 		}
 		if err == nil {
 			err = s.admit(policy)
 		}
 		var rejected *rejection
-		if s.isRetryable(err) && errors.As(err, &rejected) {
+		if s.bench.isRetryable(err) && errors.As(err, &rejected) {
 			rejected.retry = cfg.MaxPause
 			rejected.detail = fmt.Sprintf("%s; tested %d times in %s: this machine is busy, or slower than it claims",
 				rejected.detail, tests, time.Since(begin).Round(time.Second))
@@ -63,12 +62,6 @@ func (s *session) qualify(proven bool) {
 		s.closeIfFailed(err)
 		return
 	}
-}
-
-// mayPass reports whether err is a rejection that a busy machine may be to blame for.
-func (s *session) isRetryable(err error) bool {
-	var rejected *rejection
-	return errors.As(err, &rejected) && !s.exam.wrongAnswer && admission.MayPass(rejected.reason, s.profile, s.gw.deps.Admission())
 }
 
 // conclude ends the session unless the test ended well.
@@ -89,11 +82,11 @@ func (s *session) closeIfFailed(err error) {
 
 // admit asks for the verdict and opens the session for work.
 func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
-	reply, err := s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_AdmitWorker{
+	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_AdmitWorker{
 		AdmitWorker: &eventv1.AdmitWorker{Policy: policy},
 	}})
 	if err != nil {
-		return s.refused(err)
+		return err
 	}
 	verdict, ok := reply.(worker.AdmitReply)
 	switch {
@@ -103,7 +96,7 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
 	s.startWork(verdict)
-	if admission.Short(s.profile, verdict.Proven, policy) || admission.GPUUnproven(s.profile, verdict.Proven) && !s.exam.gpuMeasured {
+	if admission.Short(s.profile, verdict.Proven, policy) || admission.GPUUnproven(s.profile, verdict.Proven) && !s.bench.progress.gpuMeasured {
 		s.scheduleRecheck()
 	}
 	return nil
@@ -113,14 +106,13 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 func (s *session) startWork(v worker.AdmitReply) {
 	s.setFrameLimit(v.Tier)
 	s.mu.Lock()
-	s.testing = false
-	s.ready = dispatch.Worker{
+	ready := s.status.admit(dispatch.Worker{
 		Key: s.key[:], Group: s.group, Tier: v.Tier, MemoryBytes: v.Proven.GetMemoryBytes(),
-		ChunkBytes: min(v.ChunkBytes, s.maxFrame.Load()), MFlops: v.Proven.GetMflops(), FuelPerMs: v.Proven.GetFuelPerMs(),
-		Credits: s.credits, Draining: s.drained, SharedData: s.profile.GetSharedData(),
-		Referee: slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
-	}
-	ready, ended := s.ready, s.ended
+		ChunkBytes: min(v.ChunkBytes, s.in.maxFrame.Load()), MFlops: v.Proven.GetMflops(), FuelPerMs: v.Proven.GetFuelPerMs(),
+		SharedData: s.profile.GetSharedData(),
+		Referee:    slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
+	})
+	ended := s.ended
 	s.mu.Unlock()
 	if ended {
 		return
@@ -144,7 +136,7 @@ func (s *session) setFrameLimit(tier uint32) {
 	if tier >= 3 {
 		limit = s.gw.cfg.MaxFrameTier3
 	}
-	s.maxFrame.Store(limit)
+	s.in.maxFrame.Store(limit)
 }
 
 // announce tells the dispatcher of a worker, and takes it back when the session ended meanwhile.
@@ -176,16 +168,35 @@ func (s *session) waitUntilIdle() bool {
 	return true
 }
 
+// recheckSchedule times the repeated benchmarks of a worker that was admitted for less than it claims. The session's mu
+// guards all fields.
+type recheckSchedule struct {
+	count int         // rechecks that have started
+	timer *time.Timer // starts the next recheck; nil until first needed
+}
+
+// schedule arranges for f to be called, unless the worker has had cfg.Tests rechecks. The delay doubles with each recheck.
+func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
+	if r.count < cfg.Tests {
+		r.timer = time.AfterFunc(cfg.Look<<min(r.count, 16), f)
+	}
+}
+
+func (r *recheckSchedule) stop() {
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+}
+
 // lookLater has a worker that proved less than it claims tested once more when it has nothing to do: it may have been
 // busy. The pause grows, and the looks are counted: a claim that is too high is not the orchestrator's trouble for long.
 func (s *session) scheduleRecheck() {
 	cfg := s.gw.cfg.Benchmark
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ended || s.looks >= cfg.Tests {
-		return
+	if !s.ended {
+		s.rechecks.schedule(cfg, func() { s.gw.trySpawn(s.recheck) })
 	}
-	s.look = time.AfterFunc(cfg.Look<<min(s.looks, 16), func() { s.gw.trySpawn(s.recheck) })
 }
 
 // lookAgain tests a worker that is admitted already. Whatever comes of it but a wrong answer, the worker keeps what it
@@ -200,11 +211,11 @@ func (s *session) recheck() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.gw.ctx, s.gw.cfg.Benchmark.Wait)
-	err := s.runChallenges(ctx, s.gw.deps.Admission())
+	err := s.bench.runChallenges(ctx, s.gw.deps.Admission())
 	cancel()
 	done()
 	if err == nil {
-		err = s.measureGPU()
+		err = s.bench.measureGPU()
 	}
 	if errors.Is(err, errSessionEnded) {
 		return
@@ -218,10 +229,10 @@ func (s *session) recheck() {
 // pauseWork takes an idle worker out of work for a test. It reports false when the worker is not idle, or not at work.
 func (s *session) pauseForBenchmark() bool {
 	s.mu.Lock()
-	idle := !s.ended && !s.testing && s.ready.Tier > 0 && len(s.tasks)+len(s.settling)+len(s.strays) == 0
+	idle := !s.ended && s.status.working() && s.tasks.len()+s.orphans.len() == 0
 	if idle {
-		s.testing = true
-		s.looks++
+		s.status.benchmarking = true
+		s.rechecks.count++
 	}
 	s.mu.Unlock()
 	if idle {
@@ -233,10 +244,9 @@ func (s *session) pauseForBenchmark() bool {
 // retest takes a worker whose proof was voided out of work and measures it again. What it has, it finishes.
 func (s *session) requalify() {
 	s.mu.Lock()
-	busy := s.testing || s.ended || s.ready.Tier == 0
+	busy := s.ended || !s.status.working()
 	if !busy {
-		s.testing = true
-		s.ready.Tier = 0
+		s.status.revokeAdmission()
 	}
 	s.mu.Unlock()
 	if busy {
@@ -246,7 +256,7 @@ func (s *session) requalify() {
 	s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
 	s.gw.spawn(func() {
 		if s.waitUntilIdle() {
-			s.exam = benchmarkProgress{}
+			s.bench.progress = benchmarkProgress{}
 			s.qualify(false)
 		}
 	})

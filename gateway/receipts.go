@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
@@ -49,6 +48,53 @@ func (g *Gateway) signReceipt(worker []byte, b *receiptBatch) *workerv1.FromOrch
 	return &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Receipts{Receipts: m}}
 }
 
+// receiptQueue collects a session's recorded results until their receipts are signed. The session's mu guards all
+// fields.
+type receiptQueue struct {
+	batches []*receiptBatch // results are added to the last batch
+	timer   *time.Timer     // flushes the queue; nil until first needed
+}
+
+// receiptFlusher signs and sends the receipts of a receiptQueue.
+type receiptFlusher interface{ flushReceipts() }
+
+// add queues a result. It reports whether the result is the only one in the queue, and whether it has filled a batch.
+func (q *receiptQueue) add(r proof.Recorded) (first, full bool) {
+	if n := len(q.batches); n == 0 || q.batches[n-1].n >= proof.MaxRecorded {
+		q.batches = append(q.batches, &receiptBatch{})
+	}
+	last := q.batches[len(q.batches)-1]
+	last.add(r)
+	return last.n == 1 && len(q.batches) == 1, last.n >= proof.MaxRecorded
+}
+
+// prepend puts the batches of an earlier session at the front of the queue.
+func (q *receiptQueue) prepend(batches []*receiptBatch) { q.batches = append(batches, q.batches...) }
+
+func (q *receiptQueue) empty() bool { return len(q.batches) == 0 }
+
+// take empties the queue and returns its batches.
+func (q *receiptQueue) take() []*receiptBatch {
+	batches := q.batches
+	q.batches = nil
+	return batches
+}
+
+// startTimer arranges for f to flush the queue after d. The timer is reused, so f must be the same in every call.
+func (q *receiptQueue) startTimer(d time.Duration, f receiptFlusher) {
+	if q.timer == nil {
+		q.timer = time.AfterFunc(d, f.flushReceipts)
+		return
+	}
+	q.timer.Reset(d)
+}
+
+func (q *receiptQueue) stopTimer() {
+	if q.timer != nil {
+		q.timer.Stop()
+	}
+}
+
 // owe notes a recorded result for the worker's next receipt. It reports false when the session has ended. It signs
 // nothing itself: its caller is an entity's goroutine.
 func (s *session) addToReceipt(r proof.Recorded) bool {
@@ -57,16 +103,11 @@ func (s *session) addToReceipt(r proof.Recorded) bool {
 	if s.ended {
 		return false
 	}
-	if n := len(s.owed); n == 0 || s.owed[n-1].n >= proof.MaxRecorded {
-		s.owed = append(s.owed, &receiptBatch{})
-	}
-	last := s.owed[len(s.owed)-1]
-	last.add(r)
-	switch {
-	case last.n >= proof.MaxRecorded || s.needsReceiptsNow():
+	switch first, full := s.receipts.add(r); {
+	case full || s.needsReceiptsNow():
 		s.flushReceiptsLocked()
-	case last.n == 1 && len(s.owed) == 1:
-		s.remind()
+	case first:
+		s.receipts.startTimer(s.gw.cfg.ReceiptInterval, s)
 	}
 	return true
 }
@@ -74,16 +115,7 @@ func (s *session) addToReceipt(r proof.Recorded) bool {
 // leaving says that nothing more will come from a worker that drains, or that it may go to another door at any moment. The
 // caller holds mu.
 func (s *session) needsReceiptsNow() bool {
-	return s.drained && (len(s.tasks)+len(s.settling) == 0 || s.gw.deps.Elsewhere != nil && s.gw.draining.Load())
-}
-
-// remind has the receipts signed in a while. The caller holds mu.
-func (s *session) remind() {
-	if s.due == nil {
-		s.due = time.AfterFunc(s.gw.cfg.ReceiptInterval, s.flushReceipts)
-		return
-	}
-	s.due.Reset(s.gw.cfg.ReceiptInterval)
+	return s.status.draining && (s.tasks.len() == 0 || s.gw.deps.Elsewhere != nil && s.gw.draining.Load())
 }
 
 // settleUp has receipts signed for all that is owed.
@@ -98,16 +130,13 @@ func (s *session) flushReceipts() {
 // sign hands what is owed to a goroutine that signs it. Before the worker is welcome nothing else may be said to it, so
 // it waits. The caller holds mu, and the session has not ended: so the crew has not either.
 func (s *session) flushReceiptsLocked() {
-	if !s.welcomed || len(s.owed) == 0 {
+	if !s.welcomed || s.receipts.empty() {
 		return
 	}
-	if s.due != nil {
-		s.due.Stop()
-	}
-	owed := s.owed
-	s.owed = nil
+	s.receipts.stopTimer()
+	batches := s.receipts.take()
 	s.gw.pool.Go(func() {
-		for _, b := range owed {
+		for _, b := range batches {
 			s.send(s.gw.signReceipt(s.key[:], b))
 		}
 	})
@@ -124,7 +153,7 @@ func (s *session) inheritReceipts(batches []*receiptBatch) {
 		s.gw.offlineReceipts.addBatches(s.key, batches, time.Now().Add(offlineReceiptTTL))
 		return
 	}
-	s.owed = append(batches, s.owed...)
+	s.receipts.prepend(batches)
 	s.flushReceiptsLocked()
 }
 
@@ -132,9 +161,7 @@ func (s *session) inheritReceipts(batches []*receiptBatch) {
 func (s *session) takeUnsignedReceipts() []*receiptBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	owed := s.owed
-	s.owed = nil
-	return owed
+	return s.receipts.take()
 }
 
 // keepOwed keeps what an ended session still owes for the next one of its worker.
@@ -158,102 +185,4 @@ func (s *session) finalReceipts() (encoded [][]byte) {
 		}
 	}
 	return encoded
-}
-
-// arrears keeps what is owed to workers whose socket is gone, for those that come back soon.
-type offlineReceipts struct {
-	mu   sync.Mutex
-	m    map[[32]byte]*offlineBatches // guarded by mu
-	size int                          // bytes of the buffers in m; guarded by mu
-}
-
-type offlineBatches struct {
-	batches []*receiptBatch
-	until   time.Time
-}
-
-const (
-	// maxArrears is how many bytes of results are kept for workers that are away.
-	maxOfflineReceiptBytes = 16 * mebibyte
-	// arrearsGrace is for how long.
-	offlineReceiptTTL = time.Minute
-)
-
-func (o *offlineReceipts) addBatches(worker [32]byte, batches []*receiptBatch, until time.Time) {
-	if len(batches) == 0 {
-		return
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, b := range batches {
-		if o.size+len(b.buf.b) > maxOfflineReceiptBytes {
-			b.free()
-			continue
-		}
-		o.size += len(b.buf.b)
-		x := o.entryLocked(worker)
-		x.batches, x.until = append(x.batches, b), until
-	}
-}
-
-// add notes a result that was recorded while its worker was away.
-func (o *offlineReceipts) addResult(worker [32]byte, r proof.Recorded, until time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.size > maxOfflineReceiptBytes {
-		return
-	}
-	x := o.entryLocked(worker)
-	if n := len(x.batches); n == 0 || x.batches[n-1].n >= proof.MaxRecorded {
-		x.batches = append(x.batches, &receiptBatch{buf: getBuffer(initialBatchSize)})
-		o.size += initialBatchSize
-	}
-	last := x.batches[len(x.batches)-1]
-	before := len(last.buf.b)
-	last.add(r)
-	o.size += len(last.buf.b) - before
-	x.until = until
-}
-
-// of is a worker's. The caller holds mu.
-func (o *offlineReceipts) entryLocked(worker [32]byte) *offlineBatches {
-	if o.m == nil {
-		o.m = make(map[[32]byte]*offlineBatches)
-	}
-	if o.m[worker] == nil {
-		o.m[worker] = &offlineBatches{}
-	}
-	return o.m[worker]
-}
-
-func (o *offlineReceipts) remove(worker [32]byte) []*receiptBatch {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.removeLocked(worker)
-}
-
-// remove takes a worker's out. The caller holds mu.
-func (o *offlineReceipts) removeLocked(worker [32]byte) []*receiptBatch {
-	x := o.m[worker]
-	if x == nil {
-		return nil
-	}
-	delete(o.m, worker)
-	for _, b := range x.batches {
-		o.size -= len(b.buf.b)
-	}
-	return x.batches
-}
-
-// forget drops what nobody has come for.
-func (o *offlineReceipts) expire(now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for worker, x := range o.m {
-		if now.After(x.until) {
-			for _, b := range o.removeLocked(worker) {
-				b.free()
-			}
-		}
-	}
 }

@@ -50,12 +50,12 @@ func (g *Gateway) Redirect(n int, url string) (asked int) {
 // redirect asks the worker to move, unless it is being tested or is leaving already.
 func (s *session) redirect(url string) bool {
 	s.mu.Lock()
-	working := s.ready.Tier > 0 && !s.ended && !s.testing && !s.drained
+	working := !s.ended && s.status.working() && !s.status.draining
 	s.mu.Unlock()
 	if !working {
 		return false
 	}
-	s.redirected.Store(true)
+	s.status.redirected.Store(true)
 	s.requestDrain("another member of the cluster has fewer workers", []string{url})
 	time.AfterFunc(moveGrace, func() {
 		if !s.hasEnded() {

@@ -8,17 +8,43 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// thank queues the news that a result is recorded.
-func (s *session) replyRecorded(token uint64) { queue(s, &s.thanks, token) }
+// replyQueue holds the result acknowledgements (TaskSettled messages) that have not been sent yet. Queueing them lets
+// one message acknowledge all results that were recorded since the last write. The session's mu guards all fields.
+type replyQueue struct {
+	recorded []uint64                // tokens of recorded results
+	other    []*workerv1.TaskSettled // replies with any other outcome
+}
 
-// decline queues why a result is not.
-func (s *session) replyNotRecorded(m *workerv1.TaskSettled) { queue(s, &s.declined, m) }
+// take empties the queue and returns its contents.
+func (q *replyQueue) take() replyQueue {
+	queued := *q
+	*q = replyQueue{}
+	return queued
+}
 
-func queue[T any](s *session, answers *[]T, answer T) {
+// messages returns the replies as messages. Recorded results come last, with up to wire.MaxTokens in each message.
+func (q replyQueue) messages() []*workerv1.TaskSettled {
+	messages := q.other
+	for tokens := range slices.Chunk(q.recorded, wire.MaxTokens) {
+		messages = append(messages, &workerv1.TaskSettled{
+			Tokens: tokens, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED, AtUs: time.Now().UnixMicro(),
+		})
+	}
+	return messages
+}
+
+// replyRecorded queues the acknowledgement that a result has been recorded.
+func (s *session) replyRecorded(token uint64) { queueReply(s, &s.replies.recorded, token) }
+
+// replyNotRecorded queues a reply that explains why a result was not recorded.
+func (s *session) replyNotRecorded(m *workerv1.TaskSettled) { queueReply(s, &s.replies.other, m) }
+
+// queueReply appends to one of the lists in s.replies and wakes the connection's writer, unless the session has ended.
+func queueReply[T any](s *session, list *[]T, reply T) {
 	s.mu.Lock()
 	ended := s.ended
 	if !ended {
-		*answers = append(*answers, answer)
+		*list = append(*list, reply)
 	}
 	s.mu.Unlock()
 	if !ended {
@@ -26,22 +52,16 @@ func queue[T any](s *session, answers *[]T, answer T) {
 	}
 }
 
-// gather sends the answers that are queued, all thanks in one message. The connection asks before each write.
+// sendReplies sends the queued replies. The connection calls it before each write.
 func (s *session) sendReplies() {
 	s.mu.Lock()
 	if !s.welcomed {
 		s.mu.Unlock()
 		return
 	}
-	answers, thanks := s.declined, s.thanks
-	s.declined, s.thanks = nil, nil
+	queued := s.replies.take()
 	s.mu.Unlock()
-	for tokens := range slices.Chunk(thanks, wire.MaxTokens) {
-		answers = append(answers, &workerv1.TaskSettled{
-			Tokens: tokens, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED, AtUs: time.Now().UnixMicro(),
-		})
-	}
-	for _, m := range answers {
+	for _, m := range queued.messages() {
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: m}})
 	}
 }

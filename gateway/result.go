@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -48,7 +49,7 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 		return nil
 	}
 	a := &pendingResult{
-		session: s, task: t, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.upload - t.uploadAtAck,
+		session: s, task: t, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.in.totalUpload - t.uploadAtAck,
 	}
 	if at := s.gw.taskAcks.cancel(m.GetToken()); !at.IsZero() {
 		a.sinceAck = max(a.receivedAt.Sub(at), time.Millisecond)
@@ -98,33 +99,23 @@ func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err e
 func (s *session) startRecording(token uint64) (*task, workerv1.TaskOutcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, ok := s.settling[token]; ok {
-		return nil, workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE
-	}
-	t, ok := s.tasks[token]
-	if !ok {
-		return nil, workerv1.TaskOutcome_TASK_OUTCOME_STALE
-	}
-	delete(s.tasks, token)
-	s.await(t)
-	return t, 0
+	return s.tasks.startRecording(token)
 }
 
 // settle notes a task whose result was received by the session before, if the worker waits for the thanks.
 func (s *session) inheritRecording(t *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.ended && s.held[t.Token] {
-		s.await(t)
+	if !s.ended && s.tasks.isReported(t.Token) {
+		s.tasks.addRecording(t)
 	}
 }
 
-// await notes a task whose result is on its way to the log. The caller holds mu.
-func (s *session) await(t *task) {
-	if s.settling == nil {
-		s.settling = make(map[uint64]*task)
-	}
-	s.settling[t.Token] = t
+// endRecording removes a task from the set of tasks that are being recorded.
+func (s *session) endRecording(token uint64) {
+	s.mu.Lock()
+	s.tasks.endRecording(token)
+	s.mu.Unlock()
 }
 
 // Run verifies what takes time, stages the output and tells the slot.
@@ -146,7 +137,7 @@ func (p *pendingResult) Run() {
 		}
 		if errors.Is(err, errUnverifiable) {
 			g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
-			p.endRecording()
+			p.session.endRecording(p.task.Token)
 			g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
 			return
 		}
@@ -241,12 +232,7 @@ func (p *pendingResult) waitBeforeRetry(attempt int) bool {
 	if time.Since(p.receivedAt) > g.cfg.SettleTimeout {
 		return false
 	}
-	select {
-	case <-g.ctx.Done():
-		return false
-	case <-time.After(backoff(attempt)):
-		return true
-	}
+	return ctxtime.Sleep(g.ctx, backoff(attempt)) == nil
 }
 
 // tell hands the command to the slot. The answer comes on the entity's goroutine.
@@ -301,7 +287,7 @@ func (p *pendingResult) postpone(cause error) {
 	s.mu.Lock()
 	ended := s.ended
 	if !ended {
-		s.hold(t)
+		s.addTaskLocked(t)
 	}
 	s.mu.Unlock()
 	if ended {
@@ -323,12 +309,10 @@ func (p *pendingResult) replyRejected(m *workerv1.TaskSettled) {
 
 // leave returns the session that hears the outcome: the worker's of now, which may be a later one than took the result.
 func (p *pendingResult) detach() *session {
-	p.endRecording()
+	p.session.endRecording(p.task.Token)
 	s := p.session
 	if current := s.gw.sessions.get(s.key[:]); current != nil && current != s {
-		current.mu.Lock()
-		delete(current.settling, p.task.Token)
-		current.mu.Unlock()
+		current.endRecording(p.task.Token)
 		s = current
 	}
 	return s
@@ -345,12 +329,4 @@ func (p *pendingResult) addToReceipt(s *session) {
 		s.gw.offlineReceipts.addResult(s.key, r, time.Now().Add(offlineReceiptTTL))
 		s.gw.deliverOfflineReceipts(s.key)
 	}
-}
-
-// give ends the settlement in the session that took the result.
-func (p *pendingResult) endRecording() {
-	s := p.session
-	s.mu.Lock()
-	delete(s.settling, p.task.Token)
-	s.mu.Unlock()
 }

@@ -11,81 +11,65 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// session is one WebSocket of a worker. One goroutine reads; everything else may be called from any.
+// session is one WebSocket connection of a worker. It owns the lifecycle of the connection and coordinates the parts
+// below, none of which refers back to it except through a narrow callback. One goroutine at a time reads from the
+// connection. Methods that do not handle incoming messages may be called from any goroutine.
 type session struct {
-	gw      *Gateway
-	conn    *socket.Conn
-	ip      netip.Addr
-	browser bool                               // the request came from a web page
-	reader  *wire.Reader[*workerv1.FromWorker] // owned by the reading goroutine
-	window  messageWindow                      // owned by the reading goroutine
-	upload  time.Duration                      // that payloads have taken so far; owned by the reading goroutine
+	gw   *Gateway
+	conn *socket.Conn
+	workerIdentity
 
-	// Set by the handshake before the session is in the table, then fixed.
-	key           [32]byte
-	owner         []byte
-	group         string
-	id            []byte           // 16 bytes
-	hasValidProof bool             // a proof on record is still valid
-	profile       *eventv1.Profile // the claim; set before the first test
+	phase atomic.Uint32 // the current wire.Phase
+	in    messageReader
+	bench benchmarker
 
-	phase       atomic.Uint32 // wire.Phase
-	maxFrame    atomic.Uint64
-	maxOutput   atomic.Uint64                    // of the tasks that it was given: what it was asked for as tier 3 it may return as tier 2
-	working     atomic.Bool                      // was given a task since it was quiet last: keeps its reading goroutine
-	awaiting    atomic.Int64                     // when the meta of a payload that is still to come arrived, by socket.Clock; 0: none
-	ackDeadline atomic.Int64                     // when the first task since the worker's last word is to be acknowledged, by socket.Clock; 0: none
-	redirected  atomic.Bool                      // the worker was asked to move to another member
-	asked       atomic.Pointer[pendingChallenge] // the last one
-	exam        benchmarkProgress                // owned by the goroutine that tests
-
+	// mu guards all fields below, except for the atomic fields of the parts. The parts share one lock because many
+	// operations change several of them in one step, and because a result then needs few lock acquisitions.
 	mu       sync.Mutex
-	ended    bool                    // guarded by mu; nothing is put into the maps afterwards
-	welcomed bool                    // guarded by mu
-	tasks    map[uint64]*task        // in flight; nil until needed; guarded by mu
-	settling map[uint64]*task        // whose results are on their way to the log; nil until needed; guarded by mu
-	held     map[uint64]bool         // what the worker says it has; nil once it is welcome; guarded by mu
-	recalled []uint64                // before the worker is welcome; guarded by mu
-	strays   map[uint64]*orphan      // what it has and nobody knows; nil: nothing; guarded by mu
-	kept     uint64                  // bytes of results of strays; guarded by mu
-	patience *time.Timer             // with strays; nil until needed; guarded by mu
-	thanks   []uint64                // tokens of recorded results, not sent yet; guarded by mu
-	declined []*workerv1.TaskSettled // other answers, likewise
-	owed     []*receiptBatch         // receipts to be signed; results are added to the last one; guarded by mu
-	due      *time.Timer             // of owed; nil until needed; guarded by mu
-	ready    dispatch.Worker         // what the dispatcher was told, or will be; Tier 0: not admitted; guarded by mu
-	credits  uint32                  // what the worker asked for last; guarded by mu
-	drained  bool                    // takes no new tasks; guarded by mu
-	parting  bool                    // the worker has said that it leaves; guarded by mu
-	asleep   bool                    // takes none before it says something; guarded by mu
-	testing  bool                    // a test goroutine is there; guarded by mu
-	looks    int                     // tests since the worker was admitted for less than it claims; guarded by mu
-	look     *time.Timer             // of the next one; nil until needed; guarded by mu
-	inFlight uint64                  // bytes of results being checked and staged; guarded by mu
-	freed    *sync.Cond              // of mu: inFlight fell; nil until needed
+	ended    bool // once set, nothing is added to the parts
+	welcomed bool // Welcome has been sent; tasks, replies and receipts must not precede it
+	status   workStatus
+	tasks    taskTable
+	orphans  orphanTable
+	replies  replyQueue
+	receipts receiptQueue
+	rechecks recheckSchedule
+	bytes    sessionBudget
 }
 
-// task is an attempt in this worker's hands.
-type task struct {
-	actors.Task
-	acked       bool          // guarded by the session's mu
-	unsent      bool          // got lost when a connection broke, and is to be sent again; guarded by the session's mu
-	uploadAtAck time.Duration // the session's when the task was acknowledged; guarded by the session's mu
+// workerIdentity describes the worker at the other end of a session. The handshake fills it in: profile before the
+// first benchmark, and the other fields before the session enters the session table. It is read-only afterwards.
+type workerIdentity struct {
+	ip            netip.Addr
+	browser       bool             // the request came from a web page
+	key           [32]byte         // the worker's public key
+	owner         []byte           // the owner's public key; empty if there is no owner
+	group         string           // see identityGroup
+	id            []byte           // the session ID, 16 random bytes
+	hasValidProof bool             // the recorded results of an earlier benchmark are still valid
+	profile       *eventv1.Profile // the capabilities that the worker claims
 }
 
-// renewed is the task with what is known of it now; t may be nil.
-func (t *task) updated(latest actors.Task) *task {
-	if t == nil {
-		return &task{Task: latest, acked: latest.Acked}
-	}
-	return &task{Task: latest, acked: t.acked || latest.Acked, unsent: t.unsent, uploadAtAck: t.uploadAtAck}
+// shortKey returns a prefix of the worker's key for log messages.
+func (w *workerIdentity) shortKey() string { return phrase.ShortHex(w.key[:], 4) }
+
+// newSession returns a session without a connection. The caller must call attach before start.
+func newSession(g *Gateway, ip netip.Addr, browser bool) *session {
+	return &session{gw: g, workerIdentity: workerIdentity{ip: ip, browser: browser}}
+}
+
+// attach gives the session its upgraded connection.
+func (s *session) attach(conn *socket.Conn) {
+	s.conn = conn
+	s.in = messageReader{conn: conn, decoder: wire.NewWorkerReader(s.gw.cfg.MaxFrameTier3), maxPerSecond: s.gw.cfg.MessagesPerSecond}
+	s.bench = benchmarker{gw: s.gw, conn: conn, worker: &s.workerIdentity, out: s}
 }
 
 // begin is the session's first goroutine: the handshake, on a stack that may grow. The reading goes on in others, so
@@ -145,7 +129,7 @@ func (s *session) handleReadError(err error) {
 		s.handleBrokenConn(err)
 		return
 	}
-	if end := s.reader.End(); end != nil && errors.As(end, &protocolErr) {
+	if end := s.in.decoder.End(); end != nil && errors.As(end, &protocolErr) {
 		s.close(protocolErr)
 		return
 	}
@@ -192,7 +176,7 @@ func (s *session) close(cause *wire.Error) {
 // it leaves.
 func (s *session) handleBrokenConn(err error) {
 	grace := s.gw.cfg.DropGrace
-	if s.redirected.Load() || s.gw.draining.Load() && s.gw.deps.Elsewhere != nil {
+	if s.status.redirected.Load() || s.gw.draining.Load() && s.gw.deps.Elsewhere != nil {
 		grace = max(grace, moveGrace) // it was told to go to another door
 	}
 	s.handleDisconnect(err, grace)
@@ -254,18 +238,12 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 		return nil, false, false
 	}
 	s.ended = true
-	tasks = s.tasks
-	s.tasks = nil
-	s.dropStrays()
-	for _, t := range [...]*time.Timer{s.due, s.look} {
-		if t != nil {
-			t.Stop()
-		}
-	}
-	if s.freed != nil {
-		s.freed.Broadcast()
-	}
-	if grace > 0 && len(tasks) > 0 && !s.parting {
+	tasks = s.tasks.takeInFlight()
+	s.orphans.discardAll(s.gw.budget)
+	s.receipts.stopTimer()
+	s.rechecks.stop()
+	s.bytes.wakeWaiters()
+	if grace > 0 && len(tasks) > 0 && !s.status.leaving {
 		s.gw.awaitReconnect(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, slices.Collect(maps.Values(tasks))...)
 		return nil, true, true
 	}
@@ -276,7 +254,7 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 func (s *session) taskCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.tasks) + len(s.settling)
+	return s.tasks.len()
 }
 
 func (s *session) hasEnded() bool {
@@ -308,5 +286,3 @@ func (s *session) handleSendError(err error) {
 		s.handleBrokenConn(err)
 	}
 }
-
-func (s *session) shortKey() string { return shortKey(s.key[:]) }

@@ -39,7 +39,7 @@ func (s *session) checkLiveness(resumedAt time.Time) {
 	cfg := s.gw.cfg
 	sinceResume := time.Since(resumedAt)
 	silent := min(time.Since(s.conn.Heard()), sinceResume)
-	announced := s.awaiting.Load()
+	announced := s.in.payloadAnnounced.Load()
 	switch {
 	case silent > cfg.Silence:
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "silent for %s", silent.Round(time.Millisecond)))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // ackPause is how long an acknowledgement waits for the result. One that is overtaken is not recorded: most tasks of a busy
@@ -88,4 +89,11 @@ func (a *ackDelayer) flush(until time.Time) {
 // close tells those that still wait.
 func (a *ackDelayer) close() {
 	a.flush(time.Now().Add(time.Hour))
+}
+
+// acknowledge tells a slot since when its worker has the task.
+func (g *Gateway) recordTaskAck(t actors.Task, since time.Time) {
+	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{
+		AtUs: since.UnixMicro(), Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}},
+	}, 0)
 }

@@ -1,14 +1,10 @@
 package gateway
 
 import (
-	"errors"
-	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
-	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -19,7 +15,7 @@ func (s *session) deliver(t actors.Task) {
 	if s.matchKnownTask(t) {
 		return
 	}
-	if !t.Acked && s.ackOverdue() {
+	if !t.Acked && s.status.ackOverdue() {
 		s.markUnresponsive()
 		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker does not answer")
 		return
@@ -36,7 +32,7 @@ func (s *session) deliver(t actors.Task) {
 // send takes a task that was entered to the worker.
 func (s *session) sendTask(t actors.Task) {
 	ref := t.Spec.GetInput()
-	if len(ref.GetSha256()) != 32 || ref.GetSize() > s.maxFrame.Load() {
+	if len(ref.GetSha256()) != 32 || ref.GetSize() > s.in.maxFrame.Load() {
 		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "input is larger than the session's frames")
 		return
 	}
@@ -49,39 +45,6 @@ func (s *session) sendTask(t actors.Task) {
 	s.gw.runBlobJob(ref.GetSize(), crew.Func(func() { s.fetchAndAssign(later, sum) }))
 }
 
-// sleeps reports whether a task was not acknowledged in time, and nothing was heard since it left.
-func (s *session) ackOverdue() bool {
-	due := s.ackDeadline.Load()
-	return due != 0 && socket.Clock() >= due
-}
-
-// snooze keeps new tasks from a worker that sleeps: a closed laptop, a frozen page. Answers to pings do not wake it,
-// because a browser gives them for its frozen pages too.
-func (s *session) markUnresponsive() {
-	s.mu.Lock()
-	first := !s.asleep && !s.ended
-	s.asleep = true
-	s.mu.Unlock()
-	if first {
-		s.gw.log.Debug("worker does not answer", "worker", s.shortKey())
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
-	}
-}
-
-// heard notes that the worker has said something, and gives it tasks again if it slept.
-func (s *session) markResponsive() {
-	s.ackDeadline.Store(0)
-	s.mu.Lock()
-	woke := s.asleep
-	s.asleep = false
-	working := woke && s.ready.Tier > 0 && !s.ended && !s.testing
-	credits := s.ready.Credits
-	s.mu.Unlock()
-	if working {
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], credits)
-	}
-}
-
 // enter registers a task before it is sent, so that it is stripped if the socket goes meanwhile. It is fresh unless
 // somebody else has just done so.
 func (s *session) addNewTask(t actors.Task) (fresh bool, why string) {
@@ -90,35 +53,26 @@ func (s *session) addNewTask(t actors.Task) (fresh bool, why string) {
 	switch {
 	case s.ended || !s.welcomed:
 		return false, "worker is not connected"
-	case s.drained && !t.Acked:
+	case s.status.draining && !t.Acked:
 		return false, "worker is draining"
-	case s.tasks[t.Token] != nil:
+	case s.tasks.get(t.Token) != nil:
 		return false, ""
 	}
-	s.hold(&task{Task: t, acked: t.Acked})
+	s.addTaskLocked(&task{Task: t, acked: t.Acked})
 	return true, ""
 }
 
-// hold notes a task as in flight. The caller holds mu.
-func (s *session) hold(t *task) {
-	if s.tasks == nil {
-		s.tasks = make(map[uint64]*task)
-	}
-	s.tasks[t.Token] = t
-	if n := min(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxFrameTier3); n > s.maxOutput.Load() {
-		s.maxOutput.Store(n)
-	}
-	if !s.working.Load() {
-		s.working.Store(true)
-	}
+// addTaskLocked marks a task as in flight and permits a result of the size that the task allows. The caller holds mu.
+func (s *session) addTaskLocked(t *task) {
+	s.tasks.add(t)
+	s.in.allowOutput(min(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxFrameTier3))
 }
 
 // forget takes a task out and reports whether it was there.
 func (s *session) deleteTask(token uint64) (*task, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t, ok := s.tasks[token]
-	delete(s.tasks, token)
+	t, ok := s.tasks.remove(token)
 	if s.needsReceiptsNow() && !s.ended {
 		s.flushReceiptsLocked()
 	}
@@ -130,8 +84,6 @@ func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail s
 		s.gw.strip(t, why, detail)
 	}
 }
-
-const fetchAttempts = 4
 
 // fetchAndAssign goes on while the slot can wait for an acknowledgement: each slot that is given back at once would be
 // given out at once, and a store that is away for a minute would cost a job more deliveries than it has.
@@ -155,33 +107,7 @@ func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
 func (s *session) hasTask(token uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.tasks[token] != nil
-}
-
-// input reads a blob, a few times: a store that is away for a moment must not cost a job its attempts.
-func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
-	if data, ok := g.inputs.get(sum); ok {
-		return data, nil
-	}
-	for attempt := 0; ; attempt++ {
-		data, err := g.deps.Blobs.Get(g.sharedContext(), sum)
-		if err == nil {
-			g.inputs.put(sum, data)
-			return data, nil
-		}
-		if attempt+1 >= fetchAttempts || g.ctx.Err() != nil {
-			return nil, err
-		}
-		pause := 50 * time.Millisecond << attempt
-		if errors.Is(err, events.ErrNotFound) {
-			pause = time.Second // it will hardly come; do not let the slot spin
-		}
-		select {
-		case <-g.ctx.Done():
-			return nil, err
-		case <-time.After(pause):
-		}
-	}
+	return s.tasks.get(token) != nil
 }
 
 func (s *session) assign(t actors.Task, input []byte) {
@@ -203,7 +129,7 @@ func (s *session) assign(t actors.Task, input []byte) {
 		return
 	}
 	if !t.Acked && ack > 0 {
-		s.ackDeadline.CompareAndSwap(0, socket.Clock()+ack*int64(time.Millisecond))
+		s.status.expectAck(time.Duration(ack) * time.Millisecond)
 	}
 	if err := s.conn.Send(b, input); err != nil {
 		s.handleSendError(err)
@@ -221,16 +147,15 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 		return false
 	}
 	early := !s.welcomed
-	if early { // it may be on its way to this session, and Welcome must not name it
-		s.recalled = append(s.recalled, token)
+	if early {
+		s.tasks.recallDuringHandshake(token)
 	}
-	delete(s.held, token)
-	stray := s.dropStray(token)
+	orphaned := s.orphans.discard(token, s.gw.budget)
 	s.mu.Unlock()
-	if _, ok := s.deleteTask(token); early || !ok && !stray {
+	if _, ok := s.deleteTask(token); early || !ok && !orphaned {
 		return true // its result is on the way, or it was stripped by us
 	}
-	if s.ackOverdue() {
+	if s.status.ackOverdue() {
 		s.markUnresponsive()
 	}
 	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
@@ -243,14 +168,14 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 func (s *session) handleAck(tokens []uint64) {
 	for _, token := range tokens {
 		s.mu.Lock()
-		t := s.tasks[token]
+		t := s.tasks.get(token)
 		fresh := t != nil && !t.acked
 		if fresh {
-			t.acked, t.uploadAtAck = true, s.upload
+			t.acked, t.uploadAtAck = true, s.in.totalUpload
 		}
-		x := s.strays[token]
+		x := s.orphans.get(token)
 		if x != nil {
-			x.acked, x.uploadAtAck = true, s.upload
+			x.acked, x.uploadAtAck = true, s.in.totalUpload
 		}
 		s.mu.Unlock()
 		if x != nil {
@@ -271,7 +196,7 @@ func (s *session) handleProgress(m *workerv1.TaskProgress) {
 		return
 	}
 	s.mu.Lock()
-	t := s.tasks[m.GetToken()]
+	t := s.tasks.get(m.GetToken())
 	s.mu.Unlock()
 	if t == nil {
 		s.gw.count.stale.Add(1)
@@ -296,70 +221,9 @@ func (s *session) handleTaskFailed(m *workerv1.TaskFailed) {
 func (s *session) stripFailedTask(t actors.Task, detail string) {
 	why := eventv1.StripReason_STRIP_REASON_WORKER_FAILED
 	s.mu.Lock()
-	if s.drained || s.parting {
+	if s.status.draining || s.status.leaving {
 		why = eventv1.StripReason_STRIP_REASON_DRAINED
 	}
 	s.mu.Unlock()
-	s.gw.strip(t, why, strings.ToValidUTF8(clip(detail), "?"))
-}
-
-// setCredits takes what the worker is willing to hold and tells the dispatcher.
-func (s *session) setCredits(n uint32) {
-	n = min(n, s.gw.cfg.MaxCredits)
-	s.mu.Lock()
-	s.credits = n
-	working := s.ready.Tier > 0 && !s.ended && !s.testing && !s.asleep
-	first := working && s.ready.Credits == 0 && n > 0
-	s.ready.Credits = n
-	ready := s.ready
-	s.mu.Unlock()
-	switch {
-	case first:
-		s.announce(ready)
-	case working:
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], n)
-	}
-}
-
-// drainFromThere is the worker's wish to leave: it finishes what it has and gets nothing new.
-func (s *session) handleDrain() {
-	s.startDraining()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.parting = true
-	if s.needsReceiptsNow() && !s.ended {
-		s.flushReceiptsLocked()
-	}
-}
-
-// drainFromHere asks the worker to finish what it has, or to go on with it at one of the doors named.
-func (s *session) requestDrain(reason string, addresses []string) {
-	if s.startDraining() || len(addresses) > 0 && !s.hasEnded() { // who was drained before has not heard of the doors
-		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}}})
-	}
-	if len(addresses) > 0 {
-		s.flushReceipts()
-	}
-}
-
-func (s *session) startDraining() bool {
-	s.mu.Lock()
-	again := s.drained || s.ended
-	s.drained = true
-	s.ready.Draining = true
-	s.mu.Unlock()
-	if !again {
-		s.gw.deps.Orchestrator.WorkerDrain(s.key[:], true)
-	}
-	return !again
-}
-
-// reinstate lets a drained worker work again. It has been told to drain, so it connects anew.
-func (s *session) reinstate() {
-	s.mu.Lock()
-	drained := s.drained
-	s.mu.Unlock()
-	if drained && !s.gw.draining.Load() {
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "reinstated: connect again"))
-	}
+	s.gw.strip(t, why, clip(detail))
 }

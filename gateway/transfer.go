@@ -44,10 +44,10 @@ func (s *session) restore(t actors.Task) bool {
 		return true
 	}
 	s.mu.Lock()
-	ended, ready := s.ended, s.welcomed && s.ready.Tier > 0
-	admittedSoon := !ended && !ready && s.hasValidProof && !s.drained
+	ended, ready := s.ended, s.welcomed && s.status.admitted()
+	admittedSoon := !ended && !ready && s.hasValidProof && !s.status.draining
 	if admittedSoon { // once it is admitted
-		s.hold(&task{Task: t, acked: t.Acked, unsent: true})
+		s.addTaskLocked(&task{Task: t, acked: t.Acked, unsent: true})
 	}
 	s.mu.Unlock()
 	switch {
@@ -91,7 +91,7 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 	}
 	s.gw.sessions.remove(s, func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) })
 	s.mu.Lock()
-	for token, t := range s.settling { // the worker has not been thanked: it sends the result there too, and is told
+	for token, t := range s.tasks.recording { // the worker has not been thanked: it sends the result there too, and is told
 		if has[token] {
 			transferred = append(transferred, t.forTransfer())
 		}
@@ -112,13 +112,6 @@ func (g *Gateway) appendTransferable(transferred []actors.Task, tasks map[uint64
 		transferred = append(transferred, t.forTransfer())
 	}
 	return transferred
-}
-
-// left is the attempt as another door is to know it.
-func (t *task) forTransfer() actors.Task {
-	now := t.Task
-	now.Acked = t.acked
-	return now
 }
 
 // fetch asks the other processes for the tasks of a worker that has proven its key here. Until it has a session they wait

@@ -1,0 +1,126 @@
+package gateway
+
+import (
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/socket"
+	"github.com/shardy-network/orchestrator/gateway/wire"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+)
+
+// messageReader assembles a worker's WebSocket messages into protocol messages and enforces the limits on their rate and
+// size. The atomic fields may be used from any goroutine. The others belong to the session's reader goroutine.
+type messageReader struct {
+	conn         *socket.Conn
+	decoder      *wire.Reader[*workerv1.FromWorker]
+	maxPerSecond int
+	window       messageWindow
+	totalUpload  time.Duration // the sum of the upload times of all payloads so far
+
+	// maxFrame is the payload limit of the worker's tier, in bytes.
+	maxFrame atomic.Uint64
+	// maxOutput is the largest output that any of the worker's tasks has allowed, in bytes. It overrides maxFrame, so
+	// that a worker that received a task in tier 3 can still return the result in tier 2.
+	maxOutput atomic.Uint64
+	// payloadAnnounced is the socket.Clock time at which the outstanding payload was announced, or 0 if there is none.
+	payloadAnnounced atomic.Int64
+}
+
+// allowOutput raises maxOutput to at least n. Calls must not be concurrent.
+func (r *messageReader) allowOutput(n uint64) {
+	if n > r.maxOutput.Load() {
+		r.maxOutput.Store(n)
+	}
+}
+
+// secondsSinceMessage returns the number of seconds between the last protocol message and the last bytes that arrived.
+// It grows while the worker sends only pongs.
+func (r *messageReader) secondsSinceMessage() int64 { return r.conn.Heard().Unix() - r.window.second }
+
+// take reads one WebSocket message. done says that in is whole; then buf holds the payload, if it carries one, and
+// belongs to the caller.
+func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*workerv1.FromWorker], buf *buffer, done bool, err error) {
+	if !r.window.allow(r.conn.Heard(), r.maxPerSecond) {
+		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "more than %d messages a second", r.maxPerSecond)
+	}
+	r.decoder.SetMaxPayload(max(r.maxFrame.Load(), r.maxOutput.Load()))
+	size, payload := r.decoder.Pending()
+	limit := wire.MaxMeta
+	if payload {
+		limit = int(size)
+	}
+	data, buf, err := r.readBody(body, limit, payload)
+	switch {
+	case errors.Is(err, socket.ErrTooLong) && !payload:
+		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "message above %d bytes", wire.MaxMeta)
+	case errors.Is(err, socket.ErrTooLong):
+		// What is longer than any meta cannot be one: the reader sees a byte too many and calls it what it is.
+		data = make([]byte, size+1)
+	case err != nil:
+		return in, nil, false, err
+	}
+	in, done, err = r.decoder.Feed(binary, data)
+	if done && err == nil {
+		begin := r.payloadAnnounced.Swap(0)
+		if in.Carries {
+			r.totalUpload += uploadTime(time.Duration(socket.Clock()-begin), len(in.Payload))
+			return in, buf, true, nil
+		}
+	} else if err == nil {
+		r.payloadAnnounced.Store(socket.Clock())
+	}
+	releaseBuffer(buf)
+	return in, nil, done, err
+}
+
+// slowLine is the slowest line, in bytes a second, that a payload is excused by.
+const minUploadRate = 64 << 10
+
+// uploadTime is how much of the time that a payload took counts as its upload: whoever dawdles with a small one gains
+// nothing by it.
+func uploadTime(took time.Duration, size int) time.Duration {
+	return min(max(took, 0), time.Duration(size)*time.Second/minUploadRate)
+}
+
+func (r *messageReader) readBody(body io.Reader, limit int, payload bool) ([]byte, *buffer, error) {
+	first := limit
+	if !payload {
+		first = metaBuffer
+	}
+	buf := getBuffer(first)
+	n, next, err := r.conn.Read(body, buf.b[:first])
+	if err == nil {
+		return buf.b[:n], buf, nil
+	}
+	defer releaseBuffer(buf)
+	if !errors.Is(err, socket.ErrTooLong) || limit >= wire.MaxMeta && payload {
+		return nil, nil, err
+	}
+	limit = wire.MaxMeta
+	long := getBuffer(limit) // a rare long meta, or something else than the announced payload
+	copy(long.b, buf.b[:n])
+	long.b[n] = next
+	k, _, err := r.conn.Read(body, long.b[n+1:limit])
+	if err != nil {
+		releaseBuffer(long)
+		return nil, nil, err
+	}
+	return long.b[:n+1+k], long, nil
+}
+
+// messageWindow counts a session's messages by whole seconds.
+type messageWindow struct {
+	second int64
+	count  int
+}
+
+func (w *messageWindow) allow(now time.Time, limit int) bool {
+	if second := now.Unix(); second != w.second {
+		w.second, w.count = second, 0
+	}
+	w.count++
+	return w.count <= limit
+}

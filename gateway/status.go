@@ -1,0 +1,154 @@
+package gateway
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/gateway/socket"
+	"github.com/shardy-network/orchestrator/gateway/wire"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+)
+
+// workStatus holds the state that determines whether a worker may receive new tasks. The session's mu guards all fields
+// except the atomic ones.
+type workStatus struct {
+	// ready is the description of the worker that the dispatcher has received or will receive. Its Tier is 0 while the
+	// worker is not admitted.
+	ready        dispatch.Worker
+	credits      uint32 // the worker's most recent request
+	draining     bool   // the worker receives no new tasks
+	leaving      bool   // the worker itself has asked to drain
+	unresponsive bool   // the worker missed ackDeadline, and receives no new tasks until it sends a message
+	benchmarking bool   // a benchmark goroutine is running
+
+	// ackDeadline is the socket.Clock time by which the worker must acknowledge the first task that was sent after its
+	// last message. It is 0 if there is no such task.
+	ackDeadline atomic.Int64
+	redirected  atomic.Bool // the worker was asked to move to another member
+}
+
+func (w *workStatus) admitted() bool { return w.ready.Tier > 0 }
+
+// working reports whether the worker is admitted and is not being benchmarked.
+func (w *workStatus) working() bool { return w.admitted() && !w.benchmarking }
+
+// admit ends the benchmark. It adds the current credits and drain state to d, and stores and returns the result.
+func (w *workStatus) admit(d dispatch.Worker) dispatch.Worker {
+	d.Credits, d.Draining = w.credits, w.draining
+	w.ready, w.benchmarking = d, false
+	return d
+}
+
+// revokeAdmission marks the worker as not admitted and as being benchmarked.
+func (w *workStatus) revokeAdmission() { w.ready.Tier, w.benchmarking = 0, true }
+
+// setCredits stores the worker's credits and returns the previous number.
+func (w *workStatus) setCredits(n uint32) (previous uint32) {
+	previous = w.ready.Credits
+	w.credits, w.ready.Credits = n, n
+	return previous
+}
+
+// startDraining marks the worker as draining and reports whether that is a change.
+func (w *workStatus) startDraining() bool {
+	changed := !w.draining
+	w.draining, w.ready.Draining = true, true
+	return changed
+}
+
+// expectAck sets ackDeadline, unless it is already set. The caller need not hold mu.
+func (w *workStatus) expectAck(timeout time.Duration) {
+	w.ackDeadline.CompareAndSwap(0, socket.Clock()+int64(timeout))
+}
+
+// ackOverdue reports whether ackDeadline has passed. The caller need not hold mu.
+func (w *workStatus) ackOverdue() bool {
+	due := w.ackDeadline.Load()
+	return due != 0 && socket.Clock() >= due
+}
+
+// snooze keeps new tasks from a worker that sleeps: a closed laptop, a frozen page. Answers to pings do not wake it,
+// because a browser gives them for its frozen pages too.
+func (s *session) markUnresponsive() {
+	s.mu.Lock()
+	first := !s.status.unresponsive && !s.ended
+	s.status.unresponsive = true
+	s.mu.Unlock()
+	if first {
+		s.gw.log.Debug("worker does not answer", "worker", s.shortKey())
+		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
+	}
+}
+
+// heard notes that the worker has said something, and gives it tasks again if it slept.
+func (s *session) markResponsive() {
+	s.status.ackDeadline.Store(0)
+	s.mu.Lock()
+	wasUnresponsive := s.status.unresponsive
+	s.status.unresponsive = false
+	working := wasUnresponsive && !s.ended && s.status.working()
+	credits := s.status.ready.Credits
+	s.mu.Unlock()
+	if working {
+		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], credits)
+	}
+}
+
+// setCredits takes what the worker is willing to hold and tells the dispatcher.
+func (s *session) setCredits(n uint32) {
+	n = min(n, s.gw.cfg.MaxCredits)
+	s.mu.Lock()
+	working := !s.ended && s.status.working() && !s.status.unresponsive
+	previous := s.status.setCredits(n)
+	first := working && previous == 0 && n > 0
+	ready := s.status.ready
+	s.mu.Unlock()
+	switch {
+	case first:
+		s.announce(ready)
+	case working:
+		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], n)
+	}
+}
+
+// drainFromThere is the worker's wish to leave: it finishes what it has and gets nothing new.
+func (s *session) handleDrain() {
+	s.startDraining()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.status.leaving = true
+	if s.needsReceiptsNow() && !s.ended {
+		s.flushReceiptsLocked()
+	}
+}
+
+// drainFromHere asks the worker to finish what it has, or to go on with it at one of the doors named.
+func (s *session) requestDrain(reason string, addresses []string) {
+	if s.startDraining() || len(addresses) > 0 && !s.hasEnded() { // who was drained before has not heard of the doors
+		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}}})
+	}
+	if len(addresses) > 0 {
+		s.flushReceipts()
+	}
+}
+
+func (s *session) startDraining() bool {
+	s.mu.Lock()
+	again := !s.status.startDraining() || s.ended
+	s.mu.Unlock()
+	if !again {
+		s.gw.deps.Orchestrator.WorkerDrain(s.key[:], true)
+	}
+	return !again
+}
+
+// reinstate lets a drained worker work again. It has been told to drain, so it connects anew.
+func (s *session) reinstate() {
+	s.mu.Lock()
+	drained := s.status.draining
+	s.mu.Unlock()
+	if drained && !s.gw.draining.Load() {
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "reinstated: connect again"))
+	}
+}

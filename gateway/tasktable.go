@@ -1,0 +1,158 @@
+package gateway
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
+)
+
+// task is an attempt in this worker's hands.
+type task struct {
+	actors.Task
+	acked       bool          // guarded by the session's mu
+	unsent      bool          // got lost when a connection broke, and is to be sent again; guarded by the session's mu
+	uploadAtAck time.Duration // the session's when the task was acknowledged; guarded by the session's mu
+}
+
+// renewed is the task with what is known of it now; t may be nil.
+func (t *task) updated(latest actors.Task) *task {
+	if t == nil {
+		return &task{Task: latest, acked: latest.Acked}
+	}
+	return &task{Task: latest, acked: t.acked || latest.Acked, unsent: t.unsent, uploadAtAck: t.uploadAtAck}
+}
+
+// left is the attempt as another door is to know it.
+func (t *task) forTransfer() actors.Task {
+	now := t.Task
+	now.Acked = t.acked
+	return now
+}
+
+// taskTable tracks a session's tasks by token. A task is in flight until its result arrives, and is then being recorded
+// until the slot has answered. The maps are allocated on demand, because most sessions are idle. The session's mu
+// guards all fields except active.
+type taskTable struct {
+	inFlight  map[uint64]*task
+	recording map[uint64]*task
+
+	// These two fields are only used during the handshake, until Welcome is sent.
+	reported map[uint64]bool // tokens that the worker reported as held
+	recalled []uint64        // tokens that were recalled in the meantime
+
+	// active is set from the time a task is added until deactivateIfEmpty succeeds. An active session keeps its reader
+	// goroutine instead of parking.
+	active atomic.Bool
+}
+
+// add marks a task as in flight. It replaces a task with the same token.
+func (tt *taskTable) add(t *task) {
+	if tt.inFlight == nil {
+		tt.inFlight = make(map[uint64]*task)
+	}
+	tt.inFlight[t.Token] = t
+	if !tt.active.Load() {
+		tt.active.Store(true)
+	}
+}
+
+// get returns the in-flight task with the given token, or nil.
+func (tt *taskTable) get(token uint64) *task { return tt.inFlight[token] }
+
+// remove removes and returns the in-flight task with the given token.
+func (tt *taskTable) remove(token uint64) (*task, bool) {
+	t, ok := tt.inFlight[token]
+	delete(tt.inFlight, token)
+	return t, ok
+}
+
+// len returns the number of tasks that are in flight or being recorded.
+func (tt *taskTable) len() int { return len(tt.inFlight) + len(tt.recording) }
+
+// takeInFlight removes and returns all in-flight tasks.
+func (tt *taskTable) takeInFlight() map[uint64]*task {
+	tasks := tt.inFlight
+	tt.inFlight = nil
+	return tasks
+}
+
+// takeUnsent returns the tasks that have to be sent again and clears their unsent flags.
+func (tt *taskTable) takeUnsent() (tasks []actors.Task) {
+	for _, t := range tt.inFlight {
+		if t.unsent {
+			t.unsent = false
+			tasks = append(tasks, t.Task)
+		}
+	}
+	return tasks
+}
+
+// startRecording moves a task from in flight to recording. If the task is not in flight, it returns nil and the outcome
+// to report: a token that is already being recorded is a duplicate, and an unknown token is stale.
+func (tt *taskTable) startRecording(token uint64) (*task, workerv1.TaskOutcome) {
+	if tt.isRecording(token) {
+		return nil, workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE
+	}
+	t, ok := tt.remove(token)
+	if !ok {
+		return nil, workerv1.TaskOutcome_TASK_OUTCOME_STALE
+	}
+	tt.addRecording(t)
+	return t, 0
+}
+
+// addRecording adds a task whose result is being written to the log.
+func (tt *taskTable) addRecording(t *task) {
+	if tt.recording == nil {
+		tt.recording = make(map[uint64]*task)
+	}
+	tt.recording[t.Token] = t
+}
+
+func (tt *taskTable) isRecording(token uint64) bool { return tt.recording[token] != nil }
+
+func (tt *taskTable) endRecording(token uint64) { delete(tt.recording, token) }
+
+// deactivateIfEmpty clears active if the table is empty. It also frees the maps, because Go maps never shrink.
+func (tt *taskTable) deactivateIfEmpty() {
+	if tt.len() == 0 {
+		tt.inFlight, tt.recording = nil, nil
+		tt.active.Store(false)
+	}
+}
+
+// beginHandshake stores the tokens that the worker reports as held.
+func (tt *taskTable) beginHandshake(held []uint64) { tt.reported = setOf(held) }
+
+// endHandshake frees the state that only the handshake needs.
+func (tt *taskTable) endHandshake() { tt.reported, tt.recalled = nil, nil }
+
+// isReported reports whether the handshake is in progress and the worker has reported the token as held.
+func (tt *taskTable) isReported(token uint64) bool { return tt.reported[token] }
+
+// takeReported is like isReported, and also removes the token from the reported set.
+func (tt *taskTable) takeReported(token uint64) bool {
+	reported := tt.reported[token]
+	delete(tt.reported, token)
+	return reported
+}
+
+// recallDuringHandshake keeps a recalled task from being resumed and from being listed in Welcome. The task may still
+// be in transit from the worker's previous session.
+func (tt *taskTable) recallDuringHandshake(token uint64) {
+	tt.recalled = append(tt.recalled, token)
+	delete(tt.reported, token)
+}
+
+func (tt *taskTable) wasRecalled(token uint64) bool { return slices.Contains(tt.recalled, token) }
+
+func setOf(tokens []uint64) map[uint64]bool {
+	set := make(map[uint64]bool, len(tokens))
+	for _, t := range tokens {
+		set[t] = true
+	}
+	return set
+}
