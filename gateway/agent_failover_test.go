@@ -14,7 +14,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// atWork is an agent that runs one task, until the gate opens. Its second try at the same address would come in an hour.
+// startWorkingAgent starts an agent and gives it one task, which runs until runner.hold is closed.
+// The agent's backoff would delay a second attempt at the same address by an hour.
 func startWorkingAgent(t *testing.T, r *rig, server string) (a *agent.Agent, runner *reverseRunner) {
 	t.Helper()
 	runner = &reverseRunner{hold: make(chan struct{}), began: make(chan string, 8)}
@@ -29,22 +30,23 @@ func startWorkingAgent(t *testing.T, r *rig, server string) (a *agent.Agent, run
 	return a, runner
 }
 
-// computedOnce ends the task of atWork, at the door that the agent went to.
+// finishAndExpectOneRun lets the task of startWorkingAgent finish at the gateway that the agent
+// moved to, and checks that it ran only once.
 func finishAndExpectOneRun(t *testing.T, r *rig, a *agent.Agent, runner *reverseRunner) {
 	t.Helper()
 	close(runner.hold)
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
-	eventually(t, "thanks", func() bool { s := a.Stats(); return s.Recorded == 1 && s.Held == 0 })
+	eventually(t, "acknowledged", func() bool { s := a.Stats(); return s.Recorded == 1 && s.Held == 0 })
 	if n := len(runner.began); n != 0 {
-		t.Errorf("computed %d times more", n)
+		t.Errorf("the task was run %d more times, want 0", n)
 	}
 	if n := r.gw.Stats().Delivered; n != 0 {
-		t.Errorf("%d tasks sent again", n)
+		t.Errorf("%d tasks were sent again, want 0", n)
 	}
 	r.expectStripCount(t, 0)
 }
 
-// A process that closes sends its workers to the others, where they go on at once.
+// A draining gateway sends its workers to the other members, where they continue immediately.
 func TestAgentMovesWhenGatewayDrains(t *testing.T) {
 	a, b := newGatewayPair(t, nil)
 	worker, runner := startWorkingAgent(t, a, a.url)
@@ -57,7 +59,8 @@ func TestAgentMovesWhenGatewayDrains(t *testing.T) {
 	finishAndExpectOneRun(t, b, worker, runner)
 }
 
-// A worker whose process dies takes its tasks to another one, before anybody there knows of them.
+// A worker whose member dies takes its tasks to another member before that member has restored
+// them.
 func TestAgentMovesWhenGatewayDies(t *testing.T) {
 	a, b := newGatewayPair(t, nil)
 	server := httptest.NewUnstartedServer(a.mux)
@@ -71,7 +74,7 @@ func TestAgentMovesWhenGatewayDies(t *testing.T) {
 	worker, runner := startWorkingAgent(t, a, server.URL)
 	spec := b.host.specs["job"]
 	token := factOf[*eventv1.AssignmentDispatched](t, a.host, actors.SlotAddress("job", 0), nil).GetToken()
-	b.peer.Store(nil) // the dead do not answer
+	b.peer.Store(nil) // A dead member does not answer.
 	_ = server.Listener.Close()
 	_ = (<-taken).Close()
 	eventually(t, "moved", func() bool { _, _, connected := b.gw.Live(worker.PublicKey()); return connected })
@@ -82,7 +85,8 @@ func TestAgentMovesWhenGatewayDies(t *testing.T) {
 	server.Close()
 }
 
-// What belongs to somebody else by now is not told what the worker has: it would have it dropped.
+// If an advertised address now belongs to a different orchestrator, the agent must not report its
+// tasks there, because that orchestrator would make it drop them.
 func TestAgentAvoidsGatewayWithDifferentKey(t *testing.T) {
 	stranger := newRig(t, nil)
 	attempts := make(chan struct{}, 1)
@@ -104,13 +108,13 @@ func TestAgentAvoidsGatewayWithDifferentKey(t *testing.T) {
 	drained := make(chan error, 1)
 	go func() { drained <- r.gw.Drain(t.Context()) }()
 	<-attempts
-	eventually(t, "gone again", func() bool { return stranger.gw.Stats().Connections == 0 })
+	eventually(t, "the agent disconnects from the foreign gateway", func() bool { return stranger.gw.Stats().Connections == 0 })
 	close(runner.hold)
 	if err := <-drained; err != nil {
 		t.Fatal(err)
 	}
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
 	if _, _, connected := stranger.gw.Live(worker.PublicKey()); connected {
-		t.Error("connected to a stranger")
+		t.Error("the agent has a session with a foreign gateway")
 	}
 }

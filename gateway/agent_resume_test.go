@@ -14,8 +14,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// restart replaces the rig's door by a new one behind the same address, as after a restart of the orchestrator: the
-// slots are where they were, and what is in flight is delivered as restored.
+// restart replaces the rig's gateway with a new one at the same address, like a restart of the
+// orchestrator. The slots keep their state, and the given tasks are delivered as restored.
 func (r *rig) restart(t *testing.T, swap *swapHandler, restored ...actors.Task) {
 	t.Helper()
 	_ = r.gw.Close()
@@ -54,11 +54,11 @@ func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
 	factOf[*eventv1.TaskAcked](t, r.host, slot, nil)
 	dispatched := factOf[*eventv1.AssignmentDispatched](t, r.host, slot, nil)
 
-	swap.set(nil) // nobody answers while the result is made
+	swap.set(nil) // The gateway is unavailable while the result is computed.
 	_ = r.gw.Close()
 	r.host.eventually(t, "gone", func() bool { _, ok := r.host.ready[string(key)]; return !ok })
 	close(hold)
-	eventually(t, "result made", func() bool { return a.Stats().Held == 1 })
+	eventually(t, "the result is computed", func() bool { return a.Stats().Held == 1 })
 	r.restart(t, swap, actors.Task{
 		Job: "job", Token: dispatched.GetToken(), Attempt: 1, Worker: key, ExecutionTimeoutMs: 10_000, Acked: true,
 		Spec: spec, Policy: &eventv1.JobPolicy{RequireAttestation: true},
@@ -67,7 +67,7 @@ func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
 	if want := sha256.Sum256(reversed([]byte("input"))); [32]byte(got.GetOutput().GetSha256()) != want {
 		t.Fatalf("returned %v", got)
 	}
-	eventually(t, "thanks", func() bool { return a.Stats().Recorded == 1 && a.Stats().Held == 0 })
+	eventually(t, "acknowledged", func() bool { return a.Stats().Recorded == 1 && a.Stats().Held == 0 })
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
 		t.Fatalf("%d strips", n)
 	}
@@ -113,7 +113,7 @@ type failingRunner struct{ err error }
 
 func (f failingRunner) Load(context.Context, [32]byte, []byte) error { return nil }
 func (f failingRunner) Run(_ context.Context, t agent.Task) (agent.Result, error) {
-	if t.Job == "" { // a challenge
+	if t.Job == "" { // This is a benchmark challenge.
 		return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: reversed(t.Input)}, nil
 	}
 	return agent.Result{}, f.err
@@ -132,7 +132,7 @@ func TestAgentReportsFailedTask(t *testing.T) {
 	eventually(t, "counted", func() bool { return a.Stats().Failed == 1 })
 }
 
-// A liar's signature is in order; that its result is wrong is for the verdict to find out.
+// A dishonest worker's signature is valid. Detecting the wrong result is left to the verdict.
 func TestDishonestAgentSignsWrongResult(t *testing.T) {
 	r := newRig(t, nil)
 	key, _, _ := startAgent(t, r, func(c *agent.Config) {
@@ -143,7 +143,7 @@ func TestDishonestAgentSignsWrongResult(t *testing.T) {
 	r.host.dispatch(t, "job", 0, key)
 	got := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
 	if want := sha256.Sum256(reversed([]byte("input"))); [32]byte(got.GetOutput().GetSha256()) == want {
-		t.Fatal("an honest liar")
+		t.Fatal("the dishonest agent returned the correct output")
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// busyAgent is an agent that runs one task and has another one waiting, until the runner's gate opens.
+// busyAgent starts an agent that has one running and one waiting task until runner.hold is closed.
 func busyAgent(t *testing.T, r *rig, runner *reverseRunner, drain time.Duration) (a *agent.Agent, ended <-chan error, cancel context.CancelFunc) {
 	t.Helper()
 	runner.began = make(chan string, 2)
@@ -26,12 +26,13 @@ func busyAgent(t *testing.T, r *rig, runner *reverseRunner, drain time.Duration)
 		factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress(job, 0), nil)
 	}
 	if job := <-runner.began; job != "begun" {
-		t.Fatalf("%s runs first", job)
+		t.Fatalf("task %s started first", job)
 	}
 	return a, ended, cancel
 }
 
-// An agent that stops finishes what it has begun. The rest goes elsewhere at once, and costs its job no attempt.
+// A stopping agent finishes its running tasks and returns the others at once, which does not count
+// as an attempt.
 func TestStoppingAgentReturnsUnstartedTasks(t *testing.T) {
 	r := newRig(t, nil)
 	runner := &reverseRunner{hold: make(chan struct{})}
@@ -45,12 +46,12 @@ func TestStoppingAgentReturnsUnstartedTasks(t *testing.T) {
 	}
 }
 
-// What takes longer than the agent may stay is handed back too: when the time is over, or when somebody is in a hurry.
+// A stopping agent also returns its running tasks when DrainTimeout expires or Quit is called.
 func TestStoppingAgentReturnsUnfinishedTasks(t *testing.T) {
 	for name, c := range map[string]struct {
 		drain time.Duration
 		quit  bool
-	}{"the time is over": {50 * time.Millisecond, false}, "told to quit": {time.Minute, true}} {
+	}{"drain timeout": {50 * time.Millisecond, false}, "quit": {time.Minute, true}} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, nil)
 			a, ended, cancel := busyAgent(t, r, &reverseRunner{hold: make(chan struct{})}, c.drain)
@@ -68,7 +69,7 @@ func TestStoppingAgentReturnsUnfinishedTasks(t *testing.T) {
 	}
 }
 
-// An agent does not give up because its machine is too busy to be measured.
+// An agent retries when its machine is too busy for the agent's own speed measurement.
 func TestBusyMachineIsMeasuredAgain(t *testing.T) {
 	r := newRig(t, nil)
 	var measured atomic.Int32

@@ -17,11 +17,11 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// mirror answers every task with its input reversed.
+// reverseRunner returns the reversed input as the output of every task.
 type reverseRunner struct {
 	loads atomic.Int64
-	hold  chan struct{} // nil: answer at once
-	began chan string   // hears of jobs; may be nil
+	hold  chan struct{} // if not nil, tasks block until it is closed
+	began chan string   // if not nil, receives the job of each task that starts
 }
 
 func (m *reverseRunner) Load(context.Context, [32]byte, []byte) error { m.loads.Add(1); return nil }
@@ -40,7 +40,7 @@ func (m *reverseRunner) Run(ctx context.Context, t agent.Task) (agent.Result, er
 	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 100, Output: reversed(t.Input)}, nil
 }
 
-// startAgent runs an agent until the test or stop ends it.
+// startAgent runs an agent until the test ends or stop is called.
 func startAgent(t *testing.T, r *rig, edit func(*agent.Config)) (key ed25519.PublicKey, a *agent.Agent, stop func() error) {
 	t.Helper()
 	a, ended, cancel := runAgent(t, r, edit)
@@ -51,7 +51,7 @@ func startAgent(t *testing.T, r *rig, edit func(*agent.Config)) (key ed25519.Pub
 	return a.PublicKey(), a, stop
 }
 
-// runAgent runs an agent; ended gives its error, again and again.
+// runAgent runs an agent. Its error can be received from ended several times.
 func runAgent(t *testing.T, r *rig, edit func(*agent.Config)) (a *agent.Agent, ended <-chan error, cancel func()) {
 	t.Helper()
 	_, private, _ := ed25519.GenerateKey(nil)
@@ -67,7 +67,7 @@ func runAgent(t *testing.T, r *rig, edit func(*agent.Config)) (a *agent.Agent, e
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	c := make(chan error, 3) // for the test, for stop, for the cleanup
+	c := make(chan error, 3) // One each for the test, stop and the cleanup.
 	go func() {
 		err := a.Run(ctx)
 		for range cap(c) {
@@ -87,7 +87,7 @@ func await(t *testing.T, ended <-chan error) error {
 	case err := <-ended:
 		return err
 	case <-time.After(testTimeout):
-		t.Error("agent did not end")
+		t.Error("the agent did not stop")
 		return nil
 	}
 }
@@ -115,9 +115,9 @@ func TestAgentRunsTaskUntilResultIsAcknowledged(t *testing.T) {
 		Status: got.Status, Fuel: got.Fuel, Output: want,
 	}
 	if !statement.Verify(key, got.Attestation) {
-		t.Fatal("the attestation on record is not the worker's")
+		t.Fatal("the recorded attestation is not signed by the worker")
 	}
-	eventually(t, "thanks", func() bool { return a.Stats().Recorded == 1 && a.Stats().Held == 0 })
+	eventually(t, "acknowledged", func() bool { return a.Stats().Recorded == 1 && a.Stats().Held == 0 })
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -125,10 +125,10 @@ func TestAgentRunsTaskUntilResultIsAcknowledged(t *testing.T) {
 	r.host.eventually(t, "gone", func() bool { _, ok := r.host.ready[string(key)]; return !ok })
 }
 
-// patience is for a machine that has other work to do; nobody waits for it where all is well.
+// testTimeout is generous, for overloaded machines. Passing tests never wait for it.
 const testTimeout = time.Minute
 
-// eventually polls: what it asks has no event of its own.
+// eventually polls ok until it returns true. It is for conditions that have no notification.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
@@ -136,5 +136,5 @@ func eventually(t *testing.T, what string, ok func() bool) {
 			return
 		}
 	}
-	t.Fatalf("%s: not within %s", what, testTimeout)
+	t.Fatalf("%s: timed out after %s", what, testTimeout)
 }

@@ -28,8 +28,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// treadmill gives a worker the next task as soon as a result is in: it costs nothing, so that what is measured is the
-// door and the agents.
+// instantHost is a minimal Orchestrator that assigns the next task as soon as a result arrives. Its
+// own cost is negligible, so benchmarks measure only the gateway and the agents.
 type instantHost struct {
 	gw       *gateway.Gateway
 	spec     *eventv1.JobSpec
@@ -40,7 +40,7 @@ type instantHost struct {
 	admitted atomic.Int64
 	want     int64
 	done     chan struct{}
-	holders  sync.Map // token -> worker
+	holders  sync.Map // worker key by token
 	gate     chan struct{}
 }
 
@@ -159,8 +159,9 @@ func (echo) Run(_ context.Context, t agent.Task) (agent.Result, error) {
 	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 1, Output: t.Input[:32]}, nil
 }
 
-// An idle worker costs no more than 16 KiB, heap and stack of both the door and what it runs on. It takes part of the
-// connections that the goal names, as many as descriptors allow with both ends in one process.
+// An idle worker costs at most 16 KiB of heap and stack, including the HTTP server. Both ends of
+// each connection are in this process, so the test opens only as many as the descriptor limit
+// allows. SHARDY_IDLE overrides the number.
 func TestIdleWorkersAreCheap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("opens thousands of sockets")
@@ -171,7 +172,8 @@ func TestIdleWorkersAreCheap(t *testing.T) {
 	}
 	m := &instantHost{want: 0, done: make(chan struct{}), gate: make(chan struct{})}
 	_, key, _ := ed25519.GenerateKey(nil)
-	cfg := gateway.Config{Key: key, GroupKey: make([]byte, 16), Silence: time.Hour} // they answer no pings, and to let all of them in takes time
+	// The workers do not answer pings, and connecting all of them takes time.
+	cfg := gateway.Config{Key: key, GroupKey: make([]byte, 16), Silence: time.Hour}
 	gw, err := gateway.New(cfg, gateway.Deps{
 		Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Admission: func() *eventv1.AdmissionPolicy { return nil }, Log: discardLogger(),
 	})
@@ -201,18 +203,20 @@ func TestIdleWorkersAreCheap(t *testing.T) {
 	eventually(t, "sessions", func() bool { return gw.Stats().Sessions == n && m.admitted.Load() == int64(n) })
 	close(m.gate)
 	each := int64(0)
-	for end := time.Now().Add(testTimeout); ; time.Sleep(100 * time.Millisecond) { // what let them in may still be ending
+	// Handshake goroutines may still be exiting.
+	for end := time.Now().Add(testTimeout); ; time.Sleep(100 * time.Millisecond) {
 		if each = (int64(memory()) - int64(before)) / int64(n); each <= 16<<10 || time.Now().After(end) {
 			break
 		}
 	}
 	t.Logf("%d idle workers: %d bytes each, the test's own sockets included", n, each)
 	if each > 16<<10 {
-		t.Fatalf("%d bytes each", each)
+		t.Fatalf("each idle worker uses %d bytes, want at most 16 KiB", each)
 	}
 }
 
-// cpuTime is what this process has used: the door and both ends of every socket.
+// cpuTime returns the CPU time of this process, which includes the gateway and both ends of every
+// socket.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
@@ -229,7 +233,7 @@ func memory() uint64 {
 	return s.HeapInuse + s.StackInuse
 }
 
-// bareWorker joins over a plain socket with as little memory of its own as can be.
+// bareWorker connects over a plain socket, to use as little memory as possible.
 func bareWorker(address string) (net.Conn, error) {
 	c, err := net.Dial("tcp", address)
 	if err != nil {
@@ -242,7 +246,7 @@ func bareWorker(address string) (net.Conn, error) {
 	return c, nil
 }
 
-// maskedFrame is a client's binary frame of at most 65,535 bytes.
+// maskedFrame returns a binary client frame for a payload of at most 65,535 bytes.
 func maskedFrame(payload []byte) []byte {
 	b := []byte{0x82}
 	if len(payload) < 126 {

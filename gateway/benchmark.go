@@ -33,31 +33,31 @@ type messageSender interface {
 	send(*workerv1.FromOrchestrator)
 }
 
-// question is a challenge on its way. Each has a nonce of its own: an answer that comes late, or twice, is never taken
-// for the answer to another one.
+// pendingChallenge is a challenge that has been sent. Each challenge has its own nonce, so a late
+// or repeated answer cannot be mistaken for the answer to another challenge.
 type pendingChallenge struct {
 	nonce  []byte
-	answer chan *workerv1.BenchmarkAnswer // of capacity 1
+	answer chan *workerv1.BenchmarkAnswer // has capacity 1
 }
 
-// exam is how far a worker has come with its challenges. The goroutine that tests owns it.
+// benchmarkProgress is the state of a worker's benchmark. It belongs to the benchmark goroutine.
 type benchmarkProgress struct {
-	steps       []admission.Challenge // still to pass; nil: begin with what the proof lacks
-	proven      *eventv1.Proven       // the best so far
-	module      []byte                // of the last challenge; nil: there was none
-	lastFailure *rejection            // why the last challenge was not passed; nil: it was
-	timedOut    *pendingChallenge     // was not answered in time: until it is, the worker is busy with it
-	wrongAnswer bool                  // an answer was not the right one: no machine is too busy for that
+	steps       []admission.Challenge // remaining challenges; if empty, the next run makes a new plan
+	proven      *eventv1.Proven       // the best results so far
+	module      []byte                // hash of the last challenge's module; nil before the first challenge
+	lastFailure *rejection            // nil if the last challenge was passed
+	timedOut    *pendingChallenge     // a challenge that timed out; the worker is busy with it until it answers
+	wrongAnswer bool                  // an answer was wrong, which load on the machine cannot explain
 
-	gpuMeasured bool // the graphics card has had its test
+	gpuMeasured bool // the GPU has been benchmarked in this session
 
-	pauseRetries int // answers that took as long as they did because this process stood still
+	pauseRetries int // challenges repeated because this process was paused while timing them
 }
 
-// maxExcused bounds the questions that are repeated because this process stood still.
+// maxPauseRetries limits how many challenges are repeated because this process was paused.
 const maxPauseRetries = 8
 
-// begin lists what a claim has to prove beyond what is proven.
+// plan lists the challenges that the claim requires and that the proven results do not cover yet.
 func (p *benchmarkProgress) plan(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) {
 	p.steps = []admission.Challenge{}
 	for _, step := range admission.Plan(claim, policy) {
@@ -67,7 +67,8 @@ func (p *benchmarkProgress) plan(claim *eventv1.Profile, policy *eventv1.Admissi
 	}
 }
 
-// note takes what came of the first step, and reports whether the next one may follow at once.
+// record applies the outcome of the first remaining challenge. It reports whether the next
+// challenge may follow at once.
 func (p *benchmarkProgress) record(r *eventv1.RecordChallenge) bool {
 	p.lastFailure = nil
 	if r.Failure != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
@@ -85,11 +86,11 @@ func (p *benchmarkProgress) record(r *eventv1.RecordChallenge) bool {
 		p.proven, p.steps = proven, p.steps[1:]
 		return true
 	case eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT:
-		if compute && p.proven.GetMflops() > 0 { // one of several, of which the best counts
+		if compute && p.proven.GetMflops() > 0 { // There are several compute challenges, and the best result counts.
 			p.steps = p.steps[1:]
 		}
 	default:
-		if compute { // as the worker's entity has it
+		if compute { // The worker's entity also discards the proof in this case.
 			p.proven = nil
 		}
 		p.steps = nil
@@ -97,8 +98,9 @@ func (p *benchmarkProgress) record(r *eventv1.RecordChallenge) bool {
 	return false
 }
 
-// foresee is why the worker would be rejected for what it has proven; nil when it would not. The verdict itself is its
-// entity's, and on record: so it is asked for once, at the end.
+// predictRejection returns the reason for which the worker would be rejected with its current
+// results, or nil. The actual decision is made and recorded by the worker's entity, so it is
+// requested only once, after the last retry.
 func (p *benchmarkProgress) predictRejection(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) error {
 	_, err := admission.PassesAdmission(claim, p.proven, policy, time.Now().UnixMicro())
 	var r *admission.Rejection
@@ -111,19 +113,20 @@ func (p *benchmarkProgress) predictRejection(claim *eventv1.Profile, policy *eve
 	return &rejection{reason: r.Reason, detail: r.Detail}
 }
 
-// measure waits for the host's turn and goes on with the challenges of the plan.
+// run waits for the host's benchmark slot and then runs the remaining challenges.
 func (b *benchmarker) run(policy *eventv1.AdmissionPolicy) error {
 	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
 	defer cancel()
 	done, err := b.gw.benchmarkSlots.acquire(ctx, hostPrefix(b.worker.ip))
 	if err != nil {
-		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "too many workers wait for their test"}
+		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "too many workers are waiting to be benchmarked"}
 	}
 	defer done()
 	return b.runChallenges(ctx, policy)
 }
 
-// examine asks until the plan is done or an answer fails, and records what came of it. The caller has the host's turn.
+// runChallenges sends challenges until the plan is complete or one fails, and records each outcome.
+// The caller holds the host's benchmark slot.
 func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.AdmissionPolicy) error {
 	b.gw.count.benchmarked.Add(1)
 	p := &b.progress
@@ -139,10 +142,10 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 		}
 		c, err := b.gw.deps.Challenges.Take(ctx, step.Kind, step.Size)
 		if err != nil && ctx.Err() != nil && b.gw.ctx.Err() == nil {
-			return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "no test was ready in time"}
+			return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "the orchestrator could not generate a challenge in time"}
 		}
 		if err != nil {
-			return fmt.Errorf("take challenge: %w", err)
+			return fmt.Errorf("get a challenge: %w", err)
 		}
 		p.module = c.Module[:]
 		if !prepared[c.Module] {
@@ -158,7 +161,9 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 		}
 		if resumedAt, _ := b.gw.lastPause(); resumedAt.After(begin) && p.pauseRetries < maxPauseRetries && record.Failure != eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
 			p.pauseRetries++
-			if err := b.awaitLateAnswer(); err != nil { // the time taken is ours too, and says nothing: the next question will
+			// The measurement includes this process's pause, so discard it and repeat the
+			// challenge.
+			if err := b.awaitLateAnswer(); err != nil {
 				return err
 			}
 			continue
@@ -169,13 +174,13 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 			return err
 		}
 		if !p.record(record) {
-			return nil // the verdict is the entity's
+			return nil // The worker's entity decides on admission.
 		}
 	}
 	return nil
 }
 
-// prepare has the worker fetch and compile a challenge's module, so that this is not timed.
+// prepare makes the worker fetch and compile a challenge's module, so that this work is not timed.
 func (b *benchmarker) prepare(kind eventv1.ChallengeKind, c Challenge) error {
 	answer, _, err := b.sendChallenge(&workerv1.BenchmarkChallenge{
 		Kind: kind, Nonce: randomBytes(len(c.Nonce)), Module: c.Module[:], FuelLimit: c.FuelLimit, Prepare: true,
@@ -184,14 +189,15 @@ func (b *benchmarker) prepare(kind eventv1.ChallengeKind, c Challenge) error {
 	case err != nil:
 		return err
 	case answer == nil:
-		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT, detail: "the challenge's module was not ready in time"}
+		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT, detail: "the worker did not load the challenge's module in time"}
 	case answer.GetFailure() != "":
 		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, detail: clip(answer.GetFailure())}
 	}
 	return nil
 }
 
-// challenge times one answer. What went wrong with it is part of the record, not an error.
+// timeChallenge sends one challenge and times the answer. The worker's failures are reported in the
+// record, not as an error.
 func (b *benchmarker) timeChallenge(step admission.Challenge, c Challenge) (*eventv1.RecordChallenge, error) {
 	limit := time.Duration(step.DeadlineMs) * time.Millisecond
 	answer, took, err := b.sendChallenge(&workerv1.BenchmarkChallenge{
@@ -216,12 +222,13 @@ func (b *benchmarker) timeChallenge(step admission.Challenge, c Challenge) (*eve
 	return r, nil
 }
 
-// net is a time without the round trip.
+// withoutRTT deducts the network round trip from a measured time.
 func (b *benchmarker) withoutRTT(took time.Duration) time.Duration {
 	return took - min(b.conn.RTT(), b.gw.cfg.Benchmark.MaxRTT, took/4)
 }
 
-// ask sends a challenge and times the answer; nil when none came in time. Then the exam remembers that it is late.
+// sendChallenge sends a challenge and returns the answer and the time it took. If no answer arrives
+// within limit, the answer is nil and the challenge is stored in progress.timedOut.
 func (b *benchmarker) sendChallenge(c *workerv1.BenchmarkChallenge, limit time.Duration) (*workerv1.BenchmarkAnswer, time.Duration, error) {
 	q := &pendingChallenge{nonce: c.GetNonce(), answer: make(chan *workerv1.BenchmarkAnswer, 1)}
 	b.pending.Store(q)
@@ -243,7 +250,7 @@ func (b *benchmarker) sendChallenge(c *workerv1.BenchmarkChallenge, limit time.D
 	}
 }
 
-// answered takes an answer to the question of now. Any other is late or a repeat, and proves nothing.
+// handleAnswer accepts an answer to the current challenge. It ignores late and repeated answers.
 func (b *benchmarker) handleAnswer(a *workerv1.BenchmarkAnswer) {
 	if q := b.pending.Load(); q != nil && bytes.Equal(a.GetNonce(), q.nonce) {
 		select {
@@ -253,14 +260,15 @@ func (b *benchmarker) handleAnswer(a *workerv1.BenchmarkAnswer) {
 	}
 }
 
-// again lets a worker that may only have been busy rest before its next test: until the answer that is late has come,
-// and then for the pause. It tells the worker why, in a request to prepare what it has prepared already.
+// waitBeforeRetry gives a worker that may have been busy time to recover. It waits for any
+// outstanding late answer, and then for pause. It sends the reason to the worker in a request to
+// prepare the previous module again.
 func (b *benchmarker) waitBeforeRetry(why error, pause time.Duration) error {
 	r := new(rejection)
 	errors.As(why, &r)
 	if b.progress.module != nil {
 		b.out.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
-			Nonce: randomBytes(16), Module: b.progress.module, Prepare: true, Again: clip(r.detail) + "; the next test is in " + pause.String(),
+			Nonce: randomBytes(16), Module: b.progress.module, Prepare: true, Again: clip(r.detail) + "; the next benchmark starts in " + pause.String(),
 		}}})
 	}
 	if err := b.awaitLateAnswer(); err != nil {
@@ -269,7 +277,8 @@ func (b *benchmarker) waitBeforeRetry(why error, pause time.Duration) error {
 	return b.wait(nil, pause)
 }
 
-// catchUp waits for the answer that is late, if there is one: until then the worker is busy with it.
+// awaitLateAnswer waits for the answer to a challenge that timed out, if any, because the worker is
+// busy until then.
 func (b *benchmarker) awaitLateAnswer() error {
 	late := b.progress.timedOut
 	if late == nil {
@@ -279,7 +288,8 @@ func (b *benchmarker) awaitLateAnswer() error {
 	return b.wait(late.answer, b.gw.cfg.Benchmark.PrepareTimeout)
 }
 
-// wait ends with the answer, if one is waited for, or after the limit. It is errEnded when the session ends first.
+// wait returns when an answer arrives or limit has passed. The channel may be nil. It returns
+// errSessionEnded if the session ends first.
 func (b *benchmarker) wait(answer <-chan *workerv1.BenchmarkAnswer, limit time.Duration) error {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -294,7 +304,7 @@ func (b *benchmarker) wait(answer <-chan *workerv1.BenchmarkAnswer, limit time.D
 	return nil
 }
 
-// mayPass reports whether err is a rejection that a busy machine may be to blame for.
+// isRetryable reports whether err is a rejection that load on the worker's machine could explain.
 func (b *benchmarker) isRetryable(err error) bool {
 	var rejected *rejection
 	return errors.As(err, &rejected) && !b.progress.wrongAnswer && admission.MayPass(rejected.reason, b.worker.profile, b.gw.deps.Admission())

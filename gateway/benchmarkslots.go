@@ -6,8 +6,9 @@ import (
 	"sync"
 )
 
-// turns lets few hosts be measured at once, and of one host one worker: two at a time would slow each other, and one
-// machine could pass for two.
+// benchmarkSlots is a semaphore that limits how many hosts are benchmarked at once, and allows one
+// worker per host. Two workers on one host would slow each other down, and one machine could pass
+// for two.
 type benchmarkSlots struct {
 	slots chan struct{}
 
@@ -16,15 +17,16 @@ type benchmarkSlots struct {
 }
 
 type hostSlot struct {
-	free chan struct{} // holds one token
-	refs int           // those that hold or want it; guarded by turns.mu
+	free chan struct{} // holds one token while the host's slot is free
+	refs int           // number of holders and waiters; guarded by benchmarkSlots.mu
 }
 
 func newBenchmarkSlots(parallel int) *benchmarkSlots {
 	return &benchmarkSlots{slots: make(chan struct{}, parallel), hosts: make(map[netip.Prefix]*hostSlot)}
 }
 
-// take waits for the host's turn. done gives it back.
+// acquire waits for the host's slot and for a global slot. The caller must call done to release
+// them.
 func (b *benchmarkSlots) acquire(ctx context.Context, h netip.Prefix) (done func(), err error) {
 	own := b.ref(h)
 	select {
@@ -43,7 +45,7 @@ func (b *benchmarkSlots) acquire(ctx context.Context, h netip.Prefix) (done func
 	return func() { b.release(h, own) }, nil
 }
 
-// try takes the host's turn if it is free now.
+// tryAcquire is like acquire, but reports false instead of waiting.
 func (b *benchmarkSlots) tryAcquire(h netip.Prefix) (done func(), ok bool) {
 	own := b.ref(h)
 	select {

@@ -4,10 +4,11 @@ import (
 	"sync"
 )
 
-// budget bounds the bytes of results that are being checked and staged, over all sessions.
+// budget limits the total size, over all sessions, of the results that are being checked and
+// staged.
 type budget struct {
 	mu    sync.Mutex
-	freed sync.Cond // of mu
+	freed sync.Cond // uses mu
 	limit uint64
 	used  uint64 // guarded by mu
 }
@@ -27,7 +28,8 @@ func (b *budget) acquire(n uint64) {
 	b.used += n
 }
 
-// try takes n if half of the limit stays free: what may stay for a while is no burden to what goes on.
+// tryAcquireLongLived reserves n bytes without blocking, and reports whether it did. Long-lived
+// reservations may use only half of the budget, so that they cannot starve active results.
 func (b *budget) tryAcquireLongLived(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

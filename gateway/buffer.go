@@ -8,10 +8,11 @@ import (
 const (
 	metaBuffer = 4 << 10
 	minClass   = 10 // 1 KiB
-	maxClass   = 22 // 4 MiB; larger ones are left to the collector
+	maxClass   = 22 // 4 MiB; larger buffers are not pooled
 )
 
-// buffer is a byte slice from a pool of its size class.
+// buffer is a byte slice that belongs to the pool of its size class. Class n holds slices of 1<<n
+// bytes.
 type buffer struct {
 	b     []byte
 	class int
@@ -19,7 +20,7 @@ type buffer struct {
 
 var bufferPools [maxClass + 1]sync.Pool
 
-// takeBuffer returns a buffer of at least n bytes.
+// getBuffer returns a buffer of at least n bytes.
 func getBuffer(n int) *buffer {
 	class := minClass
 	if n > 1<<minClass {
@@ -34,7 +35,7 @@ func getBuffer(n int) *buffer {
 	return &buffer{b: make([]byte, 1<<class), class: class}
 }
 
-// releaseBuffer gives a buffer back; nil is allowed.
+// releaseBuffer returns b to its pool. It does nothing if b is nil.
 func releaseBuffer(b *buffer) {
 	if b != nil && b.class <= maxClass {
 		bufferPools[b.class].Put(b)

@@ -11,19 +11,22 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// verdict is what the door's own checks say of a result. The zero value means that it is sound.
+// checkOutcome is the outcome of the gateway's own checks of a result. The zero value means that
+// the result passed.
 type checkOutcome struct {
-	reject    eventv1.RejectReason
-	detail    string
-	violation eventv1.OutputMisfit // of a result that is not rejected: others will say whether the worker is to blame
+	reject eventv1.RejectReason
+	detail string
+	// set only if the result is not rejected; the job decides whether the worker is to blame
+	violation eventv1.OutputMisfit
 }
 
 func refuseResult(why eventv1.RejectReason, format string, args ...any) checkOutcome {
 	return checkOutcome{reject: why, detail: fmt.Sprintf(format, args...)}
 }
 
-// checkResult measures a result whose length and digest are already known to be what was announced: status, size, type
-// and shape, finite numbers, fuel, signature. It is pure and reads the payload once, if at all.
+// checkResult checks a result's status, size, element type, shape, finite numbers, fuel and
+// signature. The payload's length and digest must already have been verified. checkResult has no
+// side effects and reads the payload at most once.
 func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, payload []byte, sum [32]byte, attested proof.Attested) checkOutcome {
 	spec := t.Spec
 	violation := eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
@@ -36,13 +39,13 @@ func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResul
 	case eventv1.ResultStatus_RESULT_STATUS_TRAP, eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL,
 		eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT:
 		if len(payload) > 0 {
-			return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "a failed run has no output, got %d bytes", len(payload))
+			return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "a failed run must have no output, but the result has %d bytes", len(payload))
 		}
 	default:
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_STATUS, "unknown status %d", m.GetStatus())
 	}
 	if m.GetFuel() > spec.GetFuelLimit() {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_FUEL, "%d used, limit %d", m.GetFuel(), spec.GetFuelLimit())
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_FUEL, "the run used %d fuel, but the limit is %d", m.GetFuel(), spec.GetFuelLimit())
 	}
 	v := checkAttestation(t, worker, m, sum, attested)
 	if v.reject == 0 {
@@ -51,14 +54,15 @@ func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResul
 	return v
 }
 
-// checkOutput refuses what no faithful worker sends: more than it may, or a type and shape that it was not asked for.
+// checkOutput rejects outputs that no honest worker sends: those above the size limit, and those
+// with a different element type or shape than the job specifies.
 func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskResult, payload []byte) checkOutcome {
 	limit := maxOutput
 	if want.GetMaxBytes() > 0 {
 		limit = want.GetMaxBytes()
 	}
 	if uint64(len(payload)) > limit {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_TOO_LARGE, "%d bytes, limit %d", len(payload), limit)
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_TOO_LARGE, "the output has %d bytes, but the limit is %d", len(payload), limit)
 	}
 	if m.GetDtype() != want.GetDtype() {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "element type %s, want %s", m.GetDtype(), want.GetDtype())
@@ -66,17 +70,18 @@ func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskRes
 	return checkShape(want, m.GetShape(), uint64(len(payload)))
 }
 
-// checkShape holds the claimed shape against the wanted one, and one that the worker chose against the payload's length.
+// checkShape compares the reported shape with the job's. If the job leaves the shape to the worker,
+// checkShape compares it with the payload's length instead.
 func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) checkOutcome {
 	element, _ := job.ElementSize(want.GetDtype())
 	if element == 0 {
 		if want.GetDtype() == eventv1.ElementType_ELEMENT_TYPE_UNSPECIFIED && len(shape) == 0 && len(want.GetShape()) == 0 {
 			return checkOutcome{}
 		}
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "a shape without an element type")
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "the output has a shape but no valid element type")
 	}
 	if len(shape) > job.MaxRank {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "rank %d, at most %d", len(shape), job.MaxRank)
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "the shape has %d dimensions, but the limit is %d", len(shape), job.MaxRank)
 	}
 	if len(want.GetShape()) > 0 && !slices.Equal(want.GetShape(), shape) {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "shape %v, want %v", shape, want.GetShape())
@@ -87,7 +92,7 @@ func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) checkOutc
 	total := element
 	for _, dim := range shape {
 		if dim == 0 {
-			return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "a dimension of zero")
+			return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "the shape has a dimension of zero")
 		}
 		high, low := bits.Mul64(total, dim)
 		if high != 0 {
@@ -96,23 +101,24 @@ func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) checkOutc
 		total = low
 	}
 	if total != size {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "%d bytes, shape %v makes %d", size, shape, total)
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "the output has %d bytes, but shape %v requires %d", size, shape, total)
 	}
 	return checkOutcome{}
 }
 
-// checkAttestation verifies the signature where the policy asks for one, and wherever one is given.
+// checkAttestation verifies the worker's signature over a result. The signature may be absent
+// unless the job's policy requires it.
 func checkAttestation(t *task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested) checkOutcome {
 	if len(m.GetAttestation()) == 0 {
 		if t.Policy.GetRequireAttestation() {
-			return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "no attestation")
+			return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the job requires an attestation, but the result has none")
 		}
 		return checkOutcome{}
 	}
 	spec := t.Spec
 	input, ok := proof.InputOf(spec)
 	if !ok || len(spec.GetModule()) != 32 {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the job names no module or no input")
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the job specifies no module or no input")
 	}
 	statement := proof.Statement{
 		Job: t.Job, Slot: t.Slot, Token: t.Token,
@@ -120,7 +126,7 @@ func checkAttestation(t *task, worker []byte, m *workerv1.TaskResult, sum [32]by
 		Status: m.GetStatus(), Fuel: m.GetFuel(), Output: sum,
 	}
 	if !attested(statement, worker, m.GetAttestation()) {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the attestation is not the worker's over this result")
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the attestation is not the worker's signature over this result")
 	}
 	return checkOutcome{}
 }

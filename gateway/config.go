@@ -11,108 +11,135 @@ import (
 
 const mebibyte = 1 << 20
 
-// ErrConfig is what New and Validate wrap.
+// ErrConfig is wrapped by the errors that New and Validate return.
 var ErrConfig = errors.New("gateway: bad configuration")
 
-// Config of a door. The zero value of a field means the default that is named with it; Key and GroupKey have none.
+// Config configures a Gateway. A zero field selects the documented default. Key and GroupKey are
+// required.
 type Config struct {
-	// Node names this process in WorkerConnected.
+	// Node is the name of this process in WorkerConnected events.
 	Node string
-	// Key signs receipts; workers see it as server_key. Required.
+	// Key signs receipts. Workers receive its public half as server_key. Required.
 	Key ed25519.PrivateKey
-	// GroupKey keys the hashes that stand for addresses and owners in facts. At least 16 bytes, kept for as long as
-	// the log, the same on every process. Required.
+	// GroupKey is the HMAC key for the hashes that replace addresses and owners in events. It must
+	// have at least 16 bytes, be the same on all members, and be kept for as long as the log.
+	// Required.
 	GroupKey []byte
-	// TrustedProxies may name the peer in X-Forwarded-For. Default: none, the header is ignored.
+	// TrustedProxies lists the proxies whose X-Forwarded-For header is used. By default the header
+	// is ignored.
 	TrustedProxies []netip.Prefix
-	// Origins are the web origins, beside the door's own, whose pages may open a worker ("https://host").
+	// Origins lists the web origins ("https://host"), besides the gateway's own, whose pages may
+	// connect as workers.
 	Origins []string
 
-	// Referees are the keys of workers that take the referee's checks, and nothing else.
+	// Referees lists the public keys of workers that receive the referee's checks and no other
+	// tasks.
 	Referees [][]byte
 
-	// MaxFrame is the largest payload in bytes for tiers below 3. Default 16 MiB.
+	// MaxFrame is the payload limit in bytes for tiers below 3. Default 16 MiB.
 	MaxFrame uint64
-	// MaxFrameTier3 is the largest payload for tier 3. Default 64 MiB.
+	// MaxFrameTier3 is the payload limit in bytes for tier 3. Default 64 MiB.
 	MaxFrameTier3 uint64
-	// MaxConnections is the limit of open sessions. Default 20,000.
+	// MaxConnections limits the number of open connections. Default 20,000.
 	MaxConnections int
-	// MaxConnectionsPerIP is the limit per address prefix (/32 of IPv4, /64 of IPv6). Default 64; loopback is exempt.
+	// MaxConnectionsPerIP limits the connections per address prefix (/32 for IPv4, /64 for IPv6).
+	// Loopback addresses are exempt. Default 64.
 	MaxConnectionsPerIP int
-	// HandshakesPerSecond, HandshakeBurst: over all addresses. Default 2,000 and the same again as burst.
+	// HandshakesPerSecond and HandshakeBurst limit the total rate of handshakes. The default rate
+	// is 2,000, and the default burst equals the rate.
 	HandshakesPerSecond, HandshakeBurst int
-	// HandshakesPerIPPerSecond, HandshakeBurstPerIP: per address prefix. Default 10 and 40; loopback is exempt.
+	// HandshakesPerIPPerSecond and HandshakeBurstPerIP limit the rate of handshakes per address
+	// prefix. Loopback addresses are exempt. The default rate is 10, and the default burst is four
+	// times the rate.
 	HandshakesPerIPPerSecond, HandshakeBurstPerIP int
-	// HandshakeTimeout bounds the way from the upgrade to the profile. Default 10 s.
+	// HandshakeTimeout limits the time from the upgrade until the worker has sent its profile.
+	// Default 10 s.
 	HandshakeTimeout time.Duration
-	// CommandTimeout bounds one command to a worker's entity. Default 10 s.
+	// CommandTimeout limits the time for one command to a worker's entity. Default 10 s.
 	CommandTimeout time.Duration
-	// PingInterval is how often a session is pinged: a worker gives up an orchestrator that was silent for two and a half of
-	// them. Default 20 s.
+	// PingInterval is the time between pings to each worker. A worker disconnects from an
+	// orchestrator that is silent for 2.5 intervals. Default 20 s.
 	PingInterval time.Duration
-	// Silence is how long a worker may be silent. Default: two and a half times PingInterval.
+	// Silence is how long a worker may send nothing before its session is closed. The default is
+	// 2.5 times PingInterval.
 	Silence time.Duration
-	// PayloadTimeout bounds the time between a TaskResult and the end of its payload. Default 30 s.
+	// PayloadTimeout limits the time between a TaskResult and the end of its payload. Default 30 s.
 	PayloadTimeout time.Duration
-	// WriteTimeout bounds one write to a worker. Default 10 s.
+	// WriteTimeout limits the time for one write to a worker. Default 10 s.
 	WriteTimeout time.Duration
-	// MaxQueue is how many bytes may wait to be written to one worker; beyond that it is SLOW_READER. Default 32 MiB.
+	// MaxQueue limits the bytes queued for one worker. A session that exceeds it is closed with
+	// SLOW_READER. Default 32 MiB.
 	MaxQueue int
-	// MaxBytesInFlight bounds the results being checked and staged, over all sessions. Default 512 MiB.
+	// MaxBytesInFlight limits the total size, over all sessions, of the results being checked and
+	// staged. Default 512 MiB.
 	MaxBytesInFlight uint64
-	// SessionBytesInFlight bounds them for one session. Default 64 MiB.
+	// SessionBytesInFlight is the same limit for one session. Default 64 MiB.
 	SessionBytesInFlight uint64
-	// MaxCredits caps what a worker asks for. Default 256.
+	// MaxCredits limits a worker's credits, the number of tasks that it may hold at once. Default
+	// 256.
 	MaxCredits uint32
-	// MessagesPerSecond is the limit of one session, payloads included; a second's worth of burst. Default 20,000.
+	// MessagesPerSecond limits the messages, including payloads, that one worker may send in each
+	// second. They may all arrive in one burst. Default 20,000.
 	MessagesPerSecond int
-	// MaxOutput is the size of the largest output of a job that names none. Default MaxFrame.
+	// MaxOutput is the output limit in bytes for jobs that specify none. Default MaxFrame.
 	MaxOutput uint64
-	// ReconnectGrace is how long a task that was delivered before a restart waits for its worker. Default 15 s.
+	// ReconnectGrace is how long a task that was delivered before a restart waits for its worker to
+	// reconnect. Default 15 s.
 	ReconnectGrace time.Duration
-	// DropGrace is how long the tasks of a worker whose connection broke without a goodbye stay with it: one that is back
-	// by then, and still has them, goes on. Their deadlines go on too. At most 1 min; negative: none. Default 1 s.
+	// DropGrace is how long a worker keeps its tasks after its connection breaks unexpectedly. If
+	// it reconnects in time and still holds them, it continues with them. Their deadlines keep
+	// running. The maximum is 1 min, and a negative value disables the grace period. Default 1 s.
 	DropGrace time.Duration
-	// CloseLinger bounds the time for last words. Default 1 s.
+	// CloseLinger limits the time for delivering the final messages of a closing connection.
+	// Default 1 s.
 	CloseLinger time.Duration
-	// InputCache is how many bytes of inputs are kept for the second replica. Default 64 MiB.
+	// InputCache is the size in bytes of the cache that keeps inputs for a job's further replicas.
+	// Default 64 MiB.
 	InputCache uint64
-	// SettleTimeout bounds how long a result waits for a store that is busy or away. Default 30 s.
+	// SettleTimeout limits how long recording a result is retried while the store is busy or
+	// unavailable. Default 30 s.
 	SettleTimeout time.Duration
-	// ReceiptInterval is how long recorded results wait for others before one signature is made for all of them; a full
-	// receipt does not wait. Default 5 s.
+	// ReceiptInterval is how long recorded results are collected before one receipt is signed for
+	// all of them. A full receipt is signed at once. Default 5 s.
 	ReceiptInterval time.Duration
 
 	Benchmark BenchmarkConfig
 }
 
-// BenchmarkConfig says how workers are measured; what is measured is admission.Plan's business.
+// BenchmarkConfig configures the timing and retries of worker benchmarks. The challenges themselves
+// are chosen by admission.Plan.
 type BenchmarkConfig struct {
-	// PrepareTimeout bounds fetching and compiling a challenge's module. Default 30 s.
+	// PrepareTimeout limits the time for a worker to fetch and compile a challenge's module.
+	// Default 30 s.
 	PrepareTimeout time.Duration
-	// MaxRTT bounds what is deducted for the round trip, as does a quarter of the time measured: a worker may
-	// answer pings late. Default 250 ms.
+	// MaxRTT limits the round-trip time that is deducted from a measurement. The deduction is also
+	// limited to a quarter of the measurement, because a worker could delay its pongs on purpose.
+	// Default 250 ms.
 	MaxRTT time.Duration
-	// Parallel is how many hosts are measured at once. Default: half of this machine's processors, at least 1.
+	// Parallel is the number of hosts that are benchmarked at once. The default is half of this
+	// machine's CPUs, and at least 1.
 	Parallel int
-	// Wait bounds how long a worker waits for its turn, and for a challenge to be prepared. Default 2 min.
+	// Wait limits how long a worker waits for a benchmark slot and for challenges to be generated.
+	// Default 2 min.
 	Wait time.Duration
-	// Tests is how often a worker that may only have been busy is tested before it is told to come back later, and how
-	// often one that was admitted for less than it claims. Default 8.
+	// Tests is the number of benchmarks that a worker may fail, possibly because it was busy,
+	// before it is told to reconnect later. It also limits the rechecks of a worker that was
+	// admitted for less than it claims. Default 8.
 	Tests int
-	// Pause is the first pause between two tests; it doubles up to MaxPause. Defaults 2 s and 1 min.
+	// Pause is the delay before the first retry of a benchmark. It doubles up to MaxPause. The
+	// defaults are 2 s and 1 min.
 	Pause, MaxPause time.Duration
-	// Look is the first pause before an admitted worker is tested again for the rest of its claim; it doubles. Default
-	// 15 s.
+	// Look is the delay before the first recheck of a worker that was admitted for less than it
+	// claims. It doubles with each recheck. Default 15 s.
 	Look time.Duration
 }
 
-// pause is how long a worker rests after so many tests.
+// retryDelay returns the delay after the given number of failed benchmarks.
 func (b BenchmarkConfig) retryDelay(tests int) time.Duration {
 	return min(b.Pause<<min(tests-1, 16), b.MaxPause)
 }
 
-// Validate reports the first value that is out of range.
+// Validate returns an error for the first value that is out of range.
 func (c Config) Validate() error {
 	_, err := c.withDefaults()
 	return err
@@ -120,10 +147,10 @@ func (c Config) Validate() error {
 
 func (c Config) withDefaults() (Config, error) {
 	if len(c.Key) != ed25519.PrivateKeySize {
-		return c, fmt.Errorf("%w: key of %d bytes", ErrConfig, len(c.Key))
+		return c, fmt.Errorf("%w: Key must be an Ed25519 private key, but has %d bytes", ErrConfig, len(c.Key))
 	}
 	if len(c.GroupKey) < 16 {
-		return c, fmt.Errorf("%w: group key of %d bytes, at least 16", ErrConfig, len(c.GroupKey))
+		return c, fmt.Errorf("%w: GroupKey has %d bytes, but needs at least 16", ErrConfig, len(c.GroupKey))
 	}
 	setDefault(&c.MaxFrame, 16*mebibyte)
 	setDefault(&c.MaxFrameTier3, max(64*mebibyte, c.MaxFrame))
@@ -163,23 +190,23 @@ func (c Config) check() error {
 		bad  bool
 		what string
 	}{
-		{c.MaxFrame > 1024*mebibyte || c.MaxFrameTier3 > 1024*mebibyte, "frame limit above 1 GiB"},
-		{c.MaxFrameTier3 < c.MaxFrame, "frame limit of tier 3 below that of the others"},
-		{c.MaxConnections < 0 || c.MaxConnectionsPerIP < 0, "negative connection limit"},
-		{c.HandshakesPerSecond < 0 || c.HandshakeBurst < 0, "negative handshake limit"},
-		{c.HandshakesPerIPPerSecond < 0 || c.HandshakeBurstPerIP < 0, "negative handshake limit per address"},
-		{c.HandshakeTimeout < 0 || c.CommandTimeout < 0 || c.PayloadTimeout < 0 || c.WriteTimeout < 0, "negative timeout"},
-		{c.ReconnectGrace < 0 || c.CloseLinger < 0 || c.SettleTimeout < 0, "negative timeout"},
-		{c.DropGrace > time.Minute, "grace after a broken connection above 1 min"},
-		{c.ReceiptInterval < 0 || c.ReceiptInterval > time.Minute, "receipt interval outside 0 .. 1 min"},
-		{c.PingInterval < 100*time.Millisecond || c.PingInterval > time.Hour, "ping interval outside 100 ms .. 1 h"},
-		{c.Silence < c.PingInterval, "silence below the ping interval"},
-		{c.MaxQueue < mebibyte, "queue limit below 1 MiB"},
-		{c.SessionBytesInFlight < c.MaxFrameTier3, "bytes in flight of a session below one frame"},
-		{c.MaxBytesInFlight < c.SessionBytesInFlight, "bytes in flight below those of one session"},
-		{c.MaxCredits > 1<<16, "credits above 65,536"},
-		{c.MessagesPerSecond < 0, "negative message rate"},
-		{c.MaxOutput > c.MaxFrameTier3, "output limit above the frame limit"},
+		{c.MaxFrame > 1024*mebibyte || c.MaxFrameTier3 > 1024*mebibyte, "MaxFrame and MaxFrameTier3 must not exceed 1 GiB"},
+		{c.MaxFrameTier3 < c.MaxFrame, "MaxFrameTier3 must not be less than MaxFrame"},
+		{c.MaxConnections < 0 || c.MaxConnectionsPerIP < 0, "MaxConnections and MaxConnectionsPerIP must not be negative"},
+		{c.HandshakesPerSecond < 0 || c.HandshakeBurst < 0, "HandshakesPerSecond and HandshakeBurst must not be negative"},
+		{c.HandshakesPerIPPerSecond < 0 || c.HandshakeBurstPerIP < 0, "HandshakesPerIPPerSecond and HandshakeBurstPerIP must not be negative"},
+		{c.HandshakeTimeout < 0 || c.CommandTimeout < 0 || c.PayloadTimeout < 0 || c.WriteTimeout < 0, "ReconnectGrace, CloseLinger and SettleTimeout must not be negative"},
+		{c.ReconnectGrace < 0 || c.CloseLinger < 0 || c.SettleTimeout < 0, "ReconnectGrace, CloseLinger and SettleTimeout must not be negative"},
+		{c.DropGrace > time.Minute, "DropGrace must not exceed 1 min"},
+		{c.ReceiptInterval < 0 || c.ReceiptInterval > time.Minute, "ReceiptInterval must be between 0 and 1 min"},
+		{c.PingInterval < 100*time.Millisecond || c.PingInterval > time.Hour, "PingInterval must be between 100 ms and 1 h"},
+		{c.Silence < c.PingInterval, "Silence must not be shorter than PingInterval"},
+		{c.MaxQueue < mebibyte, "MaxQueue must be at least 1 MiB"},
+		{c.SessionBytesInFlight < c.MaxFrameTier3, "SessionBytesInFlight must not be less than MaxFrameTier3"},
+		{c.MaxBytesInFlight < c.SessionBytesInFlight, "MaxBytesInFlight must not be less than SessionBytesInFlight"},
+		{c.MaxCredits > 1<<16, "MaxCredits must not exceed 65,536"},
+		{c.MessagesPerSecond < 0, "MessagesPerSecond must not be negative"},
+		{c.MaxOutput > c.MaxFrameTier3, "MaxOutput must not exceed MaxFrameTier3"},
 	} {
 		if v.bad {
 			return fmt.Errorf("%w: %s", ErrConfig, v.what)
@@ -199,11 +226,11 @@ func (b BenchmarkConfig) withDefaults() (BenchmarkConfig, error) {
 	setDefault(&b.Look, 15*time.Second)
 	switch {
 	case b.PrepareTimeout < 0 || b.MaxRTT < 0 || b.Wait < 0:
-		return b, fmt.Errorf("%w: negative timeout of the benchmark", ErrConfig)
+		return b, fmt.Errorf("%w: Benchmark.PrepareTimeout, MaxRTT and Wait must not be negative", ErrConfig)
 	case b.Pause < 0 || b.Pause > time.Hour || b.MaxPause < b.Pause || b.Look < 0 || b.Look > time.Hour:
-		return b, fmt.Errorf("%w: pauses of the benchmark outside 0 .. 1 h", ErrConfig)
+		return b, fmt.Errorf("%w: Benchmark.Pause and Look must be between 0 and 1 h, and MaxPause must not be shorter than Pause", ErrConfig)
 	case b.Parallel < 0 || b.Tests < 0:
-		return b, fmt.Errorf("%w: negative parallelism of the benchmark", ErrConfig)
+		return b, fmt.Errorf("%w: Benchmark.Parallel and Tests must not be negative", ErrConfig)
 	}
 	return b, nil
 }

@@ -11,20 +11,22 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// maxHosts bounds the table of addresses; when it is full only those already in it get in, until the sweep.
+// maxHosts limits the size of the host table. While it is full, new hosts are refused until the
+// next sweep frees entries.
 const maxHosts = 1 << 16
 
-// guard refuses connections before anything was spent on them.
+// connLimiter enforces the limits on connections and handshakes before any resources are spent on a
+// request.
 type connLimiter struct {
 	cfg    Config
 	global *rate.Limiter
 
 	mu    sync.Mutex
-	open  int                         // connections; guarded by mu
+	open  int                         // number of connections; guarded by mu
 	hosts map[netip.Prefix]*hostUsage // guarded by mu
 }
 
-// room is what one address prefix has taken.
+// hostUsage tracks the connections and handshake rate of one address prefix.
 type hostUsage struct {
 	open     int
 	limiter  *rate.Limiter
@@ -39,12 +41,13 @@ func newConnLimiter(cfg Config) *connLimiter {
 	}
 }
 
-// admit counts a connection in, or says why not. Every admitted one MUST leave.
+// acquire counts a new connection, or returns the reason for refusing it. Each successful call MUST
+// be followed by a call to release.
 func (l *connLimiter) acquire(ip netip.Addr, now time.Time) *wire.Error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open >= l.cfg.MaxConnections {
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the orchestrator is full")
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the orchestrator has reached its connection limit")
 	}
 	if !ip.IsLoopback() {
 		if err := l.acquireHost(hostPrefix(ip), now); err != nil {
@@ -95,7 +98,8 @@ func (l *connLimiter) releaseHost(ip netip.Addr) {
 	}
 }
 
-// sweep forgets addresses that have nothing open and whose allowance is whole again.
+// sweep removes hosts that have no connections and have made no attempt for a minute, which gives
+// their rate limiters time to refill.
 func (l *connLimiter) sweep(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,9 +8,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// absences are the workers that are away while tasks are in their hands: since a restart of the orchestrator, or since
-// their connection broke. The tasks stay assigned, and their deadlines go on, until the worker comes back and says that
-// it still has them, or until its time is up. A worker has at most one, and one timer.
+// disconnectedWorkers tracks workers that hold tasks but have no session, because the orchestrator
+// restarted or their connection broke. The tasks stay assigned and their deadlines keep running
+// until the worker reconnects and reports that it still holds them, or until its grace period
+// expires. Each worker has at most one entry and one timer.
 type disconnectedWorkers struct {
 	mu sync.Mutex
 	m  map[[32]byte]*disconnectedWorker // guarded by mu
@@ -18,14 +19,15 @@ type disconnectedWorkers struct {
 
 type disconnectedWorker struct {
 	tasks    map[uint64]*task
-	reported map[uint64]bool // what a worker that is at the door says it has; only where there are other doors
+	reported map[uint64]bool // tokens that the worker reported in an unfinished handshake; only used in a cluster
 	until    time.Time
-	reason   eventv1.StripReason // of the tasks, if it does not come back, or without them
+	reason   eventv1.StripReason // for stripping the tasks if the worker does not reconnect, or no longer holds them
 	timer    *time.Timer
 }
 
-// put adds tasks to what an absent worker has, and calls over when until has come. Of what it has already nothing
-// changes, so that nobody stays away for longer by being told again.
+// add adds tasks to a worker's entry. If the entry is new, onTimeout is called at until. An
+// existing entry keeps its deadline, reason and tasks, so repeated calls cannot extend the grace
+// period.
 func (d *disconnectedWorkers) add(worker [32]byte, until time.Time, why eventv1.StripReason, onTimeout func(), tasks ...*task) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -45,7 +47,7 @@ func (d *disconnectedWorkers) add(worker [32]byte, until time.Time, why eventv1.
 	}
 }
 
-// expect notes what a worker has that is being let in.
+// setReported stores the tokens that a worker has reported as held during its handshake.
 func (d *disconnectedWorkers) setReported(worker [32]byte, held []uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -54,7 +56,8 @@ func (d *disconnectedWorkers) setReported(worker [32]byte, held []uint64) {
 	}
 }
 
-// renew notes what is known now of a task that an absent worker has, and reports whether it has it.
+// updateTask stores the latest version of a task that a disconnected worker holds. It reports
+// whether the worker holds the task.
 func (d *disconnectedWorkers) updateTask(t actors.Task) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -66,7 +69,7 @@ func (d *disconnectedWorkers) updateTask(t actors.Task) bool {
 	return true
 }
 
-// awaited counts the tasks whose workers may still come for them.
+// awaitedTasks returns the number of tasks whose workers are still within their grace period.
 func (d *disconnectedWorkers) awaitedTasks(now time.Time) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -79,7 +82,7 @@ func (d *disconnectedWorkers) awaitedTasks(now time.Time) int {
 	return n
 }
 
-// take removes one task and reports whether it was there.
+// deleteTask removes one task and reports whether it was present.
 func (d *disconnectedWorkers) deleteTask(worker []byte, token uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,14 +98,15 @@ func (d *disconnectedWorkers) deleteTask(worker []byte, token uint64) bool {
 	return true
 }
 
-// end ends the absence of a worker that is back; nil when there was none.
+// remove removes and returns the entry of a worker that has reconnected. It returns nil if there is
+// none.
 func (d *disconnectedWorkers) remove(worker [32]byte) *disconnectedWorker {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.removeLocked(worker)
 }
 
-// remove takes an absence out. The caller holds mu.
+// removeLocked is like remove. The caller holds mu.
 func (d *disconnectedWorkers) removeLocked(worker [32]byte) *disconnectedWorker {
 	x := d.m[worker]
 	if x != nil {
@@ -112,7 +116,8 @@ func (d *disconnectedWorkers) removeLocked(worker [32]byte) *disconnectedWorker 
 	return x
 }
 
-// prolong gives a worker that has proven its key the time that we need to let it in.
+// extendDeadline moves a worker's deadline to until, if that is later. It is used when the delay is
+// the gateway's fault.
 func (d *disconnectedWorkers) extendDeadline(worker [32]byte, until time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -122,7 +127,8 @@ func (d *disconnectedWorkers) extendDeadline(worker [32]byte, until time.Time) {
 	}
 }
 
-// overdue ends the absence of a worker whose time is up; nil when it is not.
+// removeIfExpired removes and returns a worker's entry if its deadline has passed. Otherwise it
+// returns nil.
 func (d *disconnectedWorkers) removeIfExpired(worker [32]byte, now time.Time) *disconnectedWorker {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -132,7 +138,7 @@ func (d *disconnectedWorkers) removeIfExpired(worker [32]byte, now time.Time) *d
 	return d.removeLocked(worker)
 }
 
-// len counts the tasks.
+// taskCount returns the number of tasks of all disconnected workers.
 func (d *disconnectedWorkers) taskCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -143,8 +149,9 @@ func (d *disconnectedWorkers) taskCount() int {
 	return n
 }
 
-// await keeps the tasks of a worker that is away until its time is up. When this process stood still just now, or cannot
-// let anybody in because the log is away, the worker is not to blame.
+// awaitReconnect keeps the tasks of a disconnected worker for the grace period. If this process was
+// recently paused, or cannot accept workers because the log is unavailable, the period is extended
+// and the worker is not blamed.
 func (g *Gateway) awaitReconnect(worker [32]byte, grace time.Duration, why eventv1.StripReason, tasks ...*task) {
 	until := time.Now().Add(grace)
 	if _, graceEnd := g.lastPause(); graceEnd.After(until) {
@@ -153,14 +160,16 @@ func (g *Gateway) awaitReconnect(worker [32]byte, grace time.Duration, why event
 	g.disconnected.add(worker, until, why, func() { g.reconnectTimedOut(worker) }, tasks...)
 }
 
-// missed takes the tasks away from a worker that did not come back. A door that is closing lets nobody in: it leaves
-// them assigned, to be resumed after the next start.
+// reconnectTimedOut strips the tasks of a worker that did not reconnect in time. A gateway that is
+// shutting down accepts no workers, so it leaves the tasks assigned, to be resumed after the next
+// start.
 func (g *Gateway) reconnectTimedOut(worker [32]byte) {
 	if g.ctx.Err() != nil || g.draining.Load() {
 		return
 	}
 	now := time.Now()
-	if _, graceEnd := g.lastPause(); now.Before(graceEnd) { // it may be knocking since
+	// The worker may have been trying to connect during the pause.
+	if _, graceEnd := g.lastPause(); now.Before(graceEnd) {
 		g.disconnected.extendDeadline(worker, graceEnd)
 		return
 	}
@@ -169,7 +178,7 @@ func (g *Gateway) reconnectTimedOut(worker [32]byte) {
 		return
 	}
 	for _, t := range x.tasks {
-		g.strip(t.Task, x.reason, "the worker did not come back")
+		g.strip(t.Task, x.reason, "the worker did not reconnect in time")
 	}
 	g.sessions.ifAbsent(worker, func() { g.deps.Orchestrator.WorkerGone(worker[:]) })
 }

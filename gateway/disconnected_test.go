@@ -20,10 +20,11 @@ import (
 
 func isAssign(m *workerv1.FromOrchestrator) bool { return m.GetTaskAssign() != nil }
 
-// long is a grace that no test waits for, not even on a slow machine.
+// longDropGrace sets a grace period that no test outlasts, even on a slow machine.
 func longDropGrace(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = time.Minute }
 
-// A worker whose connection broke goes on with what it has, and gets what was lost on the way once more.
+// A worker whose connection broke continues with the tasks that it holds. Tasks that were lost in
+// transit are sent again.
 func TestBrokenConnectionCostsNoAttempt(t *testing.T) {
 	r := newRig(t, longDropGrace)
 	w, _ := r.join(t, nil)
@@ -31,14 +32,14 @@ func TestBrokenConnectionCostsNoAttempt(t *testing.T) {
 	w.ack(running)
 	lost, _ := w.assign("lost", r.spec(t, []byte("b")))
 	_ = w.conn.Close()
-	r.host.eventually(t, "no new work for who is away", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
+	r.host.eventually(t, "the disconnected worker has no credits", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
 	again, resume := r.join(t, w.key, running.GetToken())
 	if !slices.Equal(resume, []uint64{running.GetToken()}) {
 		t.Fatalf("resumed %v, want %d", resume, running.GetToken())
 	}
-	m, input := again.await("what was lost", isAssign)
+	m, input := again.await("the lost task", isAssign)
 	if m.GetTaskAssign().GetToken() != lost.GetToken() || string(input) != "b" {
-		t.Fatalf("sent again: %v with %q", m, input)
+		t.Fatalf("resent %v with input %q, want the lost task", m, input)
 	}
 	for _, task := range []*workerv1.TaskAssign{running, lost} {
 		again.sendResult(again.result(task, []byte("x")), []byte("x"))
@@ -47,7 +48,7 @@ func TestBrokenConnectionCostsNoAttempt(t *testing.T) {
 		}
 	}
 	r.host.mu.Lock()
-	if n := r.host.gone[string(w.public())]; n != 0 { // or the dispatcher forgets what the worker holds
+	if n := r.host.gone[string(w.public())]; n != 0 { // WorkerGone would make the dispatcher forget the worker's tasks.
 		t.Errorf("gone %d times", n)
 	}
 	r.host.mu.Unlock()
@@ -67,11 +68,11 @@ func TestWorkerThatDoesNotReconnectLosesItsTasks(t *testing.T) {
 	factOf[*eventv1.WorkerDisconnected](t, r.host, actors.WorkerAddress(w.public()), nil)
 	r.host.eventually(t, "gone", func() bool { return r.host.gone[string(w.public())] == 1 })
 	if n := r.gw.Stats().Waiting; n != 0 {
-		t.Errorf("%d tasks still wait", n)
+		t.Errorf("%d tasks still wait for their worker, want 0", n)
 	}
 }
 
-// Who says goodbye, or breaks the protocol, is not waited for.
+// A worker that closes the connection or announces that it is leaving gets no grace period.
 func TestDeliberateDisconnectGetsNoGracePeriod(t *testing.T) {
 	for name, end := range map[string]func(*scriptedWorker){
 		"close frame": func(w *scriptedWorker) { w.conn.End(1000, "bye", testTimeout) },
@@ -98,16 +99,17 @@ func TestDeliberateDisconnectGetsNoGracePeriod(t *testing.T) {
 	})
 }
 
-// TestBreaksInAnyOrder breaks a worker's connection again and again, between and amid everything that can happen to its
-// tasks. Each slot is in one hand, what the worker still has goes on, and an attempt is lost only by its deadline or by a
-// worker that forgot it.
+// TestRandomReconnects repeatedly breaks a worker's connection at random points in the life of its
+// tasks. It checks that each slot has one holder, that the worker resumes the tasks it still holds,
+// and that an attempt is lost only if its deadline passes or the worker forgets it.
 func TestRandomReconnects(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { newFlakyWorker(t, seed).run(25) })
 	}
 }
 
-// flapping is a worker on a bad line, and what must have become of its tasks.
+// flakyWorker is a worker with an unreliable connection, together with the expected state of its
+// tasks.
 type flakyWorker struct {
 	*testing.T
 	rig   *rig
@@ -117,7 +119,7 @@ type flakyWorker struct {
 	acked map[uint64]bool
 	jobs  int
 
-	returned, lost int // slots
+	returned, lost int // numbers of slots
 }
 
 func newFlakyWorker(t *testing.T, seed uint64) *flakyWorker {
@@ -150,7 +152,7 @@ func (f *flakyWorker) run(steps int) {
 		f.finish(m)
 	}
 	if got := countFacts[*eventv1.ResultReturned](f.rig.host); got != f.returned {
-		f.Errorf("%d results on record, want %d", got, f.returned)
+		f.Errorf("%d results were recorded, want %d", got, f.returned)
 	}
 	if got := countFacts[*eventv1.AssignmentStripped](f.rig.host); got != f.lost {
 		f.Errorf("%d attempts lost, want %d", got, f.lost)
@@ -160,7 +162,7 @@ func (f *flakyWorker) run(steps int) {
 	}
 }
 
-// any is a task that the worker holds.
+// randomTask returns a random task that the worker holds, or nil if it holds none.
 func (f *flakyWorker) randomTask() *workerv1.TaskAssign {
 	if len(f.held) == 0 {
 		return nil
@@ -179,8 +181,9 @@ func (f *flakyWorker) finish(m *workerv1.TaskAssign) {
 	f.returned++
 }
 
-// flap breaks the connection, or lets the worker come back before the break is noticed. Meanwhile a deadline may pass, a
-// result may be on its way, and the worker may forget a task.
+// reconnect opens a new session, either after breaking the connection or while the old one is still
+// open. In the meantime a deadline may pass, a result may be in transit, and the worker may forget
+// a task.
 func (f *flakyWorker) reconnect() {
 	f.Helper()
 	late, sent, forgotten := f.randomTask(), f.randomTask(), f.randomTask()
@@ -222,7 +225,7 @@ func (f *flakyWorker) reconnect() {
 			}
 			delete(f.held, token)
 			f.lost++
-		case m == sent: // the result came whole, or it did not, and is sent again
+		case m == sent: // The result may or may not have arrived, so send it again.
 			f.w.sendResult(f.w.result(m, []byte("x")), []byte("x"))
 			f.w.outcome(token)
 			factOf[*eventv1.ResultReturned](f.T, f.rig.host, actors.SlotAddress(m.GetJob(), 0), nil)
@@ -238,7 +241,7 @@ func (f *flakyWorker) reconnect() {
 	}
 }
 
-// expire lets the deadline of a task pass.
+// expire simulates the expiry of a task's deadline.
 func (f *flakyWorker) expire(m *workerv1.TaskAssign) {
 	f.Helper()
 	cmd := &eventv1.Command{AtUs: time.Now().Add(time.Hour).UnixMicro(), Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: m.GetAttempt()}}}
@@ -249,12 +252,14 @@ func (f *flakyWorker) expire(m *workerv1.TaskAssign) {
 	if _, err := f.rig.host.Do(f.Context(), slot, cmd); err != nil {
 		f.Fatal(err)
 	}
-	if _, err := f.rig.host.Do(f.Context(), slot, cmd); err == nil { // refused when all that follows from the first has happened
-		f.Fatal("a deadline passed twice")
+	// The repeat is refused, and serves as a barrier for the effects of the first command.
+	if _, err := f.rig.host.Do(f.Context(), slot, cmd); err == nil {
+		f.Fatal("the same deadline expired twice")
 	}
 }
 
-// The worker's first try to come back is an immediate one: this one's second would come in an hour.
+// The agent's first reconnection attempt is immediate. The backoff in this test would delay a
+// second one by an hour.
 func TestAgentReconnectsImmediately(t *testing.T) {
 	r := newRig(t, longDropGrace)
 	server := httptest.NewUnstartedServer(r.mux)
@@ -274,12 +279,12 @@ func TestAgentReconnectsImmediately(t *testing.T) {
 	r.host.submit("job", r.spec(t, []byte("input")))
 	r.host.dispatch(t, "job", 0, key)
 	factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("job", 0), nil)
-	time.Sleep(time.Second) // a session that was shorter does not count as one that stood
+	time.Sleep(time.Second) // The agent does not consider a shorter session to have been stable.
 	_ = (<-taken).Close()
 	<-taken
 	close(hold)
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
-	eventually(t, "thanks", func() bool { return a.Stats().Recorded == 1 })
+	eventually(t, "acknowledged", func() bool { return a.Stats().Recorded == 1 })
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
 		t.Errorf("%d strips", n)
 	}

@@ -1,24 +1,41 @@
-// Package gateway is the door for workers: it turns a WebSocket into a session, a session's words into commands, and
-// effects into words.
+// Package gateway is the WebSocket endpoint for workers. It turns each connection into a session,
+// translates the worker's messages into commands, and translates effects into messages to the
+// worker.
 //
-// It promises that nothing a worker sends reaches a slot before it was measured (token, length, digest, shape, finite
-// numbers, fuel, signature, further proof), that thanks leave only after the append is durable, that a socket that is
-// gone has its tasks stripped at once, that every recorded result is in a signed receipt within seconds, unless its worker
-// stays away, and that no worker can hold more memory, time or turns than the limits of Config. Where several processes
-// have doors, a worker takes its tasks along from one to the other, and keeps them when their owner dies.
-// It decides nothing about jobs: whether a result is right, a worker good or a task late is for the entities to say.
+// The gateway makes these guarantees:
 //
-// What lives below: wire (frames, pure), socket (one connection), agent (the far side, with its sandbox), operator (the
-// API of those who bring work, settle dead letters, read and audit), written (files and numbers as people write them, pure
-// but for reading the file).
+//   - A result reaches its slot only after it has been checked (token, length, digest, shape,
+//     finite numbers, fuel, signature and any additional proof).
+//   - A result is acknowledged only after it is durable in the log.
+//   - When a connection ends, its tasks are stripped (taken from the worker, so that their slots
+//     can be assigned again), either at once or after a grace period in which the worker may
+//     reconnect.
+//   - Every recorded result appears in a signed receipt within seconds, unless its worker stays
+//     disconnected.
+//   - No worker can use more memory, time or benchmark capacity than [Config] allows.
+//   - In a cluster, a worker keeps its tasks when it moves to another member's gateway, and when
+//     the member that owns their slots dies.
 //
-// The road of data: bytes -> socket.Conn -> wire.Reader -> session -> command -> Orchestrator.Tell; and back: effect ->
-// Door.Deliver -> session -> socket.Conn. Refusals before the upgrade are HTTP answers with the header Shardy-Error:
+// The gateway makes no decisions about jobs. The entities decide whether a result is correct, a
+// worker is trustworthy or a task is late.
+//
+// Related packages are wire (message encoding, without I/O), socket (one connection), agent (the
+// worker's side, with its sandbox), operator (the API for submitting work, resolving dead letters,
+// reading and auditing) and written (parsing of hand-edited files and numbers).
+//
+// Data flows as follows:
+//
+//	incoming: socket.Conn -> wire.Reader -> session -> command -> Orchestrator.Tell
+//	outgoing: effect -> Gateway.Deliver -> session -> socket.Conn
+//
+// A request that is refused before the WebSocket upgrade gets an HTTP error with a Shardy-Error
+// header:
 //
 //	403  Origin       the page's origin is not allowed
-//	429  RATE         handshakes or connections of one address, or handshakes over all
+//	429  RATE         too many handshakes or connections from one address, or too many handshakes in total
 //	503  UNAVAILABLE  the gateway is full, or its process is isolated from the cluster
-//	503  DRAINING     the door is closing
+//	503  DRAINING     the gateway is shutting down
 //
-// Refusals after it are an Error (or Rejected) message and a close frame; wire.CloseCode has the table.
+// After the upgrade, a refusal is an Error or Rejected message followed by a close frame. See
+// wire.CloseCode for the codes.
 package gateway

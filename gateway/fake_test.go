@@ -28,11 +28,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// fakeHost runs the real rooms of workers and assignments one command at a time, without a log. Its dispatcher is the
-// test: dispatch hands a slot to a worker.
+// fakeHost runs the real worker and assignment entities one command at a time, without a log. The
+// test acts as the dispatcher by calling dispatch.
 type fakeHost struct {
 	gw    *gateway.Gateway
-	other *gateway.Gateway // of neighbours
+	other *gateway.Gateway // the second gateway of a pair
 
 	mu        sync.Mutex
 	entities  map[actors.Address]actors.Entity
@@ -42,10 +42,10 @@ type fakeHost struct {
 	policies  map[string]*eventv1.JobPolicy
 	ready     map[string]dispatch.Worker
 	draining  map[string]bool
-	gone      map[string]int // how often it was said
-	changed   chan struct{}  // closed and replaced at every change
+	gone      map[string]int // number of WorkerGone calls by key
+	changed   chan struct{}  // closed and replaced on every change
 
-	unavailable atomic.Bool // commands fail as if the log were away
+	unavailable atomic.Bool // makes commands fail as if the log were unavailable
 	requests    chan func()
 	idle        sync.WaitGroup
 }
@@ -85,7 +85,7 @@ func (h *fakeHost) entity(to actors.Address) actors.Entity {
 		case actors.AssignmentType:
 			e = assignment.EntityType.Open(to.ID)
 		default:
-			panic("no such room: " + to.Room)
+			panic("unknown entity type: " + to.Room)
 		}
 		h.entities[to] = e
 	}
@@ -129,7 +129,7 @@ func (h *fakeHost) Do(_ context.Context, to actors.Address, cmd *eventv1.Command
 	return d.Reply, nil
 }
 
-// announce makes a fact known without a command.
+// announce applies an event and notifies the observers, without a command.
 func (h *fakeHost) announce(to actors.Address, f events.Fact) {
 	h.mu.Lock()
 	err := h.entity(to).Evolve(f)
@@ -143,7 +143,7 @@ func (h *fakeHost) announce(to actors.Address, f events.Fact) {
 	}
 }
 
-// touch wakes those that wait for a change. The caller holds mu.
+// notifyChange wakes the callers of eventually. The caller holds mu.
 func (h *fakeHost) notifyChange() {
 	close(h.changed)
 	h.changed = make(chan struct{})
@@ -161,7 +161,7 @@ func (h *fakeHost) effect(x actors.Effect) {
 	}
 }
 
-// doorOf is the door that the worker is connected to, or the first one.
+// gatewayOf returns the gateway to which the worker is connected, or else the first gateway.
 func (h *fakeHost) gatewayOf(worker []byte) *gateway.Gateway {
 	if h.other != nil {
 		if _, _, connected := h.other.Live(worker); connected {
@@ -220,7 +220,7 @@ func (h *fakeHost) WorkerGone(key []byte) {
 	h.notifyChange()
 }
 
-// eventually waits until ok holds of the host.
+// eventually waits until ok returns true. It calls ok with mu held.
 func (h *fakeHost) eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	limit := time.After(testTimeout)
@@ -239,7 +239,7 @@ func (h *fakeHost) eventually(t *testing.T, what string, ok func() bool) {
 			for _, f := range h.facts {
 				t.Logf("%s: %T %v", f.to, f.fact, f.fact)
 			}
-			t.Fatalf("%s: not within %s", what, testTimeout)
+			t.Fatalf("%s: timed out after %s", what, testTimeout)
 		}
 	}
 }
@@ -252,7 +252,7 @@ func (h *fakeHost) waitReady(t *testing.T, key []byte) dispatch.Worker {
 	return h.ready[string(key)]
 }
 
-// factOf waits for a fact of type F of the entity that passes.
+// factOf waits until the entity has a fact of type F that satisfies pass, which may be nil.
 func factOf[F events.Fact](t *testing.T, h *fakeHost, to actors.Address, pass func(F) bool) (found F) {
 	t.Helper()
 	h.eventually(t, fmt.Sprintf("%T of %s", found, to), func() bool {
@@ -267,7 +267,7 @@ func factOf[F events.Fact](t *testing.T, h *fakeHost, to actors.Address, pass fu
 	return found
 }
 
-// countFacts counts facts of type F, whoever's they are.
+// countFacts returns the number of facts of type F over all entities.
 func countFacts[F events.Fact](h *fakeHost) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -280,7 +280,7 @@ func countFacts[F events.Fact](h *fakeHost) int {
 	return n
 }
 
-// submit makes a job whose slots can be dispatched.
+// submit creates a job whose slots can be dispatched.
 func (h *fakeHost) submit(job string, spec *eventv1.JobSpec) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -293,7 +293,7 @@ func (h *fakeHost) dispatch(t *testing.T, job string, slot uint32, key []byte) {
 	h.assign(t, job, slot, key, testTimeout)
 }
 
-// assign is dispatch with a time for the acknowledgement.
+// assign is like dispatch, with the given acknowledgement timeout.
 func (h *fakeHost) assign(t *testing.T, job string, slot uint32, key []byte, ack time.Duration) {
 	t.Helper()
 	seed := make([]byte, 16)
@@ -308,12 +308,12 @@ func (h *fakeHost) assign(t *testing.T, job string, slot uint32, key []byte, ack
 	}
 }
 
-// fakeBlobs keeps blobs in memory and serves them as the orchestrator does.
+// fakeBlobs keeps blobs in memory and serves them over HTTP like the orchestrator.
 type fakeBlobs struct {
 	mu           sync.Mutex
 	m            map[[32]byte][]byte
 	unavailable  atomic.Bool
-	failingReads atomic.Int32 // reads that still fail
+	failingReads atomic.Int32 // number of upcoming reads that fail
 }
 
 func (b *fakeBlobs) Put(_ context.Context, data []byte) (*eventv1.BlobRef, error) {
@@ -357,7 +357,7 @@ func (b *fakeBlobs) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(data)
 }
 
-// fakeChallenges are answered by whoever returns its input reversed.
+// fakeChallenges generates challenges whose correct output is the reversed input.
 type fakeChallenges struct {
 	module [32]byte
 	n      atomic.Uint64
@@ -386,7 +386,7 @@ func reversed(b []byte) []byte {
 	return r
 }
 
-// rig is a door over a real socket, with everything around it fake.
+// rig is a real gateway on a loopback socket, with fake dependencies.
 type rig struct {
 	host       *fakeHost
 	blobs      *fakeBlobs
@@ -398,7 +398,7 @@ type rig struct {
 	mux        *http.ServeMux
 	module     []byte
 	key        ed25519.PrivateKey
-	peer       *atomic.Pointer[gateway.Gateway] // of neighbours: the other one, as long as it answers
+	peer       *atomic.Pointer[gateway.Gateway] // the other gateway of a pair; holds nil to simulate its death
 }
 
 func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
@@ -407,7 +407,8 @@ func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 	ref, _ := r.blobs.Put(t.Context(), r.module)
 	r.challenges = &fakeChallenges{module: [32]byte(ref.Sha256)}
 	_, r.key, _ = ed25519.GenerateKey(nil)
-	cfg := gateway.Config{Node: "test", Key: r.key, GroupKey: []byte("0123456789abcdef"), CloseLinger: testTimeout} // or last words are lost on a busy machine
+	// A shorter linger could lose final messages on a busy machine.
+	cfg := gateway.Config{Node: "test", Key: r.key, GroupKey: []byte("0123456789abcdef"), CloseLinger: testTimeout}
 	deps := gateway.Deps{
 		Orchestrator: r.host, Blobs: r.blobs, Challenges: r.challenges, Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		Admission: func() *eventv1.AdmissionPolicy {
@@ -436,7 +437,7 @@ func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 	return r
 }
 
-// swapHandler is an address whose owner changes; nobody answers 503.
+// swapHandler serves a gateway that can be replaced. It responds with 503 while there is none.
 type swapHandler struct {
 	now atomic.Pointer[gateway.Gateway]
 }
@@ -448,10 +449,10 @@ func (s *swapHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		d.ServeHTTP(w, r)
 		return
 	}
-	http.Error(w, "away", http.StatusServiceUnavailable)
+	http.Error(w, "unavailable", http.StatusServiceUnavailable)
 }
 
-// spec is a job over an input of n bytes.
+// spec stores input and returns the specification of a job over it.
 func (r *rig) spec(t *testing.T, input []byte) *eventv1.JobSpec {
 	t.Helper()
 	ref, err := r.blobs.Put(t.Context(), input)

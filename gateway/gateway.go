@@ -30,25 +30,25 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Door is the http.Handler of /ws/worker, and the courier that effects are handed to. Its methods are safe for
-// concurrent use.
+// Gateway is the http.Handler for /ws/worker. It also carries out the effects that deliver and
+// recall tasks. Its methods are safe for concurrent use.
 type Gateway struct {
 	cfg       Config
 	deps      Deps
 	log       *slog.Logger
 	publicKey []byte
 
-	ctx            context.Context // ends with Close: the parent of everything that a session asks of others
+	ctx            context.Context // cancelled by Close; the parent context of all calls that sessions make
 	cancel         context.CancelFunc
-	goroutines     sync.WaitGroup                  // goroutines of the door: sessions, tests, sweeper
-	pool           *crew.Pool                      // writers and settlements
-	smallBlobQueue *crew.Queue                     // fetches and stores small contents
-	poller         *socket.Lobby                   // watches sessions that rest
-	sharedDeadline atomic.Pointer[context.Context] // a deadline for many short questions; the sweeper renews it
+	goroutines     sync.WaitGroup                  // sessions, benchmarks and the sweeper
+	pool           *crew.Pool                      // runs socket writers and records results
+	smallBlobQueue *crew.Queue                     // reads and stores small blobs
+	poller         *socket.Lobby                   // watches the connections of parked sessions
+	sharedDeadline atomic.Pointer[context.Context] // see sharedContext; renewed by the sweeper
 
-	spawnMu   sync.Mutex // keeps enter and Close apart
-	closed    bool       // guarded by entry
-	closeOnce sync.Once  // of Close
+	spawnMu   sync.Mutex // orders trySpawn with Close
+	closed    bool       // guarded by spawnMu
+	closeOnce sync.Once
 
 	sessions        sessionTable
 	disconnected    disconnectedWorkers
@@ -58,17 +58,17 @@ type Gateway struct {
 	budget          *budget
 	taskAcks        *ackDelayer
 	benchmarkSlots  *benchmarkSlots
-	verifySlots     chan struct{} // signature checks of handshakes at a time
+	verifySlots     chan struct{} // semaphore for signature checks during handshakes
 	draining        atomic.Bool
 	count           counters
-	stopObserving   func() // of Observe
+	stopObserving   func() // cancels Orchestrator.Observe
 
-	suspended    atomic.Pointer[wire.Error] // why sessions are refused for now; nil: they are not
+	suspended    atomic.Pointer[wire.Error] // the reason for refusing sessions; nil unless suspended
 	unmovable    unmovableWorkers
 	proxyWarning rate.Sometimes
 }
 
-// New returns an open door. Close ends it.
+// New returns a gateway that is ready to accept workers. The caller must call Close.
 func New(cfg Config, deps Deps) (*Gateway, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -117,7 +117,8 @@ func (g *Gateway) spawn(f func()) {
 	})
 }
 
-// enter is spawn for callers that are not goroutines of the door themselves. It reports false when the door is closed.
+// trySpawn is like spawn, for callers that do not run in one of the gateway's goroutines. It
+// reports false, without running f, if the gateway is closed.
 func (g *Gateway) trySpawn(f func()) bool {
 	g.spawnMu.Lock()
 	defer g.spawnMu.Unlock()
@@ -128,7 +129,8 @@ func (g *Gateway) trySpawn(f func()) bool {
 	return true
 }
 
-// ServeHTTP upgrades a worker's request. What can be refused cheaply is refused before the upgrade.
+// ServeHTTP upgrades a worker's request to a WebSocket connection. Inexpensive checks run before
+// the upgrade.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.warnOfProxy(r)
 	ip := g.clientIP(r)
@@ -150,7 +152,8 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.attach(conn)
-	// The request's goroutine and buffers go back to the server; the session has its own goroutine.
+	// The session gets its own goroutine, so that the server can free the request's goroutine and
+	// buffers.
 	if !g.trySpawn(s.start) {
 		_ = conn.Close()
 		g.limiter.release(ip)
@@ -171,11 +174,12 @@ func writeHTTPError(w http.ResponseWriter, err *wire.Error) {
 	http.Error(w, err.Detail, status)
 }
 
-// Deliver hands an attempt to its worker's session. A restored attempt was delivered before a restart: it waits for
-// its worker to say that it still has it. Deliver does not block.
+// Deliver passes an attempt to its worker's session. If restored is set, the attempt was delivered
+// before a restart, and it is kept until the worker reconnects and reports whether it still holds
+// it. Deliver does not block.
 func (g *Gateway) Deliver(t actors.Task, restored bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
-		g.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "malformed key")
+		g.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker's key is malformed")
 		return
 	}
 	if restored && g.sessions.get(t.Worker) == nil {
@@ -202,12 +206,13 @@ func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 		here := s != nil && s.recall(token, reason)
 		if g.disconnected.deleteTask(worker, token) || here || g.sessions.get(worker) == s {
 			return
-		} // else the worker came, or came back, between the looks
+		} // Otherwise the worker connected between the lookups, so try again.
 	}
 }
 
-// Drain refuses new sessions and new tasks, tells every worker, and waits until nobody has a task or ctx ends. What
-// is then still in flight stays assigned: its worker may resume it when the orchestrator is back.
+// Drain refuses new sessions and new tasks, notifies all workers, and waits until no worker has a
+// task or ctx is done. Tasks that are still in flight at that point stay assigned, so their workers
+// can resume them after a restart.
 func (g *Gateway) Drain(ctx context.Context) error {
 	g.draining.Store(true)
 	addresses := g.peerAddresses()
@@ -216,7 +221,7 @@ func (g *Gateway) Drain(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		busy := g.sessions.taskCount()
-		if g.deps.Elsewhere != nil { // who is on the way to another door comes for its tasks from there
+		if g.deps.Elsewhere != nil { // Workers that are moving to another gateway will fetch their tasks through it.
 			busy += g.disconnected.awaitedTasks(time.Now())
 		}
 		if busy == 0 {
@@ -230,8 +235,8 @@ func (g *Gateway) Drain(ctx context.Context) error {
 	}
 }
 
-// Close ends every session with DRAINING and waits for the door's goroutines. Tasks in flight stay assigned. It may be
-// called more than once.
+// Close ends every session with DRAINING and waits for the gateway's goroutines. Tasks in flight
+// stay assigned. Close may be called more than once.
 func (g *Gateway) Close() error {
 	g.closeOnce.Do(g.shutdown)
 	return nil
@@ -245,14 +250,15 @@ func (g *Gateway) shutdown() {
 	g.spawnMu.Lock()
 	g.closed = true
 	g.spawnMu.Unlock()
-	g.cancel() // ends handshakes
+	g.cancel() // This aborts handshakes in progress.
 	g.sessions.each(func(s *session) { s.close(err) })
 	g.goroutines.Wait()
 	g.pool.Close()
 	g.poller.Close()
 }
 
-// strip tells a slot that its worker does not have the task.
+// strip sends StripSlot, which takes the task from its worker so that the slot can be assigned
+// again.
 func (g *Gateway) strip(t actors.Task, why eventv1.StripReason, detail string) {
 	g.count.stripped.Add(1)
 	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{
@@ -260,8 +266,8 @@ func (g *Gateway) strip(t actors.Task, why eventv1.StripReason, detail string) {
 	}}, 0)
 }
 
-// tell sends a command whose loss would leave a task or a worker hanging: while the entity is busy or its store away
-// it is repeated.
+// sendCommand sends a command without waiting for the reply. It retries while the entity is busy or
+// its store is unavailable, because losing the command would leave a task or a worker stuck.
 func (g *Gateway) sendCommand(to actors.Address, cmd *eventv1.Command, attempt int) {
 	g.deps.Orchestrator.Tell(to, cmd, func(_ any, err error) {
 		if err == nil || !temporary(err) || attempt >= maxCommandRetries || g.ctx.Err() != nil {
@@ -277,12 +283,12 @@ func (g *Gateway) sendCommand(to actors.Address, cmd *eventv1.Command, attempt i
 
 const maxCommandRetries = 12
 
-// backoff is 10 ms doubled, at most 5 s.
+// backoff returns a delay that starts at 10 ms and doubles with each attempt, up to 5 s.
 func backoff(attempt int) time.Duration {
 	return min(10*time.Millisecond<<min(attempt, 10), 5*time.Second)
 }
 
-// observe hears of facts about workers that change what their sessions may do. It does not block.
+// observe applies worker events, such as bans, to the affected sessions. It does not block.
 func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.WorkerType {
 		return
@@ -298,14 +304,14 @@ func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 		case *eventv1.WorkerReinstated:
 			g.withSession(to, func(s *session) { s.reinstate() })
 		case *eventv1.TierChanged:
-			if f.GetTo() == 0 { // any other change is the door's own asking
+			if f.GetTo() == 0 { // All other tier changes result from the gateway's own commands.
 				g.withSession(to, func(s *session) { s.requalify() })
 			}
 		}
 	}
 }
 
-// withWorker runs f for the worker's session, if there is one, off the caller's goroutine.
+// withSession runs f in a new goroutine if the worker has a session.
 func (g *Gateway) withSession(to actors.Address, f func(*session)) {
 	key, ok := parseKey(to.ID)
 	if !ok {
@@ -347,7 +353,8 @@ func (g *Gateway) workerCommand(w *workerIdentity, cmd *eventv1.Command) (any, e
 	return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
 }
 
-// temporary reports whether the same command may succeed later: no entity has refused it.
+// temporary reports whether a failed command may succeed when retried, which is the case unless an
+// entity refused it or it was cancelled.
 func temporary(err error) bool {
 	for _, refusal := range permanentErrors {
 		if errors.Is(err, refusal) {
@@ -366,7 +373,7 @@ var permanentErrors = []error{
 
 func (g *Gateway) originCheck() func(*http.Request) bool {
 	if len(g.cfg.Origins) == 0 {
-		return nil // the library's: same origin, or no origin at all
+		return nil // The library's default allows the same origin and requests without an origin.
 	}
 	return func(r *http.Request) bool {
 		origin := r.Header.Get("Origin")
@@ -379,7 +386,7 @@ func (g *Gateway) originCheck() func(*http.Request) bool {
 
 func randomBytes(n int) []byte {
 	b := make([]byte, n)
-	_, _ = rand.Read(b) // never fails, says crypto/rand
+	_, _ = rand.Read(b) // crypto/rand.Read never returns an error.
 	return b
 }
 
@@ -394,17 +401,20 @@ func parseAddr(text string) (netip.Addr, bool) {
 	return a.Unmap(), err == nil
 }
 
-// renew makes the deadline that questions asked from now on share: between one and two CommandTimeouts away.
+// renewSharedDeadline replaces the context that sharedContext returns. The sweeper calls it every
+// CommandTimeout, so the deadline is always between one and two CommandTimeouts in the future.
 func (g *Gateway) renewSharedDeadline() {
 	ctx, cancel := context.WithTimeout(g.ctx, 2*g.cfg.CommandTimeout)
 	context.AfterFunc(ctx, cancel)
 	g.sharedDeadline.Store(&ctx)
 }
 
-// bounded is a context for a question that is asked for every task: it costs no timer of its own.
+// sharedContext returns a context with a deadline for calls that are made for every task. Sharing
+// it avoids a timer per call.
 func (g *Gateway) sharedContext() context.Context { return *g.sharedDeadline.Load() }
 
-// withContent runs a job that fetches or stores so many bytes. The log does that for small contents in microseconds.
+// runBlobJob runs a job that reads or stores a blob of the given size. Small blobs share a queue,
+// because the log handles them in microseconds. Each large blob gets its own goroutine.
 func (g *Gateway) runBlobJob(size uint64, job crew.Job) {
 	if size > events.MaxStagedBytes {
 		g.pool.Go(job.Run)

@@ -11,12 +11,13 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// cardLimit bounds one product of a graphics card. A slower one is none.
+// gpuTimeout is the time limit for one matrix multiplication. A slower GPU is treated as absent.
 const gpuTimeout = 30 * time.Second
 
-// weigh measures the graphics card that the worker claims, once a session: products of growing matrices, of which the fastest
-// counts. Whatever comes of it, the worker is admitted for the rest: who answers late or wrongly has no card, which is no fault.
-// It takes no turn among the hosts that are tested, since it costs this machine next to nothing.
+// measureGPU benchmarks the GPU that the worker claims, at most once per session. It times
+// multiplications of growing matrices and records the fastest. The outcome does not affect
+// admission: a worker that answers late or wrongly is treated as having no GPU, without penalty. No
+// benchmark slot is needed, because the cost to this machine is negligible.
 func (b *benchmarker) measureGPU() error {
 	if b.progress.gpuMeasured || !admission.GPUUnproven(b.worker.profile, b.progress.proven) {
 		return nil
@@ -25,12 +26,12 @@ func (b *benchmarker) measureGPU() error {
 	var best *eventv1.RecordChallenge
 	for side := challenge.NextSide(0, 0); side > 0; {
 		r, err := b.timeMatrixProduct(side)
-		b.progress.timedOut = nil // a card that is busy keeps nobody from the rest
+		b.progress.timedOut = nil // A busy GPU must not delay other challenges.
 		if errors.Is(err, errSessionEnded) {
 			return err
 		}
 		if err != nil {
-			b.gw.log.Error("graphics card could not be tested", "worker", b.worker.shortKey(), "error", err)
+			b.gw.log.Error("cannot benchmark the worker's GPU", "worker", b.worker.shortKey(), "error", err)
 			break
 		}
 		best = betterGPUResult(best, r)
@@ -53,8 +54,9 @@ const (
 	challengeFailed   = eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED
 )
 
-// better is which of two answers of a card counts: a wrong one, whatever came before it, and else the fastest. A card that has
-// computed one product and not the next, larger one keeps what it has shown.
+// betterGPUResult returns the GPU result to keep. A wrong answer overrides any earlier result.
+// Otherwise the faster result wins, so a GPU that times out on a larger matrix keeps the speed that
+// it has already shown.
 func betterGPUResult(best, next *eventv1.RecordChallenge) *eventv1.RecordChallenge {
 	switch {
 	case best == nil || next.Failure == challengeFailed:
@@ -65,7 +67,9 @@ func betterGPUResult(best, next *eventv1.RecordChallenge) *eventv1.RecordChallen
 	return best
 }
 
-// multiply times one product. What went wrong with it is part of the record; a card that could not compute it counts as late.
+// timeMatrixProduct times one multiplication of matrices with the given side length. The worker's
+// failures are reported in the record, not as an error. A GPU that cannot compute the product
+// counts as having timed out.
 func (b *benchmarker) timeMatrixProduct(side int) (*eventv1.RecordChallenge, error) {
 	const kind = eventv1.ChallengeKind_CHALLENGE_KIND_GPU
 	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.CommandTimeout)
@@ -74,7 +78,7 @@ func (b *benchmarker) timeMatrixProduct(side int) (*eventv1.RecordChallenge, err
 	if err != nil {
 		return nil, err
 	}
-	q := &workerv1.BenchmarkChallenge{ // another input, with which the card gets into its stride
+	q := &workerv1.BenchmarkChallenge{ // Warm up the GPU with a different input.
 		Kind: kind, Nonce: randomBytes(len(c.Nonce)), Module: c.Module[:], Input: randomBytes(len(c.Input)), FuelLimit: c.FuelLimit, Prepare: true,
 	}
 	answer, _, err := b.sendChallenge(q, b.gw.cfg.Benchmark.PrepareTimeout)
@@ -90,11 +94,11 @@ func (b *benchmarker) timeMatrixProduct(side int) (*eventv1.RecordChallenge, err
 	r := &eventv1.RecordChallenge{Kind: kind, Nonce: c.Nonce, Work: c.Work, Fuel: c.Fuel, ElapsedUs: uint64(max(took.Microseconds(), 1))}
 	switch {
 	case answer == nil || took > gpuTimeout:
-		r.Failure, r.Detail = challengeTimedOut, "the graphics card did not answer in time"
+		r.Failure, r.Detail = challengeTimedOut, "the GPU did not answer in time"
 	case answer.GetFailure() != "":
 		r.Failure, r.Detail = challengeTimedOut, clip(answer.GetFailure())
 	case c.Holds == nil || !c.Holds(answer.GetOutput()):
-		r.Failure, r.Detail = challengeFailed, "the graphics card gave a wrong answer"
+		r.Failure, r.Detail = challengeFailed, "the GPU returned a wrong answer"
 	}
 	return r, nil
 }

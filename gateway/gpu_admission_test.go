@@ -17,7 +17,7 @@ func gpuProfile() *eventv1.Profile {
 	return p
 }
 
-// withOutput answers what a card is asked, too.
+// withOutput is like rightAnswer, and also returns the output that GPU challenges require.
 func withOutput(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 	a := rightAnswer(c)
 	if c.GetKind() == gpuChallenge && !c.GetPrepare() {
@@ -26,7 +26,7 @@ func withOutput(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 	return a
 }
 
-// TestCardIsNoCondition: whatever a worker answers for its graphics card, it is admitted for the rest.
+// A worker is admitted for CPU work however it answers the GPU challenges.
 func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 	for name, spoil := range map[string]func(*workerv1.BenchmarkChallenge, *workerv1.BenchmarkAnswer){
 		"right": nil,
@@ -36,9 +36,9 @@ func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 			}
 		},
 		"only a digest": func(_ *workerv1.BenchmarkChallenge, a *workerv1.BenchmarkAnswer) { a.Output = nil },
-		"not able":      func(_ *workerv1.BenchmarkChallenge, a *workerv1.BenchmarkAnswer) { a.Failure = "no card" },
+		"unable":        func(_ *workerv1.BenchmarkChallenge, a *workerv1.BenchmarkAnswer) { a.Failure = "no GPU" },
 		"late": func(_ *workerv1.BenchmarkChallenge, a *workerv1.BenchmarkAnswer) {
-			a.Nonce = []byte("of another question")
+			a.Nonce = []byte("of another challenge")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -63,16 +63,17 @@ func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 				return a
 			})
 			if a := m.GetAdmitted(); a.GetTier() != 2 || asked == 0 || (a.GetProven().GetGpuMops() > 0) != (spoil == nil) {
-				t.Errorf("asked %d times, then %v", asked, m)
+				t.Errorf("after %d GPU challenges, got %v", asked, m)
 			}
 			if n := countFacts[*eventv1.AdmissionRejected](r.host); n > 0 {
-				t.Errorf("%d verdicts against it", n)
+				t.Errorf("admission was rejected %d times, want 0", n)
 			}
 		})
 	}
 }
 
-// TestCardOfAKnownWorker: who comes back with a card works at once, and is measured when it has nothing to do.
+// A known worker that reconnects with a GPU is admitted at once. The GPU is benchmarked when the
+// worker is idle.
 func TestGPUOfKnownWorkerIsMeasuredWhenIdle(t *testing.T) {
 	r := newRig(t, fastRetries)
 	before, _ := r.join(t, nil)

@@ -6,7 +6,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestBetter: the fastest product of a card counts, unless one was wrong.
+// The fastest GPU result wins, unless one was wrong.
 func TestBetterGPUResult(t *testing.T) {
 	slow := &eventv1.RecordChallenge{Work: 100, ElapsedUs: 10}
 	fast := &eventv1.RecordChallenge{Work: 800, ElapsedUs: 20}
@@ -16,7 +16,7 @@ func TestBetterGPUResult(t *testing.T) {
 		{nil, slow, slow}, {nil, tardy, tardy}, {slow, fast, fast}, {fast, slow, fast}, {slow, tardy, slow}, {fast, lie, lie},
 	} {
 		if got := betterGPUResult(c.before, c.now); got != c.want {
-			t.Errorf("%v, then %v: %v", c.before, c.now, got)
+			t.Errorf("betterGPUResult(%v, %v) = %v", c.before, c.now, got)
 		}
 	}
 }

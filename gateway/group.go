@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
-// clientIP is the peer's address: the connection's, or, behind trusted proxies, the last one in X-Forwarded-For that
-// is not a trusted proxy itself.
+// clientIP returns the client's address. This is the connection's remote address or, behind trusted
+// proxies, the last address in X-Forwarded-For that is not itself a trusted proxy.
 func (g *Gateway) clientIP(r *http.Request) netip.Addr {
 	ip, ok := parseAddr(r.RemoteAddr)
 	if !ok || !g.trusted(ip) {
@@ -32,8 +32,9 @@ func (g *Gateway) clientIP(r *http.Request) netip.Addr {
 	return ip
 }
 
-// AddressOf is the address that limits count a request by, at this door and at others that have no proxies of their own
-// to trust: see clientIP and host.
+// AddressOf returns the address prefix (/32 for IPv4, /64 for IPv6) under which rate limits count a
+// request. It honours Config.TrustedProxies, so other endpoints without such a setting can use it
+// too.
 func (g *Gateway) AddressOf(r *http.Request) netip.Prefix { return hostPrefix(g.clientIP(r)) }
 
 func (g *Gateway) trusted(ip netip.Addr) bool {
@@ -55,7 +56,8 @@ func identityGroup(groupKey, owner []byte, ip netip.Addr) string {
 	return quorum.JoinGroup(ownerHash, networkHash(groupKey, ip))
 }
 
-// networkHash names the /24 or /48 of an address. It is empty for loopback and private addresses, which are not grouped.
+// networkHash returns a keyed hash of an address's /24 or /48 network. It is empty for loopback and
+// private addresses, which are not grouped.
 func networkHash(groupKey []byte, ip netip.Addr) string {
 	if !ip.IsValid() || ip.IsLoopback() || ip.IsPrivate() || ip.IsLinkLocalUnicast() {
 		return ""
@@ -79,7 +81,8 @@ func groupHash(key []byte, kind string, value []byte) string {
 	return hex.EncodeToString(h.Sum(nil)[:10])
 }
 
-// host is the address prefix that limits count by: an IPv6 host has a whole /64 at its hands.
+// hostPrefix returns the prefix that identifies a host for rate limits. An IPv6 host controls a
+// whole /64.
 func hostPrefix(ip netip.Addr) netip.Prefix {
 	bits := 64
 	if ip.Is4() {

@@ -88,7 +88,7 @@ func TestForwardedForIsOnlyUsedFromTrustedProxies(t *testing.T) {
 		t.Errorf("an IPv6 host behind a proxy counts as %s", got)
 	}
 	if r.RemoteAddr = "@"; d.AddressOf(r).IsValid() {
-		t.Error("a peer without an address has one")
+		t.Error("AddressOf returned a valid prefix for a peer without an IP address")
 	}
 }
 
@@ -134,14 +134,14 @@ func TestConnLimiterCountsByHost(t *testing.T) {
 		}
 	}
 	if err := g.acquire(sibling, now); err == nil {
-		t.Fatal("a fourth connection of one /64")
+		t.Fatal("a fourth connection from one /64 was accepted")
 	}
 	if err := g.acquire(b, now); err != nil {
 		t.Fatal(err)
 	}
 	g.release(a)
 	if err := g.acquire(sibling, now); err != nil {
-		t.Fatalf("after one left: %v", err)
+		t.Fatalf("after a release: %v", err)
 	}
 	for range 6 {
 		if err := g.acquire(netip.MustParseAddr("127.0.0.1"), now); err != nil {
@@ -156,11 +156,11 @@ func TestConnLimiterCountsByHost(t *testing.T) {
 	}
 	g.sweep(now.Add(2 * time.Minute))
 	if len(g.hosts) != 0 {
-		t.Fatalf("%d hosts remembered", len(g.hosts))
+		t.Fatalf("%d hosts remain, want 0", len(g.hosts))
 	}
 }
 
-// One worker of a host is measured at a time, and never more hosts than there are places.
+// At most one worker per host is benchmarked at a time, and never more hosts than there are slots.
 func TestBenchmarkSlots(t *testing.T) {
 	slots := newBenchmarkSlots(2)
 	hosts := []netip.Prefix{netip.MustParsePrefix("1.0.0.0/32"), netip.MustParsePrefix("2.0.0.0/32"), netip.MustParsePrefix("3.0.0.0/32")}
@@ -180,7 +180,7 @@ func TestBenchmarkSlots(t *testing.T) {
 			running[h]++
 			total++
 			if running[h] > 1 || total > 2 {
-				t.Errorf("%d of one host, %d in all", running[h], total)
+				t.Errorf("%d benchmarks run on one host and %d in total", running[h], total)
 			}
 			mu.Unlock()
 			mu.Lock()
@@ -192,7 +192,7 @@ func TestBenchmarkSlots(t *testing.T) {
 	}
 	all.Wait()
 	if len(slots.hosts) != 0 {
-		t.Fatalf("%d hosts remembered", len(slots.hosts))
+		t.Fatalf("%d hosts remain, want 0", len(slots.hosts))
 	}
 	done, _ := slots.acquire(t.Context(), hosts[0])
 	ctx, cancel := context.WithCancel(t.Context())
@@ -211,7 +211,7 @@ func TestInputCacheStaysWithinItsBounds(t *testing.T) {
 			key := [32]byte{byte(rapid.IntRange(0, 255).Draw(t, "key")), byte(n), byte(n >> 8)}
 			c.put(key, make([]byte, n))
 			if got, ok := c.get(key); n <= 250 && (!ok || len(got) != n) {
-				t.Fatal("the newest is not there")
+				t.Fatal("the newest entry is not in the cache")
 			}
 			total := uint64(0)
 			for _, v := range c.m {
@@ -231,15 +231,15 @@ func TestConfigIsChecked(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, spoil := range map[string]func(*Config){
-		"no key":             func(c *Config) { c.Key = nil },
-		"short group key":    func(c *Config) { c.GroupKey = c.GroupKey[1:] },
-		"frames above 1 GiB": func(c *Config) { c.MaxFrame = 2 << 30 },
-		"tier 3 below":       func(c *Config) { c.MaxFrame, c.MaxFrameTier3 = 2<<20, 1<<20 },
-		"tiny queue":         func(c *Config) { c.MaxQueue = 1 },
-		"negative timeout":   func(c *Config) { c.WriteTimeout = -1 },
-		"frantic pings":      func(c *Config) { c.PingInterval = time.Millisecond },
-		"credits":            func(c *Config) { c.MaxCredits = 1 << 20 },
-		"benchmark":          func(c *Config) { c.Benchmark.Parallel = -1 },
+		"no key":              func(c *Config) { c.Key = nil },
+		"short group key":     func(c *Config) { c.GroupKey = c.GroupKey[1:] },
+		"frames above 1 GiB":  func(c *Config) { c.MaxFrame = 2 << 30 },
+		"tier 3 below":        func(c *Config) { c.MaxFrame, c.MaxFrameTier3 = 2<<20, 1<<20 },
+		"tiny queue":          func(c *Config) { c.MaxQueue = 1 },
+		"negative timeout":    func(c *Config) { c.WriteTimeout = -1 },
+		"short ping interval": func(c *Config) { c.PingInterval = time.Millisecond },
+		"credits":             func(c *Config) { c.MaxCredits = 1 << 20 },
+		"benchmark":           func(c *Config) { c.Benchmark.Parallel = -1 },
 	} {
 		c := good
 		spoil(&c)

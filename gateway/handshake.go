@@ -13,16 +13,18 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// rejection ends a session with a receipt instead of an error.
+// rejection is a refusal to admit a worker. It ends the session with a signed Rejected message
+// instead of an Error message.
 type rejection struct {
 	reason eventv1.RejectionReason
 	detail string
-	retry  time.Duration // when another connection is worth a try; 0: not before the reason is gone
+	retry  time.Duration // when the worker should reconnect; 0 means not until the cause is fixed
 }
 
 func (r *rejection) Error() string { return "rejected: " + r.reason.String() + ": " + r.detail }
 
-// handshake leads from the upgrade to the profile: who the worker is, what it still has, what it claims.
+// handshake authenticates the worker, resumes the tasks that it still holds, and receives its
+// profile.
 func (s *session) handshake() error {
 	deadline := time.Now().Add(s.gw.cfg.HandshakeTimeout)
 	s.conn.SetReadDeadline(deadline)
@@ -39,18 +41,19 @@ func (s *session) handshake() error {
 	if err := s.verifyKeys(nonce, proof); err != nil {
 		return err
 	}
-	s.gw.disconnected.extendDeadline(s.key, time.Now().Add(s.gw.cfg.CommandTimeout)) // from here on it is we who are slow
+	// Any further delay is the gateway's, not the worker's.
+	s.gw.disconnected.extendDeadline(s.key, time.Now().Add(s.gw.cfg.CommandTimeout))
 	s.gw.fetchRemoteTasks(s.key, s.id, proof.GetHeld())
 	if err := s.recordConnection(); err != nil {
 		return err
 	}
 	s.phase.Store(uint32(wire.PhaseProfile))
 	s.register(proof.GetHeld())
-	if why := s.gw.suspended.Load(); why != nil { // Suspend may have missed this session
+	if why := s.gw.suspended.Load(); why != nil { // Suspend may have run before this session was registered.
 		return why
 	}
 	s.sendWelcome(proof.GetHeld())
-	for s.profile == nil { // tasks that the worker took along may end before it has said what it is
+	for s.profile == nil { // The worker may send results of resumed tasks before its profile.
 		binary, body, err := s.conn.Next()
 		if err == nil {
 			err = s.processFrame(binary, body)
@@ -63,7 +66,7 @@ func (s *session) handshake() error {
 	return s.recordProfile()
 }
 
-// introduce takes Hello and answers with a Challenge.
+// exchangeHello reads Hello and replies with a Challenge.
 func (s *session) exchangeHello() (nonce []byte, err error) {
 	in, err := s.readHandshakeMessage()
 	if err != nil {
@@ -71,7 +74,7 @@ func (s *session) exchangeHello() (nonce []byte, err error) {
 	}
 	hello := in.GetHello()
 	if hello.GetVersion() != wire.Version {
-		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_VERSION, "version %d; this door speaks %d", hello.GetVersion(), wire.Version)
+		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_VERSION, "protocol version %d is not supported; this gateway uses version %d", hello.GetVersion(), wire.Version)
 	}
 	s.key = [32]byte(hello.GetPublicKey())
 	s.owner = bytes.Clone(hello.GetOwnerKey())
@@ -83,7 +86,7 @@ func (s *session) exchangeHello() (nonce []byte, err error) {
 	return nonce, nil
 }
 
-// expect reads the one message that the phase allows.
+// readHandshakeMessage reads the next message and checks that the current phase allows it.
 func (s *session) readHandshakeMessage() (*workerv1.FromWorker, error) {
 	for {
 		binary, body, err := s.conn.Next()
@@ -101,7 +104,8 @@ func (s *session) readHandshakeMessage() (*workerv1.FromWorker, error) {
 	}
 }
 
-// verify checks the signatures of Proof; few at a time, so that a storm of handshakes leaves processors for work.
+// verifyKeys checks the signatures in a Proof message. Only a few checks run at once, so that a
+// flood of handshakes leaves CPU time for other work.
 func (s *session) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 	select {
 	case s.gw.verifySlots <- struct{}{}:
@@ -110,19 +114,19 @@ func (s *session) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 	}
 	defer func() { <-s.gw.verifySlots }()
 	if !ed25519.Verify(s.key[:], wire.HelloText(nonce, s.gw.publicKey, s.key[:], s.owner), p.GetSignature()) {
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the signature is not by public_key over this challenge")
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the signature over the challenge does not match public_key")
 	}
 	if len(s.owner) == 0 {
 		return nil
 	}
 	if len(p.GetOwnerSignature()) != ed25519.SignatureSize ||
 		!ed25519.Verify(s.owner, wire.OwnerText(nonce, s.gw.publicKey, s.key[:]), p.GetOwnerSignature()) {
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the owner's signature is not by owner_key over this challenge")
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the owner's signature over the challenge does not match owner_key")
 	}
 	return nil
 }
 
-// connect records the session.
+// recordConnection records the new session with the worker's entity.
 func (s *session) recordConnection() error {
 	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, s.ip)
 	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
@@ -140,7 +144,8 @@ func (s *session) recordConnection() error {
 	return nil
 }
 
-// welcome names what still counts of the tokens held. Nobody may change that before it is said, so it is said under mu.
+// sendWelcome sends Welcome, which lists the held tokens that are still valid. It sends under mu,
+// so that the list cannot change before the message is queued.
 func (s *session) sendWelcome(held []uint64) {
 	cfg := s.gw.cfg
 	s.in.maxFrame.Store(cfg.MaxFrame)
@@ -171,7 +176,8 @@ func (s *session) sendWelcome(held []uint64) {
 	s.conn.Kick()
 }
 
-// present records the profile and goes on to the test, or, with a proof on record that is still valid, to work.
+// recordProfile records the worker's profile and starts its qualification, which skips the
+// benchmark if the worker has a valid proof.
 func (s *session) recordProfile() error {
 	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
 		ReportProfile: &eventv1.ReportProfile{Profile: s.profile},
@@ -190,9 +196,10 @@ func (s *session) recordProfile() error {
 	return nil
 }
 
-// timedOut names the handshake's deadline.
+// wrapHandshakeTimeout converts a read timeout into a TIMEOUT protocol error. It returns other
+// errors unchanged.
 func wrapHandshakeTimeout(err error) error {
-	var timeout net.Error // the WebSocket library wraps away everything else
+	var timeout net.Error // The WebSocket library hides the original error, and preserves only this interface.
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the handshake took too long")
 	}

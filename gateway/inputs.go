@@ -9,19 +9,21 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// Expect tells the door of an input that was just stored and will soon be delivered. Nobody changes it afterwards.
+// Expect caches an input that has just been stored and will soon be delivered. The caller must not
+// modify input afterwards.
 func (g *Gateway) Expect(sum [32]byte, input []byte) { g.inputs.put(sum, input) }
 
-// maxInputs bounds how many are kept, however small.
+// maxInputs limits the number of cached inputs, regardless of their size.
 const maxInputs = 2048
 
-// inputCache keeps inputs for the few moments until a job's replicas are delivered. First in, first out.
+// inputCache keeps inputs for the short time until all replicas of a job are delivered. It evicts
+// in FIFO order.
 type inputCache struct {
 	mu    sync.Mutex
 	limit uint64
 	size  uint64              // guarded by mu
 	m     map[[32]byte][]byte // guarded by mu
-	order [][32]byte          // oldest first, from head; guarded by mu
+	order [][32]byte          // oldest first, starting at head; guarded by mu
 	head  int                 // guarded by mu
 }
 
@@ -64,7 +66,8 @@ func (c *inputCache) put(sum [32]byte, data []byte) {
 // fetchAttempts is the number of times that readBlob tries to read a blob.
 const fetchAttempts = 4
 
-// input reads a blob, a few times: a store that is away for a moment must not cost a job its attempts.
+// readBlob returns a blob from the input cache or the store. It retries, so that a brief outage of
+// the store does not cost a job its attempts.
 func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
 	if data, ok := g.inputs.get(sum); ok {
 		return data, nil
@@ -80,7 +83,9 @@ func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
 		}
 		pause := 50 * time.Millisecond << attempt
 		if errors.Is(err, events.ErrNotFound) {
-			pause = time.Second // it will hardly come; do not let the slot spin
+			// The blob is unlikely to appear, so keep the slot from being reassigned in a tight
+			// loop.
+			pause = time.Second
 		}
 		if ctxtime.Sleep(g.ctx, pause) != nil {
 			return nil, err

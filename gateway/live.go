@@ -1,6 +1,7 @@
 package gateway
 
-// Live is what the door knows of a worker that is connected now.
+// Live reports whether a worker is connected to this gateway and, if so, returns its credits and
+// the number of its tasks in flight.
 func (g *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
 	if len(key) != 32 {
 		return 0, 0, false

@@ -40,11 +40,11 @@ func (r *messageReader) allowOutput(n uint64) {
 // It grows while the worker sends only pongs.
 func (r *messageReader) secondsSinceMessage() int64 { return r.conn.Heard().Unix() - r.window.second }
 
-// take reads one WebSocket message. done says that in is whole; then buf holds the payload, if it carries one, and
-// belongs to the caller.
+// read reads one WebSocket message. If done is true, in is complete, and buf holds its payload, if
+// any. The caller must release buf.
 func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*workerv1.FromWorker], buf *buffer, done bool, err error) {
 	if !r.window.allow(r.conn.Heard(), r.maxPerSecond) {
-		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "more than %d messages a second", r.maxPerSecond)
+		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "the worker sent more than %d messages in one second", r.maxPerSecond)
 	}
 	r.decoder.SetMaxPayload(max(r.maxFrame.Load(), r.maxOutput.Load()))
 	size, payload := r.decoder.Pending()
@@ -55,9 +55,10 @@ func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*wor
 	data, buf, err := r.readBody(body, limit, payload)
 	switch {
 	case errors.Is(err, socket.ErrTooLong) && !payload:
-		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "message above %d bytes", wire.MaxMeta)
+		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "the message is larger than the limit of %d bytes", wire.MaxMeta)
 	case errors.Is(err, socket.ErrTooLong):
-		// What is longer than any meta cannot be one: the reader sees a byte too many and calls it what it is.
+		// The data is too long to be either the payload or a message. Passing one byte more than
+		// announced makes the decoder report a length mismatch.
 		data = make([]byte, size+1)
 	case err != nil:
 		return in, nil, false, err
@@ -76,11 +77,12 @@ func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*wor
 	return in, nil, done, err
 }
 
-// slowLine is the slowest line, in bytes a second, that a payload is excused by.
+// minUploadRate is the lowest bandwidth, in bytes per second, that is accepted as the explanation
+// for a slow upload.
 const minUploadRate = 64 << 10
 
-// uploadTime is how much of the time that a payload took counts as its upload: whoever dawdles with a small one gains
-// nothing by it.
+// uploadTime returns how much of a payload's transfer time counts as upload time rather than run
+// time. The cap ensures that a worker gains nothing by sending a small payload slowly.
 func uploadTime(took time.Duration, size int) time.Duration {
 	return min(max(took, 0), time.Duration(size)*time.Second/minUploadRate)
 }
@@ -100,7 +102,7 @@ func (r *messageReader) readBody(body io.Reader, limit int, payload bool) ([]byt
 		return nil, nil, err
 	}
 	limit = wire.MaxMeta
-	long := getBuffer(limit) // a rare long meta, or something else than the announced payload
+	long := getBuffer(limit) // This is an unusually long message, or something other than the announced payload.
 	copy(long.b, buf.b[:n])
 	long.b[n] = next
 	k, _, err := r.conn.Read(body, long.b[n+1:limit])
@@ -111,7 +113,7 @@ func (r *messageReader) readBody(body io.Reader, limit int, payload bool) ([]byt
 	return long.b[:n+1+k], long, nil
 }
 
-// messageWindow counts a session's messages by whole seconds.
+// messageWindow is a fixed-window rate limiter that counts a session's messages in each second.
 type messageWindow struct {
 	second int64
 	count  int

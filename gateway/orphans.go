@@ -8,18 +8,19 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// strayPatience is how long a worker goes on with what nobody knows of.
+// orphanTimeout is how long a worker may continue with orphans before they are cancelled.
 const orphanTimeout = 30 * time.Second
 
-// stray is an attempt that a worker brought along from another process, and that nobody here knows yet: its owner has
-// just died, and the next one is still reading the log. What the worker says of it waits until the owner asks for it.
+// orphan is an attempt that a worker brought from another member and that no slot has claimed yet.
+// This happens when the slot's owner has just died and the new owner is still reading the log. The
+// worker's messages about the attempt are buffered until the new owner calls Restore.
 type orphan struct {
 	acked         bool
-	uploadAtAck   time.Duration        // the session's when it was acknowledged
-	failed        *workerv1.TaskFailed // the worker gave up
-	result        *pendingResult       // came whole; its task is still missing
-	size          uint64               // bytes of result, taken from the door's budget
-	resultDropped bool                 // a result came for which there was no room: the worker still has it
+	uploadAtAck   time.Duration        // the session's total upload time when the attempt was acknowledged
+	failed        *workerv1.TaskFailed // set if the worker reported a failure
+	result        *pendingResult       // a complete result, whose task field is still nil
+	size          uint64               // size of result in bytes, reserved in the gateway's budget
+	resultDropped bool                 // a result arrived but could not be buffered; the worker still has it
 }
 
 // orphanTable holds a session's orphans by token. The timer runs exactly while the table is not empty. The session's
@@ -91,19 +92,20 @@ func (ot *orphanTable) discardAll(b *budget) (tokens []uint64) {
 	return tokens
 }
 
-// cancelStrays ends the worker's patience.
+// cancelOrphans tells the worker to drop all orphans. It runs when orphanTimeout expires.
 func (s *session) cancelOrphans() {
 	s.mu.Lock()
 	tokens := s.orphans.discardAll(s.gw.budget)
 	s.mu.Unlock()
-	if len(tokens) > 0 { // else the session has ended, or all have been asked for
+	if len(tokens) > 0 { // Otherwise the session has ended, or all orphans have been claimed.
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
-			TaskCancel: &workerv1.TaskCancel{Tokens: tokens, Reason: "nobody has asked for it"},
+			TaskCancel: &workerv1.TaskCancel{Tokens: tokens, Reason: "no member of the cluster has claimed the task"},
 		}})
 	}
 }
 
-// holdBack keeps the result of a stray, if it is one. One that there is no room for the worker is asked for again.
+// holdOrphanResult buffers a result if it belongs to an orphan, and reports whether it does. A
+// result that exceeds the budget is dropped and requested again later.
 func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +121,7 @@ func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*wor
 	return true
 }
 
-// strayFailed notes that the worker gave up a stray, if it is one.
+// holdOrphanFailure buffers a failure if it belongs to an orphan, and reports whether it does.
 func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,8 +132,9 @@ func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
 	return x != nil
 }
 
-// recognise notes what is known now of an attempt that the worker has, or whose result is on its way, and reports whether
-// that is so. What the worker has said meanwhile is passed on.
+// matchKnownTask reports whether the worker already holds an attempt or has returned its result. If
+// so, it stores the latest version of the attempt and forwards any messages that were buffered for
+// it.
 func (s *session) matchKnownTask(t actors.Task) bool {
 	s.mu.Lock()
 	old := s.tasks.get(t.Token)
@@ -141,12 +144,12 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	case old != nil:
 		s.addTaskLocked(old.updated(t))
 	case s.tasks.isRecording(t.Token):
-	case s.tasks.isReported(t.Token): // Welcome is still to come
+	case s.tasks.isReported(t.Token): // The handshake has not sent Welcome yet.
 		s.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil && x.failed != nil:
 	case x != nil && x.result != nil:
 		s.processOrphanResult(x, t)
-	case x != nil && x.resultDropped: // it is sent again, and acknowledged again
+	case x != nil && x.resultDropped: // The task is sent again below, and the worker acknowledges it again.
 		s.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil:
 		s.addTaskLocked(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})
@@ -158,14 +161,16 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 		s.stripFailedTask(t, x.failed.GetDetail())
 	case x != nil && x.resultDropped:
 		s.sendTask(t)
-	case !t.Acked && (old != nil && old.acked || x != nil && x.acked && x.result == nil): // the owner that heard it may be gone
+	// The member that received the acknowledgement may have died before recording it.
+	case !t.Acked && (old != nil && old.acked || x != nil && x.acked && x.result == nil):
 		s.gw.recordTaskAck(t, time.Now())
 	}
 	return known
 }
 
-// receive has a result that was held back checked and settled. The caller holds mu, and the session has not ended: so the
-// crew has not either.
+// processOrphanResult checks and records a buffered result in the background. The caller holds mu
+// and has checked that the session has not ended, which implies that the goroutine pool is still
+// open.
 func (s *session) processOrphanResult(x *orphan, t actors.Task) {
 	a := x.result
 	a.task = &task{Task: t, acked: true}

@@ -20,7 +20,7 @@ import (
 
 func noRemoteTasks(context.Context, []byte, []byte, []uint64) []actors.Task { return nil }
 
-// orphan is a worker that has come with a task whose owner has died.
+// joinWithOrphan connects a worker that holds a task whose slot's owner has died.
 func joinWithOrphan(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (r *rig, w *scriptedWorker, m *workerv1.TaskAssign, task actors.Task) {
 	t.Helper()
 	r = newRig(t, func(c *gateway.Config, d *gateway.Deps) {
@@ -37,12 +37,12 @@ func joinWithOrphan(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (r 
 		t.Fatalf("resumed %v, want %d", resume, token)
 	}
 	task = restoredTask(r, "job", public, spec, token)
-	task.Acked = false // it was heard by the one who died
+	task.Acked = false // The acknowledgement was lost with the dead owner.
 	m = &workerv1.TaskAssign{Token: token, Job: "job", Attempt: 1, Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256()}
 	return r, w, m, task
 }
 
-// nothingSent is for the end of a test: the worker computed once, and lost nothing.
+// expectNothingSent checks that no task was sent again or stripped.
 func (r *rig) expectNothingSent(t *testing.T) {
 	t.Helper()
 	if n := r.gw.Stats().Delivered; n != 0 {
@@ -58,7 +58,7 @@ func (w *scriptedWorker) barrier() {
 	w.outcome(4711)
 }
 
-// What the worker says of a task before its new owner asks is not lost.
+// A worker's messages about a task are buffered until the slot's new owner restores it.
 func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 	t.Run("running", func(t *testing.T) {
 		r, w, m, task := joinWithOrphan(t, nil)
@@ -76,9 +76,9 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		w.sendResult(w.result(m, []byte("x")), []byte("x"))
 		w.barrier()
 		if n := countFacts[*eventv1.ResultReturned](r.host); n != 0 {
-			t.Fatalf("%d results before anybody knew the task", n)
+			t.Fatalf("%d results were recorded before Restore", n)
 		}
-		for range 2 { // the second time nothing is left to do
+		for range 2 { // The second call has nothing left to do.
 			if !r.gw.Restore(task) {
 				t.Fatal("not here")
 			}
@@ -88,7 +88,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		}
 		r.expectNothingSent(t)
 	})
-	t.Run("finished, without room", func(t *testing.T) {
+	t.Run("finished, over budget", func(t *testing.T) {
 		r, w, m, task := joinWithOrphan(t, func(c *gateway.Config, _ *gateway.Deps) {
 			c.MaxFrame, c.MaxFrameTier3, c.SessionBytesInFlight, c.MaxBytesInFlight = 1<<20, 1<<20, 1<<20, 1<<20
 		})
@@ -98,7 +98,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		if !r.gw.Restore(task) {
 			t.Fatal("not here")
 		}
-		if again, _ := w.await("asked once more", isAssign); again.GetTaskAssign().GetToken() != m.GetToken() {
+		if again, _ := w.await("the resent task", isAssign); again.GetTaskAssign().GetToken() != m.GetToken() {
 			t.Fatalf("sent %v", again)
 		}
 		w.sendResult(w.result(m, out), out)
@@ -107,7 +107,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		}
 		r.expectStripCount(t, 0)
 	})
-	t.Run("given up", func(t *testing.T) {
+	t.Run("failed", func(t *testing.T) {
 		r, w, m, task := joinWithOrphan(t, nil)
 		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "no memory"}}})
 		w.barrier()
@@ -127,7 +127,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 	})
 }
 
-// After half a minute a task that nobody asks for is given up, and what was kept of it is gone.
+// An orphan that is not restored within 30 seconds is cancelled and discarded.
 func TestUnclaimedOrphanIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
@@ -136,7 +136,7 @@ func TestUnclaimedOrphanIsCancelled(t *testing.T) {
 			Orchestrator: m, Blobs: &fakeBlobs{}, Challenges: &fakeChallenges{}, Log: discardLogger(),
 			Admission: func() *eventv1.AdmissionPolicy { return nil },
 			Elsewhere: func(ctx context.Context, _, _ []byte, _ []uint64) []actors.Task {
-				<-ctx.Done() // the others do not answer
+				<-ctx.Done() // The other members do not answer.
 				return nil
 			},
 		})
@@ -178,7 +178,7 @@ func TestUnclaimedOrphanIsCancelled(t *testing.T) {
 			break
 		}
 		if _, held, _ := gw.Live(public); held != 1 {
-			t.Fatalf("%d tasks held, want the one that was asked for", held)
+			t.Fatalf("the worker holds %d tasks, want only the restored one", held)
 		}
 		close(m.gate)
 		_ = c.Close()

@@ -28,11 +28,12 @@ func TestOwnersWorkersAreOneGroup(t *testing.T) {
 	}
 }
 
-// A further proof is checked with a seed that was drawn after the result arrived; a wrong product is the worker's fault.
+// An additional proof is checked with a seed that is drawn after the result has arrived. A wrong
+// product is rejected.
 func TestResultProofsAreVerified(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
-	input := make([]byte, 16, 18) // 1 x 1 x 1: 3 times 5
+	input := make([]byte, 16, 18) // A 1 x 1 x 1 product: 3 times 5.
 	for i := range 3 {
 		binary.LittleEndian.PutUint32(input[4*i:], 1)
 	}
@@ -58,7 +59,7 @@ func TestResultProofsAreVerified(t *testing.T) {
 		}
 		f := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress(m.GetJob(), 0), nil)
 		if len(f.GetProofSeed()) != 32 {
-			t.Fatalf("seed of %d bytes on record", len(f.GetProofSeed()))
+			t.Fatalf("the recorded seed has %d bytes, want 32", len(f.GetProofSeed()))
 		}
 	}
 }

@@ -12,23 +12,25 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// reading counts the goroutines that read from a worker.
+// countReaders returns the number of reader goroutines of all sessions.
 func countReaders() int {
 	stacks := make([]byte, 4<<20)
 	return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("gateway.(*session).readLoop"))
 }
 
-// A worker that waits for work costs no goroutine; one that works keeps its own until it was quiet for a while.
+// An idle session has no goroutine. A session with tasks keeps its goroutine until it has been idle
+// for a while.
 func TestIdleSessionHasNoGoroutine(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("sessions rest where the system has epoll")
+		t.Skip("parking requires epoll")
 	}
-	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.PingInterval, c.Silence = time.Second, time.Hour }) // those who rest answer no pings here
+	// The idle workers in this test do not answer pings.
+	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.PingInterval, c.Silence = time.Second, time.Hour })
 	become := func(what string, want int) {
 		t.Helper()
 		for end := time.Now().Add(testTimeout); countReaders() != want; time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(end) {
-				t.Fatalf("never: %s; %d read", what, countReaders())
+				t.Fatalf("%s: timed out with %d reader goroutines", what, countReaders())
 			}
 		}
 	}
@@ -38,12 +40,12 @@ func TestIdleSessionHasNoGoroutine(t *testing.T) {
 		w, _ := r.join(t, key)
 		workers = append(workers, w)
 	}
-	become("five workers without work rest", 0)
+	become("five idle sessions are parked", 0)
 	w := workers[2]
 	for i, job := range []string{"00000000000000000000000001", "00000000000000000000000002"} {
 		m, input := w.assign(job, r.spec(t, []byte{byte(i), 2, 3}))
 		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
-		become("one with work reads", 1)
+		become("the session with a task has a reader", 1)
 		output := reversed(input)
 		result := w.result(m, output)
 		w.attest(m, result)
@@ -52,16 +54,16 @@ func TestIdleSessionHasNoGoroutine(t *testing.T) {
 			t.Fatalf("job %s: %v", job, s)
 		}
 	}
-	go func() { // answers pings until the test ends
+	go func() { // Answer pings until the test ends.
 		for {
 			if _, _, err := w.receive(); err != nil {
 				return
 			}
 		}
 	}()
-	become("quiet again, it rests", 0)
+	become("the session is parked again", 0)
 	if n := r.gw.Stats().Sessions; n < 1 {
-		t.Fatalf("%d sessions are left: the test tests nothing", n)
+		t.Fatalf("%d sessions are left, so the goroutine count proves nothing", n)
 	}
 	if n := countFacts[*eventv1.ResultReturned](r.host); n != 2 {
 		t.Fatalf("%d results", n)

@@ -10,7 +10,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// What falls into a pause of the door's own process is not held against workers: neither silence nor having left.
+// Workers are not blamed for silence or disconnection during a pause of the gateway's own process.
 func TestWorkersAreNotBlamedForProcessPause(t *testing.T) {
 	var paused atomic.Bool
 	paused.Store(true)
@@ -26,20 +26,22 @@ func TestWorkersAreNotBlamedForProcessPause(t *testing.T) {
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("a")))
 	w.ack(m)
-	time.Sleep(500 * time.Millisecond) // it answers no pings: four intervals long
+	time.Sleep(500 * time.Millisecond) // The worker answers no pings for more than four intervals.
 	if s := r.gw.Stats(); s.Sessions != 1 || len(s.Closed) != 0 {
 		t.Fatalf("%+v", s)
 	}
 	_ = w.conn.Close()
-	eventually(t, "away", func() bool { return r.gw.Stats().Waiting == 1 })
+	eventually(t, "disconnected", func() bool { return r.gw.Stats().Waiting == 1 })
 	if _, resume := r.join(t, w.key, m.GetToken()); len(resume) != 1 {
-		t.Fatal("not resumed")
+		t.Fatal("the task was not resumed")
 	}
 	paused.Store(false)
-	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED) // the silence counts again
+	// Without the pause, silence ends the session.
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 }
 
-// A question whose answer took long because this process stood still is asked again, and leaves no trace.
+// A challenge during which this process was paused is repeated, and its first measurement is not
+// recorded.
 func TestChallengeIsRepeatedAfterProcessPause(t *testing.T) {
 	var woke atomic.Pointer[time.Time]
 	woke.Store(&time.Time{})
@@ -61,6 +63,6 @@ func TestChallengeIsRepeatedAfterProcessPause(t *testing.T) {
 		return rightAnswer(c)
 	})
 	if m.GetAdmitted() == nil || asked != countFacts[*eventv1.ChallengePassed](r.host)+1 {
-		t.Fatalf("%v after %d questions, %d of them passed", m, asked, countFacts[*eventv1.ChallengePassed](r.host))
+		t.Fatalf("got %v after %d challenges, of which %d were recorded as passed", m, asked, countFacts[*eventv1.ChallengePassed](r.host))
 	}
 }

@@ -12,10 +12,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Orchestrator is what the door needs of the host.
+// Orchestrator is the gateway's interface to the actor host and the dispatcher.
 //
-// Do returns and Tell calls done only after the facts are durable. Tell, Observe's function and the Worker methods MUST
-// NOT block; commands to one entity are decided in the order they were told in.
+// Do returns, and Tell calls done, only after the command's events are durable. Tell, the function
+// passed to Observe, and the Worker methods MUST NOT block. Commands to one entity are decided in
+// the order in which they were sent.
 type Orchestrator interface {
 	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
 	Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
@@ -26,57 +27,61 @@ type Orchestrator interface {
 	WorkerGone(key []byte)
 }
 
-// Blobs is what the door needs of the blob store.
+// Blobs is the gateway's interface to the blob store.
 type Blobs interface {
-	// Put MUST make the blob durable no later than any event appended after it has returned, and MUST NOT keep data.
+	// Put stores a blob. It MUST make the blob durable no later than any event that is appended
+	// after Put returns, and it MUST NOT retain data.
 	Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error)
-	// Get returns a blob. The caller does not change it.
+	// Get returns a blob. The caller does not modify it.
 	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
-// Challenge is one prepared question whose answer is known.
+// Challenge is a benchmark task whose correct answer is known.
 type Challenge struct {
-	Nonce  []byte   // 1 to 64 bytes, never used before
-	Module [32]byte // a blob
+	Nonce  []byte   // 1 to 64 bytes, unique to this challenge
+	Module [32]byte // hash of the module's blob
 	Input  []byte   // at most 64 KiB
-	Digest [32]byte // SHA-256 of the output: the answer
-	// Holds, if set, checks the output itself in place of Digest.
+	Digest [32]byte // SHA-256 of the correct output
+	// Holds, if set, reports whether an output is correct. It is used instead of Digest.
 	Holds     func(output []byte) bool
 	FuelLimit uint64
-	Fuel      uint64 // what the run uses
-	Work      uint64 // FLOP, bytes filled, or operations of a graphics card
+	Fuel      uint64 // fuel that the run consumes
+	Work      uint64 // floating-point operations, bytes filled, or GPU operations, depending on the kind
 }
 
 // Challenges is a pool of prepared challenges.
 type Challenges interface {
-	// Take returns a challenge of a kind and size (admission.Plan names both; of a graphics card it is the side of the
-	// matrices, as challenge.NextSide has it); it MUST give each out once. It may wait for one to be made.
+	// Take returns a challenge of the given kind and size, as specified by admission.Plan. For a
+	// GPU challenge, size is the side length of the matrices, from challenge.NextSide. Take MUST
+	// NOT return the same challenge twice. It may block while a challenge is generated.
 	Take(ctx context.Context, kind eventv1.ChallengeKind, size uint64) (Challenge, error)
 }
 
-// Deps are what a door is plugged into. Orchestrator, Blobs, Challenges and Admission are required.
+// Deps holds a gateway's dependencies. Orchestrator, Blobs, Challenges and Admission are required.
 type Deps struct {
 	Orchestrator Orchestrator
 	Blobs        Blobs
 	Challenges   Challenges
-	// Verifiers by system. Default: Freivalds and Groth16 of actors/proof. A job that asks for a system that is not
-	// here has its results refused.
+	// Verifiers maps proof systems to their verifiers. The default has Freivalds and Groth16 from
+	// actors/proof. If a job requires a system that is missing here, its results are rejected.
 	Verifiers map[eventv1.ProofSystem]proof.Verifier
 	// Attested verifies attestations. Default: proof.Statement.Verify.
 	Attested proof.Attested
-	// Admission is the part of the deployment's policy that AdmitWorker carries.
+	// Admission returns the part of the deployment's policy that is sent in AdmitWorker commands.
 	Admission func() *eventv1.AdmissionPolicy
-	// Progress, if set, hears of task_progress. It MUST NOT block.
+	// Progress, if set, is called for each task_progress message. It MUST NOT block.
 	Progress func(worker []byte, job string, slot, permille uint32)
-	// Paused, if set, tells when this process last went on after it had stood still (it was stopped, or its machine
-	// suspended or overloaded), and until when nobody is blamed for what he missed by that, or by an outage of the log.
-	// Zero times: never.
+	// Paused, if set, reports on pauses of this process, such as being stopped or running on a
+	// suspended or overloaded machine. woke is the time at which the last pause ended. Until
+	// forgiven, workers are not blamed for deadlines that they missed because of a pause or an
+	// outage of the log. Zero times mean that there was none.
 	Paused func() (woke, forgiven time.Time)
-	// Elsewhere, if set, ends the session that a worker had at another process of the operator, as that one's Door.Yield
-	// does, and returns the tasks that it leaves to this door. It is asked whenever a worker with this new session comes,
-	// also when it holds nothing. It MUST return when ctx ends. Nil: there are no other processes.
+	// Elsewhere, if set, ends the session that a worker had at another member of the cluster, by
+	// calling that member's Gateway.Yield, and returns the tasks that this gateway takes over. It
+	// is called for every new session, even if the worker holds no tasks. It MUST return when ctx
+	// is done. Nil means that there are no other members.
 	Elsewhere func(ctx context.Context, worker, session []byte, held []uint64) []actors.Task
-	// Doors, if set, names the doors of the other processes by their WebSocket URLs. It MUST NOT block.
+	// Doors, if set, returns the WebSocket URLs of the other members' gateways. It MUST NOT block.
 	Doors func() []string
 	// Log defaults to slog.Default.
 	Log *slog.Logger

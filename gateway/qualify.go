@@ -17,12 +17,13 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// errEnded ends a test whose session is gone.
+// errSessionEnded aborts a benchmark whose session has ended.
 var errSessionEnded = errors.New("gateway: session ended")
 
-// qualify has the worker admitted for the proof on record, if one still stands, and measures it otherwise. What a busy
-// machine may be to blame for is no verdict: the worker stays, and is tested again. It runs in a goroutine of its own;
-// while it does, testing is set.
+// qualify gets the worker admitted. It uses the recorded proof if that is still sufficient, and
+// benchmarks the worker otherwise. After a failure that load on the worker's machine could explain,
+// the worker stays connected and is benchmarked again. qualify runs in the benchmark goroutine,
+// while status.benchmarking is set.
 func (s *session) qualify(proven bool) {
 	if proven {
 		err := s.admit(s.gw.deps.Admission())
@@ -30,7 +31,8 @@ func (s *session) qualify(proven bool) {
 			s.closeIfFailed(err)
 			return
 		}
-		s.bench.progress.proven, s.bench.progress.steps = nil, nil // it has expired meanwhile, or the policy asks for more
+		// The proof has expired in the meantime, or the policy now requires more.
+		s.bench.progress.proven, s.bench.progress.steps = nil, nil
 	}
 	begin := time.Now()
 	for tests := 1; ; tests++ {
@@ -56,7 +58,7 @@ func (s *session) qualify(proven bool) {
 		var rejected *rejection
 		if s.bench.isRetryable(err) && errors.As(err, &rejected) {
 			rejected.retry = cfg.MaxPause
-			rejected.detail = fmt.Sprintf("%s; tested %d times in %s: this machine is busy, or slower than it claims",
+			rejected.detail = fmt.Sprintf("%s; tested %d times in %s: this machine is busy or slower than it claims",
 				rejected.detail, tests, time.Since(begin).Round(time.Second))
 		}
 		s.closeIfFailed(err)
@@ -64,7 +66,7 @@ func (s *session) qualify(proven bool) {
 	}
 }
 
-// conclude ends the session unless the test ended well.
+// closeIfFailed ends the session if the qualification failed with err.
 func (s *session) closeIfFailed(err error) {
 	var rejected *rejection
 	var protocolErr *wire.Error
@@ -75,12 +77,12 @@ func (s *session) closeIfFailed(err error) {
 	case errors.As(err, &protocolErr):
 		s.close(protocolErr)
 	default:
-		s.gw.log.Error("worker could not be tested", "worker", s.shortKey(), "error", err)
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "no test is possible now"))
+		s.gw.log.Error("cannot benchmark the worker", "worker", s.shortKey(), "error", err)
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the orchestrator cannot run benchmarks now; try again later"))
 	}
 }
 
-// admit asks for the verdict and opens the session for work.
+// admit asks the worker's entity to decide on admission and, if it agrees, starts work.
 func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_AdmitWorker{
 		AdmitWorker: &eventv1.AdmitWorker{Policy: policy},
@@ -102,7 +104,8 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 	return nil
 }
 
-// open lets an admitted worker have tasks as soon as it has given credits.
+// startWork notifies the worker of its admission. The worker receives tasks as soon as it has sent
+// credits.
 func (s *session) startWork(v worker.AdmitReply) {
 	s.setFrameLimit(v.Tier)
 	s.mu.Lock()
@@ -130,7 +133,8 @@ func (s *session) startWork(v worker.AdmitReply) {
 	}
 }
 
-// setFrameLimit allows tier 3 its larger frames. The reading goroutine picks the limit up at its next message.
+// setFrameLimit sets the payload limit for the worker's tier. The reader applies it from the next
+// message on.
 func (s *session) setFrameLimit(tier uint32) {
 	limit := s.gw.cfg.MaxFrame
 	if tier >= 3 {
@@ -139,7 +143,8 @@ func (s *session) setFrameLimit(tier uint32) {
 	s.in.maxFrame.Store(limit)
 }
 
-// announce tells the dispatcher of a worker, and takes it back when the session ended meanwhile.
+// announce registers the worker with the dispatcher, and undoes that if the session has ended in
+// the meantime.
 func (s *session) announce(w dispatch.Worker) {
 	s.gw.deps.Orchestrator.WorkerReady(w)
 	if s.hasEnded() && s.gw.sessions.get(s.key[:]) == nil {
@@ -147,8 +152,9 @@ func (s *session) announce(w dispatch.Worker) {
 	}
 }
 
-// quiet waits until the worker has finished what it holds, for half of the test's wait at most: work beside the test
-// would slow it. It reports false when the session has ended.
+// waitUntilIdle waits until the worker has finished its tasks, because they would slow down the
+// benchmark. It waits for at most half of Benchmark.Wait. It reports false if the session has
+// ended.
 func (s *session) waitUntilIdle() bool {
 	limit := time.NewTimer(s.gw.cfg.Benchmark.Wait / 2)
 	defer limit.Stop()
@@ -188,8 +194,9 @@ func (r *recheckSchedule) stop() {
 	}
 }
 
-// lookLater has a worker that proved less than it claims tested once more when it has nothing to do: it may have been
-// busy. The pause grows, and the looks are counted: a claim that is too high is not the orchestrator's trouble for long.
+// scheduleRecheck schedules another benchmark for a worker that proved less than it claims, because
+// it may have been busy. The growing delay and the limited count bound the cost of an exaggerated
+// claim.
 func (s *session) scheduleRecheck() {
 	cfg := s.gw.cfg.Benchmark
 	s.mu.Lock()
@@ -199,8 +206,8 @@ func (s *session) scheduleRecheck() {
 	}
 }
 
-// lookAgain tests a worker that is admitted already. Whatever comes of it but a wrong answer, the worker keeps what it
-// has proven.
+// recheck benchmarks an admitted worker again if it is idle and a benchmark slot is free, and is
+// rescheduled otherwise. The worker keeps its proven results unless it answers wrongly.
 func (s *session) recheck() {
 	done, free := s.gw.benchmarkSlots.tryAcquire(hostPrefix(s.ip))
 	if !free || !s.pauseForBenchmark() {
@@ -221,12 +228,13 @@ func (s *session) recheck() {
 		return
 	}
 	if err != nil {
-		s.gw.log.Debug("worker was not tested again", "worker", s.shortKey(), "error", err)
+		s.gw.log.Debug("cannot repeat the worker's benchmark", "worker", s.shortKey(), "error", err)
 	}
 	s.qualify(true)
 }
 
-// pauseWork takes an idle worker out of work for a test. It reports false when the worker is not idle, or not at work.
+// pauseForBenchmark stops dispatching to an idle worker so that it can be benchmarked. It reports
+// false if the worker has tasks, is not admitted, or is already being benchmarked.
 func (s *session) pauseForBenchmark() bool {
 	s.mu.Lock()
 	idle := !s.ended && s.status.working() && s.tasks.len()+s.orphans.len() == 0
@@ -241,7 +249,8 @@ func (s *session) pauseForBenchmark() bool {
 	return idle
 }
 
-// retest takes a worker whose proof was voided out of work and measures it again. What it has, it finishes.
+// requalify stops dispatching to a worker whose proof was revoked, lets it finish its tasks, and
+// benchmarks it again.
 func (s *session) requalify() {
 	s.mu.Lock()
 	busy := s.ended || !s.status.working()
@@ -262,7 +271,8 @@ func (s *session) requalify() {
 	})
 }
 
-// reject ends the session with a receipt: the worker can prove how it was treated.
+// reject ends the session with a signed Rejected message, with which the worker can prove that it
+// was rejected and why.
 func (s *session) reject(r *rejection) {
 	if !s.unregister(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, r.Error(), 0) {
 		return

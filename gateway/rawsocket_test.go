@@ -15,7 +15,8 @@ import (
 
 func discardLogger() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
 
-// bareHandshake leads a plain socket to credits, with the WebSocket framing done by hand.
+// bareHandshake performs the handshake on a plain socket, up to sending credits, with hand-written
+// WebSocket framing.
 func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 	public := key.Public().(ed25519.PublicKey)
 	r := bufio.NewReader(c)
@@ -61,7 +62,7 @@ func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 	}
 }
 
-// hearBare reads the next message; pings are passed over.
+// readBareMessage reads the next message and skips pings.
 func readBareMessage(r *bufio.Reader) (*workerv1.FromOrchestrator, error) {
 	body, err := readBareFrame(r)
 	if err != nil {
@@ -70,7 +71,7 @@ func readBareMessage(r *bufio.Reader) (*workerv1.FromOrchestrator, error) {
 	return wire.DecodeFromOrchestrator(body)
 }
 
-// frameBare reads the next binary frame.
+// readBareFrame reads the next binary frame.
 func readBareFrame(r *bufio.Reader) ([]byte, error) {
 	for {
 		head := make([]byte, 2)

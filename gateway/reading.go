@@ -7,8 +7,9 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// read takes messages until the session rests, or the connection or the protocol breaks. Its frame is all of ours that
-// stays on the stack of a session that waits, so it is kept small: everything else is behind step.
+// readUntilParked handles messages until the session parks, the connection fails, or the worker
+// violates the protocol. Its stack frame stays allocated while a session waits for data, so it is
+// kept small by moving all work into processFrame.
 func (s *session) readUntilParked() error {
 	for {
 		if s.conn.Await() {
@@ -39,7 +40,7 @@ func (s *session) deactivateIfIdle() {
 	s.tasks.deactivateIfEmpty()
 }
 
-// step acts on one WebSocket message.
+// processFrame handles one WebSocket message.
 //
 //go:noinline
 func (s *session) processFrame(binary bool, body io.Reader) error {
@@ -61,7 +62,7 @@ func (s *session) processFrame(binary bool, body io.Reader) error {
 	return s.handle(in, buf)
 }
 
-// handle acts on one message of the phases from PhaseProfile on.
+// handle dispatches one message that arrived in PhaseProfile or later.
 func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
 	switch m := in.Message.GetKind().(type) {
 	case *workerv1.FromWorker_TaskResult:

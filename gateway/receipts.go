@@ -8,16 +8,17 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// batch is results that were recorded and whose receipt is still to be signed. It has one owner.
+// receiptBatch holds recorded results whose receipt has not been signed yet. It has one owner at a
+// time.
 type receiptBatch struct {
-	buf  *buffer // encoded results; nil: none yet
-	size int     // bytes of buf that are in use
-	n    int     // results, at most proof.MaxRecorded
+	buf  *buffer // encoded results; nil before the first
+	size int     // bytes of buf in use
+	n    int     // number of results, at most proof.MaxRecorded
 }
 
 const (
-	initialBatchSize    = 1 << minClass // bytes: a dozen results
-	maxRecordedOverhead = 96            // of an encoded result, without its job
+	initialBatchSize    = 1 << minClass // in bytes; enough for about a dozen results
+	maxRecordedOverhead = 96            // upper bound in bytes for an encoded result, excluding its job ID
 )
 
 func (b *receiptBatch) add(r proof.Recorded) {
@@ -40,7 +41,7 @@ func (b *receiptBatch) free() {
 	b.buf = nil
 }
 
-// receipt signs a batch, which is gone afterwards.
+// signReceipt returns the signed receipt for a batch and frees the batch.
 func (g *Gateway) signReceipt(worker []byte, b *receiptBatch) *workerv1.FromOrchestrator {
 	m := proof.SignRecorded(g.cfg.Key, worker, time.Now().UnixMicro(), b.buf.b[:b.size])
 	b.free()
@@ -95,8 +96,9 @@ func (q *receiptQueue) stopTimer() {
 	}
 }
 
-// owe notes a recorded result for the worker's next receipt. It reports false when the session has ended. It signs
-// nothing itself: its caller is an entity's goroutine.
+// addToReceipt queues a recorded result for the worker's next receipt. It reports false if the
+// session has ended. It leaves the signing to another goroutine, because it is called on an
+// entity's goroutine.
 func (s *session) addToReceipt(r proof.Recorded) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,13 +114,14 @@ func (s *session) addToReceipt(r proof.Recorded) bool {
 	return true
 }
 
-// leaving says that nothing more will come from a worker that drains, or that it may go to another door at any moment. The
-// caller holds mu.
+// needsReceiptsNow reports whether receipts should be signed without delay, because the worker is
+// draining and either has no tasks left or may move to another gateway at any moment. The caller
+// holds mu.
 func (s *session) needsReceiptsNow() bool {
 	return s.status.draining && (s.tasks.len() == 0 || s.gw.deps.Elsewhere != nil && s.gw.draining.Load())
 }
 
-// settleUp has receipts signed for all that is owed.
+// flushReceipts signs and sends the receipts for all queued results, in the background.
 func (s *session) flushReceipts() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,8 +130,9 @@ func (s *session) flushReceipts() {
 	}
 }
 
-// sign hands what is owed to a goroutine that signs it. Before the worker is welcome nothing else may be said to it, so
-// it waits. The caller holds mu, and the session has not ended: so the crew has not either.
+// flushReceiptsLocked is like flushReceipts. It does nothing before Welcome, which must be sent
+// first. The caller holds mu and has checked that the session has not ended, which implies that the
+// goroutine pool is still open.
 func (s *session) flushReceiptsLocked() {
 	if !s.welcomed || s.receipts.empty() {
 		return
@@ -142,7 +146,7 @@ func (s *session) flushReceiptsLocked() {
 	})
 }
 
-// inherit takes over what another session owed the worker.
+// inheritReceipts takes over the unsigned receipts of the worker's earlier session.
 func (s *session) inheritReceipts(batches []*receiptBatch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,27 +161,30 @@ func (s *session) inheritReceipts(batches []*receiptBatch) {
 	s.flushReceiptsLocked()
 }
 
-// unpaid takes what an ended session still owes.
+// takeUnsignedReceipts removes and returns the queued batches of a session that has ended.
 func (s *session) takeUnsignedReceipts() []*receiptBatch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.receipts.take()
 }
 
-// keepOwed keeps what an ended session still owes for the next one of its worker.
+// saveUnsignedReceipts keeps the queued batches of a session that has ended for the worker's next
+// session.
 func (s *session) saveUnsignedReceipts() {
 	s.gw.offlineReceipts.addBatches(s.key, s.takeUnsignedReceipts(), time.Now().Add(offlineReceiptTTL))
 	s.gw.deliverOfflineReceipts(s.key)
 }
 
-// handOver gives a worker that is back what came into its arrears after it had looked there.
+// deliverOfflineReceipts passes a worker's offline receipts to its current session, if it has one.
+// This covers receipts that were added after that session had collected the earlier ones.
 func (g *Gateway) deliverOfflineReceipts(worker [32]byte) {
 	if now := g.sessions.get(worker[:]); now != nil && !now.hasEnded() {
 		now.inheritReceipts(g.offlineReceipts.remove(worker))
 	}
 }
 
-// lastReceipts are the receipts that go out with the last words.
+// finalReceipts signs the queued batches and returns them as encoded messages, to be sent before
+// the connection closes.
 func (s *session) finalReceipts() (encoded [][]byte) {
 	for _, b := range s.takeUnsignedReceipts() {
 		if m, err := wire.AppendFromOrchestrator(nil, s.gw.signReceipt(s.key[:], b)); err == nil {

@@ -7,11 +7,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/proof"
 )
 
-// arrears keeps what is owed to workers whose socket is gone, for those that come back soon.
+// offlineReceipts keeps the unsigned receipts of disconnected workers for a short time, in case
+// they reconnect.
 type offlineReceipts struct {
 	mu   sync.Mutex
 	m    map[[32]byte]*offlineBatches // guarded by mu
-	size int                          // bytes of the buffers in m; guarded by mu
+	size int                          // total size of the buffers in m, in bytes; guarded by mu
 }
 
 type offlineBatches struct {
@@ -20,9 +21,9 @@ type offlineBatches struct {
 }
 
 const (
-	// maxArrears is how many bytes of results are kept for workers that are away.
+	// maxOfflineReceiptBytes limits the memory for the receipts of all disconnected workers.
 	maxOfflineReceiptBytes = 16 * mebibyte
-	// arrearsGrace is for how long.
+	// offlineReceiptTTL is how long those receipts are kept.
 	offlineReceiptTTL = time.Minute
 )
 
@@ -43,7 +44,7 @@ func (o *offlineReceipts) addBatches(worker [32]byte, batches []*receiptBatch, u
 	}
 }
 
-// add notes a result that was recorded while its worker was away.
+// addResult adds a result that was recorded while its worker was disconnected.
 func (o *offlineReceipts) addResult(worker [32]byte, r proof.Recorded, until time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -62,7 +63,7 @@ func (o *offlineReceipts) addResult(worker [32]byte, r proof.Recorded, until tim
 	x.until = until
 }
 
-// of is a worker's. The caller holds mu.
+// entryLocked returns a worker's entry, creating it if necessary. The caller holds mu.
 func (o *offlineReceipts) entryLocked(worker [32]byte) *offlineBatches {
 	if o.m == nil {
 		o.m = make(map[[32]byte]*offlineBatches)
@@ -79,7 +80,7 @@ func (o *offlineReceipts) remove(worker [32]byte) []*receiptBatch {
 	return o.removeLocked(worker)
 }
 
-// remove takes a worker's out. The caller holds mu.
+// removeLocked removes and returns a worker's batches. The caller holds mu.
 func (o *offlineReceipts) removeLocked(worker [32]byte) []*receiptBatch {
 	x := o.m[worker]
 	if x == nil {
@@ -92,7 +93,7 @@ func (o *offlineReceipts) removeLocked(worker [32]byte) []*receiptBatch {
 	return x.batches
 }
 
-// forget drops what nobody has come for.
+// expire frees the batches of workers that did not reconnect in time.
 func (o *offlineReceipts) expire(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

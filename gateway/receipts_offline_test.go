@@ -9,13 +9,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// What is owed to workers that are away is bounded, counted right, and forgotten in the end.
+// The receipts of disconnected workers have a size limit, are accounted correctly, and eventually
+// expire.
 func TestOfflineReceiptsAreBounded(t *testing.T) {
 	var a offlineReceipts
 	now := time.Now()
 	worker := func(n int) [32]byte { return [32]byte{byte(n), byte(n >> 8), byte(n >> 16)} }
 	long := proof.Recorded{Job: string(make([]byte, 200))}
-	for n := range 100 { // each of several batches
+	for n := range 100 { // Each worker gets several batches.
 		for range proof.MaxRecorded + 1 {
 			a.addResult(worker(n), long, now.Add(time.Duration(n)*time.Second))
 		}
@@ -30,11 +31,11 @@ func TestOfflineReceiptsAreBounded(t *testing.T) {
 	}
 	batches := a.remove(worker(99))
 	if len(batches) != 2 || batches[0].n != proof.MaxRecorded || batches[1].n != 1 || a.remove(worker(99)) != nil {
-		t.Fatalf("owed %d batches", len(batches))
+		t.Fatalf("got %d batches, want a full one and one with a single result", len(batches))
 	}
 	a.expire(now.Add(50*time.Second + time.Millisecond))
 	if len(a.m) != 48 || a.m[worker(51)] == nil || a.m[worker(50)] != nil {
-		t.Fatalf("%d workers are remembered", len(a.m))
+		t.Fatalf("%d workers remain, want workers 51 to 98", len(a.m))
 	}
 	a.expire(now.Add(time.Hour))
 	if len(a.m) != 0 || a.size != 0 {
@@ -42,7 +43,7 @@ func TestOfflineReceiptsAreBounded(t *testing.T) {
 	}
 }
 
-// BenchmarkReceipt is what a receipt costs the door for each result in it.
+// BenchmarkReceipt measures the gateway's cost of a receipt per result.
 func BenchmarkReceipt(b *testing.B) {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {

@@ -22,7 +22,7 @@ func receiptsAfter(d time.Duration) func(*gateway.Config, *gateway.Deps) {
 	return func(c *gateway.Config, _ *gateway.Deps) { c.ReceiptInterval = d }
 }
 
-// receipt waits for receipts and verifies them as a stranger would.
+// receipt waits for a receipt and verifies it using only the public keys.
 func (w *scriptedWorker) receipt() *workerv1.ReceiptsBody {
 	w.t.Helper()
 	if len(w.receipts) == 0 {
@@ -70,7 +70,7 @@ func TestReceiptFollowsResultAcknowledgement(t *testing.T) {
 	}
 }
 
-// Results that come together have one signature.
+// Results that arrive close together share one signature.
 func TestResultsAreBatchedIntoOneReceipt(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
@@ -85,7 +85,7 @@ func TestResultsAreBatchedIntoOneReceipt(t *testing.T) {
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "enough"}}})
 	w.expectReceipt(all...)
 	if n := r.gw.Stats().Receipts; n != 1 {
-		t.Fatalf("%d signatures", n)
+		t.Fatalf("%d receipts were signed, want 1", n)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestAFullReceiptDoesNotWait(t *testing.T) {
 	}
 	body := w.receipt()
 	if len(body.Results) != proof.MaxRecorded {
-		t.Fatalf("%d results", len(body.Results))
+		t.Fatalf("the receipt has %d results, want a full one", len(body.Results))
 	}
 	last, _ := w.assign("last", spec)
 	w.expectRecorded(last)
@@ -109,8 +109,8 @@ func TestAFullReceiptDoesNotWait(t *testing.T) {
 
 func TestReceiptsAreSentBeforeClose(t *testing.T) {
 	for name, end := range map[string]func(*rig, *scriptedWorker){
-		"door closes": func(r *rig, _ *scriptedWorker) { go r.gw.Close() },
-		"the worker breaks the protocol": func(_ *rig, w *scriptedWorker) {
+		"the gateway closes": func(r *rig, _ *scriptedWorker) { go r.gw.Close() },
+		"the worker violates the protocol": func(_ *rig, w *scriptedWorker) {
 			w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: w.public(), Version: 1}}})
 		},
 	} {
@@ -125,7 +125,7 @@ func TestReceiptsAreSentBeforeClose(t *testing.T) {
 	}
 }
 
-// Whoever finishes its last task while it drains does not wait.
+// A draining worker gets its receipts as soon as it finishes its last task.
 func TestReceiptsComeWhenTheLastTaskOfADrainIsDone(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
@@ -137,7 +137,8 @@ func TestReceiptsComeWhenTheLastTaskOfADrainIsDone(t *testing.T) {
 	w.expectReceipt(a, b)
 }
 
-// A worker that lost its connection, or opened a second one, gets what it is owed by the session before.
+// A worker that reconnects, or opens a second connection, gets the receipts of its previous
+// session.
 func TestReceiptsAreSentInNextSession(t *testing.T) {
 	for name, leave := range map[string]func(*rig, *scriptedWorker){
 		"after a drop": func(r *rig, w *scriptedWorker) {
@@ -175,7 +176,7 @@ func TestRejectedResultsAreInNoReceipt(t *testing.T) {
 	w.expectReceipt(good)
 }
 
-// shelf keeps what an agent is given.
+// receiptStore collects the receipts that an agent receives.
 type receiptStore struct {
 	mu   sync.Mutex
 	kept []agent.Receipt
@@ -210,7 +211,7 @@ func TestAgentKeepsReceipts(t *testing.T) {
 	}
 }
 
-// An agent that is stopped leaves with its receipts, however long the interval is.
+// A stopping agent gets its receipts before it exits, however long the receipt interval is.
 func TestAgentLeavesWithItsReceipts(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
 	var kept receiptStore
@@ -218,7 +219,7 @@ func TestAgentLeavesWithItsReceipts(t *testing.T) {
 	r.host.waitReady(t, key)
 	r.host.submit("job", r.spec(t, []byte("input")))
 	r.host.dispatch(t, "job", 0, key)
-	eventually(t, "thanks", func() bool { return a.Stats().Recorded == 1 })
+	eventually(t, "acknowledged", func() bool { return a.Stats().Recorded == 1 })
 	begin := time.Now()
 	if err := stop(); err != nil {
 		t.Fatal(err)
@@ -245,11 +246,11 @@ func TestAgentKeepsTheReceiptOfARefusal(t *testing.T) {
 	}
 	text := wire.RefusedText(key, got.Refused.Tokens[0], got.Refused.Reason, got.Refused.AtUs)
 	if !ed25519.Verify(got.Orchestrator, text, got.Refused.Receipt) {
-		t.Fatal("not signed")
+		t.Fatal("the refusal is not signed by the orchestrator")
 	}
 }
 
-// overrun claims more fuel than it was given.
+// excessFuelRunner reports more fuel than the task's limit.
 type excessFuelRunner struct{}
 
 func (excessFuelRunner) Load(context.Context, [32]byte, []byte) error { return nil }
@@ -262,7 +263,8 @@ func (excessFuelRunner) Run(ctx context.Context, t agent.Task) (agent.Result, er
 	return r, err
 }
 
-// The task that a drain waits for is given up: what was recorded before it is receipted.
+// If a draining worker's last task fails or is cancelled, the worker gets the receipts for its
+// earlier results.
 func TestReceiptsComeWhenTheLastTaskOfADrainIsGivenUp(t *testing.T) {
 	for name, giveUp := range map[string]func(*rig, *scriptedWorker, *workerv1.TaskAssign){
 		"by the worker": func(_ *rig, w *scriptedWorker, m *workerv1.TaskAssign) {
@@ -290,14 +292,15 @@ func TestReceiptsComeWhenTheLastTaskOfADrainIsGivenUp(t *testing.T) {
 	}
 }
 
-// A result that is recorded while its worker is away is receipted when the worker is back.
+// A result that is recorded while its worker is disconnected appears in a receipt when the worker
+// reconnects.
 func TestReceiptsOfResultsThatWereRecordedMeanwhile(t *testing.T) {
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("input")))
-	r.host.unavailable.Store(true) // the log takes nothing yet
+	r.host.unavailable.Store(true) // Keep the result from being recorded for now.
 	w.sendResult(w.result(m, []byte("x")), []byte("x"))
-	eventually(t, "result on its way", func() bool { return w.resultIsPending(m.GetToken()) })
+	eventually(t, "the result is pending", func() bool { return w.resultIsPending(m.GetToken()) })
 	_ = w.conn.Close()
 	eventually(t, "gone", func() bool { return r.gw.Stats().Sessions == 0 })
 	r.host.unavailable.Store(false)
@@ -308,7 +311,8 @@ func TestReceiptsOfResultsThatWereRecordedMeanwhile(t *testing.T) {
 	again.expectReceipt(m)
 }
 
-// taken reports whether the door has the whole result: whoever sends it again is told that it is a duplicate.
+// resultIsPending reports whether the gateway is recording the token's result, in which case it
+// treats another result as a duplicate.
 func (w *scriptedWorker) resultIsPending(token uint64) bool {
 	none := sha256.Sum256(nil)
 	w.sendResult(&workerv1.TaskResult{Token: token, OutputSha256: none[:]}, nil)

@@ -17,7 +17,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// Recorded results wait five seconds for others, counted from the first one, and not a moment longer.
+// A receipt is signed exactly five seconds after its first result was recorded.
 func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		blobs := &fakeBlobs{}
@@ -74,7 +74,7 @@ func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
 	})
 }
 
-// computeBare takes the next task and returns a result.
+// computeBare reads the next task and returns its input as the result.
 func computeBare(t *testing.T, c net.Conn, r *bufio.Reader) {
 	t.Helper()
 	for {

@@ -26,7 +26,7 @@ func (g *Gateway) Suspend(reason string) {
 // Resume accepts sessions again after Suspend.
 func (g *Gateway) Resume() { g.suspended.Store(nil) }
 
-// refusal is why the gateway accepts no session now, or nil.
+// refusal returns the reason why the gateway currently accepts no sessions, or nil.
 func (g *Gateway) refusal() *wire.Error {
 	if g.draining.Load() {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
@@ -77,7 +77,7 @@ const (
 	maxUnmovable = 1 << 16
 )
 
-// stationary is the set of workers that did not move when they were asked to.
+// unmovableWorkers is the set of workers that did not move when they were asked to.
 type unmovableWorkers struct {
 	mu    sync.Mutex
 	until map[[32]byte]time.Time // guarded by mu

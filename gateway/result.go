@@ -16,27 +16,32 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// errUnverifiable means that the job asks for a proof that nobody can check: no worker is to blame.
+// errUnverifiable means that the job's proof cannot be verified whatever the worker sends, so the
+// worker is not to blame.
 var errUnverifiable = errors.New("proof cannot be checked")
 
-// arrival is a result on its way to its slot.
+// pendingResult is a result that has been received and is being checked, stored and submitted to
+// its slot.
 type pendingResult struct {
 	session    *session
 	task       *task
 	meta       *workerv1.TaskResult
 	output     []byte
-	sum        [32]byte // of output
+	sum        [32]byte // SHA-256 of output
 	buf        *buffer
-	reserved   uint64 // of the session's bytes in flight
+	reserved   uint64 // bytes reserved with acquireBytes
 	outcome    checkOutcome
 	receivedAt time.Time
-	upload     time.Duration    // since the task was acknowledged: of this result, and of those that it had to wait for
-	sinceAck   time.Duration    // since the task was acknowledged, if only the result is recorded; else 0
-	command    *eventv1.Command // once staged
-	tries      int
+	// upload time since the task was acknowledged, for this result and those that were sent before
+	// it
+	upload   time.Duration
+	sinceAck time.Duration    // time since the task's acknowledgement if that is not recorded separately; otherwise 0
+	command  *eventv1.Command // set once the output is staged
+	tries    int
 }
 
-// result takes a whole TaskResult. It runs on the reading goroutine up to the point where others must be asked.
+// handleResult handles a complete TaskResult. It runs the quick checks on the reader goroutine and
+// leaves all I/O to the pool.
 func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) error {
 	if s.gw.deps.Elsewhere != nil && s.holdOrphanResult(m, in, buf) {
 		return nil
@@ -57,7 +62,7 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	a.check()
 	a.reserved = uint64(len(in.Payload))
 	s.acquireBytes(a.reserved)
-	if t.Spec.GetProof() != nil { // which takes its time
+	if t.Spec.GetProof() != nil { // Verifying a proof is slow, so it gets its own goroutine.
 		s.gw.pool.Go(a.Run)
 	} else {
 		s.gw.runBlobJob(a.reserved, a)
@@ -70,7 +75,8 @@ func (p *pendingResult) check() {
 	p.outcome = checkResult(p.task, p.session.key[:], g.cfg.MaxOutput, p.meta, p.output, p.sum, g.deps.Attested)
 }
 
-// misfit reports a result whose payload broke the protocol: its slot hears why before the session ends.
+// rejectBadPayload reports a result whose payload violated the protocol to its slot, so that the
+// reason is recorded even though the session ends.
 func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err error) {
 	m := in.Message.GetTaskResult()
 	code, ok := wire.CodeOf(err)
@@ -95,14 +101,15 @@ func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err e
 	s.gw.pool.Go(a.Run)
 }
 
-// surrender moves a task from flight to settlement; what is in neither is stale, what is in the latter a duplicate.
+// startRecording moves a task from in flight to recording. See taskTable.startRecording.
 func (s *session) startRecording(token uint64) (*task, workerv1.TaskOutcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.tasks.startRecording(token)
 }
 
-// settle notes a task whose result was received by the session before, if the worker waits for the thanks.
+// inheritRecording tracks a task whose result the previous session received, if the worker still
+// awaits its acknowledgement.
 func (s *session) inheritRecording(t *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +125,8 @@ func (s *session) endRecording(token uint64) {
 	s.mu.Unlock()
 }
 
-// Run verifies what takes time, stages the output and tells the slot.
+// Run verifies any additional proof, stages the output in the blob store, and submits the result to
+// the slot.
 func (p *pendingResult) Run() {
 	defer p.session.releaseBytes(p.reserved)
 	defer releaseBuffer(p.buf)
@@ -148,7 +156,8 @@ func (p *pendingResult) Run() {
 	}
 	if p.outcome.reject != 0 {
 		r.Reject, r.Detail, r.Misfit = p.outcome.reject, clip(p.outcome.detail), 0
-		r.Output = &eventv1.BlobRef{Sha256: p.meta.GetOutputSha256(), Size: p.meta.GetOutputSize()} // as it was claimed
+		// These are the worker's claims, which may be false.
+		r.Output = &eventv1.BlobRef{Sha256: p.meta.GetOutputSha256(), Size: p.meta.GetOutputSize()}
 		g.count.rejected.Add(1)
 	}
 	r.TransferMs = uint32(min((p.upload + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
@@ -156,11 +165,12 @@ func (p *pendingResult) Run() {
 		r.SinceAckMs = uint32(min((p.sinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	}
 	p.command = &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}
-	p.output = nil // staged; the buffer goes back
+	p.output = nil // The output is staged, and its buffer is about to be released.
 	p.submit()
 }
 
-// stage checks the further proof and makes output and proof durable. An error is this process's trouble.
+// stage verifies any additional proof, and stores the output and the proof. An error is never the
+// worker's fault.
 func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 	g := p.session.gw
 	ctx := g.sharedContext()
@@ -178,8 +188,8 @@ func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 	return nil
 }
 
-// prove runs the verifier that the job asks for. The seed is drawn now, when the worker can no longer choose its
-// output to fit.
+// verifyProof runs the verifier that the job specifies. The random seed is drawn only now, when the
+// worker can no longer adapt its output to it.
 func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult) error {
 	spec := p.task.Spec
 	system := spec.GetProof().GetSystem()
@@ -187,7 +197,7 @@ func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult
 		return nil
 	}
 	if p.outcome.violation != 0 {
-		return nil // whatever is proven of it, the job does not want it
+		return nil // The output violates the job's specification, so a proof would make no difference.
 	}
 	g := p.session.gw
 	verifier := g.deps.Verifiers[system]
@@ -226,7 +236,8 @@ func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult
 	return nil
 }
 
-// pause waits before another try and reports whether there may be one.
+// waitBeforeRetry sleeps before the next attempt. It reports false if SettleTimeout has passed or
+// the gateway is closed.
 func (p *pendingResult) waitBeforeRetry(attempt int) bool {
 	g := p.session.gw
 	if time.Since(p.receivedAt) > g.cfg.SettleTimeout {
@@ -235,7 +246,7 @@ func (p *pendingResult) waitBeforeRetry(attempt int) bool {
 	return ctxtime.Sleep(g.ctx, backoff(attempt)) == nil
 }
 
-// tell hands the command to the slot. The answer comes on the entity's goroutine.
+// submit sends the command to the slot. The callback runs on the entity's goroutine.
 func (p *pendingResult) submit() {
 	g := p.session.gw
 	g.deps.Orchestrator.Tell(actors.SlotAddress(p.task.Job, p.task.Slot), p.command, func(_ any, err error) {
@@ -248,13 +259,16 @@ func (p *pendingResult) submit() {
 	})
 }
 
-// settled thanks the worker, or says why not. The facts are durable.
+// finish replies to the worker once the slot has answered. If err is nil, the slot's events are
+// durable.
 func (p *pendingResult) finish(err error) {
 	g := p.session.gw
 	if err == nil && p.outcome.reject == 0 {
 		g.count.recorded.Add(1)
 		s := p.detach()
-		p.addToReceipt(s) // first: whoever was thanked is owed a receipt, however the session ends
+		// This comes first, so that every acknowledged result gets a receipt however the session
+		// ends.
+		p.addToReceipt(s)
 		s.replyRecorded(p.task.Token)
 		return
 	}
@@ -262,7 +276,9 @@ func (p *pendingResult) finish(err error) {
 	switch {
 	case err == nil:
 		refuse := func() { p.replyRejected(m) }
-		if !g.trySpawn(refuse) { // a signature takes longer than an entity's goroutine should wait, but the door is closing
+		// Signing is too slow for an entity's goroutine, so it is only done here if the gateway is
+		// closing.
+		if !g.trySpawn(refuse) {
 			refuse()
 		}
 		return
@@ -295,11 +311,11 @@ func (p *pendingResult) postpone(cause error) {
 		return
 	}
 	g.trySpawn(func() {
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the result cannot be stored now"))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the result cannot be stored now; reconnect and send it again"))
 	})
 }
 
-// refuse adds the receipt of a rejected result.
+// replyRejected signs the rejection of a result and queues the reply.
 func (p *pendingResult) replyRejected(m *workerv1.TaskSettled) {
 	s := p.session
 	m.Outcome, m.Reason, m.Detail = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED, uint32(p.outcome.reject), clip(p.outcome.detail)
@@ -307,7 +323,8 @@ func (p *pendingResult) replyRejected(m *workerv1.TaskSettled) {
 	p.detach().replyNotRecorded(m)
 }
 
-// leave returns the session that hears the outcome: the worker's of now, which may be a later one than took the result.
+// detach stops tracking the task and returns the session that should receive the reply. This is the
+// worker's current session, which may be newer than the one that received the result.
 func (p *pendingResult) detach() *session {
 	p.session.endRecording(p.task.Token)
 	s := p.session
@@ -318,7 +335,7 @@ func (p *pendingResult) detach() *session {
 	return s
 }
 
-// acknowledge has the recorded result go into the worker's next receipt.
+// addToReceipt queues the recorded result for the worker's next receipt.
 func (p *pendingResult) addToReceipt(s *session) {
 	m := p.meta
 	r := proof.Recorded{

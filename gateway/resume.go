@@ -6,14 +6,16 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// takeOver makes this the worker's session. It takes what the worker still has: from a session that it replaces, from one
-// whose connection broke, from another process, or from before a restart of the orchestrator.
+// register makes s the worker's current session. It resumes the tasks that the worker still holds,
+// whether they come from a session that s replaces, a broken connection, another member, or the
+// time before a restart.
 func (s *session) register(held []uint64) {
 	s.mu.Lock()
 	s.tasks.beginHandshake(held)
 	s.mu.Unlock()
 	if old := s.gw.sessions.swap(s); old != nil {
-		// Nothing new until this session is admitted. The worker is not gone: what it holds counts against its credits.
+		// Stop new tasks until this session is admitted. WorkerGone would be wrong here, because
+		// the tasks that the worker holds must keep counting against its credits.
 		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
 		old.handOverTo(s)
 	}
@@ -25,40 +27,42 @@ func (s *session) register(held []uint64) {
 	}
 }
 
-// claim takes over a task that was in the worker's hands if it still has it. What it never acknowledged may not have
-// arrived: that is sent again. The rest is stripped for the reason given. When the session has ended meanwhile the worker
-// is away again.
+// resumeTask takes over a task from an earlier session if the worker still holds it. A task that
+// was never acknowledged may not have arrived, so it is sent again. Any other task is stripped with
+// the given reason. If s has ended in the meantime, the task waits for the worker to reconnect
+// again.
 func (s *session) resumeTask(t *task, why eventv1.StripReason) {
 	if lost := s.tryResumeTask(t, why); lost != keepTasks {
-		s.gw.strip(t.Task, lost, "the worker came back without it")
+		s.gw.strip(t.Task, lost, "the worker reconnected without the task")
 	}
 }
 
-// adopt is claim without the strip, whose reason it returns.
+// tryResumeTask implements resumeTask. It returns the reason for stripping the task, or keepTasks.
 func (s *session) tryResumeTask(t *task, why eventv1.StripReason) eventv1.StripReason {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.tasks.get(t.Token) != nil, s.tasks.wasRecalled(t.Token): // its owner was faster
+	// The slot's owner has already restored or recalled the task.
+	case s.tasks.get(t.Token) != nil, s.tasks.wasRecalled(t.Token):
 		return keepTasks
 	case s.tasks.isReported(t.Token):
 	case t.acked:
 		return why
 	case s.hasValidProof && !s.status.draining:
 		t.unsent = true
-	default: // it could not have it soon
+	default: // The worker needs a benchmark or is draining, so the task could not be sent soon.
 		return eventv1.StripReason_STRIP_REASON_NOT_RESUMED
 	}
 	if s.ended {
 		s.gw.awaitReconnect(s.key, max(s.gw.cfg.DropGrace, 0), eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, t)
 		return keepTasks
 	}
-	t.uploadAtAck = 0 // this session has had none yet
+	t.uploadAtAck = 0 // The upload time of the new session starts at zero.
 	s.addTaskLocked(t)
 	return keepTasks
 }
 
-// resend sends what got lost on its way when the connection before this one broke.
+// sendUnsentTasks sends the tasks that were lost in transit when the previous connection broke.
 func (s *session) sendUnsentTasks() {
 	s.mu.Lock()
 	lost := s.tasks.takeUnsent()
@@ -68,7 +72,8 @@ func (s *session) sendUnsentTasks() {
 	}
 }
 
-// replace ends the session because its worker has a new one, which keeps the tasks that it has.
+// handOverTo ends s because its worker has opened the session next, which takes over the tasks that
+// the worker still holds.
 func (s *session) handOverTo(next *session) {
 	tasks, _, ok := s.markEnded(0)
 	if !ok {
@@ -78,7 +83,7 @@ func (s *session) handOverTo(next *session) {
 		next.resumeTask(t, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 	}
 	s.mu.Lock()
-	for _, t := range s.tasks.recording { // received whole: their thanks go to the new session
+	for _, t := range s.tasks.recording { // These results arrived completely. The new session acknowledges them.
 		next.inheritRecording(t)
 	}
 	s.mu.Unlock()
@@ -86,21 +91,22 @@ func (s *session) handOverTo(next *session) {
 	s.closeAsReplaced()
 }
 
-// replaced says the last words to a connection whose worker has another one.
+// closeAsReplaced sends the given messages and then closes the connection with REPLACED.
 func (s *session) closeAsReplaced(messages ...[]byte) {
 	s.gw.count.replaced.Add(1)
-	why := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_REPLACED, "the same key connected again")
+	why := wire.Errorf(workerv1.ErrorCode_ERROR_CODE_REPLACED, "another connection was opened with the same worker key")
 	last, _ := wire.AppendFromOrchestrator(nil, &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Error{
 		Error: &workerv1.Error{Code: why.Code, Detail: why.Detail},
 	}})
 	s.closeConn(wire.CloseCode(why.Code), why.Error(), append(messages, last)...)
 }
 
-// muster lists those of the tokens held that still count, or may. The caller holds mu.
+// resumableTokens returns those of the held tokens that are valid or may turn out to be valid. In a
+// cluster, unknown tokens become orphans. The caller holds mu.
 func (s *session) resumableTokens(held []uint64) (resume []uint64) {
 	for _, token := range held {
 		switch {
-		case !s.tasks.takeReported(token): // recalled, or named twice
+		case !s.tasks.takeReported(token): // The token was recalled or is listed twice.
 			continue
 		case s.tasks.get(token) != nil, s.tasks.isRecording(token):
 		case s.gw.deps.Elsewhere == nil || s.ended:

@@ -18,7 +18,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// raw is a worker that says exactly what the test makes it say.
+// scriptedWorker is a worker that sends exactly the messages that the test specifies.
 type scriptedWorker struct {
 	t         *testing.T
 	rig       *rig
@@ -27,8 +27,8 @@ type scriptedWorker struct {
 	reader    *wire.Reader[*workerv1.FromOrchestrator]
 	serverKey []byte
 	nonce     []byte
-	settled   []*workerv1.TaskSettled // passed over by await
-	receipts  []*workerv1.Receipts    // likewise
+	settled   []*workerv1.TaskSettled // replies that await has skipped
+	receipts  []*workerv1.Receipts    // receipts that await has skipped
 }
 
 func (r *rig) dial(t *testing.T, key ed25519.PrivateKey) *scriptedWorker {
@@ -69,7 +69,7 @@ func (w *scriptedWorker) send(frames ...[]byte) {
 	}
 }
 
-// hear returns the next message, or the end of the connection.
+// receive returns the next message, or the error that ended the connection.
 func (w *scriptedWorker) receive() (*workerv1.FromOrchestrator, []byte, error) {
 	w.conn.SetReadDeadline(time.Now().Add(testTimeout))
 	for {
@@ -83,7 +83,7 @@ func (w *scriptedWorker) receive() (*workerv1.FromOrchestrator, []byte, error) {
 		}
 		in, done, err := w.reader.Feed(binary, data)
 		if err != nil {
-			w.t.Fatalf("the door broke the protocol: %v", err)
+			w.t.Fatalf("the gateway violated the protocol: %v", err)
 		}
 		if done {
 			return in.Message, in.Payload, nil
@@ -91,7 +91,7 @@ func (w *scriptedWorker) receive() (*workerv1.FromOrchestrator, []byte, error) {
 	}
 }
 
-// await skips what is not asked for.
+// await returns the next message that satisfies ok, and skips all others.
 func (w *scriptedWorker) await(what string, ok func(*workerv1.FromOrchestrator) bool) (*workerv1.FromOrchestrator, []byte) {
 	w.t.Helper()
 	for {
@@ -140,7 +140,8 @@ func honestProfile() *eventv1.Profile {
 	}
 }
 
-// pass answers challenges until the door has decided.
+// answerChallenges answers challenges until the worker is admitted or rejected, and returns that
+// message.
 func (w *scriptedWorker) answerChallenges(answer func(*workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer) *workerv1.FromOrchestrator {
 	w.t.Helper()
 	for {
@@ -164,7 +165,7 @@ func rightAnswer(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 	return a
 }
 
-// join leads a raw worker to work.
+// join connects a scripted worker and gets it admitted. It also returns the resumed tokens.
 func (r *rig) join(t *testing.T, key ed25519.PrivateKey, held ...uint64) (*scriptedWorker, []uint64) {
 	t.Helper()
 	w := r.dial(t, key)
@@ -179,7 +180,8 @@ func (r *rig) join(t *testing.T, key ed25519.PrivateKey, held ...uint64) (*scrip
 	return w, resume
 }
 
-// give dispatches a job's slot to the worker and returns what arrives.
+// assign dispatches a job's slot to the worker, and returns the task and input that the worker
+// receives.
 func (w *scriptedWorker) assign(job string, spec *eventv1.JobSpec) (*workerv1.TaskAssign, []byte) {
 	w.t.Helper()
 	w.rig.host.submit(job, spec)
@@ -188,14 +190,14 @@ func (w *scriptedWorker) assign(job string, spec *eventv1.JobSpec) (*workerv1.Ta
 	return m.GetTaskAssign(), payload
 }
 
-// ack acknowledges a task and waits until that is on record.
+// ack acknowledges a task and waits until the acknowledgement is recorded.
 func (w *scriptedWorker) ack(m *workerv1.TaskAssign) {
 	w.t.Helper()
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
 	factOf(w.t, w.rig.host, actors.SlotAddress(m.GetJob(), m.GetSlot()), func(f *eventv1.TaskAcked) bool { return f.GetAttempt() == m.GetAttempt() })
 }
 
-// result is an honest one; tests spoil it.
+// result returns a valid, signed result, which tests may then corrupt.
 func (w *scriptedWorker) result(m *workerv1.TaskAssign, output []byte) *workerv1.TaskResult {
 	sum := sha256.Sum256(output)
 	r := &workerv1.TaskResult{
@@ -218,7 +220,7 @@ func (w *scriptedWorker) sendResult(r *workerv1.TaskResult, output []byte) {
 	w.send(w.encode(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: r}}), output)
 }
 
-// outcome waits for what became of a token.
+// outcome waits for the TaskSettled message for a token.
 func (w *scriptedWorker) outcome(token uint64) *workerv1.TaskSettled {
 	w.t.Helper()
 	has := func(s *workerv1.TaskSettled) bool {
@@ -234,7 +236,8 @@ func (w *scriptedWorker) outcome(token uint64) *workerv1.TaskSettled {
 	return m.GetTaskSettled()
 }
 
-// closes waits for the typed end of the session, and then hangs up as workers do: the door waits for that.
+// expectClose waits for the session to end with the given code. It then closes the connection as a
+// real worker would, because the gateway waits for that.
 func (w *scriptedWorker) expectClose(code workerv1.ErrorCode) {
 	w.t.Helper()
 	var last *workerv1.Error
@@ -253,7 +256,7 @@ func (w *scriptedWorker) expectClose(code workerv1.ErrorCode) {
 	}
 	_ = w.conn.Close()
 	if last.GetCode() != code {
-		w.t.Fatalf("last words %v, want %s", last, code)
+		w.t.Fatalf("the last error message is %v, want %s", last, code)
 	}
 }
 

@@ -72,8 +72,9 @@ func (s *session) attach(conn *socket.Conn) {
 	s.bench = benchmarker{gw: s.gw, conn: conn, worker: &s.workerIdentity, out: s}
 }
 
-// begin is the session's first goroutine: the handshake, on a stack that may grow. The reading goes on in others, so
-// that an idle session has a small one, or none. The door waits until finish.
+// start runs the handshake in the session's first goroutine, whose stack may grow large. Reading
+// continues in other goroutines, so that an idle session has a small stack or none. Gateway.Close
+// waits until finish is called.
 func (s *session) start() {
 	s.gw.goroutines.Add(1)
 	s.conn.Ping()
@@ -82,7 +83,7 @@ func (s *session) start() {
 	})
 	err := s.handshake()
 	stop()
-	if s.hasEnded() { // the handshake may have taken back the deadline of the end
+	if s.hasEnded() { // The handshake may have cleared the deadline that closing the connection had set.
 		s.conn.SetReadDeadline(time.Now().Add(s.gw.cfg.CloseLinger))
 	}
 	if err != nil {
@@ -95,7 +96,8 @@ func (s *session) start() {
 	}
 }
 
-// listen is the goroutine that reads. A session that has nothing to do rests without one.
+// readLoop is the session's reader goroutine. When the session is idle, it parks: the goroutine
+// exits, and the poller starts a new one when data arrives.
 func (s *session) readLoop() {
 	if err := s.readUntilParked(); err != errParked {
 		s.handleReadError(err)
@@ -103,17 +105,17 @@ func (s *session) readLoop() {
 	}
 }
 
-// errRests means that the session has not ended: listen is called again.
-var errParked = errors.New("gateway: session rests")
+// errParked means that the session is still open, and that the poller will call readLoop again.
+var errParked = errors.New("gateway: session is parked")
 
-// finish waits for the peer to take our last words, then frees what the connection held.
+// finish waits for the peer to receive the final messages, and then releases the connection.
 func (s *session) finish() {
 	defer s.gw.goroutines.Done()
 	s.conn.Discard()
 	s.gw.limiter.release(s.ip)
 }
 
-// failed ends the session for the error that reading or the handshake ended with.
+// handleReadError ends the session after reading or the handshake has failed with err.
 func (s *session) handleReadError(err error) {
 	var rejected *rejection
 	if errors.As(err, &rejected) {
@@ -136,7 +138,7 @@ func (s *session) handleReadError(err error) {
 	s.handlePeerClose(err)
 }
 
-// close ends the session for a typed reason. The first end counts.
+// close ends the session with a protocol error. It does nothing if the session has already ended.
 func (s *session) close(cause *wire.Error) {
 	reason := eventv1.StripReason_STRIP_REASON_PROTOCOL
 	switch cause.Code {
@@ -149,9 +151,11 @@ func (s *session) close(cause *wire.Error) {
 	}
 	var grace time.Duration
 	switch {
-	case cause.Code == workerv1.ErrorCode_ERROR_CODE_TIMEOUT && s.gw.inPauseGrace(): // it may be we who were late
+	// A pause of this process may have caused the timeout.
+	case cause.Code == workerv1.ErrorCode_ERROR_CODE_TIMEOUT && s.gw.inPauseGrace():
 		grace = s.gw.cfg.DropGrace
-	case reason == keepTasks && (!s.gw.draining.Load() || s.gw.deps.Elsewhere != nil): // here or elsewhere it is let in
+	// The worker can reconnect here or at another member.
+	case reason == keepTasks && (!s.gw.draining.Load() || s.gw.deps.Elsewhere != nil):
 		grace = s.gw.cfg.ReconnectGrace
 	}
 	if !s.unregister(reason, cause.Error(), grace) {
@@ -159,7 +163,8 @@ func (s *session) close(cause *wire.Error) {
 	}
 	s.gw.count.closed[min(int(cause.Code), len(s.gw.count.closed)-1)].Add(1)
 	var messages [][]byte
-	if reason != eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED { // such a peer does not read
+	// A worker that timed out or reads too slowly would not receive them.
+	if reason != eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED {
 		messages = s.finalReceipts()
 	}
 	last, err := wire.AppendFromOrchestrator(nil, &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Error{
@@ -172,22 +177,23 @@ func (s *session) close(cause *wire.Error) {
 	s.saveUnsignedReceipts()
 }
 
-// drop ends the session because its connection broke. The worker may come back for its tasks, unless it has said that
-// it leaves.
+// handleBrokenConn ends the session because its connection broke. The worker may reconnect to
+// resume its tasks, unless it has announced that it is leaving.
 func (s *session) handleBrokenConn(err error) {
 	grace := s.gw.cfg.DropGrace
 	if s.status.redirected.Load() || s.gw.draining.Load() && s.gw.deps.Elsewhere != nil {
-		grace = max(grace, moveGrace) // it was told to go to another door
+		grace = max(grace, moveGrace) // The worker was asked to move to another gateway.
 	}
 	s.handleDisconnect(err, grace)
 }
 
-// farewell ends the session because the worker has closed it: the close is answered.
+// handlePeerClose ends the session because the worker closed the connection, and answers the close
+// frame.
 func (s *session) handlePeerClose(err error) { s.handleDisconnect(err, 0) }
 
 func (s *session) handleDisconnect(err error, grace time.Duration) {
 	if s.unregister(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, "", grace) {
-		s.gw.log.Debug("worker gone", "worker", s.shortKey(), "cause", err)
+		s.gw.log.Debug("worker disconnected", "worker", s.shortKey(), "cause", err)
 		s.saveUnsignedReceipts()
 	}
 	if socket.Broke(err) {
@@ -201,27 +207,30 @@ func (s *session) closeConn(code int, reason string, last ...[]byte) {
 	s.conn.End(code, reason, s.gw.cfg.CloseLinger, last...)
 }
 
-// keepTasks stands for no strip at all: the tasks stay assigned.
+// keepTasks is used in place of a strip reason when the tasks should stay assigned.
 const keepTasks = eventv1.StripReason_STRIP_REASON_UNSPECIFIED
 
-// leave takes the session out of the table, once, and has its tasks stripped: at once, or, with a grace, when the worker
-// is not back by then. It reports whether it was this call.
+// unregister ends the session and removes it from the session table. Its tasks are stripped at once
+// or, if grace is positive, when the worker has not reconnected within that time. It reports false
+// if the session had already ended.
 func (s *session) unregister(reason eventv1.StripReason, why string, grace time.Duration) bool {
 	tasks, awaited, ok := s.markEnded(grace)
 	if !ok {
 		return false
 	}
 	gone := func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) }
-	if awaited { // what it holds counts against its credits until it is back, or given up
+	if awaited { // The worker's tasks count against its credits until it reconnects or the grace period expires.
 		gone = func() { s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0) }
 	}
 	in := s.gw.sessions.remove(s, gone)
 	if reason != keepTasks {
-		for _, t := range tasks { // also when a session that came just now found this one sealed, and took nothing over
+		// Strip them even if a new session has just replaced s, because that session found s ended
+		// and took nothing over.
+		for _, t := range tasks {
 			s.gw.strip(t.Task, reason, why)
 		}
 	}
-	if in { // else it never got in, or was replaced: the new session speaks for the worker
+	if in { // Otherwise s was never registered, or a newer session now represents the worker.
 		s.gw.sendCommand(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
 			DisconnectWorker: &eventv1.DisconnectWorker{Session: s.id, Why: clip(why)},
 		}}, 0)
@@ -229,8 +238,10 @@ func (s *session) unregister(reason eventv1.StripReason, why string, grace time.
 	return true
 }
 
-// seal marks the session as ended and takes its tasks. With a grace it leaves them to the worker, which is then awaited:
-// in one step, so that a session that replaces this one finds them here or there.
+// markEnded marks the session as ended and returns its in-flight tasks. If grace is positive and
+// the worker is not leaving, it moves them to the disconnected workers instead and sets awaited.
+// This happens under mu, so that a session that replaces s finds the tasks in one place or the
+// other. ok is false if the session had already ended.
 func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaited, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -250,7 +261,7 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 	return tasks, false, true
 }
 
-// busy counts tasks in flight and in settlement.
+// taskCount returns the number of tasks that are in flight or being recorded.
 func (s *session) taskCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -263,7 +274,7 @@ func (s *session) hasEnded() bool {
 	return s.ended
 }
 
-// say queues one message.
+// send queues one message. It ends the session if that fails.
 func (s *session) send(m *workerv1.FromOrchestrator) {
 	buf := getBuffer(metaBuffer)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], m)
@@ -276,12 +287,12 @@ func (s *session) send(m *workerv1.FromOrchestrator) {
 	}
 }
 
-// unsaid ends the session for a message that could not be queued.
+// handleSendError ends the session after a message could not be queued.
 func (s *session) handleSendError(err error) {
 	switch {
 	case errors.Is(err, socket.ErrQueueFull):
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER, "%d bytes wait to be read", s.conn.Queued()))
-	case errors.Is(err, socket.ErrCloseSent): // the goroutine that reads knows why
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER, "the worker reads too slowly: %d bytes are queued for it", s.conn.Queued()))
+	case errors.Is(err, socket.ErrCloseSent): // The reader goroutine handles the peer's close frame.
 	case !s.hasEnded():
 		s.handleBrokenConn(err)
 	}

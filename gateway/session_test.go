@@ -27,13 +27,14 @@ func TestTaskAckIsRecorded(t *testing.T) {
 	factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("b", 0), nil)
 }
 
-// TestQuickTasksAreMeasured: whether the result overtakes its acknowledgement or not, it is known how long the task ran.
+// A task's run time is recorded whether or not its result arrives before its acknowledgement is
+// forwarded.
 func TestQuickTasksAreMeasured(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	m, input := w.assign("quick", r.spec(t, []byte("input")))
 	w.ack(m)
-	time.Sleep(10 * time.Millisecond) // the task
+	time.Sleep(10 * time.Millisecond) // This is the task's run time.
 	w.sendResult(w.result(m, input), input)
 	f := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("quick", 0), nil)
 	if f.RunMs == 0 {
@@ -71,7 +72,7 @@ func TestRecallCancelsTaskOnWorker(t *testing.T) {
 	}
 }
 
-// A key that connects again takes its tasks along, and only those that it still has.
+// A worker that connects again with the same key keeps exactly the tasks that it still holds.
 func TestSameKeyConnectsAgain(t *testing.T) {
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
@@ -84,8 +85,8 @@ func TestSameKeyConnectsAgain(t *testing.T) {
 	}
 	old.expectClose(workerv1.ErrorCode_ERROR_CODE_REPLACED)
 	r.host.mu.Lock()
-	if n := r.host.gone[string(w.public())]; n != 0 { // or the dispatcher forgets what the worker holds
-		t.Errorf("gone %d times", n)
+	if n := r.host.gone[string(w.public())]; n != 0 { // WorkerGone would make the dispatcher forget the worker's tasks.
+		t.Errorf("WorkerGone was called %d times, want 0", n)
 	}
 	r.host.mu.Unlock()
 	r.expectStripped(t, "lost", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
@@ -94,11 +95,11 @@ func TestSameKeyConnectsAgain(t *testing.T) {
 		t.Fatalf("resumed task: %s", o)
 	}
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 1 {
-		t.Fatalf("%d strips", n)
+		t.Fatalf("%d tasks were stripped, want 0", n)
 	}
 }
 
-// A worker whose proof still stands is not tested again.
+// A worker whose proof is still valid is not benchmarked again.
 func TestValidProofSkipsBenchmark(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -107,7 +108,7 @@ func TestValidProofSkipsBenchmark(t *testing.T) {
 	taken := r.challenges.n.Load()
 	r.join(t, w.key)
 	if n := r.challenges.n.Load(); n != taken {
-		t.Fatalf("%d challenges more", n-taken)
+		t.Fatalf("the worker got %d more challenges, want 0", n-taken)
 	}
 }
 
@@ -118,7 +119,7 @@ func restoredTask(r *rig, job string, key []byte, spec *eventv1.JobSpec, token u
 	}
 }
 
-// seedSlot brings a slot into the state that it had before a restart.
+// seedSlot puts a slot into the dispatched state without delivering its task, as after a restart.
 func (h *fakeHost) seedSlot(t *testing.T, job string, spec *eventv1.JobSpec, key []byte) (token uint64) {
 	t.Helper()
 	h.submit(job, spec)
@@ -167,7 +168,7 @@ func TestTasksFromBeforeARestart(t *testing.T) {
 		r.join(t, key)
 		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
 	})
-	t.Run("worker stays away", func(t *testing.T) {
+	t.Run("worker does not reconnect", func(t *testing.T) {
 		r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) {
 			c.ReconnectGrace, c.PingInterval = 50*time.Millisecond, 200*time.Millisecond
 		})
@@ -177,7 +178,7 @@ func TestTasksFromBeforeARestart(t *testing.T) {
 		r.gw.Deliver(restoredTask(r, "job", public, spec, token), true)
 		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
 	})
-	t.Run("worker was faster than the reopening", func(t *testing.T) {
+	t.Run("worker connects before the task is restored", func(t *testing.T) {
 		r := newRig(t, nil)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))
@@ -227,7 +228,7 @@ func TestDemotedWorkerIsTestedAgain(t *testing.T) {
 		t.Fatalf("got %v", m)
 	}
 	if r.challenges.n.Load() == before {
-		t.Fatal("admitted again without a test")
+		t.Fatal("the worker was admitted again without a benchmark")
 	}
 	r.host.waitReady(t, w.public())
 	m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -258,7 +259,7 @@ func TestDrainWaitsForTasksAndRefusesNewWorkers(t *testing.T) {
 	}
 	resp.Body.Close()
 	if resp.StatusCode != http.StatusServiceUnavailable || resp.Header.Get("Shardy-Error") != "DRAINING" {
-		t.Fatalf("newcomer got %s %v", resp.Status, resp.Header)
+		t.Fatalf("a new worker got %s %v", resp.Status, resp.Header)
 	}
 	w.sendResult(w.result(m, []byte("x")), []byte("x"))
 	if err := <-ended; err != nil {
@@ -267,11 +268,12 @@ func TestDrainWaitsForTasksAndRefusesNewWorkers(t *testing.T) {
 	go r.gw.Close()
 	w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
-		t.Fatalf("%d strips", n)
+		t.Fatalf("%d tasks were stripped, want 0", n)
 	}
 }
 
-// Tasks that are in flight when the door closes stay assigned: their workers may resume them.
+// Tasks that are in flight when the gateway closes stay assigned, so that their workers can resume
+// them.
 func TestCloseKeepsTasksAssigned(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -280,7 +282,7 @@ func TestCloseKeepsTasksAssigned(t *testing.T) {
 	w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
 	factOf[*eventv1.WorkerDisconnected](t, r.host, actors.WorkerAddress(w.public()), nil)
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
-		t.Fatalf("%d strips", n)
+		t.Fatalf("%d tasks were stripped, want 0", n)
 	}
 }
 
@@ -294,7 +296,7 @@ func TestWorkerDrainStopsNewWork(t *testing.T) {
 	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
 }
 
-// A store that is away for a moment costs nobody a result.
+// A brief outage of the store does not lose a result.
 func TestResultWaitsForTheStore(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -313,7 +315,7 @@ func TestResultWaitsForTheStore(t *testing.T) {
 	}
 }
 
-// A store that cannot be read for a second costs no delivery.
+// A store that is unreadable for a second does not make a delivery fail.
 func TestInputWaitsForTheStore(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -323,7 +325,7 @@ func TestInputWaitsForTheStore(t *testing.T) {
 		t.Fatalf("got %q", input)
 	}
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 || r.blobs.failingReads.Load() >= 0 {
-		t.Fatalf("%d strips, %d reads left to fail", n, r.blobs.failingReads.Load())
+		t.Fatalf("%d tasks were stripped and %d failing reads remain, want none", n, r.blobs.failingReads.Load())
 	}
 }
 
@@ -331,7 +333,7 @@ func TestSlowReader(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.MaxQueue = 1 << 20 })
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, make([]byte, 4<<20))
-	for i := range 8 { // it reads nothing of this
+	for i := range 8 { // The worker reads none of these tasks.
 		job := string(rune('a' + i))
 		r.host.submit(job, spec)
 		r.host.dispatch(t, job, 0, w.public())
@@ -341,7 +343,8 @@ func TestSlowReader(t *testing.T) {
 }
 
 func TestSilentWorkerTimesOut(t *testing.T) {
-	var watched atomic.Bool // until then nobody is called silent, however long a busy machine takes to let the worker in
+	// Until this is set, silence is ignored, because the handshake may be slow on a busy machine.
+	var watched atomic.Bool
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
 		c.PingInterval = 100 * time.Millisecond
 		d.Paused = func() (woke, forgiven time.Time) {
@@ -352,7 +355,7 @@ func TestSilentWorkerTimesOut(t *testing.T) {
 		}
 	})
 	w, _ := r.join(t, nil)
-	w.assign("job", r.spec(t, []byte("a"))) // from here on it does not even answer pings
+	w.assign("job", r.spec(t, []byte("a"))) // After this the worker does not even answer pings.
 	watched.Store(true)
 	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 	eventually(t, "counted as a timeout", func() bool { return r.gw.Stats().Closed["TIMEOUT"] == 1 })
@@ -373,11 +376,11 @@ func TestTooManyMessages(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.MessagesPerSecond = 100 })
 	w, _ := r.join(t, nil)
 	credits := w.encode(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 1}}})
-	w.send(slices.Repeat([][]byte{credits}, 1000)...) // ten seconds' worth
+	w.send(slices.Repeat([][]byte{credits}, 1000)...) // This is ten times the limit.
 	w.expectClose(workerv1.ErrorCode_ERROR_CODE_RATE)
 }
 
-// A storm of handshakes is answered without being looked at.
+// A flood of handshakes is refused before the upgrade and does not disturb existing sessions.
 func TestTenThousandHandshakes(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.HandshakesPerSecond, c.HandshakeBurst = 100, 100 })
 	w, _ := r.join(t, nil)
@@ -390,7 +393,7 @@ func TestTenThousandHandshakes(t *testing.T) {
 		r.gw.ServeHTTP(rec, req)
 		if rec.Code == http.StatusTooManyRequests {
 			if rec.Header().Get("Shardy-Error") != "RATE" {
-				t.Fatal("untyped refusal")
+				t.Fatal("the refusal has no Shardy-Error: RATE header")
 			}
 			refused++
 		}

@@ -4,7 +4,7 @@ import "sync"
 
 const tableShards = 64
 
-// table finds sessions by worker. A worker has at most one.
+// sessionTable maps worker keys to sessions. A worker has at most one session.
 type sessionTable struct {
 	shards [tableShards]struct {
 		mu sync.Mutex
@@ -22,7 +22,7 @@ func (t *sessionTable) get(key []byte) *session {
 	return sh.m[k]
 }
 
-// swap makes s the worker's session and returns the one before.
+// swap makes s its worker's session and returns the previous one, or nil.
 func (t *sessionTable) swap(s *session) *session {
 	sh := &t.shards[t.shard(s.key)]
 	sh.mu.Lock()
@@ -35,8 +35,8 @@ func (t *sessionTable) swap(s *session) *session {
 	return old
 }
 
-// remove takes s out, unless another session took its place. It reports whether s was there. Then it calls gone before
-// another session may come: gone MUST NOT block.
+// remove removes s and reports true, unless s is not its worker's current session. After removing
+// s, it calls gone before another session can be added. gone MUST NOT block.
 func (t *sessionTable) remove(s *session, gone func()) bool {
 	sh := &t.shards[t.shard(s.key)]
 	sh.mu.Lock()
@@ -49,7 +49,8 @@ func (t *sessionTable) remove(s *session, gone func()) bool {
 	return true
 }
 
-// without calls f if the worker has no session, before one may come: f MUST NOT block.
+// ifAbsent calls f if the worker has no session. No session can be added while f runs, so f MUST
+// NOT block.
 func (t *sessionTable) ifAbsent(key [32]byte, f func()) {
 	sh := &t.shards[t.shard(key)]
 	sh.mu.Lock()
@@ -59,7 +60,7 @@ func (t *sessionTable) ifAbsent(key [32]byte, f func()) {
 	}
 }
 
-// eachOf calls f for the sessions of one shard, without holding its lock.
+// eachInShard calls f for each session of one shard, without holding the shard's lock.
 func (t *sessionTable) eachInShard(shard int, scratch []*session, f func(*session)) []*session {
 	sh := &t.shards[shard]
 	scratch = scratch[:0]
@@ -92,7 +93,7 @@ func (t *sessionTable) len() int {
 	return n
 }
 
-// busy counts the tasks in flight and in settlement.
+// taskCount returns the number of tasks, over all sessions, that are in flight or being recorded.
 func (t *sessionTable) taskCount() int {
 	n := 0
 	t.each(func(s *session) { n += s.taskCount() })

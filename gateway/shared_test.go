@@ -11,11 +11,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// joiner answers with all that the module is given.
+// concatRunner returns the shared data followed by the input.
 type concatRunner struct{ reverseRunner }
 
 func (j *concatRunner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
-	if t.Shared == nil { // a challenge
+	if t.Shared == nil { // This is a benchmark challenge.
 		return j.reverseRunner.Run(ctx, t)
 	}
 	var all []byte
@@ -28,12 +28,12 @@ func (j *concatRunner) Run(ctx context.Context, t agent.Task) (agent.Result, err
 	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 100, Output: append(all, t.Input...)}, nil
 }
 
-// A worker fetches shared data with the ticket that it got, and signs what it was given.
+// A worker fetches shared data with its ticket, and its attestation covers that data.
 func TestSharedDataReachesTheWorker(t *testing.T) {
 	r := newRig(t, nil)
 	key, _, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &concatRunner{} })
 	if w := r.host.waitReady(t, key); !w.SharedData {
-		t.Fatal("the worker does not say that it takes shared data")
+		t.Fatal("the worker does not advertise support for shared data")
 	}
 	spec := r.spec(t, []byte("chunk"))
 	for _, text := range []string{"first, ", "second, "} {
@@ -57,9 +57,9 @@ func TestSharedDataReachesTheWorker(t *testing.T) {
 		Status: got.Status, Fuel: got.Fuel, Output: want,
 	}
 	if !statement.Verify(key, got.Attestation) {
-		t.Error("the attestation on record does not name the shared data")
+		t.Error("the recorded attestation does not cover the shared data")
 	}
 	if sum := [32]byte(spec.Shared[0].Sha256); r.gw.Honours(sum, "") || r.gw.Honours(sum, "0123456789abcdef0123") {
-		t.Error("a ticket that nobody gave out is good")
+		t.Error("a ticket that was never issued is accepted")
 	}
 }

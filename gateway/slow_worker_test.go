@@ -19,7 +19,7 @@ func answerMessage(a *workerv1.BenchmarkAnswer) *workerv1.FromWorker {
 	return &workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}}
 }
 
-// works has the worker finish a task: its session goes on.
+// completeTask runs one task to completion, which shows that the session still works.
 func (w *scriptedWorker) completeTask(job string) {
 	w.t.Helper()
 	m, _ := w.assign(job, w.rig.spec(w.t, []byte(job)))
@@ -29,18 +29,18 @@ func (w *scriptedWorker) completeTask(job string) {
 	}
 }
 
-// An answer that comes late, twice, or that nobody asked for ends no session and proves nothing.
+// Late, repeated and unsolicited answers are ignored and do not end the session.
 func TestLateAnswersAreSkipped(t *testing.T) {
 	r := newRig(t, nil)
 	w := r.dial(t, nil)
 	w.hello()
 	w.prove()
-	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: []byte("of the session before")}))
+	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: []byte("of the previous session")}))
 	w.profile(honestProfile())
 	var last *workerv1.BenchmarkAnswer
 	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		if last != nil {
-			w.sendMessage(answerMessage(last)) // again, when the next question is open already
+			w.sendMessage(answerMessage(last)) // Repeat the previous answer while the next challenge is open.
 		}
 		last = rightAnswer(c)
 		w.sendMessage(answerMessage(last))
@@ -55,11 +55,11 @@ func TestLateAnswersAreSkipped(t *testing.T) {
 	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{}))
 	w.completeTask("job")
 	if n := countFacts[*eventv1.ChallengeFailed](r.host); n != 0 {
-		t.Fatalf("%d answers were taken for those to other questions", n)
+		t.Fatalf("%d answers were matched with the wrong challenge", n)
 	}
 }
 
-// A worker that carries a task over from its last session may return it before it has said what it is.
+// A worker may return the result of a resumed task before it sends its profile.
 func TestResultBeforeTheProfile(t *testing.T) {
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
@@ -77,7 +77,8 @@ func TestResultBeforeTheProfile(t *testing.T) {
 	}
 }
 
-// What a worker was asked for when it had a higher tier, it may return when it has it no more.
+// A worker may return a large result that its task allows, even if the worker's current tier has a
+// lower limit.
 func TestLargeResultOfAnEarlierSession(t *testing.T) {
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
@@ -85,19 +86,20 @@ func TestLargeResultOfAnEarlierSession(t *testing.T) {
 	spec.Output = &eventv1.OutputSpec{MaxBytes: 20 << 20}
 	m, _ := old.assign("job", spec)
 	w, _ := r.join(t, old.key, m.GetToken())
-	out := make([]byte, 17<<20) // above the frames of tier 2
+	out := make([]byte, 17<<20) // This exceeds the payload limit of tier 2.
 	w.sendResult(w.result(m, out), out)
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
 		t.Fatalf("outcome %s", o)
 	}
 }
 
-// hasty makes pauses between tests short.
+// fastRetries shortens the delays between benchmarks.
 func fastRetries(c *gateway.Config, _ *gateway.Deps) {
 	c.Benchmark.Pause, c.Benchmark.Look, c.Benchmark.MaxRTT = 10*time.Millisecond, 10*time.Millisecond, time.Millisecond
 }
 
-// A worker that could not run a test, or was not ready for it, stays connected, hears why, and is tested again.
+// A worker that fails to run or prepare a challenge stays connected, receives the reason, and is
+// benchmarked again.
 func TestBusyWorkerIsTestedAgain(t *testing.T) {
 	r := newRig(t, fastRetries)
 	w := r.dial(t, nil)
@@ -120,15 +122,15 @@ func TestBusyWorkerIsTestedAgain(t *testing.T) {
 	if m.GetAdmitted().GetTier() != 2 {
 		t.Fatalf("got %v", m)
 	}
-	if !strings.Contains(told, "time limit exceeded") || !strings.Contains(told, "next test") {
-		t.Fatalf("told %q", told)
+	if !strings.Contains(told, "time limit exceeded") || !strings.Contains(told, "next benchmark") {
+		t.Fatalf("the reason for the retry is %q", told)
 	}
 	if connected, rejected := countFacts[*eventv1.WorkerConnected](r.host), countFacts[*eventv1.AdmissionRejected](r.host); connected != 1 || rejected != 0 {
-		t.Fatalf("%d sessions, %d verdicts against it", connected, rejected)
+		t.Fatalf("got %d sessions and %d rejections, want 1 and 0", connected, rejected)
 	}
 }
 
-// The tests have an end: then the worker hears when to come back.
+// The number of benchmarks is limited. After the last one, the worker is told when to reconnect.
 func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
 		fastRetries(c, d)
@@ -146,7 +148,8 @@ func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 	}
 }
 
-// A worker that proved less than it claims works with that, and is tested for the rest when it has nothing to do.
+// A worker that proves less than it claims is admitted for that much, and is benchmarked again when
+// it is idle.
 func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
 	r := newRig(t, fastRetries)
 	w := r.dial(t, nil)
@@ -169,7 +172,7 @@ func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
 	}
 }
 
-// proves reports whether the worker has passed a memory challenge.
+// passedMemoryChallenge reports whether the worker has passed a memory challenge.
 func (r *rig) passedMemoryChallenge(w *scriptedWorker) bool {
 	r.host.mu.Lock()
 	defer r.host.mu.Unlock()
@@ -181,19 +184,21 @@ func (r *rig) passedMemoryChallenge(w *scriptedWorker) bool {
 	return false
 }
 
-// A worker that leaves a task unanswered gets no other before it says something.
+// A worker that does not acknowledge a task gets no new tasks until it sends a message.
 func TestUnresponsiveWorkerGetsNoNewTasks(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	var m *workerv1.TaskAssign
-	for ack := 50 * time.Millisecond; m.GetAckTimeoutMs() == 0; ack *= 2 { // on a busy machine the time may be over before the task leaves
+	// On a busy machine, the timeout may expire before the task is sent.
+	for ack := 50 * time.Millisecond; m.GetAckTimeoutMs() == 0; ack *= 2 {
 		job := fmt.Sprint("unanswered for ", ack)
 		r.host.submit(job, r.spec(t, []byte("a")))
 		r.host.assign(t, job, 0, w.public(), ack)
 		got, _ := w.await("task", isAssign)
 		m = got.GetTaskAssign()
 	}
-	time.Sleep(time.Duration(m.GetAckTimeoutMs()+10) * time.Millisecond) // the deadline that the task names
+	// Wait for the task's acknowledgement deadline.
+	time.Sleep(time.Duration(m.GetAckTimeoutMs()+10) * time.Millisecond)
 	if _, err := r.host.Do(t.Context(), actors.SlotAddress(m.GetJob(), 0), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{
 		ExpireAck: &eventv1.ExpireAck{Attempt: 1},
 	}}); err != nil {
@@ -201,14 +206,14 @@ func TestUnresponsiveWorkerGetsNoNewTasks(t *testing.T) {
 	}
 	r.host.eventually(t, "no credits", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
 	r.host.submit("next", r.spec(t, []byte("b")))
-	r.host.dispatch(t, "next", 0, w.public()) // was on its way
+	r.host.dispatch(t, "next", 0, w.public()) // This simulates a dispatch that was already in progress.
 	r.expectStripped(t, "next", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
 	r.host.eventually(t, "credits again", func() bool { return r.host.ready[string(w.public())].Credits == 8 })
 	w.completeTask("awake")
 }
 
-// A worker that closes gets its close frame back (RFC 6455, 5.5.1).
+// The gateway answers a worker's close frame with its own (RFC 6455, section 5.5.1).
 func TestCloseIsAnswered(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -225,7 +230,7 @@ func TestCloseIsAnswered(t *testing.T) {
 	}
 }
 
-// A task that a leaving worker hands back is no attempt.
+// A task that a leaving worker returns does not count as an attempt.
 func TestTaskHandedBackByALeavingWorker(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -238,7 +243,8 @@ func TestTaskHandedBackByALeavingWorker(t *testing.T) {
 	}
 }
 
-// A slow line does not make a worker look slow: neither the result's own upload counts, nor one that it waited behind.
+// A slow connection must not make a worker appear slow. Run time excludes the upload of the result
+// and of any results that were queued before it.
 func TestUploadTimeIsNotCountedAsRunTime(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -255,12 +261,12 @@ func TestUploadTimeIsNotCountedAsRunTime(t *testing.T) {
 	for _, job := range []string{"first", "second"} {
 		f := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress(job, 0), nil)
 		if most := time.Since(begin) - upload/2; time.Duration(f.GetRunMs())*time.Millisecond > most {
-			t.Errorf("%s ran for %d ms, at most %s are no upload", job, f.GetRunMs(), most)
+			t.Errorf("%s has a run time of %d ms, want at most %s", job, f.GetRunMs(), most)
 		}
 	}
 }
 
-// slowPool makes its first challenges for nobody: they are not ready in time.
+// slowPool blocks its first calls to Take until their context is done.
 type slowPool struct {
 	gateway.Challenges
 	slow atomic.Int32
@@ -274,7 +280,7 @@ func (p *slowPool) Take(ctx context.Context, kind eventv1.ChallengeKind, size ui
 	return p.Challenges.Take(ctx, kind, size)
 }
 
-// It may be the orchestrator that is busy.
+// A benchmark is also retried when the orchestrator is the busy side.
 func TestBenchmarkIsRetriedWhenNoChallengeIsReady(t *testing.T) {
 	pool := &slowPool{}
 	pool.slow.Store(2)

@@ -7,30 +7,31 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// counters are what the door saw. They are for people: nothing is decided by them.
+// counters holds the values for Stats. They are informational and affect no decision.
 type counters struct {
 	refused, delivered, stripped, recorded, rejected, stale, replaced, benchmarked, receipts atomic.Uint64
-	closed                                                                                   [16]atomic.Uint64 // by error code
+	// indexed by error code
+	closed [16]atomic.Uint64
 }
 
-// Stats is a moment of the door.
+// Stats is a snapshot of a gateway's gauges and counters.
 type Stats struct {
-	Connections int    // upgraded sockets
-	Sessions    int    // with a proven key
-	Waiting     int    // tasks of workers that are away and may come back: since a restart, or since their connection broke
-	Refused     uint64 // before the upgrade
+	Connections int    // open WebSocket connections
+	Sessions    int    // connections whose worker has authenticated
+	Waiting     int    // tasks of workers that may still reconnect after a restart or a broken connection
+	Refused     uint64 // requests refused before the upgrade
 	Delivered   uint64 // tasks sent
 	Stripped    uint64
-	Recorded    uint64            // results thanked for
-	Rejected    uint64            // results refused by the door's checks
-	Stale       uint64            // messages about tokens that no longer count
-	Replaced    uint64            // sessions whose key connected again
-	Tested      uint64            // workers measured
-	Receipts    uint64            // signed for recorded results
-	Closed      map[string]uint64 // sessions closed by the door, by error code
+	Recorded    uint64            // results recorded and acknowledged
+	Rejected    uint64            // results that failed the gateway's checks
+	Stale       uint64            // messages about tokens that are no longer valid
+	Replaced    uint64            // sessions replaced by a new session with the same key
+	Tested      uint64            // benchmarks started
+	Receipts    uint64            // receipts signed for recorded results
+	Closed      map[string]uint64 // sessions closed by the gateway, by error code
 }
 
-// Stats counts.
+// Stats returns the current statistics.
 func (g *Gateway) Stats() Stats {
 	s := Stats{
 		Connections: g.limiter.connections(), Sessions: g.sessions.len(), Waiting: g.disconnected.taskCount(),

@@ -68,8 +68,9 @@ func (w *workStatus) ackOverdue() bool {
 	return due != 0 && socket.Clock() >= due
 }
 
-// snooze keeps new tasks from a worker that sleeps: a closed laptop, a frozen page. Answers to pings do not wake it,
-// because a browser gives them for its frozen pages too.
+// markUnresponsive stops dispatching to a worker that has missed an acknowledgement, such as a
+// closed laptop or a frozen page. Pongs do not undo this, because a browser also answers pings for
+// frozen pages.
 func (s *session) markUnresponsive() {
 	s.mu.Lock()
 	first := !s.status.unresponsive && !s.ended
@@ -81,7 +82,8 @@ func (s *session) markUnresponsive() {
 	}
 }
 
-// heard notes that the worker has said something, and gives it tasks again if it slept.
+// markResponsive is called when the worker sends a message. It resumes dispatching if the worker
+// was unresponsive.
 func (s *session) markResponsive() {
 	s.status.ackDeadline.Store(0)
 	s.mu.Lock()
@@ -95,7 +97,8 @@ func (s *session) markResponsive() {
 	}
 }
 
-// setCredits takes what the worker is willing to hold and tells the dispatcher.
+// setCredits stores the number of tasks that the worker is willing to hold and notifies the
+// dispatcher.
 func (s *session) setCredits(n uint32) {
 	n = min(n, s.gw.cfg.MaxCredits)
 	s.mu.Lock()
@@ -112,7 +115,8 @@ func (s *session) setCredits(n uint32) {
 	}
 }
 
-// drainFromThere is the worker's wish to leave: it finishes what it has and gets nothing new.
+// handleDrain handles the worker's announcement that it is leaving. It may finish its tasks but
+// receives no new ones.
 func (s *session) handleDrain() {
 	s.startDraining()
 	s.mu.Lock()
@@ -123,9 +127,11 @@ func (s *session) handleDrain() {
 	}
 }
 
-// drainFromHere asks the worker to finish what it has, or to go on with it at one of the doors named.
+// requestDrain asks the worker to finish its tasks, or to continue them at one of the given gateway
+// addresses.
 func (s *session) requestDrain(reason string, addresses []string) {
-	if s.startDraining() || len(addresses) > 0 && !s.hasEnded() { // who was drained before has not heard of the doors
+	// A worker that is already draining still needs the addresses.
+	if s.startDraining() || len(addresses) > 0 && !s.hasEnded() {
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}}})
 	}
 	if len(addresses) > 0 {
@@ -143,12 +149,13 @@ func (s *session) startDraining() bool {
 	return !again
 }
 
-// reinstate lets a drained worker work again. It has been told to drain, so it connects anew.
+// reinstate lets a drained worker work again. The protocol cannot revoke a Drain message, so the
+// worker has to reconnect.
 func (s *session) reinstate() {
 	s.mu.Lock()
 	drained := s.status.draining
 	s.mu.Unlock()
 	if drained && !s.gw.draining.Load() {
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "reinstated: connect again"))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the worker is no longer drained; reconnect to receive tasks"))
 	}
 }

@@ -8,8 +8,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// sweep is the one clock of all sessions: in the course of a ping interval it visits every shard of the table once,
-// pings who is quiet, and ends who was silent too long or owes a payload.
+// sweep runs the periodic checks for all sessions from one ticker. It visits each shard of the
+// session table once per ping interval.
 func (g *Gateway) sweep() {
 	tick := time.NewTicker(max(g.cfg.PingInterval/tableShards, time.Millisecond))
 	defer tick.Stop()
@@ -34,7 +34,9 @@ func (g *Gateway) sweep() {
 	}
 }
 
-// visit looks after a session. Nobody is called silent for the time that we stood still ourselves.
+// checkLiveness closes the session if the worker has been silent for too long or an announced
+// payload is overdue, and pings the worker otherwise. Time before resumedAt, the end of this
+// process's last pause, does not count.
 func (s *session) checkLiveness(resumedAt time.Time) {
 	cfg := s.gw.cfg
 	sinceResume := time.Since(resumedAt)
@@ -42,15 +44,15 @@ func (s *session) checkLiveness(resumedAt time.Time) {
 	announced := s.in.payloadAnnounced.Load()
 	switch {
 	case silent > cfg.Silence:
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "silent for %s", silent.Round(time.Millisecond)))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the worker sent nothing for %s", silent.Round(time.Millisecond)))
 	case announced != 0 && min(time.Duration(socket.Clock()-announced), sinceResume) > cfg.PayloadTimeout:
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload did not come within %s", cfg.PayloadTimeout))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload did not arrive within %s", cfg.PayloadTimeout))
 	default:
 		s.conn.Ping()
 	}
 }
 
-// paused is what Deps.Paused says.
+// lastPause returns the result of Deps.Paused, or zero times if that is not set.
 func (g *Gateway) lastPause() (resumedAt, graceEnd time.Time) {
 	if g.deps.Paused == nil {
 		return resumedAt, graceEnd
@@ -58,7 +60,7 @@ func (g *Gateway) lastPause() (resumedAt, graceEnd time.Time) {
 	return g.deps.Paused()
 }
 
-// forgives reports whether what workers are late with now may be the doing of a pause of this process.
+// inPauseGrace reports whether a recent pause of this process could explain why a worker is late.
 func (g *Gateway) inPauseGrace() bool {
 	_, graceEnd := g.lastPause()
 	return time.Now().Before(graceEnd)

@@ -8,26 +8,30 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ackPause is how long an acknowledgement waits for the result. One that is overtaken is not recorded: most tasks of a busy
-// orchestrator end within milliseconds, and what is known of them is in their results.
+// ackDelay is how long a task acknowledgement is held back in case the result follows. If the
+// result arrives first, the acknowledgement is not recorded separately. This saves an event,
+// because most tasks of a busy orchestrator finish within milliseconds and the result carries the
+// same information.
 const ackDelay = 50 * time.Millisecond
 
-// ackSpare is what a slot has left until it gives up on an acknowledgement that may wait.
+// ackDeadlineMargin is the minimum time that must remain until the slot's acknowledgement deadline
+// after ackDelay. With less time, the acknowledgement is forwarded at once.
 const ackDeadlineMargin = time.Second
 
-// heldAck is an acknowledgement that waits.
+// delayedAck is a task acknowledgement and the time at which it arrived.
 type delayedAck struct {
 	task actors.Task
 	at   time.Time
 }
 
-// acks are the acknowledgements that wait for their results, each for the same time.
+// ackDelayer holds each task acknowledgement for ackDelay and then forwards it, unless the result
+// has arrived.
 type ackDelayer struct {
 	forward func(t actors.Task, at time.Time)
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	pending map[uint64]delayedAck
-	queue   []uint64 // tokens, the oldest first; some are no longer held
+	queue   []uint64 // tokens, oldest first; may include tokens that are no longer pending
 	timer   *time.Timer
 }
 
@@ -35,7 +39,7 @@ func newAckDelayer(forward func(actors.Task, time.Time)) *ackDelayer {
 	return &ackDelayer{forward: forward, pending: map[uint64]delayedAck{}}
 }
 
-// add takes an acknowledgement that came just now.
+// add accepts an acknowledgement that has just arrived.
 func (a *ackDelayer) add(t actors.Task) {
 	now := time.Now()
 	if time.UnixMicro(t.AckDeadlineUs).Sub(now) < ackDelay+ackDeadlineMargin {
@@ -51,7 +55,8 @@ func (a *ackDelayer) add(t actors.Task) {
 	}
 }
 
-// overtaken takes back an acknowledgement whose result has come. It returns when it came, or zero if it does not wait.
+// cancel withdraws the acknowledgement of a task whose result has arrived. It returns the
+// acknowledgement's arrival time, or the zero time if none is pending.
 func (a *ackDelayer) cancel(token uint64) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -60,7 +65,7 @@ func (a *ackDelayer) cancel(token uint64) time.Time {
 	return at
 }
 
-// pass tells those that came up to a time.
+// flush forwards the acknowledgements that arrived no later than until.
 func (a *ackDelayer) flush(until time.Time) {
 	a.mu.Lock()
 	var due []delayedAck
@@ -86,12 +91,12 @@ func (a *ackDelayer) flush(until time.Time) {
 	}
 }
 
-// close tells those that still wait.
+// close forwards all pending acknowledgements.
 func (a *ackDelayer) close() {
 	a.flush(time.Now().Add(time.Hour))
 }
 
-// acknowledge tells a slot since when its worker has the task.
+// recordTaskAck sends a slot the time at which its worker acknowledged the task.
 func (g *Gateway) recordTaskAck(t actors.Task, since time.Time) {
 	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{
 		AtUs: since.UnixMicro(), Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}},

@@ -10,13 +10,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 )
 
-// TestAcksWaitForTheirResults: who is overtaken is not told, everybody else is, after the same pause.
+// An acknowledgement whose result arrives first is dropped. All others are forwarded after the same
+// delay.
 func TestTaskAcksAreDelayedUntilResultOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type forwarded struct {
 			token uint64
-			at    time.Duration // when it came
-			after time.Duration // until it was told
+			at    time.Duration // arrival time
+			after time.Duration // delay until it was forwarded
 		}
 		var mu sync.Mutex
 		var got []forwarded
@@ -33,12 +34,12 @@ func TestTaskAcksAreDelayedUntilResultOrTimeout(t *testing.T) {
 		add(2, time.Minute)
 		time.Sleep(20 * time.Millisecond)
 		add(3, time.Minute)
-		add(4, time.Second) // its slot cannot wait
+		add(4, time.Second) // Its deadline is too close for a delay.
 		if at := a.cancel(1); !at.Equal(begin) {
-			t.Errorf("the first came %v after it came", at.Sub(begin))
+			t.Errorf("cancel returned an arrival time that is off by %v", at.Sub(begin))
 		}
 		if at := a.cancel(5); !at.IsZero() {
-			t.Errorf("one that never came waits since %v", at)
+			t.Errorf("cancel of an unknown token returned %v, want the zero time", at)
 		}
 		time.Sleep(time.Second)
 		add(6, time.Minute)
@@ -47,13 +48,13 @@ func TestTaskAcksAreDelayedUntilResultOrTimeout(t *testing.T) {
 		defer mu.Unlock()
 		want := []forwarded{{4, 20 * time.Millisecond, 0}, {2, 0, ackDelay}, {3, 20 * time.Millisecond, ackDelay}, {6, time.Second + 20*time.Millisecond, 0}}
 		if !slices.Equal(got, want) {
-			t.Errorf("told %v, want %v", got, want)
+			t.Errorf("forwarded %v, want %v", got, want)
 		}
 		if at := a.cancel(2); !at.IsZero() {
-			t.Error("one that was told still waits")
+			t.Error("a forwarded acknowledgement is still pending")
 		}
 		if len(a.queue) > 0 || len(a.pending) > 0 {
-			t.Errorf("%d are kept", len(a.queue))
+			t.Errorf("%d acknowledgements are still queued after close", len(a.queue))
 		}
 	})
 }

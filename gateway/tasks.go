@@ -10,14 +10,15 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// deliver sends a task, unless the worker has it, or strips it when the session cannot have it. It does not block.
+// deliver sends a task unless the worker already holds it. If the session cannot accept the task,
+// deliver strips it. It does not block.
 func (s *session) deliver(t actors.Task) {
 	if s.matchKnownTask(t) {
 		return
 	}
 	if !t.Acked && s.status.ackOverdue() {
 		s.markUnresponsive()
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker does not answer")
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker is unresponsive")
 		return
 	}
 	fresh, why := s.addNewTask(t)
@@ -29,11 +30,12 @@ func (s *session) deliver(t actors.Task) {
 	}
 }
 
-// send takes a task that was entered to the worker.
+// sendTask sends a task that is already in the task table. If its input is not cached, it is read
+// in the background.
 func (s *session) sendTask(t actors.Task) {
 	ref := t.Spec.GetInput()
 	if len(ref.GetSha256()) != 32 || ref.GetSize() > s.in.maxFrame.Load() {
-		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "input is larger than the session's frames")
+		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "the input is larger than the worker's payload limit")
 		return
 	}
 	sum := [32]byte(ref.GetSha256())
@@ -41,12 +43,13 @@ func (s *session) sendTask(t actors.Task) {
 		s.assign(t, input)
 		return
 	}
-	later := t // only this copy goes to the heap
+	later := t // Only this copy escapes to the heap.
 	s.gw.runBlobJob(ref.GetSize(), crew.Func(func() { s.fetchAndAssign(later, sum) }))
 }
 
-// enter registers a task before it is sent, so that it is stripped if the socket goes meanwhile. It is fresh unless
-// somebody else has just done so.
+// addNewTask adds a task to the table before it is sent, so that it is stripped if the connection
+// ends in the meantime. fresh is false if another goroutine has just added it. If the session
+// cannot accept the task, why is the reason.
 func (s *session) addNewTask(t actors.Task) (fresh bool, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -68,7 +71,7 @@ func (s *session) addTaskLocked(t *task) {
 	s.in.allowOutput(min(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxFrameTier3))
 }
 
-// forget takes a task out and reports whether it was there.
+// deleteTask removes an in-flight task and reports whether it was present.
 func (s *session) deleteTask(token uint64) (*task, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,10 +88,11 @@ func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail s
 	}
 }
 
-// fetchAndAssign goes on while the slot can wait for an acknowledgement: each slot that is given back at once would be
-// given out at once, and a store that is away for a minute would cost a job more deliveries than it has.
+// fetchAndAssign reads a task's input and sends the task. It retries until shortly before the
+// slot's acknowledgement deadline. A slot that is stripped at once would be assigned again at once,
+// so a store outage of a minute would use up all of the job's deliveries.
 func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
-	const spare = time.Second // for the strip, before the deadline blames the worker
+	const spare = time.Second // This leaves time to strip the task before the deadline blames the worker.
 	for end := time.UnixMicro(t.AckDeadlineUs).Add(-spare); ; {
 		input, err := s.gw.readBlob(sum)
 		if err == nil {
@@ -96,14 +100,14 @@ func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
 			return
 		}
 		if time.Now().After(end) || s.gw.ctx.Err() != nil || !s.hasTask(t.Token) {
-			s.gw.log.Error("input is not readable", "job", t.Job, "slot", t.Slot, "error", err)
-			s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "input is not readable")
+			s.gw.log.Error("the input cannot be read from the blob store", "job", t.Job, "slot", t.Slot, "error", err)
+			s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the input cannot be read from the blob store")
 			return
 		}
 	}
 }
 
-// holds reports whether a task is in flight here.
+// hasTask reports whether a task is in flight in this session.
 func (s *session) hasTask(token uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,8 +128,8 @@ func (s *session) assign(t actors.Task, input []byte) {
 	defer releaseBuffer(buf)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
 	if err != nil || uint64(len(input)) != spec.GetInput().GetSize() {
-		s.gw.log.Error("task cannot be sent", "job", t.Job, "slot", t.Slot, "error", err)
-		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "task cannot be encoded")
+		s.gw.log.Error("cannot encode the task", "job", t.Job, "slot", t.Slot, "error", err)
+		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the task cannot be encoded")
 		return
 	}
 	if !t.Acked && ack > 0 {
@@ -138,8 +142,8 @@ func (s *session) assign(t actors.Task, input []byte) {
 	s.gw.count.delivered.Add(1)
 }
 
-// recall tells the worker to drop a task that no longer counts. It reports false when the session has ended: then the
-// worker may be awaited with the task.
+// recall tells the worker to drop a task that is no longer needed. It reports false if the session
+// has ended, in which case the task may be with the disconnected workers.
 func (s *session) recall(token uint64, reason string) (here bool) {
 	s.mu.Lock()
 	if s.ended {
@@ -153,7 +157,7 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 	orphaned := s.orphans.discard(token, s.gw.budget)
 	s.mu.Unlock()
 	if _, ok := s.deleteTask(token); early || !ok && !orphaned {
-		return true // its result is on the way, or it was stripped by us
+		return true // Welcome will omit the task, or its result has arrived, or the gateway has already stripped it.
 	}
 	if s.status.ackOverdue() {
 		s.markUnresponsive()
@@ -164,7 +168,8 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 	return true
 }
 
-// ack passes on what the worker has taken. A token that is not in flight here is stale: counted, nothing written.
+// handleAck forwards the worker's task acknowledgements. An unknown token is counted as stale and
+// otherwise ignored.
 func (s *session) handleAck(tokens []uint64) {
 	for _, token := range tokens {
 		s.mu.Lock()
@@ -205,7 +210,8 @@ func (s *session) handleProgress(m *workerv1.TaskProgress) {
 	s.gw.deps.Progress(s.key[:], t.Job, t.Slot, m.GetPermille())
 }
 
-// taskFailed strips a task that the worker could not run, or hands back because it leaves.
+// handleTaskFailed strips a task that the worker could not run, or that it returns because it is
+// leaving.
 func (s *session) handleTaskFailed(m *workerv1.TaskFailed) {
 	if s.holdOrphanFailure(m) {
 		return

@@ -9,15 +9,16 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// task is an attempt in this worker's hands.
+// task is an attempt that is assigned to a worker. The session's mu guards the unexported fields.
 type task struct {
 	actors.Task
-	acked       bool          // guarded by the session's mu
-	unsent      bool          // got lost when a connection broke, and is to be sent again; guarded by the session's mu
-	uploadAtAck time.Duration // the session's when the task was acknowledged; guarded by the session's mu
+	acked       bool          // the worker has acknowledged the task
+	unsent      bool          // the task was lost when a connection broke, and has to be sent again
+	uploadAtAck time.Duration // the session's total upload time when the task was acknowledged
 }
 
-// renewed is the task with what is known of it now; t may be nil.
+// updated returns a new task that combines t's delivery state with the latest version of the
+// attempt. The receiver may be nil.
 func (t *task) updated(latest actors.Task) *task {
 	if t == nil {
 		return &task{Task: latest, acked: latest.Acked}
@@ -25,7 +26,7 @@ func (t *task) updated(latest actors.Task) *task {
 	return &task{Task: latest, acked: t.acked || latest.Acked, unsent: t.unsent, uploadAtAck: t.uploadAtAck}
 }
 
-// left is the attempt as another door is to know it.
+// forTransfer returns the attempt with its current acknowledgement state, for another gateway.
 func (t *task) forTransfer() actors.Task {
 	now := t.Task
 	now.Acked = t.acked

@@ -11,7 +11,7 @@ import (
 
 const ticketDay = 24 * time.Hour
 
-// shared names a task's shared data, with the tickets that it is fetched with.
+// sharedData lists a job's shared data, with the tickets that authorise the worker to fetch it.
 func (g *Gateway) sharedData(spec *eventv1.JobSpec) []*workerv1.SharedData {
 	var list []*workerv1.SharedData
 	day := time.Now().Unix() / int64(ticketDay.Seconds())
@@ -21,12 +21,14 @@ func (g *Gateway) sharedData(spec *eventv1.JobSpec) []*workerv1.SharedData {
 	return list
 }
 
-// ticket lets its holder fetch one blob. Every process of a cluster makes and takes the same ones.
+// ticket returns a token that authorises fetching one blob. All members of a cluster issue and
+// accept the same tickets.
 func (g *Gateway) ticket(sum []byte, day int64) string {
 	return groupHash(g.cfg.GroupKey, "blob", binary.BigEndian.AppendUint64(sum[:len(sum):len(sum)], uint64(day)))
 }
 
-// Honours reports whether a ticket is one for that blob, of this day or the one before.
+// Honours reports whether ticket is valid for the blob with the given hash. A ticket is valid on
+// the day it was issued (UTC) and the following day.
 func (g *Gateway) Honours(sum [32]byte, ticket string) bool {
 	day := time.Now().Unix() / int64(ticketDay.Seconds())
 	return hmac.Equal([]byte(ticket), []byte(g.ticket(sum[:], day))) || hmac.Equal([]byte(ticket), []byte(g.ticket(sum[:], day-1)))

@@ -14,7 +14,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// pipes is a listener without a network: its connections are net.Pipes, so that time in a bubble can stand still.
+// pipeListener is a listener whose connections are net.Pipes, so that it works with synctest's fake
+// clock.
 type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -36,7 +37,7 @@ func (p *pipeListener) Close() error {
 
 func (p *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
-// addressed gives a pipe a peer's address.
+// addressedConn gives a pipe a remote IP address.
 type addressedConn struct{ net.Conn }
 
 func (addressedConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 2} }
@@ -47,7 +48,8 @@ func (p *pipeListener) dial() net.Conn {
 	return here
 }
 
-// Hours of pings pass in no time: who answers stays, who does not is closed after two and a half intervals.
+// Over hours of fake time, a worker that answers pings stays connected. A silent one is closed
+// after 2.5 ping intervals.
 func TestHoursOfPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
@@ -83,13 +85,13 @@ func TestHoursOfPings(t *testing.T) {
 			t.Fatalf("%d sessions after three hours of answered pings", n)
 		}
 		silent := join()
-		go func() { _, _ = io.Copy(io.Discard, silent) }() // reads, answers nothing
+		go func() { _, _ = io.Copy(io.Discard, silent) }() // This worker reads but never answers.
 		time.Sleep(45 * time.Second)
 		synctest.Wait()
 		if n := gw.Stats().Sessions; n != 2 {
 			t.Fatalf("%d sessions after 45 s of silence", n)
 		}
-		time.Sleep(26 * time.Second) // two and a half intervals, and one round of the sweep
+		time.Sleep(26 * time.Second) // The total covers 2.5 intervals and one round of the sweeper.
 		synctest.Wait()
 		if s := gw.Stats(); s.Sessions != 1 || s.Closed["TIMEOUT"] != 1 {
 			t.Fatalf("after 71 s of silence: %+v", s)

@@ -12,17 +12,20 @@ import (
 )
 
 const (
-	// elsewhereTimeout bounds how long a worker that comes waits for the other processes.
+	// remoteTasksTimeout limits how long a handshake waits for the other members to hand over the
+	// worker's tasks.
 	remoteTasksTimeout = time.Second
-	// moveGrace is the least time that a worker has to get from a door that closes to another one.
+	// moveGrace is the minimum time that a worker is given to move to another gateway.
 	moveGrace = 5 * time.Second
-	// maxDoors and maxDoorURL bound what workers are told of other doors.
+	// maxPeerAddresses and maxPeerAddressLen limit the list of other gateways that is sent to
+	// workers.
 	maxPeerAddresses, maxPeerAddressLen = 64, 512
 )
 
-// Restore looks for the worker of an attempt that its slot's new owner has read from the log, after another process has
-// died. It reports whether this door looks after the attempt from now on; if not, nothing has happened. What the worker
-// has, or is awaited with, is not sent again. It does not block.
+// Restore looks for the worker of an attempt that a slot's new owner has read from the log after
+// another member died. It reports whether this gateway is now responsible for the attempt. If it
+// returns false, nothing has changed. A task that the worker already holds is not sent again, even
+// if the worker is currently disconnected. Restore does not block.
 func (g *Gateway) Restore(t actors.Task) (here bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
 		return false
@@ -32,13 +35,14 @@ func (g *Gateway) Restore(t actors.Task) (here bool) {
 		if s != nil && s.restore(t) || g.disconnected.updateTask(t) {
 			return true
 		}
-		if g.sessions.get(t.Worker) == s { // else the worker came, or came back, between the two looks
+		if g.sessions.get(t.Worker) == s { // Otherwise the worker connected between the two lookups, so try again.
 			return false
 		}
 	}
 }
 
-// restore notes an attempt, or sends it to a worker that has it not. It reports false when the session has ended.
+// restore matches an attempt with a task that the worker holds, or else sends it to the worker. It
+// reports false if the session has ended.
 func (s *session) restore(t actors.Task) bool {
 	if s.matchKnownTask(t) {
 		return true
@@ -46,7 +50,7 @@ func (s *session) restore(t actors.Task) bool {
 	s.mu.Lock()
 	ended, ready := s.ended, s.welcomed && s.status.admitted()
 	admittedSoon := !ended && !ready && s.hasValidProof && !s.status.draining
-	if admittedSoon { // once it is admitted
+	if admittedSoon { // The task is sent once the worker is admitted.
 		s.addTaskLocked(&task{Task: t, acked: t.Acked, unsent: true})
 	}
 	s.mu.Unlock()
@@ -56,14 +60,16 @@ func (s *session) restore(t actors.Task) bool {
 	case ready:
 		s.deliver(t)
 	case !admittedSoon:
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, "the worker came back without it")
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, "the worker reconnected without the task")
 	}
 	return true
 }
 
-// Yield ends the session or the absence of a worker that has a new session at another process, and returns what that one
-// is to look after: of the worker's attempts those that it still holds, and those that never arrived. What it has lost is
-// stripped. Results on their way to the log go on. Nothing happens when the session named is the one that is here.
+// Yield hands a worker over to another member, at which it has opened the given session. It ends
+// the worker's session or grace period here, and returns the attempts that the other member becomes
+// responsible for: those that the worker still holds and those that it never acknowledged. The
+// remaining attempts are stripped. Results that are being recorded are not interrupted. Yield does
+// nothing if the given session is the local one.
 func (g *Gateway) Yield(worker, session []byte, held []uint64) []actors.Task {
 	if len(worker) != ed25519.PublicKeySize {
 		return nil
@@ -91,7 +97,9 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 	}
 	s.gw.sessions.remove(s, func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) })
 	s.mu.Lock()
-	for token, t := range s.tasks.recording { // the worker has not been thanked: it sends the result there too, and is told
+	// These results are not acknowledged yet. The worker sends them again to the other member,
+	// which replies with the outcome.
+	for token, t := range s.tasks.recording {
 		if has[token] {
 			transferred = append(transferred, t.forTransfer())
 		}
@@ -102,11 +110,12 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 	return transferred
 }
 
-// part adds to left what a worker takes along to another door, and strips what it has lost.
+// appendTransferable appends the tasks that move to another gateway with their worker. It strips
+// those that the worker acknowledged but no longer holds.
 func (g *Gateway) appendTransferable(transferred []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason) []actors.Task {
 	for token, t := range tasks {
 		if t.acked && !has[token] {
-			g.strip(t.Task, why, "the worker went on without it")
+			g.strip(t.Task, why, "the worker moved to another gateway without the task")
 			continue
 		}
 		transferred = append(transferred, t.forTransfer())
@@ -114,8 +123,9 @@ func (g *Gateway) appendTransferable(transferred []actors.Task, tasks map[uint64
 	return transferred
 }
 
-// fetch asks the other processes for the tasks of a worker that has proven its key here. Until it has a session they wait
-// as in an absence, and so does what a new owner asks for.
+// fetchRemoteTasks asks the other members for the tasks of a worker that has just authenticated
+// here. Until the worker's session is registered, these tasks are kept in g.disconnected, as are
+// any that Restore adds.
 func (g *Gateway) fetchRemoteTasks(worker [32]byte, session []byte, held []uint64) {
 	if g.deps.Elsewhere == nil {
 		return
@@ -140,7 +150,7 @@ func (g *Gateway) fetchRemoteTasks(worker [32]byte, session []byte, held []uint6
 	g.disconnected.add(worker, until(), why, onTimeout, own...)
 }
 
-// doors are those of the other processes that workers are told of.
+// peerAddresses returns the valid gateway addresses of the other members, for sending to workers.
 func (g *Gateway) peerAddresses() (urls []string) {
 	if g.deps.Doors == nil {
 		return nil

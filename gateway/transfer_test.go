@@ -20,7 +20,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// neighbours are the doors of two processes over one log.
+// newGatewayPair returns the gateways of two members that share one log.
 func newGatewayPair(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a, b *rig) {
 	t.Helper()
 	var first, second atomic.Pointer[gateway.Gateway]
@@ -42,7 +42,7 @@ func newGatewayPair(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a,
 		d.Doors = func() []string {
 			url := <-urls
 			urls <- url
-			return []string{"http://no.door", url}
+			return []string{"http://not.a.gateway", url}
 		}
 	})
 	first.Store(a.gw)
@@ -71,18 +71,19 @@ func newGatewayPair(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (a,
 	return a, b
 }
 
-// socket is the door's URL as other processes name it.
+// wsURL returns the gateway's address as other members advertise it.
 func (r *rig) wsURL() string { return "ws" + strings.TrimPrefix(r.url, "http") + "/ws/worker" }
 
 func (r *rig) expectStripCount(t *testing.T, want int) {
 	t.Helper()
 	r.host.idle.Wait()
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != want {
-		t.Errorf("%d strips, want %d", n, want)
+		t.Errorf("%d tasks were stripped, want %d", n, want)
 	}
 }
 
-// sentAre holds the doors to how many tasks they have sent together. They count one when it has left: its worker may be faster.
+// expectDelivered checks the total number of tasks that the gateways have sent. It polls, because a
+// worker may receive a task before the gateway has counted it.
 func expectDelivered(t *testing.T, want uint64, rigs ...*rig) {
 	t.Helper()
 	n := uint64(0)
@@ -98,7 +99,8 @@ func expectDelivered(t *testing.T, want uint64, rigs ...*rig) {
 	}
 }
 
-// A worker that goes to another process goes on with what it has, whether its connection broke before or not.
+// A worker that moves to another member continues with its tasks, whether or not its connection
+// broke first.
 func TestWorkerMovesToAnotherMember(t *testing.T) {
 	for name, broken := range map[string]bool{"connected": false, "broken": true} {
 		t.Run(name, func(t *testing.T) {
@@ -111,7 +113,7 @@ func TestWorkerMovesToAnotherMember(t *testing.T) {
 			late, _ := old.assign("late", a.spec(t, []byte("c")))
 			if broken {
 				_ = old.conn.Close()
-				eventually(t, "absent", func() bool { return a.gw.Stats().Waiting == 3 })
+				eventually(t, "disconnected", func() bool { return a.gw.Stats().Waiting == 3 })
 			}
 			w, resume := b.join(t, old.key, kept.GetToken())
 			if !slices.Equal(resume, []uint64{kept.GetToken()}) {
@@ -120,7 +122,7 @@ func TestWorkerMovesToAnotherMember(t *testing.T) {
 			if !broken {
 				old.expectClose(workerv1.ErrorCode_ERROR_CODE_REPLACED)
 			}
-			if again, _ := w.await("what never arrived", isAssign); again.GetTaskAssign().GetToken() != late.GetToken() {
+			if again, _ := w.await("the unacknowledged task", isAssign); again.GetTaskAssign().GetToken() != late.GetToken() {
 				t.Fatalf("sent again: %v", again)
 			}
 			w.expectRecorded(kept)
@@ -128,14 +130,15 @@ func TestWorkerMovesToAnotherMember(t *testing.T) {
 			a.expectStripped(t, "lost", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 			a.expectStripCount(t, 1)
 			if s := a.gw.Stats(); s.Sessions != 0 || s.Waiting != 0 {
-				t.Errorf("left behind: %+v", s)
+				t.Errorf("the first gateway still has state: %+v", s)
 			}
 			expectDelivered(t, 1, b)
 		})
 	}
 }
 
-// A result that is on its way to the log gets there, and the worker is told at the other door.
+// A result that is being recorded when its worker moves still reaches the log, and the new gateway
+// replies to the worker.
 func TestPendingResultSurvivesMove(t *testing.T) {
 	a, b := newGatewayPair(t, nil)
 	old, _ := a.join(t, nil)
@@ -165,28 +168,28 @@ func TestYieldIgnoresCurrentSession(t *testing.T) {
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: w.proof()}})
 	m, _ := w.await("welcome", func(m *workerv1.FromOrchestrator) bool { return m.GetWelcome() != nil })
 	if left := r.gw.Yield(w.public(), m.GetWelcome().GetSession(), nil); left != nil || r.gw.Stats().Sessions != 1 {
-		t.Fatalf("left %v, %+v", left, r.gw.Stats())
+		t.Fatalf("Yield of the current session returned %v; stats %+v", left, r.gw.Stats())
 	}
 	if left := r.gw.Yield([]byte("short"), nil, nil); left != nil {
-		t.Fatalf("left %v", left)
+		t.Fatalf("Yield with a malformed key returned %v", left)
 	}
 	r.gw.Yield(w.public(), []byte("another one"), nil)
 	w.expectClose(workerv1.ErrorCode_ERROR_CODE_REPLACED)
 }
 
-// Restore sends a task only to a worker that has it not.
+// Restore sends a task only if the worker does not hold it.
 func TestRestore(t *testing.T) {
 	r := newRig(t, longDropGrace)
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("a"))
 	running, _ := w.assign("running", spec)
 	if !r.gw.Restore(restoredTask(r, "running", w.public(), spec, running.GetToken())) {
-		t.Fatal("not here, but in flight")
+		t.Fatal("Restore = false for a task in flight")
 	}
 	fresh := r.host.seedSlot(t, "fresh", spec, w.public())
 	for range 2 {
 		if !r.gw.Restore(restoredTask(r, "fresh", w.public(), spec, fresh)) {
-			t.Fatal("not here, but connected")
+			t.Fatal("Restore = false for a connected worker")
 		}
 	}
 	m, _ := w.await("task", isAssign)
@@ -199,22 +202,22 @@ func TestRestore(t *testing.T) {
 
 	stranger, _, _ := ed25519.GenerateKey(nil)
 	if r.gw.Restore(restoredTask(r, "other", stranger, spec, 4711)) || r.gw.Restore(actors.Task{}) {
-		t.Fatal("here, but nobody knows the worker")
+		t.Fatal("Restore = true for an unknown worker")
 	}
 	pending, _ := w.assign("away", spec)
 	w.ack(pending)
 	_ = w.conn.Close()
-	eventually(t, "absent", func() bool { return r.gw.Stats().Waiting == 1 })
+	eventually(t, "disconnected", func() bool { return r.gw.Stats().Waiting == 1 })
 	if !r.gw.Restore(restoredTask(r, "away", w.public(), spec, pending.GetToken())) {
-		t.Fatal("not here, but awaited")
+		t.Fatal("Restore = false for a task of a disconnected worker")
 	}
 	if r.gw.Restore(restoredTask(r, "other", w.public(), spec, 4711)) {
-		t.Fatal("here, but awaited with something else")
+		t.Fatal("Restore = true for a task that the disconnected worker does not hold")
 	}
 	r.expectStripCount(t, 0)
 }
 
-// The new owner may ask for a task at any moment of the handshake.
+// A slot's new owner may call Restore at any point during the handshake.
 func TestRestoreDuringHandshake(t *testing.T) {
 	var r *rig
 	var restored func() bool
@@ -222,10 +225,10 @@ func TestRestoreDuringHandshake(t *testing.T) {
 		longDropGrace(c, d)
 		d.Elsewhere = func(ctx context.Context, _, _ []byte, _ []uint64) []actors.Task {
 			if _, ok := ctx.Deadline(); !ok {
-				t.Error("asked without a deadline")
+				t.Error("Elsewhere was called without a deadline")
 			}
 			if restored != nil && !restored() {
-				t.Error("not here, but at the door")
+				t.Error("Restore = false during the handshake")
 			}
 			return nil
 		}
@@ -246,7 +249,8 @@ func TestRestoreDuringHandshake(t *testing.T) {
 	r.expectStripCount(t, 0)
 }
 
-// A door that closes names the others, and waits until the tasks have left with their workers.
+// A draining gateway advertises the other gateways, and waits until its workers have moved their
+// tasks there.
 func TestDrainAdvertisesOtherGateways(t *testing.T) {
 	a, b := newGatewayPair(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = -1 })
 	w, _ := a.join(t, nil)
@@ -258,13 +262,13 @@ func TestDrainAdvertisesOtherGateways(t *testing.T) {
 	go func() { drained <- a.gw.Drain(ctx) }()
 	told, _ := w.await("drain", func(m *workerv1.FromOrchestrator) bool { return m.GetDrain() != nil })
 	if got := told.GetDrain().GetDoors(); !slices.Equal(got, []string{b.wsURL()}) {
-		t.Fatalf("doors %v", got)
+		t.Fatalf("the advertised addresses are %v", got)
 	}
 	_ = w.conn.Close()
-	eventually(t, "under way", func() bool { return a.gw.Stats().Waiting == 1 })
+	eventually(t, "the task waits for its worker", func() bool { return a.gw.Stats().Waiting == 1 })
 	select {
 	case <-drained:
-		t.Fatal("drained while a task is under way to another door")
+		t.Fatal("Drain returned while a task was moving to another gateway")
 	case <-time.After(50 * time.Millisecond):
 	}
 	there, resume := b.join(t, w.key, m.GetToken())
@@ -278,8 +282,9 @@ func TestDrainAdvertisesOtherGateways(t *testing.T) {
 	a.expectStripCount(t, 0)
 }
 
-// TestMovesInAnyOrder has a worker go from door to door, between and amid all that happens to its tasks, while new owners
-// ask for what they have read from the log. Each task is sent once, and none is lost.
+// TestRandomMovesBetweenGateways moves a worker between gateways at random points in the life of
+// its tasks, while new slot owners call Restore. Each task must be sent exactly once, and none may
+// be lost.
 func TestRandomMovesBetweenGateways(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -307,7 +312,7 @@ func TestRandomMovesBetweenGateways(t *testing.T) {
 					defer close(asked)
 					for token, m := range held {
 						for _, r := range rigs {
-							if m == sent { // the log has it returned, or soon
+							if m == sent { // Its result is in the log, or soon will be.
 								continue
 							}
 							r.gw.Restore(restoredTask(r, m.GetJob(), w.public(), specs[token], token))
@@ -322,7 +327,7 @@ func TestRandomMovesBetweenGateways(t *testing.T) {
 						t.Fatalf("%s was not resumed: %v", m.GetJob(), resume)
 					}
 				}
-				if sent != nil { // it got through, or it has to be sent again
+				if sent != nil { // The result may or may not have arrived, so send it again.
 					w.sendResult(w.result(sent, []byte("x")), []byte("x"))
 					factOf[*eventv1.ResultReturned](t, a.host, actors.SlotAddress(sent.GetJob(), 0), nil)
 					delete(held, sent.GetToken())
@@ -351,7 +356,7 @@ func TestRandomMovesBetweenGateways(t *testing.T) {
 			}
 			a.expectStripCount(t, 0)
 			if n := countFacts[*eventv1.ResultReturned](a.host); n != jobs {
-				t.Errorf("%d results of %d jobs", n, jobs)
+				t.Errorf("%d results were recorded for %d jobs", n, jobs)
 			}
 			expectDelivered(t, uint64(jobs), a, b)
 		})

@@ -16,7 +16,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// A breach of the protocol ends the session with its code, and the task goes to another worker.
+// A protocol violation ends the session with the matching code and strips the worker's task.
 func TestProtocolViolations(t *testing.T) {
 	garbage := bytes.Repeat([]byte{0xff}, 40)
 	for name, c := range map[string]struct {
@@ -32,7 +32,7 @@ func TestProtocolViolations(t *testing.T) {
 			func(w *scriptedWorker, _ *workerv1.TaskAssign) { w.send(make([]byte, wire.MaxMeta+1)) },
 			workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, eventv1.StripReason_STRIP_REASON_PROTOCOL,
 		},
-		"long garbage": { // longer than the first buffer, within the limit
+		"long garbage": { // This exceeds the initial buffer but not the limit.
 			func(w *scriptedWorker, _ *workerv1.TaskAssign) { w.send(bytes.Repeat([]byte{0xff}, 100_000)) },
 			workerv1.ErrorCode_ERROR_CODE_MALFORMED, eventv1.StripReason_STRIP_REASON_PROTOCOL,
 		},
@@ -104,19 +104,20 @@ func floats(v ...float32) []byte {
 	return b
 }
 
-// A faithful worker is thanked for an output that its job does not want: the job will say what becomes of it.
+// An output that violates the job's specification is still recorded and acknowledged. The job
+// decides on the consequences.
 func TestOutputViolationsAreRecorded(t *testing.T) {
 	nan := float32(math.NaN())
 	for name, c := range map[string]struct {
 		output []byte
 		want   eventv1.OutputMisfit
 	}{
-		"fine":               {floats(1, 2, 3, 4), eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED},
-		"NaN":                {floats(1, nan, 3, 4), eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE},
-		"NaN at the end":     {floats(1, 2, 3, nan), eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE},
-		"infinity":           {floats(1, 2, float32(math.Inf(-1)), 4), eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE},
-		"length of no shape": {floats(1, 2, 3), eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH},
-		"nothing":            {nil, eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH},
+		"fine":                        {floats(1, 2, 3, 4), eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED},
+		"NaN":                         {floats(1, nan, 3, 4), eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE},
+		"NaN at the end":              {floats(1, 2, 3, nan), eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE},
+		"infinity":                    {floats(1, 2, float32(math.Inf(-1)), 4), eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE},
+		"length does not match shape": {floats(1, 2, 3), eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH},
+		"nothing":                     {nil, eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, nil)
@@ -136,13 +137,13 @@ func TestOutputViolationsAreRecorded(t *testing.T) {
 	}
 }
 
-// A result that is invalid by itself is refused with a receipt; the session goes on.
+// An invalid result is rejected with a signed receipt, and the session continues.
 func TestInvalidResults(t *testing.T) {
 	f32 := eventv1.ElementType_ELEMENT_TYPE_F32
 	for name, c := range map[string]struct {
 		output []byte
 		spoil  func(w *scriptedWorker, m *workerv1.TaskAssign, r *workerv1.TaskResult)
-		forge  bool // spoil has signed, or not, as it wants
+		forge  bool // do not sign the result again after spoil
 		want   eventv1.RejectReason
 	}{
 		"other shape": {floats(1, 2, 3, 4), func(_ *scriptedWorker, _ *workerv1.TaskAssign, r *workerv1.TaskResult) { r.Shape = []uint64{4, 1} }, false, eventv1.RejectReason_REJECT_REASON_SHAPE},
@@ -193,7 +194,7 @@ func TestInvalidResults(t *testing.T) {
 			}
 			text := wire.RefusedText(w.public(), m.GetToken(), got.GetReason(), got.GetAtUs())
 			if !ed25519.Verify(w.serverKey, text, got.GetReceipt()) {
-				t.Fatal("the receipt is not the orchestrator's")
+				t.Fatal("the receipt is not signed by the orchestrator")
 			}
 			fact := factOf[*eventv1.ResultRejected](t, r.host, actors.SlotAddress("job", 0), nil)
 			if fact.GetReason() != c.want {
@@ -222,7 +223,7 @@ func TestFloatsMayBeInfiniteWhereAllowed(t *testing.T) {
 	}
 }
 
-// What comes late, twice or out of nowhere is answered and leaves no trace.
+// Late, repeated and unknown tokens are not recorded, and results for them get a reply.
 func TestStaleAndDuplicateTokens(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -259,7 +260,7 @@ func TestStaleAndDuplicateTokens(t *testing.T) {
 	}
 }
 
-// Another worker's token is nobody's business but its own.
+// A worker cannot return a result for another worker's task.
 func TestResultForAnotherWorkersTask(t *testing.T) {
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
@@ -318,16 +319,16 @@ func TestHandshakeViolations(t *testing.T) {
 			if n := countFacts[*eventv1.WorkerConnected](r.host); n != 0 {
 				t.Fatalf("%d sessions recorded", n)
 			}
-			eventually(t, "connection given back", func() bool { return r.gw.Stats().Connections == 0 })
+			eventually(t, "the connection is released", func() bool { return r.gw.Stats().Connections == 0 })
 		})
 	}
 }
 
 func TestAbsurdProfilesAreRejectedWithAReceipt(t *testing.T) {
 	for name, spoil := range map[string]func(*eventv1.Profile){
-		"no figures":       func(p *eventv1.Profile) { *p = eventv1.Profile{} },
-		"all the flops":    func(p *eventv1.Profile) { p.Mflops = math.MaxUint64 },
-		"all the memory":   func(p *eventv1.Profile) { p.MaxAllocationBytes = math.MaxUint64 },
+		"empty profile":    func(p *eventv1.Profile) { *p = eventv1.Profile{} },
+		"maximum flops":    func(p *eventv1.Profile) { p.Mflops = math.MaxUint64 },
+		"maximum memory":   func(p *eventv1.Profile) { p.MaxAllocationBytes = math.MaxUint64 },
 		"no memory at all": func(p *eventv1.Profile) { p.MaxAllocationBytes = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -345,7 +346,7 @@ func TestAbsurdProfilesAreRejectedWithAReceipt(t *testing.T) {
 			}
 			text := wire.RejectedText(w.public(), uint32(got.GetReason()), got.GetAtUs(), got.GetDetail())
 			if !ed25519.Verify(w.serverKey, text, got.GetReceipt()) {
-				t.Fatal("the receipt is not the orchestrator's")
+				t.Fatal("the receipt is not signed by the orchestrator")
 			}
 			factOf[*eventv1.AdmissionRejected](t, r.host, actors.WorkerAddress(w.public()), nil)
 		})

@@ -14,58 +14,60 @@ import (
 
 const (
 	chunkSize = 32 << 10
-	// loanSize is from where on the bytes of a message are written from where they are, instead of being copied.
+	// zeroCopyThreshold is the size from which a write is queued by reference instead of being
+	// copied.
 	zeroCopyThreshold = 16 << 10
-	// tinySize is up to where a lone message does not get a chunk of its own: thousands are pinged at a time.
+	// tinySize is the size up to which a write to an empty queue is cloned instead of taking a
+	// whole chunk. This matters because thousands of connections are pinged at once.
 	tinySize = 32
 )
 
 var chunks = sync.Pool{New: func() any { return new([chunkSize]byte) }}
 
-// ErrQueueFull means that the peer reads more slowly than it is written to.
+// ErrQueueFull means that the write queue has reached its limit because the peer reads too slowly.
 var ErrQueueFull = errors.New("socket: outgoing queue is full")
 
-// duct is the net.Conn that the WebSocket library reads from and writes to. Writes only queue; one goroutine, there
-// only while something is queued, writes all of it with one system call. Reads take a pooled buffer when data is there
-// and give it back when it is used up.
+// bufferedConn is the net.Conn that the WebSocket library uses. Write only queues data. A flusher
+// goroutine, which exists only while there is work, writes the whole queue with one system call.
+// Read takes a pooled buffer when data is available and returns it once it is consumed.
 type bufferedConn struct {
 	raw          net.Conn
-	rawConn      syscall.RawConn // nil: raw has none
+	rawConn      syscall.RawConn // nil if raw does not expose a file descriptor
 	writeTimeout time.Duration
-	poller       *Lobby // nil: nobody watches
-	gather       func() // asked before each write for what has gathered meanwhile; may be nil
+	poller       *Lobby // nil if the connection cannot be parked
+	gather       func() // Options.Gather; may be nil
 	start        func(func())
-	writer       func() // flush, made once
+	writer       func() // the method value flush, stored to avoid an allocation per use
 
-	lastRead atomic.Int64 // when bytes last arrived, by Clock
+	lastRead atomic.Int64 // Clock time at which data was last received
 
-	// Reading; owned by the one reader.
+	// The following fields belong to the reader goroutine, except where noted.
 	in       *[chunkSize]byte
 	pos, lim int
-	tryRead  func(uintptr) bool // made once: a closure per read would be garbage
+	tryRead  func(uintptr) bool // the method value readReady, stored to avoid an allocation per read
 	readN    int
 	readErr  error
-	watched  bool  // the lobby knows the descriptor; owned by the reader
-	fd       int32 // as the lobby knows it; guarded by the lobby's mu
+	watched  bool  // the descriptor is registered with the poller
+	fd       int32 // the registered descriptor; guarded by the poller's mu
 
 	mu         sync.Mutex
-	queue      []segment // guarded by mu; the last one may grow
+	queue      []segment // guarded by mu; writes may be appended to the last segment
 	spare      []segment // guarded by mu
-	queued     int       // bytes, the ones being written included; guarded by mu
-	flushing   bool      // a flusher goroutine is there; guarded by mu
-	kicked     bool      // gather has to be asked again; guarded by mu
-	zeroCopy   bool      // large writes may be kept by reference; guarded by the sender's lock
-	ending     bool      // close the outgoing half when the queue is empty; guarded by mu
-	readDone   bool      // the peer has ended too: close altogether then; guarded by mu
-	err        error     // of a write; guarded by mu
-	onReadable func()    // called once when there is something to read or the end has come; guarded by mu
+	queued     int       // in bytes, including the write in progress; guarded by mu
+	flushing   bool      // the flusher goroutine is running; guarded by mu
+	kicked     bool      // gather must be called again; guarded by mu
+	zeroCopy   bool      // large writes may be queued by reference; guarded by Conn.sendMu
+	ending     bool      // shut down the sending side once the queue is empty; guarded by mu
+	readDone   bool      // reading has ended, so close completely once the queue is empty; guarded by mu
+	err        error     // the first write error, or net.ErrClosed; guarded by mu
+	onReadable func()    // set while parked; called once when data arrives or the connection ends; guarded by mu
 	closed     chan struct{}
 	once       sync.Once
 }
 
 type segment struct {
 	b    []byte
-	pool *[chunkSize]byte // to give back; nil: b is the sender's
+	pool *[chunkSize]byte // the pooled chunk that backs b; nil if b is not pooled
 }
 
 func newBufferedConn(raw net.Conn, opt Options) *bufferedConn {
@@ -83,7 +85,8 @@ func newBufferedConn(raw net.Conn, opt Options) *bufferedConn {
 	return bc
 }
 
-// Read fills p from what one system call brought. It holds a buffer only while that is not used up.
+// Read copies buffered data to p, and refills the buffer with one system call if it is empty. The
+// buffer is held only until its data is consumed.
 func (bc *bufferedConn) Read(p []byte) (int, error) {
 	if bc.in == nil {
 		if bc.rawConn == nil || len(p) >= chunkSize {
@@ -122,7 +125,8 @@ func (bc *bufferedConn) fill() error {
 	return nil
 }
 
-// readReady is called when the descriptor may be readable. Only then a buffer is taken.
+// readReady is called when the descriptor may be readable. Taking the buffer only here means that a
+// waiting connection holds none.
 func (bc *bufferedConn) readReady(fd uintptr) bool {
 	buf := chunks.Get().(*[chunkSize]byte)
 	n, again, err := tryRead(fd, buf[:])
@@ -174,7 +178,7 @@ func (bc *bufferedConn) copyIn(p []byte) {
 	}
 }
 
-// wake makes sure that a flusher is there. The caller holds mu.
+// startFlusher starts the flusher goroutine unless it is running. The caller holds mu.
 func (bc *bufferedConn) startFlusher() {
 	if !bc.flushing {
 		bc.flushing = true
@@ -182,7 +186,7 @@ func (bc *bufferedConn) startFlusher() {
 	}
 }
 
-// kick makes the flusher ask gather, soon.
+// kick makes the flusher call gather soon.
 func (bc *bufferedConn) kick() {
 	bc.mu.Lock()
 	if !bc.kicked && bc.err == nil {
@@ -192,7 +196,8 @@ func (bc *bufferedConn) kick() {
 	bc.mu.Unlock()
 }
 
-// room reports whether n more bytes may be queued. A message larger than the limit may, when it is alone.
+// checkCapacity returns an error unless n more bytes may be queued. An empty queue accepts any
+// size.
 func (bc *bufferedConn) checkCapacity(n, limit int) error {
 	bc.mu.Lock()
 	defer bc.mu.Unlock()
@@ -207,7 +212,8 @@ func (bc *bufferedConn) checkCapacity(n, limit int) error {
 	return nil
 }
 
-// flush writes until nothing is left. It is the only goroutine that writes to raw.
+// flush is the flusher goroutine. It writes until the queue is empty, and is the only writer to
+// raw.
 func (bc *bufferedConn) flush() {
 	for {
 		if bc.gather != nil {
@@ -247,7 +253,7 @@ func (bc *bufferedConn) flush() {
 }
 
 func (bc *bufferedConn) write(batch []segment, ending bool) (total int, err error) {
-	if !ending { // the one who ends has set the deadline
+	if !ending { // Otherwise end has already set the deadline.
 		_ = bc.raw.SetWriteDeadline(time.Now().Add(bc.writeTimeout))
 	}
 	if len(batch) == 1 {
@@ -269,7 +275,7 @@ func (bc *bufferedConn) write(batch []segment, ending bool) (total int, err erro
 	return total, err
 }
 
-// drop gives back what will not be written, and the slices when they are large. The caller holds mu.
+// releaseQueue drops any unwritten data and frees the queue's memory. The caller holds mu.
 func (bc *bufferedConn) releaseQueue() {
 	for i := range bc.queue {
 		if bc.queue[i].pool != nil {
@@ -279,13 +285,15 @@ func (bc *bufferedConn) releaseQueue() {
 	bc.queue, bc.spare, bc.queued = nil, nil, 0
 }
 
-// closeWrite ends the outgoing half alone, so that the peer reads our last words before it learns that we are gone.
+// closeWrite shuts down only the sending side, so that the peer can read the final messages before
+// it sees the end of the connection. It reports whether it succeeded.
 func (bc *bufferedConn) closeWrite() bool {
 	half, ok := bc.raw.(interface{ CloseWrite() error })
 	return ok && half.CloseWrite() == nil
 }
 
-// end closes the outgoing half once what is queued has been written, and lets reads fail after linger.
+// end shuts down the sending side once the queue is written, and makes reads and writes fail after
+// linger.
 func (bc *bufferedConn) end(linger time.Duration) {
 	_ = bc.raw.SetDeadline(time.Now().Add(linger))
 	bc.mu.Lock()
@@ -295,7 +303,8 @@ func (bc *bufferedConn) end(linger time.Duration) {
 	bc.unpark()
 }
 
-// finish closes once the last words have left: a peer that has ended its half still reads.
+// finish closes the connection once the final messages are written, because a peer that has stopped
+// sending may still be reading.
 func (bc *bufferedConn) finish() {
 	bc.mu.Lock()
 	bc.readDone = true
@@ -306,7 +315,7 @@ func (bc *bufferedConn) finish() {
 	}
 }
 
-// Close closes at once; what is queued is lost.
+// Close closes the connection immediately and drops queued data.
 func (bc *bufferedConn) Close() error {
 	var err error
 	bc.once.Do(func() {
@@ -332,4 +341,4 @@ func (bc *bufferedConn) LocalAddr() net.Addr                { return bc.raw.Loca
 func (bc *bufferedConn) RemoteAddr() net.Addr               { return bc.raw.RemoteAddr() }
 func (bc *bufferedConn) SetDeadline(t time.Time) error      { return bc.raw.SetReadDeadline(t) }
 func (bc *bufferedConn) SetReadDeadline(t time.Time) error  { return bc.raw.SetReadDeadline(t) }
-func (bc *bufferedConn) SetWriteDeadline(_ time.Time) error { return nil } // the flusher has its own
+func (bc *bufferedConn) SetWriteDeadline(_ time.Time) error { return nil } // The flusher sets its own deadline.

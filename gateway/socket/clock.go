@@ -4,5 +4,6 @@ import "time"
 
 var epoch = time.Now().Add(-1)
 
-// Clock is the steady clock in nanoseconds, for atomics: it goes on whatever the wall clock is set to. It is never 0.
+// Clock returns the monotonic time in nanoseconds, in a form that can be stored atomically. It is
+// unaffected by changes to the wall clock and is never 0.
 func Clock() int64 { return int64(time.Since(epoch)) }

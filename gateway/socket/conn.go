@@ -17,57 +17,64 @@ import (
 )
 
 const (
-	// DefaultMaxQueue is the limit of Options.MaxQueue where none is given: bytes.
+	// DefaultMaxQueue is the default for Options.MaxQueue, in bytes.
 	DefaultMaxQueue = 32 << 20
-	// DefaultWriteTimeout is the limit of one write where none is given.
+	// DefaultWriteTimeout is the default for Options.WriteTimeout.
 	DefaultWriteTimeout = 10 * time.Second
 
-	// The library's read buffer only has to hold a frame's header: duct has the real one.
-	// More than 256, or the library does not take it from hijack.
+	// The library's read buffer only has to hold a frame header, because bufferedConn does the real
+	// buffering. It must exceed 256 bytes, or the library does not reuse the reader that hijacker
+	// returns.
 	readBuffer = 512
-	// A worker's messages are masked, so they are copied; this is the size of a fragment.
+	// A client's messages are masked, which requires a copy. dialWriteBuffer is the size of their
+	// fragments.
 	dialWriteBuffer   = 64 << 10
 	acceptWriteBuffer = 4 << 10
 )
 
 var acceptBuffers, dialBuffers sync.Pool
 
-// Options of a connection. The zero value means the defaults.
+// Options configures a connection. The zero value selects the defaults.
 type Options struct {
-	MaxQueue     int           // bytes queued for writing; a larger message is taken only by an empty queue
-	WriteTimeout time.Duration // of one write
-	// Gather, if set, is asked before each write. It may call Send. It runs on one goroutine at a time.
+	MaxQueue     int           // limit of the write queue in bytes; an empty queue also accepts a larger message
+	WriteTimeout time.Duration // limit for one write
+	// Gather, if set, is called before each write, so that the owner can add batched messages with
+	// Send. Calls are never concurrent.
 	Gather func()
-	// Go starts the goroutine that writes. Default: the go statement.
+	// Go starts the writer goroutine. The default is the go statement.
 	Go func(func())
-	// Lobby, if set, watches the connection while it rests. It MUST be closed after the connection.
+	// Lobby, if set, is the poller that watches the connection while it is parked. It MUST be
+	// closed after the connection.
 	Lobby *Lobby
 	// Dial, if set, opens the network connection of an outgoing WebSocket. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Conn is one WebSocket connection. Next and Read belong to one goroutine; everything else is for any.
+// Conn is a WebSocket connection. Only one goroutine at a time may read from it, with Next, Read,
+// Await, Rest and Discard. The other methods are safe for concurrent use.
 type Conn struct {
 	ws       *websocket.Conn
 	buffered *bufferedConn
 	maxQueue int
-	rtt      atomic.Int64 // lowest round trip seen, nanoseconds; 0: none yet
-	lastPing atomic.Int64 // when the last ping left, by Clock
+	rtt      atomic.Int64 // lowest round-trip time in nanoseconds; 0 until one is measured
+	lastPing atomic.Int64 // Clock time of the last ping
 	pongs    atomic.Int64
-	next     [1]byte // scratch of Read
+	next     [1]byte // scratch space for Read
 
-	// Of an accepted connection: what ws reads from, and the pooled reader whose buffer it has, nil while there is none.
-	// Owned by the one who reads.
+	// These fields are only set for accepted connections, and belong to the reader goroutine. ws
+	// reads from in, which uses the buffer of pooledReader. pooledReader is nil while the
+	// connection is parked.
 	in           *bufio.Reader
 	pooledReader *bufio.Reader
 
-	sendMu sync.Mutex // held while messages are handed to ws: keeps those of one Send together
+	sendMu sync.Mutex // held while messages are passed to ws, to keep those of one Send together
 }
 
-// Accept takes over a request. On an error the answer has been given.
+// Accept upgrades an HTTP request to a WebSocket connection. If it returns an error, it has already
+// responded to the client.
 func Accept(w http.ResponseWriter, r *http.Request, subprotocol string, origin func(*http.Request) bool, opt Options) (*Conn, error) {
 	up := websocket.Upgrader{
-		// A read buffer size of zero makes the library take the reader of hijack.
+		// With a read buffer size of zero, the library uses the reader that hijacker returns.
 		WriteBufferSize: acceptWriteBuffer, WriteBufferPool: &acceptBuffers,
 		Subprotocols: []string{subprotocol}, CheckOrigin: origin,
 	}
@@ -82,14 +89,15 @@ func Accept(w http.ResponseWriter, r *http.Request, subprotocol string, origin f
 	if ws.Subprotocol() != subprotocol {
 		_ = ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseProtocolError, "subprotocol"), time.Time{})
 		c.buffered.end(time.Second)
-		return nil, fmt.Errorf("accept: subprotocol %s was not asked for", subprotocol)
+		return nil, fmt.Errorf("accept: the client did not request subprotocol %s", subprotocol)
 	}
 	c.buffered.zeroCopy = true
 	c.start(ws)
 	return c, nil
 }
 
-// ErrRefused is an answer to Dial that is no WebSocket. Status is the HTTP status.
+// ErrRefused is returned by Dial when the server responds without upgrading the connection. Status
+// is the HTTP status code.
 type ErrRefused struct {
 	Status     int
 	RetryAfter string
@@ -128,7 +136,7 @@ func Dial(ctx context.Context, url, subprotocol string, opt Options) (*Conn, err
 	}
 	if ws.Subprotocol() != subprotocol {
 		_ = c.buffered.Close()
-		return nil, fmt.Errorf("dial: server does not speak %s", subprotocol)
+		return nil, fmt.Errorf("dial: the server does not support subprotocol %s", subprotocol)
 	}
 	c.start(ws)
 	return c, nil
@@ -151,21 +159,22 @@ func (o Options) writeTimeout() time.Duration {
 
 func (c *Conn) start(ws *websocket.Conn) {
 	c.ws = ws
-	ws.SetReadLimit(0) // readers bound what they take
+	ws.SetReadLimit(0) // Callers limit the size of the messages that they read.
 	ws.SetPongHandler(c.handlePong)
 }
 
-// Next waits for the next message. The reader is valid until the next call. Its errors are final.
+// Next waits for the next message. The returned reader is valid until the next call. After an
+// error, the connection cannot be read again.
 func (c *Conn) Next() (binary bool, body io.Reader, err error) {
 	kind, body, err := c.ws.NextReader()
 	return kind == websocket.BinaryMessage, body, err
 }
 
-// ErrTooLong means that a message is longer than the buffer for it.
+// ErrTooLong means that a message does not fit into the given buffer.
 var ErrTooLong = errors.New("socket: message is too long")
 
-// Read reads a message to its end into buf. When the message is longer the error is ErrTooLong, and next is the byte
-// behind buf: the caller may go on reading.
+// Read reads the rest of a message into buf. If the message does not fit, Read returns ErrTooLong
+// and the first byte that did not fit as next. The caller may then continue reading.
 func (c *Conn) Read(body io.Reader, buf []byte) (n int, next byte, err error) {
 	for {
 		into := buf[n:]
@@ -186,9 +195,10 @@ func (c *Conn) Read(body io.Reader, buf []byte) (n int, next byte, err error) {
 	}
 }
 
-// Send queues binary messages that stay together and in order. It does not block. Messages MUST NOT change afterwards
-// when they are of 16 KiB or more; smaller ones are copied. After an error none or some of them may have been queued:
-// the connection is to be closed.
+// Send queues binary messages, which are written in order and without other messages between them.
+// It does not block. Messages of 16 KiB or more MUST NOT be modified afterwards, while smaller ones
+// are copied. After an error, some of the messages may have been queued, and the caller should
+// close the connection.
 func (c *Conn) Send(messages ...[]byte) error {
 	total := 0
 	for _, m := range messages {
@@ -207,17 +217,17 @@ func (c *Conn) Send(messages ...[]byte) error {
 	return nil
 }
 
-// Kick makes Gather be asked soon.
+// Kick schedules a call to Options.Gather.
 func (c *Conn) Kick() { c.buffered.kick() }
 
-// Queued is how many bytes wait to be written.
+// Queued returns the number of bytes that have not been written yet.
 func (c *Conn) Queued() int {
 	c.buffered.mu.Lock()
 	defer c.buffered.mu.Unlock()
 	return c.buffered.queued
 }
 
-// Ping asks the peer for a sign of life; the answer also measures the round trip.
+// Ping sends a ping. The pong shows that the peer is alive and measures the round-trip time.
 func (c *Conn) Ping() {
 	now := Clock()
 	c.lastPing.Store(now)
@@ -235,7 +245,8 @@ func (c *Conn) handlePong(data string) error {
 	return nil
 }
 
-// answered takes what a ping of ours said, or what a peer makes up.
+// recordPong counts a pong. It measures the round-trip time only if echoed matches the last ping,
+// because the peer can send arbitrary values.
 func (c *Conn) recordPong(echoed uint64) {
 	c.pongs.Add(1)
 	sent := c.lastPing.Load()
@@ -248,23 +259,23 @@ func (c *Conn) recordPong(echoed uint64) {
 	}
 }
 
-// RTT is the lowest round trip that a ping has seen; 0 when none was answered.
+// RTT returns the lowest round-trip time measured so far, or 0 if no ping has been answered.
 func (c *Conn) RTT() time.Duration { return time.Duration(c.rtt.Load()) }
 
-// Pongs is how many pings were answered.
+// Pongs returns the number of pongs received.
 func (c *Conn) Pongs() int64 { return c.pongs.Load() }
 
-// Heard is when bytes last arrived.
+// Heard returns the time at which data was last received.
 func (c *Conn) Heard() time.Time { return epoch.Add(time.Duration(c.buffered.lastRead.Load())) }
 
-// SetReadDeadline ends Next with an error at t; the zero time means never.
+// SetReadDeadline makes Next fail at time t. The zero time removes the deadline.
 func (c *Conn) SetReadDeadline(t time.Time) { _ = c.buffered.SetReadDeadline(t) }
 
-// RemoteAddr is the peer's address.
+// RemoteAddr returns the peer's address.
 func (c *Conn) RemoteAddr() net.Addr { return c.buffered.RemoteAddr() }
 
-// End sends last words, if any, and a close frame behind what is queued, and then ends the outgoing half. The goroutine
-// that reads MUST go on to Discard, which closes the connection.
+// End queues the final messages, if any, and a close frame, and shuts down the sending side once
+// the queue is written. The reader goroutine MUST then call Discard, which closes the connection.
 func (c *Conn) End(code int, reason string, linger time.Duration, last ...[]byte) {
 	if len(reason) > 120 {
 		reason = reason[:120]
@@ -278,10 +289,11 @@ func (c *Conn) End(code int, reason string, linger time.Duration, last ...[]byte
 	c.buffered.end(linger)
 }
 
-// Discard reads until the peer has closed, or until the linger of End has passed, and has the connection closed behind its
-// last words. It belongs to the goroutine that reads.
+// Discard reads and drops data until the peer closes the connection or the linger time given to End
+// has passed. The connection is then closed once its final messages are written. Only the reader
+// goroutine may call Discard.
 func (c *Conn) Discard() {
-	var buf [512]byte // thousands may wait here for their peers
+	var buf [512]byte // The buffer is small because thousands of goroutines may be waiting here.
 	for {
 		if _, err := c.buffered.Read(buf[:]); err != nil {
 			c.buffered.finish()
@@ -290,13 +302,14 @@ func (c *Conn) Discard() {
 	}
 }
 
-// Close closes at once.
+// Close closes the connection immediately and drops queued messages.
 func (c *Conn) Close() error { return c.buffered.Close() }
 
-// Closed is closed when the connection is.
+// Closed returns a channel that is closed when the connection is closed.
 func (c *Conn) Closed() <-chan struct{} { return c.buffered.closed }
 
-// CloseCode is the code of the peer's close frame, if err is one.
+// CloseCode returns the code and reason of the peer's close frame. ok is false if err does not
+// represent a close frame.
 func CloseCode(err error) (code int, reason string, ok bool) {
 	var e *websocket.CloseError
 	if !errors.As(err, &e) {
@@ -305,15 +318,17 @@ func CloseCode(err error) (code int, reason string, ok bool) {
 	return e.Code, e.Text, true
 }
 
-// ErrCloseSent is an error of Send after the peer's close frame was answered.
+// ErrCloseSent is returned by Send after the peer's close frame has been answered.
 var ErrCloseSent = websocket.ErrCloseSent
 
-// Broke reports whether an error of Next or Read means that the connection broke: that the peer neither closed it nor
-// broke the protocol.
+// Broke reports whether an error from Next or Read means that the connection was lost, as opposed
+// to the peer closing it or violating the protocol.
 func Broke(err error) bool {
 	var end *websocket.CloseError
 	if errors.As(err, &end) {
-		return end.Code == websocket.CloseAbnormalClosure // never in a frame: what the library calls the end of the stream
+		// The library uses this code for an unexpected end of the stream. It never appears in a
+		// frame.
+		return end.Code == websocket.CloseAbnormalClosure
 	}
 	var broken net.Error
 	return errors.As(err, &broken)

@@ -20,10 +20,10 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// patience is the time that what must happen has: a busy machine may take long, and nobody waits for it otherwise.
+// testTimeout is generous, for overloaded machines. Passing tests never wait for it.
 const testTimeout = 2 * time.Minute
 
-// countedConn counts the writes that reach the system.
+// countedConn counts the writes to the underlying connection.
 type countedConn struct {
 	net.Conn
 	writes *atomic.Int64
@@ -44,7 +44,7 @@ func (l countedListener) Accept() (net.Conn, error) {
 	return countedConn{c, l.writes}, err
 }
 
-// pair returns both ends of a connection. wrap may dress the server's listener.
+// pair returns both ends of a connection. If wrap is not nil, it wraps the server's listener.
 func pair(t *testing.T, server, client Options, wrap func(net.Listener) net.Listener) (accepted, dialled *Conn) {
 	t.Helper()
 	got := make(chan *Conn, 1)
@@ -120,7 +120,7 @@ func TestMessagesArriveWholeInOrderAndTogether(t *testing.T) {
 					payload := readOne(t, c.to)
 					if want := []int{0, 1, 125, 126, 1000, 20_000, 70_000}[i%7]; len(payload) != want ||
 						bytes.Count(payload, []byte{byte(s)}) != want {
-						t.Fatalf("payload of %d bytes behind %q", len(payload), meta)
+						t.Fatalf("got a payload of %d bytes after %q", len(payload), meta)
 					}
 				}
 				senders.Wait()
@@ -129,7 +129,7 @@ func TestMessagesArriveWholeInOrderAndTogether(t *testing.T) {
 	}
 }
 
-// What is queued while a write is under way leaves together.
+// Messages that are queued during a write go out together in the next one.
 func TestWritesAreCoalesced(t *testing.T) {
 	var writes atomic.Int64
 	hold := make(chan struct{})
@@ -153,7 +153,7 @@ func TestWritesAreCoalesced(t *testing.T) {
 			t.Fatalf("got %q", got)
 		}
 	}
-	if n := writes.Load(); n > 10 { // the upgrade's own among them
+	if n := writes.Load(); n > 10 { // The count includes the upgrade response.
 		t.Fatalf("500 messages took %d writes", n)
 	}
 }
@@ -190,7 +190,7 @@ func TestQueueIsBounded(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("a reader that does not read took 256 MB")
+	t.Fatal("256 MB were queued for a peer that does not read")
 }
 
 func TestReadIsBounded(t *testing.T) {
@@ -218,7 +218,7 @@ func TestReadIsBounded(t *testing.T) {
 	}
 }
 
-// Last words arrive although the other side has written what nobody reads any more.
+// The final messages arrive even if the peer has sent data that is never read.
 func TestFinalMessagesArrive(t *testing.T) {
 	a, b := pair(t, Options{}, Options{}, nil)
 	for range 50 {
@@ -236,7 +236,7 @@ func TestFinalMessagesArrive(t *testing.T) {
 		t.Fatalf("ended with %v", err)
 	}
 	if err := a.Send([]byte("more")); err == nil {
-		t.Fatal("sent after the end")
+		t.Fatal("Send succeeded after End")
 	}
 	_ = b.Close()
 	<-a.Closed()
@@ -245,7 +245,7 @@ func TestFinalMessagesArrive(t *testing.T) {
 func TestPingMeasuresTheRoundTrip(t *testing.T) {
 	a, b := pair(t, Options{}, Options{}, nil)
 	var readers sync.WaitGroup
-	for _, c := range []*Conn{a, b} { // pings are answered by whoever reads
+	for _, c := range []*Conn{a, b} { // Pings and pongs are only handled during a read.
 		readers.Go(func() { _, _, _ = c.Next() })
 	}
 	a.Ping()

@@ -1,9 +1,13 @@
-// Package socket is a WebSocket connection that is cheap to hold idle and cheap to write small messages to.
+// Package socket provides a WebSocket connection that needs little memory while idle and writes
+// small messages efficiently.
 //
-// It promises that Send never blocks, that messages of one Send stay together, and that everything queued while a write
-// is under way leaves in the next one. It does not promise delivery: a queue that grows over its limit refuses, and the
-// owner closes the connection. A connection that rests holds no buffer beyond a few hundred bytes and no goroutine, where
-// the system can watch its descriptor (Linux, and no TLS of this process); elsewhere it keeps one parked goroutine.
+// Send never blocks. The messages of one Send stay together, and everything that is queued during
+// one write goes out in the next. Delivery is not guaranteed: when the queue exceeds its limit,
+// Send fails and the caller closes the connection.
 //
-// It is the one importer of gorilla/websocket.
+// An idle connection can be parked with [Conn.Rest]. It then holds no goroutine and only a few
+// hundred bytes of buffers. Parking requires Linux and a connection whose TLS, if any, is
+// terminated outside this process. Otherwise an idle connection keeps one blocked goroutine.
+//
+// This is the only package that imports gorilla/websocket.
 package socket

@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// hijack hands the WebSocket library a duct instead of the server's connection.
+// hijacker gives the WebSocket library a bufferedConn in place of the server's connection.
 type hijacker struct {
 	http.ResponseWriter
 	conn *Conn
@@ -20,7 +20,9 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, err
 	}
 	h.conn.buffered = newBufferedConn(raw, h.opt)
-	if rw.Reader.Buffered() == 0 { // else the library refuses
+	// Otherwise keep the server's reader, so that the library sees the early data and refuses the
+	// upgrade.
+	if rw.Reader.Buffered() == 0 {
 		h.conn.in = new(bufio.Reader)
 		h.conn.acquireReadBuffer()
 		rw.Reader = h.conn.in

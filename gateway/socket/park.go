@@ -6,17 +6,17 @@ import (
 	"sync"
 )
 
-// readers lend their buffers to connections that do not rest.
+// readers is the pool of read buffers for connections that are not parked.
 var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, readBuffer) }}
 
-// borrow gives the library's reader a buffer.
+// acquireReadBuffer gives the library's reader a buffer from the pool.
 func (c *Conn) acquireReadBuffer() {
 	c.pooledReader = readers.Get().(*bufio.Reader)
 	c.pooledReader.Reset(c.buffered)
 	*c.in = *c.pooledReader
 }
 
-// giveBack takes the empty buffer from the library's reader.
+// releaseReadBuffer returns the library's read buffer, which must be empty, to the pool.
 func (c *Conn) releaseReadBuffer() {
 	*c.in = bufio.Reader{}
 	c.pooledReader.Reset(nil)
@@ -24,10 +24,12 @@ func (c *Conn) releaseReadBuffer() {
 	c.pooledReader = nil
 }
 
-// Rest gives the waiting for more to the lobby. When it reports true the caller MUST read no more: wake is called,
-// once, in a goroutine that takes over, as soon as there is something to read or the connection ends. False means that
-// there is something to read already, or that nobody can watch: then the caller goes on. It belongs to the goroutine
-// that reads, between messages; no read deadline may be set.
+// Rest parks the connection, so that the poller waits for data instead of the calling goroutine. If
+// Rest returns true, the caller MUST stop reading. wake is then called once, in a new goroutine
+// that becomes the reader, when data arrives or the connection ends. If Rest returns false, data is
+// already available or the connection cannot be parked, and the caller continues reading.
+//
+// Only the reader goroutine may call Rest, between messages and with no read deadline set.
 func (c *Conn) Rest(wake func()) bool {
 	if c.in == nil || c.buffered.poller == nil || c.buffered.rawConn == nil || c.hasUnread() {
 		return false
@@ -40,11 +42,12 @@ func (c *Conn) Rest(wake func()) bool {
 	return false
 }
 
-// unread reports whether something has arrived that was not read.
+// hasUnread reports whether any received data is still buffered.
 func (c *Conn) hasUnread() bool { return c.in.Buffered() > 0 || c.buffered.in != nil }
 
-// Await waits for something to read, on less stack than Next needs, and takes the answers to pings. It reports false
-// when there was nothing else; else Next is next. It belongs to the goroutine that reads, between messages.
+// Await waits for data, using less stack than Next, and consumes any pongs. It returns false if
+// only pongs arrived. Otherwise the caller should call Next. Only the reader goroutine may call
+// Await, between messages.
 func (c *Conn) Await() bool {
 	if c.in == nil || c.buffered.rawConn == nil {
 		return true
@@ -53,7 +56,7 @@ func (c *Conn) Await() bool {
 		c.acquireReadBuffer()
 	}
 	if !c.hasUnread() && c.buffered.fill() != nil {
-		return true // Next says why
+		return true // Next will return the error.
 	}
 	answered := false
 	for c.consumePong() {
@@ -62,10 +65,12 @@ func (c *Conn) Await() bool {
 	return !answered || c.hasUnread()
 }
 
-// pongFrame is the length of a worker's answer to Ping: head, mask, the eight bytes that it repeats.
+// pongFrame is the length of a client's reply to Ping: the header, the mask and the eight echoed
+// bytes.
 const pongFrame = 2 + 4 + 8
 
-// takePong takes an answer to a ping off the front, if one is there as a whole. Any other pong is the library's.
+// consumePong consumes a complete reply to Ping at the start of the buffered data, and reports
+// whether there was one. Other pongs are left to the library.
 func (c *Conn) consumePong() bool {
 	for c.in.Buffered() < pongFrame && c.buffered.in != nil {
 		if _, err := c.in.Peek(c.in.Buffered() + 1); err != nil {
@@ -86,7 +91,7 @@ func (c *Conn) consumePong() bool {
 	return true
 }
 
-// rest lets the lobby call wake. It reports false when it cannot.
+// park registers wake with the poller. It reports false if wake will not be called.
 func (bc *bufferedConn) park(wake func()) bool {
 	bc.mu.Lock()
 	if bc.err != nil || bc.ending {
@@ -98,20 +103,20 @@ func (bc *bufferedConn) park(wake func()) bool {
 	if !bc.poller.watch(bc) {
 		bc.mu.Lock()
 		defer bc.mu.Unlock()
-		stillParked := bc.onReadable != nil // else somebody was quicker: wake has been called
+		stillParked := bc.onReadable != nil // Otherwise another goroutine has already called wake.
 		bc.onReadable = nil
 		return !stillParked
 	}
 	bc.mu.Lock()
 	gone := bc.err != nil
 	bc.mu.Unlock()
-	if gone { // Close may have come before watch
+	if gone { // Close may have run before watch.
 		bc.poller.remove(bc)
 	}
 	return true
 }
 
-// rouse wakes the reader, if it rests.
+// unpark starts a new reader goroutine if the connection is parked.
 func (bc *bufferedConn) unpark() {
 	bc.mu.Lock()
 	wake := bc.onReadable

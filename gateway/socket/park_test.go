@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// sleeper reads a connection as a session does: it rests whenever nothing is there.
+// parkingReader reads a connection like a session does, and parks whenever no data is available.
 type parkingReader struct {
 	conn       *Conn
 	got        chan string
-	goroutines atomic.Int64 // goroutines that read
+	goroutines atomic.Int64 // number of reader goroutines started
 	ended      chan error
 }
 
@@ -61,7 +61,7 @@ func until(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); !f(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("never: " + what)
+			t.Fatal("timed out waiting for: " + what)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestParkedConnectionWakesForMessages(t *testing.T) {
 	a, b := pair(t, Options{Lobby: l}, Options{}, nil)
 	s := startParkingReader(a)
 	for i := range 100 {
-		until(t, "rests", func() bool { return l.size() == 1 })
+		until(t, "parked", func() bool { return l.size() == 1 })
 		if err := b.Send(fmt.Appendf(nil, "%d", i), make([]byte, i*1000)); err != nil {
 			t.Fatal(err)
 		}
@@ -95,17 +95,17 @@ func TestParkedConnectionWakesForMessages(t *testing.T) {
 	}
 }
 
-// The answer to a ping wakes the reader, which takes it and rests again; nothing is read as a message.
+// A pong wakes the reader, which consumes it and parks again without seeing a message.
 func TestAwaitConsumesPongs(t *testing.T) {
 	l := newLobby(t)
 	a, b := pair(t, Options{Lobby: l}, Options{}, nil)
 	s := startParkingReader(a)
 	var peer sync.WaitGroup
-	peer.Go(func() { _, _, _ = b.Next() }) // answers pings
+	peer.Go(func() { _, _, _ = b.Next() }) // Reading makes the peer answer pings.
 	for i := range int64(10) {
 		a.Ping()
 		until(t, "answered", func() bool { return a.Pongs() == i+1 })
-		until(t, "rests again", func() bool { return l.size() == 1 })
+		until(t, "parked again", func() bool { return l.size() == 1 })
 	}
 	if a.RTT() <= 0 {
 		t.Error("no round trip was measured")
@@ -120,7 +120,7 @@ func TestAwaitConsumesPongs(t *testing.T) {
 	peer.Wait()
 }
 
-// masked is a frame of a peer, with a mask that changes every byte.
+// masked returns a client frame whose mask changes every byte.
 func masked(head byte, data []byte) []byte {
 	frame := []byte{head, 0x80 | byte(len(data)), 1, 2, 3, 4}
 	for i, x := range data {
@@ -129,7 +129,8 @@ func masked(head byte, data []byte) []byte {
 	return frame
 }
 
-// Pongs of every kind, alone, in a row, cut anywhere, and before and behind messages: the messages come through.
+// Messages arrive intact when they are interleaved with all kinds of pongs, wherever the byte
+// stream is split.
 func TestPongsWithAnySegmentation(t *testing.T) {
 	var nonce [8]byte
 	binary.BigEndian.PutUint64(nonce[:], 0xfedcba9876543210)
@@ -146,7 +147,7 @@ func TestPongsWithAnySegmentation(t *testing.T) {
 		{0x8A, nil},
 		{0x8A, []byte("unasked")},
 		{0x82, []byte("message 1")},
-		{0x02, []byte("mess")}, // in two fragments, with a pong between them
+		{0x02, []byte("mess")}, // This message has two fragments, with a pong between them.
 		{0x8A, nonce[:]},
 		{0x80, []byte("age 2")},
 		{0x82, []byte("message 3")},
@@ -161,7 +162,7 @@ func TestPongsWithAnySegmentation(t *testing.T) {
 	l := newLobby(t)
 	for cut := 1; cut < len(stream); cut += 3 {
 		a, b := pair(t, Options{Lobby: l}, Options{}, nil)
-		a.lastPing.Store(int64(-0x123456789abcdf0)) // what nonce says
+		a.lastPing.Store(int64(-0x123456789abcdf0)) // This equals nonce.
 		s := startParkingReader(a)
 		raw := b.buffered.raw
 		for at := 0; at < len(stream); at += cut {
@@ -176,7 +177,7 @@ func TestPongsWithAnySegmentation(t *testing.T) {
 		}
 		until(t, "every pong is counted", func() bool { return a.Pongs() == int64(pongs) })
 		if a.RTT() <= 0 {
-			t.Fatalf("cut at %d: the mask was not taken off", cut)
+			t.Fatalf("cut at %d: the pong was not unmasked", cut)
 		}
 		_, _ = a.Close(), b.Close()
 		<-s.ended
@@ -185,32 +186,33 @@ func TestPongsWithAnySegmentation(t *testing.T) {
 
 func TestClosingWakesParkedReader(t *testing.T) {
 	for name, end := range map[string]func(a, b *Conn){
-		"peer closes":     func(_, b *Conn) { _ = b.Close() },
-		"peer says bye":   func(_, b *Conn) { b.End(1000, "", time.Second) },
-		"closed here":     func(a, _ *Conn) { _ = a.Close() },
-		"ended here":      func(a, _ *Conn) { a.End(1000, "", 10*time.Millisecond) },
-		"ended and close": func(a, _ *Conn) { a.End(1000, "", time.Second); _ = a.Close() },
+		"peer closes":              func(_, b *Conn) { _ = b.Close() },
+		"peer sends a close frame": func(_, b *Conn) { b.End(1000, "", time.Second) },
+		"Close":                    func(a, _ *Conn) { _ = a.Close() },
+		"End":                      func(a, _ *Conn) { a.End(1000, "", 10*time.Millisecond) },
+		"End and Close":            func(a, _ *Conn) { a.End(1000, "", time.Second); _ = a.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLobby(t)
 			a, b := pair(t, Options{Lobby: l}, Options{}, nil)
 			s := startParkingReader(a)
-			until(t, "rests", func() bool { return l.size() == 1 })
+			until(t, "parked", func() bool { return l.size() == 1 })
 			end(a, b)
 			select {
 			case <-s.ended:
 			case <-time.After(testTimeout):
-				t.Fatal("still rests")
+				t.Fatal("the reader is still parked")
 			}
 			_ = a.Close()
-			if a.Rest(func() { t.Error("woken after the end") }) {
-				t.Error("rests although it is closed")
+			if a.Rest(func() { t.Error("wake was called after Close") }) {
+				t.Error("a closed connection was parked")
 			}
 		})
 	}
 }
 
-// Connections come, talk, rest and go at once from many sides; their descriptors are used again all the time.
+// Many connections concurrently open, send, park and close, so descriptor numbers are constantly
+// reused.
 func TestConcurrentParkAndClose(t *testing.T) {
 	l := newLobby(t)
 	var all sync.WaitGroup
@@ -263,9 +265,9 @@ func TestConnectionIsNotParkedWithoutPollerOrDescriptor(t *testing.T) {
 		options Options
 		wrap    func(net.Listener) net.Listener
 	}{
-		"no lobby":                   {Options{}, nil},
-		"no descriptor to be seen":   {Options{Lobby: l}, wrap},
-		"no lobby and no descriptor": {Options{}, wrap},
+		"no poller":                   {Options{}, nil},
+		"no descriptor":               {Options{Lobby: l}, wrap},
+		"no poller and no descriptor": {Options{}, wrap},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := pair(t, opt.options, Options{}, opt.wrap)
@@ -280,7 +282,7 @@ func TestConnectionIsNotParkedWithoutPollerOrDescriptor(t *testing.T) {
 				}
 			}
 			if n := s.goroutines.Load(); n != 1 {
-				t.Errorf("%d turns", n)
+				t.Errorf("%d reader goroutines were started, want 1", n)
 			}
 			_ = a.Close()
 			<-s.ended
@@ -293,7 +295,7 @@ func TestClosedPollerRefusesToPark(t *testing.T) {
 	a, _ := pair(t, Options{Lobby: l}, Options{}, nil)
 	l.Close()
 	if a.Rest(func() { t.Error("woken") }) {
-		t.Error("rests in a closed lobby")
+		t.Error("a connection was parked with a closed poller")
 	}
 	l.Close()
 }

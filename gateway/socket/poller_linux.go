@@ -6,23 +6,25 @@ import (
 	"syscall"
 )
 
-// Lobby watches connections that rest, with one goroutine for all of them. Its methods are safe for concurrent use.
+// Lobby is an epoll-based poller that watches all parked connections with one goroutine. Its
+// methods are safe for concurrent use.
 //
-// It asks the system about descriptors by number. A number is only registered while its connection cannot be closed, and
-// an event for a number that has changed hands wakes the new connection for nothing, which does no harm.
+// Connections are identified by their descriptor numbers. A descriptor is only registered while it
+// is protected from being closed. An event for a number that has since been reused causes a
+// harmless spurious wakeup of the new connection.
 type Lobby struct {
 	mu     sync.Mutex
-	parked map[int32]*bufferedConn // by descriptor; guarded by mu
-	epoll  *os.File                // nil until the first connection rests; guarded by mu
-	events syscall.RawConn         // of epoll; guarded by mu
+	parked map[int32]*bufferedConn // by file descriptor; guarded by mu
+	epoll  *os.File                // nil until the first connection is parked; guarded by mu
+	events syscall.RawConn         // raw access to epoll; guarded by mu
 	closed bool                    // guarded by mu
 	ended  sync.WaitGroup
 }
 
-// NewLobby returns a lobby. Close ends it.
+// NewLobby returns a new poller. The caller must call Close.
 func NewLobby() *Lobby { return &Lobby{parked: make(map[int32]*bufferedConn)} }
 
-// Close ends the lobby. Its connections MUST have been closed.
+// Close stops the poller. Its connections MUST already be closed.
 func (l *Lobby) Close() {
 	l.mu.Lock()
 	l.closed = true
@@ -33,7 +35,8 @@ func (l *Lobby) Close() {
 	l.ended.Wait()
 }
 
-// open starts watching. The caller holds mu.
+// open creates the epoll instance and starts the goroutine, unless that has been done. The caller
+// holds mu.
 func (l *Lobby) open() error {
 	if l.epoll != nil {
 		return nil
@@ -42,7 +45,8 @@ func (l *Lobby) open() error {
 	if err != nil {
 		return os.NewSyscallError("epoll_create1", err)
 	}
-	if err := syscall.SetNonblock(fd, true); err != nil { // so that the runtime waits for it, not a thread
+	// This lets the runtime's network poller wait for it without blocking a thread.
+	if err := syscall.SetNonblock(fd, true); err != nil {
 		_ = syscall.Close(fd)
 		return os.NewSyscallError("fcntl", err)
 	}
@@ -57,7 +61,8 @@ func (l *Lobby) open() error {
 	return nil
 }
 
-// watch has the connection's sleeper called when there is something to read. It reports false when it cannot.
+// watch arranges for the connection to be unparked when it becomes readable. It reports false if
+// that is not possible.
 func (l *Lobby) watch(bc *bufferedConn) bool {
 	var err error
 	closed := bc.rawConn.Control(func(fd uintptr) {
@@ -74,7 +79,7 @@ func (l *Lobby) watch(bc *bufferedConn) bool {
 	return err == nil && closed == nil
 }
 
-// arm asks for one event. The caller holds mu and keeps the descriptor open.
+// arm registers the descriptor for one event. The caller holds mu and keeps the descriptor open.
 func (l *Lobby) arm(bc *bufferedConn, fd int32) error {
 	op := syscall.EPOLL_CTL_ADD
 	if bc.watched {
@@ -89,13 +94,14 @@ func (l *Lobby) arm(bc *bufferedConn, fd int32) error {
 		return os.NewSyscallError("epoll_ctl", err)
 	}
 	bc.watched, bc.fd = true, fd
-	l.parked[fd] = bc // in time: run waits for mu
+	l.parked[fd] = bc // This cannot miss the event, because run needs mu to handle it.
 	return nil
 }
 
 const oneShot = 1 << 30 // EPOLLONESHOT, which package syscall lacks
 
-// forget drops a connection that is about to be closed; the system drops its descriptor with the closing.
+// remove removes a connection that is about to be closed. Closing the descriptor also removes it
+// from epoll.
 func (l *Lobby) remove(bc *bufferedConn) {
 	l.mu.Lock()
 	if l.parked[bc.fd] == bc {
@@ -104,7 +110,7 @@ func (l *Lobby) remove(bc *bufferedConn) {
 	l.mu.Unlock()
 }
 
-// run wakes connections until the lobby is closed.
+// run unparks readable connections until the poller is closed.
 func (l *Lobby) run(events syscall.RawConn) {
 	var batch [64]syscall.EpollEvent
 	for {

@@ -2,13 +2,14 @@
 
 package socket
 
-// Lobby watches connections that rest. On this system it cannot: they keep their goroutines.
+// Lobby is a poller for parked connections. It is not supported on this system, so idle connections
+// keep their goroutines.
 type Lobby struct{}
 
 // NewLobby returns a lobby. Close ends it.
 func NewLobby() *Lobby { return &Lobby{} }
 
-// Close ends the lobby.
+// Close stops the poller.
 func (*Lobby) Close() {}
 
 func (*Lobby) watch(*bufferedConn) bool { return false }

@@ -6,7 +6,7 @@ import "syscall"
 
 const canTryRead = true
 
-// tryRead reads what is there. again says that nothing is, yet.
+// tryRead reads without blocking. again reports that no data is available yet.
 func tryRead(fd uintptr, p []byte) (n int, again bool, err error) {
 	for {
 		n, err = syscall.Read(int(fd), p)

@@ -6,19 +6,19 @@ import (
 )
 
 const (
-	// Version of the protocol that this package speaks.
+	// Version is the protocol version that this package implements.
 	Version = 1
-	// Subprotocol is the WebSocket subprotocol of the worker wire.
+	// Subprotocol is the WebSocket subprotocol name of the worker protocol.
 	Subprotocol = "shardy.worker.v1"
-	// MaxMeta is the size of the largest encoded message, payloads apart.
+	// MaxMeta is the maximum size in bytes of an encoded message, excluding its payload.
 	MaxMeta = 256 << 10
-	// MaxTokens is how many tokens one message may list.
+	// MaxTokens is the maximum number of tokens in one message.
 	MaxTokens = 4096
-	// MaxProof is the size of the largest further proof.
+	// MaxProof is the maximum size in bytes of a result's additional proof.
 	MaxProof = 64 << 10
-	// MaxReceipts is the size of the largest body of Receipts.
+	// MaxReceipts is the maximum size in bytes of the body of a Receipts message.
 	MaxReceipts = 128 << 10
-	// MaxDetail is the size of the longest text for people.
+	// MaxDetail is the maximum size in bytes of a human-readable text.
 	MaxDetail = 4096
 
 	keySize       = 32
@@ -26,13 +26,15 @@ const (
 	signatureSize = 64
 	maxNonce      = 64
 	maxName       = 256
-	// maxShape is what a message may carry; what a result may have is the door's business (rank 8).
+	// maxShape is the maximum number of dimensions in a message. The gateway applies the stricter
+	// limit of 8 to results.
 	maxShape = 32
-	// maxShared likewise: a job has at most 64.
+	// maxShared is the maximum number of shared blobs in a message. A job has a stricter limit of
+	// 64.
 	maxShared = 256
-	// maxChallengeInput bounds the input inside a BenchmarkChallenge.
+	// maxChallengeInput is the maximum size in bytes of the input in a BenchmarkChallenge.
 	maxChallengeInput = 64 << 10
-	// maxChallengeOutput bounds the output inside a BenchmarkAnswer.
+	// maxChallengeOutput is the maximum size in bytes of the output in a BenchmarkAnswer.
 	maxChallengeOutput = 64 << 10
 )
 
@@ -40,7 +42,7 @@ type bounds struct{ err *Error }
 
 func (b *bounds) check(ok bool, field string) {
 	if !ok && b.err == nil {
-		b.err = Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s out of bounds", field)
+		b.err = Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "field %s is missing or out of bounds", field)
 	}
 }
 

@@ -1,7 +1,9 @@
-// Package wire is the worker protocol without a socket: encoding and decoding with bounds, the rule that a meta message
-// is followed by exactly one payload, the order of messages, and the texts that are signed.
+// Package wire implements the worker protocol without any I/O. It encodes and decodes messages
+// within size limits, checks the order of messages, and builds the byte strings that are signed. It
+// also enforces that a message that announces a payload (a "meta" message) is followed by exactly
+// one payload.
 //
-// It promises that no sequence of bytes makes it panic or keep more than one message, and that every refusal is an
-// *Error with a code of the protocol. It does not know who speaks: keys, tokens and limits of a session are the
-// business of the door and of the agent.
+// No input can make the package panic or retain more than one message, and every error is an *Error
+// with a protocol error code. The package holds no session state: keys, tokens and per-session
+// limits are handled by the gateway and the agent.
 package wire

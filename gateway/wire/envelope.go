@@ -7,8 +7,9 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// The envelope around a message is one field of a oneof, which the protobuf library handles by reflection. For the
-// kinds that every task needs it is written and read here instead; the bytes are the same.
+// FromWorker and FromOrchestrator are envelopes with a single oneof field, which the protobuf
+// library handles by reflection. This file encodes and decodes the envelope directly for the
+// messages that every task needs. The resulting bytes are the same.
 
 const (
 	fieldTaskAck     = 6
@@ -17,14 +18,15 @@ const (
 	fieldTaskSettled = 8
 )
 
-// appendInner encodes m as field num of an envelope.
+// appendEnvelope appends an envelope that holds m in field num.
 func appendEnvelope(b []byte, num protowire.Number, m proto.Message) ([]byte, error) {
 	b = protowire.AppendTag(b, num, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(proto.Size(m)))
 	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
 }
 
-// inner returns what an envelope holds when it is exactly one field of length-delimited content.
+// parseEnvelope returns the field number and content of an envelope. ok is false unless b consists
+// of exactly one length-delimited field.
 func parseEnvelope(b []byte) (num protowire.Number, content []byte, ok bool) {
 	num, kind, n := protowire.ConsumeTag(b)
 	if n < 0 || kind != protowire.BytesType {
@@ -39,7 +41,8 @@ func parseEnvelope(b []byte) (num protowire.Number, content []byte, ok bool) {
 
 var unmarshalOptions = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 16}
 
-// fastFromWorker decodes the common kinds; ok is false for all others, and for what is malformed.
+// fastFromWorker decodes the most frequent kinds of message. ok is false for other kinds and for
+// malformed input.
 func fastFromWorker(b []byte) (m *workerv1.FromWorker, ok bool) {
 	num, content, ok := parseEnvelope(b)
 	if !ok {
@@ -66,7 +69,7 @@ func fastFromWorker(b []byte) (m *workerv1.FromWorker, ok bool) {
 	return nil, false
 }
 
-// fastFromOrchestrator is the same for the other direction.
+// fastFromOrchestrator is like fastFromWorker, for messages from the orchestrator.
 func fastFromOrchestrator(b []byte) (m *workerv1.FromOrchestrator, ok bool) {
 	num, content, ok := parseEnvelope(b)
 	if !ok {

@@ -8,13 +8,13 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// Error is a breach of the protocol, or another reason to end a session.
+// Error is a protocol violation or another reason for ending a session.
 type Error struct {
 	Code   workerv1.ErrorCode
 	Detail string
 }
 
-// Errorf makes an Error.
+// Errorf returns an Error with the given code and a formatted detail.
 func Errorf(code workerv1.ErrorCode, format string, args ...any) *Error {
 	return &Error{Code: code, Detail: fmt.Sprintf(format, args...)}
 }
@@ -23,13 +23,14 @@ func (e *Error) Error() string {
 	return strings.ToLower(strings.TrimPrefix(e.Code.String(), "ERROR_CODE_")) + ": " + e.Detail
 }
 
-// Is reports equality of codes, so that errors.Is(err, &Error{Code: c}) asks for a kind.
+// Is reports whether target is an *Error with the same code, so errors.Is(err, &Error{Code: c})
+// tests for a code.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
 	return ok && t.Code == e.Code
 }
 
-// CodeOf is the code of an error of this package; ok is false for any other error.
+// CodeOf returns the code of the *Error in err's chain. ok is false if there is none.
 func CodeOf(err error) (code workerv1.ErrorCode, ok bool) {
 	var e *Error
 	if !errors.As(err, &e) {
@@ -38,14 +39,14 @@ func CodeOf(err error) (code workerv1.ErrorCode, ok bool) {
 	return e.Code, true
 }
 
-// CloseCode is the WebSocket close code that goes with an error code.
+// CloseCode returns the WebSocket close code for an error code:
 //
 //	MALFORMED           1003  unsupported data
 //	TOO_LARGE           1009  message too big
 //	UNAVAILABLE         1013  try again later
 //	DRAINING            1001  going away
+//	UNSPECIFIED         1000  normal closure
 //	every other code    4000 + code
-//	UNSPECIFIED         1000  normal end
 func CloseCode(code workerv1.ErrorCode) int {
 	switch code {
 	case workerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:

@@ -6,7 +6,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// DecodeFromWorker decodes what a worker says. Every error is an *Error.
+// DecodeFromWorker decodes a message from a worker. Every error is an *Error.
 func DecodeFromWorker(b []byte) (*workerv1.FromWorker, error) {
 	if m, ok := fastFromWorker(b); ok && len(b) <= MaxMeta {
 		return m, checkFromWorker(m)
@@ -18,7 +18,7 @@ func DecodeFromWorker(b []byte) (*workerv1.FromWorker, error) {
 	return m, checkFromWorker(m)
 }
 
-// DecodeFromOrchestrator decodes what the orchestrator says. Every error is an *Error.
+// DecodeFromOrchestrator decodes a message from the orchestrator. Every error is an *Error.
 func DecodeFromOrchestrator(b []byte) (*workerv1.FromOrchestrator, error) {
 	if m, ok := fastFromOrchestrator(b); ok && len(b) <= MaxMeta {
 		return m, checkFromOrchestrator(m)
@@ -30,7 +30,8 @@ func DecodeFromOrchestrator(b []byte) (*workerv1.FromOrchestrator, error) {
 	return m, checkFromOrchestrator(m)
 }
 
-// AppendFromWorker encodes a message behind b. A message outside its bounds is an *Error.
+// AppendFromWorker appends the encoding of m to b. It returns an *Error if m exceeds the protocol's
+// limits.
 func AppendFromWorker(b []byte, m *workerv1.FromWorker) ([]byte, error) {
 	if err := checkFromWorker(m); err != nil {
 		return b, err
@@ -48,7 +49,8 @@ func AppendFromWorker(b []byte, m *workerv1.FromWorker) ([]byte, error) {
 	return checkEncoded(b, begin, err)
 }
 
-// AppendFromOrchestrator encodes a message behind b. A message outside its bounds is an *Error.
+// AppendFromOrchestrator appends the encoding of m to b. It returns an *Error if m exceeds the
+// protocol's limits.
 func AppendFromOrchestrator(b []byte, m *workerv1.FromOrchestrator) ([]byte, error) {
 	if err := checkFromOrchestrator(m); err != nil {
 		return b, err
@@ -68,22 +70,24 @@ func AppendFromOrchestrator(b []byte, m *workerv1.FromOrchestrator) ([]byte, err
 
 func decode(b []byte, m proto.Message) error {
 	if len(b) > MaxMeta {
-		return Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "message of %d bytes, limit %d", len(b), MaxMeta)
+		return Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "the message has %d bytes, but the limit is %d", len(b), MaxMeta)
 	}
-	// Unknown fields are dropped: a newer peer may say more than this version understands.
+	// Unknown fields are discarded, because a newer peer may send fields that this version does not
+	// have.
 	if err := unmarshalOptions.Unmarshal(b, m); err != nil {
-		return Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "not a message of %s", Subprotocol)
+		return Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "the data is not a valid %s message", Subprotocol)
 	}
 	return nil
 }
 
-// encoded judges what was appended from begin on.
+// checkEncoded checks the encoding error and the size of the message in b[begin:]. On failure it
+// truncates b to begin.
 func checkEncoded(b []byte, begin int, err error) ([]byte, error) {
 	if err != nil {
 		return b[:begin], Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "cannot encode: %v", err)
 	}
 	if len(b)-begin > MaxMeta {
-		return b[:begin], Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "message of %d bytes, limit %d", len(b)-begin, MaxMeta)
+		return b[:begin], Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "the message has %d bytes, but the limit is %d", len(b)-begin, MaxMeta)
 	}
 	return b, nil
 }

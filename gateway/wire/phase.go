@@ -2,15 +2,16 @@ package wire
 
 import workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 
-// Phase is where a session stands, seen from the door.
+// Phase is the state of a session from the gateway's point of view.
 type Phase uint8
 
-// The phases in their order. A session that is tested again goes from PhaseWork back to PhaseTest.
+// A session passes through these phases in order. It returns from PhaseWork to PhaseTest if the
+// worker has to qualify again.
 const (
-	PhaseHello   Phase = iota // waits for Hello
-	PhaseProof                // waits for Proof
-	PhaseProfile              // waits for ProfileV2; resumed tasks go on
-	PhaseTest                 // benchmark challenges; resumed tasks go on
+	PhaseHello   Phase = iota // waiting for Hello
+	PhaseProof                // waiting for Proof
+	PhaseProfile              // waiting for ProfileV2; resumed tasks continue
+	PhaseTest                 // benchmarking the worker; resumed tasks continue
 	PhaseWork
 )
 
@@ -23,8 +24,9 @@ func (p Phase) String() string {
 
 var phaseNames = [...]string{"hello", "proof", "profile", "test", "work"}
 
-// Check answers OUT_OF_ORDER for a message that has no place in the phase. What a slow worker can honestly say late has
-// its place from Welcome on: the answer to a test that is over, or the end of a task of the session before.
+// Check returns an OUT_OF_ORDER error if m is not allowed in phase p. Messages that a slow but
+// honest worker may send late are allowed from Welcome on, such as the answer to a finished
+// benchmark or the result of a task from the previous session.
 func (p Phase) Check(m *workerv1.FromWorker) error {
 	var ok bool
 	switch m.GetKind().(type) {

@@ -7,21 +7,21 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// Incoming is a whole message: the meta and, for the kinds that carry one, the payload.
+// Incoming is a complete message, including the payload if its kind has one.
 type Incoming[M any] struct {
 	Message M
-	Carries bool     // the kind has a payload, which may be empty
-	Payload []byte   // as given to Feed: owned by its caller
+	Carries bool     // this kind of message has a payload, which may be empty
+	Payload []byte   // the slice that was passed to Feed, still owned by Feed's caller
 	Sum     [32]byte // SHA-256 of the payload
 }
 
-// Reader holds the rule "a meta message that announces a payload is followed by exactly one payload". It sees one
-// direction of one connection. The zero value is not usable.
+// Reader decodes the messages in one direction of one connection. It enforces that a message that
+// announces a payload is followed by exactly one payload. The zero value is not usable.
 type Reader[M any] struct {
 	decode     func([]byte) (M, error)
 	announces  func(M) (size uint64, sum []byte, ok bool)
 	maxPayload uint64
-	err        error // sticky
+	err        error // the first error, which all later calls return
 
 	pending bool // the next message is the payload of meta
 	meta    M
@@ -29,12 +29,14 @@ type Reader[M any] struct {
 	sum     []byte
 }
 
-// NewWorkerReader reads what a worker says; payloads are at most maxPayload bytes.
+// NewWorkerReader returns a Reader for messages from a worker, with payloads of at most maxPayload
+// bytes.
 func NewWorkerReader(maxPayload uint64) *Reader[*workerv1.FromWorker] {
 	return &Reader[*workerv1.FromWorker]{decode: DecodeFromWorker, announces: resultPayload, maxPayload: maxPayload}
 }
 
-// NewOrchestratorReader reads what the orchestrator says; payloads are at most maxPayload bytes.
+// NewOrchestratorReader returns a Reader for messages from the orchestrator, with payloads of at
+// most maxPayload bytes.
 func NewOrchestratorReader(maxPayload uint64) *Reader[*workerv1.FromOrchestrator] {
 	return &Reader[*workerv1.FromOrchestrator]{decode: DecodeFromOrchestrator, announces: assignPayload, maxPayload: maxPayload}
 }
@@ -52,14 +54,16 @@ func assignPayload(m *workerv1.FromOrchestrator) (uint64, []byte, bool) {
 // SetMaxPayload changes the limit for payloads announced from now on.
 func (r *Reader[M]) SetMaxPayload(n uint64) { r.maxPayload = n }
 
-// Pending reports whether the next message is a payload, and of how many bytes.
+// Pending reports whether the next message must be a payload, and returns its announced size.
 func (r *Reader[M]) Pending() (size uint64, payload bool) { return r.size, r.pending }
 
-// Feed takes one WebSocket message. done says that in is whole; a meta that announces a payload is not yet.
+// Feed processes one WebSocket message. done reports whether in is complete, which is not yet the
+// case after a message that announces a payload.
 //
-// Errors are *Error, and final: MALFORMED (text, or not a message), TOO_LARGE, PAYLOAD_MISSING (another message where
-// the payload should be) and PAYLOAD_MISMATCH (length or SHA-256). With the last two in.Message is the meta that the
-// payload did not fit.
+// Every error is an *Error and is permanent. The codes are MALFORMED (a text message or undecodable
+// data), TOO_LARGE, PAYLOAD_MISSING (another message in place of the payload) and PAYLOAD_MISMATCH
+// (wrong length or SHA-256). With the last two, in.Message is the message that announced the
+// payload.
 func (r *Reader[M]) Feed(binary bool, data []byte) (in Incoming[M], done bool, err error) {
 	if r.err != nil {
 		return in, false, r.err
@@ -71,7 +75,7 @@ func (r *Reader[M]) Feed(binary bool, data []byte) (in Incoming[M], done bool, e
 
 func (r *Reader[M]) feed(binary bool, data []byte) (in Incoming[M], done bool, err error) {
 	if !binary {
-		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "text message; binary messages only")
+		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "received a text message, but only binary messages are allowed")
 	}
 	if r.pending {
 		return r.payload(data)
@@ -86,7 +90,7 @@ func (r *Reader[M]) feed(binary bool, data []byte) (in Incoming[M], done bool, e
 	}
 	if size > r.maxPayload {
 		in.Message = m
-		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "payload of %d bytes, limit %d", size, r.maxPayload)
+		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "the payload has %d bytes, but the limit is %d", size, r.maxPayload)
 	}
 	r.pending, r.meta, r.size, r.sum = true, m, size, sum
 	return in, false, nil
@@ -102,22 +106,24 @@ func (r *Reader[M]) payload(data []byte) (in Incoming[M], done bool, err error) 
 	}
 	in.Sum = sha256.Sum256(data)
 	if !bytes.Equal(in.Sum[:], sum) {
-		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH, "payload has SHA-256 %x, announced %x", in.Sum, sum)
+		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH, "the payload has SHA-256 %x, but %x was announced", in.Sum, sum)
 	}
 	return in, true, nil
 }
 
-// misfit tells a missing payload from a wrong one: a peer that forgot it goes on with the next message.
+// lengthError returns the error for data that does not have the announced length. If data decodes
+// as a message, the peer has omitted the payload. Otherwise it has sent a wrong one.
 func (r *Reader[M]) lengthError(data []byte, size uint64) error {
 	if len(data) > 0 && len(data) <= MaxMeta {
 		if _, err := r.decode(data); err == nil {
-			return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "a message instead of the announced payload of %d bytes", size)
+			return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "received a message instead of the announced payload of %d bytes", size)
 		}
 	}
-	return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH, "payload of %d bytes, announced %d", len(data), size)
+	return Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH, "the payload has %d bytes, but %d were announced", len(data), size)
 }
 
-// End is called when the connection ends: an announced payload that never came is PAYLOAD_MISSING.
+// End should be called when the connection ends. It returns PAYLOAD_MISSING if an announced payload
+// never arrived, or an earlier error from Feed.
 func (r *Reader[M]) End() error {
 	if r.err == nil && r.pending {
 		r.err = Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the connection ended before the announced payload of %d bytes", r.size)

@@ -48,7 +48,7 @@ func TestReaderPairsMetaAndPayload(t *testing.T) {
 			t.Fatalf("payload: %v %v %+v", done, err, in)
 		}
 		if in, done, err = r.Feed(true, ackMeta(t, 1, 2)); !done || err != nil || in.Carries || len(in.Message.GetTaskAck().GetTokens()) != 2 {
-			t.Fatalf("ack behind it: %v %v %+v", done, err, in)
+			t.Fatalf("following ack: %v %v %+v", done, err, in)
 		}
 		if err := r.End(); err != nil {
 			t.Fatalf("end: %v", err)
@@ -63,10 +63,10 @@ func TestReaderRefuses(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		frames [][]byte
-		text   bool // the last one
+		text   bool // the last frame is a text message
 		end    bool
 		want   workerv1.ErrorCode
-		meta   bool // the refusal names the meta
+		meta   bool // the error comes with the message that announced the payload
 	}{
 		{name: "text message", frames: steps([]byte("hello")), text: true, want: workerv1.ErrorCode_ERROR_CODE_MALFORMED},
 		{name: "empty message", frames: steps(nil), want: workerv1.ErrorCode_ERROR_CODE_MALFORMED},
@@ -99,10 +99,10 @@ func TestReaderRefuses(t *testing.T) {
 				t.Fatalf("got %v, want %s", err, c.want)
 			}
 			if got := in.Message != nil; got != c.meta {
-				t.Fatalf("names the meta: %v, want %v", got, c.meta)
+				t.Fatalf("message returned with the error: %v, want %v", got, c.meta)
 			}
 			if _, _, again := r.Feed(true, ackMeta(t, 1)); again == nil || again.Error() != err.Error() {
-				t.Fatalf("goes on with %v", again)
+				t.Fatalf("the next Feed returned %v, want the same error", again)
 			}
 		})
 	}
@@ -111,22 +111,22 @@ func TestReaderRefuses(t *testing.T) {
 func TestBounds(t *testing.T) {
 	key, sig := make([]byte, 32), make([]byte, 64)
 	for name, m := range map[string]*workerv1.FromWorker{
-		"no kind":        {},
-		"short key":      {Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: key[1:], Version: 1}}},
-		"long owner":     {Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: key, OwnerKey: append(key, 0)}}},
-		"no signature":   {Kind: &workerv1.FromWorker_Proof{Proof: &workerv1.Proof{}}},
-		"many held":      {Kind: &workerv1.FromWorker_Proof{Proof: &workerv1.Proof{Signature: sig, Held: make([]uint64, MaxTokens+1)}}},
-		"no profile":     {Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{}}},
-		"long engine":    {Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: &eventv1.Profile{Engine: string(make([]byte, 300))}}}},
-		"empty ack":      {Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{}}},
-		"much progress":  {Kind: &workerv1.FromWorker_TaskProgress{TaskProgress: &workerv1.TaskProgress{Permille: 1001}}},
-		"no digest":      {Kind: &workerv1.FromWorker_TaskResult{TaskResult: &workerv1.TaskResult{}}},
-		"long proof":     {Kind: &workerv1.FromWorker_TaskResult{TaskResult: &workerv1.TaskResult{OutputSha256: key, Proof: make([]byte, MaxProof+1)}}},
-		"long detail":    {Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Detail: string(make([]byte, MaxDetail+1))}}},
-		"odd digest":     {Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: &workerv1.BenchmarkAnswer{Digest: key[2:]}}},
-		"many shape":     {Kind: &workerv1.FromWorker_TaskResult{TaskResult: &workerv1.TaskResult{OutputSha256: key, Shape: make([]uint64, 33)}}},
-		"nil inner":      {Kind: &workerv1.FromWorker_Hello{}},
-		"long challenge": {Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: &workerv1.BenchmarkAnswer{Nonce: make([]byte, 65)}}},
+		"no kind":             {},
+		"short key":           {Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: key[1:], Version: 1}}},
+		"long owner":          {Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: key, OwnerKey: append(key, 0)}}},
+		"no signature":        {Kind: &workerv1.FromWorker_Proof{Proof: &workerv1.Proof{}}},
+		"many held":           {Kind: &workerv1.FromWorker_Proof{Proof: &workerv1.Proof{Signature: sig, Held: make([]uint64, MaxTokens+1)}}},
+		"no profile":          {Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{}}},
+		"long engine":         {Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: &eventv1.Profile{Engine: string(make([]byte, 300))}}}},
+		"empty ack":           {Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{}}},
+		"progress above 1000": {Kind: &workerv1.FromWorker_TaskProgress{TaskProgress: &workerv1.TaskProgress{Permille: 1001}}},
+		"no digest":           {Kind: &workerv1.FromWorker_TaskResult{TaskResult: &workerv1.TaskResult{}}},
+		"long proof":          {Kind: &workerv1.FromWorker_TaskResult{TaskResult: &workerv1.TaskResult{OutputSha256: key, Proof: make([]byte, MaxProof+1)}}},
+		"long detail":         {Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Detail: string(make([]byte, MaxDetail+1))}}},
+		"odd digest":          {Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: &workerv1.BenchmarkAnswer{Digest: key[2:]}}},
+		"too many dimensions": {Kind: &workerv1.FromWorker_TaskResult{TaskResult: &workerv1.TaskResult{OutputSha256: key, Shape: make([]uint64, 33)}}},
+		"nil inner":           {Kind: &workerv1.FromWorker_Hello{}},
+		"long challenge":      {Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: &workerv1.BenchmarkAnswer{Nonce: make([]byte, 65)}}},
 	} {
 		if _, err := AppendFromWorker(nil, m); !errors.Is(err, &Error{Code: workerv1.ErrorCode_ERROR_CODE_MALFORMED}) {
 			t.Errorf("%s: encoded with %v", name, err)
@@ -221,12 +221,12 @@ func TestCloseCodesAreDistinctAndLegal(t *testing.T) {
 		}
 		seen[code] = name
 		if code < 1000 || code > 4999 || code > 1014 && code < 3000 {
-			t.Errorf("%s: %d may not be sent", name, code)
+			t.Errorf("%s: %d is not a valid close code", name, code)
 		}
 	}
 }
 
-// Any sequence of messages, cut anywhere, is read back as it was sent.
+// Any sequence of messages is read back as it was sent.
 func TestReaderRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := NewWorkerReader(1 << 16)
@@ -256,7 +256,7 @@ func TestReaderRoundTrip(t *testing.T) {
 	})
 }
 
-// What the envelope's own code reads and writes is what the protobuf library does.
+// checkEnvelope checks that the fast decoders agree with the protobuf library.
 func checkEnvelope(t *testing.T, b []byte) {
 	t.Helper()
 	var slowW workerv1.FromWorker
@@ -280,7 +280,7 @@ func FuzzEnvelope(f *testing.F) {
 		Token: 3, Job: "job", Module: make([]byte, 32), InputSha256: make([]byte, 32), Output: &eventv1.OutputSpec{Shape: []uint64{1, 2}},
 	}}})
 	f.Add(b)
-	f.Add(append(resultMeta(f, 1, nil), ackMeta(f, 1)...)) // the last of a oneof counts
+	f.Add(append(resultMeta(f, 1, nil), ackMeta(f, 1)...)) // The last field of a oneof wins.
 	f.Fuzz(checkEnvelope)
 }
 

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 )
 
-// The domain tags of the texts that are signed on this wire.
+// These tags provide domain separation for the protocol's signatures.
 const (
 	helloTag    = "shardy/hello/v1\x00"
 	ownerTag    = "shardy/owner/v1\x00"
@@ -13,19 +13,20 @@ const (
 	refusedTag  = "shardy/refused/v1\x00"
 )
 
-// HelloText is what a worker's key signs to answer a Challenge: tag, nonce, server key, public key, owner key (may be
-// empty).
+// HelloText returns the bytes that a worker signs to answer a Challenge: the tag, the nonce, the
+// server key, the worker's public key and the owner key, which may be empty.
 func HelloText(nonce, serverKey, publicKey, ownerKey []byte) []byte {
 	return join(helloTag, nonce, serverKey, publicKey, ownerKey)
 }
 
-// OwnerText is what an owner's key signs to say that the worker is its own.
+// OwnerText returns the bytes that an owner signs to confirm that it owns the worker.
 func OwnerText(nonce, serverKey, publicKey []byte) []byte {
 	return join(ownerTag, nonce, serverKey, publicKey)
 }
 
-// RejectedText is the receipt of a refused admission: tag, public key, reason (4 bytes), time in microseconds (8),
-// SHA-256 of the detail; numbers big endian.
+// RejectedText returns the bytes that the orchestrator signs when it refuses to admit a worker: the
+// tag, the public key, the reason (4 bytes), the time in microseconds (8 bytes) and the SHA-256 of
+// the detail. Numbers are big-endian.
 func RejectedText(publicKey []byte, reason uint32, atUs int64, detail string) []byte {
 	b := join(rejectedTag, publicKey)
 	b = binary.BigEndian.AppendUint32(b, reason)
@@ -34,8 +35,9 @@ func RejectedText(publicKey []byte, reason uint32, atUs int64, detail string) []
 	return append(b, sum[:]...)
 }
 
-// RefusedText is the receipt of a rejected result: tag, public key, token (8 bytes), reason (4), time in microseconds
-// (8); numbers big endian.
+// RefusedText returns the bytes that the orchestrator signs when it rejects a result: the tag, the
+// public key, the token (8 bytes), the reason (4 bytes) and the time in microseconds (8 bytes).
+// Numbers are big-endian.
 func RefusedText(publicKey []byte, token uint64, reason uint32, atUs int64) []byte {
 	b := join(refusedTag, publicKey)
 	b = binary.BigEndian.AppendUint64(b, token)

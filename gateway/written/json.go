@@ -16,26 +16,27 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// JSON reads the one value that a text holds. It refuses fields that are unknown or there twice, values of another type,
-// and whatever stands behind the value. Fields are found whatever their case.
+// JSON decodes a file that holds exactly one JSON value. It rejects unknown and duplicate fields,
+// values of the wrong type, and trailing data. Field names are matched case-insensitively.
 func JSON(data []byte, to any) error {
 	text, err := Text(data)
 	if err != nil {
 		return err
 	}
 	if bytes.Equal(bytes.TrimSpace(text), []byte("null")) {
-		return fmt.Errorf("%w: it holds nothing but null", ErrText)
+		return fmt.Errorf("%w: the only content is null", ErrText)
 	}
 	return describeJSONError(text, json.Unmarshal(text, to, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true)))
 }
 
-// Field is a value in an object, as it is written, and the line of its name.
+// Field is the raw value of an object's field and the line number of the field's name.
 type Field struct {
 	Line  int
 	Value []byte
 }
 
-// Fields takes one object apart, and leaves it to the caller to know the fields. It is as strict as JSON.
+// Fields splits a JSON object into its fields, and leaves checking their names to the caller.
+// Otherwise it is as strict as JSON.
 func Fields(data []byte) (map[string]Field, error) {
 	text, err := Text(data)
 	if err != nil {
@@ -70,9 +71,9 @@ func Fields(data []byte) (map[string]Field, error) {
 	return fields, nil
 }
 
-const trailingData = "there is more behind the value"
+const trailingData = "unexpected data after the JSON value"
 
-// refusal says in plain words what is wrong with a text, and where.
+// describeJSONError converts a decoding error into a plain description with a line and column.
 func describeJSONError(text []byte, err error) error {
 	if err == nil {
 		return nil
@@ -84,7 +85,7 @@ func describeJSONError(text []byte, err error) error {
 		at := nextTokenOffset(text, syntax.ByteOffset)
 		switch {
 		case errors.Is(syntax.Err, jsontext.ErrDuplicateName):
-			return errorAt(text, at, "field %q is there twice", syntax.JSONPointer.LastToken())
+			return errorAt(text, at, "duplicate field %q", syntax.JSONPointer.LastToken())
 		case strings.Contains(syntax.Err.Error(), "after top-level value"):
 			return errorAt(text, at, trailingData)
 		}
@@ -104,7 +105,8 @@ func describeJSONError(text []byte, err error) error {
 	return errorAt(text, at, "%swant %s", fieldPrefix(semantic.JSONPointer), jsonTypeName(semantic.GoType))
 }
 
-// start passes over the blanks, colon or comma between the end of the last token and the one that is meant.
+// nextTokenOffset returns the offset of the next token at or after offset, skipping white space,
+// colons and commas.
 func nextTokenOffset(text []byte, offset int64) int {
 	at := min(int(offset), len(text))
 	return at + len(text[at:]) - len(bytes.TrimLeft(text[at:], " \t\r\n,:"))
@@ -117,14 +119,14 @@ func fieldPrefix(at jsontext.Pointer) string {
 	return strings.ReplaceAll(strings.TrimPrefix(string(at), "/"), "/", ".") + ": "
 }
 
-// kind is what a Go type wants, in JSON's words.
+// jsonTypeName describes the JSON value that a Go type requires.
 func jsonTypeName(t reflect.Type) string {
 	if t == nil {
 		return "another type"
 	}
 	switch t.Kind() {
 	case reflect.String:
-		return "a text"
+		return "a string"
 	case reflect.Bool:
 		return "true or false"
 	case reflect.Slice, reflect.Array:
@@ -137,10 +139,10 @@ func jsonTypeName(t reflect.Type) string {
 	return "a whole number"
 }
 
-// place is how protojson begins its errors.
+// protojsonPrefix matches the prefix of protojson's errors, and captures the line and column.
 var protojsonPrefix = regexp.MustCompile(`^(?:proto:[ \x{a0}]+)?(?:syntax error )?(?:\(line (\d+):(\d+)\): )?`)
 
-// Message reads a message in protobuf's JSON form, as strictly as JSON does.
+// Message decodes a protobuf message from its JSON form, as strictly as JSON does.
 func Message(data []byte, to proto.Message) error {
 	text, err := Text(data)
 	if err != nil {
@@ -157,8 +159,9 @@ func Message(data []byte, to proto.Message) error {
 	return nil
 }
 
-// Missing names the fields that a message's JSON form leaves out, but for those with a name that may be left out. Where zero
-// switches something off, that must not happen by a field that is not there. The text is one that Message reads.
+// Missing returns the paths of the fields that a message's JSON form omits, except for fields with
+// one of the optional names. Callers use it where a zero value disables a feature, so that an
+// omission cannot disable it by accident. data must be accepted by Message.
 func Missing(data []byte, m protoreflect.MessageDescriptor, optional ...protoreflect.Name) ([]string, error) {
 	var fields map[string]any
 	if err := JSON(data, &fields); err != nil {

@@ -5,11 +5,12 @@ import (
 	"fmt"
 )
 
-// maxPEM bounds a file of certificates.
+// maxPEM is the maximum size of a PEM file in bytes.
 const maxPEM = 4 << 20
 
-// PEM reads a file of certificates or keys. One behind a byte-order mark would else be passed over. What stands between them
-// is for people, in whatever code page.
+// PEM reads a file of certificates or keys. It removes a byte-order mark, which would make the PEM
+// decoder skip the first block. A file that is not valid text is returned unchanged, because
+// comments between the blocks may use any code page.
 func PEM(name string) ([]byte, error) {
 	data, err := File(name, maxPEM)
 	if text, terr := Text(data); err == nil && terr == nil {
@@ -18,7 +19,7 @@ func PEM(name string) ([]byte, error) {
 	return data, err
 }
 
-// KeyPair reads a certificate and its key.
+// KeyPair reads a certificate and its private key from the named PEM files.
 func KeyPair(certificate, key string) (tls.Certificate, error) {
 	c, err := PEM(certificate)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 const bom = "\ufeff"
 
-// wide is a text in UTF-16 with a byte-order mark.
+// encodeUTF16 encodes text as UTF-16 with a byte-order mark.
 func encodeUTF16(text string, little bool) []byte {
 	var out []byte
 	for _, u := range utf16.Encode([]rune(bom + text)) {
@@ -28,7 +28,7 @@ func encodeUTF16(text string, little bool) []byte {
 	return out
 }
 
-// saved are the ways in which programs save a text.
+// savedVariants returns text in the various encodings that programs use when saving it.
 func savedVariants(text string) map[string][]byte {
 	return map[string][]byte{
 		"as it is": []byte(text), "byte-order mark": []byte(bom + text), "UTF-16LE": encodeUTF16(text, true), "UTF-16BE": encodeUTF16(text, false),
@@ -47,7 +47,7 @@ func TestSignedRestoresSignedForm(t *testing.T) {
 		}
 	}
 	for what, data := range map[string]string{
-		"blank in front": " " + signedNote, "line in front": "\n" + signedNote,
+		"leading space": " " + signedNote, "leading blank line": "\n" + signedNote,
 	} {
 		if got, err := written.Signed([]byte(data)); err != nil || string(got) != data {
 			t.Errorf("%s was altered: %q, %v", what, got, err)
@@ -58,16 +58,16 @@ func TestSignedRestoresSignedForm(t *testing.T) {
 func TestTextNamesTheCause(t *testing.T) {
 	for data, want := range map[string]string{
 		"a\nM\xfcller": "line 2, column 2: byte 0xfc is not UTF-8", "{\x00\"\x00": "UTF-16 without a byte-order mark",
-		"\xff\xfea": "begins as UTF-16", "\xfe\xff\xd8\x00\x00a": "begins as UTF-16",
+		"\xff\xfea": "not valid UTF-16", "\xfe\xff\xd8\x00\x00a": "not valid UTF-16",
 	} {
 		if _, err := written.Text([]byte(data)); !errors.Is(err, written.ErrText) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", data, err, want)
 		}
 	}
-	if _, err := written.Signed([]byte(strings.Replace(signedNote, "12\n", "12 \n", 1))); err == nil || !strings.Contains(err.Error(), "line 2, column 3: the line ends in blanks") {
+	if _, err := written.Signed([]byte(strings.Replace(signedNote, "12\n", "12 \n", 1))); err == nil || !strings.Contains(err.Error(), "line 2, column 3: the line has trailing white space") {
 		t.Error(err)
 	}
-	if _, err := written.Signed([]byte("a\rb\n")); err == nil || !strings.Contains(err.Error(), "line 1, column 2: a carriage return") {
+	if _, err := written.Signed([]byte("a\rb\n")); err == nil || !strings.Contains(err.Error(), "line 1, column 2: found a carriage return") {
 		t.Error(err)
 	}
 }
@@ -86,13 +86,13 @@ func TestJSONIsReadWholeOrRefused(t *testing.T) {
 		}
 	}
 	for data, want := range map[string]string{
-		"[{\"Name\": \"a\"}]\n[{\"Name\": \"b\"}]":   "line 2, column 1: there is more behind the value",
-		"[{\"Name\": \"a\",\n  \"Name\": \"b\"}]":    `line 2, column 3: field "Name" is there twice`,
-		"[{\"Name\": \"a\",\n  \"name\": \"b\"}]":    `line 2, column 3: field "name" is there twice`,
+		"[{\"Name\": \"a\"}]\n[{\"Name\": \"b\"}]":   "line 2, column 1: unexpected data after the JSON value",
+		"[{\"Name\": \"a\",\n  \"Name\": \"b\"}]":    `line 2, column 3: duplicate field "Name"`,
+		"[{\"Name\": \"a\",\n  \"name\": \"b\"}]":    `line 2, column 3: duplicate field "name"`,
 		"[{\"Name\": \"a\",\n\n \"Nmae\": \"b\"}]":   `line 3, column 2: unknown field "Nmae"`,
 		"[{\"Name\": \"a\",\n \"Age\": \"seven\"}]":  "line 2, column 9: 0.Age: want a whole number",
 		"[{\"Name\": \"a\",\n \"Tags\": \"seven\"}]": "line 2, column 10: 0.Tags: want a list",
-		"[{\"Name\": 5}]":                            "line 1, column 11: 0.Name: want a text",
+		"[{\"Name\": 5}]":                            "line 1, column 11: 0.Name: want a string",
 		"{\"Name\": \"a\"}":                          "line 1, column 1: want a list",
 		"[{\"Age\": 0512}]":                          "line 1, column 11:",
 		"[{\"Name\": \"a\",}]":                       "line 1, column 15:",
@@ -115,8 +115,8 @@ func TestFieldsAreReadWholeOrRefused(t *testing.T) {
 		}
 	}
 	for data, want := range map[string]string{
-		"{\"a\": 1,\n \"a\": 2}": `line 2, column 2: field "a" is there twice`, "{} {}": "line 1, column 4: there is more", "{} x": "line 1, column 4: there is more",
-		"[]": "line 1, column 1: want an object", "": "it is empty", "{\"a\": 1": "unexpected EOF", "{\"a\": {\"b\": 1, \"b\": 1}}": "twice", "null": "want an object",
+		"{\"a\": 1,\n \"a\": 2}": `line 2, column 2: duplicate field "a"`, "{} {}": "line 1, column 4: unexpected data", "{} x": "line 1, column 4: unexpected data",
+		"[]": "line 1, column 1: want an object", "": "it is empty", "{\"a\": 1": "unexpected EOF", "{\"a\": {\"b\": 1, \"b\": 1}}": "duplicate field", "null": "want an object",
 		"{'a': 1}": "line 1, column 2:",
 	} {
 		if got, err := written.Fields([]byte(data)); !errors.Is(err, written.ErrText) || !strings.Contains(err.Error(), want) {
@@ -187,12 +187,12 @@ func FuzzText(f *testing.F) {
 		text, err := written.Text(data)
 		if err != nil {
 			if !errors.Is(err, written.ErrText) {
-				t.Errorf("untyped: %v", err)
+				t.Errorf("the error does not wrap ErrText: %v", err)
 			}
 			return
 		}
 		if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
-			t.Errorf("no text: %q", text)
+			t.Errorf("the result is not valid text: %q", text)
 		}
 		if signed, err := written.Signed(data); err == nil {
 			if again, err := written.Signed(signed); err != nil || !bytes.Equal(again, signed) {
@@ -201,7 +201,7 @@ func FuzzText(f *testing.F) {
 		}
 		for _, to := range []any{new([]person), new(map[string]any)} {
 			if err := written.JSON(data, to); err != nil && !errors.Is(err, written.ErrText) {
-				t.Errorf("untyped: %v", err)
+				t.Errorf("the error does not wrap ErrText: %v", err)
 			}
 		}
 		fields, err := written.Fields(data)
@@ -212,7 +212,7 @@ func FuzzText(f *testing.F) {
 		p := new(eventv1.Policy)
 		if err := written.Message(data, p); err != nil {
 			if !errors.Is(err, written.ErrText) {
-				t.Errorf("untyped: %v", err)
+				t.Errorf("the error does not wrap ErrText: %v", err)
 			}
 		} else if _, err := written.Missing(data, p.ProtoReflect().Descriptor()); err != nil {
 			t.Errorf("read as a message, but not as JSON: %v", err)
