@@ -79,7 +79,7 @@ func TestAgentMovesWhenGatewayDies(t *testing.T) {
 	_ = (<-taken).Close()
 	eventually(t, "moved", func() bool { _, _, connected := b.gw.Live(worker.PublicKey()); return connected })
 	if !b.gw.Restore(restoredTask(b, "job", worker.PublicKey(), spec, token)) {
-		t.Fatal("not here")
+		t.Fatal("Restore = false, want true")
 	}
 	finishAndExpectOneRun(t, b, worker, runner)
 	server.Close()

@@ -69,7 +69,7 @@ func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
 	}
 	eventually(t, "acknowledged", func() bool { return a.Stats().Recorded == 1 && a.Stats().Held == 0 })
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
-		t.Fatalf("%d strips", n)
+		t.Fatalf("%d tasks were stripped, want 0", n)
 	}
 }
 

@@ -187,8 +187,8 @@ func (c Config) withDefaults() (Config, error) {
 
 func (c Config) check() error {
 	for _, v := range []struct {
-		bad  bool
-		what string
+		bad     bool
+		message string
 	}{
 		{c.MaxFrame > 1024*mebibyte || c.MaxFrameTier3 > 1024*mebibyte, "MaxFrame and MaxFrameTier3 must not exceed 1 GiB"},
 		{c.MaxFrameTier3 < c.MaxFrame, "MaxFrameTier3 must not be less than MaxFrame"},
@@ -209,7 +209,7 @@ func (c Config) check() error {
 		{c.MaxOutput > c.MaxFrameTier3, "MaxOutput must not exceed MaxFrameTier3"},
 	} {
 		if v.bad {
-			return fmt.Errorf("%w: %s", ErrConfig, v.what)
+			return fmt.Errorf("%w: %s", ErrConfig, v.message)
 		}
 	}
 	return nil

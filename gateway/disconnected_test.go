@@ -49,11 +49,11 @@ func TestBrokenConnectionCostsNoAttempt(t *testing.T) {
 	}
 	r.host.mu.Lock()
 	if n := r.host.gone[string(w.public())]; n != 0 { // WorkerGone would make the dispatcher forget the worker's tasks.
-		t.Errorf("gone %d times", n)
+		t.Errorf("WorkerGone was called %d times, want 0", n)
 	}
 	r.host.mu.Unlock()
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
-		t.Errorf("%d strips", n)
+		t.Errorf("%d tasks were stripped, want 0", n)
 	}
 }
 
@@ -286,6 +286,6 @@ func TestAgentReconnectsImmediately(t *testing.T) {
 	factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil)
 	eventually(t, "acknowledged", func() bool { return a.Stats().Recorded == 1 })
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 {
-		t.Errorf("%d strips", n)
+		t.Errorf("%d tasks were stripped, want 0", n)
 	}
 }

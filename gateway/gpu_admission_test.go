@@ -83,9 +83,9 @@ func TestGPUOfKnownWorkerIsMeasuredWhenIdle(t *testing.T) {
 	w.prove()
 	w.profile(gpuProfile())
 	if m := w.answerChallenges(withOutput); m.GetAdmitted() == nil || m.GetAdmitted().GetProven().GetGpuMops() > 0 {
-		t.Fatalf("first %v", m)
+		t.Fatalf("first admission: got %v", m)
 	}
 	if m := w.answerChallenges(withOutput); m.GetAdmitted().GetProven().GetGpuMops() == 0 {
-		t.Fatalf("then %v", m)
+		t.Fatalf("second admission: got %v", m)
 	}
 }

@@ -46,7 +46,7 @@ func joinWithOrphan(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (r 
 func (r *rig) expectNothingSent(t *testing.T) {
 	t.Helper()
 	if n := r.gw.Stats().Delivered; n != 0 {
-		t.Errorf("%d tasks sent", n)
+		t.Errorf("%d tasks were sent, want 0", n)
 	}
 	r.expectStripCount(t, 0)
 }
@@ -65,7 +65,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
 		w.barrier()
 		if !r.gw.Restore(task) {
-			t.Fatal("not here")
+			t.Fatal("Restore = false, want true")
 		}
 		factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("job", 0), nil)
 		w.expectRecorded(m)
@@ -80,7 +80,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		}
 		for range 2 { // The second call has nothing left to do.
 			if !r.gw.Restore(task) {
-				t.Fatal("not here")
+				t.Fatal("Restore = false, want true")
 			}
 		}
 		if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
@@ -96,7 +96,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		w.sendResult(w.result(m, out), out)
 		w.barrier()
 		if !r.gw.Restore(task) {
-			t.Fatal("not here")
+			t.Fatal("Restore = false, want true")
 		}
 		if again, _ := w.await("the resent task", isAssign); again.GetTaskAssign().GetToken() != m.GetToken() {
 			t.Fatalf("sent %v", again)
@@ -112,7 +112,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken(), Detail: "no memory"}}})
 		w.barrier()
 		if !r.gw.Restore(task) {
-			t.Fatal("not here")
+			t.Fatal("Restore = false, want true")
 		}
 		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_WORKER_FAILED)
 	})
@@ -162,7 +162,7 @@ func TestUnclaimedOrphanIsCancelled(t *testing.T) {
 		}
 		public := worker.Public().(ed25519.PublicKey)
 		if !gw.Restore(actors.Task{Job: "job", Token: 8, Worker: public}) {
-			t.Fatal("not here")
+			t.Fatal("Restore = false, want true")
 		}
 		for r := bufio.NewReader(c); ; {
 			message, err := readBareMessage(r)

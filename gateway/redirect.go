@@ -16,7 +16,7 @@ func (g *Gateway) Suspend(reason string) {
 	g.suspended.Store(why)
 	addresses := g.peerAddresses()
 	g.sessions.each(func(s *session) {
-		if len(addresses) > 0 && s.isWelcomed() { // the worker may not know members that joined after it connected
+		if len(addresses) > 0 && s.isWelcomed() { // The worker may not know members that joined after it connected.
 			s.requestDrain(reason, addresses)
 		}
 		s.close(why)
@@ -47,7 +47,8 @@ func (g *Gateway) Redirect(n int, url string) (asked int) {
 	return asked
 }
 
-// redirect asks the worker to move, unless it is being tested or is leaving already.
+// redirect asks the worker to move, unless it is being benchmarked or is already draining. It
+// reports whether it asked.
 func (s *session) redirect(url string) bool {
 	s.mu.Lock()
 	working := !s.ended && s.status.working() && !s.status.draining

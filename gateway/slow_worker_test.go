@@ -165,10 +165,10 @@ func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
 		return rightAnswer(c)
 	}
 	if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 1 {
-		t.Fatalf("first %v", m)
+		t.Fatalf("first admission: got %v", m)
 	}
 	if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 2 {
-		t.Fatalf("then %v", m)
+		t.Fatalf("second admission: got %v", m)
 	}
 }
 

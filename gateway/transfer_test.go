@@ -157,7 +157,7 @@ func TestPendingResultSurvivesMove(t *testing.T) {
 	}
 	a.expectStripCount(t, 0)
 	if n := countFacts[*eventv1.ResultReturned](a.host); n != 1 {
-		t.Errorf("%d results", n)
+		t.Errorf("%d results were recorded", n)
 	}
 }
 
@@ -244,7 +244,7 @@ func TestRestoreDuringHandshake(t *testing.T) {
 	}
 	again.expectRecorded(&workerv1.TaskAssign{Token: token, Job: "job", Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256()})
 	if n := r.gw.Stats().Delivered; n != 0 {
-		t.Errorf("%d tasks sent", n)
+		t.Errorf("%d tasks were sent, want 0", n)
 	}
 	r.expectStripCount(t, 0)
 }

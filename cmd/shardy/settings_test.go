@@ -91,7 +91,7 @@ func TestInvalidConfigFilesAreRejected(t *testing.T) {
 		"{\n\"max-streams\": 0512}":            "line 2, column 17",
 		`{"config": "x"}`:                      `unknown field "config"`,
 		`{"help": true}`:                       `unknown field "help"`,
-		`{"node":"a","node":"b"}`:              "twice",
+		`{"node":"a","node":"b"}`:              "duplicate field",
 		`{"max-streams":"7"}`:                  "line 1: max-streams: want a number",
 		`{"max-streams":null}`:                 "want a number",
 		`{"max-streams":7.5}`:                  "max-streams",
@@ -129,11 +129,11 @@ func TestReadTokens(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		one + "\n" + one: "line 3, column 1: there is more behind the value",
-		`[{"Name": "ann", "Role": "viewer", "Role": "admin"}]`: `field "Role" is there twice`,
-		`[{"Name": "ann", "Role": "viewer", "role": "admin"}]`: `field "role" is there twice`,
+		one + "\n" + one: "line 3, column 1: unexpected data after the JSON value",
+		`[{"Name": "ann", "Role": "viewer", "Role": "admin"}]`: `duplicate field "Role"`,
+		`[{"Name": "ann", "Role": "viewer", "role": "admin"}]`: `duplicate field "role"`,
 		`[{"Name": "ann", "Rolle": "viewer"}]`:                 `unknown field "Rolle"`,
-		"[]":                                                   "contains no tokens", "null": "nothing but null",
+		"[]":                                                   "contains no tokens", "null": "the only content is null",
 	} {
 		if tokens, err := readTokens(configFile(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %+v, %v, want %q", text, tokens, err, want)

@@ -6,7 +6,7 @@ package socket
 // keep their goroutines.
 type Lobby struct{}
 
-// NewLobby returns a lobby. Close ends it.
+// NewLobby returns a new poller. The caller must call Close.
 func NewLobby() *Lobby { return &Lobby{} }
 
 // Close stops the poller.

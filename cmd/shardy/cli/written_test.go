@@ -59,7 +59,7 @@ func TestNumberFlags(t *testing.T) {
 	for text, want := range map[string]string{
 		"--n=0512": "512", "--n=0x10": "16", "--n=1_000": "1000", "--n=-7": "-7", "--u=010": "10",
 		"--f=0.5": "0.5", "--f=1e3": "1000", "--d=90s": "1m30s", "--d=0": "0s",
-		"--n=100,000": `invalid argument "100,000" for "--n" flag: cannot be read: 100,000: thousands are not set apart: write 100000`,
+		"--n=100,000": `invalid argument "100,000" for "--n" flag: cannot be read: 100,000: thousands separators are not allowed; write 100000`,
 		"--n=1.000":   "write 1000", "--n=many": "want a whole number", "--n=": "want a whole number", "--u=-1": "want a whole number",
 		"--u=99999999999": "out of range", "--f=5.000": "write 5 or 5000", "--f=0,5": "write 0.5", "--f=half": "want a number",
 		"--d=30": "want a time with its unit", "--d=7d": "want a time with its unit",

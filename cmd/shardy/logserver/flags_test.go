@@ -15,8 +15,8 @@ func TestReadUsers(t *testing.T) {
 	const two = "[{\"name\": \"ann\", \"hash\": \"h\", \"role\": \"writer\"},\n {\"name\": \"bob\", \"role\": \"reader\"}]"
 	for text, want := range map[string]string{
 		two: "", "\ufeff" + strings.ReplaceAll(two, "\n", "\r\n"): "",
-		two + "\n" + two: "line 3, column 1: there is more behind the value",
-		`[{"name": "ann", "role": "reader", "role": "cluster"}]`: `field "role" is there twice`,
+		two + "\n" + two: "line 3, column 1: unexpected data after the JSON value",
+		`[{"name": "ann", "role": "reader", "role": "cluster"}]`: `duplicate field "role"`,
 		`[{"name": "ann", "rights": "all"}]`:                     `unknown field "rights"`,
 		`[{"name": "ann", "role": "king"}]`:                      "ann",
 		"[]":                                                     "contains no users",

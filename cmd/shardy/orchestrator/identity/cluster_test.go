@@ -137,8 +137,8 @@ func TestMalformedClusterFilesAreRejected(t *testing.T) {
 		strings.Replace(good, hidden, hidden+"00", 1):                         {ErrClusterFile, "line 4: group"},
 		strings.Replace(good, hidden, strings.Repeat("0", 64), 1):             {ErrClusterFile, "line 4: group"},
 		strings.Replace(good, `"`+hidden+`"`, "7", 1):                         {ErrClusterFile, "line 4: group"},
-		strings.Replace(good, `"group"`, `"server"`, 1):                       {ErrClusterFile, "twice"},
-		good + good:        {ErrClusterFile, "more behind"},
+		strings.Replace(good, `"group"`, `"server"`, 1):                       {ErrClusterFile, "duplicate field"},
+		good + good:        {ErrClusterFile, "unexpected data"},
 		good[:len(good)-3]: {ErrClusterFile, ""},
 	} {
 		_, err := parseCluster([]byte(text))
