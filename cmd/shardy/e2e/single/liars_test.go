@@ -290,7 +290,7 @@ func TestWorkersTellWhereTheyPart(t *testing.T) {
 	s.Must(site.Accepted(tasks, res))
 	s.Settled(tasks)
 	said := s.OK("audit", "explain", tasks[0].ID).Out
-	_, evidence, _ := strings.Cut(said, "before and after it is in ")
+	_, evidence, _ := strings.Cut(said, "the start and end of that part: ")
 	evidence, _, _ = strings.Cut(evidence, ".\n")
 	jobs := strings.Split(evidence, ", ")
 	wrong := 0
