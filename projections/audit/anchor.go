@@ -44,7 +44,7 @@ type Anchored struct {
 }
 
 // checkAnchor verifies the checkpoint and the records' proofs. Without a checkpoint that holds it answers nil.
-func (u *unpacked) checkAnchor(key ed25519.PublicKey, found *findings) *Anchored {
+func (u *parsedBundle) checkAnchor(key ed25519.PublicKey, found *findings) *Anchored {
 	first := &events.Record{}
 	if len(u.records) > 0 {
 		first = &u.records[0]
@@ -89,7 +89,7 @@ func (u *unpacked) checkAnchor(key ed25519.PublicKey, found *findings) *Anchored
 }
 
 // proof is the proof of a record that came with it.
-func (u *unpacked) proof(i int, size int64) transparency.Proof {
+func (u *parsedBundle) proof(i int, size int64) transparency.Proof {
 	p := transparency.Proof{Index: u.proofs[i].leaf, Size: size}
 	for _, h := range u.proofs[i].path {
 		p.Hashes = append(p.Hashes, tlog.Hash(h))

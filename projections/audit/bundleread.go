@@ -33,7 +33,7 @@ const (
 )
 
 // unpacked is a bundle whose form is good. What it says is not verified yet.
-type unpacked struct {
+type parsedBundle struct {
 	job      string
 	maker    *auditv1.Maker
 	anchor   *auditv1.Anchor // nil: none
@@ -45,7 +45,7 @@ type unpacked struct {
 type rawContent struct{ sum, data []byte }
 
 // unpack reads a bundle. It allocates in proportion to the file, whatever the file says.
-func unpack(file []byte) (*unpacked, error) {
+func parseBundle(file []byte) (*parsedBundle, error) {
 	if len(file) > MaxBundleBytes {
 		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrNoBundle, len(file), MaxBundleBytes)
 	}
@@ -56,15 +56,15 @@ func unpack(file []byte) (*unpacked, error) {
 	if sum := sha256.Sum256(file[:end]); !bytes.Equal(sum[:], file[len(file)-sha256.Size:]) {
 		return nil, fmt.Errorf("%w: its bytes hash to %x, it says %x", ErrDamaged, sum, file[len(file)-sha256.Size:])
 	}
-	u := &unpacked{}
+	u := &parsedBundle{}
 	head, rest, err := splitHead(file[:end])
 	if err != nil {
 		return nil, err
 	}
-	if err := u.head(head); err != nil {
+	if err := u.parseHead(head); err != nil {
 		return nil, err
 	}
-	return u, u.body(rest)
+	return u, u.parseBody(rest)
 }
 
 // splitHead cuts a bundle before its first record.
@@ -89,9 +89,9 @@ func splitHead(b []byte) (head, rest []byte, err error) {
 	return b[:len(b)-len(rest)], rest, nil
 }
 
-func (u *unpacked) head(b []byte) error {
+func (u *parsedBundle) parseHead(b []byte) error {
 	m := new(auditv1.Bundle)
-	if err := strictly(b, m); err != nil {
+	if err := unmarshalStrict(b, m); err != nil {
 		return err
 	}
 	switch {
@@ -108,7 +108,7 @@ func (u *unpacked) head(b []byte) error {
 }
 
 // strictly decodes a message that has no fields but those of its schema.
-func strictly(b []byte, m proto.Message) error {
+func unmarshalStrict(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoBundle, err)
 	}
@@ -119,7 +119,7 @@ func strictly(b []byte, m proto.Message) error {
 }
 
 // body reads records and contents, which come in this order.
-func (u *unpacked) body(b []byte) error {
+func (u *parsedBundle) parseBody(b []byte) error {
 	var last protowire.Number
 	for n := 0; len(b) > 0; n++ {
 		num, kind, size := protowire.ConsumeTag(b)
@@ -135,9 +135,9 @@ func (u *unpacked) body(b []byte) error {
 		var err error
 		switch num {
 		case bundleRecords:
-			err = u.record(field)
+			err = u.parseRecord(field)
 		case bundleContents:
-			err = u.content(field)
+			err = u.parseContent(field)
 		default:
 			err = fmt.Errorf("%w: unknown field %d", ErrNoBundle, num)
 		}
@@ -151,12 +151,12 @@ func (u *unpacked) body(b []byte) error {
 	return nil
 }
 
-func (u *unpacked) record(field []byte) error {
-	if len(u.records) >= MaxCaseRecords || !fewHashes(field) {
+func (u *parsedBundle) parseRecord(field []byte) error {
+	if len(u.records) >= MaxCaseRecords || !pathWithinLimit(field) {
 		return fmt.Errorf("%w: too many records, or hashes in a proof", ErrNoBundle)
 	}
 	m := new(auditv1.Record)
-	if err := strictly(field, m); err != nil {
+	if err := unmarshalStrict(field, m); err != nil {
 		return err
 	}
 	if err := u.checkRecord(m); err != nil {
@@ -171,7 +171,7 @@ func (u *unpacked) record(field []byte) error {
 }
 
 // fewHashes looks at a record before it is decoded: empty hashes cost two bytes in a file and many in memory.
-func fewHashes(field []byte) bool {
+func pathWithinLimit(field []byte) bool {
 	hashes := 0
 	for len(field) > 0 {
 		num, kind, n := protowire.ConsumeTag(field)
@@ -191,7 +191,7 @@ func fewHashes(field []byte) bool {
 }
 
 // checkRecord holds a record to the limits that every log has, and to the job.
-func (u *unpacked) checkRecord(m *auditv1.Record) error {
+func (u *parsedBundle) checkRecord(m *auditv1.Record) error {
 	if len(m.Id) != len(events.ID{}) {
 		return fmt.Errorf("an id of %d bytes", len(m.Id))
 	}
@@ -218,7 +218,7 @@ func (u *unpacked) checkRecord(m *auditv1.Record) error {
 }
 
 // content reads a content without copying it.
-func (u *unpacked) content(field []byte) error {
+func (u *parsedBundle) parseContent(field []byte) error {
 	var c rawContent
 	for _, part := range []struct {
 		num protowire.Number
@@ -242,12 +242,12 @@ func (u *unpacked) content(field []byte) error {
 }
 
 // checkContents hashes what came along. Content that is not what its name says is left out.
-func (u *unpacked) checkContents(c *Case, found *findings) held {
+func (u *parsedBundle) checkContents(c *Case, found *findings) bundleBlobs {
 	named := map[[32]byte]bool{}
 	for _, sum := range c.contents() {
 		named[sum] = true
 	}
-	h := held{}
+	h := bundleBlobs{}
 	for _, raw := range u.contents {
 		sum := [32]byte(raw.sum)
 		switch actual := sha256.Sum256(raw.data); {

@@ -42,7 +42,7 @@ func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 			return nil, fmt.Errorf("job %s: %w", job, err)
 		}
 		if f, err := events.Decode(r); err == nil {
-			if run := opened(f); run.count > 0 {
+			if run := openedSlots(f); run.count > 0 {
 				runs = append(runs, run)
 				slots += int(run.count)
 			}
@@ -59,7 +59,7 @@ func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 			}
 		}
 	}
-	if err := place(ctx, log, job, all); err != nil {
+	if err := fillPositions(ctx, log, job, all); err != nil {
 		return nil, err
 	}
 	slices.SortStableFunc(all, func(a, b events.Record) int {
@@ -75,7 +75,7 @@ func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 }
 
 // place fills in the positions of records that came without: old servers tell them only to those who read everything.
-func place(ctx context.Context, log Streams, job string, all []events.Record) error {
+func fillPositions(ctx context.Context, log Streams, job string, all []events.Record) error {
 	whole, ok := log.(Log)
 	if !ok || !slices.ContainsFunc(all, func(r events.Record) bool { return r.Pos == 0 }) {
 		return nil
@@ -100,7 +100,7 @@ func place(ctx context.Context, log Streams, job string, all []events.Record) er
 type slotRun struct{ first, count uint32 }
 
 // opened are the slots that a fact opens. The counts of a forged fact are bounded by their reader.
-func opened(f events.Fact) slotRun {
+func openedSlots(f events.Fact) slotRun {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
 		return slotRun{f.FirstSlot, min(f.Slots, MaxCaseSlots+1)}
@@ -168,8 +168,8 @@ func (c *Case) Replay(ctx context.Context, content Blobs) (Report, error) {
 // replay adds what it finds to what was found before.
 func (c *Case) replay(ctx context.Context, content Blobs, maxFound int, found *findings) (Report, error) {
 	opts := Options{Workers: 1, MaxOpen: len(c.streams) + 1, Blobs: content, MaxFound: maxFound}.withDefaults()
-	j, x := newJudge(c, opts), newExaminer(c, opts)
-	x.partial = true
+	j, x := newReplayer(c, opts), newEvidenceVerifier(c, opts)
+	x.allowMissingBlobs = true
 	var last events.Position
 	for i := range c.records {
 		r := &c.records[i]
@@ -177,11 +177,11 @@ func (c *Case) replay(ctx context.Context, content Blobs, maxFound int, found *f
 			found.add(r, Order, "position %d follows %d", r.Pos, last)
 		}
 		last = r.Pos
-		if err := errors.Join(ctx.Err(), j.take(ctx, r), x.take(ctx, r)); err != nil {
+		if err := errors.Join(ctx.Err(), j.process(ctx, r), x.process(ctx, r)); err != nil {
 			return Report{}, err
 		}
 	}
-	if err := j.end(ctx); err != nil {
+	if err := j.finish(ctx); err != nil {
 		return Report{}, err
 	}
 	found.merge(j.found)

@@ -75,7 +75,7 @@ type Contradiction struct {
 // every signature, placement, checksum and content. An error means that the file is no bundle that can be checked, or
 // that ctx ended; what is wrong with one that can is in the answer.
 func Check(ctx context.Context, file []byte, o CheckOptions) (Checked, error) {
-	u, err := unpack(file)
+	u, err := parseBundle(file)
 	if err != nil {
 		return Checked{}, err
 	}
@@ -96,8 +96,8 @@ func Check(ctx context.Context, file []byte, o CheckOptions) (Checked, error) {
 		Undecidable: report.Undecidable, Evidence: report.Evidence, Anchor: anchor, Contents: len(contents),
 		Missing: missing(c, contents), Phase: phrase.Of(story.Phase), Story: story,
 	}
-	out.verdict(story)
-	out.complete(c, story, &found)
+	out.setVerdict(story)
+	out.checkComplete(c, story, &found)
 	if o.Runner != nil {
 		if err := out.rerun(ctx, c, contents, o.Runner, &found); err != nil {
 			return Checked{}, err
@@ -114,7 +114,7 @@ func Check(ctx context.Context, file []byte, o CheckOptions) (Checked, error) {
 
 // Describe says what a bundle holds, and whose key is in it, without verifying more than its form and digest.
 func Describe(file []byte) (Bundled, ed25519.PublicKey, error) {
-	u, err := unpack(file)
+	u, err := parseBundle(file)
 	if err != nil {
 		return Bundled{}, nil, err
 	}
@@ -127,7 +127,7 @@ func Describe(file []byte) (Bundled, ed25519.PublicKey, error) {
 	}, u.anchor.GetKey(), nil
 }
 
-func missing(c *Case, h held) []string {
+func missing(c *Case, h bundleBlobs) []string {
 	out := []string{}
 	for _, sum := range c.contents() {
 		if _, ok := h[sum]; !ok {
@@ -138,7 +138,7 @@ func missing(c *Case, h held) []string {
 }
 
 // verdict fills in the last verdict and the evidence against those that it contradicts.
-func (out *Checked) verdict(s *auditv1.Story) {
+func (out *Checked) setVerdict(s *auditv1.Story) {
 	out.Contradicted = []Contradiction{}
 	for _, round := range s.Rounds {
 		v := round.Verdict
@@ -149,7 +149,7 @@ func (out *Checked) verdict(s *auditv1.Story) {
 		if len(v.KnownChecksum) > 0 {
 			decided = v.KnownChecksum
 		}
-		attempts := returned(round)
+		attempts := returnedAttempts(round)
 		for _, n := range v.Contradicted {
 			a := attempts[n]
 			if a == nil {
@@ -197,13 +197,13 @@ func rulingStatus(v *auditv1.Verdict) string {
 
 // complete looks for what a bundle must hold and a part of the log need not: the submission, and the records of every
 // result that the job counts.
-func (out *Checked) complete(c *Case, s *auditv1.Story, found *findings) {
+func (out *Checked) checkComplete(c *Case, s *auditv1.Story, found *findings) {
 	if s.Spec == nil {
 		found.add(&c.records[0], Cut, "the job's submission is not in the bundle")
 	}
 	slots := map[uint32]bool{}
 	for _, round := range s.Rounds {
-		for n := range returned(round) {
+		for n := range returnedAttempts(round) {
 			slots[n] = true
 		}
 	}
@@ -249,7 +249,7 @@ func decidedSum(s *auditv1.Story) (sum [32]byte, ok bool) {
 		return sum, false
 	}
 	v := s.Rounds[len(s.Rounds)-1].Verdict
-	return sum, fill(&sum, v.GetChecksum()) || fill(&sum, v.GetKnownChecksum())
+	return sum, copyHash(&sum, v.GetChecksum()) || copyHash(&sum, v.GetKnownChecksum())
 }
 
 func runSum(r Run) [32]byte {

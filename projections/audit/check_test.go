@@ -104,9 +104,9 @@ func check(t testing.TB, file []byte, o audit.CheckOptions) audit.Checked {
 }
 
 // honest runs the module of every world: it says out of and the job.
-type honest struct{ output string }
+type fixedRunner struct{ output string }
 
-func (h honest) Run(context.Context, []byte, []byte, *eventv1.JobSpec) (audit.Run, error) {
+func (h fixedRunner) Run(context.Context, []byte, []byte, *eventv1.JobSpec) (audit.Run, error) {
 	return audit.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 500, Output: sha256.Sum256([]byte(h.output))}, nil
 }
 
@@ -146,7 +146,7 @@ func TestBundleProvesAContradictedWorker(t *testing.T) {
 	liar := audittest.Public(w.Key(w.Tasks[0]))
 	w.Lie("a lie")
 	w.Work()
-	r := check(t, bundle(t, w, id, nil), audit.CheckOptions{Runner: honest{"out of " + id}})
+	r := check(t, bundle(t, w, id, nil), audit.CheckOptions{Runner: fixedRunner{"out of " + id}})
 	if !r.Sound || len(r.Contradicted) != 1 || r.Rerun == nil || !r.Rerun.Agrees {
 		t.Fatalf("%+v", r)
 	}
@@ -169,7 +169,7 @@ func TestRerunFindsAWrongVerdict(t *testing.T) {
 	if r := check(t, file, audit.CheckOptions{}); !r.Sound || r.Rerun != nil {
 		t.Errorf("without running: %+v", r)
 	}
-	r := check(t, file, audit.CheckOptions{Runner: honest{"out of " + id}})
+	r := check(t, file, audit.CheckOptions{Runner: fixedRunner{"out of " + id}})
 	if r.Sound || r.Rerun.Agrees || !slices.ContainsFunc(r.Found, func(d audit.Divergence) bool { return d.Kind == audit.Executed }) {
 		t.Errorf("the common lie is not found: %+v", r)
 	}
@@ -177,7 +177,7 @@ func TestRerunFindsAWrongVerdict(t *testing.T) {
 
 func TestBundleWithoutContentsOrProofs(t *testing.T) {
 	w, id := audittest.Scene(t, "liar")
-	r := check(t, bundle(t, w, id, func(o *audit.BundleOptions) { o.Content = nil }), audit.CheckOptions{Runner: honest{}})
+	r := check(t, bundle(t, w, id, func(o *audit.BundleOptions) { o.Content = nil }), audit.CheckOptions{Runner: fixedRunner{}})
 	if !r.Sound || r.Contents != 0 || len(r.Missing) != 4 || r.Rerun.Ran {
 		t.Errorf("without contents: %+v, %+v", r, r.Rerun)
 	}
@@ -190,7 +190,7 @@ func TestBundleWithoutContentsOrProofs(t *testing.T) {
 	}
 }
 
-func TestBundleOfAnotherKey(t *testing.T) {
+func TestCheckRejectsWrongKey(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	other := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{78}, 32)).Public().(ed25519.PublicKey)
 	r := check(t, bundle(t, w, id, nil), audit.CheckOptions{Key: other})
@@ -200,7 +200,7 @@ func TestBundleOfAnotherKey(t *testing.T) {
 }
 
 // TestAnyByteOfABundleCounts flips bytes of files: all of the small one, some of the others.
-func TestAnyByteOfABundleCounts(t *testing.T) {
+func TestCheckDetectsBitFlipsAndTruncation(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	file := bundle(t, w, id, nil)
 	for i := range file {
@@ -218,7 +218,7 @@ func TestAnyByteOfABundleCounts(t *testing.T) {
 }
 
 // resum is what a forger does last: the file's sum is right again.
-func resum(t interface{ Fatal(...any) }, b *auditv1.Bundle) []byte {
+func marshalWithSum(t interface{ Fatal(...any) }, b *auditv1.Bundle) []byte {
 	b.Sha256 = nil
 	file, err := proto.MarshalOptions{Deterministic: true}.Marshal(b)
 	if err != nil {
@@ -230,7 +230,7 @@ func resum(t interface{ Fatal(...any) }, b *auditv1.Bundle) []byte {
 
 // TestForgersWhoRepairTheSumAreFound changes a byte of what a bundle says and makes the file whole again. All that is
 // under the tree counts, and so does every content. Position and time are not under the tree, and a maker says nothing.
-func TestForgersWhoRepairTheSumAreFound(outer *testing.T) {
+func TestCheckDetectsForgeryWithValidSum(outer *testing.T) {
 	w, id := audittest.Scene(outer, "liar")
 	file := bundle(outer, w, id, nil)
 	rapid.Check(outer, func(t *rapid.T) {
@@ -239,7 +239,7 @@ func TestForgersWhoRepairTheSumAreFound(outer *testing.T) {
 			t.Fatal(err)
 		}
 		what := forgeOne(t, b)
-		r, err := audit.Check(context.Background(), resum(t, b), audit.CheckOptions{})
+		r, err := audit.Check(context.Background(), marshalWithSum(t, b), audit.CheckOptions{})
 		if err == nil && r.Sound {
 			t.Fatalf("a change of %s is not found", what)
 		}
@@ -294,7 +294,7 @@ func forgeOne(t *rapid.T, b *auditv1.Bundle) string {
 }
 
 // TestHostileBundlesAreRefused: files whose form is wrong, each with a sum that is right.
-func TestHostileBundlesAreRefused(t *testing.T) {
+func TestCheckRejectsMalformedBundles(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	file := bundle(t, w, id, nil)
 	for name, change := range map[string]func(*auditv1.Bundle){
@@ -318,12 +318,12 @@ func TestHostileBundlesAreRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		change(b)
-		if _, err := audit.Check(t.Context(), resum(t, b), audit.CheckOptions{}); !errors.Is(err, audit.ErrNoBundle) {
+		if _, err := audit.Check(t.Context(), marshalWithSum(t, b), audit.CheckOptions{}); !errors.Is(err, audit.ErrNoBundle) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	b := &auditv1.Bundle{Format: 9, Job: id}
-	if _, err := audit.Check(t.Context(), resum(t, b), audit.CheckOptions{}); !errors.Is(err, audit.ErrFormat) {
+	if _, err := audit.Check(t.Context(), marshalWithSum(t, b), audit.CheckOptions{}); !errors.Is(err, audit.ErrFormat) {
 		t.Errorf("another format: %v", err)
 	}
 	for _, junk := range [][]byte{nil, []byte("PK\x03\x04"), bytes.Repeat([]byte{0xff}, 1000)} {
@@ -334,7 +334,7 @@ func TestHostileBundlesAreRefused(t *testing.T) {
 }
 
 // TestForgedSlotsTakeNoMemory: facts that open any number of slots are told up to a bound.
-func TestForgedSlotsTakeNoMemory(t *testing.T) {
+func TestForgedSlotCountsAreBounded(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	b := new(auditv1.Bundle)
 	if err := proto.Unmarshal(bundle(t, w, id, nil), b); err != nil {
@@ -348,7 +348,7 @@ func TestForgedSlotsTakeNoMemory(t *testing.T) {
 	for range 1000 {
 		b.Records = append(b.Records, &auditv1.Record{Stream: r.Stream, Id: r.Id, Type: "WaveOpened", Data: data, Position: 1 << 40})
 	}
-	if got := check(t, resum(t, b), audit.CheckOptions{}); got.Sound {
+	if got := check(t, marshalWithSum(t, b), audit.CheckOptions{}); got.Sound {
 		t.Error("forged waves are sound")
 	}
 }
@@ -401,7 +401,7 @@ func TestTreeProver(t *testing.T) {
 }
 
 // TestAnAuditEndsWithItsContext: whoever asked may leave.
-func TestAnAuditEndsWithItsContext(t *testing.T) {
+func TestAuditsStopWhenContextIsCancelled(t *testing.T) {
 	w, id := audittest.Scene(t, "liar")
 	file := bundle(t, w, id, nil)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -427,11 +427,11 @@ func FuzzCheck(f *testing.F) {
 		f.Fatal(err)
 	}
 	b.Contents, b.Records = nil, b.Records[:3]
-	small := resum(f, b)
+	small := marshalWithSum(f, b)
 	f.Add(small[:len(small)-34])
 	f.Fuzz(func(t *testing.T, body []byte) {
 		sum := sha256.Sum256(body)
-		r, err := audit.Check(t.Context(), append(append(slices.Clone(body), 0x7a, 0x20), sum[:]...), audit.CheckOptions{Runner: honest{"x"}})
+		r, err := audit.Check(t.Context(), append(append(slices.Clone(body), 0x7a, 0x20), sum[:]...), audit.CheckOptions{Runner: fixedRunner{"x"}})
 		if err == nil && r.Sound && !bytes.Equal(body, file[:len(file)-34]) && r.Anchor != nil && uint64(r.Anchor.Proofs) != r.Records {
 			t.Errorf("sound with %d proofs of %d records", r.Anchor.Proofs, r.Records)
 		}

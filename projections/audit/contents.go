@@ -37,7 +37,7 @@ func (c *Case) contents() [][32]byte {
 	for _, list := range [][][]byte{first, then, last} {
 		for _, name := range list {
 			var sum [32]byte
-			if fill(&sum, name) && !seen[sum] && sum != emptySum {
+			if copyHash(&sum, name) && !seen[sum] && sum != emptySum {
 				seen[sum] = true
 				names = append(names, sum)
 			}
@@ -50,10 +50,10 @@ func (c *Case) contents() [][32]byte {
 var emptySum = sha256.Sum256(nil)
 
 // held is content that came with a bundle. It was hashed when it was read.
-type held map[[32]byte][]byte
+type bundleBlobs map[[32]byte][]byte
 
 // Get makes it a place where blobs are.
-func (h held) Get(_ context.Context, sum [32]byte) ([]byte, error) {
+func (h bundleBlobs) Get(_ context.Context, sum [32]byte) ([]byte, error) {
 	if sum == emptySum {
 		return nil, nil
 	}

@@ -11,7 +11,7 @@ import (
 
 // draws are the keys that decided which verdicts were checked, as far as they have been shown. The first pass finds them,
 // the second makes the draws again.
-type draws struct {
+type drawKeys struct {
 	openings map[string]uint32 // by node
 	keys     map[opening]allowance.Key
 }
@@ -21,14 +21,14 @@ type opening struct {
 	n    uint32
 }
 
-func newDraws() *draws {
-	return &draws{openings: map[string]uint32{}, keys: map[opening]allowance.Key{}}
+func newDrawKeys() *drawKeys {
+	return &drawKeys{openings: map[string]uint32{}, keys: map[opening]allowance.Key{}}
 }
 
 const allowancePrefix = actors.AllowanceType + "-"
 
 // see takes a record of the whole log, in its order. That a key is the one that was committed to is a rule of its room.
-func (d *draws) see(r *events.Record) {
+func (d *drawKeys) observe(r *events.Record) {
 	if d == nil || r.Type != drawsOpened || len(r.Stream) <= len(allowancePrefix) {
 		return
 	}
@@ -46,7 +46,7 @@ func (d *draws) see(r *events.Record) {
 var drawsOpened = events.TypeOf(&eventv1.DrawsOpened{})
 
 // keyOf is the key that made a record's draws, nil while it is not shown.
-func (d *draws) keyOf(r *events.Record, n uint32) *allowance.Key {
+func (d *drawKeys) keyOf(r *events.Record, n uint32) *allowance.Key {
 	if d == nil || n == 0 || len(d.keys) == 0 {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (d *draws) keyOf(r *events.Record, n uint32) *allowance.Key {
 }
 
 // draw verifies the number that came with the last result of a wave in a job's first round.
-func (x *examiner) draw(r *events.Record, job string) {
+func (x *evidenceVerifier) verifyDraw(r *events.Record, job string) {
 	if x.draws == nil || len(x.draws.keys) == 0 {
 		return
 	}
@@ -71,8 +71,8 @@ func (x *examiner) draw(r *events.Record, job string) {
 	}
 	d := env.Command.GetRecordReplica().GetDraw()
 	key := x.draws.keyOf(r, d.GetOpening())
-	e, known := x.cases.get(job)
-	if key == nil || !known || !e.whole {
+	e, known := x.jobs.get(job)
+	if key == nil || !known || !e.firstRound {
 		return
 	}
 	x.sum.Draws++

@@ -14,7 +14,7 @@ import (
 
 // promised plays jobs with an allowance. Draws are made with a key that is shown at the end, but for those that cheat
 // says.
-func promised(t *testing.T, jobs int, cheat func(number uint64) uint64) (w *audittest.World, last string) {
+func runJobsWithAllowance(t *testing.T, jobs int, cheat func(number uint64) uint64) (w *audittest.World, last string) {
 	w = audittest.New(t)
 	secret := []byte("secret")
 	opening := uint32(0)
@@ -47,8 +47,8 @@ func promised(t *testing.T, jobs int, cheat func(number uint64) uint64) (w *audi
 	return w, last
 }
 
-func TestDrawsAreMadeAgain(t *testing.T) {
-	w, id := promised(t, 40, func(n uint64) uint64 { return n })
+func TestReplayVerifiesDraws(t *testing.T) {
+	w, id := runJobsWithAllowance(t, 40, func(n uint64) uint64 { return n })
 	r, err := audit.Replay(t.Context(), w.Log, audit.Options{})
 	if err != nil || !r.Clean() || r.Evidence.Draws != 40 {
 		t.Errorf("%+v, %v", r, err)
@@ -68,8 +68,8 @@ func TestDrawsAreMadeAgain(t *testing.T) {
 }
 
 // TestAnOperatorWhoCheats lets a friend's lies pass without a check.
-func TestAnOperatorWhoCheats(t *testing.T) {
-	w, _ := promised(t, 5, func(uint64) uint64 { return 1<<64 - 1 })
+func TestReplayDetectsForgedDraws(t *testing.T) {
+	w, _ := runJobsWithAllowance(t, 5, func(uint64) uint64 { return 1<<64 - 1 })
 	r, err := audit.Replay(t.Context(), w.Log, audit.Options{})
 	if err != nil || r.Divergences != 5 || r.Found[0].Kind != audit.Draw {
 		t.Errorf("%+v, %v", r, err)

@@ -43,7 +43,7 @@ func parseEnvelope(meta []byte) (envelope, error) {
 			if v, n = protowire.ConsumeVarint(meta); n < 0 {
 				return e, errEnvelope
 			}
-			e.number(num, uint32(v))
+			e.setNumber(num, uint32(v))
 		case kind == protowire.BytesType && num == envelopeCommand:
 			var b []byte
 			if b, n = protowire.ConsumeBytes(meta); n < 0 || e.command != nil {
@@ -64,7 +64,7 @@ func parseEnvelope(meta []byte) (envelope, error) {
 	return e, nil
 }
 
-func (e *envelope) number(num protowire.Number, v uint32) {
+func (e *envelope) setNumber(num protowire.Number, v uint32) {
 	switch num {
 	case envelopeIndex:
 		e.index = v
@@ -76,7 +76,7 @@ func (e *envelope) number(num protowire.Number, v uint32) {
 }
 
 // consistent says what is wrong with an envelope by itself, or "".
-func (e *envelope) consistent(id events.ID) string {
+func (e *envelope) inconsistency(id events.ID) string {
 	switch {
 	case e.count == 0:
 		return "a decision of no facts"

@@ -24,18 +24,18 @@ var evidenceTypes = []string{
 }
 
 // examine is the second pass: what decisions trusted without computing it is verified.
-func examine(ctx context.Context, log Log, opts Options, found *findings) (Evidence, error) {
+func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings) (Evidence, error) {
 	begun := time.Now()
-	examiners := make([]*examiner, opts.Workers)
-	for i := range examiners {
-		examiners[i] = newExaminer(log, opts)
+	verifiers := make([]*evidenceVerifier, opts.Workers)
+	for i := range verifiers {
+		verifiers[i] = newEvidenceVerifier(log, opts)
 	}
 	var order findings // the first pass has named them
-	if err := deal(ctx, log, events.Filter{Types: evidenceTypes}, examiners, &order); err != nil {
+	if err := processInParallel(ctx, log, events.Filter{Types: evidenceTypes}, verifiers, &order); err != nil {
 		return Evidence{}, err
 	}
 	var sum Evidence
-	for _, x := range examiners {
+	for _, x := range verifiers {
 		sum.Attestations += x.sum.Attestations
 		sum.Unattested += x.sum.Unattested
 		sum.Replicas += x.sum.Replicas
@@ -51,88 +51,90 @@ func examine(ctx context.Context, log Log, opts Options, found *findings) (Evide
 }
 
 // examiner verifies the evidence of the jobs that are dealt to it.
-type examiner struct {
+type evidenceVerifier struct {
 	log   Streams
 	blobs Blobs
-	cases *shelf[*exhibit]
+	jobs  *cache[*jobEvidence]
 	found findings
 	sum   Evidence
 	// partial: content that is missing is no fault.
-	partial bool
-	draws   *draws // nil: none can be made again
+	allowMissingBlobs bool
+	draws             *drawKeys // nil: none can be made again
 }
 
 // exhibit is what the evidence of one job is made of.
-type exhibit struct {
-	spec   *eventv1.JobSpec
-	policy *eventv1.JobPolicy
-	slots  map[uint32]*handed
-	whole  bool // nothing of the job was read again: it is in its first round
+type jobEvidence struct {
+	spec       *eventv1.JobSpec
+	policy     *eventv1.JobPolicy
+	slots      map[uint32]*lastAttempt
+	firstRound bool // nothing of the job was read again: it is in its first round
 }
 
 // handed is the last attempt of one slot.
-type handed struct {
+type lastAttempt struct {
 	attempt *eventv1.AssignmentDispatched
 	result  *eventv1.ResultReturned
 }
 
-func newExaminer(log Streams, opts Options) *examiner {
-	x := &examiner{log: log, blobs: opts.Blobs, draws: opts.draws, found: findings{max: opts.MaxFound}}
-	never := func(*exhibit) bool { return false }
-	x.cases = newShelf(max(1, opts.MaxOpen/opts.Workers), never, func(string, *exhibit) {})
+func newEvidenceVerifier(log Streams, opts Options) *evidenceVerifier {
+	x := &evidenceVerifier{log: log, blobs: opts.Blobs, draws: opts.draws, found: findings{max: opts.MaxFound}}
+	never := func(*jobEvidence) bool { return false }
+	x.jobs = newCache(max(1, opts.MaxOpen/opts.Workers), never, func(string, *jobEvidence) {})
 	return x
 }
 
-func (x *examiner) end(context.Context) error { return nil }
+func (x *evidenceVerifier) finish(context.Context) error { return nil }
 
-func (x *examiner) take(ctx context.Context, r *events.Record) error {
+func (x *evidenceVerifier) process(ctx context.Context, r *events.Record) error {
 	f, err := events.Decode(*r)
 	if err != nil {
 		return nil // the first pass has named it
 	}
-	job := family(r.Stream)
+	job := partitionKey(r.Stream)
 	switch {
 	case r.Stream == jobPrefix+job:
-		x.draw(r, job)
-		return x.job(ctx, r, job, f)
+		x.verifyDraw(r, job)
+		return x.verifyJobFact(ctx, r, job, f)
 	case len(r.Stream) > len(assignmentPrefix) && r.Stream[:len(assignmentPrefix)] == assignmentPrefix:
 		_, slot, err := actors.ParseSlotID(r.Stream[len(assignmentPrefix):])
 		if err != nil {
 			return nil
 		}
-		return x.slot(ctx, r, job, slot, f)
+		return x.verifySlotFact(ctx, r, job, slot, f)
 	}
 	return nil
 }
 
 // exhibit returns what is known of a job, from memory or read again from the log.
-func (x *examiner) exhibit(ctx context.Context, job string) (*exhibit, error) {
-	if e, ok := x.cases.get(job); ok {
+func (x *evidenceVerifier) loadJob(ctx context.Context, job string) (*jobEvidence, error) {
+	if e, ok := x.jobs.get(job); ok {
 		return e, nil
 	}
-	e := &exhibit{slots: make(map[uint32]*handed)}
-	x.cases.put(job, e)
-	for f, err := range x.facts(ctx, jobPrefix+job, 1) {
+	e := &jobEvidence{slots: make(map[uint32]*lastAttempt)}
+	x.jobs.put(job, e)
+	for f, err := range x.readFacts(ctx, jobPrefix+job, 1) {
 		if err != nil {
 			return nil, err
 		}
 		if f, ok := f.(*eventv1.JobSubmitted); ok {
-			e.submitted(f)
+			e.setSubmission(f)
 		}
 	}
 	return e, nil
 }
 
-func (e *exhibit) submitted(f *eventv1.JobSubmitted) { e.spec, e.policy = f.GetSpec(), f.GetPolicy() }
+func (e *jobEvidence) setSubmission(f *eventv1.JobSubmitted) {
+	e.spec, e.policy = f.GetSpec(), f.GetPolicy()
+}
 
 // handed returns what is known of a job's slot up to a revision of its stream (0: to its end).
-func (x *examiner) handed(ctx context.Context, e *exhibit, job string, slot uint32, before uint64) (*handed, error) {
+func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job string, slot uint32, before uint64) (*lastAttempt, error) {
 	if h, ok := e.slots[slot]; ok {
 		return h, nil
 	}
-	h := &handed{}
+	h := &lastAttempt{}
 	e.slots[slot] = h
-	for f, err := range x.facts(ctx, actors.SlotAddress(job, slot).Stream(), before) {
+	for f, err := range x.readFacts(ctx, actors.SlotAddress(job, slot).Stream(), before) {
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +149,7 @@ func (x *examiner) handed(ctx context.Context, e *exhibit, job string, slot uint
 }
 
 // facts reads the first facts of a stream, as far as there are any that can be decoded.
-func (x *examiner) facts(ctx context.Context, name string, limit uint64) func(func(events.Fact, error) bool) {
+func (x *evidenceVerifier) readFacts(ctx context.Context, name string, limit uint64) func(func(events.Fact, error) bool) {
 	return func(yield func(events.Fact, error) bool) {
 		for r, err := range x.log.Read(ctx, name, events.Span{Limit: int(limit)}) {
 			if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
@@ -169,36 +171,36 @@ func (x *examiner) facts(ctx context.Context, name string, limit uint64) func(fu
 }
 
 // slot takes a fact of an assignment.
-func (x *examiner) slot(ctx context.Context, r *events.Record, job string, slot uint32, f events.Fact) error {
-	e, err := x.exhibit(ctx, job)
+func (x *evidenceVerifier) verifySlotFact(ctx context.Context, r *events.Record, job string, slot uint32, f events.Fact) error {
+	e, err := x.loadJob(ctx, job)
 	if err != nil {
 		return err
 	}
 	if d, ok := f.(*eventv1.AssignmentDispatched); ok {
-		e.slots[slot] = &handed{attempt: d}
-		x.placement(r, job, slot, d)
+		e.slots[slot] = &lastAttempt{attempt: d}
+		x.verifyPlacement(r, job, slot, d)
 		return nil
 	}
-	h, err := x.handed(ctx, e, job, slot, r.Rev)
+	h, err := x.loadAttempt(ctx, e, job, slot, r.Rev)
 	if err != nil {
 		return err
 	}
 	switch f := f.(type) {
 	case *eventv1.ResultReturned:
 		h.result = f
-		x.returned(r, e, h, job, slot)
-		if err := x.fit(ctx, r, e, f); err != nil {
+		x.verifySignature(r, e, h, job, slot)
+		if err := x.verifyOutputSpec(ctx, r, e, f); err != nil {
 			return err
 		}
-		return x.further(ctx, r, e, f)
+		return x.verifyProof(ctx, r, e, f)
 	case *eventv1.ResultRejected:
-		x.rejected(r, e, h, job, slot, f)
+		x.verifyRejection(r, e, h, job, slot, f)
 	}
 	return nil
 }
 
 // returned verifies the signature under a result.
-func (x *examiner) returned(r *events.Record, e *exhibit, h *handed, job string, slot uint32) {
+func (x *evidenceVerifier) verifySignature(r *events.Record, e *jobEvidence, h *lastAttempt, job string, slot uint32) {
 	f := h.result
 	if len(f.GetAttestation()) == 0 {
 		if e.policy.GetRequireAttestation() {
@@ -220,7 +222,7 @@ func (x *examiner) returned(r *events.Record, e *exhibit, h *handed, job string,
 }
 
 // rejected verifies that a signature that was refused does not fit.
-func (x *examiner) rejected(r *events.Record, e *exhibit, h *handed, job string, slot uint32, f *eventv1.ResultRejected) {
+func (x *evidenceVerifier) verifyRejection(r *events.Record, e *jobEvidence, h *lastAttempt, job string, slot uint32, f *eventv1.ResultRejected) {
 	if f.GetReason() != eventv1.RejectReason_REJECT_REASON_SIGNATURE || len(f.GetAttestation()) == 0 {
 		return
 	}
@@ -235,7 +237,7 @@ func (x *examiner) rejected(r *events.Record, e *exhibit, h *handed, job string,
 }
 
 // statement is what the worker must have signed, made from the facts alone.
-func statement(e *exhibit, h *handed, job string, slot, attempt uint32, status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (proof.Statement, string) {
+func statement(e *jobEvidence, h *lastAttempt, job string, slot, attempt uint32, status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (proof.Statement, string) {
 	input, named := proof.InputOf(e.spec)
 	s := proof.Statement{Job: job, Slot: slot, Token: h.attempt.GetToken(), Input: input, Status: status, Fuel: fuel}
 	switch {
@@ -243,58 +245,58 @@ func statement(e *exhibit, h *handed, job string, slot, attempt uint32, status e
 		return s, "a result of a job that was never submitted"
 	case h.attempt == nil || h.attempt.GetAttempt() != attempt:
 		return s, fmt.Sprintf("a result of attempt %d, which was never dispatched", attempt)
-	case !fill(&s.Module, e.spec.GetModule()), !named:
+	case !copyHash(&s.Module, e.spec.GetModule()), !named:
 		return s, "the job's module or input has no SHA-256"
 	case out == nil && status != eventv1.ResultStatus_RESULT_STATUS_OK:
 		s.Output = sha256.Sum256(nil) // a failed run has no output: the worker signs the digest of nothing
-	case !fill(&s.Output, out.GetSha256()):
+	case !copyHash(&s.Output, out.GetSha256()):
 		return s, "the output has no SHA-256"
 	}
 	return s, ""
 }
 
-func fill(to *[32]byte, from []byte) bool {
+func copyHash(to *[32]byte, from []byte) bool {
 	return copy(to[:], from) == len(to) && len(from) == len(to)
 }
 
 // job takes a fact of a job.
-func (x *examiner) job(ctx context.Context, r *events.Record, job string, f events.Fact) error {
+func (x *evidenceVerifier) verifyJobFact(ctx context.Context, r *events.Record, job string, f events.Fact) error {
 	if f, ok := f.(*eventv1.JobSubmitted); ok {
-		e := &exhibit{slots: make(map[uint32]*handed), whole: true}
-		e.submitted(f)
-		x.cases.remove(job)
-		x.cases.put(job, e)
+		e := &jobEvidence{slots: make(map[uint32]*lastAttempt), firstRound: true}
+		e.setSubmission(f)
+		x.jobs.remove(job)
+		x.jobs.put(job, e)
 		for _, b := range f.GetSpec().GetShared() {
-			if err := x.blob(ctx, r, "shared data", b); err != nil {
+			if err := x.verifyBlob(ctx, r, "shared data", b); err != nil {
 				return err
 			}
 		}
-		return x.blob(ctx, r, "input", f.GetSpec().GetInput())
+		return x.verifyBlob(ctx, r, "input", f.GetSpec().GetInput())
 	}
-	e, err := x.exhibit(ctx, job)
+	e, err := x.loadJob(ctx, job)
 	if err != nil {
 		return err
 	}
 	switch f := f.(type) {
 	case *eventv1.ReplicaReturned:
-		h, err := x.handed(ctx, e, job, f.GetSlot(), 0)
+		h, err := x.loadAttempt(ctx, e, job, f.GetSlot(), 0)
 		if err != nil {
 			return err
 		}
-		x.replica(r, h, f)
+		x.verifyReplica(r, h, f)
 	case *eventv1.TaskVerified:
-		if err := x.verdict(ctx, r, e, job, f); err != nil {
+		if err := x.verifyVerdict(ctx, r, e, job, f); err != nil {
 			return err
 		}
-		x.cases.remove(job)
+		x.jobs.remove(job)
 	case *eventv1.JobDeadLettered, *eventv1.JobCancelled:
-		x.cases.remove(job)
+		x.jobs.remove(job)
 	}
 	return nil
 }
 
 // replica compares what a job counts with what the slot returned.
-func (x *examiner) replica(r *events.Record, h *handed, f *eventv1.ReplicaReturned) {
+func (x *evidenceVerifier) verifyReplica(r *events.Record, h *lastAttempt, f *eventv1.ReplicaReturned) {
 	x.sum.Replicas++
 	wrong := ""
 	switch {
@@ -312,14 +314,14 @@ func (x *examiner) replica(r *events.Record, h *handed, f *eventv1.ReplicaReturn
 }
 
 // verdict verifies a verdict's checksum, those of the replicas it names, and its output.
-func (x *examiner) verdict(ctx context.Context, r *events.Record, e *exhibit, job string, f *eventv1.TaskVerified) error {
+func (x *evidenceVerifier) verifyVerdict(ctx context.Context, r *events.Record, e *jobEvidence, job string, f *eventv1.TaskVerified) error {
 	x.sum.Checksums++
 	sum, ok := checksum(eventv1.ResultStatus_RESULT_STATUS_OK, f.GetFuel(), f.GetOutput())
 	if !ok || !bytes.Equal(sum[:], f.GetChecksum()) {
 		x.found.add(r, Checksum, "the verdict's checksum is %x, its result's is %x", f.GetChecksum(), sum)
 	}
 	for _, slot := range slices.Concat(f.GetAgreeing(), f.GetContradicted()) {
-		h, err := x.handed(ctx, e, job, slot, 0)
+		h, err := x.loadAttempt(ctx, e, job, slot, 0)
 		if err != nil {
 			return err
 		}
@@ -329,27 +331,27 @@ func (x *examiner) verdict(ctx context.Context, r *events.Record, e *exhibit, jo
 			x.found.add(r, Checksum, "slot %d returned %x: it is counted on the wrong side", slot, own)
 		}
 	}
-	return x.blob(ctx, r, "output", f.GetOutput())
+	return x.verifyBlob(ctx, r, "output", f.GetOutput())
 }
 
 func checksum(status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (sum [32]byte, ok bool) {
 	var digest [32]byte
-	if !fill(&digest, out.GetSha256()) {
+	if !copyHash(&digest, out.GetSha256()) {
 		return sum, false
 	}
 	return proof.Checksum(status, fuel, digest), true
 }
 
 // blob verifies that content is there and is what its name says.
-func (x *examiner) blob(ctx context.Context, r *events.Record, what string, ref *eventv1.BlobRef) error {
+func (x *evidenceVerifier) verifyBlob(ctx context.Context, r *events.Record, what string, ref *eventv1.BlobRef) error {
 	var sum [32]byte
-	if x.blobs == nil || !fill(&sum, ref.GetSha256()) {
+	if x.blobs == nil || !copyHash(&sum, ref.GetSha256()) {
 		return nil
 	}
 	x.sum.Blobs++
 	data, err := x.blobs.Get(ctx, sum)
 	switch {
-	case errors.Is(err, events.ErrNotFound) && x.partial:
+	case errors.Is(err, events.ErrNotFound) && x.allowMissingBlobs:
 		x.sum.Blobs--
 	case errors.Is(err, events.ErrNotFound):
 		x.found.add(r, Blob, "%s %x is missing", what, sum)

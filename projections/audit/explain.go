@@ -32,9 +32,9 @@ func (c *Case) Story(ctx context.Context) (*auditv1.Story, error) {
 }
 
 func (c *Case) story(report Report) *auditv1.Story {
-	t := newTeller(c)
+	t := newStoryBuilder(c)
 	for i := range c.records {
-		t.take(&c.records[i])
+		t.addRecord(&c.records[i])
 	}
 	s := t.story
 	s.Evidence = evidence(report)
@@ -58,27 +58,27 @@ func evidence(r Report) *auditv1.Evidence {
 
 // teller folds a case's records into a story. It judges nothing but signatures and placements: a record that does not
 // fit is left out of the story, and the replay has named it.
-type teller struct {
-	story  *auditv1.Story
-	state  job.State
-	lost   bool // the job's state is not known any more
-	round  *auditv1.Round
-	wave   *auditv1.Wave
-	slots  map[uint32]*toldSlot
-	opened int              // slots told, bounded: a forged fact may open any number
-	clock  map[string]int64 // time of the last decision, by stream
-	exhib  exhibit
+type storyBuilder struct {
+	story        *auditv1.Story
+	state        job.State
+	stateUnknown bool // the job's state is not known any more
+	round        *auditv1.Round
+	wave         *auditv1.Wave
+	slots        map[uint32]*storySlot
+	opened       int              // slots told, bounded: a forged fact may open any number
+	clock        map[string]int64 // time of the last decision, by stream
+	evidence     jobEvidence
 }
 
-type toldSlot struct {
+type storySlot struct {
 	slot *auditv1.Slot
-	last handed
+	last lastAttempt
 }
 
-func newTeller(c *Case) *teller {
-	t := &teller{
+func newStoryBuilder(c *Case) *storyBuilder {
+	t := &storyBuilder{
 		story: &auditv1.Story{Job: c.Job, Phase: auditv1.JobPhase_JOB_PHASE_OPEN, Records: uint64(len(c.records))},
-		state: job.EntityType.Zero(c.Job), slots: make(map[uint32]*toldSlot), clock: make(map[string]int64),
+		state: job.EntityType.Zero(c.Job), slots: make(map[uint32]*storySlot), clock: make(map[string]int64),
 	}
 	if n := len(c.records); n > 0 {
 		t.story.FirstPosition, t.story.LastPosition = uint64(c.records[0].Pos), uint64(c.records[n-1].Pos)
@@ -86,105 +86,105 @@ func newTeller(c *Case) *teller {
 	return t
 }
 
-func (t *teller) take(r *events.Record) {
+func (b *storyBuilder) addRecord(r *events.Record) {
 	fact, err := events.Decode(*r)
 	if err != nil {
 		return
 	}
-	atUs := t.time(r)
-	if r.Stream == actors.JobAddress(t.story.Job).Stream() {
-		t.job(r, fact, atUs)
+	atUs := b.decisionTime(r)
+	if r.Stream == actors.JobAddress(b.story.Job).Stream() {
+		b.addJobFact(r, fact, atUs)
 		return
 	}
-	if id, n, err := actors.ParseSlotID(r.Stream[min(len(r.Stream), len(assignmentPrefix)):]); err == nil && id == t.story.Job {
-		if s := t.slots[n]; s != nil {
-			t.slot(s, r, fact, atUs)
+	if id, n, err := actors.ParseSlotID(r.Stream[min(len(r.Stream), len(assignmentPrefix)):]); err == nil && id == b.story.Job {
+		if s := b.slots[n]; s != nil {
+			b.addSlotFact(s, r, fact, atUs)
 		}
 	}
 }
 
 // time is when a record was decided: its command's time, or that of the append where there is none.
-func (t *teller) time(r *events.Record) int64 {
+func (b *storyBuilder) decisionTime(r *events.Record) int64 {
 	if env, err := events.DecodeEnvelope(*r); err == nil && env.Command != nil && env.Command.AtUs > 0 {
-		t.clock[r.Stream] = env.Command.AtUs
+		b.clock[r.Stream] = env.Command.AtUs
 	}
-	if at, ok := t.clock[r.Stream]; ok {
+	if at, ok := b.clock[r.Stream]; ok {
 		return at
 	}
 	return r.Time.UnixMicro()
 }
 
 // job takes a fact of the job's own stream.
-func (t *teller) job(r *events.Record, fact events.Fact, atUs int64) {
-	if !t.lost {
-		next, err := job.Evolve(t.state, fact)
-		t.lost = err != nil
+func (b *storyBuilder) addJobFact(r *events.Record, fact events.Fact, atUs int64) {
+	if !b.stateUnknown {
+		next, err := job.Evolve(b.state, fact)
+		b.stateUnknown = err != nil
 		if err == nil {
-			t.state = next
+			b.state = next
 		}
 	}
-	s := t.story
+	s := b.story
 	switch f := fact.(type) {
 	case *eventv1.JobSubmitted:
 		s.Spec, s.Policy, s.SubmittedUs = secrecy.WithoutAnswer(f.Spec), f.Policy, atUs
-		t.exhib = exhibit{spec: f.Spec, policy: f.Policy}
-		t.openRound(1, atUs)
-		t.openWave(1, f.FirstSlot, f.Slots, "", atUs)
+		b.evidence = jobEvidence{spec: f.Spec, policy: f.Policy}
+		b.openRound(1, atUs)
+		b.openWave(1, f.FirstSlot, f.Slots, "", atUs)
 	case *eventv1.JobRequeued:
-		t.openRound(f.Round, atUs)
-		t.round.By, t.round.Reason = f.By, f.Reason
+		b.openRound(f.Round, atUs)
+		b.round.By, b.round.Reason = f.By, f.Reason
 		s.Phase, s.DecidedUs = auditv1.JobPhase_JOB_PHASE_OPEN, 0
-		t.openWave(1, f.FirstSlot, f.Slots, "", atUs)
+		b.openWave(1, f.FirstSlot, f.Slots, "", atUs)
 	case *eventv1.JobCancelled:
 		s.Phase, s.By, s.Reason, s.DecidedUs = auditv1.JobPhase_JOB_PHASE_CANCELLED, f.By, f.Reason, atUs
 	case *eventv1.JobDiscarded:
 		s.Phase, s.By, s.Reason, s.ReplacedBy = auditv1.JobPhase_JOB_PHASE_DISCARDED, f.By, f.Reason, f.ReplacedBy
 	default:
-		if t.round != nil {
-			t.within(r, fact, atUs)
+		if b.round != nil {
+			b.addRoundFact(r, fact, atUs)
 		}
 	}
 }
 
 // within takes a fact of the round that is being told.
-func (t *teller) within(r *events.Record, fact events.Fact, atUs int64) {
+func (b *storyBuilder) addRoundFact(r *events.Record, fact events.Fact, atUs int64) {
 	switch f := fact.(type) {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed:
-		if !t.lost && t.state.Pending == 0 {
-			t.wave.Tally = tally(t.state.Tally())
+		if !b.stateUnknown && b.state.Pending == 0 {
+			b.wave.Tally = tally(b.state.Tally())
 		}
 	case *eventv1.WaveOpened:
-		t.openWave(f.Wave, f.FirstSlot, f.Slots, f.Why, atUs)
+		b.openWave(f.Wave, f.FirstSlot, f.Slots, f.Why, atUs)
 	case *eventv1.RefereeRequested:
-		before := t.round.Referee.GetRefutedSlots()
-		t.round.Referee = &auditv1.Referee{AskedUs: atUs, Why: f.Why, Drawn: f.Drawn}
+		before := b.round.Referee.GetRefutedSlots()
+		b.round.Referee = &auditv1.Referee{AskedUs: atUs, Why: f.Why, Drawn: f.Drawn}
 		if f.Whole {
-			t.round.Referee.RefutedSlots = before
+			b.round.Referee.RefutedSlots = before
 		}
 	case *eventv1.RefereeDecided:
-		t.refereed(f, atUs)
+		b.addRefereeOutcome(f, atUs)
 	case *eventv1.TaskVerified:
-		t.decided(auditv1.JobPhase_JOB_PHASE_VERIFIED, atUs, &auditv1.Verdict{
+		b.setVerdict(auditv1.JobPhase_JOB_PHASE_VERIFIED, atUs, &auditv1.Verdict{
 			Position: uint64(r.Pos), Basis: f.Basis, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Checksum: f.Checksum,
 			Output: f.Output, Fuel: f.Fuel, Agreeing: f.Agreeing, Contradicted: f.Contradicted,
 			CheckedPerMillion: f.CheckedPerMillion,
 		})
 	case *eventv1.JobDeadLettered:
-		t.decided(auditv1.JobPhase_JOB_PHASE_DEAD_LETTERED, atUs, t.deadLetter(r, f))
+		b.setVerdict(auditv1.JobPhase_JOB_PHASE_DEAD_LETTERED, atUs, b.deadLetterVerdict(r, f))
 	}
 }
 
-func (t *teller) decided(p auditv1.JobPhase, atUs int64, v *auditv1.Verdict) {
+func (b *storyBuilder) setVerdict(p auditv1.JobPhase, atUs int64, v *auditv1.Verdict) {
 	v.AtUs = atUs
-	v.Corrects = t.round.Verdict
+	v.Corrects = b.round.Verdict
 	if v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER {
-		v.KnownChecksum = t.exhib.spec.GetKnownChecksum()
+		v.KnownChecksum = b.evidence.spec.GetKnownChecksum()
 	}
-	t.story.Phase, t.story.DecidedUs, t.round.Verdict = p, atUs, v
+	b.story.Phase, b.story.DecidedUs, b.round.Verdict = p, atUs, v
 }
 
 // deadLetter says what a job that failed rests on: the fact itself does not.
-func (t *teller) deadLetter(r *events.Record, f *eventv1.JobDeadLettered) *auditv1.Verdict {
+func (b *storyBuilder) deadLetterVerdict(r *events.Record, f *eventv1.JobDeadLettered) *auditv1.Verdict {
 	v := &auditv1.Verdict{
 		Position: uint64(r.Pos), DeadLetter: f.Reason, Detail: f.Detail, Status: f.Status, Misfit: f.Misfit, Agreeing: f.Agreeing,
 		Contradicted: f.Contradicted,
@@ -193,11 +193,11 @@ func (t *teller) deadLetter(r *events.Record, f *eventv1.JobDeadLettered) *audit
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED:
 		v.Basis = eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:
-		votes := t.wave.GetTally().GetVotes()
+		votes := b.wave.GetTally().GetVotes()
 		switch {
-		case t.round.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
-			v.Basis, v.Checksum, v.Fuel = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, t.round.Referee.Checksum, t.round.Referee.Fuel
-		case t.round.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED:
+		case b.round.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
+			v.Basis, v.Checksum, v.Fuel = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, b.round.Referee.Checksum, b.round.Referee.Fuel
+		case b.round.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED:
 			v.Basis = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
 			if i := slices.IndexFunc(votes, func(v *eventv1.Vote) bool { return slices.Equal(v.Slots, f.Agreeing) }); i >= 0 {
 				v.Checksum = votes[i].Checksum
@@ -212,11 +212,11 @@ func (t *teller) deadLetter(r *events.Record, f *eventv1.JobDeadLettered) *audit
 	return v
 }
 
-func (t *teller) refereed(f *eventv1.RefereeDecided, atUs int64) {
-	ref := t.round.Referee
+func (b *storyBuilder) addRefereeOutcome(f *eventv1.RefereeDecided, atUs int64) {
+	ref := b.round.Referee
 	if ref == nil {
 		ref = &auditv1.Referee{AskedUs: atUs}
-		t.round.Referee = ref
+		b.round.Referee = ref
 	}
 	ref.AnsweredUs, ref.Outcome, ref.Detail = atUs, f.Outcome, f.Detail
 	if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
@@ -228,19 +228,19 @@ func (t *teller) refereed(f *eventv1.RefereeDecided, atUs int64) {
 	}
 }
 
-func (t *teller) openRound(round uint32, atUs int64) {
-	t.round = &auditv1.Round{Round: round, AtUs: atUs}
-	t.story.Rounds = append(t.story.Rounds, t.round)
+func (b *storyBuilder) openRound(round uint32, atUs int64) {
+	b.round = &auditv1.Round{Round: round, AtUs: atUs}
+	b.story.Rounds = append(b.story.Rounds, b.round)
 }
 
-func (t *teller) openWave(wave, first, slots uint32, why string, atUs int64) {
-	t.wave = &auditv1.Wave{Wave: wave, AtUs: atUs, Why: why}
-	t.round.Waves = append(t.round.Waves, t.wave)
-	for n := first; n-first < slots && t.opened < MaxCaseSlots; n++ {
-		t.opened++
+func (b *storyBuilder) openWave(wave, first, slots uint32, why string, atUs int64) {
+	b.wave = &auditv1.Wave{Wave: wave, AtUs: atUs, Why: why}
+	b.round.Waves = append(b.round.Waves, b.wave)
+	for n := first; n-first < slots && b.opened < MaxCaseSlots; n++ {
+		b.opened++
 		s := &auditv1.Slot{Slot: n, Phase: auditv1.SlotPhase_SLOT_PHASE_WAITING}
-		t.wave.Slots = append(t.wave.Slots, s)
-		t.slots[n] = &toldSlot{slot: s}
+		b.wave.Slots = append(b.wave.Slots, s)
+		b.slots[n] = &storySlot{slot: s}
 	}
 }
 

@@ -50,7 +50,7 @@ func explain(t testing.TB, w *audittest.World, id string) *auditv1.Story {
 	return s
 }
 
-func TestExplainInWords(t *testing.T) {
+func TestExplainGolden(t *testing.T) {
 	for _, s := range audittest.Scenes {
 		t.Run(s.Name, func(t *testing.T) {
 			w := audittest.New(t)
@@ -64,7 +64,7 @@ func TestExplainInWords(t *testing.T) {
 }
 
 // TestExplainNamesAForgery: the story says where the log is not what its commands lead to.
-func TestExplainNamesAForgery(t *testing.T) {
+func TestExplainReportsForgery(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	all := w.Records()
 	for i := range all {
@@ -84,10 +84,10 @@ func TestExplainNamesAForgery(t *testing.T) {
 }
 
 // TestWithheldFaultsSayNothing: what is wrong with a result would tell the result.
-func TestWithheldFaultsSayNothing(t *testing.T) {
+func TestWithholdHidesFaultDetails(t *testing.T) {
 	w, id := audittest.Scene(t, "open")
 	all := w.Records()
-	reencode(t, &all[5], func(f *eventv1.ReplicaReturned) { f.Output.Sha256[0] ^= 1 })
+	editFact(t, &all[5], func(f *eventv1.ReplicaReturned) { f.Output.Sha256[0] ^= 1 })
 	s, err := audit.Explain(t.Context(), audittest.Forged{All: all}, id)
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestWithheldFaultsSayNothing(t *testing.T) {
 	}
 }
 
-func TestExplainRefusals(t *testing.T) {
+func TestExplainRejectsBadOrUnknownID(t *testing.T) {
 	w := audittest.New(t)
 	if _, err := audit.Explain(t.Context(), w.Log, "nonsense"); !errors.Is(err, events.ErrBadID) {
 		t.Errorf("a bad id: %v", err)
@@ -114,7 +114,7 @@ func TestExplainRefusals(t *testing.T) {
 
 // TestWithheldStoryNamesNoOutput: neither an output's name nor, while the job may still be computed, a checksum that
 // is not public can be read from what is left of a story, in whatever field.
-func TestWithheldStoryNamesNoOutput(t *testing.T) {
+func TestWithholdHidesOutputs(t *testing.T) {
 	for _, sc := range audittest.Scenes {
 		w := audittest.New(t)
 		s := explain(t, w, sc.Play(w))

@@ -8,9 +8,9 @@ import (
 )
 
 // slot takes a fact of one of the job's slots.
-func (t *teller) slot(s *toldSlot, r *events.Record, fact events.Fact, atUs int64) {
+func (b *storyBuilder) addSlotFact(s *storySlot, r *events.Record, fact events.Fact, atUs int64) {
 	if f, ok := fact.(*eventv1.AssignmentDispatched); ok {
-		t.dispatched(s, r, f, atUs)
+		b.startAttempt(s, r, f, atUs)
 		return
 	}
 	switch f := fact.(type) {
@@ -31,13 +31,13 @@ func (t *teller) slot(s *toldSlot, r *events.Record, fact events.Fact, atUs int6
 		// AssignmentStripped says it too.
 	case *eventv1.ResultRejected:
 		a.Reject, a.Detail = f.Reason, f.Detail
-		a.Result = t.result(s, f.Attempt, f.Status, f.Fuel, f.Output, f.Attestation)
+		a.Result = b.result(s, f.Attempt, f.Status, f.Fuel, f.Output, f.Attestation)
 	case *eventv1.AssignmentStripped:
-		t.stripped(s, a, f, atUs)
+		b.revokeAttempt(s, a, f, atUs)
 	case *eventv1.ResultReturned:
 		s.slot.Phase = auditv1.SlotPhase_SLOT_PHASE_RETURNED
 		a.End, a.EndedUs = auditv1.AttemptEnd_ATTEMPT_END_RETURNED, atUs
-		a.Result = t.result(s, f.Attempt, f.Status, f.Fuel, f.Output, f.Attestation)
+		a.Result = b.result(s, f.Attempt, f.Status, f.Fuel, f.Output, f.Attestation)
 		a.Result.RunMs, a.Result.Misfit = f.RunMs, f.Misfit
 	case *eventv1.AssignmentCancelled:
 		if a.EndedUs == 0 {
@@ -46,19 +46,19 @@ func (t *teller) slot(s *toldSlot, r *events.Record, fact events.Fact, atUs int6
 	}
 }
 
-func (t *teller) dispatched(s *toldSlot, r *events.Record, f *eventv1.AssignmentDispatched, atUs int64) {
-	s.last = handed{attempt: f}
+func (b *storyBuilder) startAttempt(s *storySlot, r *events.Record, f *eventv1.AssignmentDispatched, atUs int64) {
+	s.last = lastAttempt{attempt: f}
 	s.slot.Phase = auditv1.SlotPhase_SLOT_PHASE_DISPATCHED
 	s.slot.Attempts = append(s.slot.Attempts, &auditv1.Attempt{
 		Attempt: f.Attempt, Worker: f.Worker, Group: f.Group, DispatchedUs: atUs,
 		Placement: &auditv1.Placement{
 			Head: f.Head, Seed: f.Seed, Candidates: uint32(len(f.Candidates)),
-			Fault: misplaced(r.Pos, t.story.Job, s.slot.Slot, f, nil),
+			Fault: placementFault(r.Pos, b.story.Job, s.slot.Slot, f, nil),
 		},
 	})
 }
 
-func (t *teller) stripped(s *toldSlot, a *auditv1.Attempt, f *eventv1.AssignmentStripped, atUs int64) {
+func (b *storyBuilder) revokeAttempt(s *storySlot, a *auditv1.Attempt, f *eventv1.AssignmentStripped, atUs int64) {
 	s.slot.Phase = auditv1.SlotPhase_SLOT_PHASE_WAITING
 	a.End, a.EndedUs, a.Strip, a.Counts = auditv1.AttemptEnd_ATTEMPT_END_STRIPPED, atUs, f.Reason, f.Counts
 	if f.Reason == eventv1.StripReason_STRIP_REASON_RESULT_REJECTED {
@@ -70,14 +70,14 @@ func (t *teller) stripped(s *toldSlot, a *auditv1.Attempt, f *eventv1.Assignment
 }
 
 // result is what a worker said, with what its signature is worth.
-func (t *teller) result(s *toldSlot, attempt uint32, status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef, signature []byte) *auditv1.Result {
+func (b *storyBuilder) result(s *storySlot, attempt uint32, status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef, signature []byte) *auditv1.Result {
 	sum := quorum.Checksum(status, fuel, out)
 	r := &auditv1.Result{Status: status, Fuel: fuel, Checksum: sum[:], Output: out, Signature: auditv1.SignatureState_SIGNATURE_STATE_WRONG}
 	if len(signature) == 0 {
 		r.Signature = auditv1.SignatureState_SIGNATURE_STATE_ABSENT
 		return r
 	}
-	said, wrong := statement(&t.exhib, &s.last, t.story.Job, s.slot.Slot, attempt, status, fuel, out)
+	said, wrong := statement(&b.evidence, &s.last, b.story.Job, s.slot.Slot, attempt, status, fuel, out)
 	if wrong == "" && said.Verify(s.last.attempt.GetWorker(), signature) {
 		r.Signature = auditv1.SignatureState_SIGNATURE_STATE_VERIFIED
 	}

@@ -11,9 +11,9 @@ import (
 )
 
 // placement verifies the choice of a worker.
-func (x *examiner) placement(r *events.Record, job string, slot uint32, f *eventv1.AssignmentDispatched) {
+func (x *evidenceVerifier) verifyPlacement(r *events.Record, job string, slot uint32, f *eventv1.AssignmentDispatched) {
 	x.sum.Placements++
-	if wrong := misplaced(r.Pos, job, slot, f, x.draws.keyOf(r, f.GetOpening())); wrong != "" {
+	if wrong := placementFault(r.Pos, job, slot, f, x.draws.keyOf(r, f.GetOpening())); wrong != "" {
 		x.found.add(r, Placement, "%s", wrong)
 	}
 }
@@ -21,7 +21,7 @@ func (x *examiner) placement(r *events.Record, job string, slot uint32, f *event
 // misplaced says why a worker is not the one that the seed picks of the short list, or why the seed was not drawn from a
 // head of the log that lies before the choice. It answers "" for a choice that stands. A seed that a key made is taken as
 // it is until the key is shown.
-func misplaced(pos events.Position, job string, slot uint32, f *eventv1.AssignmentDispatched, key *allowance.Key) string {
+func placementFault(pos events.Position, job string, slot uint32, f *eventv1.AssignmentDispatched, key *allowance.Key) string {
 	if f.GetHead() >= uint64(pos) {
 		return fmt.Sprintf("the seed names position %d, which was not there yet", f.GetHead())
 	}
@@ -29,7 +29,7 @@ func misplaced(pos events.Position, job string, slot uint32, f *eventv1.Assignme
 	if key != nil {
 		draw = key.Seed
 	}
-	seed, ok := drawn(f, job, slot, draw)
+	seed, ok := findSeed(f, job, slot, draw)
 	switch {
 	case f.GetOpening() > 0 && key == nil && len(f.GetSeed()) == len(seed):
 		seed = [16]byte(f.GetSeed())
@@ -48,7 +48,7 @@ func misplaced(pos events.Position, job string, slot uint32, f *eventv1.Assignme
 
 // drawn finds the seed among those that the dispatcher can have drawn. Its count of placements is not the attempt: it starts
 // anew with the dispatcher, and goes on when the log refuses one.
-func drawn(
+func findSeed(
 	f *eventv1.AssignmentDispatched, job string, slot uint32, draw func(uint64, string, uint32, uint32) [16]byte,
 ) ([16]byte, bool) {
 	for placed := range uint32(dispatch.MaxPlaced) {

@@ -11,18 +11,18 @@ import (
 )
 
 // verifiers are the proof systems that a job can ask for beside the attestation.
-var verifiers = map[eventv1.ProofSystem]proof.Verifier{
+var proofSystems = map[eventv1.ProofSystem]proof.Verifier{
 	eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8:  proof.FreivaldsI8{},
 	eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254: proof.Groth16{},
 }
 
 // further verifies the further proof of a result that was accepted, where the contents are there to verify it with.
-func (x *examiner) further(ctx context.Context, r *events.Record, e *exhibit, f *eventv1.ResultReturned) error {
+func (x *evidenceVerifier) verifyProof(ctx context.Context, r *events.Record, e *jobEvidence, f *eventv1.ResultReturned) error {
 	system := e.spec.GetProof().GetSystem()
 	if x.blobs == nil || system == eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED || f.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK || f.GetMisfit() != 0 {
 		return nil
 	}
-	v, ok := verifiers[system]
+	v, ok := proofSystems[system]
 	if !ok {
 		x.found.add(r, Proof, "proof system %s is not known", system)
 		return nil
@@ -39,11 +39,11 @@ func (x *examiner) further(ctx context.Context, r *events.Record, e *exhibit, f 
 		{"verification key", e.spec.GetProof().GetVerificationKey().GetSha256(), &evidence.Key},
 	} {
 		var sum [32]byte
-		if !fill(&sum, part.sum) {
+		if !copyHash(&sum, part.sum) {
 			continue // this system has no such part; a verifier that misses it says so
 		}
 		data, err := x.blobs.Get(ctx, sum)
-		if errors.Is(err, events.ErrNotFound) && x.partial {
+		if errors.Is(err, events.ErrNotFound) && x.allowMissingBlobs {
 			return nil
 		}
 		if errors.Is(err, events.ErrNotFound) {

@@ -46,7 +46,7 @@ type Options struct {
 	// MaxFound bounds the divergences that are listed. Default 20.
 	MaxFound int
 
-	draws *draws // what the first pass finds for the second
+	draws *drawKeys // what the first pass finds for the second
 }
 
 const (
@@ -75,13 +75,13 @@ func (o Options) withDefaults() Options {
 func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 	opts = opts.withDefaults()
 	found := findings{max: opts.MaxFound}
-	opts.draws = newDraws()
+	opts.draws = newDrawKeys()
 	report, err := replay(ctx, log, opts, &found)
 	if err != nil {
 		return Report{}, err
 	}
 	if !opts.SkipEvidence {
-		if report.Evidence, err = examine(ctx, log, opts, &found); err != nil {
+		if report.Evidence, err = verifyEvidence(ctx, log, opts, &found); err != nil {
 			return Report{}, err
 		}
 	}
@@ -95,26 +95,26 @@ func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 // replay is the first pass: every stream is folded and every command is decided again.
 func replay(ctx context.Context, log Log, opts Options, found *findings) (Report, error) {
 	begun := time.Now()
-	judges := make([]*judge, opts.Workers)
-	for i := range judges {
-		judges[i] = newJudge(log, opts)
+	replayers := make([]*replayer, opts.Workers)
+	for i := range replayers {
+		replayers[i] = newReplayer(log, opts)
 	}
 	order, whole := findings{max: opts.MaxFound}, findings{max: opts.MaxFound}
 	past := history.New()
 	past.Unfenced = opts.Unfenced
-	all := inOrder{log, func(r *events.Record) {
-		opts.draws.see(r)
+	all := observedLog{log, func(r *events.Record) {
+		opts.draws.observe(r)
 		for _, f := range past.Take(r) {
 			whole.add(r, Kind(f.Rule), "%s", f.Detail)
 		}
 	}}
-	if err := deal(ctx, all, events.Filter{}, judges, &order); err != nil {
+	if err := processInParallel(ctx, all, events.Filter{}, replayers, &order); err != nil {
 		return Report{}, err
 	}
 	found.merge(order)
 	found.merge(whole)
 	r := Report{History: past.Counts()}
-	for _, j := range judges {
+	for _, j := range replayers {
 		r.Streams += j.streams
 		r.Events += j.events
 		r.Commands += j.commands
@@ -129,17 +129,17 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 }
 
 // inOrder is a log whose reader is looked over the shoulder.
-type inOrder struct {
+type observedLog struct {
 	Log
-	see func(*events.Record)
+	observe func(*events.Record)
 }
 
 // ReadAll shows every record before it hands it on.
-func (l inOrder) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+func (l observedLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for r, err := range l.Log.ReadAll(ctx, after, f) {
 			if err == nil {
-				l.see(&r)
+				l.observe(&r)
 			}
 			if !yield(r, err) {
 				return

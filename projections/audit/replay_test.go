@@ -58,7 +58,7 @@ func TestHonestLogIsClean(t *testing.T) {
 }
 
 // TestHistoryIsHeldToItsRules: what breaks them is a divergence, beside all else that is wrong with it.
-func TestHistoryIsHeldToItsRules(t *testing.T) {
+func TestReplayChecksHistoryInvariants(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)
 	w.Work()
@@ -76,7 +76,7 @@ func TestHistoryIsHeldToItsRules(t *testing.T) {
 // be cancelled and requeued, in any order: an honest log is clean, however few streams the auditor may keep open.
 func TestRandomHistoriesReplay(outer *testing.T) {
 	rapid.Check(outer, func(t *rapid.T) {
-		w := history(t, outer)
+		w := randomHistory(t, outer)
 		r := replay(t, w.Log, audit.Options{Blobs: w, MaxOpen: rapid.SampledFrom([]int{2, 1000}).Draw(t, "open")})
 		if !r.Clean() {
 			t.Fatalf("divergences in an honest log: %v", r.Found)
@@ -88,7 +88,7 @@ func TestRandomHistoriesReplay(outer *testing.T) {
 }
 
 // history draws a world's history.
-func history(t *rapid.T, outer testing.TB) *audittest.World {
+func randomHistory(t *rapid.T, outer testing.TB) *audittest.World {
 	w := audittest.New(outer)
 	var jobs []string
 	for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -98,7 +98,7 @@ func history(t *rapid.T, outer testing.TB) *audittest.World {
 			continue
 		}
 		if step == 2 {
-			byHand(w, rapid.SampledFrom(jobs).Draw(t, "job"), rapid.Bool().Draw(t, "cancel"))
+			cancelOrRequeue(w, rapid.SampledFrom(jobs).Draw(t, "job"), rapid.Bool().Draw(t, "cancel"))
 			continue
 		}
 		if step == 3 {
@@ -155,7 +155,7 @@ func badSignature(c *eventv1.ReturnResult) {
 }
 
 // byHand is what an operator does to a job.
-func byHand(w *audittest.World, id string, cancel bool) {
+func cancelOrRequeue(w *audittest.World, id string, cancel bool) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "op", Reason: "again"}}}
 	if cancel {
 		cmd.Kind = &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "op", Reason: "enough"}}
@@ -164,7 +164,7 @@ func byHand(w *audittest.World, id string, cancel bool) {
 }
 
 // reencode changes a record's fact and its digest with it: a forger who knows the envelope.
-func reencode[F events.Fact](t *testing.T, r *events.Record, change func(F)) {
+func editFact[F events.Fact](t *testing.T, r *events.Record, change func(F)) {
 	t.Helper()
 	f, err := events.Decode(*r)
 	if err != nil {
@@ -175,10 +175,10 @@ func reencode[F events.Fact](t *testing.T, r *events.Record, change func(F)) {
 		t.Fatal(err)
 	}
 	sum := events.Digest(r.Data)
-	reseal(t, r, func(e *eventv1.Envelope) { e.Digest = sum[:] })
+	editEnvelope(t, r, func(e *eventv1.Envelope) { e.Digest = sum[:] })
 }
 
-func reseal(t *testing.T, r *events.Record, change func(*eventv1.Envelope)) {
+func editEnvelope(t *testing.T, r *events.Record, change func(*eventv1.Envelope)) {
 	t.Helper()
 	e, err := events.DecodeEnvelope(*r)
 	if err != nil {
@@ -191,7 +191,7 @@ func reseal(t *testing.T, r *events.Record, change func(*eventv1.Envelope)) {
 }
 
 // at finds the n-th record of a type.
-func at(t *testing.T, all []events.Record, name string, n int) int {
+func indexOfType(t *testing.T, all []events.Record, name string, n int) int {
 	t.Helper()
 	for i := range all {
 		if all[i].Type == name {
@@ -213,49 +213,49 @@ func TestForgeries(t *testing.T) {
 		says  string
 	}{
 		"a fact's field": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 1)
-			reencode(t, &all[i], func(f *eventv1.TaskVerified) { f.Output.Size = 99 })
+			i := indexOfType(t, all, "TaskVerified", 1)
+			editFact(t, &all[i], func(f *eventv1.TaskVerified) { f.Output.Size = 99 })
 			return all, i
 		}, audit.Field, "TaskVerified.output.size: recorded 99, decided 33"},
 		"an element of a fact's list": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 2)
-			reencode(t, &all[i], func(f *eventv1.TaskVerified) { f.Agreeing = f.Agreeing[:1] })
+			i := indexOfType(t, all, "TaskVerified", 2)
+			editFact(t, &all[i], func(f *eventv1.TaskVerified) { f.Agreeing = f.Agreeing[:1] })
 			return all, i
 		}, audit.Field, "TaskVerified.agreeing: recorded 1 elements, decided 2"},
 		"a byte of a fact": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "ReplicaReturned", 3)
+			i := indexOfType(t, all, "ReplicaReturned", 3)
 			all[i].Data[len(all[i].Data)-1] ^= 1
 			return all, i
 		}, audit.Digest, "the stored bytes hash to"},
 		"a fact that is none": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskAcked", 1)
+			i := indexOfType(t, all, "TaskAcked", 1)
 			all[i].Data = []byte{0xff}
 			sum := events.Digest(all[i].Data)
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Digest = sum[:] })
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Digest = sum[:] })
 			return all, i
 		}, audit.Malformed, "TaskAcked"},
 		"a command": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "ReplicaReturned", 0)
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Fuel++ })
+			i := indexOfType(t, all, "ReplicaReturned", 0)
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Fuel++ })
 			return all, i
 		}, audit.Field, "ReplicaReturned.fuel: recorded 500, decided 501"},
 		"a command that the rules refuse": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskAcked", 0)
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetAckTask().Token++ })
+			i := indexOfType(t, all, "TaskAcked", 0)
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetAckTask().Token++ })
 			return all, i
 		}, audit.Refused, "refuse the recorded command ack_task"},
 		"a command that leads to fewer facts": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 0) - 1
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Output.Sha256[0] ^= 1 })
+			i := indexOfType(t, all, "TaskVerified", 0) - 1
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Output.Sha256[0] ^= 1 })
 			return all, i
 		}, audit.Count, "recorded 2 facts, decided 3"},
 		"a type": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskAcked", 0)
+			i := indexOfType(t, all, "TaskAcked", 0)
 			all[i].Type = "AckTimedOut"
 			return all, i
 		}, audit.Type, "recorded AckTimedOut, decided TaskAcked"},
 		"a dropped record": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskAcked", 2)
+			i := indexOfType(t, all, "TaskAcked", 2)
 			all = slices.Delete(all, i, i+1)
 			next := slices.IndexFunc(all[i:], func(r events.Record) bool { return r.Type == "ResultReturned" && r.Rev == 2 })
 			return all, i + next
@@ -266,7 +266,7 @@ func TestForgeries(t *testing.T) {
 			return all, slices.IndexFunc(all, func(r events.Record) bool { return r.Stream == id })
 		}, audit.Revision, "revision 1 where 0 is due"},
 		"a cut decision": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 9)
+			i := indexOfType(t, all, "TaskVerified", 9)
 			return slices.Delete(all, i, i+1), -1
 		}, audit.Cut, "the log ends after 1 of 2 facts"},
 		"a second life of a stream": {func(_ *testing.T, all []events.Record) ([]events.Record, int) {
@@ -275,65 +275,65 @@ func TestForgeries(t *testing.T) {
 			return append(all, again), len(all)
 		}, audit.Revision, "revision 0 where 4 is due"},
 		"swapped records": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 0)
+			i := indexOfType(t, all, "TaskVerified", 0)
 			all[i], all[i-1] = all[i-1], all[i]
 			all[i].Pos, all[i-1].Pos = all[i-1].Pos, all[i].Pos
 			return all, i - 1
 		}, audit.Revision, "revision 3 where 2 is due"},
 		"swapped positions": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 0)
+			i := indexOfType(t, all, "TaskVerified", 0)
 			all[i].Pos, all[i-1].Pos = all[i-1].Pos, all[i].Pos
 			return all, i
 		}, audit.Order, "position"},
 		"a fact of another command": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 0)
+			i := indexOfType(t, all, "TaskVerified", 0)
 			all[i].ID[0] ^= 1
 			return all, i
 		}, audit.Envelope, "in the middle of the decision of"},
 		"an index": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskVerified", 0)
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Index, e.Count = 7, 8 })
+			i := indexOfType(t, all, "TaskVerified", 0)
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Index, e.Count = 7, 8 })
 			return all, i
 		}, audit.Envelope, "the record's id names another index"},
 		"a missing command": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskAcked", 0)
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Command = nil })
+			i := indexOfType(t, all, "TaskAcked", 0)
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command = nil })
 			return all, i
 		}, audit.Envelope, "carries no command"},
 		"metadata that is none": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "TaskAcked", 0)
+			i := indexOfType(t, all, "TaskAcked", 0)
 			all[i].Meta = []byte{0xff}
 			return all, i
 		}, audit.Envelope, "not an envelope"},
 		"a signature": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "ResultReturned", 4)
-			both(t, &all[i], func(c *eventv1.ReturnResult, f *eventv1.ResultReturned) {
+			i := indexOfType(t, all, "ResultReturned", 4)
+			forgeResult(t, &all[i], func(c *eventv1.ReturnResult, f *eventv1.ResultReturned) {
 				c.Attestation[9] ^= 1
 				f.Attestation[9] ^= 1
 			})
 			return all, i
 		}, audit.Attestation, "the signature is not that of worker"},
 		"a removed signature": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "ResultReturned", 4)
-			both(t, &all[i], func(c *eventv1.ReturnResult, f *eventv1.ResultReturned) { c.Attestation, f.Attestation = nil, nil })
+			i := indexOfType(t, all, "ResultReturned", 4)
+			forgeResult(t, &all[i], func(c *eventv1.ReturnResult, f *eventv1.ResultReturned) { c.Attestation, f.Attestation = nil, nil })
 			return all, i
 		}, audit.Attestation, "requires a signature"},
 		"a result that the worker did not return": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "ReplicaReturned", 0)
-			reencode(t, &all[i], func(f *eventv1.ReplicaReturned) { f.Group = "zz" })
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Group = "zz" })
+			i := indexOfType(t, all, "ReplicaReturned", 0)
+			editFact(t, &all[i], func(f *eventv1.ReplicaReturned) { f.Group = "zz" })
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Group = "zz" })
 			return all, i
 		}, audit.Replica, "was in the hands of another worker"},
 		"a worker who was not picked": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "AssignmentDispatched", 5)
-			reencode(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Worker[0] ^= 1 })
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetDispatchSlot().Worker[0] ^= 1 })
+			i := indexOfType(t, all, "AssignmentDispatched", 5)
+			editFact(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Worker[0] ^= 1 })
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetDispatchSlot().Worker[0] ^= 1 })
 			return all, i
 		}, audit.Placement, "the slot went to"},
 		"a seed that was chosen": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
-			i := at(t, all, "AssignmentDispatched", 5)
-			reencode(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Head-- })
-			reseal(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetDispatchSlot().Head-- })
+			i := indexOfType(t, all, "AssignmentDispatched", 5)
+			editFact(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Head-- })
+			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetDispatchSlot().Head-- })
 			return all, i
 		}, audit.Placement, "is not that of position"},
 	} {
@@ -361,14 +361,14 @@ func TestForgeries(t *testing.T) {
 
 // both changes a result in its command and in its fact: a forger who knows the rules.
 // TestPlacedAgain is about a slot whose first placements the log refused: its first attempt has a later seed.
-func TestPlacedAgain(t *testing.T) {
+func TestReplayAcceptsSeedOfRetriedPlacement(t *testing.T) {
 	w := audittest.New(t)
 	for range 10 {
 		w.Submit(true)
 	}
 	w.Work()
 	all := w.Records()
-	i := at(t, all, "AssignmentDispatched", 5)
+	i := indexOfType(t, all, "AssignmentDispatched", 5)
 	job, slot, err := actors.ParseSlotID(strings.TrimPrefix(all[i].Stream, "assignment-"))
 	if err != nil {
 		t.Fatal(err)
@@ -383,8 +383,8 @@ func TestPlacedAgain(t *testing.T) {
 		t.Fatal("no seed picks this worker")
 		return nil
 	}
-	reencode(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Seed = again(f.Head, f.Worker, f.Candidates) })
-	reseal(t, &all[i], func(e *eventv1.Envelope) {
+	editFact(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Seed = again(f.Head, f.Worker, f.Candidates) })
+	editEnvelope(t, &all[i], func(e *eventv1.Envelope) {
 		c := e.Command.GetDispatchSlot()
 		c.Seed = again(c.Head, c.Worker, c.Candidates)
 	})
@@ -395,30 +395,30 @@ func TestPlacedAgain(t *testing.T) {
 	}
 }
 
-func both(t *testing.T, r *events.Record, change func(*eventv1.ReturnResult, *eventv1.ResultReturned)) {
+func forgeResult(t *testing.T, r *events.Record, change func(*eventv1.ReturnResult, *eventv1.ResultReturned)) {
 	t.Helper()
 	e, err := events.DecodeEnvelope(*r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	reencode(t, r, func(f *eventv1.ResultReturned) { change(e.Command.GetReturnResult(), f) })
-	reseal(t, r, func(to *eventv1.Envelope) { to.Command = e.Command })
+	editFact(t, r, func(f *eventv1.ResultReturned) { change(e.Command.GetReturnResult(), f) })
+	editEnvelope(t, r, func(to *eventv1.Envelope) { to.Command = e.Command })
 }
 
-func TestVerdictThatIsNotItsReplicas(t *testing.T) {
+func TestReplayDetectsWrongVerdictChecksum(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)
 	w.Work()
 	all := w.Records()
-	i := at(t, all, "TaskVerified", 0)
-	reencode(t, &all[i], func(f *eventv1.TaskVerified) { f.Checksum[0] ^= 1 })
+	i := indexOfType(t, all, "TaskVerified", 0)
+	editFact(t, &all[i], func(f *eventv1.TaskVerified) { f.Checksum[0] ^= 1 })
 	r := replay(t, audittest.Forged{All: all}, audit.Options{})
 	if !slices.ContainsFunc(r.Found, func(d audit.Divergence) bool { return d.Kind == audit.Checksum }) {
 		t.Errorf("found %v, want a checksum", r.Found)
 	}
 }
 
-func TestWronglyRefusedSignature(t *testing.T) {
+func TestReplayDetectsWronglyRejectedSignature(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)
 	w.Answer(w.Take(0), "right", func(c *eventv1.ReturnResult) { c.Reject = eventv1.RejectReason_REJECT_REASON_SIGNATURE })
@@ -429,7 +429,7 @@ func TestWronglyRefusedSignature(t *testing.T) {
 }
 
 // TestFurtherProofsAreVerifiedAgain multiplies two numbers, once rightly and once wrongly.
-func TestFurtherProofsAreVerifiedAgain(t *testing.T) {
+func TestReplayVerifiesProofs(t *testing.T) {
 	for product, want := range map[byte]uint64{6: 0, 7: 1} {
 		w := audittest.New(t)
 		spec := w.Spec()
@@ -448,7 +448,7 @@ func TestFurtherProofsAreVerifiedAgain(t *testing.T) {
 	}
 }
 
-func TestBlobsThatAreMissingOrChanged(t *testing.T) {
+func TestReplayDetectsMissingOrChangedBlobs(t *testing.T) {
 	w := audittest.New(t)
 	id := w.Submit(true)
 	w.Work()
@@ -466,13 +466,13 @@ func TestBlobsThatAreMissingOrChanged(t *testing.T) {
 }
 
 // TestRulesThatAreGone holds that what cannot be decided any more is never called fine.
-func TestRulesThatAreGone(t *testing.T) {
+func TestUnknownRulesVersionIsUndecidable(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)
 	w.Work()
 	all := w.Records()
 	for i := range all {
-		reseal(t, &all[i], func(e *eventv1.Envelope) { e.Rules = 999 })
+		editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Rules = 999 })
 	}
 	r := replay(t, audittest.Forged{All: all}, audit.Options{})
 	if r.Undecidable != r.Commands || r.Commands != 9 || r.Divergences != 0 || r.Clean() {
@@ -480,7 +480,7 @@ func TestRulesThatAreGone(t *testing.T) {
 	}
 }
 
-func TestStreamsWithoutARoom(t *testing.T) {
+func TestUnknownEntityTypeIsUndecidable(t *testing.T) {
 	log := memlog.New()
 	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte("x")), Command: &eventv1.Command{}, Rules: 1}, []events.Fact{&eventv1.ShardTaken{Node: "a"}})
 	if err != nil {
@@ -495,7 +495,7 @@ func TestStreamsWithoutARoom(t *testing.T) {
 }
 
 // TestRulesThatPanic holds that a forged command cannot take the auditor down.
-func TestRulesThatPanic(t *testing.T) {
+func TestReplayRecoversFromPanicInRules(t *testing.T) {
 	bomb := &actors.EntityType[int]{
 		Name:     "elsewhere",
 		Zero:     func(string) int { return 0 },
@@ -533,7 +533,7 @@ func TestFirstDivergencesAreListedInOrder(t *testing.T) {
 	}
 }
 
-func TestReportIsAContract(t *testing.T) {
+func TestReportJSONKeys(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)
 	w.Work()
@@ -552,7 +552,7 @@ func TestReportIsAContract(t *testing.T) {
 	}
 }
 
-func TestLogThatCannotBeRead(t *testing.T) {
+func TestReplayReturnsReadError(t *testing.T) {
 	log := memlog.New()
 	if err := log.Close(); err != nil {
 		t.Fatal(err)

@@ -37,19 +37,19 @@ type Rerun struct {
 func (r *Rerun) agrees() bool { return r != nil && r.Ran && r.Agrees }
 
 // rerun runs the module and holds the verdict, and every contradicted result, against it.
-func (out *Checked) rerun(ctx context.Context, c *Case, contents held, runner Runner, found *findings) error {
+func (out *Checked) rerun(ctx context.Context, c *Case, contents bundleBlobs, runner Runner, found *findings) error {
 	out.Rerun = &Rerun{}
 	spec := out.Story.GetSpec()
 	var module [32]byte
-	if _, ok := proof.InputOf(spec); !ok || !fill(&module, spec.GetModule()) {
+	if _, ok := proof.InputOf(spec); !ok || !copyHash(&module, spec.GetModule()) {
 		out.Rerun.Why = "the job names no module or input"
 		return nil
 	}
 	code, err := contents.Get(ctx, module)
 	if err == nil {
 		var data []byte
-		if data, err = contents.given(ctx, spec); err == nil {
-			return out.ran(ctx, c, code, data, runner, found)
+		if data, err = contents.moduleInput(ctx, spec); err == nil {
+			return out.runAndCompare(ctx, c, code, data, runner, found)
 		}
 	}
 	if !errors.Is(err, events.ErrNotFound) {
@@ -60,7 +60,7 @@ func (out *Checked) rerun(ctx context.Context, c *Case, contents held, runner Ru
 }
 
 // given is what the module gets: the shared data, then the input.
-func (h held) given(ctx context.Context, spec *eventv1.JobSpec) ([]byte, error) {
+func (h bundleBlobs) moduleInput(ctx context.Context, spec *eventv1.JobSpec) ([]byte, error) {
 	input, err := h.Get(ctx, [32]byte(spec.Input.Sha256))
 	if err != nil || len(spec.Shared) == 0 {
 		return input, err
@@ -76,7 +76,7 @@ func (h held) given(ctx context.Context, spec *eventv1.JobSpec) ([]byte, error) 
 	return append(all, input...), nil
 }
 
-func (out *Checked) ran(ctx context.Context, c *Case, module, input []byte, runner Runner, found *findings) error {
+func (out *Checked) runAndCompare(ctx context.Context, c *Case, module, input []byte, runner Runner, found *findings) error {
 	run, err := runner.Run(ctx, module, input, out.Story.GetSpec())
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

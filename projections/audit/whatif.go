@@ -134,16 +134,16 @@ func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 	}
 	opts := Options{Workers: o.Workers, MaxOpen: o.MaxOpen}.withDefaults()
 	begun := time.Now()
-	thinkers := make([]*thinker, opts.Workers)
-	for i := range thinkers {
-		thinkers[i] = newThinker(log, o, max(1, opts.MaxOpen/opts.Workers))
+	comparers := make([]*policyComparer, opts.Workers)
+	for i := range comparers {
+		comparers[i] = newPolicyComparer(log, o, max(1, opts.MaxOpen/opts.Workers))
 	}
 	var order findings // audit replay names them
-	if err := deal(ctx, log, events.Filter{Streams: []string{jobPrefix}}, thinkers, &order); err != nil {
+	if err := processInParallel(ctx, log, events.Filter{Streams: []string{jobPrefix}}, comparers, &order); err != nil {
 		return Comparison{}, err
 	}
-	sum := thinkers[0]
-	for _, t := range thinkers {
+	sum := comparers[0]
+	for _, t := range comparers {
 		if t != sum {
 			sum.merge(t)
 		}
@@ -188,7 +188,7 @@ func overlay(base, with *eventv1.JobPolicy) *eventv1.JobPolicy {
 }
 
 // part is the policy's part for a kind of job.
-func part(p *eventv1.Policy, kind eventv1.JobKind) *eventv1.JobPolicy {
+func policyForKind(p *eventv1.Policy, kind eventv1.JobKind) *eventv1.JobPolicy {
 	out, err := policy.ForKind(p, kind)
 	if err != nil {
 		return nil
@@ -197,13 +197,13 @@ func part(p *eventv1.Policy, kind eventv1.JobKind) *eventv1.JobPolicy {
 }
 
 // comparison is what a thinker that has merged all others has to say.
-func (t *thinker) comparison(o WhatIfOptions) Comparison {
+func (t *policyComparer) comparison(o WhatIfOptions) Comparison {
 	c := Comparison{
 		Jobs: t.jobs, Open: t.open, Cancelled: t.cancelled, Unreadable: t.unreadable, Truth: t.truth, Recorded: t.recorded,
 		Limits: whatIfLimits, Events: t.events,
 	}
 	for i := range o.Alternatives {
-		a := t.alts[i]
+		a := t.accounts[i]
 		a.Name = o.Alternatives[i].Name
 		a.Jobs = append([]JobChange{}, firstJobs(a.Jobs, o.MaxListed)...)
 		a.Workers = t.changedWorkers(i, o.MaxListed)
@@ -213,7 +213,7 @@ func (t *thinker) comparison(o WhatIfOptions) Comparison {
 }
 
 // changedWorkers are the workers whose record another policy would change, the most different first.
-func (t *thinker) changedWorkers(alt, most int) []WorkerChange {
+func (t *policyComparer) changedWorkers(alt, most int) []WorkerChange {
 	out := []WorkerChange{}
 	for _, key := range slices.Sorted(maps.Keys(t.workers)) {
 		was, then := t.workers[key][0], t.workers[key][alt+1]
@@ -254,7 +254,7 @@ func compareVerdicts(a, b events.Fact) (same, alike bool) {
 func verdictText(f events.Fact) string {
 	switch f := f.(type) {
 	case *eventv1.TaskVerified:
-		return fmt.Sprintf("verified %s by %s, agreeing %v, contradicted %v", short(f.Checksum), phrase.Of(f.Basis), f.Agreeing, f.Contradicted)
+		return fmt.Sprintf("verified %s by %s, agreeing %v, contradicted %v", shortHex(f.Checksum), phrase.Of(f.Basis), f.Agreeing, f.Contradicted)
 	case *eventv1.JobDeadLettered:
 		return fmt.Sprintf("dead letter: %s, agreeing %v, contradicted %v", phrase.Of(f.Reason), f.Agreeing, f.Contradicted)
 	}

@@ -31,9 +31,9 @@ func standard(name string, p *eventv1.JobPolicy) audit.Alternative {
 
 // TestTheSamePolicyChangesNothing: whatever happened, the recorded results under the recorded policy lead to the
 // recorded verdicts, to the last slot, whoever's memory is short.
-func TestTheSamePolicyChangesNothing(outer *testing.T) {
+func TestWhatIfSamePolicyChangesNothing(outer *testing.T) {
 	rapid.Check(outer, func(t *rapid.T) {
-		w := history(t, outer)
+		w := randomHistory(t, outer)
 		c := whatIf(t, w.Log, audit.WhatIfOptions{
 			Alternatives: []audit.Alternative{{Name: "same", Policy: &eventv1.Policy{}}},
 			Workers:      rapid.IntRange(1, 3).Draw(t, "workers"), MaxOpen: rapid.SampledFrom([]int{1, 1000}).Draw(t, "open"),
@@ -49,9 +49,9 @@ func TestTheSamePolicyChangesNothing(outer *testing.T) {
 }
 
 // TestEveryRunSaysTheSame: goroutines and short memory do not show.
-func TestEveryRunSaysTheSame(outer *testing.T) {
+func TestWhatIfIsDeterministic(outer *testing.T) {
 	rapid.Check(outer, func(t *rapid.T) {
-		w := history(t, outer)
+		w := randomHistory(t, outer)
 		o := audit.WhatIfOptions{MaxListed: 2, Alternatives: []audit.Alternative{
 			standard("one", &eventv1.JobPolicy{Redundancy: 1, Margin: 1}), standard("three", &eventv1.JobPolicy{Redundancy: 3, Margin: 3, MaxReplicas: 9}),
 		}}
@@ -75,7 +75,7 @@ func TestEveryRunSaysTheSame(outer *testing.T) {
 }
 
 // TestOneReplicaWouldHaveBelievedTheLiar: a cheaper policy costs wrong verdicts, and the liar is paid.
-func TestOneReplicaWouldHaveBelievedTheLiar(t *testing.T) {
+func TestWhatIfSingleReplicaAcceptsWrongResult(t *testing.T) {
 	w, id := audittest.Scene(t, "liar")
 	for range 3 {
 		w.Submit(true)
@@ -104,7 +104,7 @@ func TestOneReplicaWouldHaveBelievedTheLiar(t *testing.T) {
 }
 
 // TestACommonLieIsFoundByTheReferee: the truth that a referee found shows what a smaller lead would have believed.
-func TestACommonLieIsFoundByTheReferee(t *testing.T) {
+func TestWhatIfUsesRefereeResultAsTruth(t *testing.T) {
 	w := audittest.New(t)
 	w.Submitted(func(s *eventv1.SubmitJob) { s.Policy.Redundancy, s.Policy.Margin, s.Policy.MaxReplicas = 3, 3, 3 })
 	w.Lie("a common lie")
@@ -127,7 +127,7 @@ func TestACommonLieIsFoundByTheReferee(t *testing.T) {
 }
 
 // TestWhatTheRefereeWouldSayMustBeKnown: without a truth there is no answer to invent.
-func TestWhatTheRefereeWouldSayMustBeKnown(t *testing.T) {
+func TestWhatIfDoesNotInventRefereeResult(t *testing.T) {
 	w := audittest.New(t)
 	w.Submitted(func(s *eventv1.SubmitJob) { s.Policy.Margin = 1 })
 	w.Lie("a lie")
@@ -140,7 +140,7 @@ func TestWhatTheRefereeWouldSayMustBeKnown(t *testing.T) {
 
 // TestWhatAPartOfAChunkRefuted: the referee says the same under the same policy, and under one that has more results. An
 // allowance wants a run of the whole chunk, which nobody has made.
-func TestWhatAPartOfAChunkRefuted(t *testing.T) {
+func TestWhatIfReusesPartialRefutation(t *testing.T) {
 	w := audittest.New(t)
 	for _, s := range audittest.Scenes {
 		if strings.HasPrefix(s.Name, "refuted") {
@@ -165,7 +165,7 @@ func TestWhatAPartOfAChunkRefuted(t *testing.T) {
 	}
 }
 
-func TestEveryFateIsCompared(t *testing.T) {
+func TestWhatIfCoversEveryOutcome(t *testing.T) {
 	w := audittest.New(t)
 	for _, s := range audittest.Scenes {
 		s.Play(w)
@@ -181,7 +181,7 @@ func TestEveryFateIsCompared(t *testing.T) {
 	}
 }
 
-func TestPoliciesThatFitNoJob(t *testing.T) {
+func TestWhatIfRejectsInvalidPolicies(t *testing.T) {
 	w, _ := audittest.Scene(t, "verified")
 	c := whatIf(t, w.Log, audit.WhatIfOptions{Alternatives: []audit.Alternative{standard("absurd", &eventv1.JobPolicy{Redundancy: 9})}})
 	if p := c.Policies[0]; p.Refused != 1 || !strings.Contains(p.Why, "redundancy 9") || p.Executions != 0 {
@@ -202,7 +202,7 @@ func TestPoliciesThatFitNoJob(t *testing.T) {
 }
 
 // TestForgedJobsAreLeftOut: facts that no decision can have made take nothing down.
-func TestForgedJobsAreLeftOut(t *testing.T) {
+func TestWhatIfSkipsForgedJobs(t *testing.T) {
 	w, _ := audittest.Scene(t, "liar")
 	all := w.Records()
 	all[0].Type = events.TypeOf(&eventv1.TaskVerified{})

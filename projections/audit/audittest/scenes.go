@@ -53,14 +53,14 @@ var Scenes = []struct {
 		}}})
 		return id
 	}},
-	{"part_right", func(w *World) string { return w.spotted(w.Submit(true), true) }},
+	{"part_right", func(w *World) string { return w.spotCheck(w.Submit(true), true) }},
 	{"part_wrong", func(w *World) string {
-		id := w.spotted(w.colluded(), false)
+		id := w.spotCheck(w.submitWithCollusion(), false)
 		w.Refereed()
 		return id
 	}},
 	{"part_wrong_in_vain", func(w *World) string {
-		id := w.spotted(w.colluded(), false)
+		id := w.spotCheck(w.submitWithCollusion(), false)
 		for range 2 {
 			w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
 				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "it ran for too long",
@@ -203,7 +203,7 @@ func (w *World) Lie(output string) {
 }
 
 // colluded is a job of which all sign the same lie.
-func (w *World) colluded() string {
+func (w *World) submitWithCollusion() string {
 	id := w.Submit(true)
 	for len(w.Tasks) > 0 {
 		w.Lie("a lie")
@@ -212,7 +212,7 @@ func (w *World) colluded() string {
 }
 
 // spotted lets the referee compute a part of a settled job.
-func (w *World) spotted(id string, right bool) string {
+func (w *World) spotCheck(id string, right bool) string {
 	w.Work()
 	w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Spots: make([]byte, 32)}}})
 	c := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT, Detail: "8 workgroups of 1024"}

@@ -33,23 +33,23 @@ type World struct {
 	Blobs    map[[32]byte][]byte
 	Draw     func(s *job.State) *eventv1.Draw // for the jobs with an allowance
 
-	t     testing.TB
-	at    int64
-	count uint64
-	alive map[actors.Address]*living
-	turn  int
-	slots map[string]map[uint32]int // by job: which worker had each slot last
-	queue []actors.Effect
+	t          testing.TB
+	nowUs      int64
+	count      uint64
+	entities   map[actors.Address]*entityState
+	nextWorker int
+	slots      map[string]map[uint32]int // by job: which worker had each slot last
+	queue      []actors.Effect
 }
 
-type living struct {
+type entityState struct {
 	entity actors.Entity
 	next   uint64
 }
 
 // New returns an empty world.
 func New(t testing.TB) *World {
-	w := &World{t: t, Log: memlog.New(), at: 1_700_000_000_000_000, alive: map[actors.Address]*living{}, slots: map[string]map[uint32]int{}, Blobs: map[[32]byte][]byte{}}
+	w := &World{t: t, Log: memlog.New(), nowUs: 1_700_000_000_000_000, entities: map[actors.Address]*entityState{}, slots: map[string]map[uint32]int{}, Blobs: map[[32]byte][]byte{}}
 	for i := range 16 {
 		w.Workers = append(w.Workers, ed25519.NewKeyFromSeed(slices.Repeat([]byte{byte(i + 1)}, 32)))
 	}
@@ -103,13 +103,13 @@ func (w *World) Submit(attest bool) string {
 
 // Do decides, appends, folds and carries effects out until nothing is left to do.
 func (w *World) Do(to actors.Address, cmd *eventv1.Command) {
-	w.tell(to, cmd)
+	w.execute(to, cmd)
 	for len(w.queue) > 0 {
 		e := w.queue[0]
 		w.queue = w.queue[1:]
 		switch e := e.(type) {
 		case actors.Tell:
-			w.tell(e.To, e.Command)
+			w.execute(e.To, e.Command)
 		case actors.Seek:
 			for _, slot := range e.Slots {
 				w.dispatch(e, slot)
@@ -122,17 +122,17 @@ func (w *World) Do(to actors.Address, cmd *eventv1.Command) {
 	}
 }
 
-func (w *World) tell(to actors.Address, cmd *eventv1.Command) {
-	w.at += 1000
-	cmd.AtUs = w.at
-	l := w.alive[to]
+func (w *World) execute(to actors.Address, cmd *eventv1.Command) {
+	w.nowUs += 1000
+	cmd.AtUs = w.nowUs
+	l := w.entities[to]
 	if l == nil {
 		kind, ok := rooms.Of(to.Room)
 		if !ok {
 			w.t.Fatalf("no room %q", to.Room)
 		}
-		l = &living{entity: kind.Open(to.ID)}
-		w.alive[to] = l
+		l = &entityState{entity: kind.Open(to.ID)}
+		w.entities[to] = l
 	}
 	if s, ok := l.entity.Look().(*job.State); ok && cmd.GetRecordReplica() != nil {
 		if _, closes := s.Closes(cmd); closes {
@@ -185,10 +185,10 @@ func (w *World) dispatch(s actors.Seek, slot uint32) {
 	delete(slots, slot)
 	had := slices.Collect(maps.Values(slots))
 	for n := 0; n < len(w.Workers) && len(list) < 3; n++ {
-		if i := w.turn % len(w.Workers); !slices.Contains(had, i) {
+		if i := w.nextWorker % len(w.Workers); !slices.Contains(had, i) {
 			list = append(list, Public(w.Workers[i])[:8])
 		}
-		w.turn++
+		w.nextWorker++
 	}
 	if len(list) == 0 {
 		return // it waits
@@ -217,7 +217,7 @@ func (w *World) Ack(t actors.Task) {
 
 // SpecOf is the job that a task belongs to.
 func (w *World) SpecOf(t actors.Task) *eventv1.JobSpec {
-	return w.alive[actors.JobAddress(t.Job)].entity.State().(job.State).Spec
+	return w.entities[actors.JobAddress(t.Job)].entity.State().(job.State).Spec
 }
 
 // Answer returns a result for a task: signed by its worker over what it returns.
@@ -253,7 +253,7 @@ func (w *World) Work() {
 
 // Expire lets the deadline of an acknowledgement pass.
 func (w *World) Expire(t actors.Task) {
-	w.at += 6_000_000
+	w.nowUs += 6_000_000
 	w.Do(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: t.Attempt}}})
 }
 

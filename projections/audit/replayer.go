@@ -17,25 +17,25 @@ import (
 )
 
 // judge takes the commands of its streams to the rules again.
-type judge struct {
-	log   Streams
-	rooms func(string) (actors.Kind, string, bool)
-	open  *shelf[*stream]
+type replayer struct {
+	log          Streams
+	entityTypeOf func(string) (actors.Kind, string, bool)
+	open         *cache[*streamState]
 	// past is what is left of streams that are not open: by the hash of their name, the next revision, doubled, plus
 	// one when their state is lost.
-	past  map[uint64]uint64
-	seed  maphash.Seed
-	found findings
-	buf   []byte
+	closed map[uint64]uint64
+	seed   maphash.Seed
+	found  findings
+	buf    []byte
 
 	streams, events, commands, undecidable uint64
 }
 
 // stream is one stream in the course of being folded.
-type stream struct {
-	entity actors.Entity
-	next   uint64 // revision of the next record
-	lost   bool   // its state is not known: nothing on it can be decided
+type streamState struct {
+	entity       actors.Entity
+	next         uint64 // revision of the next record
+	stateUnknown bool   // its state is not known: nothing on it can be decided
 
 	// The decision whose facts are being read.
 	command   events.CommandID
@@ -45,49 +45,49 @@ type stream struct {
 	pos       events.Position
 }
 
-func (s *stream) deciding() bool { return s.at < s.count }
+func (s *streamState) deciding() bool { return s.at < s.count }
 
-func newJudge(log Streams, opts Options) *judge {
-	j := &judge{
-		log: log, rooms: opts.Rooms, past: make(map[uint64]uint64), seed: maphash.MakeSeed(),
+func newReplayer(log Streams, opts Options) *replayer {
+	j := &replayer{
+		log: log, entityTypeOf: opts.Rooms, closed: make(map[uint64]uint64), seed: maphash.MakeSeed(),
 		found: findings{max: opts.MaxFound},
 	}
-	j.open = newShelf(max(1, opts.MaxOpen/opts.Workers), (*stream).deciding, j.putAway)
+	j.open = newCache(max(1, opts.MaxOpen/opts.Workers), (*streamState).deciding, j.closeStream)
 	return j
 }
 
-func (j *judge) putAway(name string, s *stream) {
+func (j *replayer) closeStream(name string, s *streamState) {
 	mark := s.next << 1
-	if s.lost {
+	if s.stateUnknown {
 		mark |= 1
 	}
-	j.past[maphash.String(j.seed, name)] = mark
+	j.closed[maphash.String(j.seed, name)] = mark
 }
 
-func (j *judge) take(ctx context.Context, r *events.Record) error {
+func (j *replayer) process(ctx context.Context, r *events.Record) error {
 	j.events++
-	s, err := j.find(ctx, r)
+	s, err := j.openStream(ctx, r)
 	if err != nil {
 		return err
 	}
 	if r.Rev != s.next {
 		j.found.add(r, Revision, "revision %d where %d is due", r.Rev, s.next)
-		s.lost, s.facts, s.count = true, nil, 0
+		s.stateUnknown, s.facts, s.count = true, nil, 0
 	}
 	s.next, s.pos = r.Rev+1, r.Pos
 	env, err := parseEnvelope(r.Meta)
-	switch wrong := env.consistent(r.ID); {
+	switch wrong := env.inconsistency(r.ID); {
 	case err != nil:
-		j.stray(s, r, err.Error())
+		j.abandonDecision(s, r, err.Error())
 	case wrong != "":
-		j.stray(s, r, wrong)
+		j.abandonDecision(s, r, wrong)
 	default:
 		if sum := events.Digest(r.Data); !bytes.Equal(sum[:], env.digest) {
 			j.found.add(r, Digest, "the stored bytes hash to %x, the envelope says %x", sum, env.digest)
 		}
-		j.enter(s, r, &env)
+		j.checkDecision(s, r, &env)
 	}
-	if !s.lost {
+	if !s.stateUnknown {
 		j.fold(s, r)
 	}
 	s.at++
@@ -95,33 +95,33 @@ func (j *judge) take(ctx context.Context, r *events.Record) error {
 		return nil
 	}
 	s.facts = nil
-	if !s.lost && s.entity.Done() {
+	if !s.stateUnknown && s.entity.Done() {
 		j.open.remove(r.Stream)
-		j.putAway(r.Stream, s)
+		j.closeStream(r.Stream, s)
 	}
 	return nil
 }
 
 // find returns the record's stream: open, read again, or new.
-func (j *judge) find(ctx context.Context, r *events.Record) (*stream, error) {
+func (j *replayer) openStream(ctx context.Context, r *events.Record) (*streamState, error) {
 	if s, ok := j.open.get(r.Stream); ok {
 		return s, nil
 	}
-	s := &stream{}
-	kind, id, ok := j.rooms(r.Stream)
+	s := &streamState{}
+	kind, id, ok := j.entityTypeOf(r.Stream)
 	if ok {
 		s.entity = kind.Open(id)
 	} else {
-		s.lost = true
+		s.stateUnknown = true
 	}
 	hash := maphash.String(j.seed, r.Stream)
-	mark, seen := j.past[hash]
+	mark, seen := j.closed[hash]
 	if seen {
-		delete(j.past, hash)
+		delete(j.closed, hash)
 		s.next = mark >> 1
-		s.lost = s.lost || mark&1 == 1
-		if !s.lost && r.Rev == s.next {
-			if err := j.again(ctx, r.Stream, s); err != nil {
+		s.stateUnknown = s.stateUnknown || mark&1 == 1
+		if !s.stateUnknown && r.Rev == s.next {
+			if err := j.reload(ctx, r.Stream, s); err != nil {
 				return nil, err
 			}
 		}
@@ -133,7 +133,7 @@ func (j *judge) find(ctx context.Context, r *events.Record) (*stream, error) {
 }
 
 // again folds the records of a stream that was put away.
-func (j *judge) again(ctx context.Context, name string, s *stream) error {
+func (j *replayer) reload(ctx context.Context, name string, s *streamState) error {
 	var n uint64
 	for r, err := range j.log.Read(ctx, name, events.Span{Limit: int(s.next)}) {
 		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
@@ -148,18 +148,18 @@ func (j *judge) again(ctx context.Context, name string, s *stream) error {
 		}
 		n++
 	}
-	s.lost = n != s.next
+	s.stateUnknown = n != s.next
 	return nil
 }
 
 // stray gives up the decision in progress because a record's envelope does not belong to one.
-func (j *judge) stray(s *stream, r *events.Record, wrong string) {
+func (j *replayer) abandonDecision(s *streamState, r *events.Record, wrong string) {
 	j.found.add(r, Envelope, "%s", wrong)
 	s.facts, s.at, s.count = nil, 0, 0
 }
 
 // enter starts a decision at its first fact, or checks that a later fact goes on with it.
-func (j *judge) enter(s *stream, r *events.Record, env *envelope) {
+func (j *replayer) checkDecision(s *streamState, r *events.Record, env *envelope) {
 	command := r.ID.Command()
 	if env.index == 0 {
 		if s.deciding() {
@@ -171,20 +171,20 @@ func (j *judge) enter(s *stream, r *events.Record, env *envelope) {
 	}
 	switch {
 	case !s.deciding():
-		j.stray(s, r, fmt.Sprintf("fact %d of %d without those before it", env.index, env.count))
+		j.abandonDecision(s, r, fmt.Sprintf("fact %d of %d without those before it", env.index, env.count))
 	case command != s.command:
-		j.stray(s, r, fmt.Sprintf("command %s in the middle of the decision of %s", command, s.command))
+		j.abandonDecision(s, r, fmt.Sprintf("command %s in the middle of the decision of %s", command, s.command))
 	case env.index != s.at || env.count != s.count:
-		j.stray(s, r, fmt.Sprintf("fact %d of %d where %d of %d is due", env.index, env.count, s.at, s.count))
+		j.abandonDecision(s, r, fmt.Sprintf("fact %d of %d where %d of %d is due", env.index, env.count, s.at, s.count))
 	case env.rules != s.rules:
-		j.stray(s, r, fmt.Sprintf("rules %d within a decision by rules %d", env.rules, s.rules))
+		j.abandonDecision(s, r, fmt.Sprintf("rules %d within a decision by rules %d", env.rules, s.rules))
 	}
 }
 
 // decide asks the rules that decided then. It answers nil when there is nothing to compare with.
-func (j *judge) decide(s *stream, r *events.Record, env *envelope) []events.Fact {
+func (j *replayer) decide(s *streamState, r *events.Record, env *envelope) []events.Fact {
 	j.commands++
-	if s.lost {
+	if s.stateUnknown {
 		j.undecidable++
 		return nil
 	}
@@ -210,7 +210,7 @@ func (j *judge) decide(s *stream, r *events.Record, env *envelope) []events.Fact
 
 // fold compares the recorded fact with the decided one and brings the stream's state on. The log is what happened: it
 // is the recorded fact that is folded when they differ.
-func (j *judge) fold(s *stream, r *events.Record) {
+func (j *replayer) fold(s *streamState, r *events.Record) {
 	var decided, f events.Fact
 	if s.facts != nil {
 		decided = s.facts[s.at]
@@ -223,18 +223,18 @@ func (j *judge) fold(s *stream, r *events.Record) {
 	}
 	if f == nil {
 		if f = j.compare(r, decided); f == nil {
-			s.lost = true
+			s.stateUnknown = true
 			return
 		}
 	}
 	if err := evolve(s.entity, f); err != nil {
 		j.found.add(r, Fold, "%s: %v", r.Type, err)
-		s.lost = true
+		s.stateUnknown = true
 	}
 }
 
 // compare decodes the recorded fact and says how it differs. It answers nil for bytes that are no fact.
-func (j *judge) compare(r *events.Record, decided events.Fact) events.Fact {
+func (j *replayer) compare(r *events.Record, decided events.Fact) events.Fact {
 	recorded, err := events.Decode(*r)
 	if err != nil {
 		j.found.add(r, Malformed, "%v", err)
@@ -245,14 +245,14 @@ func (j *judge) compare(r *events.Record, decided events.Fact) events.Fact {
 	}
 	if want := events.TypeOf(decided); want != r.Type {
 		j.found.add(r, Type, "recorded %s, decided %s", r.Type, want)
-	} else if d := differ(recorded, decided); d != "" {
+	} else if d := firstDifference(recorded, decided); d != "" {
 		j.found.add(r, Field, "%s", d)
 	}
 	return recorded
 }
 
 // end reports the decisions that the log breaks off.
-func (j *judge) end(context.Context) error {
+func (j *replayer) finish(context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(j.open.books)) {
 		if s := j.open.books[name].value; s.deciding() {
 			r := &events.Record{Stream: name, Rev: s.next - 1, Pos: s.pos}

@@ -48,24 +48,24 @@ func FuzzParseEnvelope(f *testing.F) {
 		if err == nil && proto.Unmarshal(meta, full) == nil && (e.index != full.Index || e.count != full.Count || e.rules != full.Rules) {
 			t.Errorf("got %+v, want %v", e, full)
 		}
-		_ = e.consistent(events.ID{})
+		_ = e.inconsistency(events.ID{})
 	})
 }
 
-func TestFamily(t *testing.T) {
+func TestPartitionKey(t *testing.T) {
 	for stream, want := range map[string]string{
 		"job-abc": "abc", "assignment-abc-12": "abc", "worker-ff": "worker-ff", "assignment-": "assignment-", "": "",
 	} {
-		if got := family(stream); got != want {
+		if got := partitionKey(stream); got != want {
 			t.Errorf("family of %q is %q, want %q", stream, got, want)
 		}
 	}
 }
 
-func TestShelfPutsTheOldestAway(t *testing.T) {
+func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var away []string
-		s := newShelf(3, func(v string) bool { return v == "kept" }, func(name string, _ string) { away = append(away, name) })
+		s := newCache(3, func(v string) bool { return v == "kept" }, func(name string, _ string) { away = append(away, name) })
 		var order []string // of use, oldest first: the model
 		for range 40 {
 			name := rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}).Draw(t, "name")
@@ -91,7 +91,7 @@ func TestShelfPutsTheOldestAway(t *testing.T) {
 			}
 		}
 	})
-	s := newShelf(1, func(v string) bool { return v == "kept" }, func(string, string) { t.Error("put away what must stay") })
+	s := newCache(1, func(v string) bool { return v == "kept" }, func(string, string) { t.Error("put away what must stay") })
 	s.put("a", "kept")
 	s.put("b", "kept")
 	s.remove("a")
@@ -100,7 +100,7 @@ func TestShelfPutsTheOldestAway(t *testing.T) {
 	}
 }
 
-func TestDifferNamesThePath(t *testing.T) {
+func TestFirstDifferenceNamesField(t *testing.T) {
 	a := &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Labels: []*eventv1.Label{{Key: "k", Value: "v"}}, Kind: eventv1.JobKind_JOB_KIND_STRESS}}
 	for want, change := range map[string]func(*eventv1.JobSubmitted){
 		"": func(*eventv1.JobSubmitted) {},
@@ -115,7 +115,7 @@ func TestDifferNamesThePath(t *testing.T) {
 	} {
 		b := proto.CloneOf(a)
 		change(b)
-		if got := differ(a, b); got != want {
+		if got := firstDifference(a, b); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // differ names the first field, in the order of the schema, in which two messages of one type differ, with both
 // values; it answers "" for equal messages.
-func differ(recorded, decided proto.Message) string {
+func firstDifference(recorded, decided proto.Message) string {
 	if proto.Equal(recorded, decided) {
 		return ""
 	}
@@ -42,7 +42,7 @@ func differField(at string, f protoreflect.FieldDescriptor, a, b protoreflect.Me
 	case f.Message() != nil && !f.IsMap():
 		return differIn(at, a.Get(f).Message(), b.Get(f).Message())
 	case !a.Get(f).Equal(b.Get(f)):
-		return fmt.Sprintf("%s: recorded %s, decided %s", at, show(f, a.Get(f)), show(f, b.Get(f)))
+		return fmt.Sprintf("%s: recorded %s, decided %s", at, formatScalar(f, a.Get(f)), formatScalar(f, b.Get(f)))
 	}
 	return ""
 }
@@ -57,7 +57,7 @@ func differList(at string, f protoreflect.FieldDescriptor, a, b protoreflect.Lis
 			continue
 		}
 		if !a.Get(i).Equal(b.Get(i)) {
-			return fmt.Sprintf("%s: recorded %s, decided %s", here, show(f, a.Get(i)), show(f, b.Get(i)))
+			return fmt.Sprintf("%s: recorded %s, decided %s", here, formatScalar(f, a.Get(i)), formatScalar(f, b.Get(i)))
 		}
 	}
 	if a.Len() != b.Len() {
@@ -74,7 +74,7 @@ func presence(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
 }
 
 // show prints a scalar: bytes as hex, names of enumerations, long values cut.
-func show(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
+func formatScalar(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 	const most = 80
 	var s string
 	switch f.Kind() {

@@ -2,7 +2,7 @@ package audit
 
 // shelf keeps a bounded number of values by name and puts away the one that was asked for longest ago. Its owner is one
 // goroutine.
-type shelf[V any] struct {
+type cache[V any] struct {
 	max    int
 	keep   func(V) bool    // a value that must not be put away now
 	away   func(string, V) // told of every value that is put away
@@ -17,12 +17,12 @@ type book[V any] struct {
 	older, newer *book[V]
 }
 
-func newShelf[V any](size int, keep func(V) bool, away func(string, V)) *shelf[V] {
-	return &shelf[V]{max: size, keep: keep, away: away, books: make(map[string]*book[V])}
+func newCache[V any](size int, keep func(V) bool, away func(string, V)) *cache[V] {
+	return &cache[V]{max: size, keep: keep, away: away, books: make(map[string]*book[V])}
 }
 
 // get returns the value and makes it the newest.
-func (s *shelf[V]) get(name string) (v V, ok bool) {
+func (s *cache[V]) get(name string) (v V, ok bool) {
 	b := s.books[name]
 	if b == nil {
 		return v, false
@@ -35,7 +35,7 @@ func (s *shelf[V]) get(name string) (v V, ok bool) {
 }
 
 // put adds a value under a name that is not there, and puts the oldest away when there are too many.
-func (s *shelf[V]) put(name string, v V) {
+func (s *cache[V]) put(name string, v V) {
 	b := &book[V]{name: name, value: v}
 	s.books[name] = b
 	s.link(b)
@@ -50,18 +50,18 @@ func (s *shelf[V]) put(name string, v V) {
 }
 
 // remove takes a value out without telling.
-func (s *shelf[V]) remove(name string) {
+func (s *cache[V]) remove(name string) {
 	if b := s.books[name]; b != nil {
 		s.drop(b)
 	}
 }
 
-func (s *shelf[V]) drop(b *book[V]) {
+func (s *cache[V]) drop(b *book[V]) {
 	s.unlink(b)
 	delete(s.books, b.name)
 }
 
-func (s *shelf[V]) link(b *book[V]) {
+func (s *cache[V]) link(b *book[V]) {
 	b.older, b.newer = s.newest, nil
 	if s.newest != nil {
 		s.newest.newer = b
@@ -72,7 +72,7 @@ func (s *shelf[V]) link(b *book[V]) {
 	}
 }
 
-func (s *shelf[V]) unlink(b *book[V]) {
+func (s *cache[V]) unlink(b *book[V]) {
 	if b.newer != nil {
 		b.newer.older = b.older
 	} else {

@@ -13,46 +13,46 @@ import (
 // Tell is a story in words, one line an element. Lines hold what strangers said (groups, reasons, tenants): whoever
 // prints them on a terminal takes the control characters out.
 func Tell(s *auditv1.Story) []string {
-	t := &telling{s: s}
+	t := &storyWriter{s: s}
 	standing := phrase.Of(s.Phase)
 	if s.Phase == auditv1.JobPhase_JOB_PHASE_DEAD_LETTERED {
 		standing = "a dead letter"
 	}
 	t.line("Job %s is %s.", s.Job, standing)
-	t.gap()
-	t.submission()
+	t.blankLine()
+	t.writeSubmission()
 	for _, r := range s.Rounds {
-		t.tellRound(r)
+		t.writeRound(r)
 	}
-	t.ending()
-	t.tellEvidence()
+	t.writeFinalState()
+	t.writeEvidence()
 	t.list("Not proven by these records:", s.Unproven)
 	return t.lines
 }
 
-type telling struct {
+type storyWriter struct {
 	s     *auditv1.Story
 	lines []string
 }
 
-func (t *telling) line(format string, args ...any) {
+func (t *storyWriter) line(format string, args ...any) {
 	t.lines = append(t.lines, fmt.Sprintf(format, args...))
 }
 
-func (t *telling) gap() { t.lines = append(t.lines, "") }
+func (t *storyWriter) blankLine() { t.lines = append(t.lines, "") }
 
-func (t *telling) list(heading string, items []string) {
+func (t *storyWriter) list(heading string, items []string) {
 	if len(items) == 0 {
 		return
 	}
-	t.gap()
+	t.blankLine()
 	t.line("%s", heading)
 	for _, item := range items {
 		t.line("  - %s", item)
 	}
 }
 
-func (t *telling) submission() {
+func (t *storyWriter) writeSubmission() {
 	spec, p := t.s.GetSpec(), t.s.GetPolicy()
 	if spec == nil {
 		t.line("Its submission is not in the records.")
@@ -63,7 +63,7 @@ func (t *telling) submission() {
 		kind = eventv1.JobKind_JOB_KIND_STANDARD
 	}
 	t.line("Tenant %q submitted it at %s: a %s job, module %s on input %s of %d bytes, at most %d fuel.",
-		spec.Tenant, stamp(t.s.SubmittedUs), phrase.Of(kind), short(spec.Module), short(spec.GetInput().GetSha256()),
+		spec.Tenant, formatTime(t.s.SubmittedUs), phrase.Of(kind), shortHex(spec.Module), shortHex(spec.GetInput().GetSha256()),
 		spec.GetInput().GetSize(), spec.FuelLimit)
 	if spec.Pipeline != "" {
 		t.line("It is chunk %d of stage %d of pipeline %s.", spec.Chunk, spec.Stage, spec.Pipeline)
@@ -94,44 +94,44 @@ func (t *telling) submission() {
 	}
 }
 
-func (t *telling) tellRound(r *auditv1.Round) {
+func (t *storyWriter) writeRound(r *auditv1.Round) {
 	if r.Round > 1 {
-		t.gap()
-		t.line("Round %d began at %s, when the job was %s.", r.Round, stamp(r.AtUs), narrate.Action("requeued", r.By, r.Reason))
+		t.blankLine()
+		t.line("Round %d began at %s, when the job was %s.", r.Round, formatTime(r.AtUs), narrate.Action("requeued", r.By, r.Reason))
 	}
 	for _, w := range r.Waves {
-		t.tellWave(w)
+		t.writeWave(w)
 	}
 	if r.Referee != nil {
-		t.tellReferee(r.Referee)
+		t.writeReferee(r.Referee)
 	}
 	if r.Verdict != nil {
-		t.tellVerdict(r)
+		t.writeVerdict(r)
 	}
 }
 
-func (t *telling) tellWave(w *auditv1.Wave) {
-	t.gap()
+func (t *storyWriter) writeWave(w *auditv1.Wave) {
+	t.blankLine()
 	slots := make([]uint32, len(w.Slots))
 	for i, s := range w.Slots {
 		slots[i] = s.Slot
 	}
 	t.line("%s.", capitalise(narrate.WaveOpened(w.Wave, narrate.Slots(slots), w.Why)))
 	for _, s := range w.Slots {
-		t.tellSlot(s)
+		t.writeSlot(s)
 	}
 	if w.Tally != nil {
-		t.tellTally(w.Tally)
+		t.writeTally(w.Tally)
 	}
 }
 
-func (t *telling) tellSlot(s *auditv1.Slot) {
+func (t *storyWriter) writeSlot(s *auditv1.Slot) {
 	if len(s.Attempts) == 0 {
 		t.line("  Slot %d was never assigned. It %s.", s.Slot, slotEnd(s))
 		return
 	}
 	for _, a := range s.Attempts {
-		t.tellAttempt(s, a)
+		t.writeAttempt(s, a)
 	}
 	if s.Phase == auditv1.SlotPhase_SLOT_PHASE_DEAD_LETTERED {
 		t.line("  Slot %d %s.", s.Slot, slotEnd(s))
@@ -148,18 +148,18 @@ func slotEnd(s *auditv1.Slot) string {
 	return "waits for a worker"
 }
 
-func (t *telling) tellAttempt(s *auditv1.Slot, a *auditv1.Attempt) {
+func (t *storyWriter) writeAttempt(s *auditv1.Slot, a *auditv1.Attempt) {
 	var b strings.Builder
-	fmt.Fprintf(&b, "  Slot %d, attempt %d: %s was assigned the task %s after submission", s.Slot, a.Attempt, worker(a.Worker, a.Group), span(a.DispatchedUs-t.s.SubmittedUs))
+	fmt.Fprintf(&b, "  Slot %d, attempt %d: %s was assigned the task %s after submission", s.Slot, a.Attempt, workerText(a.Worker, a.Group), formatElapsed(a.DispatchedUs-t.s.SubmittedUs))
 	last := a.DispatchedUs
 	if a.AckedUs > 0 {
-		fmt.Fprintf(&b, " and acknowledged it %s later", span(a.AckedUs-last))
+		fmt.Fprintf(&b, " and acknowledged it %s later", formatElapsed(a.AckedUs-last))
 		last = a.AckedUs
 	}
-	took := span(a.EndedUs - last)
+	took := formatElapsed(a.EndedUs - last)
 	switch a.End {
 	case auditv1.AttemptEnd_ATTEMPT_END_RETURNED:
-		fmt.Fprintf(&b, ". After another %s it returned %s", took, result(a.Result))
+		fmt.Fprintf(&b, ". After another %s it returned %s", took, resultText(a.Result))
 	case auditv1.AttemptEnd_ATTEMPT_END_REJECTED:
 		fmt.Fprintf(&b, ". After another %s its result was %s", took, narrate.Rejected(a.Reject, a.Detail))
 	case auditv1.AttemptEnd_ATTEMPT_END_STRIPPED:
@@ -170,12 +170,12 @@ func (t *telling) tellAttempt(s *auditv1.Slot, a *auditv1.Attempt) {
 		b.WriteString(". The attempt has not ended")
 	}
 	b.WriteString(". ")
-	b.WriteString(backing(a))
+	b.WriteString(attemptEvidenceText(a))
 	t.lines = append(t.lines, strings.TrimRight(b.String(), " "))
 }
 
 // backing says what supports an attempt's result and choice.
-func backing(a *auditv1.Attempt) string {
+func attemptEvidenceText(a *auditv1.Attempt) string {
 	var parts []string
 	switch a.Result.GetSignature() {
 	case auditv1.SignatureState_SIGNATURE_STATE_VERIFIED:
@@ -197,13 +197,13 @@ func backing(a *auditv1.Attempt) string {
 	return strings.Join(parts, " ")
 }
 
-func (t *telling) tellTally(v *auditv1.Tally) {
+func (t *storyWriter) writeTally(v *auditv1.Tally) {
 	if len(v.Votes) == 0 {
 		t.line("  Vote: no results.")
 		return
 	}
 	for _, vote := range v.Votes {
-		t.line("  Vote: %s (%s), %s, %s.", value(vote.Checksum), narrate.RunStatus(vote.Status, vote.Misfit), narrate.Slots(vote.Slots), phrase.Count(int(vote.Groups), "identity group"))
+		t.line("  Vote: %s (%s), %s, %s.", checksumText(vote.Checksum), narrate.RunStatus(vote.Status, vote.Misfit), narrate.Slots(vote.Slots), phrase.Count(int(vote.Groups), "identity group"))
 	}
 	if t.s.GetSpec().GetKind() == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return // the known answer decides, not the lead
@@ -215,18 +215,18 @@ func (t *telling) tellTally(v *auditv1.Tally) {
 	t.line("  A lead of %d is needed; it is %d: that %s.", v.Margin, v.Lead, decides)
 }
 
-func (t *telling) tellReferee(r *auditv1.Referee) {
-	t.gap()
-	t.line("At %s %s.", stamp(r.AskedUs), narrate.RefereeRequested(r.Why))
+func (t *storyWriter) writeReferee(r *auditv1.Referee) {
+	t.blankLine()
+	t.line("At %s %s.", formatTime(r.AskedUs), narrate.RefereeRequested(r.Why))
 	if r.AnsweredUs == 0 {
 		t.line("It has not answered yet.")
 		return
 	}
 	outcome := capitalise(narrate.Referee(r.Outcome, r.Detail, r.RefutedSlots))
 	if r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
-		outcome += fmt.Sprintf(" and got %s (%s, %d fuel)", value(r.Checksum), narrate.RunStatus(r.Status, r.Misfit), r.Fuel)
+		outcome += fmt.Sprintf(" and got %s (%s, %d fuel)", checksumText(r.Checksum), narrate.RunStatus(r.Status, r.Misfit), r.Fuel)
 	}
-	t.line("%s. This was recorded %s after the call.", outcome, span(r.AnsweredUs-r.AskedUs))
+	t.line("%s. This was recorded %s after the call.", outcome, formatElapsed(r.AnsweredUs-r.AskedUs))
 	if r.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED && len(r.Evidence) > 0 {
 		t.line("These jobs hold the intermediate states that the workers signed for the start and end of that part: %s.", strings.Join(r.Evidence, ", "))
 	}

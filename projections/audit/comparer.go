@@ -15,77 +15,77 @@ import (
 )
 
 // thinker compares the jobs that are dealt to it. It belongs to one goroutine.
-type thinker struct {
-	log   Streams
-	alts  []AltAccount
-	with  []Alternative
-	most  int // jobs listed
-	lives *shelf[*life]
-	late  map[string]bool // jobs that were put away undecided: read again at the end
+type policyComparer struct {
+	log          Streams
+	accounts     []AltAccount
+	alternatives []Alternative
+	maxListed    int // jobs listed
+	histories    *cache[*jobHistory]
+	evicted      map[string]bool // jobs that were put away undecided: read again at the end
 
 	jobs, open, cancelled, unreadable, events uint64
 	truth                                     Truth
 	recorded                                  Account
-	workers                                   map[string][]record // by key: the recorded one, then one for each policy
+	workers                                   map[string][]workerCounts // by key: the recorded one, then one for each policy
 }
 
 // record counts a worker's results.
-type record struct{ agreed, contradicted uint64 }
+type workerCounts struct{ agreed, contradicted uint64 }
 
-func newThinker(log Streams, o WhatIfOptions, room int) *thinker {
-	t := &thinker{
-		log: log, with: o.Alternatives, most: o.MaxListed, alts: make([]AltAccount, len(o.Alternatives)),
-		late: make(map[string]bool), workers: make(map[string][]record),
+func newPolicyComparer(log Streams, o WhatIfOptions, capacity int) *policyComparer {
+	t := &policyComparer{
+		log: log, alternatives: o.Alternatives, maxListed: o.MaxListed, accounts: make([]AltAccount, len(o.Alternatives)),
+		evicted: make(map[string]bool), workers: make(map[string][]workerCounts),
 	}
-	t.lives = newShelf(room, func(*life) bool { return false }, func(id string, _ *life) { t.late[id] = true })
+	t.histories = newCache(capacity, func(*jobHistory) bool { return false }, func(id string, _ *jobHistory) { t.evicted[id] = true })
 	return t
 }
 
-func (t *thinker) take(_ context.Context, r *events.Record) error {
+func (t *policyComparer) process(_ context.Context, r *events.Record) error {
 	t.events++
 	id := strings.TrimPrefix(r.Stream, jobPrefix)
-	if t.late[id] {
+	if t.evicted[id] {
 		return nil
 	}
-	l, ok := t.lives.get(id)
-	if !ok && r.Rev > 0 && ofReview(r) {
+	l, ok := t.histories.get(id)
+	if !ok && r.Rev > 0 && isReviewRecord(r) {
 		return nil // the job was judged as it was decided first
 	}
 	if !ok {
-		l = newLife(id)
-		t.lives.put(id, l)
+		l = newJobHistory(id)
+		t.histories.put(id, l)
 	}
 	t.fold(l, *r)
 	if p := l.state.Phase; p == job.Verified || p == job.Cancelled || p == job.Discarded {
-		t.lives.remove(id)
-		t.judge(l)
+		t.histories.remove(id)
+		t.compareJob(l)
 	}
 	return nil
 }
 
 // ofReview reports whether a record is of a verdict that was looked at again.
-func ofReview(r *events.Record) bool {
+func isReviewRecord(r *events.Record) bool {
 	f, err := events.Decode(*r)
 	again, _ := f.(interface{ GetAgain() bool })
 	return err == nil && (again != nil && again.GetAgain() || events.Corrects(f))
 }
 
-func (t *thinker) fold(l *life, r events.Record) {
+func (t *policyComparer) fold(l *jobHistory, r events.Record) {
 	f, err := events.Decode(r)
 	if err != nil {
 		l.broken = true
 		return
 	}
-	l.take(f)
+	l.apply(f)
 }
 
 // end judges what is left: dead letters that nobody requeued, and what was put away.
-func (t *thinker) end(ctx context.Context) error {
-	for _, id := range slices.Sorted(maps.Keys(t.lives.books)) {
-		t.judge(t.lives.books[id].value)
+func (t *policyComparer) finish(ctx context.Context) error {
+	for _, id := range slices.Sorted(maps.Keys(t.histories.books)) {
+		t.compareJob(t.histories.books[id].value)
 	}
-	for _, id := range slices.Sorted(maps.Keys(t.late)) {
-		l := newLife(id)
+	for _, id := range slices.Sorted(maps.Keys(t.evicted)) {
+		l := newJobHistory(id)
 		for r, err := range t.log.Read(ctx, actors.JobAddress(id).Stream(), events.Span{}) {
 			if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
 				break
@@ -95,13 +95,13 @@ func (t *thinker) end(ctx context.Context) error {
 			}
 			t.fold(l, r)
 		}
-		t.judge(l)
+		t.compareJob(l)
 	}
 	return nil
 }
 
 // judge compares one job.
-func (t *thinker) judge(l *life) {
+func (t *policyComparer) compareJob(l *jobHistory) {
 	switch {
 	case l.broken || l.state.Spec == nil:
 		t.unreadable++
@@ -113,7 +113,7 @@ func (t *thinker) judge(l *life) {
 		t.cancelled++
 		return
 	}
-	l.sorted()
+	l.sortOutcomes()
 	known := l.truth()
 	t.jobs++
 	switch known.by {
@@ -127,21 +127,21 @@ func (t *thinker) judge(l *life) {
 		t.truth.Unknown++
 	}
 	t.recorded.add(l.verdict, &l.tally, known)
-	t.remember(0, &l.tally)
-	for i := range t.with {
-		t.try(i, l, known)
+	t.countWorkers(0, &l.tally)
+	for i := range t.alternatives {
+		t.tryPolicy(i, l, known)
 	}
 }
 
 // try plays a job under one policy.
-func (t *thinker) try(i int, l *life, known truth) {
-	a := &t.alts[i]
-	then, err := l.under(overlay(l.policy, part(t.with[i].Policy, l.state.Spec.GetKind())), known)
+func (t *policyComparer) tryPolicy(i int, l *jobHistory, known truth) {
+	a := &t.accounts[i]
+	then, err := l.simulate(overlay(l.policy, policyForKind(t.alternatives[i].Policy, l.state.Spec.GetKind())), known)
 	switch {
-	case errors.Is(err, errWanting), errors.Is(err, errUnasked):
+	case errors.Is(err, errNeedsResults), errors.Is(err, errNeedsReferee):
 		a.Wanting++
 		a.Missing += then.missing
-		if errors.Is(err, errUnasked) {
+		if errors.Is(err, errNeedsReferee) {
 			a.Unasked++
 		}
 		then.verdict = nil
@@ -153,17 +153,17 @@ func (t *thinker) try(i int, l *life, known truth) {
 		return
 	}
 	a.add(then.verdict, &then.tally, known)
-	t.remember(i+1, &then.tally)
+	t.countWorkers(i+1, &then.tally)
 	if err != nil {
 		return
 	}
 	same, alike := compareVerdicts(l.verdict, then.verdict)
-	a.Resting += one(same && !alike)
+	a.Resting += boolToCount(same && !alike)
 	if !same {
 		a.Changed++
 		a.Jobs = append(a.Jobs, JobChange{Job: l.id, Recorded: verdictText(l.verdict), Then: verdictText(then.verdict)})
-		if len(a.Jobs) >= 4*t.most {
-			a.Jobs = firstJobs(a.Jobs, t.most)
+		if len(a.Jobs) >= 4*t.maxListed {
+			a.Jobs = firstJobs(a.Jobs, t.maxListed)
 		}
 	}
 }
@@ -174,7 +174,7 @@ func firstJobs(jobs []JobChange, most int) []JobChange {
 }
 
 // add counts a job's end and all of its verdicts.
-func (a *Account) add(verdict events.Fact, t *tallied, known truth) {
+func (a *Account) add(verdict events.Fact, t *verdictTotals, known truth) {
 	a.Executions += t.executions
 	a.Fuel += t.fuel
 	a.Referee += t.referee
@@ -201,15 +201,15 @@ func (a *Account) add(verdict events.Fact, t *tallied, known truth) {
 		switch {
 		case c.agreed:
 			a.Rewarded++
-			a.WronglyRewarded += one(wrong)
+			a.WronglyRewarded += boolToCount(wrong)
 		default:
 			a.Contradicted++
-			a.WronglyContradicted += one(right)
+			a.WronglyContradicted += boolToCount(right)
 		}
 	}
 }
 
-func one(is bool) uint64 {
+func boolToCount(is bool) uint64 {
 	if is {
 		return 1
 	}
@@ -217,12 +217,12 @@ func one(is bool) uint64 {
 }
 
 // remember puts what verdicts counted on the workers' records.
-func (t *thinker) remember(column int, done *tallied) {
+func (t *policyComparer) countWorkers(column int, done *verdictTotals) {
 	for i := range done.counted {
 		c := &done.counted[i]
 		row := t.workers[string(c.worker)]
 		if row == nil {
-			row = make([]record, len(t.with)+1)
+			row = make([]workerCounts, len(t.alternatives)+1)
 			t.workers[string(c.worker)] = row
 		}
 		if c.agreed {
@@ -234,7 +234,7 @@ func (t *thinker) remember(column int, done *tallied) {
 }
 
 // merge adds what another thinker found.
-func (t *thinker) merge(o *thinker) {
+func (t *policyComparer) merge(o *policyComparer) {
 	t.jobs += o.jobs
 	t.open += o.open
 	t.cancelled += o.cancelled
@@ -245,8 +245,8 @@ func (t *thinker) merge(o *thinker) {
 	t.truth.Margin += o.truth.Margin
 	t.truth.Unknown += o.truth.Unknown
 	t.recorded.merge(o.recorded)
-	for i := range t.alts {
-		a, b := &t.alts[i], &o.alts[i]
+	for i := range t.accounts {
+		a, b := &t.accounts[i], &o.accounts[i]
 		a.Account.merge(b.Account)
 		a.Changed += b.Changed
 		a.Resting += b.Resting

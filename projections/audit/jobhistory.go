@@ -12,101 +12,101 @@ import (
 )
 
 // life is what a job's own stream tells: what happened to it from outside, and what was decided.
-type life struct {
-	id       string
-	state    job.State // folded
-	broken   bool      // the facts do not fit each other
-	first    uint32    // slot of the submission
-	policy   *eventv1.JobPolicy
-	ends     []ended // of all rounds' slots
-	answers  []answered
-	drawn    map[uint32]bool // by round, of jobs with an allowance: whether the draw wanted a check
-	requeues int
-	verdict  events.Fact // the last one, of an earlier round too
-	tally    tallied     // of all verdicts
+type jobHistory struct {
+	id        string
+	state     job.State // folded
+	broken    bool      // the facts do not fit each other
+	firstSlot uint32    // slot of the submission
+	policy    *eventv1.JobPolicy
+	outcomes  []slotOutcome // of all rounds' slots
+	answers   []refereeAnswer
+	drawn     map[uint32]bool // by round, of jobs with an allowance: whether the draw wanted a check
+	requeues  int
+	verdict   events.Fact   // the last one, of an earlier round too
+	tally     verdictTotals // of all verdicts
 }
 
 // ended is how one slot ended: with a result, or not.
-type ended struct {
+type slotOutcome struct {
 	slot   uint32
 	result *eventv1.ReplicaReturned // nil: it was given up
 	failed eventv1.SlotFailure
 }
 
 // answered is what the referee said.
-type answered struct {
+type refereeAnswer struct {
 	*eventv1.RefereeDecided
 	wrong [][32]byte // the results that it refuted
 }
 
 // tallied counts what a job's verdicts come to. The results stay with their slots until the truth is known.
-type tallied struct {
+type verdictTotals struct {
 	executions, fuel, referee uint64
-	counted                   []counted // results that verdicts counted for or against their workers
+	counted                   []countedResult // results that verdicts counted for or against their workers
 	accepted                  [][32]byte
 }
 
 // counted is a result that a verdict counted for its worker, or against it.
-type counted struct {
+type countedResult struct {
 	worker []byte
 	sum    [32]byte
 	agreed bool
 }
 
-func newLife(id string) *life { return &life{id: id, state: job.EntityType.Zero(id)} }
+func newJobHistory(id string) *jobHistory { return &jobHistory{id: id, state: job.EntityType.Zero(id)} }
 
 // take folds a fact of the job.
-func (l *life) take(f events.Fact) {
-	if l.broken {
+func (h *jobHistory) apply(f events.Fact) {
+	if h.broken {
 		return
 	}
-	next, err := safely(l.state, f)
-	if l.broken = err != nil; l.broken {
+	next, err := evolveJob(h.state, f)
+	if h.broken = err != nil; h.broken {
 		return
 	}
-	l.state = next
+	h.state = next
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
-		l.first, l.policy = f.FirstSlot, f.Policy
+		h.firstSlot, h.policy = f.FirstSlot, f.Policy
 	case *eventv1.ReplicaReturned:
-		l.ends = append(l.ends, ended{slot: f.Slot, result: f})
+		h.outcomes = append(h.outcomes, slotOutcome{slot: f.Slot, result: f})
 	case *eventv1.ReplicaFailed:
-		l.ends = append(l.ends, ended{slot: f.Slot, failed: f.Reason})
+		h.outcomes = append(h.outcomes, slotOutcome{slot: f.Slot, failed: f.Reason})
 	case *eventv1.RefereeRequested:
 		if f.Drawn {
-			l.draw(true)
+			h.recordDraw(true)
 		}
 	case *eventv1.RefereeDecided:
 		if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT {
 			break // it answers no other question
 		}
-		a := answered{RefereeDecided: f}
+		a := refereeAnswer{RefereeDecided: f}
 		for _, n := range f.RefutedSlots {
-			if r := resultOf(l.state, n); r != nil {
+			if r := resultOf(h.state, n); r != nil {
 				a.wrong = append(a.wrong, r.Checksum)
 			}
 		}
-		l.answers = append(l.answers, a)
+		h.answers = append(h.answers, a)
 	case *eventv1.JobRequeued:
-		l.requeues++
+		h.requeues++
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered:
-		l.verdict = f
+		h.verdict = f
 	}
 	if v, ok := f.(*eventv1.TaskVerified); ok && v.CheckedPerMillion > 0 {
-		l.draw(false)
+		h.recordDraw(false)
 	}
-	l.tally.take(l.state, f)
+	h.tally.add(h.state, f)
 }
 
-func (l *life) draw(check bool) {
-	if l.drawn == nil {
-		l.drawn = map[uint32]bool{}
+func (h *jobHistory) recordDraw(check bool) {
+	if h.drawn == nil {
+		h.drawn = map[uint32]bool{}
 	}
-	l.drawn[l.state.Round] = check
+	h.drawn[h.state.Round] = check
 }
 
 // safely turns a panic of Evolve into an error: a forged log may hold what no decision can have made.
-func safely(s job.State, f events.Fact) (next job.State, err error) {
+func evolveJob(s job.State, f events.Fact) (next job.State, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			next, err = s, fmt.Errorf("%w: %v", errPanic, p)
@@ -116,7 +116,7 @@ func safely(s job.State, f events.Fact) (next job.State, err error) {
 }
 
 // take counts a fact; the state is that after it.
-func (t *tallied) take(s job.State, f events.Fact) {
+func (t *verdictTotals) add(s job.State, f events.Fact) {
 	switch f := f.(type) {
 	case *eventv1.ReplicaReturned:
 		t.executions++
@@ -126,10 +126,10 @@ func (t *tallied) take(s job.State, f events.Fact) {
 			t.referee++
 		}
 	case *eventv1.TaskVerified:
-		t.accepted = append(t.accepted, sumOf(f.Checksum))
+		t.accepted = append(t.accepted, toChecksum(f.Checksum))
 		t.count(s, f, f.Agreeing, f.Contradicted)
 	case *eventv1.JobDeadLettered:
-		if sum, ok := agreedOn(s, f); ok {
+		if sum, ok := agreedFailure(s, f); ok {
 			t.accepted = append(t.accepted, sum)
 		}
 		t.count(s, f, f.Agreeing, f.Contradicted)
@@ -137,7 +137,7 @@ func (t *tallied) take(s job.State, f events.Fact) {
 }
 
 // count asks the job's own rules whether a verdict goes on the workers' records.
-func (t *tallied) count(s job.State, verdict events.Fact, agreeing, contradicted []uint32) {
+func (t *verdictTotals) count(s job.State, verdict events.Fact, agreeing, contradicted []uint32) {
 	counts := slices.ContainsFunc(job.React(s, []events.Fact{verdict}), func(e actors.Effect) bool {
 		_, ok := e.(actors.CountWork)
 		return ok
@@ -148,7 +148,7 @@ func (t *tallied) count(s job.State, verdict events.Fact, agreeing, contradicted
 	for i, slots := range [][]uint32{agreeing, contradicted} {
 		for _, n := range slots {
 			if r := resultOf(s, n); r != nil {
-				t.counted = append(t.counted, counted{worker: r.Worker, sum: r.Checksum, agreed: i == 0})
+				t.counted = append(t.counted, countedResult{worker: r.Worker, sum: r.Checksum, agreed: i == 0})
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func resultOf(s job.State, slot uint32) *quorum.Result {
 }
 
 // agreedOn is what a job that failed failed with: the result of those that agree.
-func agreedOn(s job.State, f *eventv1.JobDeadLettered) (sum [32]byte, ok bool) {
+func agreedFailure(s job.State, f *eventv1.JobDeadLettered) (sum [32]byte, ok bool) {
 	if f.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED || len(f.Agreeing) == 0 {
 		return sum, false
 	}
@@ -173,55 +173,55 @@ func agreedOn(s job.State, f *eventv1.JobDeadLettered) (sum [32]byte, ok bool) {
 	return r.Checksum, true
 }
 
-func sumOf(b []byte) (sum [32]byte) {
+func toChecksum(b []byte) (sum [32]byte) {
 	copy(sum[:], b)
 	return sum
 }
 
 // truth is the right result of a job, as far as it is known.
 type truth struct {
-	by     truthBy
+	by     truthSource
 	sum    [32]byte
 	answer *eventv1.RecordReferee // what a referee would say; nil when only the checksum is known
 }
 
-type truthBy uint8
+type truthSource uint8
 
 const (
-	truthUnknown truthBy = iota
+	truthUnknown truthSource = iota
 	truthReferee
 	truthKnown
 	truthMargin
 )
 
 // sureMargin is the lead from which on a verdict is taken for the truth.
-const sureMargin = 2
+const trustedMargin = 2
 
 // truth finds out what is known.
-func (l *life) truth() truth {
-	for _, a := range slices.Backward(l.answers) {
+func (h *jobHistory) truth() truth {
+	for _, a := range slices.Backward(h.answers) {
 		if a.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 			return truth{truthReferee, quorum.Checksum(a.Status, a.Fuel, a.Output), &eventv1.RecordReferee{
 				Outcome: a.Outcome, Status: a.Status, Output: a.Output, Fuel: a.Fuel, Misfit: a.Misfit,
 			}}
 		}
 	}
-	if l.state.Spec.GetKind() == eventv1.JobKind_JOB_KIND_LITE_TEST {
-		return truth{by: truthKnown, sum: sumOf(l.state.Spec.GetKnownChecksum())}
+	if h.state.Spec.GetKind() == eventv1.JobKind_JOB_KIND_LITE_TEST {
+		return truth{by: truthKnown, sum: toChecksum(h.state.Spec.GetKnownChecksum())}
 	}
-	if l.policy.GetMargin() < sureMargin {
+	if h.policy.GetMargin() < trustedMargin {
 		return truth{}
 	}
 	var r *quorum.Result
-	switch f := l.verdict.(type) {
+	switch f := h.verdict.(type) {
 	case *eventv1.TaskVerified:
 		byVotes := f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM || f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE // which ran a part
 		if byVotes && len(f.Agreeing) > 0 {
-			r = resultOf(l.state, f.Agreeing[0])
+			r = resultOf(h.state, f.Agreeing[0])
 		}
 	case *eventv1.JobDeadLettered:
-		if _, ok := agreedOn(l.state, f); ok {
-			r = resultOf(l.state, f.Agreeing[0])
+		if _, ok := agreedFailure(h.state, f); ok {
+			r = resultOf(h.state, f.Agreeing[0])
 		}
 	}
 	if r == nil {

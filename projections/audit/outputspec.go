@@ -13,7 +13,7 @@ import (
 
 // fit measures an output again that was taken to miss what its job asks for, or to have the length that it asks for.
 // Finite numbers are only looked for where somebody found others: reading every output takes long.
-func (x *examiner) fit(ctx context.Context, r *events.Record, e *exhibit, f *eventv1.ResultReturned) error {
+func (x *evidenceVerifier) verifyOutputSpec(ctx context.Context, r *events.Record, e *jobEvidence, f *eventv1.ResultReturned) error {
 	if f.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK || e.spec == nil {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (x *examiner) fit(ctx context.Context, r *events.Record, e *exhibit, f *eve
 		return nil
 	}
 	var sum [32]byte
-	if x.blobs == nil || f.GetMisfit() != eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE || !fill(&sum, f.GetOutput().GetSha256()) {
+	if x.blobs == nil || f.GetMisfit() != eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE || !copyHash(&sum, f.GetOutput().GetSha256()) {
 		return nil
 	}
 	data, err := x.blobs.Get(ctx, sum)

@@ -11,11 +11,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func (t *telling) tellVerdict(r *auditv1.Round) {
+func (t *storyWriter) writeVerdict(r *auditv1.Round) {
 	v := r.Verdict
-	t.gap()
+	t.blankLine()
 	if was := v.Corrects; was != nil {
-		t.line("At %s %s had been accepted, which was WRONG.", stamp(was.AtUs), value(was.Checksum))
+		t.line("At %s %s had been accepted, which was WRONG.", formatTime(was.AtUs), checksumText(was.Checksum))
 	}
 	switch v.DeadLetter {
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_UNSPECIFIED:
@@ -23,29 +23,29 @@ func (t *telling) tellVerdict(r *auditv1.Round) {
 		if v.Output != nil {
 			size = fmt.Sprintf(" and an output of %d bytes", v.Output.Size)
 		}
-		t.line("Verdict at %s: verified, %s with %d fuel%s.", stamp(v.AtUs), value(v.Checksum), v.Fuel, size)
+		t.line("Verdict at %s: verified, %s with %d fuel%s.", formatTime(v.AtUs), checksumText(v.Checksum), v.Fuel, size)
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:
 		if v.Misfit != 0 {
-			t.line("Verdict at %s: the job and its module do not fit each other: %s.", stamp(v.AtUs), v.Detail)
+			t.line("Verdict at %s: the job and its module do not fit each other: %s.", formatTime(v.AtUs), v.Detail)
 			break
 		}
-		t.line("Verdict at %s: the module itself fails (%s), the same way everywhere.", stamp(v.AtUs), phrase.Of(v.Status))
+		t.line("Verdict at %s: the module itself fails (%s), the same way everywhere.", formatTime(v.AtUs), phrase.Of(v.Status))
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED:
-		t.line("Verdict at %s: the ringer failed, its answer is not the known one.", stamp(v.AtUs))
+		t.line("Verdict at %s: the ringer failed, its answer is not the known one.", formatTime(v.AtUs))
 	default:
-		t.line("Verdict at %s: none. The job was %s.", stamp(v.AtUs), narrate.DeadLettered(v.DeadLetter, v.Detail))
+		t.line("Verdict at %s: none. The job was %s.", formatTime(v.AtUs), narrate.DeadLettered(v.DeadLetter, v.Detail))
 	}
 	if rule := ruleText(r); rule != "" {
 		t.line("Rule: %s", rule)
 	}
-	attempts := returned(r)
+	attempts := returnedAttempts(r)
 	for _, n := range v.Agreeing {
-		t.line("  Slot %d agreed: %s.", n, worker(attempts[n].GetWorker(), attempts[n].GetGroup()))
+		t.line("  Slot %d agreed: %s.", n, workerText(attempts[n].GetWorker(), attempts[n].GetGroup()))
 	}
 	for _, n := range v.Contradicted {
-		t.line("  Slot %d is CONTRADICTED: %s %s.", n, worker(attempts[n].GetWorker(), attempts[n].GetGroup()), signedText(attempts[n]))
+		t.line("  Slot %d is CONTRADICTED: %s %s.", n, workerText(attempts[n].GetWorker(), attempts[n].GetGroup()), signedText(attempts[n]))
 	}
-	if follows := followText(v); follows != "" {
+	if follows := consequenceText(v); follows != "" {
 		t.line("What follows: %s", follows)
 	}
 }
@@ -70,7 +70,7 @@ func ruleText(r *auditv1.Round) string {
 			against = votes[1].Groups
 		}
 		return fmt.Sprintf("the value that is ahead of the runner-up by %s decides. It has %d, the runner-up %d.%s",
-			phrase.Count(int(last.Margin), "identity group"), votes[0].Groups, against, oddsText(v.CheckedPerMillion))
+			phrase.Count(int(last.Margin), "identity group"), votes[0].Groups, against, checkRateText(v.CheckedPerMillion))
 	case eventv1.VerdictBasis_VERDICT_BASIS_REFEREE:
 		if v.Corrects != nil && len(r.Referee.GetRefutedSlots()) > 0 {
 			return "a part of the accepted result was drawn for a check, and was wrong: the orchestrator's own run decides."
@@ -88,9 +88,9 @@ func ruleText(r *auditv1.Round) string {
 	case eventv1.VerdictBasis_VERDICT_BASIS_SINGLE:
 		return "one identity group is enough under this policy; there was nothing to compare with."
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
-		return "one result is enough of a worker that the referee confirmed ten times in a row." + oddsText(v.CheckedPerMillion)
+		return "one result is enough of a worker that the referee confirmed ten times in a row." + checkRateText(v.CheckedPerMillion)
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
-		return fmt.Sprintf("the answer was known beforehand (%s); a result passes when it is equal.", value(v.KnownChecksum))
+		return fmt.Sprintf("the answer was known beforehand (%s); a result passes when it is equal.", checksumText(v.KnownChecksum))
 	}
 	if v.DeadLetter == eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM {
 		if v.Corrects != nil {
@@ -105,7 +105,7 @@ func ruleText(r *auditv1.Round) string {
 }
 
 // oddsText says how a verdict of votes was kept honest.
-func oddsText(perMillion uint32) string {
+func checkRateText(perMillion uint32) string {
 	if perMillion == 0 {
 		return ""
 	}
@@ -113,7 +113,7 @@ func oddsText(perMillion uint32) string {
 }
 
 // returned are the attempts of a round that returned a result, by slot.
-func returned(r *auditv1.Round) map[uint32]*auditv1.Attempt {
+func returnedAttempts(r *auditv1.Round) map[uint32]*auditv1.Attempt {
 	out := make(map[uint32]*auditv1.Attempt)
 	for _, w := range r.Waves {
 		for _, s := range w.Slots {
@@ -130,10 +130,10 @@ func signedText(a *auditv1.Attempt) string {
 	if a.GetResult().GetSignature() == auditv1.SignatureState_SIGNATURE_STATE_VERIFIED {
 		verb = "signed"
 	}
-	return verb + " " + result(a.GetResult())
+	return verb + " " + resultText(a.GetResult())
 }
 
-func followText(v *auditv1.Verdict) string {
+func consequenceText(v *auditv1.Verdict) string {
 	switch {
 	case v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE || v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
 		return "nothing for the worker's record, because a result that was compared with nothing proves nothing."
@@ -150,25 +150,25 @@ func followText(v *auditv1.Verdict) string {
 	return strings.Join(parts, ", ") + "."
 }
 
-func (t *telling) ending() {
+func (t *storyWriter) writeFinalState() {
 	s := t.s
 	switch s.Phase {
 	case auditv1.JobPhase_JOB_PHASE_CANCELLED:
-		t.gap()
-		t.line("At %s the job was %s. There is no verdict, and no worker is contradicted.", stamp(s.DecidedUs), narrate.Action("cancelled", s.By, s.Reason))
+		t.blankLine()
+		t.line("At %s the job was %s. There is no verdict, and no worker is contradicted.", formatTime(s.DecidedUs), narrate.Action("cancelled", s.By, s.Reason))
 	case auditv1.JobPhase_JOB_PHASE_DISCARDED:
-		t.gap()
+		t.blankLine()
 		t.line("The dead letter was %s.", narrate.Action("discarded", s.By, s.Reason))
 		if s.ReplacedBy != "" {
 			t.line("Job %s was edited out of it and stands in for it.", s.ReplacedBy)
 		}
 	case auditv1.JobPhase_JOB_PHASE_OPEN:
-		t.gap()
+		t.blankLine()
 		t.line("There is no verdict yet.")
 	}
 }
 
-func (t *telling) tellEvidence() {
+func (t *storyWriter) writeEvidence() {
 	e := t.s.GetEvidence()
 	if e == nil {
 		return

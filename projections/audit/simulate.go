@@ -15,47 +15,47 @@ import (
 
 // Why a job cannot be decided again.
 var (
-	errWanting = errors.New("more results are needed than were recorded")
-	errUnasked = errors.New("a referee would be asked, and what it would say is not known")
+	errNeedsResults = errors.New("more results are needed than were recorded")
+	errNeedsReferee = errors.New("a referee would be asked, and what it would say is not known")
 )
 
 // another is what becomes of a job under another policy.
-type another struct {
+type simulation struct {
 	state   job.State
 	verdict events.Fact
-	tally   tallied
+	tally   verdictTotals
 	missing uint64 // results that are needed at least
 }
 
 // under plays the recorded results, in the order of their slots, under another policy. It is the job's own rules that
 // decide: the rules of today, as for every new job.
-func (l *life) under(p *eventv1.JobPolicy, known truth) (another, error) {
-	a := another{state: job.EntityType.Zero(l.id)}
+func (h *jobHistory) simulate(p *eventv1.JobPolicy, known truth) (simulation, error) {
+	a := simulation{state: job.EntityType.Zero(h.id)}
 	if err := policy.CheckJob(p); err != nil {
 		return a, err
 	}
-	asked, used, again := 0, 0, l.requeues
+	asked, used, again := 0, 0, h.requeues
 	cmd := &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{
-		Spec: l.state.Spec, Policy: p, FirstSlot: l.first,
+		Spec: h.state.Spec, Policy: p, FirstSlot: h.firstSlot,
 	}}}
 	for cmd != nil {
-		if err := a.do(cmd); err != nil {
+		if err := a.apply(cmd); err != nil {
 			return a, err
 		}
 		var err error
 		switch cmd = nil; {
-		case a.state.Phase == job.DeadLettered && again > 0 && used < len(l.ends):
+		case a.state.Phase == job.DeadLettered && again > 0 && used < len(h.outcomes):
 			again--
 			cmd = &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{}}}
 		case a.state.Phase != job.Open:
 		case a.state.Refereeing:
-			cmd, err = l.referee(&a.state, asked, known)
+			cmd, err = h.refereeCommand(&a.state, asked, known)
 			asked++
-		case used == len(l.ends):
-			a.missing, err = uint64(a.state.Pending), errWanting
+		case used == len(h.outcomes):
+			a.missing, err = uint64(a.state.Pending), errNeedsResults
 		default:
-			cmd = l.ends[used].command(a.state)
-			l.drawAnew(&a.state, cmd)
+			cmd = h.outcomes[used].command(a.state)
+			h.addDraw(&a.state, cmd)
 			used++
 		}
 		if err != nil {
@@ -66,7 +66,7 @@ func (l *life) under(p *eventv1.JobPolicy, known truth) (another, error) {
 }
 
 // do decides a command and folds what follows.
-func (a *another) do(cmd *eventv1.Command) error {
+func (a *simulation) apply(cmd *eventv1.Command) error {
 	d, err := job.Decide(a.state, cmd)
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func (a *another) do(cmd *eventv1.Command) error {
 		case *eventv1.TaskVerified, *eventv1.JobDeadLettered:
 			a.verdict = f
 		}
-		a.tally.take(a.state, f)
+		a.tally.add(a.state, f)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ var drawKey = allowance.KeyOf(nil, "what if", 1)
 
 // drawAnew adds the draw that a command needs: the recorded one under the promise that was made, else one from a full
 // account, which is what honest workers leave.
-func (l *life) drawAnew(s *job.State, cmd *eventv1.Command) {
+func (h *jobHistory) addDraw(s *job.State, cmd *eventv1.Command) {
 	closing, closes := s.Closes(cmd)
 	if !closes {
 		return
@@ -100,7 +100,7 @@ func (l *life) drawAnew(s *job.State, cmd *eventv1.Command) {
 	d := s.Draw(closing, &job.Sampler{
 		Book: book, Key: drawKey, Caution: allowance.DefaultCaution, Known: func([]byte) bool { return true },
 	})
-	if check, recorded := l.drawn[s.Round]; recorded && s.Policy.MaxWrongPerMillion == l.policy.GetMaxWrongPerMillion() {
+	if check, recorded := h.drawn[s.Round]; recorded && s.Policy.MaxWrongPerMillion == h.policy.GetMaxWrongPerMillion() {
 		d.Number = 0
 		if !check {
 			d.Number = math.MaxUint64
@@ -110,7 +110,7 @@ func (l *life) drawAnew(s *job.State, cmd *eventv1.Command) {
 }
 
 // command hands a recorded end to the first slot that is open.
-func (e *ended) command(s job.State) *eventv1.Command {
+func (e *slotOutcome) command(s job.State) *eventv1.Command {
 	i := slices.IndexFunc(s.Slots, func(slot job.Slot) bool { return slot.Phase == job.SlotOpen })
 	slot := s.First + uint32(max(i, 0))
 	if e.result == nil {
@@ -124,25 +124,25 @@ func (e *ended) command(s job.State) *eventv1.Command {
 }
 
 // referee is what the referee says when it is asked for the n-th time: what it said then, or the truth.
-func (l *life) referee(s *job.State, n int, known truth) (*eventv1.Command, error) {
+func (h *jobHistory) refereeCommand(s *job.State, n int, known truth) (*eventv1.Command, error) {
 	answer := known.answer
-	if n < len(l.answers) {
-		f := l.answers[n]
+	if n < len(h.answers) {
+		f := h.answers[n]
 		answer = &eventv1.RecordReferee{Outcome: f.Outcome, Status: f.Status, Output: f.Output, Fuel: f.Fuel, Detail: f.Detail, Misfit: f.Misfit}
 		if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
-			if answer.RefutedSlots = f.refuted(s); len(answer.RefutedSlots) == 0 {
+			if answer.RefutedSlots = f.refutedSlots(s); len(answer.RefutedSlots) == 0 {
 				answer = known.answer
 			}
 		}
 	}
 	if answer == nil {
-		return nil, errUnasked
+		return nil, errNeedsReferee
 	}
 	return &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: answer}}, nil
 }
 
 // refuted are the slots that the same answer refutes in another state; none if it does not fit there.
-func (a *answered) refuted(s *job.State) (slots []uint32) {
+func (a *refereeAnswer) refutedSlots(s *job.State) (slots []uint32) {
 	left := 0
 	for _, c := range s.Candidates() {
 		if slices.Contains(a.wrong, quorum.Checksum(c.Status, c.Fuel, c.Output)) {
@@ -156,6 +156,6 @@ func (a *answered) refuted(s *job.State) (slots []uint32) {
 }
 
 // sorted puts the ends in the order of their slots, which is the order in which they are played.
-func (l *life) sorted() {
-	slices.SortStableFunc(l.ends, func(a, b ended) int { return int(a.slot) - int(b.slot) })
+func (h *jobHistory) sortOutcomes() {
+	slices.SortStableFunc(h.outcomes, func(a, b slotOutcome) int { return int(a.slot) - int(b.slot) })
 }

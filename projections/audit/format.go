@@ -9,27 +9,27 @@ import (
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 )
 
-func result(r *auditv1.Result) string {
-	return fmt.Sprintf("%s (%s, %d fuel)", value(r.GetChecksum()), narrate.RunStatus(r.GetStatus(), r.GetMisfit()), r.GetFuel())
+func resultText(r *auditv1.Result) string {
+	return fmt.Sprintf("%s (%s, %d fuel)", checksumText(r.GetChecksum()), narrate.RunStatus(r.GetStatus(), r.GetMisfit()), r.GetFuel())
 }
 
 // value is a checksum for people.
-func value(sum []byte) string {
+func checksumText(sum []byte) string {
 	if len(sum) == 0 {
 		return "a value that is withheld"
 	}
-	return "value " + short(sum)
+	return "value " + shortHex(sum)
 }
 
-func worker(key []byte, group string) string {
+func workerText(key []byte, group string) string {
 	if group == "" {
-		return "worker " + short(key)
+		return "worker " + shortHex(key)
 	}
-	return fmt.Sprintf("worker %s of group %q", short(key), group)
+	return fmt.Sprintf("worker %s of group %q", shortHex(key), group)
 }
 
 // short is enough of a hash or key to tell it from others.
-func short(b []byte) string {
+func shortHex(b []byte) string {
 	if len(b) == 0 {
 		return "(none)"
 	}
@@ -39,10 +39,12 @@ func short(b []byte) string {
 // capitalise turns a clause, which starts with an ASCII letter, into the start of a sentence.
 func capitalise(clause string) string { return strings.ToUpper(clause[:1]) + clause[1:] }
 
-func stamp(us int64) string { return time.UnixMicro(us).UTC().Format("2006-01-02 15:04:05.000 UTC") }
+func formatTime(us int64) string {
+	return time.UnixMicro(us).UTC().Format("2006-01-02 15:04:05.000 UTC")
+}
 
 // span is a time that passed.
-func span(us int64) string {
+func formatElapsed(us int64) string {
 	d := time.Duration(us) * time.Microsecond
 	switch {
 	case d < 0:

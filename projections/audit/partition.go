@@ -12,67 +12,67 @@ import (
 )
 
 const (
-	handRecords = 256 // records that travel to a player at once
-	handsAhead  = 8   // hands that wait for one player
+	batchSize     = 256 // records that travel to a player at once
+	queuedBatches = 8   // hands that wait for one player
 )
 
 // player judges the records of the streams that are dealt to it, in the order of the log. It belongs to one goroutine.
-type player interface {
-	take(ctx context.Context, r *events.Record) error
-	end(ctx context.Context) error
+type recordProcessor interface {
+	process(ctx context.Context, r *events.Record) error
+	finish(ctx context.Context) error
 }
 
 // deal reads the log once, in order, and deals its records to the players. A job and its assignments go to the same
 // player. It reports positions that do not ascend.
-func deal[P player](ctx context.Context, log Log, f events.Filter, players []P, order *findings) error {
-	table, ctx := errgroup.WithContext(ctx)
-	hands := make([]chan []events.Record, len(players))
-	used := make(chan []events.Record, len(players)*handsAhead)
-	for i, p := range players {
-		hands[i] = make(chan []events.Record, handsAhead)
-		table.Go(func() error { return play(ctx, p, hands[i], used) })
+func processInParallel[P recordProcessor](ctx context.Context, log Log, f events.Filter, processors []P, order *findings) error {
+	group, ctx := errgroup.WithContext(ctx)
+	queues := make([]chan []events.Record, len(processors))
+	free := make(chan []events.Record, len(processors)*queuedBatches)
+	for i, p := range processors {
+		queues[i] = make(chan []events.Record, queuedBatches)
+		group.Go(func() error { return runProcessor(ctx, p, queues[i], free) })
 	}
-	table.Go(func() error {
+	group.Go(func() error {
 		defer func() {
-			for _, h := range hands {
+			for _, h := range queues {
 				close(h)
 			}
 		}()
-		return dealer{hands, used}.run(ctx, log, f, order)
+		return partitioner{queues, free}.run(ctx, log, f, order)
 	})
-	return table.Wait()
+	return group.Wait()
 }
 
-func play(ctx context.Context, p player, hands <-chan []events.Record, used chan<- []events.Record) error {
-	for hand := range hands {
-		for i := range hand {
-			if err := p.take(ctx, &hand[i]); err != nil {
+func runProcessor(ctx context.Context, p recordProcessor, batches <-chan []events.Record, free chan<- []events.Record) error {
+	for batch := range batches {
+		for i := range batch {
+			if err := p.process(ctx, &batch[i]); err != nil {
 				return err
 			}
 		}
-		clear(hand)
+		clear(batch)
 		select {
-		case used <- hand[:0]:
+		case free <- batch[:0]:
 		default:
 		}
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return p.end(ctx)
+	return p.finish(ctx)
 }
 
-type dealer struct {
-	hands []chan []events.Record
-	used  chan []events.Record
+type partitioner struct {
+	queues []chan []events.Record
+	free   chan []events.Record
 }
 
-func (d dealer) run(ctx context.Context, log Log, f events.Filter, order *findings) error {
+func (d partitioner) run(ctx context.Context, log Log, f events.Filter, order *findings) error {
 	seed := maphash.MakeSeed()
-	open := make([][]events.Record, len(d.hands))
+	open := make([][]events.Record, len(d.queues))
 	send := func(i int) error {
 		select {
-		case d.hands[i] <- open[i]:
+		case d.queues[i] <- open[i]:
 			open[i] = nil
 			return nil
 		case <-ctx.Done():
@@ -88,11 +88,11 @@ func (d dealer) run(ctx context.Context, log Log, f events.Filter, order *findin
 			order.add(&r, Order, "position %d follows %d", r.Pos, last)
 		}
 		last = r.Pos
-		i := int(maphash.String(seed, family(r.Stream)) % uint64(len(d.hands)))
+		i := int(maphash.String(seed, partitionKey(r.Stream)) % uint64(len(d.queues)))
 		if open[i] == nil {
-			open[i] = d.hand()
+			open[i] = d.newBatch()
 		}
-		if open[i] = append(open[i], r); len(open[i]) == handRecords {
+		if open[i] = append(open[i], r); len(open[i]) == batchSize {
 			if err := send(i); err != nil {
 				return err
 			}
@@ -108,12 +108,12 @@ func (d dealer) run(ctx context.Context, log Log, f events.Filter, order *findin
 	return nil
 }
 
-func (d dealer) hand() []events.Record {
+func (d partitioner) newBatch() []events.Record {
 	select {
-	case h := <-d.used:
+	case h := <-d.free:
 		return h
 	default:
-		return make([]events.Record, 0, handRecords)
+		return make([]events.Record, 0, batchSize)
 	}
 }
 
@@ -124,7 +124,7 @@ const (
 
 // family is what a job's stream and the streams of its assignments have in common: the job's id. Other streams are a
 // family of their own.
-func family(stream string) string {
+func partitionKey(stream string) string {
 	if id, ok := strings.CutPrefix(stream, jobPrefix); ok {
 		return id
 	}
