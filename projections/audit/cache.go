@@ -1,87 +1,57 @@
 package audit
 
-// shelf keeps a bounded number of values by name and puts away the one that was asked for longest ago. Its owner is one
-// goroutine.
+import (
+	"iter"
+	"math"
+	"slices"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+)
+
+// cache is an LRU cache whose entries can be pinned. It exceeds its capacity if too many are pinned.
+// It is not safe for concurrent use.
 type cache[V any] struct {
-	max    int
-	keep   func(V) bool    // a value that must not be put away now
-	away   func(string, V) // told of every value that is put away
-	books  map[string]*book[V]
-	newest *book[V]
-	oldest *book[V]
+	entries  *simplelru.LRU[string, V] // unbounded; put does the evicting
+	capacity int
+	pinned   func(V) bool    // reports whether a value must not be evicted now
+	onEvict  func(string, V) // called for each evicted entry
 }
 
-type book[V any] struct {
-	name         string
-	value        V
-	older, newer *book[V]
+func newCache[V any](capacity int, pinned func(V) bool, onEvict func(string, V)) *cache[V] {
+	entries, _ := simplelru.NewLRU[string, V](math.MaxInt, nil) // fails only for a size below 1
+	return &cache[V]{entries: entries, capacity: capacity, pinned: pinned, onEvict: onEvict}
 }
 
-func newCache[V any](size int, keep func(V) bool, away func(string, V)) *cache[V] {
-	return &cache[V]{max: size, keep: keep, away: away, books: make(map[string]*book[V])}
-}
+// get returns the value for key and marks it as recently used.
+func (c *cache[V]) get(key string) (V, bool) { return c.entries.Get(key) }
 
-// get returns the value and makes it the newest.
-func (s *cache[V]) get(name string) (v V, ok bool) {
-	b := s.books[name]
-	if b == nil {
-		return v, false
-	}
-	if b != s.newest {
-		s.unlink(b)
-		s.link(b)
-	}
-	return b.value, true
-}
-
-// put adds a value under a name that is not there, and puts the oldest away when there are too many.
-func (s *cache[V]) put(name string, v V) {
-	b := &book[V]{name: name, value: v}
-	s.books[name] = b
-	s.link(b)
-	for old := s.oldest; len(s.books) > s.max && old != b; {
-		next := old.newer
-		if !s.keep(old.value) {
-			s.drop(old)
-			s.away(old.name, old.value)
+// put adds an entry for a new key. If the cache is then over capacity, put evicts other entries that
+// are not pinned, least recently used first.
+func (c *cache[V]) put(key string, v V) {
+	c.entries.Add(key, v)
+	for others := c.entries.Len() - 1; others > 0 && c.entries.Len() > c.capacity; others-- {
+		oldKey, old, _ := c.entries.GetOldest()
+		if c.pinned(old) {
+			c.entries.Get(oldKey) // move it out of the way
+			continue
 		}
-		old = next
+		c.entries.Remove(oldKey)
+		c.onEvict(oldKey, old)
 	}
 }
 
-// remove takes a value out without telling.
-func (s *cache[V]) remove(name string) {
-	if b := s.books[name]; b != nil {
-		s.drop(b)
-	}
-}
+// remove deletes an entry without calling onEvict.
+func (c *cache[V]) remove(key string) { c.entries.Remove(key) }
 
-func (s *cache[V]) drop(b *book[V]) {
-	s.unlink(b)
-	delete(s.books, b.name)
-}
-
-func (s *cache[V]) link(b *book[V]) {
-	b.older, b.newer = s.newest, nil
-	if s.newest != nil {
-		s.newest.newer = b
+// sorted yields all entries in key order.
+func (c *cache[V]) sorted() iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
+		keys := c.entries.Keys()
+		slices.Sort(keys)
+		for _, key := range keys {
+			if v, _ := c.entries.Peek(key); !yield(key, v) {
+				return
+			}
+		}
 	}
-	s.newest = b
-	if s.oldest == nil {
-		s.oldest = b
-	}
-}
-
-func (s *cache[V]) unlink(b *book[V]) {
-	if b.newer != nil {
-		b.newer.older = b.older
-	} else {
-		s.newest = b.older
-	}
-	if b.older != nil {
-		b.older.newer = b.newer
-	} else {
-		s.oldest = b.newer
-	}
-	b.older, b.newer = nil, nil
 }

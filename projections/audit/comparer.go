@@ -81,8 +81,8 @@ func (t *policyComparer) fold(l *jobHistory, r events.Record) {
 
 // end judges what is left: dead letters that nobody requeued, and what was put away.
 func (t *policyComparer) finish(ctx context.Context) error {
-	for _, id := range slices.Sorted(maps.Keys(t.histories.books)) {
-		t.compareJob(t.histories.books[id].value)
+	for _, h := range t.histories.sorted() {
+		t.compareJob(h)
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.evicted)) {
 		l := newJobHistory(id)

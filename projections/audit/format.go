@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 )
@@ -33,7 +34,7 @@ func shortHex(b []byte) string {
 	if len(b) == 0 {
 		return "(none)"
 	}
-	return fmt.Sprintf("%x", b[:min(8, len(b))])
+	return phrase.ShortHex(b, 8)
 }
 
 // capitalise turns a clause, which starts with an ASCII letter, into the start of a sentence.

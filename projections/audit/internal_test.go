@@ -95,7 +95,7 @@ func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 	s.put("a", "kept")
 	s.put("b", "kept")
 	s.remove("a")
-	if _, ok := s.get("b"); !ok || len(s.books) != 1 {
+	if _, ok := s.get("b"); !ok || s.entries.Len() != 1 {
 		t.Error("a kept value is gone")
 	}
 }

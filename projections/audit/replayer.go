@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"maps"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -253,8 +251,8 @@ func (j *replayer) compare(r *events.Record, decided events.Fact) events.Fact {
 
 // end reports the decisions that the log breaks off.
 func (j *replayer) finish(context.Context) error {
-	for _, name := range slices.Sorted(maps.Keys(j.open.books)) {
-		if s := j.open.books[name].value; s.deciding() {
+	for name, s := range j.open.sorted() {
+		if s.deciding() {
 			r := &events.Record{Stream: name, Rev: s.next - 1, Pos: s.pos}
 			j.found.add(r, Cut, "the log ends after %d of %d facts of command %s", s.at, s.count, s.command)
 		}
