@@ -13,37 +13,39 @@ import (
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 )
 
-// Prover proves that records are in the log: all of them against one signed checkpoint, which MUST cover them. Records
-// are in the order of the log, and so are the proofs.
+// A Prover proves that records are in the log. All proofs refer to one signed checkpoint, which
+// MUST cover all the records. Records and proofs are in log order.
 type Prover interface {
 	Prove(ctx context.Context, records []events.Record) (Anchor, error)
 }
 
-// Anchor ties records to one signed state of the log.
+// An Anchor ties records to one signed checkpoint of the log.
 type Anchor struct {
-	Checkpoint []byte // signed note
+	Checkpoint []byte // a signed note
 	Key        ed25519.PublicKey
-	Proofs     []transparency.Proof // one a record
+	Proofs     []transparency.Proof // one per record
 }
 
-// Fingerprint is a key for people to compare: the first 16 bytes of its SHA-256.
+// Fingerprint returns a short form of key for manual comparison: the first 16 bytes of its SHA-256,
+// in hexadecimal.
 func Fingerprint(key ed25519.PublicKey) string {
 	sum := sha256.Sum256(key)
 	return hex.EncodeToString(sum[:16])
 }
 
-// Anchored says what a bundle's records are tied to.
+// Anchored describes the checkpoint against which a bundle's records were verified.
 type Anchored struct {
 	Key         string `json:"key"` // hex
 	Fingerprint string `json:"fingerprint"`
-	Trusted     bool   `json:"trusted"` // the key was given by who checks, not taken from the bundle
+	Trusted     bool   `json:"trusted"` // the key came from the caller, not from the bundle
 	Origin      string `json:"origin"`
-	Size        int64  `json:"size"` // leaves of the log
+	Size        int64  `json:"size"` // number of leaves in the tree
 	Root        string `json:"root"` // hex
 	Proofs      int    `json:"proofs"`
 }
 
-// checkAnchor verifies the checkpoint and the records' proofs. Without a checkpoint that holds it answers nil.
+// checkAnchor verifies the checkpoint and the records' inclusion proofs. It returns nil if the
+// bundle has no valid checkpoint.
 func (u *parsedBundle) checkAnchor(key ed25519.PublicKey, found *findings) *Anchored {
 	first := &events.Record{}
 	if len(u.records) > 0 {
@@ -51,7 +53,7 @@ func (u *parsedBundle) checkAnchor(key ed25519.PublicKey, found *findings) *Anch
 	}
 	if u.anchor == nil {
 		if key != nil {
-			found.add(first, Signature, "the bundle holds no checkpoint: nothing in it is signed by key %s", Fingerprint(key))
+			found.add(first, Signature, "the bundle has no checkpoint, so nothing in it is signed by key %s", Fingerprint(key))
 		}
 		return nil
 	}
@@ -88,7 +90,7 @@ func (u *parsedBundle) checkAnchor(key ed25519.PublicKey, found *findings) *Anch
 	return at
 }
 
-// proof is the proof of a record that came with it.
+// proof returns the inclusion proof that the bundle gives for record i.
 func (u *parsedBundle) proof(i int, size int64) transparency.Proof {
 	p := transparency.Proof{Index: u.proofs[i].leaf, Size: size}
 	for _, h := range u.proofs[i].path {
@@ -97,7 +99,8 @@ func (u *parsedBundle) proof(i int, size int64) transparency.Proof {
 	return p
 }
 
-// rawProof is a proof as a bundle has it: every hash has its 32 bytes.
+// rawProof is an inclusion proof as stored in a bundle. The parser has checked that each hash is 32
+// bytes long.
 type rawProof struct {
 	leaf int64
 	path [][]byte

@@ -16,13 +16,15 @@ import (
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 )
 
-// BundleFormat is the version of the files that are written.
+// BundleFormat is the format version of the bundles that this package writes.
 const BundleFormat = 1
 
-// MaxBundleBytes bounds a bundle. Contents that would go beyond it are left out; their hashes stay.
+// MaxBundleBytes is the maximum size of a bundle. Blobs that would exceed it are omitted; the
+// records still contain their hashes.
 const MaxBundleBytes = 256 << 20
 
-// The numbers of the fields of auditv1.Bundle that are written and read by hand.
+// These are the numbers of the fields of auditv1.Bundle and auditv1.Content that are encoded and
+// decoded without generated code.
 const (
 	bundleRecords  = 5
 	bundleContents = 6
@@ -31,32 +33,34 @@ const (
 	contentData    = 2
 )
 
-// sumField is what stands before the sum, at the end of the file.
+// sumField is the tag and length that precede the SHA-256 at the end of the file.
 var sumField = protowire.AppendVarint(protowire.AppendTag(nil, bundleSum, protowire.BytesType), sha256.Size)
 
-// BundleOptions say what goes into a bundle beside the records.
+// BundleOptions selects the data that a bundle contains in addition to the records.
 type BundleOptions struct {
-	// Prover ties the records to the log. Nil: nothing does, and checks of the bundle say so.
+	// Prover supplies the checkpoint and the inclusion proofs. If it is nil, the bundle has none,
+	// and Check reports that.
 	Prover Prover
-	// Content is where contents are. Nil: they are left out.
+	// Content supplies the blobs that the records refer to. If it is nil, they are omitted.
 	Content Blobs
-	// Software names what writes the file.
+	// Software names the program that writes the file.
 	Software string
-	// MadeUs is the time of writing.
+	// MadeUs is the creation time in Unix microseconds.
 	MadeUs int64
 }
 
-// Bundled says what was written.
+// Bundled summarises the contents of a bundle.
 type Bundled struct {
 	Job      string   `json:"job"`
 	Records  int      `json:"records"`
 	Anchored bool     `json:"anchored"`
 	Contents int      `json:"contents"`
-	Left     []string `json:"left_out"` // hashes of contents that are not there, or too many
+	Left     []string `json:"left_out"` // hashes of blobs that were unavailable or did not fit
 	Bytes    int64    `json:"bytes"`
 }
 
-// WriteBundle writes the case with its proofs and contents. It holds one content at a time.
+// WriteBundle writes the job's records, their proofs and their blobs as a bundle. It keeps one blob
+// in memory at a time.
 func (c *Case) WriteBundle(ctx context.Context, to io.Writer, o BundleOptions) (Bundled, error) {
 	b := Bundled{Job: c.Job, Records: len(c.records), Left: []string{}}
 	var anchor *Anchor
@@ -66,7 +70,7 @@ func (c *Case) WriteBundle(ctx context.Context, to io.Writer, o BundleOptions) (
 			return b, fmt.Errorf("prove the records: %w", err)
 		}
 		if len(a.Proofs) != len(c.records) {
-			return b, fmt.Errorf("prove the records: %d proofs of %d", len(a.Proofs), len(c.records))
+			return b, fmt.Errorf("prove the records: got %d proofs for %d records", len(a.Proofs), len(c.records))
 		}
 		anchor, b.Anchored = &a, true
 	}
@@ -111,7 +115,7 @@ func recordMessage(r *events.Record, a *Anchor, i int) *auditv1.Record {
 	return m
 }
 
-// bundleWriter writes a bundle field by field. The first error stays.
+// bundleWriter writes a bundle field by field. After the first error it writes nothing more.
 type bundleWriter struct {
 	to  io.Writer
 	sum hash.Hash
@@ -129,7 +133,7 @@ func (w *bundleWriter) write(b []byte) {
 	w.n, w.err = w.n+int64(n), err
 }
 
-// message writes a message as a field; field 0 writes its fields as they are.
+// message writes m as the given field. If field is 0, it writes the fields of m at the top level.
 func (w *bundleWriter) message(field protowire.Number, m proto.Message) {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil && w.err == nil {
@@ -143,7 +147,8 @@ func (w *bundleWriter) message(field protowire.Number, m proto.Message) {
 	w.write(w.buf)
 }
 
-// content writes what is there and fits.
+// content writes the blob with the given hash, and reports whether it did. It skips a blob that is
+// unavailable or would exceed MaxBundleBytes.
 func (w *bundleWriter) content(ctx context.Context, from Blobs, sum [32]byte) (bool, error) {
 	if from == nil {
 		return false, nil

@@ -17,26 +17,26 @@ import (
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 )
 
-// The refusals of a file that cannot be checked at all.
+// These errors mean that a file cannot be checked at all.
 var (
 	ErrNoBundle = errors.New("not a bundle")
 	ErrDamaged  = errors.New("the bundle is damaged")
-	ErrFormat   = errors.New("the bundle is of a format that this build does not know")
+	ErrFormat   = errors.New("this build does not support the bundle's format")
 )
 
 const (
 	maxContents  = 4096
-	maxPath      = 64      // hashes of a proof
-	maxHeadBytes = 1 << 16 // of the fields before the records, each
-	recordPath   = 11      // number of auditv1.Record.path
+	maxPath      = 64      // hashes per proof
+	maxHeadBytes = 1 << 16 // size of each field before the records
+	recordPath   = 11      // field number of auditv1.Record.path
 	maxEntries   = MaxCaseRecords + maxContents + 16
 )
 
-// unpacked is a bundle whose form is good. What it says is not verified yet.
+// parsedBundle is a well-formed bundle whose contents have not been verified yet.
 type parsedBundle struct {
 	job      string
 	maker    *auditv1.Maker
-	anchor   *auditv1.Anchor // nil: none
+	anchor   *auditv1.Anchor // nil if there is none
 	records  []events.Record
 	proofs   []rawProof
 	contents []rawContent
@@ -44,17 +44,18 @@ type parsedBundle struct {
 
 type rawContent struct{ sum, data []byte }
 
-// unpack reads a bundle. It allocates in proportion to the file, whatever the file says.
+// parseBundle parses a bundle. Its allocations are proportional to the size of the file, whatever
+// the file contains.
 func parseBundle(file []byte) (*parsedBundle, error) {
 	if len(file) > MaxBundleBytes {
-		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrNoBundle, len(file), MaxBundleBytes)
+		return nil, fmt.Errorf("%w: the file has %d bytes, the limit is %d", ErrNoBundle, len(file), MaxBundleBytes)
 	}
 	end := len(file) - len(sumField) - sha256.Size
 	if end < 0 || !bytes.Equal(file[end:end+len(sumField)], sumField) {
-		return nil, fmt.Errorf("%w: it does not end with a sum, or was cut off", ErrNoBundle)
+		return nil, fmt.Errorf("%w: the file does not end with a checksum and may be truncated", ErrNoBundle)
 	}
 	if sum := sha256.Sum256(file[:end]); !bytes.Equal(sum[:], file[len(file)-sha256.Size:]) {
-		return nil, fmt.Errorf("%w: its bytes hash to %x, it says %x", ErrDamaged, sum, file[len(file)-sha256.Size:])
+		return nil, fmt.Errorf("%w: its SHA-256 is %x, but the stored checksum is %x", ErrDamaged, sum, file[len(file)-sha256.Size:])
 	}
 	u := &parsedBundle{}
 	head, rest, err := splitHead(file[:end])
@@ -67,12 +68,12 @@ func parseBundle(file []byte) (*parsedBundle, error) {
 	return u, u.parseBody(rest)
 }
 
-// splitHead cuts a bundle before its first record.
+// splitHead splits a bundle at its first record.
 func splitHead(b []byte) (head, rest []byte, err error) {
 	for rest = b; len(rest) > 0; {
 		num, kind, n := protowire.ConsumeTag(rest)
 		if n < 0 || num < 1 {
-			return nil, nil, fmt.Errorf("%w: no field where one is due", ErrNoBundle)
+			return nil, nil, fmt.Errorf("%w: invalid field tag", ErrNoBundle)
 		}
 		if num >= bundleRecords {
 			break
@@ -83,7 +84,7 @@ func splitHead(b []byte) (head, rest []byte, err error) {
 		}
 		rest = rest[n+size:]
 		if len(b)-len(rest) > 4*maxHeadBytes {
-			return nil, nil, fmt.Errorf("%w: too much before the first record", ErrNoBundle)
+			return nil, nil, fmt.Errorf("%w: the header is too large", ErrNoBundle)
 		}
 	}
 	return b[:len(b)-len(rest)], rest, nil
@@ -98,7 +99,7 @@ func (u *parsedBundle) parseHead(b []byte) error {
 	case m.Format != BundleFormat:
 		return fmt.Errorf("%w: format %d", ErrFormat, m.Format)
 	case events.CheckEntityID(m.Job) != nil:
-		return fmt.Errorf("%w: it names no job", ErrNoBundle)
+		return fmt.Errorf("%w: the job ID is missing or invalid", ErrNoBundle)
 	}
 	u.job, u.maker, u.anchor = m.Job, m.Maker, m.Anchor
 	if u.anchor != nil && len(m.ProtoReflect().GetUnknown())+len(u.anchor.ProtoReflect().GetUnknown()) > 0 {
@@ -107,7 +108,7 @@ func (u *parsedBundle) parseHead(b []byte) error {
 	return nil
 }
 
-// strictly decodes a message that has no fields but those of its schema.
+// unmarshalStrict decodes b into m and rejects unknown top-level fields.
 func unmarshalStrict(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoBundle, err)
@@ -118,7 +119,7 @@ func unmarshalStrict(b []byte, m proto.Message) error {
 	return nil
 }
 
-// body reads records and contents, which come in this order.
+// parseBody parses the records and the blobs that follow them.
 func (u *parsedBundle) parseBody(b []byte) error {
 	var last protowire.Number
 	for n := 0; len(b) > 0; n++ {
@@ -129,7 +130,7 @@ func (u *parsedBundle) parseBody(b []byte) error {
 		b, last = b[size:], num
 		field, size := protowire.ConsumeBytes(b)
 		if size < 0 {
-			return fmt.Errorf("%w: a field is cut off", ErrNoBundle)
+			return fmt.Errorf("%w: a field is truncated", ErrNoBundle)
 		}
 		b = b[size:]
 		var err error
@@ -146,14 +147,14 @@ func (u *parsedBundle) parseBody(b []byte) error {
 		}
 	}
 	if len(u.records) == 0 {
-		return fmt.Errorf("%w: it holds no records", ErrNoBundle)
+		return fmt.Errorf("%w: it contains no records", ErrNoBundle)
 	}
 	return nil
 }
 
 func (u *parsedBundle) parseRecord(field []byte) error {
 	if len(u.records) >= MaxCaseRecords || !pathWithinLimit(field) {
-		return fmt.Errorf("%w: too many records, or hashes in a proof", ErrNoBundle)
+		return fmt.Errorf("%w: too many records, or too many hashes in a proof", ErrNoBundle)
 	}
 	m := new(auditv1.Record)
 	if err := unmarshalStrict(field, m); err != nil {
@@ -170,13 +171,14 @@ func (u *parsedBundle) parseRecord(field []byte) error {
 	return nil
 }
 
-// fewHashes looks at a record before it is decoded: empty hashes cost two bytes in a file and many in memory.
+// pathWithinLimit reports whether an encoded record has at most maxPath hashes. It runs before
+// decoding, because an empty hash takes two bytes in the file but far more in memory.
 func pathWithinLimit(field []byte) bool {
 	hashes := 0
 	for len(field) > 0 {
 		num, kind, n := protowire.ConsumeTag(field)
 		if n < 0 {
-			return true // decoding names it
+			return true // the decoder will report the error
 		}
 		size := protowire.ConsumeFieldValue(num, kind, field[n:])
 		if size < 0 {
@@ -190,20 +192,21 @@ func pathWithinLimit(field []byte) bool {
 	return hashes <= maxPath
 }
 
-// checkRecord holds a record to the limits that every log has, and to the job.
+// checkRecord checks that a record is within the limits of every event log and belongs to the
+// bundle's job.
 func (u *parsedBundle) checkRecord(m *auditv1.Record) error {
 	if len(m.Id) != len(events.ID{}) {
-		return fmt.Errorf("an id of %d bytes", len(m.Id))
+		return fmt.Errorf("the event ID has an invalid length of %d bytes", len(m.Id))
 	}
 	if err := events.CheckAppend(m.Stream, []events.Draft{{ID: events.ID(m.Id), Type: m.Type, Data: m.Data, Meta: m.Meta}}); err != nil {
 		return err
 	}
 	if m.Leaf > math.MaxInt64 {
-		return fmt.Errorf("leaf %d", m.Leaf)
+		return fmt.Errorf("leaf index %d is out of range", m.Leaf)
 	}
 	for _, h := range m.Path {
 		if len(h) != sha256.Size {
-			return fmt.Errorf("a hash of %d bytes in its proof", len(h))
+			return fmt.Errorf("a hash in the proof has %d bytes, want 32", len(h))
 		}
 	}
 	if m.Stream == jobPrefix+u.job {
@@ -214,10 +217,10 @@ func (u *parsedBundle) checkRecord(m *auditv1.Record) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("stream %q is not of job %s", m.Stream, u.job)
+	return fmt.Errorf("stream %q does not belong to job %s", m.Stream, u.job)
 }
 
-// content reads a content without copying it.
+// parseContent parses a blob without copying it.
 func (u *parsedBundle) parseContent(field []byte) error {
 	var c rawContent
 	for _, part := range []struct {
@@ -230,18 +233,19 @@ func (u *parsedBundle) parseContent(field []byte) error {
 		}
 		value, size := protowire.ConsumeBytes(field[n:])
 		if size < 0 {
-			return fmt.Errorf("%w: content %d is cut off", ErrNoBundle, len(u.contents))
+			return fmt.Errorf("%w: content %d is truncated", ErrNoBundle, len(u.contents))
 		}
 		*part.to, field = value, field[n+size:]
 	}
 	if len(c.sum) != sha256.Size || len(field) > 0 || len(u.contents) >= maxContents {
-		return fmt.Errorf("%w: content %d is malformed, or one too many", ErrNoBundle, len(u.contents))
+		return fmt.Errorf("%w: content %d is malformed, or there are too many", ErrNoBundle, len(u.contents))
 	}
 	u.contents = append(u.contents, c)
 	return nil
 }
 
-// checkContents hashes what came along. Content that is not what its name says is left out.
+// checkContents returns the bundle's valid blobs. It reports and drops a blob that does not match
+// its hash or that no fact refers to.
 func (u *parsedBundle) checkContents(c *Case, found *findings) bundleBlobs {
 	named := map[[32]byte]bool{}
 	for _, sum := range c.contents() {
@@ -254,7 +258,7 @@ func (u *parsedBundle) checkContents(c *Case, found *findings) bundleBlobs {
 		case actual != sum:
 			found.add(&u.records[0], Blob, "content %x hashes to %x", sum, actual)
 		case !named[sum]:
-			found.add(&u.records[0], Blob, "content %x is named by no fact", sum)
+			found.add(&u.records[0], Blob, "no fact refers to content %x", sum)
 		default:
 			h[sum] = raw.data
 		}

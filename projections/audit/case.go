@@ -12,24 +12,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Bounds of one job's records: far above what an honest orchestrator writes.
+// These limits on one job are far above anything that an honest orchestrator writes.
 const (
 	MaxCaseRecords = 100_000
 	MaxCaseSlots   = 10_000
 )
 
-// ErrTooLarge refuses a job with more slots or records than an audit holds in memory.
-var ErrTooLarge = errors.New("the job has more records than an audit of one job takes")
+// ErrTooLarge is returned for a job that exceeds MaxCaseRecords or MaxCaseSlots.
+var ErrTooLarge = errors.New("the job has too many records or slots to audit")
 
-// Case is every record of one job, of its own stream and of its slots', in the order of the log. It does not change once
-// it is made, and may be read by several goroutines.
+// A Case holds all records of one job, from its own stream and its slots' streams, in log order. It
+// is immutable and safe for concurrent use.
 type Case struct {
 	Job     string
 	records []events.Record
-	streams map[string][]int // places in records, by revision
+	streams map[string][]int // indexes into records, in revision order
 }
 
-// Collect reads a job's records. A job that is not there is events.ErrNotFound, a malformed id events.ErrBadID.
+// Collect reads a job's records. It returns events.ErrNotFound for an unknown job and
+// events.ErrBadID for a malformed ID.
 func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 	if err := events.CheckEntityID(job); err != nil {
 		return nil, err
@@ -74,7 +75,8 @@ func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 	return newCase(job, all), nil
 }
 
-// place fills in the positions of records that came without: old servers tell them only to those who read everything.
+// fillPositions sets the log positions of records that lack them. Old EventStoreDB servers report
+// positions only in reads of the whole log.
 func fillPositions(ctx context.Context, log Streams, job string, all []events.Record) error {
 	whole, ok := log.(Log)
 	if !ok || !slices.ContainsFunc(all, func(r events.Record) bool { return r.Pos == 0 }) {
@@ -96,10 +98,11 @@ func fillPositions(ctx context.Context, log Streams, job string, all []events.Re
 	return nil
 }
 
-// slotRun is slots with numbers that follow each other.
+// slotRun is a range of consecutive slots.
 type slotRun struct{ first, count uint32 }
 
-// opened are the slots that a fact opens. The counts of a forged fact are bounded by their reader.
+// openedSlots returns the slots that f opens. It caps the count just above MaxCaseSlots, so that
+// the caller rejects a forged fact.
 func openedSlots(f events.Fact) slotRun {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
@@ -112,7 +115,8 @@ func openedSlots(f events.Fact) slotRun {
 	return slotRun{}
 }
 
-// collectSlot appends a slot's records. A slot without any waits for its first worker.
+// collectSlot appends a slot's records to all. A slot that is waiting for its first worker has
+// none.
 func collectSlot(ctx context.Context, log Streams, job string, slot uint32, all []events.Record) ([]events.Record, error) {
 	for r, err := range log.Read(ctx, actors.SlotAddress(job, slot).Stream(), events.Span{}) {
 		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
@@ -128,7 +132,7 @@ func collectSlot(ctx context.Context, log Streams, job string, slot uint32, all 
 	return all, nil
 }
 
-// newCase takes records that are in the order of the log.
+// newCase returns a Case for records, which must be in log order.
 func newCase(job string, records []events.Record) *Case {
 	c := &Case{Job: job, records: records, streams: make(map[string][]int)}
 	for i := range records {
@@ -137,10 +141,10 @@ func newCase(job string, records []events.Record) *Case {
 	return c
 }
 
-// Records are the case's records. They are read, never written.
+// Records returns the job's records. The caller must not modify them.
 func (c *Case) Records() []events.Record { return c.records }
 
-// Read makes a case the place where its own streams are read.
+// Read implements [Streams] for the job's streams.
 func (c *Case) Read(_ context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		places, ok := c.streams[stream]
@@ -159,13 +163,14 @@ func (c *Case) Read(_ context.Context, stream string, span events.Span) iter.Seq
 	}
 }
 
-// Replay decides the case's commands again and verifies its evidence, as Replay does for a whole log. Content may be nil.
+// Replay replays the job's commands and verifies its evidence, as [Replay] does for a whole log.
+// The content argument may be nil.
 func (c *Case) Replay(ctx context.Context, content Blobs) (Report, error) {
 	found := findings{max: defaultMaxFound}
 	return c.replay(ctx, content, defaultMaxFound, &found)
 }
 
-// replay adds what it finds to what was found before.
+// replay is like Replay, but adds its divergences to found.
 func (c *Case) replay(ctx context.Context, content Blobs, maxFound int, found *findings) (Report, error) {
 	opts := Options{Workers: 1, MaxOpen: len(c.streams) + 1, Blobs: content, MaxFound: maxFound}.withDefaults()
 	j, x := newReplayer(c, opts), newEvidenceVerifier(c, opts)

@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// aged is a log on an old server: it tells positions only to those who read everything.
+// legacyLog imitates an old server, which reports positions only in reads of the whole log.
 type legacyLog struct{ audit.Log }
 
 func (a legacyLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
@@ -34,7 +34,7 @@ func TestExplainFillsPositionsOnOldServers(t *testing.T) {
 	w.Work()
 	young, old := explain(t, w, id), must(audit.Explain(t.Context(), legacyLog{w.Log}, id))(t)
 	if !proto.Equal(young, old) || old.LastPosition == 0 {
-		t.Errorf("an old server's log tells another story: %v, not %v", old, young)
+		t.Errorf("story from an old server is %v, want %v", old, young)
 	}
 }
 
@@ -48,7 +48,7 @@ func must[T any](v T, err error) func(testing.TB) T {
 	}
 }
 
-// TestForgedLogsAreBounded: a log that opens more slots than there can be is refused before they are read.
+// A job that opens too many slots is rejected before its slots are read.
 func TestForgedLogsAreBounded(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	all := w.Records()
@@ -61,11 +61,10 @@ func TestForgedLogsAreBounded(t *testing.T) {
 	editFact(t, &all[0], func(f *eventv1.JobSubmitted) { f.Slots, f.FirstSlot = 3, 1<<32-2 })
 	c := must(audit.Collect(t.Context(), audittest.Forged{All: all}, id))(t)
 	if r := must(c.Replay(t.Context(), nil))(t); r.Clean() {
-		t.Error("slots beyond the last number are fine")
+		t.Error("slot numbers that overflow were not reported")
 	}
 }
 
-// TestALogThatCannotBeReadIsNoStory: the log's own error comes through.
 func TestExplainReturnsReadError(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	if err := w.Log.Close(); err != nil {

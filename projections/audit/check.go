@@ -14,43 +14,45 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// CheckOptions say how to check a bundle.
+// CheckOptions configures [Check].
 type CheckOptions struct {
-	// Key is the orchestrator's public key, from a place that the checker trusts. Nil: the key in the bundle.
+	// Key is the orchestrator's public key, obtained from a trusted source. If it is nil, Check
+	// uses the key in the bundle.
 	Key ed25519.PublicKey
-	// Runner runs the module again. Nil: it is not run.
+	// Runner runs the module again. If it is nil, the module is not run.
 	Runner Runner
-	// MaxFound bounds the faults that are listed. Default 20.
+	// MaxFound is the maximum number of faults to list. The default is 20.
 	MaxFound int
 }
 
-// Checked is what a check of a bundle found. Its JSON is a documented contract.
+// Checked is the result of [Check]. Its JSON form is a documented contract.
 type Checked struct {
 	Job          string          `json:"job"`
-	Sound        bool            `json:"sound"` // nothing is wrong, and nothing was undecidable
+	Sound        bool            `json:"sound"` // no faults and no undecidable commands
 	Records      uint64          `json:"records"`
 	Streams      uint64          `json:"streams"`
 	Commands     uint64          `json:"commands"`
 	Undecidable  uint64          `json:"undecidable"`
 	Evidence     Evidence        `json:"evidence"`
-	Anchor       *Anchored       `json:"anchor,omitempty"` // absent: no checkpoint that holds
+	Anchor       *Anchored       `json:"anchor,omitempty"` // nil without a valid checkpoint
 	Contents     int             `json:"contents"`
-	Missing      []string        `json:"missing"` // hashes of contents that facts name and that are not in the bundle
+	Missing      []string        `json:"missing"` // hashes of referenced blobs that the bundle lacks
 	Phase        string          `json:"phase"`
 	Verdict      *Ruling         `json:"verdict,omitempty"`
 	Contradicted []Contradiction `json:"contradicted"`
-	Rerun        *Rerun          `json:"rerun,omitempty"` // when the module was run again
+	Rerun        *Rerun          `json:"rerun,omitempty"` // set if CheckOptions.Runner was given
 	Unproven     []string        `json:"unproven"`
 	Faults       uint64          `json:"faults"`
-	Found        []Divergence    `json:"found"` // the first ones
+	Found        []Divergence    `json:"found"` // the first MaxFound faults
 
 	Story *auditv1.Story `json:"-"`
 }
 
-// Ruling is the last verdict of a job.
+// Ruling is a job's latest verdict.
 type Ruling struct {
-	Basis        string   `json:"basis"`                 // quorum, referee, single, known answer; empty: none
-	DeadLetter   string   `json:"dead_letter,omitempty"` // reason
+	// quorum, referee, single, known answer, known worker, or empty
+	Basis        string   `json:"basis"`
+	DeadLetter   string   `json:"dead_letter,omitempty"` // the dead-letter reason
 	Status       string   `json:"status"`
 	Fuel         uint64   `json:"fuel"`
 	Checksum     string   `json:"checksum"` // hex
@@ -59,21 +61,21 @@ type Ruling struct {
 	Contradicted []uint32 `json:"contradicted"`
 }
 
-// Contradiction is the evidence against a worker whose result is not the decided one.
+// A Contradiction is the evidence against a worker whose result differs from the verdict.
 type Contradiction struct {
 	Slot    uint32 `json:"slot"`
 	Attempt uint32 `json:"attempt"`
 	Worker  string `json:"worker"` // public key, hex
 	Group   string `json:"group"`
-	Signed  bool   `json:"signed"`  // the worker's own signature over what it returned holds
-	Said    string `json:"said"`    // checksum, hex
-	Decided string `json:"decided"` // checksum, hex; empty for a ringer's failure without a known answer
-	Refuted bool   `json:"refuted"` // the module was run again, and gives something else than what was said
+	Signed  bool   `json:"signed"`  // the worker's signature on its result is valid
+	Said    string `json:"said"`    // checksum of the worker's result, hex
+	Decided string `json:"decided"` // checksum of the accepted result, hex; empty if there is none
+	Refuted bool   `json:"refuted"` // a rerun of the module differs from the worker's result
 }
 
-// Check verifies a bundle with nothing but the bundle: its form, its digest, the proofs of inclusion, every decision,
-// every signature, placement, checksum and content. An error means that the file is no bundle that can be checked, or
-// that ctx ended; what is wrong with one that can is in the answer.
+// Check verifies a bundle offline: its format, its checksum, the inclusion proofs, and every
+// decision, signature, placement, result checksum and blob. It returns an error only if the file
+// cannot be checked or ctx is done. Faults in a well-formed bundle are reported in the result.
 func Check(ctx context.Context, file []byte, o CheckOptions) (Checked, error) {
 	u, err := parseBundle(file)
 	if err != nil {
@@ -112,7 +114,8 @@ func Check(ctx context.Context, file []byte, o CheckOptions) (Checked, error) {
 	return out, nil
 }
 
-// Describe says what a bundle holds, and whose key is in it, without verifying more than its form and digest.
+// Describe summarises a bundle and returns the key that it contains. It verifies only the bundle's
+// format and hashes.
 func Describe(file []byte) (Bundled, ed25519.PublicKey, error) {
 	u, err := parseBundle(file)
 	if err != nil {
@@ -137,7 +140,8 @@ func missing(c *Case, h bundleBlobs) []string {
 	return out
 }
 
-// verdict fills in the last verdict and the evidence against those that it contradicts.
+// setVerdict fills in the latest verdict and the evidence against the contradicted workers of all
+// rounds.
 func (out *Checked) setVerdict(s *auditv1.Story) {
 	out.Contradicted = []Contradiction{}
 	for _, round := range s.Rounds {
@@ -153,7 +157,7 @@ func (out *Checked) setVerdict(s *auditv1.Story) {
 		for _, n := range v.Contradicted {
 			a := attempts[n]
 			if a == nil {
-				continue // the replay has named it
+				continue // the replay has reported it
 			}
 			out.Contradicted = append(out.Contradicted, Contradiction{
 				Slot: n, Attempt: a.Attempt, Worker: hex.EncodeToString(a.Worker), Group: a.Group,
@@ -195,8 +199,8 @@ func rulingStatus(v *auditv1.Verdict) string {
 	return phrase.Of(v.Status)
 }
 
-// complete looks for what a bundle must hold and a part of the log need not: the submission, and the records of every
-// result that the job counts.
+// checkComplete checks for the records that every bundle must contain: the submission, and the slot
+// records of each result that the job counted.
 func (out *Checked) checkComplete(c *Case, s *auditv1.Story, found *findings) {
 	if s.Spec == nil {
 		found.add(&c.records[0], Cut, "the job's submission is not in the bundle")
@@ -222,7 +226,7 @@ func (out *Checked) checkComplete(c *Case, s *auditv1.Story, found *findings) {
 	}
 }
 
-// unproven says what even a sound bundle does not prove.
+// unproven lists the claims that the bundle does not prove even if it is sound.
 func (out *Checked) unproven(s *auditv1.Story, o CheckOptions) []string {
 	var list []string
 	for _, line := range unproven(s) {
@@ -233,17 +237,18 @@ func (out *Checked) unproven(s *auditv1.Story, o CheckOptions) []string {
 	}
 	switch {
 	case out.Anchor == nil:
-		list = append(list, "That these records are in any log: the bundle has no checkpoint that holds.")
+		list = append(list, "That these records are in any log. The bundle has no valid checkpoint.")
 	case o.Key == nil:
-		list = append(list, fmt.Sprintf("That the key is the orchestrator's: it is the bundle's own, fingerprint %s. Give the key to check against.", out.Anchor.Fingerprint))
+		list = append(list, fmt.Sprintf("That the key belongs to the orchestrator. It was taken from the bundle (fingerprint %s). Check again with a key that you trust.", out.Anchor.Fingerprint))
 	}
 	if len(out.Missing) > 0 {
-		list = append(list, fmt.Sprintf("What is in %s: only hashes are here.", phrase.Count(len(out.Missing), "content")))
+		list = append(list, fmt.Sprintf("The data of %s. The bundle contains only the hashes.", phrase.Count(len(out.Missing), "blob")))
 	}
-	return append(list, "That nothing came after the last of these records: proofs show what is in a log, never what is not.")
+	return append(list, "That the job has no later records. A proof shows that a record is in the log, never that one is absent.")
 }
 
-// decidedSum is the checksum that the last verdict rests on.
+// decidedSum returns the checksum of the result that the last round accepted or, for a ringer,
+// expected.
 func decidedSum(s *auditv1.Story) (sum [32]byte, ok bool) {
 	if len(s.Rounds) == 0 {
 		return sum, false

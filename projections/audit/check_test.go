@@ -26,7 +26,7 @@ import (
 
 var serverKey = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{77}, 32))
 
-// tree proves the records of a world's log.
+// tree is an in-memory audit.Prover for the records of a test log.
 type tree struct {
 	key    ed25519.PrivateKey
 	stored []tlog.Hash
@@ -72,7 +72,7 @@ func (x *tree) Prove(_ context.Context, records []events.Record) (audit.Anchor, 
 	return a, err
 }
 
-// bundle writes a job's bundle: with proofs and contents, unless told otherwise.
+// bundle returns a job's bundle. It includes proofs and blobs unless change alters the options.
 func bundle(t testing.TB, w *audittest.World, job string, change func(*audit.BundleOptions)) []byte {
 	t.Helper()
 	c, err := audit.Collect(t.Context(), w.Log, job)
@@ -89,7 +89,7 @@ func bundle(t testing.TB, w *audittest.World, job string, change func(*audit.Bun
 		t.Fatal(err)
 	}
 	if b.Bytes != int64(file.Len()) || b.Records != len(c.Records()) {
-		t.Errorf("%+v written, %d bytes, %d records", b, file.Len(), len(c.Records()))
+		t.Errorf("WriteBundle returned %+v, want %d bytes and %d records", b, file.Len(), len(c.Records()))
 	}
 	return file.Bytes()
 }
@@ -103,26 +103,25 @@ func check(t testing.TB, file []byte, o audit.CheckOptions) audit.Checked {
 	return r
 }
 
-// honest runs the module of every world: it says out of and the job.
+// fixedRunner is an audit.Runner that always returns the same output.
 type fixedRunner struct{ output string }
 
 func (h fixedRunner) Run(context.Context, []byte, []byte, *eventv1.JobSpec) (audit.Run, error) {
 	return audit.Run{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 500, Output: sha256.Sum256([]byte(h.output))}, nil
 }
 
-// withModule puts the module's content into the world, so that its name is what it is.
+// withModule stores a module blob in w and makes the submitted job refer to it.
 func withModule(w *audittest.World) func(*eventv1.SubmitJob) {
 	return func(s *eventv1.SubmitJob) { s.Spec.Module = w.Blob([]byte("\x00asm module")).Sha256 }
 }
 
-// TestBundlesOfHonestJobsAreSound: every fate that a job can have goes through a file and checks out, with the story
-// that the log tells.
+// For every job outcome, the bundle is sound and yields the same story as the log.
 func TestBundlesOfHonestJobsAreSound(t *testing.T) {
 	for _, s := range audittest.Scenes {
 		t.Run(s.Name, func(t *testing.T) {
 			w := audittest.New(t)
 			id := s.Play(w)
-			w.Submit(true) // others' records lie in the tree as well
+			w.Submit(true) // add unrelated records to the tree
 			w.Work()
 			r := check(t, bundle(t, w, id, nil), audit.CheckOptions{Key: serverKey.Public().(ed25519.PublicKey)})
 			if !r.Sound || r.Faults != 0 || r.Anchor == nil || uint64(r.Anchor.Proofs) != r.Records || !r.Anchor.Trusted {
@@ -130,16 +129,16 @@ func TestBundlesOfHonestJobsAreSound(t *testing.T) {
 			}
 			told := explain(t, w, id)
 			if got, want := r.Story.Rounds, told.Rounds; !slices.EqualFunc(got, want, func(a, b *auditv1.Round) bool { return proto.Equal(a, b) }) {
-				t.Errorf("the bundle tells another story: %v, the log says %v", got, want)
+				t.Errorf("the bundle's rounds are %v, want the log's %v", got, want)
 			}
-			if len(r.Missing) != 1 { // the worlds' modules have no content
+			if len(r.Missing) != 1 { // the scenes do not store a module blob
 				t.Errorf("missing: %v", r.Missing)
 			}
 		})
 	}
 }
 
-// TestBundleProvesAContradictedWorker: this worker signed a wrong result, and running the module shows it.
+// A worker signs a wrong result, and a rerun of the module proves it wrong.
 func TestBundleProvesAContradictedWorker(t *testing.T) {
 	w := audittest.New(t)
 	id := w.Submitted(withModule(w))
@@ -159,7 +158,7 @@ func TestBundleProvesAContradictedWorker(t *testing.T) {
 	}
 }
 
-// TestRerunFindsAWrongVerdict: workers that collude are found by running the module, and the honest one is not.
+// A rerun of the module exposes a wrong result on which colluding workers agreed.
 func TestRerunFindsAWrongVerdict(t *testing.T) {
 	w := audittest.New(t)
 	id := w.Submitted(withModule(w))
@@ -167,11 +166,11 @@ func TestRerunFindsAWrongVerdict(t *testing.T) {
 	w.Lie("a common lie")
 	file := bundle(t, w, id, nil)
 	if r := check(t, file, audit.CheckOptions{}); !r.Sound || r.Rerun != nil {
-		t.Errorf("without running: %+v", r)
+		t.Errorf("without a rerun: %+v", r)
 	}
 	r := check(t, file, audit.CheckOptions{Runner: fixedRunner{"out of " + id}})
 	if r.Sound || r.Rerun.Agrees || !slices.ContainsFunc(r.Found, func(d audit.Divergence) bool { return d.Kind == audit.Executed }) {
-		t.Errorf("the common lie is not found: %+v", r)
+		t.Errorf("the rerun did not detect the collusion: %+v", r)
 	}
 }
 
@@ -186,7 +185,7 @@ func TestBundleWithoutContentsOrProofs(t *testing.T) {
 		t.Errorf("without proofs: %+v", r)
 	}
 	if r := check(t, file, audit.CheckOptions{Key: serverKey.Public().(ed25519.PublicKey)}); r.Sound {
-		t.Error("a key was asked for, and nothing is signed")
+		t.Error("an unsigned bundle is sound although a key was given")
 	}
 }
 
@@ -199,7 +198,7 @@ func TestCheckRejectsWrongKey(t *testing.T) {
 	}
 }
 
-// TestAnyByteOfABundleCounts flips bytes of files: all of the small one, some of the others.
+// The test flips one bit in each byte of a bundle, and truncates the bundle at every offset.
 func TestCheckDetectsBitFlipsAndTruncation(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	file := bundle(t, w, id, nil)
@@ -207,17 +206,17 @@ func TestCheckDetectsBitFlipsAndTruncation(t *testing.T) {
 		bad := slices.Clone(file)
 		bad[i] ^= 1 << (i % 8)
 		if r, err := audit.Check(t.Context(), bad, audit.CheckOptions{}); err == nil && r.Sound {
-			t.Fatalf("byte %d of %d does not count", i, len(file))
+			t.Fatalf("a change to byte %d of %d was not detected", i, len(file))
 		}
 	}
 	for i := range file {
 		if _, err := audit.Check(t.Context(), file[:i], audit.CheckOptions{}); !errors.Is(err, audit.ErrNoBundle) && !errors.Is(err, audit.ErrDamaged) {
-			t.Fatalf("a file cut at %d: %v", i, err)
+			t.Fatalf("file truncated at %d: %v", i, err)
 		}
 	}
 }
 
-// resum is what a forger does last: the file's sum is right again.
+// marshalWithSum encodes a modified bundle with a valid file checksum, as a forger would.
 func marshalWithSum(t interface{ Fatal(...any) }, b *auditv1.Bundle) []byte {
 	b.Sha256 = nil
 	file, err := proto.MarshalOptions{Deterministic: true}.Marshal(b)
@@ -228,8 +227,9 @@ func marshalWithSum(t interface{ Fatal(...any) }, b *auditv1.Bundle) []byte {
 	return append(append(file, 0x7a, 0x20), sum[:]...)
 }
 
-// TestForgersWhoRepairTheSumAreFound changes a byte of what a bundle says and makes the file whole again. All that is
-// under the tree counts, and so does every content. Position and time are not under the tree, and a maker says nothing.
+// The test changes one field of a bundle and repairs the file checksum. Check must detect a change
+// to any blob or to anything that the Merkle tree covers. Positions, times and the maker are not
+// covered, so the test does not change them.
 func TestCheckDetectsForgeryWithValidSum(outer *testing.T) {
 	w, id := audittest.Scene(outer, "liar")
 	file := bundle(outer, w, id, nil)
@@ -241,12 +241,12 @@ func TestCheckDetectsForgeryWithValidSum(outer *testing.T) {
 		what := forgeOne(t, b)
 		r, err := audit.Check(context.Background(), marshalWithSum(t, b), audit.CheckOptions{})
 		if err == nil && r.Sound {
-			t.Fatalf("a change of %s is not found", what)
+			t.Fatalf("a change to %s was not detected", what)
 		}
 	})
 }
 
-// forgeOne changes one thing and says which.
+// forgeOne makes one random change to b and returns its name.
 func forgeOne(t *rapid.T, b *auditv1.Bundle) string {
 	r := b.Records[rapid.IntRange(0, len(b.Records)-1).Draw(t, "record")]
 	c := b.Contents[rapid.IntRange(0, len(b.Contents)-1).Draw(t, "content")]
@@ -271,11 +271,11 @@ func forgeOne(t *rapid.T, b *auditv1.Bundle) string {
 		"name":       func() { flip(c.Sha256) },
 		"job":        func() { b.Job = events.DeriveEntityID([]byte("other")) },
 		"format":     func() { b.Format++ },
-		"left record": func() {
+		"omitted record": func() {
 			b.Records = slices.DeleteFunc(b.Records, func(x *auditv1.Record) bool { return x == r && x != b.Records[len(b.Records)-1] })
 		},
 		"twice": func() { b.Records = append(b.Records, r) },
-		"more content": func() {
+		"extra content": func() {
 			sum := sha256.Sum256([]byte("x"))
 			b.Contents = append(b.Contents, &auditv1.Content{Sha256: sum[:], Data: []byte("x")})
 		},
@@ -286,14 +286,14 @@ func forgeOne(t *rapid.T, b *auditv1.Bundle) string {
 	}
 	slices.Sort(names)
 	what := rapid.SampledFrom(names).Draw(t, "what")
-	if what == "left record" && r == b.Records[len(b.Records)-1] {
+	if what == "omitted record" && r == b.Records[len(b.Records)-1] {
 		what = "json"
 	}
 	changes[what]()
 	return what
 }
 
-// TestHostileBundlesAreRefused: files whose form is wrong, each with a sum that is right.
+// Each file is malformed but has a valid checksum.
 func TestCheckRejectsMalformedBundles(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	file := bundle(t, w, id, nil)
@@ -324,7 +324,7 @@ func TestCheckRejectsMalformedBundles(t *testing.T) {
 	}
 	b := &auditv1.Bundle{Format: 9, Job: id}
 	if _, err := audit.Check(t.Context(), marshalWithSum(t, b), audit.CheckOptions{}); !errors.Is(err, audit.ErrFormat) {
-		t.Errorf("another format: %v", err)
+		t.Errorf("unknown format: %v", err)
 	}
 	for _, junk := range [][]byte{nil, []byte("PK\x03\x04"), bytes.Repeat([]byte{0xff}, 1000)} {
 		if _, err := audit.Check(t.Context(), junk, audit.CheckOptions{}); !errors.Is(err, audit.ErrNoBundle) {
@@ -333,7 +333,7 @@ func TestCheckRejectsMalformedBundles(t *testing.T) {
 	}
 }
 
-// TestForgedSlotsTakeNoMemory: facts that open any number of slots are told up to a bound.
+// The story's size is bounded even if forged facts open billions of slots.
 func TestForgedSlotCountsAreBounded(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	b := new(auditv1.Bundle)
@@ -349,11 +349,11 @@ func TestForgedSlotCountsAreBounded(t *testing.T) {
 		b.Records = append(b.Records, &auditv1.Record{Stream: r.Stream, Id: r.Id, Type: "WaveOpened", Data: data, Position: 1 << 40})
 	}
 	if got := check(t, marshalWithSum(t, b), audit.CheckOptions{}); got.Sound {
-		t.Error("forged waves are sound")
+		t.Error("a bundle with forged waves is reported as sound")
 	}
 }
 
-// TestTreeProver proves records that are newer than the last checkpoint, where there is a key to sign one with.
+// A tree that has the signing key can prove records that are newer than its latest checkpoint.
 func TestTreeProver(t *testing.T) {
 	w, id := audittest.Scene(t, "liar")
 	live, err := transparency.Open(t.Context(), "", w.Log, serverKey, transparency.Options{SignEvery: 1 << 40, SignAfter: time.Hour})
@@ -387,12 +387,12 @@ func TestTreeProver(t *testing.T) {
 	later := append(slices.Clone(c.Records()), w.Records()[len(all)])
 	prover.Await = nil
 	if _, err := prover.Prove(t.Context(), later); !errors.Is(err, transparency.ErrNotLeaf) && !errors.Is(err, transparency.ErrBeyond) {
-		t.Errorf("a record that the tree has not taken in: %v", err)
+		t.Errorf("record not yet in the tree: %v", err)
 	}
 	forged := slices.Clone(c.Records())
 	forged[3].Data = append(slices.Clone(forged[3].Data), 0)
 	if _, err := prover.Prove(t.Context(), forged); !errors.Is(err, transparency.ErrProof) {
-		t.Errorf("a record that is not what was signed: %v", err)
+		t.Errorf("modified record: %v", err)
 	}
 	prover.Await = func(context.Context, events.Position) error { return events.ErrUnavailable }
 	if _, err := c.WriteBundle(t.Context(), new(bytes.Buffer), audit.BundleOptions{Prover: prover}); !errors.Is(err, events.ErrUnavailable) {
@@ -400,7 +400,6 @@ func TestTreeProver(t *testing.T) {
 	}
 }
 
-// TestAnAuditEndsWithItsContext: whoever asked may leave.
 func TestAuditsStopWhenContextIsCancelled(t *testing.T) {
 	w, id := audittest.Scene(t, "liar")
 	file := bundle(t, w, id, nil)

@@ -14,22 +14,24 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// thinker compares the jobs that are dealt to it. It belongs to one goroutine.
+// policyComparer compares the policies on the jobs of one partition. It is used by a single
+// goroutine.
 type policyComparer struct {
 	log          Streams
 	accounts     []AltAccount
 	alternatives []Alternative
-	maxListed    int // jobs listed
+	maxListed    int // maximum number of jobs to list
 	histories    *cache[*jobHistory]
-	evicted      map[string]bool // jobs that were put away undecided: read again at the end
+	evicted      map[string]bool // jobs evicted before their verdict; finish reads them again
 
 	jobs, open, cancelled, unreadable, events uint64
 	truth                                     Truth
 	recorded                                  Account
-	workers                                   map[string][]workerCounts // by key: the recorded one, then one for each policy
+	// by worker key; index 0 is the recorded policy, then one per alternative
+	workers map[string][]workerCounts
 }
 
-// record counts a worker's results.
+// workerCounts counts a worker's agreed and contradicted results.
 type workerCounts struct{ agreed, contradicted uint64 }
 
 func newPolicyComparer(log Streams, o WhatIfOptions, capacity int) *policyComparer {
@@ -49,7 +51,7 @@ func (t *policyComparer) process(_ context.Context, r *events.Record) error {
 	}
 	l, ok := t.histories.get(id)
 	if !ok && r.Rev > 0 && isReviewRecord(r) {
-		return nil // the job was judged as it was decided first
+		return nil // the job was already compared at its first verdict
 	}
 	if !ok {
 		l = newJobHistory(id)
@@ -63,7 +65,7 @@ func (t *policyComparer) process(_ context.Context, r *events.Record) error {
 	return nil
 }
 
-// ofReview reports whether a record is of a verdict that was looked at again.
+// isReviewRecord reports whether r belongs to a later review of a verdict.
 func isReviewRecord(r *events.Record) bool {
 	f, err := events.Decode(*r)
 	again, _ := f.(interface{ GetAgain() bool })
@@ -79,7 +81,8 @@ func (t *policyComparer) fold(l *jobHistory, r events.Record) {
 	l.apply(f)
 }
 
-// end judges what is left: dead letters that nobody requeued, and what was put away.
+// finish compares the remaining jobs: those still cached, such as dead letters that were not
+// requeued, and those that were evicted.
 func (t *policyComparer) finish(ctx context.Context) error {
 	for _, h := range t.histories.sorted() {
 		t.compareJob(h)
@@ -100,7 +103,7 @@ func (t *policyComparer) finish(ctx context.Context) error {
 	return nil
 }
 
-// judge compares one job.
+// compareJob adds one job to the totals of the recorded policy and of each alternative.
 func (t *policyComparer) compareJob(l *jobHistory) {
 	switch {
 	case l.broken || l.state.Spec == nil:
@@ -133,7 +136,7 @@ func (t *policyComparer) compareJob(l *jobHistory) {
 	}
 }
 
-// try plays a job under one policy.
+// tryPolicy simulates a job under the i-th alternative.
 func (t *policyComparer) tryPolicy(i int, l *jobHistory, known truth) {
 	a := &t.accounts[i]
 	then, err := l.simulate(overlay(l.policy, policyForKind(t.alternatives[i].Policy, l.state.Spec.GetKind())), known)
@@ -173,7 +176,7 @@ func firstJobs(jobs []JobChange, most int) []JobChange {
 	return jobs[:min(len(jobs), most)]
 }
 
-// add counts a job's end and all of its verdicts.
+// add counts a job's final outcome and the totals of all its verdicts.
 func (a *Account) add(verdict events.Fact, t *verdictTotals, known truth) {
 	a.Executions += t.executions
 	a.Fuel += t.fuel
@@ -216,7 +219,7 @@ func boolToCount(is bool) uint64 {
 	return 0
 }
 
-// remember puts what verdicts counted on the workers' records.
+// countWorkers adds the counted results to the given column of the per-worker counts.
 func (t *policyComparer) countWorkers(column int, done *verdictTotals) {
 	for i := range done.counted {
 		c := &done.counted[i]
@@ -233,7 +236,7 @@ func (t *policyComparer) countWorkers(column int, done *verdictTotals) {
 	}
 }
 
-// merge adds what another thinker found.
+// merge adds the totals of another comparer.
 func (t *policyComparer) merge(o *policyComparer) {
 	t.jobs += o.jobs
 	t.open += o.open

@@ -8,8 +8,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// contents are the names of what the case's facts speak of, the most telling first, each once: module, input and
-// verification key, the outputs of verdict and referee, and what the workers returned.
+// contents returns the distinct hashes of the blobs that the job's facts refer to, most important
+// first: the module, input, verification key and shared data; then the outputs of the verdict and
+// the referee; then the workers' outputs and proofs.
 func (c *Case) contents() [][32]byte {
 	var first, then, last [][]byte
 	for i := range c.records {
@@ -46,13 +47,13 @@ func (c *Case) contents() [][32]byte {
 	return names
 }
 
-// emptySum names no content at all: whoever needs it has it.
+// emptySum is the hash of the empty blob, which never needs to be stored.
 var emptySum = sha256.Sum256(nil)
 
-// held is content that came with a bundle. It was hashed when it was read.
+// bundleBlobs holds the blobs of a bundle by hash. The hashes have been verified.
 type bundleBlobs map[[32]byte][]byte
 
-// Get makes it a place where blobs are.
+// Get implements [Blobs].
 func (h bundleBlobs) Get(_ context.Context, sum [32]byte) ([]byte, error) {
 	if sum == emptySum {
 		return nil, nil

@@ -9,8 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// differ names the first field, in the order of the schema, in which two messages of one type differ, with both
-// values; it answers "" for equal messages.
+// firstDifference describes the first field, in schema order, in which two messages of the same
+// type differ. It returns "" if they are equal.
 func firstDifference(recorded, decided proto.Message) string {
 	if proto.Equal(recorded, decided) {
 		return ""
@@ -18,7 +18,7 @@ func firstDifference(recorded, decided proto.Message) string {
 	if d := differIn(events.TypeOf(recorded), recorded.ProtoReflect(), decided.ProtoReflect()); d != "" {
 		return d
 	}
-	return events.TypeOf(recorded) + " holds fields that the schema does not know"
+	return events.TypeOf(recorded) + " has unknown fields"
 }
 
 func differIn(path string, a, b protoreflect.Message) string {
@@ -73,7 +73,8 @@ func presence(m protoreflect.Message, f protoreflect.FieldDescriptor) string {
 	return "absent"
 }
 
-// show prints a scalar: bytes as hex, names of enumerations, long values cut.
+// formatScalar formats a field value: bytes in hexadecimal and enums by name. It truncates long
+// values.
 func formatScalar(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 	const most = 80
 	var s string

@@ -1,20 +1,27 @@
-// Package audit holds an event log against itself: it takes every recorded command to the rules that decided it and
-// compares the answer with what was recorded, verifies the evidence that decisions trusted without computing it, tells
-// the story of a verdict in words, writes it down as a file that proves it offline, and plays recorded results under
-// other policies.
+// Package audit checks an event log for consistency and explains the verdicts in it.
 //
-// It promises that a log without divergences holds exactly the facts that its recorded commands lead to, that no fact's
-// bytes differ from the digest beside them, and that every attestation, checksum and placement in it stands by itself;
-// that a bundle which is sound with a trusted key holds records of the log that the key signed, to the byte, and shows
-// for every contradicted worker what that worker signed; and that a comparison of policies under the recorded policy
-// gives the recorded verdicts. A decision whose rules are gone is counted as undecidable, never as fine. Whatever a log
-// or a file says, it takes bounded memory and no panic.
+//   - [Replay] runs every recorded command through the version of the rules that decided it, and
+//     compares the result with the recorded facts. It also verifies the evidence that the decisions
+//     took on trust, such as signatures.
+//   - [Explain] and [Tell] describe how one job reached its verdict.
+//   - [Case.WriteBundle] writes a job's records and proofs to a file, a bundle, which [Check]
+//     verifies offline.
+//   - [WhatIf] decides recorded results again under other policies.
 //
-// Its limits: Replay alone cannot see a log that was rewritten as a whole, with commands, facts and digests that fit
-// each other, nor a change to a part of a command that no fact depends on, because a command's own bytes are under no
-// digest of the envelope. The Merkle tree over the log (package transparency) is against both: a record's leaf covers
-// its metadata, and with it the whole command, so that audit verify and every bundle find such a change. A record's
-// position and the time of its append are under no leaf. Proofs show what is in a log, never what is not: a bundle can
-// end before the log does. A worker's signature says who sent a result, not that it is right; running the module again
-// does. And nobody knows what workers would have returned under another policy beyond what they did return.
+// A log without divergences contains exactly the facts that its commands produce, every fact
+// matches its digest, and every attestation, checksum and placement in it is valid. A bundle that
+// is sound under a trusted key contains byte-exact records of the log that the key signed, and
+// shows the result that each contradicted worker signed. WhatIf with the recorded policy reproduces
+// the recorded verdicts. A command whose rules version is missing from this build counts as
+// undecidable, never as correct. No log or file can cause a panic or unbounded memory use.
+//
+// There are limits. Replay alone cannot detect a log that was rewritten as a whole with consistent
+// commands, facts and digests. Nor can it detect a change to a part of a command that no fact
+// depends on, because the envelope's digest does not cover the command. The Merkle tree of package
+// transparency protects against both: a record's leaf covers its metadata, which includes the
+// command, so "audit verify" and bundle checks detect such changes. A leaf does not cover a
+// record's position or append time. A proof shows that a record is in the log, never that one is
+// absent, so a bundle may omit a job's latest records. A worker's signature identifies the sender
+// of a result; only running the module again shows that the result is correct. WhatIf can use only
+// the results that workers actually returned.
 package audit

@@ -9,10 +9,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// draws are the keys that decided which verdicts were checked, as far as they have been shown. The first pass finds them,
-// the second makes the draws again.
+// drawKeys holds the revealed keys that selected verdicts for checks. The first pass collects them,
+// and the second pass uses them to recompute the draws.
 type drawKeys struct {
-	openings map[string]uint32 // by node
+	openings map[string]uint32 // number of DrawsOpened facts seen, by node
 	keys     map[opening]allowance.Key
 }
 
@@ -27,7 +27,8 @@ func newDrawKeys() *drawKeys {
 
 const allowancePrefix = actors.AllowanceType + "-"
 
-// see takes a record of the whole log, in its order. That a key is the one that was committed to is a rule of its room.
+// observe records the key that r reveals, if any. It must see the whole log in order. It does not
+// compare the key with its commitment, because the allowance entity's rules do that.
 func (d *drawKeys) observe(r *events.Record) {
 	if d == nil || r.Type != drawsOpened || len(r.Stream) <= len(allowancePrefix) {
 		return
@@ -45,7 +46,7 @@ func (d *drawKeys) observe(r *events.Record) {
 
 var drawsOpened = events.TypeOf(&eventv1.DrawsOpened{})
 
-// keyOf is the key that made a record's draws, nil while it is not shown.
+// keyOf returns the n-th key of the node that wrote r, or nil if that key has not been revealed.
 func (d *drawKeys) keyOf(r *events.Record, n uint32) *allowance.Key {
 	if d == nil || n == 0 || len(d.keys) == 0 {
 		return nil
@@ -60,14 +61,15 @@ func (d *drawKeys) keyOf(r *events.Record, n uint32) *allowance.Key {
 	return nil
 }
 
-// draw verifies the number that came with the last result of a wave in a job's first round.
+// verifyDraw verifies the random number that accompanies the last result of a wave in a job's first
+// round.
 func (x *evidenceVerifier) verifyDraw(r *events.Record, job string) {
 	if x.draws == nil || len(x.draws.keys) == 0 {
 		return
 	}
 	env, err := events.DecodeEnvelope(*r)
 	if err != nil {
-		return // the first pass has named it
+		return // the first pass has reported it
 	}
 	d := env.Command.GetRecordReplica().GetDraw()
 	key := x.draws.keyOf(r, d.GetOpening())
@@ -77,6 +79,6 @@ func (x *evidenceVerifier) verifyDraw(r *events.Record, job string) {
 	}
 	x.sum.Draws++
 	if want, _ := key.Number(job, 1); d.Number != want {
-		x.found.add(r, Draw, "the draw is %d, the key makes %d", d.Number, want)
+		x.found.add(r, Draw, "the recorded draw is %d, but the revealed key yields %d", d.Number, want)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// promised plays jobs with an allowance. Draws are made with a key that is shown at the end, but for those that cheat
-// says.
+// runJobsWithAllowance runs jobs that have an allowance, reveals the key of their draws, and runs
+// one more job. Each drawn number passes through cheat, which may replace it.
 func runJobsWithAllowance(t *testing.T, jobs int, cheat func(number uint64) uint64) (w *audittest.World, last string) {
 	w = audittest.New(t)
 	secret := []byte("secret")
@@ -57,17 +57,17 @@ func TestReplayVerifiesDraws(t *testing.T) {
 		standard("same", &eventv1.JobPolicy{}), standard("a tenth", &eventv1.JobPolicy{MaxWrongPerMillion: 100_000}),
 	}})
 	if same := c.Policies[0]; same.Account != c.Recorded || same.Changed+same.Resting != 0 || c.Recorded.Referee < 3 {
-		t.Errorf("recorded %+v, again %+v", c.Recorded, same)
+		t.Errorf("recorded %+v, simulated %+v", c.Recorded, same)
 	}
 	if cheap := c.Policies[1]; cheap.Referee != 0 || cheap.Resting != c.Recorded.Referee {
-		t.Errorf("where more may be wrong: %+v", cheap)
+		t.Errorf("with a larger allowance: %+v", cheap)
 	}
-	if text := strings.Join(audit.Tell(explain(t, w, id)), "\n"); !strings.Contains(text, "The referee checks one in 4 verdicts like it") && !strings.Contains(text, "a draw that nobody could foresee") {
-		t.Errorf("told is\n%s", text)
+	if text := strings.Join(audit.Tell(explain(t, w, id)), "\n"); !strings.Contains(text, "The referee checks one in 4 verdicts like it") && !strings.Contains(text, "randomly selected for a check") {
+		t.Errorf("the story does not mention the draw:\n%s", text)
 	}
 }
 
-// TestAnOperatorWhoCheats lets a friend's lies pass without a check.
+// The operator forges the draws so that no verdict is checked.
 func TestReplayDetectsForgedDraws(t *testing.T) {
 	w, _ := runJobsWithAllowance(t, 5, func(uint64) uint64 { return 1<<64 - 1 })
 	r, err := audit.Replay(t.Context(), w.Log, audit.Options{})

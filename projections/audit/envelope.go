@@ -8,16 +8,17 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// envelope is the part of eventv1.Envelope that the replay reads. The command stays encoded: it is on one record of a
-// decision only, and most of the work of decoding an envelope is there.
+// envelope holds the fields of eventv1.Envelope that the replay needs. The command stays encoded,
+// because it accounts for most of the decoding cost. Only the first record of a decision carries
+// one.
 type envelope struct {
 	index, count uint32
 	rules        uint32
-	command      []byte // nil: none
+	command      []byte // nil if there is none
 	digest       []byte
 }
 
-// The field numbers of eventv1.Envelope.
+// These are the field numbers of eventv1.Envelope.
 const (
 	envelopeIndex   = 1
 	envelopeCount   = 2
@@ -28,7 +29,7 @@ const (
 
 var errEnvelope = errors.New("metadata is not an envelope")
 
-// parseEnvelope reads an encoded envelope without copying: its slices are parts of meta.
+// parseEnvelope decodes an envelope without copying. The returned slices alias meta.
 func parseEnvelope(meta []byte) (envelope, error) {
 	var e envelope
 	for len(meta) > 0 {
@@ -75,23 +76,24 @@ func (e *envelope) setNumber(num protowire.Number, v uint32) {
 	}
 }
 
-// consistent says what is wrong with an envelope by itself, or "".
+// inconsistency describes how the envelope contradicts itself or the record's ID. It returns "" for
+// a valid envelope.
 func (e *envelope) inconsistency(id events.ID) string {
 	switch {
 	case e.count == 0:
-		return "a decision of no facts"
+		return "the envelope's fact count is zero"
 	case e.index >= e.count:
-		return "index is not below count"
+		return "the envelope's index is not less than its fact count"
 	case uint32(id[14])<<8|uint32(id[15]) != e.index:
-		return "the record's id names another index than its envelope"
+		return "the index in the record's ID differs from the envelope's"
 	case e.index == 0 && e.command == nil:
 		return "the first fact of a decision carries no command"
 	case e.index != 0 && e.command != nil:
 		return "a later fact of a decision carries a command"
 	case e.rules == 0:
-		return "no rules version"
+		return "the envelope has no rules version"
 	case len(e.digest) != events.DigestSize:
-		return "no digest"
+		return "the envelope has no valid digest"
 	}
 	return ""
 }

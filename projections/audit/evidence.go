@@ -15,7 +15,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// evidenceTypes are the facts that the second pass reads.
+// evidenceTypes lists the fact types that the second pass reads.
 var evidenceTypes = []string{
 	events.TypeOf(&eventv1.JobSubmitted{}), events.TypeOf(&eventv1.AssignmentDispatched{}),
 	events.TypeOf(&eventv1.ResultReturned{}), events.TypeOf(&eventv1.ResultRejected{}),
@@ -23,14 +23,15 @@ var evidenceTypes = []string{
 	events.TypeOf(&eventv1.JobDeadLettered{}), events.TypeOf(&eventv1.JobCancelled{}),
 }
 
-// examine is the second pass: what decisions trusted without computing it is verified.
+// verifyEvidence is the second pass. It verifies the values that decisions took on trust, such as
+// signatures and placements.
 func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings) (Evidence, error) {
 	begun := time.Now()
 	verifiers := make([]*evidenceVerifier, opts.Workers)
 	for i := range verifiers {
 		verifiers[i] = newEvidenceVerifier(log, opts)
 	}
-	var order findings // the first pass has named them
+	var order findings // discarded; the first pass has reported these
 	if err := processInParallel(ctx, log, events.Filter{Types: evidenceTypes}, verifiers, &order); err != nil {
 		return Evidence{}, err
 	}
@@ -50,27 +51,29 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 	return sum, nil
 }
 
-// examiner verifies the evidence of the jobs that are dealt to it.
+// evidenceVerifier verifies the evidence of the jobs in one partition.
 type evidenceVerifier struct {
 	log   Streams
 	blobs Blobs
 	jobs  *cache[*jobEvidence]
 	found findings
 	sum   Evidence
-	// partial: content that is missing is no fault.
+	// allowMissingBlobs is set if a missing blob is not a fault, as in a bundle.
 	allowMissingBlobs bool
-	draws             *drawKeys // nil: none can be made again
+	draws             *drawKeys // nil if draws cannot be recomputed
 }
 
-// exhibit is what the evidence of one job is made of.
+// jobEvidence holds the facts needed to verify one job's evidence.
 type jobEvidence struct {
-	spec       *eventv1.JobSpec
-	policy     *eventv1.JobPolicy
-	slots      map[uint32]*lastAttempt
-	firstRound bool // nothing of the job was read again: it is in its first round
+	spec   *eventv1.JobSpec
+	policy *eventv1.JobPolicy
+	slots  map[uint32]*lastAttempt
+	// firstRound is set if the entry has been cached since the job's submission, which implies that
+	// the job is in its first round.
+	firstRound bool
 }
 
-// handed is the last attempt of one slot.
+// lastAttempt is the latest attempt of one slot.
 type lastAttempt struct {
 	attempt *eventv1.AssignmentDispatched
 	result  *eventv1.ResultReturned
@@ -88,7 +91,7 @@ func (x *evidenceVerifier) finish(context.Context) error { return nil }
 func (x *evidenceVerifier) process(ctx context.Context, r *events.Record) error {
 	f, err := events.Decode(*r)
 	if err != nil {
-		return nil // the first pass has named it
+		return nil // the first pass has reported it
 	}
 	job := partitionKey(r.Stream)
 	switch {
@@ -105,7 +108,7 @@ func (x *evidenceVerifier) process(ctx context.Context, r *events.Record) error 
 	return nil
 }
 
-// exhibit returns what is known of a job, from memory or read again from the log.
+// loadJob returns a job's entry from the cache, or rebuilds it from the log.
 func (x *evidenceVerifier) loadJob(ctx context.Context, job string) (*jobEvidence, error) {
 	if e, ok := x.jobs.get(job); ok {
 		return e, nil
@@ -127,7 +130,8 @@ func (e *jobEvidence) setSubmission(f *eventv1.JobSubmitted) {
 	e.spec, e.policy = f.GetSpec(), f.GetPolicy()
 }
 
-// handed returns what is known of a job's slot up to a revision of its stream (0: to its end).
+// loadAttempt returns a slot's latest attempt. If it is not cached, loadAttempt reads the revisions
+// below before, or the whole stream if before is 0.
 func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job string, slot uint32, before uint64) (*lastAttempt, error) {
 	if h, ok := e.slots[slot]; ok {
 		return h, nil
@@ -148,7 +152,8 @@ func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job 
 	return h, nil
 }
 
-// facts reads the first facts of a stream, as far as there are any that can be decoded.
+// readFacts yields the first limit facts of a stream, or all if limit is 0. It stops at the first
+// record that cannot be decoded.
 func (x *evidenceVerifier) readFacts(ctx context.Context, name string, limit uint64) func(func(events.Fact, error) bool) {
 	return func(yield func(events.Fact, error) bool) {
 		for r, err := range x.log.Read(ctx, name, events.Span{Limit: int(limit)}) {
@@ -170,7 +175,7 @@ func (x *evidenceVerifier) readFacts(ctx context.Context, name string, limit uin
 	}
 }
 
-// slot takes a fact of an assignment.
+// verifySlotFact verifies a fact from an assignment stream.
 func (x *evidenceVerifier) verifySlotFact(ctx context.Context, r *events.Record, job string, slot uint32, f events.Fact) error {
 	e, err := x.loadJob(ctx, job)
 	if err != nil {
@@ -199,12 +204,12 @@ func (x *evidenceVerifier) verifySlotFact(ctx context.Context, r *events.Record,
 	return nil
 }
 
-// returned verifies the signature under a result.
+// verifySignature verifies the signature on a returned result.
 func (x *evidenceVerifier) verifySignature(r *events.Record, e *jobEvidence, h *lastAttempt, job string, slot uint32) {
 	f := h.result
 	if len(f.GetAttestation()) == 0 {
 		if e.policy.GetRequireAttestation() {
-			x.found.add(r, Attestation, "the job's policy requires a signature and there is none")
+			x.found.add(r, Attestation, "the job's policy requires a signature, but the result has none")
 			return
 		}
 		x.sum.Unattested++
@@ -217,38 +222,39 @@ func (x *evidenceVerifier) verifySignature(r *events.Record, e *jobEvidence, h *
 	}
 	x.sum.Attestations++
 	if !s.Verify(h.attempt.GetWorker(), f.GetAttestation()) {
-		x.found.add(r, Attestation, "the signature is not that of worker %x over this result", h.attempt.GetWorker())
+		x.found.add(r, Attestation, "the signature on this result is not valid for worker %x", h.attempt.GetWorker())
 	}
 }
 
-// rejected verifies that a signature that was refused does not fit.
+// verifyRejection checks that a signature that the gateway rejected is in fact invalid.
 func (x *evidenceVerifier) verifyRejection(r *events.Record, e *jobEvidence, h *lastAttempt, job string, slot uint32, f *eventv1.ResultRejected) {
 	if f.GetReason() != eventv1.RejectReason_REJECT_REASON_SIGNATURE || len(f.GetAttestation()) == 0 {
 		return
 	}
 	s, wrong := statement(e, h, job, slot, f.GetAttempt(), f.GetStatus(), f.GetFuel(), f.GetOutput())
 	if wrong != "" {
-		return // what cannot be stated cannot have been signed
+		return // without a valid statement there can be no valid signature
 	}
 	x.sum.Attestations++
 	if s.Verify(h.attempt.GetWorker(), f.GetAttestation()) {
-		x.found.add(r, Attestation, "refused for its signature, which is that of worker %x", h.attempt.GetWorker())
+		x.found.add(r, Attestation, "the result was rejected for its signature, which is valid for worker %x", h.attempt.GetWorker())
 	}
 }
 
-// statement is what the worker must have signed, made from the facts alone.
+// statement rebuilds from the facts the statement that the worker must have signed. If that is
+// impossible, the second result gives the reason.
 func statement(e *jobEvidence, h *lastAttempt, job string, slot, attempt uint32, status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (proof.Statement, string) {
 	input, named := proof.InputOf(e.spec)
 	s := proof.Statement{Job: job, Slot: slot, Token: h.attempt.GetToken(), Input: input, Status: status, Fuel: fuel}
 	switch {
 	case e.spec == nil:
-		return s, "a result of a job that was never submitted"
+		return s, "the result belongs to a job that was never submitted"
 	case h.attempt == nil || h.attempt.GetAttempt() != attempt:
-		return s, fmt.Sprintf("a result of attempt %d, which was never dispatched", attempt)
+		return s, fmt.Sprintf("the result belongs to attempt %d, which was never dispatched", attempt)
 	case !copyHash(&s.Module, e.spec.GetModule()), !named:
 		return s, "the job's module or input has no SHA-256"
 	case out == nil && status != eventv1.ResultStatus_RESULT_STATUS_OK:
-		s.Output = sha256.Sum256(nil) // a failed run has no output: the worker signs the digest of nothing
+		s.Output = sha256.Sum256(nil) // a failed run has no output, so the worker signs the empty hash
 	case !copyHash(&s.Output, out.GetSha256()):
 		return s, "the output has no SHA-256"
 	}
@@ -259,7 +265,7 @@ func copyHash(to *[32]byte, from []byte) bool {
 	return copy(to[:], from) == len(to) && len(from) == len(to)
 }
 
-// job takes a fact of a job.
+// verifyJobFact verifies a fact from a job's own stream.
 func (x *evidenceVerifier) verifyJobFact(ctx context.Context, r *events.Record, job string, f events.Fact) error {
 	if f, ok := f.(*eventv1.JobSubmitted); ok {
 		e := &jobEvidence{slots: make(map[uint32]*lastAttempt), firstRound: true}
@@ -295,30 +301,31 @@ func (x *evidenceVerifier) verifyJobFact(ctx context.Context, r *events.Record, 
 	return nil
 }
 
-// replica compares what a job counts with what the slot returned.
+// verifyReplica compares a result that the job counted with the result that the slot recorded.
 func (x *evidenceVerifier) verifyReplica(r *events.Record, h *lastAttempt, f *eventv1.ReplicaReturned) {
 	x.sum.Replicas++
 	wrong := ""
 	switch {
 	case h.result == nil || h.attempt == nil || h.result.GetAttempt() != f.GetAttempt():
-		wrong = fmt.Sprintf("slot %d returned nothing at attempt %d", f.GetSlot(), f.GetAttempt())
+		wrong = fmt.Sprintf("slot %d returned no result in attempt %d", f.GetSlot(), f.GetAttempt())
 	case !bytes.Equal(h.attempt.GetWorker(), f.GetWorker()) || h.attempt.GetGroup() != f.GetGroup():
-		wrong = fmt.Sprintf("slot %d was in the hands of another worker", f.GetSlot())
+		wrong = fmt.Sprintf("slot %d was assigned to a different worker", f.GetSlot())
 	case h.result.GetStatus() != f.GetStatus() || h.result.GetFuel() != f.GetFuel() || h.result.GetMisfit() != f.GetMisfit() ||
 		!bytes.Equal(h.result.GetOutput().GetSha256(), f.GetOutput().GetSha256()):
-		wrong = fmt.Sprintf("slot %d returned another result", f.GetSlot())
+		wrong = fmt.Sprintf("slot %d returned a different result", f.GetSlot())
 	}
 	if wrong != "" {
 		x.found.add(r, Replica, "%s", wrong)
 	}
 }
 
-// verdict verifies a verdict's checksum, those of the replicas it names, and its output.
+// verifyVerdict verifies a verdict's checksum, its lists of agreeing and contradicted slots, and
+// its output.
 func (x *evidenceVerifier) verifyVerdict(ctx context.Context, r *events.Record, e *jobEvidence, job string, f *eventv1.TaskVerified) error {
 	x.sum.Checksums++
 	sum, ok := checksum(eventv1.ResultStatus_RESULT_STATUS_OK, f.GetFuel(), f.GetOutput())
 	if !ok || !bytes.Equal(sum[:], f.GetChecksum()) {
-		x.found.add(r, Checksum, "the verdict's checksum is %x, its result's is %x", f.GetChecksum(), sum)
+		x.found.add(r, Checksum, "the verdict's checksum is %x, but its result has checksum %x", f.GetChecksum(), sum)
 	}
 	for _, slot := range slices.Concat(f.GetAgreeing(), f.GetContradicted()) {
 		h, err := x.loadAttempt(ctx, e, job, slot, 0)
@@ -328,7 +335,7 @@ func (x *evidenceVerifier) verifyVerdict(ctx context.Context, r *events.Record, 
 		own, ok := checksum(h.result.GetStatus(), h.result.GetFuel(), h.result.GetOutput())
 		agrees := ok && bytes.Equal(own[:], f.GetChecksum())
 		if agrees != slices.Contains(f.GetAgreeing(), slot) {
-			x.found.add(r, Checksum, "slot %d returned %x: it is counted on the wrong side", slot, own)
+			x.found.add(r, Checksum, "slot %d returned %x, but the verdict misclassifies it as agreeing or contradicted", slot, own)
 		}
 	}
 	return x.verifyBlob(ctx, r, "output", f.GetOutput())
@@ -342,7 +349,7 @@ func checksum(status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (s
 	return proof.Checksum(status, fuel, digest), true
 }
 
-// blob verifies that content is there and is what its name says.
+// verifyBlob checks that a blob exists and matches its hash and size.
 func (x *evidenceVerifier) verifyBlob(ctx context.Context, r *events.Record, what string, ref *eventv1.BlobRef) error {
 	var sum [32]byte
 	if x.blobs == nil || !copyHash(&sum, ref.GetSha256()) {
@@ -358,7 +365,7 @@ func (x *evidenceVerifier) verifyBlob(ctx context.Context, r *events.Record, wha
 	case err != nil:
 		return fmt.Errorf("read %s %x: %w", what, sum, err)
 	case sha256.Sum256(data) != sum || uint64(len(data)) != ref.GetSize():
-		x.found.add(r, Blob, "%s %x is not what its name says", what, sum)
+		x.found.add(r, Blob, "%s %x does not match its hash or size", what, sum)
 	}
 	return nil
 }

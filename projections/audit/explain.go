@@ -13,7 +13,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Explain reads a job's records and tells its story, with what was verified of it. The errors are Collect's.
+// Explain reads a job's records and returns its story: a structured account of its rounds, attempts
+// and verdicts, with a summary of the evidence that was verified. It returns the same errors as
+// [Collect].
 func Explain(ctx context.Context, log Streams, job string) (*auditv1.Story, error) {
 	c, err := Collect(ctx, log, job)
 	if err != nil {
@@ -22,7 +24,7 @@ func Explain(ctx context.Context, log Streams, job string) (*auditv1.Story, erro
 	return c.Story(ctx)
 }
 
-// Story tells the case. Every command is decided again for it and every signature verified.
+// Story builds the job's story. It replays every command and verifies every signature.
 func (c *Case) Story(ctx context.Context) (*auditv1.Story, error) {
 	report, err := c.Replay(ctx, nil)
 	if err != nil {
@@ -56,18 +58,20 @@ func evidence(r Report) *auditv1.Evidence {
 	return e
 }
 
-// teller folds a case's records into a story. It judges nothing but signatures and placements: a record that does not
-// fit is left out of the story, and the replay has named it.
+// storyBuilder folds a job's records into a story. It verifies only signatures and placements. It
+// skips inconsistent records, which the replay reports.
 type storyBuilder struct {
 	story        *auditv1.Story
 	state        job.State
-	stateUnknown bool // the job's state is not known any more
+	stateUnknown bool // set once a fact failed to apply
 	round        *auditv1.Round
 	wave         *auditv1.Wave
 	slots        map[uint32]*storySlot
-	opened       int              // slots told, bounded: a forged fact may open any number
-	clock        map[string]int64 // time of the last decision, by stream
-	evidence     jobEvidence
+	// opened is the number of slots in the story. It is limited to MaxCaseSlots, because a forged
+	// fact may open any number of slots.
+	opened   int
+	clock    map[string]int64 // time of each stream's latest command
+	evidence jobEvidence
 }
 
 type storySlot struct {
@@ -103,7 +107,8 @@ func (b *storyBuilder) addRecord(r *events.Record) {
 	}
 }
 
-// time is when a record was decided: its command's time, or that of the append where there is none.
+// decisionTime returns the time of the latest command on r's stream. If no command has carried a
+// time, it returns the time at which r was appended.
 func (b *storyBuilder) decisionTime(r *events.Record) int64 {
 	if env, err := events.DecodeEnvelope(*r); err == nil && env.Command != nil && env.Command.AtUs > 0 {
 		b.clock[r.Stream] = env.Command.AtUs
@@ -114,7 +119,7 @@ func (b *storyBuilder) decisionTime(r *events.Record) int64 {
 	return r.Time.UnixMicro()
 }
 
-// job takes a fact of the job's own stream.
+// addJobFact applies a fact from the job's own stream.
 func (b *storyBuilder) addJobFact(r *events.Record, fact events.Fact, atUs int64) {
 	if !b.stateUnknown {
 		next, err := job.Evolve(b.state, fact)
@@ -146,7 +151,7 @@ func (b *storyBuilder) addJobFact(r *events.Record, fact events.Fact, atUs int64
 	}
 }
 
-// within takes a fact of the round that is being told.
+// addRoundFact applies a fact that belongs to the current round.
 func (b *storyBuilder) addRoundFact(r *events.Record, fact events.Fact, atUs int64) {
 	switch f := fact.(type) {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed:
@@ -183,7 +188,8 @@ func (b *storyBuilder) setVerdict(p auditv1.JobPhase, atUs int64, v *auditv1.Ver
 	b.story.Phase, b.story.DecidedUs, b.round.Verdict = p, atUs, v
 }
 
-// deadLetter says what a job that failed rests on: the fact itself does not.
+// deadLetterVerdict converts f to a verdict. The fact does not record the basis of the verdict, so
+// it is derived from the round's votes and the referee's outcome.
 func (b *storyBuilder) deadLetterVerdict(r *events.Record, f *eventv1.JobDeadLettered) *auditv1.Verdict {
 	v := &auditv1.Verdict{
 		Position: uint64(r.Pos), DeadLetter: f.Reason, Detail: f.Detail, Status: f.Status, Misfit: f.Misfit, Agreeing: f.Agreeing,

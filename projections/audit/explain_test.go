@@ -17,9 +17,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
+var rewrite = flag.Bool("rewrite", false, "overwrite the golden files with the current output")
 
-// golden holds a text against its file.
+// golden compares got with the named golden file.
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	file := filepath.Join("testdata", name)
@@ -63,7 +63,7 @@ func TestExplainGolden(t *testing.T) {
 	}
 }
 
-// TestExplainNamesAForgery: the story says where the log is not what its commands lead to.
+// The story reports a record that is inconsistent with its command.
 func TestExplainReportsForgery(t *testing.T) {
 	w, id := audittest.Scene(t, "verified")
 	all := w.Records()
@@ -79,11 +79,11 @@ func TestExplainReportsForgery(t *testing.T) {
 	}
 	text := strings.Join(audit.Tell(s), "\n")
 	if s.Evidence.FaultCount == 0 || !strings.Contains(text, "WRONG in ") {
-		t.Errorf("the forgery is not named:\n%s", text)
+		t.Errorf("the story does not report the forgery:\n%s", text)
 	}
 }
 
-// TestWithheldFaultsSayNothing: what is wrong with a result would tell the result.
+// The detail of a fault can reveal a result, so Withhold must remove it.
 func TestWithholdHidesFaultDetails(t *testing.T) {
 	w, id := audittest.Scene(t, "open")
 	all := w.Records()
@@ -94,42 +94,42 @@ func TestWithholdHidesFaultDetails(t *testing.T) {
 	}
 	answer := hexOf(w.Blob([]byte("out of " + id)).Sha256)[4:]
 	if text := strings.Join(audit.Tell(s), "\n"); !strings.Contains(text, answer) {
-		t.Fatalf("the fault does not tell the result, so that there is nothing to hide:\n%s", text)
+		t.Fatalf("the fault does not reveal the result, so the test checks nothing:\n%s", text)
 	}
 	audit.Withhold(s)
 	if text := strings.Join(audit.Tell(s), "\n"); strings.Contains(text, answer) || !strings.Contains(text, "WRONG in ") {
-		t.Errorf("withheld, and told:\n%s", text)
+		t.Errorf("want the fault reported and the result hidden:\n%s", text)
 	}
 }
 
 func TestExplainRejectsBadOrUnknownID(t *testing.T) {
 	w := audittest.New(t)
 	if _, err := audit.Explain(t.Context(), w.Log, "nonsense"); !errors.Is(err, events.ErrBadID) {
-		t.Errorf("a bad id: %v", err)
+		t.Errorf("invalid ID: %v", err)
 	}
 	if _, err := audit.Explain(t.Context(), w.Log, events.DeriveEntityID([]byte("nobody"))); !errors.Is(err, events.ErrNotFound) {
-		t.Errorf("a job that is not there: %v", err)
+		t.Errorf("unknown job: %v", err)
 	}
 }
 
-// TestWithheldStoryNamesNoOutput: neither an output's name nor, while the job may still be computed, a checksum that
-// is not public can be read from what is left of a story, in whatever field.
+// After Withhold, no field of a story contains an output hash or, while the job may still be
+// computed, a checksum that is not public.
 func TestWithholdHidesOutputs(t *testing.T) {
 	for _, sc := range audittest.Scenes {
 		w := audittest.New(t)
 		s := explain(t, w, sc.Play(w))
 		audit.Withhold(s)
 		text := prototext.Format(s)
-		if strings.Count(text, "sha256") > 1 { // the input's
-			t.Errorf("%s: an output is named:\n%s", sc.Name, text)
+		if strings.Count(text, "sha256") > 1 { // the input's hash is allowed
+			t.Errorf("%s: the story reveals an output hash:\n%s", sc.Name, text)
 		}
 		undecided := s.Phase == auditv1.JobPhase_JOB_PHASE_OPEN || s.Phase == auditv1.JobPhase_JOB_PHASE_DEAD_LETTERED
 		if undecided && strings.Contains(text, "known_checksum") {
-			t.Errorf("%s: the answer is told", sc.Name)
+			t.Errorf("%s: the story reveals the known answer", sc.Name)
 		}
 		if sc.Name == "open" && strings.Contains(text, "checksum:") {
-			t.Errorf("%s: a checksum is told:\n%s", sc.Name, text)
+			t.Errorf("%s: the story reveals a checksum:\n%s", sc.Name, text)
 		}
-		audit.Tell(s) // words for what is left
+		audit.Tell(s) // must not panic on the missing fields
 	}
 }

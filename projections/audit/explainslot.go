@@ -7,7 +7,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// slot takes a fact of one of the job's slots.
+// addSlotFact applies a fact from one of the job's slots.
 func (b *storyBuilder) addSlotFact(s *storySlot, r *events.Record, fact events.Fact, atUs int64) {
 	if f, ok := fact.(*eventv1.AssignmentDispatched); ok {
 		b.startAttempt(s, r, f, atUs)
@@ -28,7 +28,7 @@ func (b *storyBuilder) addSlotFact(s *storySlot, r *events.Record, fact events.F
 	case *eventv1.TaskAcked:
 		a.AckedUs, s.slot.Phase = atUs, auditv1.SlotPhase_SLOT_PHASE_RUNNING
 	case *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut:
-		// AssignmentStripped says it too.
+		// The AssignmentStripped fact that follows carries the same reason.
 	case *eventv1.ResultRejected:
 		a.Reject, a.Detail = f.Reason, f.Detail
 		a.Result = b.result(s, f.Attempt, f.Status, f.Fuel, f.Output, f.Attestation)
@@ -69,7 +69,7 @@ func (b *storyBuilder) revokeAttempt(s *storySlot, a *auditv1.Attempt, f *eventv
 	}
 }
 
-// result is what a worker said, with what its signature is worth.
+// result describes a worker's result and verifies its signature.
 func (b *storyBuilder) result(s *storySlot, attempt uint32, status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef, signature []byte) *auditv1.Result {
 	sum := quorum.Checksum(status, fuel, out)
 	r := &auditv1.Result{Status: status, Fuel: fuel, Checksum: sum[:], Output: out, Signature: auditv1.SignatureState_SIGNATURE_STATE_WRONG}
@@ -84,12 +84,12 @@ func (b *storyBuilder) result(s *storySlot, attempt uint32, status eventv1.Resul
 	return r
 }
 
-// Withhold takes out of a story what lets a reader get at results: the names of outputs and, while the job may still be
-// computed, the checksums of results that were not tallied in public.
+// Withhold removes from s the fields that would give a reader access to results: the hashes of
+// outputs and, while the job may still be computed, any checksum that is not already public.
 func Withhold(s *auditv1.Story) {
 	s.Withheld = true
 	for _, f := range s.GetEvidence().GetFaults() {
-		f.Detail = "withheld" // it may say what was returned
+		f.Detail = "withheld" // the detail may reveal a result
 	}
 	undecided := s.Phase == auditv1.JobPhase_JOB_PHASE_OPEN || s.Phase == auditv1.JobPhase_JOB_PHASE_DEAD_LETTERED
 	for _, round := range s.Rounds {
@@ -124,6 +124,8 @@ func withholdWave(wave *auditv1.Wave, undecided bool) {
 		}
 	}
 	if votes := wave.GetTally().GetVotes(); undecided && len(votes) == 1 {
-		votes[0].Checksum = nil // several are in a ConsensusMismatch, which everybody reads
+		// Checksums of competing votes stay, because the ConsensusMismatch fact already makes them
+		// public.
+		votes[0].Checksum = nil
 	}
 }

@@ -14,10 +14,10 @@ func resultText(r *auditv1.Result) string {
 	return fmt.Sprintf("%s (%s, %d fuel)", checksumText(r.GetChecksum()), narrate.RunStatus(r.GetStatus(), r.GetMisfit()), r.GetFuel())
 }
 
-// value is a checksum for people.
+// checksumText formats a result's checksum, which is empty if it was withheld.
 func checksumText(sum []byte) string {
 	if len(sum) == 0 {
-		return "a value that is withheld"
+		return "a withheld value"
 	}
 	return "value " + shortHex(sum)
 }
@@ -29,7 +29,7 @@ func workerText(key []byte, group string) string {
 	return fmt.Sprintf("worker %s of group %q", shortHex(key), group)
 }
 
-// short is enough of a hash or key to tell it from others.
+// shortHex abbreviates a hash or key to its first eight bytes.
 func shortHex(b []byte) string {
 	if len(b) == 0 {
 		return "(none)"
@@ -44,7 +44,7 @@ func formatTime(us int64) string {
 	return time.UnixMicro(us).UTC().Format("2006-01-02 15:04:05.000 UTC")
 }
 
-// span is a time that passed.
+// formatElapsed formats a duration that is given in microseconds.
 func formatElapsed(us int64) string {
 	d := time.Duration(us) * time.Microsecond
 	switch {

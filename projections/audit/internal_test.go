@@ -10,7 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestParseEnvelopeAgreesWithTheSchema holds the hand-made reader to the generated one.
+// The hand-written envelope parser must agree with the generated one.
 func TestParseEnvelopeAgreesWithTheSchema(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := &eventv1.Envelope{
@@ -57,7 +57,7 @@ func TestPartitionKey(t *testing.T) {
 		"job-abc": "abc", "assignment-abc-12": "abc", "worker-ff": "worker-ff", "assignment-": "assignment-", "": "",
 	} {
 		if got := partitionKey(stream); got != want {
-			t.Errorf("family of %q is %q, want %q", stream, got, want)
+			t.Errorf("partitionKey(%q) = %q, want %q", stream, got, want)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var away []string
 		s := newCache(3, func(v string) bool { return v == "kept" }, func(name string, _ string) { away = append(away, name) })
-		var order []string // of use, oldest first: the model
+		var order []string // the model: keys from least to most recently used
 		for range 40 {
 			name := rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}).Draw(t, "name")
 			i := -1
@@ -76,7 +76,7 @@ func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 				}
 			}
 			if _, ok := s.get(name); ok != (i >= 0) {
-				t.Fatalf("%s is there: %t; the model has %v", name, ok, order)
+				t.Fatalf("%s cached: %t; the model has %v", name, ok, order)
 			}
 			if i >= 0 {
 				order = append(append(order[:i:i], order[i+1:]...), name)
@@ -85,18 +85,18 @@ func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
 			s.put(name, "")
 			if order = append(order, name); len(order) > 3 {
 				if away[len(away)-1] != order[0] {
-					t.Fatalf("put %s away, the oldest is %s", away[len(away)-1], order[0])
+					t.Fatalf("evicted %s, want the least recently used key %s", away[len(away)-1], order[0])
 				}
 				order = order[1:]
 			}
 		}
 	})
-	s := newCache(1, func(v string) bool { return v == "kept" }, func(string, string) { t.Error("put away what must stay") })
+	s := newCache(1, func(v string) bool { return v == "kept" }, func(string, string) { t.Error("a pinned value was evicted") })
 	s.put("a", "kept")
 	s.put("b", "kept")
 	s.remove("a")
 	if _, ok := s.get("b"); !ok || s.entries.Len() != 1 {
-		t.Error("a kept value is gone")
+		t.Error("want only the pinned key b to remain")
 	}
 }
 

@@ -11,42 +11,43 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// life is what a job's own stream tells: what happened to it from outside, and what was decided.
+// jobHistory holds the inputs and the verdicts recorded in a job's own stream.
 type jobHistory struct {
 	id        string
-	state     job.State // folded
-	broken    bool      // the facts do not fit each other
-	firstSlot uint32    // slot of the submission
+	state     job.State // state after the facts so far
+	broken    bool      // a fact could not be decoded or applied
+	firstSlot uint32    // first slot of the submission
 	policy    *eventv1.JobPolicy
-	outcomes  []slotOutcome // of all rounds' slots
+	outcomes  []slotOutcome // outcomes of the slots of all rounds
 	answers   []refereeAnswer
-	drawn     map[uint32]bool // by round, of jobs with an allowance: whether the draw wanted a check
+	drawn     map[uint32]bool // by round, whether the draw selected a check; only for jobs with an allowance
 	requeues  int
-	verdict   events.Fact   // the last one, of an earlier round too
-	tally     verdictTotals // of all verdicts
+	verdict   events.Fact   // latest verdict, possibly of an earlier round
+	tally     verdictTotals // totals over all verdicts
 }
 
-// ended is how one slot ended: with a result, or not.
+// slotOutcome is the result or the failure of one slot.
 type slotOutcome struct {
 	slot   uint32
-	result *eventv1.ReplicaReturned // nil: it was given up
+	result *eventv1.ReplicaReturned // nil if the slot was abandoned
 	failed eventv1.SlotFailure
 }
 
-// answered is what the referee said.
+// refereeAnswer is one recorded answer of the referee.
 type refereeAnswer struct {
 	*eventv1.RefereeDecided
-	wrong [][32]byte // the results that it refuted
+	wrong [][32]byte // checksums of the refuted results
 }
 
-// tallied counts what a job's verdicts come to. The results stay with their slots until the truth is known.
+// verdictTotals accumulates the cost and the consequences of a job's verdicts. It keeps the
+// individual checksums, so that they can be compared with the correct result once that is known.
 type verdictTotals struct {
 	executions, fuel, referee uint64
-	counted                   []countedResult // results that verdicts counted for or against their workers
+	counted                   []countedResult // results that were counted on workers' records
 	accepted                  [][32]byte
 }
 
-// counted is a result that a verdict counted for its worker, or against it.
+// countedResult is a result that a verdict counted as agreed or contradicted.
 type countedResult struct {
 	worker []byte
 	sum    [32]byte
@@ -55,7 +56,7 @@ type countedResult struct {
 
 func newJobHistory(id string) *jobHistory { return &jobHistory{id: id, state: job.EntityType.Zero(id)} }
 
-// take folds a fact of the job.
+// apply adds one of the job's facts to the history.
 func (h *jobHistory) apply(f events.Fact) {
 	if h.broken {
 		return
@@ -78,7 +79,7 @@ func (h *jobHistory) apply(f events.Fact) {
 		}
 	case *eventv1.RefereeDecided:
 		if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT {
-			break // it answers no other question
+			break // a passed spot check is of no use to a simulation
 		}
 		a := refereeAnswer{RefereeDecided: f}
 		for _, n := range f.RefutedSlots {
@@ -105,7 +106,8 @@ func (h *jobHistory) recordDraw(check bool) {
 	h.drawn[h.state.Round] = check
 }
 
-// safely turns a panic of Evolve into an error: a forged log may hold what no decision can have made.
+// evolveJob calls job.Evolve and converts a panic to an error, because a forged log may contain
+// facts that no decision produces.
 func evolveJob(s job.State, f events.Fact) (next job.State, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -115,7 +117,7 @@ func evolveJob(s job.State, f events.Fact) (next job.State, err error) {
 	return job.Evolve(s, f)
 }
 
-// take counts a fact; the state is that after it.
+// add counts f. The state s is the one after f was applied.
 func (t *verdictTotals) add(s job.State, f events.Fact) {
 	switch f := f.(type) {
 	case *eventv1.ReplicaReturned:
@@ -136,7 +138,8 @@ func (t *verdictTotals) add(s job.State, f events.Fact) {
 	}
 }
 
-// count asks the job's own rules whether a verdict goes on the workers' records.
+// count records the verdict's results if the job's rules count that verdict on the workers'
+// records.
 func (t *verdictTotals) count(s job.State, verdict events.Fact, agreeing, contradicted []uint32) {
 	counts := slices.ContainsFunc(job.React(s, []events.Fact{verdict}), func(e actors.Effect) bool {
 		_, ok := e.(actors.CountWork)
@@ -161,7 +164,7 @@ func resultOf(s job.State, slot uint32) *quorum.Result {
 	return &s.Slots[slot-s.First].Result
 }
 
-// agreedOn is what a job that failed failed with: the result of those that agree.
+// agreedFailure returns the checksum of the failure on which the workers of a failed job agreed.
 func agreedFailure(s job.State, f *eventv1.JobDeadLettered) (sum [32]byte, ok bool) {
 	if f.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED || len(f.Agreeing) == 0 {
 		return sum, false
@@ -178,11 +181,11 @@ func toChecksum(b []byte) (sum [32]byte) {
 	return sum
 }
 
-// truth is the right result of a job, as far as it is known.
+// truth is the correct result of a job, as far as it is known.
 type truth struct {
 	by     truthSource
 	sum    [32]byte
-	answer *eventv1.RecordReferee // what a referee would say; nil when only the checksum is known
+	answer *eventv1.RecordReferee // the answer a referee would give; nil if only the checksum is known
 }
 
 type truthSource uint8
@@ -194,10 +197,11 @@ const (
 	truthMargin
 )
 
-// sureMargin is the lead from which on a verdict is taken for the truth.
+// trustedMargin is the smallest policy margin at which a verdict is assumed to be correct.
 const trustedMargin = 2
 
-// truth finds out what is known.
+// truth derives the correct result from the referee's run, a ringer's known answer, or a verdict
+// with a trusted margin, in that order.
 func (h *jobHistory) truth() truth {
 	for _, a := range slices.Backward(h.answers) {
 		if a.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
@@ -215,7 +219,8 @@ func (h *jobHistory) truth() truth {
 	var r *quorum.Result
 	switch f := h.verdict.(type) {
 	case *eventv1.TaskVerified:
-		byVotes := f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM || f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE // which ran a part
+		// here the referee ran only part of the chunk
+		byVotes := f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM || f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
 		if byVotes && len(f.Agreeing) > 0 {
 			r = resultOf(h.state, f.Agreeing[0])
 		}

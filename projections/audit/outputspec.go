@@ -11,8 +11,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// fit measures an output again that was taken to miss what its job asks for, or to have the length that it asks for.
-// Finite numbers are only looked for where somebody found others: reading every output takes long.
+// verifyOutputSpec checks that an output was classified correctly against the job's output
+// specification. It always checks the length. It scans for NaN and infinity only if the output was
+// flagged for them, because reading every output would be slow.
 func (x *evidenceVerifier) verifyOutputSpec(ctx context.Context, r *events.Record, e *jobEvidence, f *eventv1.ResultReturned) error {
 	if f.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK || e.spec == nil {
 		return nil
@@ -20,7 +21,7 @@ func (x *evidenceVerifier) verifyOutputSpec(ctx context.Context, r *events.Recor
 	want := e.spec.GetOutput()
 	wrongLength := f.GetMisfit() == eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH
 	if job.FitsLength(want, f.GetOutput().GetSize()) == wrongLength {
-		x.found.add(r, Fit, "an output of %d bytes was taken for %s", f.GetOutput().GetSize(), phrase.Of(f.GetMisfit()))
+		x.found.add(r, Fit, "the length of the output (%d bytes) contradicts the recorded output violation (%s)", f.GetOutput().GetSize(), phrase.Of(f.GetMisfit()))
 		return nil
 	}
 	var sum [32]byte
@@ -29,13 +30,13 @@ func (x *evidenceVerifier) verifyOutputSpec(ctx context.Context, r *events.Recor
 	}
 	data, err := x.blobs.Get(ctx, sum)
 	if errors.Is(err, events.ErrNotFound) {
-		return nil // whether it should be there is looked at elsewhere
+		return nil // missing blobs are not reported by this check
 	}
 	if err != nil {
 		return fmt.Errorf("read output %x: %w", sum, err)
 	}
 	if job.Misfit(want, data) != f.GetMisfit() {
-		x.found.add(r, Fit, "an output of finite numbers was taken for one with others")
+		x.found.add(r, Fit, "the output was flagged for NaN or infinity, but all its numbers are finite")
 	}
 	return nil
 }

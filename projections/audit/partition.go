@@ -12,18 +12,19 @@ import (
 )
 
 const (
-	batchSize     = 256 // records that travel to a player at once
-	queuedBatches = 8   // hands that wait for one player
+	batchSize     = 256 // records sent to a processor at once
+	queuedBatches = 8   // batches queued per processor
 )
 
-// player judges the records of the streams that are dealt to it, in the order of the log. It belongs to one goroutine.
+// A recordProcessor receives the records of its share of the streams, in log order. It is used by a
+// single goroutine.
 type recordProcessor interface {
 	process(ctx context.Context, r *events.Record) error
 	finish(ctx context.Context) error
 }
 
-// deal reads the log once, in order, and deals its records to the players. A job and its assignments go to the same
-// player. It reports positions that do not ascend.
+// processInParallel reads the log once and partitions its records among the processors. A job and
+// its assignments go to the same processor. Positions that do not increase are reported to order.
 func processInParallel[P recordProcessor](ctx context.Context, log Log, f events.Filter, processors []P, order *findings) error {
 	group, ctx := errgroup.WithContext(ctx)
 	queues := make([]chan []events.Record, len(processors))
@@ -122,8 +123,8 @@ const (
 	assignmentPrefix = actors.AssignmentType + "-"
 )
 
-// family is what a job's stream and the streams of its assignments have in common: the job's id. Other streams are a
-// family of their own.
+// partitionKey returns the job ID for the streams of a job and its assignments, and the stream name
+// for any other stream.
 func partitionKey(stream string) string {
 	if id, ok := strings.CutPrefix(stream, jobPrefix); ok {
 		return id

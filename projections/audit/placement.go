@@ -10,7 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// placement verifies the choice of a worker.
+// verifyPlacement verifies the dispatcher's choice of a worker.
 func (x *evidenceVerifier) verifyPlacement(r *events.Record, job string, slot uint32, f *eventv1.AssignmentDispatched) {
 	x.sum.Placements++
 	if wrong := placementFault(r.Pos, job, slot, f, x.draws.keyOf(r, f.GetOpening())); wrong != "" {
@@ -18,12 +18,12 @@ func (x *evidenceVerifier) verifyPlacement(r *events.Record, job string, slot ui
 	}
 }
 
-// misplaced says why a worker is not the one that the seed picks of the short list, or why the seed was not drawn from a
-// head of the log that lies before the choice. It answers "" for a choice that stands. A seed that a key made is taken as
-// it is until the key is shown.
+// placementFault describes why a placement is invalid, or returns "". A placement is valid if its
+// seed derives from an earlier log position and selects the recorded worker from the candidates. A
+// seed that derives from a secret key is accepted as recorded until that key is revealed.
 func placementFault(pos events.Position, job string, slot uint32, f *eventv1.AssignmentDispatched, key *allowance.Key) string {
 	if f.GetHead() >= uint64(pos) {
-		return fmt.Sprintf("the seed names position %d, which was not there yet", f.GetHead())
+		return fmt.Sprintf("the seed refers to position %d, which does not precede this record", f.GetHead())
 	}
 	draw := dispatch.Seed
 	if key != nil {
@@ -34,20 +34,21 @@ func placementFault(pos events.Position, job string, slot uint32, f *eventv1.Ass
 	case f.GetOpening() > 0 && key == nil && len(f.GetSeed()) == len(seed):
 		seed = [16]byte(f.GetSeed())
 	case !ok:
-		return fmt.Sprintf("the seed %x is not that of position %d, job, slot and attempt", f.GetSeed(), f.GetHead())
+		return fmt.Sprintf("seed %x does not derive from position %d and this job, slot and attempt", f.GetSeed(), f.GetHead())
 	}
 	list := f.GetCandidates()
 	if len(list) == 0 {
-		return "a seed and nobody to pick from"
+		return "the placement has no candidates"
 	}
 	if picked := list[dispatch.Pick(seed, len(list))]; len(picked) == 0 || !bytes.HasPrefix(f.GetWorker(), picked) {
-		return fmt.Sprintf("the seed picks %x of the short list, the slot went to %x", picked, f.GetWorker())
+		return fmt.Sprintf("the seed selects candidate %x, but the slot was assigned to %x", picked, f.GetWorker())
 	}
 	return ""
 }
 
-// drawn finds the seed among those that the dispatcher can have drawn. Its count of placements is not the attempt: it starts
-// anew with the dispatcher, and goes on when the log refuses one.
+// findSeed searches for the recorded seed among those that the dispatcher could have derived. The
+// dispatcher's placement counter is not the attempt number: it restarts with the dispatcher, and it
+// advances even when the log rejects a placement.
 func findSeed(
 	f *eventv1.AssignmentDispatched, job string, slot uint32, draw func(uint64, string, uint32, uint32) [16]byte,
 ) ([16]byte, bool) {

@@ -10,13 +10,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// verifiers are the proof systems that a job can ask for beside the attestation.
+// proofSystems maps each proof system that a job can require, in addition to the attestation, to
+// its verifier.
 var proofSystems = map[eventv1.ProofSystem]proof.Verifier{
 	eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8:  proof.FreivaldsI8{},
 	eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254: proof.Groth16{},
 }
 
-// further verifies the further proof of a result that was accepted, where the contents are there to verify it with.
+// verifyProof verifies the additional proof of an accepted result, if the necessary blobs are
+// available.
 func (x *evidenceVerifier) verifyProof(ctx context.Context, r *events.Record, e *jobEvidence, f *eventv1.ResultReturned) error {
 	system := e.spec.GetProof().GetSystem()
 	if x.blobs == nil || system == eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED || f.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK || f.GetMisfit() != 0 {
@@ -24,7 +26,7 @@ func (x *evidenceVerifier) verifyProof(ctx context.Context, r *events.Record, e 
 	}
 	v, ok := proofSystems[system]
 	if !ok {
-		x.found.add(r, Proof, "proof system %s is not known", system)
+		x.found.add(r, Proof, "unknown proof system %s", system)
 		return nil
 	}
 	evidence := proof.Evidence{Seed: f.GetProofSeed()}
@@ -40,7 +42,7 @@ func (x *evidenceVerifier) verifyProof(ctx context.Context, r *events.Record, e 
 	} {
 		var sum [32]byte
 		if !copyHash(&sum, part.sum) {
-			continue // this system has no such part; a verifier that misses it says so
+			continue // not every system has this part; the verifier fails if it needs it
 		}
 		data, err := x.blobs.Get(ctx, sum)
 		if errors.Is(err, events.ErrNotFound) && x.allowMissingBlobs {

@@ -12,41 +12,45 @@ import (
 	"github.com/shardy-network/orchestrator/projections/history"
 )
 
-// Blobs reads content by its SHA-256. It MUST answer events.ErrNotFound (wrapped or not) for what it does not have, and
-// need not check what it answers.
+// Blobs reads content by its SHA-256. Get MUST return an error that matches events.ErrNotFound for
+// unknown content. It need not verify the content that it returns.
 type Blobs interface {
 	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
-// Streams reads single streams, like an events.Log.
+// Streams is the part of events.Log that reads a single stream.
 type Streams interface {
 	Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error]
 }
 
-// Log reads streams, and everything in order, like an events.Log.
+// Log is the part of events.Log that reads single streams and the whole log.
 type Log interface {
 	Streams
 	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
 }
 
-// Options say how to audit. The zero value audits everything but blobs.
+// Options configures [Replay]. The zero value audits everything except blobs.
 type Options struct {
-	// Rooms finds the room of a stream. Nil: the rooms of this build.
+	// Rooms returns the entity type and entity ID of a stream. If it is nil, the entity types of
+	// this build are used.
 	Rooms func(stream string) (room actors.Kind, id string, ok bool)
-	// Blobs is where the contents are that facts name. Nil: contents are not looked at.
+	// Blobs supplies the content that facts refer to. If it is nil, content is not checked.
 	Blobs Blobs
-	// SkipEvidence leaves out the pass over the stored evidence, which costs a signature check per result.
+	// SkipEvidence skips the second pass, which verifies the stored evidence and costs one
+	// signature check per result.
 	SkipEvidence bool
-	// Unfenced says that the log takes no appends on conditions: late writes are then no divergence.
+	// Unfenced states that the log does not support conditional appends. Writes by a shard's former
+	// owner are then not divergences.
 	Unfenced bool
-	// Workers is the number of goroutines that judge. Default: one a core, at least 2.
+	// Workers is the number of goroutines that replay. The default is GOMAXPROCS, but at least 2.
 	Workers int
-	// MaxOpen bounds the streams kept in memory at once; further ones are read again when they go on. Default 200,000.
+	// MaxOpen is the maximum number of streams kept in memory. An evicted stream is read again at
+	// its next record. The default is 200,000.
 	MaxOpen int
-	// MaxFound bounds the divergences that are listed. Default 20.
+	// MaxFound is the maximum number of divergences to list. The default is 20.
 	MaxFound int
 
-	draws *drawKeys // what the first pass finds for the second
+	draws *drawKeys // collected by the first pass for the second
 }
 
 const (
@@ -70,8 +74,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Replay audits a log up to its end as it is now. An error means that the log could not be read, or that ctx ended;
-// what is wrong with a log that can be read is in the report.
+// Replay audits a log up to its current end. It returns an error only if the log cannot be read or
+// ctx is done. Divergences are in the report.
 func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 	opts = opts.withDefaults()
 	found := findings{max: opts.MaxFound}
@@ -92,7 +96,7 @@ func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 	return report, nil
 }
 
-// replay is the first pass: every stream is folded and every command is decided again.
+// replay is the first pass. It folds every stream and decides every command again.
 func replay(ctx context.Context, log Log, opts Options, found *findings) (Report, error) {
 	begun := time.Now()
 	replayers := make([]*replayer, opts.Workers)
@@ -128,13 +132,13 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	return r, nil
 }
 
-// inOrder is a log whose reader is looked over the shoulder.
+// observedLog is a Log that passes each record of ReadAll to a callback.
 type observedLog struct {
 	Log
 	observe func(*events.Record)
 }
 
-// ReadAll shows every record before it hands it on.
+// ReadAll calls observe for each record before it yields the record.
 func (l observedLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for r, err := range l.Log.ReadAll(ctx, after, f) {

@@ -57,7 +57,7 @@ func TestHonestLogIsClean(t *testing.T) {
 	}
 }
 
-// TestHistoryIsHeldToItsRules: what breaks them is a divergence, beside all else that is wrong with it.
+// A violation of the invariants of package history is reported as a divergence of its own.
 func TestReplayChecksHistoryInvariants(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)
@@ -68,12 +68,13 @@ func TestReplayChecksHistoryInvariants(t *testing.T) {
 	again.Rev, again.Pos = again.Rev+1, all[len(all)-1].Pos+1
 	r := replay(t, audittest.Forged{All: append(all, again)}, audit.Options{})
 	if !slices.ContainsFunc(r.Found, func(d audit.Divergence) bool { return d.Kind == audit.OneEnd && d.Position == again.Pos }) {
-		t.Errorf("a second verdict is not found: %v", r.Found)
+		t.Errorf("the second verdict was not reported: %v", r.Found)
 	}
 }
 
-// TestRandomHistoriesReplay lets workers ack, answer rightly and wrongly, time out and fail their signatures, and jobs
-// be cancelled and requeued, in any order: an honest log is clean, however few streams the auditor may keep open.
+// Workers acknowledge, return correct and wrong results, time out and send bad signatures, and jobs
+// are cancelled and requeued, in random order. The resulting log must be clean, however small
+// MaxOpen is.
 func TestRandomHistoriesReplay(outer *testing.T) {
 	rapid.Check(outer, func(t *rapid.T) {
 		w := randomHistory(t, outer)
@@ -87,7 +88,7 @@ func TestRandomHistoriesReplay(outer *testing.T) {
 	})
 }
 
-// history draws a world's history.
+// randomHistory returns a world after a random sequence of steps.
 func randomHistory(t *rapid.T, outer testing.TB) *audittest.World {
 	w := audittest.New(outer)
 	var jobs []string
@@ -128,7 +129,7 @@ func randomHistory(t *rapid.T, outer testing.TB) *audittest.World {
 	return w
 }
 
-// anyJob submits a job of any kind under any policy.
+// anyJob submits a standard job or a ringer with a random policy.
 func anyJob(t *rapid.T, w *audittest.World) string {
 	if rapid.Bool().Draw(t, "plain") {
 		return w.Submit(rapid.Bool().Draw(t, "attest"))
@@ -147,14 +148,14 @@ func anyJob(t *rapid.T, w *audittest.World) string {
 	})
 }
 
-// badSignature is what the gateway finds when a signature does not fit.
+// badSignature corrupts a result's signature and marks it as rejected, as the gateway would.
 func badSignature(c *eventv1.ReturnResult) {
 	c.Attestation = slices.Clone(c.Attestation)
 	c.Attestation[3] ^= 1
 	c.Reject = eventv1.RejectReason_REJECT_REASON_SIGNATURE
 }
 
-// byHand is what an operator does to a job.
+// cancelOrRequeue cancels or requeues a job, as an operator would.
 func cancelOrRequeue(w *audittest.World, id string, cancel bool) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "op", Reason: "again"}}}
 	if cancel {
@@ -163,7 +164,7 @@ func cancelOrRequeue(w *audittest.World, id string, cancel bool) {
 	w.Do(actors.JobAddress(id), cmd)
 }
 
-// reencode changes a record's fact and its digest with it: a forger who knows the envelope.
+// editFact changes a record's fact and updates the envelope's digest to match.
 func editFact[F events.Fact](t *testing.T, r *events.Record, change func(F)) {
 	t.Helper()
 	f, err := events.Decode(*r)
@@ -190,7 +191,7 @@ func editEnvelope(t *testing.T, r *events.Record, change func(*eventv1.Envelope)
 	}
 }
 
-// at finds the n-th record of a type.
+// indexOfType returns the index of the n-th record of a type, counted from 0.
 func indexOfType(t *testing.T, all []events.Record, name string, n int) int {
 	t.Helper()
 	for i := range all {
@@ -205,10 +206,11 @@ func indexOfType(t *testing.T, all []events.Record, name string, n int) int {
 	return 0
 }
 
-// TestForgeries tells what each kind of tampering is found as, and where.
+// Each kind of tampering must be reported with the right kind, detail and record.
 func TestForgeries(t *testing.T) {
 	for name, c := range map[string]struct {
-		forge func(*testing.T, []events.Record) ([]events.Record, int) // and the record that is to be named, -1: any
+		// also returns the index of the record to be reported, or -1 for any
+		forge func(*testing.T, []events.Record) ([]events.Record, int)
 		kind  audit.Kind
 		says  string
 	}{
@@ -227,7 +229,7 @@ func TestForgeries(t *testing.T) {
 			all[i].Data[len(all[i].Data)-1] ^= 1
 			return all, i
 		}, audit.Digest, "the stored bytes hash to"},
-		"a fact that is none": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
+		"an undecodable fact": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "TaskAcked", 1)
 			all[i].Data = []byte{0xff}
 			sum := events.Digest(all[i].Data)
@@ -243,7 +245,7 @@ func TestForgeries(t *testing.T) {
 			i := indexOfType(t, all, "TaskAcked", 0)
 			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetAckTask().Token++ })
 			return all, i
-		}, audit.Refused, "refuse the recorded command ack_task"},
+		}, audit.Refused, "rejects the recorded command ack_task"},
 		"a command that leads to fewer facts": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "TaskVerified", 0) - 1
 			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Output.Sha256[0] ^= 1 })
@@ -259,27 +261,27 @@ func TestForgeries(t *testing.T) {
 			all = slices.Delete(all, i, i+1)
 			next := slices.IndexFunc(all[i:], func(r events.Record) bool { return r.Type == "ResultReturned" && r.Rev == 2 })
 			return all, i + next
-		}, audit.Revision, "revision 2 where 1 is due"},
-		"a dropped beginning": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
+		}, audit.Revision, "got revision 2, want 1"},
+		"a dropped first record": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			id := all[0].Stream
 			all = slices.Delete(all, 0, 1)
 			return all, slices.IndexFunc(all, func(r events.Record) bool { return r.Stream == id })
-		}, audit.Revision, "revision 1 where 0 is due"},
-		"a cut decision": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
+		}, audit.Revision, "got revision 1, want 0"},
+		"a truncated decision": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "TaskVerified", 9)
 			return slices.Delete(all, i, i+1), -1
 		}, audit.Cut, "the log ends after 1 of 2 facts"},
-		"a second life of a stream": {func(_ *testing.T, all []events.Record) ([]events.Record, int) {
+		"a stream that restarts": {func(_ *testing.T, all []events.Record) ([]events.Record, int) {
 			again := all[0]
 			again.Pos = all[len(all)-1].Pos + 1
 			return append(all, again), len(all)
-		}, audit.Revision, "revision 0 where 4 is due"},
+		}, audit.Revision, "got revision 0, want 4"},
 		"swapped records": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "TaskVerified", 0)
 			all[i], all[i-1] = all[i-1], all[i]
 			all[i].Pos, all[i-1].Pos = all[i-1].Pos, all[i].Pos
 			return all, i - 1
-		}, audit.Revision, "revision 3 where 2 is due"},
+		}, audit.Revision, "got revision 3, want 2"},
 		"swapped positions": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "TaskVerified", 0)
 			all[i].Pos, all[i-1].Pos = all[i-1].Pos, all[i].Pos
@@ -294,13 +296,13 @@ func TestForgeries(t *testing.T) {
 			i := indexOfType(t, all, "TaskVerified", 0)
 			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Index, e.Count = 7, 8 })
 			return all, i
-		}, audit.Envelope, "the record's id names another index"},
+		}, audit.Envelope, "the index in the record's ID differs"},
 		"a missing command": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "TaskAcked", 0)
 			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command = nil })
 			return all, i
 		}, audit.Envelope, "carries no command"},
-		"metadata that is none": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
+		"undecodable metadata": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "TaskAcked", 0)
 			all[i].Meta = []byte{0xff}
 			return all, i
@@ -312,7 +314,7 @@ func TestForgeries(t *testing.T) {
 				f.Attestation[9] ^= 1
 			})
 			return all, i
-		}, audit.Attestation, "the signature is not that of worker"},
+		}, audit.Attestation, "is not valid for worker"},
 		"a removed signature": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "ResultReturned", 4)
 			forgeResult(t, &all[i], func(c *eventv1.ReturnResult, f *eventv1.ResultReturned) { c.Attestation, f.Attestation = nil, nil })
@@ -323,19 +325,19 @@ func TestForgeries(t *testing.T) {
 			editFact(t, &all[i], func(f *eventv1.ReplicaReturned) { f.Group = "zz" })
 			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetRecordReplica().Group = "zz" })
 			return all, i
-		}, audit.Replica, "was in the hands of another worker"},
-		"a worker who was not picked": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
+		}, audit.Replica, "was assigned to a different worker"},
+		"a worker that the seed does not select": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "AssignmentDispatched", 5)
 			editFact(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Worker[0] ^= 1 })
 			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetDispatchSlot().Worker[0] ^= 1 })
 			return all, i
-		}, audit.Placement, "the slot went to"},
-		"a seed that was chosen": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
+		}, audit.Placement, "the slot was assigned to"},
+		"a manipulated seed": {func(t *testing.T, all []events.Record) ([]events.Record, int) {
 			i := indexOfType(t, all, "AssignmentDispatched", 5)
 			editFact(t, &all[i], func(f *eventv1.AssignmentDispatched) { f.Head-- })
 			editEnvelope(t, &all[i], func(e *eventv1.Envelope) { e.Command.GetDispatchSlot().Head-- })
 			return all, i
-		}, audit.Placement, "is not that of position"},
+		}, audit.Placement, "does not derive from position"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := audittest.New(t)
@@ -347,10 +349,10 @@ func TestForgeries(t *testing.T) {
 			r := replay(t, audittest.Forged{All: all}, audit.Options{})
 			i := slices.IndexFunc(r.Found, func(d audit.Divergence) bool { return d.Kind == c.kind && strings.Contains(d.Detail, c.says) })
 			if i < 0 {
-				t.Fatalf("not found as %q %q; found %v", c.kind, c.says, r.Found)
+				t.Fatalf("no divergence of kind %q containing %q; found %v", c.kind, c.says, r.Found)
 			}
 			if want >= 0 && (r.Found[i].Stream != all[want].Stream || r.Found[i].Revision != all[want].Rev) {
-				t.Errorf("named at %s %d, is at %s %d", r.Found[i].Stream, r.Found[i].Revision, all[want].Stream, all[want].Rev)
+				t.Errorf("reported at %s %d, want %s %d", r.Found[i].Stream, r.Found[i].Revision, all[want].Stream, all[want].Rev)
 			}
 			if r.Divergences < uint64(len(r.Found)) || r.Clean() {
 				t.Errorf("%d divergences counted, %d listed", r.Divergences, len(r.Found))
@@ -359,8 +361,8 @@ func TestForgeries(t *testing.T) {
 	}
 }
 
-// both changes a result in its command and in its fact: a forger who knows the rules.
-// TestPlacedAgain is about a slot whose first placements the log refused: its first attempt has a later seed.
+// If the log rejected a slot's first placements, the first recorded attempt has a seed with a
+// higher counter. That seed is valid.
 func TestReplayAcceptsSeedOfRetriedPlacement(t *testing.T) {
 	w := audittest.New(t)
 	for range 10 {
@@ -388,13 +390,15 @@ func TestReplayAcceptsSeedOfRetriedPlacement(t *testing.T) {
 		c := e.Command.GetDispatchSlot()
 		c.Seed = again(c.Head, c.Worker, c.Candidates)
 	})
-	for _, d := range replay(t, audittest.Forged{All: all}, audit.Options{}).Found { // the attempt's token, made from the seed, is another
+	// other divergences are expected, because the token derives from the seed
+	for _, d := range replay(t, audittest.Forged{All: all}, audit.Options{}).Found {
 		if d.Kind == audit.Placement {
 			t.Error(d)
 		}
 	}
 }
 
+// forgeResult changes a result consistently in its command and its fact.
 func forgeResult(t *testing.T, r *events.Record, change func(*eventv1.ReturnResult, *eventv1.ResultReturned)) {
 	t.Helper()
 	e, err := events.DecodeEnvelope(*r)
@@ -414,7 +418,7 @@ func TestReplayDetectsWrongVerdictChecksum(t *testing.T) {
 	editFact(t, &all[i], func(f *eventv1.TaskVerified) { f.Checksum[0] ^= 1 })
 	r := replay(t, audittest.Forged{All: all}, audit.Options{})
 	if !slices.ContainsFunc(r.Found, func(d audit.Divergence) bool { return d.Kind == audit.Checksum }) {
-		t.Errorf("found %v, want a checksum", r.Found)
+		t.Errorf("found %v, want a checksum divergence", r.Found)
 	}
 }
 
@@ -423,12 +427,13 @@ func TestReplayDetectsWronglyRejectedSignature(t *testing.T) {
 	w.Submit(true)
 	w.Answer(w.Take(0), "right", func(c *eventv1.ReturnResult) { c.Reject = eventv1.RejectReason_REJECT_REASON_SIGNATURE })
 	r := replay(t, w.Log, audit.Options{})
-	if first, ok := r.First(); !ok || first.Kind != audit.Attestation || !strings.Contains(first.Detail, "refused for its signature") {
-		t.Errorf("found %v, want the wronged worker", r.Found)
+	if first, ok := r.First(); !ok || first.Kind != audit.Attestation || !strings.Contains(first.Detail, "rejected for its signature") {
+		t.Errorf("found %v, want a wrongly rejected signature", r.Found)
 	}
 }
 
-// TestFurtherProofsAreVerifiedAgain multiplies two numbers, once rightly and once wrongly.
+// The job multiplies two 1x1 matrices. The worker returns the correct product in one run and a
+// wrong one in the other.
 func TestReplayVerifiesProofs(t *testing.T) {
 	for product, want := range map[byte]uint64{6: 0, 7: 1} {
 		w := audittest.New(t)
@@ -443,7 +448,7 @@ func TestReplayVerifiesProofs(t *testing.T) {
 			t.Errorf("2 x 3 = %d: %d proofs, %v", product, r.Evidence.Proofs, r.Found)
 		}
 		if first, ok := r.First(); ok && first.Kind != audit.Proof {
-			t.Errorf("found %v, want a proof that does not hold", first)
+			t.Errorf("found %v, want an invalid proof", first)
 		}
 	}
 }
@@ -455,7 +460,7 @@ func TestReplayDetectsMissingOrChangedBlobs(t *testing.T) {
 	out := [32]byte(w.Blob([]byte("out of " + id)).Sha256)
 	w.Blobs[out] = []byte("something else")
 	r := replay(t, w.Log, audit.Options{Blobs: w})
-	if first, _ := r.First(); first.Kind != audit.Blob || !strings.Contains(first.Detail, "not what its name says") {
+	if first, _ := r.First(); first.Kind != audit.Blob || !strings.Contains(first.Detail, "does not match its hash") {
 		t.Errorf("found %v, want a changed output", r.Found)
 	}
 	delete(w.Blobs, out)
@@ -465,7 +470,7 @@ func TestReplayDetectsMissingOrChangedBlobs(t *testing.T) {
 	}
 }
 
-// TestRulesThatAreGone holds that what cannot be decided any more is never called fine.
+// A log with undecidable commands must never be reported as clean.
 func TestUnknownRulesVersionIsUndecidable(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)
@@ -490,11 +495,11 @@ func TestUnknownEntityTypeIsUndecidable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := replay(t, log, audit.Options{}); r.Undecidable != 1 || r.Clean() {
-		t.Errorf("a stream of no room: %+v", r)
+		t.Errorf("stream of an unknown entity type: %+v", r)
 	}
 }
 
-// TestRulesThatPanic holds that a forged command cannot take the auditor down.
+// A forged command must not crash the audit.
 func TestReplayRecoversFromPanicInRules(t *testing.T) {
 	bomb := &actors.EntityType[int]{
 		Name:     "elsewhere",
@@ -580,7 +585,7 @@ func BenchmarkReplay(b *testing.B) {
 	b.ReportMetric(float64(len(all))*float64(b.N)/b.Elapsed().Seconds(), "events/s")
 }
 
-// BenchmarkReplayEmbedded audits the log that deployments have: on disk.
+// BenchmarkReplayEmbedded audits an on-disk log, as used in deployments.
 func BenchmarkReplayEmbedded(b *testing.B) {
 	w := audittest.New(b)
 	for range 5000 {

@@ -14,13 +14,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// judge takes the commands of its streams to the rules again.
+// replayer replays the commands of the streams in one partition.
 type replayer struct {
 	log          Streams
 	entityTypeOf func(string) (actors.Kind, string, bool)
 	open         *cache[*streamState]
-	// past is what is left of streams that are not open: by the hash of their name, the next revision, doubled, plus
-	// one when their state is lost.
+	// closed remembers the streams that are no longer in open. The key is a hash of the stream
+	// name. The value is the next revision shifted left by one bit; the low bit is set if the
+	// stream's state is unknown.
 	closed map[uint64]uint64
 	seed   maphash.Seed
 	found  findings
@@ -29,17 +30,17 @@ type replayer struct {
 	streams, events, commands, undecidable uint64
 }
 
-// stream is one stream in the course of being folded.
+// streamState is the replay state of one stream.
 type streamState struct {
 	entity       actors.Entity
-	next         uint64 // revision of the next record
-	stateUnknown bool   // its state is not known: nothing on it can be decided
+	next         uint64 // expected revision of the next record
+	stateUnknown bool   // if set, the stream's commands are undecidable
 
-	// The decision whose facts are being read.
+	// The remaining fields describe the decision whose facts are being read.
 	command   events.CommandID
 	rules     uint32
 	at, count uint32
-	facts     []events.Fact // what the rules answer; nil when they were not asked, or answered otherwise
+	facts     []events.Fact // the replayed facts; nil if there is nothing to compare with
 	pos       events.Position
 }
 
@@ -69,7 +70,7 @@ func (j *replayer) process(ctx context.Context, r *events.Record) error {
 		return err
 	}
 	if r.Rev != s.next {
-		j.found.add(r, Revision, "revision %d where %d is due", r.Rev, s.next)
+		j.found.add(r, Revision, "got revision %d, want %d", r.Rev, s.next)
 		s.stateUnknown, s.facts, s.count = true, nil, 0
 	}
 	s.next, s.pos = r.Rev+1, r.Pos
@@ -81,7 +82,7 @@ func (j *replayer) process(ctx context.Context, r *events.Record) error {
 		j.abandonDecision(s, r, wrong)
 	default:
 		if sum := events.Digest(r.Data); !bytes.Equal(sum[:], env.digest) {
-			j.found.add(r, Digest, "the stored bytes hash to %x, the envelope says %x", sum, env.digest)
+			j.found.add(r, Digest, "the stored bytes hash to %x, but the envelope's digest is %x", sum, env.digest)
 		}
 		j.checkDecision(s, r, &env)
 	}
@@ -100,7 +101,8 @@ func (j *replayer) process(ctx context.Context, r *events.Record) error {
 	return nil
 }
 
-// find returns the record's stream: open, read again, or new.
+// openStream returns the state of r's stream. It takes the state from the cache, rebuilds it from
+// the log, or creates it.
 func (j *replayer) openStream(ctx context.Context, r *events.Record) (*streamState, error) {
 	if s, ok := j.open.get(r.Stream); ok {
 		return s, nil
@@ -130,7 +132,7 @@ func (j *replayer) openStream(ctx context.Context, r *events.Record) (*streamSta
 	return s, nil
 }
 
-// again folds the records of a stream that was put away.
+// reload rebuilds the state of a closed stream from its records.
 func (j *replayer) reload(ctx context.Context, name string, s *streamState) error {
 	var n uint64
 	for r, err := range j.log.Read(ctx, name, events.Span{Limit: int(s.next)}) {
@@ -150,13 +152,14 @@ func (j *replayer) reload(ctx context.Context, name string, s *streamState) erro
 	return nil
 }
 
-// stray gives up the decision in progress because a record's envelope does not belong to one.
+// abandonDecision reports an invalid envelope and discards the decision in progress.
 func (j *replayer) abandonDecision(s *streamState, r *events.Record, wrong string) {
 	j.found.add(r, Envelope, "%s", wrong)
 	s.facts, s.at, s.count = nil, 0, 0
 }
 
-// enter starts a decision at its first fact, or checks that a later fact goes on with it.
+// checkDecision starts a decision at its first fact, or checks that a later fact continues the
+// current decision.
 func (j *replayer) checkDecision(s *streamState, r *events.Record, env *envelope) {
 	command := r.ID.Command()
 	if env.index == 0 {
@@ -169,17 +172,18 @@ func (j *replayer) checkDecision(s *streamState, r *events.Record, env *envelope
 	}
 	switch {
 	case !s.deciding():
-		j.abandonDecision(s, r, fmt.Sprintf("fact %d of %d without those before it", env.index, env.count))
+		j.abandonDecision(s, r, fmt.Sprintf("fact %d of %d appears without the preceding facts", env.index, env.count))
 	case command != s.command:
 		j.abandonDecision(s, r, fmt.Sprintf("command %s in the middle of the decision of %s", command, s.command))
 	case env.index != s.at || env.count != s.count:
-		j.abandonDecision(s, r, fmt.Sprintf("fact %d of %d where %d of %d is due", env.index, env.count, s.at, s.count))
+		j.abandonDecision(s, r, fmt.Sprintf("got fact %d of %d, want %d of %d", env.index, env.count, s.at, s.count))
 	case env.rules != s.rules:
-		j.abandonDecision(s, r, fmt.Sprintf("rules %d within a decision by rules %d", env.rules, s.rules))
+		j.abandonDecision(s, r, fmt.Sprintf("rules version %d appears in a decision of version %d", env.rules, s.rules))
 	}
 }
 
-// decide asks the rules that decided then. It answers nil when there is nothing to compare with.
+// decide replays the envelope's command with the recorded rules version. It returns nil if there
+// are no facts to compare with the recorded ones.
 func (j *replayer) decide(s *streamState, r *events.Record, env *envelope) []events.Fact {
 	j.commands++
 	if s.stateUnknown {
@@ -197,7 +201,7 @@ func (j *replayer) decide(s *streamState, r *events.Record, env *envelope) []eve
 		j.undecidable++
 		return nil
 	case err != nil:
-		j.found.add(r, Refused, "rules %d refuse the recorded command %s: %v", env.rules, commandName(cmd), err)
+		j.found.add(r, Refused, "rules version %d rejects the recorded command %s: %v", env.rules, commandName(cmd), err)
 		return nil
 	case len(d.Facts) != int(env.count):
 		j.found.add(r, Count, "recorded %d facts, decided %d", env.count, len(d.Facts))
@@ -206,8 +210,8 @@ func (j *replayer) decide(s *streamState, r *events.Record, env *envelope) []eve
 	return d.Facts
 }
 
-// fold compares the recorded fact with the decided one and brings the stream's state on. The log is what happened: it
-// is the recorded fact that is folded when they differ.
+// fold compares the recorded fact with the replayed one and applies it to the stream's state. If
+// they differ, it applies the recorded fact, because the log is authoritative.
 func (j *replayer) fold(s *streamState, r *events.Record) {
 	var decided, f events.Fact
 	if s.facts != nil {
@@ -216,7 +220,7 @@ func (j *replayer) fold(s *streamState, r *events.Record) {
 	if decided != nil && events.TypeOf(decided) == r.Type {
 		var err error
 		if j.buf, err = (proto.MarshalOptions{}).MarshalAppend(j.buf[:0], decided); err == nil && bytes.Equal(j.buf, r.Data) {
-			f = decided // the same bytes are the same fact
+			f = decided // equal bytes need no decoding
 		}
 	}
 	if f == nil {
@@ -231,7 +235,8 @@ func (j *replayer) fold(s *streamState, r *events.Record) {
 	}
 }
 
-// compare decodes the recorded fact and says how it differs. It answers nil for bytes that are no fact.
+// compare decodes the recorded fact, reports any difference from decided, and returns the recorded
+// fact. It returns nil if the record cannot be decoded.
 func (j *replayer) compare(r *events.Record, decided events.Fact) events.Fact {
 	recorded, err := events.Decode(*r)
 	if err != nil {
@@ -249,7 +254,7 @@ func (j *replayer) compare(r *events.Record, decided events.Fact) events.Fact {
 	return recorded
 }
 
-// end reports the decisions that the log breaks off.
+// finish reports the decisions that are incomplete at the end of the log.
 func (j *replayer) finish(context.Context) error {
 	for name, s := range j.open.sorted() {
 		if s.deciding() {
@@ -262,7 +267,8 @@ func (j *replayer) finish(context.Context) error {
 
 var errPanic = errors.New("panic")
 
-// decide turns a panic of the rules into an error: a forged log may hold what no live command can.
+// decide calls e.Decide and converts a panic to an error, because a forged log may contain commands
+// that a running system never produces.
 func decide(e actors.Entity, rules uint32, cmd *eventv1.Command) (d actors.Decision, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -286,5 +292,5 @@ func commandName(cmd *eventv1.Command) string {
 	if f := m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")); f != nil {
 		return string(f.Name())
 	}
-	return "of no kind"
+	return "(no kind)"
 }

@@ -9,41 +9,41 @@ import (
 	"github.com/shardy-network/orchestrator/projections/history"
 )
 
-// Kind names what a divergence is about.
+// Kind classifies a divergence.
 type Kind string
 
-// The kinds of divergence.
+// These are the kinds of divergence.
 const (
-	Order       Kind = "order"       // positions do not ascend
-	Revision    Kind = "revision"    // a stream's revisions are not dense
-	Envelope    Kind = "envelope"    // metadata that contradicts itself or its neighbours
-	Digest      Kind = "digest"      // the stored bytes are not those that were hashed
-	Malformed   Kind = "malformed"   // bytes that are no fact of the recorded type
-	Refused     Kind = "refused"     // the rules refuse the recorded command
-	Count       Kind = "count"       // the rules answer with more or fewer facts
-	Type        Kind = "type"        // the rules answer with another kind of fact
-	Field       Kind = "field"       // the rules answer with another value
-	Fold        Kind = "fold"        // the stream's state cannot take the fact
-	Cut         Kind = "cut"         // a decision ends before its last fact
-	Attestation Kind = "attestation" // a signature that does not fit, or is missing, or was refused though it fits
-	Proof       Kind = "proof"       // a further proof that does not hold
-	Fit         Kind = "fit"         // an output that was taken to fit its job and does not, or the other way round
-	Checksum    Kind = "checksum"    // a verdict's checksum is not that of its result
-	Placement   Kind = "placement"   // a worker who is not the one that the seed picks
-	Draw        Kind = "draw"        // a number that the key of its time does not make
-	Replica     Kind = "replica"     // a job counts a result that its slot did not return
-	Blob        Kind = "blob"        // content that is missing or is not what its name says
-	Signature   Kind = "signature"   // a checkpoint that the key did not sign
-	Inclusion   Kind = "inclusion"   // a record that is not in the log that was signed
-	Executed    Kind = "executed"    // a verdict that is not what the module does
+	Order       Kind = "order"       // positions do not increase
+	Revision    Kind = "revision"    // a stream's revisions are not consecutive
+	Envelope    Kind = "envelope"    // metadata contradicts itself or neighbouring records
+	Digest      Kind = "digest"      // the stored bytes do not match their digest
+	Malformed   Kind = "malformed"   // the bytes do not decode as the recorded type
+	Refused     Kind = "refused"     // the rules reject the recorded command
+	Count       Kind = "count"       // the rules produce a different number of facts
+	Type        Kind = "type"        // the rules produce a different type of fact
+	Field       Kind = "field"       // the rules produce a different field value
+	Fold        Kind = "fold"        // the fact cannot be applied to the stream's state
+	Cut         Kind = "cut"         // a decision is missing its last facts
+	Attestation Kind = "attestation" // a signature is invalid, missing or wrongly rejected
+	Proof       Kind = "proof"       // an additional proof is invalid
+	Fit         Kind = "fit"         // an output was misclassified against the job's specification
+	Checksum    Kind = "checksum"    // a verdict's checksum does not match its result
+	Placement   Kind = "placement"   // the worker is not the one that the seed selects
+	Draw        Kind = "draw"        // a random number does not derive from the revealed key
+	Replica     Kind = "replica"     // a job counted a result that its slot did not return
+	Blob        Kind = "blob"        // content is missing or does not match its hash
+	Signature   Kind = "signature"   // a checkpoint is not signed by the key
+	Inclusion   Kind = "inclusion"   // a record is not in the signed log
+	Executed    Kind = "executed"    // a rerun of the module contradicts the verdict
 
-	OneEnd   = Kind(history.OneEnd)   // a job that ends twice, or was never accepted
-	OneToken = Kind(history.OneToken) // a slot that is in two hands
-	PaidOnce = Kind(history.PaidOnce) // a result that counts twice
-	OneOwner = Kind(history.OneOwner) // a record of a process that no longer had the shard
+	OneEnd   = Kind(history.OneEnd)   // a job ends twice, or was never accepted
+	OneToken = Kind(history.OneToken) // a slot is held by two workers at once
+	PaidOnce = Kind(history.PaidOnce) // a result is counted twice
+	OneOwner = Kind(history.OneOwner) // a process wrote after it had lost the shard
 )
 
-// Divergence is one place where the log is not what its commands and evidence lead to.
+// A Divergence is a point at which the log is inconsistent with its commands or evidence.
 type Divergence struct {
 	Stream   string          `json:"stream"`
 	Revision uint64          `json:"revision"`
@@ -52,42 +52,42 @@ type Divergence struct {
 	Detail   string          `json:"detail"`
 }
 
-// String is the divergence as one line for people.
+// String formats the divergence as one line.
 func (d Divergence) String() string {
 	return fmt.Sprintf("%s revision %d: %s: %s", d.Stream, d.Revision, d.Kind, d.Detail)
 }
 
-// Evidence counts what the pass over the stored evidence verified, and how long it took.
+// Evidence counts the items that the second pass verified, and records how long it took.
 type Evidence struct {
-	Attestations uint64  `json:"attestations"` // signatures verified, refused ones included
-	Unattested   uint64  `json:"unattested"`   // results without a signature, where the policy allows it
-	Replicas     uint64  `json:"replicas"`     // results counted by a job and returned by its slot
-	Checksums    uint64  `json:"checksums"`    // of verdicts
-	Proofs       uint64  `json:"proofs"`       // further proofs, where contents are there
-	Placements   uint64  `json:"placements"`   // choices of a worker
-	Draws        uint64  `json:"draws"`        // whose key was shown since
-	Blobs        uint64  `json:"blobs"`        // contents hashed
+	Attestations uint64  `json:"attestations"` // signatures checked, including rejected ones
+	Unattested   uint64  `json:"unattested"`   // unsigned results that the policy allows
+	Replicas     uint64  `json:"replicas"`     // counted results compared with their slots
+	Checksums    uint64  `json:"checksums"`    // verdict checksums
+	Proofs       uint64  `json:"proofs"`       // additional proofs whose blobs were available
+	Placements   uint64  `json:"placements"`   // worker placements
+	Draws        uint64  `json:"draws"`        // draws whose key has been revealed
+	Blobs        uint64  `json:"blobs"`        // blobs hashed
 	Seconds      float64 `json:"seconds"`
 }
 
-// Report is what an audit found. Its JSON is a documented contract.
+// Report is the result of an audit. Its JSON form is a documented contract.
 type Report struct {
 	Streams     uint64         `json:"streams"`
 	Events      uint64         `json:"events"`
-	Commands    uint64         `json:"commands"`    // recorded ones, undecidable ones included
-	Divergences uint64         `json:"divergences"` // all of them, those not listed included
-	Undecidable uint64         `json:"undecidable"` // commands whose rules are gone or whose stream's state is lost
+	Commands    uint64         `json:"commands"`    // all recorded commands, including undecidable ones
+	Divergences uint64         `json:"divergences"` // total, including those not in Found
+	Undecidable uint64         `json:"undecidable"` // commands whose rules version or stream state is unavailable
 	Evidence    Evidence       `json:"evidence"`
 	History     history.Counts `json:"history"`
-	Seconds     float64        `json:"seconds"` // of the replay; the evidence has its own
+	Seconds     float64        `json:"seconds"` // duration of the first pass only
 	EventsPerS  float64        `json:"events_per_s"`
-	Found       []Divergence   `json:"found"` // the first ones, in the order of the log
+	Found       []Divergence   `json:"found"` // the first MaxFound divergences, in log order
 }
 
-// Clean says that everything was decidable and nothing diverges.
+// Clean reports whether there are no divergences and no undecidable commands.
 func (r Report) Clean() bool { return r.Divergences == 0 && r.Undecidable == 0 }
 
-// First is the first divergence in the order of the log.
+// First returns the earliest divergence in log order.
 func (r Report) First() (Divergence, bool) {
 	if len(r.Found) == 0 {
 		return Divergence{}, false
@@ -95,7 +95,7 @@ func (r Report) First() (Divergence, bool) {
 	return r.Found[0], true
 }
 
-// findings collects divergences: it counts all of them and keeps the first ones. Its owner is one goroutine.
+// findings counts divergences and keeps the first max of them. It is not safe for concurrent use.
 type findings struct {
 	count uint64
 	max   int
@@ -111,7 +111,7 @@ func (f *findings) add(r *events.Record, kind Kind, format string, args ...any) 
 	}
 }
 
-// merge adds what another collector found and keeps the earliest of both.
+// merge adds the findings of other and keeps the earliest divergences of both.
 func (f *findings) merge(other findings) {
 	f.count += other.count
 	f.kept = append(f.kept, other.kept...)

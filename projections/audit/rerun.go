@@ -12,37 +12,38 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Runner runs a module over an input where it can do no harm. An error means that nothing was learned.
+// A Runner runs a module on an input in a sandbox. An error means that the run has no result, not
+// that the module failed.
 type Runner interface {
 	Run(ctx context.Context, module, input []byte, spec *eventv1.JobSpec) (Run, error)
 }
 
-// Run is what a module did. The output of a run that failed is empty.
+// Run is the result of running a module. A failed run has an empty output.
 type Run struct {
 	Status eventv1.ResultStatus
 	Fuel   uint64
 	Output [32]byte // SHA-256
 }
 
-// Rerun is what came of running the module again.
+// Rerun is the outcome of running a bundle's module again.
 type Rerun struct {
 	Ran      bool   `json:"ran"`
-	Why      string `json:"why,omitempty"` // not run, and why
+	Why      string `json:"why,omitempty"` // the reason, if the module was not run
 	Status   string `json:"status,omitempty"`
 	Fuel     uint64 `json:"fuel,omitempty"`
 	Checksum string `json:"checksum,omitempty"` // hex
-	Agrees   bool   `json:"agrees"`             // with the verdict
+	Agrees   bool   `json:"agrees"`             // the result matches the verdict
 }
 
 func (r *Rerun) agrees() bool { return r != nil && r.Ran && r.Agrees }
 
-// rerun runs the module and holds the verdict, and every contradicted result, against it.
+// rerun runs the module and compares its result with the verdict and with each contradicted result.
 func (out *Checked) rerun(ctx context.Context, c *Case, contents bundleBlobs, runner Runner, found *findings) error {
 	out.Rerun = &Rerun{}
 	spec := out.Story.GetSpec()
 	var module [32]byte
 	if _, ok := proof.InputOf(spec); !ok || !copyHash(&module, spec.GetModule()) {
-		out.Rerun.Why = "the job names no module or input"
+		out.Rerun.Why = "the job has no valid module or input hash"
 		return nil
 	}
 	code, err := contents.Get(ctx, module)
@@ -55,11 +56,11 @@ func (out *Checked) rerun(ctx context.Context, c *Case, contents bundleBlobs, ru
 	if !errors.Is(err, events.ErrNotFound) {
 		return err
 	}
-	out.Rerun.Why = "the bundle holds no module or not all of its input"
+	out.Rerun.Why = "the bundle holds no module, or lacks part of the input"
 	return nil
 }
 
-// given is what the module gets: the shared data, then the input.
+// moduleInput returns the bytes that the module receives: the shared data followed by the input.
 func (h bundleBlobs) moduleInput(ctx context.Context, spec *eventv1.JobSpec) ([]byte, error) {
 	input, err := h.Get(ctx, [32]byte(spec.Input.Sha256))
 	if err != nil || len(spec.Shared) == 0 {
@@ -82,7 +83,7 @@ func (out *Checked) runAndCompare(ctx context.Context, c *Case, module, input []
 		return context.Cause(ctx)
 	}
 	if err != nil {
-		out.Rerun.Why = fmt.Sprintf("the sandbox gave no answer: %v", err)
+		out.Rerun.Why = fmt.Sprintf("the sandbox produced no result: %v", err)
 		return nil
 	}
 	sum := runSum(run)
@@ -92,7 +93,7 @@ func (out *Checked) runAndCompare(ctx context.Context, c *Case, module, input []
 		x := &out.Contradicted[i]
 		x.Refuted = x.Said != r.Checksum
 		if !x.Refuted {
-			found.add(&c.records[len(c.records)-1], Executed, "slot %d is contradicted, and it returned what the module gives", x.Slot)
+			found.add(&c.records[len(c.records)-1], Executed, "slot %d is contradicted, but its result matches the rerun of the module", x.Slot)
 		}
 	}
 	decided, ok := decidedSum(out.Story)
@@ -100,7 +101,7 @@ func (out *Checked) runAndCompare(ctx context.Context, c *Case, module, input []
 		return nil
 	}
 	if r.Agrees = decided == sum; !r.Agrees {
-		found.add(&c.records[len(c.records)-1], Executed, "decided %x, and the module gives %x (%s, %d fuel)", decided, sum, r.Status, r.Fuel)
+		found.add(&c.records[len(c.records)-1], Executed, "the verdict accepted %x, but the rerun of the module gives %x (%s, %d fuel)", decided, sum, r.Status, r.Fuel)
 	}
 	return nil
 }

@@ -13,22 +13,22 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Why a job cannot be decided again.
+// These errors mean that the recorded results cannot decide a job under another policy.
 var (
 	errNeedsResults = errors.New("more results are needed than were recorded")
-	errNeedsReferee = errors.New("a referee would be asked, and what it would say is not known")
+	errNeedsReferee = errors.New("the policy would call the referee, whose result is unknown")
 )
 
-// another is what becomes of a job under another policy.
+// simulation is the outcome of a job under another policy.
 type simulation struct {
 	state   job.State
 	verdict events.Fact
 	tally   verdictTotals
-	missing uint64 // results that are needed at least
+	missing uint64 // minimum number of additional results needed
 }
 
-// under plays the recorded results, in the order of their slots, under another policy. It is the job's own rules that
-// decide: the rules of today, as for every new job.
+// simulate feeds the recorded results, in slot order, to the job's decision rules under policy p.
+// It uses the current version of the rules, as a new job would.
 func (h *jobHistory) simulate(p *eventv1.JobPolicy, known truth) (simulation, error) {
 	a := simulation{state: job.EntityType.Zero(h.id)}
 	if err := policy.CheckJob(p); err != nil {
@@ -65,7 +65,7 @@ func (h *jobHistory) simulate(p *eventv1.JobPolicy, known truth) (simulation, er
 	return a, nil
 }
 
-// do decides a command and folds what follows.
+// apply decides cmd and applies the resulting facts.
 func (a *simulation) apply(cmd *eventv1.Command) error {
 	d, err := job.Decide(a.state, cmd)
 	if err != nil {
@@ -86,11 +86,12 @@ func (a *simulation) apply(cmd *eventv1.Command) error {
 	return nil
 }
 
-// drawKey makes the draws that nobody made.
-var drawKey = allowance.KeyOf(nil, "what if", 1)
+// drawKey generates the draws that a simulation needs and the log does not contain.
+var drawKey = allowance.KeyOf(nil, "what if", 1) // the label is hashed into the key
 
-// drawAnew adds the draw that a command needs: the recorded one under the promise that was made, else one from a full
-// account, which is what honest workers leave.
+// addDraw attaches a draw to cmd if it needs one. If the policy's allowance is the recorded one,
+// the draw reproduces the recorded choice of whether to check. Otherwise it assumes a full account,
+// as there would be with honest workers.
 func (h *jobHistory) addDraw(s *job.State, cmd *eventv1.Command) {
 	closing, closes := s.Closes(cmd)
 	if !closes {
@@ -109,7 +110,7 @@ func (h *jobHistory) addDraw(s *job.State, cmd *eventv1.Command) {
 	job.SetDraw(cmd, d)
 }
 
-// command hands a recorded end to the first slot that is open.
+// command returns the command that reports this outcome for the first open slot.
 func (e *slotOutcome) command(s job.State) *eventv1.Command {
 	i := slices.IndexFunc(s.Slots, func(slot job.Slot) bool { return slot.Phase == job.SlotOpen })
 	slot := s.First + uint32(max(i, 0))
@@ -123,7 +124,8 @@ func (e *slotOutcome) command(s job.State) *eventv1.Command {
 	}}}
 }
 
-// referee is what the referee says when it is asked for the n-th time: what it said then, or the truth.
+// refereeCommand returns the answer to the referee's n-th request, counted from 0. It uses the
+// recorded answer if there is one that applies, and otherwise the known correct result.
 func (h *jobHistory) refereeCommand(s *job.State, n int, known truth) (*eventv1.Command, error) {
 	answer := known.answer
 	if n < len(h.answers) {
@@ -141,7 +143,8 @@ func (h *jobHistory) refereeCommand(s *job.State, n int, known truth) (*eventv1.
 	return &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: answer}}, nil
 }
 
-// refuted are the slots that the same answer refutes in another state; none if it does not fit there.
+// refutedSlots returns the slots of s that this answer refutes. It returns nil if more than one
+// value would remain, in which case the answer does not apply to s.
 func (a *refereeAnswer) refutedSlots(s *job.State) (slots []uint32) {
 	left := 0
 	for _, c := range s.Candidates() {
@@ -155,7 +158,7 @@ func (a *refereeAnswer) refutedSlots(s *job.State) (slots []uint32) {
 	return slots
 }
 
-// sorted puts the ends in the order of their slots, which is the order in which they are played.
+// sortOutcomes sorts the outcomes by slot, which is the order in which simulate uses them.
 func (h *jobHistory) sortOutcomes() {
 	slices.SortStableFunc(h.outcomes, func(a, b slotOutcome) int { return int(a.slot) - int(b.slot) })
 }

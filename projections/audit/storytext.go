@@ -10,8 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Tell is a story in words, one line an element. Lines hold what strangers said (groups, reasons, tenants): whoever
-// prints them on a terminal takes the control characters out.
+// Tell renders a story as text, one line per element. The lines contain untrusted strings (groups,
+// reasons, tenants), so a caller that prints them on a terminal must remove control characters.
 func Tell(s *auditv1.Story) []string {
 	t := &storyWriter{s: s}
 	standing := phrase.Of(s.Phase)
@@ -55,21 +55,21 @@ func (t *storyWriter) list(heading string, items []string) {
 func (t *storyWriter) writeSubmission() {
 	spec, p := t.s.GetSpec(), t.s.GetPolicy()
 	if spec == nil {
-		t.line("Its submission is not in the records.")
+		t.line("The records do not include the job's submission.")
 		return
 	}
 	kind := spec.Kind
 	if kind == eventv1.JobKind_JOB_KIND_UNSPECIFIED {
 		kind = eventv1.JobKind_JOB_KIND_STANDARD
 	}
-	t.line("Tenant %q submitted it at %s: a %s job, module %s on input %s of %d bytes, at most %d fuel.",
+	t.line("Tenant %q submitted it at %s as a %s job: module %s, input %s (%d bytes), fuel limit %d.",
 		spec.Tenant, formatTime(t.s.SubmittedUs), phrase.Of(kind), shortHex(spec.Module), shortHex(spec.GetInput().GetSha256()),
 		spec.GetInput().GetSize(), spec.FuelLimit)
 	if spec.Pipeline != "" {
 		t.line("It is chunk %d of stage %d of pipeline %s.", spec.Chunk, spec.Stage, spec.Pipeline)
 	}
 	if spec.Replaces != "" {
-		t.line("It was edited and stands in for dead letter %s, which ended in round %d.", spec.Replaces, spec.ReplacedRound)
+		t.line("It is an edited copy of dead letter %s, which ended in round %d.", spec.Replaces, spec.ReplacedRound)
 	}
 	source := "the built-in policy"
 	if p.GetVersion() > 0 {
@@ -77,20 +77,20 @@ func (t *storyWriter) writeSubmission() {
 	}
 	referee := "then the referee decides"
 	if p.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER {
-		referee = "then there is no verdict"
+		referee = "then the job is dead-lettered"
 	}
-	begin := phrase.Count(int(p.GetRedundancy()), "replica") + " to begin with"
+	begin := phrase.Count(int(p.GetRedundancy()), "replica") + " at first"
 	if p.GetInTurn() {
-		begin = "replicas one after the other"
+		begin = "one replica at a time"
 	}
-	t.line("It is decided by %s: %s, a lead of %d decides, at most %s, %s; %s a slot.",
+	t.line("It runs under %s: %s; a lead of %d decides; at most %s, %s; up to %s per slot.",
 		source, begin, p.GetMargin(), phrase.Count(int(p.GetMaxReplicas()), "replica"),
-		referee, phrase.Count(int(p.GetMaxAttempts()), "delivery"))
+		referee, phrase.Count(int(p.GetMaxAttempts()), "attempt"))
 	if !p.GetRequireAttestation() {
-		t.line("Its results need no signature.")
+		t.line("Its results do not have to be signed.")
 	}
 	if n := len(spec.Barred); n > 0 {
-		t.line("It is kept from %s.", phrase.Count(n, "worker"))
+		t.line("Its barred list excludes %s.", phrase.Count(n, "worker"))
 	}
 }
 
@@ -145,7 +145,7 @@ func slotEnd(s *auditv1.Slot) string {
 	case auditv1.SlotPhase_SLOT_PHASE_CANCELLED:
 		return "was cancelled"
 	}
-	return "waits for a worker"
+	return "is waiting for a worker"
 }
 
 func (t *storyWriter) writeAttempt(s *auditv1.Slot, a *auditv1.Attempt) {
@@ -174,7 +174,7 @@ func (t *storyWriter) writeAttempt(s *auditv1.Slot, a *auditv1.Attempt) {
 	t.lines = append(t.lines, strings.TrimRight(b.String(), " "))
 }
 
-// backing says what supports an attempt's result and choice.
+// attemptEvidenceText reports whether the attempt's signature and placement are valid.
 func attemptEvidenceText(a *auditv1.Attempt) string {
 	var parts []string
 	switch a.Result.GetSignature() {
@@ -190,9 +190,9 @@ func attemptEvidenceText(a *auditv1.Attempt) string {
 	case p.Fault != "":
 		parts = append(parts, "WRONGLY PLACED: "+p.Fault+".")
 	case p.Candidates == 1:
-		parts = append(parts, "It was the only candidate.")
+		parts = append(parts, "The worker was the only candidate.")
 	default:
-		parts = append(parts, fmt.Sprintf("The seed from log position %d picks it out of %d candidates.", p.Head, p.Candidates))
+		parts = append(parts, fmt.Sprintf("The seed from log position %d selects this worker from %d candidates.", p.Head, p.Candidates))
 	}
 	return strings.Join(parts, " ")
 }
@@ -206,13 +206,13 @@ func (t *storyWriter) writeTally(v *auditv1.Tally) {
 		t.line("  Vote: %s (%s), %s, %s.", checksumText(vote.Checksum), narrate.RunStatus(vote.Status, vote.Misfit), narrate.Slots(vote.Slots), phrase.Count(int(vote.Groups), "identity group"))
 	}
 	if t.s.GetSpec().GetKind() == eventv1.JobKind_JOB_KIND_LITE_TEST {
-		return // the known answer decides, not the lead
+		return // a ringer is decided by its known answer, not by the lead
 	}
-	decides := "decides nothing yet"
+	decides := "is not enough"
 	if v.Lead >= v.Margin {
-		decides = "decides"
+		decides = "is enough"
 	}
-	t.line("  A lead of %d is needed; it is %d: that %s.", v.Margin, v.Lead, decides)
+	t.line("  The required lead is %d. The lead is %d, which %s.", v.Margin, v.Lead, decides)
 }
 
 func (t *storyWriter) writeReferee(r *auditv1.Referee) {

@@ -10,16 +10,18 @@ import (
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
-// TreeProver proves records with the log's tree. A tree that was opened with the server's key signs a checkpoint when
-// the records are newer than the last one; one that was opened to be read answers transparency.ErrBeyond.
+// TreeProver is a [Prover] that uses the log's Merkle tree. If the records are newer than the
+// latest checkpoint, a tree that has the server's key signs a new one, and a read-only tree returns
+// transparency.ErrBeyond.
 type TreeProver struct {
 	Tree *transparency.Tree
-	Key  ed25519.PublicKey // of the server
-	// Await returns when the tree has taken in everything up to a position. Nil: it is not waited for.
+	Key  ed25519.PublicKey // the server's public key
+	// Await blocks until the tree contains all records up to pos. If it is nil, Prove does not
+	// wait.
 	Await func(ctx context.Context, pos events.Position) error
 }
 
-// Prove finds the records' leaves and proves them against the last checkpoint.
+// Prove returns inclusion proofs for the records against the latest checkpoint.
 func (p TreeProver) Prove(ctx context.Context, records []events.Record) (Anchor, error) {
 	if len(records) == 0 {
 		return Anchor{}, errors.New("no records to prove")
@@ -53,14 +55,14 @@ func (p TreeProver) Prove(ctx context.Context, records []events.Record) (Anchor,
 			return Anchor{}, fmt.Errorf("%s revision %d: %w", r.Stream, r.Rev, err)
 		}
 		if err := transparency.CheckInclusion(c, transparency.LeafHash(*r), proof); err != nil {
-			return Anchor{}, fmt.Errorf("%s revision %d is not what was signed: %w", r.Stream, r.Rev, err)
+			return Anchor{}, fmt.Errorf("%s revision %d differs from the signed record: %w", r.Stream, r.Rev, err)
 		}
 		a.Proofs = append(a.Proofs, proof)
 	}
 	return a, nil
 }
 
-// cover sees to it that the last checkpoint covers a position.
+// cover ensures that the latest checkpoint covers pos, signing a new one if necessary.
 func (p TreeProver) cover(ctx context.Context, pos events.Position) error {
 	_, err := p.Tree.IndexOf(ctx, pos)
 	if !errors.Is(err, transparency.ErrBeyond) && !errors.Is(err, transparency.ErrNone) {

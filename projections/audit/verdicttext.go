@@ -26,12 +26,12 @@ func (t *storyWriter) writeVerdict(r *auditv1.Round) {
 		t.line("Verdict at %s: verified, %s with %d fuel%s.", formatTime(v.AtUs), checksumText(v.Checksum), v.Fuel, size)
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:
 		if v.Misfit != 0 {
-			t.line("Verdict at %s: the job and its module do not fit each other: %s.", formatTime(v.AtUs), v.Detail)
+			t.line("Verdict at %s: the module's output violates the job's output specification: %s.", formatTime(v.AtUs), v.Detail)
 			break
 		}
-		t.line("Verdict at %s: the module itself fails (%s), the same way everywhere.", formatTime(v.AtUs), phrase.Of(v.Status))
+		t.line("Verdict at %s: the module fails deterministically (%s).", formatTime(v.AtUs), phrase.Of(v.Status))
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED:
-		t.line("Verdict at %s: the ringer failed, its answer is not the known one.", formatTime(v.AtUs))
+		t.line("Verdict at %s: the ringer failed, because the result differs from the known answer.", formatTime(v.AtUs))
 	default:
 		t.line("Verdict at %s: none. The job was %s.", formatTime(v.AtUs), narrate.DeadLettered(v.DeadLetter, v.Detail))
 	}
@@ -46,11 +46,11 @@ func (t *storyWriter) writeVerdict(r *auditv1.Round) {
 		t.line("  Slot %d is CONTRADICTED: %s %s.", n, workerText(attempts[n].GetWorker(), attempts[n].GetGroup()), signedText(attempts[n]))
 	}
 	if follows := consequenceText(v); follows != "" {
-		t.line("What follows: %s", follows)
+		t.line("Consequence: %s", follows)
 	}
 }
 
-// ruleText says which rule decided, and by how much.
+// ruleText states the rule that decided the round and, for a quorum, the vote counts.
 func ruleText(r *auditv1.Round) string {
 	v := r.Verdict
 	var last *auditv1.Tally
@@ -63,56 +63,57 @@ func ruleText(r *auditv1.Round) string {
 	case eventv1.VerdictBasis_VERDICT_BASIS_QUORUM:
 		votes := last.GetVotes()
 		if len(votes) == 0 {
-			return "the value ahead of all others by the margin decides."
+			return "a value wins when it leads all others by the margin."
 		}
 		against := uint32(0)
 		if len(votes) > 1 {
 			against = votes[1].Groups
 		}
-		return fmt.Sprintf("the value that is ahead of the runner-up by %s decides. It has %d, the runner-up %d.%s",
+		return fmt.Sprintf("a value wins when it leads the runner-up by %s. The winner has %d and the runner-up has %d.%s",
 			phrase.Count(int(last.Margin), "identity group"), votes[0].Groups, against, checkRateText(v.CheckedPerMillion))
 	case eventv1.VerdictBasis_VERDICT_BASIS_REFEREE:
 		if v.Corrects != nil && len(r.Referee.GetRefutedSlots()) > 0 {
-			return "a part of the accepted result was drawn for a check, and was wrong: the orchestrator's own run decides."
+			return "a spot check found part of the accepted result wrong, so the orchestrator's own run decides."
 		}
 		if v.Corrects != nil {
-			return "a worker that had agreed was caught with a lie elsewhere: the orchestrator's own run decides."
+			return "a worker that had agreed was caught returning a wrong result in another job, so the orchestrator's own run decides."
 		}
 		if r.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
-			return "no value was far enough ahead. Without the results that the orchestrator's own run of a part refutes, one is, and it decides."
+			return "no value had the required lead. The orchestrator ran part of the chunk and excluded the results that differ there; the remaining value then had the lead."
 		}
 		if r.Referee.GetDrawn() {
-			return "the votes had decided, and a draw that nobody could foresee wanted a check: the orchestrator's own run decides."
+			return "the votes had decided, but the verdict was randomly selected for a check, so the orchestrator's own run decides."
 		}
-		return "no value was far enough ahead, so the orchestrator's own run decides."
+		return "no value had the required lead, so the orchestrator's own run decides."
 	case eventv1.VerdictBasis_VERDICT_BASIS_SINGLE:
-		return "one identity group is enough under this policy; there was nothing to compare with."
+		return "this policy accepts the result of a single identity group, so the result was not compared with any other."
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
-		return "one result is enough of a worker that the referee confirmed ten times in a row." + checkRateText(v.CheckedPerMillion)
+		return "a single result is accepted from a worker that has passed ten consecutive checks by the referee." + checkRateText(v.CheckedPerMillion)
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
-		return fmt.Sprintf("the answer was known beforehand (%s); a result passes when it is equal.", checksumText(v.KnownChecksum))
+		return fmt.Sprintf("the answer was known in advance (%s), and the result must equal it.", checksumText(v.KnownChecksum))
 	}
 	if v.DeadLetter == eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM {
 		if v.Corrects != nil {
-			return "a part of the accepted result was drawn for a check, and was wrong; without a run of the whole chunk there is no right one."
+			return "a spot check found part of the accepted result wrong. The correct result is unknown, because no run of the whole chunk was completed."
 		}
 		if len(v.Contradicted) > 0 {
-			return "without enough of a lead, and without a run of the whole chunk, only those are contradicted whom a part of it refuted."
+			return "no value had the required lead, and the referee did not run the whole chunk, so only the results refuted by its partial run are contradicted."
 		}
-		return "without enough of a lead, and without a referee's answer, nobody is contradicted."
+		return "no value had the required lead, and there is no result from the referee, so no worker is contradicted."
 	}
 	return ""
 }
 
-// oddsText says how a verdict of votes was kept honest.
+// checkRateText states how often the referee checks verdicts like this unchecked one. It returns ""
+// if the referee never does.
 func checkRateText(perMillion uint32) string {
 	if perMillion == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" The referee checks %s verdicts like it, and not this one.", allowance.Often(perMillion))
+	return fmt.Sprintf(" The referee checks %s verdicts like it; this one was not selected.", allowance.Often(perMillion))
 }
 
-// returned are the attempts of a round that returned a result, by slot.
+// returnedAttempts returns, by slot, the attempts of a round that returned a result.
 func returnedAttempts(r *auditv1.Round) map[uint32]*auditv1.Attempt {
 	out := make(map[uint32]*auditv1.Attempt)
 	for _, w := range r.Waves {
@@ -136,13 +137,13 @@ func signedText(a *auditv1.Attempt) string {
 func consequenceText(v *auditv1.Verdict) string {
 	switch {
 	case v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE || v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
-		return "nothing for the worker's record, because a result that was compared with nothing proves nothing."
+		return "the worker's record is unchanged, because the result was not compared with any other."
 	case len(v.Agreeing) == 0 && len(v.Contradicted) == 0:
 		return ""
 	}
 	var parts []string
 	if n := len(v.Agreeing); n > 0 {
-		parts = append(parts, fmt.Sprintf("%s counted as agreed work", phrase.Count(n, "result")))
+		parts = append(parts, fmt.Sprintf("%s counted as agreed", phrase.Count(n, "result")))
 	}
 	if n := len(v.Contradicted); n > 0 {
 		parts = append(parts, fmt.Sprintf("%s counted as contradicted on the worker's record", phrase.Count(n, "result")))
@@ -160,7 +161,7 @@ func (t *storyWriter) writeFinalState() {
 		t.blankLine()
 		t.line("The dead letter was %s.", narrate.Action("discarded", s.By, s.Reason))
 		if s.ReplacedBy != "" {
-			t.line("Job %s was edited out of it and stands in for it.", s.ReplacedBy)
+			t.line("Job %s is an edited copy that replaces it.", s.ReplacedBy)
 		}
 	case auditv1.JobPhase_JOB_PHASE_OPEN:
 		t.blankLine()
@@ -174,22 +175,22 @@ func (t *storyWriter) writeEvidence() {
 		return
 	}
 	items := []string{fmt.Sprintf("%s read, log positions %d to %d.", phrase.Count(int(t.s.Records), "record"), t.s.FirstPosition, t.s.LastPosition)}
-	again := fmt.Sprintf("%s decided again", phrase.Count(int(e.Commands-e.Undecidable), "command"))
+	again := fmt.Sprintf("%s replayed", phrase.Count(int(e.Commands-e.Undecidable), "command"))
 	if e.FaultCount == 0 {
-		again += ", with the very facts that are recorded"
+		again += ", reproducing exactly the recorded facts"
 	}
 	items = append(items, again+".")
 	if e.Undecidable > 0 {
-		items = append(items, fmt.Sprintf("%s undecidable: the rules of that time are gone.", phrase.Count(int(e.Undecidable), "command")))
+		items = append(items, fmt.Sprintf("%s could not be replayed: this build lacks the rules version, or the stream's state could not be rebuilt.", phrase.Count(int(e.Undecidable), "command")))
 	}
 	if e.Signatures > 0 {
 		items = append(items, fmt.Sprintf("%s verified.", phrase.Count(int(e.Signatures), "signature")))
 	}
 	if e.Placements > 0 {
-		items = append(items, fmt.Sprintf("%s drawn again from the seed.", phrase.Count(int(e.Placements), "placement")))
+		items = append(items, fmt.Sprintf("%s recomputed from the seed.", phrase.Count(int(e.Placements), "placement")))
 	}
 	if e.Checksums > 0 {
-		items = append(items, "The verdict's checksum is that of its results.")
+		items = append(items, "The verdict's checksum matches its results.")
 	}
 	t.list("Evidence:", items)
 	if e.FaultCount == 0 {
@@ -202,7 +203,7 @@ func (t *storyWriter) writeEvidence() {
 	t.list(fmt.Sprintf("WRONG in %s:", phrase.Count(int(e.FaultCount), "place")), faults)
 }
 
-// unproven says what a story's records do not prove.
+// unproven lists the claims that the story's records do not prove.
 func unproven(s *auditv1.Story) []string {
 	var out []string
 	var v *auditv1.Verdict
@@ -221,25 +222,25 @@ func unproven(s *auditv1.Story) []string {
 		}
 		out = append(out, unprovenReferee)
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
-		out = append(out, "Where the known answer is from: the orchestrator took it from another job, which these records do not name.")
+		out = append(out, "The origin of the known answer. The orchestrator took it from another job, which these records do not name.")
 	}
 	if e := s.GetEvidence(); e.GetUnsigned() > 0 {
-		out = append(out, fmt.Sprintf("Who sent %s: there is no signature.", phrase.Count(int(e.Unsigned), "result")))
+		out = append(out, fmt.Sprintf("The sender of %s, for lack of a signature.", phrase.Count(int(e.Unsigned), "result")))
 	}
 	out = append(out,
-		"That identity groups are different people: keys are free, and the orchestrator assigned the groups.",
-		"When things happened: times are the orchestrator's clock.",
+		"That the identity groups are different people. Anyone can create keys, and the orchestrator assigned the groups.",
+		"The times of the events. They come from the orchestrator's clock.",
 		unprovenLog)
 	return out
 }
 
-// What is not proven, where other code has to know the sentence.
+// These entries of the unproven list have names because Check removes those that it has proven.
 const (
-	unprovenQuorum  = "That the agreed result is right: workers that collude would agree on a wrong one. Running the module again proves it."
-	unprovenSingle  = "That the result is right: it is one worker's word. Running the module again proves it."
-	unprovenReferee = "That the referee ran the module rightly: it is the orchestrator's word. Running the module again proves it."
-	unprovenLog     = "That the log was never rewritten as a whole: signed checkpoints do (audit verify, audit bundle)."
+	unprovenQuorum  = "That the agreed result is correct. Workers that collude could agree on a wrong one. Run the module again to prove it."
+	unprovenSingle  = "That the result is correct. It comes from a single worker. Run the module again to prove it."
+	unprovenReferee = "That the referee's result is correct. It comes from the orchestrator alone. Run the module again to prove it."
+	unprovenLog     = "That the log was never rewritten as a whole. Signed checkpoints prove this (see audit verify and audit bundle)."
 )
 
-// rerunProves are the sentences that fall when the module was run again and gave what was decided.
+// rerunProves lists the claims that are proven when a rerun of the module matches the verdict.
 var rerunProves = []string{unprovenQuorum, unprovenSingle, unprovenReferee}

@@ -20,111 +20,114 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// MaxAlternatives bounds the policies of one comparison.
+// MaxAlternatives is the maximum number of policies in one comparison.
 const MaxAlternatives = 32
 
-// ErrAlternatives refuses a comparison with no policies, or with too many.
+// ErrAlternatives is returned for a comparison with no policies or more than MaxAlternatives.
 var ErrAlternatives = errors.New("want 1 to 32 policies to compare")
 
-// Alternative is a policy to try. A job keeps what the policy's part for its kind leaves at zero: an empty policy is the
-// recorded one.
+// An Alternative is a policy to try. Fields that are zero in the section for a job's kind keep the
+// job's recorded values, so an empty policy equals the recorded one.
 type Alternative struct {
 	Name   string
 	Policy *eventv1.Policy
 }
 
-// WhatIfOptions say how to compare.
+// WhatIfOptions configures [WhatIf].
 type WhatIfOptions struct {
 	Alternatives []Alternative
-	// Workers is the number of goroutines. Default: one a core, at least 2.
+	// Workers is the number of goroutines. The default is GOMAXPROCS, but at least 2.
 	Workers int
-	// MaxOpen bounds the jobs in memory at once; further ones are read again at the end. Default 200,000.
+	// MaxOpen is the maximum number of jobs kept in memory. Evicted jobs are read again at the end.
+	// The default is 200,000.
 	MaxOpen int
-	// MaxListed bounds the jobs, and the workers, that are listed for each policy. Default 20.
+	// MaxListed is the maximum number of jobs, and of workers, listed per policy. The default is
+	// 20.
 	MaxListed int
 }
 
-// Comparison is what would have become of a log's decided jobs under other policies. Its JSON is a documented contract;
-// all of it but the speed is the same for every run.
+// A Comparison shows how a log's decided jobs would have ended under other policies. Its JSON form
+// is a documented contract. It is deterministic, except for the timings.
 type Comparison struct {
-	Jobs       uint64       `json:"jobs"`       // decided ones: what is compared
-	Open       uint64       `json:"open"`       // left out: not decided
-	Cancelled  uint64       `json:"cancelled"`  // left out: nobody waited for their results
-	Unreadable uint64       `json:"unreadable"` // left out: their facts do not fit each other
+	Jobs       uint64       `json:"jobs"`       // decided jobs, which are the ones compared
+	Open       uint64       `json:"open"`       // skipped: not decided yet
+	Cancelled  uint64       `json:"cancelled"`  // skipped: cancelled before a verdict
+	Unreadable uint64       `json:"unreadable"` // skipped: inconsistent facts
 	Truth      Truth        `json:"truth"`
 	Recorded   Account      `json:"recorded"`
-	Policies   []AltAccount `json:"policies"` // in the order asked for
+	Policies   []AltAccount `json:"policies"` // in the order of the alternatives
 	Limits     []string     `json:"limits"`
-	Events     uint64       `json:"events"` // read
+	Events     uint64       `json:"events"` // events read
 	Seconds    float64      `json:"seconds"`
 	EventsPerS float64      `json:"events_per_s"`
 }
 
-// Truth says by what the right result of how many jobs is known.
+// Truth counts jobs by the source from which their correct result is known.
 type Truth struct {
 	Referee uint64 `json:"referee"` // the orchestrator ran the chunk itself
-	Known   uint64 `json:"known"`   // a ringer's answer
-	Margin  uint64 `json:"margin"`  // decided by a lead of two identity groups or more
+	Known   uint64 `json:"known"`   // the job is a ringer with a known answer
+	Margin  uint64 `json:"margin"`  // decided by a lead of at least two identity groups
 	Unknown uint64 `json:"unknown"`
 }
 
-// Account sums up what became of jobs.
+// An Account sums up the outcomes of the jobs under one policy.
 type Account struct {
-	Executions uint64 `json:"executions"` // results that were used
-	Fuel       uint64 `json:"fuel"`       // of these
+	Executions uint64 `json:"executions"` // results used
+	Fuel       uint64 `json:"fuel"`       // total fuel of those results
 	Verified   uint64 `json:"verified"`
-	Failed     uint64 `json:"failed"`     // the module fails
-	NoVerdict  uint64 `json:"no_verdict"` // no quorum, or every slot lost
+	Failed     uint64 `json:"failed"`     // jobs whose module failed
+	NoVerdict  uint64 `json:"no_verdict"` // jobs with no quorum, or whose slots were all abandoned
 	Ringers    uint64 `json:"ringers_failed"`
 	Referee    uint64 `json:"referee_runs"`
 
-	WrongAccepts        uint64 `json:"wrong_accepts"`        // verdicts for something else than the truth, where it is known
+	WrongAccepts        uint64 `json:"wrong_accepts"`        // jobs that accepted a result known to be wrong
 	Rewarded            uint64 `json:"rewarded"`             // results counted as agreed
-	WronglyRewarded     uint64 `json:"wrongly_rewarded"`     // of these, not the truth
+	WronglyRewarded     uint64 `json:"wrongly_rewarded"`     // rewarded results known to be wrong
 	Contradicted        uint64 `json:"contradicted"`         // results counted as contradicted
-	WronglyContradicted uint64 `json:"wrongly_contradicted"` // of these, the truth
+	WronglyContradicted uint64 `json:"wrongly_contradicted"` // contradicted results known to be correct
 }
 
-// AltAccount is what became of the jobs under another policy.
+// AltAccount is the Account of an alternative policy, with its differences from the recorded
+// outcomes.
 type AltAccount struct {
 	Name string `json:"name"`
 	Account
-	Changed uint64         `json:"changed"`         // jobs with another verdict: another result, or none for another reason
-	Resting uint64         `json:"rests_otherwise"` // jobs whose verdict is the same, on another basis or by other replicas
+	Changed uint64         `json:"changed"`         // jobs with a different result or dead-letter reason
+	Resting uint64         `json:"rests_otherwise"` // jobs with the same verdict but a different basis or replicas
 	Wanting uint64         `json:"wanting"`         // jobs that the recorded results cannot decide
-	Missing uint64         `json:"missing"`         // results that those jobs lack at least
-	Unasked uint64         `json:"unasked"`         // of the wanting ones, those that want a referee's answer
-	Refused uint64         `json:"refused"`         // jobs that the policy does not fit
-	Why     string         `json:"why,omitempty"`   // of the first refusal
-	Jobs    []JobChange    `json:"jobs"`            // with another verdict, the first ones by id
-	Workers []WorkerChange `json:"workers"`         // whose record would be another, the most different first
+	Missing uint64         `json:"missing"`         // minimum number of results that those jobs lack
+	Unasked uint64         `json:"unasked"`         // those of the Wanting jobs that need an unknown referee result
+	Refused uint64         `json:"refused"`         // jobs for which the policy is invalid
+	Why     string         `json:"why,omitempty"`   // the error of one such job, the first in sort order
+	Jobs    []JobChange    `json:"jobs"`            // the first changed jobs, by ID
+	Workers []WorkerChange `json:"workers"`         // workers whose record changes, largest change first
 }
 
-// JobChange is a job with another verdict.
+// A JobChange is a job whose verdict differs under an alternative policy.
 type JobChange struct {
 	Job      string `json:"job"`
 	Recorded string `json:"recorded"`
 	Then     string `json:"then"`
 }
 
-// WorkerChange is a worker with another record.
+// A WorkerChange is a worker whose record differs under an alternative policy.
 type WorkerChange struct {
 	Worker       string    `json:"worker"`       // public key, hex
-	Rewarded     [2]uint64 `json:"rewarded"`     // results: recorded, then
-	Contradicted [2]uint64 `json:"contradicted"` // results: recorded, then
+	Rewarded     [2]uint64 `json:"rewarded"`     // result counts: recorded, alternative
+	Contradicted [2]uint64 `json:"contradicted"` // result counts: recorded, alternative
 }
 
-// whatIfLimits are what a comparison cannot know.
+// whatIfLimits lists the assumptions of a comparison.
 var whatIfLimits = []string{
-	"Workers are taken to return the same results under another policy, in the same order.",
-	"Where the truth is known by a lead of two or more, workers that collude could have made it.",
-	"Jobs whose verdict nothing backs (one replica, a lead of one) have no known truth, and count as neither right nor wrong.",
-	"A referee that was not asked is taken to answer with the truth, where it is known.",
-	"Time limits and deliveries are not tried: only redundancy, margin, max_replicas, max_wrong_per_million and referee change a verdict.",
-	"Allowances are taken to be full: verdicts are checked as often as among honest workers.",
+	"Workers are assumed to return the same results, in the same order, under every policy.",
+	"A result with a lead of two or more is assumed to be correct, although workers that collude could have produced it.",
+	"If a verdict rests on one replica or a lead of one, the correct result is unknown, and the job counts as neither right nor wrong.",
+	"A referee that was not actually called is assumed to return the correct result, where that is known.",
+	"Timeouts and attempt limits are not simulated. Only redundancy, margin, max_replicas, max_wrong_per_million and referee affect a verdict.",
+	"Allowances are assumed to be full, so verdicts are checked as often as they would be with honest workers.",
 }
 
-// WhatIf runs the recorded results of a log's decided jobs under other policies.
+// WhatIf decides a log's finished jobs again under other policies, using their recorded results.
 func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 	if len(o.Alternatives) == 0 || len(o.Alternatives) > MaxAlternatives {
 		return Comparison{}, ErrAlternatives
@@ -138,7 +141,7 @@ func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 	for i := range comparers {
 		comparers[i] = newPolicyComparer(log, o, max(1, opts.MaxOpen/opts.Workers))
 	}
-	var order findings // audit replay names them
+	var order findings // discarded; Replay reports these
 	if err := processInParallel(ctx, log, events.Filter{Streams: []string{jobPrefix}}, comparers, &order); err != nil {
 		return Comparison{}, err
 	}
@@ -156,8 +159,8 @@ func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 	return c, nil
 }
 
-// CheckAlternative refuses a policy that fits no job at all: a part that is out of bounds even where the rest is the
-// built-in policy's.
+// CheckAlternative returns an error if a section of p is invalid even when its unset fields are
+// taken from the built-in policy.
 func CheckAlternative(p *eventv1.Policy) error {
 	base := policy.Default()
 	for _, part := range []struct {
@@ -176,7 +179,7 @@ func CheckAlternative(p *eventv1.Policy) error {
 	return nil
 }
 
-// overlay is a job's policy with the other one's figures where it has any.
+// overlay returns a copy of base in which the fields that are set in with are replaced.
 func overlay(base, with *eventv1.JobPolicy) *eventv1.JobPolicy {
 	out := proto.CloneOf(base)
 	to := out.ProtoReflect()
@@ -187,7 +190,7 @@ func overlay(base, with *eventv1.JobPolicy) *eventv1.JobPolicy {
 	return out
 }
 
-// part is the policy's part for a kind of job.
+// policyForKind returns the section of p for a kind of job, or nil.
 func policyForKind(p *eventv1.Policy, kind eventv1.JobKind) *eventv1.JobPolicy {
 	out, err := policy.ForKind(p, kind)
 	if err != nil {
@@ -196,7 +199,7 @@ func policyForKind(p *eventv1.Policy, kind eventv1.JobKind) *eventv1.JobPolicy {
 	return out
 }
 
-// comparison is what a thinker that has merged all others has to say.
+// comparison returns the final result. All other comparers must have been merged into t.
 func (t *policyComparer) comparison(o WhatIfOptions) Comparison {
 	c := Comparison{
 		Jobs: t.jobs, Open: t.open, Cancelled: t.cancelled, Unreadable: t.unreadable, Truth: t.truth, Recorded: t.recorded,
@@ -212,7 +215,8 @@ func (t *policyComparer) comparison(o WhatIfOptions) Comparison {
 	return c
 }
 
-// changedWorkers are the workers whose record another policy would change, the most different first.
+// changedWorkers returns the workers whose record differs under an alternative, largest change
+// first.
 func (t *policyComparer) changedWorkers(alt, most int) []WorkerChange {
 	out := []WorkerChange{}
 	for _, key := range slices.Sorted(maps.Keys(t.workers)) {
@@ -235,7 +239,8 @@ func (t *policyComparer) changedWorkers(alt, most int) []WorkerChange {
 
 func distance(pair [2]uint64) uint64 { return max(pair[0], pair[1]) - min(pair[0], pair[1]) }
 
-// compareVerdicts reports whether two verdicts say the same, and whether they rest on the same, whenever they were taken.
+// compareVerdicts reports whether two verdicts have the same outcome (same), and whether they also
+// have the same basis and slots (alike). It ignores their times.
 func compareVerdicts(a, b events.Fact) (same, alike bool) {
 	switch a := a.(type) {
 	case *eventv1.TaskVerified:
@@ -250,7 +255,7 @@ func compareVerdicts(a, b events.Fact) (same, alike bool) {
 	return false, false
 }
 
-// verdictText is a verdict on one line.
+// verdictText formats a verdict as one line.
 func verdictText(f events.Fact) string {
 	switch f := f.(type) {
 	case *eventv1.TaskVerified:

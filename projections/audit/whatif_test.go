@@ -29,8 +29,8 @@ func standard(name string, p *eventv1.JobPolicy) audit.Alternative {
 	return audit.Alternative{Name: name, Policy: &eventv1.Policy{Standard: p}}
 }
 
-// TestTheSamePolicyChangesNothing: whatever happened, the recorded results under the recorded policy lead to the
-// recorded verdicts, to the last slot, whoever's memory is short.
+// For any history, the recorded policy reproduces the recorded verdicts slot for slot, however
+// small MaxOpen is.
 func TestWhatIfSamePolicyChangesNothing(outer *testing.T) {
 	rapid.Check(outer, func(t *rapid.T) {
 		w := randomHistory(t, outer)
@@ -40,7 +40,7 @@ func TestWhatIfSamePolicyChangesNothing(outer *testing.T) {
 		})
 		p := c.Policies[0]
 		if p.Account != c.Recorded || p.Changed != 0 || p.Resting != 0 || p.Wanting != 0 || p.Refused != 0 || len(p.Workers) != 0 {
-			t.Fatalf("recorded %+v, again %+v", c.Recorded, p)
+			t.Fatalf("recorded %+v, simulated %+v", c.Recorded, p)
 		}
 		if c.Unreadable != 0 || c.Truth.Referee+c.Truth.Known+c.Truth.Margin+c.Truth.Unknown != c.Jobs {
 			t.Fatalf("%+v", c)
@@ -48,7 +48,7 @@ func TestWhatIfSamePolicyChangesNothing(outer *testing.T) {
 	})
 }
 
-// TestEveryRunSaysTheSame: goroutines and short memory do not show.
+// The comparison does not depend on Workers or MaxOpen.
 func TestWhatIfIsDeterministic(outer *testing.T) {
 	rapid.Check(outer, func(t *rapid.T) {
 		w := randomHistory(t, outer)
@@ -74,7 +74,7 @@ func TestWhatIfIsDeterministic(outer *testing.T) {
 	})
 }
 
-// TestOneReplicaWouldHaveBelievedTheLiar: a cheaper policy costs wrong verdicts, and the liar is paid.
+// A policy with one replica is cheaper, but accepts the dishonest worker's result.
 func TestWhatIfSingleReplicaAcceptsWrongResult(t *testing.T) {
 	w, id := audittest.Scene(t, "liar")
 	for range 3 {
@@ -103,7 +103,8 @@ func TestWhatIfSingleReplicaAcceptsWrongResult(t *testing.T) {
 	}
 }
 
-// TestACommonLieIsFoundByTheReferee: the truth that a referee found shows what a smaller lead would have believed.
+// The referee's result shows that a smaller margin would have accepted the colluding workers'
+// result.
 func TestWhatIfUsesRefereeResultAsTruth(t *testing.T) {
 	w := audittest.New(t)
 	w.Submitted(func(s *eventv1.SubmitJob) { s.Policy.Redundancy, s.Policy.Margin, s.Policy.MaxReplicas = 3, 3, 3 })
@@ -126,20 +127,21 @@ func TestWhatIfUsesRefereeResultAsTruth(t *testing.T) {
 	}
 }
 
-// TestWhatTheRefereeWouldSayMustBeKnown: without a truth there is no answer to invent.
+// If the correct result is unknown, a job that needs the referee stays undecided.
 func TestWhatIfDoesNotInventRefereeResult(t *testing.T) {
 	w := audittest.New(t)
 	w.Submitted(func(s *eventv1.SubmitJob) { s.Policy.Margin = 1 })
 	w.Lie("a lie")
-	w.Work() // one against one, then the third decides with a lead of 1
+	w.Work() // the first two results differ; the third decides with a lead of 1
 	c := whatIf(t, w.Log, audit.WhatIfOptions{Alternatives: []audit.Alternative{standard("two at most", &eventv1.JobPolicy{MaxReplicas: 2})}})
 	if p := c.Policies[0]; c.Truth.Unknown != 1 || p.Wanting != 1 || p.Unasked != 1 || p.Changed != 0 {
 		t.Errorf("%+v, %+v", c.Truth, p)
 	}
 }
 
-// TestWhatAPartOfAChunkRefuted: the referee says the same under the same policy, and under one that has more results. An
-// allowance wants a run of the whole chunk, which nobody has made.
+// The referee's partial refutation is reused under the same policy and under one with a different
+// number of replicas. A policy with an allowance needs a run of the whole chunk, which was never
+// made.
 func TestWhatIfReusesPartialRefutation(t *testing.T) {
 	w := audittest.New(t)
 	for _, s := range audittest.Scenes {
@@ -172,7 +174,8 @@ func TestWhatIfCoversEveryOutcome(t *testing.T) {
 		w.Tasks, w.Referees = nil, nil
 	}
 	c := whatIf(t, w.Log, audit.WhatIfOptions{Alternatives: []audit.Alternative{{Name: "default", Policy: policy.Default()}}})
-	if c.Open != 1 || c.Cancelled != 1 || c.Jobs != uint64(len(audittest.Scenes))-1 || c.Unreadable != 0 { // edited brings two
+	// the scene "edited" has two jobs
+	if c.Open != 1 || c.Cancelled != 1 || c.Jobs != uint64(len(audittest.Scenes))-1 || c.Unreadable != 0 {
 		t.Errorf("%+v", c)
 	}
 	r := c.Recorded
@@ -201,7 +204,7 @@ func TestWhatIfRejectsInvalidPolicies(t *testing.T) {
 	}
 }
 
-// TestForgedJobsAreLeftOut: facts that no decision can have made take nothing down.
+// Impossible facts do not crash the comparison; the job counts as unreadable.
 func TestWhatIfSkipsForgedJobs(t *testing.T) {
 	w, _ := audittest.Scene(t, "liar")
 	all := w.Records()

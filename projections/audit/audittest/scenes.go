@@ -10,7 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Scenes are the fates that a job can have. Each returns the job's id.
+// Scenes holds one scenario for each way in which a job can end. Play runs the scenario and returns
+// the job's ID.
 var Scenes = []struct {
 	Name string
 	Play func(*World) string
@@ -49,7 +50,7 @@ var Scenes = []struct {
 		w.Refute()
 		w.Referees = nil
 		w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
-			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "it ran for too long",
+			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "the run timed out",
 		}}})
 		return id
 	}},
@@ -63,7 +64,7 @@ var Scenes = []struct {
 		id := w.spotCheck(w.submitWithCollusion(), false)
 		for range 2 {
 			w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
-				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "it ran for too long",
+				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "the run timed out",
 			}}})
 		}
 		w.Referees = nil
@@ -75,7 +76,7 @@ var Scenes = []struct {
 		w.Work()
 		w.Referees = nil
 		w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
-			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "the minute is used up",
+			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "the budget for this minute is exhausted",
 		}}})
 		return id
 	}},
@@ -130,7 +131,7 @@ var Scenes = []struct {
 		w.Ack(t)
 		w.Answer(t, "out", func(c *eventv1.ReturnResult) {
 			c.Attestation[0] ^= 1
-			c.Reject, c.Detail = eventv1.RejectReason_REJECT_REASON_SIGNATURE, "not the worker's"
+			c.Reject, c.Detail = eventv1.RejectReason_REJECT_REASON_SIGNATURE, "not the worker's signature"
 		})
 		w.Work()
 		return id
@@ -172,7 +173,7 @@ var Scenes = []struct {
 	}},
 }
 
-// Scene plays the scene of that name in a new world.
+// Scene runs the named scene in a new World, and returns the World and the job's ID.
 func Scene(t testing.TB, name string) (*World, string) {
 	t.Helper()
 	for _, s := range Scenes {
@@ -185,7 +186,7 @@ func Scene(t testing.TB, name string) (*World, string) {
 	return nil, ""
 }
 
-// Submitted submits a job that is not like the others.
+// Submitted submits a job after applying change to the command, and returns the job's ID.
 func (w *World) Submitted(change func(*eventv1.SubmitJob)) string {
 	w.count++
 	s := &eventv1.SubmitJob{Spec: w.Spec(), Policy: Rules(true)}
@@ -195,14 +196,14 @@ func (w *World) Submitted(change func(*eventv1.SubmitJob)) string {
 	return id
 }
 
-// Lie lets the next task's worker return something else.
+// Lie makes the worker of the next task return the given wrong output.
 func (w *World) Lie(output string) {
 	t := w.Take(0)
 	w.Ack(t)
 	w.Answer(t, output, nil)
 }
 
-// colluded is a job of which all sign the same lie.
+// submitWithCollusion submits a job whose workers all sign the same wrong result.
 func (w *World) submitWithCollusion() string {
 	id := w.Submit(true)
 	for len(w.Tasks) > 0 {
@@ -211,7 +212,7 @@ func (w *World) submitWithCollusion() string {
 	return id
 }
 
-// spotted lets the referee compute a part of a settled job.
+// spotCheck finishes a job and then runs a spot check on it, which passes if right is set.
 func (w *World) spotCheck(id string, right bool) string {
 	w.Work()
 	w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Spots: make([]byte, 32)}}})
@@ -224,7 +225,7 @@ func (w *World) spotCheck(id string, right bool) string {
 	return id
 }
 
-// Fail returns a result without an output.
+// Fail returns a signed result with the given status and an empty output.
 func (w *World) Fail(t actors.Task, status eventv1.ResultStatus) {
 	w.Answer(t, "", func(c *eventv1.ReturnResult) {
 		spec := w.SpecOf(t)
@@ -236,7 +237,8 @@ func (w *World) Fail(t actors.Task, status eventv1.ResultStatus) {
 	})
 }
 
-// Ringer is a lite_test whose answer is known.
+// Ringer submits a ringer, makes its worker return answer, and returns the job's ID. The correct
+// answer is "out of ringer".
 func (w *World) Ringer(answer string) string {
 	known := proof.Checksum(eventv1.ResultStatus_RESULT_STATUS_OK, 500, [32]byte(w.Blob([]byte("out of ringer")).Sha256))
 	id := w.Submitted(func(s *eventv1.SubmitJob) {

@@ -1,6 +1,7 @@
-// Package audittest makes small honest logs for audits, and the means to forge them.
+// Package audittest builds small, valid event logs for audit tests, and provides the means to forge
+// them.
 //
-// It is for tests alone: no socket, no clock, no dice.
+// It is deterministic: it uses no sockets, clocks or random numbers.
 package audittest
 
 import (
@@ -24,21 +25,22 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// World is a small orchestrator: it drives the pure rooms into a log in memory, with workers that have keys.
+// A World is a miniature orchestrator. It runs the entities' decision code against an in-memory
+// log, with simulated workers that sign their results.
 type World struct {
 	Log      *memlog.Log
 	Workers  []ed25519.PrivateKey
-	Tasks    []actors.Task    // delivered and not settled
-	Referees []actors.Referee // asked for and not answered
+	Tasks    []actors.Task    // delivered and not yet answered
+	Referees []actors.Referee // requested and not yet answered
 	Blobs    map[[32]byte][]byte
-	Draw     func(s *job.State) *eventv1.Draw // for the jobs with an allowance
+	Draw     func(s *job.State) *eventv1.Draw // supplies draws for jobs with an allowance
 
 	t          testing.TB
 	nowUs      int64
 	count      uint64
 	entities   map[actors.Address]*entityState
 	nextWorker int
-	slots      map[string]map[uint32]int // by job: which worker had each slot last
+	slots      map[string]map[uint32]int // by job and slot, the index of the last worker
 	queue      []actors.Effect
 }
 
@@ -47,7 +49,7 @@ type entityState struct {
 	next   uint64
 }
 
-// New returns an empty world.
+// New returns a World with 16 workers and an empty log.
 func New(t testing.TB) *World {
 	w := &World{t: t, Log: memlog.New(), nowUs: 1_700_000_000_000_000, entities: map[actors.Address]*entityState{}, slots: map[string]map[uint32]int{}, Blobs: map[[32]byte][]byte{}}
 	for i := range 16 {
@@ -56,17 +58,17 @@ func New(t testing.TB) *World {
 	return w
 }
 
-// Public is the public part of a key.
+// Public returns the public key of k.
 func Public(k ed25519.PrivateKey) []byte { return k.Public().(ed25519.PublicKey) }
 
-// Blob keeps content and names it.
+// Blob stores data and returns a reference to it.
 func (w *World) Blob(data []byte) *eventv1.BlobRef {
 	sum := sha256.Sum256(data)
 	w.Blobs[sum] = data
 	return &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))}
 }
 
-// Get makes the world a place where blobs are.
+// Get implements audit.Blobs.
 func (w *World) Get(_ context.Context, sum [32]byte) ([]byte, error) {
 	data, ok := w.Blobs[sum]
 	if !ok {
@@ -75,7 +77,7 @@ func (w *World) Get(_ context.Context, sum [32]byte) ([]byte, error) {
 	return data, nil
 }
 
-// Spec is a job like no other.
+// Spec returns a job spec with a unique input.
 func (w *World) Spec() *eventv1.JobSpec {
 	w.count++
 	return &eventv1.JobSpec{
@@ -84,7 +86,7 @@ func (w *World) Spec() *eventv1.JobSpec {
 	}
 }
 
-// Rules is the policy of the world's jobs.
+// Rules returns the default policy for test jobs. It requires signatures if attest is set.
 func Rules(attest bool) *eventv1.JobPolicy {
 	return &eventv1.JobPolicy{
 		Redundancy: 2, Margin: 2, MaxReplicas: 5, MaxAttempts: 3, AckTimeoutMs: 5000, MinExecutionTimeoutMs: 10_000,
@@ -93,7 +95,7 @@ func Rules(attest bool) *eventv1.JobPolicy {
 	}
 }
 
-// Submit submits a job and returns its id.
+// Submit submits a job with the default policy and returns its ID.
 func (w *World) Submit(attest bool) string {
 	w.count++
 	id := events.DeriveEntityID(binary.BigEndian.AppendUint64(nil, w.count))
@@ -101,7 +103,7 @@ func (w *World) Submit(attest bool) string {
 	return id
 }
 
-// Do decides, appends, folds and carries effects out until nothing is left to do.
+// Do executes a command, and then its effects until none are left.
 func (w *World) Do(to actors.Address, cmd *eventv1.Command) {
 	w.execute(to, cmd)
 	for len(w.queue) > 0 {
@@ -129,7 +131,7 @@ func (w *World) execute(to actors.Address, cmd *eventv1.Command) {
 	if l == nil {
 		kind, ok := rooms.Of(to.Room)
 		if !ok {
-			w.t.Fatalf("no room %q", to.Room)
+			w.t.Fatalf("unknown entity type %q", to.Room)
 		}
 		l = &entityState{entity: kind.Open(to.ID)}
 		w.entities[to] = l
@@ -141,7 +143,7 @@ func (w *World) execute(to actors.Address, cmd *eventv1.Command) {
 	}
 	d, err := l.entity.Decide(actors.Rules, cmd)
 	if err != nil {
-		return // a refusal writes nothing
+		return // a rejected command writes nothing
 	}
 	w.queue = append(w.queue, d.Effects...)
 	if len(d.Facts) == 0 {
@@ -170,7 +172,8 @@ func (w *World) execute(to actors.Address, cmd *eventv1.Command) {
 	w.queue = append(w.queue, l.entity.React(d.Facts)...)
 }
 
-// dispatch picks a worker by the seed, out of a short list that goes round. Who had another slot of the job last gets none.
+// dispatch assigns a slot to the worker that the seed selects from a rotating list of candidates.
+// The latest workers of the job's other slots are excluded.
 func (w *World) dispatch(s actors.Seek, slot uint32) {
 	head, err := w.Log.Head(context.Background())
 	if err != nil {
@@ -191,7 +194,7 @@ func (w *World) dispatch(s actors.Seek, slot uint32) {
 		w.nextWorker++
 	}
 	if len(list) == 0 {
-		return // it waits
+		return // the slot keeps waiting
 	}
 	seed := dispatch.Seed(uint64(head), s.Job, slot, 0)
 	picked := list[dispatch.Pick(seed, len(list))]
@@ -205,7 +208,7 @@ func (w *World) dispatch(s actors.Seek, slot uint32) {
 	}})
 }
 
-// Key is the key of the worker that has a task.
+// Key returns the private key of the worker that holds t.
 func (w *World) Key(t actors.Task) ed25519.PrivateKey {
 	return w.Workers[slices.IndexFunc(w.Workers, func(k ed25519.PrivateKey) bool { return string(Public(k)) == string(t.Worker) })]
 }
@@ -215,12 +218,13 @@ func (w *World) Ack(t actors.Task) {
 	w.Do(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}}})
 }
 
-// SpecOf is the job that a task belongs to.
+// SpecOf returns the spec of the job that t belongs to.
 func (w *World) SpecOf(t actors.Task) *eventv1.JobSpec {
 	return w.entities[actors.JobAddress(t.Job)].entity.State().(job.State).Spec
 }
 
-// Answer returns a result for a task: signed by its worker over what it returns.
+// Answer submits output as the result of t, signed by its worker. If change is not nil, it modifies
+// the command after signing.
 func (w *World) Answer(t actors.Task, output string, change func(*eventv1.ReturnResult)) {
 	spec := w.SpecOf(t)
 	out := w.Blob([]byte(output))
@@ -235,14 +239,14 @@ func (w *World) Answer(t actors.Task, output string, change func(*eventv1.Return
 	w.Do(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: c}})
 }
 
-// Take removes a task from those that are out.
+// Take removes the i-th task from Tasks and returns it.
 func (w *World) Take(i int) actors.Task {
 	t := w.Tasks[i]
 	w.Tasks = slices.Delete(w.Tasks, i, i+1)
 	return t
 }
 
-// Work lets honest workers do everything that is out.
+// Work completes all outstanding tasks with the correct result.
 func (w *World) Work() {
 	for len(w.Tasks) > 0 {
 		t := w.Take(0)
@@ -251,13 +255,13 @@ func (w *World) Work() {
 	}
 }
 
-// Expire lets the deadline of an acknowledgement pass.
+// Expire advances the clock and fires the acknowledgement timeout of t.
 func (w *World) Expire(t actors.Task) {
 	w.nowUs += 6_000_000
 	w.Do(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: t.Attempt}}})
 }
 
-// Refereed lets the referee answer rightly.
+// Refereed answers all outstanding referee requests with the correct result.
 func (w *World) Refereed() {
 	for len(w.Referees) > 0 {
 		r := w.Referees[0]
@@ -269,7 +273,7 @@ func (w *World) Refereed() {
 	}
 }
 
-// Refute lets the referee run a part of the chunk, which tells all lies from the truth.
+// Refute answers the next referee request with a partial run that refutes every wrong result.
 func (w *World) Refute() {
 	r := w.Referees[0]
 	w.Referees = w.Referees[1:]
@@ -283,7 +287,7 @@ func (w *World) Refute() {
 	w.Do(actors.JobAddress(r.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: c}})
 }
 
-// Records copies the log.
+// Records returns all records of the log.
 func (w *World) Records() []events.Record {
 	var all []events.Record
 	for r, err := range w.Log.ReadAll(context.Background(), 0, events.Filter{}) {
@@ -295,13 +299,13 @@ func (w *World) Records() []events.Record {
 	return all
 }
 
-// Forged is a log that holds what a forger wrote. Only reading works.
+// Forged is a read-only log of arbitrary records. Only Read and ReadAll may be called.
 type Forged struct {
 	events.Log
 	All []events.Record
 }
 
-// ReadAll reads what was forged.
+// ReadAll yields the matching records of All.
 func (f Forged) ReadAll(_ context.Context, after events.Position, only events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for _, r := range f.All {
@@ -312,7 +316,7 @@ func (f Forged) ReadAll(_ context.Context, after events.Position, only events.Fi
 	}
 }
 
-// Read reads a stream of what was forged.
+// Read yields the records of All that belong to the named stream.
 func (f Forged) Read(_ context.Context, name string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		n := 0
@@ -330,8 +334,8 @@ func (f Forged) Read(_ context.Context, name string, span events.Span) iter.Seq2
 	}
 }
 
-// CopyTo appends the world's log to another one, decision by decision. Positions stay as they are where the other log
-// is empty and counts them densely.
+// CopyTo appends the World's records to log, one decision per append. Positions are preserved if
+// log is empty and numbers its records consecutively.
 func (w *World) CopyTo(log events.Log) {
 	all := w.Records()
 	for i := 0; i < len(all); {
