@@ -18,20 +18,20 @@ const (
 
 // A recordProcessor receives the records of its share of the streams, in log order. It is used by a
 // single goroutine.
-type recordProcessor interface {
+type recordConsumer interface {
 	process(ctx context.Context, r *events.Record) error
 	finish(ctx context.Context) error
 }
 
 // processInParallel reads the log once and partitions its records among the processors. A job and
 // its assignments go to the same processor. Positions that do not increase are reported to order.
-func processInParallel[P recordProcessor](ctx context.Context, log Log, f events.Filter, processors []P, order *findings) error {
+func processInParallel[P recordConsumer](ctx context.Context, log Log, f events.Filter, consumers []P, order *findings) error {
 	group, ctx := errgroup.WithContext(ctx)
-	queues := make([]chan []events.Record, len(processors))
-	free := make(chan []events.Record, len(processors)*queuedBatches)
-	for i, p := range processors {
+	queues := make([]chan []events.Record, len(consumers))
+	free := make(chan []events.Record, len(consumers)*queuedBatches)
+	for i, p := range consumers {
 		queues[i] = make(chan []events.Record, queuedBatches)
-		group.Go(func() error { return runProcessor(ctx, p, queues[i], free) })
+		group.Go(func() error { return runConsumer(ctx, p, queues[i], free) })
 	}
 	group.Go(func() error {
 		defer func() {
@@ -44,7 +44,7 @@ func processInParallel[P recordProcessor](ctx context.Context, log Log, f events
 	return group.Wait()
 }
 
-func runProcessor(ctx context.Context, p recordProcessor, batches <-chan []events.Record, free chan<- []events.Record) error {
+func runConsumer(ctx context.Context, p recordConsumer, batches <-chan []events.Record, free chan<- []events.Record) error {
 	for batch := range batches {
 		for i := range batch {
 			if err := p.process(ctx, &batch[i]); err != nil {

@@ -74,7 +74,7 @@ func (c *Checker) Counts() Counts {
 	return n
 }
 
-func (c *Checker) wrong(rule Rule, format string, args ...any) {
+func (c *Checker) addFault(rule Rule, format string, args ...any) {
 	c.found = append(c.found, Fault{rule, fmt.Sprintf(format, args...)})
 }
 
@@ -82,19 +82,19 @@ func (c *Checker) wrong(rule Rule, format string, args ...any) {
 // holds until the next call.
 func (c *Checker) Take(r *events.Record) []Fault {
 	c.found = c.found[:0]
-	room, id, _ := strings.Cut(r.Stream, "-")
-	c.owned(room, id, r)
-	switch room {
+	entityType, id, _ := strings.Cut(r.Stream, "-")
+	c.checkOwner(entityType, id, r)
+	switch entityType {
 	case actors.JobType:
-		c.takeJob(id, r)
+		c.checkJob(id, r)
 	case actors.AssignmentType:
-		c.takeSlot(id, r)
+		c.checkSlot(id, r)
 	}
 	return c.found
 }
 
 // takeSlot follows who holds a slot.
-func (c *Checker) takeSlot(id string, r *events.Record) {
+func (c *Checker) checkSlot(id string, r *events.Record) {
 	switch r.Type {
 	case "AssignmentDispatched", "AssignmentStripped", "ResultReturned":
 	case "AssignmentDeadLettered", "AssignmentCancelled":
@@ -111,10 +111,10 @@ func (c *Checker) takeSlot(id string, r *events.Record) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
 		if held {
-			c.wrong(OneToken, "attempt %d is given out while attempt %d is in the hands of a worker", f.Attempt, now.attempt)
+			c.addFault(OneToken, "attempt %d is given out while attempt %d is in the hands of a worker", f.Attempt, now.attempt)
 		}
 		if job, slot, err := actors.ParseSlotID(id); err == nil && c.jobs[job].has(slot) {
-			c.wrong(OneToken, "attempt %d is given out although the job has the slot's result", f.Attempt)
+			c.addFault(OneToken, "attempt %d is given out although the job has the slot's result", f.Attempt)
 		}
 		c.live[id] = holder{f.Attempt, f.Token}
 	case *eventv1.AssignmentStripped:
@@ -127,7 +127,7 @@ func (c *Checker) takeSlot(id string, r *events.Record) {
 // release takes a slot out of the hands of its worker.
 func (c *Checker) release(id string, attempt uint32, how string) {
 	if now, held := c.live[id]; !held || now.attempt != attempt {
-		c.wrong(OneToken, "attempt %d is %s and was in nobody's hands", attempt, how)
+		c.addFault(OneToken, "attempt %d is %s and was in nobody's hands", attempt, how)
 		return
 	}
 	delete(c.live, id)

@@ -11,7 +11,7 @@ import (
 )
 
 // line is a record of a small log: its stream, the epoch that its writer had, and the fact.
-type line struct {
+type entry struct {
 	stream string
 	epoch  uint64
 	fact   events.Fact
@@ -25,34 +25,34 @@ const (
 	shard = "shard-41"
 )
 
-func submitted() line { return line{aJob, 1, &eventv1.JobSubmitted{}} }
+func submitted() entry { return entry{aJob, 1, &eventv1.JobSubmitted{}} }
 
-func given(slot string, attempt uint32) line {
-	return line{slot, 1, &eventv1.AssignmentDispatched{Attempt: attempt, Token: uint64(attempt)}}
+func dispatched(slot string, attempt uint32) entry {
+	return entry{slot, 1, &eventv1.AssignmentDispatched{Attempt: attempt, Token: uint64(attempt)}}
 }
 
-func stripped(slot string, attempt uint32) line {
-	return line{slot, 1, &eventv1.AssignmentStripped{Attempt: attempt}}
+func stripped(slot string, attempt uint32) entry {
+	return entry{slot, 1, &eventv1.AssignmentStripped{Attempt: attempt}}
 }
 
-func returned(slot string, attempt uint32) line {
-	return line{slot, 1, &eventv1.ResultReturned{Attempt: attempt}}
+func returned(slot string, attempt uint32) entry {
+	return entry{slot, 1, &eventv1.ResultReturned{Attempt: attempt}}
 }
 
-func counted(slot uint32, worker string) line {
-	return line{aJob, 1, &eventv1.ReplicaReturned{Slot: slot, Worker: []byte(worker)}}
+func counted(slot uint32, worker string) entry {
+	return entry{aJob, 1, &eventv1.ReplicaReturned{Slot: slot, Worker: []byte(worker)}}
 }
 
-func verified(agreeing ...uint32) line {
-	return line{aJob, 1, &eventv1.TaskVerified{Agreeing: agreeing}}
+func verified(agreeing ...uint32) entry {
+	return entry{aJob, 1, &eventv1.TaskVerified{Agreeing: agreeing}}
 }
-func taken(node string) line { return line{shard, 0, &eventv1.ShardTaken{Node: node}} }
+func taken(node string) entry { return entry{shard, 0, &eventv1.ShardTaken{Node: node}} }
 
 // clustered is written by processes that share the log.
-func clustered() line { return line{"cluster-members", 0, &eventv1.MemberJoined{}} }
+func clustered() entry { return entry{"cluster-members", 0, &eventv1.MemberJoined{}} }
 
 // read takes a log, and answers the rules that its records break as "RULE at LINE".
-func read(t *testing.T, c *Checker, log []line) (broken []string) {
+func violations(t *testing.T, c *Checker, log []entry) (broken []string) {
 	t.Helper()
 	revs := map[string]uint64{}
 	for i, l := range log {
@@ -73,51 +73,51 @@ func read(t *testing.T, c *Checker, log []line) (broken []string) {
 }
 
 func TestRules(t *testing.T) {
-	dead := line{aJob, 1, &eventv1.JobDeadLettered{}}
-	requeued := line{aJob, 1, &eventv1.JobRequeued{Round: 2}}
-	discarded := line{aJob, 1, &eventv1.JobDiscarded{}}
-	cancelled := line{aJob, 1, &eventv1.JobCancelled{}}
-	whole := []line{
-		taken("anna"), submitted(), given(slot0, 1), given(slot1, 1), stripped(slot0, 1), given(slot0, 2),
+	dead := entry{aJob, 1, &eventv1.JobDeadLettered{}}
+	requeued := entry{aJob, 1, &eventv1.JobRequeued{Round: 2}}
+	discarded := entry{aJob, 1, &eventv1.JobDiscarded{}}
+	cancelled := entry{aJob, 1, &eventv1.JobCancelled{}}
+	whole := []entry{
+		taken("anna"), submitted(), dispatched(slot0, 1), dispatched(slot1, 1), stripped(slot0, 1), dispatched(slot0, 2),
 		returned(slot1, 1), counted(1, "w"), returned(slot0, 2), counted(0, "x"), verified(0, 1),
 	}
 	for name, c := range map[string]struct {
-		log  []line
+		log  []entry
 		want []string
 	}{
 		"a job that is verified":                    {whole, nil},
-		"a dead letter that is requeued, discarded": {[]line{submitted(), dead, requeued, dead, discarded}, nil},
+		"a dead letter that is requeued, discarded": {[]entry{submitted(), dead, requeued, dead, discarded}, nil},
 
 		"verified twice":               {append(slices.Clone(whole), verified(0, 1)), []string{"one_end at 11"}},
-		"verified and cancelled":       {[]line{submitted(), verified(), cancelled}, []string{"one_end at 2"}},
-		"verified and a dead letter":   {[]line{submitted(), verified(), dead}, []string{"one_end at 2"}},
-		"a dead letter that is ended":  {[]line{submitted(), dead, verified()}, []string{"one_end at 2"}},
-		"discarded twice":              {[]line{submitted(), dead, discarded, discarded}, []string{"one_end at 3"}},
-		"requeued though verified":     {[]line{submitted(), verified(), requeued}, []string{"one_end at 2"}},
-		"an end that nobody asked for": {[]line{verified()}, []string{"one_end at 0"}},
-		"accepted twice":               {[]line{submitted(), submitted()}, []string{"one_end at 1"}},
+		"verified and cancelled":       {[]entry{submitted(), verified(), cancelled}, []string{"one_end at 2"}},
+		"verified and a dead letter":   {[]entry{submitted(), verified(), dead}, []string{"one_end at 2"}},
+		"a dead letter that is ended":  {[]entry{submitted(), dead, verified()}, []string{"one_end at 2"}},
+		"discarded twice":              {[]entry{submitted(), dead, discarded, discarded}, []string{"one_end at 3"}},
+		"requeued though verified":     {[]entry{submitted(), verified(), requeued}, []string{"one_end at 2"}},
+		"an end that nobody asked for": {[]entry{verified()}, []string{"one_end at 0"}},
+		"accepted twice":               {[]entry{submitted(), submitted()}, []string{"one_end at 1"}},
 
-		"a slot in two hands":            {[]line{submitted(), given(slot0, 1), given(slot0, 2)}, []string{"one_token at 2"}},
-		"a result of an earlier attempt": {[]line{submitted(), given(slot0, 1), stripped(slot0, 1), given(slot0, 2), returned(slot0, 1)}, []string{"one_token at 4"}},
-		"a result of nobody":             {[]line{submitted(), given(slot0, 1), stripped(slot0, 1), returned(slot0, 1)}, []string{"one_token at 3"}},
+		"a slot in two hands":            {[]entry{submitted(), dispatched(slot0, 1), dispatched(slot0, 2)}, []string{"one_token at 2"}},
+		"a result of an earlier attempt": {[]entry{submitted(), dispatched(slot0, 1), stripped(slot0, 1), dispatched(slot0, 2), returned(slot0, 1)}, []string{"one_token at 4"}},
+		"a result of nobody":             {[]entry{submitted(), dispatched(slot0, 1), stripped(slot0, 1), returned(slot0, 1)}, []string{"one_token at 3"}},
 		"given out though returned": {
-			[]line{submitted(), given(slot0, 1), returned(slot0, 1), counted(0, "w"), given(slot0, 2)},
+			[]entry{submitted(), dispatched(slot0, 1), returned(slot0, 1), counted(0, "w"), dispatched(slot0, 2)},
 			[]string{"one_token at 4"},
 		},
 
-		"a result that counts twice":        {[]line{submitted(), counted(0, "w"), counted(0, "w")}, []string{"paid_once at 2"}},
-		"a slot that is paid twice":         {[]line{submitted(), counted(0, "w"), verified(0, 0)}, []string{"paid_once at 2"}},
-		"a worker that is paid for two":     {[]line{submitted(), counted(0, "w"), counted(1, "w"), verified(0, 1)}, []string{"paid_once at 3"}},
-		"a worker that is paid once a time": {[]line{submitted(), counted(0, "w"), dead, requeued, counted(2, "w"), verified(2)}, nil},
+		"a result that counts twice":        {[]entry{submitted(), counted(0, "w"), counted(0, "w")}, []string{"paid_once at 2"}},
+		"a slot that is paid twice":         {[]entry{submitted(), counted(0, "w"), verified(0, 0)}, []string{"paid_once at 2"}},
+		"a worker that is paid for two":     {[]entry{submitted(), counted(0, "w"), counted(1, "w"), verified(0, 1)}, []string{"paid_once at 3"}},
+		"a worker that is paid once a time": {[]entry{submitted(), counted(0, "w"), dead, requeued, counted(2, "w"), verified(2)}, nil},
 
-		"a late write":                     {[]line{clustered(), taken("anna"), submitted(), taken("bert"), verified()}, []string{"one_owner at 4"}},
-		"a late write of a slot":           {[]line{clustered(), taken("anna"), submitted(), taken("anna"), given(slot0, 1)}, []string{"one_owner at 4"}},
-		"a late write before conditions":   {[]line{taken("anna"), submitted(), taken("bert"), verified()}, nil},
-		"another shard that was taken":     {[]line{clustered(), taken("anna"), submitted(), {"shard-42", 0, &eventv1.ShardTaken{Node: "bert"}}, verified()}, nil},
-		"a shard that cannot be is passed": {[]line{{"shard-256", 0, &eventv1.ShardTaken{}}, {"shard-x", 0, &eventv1.ShardTaken{}}}, nil},
+		"a late write":                     {[]entry{clustered(), taken("anna"), submitted(), taken("bert"), verified()}, []string{"one_owner at 4"}},
+		"a late write of a slot":           {[]entry{clustered(), taken("anna"), submitted(), taken("anna"), dispatched(slot0, 1)}, []string{"one_owner at 4"}},
+		"a late write before conditions":   {[]entry{taken("anna"), submitted(), taken("bert"), verified()}, nil},
+		"another shard that was taken":     {[]entry{clustered(), taken("anna"), submitted(), {"shard-42", 0, &eventv1.ShardTaken{Node: "bert"}}, verified()}, nil},
+		"a shard that cannot be is passed": {[]entry{{"shard-256", 0, &eventv1.ShardTaken{}}, {"shard-x", 0, &eventv1.ShardTaken{}}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := read(t, New(), c.log); !slices.Equal(got, c.want) {
+			if got := violations(t, New(), c.log); !slices.Equal(got, c.want) {
 				t.Errorf("breaks %q, want %q", got, c.want)
 			}
 		})
@@ -125,16 +125,16 @@ func TestRules(t *testing.T) {
 }
 
 func TestOneWorkerInTwoSlotsIsExplainedOnlyByALateDispatch(t *testing.T) {
-	onTime := []line{clustered(), taken("anna"), submitted(), given(slot0, 1), taken("bert")}
-	late := []line{clustered(), taken("anna"), submitted(), taken("bert"), given(slot0, 1)}
-	end := []line{counted(0, "w"), counted(1, "w"), counted(2, "v"), verified(0, 1, 2)}
+	onTime := []entry{clustered(), taken("anna"), submitted(), dispatched(slot0, 1), taken("bert")}
+	late := []entry{clustered(), taken("anna"), submitted(), taken("bert"), dispatched(slot0, 1)}
+	end := []entry{counted(0, "w"), counted(1, "w"), counted(2, "v"), verified(0, 1, 2)}
 	for _, c := range []struct {
-		begin []line
+		begin []entry
 		want  []string
 	}{{onTime, []string{"paid_once at 8"}}, {late, nil}} {
 		checker := New()
 		checker.Unfenced = true
-		if got := read(t, checker, slices.Concat(c.begin, end)); !slices.Equal(got, c.want) {
+		if got := violations(t, checker, slices.Concat(c.begin, end)); !slices.Equal(got, c.want) {
 			t.Errorf("breaks %q, want %q", got, c.want)
 		}
 	}
@@ -143,13 +143,13 @@ func TestOneWorkerInTwoSlotsIsExplainedOnlyByALateDispatch(t *testing.T) {
 func TestCounts(t *testing.T) {
 	c := New()
 	c.Unfenced = true
-	if broken := read(t, c, []line{
-		clustered(), taken("anna"), submitted(), given(slot0, 1),
+	if broken := violations(t, c, []entry{
+		clustered(), taken("anna"), submitted(), dispatched(slot0, 1),
 		{"job-a", 0, &eventv1.JobSubmitted{}},
 		{"job-a", 0, &eventv1.JobDeadLettered{}},
 		{"job-b", 0, &eventv1.JobSubmitted{}},
 		{"job-b", 0, &eventv1.TaskVerified{}},
-		taken("bert"), given(slot1, 1),
+		taken("bert"), dispatched(slot1, 1),
 	}); broken != nil {
 		t.Errorf("breaks %q", broken)
 	}
@@ -159,11 +159,11 @@ func TestCounts(t *testing.T) {
 }
 
 // TestForgetsWhatEnded: a log of any length takes the memory of what is open.
-func TestForgetsWhatEnded(t *testing.T) {
+func TestFinishedJobsAreReleased(t *testing.T) {
 	c := New()
 	for i := range 1000 {
 		id := fmt.Sprint(i)
-		read(t, c, []line{
+		violations(t, c, []entry{
 			{"job-" + id, 0, &eventv1.JobSubmitted{}},
 			{"assignment-" + id + "-0", 0, &eventv1.AssignmentDispatched{Attempt: 1}},
 			{"assignment-" + id + "-0", 0, &eventv1.AssignmentCancelled{}},
@@ -181,8 +181,8 @@ func TestShards(t *testing.T) {
 		aJob: 41, slot0: 41, "assignment-fab0vtkrr22nf6ngbxz00d0000-2": 102,
 		"worker-c1b0b621665b559d0311944e5a01606049bed9c422a12dc8561e792b40dfaea6": 81,
 	} {
-		room, id, _ := strings.Cut(stream, "-")
-		if got := shardOf(room, id); got != want {
+		entityType, id, _ := strings.Cut(stream, "-")
+		if got := shardOf(entityType, id); got != want {
 			t.Errorf("%s: shard %d, want %d", stream, got, want)
 		}
 	}

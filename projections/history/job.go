@@ -31,12 +31,12 @@ func (j *job) find(slot uint32) int {
 func (j *job) has(slot uint32) bool { return j.find(slot) >= 0 }
 
 // takeJob follows a job from its acceptance to its end.
-func (c *Checker) takeJob(id string, r *events.Record) {
+func (c *Checker) checkJob(id string, r *events.Record) {
 	j := c.jobs[id]
 	switch r.Type {
 	case "JobSubmitted":
 		if r.Rev != 0 {
-			c.wrong(OneEnd, "the job is accepted again")
+			c.addFault(OneEnd, "the job is accepted again")
 			return
 		}
 		c.counts.Jobs++
@@ -45,12 +45,12 @@ func (c *Checker) takeJob(id string, r *events.Record) {
 		if j == nil && corrects(r) {
 			return
 		}
-		if c.closes(j, r.Type) {
-			c.pay(j, r)
+		if c.checkOpen(j, r.Type) {
+			c.checkPayment(j, r)
 			c.end(id)
 		}
 	case "JobCancelled":
-		if c.closes(j, r.Type) {
+		if c.checkOpen(j, r.Type) {
 			c.end(id)
 		}
 	case "JobDeadLettered":
@@ -60,13 +60,13 @@ func (c *Checker) takeJob(id string, r *events.Record) {
 			c.counts.Dead++
 			return
 		}
-		if c.closes(j, r.Type) {
+		if c.checkOpen(j, r.Type) {
 			j.dead, j.results = true, nil
 			c.counts.Dead++
 		}
 	case "JobRequeued", "JobDiscarded":
 		if j == nil || !j.dead {
-			c.wrong(OneEnd, "%s, and the job is no dead letter", r.Type)
+			c.addFault(OneEnd, "%s, and the job is no dead letter", r.Type)
 			return
 		}
 		c.counts.Dead--
@@ -74,7 +74,7 @@ func (c *Checker) takeJob(id string, r *events.Record) {
 			c.end(id)
 		}
 	case "ReplicaReturned":
-		c.count(j, r)
+		c.recordResult(j, r)
 	}
 }
 
@@ -85,11 +85,11 @@ func corrects(r *events.Record) bool {
 }
 
 // closes reports whether a job is open that a verdict ends.
-func (c *Checker) closes(j *job, verdict string) bool {
+func (c *Checker) checkOpen(j *job, verdict string) bool {
 	if j != nil && !j.dead {
 		return true
 	}
-	c.wrong(OneEnd, "%s, and the job has ended before or was never accepted", verdict)
+	c.addFault(OneEnd, "%s, and the job has ended before or was never accepted", verdict)
 	return false
 }
 
@@ -99,14 +99,14 @@ func (c *Checker) end(id string) {
 }
 
 // count notes a result that the job takes.
-func (c *Checker) count(j *job, r *events.Record) {
+func (c *Checker) recordResult(j *job, r *events.Record) {
 	fact, err := events.Decode(*r)
 	f, ok := fact.(*eventv1.ReplicaReturned)
 	if err != nil || !ok || j == nil {
 		return
 	}
 	if j.has(f.Slot) {
-		c.wrong(PaidOnce, "the job counts the result of slot %d again", f.Slot)
+		c.addFault(PaidOnce, "the job counts the result of slot %d again", f.Slot)
 		return
 	}
 	j.results = append(j.results, result{f.Slot, string(f.Worker)})
@@ -114,14 +114,14 @@ func (c *Checker) count(j *job, r *events.Record) {
 
 // lateDispatch notes that a former owner of the shard has dispatched a slot. On a log that cannot refuse this, the new owner
 // may give another slot of the job to the same worker. The vote counts that worker once, and the ledger pays it once.
-func (c *Checker) lateDispatch(slot string) {
+func (c *Checker) markRaced(slot string) {
 	if id, _, err := actors.ParseSlotID(slot); err == nil && c.jobs[id] != nil {
 		c.jobs[id].raced = true
 	}
 }
 
 // pay looks at whom a verdict pays.
-func (c *Checker) pay(j *job, r *events.Record) {
+func (c *Checker) checkPayment(j *job, r *events.Record) {
 	fact, err := events.Decode(*r)
 	f, ok := fact.(*eventv1.TaskVerified)
 	if err != nil || !ok {
@@ -136,9 +136,9 @@ func (c *Checker) pay(j *job, r *events.Record) {
 		for _, p := range paid {
 			switch {
 			case p.slot == slot:
-				c.wrong(PaidOnce, "slot %d is paid twice", slot)
+				c.addFault(PaidOnce, "slot %d is paid twice", slot)
 			case p.worker == now.worker && now.worker != "" && !(c.Unfenced && j.raced):
-				c.wrong(PaidOnce, "worker %x is paid for slots %d and %d", now.worker, p.slot, slot)
+				c.addFault(PaidOnce, "worker %x is paid for slots %d and %d", now.worker, p.slot, slot)
 			}
 		}
 		paid = append(paid, now)

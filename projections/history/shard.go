@@ -12,35 +12,35 @@ import (
 )
 
 // shards is how many there are: every process divides its entities by the same number.
-const shards = 256
+const shardCount = 256
 
 // owners is who has the shards.
 type owners struct {
-	taken [shards]uint64 // how often: the epoch of the owner
-	nodes [shards]string
+	epochs [shardCount]uint64 // how often: the epoch of the owner
+	nodes  [shardCount]string
 	// fenced says that processes which share the log make their appends conditional: they enter themselves as members.
 	// Before that, two could write for one shard.
 	fenced bool
 }
 
 // shardOf is the shard of an entity: a job and its slots share one.
-func shardOf(room, id string) int {
-	if room == actors.AssignmentType {
+func shardOf(entityType, id string) int {
+	if entityType == actors.AssignmentType {
 		if job, _, err := actors.ParseSlotID(id); err == nil {
 			id = job
 		}
 	}
 	f := fnv.New32a()
 	f.Write([]byte(id))
-	return int(f.Sum32() % shards)
+	return int(f.Sum32() % shardCount)
 }
 
 // owned checks that a record was written by who had its shard.
-func (c *Checker) owned(room, id string, r *events.Record) {
-	switch room {
+func (c *Checker) checkOwner(entityType, id string, r *events.Record) {
+	switch entityType {
 	case actors.ShardType:
 		if r.Type == "ShardTaken" {
-			c.take(id, r)
+			c.recordOwner(id, r)
 		}
 		return
 	case actors.JobType, actors.AssignmentType, actors.WorkerType, actors.PipelineType, actors.ModuleType, actors.PolicyType,
@@ -53,29 +53,29 @@ func (c *Checker) owned(room, id string, r *events.Record) {
 	if epoch == 0 {
 		return
 	}
-	shard := shardOf(room, id)
-	if taken := c.shards.taken[shard]; epoch < taken {
+	shard := shardOf(entityType, id)
+	if taken := c.shards.epochs[shard]; epoch < taken {
 		c.counts.LateWrites++
 		if r.Type == "AssignmentDispatched" {
-			c.lateDispatch(id)
+			c.markRaced(id)
 		}
 		if c.shards.fenced && !c.Unfenced {
-			c.wrong(OneOwner, "written under epoch %d of shard %d, which %q has taken since under epoch %d", epoch, shard, c.shards.nodes[shard], taken)
+			c.addFault(OneOwner, "written under epoch %d of shard %d, which %q has taken since under epoch %d", epoch, shard, c.shards.nodes[shard], taken)
 		}
 	}
 }
 
-func (c *Checker) take(id string, r *events.Record) {
+func (c *Checker) recordOwner(id string, r *events.Record) {
 	shard, err := strconv.Atoi(id)
 	fact, bad := events.Decode(*r)
 	f, ok := fact.(*eventv1.ShardTaken)
-	if err != nil || bad != nil || !ok || shard < 0 || shard >= shards {
+	if err != nil || bad != nil || !ok || shard < 0 || shard >= shardCount {
 		return
 	}
 	if before := c.shards.nodes[shard]; before != "" && before != f.Node {
 		c.counts.Takeovers++
 	}
-	c.shards.taken[shard], c.shards.nodes[shard] = r.Rev+1, f.Node
+	c.shards.epochs[shard], c.shards.nodes[shard] = r.Rev+1, f.Node
 }
 
 // epochField is the number of eventv1.Envelope's epoch. All else in an envelope is passed over: it has a whole command.

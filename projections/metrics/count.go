@@ -9,7 +9,7 @@ import (
 )
 
 // labelled are the facts whose contents are counted; of the others the type is enough.
-var labelled = map[string]bool{
+var decodedTypes = map[string]bool{
 	"JobSubmitted": true, "TaskVerified": true, "JobDeadLettered": true, "RefereeDecided": true, "ResultReturned": true,
 	"ResultRejected": true, "AssignmentStripped": true, "WorkerAdmitted": true, "AdmissionRejected": true,
 	"ChallengePassed": true, "ChallengeFailed": true,
@@ -27,9 +27,9 @@ func (m *Metrics) count(r *events.Record, fact events.Fact) {
 		s.counter(s.submitted, int32(kind), func() []string { return []string{label(kind.String(), "JOB_KIND_")} }).Inc()
 		m.open.put(r.Stream, f.GetAtUs())
 	case *eventv1.TaskVerified:
-		m.verified(r.Stream, f)
+		m.countVerified(r.Stream, f)
 	case *eventv1.JobDeadLettered:
-		m.open.take(r.Stream)
+		m.open.remove(r.Stream)
 		if f.GetCorrects() {
 			s.corrected.Inc()
 		}
@@ -78,7 +78,7 @@ func (m *Metrics) countType(r *events.Record) {
 	case "JobRequeued":
 		s.requeued.Inc()
 	case "JobCancelled", "JobDiscarded":
-		m.open.take(r.Stream)
+		m.open.remove(r.Stream)
 		s.decided.WithLabelValues(strings.ToLower(r.Type[len("Job"):]), "").Inc()
 	case "WorkerBanned":
 		s.banned.Inc()
@@ -87,7 +87,7 @@ func (m *Metrics) countType(r *events.Record) {
 	}
 }
 
-func (m *Metrics) verified(stream string, f *eventv1.TaskVerified) {
+func (m *Metrics) countVerified(stream string, f *eventv1.TaskVerified) {
 	s := m.series
 	if f.GetCorrects() {
 		s.corrected.Inc()
@@ -97,12 +97,12 @@ func (m *Metrics) verified(stream string, f *eventv1.TaskVerified) {
 	s.replicas.WithLabelValues("agreeing").Add(float64(len(f.GetAgreeing())))
 	s.replicas.WithLabelValues("contradicted").Add(float64(len(f.GetContradicted())))
 	s.fuel.Add(float64(f.GetFuel()))
-	if since, ok := m.open.take(stream); ok && f.GetAtUs() >= since {
+	if since, ok := m.open.remove(stream); ok && f.GetAtUs() >= since {
 		s.latency.Observe(float64(f.GetAtUs()-since) / 1e6)
 	}
 }
 
-var known = func() map[string]bool {
+var knownTypes = func() map[string]bool {
 	m := make(map[string]bool)
 	for _, t := range events.Types() {
 		m[t] = true
@@ -112,7 +112,7 @@ var known = func() map[string]bool {
 
 // typeLabel keeps the set of labels closed: other writers may append what they like.
 func typeLabel(t string) string {
-	if known[t] {
+	if knownTypes[t] {
 		return t
 	}
 	return "other"

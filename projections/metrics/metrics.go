@@ -65,7 +65,7 @@ var (
 func New(start events.Position, src Sources) *Metrics {
 	m := &Metrics{series: newSeries(), registry: prometheus.NewRegistry(), at: start, start: start, open: newSubmissions(maxSubmissions)}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		collectors.NewBuildInfoCollector(), newFigures(src))
+		collectors.NewBuildInfoCollector(), newProcessCollector(src))
 	m.registry.MustRegister(m.series.all()...)
 	m.scrape = promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4, EnableOpenMetrics: true})
 	return m
@@ -96,7 +96,7 @@ func (m *Metrics) Position() events.Position {
 func (m *Metrics) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
 	facts := make([]events.Fact, len(batch))
 	for i := range batch {
-		if !labelled[batch[i].Type] {
+		if !decodedTypes[batch[i].Type] {
 			continue
 		}
 		f, err := projections.Fact(&batch[i])

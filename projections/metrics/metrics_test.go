@@ -122,7 +122,7 @@ func TestFactsBecomeSeries(t *testing.T) {
 }
 
 // TestLabelsAreClosed holds that nothing which a stranger chooses becomes a label.
-func TestLabelsAreClosed(t *testing.T) {
+func TestLabelValuesAreBounded(t *testing.T) {
 	m := New(0, Sources{})
 	var batch []events.Record
 	for i := range 500 {
@@ -142,7 +142,7 @@ func TestLabelsAreClosed(t *testing.T) {
 	})
 }
 
-func TestDamageStops(t *testing.T) {
+func TestApplyFailsOnUndecodableFact(t *testing.T) {
 	m := New(7, Sources{})
 	r := record(t, 8, "job-a", &eventv1.TaskVerified{})
 	r.Data = []byte{0xff}
@@ -159,20 +159,20 @@ func TestRememberedSubmissionsAreBounded(t *testing.T) {
 	s.put("a", 1)
 	s.put("b", 2)
 	s.put("c", 3)
-	if _, ok := s.take("c"); ok {
+	if _, ok := s.remove("c"); ok {
 		t.Fatal("the third of two was remembered")
 	}
-	if us, ok := s.take("b"); !ok || us != 2 {
+	if us, ok := s.remove("b"); !ok || us != 2 {
 		t.Fatalf("b: %d %v", us, ok)
 	}
 	s.put("c", 3)
-	if us, ok := s.take("c"); !ok || us != 3 {
+	if us, ok := s.remove("c"); !ok || us != 3 {
 		t.Fatalf("c after there was room: %d %v", us, ok)
 	}
 }
 
 // TestFollowsTheLog runs the projection as the product does, and scrapes what the process says of itself.
-func TestFollowsTheLog(t *testing.T) {
+func TestScrapeWithRunner(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
 	var runner *projections.Runner

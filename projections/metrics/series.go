@@ -7,7 +7,7 @@ import (
 )
 
 // durations in seconds, from one millisecond to ten minutes.
-var durations = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600}
+var durationBuckets = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600}
 
 // series are the counters that facts move.
 type series struct {
@@ -35,25 +35,25 @@ type series struct {
 	latency     prometheus.Histogram
 	run         prometheus.Histogram
 
-	kept map[keptAs]prometheus.Counter
+	cached map[counterKey]prometheus.Counter
 }
 
 // keptAs names a counter of a vector by a value from a closed set.
-type keptAs struct {
+type counterKey struct {
 	vector *prometheus.CounterVec
 	value  int32
 }
 
 // maxKept bounds the counters that are kept: a log may have values that the schema has not.
-const maxKept = 256
+const maxCachedCounters = 256
 
 // counter finds one that every job moves without making its labels again.
 func (s *series) counter(vector *prometheus.CounterVec, value int32, labels func() []string) prometheus.Counter {
-	c := s.kept[keptAs{vector, value}]
+	c := s.cached[counterKey{vector, value}]
 	if c == nil {
 		c = vector.WithLabelValues(labels()...)
-		if len(s.kept) < maxKept {
-			s.kept[keptAs{vector, value}] = c
+		if len(s.cached) < maxCachedCounters {
+			s.cached[counterKey{vector, value}] = c
 		}
 	}
 	return c
@@ -67,10 +67,10 @@ func newSeries() *series {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "shardy_" + name, Help: help}, labels)
 	}
 	histogram := func(name, help string) prometheus.Histogram {
-		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: "shardy_" + name, Help: help, Buckets: durations})
+		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: "shardy_" + name, Help: help, Buckets: durationBuckets})
 	}
 	return &series{
-		kept:        map[keptAs]prometheus.Counter{},
+		cached:      map[counterKey]prometheus.Counter{},
 		events:      vector("log_events_total", "Events of the log, by type of fact.", "type"),
 		submitted:   vector("jobs_submitted_total", "Jobs submitted.", "kind"),
 		decided:     vector("jobs_decided_total", "Jobs that came to an end; basis is what a verdict rests on.", "outcome", "basis"),

@@ -20,7 +20,7 @@ func (s *submissions) put(stream string, us int64) {
 	}
 }
 
-func (s *submissions) take(stream string) (us int64, ok bool) {
+func (s *submissions) remove(stream string) (us int64, ok bool) {
 	us, ok = s.at[stream]
 	delete(s.at, stream)
 	return us, ok

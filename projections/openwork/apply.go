@@ -15,21 +15,21 @@ func (w *Work) apply(r *events.Record, fact events.Fact) {
 	} else if id, ok := entity(r.Stream, "pipeline-"); ok {
 		w.applyPipeline(id, r, fact)
 	} else if f, ok := fact.(*eventv1.ModuleAdmitted); ok {
-		w.modules.begin(hex.EncodeToString(f.GetName()), uint64(r.Pos), f)
+		w.modules.add(hex.EncodeToString(f.GetName()), uint64(r.Pos), f)
 	}
 }
 
 func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 	open := func() {
 		if _, known := w.jobs.get(id); !known {
-			w.jobs.begin(strings.Clone(id), uint64(r.Pos), struct{}{})
+			w.jobs.add(strings.Clone(id), uint64(r.Pos), struct{}{})
 		}
 	}
 	switch f := fact.(type) {
 	case *eventv1.JobSubmitted:
 		open()
 		if pipeline := f.GetSpec().GetPipeline(); pipeline != "" {
-			w.chunks.begin(strings.Clone(id), uint64(r.Pos), pipeline)
+			w.chunks.add(strings.Clone(id), uint64(r.Pos), pipeline)
 		}
 	case *eventv1.JobRequeued:
 		open()
@@ -39,11 +39,11 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 		}
 	case *eventv1.RefereeDecided:
 		if f.Again {
-			w.jobs.drop(id)
+			w.jobs.remove(id)
 		}
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled:
-		w.jobs.drop(id)
-		w.chunks.drop(id)
+		w.jobs.remove(id)
+		w.chunks.remove(id)
 	}
 }
 
@@ -51,9 +51,9 @@ func (w *Work) applyPipeline(id string, r *events.Record, fact events.Fact) {
 	switch fact.(type) {
 	case *eventv1.PipelineSubmitted:
 		if _, known := w.pipelines.get(id); !known {
-			w.pipelines.begin(strings.Clone(id), uint64(r.Pos), struct{}{})
+			w.pipelines.add(strings.Clone(id), uint64(r.Pos), struct{}{})
 		}
 	case *eventv1.PipelineCompleted, *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
-		w.pipelines.drop(id)
+		w.pipelines.remove(id)
 	}
 }

@@ -271,29 +271,29 @@ func (w *Work) decodeEntry(kind byte, at uint64, b []byte) error {
 	}
 	switch kind {
 	case 'j':
-		return beginOnce(&w.jobs, string(b), at, struct{}{})
+		return addUnique(&w.jobs, string(b), at, struct{}{})
 	case 'c':
 		job, pipeline, ok := strings.Cut(string(b), " ")
 		if !ok {
 			return fmt.Errorf("%w: job %q lacks its pipeline", ErrCheckpoint, job)
 		}
-		return beginOnce(&w.chunks, job, at, pipeline)
+		return addUnique(&w.chunks, job, at, pipeline)
 	case 'p':
-		return beginOnce(&w.pipelines, string(b), at, struct{}{})
+		return addUnique(&w.pipelines, string(b), at, struct{}{})
 	case 'm':
 		m := new(eventv1.ModuleAdmitted)
 		if err := proto.Unmarshal(b, m); err != nil {
 			return fmt.Errorf("%w: %w", ErrCheckpoint, err)
 		}
-		return beginOnce(&w.modules, hex.EncodeToString(m.GetName()), at, m)
+		return addUnique(&w.modules, hex.EncodeToString(m.GetName()), at, m)
 	}
 	return fmt.Errorf("%w: unknown kind of entry %q", ErrCheckpoint, kind)
 }
 
-func beginOnce[T any](t *table[T], id string, at uint64, v T) error {
+func addUnique[T any](t *table[T], id string, at uint64, v T) error {
 	if _, twice := t.get(id); twice {
 		return fmt.Errorf("%w: %q twice", ErrCheckpoint, id)
 	}
-	t.begin(id, at, v)
+	t.add(id, at, v)
 	return nil
 }

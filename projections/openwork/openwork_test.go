@@ -100,7 +100,7 @@ func TestJobsOpenAndClose(t *testing.T) {
 	}
 }
 
-func TestClosedJobsLeaveNothing(t *testing.T) {
+func TestClosedJobsAreReleased(t *testing.T) {
 	l := memlog.New()
 	w := openWork(t, "", l, Options{})
 	write(t, l, "job-open", submitted("", ""))
@@ -132,7 +132,7 @@ func TestPipelines(t *testing.T) {
 	}
 }
 
-func TestModulesTurnPages(t *testing.T) {
+func TestListModulesPaginates(t *testing.T) {
 	l := memlog.New()
 	w := openWork(t, "", l, Options{})
 	for i := range 7 {
@@ -140,15 +140,15 @@ func TestModulesTurnPages(t *testing.T) {
 	}
 	catchUp(t, w, l)
 	var got []uint64
-	for place := ""; ; {
-		rows, next, err := w.ListModules(place, 3)
+	for cursor := ""; ; {
+		rows, next, err := w.ListModules(cursor, 3)
 		if err != nil || len(rows) > 3 {
 			t.Fatal(rows, err)
 		}
 		for _, m := range rows {
 			got = append(got, m.GetSize())
 		}
-		if place = next; next == "" {
+		if cursor = next; next == "" {
 			break
 		}
 	}
@@ -163,13 +163,13 @@ func TestModulesTurnPages(t *testing.T) {
 }
 
 // history writes random but lawful life into a log.
-func history(t testing.TB, l events.Log, dice *rand.Rand, n int) {
+func writeRandomHistory(t testing.TB, l events.Log, rng *rand.Rand, n int) {
 	for range n {
-		id := dice.IntN(200)
+		id := rng.IntN(200)
 		job, pipe, worker := fmt.Sprintf("job-%d", id), fmt.Sprintf("pipeline-%d", id%20), fmt.Sprintf("worker-%04x", id%30)
-		switch dice.IntN(14) {
+		switch rng.IntN(14) {
 		case 0, 1, 2, 3:
-			write(t, l, job+fmt.Sprint("-", dice.IntN(1000)), submitted(fmt.Sprint("t", id%3), fmt.Sprint(id%20)))
+			write(t, l, job+fmt.Sprint("-", rng.IntN(1000)), submitted(fmt.Sprint("t", id%3), fmt.Sprint(id%20)))
 		case 4:
 			write(t, l, job, submitted("", ""))
 		case 5:
@@ -195,7 +195,7 @@ func history(t testing.TB, l events.Log, dice *rand.Rand, n int) {
 }
 
 // answers is all that a projection shows.
-func answers(t testing.TB, w *Work) string {
+func dump(t testing.TB, w *Work) string {
 	modules, _, err := w.ListModules("", MaxPage)
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +204,7 @@ func answers(t testing.TB, w *Work) string {
 }
 
 // same shows where two answers begin to differ.
-func same(t *testing.T, seed uint64, what, a, b string) {
+func requireEqual(t *testing.T, seed uint64, what, a, b string) {
 	t.Helper()
 	if a == b {
 		return
@@ -222,11 +222,11 @@ func same(t *testing.T, seed uint64, what, a, b string) {
 func TestCheckpointEqualsReplay(t *testing.T) {
 	for range 10 {
 		seed := rand.Uint64()
-		dice := rand.New(rand.NewPCG(seed, 1))
+		rng := rand.New(rand.NewPCG(seed, 1))
 		var o Options
 		l, path := memlog.New(), filepath.Join(t.TempDir(), "deep", "open-work")
 		first := openWork(t, path, l, o)
-		history(t, l, dice, 50+dice.IntN(400))
+		writeRandomHistory(t, l, rng, 50+rng.IntN(400))
 		catchUp(t, first, l)
 		if err := first.Close(); err != nil {
 			t.Fatal(err)
@@ -235,19 +235,19 @@ func TestCheckpointEqualsReplay(t *testing.T) {
 		if second.Position() == 0 || second.Position() > first.Position() {
 			t.Fatalf("seed %d: position %d after %d", seed, second.Position(), first.Position())
 		}
-		same(t, seed, "loaded and saved", answers(t, second), answers(t, first))
-		history(t, l, dice, dice.IntN(300))
+		requireEqual(t, seed, "loaded and saved", dump(t, second), dump(t, first))
+		writeRandomHistory(t, l, rng, rng.IntN(300))
 		catchUp(t, second, l)
 		whole := openWork(t, "", l, o)
 		catchUp(t, whole, l)
-		same(t, seed, "with and without checkpoint", answers(t, second), answers(t, whole))
+		requireEqual(t, seed, "with and without checkpoint", dump(t, second), dump(t, whole))
 	}
 }
 
-func TestUselessCheckpointsAreRebuilt(t *testing.T) {
+func TestInvalidCheckpointsAreIgnored(t *testing.T) {
 	l, path := memlog.New(), filepath.Join(t.TempDir(), "open-work")
 	w := openWork(t, path, l, Options{})
-	history(t, l, rand.New(rand.NewPCG(1, 2)), 200)
+	writeRandomHistory(t, l, rand.New(rand.NewPCG(1, 2)), 200)
 	catchUp(t, w, l)
 	if err := w.Save(); err != nil {
 		t.Fatal(err)
@@ -257,7 +257,7 @@ func TestUselessCheckpointsAreRebuilt(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := memlog.New()
-	history(t, other, rand.New(rand.NewPCG(3, 4)), 200)
+	writeRandomHistory(t, other, rand.New(rand.NewPCG(3, 4)), 200)
 	for what, c := range map[string]struct {
 		data []byte
 		log  events.Log
@@ -285,7 +285,7 @@ func TestUselessCheckpointsAreRebuilt(t *testing.T) {
 	}
 }
 
-func TestCheckpointsAreTakenOnTheWay(t *testing.T) {
+func TestApplyWritesCheckpoints(t *testing.T) {
 	l, path := memlog.New(), filepath.Join(t.TempDir(), "open-work")
 	w := openWork(t, path, l, Options{SaveEvery: time.Nanosecond})
 	write(t, l, "job-1", submitted("", ""))
@@ -318,7 +318,7 @@ func FuzzCheckpoint(f *testing.F) {
 	l := memlog.New()
 	path := filepath.Join(f.TempDir(), "open-work")
 	w := openWork(f, path, l, Options{})
-	history(f, l, rand.New(rand.NewPCG(5, 6)), 60)
+	writeRandomHistory(f, l, rand.New(rand.NewPCG(5, 6)), 60)
 	catchUp(f, w, l)
 	if err := w.Save(); err != nil {
 		f.Fatal(err)

@@ -5,7 +5,7 @@ import "sort"
 // table holds rows by id, in the order of the places where they began.
 type table[T any] struct {
 	rows  map[string]row[T]
-	order []place // ascending; places whose row has gone or moved are skipped, and cleared out when they are many
+	order []orderEntry // ascending; places whose row has gone or moved are skipped, and cleared out when they are many
 }
 
 type row[T any] struct {
@@ -13,7 +13,7 @@ type row[T any] struct {
 	at uint64 // unique, greater than those of the rows before
 }
 
-type place struct {
+type orderEntry struct {
 	at uint64
 	id string
 }
@@ -21,9 +21,9 @@ type place struct {
 func newTable[T any]() table[T] { return table[T]{rows: make(map[string]row[T])} }
 
 // begin adds a row at the end, in place of an earlier one of the same id.
-func (t *table[T]) begin(id string, at uint64, v T) {
+func (t *table[T]) add(id string, at uint64, v T) {
 	t.rows[id] = row[T]{v, at}
-	t.order = append(t.order, place{at, id})
+	t.order = append(t.order, orderEntry{at, id})
 	if len(t.order) > 2*len(t.rows)+1024 {
 		live := t.order[:0]
 		for _, p := range t.order {
@@ -41,7 +41,7 @@ func (t *table[T]) get(id string) (T, bool) {
 	return r.v, ok
 }
 
-func (t *table[T]) drop(id string) { delete(t.rows, id) }
+func (t *table[T]) remove(id string) { delete(t.rows, id) }
 
 // newest goes through the rows that began before the given place, 0 for all, the last one first.
 func (t *table[T]) newest(before uint64, yield func(id string, at uint64, v T) bool) {

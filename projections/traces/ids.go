@@ -19,26 +19,26 @@ func spanID(name string) trace.SpanID {
 	return trace.SpanID(sum[:8])
 }
 
-type wanted struct {
+type spanIDs struct {
 	trace trace.TraceID
 	span  trace.SpanID
 }
 
-type wantedKey struct{}
+type spanIDsKey struct{}
 
 func withIDs(ctx context.Context, t trace.TraceID, s trace.SpanID) context.Context {
-	return context.WithValue(ctx, wantedKey{}, wanted{t, s})
+	return context.WithValue(ctx, spanIDsKey{}, spanIDs{t, s})
 }
 
 // derived hands out the ids that the context asks for. Every span here asks.
-type derived struct{}
+type contextIDGenerator struct{}
 
-func (derived) NewIDs(ctx context.Context) (trace.TraceID, trace.SpanID) {
-	w, _ := ctx.Value(wantedKey{}).(wanted)
+func (contextIDGenerator) NewIDs(ctx context.Context) (trace.TraceID, trace.SpanID) {
+	w, _ := ctx.Value(spanIDsKey{}).(spanIDs)
 	return w.trace, w.span
 }
 
-func (derived) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID {
-	w, _ := ctx.Value(wantedKey{}).(wanted)
+func (contextIDGenerator) NewSpanID(ctx context.Context, _ trace.TraceID) trace.SpanID {
+	w, _ := ctx.Value(spanIDsKey{}).(spanIDs)
 	return w.span
 }

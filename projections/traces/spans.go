@@ -24,7 +24,7 @@ type job struct {
 	tenant   string
 	pipeline string
 	waves    int
-	held     map[string]attempt // by slot, as its stream names it
+	attempts map[string]attempt // by slot, as its stream names it
 }
 
 // attempt is one hand-over that has not ended.
@@ -35,31 +35,31 @@ type attempt struct {
 }
 
 // maxHeld bounds the attempts of one job that are under way at once.
-const maxHeld = 64
+const maxOpenAttempts = 64
 
 // follow takes in one fact.
-func (t *Traces) follow(r *events.Record, fact events.Fact) {
-	room, id, _ := strings.Cut(r.Stream, "-")
-	switch room {
+func (t *Traces) applyFact(r *events.Record, fact events.Fact) {
+	entityType, id, _ := strings.Cut(r.Stream, "-")
+	switch entityType {
 	case actors.JobType:
-		t.followJob(id, r, fact)
+		t.applyJobFact(id, r, fact)
 	case actors.AssignmentType:
 		if i := strings.LastIndexByte(id, '-'); i > 0 {
-			if j := t.open[id[:i]]; j != nil {
-				t.followSlot(id[:i], j, id[i+1:], r, fact)
+			if j := t.jobs[id[:i]]; j != nil {
+				t.applySlotFact(id[:i], j, id[i+1:], r, fact)
 			}
 		}
 	case actors.PipelineType:
-		t.followPipeline(id, r, fact)
+		t.applyPipelineFact(id, r, fact)
 	}
 }
 
-func (t *Traces) followJob(id string, r *events.Record, fact events.Fact) {
+func (t *Traces) applyJobFact(id string, r *events.Record, fact events.Fact) {
 	if f, ok := fact.(*eventv1.JobSubmitted); ok {
-		t.begin(id, r.Time, f.GetSpec())
+		t.beginJob(id, r.Time, f.GetSpec())
 		return
 	}
-	j := t.open[id]
+	j := t.jobs[id]
 	if j == nil {
 		return
 	}
@@ -67,30 +67,30 @@ func (t *Traces) followJob(id string, r *events.Record, fact events.Fact) {
 	case *eventv1.WaveOpened:
 		j.waves++
 	case *eventv1.TaskVerified:
-		t.end(id, j, r.Time, "verified", attribute.String("shardy.basis", plain(f.GetBasis(), "VERDICT_BASIS_")),
+		t.endJob(id, j, r.Time, "verified", attribute.String("shardy.basis", enumName(f.GetBasis(), "VERDICT_BASIS_")),
 			attribute.Int("shardy.agreeing", len(f.GetAgreeing())), attribute.Int("shardy.contradicted", len(f.GetContradicted())))
 	case *eventv1.JobDeadLettered:
-		t.end(id, j, r.Time, "dead_lettered", attribute.String("shardy.reason", plain(f.GetReason(), "DEAD_LETTER_REASON_")))
+		t.endJob(id, j, r.Time, "dead_lettered", attribute.String("shardy.reason", enumName(f.GetReason(), "DEAD_LETTER_REASON_")))
 	case *eventv1.JobCancelled:
-		t.end(id, j, r.Time, "cancelled")
+		t.endJob(id, j, r.Time, "cancelled")
 	}
 }
 
-func (t *Traces) begin(id string, at time.Time, spec *eventv1.JobSpec) {
-	if len(t.open) >= t.max {
+func (t *Traces) beginJob(id string, at time.Time, spec *eventv1.JobSpec) {
+	if len(t.jobs) >= t.max {
 		t.missed.Add(1)
 		return
 	}
-	t.open[strings.Clone(id)] = &job{
-		begin: at, kind: plain(spec.GetKind(), "JOB_KIND_"), tenant: spec.GetTenant(), pipeline: spec.GetPipeline(),
-		waves: 1, held: make(map[string]attempt),
+	t.jobs[strings.Clone(id)] = &job{
+		begin: at, kind: enumName(spec.GetKind(), "JOB_KIND_"), tenant: spec.GetTenant(), pipeline: spec.GetPipeline(),
+		waves: 1, attempts: make(map[string]attempt),
 	}
 }
 
 // end sends a job's span. Its attempts were sent when they ended; what a decided job no longer needs ends with it.
-func (t *Traces) end(id string, j *job, at time.Time, state string, more ...attribute.KeyValue) {
-	delete(t.open, id)
-	for slot, a := range j.held {
+func (t *Traces) endJob(id string, j *job, at time.Time, state string, more ...attribute.KeyValue) {
+	delete(t.jobs, id)
+	for slot, a := range j.attempts {
 		t.sendAttempt(id, j, slot, a, at, "not needed", false)
 	}
 	parent := trace.SpanContext{}
@@ -109,21 +109,21 @@ func (j *job) trace(id string) trace.TraceID {
 	return TraceID(id)
 }
 
-func (t *Traces) followSlot(id string, j *job, slot string, r *events.Record, fact events.Fact) {
-	a, held := j.held[slot]
+func (t *Traces) applySlotFact(id string, j *job, slot string, r *events.Record, fact events.Fact) {
+	a, held := j.attempts[slot]
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
-		if held || len(j.held) < maxHeld {
-			j.held[strings.Clone(slot)] = attempt{begin: r.Time, number: f.GetAttempt(), worker: f.GetWorker()}
+		if held || len(j.attempts) < maxOpenAttempts {
+			j.attempts[strings.Clone(slot)] = attempt{begin: r.Time, number: f.GetAttempt(), worker: f.GetWorker()}
 		}
 		return
 	case *eventv1.ResultReturned:
 		if held {
-			t.sendAttempt(id, j, slot, a, r.Time, "returned "+plain(f.GetStatus(), "RESULT_STATUS_"), false)
+			t.sendAttempt(id, j, slot, a, r.Time, "returned "+enumName(f.GetStatus(), "RESULT_STATUS_"), false)
 		}
 	case *eventv1.AssignmentStripped:
 		if held {
-			t.sendAttempt(id, j, slot, a, r.Time, "stripped: "+plain(f.GetReason(), "STRIP_REASON_"), true)
+			t.sendAttempt(id, j, slot, a, r.Time, "stripped: "+enumName(f.GetReason(), "STRIP_REASON_"), true)
 		}
 	case *eventv1.AssignmentCancelled:
 		if held {
@@ -132,7 +132,7 @@ func (t *Traces) followSlot(id string, j *job, slot string, r *events.Record, fa
 	default:
 		return
 	}
-	delete(j.held, slot)
+	delete(j.attempts, slot)
 }
 
 func (t *Traces) sendAttempt(id string, j *job, slot string, a attempt, at time.Time, outcome string, failed bool) {
@@ -143,15 +143,15 @@ func (t *Traces) sendAttempt(id string, j *job, slot string, a attempt, at time.
 	})
 }
 
-func (t *Traces) followPipeline(id string, r *events.Record, fact events.Fact) {
+func (t *Traces) applyPipelineFact(id string, r *events.Record, fact events.Fact) {
 	state := ""
 	switch fact.(type) {
 	case *eventv1.PipelineSubmitted:
-		if len(t.flow) >= t.max {
+		if len(t.pipelines) >= t.max {
 			t.missed.Add(1)
 			return
 		}
-		t.flow[strings.Clone(id)] = r.Time
+		t.pipelines[strings.Clone(id)] = r.Time
 		return
 	case *eventv1.PipelineCompleted:
 		state = "completed"
@@ -162,11 +162,11 @@ func (t *Traces) followPipeline(id string, r *events.Record, fact events.Fact) {
 	default:
 		return
 	}
-	begin, ok := t.flow[id]
+	begin, ok := t.pipelines[id]
 	if !ok {
 		return
 	}
-	delete(t.flow, id)
+	delete(t.pipelines, id)
 	t.send(trace.SpanContext{}, TraceID(id), "pipeline-"+id, "pipeline", begin, r.Time, state == "failed", state,
 		[]attribute.KeyValue{attribute.String("shardy.pipeline", id), attribute.String("shardy.state", state)})
 }
@@ -190,7 +190,7 @@ func (t *Traces) send(parent trace.SpanContext, id trace.TraceID, name, kind str
 }
 
 // plain is an enum's value for people.
-func plain[E interface {
+func enumName[E interface {
 	~int32
 	String() string
 }](v E, prefix string) string {

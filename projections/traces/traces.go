@@ -66,7 +66,7 @@ func (c Config) withDefaults() Config {
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	switch {
-	case !collector(c.Endpoint):
+	case !isHTTPURL(c.Endpoint):
 		return fmt.Errorf("%w: endpoint %q: the http or https URL of a collector", ErrConfig, c.Endpoint)
 	case !(c.Ratio > 0 && c.Ratio <= 1):
 		return fmt.Errorf("%w: ratio %g: above 0, at most 1", ErrConfig, c.Ratio)
@@ -76,7 +76,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-func collector(endpoint string) bool {
+func isHTTPURL(endpoint string) bool {
 	u, err := url.Parse(endpoint)
 	return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
 }
@@ -88,10 +88,10 @@ type Traces struct {
 	max      int
 	missed   atomic.Uint64
 
-	mu   sync.Mutex // guards what follows
-	at   events.Position
-	open map[string]*job      // by id
-	flow map[string]time.Time // pipelines by id: when they were submitted
+	mu        sync.Mutex // guards what follows
+	at        events.Position
+	jobs      map[string]*job      // by id
+	pipelines map[string]time.Time // pipelines by id: when they were submitted
 }
 
 var _ projections.Projection = (*Traces)(nil)
@@ -116,11 +116,11 @@ func Open(ctx context.Context, cfg Config, start events.Position) (*Traces, erro
 
 func open(cfg Config, start events.Position, exporter sdktrace.SpanExporter) *Traces {
 	cfg = cfg.withDefaults()
-	t := &Traces{max: cfg.MaxJobs, at: start, open: make(map[string]*job), flow: make(map[string]time.Time)}
+	t := &Traces{max: cfg.MaxJobs, at: start, jobs: make(map[string]*job), pipelines: make(map[string]time.Time)}
 	t.provider = sdktrace.NewTracerProvider(
 		sdktrace.WithBatcher(exporter, sdktrace.WithMaxQueueSize(16_384), sdktrace.WithMaxExportBatchSize(2048)),
 		sdktrace.WithSampler(sdktrace.TraceIDRatioBased(cfg.Ratio)), // by the trace's id: all of a trace or nothing
-		sdktrace.WithIDGenerator(derived{}),
+		sdktrace.WithIDGenerator(contextIDGenerator{}),
 		sdktrace.WithResource(resource.NewSchemaless(
 			semconv.ServiceName("shardy-orchestrator"), semconv.ServiceInstanceID(cfg.Node), semconv.ServiceVersion(cfg.Version),
 		)),
@@ -165,7 +165,7 @@ func (t *Traces) Apply(_ context.Context, batch []events.Record, upTo events.Pos
 	defer t.mu.Unlock()
 	for i := range batch {
 		if facts[i] != nil {
-			t.follow(&batch[i], facts[i])
+			t.applyFact(&batch[i], facts[i])
 		}
 	}
 	t.at = upTo
@@ -177,7 +177,7 @@ func (t *Traces) Apply(_ context.Context, batch []events.Record, upTo events.Pos
 func (t *Traces) Reset(context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	clear(t.open)
-	clear(t.flow)
+	clear(t.jobs)
+	clear(t.pipelines)
 	return nil
 }

@@ -24,7 +24,7 @@ import (
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // story is what happens to one job of a pipeline: a worker drops out, another answers.
-func story(t testing.TB) []events.Record {
+func exampleRecords(t testing.TB) []events.Record {
 	t.Helper()
 	worker := []byte{0xab, 0xcd}
 	steps := []struct {
@@ -73,7 +73,7 @@ func spansOf(t *testing.T, cfg Config, batch []events.Record) tracetest.SpanStub
 }
 
 func TestJobBecomesATrace(t *testing.T) {
-	spans := spansOf(t, Config{Node: "n1"}, story(t))
+	spans := spansOf(t, Config{Node: "n1"}, exampleRecords(t))
 	type span struct {
 		kind, parent, outcome string
 		begin, end            int
@@ -115,10 +115,10 @@ func TestJobBecomesATrace(t *testing.T) {
 }
 
 // TestSameStorySameIDs holds that a trace which is sent again is the same one.
-func TestSameStorySameIDs(t *testing.T) {
+func TestSpanIDsAreDeterministic(t *testing.T) {
 	ids := func() map[string]bool {
 		set := map[string]bool{}
-		for _, s := range spansOf(t, Config{}, story(t)) {
+		for _, s := range spansOf(t, Config{}, exampleRecords(t)) {
 			set[s.SpanContext.SpanID().String()] = true
 		}
 		return set
@@ -134,11 +134,11 @@ func TestSameStorySameIDs(t *testing.T) {
 	}
 }
 
-func TestTooManyAtOnceAreCounted(t *testing.T) {
+func TestJobsBeyondLimitAreCountedAsMissed(t *testing.T) {
 	sink := tracetest.NewInMemoryExporter()
 	tr := open(Config{MaxJobs: 1}, 0, sink)
 	defer tr.Close(context.WithoutCancel(t.Context()))
-	batch := story(t)
+	batch := exampleRecords(t)
 	batch = append(batch[:2:2], batch...) // the pipeline and the job a second time, while the first are open
 	batch[2].Stream, batch[3].Stream = "pipeline-q", "job-b"
 	if err := tr.Apply(t.Context(), batch, 99); err != nil {
@@ -158,9 +158,9 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 // TestCollectorHears sends to a collector over HTTP, as the product does.
-func TestCollectorHears(t *testing.T) {
+func TestExportToCollector(t *testing.T) {
 	var mu sync.Mutex
-	heard := map[string]string{} // span id -> name
+	received := map[string]string{} // span id -> name
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		req := new(collectorv1.ExportTraceServiceRequest)
@@ -173,7 +173,7 @@ func TestCollectorHears(t *testing.T) {
 		for _, rs := range req.ResourceSpans {
 			for _, ss := range rs.ScopeSpans {
 				for _, s := range ss.Spans {
-					heard[hex.EncodeToString(s.SpanId)] = s.Name
+					received[hex.EncodeToString(s.SpanId)] = s.Name
 				}
 			}
 		}
@@ -183,7 +183,7 @@ func TestCollectorHears(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := tr.Apply(t.Context(), story(t), 9); err != nil {
+	if err := tr.Apply(t.Context(), exampleRecords(t), 9); err != nil {
 		t.Fatal(err)
 	}
 	if err := tr.Close(t.Context()); err != nil {
@@ -191,7 +191,7 @@ func TestCollectorHears(t *testing.T) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	if len(heard) != 5 || heard[spanID("job-a").String()] != "job" {
-		t.Fatalf("the collector heard %v", heard)
+	if len(received) != 5 || received[spanID("job-a").String()] != "job" {
+		t.Fatalf("the collector heard %v", received)
 	}
 }
