@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	batchSize     = 256 // records sent to a processor at once
-	queuedBatches = 8   // batches queued per processor
+	batchSize     = 256 // records sent to a consumer at once
+	queuedBatches = 8   // batches queued per consumer
 )
 
 // A recordProcessor receives the records of its share of the streams, in log order. It is used by a
@@ -23,8 +23,8 @@ type recordConsumer interface {
 	finish(ctx context.Context) error
 }
 
-// processInParallel reads the log once and partitions its records among the processors. A job and
-// its assignments go to the same processor. Positions that do not increase are reported to order.
+// processInParallel reads the log once and partitions its records among the consumers. A job and
+// its assignments go to the same consumer. Positions that do not increase are reported to order.
 func processInParallel[P recordConsumer](ctx context.Context, log Log, f events.Filter, consumers []P, order *findings) error {
 	group, ctx := errgroup.WithContext(ctx)
 	queues := make([]chan []events.Record, len(consumers))

@@ -1,11 +1,11 @@
-// Package history holds a whole log against what must be true of every run, whatever died in it: each accepted job ends
-// once, no slot is in two hands, nobody is paid twice for one result, and nothing is written for a shard by a process that
-// no longer has it.
+// Package history checks a whole log against the invariants that must hold whatever crashes
+// occurred: every accepted job ends once, no slot is held by two workers at once, no result is paid
+// twice, and no process writes for a shard that it no longer owns.
 //
-// It promises to name every record that breaks one of these rules, in one reading of the log from its first record, and
-// to keep in memory only what has not ended. It does not ask whether a decision was right: that is package audit's. A job
-// that is still open when the log ends is counted, and is no fault: whoever knows that all work was done looks at the
-// count.
+// A [Checker] reports every record that violates an invariant. It needs one pass over the log from
+// the first record, and keeps only unfinished jobs in memory. It does not check whether decisions
+// were correct; package audit does that. A job that is still open at the end of the log is counted
+// but is not a fault. A caller that expects all work to be finished should check [Counts].
 package history
 
 import (
@@ -17,57 +17,57 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Rule names what a record breaks.
+// A Rule names an invariant.
 type Rule string
 
-// The rules.
+// These are the invariants that a Checker enforces.
 const (
-	OneEnd   Rule = "one_end"   // a job that was accepted ends once; a dead letter may be opened again
-	OneToken Rule = "one_token" // a slot is in the hands of one worker at a time
-	PaidOnce Rule = "paid_once" // a result counts once, and a worker has one of a job
-	OneOwner Rule = "one_owner" // who writes for a shard has taken it last
+	OneEnd   Rule = "one_end"   // an accepted job ends once; a dead letter may be requeued
+	OneToken Rule = "one_token" // a slot is held by one worker at a time
+	PaidOnce Rule = "paid_once" // a result is counted once, and a worker is paid once per job
+	OneOwner Rule = "one_owner" // only the latest owner of a shard writes for it
 )
 
-// Fault is a record that breaks a rule.
+// A Fault describes how a record violates an invariant.
 type Fault struct {
 	Rule   Rule
 	Detail string
 }
 
-// Counts is what a log's history comes to.
+// Counts summarises the log that has been read.
 type Counts struct {
-	Jobs       uint64 `json:"jobs"`        // accepted
-	Ended      uint64 `json:"ended"`       // for good: verified, cancelled or discarded
-	Dead       uint64 `json:"dead"`        // dead letters that nobody has ruled over
-	Open       uint64 `json:"open"`        // no verdict yet
-	Live       uint64 `json:"live"`        // slots in the hands of a worker
-	Takeovers  uint64 `json:"takeovers"`   // shards that went from one process to another
-	LateWrites uint64 `json:"late_writes"` // records of a process that no longer had the shard
+	Jobs       uint64 `json:"jobs"`        // accepted jobs
+	Ended      uint64 `json:"ended"`       // jobs that were verified, cancelled or discarded
+	Dead       uint64 `json:"dead"`        // dead letters not yet requeued or discarded
+	Open       uint64 `json:"open"`        // jobs without a verdict
+	Live       uint64 `json:"live"`        // slots currently held by a worker
+	Takeovers  uint64 `json:"takeovers"`   // moves of a shard from one process to another
+	LateWrites uint64 `json:"late_writes"` // records written by a former owner of the shard
 }
 
-// Checker reads a log in its order. It belongs to one goroutine.
+// A Checker checks the records of a log in order. It is not safe for concurrent use.
 type Checker struct {
-	// Unfenced says that the log takes no appends on conditions. Late writes are then counted and are no fault: the
-	// revisions of the streams join them to one history.
+	// Unfenced states that the log does not support conditional appends. Late writes are then
+	// counted but are not faults, because stream revisions still order them into one history.
 	Unfenced bool
 
 	counts Counts
-	jobs   map[string]*job   // open ones and dead letters, by id
-	live   map[string]holder // slots in the hands of a worker, by id
+	jobs   map[string]*job   // open jobs and dead letters, by job ID
+	live   map[string]holder // slots held by a worker, by slot ID
 	shards owners
-	found  []Fault // of the record that is being taken
+	found  []Fault // faults of the current record
 }
 
-// holder is who has a slot.
+// holder identifies the attempt that holds a slot.
 type holder struct {
 	attempt uint32
 	token   uint64
 }
 
-// New makes a checker that has read nothing.
+// New returns a Checker for a log that is read from its beginning.
 func New() *Checker { return &Checker{jobs: map[string]*job{}, live: map[string]holder{}} }
 
-// Counts is what was read so far.
+// Counts returns the totals for the records read so far.
 func (c *Checker) Counts() Counts {
 	n := c.counts
 	n.Open, n.Live = uint64(len(c.jobs))-n.Dead, uint64(len(c.live))
@@ -78,8 +78,8 @@ func (c *Checker) addFault(rule Rule, format string, args ...any) {
 	c.found = append(c.found, Fault{rule, fmt.Sprintf(format, args...)})
 }
 
-// Take reads the next record of the log and says what it breaks. What is no fact of its stream it passes over. The answer
-// holds until the next call.
+// Take checks the next record of the log and returns its faults. It ignores records that are not
+// valid facts of their stream. The result is valid until the next call.
 func (c *Checker) Take(r *events.Record) []Fault {
 	c.found = c.found[:0]
 	entityType, id, _ := strings.Cut(r.Stream, "-")
@@ -93,7 +93,7 @@ func (c *Checker) Take(r *events.Record) []Fault {
 	return c.found
 }
 
-// takeSlot follows who holds a slot.
+// checkSlot tracks which attempt holds a slot.
 func (c *Checker) checkSlot(id string, r *events.Record) {
 	switch r.Type {
 	case "AssignmentDispatched", "AssignmentStripped", "ResultReturned":
@@ -111,10 +111,10 @@ func (c *Checker) checkSlot(id string, r *events.Record) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
 		if held {
-			c.addFault(OneToken, "attempt %d is given out while attempt %d is in the hands of a worker", f.Attempt, now.attempt)
+			c.addFault(OneToken, "attempt %d was dispatched while a worker still held attempt %d", f.Attempt, now.attempt)
 		}
 		if job, slot, err := actors.ParseSlotID(id); err == nil && c.jobs[job].has(slot) {
-			c.addFault(OneToken, "attempt %d is given out although the job has the slot's result", f.Attempt)
+			c.addFault(OneToken, "attempt %d was dispatched although the job already has the slot's result", f.Attempt)
 		}
 		c.live[id] = holder{f.Attempt, f.Token}
 	case *eventv1.AssignmentStripped:
@@ -124,10 +124,10 @@ func (c *Checker) checkSlot(id string, r *events.Record) {
 	}
 }
 
-// release takes a slot out of the hands of its worker.
+// release ends an attempt, and reports a fault if that attempt does not hold the slot.
 func (c *Checker) release(id string, attempt uint32, how string) {
 	if now, held := c.live[id]; !held || now.attempt != attempt {
-		c.addFault(OneToken, "attempt %d is %s and was in nobody's hands", attempt, how)
+		c.addFault(OneToken, "attempt %d was %s although no worker held it", attempt, how)
 		return
 	}
 	delete(c.live, id)

@@ -10,14 +10,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// line is a record of a small log: its stream, the epoch that its writer had, and the fact.
+// entry is one record of a test log. The epoch is that of its writer.
 type entry struct {
 	stream string
 	epoch  uint64
 	fact   events.Fact
 }
 
-// The job of these logs lies in shard 41.
+// The test job is in shard 41.
 const (
 	aJob  = "job-7k57qypgyt61hfy8e7t29jg000"
 	slot0 = "assignment-7k57qypgyt61hfy8e7t29jg000-0"
@@ -48,10 +48,10 @@ func verified(agreeing ...uint32) entry {
 }
 func taken(node string) entry { return entry{shard, 0, &eventv1.ShardTaken{Node: node}} }
 
-// clustered is written by processes that share the log.
+// clustered returns the record that marks a log as shared by a cluster.
 func clustered() entry { return entry{"cluster-members", 0, &eventv1.MemberJoined{}} }
 
-// read takes a log, and answers the rules that its records break as "RULE at LINE".
+// violations passes log to c and returns each fault as "RULE at INDEX".
 func violations(t *testing.T, c *Checker, log []entry) (broken []string) {
 	t.Helper()
 	revs := map[string]uint64{}
@@ -85,40 +85,40 @@ func TestRules(t *testing.T) {
 		log  []entry
 		want []string
 	}{
-		"a job that is verified":                    {whole, nil},
-		"a dead letter that is requeued, discarded": {[]entry{submitted(), dead, requeued, dead, discarded}, nil},
+		"a job that is verified":                 {whole, nil},
+		"a dead letter requeued, then discarded": {[]entry{submitted(), dead, requeued, dead, discarded}, nil},
 
-		"verified twice":               {append(slices.Clone(whole), verified(0, 1)), []string{"one_end at 11"}},
-		"verified and cancelled":       {[]entry{submitted(), verified(), cancelled}, []string{"one_end at 2"}},
-		"verified and a dead letter":   {[]entry{submitted(), verified(), dead}, []string{"one_end at 2"}},
-		"a dead letter that is ended":  {[]entry{submitted(), dead, verified()}, []string{"one_end at 2"}},
-		"discarded twice":              {[]entry{submitted(), dead, discarded, discarded}, []string{"one_end at 3"}},
-		"requeued though verified":     {[]entry{submitted(), verified(), requeued}, []string{"one_end at 2"}},
-		"an end that nobody asked for": {[]entry{verified()}, []string{"one_end at 0"}},
-		"accepted twice":               {[]entry{submitted(), submitted()}, []string{"one_end at 1"}},
+		"verified twice":                 {append(slices.Clone(whole), verified(0, 1)), []string{"one_end at 11"}},
+		"verified and cancelled":         {[]entry{submitted(), verified(), cancelled}, []string{"one_end at 2"}},
+		"verified and a dead letter":     {[]entry{submitted(), verified(), dead}, []string{"one_end at 2"}},
+		"a dead letter that is verified": {[]entry{submitted(), dead, verified()}, []string{"one_end at 2"}},
+		"discarded twice":                {[]entry{submitted(), dead, discarded, discarded}, []string{"one_end at 3"}},
+		"requeued though verified":       {[]entry{submitted(), verified(), requeued}, []string{"one_end at 2"}},
+		"verified without a submission":  {[]entry{verified()}, []string{"one_end at 0"}},
+		"accepted twice":                 {[]entry{submitted(), submitted()}, []string{"one_end at 1"}},
 
-		"a slot in two hands":            {[]entry{submitted(), dispatched(slot0, 1), dispatched(slot0, 2)}, []string{"one_token at 2"}},
+		"a slot held by two workers":     {[]entry{submitted(), dispatched(slot0, 1), dispatched(slot0, 2)}, []string{"one_token at 2"}},
 		"a result of an earlier attempt": {[]entry{submitted(), dispatched(slot0, 1), stripped(slot0, 1), dispatched(slot0, 2), returned(slot0, 1)}, []string{"one_token at 4"}},
-		"a result of nobody":             {[]entry{submitted(), dispatched(slot0, 1), stripped(slot0, 1), returned(slot0, 1)}, []string{"one_token at 3"}},
-		"given out though returned": {
+		"a result of a revoked attempt":  {[]entry{submitted(), dispatched(slot0, 1), stripped(slot0, 1), returned(slot0, 1)}, []string{"one_token at 3"}},
+		"dispatched after its result": {
 			[]entry{submitted(), dispatched(slot0, 1), returned(slot0, 1), counted(0, "w"), dispatched(slot0, 2)},
 			[]string{"one_token at 4"},
 		},
 
-		"a result that counts twice":        {[]entry{submitted(), counted(0, "w"), counted(0, "w")}, []string{"paid_once at 2"}},
-		"a slot that is paid twice":         {[]entry{submitted(), counted(0, "w"), verified(0, 0)}, []string{"paid_once at 2"}},
-		"a worker that is paid for two":     {[]entry{submitted(), counted(0, "w"), counted(1, "w"), verified(0, 1)}, []string{"paid_once at 3"}},
-		"a worker that is paid once a time": {[]entry{submitted(), counted(0, "w"), dead, requeued, counted(2, "w"), verified(2)}, nil},
+		"a result that counts twice":       {[]entry{submitted(), counted(0, "w"), counted(0, "w")}, []string{"paid_once at 2"}},
+		"a slot that is paid twice":        {[]entry{submitted(), counted(0, "w"), verified(0, 0)}, []string{"paid_once at 2"}},
+		"a worker paid for two slots":      {[]entry{submitted(), counted(0, "w"), counted(1, "w"), verified(0, 1)}, []string{"paid_once at 3"}},
+		"a worker with one slot per round": {[]entry{submitted(), counted(0, "w"), dead, requeued, counted(2, "w"), verified(2)}, nil},
 
-		"a late write":                     {[]entry{clustered(), taken("anna"), submitted(), taken("bert"), verified()}, []string{"one_owner at 4"}},
-		"a late write of a slot":           {[]entry{clustered(), taken("anna"), submitted(), taken("anna"), dispatched(slot0, 1)}, []string{"one_owner at 4"}},
-		"a late write before conditions":   {[]entry{taken("anna"), submitted(), taken("bert"), verified()}, nil},
-		"another shard that was taken":     {[]entry{clustered(), taken("anna"), submitted(), {"shard-42", 0, &eventv1.ShardTaken{Node: "bert"}}, verified()}, nil},
-		"a shard that cannot be is passed": {[]entry{{"shard-256", 0, &eventv1.ShardTaken{}}, {"shard-x", 0, &eventv1.ShardTaken{}}}, nil},
+		"a late write":                  {[]entry{clustered(), taken("anna"), submitted(), taken("bert"), verified()}, []string{"one_owner at 4"}},
+		"a late write of a slot":        {[]entry{clustered(), taken("anna"), submitted(), taken("anna"), dispatched(slot0, 1)}, []string{"one_owner at 4"}},
+		"a late write before fencing":   {[]entry{taken("anna"), submitted(), taken("bert"), verified()}, nil},
+		"another shard that was taken":  {[]entry{clustered(), taken("anna"), submitted(), {"shard-42", 0, &eventv1.ShardTaken{Node: "bert"}}, verified()}, nil},
+		"invalid shard IDs are ignored": {[]entry{{"shard-256", 0, &eventv1.ShardTaken{}}, {"shard-x", 0, &eventv1.ShardTaken{}}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := violations(t, New(), c.log); !slices.Equal(got, c.want) {
-				t.Errorf("breaks %q, want %q", got, c.want)
+				t.Errorf("violations are %q, want %q", got, c.want)
 			}
 		})
 	}
@@ -135,7 +135,7 @@ func TestOneWorkerInTwoSlotsIsExplainedOnlyByALateDispatch(t *testing.T) {
 		checker := New()
 		checker.Unfenced = true
 		if got := violations(t, checker, slices.Concat(c.begin, end)); !slices.Equal(got, c.want) {
-			t.Errorf("breaks %q, want %q", got, c.want)
+			t.Errorf("violations are %q, want %q", got, c.want)
 		}
 	}
 }
@@ -151,14 +151,14 @@ func TestCounts(t *testing.T) {
 		{"job-b", 0, &eventv1.TaskVerified{}},
 		taken("bert"), dispatched(slot1, 1),
 	}); broken != nil {
-		t.Errorf("breaks %q", broken)
+		t.Errorf("unexpected violations: %q", broken)
 	}
 	if want := (Counts{Jobs: 3, Ended: 1, Dead: 1, Open: 1, Live: 2, Takeovers: 1, LateWrites: 1}); c.Counts() != want {
 		t.Errorf("%+v, want %+v", c.Counts(), want)
 	}
 }
 
-// TestForgetsWhatEnded: a log of any length takes the memory of what is open.
+// Memory use depends on the unfinished jobs, not on the length of the log.
 func TestFinishedJobsAreReleased(t *testing.T) {
 	c := New()
 	for i := range 1000 {
@@ -171,11 +171,11 @@ func TestFinishedJobsAreReleased(t *testing.T) {
 		})
 	}
 	if len(c.jobs)+len(c.live) != 0 {
-		t.Errorf("%d jobs and %d slots are remembered", len(c.jobs), len(c.live))
+		t.Errorf("%d jobs and %d slots are still in memory", len(c.jobs), len(c.live))
 	}
 }
 
-// TestShards holds the shards of entities to those under which an orchestrator wrote.
+// The expected shards are those that a real orchestrator used for these streams.
 func TestShards(t *testing.T) {
 	for stream, want := range map[string]int{
 		aJob: 41, slot0: 41, "assignment-fab0vtkrr22nf6ngbxz00d0000-2": 102,
@@ -188,7 +188,7 @@ func TestShards(t *testing.T) {
 	}
 }
 
-// FuzzTake: whatever a log holds, it is read.
+// Take must not panic on any record.
 func FuzzTake(f *testing.F) {
 	f.Add("job-a", "TaskVerified", []byte{0x22, 2, 0, 0}, []byte{0x30, 3})
 	f.Add("shard-1", "ShardTaken", []byte{0x0a, 1, 'n'}, []byte{})

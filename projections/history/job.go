@@ -8,14 +8,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// job is one that has not ended for good.
+// job is an open job or a dead letter.
 type job struct {
 	dead    bool
-	raced   bool     // a former owner of its shard has dispatched one of its slots, unknown to the new owner
-	results []result // of this round
+	raced   bool     // a former owner of the shard dispatched a slot without the new owner's knowledge
+	results []result // results of the current round
 }
 
-// result is one that the job counts.
+// result is a result that the job has counted.
 type result struct {
 	slot   uint32
 	worker string
@@ -30,13 +30,13 @@ func (j *job) find(slot uint32) int {
 
 func (j *job) has(slot uint32) bool { return j.find(slot) >= 0 }
 
-// takeJob follows a job from its acceptance to its end.
+// checkJob tracks a job from its submission to its end.
 func (c *Checker) checkJob(id string, r *events.Record) {
 	j := c.jobs[id]
 	switch r.Type {
 	case "JobSubmitted":
 		if r.Rev != 0 {
-			c.addFault(OneEnd, "the job is accepted again")
+			c.addFault(OneEnd, "the job was submitted a second time")
 			return
 		}
 		c.counts.Jobs++
@@ -66,7 +66,7 @@ func (c *Checker) checkJob(id string, r *events.Record) {
 		}
 	case "JobRequeued", "JobDiscarded":
 		if j == nil || !j.dead {
-			c.addFault(OneEnd, "%s, and the job is no dead letter", r.Type)
+			c.addFault(OneEnd, "%s for a job that is not a dead letter", r.Type)
 			return
 		}
 		c.counts.Dead--
@@ -78,18 +78,18 @@ func (c *Checker) checkJob(id string, r *events.Record) {
 	}
 }
 
-// corrects reports whether a verdict takes the place of a wrong one.
+// corrects reports whether r is a verdict that replaces a wrong one.
 func corrects(r *events.Record) bool {
 	fact, err := events.Decode(*r)
 	return err == nil && events.Corrects(fact)
 }
 
-// closes reports whether a job is open that a verdict ends.
+// checkOpen reports whether j is open, so that a verdict may end it. If not, it adds a fault.
 func (c *Checker) checkOpen(j *job, verdict string) bool {
 	if j != nil && !j.dead {
 		return true
 	}
-	c.addFault(OneEnd, "%s, and the job has ended before or was never accepted", verdict)
+	c.addFault(OneEnd, "%s for a job that has already ended or was never submitted", verdict)
 	return false
 }
 
@@ -98,7 +98,7 @@ func (c *Checker) end(id string) {
 	delete(c.jobs, id)
 }
 
-// count notes a result that the job takes.
+// recordResult records a result that the job counts.
 func (c *Checker) recordResult(j *job, r *events.Record) {
 	fact, err := events.Decode(*r)
 	f, ok := fact.(*eventv1.ReplicaReturned)
@@ -106,21 +106,22 @@ func (c *Checker) recordResult(j *job, r *events.Record) {
 		return
 	}
 	if j.has(f.Slot) {
-		c.addFault(PaidOnce, "the job counts the result of slot %d again", f.Slot)
+		c.addFault(PaidOnce, "the job counted the result of slot %d twice", f.Slot)
 		return
 	}
 	j.results = append(j.results, result{f.Slot, string(f.Worker)})
 }
 
-// lateDispatch notes that a former owner of the shard has dispatched a slot. On a log that cannot refuse this, the new owner
-// may give another slot of the job to the same worker. The vote counts that worker once, and the ledger pays it once.
+// markRaced records that a former owner of the shard dispatched a slot. On a log that cannot reject
+// such a write, the new owner may assign another slot of the job to the same worker. The vote
+// counts that worker once, and the ledger pays it once.
 func (c *Checker) markRaced(slot string) {
 	if id, _, err := actors.ParseSlotID(slot); err == nil && c.jobs[id] != nil {
 		c.jobs[id].raced = true
 	}
 }
 
-// pay looks at whom a verdict pays.
+// checkPayment checks that a verdict pays no slot and no worker twice.
 func (c *Checker) checkPayment(j *job, r *events.Record) {
 	fact, err := events.Decode(*r)
 	f, ok := fact.(*eventv1.TaskVerified)

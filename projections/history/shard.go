@@ -11,19 +11,19 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// shards is how many there are: every process divides its entities by the same number.
+// shardCount is the number of shards. It is the same in every process.
 const shardCount = 256
 
-// owners is who has the shards.
+// owners tracks the owner of each shard.
 type owners struct {
-	epochs [shardCount]uint64 // how often: the epoch of the owner
+	epochs [shardCount]uint64 // the owner's epoch, which counts the shard's acquisitions
 	nodes  [shardCount]string
-	// fenced says that processes which share the log make their appends conditional: they enter themselves as members.
-	// Before that, two could write for one shard.
+	// fenced is set at the first MemberJoined fact. Processes that register as members make their
+	// appends conditional. Before that, two processes could write for one shard.
 	fenced bool
 }
 
-// shardOf is the shard of an entity: a job and its slots share one.
+// shardOf returns the shard of an entity. A job and its slots are in the same shard.
 func shardOf(entityType, id string) int {
 	if entityType == actors.AssignmentType {
 		if job, _, err := actors.ParseSlotID(id); err == nil {
@@ -35,7 +35,7 @@ func shardOf(entityType, id string) int {
 	return int(f.Sum32() % shardCount)
 }
 
-// owned checks that a record was written by who had its shard.
+// checkOwner checks that r was written by the current owner of its shard.
 func (c *Checker) checkOwner(entityType, id string, r *events.Record) {
 	switch entityType {
 	case actors.ShardType:
@@ -60,7 +60,7 @@ func (c *Checker) checkOwner(entityType, id string, r *events.Record) {
 			c.markRaced(id)
 		}
 		if c.shards.fenced && !c.Unfenced {
-			c.addFault(OneOwner, "written under epoch %d of shard %d, which %q has taken since under epoch %d", epoch, shard, c.shards.nodes[shard], taken)
+			c.addFault(OneOwner, "written in epoch %d of shard %d, after %q acquired the shard in epoch %d", epoch, shard, c.shards.nodes[shard], taken)
 		}
 	}
 }
@@ -78,10 +78,11 @@ func (c *Checker) recordOwner(id string, r *events.Record) {
 	c.shards.epochs[shard], c.shards.nodes[shard] = r.Rev+1, f.Node
 }
 
-// epochField is the number of eventv1.Envelope's epoch. All else in an envelope is passed over: it has a whole command.
+// epochField is the field number of the epoch in eventv1.Envelope. The other fields are skipped
+// without decoding, because they include a whole command.
 const epochField = 6
 
-// epochOf is the epoch that an envelope names; 0: none.
+// epochOf returns the epoch in an encoded envelope, or 0 if there is none.
 func epochOf(meta []byte) uint64 {
 	for len(meta) > 0 {
 		num, kind, n := protowire.ConsumeTag(meta)

@@ -8,14 +8,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// labelled are the facts whose contents are counted; of the others the type is enough.
+// decodedTypes lists the fact types whose fields the metrics need. Other facts are counted by type
+// without decoding.
 var decodedTypes = map[string]bool{
 	"JobSubmitted": true, "TaskVerified": true, "JobDeadLettered": true, "RefereeDecided": true, "ResultReturned": true,
 	"ResultRejected": true, "AssignmentStripped": true, "WorkerAdmitted": true, "AdmissionRejected": true,
 	"ChallengePassed": true, "ChallengeFailed": true,
 }
 
-// count moves the series by one record. fact is nil unless its type is labelled.
+// count updates the series for one record. The fact is nil unless its type is in decodedTypes.
 func (m *Metrics) count(r *events.Record, fact events.Fact) {
 	s := m.series
 	switch f := fact.(type) {
@@ -65,7 +66,7 @@ func (m *Metrics) count(r *events.Record, fact events.Fact) {
 	}
 }
 
-// countType counts the facts whose type says it all.
+// countType counts a fact for which only the type matters.
 func (m *Metrics) countType(r *events.Record) {
 	s := m.series
 	switch r.Type {
@@ -110,7 +111,8 @@ var knownTypes = func() map[string]bool {
 	return m
 }()
 
-// typeLabel keeps the set of labels closed: other writers may append what they like.
+// typeLabel returns the label value for an event type. Unknown types become "other", because other
+// writers can append events of any type.
 func typeLabel(t string) string {
 	if knownTypes[t] {
 		return t

@@ -1,12 +1,14 @@
-// Package metrics counts the facts of the log for Prometheus: what was submitted, handed out, returned, refused,
-// decided and how long that took.
+// Package metrics derives Prometheus metrics from the facts in the log: submissions, assignments,
+// results, rejections, verdicts and their durations.
 //
-// It promises that each fact that passes after the place it was started at is counted once, that a series' labels come
-// from closed sets (kinds, reasons, tiers: never an id, a tenant or a text), and that a scrape waits for nothing but the
-// figures of its own process. Limits: the counters begin with the process, as Prometheus expects of counters, so that a
-// start need not read the whole log; what stands at this moment (workers connected, slots waiting) is asked of the
-// process when it is scraped; and every process that follows one log counts all of it, so that a cluster's counters are
-// compared, not added.
+// Each fact after the start position is counted once. Label values come from fixed sets (kinds,
+// reasons, tiers) and never contain an ID, a tenant or free text. A scrape waits only for the
+// statistics of its own process.
+//
+// Counters start at zero with the process, as Prometheus expects, so startup does not have to read
+// the whole log. Current values, such as connected workers and waiting slots, are read from the
+// process at each scrape. Every process that follows a log counts all of its events, so do not sum
+// these counters across the members of a cluster.
 package metrics
 
 import (
@@ -25,32 +27,33 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// Name is the projection's.
+// Name is the name of the projection.
 const Name = "metrics"
 
-// Sources tell what only the process knows at the moment of a scrape. Both are optional, and must not block.
+// Sources supplies the values that are read from the process at each scrape. Both functions are
+// optional and must not block.
 type Sources struct {
 	Projections func() []projections.Status
 	Figures     func(ctx context.Context) []Figure
 }
 
-// Figure is one number of the process.
+// A Figure is one metric value reported by the process.
 type Figure struct {
-	Name    string // of the series, after "shardy_"
+	Name    string // metric name without the "shardy_" prefix
 	Help    string
-	Counter bool // it only grows; else it is a gauge
+	Counter bool // a counter if set, otherwise a gauge
 	Label   string
-	Of      string // the label's value; both or none
+	Of      string // value of Label; set both or neither
 	Value   float64
 }
 
-// Metrics is the projection behind /metrics.
+// Metrics is the projection that serves /metrics.
 type Metrics struct {
 	series   *series
 	registry *prometheus.Registry
 	scrape   http.Handler
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	at    events.Position
 	start events.Position
 	open  *submissions
@@ -61,7 +64,7 @@ var (
 	_ projections.Batcher    = (*Metrics)(nil)
 )
 
-// New counts what comes after the given place.
+// New returns a projection that counts the events after start.
 func New(start events.Position, src Sources) *Metrics {
 	m := &Metrics{series: newSeries(), registry: prometheus.NewRegistry(), at: start, start: start, open: newSubmissions(maxSubmissions)}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -71,28 +74,30 @@ func New(start events.Position, src Sources) *Metrics {
 	return m
 }
 
-// ServeHTTP answers a scrape.
+// ServeHTTP serves a Prometheus scrape.
 func (m *Metrics) ServeHTTP(w http.ResponseWriter, r *http.Request) { m.scrape.ServeHTTP(w, r) }
 
-// Name is "metrics".
+// Name returns "metrics".
 func (m *Metrics) Name() string { return Name }
 
-// Batch asks the runner to count a few times a second: nobody scrapes more often.
+// Batch limits the projection to about two batches per second, which is more often than it is
+// scraped.
 func (m *Metrics) Batch() projections.Batch {
 	return projections.Batch{MinCoalesce: 500 * time.Millisecond}
 }
 
-// Filter passes every fact.
+// Filter matches all events.
 func (m *Metrics) Filter() events.Filter { return events.Filter{} }
 
-// Position is the place up to which everything was counted.
+// Position returns the log position up to which events have been counted.
 func (m *Metrics) Position() events.Position {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.at
 }
 
-// Apply counts a batch. Records that do not decode as their facts stop the projection: they are damage.
+// Apply counts a batch. It fails if a record of a known type cannot be decoded, because that means
+// that the log is corrupt.
 func (m *Metrics) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
 	facts := make([]events.Fact, len(batch))
 	for i := range batch {
@@ -119,7 +124,8 @@ func (m *Metrics) Apply(_ context.Context, batch []events.Record, upTo events.Po
 	return nil
 }
 
-// Reset goes back to where counting began. Prometheus takes the counters' fall to zero as a restart.
+// Reset zeroes the counters and returns to the start position. Prometheus treats this like a
+// process restart.
 func (m *Metrics) Reset(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

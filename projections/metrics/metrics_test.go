@@ -15,7 +15,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// record is a fact as the log yields it.
+// record encodes a fact as a log record.
 func record(t testing.TB, pos events.Position, stream string, f events.Fact) events.Record {
 	t.Helper()
 	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte(stream), fmt.Append(nil, pos))}, []events.Fact{f})
@@ -25,7 +25,7 @@ func record(t testing.TB, pos events.Position, stream string, f events.Fact) eve
 	return events.Record{Draft: drafts[0], Stream: stream, Pos: pos}
 }
 
-// scrape returns the lines of a scrape that are not comments, by the name and labels before the value.
+// scrape returns the samples of a scrape, keyed by metric name and labels.
 func scrape(t testing.TB, m *Metrics) map[string]string {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -121,7 +121,7 @@ func TestFactsBecomeSeries(t *testing.T) {
 	expect(t, scrape(t, m), want)
 }
 
-// TestLabelsAreClosed holds that nothing which a stranger chooses becomes a label.
+// Arbitrary event types and enum values must not create new label values.
 func TestLabelValuesAreBounded(t *testing.T) {
 	m := New(0, Sources{})
 	var batch []events.Record
@@ -150,7 +150,7 @@ func TestApplyFailsOnUndecodableFact(t *testing.T) {
 		t.Fatal("a damaged fact was counted")
 	}
 	if m.Position() != 7 {
-		t.Fatalf("position %d moved by a batch that failed", m.Position())
+		t.Fatalf("a failed batch moved the position to %d", m.Position())
 	}
 }
 
@@ -160,18 +160,19 @@ func TestRememberedSubmissionsAreBounded(t *testing.T) {
 	s.put("b", 2)
 	s.put("c", 3)
 	if _, ok := s.remove("c"); ok {
-		t.Fatal("the third of two was remembered")
+		t.Fatal("a third entry was stored with a limit of two")
 	}
 	if us, ok := s.remove("b"); !ok || us != 2 {
 		t.Fatalf("b: %d %v", us, ok)
 	}
 	s.put("c", 3)
 	if us, ok := s.remove("c"); !ok || us != 3 {
-		t.Fatalf("c after there was room: %d %v", us, ok)
+		t.Fatalf("c after an entry was removed: %d %v", us, ok)
 	}
 }
 
-// TestFollowsTheLog runs the projection as the product does, and scrapes what the process says of itself.
+// The projection runs under a Runner, as in production. The scrape includes the process's own
+// statistics.
 func TestScrapeWithRunner(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
@@ -182,7 +183,7 @@ func TestScrapeWithRunner(t *testing.T) {
 			return []Figure{
 				{Name: "workers_connected", Help: "Workers with a session.", Label: "tier", Of: "2", Value: 5},
 				{Name: "workers_connected", Help: "Workers with a session.", Label: "tier", Of: "3", Value: 1},
-				{Name: "conflicts_total", Help: "Appends decided again.", Counter: true, Value: 3},
+				{Name: "conflicts_total", Help: "Append conflicts.", Counter: true, Value: 3},
 			}
 		},
 	})
@@ -225,7 +226,7 @@ func TestScrapeWithRunner(t *testing.T) {
 	})
 }
 
-// BenchmarkVerifiedJob is the cost of the records of one job with two replicas.
+// BenchmarkVerifiedJob measures the cost of counting the records of one job with two replicas.
 func BenchmarkVerifiedJob(b *testing.B) {
 	job := []struct {
 		stream string

@@ -9,18 +9,18 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// scrapeTimeout bounds what a scrape waits for the process's figures.
+// scrapeTimeout limits how long a scrape waits for Sources.Figures.
 const scrapeTimeout = 2 * time.Second
 
-// figures asks the process at every scrape. Its series depend on what it is told, so it describes none beforehand.
+// processCollector queries the Sources at every scrape. Its series are not known in advance.
 type processCollector struct{ src Sources }
 
 func newProcessCollector(src Sources) prometheus.Collector { return processCollector{src} }
 
-// Describe sends nothing: the collector is unchecked.
+// Describe sends nothing, which makes this an unchecked collector.
 func (processCollector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect sends the figures of this moment.
+// Collect sends the current values.
 func (c processCollector) Collect(out chan<- prometheus.Metric) {
 	if c.src.Projections != nil {
 		for _, s := range c.src.Projections() {
@@ -47,14 +47,14 @@ func collectProjection(out chan<- prometheus.Metric, s projections.Status) {
 		lag = float64(s.Head - s.Position)
 	}
 	const label = "projection"
-	sendMetric(out, "projection_position", "Place in the log up to which the projection has applied everything.", prometheus.GaugeValue, float64(s.Position), label, s.Name)
-	sendMetric(out, "projection_lag", "Positions that the projection is behind the head of the log.", prometheus.GaugeValue, lag, label, s.Name)
-	sendMetric(out, "projection_behind_seconds", "For how long it has been behind.", prometheus.GaugeValue, s.Behind.Seconds(), label, s.Name)
-	sendMetric(out, "projection_records_total", "Records applied since the process began.", prometheus.CounterValue, float64(s.Records), label, s.Name)
-	sendMetric(out, "projection_restarts_total", "Times its tail was begun anew after a failure.", prometheus.CounterValue, float64(s.Restarts), label, s.Name)
+	sendMetric(out, "projection_position", "Log position up to which the projection has applied all events.", prometheus.GaugeValue, float64(s.Position), label, s.Name)
+	sendMetric(out, "projection_lag", "Distance from the projection's position to the head of the log, in log positions.", prometheus.GaugeValue, lag, label, s.Name)
+	sendMetric(out, "projection_behind_seconds", "Time for which the projection has been behind the head of the log, in seconds.", prometheus.GaugeValue, s.Behind.Seconds(), label, s.Name)
+	sendMetric(out, "projection_records_total", "Records applied by the projection since the process started.", prometheus.CounterValue, float64(s.Records), label, s.Name)
+	sendMetric(out, "projection_restarts_total", "Times the projection restarted reading the log after a failure.", prometheus.CounterValue, float64(s.Restarts), label, s.Name)
 }
 
-// send passes one value on. What is wrong with it becomes an error of the scrape, not a panic.
+// sendMetric sends one value. An invalid metric makes the scrape fail instead of causing a panic.
 func sendMetric(out chan<- prometheus.Metric, name, help string, kind prometheus.ValueType, v float64, label, labelValue string) {
 	var labels, values []string
 	if label != "" {

@@ -6,10 +6,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// durations in seconds, from one millisecond to ten minutes.
+// durationBuckets are the histogram bounds in seconds, from one millisecond to ten minutes.
 var durationBuckets = []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 120, 300, 600}
 
-// series are the counters that facts move.
+// series holds the metrics that are derived from facts.
 type series struct {
 	events      *prometheus.CounterVec // by type
 	submitted   *prometheus.CounterVec // by kind
@@ -38,16 +38,18 @@ type series struct {
 	cached map[counterKey]prometheus.Counter
 }
 
-// keptAs names a counter of a vector by a value from a closed set.
+// counterKey identifies one counter of a vector by an enum value.
 type counterKey struct {
 	vector *prometheus.CounterVec
 	value  int32
 }
 
-// maxKept bounds the counters that are kept: a log may have values that the schema has not.
+// maxCachedCounters limits the counter cache, because a log may contain enum values that the schema
+// does not define.
 const maxCachedCounters = 256
 
-// counter finds one that every job moves without making its labels again.
+// counter returns a counter of vector from a cache. It is used for the counters that every job
+// increments, to avoid building their labels each time.
 func (s *series) counter(vector *prometheus.CounterVec, value int32, labels func() []string) prometheus.Counter {
 	c := s.cached[counterKey{vector, value}]
 	if c == nil {
@@ -71,29 +73,29 @@ func newSeries() *series {
 	}
 	return &series{
 		cached:      map[counterKey]prometheus.Counter{},
-		events:      vector("log_events_total", "Events of the log, by type of fact.", "type"),
+		events:      vector("log_events_total", "Events in the log, by type.", "type"),
 		submitted:   vector("jobs_submitted_total", "Jobs submitted.", "kind"),
-		decided:     vector("jobs_decided_total", "Jobs that came to an end; basis is what a verdict rests on.", "outcome", "basis"),
+		decided:     vector("jobs_decided_total", "Jobs that ended, by outcome. For verified jobs, basis is the rule that decided the verdict.", "outcome", "basis"),
 		deadLetters: vector("dead_letters_total", "Jobs that were dead-lettered.", "reason"),
-		requeued:    counter("dead_letters_requeued_total", "Dead letters that were given a new round."),
-		mismatches:  counter("consensus_mismatches_total", "Waves that closed with results that contradict each other."),
-		refuted:     counter("votes_refuted_total", "Jobs whose workers agreed on a wrong result that a check found."),
-		corrected:   counter("verdicts_corrected_total", "Verdicts that were found to be wrong after they had counted."),
-		waves:       counter("waves_opened_total", "Waves opened beyond the first of a round."),
-		referees:    vector("referee_runs_total", "Jobs that the orchestrator computed itself: disputed, or drawn for a check.", "outcome"),
-		replicas:    vector("replicas_judged_total", "Results of verified jobs, by whether they are the verdict's.", "standing"),
-		fuel:        counter("fuel_verified_total", "Fuel of verified results, each job counted once."),
-		attempts:    counter("attempts_total", "Assignments handed to a worker."),
-		returned:    vector("results_returned_total", "Results that were taken.", "status"),
-		rejected:    vector("results_rejected_total", "Results that are invalid by themselves.", "reason"),
-		stripped:    vector("assignments_stripped_total", "Assignments taken from a worker.", "reason"),
-		admitted:    vector("workers_admitted_total", "Admissions.", "tier"),
+		requeued:    counter("dead_letters_requeued_total", "Dead letters that were requeued for a new round."),
+		mismatches:  counter("consensus_mismatches_total", "Waves that ended with conflicting results."),
+		refuted:     counter("votes_refuted_total", "Jobs in which a check by the referee found that the workers had agreed on a wrong result."),
+		corrected:   counter("verdicts_corrected_total", "Verdicts that were found to be wrong after they had taken effect."),
+		waves:       counter("waves_opened_total", "Waves opened after the first wave of a round."),
+		referees:    vector("referee_runs_total", "Referee runs by outcome. The referee recomputes jobs that are disputed or randomly selected for a check.", "outcome"),
+		replicas:    vector("replicas_judged_total", "Results of verified jobs, by whether they agree with the verdict.", "standing"),
+		fuel:        counter("fuel_verified_total", "Fuel consumed by verified jobs, counting one replica per job."),
+		attempts:    counter("attempts_total", "Assignments dispatched to a worker."),
+		returned:    vector("results_returned_total", "Results accepted from workers, by status.", "status"),
+		rejected:    vector("results_rejected_total", "Results rejected as invalid before any comparison with other results.", "reason"),
+		stripped:    vector("assignments_stripped_total", "Assignments revoked from a worker, by reason.", "reason"),
+		admitted:    vector("workers_admitted_total", "Workers that were admitted, by tier.", "tier"),
 		refused:     vector("workers_refused_total", "Workers that were refused admission.", "reason"),
-		challenges:  vector("challenges_total", "Challenges that workers were put to.", "kind", "outcome"),
+		challenges:  vector("challenges_total", "Benchmark challenges of workers, by kind and outcome.", "kind", "outcome"),
 		banned:      counter("workers_banned_total", "Workers that were banned."),
-		pipelines:   vector("pipelines_total", "Pipelines that began or ended.", "event"),
-		latency:     histogram("job_duration_seconds", "From submission to verification, of jobs submitted since the process began."),
-		run:         histogram("run_duration_seconds", "From a worker's acknowledgement to its result."),
+		pipelines:   vector("pipelines_total", "Pipelines that were submitted, completed, failed or cancelled.", "event"),
+		latency:     histogram("job_duration_seconds", "Time from submission to verification in seconds, for jobs submitted since the process started."),
+		run:         histogram("run_duration_seconds", "Time from a worker's acknowledgement of a task to its result, in seconds."),
 	}
 }
 
@@ -105,7 +107,7 @@ func (s *series) all() []prometheus.Collector {
 	}
 }
 
-// reset is for a rebuild: everything that was counted is counted again.
+// reset replaces all series in registry with new ones at zero, for a rebuild of the projection.
 func (s *series) reset(registry *prometheus.Registry) *series {
 	for _, c := range s.all() {
 		registry.Unregister(c)
@@ -115,8 +117,9 @@ func (s *series) reset(registry *prometheus.Registry) *series {
 	return fresh
 }
 
-// label is an enum's value as a label: "STRIP_REASON_ACK_TIMEOUT" under "STRIP_REASON_" is "ack_timeout". A value that
-// the schema does not know is "unknown", so that the set of labels stays closed.
+// label converts an enum value's name to a label value: "STRIP_REASON_ACK_TIMEOUT" with the prefix
+// "STRIP_REASON_" becomes "ack_timeout". A value that the schema does not define becomes "unknown",
+// which keeps the set of label values bounded.
 func label(name, prefix string) string {
 	plain, ok := strings.CutPrefix(name, prefix)
 	if !ok {

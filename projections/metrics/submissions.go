@@ -1,13 +1,13 @@
 package metrics
 
-// maxSubmissions bounds the jobs whose submission is remembered, some 100 bytes each.
+// maxSubmissions limits the number of stored submission times. Each takes about 100 bytes.
 const maxSubmissions = 200_000
 
-// submissions remember when jobs were submitted, for the time they take. Beyond the limit new ones are not remembered,
-// and are missing in the histogram: it shows a sample then.
+// submissions stores the submission times of open jobs for the duration histogram. At the limit it
+// ignores new jobs, so the histogram then covers only a sample.
 type submissions struct {
 	max int
-	at  map[string]int64 // microseconds since 1970 by stream
+	at  map[string]int64 // Unix microseconds, by stream
 }
 
 func newSubmissions(limit int) *submissions {

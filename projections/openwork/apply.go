@@ -8,7 +8,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// apply takes in one fact.
+// apply applies one fact.
 func (w *Work) apply(r *events.Record, fact events.Fact) {
 	if id, ok := entity(r.Stream, "job-"); ok {
 		w.applyJob(id, r, fact)
@@ -34,7 +34,7 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 	case *eventv1.JobRequeued:
 		open()
 	case *eventv1.RefereeRequested:
-		if f.Again { // its verdict stands, but the referee has to be asked again after a restart
+		if f.Again { // a review of a verdict must be resumed after a restart
 			open()
 		}
 	case *eventv1.RefereeDecided:

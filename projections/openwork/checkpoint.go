@@ -21,33 +21,34 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A checkpoint file is
+// A checkpoint file has this layout:
 //
-//	magic      8 bytes, with the version
-//	anchor     the last event applied: revision, position (8 bytes each, big endian), id (16 bytes)
-//	entries    kind, 1 byte; place, length: uvarints; so many bytes; until kind 0
-//	checksum   CRC-32C of all before, 4 bytes, big endian
+//	magic     8 bytes, including the version
+//	anchor    the last applied event: revision and position (8 bytes each, big-endian), ID (16 bytes)
+//	entries   kind (1 byte), position (uvarint), length (uvarint), data; kind 0 ends the list
+//	checksum  CRC-32C of all preceding bytes (4 bytes, big-endian)
 //
-// Entry kinds, each kind in the order of its places: s (the last event's stream), j and p (ids of open jobs and
-// pipelines), c (the ids of an open job and of its pipeline, separated by a space), m (ModuleAdmitted).
+// Entries of one kind are sorted by position. The kinds are s (the last event's stream), j and p
+// (the ID of an open job or pipeline), c (the IDs of an open job and its pipeline, separated by a
+// space) and m (a ModuleAdmitted fact).
 const (
 	checkpointMagic = "shardyw2"
 	headLen         = len(checkpointMagic) + 8 + 8 + 16
 	sumLen          = 4
 
-	maxCheckpoint = 2 << 30 // bytes of a file
-	maxEntry      = 4 << 20 // bytes of an entry; an append is smaller
+	maxCheckpoint = 2 << 30 // maximum file size in bytes
+	maxEntry      = 4 << 20 // maximum entry size in bytes; larger than any append
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrCheckpoint refuses a checkpoint file that is damaged or of another version.
+// ErrCheckpoint means that a checkpoint file is corrupt or has an unsupported version.
 var ErrCheckpoint = errors.New("malformed checkpoint")
 
-var errOtherLog = errors.New("checkpoint is of another log")
+var errOtherLog = errors.New("checkpoint belongs to a different log")
 
-// snapshot is what a checkpoint holds. Its rows are shared with the projection, which replaces rows and never changes
-// them.
+// snapshot holds the contents of a checkpoint. It shares its rows with the projection, which is
+// safe because rows are replaced and never modified.
 type snapshot struct {
 	anchor    anchor
 	jobs      []entryOf[struct{}]
@@ -71,14 +72,14 @@ func rowsOf[T any](t *table[T]) []entryOf[T] {
 	return all
 }
 
-// snapshot must be called with the lock held.
+// snapshot captures the current state. The caller must hold w.mu.
 func (w *Work) snapshot() *snapshot {
 	return &snapshot{
 		anchor: w.anchor, jobs: rowsOf(&w.jobs), chunks: rowsOf(&w.chunks), pipelines: rowsOf(&w.pipelines), modules: rowsOf(&w.modules),
 	}
 }
 
-// saveIfDue starts a checkpoint behind the projection's back. It must be called with the lock held.
+// saveIfDue starts writing a checkpoint in the background if one is due. The caller must hold w.mu.
 func (w *Work) saveIfDue() {
 	if w.path == "" || w.saving || !w.dirty || time.Since(w.saved) < w.opts.SaveEvery {
 		return
@@ -88,7 +89,7 @@ func (w *Work) saveIfDue() {
 	w.saves.Go(func() {
 		err := s.write(w.path)
 		if err != nil {
-			w.opts.Logger.Warn("checkpoint of the open work was not written", "error", err)
+			w.opts.Logger.Warn("cannot write the open-work checkpoint", "error", err)
 		}
 		w.mu.Lock()
 		w.saving, w.saved = false, time.Now()
@@ -119,7 +120,7 @@ func (w *Work) Save() error {
 	return nil
 }
 
-// write puts the checkpoint into its place at once: whoever reads it sees the old one or the new one.
+// write replaces the checkpoint file atomically.
 func (s *snapshot) write(path string) error {
 	data, err := s.encode()
 	if err != nil {
@@ -162,8 +163,8 @@ func appendEntry(b []byte, kind byte, at uint64, data []byte) []byte {
 	return append(b, data...)
 }
 
-// OfOtherLog reports whether the checkpoint file at a path was made from an event that the log lacks. A file that is missing
-// or damaged says nothing about the log.
+// OfOtherLog reports whether the checkpoint file at path refers to an event that log does not
+// contain. It returns false if the file is missing or corrupt.
 func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) (bool, error) {
 	w := &Work{path: path}
 	w.clear()
@@ -179,7 +180,7 @@ func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) 
 	return true, nil
 }
 
-// load reads the checkpoint file and compares it with the log.
+// load reads the checkpoint file and verifies that it belongs to log.
 func (w *Work) load(ctx context.Context, log projections.StreamReader) error {
 	if err := w.readFile(); err != nil {
 		return err
@@ -203,7 +204,7 @@ func (w *Work) readFile() error {
 	return w.decode(data)
 }
 
-// check looks for the last event applied where the checkpoint saw it.
+// check verifies that log contains the anchor's event at the recorded revision and position.
 func (a anchor) check(ctx context.Context, log projections.StreamReader) error {
 	for r, err := range log.Read(ctx, a.stream, events.Span{From: a.rev, Limit: 1}) {
 		if err != nil {
@@ -216,24 +217,24 @@ func (a anchor) check(ctx context.Context, log projections.StreamReader) error {
 	return errOtherLog
 }
 
-// decode fills an empty projection.
+// decode loads a checkpoint into an empty projection.
 func (w *Work) decode(data []byte) error {
 	if len(data) < headLen+1+sumLen || string(data[:len(checkpointMagic)]) != checkpointMagic {
-		return fmt.Errorf("%w: not a checkpoint of this version", ErrCheckpoint)
+		return fmt.Errorf("%w: unknown format or version", ErrCheckpoint)
 	}
 	body, sum := data[:len(data)-sumLen], binary.BigEndian.Uint32(data[len(data)-sumLen:])
 	if crc32.Checksum(body, castagnoli) != sum {
-		return fmt.Errorf("%w: checksum differs", ErrCheckpoint)
+		return fmt.Errorf("%w: checksum mismatch", ErrCheckpoint)
 	}
 	head := body[len(checkpointMagic):]
 	w.anchor = anchor{rev: binary.BigEndian.Uint64(head), pos: events.Position(binary.BigEndian.Uint64(head[8:])), id: events.ID(head[16:32])}
-	w.at = w.anchor.pos // what came behind it and did not pass the filter is read again
+	w.at = w.anchor.pos // later events, which the filter had excluded, are scanned again
 	r := bytes.NewReader(body[headLen:])
 	last := map[byte]uint64{}
 	for {
 		kind, err := r.ReadByte()
 		if err != nil {
-			return fmt.Errorf("%w: no end", ErrCheckpoint)
+			return fmt.Errorf("%w: missing end marker", ErrCheckpoint)
 		}
 		if kind == 0 {
 			break
@@ -241,7 +242,7 @@ func (w *Work) decode(data []byte) error {
 		at, err1 := binary.ReadUvarint(r)
 		n, err2 := binary.ReadUvarint(r)
 		if err1 != nil || err2 != nil || n > maxEntry || n > uint64(r.Len()) {
-			return fmt.Errorf("%w: entry beyond its end", ErrCheckpoint)
+			return fmt.Errorf("%w: truncated or oversized entry", ErrCheckpoint)
 		}
 		entry := body[len(body)-r.Len():][:n]
 		if _, err := r.Seek(int64(n), io.SeekCurrent); err != nil {
@@ -256,7 +257,7 @@ func (w *Work) decode(data []byte) error {
 		}
 	}
 	if r.Len() > 0 {
-		return fmt.Errorf("%w: bytes after its end", ErrCheckpoint)
+		return fmt.Errorf("%w: data after the end marker", ErrCheckpoint)
 	}
 	return nil
 }
@@ -267,7 +268,7 @@ func (w *Work) decodeEntry(kind byte, at uint64, b []byte) error {
 		return nil
 	}
 	if at == 0 {
-		return fmt.Errorf("%w: row without a place", ErrCheckpoint)
+		return fmt.Errorf("%w: entry without a position", ErrCheckpoint)
 	}
 	switch kind {
 	case 'j':
@@ -275,7 +276,7 @@ func (w *Work) decodeEntry(kind byte, at uint64, b []byte) error {
 	case 'c':
 		job, pipeline, ok := strings.Cut(string(b), " ")
 		if !ok {
-			return fmt.Errorf("%w: job %q lacks its pipeline", ErrCheckpoint, job)
+			return fmt.Errorf("%w: the entry for job %q has no pipeline", ErrCheckpoint, job)
 		}
 		return addUnique(&w.chunks, job, at, pipeline)
 	case 'p':
@@ -287,12 +288,12 @@ func (w *Work) decodeEntry(kind byte, at uint64, b []byte) error {
 		}
 		return addUnique(&w.modules, hex.EncodeToString(m.GetName()), at, m)
 	}
-	return fmt.Errorf("%w: unknown kind of entry %q", ErrCheckpoint, kind)
+	return fmt.Errorf("%w: unknown entry kind %q", ErrCheckpoint, kind)
 }
 
 func addUnique[T any](t *table[T], id string, at uint64, v T) error {
 	if _, twice := t.get(id); twice {
-		return fmt.Errorf("%w: %q twice", ErrCheckpoint, id)
+		return fmt.Errorf("%w: duplicate entry %q", ErrCheckpoint, id)
 	}
 	t.add(id, at, v)
 	return nil

@@ -10,20 +10,21 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrPage refuses a place in a list that no list gave.
-var ErrPage = errors.New("malformed place in a list")
+// ErrPage is returned for an invalid page cursor.
+var ErrPage = errors.New("malformed page cursor")
 
-// MaxPage bounds the rows of a part of a list.
+// MaxPage is the maximum number of rows in a page.
 const MaxPage = 1000
 
-// OpenJobs lists the ids of all open jobs, the oldest first; a requeued job is as old as its round.
+// OpenJobs returns the IDs of all open jobs, oldest first. A requeued job's age counts from its
+// latest round.
 func (w *Work) OpenJobs() []string {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	return w.jobs.ids()
 }
 
-// Since is where the oldest open job began; 0: there is none.
+// Since returns the log position at which the oldest open job was opened, or 0 if no job is open.
 func (w *Work) Since() (at events.Position) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -34,7 +35,7 @@ func (w *Work) Since() (at events.Position) {
 	return at
 }
 
-// OpenPipelines lists the ids of all open pipelines, the oldest first.
+// OpenPipelines returns the IDs of all open pipelines, oldest first.
 func (w *Work) OpenPipelines() []string {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -56,18 +57,19 @@ func (w *Work) PipelinesToReopen() []string {
 	return ids
 }
 
-// Counts is how much of everything there is.
+// Counts holds the numbers of open jobs, open pipelines and admitted modules.
 type Counts struct{ OpenJobs, OpenPipelines, Modules int }
 
-// Counts tells how much of everything there is.
+// Counts returns the current counts.
 func (w *Work) Counts() Counts {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	return Counts{OpenJobs: len(w.jobs.rows), OpenPipelines: len(w.pipelines.rows), Modules: len(w.modules.rows)}
 }
 
-// ListModules lists admitted modules, the newest first: up to limit, 1 to MaxPage, behind the place that the part before
-// returned as next, empty at the start and at the end.
+// ListModules returns one page of admitted modules, newest first. The limit is clamped to between 1
+// and MaxPage. Pass an empty after for the first page, and the returned next for each following
+// page. After the last page, next is empty.
 func (w *Work) ListModules(after string, limit int) (rows []*eventv1.ModuleAdmitted, next string, err error) {
 	before := uint64(0)
 	if after != "" {

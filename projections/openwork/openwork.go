@@ -1,7 +1,9 @@
-// Package openwork keeps what a start needs: the jobs and pipelines that are open, and the admitted modules.
+// Package openwork tracks the state that an orchestrator needs at startup: the open jobs, the open
+// pipelines and the admitted modules.
 //
-// It promises a quick start: a checkpoint file saves reading the whole log, and one that is damaged, old or of another
-// log is left aside. It keeps nothing of what has ended; lists of that are the read model's.
+// A checkpoint file makes startup fast, because the whole log need not be read. A checkpoint that
+// is corrupt, has an old format or belongs to another log is ignored. Finished work is not kept;
+// the read model lists it.
 package openwork
 
 import (
@@ -20,11 +22,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Options tune an open-work projection. The zero value is right for most.
+// Options configures the projection. The zero value suits most uses.
 type Options struct {
-	// SaveEvery is the least time between two checkpoints. Default: 30 s.
+	// SaveEvery is the minimum interval between checkpoints. The default is 30 seconds.
 	SaveEvery time.Duration
-	// Logger hears of checkpoints that could not be read or written. Default: slog.Default().
+	// Logger receives warnings about checkpoints that cannot be read or written. The default is
+	// slog.Default().
 	Logger *slog.Logger
 }
 
@@ -38,19 +41,19 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Work is the projection of what a start needs: the jobs and pipelines that are open, and the admitted modules. It
-// lives in memory, some 100 bytes a job; a checkpoint file saves a restart from reading the whole log.
+// Work is the projection of open jobs, open pipelines and admitted modules. It is held in memory,
+// at about 100 bytes per job, and saved to a checkpoint file.
 type Work struct {
 	opts Options
-	path string // of the checkpoint; empty: none
+	path string // checkpoint file; empty if there is none
 
-	mu        sync.RWMutex // guards what follows
+	mu        sync.RWMutex // guards the fields below
 	at        events.Position
 	anchor    anchor
 	jobs      table[struct{}]
-	chunks    table[string] // the pipeline of each open job that a pipeline submitted, by job
+	chunks    table[string] // pipeline ID by job ID, for open jobs of pipelines
 	pipelines table[struct{}]
-	modules   table[*eventv1.ModuleAdmitted] // rows are replaced, never changed
+	modules   table[*eventv1.ModuleAdmitted] // rows are replaced, never modified
 	dirty     bool                           // changed since the last checkpoint
 	saved     time.Time
 	saving    bool
@@ -58,7 +61,7 @@ type Work struct {
 	saves sync.WaitGroup
 }
 
-// anchor names the last event applied, to recognise the log again.
+// anchor identifies the last applied event, so that a checkpoint can be matched with its log.
 type anchor struct {
 	stream string
 	rev    uint64
@@ -71,8 +74,9 @@ var (
 	_ projections.Batcher    = (*Work)(nil)
 )
 
-// Open loads the projection from its checkpoint file, or starts it empty when the file is missing, damaged or
-// not of this log; it is then rebuilt from the log. An empty path means no checkpoints.
+// Open loads the projection from the checkpoint file at path. If the file is missing, corrupt or
+// belongs to another log, the projection starts empty and is rebuilt from the log. An empty path
+// disables checkpoints.
 func Open(ctx context.Context, path string, log projections.StreamReader, opts Options) (*Work, error) {
 	w := &Work{opts: opts.withDefaults(), path: path}
 	w.clear()
@@ -89,13 +93,13 @@ func Open(ctx context.Context, path string, log projections.StreamReader, opts O
 	if err != nil {
 		w.clear()
 		if !errors.Is(err, os.ErrNotExist) {
-			w.opts.Logger.Warn("checkpoint of the open work is of no use, reading the whole log", "error", err)
+			w.opts.Logger.Warn("cannot use the open-work checkpoint; reading the whole log", "error", err)
 		}
 	}
 	return w, nil
 }
 
-// clear must be called with the lock held, or before anyone else has the projection.
+// clear empties the projection. The caller must hold w.mu or have exclusive access to w.
 func (w *Work) clear() {
 	w.at, w.anchor, w.dirty = 0, anchor{}, false
 	w.jobs, w.pipelines, w.modules = newTable[struct{}](), newTable[struct{}](), newTable[*eventv1.ModuleAdmitted]()
@@ -103,15 +107,16 @@ func (w *Work) clear() {
 	w.saved = time.Now()
 }
 
-// Name is "open-work".
+// Name returns "open-work".
 func (w *Work) Name() string { return "open-work" }
 
-// Batch asks the runner for a few batches a second: only a start is in a hurry, and waits.
+// Batch limits the projection to about four batches per second. Only startup needs it to be
+// current, and startup waits for it explicitly.
 func (w *Work) Batch() projections.Batch {
 	return projections.Batch{MinCoalesce: 250 * time.Millisecond}
 }
 
-// Filter passes the facts that open, close or describe something.
+// Filter matches the facts that open, close or describe jobs, pipelines, workers and modules.
 func (w *Work) Filter() events.Filter {
 	return events.Filter{Types: []string{
 		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee",
@@ -121,14 +126,15 @@ func (w *Work) Filter() events.Filter {
 	}}
 }
 
-// Position is the place up to which everything was applied.
+// Position returns the log position up to which events have been applied.
 func (w *Work) Position() events.Position {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	return w.at
 }
 
-// Apply takes in a batch. Records that do not decode as their facts stop the projection: they are damage.
+// Apply applies a batch. It fails if a record of a known type cannot be decoded, because that means
+// that the log is corrupt.
 func (w *Work) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
 	facts, err := projections.Facts(batch)
 	if err != nil {
@@ -151,7 +157,7 @@ func (w *Work) Apply(_ context.Context, batch []events.Record, upTo events.Posit
 	return nil
 }
 
-// Reset forgets everything, the checkpoint too.
+// Reset empties the projection and deletes its checkpoint.
 func (w *Work) Reset(context.Context) error {
 	w.saves.Wait()
 	w.mu.Lock()
@@ -166,11 +172,11 @@ func (w *Work) Reset(context.Context) error {
 	return nil
 }
 
-// Close writes a last checkpoint. The runner must have ended.
+// Close writes a final checkpoint. The runner must have stopped.
 func (w *Work) Close() error {
 	w.saves.Wait()
 	return w.Save()
 }
 
-// entity returns the id behind a stream's prefix.
+// entity returns the entity ID of a stream that has the given prefix.
 func entity(stream, prefix string) (string, bool) { return strings.CutPrefix(stream, prefix) }

@@ -38,7 +38,7 @@ func write(t testing.TB, l events.Log, stream string, facts ...events.Fact) {
 	}
 }
 
-// catchUp applies what the projection has not seen.
+// catchUp applies the events that the projection has not applied yet.
 func catchUp(t testing.TB, w *Work, l events.Log) {
 	t.Helper()
 	var batch []events.Record
@@ -87,12 +87,12 @@ func TestJobsOpenAndClose(t *testing.T) {
 	write(t, l, "job-never", &eventv1.TaskVerified{})
 	catchUp(t, w, l)
 
-	if got := w.OpenJobs(); !slices.Equal(got, []string{"e", "b"}) { // b began again
+	if got := w.OpenJobs(); !slices.Equal(got, []string{"e", "b"}) { // b was requeued
 		t.Errorf("open: %v", got)
 	}
 	for r, err := range l.Read(t.Context(), "job-e", events.Span{}) {
 		if err != nil || r.Pos != w.Since() {
-			t.Errorf("the oldest began at %d, want %d (%v)", w.Since(), r.Pos, err)
+			t.Errorf("Since() = %d, want %d (%v)", w.Since(), r.Pos, err)
 		}
 	}
 	if got := w.Counts(); got != (Counts{OpenJobs: 2}) {
@@ -112,7 +112,7 @@ func TestClosedJobsAreReleased(t *testing.T) {
 		t.Errorf("open: %v", got)
 	}
 	if n := len(w.jobs.order); n > 2000 {
-		t.Errorf("%d places for 1 job", n)
+		t.Errorf("%d order entries remain for 1 open job", n)
 	}
 }
 
@@ -157,12 +157,12 @@ func TestListModulesPaginates(t *testing.T) {
 	}
 	for _, bad := range []string{"x", "0", "-1", "01", "99999999999999999999"} {
 		if _, _, err := w.ListModules(bad, 0); !errors.Is(err, ErrPage) {
-			t.Errorf("place %q: %v", bad, err)
+			t.Errorf("cursor %q: %v", bad, err)
 		}
 	}
 }
 
-// history writes random but lawful life into a log.
+// writeRandomHistory appends n random facts to l.
 func writeRandomHistory(t testing.TB, l events.Log, rng *rand.Rand, n int) {
 	for range n {
 		id := rng.IntN(200)
@@ -194,7 +194,7 @@ func writeRandomHistory(t testing.TB, l events.Log, rng *rand.Rand, n int) {
 	}
 }
 
-// answers is all that a projection shows.
+// dump returns the projection's visible state as text.
 func dump(t testing.TB, w *Work) string {
 	modules, _, err := w.ListModules("", MaxPage)
 	if err != nil {
@@ -203,7 +203,7 @@ func dump(t testing.TB, w *Work) string {
 	return fmt.Sprintln(w.OpenJobs(), w.OpenPipelines(), w.Counts(), modules)
 }
 
-// same shows where two answers begin to differ.
+// requireEqual fails the test if a and b differ, and shows the text around the first difference.
 func requireEqual(t *testing.T, seed uint64, what, a, b string) {
 	t.Helper()
 	if a == b {
@@ -217,8 +217,8 @@ func requireEqual(t *testing.T, seed uint64, what, a, b string) {
 	t.Fatalf("seed %d: %s differ:\n%.200s\n%.200s", seed, what, a[from:], b[from:])
 }
 
-// TestCheckpointEqualsReplay: whatever the history and wherever the checkpoint was taken, going on from it shows what
-// reading everything shows.
+// For any history and any checkpoint in it, resuming from the checkpoint gives the same state as
+// reading the whole log.
 func TestCheckpointEqualsReplay(t *testing.T) {
 	for range 10 {
 		seed := rand.Uint64()
@@ -281,7 +281,7 @@ func TestInvalidCheckpointsAreIgnored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if w := openWork(t, path, l, Options{}); w.Position() == 0 {
-		t.Error("the good one was not taken")
+		t.Error("the valid checkpoint was not loaded")
 	}
 }
 
@@ -340,11 +340,11 @@ func FuzzCheckpoint(f *testing.F) {
 		}
 		encoded, err := w.snapshot().encode()
 		if err != nil {
-			t.Skip(err) // text that is not UTF-8
+			t.Skip(err) // a string field is not valid UTF-8
 		}
 		again := openWork(t, "", memlog.New(), Options{})
 		if err := again.decode(encoded); err != nil {
-			t.Errorf("what was read cannot be written: %v", err)
+			t.Errorf("cannot decode the re-encoded checkpoint: %v", err)
 		}
 	})
 }

@@ -2,15 +2,17 @@ package openwork
 
 import "sort"
 
-// table holds rows by id, in the order of the places where they began.
+// table holds rows by ID, ordered by the log position at which they were added.
 type table[T any] struct {
-	rows  map[string]row[T]
-	order []orderEntry // ascending; places whose row has gone or moved are skipped, and cleared out when they are many
+	rows map[string]row[T]
+	// order is sorted by position. Entries for removed or replaced rows are skipped, and are
+	// compacted away when there are many.
+	order []orderEntry
 }
 
 type row[T any] struct {
-	v  T      // first: where it is nothing, it takes no memory
-	at uint64 // unique, greater than those of the rows before
+	v  T      // first, because a trailing zero-size field would be padded
+	at uint64 // log position; unique and increasing
 }
 
 type orderEntry struct {
@@ -20,7 +22,7 @@ type orderEntry struct {
 
 func newTable[T any]() table[T] { return table[T]{rows: make(map[string]row[T])} }
 
-// begin adds a row at the end, in place of an earlier one of the same id.
+// add appends a row, replacing any earlier row with the same ID.
 func (t *table[T]) add(id string, at uint64, v T) {
 	t.rows[id] = row[T]{v, at}
 	t.order = append(t.order, orderEntry{at, id})
@@ -43,7 +45,8 @@ func (t *table[T]) get(id string) (T, bool) {
 
 func (t *table[T]) remove(id string) { delete(t.rows, id) }
 
-// newest goes through the rows that began before the given place, 0 for all, the last one first.
+// newest yields the rows added before the given position, newest first. If before is 0, it yields
+// all rows.
 func (t *table[T]) newest(before uint64, yield func(id string, at uint64, v T) bool) {
 	n := len(t.order)
 	if before > 0 {
@@ -57,7 +60,7 @@ func (t *table[T]) newest(before uint64, yield func(id string, at uint64, v T) b
 	}
 }
 
-// oldest goes through all rows, the first one first.
+// oldest yields all rows, oldest first.
 func (t *table[T]) oldest(yield func(id string, at uint64, v T) bool) {
 	for _, p := range t.order {
 		if r, ok := t.rows[p.id]; ok && r.at == p.at && !yield(p.id, p.at, r.v) {
@@ -66,7 +69,7 @@ func (t *table[T]) oldest(yield func(id string, at uint64, v T) bool) {
 	}
 }
 
-// ids lists the ids of all rows, the first one first.
+// ids returns the IDs of all rows, oldest first.
 func (t *table[T]) ids() []string {
 	ids := make([]string, 0, len(t.rows))
 	t.oldest(func(id string, _ uint64, _ T) bool {

@@ -7,13 +7,13 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// TraceID is the id of the trace that shows a pipeline or a job that was submitted alone.
+// TraceID returns the trace ID for a pipeline or a standalone job, given its entity ID.
 func TraceID(entity string) trace.TraceID {
 	sum := sha256.Sum256([]byte("shardy/trace/" + entity))
 	return trace.TraceID(sum[:16])
 }
 
-// spanID is the id of the span of a pipeline, a job or an attempt.
+// spanID derives the span ID of a pipeline, job or attempt from its name.
 func spanID(name string) trace.SpanID {
 	sum := sha256.Sum256([]byte("shardy/span/" + name))
 	return trace.SpanID(sum[:8])
@@ -30,7 +30,8 @@ func withIDs(ctx context.Context, t trace.TraceID, s trace.SpanID) context.Conte
 	return context.WithValue(ctx, spanIDsKey{}, spanIDs{t, s})
 }
 
-// derived hands out the ids that the context asks for. Every span here asks.
+// contextIDGenerator is an ID generator that returns the IDs that withIDs stored in the context.
+// Every span in this package is started with such a context.
 type contextIDGenerator struct{}
 
 func (contextIDGenerator) NewIDs(ctx context.Context) (trace.TraceID, trace.SpanID) {

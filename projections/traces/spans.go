@@ -17,27 +17,27 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// job is one under way.
+// job is an open job that is being traced.
 type job struct {
 	begin    time.Time
 	kind     string
 	tenant   string
 	pipeline string
 	waves    int
-	attempts map[string]attempt // by slot, as its stream names it
+	attempts map[string]attempt // open attempts, by the slot suffix of the stream name
 }
 
-// attempt is one hand-over that has not ended.
+// attempt is a dispatched attempt that has not ended.
 type attempt struct {
 	begin  time.Time
 	number uint32
 	worker []byte
 }
 
-// maxHeld bounds the attempts of one job that are under way at once.
+// maxOpenAttempts limits the open attempts that are tracked per job.
 const maxOpenAttempts = 64
 
-// follow takes in one fact.
+// applyFact applies one fact.
 func (t *Traces) applyFact(r *events.Record, fact events.Fact) {
 	entityType, id, _ := strings.Cut(r.Stream, "-")
 	switch entityType {
@@ -87,7 +87,8 @@ func (t *Traces) beginJob(id string, at time.Time, spec *eventv1.JobSpec) {
 	}
 }
 
-// end sends a job's span. Its attempts were sent when they ended; what a decided job no longer needs ends with it.
+// endJob sends a job's span, and the spans of its attempts that are still open. The other attempts
+// were sent when they ended.
 func (t *Traces) endJob(id string, j *job, at time.Time, state string, more ...attribute.KeyValue) {
 	delete(t.jobs, id)
 	for slot, a := range j.attempts {
@@ -171,12 +172,12 @@ func (t *Traces) applyPipelineFact(id string, r *events.Record, fact events.Fact
 		[]attribute.KeyValue{attribute.String("shardy.pipeline", id), attribute.String("shardy.state", state)})
 }
 
-// spanContext names a span that was or will be sent.
+// spanContext returns the context of the named span, which need not have been sent yet.
 func spanContext(id trace.TraceID, name string) trace.SpanContext {
 	return trace.NewSpanContext(trace.SpanContextConfig{TraceID: id, SpanID: spanID(name)})
 }
 
-// send hands one ended span to the exporter's queue.
+// send queues one finished span for export.
 func (t *Traces) send(parent trace.SpanContext, id trace.TraceID, name, kind string, begin, end time.Time, failed bool, why string, attrs []attribute.KeyValue) {
 	ctx := withIDs(context.Background(), id, spanID(name))
 	if parent.IsValid() {
@@ -189,7 +190,8 @@ func (t *Traces) send(parent trace.SpanContext, id trace.TraceID, name, kind str
 	span.End(trace.WithTimestamp(end))
 }
 
-// plain is an enum's value for people.
+// enumName returns an enum value's name in lower case without prefix, or its number if the value is
+// unknown.
 func enumName[E interface {
 	~int32
 	String() string

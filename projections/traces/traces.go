@@ -1,10 +1,12 @@
-// Package traces turns the log into OpenTelemetry traces: a span for each pipeline, for each job, and below it one for
-// each attempt, with the times that the records have.
+// Package traces converts the log to OpenTelemetry traces. It emits a span for each pipeline and
+// each job, and a child span for each attempt, with the timestamps of the records.
 //
-// It promises that nothing on the path of a job knows of it (spans are made from facts, after the fact), that ids are
-// derived from the job's and the pipeline's, so that a trace that is sent twice is the same trace, and that memory is
-// bounded: what a busy collector does not take in time is dropped and counted. Limits: it begins at the place it is
-// started at, so that work begun before has no trace; and it is off unless an endpoint is configured.
+// Spans are built from recorded facts, so tracing adds no work to the execution of a job. IDs are
+// derived from the job and pipeline IDs, so a trace that is sent twice is the same trace. Memory is
+// bounded: spans that a busy collector does not accept in time are dropped and counted.
+//
+// Work that was submitted before the start position has no trace. Tracing is off unless an endpoint
+// is configured.
 package traces
 
 import (
@@ -28,24 +30,26 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// Name is the projection's.
+// Name is the name of the projection.
 const Name = "traces"
 
-// ErrConfig refuses a configuration.
-var ErrConfig = errors.New("traces configuration")
+// ErrConfig is returned for an invalid Config.
+var ErrConfig = errors.New("invalid tracing configuration")
 
-// Config of the traces.
+// Config configures tracing.
 type Config struct {
-	// Endpoint is the URL of an OTLP collector over HTTP, for example http://127.0.0.1:4318. As OTLP has it, traces go
-	// to v1/traces below it.
+	// Endpoint is the base URL of an OTLP/HTTP collector, for example http://127.0.0.1:4318. Traces
+	// are sent to the path v1/traces below it.
 	Endpoint string
-	// Ratio of traces that are kept, 0 to 1. All jobs of a pipeline share its fate. Default 1.
+	// Ratio is the fraction of traces to sample, up to 1. The jobs of a pipeline are sampled
+	// together. The default is 1.
 	Ratio float64
-	// Node and Version name the process in every trace.
+	// Node and Version identify the process in every trace.
 	Node, Version string
-	// Logger hears of what could not be sent. Default: slog.Default().
+	// Logger receives warnings about failed exports. The default is slog.Default().
 	Logger *slog.Logger
-	// MaxJobs bounds the jobs and pipelines under way that are followed. Default 100,000, some 500 bytes each.
+	// MaxJobs limits the open jobs that are traced, and separately the open pipelines. Each job
+	// takes about 500 bytes. The default is 100,000.
 	MaxJobs int
 }
 
@@ -62,16 +66,16 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports the first value that is out of range.
+// Validate returns an error for the first invalid field.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	switch {
 	case !isHTTPURL(c.Endpoint):
-		return fmt.Errorf("%w: endpoint %q: the http or https URL of a collector", ErrConfig, c.Endpoint)
+		return fmt.Errorf("%w: endpoint %q must be the http or https URL of a collector", ErrConfig, c.Endpoint)
 	case !(c.Ratio > 0 && c.Ratio <= 1):
-		return fmt.Errorf("%w: ratio %g: above 0, at most 1", ErrConfig, c.Ratio)
+		return fmt.Errorf("%w: ratio %g must be greater than 0 and at most 1", ErrConfig, c.Ratio)
 	case c.MaxJobs < 1 || c.MaxJobs > 10_000_000:
-		return fmt.Errorf("%w: %d jobs at once: 1 to 10,000,000", ErrConfig, c.MaxJobs)
+		return fmt.Errorf("%w: the limit of %d traced jobs must be between 1 and 10,000,000", ErrConfig, c.MaxJobs)
 	}
 	return nil
 }
@@ -81,22 +85,23 @@ func isHTTPURL(endpoint string) bool {
 	return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
 }
 
-// Traces is the projection that makes them.
+// Traces is the projection that builds and exports the spans.
 type Traces struct {
 	provider *sdktrace.TracerProvider
 	tracer   trace.Tracer
 	max      int
 	missed   atomic.Uint64
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	at        events.Position
-	jobs      map[string]*job      // by id
-	pipelines map[string]time.Time // pipelines by id: when they were submitted
+	jobs      map[string]*job      // open jobs, by ID
+	pipelines map[string]time.Time // submission times of open pipelines, by ID
 }
 
 var _ projections.Projection = (*Traces)(nil)
 
-// Open makes the traces of what comes after the given place. The collector need not be there yet.
+// Open returns a projection that traces the events after start. The collector need not be reachable
+// yet.
 func Open(ctx context.Context, cfg Config, start events.Position) (*Traces, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -110,7 +115,7 @@ func Open(ctx context.Context, cfg Config, start events.Position) (*Traces, erro
 		return nil, fmt.Errorf("traces: %w", err)
 	}
 	logger := cfg.withDefaults().Logger
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("traces were lost", "error", err) }))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("cannot export traces", "error", err) }))
 	return open(cfg, start, exporter), nil
 }
 
@@ -119,7 +124,7 @@ func open(cfg Config, start events.Position, exporter sdktrace.SpanExporter) *Tr
 	t := &Traces{max: cfg.MaxJobs, at: start, jobs: make(map[string]*job), pipelines: make(map[string]time.Time)}
 	t.provider = sdktrace.NewTracerProvider(
 		sdktrace.WithBatcher(exporter, sdktrace.WithMaxQueueSize(16_384), sdktrace.WithMaxExportBatchSize(2048)),
-		sdktrace.WithSampler(sdktrace.TraceIDRatioBased(cfg.Ratio)), // by the trace's id: all of a trace or nothing
+		sdktrace.WithSampler(sdktrace.TraceIDRatioBased(cfg.Ratio)), // samples by trace ID, so traces are complete
 		sdktrace.WithIDGenerator(contextIDGenerator{}),
 		sdktrace.WithResource(resource.NewSchemaless(
 			semconv.ServiceName("shardy-orchestrator"), semconv.ServiceInstanceID(cfg.Node), semconv.ServiceVersion(cfg.Version),
@@ -129,7 +134,7 @@ func open(cfg Config, start events.Position, exporter sdktrace.SpanExporter) *Tr
 	return t
 }
 
-// Close sends what is left, within the time that ctx has.
+// Close exports the remaining spans, until ctx is done.
 func (t *Traces) Close(ctx context.Context) error {
 	if err := t.provider.Shutdown(ctx); err != nil {
 		return fmt.Errorf("traces: %w", err)
@@ -137,25 +142,26 @@ func (t *Traces) Close(ctx context.Context) error {
 	return nil
 }
 
-// Missed counts jobs and pipelines that were not followed because too many were under way.
+// Missed returns the number of jobs and pipelines that were not traced because MaxJobs was reached.
 func (t *Traces) Missed() uint64 { return t.missed.Load() }
 
-// Name is "traces".
+// Name returns "traces".
 func (t *Traces) Name() string { return Name }
 
-// Filter passes the facts of jobs, assignments and pipelines.
+// Filter matches the facts of jobs, assignments and pipelines.
 func (t *Traces) Filter() events.Filter {
 	return events.Filter{Streams: []string{"job-", "assignment-", "pipeline-"}}
 }
 
-// Position is the place up to which everything was seen.
+// Position returns the log position up to which events have been applied.
 func (t *Traces) Position() events.Position {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.at
 }
 
-// Apply follows a batch. Records that do not decode as their facts stop the projection: they are damage.
+// Apply applies a batch. It fails if a record of a known type cannot be decoded, because that means
+// that the log is corrupt.
 func (t *Traces) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
 	facts, err := projections.Facts(batch)
 	if err != nil {
@@ -172,8 +178,8 @@ func (t *Traces) Apply(_ context.Context, batch []events.Record, upTo events.Pos
 	return nil
 }
 
-// Reset forgets what is under way. What was sent was sent: a rebuild would send it again under the same ids, so it goes
-// on from where it is instead.
+// Reset drops the open jobs and pipelines but keeps the position. A rebuild would only send the
+// same spans again.
 func (t *Traces) Reset(context.Context) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

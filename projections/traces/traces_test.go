@@ -23,7 +23,8 @@ import (
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// story is what happens to one job of a pipeline: a worker drops out, another answers.
+// exampleRecords returns the records of a pipeline with one job. The first attempt loses its
+// connection, and the second returns a result.
 func exampleRecords(t testing.TB) []events.Record {
 	t.Helper()
 	worker := []byte{0xab, 0xcd}
@@ -106,7 +107,7 @@ func TestJobBecomesATrace(t *testing.T) {
 		{"attempt", "job", "not needed", 140, 250, false},
 	} {
 		if got[want] != 1 {
-			t.Errorf("span %+v is there %d times", want, got[want])
+			t.Errorf("span %+v occurs %d times, want once", want, got[want])
 		}
 	}
 	if len(spans) != 5 {
@@ -114,7 +115,7 @@ func TestJobBecomesATrace(t *testing.T) {
 	}
 }
 
-// TestSameStorySameIDs holds that a trace which is sent again is the same one.
+// A trace that is sent again has the same span IDs.
 func TestSpanIDsAreDeterministic(t *testing.T) {
 	ids := func() map[string]bool {
 		set := map[string]bool{}
@@ -126,7 +127,7 @@ func TestSpanIDsAreDeterministic(t *testing.T) {
 	first, second := ids(), ids()
 	for id := range first {
 		if !second[id] {
-			t.Errorf("span %s is another one the second time", id)
+			t.Errorf("span %s is missing from the second run", id)
 		}
 	}
 	if len(first) != 5 {
@@ -139,7 +140,7 @@ func TestJobsBeyondLimitAreCountedAsMissed(t *testing.T) {
 	tr := open(Config{MaxJobs: 1}, 0, sink)
 	defer tr.Close(context.WithoutCancel(t.Context()))
 	batch := exampleRecords(t)
-	batch = append(batch[:2:2], batch...) // the pipeline and the job a second time, while the first are open
+	batch = append(batch[:2:2], batch...) // add a second pipeline and job while the first ones are open
 	batch[2].Stream, batch[3].Stream = "pipeline-q", "job-b"
 	if err := tr.Apply(t.Context(), batch, 99); err != nil {
 		t.Fatal(err)
@@ -157,10 +158,10 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-// TestCollectorHears sends to a collector over HTTP, as the product does.
+// The spans are sent to a collector over HTTP, as in production.
 func TestExportToCollector(t *testing.T) {
 	var mu sync.Mutex
-	received := map[string]string{} // span id -> name
+	received := map[string]string{} // span names by span ID
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		req := new(collectorv1.ExportTraceServiceRequest)
@@ -192,6 +193,6 @@ func TestExportToCollector(t *testing.T) {
 	mu.Lock()
 	defer mu.Unlock()
 	if len(received) != 5 || received[spanID("job-a").String()] != "job" {
-		t.Fatalf("the collector heard %v", received)
+		t.Fatalf("the collector received %v", received)
 	}
 }
