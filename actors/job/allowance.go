@@ -10,7 +10,7 @@ import (
 )
 
 // secondOpinions is how often, of 2^64, the result of a known worker is compared with another one all the same: 8 %.
-const secondOpinions = 1 << 63 / 25 * 4
+const secondOpinionThreshold = 1 << 63 / 25 * 4
 
 // Closing is what a draw has to know of a wave that ends.
 type Closing struct {
@@ -78,7 +78,7 @@ func (s *State) Draw(c Closing, by *Sampler) *eventv1.Draw {
 	case slices.ContainsFunc(c.Workers, by.Known):
 		d.Backing = eventv1.Backing_BACKING_KNOWN
 		d.Alone = s.Policy.GetKnownAlone() && !by.Pairs && len(c.Workers) == 1 && allowance.Value(s.Policy) == 1 &&
-			opinion >= secondOpinions && by.Book.Trusts(of)
+			opinion >= secondOpinionThreshold && by.Book.Trusts(of)
 	}
 	d.Balance = by.Book.Balance(of, d.Backing)
 	return d

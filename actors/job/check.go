@@ -42,7 +42,7 @@ func Check(spec *eventv1.JobSpec, p *eventv1.JobPolicy) error {
 	if spec == nil {
 		return malformed("spec is missing")
 	}
-	for _, check := range [...]func(*eventv1.JobSpec) error{checkWork, checkShared, checkNames, checkKind, checkOutput, checkProof} {
+	for _, check := range [...]func(*eventv1.JobSpec) error{checkResources, checkShared, checkNames, checkKind, checkOutput, checkProof} {
 		if err := check(spec); err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func Check(spec *eventv1.JobSpec, p *eventv1.JobPolicy) error {
 	return nil
 }
 
-func checkWork(s *eventv1.JobSpec) error {
+func checkResources(s *eventv1.JobSpec) error {
 	switch {
 	case len(s.Module) != sha256.Size:
 		return malformed("module: want %d bytes, got %d", sha256.Size, len(s.Module))

@@ -35,7 +35,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case *eventv1.Command_ReseekSlot:
 		return s.reseek(k.ReseekSlot)
 	case *eventv1.Command_ReopenJob:
-		return s.reopenAgain(), nil
+		return s.reopenDecision(), nil
 	case *eventv1.Command_ReviewJob:
 		return s.review(k.ReviewJob)
 	default:
@@ -45,12 +45,12 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 
 func (s State) submit(c *eventv1.SubmitJob, atUs int64) (actors.Decision, error) {
 	if s.Phase != Absent {
-		return s.submitAgain(c)
+		return s.resubmit(c)
 	}
 	if err := Check(c.Spec, c.Policy); err != nil {
 		return actors.Decision{}, err
 	}
-	spec := limited(c.Spec, c.Policy)
+	spec := withOutputLimit(c.Spec, c.Policy)
 	if c.Spec.Replaces == s.ID {
 		return actors.Decision{}, malformed("replaces: a job does not replace itself")
 	}
@@ -74,19 +74,19 @@ func firstWave(p *eventv1.JobPolicy) uint32 {
 }
 
 // submitAgain answers a repeat. The policy is not compared: it may have changed since, and the job keeps its own.
-func (s State) submitAgain(c *eventv1.SubmitJob) (actors.Decision, error) {
-	if !proto.Equal(limited(c.Spec, s.Policy), s.Spec) {
+func (s State) resubmit(c *eventv1.SubmitJob) (actors.Decision, error) {
+	if !proto.Equal(withOutputLimit(c.Spec, s.Policy), s.Spec) {
 		return actors.Decision{}, ErrRequestConflict
 	}
 	d := actors.Decision{Reply: SubmitReply{ID: s.ID, Existing: true}}
 	if s.Phase > Open {
-		d.Effects = s.settle(nil)
+		d.Effects = s.settleChunk(nil)
 	}
 	return d, nil
 }
 
 func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decision, error) {
-	repeated, err := s.mayClose(c.Slot, SlotReturned)
+	repeated, err := s.checkClosable(c.Slot, SlotReturned)
 	if repeated || err != nil {
 		return actors.Decision{}, err
 	}
@@ -101,7 +101,7 @@ func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decis
 }
 
 func (s State) recordFailure(c *eventv1.RecordFailure, atUs int64) (actors.Decision, error) {
-	repeated, err := s.mayClose(c.Slot, SlotFailed)
+	repeated, err := s.checkClosable(c.Slot, SlotFailed)
 	if repeated || err != nil {
 		return actors.Decision{}, err
 	}
@@ -112,7 +112,7 @@ func (s State) recordFailure(c *eventv1.RecordFailure, atUs int64) (actors.Decis
 }
 
 // mayClose refuses to close a slot that is not open, unless it was closed in the same way: that is a repeat.
-func (s *State) mayClose(n uint32, as SlotPhase) (repeated bool, err error) {
+func (s *State) checkClosable(n uint32, as SlotPhase) (repeated bool, err error) {
 	if s.Phase != Open {
 		return false, ErrDecided
 	}
@@ -155,7 +155,7 @@ func (s State) cancel(c *eventv1.CancelJob, atUs int64) (actors.Decision, error)
 }
 
 func (s State) requeue(c *eventv1.RequeueJob, atUs int64) (actors.Decision, error) {
-	if err := s.deadIn(c.Round); err != nil {
+	if err := s.checkDeadLetter(c.Round); err != nil {
 		return actors.Decision{}, err
 	}
 	if s.Round >= MaxRounds {
@@ -165,7 +165,7 @@ func (s State) requeue(c *eventv1.RequeueJob, atUs int64) (actors.Decision, erro
 		return actors.Decision{}, err
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.JobRequeued{
-		Round: s.Round + 1, FirstSlot: s.next(), Slots: firstWave(s.Policy), By: c.By, Reason: c.Reason, AtUs: atUs,
+		Round: s.Round + 1, FirstSlot: s.nextSlot(), Slots: firstWave(s.Policy), By: c.By, Reason: c.Reason, AtUs: atUs,
 	}}}, nil
 }
 
@@ -174,7 +174,7 @@ func (s State) discard(c *eventv1.DiscardJob, atUs int64) (actors.Decision, erro
 	if s.Phase == Discarded && c.ReplacedBy != "" && c.ReplacedBy == s.ReplacedBy {
 		return actors.Decision{}, nil
 	}
-	if err := s.deadIn(c.Round); err != nil {
+	if err := s.checkDeadLetter(c.Round); err != nil {
 		return actors.Decision{}, err
 	}
 	if err := checkReason(c.By, c.Reason); err != nil {
@@ -189,7 +189,7 @@ func (s State) discard(c *eventv1.DiscardJob, atUs int64) (actors.Decision, erro
 }
 
 // deadIn refuses what is asked of a dead letter if the job is none, or if it is one of another round than was looked at.
-func (s *State) deadIn(round uint32) error {
+func (s *State) checkDeadLetter(round uint32) error {
 	switch {
 	case s.Phase != DeadLettered:
 		return ErrNotDeadLettered
@@ -201,12 +201,12 @@ func (s *State) deadIn(round uint32) error {
 
 // reopenAgain answers ReopenJob. Loading the job has repeated its effects; only its end is told again, because somebody
 // who asks has missed it, and a referee that had no time for a check is asked again.
-func (s *State) reopenAgain() actors.Decision {
+func (s *State) reopenDecision() actors.Decision {
 	switch {
 	case s.Refereeing && (s.Drawn || s.Phase > Open):
 		return actors.Decision{Effects: []actors.Effect{s.askReferee()}}
 	case s.Phase > Open:
-		return actors.Decision{Effects: s.settle(nil)}
+		return actors.Decision{Effects: s.settleChunk(nil)}
 	}
 	return actors.Decision{}
 }

@@ -16,11 +16,11 @@ const (
 	// maxChecks bounds how often a drawn check is begun whose runs fail.
 	maxChecks = 3
 	// askAgainUs is how long a drawn job waits when the referee has no time for it. It is never accepted unchecked.
-	askAgainUs = 30_000_000
+	refereeRetryUs = 30_000_000
 )
 
 // alone reports whether the only result is that of a known worker, and needs no other one.
-func (s *State) alone(v *quorum.Verdict, draw *eventv1.Draw) bool {
+func (s *State) acceptsAlone(v *quorum.Verdict, draw *eventv1.Draw) bool {
 	if !draw.GetAlone() || !s.Policy.GetKnownAlone() || len(v.Votes) != 1 {
 		return false
 	}
@@ -29,7 +29,7 @@ func (s *State) alone(v *quorum.Verdict, draw *eventv1.Draw) bool {
 }
 
 // check is the request for a check when the draw wants one; otherwise it says how often such a verdict is checked.
-func (s *State) check(v *quorum.Verdict, draw *eventv1.Draw) (request events.Fact, often uint32) {
+func (s *State) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events.Fact, often uint32) {
 	if s.Policy.GetMaxWrongPerMillion() == 0 {
 		return nil, 0
 	}
@@ -49,7 +49,7 @@ func (s *State) check(v *quorum.Verdict, draw *eventv1.Draw) (request events.Fac
 
 // spared lets the votes decide by the same draw, as if they had come now that the account holds more. Otherwise checks that
 // wait for the referee would keep the balance low, and bring ever more checks.
-func (s *State) spared(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
+func (s *State) recordSpared(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
 	if !s.Drawn || s.DrawnBy == nil || s.Phase != Open {
 		return actors.Decision{}, malformed("referee outcome: a check that was not drawn cannot be spared")
 	}
@@ -67,10 +67,10 @@ func (s *State) askReferee() actors.Referee {
 }
 
 // checkAgain is what follows from a check that did not take place; ok is false when it is given up.
-func (s *State) checkAgain(c *eventv1.RecordReferee, atUs int64) (d actors.Decision, ok bool) {
+func (s *State) retryCheck(c *eventv1.RecordReferee, atUs int64) (d actors.Decision, ok bool) {
 	switch {
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
-		return askLater(atUs), true
+		return retryRefereeLater(atUs), true
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && s.Asked < maxChecks:
 		return actors.Decision{Facts: []events.Fact{
 			&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail},
@@ -80,15 +80,15 @@ func (s *State) checkAgain(c *eventv1.RecordReferee, atUs int64) (d actors.Decis
 	return actors.Decision{}, false
 }
 
-func askLater(atUs int64) actors.Decision {
+func retryRefereeLater(atUs int64) actors.Decision {
 	return actors.Decision{Effects: []actors.Effect{actors.Arm{
-		AtUs: atUs + askAgainUs, LongestMs: askAgainUs / 1000,
+		AtUs: atUs + refereeRetryUs, LongestMs: refereeRetryUs / 1000,
 		Command: &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}},
 	}}}
 }
 
 // checked tells what the referee's answer means for the votes that it checked; nothing when they had not decided.
-func (s *State) checked(c *eventv1.RecordReferee) (confirms, refutes bool) {
+func (s *State) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool) {
 	if !s.Drawn || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		return false, false
 	}

@@ -22,19 +22,19 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		return s.submitted(f)
 	}
 	if s.Phase == Absent {
-		if !known(fact) {
+		if !isJobFact(fact) {
 			return s, fmt.Errorf("job %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 		}
 		return s, fmt.Errorf("job %s: %s: %w", s.ID, events.TypeOf(fact), ErrNotFound)
 	}
 	switch f := fact.(type) {
 	case *eventv1.ReplicaReturned:
-		return s.close(f.Slot, Slot{Phase: SlotReturned, Result: quorum.Result{
+		return s.withSlotClosed(f.Slot, Slot{Phase: SlotReturned, Result: quorum.Result{
 			Slot: f.Slot, Attempt: f.Attempt, Worker: f.Worker, Group: f.Group, Status: f.Status, Fuel: f.Fuel,
 			Output: f.Output, Checksum: quorum.Checksum(f.Status, f.Fuel, f.Output), RunMs: f.RunMs, Misfit: f.Misfit,
 		}})
 	case *eventv1.ReplicaFailed:
-		return s.close(f.Slot, Slot{Phase: SlotFailed, Failure: f.Reason})
+		return s.withSlotClosed(f.Slot, Slot{Phase: SlotFailed, Failure: f.Reason})
 	case *eventv1.ConsensusMismatch:
 		// The tally of results that the state already has.
 	case *eventv1.WaveOpened:
@@ -70,7 +70,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 }
 
 // known reports whether the fact is one of a job's.
-func known(fact events.Fact) bool {
+func isJobFact(fact events.Fact) bool {
 	switch fact.(type) {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
 		*eventv1.RefereeRequested, *eventv1.RefereeDecided, *eventv1.TaskVerified, *eventv1.JobDeadLettered,
@@ -99,7 +99,7 @@ func (s State) openRound(round, first, slots uint32) (State, error) {
 }
 
 func (s State) openWave(f *eventv1.WaveOpened) (State, error) {
-	if f.FirstSlot != s.next() || f.Slots > maxRoundSlots || len(s.Slots)+int(f.Slots) > maxRoundSlots {
+	if f.FirstSlot != s.nextSlot() || f.Slots > maxRoundSlots || len(s.Slots)+int(f.Slots) > maxRoundSlots {
 		return s, fmt.Errorf("job %s: wave of %d slots from %d: %w", s.ID, f.Slots, f.FirstSlot, ErrInvalid)
 	}
 	s.Wave, s.WaveFirst, s.Pending = f.Wave, f.FirstSlot, f.Slots
@@ -110,7 +110,7 @@ func (s State) openWave(f *eventv1.WaveOpened) (State, error) {
 }
 
 // close puts the slot's outcome into a copy of the slots: an older State may still be looked at.
-func (s State) close(n uint32, outcome Slot) (State, error) {
+func (s State) withSlotClosed(n uint32, outcome Slot) (State, error) {
 	if at := s.slot(n); at == nil || at.Phase != SlotOpen {
 		return s, fmt.Errorf("job %s: slot %d: %w", s.ID, n, ErrNoSlot)
 	}

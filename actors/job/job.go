@@ -137,7 +137,7 @@ func (s *State) slot(n uint32) *Slot {
 }
 
 // next is the number of the next slot to be opened.
-func (s *State) next() uint32 { return s.First + uint32(len(s.Slots)) }
+func (s *State) nextSlot() uint32 { return s.First + uint32(len(s.Slots)) }
 
 // kind is the job's kind, read as standard when it was left out.
 func (s *State) kind() eventv1.JobKind {

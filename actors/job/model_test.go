@@ -23,7 +23,7 @@ import (
 // what is a job's own.
 func TestAnyCommandsKeepTheInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := rules()
+		p := standardPolicy()
 		p.Redundancy = rapid.Uint32Range(1, 4).Draw(t, "redundancy")
 		p.Margin = rapid.Uint32Range(1, 3).Draw(t, "margin")
 		p.MaxReplicas = rapid.Uint32Range(max(p.Redundancy, p.Margin), 7).Draw(t, "cap")
@@ -57,14 +57,14 @@ func TestAnyCommandsKeepTheInvariants(t *testing.T) {
 // TestAnyDisputeKeepsTheInvariants gives a job all its results at once, and the referee refutes some, runs the whole chunk, or fails.
 func TestAnyDisputeKeepsTheInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := rules()
+		p := standardPolicy()
 		p.Redundancy = rapid.Uint32Range(2, 7).Draw(t, "replicas")
 		p.MaxReplicas, p.Margin = p.Redundancy, rapid.Uint32Range(1, min(3, p.Redundancy)).Draw(t, "margin")
 		scene := story.NewScene(t, &job.EntityType, &assignment.EntityType)
 		do := func(cmd proto.Message) { _, _ = scene.Do(actors.JobAddress(id), cmd) }
 		do(&eventv1.SubmitJob{Spec: spec(), Policy: p})
 		for slot := range p.Redundancy {
-			r := says(slot, rapid.SampledFrom([]string{"x", "x", "y", "z"}).Draw(t, "says"))
+			r := replicaCommand(slot, rapid.SampledFrom([]string{"x", "x", "y", "z"}).Draw(t, "says"))
 			r.Group = rapid.SampledFrom([]string{"", "", "", "house"}).Draw(t, "group")
 			if rapid.IntRange(0, 9).Draw(t, "trap") == 0 {
 				r.Status, r.Output = eventv1.ResultStatus_RESULT_STATUS_TRAP, nil
@@ -94,7 +94,7 @@ func anyJobCommand(submit *eventv1.SubmitJob) *rapid.Generator[proto.Message] {
 		return rapid.SampledFrom([]proto.Message{
 			submit,
 			&eventv1.ReopenJob{}, &eventv1.RequeueJob{}, &eventv1.RequeueJob{}, &eventv1.ReseekSlot{Slot: slot},
-			&eventv1.RecordFailure{Slot: slot, Reason: exhausted}, &eventv1.RecordFailure{Slot: slot, Reason: nobody},
+			&eventv1.RecordFailure{Slot: slot, Reason: exhausted}, &eventv1.RecordFailure{Slot: slot, Reason: noEligibleWorker},
 			&eventv1.RecordReferee{Outcome: 1, Status: 1, Output: blob("x"), Fuel: 5},
 			&eventv1.RecordReferee{Outcome: 2},
 			&eventv1.CancelJob{}, &eventv1.DiscardJob{}, &eventv1.DiscardJob{ReplacedBy: someJob, Round: 1},
@@ -124,7 +124,7 @@ func anySlotCommand(t *rapid.T, scene *story.Scene, state *job.State) (actors.Ad
 	to := actors.SlotAddress(id, number)
 	slot := scene.State(to).(assignment.State)
 	if slot.Phase == assignment.Waiting && rapid.IntRange(0, 9).Draw(t, "abandon") == 0 {
-		return to, &eventv1.AbandonSlot{Reason: nobody}
+		return to, &eventv1.AbandonSlot{Reason: noEligibleWorker}
 	}
 	token := slot.Token
 	if rapid.IntRange(0, 9).Draw(t, "token") == 0 {
@@ -144,7 +144,7 @@ func anySlotCommand(t *rapid.T, scene *story.Scene, state *job.State) (actors.Ad
 	return to, rapid.SampledFrom([]proto.Message{
 		result, result, result, trap, rejected, &eventv1.AckTask{Token: token}, &eventv1.OpenSlot{},
 		&eventv1.StripSlot{Token: token, Reason: eventv1.StripReason(rapid.IntRange(3, 10).Draw(t, "why"))},
-		&eventv1.AbandonSlot{Reason: nobody},
+		&eventv1.AbandonSlot{Reason: noEligibleWorker},
 		&eventv1.ExpireAck{Attempt: slot.Attempt}, &eventv1.ExpireExecution{Attempt: slot.Attempt},
 	}).Draw(t, "command")
 }
@@ -161,7 +161,7 @@ type round struct {
 }
 
 // tell follows the round by one fact and says what is wrong with it.
-func (r *round) tell(fact events.Fact, p *eventv1.JobPolicy) error {
+func (r *round) apply(fact events.Fact, p *eventv1.JobPolicy) error {
 	switch f := fact.(type) {
 	case *eventv1.JobSubmitted:
 		*r = round{open: f.Slots}
@@ -175,29 +175,29 @@ func (r *round) tell(fact events.Fact, p *eventv1.JobPolicy) error {
 	case *eventv1.ReplicaFailed:
 		r.open--
 		r.failed++
-		r.stranded = r.stranded || f.Reason == nobody
+		r.stranded = r.stranded || f.Reason == noEligibleWorker
 	case *eventv1.JobCancelled:
 		r.verdicts++
 		r.open = 0
 	case *eventv1.TaskVerified:
 		r.verdicts++
-		return errors.Join(r.closed(fact), r.blames(f.Contradicted), r.rests(f, p))
+		return errors.Join(r.checkNoOpenSlots(fact), r.checkContradicted(f.Contradicted), r.checkRemainingVotes(f, p))
 	case *eventv1.JobDeadLettered:
 		r.verdicts++
-		return errors.Join(r.closed(fact), r.blames(f.Contradicted))
+		return errors.Join(r.checkNoOpenSlots(fact), r.checkContradicted(f.Contradicted))
 	case *eventv1.RefereeRequested:
 		if len(r.results) == 0 {
 			return errors.New("a referee for nothing")
 		}
 		r.whole = f.Whole
-		return r.closed(fact)
+		return r.checkNoOpenSlots(fact)
 	case *eventv1.RefereeDecided:
 		if f.Outcome == refuted && (r.whole || len(r.refuted) > 0) {
 			return errors.New("results were refuted twice")
 		}
 		r.refuted = f.RefutedSlots
 	case *eventv1.WaveOpened:
-		err := r.closed(fact)
+		err := r.checkNoOpenSlots(fact)
 		if r.stranded {
 			return errors.New("another wave although nobody may have a slot")
 		}
@@ -212,7 +212,7 @@ func (r *round) tell(fact events.Fact, p *eventv1.JobPolicy) error {
 }
 
 // blames wants everybody contradicted who was refuted, unless the whole chunk was run, which says more than a part.
-func (r *round) blames(contradicted []uint32) error {
+func (r *round) checkContradicted(contradicted []uint32) error {
 	for _, n := range r.refuted {
 		if !r.whole && !slices.Contains(contradicted, n) {
 			return fmt.Errorf("slot %d was refuted and is not contradicted", n)
@@ -222,7 +222,7 @@ func (r *round) blames(contradicted []uint32) error {
 }
 
 // rests wants enough votes for a verdict that rests on what a part of the chunk has left.
-func (r *round) rests(f *eventv1.TaskVerified, p *eventv1.JobPolicy) error {
+func (r *round) checkRemainingVotes(f *eventv1.TaskVerified, p *eventv1.JobPolicy) error {
 	if len(r.refuted) == 0 || r.whole {
 		return nil
 	}
@@ -235,7 +235,7 @@ func (r *round) rests(f *eventv1.TaskVerified, p *eventv1.JobPolicy) error {
 }
 
 // closed refuses what may happen only when no slot is open.
-func (r *round) closed(fact events.Fact) error {
+func (r *round) checkNoOpenSlots(fact events.Fact) error {
 	if r.open != 0 {
 		return fmt.Errorf("%s while %d slots were open", events.TypeOf(fact), r.open)
 	}
@@ -246,7 +246,7 @@ func (r *round) closed(fact events.Fact) error {
 func checkJob(t *rapid.T, scene *story.Scene, p *eventv1.JobPolicy) {
 	var r round
 	for _, fact := range scene.History(actors.JobAddress(id)) {
-		if err := r.tell(fact, p); err != nil {
+		if err := r.apply(fact, p); err != nil {
 			t.Fatal(err)
 		}
 		if r.verdicts > 1 {
@@ -315,8 +315,8 @@ func checkSlot(t *rapid.T, scene *story.Scene, j *job.State, n uint32, p *eventv
 func FuzzForeignLog(f *testing.F) {
 	kinds := []actors.Kind{&job.EntityType, &assignment.EntityType}
 	for _, history := range [][]events.Fact{
-		{submitted(), said(0, "x"), said(1, "x"), &eventv1.TaskVerified{Agreeing: []uint32{0, 9}}},
-		{kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, ""), said(0, "x")},
+		{submitted(), replicaFact(0, "x"), replicaFact(1, "x"), &eventv1.TaskVerified{Agreeing: []uint32{0, 9}}},
+		{kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, ""), replicaFact(0, "x")},
 		{submitted(), &eventv1.WaveOpened{FirstSlot: 2, Slots: 1 << 31}},
 		{&eventv1.ResultReturned{}, &eventv1.AssignmentStripped{}, &eventv1.AssignmentCancelled{}},
 	} {
@@ -343,7 +343,7 @@ func FuzzForeignLog(f *testing.F) {
 				e.React([]events.Fact{fact})
 			}
 			e.React(nil)
-			for _, cmd := range []proto.Message{says(0, "x"), &eventv1.RequeueJob{}, &eventv1.OpenSlot{}, &eventv1.ExpireAck{}, &eventv1.CancelJob{}} {
+			for _, cmd := range []proto.Message{replicaCommand(0, "x"), &eventv1.RequeueJob{}, &eventv1.OpenSlot{}, &eventv1.ExpireAck{}, &eventv1.CancelJob{}} {
 				_, _ = e.Decide(actors.Rules, story.Command(story.Start, cmd))
 			}
 		}

@@ -22,7 +22,7 @@ func TestOnlyComputingIsMeasured(t *testing.T) {
 		"does both":            {1000, 1000 * mib, 4 * mib, 8 * mib, mib},
 	} {
 		r := &quorum.Result{RunMs: c.runMs, Fuel: c.fuel, Output: &eventv1.BlobRef{Size: c.output}}
-		if got := rate(r, c.input); got != c.want {
+		if got := fuelRate(r, c.input); got != c.want {
 			t.Errorf("%s: %d fuel/ms, want %d", name, got, c.want)
 		}
 	}

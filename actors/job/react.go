@@ -25,25 +25,25 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	for _, fact := range facts {
 		switch f := fact.(type) {
 		case *eventv1.JobSubmitted:
-			effects = s.announce(append(effects, s.seek(run(f.FirstSlot, f.Slots), nil)))
+			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.WaveOpened:
-			effects = append(effects, s.seek(run(f.FirstSlot, f.Slots), nil))
+			effects = append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil))
 		case *eventv1.JobRequeued:
-			effects = s.announce(append(effects, s.seek(run(f.FirstSlot, f.Slots), nil)))
+			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.RefereeRequested:
 			effects = append(effects, s.askReferee())
 		case *eventv1.TaskVerified:
 			effects = append(slices.Grow(effects, 2+len(s.Slots)), actors.Forget{Job: s.ID})
-			effects = s.count(effects, f.Agreeing, f.Contradicted, f.Basis)
-			effects = s.settle(effects)
+			effects = s.countWork(effects, f.Agreeing, f.Contradicted, f.Basis)
+			effects = s.settleChunk(effects)
 		case *eventv1.JobDeadLettered:
 			effects = append(effects, actors.Forget{Job: s.ID})
-			effects = s.count(effects, f.Agreeing, f.Contradicted, deadLetterBasis(f, s.compared()))
-			effects = s.settle(effects)
+			effects = s.countWork(effects, f.Agreeing, f.Contradicted, deadLetterBasis(f, s.hasSeveralResults()))
+			effects = s.settleChunk(effects)
 		case *eventv1.JobCancelled:
 			effects = append(effects, actors.Forget{Job: s.ID})
 			effects = s.cancelSlots(effects, f.Reason)
-			effects = s.settle(effects)
+			effects = s.settleChunk(effects)
 		}
 	}
 	return effects
@@ -58,15 +58,15 @@ func (s *State) reopen() []actors.Effect {
 		return nil
 	case Open:
 	case Verified:
-		effects := s.settle([]actors.Effect{actors.Forget{Job: s.ID}})
+		effects := s.settleChunk([]actors.Effect{actors.Forget{Job: s.ID}})
 		if s.Refereeing {
 			effects = append(effects, s.askReferee())
 		}
 		return effects
 	case Cancelled:
-		return s.settle(s.cancelSlots([]actors.Effect{actors.Forget{Job: s.ID}}, s.Reason))
+		return s.settleChunk(s.cancelSlots([]actors.Effect{actors.Forget{Job: s.ID}}, s.Reason))
 	default:
-		return s.settle([]actors.Effect{actors.Forget{Job: s.ID}})
+		return s.settleChunk([]actors.Effect{actors.Forget{Job: s.ID}})
 	}
 	var effects []actors.Effect
 	for i := range s.Slots {
@@ -80,7 +80,7 @@ func (s *State) reopen() []actors.Effect {
 	if s.Refereeing {
 		effects = append(effects, s.askReferee())
 	}
-	return s.announce(effects)
+	return s.reopenChunk(effects)
 }
 
 func (s *State) seek(slots []uint32, excluded [][]byte) actors.Seek {
@@ -125,7 +125,7 @@ func (s *State) cancelSlots(effects []actors.Effect, reason string) []actors.Eff
 }
 
 // compared reports whether the round had more than one result.
-func (s *State) compared() bool {
+func (s *State) hasSeveralResults() bool {
 	n := 0
 	for i := range s.Slots {
 		if s.Slots[i].Phase == SlotReturned {
@@ -148,7 +148,7 @@ func deadLetterBasis(f *eventv1.JobDeadLettered, compared bool) eventv1.VerdictB
 
 // count adds a decided job to its workers' records. A single result that was compared with nothing proves nothing and
 // is not counted.
-func (s *State) count(
+func (s *State) countWork(
 	effects []actors.Effect, agreeing, contradicted []uint32, basis eventv1.VerdictBasis,
 ) []actors.Effect {
 	if basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE || basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER {
@@ -157,7 +157,7 @@ func (s *State) count(
 	ringer := basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER
 	for _, n := range agreeing {
 		if slot := s.slot(n); slot != nil {
-			e := agreed(&slot.Result, s.Spec.GetInput().GetSize(), ringer)
+			e := agreedWork(&slot.Result, s.Spec.GetInput().GetSize(), ringer)
 			if basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (s.Whole || len(s.Refuted) == 0) {
 				e.Delta.ChecksPassed = 1
 			}
@@ -166,21 +166,21 @@ func (s *State) count(
 	}
 	for _, n := range contradicted {
 		if slot := s.slot(n); slot != nil {
-			effects = append(effects, gainsaid(&slot.Result, ringer))
+			effects = append(effects, contradictedWork(&slot.Result, ringer))
 		}
 	}
 	return effects
 }
 
-func agreed(r *quorum.Result, input uint64, ringer bool) actors.CountWork {
+func agreedWork(r *quorum.Result, input uint64, ringer bool) actors.CountWork {
 	delta := &eventv1.Tally{Agreed: 1, Fuel: r.Fuel}
 	if ringer {
 		delta.RingersPassed = 1
 	}
-	return actors.CountWork{Worker: r.Worker, Delta: delta, FuelPerMs: rate(r, input)}
+	return actors.CountWork{Worker: r.Worker, Delta: delta, FuelPerMs: fuelRate(r, input)}
 }
 
-func gainsaid(r *quorum.Result, ringer bool) actors.Effect {
+func contradictedWork(r *quorum.Result, ringer bool) actors.Effect {
 	delta := &eventv1.Tally{Contradicted: 1}
 	if ringer {
 		delta.RingersFailed = 1
@@ -190,7 +190,7 @@ func gainsaid(r *quorum.Result, ringer bool) actors.Effect {
 
 // rate is the fuel per millisecond of a result that ran long enough to be measured, otherwise 0. A task that moves its
 // bytes for longer than it computes says nothing about the processor.
-func rate(r *quorum.Result, input uint64) uint64 {
+func fuelRate(r *quorum.Result, input uint64) uint64 {
 	if r.RunMs < minMeasuredMs || r.Fuel/minFuelPerByte < input+r.Output.GetSize() {
 		return 0
 	}
@@ -198,11 +198,11 @@ func rate(r *quorum.Result, input uint64) uint64 {
 }
 
 // settle tells the pipeline of the job's end. A cancelled job settles without a reason.
-func (s *State) settle(effects []actors.Effect) []actors.Effect {
+func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	if s.Spec.Pipeline == "" {
 		return effects
 	}
-	end := s.chunk()
+	end := s.settledJob()
 	switch {
 	case s.Phase == Verified:
 		end.Verified, end.Output, end.Corrected = true, s.Verdict.Output, s.Verdict.Corrects
@@ -213,17 +213,17 @@ func (s *State) settle(effects []actors.Effect) []actors.Effect {
 }
 
 // announce tells the pipeline to wait for a job that it has not submitted, or has seen dead-lettered.
-func (s *State) announce(effects []actors.Effect) []actors.Effect {
+func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 	if s.Spec.Pipeline == "" || s.Round == 1 && s.Spec.Replaces == "" {
 		return effects
 	}
-	open := s.chunk()
+	open := s.settledJob()
 	open.Open = true
 	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: open})
 }
 
 // chunk says which of its pipeline's chunks the job stands for, and by what right when that is not the plain one.
-func (s *State) chunk() *eventv1.SettledJob {
+func (s *State) settledJob() *eventv1.SettledJob {
 	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk}
 	if s.Round > 1 {
 		c.Round = s.Round
@@ -234,7 +234,7 @@ func (s *State) chunk() *eventv1.SettledJob {
 	return c
 }
 
-func run(first, n uint32) []uint32 {
+func slotRange(first, n uint32) []uint32 {
 	slots := make([]uint32, n)
 	for i := range slots {
 		slots[i] = first + uint32(i)

@@ -21,23 +21,23 @@ func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 	}
 	switch {
 	case len(s.Spots) > 0:
-		return s.spotted(c)
+		return s.recordSpotCheck(c)
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT:
 		return actors.Decision{}, malformed("referee outcome: no parts were drawn")
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED:
-		return s.spared(c, atUs)
+		return s.recordSpared(c, atUs)
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED:
 		return s.refute(c, atUs)
 	}
 	if s.Phase != Open {
-		return s.reviewed(c, atUs), nil
+		return s.recordReview(c, atUs), nil
 	}
 	if s.Drawn {
-		if d, ok := s.checkAgain(c, atUs); ok {
+		if d, ok := s.retryCheck(c, atUs); ok {
 			return d, nil
 		}
 	}
-	confirms, refutes := s.checked(c)
+	confirms, refutes := s.checkOutcome(c)
 	facts := []events.Fact{&eventv1.RefereeDecided{
 		Outcome: c.Outcome, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Detail: c.Detail, Misfit: c.Misfit, Confirms: confirms, Refutes: refutes,
 	}}
@@ -45,14 +45,14 @@ func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts = append(facts, s.refereeVerdict(c, atUs))
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
-		facts = append(facts, s.unruled("the referee had no budget", atUs))
+		facts = append(facts, s.undecidedByReferee("the referee had no budget", atUs))
 	default:
-		facts = append(facts, s.unruled("the referee's run failed", atUs))
+		facts = append(facts, s.undecidedByReferee("the referee's run failed", atUs))
 	}
 	return actors.Decision{Facts: facts}, nil
 }
 
-func (s *State) unruled(why string, atUs int64) events.Fact {
+func (s *State) undecidedByReferee(why string, atUs int64) events.Fact {
 	f := noQuorum(why, atUs)
 	f.Contradicted = s.Refuted
 	return f
@@ -63,7 +63,7 @@ func (s *State) refereeVerdict(c *eventv1.RecordReferee, atUs int64) events.Fact
 		Checksum: quorum.Checksum(c.Status, c.Fuel, c.Output), Status: c.Status, Misfit: c.Misfit, Fuel: c.Fuel, Output: c.Output,
 	}
 	var contradicted []uint32
-	w.Slots, contradicted = s.divide(w.Checksum)
+	w.Slots, contradicted = s.partitionSlots(w.Checksum)
 	if c.Status == eventv1.ResultStatus_RESULT_STATUS_OK && c.Misfit == 0 {
 		fact := verified(&w, contradicted, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, atUs)
 		fact.Backing = s.Backing

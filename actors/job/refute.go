@@ -16,7 +16,7 @@ import (
 // verdict whose parts are checked there is one.
 func (s State) Candidates() []actors.Candidate {
 	if len(s.Spots) > 0 {
-		return s.accepted()
+		return s.acceptedCandidate()
 	}
 	if s.Phase != Open || s.Drawn || s.Whole || s.Policy.GetMaxWrongPerMillion() > 0 {
 		return nil
@@ -46,7 +46,7 @@ func (s *State) workers(slots []uint32) [][]byte {
 // refute leaves out the results that a part of the chunk contradicts, and counts the others by the job's own rule. If they are too
 // few, the referee has to run the whole chunk.
 func (s State) refute(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
-	v, err := s.rest(c.RefutedSlots)
+	v, err := s.tallyWithout(c.RefutedSlots)
 	if err != nil {
 		return actors.Decision{}, err
 	}
@@ -57,7 +57,7 @@ func (s State) refute(c *eventv1.RecordReferee, atUs int64) (actors.Decision, er
 			"a part of the chunk refuted %s, and the lead of the others is %d of %d", phrase.Count(len(c.RefutedSlots), "result"), v.Lead, v.Rule.Margin,
 		)})
 	case v.Outcome == quorum.Failed:
-		facts = append(facts, s.agreedFailure(w, agreeing(w.Slots), c.RefutedSlots, atUs))
+		facts = append(facts, s.agreedFailure(w, agreeingText(w.Slots), c.RefutedSlots, atUs))
 	default:
 		facts = append(facts, verified(w, c.RefutedSlots, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, atUs))
 	}
@@ -65,7 +65,7 @@ func (s State) refute(c *eventv1.RecordReferee, atUs int64) (actors.Decision, er
 }
 
 // rest counts the results without those that were refuted. They have to agree: of two that differ one is wrong.
-func (s *State) rest(refuted []uint32) (v quorum.Verdict, err error) {
+func (s *State) tallyWithout(refuted []uint32) (v quorum.Verdict, err error) {
 	if len(s.Candidates()) == 0 {
 		return v, malformed("referee outcome: nothing was to be refuted")
 	}

@@ -22,7 +22,7 @@ func candidate(text string, slots ...uint32) actors.Candidate {
 }
 
 // about is the request for a dispute between candidates of as many slots each.
-func about(list ...actors.Candidate) actors.Referee {
+func disputeEffect(list ...actors.Candidate) actors.Referee {
 	slices.SortFunc(list, func(a, b actors.Candidate) int {
 		return bytes.Compare(checksumOf(a), checksumOf(b))
 	})
@@ -45,15 +45,15 @@ func refutes(slots ...uint32) *eventv1.RecordReferee {
 }
 
 // fourSaid is a job that two say x of, one y, one z.
-func fourSaid() []events.Fact {
+func fourResults() []events.Fact {
 	f := submitted()
 	f.Slots, f.Policy.MaxReplicas = 4, 4
-	return []events.Fact{f, said(0, "x"), said(1, "y"), said(2, "x"), said(3, "z"), &eventv1.RefereeRequested{Why: "cap"}}
+	return []events.Fact{f, replicaFact(0, "x"), replicaFact(1, "y"), replicaFact(2, "x"), replicaFact(3, "z"), &eventv1.RefereeRequested{Why: "cap"}}
 }
 
 // TestAPartIsEnough: without the results that a part of the chunk refutes, the votes decide.
-func TestAPartIsEnough(t *testing.T) {
-	story.Of(t, &job.EntityType, id).Given(fourSaid()...).
+func TestPartialRunSettlesDispute(t *testing.T) {
+	story.Of(t, &job.EntityType, id).Given(fourResults()...).
 		When(refutes(1, 3)).
 		Then(
 			&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1, 3}, Detail: "1 workgroup of 9"},
@@ -73,11 +73,11 @@ func TestAPartIsEnough(t *testing.T) {
 }
 
 // TestAPartIsNotEnough: then the whole chunk is run, and no part again.
-func TestAPartIsNotEnough(t *testing.T) {
+func TestInconclusivePartialRunRequestsFullRun(t *testing.T) {
 	whole := &eventv1.RefereeRequested{Whole: true, Why: "a part of the chunk refuted 1 result, and the lead of the others is 1 of 2"}
 	after := func() *story.Story {
 		return story.Of(t, &job.EntityType, id).Given(disputed()...).
-			Reloaded(about(candidate("x", 0), candidate("y", 1))).
+			Reloaded(disputeEffect(candidate("x", 0), candidate("y", 1))).
 			When(refutes(1)).
 			Then(&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1}, Detail: "1 workgroup of 9"}, whole).
 			Effects(actors.Referee{Job: id, Spec: spec()}).
@@ -102,20 +102,20 @@ func TestAPartIsNotEnough(t *testing.T) {
 		).
 		Effects(actors.Forget{Job: id}, actors.CountWork{Worker: key(2), Delta: &eventv1.Tally{Contradicted: 1}}).
 		When(&eventv1.RequeueJob{}).ThenTypes("JobRequeued").
-		When(says(2, "x")).ThenTypes("ReplicaReturned").
-		When(says(3, "x")).ThenTypes("ReplicaReturned", "TaskVerified") // nothing of the round before counts
+		When(replicaCommand(2, "x")).ThenTypes("ReplicaReturned").
+		When(replicaCommand(3, "x")).ThenTypes("ReplicaReturned", "TaskVerified") // nothing of the round before counts
 	// All lied.
-	story.Of(t, &job.EntityType, id).Given(fourSaid()...).
+	story.Of(t, &job.EntityType, id).Given(fourResults()...).
 		When(refutes(0, 1, 2, 3)).ThenTypes("RefereeDecided", "RefereeRequested").
 		When(referee("right")).ThenTypes("RefereeDecided", "TaskVerified")
 }
 
 // TestAgreedFailureOfTheRest: what is left may be that the job and its module do not fit each other.
-func TestAgreedFailureOfTheRest(t *testing.T) {
+func TestRemainingResultsAgreeOnFailure(t *testing.T) {
 	f := submitted()
 	f.Slots, f.Policy.MaxReplicas, f.Spec.Output = 3, 3, &eventv1.OutputSpec{Dtype: eventv1.ElementType_ELEMENT_TYPE_F32}
 	s := story.Of(t, &job.EntityType, id).
-		Given(f, misfitted(0, "abc"), misfitted(1, "abc"), said(2, "good"), &eventv1.RefereeRequested{Why: "cap"}).
+		Given(f, violatingFact(0, "abc"), violatingFact(1, "abc"), replicaFact(2, "good"), &eventv1.RefereeRequested{Why: "cap"}).
 		When(refutes(2)).ThenTypes("RefereeDecided", "JobDeadLettered").State().(job.State)
 	if d := s.DeadLetter; d.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED || !slices.Equal(d.Contradicted, []uint32{2}) {
 		t.Errorf("got %s", story.Sketch(d))
@@ -123,11 +123,11 @@ func TestAgreedFailureOfTheRest(t *testing.T) {
 }
 
 // TestEvidenceStays with what it is for.
-func TestEvidenceStays(t *testing.T) {
+func TestEvidenceIsRecorded(t *testing.T) {
 	answer := refutes(1, 3)
-	answer.Evidence = []string{lie}
-	s := story.Of(t, &job.EntityType, id).Given(fourSaid()...)
-	for _, evidence := range [][]string{{"a lie"}, slices.Repeat([]string{lie}, job.MaxEvidence+1)} {
+	answer.Evidence = []string{dishonestJob}
+	s := story.Of(t, &job.EntityType, id).Given(fourResults()...)
+	for _, evidence := range [][]string{{"a lie"}, slices.Repeat([]string{dishonestJob}, job.MaxEvidence+1)} {
 		s.When(&eventv1.RecordReferee{Outcome: refuted, RefutedSlots: []uint32{1, 3}, Evidence: evidence}).Refuses(job.ErrInvalid)
 	}
 	history := s.When(answer).ThenTypes("RefereeDecided", "TaskVerified").History()
@@ -136,7 +136,7 @@ func TestEvidenceStays(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeRefuted(t *testing.T) {
+func TestInvalidRefutations(t *testing.T) {
 	for name, slots := range map[string][]uint32{
 		"nobody":            nil,
 		"too few":           {1},
@@ -145,11 +145,11 @@ func TestWhatCannotBeRefuted(t *testing.T) {
 		"slots in disorder": {3, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			story.Of(t, &job.EntityType, id).Given(fourSaid()...).When(refutes(slots...)).Refuses(job.ErrInvalid)
+			story.Of(t, &job.EntityType, id).Given(fourResults()...).When(refutes(slots...)).Refuses(job.ErrInvalid)
 		})
 	}
 	t.Run("one result alone", func(t *testing.T) {
-		story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x"), &eventv1.ReplicaFailed{Slot: 1, Reason: nobody}, &eventv1.RefereeRequested{}).
+		story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x"), &eventv1.ReplicaFailed{Slot: 1, Reason: noEligibleWorker}, &eventv1.RefereeRequested{}).
 			Reloaded(actors.Referee{Job: id, Spec: spec()}).
 			When(refutes(0)).Refuses(job.ErrInvalid)
 	})
@@ -160,5 +160,5 @@ func TestWhatCannotBeRefuted(t *testing.T) {
 			Reloaded(actors.Referee{Job: id, Spec: spec()}).
 			When(refutes(0)).Refuses(job.ErrInvalid)
 	})
-	checking(t).When(last(1, "x", 5)).ThenTypes("ReplicaReturned", "RefereeRequested").When(refutes(0)).Refuses(job.ErrInvalid)
+	jobWithAllowance(t).When(closingReplica(1, "x", 5)).ThenTypes("ReplicaReturned", "RefereeRequested").When(refutes(0)).Refuses(job.ErrInvalid)
 }

@@ -51,17 +51,17 @@ func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
 }
 
 // reviewed takes the referee's answer about a verdict that stands. When it is another one, it takes the verdict's place.
-func (s State) reviewed(c *eventv1.RecordReferee, atUs int64) actors.Decision {
+func (s State) recordReview(c *eventv1.RecordReferee, atUs int64) actors.Decision {
 	switch {
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
-		return askLater(atUs)
+		return retryRefereeLater(atUs)
 	case c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts := []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}
 		switch {
 		case s.Asked < maxChecks:
 			facts = append(facts, &eventv1.RefereeRequested{Why: "the run failed", Again: true, Whole: s.Whole})
 		case len(s.Refuted) > 0:
-			facts = append(facts, s.withdrawn(atUs))
+			facts = append(facts, s.withdrawVerdict(atUs))
 		}
 		return actors.Decision{Facts: facts}
 	}

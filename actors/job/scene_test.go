@@ -20,19 +20,19 @@ import (
 // TestScenes plays a job and its slots together: testdata/scenes holds the transcripts, -rewrite writes them anew.
 func TestScenes(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenes", func(t *testing.T, path string) {
-		p := &play{scene: story.NewScene(t, &job.EntityType, &assignment.EntityType), spec: spec(), policy: rules()}
+		p := &sceneRunner{scene: story.NewScene(t, &job.EntityType, &assignment.EntityType), spec: spec(), policy: standardPolicy()}
 		datadriven.RunTest(t, path, p.run)
 	})
 }
 
 // play understands the words of the transcripts.
-type play struct {
+type sceneRunner struct {
 	scene  *story.Scene
 	spec   *eventv1.JobSpec
 	policy *eventv1.JobPolicy
 }
 
-func (p *play) run(t *testing.T, d *datadriven.TestData) string {
+func (p *sceneRunner) run(t *testing.T, d *datadriven.TestData) string {
 	to, cmd := p.command(t, d)
 	var err error
 	switch {
@@ -59,7 +59,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 	return text
 }
 
-func (p *play) command(t *testing.T, d *datadriven.TestData) (actors.Address, proto.Message) {
+func (p *sceneRunner) command(t *testing.T, d *datadriven.TestData) (actors.Address, proto.Message) {
 	to := actors.JobAddress(id)
 	switch d.Cmd {
 	case "submit":
@@ -92,7 +92,7 @@ func (p *play) command(t *testing.T, d *datadriven.TestData) (actors.Address, pr
 	return p.slotCommand(t, d)
 }
 
-func (p *play) slotCommand(t *testing.T, d *datadriven.TestData) (actors.Address, proto.Message) {
+func (p *sceneRunner) slotCommand(t *testing.T, d *datadriven.TestData) (actors.Address, proto.Message) {
 	slot := arg(t, d, "slot", 0)
 	to := actors.SlotAddress(id, slot)
 	switch d.Cmd {
@@ -115,7 +115,7 @@ func (p *play) slotCommand(t *testing.T, d *datadriven.TestData) (actors.Address
 		}
 		return to, c
 	case "abandon":
-		return to, &eventv1.AbandonSlot{Reason: nobody}
+		return to, &eventv1.AbandonSlot{Reason: noEligibleWorker}
 	case "strip":
 		reason := eventv1.StripReason_value["STRIP_REASON_"+strings.ToUpper(word(t, d, "why"))]
 		return to, &eventv1.StripSlot{Token: p.token(t, d, to), Reason: eventv1.StripReason(reason)}
@@ -124,7 +124,7 @@ func (p *play) slotCommand(t *testing.T, d *datadriven.TestData) (actors.Address
 }
 
 // token is the slot's current token, or that of an attempt that the line names.
-func (p *play) token(t *testing.T, d *datadriven.TestData, slot actors.Address) uint64 {
+func (p *sceneRunner) token(t *testing.T, d *datadriven.TestData, slot actors.Address) uint64 {
 	s := p.scene.State(slot).(assignment.State)
 	if d.HasArg("attempt") {
 		return assignment.Token(bytes.Repeat([]byte{byte(s.Slot)}, 16), arg(t, d, "attempt", 1))
@@ -174,7 +174,7 @@ func BenchmarkReplay(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	do(to[0], &eventv1.SubmitJob{Spec: spec(), Policy: rules()})
+	do(to[0], &eventv1.SubmitJob{Spec: spec(), Policy: standardPolicy()})
 	for n := range byte(2) {
 		seed := bytes.Repeat([]byte{n}, 16)
 		do(to[1+n], &eventv1.DispatchSlot{

@@ -32,20 +32,20 @@ func spec() *eventv1.JobSpec {
 	return &eventv1.JobSpec{Module: key(7), Input: blob("input"), FuelLimit: 1000}
 }
 
-func rules() *eventv1.JobPolicy { return policy.Default().Standard }
+func standardPolicy() *eventv1.JobPolicy { return policy.Default().Standard }
 
 func submitted() *eventv1.JobSubmitted {
-	return &eventv1.JobSubmitted{Spec: spec(), Policy: rules(), Slots: 2, AtUs: story.Start}
+	return &eventv1.JobSubmitted{Spec: spec(), Policy: standardPolicy(), Slots: 2, AtUs: story.Start}
 }
 
 // says is a slot's result; each slot has its own worker, without a group.
-func says(slot uint32, text string) *eventv1.RecordReplica {
+func replicaCommand(slot uint32, text string) *eventv1.RecordReplica {
 	return &eventv1.RecordReplica{
 		Slot: slot, Attempt: 1, Worker: key(byte(slot + 1)), Status: 1, Output: blob(text), Fuel: 5, RunMs: 200,
 	}
 }
 
-func said(slot uint32, text string) *eventv1.ReplicaReturned {
+func replicaFact(slot uint32, text string) *eventv1.ReplicaReturned {
 	return &eventv1.ReplicaReturned{
 		Slot: slot, Attempt: 1, Worker: key(byte(slot + 1)), Status: 1, Output: blob(text), Fuel: 5, RunMs: 200,
 	}
@@ -57,24 +57,24 @@ func checksum(text string) []byte {
 }
 
 const (
-	exhausted = eventv1.SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED
-	nobody    = eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER
+	exhausted        = eventv1.SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED
+	noEligibleWorker = eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER
 )
 
 func TestSubmit(t *testing.T) {
 	other := spec()
 	other.FuelLimit++
-	changed := rules()
+	changed := standardPolicy()
 	changed.Redundancy = 3
 	story.Of(t, &job.EntityType, id).
 		When(&eventv1.RecordReplica{}).Refuses(job.ErrNotFound).
 		When(&eventv1.ReopenJob{}).Refuses(job.ErrNotFound).
-		When(&eventv1.SubmitJob{Spec: spec(), Policy: rules()}).Then(submitted()).
+		When(&eventv1.SubmitJob{Spec: spec(), Policy: standardPolicy()}).Then(submitted()).
 		Replies(job.SubmitReply{ID: id}).
-		Effects(actors.Seek{Job: id, Spec: spec(), Policy: rules(), Slots: []uint32{0, 1}, SinceUs: story.Start}).
+		Effects(actors.Seek{Job: id, Spec: spec(), Policy: standardPolicy(), Slots: []uint32{0, 1}, SinceUs: story.Start}).
 		At(9).When(&eventv1.SubmitJob{Spec: spec(), Policy: changed}).Nothing().
 		Replies(job.SubmitReply{ID: id, Existing: true}).
-		When(&eventv1.SubmitJob{Spec: other, Policy: rules()}).Refuses(job.ErrRequestConflict).
+		When(&eventv1.SubmitJob{Spec: other, Policy: standardPolicy()}).Refuses(job.ErrRequestConflict).
 		When(&eventv1.ReopenJob{}).Nothing().
 		When(&eventv1.DispatchSlot{}).Refuses(actors.ErrUnknownCommand).
 		IsDone(false)
@@ -82,12 +82,12 @@ func TestSubmit(t *testing.T) {
 
 func TestAgreement(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(submitted()).
-		When(says(1, "x")).Then(said(1, "x")).Effects().
-		When(says(1, "x")).Nothing().
+		When(replicaCommand(1, "x")).Then(replicaFact(1, "x")).Effects().
+		When(replicaCommand(1, "x")).Nothing().
 		When(&eventv1.RecordFailure{Slot: 1, Reason: exhausted}).Refuses(job.ErrSlotClosed).
-		When(says(2, "x")).Refuses(job.ErrNoSlot).
-		At(77).When(says(0, "x")).
-		Then(said(0, "x"), &eventv1.TaskVerified{
+		When(replicaCommand(2, "x")).Refuses(job.ErrNoSlot).
+		At(77).When(replicaCommand(0, "x")).
+		Then(replicaFact(0, "x"), &eventv1.TaskVerified{
 			Checksum: checksum("x"), Output: blob("x"), Fuel: 5, Agreeing: []uint32{0, 1},
 			Basis: eventv1.VerdictBasis_VERDICT_BASIS_QUORUM, AtUs: story.Start + 77,
 		}).
@@ -97,7 +97,7 @@ func TestAgreement(t *testing.T) {
 			actors.CountWork{Worker: key(2), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5}},
 		).
 		IsDone(true).
-		When(says(0, "x")).Refuses(job.ErrDecided).
+		When(replicaCommand(0, "x")).Refuses(job.ErrDecided).
 		When(&eventv1.RecordFailure{Slot: 0, Reason: exhausted}).Refuses(job.ErrDecided).
 		When(&eventv1.RecordReferee{}).Refuses(job.ErrDecided).
 		When(&eventv1.ReseekSlot{}).Refuses(job.ErrDecided).
@@ -108,16 +108,16 @@ func TestAgreement(t *testing.T) {
 }
 
 func TestMismatchOpensExactlyWhatTheLeadLacks(t *testing.T) {
-	s := story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
-		When(says(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
+	s := story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).
+		When(replicaCommand(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
 		Effects(actors.Seek{
-			Job: id, Spec: spec(), Policy: rules(), Slots: []uint32{2, 3}, SinceUs: story.Start,
+			Job: id, Spec: spec(), Policy: standardPolicy(), Slots: []uint32{2, 3}, SinceUs: story.Start,
 			Used: []actors.Holder{{Slot: 0, Worker: key(1)}, {Slot: 1, Worker: key(2)}},
 		}).
-		When(says(2, "x")).ThenTypes("ReplicaReturned").
+		When(replicaCommand(2, "x")).ThenTypes("ReplicaReturned").
 		When(&eventv1.RecordFailure{Slot: 3, Reason: exhausted}).
 		ThenTypes("ReplicaFailed", "ConsensusMismatch", "WaveOpened").
-		When(says(4, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
+		When(replicaCommand(4, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 	v := s.State().(job.State).Verdict
 	if len(v.Agreeing) != 3 || len(v.Contradicted) != 1 || v.Contradicted[0] != 1 {
 		t.Errorf("verdict %s", story.Sketch(v))
@@ -125,7 +125,7 @@ func TestMismatchOpensExactlyWhatTheLeadLacks(t *testing.T) {
 }
 
 func TestLostSlots(t *testing.T) {
-	story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
+	story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).
 		When(&eventv1.RecordFailure{Slot: 1, Reason: exhausted}).
 		Then(&eventv1.ReplicaFailed{Slot: 1, Reason: exhausted}, &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 1, Why: "lead 1 of 2"}).
 		When(&eventv1.RecordFailure{Slot: 1, Reason: exhausted}).Nothing().
@@ -138,65 +138,65 @@ func TestLostSlots(t *testing.T) {
 		When(&eventv1.CancelJob{}).Refuses(job.ErrDeadLettered).
 		At(6).When(&eventv1.RequeueJob{By: "op", Reason: "again"}).
 		Then(&eventv1.JobRequeued{Round: 2, FirstSlot: 3, Slots: 2, By: "op", Reason: "again", AtUs: story.Start + 6}).
-		Effects(actors.Seek{Job: id, Spec: spec(), Policy: rules(), Slots: []uint32{3, 4}, SinceUs: story.Start}).
-		When(says(0, "x")).Refuses(job.ErrNoSlot).
-		When(says(3, "z")).ThenTypes("ReplicaReturned").
-		When(says(4, "z")).ThenTypes("ReplicaReturned", "TaskVerified")
+		Effects(actors.Seek{Job: id, Spec: spec(), Policy: standardPolicy(), Slots: []uint32{3, 4}, SinceUs: story.Start}).
+		When(replicaCommand(0, "x")).Refuses(job.ErrNoSlot).
+		When(replicaCommand(3, "z")).ThenTypes("ReplicaReturned").
+		When(replicaCommand(4, "z")).ThenTypes("ReplicaReturned", "TaskVerified")
 }
 
 // TestNobodyLeftToAsk: when the workers run out before the votes decide, the referee does.
-func TestNobodyLeftToAsk(t *testing.T) {
+func TestNoEligibleWorkerLeft(t *testing.T) {
 	t.Run("an honest worker and a liar", func(t *testing.T) {
-		story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
-			When(says(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
-			When(&eventv1.RecordFailure{Slot: 2, Reason: nobody}).ThenTypes("ReplicaFailed").
-			When(&eventv1.RecordFailure{Slot: 3, Reason: nobody}).
+		story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).
+			When(replicaCommand(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
+			When(&eventv1.RecordFailure{Slot: 2, Reason: noEligibleWorker}).ThenTypes("ReplicaFailed").
+			When(&eventv1.RecordFailure{Slot: 3, Reason: noEligibleWorker}).
 			ThenTypes("ReplicaFailed", "ConsensusMismatch", "RefereeRequested").
-			Effects(about(candidate("x", 0), candidate("y", 1))).
-			When(&eventv1.RecordFailure{Slot: 3, Reason: nobody}).Nothing()
+			Effects(disputeEffect(candidate("x", 0), candidate("y", 1))).
+			When(&eventv1.RecordFailure{Slot: 3, Reason: noEligibleWorker}).Nothing()
 	})
 	t.Run("one worker alone", func(t *testing.T) {
-		story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
-			When(&eventv1.RecordFailure{Slot: 1, Reason: nobody}).
-			Then(&eventv1.ReplicaFailed{Slot: 1, Reason: nobody}, &eventv1.RefereeRequested{
+		story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).
+			When(&eventv1.RecordFailure{Slot: 1, Reason: noEligibleWorker}).
+			Then(&eventv1.ReplicaFailed{Slot: 1, Reason: noEligibleWorker}, &eventv1.RefereeRequested{
 				Why: "lead 1 of 2, and nobody who is connected may take another replica",
 			})
 	})
 	t.Run("no referee", func(t *testing.T) {
 		f := submitted()
 		f.Policy.Referee = eventv1.RefereeMode_REFEREE_MODE_NEVER
-		story.Of(t, &job.EntityType, id).Given(f, said(0, "x"), said(1, "y"), &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 2}).
+		story.Of(t, &job.EntityType, id).Given(f, replicaFact(0, "x"), replicaFact(1, "y"), &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 2}).
 			When(&eventv1.RecordFailure{Slot: 2, Reason: exhausted}).ThenTypes("ReplicaFailed").
-			When(&eventv1.RecordFailure{Slot: 3, Reason: nobody}).ThenTypes("ReplicaFailed", "ConsensusMismatch", "JobDeadLettered").
+			When(&eventv1.RecordFailure{Slot: 3, Reason: noEligibleWorker}).ThenTypes("ReplicaFailed", "ConsensusMismatch", "JobDeadLettered").
 			Effects(actors.Forget{Job: id})
 	})
 	t.Run("decided all the same", func(t *testing.T) {
 		f := submitted()
 		f.Slots = 3
-		story.Of(t, &job.EntityType, id).Given(f, said(0, "x"), &eventv1.ReplicaFailed{Slot: 2, Reason: nobody}).
-			When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
+		story.Of(t, &job.EntityType, id).Given(f, replicaFact(0, "x"), &eventv1.ReplicaFailed{Slot: 2, Reason: noEligibleWorker}).
+			When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 	})
 	t.Run("nobody ever returned", func(t *testing.T) {
-		s := story.Of(t, &job.EntityType, id).Given(submitted(), &eventv1.ReplicaFailed{Slot: 0, Reason: nobody}).
-			When(&eventv1.RecordFailure{Slot: 1, Reason: nobody}).ThenTypes("ReplicaFailed", "JobDeadLettered").State().(job.State)
+		s := story.Of(t, &job.EntityType, id).Given(submitted(), &eventv1.ReplicaFailed{Slot: 0, Reason: noEligibleWorker}).
+			When(&eventv1.RecordFailure{Slot: 1, Reason: noEligibleWorker}).ThenTypes("ReplicaFailed", "JobDeadLettered").State().(job.State)
 		if s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED {
 			t.Errorf("got %s", story.Sketch(s.DeadLetter))
 		}
 	})
 	t.Run("an earlier wave's shortage is forgotten", func(t *testing.T) {
 		story.Of(t, &job.EntityType, id).
-			Given(submitted(), said(0, "x"), &eventv1.ReplicaFailed{Slot: 1, Reason: nobody}, &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 1}).
-			When(says(2, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened")
+			Given(submitted(), replicaFact(0, "x"), &eventv1.ReplicaFailed{Slot: 1, Reason: noEligibleWorker}, &eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 1}).
+			When(replicaCommand(2, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened")
 	})
 }
 
-func TestOneIdentityHasOneVoice(t *testing.T) {
-	one, two := says(0, "x"), says(1, "x")
+func TestIdentityGroupHasOneVote(t *testing.T) {
+	one, two := replicaCommand(0, "x"), replicaCommand(1, "x")
 	one.Group, two.Group = "house", "house"
 	story.Of(t, &job.EntityType, id).Given(submitted()).
 		When(one).ThenTypes("ReplicaReturned").
 		When(two).ThenTypes("ReplicaReturned", "WaveOpened").
-		When(says(2, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
+		When(replicaCommand(2, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 }
 
 func kindOf(kind eventv1.JobKind, known string) *eventv1.JobSubmitted {
@@ -208,10 +208,10 @@ func kindOf(kind eventv1.JobKind, known string) *eventv1.JobSubmitted {
 	return f
 }
 
-func TestStressIsBelieved(t *testing.T) {
+func TestStressResultIsAcceptedUnchecked(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(kindOf(eventv1.JobKind_JOB_KIND_STRESS, "")).
-		When(says(0, "x")).
-		Then(said(0, "x"), &eventv1.TaskVerified{
+		When(replicaCommand(0, "x")).
+		Then(replicaFact(0, "x"), &eventv1.TaskVerified{
 			Checksum: checksum("x"), Output: blob("x"), Fuel: 5, Agreeing: []uint32{0},
 			Basis: eventv1.VerdictBasis_VERDICT_BASIS_SINGLE, AtUs: story.Start,
 		}).
@@ -220,15 +220,15 @@ func TestStressIsBelieved(t *testing.T) {
 
 func TestRingers(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, "x")).
-		When(says(0, "x")).
-		Then(said(0, "x"), &eventv1.TaskVerified{
+		When(replicaCommand(0, "x")).
+		Then(replicaFact(0, "x"), &eventv1.TaskVerified{
 			Checksum: checksum("x"), Output: blob("x"), Fuel: 5, Agreeing: []uint32{0},
 			Basis: eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER, AtUs: story.Start,
 		}).
 		Effects(actors.Forget{Job: id}, actors.CountWork{Worker: key(1), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5, RingersPassed: 1}})
 	story.Of(t, &job.EntityType, id).Given(kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, "x")).
-		When(says(0, "y")).
-		Then(said(0, "y"), &eventv1.JobDeadLettered{
+		When(replicaCommand(0, "y")).
+		Then(replicaFact(0, "y"), &eventv1.JobDeadLettered{
 			Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED, Detail: "the answer is not the known one",
 			Contradicted: []uint32{0}, AtUs: story.Start,
 		}).
@@ -245,9 +245,9 @@ func TestRingerLooksLikeAnyReplica(t *testing.T) {
 	}
 	story.Of(t, &job.EntityType, id).
 		When(&eventv1.SubmitJob{Spec: f.Spec, Policy: f.Policy, FirstSlot: 1}).Then(f).Effects(seek).
-		When(says(0, "x")).Refuses(job.ErrNoSlot).
+		When(replicaCommand(0, "x")).Refuses(job.ErrNoSlot).
 		When(&eventv1.ReseekSlot{Slot: 1}).Then().Effects(seek).
-		When(says(1, "y")).ThenTypes("ReplicaReturned", "JobDeadLettered").
+		When(replicaCommand(1, "y")).ThenTypes("ReplicaReturned", "JobDeadLettered").
 		At(3).When(&eventv1.RequeueJob{}).Then(&eventv1.JobRequeued{Round: 2, FirstSlot: 2, Slots: 1, AtUs: story.Start + 3})
 	story.Of(t, &job.EntityType, id).
 		When(&eventv1.SubmitJob{Spec: f.Spec, Policy: f.Policy, FirstSlot: policy.MaxReplicas + 1}).Refuses(job.ErrInvalid)
@@ -257,13 +257,13 @@ func TestRingerLooksLikeAnyReplica(t *testing.T) {
 func disputed() []events.Fact {
 	f := submitted()
 	f.Policy.MaxReplicas = 3
-	return []events.Fact{f, said(0, "x"), said(1, "y"), &eventv1.RefereeRequested{Why: "cap"}}
+	return []events.Fact{f, replicaFact(0, "x"), replicaFact(1, "y"), &eventv1.RefereeRequested{Why: "cap"}}
 }
 
 func TestReferee(t *testing.T) {
 	decided := eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED
 	story.Of(t, &job.EntityType, id).Given(disputed()...).
-		Reloaded(about(candidate("x", 0), candidate("y", 1))).
+		Reloaded(disputeEffect(candidate("x", 0), candidate("y", 1))).
 		When(&eventv1.RecordReferee{}).Refuses(job.ErrInvalid).
 		When(&eventv1.RecordReferee{Outcome: 9}).Refuses(job.ErrInvalid).
 		When(&eventv1.RecordReferee{Outcome: decided, Status: 1}).Refuses(job.ErrInvalid).
@@ -297,25 +297,25 @@ func TestReferee(t *testing.T) {
 		When(&eventv1.RecordReferee{Outcome: decided}).Refuses(job.ErrNotRefereed)
 }
 
-func TestCancelTellsOpenSlotsAndPipeline(t *testing.T) {
+func TestCancelNotifiesOpenSlotsAndPipeline(t *testing.T) {
 	f := submitted()
 	f.Spec.Pipeline, f.Spec.Stage, f.Spec.Chunk = id, 1, 4
 	settled := actors.SettleChunk{Pipeline: id, Stage: 1, Job: &eventv1.SettledJob{Chunk: 4}}
 	tell := actors.Tell{To: actors.SlotAddress(id, 1), Command: story.Command(0, &eventv1.CancelSlot{Reason: "enough"})}
-	story.Of(t, &job.EntityType, id).Given(f, said(0, "x")).
+	story.Of(t, &job.EntityType, id).Given(f, replicaFact(0, "x")).
 		When(&eventv1.CancelJob{By: "op", Reason: "enough"}).
 		Then(&eventv1.JobCancelled{By: "op", Reason: "enough", AtUs: story.Start}).
 		Effects(actors.Forget{Job: id}, tell, settled).
-		When(says(1, "x")).Refuses(job.ErrDecided).
+		When(replicaCommand(1, "x")).Refuses(job.ErrDecided).
 		Reloaded(actors.Forget{Job: id}, tell, settled)
 }
 
 func TestReseek(t *testing.T) {
 	lost := [][]byte{key(9)}
-	story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).
+	story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).
 		When(&eventv1.ReseekSlot{Slot: 1, Excluded: lost}).Then().
 		Effects(actors.Seek{
-			Job: id, Spec: spec(), Policy: rules(), Slots: []uint32{1}, Excluded: lost, SinceUs: story.Start,
+			Job: id, Spec: spec(), Policy: standardPolicy(), Slots: []uint32{1}, Excluded: lost, SinceUs: story.Start,
 			Used: []actors.Holder{{Slot: 0, Worker: key(1)}},
 		}).
 		When(&eventv1.ReseekSlot{Slot: 0}).Refuses(job.ErrSlotClosed).
@@ -325,7 +325,7 @@ func TestReseek(t *testing.T) {
 		Reloaded(actors.Tell{To: actors.SlotAddress(id, 1), Command: story.Command(0, &eventv1.OpenSlot{})})
 }
 
-func TestRoundsEnd(t *testing.T) {
+func TestRoundsAreBounded(t *testing.T) {
 	dead := &eventv1.JobDeadLettered{Reason: 1}
 	story.Of(t, &job.EntityType, id).
 		Given(submitted(), dead, &eventv1.JobRequeued{Round: job.MaxRounds, FirstSlot: 9, Slots: 1}, dead).
@@ -345,7 +345,7 @@ func TestMalformedReplicas(t *testing.T) {
 		"odd status": func(c *eventv1.RecordReplica) { c.Status = 50 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := says(0, "x")
+			c := replicaCommand(0, "x")
 			spoil(c)
 			story.Of(t, &job.EntityType, id).Given(submitted()).When(c).Refuses(job.ErrInvalid)
 		})
@@ -418,7 +418,7 @@ func TestMalformedJobs(t *testing.T) {
 		"policy": func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.Redundancy = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, p := spec(), rules()
+			s, p := spec(), standardPolicy()
 			spoil(s, p)
 			story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: s, Policy: p}).Refuses(job.ErrInvalid)
 		})
@@ -429,26 +429,26 @@ func TestMalformedJobs(t *testing.T) {
 	whole.Output = &eventv1.OutputSpec{Dtype: f32, Shape: []uint64{2, 2}, MaxBytes: 16}
 	whole.Proof = &eventv1.ProofSpec{System: 2, VerificationKey: blob("k")}
 	whole.Labels = []*eventv1.Label{label("team", "")}
-	story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: whole, Policy: rules()}).ThenTypes("JobSubmitted")
+	story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: whole, Policy: standardPolicy()}).ThenTypes("JobSubmitted")
 }
 
 func TestFactsAboutForeignSlotsAreRefused(t *testing.T) {
 	e := job.EntityType.Open(id)
-	if err := e.Evolve(said(0, "x")); err == nil {
+	if err := e.Evolve(replicaFact(0, "x")); err == nil {
 		t.Error("a job that was never submitted took a result")
 	}
 	if err := e.Evolve(submitted()); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.Evolve(said(math.MaxUint32, "x")); err == nil {
+	if err := e.Evolve(replicaFact(math.MaxUint32, "x")); err == nil {
 		t.Error("a slot that was never opened took a result")
 	}
 }
 
 func BenchmarkVerifiedJob(b *testing.B) {
 	cmds := [...]*eventv1.Command{
-		story.Command(story.Start, &eventv1.SubmitJob{Spec: spec(), Policy: rules()}),
-		story.Command(story.Start, says(0, "x")), story.Command(story.Start, says(1, "x")),
+		story.Command(story.Start, &eventv1.SubmitJob{Spec: spec(), Policy: standardPolicy()}),
+		story.Command(story.Start, replicaCommand(0, "x")), story.Command(story.Start, replicaCommand(1, "x")),
 	}
 	b.ReportAllocs()
 	for b.Loop() {

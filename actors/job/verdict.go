@@ -31,7 +31,7 @@ func (s State) Tally() quorum.Verdict {
 
 // conclude appends what follows from a wave that has closed.
 func (s State) conclude(facts []events.Fact, draw *eventv1.Draw, atUs int64) []events.Fact {
-	if s.waveLost() && !(s.stranded() && s.returned()) {
+	if s.waveLost() && !(s.lacksEligibleWorker() && s.hasResult()) {
 		return append(facts, &eventv1.JobDeadLettered{
 			Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED,
 			Detail: fmt.Sprintf("wave %d lost all its slots", s.Wave), AtUs: atUs,
@@ -41,25 +41,25 @@ func (s State) conclude(facts []events.Fact, draw *eventv1.Draw, atUs int64) []e
 		return append(facts, s.ringerVerdict(atUs))
 	}
 	v := s.Tally()
-	if alone := s.alone(&v, draw); alone || v.Winner() != nil {
+	if alone := s.acceptsAlone(&v, draw); alone || v.Winner() != nil {
 		basis := quorumBasis(&v)
 		if alone {
 			basis = eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER
 		}
-		return append(facts, s.decided(&v, basis, draw, atUs))
+		return append(facts, s.verdictOrCheck(&v, basis, draw, atUs))
 	}
 	why := fmt.Sprintf("lead %d of %d", v.Lead, v.Rule.Margin)
 	if v.Mismatch() {
-		facts = append(facts, &eventv1.ConsensusMismatch{Wave: s.Wave, Votes: recorded(v.Votes)})
+		facts = append(facts, &eventv1.ConsensusMismatch{Wave: s.Wave, Votes: recordedVotes(v.Votes)})
 		why = "results differ: " + why
 	}
 	switch {
 	case v.Outcome == quorum.Exhausted:
 		why = fmt.Sprintf("%s at the cap of %d replicas", why, v.Rule.MaxReplicas)
-	case s.stranded():
+	case s.lacksEligibleWorker():
 		why += ", and nobody who is connected may take another replica"
 	default:
-		return append(facts, &eventv1.WaveOpened{Wave: s.Wave + 1, FirstSlot: s.next(), Slots: v.Need, Why: why})
+		return append(facts, &eventv1.WaveOpened{Wave: s.Wave + 1, FirstSlot: s.nextSlot(), Slots: v.Need, Why: why})
 	}
 	if s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER {
 		return append(facts, noQuorum(why, atUs))
@@ -68,14 +68,14 @@ func (s State) conclude(facts []events.Fact, draw *eventv1.Draw, atUs int64) []e
 }
 
 // decided is what follows from votes that decide: a verdict, or a check of it.
-func (s *State) decided(v *quorum.Verdict, basis eventv1.VerdictBasis, draw *eventv1.Draw, atUs int64) events.Fact {
-	check, often := s.check(v, draw)
+func (s *State) verdictOrCheck(v *quorum.Verdict, basis eventv1.VerdictBasis, draw *eventv1.Draw, atUs int64) events.Fact {
+	check, often := s.drawCheck(v, draw)
 	w := &v.Votes[0]
 	switch {
 	case check != nil:
 		return check
 	case v.Outcome == quorum.Failed:
-		return s.agreedFailure(w, agreeing(w.Slots), v.Contradicted(), atUs)
+		return s.agreedFailure(w, agreeingText(w.Slots), v.Contradicted(), atUs)
 	}
 	fact := verified(w, v.Contradicted(), basis, atUs)
 	fact.CheckedPerMillion, fact.Backing = often, draw.GetBacking()
@@ -89,14 +89,14 @@ func (s *State) waveLost() bool {
 
 // stranded reports whether a slot of the wave was given up because nobody may have it: then another wave would wait in
 // vain as well.
-func (s *State) stranded() bool {
+func (s *State) lacksEligibleWorker() bool {
 	return slices.ContainsFunc(s.Slots[s.WaveFirst-s.First:], func(slot Slot) bool {
 		return slot.Failure == eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER
 	})
 }
 
 // returned reports whether any slot of the round returned a result.
-func (s *State) returned() bool {
+func (s *State) hasResult() bool {
 	return slices.ContainsFunc(s.Slots, func(slot Slot) bool { return slot.Phase == SlotReturned })
 }
 
@@ -112,7 +112,7 @@ func quorumBasis(v *quorum.Verdict) eventv1.VerdictBasis {
 func (s *State) ringerVerdict(atUs int64) events.Fact {
 	var answer [32]byte
 	copy(answer[:], s.Spec.KnownChecksum)
-	right, wrong := s.divide(answer)
+	right, wrong := s.partitionSlots(answer)
 	if len(right) == 0 {
 		return &eventv1.JobDeadLettered{
 			Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED,
@@ -127,7 +127,7 @@ func (s *State) ringerVerdict(atUs int64) events.Fact {
 }
 
 // divide parts the round's returned slots by whether their checksum is this one.
-func (s *State) divide(checksum [32]byte) (same, other []uint32) {
+func (s *State) partitionSlots(checksum [32]byte) (same, other []uint32) {
 	for i := range s.Slots {
 		if s.Slots[i].Phase != SlotReturned {
 			continue
@@ -149,10 +149,10 @@ func verified(w *quorum.Vote, contradicted []uint32, basis eventv1.VerdictBasis,
 }
 
 // agreedFailure ends a job whose module fails, or gives what the job does not allow. Who says so matters for the latter.
-func (s *State) agreedFailure(w *quorum.Vote, who string, contradicted []uint32, atUs int64) events.Fact {
+func (s *State) agreedFailure(w *quorum.Vote, subject string, contradicted []uint32, atUs int64) events.Fact {
 	detail := "the module fails the same way everywhere"
 	if w.Misfit != 0 {
-		detail = misfitText(who, w.Misfit, w.Output, s.Spec.GetOutput())
+		detail = violationText(subject, w.Misfit, w.Output, s.Spec.GetOutput())
 	}
 	return &eventv1.JobDeadLettered{
 		Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED,
@@ -161,7 +161,7 @@ func (s *State) agreedFailure(w *quorum.Vote, who string, contradicted []uint32,
 	}
 }
 
-func agreeing(slots []uint32) string {
+func agreeingText(slots []uint32) string {
 	if len(slots) == 1 {
 		return "1 replica returned"
 	}
@@ -174,7 +174,7 @@ func noQuorum(detail string, atUs int64) *eventv1.JobDeadLettered {
 	}
 }
 
-func recorded(votes []quorum.Vote) []*eventv1.Vote {
+func recordedVotes(votes []quorum.Vote) []*eventv1.Vote {
 	out := make([]*eventv1.Vote, len(votes))
 	for i := range votes {
 		v := &votes[i]

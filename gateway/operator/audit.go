@@ -22,9 +22,9 @@ import (
 const MaxAudits = 2
 
 // audits lets callers in one after the other.
-type audits chan struct{}
+type auditSemaphore chan struct{}
 
-func (q audits) enter(ctx context.Context) error {
+func (q auditSemaphore) acquire(ctx context.Context) error {
 	select {
 	case q <- struct{}{}:
 		return nil
@@ -33,7 +33,7 @@ func (q audits) enter(ctx context.Context) error {
 	}
 }
 
-func (q audits) leave() { <-q }
+func (q auditSemaphore) release() { <-q }
 
 // ExplainVerdict tells a job's story from its records. Results are left out for those who must not see them, or not yet.
 func (a *API) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdictRequest) (*operatorv1.ExplainVerdictResponse, error) {
@@ -41,22 +41,22 @@ func (a *API) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdict
 	if _, err := a.jobSpec(ctx, c, req.Id); err != nil {
 		return nil, err
 	}
-	if err := a.audits.enter(ctx); err != nil {
+	if err := a.audits.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.audits.leave()
+	defer a.audits.release()
 	story, err := audit.Explain(ctx, a.deps.Log, req.Id)
 	if err != nil {
 		return nil, err
 	}
-	if !c.is(byAdmin) && !(c.is(workers) && settled(story.Phase)) {
+	if !c.hasRole(byAdmin) && !(c.hasRole(submitters) && isFinalPhase(story.Phase)) {
 		audit.Withhold(story)
 	}
 	return &operatorv1.ExplainVerdictResponse{Story: story, Lines: audit.Tell(story)}, nil
 }
 
 // settled reports whether no replica of the job will be computed any more.
-func settled(p auditv1.JobPhase) bool {
+func isFinalPhase(p auditv1.JobPhase) bool {
 	return p == auditv1.JobPhase_JOB_PHASE_VERIFIED || p == auditv1.JobPhase_JOB_PHASE_CANCELLED ||
 		p == auditv1.JobPhase_JOB_PHASE_DISCARDED
 }
@@ -69,22 +69,22 @@ func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, o
 	if err != nil {
 		return err
 	}
-	if !c.is(byAdmin) && !secrecy.Ends(v.job.State) {
+	if !c.hasRole(byAdmin) && !secrecy.Ends(v.job.State) {
 		return fmt.Errorf("%w: it is %s", errHidden, plain(v.job.State.String(), "JOB_STATE_"))
 	}
-	if err := a.audits.enter(ctx); err != nil {
+	if err := a.audits.acquire(ctx); err != nil {
 		return err
 	}
-	defer a.audits.leave()
+	defer a.audits.release()
 	job, err := audit.Collect(ctx, a.deps.Log, req.Id)
 	if err != nil {
 		return err
 	}
 	opts := audit.BundleOptions{Prover: a.deps.Prover, Software: a.software(ctx), MadeUs: time.Now().UnixMicro()}
 	if !req.NoContent {
-		opts.Content = proofContents{a.deps.Blobs}
+		opts.Content = bundleContents{a.deps.Blobs}
 	}
-	w := bufio.NewWriterSize(parts(func(p []byte) error { return out.Send(&operatorv1.GetBundleResponse{Data: p}) }), partBytes)
+	w := bufio.NewWriterSize(partWriter(func(p []byte) error { return out.Send(&operatorv1.GetBundleResponse{Data: p}) }), partBytes)
 	if _, err := job.WriteBundle(ctx, w, opts); err != nil {
 		return err
 	}
@@ -102,9 +102,9 @@ func (a *API) software(ctx context.Context) string {
 }
 
 // parts sends what is written to it, in messages of a bounded size.
-type parts func([]byte) error
+type partWriter func([]byte) error
 
-func (send parts) Write(p []byte) (int, error) {
+func (send partWriter) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 {
 		part := p[:min(len(p), partBytes)]
@@ -117,9 +117,9 @@ func (send parts) Write(p []byte) (int, error) {
 }
 
 // proofContents reads content for a bundle.
-type proofContents struct{ from Blobs }
+type bundleContents struct{ from Blobs }
 
-func (b proofContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
+func (b bundleContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	content, size, err := b.from.Open(ctx, sum)
 	if errors.Is(err, blobs.ErrNotFound) {
 		return nil, fmt.Errorf("%w: %w", events.ErrNotFound, err)

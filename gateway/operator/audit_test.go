@@ -38,8 +38,8 @@ func bundleOf(t *testing.T, c op.AuditServiceClient, req *operatorv1.GetBundleRe
 }
 
 // TestVerdictsAreExplainedAndProven: whose job it is gets the story and the file, nobody else.
-func TestVerdictsAreExplainedAndProven(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestExplainVerdictAndGetBundle(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	input := strings.Repeat("a large input ", 50_000) // in several parts
 	id := submit(t, alice, newJob(module, input))[0]
@@ -81,7 +81,7 @@ func TestVerdictsAreExplainedAndProven(t *testing.T) {
 
 // TestAuditsHideOutputsUntilTheVerdict: neither story nor file gives the second replica something to copy.
 func TestAuditsHideOutputsUntilTheVerdict(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	out := sha256.Sum256([]byte("the answer"))
 	returned := make(chan struct{}, 1)

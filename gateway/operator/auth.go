@@ -27,11 +27,11 @@ type caller struct {
 }
 
 // sees reports whether things of this tenant exist for the caller.
-func (c *caller) sees(tenant string) bool {
+func (c *caller) canAccess(tenant string) bool {
 	return c.role != Client || slices.Contains(c.tenants, tenant)
 }
 
-func (c *caller) is(set roles) bool { return roleBits[c.role]&set != 0 }
+func (c *caller) hasRole(set roles) bool { return roleBits[c.role]&set != 0 }
 
 type callerKey struct{}
 
@@ -48,17 +48,17 @@ func callerOf(ctx context.Context) *caller {
 }
 
 // nobody has no rights but to what is public.
-var nobody = &caller{}
+var anonymousCaller = &caller{}
 
 // guard knows the tokens.
-type guard struct {
-	hashes  [][sha256.Size]byte
-	callers []*caller
-	open    *caller // set when there are no tokens
+type authenticator struct {
+	hashes     [][sha256.Size]byte
+	callers    []*caller
+	localAdmin *caller // set when there are no tokens
 }
 
-func newGuard(cfg Config) *guard {
-	g := &guard{}
+func newAuthenticator(cfg Config) *authenticator {
+	g := &authenticator{}
 	newCaller := func(name string, role Role, tenants []string) *caller {
 		c := &caller{name: name, role: role, tenants: tenants, owner: ownership.Owner(tenants), streams: newCounter(cfg.MaxStreamsToken)}
 		if cfg.RequestRate > 0 && len(cfg.Tokens) > 0 {
@@ -67,7 +67,7 @@ func newGuard(cfg Config) *guard {
 		return c
 	}
 	if len(cfg.Tokens) == 0 {
-		g.open = newCaller("local", Admin, nil)
+		g.localAdmin = newCaller("local", Admin, nil)
 	}
 	for _, t := range cfg.Tokens {
 		var h [sha256.Size]byte
@@ -80,9 +80,9 @@ func newGuard(cfg Config) *guard {
 }
 
 // identify finds the bearer of a request's token. It compares all hashes, so that time tells nothing.
-func (g *guard) identify(h http.Header) (*caller, error) {
-	if g.open != nil {
-		return g.open, nil
+func (g *authenticator) identify(h http.Header) (*caller, error) {
+	if g.localAdmin != nil {
+		return g.localAdmin, nil
 	}
 	scheme, secret, _ := strings.Cut(h.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") || secret == "" {
@@ -101,21 +101,21 @@ func (g *guard) identify(h http.Header) (*caller, error) {
 
 // gate lets a request in before its message is read. What anyone may call is on the allowance of an address, unless the
 // request brings a token that counts.
-func (g *guard) gate(ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header) (context.Context, error) {
+func (g *authenticator) gate(ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header) (context.Context, error) {
 	c, err := g.identify(h)
-	if v := visitOf(ctx); v != nil && procedures[spec.Procedure]&byAnyone != 0 {
-		if err != nil || g.open != nil {
-			if err := v.from.spend(1); err != nil {
+	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure]&byAnyone != 0 {
+		if err != nil || g.localAdmin != nil {
+			if err := v.client.spend(1); err != nil {
 				return nil, toConnect(err)
 			}
-			return withCaller(ctx, cmp.Or(c, nobody)), nil
+			return withCaller(ctx, cmp.Or(c, anonymousCaller)), nil
 		}
 		v.token = true
 	}
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	if err := c.may(spec.Procedure); err != nil {
+	if err := c.authorize(spec.Procedure); err != nil {
 		return nil, toConnect(err)
 	}
 	return withCaller(ctx, c), nil

@@ -17,7 +17,7 @@ import (
 )
 
 // guarded is a configuration with one token a role; the secret is the name.
-func guarded() operator.Config {
+func configWithTokens() operator.Config {
 	token := func(name string, role operator.Role, tenants ...string) operator.Token {
 		return operator.Token{Name: name, SHA256: operator.HashToken(name), Role: role, Tenants: tenants}
 	}
@@ -88,8 +88,8 @@ func call(t *testing.T, url, token string, stream bool) string {
 }
 
 // TestEveryProcedureAsksForItsRole walks the schema, so that no procedure can be forgotten.
-func TestEveryProcedureAsksForItsRole(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	bearers := map[string]string{"r": "root", "o": "ops", "a": "alice", "e": "eye"}
 	seen := 0
 	for _, file := range []protoreflect.FileDescriptor{
@@ -101,7 +101,7 @@ func TestEveryProcedureAsksForItsRole(t *testing.T) {
 		for i := range all.Len() {
 			for j := range all.Get(i).Methods().Len() {
 				seen++
-				matrix(t, w, all.Get(i).Methods().Get(j), bearers)
+				checkProcedureRoles(t, w, all.Get(i).Methods().Get(j), bearers)
 			}
 		}
 	}
@@ -110,7 +110,7 @@ func TestEveryProcedureAsksForItsRole(t *testing.T) {
 	}
 }
 
-func matrix(t *testing.T, w *operatortest.World, m protoreflect.MethodDescriptor, bearers map[string]string) {
+func checkProcedureRoles(t *testing.T, w *operatortest.World, m protoreflect.MethodDescriptor, bearers map[string]string) {
 	t.Helper()
 	who, ok := allowed[string(m.Name())]
 	if !ok {
@@ -136,8 +136,8 @@ func matrix(t *testing.T, w *operatortest.World, m protoreflect.MethodDescriptor
 	}
 }
 
-func TestConfigurationsThatAreRefused(t *testing.T) {
-	good := guarded().Tokens[0]
+func TestInvalidConfigs(t *testing.T) {
+	good := configWithTokens().Tokens[0]
 	edit := func(change func(*operator.Token)) operator.Config {
 		bad := good
 		change(&bad)
@@ -169,7 +169,7 @@ func TestConfigurationsThatAreRefused(t *testing.T) {
 }
 
 // TestOpenServerIgnoresForeignPages: without tokens, neither another origin nor a name bound to this machine gets in.
-func TestOpenServerIgnoresForeignPages(t *testing.T) {
+func TestTokenlessServerRejectsForeignOrigins(t *testing.T) {
 	w := operatortest.Start(t, operator.Config{})
 	for name, edit := range map[string]func(*http.Request){
 		"rebound name":   func(r *http.Request) { r.Host = "evil.example:80" },

@@ -21,15 +21,15 @@ func newBearer(c *caller) *Bearer {
 
 // Open returns the bearer that everyone on this machine is, or nil when there are tokens.
 func (a *API) Open() *Bearer {
-	if a.guard.open == nil {
+	if a.auth.localAdmin == nil {
 		return nil
 	}
-	return newBearer(a.guard.open)
+	return newBearer(a.auth.localAdmin)
 }
 
 // Identify finds the bearer of a token.
 func (a *API) Identify(secret string) (*Bearer, error) {
-	c, err := a.guard.identify(http.Header{"Authorization": {"Bearer " + secret}})
+	c, err := a.auth.identify(http.Header{"Authorization": {"Bearer " + secret}})
 	if err != nil {
 		return nil, toConnect(err)
 	}
@@ -38,10 +38,10 @@ func (a *API) Identify(secret string) (*Bearer, error) {
 
 // Named finds the bearer whose token has this name, or nil.
 func (a *API) Named(name string) *Bearer {
-	if a.guard.open != nil {
+	if a.auth.localAdmin != nil {
 		return a.Open()
 	}
-	for _, c := range a.guard.callers {
+	for _, c := range a.auth.callers {
 		if c.name == name {
 			return newBearer(c)
 		}
@@ -55,7 +55,7 @@ func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Con
 	if b == nil || b.caller == nil {
 		return nil, toConnect(errNoToken)
 	}
-	if err := b.caller.may(procedure); err != nil {
+	if err := b.caller.authorize(procedure); err != nil {
 		return nil, toConnect(err)
 	}
 	return withCaller(ctx, b.caller), nil
@@ -64,19 +64,19 @@ func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Con
 // Protect lets those who may see what belongs to no tenant reach the handler, as bearers of tokens.
 func (a *API) Protect(next http.Handler) http.Handler {
 	h := http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, err := a.guard.identify(r.Header)
+		c, err := a.auth.identify(r.Header)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			http.Error(w, err.Error(), http.StatusUnauthorized)
 			return
 		}
-		if !c.is(readers) {
+		if !c.hasRole(readers) {
 			http.Error(w, errRole.Error(), http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
 	}))
-	if a.guard.open != nil {
+	if a.auth.localAdmin != nil {
 		h = localOnly(h)
 	}
 	return h
@@ -84,15 +84,15 @@ func (a *API) Protect(next http.Handler) http.Handler {
 
 // Local keeps other origins and names from a handler when the API needs no token; it does nothing otherwise.
 func (a *API) Local(next http.Handler) http.Handler {
-	if a.guard.open != nil {
+	if a.auth.localAdmin != nil {
 		return localOnly(next)
 	}
 	return next
 }
 
 // may refuses a procedure that the caller's role or rate does not allow.
-func (c *caller) may(procedure string) error {
-	if !c.is(procedures[procedure]) {
+func (c *caller) authorize(procedure string) error {
+	if !c.hasRole(procedures[procedure]) {
 		return errRole
 	}
 	if c.limit != nil && !c.limit.Allow() {

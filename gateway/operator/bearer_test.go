@@ -15,8 +15,8 @@ import (
 )
 
 // TestBearersActInTheirName: what the API refuses over the wire it refuses to a room of its own process, too.
-func TestBearersActInTheirName(t *testing.T) {
-	api := operatortest.Start(t, guarded()).API
+func TestActEnforcesBearerRights(t *testing.T) {
+	api := operatortest.Start(t, configWithTokens()).API
 	if b := api.Open(); b != nil {
 		t.Fatalf("with tokens, %v gets in without one", b)
 	}
@@ -59,7 +59,7 @@ func TestProtectedHandlers(t *testing.T) {
 		h.ServeHTTP(w, r)
 		return w.Code
 	}
-	closed := operatortest.Start(t, guarded()).API.Protect(inside)
+	closed := operatortest.Start(t, configWithTokens()).API.Protect(inside)
 	for token, want := range map[string]int{"": 401, "wrong": 401, "alice": 403, "eye": 418, "ops": 418, "root": 418} {
 		if got := get(closed, "example.org", token); got != want {
 			t.Errorf("token %q: %d, want %d", token, got, want)

@@ -19,37 +19,41 @@ import (
 )
 
 // prompt answers every command at once: what is left is the door's own cost.
-type prompt struct {
-	see func(actors.Address, []events.Fact)
+type instantHost struct {
+	observer func(actors.Address, []events.Fact)
 }
 
-func (p *prompt) Do(context.Context, actors.Address, *eventv1.Command) (any, error) { return nil, nil }
+func (p *instantHost) Do(context.Context, actors.Address, *eventv1.Command) (any, error) {
+	return nil, nil
+}
 
-func (p *prompt) Explain(context.Context, string) ([]string, error) { return nil, nil }
+func (p *instantHost) Explain(context.Context, string) ([]string, error) { return nil, nil }
 
-func (p *prompt) Tell(_ actors.Address, _ *eventv1.Command, done func(any, error)) { done(nil, nil) }
+func (p *instantHost) Tell(_ actors.Address, _ *eventv1.Command, done func(any, error)) {
+	done(nil, nil)
+}
 
-func (p *prompt) Observe(see func(actors.Address, []events.Fact)) func() {
-	p.see = see
+func (p *instantHost) Observe(see func(actors.Address, []events.Fact)) func() {
+	p.observer = see
 	return func() {}
 }
 
 // hashing keeps nothing.
-type hashing struct{}
+type discardBlobs struct{}
 
-func (hashing) Put(_ context.Context, data []byte) (blobs.Ref, error) {
+func (discardBlobs) Put(_ context.Context, data []byte) (blobs.Ref, error) {
 	return blobs.Ref{Sum: sha256.Sum256(data), Size: uint64(len(data))}, nil
 }
 
-func (hashing) Open(context.Context, [32]byte) (io.ReadCloser, int64, error) {
+func (discardBlobs) Open(context.Context, [32]byte) (io.ReadCloser, int64, error) {
 	return nil, 0, blobs.ErrNotFound
 }
 
-func newDoor(b *testing.B) (clients, *prompt, []byte) {
+func startBenchAPI(b *testing.B) (clients, *instantHost, []byte) {
 	b.Helper()
-	p, log := &prompt{}, memlog.New()
+	p, log := &instantHost{}, memlog.New()
 	api, err := operator.New(b.Context(), operator.Config{Listen: "127.0.0.1:0"}, operator.Deps{
-		Orchestrator: p, Log: log, Blobs: hashing{}, Catalogue: operatortest.Catalogue{Log: log}, Trial: nothing{},
+		Orchestrator: p, Log: log, Blobs: discardBlobs{}, Catalogue: operatortest.Catalogue{Log: log}, Trial: noopTrial{},
 	})
 	if err != nil {
 		b.Fatal(err)
@@ -59,19 +63,19 @@ func newDoor(b *testing.B) (clients, *prompt, []byte) {
 	server.Start()
 	b.Cleanup(func() { api.Close(); server.Close() })
 	module := bytes.Repeat([]byte{1}, 32)
-	p.see(actors.Address{Room: actors.ModuleType, ID: "m"}, []events.Fact{&eventv1.ModuleAdmitted{Name: module}})
+	p.observer(actors.Address{Room: actors.ModuleType, ID: "m"}, []events.Fact{&eventv1.ModuleAdmitted{Name: module}})
 	return dial(&operatortest.World{URL: server.URL}, ""), p, module
 }
 
-type nothing struct{}
+type noopTrial struct{}
 
-func (nothing) Trial(context.Context, []byte, []byte, []byte) (operator.TrialResult, error) {
+func (noopTrial) Trial(context.Context, []byte, []byte, []byte) (operator.TrialResult, error) {
 	return operator.TrialResult{}, nil
 }
 
 // BenchmarkSubmitJobs is the road of a batch of 1 KiB jobs through the door, client included.
 func BenchmarkSubmitJobs(b *testing.B) {
-	c, _, module := newDoor(b)
+	c, _, module := startBenchAPI(b)
 	req := &operatorv1.SubmitJobsRequest{}
 	for range operator.MaxBatch {
 		req.Jobs = append(req.Jobs, &operatorv1.NewJob{Spec: &eventv1.JobSpec{Module: module, FuelLimit: 1000}, Payload: make([]byte, 1024)})
@@ -88,7 +92,7 @@ func BenchmarkSubmitJobs(b *testing.B) {
 
 // BenchmarkWatchJobs is the road of verdicts to one watcher of everything.
 func BenchmarkWatchJobs(b *testing.B) {
-	c, p, _ := newDoor(b)
+	c, p, _ := startBenchAPI(b)
 	s, err := c.WatchJobs(b.Context(), &operatorv1.WatchJobsRequest{})
 	if err != nil || !s.Receive() {
 		b.Fatal(err)
@@ -102,7 +106,7 @@ func BenchmarkWatchJobs(b *testing.B) {
 	const burst = 1000
 	for b.Loop() {
 		for range burst {
-			p.see(to, facts)
+			p.observer(to, facts)
 		}
 		for got := 0; got < burst; got += len(s.Msg().Updates) {
 			if !s.Receive() {

@@ -36,13 +36,13 @@ func (a *API) checkContent(ctx context.Context, tenant, field string, ref *event
 		return err
 	}
 	if uint64(size) != ref.Size {
-		return refuse(field, "the content has another size")
+		return invalidField(field, "the content has another size")
 	}
 	return nil
 }
 
 // keep stores content.
-func (a *API) keep(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
+func (a *API) storeBlob(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
 	ref, err := a.deps.Blobs.Put(ctx, data)
 	if err != nil {
 		return nil, err
@@ -54,13 +54,13 @@ func (a *API) keep(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
 func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error) {
 	switch {
 	case len(req.Data) > MaxBlobBytes:
-		return nil, refuse("data", "above 16 MiB")
+		return nil, invalidField("data", "above 16 MiB")
 	case len(req.Sha256) > 0 && len(req.Data) > 0:
-		return nil, refuse("sha256", "give the content or its name, not both")
+		return nil, invalidField("sha256", "give the content or its name, not both")
 	case len(req.Sha256) > 0:
 		return a.findBlob(ctx, req.Sha256)
 	}
-	ref, err := a.keep(ctx, req.Data)
+	ref, err := a.storeBlob(ctx, req.Data)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 // request names no tenant, and these are what it may use for each of its tenants.
 func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobResponse, error) {
 	if len(name) != 32 {
-		return nil, refuse("sha256", "has 32 bytes")
+		return nil, invalidField("sha256", "has 32 bytes")
 	}
 	if c := callerOf(ctx); c.role == Client {
 		claimed, err := a.owners.Claimed(ctx, c.owner, [32]byte(name))
@@ -142,11 +142,11 @@ func (a *API) mayFetch(sum [32]byte, r *http.Request) (public bool, status int, 
 	if t := r.URL.Query().Get("ticket"); t != "" && a.deps.Ticket != nil && a.deps.Ticket(sum, t) {
 		return false, 0, nil
 	}
-	c, err := a.guard.identify(r.Header)
+	c, err := a.auth.identify(r.Header)
 	if err != nil {
 		return false, http.StatusUnauthorized, err
 	}
-	if !c.is(staff) {
+	if !c.hasRole(staff) {
 		return false, http.StatusForbidden, errRole
 	}
 	if c.limit != nil && !c.limit.Allow() {
@@ -193,7 +193,7 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.Set("Accept-Ranges", "bytes")
-	from, part := restOf(r.Header.Get("Range"), size)
+	from, part := parseResumeRange(r.Header.Get("Range"), size)
 	h.Set("Content-Length", strconv.FormatInt(size-from, 10))
 	if part {
 		h.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, size-1, size))
@@ -213,8 +213,8 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 
 // restOf reads a wish for the rest of something: what a download that broke off goes on with. Other ranges are not served, and
 // then the whole is.
-func restOf(wish string, size int64) (from int64, part bool) {
-	text, ok := strings.CutPrefix(wish, "bytes=")
+func parseResumeRange(header string, size int64) (from int64, part bool) {
+	text, ok := strings.CutPrefix(header, "bytes=")
 	text, open := strings.CutSuffix(text, "-")
 	from, err := strconv.ParseInt(text, 10, 64)
 	if !ok || !open || err != nil || from < 0 || from >= size {

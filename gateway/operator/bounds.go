@@ -12,7 +12,7 @@ import (
 // bounds says how often each repeated field may come in one message. It holds before anything is decoded: an empty job
 // has two bytes on the wire and hundreds in memory. What only one job of a batch is refused for is bounded there more
 // tightly than here. A repeated field that is missing here is refused whenever it comes, and a test fails.
-var bounds = map[protoreflect.FullName]int{
+var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.SubmitJobsRequest.jobs":       MaxBatch,
 	"shardy.operator.v1.RunJobsRequest.jobs":          MaxBatch,
 	"shardy.operator.v1.WatchJobsRequest.ids":         MaxWatched,
@@ -38,23 +38,23 @@ const (
 )
 
 // counted is a message type with repeated fields in it, or below it.
-type counted struct {
+type countedMessage struct {
 	fields map[protowire.Number]*countedField
 }
 
 // countedField is a repeated field, or one that leads to such.
 type countedField struct {
 	name   string
-	place  int      // of its count; below maxCounted
-	limit  int      // 1: not repeated
-	packed kind     // how its numbers may be packed
-	inside *counted // nil: no repeated fields in there
+	index  int             // of its count; below maxCounted
+	limit  int             // 1: not repeated
+	packed packedKind      // how its numbers may be packed
+	nested *countedMessage // nil: no repeated fields in there
 }
 
-type kind uint8
+type packedKind uint8
 
 const (
-	unpacked kind = iota
+	unpacked packedKind = iota
 	varints
 	fixed32
 	fixed64
@@ -64,9 +64,9 @@ const (
 const maxCounted = 8
 
 // countedTypes are those that requests and stored content are made of, by name.
-var countedTypes = func() map[protoreflect.FullName]*counted {
-	types := map[protoreflect.FullName]*counted{}
-	for _, file := range files {
+var countedTypes = func() map[protoreflect.FullName]*countedMessage {
+	types := map[protoreflect.FullName]*countedMessage{}
+	for _, file := range schemaFiles {
 		for i := range file.Services().Len() {
 			eachMethod(file.Services().Get(i), func(_ string, m protoreflect.MethodDescriptor) { countType(types, m.Input()) })
 		}
@@ -80,20 +80,20 @@ var countedTypes = func() map[protoreflect.FullName]*counted {
 const manifestType = "shardy.event.v1.ChunkManifest"
 
 // countType returns nil for a type without repeated fields. A type that contains itself is not expected: a test looks.
-func countType(types map[protoreflect.FullName]*counted, m protoreflect.MessageDescriptor) *counted {
+func countType(types map[protoreflect.FullName]*countedMessage, m protoreflect.MessageDescriptor) *countedMessage {
 	if c, ok := types[m.FullName()]; ok {
 		return c
 	}
-	c := &counted{fields: map[protowire.Number]*countedField{}}
+	c := &countedMessage{fields: map[protowire.Number]*countedField{}}
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
-		x := &countedField{name: string(f.Name()), place: len(c.fields), limit: 1}
+		x := &countedField{name: string(f.Name()), index: len(c.fields), limit: 1}
 		if f.Message() != nil {
-			x.inside = countType(types, f.Message())
+			x.nested = countType(types, f.Message())
 		}
 		if f.Cardinality() == protoreflect.Repeated {
-			x.limit, x.packed = bounds[f.FullName()], packing(f.Kind())
-		} else if x.inside == nil {
+			x.limit, x.packed = repeatedLimits[f.FullName()], packing(f.Kind())
+		} else if x.nested == nil {
 			continue
 		}
 		c.fields[f.Number()] = x
@@ -105,7 +105,7 @@ func countType(types map[protoreflect.FullName]*counted, m protoreflect.MessageD
 	return c
 }
 
-func packing(k protoreflect.Kind) kind {
+func packing(k protoreflect.Kind) packedKind {
 	switch k {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind, protoreflect.GroupKind:
 		return unpacked
@@ -124,7 +124,7 @@ func countWire(data []byte, name protoreflect.FullName) error {
 	return countedTypes[name].check(data)
 }
 
-func (c *counted) check(data []byte) error {
+func (c *countedMessage) check(data []byte) error {
 	if c == nil {
 		return nil
 	}
@@ -147,15 +147,15 @@ func (c *counted) check(data []byte) error {
 		if typ == protowire.BytesType {
 			value, _ = protowire.ConsumeBytes(value) // was measured above
 		}
-		counts[f.place] += f.elements(typ, value)
-		if counts[f.place] > f.limit {
+		counts[f.index] += f.elements(typ, value)
+		if counts[f.index] > f.limit {
 			return f.tooMany()
 		}
 		if typ != protowire.BytesType {
 			continue
 		}
-		if err := f.inside.check(value); err != nil {
-			return f.within(counts[f.place]-1, err)
+		if err := f.nested.check(value); err != nil {
+			return f.prefixPath(counts[f.index]-1, err)
 		}
 	}
 	return nil
@@ -186,20 +186,20 @@ func (f *countedField) elements(typ protowire.Type, value []byte) int {
 
 func (f *countedField) tooMany() error {
 	if f.limit == 1 {
-		return refuse(f.name, "comes twice")
+		return invalidField(f.name, "comes twice")
 	}
-	return refuse(f.name, fmt.Sprintf("at most %d of them", f.limit))
+	return invalidField(f.name, fmt.Sprintf("at most %d of them", f.limit))
 }
 
 // within puts the place of a field before that of a refusal inside it.
-func (f *countedField) within(i int, err error) error {
-	bad, ok := err.(*invalid)
+func (f *countedField) prefixPath(i int, err error) error {
+	bad, ok := err.(*fieldError)
 	if !ok {
 		return err
 	}
-	place := f.name
+	path := f.name
 	if f.limit > 1 {
-		place = fmt.Sprintf("%s[%d]", f.name, i)
+		path = fmt.Sprintf("%s[%d]", f.name, i)
 	}
-	return refuse(strings.Join([]string{place, bad.field}, "."), bad.why)
+	return invalidField(strings.Join([]string{path, bad.field}, "."), bad.why)
 }

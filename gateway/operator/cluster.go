@@ -44,7 +44,7 @@ func (a *API) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (
 		return nil, errNoCluster
 	}
 	if req.Node == "" || len(req.Node) > maxNode {
-		return nil, refuse("node", fmt.Sprintf("want the name of a process, at most %d characters", maxNode))
+		return nil, invalidField("node", fmt.Sprintf("want the name of a process, at most %d characters", maxNode))
 	}
 	return a.deps.Cluster.DrainNode(ctx, req)
 }

@@ -15,9 +15,9 @@ import (
 )
 
 // pair is a cluster of anna, who answers, bert, and carl, who does not.
-type pair struct{ drained map[string]bool }
+type fakeCluster struct{ drained map[string]bool }
 
-func (p pair) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
+func (p fakeCluster) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
 	res := &operatorv1.GetClusterResponse{Node: "anna", Member: true}
 	for _, node := range []string{"anna", "bert", "carl"} {
 		res.Members = append(res.Members, &operatorv1.ClusterMember{Node: node, Draining: p.drained[node]})
@@ -25,7 +25,7 @@ func (p pair) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*opera
 	return res, nil
 }
 
-func (p pair) DrainNode(_ context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
+func (p fakeCluster) DrainNode(_ context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
 	switch {
 	case req.Node == "carl":
 		return nil, fmt.Errorf("%w: %s", operator.ErrNodeSilent, req.Node)
@@ -39,7 +39,7 @@ func (p pair) DrainNode(_ context.Context, req *operatorv1.DrainNodeRequest) (*o
 }
 
 func TestDrainingAProcess(t *testing.T) {
-	w := operatortest.StartWith(t, guarded(), func(d *operator.Deps) { d.Cluster = pair{map[string]bool{}} })
+	w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) { d.Cluster = fakeCluster{map[string]bool{}} })
 	as := func(token string) op.ClusterServiceClient {
 		return op.NewClusterServiceClient(operatortest.Client(token), w.URL)
 	}

@@ -19,9 +19,9 @@ var errWire = errors.New("malformed protobuf")
 // strict reads requests as they were meant or not at all, in every protocol of the port: nothing is decoded that has more
 // elements than its bounds allow, and JSON has only fields and values of the schema, since people write it. Fields that
 // only a newer schema has are ignored in protobuf's binary form, which programs write.
-var strict = connect.WithHandlerOptions(
+var strictDecoding = connect.WithHandlerOptions(
 	connect.WithCodec(binaryCodec{}), connect.WithCodec(jsonCodec{"json"}), connect.WithCodec(jsonCodec{"json; charset=utf-8"}),
-	connect.WithInterceptors(reader{}),
+	connect.WithInterceptors(decodeErrorInterceptor{}),
 )
 
 type binaryCodec struct{}
@@ -44,7 +44,7 @@ func (binaryCodec) Unmarshal(data []byte, message any) error {
 		return err
 	}
 	if err := countWire(data, m.ProtoReflect().Descriptor().FullName()); err != nil {
-		return putRefusal(m, err)
+		return embedRefusal(m, err)
 	}
 	return proto.Unmarshal(data, m)
 }
@@ -72,7 +72,7 @@ func (jsonCodec) Unmarshal(data []byte, message any) error {
 		return errors.New("an empty text is no JSON object: send {}")
 	}
 	if err := checkJSON(data, m.ProtoReflect().Descriptor()); err != nil {
-		return putRefusal(m, err)
+		return embedRefusal(m, err)
 	}
 	return protojson.Unmarshal(data, m)
 }
@@ -90,8 +90,8 @@ func asMessage(v any) (proto.Message, error) {
 // words.
 const refusalField = protowire.MaxValidNumber
 
-func putRefusal(m proto.Message, err error) error {
-	bad, ok := errors.AsType[*invalid](err)
+func embedRefusal(m proto.Message, err error) error {
+	bad, ok := errors.AsType[*fieldError](err)
 	if !ok {
 		return err
 	}
@@ -104,7 +104,7 @@ func putRefusal(m proto.Message, err error) error {
 	return nil
 }
 
-func takeRefusal(message any) error {
+func extractRefusal(message any) error {
 	m, ok := message.(proto.Message)
 	if !ok {
 		return nil
@@ -114,41 +114,41 @@ func takeRefusal(message any) error {
 	if n < 0 || num != refusalField {
 		return nil
 	}
-	var said [2]string
+	var fields [2]string
 	text, _ := protowire.ConsumeBytes(raw[n:])
-	if err := json.Unmarshal(text, &said); err != nil {
-		return toConnect(refuse("request", "malformed"))
+	if err := json.Unmarshal(text, &fields); err != nil {
+		return toConnect(invalidField("request", "malformed"))
 	}
-	return toConnect(refuse(said[0], said[1]))
+	return toConnect(invalidField(fields[0], fields[1]))
 }
 
 // reader refuses what the codecs refused.
-type reader struct{}
+type decodeErrorInterceptor struct{}
 
-func (reader) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (decodeErrorInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		if err := takeRefusal(req.Any()); err != nil {
+		if err := extractRefusal(req.Any()); err != nil {
 			return nil, err
 		}
 		return next(ctx, req)
 	}
 }
 
-func (reader) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+func (decodeErrorInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return next
 }
 
-func (reader) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (decodeErrorInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		return next(ctx, readConn{conn})
+		return next(ctx, decodeErrorConn{conn})
 	}
 }
 
-type readConn struct{ connect.StreamingHandlerConn }
+type decodeErrorConn struct{ connect.StreamingHandlerConn }
 
-func (c readConn) Receive(message any) error {
+func (c decodeErrorConn) Receive(message any) error {
 	if err := c.StreamingHandlerConn.Receive(message); err != nil {
 		return err
 	}
-	return takeRefusal(message)
+	return extractRefusal(message)
 }

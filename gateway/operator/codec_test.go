@@ -20,7 +20,7 @@ import (
 // TestEveryRepeatedFieldHasABound walks all that a request may hold.
 func TestEveryRepeatedFieldHasABound(t *testing.T) {
 	unused := map[protoreflect.FullName]bool{"shardy.event.v1.ChunkManifest.chunks": false}
-	for name := range bounds {
+	for name := range repeatedLimits {
 		if _, ok := unused[name]; !ok {
 			unused[name] = true
 		}
@@ -40,7 +40,7 @@ func TestEveryRepeatedFieldHasABound(t *testing.T) {
 			if f.IsMap() {
 				t.Errorf("%s: the walkers know no maps", f.FullName())
 			}
-			if f.Cardinality() == protoreflect.Repeated && bounds[f.FullName()] == 0 {
+			if f.Cardinality() == protoreflect.Repeated && repeatedLimits[f.FullName()] == 0 {
 				t.Errorf("%s has no bound", f.FullName())
 			}
 			unused[f.FullName()] = false
@@ -49,7 +49,7 @@ func TestEveryRepeatedFieldHasABound(t *testing.T) {
 			}
 		}
 	}
-	for _, file := range files {
+	for _, file := range schemaFiles {
 		for i := range file.Services().Len() {
 			eachMethod(file.Services().Get(i), func(_ string, m protoreflect.MethodDescriptor) { walk(m.Input(), nil) })
 		}
@@ -61,7 +61,7 @@ func TestEveryRepeatedFieldHasABound(t *testing.T) {
 	}
 }
 
-func TestWhatJSONIsRefusedFor(t *testing.T) {
+func TestCheckJSONErrors(t *testing.T) {
 	many := func(n int, text string) string { return strings.TrimSuffix(strings.Repeat(text+",", n), ",") }
 	for _, c := range []struct {
 		message proto.Message
@@ -94,13 +94,13 @@ func TestWhatJSONIsRefusedFor(t *testing.T) {
 		if uerr := (jsonCodec{}).Unmarshal([]byte(c.text), c.message); uerr != nil {
 			t.Errorf("%.60s: %v", c.text, uerr)
 		}
-		if refusal := takeRefusal(c.message); (refusal != nil) != (c.want != "") {
+		if refusal := extractRefusal(c.message); (refusal != nil) != (c.want != "") {
 			t.Errorf("%.60s: the interceptor sees %v", c.text, refusal)
 		}
 	}
 }
 
-func TestWhatWireIsRefusedFor(t *testing.T) {
+func TestCountWireErrors(t *testing.T) {
 	encode := func(m proto.Message) []byte {
 		data, err := proto.Marshal(m)
 		if err != nil {
@@ -182,7 +182,7 @@ func FuzzCheckJSON(f *testing.F) {
 }
 
 func newMessage(name protoreflect.FullName) proto.Message {
-	for _, file := range files {
+	for _, file := range schemaFiles {
 		if d := file.Messages().ByName(name.Name()); d != nil && d.FullName() == name {
 			return dynamicpb.NewMessage(d)
 		}
@@ -199,7 +199,7 @@ func bounded(t *testing.T, m protoreflect.Message) {
 			}
 			return true
 		}
-		if v.List().Len() > bounds[f.FullName()] {
+		if v.List().Len() > repeatedLimits[f.FullName()] {
 			t.Errorf("%s: %d elements", f.FullName(), v.List().Len())
 		}
 		for i := 0; f.Message() != nil && i < v.List().Len(); i++ {
@@ -209,15 +209,15 @@ func bounded(t *testing.T, m protoreflect.Message) {
 	})
 }
 
-func TestRefusalsTravelInMessages(t *testing.T) {
+func TestEmbeddedRefusalRoundTrip(t *testing.T) {
 	m := &operatorv1.ListJobsRequest{Tenant: "a"}
-	if err := putRefusal(m, errWire); !errors.Is(err, errWire) || takeRefusal(m) != nil {
+	if err := embedRefusal(m, errWire); !errors.Is(err, errWire) || extractRefusal(m) != nil {
 		t.Errorf("not a refusal: %v", err)
 	}
-	if err := putRefusal(m, refuse("a", "b")); err != nil || m.Tenant != "" {
+	if err := embedRefusal(m, invalidField("a", "b")); err != nil || m.Tenant != "" {
 		t.Errorf("%v, %v", err, m)
 	}
-	if err := takeRefusal(m); err == nil || !strings.Contains(err.Error(), "a: b") {
+	if err := extractRefusal(m); err == nil || !strings.Contains(err.Error(), "a: b") {
 		t.Errorf("got %v", err)
 	}
 	if _, err := json.Marshal(m); err != nil {

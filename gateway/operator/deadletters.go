@@ -13,7 +13,7 @@ import (
 )
 
 // tellRounds follows the rounds of a job by one fact.
-func tellRounds(rounds []*operatorv1.DeadLetterRound, f events.Fact, atUs int64) []*operatorv1.DeadLetterRound {
+func applyToRounds(rounds []*operatorv1.DeadLetterRound, f events.Fact, atUs int64) []*operatorv1.DeadLetterRound {
 	if len(rounds) == 0 {
 		if f, ok := f.(*eventv1.JobSubmitted); ok {
 			return append(rounds, &operatorv1.DeadLetterRound{
@@ -38,7 +38,7 @@ func tellRounds(rounds []*operatorv1.DeadLetterRound, f events.Fact, atUs int64)
 }
 
 // letter is the job as a row of the dead letters.
-func (v *jobView) letter() *operatorv1.DeadLetter {
+func (v *jobView) deadLetter() *operatorv1.DeadLetter {
 	j := v.job
 	return &operatorv1.DeadLetter{
 		Id: j.Id, Reason: j.DeadLetter.GetReason(), Detail: j.DeadLetter.GetDetail(), Tenant: j.Spec.Tenant,
@@ -47,14 +47,16 @@ func (v *jobView) letter() *operatorv1.DeadLetter {
 	}
 }
 
-func (v *jobView) isLetter() bool { return v.job.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED }
-
-// wasLetter also counts the discarded: their story can still be read.
-func (v *jobView) wasLetter() bool {
-	return v.isLetter() || v.job.State == operatorv1.JobState_JOB_STATE_DISCARDED
+func (v *jobView) isDeadLetter() bool {
+	return v.job.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED
 }
 
-func (v *jobView) noLetter() error {
+// wasLetter also counts the discarded: their story can still be read.
+func (v *jobView) isDeadLetterOrDiscarded() bool {
+	return v.isDeadLetter() || v.job.State == operatorv1.JobState_JOB_STATE_DISCARDED
+}
+
+func (v *jobView) notDeadLetterError() error {
 	err := fmt.Errorf("%w: job %s is %s, not a dead letter", errNotFound, v.job.Id, plain(v.job.State.String(), "JOB_STATE_"))
 	if v.job.ReplacedBy != "" {
 		err = fmt.Errorf("%w: it was replaced by job %s", err, v.job.ReplacedBy)
@@ -69,15 +71,15 @@ func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDe
 	if err != nil {
 		return nil, err
 	}
-	if !v.wasLetter() {
-		return nil, v.noLetter()
+	if !v.isDeadLetterOrDiscarded() {
+		return nil, v.notDeadLetterError()
 	}
 	slots, err := a.readSlots(ctx, req.Id, v.first, v.slots)
 	if err != nil {
 		return nil, err
 	}
 	res := &operatorv1.DescribeDeadLetterResponse{
-		Job: v.job, DeadLetter: v.letter(), Rounds: v.rounds, Payloads: v.payloads(c),
+		Job: v.job, DeadLetter: v.deadLetter(), Rounds: v.rounds, Payloads: v.payloads(c),
 	}
 	for _, s := range slots {
 		v.job.Slots = append(v.job.Slots, s.slot)
@@ -96,11 +98,11 @@ func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 		return p
 	}
 	list := []*operatorv1.DeadLetterPayload{
-		show(&operatorv1.DeadLetterPayload{Input: true}, v.job.Spec.Input, c.is(workers)),
+		show(&operatorv1.DeadLetterPayload{Input: true}, v.job.Spec.Input, c.hasRole(submitters)),
 	}
 	for _, r := range v.job.Replicas {
 		if r.Output != nil {
-			list = append(list, show(&operatorv1.DeadLetterPayload{Slot: r.Slot}, r.Output, v.readsOutputs(c)))
+			list = append(list, show(&operatorv1.DeadLetterPayload{Slot: r.Slot}, r.Output, v.canReadOutputs(c)))
 		}
 	}
 	return list
@@ -108,8 +110,8 @@ func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 
 // readsOutputs reports whether the caller may read what slots returned: not before nobody computes the job any more,
 // but for admins.
-func (v *jobView) readsOutputs(c *caller) bool {
-	return c.is(byAdmin) || secrecy.Ends(v.job.State) && c.is(workers)
+func (v *jobView) canReadOutputs(c *caller) bool {
+	return c.hasRole(byAdmin) || secrecy.Ends(v.job.State) && c.hasRole(submitters)
 }
 
 // DownloadPayload streams the input of a dead letter, or what one of its slots returned.
@@ -126,8 +128,8 @@ func (a *API) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRe
 	if err != nil {
 		return err
 	}
-	if !v.wasLetter() {
-		return v.noLetter()
+	if !v.isDeadLetterOrDiscarded() {
+		return v.notDeadLetterError()
 	}
 	ref, err := v.payload(c, req.Slot)
 	if err != nil {
@@ -138,7 +140,7 @@ func (a *API) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRe
 
 func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {
 	if slot == nil {
-		if !c.is(workers) {
+		if !c.hasRole(submitters) {
 			return nil, errRole
 		}
 		return v.job.Spec.Input, nil
@@ -148,7 +150,7 @@ func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {
 		case r.Slot != *slot:
 		case r.Output == nil:
 			return nil, fmt.Errorf("slot %d: %w: it ended with %s", *slot, errNoOutput, plain(r.Status.String(), "RESULT_STATUS_"))
-		case !v.readsOutputs(c):
+		case !v.canReadOutputs(c):
 			return nil, fmt.Errorf("slot %d: %w", *slot, errHidden)
 		default:
 			return r.Output, nil

@@ -25,7 +25,7 @@ func replay(t *testing.T, log events.Log) audit.Report {
 }
 
 // replays holds that everything in the world's log follows from the commands that it records.
-func replays(t *testing.T, w *operatortest.World) {
+func wantCleanReplay(t *testing.T, w *operatortest.World) {
 	t.Helper()
 	if r := replay(t, w.Log); !r.Clean() || r.Commands == 0 {
 		t.Errorf("%d commands: %v", r.Commands, r.Found)
@@ -74,13 +74,13 @@ func forge[F events.Fact](t *testing.T, from events.Log, change func(F)) *memlog
 
 // TestAuditDecidesDeadLettersAgain: requeues, discards, edits and reopened chunks follow from their commands, and a
 // forger who changes one of them is found.
-func TestAuditDecidesDeadLettersAgain(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestAuditReplaysDeadLetterCommands(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
-	tasks := held(w, "last;", choosy(&eventv1.BlobRef{Sha256: sum("bad;")}))
-	id, _ := chunked(t, alice, module, 1, 2, "bad;", "last;")
-	followed(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Failed == 1 })
-	letter := letters(t, alice, &operatorv1.DeadLetterFilter{Pipeline: id})[0]
+	tasks := holdInput(w, "last;", trapOn(&eventv1.BlobRef{Sha256: sum("bad;")}))
+	id, _ := submitChunks(t, alice, module, 1, 2, "bad;", "last;")
+	awaitPipeline(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Failed == 1 })
+	letter := listDeadLetters(t, alice, &operatorv1.DeadLetterFilter{Pipeline: id})[0]
 	wantOutcome(t, requeue(t, alice, "again", letter), 0, "")
 	await(t, alice, []string{letter}, deadState)
 	done, err := alice.EditDeadLetter(t.Context(), editOf(letter, &operatorv1.DeadLetterEdit{Payload: []byte("good;")}))
@@ -91,8 +91,8 @@ func TestAuditDecidesDeadLettersAgain(t *testing.T) {
 	for range 2 {
 		operatortest.Echo(w, <-tasks)
 	}
-	ended(t, alice, id)
-	replays(t, w)
+	awaitPipelineEnd(t, alice, id)
+	wantCleanReplay(t, w)
 	for name, log := range map[string]*memlog.Log{
 		"the replacement": forge(t, w.Log, func(f *eventv1.JobDiscarded) { f.ReplacedBy = id }),
 		"the round":       forge(t, w.Log, func(f *eventv1.JobRequeued) { f.Round++ }),

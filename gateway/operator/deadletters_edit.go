@@ -20,7 +20,7 @@ import (
 )
 
 // editPatience is how long the second step of an edit may take after its client has gone.
-const editPatience = 10 * time.Second
+const discardTimeout = 10 * time.Second
 
 // editedJob is a dead letter and the job that shall take its place.
 type editedJob struct {
@@ -36,7 +36,7 @@ type editedJob struct {
 // own course, and the new job is cancelled; of a pipeline's chunk the pipeline decides which of the two goes on.
 func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
 	c := callerOf(ctx)
-	if !c.is(workers) {
+	if !c.hasRole(submitters) {
 		return nil, errRole // nobody came through the gate
 	}
 	if err := checkReason(req.Reason, !req.DryRun); err != nil {
@@ -46,8 +46,8 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if err != nil {
 		return nil, err
 	}
-	if !v.wasLetter() {
-		return nil, v.noLetter()
+	if !v.isDeadLetterOrDiscarded() {
+		return nil, v.notDeadLetterError()
 	}
 	e, err := a.prepareEdit(ctx, c, v, req.Edit, req.DryRun)
 	if err != nil {
@@ -56,14 +56,14 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	res := &operatorv1.EditDeadLetterResponse{
 		Id: e.id, Spec: e.spec, Policy: e.policy, Changes: e.changes(),
 	}
-	if !v.isLetter() {
+	if !v.isDeadLetter() {
 		if v.job.ReplacedBy == e.id {
 			return res, nil // a repeat
 		}
-		return nil, v.noLetter()
+		return nil, v.notDeadLetterError()
 	}
-	book := pipelineBook{api: a}
-	if err := book.refuse(ctx, v, e.id); err != nil {
+	pipelines := pipelineCache{api: a}
+	if err := pipelines.checkChunkOpen(ctx, v, e.id); err != nil {
 		return nil, err
 	}
 	if req.DryRun {
@@ -77,29 +77,29 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	if v.job.Spec.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return nil, errRinger
 	}
-	now, err := a.policies.current(ctx, a.deps.Log)
+	current, err := a.policies.current(ctx, a.deps.Log)
 	if err != nil {
 		return nil, err
 	}
-	e := &editedJob{old: v, spec: edited(v.job.Spec, edit), policy: v.job.Policy}
-	alone := proto.CloneOf(e.spec)
-	alone.Pipeline, alone.Stage, alone.Chunk = "", 0, 0
-	if err := c.checkWork(alone, now.policy); err != nil {
+	e := &editedJob{old: v, spec: applyEdit(v.job.Spec, edit), policy: v.job.Policy}
+	standalone := proto.CloneOf(e.spec)
+	standalone.Pipeline, standalone.Stage, standalone.Chunk = "", 0, 0
+	if err := c.checkSpec(standalone, current.policy); err != nil {
 		return nil, err
 	}
 	if err := a.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
 		return nil, err
 	}
-	if err := a.prepareEditedInput(ctx, e.spec, edit, now.policy.GetMaxInputBytes(), dry); err != nil {
+	if err := a.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes(), dry); err != nil {
 		return nil, err
 	}
 	if edit.GetOverrides() != nil {
-		if e.policy, err = now.resolve(v.job.Spec.Kind, edit.Overrides); err != nil {
+		if e.policy, err = current.resolve(v.job.Spec.Kind, edit.Overrides); err != nil {
 			return nil, err
 		}
 	}
-	if proto.Equal(e.spec, edited(v.job.Spec, nil)) && edit.GetOverrides() == nil {
-		return nil, refuse("edit", "changes nothing: requeue the dead letter instead")
+	if proto.Equal(e.spec, applyEdit(v.job.Spec, nil)) && edit.GetOverrides() == nil {
+		return nil, invalidField("edit", "changes nothing: requeue the dead letter instead")
 	}
 	e.spec.Replaces, e.spec.ReplacedRound = v.job.Id, v.job.Round
 	e.spec.RequestId = "" // it names the old job
@@ -108,7 +108,7 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 }
 
 // edited is a spec with the fields of the edit that are set.
-func edited(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.JobSpec {
+func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.JobSpec {
 	spec := proto.CloneOf(old)
 	spec.Replaces, spec.ReplacedRound = "", 0 // of an edit before
 	if edit == nil {
@@ -145,15 +145,15 @@ func edited(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.JobS
 func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64, dry bool) error {
 	payload := edit.GetPayload()
 	if len(payload) > 0 && edit.GetInput() != nil {
-		return refuse("payload", "give the payload or the input, not both")
+		return invalidField("payload", "give the payload or the input, not both")
 	}
 	if len(payload) > 0 && dry {
 		if uint64(len(payload)) > limit {
-			return refuse("payload", "above the deployment's max_input_bytes")
+			return invalidField("payload", "above the deployment's max_input_bytes")
 		}
 		sum := sha256.Sum256(payload)
 		spec.Input = &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(payload))}
-		return a.checkKey(ctx, spec.Tenant, spec.GetProof())
+		return a.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
 	}
 	if len(payload) > 0 {
 		spec.Input = nil
@@ -162,16 +162,16 @@ func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edi
 }
 
 // editID is the same for the same edit of the same round.
-func editID(v *jobView, spec *eventv1.JobSpec, wish *operatorv1.PolicyOverrides) (string, error) {
+func editID(v *jobView, spec *eventv1.JobSpec, overrides *operatorv1.PolicyOverrides) (string, error) {
 	parts := [][]byte{[]byte("edit"), []byte(v.job.Id), binary.BigEndian.AppendUint32(nil, v.job.Round)}
-	for _, m := range []proto.Message{spec, wish} {
+	for _, m := range []proto.Message{spec, overrides} {
 		data, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 		if err != nil {
 			return "", fmt.Errorf("encode edit: %w", err)
 		}
 		parts = append(parts, data)
 	}
-	if wish != nil {
+	if overrides != nil {
 		parts = append(parts, []byte("overrides"))
 	}
 	return events.DeriveEntityID(parts...), nil
@@ -179,22 +179,22 @@ func editID(v *jobView, spec *eventv1.JobSpec, wish *operatorv1.PolicyOverrides)
 
 // replace submits the new job and discards the old one. The second step is taken even when the client has gone.
 func (a *API) replace(ctx context.Context, e *editedJob, by, reason string) error {
-	reply, err := a.insist(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{
+	reply, err := a.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{
 		SubmitJob: &eventv1.SubmitJob{Spec: e.spec, Policy: e.policy},
 	}})
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), editPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
 	defer cancel()
-	_, err = a.insist(ctx, actors.JobAddress(e.old.job.Id), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{
+	_, err = a.doWithRetry(ctx, actors.JobAddress(e.old.job.Id), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{
 		DiscardJob: &eventv1.DiscardJob{By: by, Reason: reason, ReplacedBy: e.id, Round: e.old.job.Round},
 	}})
 	lost := errors.Is(err, job.ErrNotDeadLettered) || errors.Is(err, job.ErrAnotherRound)
 	if was, ok := reply.(job.SubmitReply); !lost || !ok || was.Existing || e.spec.Pipeline != "" {
 		return err
 	}
-	_, cerr := a.insist(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
+	_, cerr := a.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 		CancelJob: &eventv1.CancelJob{By: by, Reason: "the dead letter was requeued or discarded meanwhile"},
 	}})
 	if errors.Is(cerr, job.ErrDecided) || errors.Is(cerr, job.ErrDeadLettered) {

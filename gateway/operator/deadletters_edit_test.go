@@ -29,11 +29,11 @@ func editOf(id string, edit *operatorv1.DeadLetterEdit) *operatorv1.EditDeadLett
 }
 
 func TestEditedJobIsANewJob(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob, eye := w.Module(t), dial(w, "alice"), dial(w, "bob"), dial(w, "eye")
 	job := newJob(module, "old input")
 	job.Spec.RequestId, job.Spec.Labels = "once", []*eventv1.Label{{Key: "a", Value: "b"}}
-	id := die(t, w, alice, job)[0]
+	id := submitDeadLetters(t, w, alice, job)[0]
 	w.Do(operatortest.Echo)
 	edit := &operatorv1.DeadLetterEdit{
 		Payload: []byte("new input"), FuelLimit: proto.Uint64(2000), MinTier: proto.Uint32(2), MinMemoryBytes: proto.Uint64(1 << 20),
@@ -42,12 +42,12 @@ func TestEditedJobIsANewJob(t *testing.T) {
 	}
 	dry := editOf(id, edit)
 	dry.DryRun, dry.Reason = true, ""
-	before := decided(t, w)
+	before := lastNonWorkerPosition(t, w)
 	would, err := alice.EditDeadLetter(t.Context(), dry)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if after := decided(t, w); after != before {
+	if after := lastNonWorkerPosition(t, w); after != before {
 		t.Errorf("a dry run took the log from %d to %d", before, after)
 	}
 	_, err = bob.EditDeadLetter(t.Context(), editOf(id, edit))
@@ -89,16 +89,16 @@ func TestEditedJobIsANewJob(t *testing.T) {
 	}
 }
 
-func TestWrongEdits(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestInvalidEdits(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
-	id := die(t, w, alice, newJob(module, "x"))[0]
+	id := submitDeadLetters(t, w, alice, newJob(module, "x"))[0]
 	ringer := newJob(module, "r")
 	ringer.Spec.Kind, ringer.Spec.KnownChecksum = eventv1.JobKind_JOB_KIND_LITE_TEST, bytes.Repeat([]byte{1}, 32)
-	ringers := die(t, w, root, ringer)
+	ringers := submitDeadLetters(t, w, root, ringer)
 	stress := newJob(module, "s")
 	stress.Spec.Kind, stress.Spec.Tenant = eventv1.JobKind_JOB_KIND_STRESS, "alice"
-	stresses := die(t, w, root, stress)
+	stresses := submitDeadLetters(t, w, root, stress)
 	w.Do(operatortest.Echo)
 	living := submit(t, alice, newJob(module, "fine"))
 	await(t, alice, living, verified)
@@ -148,18 +148,18 @@ func TestWrongEdits(t *testing.T) {
 	if err != nil || connect.Code(res.Jobs[0].Code) != connect.CodeInvalidArgument {
 		t.Errorf("a client says what its job replaces: %v, %v", res, err)
 	}
-	if got := letters(t, root, nil); !slices.Equal(got, sorted(id, ringers[0], stresses[0])) {
+	if got := listDeadLetters(t, root, nil); !slices.Equal(got, sorted(id, ringers[0], stresses[0])) {
 		t.Errorf("after all that there is %v", got)
 	}
 }
 
 // door is a second door to the world, through which some commands do not get.
-type door struct {
+type faultyHost struct {
 	operator.Orchestrator
 	stop atomic.Pointer[func(*eventv1.Command) error]
 }
 
-func (d *door) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
+func (d *faultyHost) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
 	if stop := d.stop.Load(); stop != nil {
 		if err := (*stop)(cmd); err != nil {
 			return nil, err
@@ -175,7 +175,7 @@ func (noTrial) Trial(context.Context, []byte, []byte, []byte) (operator.TrialRes
 }
 
 // inside calls the API as rooms of the process do.
-func inside(t *testing.T, w *operatortest.World, d *door) (*operator.API, context.Context) {
+func inProcessAPI(t *testing.T, w *operatortest.World, d *faultyHost) (*operator.API, context.Context) {
 	t.Helper()
 	api, err := operator.New(t.Context(), operator.Config{Listen: "127.0.0.1:0"}, operator.Deps{
 		Orchestrator: d, Log: w.Log, Blobs: w.Blobs, Catalogue: operatortest.Catalogue{Log: w.Log}, Trial: noTrial{},
@@ -193,13 +193,13 @@ func inside(t *testing.T, w *operatortest.World, d *door) (*operator.API, contex
 
 // TestEditThatIsCutShort: the process dies after the new job was submitted and before the old one was discarded. Both
 // are there; repeating the edit makes no third.
-func TestEditThatIsCutShort(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestInterruptedEditCanBeRepeated(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, root := w.Module(t), dial(w, "root")
-	id := die(t, w, root, newJob(module, "x"))[0]
+	id := submitDeadLetters(t, w, root, newJob(module, "x"))[0]
 	w.Do(operatortest.Hold)
-	d := &door{Orchestrator: w.Host}
-	api, ctx := inside(t, w, d)
+	d := &faultyHost{Orchestrator: w.Host}
+	api, ctx := inProcessAPI(t, w, d)
 	dead := func(cmd *eventv1.Command) error {
 		if cmd.GetDiscardJob() != nil || cmd.GetCancelJob() != nil {
 			return events.ErrUnavailable
@@ -212,7 +212,7 @@ func TestEditThatIsCutShort(t *testing.T) {
 	if code, reason, _ := operator.Refusal(err); code != connect.CodeUnavailable || reason != "LOG_UNAVAILABLE" {
 		t.Fatal(err)
 	}
-	if got := letters(t, root, nil); !slices.Equal(got, []string{id}) {
+	if got := listDeadLetters(t, root, nil); !slices.Equal(got, []string{id}) {
 		t.Errorf("dead letters %v", got)
 	}
 	d.stop.Store(nil)
@@ -234,12 +234,12 @@ func TestEditThatIsCutShort(t *testing.T) {
 
 // TestEditLosesToARequeue: the dead letter is requeued between the two steps; it goes on, and the new job does not.
 func TestEditLosesToARequeue(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, root := w.Module(t), dial(w, "root")
-	id := die(t, w, root, newJob(module, "x"))[0]
+	id := submitDeadLetters(t, w, root, newJob(module, "x"))[0]
 	w.Do(operatortest.Hold)
-	d := &door{Orchestrator: w.Host}
-	api, ctx := inside(t, w, d)
+	d := &faultyHost{Orchestrator: w.Host}
+	api, ctx := inProcessAPI(t, w, d)
 	var once sync.Once
 	between := func(cmd *eventv1.Command) error {
 		if cmd.GetDiscardJob() != nil {
@@ -258,12 +258,12 @@ func TestEditLosesToARequeue(t *testing.T) {
 	if err != nil || len(jobs.Jobs) != 1 {
 		t.Errorf("cancelled %v, %v", jobs, err)
 	}
-	replays(t, w)
+	wantCleanReplay(t, w)
 }
 
 // TestRoomsOfTheProcessHaveRoles: who calls the API from within is held to the same table.
-func TestRoomsOfTheProcessHaveRoles(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestInProcessCallersNeedRoles(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	eye, err := w.API.Identify("eye")
 	if err != nil {
 		t.Fatal(err)
@@ -286,7 +286,7 @@ func sum(text string) []byte {
 }
 
 // choosy lets tasks whose input is among the bad ones trap, and echoes the others.
-func choosy(bad ...*eventv1.BlobRef) operatortest.Answer {
+func trapOn(bad ...*eventv1.BlobRef) operatortest.Answer {
 	return func(w *operatortest.World, task actors.Task) {
 		for _, ref := range bad {
 			if bytes.Equal(ref.GetSha256(), task.Spec.Input.GetSha256()) {
@@ -299,7 +299,7 @@ func choosy(bad ...*eventv1.BlobRef) operatortest.Answer {
 }
 
 // held sets what the workers do, but for tasks with one input: the test answers those, and so keeps their stage running.
-func held(w *operatortest.World, input string, others operatortest.Answer) <-chan actors.Task {
+func holdInput(w *operatortest.World, input string, others operatortest.Answer) <-chan actors.Task {
 	tasks := make(chan actors.Task, 16)
 	w.Do(func(w *operatortest.World, task actors.Task) {
 		if bytes.Equal(task.Spec.Input.GetSha256(), sum(input)) {
@@ -312,7 +312,7 @@ func held(w *operatortest.World, input string, others operatortest.Answer) <-cha
 }
 
 // chunked submits a pipeline of one stage, or more, over these chunks.
-func chunked(t *testing.T, c clients, module []byte, stages, tolerated int, texts ...string) (string, []*eventv1.BlobRef) {
+func submitChunks(t *testing.T, c clients, module []byte, stages, tolerated int, texts ...string) (string, []*eventv1.BlobRef) {
 	t.Helper()
 	var chunks []*eventv1.BlobRef
 	for _, text := range texts {
@@ -334,12 +334,12 @@ func chunked(t *testing.T, c clients, module []byte, stages, tolerated int, text
 }
 
 // ended watches a pipeline until it has ended.
-func ended(t *testing.T, c clients, id string) *operatorv1.Pipeline {
+func awaitPipelineEnd(t *testing.T, c clients, id string) *operatorv1.Pipeline {
 	t.Helper()
-	return followed(t, c, id, func(p *operatorv1.Pipeline) bool { return p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING })
+	return awaitPipeline(t, c, id, func(p *operatorv1.Pipeline) bool { return p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING })
 }
 
-func followed(t *testing.T, c clients, id string, until func(*operatorv1.Pipeline) bool) *operatorv1.Pipeline {
+func awaitPipeline(t *testing.T, c clients, id string, until func(*operatorv1.Pipeline) bool) *operatorv1.Pipeline {
 	t.Helper()
 	watch, err := c.WatchPipeline(t.Context(), &operatorv1.WatchPipelineRequest{Id: id})
 	if err != nil {
@@ -375,12 +375,12 @@ func outputText(t *testing.T, c clients, id string) string {
 // TestChunksAreRequeuedAndEdited: two chunks of a running pipeline die; one is requeued, the other edited. The pipeline
 // waits for both, and its output has no holes.
 func TestChunksAreRequeuedAndEdited(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	bad := []*eventv1.BlobRef{{Sha256: sum("bad1;")}, {Sha256: sum("bad3;")}}
-	hold := held(w, "last;", choosy(bad...))
-	id, _ := chunked(t, alice, module, 1, 2, "zero;", "bad1;", "two;", "bad3;", "last;")
-	p := followed(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 4 })
+	hold := holdInput(w, "last;", trapOn(bad...))
+	id, _ := submitChunks(t, alice, module, 1, 2, "zero;", "bad1;", "two;", "bad3;", "last;")
+	p := awaitPipeline(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 4 })
 	if p.Failed != 2 {
 		t.Fatalf("%v", p)
 	}
@@ -398,44 +398,44 @@ func TestChunksAreRequeuedAndEdited(t *testing.T) {
 	if err != nil || done.Spec.Pipeline != id || done.Spec.Chunk != 3 {
 		t.Fatal(done, err)
 	}
-	p = followed(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 2 })
+	p = awaitPipeline(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 2 })
 	if p.Failed != 0 {
 		t.Errorf("reopened: %v", p)
 	}
 	for range 2 {
 		operatortest.Echo(w, <-hold)
 	}
-	p = followed(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 3 })
+	p = awaitPipeline(t, alice, id, func(p *operatorv1.Pipeline) bool { return p.Settled == 3 })
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 		t.Errorf("did not wait: %v", p)
 	}
 	w.Release(operatortest.Echo)
-	p = ended(t, alice, id)
+	p = awaitPipelineEnd(t, alice, id)
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED || p.Failed != 0 || p.Settled != 5 {
 		t.Errorf("ended %v", p)
 	}
 	if got := outputText(t, alice, id); got != "zero;bad1;two;THREE;last;" {
 		t.Errorf("output %q", got)
 	}
-	replays(t, w)
+	wantCleanReplay(t, w)
 }
 
 // TestTooLateForThePipeline: what a pipeline does not wait for any more is refused by name, dry or not.
-func TestTooLateForThePipeline(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestRequeueAndEditFailAfterPipelineMovedOn(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
-	w.Do(choosy(&eventv1.BlobRef{Sha256: sum("bad;")}))
-	failed, _ := chunked(t, alice, module, 1, 0, "good;", "bad;")
-	ended(t, alice, failed)
+	w.Do(trapOn(&eventv1.BlobRef{Sha256: sum("bad;")}))
+	failed, _ := submitChunks(t, alice, module, 1, 0, "good;", "bad;")
+	awaitPipelineEnd(t, alice, failed)
 	hold := make(chan actors.Task, 8)
 	w.Do(func(w *operatortest.World, task actors.Task) {
 		if task.Spec.Stage == 1 {
 			hold <- task
 			return
 		}
-		choosy(&eventv1.BlobRef{Sha256: sum("bad;")})(w, task)
+		trapOn(&eventv1.BlobRef{Sha256: sum("bad;")})(w, task)
 	})
-	gone, _ := chunked(t, alice, module, 2, 1, "fine;", "bad;")
+	gone, _ := submitChunks(t, alice, module, 2, 1, "fine;", "bad;")
 	<-hold // the second stage runs
 	for pipeline, reason := range map[string]string{failed: "PIPELINE_ENDED", gone: "PIPELINE_STAGE_OVER"} {
 		rows, err := alice.ListDeadLetters(t.Context(), &operatorv1.ListDeadLettersRequest{Filter: &operatorv1.DeadLetterFilter{Pipeline: pipeline}})
@@ -458,5 +458,5 @@ func TestTooLateForThePipeline(t *testing.T) {
 		wantOutcome(t, discard(t, alice, "late", letter), 0, "")
 	}
 	w.Release(operatortest.Echo)
-	replays(t, w)
+	wantCleanReplay(t, w)
 }

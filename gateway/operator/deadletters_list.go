@@ -13,7 +13,7 @@ import (
 const maxReasons = 16 // of one filter
 
 // letterFilter is a filter that was checked.
-type letterFilter struct {
+type deadLetterFilter struct {
 	reasons  []eventv1.DeadLetterReason // sorted; none: any
 	tenants  []string                   // nil: everybody's
 	pipeline string
@@ -24,18 +24,18 @@ type letterFilter struct {
 }
 
 // letterFilter refuses filters that nothing can pass, and other tenants' dead letters.
-func (c *caller) letterFilter(f *operatorv1.DeadLetterFilter) (letterFilter, error) {
-	x := letterFilter{
+func (c *caller) parseDeadLetterFilter(f *operatorv1.DeadLetterFilter) (deadLetterFilter, error) {
+	x := deadLetterFilter{
 		pipeline: f.GetPipeline(), kind: f.GetKind(), module: f.GetModule(), from: f.GetFromUs(), until: f.GetUntilUs(),
 	}
 	for _, r := range f.GetReasons() {
 		if r == 0 || eventv1.DeadLetterReason_name[int32(r)] == "" {
-			return x, refuse("filter.reasons", "unknown")
+			return x, invalidField("filter.reasons", "unknown")
 		}
 		x.reasons = append(x.reasons, r)
 	}
 	if len(x.reasons) > maxReasons {
-		return x, refuse("filter.reasons", "too many")
+		return x, invalidField("filter.reasons", "too many")
 	}
 	slices.Sort(x.reasons)
 	x.reasons = slices.Compact(x.reasons)
@@ -46,31 +46,31 @@ func (c *caller) letterFilter(f *operatorv1.DeadLetterFilter) (letterFilter, err
 	}
 	switch {
 	case eventv1.JobKind_name[int32(x.kind)] == "":
-		return x, refuse("filter.kind", "unknown")
+		return x, invalidField("filter.kind", "unknown")
 	case len(x.module) != 0 && len(x.module) != 32:
-		return x, refuse("filter.module", "SHA-256 of an admitted module")
+		return x, invalidField("filter.module", "SHA-256 of an admitted module")
 	case x.from < 0 || x.until < 0:
-		return x, refuse("filter.from_us", "before 1970")
+		return x, invalidField("filter.from_us", "before 1970")
 	case x.until != 0 && x.until <= x.from:
-		return x, refuse("filter.until_us", "is not after from_us")
+		return x, invalidField("filter.until_us", "is not after from_us")
 	}
 	var err error
-	x.tenants, err = c.tenantsOf(f.GetTenant())
+	x.tenants, err = c.tenantFilter(f.GetTenant())
 	return x, err
 }
 
 // open reads a page token of the list with this filter.
-func (f *letterFilter) open(size uint32, token string) (cursor, readmodel.Page, error) {
+func (f *deadLetterFilter) openPage(size uint32, token string) (cursor, readmodel.Page, error) {
 	return openPage(size, token, "dead letters", f.reasons, f.tenants, f.pipeline, f.kind, f.module, f.from, f.until)
 }
 
 // ListDeadLetters lists dead letters, the newest first.
 func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLettersRequest) (*operatorv1.ListDeadLettersResponse, error) {
-	f, err := callerOf(ctx).letterFilter(req.Filter)
+	f, err := callerOf(ctx).parseDeadLetterFilter(req.Filter)
 	if err != nil {
 		return nil, err
 	}
-	cursor, page, err := f.open(req.PageSize, req.PageToken)
+	cursor, page, err := f.openPage(req.PageSize, req.PageToken)
 	if err != nil {
 		return nil, err
 	}
@@ -86,9 +86,9 @@ func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLette
 }
 
 // query is what the catalogue is asked.
-func (f *letterFilter) query(page readmodel.Page) readmodel.DeadLetterQuery {
+func (f *deadLetterFilter) query(page readmodel.Page) readmodel.DeadLetterQuery {
 	return readmodel.DeadLetterQuery{
-		Page: page, Reasons: f.reasons, Kinds: only(f.kind), Tenants: f.tenants, Pipeline: f.pipeline, Module: f.module,
-		Since: when(f.from), Until: when(f.until),
+		Page: page, Reasons: f.reasons, Kinds: filterOf(f.kind), Tenants: f.tenants, Pipeline: f.pipeline, Module: f.module,
+		Since: timeBound(f.from), Until: timeBound(f.until),
 	}
 }

@@ -58,7 +58,7 @@ func wantOutcome(t *testing.T, got []*operatorv1.DeadLetterOutcome, code connect
 }
 
 // die submits jobs whose module traps, and waits for their ends.
-func die(t *testing.T, w *operatortest.World, c clients, jobs ...*operatorv1.NewJob) []string {
+func submitDeadLetters(t *testing.T, w *operatortest.World, c clients, jobs ...*operatorv1.NewJob) []string {
 	t.Helper()
 	w.Do(operatortest.Trap)
 	ids := submit(t, c, jobs...)
@@ -68,7 +68,7 @@ func die(t *testing.T, w *operatortest.World, c clients, jobs ...*operatorv1.New
 
 // decided is the position of the last record that is not about a worker: what verdicts say of workers is recorded a moment
 // after them.
-func decided(t *testing.T, w *operatortest.World) (last events.Position) {
+func lastNonWorkerPosition(t *testing.T, w *operatortest.World) (last events.Position) {
 	t.Helper()
 	for r, err := range w.Log.ReadAll(t.Context(), 0, events.Filter{}) {
 		if err != nil {
@@ -89,7 +89,7 @@ func payloads(module []byte, texts ...string) []*operatorv1.NewJob {
 	return jobs
 }
 
-func letters(t *testing.T, c clients, f *operatorv1.DeadLetterFilter) []string {
+func listDeadLetters(t *testing.T, c clients, f *operatorv1.DeadLetterFilter) []string {
 	t.Helper()
 	res, err := c.ListDeadLetters(t.Context(), &operatorv1.ListDeadLettersRequest{Filter: f})
 	if err != nil {
@@ -106,12 +106,12 @@ func letters(t *testing.T, c clients, f *operatorv1.DeadLetterFilter) []string {
 func sorted(ids ...string) []string { return slices.Sorted(slices.Values(ids)) }
 
 func TestDeadLettersAreFiltered(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob, ops := w.Module(t), dial(w, "alice"), dial(w, "bob"), dial(w, "ops")
-	mine := die(t, w, alice, payloads(module, "a", "b")...)
+	mine := submitDeadLetters(t, w, alice, payloads(module, "a", "b")...)
 	stress := newJob(module, "c")
 	stress.Spec.Kind, stress.Spec.Tenant = eventv1.JobKind_JOB_KIND_STRESS, "bob"
-	his := append(die(t, w, bob, payloads(module, "d")...), die(t, w, ops, stress)...)
+	his := append(submitDeadLetters(t, w, bob, payloads(module, "d")...), submitDeadLetters(t, w, ops, stress)...)
 	all := sorted(append(slices.Clone(mine), his...)...)
 	rows, err := ops.ListDeadLetters(t.Context(), &operatorv1.ListDeadLettersRequest{Filter: &operatorv1.DeadLetterFilter{Tenant: "bob"}})
 	if err != nil || len(rows.DeadLetters) != 2 {
@@ -136,7 +136,7 @@ func TestDeadLettersAreFiltered(t *testing.T) {
 		"before it":       {ops, &operatorv1.DeadLetterFilter{UntilUs: at}, sorted(mine...)},
 		"a pipeline":      {ops, &operatorv1.DeadLetterFilter{Pipeline: strings.Repeat("0", 26)}, nil},
 	} {
-		if got := letters(t, c.who, c.f); !slices.Equal(got, c.want) {
+		if got := listDeadLetters(t, c.who, c.f); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
@@ -179,7 +179,7 @@ func payload(t *testing.T, c clients, id string, slot ...uint32) (string, error)
 }
 
 // differ lets every worker return something else; there is no referee in this world.
-func differ(w *operatortest.World, task actors.Task) {
+func returnDistinctOutputs(w *operatortest.World, task actors.Task) {
 	ref, err := w.Blobs.Put(context.Background(), fmt.Appendf(nil, "slot %d", task.Slot))
 	if err == nil {
 		w.Return(task, eventv1.ResultStatus_RESULT_STATUS_OK, &eventv1.BlobRef{Sha256: ref.Sum[:], Size: ref.Size})
@@ -188,9 +188,9 @@ func differ(w *operatortest.World, task actors.Task) {
 
 // TestPayloadsOfDeadLetters: the input is its tenant's; what slots returned stays hidden until nobody computes it again.
 func TestPayloadsOfDeadLetters(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob, eye, root := w.Module(t), dial(w, "alice"), dial(w, "bob"), dial(w, "eye"), dial(w, "root")
-	w.Do(differ)
+	w.Do(returnDistinctOutputs)
 	asked := newJob(module, "question")
 	asked.Overrides = &operatorv1.PolicyOverrides{MaxReplicas: 2}
 	id := submit(t, alice, asked)[0]
@@ -225,9 +225,9 @@ func TestPayloadsOfDeadLetters(t *testing.T) {
 
 // TestHistoryOfRounds: every life of a job is told, with who brought it back and why.
 func TestHistoryOfRounds(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
-	id := die(t, w, alice, newJob(module, "x"))[0]
+	id := submitDeadLetters(t, w, alice, newJob(module, "x"))[0]
 	wantOutcome(t, requeue(t, alice, "first try", id), 0, "")
 	await(t, alice, []string{id}, deadState)
 	d, err := alice.DescribeDeadLetter(t.Context(), &operatorv1.DescribeDeadLetterRequest{Id: id})
@@ -240,19 +240,19 @@ func TestHistoryOfRounds(t *testing.T) {
 	}
 }
 
-func TestManyAtOnce(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestBulkRequeueAndDiscard(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob := w.Module(t), dial(w, "alice"), dial(w, "bob")
-	ids := die(t, w, alice, payloads(module, "a", "b", "c", "d", "e", "f", "g")...)
-	foreign := die(t, w, bob, newJob(module, "his"))[0]
+	ids := submitDeadLetters(t, w, alice, payloads(module, "a", "b", "c", "d", "e", "f", "g")...)
+	foreign := submitDeadLetters(t, w, bob, newJob(module, "his"))[0]
 	everything := &operatorv1.RequeueDeadLettersRequest_Filter{Filter: &operatorv1.DeadLetterFilter{}}
-	before := decided(t, w)
+	before := lastNonWorkerPosition(t, w)
 	dry, err := alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: everything, DryRun: true})
 	if err != nil || dry.Matched != 7 || dry.NextPageToken != "" {
 		t.Fatal(dry, err)
 	}
 	wantOutcome(t, dry.Outcomes, 0, "")
-	if after := decided(t, w); after != before {
+	if after := lastNonWorkerPosition(t, w); after != before {
 		t.Errorf("a dry run took the log from %d to %d", before, after)
 	}
 	again, err := alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: everything, DryRun: true})
@@ -284,16 +284,16 @@ func TestManyAtOnce(t *testing.T) {
 			t.Errorf("%d: %v, want %s", i, mixed[i], want)
 		}
 	}
-	if got := letters(t, bob, nil); !slices.Equal(got, []string{foreign}) {
+	if got := listDeadLetters(t, bob, nil); !slices.Equal(got, []string{foreign}) {
 		t.Errorf("bob has %v", got)
 	}
 }
 
 // TestRacingRequeues: many callers want the same dead letter; one of them has it, and one round is opened.
 func TestRacingRequeues(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, ops := w.Module(t), dial(w, "alice"), dial(w, "ops")
-	id := die(t, w, alice, newJob(module, "x"))[0]
+	id := submitDeadLetters(t, w, alice, newJob(module, "x"))[0]
 	w.Do(operatortest.Hold)
 	var won, lost atomic.Int64
 	var group sync.WaitGroup
@@ -327,10 +327,10 @@ func TestRacingRequeues(t *testing.T) {
 	await(t, alice, []string{id}, verified)
 }
 
-func TestWrongBulks(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestInvalidBulkRequests(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, ops := w.Module(t), dial(w, "alice"), dial(w, "ops")
-	id := die(t, w, alice, newJob(module, "x"))[0]
+	id := submitDeadLetters(t, w, alice, newJob(module, "x"))[0]
 	many := make([]string, operator.MaxLetters+1)
 	for i := range many {
 		many[i] = fmt.Sprintf("%026d", i)
@@ -387,18 +387,18 @@ func TestWrongBulks(t *testing.T) {
 		_, err = alice.DiscardDeadLetters(t.Context(), same)
 		wantCode(t, "discard: "+name, err, c.code, c.reason)
 	}
-	if got := letters(t, ops, nil); !slices.Equal(got, []string{id}) {
+	if got := listDeadLetters(t, ops, nil); !slices.Equal(got, []string{id}) {
 		t.Errorf("after all that there is %v", got)
 	}
 }
 
 // TestBulkPastOnePage: a call takes as many as its limit says, over the pages of the list, and none twice.
 func TestBulkPastOnePage(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	var all []string
 	for range 5 {
-		all = append(all, die(t, w, alice, payloads(module, slices.Repeat([]string{"x"}, 125)...)...)...)
+		all = append(all, submitDeadLetters(t, w, alice, payloads(module, slices.Repeat([]string{"x"}, 125)...)...)...)
 	}
 	filter := &operatorv1.DiscardDeadLettersRequest_Filter{Filter: &operatorv1.DeadLetterFilter{Module: module}}
 	first, err := alice.DiscardDeadLetters(t.Context(), &operatorv1.DiscardDeadLettersRequest{Which: filter, Reason: "junk", Limit: 600})
@@ -419,19 +419,19 @@ func TestBulkPastOnePage(t *testing.T) {
 	if !slices.Equal(sorted(done...), sorted(all...)) {
 		t.Error("others were discarded than had died")
 	}
-	if left := letters(t, alice, nil); len(left) > 0 {
+	if left := listDeadLetters(t, alice, nil); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
 }
 
 // TestBulkEndsWithItsCaller: nothing more is begun when the caller has gone.
-func TestBulkEndsWithItsCaller(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestBulkStopsWhenCallerCancels(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, root := w.Module(t), dial(w, "root")
-	ids := die(t, w, root, payloads(module, slices.Repeat([]string{"x"}, 200)...)...)
+	ids := submitDeadLetters(t, w, root, payloads(module, slices.Repeat([]string{"x"}, 200)...)...)
 	w.Do(operatortest.Hold)
-	d := &door{Orchestrator: w.Host}
-	api, ctx := inside(t, w, d)
+	d := &faultyHost{Orchestrator: w.Host}
+	api, ctx := inProcessAPI(t, w, d)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var begun atomic.Int64

@@ -30,38 +30,38 @@ const ErrorDomain = "shardy.network"
 
 // The refusals of this door.
 var (
-	errNoToken   = errors.New("a bearer token is needed")
-	errBadToken  = errors.New("unknown bearer token")
-	errRole      = errors.New("the token's role does not allow this")
-	errTenant    = errors.New("the token is not of this tenant")
-	errRate      = errors.New("too many requests for this token")
-	errFull      = errors.New("too many requests at once")
-	errStreams   = errors.New("too many open streams")
-	errSlow      = errors.New("the watcher is too slow: read the state again and watch anew")
-	errNotFound  = errors.New("no such thing")
-	errUndecided = errors.New("the job is not verified")
-	errUnended   = errors.New("the pipeline is not completed")
-	errModule    = errors.New("the module is not admitted for this tenant: admit it first")
-	errBlob      = errors.New("the content is not in the store for this tenant: upload it first")
-	errClosing   = errors.New("the server is closing")
-	errStageOver = errors.New("the stage of the pipeline is over")
-	errChunk     = errors.New("the pipeline's chunk is in other hands")
-	errRinger    = errors.New("a ringer's answer belongs to what it asks: it is not edited")
-	errNoOutput  = errors.New("the slot returned no content")
-	errNoMesh    = errors.New("this orchestrator runs without --mesh")
-	errNoCluster = errors.New("this orchestrator runs without --cluster")
-	errAddress   = errors.New("too many requests from this address")
-	errLearning  = errors.New("blocks are still being read: ask again")
-	errWaits     = errors.New("too many wait for a block")
-	errHidden    = errors.New("results stay hidden while the job may be computed again")
+	errNoToken      = errors.New("a bearer token is needed")
+	errBadToken     = errors.New("unknown bearer token")
+	errRole         = errors.New("the token's role does not allow this")
+	errTenant       = errors.New("the token is not of this tenant")
+	errRate         = errors.New("too many requests for this token")
+	errBusy         = errors.New("too many requests at once")
+	errStreams      = errors.New("too many open streams")
+	errSlow         = errors.New("the watcher is too slow: read the state again and watch anew")
+	errNotFound     = errors.New("no such thing")
+	errUndecided    = errors.New("the job is not verified")
+	errNotCompleted = errors.New("the pipeline is not completed")
+	errModule       = errors.New("the module is not admitted for this tenant: admit it first")
+	errBlob         = errors.New("the content is not in the store for this tenant: upload it first")
+	errClosing      = errors.New("the server is closing")
+	errStageOver    = errors.New("the stage of the pipeline is over")
+	errChunk        = errors.New("the pipeline's chunk is in other hands")
+	errRinger       = errors.New("a ringer's answer belongs to what it asks: it is not edited")
+	errNoOutput     = errors.New("the slot returned no content")
+	errNoMesh       = errors.New("this orchestrator runs without --mesh")
+	errNoCluster    = errors.New("this orchestrator runs without --cluster")
+	errAddressRate  = errors.New("too many requests from this address")
+	errIndexing     = errors.New("blocks are still being read: ask again")
+	errWaits        = errors.New("too many wait for a block")
+	errHidden       = errors.New("results stay hidden while the job may be computed again")
 )
 
 // invalid is a request that says something impossible.
-type invalid struct{ field, why string }
+type fieldError struct{ field, why string }
 
-func (e *invalid) Error() string { return e.field + ": " + e.why }
+func (e *fieldError) Error() string { return e.field + ": " + e.why }
 
-func refuse(field, why string) error { return &invalid{field, why} }
+func invalidField(field, why string) error { return &fieldError{field, why} }
 
 // mapping is one row of the table from refusals to Connect codes. Reason goes into the ErrorInfo detail.
 type mapping struct {
@@ -77,17 +77,17 @@ var mappings = []mapping{
 	{errRole, connect.CodePermissionDenied, "ROLE"},
 	{errTenant, connect.CodePermissionDenied, "TENANT"},
 	{errRate, connect.CodeResourceExhausted, "RATE"},
-	{errFull, connect.CodeResourceExhausted, "BUSY"},
+	{errBusy, connect.CodeResourceExhausted, "BUSY"},
 	{errStreams, connect.CodeResourceExhausted, "STREAMS"},
-	{errAddress, connect.CodeResourceExhausted, "RATE"},
+	{errAddressRate, connect.CodeResourceExhausted, "RATE"},
 	{errWaits, connect.CodeResourceExhausted, "WAITS"},
-	{errLearning, connect.CodeUnavailable, "LEARNING"},
+	{errIndexing, connect.CodeUnavailable, "LEARNING"},
 	{errNoMesh, connect.CodeUnimplemented, "NO_MESH"},
 	{errNoCluster, connect.CodeUnimplemented, "NO_CLUSTER"},
 	{errSlow, connect.CodeResourceExhausted, "SLOW_WATCHER"},
 	{errNotFound, connect.CodeNotFound, "NOT_FOUND"},
 	{errUndecided, connect.CodeFailedPrecondition, "UNDECIDED"},
-	{errUnended, connect.CodeFailedPrecondition, "UNENDED"},
+	{errNotCompleted, connect.CodeFailedPrecondition, "UNENDED"},
 	{errModule, connect.CodeFailedPrecondition, "MODULE_UNKNOWN"},
 	{errBlob, connect.CodeFailedPrecondition, "BLOB_UNKNOWN"},
 	{errStageOver, connect.CodeFailedPrecondition, "PIPELINE_STAGE_OVER"},
@@ -175,11 +175,11 @@ func classify(err error) (connect.Code, string) {
 			return mappings[i].code, mappings[i].reason
 		}
 	}
-	if _, ok := errors.AsType[*invalid](err); ok {
+	if _, ok := errors.AsType[*fieldError](err); ok {
 		return connect.CodeInvalidArgument, "INVALID"
 	}
 	if r, ok := errors.AsType[*ModuleRefusal](err); ok {
-		return connect.CodeInvalidArgument, "MODULE_REFUSED_" + screaming(r.Code)
+		return connect.CodeInvalidArgument, "MODULE_REFUSED_" + toReasonCase(r.Code)
 	}
 	if r, ok := errors.AsType[*LedgerRefusal](err); ok {
 		return connect.CodeFailedPrecondition, "TRANSACTION_" + strings.TrimPrefix(r.Code.String(), "RECEIPT_CODE_")
@@ -188,7 +188,7 @@ func classify(err error) (connect.Code, string) {
 }
 
 // screaming turns a code into the form that reasons have: A-Z, 0-9 and underscores.
-func screaming(s string) string {
+func toReasonCase(s string) string {
 	b := []byte(s)
 	for i, c := range b {
 		switch {
@@ -213,14 +213,14 @@ func toConnect(err error) error {
 	}
 	code, reason := classify(err)
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: ErrorDomain}
-	if bad, ok := errors.AsType[*invalid](err); ok {
+	if bad, ok := errors.AsType[*fieldError](err); ok {
 		info.Metadata = map[string]string{"field": bad.field}
 	}
 	if code == connect.CodeInternal || code == connect.CodeDataLoss {
 		slog.Error("operator request failed", "reason", reason, "error", err)
 		err = errors.New("internal error: the server's log has the cause")
 	}
-	fast, _ := errors.AsType[*tooFast](err)
+	fast, _ := errors.AsType[*rateLimitError](err)
 	out := connect.NewError(code, err)
 	if d, derr := connect.NewErrorDetail(info); derr == nil {
 		out.AddDetail(d)

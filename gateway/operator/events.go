@@ -42,36 +42,36 @@ func (a *API) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest,
 func (a *API) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEventsRequest) error {
 	switch {
 	case len(req.Stream) > events.MaxStreamName:
-		return refuse("stream", "too long")
+		return invalidField("stream", "too long")
 	case len(req.Types) > maxTypes:
-		return refuse("types", "too many")
+		return invalidField("types", "too many")
 	case req.Stream != "" && (req.After != 0 || len(req.Types) > 0):
-		return refuse("after", "belongs to the whole log, like types")
+		return invalidField("after", "belongs to the whole log, like types")
 	case req.Stream == "" && req.From != 0:
-		return refuse("from", "belongs to one stream")
+		return invalidField("from", "belongs to one stream")
 	}
 	for _, t := range req.Types {
 		if t == "" || len(t) > events.MaxTypeName {
-			return refuse("types", "a prefix has 1 to 128 bytes")
+			return invalidField("types", "a prefix has 1 to 128 bytes")
 		}
 	}
 	if c.role != Client {
 		return nil
 	}
-	return a.ownsStream(ctx, c, req.Stream)
+	return a.checkStreamOwner(ctx, c, req.Stream)
 }
 
 // ownsStream refuses a stream that is not of the client's own work.
-func (a *API) ownsStream(ctx context.Context, c *caller, stream string) error {
-	room, id, _ := strings.Cut(stream, "-")
-	switch room {
+func (a *API) checkStreamOwner(ctx context.Context, c *caller, stream string) error {
+	entityType, id, _ := strings.Cut(stream, "-")
+	switch entityType {
 	case actors.JobType:
 		_, err := a.jobSpec(ctx, c, id)
 		return err
 	case actors.AssignmentType:
 		job, _, err := actors.ParseSlotID(id)
 		if err != nil {
-			return refuse("stream", "malformed")
+			return invalidField("stream", "malformed")
 		}
 		_, err = a.jobSpec(ctx, c, job)
 		return err
@@ -95,7 +95,7 @@ func (a *API) source(ctx context.Context, req *operatorv1.ReadEventsRequest) ite
 		return asTicks(a.deps.Log.Read(ctx, req.Stream, events.Span{From: req.From, Limit: int(req.Limit)}))
 	}
 	return func(yield func(events.Tick, error) bool) {
-		place, err := a.deps.Log.Head(ctx)
+		position, err := a.deps.Log.Head(ctx)
 		if err != nil {
 			yield(events.Tick{}, err)
 			return
@@ -104,9 +104,9 @@ func (a *API) source(ctx context.Context, req *operatorv1.ReadEventsRequest) ite
 			if !yield(t, err) || err != nil {
 				return
 			}
-			place = max(place, t.Pos)
+			position = max(position, t.Pos)
 		}
-		for t, err := range a.deps.Log.Tail(ctx, place, events.Filter{Streams: []string{req.Stream}}) {
+		for t, err := range a.deps.Log.Tail(ctx, position, events.Filter{Streams: []string{req.Stream}}) {
 			if t.Event != nil && t.Event.Stream != req.Stream { // the filter is a prefix
 				continue
 			}

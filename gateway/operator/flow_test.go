@@ -138,7 +138,7 @@ func TestJobsFromSubmissionToResult(t *testing.T) {
 		"connect": nil, "json": {connect.WithProtoJSON()}, "grpcweb": {connect.WithGRPCWeb()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := operatortest.Start(t, guarded())
+			w := operatortest.Start(t, configWithTokens())
 			module, alice := w.Module(t), dial(w, "alice", opts...)
 			long := strings.Repeat("x", 700_000) // several messages
 			ids := submit(t, alice, newJob(module, "one"), newJob(module, long), newJob(module, "three"))
@@ -167,7 +167,7 @@ func TestJobsFromSubmissionToResult(t *testing.T) {
 }
 
 func TestOtherTenantsSeeNothing(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob, eye := w.Module(t), dial(w, "alice"), dial(w, "bob"), dial(w, "eye")
 	id := submit(t, alice, newJob(module, "mine"))[0]
 	await(t, alice, []string{id}, verified)
@@ -215,8 +215,8 @@ func TestOtherTenantsSeeNothing(t *testing.T) {
 }
 
 // TestOutputsHideUntilTheVerdict: while one replica is still computing, nobody but admins sees what the other returned.
-func TestOutputsHideUntilTheVerdict(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestOutputsAreHiddenUntilTheVerdict(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, ops, root := w.Module(t), dial(w, "alice"), dial(w, "ops"), dial(w, "root")
 	first := make(chan struct{}, 2)
 	w.Do(func(w *operatortest.World, task actors.Task) {
@@ -288,7 +288,7 @@ func readEvents(t *testing.T, c clients, req *operatorv1.ReadEventsRequest) ([]*
 }
 
 func TestDeadLetters(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob := w.Module(t), dial(w, "alice"), dial(w, "bob")
 	w.Do(operatortest.Trap)
 	id := submit(t, alice, newJob(module, "bad"))[0]
@@ -320,7 +320,7 @@ func TestDeadLetters(t *testing.T) {
 }
 
 func TestPipelineFromChunksToOutput(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	var chunks []*eventv1.BlobRef
 	var want strings.Builder
@@ -394,7 +394,7 @@ func TestPipelineFromChunksToOutput(t *testing.T) {
 }
 
 func TestModulesAreAdmittedOnce(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	alice := dial(w, "alice")
 	_, err := alice.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte("no module")})
 	wantCode(t, "junk", err, connect.CodeInvalidArgument, "MODULE_REFUSED_MALFORMED")
@@ -445,7 +445,7 @@ func TestModulesAreAdmittedOnce(t *testing.T) {
 
 // What an earlier version of the rewriter admitted keeps its name; what it refused is tried again.
 func TestAdmittedModulesKeepTheirNames(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	alice := dial(w, "alice")
 	judge := func(m []byte, cmd *eventv1.Command) {
 		t.Helper()

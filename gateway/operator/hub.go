@@ -11,7 +11,7 @@ import (
 )
 
 // linger is how close two flushes of one watch may follow each other: what comes between them travels together.
-const linger = time.Millisecond
+const minFlushInterval = time.Millisecond
 
 // hub hands the facts of this process to those who watch. It never blocks the entity that made them.
 type hub struct {
@@ -38,12 +38,12 @@ func (a *API) observe(to actors.Address, facts []events.Fact) {
 	case actors.JobType:
 		a.tenants.observe(to.ID, facts)
 		if u := jobUpdate(to.ID, facts); u != nil {
-			a.hub.job(u)
+			a.hub.publishJob(u)
 		}
 	case actors.PolicyType:
-		a.policies.changed()
+		a.policies.invalidate()
 	case actors.PipelineType:
-		a.hub.pipeline(to.ID)
+		a.hub.notifyPipeline(to.ID)
 	case actors.ModuleType:
 		for _, f := range facts {
 			if m, ok := f.(*eventv1.ModuleAdmitted); ok {
@@ -53,7 +53,7 @@ func (a *API) observe(to actors.Address, facts []events.Fact) {
 	}
 }
 
-func (h *hub) job(u *operatorv1.JobUpdate) {
+func (h *hub) publishJob(u *operatorv1.JobUpdate) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for w := range h.all {
@@ -64,11 +64,11 @@ func (h *hub) job(u *operatorv1.JobUpdate) {
 	}
 }
 
-func (h *hub) pipeline(id string) {
+func (h *hub) notifyPipeline(id string) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for _, w := range h.pipelines[id] {
-		w.ring()
+		w.signal()
 	}
 }
 
@@ -88,7 +88,7 @@ func (h *hub) watchJobs(ids []string) (w *jobWatch, end func()) {
 		defer h.mu.Unlock()
 		delete(h.all, w)
 		for _, id := range ids {
-			without(h.byJob, id, jobWatcher(w))
+			removeSubscriber(h.byJob, id, jobWatcher(w))
 		}
 	}
 }
@@ -102,7 +102,7 @@ func (h *hub) watchJob(id string, w jobWatcher) {
 func (h *hub) unwatchJob(id string, w jobWatcher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	without(h.byJob, id, w)
+	removeSubscriber(h.byJob, id, w)
 }
 
 // watchPipeline subscribes to news that a pipeline has changed. The end function MUST be called.
@@ -114,12 +114,12 @@ func (h *hub) watchPipeline(id string) (w *wakeup, end func()) {
 	return w, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		without(h.pipelines, id, w)
+		removeSubscriber(h.pipelines, id, w)
 	}
 }
 
 // without takes one subscriber out of a key's list, and the key with its last one.
-func without[W comparable](m map[string][]W, key string, w W) {
+func removeSubscriber[W comparable](m map[string][]W, key string, w W) {
 	list := m[key]
 	for i := range list {
 		if list[i] == w {
@@ -136,13 +136,13 @@ func without[W comparable](m map[string][]W, key string, w W) {
 }
 
 // wakeup tells its owner that there is news, however often it rings.
-type wakeup struct{ bell chan struct{} }
+type wakeup struct{ ch chan struct{} }
 
-func newWakeup() *wakeup { return &wakeup{bell: make(chan struct{}, 1)} }
+func newWakeup() *wakeup { return &wakeup{ch: make(chan struct{}, 1)} }
 
-func (w *wakeup) ring() {
+func (w *wakeup) signal() {
 	select {
-	case w.bell <- struct{}{}:
+	case w.ch <- struct{}{}:
 	default:
 	}
 }
@@ -167,12 +167,12 @@ func (w *jobWatch) push(u *operatorv1.JobUpdate) {
 	first := len(w.queue) == 1 || w.overflow
 	w.mu.Unlock()
 	if first {
-		w.ring()
+		w.signal()
 	}
 }
 
 // take empties the queue into a buffer that the watcher owns.
-func (w *jobWatch) take(spare []*operatorv1.JobUpdate) ([]*operatorv1.JobUpdate, error) {
+func (w *jobWatch) drain(spare []*operatorv1.JobUpdate) ([]*operatorv1.JobUpdate, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.overflow {

@@ -19,24 +19,24 @@ func TestWatchThatLagsIsEnded(t *testing.T) {
 	w, end := h.watchJobs(nil)
 	defer end()
 	for range 4 {
-		if _, err := w.take(nil); err != nil {
+		if _, err := w.drain(nil); err != nil {
 			t.Fatal(err)
 		}
-		h.job(&operatorv1.JobUpdate{Id: "x"})
+		h.publishJob(&operatorv1.JobUpdate{Id: "x"})
 	}
-	if got, err := w.take(nil); err != nil || len(got) != 1 {
+	if got, err := w.drain(nil); err != nil || len(got) != 1 {
 		t.Fatalf("a watch that keeps up: %v, %v", got, err)
 	}
 	for i := range 4 {
-		h.job(&operatorv1.JobUpdate{Id: fmt.Sprint(i)})
+		h.publishJob(&operatorv1.JobUpdate{Id: fmt.Sprint(i)})
 	}
-	if _, err := w.take(nil); !errors.Is(err, errSlow) {
+	if _, err := w.drain(nil); !errors.Is(err, errSlow) {
 		t.Errorf("a watch that lags: %v", err)
 	}
 }
 
 // TestHubForgetsItsWatchers: whatever comes and goes, nothing stays behind, and each hears of its own jobs alone.
-func TestHubForgetsItsWatchers(t *testing.T) {
+func TestHubRemovesEndedWatches(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHub(1000)
 		type sub struct {
@@ -63,7 +63,7 @@ func TestHubForgetsItsWatchers(t *testing.T) {
 			},
 			"update": func(t *rapid.T) {
 				job := id.Draw(t, "job")
-				h.job(&operatorv1.JobUpdate{Id: job})
+				h.publishJob(&operatorv1.JobUpdate{Id: job})
 				for _, s := range subs {
 					named := len(s.ids) == 0
 					for _, x := range s.ids {
@@ -92,14 +92,14 @@ func TestHubForgetsItsWatchers(t *testing.T) {
 }
 
 // TestTenantBookForgetsByHalves: what was learned last is known, and there is an end to how much is.
-func TestTenantBookForgetsByHalves(t *testing.T) {
-	var b tenantBook
+func TestTenantCacheIsBounded(t *testing.T) {
+	var b tenantCache
 	submitted := []events.Fact{&eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "a"}}}
 	b.observe("early", submitted)
-	if _, ok := b.find("early"); ok {
+	if _, ok := b.get("early"); ok {
 		t.Error("learned without a reader")
 	}
-	b.readers.Add(1)
+	b.watchers.Add(1)
 	for i := range 3 * maxTenants {
 		b.observe(fmt.Sprint(i), submitted)
 	}
@@ -107,7 +107,7 @@ func TestTenantBookForgetsByHalves(t *testing.T) {
 		t.Errorf("remembers %d jobs", n)
 	}
 	for i := 2 * maxTenants; i < 3*maxTenants; i++ {
-		if tenant, ok := b.find(fmt.Sprint(i)); !ok || tenant != "a" {
+		if tenant, ok := b.get(fmt.Sprint(i)); !ok || tenant != "a" {
 			t.Fatalf("job %d is forgotten", i)
 		}
 	}
@@ -126,14 +126,14 @@ func TestEveryRefusalHasACode(t *testing.T) {
 			t.Errorf("reason %s means %v and %v", m.reason, old, m.code)
 		}
 		reasons[m.reason] = m.code
-		if m.reason != screaming(m.reason) {
+		if m.reason != toReasonCase(m.reason) {
 			t.Errorf("reason %s is not in the form of reasons", m.reason)
 		}
 	}
 	for err, want := range map[error]connect.Code{
-		errors.New("disk of 10.0.0.7 is on fire"): connect.CodeInternal,
-		refuse("x", "y"):                  connect.CodeInvalidArgument,
-		&ModuleRefusal{Code: "too_large"}: connect.CodeInvalidArgument,
+		errors.New("disk of 10.0.0.7 is on fire"):                     connect.CodeInternal,
+		invalidField("x", "y"):                                        connect.CodeInvalidArgument,
+		&ModuleRefusal{Code: "too_large"}:                             connect.CodeInvalidArgument,
 		connect.NewError(connect.CodeAborted, errors.New("as it is")): connect.CodeAborted,
 	} {
 		got := toConnect(err)
@@ -185,7 +185,7 @@ func FuzzSpec(f *testing.F) {
 			return
 		}
 		c := &caller{role: Client, tenants: []string{"a"}}
-		err := c.checkWork(spec, &eventv1.Policy{MaxFuel: 100, MaxOutputBytes: 100})
+		err := c.checkSpec(spec, &eventv1.Policy{MaxFuel: 100, MaxOutputBytes: 100})
 		if err == nil {
 			return
 		}

@@ -17,17 +17,17 @@ import (
 )
 
 // draws bounds the search for an id whose work falls to this process: one of 64 finds it two times in three.
-const draws = 64
+const maxIDAttempts = 64
 
 // newID draws the id of something that has no idempotency key. Where processes share the work, it is this one's, so that
 // nothing has to travel.
 func (a *API) newID(address func(id string) actors.Address) (id string) {
-	shares, _ := a.deps.Orchestrator.(interface{ Near(to actors.Address) bool })
-	for range draws {
-		var dice [10]byte
-		rand.Read(dice[:]) // never fails
-		id = events.NewEntityID(time.Now(), dice)
-		if shares == nil || shares.Near(address(id)) {
+	cluster, _ := a.deps.Orchestrator.(interface{ Near(to actors.Address) bool })
+	for range maxIDAttempts {
+		var random [10]byte
+		rand.Read(random[:]) // never fails
+		id = events.NewEntityID(time.Now(), random)
+		if cluster == nil || cluster.Near(address(id)) {
 			break
 		}
 	}
@@ -46,35 +46,35 @@ func (a *API) idFor(kind, tenant, requestID string, address func(id string) acto
 func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 	n := len(req.Jobs)
 	if n == 0 || n > MaxBatch {
-		return nil, refuse("jobs", "1 to 256 of them")
+		return nil, invalidField("jobs", "1 to 256 of them")
 	}
 	c := callerOf(ctx)
-	now, err := a.policies.current(ctx, a.deps.Log)
+	current, err := a.policies.current(ctx, a.deps.Log)
 	if err != nil {
 		return nil, err
 	}
 	out := make([]operatorv1.SubmittedJob, n)
 	res := &operatorv1.SubmitJobsResponse{Jobs: make([]*operatorv1.SubmittedJob, n)}
-	var open atomic.Int64
-	open.Store(int64(n))
+	var pending atomic.Int64
+	pending.Store(int64(n))
 	done := make(chan struct{})
-	settle := func(i int, err error) { // the entity's goroutine runs it
+	finish := func(i int, err error) { // the entity's goroutine runs it
 		if err != nil {
-			refusal(&out[i], err)
+			setRefusal(&out[i], err)
 		}
-		if open.Add(-1) == 0 {
+		if pending.Add(-1) == 0 {
 			close(done)
 		}
 	}
 	for i, job := range req.Jobs {
 		res.Jobs[i] = &out[i]
-		id, cmd, err := a.submission(ctx, c, now, job)
+		id, cmd, err := a.submission(ctx, c, current, job)
 		if err != nil {
-			settle(i, err)
+			finish(i, err)
 			continue
 		}
 		out[i].Id = id
-		a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { settle(i, err) })
+		a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { finish(i, err) })
 	}
 	select {
 	case <-done:
@@ -85,7 +85,7 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 }
 
 // refusal fills in the answer for one job of a batch.
-func refusal(to *operatorv1.SubmittedJob, err error) {
+func setRefusal(to *operatorv1.SubmittedJob, err error) {
 	err = toConnect(err)
 	to.Id, to.Code = "", uint32(connect.CodeOf(err))
 	to.Detail = err.Error()
@@ -95,8 +95,8 @@ func refusal(to *operatorv1.SubmittedJob, err error) {
 }
 
 // submission is the id of a job and the command that submits it.
-func (a *API) submission(ctx context.Context, c *caller, now standing, job *operatorv1.NewJob) (string, *eventv1.Command, error) {
-	cmd, err := a.prepareJob(ctx, c, now, job)
+func (a *API) submission(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (string, *eventv1.Command, error) {
+	cmd, err := a.prepareJob(ctx, c, current, job)
 	if err != nil {
 		return "", nil, err
 	}
@@ -105,27 +105,27 @@ func (a *API) submission(ctx context.Context, c *caller, now standing, job *oper
 }
 
 // prepareJob checks a job, stores its payload and resolves its policy.
-func (a *API) prepareJob(ctx context.Context, c *caller, now standing, job *operatorv1.NewJob) (*eventv1.Command_SubmitJob, error) {
+func (a *API) prepareJob(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (*eventv1.Command_SubmitJob, error) {
 	spec := job.GetSpec()
 	if spec == nil {
-		return nil, refuse("spec", "is needed")
+		return nil, invalidField("spec", "is needed")
 	}
-	tenant, err := c.tenantOf(spec.Tenant)
+	tenant, err := c.resolveTenant(spec.Tenant)
 	if err != nil {
 		return nil, err
 	}
 	spec.Tenant = tenant
-	if err := c.checkWork(spec, now.policy); err != nil {
+	if err := c.checkSpec(spec, current.policy); err != nil {
 		return nil, err
 	}
 	if err := a.checkModule(ctx, tenant, spec.Module); err != nil {
 		return nil, err
 	}
-	policy, err := now.resolve(spec.Kind, job.Overrides)
+	policy, err := current.resolve(spec.Kind, job.Overrides)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.prepareInput(ctx, spec, job.Payload, now.policy.GetMaxInputBytes()); err != nil {
+	if err := a.prepareInput(ctx, spec, job.Payload, current.policy.GetMaxInputBytes()); err != nil {
 		return nil, err
 	}
 	return &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy}}, nil
@@ -135,12 +135,12 @@ func (a *API) prepareJob(ctx context.Context, c *caller, now standing, job *oper
 func (a *API) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload []byte, limit uint64) error {
 	if len(payload) > 0 {
 		if spec.Input != nil {
-			return refuse("payload", "give the payload or the input, not both")
+			return invalidField("payload", "give the payload or the input, not both")
 		}
 		if uint64(len(payload)) > limit {
-			return refuse("payload", "above the deployment's max_input_bytes")
+			return invalidField("payload", "above the deployment's max_input_bytes")
 		}
-		ref, err := a.keep(ctx, payload)
+		ref, err := a.storeBlob(ctx, payload)
 		spec.Input = ref
 		if err != nil {
 			return err
@@ -157,13 +157,13 @@ func (a *API) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload [
 	if err := a.checkShared(ctx, spec.Tenant, spec.GetShared()); err != nil {
 		return err
 	}
-	return a.checkKey(ctx, spec.Tenant, spec.GetProof())
+	return a.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
 }
 
 // checkShared refuses shared data that is not there, or that no job may have.
 func (a *API) checkShared(ctx context.Context, tenant string, shared []*eventv1.BlobRef) error {
 	if len(shared) > job.MaxShared {
-		return refuse("shared", "at most 64 blobs")
+		return invalidField("shared", "at most 64 blobs")
 	}
 	left := job.MaxSharedBytes
 	for _, b := range shared {
@@ -171,7 +171,7 @@ func (a *API) checkShared(ctx context.Context, tenant string, shared []*eventv1.
 			return err
 		}
 		if b.Size == 0 {
-			return refuse("shared", "has no bytes")
+			return invalidField("shared", "has no bytes")
 		}
 		left -= b.Size
 	}

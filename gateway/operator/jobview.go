@@ -29,7 +29,7 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	if timed, ok := f.(interface{ GetAtUs() int64 }); ok && timed.GetAtUs() != 0 {
 		atUs = timed.GetAtUs()
 	}
-	v.rounds = tellRounds(v.rounds, f, atUs)
+	v.rounds = applyToRounds(v.rounds, f, atUs)
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
 		j.Spec, j.Policy = secrecy.WithoutAnswer(f.Spec), f.Policy
@@ -65,7 +65,7 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 // hideOutputs takes away what the caller must not see: the results of a job that may still be computed, and every
 // result from those who see no content.
 func (v *jobView) hideOutputs(c *caller) {
-	if secrecy.Ends(v.job.State) && c.is(workers) {
+	if secrecy.Ends(v.job.State) && c.hasRole(submitters) {
 		return
 	}
 	for i, r := range v.job.Replicas {
@@ -73,7 +73,7 @@ func (v *jobView) hideOutputs(c *caller) {
 		r.Output = nil
 		v.job.Replicas[i] = r
 	}
-	if v.job.Verdict != nil && !c.is(workers) {
+	if v.job.Verdict != nil && !c.hasRole(submitters) {
 		v.job.Verdict = withoutOutput(v.job.Verdict)
 	}
 }
@@ -118,7 +118,7 @@ func (a *API) readJob(ctx context.Context, c *caller, id string) (*jobView, erro
 	if err != nil {
 		return nil, err
 	}
-	if v.job.Spec == nil || !c.sees(v.job.Spec.Tenant) {
+	if v.job.Spec == nil || !c.canAccess(v.job.Spec.Tenant) {
 		return nil, fmt.Errorf("%w: %s", errNotFound, stream)
 	}
 	return v, nil
@@ -140,7 +140,7 @@ func (a *API) jobSpec(ctx context.Context, c *caller, id string) (*eventv1.JobSp
 	if err != nil {
 		return nil, err
 	}
-	if spec == nil || !c.sees(spec.Tenant) {
+	if spec == nil || !c.canAccess(spec.Tenant) {
 		return nil, fmt.Errorf("%w: %s", errNotFound, stream)
 	}
 	return spec, nil

@@ -24,7 +24,7 @@ type jsonReader struct{ *jsontext.Decoder }
 
 func (r jsonReader) message(m protoreflect.MessageDescriptor) error {
 	if r.PeekKind() != '{' {
-		return r.single()
+		return r.scalar()
 	}
 	if _, err := r.ReadToken(); err != nil {
 		return err
@@ -36,7 +36,7 @@ func (r jsonReader) message(m protoreflect.MessageDescriptor) error {
 		}
 		f := fieldNamed(m, name.String())
 		if f == nil {
-			return r.refuse("unknown field" + meant(name.String(), fieldNames(m)))
+			return r.errorAtPath("unknown field" + suggestName(name.String(), fieldNames(m)))
 		}
 		if err := r.field(f); err != nil {
 			return err
@@ -53,10 +53,10 @@ func (r jsonReader) field(f protoreflect.FieldDescriptor) error {
 	if _, err := r.ReadToken(); err != nil {
 		return err
 	}
-	limit := bounds[f.FullName()]
+	limit := repeatedLimits[f.FullName()]
 	for n := 0; r.PeekKind() != ']'; n++ {
 		if n == limit {
-			return refuse(strings.TrimSuffix(r.place(), fmt.Sprintf("[%d]", n-1)), fmt.Sprintf("at most %d of them", limit))
+			return invalidField(strings.TrimSuffix(r.path(), fmt.Sprintf("[%d]", n-1)), fmt.Sprintf("at most %d of them", limit))
 		}
 		if err := r.value(f); err != nil {
 			return err
@@ -68,21 +68,21 @@ func (r jsonReader) field(f protoreflect.FieldDescriptor) error {
 
 func (r jsonReader) value(f protoreflect.FieldDescriptor) error {
 	if f.IsMap() { // no request has one; a test looks
-		return r.refuse("is not taken as JSON")
+		return r.errorAtPath("is not taken as JSON")
 	}
 	if f.Message() != nil {
 		return r.message(f.Message())
 	}
 	if f.Enum() == nil {
-		return r.single()
+		return r.scalar()
 	}
 	return r.enum(f.Enum())
 }
 
 // single skips a value that holds no others.
-func (r jsonReader) single() error {
+func (r jsonReader) scalar() error {
 	if k := r.PeekKind(); k == '{' || k == '[' {
-		return r.refuse("is a single value, not an object or a list")
+		return r.errorAtPath("is a single value, not an object or a list")
 	}
 	return r.SkipValue()
 }
@@ -90,7 +90,7 @@ func (r jsonReader) single() error {
 func (r jsonReader) enum(e protoreflect.EnumDescriptor) error {
 	k := r.PeekKind()
 	if k != '"' && k != '0' {
-		return r.single()
+		return r.scalar()
 	}
 	token, err := r.ReadToken()
 	if err != nil {
@@ -100,7 +100,7 @@ func (r jsonReader) enum(e protoreflect.EnumDescriptor) error {
 	if k == '0' {
 		n, err := strconv.ParseFloat(token.String(), 64)
 		if err != nil || n != math.Trunc(n) || math.Abs(n) > math.MaxInt32 || values.ByNumber(protoreflect.EnumNumber(n)) == nil {
-			return r.refuse("unknown value " + quoted(token.String()))
+			return r.errorAtPath("unknown value " + quoted(token.String()))
 		}
 		return nil
 	}
@@ -111,27 +111,27 @@ func (r jsonReader) enum(e protoreflect.EnumDescriptor) error {
 	for i := range names {
 		names[i] = string(values.Get(i).Name())
 	}
-	return r.refuse("unknown value " + quoted(token.String()) + meant(token.String(), names))
+	return r.errorAtPath("unknown value " + quoted(token.String()) + suggestName(token.String(), names))
 }
 
-func (r jsonReader) refuse(why string) error { return refuse(r.place(), why) }
+func (r jsonReader) errorAtPath(why string) error { return invalidField(r.path(), why) }
 
 // place is the name of what was read last.
-func (r jsonReader) place() string {
-	var place strings.Builder
+func (r jsonReader) path() string {
+	var path strings.Builder
 	depth := 0
 	for part := range r.StackPointer().Tokens() {
 		depth++
 		switch kind, _ := r.StackIndex(depth); {
 		case kind == '[':
-			place.WriteString("[" + part + "]")
-		case place.Len() > 0:
-			place.WriteString("." + plainName(part))
+			path.WriteString("[" + part + "]")
+		case path.Len() > 0:
+			path.WriteString("." + quoteIfNeeded(part))
 		default:
-			place.WriteString(plainName(part))
+			path.WriteString(quoteIfNeeded(part))
 		}
 	}
-	return cmp.Or(place.String(), "request")
+	return cmp.Or(path.String(), "request")
 }
 
 // fieldNamed finds a field by either of the names that protojson takes.
@@ -156,7 +156,7 @@ const maxWord = 64
 func quoted(s string) string { return strconv.QuoteToASCII(shorten(s, maxWord)) }
 
 // plainName leaves a name as it is, unless it could be taken for something else.
-func plainName(s string) string {
+func quoteIfNeeded(s string) string {
 	odd := func(c rune) bool {
 		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '_' || c == '-')
 	}
@@ -167,20 +167,20 @@ func plainName(s string) string {
 }
 
 // meant proposes the name that was probably meant; nothing when none is near.
-func meant(word string, names []string) string {
+func suggestName(word string, names []string) string {
 	if len(word) > maxWord || len(names) == 0 {
 		return ""
 	}
-	distance := func(name string) int { return editDistance(bare(word), bare(name)) }
+	distance := func(name string) int { return editDistance(normalizeName(word), normalizeName(name)) }
 	best := slices.MinFunc(names, func(a, b string) int { return cmp.Compare(distance(a), distance(b)) })
-	if distance(best) > 2 || distance(best) >= len(bare(best))/2 && bare(best) != bare(word) {
+	if distance(best) > 2 || distance(best) >= len(normalizeName(best))/2 && normalizeName(best) != normalizeName(word) {
 		return ""
 	}
 	return "; did you mean " + best + "?"
 }
 
 // bare is a name without what spellings differ in.
-func bare(s string) string {
+func normalizeName(s string) string {
 	return strings.ToLower(strings.NewReplacer("-", "", "_", "", " ", "").Replace(s))
 }
 

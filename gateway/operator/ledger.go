@@ -13,15 +13,15 @@ import (
 
 // Limits of LedgerService. Whoever waits for its turn longer than maxTurn is refused.
 const (
-	maxScans   = 8  // calls at once that look through blocks or accounts
-	maxChecks  = 4  // verifications of a transaction's signatures at once
-	maxProofs  = 64 // proofs made at once
-	maxChanges = 64 // proofs of changed validators in an answer
-	maxLook    = 20_000
+	maxScans       = 8  // calls at once that look through blocks or accounts
+	maxChecks      = 4  // verifications of a transaction's signatures at once
+	maxProofs      = 64 // proofs made at once
+	maxChanges     = 64 // proofs of changed validators in an answer
+	maxAccountScan = 20_000
 )
 
 // shared is the ledger, or why there is none.
-func (a *API) shared() (Ledger, error) {
+func (a *API) requireLedger() (Ledger, error) {
 	if a.deps.Ledger == nil {
 		return nil, errNoMesh
 	}
@@ -30,29 +30,29 @@ func (a *API) shared() (Ledger, error) {
 
 // GetLedger says how the ledger stands.
 func (a *API) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
-	s, here := l.State(), l.Standing()
+	s, status := l.State(), l.Standing()
 	head, root := s.Head(), s.Root()
 	return &operatorv1.GetLedgerResponse{
-		ChainId: s.Chain(), Genesis: here.Genesis[:], Height: s.Height(), Block: head[:], State: root[:], TimeUs: s.TimeUs(),
-		LowHeight: here.Low, SnapshotHeight: here.Snapshot, Params: s.Params(), Supply: s.Supply(), Validators: s.Validators(),
-		Accounts: s.CountAccounts(), Consensus: here.Consensus, Settlement: here.Settlement,
+		ChainId: s.Chain(), Genesis: status.Genesis[:], Height: s.Height(), Block: head[:], State: root[:], TimeUs: s.TimeUs(),
+		LowHeight: status.Low, SnapshotHeight: status.Snapshot, Params: s.Params(), Supply: s.Supply(), Validators: s.Validators(),
+		Accounts: s.CountAccounts(), Consensus: status.Consensus, Settlement: status.Settlement,
 	}, nil
 }
 
 // GetGenesis answers the bytes that the chain begins with.
 func (a *API) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (*operatorv1.GetGenesisResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
-	if err := a.scans.enter(ctx); err != nil {
+	if err := a.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.leave()
+	defer a.scans.release()
 	encoded, err := l.Genesis()
 	if err != nil {
 		return nil, err
@@ -62,19 +62,19 @@ func (a *API) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (
 
 // GetProof proves what lies at a place of the state, or that nothing does.
 func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
-	place, err := placeOf(req)
+	key, err := stateKeyOf(req)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.proofs.enter(ctx); err != nil {
+	if err := a.proofs.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.proofs.leave()
-	header, certificate, proof, err := l.Prove(place)
+	defer a.proofs.release()
+	header, certificate, proof, err := l.Prove(key)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*o
 }
 
 // placeOf finds where in the state lies what is asked for.
-func placeOf(req *operatorv1.GetProofRequest) (ledger.Hash, error) {
+func stateKeyOf(req *operatorv1.GetProofRequest) (ledger.Hash, error) {
 	switch p := req.Place.(type) {
 	case *operatorv1.GetProofRequest_Account:
 		return seal.AccountKey(p.Account), checkPublicKey("account", p.Account)
@@ -91,25 +91,25 @@ func placeOf(req *operatorv1.GetProofRequest) (ledger.Hash, error) {
 	case *operatorv1.GetProofRequest_Anchor:
 		return seal.AnchorKey(p.Anchor), checkPublicKey("anchor", p.Anchor)
 	case *operatorv1.GetProofRequest_Settled:
-		return seal.SettledKey(p.Settled.GetOrchestrator(), p.Settled.GetJob()), checkJobPlace("settled", p.Settled)
+		return seal.SettledKey(p.Settled.GetOrchestrator(), p.Settled.GetJob()), checkJobKey("settled", p.Settled)
 	case *operatorv1.GetProofRequest_Escrow:
-		return seal.EscrowKey(p.Escrow.GetOrchestrator(), p.Escrow.GetJob()), checkJobPlace("escrow", p.Escrow)
+		return seal.EscrowKey(p.Escrow.GetOrchestrator(), p.Escrow.GetJob()), checkJobKey("escrow", p.Escrow)
 	case *operatorv1.GetProofRequest_Supply:
 		return seal.SupplyKey(), nil
 	case *operatorv1.GetProofRequest_Params:
 		return seal.ParamsKey(), nil
 	case *operatorv1.GetProofRequest_Penalty:
 		at := p.Penalty
-		err := checkJobPlace("penalty", &operatorv1.JobPlace{Orchestrator: at.GetOrchestrator(), Job: at.GetJob()})
+		err := checkJobKey("penalty", &operatorv1.JobPlace{Orchestrator: at.GetOrchestrator(), Job: at.GetJob()})
 		if err == nil {
 			err = checkPublicKey("penalty.worker", at.GetWorker())
 		}
 		return seal.PenaltyKey(at.GetOrchestrator(), at.GetWorker(), at.GetJob()), err
 	}
-	return ledger.Hash{}, refuse("place", "is missing")
+	return ledger.Hash{}, invalidField("place", "is missing")
 }
 
-func checkJobPlace(field string, p *operatorv1.JobPlace) error {
+func checkJobKey(field string, p *operatorv1.JobPlace) error {
 	if err := checkPublicKey(field+".orchestrator", p.GetOrchestrator()); err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func checkJobPlace(field string, p *operatorv1.JobPlace) error {
 
 func checkPublicKey(field string, key []byte) error {
 	if len(key) != ed25519.PublicKeySize {
-		return refuse(field, "32 bytes")
+		return invalidField(field, "32 bytes")
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func checkPublicKey(field string, key []byte) error {
 // checkJobName refuses what names a job on no ledger.
 func checkJobName(field, job string) error {
 	if job == "" || len(job) > ledger.MaxJobBytes || !utf8.ValidString(job) {
-		return refuse(field, "1 to 128 bytes")
+		return invalidField(field, "1 to 128 bytes")
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func checkJobName(field, job string) error {
 // ListAccounts lists accounts in the order of their places in the state. A page looks at maxLook entries of the state at
 // most, so it may be empty although there are more.
 func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -147,15 +147,15 @@ func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequ
 		return nil, readmodel.ErrPage
 	}
 	copy(from[:], page.After)
-	if err := a.scans.enter(ctx); err != nil {
+	if err := a.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.leave()
+	defer a.scans.release()
 	s := l.State()
 	res := &operatorv1.ListAccountsResponse{Height: s.Height()}
 	var next ledger.Hash
 	var more bool
-	if res.Accounts, next, more = s.AccountsFrom(from, page.Limit, maxLook); more {
+	if res.Accounts, next, more = s.AccountsFrom(from, page.Limit, maxAccountScan); more {
 		res.NextPageToken = cursor.token(string(next[:]))
 	}
 	return res, nil
@@ -163,18 +163,18 @@ func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequ
 
 // ListValidatorChanges proves how the validators of a version became those of today.
 func (a *API) ListValidatorChanges(ctx context.Context, req *operatorv1.ListValidatorChangesRequest) (*operatorv1.ListValidatorChangesResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
 	after := max(req.AfterVersion, 1) // that of genesis
 	if after > l.State().Validators().GetVersion() {
-		return nil, refuse("after_version", "there is no such version yet")
+		return nil, invalidField("after_version", "there is no such version yet")
 	}
-	if err := a.scans.enter(ctx); err != nil {
+	if err := a.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.leave()
+	defer a.scans.release()
 	changes, more, err := l.Changes(after, maxChanges)
 	if err != nil {
 		return nil, err

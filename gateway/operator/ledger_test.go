@@ -21,27 +21,27 @@ import (
 const receiptOK = ledgerv1.ReceiptCode_RECEIPT_CODE_OK
 
 // shared is a world with a ledger.
-type shared struct {
+type ledgerWorld struct {
 	*operatortest.World
 	op.LedgerServiceClient // without a token
 	Ledger                 *operatortest.Ledger
 }
 
-func share(t testing.TB, cfg operator.Config, accounts int) *shared {
+func startWithLedger(t testing.TB, cfg operator.Config, accounts int) *ledgerWorld {
 	t.Helper()
 	l := operatortest.NewLedger(t, accounts)
 	w := operatortest.StartWith(t, cfg, func(d *operator.Deps) { d.Ledger = l })
-	return &shared{w, op.NewLedgerServiceClient(operatortest.Client(""), w.URL), l}
+	return &ledgerWorld{w, op.NewLedgerServiceClient(operatortest.Client(""), w.URL), l}
 }
 
 // transfer makes a transaction that waits for nothing.
-func (s *shared) transfer(from, to int, amount uint64) (tx []byte) {
+func (s *ledgerWorld) transfer(from, to int, amount uint64) (tx []byte) {
 	s.Ledger.Make(func(m *chaintest.Maker) { tx = m.Transfer(chaintest.Key(from), chaintest.Key(to), amount) })
 	return tx
 }
 
 // mineNext makes a block as soon as something waits.
-func (s *shared) mineNext(ctx context.Context) {
+func (s *ledgerWorld) mineNext(ctx context.Context) {
 	select {
 	case <-s.Ledger.Longer(0):
 		s.Ledger.Mine()
@@ -51,8 +51,8 @@ func (s *shared) mineNext(ctx context.Context) {
 
 // TestTransactionOfAStranger is the whole way of somebody who has a key and no token: submit, see it in a block, and prove
 // to oneself what it did, believing nothing but genesis.
-func TestTransactionOfAStranger(t *testing.T) {
-	s := share(t, guarded(), 3)
+func TestAnonymousClientSubmitsAndProvesTransaction(t *testing.T) {
+	s := startWithLedger(t, configWithTokens(), 3)
 	ctx := t.Context()
 	tx := s.transfer(1000, 2000, 7)
 	go s.mineNext(ctx)
@@ -73,7 +73,7 @@ func TestTransactionOfAStranger(t *testing.T) {
 	s.Ledger.Swap(4)
 	s.Ledger.Swap(5)
 	s.Ledger.Mine()
-	client := trusting(t, s)
+	client := lightClient(t, s)
 	changes, err := s.ListValidatorChanges(ctx, &operatorv1.ListValidatorChangesRequest{})
 	if err != nil || len(changes.Changes) != 2 || changes.More {
 		t.Fatal(changes, err)
@@ -126,7 +126,7 @@ func TestTransactionOfAStranger(t *testing.T) {
 }
 
 // trusting is a client that knows the genesis that the server gave out.
-func trusting(t *testing.T, s *shared) *light.Client {
+func lightClient(t *testing.T, s *ledgerWorld) *light.Client {
 	t.Helper()
 	res, err := s.GetGenesis(t.Context(), &operatorv1.GetGenesisRequest{})
 	if err != nil {
@@ -139,8 +139,8 @@ func trusting(t *testing.T, s *shared) *light.Client {
 	return &light.Client{Chain: g.ChainId, Validators: &ledgerv1.ValidatorSet{Version: 1, Validators: g.Validators}}
 }
 
-func TestLedgerAtAGlance(t *testing.T) {
-	s := share(t, operator.Config{}, 3)
+func TestGetLedger(t *testing.T) {
+	s := startWithLedger(t, operator.Config{}, 3)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(5, 2) })
 	res, err := s.GetLedger(t.Context(), &operatorv1.GetLedgerRequest{})
 	if err != nil {
@@ -160,7 +160,7 @@ func TestLedgerAtAGlance(t *testing.T) {
 
 // TestBlocksAreFound by height and by hash, from genesis to the last.
 func TestBlocksAreFound(t *testing.T) {
-	s := share(t, guarded(), 3)
+	s := startWithLedger(t, configWithTokens(), 3)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(45, 1) })
 	var rows []*operatorv1.BlockSummary
 	req := &operatorv1.ListBlocksRequest{PageSize: 7}
@@ -211,8 +211,8 @@ func TestBlocksAreFound(t *testing.T) {
 }
 
 // TestBlocksInARow are those that are found one by one; what is not there is refused as it is there.
-func TestBlocksInARow(t *testing.T) {
-	s := share(t, guarded(), 3)
+func TestGetBlocksMatchesGetBlock(t *testing.T) {
+	s := startWithLedger(t, configWithTokens(), 3)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(300, 1) })
 	ask := func(from uint64, limit uint32) (*operatorv1.GetBlocksResponse, error) {
 		return s.GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: from, Limit: limit})
@@ -253,8 +253,8 @@ func TestBlocksInARow(t *testing.T) {
 }
 
 // TestAccountsOnPages also takes a token to another list, where it means nothing.
-func TestAccountsOnPages(t *testing.T) {
-	s := share(t, guarded(), 30)
+func TestListAccountsPaging(t *testing.T) {
+	s := startWithLedger(t, configWithTokens(), 30)
 	seen := map[string]uint64{}
 	req := &operatorv1.ListAccountsRequest{PageSize: 7}
 	for {
@@ -298,7 +298,7 @@ func TestWithoutAMesh(t *testing.T) {
 }
 
 func TestMeshIsForViewers(t *testing.T) {
-	w := operatortest.StartWith(t, guarded(), func(d *operator.Deps) {
+	w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) {
 		d.Mesh = func(context.Context) (*operatorv1.GetMeshResponse, error) {
 			return &operatorv1.GetMeshResponse{Peer: "me", Routes: 3}, nil
 		}

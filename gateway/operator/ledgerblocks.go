@@ -15,19 +15,19 @@ import (
 
 // Limits of what one call looks at.
 const (
-	maxBlocks     = 128
-	defaultBlocks = 20
-	maxBlockBytes = 16 << 20 // of blocks that are read
-	maxRun        = 256      // blocks of an answer of GetBlocks
-	maxRunBytes   = 4 << 20  // of such an answer, unless it is one block: what clients of gRPC take without being told to
-	maxHashes     = 10_000   // last blocks that are found by their hash
-	maxLearned    = 2000     // of them that one call reads
-	maxLearnBytes = 64 << 20 // the same, in bytes
+	maxBlocks      = 128
+	defaultBlocks  = 20
+	maxBlockBytes  = 16 << 20 // of blocks that are read
+	maxRun         = 256      // blocks of an answer of GetBlocks
+	maxRunBytes    = 4 << 20  // of such an answer, unless it is one block: what clients of gRPC take without being told to
+	maxHashes      = 10_000   // last blocks that are found by their hash
+	maxIndexBlocks = 2000     // of them that one call reads
+	maxIndexBytes  = 64 << 20 // the same, in bytes
 )
 
 // GetBlock returns a block with what became of its transactions.
 func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -40,33 +40,33 @@ func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*o
 			return nil, err
 		}
 	default:
-		return nil, refuse("which", "is missing")
+		return nil, invalidField("which", "is missing")
 	}
 	b, err := a.readBlock(ctx, l, height)
 	if err != nil {
 		return nil, err
 	}
-	return answerOf(b), nil
+	return blockResponse(b), nil
 }
 
-func answerOf(b LedgerBlock) *operatorv1.GetBlockResponse {
+func blockResponse(b LedgerBlock) *operatorv1.GetBlockResponse {
 	return &operatorv1.GetBlockResponse{Hash: b.Hash[:], Block: b.Block, Receipts: b.Receipts}
 }
 
 // readBlock reads a block when it is the caller's turn.
 func (a *API) readBlock(ctx context.Context, l Ledger, height uint64) (LedgerBlock, error) {
-	if err := a.scans.enter(ctx); err != nil {
+	if err := a.scans.acquire(ctx); err != nil {
 		return LedgerBlock{}, err
 	}
-	defer a.scans.leave()
+	defer a.scans.release()
 	b, err := l.Block(height)
-	visitorOf(ctx).pay(proto.Size(b.Block) / bytesRead)
+	anonymousClientOf(ctx).charge(proto.Size(b.Block) / readBytesPerUnit)
 	return b, err
 }
 
 // GetBlocks returns blocks that follow each other, the oldest first.
 func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -74,12 +74,12 @@ func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (
 	if n == 0 {
 		n = maxRun
 	}
-	if err := a.scans.enter(ctx); err != nil {
+	if err := a.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.leave()
+	defer a.scans.release()
 	run, read, err := readRun(ctx, l, req.From, n)
-	visitorOf(ctx).pay((len(run)+blocksRun-1)/blocksRun + read/bytesRead)
+	anonymousClientOf(ctx).charge((len(run)+blocksPerUnit-1)/blocksPerUnit + read/readBytesPerUnit)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func readRun(ctx context.Context, l Ledger, from uint64, n int) (run []*operator
 		case err != nil:
 			return nil, read, err
 		}
-		next := answerOf(b)
+		next := blockResponse(b)
 		bytes := proto.Size(next)
 		field := 1 + protowire.SizeBytes(bytes) // of the answer
 		read += bytes
@@ -118,7 +118,7 @@ func readRun(ctx context.Context, l Ledger, from uint64, n int) (run []*operator
 // heightOf finds one of the last blocks, or genesis.
 func (a *API) heightOf(ctx context.Context, l Ledger, hash []byte) (uint64, error) {
 	if len(hash) != len(ledger.Hash{}) {
-		return 0, refuse("hash", "32 bytes")
+		return 0, invalidField("hash", "32 bytes")
 	}
 	want := ledger.Hash(hash)
 	switch s := l.State(); want {
@@ -127,41 +127,43 @@ func (a *API) heightOf(ctx context.Context, l Ledger, hash []byte) (uint64, erro
 	case s.Head():
 		return s.Height(), nil
 	}
-	return a.hashes.find(ctx, l, want)
+	return a.blockHashes.find(ctx, l, want)
 }
 
 // hashIndex knows the heights of the last blocks by their hashes. It fills when it is asked, each block once, and a part of
 // them at a time: as it has one turn, whoever has it fill waits for nobody and keeps nobody else from reading blocks.
 type hashIndex struct {
-	turn turns                  // one: all below is its
-	at   map[ledger.Hash]uint64 // of the blocks from lo until before hi
-	hash map[uint64]ledger.Hash
-	lo   uint64
-	hi   uint64
-	keep uint64 // blocks
-	left learning
+	lock     semaphore              // one: all below is its
+	heights  map[ledger.Hash]uint64 // of the blocks from lo until before hi
+	hashes   map[uint64]ledger.Hash
+	lo       uint64
+	hi       uint64
+	capacity uint64 // blocks
+	budget   indexBudget
 }
 
 // learning is what one call may still read.
-type learning struct{ blocks, bytes int }
+type indexBudget struct{ blocks, bytes int }
 
-func newHashIndex(keep uint64) *hashIndex { return &hashIndex{turn: make(turns, 1), keep: keep} }
+func newHashIndex(keep uint64) *hashIndex {
+	return &hashIndex{lock: make(semaphore, 1), capacity: keep}
+}
 
 func (x *hashIndex) find(ctx context.Context, l Ledger, want ledger.Hash) (uint64, error) {
-	if err := x.turn.enter(ctx); err != nil {
+	if err := x.lock.acquire(ctx); err != nil {
 		return 0, err
 	}
-	defer x.turn.leave()
-	if height := x.at[want]; height != 0 {
+	defer x.lock.release()
+	if height := x.heights[want]; height != 0 {
 		return height, nil
 	}
-	x.left = learning{maxLearned, maxLearnBytes}
+	x.budget = indexBudget{maxIndexBlocks, maxIndexBytes}
 	top := l.State().Height() + 1
-	if err := x.rise(ctx, l, top); err != nil {
+	if err := x.advance(ctx, l, top); err != nil {
 		return 0, err
 	}
-	for x.at[want] == 0 && x.lo > 1 && x.hi-x.lo < x.keep {
-		err := x.learn(ctx, l, x.lo-1)
+	for x.heights[want] == 0 && x.lo > 1 && x.hi-x.lo < x.capacity {
+		err := x.indexBlock(ctx, l, x.lo-1)
 		if errors.Is(err, ErrLedgerPruned) {
 			break
 		}
@@ -170,52 +172,52 @@ func (x *hashIndex) find(ctx context.Context, l Ledger, want ledger.Hash) (uint6
 		}
 		x.lo--
 	}
-	if height := x.at[want]; height != 0 {
+	if height := x.heights[want]; height != 0 {
 		return height, nil
 	}
-	return 0, fmt.Errorf("%w: block %x, or it is none of the last %d", ErrNotOnLedger, want, x.keep)
+	return 0, fmt.Errorf("%w: block %x, or it is none of the last %d", ErrNotOnLedger, want, x.capacity)
 }
 
 // rise learns the blocks that are new, and forgets those that are too old for it.
-func (x *hashIndex) rise(ctx context.Context, l Ledger, top uint64) error {
-	if x.at == nil || top-x.hi > x.keep {
-		x.at, x.hash, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
+func (x *hashIndex) advance(ctx context.Context, l Ledger, top uint64) error {
+	if x.heights == nil || top-x.hi > x.capacity {
+		x.heights, x.hashes, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
 	}
 	for ; x.hi < top; x.hi++ {
-		err := x.learn(ctx, l, x.hi)
+		err := x.indexBlock(ctx, l, x.hi)
 		if errors.Is(err, ErrLedgerPruned) { // the chain went on from a snapshot: begin anew above it
-			x.at, x.hash, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
+			x.heights, x.hashes, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
 			return nil
 		}
 		if err != nil {
 			return err
 		}
 	}
-	for ; x.hi-x.lo > x.keep; x.lo++ {
-		delete(x.at, x.hash[x.lo])
-		delete(x.hash, x.lo)
+	for ; x.hi-x.lo > x.capacity; x.lo++ {
+		delete(x.heights, x.hashes[x.lo])
+		delete(x.hashes, x.lo)
 	}
 	return nil
 }
 
-func (x *hashIndex) learn(ctx context.Context, l Ledger, height uint64) error {
+func (x *hashIndex) indexBlock(ctx context.Context, l Ledger, height uint64) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if x.left.blocks <= 0 || x.left.bytes <= 0 {
-		return errLearning
+	if x.budget.blocks <= 0 || x.budget.bytes <= 0 {
+		return errIndexing
 	}
 	b, err := l.Block(height)
 	if err == nil {
-		x.at[b.Hash], x.hash[height] = height, b.Hash
-		x.left = learning{x.left.blocks - 1, x.left.bytes - proto.Size(b.Block)}
+		x.heights[b.Hash], x.hashes[height] = height, b.Hash
+		x.budget = indexBudget{x.budget.blocks - 1, x.budget.bytes - proto.Size(b.Block)}
 	}
 	return err
 }
 
 // ListBlocks lists blocks, the newest first. A page ends early when its blocks are large.
 func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -223,28 +225,28 @@ func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest)
 	if n == 0 {
 		n = defaultBlocks
 	}
-	if err := a.scans.enter(ctx); err != nil {
+	if err := a.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.leave()
+	defer a.scans.release()
 	before := l.State().Height() + 1
 	if req.Before != 0 {
 		before = min(before, req.Before)
 	}
 	res := &operatorv1.ListBlocksResponse{}
 	before, read, err := eachBlock(ctx, l, before, n, func(_ uint64, b LedgerBlock) (bool, error) {
-		row, err := summary(b)
+		row, err := blockSummary(b)
 		res.Blocks = append(res.Blocks, row)
 		return err == nil, err
 	})
-	visitorOf(ctx).pay(read / bytesRead)
+	anonymousClientOf(ctx).charge(read / readBytesPerUnit)
 	res.NextBefore = before
 	return res, err
 }
 
 // eachBlock looks at the blocks before a height, the newest first: at most n of them, or maxBlockBytes, or until see says
 // that it is enough. next is the height that it did not come below; 0 when nothing is left.
-func eachBlock(ctx context.Context, l Ledger, before uint64, n int, see func(height uint64, b LedgerBlock) (bool, error)) (next uint64, read int, err error) {
+func eachBlock(ctx context.Context, l Ledger, before uint64, n int, visit func(height uint64, b LedgerBlock) (bool, error)) (next uint64, read int, err error) {
 	for ; before > 0 && n > 0 && read < maxBlockBytes; n-- {
 		if ctx.Err() != nil {
 			return 0, read, context.Cause(ctx)
@@ -257,7 +259,7 @@ func eachBlock(ctx context.Context, l Ledger, before uint64, n int, see func(hei
 			return 0, read, err
 		}
 		read += proto.Size(b.Block)
-		more, err := see(before-1, b)
+		more, err := visit(before-1, b)
 		if err != nil || !more {
 			return before, read, err
 		}
@@ -267,7 +269,7 @@ func eachBlock(ctx context.Context, l Ledger, before uint64, n int, see func(hei
 }
 
 // summary is a block without its transactions.
-func summary(b LedgerBlock) (*operatorv1.BlockSummary, error) {
+func blockSummary(b LedgerBlock) (*operatorv1.BlockSummary, error) {
 	h := new(ledgerv1.Header)
 	if err := proto.Unmarshal(b.Block.GetBlock().GetHeader(), h); err != nil {
 		return nil, fmt.Errorf("header of block %x: %w", b.Hash, err)

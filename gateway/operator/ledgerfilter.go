@@ -31,7 +31,7 @@ func (f transactionFilter) check() error {
 }
 
 // may passes over most transactions without decoding them: keys and names of jobs lie in the bytes as they are.
-func (f transactionFilter) may(encoded []byte) bool {
+func (f transactionFilter) mayMatch(encoded []byte) bool {
 	return bytes.Contains(encoded, f.account) && bytes.Contains(encoded, []byte(f.job))
 }
 
@@ -42,14 +42,14 @@ func (f transactionFilter) matches(t *ledgerv1.Transaction) bool {
 		return true
 	}
 	for _, a := range t.Actions {
-		job, people := about(a)
+		job, accounts := actionSubjects(a)
 		if f.job != "" && job != f.job {
 			continue
 		}
 		if sender {
 			return true
 		}
-		for _, key := range people {
+		for _, key := range accounts {
 			if bytes.Equal(key, f.account) {
 				return true
 			}
@@ -59,7 +59,7 @@ func (f transactionFilter) matches(t *ledgerv1.Transaction) bool {
 }
 
 // about says of which job, and of whom beside its sender, an action speaks.
-func about(a *ledgerv1.Action) (job string, people [][]byte) {
+func actionSubjects(a *ledgerv1.Action) (job string, accounts [][]byte) {
 	switch k := a.Kind.(type) {
 	case *ledgerv1.Action_Transfer:
 		return "", [][]byte{k.Transfer.GetTo()}
@@ -74,9 +74,9 @@ func about(a *ledgerv1.Action) (job string, people [][]byte) {
 		d := k.ConsensusMismatch.GetDecision()
 		return d.GetJob(), workersOf(d)
 	case *ledgerv1.Action_Equivocation:
-		return accused(k.Equivocation)
+		return equivocationSubjects(k.Equivocation)
 	case *ledgerv1.Action_ValidatorSet:
-		return "", changed(k.ValidatorSet.GetBody())
+		return "", changedValidators(k.ValidatorSet.GetBody())
 	case *ledgerv1.Action_VoidSlash:
 		b := new(ledgerv1.SlashVoidBody)
 		if proto.Unmarshal(k.VoidSlash.GetBody(), b) != nil {
@@ -98,7 +98,7 @@ func workersOf(d *ledgerv1.Decision) (keys [][]byte) {
 	return keys
 }
 
-func accused(e *ledgerv1.Equivocation) (job string, people [][]byte) {
+func equivocationSubjects(e *ledgerv1.Equivocation) (job string, accounts [][]byte) {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
 		return "", [][]byte{k.Votes.GetValidator()}
@@ -111,7 +111,7 @@ func accused(e *ledgerv1.Equivocation) (job string, people [][]byte) {
 }
 
 // changed are the validators that a change of the set names.
-func changed(body []byte) (keys [][]byte) {
+func changedValidators(body []byte) (keys [][]byte) {
 	b := new(ledgerv1.ValidatorChangeBody)
 	if proto.Unmarshal(body, b) != nil {
 		return nil

@@ -10,7 +10,7 @@ import (
 )
 
 // TestWhomATransactionIsAbout has one of every kind, and names each key that has a part in it and each that has not.
-func TestWhomATransactionIsAbout(t *testing.T) {
+func TestTransactionFilterForEveryAction(t *testing.T) {
 	key := func(c byte) []byte { return bytes.Repeat([]byte{c}, 32) }
 	encode := func(m proto.Message) []byte {
 		b, err := proto.Marshal(m)
@@ -64,7 +64,7 @@ func TestWhomATransactionIsAbout(t *testing.T) {
 				if got := f.matches(tx); got != want {
 					t.Errorf("%s: account %c, job %q: %v", name, k, job, got)
 				}
-				if want && !f.may(encoded) {
+				if want && !f.mayMatch(encoded) {
 					t.Errorf("%s: account %c, job %q: passed over", name, k, job)
 				}
 			}
@@ -72,7 +72,7 @@ func TestWhomATransactionIsAbout(t *testing.T) {
 		if f := (transactionFilter{nil, "job"}); f.matches(tx) != c.job {
 			t.Errorf("%s: the job alone", name)
 		}
-		if f := (transactionFilter{}); !f.matches(tx) || !f.may(encoded) {
+		if f := (transactionFilter{}); !f.matches(tx) || !f.mayMatch(encoded) {
 			t.Errorf("%s: no filter", name)
 		}
 	}
@@ -83,7 +83,7 @@ func accuse(e *ledgerv1.Equivocation) *ledgerv1.Action {
 }
 
 // TestJobAndAccountAreOfOneAction: two actions of one transaction are not taken together.
-func TestJobAndAccountAreOfOneAction(t *testing.T) {
+func TestJobAndAccountMustMatchSameAction(t *testing.T) {
 	to := bytes.Repeat([]byte{1}, 32)
 	tx := &ledgerv1.Transaction{Sender: bytes.Repeat([]byte{2}, 32), Actions: []*ledgerv1.Action{
 		{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: to}}},

@@ -47,18 +47,22 @@ func stateAfter(t testing.TB, s ledger.State) ledger.State {
 }
 
 // queue is a paper chain that takes transactions.
-type queue struct {
-	*paper
-	taken [][]byte
+type fakeMempool struct {
+	*fakeChain
+	submitted [][]byte
 }
 
-func (q *queue) Check(encoded []byte) (ledger.Checked, error) { return ledger.Check("fuzz", encoded) }
+func (q *fakeMempool) Check(encoded []byte) (ledger.Checked, error) {
+	return ledger.Check("fuzz", encoded)
+}
 
-func (q *queue) Submit(_ context.Context, encoded []byte) error {
-	q.taken = append(q.taken, encoded)
+func (q *fakeMempool) Submit(_ context.Context, encoded []byte) error {
+	q.submitted = append(q.submitted, encoded)
 	return nil
 }
-func (q *queue) Find(ledger.Hash) (LedgerOutcome, error) { return LedgerOutcome{}, ErrNotOnLedger }
+func (q *fakeMempool) Find(ledger.Hash) (LedgerOutcome, error) {
+	return LedgerOutcome{}, ErrNotOnLedger
+}
 
 // FuzzSubmitTransaction: whatever comes, either it is refused with a reason of its own or the next block can hold it.
 func FuzzSubmitTransaction(f *testing.F) {
@@ -71,19 +75,19 @@ func FuzzSubmitTransaction(f *testing.F) {
 	f.Add([]byte{}, uint32(1<<31))
 	state := stateAfter(f, ledger.State{})
 	f.Fuzz(func(t *testing.T, tx []byte, wait uint32) {
-		q := &queue{paper: &paper{state: state}}
-		a := &API{deps: Deps{Ledger: q}, ctx: t.Context(), checks: make(turns, 1), visitors: newVisitors(AnonymousLimits{}.withDefaults())}
+		q := &fakeMempool{fakeChain: &fakeChain{state: state}}
+		a := &API{deps: Deps{Ledger: q}, ctx: t.Context(), checks: make(semaphore, 1), anonymous: newAnonymousClients(AnonymousLimits{}.withDefaults())}
 		if wait <= 60_000 {
 			wait = 0
 		}
 		res, err := a.SubmitTransaction(t.Context(), &operatorv1.SubmitTransactionRequest{Transaction: tx, WaitMs: wait})
 		if err != nil {
-			if code := connect.CodeOf(toConnect(err)); code != connect.CodeInvalidArgument && code != connect.CodeFailedPrecondition || len(q.taken) > 0 {
+			if code := connect.CodeOf(toConnect(err)); code != connect.CodeInvalidArgument && code != connect.CodeFailedPrecondition || len(q.submitted) > 0 {
 				t.Fatal(code, err)
 			}
 			return
 		}
-		c, err := ledger.Check("fuzz", q.taken[0])
+		c, err := ledger.Check("fuzz", q.submitted[0])
 		if id := c.ID(); err != nil || string(res.Id) != string(id[:]) {
 			t.Fatal(err)
 		}
@@ -94,13 +98,13 @@ func FuzzSubmitTransaction(f *testing.F) {
 }
 
 // FuzzPlaces has page tokens come back as anything, behind the right mark: a list goes on somewhere, or refuses them.
-func FuzzPlaces(f *testing.F) {
+func FuzzLedgerPageTokens(f *testing.F) {
 	f.Add([]byte{}, uint32(0))
-	f.Add([]byte(transactionPlace{3, 2}.token()), uint32(3))
-	f.Add([]byte(transactionPlace{1 << 60, 2047}.token()), uint32(1<<31))
+	f.Add([]byte(transactionPosition{3, 2}.token()), uint32(3))
+	f.Add([]byte(transactionPosition{1 << 60, 2047}.token()), uint32(1<<31))
 	f.Add(make([]byte, 32), uint32(9))
-	p := &paper{low: 1, state: stateAfter(f, ledger.State{})}
-	a := &API{deps: Deps{Ledger: p}, scans: make(turns, 1)}
+	p := &fakeChain{low: 1, state: stateAfter(f, ledger.State{})}
+	a := &API{deps: Deps{Ledger: p}, scans: make(semaphore, 1)}
 	token := func(place []byte, list string, filters ...any) string {
 		c, _, _ := openPage(1, "", append([]any{list}, filters...)...)
 		return c.token(string(place))

@@ -16,8 +16,8 @@ import (
 )
 
 // TestTransactionsOnPages holds every page size and filter against all transactions of a chain.
-func TestTransactionsOnPages(t *testing.T) {
-	s, ctx := share(t, operator.Config{}, 6), t.Context()
+func TestListTransactionsPaging(t *testing.T) {
+	s, ctx := startWithLedger(t, operator.Config{}, 6), t.Context()
 	type entry struct {
 		place string
 		from  int
@@ -79,8 +79,8 @@ func TestTransactionsOnPages(t *testing.T) {
 }
 
 // TestListsLookAtFewBlocks: a call whose answer would lie far back comes back with a token instead.
-func TestListsLookAtFewBlocks(t *testing.T) {
-	s := share(t, operator.Config{}, 2)
+func TestListTransactionsBoundsItsScan(t *testing.T) {
+	s := startWithLedger(t, operator.Config{}, 2)
 	s.Ledger.Make(func(m *chaintest.Maker) {
 		m.Next(m.Transfer(chaintest.Key(1000), chaintest.Key(7777), 1))
 		m.Grow(600, 0)
@@ -107,8 +107,8 @@ func TestListsLookAtFewBlocks(t *testing.T) {
 	}
 }
 
-func TestQuestionsThatAreRefused(t *testing.T) {
-	s := share(t, guarded(), 1)
+func TestInvalidLedgerQueries(t *testing.T) {
+	s := startWithLedger(t, configWithTokens(), 1)
 	short, long := []byte{1, 2}, string(bytes.Repeat([]byte{'j'}, 129))
 	place := func(p *operatorv1.GetProofRequest) func() error {
 		return func() error { _, err := s.GetProof(t.Context(), p); return err }

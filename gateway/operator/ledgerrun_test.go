@@ -17,7 +17,7 @@ import (
 )
 
 // shelf is a chain of blocks of any sizes, from block 1 on.
-type shelf struct {
+type sizedChain struct {
 	Ledger
 	sizes []int
 	low   uint64
@@ -27,12 +27,12 @@ type shelf struct {
 
 var zeros = make([]byte, 6<<20)
 
-func (s *shelf) Block(height uint64) (LedgerBlock, error) {
+func (s *sizedChain) Block(height uint64) (LedgerBlock, error) {
 	s.reads++
 	if s.read != nil {
 		s.read()
 	}
-	b := LedgerBlock{Hash: paperHash(height), Block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{}}}
+	b := LedgerBlock{Hash: fakeHash(height), Block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{}}}
 	switch {
 	case height == 0:
 		return b, nil
@@ -45,22 +45,22 @@ func (s *shelf) Block(height uint64) (LedgerBlock, error) {
 	return b, nil
 }
 
-func apiOf(l Ledger) *API { return &API{deps: Deps{Ledger: l}, scans: make(turns, 1)} }
+func apiOf(l Ledger) *API { return &API{deps: Deps{Ledger: l}, scans: make(semaphore, 1)} }
 
 // TestRunsOfBlocks: whoever goes on where an answer has ended has every block once, whatever the blocks weigh; no answer is
 // too large, and hardly a block is read in vain.
-func TestRunsOfBlocks(t *testing.T) {
+func TestGetBlocksPaging(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		size := rapid.OneOf(rapid.IntRange(0, 2000), rapid.SampledFrom([]int{1 << 20, 2<<20 - 99, 2 << 20, 3 << 20, 4<<20 - 80, 4 << 20, len(zeros)}))
 		sizes := rapid.SliceOfN(size, 0, 30).Draw(t, "sizes")
 		sizes = slices.Concat(sizes, make([]int, rapid.SampledFrom([]int{0, 255, 600}).Draw(t, "light")))
-		l := &shelf{sizes: sizes, low: uint64(rapid.IntRange(0, len(sizes)+1).Draw(t, "low"))}
+		l := &sizedChain{sizes: sizes, low: uint64(rapid.IntRange(0, len(sizes)+1).Draw(t, "low"))}
 		limit := rapid.OneOf(rapid.Just(uint32(0)), rapid.Uint32Range(1, 20), rapid.Uint32()).Draw(t, "limit")
 		first := uint64(rapid.IntRange(0, len(sizes)+2).Draw(t, "from"))
 		a, next, answers := apiOf(l), first, 0
 		for {
 			res, err := a.GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: next, Limit: limit})
-			_, want := (&shelf{sizes: sizes, low: l.low}).Block(next)
+			_, want := (&sizedChain{sizes: sizes, low: l.low}).Block(next)
 			if !errors.Is(err, want) || err != nil && res != nil {
 				t.Fatalf("block %d: %v, want %v", next, err, want)
 			}
@@ -72,7 +72,7 @@ func TestRunsOfBlocks(t *testing.T) {
 				t.Fatalf("%d blocks of %d bytes in an answer", n, proto.Size(res))
 			}
 			for _, b := range res.Blocks {
-				if want := paperHash(next); string(b.Hash) != string(want[:]) {
+				if want := fakeHash(next); string(b.Hash) != string(want[:]) {
 					t.Fatalf("%s where block %d belongs", b.Hash, next)
 				}
 				next++
@@ -89,7 +89,7 @@ func TestRunsOfBlocks(t *testing.T) {
 
 // TestFullBlocksAreReadOnce: of blocks as large as they can be only one fits, and the next one is not read in vain.
 func TestFullBlocksAreReadOnce(t *testing.T) {
-	l := &shelf{sizes: []int{2 << 20, 2 << 20, 2 << 20}}
+	l := &sizedChain{sizes: []int{2 << 20, 2 << 20, 2 << 20}}
 	res, err := apiOf(l).GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: 1})
 	if err != nil || len(res.Blocks) != 1 || l.reads != 1 {
 		t.Errorf("%d blocks after %d reads, %v", len(res.GetBlocks()), l.reads, err)
@@ -97,11 +97,11 @@ func TestFullBlocksAreReadOnce(t *testing.T) {
 }
 
 // TestAnswersAreWeighedAsTheyAreSent: four blocks of a MiB each are more than 4 MiB.
-func TestAnswersAreWeighedAsTheyAreSent(t *testing.T) {
-	l := &shelf{sizes: make([]int, 4)}
+func TestResponseLimitCountsEncodedSize(t *testing.T) {
+	l := &sizedChain{sizes: make([]int, 4)}
 	for size := 1 << 20; ; size-- {
 		l.sizes[0] = size
-		if b, err := l.Block(1); err != nil || proto.Size(answerOf(b)) == 1<<20 {
+		if b, err := l.Block(1); err != nil || proto.Size(blockResponse(b)) == 1<<20 {
 			break
 		}
 	}
@@ -115,7 +115,7 @@ func TestAnswersAreWeighedAsTheyAreSent(t *testing.T) {
 }
 
 // TestRunsArePaid for their number and for their weight, also when nobody waits for them any more.
-func TestRunsArePaid(t *testing.T) {
+func TestGetBlocksIsCharged(t *testing.T) {
 	for name, c := range map[string]struct {
 		blocks, size int
 		limit        uint32
@@ -132,16 +132,16 @@ func TestRunsArePaid(t *testing.T) {
 		"not awaited": {300, 0, 0, 100, 7, connect.CodeCanceled},
 	} {
 		synctest.Test(t, func(t *testing.T) { // nothing comes back in the meantime
-			l := &shelf{sizes: make([]int, c.blocks)}
+			l := &sizedChain{sizes: make([]int, c.blocks)}
 			for i := range l.sizes {
 				l.sizes[i] = c.size
 			}
-			v, err := newVisitors(AnonymousLimits{}.withDefaults()).enter(netip.MustParsePrefix("192.0.2.1/32"))
+			v, err := newAnonymousClients(AnonymousLimits{}.withDefaults()).begin(netip.MustParsePrefix("192.0.2.1/32"))
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer v.leave()
-			ctx, leave := context.WithCancel(withVisit(t.Context(), v))
+			defer v.end()
+			ctx, leave := context.WithCancel(withAnonymousRequest(t.Context(), v))
 			defer leave()
 			l.read = func() {
 				if l.reads == c.leave {
@@ -152,7 +152,7 @@ func TestRunsArePaid(t *testing.T) {
 			if err == nil && c.code != 0 || err != nil && connect.CodeOf(toConnect(err)) != c.code {
 				t.Errorf("%s: %v", name, err)
 			}
-			if paid := float64(v.from.burst) - v.from.limit.Tokens(); paid != c.units {
+			if paid := float64(v.client.burst) - v.client.limit.Tokens(); paid != c.units {
 				t.Errorf("%s: %v units, want %v", name, paid, c.units)
 			}
 			if c.leave > 0 && l.reads != c.leave {
@@ -168,7 +168,7 @@ func FuzzGetBlocks(f *testing.F) {
 	f.Add(uint64(1)<<63, uint32(1)<<31, uint64(0))
 	f.Add(^uint64(0), ^uint32(0), ^uint64(0))
 	f.Fuzz(func(t *testing.T, from uint64, limit uint32, low uint64) {
-		a := apiOf(&shelf{sizes: make([]int, 500), low: low})
+		a := apiOf(&sizedChain{sizes: make([]int, 500), low: low})
 		res, err := a.GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: from, Limit: limit})
 		if err != nil {
 			if connect.CodeOf(toConnect(err)) != connect.CodeNotFound || from >= low && from <= 500 || from == 0 {
@@ -180,7 +180,7 @@ func FuzzGetBlocks(f *testing.F) {
 			t.Fatalf("%d blocks", n)
 		}
 		for i, b := range res.Blocks {
-			if want := paperHash(from + uint64(i)); string(b.Hash) != string(want[:]) {
+			if want := fakeHash(from + uint64(i)); string(b.Hash) != string(want[:]) {
 				t.Fatalf("%s", b.Hash)
 			}
 		}

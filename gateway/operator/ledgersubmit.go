@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	maxWait  = time.Minute     // for a block
-	maxOffer = 5 * time.Second // for room among those that wait
+	maxWait        = time.Minute     // for a block
+	enqueueTimeout = 5 * time.Second // for room among those that wait
 )
 
 // LedgerRefusal is a transaction that could not be executed in the next block.
@@ -39,15 +39,15 @@ func (r *LedgerRefusal) Error() string {
 
 // SubmitTransaction takes a transaction to the validators, and may wait for the block that holds it.
 func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTransactionRequest) (*operatorv1.SubmitTransactionResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
 	wait := time.Duration(req.WaitMs) * time.Millisecond
 	if wait > maxWait {
-		return nil, refuse("wait_ms", "at most 60,000")
+		return nil, invalidField("wait_ms", "at most 60,000")
 	}
-	c, err := a.check(ctx, l, req.Transaction)
+	c, err := a.verifyTransaction(ctx, l, req.Transaction)
 	if err != nil {
 		return nil, err
 	}
@@ -55,20 +55,20 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 	res := &operatorv1.SubmitTransactionResponse{Id: id[:]}
 	code := l.State().Screen(c)
 	if at, err := l.Find(id); err == nil && !(tooEarly(at.Receipt) && code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK) {
-		visitorOf(ctx).pay(unitsFound)
-		return inBlock(res, at), nil
+		anonymousClientOf(ctx).charge(lookupUnits)
+		return withOutcome(res, at), nil
 	}
-	if err := fit(code); err != nil {
+	if err := checkScreenCode(code); err != nil {
 		return nil, err
 	}
-	leave := func() {}
+	release := func() {}
 	if wait > 0 { // before it is sent: who is refused has done nothing
-		if leave, err = a.visitors.wait(visitorOf(ctx)); err != nil {
+		if release, err = a.anonymous.acquireWait(anonymousClientOf(ctx)); err != nil {
 			return nil, err
 		}
 	}
-	defer leave()
-	if err := offer(ctx, l, req.Transaction); err != nil {
+	defer release()
+	if err := enqueueTransaction(ctx, l, req.Transaction); err != nil {
 		return nil, err
 	}
 	if wait == 0 {
@@ -78,20 +78,20 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 }
 
 // check verifies a transaction. Signatures are paid for by its size, as an evidence of a few hundred bytes may hold one.
-func (a *API) check(ctx context.Context, l Ledger, encoded []byte) (ledger.Checked, error) {
+func (a *API) verifyTransaction(ctx context.Context, l Ledger, encoded []byte) (ledger.Checked, error) {
 	if len(encoded) > ledger.MaxTransactionBytes {
 		return ledger.Checked{}, fmt.Errorf("%w: %d bytes, limit %d", ledger.ErrTooLarge, len(encoded), ledger.MaxTransactionBytes)
 	}
-	visitorOf(ctx).pay(len(encoded) / bytesChecked)
-	if err := a.checks.enter(ctx); err != nil {
+	anonymousClientOf(ctx).charge(len(encoded) / verifiedBytesPerUnit)
+	if err := a.checks.acquire(ctx); err != nil {
 		return ledger.Checked{}, err
 	}
-	defer a.checks.leave()
+	defer a.checks.release()
 	return l.Check(encoded)
 }
 
 // fit refuses what cannot be executed in the next block, so that it takes no place in the queue.
-func fit(code ledgerv1.ReceiptCode) error {
+func checkScreenCode(code ledgerv1.ReceiptCode) error {
 	switch code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK, ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED:
 		return nil // what was executed is found by who waits for it
@@ -100,8 +100,8 @@ func fit(code ledgerv1.ReceiptCode) error {
 }
 
 // offer submits a transaction. A queue that stays full is full.
-func offer(ctx context.Context, l Ledger, encoded []byte) error {
-	offering, cancel := context.WithTimeout(ctx, maxOffer)
+func enqueueTransaction(ctx context.Context, l Ledger, encoded []byte) error {
+	offering, cancel := context.WithTimeout(ctx, enqueueTimeout)
 	defer cancel()
 	err := l.Submit(offering, encoded)
 	if err != nil && offering.Err() != nil && ctx.Err() == nil {
@@ -125,14 +125,14 @@ func (a *API) awaitBlock(ctx context.Context, l Ledger, id ledger.Hash, wait tim
 	at, err := l.Await(closing, id)
 	switch {
 	case err == nil:
-		return inBlock(res, at), nil
+		return withOutcome(res, at), nil
 	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
 		return res, nil
 	}
 	return nil, err
 }
 
-func inBlock(res *operatorv1.SubmitTransactionResponse, at LedgerOutcome) *operatorv1.SubmitTransactionResponse {
+func withOutcome(res *operatorv1.SubmitTransactionResponse, at LedgerOutcome) *operatorv1.SubmitTransactionResponse {
 	res.Height, res.Receipt = at.Height, at.Receipt
 	return res
 }

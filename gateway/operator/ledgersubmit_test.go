@@ -19,8 +19,8 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-func TestTransactionsThatAreRefused(t *testing.T) {
-	s := share(t, guarded(), 2)
+func TestInvalidTransactions(t *testing.T) {
+	s := startWithLedger(t, configWithTokens(), 2)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(3, 0) })
 	sign := func(change func(*ledgerv1.Transaction)) []byte {
 		tx := &ledgerv1.Transaction{
@@ -64,7 +64,7 @@ func TestTransactionsThatAreRefused(t *testing.T) {
 
 // TestWaitThatEndsWithoutABlock is no failure: the transaction is on its way.
 func TestWaitThatEndsWithoutABlock(t *testing.T) {
-	s := share(t, guarded(), 1)
+	s := startWithLedger(t, configWithTokens(), 1)
 	tx := s.transfer(1000, 2000, 5)
 	for range 2 {
 		res, err := s.SubmitTransaction(t.Context(), &operatorv1.SubmitTransactionRequest{Transaction: tx, WaitMs: 30})
@@ -87,10 +87,10 @@ func (f fromAddress) Do(r *http.Request) (*http.Response, error) {
 	return operatortest.Client(f.token).Do(r)
 }
 
-func shareAmong(t *testing.T, limits operator.AnonymousLimits) (*shared, func(ip, token string) op.LedgerServiceClient) {
+func startWithAnonymousLimits(t *testing.T, limits operator.AnonymousLimits) (*ledgerWorld, func(ip, token string) op.LedgerServiceClient) {
 	t.Helper()
-	cfg := guarded()
-	cfg.Visitors, cfg.ReadTimeout = limits, patience
+	cfg := configWithTokens()
+	cfg.Visitors, cfg.ReadTimeout = limits, testTimeout
 	l := operatortest.NewLedger(t, 40)
 	w := operatortest.StartWith(t, cfg, func(d *operator.Deps) {
 		d.Ledger = l
@@ -101,12 +101,12 @@ func shareAmong(t *testing.T, limits operator.AnonymousLimits) (*shared, func(ip
 	dial := func(ip, token string) op.LedgerServiceClient {
 		return op.NewLedgerServiceClient(fromAddress{ip, token}, w.URL)
 	}
-	return &shared{w, dial("10.0.0.1", ""), l}, dial
+	return &ledgerWorld{w, dial("10.0.0.1", ""), l}, dial
 }
 
 // TestFloodOfOneAddress hurts nobody else: not another address, not a token from the same one, not this machine.
 func TestFloodOfOneAddress(t *testing.T) {
-	_, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 20})
+	_, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 20})
 	ask := func(c op.LedgerServiceClient) error {
 		_, err := c.GetLedger(t.Context(), &operatorv1.GetLedgerRequest{})
 		return err
@@ -133,8 +133,8 @@ func TestFloodOfOneAddress(t *testing.T) {
 }
 
 // TestLargeAnswersArePaid after they were given: the next request waits.
-func TestLargeAnswersArePaid(t *testing.T) {
-	s, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
+func TestLargeResponsesAreCharged(t *testing.T) {
+	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(1, 2000) })
 	c, paid := from("192.0.2.9", ""), 0
 	for ; paid < 100; paid++ {
@@ -152,8 +152,8 @@ func TestLargeAnswersArePaid(t *testing.T) {
 }
 
 // TestReadingAChainIsPaid: in runs a visitor comes further than block by block, and to an end.
-func TestReadingAChainIsPaid(t *testing.T) {
-	s, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
+func TestReadingAChainIsCharged(t *testing.T) {
+	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(600, 0) })
 	c, blocks := from("192.0.2.9", ""), 0
 	for {
@@ -173,8 +173,8 @@ func TestReadingAChainIsPaid(t *testing.T) {
 }
 
 // TestTransactionsArePaidByTheirSize, as their signatures have to be verified.
-func TestTransactionsArePaidByTheirSize(t *testing.T) {
-	_, from := shareAmong(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
+func TestTransactionsAreChargedBySize(t *testing.T) {
+	_, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	c := from("192.0.2.1", "")
 	n := 0
 	for ; n < 100; n++ {
@@ -190,7 +190,7 @@ func TestTransactionsArePaidByTheirSize(t *testing.T) {
 
 // TestWaitsAreBounded, of one address and of all, and end when the waiters go or the server does.
 func TestWaitsAreBounded(t *testing.T) {
-	s, from := shareAmong(t, operator.AnonymousLimits{Rate: -1, Waits: 4, WaitsAddress: 2})
+	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: -1, Waits: 4, WaitsAddress: 2})
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wait := func(ctx context.Context, ip string) chan error {
@@ -221,7 +221,7 @@ func TestWaitsAreBounded(t *testing.T) {
 		t.Error(err)
 	}
 	again := func() (c chan error) { // the server sees a moment later that the client is gone
-		for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
+		for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); {
 			if c = wait(t.Context(), "192.0.2.3"); len(c) == 0 {
 				return c
 			}
@@ -238,13 +238,13 @@ func TestWaitsAreBounded(t *testing.T) {
 }
 
 // TestRequestsAtOnceAreBounded of one address, before their messages are read: bodies that never come keep nobody out.
-func TestRequestsAtOnceAreBounded(t *testing.T) {
-	s, from := shareAmong(t, operator.AnonymousLimits{Rate: -1, Requests: 6, RequestsAddress: 3})
+func TestConcurrentAnonymousRequestsAreBounded(t *testing.T) {
+	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: -1, Requests: 6, RequestsAddress: 3})
 	// The server asks for a body when it reads the message, so whoever is asked has a place.
-	asking := &http.Transport{ExpectContinueTimeout: patience}
+	asking := &http.Transport{ExpectContinueTimeout: testTimeout}
 	t.Cleanup(asking.CloseIdleConnections)
 	hang := func(ip string) (end func()) {
-		body, stop := newDrip()
+		body, stop := newStalledBody()
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.URL+"/shardy.operator.v1.LedgerService/SubmitTransaction", body)
 		if err != nil {
 			t.Fatal(err)
@@ -288,18 +288,18 @@ func TestRequestsAtOnceAreBounded(t *testing.T) {
 }
 
 // drip is a body that begins and does not end before it is told to.
-type drip struct {
+type stalledBody struct {
 	asked chan struct{}
 	once  sync.Once
 	end   chan struct{}
 }
 
-func newDrip() (*drip, func()) {
-	d := &drip{asked: make(chan struct{}), end: make(chan struct{})}
+func newStalledBody() (*stalledBody, func()) {
+	d := &stalledBody{asked: make(chan struct{}), end: make(chan struct{})}
 	return d, sync.OnceFunc(func() { close(d.end) })
 }
 
-func (d *drip) Read(p []byte) (int, error) {
+func (d *stalledBody) Read(p []byte) (int, error) {
 	first := false
 	d.once.Do(func() { first = true; close(d.asked) })
 	if first {

@@ -23,23 +23,23 @@ const (
 
 // GetTransaction returns one of the last transactions and what became of it.
 func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
 	if len(req.Id) != len(ledger.Hash{}) {
-		return nil, refuse("id", "32 bytes")
+		return nil, invalidField("id", "32 bytes")
 	}
 	at, err := l.Find(ledger.Hash(req.Id))
 	if err != nil {
 		return nil, err
 	}
-	visitorOf(ctx).pay(unitsFound)
+	anonymousClientOf(ctx).charge(lookupUnits)
 	b, err := a.readBlock(ctx, l, at.Height)
 	if err != nil {
 		return nil, err
 	}
-	view, err := viewOf(at.Height, b, at.Index)
+	view, err := transactionView(at.Height, b, at.Index)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransaction
 }
 
 // viewOf shows a transaction of a block.
-func viewOf(height uint64, b LedgerBlock, index int) (*operatorv1.TransactionView, error) {
+func transactionView(height uint64, b LedgerBlock, index int) (*operatorv1.TransactionView, error) {
 	h, signed, body := new(ledgerv1.Header), new(ledgerv1.SignedTransaction), new(ledgerv1.Transaction)
 	txs := b.Block.GetBlock().GetTransactions()
 	if index < 0 || index >= len(txs) {
@@ -75,20 +75,20 @@ func viewOf(height uint64, b LedgerBlock, index int) (*operatorv1.TransactionVie
 
 // transactionPlace is the first transaction that a page looks at: those of the blocks below, and in the block those up to
 // the index, are left.
-type transactionPlace struct {
+type transactionPosition struct {
 	height uint64
 	index  uint32
 }
 
-func (p transactionPlace) token() string {
+func (p transactionPosition) token() string {
 	return string(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, p.height), p.index))
 }
 
-func readTransactionPlace(s string) (p transactionPlace, err error) {
+func parseTransactionPosition(s string) (p transactionPosition, err error) {
 	if len(s) != 12 {
 		return p, readmodel.ErrPage
 	}
-	p = transactionPlace{binary.BigEndian.Uint64([]byte(s)), binary.BigEndian.Uint32([]byte(s[8:]))}
+	p = transactionPosition{binary.BigEndian.Uint64([]byte(s)), binary.BigEndian.Uint32([]byte(s[8:]))}
 	if p.height > ledger.MaxHeight || p.index >= ledger.MaxBlockTransactions {
 		return p, readmodel.ErrPage
 	}
@@ -97,7 +97,7 @@ func readTransactionPlace(s string) (p transactionPlace, err error) {
 
 // ListTransactions lists transactions, the newest first.
 func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
-	l, err := a.shared()
+	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -105,12 +105,12 @@ func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransact
 	if err != nil {
 		return nil, err
 	}
-	if err := a.scans.enter(ctx); err != nil {
+	if err := a.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.leave()
-	next, read, err := eachBlock(ctx, l, scan.from.height+1, maxScanned, scan.block)
-	visitorOf(ctx).pay(read / bytesRead)
+	defer a.scans.release()
+	next, read, err := eachBlock(ctx, l, scan.from.height+1, maxScanned, scan.scanBlock)
+	anonymousClientOf(ctx).charge(read / readBytesPerUnit)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransact
 	case scan.full:
 		res.NextPageToken = cursor.token(scan.next.token())
 	case next > 0:
-		res.NextPageToken = cursor.token(transactionPlace{next - 1, ledger.MaxBlockTransactions - 1}.token())
+		res.NextPageToken = cursor.token(transactionPosition{next - 1, ledger.MaxBlockTransactions - 1}.token())
 	}
 	return res, nil
 }
@@ -127,18 +127,18 @@ func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransact
 // transactionScan collects the transactions of a page.
 type transactionScan struct {
 	want  transactionFilter
-	from  transactionPlace
+	from  transactionPosition
 	limit int
 
 	found []*operatorv1.TransactionView
 	size  int // bytes of found
 	full  bool
-	next  transactionPlace // when it is full
+	next  transactionPosition // when it is full
 }
 
 func openScan(req *operatorv1.ListTransactionsRequest, top uint64) (*transactionScan, cursor, error) {
 	s := &transactionScan{
-		want: transactionFilter{req.Account, req.Job}, from: transactionPlace{top, ledger.MaxBlockTransactions - 1},
+		want: transactionFilter{req.Account, req.Job}, from: transactionPosition{top, ledger.MaxBlockTransactions - 1},
 		limit: int(min(req.PageSize, maxTransactions)),
 	}
 	if s.limit == 0 {
@@ -151,7 +151,7 @@ func openScan(req *operatorv1.ListTransactionsRequest, top uint64) (*transaction
 	if err != nil || page.After == "" {
 		return s, c, err
 	}
-	at, err := readTransactionPlace(page.After)
+	at, err := parseTransactionPosition(page.After)
 	if err == nil && at.height <= top { // above the top only after a chain that was followed begins anew
 		s.from = at
 	}
@@ -159,21 +159,21 @@ func openScan(req *operatorv1.ListTransactionsRequest, top uint64) (*transaction
 }
 
 // block takes what is wanted from a block.
-func (s *transactionScan) block(height uint64, b LedgerBlock) (bool, error) {
+func (s *transactionScan) scanBlock(height uint64, b LedgerBlock) (bool, error) {
 	txs := b.Block.GetBlock().GetTransactions()
 	last := len(txs) - 1
 	if height == s.from.height {
 		last = min(last, int(s.from.index))
 	}
 	for i := last; i >= 0; i-- {
-		if !s.want.may(txs[i]) {
+		if !s.want.mayMatch(txs[i]) {
 			continue
 		}
 		if len(s.found) >= s.limit || s.size >= maxPageBytes {
-			s.full, s.next = true, transactionPlace{height, uint32(i)}
+			s.full, s.next = true, transactionPosition{height, uint32(i)}
 			return false, nil
 		}
-		v, err := viewOf(height, b, i)
+		v, err := transactionView(height, b, i)
 		if err != nil {
 			return false, err
 		}

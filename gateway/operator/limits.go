@@ -23,11 +23,11 @@ type counter struct {
 
 func newCounter(limit int) *counter { return &counter{max: int64(limit)} }
 
-func (c *counter) enter() bool { return c.take(1) }
+func (c *counter) acquire() bool { return c.acquireN(1) }
 
-func (c *counter) leave() { c.give(1) }
+func (c *counter) release() { c.releaseN(1) }
 
-func (c *counter) take(n int64) bool {
+func (c *counter) acquireN(n int64) bool {
 	if c.n.Add(n) > c.max {
 		c.n.Add(-n)
 		return false
@@ -35,29 +35,29 @@ func (c *counter) take(n int64) bool {
 	return true
 }
 
-func (c *counter) give(n int64) { c.n.Add(-n) }
+func (c *counter) releaseN(n int64) { c.n.Add(-n) }
 
 // limited bounds the requests at work at once and the time that a body or a write may take. Streams are counted apart:
 // they would otherwise keep the unary calls out. So are visitors, by the handler that they go to: nobody without a token
 // takes a place of those who have one.
-func limited(cfg Config, visited, next http.Handler) http.Handler {
+func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 	unary, streams := newCounter(cfg.MaxRequests), newCounter(cfg.MaxStreams)
 	refusal := connect.NewErrorWriter()
-	visited, next = timed(cfg, visited), timed(cfg, next)
+	anonymous, next = withIOTimeouts(cfg, anonymous), withIOTimeouts(cfg, next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		slots, full := unary, errFull
+		slots, full := unary, errBusy
 		switch {
-		case open(r.URL.Path):
-			visited.ServeHTTP(w, r)
+		case isPublicPath(r.URL.Path):
+			anonymous.ServeHTTP(w, r)
 			return
 		case streaming[r.URL.Path]:
 			slots, full = streams, errStreams
 		}
-		if !slots.enter() {
+		if !slots.acquire() {
 			refuseEarly(refusal, w, r, full)
 			return
 		}
-		defer slots.leave()
+		defer slots.release()
 		next.ServeHTTP(w, r)
 	})
 }
@@ -72,25 +72,25 @@ func refuseEarly(refusal *connect.ErrorWriter, w http.ResponseWriter, r *http.Re
 }
 
 // visited bounds the requests at work at once of those who need no token, of each address and together.
-func (a *API) visited(next http.Handler) http.Handler {
+func (a *API) limitAnonymous(next http.Handler) http.Handler {
 	refusal := connect.NewErrorWriter()
 	address := a.deps.Address
 	if address == nil {
 		address = addressOf
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		v, err := a.visitors.enter(address(r))
+		v, err := a.anonymous.begin(address(r))
 		if err != nil {
 			refuseEarly(refusal, w, r, err)
 			return
 		}
-		defer v.leave()
-		next.ServeHTTP(w, r.WithContext(withVisit(r.Context(), v)))
+		defer v.end()
+		next.ServeHTTP(w, r.WithContext(withAnonymousRequest(r.Context(), v)))
 	})
 }
 
 // timed bounds the time that a body or a write may take.
-func timed(cfg Config, next http.Handler) http.Handler {
+func withIOTimeouts(cfg Config, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
 		if r.URL.Path == op.JobStreamServiceRunJobsProcedure && r.ProtoMajor > 1 { // its body lasts as long as the call
@@ -147,8 +147,8 @@ type timedWriter struct {
 	timeout time.Duration
 	timer   *time.Timer // runs during a write; nil: there was none
 
-	mu   sync.Mutex
-	over bool // the handler has returned, or the reader was cut off; guarded by mu
+	mu       sync.Mutex
+	finished bool // the handler has returned, or the reader was cut off; guarded by mu
 }
 
 func (w *timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
@@ -168,8 +168,8 @@ func (w *timedWriter) end() { w.lastDeadline(time.Now().Add(w.timeout)) }
 func (w *timedWriter) lastDeadline(at time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.over {
-		w.over = true
+	if !w.finished {
+		w.finished = true
 		_ = w.rc.SetWriteDeadline(at)
 	}
 }

@@ -21,7 +21,7 @@ func statesOf[S ~int32](one S, more []S, names map[int32]string) ([]S, error) {
 	}
 	for _, s := range more {
 		if s == 0 || names[int32(s)] == "" {
-			return nil, refuse("states", "unknown")
+			return nil, invalidField("states", "unknown")
 		}
 	}
 	slices.Sort(more)
@@ -29,7 +29,7 @@ func statesOf[S ~int32](one S, more []S, names map[int32]string) ([]S, error) {
 }
 
 // only is the filter for one value; the zero value does not narrow.
-func only[T comparable](v T) []T {
+func filterOf[T comparable](v T) []T {
 	var none T
 	if v == none {
 		return nil
@@ -38,7 +38,7 @@ func only[T comparable](v T) []T {
 }
 
 // when is a bound in microseconds since 1970; 0 is none.
-func when(us int64) time.Time {
+func timeBound(us int64) time.Time {
 	if us == 0 {
 		return time.Time{}
 	}
@@ -49,9 +49,9 @@ func when(us int64) time.Time {
 func checkTimes(fromUs, untilUs int64) error {
 	switch {
 	case fromUs < 0 || untilUs < 0:
-		return refuse("from_us", "before 1970")
+		return invalidField("from_us", "before 1970")
 	case untilUs != 0 && untilUs <= fromUs:
-		return refuse("until_us", "is not after from_us")
+		return invalidField("until_us", "is not after from_us")
 	}
 	return nil
 }
@@ -59,9 +59,9 @@ func checkTimes(fromUs, untilUs int64) error {
 // jobQuery reads and checks the filters of the list of jobs.
 func (c *caller) jobQuery(req *operatorv1.ListJobsRequest) (q readmodel.JobQuery, err error) {
 	q = readmodel.JobQuery{
-		Kinds: only(req.Kind), Pipeline: req.Pipeline, Module: req.Module, Worker: req.Worker, Since: when(req.FromUs), Until: when(req.UntilUs),
+		Kinds: filterOf(req.Kind), Pipeline: req.Pipeline, Module: req.Module, Worker: req.Worker, Since: timeBound(req.FromUs), Until: timeBound(req.UntilUs),
 	}
-	if q.Tenants, err = c.tenantsOf(req.Tenant); err != nil {
+	if q.Tenants, err = c.tenantFilter(req.Tenant); err != nil {
 		return q, err
 	}
 	if q.States, err = statesOf(req.State, req.States, operatorv1.JobState_name); err != nil {
@@ -69,11 +69,11 @@ func (c *caller) jobQuery(req *operatorv1.ListJobsRequest) (q readmodel.JobQuery
 	}
 	switch {
 	case eventv1.JobKind_name[int32(req.Kind)] == "":
-		return q, refuse("kind", "unknown")
+		return q, invalidField("kind", "unknown")
 	case len(q.Module) != 0 && len(q.Module) != 32:
-		return q, refuse("module", "SHA-256 of an admitted module")
+		return q, invalidField("module", "SHA-256 of an admitted module")
 	case len(q.Worker) != 0 && len(q.Worker) != 32:
-		return q, refuse("worker", "32 bytes")
+		return q, invalidField("worker", "32 bytes")
 	}
 	if q.Pipeline != "" {
 		if err := events.CheckEntityID(q.Pipeline); err != nil {
@@ -107,7 +107,7 @@ func (a *API) ListJobs(ctx context.Context, req *operatorv1.ListJobsRequest) (*o
 
 // ListPipelines lists pipelines.
 func (a *API) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRequest) (*operatorv1.ListPipelinesResponse, error) {
-	tenants, err := callerOf(ctx).tenantsOf(req.Tenant)
+	tenants, err := callerOf(ctx).tenantFilter(req.Tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (a *API) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRe
 	if err != nil {
 		return nil, err
 	}
-	q := readmodel.PipelineQuery{Page: page, States: states, Tenants: tenants, Since: when(req.FromUs), Until: when(req.UntilUs)}
+	q := readmodel.PipelineQuery{Page: page, States: states, Tenants: tenants, Since: timeBound(req.FromUs), Until: timeBound(req.UntilUs)}
 	rows, next, err := a.deps.Catalogue.Pipelines(ctx, q)
 	if err != nil {
 		return nil, err
@@ -137,13 +137,13 @@ func (a *API) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRe
 // ListWorkers lists workers.
 func (a *API) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersRequest) (*operatorv1.ListWorkersResponse, error) {
 	if len(req.Search) > maxSearch {
-		return nil, refuse("search", "longer than a key")
+		return nil, invalidField("search", "longer than a key")
 	}
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "workers", req.Tier, req.State, req.Search)
 	if err != nil {
 		return nil, err
 	}
-	q := readmodel.WorkerQuery{Page: page, Tiers: only(req.Tier), States: only(readmodel.WorkerState(req.State)), Search: req.Search}
+	q := readmodel.WorkerQuery{Page: page, Tiers: filterOf(req.Tier), States: filterOf(readmodel.WorkerState(req.State)), Search: req.Search}
 	rows, next, err := a.deps.Catalogue.Workers(ctx, q)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,6 @@ import (
 )
 
 // patience is the time that what must happen has: a busy machine may take long, and nobody waits for it otherwise.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { leaktest.Main(m) }

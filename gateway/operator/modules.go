@@ -75,10 +75,10 @@ func moduleAddress(original []byte) actors.Address {
 func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error) {
 	switch {
 	case len(req.Module) == 0 || len(req.Module) > MaxModuleBytes:
-		return nil, refuse("module", "1 byte to 32 MiB")
+		return nil, invalidField("module", "1 byte to 32 MiB")
 	case len(req.Canary) > MaxCanaryBytes:
-		return nil, refuse("canary", "above 64 KiB")
-	case req.Reviewed && !callerOf(ctx).is(byAdmin):
+		return nil, invalidField("canary", "above 64 KiB")
+	case req.Reviewed && !callerOf(ctx).hasRole(byAdmin):
 		return nil, errRole
 	}
 	select {
@@ -90,7 +90,7 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	at := moduleAddress(req.Module)
 	known, err := a.knownModule(ctx, at)
 	if known == nil && err == nil {
-		known, err = a.judgeModule(ctx, at, req)
+		known, err = a.validateModule(ctx, at, req)
 	}
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 }
 
 // judgeModule tries a module and has the verdict recorded.
-func (a *API) judgeModule(ctx context.Context, at actors.Address, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+func (a *API) validateModule(ctx context.Context, at actors.Address, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
 	sum := sha256.Sum256(req.Module)
 	cmd := &eventv1.Command{}
 	admit, err := a.tryModule(ctx, req)
@@ -179,14 +179,14 @@ func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest)
 		return nil, moduleRefusal(err)
 	}
 	if needs := uint64(form.Info.MemoryPages) << 16; needs > a.cfg.MaxModuleMemory { // not the module's fault: it is not recorded
-		return nil, refuse("module", fmt.Sprintf("needs %d MiB of memory; this orchestrator takes modules of up to %d, or more with --module-memory",
+		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory; this orchestrator takes modules of up to %d, or more with --module-memory",
 			needs>>20, a.cfg.MaxModuleMemory>>20))
 	}
 	trial, err := a.deps.Trial.Trial(ctx, form.Plain, form.Metered, req.Canary)
 	if err != nil {
 		return nil, err
 	}
-	ref, err := a.keep(ctx, form.Metered)
+	ref, err := a.storeBlob(ctx, form.Metered)
 	if err != nil {
 		return nil, err
 	}

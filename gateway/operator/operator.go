@@ -34,20 +34,20 @@ type API struct {
 	cfg  Config
 	deps Deps
 
-	guard    *guard
-	hub      *hub
-	modules  *moduleIndex
-	policies *policyCache
-	tenants  tenantBook
-	owners   *ownership.Registry
-	keys     goodKeys
-	trials   chan struct{} // one token per module admission at work
-	audits   audits
-	visitors *visitors
-	hashes   *hashIndex
-	scans    turns // through blocks and accounts
-	checks   turns // of transactions' signatures
-	proofs   turns
+	auth        *authenticator
+	hub         *hub
+	modules     *moduleIndex
+	policies    *policyCache
+	tenants     tenantCache
+	owners      *ownership.Registry
+	keys        validKeyCache
+	trials      chan struct{} // one token per module admission at work
+	audits      auditSemaphore
+	anonymous   *anonymousClients
+	blockHashes *hashIndex
+	scans       semaphore // through blocks and accounts
+	checks      semaphore // of transactions' signatures
+	proofs      semaphore
 
 	ctx     context.Context // ends with Close, and ends every stream
 	end     context.CancelCauseFunc
@@ -56,7 +56,7 @@ type API struct {
 }
 
 // files are the schema.
-var files = []protoreflect.FileDescriptor{
+var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto,
@@ -66,7 +66,7 @@ var files = []protoreflect.FileDescriptor{
 var services, streaming = func() ([]string, map[string]bool) {
 	var names []string
 	streams := map[string]bool{}
-	for _, file := range files {
+	for _, file := range schemaFiles {
 		all := file.Services()
 		for i := range all.Len() {
 			names = append(names, string(all.Get(i).FullName()))
@@ -103,9 +103,9 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	}
 	cfg = cfg.withDefaults()
 	a := &API{
-		cfg: cfg, deps: deps, guard: newGuard(cfg), trials: make(chan struct{}, cfg.Trials), audits: make(audits, MaxAudits),
-		visitors: newVisitors(cfg.Visitors), hashes: newHashIndex(maxHashes),
-		scans: make(turns, maxScans), checks: make(turns, maxChecks), proofs: make(turns, maxProofs),
+		cfg: cfg, deps: deps, auth: newAuthenticator(cfg), trials: make(chan struct{}, cfg.Trials), audits: make(auditSemaphore, MaxAudits),
+		anonymous: newAnonymousClients(cfg.Visitors), blockHashes: newHashIndex(maxHashes),
+		scans: make(semaphore, maxScans), checks: make(semaphore, maxChecks), proofs: make(semaphore, maxProofs),
 		hub: newHub(cfg.WatchQueue), modules: newModuleIndex(), policies: &policyCache{},
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
@@ -150,11 +150,11 @@ func (a *API) Close() {
 
 func (a *API) routes() http.Handler {
 	opts := []connect.HandlerOption{
-		strict,
-		connect.WithRequestGate(a.guard.gate),
+		strictDecoding,
+		connect.WithRequestGate(a.auth.gate),
 		connect.WithReadMaxBytes(a.cfg.MaxRequestBytes),
 		connect.WithCompressMinBytes(1024),
-		connect.WithInterceptors(door{a}),
+		connect.WithInterceptors(apiInterceptor{a}),
 		connect.WithRecover(func(_ context.Context, spec connect.Spec, _ http.Header, p any) error {
 			return toConnect(fmt.Errorf("panic in %s: %v", spec.Procedure, p))
 		}),
@@ -171,13 +171,13 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewSystemServiceHandler(a, opts...))
 	mux.Handle(op.NewMeshServiceHandler(a, opts...))
 	mux.Handle(op.NewClusterServiceHandler(a, opts...))
-	mux.Handle(op.NewLedgerServiceHandler(a, append(opts, connect.WithReadMaxBytes(bodyBytes))...))
-	mux.Handle(grpchealth.NewHandler(checker{a}, strict, connect.WithReadMaxBytes(4096)))
+	mux.Handle(op.NewLedgerServiceHandler(a, append(opts, connect.WithReadMaxBytes(maxLedgerRequestBytes))...))
+	mux.Handle(grpchealth.NewHandler(healthChecker{a}, strictDecoding, connect.WithReadMaxBytes(4096)))
 	mux.HandleFunc("GET /blob/{sha256}", a.serveBlob)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", a.serveReady)
-	h := limited(a.cfg, a.visited(mux), mux)
-	if a.guard.open != nil {
+	h := limitConcurrency(a.cfg, a.limitAnonymous(mux), mux)
+	if a.auth.localAdmin != nil {
 		h = localOnly(h)
 	}
 	return h
@@ -185,17 +185,17 @@ func (a *API) routes() http.Handler {
 
 // door turns every refusal into a Connect error, bounds a token's streams, keeps them from falling silent and ends them
 // with the API.
-type door struct{ api *API }
+type apiInterceptor struct{ api *API }
 
-func (d door) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (d apiInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		res, err := next(ctx, req)
 		if err != nil {
 			return nil, toConnect(err)
 		}
-		if v := visitOf(ctx); v != nil {
+		if v := anonymousRequestOf(ctx); v != nil {
 			m, _ := res.Any().(proto.Message)
-			if err := v.answer(proto.Size(m)); err != nil {
+			if err := v.reserveResponse(proto.Size(m)); err != nil {
 				return nil, toConnect(err)
 			}
 		}
@@ -203,22 +203,22 @@ func (d door) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	}
 }
 
-func (d door) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+func (d apiInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return next
 }
 
-func (d door) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (d apiInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
 		c := callerOf(ctx)
-		if !c.streams.enter() {
+		if !c.streams.acquire() {
 			return toConnect(errStreams)
 		}
-		defer c.streams.leave()
+		defer c.streams.release()
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		defer context.AfterFunc(d.api.ctx, func() { cancel(errClosing) })()
-		out := newBeatingConn(conn, beats[conn.Spec().Procedure], d.api.cfg.Heartbeat)
-		defer out.end()
+		out := newHeartbeatConn(conn, heartbeats[conn.Spec().Procedure], d.api.cfg.Heartbeat)
+		defer out.stop()
 		err := next(ctx, out)
 		if err != nil && errors.Is(context.Cause(ctx), errClosing) {
 			err = errClosing
@@ -247,9 +247,9 @@ func (a *API) serveReady(w http.ResponseWriter, r *http.Request) {
 }
 
 // checker answers gRPC's health protocol: serving is what /readyz calls ready.
-type checker struct{ api *API }
+type healthChecker struct{ api *API }
 
-func (c checker) Check(ctx context.Context, req *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
+func (c healthChecker) Check(ctx context.Context, req *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
 	known := req.Service == ""
 	for _, name := range services {
 		known = known || name == req.Service

@@ -46,7 +46,7 @@ func (a *API) checkModule(ctx context.Context, tenant string, name []byte) error
 // claimModule records who may use a module that the caller has admitted: a client's tenants, or every tenant if an
 // admin or operator admitted it. Without tokens there are no clients, and nothing is recorded.
 func (a *API) claimModule(ctx context.Context, name []byte) error {
-	if a.guard.open != nil {
+	if a.auth.localAdmin != nil {
 		return nil
 	}
 	return a.owners.Claim(ctx, cmp.Or(callerOf(ctx).owner, ownership.Everyone), [32]byte(name))
@@ -79,7 +79,7 @@ func (a *API) visibleModules(ctx context.Context, page readmodel.Page) ([]*event
 // tenant from using its other content.
 func (a *API) manifestChunks(ctx context.Context, ref *eventv1.BlobRef) ([]*eventv1.BlobRef, error) {
 	manifest, err := a.readManifest(ctx, ref)
-	_, malformed := errors.AsType[*invalid](err)
+	_, malformed := errors.AsType[*fieldError](err)
 	if malformed || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
 		return nil, nil
 	}

@@ -67,9 +67,9 @@ func TestAnotherTenantsContentLooksMissing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob := w.Module(t), dial(w, "alice"), dial(w, "bob")
-	own, letter := upload(t, alice, "own"), die(t, w, alice, newJob(module, "dies"))[0]
+	own, letter := upload(t, alice, "own"), submitDeadLetters(t, w, alice, newJob(module, "dies"))[0]
 	w.Do(operatortest.Hold)
 	proof := func(ref *eventv1.BlobRef) *eventv1.ProofSpec {
 		return &eventv1.ProofSpec{System: eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254, VerificationKey: ref}
@@ -151,8 +151,8 @@ func TestAnotherTenantsContentLooksMissing(t *testing.T) {
 // The second API shares only the log and the store with the first, like a restarted process or another member of a
 // cluster. Inline input and the admin's uploads leave no claims, like everything in a log of an earlier release.
 func TestOwnershipIsReadFromTheLog(t *testing.T) {
-	w := operatortest.Start(t, guarded())
-	second := operatortest.StartWith(t, guarded(), func(d *operator.Deps) {
+	w := operatortest.Start(t, configWithTokens())
+	second := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) {
 		d.Orchestrator, d.Log, d.Blobs, d.Catalogue = w.Host, w.Log, w.Blobs, operatortest.Catalogue{Log: w.Log}
 	})
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
@@ -186,7 +186,7 @@ func TestOwnershipIsReadFromTheLog(t *testing.T) {
 }
 
 func TestTokenWithTwoTenantsKeepsThemApart(t *testing.T) {
-	cfg := guarded()
+	cfg := configWithTokens()
 	cfg.Tokens = append(cfg.Tokens, operator.Token{
 		Name: "both", SHA256: operator.HashToken("both"), Role: operator.Client, Tenants: []string{"bob", "alice"},
 	})
@@ -209,8 +209,8 @@ func TestTokenWithTwoTenantsKeepsThemApart(t *testing.T) {
 	}
 }
 
-func TestModulesBelongToThoseWhoAdmitThem(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestModulesBelongToTheAdmittingTenant(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	admit := func(token string, variant byte) []byte {
 		module := append(bytes.Clone(operatortest.EchoModule), 11, 7, 1, 0, 0x41, 0, 0x0b, 1, variant) // a data section
 		res, err := dial(w, token).AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: module})

@@ -24,13 +24,13 @@ const maxManifestBytes = 8 << 20
 func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
 	c, spec := callerOf(ctx), req.Spec
 	if spec == nil {
-		return nil, refuse("spec", "is needed")
+		return nil, invalidField("spec", "is needed")
 	}
-	now, err := a.policies.current(ctx, a.deps.Log)
+	current, err := a.policies.current(ctx, a.deps.Log)
 	if err != nil {
 		return nil, err
 	}
-	tenant, err := c.tenantOf(spec.Tenant)
+	tenant, err := c.resolveTenant(spec.Tenant)
 	if err != nil {
 		return nil, err
 	}
@@ -42,18 +42,18 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 		return nil, err
 	}
 	if len(spec.Stages) == 0 || len(spec.Stages) > MaxStages {
-		return nil, refuse("stages", "1 to 16 of them")
+		return nil, invalidField("stages", "1 to 16 of them")
 	}
 	for i, stage := range spec.Stages {
-		if err := a.prepareStage(ctx, c, now, tenant, stage); err != nil {
+		if err := a.prepareStage(ctx, c, current, tenant, stage); err != nil {
 			return nil, fmt.Errorf("stage %d: %w", i, err)
 		}
 	}
-	if err := a.prepareManifest(ctx, spec, req.Chunks, now.policy.GetMaxInputBytes()); err != nil {
+	if err := a.prepareManifest(ctx, spec, req.Chunks, current.policy.GetMaxInputBytes()); err != nil {
 		return nil, err
 	}
 	if spec.MaxFailures > spec.Chunks {
-		return nil, refuse("max_failures", "above the number of chunks")
+		return nil, invalidField("max_failures", "above the number of chunks")
 	}
 	id := a.idFor("pipeline", tenant, spec.RequestId, actors.PipelineAddress)
 	_, err = a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
@@ -66,47 +66,47 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 }
 
 // prepareStage checks a stage's template and resolves its policy.
-func (a *API) prepareStage(ctx context.Context, c *caller, now standing, tenant string, stage *eventv1.StageSpec) error {
+func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec) error {
 	work := stage.GetTemplate()
 	switch {
 	case work == nil:
-		return refuse("template", "is needed")
+		return invalidField("template", "is needed")
 	case work.Input != nil:
-		return refuse("template.input", "is set by the orchestrator")
+		return invalidField("template.input", "is set by the orchestrator")
 	case work.RequestId != "":
-		return refuse("template.request_id", "belongs to the pipeline")
+		return invalidField("template.request_id", "belongs to the pipeline")
 	case work.Tenant != "" && work.Tenant != tenant:
-		return refuse("template.tenant", "is the pipeline's")
+		return invalidField("template.tenant", "is the pipeline's")
 	case work.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST:
-		return refuse("template.kind", "a stage has no known answer")
+		return invalidField("template.kind", "a stage has no known answer")
 	case eventv1.StageFeed_name[int32(stage.Feed)] == "":
-		return refuse("feed", "unknown")
-	case stage.ChunkBytes > now.policy.GetMaxInputBytes():
-		return refuse("chunk_bytes", "above the deployment's max_input_bytes")
+		return invalidField("feed", "unknown")
+	case stage.ChunkBytes > current.policy.GetMaxInputBytes():
+		return invalidField("chunk_bytes", "above the deployment's max_input_bytes")
 	}
 	if err := checkText("stage.name", stage.Name, maxName); err != nil {
 		return err
 	}
 	work.Tenant = tenant
-	if err := c.checkWork(work, now.policy); err != nil {
+	if err := c.checkSpec(work, current.policy); err != nil {
 		return err
 	}
 	if err := a.checkModule(ctx, tenant, work.Module); err != nil {
 		return err
 	}
-	if err := a.checkKey(ctx, tenant, work.Proof); err != nil {
+	if err := a.checkVerificationKey(ctx, tenant, work.Proof); err != nil {
 		return err
 	}
 	if err := a.checkShared(ctx, tenant, work.Shared); err != nil {
 		return err
 	}
-	policy, err := now.resolve(work.Kind, wishes(stage.Policy))
+	policy, err := current.resolve(work.Kind, overridesOf(stage.Policy))
 	stage.Policy = policy
 	return err
 }
 
 // wishes reads a client's policy as overrides.
-func wishes(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
+func overridesOf(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
 	if p == nil {
 		return nil
 	}
@@ -121,7 +121,7 @@ func wishes(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
 func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, chunks []*eventv1.BlobRef, limit uint64) error {
 	if len(chunks) > 0 {
 		if spec.Manifest != nil {
-			return refuse("chunks", "give the chunks or the manifest, not both")
+			return invalidField("chunks", "give the chunks or the manifest, not both")
 		}
 		if err := a.checkChunks(ctx, spec.Tenant, chunks, limit); err != nil {
 			return err
@@ -130,7 +130,7 @@ func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, c
 		if err != nil {
 			return fmt.Errorf("encode manifest: %w", err)
 		}
-		spec.Manifest, err = a.keep(ctx, data)
+		spec.Manifest, err = a.storeBlob(ctx, data)
 		spec.Chunks = uint32(len(chunks))
 		return err
 	}
@@ -142,7 +142,7 @@ func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, c
 		return err
 	}
 	if len(manifest.Chunks) == 0 || spec.Chunks != uint32(len(manifest.Chunks)) {
-		return refuse("chunks", "not as many as the manifest has")
+		return invalidField("chunks", "not as many as the manifest has")
 	}
 	return a.checkChunks(ctx, spec.Tenant, manifest.Chunks, limit)
 }
@@ -162,7 +162,7 @@ func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.
 	}
 	manifest := new(eventv1.ChunkManifest)
 	if err := proto.Unmarshal(data, manifest); err != nil {
-		return nil, refuse("manifest", "is not a ChunkManifest")
+		return nil, invalidField("manifest", "is not a ChunkManifest")
 	}
 	return manifest, nil
 }
@@ -170,7 +170,7 @@ func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.
 // checkChunks looks each distinct chunk up once.
 func (a *API) checkChunks(ctx context.Context, tenant string, chunks []*eventv1.BlobRef, limit uint64) error {
 	if len(chunks) > MaxChunks {
-		return refuse("chunks", "at most 100,000")
+		return invalidField("chunks", "at most 100,000")
 	}
 	seen := make(map[string]uint64, len(chunks))
 	for i, ref := range chunks {
@@ -219,7 +219,7 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 		return err
 	}
 	if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-		return fmt.Errorf("%w: it is %s", errUnended, plain(v.p.State.String(), "PIPELINE_STATE_"))
+		return fmt.Errorf("%w: it is %s", errNotCompleted, plain(v.p.State.String(), "PIPELINE_STATE_"))
 	}
 	at := uint64(0) // in the output
 	for _, chunk := range slices.Sorted(maps.Keys(v.outputs)) {

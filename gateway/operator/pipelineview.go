@@ -28,7 +28,7 @@ func newPipelineView(id string) *pipelineView {
 }
 
 // message is a copy to send: the view goes on.
-func (v *pipelineView) message() *operatorv1.Pipeline { return proto.CloneOf(v.p) }
+func (v *pipelineView) snapshot() *operatorv1.Pipeline { return proto.CloneOf(v.p) }
 
 func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	p := v.p
@@ -43,10 +43,10 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		p.Stages, p.Chunks = uint32(len(f.Spec.GetStages())), f.Spec.GetChunks()
 	case *eventv1.StageStarted:
 		p.Chunks = f.Chunks
-		v.enter(f.Stage)
+		v.startStage(f.Stage)
 	case *eventv1.JobsSettled:
 		if f.Stage != p.Stage {
-			v.enter(f.Stage)
+			v.startStage(f.Stage)
 		}
 		for _, j := range f.Jobs {
 			if !j.Corrected {
@@ -80,7 +80,7 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 }
 
 // enter begins to count a stage.
-func (v *pipelineView) enter(stage uint32) {
+func (v *pipelineView) startStage(stage uint32) {
 	v.p.Stage, v.p.Settled, v.idle = stage, 0, false
 	clear(v.outputs)
 	clear(v.claims)
@@ -97,7 +97,7 @@ func (a *API) foldPipeline(ctx context.Context, c *caller, v *pipelineView) erro
 	if err != nil {
 		return err
 	}
-	if !v.known || !c.sees(v.p.Tenant) {
+	if !v.known || !c.canAccess(v.p.Tenant) {
 		return fmt.Errorf("%w: %s", errNotFound, stream)
 	}
 	return nil

@@ -12,20 +12,20 @@ import (
 )
 
 // heldLog lets reads wait.
-type heldLog struct {
+type blockingLog struct {
 	events.Log
 	begun, open chan struct{}
 }
 
-func (l heldLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (l blockingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	l.begun <- struct{}{}
 	<-l.open
 	return l.Log.Read(ctx, stream, span)
 }
 
 // TestNobodyGetsAnOldPolicy: who comes while somebody reads the changed policy waits for it.
-func TestNobodyGetsAnOldPolicy(t *testing.T) {
-	log := heldLog{memlog.New(), make(chan struct{}, 10), make(chan struct{})}
+func TestPolicyCacheWaitsForReload(t *testing.T) {
+	log := blockingLog{memlog.New(), make(chan struct{}, 10), make(chan struct{})}
 	c := &policyCache{}
 	go func() { log.open <- struct{}{} }()
 	if err := c.load(t.Context(), log); err != nil {
@@ -41,7 +41,7 @@ func TestNobodyGetsAnOldPolicy(t *testing.T) {
 	if _, err := log.Append(t.Context(), policyAddress.Stream(), events.Absent, drafts...); err != nil {
 		t.Fatal(err)
 	}
-	c.changed()
+	c.invalidate()
 	got := make(chan uint64, 2)
 	ask := func() {
 		now, err := c.current(t.Context(), log)

@@ -12,35 +12,35 @@ const (
 	byViewer
 	byAnyone // without a token, too
 
-	staff    = byAdmin | byOperator
-	workers  = staff | byClient // who brings work
-	everyone = staff | byClient | byViewer
-	readers  = staff | byViewer // who sees what belongs to no tenant
-	public   = everyone | byAnyone
+	staff      = byAdmin | byOperator
+	submitters = staff | byClient // who brings work
+	everyone   = staff | byClient | byViewer
+	readers    = staff | byViewer // who sees what belongs to no tenant
+	public     = everyone | byAnyone
 )
 
 var roleBits = map[Role]roles{Admin: byAdmin, Operator: byOperator, Client: byClient, Viewer: byViewer}
 
 // procedures says who may call what. A procedure that is missing here is refused to everyone, and a test fails.
 var procedures = map[string]roles{
-	op.JobServiceSubmitJobsProcedure:     workers,
-	op.JobStreamServiceRunJobsProcedure:  workers,
+	op.JobServiceSubmitJobsProcedure:     submitters,
+	op.JobStreamServiceRunJobsProcedure:  submitters,
 	op.JobServiceGetJobProcedure:         everyone,
 	op.JobServiceListJobsProcedure:       everyone,
 	op.JobServiceWatchJobsProcedure:      everyone,
-	op.JobServiceCancelJobProcedure:      workers,
+	op.JobServiceCancelJobProcedure:      submitters,
 	op.JobServiceExplainJobProcedure:     everyone,
-	op.JobServiceDownloadResultProcedure: workers,
+	op.JobServiceDownloadResultProcedure: submitters,
 
-	op.PipelineServiceSubmitPipelineProcedure: workers,
+	op.PipelineServiceSubmitPipelineProcedure: submitters,
 	op.PipelineServiceGetPipelineProcedure:    everyone,
 	op.PipelineServiceListPipelinesProcedure:  everyone,
 	op.PipelineServiceWatchPipelineProcedure:  everyone,
-	op.PipelineServiceCancelPipelineProcedure: workers,
-	op.PipelineServiceDownloadOutputProcedure: workers,
+	op.PipelineServiceCancelPipelineProcedure: submitters,
+	op.PipelineServiceDownloadOutputProcedure: submitters,
 
-	op.ModuleServicePutBlobProcedure:     workers,
-	op.ModuleServiceAdmitModuleProcedure: workers,
+	op.ModuleServicePutBlobProcedure:     submitters,
+	op.ModuleServiceAdmitModuleProcedure: submitters,
 	op.ModuleServiceListModulesProcedure: everyone,
 
 	op.WorkerServiceListWorkersProcedure:     readers,
@@ -51,15 +51,15 @@ var procedures = map[string]roles{
 
 	op.DeadLetterServiceListDeadLettersProcedure:    everyone,
 	op.DeadLetterServiceDescribeDeadLetterProcedure: everyone,
-	op.DeadLetterServiceDownloadPayloadProcedure:    workers,
-	op.DeadLetterServiceRequeueDeadLettersProcedure: workers,
-	op.DeadLetterServiceDiscardDeadLettersProcedure: workers,
-	op.DeadLetterServiceEditDeadLetterProcedure:     workers,
+	op.DeadLetterServiceDownloadPayloadProcedure:    submitters,
+	op.DeadLetterServiceRequeueDeadLettersProcedure: submitters,
+	op.DeadLetterServiceDiscardDeadLettersProcedure: submitters,
+	op.DeadLetterServiceEditDeadLetterProcedure:     submitters,
 
 	op.EventServiceReadEventsProcedure: everyone, // clients: streams of their own work
 
 	op.AuditServiceExplainVerdictProcedure: everyone,
-	op.AuditServiceGetBundleProcedure:      workers,
+	op.AuditServiceGetBundleProcedure:      submitters,
 
 	op.SystemServiceGetStatusProcedure:    everyone,
 	op.SystemServiceGetPolicyProcedure:    everyone,

@@ -37,7 +37,7 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 		Data: r.Data, Meta: r.Meta,
 	}
 	fact, err := events.Decode(r)
-	if errors.Is(err, events.ErrUnknownType) && x.caller.is(byAdmin) {
+	if errors.Is(err, events.ErrUnknownType) && x.caller.hasRole(byAdmin) {
 		return e, nil // written by newer code, or no fact at all: its bytes are what there is
 	}
 	if errors.Is(err, events.ErrUnknownType) {
@@ -86,7 +86,7 @@ func toJSON(m proto.Message) (string, error) {
 
 // mustHide reports whether a record holds something that the caller must not see yet.
 func (x *redactor) mustHide(ctx context.Context, stream string, fact events.Fact, env *eventv1.Envelope) (bool, error) {
-	if x.caller.is(byAdmin) || !secrecy.Holds(fact, env.GetCommand()) {
+	if x.caller.hasRole(byAdmin) || !secrecy.Holds(fact, env.GetCommand()) {
 		return false, nil
 	}
 	job := secrecy.JobOf(stream)

@@ -18,7 +18,7 @@ const (
 	// maxStreamedBytes bounds a request of RunJobs: there may be many more streams than other calls.
 	maxStreamedBytes = 4 << 20
 	// acceptPause is how long the news that a job was accepted waits for a verdict to travel with.
-	acceptPause = 10 * time.Millisecond
+	acceptDelay = 10 * time.Millisecond
 )
 
 type runStream = connect.BidiStream[operatorv1.RunJobsRequest, operatorv1.RunJobsResponse]
@@ -31,7 +31,7 @@ func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r := &jobRun{
-		api: a, caller: callerOf(ctx), stream: stream, news: newWakeup(), room: make(chan struct{}, min(MaxWatched, a.cfg.WatchQueue)),
+		api: a, caller: callerOf(ctx), stream: stream, wake: newWakeup(), capacity: make(chan struct{}, min(MaxWatched, a.cfg.WatchQueue)),
 		watched: map[*runJob]struct{}{},
 	}
 	defer r.unwatch()
@@ -52,19 +52,19 @@ func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
 
 // jobRun is one call of RunJobs.
 type jobRun struct {
-	api    *API
-	caller *caller
-	stream *runStream
-	news   *wakeup
-	room   chan struct{} // one token for each job of which something is still to be told
-	count  uint64        // of jobs; the receiver's
+	api      *API
+	caller   *caller
+	stream   *runStream
+	wake     *wakeup
+	capacity chan struct{} // one token for each job of which something is still to be told
+	count    uint64        // of jobs; the receiver's
 
-	mu       sync.Mutex // guards what follows, and the fields of the jobs
-	untold   []*runJob  // whose submission was not told yet, in order
-	ended    []*runJob  // whose submission was told, and whose end was not
-	watched  map[*runJob]struct{}
-	timed    bool // news will ring for the submissions that are answered
-	received bool // the client has sent everything
+	mu           sync.Mutex // guards what follows, and the fields of the jobs
+	unreported   []*runJob  // whose submission was not told yet, in order
+	ended        []*runJob  // whose submission was told, and whose end was not
+	watched      map[*runJob]struct{}
+	timerPending bool // news will ring for the submissions that are answered
+	inputClosed  bool // the client has sent everything
 }
 
 // runJob is one job of such a call.
@@ -75,7 +75,7 @@ type runJob struct {
 	end       operatorv1.EndedJob
 	answered  bool
 	existing  bool // it was submitted before, and may have ended long ago
-	told      bool // that it was accepted
+	reported  bool // that it was accepted
 }
 
 func (r *jobRun) receive(ctx context.Context) error {
@@ -84,8 +84,8 @@ func (r *jobRun) receive(ctx context.Context) error {
 		if errors.Is(err, io.EOF) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.received = true
-			r.news.ring()
+			r.inputClosed = true
+			r.wake.signal()
 			return nil
 		}
 		if err == nil && r.caller.limit != nil && r.caller.limit.Wait(ctx) != nil { // the call ends before its turn
@@ -103,48 +103,48 @@ func (r *jobRun) receive(ctx context.Context) error {
 // submit hands a job over when there is room. It is watched first, so that its end cannot be missed.
 func (r *jobRun) submit(ctx context.Context, wanted *operatorv1.NewJob) error {
 	select {
-	case r.room <- struct{}{}:
+	case r.capacity <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	a := r.api
-	now, err := a.policies.current(ctx, a.deps.Log)
+	current, err := a.policies.current(ctx, a.deps.Log)
 	if err != nil {
 		return err
 	}
-	id, cmd, refused := a.submission(ctx, r.caller, now, wanted)
+	id, cmd, refused := a.submission(ctx, r.caller, current, wanted)
 	j := &runJob{run: r, id: id}
 	j.submitted.Id, j.end.Index = id, r.count
 	r.count++
 	r.mu.Lock()
-	r.untold, r.watched[j] = append(r.untold, j), struct{}{}
+	r.unreported, r.watched[j] = append(r.unreported, j), struct{}{}
 	r.mu.Unlock()
 	if refused != nil {
-		j.answer(nil, refused)
+		j.onSubmitted(nil, refused)
 		return nil
 	}
 	a.hub.watchJob(id, j)
-	a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, j.answer)
+	a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, j.onSubmitted)
 	return nil
 }
 
 // answer takes the outcome of the submission.
-func (j *runJob) answer(reply any, err error) {
+func (j *runJob) onSubmitted(reply any, err error) {
 	r := j.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil {
-		refusal(&j.submitted, err)
+		setRefusal(&j.submitted, err)
 	}
 	accepted, _ := reply.(job.SubmitReply)
 	j.answered, j.existing = true, accepted.Existing
-	if !r.timed {
-		r.timed = true
-		time.AfterFunc(acceptPause, func() {
+	if !r.timerPending {
+		r.timerPending = true
+		time.AfterFunc(acceptDelay, func() {
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.timed = false
-			r.news.ring()
+			r.timerPending = false
+			r.wake.signal()
 		})
 	}
 }
@@ -158,31 +158,31 @@ func (j *runJob) push(u *operatorv1.JobUpdate) {
 		return
 	}
 	j.end.Update = u
-	if j.told {
+	if j.reported {
 		r.ended = append(r.ended, j)
 	}
-	r.news.ring()
+	r.wake.signal()
 }
 
 // runNews is what one response says, and what follows from it.
-type runNews struct {
+type runBatch struct {
 	response operatorv1.RunJobsResponse
-	over     []*runJob // nothing more is told of them
+	finished []*runJob // nothing more is told of them
 	existing []*runJob // the log says how they stand
 	last     bool
 }
 
-func (r *jobRun) takeNews() *runNews {
+func (r *jobRun) nextBatch() *runBatch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := new(runNews)
-	for len(r.untold) > 0 && r.untold[0].answered && len(n.response.Submitted) < maxFlush {
-		j := r.untold[0]
-		r.untold[0], r.untold = nil, r.untold[1:]
+	n := new(runBatch)
+	for len(r.unreported) > 0 && r.unreported[0].answered && len(n.response.Submitted) < maxFlush {
+		j := r.unreported[0]
+		r.unreported[0], r.unreported = nil, r.unreported[1:]
 		n.response.Submitted = append(n.response.Submitted, &j.submitted)
-		switch j.told = j.submitted.Code == 0; {
-		case !j.told:
-			n.over = append(n.over, j)
+		switch j.reported = j.submitted.Code == 0; {
+		case !j.reported:
+			n.finished = append(n.finished, j)
 		case j.end.Update != nil:
 			r.ended = append(r.ended, j)
 		case j.existing:
@@ -193,14 +193,14 @@ func (r *jobRun) takeNews() *runNews {
 	for _, j := range ended {
 		n.response.Ended = append(n.response.Ended, &j.end)
 	}
-	n.over, r.ended = append(n.over, ended...), r.ended[len(ended):]
-	for _, j := range n.over {
+	n.finished, r.ended = append(n.finished, ended...), r.ended[len(ended):]
+	for _, j := range n.finished {
 		delete(r.watched, j)
 	}
 	if len(n.response.Submitted) == maxFlush || len(r.ended) > 0 {
-		r.news.ring()
+		r.wake.signal()
 	}
-	n.last = r.received && len(r.watched) == 0
+	n.last = r.inputClosed && len(r.watched) == 0
 	return n
 }
 
@@ -208,14 +208,14 @@ func (r *jobRun) takeNews() *runNews {
 func (r *jobRun) send(ctx context.Context) error {
 	for {
 		select {
-		case <-r.news.bell:
+		case <-r.wake.ch:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		n := r.takeNews()
-		for _, j := range n.over {
+		n := r.nextBatch()
+		for _, j := range n.finished {
 			r.api.hub.unwatchJob(j.id, j)
-			<-r.room
+			<-r.capacity
 		}
 		if len(n.response.Submitted)+len(n.response.Ended) > 0 {
 			if err := r.stream.Send(&n.response); err != nil {

@@ -46,7 +46,7 @@ func (r *streamedRun) send(jobs ...*operatorv1.NewJob) {
 }
 
 // hear takes a response, and holds it against what the schema promises.
-func (r *streamedRun) hear() error {
+func (r *streamedRun) receive() error {
 	res, err := r.Receive()
 	r.submitted = append(r.submitted, res.GetSubmitted()...)
 	for _, end := range res.GetEnded() {
@@ -60,7 +60,7 @@ func (r *streamedRun) hear() error {
 
 func (r *streamedRun) awaitSubmitted(n int) {
 	for len(r.submitted) < n {
-		if err := r.hear(); err != nil {
+		if err := r.receive(); err != nil {
 			r.t.Fatal(err)
 		}
 	}
@@ -68,7 +68,7 @@ func (r *streamedRun) awaitSubmitted(n int) {
 
 func (r *streamedRun) end() (err error) {
 	for err == nil {
-		err = r.hear()
+		err = r.receive()
 	}
 	return err
 }
@@ -80,10 +80,10 @@ func (r *streamedRun) finish() {
 	}
 }
 
-func TestRunJobsTellsEveryEnd(t *testing.T) {
+func TestRunJobsReportsEveryOutcome(t *testing.T) {
 	for name, opts := range map[string][]connect.ClientOption{"connect": nil, "json": {connect.WithProtoJSON()}, "grpc": {connect.WithGRPC()}} {
 		t.Run(name, func(t *testing.T) {
-			w := operatortest.Start(t, guarded())
+			w := operatortest.Start(t, configWithTokens())
 			module, r := w.Module(t), runJobs(t, w, opts...)
 			foreign := newJob(module, "not hers")
 			foreign.Spec.Tenant = "bob"
@@ -105,8 +105,8 @@ func TestRunJobsTellsEveryEnd(t *testing.T) {
 }
 
 // TestRunJobsAgain is what a client does whose call broke: one job has ended meanwhile, one has not.
-func TestRunJobsAgain(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestRunJobsResubmission(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	done, open := newJob(module, "done"), newJob(module, "open")
 	done.Spec.RequestId, open.Spec.RequestId = "1", "2"
@@ -136,8 +136,8 @@ func TestRunJobsAgain(t *testing.T) {
 
 // TestRunJobsReadsNoMoreThanItHasRoomFor counts beats to see that nothing else comes. The call outlasts the time that a
 // request's body may take.
-func TestRunJobsReadsNoMoreThanItHasRoomFor(t *testing.T) {
-	cfg := guarded()
+func TestRunJobsAppliesBackpressure(t *testing.T) {
+	cfg := configWithTokens()
 	cfg.WatchQueue, cfg.Heartbeat, cfg.ReadTimeout = 4, 20*time.Millisecond, 20*time.Millisecond
 	w := operatortest.Start(t, cfg)
 	w.Do(operatortest.Hold)
@@ -146,7 +146,7 @@ func TestRunJobsReadsNoMoreThanItHasRoomFor(t *testing.T) {
 	r.send(jobs...)
 	r.awaitSubmitted(4)
 	for range 3 {
-		if err := r.hear(); err != nil || len(r.submitted) != 4 {
+		if err := r.receive(); err != nil || len(r.submitted) != 4 {
 			t.Fatalf("%d jobs were taken, %v", len(r.submitted), err)
 		}
 	}
@@ -157,8 +157,8 @@ func TestRunJobsReadsNoMoreThanItHasRoomFor(t *testing.T) {
 	}
 }
 
-func TestRunJobsSaysWhyItEnds(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestRunJobsReportsWhyItEnds(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, r := w.Module(t), runJobs(t, w)
 	r.send(slices.Repeat([]*operatorv1.NewJob{newJob(module, "x")}, operator.MaxBatch+1)...)
 	wantCode(t, "too many", r.end(), connect.CodeInvalidArgument, "")

@@ -15,7 +15,7 @@ import (
 
 // TestMisspeltFieldsAreRefused asks every service of the port in every way that carries JSON.
 func TestMisspeltFieldsAreRefused(t *testing.T) {
-	cfg := guarded()
+	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
 	w := operatortest.Start(t, cfg)
 	send := func(method, path, kind, body string) (int, string) {
@@ -72,7 +72,7 @@ func unescaped(s string) string {
 
 // TestRefusedRequestsCostLittle sends what is small on the wire and would be large in memory.
 func TestRefusedRequestsCostLittle(t *testing.T) {
-	cfg := guarded()
+	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
 	w := operatortest.Start(t, cfg)
 	const size = 16 << 20

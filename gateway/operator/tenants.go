@@ -15,26 +15,26 @@ const maxTenants = 1 << 16
 
 // tenantBook remembers whose job is whose, for clients that watch all of their jobs: else each verdict of everybody
 // would cost each of them a look into the log. It learns only while such a client is there, and forgets by halves.
-type tenantBook struct {
-	readers atomic.Int64 // watches that ask; without one nothing is learned
+type tenantCache struct {
+	watchers atomic.Int64 // watches that ask; without one nothing is learned
 
 	mu       sync.Mutex
 	now, old map[string]string // job to tenant; at most maxTenants each
 }
 
 // observe learns from the facts of a job.
-func (b *tenantBook) observe(job string, facts []events.Fact) {
-	if b.readers.Load() == 0 {
+func (b *tenantCache) observe(job string, facts []events.Fact) {
+	if b.watchers.Load() == 0 {
 		return
 	}
 	for _, f := range facts {
 		if s, ok := f.(*eventv1.JobSubmitted); ok {
-			b.learn(job, s.GetSpec().GetTenant())
+			b.add(job, s.GetSpec().GetTenant())
 		}
 	}
 }
 
-func (b *tenantBook) learn(job, tenant string) {
+func (b *tenantCache) add(job, tenant string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.now) >= maxTenants {
@@ -46,7 +46,7 @@ func (b *tenantBook) learn(job, tenant string) {
 	b.now[job] = tenant
 }
 
-func (b *tenantBook) find(job string) (tenant string, ok bool) {
+func (b *tenantCache) get(job string) (tenant string, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if tenant, ok = b.now[job]; !ok {
@@ -57,7 +57,7 @@ func (b *tenantBook) find(job string) (tenant string, ok bool) {
 
 // ownsJob reports whether a job is of one of the caller's tenants.
 func (a *API) ownsJob(ctx context.Context, c *caller, job string) (bool, error) {
-	tenant, ok := a.tenants.find(job)
+	tenant, ok := a.tenants.get(job)
 	if !ok {
 		spec, err := a.jobSpec(ctx, &caller{role: Admin}, job)
 		if errors.Is(err, errNotFound) {
@@ -67,7 +67,7 @@ func (a *API) ownsJob(ctx context.Context, c *caller, job string) (bool, error) 
 			return false, err
 		}
 		tenant = spec.Tenant
-		a.tenants.learn(job, tenant)
+		a.tenants.add(job, tenant)
 	}
-	return c.sees(tenant), nil
+	return c.canAccess(tenant), nil
 }

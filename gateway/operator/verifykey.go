@@ -20,25 +20,25 @@ var errKey = errors.New("the verification key is not usable")
 
 // goodKeys remembers keys that were found usable lately: decoding one costs as much as all else that is checked of a
 // job. Content does not change, so that a key stays good.
-type goodKeys struct {
+type validKeyCache struct {
 	mu   sync.Mutex // guards sums
 	sums map[[32]byte]uint64
 }
 
 // maxGoodKeys bounds the memory; when it is full, all are forgotten.
-const maxGoodKeys = 1024
+const maxValidKeys = 1024
 
-func (k *goodKeys) has(sum [32]byte, size uint64) bool {
+func (k *validKeyCache) has(sum [32]byte, size uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	known, ok := k.sums[sum]
 	return ok && known == size
 }
 
-func (k *goodKeys) add(sum [32]byte, size uint64) {
+func (k *validKeyCache) add(sum [32]byte, size uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.sums == nil || len(k.sums) >= maxGoodKeys {
+	if k.sums == nil || len(k.sums) >= maxValidKeys {
 		k.sums = make(map[[32]byte]uint64)
 	}
 	k.sums[sum] = size
@@ -46,7 +46,7 @@ func (k *goodKeys) add(sum [32]byte, size uint64) {
 
 // checkKey refuses a proof whose verification key is not in the store or no key: its results would be unverifiable,
 // whoever computed them. checkProof was there before, so that whoever has a key needs one.
-func (a *API) checkKey(ctx context.Context, tenant string, p *eventv1.ProofSpec) error {
+func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv1.ProofSpec) error {
 	ref := p.GetVerificationKey()
 	if ref == nil {
 		return nil

@@ -16,7 +16,7 @@ import (
 
 // TestUnusableVerificationKeysAreRefused: no worker is asked for a proof that nobody could verify.
 func TestUnusableVerificationKeysAreRefused(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	w.Do(operatortest.Hold)
 	module, alice := w.Module(t), dial(w, "alice")
 	good, err := os.ReadFile("../../actors/proof/testdata/groth16/verification_key.json")

@@ -21,10 +21,10 @@ type jobStream = connect.ServerStream[operatorv1.WatchJobsResponse]
 // twice. A watcher that lags too far behind is ended with CodeResourceExhausted.
 func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, out *jobStream) error {
 	if len(req.Ids) > MaxWatched {
-		return refuse("ids", "at most 10,000")
+		return invalidField("ids", "at most 10,000")
 	}
 	if len(req.Ids) > 0 && req.After != nil {
-		return refuse("after", "belongs to a watch of all jobs: how named ones stand is told first")
+		return invalidField("after", "belongs to a watch of all jobs: how named ones stand is told first")
 	}
 	c := callerOf(ctx)
 	for _, id := range req.Ids {
@@ -33,8 +33,8 @@ func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, o
 		}
 	}
 	if len(req.Ids) == 0 && c.role == Client {
-		a.tenants.readers.Add(1)
-		defer a.tenants.readers.Add(-1)
+		a.tenants.watchers.Add(1)
+		defer a.tenants.watchers.Add(-1)
 	}
 	s := &jobSender{api: a, caller: c, all: len(req.Ids) == 0, out: out}
 	if req.After != nil {
@@ -62,7 +62,7 @@ func (a *API) sendStates(ctx context.Context, c *caller, ids []string, out *jobS
 			if err != nil {
 				return err
 			}
-			res.Updates = append(res.Updates, c.mayRead(u))
+			res.Updates = append(res.Updates, c.redactUpdate(u))
 		}
 		if err := out.Send(res); err != nil {
 			return err
@@ -88,8 +88,8 @@ func (a *API) jobState(ctx context.Context, c *caller, id string) (*operatorv1.J
 }
 
 // mayRead is the update as the caller may see it.
-func (c *caller) mayRead(u *operatorv1.JobUpdate) *operatorv1.JobUpdate {
-	if u.Verdict == nil || c.is(workers) {
+func (c *caller) redactUpdate(u *operatorv1.JobUpdate) *operatorv1.JobUpdate {
+	if u.Verdict == nil || c.hasRole(submitters) {
 		return u
 	}
 	return &operatorv1.JobUpdate{Id: u.Id, State: u.State, Verdict: withoutOutput(u.Verdict)}
@@ -112,11 +112,11 @@ func (s *jobSender) follow(ctx context.Context, w *jobWatch) error {
 	defer pause.Stop()
 	for {
 		select {
-		case <-w.bell:
+		case <-w.ch:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if wait := linger - time.Since(last); wait > 0 {
+		if wait := minFlushInterval - time.Since(last); wait > 0 {
 			pause.Reset(wait)
 			select {
 			case <-pause.C:
@@ -124,7 +124,7 @@ func (s *jobSender) follow(ctx context.Context, w *jobWatch) error {
 				return context.Cause(ctx)
 			}
 		}
-		updates, err := w.take(spare)
+		updates, err := w.drain(spare)
 		if err != nil {
 			return err
 		}
@@ -170,7 +170,7 @@ func (s *jobSender) filter(ctx context.Context, updates []*operatorv1.JobUpdate)
 				continue
 			}
 		}
-		kept = append(kept, s.caller.mayRead(u))
+		kept = append(kept, s.caller.redactUpdate(u))
 	}
 	return kept, nil
 }
@@ -190,7 +190,7 @@ func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRe
 		if err := a.foldPipeline(ctx, c, v); err != nil {
 			return err
 		}
-		if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: v.message()}); err != nil {
+		if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: v.snapshot()}); err != nil {
 			return err
 		}
 		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
@@ -202,7 +202,7 @@ func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRe
 			return context.Cause(ctx)
 		}
 		select {
-		case <-w.bell:
+		case <-w.ch:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // toldTypes are the facts that a watch of jobs tells of.
-var toldTypes = []string{"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued"}
+var jobUpdateTypes = []string{"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued"}
 
 // watchLog tells of every job from behind a position of the log on: nothing twice and nothing left out, wherever the watch
 // before this one broke.
@@ -20,7 +20,7 @@ func (s *jobSender) watchLog(ctx context.Context, after events.Position) error {
 		return err
 	}
 	p := newPump(ctx, func(ctx context.Context) iter.Seq2[events.Tick, error] {
-		return s.api.deps.Log.Tail(ctx, after, events.Filter{Types: toldTypes})
+		return s.api.deps.Log.Tail(ctx, after, events.Filter{Types: jobUpdateTypes})
 	})
 	err := s.drain(ctx, p.ticks)
 	if failed := p.end(); err == nil {
@@ -38,7 +38,7 @@ func (s *jobSender) drain(ctx context.Context, ticks <-chan events.Tick) error {
 		var updates []*operatorv1.JobUpdate
 		for more := true; more; {
 			s.position = uint64(t.Pos)
-			if u, err := toldBy(t.Event); err != nil {
+			if u, err := updateFromRecord(t.Event); err != nil {
 				return err
 			} else if u != nil {
 				updates = append(updates, u)
@@ -60,7 +60,7 @@ func (s *jobSender) drain(ctx context.Context, ticks <-chan events.Tick) error {
 }
 
 // toldBy is the update that a record makes, or nil.
-func toldBy(r *events.Record) (*operatorv1.JobUpdate, error) {
+func updateFromRecord(r *events.Record) (*operatorv1.JobUpdate, error) {
 	if r == nil {
 		return nil, nil
 	}

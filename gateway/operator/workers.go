@@ -82,9 +82,9 @@ func addTally(a, b *eventv1.Tally) *eventv1.Tally {
 	}
 }
 
-func checkKey(key []byte) error {
+func checkWorkerKey(key []byte) error {
 	if len(key) != ed25519.PublicKeySize {
-		return refuse("key", "32 bytes")
+		return invalidField("key", "32 bytes")
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (a *API) addLive(w *operatorv1.Worker) {
 
 // readWorker folds a worker's stream.
 func (a *API) readWorker(ctx context.Context, key []byte) (*workerView, error) {
-	if err := checkKey(key); err != nil {
+	if err := checkWorkerKey(key); err != nil {
 		return nil, err
 	}
 	v := &workerView{w: &operatorv1.Worker{Key: key}}
@@ -128,7 +128,7 @@ func (a *API) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (
 
 // DrainWorker lets a worker finish what it has and gives it nothing new.
 func (a *API) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerRequest) (*operatorv1.DrainWorkerResponse, error) {
-	err := a.ruleWorker(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_DrainWorker{
+	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_DrainWorker{
 		DrainWorker: &eventv1.DrainWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.DrainWorkerResponse{}, err
@@ -136,7 +136,7 @@ func (a *API) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerReques
 
 // BanWorker takes a worker's work away and refuses it from now on.
 func (a *API) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (*operatorv1.BanWorkerResponse, error) {
-	err := a.ruleWorker(ctx, req.Key, req.Reason, true, &eventv1.Command{Kind: &eventv1.Command_BanWorker{
+	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, true, &eventv1.Command{Kind: &eventv1.Command_BanWorker{
 		BanWorker: &eventv1.BanWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.BanWorkerResponse{}, err
@@ -144,13 +144,13 @@ func (a *API) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (
 
 // ReinstateWorker ends a drain or a ban.
 func (a *API) ReinstateWorker(ctx context.Context, req *operatorv1.ReinstateWorkerRequest) (*operatorv1.ReinstateWorkerResponse, error) {
-	err := a.ruleWorker(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_ReinstateWorker{
+	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_ReinstateWorker{
 		ReinstateWorker: &eventv1.ReinstateWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.ReinstateWorkerResponse{}, err
 }
 
-func (a *API) ruleWorker(ctx context.Context, key []byte, reason string, needed bool, cmd *eventv1.Command) error {
+func (a *API) sendWorkerCommand(ctx context.Context, key []byte, reason string, needed bool, cmd *eventv1.Command) error {
 	if err := checkReason(reason, needed); err != nil {
 		return err
 	}

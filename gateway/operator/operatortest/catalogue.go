@@ -33,7 +33,7 @@ func (c Catalogue) each(ctx context.Context, prefix string, do func(id string, f
 }
 
 // cut sorts rows by their ids and leaves one page of those that pass.
-func cut[T any](rows map[string]T, page readmodel.Page, pass func(T) bool) (out []T, next string, err error) {
+func pageOf[T any](rows map[string]T, page readmodel.Page, pass func(T) bool) (out []T, next string, err error) {
 	for _, id := range slices.Sorted(maps.Keys(rows)) {
 		if cmp.Compare(id, page.After) <= 0 || !pass(rows[id]) {
 			continue
@@ -46,7 +46,7 @@ func cut[T any](rows map[string]T, page readmodel.Page, pass func(T) bool) (out 
 	return out, "", nil
 }
 
-func among[T comparable](some []T, one T) bool {
+func matchesFilter[T comparable](some []T, one T) bool {
 	return len(some) == 0 || slices.Contains(some, one)
 }
 
@@ -75,9 +75,9 @@ func (c Catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv
 	if err != nil {
 		return nil, "", err
 	}
-	return cut(rows, q.Page, func(r *operatorv1.JobRow) bool {
-		return among(q.States, r.State) && among(q.Kinds, r.Kind) &&
-			(q.Pipeline == "" || r.Pipeline == q.Pipeline) && among(q.Tenants, r.Tenant)
+	return pageOf(rows, q.Page, func(r *operatorv1.JobRow) bool {
+		return matchesFilter(q.States, r.State) && matchesFilter(q.Kinds, r.Kind) &&
+			(q.Pipeline == "" || r.Pipeline == q.Pipeline) && matchesFilter(q.Tenants, r.Tenant)
 	})
 }
 
@@ -101,9 +101,9 @@ func (c Catalogue) DeadLetters(ctx context.Context, q readmodel.DeadLetterQuery)
 	if err != nil {
 		return nil, "", err
 	}
-	return cut(rows, q.Page, func(d *operatorv1.DeadLetter) bool {
-		return among(q.Reasons, d.Reason) && among(q.Tenants, d.Tenant) &&
-			(q.Pipeline == "" || d.Pipeline == q.Pipeline) && among(q.Kinds, d.Kind) &&
+	return pageOf(rows, q.Page, func(d *operatorv1.DeadLetter) bool {
+		return matchesFilter(q.Reasons, d.Reason) && matchesFilter(q.Tenants, d.Tenant) &&
+			(q.Pipeline == "" || d.Pipeline == q.Pipeline) && matchesFilter(q.Kinds, d.Kind) &&
 			(len(q.Module) == 0 || slices.Equal(d.Module, q.Module)) && !time.UnixMicro(d.AtUs).Before(q.Since) &&
 			(q.Until.IsZero() || time.UnixMicro(d.AtUs).Before(q.Until))
 	})
@@ -130,8 +130,8 @@ func (c Catalogue) Pipelines(ctx context.Context, q readmodel.PipelineQuery) ([]
 	if err != nil {
 		return nil, "", err
 	}
-	return cut(rows, q.Page, func(r *operatorv1.Pipeline) bool {
-		return among(q.States, r.State) && among(q.Tenants, r.Tenant)
+	return pageOf(rows, q.Page, func(r *operatorv1.Pipeline) bool {
+		return matchesFilter(q.States, r.State) && matchesFilter(q.Tenants, r.Tenant)
 	})
 }
 
@@ -153,8 +153,8 @@ func (c Catalogue) Workers(ctx context.Context, q readmodel.WorkerQuery) ([]*ope
 	if err != nil {
 		return nil, "", err
 	}
-	return cut(rows, q.Page, func(r *operatorv1.Worker) bool {
-		return among(q.States, readmodel.WorkerState(r.State)) && among(q.Tiers, r.Tier)
+	return pageOf(rows, q.Page, func(r *operatorv1.Worker) bool {
+		return matchesFilter(q.States, readmodel.WorkerState(r.State)) && matchesFilter(q.Tiers, r.Tier)
 	})
 }
 
@@ -169,5 +169,5 @@ func (c Catalogue) Modules(ctx context.Context, page readmodel.Page) ([]*eventv1
 	if err != nil {
 		return nil, "", err
 	}
-	return cut(rows, page, func(*eventv1.ModuleAdmitted) bool { return true })
+	return pageOf(rows, page, func(*eventv1.ModuleAdmitted) bool { return true })
 }

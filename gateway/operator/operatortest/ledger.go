@@ -19,17 +19,17 @@ import (
 
 // Ledger is a real chain in memory, whose blocks are made when the test says so.
 type Ledger struct {
-	mu      sync.Mutex
-	maker   *chaintest.Maker // guarded by mu, as all below
-	genesis operator.LedgerBlock
-	waiting [][]byte
-	bells   map[chan struct{}]int // closed when more than so many wait
-	full    bool
-	low     uint64 // of the blocks that are kept
-	reads   int    // of blocks
-	found   map[ledger.Hash]operator.LedgerOutcome
-	changes []*ledgerv1.ValidatorsProof // one for each version after the first
-	changed chan struct{}               // closed by the next block
+	mu           sync.Mutex
+	maker        *chaintest.Maker // guarded by mu, as all below
+	genesis      operator.LedgerBlock
+	waiting      [][]byte
+	queueWaiters map[chan struct{}]int // closed when more than so many wait
+	full         bool
+	low          uint64 // of the blocks that are kept
+	reads        int    // of blocks
+	found        map[ledger.Hash]operator.LedgerOutcome
+	changes      []*ledgerv1.ValidatorsProof // one for each version after the first
+	changed      chan struct{}               // closed by the next block
 }
 
 // NewLedger begins a chain of four validators, and of accounts with money: chaintest.Key(1000) and on.
@@ -41,7 +41,7 @@ func NewLedger(t testing.TB, accounts int) *Ledger {
 		t.Fatal(err)
 	}
 	return &Ledger{
-		maker: m, low: 1, bells: map[chan struct{}]int{}, found: map[ledger.Hash]operator.LedgerOutcome{}, changed: make(chan struct{}),
+		maker: m, low: 1, queueWaiters: map[chan struct{}]int{}, found: map[ledger.Hash]operator.LedgerOutcome{}, changed: make(chan struct{}),
 		genesis: operator.LedgerBlock{Hash: seal.HeaderHash(header), Block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: header}}},
 	}
 }
@@ -100,13 +100,13 @@ func (l *Ledger) Waiting() int { l.mu.Lock(); defer l.mu.Unlock(); return len(l.
 func (l *Ledger) Longer(n int) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	bell := make(chan struct{})
+	ch := make(chan struct{})
 	if len(l.waiting) > n {
-		close(bell)
-		return bell
+		close(ch)
+		return ch
 	}
-	l.bells[bell] = n
-	return bell
+	l.queueWaiters[ch] = n
+	return ch
 }
 
 // Prune gives up the blocks below a height.
@@ -136,7 +136,7 @@ func (l *Ledger) Block(height uint64) (operator.LedgerBlock, error) {
 }
 
 // Prove proves a place.
-func (l *Ledger) Prove(place ledger.Hash) (header, certificate []byte, p *ledgerv1.TrieProof, err error) {
+func (l *Ledger) Prove(key ledger.Hash) (header, certificate []byte, p *ledgerv1.TrieProof, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	header = l.genesis.Block.Block.Header
@@ -146,7 +146,7 @@ func (l *Ledger) Prove(place ledger.Hash) (header, certificate []byte, p *ledger
 			return nil, nil, nil, err
 		}
 	}
-	return header, certificate, l.maker.State.Prove(place), nil
+	return header, certificate, l.maker.State.Prove(key), nil
 }
 
 // Changes proves what Swap did.
@@ -173,10 +173,10 @@ func (l *Ledger) Submit(ctx context.Context, encoded []byte) error {
 		return context.Cause(ctx)
 	case !slices.ContainsFunc(l.waiting, func(tx []byte) bool { return string(tx) == string(encoded) }):
 		l.waiting = append(l.waiting, encoded)
-		for bell, n := range l.bells {
+		for ch, n := range l.queueWaiters {
 			if len(l.waiting) > n {
-				close(bell)
-				delete(l.bells, bell)
+				close(ch)
+				delete(l.queueWaiters, ch)
 			}
 		}
 	}

@@ -60,7 +60,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 		t.Fatal(err)
 	}
 	w.Host, err = host.New(host.Config{
-		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: contents{w.Blobs}, Node: "test", Shards: 4,
+		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4,
 		Logger: slog.New(slog.DiscardHandler), FlushEvery: time.Millisecond, CountEvery: time.Millisecond,
 	})
 	if err != nil {
@@ -76,7 +76,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 		cfg.Listen = "127.0.0.1:0"
 	}
 	deps := operator.Deps{
-		Orchestrator: w.Host, Log: w.Log, Blobs: w.Blobs, Catalogue: Catalogue{w.Log}, Trial: trial{},
+		Orchestrator: w.Host, Log: w.Log, Blobs: w.Blobs, Catalogue: Catalogue{w.Log}, Trial: fakeTrial{},
 		Status: func(context.Context) (*operatorv1.GetStatusResponse, error) {
 			return &operatorv1.GetStatusResponse{Version: "test", Node: "test"}, nil
 		},
@@ -209,9 +209,9 @@ func (w *World) Register(t testing.TB, key []byte) {
 }
 
 // trial lets every module pass.
-type trial struct{}
+type fakeTrial struct{}
 
-func (trial) Trial(_ context.Context, _, _, canary []byte) (operator.TrialResult, error) {
+func (fakeTrial) Trial(_ context.Context, _, _, canary []byte) (operator.TrialResult, error) {
 	if bytes.Equal(canary, []byte("diverge")) {
 		return operator.TrialResult{}, &operator.ModuleRefusal{Code: "diverged", Detail: "compiler and interpreter differ"}
 	}
@@ -219,13 +219,13 @@ func (trial) Trial(_ context.Context, _, _, canary []byte) (operator.TrialResult
 }
 
 // contents is the store as the host wants it.
-type contents struct{ *blobs.Store }
+type hostBlobs struct{ *blobs.Store }
 
-func (c contents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
+func (c hostBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	return c.Store.Get(ctx, sum, 64<<20)
 }
 
-func (c contents) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
+func (c hostBlobs) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
 	ref, err := c.Store.Put(ctx, data)
 	return &eventv1.BlobRef{Sha256: ref.Sum[:], Size: ref.Size}, err
 }

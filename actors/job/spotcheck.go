@@ -27,7 +27,7 @@ func (s State) spotCheck(c *eventv1.ReviewJob) (actors.Decision, error) {
 }
 
 // accepted is the result that the verdict has.
-func (s *State) accepted() []actors.Candidate {
+func (s *State) acceptedCandidate() []actors.Candidate {
 	v := s.Verdict
 	return []actors.Candidate{{
 		Slots: v.GetAgreeing(), Workers: s.workers(v.GetAgreeing()), Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: v.GetFuel(), Output: v.GetOutput(),
@@ -36,7 +36,7 @@ func (s *State) accepted() []actors.Candidate {
 
 // spotted takes the referee's answer about the parts. One that is wrong has the whole chunk run, for the right result. A check for
 // which there was no time, or that failed, is given up: there are others.
-func (s *State) spotted(c *eventv1.RecordReferee) (actors.Decision, error) {
+func (s *State) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, error) {
 	decided := &eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}
 	switch c.Outcome {
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED:
@@ -57,7 +57,7 @@ func (s *State) spotted(c *eventv1.RecordReferee) (actors.Decision, error) {
 }
 
 // withdrawn takes back a verdict that is known to be wrong where nobody could compute the right one.
-func (s *State) withdrawn(atUs int64) events.Fact {
+func (s *State) withdrawVerdict(atUs int64) events.Fact {
 	f := noQuorum("a part of the accepted result is wrong, and the referee's run of the whole failed", atUs)
 	f.Contradicted, f.Corrects = s.Refuted, true
 	return f

@@ -12,29 +12,29 @@ import (
 )
 
 var (
-	seed     = bytes.Repeat([]byte{7}, job.SeedSize)
-	drawn    = &eventv1.ReviewJob{Spots: seed}
-	rightful = &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT, Detail: "8 workgroups of 9"}
-	broken   = &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "killed"}
-	lookFor  = actors.Referee{Job: id, Spec: spec(), Again: true, Spots: seed, Candidates: []actors.Candidate{candidate("x", 0, 1)}}
-	lookOver = actors.Referee{Job: id, Spec: spec(), Again: true}
+	seed            = bytes.Repeat([]byte{7}, job.SeedSize)
+	drawn           = &eventv1.ReviewJob{Spots: seed}
+	partsCorrect    = &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT, Detail: "8 workgroups of 9"}
+	broken          = &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "killed"}
+	spotCheckEffect = actors.Referee{Job: id, Spec: spec(), Again: true, Spots: seed, Candidates: []actors.Candidate{candidate("x", 0, 1)}}
+	fullCheckEffect = actors.Referee{Job: id, Spec: spec(), Again: true}
 )
 
 // voted is a job that two agree on, by votes alone.
-func voted(t *testing.T) *story.Story {
-	return story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
+func verifiedByVotes(t *testing.T) *story.Story {
+	return story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 }
 
 // TestPartsOfAVerdictAreRight: the verdict stays, and is not looked at twice.
-func TestPartsOfAVerdictAreRight(t *testing.T) {
-	s := voted(t).
+func TestSpotCheckConfirmsVerdict(t *testing.T) {
+	s := verifiedByVotes(t).
 		When(drawn).Then(&eventv1.RefereeRequested{Why: "it was drawn for a check of some parts", Again: true, Spots: seed}).
-		Effects(lookFor).IsDone(false).
-		Reloaded(actors.Forget{Job: id}, lookFor).
+		Effects(spotCheckEffect).IsDone(false).
+		Reloaded(actors.Forget{Job: id}, spotCheckEffect).
 		When(drawn).Then().
 		When(referee("x")).Refuses(job.ErrInvalid).
 		When(refutes(0)).Refuses(job.ErrInvalid).
-		When(rightful).Then(&eventv1.RefereeDecided{Outcome: rightful.Outcome, Detail: rightful.Detail, Confirms: true, Again: true}).
+		When(partsCorrect).Then(&eventv1.RefereeDecided{Outcome: partsCorrect.Outcome, Detail: partsCorrect.Detail, Confirms: true, Again: true}).
 		IsDone(true).
 		When(drawn).Then()
 	if v := s.State().(job.State).Verdict; v.Corrects {
@@ -43,15 +43,15 @@ func TestPartsOfAVerdictAreRight(t *testing.T) {
 }
 
 // TestAPartOfAVerdictIsWrong: the whole chunk is run, and its result takes the verdict's place.
-func TestAPartOfAVerdictIsWrong(t *testing.T) {
-	s := voted(t).
+func TestSpotCheckRefutesVerdict(t *testing.T) {
+	s := verifiedByVotes(t).
 		When(drawn).ThenTypes("RefereeRequested").
 		When(refutes(0, 1)).Then(
 		&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{0, 1}, Detail: "1 workgroup of 9", Refutes: true, Again: true},
 		&eventv1.RefereeRequested{Why: "a part of the accepted result is wrong", Again: true, Whole: true},
-	).Effects(lookOver).
-		Reloaded(actors.Forget{Job: id}, lookOver).
-		When(broken).ThenTypes("RefereeDecided", "RefereeRequested").Effects(lookOver).
+	).Effects(fullCheckEffect).
+		Reloaded(actors.Forget{Job: id}, fullCheckEffect).
+		When(broken).ThenTypes("RefereeDecided", "RefereeRequested").Effects(fullCheckEffect).
 		When(referee("right")).Then(
 		&eventv1.RefereeDecided{Outcome: 1, Status: 1, Output: blob("right"), Fuel: 5, Again: true},
 		&eventv1.TaskVerified{
@@ -66,7 +66,7 @@ func TestAPartOfAVerdictIsWrong(t *testing.T) {
 
 // TestAWrongVerdictIsWithdrawn where nobody can compute the right one. The job can be requeued.
 func TestAWrongVerdictIsWithdrawn(t *testing.T) {
-	s := voted(t).
+	s := verifiedByVotes(t).
 		When(drawn).ThenTypes("RefereeRequested").
 		When(refutes(0, 1)).ThenTypes("RefereeDecided", "RefereeRequested").
 		When(broken).ThenTypes("RefereeDecided", "RefereeRequested").
@@ -81,29 +81,29 @@ func TestAWrongVerdictIsWithdrawn(t *testing.T) {
 		t.Errorf("got %s", story.Sketch(d))
 	}
 	s.When(&eventv1.RequeueJob{}).ThenTypes("JobRequeued").
-		When(says(2, "y")).ThenTypes("ReplicaReturned").
-		When(says(3, "y")).ThenTypes("ReplicaReturned", "TaskVerified").
+		When(replicaCommand(2, "y")).ThenTypes("ReplicaReturned").
+		When(replicaCommand(3, "y")).ThenTypes("ReplicaReturned", "TaskVerified").
 		When(drawn).ThenTypes("RefereeRequested") // nothing of the round before counts
 }
 
 // TestACheckOfPartsIsGivenUp when there is no time for it, or it fails.
-func TestACheckOfPartsIsGivenUp(t *testing.T) {
+func TestFailedSpotCheckIsAbandoned(t *testing.T) {
 	for _, answer := range []*eventv1.RecordReferee{broken, {Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}} {
-		voted(t).When(drawn).ThenTypes("RefereeRequested").
+		verifiedByVotes(t).When(drawn).ThenTypes("RefereeRequested").
 			When(answer).Then(&eventv1.RefereeDecided{Outcome: answer.Outcome, Detail: answer.Detail, Again: true}).
 			IsDone(true)
 	}
 }
 
 // TestNoPartsToLookAt: jobs with an allowance have checks of their own, and open ones no verdict.
-func TestNoPartsToLookAt(t *testing.T) {
-	wrongly(t).When(drawn).Then()
-	story.Of(t, &job.EntityType, id).Given(submitted(), said(0, "x")).When(drawn).Then()
+func TestSpotCheckIsIgnoredWhenNotApplicable(t *testing.T) {
+	verifiedUnchecked(t).When(drawn).Then()
+	story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).When(drawn).Then()
 	story.Of(t, &job.EntityType, id).Given(disputed()...).
-		When(rightful).Refuses(job.ErrInvalid).
+		When(partsCorrect).Refuses(job.ErrInvalid).
 		When(referee("x")).ThenTypes("RefereeDecided", "TaskVerified").
 		When(drawn).Then()
-	voted(t).
+	verifiedByVotes(t).
 		When(&eventv1.ReviewJob{Spots: seed[1:]}).Refuses(job.ErrInvalid).
-		When(&eventv1.ReviewJob{Spots: seed, Lie: lie}).Refuses(job.ErrInvalid)
+		When(&eventv1.ReviewJob{Spots: seed, Lie: dishonestJob}).Refuses(job.ErrInvalid)
 }

@@ -20,30 +20,30 @@ import (
 
 // Bounds of what is done to many dead letters at once.
 const (
-	MaxLetters     = 10_000 // of one call
-	defaultLetters = 1000   // of a filter without a limit
-	lettersAtOnce  = 64     // commands on their way: far below what mailboxes hold
-	busyPatience   = 5 * time.Second
-	busyPause      = 20 * time.Millisecond
+	MaxLetters        = 10_000 // of one call
+	defaultBulkLimit  = 1000   // of a filter without a limit
+	bulkConcurrency   = 64     // commands on their way: far below what mailboxes hold
+	busyTimeout       = 5 * time.Second
+	busyRetryInterval = 20 * time.Millisecond
 )
 
 // letterAct is what is done to each of many dead letters.
-type letterAct struct {
-	refuse  func(ctx context.Context, v *jobView) error // why it cannot be done to this one
+type bulkAction struct {
+	check   func(ctx context.Context, v *jobView) error // why it cannot be done to this one
 	command func(v *jobView) *eventv1.Command
 }
 
 // RequeueDeadLetters opens a new round for each, as far as its pipeline still waits for it.
 func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
 	by := callerOf(ctx).name
-	book := pipelineBook{api: a}
-	which := chosen{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
-	outcomes, next, err := a.settleLetters(ctx, which, req.Reason, req.DryRun, letterAct{
-		refuse: func(ctx context.Context, v *jobView) error {
+	pipelines := pipelineCache{api: a}
+	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
+	outcomes, next, err := a.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
+		check: func(ctx context.Context, v *jobView) error {
 			if v.job.Round >= job.MaxRounds {
 				return job.ErrTooManyRounds
 			}
-			return book.refuse(ctx, v, v.job.Id)
+			return pipelines.checkChunkOpen(ctx, v, v.job.Id)
 		},
 		command: func(v *jobView) *eventv1.Command {
 			return &eventv1.Command{Kind: &eventv1.Command_RequeueJob{
@@ -60,9 +60,9 @@ func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDea
 // DiscardDeadLetters gives each up for good.
 func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDeadLettersRequest) (*operatorv1.DiscardDeadLettersResponse, error) {
 	by := callerOf(ctx).name
-	which := chosen{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
-	outcomes, next, err := a.settleLetters(ctx, which, req.Reason, req.DryRun, letterAct{
-		refuse: func(context.Context, *jobView) error { return nil },
+	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
+	outcomes, next, err := a.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
+		check: func(context.Context, *jobView) error { return nil },
 		command: func(v *jobView) *eventv1.Command {
 			return &eventv1.Command{Kind: &eventv1.Command_DiscardJob{
 				DiscardJob: &eventv1.DiscardJob{By: by, Reason: req.Reason, Round: v.job.Round},
@@ -76,7 +76,7 @@ func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDea
 }
 
 // chosen is which dead letters a request means.
-type chosen struct {
+type bulkSelection struct {
 	ids    *operatorv1.DeadLetterIds
 	filter *operatorv1.DeadLetterFilter
 	limit  uint32
@@ -84,26 +84,26 @@ type chosen struct {
 }
 
 // find lists the ids that are meant, in the order of the request or of the list.
-func (w *chosen) find(ctx context.Context, a *API) (ids []string, next string, err error) {
+func (w *bulkSelection) resolve(ctx context.Context, a *API) (ids []string, next string, err error) {
 	switch {
 	case w.ids != nil:
-		ids, err = w.named()
+		ids, err = w.explicitIDs()
 		return ids, "", err
 	case w.filter == nil:
-		return nil, "", refuse("which", "name ids or a filter; an empty filter means all")
+		return nil, "", invalidField("which", "name ids or a filter; an empty filter means all")
 	case w.limit > MaxLetters:
-		return nil, "", refuse("limit", "at most 10,000")
+		return nil, "", invalidField("limit", "at most 10,000")
 	}
-	f, err := callerOf(ctx).letterFilter(w.filter)
+	f, err := callerOf(ctx).parseDeadLetterFilter(w.filter)
 	if err != nil {
 		return nil, "", err
 	}
-	cursor, page, err := f.open(maxPage, w.token)
+	cursor, page, err := f.openPage(maxPage, w.token)
 	if err != nil {
 		return nil, "", err
 	}
 	limit := int(w.limit)
-	orDefault(&limit, defaultLetters)
+	orDefault(&limit, defaultBulkLimit)
 	for {
 		page.Limit = min(maxPage, limit-len(ids))
 		rows, next, err := a.deps.Catalogue.DeadLetters(ctx, f.query(page))
@@ -120,18 +120,18 @@ func (w *chosen) find(ctx context.Context, a *API) (ids []string, next string, e
 	}
 }
 
-func (w *chosen) named() ([]string, error) {
+func (w *bulkSelection) explicitIDs() ([]string, error) {
 	ids := w.ids.Ids
 	switch {
 	case len(ids) == 0 || len(ids) > MaxLetters:
-		return nil, refuse("ids", "1 to 10,000 of them")
+		return nil, invalidField("ids", "1 to 10,000 of them")
 	case w.limit != 0 || w.token != "":
-		return nil, refuse("limit", "belongs to a filter, and so does page_token")
+		return nil, invalidField("limit", "belongs to a filter, and so does page_token")
 	}
 	seen := make(map[string]bool, len(ids))
 	for _, id := range ids {
 		if seen[id] {
-			return nil, refuse("ids", "one is there twice")
+			return nil, invalidField("ids", "one is there twice")
 		}
 		seen[id] = true
 	}
@@ -140,24 +140,24 @@ func (w *chosen) named() ([]string, error) {
 
 // settleLetters does something to many dead letters, a bounded number at once. Each is done or refused on its own; the
 // whole fails only with the request.
-func (a *API) settleLetters(ctx context.Context, which chosen, reason string, dry bool, act letterAct) ([]*operatorv1.DeadLetterOutcome, string, error) {
-	if !callerOf(ctx).is(workers) {
+func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction) ([]*operatorv1.DeadLetterOutcome, string, error) {
+	if !callerOf(ctx).hasRole(submitters) {
 		return nil, "", errRole // nobody came through the gate
 	}
 	if err := checkReason(reason, !dry); err != nil {
 		return nil, "", err
 	}
-	ids, next, err := which.find(ctx, a)
+	ids, next, err := which.resolve(ctx, a)
 	if err != nil {
 		return nil, "", err
 	}
 	outcomes := make([]*operatorv1.DeadLetterOutcome, len(ids))
 	var group errgroup.Group
-	group.SetLimit(lettersAtOnce)
+	group.SetLimit(bulkConcurrency)
 	for i, id := range ids {
 		group.Go(func() error {
 			if ctx.Err() == nil {
-				outcomes[i] = a.settleLetter(ctx, id, dry, act)
+				outcomes[i] = a.applyToDeadLetter(ctx, id, dry, act)
 			}
 			return context.Cause(ctx)
 		})
@@ -168,17 +168,17 @@ func (a *API) settleLetters(ctx context.Context, which chosen, reason string, dr
 	return outcomes, next, nil
 }
 
-func (a *API) settleLetter(ctx context.Context, id string, dry bool, act letterAct) *operatorv1.DeadLetterOutcome {
+func (a *API) applyToDeadLetter(ctx context.Context, id string, dry bool, act bulkAction) *operatorv1.DeadLetterOutcome {
 	out := &operatorv1.DeadLetterOutcome{Id: id}
 	v, err := a.readJob(ctx, callerOf(ctx), id)
 	switch {
 	case err != nil:
-	case !v.isLetter():
-		err = v.noLetter()
+	case !v.isDeadLetter():
+		err = v.notDeadLetterError()
 	default:
-		out.DeadLetter = v.letter()
-		if err = act.refuse(ctx, v); err == nil && !dry {
-			_, err = a.insist(ctx, actors.JobAddress(id), act.command(v))
+		out.DeadLetter = v.deadLetter()
+		if err = act.check(ctx, v); err == nil && !dry {
+			_, err = a.doWithRetry(ctx, actors.JobAddress(id), act.command(v))
 		}
 	}
 	if err != nil {
@@ -189,14 +189,14 @@ func (a *API) settleLetter(ctx context.Context, id string, dry bool, act letterA
 }
 
 // insist repeats a command for a while when a mailbox is full.
-func (a *API) insist(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
-	for end := time.Now().Add(busyPatience); ; {
+func (a *API) doWithRetry(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
+	for end := time.Now().Add(busyTimeout); ; {
 		reply, err := a.deps.Orchestrator.Do(ctx, to, cmd)
 		if !errors.Is(err, host.ErrBusy) || time.Now().After(end) {
 			return reply, err
 		}
 		select {
-		case <-time.After(busyPause):
+		case <-time.After(busyRetryInterval):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -215,31 +215,31 @@ func Refusal(err error) (code connect.Code, reason, detail string) {
 }
 
 // maxBook bounds the pipelines that a call remembers.
-const maxBook = 64
+const maxCachedPipelines = 64
 
 // pipelineBook remembers the pipelines that one call meets, as they were when it met them first.
-type pipelineBook struct {
+type pipelineCache struct {
 	api *API
 
-	mu    sync.Mutex
-	pages map[string]*bookPage
+	mu      sync.Mutex
+	entries map[string]*pipelineEntry
 }
 
-type bookPage struct {
+type pipelineEntry struct {
 	once sync.Once
 	view *pipelineView
 	err  error
 }
 
-func (b *pipelineBook) read(ctx context.Context, id string) (*pipelineView, error) {
+func (b *pipelineCache) read(ctx context.Context, id string) (*pipelineView, error) {
 	b.mu.Lock()
-	p := b.pages[id]
+	p := b.entries[id]
 	if p == nil {
-		if b.pages == nil || len(b.pages) >= maxBook {
-			b.pages = map[string]*bookPage{}
+		if b.entries == nil || len(b.entries) >= maxCachedPipelines {
+			b.entries = map[string]*pipelineEntry{}
 		}
-		p = &bookPage{}
-		b.pages[id] = p
+		p = &pipelineEntry{}
+		b.entries[id] = p
 	}
 	b.mu.Unlock()
 	p.once.Do(func() { p.view, p.err = b.api.readPipeline(ctx, &caller{role: Admin}, id) })
@@ -248,7 +248,7 @@ func (b *pipelineBook) read(ctx context.Context, id string) (*pipelineView, erro
 
 // refuse says why the pipeline of a dead letter does not wait for a job in its place. The pipeline itself has the last
 // word: it cancels a job that comes too late.
-func (b *pipelineBook) refuse(ctx context.Context, v *jobView, successor string) error {
+func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successor string) error {
 	spec := v.job.Spec
 	if spec.Pipeline == "" {
 		return nil

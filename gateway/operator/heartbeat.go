@@ -13,39 +13,39 @@ import (
 
 // beat makes the message that a quiet stream sends so that no proxy takes its connection for dead: one that says nothing
 // new. The last one sent may be nil. It answers nil when there is nothing to say yet.
-type beat func(last proto.Message) proto.Message
+type heartbeatFunc func(last proto.Message) proto.Message
 
 // again repeats a state, for streams whose readers expect one in every message.
-func again(last proto.Message) proto.Message { return last }
+func repeatLast(last proto.Message) proto.Message { return last }
 
-func empty(made proto.Message) beat {
-	return func(proto.Message) proto.Message { return made }
+func constantHeartbeat(message proto.Message) heartbeatFunc {
+	return func(proto.Message) proto.Message { return message }
 }
 
 // beats has every procedure that streams; a test looks.
-var beats = map[string]beat{
-	op.JobServiceWatchJobsProcedure:              beatOfJobs,
-	op.JobStreamServiceRunJobsProcedure:          empty(&operatorv1.RunJobsResponse{}),
-	op.JobServiceDownloadResultProcedure:         empty(&operatorv1.DownloadResultResponse{}),
-	op.PipelineServiceWatchPipelineProcedure:     again,
-	op.PipelineServiceDownloadOutputProcedure:    beatOfOutput,
-	op.DeadLetterServiceDownloadPayloadProcedure: empty(&operatorv1.DownloadPayloadResponse{}),
-	op.EventServiceReadEventsProcedure:           beatOfEvents,
-	op.AuditServiceGetBundleProcedure:            empty(&operatorv1.GetBundleResponse{}),
+var heartbeats = map[string]heartbeatFunc{
+	op.JobServiceWatchJobsProcedure:              jobsHeartbeat,
+	op.JobStreamServiceRunJobsProcedure:          constantHeartbeat(&operatorv1.RunJobsResponse{}),
+	op.JobServiceDownloadResultProcedure:         constantHeartbeat(&operatorv1.DownloadResultResponse{}),
+	op.PipelineServiceWatchPipelineProcedure:     repeatLast,
+	op.PipelineServiceDownloadOutputProcedure:    outputHeartbeat,
+	op.DeadLetterServiceDownloadPayloadProcedure: constantHeartbeat(&operatorv1.DownloadPayloadResponse{}),
+	op.EventServiceReadEventsProcedure:           eventsHeartbeat,
+	op.AuditServiceGetBundleProcedure:            constantHeartbeat(&operatorv1.GetBundleResponse{}),
 }
 
-func beatOfJobs(last proto.Message) proto.Message {
+func jobsHeartbeat(last proto.Message) proto.Message {
 	m, _ := last.(*operatorv1.WatchJobsResponse)
 	return &operatorv1.WatchJobsResponse{Position: m.GetPosition()}
 }
 
-func beatOfEvents(last proto.Message) proto.Message {
+func eventsHeartbeat(last proto.Message) proto.Message {
 	m, _ := last.(*operatorv1.ReadEventsResponse)
 	return &operatorv1.ReadEventsResponse{Live: m.GetLive()}
 }
 
 // beatOfOutput adds nothing to the chunk that is being sent.
-func beatOfOutput(last proto.Message) proto.Message {
+func outputHeartbeat(last proto.Message) proto.Message {
 	m, ok := last.(*operatorv1.DownloadOutputResponse)
 	if !ok {
 		return nil
@@ -54,10 +54,10 @@ func beatOfOutput(last proto.Message) proto.Message {
 }
 
 // beatingConn is a stream that is never quiet for long. End MUST be called before the handler returns.
-type beatingConn struct {
+type heartbeatConn struct {
 	connect.StreamingHandlerConn
-	make  beat
-	every time.Duration
+	heartbeat heartbeatFunc
+	interval  time.Duration
 
 	mu    sync.Mutex // guards the stream's writing side, and what follows
 	timer *time.Timer
@@ -66,8 +66,8 @@ type beatingConn struct {
 	ended bool
 }
 
-func newBeatingConn(conn connect.StreamingHandlerConn, make beat, every time.Duration) *beatingConn {
-	c := &beatingConn{StreamingHandlerConn: conn, make: make, every: every, sent: time.Now()}
+func newHeartbeatConn(conn connect.StreamingHandlerConn, heartbeat heartbeatFunc, every time.Duration) *heartbeatConn {
+	c := &heartbeatConn{StreamingHandlerConn: conn, heartbeat: heartbeat, interval: every, sent: time.Now()}
 	conn.ResponseHeader().Set("X-Accel-Buffering", "no") // nginx would keep small messages back
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +75,7 @@ func newBeatingConn(conn connect.StreamingHandlerConn, make beat, every time.Dur
 	return c
 }
 
-func (c *beatingConn) Send(message any) error {
+func (c *heartbeatConn) Send(message any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last, _ = message.(proto.Message)
@@ -85,24 +85,24 @@ func (c *beatingConn) Send(message any) error {
 }
 
 // tick sends a beat if nothing was sent for long enough. A stream that cannot be written to ends with its request.
-func (c *beatingConn) tick() {
+func (c *heartbeatConn) tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ended {
 		return
 	}
-	left := c.every - time.Since(c.sent)
+	left := c.interval - time.Since(c.sent)
 	if left <= 0 {
-		if m := c.make(c.last); m != nil && c.StreamingHandlerConn.Send(m) != nil {
+		if m := c.heartbeat(c.last); m != nil && c.StreamingHandlerConn.Send(m) != nil {
 			return
 		}
 		c.sent = time.Now()
-		left = c.every
+		left = c.interval
 	}
 	c.timer.Reset(left)
 }
 
-func (c *beatingConn) end() {
+func (c *heartbeatConn) stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ended = true

@@ -15,8 +15,8 @@ import (
 
 // TestQuietWatchesLive: a watch that has nothing to tell outlives the deadlines of reads and writes, on both versions of
 // HTTP and in all protocols, and still tells what comes then.
-func TestQuietWatchesLive(t *testing.T) {
-	cfg := guarded()
+func TestIdleWatchesOutliveIOTimeouts(t *testing.T) {
+	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
 	cfg.ReadTimeout, cfg.WriteTimeout = 2*time.Second, 2*time.Second // they bind the other calls of this test, too
 	w := operatortest.Start(t, cfg)
@@ -29,7 +29,7 @@ func TestQuietWatchesLive(t *testing.T) {
 		name   string
 		stream *connect.ServerStreamForClient[operatorv1.WatchJobsResponse]
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	var watches []quiet
 	for name, c := range map[string]struct {
@@ -61,14 +61,14 @@ func TestQuietWatchesLive(t *testing.T) {
 }
 
 // TestQuietStreamsBeat: a watch that has nothing to tell says so, again and again, and ends as it would.
-func TestQuietStreamsBeat(t *testing.T) {
-	cfg := guarded()
+func TestIdleStreamsSendHeartbeats(t *testing.T) {
+	cfg := configWithTokens()
 	cfg.Heartbeat = 20 * time.Millisecond
 	w := operatortest.Start(t, cfg)
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	w.Do(operatortest.Hold)
-	id, _ := chunked(t, alice, module, 1, 0, "x")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	id, _ := submitChunks(t, alice, module, 1, 0, "x")
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	jobs, err := alice.WatchJobs(ctx, &operatorv1.WatchJobsRequest{})
 	if err != nil {
@@ -99,12 +99,12 @@ func TestQuietStreamsBeat(t *testing.T) {
 }
 
 // TestWatchGoesOnBehindAPosition: what was decided while nobody watched is told, once.
-func TestWatchGoesOnBehindAPosition(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestWatchResumesAfterPosition(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	told := func(c clients, after uint64, n int) ([]string, uint64) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		s, err := c.WatchJobs(ctx, &operatorv1.WatchJobsRequest{After: &after})
 		if err != nil {

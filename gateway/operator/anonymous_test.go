@@ -17,7 +17,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-func TestAddressesOfVisitors(t *testing.T) {
+func TestAddressOf(t *testing.T) {
 	for remote, want := range map[string]string{
 		"192.0.2.7:1": "192.0.2.7/32", "[::ffff:192.0.2.7]:1": "192.0.2.7/32", "[2001:db8:1:2:3::4]:1": "2001:db8:1:2::/64",
 		"[fe80::1%eth0]:1": "fe80::/64", "[::1]:1": "::/64", "@": "invalid Prefix", "": "invalid Prefix",
@@ -28,80 +28,80 @@ func TestAddressesOfVisitors(t *testing.T) {
 		}
 	}
 	for remote, want := range map[string]bool{"127.0.0.1:1": true, "[::1]:1": true, "10.0.0.1:1": false, "[::2:0:0:0:1]:1": false, "@": false} {
-		if got := thisMachine(addressOf(&http.Request{RemoteAddr: remote})); got != want {
+		if got := isLoopbackPrefix(addressOf(&http.Request{RemoteAddr: remote})); got != want {
 			t.Errorf("%s is this machine: %v", remote, got)
 		}
 	}
 }
 
 // TestFullTableOfVisitors: who finds no place shares one allowance, and whoever is idle gives its place up.
-func TestFullTableOfVisitors(t *testing.T) {
+func TestFullAnonymousClientTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		vs := newVisitors(AnonymousLimits{Rate: 1, Burst: 10, Requests: 1 << 20}.withDefaults())
+		vs := newAnonymousClients(AnonymousLimits{Rate: 1, Burst: 10, Requests: 1 << 20}.withDefaults())
 		address := func(i int) netip.Prefix {
 			return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), 32)
 		}
-		use := func(i int) *visitor {
-			v, err := vs.enter(address(i))
+		use := func(i int) *anonymousClient {
+			v, err := vs.begin(address(i))
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer v.leave()
-			_ = v.from.spend(5)
-			return v.from
+			defer v.end()
+			_ = v.client.spend(5)
+			return v.client
 		}
-		for i := range maxVisitors {
+		for i := range maxAnonymousClients {
 			use(i)
 		}
-		if a, b := use(maxVisitors), use(maxVisitors+1); a != b || a == use(1) || len(vs.known) != maxVisitors {
+		if a, b := use(maxAnonymousClients), use(maxAnonymousClients+1); a != b || a == use(1) || len(vs.known) != maxAnonymousClients {
 			t.Errorf("of %d known, those who find no place do not share", len(vs.known))
 		}
 		time.Sleep(4 * time.Second) // nobody is idle yet
-		use(maxVisitors)
-		if len(vs.known) != maxVisitors {
+		use(maxAnonymousClients)
+		if len(vs.known) != maxAnonymousClients {
 			t.Error("somebody who has spent something was forgotten")
 		}
 		time.Sleep(2 * time.Second) // all are
-		v, err := vs.enter(address(3))
+		v, err := vs.begin(address(3))
 		if err != nil {
 			t.Fatal(err)
 		}
-		use(maxVisitors)
+		use(maxAnonymousClients)
 		if len(vs.known) != 3 { // who is inside, who has spent twice as much, and the new one
 			t.Errorf("%d are known", len(vs.known))
 		}
-		v.leave()
+		v.end()
 		if v := vs.known[address(3)]; v.requests.n.Load() != 0 || vs.requests.n.Load() != 0 {
 			t.Error("somebody who left is counted")
 		}
 	})
 }
 
-func TestTurns(t *testing.T) {
+func TestSemaphore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := make(turns, 1)
-		if err := q.enter(t.Context()); err != nil {
+		q := make(semaphore, 1)
+		if err := q.acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := q.enter(t.Context()); !errors.Is(err, errFull) || time.Since(began) != maxTurn {
+		if err := q.acquire(t.Context()); !errors.Is(err, errBusy) || time.Since(began) != semaphoreTimeout {
 			t.Error(err, time.Since(began))
 		}
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := q.enter(gone); !errors.Is(err, context.Canceled) {
+		if err := q.acquire(gone); !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
-		time.AfterFunc(time.Second, q.leave)
-		if err := q.enter(t.Context()); err != nil {
+		time.AfterFunc(time.Second, q.release)
+		if err := q.acquire(t.Context()); err != nil {
 			t.Error(err)
 		}
-		q.leave()
+		q.release()
 	})
 }
 
 // paper is a chain of blocks as large as one likes.
-type paper struct {
+type fakeChain struct {
 	Ledger
 	state ledger.State
 	bytes int
@@ -109,26 +109,26 @@ type paper struct {
 	reads int
 }
 
-func (p *paper) State() ledger.State { return p.state }
+func (p *fakeChain) State() ledger.State { return p.state }
 
-func (p *paper) Block(height uint64) (LedgerBlock, error) {
+func (p *fakeChain) Block(height uint64) (LedgerBlock, error) {
 	p.reads++
 	if height < p.low {
 		return LedgerBlock{}, ErrLedgerPruned
 	}
-	return LedgerBlock{Hash: paperHash(height), Block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{
+	return LedgerBlock{Hash: fakeHash(height), Block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{
 		Transactions: [][]byte{make([]byte, p.bytes)},
 	}}}, nil
 }
 
-func paperHash(height uint64) (h ledger.Hash) {
+func fakeHash(height uint64) (h ledger.Hash) {
 	copy(h[:], fmt.Sprint("block ", height))
 	return h
 }
 
 // TestLargeBlocksEndAPage: what a call reads is bounded by bytes, too.
 func TestLargeBlocksEndAPage(t *testing.T) {
-	p := &paper{bytes: 2 << 20}
+	p := &fakeChain{bytes: 2 << 20}
 	seen := 0
 	next, read, err := eachBlock(t.Context(), p, 1001, 128, func(uint64, LedgerBlock) (bool, error) { seen++; return true, nil })
 	if err != nil || seen != 8 || next != 993 || read < 16<<20 {
@@ -142,8 +142,8 @@ func TestLargeBlocksEndAPage(t *testing.T) {
 }
 
 // TestHashesAreLearnedOnce: however often it is asked for blocks that are not there, each block is read once.
-func TestHashesAreLearnedOnce(t *testing.T) {
-	p, x := &paper{low: 1}, newHashIndex(50)
+func TestHashIndexReadsEachBlockOnce(t *testing.T) {
+	p, x := &fakeChain{low: 1}, newHashIndex(50)
 	grow := func(n int) {
 		for range n {
 			p.state = stateAfter(t, p.state)
@@ -151,7 +151,7 @@ func TestHashesAreLearnedOnce(t *testing.T) {
 	}
 	find := func(height uint64) bool {
 		t.Helper()
-		got, err := x.find(t.Context(), p, paperHash(height))
+		got, err := x.find(t.Context(), p, fakeHash(height))
 		if err != nil && !errors.Is(err, ErrNotOnLedger) || err == nil && got != height {
 			t.Fatal(got, err)
 		}
@@ -165,12 +165,12 @@ func TestHashesAreLearnedOnce(t *testing.T) {
 		t.Errorf("%d reads", p.reads)
 	}
 	grow(40)
-	if !find(70) || !find(21) || find(19) || p.reads != 70 || len(x.at) != 50 || len(x.hash) != 50 {
-		t.Errorf("%d reads, %d and %d blocks kept", p.reads, len(x.at), len(x.hash))
+	if !find(70) || !find(21) || find(19) || p.reads != 70 || len(x.heights) != 50 || len(x.hashes) != 50 {
+		t.Errorf("%d reads, %d and %d blocks kept", p.reads, len(x.heights), len(x.hashes))
 	}
 	grow(60) // more than it keeps: begun anew
-	if !find(130) || !find(81) || find(80) || p.reads != 120 || len(x.at) != 50 {
-		t.Errorf("%d reads, %d blocks kept", p.reads, len(x.at))
+	if !find(130) || !find(81) || find(80) || p.reads != 120 || len(x.heights) != 50 {
+		t.Errorf("%d reads, %d blocks kept", p.reads, len(x.heights))
 	}
 	grow(10)
 	p.low = 139 // the chain went on from a snapshot
@@ -180,65 +180,65 @@ func TestHashesAreLearnedOnce(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	grow(1)
-	if _, err := x.find(gone, p, paperHash(141)); !errors.Is(err, context.Canceled) || !find(141) {
+	if _, err := x.find(gone, p, fakeHash(141)); !errors.Is(err, context.Canceled) || !find(141) {
 		t.Error("a client that left:", err)
 	}
 }
 
 // TestHashesOfLargeBlocks are learned a part at a time: whoever asks again comes to the end.
-func TestHashesOfLargeBlocks(t *testing.T) {
-	p, x := &paper{low: 1, bytes: 2 << 20}, newHashIndex(1000)
+func TestHashIndexFillsIncrementally(t *testing.T) {
+	p, x := &fakeChain{low: 1, bytes: 2 << 20}, newHashIndex(1000)
 	for range 80 {
 		p.state = stateAfter(t, p.state)
 	}
-	for _, want := range []error{errLearning, errLearning, ErrNotOnLedger} {
+	for _, want := range []error{errIndexing, errIndexing, ErrNotOnLedger} {
 		before := p.reads
-		if _, err := x.find(t.Context(), p, paperHash(99)); !errors.Is(err, want) || p.reads-before > 32 {
+		if _, err := x.find(t.Context(), p, fakeHash(99)); !errors.Is(err, want) || p.reads-before > 32 {
 			t.Errorf("%v after %d reads, want %v", err, p.reads-before, want)
 		}
 	}
-	if h, err := x.find(t.Context(), p, paperHash(1)); err != nil || h != 1 || p.reads != 80 {
+	if h, err := x.find(t.Context(), p, fakeHash(1)); err != nil || h != 1 || p.reads != 80 {
 		t.Error(h, err, p.reads)
 	}
 }
 
 // TestAnswersOnTheirWayAreBounded: whoever reads slowly holds memory, and all of them together hold no more than this.
-func TestAnswersOnTheirWayAreBounded(t *testing.T) {
-	vs := newVisitors(AnonymousLimits{AnswerBytes: 100}.withDefaults())
-	var inside []*visit
+func TestInFlightResponseBytesAreBounded(t *testing.T) {
+	vs := newAnonymousClients(AnonymousLimits{AnswerBytes: 100}.withDefaults())
+	var inside []*anonymousRequest
 	for i := range 3 {
-		v, err := vs.enter(netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32))
+		v, err := vs.begin(netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 32))
 		if err != nil {
 			t.Fatal(err)
 		}
 		inside = append(inside, v)
 	}
-	for i, want := range []error{nil, nil, errFull} {
-		if err := inside[i].answer(40); !errors.Is(err, want) {
+	for i, want := range []error{nil, nil, errBusy} {
+		if err := inside[i].reserveResponse(40); !errors.Is(err, want) {
 			t.Errorf("answer %d: %v", i, err)
 		}
 	}
-	inside[0].leave()
-	if err := inside[2].answer(40); err != nil {
+	inside[0].end()
+	if err := inside[2].reserveResponse(40); err != nil {
 		t.Error(err)
 	}
-	inside[1].leave()
-	inside[2].leave()
-	if n := vs.answers.n.Load(); n != 0 {
+	inside[1].end()
+	inside[2].end()
+	if n := vs.responseBytes.n.Load(); n != 0 {
 		t.Errorf("%d bytes are still counted", n)
 	}
 }
 
 // TestWhenToComeBack: a refusal says after how long the next request will be let in, whatever was paid since.
-func TestWhenToComeBack(t *testing.T) {
+func TestRateLimitErrorHasRetryDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := newVisitors(AnonymousLimits{Rate: 4, Burst: 10}.withDefaults()).newVisitor(false)
+		v := newAnonymousClients(AnonymousLimits{Rate: 4, Burst: 10}.withDefaults()).newClient(false)
 		for range 10 {
 			if err := v.spend(1); err != nil {
 				t.Fatal(err)
 			}
 		}
-		v.pay(7)
+		v.charge(7)
 		refused, ok := errors.AsType[*connect.Error](toConnect(v.spend(1)))
 		if !ok || refused.Code() != connect.CodeResourceExhausted {
 			t.Fatal(refused)

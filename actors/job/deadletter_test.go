@@ -16,7 +16,7 @@ var (
 )
 
 // letter is a dead letter of a chunk of a pipeline, or of none.
-func letter(t *testing.T, pipeline string) *story.Story {
+func deadLetter(t *testing.T, pipeline string) *story.Story {
 	begun := submitted()
 	if pipeline != "" {
 		begun.Spec.Pipeline, begun.Spec.Stage, begun.Spec.Chunk = pipeline, 1, 4
@@ -27,13 +27,13 @@ func letter(t *testing.T, pipeline string) *story.Story {
 	)
 }
 
-func news(j *eventv1.SettledJob) actors.Effect {
+func settleEffect(j *eventv1.SettledJob) actors.Effect {
 	return actors.SettleChunk{Pipeline: somePipeline, Stage: 1, Job: j}
 }
 
 // TestRequeueIsOfOneRound: who requeues a dead letter means the one that they saw.
-func TestRequeueIsOfOneRound(t *testing.T) {
-	s := letter(t, "")
+func TestRequeueAndDiscardCheckTheRound(t *testing.T) {
+	s := deadLetter(t, "")
 	s.When(&eventv1.RequeueJob{Round: 2}).Refuses(job.ErrAnotherRound)
 	s.When(&eventv1.DiscardJob{Round: 2}).Refuses(job.ErrAnotherRound)
 	s.When(&eventv1.RequeueJob{Round: 1}).ThenTypes("JobRequeued")
@@ -44,11 +44,11 @@ func TestRequeueIsOfOneRound(t *testing.T) {
 	s.When(&eventv1.DiscardJob{Round: 2}).ThenTypes("JobDiscarded")
 }
 
-func TestDiscardedForAnother(t *testing.T) {
+func TestDiscardWithReplacement(t *testing.T) {
 	for _, bad := range []string{"x", id} {
-		letter(t, "").When(&eventv1.DiscardJob{ReplacedBy: bad}).Refuses(job.ErrInvalid)
+		deadLetter(t, "").When(&eventv1.DiscardJob{ReplacedBy: bad}).Refuses(job.ErrInvalid)
 	}
-	s := letter(t, somePipeline)
+	s := deadLetter(t, somePipeline)
 	s.When(&eventv1.DiscardJob{By: "op", Reason: "edited", ReplacedBy: someJob, Round: 1}).Then(
 		&eventv1.JobDiscarded{By: "op", Reason: "edited", ReplacedBy: someJob, AtUs: story.Start},
 	).Effects()
@@ -61,14 +61,14 @@ func TestDiscardedForAnother(t *testing.T) {
 }
 
 // TestPipelineIsToldWhatIsOpen: of a requeued job and of an edited one, again after a restart, and how it ended.
-func TestPipelineIsToldWhatIsOpen(t *testing.T) {
-	s := letter(t, somePipeline)
-	s.Reloaded(actors.Forget{Job: id}, news(&eventv1.SettledJob{Chunk: 4, Reason: 1}))
-	s.When(&eventv1.ReopenJob{}).Then().Effects(news(&eventv1.SettledJob{Chunk: 4, Reason: 1}))
+func TestPipelineIsNotifiedOfReopenedChunks(t *testing.T) {
+	s := deadLetter(t, somePipeline)
+	s.Reloaded(actors.Forget{Job: id}, settleEffect(&eventv1.SettledJob{Chunk: 4, Reason: 1}))
+	s.When(&eventv1.ReopenJob{}).Then().Effects(settleEffect(&eventv1.SettledJob{Chunk: 4, Reason: 1}))
 	spec := s.State().(job.State).Spec
-	again := news(&eventv1.SettledJob{Chunk: 4, Round: 2, Open: true})
+	again := settleEffect(&eventv1.SettledJob{Chunk: 4, Round: 2, Open: true})
 	s.When(&eventv1.RequeueJob{}).ThenTypes("JobRequeued").Effects(
-		actors.Seek{Job: id, Spec: spec, Policy: rules(), Slots: []uint32{2, 3}, SinceUs: story.Start}, again,
+		actors.Seek{Job: id, Spec: spec, Policy: standardPolicy(), Slots: []uint32{2, 3}, SinceUs: story.Start}, again,
 	)
 	slot := func(n uint32) actors.Effect {
 		return actors.Tell{
@@ -79,23 +79,23 @@ func TestPipelineIsToldWhatIsOpen(t *testing.T) {
 	s.When(&eventv1.ReopenJob{}).Nothing()
 	s.When(&eventv1.RecordFailure{Slot: 2, Reason: exhausted})
 	s.When(&eventv1.RecordFailure{Slot: 3, Reason: exhausted}).Effects(
-		actors.Forget{Job: id}, news(&eventv1.SettledJob{Chunk: 4, Round: 2, Reason: 1}),
+		actors.Forget{Job: id}, settleEffect(&eventv1.SettledJob{Chunk: 4, Round: 2, Reason: 1}),
 	)
 
 	edit := spec
 	edit.Replaces, edit.ReplacedRound = someJob, 2
 	of := &eventv1.SettledJob{Chunk: 4, Job: id, Replaces: someJob, ReplacedRound: 2, Open: true}
-	e := story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: edit, Policy: rules()})
-	e.Effects(actors.Seek{Job: id, Spec: edit, Policy: rules(), Slots: []uint32{0, 1}, SinceUs: story.Start}, news(of))
-	e.Reloaded(slot(0), slot(1), news(of))
-	e.When(says(0, "x")).ThenTypes("ReplicaReturned")
-	e.When(says(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
-	e.When(&eventv1.ReopenJob{}).Then().Effects(news(&eventv1.SettledJob{
+	e := story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: edit, Policy: standardPolicy()})
+	e.Effects(actors.Seek{Job: id, Spec: edit, Policy: standardPolicy(), Slots: []uint32{0, 1}, SinceUs: story.Start}, settleEffect(of))
+	e.Reloaded(slot(0), slot(1), settleEffect(of))
+	e.When(replicaCommand(0, "x")).ThenTypes("ReplicaReturned")
+	e.When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
+	e.When(&eventv1.ReopenJob{}).Then().Effects(settleEffect(&eventv1.SettledJob{
 		Chunk: 4, Job: id, Replaces: someJob, ReplacedRound: 2, Verified: true, Output: blob("x"),
 	}))
 }
 
-func TestReplacementsThatAreNone(t *testing.T) {
+func TestInvalidReplacements(t *testing.T) {
 	for name, c := range map[string]struct {
 		of    string
 		round uint32
@@ -105,7 +105,7 @@ func TestReplacementsThatAreNone(t *testing.T) {
 		s := spec()
 		s.Replaces, s.ReplacedRound = c.of, c.round
 		t.Run(name, func(t *testing.T) {
-			story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: s, Policy: rules()}).Refuses(job.ErrInvalid)
+			story.Of(t, &job.EntityType, id).When(&eventv1.SubmitJob{Spec: s, Policy: standardPolicy()}).Refuses(job.ErrInvalid)
 		})
 	}
 }

@@ -31,17 +31,17 @@ type AnonymousLimits struct {
 // What things cost a visitor, in units beside the one of each request. Answers and blocks that were read are paid
 // afterwards: the next requests wait for it.
 const (
-	bytesAnswered = 64 << 10  // a unit for so much of an answer
-	bytesRead     = 256 << 10 // a unit for so much of blocks that were looked through
-	blocksRun     = 16        // a unit for so many blocks of an answer that is full of them, or fewer
-	bytesChecked  = 1 << 10   // a unit for so much of a transaction, whose signatures are verified
-	unitsFound    = 4         // for finding what became of a transaction, in a block of any size
+	responseBytesPerUnit = 64 << 10  // a unit for so much of an answer
+	readBytesPerUnit     = 256 << 10 // a unit for so much of blocks that were looked through
+	blocksPerUnit        = 16        // a unit for so many blocks of an answer that is full of them, or fewer
+	verifiedBytesPerUnit = 1 << 10   // a unit for so much of a transaction, whose signatures are verified
+	lookupUnits          = 4         // for finding what became of a transaction, in a block of any size
 )
 
 const (
-	loopbackFactor = 20      // how much more of a rate this machine has
-	maxVisitors    = 1 << 15 // addresses that are known at once; others share one allowance
-	bodyBytes      = 128 << 10
+	loopbackFactor        = 20      // how much more of a rate this machine has
+	maxAnonymousClients   = 1 << 15 // addresses that are known at once; others share one allowance
+	maxLedgerRequestBytes = 128 << 10
 )
 
 func (v AnonymousLimits) withDefaults() AnonymousLimits {
@@ -63,7 +63,7 @@ func (v AnonymousLimits) validate() error {
 }
 
 // visitor is an address that uses what needs no token.
-type visitor struct {
+type anonymousClient struct {
 	limit    *rate.Limiter // nil: none
 	burst    int
 	requests *counter
@@ -71,58 +71,58 @@ type visitor struct {
 }
 
 // tooFast refuses an address that has spent its allowance, and says when it has enough again.
-type tooFast struct{ wait time.Duration }
+type rateLimitError struct{ wait time.Duration }
 
-func (e *tooFast) Error() string { return errAddress.Error() }
-func (e *tooFast) Unwrap() error { return errAddress }
+func (e *rateLimitError) Error() string { return errAddressRate.Error() }
+func (e *rateLimitError) Unwrap() error { return errAddressRate }
 
 // spend takes units from the allowance, if it has as many.
-func (v *visitor) spend(units int) error {
+func (v *anonymousClient) spend(units int) error {
 	if units = min(units, v.burst); v.limit == nil || v.limit.AllowN(time.Now(), units) {
 		return nil
 	}
 	missing := float64(units) - v.limit.Tokens()
-	return &tooFast{time.Duration(max(missing, 0) / float64(v.limit.Limit()) * float64(time.Second))}
+	return &rateLimitError{time.Duration(max(missing, 0) / float64(v.limit.Limit()) * float64(time.Second))}
 }
 
 // pay takes units for what was done already, whether there are as many or not. A nil visitor is no visitor.
-func (v *visitor) pay(units int) {
+func (v *anonymousClient) charge(units int) {
 	if v != nil && v.limit != nil && units > 0 {
 		v.limit.ReserveN(time.Now(), min(units, v.burst))
 	}
 }
 
 // idle reports whether forgetting the visitor gives it nothing.
-func (v *visitor) idle() bool {
+func (v *anonymousClient) idle() bool {
 	return v.requests.n.Load() == 0 && (v.limit == nil || v.limit.Tokens() >= float64(v.burst))
 }
 
 // visitors knows the addresses.
-type visitors struct {
+type anonymousClients struct {
 	cfg             AnonymousLimits
 	requests, waits *counter // of all
-	answers         *counter // bytes
+	responseBytes   *counter // bytes
 
-	mu    sync.Mutex
-	known map[netip.Prefix]*visitor // guarded by mu
-	crowd *visitor                  // whoever found the table full; guarded by mu
-	swept time.Time                 // guarded by mu
+	mu       sync.Mutex
+	known    map[netip.Prefix]*anonymousClient // guarded by mu
+	overflow *anonymousClient                  // whoever found the table full; guarded by mu
+	swept    time.Time                         // guarded by mu
 }
 
-func newVisitors(cfg AnonymousLimits) *visitors {
-	return &visitors{
-		cfg: cfg, requests: newCounter(cfg.Requests), waits: newCounter(cfg.Waits), answers: newCounter(cfg.AnswerBytes),
-		known: map[netip.Prefix]*visitor{},
+func newAnonymousClients(cfg AnonymousLimits) *anonymousClients {
+	return &anonymousClients{
+		cfg: cfg, requests: newCounter(cfg.Requests), waits: newCounter(cfg.Waits), responseBytes: newCounter(cfg.AnswerBytes),
+		known: map[netip.Prefix]*anonymousClient{},
 	}
 }
 
-func (vs *visitors) newVisitor(loopback bool) *visitor {
+func (vs *anonymousClients) newClient(loopback bool) *anonymousClient {
 	units, burst, requests, waits := vs.cfg.Rate, vs.cfg.Burst, vs.cfg.RequestsAddress, vs.cfg.WaitsAddress
 	if loopback {
 		units, burst = units*loopbackFactor, burst*loopbackFactor
 		requests, waits = max(requests, vs.cfg.Requests/2), max(waits, vs.cfg.Waits/2)
 	}
-	v := &visitor{burst: burst, requests: newCounter(requests), waits: newCounter(waits)}
+	v := &anonymousClient{burst: burst, requests: newCounter(requests), waits: newCounter(waits)}
 	if units > 0 {
 		v.limit = rate.NewLimiter(rate.Limit(units), burst)
 	}
@@ -130,52 +130,52 @@ func (vs *visitors) newVisitor(loopback bool) *visitor {
 }
 
 // visit is one request to what needs no token. Only the goroutine that serves it uses it.
-type visit struct {
-	all   *visitors
-	from  *visitor
-	token bool  // it is on the allowance of a token
-	bytes int64 // of its answer
+type anonymousRequest struct {
+	all    *anonymousClients
+	client *anonymousClient
+	token  bool  // it is on the allowance of a token
+	bytes  int64 // of its answer
 }
 
 // enter counts a request of an address in. Every one that entered MUST leave.
-func (vs *visitors) enter(from netip.Prefix) (*visit, error) {
+func (vs *anonymousClients) begin(from netip.Prefix) (*anonymousRequest, error) {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
-	v := vs.visitor(from)
-	if !v.requests.enter() {
-		return nil, errAddress
+	v := vs.clientLocked(from)
+	if !v.requests.acquire() {
+		return nil, errAddressRate
 	}
-	if !vs.requests.enter() {
-		v.requests.leave()
-		return nil, errFull
+	if !vs.requests.acquire() {
+		v.requests.release()
+		return nil, errBusy
 	}
-	return &visit{all: vs, from: v}, nil
+	return &anonymousRequest{all: vs, client: v}, nil
 }
 
 // answer makes room for an answer until the visit ends, and has it paid.
-func (v *visit) answer(bytes int) error {
-	if !v.all.answers.take(int64(bytes)) {
-		return errFull
+func (v *anonymousRequest) reserveResponse(bytes int) error {
+	if !v.all.responseBytes.acquireN(int64(bytes)) {
+		return errBusy
 	}
 	v.bytes += int64(bytes)
 	if !v.token {
-		v.from.pay(bytes / bytesAnswered)
+		v.client.charge(bytes / responseBytesPerUnit)
 	}
 	return nil
 }
 
-func (v *visit) leave() {
-	v.all.answers.give(v.bytes)
-	v.from.requests.leave()
-	v.all.requests.leave()
+func (v *anonymousRequest) end() {
+	v.all.responseBytes.releaseN(v.bytes)
+	v.client.requests.release()
+	v.all.requests.release()
 }
 
 // visitor finds an address. vs.mu is held.
-func (vs *visitors) visitor(from netip.Prefix) *visitor {
+func (vs *anonymousClients) clientLocked(from netip.Prefix) *anonymousClient {
 	if v := vs.known[from]; v != nil {
 		return v
 	}
-	if len(vs.known) >= maxVisitors && time.Since(vs.swept) > time.Second {
+	if len(vs.known) >= maxAnonymousClients && time.Since(vs.swept) > time.Second {
 		vs.swept = time.Now()
 		for at, v := range vs.known {
 			if v.idle() {
@@ -183,39 +183,39 @@ func (vs *visitors) visitor(from netip.Prefix) *visitor {
 			}
 		}
 	}
-	if len(vs.known) >= maxVisitors {
-		if vs.crowd == nil {
-			vs.crowd = vs.newVisitor(true)
+	if len(vs.known) >= maxAnonymousClients {
+		if vs.overflow == nil {
+			vs.overflow = vs.newClient(true)
 		}
-		return vs.crowd
+		return vs.overflow
 	}
-	v := vs.newVisitor(thisMachine(from))
+	v := vs.newClient(isLoopbackPrefix(from))
 	vs.known[from] = v
 	return v
 }
 
 // wait counts one that waits for a block in. A nil visitor is a room of this process.
-func (vs *visitors) wait(v *visitor) (leave func(), err error) {
-	if v != nil && !v.waits.enter() {
+func (vs *anonymousClients) acquireWait(v *anonymousClient) (release func(), err error) {
+	if v != nil && !v.waits.acquire() {
 		return nil, errWaits
 	}
-	if !vs.waits.enter() {
+	if !vs.waits.acquire() {
 		if v != nil {
-			v.waits.leave()
+			v.waits.release()
 		}
 		return nil, errWaits
 	}
 	return func() {
-		vs.waits.leave()
+		vs.waits.release()
 		if v != nil {
-			v.waits.leave()
+			v.waits.release()
 		}
 	}, nil
 }
 
 var loopbackNet = netip.MustParsePrefix("::/64") // of ::1
 
-func thisMachine(p netip.Prefix) bool { return p.Addr().IsLoopback() || p == loopbackNet }
+func isLoopbackPrefix(p netip.Prefix) bool { return p.Addr().IsLoopback() || p == loopbackNet }
 
 // addressOf is the address of a connection, for a process that knows no proxies.
 func addressOf(r *http.Request) netip.Prefix {
@@ -232,24 +232,24 @@ func addressOf(r *http.Request) netip.Prefix {
 }
 
 // open reports whether everybody may call what lies at a path, whatever the tokens are.
-func open(path string) bool { return strings.HasPrefix(path, "/"+op.LedgerServiceName+"/") }
+func isPublicPath(path string) bool { return strings.HasPrefix(path, "/"+op.LedgerServiceName+"/") }
 
-type visitKey struct{}
+type anonymousRequestKey struct{}
 
-func withVisit(ctx context.Context, v *visit) context.Context {
-	return context.WithValue(ctx, visitKey{}, v)
+func withAnonymousRequest(ctx context.Context, v *anonymousRequest) context.Context {
+	return context.WithValue(ctx, anonymousRequestKey{}, v)
 }
 
 // visitOf returns the visit that a request is; nil when it is none.
-func visitOf(ctx context.Context) *visit {
-	v, _ := ctx.Value(visitKey{}).(*visit)
+func anonymousRequestOf(ctx context.Context) *anonymousRequest {
+	v, _ := ctx.Value(anonymousRequestKey{}).(*anonymousRequest)
 	return v
 }
 
 // visitorOf returns whose allowance a request is on; nil when it is on none, or on a token's.
-func visitorOf(ctx context.Context) *visitor {
-	if v := visitOf(ctx); v != nil && !v.token {
-		return v.from
+func anonymousClientOf(ctx context.Context) *anonymousClient {
+	if v := anonymousRequestOf(ctx); v != nil && !v.token {
+		return v.client
 	}
 	return nil
 }

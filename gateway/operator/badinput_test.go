@@ -26,8 +26,8 @@ import (
 )
 
 // TestJobsThatAreRefused sends one good job and one that is wrong; the good one is taken whatever the other says.
-func TestJobsThatAreRefused(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestInvalidJobsAreRefused(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	edit := func(change func(*operatorv1.NewJob)) *operatorv1.NewJob {
 		j := newJob(module, "x")
@@ -95,7 +95,7 @@ func TestJobsThatAreRefused(t *testing.T) {
 }
 
 func TestRepeatedSubmissionIsTheSameJob(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	job := func(payload, tenant string) *operatorv1.NewJob {
 		j := newJob(module, payload)
@@ -116,7 +116,7 @@ func TestRepeatedSubmissionIsTheSameJob(t *testing.T) {
 
 // TestAnswersOfRingersStayHidden: not even the admin who set it reads it back from a job.
 func TestAnswersOfRingersStayHidden(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, root, ops := w.Module(t), dial(w, "root"), dial(w, "ops")
 	w.Do(operatortest.Hold)
 	j := newJob(module, "ringer")
@@ -140,8 +140,8 @@ func TestAnswersOfRingersStayHidden(t *testing.T) {
 	}
 }
 
-func TestRequestsThatAreNoRequests(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestMalformedRequests(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	post := func(path, kind string, body []byte) *http.Response {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, w.URL+path, bytes.NewReader(body))
@@ -187,7 +187,7 @@ func TestRequestsThatAreNoRequests(t *testing.T) {
 
 // TestPagesCoverAList also takes a token to another list, where it means nothing.
 func TestPagesCoverAList(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	jobs := make([]*operatorv1.NewJob, 25)
 	for i := range jobs {
@@ -221,8 +221,8 @@ func TestPagesCoverAList(t *testing.T) {
 	wantCode(t, "token of another list", err, connect.CodeInvalidArgument, "PAGE_TOKEN")
 }
 
-func TestContentNeedsTheRight(t *testing.T) {
-	w := operatortest.StartWith(t, guarded(), func(d *operator.Deps) {
+func TestBlobDownloadNeedsAuthorization(t *testing.T) {
+	w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) {
 		d.Ticket = func(sum [32]byte, ticket string) bool { return ticket == fmt.Sprintf("for %x", sum[:2]) }
 	})
 	ref, err := dial(w, "alice").PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: []byte("private")})
@@ -277,8 +277,8 @@ func TestContentNeedsTheRight(t *testing.T) {
 }
 
 // Who sends again what is there need not.
-func TestContentThatIsThere(t *testing.T) {
-	alice := dial(operatortest.Start(t, guarded()), "alice")
+func TestPutBlobByHash(t *testing.T) {
+	alice := dial(operatortest.Start(t, configWithTokens()), "alice")
 	sum := sha256.Sum256([]byte("some"))
 	_, err := alice.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Sha256: sum[:]})
 	wantCode(t, "before", err, connect.CodeFailedPrecondition, "BLOB_UNKNOWN")
@@ -297,8 +297,8 @@ func TestContentThatIsThere(t *testing.T) {
 }
 
 // A download that broke off goes on where it was; other ranges are answered with the whole.
-func TestRestOfContent(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+func TestBlobDownloadResumes(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
 	ref, err := dial(w, "alice").PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: []byte("private")})
 	if err != nil {
 		t.Fatal(err)
@@ -331,7 +331,7 @@ func TestRestOfContent(t *testing.T) {
 
 // TestLimits: requests a second, streams of a token and streams in all.
 func TestLimits(t *testing.T) {
-	cfg := guarded()
+	cfg := configWithTokens()
 	cfg.RequestRate, cfg.RequestBurst, cfg.MaxStreamsToken, cfg.MaxStreams = 0.001, 3, 2, 3
 	w := operatortest.Start(t, cfg)
 	alice, bob, root := dial(w, "alice"), dial(w, "bob"), dial(w, "root")
@@ -362,8 +362,8 @@ func TestLimits(t *testing.T) {
 
 // TestStandingReaderIsCutOff: whoever does not read what was asked for loses the stream, and with it the place that it
 // took from others.
-func TestStandingReaderIsCutOff(t *testing.T) {
-	cfg := guarded()
+func TestStalledReaderIsDisconnected(t *testing.T) {
+	cfg := configWithTokens()
 	cfg.WriteTimeout, cfg.MaxStreamsToken = 2*time.Second, 2 // the timeout binds the readers of this test that do read, too
 	w := operatortest.Start(t, cfg)
 	module, alice := w.Module(t), dial(w, "alice")
@@ -384,7 +384,7 @@ func TestStandingReaderIsCutOff(t *testing.T) {
 		}
 	}
 	refused := false
-	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); ; time.Sleep(10 * time.Millisecond) {
 		_, err := result(t, alice, id)
 		if err == nil {
 			break
@@ -400,8 +400,8 @@ func TestStandingReaderIsCutOff(t *testing.T) {
 }
 
 // TestRestOfABodyIsNoRequest: what comes of a body that the server has given up is not taken for the next request.
-func TestRestOfABodyIsNoRequest(t *testing.T) {
-	cfg := guarded()
+func TestAbandonedBodyIsNotParsedAsRequest(t *testing.T) {
+	cfg := configWithTokens()
 	cfg.ReadTimeout = 100 * time.Millisecond
 	w := operatortest.Start(t, cfg)
 	addr := strings.TrimPrefix(w.URL, "http://")
@@ -430,7 +430,7 @@ func TestRestOfABodyIsNoRequest(t *testing.T) {
 
 // TestWatchesMissNothing submits from several sides while watches of all kinds run.
 func TestWatchesMissNothing(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module := w.Module(t)
 	alice, bob, root := dial(w, "alice"), dial(w, "bob"), dial(w, "root")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -482,7 +482,7 @@ func TestWatchesMissNothing(t *testing.T) {
 			want["alice"][id] = true
 		}
 	}
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	for name, ids := range want {
 		for len(ids) > 0 {
 			select {
@@ -501,7 +501,7 @@ func TestWatchesMissNothing(t *testing.T) {
 }
 
 func TestFollowedStreams(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	w.Do(operatortest.Hold)
 	id := submit(t, alice, newJob(module, "x"))[0]
@@ -549,7 +549,7 @@ func TestFollowedStreams(t *testing.T) {
 
 // TestClosingEndsStreams: a watcher is told that the server goes, not left waiting.
 func TestClosingEndsStreams(t *testing.T) {
-	w := operatortest.Start(t, guarded())
+	w := operatortest.Start(t, configWithTokens())
 	s, err := dial(w, "alice").WatchJobs(t.Context(), &operatorv1.WatchJobsRequest{})
 	if err != nil || !s.Receive() {
 		t.Fatal(err)

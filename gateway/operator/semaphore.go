@@ -6,27 +6,27 @@ import (
 )
 
 // maxTurn is how long somebody waits for a turn.
-const maxTurn = 2 * time.Second
+const semaphoreTimeout = 2 * time.Second
 
 // turns bounds how many are at work at once; the others wait a while.
-type turns chan struct{}
+type semaphore chan struct{}
 
-func (q turns) enter(ctx context.Context) error {
+func (q semaphore) acquire(ctx context.Context) error {
 	select {
 	case q <- struct{}{}:
 		return nil
 	default:
 	}
-	timer := time.NewTimer(maxTurn)
+	timer := time.NewTimer(semaphoreTimeout)
 	defer timer.Stop()
 	select {
 	case q <- struct{}{}:
 		return nil
 	case <-timer.C:
-		return errFull
+		return errBusy
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (q turns) leave() { <-q }
+func (q semaphore) release() { <-q }

@@ -26,7 +26,7 @@ func Misfit(want *eventv1.OutputSpec, output []byte) eventv1.OutputMisfit {
 
 // FitsLength holds a length against shape and element type; without a shape it wants whole elements.
 func FitsLength(want *eventv1.OutputSpec, size uint64) bool {
-	total, whole := wanted(want)
+	total, whole := expectedSize(want)
 	if whole {
 		return size == total
 	}
@@ -34,7 +34,7 @@ func FitsLength(want *eventv1.OutputSpec, size uint64) bool {
 }
 
 // wanted is the length of an output with a shape; without one it is that of an element, and not the whole.
-func wanted(want *eventv1.OutputSpec) (size uint64, whole bool) {
+func expectedSize(want *eventv1.OutputSpec) (size uint64, whole bool) {
 	size, _ = ElementSize(want.GetDtype())
 	for _, dim := range want.GetShape() {
 		high, low := bits.Mul64(size, dim)
@@ -47,15 +47,15 @@ func wanted(want *eventv1.OutputSpec) (size uint64, whole bool) {
 }
 
 // misfitText says what somebody got and what the job asks for: "2 replicas agree on" an output that is described.
-func misfitText(who string, how eventv1.OutputMisfit, got *eventv1.BlobRef, want *eventv1.OutputSpec) string {
+func violationText(subject string, how eventv1.OutputMisfit, got *eventv1.BlobRef, want *eventv1.OutputSpec) string {
 	if how == eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE {
-		return who + " an output with NaN or infinity; the job does not allow them"
+		return subject + " an output with NaN or infinity; the job does not allow them"
 	}
-	size, whole := wanted(want)
+	size, whole := expectedSize(want)
 	if whole {
-		return fmt.Sprintf("%s an output of %d bytes; the job wants %d", who, got.GetSize(), size)
+		return fmt.Sprintf("%s an output of %d bytes; the job wants %d", subject, got.GetSize(), size)
 	}
-	return fmt.Sprintf("%s an output of %d bytes; the job wants elements of %d", who, got.GetSize(), size)
+	return fmt.Sprintf("%s an output of %d bytes; the job wants elements of %d", subject, got.GetSize(), size)
 }
 
 const (
@@ -108,19 +108,19 @@ func asWords(b []byte) (words []uint64, rest []byte) {
 }
 
 // plainOutput is how many bytes an output may have when neither job nor deployment says less.
-const plainOutput = uint64(16) << 20
+const defaultOutputLimit = uint64(16) << 20
 
 // limited is the spec with the deployment's limit on outputs where the job names none: who computes it has to know. A job
 // that asks for a shape may have as much as it takes. The spec itself is not changed.
-func limited(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *eventv1.JobSpec {
+func withOutputLimit(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *eventv1.JobSpec {
 	if spec.GetOutput().GetMaxBytes() != 0 || p.GetOutputLimit() == 0 {
 		return spec
 	}
-	limit := plainOutput
-	if size, whole := wanted(spec.GetOutput()); whole {
+	limit := defaultOutputLimit
+	if size, whole := expectedSize(spec.GetOutput()); whole {
 		limit = max(limit, size)
 	}
-	if limit = min(limit, p.OutputLimit); limit == plainOutput {
+	if limit = min(limit, p.OutputLimit); limit == defaultOutputLimit {
 		return spec
 	}
 	spec = proto.CloneOf(spec)
