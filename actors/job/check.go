@@ -36,16 +36,31 @@ const (
 	MaxSharedBytes = uint64(1) << 30 // of all together: a module gets them as a whole, in its memory
 )
 
-// Check refuses a job whose spec or policy is malformed or out of bounds. It does not ask whether module, input and
-// pipeline exist.
+// SpecError describes an invalid field of a job's spec. It wraps [ErrInvalid].
+type SpecError struct {
+	Field  string // the field's path in the spec, such as "output.shape"
+	Reason string // the rule that the value breaks
+}
+
+func (e *SpecError) Error() string { return fmt.Sprintf("%v: %s: %s", ErrInvalid, e.Field, e.Reason) }
+
+// Unwrap returns [ErrInvalid].
+func (e *SpecError) Unwrap() error { return ErrInvalid }
+
+func invalidField(field, format string, args ...any) error {
+	return &SpecError{Field: field, Reason: fmt.Sprintf(format, args...)}
+}
+
+// Check returns an error that wraps [ErrInvalid] if a job's spec or policy is malformed or out of bounds. It does not
+// check that the module, the input and the pipeline exist.
+//
+// Recorded commands are checked again on replay, so the set of accepted jobs must not change within a rules version.
 func Check(spec *eventv1.JobSpec, p *eventv1.JobPolicy) error {
-	if spec == nil {
-		return malformed("spec is missing")
+	if err := CheckTemplate(spec); err != nil {
+		return err
 	}
-	for _, check := range [...]func(*eventv1.JobSpec) error{checkResources, checkShared, checkNames, checkKind, checkOutput, checkProof} {
-		if err := check(spec); err != nil {
-			return err
-		}
+	if err := checkInput(spec.Input); err != nil {
+		return err
 	}
 	if err := policy.CheckJob(p); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -53,39 +68,66 @@ func Check(spec *eventv1.JobSpec, p *eventv1.JobPolicy) error {
 	return nil
 }
 
+// CheckTemplate applies the rules of [Check] to every field of a spec except its input, so that a caller can validate
+// a job before it stores the input. The error is a [*SpecError].
+func CheckTemplate(spec *eventv1.JobSpec) error {
+	if spec == nil {
+		return invalidField("spec", "is required")
+	}
+	for _, check := range [...]func(*eventv1.JobSpec) error{checkResources, checkShared, checkNames, checkKind, checkOutput, checkProof} {
+		if err := check(spec); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkInput(input *eventv1.BlobRef) error {
+	switch {
+	case !isBlob(input):
+		return invalidField("input", "must have a SHA-256 hash of %d bytes", sha256.Size)
+	case input.Size > policy.MaxInputBytes:
+		return invalidField("input", "must be at most %d bytes, got %d", policy.MaxInputBytes, input.Size)
+	}
+	return nil
+}
+
 func checkResources(s *eventv1.JobSpec) error {
 	switch {
 	case len(s.Module) != sha256.Size:
-		return malformed("module: want %d bytes, got %d", sha256.Size, len(s.Module))
-	case !isBlob(s.Input):
-		return malformed("input: want a SHA-256 of %d bytes", sha256.Size)
-	case s.Input.Size > policy.MaxInputBytes:
-		return malformed("input: %d bytes, want at most %d", s.Input.Size, policy.MaxInputBytes)
-	case s.FuelLimit == 0 || s.FuelLimit > policy.MaxFuel:
-		return malformed("fuel_limit %d: want 1 to %d", s.FuelLimit, policy.MaxFuel)
+		return invalidField("module", "must be the %d-byte SHA-256 hash of an admitted module, got %d bytes", sha256.Size, len(s.Module))
+	case s.FuelLimit == 0:
+		return invalidField("fuel_limit", "must be at least 1")
+	case s.FuelLimit > policy.MaxFuel:
+		return invalidField("fuel_limit", "must be at most %d, got %d", policy.MaxFuel, s.FuelLimit)
 	case s.MinTier > MaxTier:
-		return malformed("min_tier %d: want 0 to %d", s.MinTier, MaxTier)
+		return invalidField("min_tier", "must be at most %d, got %d", MaxTier, s.MinTier)
 	case s.MinMemoryBytes > MaxMemory:
-		return malformed("min_memory_bytes %d: want at most %d", s.MinMemoryBytes, MaxMemory)
+		return invalidField("min_memory_bytes", "must be at most %d GiB, got %d bytes", MaxMemory>>30, s.MinMemoryBytes)
 	case s.Priority > MaxPriority || s.Priority < -MaxPriority:
-		return malformed("priority %d: want -%d to %d", s.Priority, MaxPriority, MaxPriority)
+		return invalidField("priority", "must be from -%d to %d, got %d", MaxPriority, MaxPriority, s.Priority)
 	}
 	return nil
 }
 
 func checkShared(s *eventv1.JobSpec) error {
 	if len(s.Shared) > MaxShared {
-		return malformed("shared: want at most %d blobs, got %d", MaxShared, len(s.Shared))
+		return invalidField("shared", "must have at most %d blobs, got %d", MaxShared, len(s.Shared))
 	}
 	left := MaxSharedBytes
-	for _, b := range s.Shared {
-		if !isBlob(b) || b.Size == 0 || b.Size > left {
-			return malformed("shared: want content with a SHA-256 of %d bytes, at most %d MiB together", sha256.Size, MaxSharedBytes>>20)
+	for i, b := range s.Shared {
+		switch {
+		case !isBlob(b):
+			return invalidField("shared", "blob %d must have a SHA-256 hash of %d bytes", i, sha256.Size)
+		case b.Size == 0:
+			return invalidField("shared", "blob %d is empty", i)
+		case b.Size > left:
+			return invalidField("shared", "the blobs must be at most %d MiB in total", MaxSharedBytes>>20)
 		}
 		left -= b.Size
 	}
 	if len(s.Shared) > 0 && s.Proof.GetSystem() != eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED {
-		return malformed("shared: a job with a further proof has its input alone")
+		return invalidField("shared", "cannot be combined with a proof, which covers only the input")
 	}
 	return nil
 }
@@ -93,23 +135,26 @@ func checkShared(s *eventv1.JobSpec) error {
 func checkNames(s *eventv1.JobSpec) error {
 	switch {
 	case !isText(s.Tenant, MaxTenant):
-		return malformed("tenant: want at most %d bytes of UTF-8", MaxTenant)
+		return invalidField("tenant", "must be at most %d bytes of UTF-8", MaxTenant)
 	case !isText(s.RequestId, MaxRequestID):
-		return malformed("request_id: want at most %d bytes of UTF-8", MaxRequestID)
+		return invalidField("request_id", "must be at most %d bytes of UTF-8", MaxRequestID)
 	case s.Pipeline != "" && events.CheckEntityID(s.Pipeline) != nil:
-		return malformed("pipeline: not an id")
+		return invalidField("pipeline", "is not a valid id")
 	case s.Replaces != "" && (events.CheckEntityID(s.Replaces) != nil || s.ReplacedRound == 0 || s.ReplacedRound > MaxRounds):
-		return malformed("replaces: want the id of a dead letter and its round")
+		return invalidField("replaces", "must be the id of a dead letter, with a replaced_round from 1 to %d", MaxRounds)
 	case s.Replaces == "" && s.ReplacedRound != 0:
-		return malformed("replaced_round: nothing is replaced")
+		return invalidField("replaces", "is required if replaced_round is set")
 	case s.Pipeline == "" && (s.Stage != 0 || s.Chunk != 0):
-		return malformed("stage and chunk belong to a pipeline")
+		return invalidField("pipeline", "is required if stage or chunk is set")
 	case len(s.Labels) > MaxLabels:
-		return malformed("labels: want at most %d, got %d", MaxLabels, len(s.Labels))
+		return invalidField("labels", "must have at most %d entries, got %d", MaxLabels, len(s.Labels))
 	}
 	for _, l := range s.Labels {
-		if l.GetKey() == "" || !isText(l.GetKey(), MaxLabelKey) || !isText(l.GetValue(), MaxLabelValue) {
-			return malformed("labels: want keys of 1 to %d and values of up to %d bytes of UTF-8", MaxLabelKey, MaxLabelValue)
+		if l.GetKey() == "" || !isText(l.GetKey(), MaxLabelKey) {
+			return invalidField("labels.key", "must be 1 to %d bytes of UTF-8", MaxLabelKey)
+		}
+		if !isText(l.GetValue(), MaxLabelValue) {
+			return invalidField("labels.value", "must be at most %d bytes of UTF-8", MaxLabelValue)
 		}
 	}
 	return nil
@@ -117,33 +162,33 @@ func checkNames(s *eventv1.JobSpec) error {
 
 func checkKind(s *eventv1.JobSpec) error {
 	if eventv1.JobKind_name[int32(s.Kind)] == "" {
-		return malformed("kind %d is unknown", s.Kind)
+		return invalidField("kind", "unknown value %d", s.Kind)
 	}
 	if len(s.Only) != 0 && (s.Kind != eventv1.JobKind_JOB_KIND_CHECK || len(s.Only) != ed25519.PublicKeySize) {
-		return malformed("only: a check has it, and it is a key of %d bytes", ed25519.PublicKeySize)
+		return invalidField("only", "is allowed only in a job of kind check, and must be a worker key of %d bytes", ed25519.PublicKeySize)
 	}
 	if s.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		if len(s.KnownChecksum) != sha256.Size {
-			return malformed("known_checksum: a lite_test wants %d bytes, got %d", sha256.Size, len(s.KnownChecksum))
+			return invalidField("known_checksum", "must be %d bytes in a job of kind lite_test, got %d", sha256.Size, len(s.KnownChecksum))
 		}
 		return checkBarred(s.Barred)
 	}
-	if len(s.Barred) != 0 {
-		return malformed("barred belongs to a lite_test")
-	}
 	if len(s.KnownChecksum) != 0 {
-		return malformed("known_checksum belongs to a lite_test")
+		return invalidField("known_checksum", "is allowed only in a job of kind lite_test")
+	}
+	if len(s.Barred) != 0 {
+		return invalidField("barred", "is allowed only in a job of kind lite_test")
 	}
 	return nil
 }
 
 func checkBarred(parties []*eventv1.Party) error {
 	if len(parties) > MaxBarred {
-		return malformed("barred: want at most %d, got %d", MaxBarred, len(parties))
+		return invalidField("barred", "must have at most %d entries, got %d", MaxBarred, len(parties))
 	}
 	for _, p := range parties {
 		if len(p.GetWorker()) != ed25519.PublicKeySize || !isText(p.GetGroup(), MaxGroup) {
-			return malformed("barred: want keys of %d and groups of at most %d bytes", ed25519.PublicKeySize, MaxGroup)
+			return invalidField("barred", "each entry must have a worker key of %d bytes and a group of at most %d bytes", ed25519.PublicKeySize, MaxGroup)
 		}
 	}
 	return nil
@@ -157,24 +202,24 @@ func checkOutput(s *eventv1.JobSpec) error {
 	size, known := ElementSize(o.Dtype)
 	switch {
 	case !known:
-		return malformed("output: dtype %d is unknown", o.Dtype)
+		return invalidField("output.dtype", "unknown value %d", o.Dtype)
 	case len(o.Shape) > MaxRank:
-		return malformed("output: rank %d, want at most %d", len(o.Shape), MaxRank)
-	case len(o.Shape) > 0 && size == 0:
-		return malformed("output: a shape wants a dtype")
+		return invalidField("output.shape", "must have at most %d dimensions, got %d", MaxRank, len(o.Shape))
 	case o.MaxBytes > MaxOutput:
-		return malformed("output: max_bytes %d, want at most %d", o.MaxBytes, MaxOutput)
+		return invalidField("output.max_bytes", "must be at most %d, got %d", MaxOutput, o.MaxBytes)
+	case len(o.Shape) > 0 && size == 0:
+		return invalidField("output.shape", "requires an element type in output.dtype")
 	}
 	total := size
 	for _, dim := range o.Shape {
 		hi, lo := bits.Mul64(total, dim)
 		if dim == 0 || hi != 0 || lo > MaxOutput {
-			return malformed("output: shape %v: want dimensions of at least 1 and at most %d bytes in all", o.Shape, MaxOutput)
+			return invalidField("output.shape", "%v must have no dimension of 0 and take at most %d bytes", o.Shape, MaxOutput)
 		}
 		total = lo
 	}
 	if len(o.Shape) > 0 && o.MaxBytes > 0 && total > o.MaxBytes {
-		return malformed("output: shape %v takes %d bytes, max_bytes is %d", o.Shape, total, o.MaxBytes)
+		return invalidField("output.shape", "%v takes %d bytes, but output.max_bytes is %d", o.Shape, total, o.MaxBytes)
 	}
 	return nil
 }
@@ -200,14 +245,14 @@ func checkProof(s *eventv1.JobSpec) error {
 	switch s.Proof.GetSystem() {
 	case eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254:
 		if !isBlob(s.Proof.VerificationKey) {
-			return malformed("proof: groth16 wants a verification key")
+			return invalidField("proof.verification_key", "is required for groth16_bn254, with a SHA-256 hash of %d bytes", sha256.Size)
 		}
 	case eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED, eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8:
 		if s.Proof.GetVerificationKey() != nil {
-			return malformed("proof: a verification key belongs to groth16")
+			return invalidField("proof.verification_key", "is allowed only for groth16_bn254")
 		}
 	default:
-		return malformed("proof: system %d is unknown", s.Proof.System)
+		return invalidField("proof.system", "unknown value %d", s.Proof.System)
 	}
 	return nil
 }

@@ -160,20 +160,12 @@ func (a *API) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload [
 	return a.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
 }
 
-// checkShared refuses shared data that is not there, or that no job may have.
+// checkShared checks that the tenant's shared data is in the store. checkSpec has already checked its number and size.
 func (a *API) checkShared(ctx context.Context, tenant string, shared []*eventv1.BlobRef) error {
-	if len(shared) > job.MaxShared {
-		return invalidField("shared", "at most 64 blobs")
-	}
-	left := job.MaxSharedBytes
 	for _, b := range shared {
-		if err := a.checkContent(ctx, tenant, "shared", b, left); err != nil {
+		if err := a.checkContent(ctx, tenant, "shared", b, job.MaxSharedBytes); err != nil {
 			return err
 		}
-		if b.Size == 0 {
-			return invalidField("shared", "has no bytes")
-		}
-		left -= b.Size
 	}
 	return nil
 }

@@ -60,6 +60,7 @@ func (q *fakeMempool) Submit(_ context.Context, encoded []byte) error {
 	q.submitted = append(q.submitted, encoded)
 	return nil
 }
+
 func (q *fakeMempool) Find(ledger.Hash) (LedgerOutcome, error) {
 	return LedgerOutcome{}, ErrNotOnLedger
 }

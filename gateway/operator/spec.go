@@ -1,7 +1,8 @@
 package operator
 
 import (
-	"math/bits"
+	"errors"
+	"fmt"
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors/job"
@@ -94,47 +95,32 @@ func (c *caller) resolveTenant(asked string) (string, error) {
 	return asked, nil
 }
 
-// checkWork checks the part of a spec that a job and a stage's template share.
+// checkSpec validates a job's spec or a stage's template, except for the input. The rules for every job are those of
+// [job.CheckTemplate]. The API adds the caller's rights, the deployment's limits and restrictions on text.
 func (c *caller) checkSpec(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 	switch {
-	case len(spec.Module) != 32:
-		return invalidField("module", "SHA-256 of an admitted module")
-	case spec.FuelLimit == 0 || spec.FuelLimit > p.GetMaxFuel():
-		return invalidField("fuel_limit", "from 1 to the deployment's max_fuel")
-	case spec.MinTier > job.MaxTier:
-		return invalidField("min_tier", "at most 3")
-	case spec.MinMemoryBytes > job.MaxMemory:
-		return invalidField("min_memory_bytes", "at most 4 GiB")
-	case spec.Priority < -job.MaxPriority || spec.Priority > job.MaxPriority:
-		return invalidField("priority", "from -100 to 100")
-	case len(spec.Labels) > job.MaxLabels:
-		return invalidField("labels", "too many")
 	case spec.Pipeline != "" || spec.Stage != 0 || spec.Chunk != 0:
-		return invalidField("pipeline", "is set by the orchestrator")
+		return invalidField("pipeline", "must not be set: the orchestrator sets pipeline, stage and chunk")
 	case spec.Replaces != "" || spec.ReplacedRound != 0:
-		return invalidField("replaces", "is set by the orchestrator")
-	}
-	for _, l := range spec.Labels {
-		if err := checkText("labels.key", l.GetKey(), job.MaxLabelKey); err != nil || l.GetKey() == "" {
-			return invalidField("labels.key", "1 to 64 printable characters")
-		}
-		if err := checkText("labels.value", l.GetValue(), job.MaxLabelValue); err != nil {
-			return err
-		}
-	}
-	if err := checkText("request_id", spec.RequestId, job.MaxRequestID); err != nil {
-		return err
+		return invalidField("replaces", "must not be set: the orchestrator sets replaces and replaced_round")
 	}
 	if err := c.checkKind(spec); err != nil {
 		return err
 	}
-	if err := checkProof(spec.Proof); err != nil {
+	if err := job.CheckTemplate(spec); err != nil {
+		if bad, ok := errors.AsType[*job.SpecError](err); ok {
+			return invalidField(bad.Field, bad.Reason)
+		}
 		return err
 	}
-	return checkOutput(spec.Output, p.GetMaxOutputBytes())
+	if err := checkSpecText(spec); err != nil {
+		return err
+	}
+	return checkSpecLimits(spec, p)
 }
 
-// checkKind keeps ringers to admins, who know the answers, and unpaid load to those who answer for the workers.
+// checkKind defaults the job's kind to standard and checks that the caller may submit that kind. Only admins may submit
+// ringers, whose answers they know. Only admins and operators may submit stress jobs, for which workers are not paid.
 func (c *caller) checkKind(spec *eventv1.JobSpec) error {
 	if spec.Kind == eventv1.JobKind_JOB_KIND_UNSPECIFIED {
 		spec.Kind = eventv1.JobKind_JOB_KIND_STANDARD
@@ -149,57 +135,49 @@ func (c *caller) checkKind(spec *eventv1.JobSpec) error {
 		if !c.hasRole(byAdmin) {
 			return errRole
 		}
-		if len(spec.KnownChecksum) != 32 {
-			return invalidField("known_checksum", "a lite_test needs its answer: 32 bytes")
-		}
-		return nil
 	default:
-		return invalidField("kind", "unknown")
-	}
-	if len(spec.KnownChecksum) != 0 {
-		return invalidField("known_checksum", "only a lite_test has one")
+		return invalidField("kind", "must be standard, stress or lite_test")
 	}
 	return nil
 }
 
-func checkProof(p *eventv1.ProofSpec) error {
-	switch p.GetSystem() {
-	case eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED, eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8:
-		if p.GetVerificationKey() != nil {
-			return invalidField("proof.verification_key", "only groth16_bn254 has one")
+// checkSpecText rejects control characters in the spec's free text. The job entity accepts them.
+func checkSpecText(spec *eventv1.JobSpec) error {
+	for _, l := range spec.Labels {
+		if err := checkText("labels.key", l.GetKey(), job.MaxLabelKey); err != nil {
+			return err
 		}
-		return nil
-	case eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254:
-		return checkRef("proof.verification_key", p.VerificationKey, MaxKeyBytes)
-	default:
-		return invalidField("proof.system", "unknown")
+		if err := checkText("labels.value", l.GetValue(), job.MaxLabelValue); err != nil {
+			return err
+		}
 	}
+	return checkText("request_id", spec.RequestId, job.MaxRequestID)
 }
 
-// checkOutput refuses shapes that no output can have.
-func checkOutput(o *eventv1.OutputSpec, limit uint64) error {
-	size, known := job.ElementSize(o.GetDtype())
+// checkSpecLimits applies the limits that are tighter than the job entity's. The spec must have passed
+// [job.CheckTemplate], which ensures that the size of the output's shape does not overflow.
+func checkSpecLimits(spec *eventv1.JobSpec, p *eventv1.Policy) error {
+	output := spec.GetOutput()
+	size, _ := job.ElementSize(output.GetDtype())
+	for _, n := range output.GetShape() {
+		size *= n
+	}
 	switch {
-	case !known:
-		return invalidField("output.dtype", "unknown")
-	case len(o.GetShape()) > job.MaxRank:
-		return invalidField("output.shape", "rank is at most 8")
-	case o.GetMaxBytes() > limit:
-		return invalidField("output.max_bytes", "above the deployment's max_output_bytes")
-	case len(o.GetShape()) == 0:
-		return nil
-	case size == 0:
-		return invalidField("output.shape", "wants an element type")
+	case spec.FuelLimit > p.GetMaxFuel():
+		return aboveLimit("fuel_limit", spec.FuelLimit, "max_fuel", p.GetMaxFuel())
+	case output.GetMaxBytes() > p.GetMaxOutputBytes():
+		return aboveLimit("output.max_bytes", output.GetMaxBytes(), "max_output_bytes", p.GetMaxOutputBytes())
+	case len(output.GetShape()) > 0 && size > p.GetMaxOutputBytes():
+		return invalidField("output.shape", fmt.Sprintf("%v takes %d bytes, but the deployment's max_output_bytes is %d",
+			output.GetShape(), size, p.GetMaxOutputBytes()))
 	}
-	if o.GetMaxBytes() > 0 {
-		limit = o.GetMaxBytes()
-	}
-	for _, n := range o.GetShape() {
-		hi, lo := bits.Mul64(size, n)
-		if n == 0 || hi != 0 || lo > limit {
-			return invalidField("output.shape", "has no elements, or more than the output may have bytes")
-		}
-		size = lo
+	if key := spec.GetProof().GetVerificationKey(); key != nil {
+		return checkRef("proof.verification_key", key, MaxKeyBytes)
 	}
 	return nil
+}
+
+// aboveLimit returns the error for a value that exceeds a setting of the deployment's policy.
+func aboveLimit(field string, value uint64, setting string, limit uint64) error {
+	return invalidField(field, fmt.Sprintf("%d exceeds the deployment's %s of %d", value, setting, limit))
 }
