@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -195,9 +196,7 @@ func (a *API) doWithRetry(ctx context.Context, to actors.Address, cmd *eventv1.C
 		if !errors.Is(err, host.ErrBusy) || time.Now().After(end) {
 			return reply, err
 		}
-		select {
-		case <-time.After(busyRetryInterval):
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, busyRetryInterval) != nil {
 			return nil, context.Cause(ctx)
 		}
 	}

@@ -93,21 +93,21 @@ func TestHubRemovesEndedWatches(t *testing.T) {
 
 // TestTenantBookForgetsByHalves: what was learned last is known, and there is an end to how much is.
 func TestTenantCacheIsBounded(t *testing.T) {
-	var b tenantCache
+	b := newTenantCache()
 	submitted := []events.Fact{&eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "a"}}}
 	b.observe("early", submitted)
-	if _, ok := b.get("early"); ok {
+	if _, ok := b.byJob.Get("early"); ok {
 		t.Error("learned without a reader")
 	}
 	b.watchers.Add(1)
 	for i := range 3 * maxTenants {
 		b.observe(fmt.Sprint(i), submitted)
 	}
-	if n := len(b.now) + len(b.old); n > 2*maxTenants {
+	if n := b.byJob.Len(); n > maxTenants {
 		t.Errorf("remembers %d jobs", n)
 	}
 	for i := 2 * maxTenants; i < 3*maxTenants; i++ {
-		if tenant, ok := b.get(fmt.Sprint(i)); !ok || tenant != "a" {
+		if tenant, ok := b.byJob.Get(fmt.Sprint(i)); !ok || tenant != "a" {
 			t.Fatalf("job %d is forgotten", i)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // checkJSON refuses what protojson would drop without a word, or would spend memory on before it is refused: fields and
@@ -153,7 +155,7 @@ func fieldNames(m protoreflect.MessageDescriptor) []string {
 // maxWord bounds what is quoted of a request, and looked for.
 const maxWord = 64
 
-func quoted(s string) string { return strconv.QuoteToASCII(shorten(s, maxWord)) }
+func quoted(s string) string { return strconv.QuoteToASCII(phrase.ClipBytes(s, maxWord)) }
 
 // plainName leaves a name as it is, unless it could be taken for something else.
 func quoteIfNeeded(s string) string {

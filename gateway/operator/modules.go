@@ -5,9 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
-	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
@@ -15,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -141,7 +140,7 @@ func (a *API) validateModule(ctx context.Context, at actors.Address, req *operat
 	admit, err := a.tryModule(ctx, req)
 	if r, ok := errors.AsType[*ModuleRefusal](err); ok {
 		cmd.Kind = &eventv1.Command_RefuseModule{RefuseModule: &eventv1.RefuseModule{
-			Original: sum[:], Code: r.Code, Detail: shorten(r.Detail, module.MaxDetail), Rewriter: wasm.RewriterVersion,
+			Original: sum[:], Code: r.Code, Detail: phrase.ClipBytes(r.Detail, module.MaxDetail), Rewriter: wasm.RewriterVersion,
 		}}
 	} else if err != nil {
 		return nil, err
@@ -154,16 +153,6 @@ func (a *API) validateModule(ctx context.Context, at actors.Address, req *operat
 		return nil, err
 	}
 	return moduleVerdict(verdict)
-}
-
-// shorten cuts text to a limit of bytes, at the end of a character.
-func shorten(s string, limit int) string {
-	s = strings.ToValidUTF8(s, "?")
-	for len(s) > limit {
-		_, size := utf8.DecodeLastRuneInString(s)
-		s = s[:len(s)-size]
-	}
-	return s
 }
 
 var moduleClasses = map[wasm.Class]eventv1.ModuleClass{

@@ -20,6 +20,7 @@ import (
 
 	"connectrpc.com/connect"
 	"connectrpc.com/grpchealth"
+	lru "github.com/hashicorp/golang-lru/v2"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -38,10 +39,10 @@ type API struct {
 	hub         *hub
 	modules     *moduleIndex
 	policies    *policyCache
-	tenants     tenantCache
+	tenants     *tenantCache
 	owners      *ownership.Registry
-	keys        validKeyCache
-	trials      chan struct{} // one token per module admission at work
+	validKeys   *lru.Cache[[32]byte, uint64] // sizes of valid verification keys, by hash
+	trials      chan struct{}                // one token per module admission at work
 	audits      auditSemaphore
 	anonymous   *anonymousClients
 	blockHashes *hashIndex
@@ -107,6 +108,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		anonymous: newAnonymousClients(cfg.Visitors), blockHashes: newHashIndex(maxHashes),
 		scans: make(semaphore, maxScans), checks: make(semaphore, maxChecks), proofs: make(semaphore, maxProofs),
 		hub: newHub(cfg.WatchQueue), modules: newModuleIndex(), policies: &policyCache{},
+		tenants: newTenantCache(), validKeys: newLRU[[32]byte, uint64](maxValidKeys),
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
 	a.ctx, a.end = context.WithCancelCause(context.Background())

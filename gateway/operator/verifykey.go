@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/events"
@@ -18,31 +17,9 @@ const MaxKeyBytes = 64 << 10
 // errKey refuses a job whose results nobody could verify.
 var errKey = errors.New("the verification key is not usable")
 
-// goodKeys remembers keys that were found usable lately: decoding one costs as much as all else that is checked of a
-// job. Content does not change, so that a key stays good.
-type validKeyCache struct {
-	mu   sync.Mutex // guards sums
-	sums map[[32]byte]uint64
-}
-
-// maxGoodKeys bounds the memory; when it is full, all are forgotten.
+// maxValidKeys is the number of verification keys whose validity is cached. Decoding a key costs as much as all other
+// checks of a job together. Content is immutable, so a valid key stays valid.
 const maxValidKeys = 1024
-
-func (k *validKeyCache) has(sum [32]byte, size uint64) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	known, ok := k.sums[sum]
-	return ok && known == size
-}
-
-func (k *validKeyCache) add(sum [32]byte, size uint64) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.sums == nil || len(k.sums) >= maxValidKeys {
-		k.sums = make(map[[32]byte]uint64)
-	}
-	k.sums[sum] = size
-}
 
 // checkKey refuses a proof whose verification key is not in the store or no key: its results would be unverifiable,
 // whoever computed them. checkProof was there before, so that whoever has a key needs one.
@@ -58,7 +35,7 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil { // the cache of good keys is shared by all tenants
 		return fmt.Errorf("%s: %w", field, err)
 	}
-	if a.keys.has([32]byte(ref.Sha256), ref.Size) {
+	if size, ok := a.validKeys.Get([32]byte(ref.Sha256)); ok && size == ref.Size {
 		return nil
 	}
 	if err := a.checkContent(ctx, tenant, field, ref, MaxKeyBytes); err != nil {
@@ -76,6 +53,6 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 	if err := (proof.Groth16{}).CheckKey(key); err != nil {
 		return fmt.Errorf("%w: %w", errKey, err)
 	}
-	a.keys.add([32]byte(ref.Sha256), ref.Size)
+	a.validKeys.Add([32]byte(ref.Sha256), ref.Size)
 	return nil
 }
