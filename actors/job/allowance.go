@@ -9,17 +9,18 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// secondOpinions is how often, of 2^64, the result of a known worker is compared with another one all the same: 8 %.
+// secondOpinionThreshold selects the 8 % of a known worker's results that are compared with a
+// second result anyway. It is a fraction of 2^64.
 const secondOpinionThreshold = 1 << 63 / 25 * 4
 
-// Closing is what a draw has to know of a wave that ends.
+// Closing describes a wave that is about to close. It is the input to [State.Draw].
 type Closing struct {
-	Disputed bool     // results differ
-	Workers  [][]byte // whose they are
+	Disputed bool     // the round's results differ
+	Workers  [][]byte // the workers that returned the results
 }
 
-// Closes tells of a command that brings the last result of a wave of a job that is promised an allowance: that is when a
-// draw is needed.
+// Closes reports whether cmd closes the last open slot of a wave in a job that has an allowance.
+// Such a command needs a draw.
 func (s *State) Closes(cmd *eventv1.Command) (c Closing, closes bool) {
 	if s.Policy.GetMaxWrongPerMillion() == 0 || s.Phase != Open || s.Pending != 1 {
 		return c, false
@@ -44,7 +45,8 @@ func (s *State) Closes(cmd *eventv1.Command) (c Closing, closes bool) {
 	return c, true
 }
 
-// SetDraw puts a draw into a command, and reports whether it is one that can bring it.
+// SetDraw attaches a draw to a command and reports whether the command is of a kind that can carry
+// one.
 func SetDraw(cmd *eventv1.Command, d *eventv1.Draw) bool {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_RecordReplica:
@@ -57,17 +59,17 @@ func SetDraw(cmd *eventv1.Command, d *eventv1.Draw) bool {
 	return true
 }
 
-// Dice are what a process draws with.
+// Sampler holds the state with which a process randomly selects verdicts for checking.
 type Sampler struct {
 	Book    *allowance.Book
 	Key     allowance.Key
 	Opening uint32
 	Caution uint32
-	Known   func(worker []byte) bool // who passed enough checks
-	Pairs   bool                     // no result may stand alone
+	Known   func(worker []byte) bool // reports whether a worker has passed enough checks
+	Pairs   bool                     // never accept a single result
 }
 
-// Draw is what a command that closes a wave has to bring.
+// Draw returns the draw to attach to a command that closes a wave.
 func (s *State) Draw(c Closing, by *Sampler) *eventv1.Draw {
 	check, opinion := by.Key.Number(s.ID, s.Round)
 	of := allowance.NameOf(s.Spec, s.Policy)
@@ -84,7 +86,8 @@ func (s *State) Draw(c Closing, by *Sampler) *eventv1.Draw {
 	return d
 }
 
-// Book brings the accounts up to date with facts of the job, and reports whether a lie was found.
+// Book updates the allowance accounts with the job's facts and reports whether the referee found a
+// wrong result.
 func (s *State) Book(b *allowance.Book, facts []events.Fact) (found bool) {
 	if s.Policy.GetMaxWrongPerMillion() == 0 {
 		return false

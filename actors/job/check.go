@@ -14,26 +14,26 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Bounds of what a job may say. Lengths are bytes.
+// Limits on the fields of a job and its commands. Lengths are in bytes.
 const (
 	MaxRank       = 8
 	MaxTier       = 3
-	MaxPriority   = 100 // and its negative: what the dispatcher tells apart
+	MaxPriority   = 100 // The dispatcher distinguishes priorities from -MaxPriority to MaxPriority.
 	MaxLabels     = 16
 	MaxLabelKey   = 64
 	MaxLabelValue = 256
 	MaxTenant     = 64
 	MaxRequestID  = 128
 	MaxGroup      = 128
-	MaxText       = 1024 // who, why, detail
+	MaxText       = 1024 // for the by, reason and detail fields
 	MaxExcluded   = 256
 	MaxBarred     = 32
 	MaxEvidence   = 64
-	MaxMemory     = uint64(1) << 32 // what 32-bit modules can address
+	MaxMemory     = uint64(1) << 32 // the address space of a 32-bit module
 	MaxOutput     = uint64(1) << 40
 
-	MaxShared      = 64              // blobs
-	MaxSharedBytes = uint64(1) << 30 // of all together: a module gets them as a whole, in its memory
+	MaxShared      = 64              // number of shared blobs
+	MaxSharedBytes = uint64(1) << 30 // total size of the shared blobs, which are all loaded into the module's memory
 )
 
 // SpecError describes an invalid field of a job's spec. It wraps [ErrInvalid].
@@ -224,7 +224,8 @@ func checkOutput(s *eventv1.JobSpec) error {
 	return nil
 }
 
-// ElementSize is the size in bytes of an element of an output; 0 for bytes without shape, and for what is not known.
+// ElementSize returns the size in bytes of one element of an output. The size is 0 for untyped
+// bytes and for an unknown type.
 func ElementSize(t eventv1.ElementType) (size uint64, known bool) {
 	switch t {
 	case eventv1.ElementType_ELEMENT_TYPE_UNSPECIFIED:

@@ -15,7 +15,7 @@ var (
 	somePipeline = events.DeriveEntityID([]byte("some pipeline"))
 )
 
-// letter is a dead letter of a chunk of a pipeline, or of none.
+// deadLetter returns a dead-lettered job. If pipeline is not empty, the job is one of its chunks.
 func deadLetter(t *testing.T, pipeline string) *story.Story {
 	begun := submitted()
 	if pipeline != "" {
@@ -31,7 +31,7 @@ func settleEffect(j *eventv1.SettledJob) actors.Effect {
 	return actors.SettleChunk{Pipeline: somePipeline, Stage: 1, Job: j}
 }
 
-// TestRequeueIsOfOneRound: who requeues a dead letter means the one that they saw.
+// A requeue or discard applies only to the round that its sender saw.
 func TestRequeueAndDiscardCheckTheRound(t *testing.T) {
 	s := deadLetter(t, "")
 	s.When(&eventv1.RequeueJob{Round: 2}).Refuses(job.ErrAnotherRound)
@@ -60,7 +60,8 @@ func TestDiscardWithReplacement(t *testing.T) {
 	}
 }
 
-// TestPipelineIsToldWhatIsOpen: of a requeued job and of an edited one, again after a restart, and how it ended.
+// A requeued or replacement job tells its pipeline to wait, repeats that after a restart, and
+// reports its outcome.
 func TestPipelineIsNotifiedOfReopenedChunks(t *testing.T) {
 	s := deadLetter(t, somePipeline)
 	s.Reloaded(actors.Forget{Job: id}, settleEffect(&eventv1.SettledJob{Chunk: 4, Reason: 1}))
@@ -100,7 +101,7 @@ func TestInvalidReplacements(t *testing.T) {
 		of    string
 		round uint32
 	}{
-		"no id": {"x", 1}, "no round": {someJob, 0}, "absurd round": {someJob, job.MaxRounds + 1}, "nobody": {"", 1}, "itself": {id, 1},
+		"malformed id": {"x", 1}, "no round": {someJob, 0}, "round too high": {someJob, job.MaxRounds + 1}, "nobody": {"", 1}, "itself": {id, 1},
 	} {
 		s := spec()
 		s.Replaces, s.ReplacedRound = c.of, c.round

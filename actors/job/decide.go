@@ -11,7 +11,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide answers a command under rules version 1.
+// Decide returns the facts, effects and reply for a command under rules version 1.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if submit, ok := cmd.Kind.(*eventv1.Command_SubmitJob); ok {
 		return s.submit(submit.SubmitJob, cmd.AtUs)
@@ -52,7 +52,7 @@ func (s State) submit(c *eventv1.SubmitJob, atUs int64) (actors.Decision, error)
 	}
 	spec := withOutputLimit(c.Spec, c.Policy)
 	if c.Spec.Replaces == s.ID {
-		return actors.Decision{}, malformed("replaces: a job does not replace itself")
+		return actors.Decision{}, malformed("replaces: a job cannot replace itself")
 	}
 	if c.FirstSlot > policy.MaxReplicas {
 		return actors.Decision{}, malformed("first_slot %d: want at most %d", c.FirstSlot, policy.MaxReplicas)
@@ -65,7 +65,7 @@ func (s State) submit(c *eventv1.SubmitJob, atUs int64) (actors.Decision, error)
 	}, nil
 }
 
-// firstWave is how many replicas a round begins with.
+// firstWave returns the number of slots in the first wave of a round.
 func firstWave(p *eventv1.JobPolicy) uint32 {
 	if p.InTurn {
 		return 1
@@ -73,7 +73,8 @@ func firstWave(p *eventv1.JobPolicy) uint32 {
 	return p.Redundancy
 }
 
-// submitAgain answers a repeat. The policy is not compared: it may have changed since, and the job keeps its own.
+// resubmit handles a repeated submission. It does not compare policies, because the deployment's
+// policy may have changed since and the job keeps its original one.
 func (s State) resubmit(c *eventv1.SubmitJob) (actors.Decision, error) {
 	if !proto.Equal(withOutputLimit(c.Spec, s.Policy), s.Spec) {
 		return actors.Decision{}, ErrRequestConflict
@@ -111,7 +112,8 @@ func (s State) recordFailure(c *eventv1.RecordFailure, atUs int64) (actors.Decis
 	return s.closeSlot(&eventv1.ReplicaFailed{Slot: c.Slot, Reason: c.Reason}, c.Draw, atUs)
 }
 
-// mayClose refuses to close a slot that is not open, unless it was closed in the same way: that is a repeat.
+// checkClosable returns an error if the slot is not open. If the slot was already closed in the
+// same way, the command is a duplicate and repeated is true.
 func (s *State) checkClosable(n uint32, as SlotPhase) (repeated bool, err error) {
 	if s.Phase != Open {
 		return false, ErrDecided
@@ -128,7 +130,8 @@ func (s *State) checkClosable(n uint32, as SlotPhase) (repeated bool, err error)
 	return false, nil
 }
 
-// closeSlot records a slot's end and, when it was the wave's last, what follows from it.
+// closeSlot returns the fact that closes a slot and, if it was the wave's last open slot, the facts
+// that conclude the wave.
 func (s State) closeSlot(fact events.Fact, draw *eventv1.Draw, atUs int64) (actors.Decision, error) {
 	if s.Pending > 1 {
 		return actors.Decision{Facts: []events.Fact{fact}}, nil
@@ -169,7 +172,8 @@ func (s State) requeue(c *eventv1.RequeueJob, atUs int64) (actors.Decision, erro
 	}}}, nil
 }
 
-// discard gives the dead letter up. Discarding it again for the same replacement is a repeat.
+// discard permanently discards the dead letter. Discarding it again with the same replacement is a
+// no-op.
 func (s State) discard(c *eventv1.DiscardJob, atUs int64) (actors.Decision, error) {
 	if s.Phase == Discarded && c.ReplacedBy != "" && c.ReplacedBy == s.ReplacedBy {
 		return actors.Decision{}, nil
@@ -181,14 +185,15 @@ func (s State) discard(c *eventv1.DiscardJob, atUs int64) (actors.Decision, erro
 		return actors.Decision{}, err
 	}
 	if c.ReplacedBy != "" && (events.CheckEntityID(c.ReplacedBy) != nil || c.ReplacedBy == s.ID) {
-		return actors.Decision{}, malformed("replaced_by: not the id of another job")
+		return actors.Decision{}, malformed("replaced_by: must be the id of another job")
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.JobDiscarded{
 		By: c.By, Reason: c.Reason, AtUs: atUs, ReplacedBy: c.ReplacedBy,
 	}}}, nil
 }
 
-// deadIn refuses what is asked of a dead letter if the job is none, or if it is one of another round than was looked at.
+// checkDeadLetter returns an error unless the job is a dead letter in the given round. Round 0
+// matches any round.
 func (s *State) checkDeadLetter(round uint32) error {
 	switch {
 	case s.Phase != DeadLettered:
@@ -199,8 +204,9 @@ func (s *State) checkDeadLetter(round uint32) error {
 	return nil
 }
 
-// reopenAgain answers ReopenJob. Loading the job has repeated its effects; only its end is told again, because somebody
-// who asks has missed it, and a referee that had no time for a check is asked again.
+// reopenDecision handles ReopenJob. Loading the job has already repeated its effects, so only two
+// cases remain. A check that the referee had no budget for is requested again. Otherwise a decided
+// job reports its outcome to its pipeline again, because the sender of the command has missed it.
 func (s *State) reopenDecision() actors.Decision {
 	switch {
 	case s.Refereeing && (s.Drawn || s.Phase > Open):

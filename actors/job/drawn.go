@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// maxChecks bounds how often a drawn check is begun whose runs fail.
+	// maxChecks is the maximum number of times that a check is started if the referee's runs fail.
 	maxChecks = 3
-	// askAgainUs is how long a drawn job waits when the referee has no time for it. It is never accepted unchecked.
+	// refereeRetryUs is how long a job that was selected for a check waits when the referee has no
+	// budget, in microseconds. Such a job is never accepted unchecked.
 	refereeRetryUs = 30_000_000
 )
 
-// alone reports whether the only result is that of a known worker, and needs no other one.
+// acceptsAlone reports whether the round's only result comes from a known worker and may be
+// accepted without a second one.
 func (s *State) acceptsAlone(v *quorum.Verdict, draw *eventv1.Draw) bool {
 	if !draw.GetAlone() || !s.Policy.GetKnownAlone() || len(v.Votes) != 1 {
 		return false
@@ -28,7 +30,8 @@ func (s *State) acceptsAlone(v *quorum.Verdict, draw *eventv1.Draw) bool {
 	return len(w.Slots) == 1 && w.Status == eventv1.ResultStatus_RESULT_STATUS_OK && w.Misfit == 0
 }
 
-// check is the request for a check when the draw wants one; otherwise it says how often such a verdict is checked.
+// drawCheck returns a request to the referee if the draw selects the verdict for a check, or nil.
+// often is how many in a million such verdicts are checked.
 func (s *State) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events.Fact, often uint32) {
 	if s.Policy.GetMaxWrongPerMillion() == 0 {
 		return nil, 0
@@ -47,11 +50,12 @@ func (s *State) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events
 	}, often
 }
 
-// spared lets the votes decide by the same draw, as if they had come now that the account holds more. Otherwise checks that
-// wait for the referee would keep the balance low, and bring ever more checks.
+// recordSpared handles a check that the referee skipped because the account's balance has grown. It
+// concludes the wave again with the same draw and the new balance. Without this, checks that wait
+// for the referee would keep the balance low and so cause ever more checks.
 func (s *State) recordSpared(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
 	if !s.Drawn || s.DrawnBy == nil || s.Phase != Open {
-		return actors.Decision{}, malformed("referee outcome: a check that was not drawn cannot be spared")
+		return actors.Decision{}, malformed("referee outcome: only a check that was selected by a draw can be spared")
 	}
 	draw := proto.CloneOf(s.DrawnBy)
 	draw.Balance = c.Balance
@@ -66,7 +70,8 @@ func (s *State) askReferee() actors.Referee {
 	return ask
 }
 
-// checkAgain is what follows from a check that did not take place; ok is false when it is given up.
+// retryCheck returns the decision that retries a check that did not run or failed. ok is false if
+// the check is not retried.
 func (s *State) retryCheck(c *eventv1.RecordReferee, atUs int64) (d actors.Decision, ok bool) {
 	switch {
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
@@ -87,7 +92,8 @@ func retryRefereeLater(atUs int64) actors.Decision {
 	}}}
 }
 
-// checked tells what the referee's answer means for the votes that it checked; nothing when they had not decided.
+// checkOutcome reports whether the referee's result confirms or refutes the leading vote. Both are
+// false unless the run was a drawn check that produced a result.
 func (s *State) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool) {
 	if !s.Drawn || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		return false, false

@@ -10,7 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-const balance = 18 * allowance.Wrong // one verdict in ten is checked
+const balance = 18 * allowance.Wrong // With this balance, one verdict in ten is checked.
 
 func allowancePolicy() *eventv1.JobPolicy {
 	p := standardPolicy()
@@ -18,7 +18,7 @@ func allowancePolicy() *eventv1.JobPolicy {
 	return p
 }
 
-// last is the last result of a wave, with its draw.
+// closingReplica returns the last result of a wave, with a draw.
 func closingReplica(slot uint32, text string, number uint64) *eventv1.RecordReplica {
 	r := replicaCommand(slot, text)
 	r.Draw = &eventv1.Draw{Number: number, Balance: balance, Caution: 2, Opening: 1}
@@ -37,7 +37,7 @@ func jobWithAllowance(t *testing.T) *story.Story {
 	return story.Of(t, &job.EntityType, id).Given(begun, replicaFact(0, "x"))
 }
 
-// wanting is the draw that wants a check.
+// checkingDraw returns a draw that selects the verdict for a check.
 func checkingDraw() *eventv1.Draw { return closingReplica(1, "x", 5).Draw }
 
 func drawnCheckEffect() actors.Referee {
@@ -51,7 +51,7 @@ func TestAVerdictThatIsNotDrawn(t *testing.T) {
 	}
 }
 
-// TestADrawnVerdict waits for the referee, however long that takes.
+// A verdict that is drawn for a check waits for the referee, however long that takes.
 func TestADrawnVerdict(t *testing.T) {
 	busy := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}
 	again := actors.Arm{
@@ -71,23 +71,25 @@ func TestADrawnVerdict(t *testing.T) {
 	}
 }
 
-// TestACheckIsSpared when the account has grown by the time the referee turns to it: the votes decide after all.
+// If the account has grown by the time the referee starts, the check is skipped and the votes
+// decide.
 func TestACheckIsSpared(t *testing.T) {
 	spared := func(balance int64) *eventv1.RecordReferee {
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED, Balance: balance}
 	}
 	s := jobWithAllowance(t).When(closingReplica(1, "x", 1<<60)).ThenTypes("ReplicaReturned", "RefereeRequested").
-		When(spared(balance+1)).ThenTypes("RefereeDecided", "RefereeRequested"). // too little
+		When(spared(balance+1)).ThenTypes("RefereeDecided", "RefereeRequested"). // The balance is still too low.
 		When(spared(10*balance)).ThenTypes("RefereeDecided", "TaskVerified").
 		When(spared(20 * balance)).Refuses(job.ErrDecided)
 	if v := s.State().(job.State).Verdict; v.CheckedPerMillion != 10_989 || v.Basis != eventv1.VerdictBasis_VERDICT_BASIS_QUORUM {
 		t.Errorf("verdict %s", story.Sketch(v))
 	}
-	jobWithAllowance(t).When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "RefereeRequested"). // nothing was drawn
-														When(spared(balance)).Refuses(job.ErrInvalid)
+	// The command had no draw.
+	jobWithAllowance(t).When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "RefereeRequested").
+		When(spared(balance)).Refuses(job.ErrInvalid)
 }
 
-// TestALieIsFound although both replicas agree.
+// The referee finds a wrong result although both replicas agree.
 func TestCheckRefutesAgreeingReplicas(t *testing.T) {
 	decided := &eventv1.RefereeDecided{Outcome: 1, Status: 1, Output: blob("right"), Fuel: 5, Refutes: true}
 	jobWithAllowance(t).
@@ -98,11 +100,12 @@ func TestCheckRefutesAgreeingReplicas(t *testing.T) {
 	})
 }
 
-// TestChecksThatFail are begun anew, and end in a dead letter: never in a verdict that was not checked.
+// Failed checks are retried and finally end in a dead letter, never in an unchecked verdict.
 func TestChecksThatFail(t *testing.T) {
 	broken := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "killed"}
 	jobWithAllowance(t).
-		When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "RefereeRequested"). // without a draw every verdict is checked
+		// Without a draw, every verdict is checked.
+		When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "RefereeRequested").
 		When(broken).ThenTypes("RefereeDecided", "RefereeRequested").
 		When(broken).ThenTypes("RefereeDecided", "RefereeRequested").
 		When(broken).ThenTypes("RefereeDecided", "JobDeadLettered").
@@ -121,7 +124,7 @@ func TestInTurn(t *testing.T) {
 		When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 }
 
-// TestClosing tells when a draw is needed.
+// Closes reports which commands need a draw.
 func TestClosing(t *testing.T) {
 	cmd := func(slot uint32, text string) *eventv1.Command {
 		return &eventv1.Command{Kind: &eventv1.Command_RecordReplica{RecordReplica: replicaCommand(slot, text)}}
@@ -145,7 +148,7 @@ func TestClosing(t *testing.T) {
 	}
 }
 
-// TestAKnownWorker needs no second opinion, most of the time.
+// A known worker's result is usually accepted without a second one.
 func TestAKnownWorker(t *testing.T) {
 	p := allowancePolicy()
 	p.InTurn, p.KnownAlone = true, true
@@ -168,7 +171,7 @@ func TestAKnownWorker(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(begun).When(trapped).ThenTypes("ReplicaReturned", "WaveOpened")
 }
 
-// TestWhoseDraw: the dice say who stands behind a verdict.
+// The sampler determines which account backs a verdict.
 func TestDrawChoosesBacking(t *testing.T) {
 	p := allowancePolicy()
 	p.KnownAlone, p.MaxWrongPerMillion = true, 10_000

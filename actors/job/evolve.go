@@ -11,12 +11,13 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// maxRoundSlots bounds the slots of one round. No decision comes near it: every wave but the last brings a result, there
-// are at most [policy.MaxReplicas] results, and a wave opens no more slots than that.
+// maxRoundSlots is an upper bound on the slots of one round, which Decide never reaches: every wave
+// but the last yields a result, there are at most [policy.MaxReplicas] results, and a wave opens at
+// most that many slots.
 const maxRoundSlots = policy.MaxReplicas * (policy.MaxReplicas + 1)
 
-// Evolve folds a fact into the state. It refuses facts of other rooms, and facts that no decision can have made: a log
-// may come from anywhere.
+// Evolve applies a fact to the state. The log may be untrusted, so Evolve rejects facts of other
+// entity types and facts that Decide cannot have produced.
 func Evolve(s State, fact events.Fact) (State, error) {
 	if f, ok := fact.(*eventv1.JobSubmitted); ok {
 		return s.submitted(f)
@@ -36,7 +37,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.ReplicaFailed:
 		return s.withSlotClosed(f.Slot, Slot{Phase: SlotFailed, Failure: f.Reason})
 	case *eventv1.ConsensusMismatch:
-		// The tally of results that the state already has.
+		// This fact only summarises results that are already in the state.
 	case *eventv1.WaveOpened:
 		return s.openWave(f)
 	case *eventv1.RefereeRequested:
@@ -69,7 +70,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// known reports whether the fact is one of a job's.
+// isJobFact reports whether the fact is one that can follow JobSubmitted in a job's stream.
 func isJobFact(fact events.Fact) bool {
 	switch fact.(type) {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
@@ -109,7 +110,8 @@ func (s State) openWave(f *eventv1.WaveOpened) (State, error) {
 	return s, nil
 }
 
-// close puts the slot's outcome into a copy of the slots: an older State may still be looked at.
+// withSlotClosed returns the state with the slot's outcome set. It copies the slots, because an
+// older State may still be in use.
 func (s State) withSlotClosed(n uint32, outcome Slot) (State, error) {
 	if at := s.slot(n); at == nil || at.Phase != SlotOpen {
 		return s, fmt.Errorf("job %s: slot %d: %w", s.ID, n, ErrNoSlot)

@@ -1,11 +1,16 @@
-// Package job decides the life of one chunk: it opens waves of replicas, hears their results, and takes the verdict
-// when a wave has closed.
+// Package job implements the job entity, which verifies the computation of one chunk. A job opens
+// waves of replicas, collects their results, and decides the verdict when a wave has closed.
 //
-// A dead letter is requeued, which opens a new round, or discarded. One that is edited is discarded for a job of its own,
-// which says whom it stands in for. The pipeline of a requeued or edited job is told to wait for it.
+// A dead letter can be requeued, which opens a new round, or discarded. Editing a dead letter
+// discards it in favour of a new job, whose spec names the job that it replaces. A requeued or
+// replacement job notifies its pipeline, so that the pipeline waits for it.
 //
-// It does not hand out work (slots and dispatcher do) and does not look into results: what it compares are checksums
-// that the door measured. Results of an earlier round have no voice after a requeue.
+// A job does not assign work; its slots and the dispatcher do. It also does not inspect outputs,
+// but compares the checksums that the worker gateway computed. After a requeue, the results of
+// earlier rounds no longer count.
+//
+// The explanations that Decide writes into facts, in their Why and Detail fields, are compared when
+// a log is replayed. Their wording must not change within a rules version.
 package job
 
 import (
@@ -16,7 +21,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals.
+// Errors with which a job rejects commands.
 var (
 	ErrNotFound        = errors.New("no such job")
 	ErrInvalid         = errors.New("job is malformed")
@@ -26,18 +31,19 @@ var (
 	ErrNotDeadLettered = errors.New("job is not dead-lettered")
 	ErrNoSlot          = errors.New("job has no such slot in this round")
 	ErrSlotClosed      = errors.New("slot is closed")
-	ErrNotRefereed     = errors.New("no referee was asked")
+	ErrNotRefereed     = errors.New("the referee was not asked about this job")
 	ErrTooManyRounds   = errors.New("job was requeued too often")
-	ErrAnotherRound    = errors.New("the dead letter is of another round: the job was requeued since")
+	ErrAnotherRound    = errors.New("the dead letter is from an earlier round: the job has been requeued since")
 )
 
-// MaxRounds bounds how often a job can be requeued.
+// MaxRounds is the maximum number of rounds of a job, which limits how often it can be requeued.
 const MaxRounds = 1000
 
-// Phase is where a job stands.
+// Phase is a job's lifecycle state.
 type Phase uint8
 
-// The phases. Verified, Cancelled and Discarded are final.
+// The phases of a job. Cancelled and Discarded are final. Verified is final too, unless the referee
+// later corrects the verdict.
 const (
 	Absent Phase = iota
 	Open
@@ -49,7 +55,7 @@ const (
 
 var phases = [...]string{"absent", "open", "verified", "dead-lettered", "cancelled", "discarded"}
 
-// String names the phase.
+// String returns the phase's name.
 func (p Phase) String() string {
 	if int(p) < len(phases) {
 		return phases[p]
@@ -57,7 +63,7 @@ func (p Phase) String() string {
 	return "unknown"
 }
 
-// SlotPhase is where a slot stands, as the job knows it.
+// SlotPhase is the state of a slot as recorded by its job.
 type SlotPhase uint8
 
 // The phases of a slot.
@@ -67,55 +73,58 @@ const (
 	SlotFailed
 )
 
-// Slot is one replica's place.
+// Slot is the job's record of one replica.
 type Slot struct {
 	Phase   SlotPhase
-	Result  quorum.Result       // of a returned slot
-	Failure eventv1.SlotFailure // of a failed slot
+	Result  quorum.Result       // set if the slot has returned
+	Failure eventv1.SlotFailure // set if the slot has failed
 }
 
-// State is a job as its facts tell it. Messages and slices in it belong to the log: they are read, never written.
+// State is a job's state, folded from its facts. Its messages and slices are shared with the facts
+// and must not be modified.
 type State struct {
 	ID     string
 	Phase  Phase
 	Spec   *eventv1.JobSpec
 	Policy *eventv1.JobPolicy
-	Round  uint32 // from 1, one more with every requeue
-	Wave   uint32 // of the round, from 1
+	Round  uint32 // starts at 1 and increases with every requeue
+	Wave   uint32 // starts at 1 in each round
 
-	First     uint32 // number of the round's first slot; slot numbers never repeat
+	First     uint32 // number of the round's first slot; slot numbers are never reused
 	WaveFirst uint32 // number of the wave's first slot
-	Slots     []Slot // of the round, from First on
-	Pending   uint32 // open slots of the wave
+	Slots     []Slot // the round's slots, starting with number First
+	Pending   uint32 // number of open slots in the wave
 
-	Refereeing bool            // the referee was asked and has not answered
-	Drawn      bool            // it checks what the votes had decided
-	Price      int64           // of the check, as RefereeRequested has it
-	Backing    eventv1.Backing // whose account pays for it
-	DrawnBy    *eventv1.Draw   // that wanted it; nil: there was none
-	Asked      uint32          // how often the referee was asked in this round
-	Again      bool            // the referee looks at the round's verdict again, or has done so
-	Spots      []byte          // draws the parts of the chunk that the referee runs to look at the verdict; nil: it runs the whole
-	Refuted    []uint32        // slots of the round whose results differ from a part of the chunk that the referee has run
-	Whole      bool            // that was not enough: it runs the whole chunk, or has done so
+	Refereeing bool            // a request to the referee is outstanding
+	Drawn      bool            // the request is a randomly drawn check of a result that the votes had decided
+	Price      int64           // price of the check, from RefereeRequested
+	Backing    eventv1.Backing // the account that pays for the check
+	DrawnBy    *eventv1.Draw   // the draw that selected the check, or nil if there was none
+	Asked      uint32          // number of requests to the referee in this round, or in the review if Again is set
+	Again      bool            // the referee is reviewing the round's verdict, or has reviewed it
+	// seed that selects the parts of the chunk for a spot check; nil if there is no spot check
+	Spots []byte
+	// slots of the round whose results differ from a part of the chunk that the referee computed
+	Refuted []uint32
+	Whole   bool // a partial run was not enough, so the referee computes or has computed the whole chunk
 
 	SubmittedUs int64
-	DecidedUs   int64 // of the last terminal fact, 0 while open
+	DecidedUs   int64 // time of the last terminal fact; 0 while the job is open
 
-	Verdict    *eventv1.TaskVerified    // verified only
-	DeadLetter *eventv1.JobDeadLettered // dead-lettered and discarded
-	Reason     string                   // cancelled and discarded: why
-	By         string                   // cancelled and discarded: who
-	ReplacedBy string                   // discarded: the job that was edited out of it, if any
+	Verdict    *eventv1.TaskVerified    // set if verified
+	DeadLetter *eventv1.JobDeadLettered // set if dead-lettered or discarded
+	Reason     string                   // why the job was cancelled or discarded
+	By         string                   // the caller that cancelled or discarded the job
+	ReplacedBy string                   // id of the edited job that replaces this discarded one, if any
 }
 
-// SubmitReply answers SubmitJob. Existing says that the job was there already.
+// SubmitReply is the reply to SubmitJob. Existing is true if the job had been submitted before.
 type SubmitReply struct {
 	ID       string
 	Existing bool
 }
 
-// Room is the room of jobs.
+// EntityType defines the job entity for the host.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.JobType,
 	Zero:     func(id string) State { return State{ID: id} },
@@ -125,7 +134,7 @@ var EntityType = actors.EntityType[State]{
 	Done:     Done,
 }
 
-// Done reports whether the job is decided, and nobody looks at its verdict again.
+// Done reports whether the job is decided and no review of its verdict is outstanding.
 func Done(s State) bool { return s.Phase > Open && !s.Refereeing }
 
 // slot returns a slot of the current round, or nil.
@@ -136,10 +145,10 @@ func (s *State) slot(n uint32) *Slot {
 	return &s.Slots[n-s.First]
 }
 
-// next is the number of the next slot to be opened.
+// nextSlot returns the number of the next slot to be opened.
 func (s *State) nextSlot() uint32 { return s.First + uint32(len(s.Slots)) }
 
-// kind is the job's kind, read as standard when it was left out.
+// kind returns the job's kind. An unspecified kind means standard.
 func (s *State) kind() eventv1.JobKind {
 	if k := s.Spec.GetKind(); k != eventv1.JobKind_JOB_KIND_UNSPECIFIED {
 		return k

@@ -14,7 +14,7 @@ import (
 
 const wrongLength = eventv1.OutputMisfit_OUTPUT_MISFIT_LENGTH
 
-// shaped is a job that wants four bytes.
+// shaped returns the submission of a job whose output must be four bytes long.
 func shaped() *eventv1.JobSubmitted {
 	f := submitted()
 	f.Spec.Output = &eventv1.OutputSpec{Dtype: eventv1.ElementType_ELEMENT_TYPE_U8, Shape: []uint64{4}}
@@ -33,7 +33,8 @@ func violatingFact(slot uint32, text string) *eventv1.ReplicaReturned {
 	return f
 }
 
-// TestAgreedMisfitIsNobodysFault: it costs the first wave and no more, and goes on the workers' records as agreed work.
+// If all replicas agree on an output violation, the job ends after the first wave and the workers
+// are credited with agreed work.
 func TestAgreedOutputViolationBlamesNoWorker(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(shaped(), violatingFact(0, "abc")).
 		When(violatingReplica(1, "abc")).
@@ -48,7 +49,7 @@ func TestAgreedOutputViolationBlamesNoWorker(t *testing.T) {
 		)
 }
 
-// TestLoneMisfitIsContradicted: one worker that sends garbage does not fail a job whose others agree.
+// One worker's invalid output does not fail a job whose other workers agree.
 func TestSingleOutputViolationIsContradicted(t *testing.T) {
 	s := story.Of(t, &job.EntityType, id).Given(shaped(), violatingFact(0, "junk!")).
 		When(replicaCommand(1, "good")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
@@ -79,18 +80,18 @@ func TestMalformedOutputViolations(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(shaped()).When(unknown).Refuses(job.ErrInvalid).When(trapped).Refuses(job.ErrInvalid)
 }
 
-// TestLimitOfTheDeployment: a job that names none learns it when it is submitted, and keeps it.
+// A job without an output limit gets the deployment's limit at submission and keeps it.
 func TestDeploymentOutputLimit(t *testing.T) {
 	for name, c := range map[string]struct {
 		deployed, named, want uint64
 		shape                 []uint64
 	}{
-		"before there was one": {0, 0, 0, nil},
-		"as everybody has it":  {16 << 20, 0, 0, nil},
-		"less":                 {1000, 0, 1000, nil},
-		"the job's own":        {1000, 10, 10, nil},
-		"more":                 {64 << 20, 0, 0, nil},
-		"more for a shape":     {64 << 20, 0, 32 << 20, []uint64{32 << 20}},
+		"policy without a limit": {0, 0, 0, nil},
+		"default limit":          {16 << 20, 0, 0, nil},
+		"less":                   {1000, 0, 1000, nil},
+		"job sets its own limit": {1000, 10, 10, nil},
+		"more":                   {64 << 20, 0, 0, nil},
+		"more for a shape":       {64 << 20, 0, 32 << 20, []uint64{32 << 20}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			policy, spec := standardPolicy(), spec()

@@ -18,9 +18,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestAnyCommandsKeepTheInvariants plays a job and its slots with commands drawn at random, right and wrong ones. The
-// scene holds the laws of all rooms (Decide changes nothing, replay equals live, facts survive encoding); this holds
-// what is a job's own.
+// TestAnyCommandsKeepTheInvariants sends random valid and invalid commands to a job and its slots.
+// The scene checks the laws of all entity types: Decide does not modify the state, replay matches
+// the live state, and facts survive encoding. This test checks the invariants that are specific to
+// jobs.
 func TestAnyCommandsKeepTheInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := standardPolicy()
@@ -54,7 +55,8 @@ func TestAnyCommandsKeepTheInvariants(t *testing.T) {
 	})
 }
 
-// TestAnyDisputeKeepsTheInvariants gives a job all its results at once, and the referee refutes some, runs the whole chunk, or fails.
+// TestAnyDisputeKeepsTheInvariants gives a job all of its results in one wave. The referee then
+// randomly refutes some, computes the whole chunk, or fails.
 func TestAnyDisputeKeepsTheInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := standardPolicy()
@@ -103,7 +105,8 @@ func anyJobCommand(submit *eventv1.SubmitJob) *rapid.Generator[proto.Message] {
 	})
 }
 
-// anyRefutation leaves one candidate of a dispute or none, now and then more.
+// anyRefutation returns a refutation that usually leaves one candidate or none, and occasionally
+// two.
 func anyRefutation(t *rapid.T, state *job.State) proto.Message {
 	c := &eventv1.RecordReferee{Outcome: refuted}
 	list := state.Candidates()
@@ -118,7 +121,8 @@ func anyRefutation(t *rapid.T, state *job.State) proto.Message {
 	return c
 }
 
-// anySlotCommand draws mostly what is likely to be accepted, so that games get somewhere.
+// anySlotCommand returns a random slot command. It favours commands that will be accepted, so that
+// the job makes progress.
 func anySlotCommand(t *rapid.T, scene *story.Scene, state *job.State) (actors.Address, proto.Message) {
 	number := state.First + rapid.Uint32Range(0, uint32(len(state.Slots))).Draw(t, "slot")
 	to := actors.SlotAddress(id, number)
@@ -149,18 +153,18 @@ func anySlotCommand(t *rapid.T, scene *story.Scene, state *job.State) (actors.Ad
 	}).Draw(t, "command")
 }
 
-// round is what a job's history says of its current round.
+// round is the model of a job's current round, derived from its history.
 type round struct {
 	verdicts int
 	open     uint32
 	failed   int
-	stranded bool // a slot of the wave was given up because nobody may have it
+	stranded bool // a slot of the wave was abandoned because no worker was eligible
 	results  []quorum.Result
 	refuted  []uint32
 	whole    bool // the referee was asked for a run of the whole chunk
 }
 
-// tell follows the round by one fact and says what is wrong with it.
+// apply updates the model with a fact, and returns an error if the fact violates an invariant.
 func (r *round) apply(fact events.Fact, p *eventv1.JobPolicy) error {
 	switch f := fact.(type) {
 	case *eventv1.JobSubmitted:
@@ -187,7 +191,7 @@ func (r *round) apply(fact events.Fact, p *eventv1.JobPolicy) error {
 		return errors.Join(r.checkNoOpenSlots(fact), r.checkContradicted(f.Contradicted))
 	case *eventv1.RefereeRequested:
 		if len(r.results) == 0 {
-			return errors.New("a referee for nothing")
+			return errors.New("the referee was asked although there are no results")
 		}
 		r.whole = f.Whole
 		return r.checkNoOpenSlots(fact)
@@ -199,7 +203,7 @@ func (r *round) apply(fact events.Fact, p *eventv1.JobPolicy) error {
 	case *eventv1.WaveOpened:
 		err := r.checkNoOpenSlots(fact)
 		if r.stranded {
-			return errors.New("another wave although nobody may have a slot")
+			return errors.New("another wave was opened although no worker is eligible")
 		}
 		r.open = f.Slots
 		v := quorum.Decide(r.results, r.failed, quorum.Rule{Margin: p.Margin, MaxReplicas: p.MaxReplicas})
@@ -211,7 +215,8 @@ func (r *round) apply(fact events.Fact, p *eventv1.JobPolicy) error {
 	return nil
 }
 
-// blames wants everybody contradicted who was refuted, unless the whole chunk was run, which says more than a part.
+// checkContradicted requires every refuted slot to be contradicted, unless the referee computed the
+// whole chunk, which overrides a partial run.
 func (r *round) checkContradicted(contradicted []uint32) error {
 	for _, n := range r.refuted {
 		if !r.whole && !slices.Contains(contradicted, n) {
@@ -221,7 +226,8 @@ func (r *round) checkContradicted(contradicted []uint32) error {
 	return nil
 }
 
-// rests wants enough votes for a verdict that rests on what a part of the chunk has left.
+// checkRemainingVotes requires a verdict after a partial run to have a quorum among the results
+// that were not refuted.
 func (r *round) checkRemainingVotes(f *eventv1.TaskVerified, p *eventv1.JobPolicy) error {
 	if len(r.refuted) == 0 || r.whole {
 		return nil
@@ -234,7 +240,7 @@ func (r *round) checkRemainingVotes(f *eventv1.TaskVerified, p *eventv1.JobPolic
 	return nil
 }
 
-// closed refuses what may happen only when no slot is open.
+// checkNoOpenSlots returns an error if a slot is still open.
 func (r *round) checkNoOpenSlots(fact events.Fact) error {
 	if r.open != 0 {
 		return fmt.Errorf("%s while %d slots were open", events.TypeOf(fact), r.open)
@@ -242,7 +248,7 @@ func (r *round) checkNoOpenSlots(fact events.Fact) error {
 	return nil
 }
 
-// checkJob holds the invariants of a job and its slots over their whole history.
+// checkJob checks the invariants of a job and its slots over their whole history.
 func checkJob(t *rapid.T, scene *story.Scene, p *eventv1.JobPolicy) {
 	var r round
 	for _, fact := range scene.History(actors.JobAddress(id)) {
@@ -262,10 +268,10 @@ func checkJob(t *rapid.T, scene *story.Scene, p *eventv1.JobPolicy) {
 		t.Fatalf("%d verdicts and %v", verdicts, state.Phase)
 	}
 	if state.Phase == job.Open && state.Pending == 0 && !state.Refereeing {
-		t.Fatal("an open job that waits for nothing")
+		t.Fatal("the job is open but waits for neither a slot nor the referee")
 	}
 	if state.Phase != job.Open && state.Refereeing {
-		t.Fatal("a decided job whose referee is asked")
+		t.Fatal("the job is decided but waits for the referee")
 	}
 	checkVerdict(t, &state)
 	for n := range state.First + uint32(len(state.Slots)) {
@@ -273,7 +279,7 @@ func checkJob(t *rapid.T, scene *story.Scene, p *eventv1.JobPolicy) {
 	}
 }
 
-// checkVerdict recounts a quorum's verdict from the results that the state keeps.
+// checkVerdict recomputes a quorum's verdict from the results in the state.
 func checkVerdict(t *rapid.T, s *job.State) {
 	if s.Phase != job.Verified || s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE {
 		return
@@ -311,7 +317,8 @@ func checkSlot(t *rapid.T, scene *story.Scene, j *job.State, n uint32, p *eventv
 	}
 }
 
-// FuzzForeignLog folds facts that no decision made: they are refused, or at least nobody falls over them.
+// FuzzForeignLog applies facts that Decide did not produce. They may be rejected, but must not
+// cause a panic.
 func FuzzForeignLog(f *testing.F) {
 	kinds := []actors.Kind{&job.EntityType, &assignment.EntityType}
 	for _, history := range [][]events.Fact{
@@ -350,7 +357,7 @@ func FuzzForeignLog(f *testing.F) {
 	})
 }
 
-// pack is the inverse of what the fuzz target reads: type, length, bytes.
+// pack encodes facts in the format that FuzzForeignLog reads: type, length and bytes for each.
 func pack(f *testing.F, history []events.Fact) (data []byte) {
 	names := events.Types()
 	for _, fact := range history {

@@ -12,8 +12,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Misfit reports how an output misses what its job asks for. Whoever ran the module faithfully is not to blame: the job's
-// spec and its module do not fit each other, and every faithful run says so.
+// Misfit reports how an output violates the job's output spec, or returns zero if it does not. A
+// violation is not the fault of a worker that ran the module correctly: the spec and the module
+// disagree, and every correct run shows the same violation.
 func Misfit(want *eventv1.OutputSpec, output []byte) eventv1.OutputMisfit {
 	switch {
 	case !FitsLength(want, uint64(len(output))):
@@ -24,7 +25,8 @@ func Misfit(want *eventv1.OutputSpec, output []byte) eventv1.OutputMisfit {
 	return eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
 }
 
-// FitsLength holds a length against shape and element type; without a shape it wants whole elements.
+// FitsLength reports whether an output's size matches the spec's shape and element type. Without a
+// shape, the size must be a multiple of the element size.
 func FitsLength(want *eventv1.OutputSpec, size uint64) bool {
 	total, whole := expectedSize(want)
 	if whole {
@@ -33,20 +35,22 @@ func FitsLength(want *eventv1.OutputSpec, size uint64) bool {
 	return total == 0 || size%total == 0
 }
 
-// wanted is the length of an output with a shape; without one it is that of an element, and not the whole.
+// expectedSize returns the size of the whole output and true if the spec has a shape. Otherwise it
+// returns the size of one element and false.
 func expectedSize(want *eventv1.OutputSpec) (size uint64, whole bool) {
 	size, _ = ElementSize(want.GetDtype())
 	for _, dim := range want.GetShape() {
 		high, low := bits.Mul64(size, dim)
 		if high != 0 {
-			return math.MaxUint64, true // Check refuses such a job
+			return math.MaxUint64, true // Check rejects such a job.
 		}
 		size = low
 	}
 	return size, len(want.GetShape()) > 0
 }
 
-// misfitText says what somebody got and what the job asks for: "2 replicas agree on" an output that is described.
+// violationText describes an output violation. subject starts the sentence, as in "2 replicas agree
+// on". The text is recorded in a fact and must not change.
 func violationText(subject string, how eventv1.OutputMisfit, got *eventv1.BlobRef, want *eventv1.OutputSpec) string {
 	if how == eventv1.OutputMisfit_OUTPUT_MISFIT_NON_FINITE {
 		return subject + " an output with NaN or infinity; the job does not allow them"
@@ -63,12 +67,13 @@ const (
 	exp64 = 0x7ff0000000000000
 )
 
-// allFinite reports whether no element of a float payload is NaN or infinite: whether no exponent is all ones.
+// allFinite reports whether no element of a floating-point output is NaN or infinite, that is,
+// whether no exponent is all ones. It returns true for other element types.
 func allFinite(t eventv1.ElementType, b []byte) bool {
 	switch t {
 	case eventv1.ElementType_ELEMENT_TYPE_F32:
 		words, rest := asWords(b)
-		for _, w := range words { // two at a time
+		for _, w := range words { // two elements per word
 			if w&exp32 == exp32 || w>>32&exp32 == exp32 {
 				return false
 			}
@@ -94,10 +99,11 @@ func allFinite(t eventv1.ElementType, b []byte) bool {
 	return true
 }
 
-// littleEndian says that words in memory are what they are on the wire.
+// littleEndian is true if the machine's byte order is that of outputs.
 var littleEndian = binary.NativeEndian.Uint16([]byte{1, 0}) == 1
 
-// asWords views the front of b as 64-bit words where memory allows it; rest is what is left.
+// asWords reinterprets a prefix of b as 64-bit words, if alignment and byte order allow it. rest is
+// the remainder of b.
 func asWords(b []byte) (words []uint64, rest []byte) {
 	p := unsafe.SliceData(b)
 	if !littleEndian || len(b) < 8 || uintptr(unsafe.Pointer(p))%8 != 0 {
@@ -107,11 +113,13 @@ func asWords(b []byte) (words []uint64, rest []byte) {
 	return unsafe.Slice((*uint64)(unsafe.Pointer(p)), n), b[8*n:]
 }
 
-// plainOutput is how many bytes an output may have when neither job nor deployment says less.
+// defaultOutputLimit is the maximum size of an output, in bytes, if neither the job nor the
+// deployment sets another.
 const defaultOutputLimit = uint64(16) << 20
 
-// limited is the spec with the deployment's limit on outputs where the job names none: who computes it has to know. A job
-// that asks for a shape may have as much as it takes. The spec itself is not changed.
+// withOutputLimit returns the spec with the deployment's output limit filled in if the job sets
+// none, because workers need to know the limit. A job with a shape may exceed the default limit by
+// as much as the shape needs, up to the deployment's limit. The argument is not modified.
 func withOutputLimit(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *eventv1.JobSpec {
 	if spec.GetOutput().GetMaxBytes() != 0 || p.GetOutputLimit() == 0 {
 		return spec

@@ -22,14 +22,14 @@ func TestMisfit(t *testing.T) {
 		output []byte
 		is     eventv1.OutputMisfit
 	}{
-		"nothing asked":     {nil, make([]byte, 13), fine},
-		"its shape":         {&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{2, 2}}, make([]byte, 16), fine},
+		"no output spec":    {nil, make([]byte, 13), fine},
+		"matching shape":    {&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{2, 2}}, make([]byte, 16), fine},
 		"too short":         {&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{2, 2}}, make([]byte, 12), length},
 		"whole elements":    {&eventv1.OutputSpec{Dtype: f32}, make([]byte, 12), fine},
 		"half an element":   {&eventv1.OutputSpec{Dtype: f32}, make([]byte, 14), length},
 		"NaN":               {&eventv1.OutputSpec{Dtype: f32}, nan, nonFinite},
 		"NaN is allowed":    {&eventv1.OutputSpec{Dtype: f32, AllowNonFinite: true}, nan, fine},
-		"an endless shape":  {&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{math.MaxUint64, 9}}, nil, length},
+		"overflowing shape": {&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{math.MaxUint64, 9}}, nil, length},
 		"NaN as an integer": {&eventv1.OutputSpec{Dtype: eventv1.ElementType_ELEMENT_TYPE_U32}, nan, fine},
 	} {
 		if got := Misfit(c.want, c.output); got != c.is {
@@ -38,7 +38,7 @@ func TestMisfit(t *testing.T) {
 	}
 }
 
-// The fast scan finds exactly what a slow one does, wherever the bytes lie in memory.
+// allFinite agrees with a simple byte-wise scan at every alignment.
 func TestFiniteScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := rapid.SliceOfN(rapid.SampledFrom([]byte{0, 1, 0x7f, 0x80, 0xf0, 0xff}), 0, 80).Draw(t, "bytes")

@@ -14,12 +14,12 @@ func TestOnlyComputingIsMeasured(t *testing.T) {
 		fuel, input, output uint64
 		want                uint64
 	}{
-		"computes":             {1000, 5_000_000, 1000, 1000, 5000},
-		"too short to tell":    {99, 5_000_000, 1000, 1000, 0},
-		"was not acknowledged": {0, 5_000_000, 1000, 1000, 0},
-		"moves its output":     {1000, 5_000_000, 0, mib, 0},
-		"moves its input":      {1000, 5_000_000, mib, 0, 0},
-		"does both":            {1000, 1000 * mib, 4 * mib, 8 * mib, mib},
+		"computes":               {1000, 5_000_000, 1000, 1000, 5000},
+		"too short to measure":   {99, 5_000_000, 1000, 1000, 0},
+		"was not acknowledged":   {0, 5_000_000, 1000, 1000, 0},
+		"dominated by output":    {1000, 5_000_000, 0, mib, 0},
+		"dominated by input":     {1000, 5_000_000, mib, 0, 0},
+		"computes and transfers": {1000, 1000 * mib, 4 * mib, 8 * mib, mib},
 	} {
 		r := &quorum.Result{RunMs: c.runMs, Fuel: c.fuel, Output: &eventv1.BlobRef{Size: c.output}}
 		if got := fuelRate(r, c.input); got != c.want {

@@ -9,14 +9,16 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// minMeasuredMs is how long a replica must have run before its fuel rate means anything: below it, network and queues
-// weigh more than the module.
+// minMeasuredMs is the shortest run time from which a fuel rate is derived. In shorter runs,
+// network and queueing delays outweigh the computation.
 const minMeasuredMs = 100
 
-// minFuelPerByte of input and output is ten times what copying and hashing them takes of a processor's time.
+// minFuelPerByte is the least fuel per byte of input and output for which a fuel rate is derived.
+// It corresponds to ten times the CPU time for copying and hashing a byte.
 const minFuelPerByte = 64
 
-// React says what follows from facts; without facts, what is open and has to be repeated after loading.
+// React returns the effects of facts. Called without facts, after the job was loaded, it returns
+// the effects that may have been lost and must be repeated.
 func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
 		return s.reopen()
@@ -49,9 +51,10 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	return effects
 }
 
-// reopen repeats the effects that the process may have died before. An open job asks every open slot to repeat its own,
-// and the referee again. A decided one is forgotten and settled again, but not counted again: the counts are the only
-// effects whose receivers cannot tell a repeat.
+// reopen returns the effects that a crash may have lost. An open job asks each open slot to repeat
+// its own effects, and repeats its request to the referee. A decided job is removed from the
+// dispatcher and reported to its pipeline again. It is not added to the workers' records again,
+// because CountWork is the only effect that is not idempotent.
 func (s *State) reopen() []actors.Effect {
 	switch s.Phase {
 	case Absent:
@@ -90,7 +93,7 @@ func (s *State) seek(slots []uint32, excluded [][]byte) actors.Seek {
 	}
 }
 
-// used are the holders of the round's returned slots.
+// used returns the workers that have returned a result in this round.
 func (s *State) used() []actors.Holder {
 	var used []actors.Holder
 	for i := range s.Slots {
@@ -101,7 +104,7 @@ func (s *State) used() []actors.Holder {
 	return used
 }
 
-// barred are the parties that the spec keeps the job from.
+// barred returns the workers and groups that the spec excludes from the job.
 func (s *State) barred() []actors.Holder {
 	var barred []actors.Holder
 	for _, p := range s.Spec.GetBarred() {
@@ -124,7 +127,7 @@ func (s *State) cancelSlots(effects []actors.Effect, reason string) []actors.Eff
 	return effects
 }
 
-// compared reports whether the round had more than one result.
+// hasSeveralResults reports whether the round has more than one result.
 func (s *State) hasSeveralResults() bool {
 	n := 0
 	for i := range s.Slots {
@@ -135,7 +138,8 @@ func (s *State) hasSeveralResults() bool {
 	return n > 1
 }
 
-// deadLetterBasis is what a dead letter's agreeing and contradicted slots rest on.
+// deadLetterBasis returns the basis on which a dead letter's slots count as agreeing or
+// contradicted.
 func deadLetterBasis(f *eventv1.JobDeadLettered, compared bool) eventv1.VerdictBasis {
 	switch {
 	case f.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED:
@@ -146,8 +150,8 @@ func deadLetterBasis(f *eventv1.JobDeadLettered, compared bool) eventv1.VerdictB
 	return eventv1.VerdictBasis_VERDICT_BASIS_QUORUM
 }
 
-// count adds a decided job to its workers' records. A single result that was compared with nothing proves nothing and
-// is not counted.
+// countWork appends the effects that add a decided job to its workers' records. A single result
+// that was not compared with anything proves nothing and is not counted.
 func (s *State) countWork(
 	effects []actors.Effect, agreeing, contradicted []uint32, basis eventv1.VerdictBasis,
 ) []actors.Effect {
@@ -188,8 +192,9 @@ func contradictedWork(r *quorum.Result, ringer bool) actors.Effect {
 	return actors.CountWork{Worker: r.Worker, Delta: delta}
 }
 
-// rate is the fuel per millisecond of a result that ran long enough to be measured, otherwise 0. A task that moves its
-// bytes for longer than it computes says nothing about the processor.
+// fuelRate returns a result's fuel per millisecond, or 0 if the run does not measure the worker's
+// CPU. That is the case if the run was too short or was dominated by transferring its input and
+// output.
 func fuelRate(r *quorum.Result, input uint64) uint64 {
 	if r.RunMs < minMeasuredMs || r.Fuel/minFuelPerByte < input+r.Output.GetSize() {
 		return 0
@@ -197,7 +202,8 @@ func fuelRate(r *quorum.Result, input uint64) uint64 {
 	return r.Fuel / uint64(r.RunMs)
 }
 
-// settle tells the pipeline of the job's end. A cancelled job settles without a reason.
+// settleChunk appends the effect that reports the job's outcome to its pipeline, if it has one. A
+// cancelled job is reported without a reason.
 func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	if s.Spec.Pipeline == "" {
 		return effects
@@ -212,7 +218,8 @@ func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: end})
 }
 
-// announce tells the pipeline to wait for a job that it has not submitted, or has seen dead-lettered.
+// reopenChunk appends the effect that makes the pipeline wait for a replacement job, which the
+// pipeline did not submit, or for a requeued job, which it has seen dead-lettered.
 func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 	if s.Spec.Pipeline == "" || s.Round == 1 && s.Spec.Replaces == "" {
 		return effects
@@ -222,7 +229,8 @@ func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: open})
 }
 
-// chunk says which of its pipeline's chunks the job stands for, and by what right when that is not the plain one.
+// settledJob identifies the job's chunk to its pipeline. For a requeued or replacement job, it
+// includes the round or the replaced job.
 func (s *State) settledJob() *eventv1.SettledJob {
 	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk}
 	if s.Round > 1 {

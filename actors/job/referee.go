@@ -7,8 +7,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// recordReferee takes the verdict from the orchestrator's own run of the chunk. A run that did not happen or did not
-// end leaves the job without a quorum: nobody is contradicted but those whom a part of the chunk has refuted before.
+// recordReferee handles the result of the referee's own run of the chunk. If an open job's run did
+// not happen or did not finish, and is not retried, the job is dead-lettered for lack of a quorum.
+// Only results that an earlier partial run refuted then count as contradicted.
 func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
 	if s.Phase != Open && !s.Refereeing {
 		return actors.Decision{}, ErrDecided
@@ -23,7 +24,7 @@ func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 	case len(s.Spots) > 0:
 		return s.recordSpotCheck(c)
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT:
-		return actors.Decision{}, malformed("referee outcome: no parts were drawn")
+		return actors.Decision{}, malformed("referee outcome: no spot check was requested")
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED:
 		return s.recordSpared(c, atUs)
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED:

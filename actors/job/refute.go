@@ -11,9 +11,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Candidates are the values that a dispute is about, if it may be enough to refute some. What is left then rests on votes: so an
-// allowance, which counts on the referee's own result, wants the whole chunk to be run. So does a dispute that was not settled. Of a
-// verdict whose parts are checked there is one.
+// Candidates returns the results that the referee may refute by computing only a part of the chunk.
+// In a dispute these are the differing results; in a spot check it is the accepted result.
+//
+// It returns nil if the referee must compute the whole chunk. That is so for a job with an
+// allowance, which relies on the referee's own result, whereas the result that survives a partial
+// run is backed only by votes. It is also so for a dispute that a partial run did not settle.
 func (s State) Candidates() []actors.Candidate {
 	if len(s.Spots) > 0 {
 		return s.acceptedCandidate()
@@ -43,8 +46,8 @@ func (s *State) workers(slots []uint32) [][]byte {
 	return list
 }
 
-// refute leaves out the results that a part of the chunk contradicts, and counts the others by the job's own rule. If they are too
-// few, the referee has to run the whole chunk.
+// refute drops the results that a partial run contradicts and counts the others by the job's quorum
+// rule. If too few remain, it asks the referee to compute the whole chunk.
 func (s State) refute(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
 	v, err := s.tallyWithout(c.RefutedSlots)
 	if err != nil {
@@ -64,20 +67,21 @@ func (s State) refute(c *eventv1.RecordReferee, atUs int64) (actors.Decision, er
 	return actors.Decision{Facts: facts}, nil
 }
 
-// rest counts the results without those that were refuted. They have to agree: of two that differ one is wrong.
+// tallyWithout counts the results without the refuted slots. The remaining results must agree,
+// because of two different results at least one is wrong and should have been refuted.
 func (s *State) tallyWithout(refuted []uint32) (v quorum.Verdict, err error) {
 	if len(s.Candidates()) == 0 {
-		return v, malformed("referee outcome: nothing was to be refuted")
+		return v, malformed("referee outcome: the job has no disputed results to refute")
 	}
 	results, failed := s.results(nil)
 	before := len(results)
 	results = slices.DeleteFunc(results, func(r quorum.Result) bool { return slices.Contains(refuted, r.Slot) })
 	if len(refuted) == 0 || before-len(results) != len(refuted) || !slices.IsSorted(refuted) {
-		return v, malformed("refuted_slots: want slots that returned a result, in their order")
+		return v, malformed("refuted_slots: must list slots that returned a result, in ascending order")
 	}
 	v = quorum.Decide(results, failed, quorum.Rule{Margin: s.Policy.GetMargin(), MaxReplicas: s.Policy.GetMaxReplicas()})
 	if v.Mismatch() {
-		return v, malformed("refuted_slots: the other results differ")
+		return v, malformed("refuted_slots: the remaining results still differ")
 	}
 	return v, nil
 }

@@ -12,7 +12,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// candidate is what some slots said.
+// candidate returns the result with this text as returned by the given slots.
 func candidate(text string, slots ...uint32) actors.Candidate {
 	c := actors.Candidate{Slots: slots, Status: 1, Fuel: 5, Output: blob(text)}
 	for _, n := range slots {
@@ -21,7 +21,8 @@ func candidate(text string, slots ...uint32) actors.Candidate {
 	return c
 }
 
-// about is the request for a dispute between candidates of as many slots each.
+// disputeEffect returns the request to the referee for a dispute between candidates that have
+// equally many slots.
 func disputeEffect(list ...actors.Candidate) actors.Referee {
 	slices.SortFunc(list, func(a, b actors.Candidate) int {
 		return bytes.Compare(checksumOf(a), checksumOf(b))
@@ -35,7 +36,7 @@ func checksumOf(c actors.Candidate) []byte {
 			return checksum(text)
 		}
 	}
-	panic("another text")
+	panic("unexpected candidate text")
 }
 
 const refuted = eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED
@@ -44,14 +45,14 @@ func refutes(slots ...uint32) *eventv1.RecordReferee {
 	return &eventv1.RecordReferee{Outcome: refuted, RefutedSlots: slots, Detail: "1 workgroup of 9"}
 }
 
-// fourSaid is a job that two say x of, one y, one z.
+// fourResults returns the history of a disputed job with the results x, y, x and z.
 func fourResults() []events.Fact {
 	f := submitted()
 	f.Slots, f.Policy.MaxReplicas = 4, 4
 	return []events.Fact{f, replicaFact(0, "x"), replicaFact(1, "y"), replicaFact(2, "x"), replicaFact(3, "z"), &eventv1.RefereeRequested{Why: "cap"}}
 }
 
-// TestAPartIsEnough: without the results that a part of the chunk refutes, the votes decide.
+// Once a partial run has refuted some results, the remaining votes decide.
 func TestPartialRunSettlesDispute(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(fourResults()...).
 		When(refutes(1, 3)).
@@ -62,7 +63,7 @@ func TestPartialRunSettlesDispute(t *testing.T) {
 				Basis: eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, AtUs: story.Start,
 			},
 		).
-		Effects( // nobody has passed a check: what agrees was not computed again
+		Effects( // No worker is credited with a passed check, because the agreeing result was not recomputed.
 			actors.Forget{Job: id},
 			actors.CountWork{Worker: key(1), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5}},
 			actors.CountWork{Worker: key(3), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5}},
@@ -72,7 +73,8 @@ func TestPartialRunSettlesDispute(t *testing.T) {
 		IsDone(true)
 }
 
-// TestAPartIsNotEnough: then the whole chunk is run, and no part again.
+// If too few votes remain, the referee computes the whole chunk, and no further partial run is
+// accepted.
 func TestInconclusivePartialRunRequestsFullRun(t *testing.T) {
 	whole := &eventv1.RefereeRequested{Whole: true, Why: "a part of the chunk refuted 1 result, and the lead of the others is 1 of 2"}
 	after := func() *story.Story {
@@ -91,7 +93,8 @@ func TestInconclusivePartialRunRequestsFullRun(t *testing.T) {
 			actors.CountWork{Worker: key(1), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5, ChecksPassed: 1}},
 			actors.CountWork{Worker: key(2), Delta: &eventv1.Tally{Contradicted: 1}},
 		)
-	// Nobody can run it: the job has no verdict, and the lie is one all the same.
+	// If the full run fails, the job gets no verdict, but the refuted result still counts as
+	// contradicted.
 	after().When(&eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "killed"}).
 		Then(
 			&eventv1.RefereeDecided{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "killed"},
@@ -103,14 +106,15 @@ func TestInconclusivePartialRunRequestsFullRun(t *testing.T) {
 		Effects(actors.Forget{Job: id}, actors.CountWork{Worker: key(2), Delta: &eventv1.Tally{Contradicted: 1}}).
 		When(&eventv1.RequeueJob{}).ThenTypes("JobRequeued").
 		When(replicaCommand(2, "x")).ThenTypes("ReplicaReturned").
-		When(replicaCommand(3, "x")).ThenTypes("ReplicaReturned", "TaskVerified") // nothing of the round before counts
-	// All lied.
+		// Nothing from the previous round counts.
+		When(replicaCommand(3, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
+	// All results are wrong.
 	story.Of(t, &job.EntityType, id).Given(fourResults()...).
 		When(refutes(0, 1, 2, 3)).ThenTypes("RefereeDecided", "RefereeRequested").
 		When(referee("right")).ThenTypes("RefereeDecided", "TaskVerified")
 }
 
-// TestAgreedFailureOfTheRest: what is left may be that the job and its module do not fit each other.
+// The remaining results may agree that the module's output violates the job's spec.
 func TestRemainingResultsAgreeOnFailure(t *testing.T) {
 	f := submitted()
 	f.Slots, f.Policy.MaxReplicas, f.Spec.Output = 3, 3, &eventv1.OutputSpec{Dtype: eventv1.ElementType_ELEMENT_TYPE_F32}
@@ -122,7 +126,7 @@ func TestRemainingResultsAgreeOnFailure(t *testing.T) {
 	}
 }
 
-// TestEvidenceStays with what it is for.
+// The referee's evidence is recorded in the RefereeDecided fact.
 func TestEvidenceIsRecorded(t *testing.T) {
 	answer := refutes(1, 3)
 	answer.Evidence = []string{dishonestJob}
@@ -138,11 +142,11 @@ func TestEvidenceIsRecorded(t *testing.T) {
 
 func TestInvalidRefutations(t *testing.T) {
 	for name, slots := range map[string][]uint32{
-		"nobody":            nil,
-		"too few":           {1},
-		"a slot of nobody":  {1, 3, 4},
-		"a slot twice":      {1, 1, 3},
-		"slots in disorder": {3, 1},
+		"nobody":         nil,
+		"too few":        {1},
+		"unknown slot":   {1, 3, 4},
+		"a slot twice":   {1, 1, 3},
+		"unsorted slots": {3, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			story.Of(t, &job.EntityType, id).Given(fourResults()...).When(refutes(slots...)).Refuses(job.ErrInvalid)

@@ -7,8 +7,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Caught are the workers whose results the referee has just found wrong. Who lied once may have lied before: the verdicts
-// that rest on them are worth another look.
+// Caught returns the workers whose results the referee has found wrong in these facts. Such workers
+// may have returned wrong results before, so earlier verdicts that depend on them should be
+// reviewed.
 func (s *State) Caught(facts []events.Fact) (workers [][]byte) {
 	ruled := false
 	for _, fact := range facts {
@@ -30,13 +31,14 @@ func (s *State) Caught(facts []events.Fact) (workers [][]byte) {
 	return workers
 }
 
-// review has the referee look at a verdict that rests on votes, once.
+// review asks the referee to check a verdict that was decided by votes. A verdict is reviewed at
+// most once.
 func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if len(c.Spots) > 0 {
 		return s.spotCheck(c)
 	}
 	if events.CheckEntityID(c.Lie) != nil {
-		return actors.Decision{}, malformed("lie: no id of a job")
+		return actors.Decision{}, malformed("lie: must be the id of a job")
 	}
 	if s.Phase != Verified || s.Again || s.Policy.GetMaxWrongPerMillion() == 0 || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER {
 		return actors.Decision{}, nil
@@ -50,7 +52,8 @@ func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
 	return actors.Decision{}, nil
 }
 
-// reviewed takes the referee's answer about a verdict that stands. When it is another one, it takes the verdict's place.
+// recordReview handles the referee's result for a job that already has a verdict. A different
+// result replaces the verdict.
 func (s State) recordReview(c *eventv1.RecordReferee, atUs int64) actors.Decision {
 	switch {
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:

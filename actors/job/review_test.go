@@ -18,14 +18,15 @@ func verifiedUnchecked(t *testing.T) *story.Story {
 
 func reviewEffect() actors.Referee { return actors.Referee{Job: id, Spec: spec(), Again: true} }
 
-// TestAWrongVerdictIsCorrected: somebody who agreed to it was caught elsewhere, and whoever agreed falls with it.
+// A worker that agreed with the verdict was caught in another job. The review replaces the verdict
+// and contradicts all workers that agreed.
 func TestAWrongVerdictIsCorrected(t *testing.T) {
 	s := verifiedUnchecked(t).
 		When(&eventv1.ReviewJob{Lie: dishonestJob}).Then(&eventv1.RefereeRequested{
 		Why: "a worker that agreed was caught with a wrong result in job " + dishonestJob, Again: true,
 	}).Effects(reviewEffect())
 	if job.Done(s.State().(job.State)) {
-		t.Error("the job leaves memory while its verdict is looked at")
+		t.Error("Done is true although the verdict is under review")
 	}
 	s.When(&eventv1.ReviewJob{Lie: dishonestJob}).Then().
 		When(referee("right")).ThenTypes("RefereeDecided", "TaskVerified")
@@ -36,7 +37,7 @@ func TestAWrongVerdictIsCorrected(t *testing.T) {
 	s.When(&eventv1.ReviewJob{Lie: dishonestJob}).Then()
 }
 
-// TestARightVerdictStays, and is not looked at twice.
+// A confirmed verdict stays and is not reviewed twice.
 func TestARightVerdictStays(t *testing.T) {
 	s := verifiedUnchecked(t).
 		When(&eventv1.ReviewJob{Lie: dishonestJob}).ThenTypes("RefereeRequested").
@@ -47,8 +48,8 @@ func TestARightVerdictStays(t *testing.T) {
 	}
 }
 
-// TestAReviewWaitsForTheReferee: without time it is asked again, over a restart too; when its run fails three times the
-// verdict stays what it was.
+// A review without budget is requested again, also after a restart. After three failed runs the
+// verdict stays unchanged.
 func TestAReviewWaitsForTheReferee(t *testing.T) {
 	broken := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "killed"}
 	s := verifiedUnchecked(t).
@@ -64,7 +65,7 @@ func TestAReviewWaitsForTheReferee(t *testing.T) {
 	}
 }
 
-// TestTheModuleFailsAfterAll: the workers had agreed on an output where there is none.
+// The workers agreed on an output, but the module traps when the referee runs it.
 func TestReviewFindsThatModuleFails(t *testing.T) {
 	trap := &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Output: blob(""), Fuel: 5,
@@ -75,7 +76,7 @@ func TestReviewFindsThatModuleFails(t *testing.T) {
 		When(&eventv1.RequeueJob{}).ThenTypes("JobRequeued")
 }
 
-// TestNothingToLookAt: open jobs, the referee's own verdicts, and jobs without an allowance are left alone.
+// Open jobs, the referee's own verdicts, and jobs without an allowance are not reviewed.
 func TestReviewIsIgnoredWhenNotApplicable(t *testing.T) {
 	jobWithAllowance(t).When(&eventv1.ReviewJob{Lie: dishonestJob}).Then().
 		When(&eventv1.ReviewJob{Lie: "a lie"}).Refuses(job.ErrInvalid).

@@ -17,7 +17,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestScenes plays a job and its slots together: testdata/scenes holds the transcripts, -rewrite writes them anew.
+// TestScenes runs a job together with its slots. The transcripts are in testdata/scenes, and
+// -rewrite regenerates them.
 func TestScenes(t *testing.T) {
 	datadriven.Walk(t, "testdata/scenes", func(t *testing.T, path string) {
 		p := &sceneRunner{scene: story.NewScene(t, &job.EntityType, &assignment.EntityType), spec: spec(), policy: standardPolicy()}
@@ -25,7 +26,7 @@ func TestScenes(t *testing.T) {
 	})
 }
 
-// play understands the words of the transcripts.
+// sceneRunner interprets the commands of a transcript.
 type sceneRunner struct {
 	scene  *story.Scene
 	spec   *eventv1.JobSpec
@@ -47,7 +48,7 @@ func (p *sceneRunner) run(t *testing.T, d *datadriven.TestData) string {
 		v := p.scene.State(actors.JobAddress(id)).(job.State).Tally()
 		return v.Describe()
 	default:
-		d.Fatalf(t, "no such word")
+		d.Fatalf(t, "unknown command")
 	}
 	text := strings.ReplaceAll(p.scene.Transcript(), id, "J")
 	if err != nil {
@@ -123,7 +124,7 @@ func (p *sceneRunner) slotCommand(t *testing.T, d *datadriven.TestData) (actors.
 	return to, nil
 }
 
-// token is the slot's current token, or that of an attempt that the line names.
+// token returns the slot's current token, or the token of the attempt that the command names.
 func (p *sceneRunner) token(t *testing.T, d *datadriven.TestData, slot actors.Address) uint64 {
 	s := p.scene.State(slot).(assignment.State)
 	if d.HasArg("attempt") {
@@ -132,7 +133,7 @@ func (p *sceneRunner) token(t *testing.T, d *datadriven.TestData, slot actors.Ad
 	return s.Token
 }
 
-// named is a worker's key, which begins with its name.
+// named returns a worker key that starts with the name.
 func named(name string) []byte { return append([]byte(name), make([]byte, 32-len(name))...) }
 
 func arg(t *testing.T, d *datadriven.TestData, name string, otherwise uint32) uint32 {

@@ -23,15 +23,15 @@ func TestSharedDataHasBounds(t *testing.T) {
 		good   bool
 	}{
 		{"none", nil, 0, true},
-		{"as much as there may be", []*eventv1.BlobRef{blob(MaxSharedBytes - 1), blob(1)}, 0, true},
-		{"a byte more", []*eventv1.BlobRef{blob(MaxSharedBytes), blob(1)}, 0, false},
-		{"more than a number holds", []*eventv1.BlobRef{blob(1), blob(1<<64 - 1)}, 0, false},
+		{"at the size limit", []*eventv1.BlobRef{blob(MaxSharedBytes - 1), blob(1)}, 0, true},
+		{"one byte above the size limit", []*eventv1.BlobRef{blob(MaxSharedBytes), blob(1)}, 0, false},
+		{"total size overflows", []*eventv1.BlobRef{blob(1), blob(1<<64 - 1)}, 0, false},
 		{"many", many(MaxShared), 0, true},
-		{"one more", many(MaxShared + 1), 0, false},
+		{"one blob too many", many(MaxShared + 1), 0, false},
 		{"empty content", []*eventv1.BlobRef{blob(0)}, 0, false},
-		{"no name", []*eventv1.BlobRef{{Size: 1}}, 0, false},
+		{"no hash", []*eventv1.BlobRef{{Size: 1}}, 0, false},
 		{"nothing", []*eventv1.BlobRef{nil}, 0, false},
-		{"with a proof that knows only the input", many(1), eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8, false},
+		{"combined with a proof", many(1), eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8, false},
 	} {
 		spec := &eventv1.JobSpec{Module: make([]byte, 32), Input: blob(1), FuelLimit: 1, Shared: c.shared}
 		if c.proof != 0 {

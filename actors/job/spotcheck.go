@@ -8,14 +8,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// SeedSize is the length in bytes of what draws the parts of a chunk.
+// SeedSize is the length in bytes of the seed that selects the parts of a chunk for a spot check.
 const SeedSize = 32
 
-// spotCheck has the referee compute some parts of a chunk whose verdict rests on votes, once. Jobs with an allowance are drawn for
-// checks of the whole before their verdict counts.
+// spotCheck asks the referee to compute some parts of a chunk whose verdict was decided by a
+// quorum. A verdict is checked at most once. Jobs with an allowance are skipped, because they are
+// sampled for full checks before their verdict is recorded.
 func (s State) spotCheck(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if len(c.Spots) != SeedSize || c.Lie != "" {
-		return actors.Decision{}, malformed("spots: want a seed of %d bytes, and no lie", SeedSize)
+		return actors.Decision{}, malformed("spots: must be a seed of %d bytes, and cannot be combined with lie", SeedSize)
 	}
 	if s.Phase != Verified || s.Again || s.Policy.GetMaxWrongPerMillion() > 0 || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER ||
 		s.Verdict.Basis != eventv1.VerdictBasis_VERDICT_BASIS_QUORUM {
@@ -26,7 +27,7 @@ func (s State) spotCheck(c *eventv1.ReviewJob) (actors.Decision, error) {
 	}}}, nil
 }
 
-// accepted is the result that the verdict has.
+// acceptedCandidate returns the verdict's result as the only candidate.
 func (s *State) acceptedCandidate() []actors.Candidate {
 	v := s.Verdict
 	return []actors.Candidate{{
@@ -34,8 +35,9 @@ func (s *State) acceptedCandidate() []actors.Candidate {
 	}}
 }
 
-// spotted takes the referee's answer about the parts. One that is wrong has the whole chunk run, for the right result. A check for
-// which there was no time, or that failed, is given up: there are others.
+// recordSpotCheck handles the result of a spot check. If a part is wrong, the referee is asked to
+// compute the whole chunk to get the correct result. A spot check that had no budget or failed is
+// not retried, because other jobs will be sampled.
 func (s *State) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, error) {
 	decided := &eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}
 	switch c.Outcome {
@@ -46,17 +48,18 @@ func (s *State) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, erro
 		return actors.Decision{Facts: []events.Fact{decided}}, nil
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED:
 		if !slices.Equal(c.RefutedSlots, s.Verdict.GetAgreeing()) {
-			return actors.Decision{}, malformed("refuted_slots: want those whose result was accepted")
+			return actors.Decision{}, malformed("refuted_slots: must be the slots whose result was accepted")
 		}
 		decided.RefutedSlots, decided.Refutes = c.RefutedSlots, true
 		return actors.Decision{Facts: []events.Fact{decided, &eventv1.RefereeRequested{
 			Why: "a part of the accepted result is wrong", Again: true, Whole: true,
 		}}}, nil
 	}
-	return actors.Decision{}, malformed("referee outcome: parts of the chunk were to be checked")
+	return actors.Decision{}, malformed("referee outcome: not a valid outcome of a spot check")
 }
 
-// withdrawn takes back a verdict that is known to be wrong where nobody could compute the right one.
+// withdrawVerdict returns the dead letter that revokes a verdict that is known to be wrong, when
+// the referee could not compute the correct result.
 func (s *State) withdrawVerdict(atUs int64) events.Fact {
 	f := noQuorum("a part of the accepted result is wrong, and the referee's run of the whole failed", atUs)
 	f.Contradicted, f.Corrects = s.Refuted, true

@@ -20,12 +20,12 @@ var (
 	fullCheckEffect = actors.Referee{Job: id, Spec: spec(), Again: true}
 )
 
-// voted is a job that two agree on, by votes alone.
+// verifiedByVotes returns a job that was verified by two agreeing replicas, without the referee.
 func verifiedByVotes(t *testing.T) *story.Story {
 	return story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 }
 
-// TestPartsOfAVerdictAreRight: the verdict stays, and is not looked at twice.
+// A verdict that passes a spot check stays and is not checked twice.
 func TestSpotCheckConfirmsVerdict(t *testing.T) {
 	s := verifiedByVotes(t).
 		When(drawn).Then(&eventv1.RefereeRequested{Why: "it was drawn for a check of some parts", Again: true, Spots: seed}).
@@ -42,7 +42,8 @@ func TestSpotCheckConfirmsVerdict(t *testing.T) {
 	}
 }
 
-// TestAPartOfAVerdictIsWrong: the whole chunk is run, and its result takes the verdict's place.
+// After a failed spot check, the referee computes the whole chunk, and its result replaces the
+// verdict.
 func TestSpotCheckRefutesVerdict(t *testing.T) {
 	s := verifiedByVotes(t).
 		When(drawn).ThenTypes("RefereeRequested").
@@ -64,7 +65,8 @@ func TestSpotCheckRefutesVerdict(t *testing.T) {
 	}
 }
 
-// TestAWrongVerdictIsWithdrawn where nobody can compute the right one. The job can be requeued.
+// If the referee cannot compute the correct result, the wrong verdict is withdrawn and the job can
+// be requeued.
 func TestAWrongVerdictIsWithdrawn(t *testing.T) {
 	s := verifiedByVotes(t).
 		When(drawn).ThenTypes("RefereeRequested").
@@ -86,7 +88,7 @@ func TestAWrongVerdictIsWithdrawn(t *testing.T) {
 		When(drawn).ThenTypes("RefereeRequested") // nothing of the round before counts
 }
 
-// TestACheckOfPartsIsGivenUp when there is no time for it, or it fails.
+// A spot check is abandoned if the referee has no budget or its run fails.
 func TestFailedSpotCheckIsAbandoned(t *testing.T) {
 	for _, answer := range []*eventv1.RecordReferee{broken, {Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}} {
 		verifiedByVotes(t).When(drawn).ThenTypes("RefereeRequested").
@@ -95,7 +97,8 @@ func TestFailedSpotCheckIsAbandoned(t *testing.T) {
 	}
 }
 
-// TestNoPartsToLookAt: jobs with an allowance have checks of their own, and open ones no verdict.
+// Spot checks skip jobs with an allowance, which have their own checks, and open jobs, which have
+// no verdict.
 func TestSpotCheckIsIgnoredWhenNotApplicable(t *testing.T) {
 	verifiedUnchecked(t).When(drawn).Then()
 	story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).When(drawn).Then()

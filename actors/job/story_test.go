@@ -38,7 +38,8 @@ func submitted() *eventv1.JobSubmitted {
 	return &eventv1.JobSubmitted{Spec: spec(), Policy: standardPolicy(), Slots: 2, AtUs: story.Start}
 }
 
-// says is a slot's result; each slot has its own worker, without a group.
+// replicaCommand returns the command that records a slot's result. Each slot has its own worker,
+// without a group.
 func replicaCommand(slot uint32, text string) *eventv1.RecordReplica {
 	return &eventv1.RecordReplica{
 		Slot: slot, Attempt: 1, Worker: key(byte(slot + 1)), Status: 1, Output: blob(text), Fuel: 5, RunMs: 200,
@@ -144,9 +145,9 @@ func TestLostSlots(t *testing.T) {
 		When(replicaCommand(4, "z")).ThenTypes("ReplicaReturned", "TaskVerified")
 }
 
-// TestNobodyLeftToAsk: when the workers run out before the votes decide, the referee does.
+// If there are no eligible workers left before the votes decide, the referee decides.
 func TestNoEligibleWorkerLeft(t *testing.T) {
-	t.Run("an honest worker and a liar", func(t *testing.T) {
+	t.Run("an honest and a dishonest worker", func(t *testing.T) {
 		story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).
 			When(replicaCommand(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
 			When(&eventv1.RecordFailure{Slot: 2, Reason: noEligibleWorker}).ThenTypes("ReplicaFailed").
@@ -170,13 +171,13 @@ func TestNoEligibleWorkerLeft(t *testing.T) {
 			When(&eventv1.RecordFailure{Slot: 3, Reason: noEligibleWorker}).ThenTypes("ReplicaFailed", "ConsensusMismatch", "JobDeadLettered").
 			Effects(actors.Forget{Job: id})
 	})
-	t.Run("decided all the same", func(t *testing.T) {
+	t.Run("remaining votes decide", func(t *testing.T) {
 		f := submitted()
 		f.Slots = 3
 		story.Of(t, &job.EntityType, id).Given(f, replicaFact(0, "x"), &eventv1.ReplicaFailed{Slot: 2, Reason: noEligibleWorker}).
 			When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified")
 	})
-	t.Run("nobody ever returned", func(t *testing.T) {
+	t.Run("no results at all", func(t *testing.T) {
 		s := story.Of(t, &job.EntityType, id).Given(submitted(), &eventv1.ReplicaFailed{Slot: 0, Reason: noEligibleWorker}).
 			When(&eventv1.RecordFailure{Slot: 1, Reason: noEligibleWorker}).ThenTypes("ReplicaFailed", "JobDeadLettered").State().(job.State)
 		if s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED {
@@ -215,7 +216,7 @@ func TestStressResultIsAcceptedUnchecked(t *testing.T) {
 			Checksum: checksum("x"), Output: blob("x"), Fuel: 5, Agreeing: []uint32{0},
 			Basis: eventv1.VerdictBasis_VERDICT_BASIS_SINGLE, AtUs: story.Start,
 		}).
-		Effects(actors.Forget{Job: id}) // compared with nothing, counted for nothing
+		Effects(actors.Forget{Job: id}) // The result was not compared with another, so it is not counted.
 }
 
 func TestRingers(t *testing.T) {
@@ -235,7 +236,8 @@ func TestRingers(t *testing.T) {
 		Effects(actors.Forget{Job: id}, actors.CountWork{Worker: key(1), Delta: &eventv1.Tally{Contradicted: 1, RingersFailed: 1}})
 }
 
-// TestRingerLooksLikeAnyReplica: it is kept from those who know the answer, and its slot may carry any number.
+// A ringer is withheld from the workers that know its answer, and its slot may have any number, so
+// that it looks like an ordinary replica.
 func TestRingerLooksLikeAnyReplica(t *testing.T) {
 	f := kindOf(eventv1.JobKind_JOB_KIND_LITE_TEST, "x")
 	f.FirstSlot, f.Spec.Barred = 1, []*eventv1.Party{{Worker: key(8), Group: "house"}, {Worker: key(9)}}
@@ -253,7 +255,7 @@ func TestRingerLooksLikeAnyReplica(t *testing.T) {
 		When(&eventv1.SubmitJob{Spec: f.Spec, Policy: f.Policy, FirstSlot: policy.MaxReplicas + 1}).Refuses(job.ErrInvalid)
 }
 
-// disputed is a job whose referee was asked: x, y and nobody ahead.
+// disputed returns the history of a job that waits for the referee after a tie between x and y.
 func disputed() []events.Fact {
 	f := submitted()
 	f.Policy.MaxReplicas = 3
@@ -359,45 +361,45 @@ func TestMalformedJobs(t *testing.T) {
 	label := func(k, v string) *eventv1.Label { return &eventv1.Label{Key: k, Value: v} }
 	f32 := eventv1.ElementType_ELEMENT_TYPE_F32
 	for name, spoil := range map[string]func(*eventv1.JobSpec, *eventv1.JobPolicy){
-		"module":            func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Module = s.Module[1:] },
-		"no input":          func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input = nil },
-		"input digest":      func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input.Sha256 = nil },
-		"giant input":       func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input.Size = math.MaxUint64 },
-		"no fuel":           func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit = 0 },
-		"endless fuel":      func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit = math.MaxUint64 },
-		"kind":              func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Kind = 9 },
-		"tier":              func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.MinTier = 4 },
-		"memory":            func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.MinMemoryBytes = math.MaxUint64 },
-		"priority":          func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Priority = math.MinInt32 },
-		"tenant":            func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Tenant = strings.Repeat("t", job.MaxTenant+1) },
-		"tenant not UTF-8":  func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Tenant = "\xff" },
-		"request id":        func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.RequestId = strings.Repeat("r", job.MaxRequestID+1) },
-		"pipeline":          func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Pipeline = "mine" },
-		"chunk of nothing":  func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Chunk = 3 },
-		"label without key": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Labels = []*eventv1.Label{label("", "v")} },
+		"module":                 func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Module = s.Module[1:] },
+		"no input":               func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input = nil },
+		"input digest":           func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input.Sha256 = nil },
+		"giant input":            func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input.Size = math.MaxUint64 },
+		"no fuel":                func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit = 0 },
+		"too much fuel":          func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit = math.MaxUint64 },
+		"kind":                   func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Kind = 9 },
+		"tier":                   func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.MinTier = 4 },
+		"memory":                 func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.MinMemoryBytes = math.MaxUint64 },
+		"priority":               func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Priority = math.MinInt32 },
+		"tenant":                 func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Tenant = strings.Repeat("t", job.MaxTenant+1) },
+		"tenant not UTF-8":       func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Tenant = "\xff" },
+		"request id":             func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.RequestId = strings.Repeat("r", job.MaxRequestID+1) },
+		"pipeline":               func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Pipeline = "mine" },
+		"chunk without pipeline": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Chunk = 3 },
+		"label without key":      func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Labels = []*eventv1.Label{label("", "v")} },
 		"long label": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 			s.Labels = []*eventv1.Label{label("k", strings.Repeat("v", 999))}
 		},
-		"crowd of labels": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Labels = make([]*eventv1.Label, job.MaxLabels+1) },
-		"ringer unknown":  func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Kind = eventv1.JobKind_JOB_KIND_LITE_TEST },
-		"for one worker":  func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Only = key(1) },
-		"a check for nobody": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
+		"too many labels":        func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Labels = make([]*eventv1.Label, job.MaxLabels+1) },
+		"ringer without answer":  func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Kind = eventv1.JobKind_JOB_KIND_LITE_TEST },
+		"only in a standard job": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Only = key(1) },
+		"only with a short key": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 			s.Kind, s.Only = eventv1.JobKind_JOB_KIND_CHECK, key(1)[1:]
 		},
-		"kept from somebody": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Barred = []*eventv1.Party{{Worker: key(1)}} },
-		"kept from nobody": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
+		"barred in a standard job": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Barred = []*eventv1.Party{{Worker: key(1)}} },
+		"barred without a key": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 			s.Kind, s.KnownChecksum, s.Barred = eventv1.JobKind_JOB_KIND_LITE_TEST, key(1), []*eventv1.Party{nil}
 		},
-		"kept from a crowd": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
+		"too many barred": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 			s.Kind, s.KnownChecksum = eventv1.JobKind_JOB_KIND_LITE_TEST, key(1)
 			s.Barred = slices.Repeat([]*eventv1.Party{{Worker: key(1)}}, job.MaxBarred+1)
 		},
-		"answer given away": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.KnownChecksum = key(1) },
-		"dtype":             func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Output = &eventv1.OutputSpec{Dtype: 99} },
+		"answer in a standard job": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.KnownChecksum = key(1) },
+		"dtype":                    func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Output = &eventv1.OutputSpec{Dtype: 99} },
 		"rank": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 			s.Output = &eventv1.OutputSpec{Dtype: f32, Shape: make([]uint64, 9)}
 		},
-		"shape of bytes": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Output = &eventv1.OutputSpec{Shape: []uint64{4}} },
+		"shape without dtype": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Output = &eventv1.OutputSpec{Shape: []uint64{4}} },
 		"empty dimension": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 			s.Output = &eventv1.OutputSpec{Dtype: f32, Shape: []uint64{4, 0}}
 		},
@@ -412,7 +414,7 @@ func TestMalformedJobs(t *testing.T) {
 		},
 		"proof system":   func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Proof = &eventv1.ProofSpec{System: 9} },
 		"groth16 no key": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Proof = &eventv1.ProofSpec{System: 2} },
-		"key for nothing": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
+		"key without groth16": func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 			s.Proof = &eventv1.ProofSpec{System: 1, VerificationKey: blob("k")}
 		},
 		"policy": func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.Redundancy = 0 },
@@ -435,13 +437,13 @@ func TestMalformedJobs(t *testing.T) {
 func TestFactsAboutForeignSlotsAreRefused(t *testing.T) {
 	e := job.EntityType.Open(id)
 	if err := e.Evolve(replicaFact(0, "x")); err == nil {
-		t.Error("a job that was never submitted took a result")
+		t.Error("Evolve accepted a result for a job that was never submitted")
 	}
 	if err := e.Evolve(submitted()); err != nil {
 		t.Fatal(err)
 	}
 	if err := e.Evolve(replicaFact(math.MaxUint32, "x")); err == nil {
-		t.Error("a slot that was never opened took a result")
+		t.Error("Evolve accepted a result for a slot that was never opened")
 	}
 }
 

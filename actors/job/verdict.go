@@ -22,14 +22,16 @@ func (s *State) results(buf []quorum.Result) (results []quorum.Result, failed in
 	return buf, failed
 }
 
-// Tally counts the round's results as they stand. It is what the verdict is taken from when the wave has closed.
+// Tally counts the round's current results. When a wave has closed, the verdict is derived from
+// this count.
 func (s State) Tally() quorum.Verdict {
 	var buf [8]quorum.Result
 	results, failed := s.results(buf[:0])
 	return quorum.Decide(results, failed, quorum.Rule{Margin: s.Policy.GetMargin(), MaxReplicas: s.Policy.GetMaxReplicas()})
 }
 
-// conclude appends what follows from a wave that has closed.
+// conclude appends the facts that follow when a wave has closed: a verdict, a dead letter, another
+// wave or a request to the referee.
 func (s State) conclude(facts []events.Fact, draw *eventv1.Draw, atUs int64) []events.Fact {
 	if s.waveLost() && !(s.lacksEligibleWorker() && s.hasResult()) {
 		return append(facts, &eventv1.JobDeadLettered{
@@ -67,7 +69,8 @@ func (s State) conclude(facts []events.Fact, draw *eventv1.Draw, atUs int64) []e
 	return append(facts, &eventv1.RefereeRequested{Why: why})
 }
 
-// decided is what follows from votes that decide: a verdict, or a check of it.
+// verdictOrCheck returns the fact for votes that are decisive: the outcome, or a request to check
+// it first.
 func (s *State) verdictOrCheck(v *quorum.Verdict, basis eventv1.VerdictBasis, draw *eventv1.Draw, atUs int64) events.Fact {
 	check, often := s.drawCheck(v, draw)
 	w := &v.Votes[0]
@@ -87,20 +90,21 @@ func (s *State) waveLost() bool {
 	return !slices.ContainsFunc(s.Slots[s.WaveFirst-s.First:], func(slot Slot) bool { return slot.Phase == SlotReturned })
 }
 
-// stranded reports whether a slot of the wave was given up because nobody may have it: then another wave would wait in
-// vain as well.
+// lacksEligibleWorker reports whether a slot of the wave was abandoned because no worker was
+// eligible. Another wave would then find no worker either.
 func (s *State) lacksEligibleWorker() bool {
 	return slices.ContainsFunc(s.Slots[s.WaveFirst-s.First:], func(slot Slot) bool {
 		return slot.Failure == eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER
 	})
 }
 
-// returned reports whether any slot of the round returned a result.
+// hasResult reports whether any slot of the round returned a result.
 func (s *State) hasResult() bool {
 	return slices.ContainsFunc(s.Slots, func(slot Slot) bool { return slot.Phase == SlotReturned })
 }
 
-// quorumBasis tells a verdict that had something to compare from one that had not.
+// quorumBasis distinguishes a verdict on which several identity groups agree from one that has a
+// single group behind it.
 func quorumBasis(v *quorum.Verdict) eventv1.VerdictBasis {
 	if v.Votes[0].Groups == 1 {
 		return eventv1.VerdictBasis_VERDICT_BASIS_SINGLE
@@ -108,7 +112,7 @@ func quorumBasis(v *quorum.Verdict) eventv1.VerdictBasis {
 	return eventv1.VerdictBasis_VERDICT_BASIS_QUORUM
 }
 
-// ringerVerdict compares the results of a lite_test with the answer that is known.
+// ringerVerdict compares the results of a ringer (a job of kind lite_test) with its known answer.
 func (s *State) ringerVerdict(atUs int64) events.Fact {
 	var answer [32]byte
 	copy(answer[:], s.Spec.KnownChecksum)
@@ -126,7 +130,7 @@ func (s *State) ringerVerdict(atUs int64) events.Fact {
 	}
 }
 
-// divide parts the round's returned slots by whether their checksum is this one.
+// partitionSlots splits the round's returned slots by whether their result has this checksum.
 func (s *State) partitionSlots(checksum [32]byte) (same, other []uint32) {
 	for i := range s.Slots {
 		if s.Slots[i].Phase != SlotReturned {
@@ -148,7 +152,8 @@ func verified(w *quorum.Vote, contradicted []uint32, basis eventv1.VerdictBasis,
 	}
 }
 
-// agreedFailure ends a job whose module fails, or gives what the job does not allow. Who says so matters for the latter.
+// agreedFailure returns the dead letter for a job whose module fails or whose output violates the
+// spec. subject starts the description of a violation; see violationText.
 func (s *State) agreedFailure(w *quorum.Vote, subject string, contradicted []uint32, atUs int64) events.Fact {
 	detail := "the module fails the same way everywhere"
 	if w.Misfit != 0 {

@@ -15,32 +15,37 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// Visitors are the limits of those who need no token, by address (an IPv4 address, a /64 of IPv6). A request costs one
-// unit and more for what it makes the server do: see the costs below. This machine has more of everything, so behind a
-// proxy of its own that is not trusted to name its clients all of them share that. Zero numbers mean the defaults.
+// AnonymousLimits are the limits for clients without a token. A client is identified by its IPv4
+// address or its IPv6 /64 prefix.
+//
+// A request costs one unit, plus further units for the work that it causes. Loopback addresses get
+// higher limits. All clients behind a local proxy share those limits, unless the proxy is trusted
+// to report their addresses. Zero fields take their defaults.
 type AnonymousLimits struct {
-	Rate            float64 // units a second and address. Default 50; negative: no limit
-	Burst           int     // units. Default 500
-	Requests        int     // at work at once. Default 256
-	RequestsAddress int     // the same, of one address. Default 32
-	Waits           int     // for blocks, at once. Default 128
-	WaitsAddress    int     // the same, of one address. Default 16
-	AnswerBytes     int     // of answers that are on their way at once, however slowly they are read. Default 128 MiB, at least 32 MiB
+	Rate            float64 // Units per second per address. Default 50; negative means no limit.
+	Burst           int     // Burst size in units. Default 500.
+	Requests        int     // Concurrent requests in total. Default 256.
+	RequestsAddress int     // Concurrent requests per address. Default 32.
+	Waits           int     // Concurrent waits for a block in total. Default 128.
+	WaitsAddress    int     // Concurrent waits for a block per address. Default 16.
+	// AnswerBytes is the total size of the responses in flight, however slowly clients read them.
+	// Default 128 MiB, at least 32 MiB.
+	AnswerBytes int
 }
 
-// What things cost a visitor, in units beside the one of each request. Answers and blocks that were read are paid
-// afterwards: the next requests wait for it.
+// Costs for anonymous clients, in addition to the one unit per request. Responses and block reads
+// are charged afterwards, which delays the client's next requests.
 const (
-	responseBytesPerUnit = 64 << 10  // a unit for so much of an answer
-	readBytesPerUnit     = 256 << 10 // a unit for so much of blocks that were looked through
-	blocksPerUnit        = 16        // a unit for so many blocks of an answer that is full of them, or fewer
-	verifiedBytesPerUnit = 1 << 10   // a unit for so much of a transaction, whose signatures are verified
-	lookupUnits          = 4         // for finding what became of a transaction, in a block of any size
+	responseBytesPerUnit = 64 << 10  // bytes of a response
+	readBytesPerUnit     = 256 << 10 // bytes of blocks that were read
+	blocksPerUnit        = 16        // blocks in a GetBlocks response, rounded up
+	verifiedBytesPerUnit = 1 << 10   // bytes of a transaction whose signatures are verified
+	lookupUnits          = 4         // units for looking up a transaction's outcome, whatever the block's size
 )
 
 const (
-	loopbackFactor        = 20      // how much more of a rate this machine has
-	maxAnonymousClients   = 1 << 15 // addresses that are known at once; others share one allowance
+	loopbackFactor        = 20      // multiplies the rate and burst for loopback addresses
+	maxAnonymousClients   = 1 << 15 // addresses tracked individually; all others share one limit
 	maxLedgerRequestBytes = 128 << 10
 )
 
@@ -57,12 +62,12 @@ func (v AnonymousLimits) withDefaults() AnonymousLimits {
 
 func (v AnonymousLimits) validate() error {
 	if math.IsNaN(v.Rate) || math.IsInf(v.Rate, 0) || v.Burst < 1 || v.Burst > 1<<30 || v.Requests < 1 || v.RequestsAddress < 1 || v.Waits < 1 || v.WaitsAddress < 1 || v.AnswerBytes < 32<<20 {
-		return fmt.Errorf("%w: a limit of visitors is out of range", ErrConfig)
+		return fmt.Errorf("%w: a limit for anonymous clients is out of range", ErrConfig)
 	}
 	return nil
 }
 
-// visitor is an address that uses what needs no token.
+// anonymousClient holds the limits of one address that calls public procedures.
 type anonymousClient struct {
 	limit    *rate.Limiter // nil: none
 	burst    int
@@ -70,13 +75,15 @@ type anonymousClient struct {
 	waits    *counter
 }
 
-// tooFast refuses an address that has spent its allowance, and says when it has enough again.
+// rateLimitError reports that an address has exceeded its rate limit, and how long it should wait
+// before retrying.
 type rateLimitError struct{ wait time.Duration }
 
 func (e *rateLimitError) Error() string { return errAddressRate.Error() }
 func (e *rateLimitError) Unwrap() error { return errAddressRate }
 
-// spend takes units from the allowance, if it has as many.
+// spend takes units from the client's rate limit, or returns a *rateLimitError if too few are
+// available.
 func (v *anonymousClient) spend(units int) error {
 	if units = min(units, v.burst); v.limit == nil || v.limit.AllowN(time.Now(), units) {
 		return nil
@@ -85,28 +92,30 @@ func (v *anonymousClient) spend(units int) error {
 	return &rateLimitError{time.Duration(max(missing, 0) / float64(v.limit.Limit()) * float64(time.Second))}
 }
 
-// pay takes units for what was done already, whether there are as many or not. A nil visitor is no visitor.
+// charge takes units for work that has already been done, even if that leaves the client in debt.
+// It does nothing if v is nil.
 func (v *anonymousClient) charge(units int) {
 	if v != nil && v.limit != nil && units > 0 {
 		v.limit.ReserveN(time.Now(), min(units, v.burst))
 	}
 }
 
-// idle reports whether forgetting the visitor gives it nothing.
+// idle reports whether the client has no open requests and a full token bucket, so that evicting it
+// would not raise its limits.
 func (v *anonymousClient) idle() bool {
 	return v.requests.n.Load() == 0 && (v.limit == nil || v.limit.Tokens() >= float64(v.burst))
 }
 
-// visitors knows the addresses.
+// anonymousClients tracks anonymous clients by address and enforces the overall limits.
 type anonymousClients struct {
 	cfg             AnonymousLimits
-	requests, waits *counter // of all
-	responseBytes   *counter // bytes
+	requests, waits *counter // totals over all clients
+	responseBytes   *counter // size of the responses in flight
 
 	mu       sync.Mutex
 	known    map[netip.Prefix]*anonymousClient // guarded by mu
-	overflow *anonymousClient                  // whoever found the table full; guarded by mu
-	swept    time.Time                         // guarded by mu
+	overflow *anonymousClient                  // shared by all addresses that do not fit in known; guarded by mu
+	swept    time.Time                         // time of the last eviction pass; guarded by mu
 }
 
 func newAnonymousClients(cfg AnonymousLimits) *anonymousClients {
@@ -129,15 +138,16 @@ func (vs *anonymousClients) newClient(loopback bool) *anonymousClient {
 	return v
 }
 
-// visit is one request to what needs no token. Only the goroutine that serves it uses it.
+// anonymousRequest is one request for a public procedure. It is used only by the goroutine that
+// serves the request.
 type anonymousRequest struct {
 	all    *anonymousClients
 	client *anonymousClient
-	token  bool  // it is on the allowance of a token
-	bytes  int64 // of its answer
+	token  bool  // the request has a valid token and counts against that token's rate limit
+	bytes  int64 // reserved for the response
 }
 
-// enter counts a request of an address in. Every one that entered MUST leave.
+// begin admits a request from an address. If it succeeds, the caller MUST call end on the result.
 func (vs *anonymousClients) begin(from netip.Prefix) (*anonymousRequest, error) {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
@@ -152,7 +162,8 @@ func (vs *anonymousClients) begin(from netip.Prefix) (*anonymousRequest, error) 
 	return &anonymousRequest{all: vs, client: v}, nil
 }
 
-// answer makes room for an answer until the visit ends, and has it paid.
+// reserveResponse reserves memory for a response until the request ends, and charges the client for
+// it.
 func (v *anonymousRequest) reserveResponse(bytes int) error {
 	if !v.all.responseBytes.acquireN(int64(bytes)) {
 		return errBusy
@@ -170,7 +181,7 @@ func (v *anonymousRequest) end() {
 	v.all.requests.release()
 }
 
-// visitor finds an address. vs.mu is held.
+// clientLocked returns the client for an address, creating it if necessary. vs.mu must be held.
 func (vs *anonymousClients) clientLocked(from netip.Prefix) *anonymousClient {
 	if v := vs.known[from]; v != nil {
 		return v
@@ -194,7 +205,8 @@ func (vs *anonymousClients) clientLocked(from netip.Prefix) *anonymousClient {
 	return v
 }
 
-// wait counts one that waits for a block in. A nil visitor is a room of this process.
+// acquireWait reserves capacity for a request that waits for a block. v is nil for a caller with a
+// token or in this process, to which only the overall limit applies.
 func (vs *anonymousClients) acquireWait(v *anonymousClient) (release func(), err error) {
 	if v != nil && !v.waits.acquire() {
 		return nil, errWaits
@@ -213,25 +225,25 @@ func (vs *anonymousClients) acquireWait(v *anonymousClient) (release func(), err
 	}, nil
 }
 
-var loopbackNet = netip.MustParsePrefix("::/64") // of ::1
+var loopbackNet = netip.MustParsePrefix("::/64") // the /64 prefix of ::1
 
 func isLoopbackPrefix(p netip.Prefix) bool { return p.Addr().IsLoopback() || p == loopbackNet }
 
-// addressOf is the address of a connection, for a process that knows no proxies.
+// addressOf returns the prefix that identifies the connection's peer. It ignores proxy headers.
 func addressOf(r *http.Request) netip.Prefix {
 	at, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
-		return netip.Prefix{} // all that have none are one visitor
+		return netip.Prefix{} // All peers without an IP address count as one client.
 	}
 	ip, bits := at.Addr().Unmap().WithZone(""), 64
 	if ip.Is4() {
 		bits = 32
 	}
-	p, _ := ip.Prefix(bits) // fits both kinds
+	p, _ := ip.Prefix(bits) // bits is valid for the address family.
 	return p
 }
 
-// open reports whether everybody may call what lies at a path, whatever the tokens are.
+// isPublicPath reports whether the path belongs to a service that needs no token.
 func isPublicPath(path string) bool { return strings.HasPrefix(path, "/"+op.LedgerServiceName+"/") }
 
 type anonymousRequestKey struct{}
@@ -240,13 +252,14 @@ func withAnonymousRequest(ctx context.Context, v *anonymousRequest) context.Cont
 	return context.WithValue(ctx, anonymousRequestKey{}, v)
 }
 
-// visitOf returns the visit that a request is; nil when it is none.
+// anonymousRequestOf returns the context's anonymousRequest, or nil if there is none.
 func anonymousRequestOf(ctx context.Context) *anonymousRequest {
 	v, _ := ctx.Value(anonymousRequestKey{}).(*anonymousRequest)
 	return v
 }
 
-// visitorOf returns whose allowance a request is on; nil when it is on none, or on a token's.
+// anonymousClientOf returns the client to charge for the request. It returns nil if the request has
+// a valid token or is not an HTTP request for a public procedure.
 func anonymousClientOf(ctx context.Context) *anonymousClient {
 	if v := anonymousRequestOf(ctx); v != nil && !v.token {
 		return v.client

@@ -29,12 +29,12 @@ func TestAddressOf(t *testing.T) {
 	}
 	for remote, want := range map[string]bool{"127.0.0.1:1": true, "[::1]:1": true, "10.0.0.1:1": false, "[::2:0:0:0:1]:1": false, "@": false} {
 		if got := isLoopbackPrefix(addressOf(&http.Request{RemoteAddr: remote})); got != want {
-			t.Errorf("%s is this machine: %v", remote, got)
+			t.Errorf("isLoopbackPrefix for %s = %v", remote, got)
 		}
 	}
 }
 
-// TestFullTableOfVisitors: who finds no place shares one allowance, and whoever is idle gives its place up.
+// When the table is full, new addresses share one limit, and idle clients are evicted.
 func TestFullAnonymousClientTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vs := newAnonymousClients(AnonymousLimits{Rate: 1, Burst: 10, Requests: 1 << 20}.withDefaults())
@@ -54,25 +54,25 @@ func TestFullAnonymousClientTable(t *testing.T) {
 			use(i)
 		}
 		if a, b := use(maxAnonymousClients), use(maxAnonymousClients+1); a != b || a == use(1) || len(vs.known) != maxAnonymousClients {
-			t.Errorf("of %d known, those who find no place do not share", len(vs.known))
+			t.Errorf("with %d known clients, new addresses do not share one limit", len(vs.known))
 		}
-		time.Sleep(4 * time.Second) // nobody is idle yet
+		time.Sleep(4 * time.Second) // No client is idle yet.
 		use(maxAnonymousClients)
 		if len(vs.known) != maxAnonymousClients {
-			t.Error("somebody who has spent something was forgotten")
+			t.Error("a client was evicted before its limit had refilled")
 		}
-		time.Sleep(2 * time.Second) // all are
+		time.Sleep(2 * time.Second) // Now the clients that spent 5 units are idle.
 		v, err := vs.begin(address(3))
 		if err != nil {
 			t.Fatal(err)
 		}
 		use(maxAnonymousClients)
-		if len(vs.known) != 3 { // who is inside, who has spent twice as much, and the new one
-			t.Errorf("%d are known", len(vs.known))
+		if len(vs.known) != 3 { // the client with an open request, the one that spent twice as much, and the new one
+			t.Errorf("%d known clients, want 3", len(vs.known))
 		}
 		v.end()
 		if v := vs.known[address(3)]; v.requests.n.Load() != 0 || vs.requests.n.Load() != 0 {
-			t.Error("somebody who left is counted")
+			t.Error("a request that has ended is still counted")
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestSemaphore(t *testing.T) {
 	})
 }
 
-// paper is a chain of blocks as large as one likes.
+// fakeChain is a chain in which every block has a configurable size.
 type fakeChain struct {
 	Ledger
 	state ledger.State
@@ -126,7 +126,7 @@ func fakeHash(height uint64) (h ledger.Hash) {
 	return h
 }
 
-// TestLargeBlocksEndAPage: what a call reads is bounded by bytes, too.
+// A page is limited by the size of the blocks as well as by their number.
 func TestLargeBlocksEndAPage(t *testing.T) {
 	p := &fakeChain{bytes: 2 << 20}
 	seen := 0
@@ -137,11 +137,11 @@ func TestLargeBlocksEndAPage(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, _, err := eachBlock(gone, p, 1001, 128, nil); !errors.Is(err, context.Canceled) {
-		t.Error("a client that left is worked for:", err)
+		t.Error("eachBlock continued after cancellation:", err)
 	}
 }
 
-// TestHashesAreLearnedOnce: however often it is asked for blocks that are not there, each block is read once.
+// The index reads each block once, however often unknown hashes are looked up.
 func TestHashIndexReadsEachBlockOnce(t *testing.T) {
 	p, x := &fakeChain{low: 1}, newHashIndex(50)
 	grow := func(n int) {
@@ -168,24 +168,24 @@ func TestHashIndexReadsEachBlockOnce(t *testing.T) {
 	if !find(70) || !find(21) || find(19) || p.reads != 70 || len(x.heights) != 50 || len(x.hashes) != 50 {
 		t.Errorf("%d reads, %d and %d blocks kept", p.reads, len(x.heights), len(x.hashes))
 	}
-	grow(60) // more than it keeps: begun anew
+	grow(60) // This exceeds the capacity, so the index restarts.
 	if !find(130) || !find(81) || find(80) || p.reads != 120 || len(x.heights) != 50 {
 		t.Errorf("%d reads, %d blocks kept", p.reads, len(x.heights))
 	}
 	grow(10)
-	p.low = 139 // the chain went on from a snapshot
+	p.low = 139 // The chain was restored from a snapshot.
 	if !find(140) || !find(139) || find(135) || find(138) {
-		t.Error("blocks that were pruned")
+		t.Error("wrong lookup results after pruning")
 	}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	grow(1)
 	if _, err := x.find(gone, p, fakeHash(141)); !errors.Is(err, context.Canceled) || !find(141) {
-		t.Error("a client that left:", err)
+		t.Error("lookup with a cancelled context:", err)
 	}
 }
 
-// TestHashesOfLargeBlocks are learned a part at a time: whoever asks again comes to the end.
+// Each lookup indexes a bounded number of large blocks, and repeated lookups complete the index.
 func TestHashIndexFillsIncrementally(t *testing.T) {
 	p, x := &fakeChain{low: 1, bytes: 2 << 20}, newHashIndex(1000)
 	for range 80 {
@@ -202,7 +202,7 @@ func TestHashIndexFillsIncrementally(t *testing.T) {
 	}
 }
 
-// TestAnswersOnTheirWayAreBounded: whoever reads slowly holds memory, and all of them together hold no more than this.
+// Slow readers hold responses in memory, so the total size of the responses in flight is limited.
 func TestInFlightResponseBytesAreBounded(t *testing.T) {
 	vs := newAnonymousClients(AnonymousLimits{AnswerBytes: 100}.withDefaults())
 	var inside []*anonymousRequest
@@ -229,7 +229,8 @@ func TestInFlightResponseBytesAreBounded(t *testing.T) {
 	}
 }
 
-// TestWhenToComeBack: a refusal says after how long the next request will be let in, whatever was paid since.
+// A rate limit error states when the next request will be accepted, taking later charges into
+// account.
 func TestRateLimitErrorHasRetryDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newAnonymousClients(AnonymousLimits{Rate: 4, Burst: 10}.withDefaults()).newClient(false)
@@ -254,7 +255,7 @@ func TestRateLimitErrorHasRetryDelay(t *testing.T) {
 			}
 		}
 		if wait != 2*time.Second {
-			t.Errorf("the client is told to come back after %s, want 2s", wait)
+			t.Errorf("retry delay is %s, want 2s", wait)
 		}
 		time.Sleep(wait)
 		if err := v.spend(1); err != nil {

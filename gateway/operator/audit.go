@@ -18,10 +18,12 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// MaxAudits bounds the audits of single jobs at once: each reads a job's records and verifies every signature.
+// MaxAudits is the maximum number of concurrent audits of single jobs. Each audit reads a job's
+// records and verifies every signature.
 const MaxAudits = 2
 
-// audits lets callers in one after the other.
+// auditSemaphore limits concurrent audits. Unlike semaphore, it waits for as long as the context
+// allows.
 type auditSemaphore chan struct{}
 
 func (q auditSemaphore) acquire(ctx context.Context) error {
@@ -35,7 +37,8 @@ func (q auditSemaphore) acquire(ctx context.Context) error {
 
 func (q auditSemaphore) release() { <-q }
 
-// ExplainVerdict tells a job's story from its records. Results are left out for those who must not see them, or not yet.
+// ExplainVerdict returns a job's history as reconstructed from its records. Results are withheld
+// from callers who may not see them, or may not see them yet.
 func (a *API) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdictRequest) (*operatorv1.ExplainVerdictResponse, error) {
 	c := callerOf(ctx)
 	if _, err := a.jobSpec(ctx, c, req.Id); err != nil {
@@ -55,14 +58,14 @@ func (a *API) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdict
 	return &operatorv1.ExplainVerdictResponse{Story: story, Lines: audit.Tell(story)}, nil
 }
 
-// settled reports whether no replica of the job will be computed any more.
+// isFinalPhase reports whether no further replica of a job in this phase will be computed.
 func isFinalPhase(p auditv1.JobPhase) bool {
 	return p == auditv1.JobPhase_JOB_PHASE_VERIFIED || p == auditv1.JobPhase_JOB_PHASE_CANCELLED ||
 		p == auditv1.JobPhase_JOB_PHASE_DISCARDED
 }
 
-// GetBundle streams the file that proves a job's verdict. It holds the records as they are stored, so that for
-// everybody but admins the job must be decided for good.
+// GetBundle streams a file that proves a job's verdict. The bundle contains the unredacted records,
+// so only admins may fetch it before the job has reached a final state.
 func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, out *connect.ServerStream[operatorv1.GetBundleResponse]) error {
 	c := callerOf(ctx)
 	v, err := a.readJob(ctx, c, req.Id)
@@ -91,7 +94,7 @@ func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, o
 	return w.Flush()
 }
 
-// software names this process in a bundle.
+// software returns the program name and version to record in a bundle.
 func (a *API) software(ctx context.Context) string {
 	if a.deps.Status != nil {
 		if s, err := a.deps.Status(ctx); err == nil {
@@ -101,7 +104,7 @@ func (a *API) software(ctx context.Context) string {
 	return "shardy"
 }
 
-// parts sends what is written to it, in messages of a bounded size.
+// partWriter is an io.Writer that sends its input in messages of at most partBytes.
 type partWriter func([]byte) error
 
 func (send partWriter) Write(p []byte) (int, error) {
@@ -116,7 +119,7 @@ func (send partWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// proofContents reads content for a bundle.
+// bundleContents reads the blobs that go into a bundle.
 type bundleContents struct{ from Blobs }
 
 func (b bundleContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
@@ -129,7 +132,8 @@ func (b bundleContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	}
 	defer content.Close()
 	if size > blobs.DefaultMaxBytes {
-		return nil, fmt.Errorf("%w: content of %d bytes", events.ErrNotFound, size) // too much for a bundle: its hash stays
+		// Too large to include; the bundle keeps only its hash.
+		return nil, fmt.Errorf("%w: content of %d bytes", events.ErrNotFound, size)
 	}
 	data, err := io.ReadAll(io.LimitReader(content, size+1))
 	if err != nil {

@@ -37,11 +37,11 @@ func bundleOf(t *testing.T, c op.AuditServiceClient, req *operatorv1.GetBundleRe
 	return file.Bytes(), stream.Err()
 }
 
-// TestVerdictsAreExplainedAndProven: whose job it is gets the story and the file, nobody else.
+// A job's history and bundle are available to its tenant and to staff, but not to other tenants.
 func TestExplainVerdictAndGetBundle(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
-	input := strings.Repeat("a large input ", 50_000) // in several parts
+	input := strings.Repeat("a large input ", 50_000) // large enough for several messages
 	id := submit(t, alice, newJob(module, input))[0]
 	await(t, alice, []string{id}, verified)
 	for token, withheld := range map[string]bool{"alice": false, "ops": false, "root": false, "eye": true} {
@@ -60,7 +60,7 @@ func TestExplainVerdictAndGetBundle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The world's workers do not sign, which is all that is wrong.
+	// The fake workers do not sign their results, which must be the only fault.
 	checked, err := audit.Check(t.Context(), file, audit.CheckOptions{})
 	if err != nil || checked.Contents != 2 || checked.Records != 10 || checked.Faults != 2 || checked.Found[0].Kind != audit.Attestation {
 		t.Errorf("%+v, %v", checked, err)
@@ -79,7 +79,7 @@ func TestExplainVerdictAndGetBundle(t *testing.T) {
 	wantCode(t, "a malformed id", err, connect.CodeInvalidArgument, "BAD_ID")
 }
 
-// TestAuditsHideOutputsUntilTheVerdict: neither story nor file gives the second replica something to copy.
+// Neither the history nor the bundle reveals an output that the second replica could copy.
 func TestAuditsHideOutputsUntilTheVerdict(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")

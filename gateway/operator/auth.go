@@ -16,17 +16,17 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 )
 
-// caller is whoever sent a request.
+// caller is the authenticated sender of a request.
 type caller struct {
 	name    string
 	role    Role
-	tenants []string      // of a client
-	owner   string        // of a client: the owner of what it uploads; see ownership.Owner
-	limit   *rate.Limiter // nil: none
+	tenants []string      // set for clients only
+	owner   string        // for clients, the owner of their uploads; see ownership.Owner
+	limit   *rate.Limiter // nil if there is no rate limit
 	streams *counter
 }
 
-// sees reports whether things of this tenant exist for the caller.
+// canAccess reports whether the caller may see this tenant's jobs, pipelines and other resources.
 func (c *caller) canAccess(tenant string) bool {
 	return c.role != Client || slices.Contains(c.tenants, tenant)
 }
@@ -39,7 +39,8 @@ func withCaller(ctx context.Context, c *caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
 
-// callerOf returns the caller that the gate let in. Without one the request has no rights at all.
+// callerOf returns the caller that was authenticated for this request. If there is none, it returns
+// a caller without any rights.
 func callerOf(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c
@@ -47,14 +48,14 @@ func callerOf(ctx context.Context) *caller {
 	return &caller{}
 }
 
-// nobody has no rights but to what is public.
+// anonymousCaller may call only the public procedures.
 var anonymousCaller = &caller{}
 
-// guard knows the tokens.
+// authenticator maps bearer tokens to callers.
 type authenticator struct {
 	hashes     [][sha256.Size]byte
 	callers    []*caller
-	localAdmin *caller // set when there are no tokens
+	localAdmin *caller // the caller of every request if no tokens are configured; otherwise nil
 }
 
 func newAuthenticator(cfg Config) *authenticator {
@@ -71,7 +72,7 @@ func newAuthenticator(cfg Config) *authenticator {
 	}
 	for _, t := range cfg.Tokens {
 		var h [sha256.Size]byte
-		sum, _ := hex.DecodeString(t.SHA256) // Config.Validate has decoded it before
+		sum, _ := hex.DecodeString(t.SHA256) // Config.Validate has checked the encoding.
 		copy(h[:], sum)
 		g.hashes = append(g.hashes, h)
 		g.callers = append(g.callers, newCaller(t.Name, t.Role, t.Tenants))
@@ -79,7 +80,8 @@ func newAuthenticator(cfg Config) *authenticator {
 	return g
 }
 
-// identify finds the bearer of a request's token. It compares all hashes, so that time tells nothing.
+// identify returns the caller that a request's token belongs to. It compares the token with every
+// hash in constant time, so that timing reveals nothing about the tokens.
 func (g *authenticator) identify(h http.Header) (*caller, error) {
 	if g.localAdmin != nil {
 		return g.localAdmin, nil
@@ -99,8 +101,9 @@ func (g *authenticator) identify(h http.Header) (*caller, error) {
 	return g.callers[found], nil
 }
 
-// gate lets a request in before its message is read. What anyone may call is on the allowance of an address, unless the
-// request brings a token that counts.
+// gate authenticates and authorises a request before its message is read. A call of a public
+// procedure is charged to the rate limit of the client's address, unless the request has a valid
+// token.
 func (g *authenticator) gate(ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header) (context.Context, error) {
 	c, err := g.identify(h)
 	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure]&byAnyone != 0 {

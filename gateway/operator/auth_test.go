@@ -16,7 +16,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// guarded is a configuration with one token a role; the secret is the name.
+// configWithTokens returns a configuration with tokens for every role. Each token's secret is its
+// name.
 func configWithTokens() operator.Config {
 	token := func(name string, role operator.Role, tenants ...string) operator.Token {
 		return operator.Token{Name: name, SHA256: operator.HashToken(name), Role: role, Tenants: tenants}
@@ -27,7 +28,8 @@ func configWithTokens() operator.Config {
 	}}
 }
 
-// allowed is the matrix as people read it: r admin, o operator, a client, e viewer, * everybody without a token.
+// allowed lists the roles that may call each method: r for admin, o for operator, a for client, e
+// for viewer, and * for callers without a token.
 var allowed = map[string]string{
 	"SubmitJobs": "roa", "GetJob": "roae", "ListJobs": "roae", "WatchJobs": "roae", "CancelJob": "roa",
 	"ExplainJob": "roae", "DownloadResult": "roa", "RunJobs": "roa",
@@ -74,7 +76,7 @@ func call(t *testing.T, url, token string, stream bool) string {
 			t.Fatal(err)
 		}
 		if head[0]&2 == 0 {
-			return "ok" // a first message: the call was let in
+			return "ok" // A regular message means that the call was authorised.
 		}
 	}
 	data, err := io.ReadAll(res.Body)
@@ -87,7 +89,7 @@ func call(t *testing.T, url, token string, stream bool) string {
 	return strings.TrimSpace(strings.Join([]string{answer.Code, answer.Error.Code}, ""))
 }
 
-// TestEveryProcedureAsksForItsRole walks the schema, so that no procedure can be forgotten.
+// TestEveryProcedureEnforcesItsRoles iterates over the schema, so that it cannot miss a procedure.
 func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	bearers := map[string]string{"r": "root", "o": "ops", "a": "alice", "e": "eye"}
@@ -128,7 +130,7 @@ func checkProcedureRoles(t *testing.T, w *operatortest.World, m protoreflect.Met
 		got := call(t, url, token, stream)
 		denied := got == "permission_denied"
 		if m.Name() == "ReadEvents" && role == "a" {
-			denied = false // let in, but not to the whole log
+			denied = false // A client may call it, but may not read the whole log.
 		}
 		if denied == strings.Contains(who, role) || got == "unauthenticated" || got == "internal" {
 			t.Errorf("%s as %s: %q", m.Name(), token, got)
@@ -144,18 +146,18 @@ func TestInvalidConfigs(t *testing.T) {
 		return operator.Config{Listen: "0.0.0.0:80", Tokens: []operator.Token{bad}}
 	}
 	for name, cfg := range map[string]operator.Config{
-		"open to the world": {Listen: "0.0.0.0:8080"},
-		"open to all v6":    {Listen: "[::]:8080"},
-		"open on a name":    {Listen: "example.org:80"},
-		"no address":        {},
-		"no name":           edit(func(t *operator.Token) { t.Name = "" }),
-		"secret, not hash":  edit(func(t *operator.Token) { t.SHA256 = "hunter2" }),
-		"unknown role":      edit(func(t *operator.Token) { t.Role = "god" }),
-		"admin's tenants":   edit(func(t *operator.Token) { t.Tenants = []string{"a"} }),
-		"client of nobody":  edit(func(t *operator.Token) { t.Role = operator.Client }),
-		"twice":             {Tokens: []operator.Token{good, good}},
-		"one secret, twice": {Tokens: []operator.Token{good, {Name: "other", SHA256: strings.ToUpper(good.SHA256), Role: operator.Admin}}},
-		"tiny requests":     {Listen: "localhost:1", MaxRequestBytes: 1},
+		"no tokens on all IPv4 interfaces": {Listen: "0.0.0.0:8080"},
+		"no tokens on all IPv6 interfaces": {Listen: "[::]:8080"},
+		"no tokens on a host name":         {Listen: "example.org:80"},
+		"no address":                       {},
+		"no name":                          edit(func(t *operator.Token) { t.Name = "" }),
+		"secret, not hash":                 edit(func(t *operator.Token) { t.SHA256 = "hunter2" }),
+		"unknown role":                     edit(func(t *operator.Token) { t.Role = "god" }),
+		"admin's tenants":                  edit(func(t *operator.Token) { t.Tenants = []string{"a"} }),
+		"client without tenants":           edit(func(t *operator.Token) { t.Role = operator.Client }),
+		"twice":                            {Tokens: []operator.Token{good, good}},
+		"one secret, twice":                {Tokens: []operator.Token{good, {Name: "other", SHA256: strings.ToUpper(good.SHA256), Role: operator.Admin}}},
+		"tiny requests":                    {Listen: "localhost:1", MaxRequestBytes: 1},
 	} {
 		if err := cfg.Validate(); err == nil {
 			t.Errorf("%s: accepted", name)
@@ -168,7 +170,7 @@ func TestInvalidConfigs(t *testing.T) {
 	}
 }
 
-// TestOpenServerIgnoresForeignPages: without tokens, neither another origin nor a name bound to this machine gets in.
+// Without tokens, cross-origin requests and DNS rebinding are rejected.
 func TestTokenlessServerRejectsForeignOrigins(t *testing.T) {
 	w := operatortest.Start(t, operator.Config{})
 	for name, edit := range map[string]func(*http.Request){

@@ -25,7 +25,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestJobsThatAreRefused sends one good job and one that is wrong; the good one is taken whatever the other says.
+// TestInvalidJobsAreRefused sends each invalid job in a batch with a valid one, which must be
+// accepted regardless.
 func TestInvalidJobsAreRefused(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
@@ -64,7 +65,7 @@ func TestInvalidJobsAreRefused(t *testing.T) {
 		"known answer":    {edit(func(j *operatorv1.NewJob) { j.Spec.KnownChecksum = unknown }), connect.CodeInvalidArgument, root},
 		"rank 9":          {edit(func(j *operatorv1.NewJob) { j.Spec.Output = &eventv1.OutputSpec{Shape: make([]uint64, 9)} }), connect.CodeInvalidArgument, alice},
 		"shape overflow":  {edit(func(j *operatorv1.NewJob) { j.Spec.Output = &eventv1.OutputSpec{Shape: []uint64{1 << 40, 1 << 40}} }), connect.CodeInvalidArgument, alice},
-		"shape of none":   {edit(func(j *operatorv1.NewJob) { j.Spec.Output = &eventv1.OutputSpec{Shape: []uint64{3, 0}} }), connect.CodeInvalidArgument, alice},
+		"empty dimension": {edit(func(j *operatorv1.NewJob) { j.Spec.Output = &eventv1.OutputSpec{Shape: []uint64{3, 0}} }), connect.CodeInvalidArgument, alice},
 		"dtype 99":        {edit(func(j *operatorv1.NewJob) { j.Spec.Output = &eventv1.OutputSpec{Dtype: 99} }), connect.CodeInvalidArgument, alice},
 		"giant output":    {edit(func(j *operatorv1.NewJob) { j.Spec.Output = &eventv1.OutputSpec{MaxBytes: 1 << 50} }), connect.CodeInvalidArgument, alice},
 		"proof 99":        {edit(func(j *operatorv1.NewJob) { j.Spec.Proof = &eventv1.ProofSpec{System: 99} }), connect.CodeInvalidArgument, alice},
@@ -114,7 +115,7 @@ func TestRepeatedSubmissionIsTheSameJob(t *testing.T) {
 	}
 }
 
-// TestAnswersOfRingersStayHidden: not even the admin who set it reads it back from a job.
+// GetJob does not return a ringer's answer, even to the admin who set it.
 func TestAnswersOfRingersStayHidden(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, root, ops := w.Module(t), dial(w, "root"), dial(w, "ops")
@@ -185,7 +186,7 @@ func TestMalformedRequests(t *testing.T) {
 	}
 }
 
-// TestPagesCoverAList also takes a token to another list, where it means nothing.
+// TestPagesCoverAList also checks that a page token is rejected for a different list.
 func TestPagesCoverAList(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
@@ -265,7 +266,7 @@ func TestBlobDownloadNeedsAuthorization(t *testing.T) {
 		t.Errorf("with a ticket: %d", got)
 	}
 	if got := get("", name+"?ticket=for+0000", "").StatusCode; got != http.StatusUnauthorized {
-		t.Errorf("with another one's ticket: %d", got)
+		t.Errorf("with the ticket for another blob: %d", got)
 	}
 	for path, want := range map[string]int{
 		strings.Repeat("00", 32): http.StatusNotFound, "xyz": http.StatusBadRequest, name[:62]: http.StatusBadRequest,
@@ -276,7 +277,7 @@ func TestBlobDownloadNeedsAuthorization(t *testing.T) {
 	}
 }
 
-// Who sends again what is there need not.
+// A client can check by hash whether it has already uploaded a blob.
 func TestPutBlobByHash(t *testing.T) {
 	alice := dial(operatortest.Start(t, configWithTokens()), "alice")
 	sum := sha256.Sum256([]byte("some"))
@@ -296,7 +297,7 @@ func TestPutBlobByHash(t *testing.T) {
 	}
 }
 
-// A download that broke off goes on where it was; other ranges are answered with the whole.
+// An interrupted download resumes at its offset. Other ranges return the whole blob.
 func TestBlobDownloadResumes(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	ref, err := dial(w, "alice").PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: []byte("private")})
@@ -329,7 +330,7 @@ func TestBlobDownloadResumes(t *testing.T) {
 	}
 }
 
-// TestLimits: requests a second, streams of a token and streams in all.
+// TestLimits checks the request rate, the streams per token and the total number of streams.
 func TestLimits(t *testing.T) {
 	cfg := configWithTokens()
 	cfg.RequestRate, cfg.RequestBurst, cfg.MaxStreamsToken, cfg.MaxStreams = 0.001, 3, 2, 3
@@ -356,15 +357,15 @@ func TestLimits(t *testing.T) {
 	}
 	wantCode(t, "fourth watch of all", watch(root), connect.CodeResourceExhausted, "STREAMS")
 	if _, err := root.GetPolicy(t.Context(), &operatorv1.GetPolicyRequest{}); err != nil {
-		t.Errorf("streams keep the unary calls out: %v", err)
+		t.Errorf("open streams block unary calls: %v", err)
 	}
 }
 
-// TestStandingReaderIsCutOff: whoever does not read what was asked for loses the stream, and with it the place that it
-// took from others.
+// A client that stops reading a download is disconnected, which frees its stream for others.
 func TestStalledReaderIsDisconnected(t *testing.T) {
 	cfg := configWithTokens()
-	cfg.WriteTimeout, cfg.MaxStreamsToken = 2*time.Second, 2 // the timeout binds the readers of this test that do read, too
+	// The timeout also applies to the well-behaved readers in this test.
+	cfg.WriteTimeout, cfg.MaxStreamsToken = 2*time.Second, 2
 	w := operatortest.Start(t, cfg)
 	module, alice := w.Module(t), dial(w, "alice")
 	id := submit(t, alice, newJob(module, strings.Repeat("x", 16<<20)))[0]
@@ -379,7 +380,7 @@ func TestStalledReaderIsDisconnected(t *testing.T) {
 		body := fmt.Sprintf(`{"id":%q}`, id)
 		fmt.Fprintf(conn, "POST /shardy.operator.v1.JobService/DownloadResult HTTP/1.1\r\nHost: %s\r\nAuthorization: Bearer alice\r\n"+
 			"Content-Type: application/connect+json\r\nContent-Length: %d\r\n\r\n\x00\x00\x00\x00%c%s", addr, len(body)+5, len(body), body)
-		if _, err := conn.Read(make([]byte, 1)); err != nil { // it has begun
+		if _, err := conn.Read(make([]byte, 1)); err != nil { // The response has started.
 			t.Fatal(err)
 		}
 	}
@@ -391,15 +392,15 @@ func TestStalledReaderIsDisconnected(t *testing.T) {
 		}
 		wantCode(t, "a third download", err, connect.CodeResourceExhausted, "STREAMS")
 		if refused = true; time.Now().After(deadline) {
-			t.Fatal("the standing readers keep their places")
+			t.Fatal("the stalled readers were not disconnected")
 		}
 	}
 	if !refused {
-		t.Log("both were cut off before the third came")
+		t.Log("both stalled readers were disconnected before the third download started")
 	}
 }
 
-// TestRestOfABodyIsNoRequest: what comes of a body that the server has given up is not taken for the next request.
+// The rest of a request body that has timed out must not be parsed as the next request.
 func TestAbandonedBodyIsNotParsedAsRequest(t *testing.T) {
 	cfg := configWithTokens()
 	cfg.ReadTimeout = 100 * time.Millisecond
@@ -420,15 +421,16 @@ func TestAbandonedBodyIsNotParsedAsRequest(t *testing.T) {
 	}
 	io.Copy(io.Discard, res.Body)
 	if res.StatusCode == http.StatusOK || !res.Close {
-		t.Errorf("%s, and the connection stays: %v", res.Status, !res.Close)
+		t.Errorf("status %s, connection kept open: %v", res.Status, !res.Close)
 	}
-	_, _ = io.WriteString(conn, rest) // the server may be gone
+	_, _ = io.WriteString(conn, rest) // The server may have closed the connection.
 	if res, err := http.ReadResponse(answers, nil); err == nil {
 		t.Errorf("the rest of the body was answered with %s", res.Status)
 	}
 }
 
-// TestWatchesMissNothing submits from several sides while watches of all kinds run.
+// TestWatchesMissNothing submits jobs from several clients while watches of all jobs and of named
+// jobs are running.
 func TestWatchesMissNothing(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module := w.Module(t)
@@ -464,7 +466,7 @@ func TestWatchesMissNothing(t *testing.T) {
 				}
 				got := submit(t, c, jobs...)
 				if name == "alice" {
-					await(t, c, got, verified) // named while they are under way
+					await(t, c, got, verified) // Watch them by id while they are running.
 				}
 				for _, id := range got {
 					ids <- name + " " + id
@@ -488,11 +490,11 @@ func TestWatchesMissNothing(t *testing.T) {
 			select {
 			case id := <-seen[name]:
 				if !ids[id] {
-					t.Errorf("%s was told of %s: twice, or another tenant's", name, id)
+					t.Errorf("%s received %s twice, or it is another tenant's job", name, id)
 				}
 				delete(ids, id)
 			case <-deadline:
-				t.Fatalf("%s was never told of %d jobs", name, len(ids))
+				t.Fatalf("%s never received %d jobs", name, len(ids))
 			}
 		}
 	}
@@ -547,7 +549,7 @@ func TestFollowedStreams(t *testing.T) {
 	wantCode(t, "missing stream", err, connect.CodeNotFound, "NOT_FOUND")
 }
 
-// TestClosingEndsStreams: a watcher is told that the server goes, not left waiting.
+// Closing the API ends open streams with an error instead of leaving them waiting.
 func TestClosingEndsStreams(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	s, err := dial(w, "alice").WatchJobs(t.Context(), &operatorv1.WatchJobsRequest{})

@@ -6,11 +6,12 @@ import (
 	"slices"
 )
 
-// Bearer is whoever a token belongs to, for rooms of this process that let people in beside the API.
+// Bearer is the holder of a token. It lets other components of this process, such as the dashboard,
+// authenticate users and call the API on their behalf.
 type Bearer struct {
 	Name    string
 	Role    Role
-	Tenants []string // of a client
+	Tenants []string // set for clients only
 
 	caller *caller
 }
@@ -19,7 +20,8 @@ func newBearer(c *caller) *Bearer {
 	return &Bearer{Name: c.name, Role: c.role, Tenants: slices.Clone(c.tenants), caller: c}
 }
 
-// Open returns the bearer that everyone on this machine is, or nil when there are tokens.
+// Open returns the admin that every local caller acts as when no tokens are configured. It returns
+// nil if there are tokens.
 func (a *API) Open() *Bearer {
 	if a.auth.localAdmin == nil {
 		return nil
@@ -27,7 +29,7 @@ func (a *API) Open() *Bearer {
 	return newBearer(a.auth.localAdmin)
 }
 
-// Identify finds the bearer of a token.
+// Identify returns the bearer of the token with this secret.
 func (a *API) Identify(secret string) (*Bearer, error) {
 	c, err := a.auth.identify(http.Header{"Authorization": {"Bearer " + secret}})
 	if err != nil {
@@ -36,7 +38,8 @@ func (a *API) Identify(secret string) (*Bearer, error) {
 	return newBearer(c), nil
 }
 
-// Named finds the bearer whose token has this name, or nil.
+// Named returns the bearer of the token with this name, or nil if there is none. Without tokens it
+// returns the same as Open.
 func (a *API) Named(name string) *Bearer {
 	if a.auth.localAdmin != nil {
 		return a.Open()
@@ -49,8 +52,8 @@ func (a *API) Named(name string) *Bearer {
 	return nil
 }
 
-// Act returns a context in which the API's methods are called in the bearer's name, if its role and its rate allow the
-// procedure.
+// Act returns a context for calling the API's methods on the bearer's behalf. It fails if the
+// bearer's role or rate limit does not allow the procedure.
 func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Context, error) {
 	if b == nil || b.caller == nil {
 		return nil, toConnect(errNoToken)
@@ -61,7 +64,8 @@ func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Con
 	return withCaller(ctx, b.caller), nil
 }
 
-// Protect lets those who may see what belongs to no tenant reach the handler, as bearers of tokens.
+// Protect wraps a handler so that it requires the token of an admin, operator or viewer: the roles
+// that may see data outside any tenant. Without tokens it behaves like Local.
 func (a *API) Protect(next http.Handler) http.Handler {
 	h := http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, err := a.auth.identify(r.Header)
@@ -82,7 +86,8 @@ func (a *API) Protect(next http.Handler) http.Handler {
 	return h
 }
 
-// Local keeps other origins and names from a handler when the API needs no token; it does nothing otherwise.
+// Local wraps a handler so that it rejects cross-origin requests and non-loopback host names if no
+// tokens are configured. If there are tokens, it returns the handler unchanged.
 func (a *API) Local(next http.Handler) http.Handler {
 	if a.auth.localAdmin != nil {
 		return localOnly(next)
@@ -90,7 +95,7 @@ func (a *API) Local(next http.Handler) http.Handler {
 	return next
 }
 
-// may refuses a procedure that the caller's role or rate does not allow.
+// authorize returns an error if the caller's role or rate limit does not allow the procedure.
 func (c *caller) authorize(procedure string) error {
 	if !c.hasRole(procedures[procedure]) {
 		return errRole

@@ -14,11 +14,11 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// TestBearersActInTheirName: what the API refuses over the wire it refuses to a room of its own process, too.
+// In-process callers are subject to the same authorisation as network callers.
 func TestActEnforcesBearerRights(t *testing.T) {
 	api := operatortest.Start(t, configWithTokens()).API
 	if b := api.Open(); b != nil {
-		t.Fatalf("with tokens, %v gets in without one", b)
+		t.Fatalf("Open returned %v although tokens are configured", b)
 	}
 	if _, err := api.Identify("wrong"); connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Fatalf("unknown token: %v", err)
@@ -31,10 +31,10 @@ func TestActEnforcesBearerRights(t *testing.T) {
 		t.Fatalf("a client lists workers: %v", err)
 	}
 	if _, err := api.Act(t.Context(), nil, op.JobServiceListJobsProcedure); connect.CodeOf(err) != connect.CodeUnauthenticated {
-		t.Fatalf("nobody lists jobs: %v", err)
+		t.Fatalf("listing jobs without a bearer: %v", err)
 	}
 	if _, err := api.Act(t.Context(), alice, op.LedgerServiceGetLedgerProcedure); err != nil {
-		t.Fatalf("what is open to everybody is closed to a client: %v", err)
+		t.Fatalf("a client cannot call a public procedure: %v", err)
 	}
 	ctx, err := api.Act(t.Context(), alice, op.JobServiceListJobsProcedure)
 	if err != nil {
@@ -75,6 +75,6 @@ func TestProtectedHandlers(t *testing.T) {
 		}
 	}
 	if b := open.Open(); b == nil || b.Role != operator.Admin {
-		t.Errorf("without tokens everyone here is %+v, want an admin", b)
+		t.Errorf("without tokens, Open returned %+v, want an admin", b)
 	}
 }

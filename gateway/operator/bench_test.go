@@ -18,7 +18,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// prompt answers every command at once: what is left is the door's own cost.
+// instantHost replies to every command immediately, so that benchmarks measure only the API.
 type instantHost struct {
 	observer func(actors.Address, []events.Fact)
 }
@@ -38,7 +38,7 @@ func (p *instantHost) Observe(see func(actors.Address, []events.Fact)) func() {
 	return func() {}
 }
 
-// hashing keeps nothing.
+// discardBlobs hashes blobs without storing them.
 type discardBlobs struct{}
 
 func (discardBlobs) Put(_ context.Context, data []byte) (blobs.Ref, error) {
@@ -73,7 +73,8 @@ func (noopTrial) Trial(context.Context, []byte, []byte, []byte) (operator.TrialR
 	return operator.TrialResult{}, nil
 }
 
-// BenchmarkSubmitJobs is the road of a batch of 1 KiB jobs through the door, client included.
+// BenchmarkSubmitJobs measures submitting a batch of 1 KiB jobs through the API, including the
+// client.
 func BenchmarkSubmitJobs(b *testing.B) {
 	c, _, module := startBenchAPI(b)
 	req := &operatorv1.SubmitJobsRequest{}
@@ -90,7 +91,7 @@ func BenchmarkSubmitJobs(b *testing.B) {
 	b.ReportMetric(float64(b.N*operator.MaxBatch)/b.Elapsed().Seconds(), "jobs/s")
 }
 
-// BenchmarkWatchJobs is the road of verdicts to one watcher of everything.
+// BenchmarkWatchJobs measures delivering verdicts to one watcher of all jobs.
 func BenchmarkWatchJobs(b *testing.B) {
 	c, p, _ := startBenchAPI(b)
 	s, err := c.WatchJobs(b.Context(), &operatorv1.WatchJobsRequest{})

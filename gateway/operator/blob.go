@@ -17,10 +17,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// partBytes is the size of one message of a download.
+// partBytes is the maximum size of the data in one message of a download.
 const partBytes = 256 << 10
 
-// checkContent refuses a name whose content is not the tenant's, is not in the store, or has another size.
+// checkContent returns an error if the referenced blob does not belong to the tenant, is not in the
+// store, or has a different size.
 func (a *API) checkContent(ctx context.Context, tenant, field string, ref *eventv1.BlobRef, limit uint64) error {
 	if err := checkRef(field, ref, limit); err != nil {
 		return err
@@ -36,12 +37,12 @@ func (a *API) checkContent(ctx context.Context, tenant, field string, ref *event
 		return err
 	}
 	if uint64(size) != ref.Size {
-		return invalidField(field, "the content has another size")
+		return invalidField(field, "size does not match the size of the stored content")
 	}
 	return nil
 }
 
-// keep stores content.
+// storeBlob stores data and returns a reference to it.
 func (a *API) storeBlob(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
 	ref, err := a.deps.Blobs.Put(ctx, data)
 	if err != nil {
@@ -50,13 +51,13 @@ func (a *API) storeBlob(ctx context.Context, data []byte) (*eventv1.BlobRef, err
 	return &eventv1.BlobRef{Sha256: ref.Sum[:], Size: uint64(len(data))}, nil
 }
 
-// PutBlob stores content.
+// PutBlob stores a blob or, given only a hash, checks that the blob is already stored.
 func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error) {
 	switch {
 	case len(req.Data) > MaxBlobBytes:
-		return nil, invalidField("data", "above 16 MiB")
+		return nil, invalidField("data", "must be at most 16 MiB")
 	case len(req.Sha256) > 0 && len(req.Data) > 0:
-		return nil, invalidField("sha256", "give the content or its name, not both")
+		return nil, invalidField("sha256", "set either data or sha256, not both")
 	case len(req.Sha256) > 0:
 		return a.findBlob(ctx, req.Sha256)
 	}
@@ -72,11 +73,12 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 	return &operatorv1.PutBlobResponse{Ref: ref}, nil
 }
 
-// findBlob tells a caller that it need not upload some content again. A client learns only about its own uploads: the
-// request names no tenant, and these are what it may use for each of its tenants.
+// findBlob looks up a blob by its hash, so that the caller can skip uploading it again. A client
+// finds only its own uploads, because the request names no tenant and those are the blobs that it
+// may use for all of its tenants.
 func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobResponse, error) {
 	if len(name) != 32 {
-		return nil, invalidField("sha256", "has 32 bytes")
+		return nil, invalidField("sha256", "must be 32 bytes long")
 	}
 	if c := callerOf(ctx); c.role == Client {
 		claimed, err := a.owners.Claimed(ctx, c.owner, [32]byte(name))
@@ -97,10 +99,11 @@ func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobRes
 	return &operatorv1.PutBlobResponse{Ref: &eventv1.BlobRef{Sha256: name, Size: uint64(size)}}, nil
 }
 
-// sendContent streams content in parts. Content that should be there and is not is a loss of data.
+// sendContent streams a blob in parts. The log refers to the blob, so a missing blob is reported as
+// data loss.
 func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(part []byte) error) error {
 	if len(ref.GetSha256()) != 32 {
-		return fmt.Errorf("%w: a fact names no content", events.ErrMalformed)
+		return fmt.Errorf("%w: an event has no valid content hash", events.ErrMalformed)
 	}
 	content, _, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
 	if errors.Is(err, blobs.ErrNotFound) {
@@ -132,9 +135,9 @@ func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(p
 	}
 }
 
-// mayFetch decides who gets content by its hash alone: modules are everyone's, shared data is for workers that have a ticket
-// for it, the rest is the staff's. A client
-// downloads the results of its jobs instead.
+// mayFetch authorises a download of a blob by its hash. Modules are public, shared data requires a
+// worker's ticket, and everything else is restricted to admins and operators. Clients use
+// DownloadResult for the results of their jobs instead.
 func (a *API) mayFetch(sum [32]byte, r *http.Request) (public bool, status int, err error) {
 	if a.modules.admitted(sum[:]) || a.deps.Public != nil && a.deps.Public(sum) {
 		return true, 0, nil
@@ -158,7 +161,7 @@ func (a *API) mayFetch(sum [32]byte, r *http.Request) (public bool, status int, 
 func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 	name, err := hex.DecodeString(r.PathValue("sha256"))
 	if err != nil || len(name) != 32 {
-		http.Error(w, "not a SHA-256 in hex", http.StatusBadRequest)
+		http.Error(w, "the blob name must be a SHA-256 hash in hexadecimal", http.StatusBadRequest)
 		return
 	}
 	sum := [32]byte(name)
@@ -176,8 +179,8 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err != nil {
-		_ = toConnect(err) // logs what is internal
-		http.Error(w, "the store is unavailable", http.StatusServiceUnavailable)
+		_ = toConnect(err) // logs the error if it is internal
+		http.Error(w, "the blob store is unavailable", http.StatusServiceUnavailable)
 		return
 	}
 	defer content.Close()
@@ -202,7 +205,8 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodHead {
 		return
 	}
-	// Unverified bytes must not look whole: a copy that ends early, or in an error, drops the connection.
+	// A truncated or corrupt download must not look complete, so a short or failed copy aborts the
+	// connection.
 	if n, err := io.CopyN(io.Discard, content, from); err != nil || n != from {
 		panic(http.ErrAbortHandler)
 	}
@@ -211,8 +215,8 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// restOf reads a wish for the rest of something: what a download that broke off goes on with. Other ranges are not served, and
-// then the whole is.
+// parseResumeRange parses a Range header of the form "bytes=N-", which resumes an interrupted
+// download. For any other range it returns false, and the whole blob is served.
 func parseResumeRange(header string, size int64) (from int64, part bool) {
 	text, ok := strings.CutPrefix(header, "bytes=")
 	text, open := strings.CutSuffix(text, "-")

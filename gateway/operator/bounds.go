@@ -9,9 +9,10 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// bounds says how often each repeated field may come in one message. It holds before anything is decoded: an empty job
-// has two bytes on the wire and hundreds in memory. What only one job of a batch is refused for is bounded there more
-// tightly than here. A repeated field that is missing here is refused whenever it comes, and a test fails.
+// repeatedLimits is the maximum number of elements of each repeated field in a request. The limits
+// are enforced before decoding, because an empty job takes two bytes on the wire but hundreds in
+// memory. Limits that reject only one job of a batch are tighter and are checked later. A repeated
+// field that is missing here is always rejected, and a test fails.
 var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.SubmitJobsRequest.jobs":       MaxBatch,
 	"shardy.operator.v1.RunJobsRequest.jobs":          MaxBatch,
@@ -33,22 +34,23 @@ var repeatedLimits = map[protoreflect.FullName]int{
 }
 
 const (
-	maxStates = 16 // of one filter
-	maxParts  = 64 // of what has its own, tighter limit
+	maxStates = 16 // states in one filter
+	maxParts  = 64 // for fields that have a tighter limit after decoding
 )
 
-// counted is a message type with repeated fields in it, or below it.
+// countedMessage describes a message type that contains repeated fields, directly or in nested
+// messages.
 type countedMessage struct {
 	fields map[protowire.Number]*countedField
 }
 
-// countedField is a repeated field, or one that leads to such.
+// countedField is a repeated field, or a message field that contains repeated fields.
 type countedField struct {
 	name   string
-	index  int             // of its count; below maxCounted
-	limit  int             // 1: not repeated
-	packed packedKind      // how its numbers may be packed
-	nested *countedMessage // nil: no repeated fields in there
+	index  int             // index of the field's counter, below maxCounted
+	limit  int             // 1 if the field is not repeated
+	packed packedKind      // the packed encoding that the field may use
+	nested *countedMessage // nil if the field contains no repeated fields
 }
 
 type packedKind uint8
@@ -60,10 +62,10 @@ const (
 	fixed64
 )
 
-// maxCounted bounds the counted fields of one message type; a test holds it.
+// maxCounted is the maximum number of counted fields in one message type, which a test verifies.
 const maxCounted = 8
 
-// countedTypes are those that requests and stored content are made of, by name.
+// countedTypes describes, by name, the message types that occur in requests and in chunk manifests.
 var countedTypes = func() map[protoreflect.FullName]*countedMessage {
 	types := map[protoreflect.FullName]*countedMessage{}
 	for _, file := range schemaFiles {
@@ -79,7 +81,9 @@ var countedTypes = func() map[protoreflect.FullName]*countedMessage {
 
 const manifestType = "shardy.event.v1.ChunkManifest"
 
-// countType returns nil for a type without repeated fields. A type that contains itself is not expected: a test looks.
+// countType adds the description of m and its nested types to types and returns it. It returns nil
+// for a type without repeated fields. Recursive types are not supported; a test verifies that there
+// are none.
 func countType(types map[protoreflect.FullName]*countedMessage, m protoreflect.MessageDescriptor) *countedMessage {
 	if c, ok := types[m.FullName()]; ok {
 		return c
@@ -118,8 +122,8 @@ func packing(k protoreflect.Kind) packedKind {
 	}
 }
 
-// countWire refuses an encoded message with more elements than its bounds allow, before it is decoded. It costs no memory
-// and one look at each field.
+// countWire checks an encoded message against repeatedLimits without decoding it. It allocates
+// nothing and visits each field once.
 func countWire(data []byte, name protoreflect.FullName) error {
 	return countedTypes[name].check(data)
 }
@@ -145,7 +149,7 @@ func (c *countedMessage) check(data []byte) error {
 			continue
 		}
 		if typ == protowire.BytesType {
-			value, _ = protowire.ConsumeBytes(value) // was measured above
+			value, _ = protowire.ConsumeBytes(value) // ConsumeFieldValue has validated the length.
 		}
 		counts[f.index] += f.elements(typ, value)
 		if counts[f.index] > f.limit {
@@ -161,7 +165,7 @@ func (c *countedMessage) check(data []byte) error {
 	return nil
 }
 
-// elements is how many one field on the wire holds.
+// elements returns the number of elements in one encoded occurrence of the field.
 func (f *countedField) elements(typ protowire.Type, value []byte) int {
 	if typ != protowire.BytesType {
 		return 1
@@ -186,12 +190,12 @@ func (f *countedField) elements(typ protowire.Type, value []byte) int {
 
 func (f *countedField) tooMany() error {
 	if f.limit == 1 {
-		return invalidField(f.name, "comes twice")
+		return invalidField(f.name, "occurs more than once")
 	}
-	return invalidField(f.name, fmt.Sprintf("at most %d of them", f.limit))
+	return invalidField(f.name, fmt.Sprintf("must have at most %d entries", f.limit))
 }
 
-// within puts the place of a field before that of a refusal inside it.
+// prefixPath prepends the field's name and element index to the path of an error in a nested field.
 func (f *countedField) prefixPath(i int, err error) error {
 	bad, ok := err.(*fieldError)
 	if !ok {

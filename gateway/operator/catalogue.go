@@ -9,13 +9,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ErrLists says that lists would leave out what there is.
-var ErrLists = errors.New("the lists are being built anew: ask again in a while")
+// ErrLists reports that the read model is being rebuilt, so that a list would be incomplete.
+var ErrLists = errors.New("the lists are being rebuilt: try again later")
 
-// Catalogue answers the queries of the read model. Each list is in a fixed order and holds nothing but what the query
-// lets pass; next is the place to continue after, empty at the end, and MUST lie behind the one that was given. A
-// malformed place is readmodel.ErrPage. What was appended before the question SHOULD be in the answer; a catalogue that
-// cannot answer for what there is MUST say ErrLists.
+// Catalogue answers list queries from the read model.
+//
+// Each list has a fixed order and contains only rows that match the query. next is the cursor for
+// the following page, or empty on the last page, and MUST lie after the cursor in the query. A
+// malformed cursor yields readmodel.ErrPage. Results SHOULD reflect all events appended before the
+// query. A catalogue that cannot return complete results MUST return ErrLists.
 type Catalogue interface {
 	Jobs(ctx context.Context, q readmodel.JobQuery) (rows []*operatorv1.JobRow, next string, err error)
 	Pipelines(ctx context.Context, q readmodel.PipelineQuery) (rows []*operatorv1.Pipeline, next string, err error)
@@ -24,7 +26,7 @@ type Catalogue interface {
 	Modules(ctx context.Context, page readmodel.Page) (rows []*eventv1.ModuleAdmitted, next string, err error)
 }
 
-// Counts tells how many rows the lists have on all their pages.
+// Counts returns the total number of rows that match a query, over all pages.
 type Counts interface {
 	CountJobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv1.JobCount, error)
 	CountPipelines(ctx context.Context, q readmodel.PipelineQuery) ([]*operatorv1.PipelineCount, error)

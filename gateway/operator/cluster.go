@@ -8,29 +8,31 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// The refusals of a cluster.
+// Errors that a Cluster returns.
 var (
-	// ErrNoNode says that no member has this name.
-	ErrNoNode = errors.New("no such process in the cluster")
-	// ErrLastNode refuses to drain the one process that is left: nobody could take over its work.
-	ErrLastNode = errors.New("no other process could take over")
-	// ErrNodeSilent says that a process cannot be asked: it does not answer, or the way to it is cut.
-	ErrNodeSilent = errors.New("the process does not answer")
+	// ErrNoNode reports that no member has the given name.
+	ErrNoNode = errors.New("the cluster has no member with this name")
+	// ErrLastNode reports that a member cannot be drained because no other member could take over
+	// its work.
+	ErrLastNode = errors.New("no other member could take over the work")
+	// ErrNodeSilent reports that a member does not respond or is unreachable.
+	ErrNodeSilent = errors.New("the member does not respond")
 )
 
-// Cluster is the processes that share one log, as one of them sees it.
+// Cluster is one member's view of the processes that share a log.
 //
-// GetCluster MUST NOT wait for other processes. DrainNode MUST return when the process has agreed to hand over, not when it
-// has; for one that does so already it MUST say the same again.
+// GetCluster MUST NOT wait for other members. DrainNode MUST return as soon as the member has
+// agreed to hand over its work, without waiting for the handover. For a member that is already
+// draining, it MUST return the same response again.
 type Cluster interface {
 	GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error)
 	DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error)
 }
 
-// maxNode is how long the name of a process may be.
+// maxNode is the maximum length of a member's name, in bytes.
 const maxNode = 32
 
-// GetCluster shows how the processes that share the log split the work.
+// GetCluster returns the cluster's members and how the work is divided among them.
 func (a *API) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
 	if a.deps.Cluster == nil {
 		return nil, errNoCluster
@@ -38,13 +40,13 @@ func (a *API) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest)
 	return a.deps.Cluster.GetCluster(ctx, req)
 }
 
-// DrainNode has a process hand over its shards and workers.
+// DrainNode asks a member to hand over its shards and workers.
 func (a *API) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
 	if a.deps.Cluster == nil {
 		return nil, errNoCluster
 	}
 	if req.Node == "" || len(req.Node) > maxNode {
-		return nil, invalidField("node", fmt.Sprintf("want the name of a process, at most %d characters", maxNode))
+		return nil, invalidField("node", fmt.Sprintf("must be the name of a member, at most %d characters long", maxNode))
 	}
 	return a.deps.Cluster.DrainNode(ctx, req)
 }

@@ -14,7 +14,7 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// pair is a cluster of anna, who answers, bert, and carl, who does not.
+// fakeCluster has the members anna, which serves the API, bert, and carl, which does not respond.
 type fakeCluster struct{ drained map[string]bool }
 
 func (p fakeCluster) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {

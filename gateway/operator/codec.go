@@ -13,12 +13,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// errWire is a message that is none.
+// errWire reports a message that is not valid protobuf wire format.
 var errWire = errors.New("malformed protobuf")
 
-// strict reads requests as they were meant or not at all, in every protocol of the port: nothing is decoded that has more
-// elements than its bounds allow, and JSON has only fields and values of the schema, since people write it. Fields that
-// only a newer schema has are ignored in protobuf's binary form, which programs write.
+// strictDecoding installs codecs that validate requests in every protocol. A message that exceeds
+// repeatedLimits is not decoded. JSON, which people write by hand, may contain only fields and enum
+// values that the schema defines. In the binary format, which programs write, fields from a newer
+// schema are ignored.
 var strictDecoding = connect.WithHandlerOptions(
 	connect.WithCodec(binaryCodec{}), connect.WithCodec(jsonCodec{"json"}), connect.WithCodec(jsonCodec{"json; charset=utf-8"}),
 	connect.WithInterceptors(decodeErrorInterceptor{}),
@@ -69,7 +70,7 @@ func (jsonCodec) Unmarshal(data []byte, message any) error {
 		return err
 	}
 	if len(bytes.TrimSpace(data)) == 0 {
-		return errors.New("an empty text is no JSON object: send {}")
+		return errors.New("the request body is empty: send {} for a request without fields")
 	}
 	if err := checkJSON(data, m.ProtoReflect().Descriptor()); err != nil {
 		return embedRefusal(m, err)
@@ -80,14 +81,15 @@ func (jsonCodec) Unmarshal(data []byte, message any) error {
 func asMessage(v any) (proto.Message, error) {
 	m, ok := v.(proto.Message)
 	if !ok {
-		return nil, fmt.Errorf("%T is no message", v)
+		return nil, fmt.Errorf("%T is not a protobuf message", v)
 	}
 	return m, nil
 }
 
-// refusalField carries a refusal from the codec to the interceptor, in the message that was not decoded: of a codec's
-// error a client would see the text, but neither reason nor field. A client that sends this field is refused with its own
-// words.
+// refusalField is the number of the unknown field that carries a validation error from the codec to
+// the interceptor, inside the otherwise empty message. If the codec returned the error itself, the
+// client would get its text but no reason or field name. A client that sends this field merely gets
+// its own text back as an error.
 const refusalField = protowire.MaxValidNumber
 
 func embedRefusal(m proto.Message, err error) error {
@@ -122,7 +124,7 @@ func extractRefusal(message any) error {
 	return toConnect(invalidField(fields[0], fields[1]))
 }
 
-// reader refuses what the codecs refused.
+// decodeErrorInterceptor fails requests in which a codec has embedded a validation error.
 type decodeErrorInterceptor struct{}
 
 func (decodeErrorInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {

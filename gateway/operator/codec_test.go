@@ -17,7 +17,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestEveryRepeatedFieldHasABound walks all that a request may hold.
+// TestEveryRepeatedFieldHasABound visits every field that a request can contain.
 func TestEveryRepeatedFieldHasABound(t *testing.T) {
 	unused := map[protoreflect.FullName]bool{"shardy.event.v1.ChunkManifest.chunks": false}
 	for name := range repeatedLimits {
@@ -29,7 +29,7 @@ func TestEveryRepeatedFieldHasABound(t *testing.T) {
 	walk = func(m protoreflect.MessageDescriptor, above []protoreflect.FullName) {
 		for _, a := range above {
 			if a == m.FullName() {
-				t.Fatalf("%s contains itself: the walkers would follow it without end", a)
+				t.Fatalf("%s is recursive, which the validators do not support", a)
 			}
 		}
 		if c := countedTypes[m.FullName()]; c != nil && len(c.fields) > maxCounted {
@@ -38,7 +38,7 @@ func TestEveryRepeatedFieldHasABound(t *testing.T) {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
 			if f.IsMap() {
-				t.Errorf("%s: the walkers know no maps", f.FullName())
+				t.Errorf("%s is a map, which the validators do not support", f.FullName())
 			}
 			if f.Cardinality() == protoreflect.Repeated && repeatedLimits[f.FullName()] == 0 {
 				t.Errorf("%s has no bound", f.FullName())
@@ -66,7 +66,7 @@ func TestCheckJSONErrors(t *testing.T) {
 	for _, c := range []struct {
 		message proto.Message
 		text    string
-		want    string // of the refusal; empty: taken
+		want    string // error text, or empty if the request is valid
 	}{
 		{&operatorv1.DiscardDeadLettersRequest{}, `{"filter":{"tenant":"a"},"dry-run":true}`, "dry-run: unknown field; did you mean dry_run?"},
 		{&operatorv1.DiscardDeadLettersRequest{}, `{"filter":{"tennant":"a"}}`, "filter.tennant: unknown field; did you mean tenant?"},
@@ -75,13 +75,13 @@ func TestCheckJSONErrors(t *testing.T) {
 		{&operatorv1.DiscardDeadLettersRequest{}, `{"filter":{},"dryRun":true,"pageToken":""}`, ""},
 		{&operatorv1.DiscardDeadLettersRequest{}, `{"filter":{"from_us":"12","kind":"JOB_KIND_STRESS"},"dry_run":true,"page_token":null}`, ""},
 		{&operatorv1.DiscardDeadLettersRequest{}, `{"filter":null,"ids":{"ids":[]},"limit":1e2}`, ""},
-		{&operatorv1.DiscardDeadLettersRequest{}, `{"reason":{"why":"?"}}`, "reason: is a single value, not an object or a list"},
+		{&operatorv1.DiscardDeadLettersRequest{}, `{"reason":{"why":"?"}}`, "reason: must be a single value, not an object or a list"},
 		{&operatorv1.DiscardDeadLettersRequest{}, `{"\u001b[2J":1}`, `"\x1b[2J": unknown field`},
 		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[{},{"spec":{"labels":[{"kye":"a"}]}}]}`, "jobs[1].spec.labels[0].kye: unknown field"},
 		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[` + many(256, "{}") + `]}`, ""},
-		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[` + many(257, "{}") + `]}`, "jobs: at most 256 of them"},
-		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[{"spec":{"output":{"shape":[` + many(65, "1") + `]}}}]}`, "jobs[0].spec.output.shape: at most 64 of them"},
-		{&operatorv1.SubmitJobsRequest{}, `[]`, "request: is a single value, not an object or a list"},
+		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[` + many(257, "{}") + `]}`, "jobs: must have at most 256 entries"},
+		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[{"spec":{"output":{"shape":[` + many(65, "1") + `]}}}]}`, "jobs[0].spec.output.shape: must have at most 64 entries"},
+		{&operatorv1.SubmitJobsRequest{}, `[]`, "request: must be a single value, not an object or a list"},
 	} {
 		err := checkJSON([]byte(c.text), c.message.ProtoReflect().Descriptor())
 		got := ""
@@ -120,10 +120,10 @@ func TestCountWireErrors(t *testing.T) {
 		want    string
 	}{
 		"jobs":           {&operatorv1.SubmitJobsRequest{}, bytes.Repeat([]byte{0x0a, 0}, 256), ""},
-		"a job too many": {&operatorv1.SubmitJobsRequest{}, bytes.Repeat([]byte{0x0a, 0}, 257), "jobs: at most 256 of them"},
+		"a job too many": {&operatorv1.SubmitJobsRequest{}, bytes.Repeat([]byte{0x0a, 0}, 257), "jobs: must have at most 256 entries"},
 		"shape":          {&operatorv1.SubmitJobsRequest{}, encode(shaped(64)), ""},
-		"long shape":     {&operatorv1.SubmitJobsRequest{}, encode(shaped(65)), "jobs[1].spec.output.shape: at most 64 of them"},
-		"ids in pieces":  {&operatorv1.DiscardDeadLettersRequest{}, append(bytes.Clone(chosen), chosen...), "ids: comes twice"},
+		"long shape":     {&operatorv1.SubmitJobsRequest{}, encode(shaped(65)), "jobs[1].spec.output.shape: must have at most 64 entries"},
+		"ids in pieces":  {&operatorv1.DiscardDeadLettersRequest{}, append(bytes.Clone(chosen), chosen...), "ids: occurs more than once"},
 		"newer field":    {&operatorv1.SubmitJobsRequest{}, newer, ""},
 		"junk":           {&operatorv1.SubmitJobsRequest{}, []byte("\xff\xff"), errWire.Error()},
 	} {
@@ -138,7 +138,7 @@ func TestCountWireErrors(t *testing.T) {
 	}
 }
 
-// FuzzCountWire: what passes the count and can be decoded keeps the bounds everywhere.
+// FuzzCountWire checks that a message that passes countWire and decodes respects all limits.
 func FuzzCountWire(f *testing.F) {
 	full, err := proto.Marshal(&operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{{Spec: &eventv1.JobSpec{
 		Labels: []*eventv1.Label{{Key: "a"}}, Output: &eventv1.OutputSpec{Shape: []uint64{1, 1 << 40}},
@@ -160,7 +160,8 @@ func FuzzCountWire(f *testing.F) {
 	})
 }
 
-// FuzzCheckJSON: what passes and can be decoded keeps the bounds, and nothing of it was dropped.
+// FuzzCheckJSON checks that a message that passes checkJSON has no unknown fields and, if it
+// decodes, respects all limits.
 func FuzzCheckJSON(f *testing.F) {
 	f.Add(`{"jobs":[{"spec":{"labels":[{"key":"a"}],"output":{"shape":["1"],"dtype":"ELEMENT_TYPE_U8"}}}]}`)
 	f.Add(`{"filter":{"reasons":[3]},"dryRun":true}`)

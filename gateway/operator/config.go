@@ -15,54 +15,61 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 )
 
-// ErrConfig refuses a configuration.
+// ErrConfig is wrapped by all errors that report an invalid configuration.
 var ErrConfig = errors.New("operator API configuration")
 
-// Role is what a token's bearer may do. See procedures.go for the whole table.
+// Role determines which procedures the bearer of a token may call. The full table is in
+// procedures.go.
 type Role string
 
-// The roles.
+// The roles that a token can have.
 const (
-	Admin    Role = "admin"    // everything
-	Operator Role = "operator" // all tenants' work, workers and dead letters; neither the policy nor answers of ringers
-	Client   Role = "client"   // the work of its own tenants
-	Viewer   Role = "viewer"   // reads all, but no content
+	Admin Role = "admin" // may do everything
+	// manages all tenants' work, workers and dead letters, but cannot change the policy or see
+	// ringers' answers
+	Operator Role = "operator"
+	Client   Role = "client" // submits and manages the work of its own tenants
+	Viewer   Role = "viewer" // may read everything except inputs and outputs
 )
 
-// Token is a bearer's right. The secret itself is never stored.
+// Token describes a bearer token and its rights. The secret itself is never stored.
 type Token struct {
-	Name    string   // who it is, for the record: at most 64 characters
-	SHA256  string   // of the secret, hex
-	Role    Role     //
-	Tenants []string // of a client, at least one
+	Name    string // identifies the bearer in recorded events; at most 64 characters
+	SHA256  string // hash of the secret, in hexadecimal
+	Role    Role
+	Tenants []string // for clients only, which need at least one
 }
 
-// HashToken is what a configuration stores of a secret.
+// HashToken returns the value of Token.SHA256 for a secret.
 func HashToken(secret string) string {
 	sum := sha256.Sum256([]byte(secret))
 	return hex.EncodeToString(sum[:])
 }
 
-// Config describes the API. The zero value means the defaults.
+// Config configures the API. Zero fields take their defaults.
 type Config struct {
-	// Listen is the address that the handler is served on. Without tokens it must be a loopback address: then
-	// everyone on this machine is an admin.
+	// Listen is the address on which the handler is served. Without tokens it must be a loopback
+	// address, because every caller is then an admin.
 	Listen string
 	Tokens []Token
 
-	MaxRequestBytes int             // of one decoded request. Default 20 MiB, at least 64 KiB
-	MaxRequests     int             // at work at once, streams aside. Default 512
-	MaxStreams      int             // watches, downloads and tails at once. Default 1,024
-	MaxStreamsToken int             // the same, of one token. Default 256
-	WatchQueue      int             // updates that a watch may lag behind. Default 65,536
-	RequestRate     float64         // requests a second and token; without tokens there is no limit. Default 5,000; negative: none
-	RequestBurst    int             // Default twice RequestRate
-	ReadTimeout     time.Duration   // for a request's body. Default 30 s
-	WriteTimeout    time.Duration   // for one write of a reply. Default 30 s
-	Heartbeat       time.Duration   // a stream says something at least so often: proxies cut quiet ones. Default 15 s
-	Trials          int             // module admissions at once. Default 2
-	MaxModuleMemory uint64          // of an admitted module, in bytes. Default 512 MiB, at most 2 GiB
-	Visitors        AnonymousLimits // limits of LedgerService, which needs no token
+	MaxRequestBytes int // Maximum size of a decoded request. Default 20 MiB, at least 64 KiB.
+	MaxRequests     int // Concurrent requests, not counting streams. Default 512.
+	MaxStreams      int // Concurrent watches, downloads and tails. Default 1,024.
+	MaxStreamsToken int // Concurrent streams per token. Default 256.
+	WatchQueue      int // Updates by which a watch may fall behind. Default 65,536.
+	// RequestRate is in requests per second per token. Default 5,000. There is no limit if it is
+	// negative or if there are no tokens.
+	RequestRate  float64
+	RequestBurst int           // Default twice RequestRate.
+	ReadTimeout  time.Duration // Time to read a request's body. Default 30 s.
+	WriteTimeout time.Duration // Time for each write of a response. Default 30 s.
+	// Heartbeat is the longest time that a stream stays idle, because proxies close idle
+	// connections. Default 15 s.
+	Heartbeat       time.Duration
+	Trials          int             // Concurrent module validations. Default 2.
+	MaxModuleMemory uint64          // Memory that a module may need, in bytes. Default 512 MiB, at most 2 GiB.
+	Visitors        AnonymousLimits // Limits for LedgerService, which needs no token.
 }
 
 func orDefault[T comparable](v *T, def T) {
@@ -89,12 +96,12 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports the first value that is out of range.
+// Validate returns an error that wraps ErrConfig if the configuration is invalid.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	for name, bad := range map[string]bool{
 		"max request bytes": c.MaxRequestBytes < 64<<10, "max requests": c.MaxRequests < 1,
-		"max streams": c.MaxStreams < 1, "max streams of a token": c.MaxStreamsToken < 1,
+		"max streams": c.MaxStreams < 1, "max streams per token": c.MaxStreamsToken < 1,
 		"watch queue": c.WatchQueue < 1, "request rate": math.IsNaN(c.RequestRate) || math.IsInf(c.RequestRate, 0), "request burst": c.RequestRate > 0 && c.RequestBurst < 1,
 		"read timeout": c.ReadTimeout < 0, "write timeout": c.WriteTimeout < 0, "heartbeat": c.Heartbeat < 0, "trials": c.Trials < 1,
 		"module memory": c.MaxModuleMemory < 64<<20 || c.MaxModuleMemory > link.MaxMemory,
@@ -116,7 +123,7 @@ func (c Config) Validate() error {
 		}
 		sum := strings.ToLower(t.SHA256)
 		if seen[t.Name] || seen[sum] {
-			return fmt.Errorf("%w: token %q: name or secret is there twice", ErrConfig, t.Name)
+			return fmt.Errorf("%w: token %q has the same name or secret as another token", ErrConfig, t.Name)
 		}
 		seen[t.Name], seen[sum] = true, true
 	}
@@ -125,16 +132,16 @@ func (c Config) Validate() error {
 
 func (t Token) validate() error {
 	if t.Name == "" || len(t.Name) > 64 {
-		return fmt.Errorf("%w: a token's name has 1 to 64 characters", ErrConfig)
+		return fmt.Errorf("%w: a token's name must have 1 to 64 characters", ErrConfig)
 	}
 	if sum, err := hex.DecodeString(t.SHA256); err != nil || len(sum) != sha256.Size {
-		return fmt.Errorf("%w: token %q: not a SHA-256 in hex", ErrConfig, t.Name)
+		return fmt.Errorf("%w: token %q: the hash must be a SHA-256 in hexadecimal", ErrConfig, t.Name)
 	}
 	if !slices.Contains([]Role{Admin, Operator, Client, Viewer}, t.Role) {
 		return fmt.Errorf("%w: token %q: unknown role %q", ErrConfig, t.Name, t.Role)
 	}
 	if (t.Role == Client) != (len(t.Tenants) > 0) {
-		return fmt.Errorf("%w: token %q: clients, and only they, have tenants", ErrConfig, t.Name)
+		return fmt.Errorf("%w: token %q: a client token must have tenants, and other roles must have none", ErrConfig, t.Name)
 	}
 	for _, tenant := range t.Tenants {
 		if err := checkTenant(tenant); err != nil {
@@ -144,7 +151,8 @@ func (t Token) validate() error {
 	return nil
 }
 
-// loopback reports whether the host of an address (with or without port) can only mean this machine.
+// loopback reports whether an address, with or without a port, is localhost or a loopback IP
+// address.
 func loopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// tellRounds follows the rounds of a job by one fact.
+// applyToRounds updates the summary of a job's rounds with one fact.
 func applyToRounds(rounds []*operatorv1.DeadLetterRound, f events.Fact, atUs int64) []*operatorv1.DeadLetterRound {
 	if len(rounds) == 0 {
 		if f, ok := f.(*eventv1.JobSubmitted); ok {
@@ -37,7 +37,7 @@ func applyToRounds(rounds []*operatorv1.DeadLetterRound, f events.Fact, atUs int
 	return rounds
 }
 
-// letter is the job as a row of the dead letters.
+// deadLetter returns the job as a row of the dead letter list.
 func (v *jobView) deadLetter() *operatorv1.DeadLetter {
 	j := v.job
 	return &operatorv1.DeadLetter{
@@ -51,7 +51,7 @@ func (v *jobView) isDeadLetter() bool {
 	return v.job.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED
 }
 
-// wasLetter also counts the discarded: their story can still be read.
+// isDeadLetterOrDiscarded also accepts discarded dead letters, whose history can still be read.
 func (v *jobView) isDeadLetterOrDiscarded() bool {
 	return v.isDeadLetter() || v.job.State == operatorv1.JobState_JOB_STATE_DISCARDED
 }
@@ -64,7 +64,8 @@ func (v *jobView) notDeadLetterError() error {
 	return err
 }
 
-// DescribeDeadLetter shows a dead letter, or one that was discarded, with its job and the history of all attempts.
+// DescribeDeadLetter returns a current or discarded dead letter with its job and the history of all
+// attempts.
 func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDeadLetterRequest) (*operatorv1.DescribeDeadLetterResponse, error) {
 	c := callerOf(ctx)
 	v, err := a.readJob(ctx, c, req.Id)
@@ -89,7 +90,8 @@ func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDe
 	return res, nil
 }
 
-// payloads lists the content that belongs to a job, by name where the caller may read it.
+// payloads lists the job's input and outputs. An entry includes the blob reference only if the
+// caller may read the blob.
 func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 	show := func(p *operatorv1.DeadLetterPayload, ref *eventv1.BlobRef, readable bool) *operatorv1.DeadLetterPayload {
 		if p.Readable = readable; readable {
@@ -108,20 +110,21 @@ func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 	return list
 }
 
-// readsOutputs reports whether the caller may read what slots returned: not before nobody computes the job any more,
-// but for admins.
+// canReadOutputs reports whether the caller may read the outputs of the job's slots. Admins always
+// may. Operators and clients may once the job can no longer be computed again.
 func (v *jobView) canReadOutputs(c *caller) bool {
 	return c.hasRole(byAdmin) || secrecy.Ends(v.job.State) && c.hasRole(submitters)
 }
 
-// DownloadPayload streams the input of a dead letter, or what one of its slots returned.
+// DownloadPayload streams the input of a dead letter, or the output of one of its slots.
 func (a *API) DownloadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, out *connect.ServerStream[operatorv1.DownloadPayloadResponse]) error {
 	return a.ReadPayload(ctx, req, func(part []byte) error {
 		return out.Send(&operatorv1.DownloadPayloadResponse{Data: part})
 	})
 }
 
-// ReadPayload hands the content to send in parts of at most 256 KiB; an empty content is one empty part.
+// ReadPayload is DownloadPayload for callers in this process. It passes the content to send in
+// parts of at most 256 KiB. Empty content is sent as one empty part.
 func (a *API) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, send func(part []byte) error) error {
 	c := callerOf(ctx)
 	v, err := a.readJob(ctx, c, req.Id)

@@ -14,7 +14,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// replay decides a log again. The workers of these worlds sign nothing, so the evidence is left out.
+// replay audits a log by replaying its commands. It skips the signatures, because the fake workers
+// do not sign.
 func replay(t *testing.T, log events.Log) audit.Report {
 	t.Helper()
 	r, err := audit.Replay(t.Context(), log, audit.Options{SkipEvidence: true})
@@ -24,7 +25,7 @@ func replay(t *testing.T, log events.Log) audit.Report {
 	return r
 }
 
-// replays holds that everything in the world's log follows from the commands that it records.
+// wantCleanReplay checks that every fact in the log follows from the recorded commands.
 func wantCleanReplay(t *testing.T, w *operatortest.World) {
 	t.Helper()
 	if r := replay(t, w.Log); !r.Clean() || r.Commands == 0 {
@@ -32,7 +33,8 @@ func wantCleanReplay(t *testing.T, w *operatortest.World) {
 	}
 }
 
-// forge copies a log, and changes the facts of one type on the way, digests included.
+// forge returns a copy of a log in which the facts of one type are modified and their digests
+// updated.
 func forge[F events.Fact](t *testing.T, from events.Log, change func(F)) *memlog.Log {
 	t.Helper()
 	to := memlog.New()
@@ -72,8 +74,8 @@ func forge[F events.Fact](t *testing.T, from events.Log, change func(F)) *memlog
 	return to
 }
 
-// TestAuditDecidesDeadLettersAgain: requeues, discards, edits and reopened chunks follow from their commands, and a
-// forger who changes one of them is found.
+// Requeues, discards, edits and reopened chunks replay cleanly, and the audit detects a forgery of
+// any of them.
 func TestAuditReplaysDeadLetterCommands(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
@@ -94,16 +96,16 @@ func TestAuditReplaysDeadLetterCommands(t *testing.T) {
 	awaitPipelineEnd(t, alice, id)
 	wantCleanReplay(t, w)
 	for name, log := range map[string]*memlog.Log{
-		"the replacement": forge(t, w.Log, func(f *eventv1.JobDiscarded) { f.ReplacedBy = id }),
-		"the round":       forge(t, w.Log, func(f *eventv1.JobRequeued) { f.Round++ }),
-		"what is edited":  forge(t, w.Log, func(f *eventv1.JobSubmitted) { f.Spec.ReplacedRound++ }),
-		"the chunk's job": forge(t, w.Log, func(f *eventv1.ChunksReopened) { f.Chunks[0].Job = id }),
-		"whether it was": forge(t, w.Log, func(f *eventv1.ChunksReopened) {
+		"the replacement":    forge(t, w.Log, func(f *eventv1.JobDiscarded) { f.ReplacedBy = id }),
+		"the round":          forge(t, w.Log, func(f *eventv1.JobRequeued) { f.Round++ }),
+		"the replaced round": forge(t, w.Log, func(f *eventv1.JobSubmitted) { f.Spec.ReplacedRound++ }),
+		"the chunk's job":    forge(t, w.Log, func(f *eventv1.ChunksReopened) { f.Chunks[0].Job = id }),
+		"the hole flag": forge(t, w.Log, func(f *eventv1.ChunksReopened) {
 			f.Chunks[0].Hole = !f.Chunks[0].Hole
 		}),
 	} {
 		if r := replay(t, log); r.Clean() {
-			t.Errorf("nobody finds that %s was changed", name)
+			t.Errorf("the audit did not detect that %s was changed", name)
 		}
 	}
 }

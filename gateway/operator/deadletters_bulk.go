@@ -19,22 +19,23 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Bounds of what is done to many dead letters at once.
+// Limits of bulk operations on dead letters.
 const (
-	MaxLetters        = 10_000 // of one call
-	defaultBulkLimit  = 1000   // of a filter without a limit
-	bulkConcurrency   = 64     // commands on their way: far below what mailboxes hold
+	MaxLetters        = 10_000 // dead letters per call
+	defaultBulkLimit  = 1000   // used for a filter without a limit
+	bulkConcurrency   = 64     // commands in flight; far below the capacity of a mailbox
 	busyTimeout       = 5 * time.Second
 	busyRetryInterval = 20 * time.Millisecond
 )
 
-// letterAct is what is done to each of many dead letters.
+// bulkAction is the action that a bulk operation applies to each dead letter.
 type bulkAction struct {
-	check   func(ctx context.Context, v *jobView) error // why it cannot be done to this one
+	check   func(ctx context.Context, v *jobView) error // returns an error if the action is not possible for this job
 	command func(v *jobView) *eventv1.Command
 }
 
-// RequeueDeadLetters opens a new round for each, as far as its pipeline still waits for it.
+// RequeueDeadLetters opens a new round for each selected dead letter. A pipeline's chunk is
+// requeued only if the pipeline still waits for it.
 func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
 	by := callerOf(ctx).name
 	pipelines := pipelineCache{api: a}
@@ -58,7 +59,7 @@ func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDea
 	return &operatorv1.RequeueDeadLettersResponse{Outcomes: outcomes, Matched: uint32(len(outcomes)), NextPageToken: next}, nil
 }
 
-// DiscardDeadLetters gives each up for good.
+// DiscardDeadLetters permanently discards each selected dead letter.
 func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDeadLettersRequest) (*operatorv1.DiscardDeadLettersResponse, error) {
 	by := callerOf(ctx).name
 	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
@@ -76,7 +77,7 @@ func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDea
 	return &operatorv1.DiscardDeadLettersResponse{Outcomes: outcomes, Matched: uint32(len(outcomes)), NextPageToken: next}, nil
 }
 
-// chosen is which dead letters a request means.
+// bulkSelection selects the dead letters of a bulk request, either by id or by filter.
 type bulkSelection struct {
 	ids    *operatorv1.DeadLetterIds
 	filter *operatorv1.DeadLetterFilter
@@ -84,14 +85,15 @@ type bulkSelection struct {
 	token  string
 }
 
-// find lists the ids that are meant, in the order of the request or of the list.
+// resolve returns the selected ids, in the order of the request or of the list, and the token for
+// the next page.
 func (w *bulkSelection) resolve(ctx context.Context, a *API) (ids []string, next string, err error) {
 	switch {
 	case w.ids != nil:
 		ids, err = w.explicitIDs()
 		return ids, "", err
 	case w.filter == nil:
-		return nil, "", invalidField("which", "name ids or a filter; an empty filter means all")
+		return nil, "", invalidField("which", "set either ids or filter; an empty filter selects all dead letters")
 	case w.limit > MaxLetters:
 		return nil, "", invalidField("limit", "at most 10,000")
 	}
@@ -125,25 +127,26 @@ func (w *bulkSelection) explicitIDs() ([]string, error) {
 	ids := w.ids.Ids
 	switch {
 	case len(ids) == 0 || len(ids) > MaxLetters:
-		return nil, invalidField("ids", "1 to 10,000 of them")
+		return nil, invalidField("ids", "must have 1 to 10,000 entries")
 	case w.limit != 0 || w.token != "":
-		return nil, invalidField("limit", "belongs to a filter, and so does page_token")
+		return nil, invalidField("limit", "limit and page_token are allowed only with a filter")
 	}
 	seen := make(map[string]bool, len(ids))
 	for _, id := range ids {
 		if seen[id] {
-			return nil, invalidField("ids", "one is there twice")
+			return nil, invalidField("ids", "contains an id more than once")
 		}
 		seen[id] = true
 	}
 	return ids, nil
 }
 
-// settleLetters does something to many dead letters, a bounded number at once. Each is done or refused on its own; the
-// whole fails only with the request.
+// applyBulk applies an action to the selected dead letters with bounded concurrency. Each dead
+// letter succeeds or fails on its own. The call as a whole fails only if the request is invalid,
+// cannot be resolved or is cancelled.
 func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction) ([]*operatorv1.DeadLetterOutcome, string, error) {
 	if !callerOf(ctx).hasRole(submitters) {
-		return nil, "", errRole // nobody came through the gate
+		return nil, "", errRole // An in-process caller did not use Act.
 	}
 	if err := checkReason(reason, !dry); err != nil {
 		return nil, "", err
@@ -164,7 +167,7 @@ func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string,
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return nil, "", err // what was done is done: a repeat finds the rest
+		return nil, "", err // Completed actions stand; repeating the request handles the rest.
 	}
 	return outcomes, next, nil
 }
@@ -189,7 +192,8 @@ func (a *API) applyToDeadLetter(ctx context.Context, id string, dry bool, act bu
 	return out
 }
 
-// insist repeats a command for a while when a mailbox is full.
+// doWithRetry sends a command, and retries for up to busyTimeout while the entity's mailbox is
+// full.
 func (a *API) doWithRetry(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
 	for end := time.Now().Add(busyTimeout); ; {
 		reply, err := a.deps.Orchestrator.Do(ctx, to, cmd)
@@ -202,8 +206,8 @@ func (a *API) doWithRetry(ctx context.Context, to actors.Address, cmd *eventv1.C
 	}
 }
 
-// Refusal is how a client is told of an error: the Connect code, the typed reason and the text. What is internal is
-// logged and not told.
+// Refusal returns the Connect code, the typed reason and the message that a client would receive
+// for an error. The text of an internal error is logged and not returned.
 func Refusal(err error) (code connect.Code, reason, detail string) {
 	_, reason = classify(err)
 	err = toConnect(err)
@@ -213,10 +217,11 @@ func Refusal(err error) (code connect.Code, reason, detail string) {
 	return connect.CodeOf(err), reason, err.Error()
 }
 
-// maxBook bounds the pipelines that a call remembers.
+// maxCachedPipelines is the maximum size of a pipelineCache.
 const maxCachedPipelines = 64
 
-// pipelineBook remembers the pipelines that one call meets, as they were when it met them first.
+// pipelineCache holds the pipelines that one call reads, in the state in which they were first
+// read. It is emptied when it is full.
 type pipelineCache struct {
 	api *API
 
@@ -245,8 +250,9 @@ func (b *pipelineCache) read(ctx context.Context, id string) (*pipelineView, err
 	return p.view, p.err
 }
 
-// refuse says why the pipeline of a dead letter does not wait for a job in its place. The pipeline itself has the last
-// word: it cancels a job that comes too late.
+// checkChunkOpen returns an error if the dead letter's pipeline no longer accepts successor as the
+// job for that chunk. The check is advisory: the pipeline makes the final decision and cancels a
+// job that comes too late.
 func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successor string) error {
 	spec := v.job.Spec
 	if spec.Pipeline == "" {
@@ -260,13 +266,13 @@ func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successo
 		return fmt.Errorf("%w: %s is %s", pipeline.ErrEnded, spec.Pipeline, plain(p.p.State.String(), "PIPELINE_STATE_"))
 	}
 	if spec.Stage != p.p.Stage || p.idle {
-		return fmt.Errorf("%w: %s has gone on without chunk %d of stage %d", errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)
+		return fmt.Errorf("%w: %s has continued without chunk %d of stage %d", errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)
 	}
 	if p.outputs[spec.Chunk] != nil {
-		return fmt.Errorf("%w: chunk %d has its output", errChunk, spec.Chunk)
+		return fmt.Errorf("%w: chunk %d already has an output", errChunk, spec.Chunk)
 	}
 	if c, ok := p.claims[spec.Chunk]; ok && c.Job != v.job.Id && c.Job != successor {
-		return fmt.Errorf("%w: job %s stands for chunk %d", errChunk, c.Job, spec.Chunk)
+		return fmt.Errorf("%w: job %s now computes chunk %d", errChunk, c.Job, spec.Chunk)
 	}
 	return nil
 }

@@ -19,10 +19,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// editPatience is how long the second step of an edit may take after its client has gone.
+// discardTimeout limits the second step of an edit, which discards the dead letter and continues
+// even if the client disconnects.
 const discardTimeout = 10 * time.Second
 
-// editedJob is a dead letter and the job that shall take its place.
+// editedJob is a dead letter together with the job that is to replace it.
 type editedJob struct {
 	old    *jobView
 	id     string
@@ -30,14 +31,17 @@ type editedJob struct {
 	policy *eventv1.JobPolicy
 }
 
-// EditDeadLetter submits a job that differs from a dead letter in what was edited, and then discards the dead letter.
-// The new job's id follows from the dead letter, its round and the edit: whoever repeats an edit that was cut short, or
-// was done, finds the same job. A dead letter that somebody else requeues or discards between the two steps keeps its
-// own course, and the new job is cancelled; of a pipeline's chunk the pipeline decides which of the two goes on.
+// EditDeadLetter submits an edited copy of a dead letter as a new job, and then discards the dead
+// letter.
+//
+// The new job's id is derived from the dead letter, its round and the edit, so repeating an
+// interrupted or completed edit yields the same job. If another caller requeues or discards the
+// dead letter between the two steps, that action stands and the new job is cancelled. For a
+// pipeline's chunk, the pipeline decides which of the two jobs continues.
 func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
 	c := callerOf(ctx)
 	if !c.hasRole(submitters) {
-		return nil, errRole // nobody came through the gate
+		return nil, errRole // An in-process caller did not use Act.
 	}
 	if err := checkReason(req.Reason, !req.DryRun); err != nil {
 		return nil, err
@@ -58,7 +62,7 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	}
 	if !v.isDeadLetter() {
 		if v.job.ReplacedBy == e.id {
-			return res, nil // a repeat
+			return res, nil // The edit was already applied.
 		}
 		return nil, v.notDeadLetterError()
 	}
@@ -72,7 +76,8 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	return res, a.replace(ctx, e, c.name, req.Reason)
 }
 
-// prepareEdit makes the job, and checks it as if it were submitted. What is only tried is not stored.
+// prepareEdit builds the replacement job and validates it like a new submission. A dry run stores
+// nothing.
 func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *operatorv1.DeadLetterEdit, dry bool) (*editedJob, error) {
 	if v.job.Spec.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return nil, errRinger
@@ -102,15 +107,15 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 		return nil, invalidField("edit", "changes nothing: requeue the dead letter instead")
 	}
 	e.spec.Replaces, e.spec.ReplacedRound = v.job.Id, v.job.Round
-	e.spec.RequestId = "" // it names the old job
+	e.spec.RequestId = "" // The request id identifies the old job.
 	e.id, err = editID(v, e.spec, edit.GetOverrides())
 	return e, err
 }
 
-// edited is a spec with the fields of the edit that are set.
+// applyEdit returns a copy of the spec with the fields that are set in the edit replaced.
 func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.JobSpec {
 	spec := proto.CloneOf(old)
-	spec.Replaces, spec.ReplacedRound = "", 0 // of an edit before
+	spec.Replaces, spec.ReplacedRound = "", 0 // left from an earlier edit
 	if edit == nil {
 		return spec
 	}
@@ -141,15 +146,16 @@ func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.J
 	return spec
 }
 
-// prepareEditedInput stores the payload, or checks that the input is there.
+// prepareEditedInput stores the edit's payload, or checks that the referenced input exists. A dry
+// run only hashes the payload.
 func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64, dry bool) error {
 	payload := edit.GetPayload()
 	if len(payload) > 0 && edit.GetInput() != nil {
-		return invalidField("payload", "give the payload or the input, not both")
+		return invalidField("payload", "set either payload or input, not both")
 	}
 	if len(payload) > 0 && dry {
 		if uint64(len(payload)) > limit {
-			return invalidField("payload", "above the deployment's max_input_bytes")
+			return invalidField("payload", "exceeds the deployment's max_input_bytes")
 		}
 		sum := sha256.Sum256(payload)
 		spec.Input = &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(payload))}
@@ -161,7 +167,8 @@ func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edi
 	return a.prepareInput(ctx, spec, payload, limit)
 }
 
-// editID is the same for the same edit of the same round.
+// editID returns the id of the replacement job, which is the same for the same edit of the same
+// round.
 func editID(v *jobView, spec *eventv1.JobSpec, overrides *operatorv1.PolicyOverrides) (string, error) {
 	parts := [][]byte{[]byte("edit"), []byte(v.job.Id), binary.BigEndian.AppendUint32(nil, v.job.Round)}
 	for _, m := range []proto.Message{spec, overrides} {
@@ -177,7 +184,8 @@ func editID(v *jobView, spec *eventv1.JobSpec, overrides *operatorv1.PolicyOverr
 	return events.DeriveEntityID(parts...), nil
 }
 
-// replace submits the new job and discards the old one. The second step is taken even when the client has gone.
+// replace submits the new job and discards the old one. The second step runs even if the client has
+// disconnected.
 func (a *API) replace(ctx context.Context, e *editedJob, by, reason string) error {
 	reply, err := a.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{
 		SubmitJob: &eventv1.SubmitJob{Spec: e.spec, Policy: e.policy},
@@ -203,7 +211,7 @@ func (a *API) replace(ctx context.Context, e *editedJob, by, reason string) erro
 	return errors.Join(err, cerr)
 }
 
-// changes lists what differs between the two jobs, for people.
+// changes lists the differences between the old and the new job, formatted for display.
 func (e *editedJob) changes() []*operatorv1.FieldChange {
 	var list []*operatorv1.FieldChange
 	before, after := e.old.job.Spec, e.spec

@@ -48,13 +48,13 @@ func TestEditedJobIsANewJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after := lastNonWorkerPosition(t, w); after != before {
-		t.Errorf("a dry run took the log from %d to %d", before, after)
+		t.Errorf("a dry run advanced the log from %d to %d", before, after)
 	}
 	_, err = bob.EditDeadLetter(t.Context(), editOf(id, edit))
 	wantCode(t, "another tenant's edit", err, connect.CodeNotFound, "NOT_FOUND")
 	_, err = eye.EditDeadLetter(t.Context(), editOf(id, edit))
 	wantCode(t, "a viewer's edit", err, connect.CodePermissionDenied, "ROLE")
-	for range 2 { // the second finds what the first has done
+	for range 2 { // The second call repeats the first.
 		did, err := alice.EditDeadLetter(t.Context(), editOf(id, edit))
 		if err != nil || !proto.Equal(did, would) {
 			t.Fatalf("%v, %v, want %v", did, err, would)
@@ -83,7 +83,7 @@ func TestEditedJobIsANewJob(t *testing.T) {
 		t.Errorf("new job %v, %v", next, err)
 	}
 	_, err = alice.EditDeadLetter(t.Context(), editOf(id, &operatorv1.DeadLetterEdit{Priority: proto.Int32(7)}))
-	wantCode(t, "another edit of what was replaced", err, connect.CodeNotFound, "NOT_FOUND")
+	wantCode(t, "another edit of a replaced job", err, connect.CodeNotFound, "NOT_FOUND")
 	if again := submit(t, alice, job); again[0] != id {
 		t.Errorf("the request id names job %s now", again[0])
 	}
@@ -110,28 +110,28 @@ func TestInvalidEdits(t *testing.T) {
 		code   connect.Code
 		reason string
 	}{
-		"no edit":         {alice, id, nil, connect.CodeInvalidArgument, "INVALID"},
-		"an empty one":    {alice, id, &operatorv1.DeadLetterEdit{}, connect.CodeInvalidArgument, "INVALID"},
-		"the same":        {alice, id, &operatorv1.DeadLetterEdit{FuelLimit: proto.Uint64(1000), Module: module}, connect.CodeInvalidArgument, "INVALID"},
-		"no fuel":         {alice, id, &operatorv1.DeadLetterEdit{FuelLimit: proto.Uint64(0)}, connect.CodeInvalidArgument, "INVALID"},
-		"endless fuel":    {alice, id, &operatorv1.DeadLetterEdit{FuelLimit: proto.Uint64(1 << 63)}, connect.CodeInvalidArgument, "INVALID"},
-		"unknown module":  {alice, id, &operatorv1.DeadLetterEdit{Module: unknown}, connect.CodeFailedPrecondition, "MODULE_UNKNOWN"},
-		"short module":    {alice, id, &operatorv1.DeadLetterEdit{Module: []byte{}}, connect.CodeInvalidArgument, "INVALID"},
-		"unknown input":   {alice, id, &operatorv1.DeadLetterEdit{Input: &eventv1.BlobRef{Sha256: unknown, Size: 1}}, connect.CodeFailedPrecondition, "BLOB_UNKNOWN"},
-		"two inputs":      {alice, id, &operatorv1.DeadLetterEdit{Input: &eventv1.BlobRef{Sha256: unknown, Size: 1}, Payload: []byte("x")}, connect.CodeInvalidArgument, "INVALID"},
-		"giant payload":   {alice, id, &operatorv1.DeadLetterEdit{Payload: make([]byte, 16<<20+1)}, connect.CodeInvalidArgument, "INVALID"},
-		"tier 4":          {alice, id, &operatorv1.DeadLetterEdit{MinTier: proto.Uint32(4)}, connect.CodeInvalidArgument, "INVALID"},
-		"absurd memory":   {alice, id, &operatorv1.DeadLetterEdit{MinMemoryBytes: proto.Uint64(1 << 60)}, connect.CodeInvalidArgument, "INVALID"},
-		"absurd priority": {alice, id, &operatorv1.DeadLetterEdit{Priority: proto.Int32(1 << 30)}, connect.CodeInvalidArgument, "INVALID"},
-		"many labels":     {alice, id, &operatorv1.DeadLetterEdit{Labels: &operatorv1.LabelList{Labels: make([]*eventv1.Label, 17)}}, connect.CodeInvalidArgument, "INVALID"},
-		"escapes":         {alice, id, &operatorv1.DeadLetterEdit{Labels: &operatorv1.LabelList{Labels: []*eventv1.Label{{Key: "\x1b[2J"}}}}, connect.CodeInvalidArgument, "INVALID"},
-		"dtype 99":        {alice, id, &operatorv1.DeadLetterEdit{Output: &eventv1.OutputSpec{Dtype: 99}}, connect.CodeInvalidArgument, "INVALID"},
-		"less certainty":  {alice, id, &operatorv1.DeadLetterEdit{Overrides: &operatorv1.PolicyOverrides{Redundancy: 1}}, connect.CodeInvalidArgument, "POLICY_INVALID"},
-		"a ringer":        {root, ringers[0], &operatorv1.DeadLetterEdit{Priority: proto.Int32(1)}, connect.CodeFailedPrecondition, "RINGER"},
-		"unpaid load":     {alice, stresses[0], &operatorv1.DeadLetterEdit{Priority: proto.Int32(1)}, connect.CodePermissionDenied, "ROLE"},
-		"a verified job":  {alice, living[0], &operatorv1.DeadLetterEdit{Priority: proto.Int32(1)}, connect.CodeNotFound, "NOT_FOUND"},
-		"nobody":          {alice, strings.Repeat("0", 26), &operatorv1.DeadLetterEdit{}, connect.CodeNotFound, "NOT_FOUND"},
-		"no id":           {alice, "../x", &operatorv1.DeadLetterEdit{}, connect.CodeInvalidArgument, "BAD_ID"},
+		"no edit":          {alice, id, nil, connect.CodeInvalidArgument, "INVALID"},
+		"an empty one":     {alice, id, &operatorv1.DeadLetterEdit{}, connect.CodeInvalidArgument, "INVALID"},
+		"the same":         {alice, id, &operatorv1.DeadLetterEdit{FuelLimit: proto.Uint64(1000), Module: module}, connect.CodeInvalidArgument, "INVALID"},
+		"no fuel":          {alice, id, &operatorv1.DeadLetterEdit{FuelLimit: proto.Uint64(0)}, connect.CodeInvalidArgument, "INVALID"},
+		"too much fuel":    {alice, id, &operatorv1.DeadLetterEdit{FuelLimit: proto.Uint64(1 << 63)}, connect.CodeInvalidArgument, "INVALID"},
+		"unknown module":   {alice, id, &operatorv1.DeadLetterEdit{Module: unknown}, connect.CodeFailedPrecondition, "MODULE_UNKNOWN"},
+		"short module":     {alice, id, &operatorv1.DeadLetterEdit{Module: []byte{}}, connect.CodeInvalidArgument, "INVALID"},
+		"unknown input":    {alice, id, &operatorv1.DeadLetterEdit{Input: &eventv1.BlobRef{Sha256: unknown, Size: 1}}, connect.CodeFailedPrecondition, "BLOB_UNKNOWN"},
+		"two inputs":       {alice, id, &operatorv1.DeadLetterEdit{Input: &eventv1.BlobRef{Sha256: unknown, Size: 1}, Payload: []byte("x")}, connect.CodeInvalidArgument, "INVALID"},
+		"giant payload":    {alice, id, &operatorv1.DeadLetterEdit{Payload: make([]byte, 16<<20+1)}, connect.CodeInvalidArgument, "INVALID"},
+		"tier 4":           {alice, id, &operatorv1.DeadLetterEdit{MinTier: proto.Uint32(4)}, connect.CodeInvalidArgument, "INVALID"},
+		"absurd memory":    {alice, id, &operatorv1.DeadLetterEdit{MinMemoryBytes: proto.Uint64(1 << 60)}, connect.CodeInvalidArgument, "INVALID"},
+		"absurd priority":  {alice, id, &operatorv1.DeadLetterEdit{Priority: proto.Int32(1 << 30)}, connect.CodeInvalidArgument, "INVALID"},
+		"many labels":      {alice, id, &operatorv1.DeadLetterEdit{Labels: &operatorv1.LabelList{Labels: make([]*eventv1.Label, 17)}}, connect.CodeInvalidArgument, "INVALID"},
+		"escapes":          {alice, id, &operatorv1.DeadLetterEdit{Labels: &operatorv1.LabelList{Labels: []*eventv1.Label{{Key: "\x1b[2J"}}}}, connect.CodeInvalidArgument, "INVALID"},
+		"dtype 99":         {alice, id, &operatorv1.DeadLetterEdit{Output: &eventv1.OutputSpec{Dtype: 99}}, connect.CodeInvalidArgument, "INVALID"},
+		"lower redundancy": {alice, id, &operatorv1.DeadLetterEdit{Overrides: &operatorv1.PolicyOverrides{Redundancy: 1}}, connect.CodeInvalidArgument, "POLICY_INVALID"},
+		"a ringer":         {root, ringers[0], &operatorv1.DeadLetterEdit{Priority: proto.Int32(1)}, connect.CodeFailedPrecondition, "RINGER"},
+		"a stress job":     {alice, stresses[0], &operatorv1.DeadLetterEdit{Priority: proto.Int32(1)}, connect.CodePermissionDenied, "ROLE"},
+		"a verified job":   {alice, living[0], &operatorv1.DeadLetterEdit{Priority: proto.Int32(1)}, connect.CodeNotFound, "NOT_FOUND"},
+		"nobody":           {alice, strings.Repeat("0", 26), &operatorv1.DeadLetterEdit{}, connect.CodeNotFound, "NOT_FOUND"},
+		"no id":            {alice, "../x", &operatorv1.DeadLetterEdit{}, connect.CodeInvalidArgument, "BAD_ID"},
 	} {
 		for _, dry := range []bool{true, false} {
 			req := editOf(c.id, c.edit)
@@ -146,14 +146,14 @@ func TestInvalidEdits(t *testing.T) {
 	forged.Spec.Replaces, forged.Spec.ReplacedRound = id, 1
 	res, err := alice.SubmitJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{forged}})
 	if err != nil || connect.Code(res.Jobs[0].Code) != connect.CodeInvalidArgument {
-		t.Errorf("a client says what its job replaces: %v, %v", res, err)
+		t.Errorf("a client set replaces itself: %v, %v", res, err)
 	}
 	if got := listDeadLetters(t, root, nil); !slices.Equal(got, sorted(id, ringers[0], stresses[0])) {
-		t.Errorf("after all that there is %v", got)
+		t.Errorf("dead letters after the invalid edits: %v", got)
 	}
 }
 
-// door is a second door to the world, through which some commands do not get.
+// faultyHost wraps the host so that a test can intercept commands and make them fail.
 type faultyHost struct {
 	operator.Orchestrator
 	stop atomic.Pointer[func(*eventv1.Command) error]
@@ -174,7 +174,8 @@ func (noTrial) Trial(context.Context, []byte, []byte, []byte) (operator.TrialRes
 	return operator.TrialResult{}, errors.New("no trials here")
 }
 
-// inside calls the API as rooms of the process do.
+// inProcessAPI returns a second API that sends its commands through d, and a context for calling it
+// directly as an admin.
 func inProcessAPI(t *testing.T, w *operatortest.World, d *faultyHost) (*operator.API, context.Context) {
 	t.Helper()
 	api, err := operator.New(t.Context(), operator.Config{Listen: "127.0.0.1:0"}, operator.Deps{
@@ -191,8 +192,8 @@ func inProcessAPI(t *testing.T, w *operatortest.World, d *faultyHost) (*operator
 	return api, ctx
 }
 
-// TestEditThatIsCutShort: the process dies after the new job was submitted and before the old one was discarded. Both
-// are there; repeating the edit makes no third.
+// An edit is interrupted after the new job was submitted and before the old one was discarded. Both
+// jobs exist, and repeating the edit does not create a third.
 func TestInterruptedEditCanBeRepeated(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, root := w.Module(t), dial(w, "root")
@@ -232,7 +233,8 @@ func TestInterruptedEditCanBeRepeated(t *testing.T) {
 	}
 }
 
-// TestEditLosesToARequeue: the dead letter is requeued between the two steps; it goes on, and the new job does not.
+// The dead letter is requeued between the two steps of an edit. It continues, and the new job is
+// cancelled.
 func TestEditLosesToARequeue(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, root := w.Module(t), dial(w, "root")
@@ -261,7 +263,7 @@ func TestEditLosesToARequeue(t *testing.T) {
 	wantCleanReplay(t, w)
 }
 
-// TestRoomsOfTheProcessHaveRoles: who calls the API from within is held to the same table.
+// Callers in the same process are subject to the same role table.
 func TestInProcessCallersNeedRoles(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	eye, err := w.API.Identify("eye")
@@ -269,14 +271,14 @@ func TestInProcessCallersNeedRoles(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = w.API.Act(t.Context(), eye, op.DeadLetterServiceRequeueDeadLettersProcedure)
-	wantCode(t, "a viewer inside", err, connect.CodePermissionDenied, "ROLE")
-	_, err = w.API.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: requeueIDs("x"), Reason: "nobody asks"})
+	wantCode(t, "an in-process viewer", err, connect.CodePermissionDenied, "ROLE")
+	_, err = w.API.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: requeueIDs("x"), Reason: "no caller"})
 	if _, reason, _ := operator.Refusal(err); reason != "ROLE" {
-		t.Errorf("nobody inside: %v", err)
+		t.Errorf("edit without a caller: %v", err)
 	}
 	_, err = w.API.EditDeadLetter(t.Context(), editOf("x", nil))
 	if _, reason, _ := operator.Refusal(err); reason != "ROLE" {
-		t.Errorf("nobody inside: %v", err)
+		t.Errorf("edit without a caller: %v", err)
 	}
 }
 
@@ -285,7 +287,7 @@ func sum(text string) []byte {
 	return s[:]
 }
 
-// choosy lets tasks whose input is among the bad ones trap, and echoes the others.
+// trapOn returns an Answer that traps on the given inputs and echoes all others.
 func trapOn(bad ...*eventv1.BlobRef) operatortest.Answer {
 	return func(w *operatortest.World, task actors.Task) {
 		for _, ref := range bad {
@@ -298,7 +300,8 @@ func trapOn(bad ...*eventv1.BlobRef) operatortest.Answer {
 	}
 }
 
-// held sets what the workers do, but for tasks with one input: the test answers those, and so keeps their stage running.
+// holdInput passes the tasks with the given input to the test, which keeps their stage running
+// until the test answers them. All other tasks go to others.
 func holdInput(w *operatortest.World, input string, others operatortest.Answer) <-chan actors.Task {
 	tasks := make(chan actors.Task, 16)
 	w.Do(func(w *operatortest.World, task actors.Task) {
@@ -311,7 +314,7 @@ func holdInput(w *operatortest.World, input string, others operatortest.Answer) 
 	return tasks
 }
 
-// chunked submits a pipeline of one stage, or more, over these chunks.
+// submitChunks uploads the texts as chunks and submits a pipeline over them.
 func submitChunks(t *testing.T, c clients, module []byte, stages, tolerated int, texts ...string) (string, []*eventv1.BlobRef) {
 	t.Helper()
 	var chunks []*eventv1.BlobRef
@@ -333,7 +336,7 @@ func submitChunks(t *testing.T, c clients, module []byte, stages, tolerated int,
 	return res.Id, chunks
 }
 
-// ended watches a pipeline until it has ended.
+// awaitPipelineEnd watches a pipeline until it has ended.
 func awaitPipelineEnd(t *testing.T, c clients, id string) *operatorv1.Pipeline {
 	t.Helper()
 	return awaitPipeline(t, c, id, func(p *operatorv1.Pipeline) bool { return p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING })
@@ -372,8 +375,8 @@ func outputText(t *testing.T, c clients, id string) string {
 	return out.String()
 }
 
-// TestChunksAreRequeuedAndEdited: two chunks of a running pipeline die; one is requeued, the other edited. The pipeline
-// waits for both, and its output has no holes.
+// Two chunks of a running pipeline are dead-lettered. One is requeued and the other is edited. The
+// pipeline waits for both, and its output is complete.
 func TestChunksAreRequeuedAndEdited(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
@@ -420,7 +423,8 @@ func TestChunksAreRequeuedAndEdited(t *testing.T) {
 	wantCleanReplay(t, w)
 }
 
-// TestTooLateForThePipeline: what a pipeline does not wait for any more is refused by name, dry or not.
+// A requeue or edit of a chunk that the pipeline no longer waits for fails with a specific reason,
+// also in a dry run.
 func TestRequeueAndEditFailAfterPipelineMovedOn(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
@@ -436,7 +440,7 @@ func TestRequeueAndEditFailAfterPipelineMovedOn(t *testing.T) {
 		trapOn(&eventv1.BlobRef{Sha256: sum("bad;")})(w, task)
 	})
 	gone, _ := submitChunks(t, alice, module, 2, 1, "fine;", "bad;")
-	<-hold // the second stage runs
+	<-hold // The second stage is running.
 	for pipeline, reason := range map[string]string{failed: "PIPELINE_ENDED", gone: "PIPELINE_STAGE_OVER"} {
 		rows, err := alice.ListDeadLetters(t.Context(), &operatorv1.ListDeadLettersRequest{Filter: &operatorv1.DeadLetterFilter{Pipeline: pipeline}})
 		if err != nil || len(rows.DeadLetters) != 1 {

@@ -10,32 +10,33 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-const maxReasons = 16 // of one filter
+const maxReasons = 16 // reasons in one filter
 
-// letterFilter is a filter that was checked.
+// deadLetterFilter is a validated DeadLetterFilter.
 type deadLetterFilter struct {
-	reasons  []eventv1.DeadLetterReason // sorted; none: any
-	tenants  []string                   // nil: everybody's
+	reasons  []eventv1.DeadLetterReason // sorted; empty matches any reason
+	tenants  []string                   // nil matches all tenants
 	pipeline string
 	kind     eventv1.JobKind
 	module   []byte
 	from     int64
-	until    int64 // 0: no end
+	until    int64 // 0 means no upper bound
 }
 
-// letterFilter refuses filters that nothing can pass, and other tenants' dead letters.
+// parseDeadLetterFilter validates a filter. It rejects filters that can match nothing and filters
+// for a tenant that the caller may not access.
 func (c *caller) parseDeadLetterFilter(f *operatorv1.DeadLetterFilter) (deadLetterFilter, error) {
 	x := deadLetterFilter{
 		pipeline: f.GetPipeline(), kind: f.GetKind(), module: f.GetModule(), from: f.GetFromUs(), until: f.GetUntilUs(),
 	}
 	for _, r := range f.GetReasons() {
 		if r == 0 || eventv1.DeadLetterReason_name[int32(r)] == "" {
-			return x, invalidField("filter.reasons", "unknown")
+			return x, invalidField("filter.reasons", "unknown value")
 		}
 		x.reasons = append(x.reasons, r)
 	}
 	if len(x.reasons) > maxReasons {
-		return x, invalidField("filter.reasons", "too many")
+		return x, invalidField("filter.reasons", "has too many entries")
 	}
 	slices.Sort(x.reasons)
 	x.reasons = slices.Compact(x.reasons)
@@ -46,25 +47,25 @@ func (c *caller) parseDeadLetterFilter(f *operatorv1.DeadLetterFilter) (deadLett
 	}
 	switch {
 	case eventv1.JobKind_name[int32(x.kind)] == "":
-		return x, invalidField("filter.kind", "unknown")
+		return x, invalidField("filter.kind", "unknown value")
 	case len(x.module) != 0 && len(x.module) != 32:
-		return x, invalidField("filter.module", "SHA-256 of an admitted module")
+		return x, invalidField("filter.module", "must be the 32-byte SHA-256 hash of a module")
 	case x.from < 0 || x.until < 0:
-		return x, invalidField("filter.from_us", "before 1970")
+		return x, invalidField("filter.from_us", "times must not be negative")
 	case x.until != 0 && x.until <= x.from:
-		return x, invalidField("filter.until_us", "is not after from_us")
+		return x, invalidField("filter.until_us", "must be after from_us")
 	}
 	var err error
 	x.tenants, err = c.tenantFilter(f.GetTenant())
 	return x, err
 }
 
-// open reads a page token of the list with this filter.
+// openPage parses a page token for the list with this filter.
 func (f *deadLetterFilter) openPage(size uint32, token string) (cursor, readmodel.Page, error) {
 	return openPage(size, token, "dead letters", f.reasons, f.tenants, f.pipeline, f.kind, f.module, f.from, f.until)
 }
 
-// ListDeadLetters lists dead letters, the newest first.
+// ListDeadLetters lists dead letters, newest first.
 func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLettersRequest) (*operatorv1.ListDeadLettersResponse, error) {
 	f, err := callerOf(ctx).parseDeadLetterFilter(req.Filter)
 	if err != nil {
@@ -85,7 +86,7 @@ func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLette
 	return res, err
 }
 
-// query is what the catalogue is asked.
+// query returns the catalogue query for one page of this filter.
 func (f *deadLetterFilter) query(page readmodel.Page) readmodel.DeadLetterQuery {
 	return readmodel.DeadLetterQuery{
 		Page: page, Reasons: f.reasons, Kinds: filterOf(f.kind), Tenants: f.tenants, Pipeline: f.pipeline, Module: f.module,

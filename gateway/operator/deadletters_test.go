@@ -47,7 +47,7 @@ func discard(t *testing.T, c clients, reason string, ids ...string) []*operatorv
 	return res.Outcomes
 }
 
-// wantOutcome holds each of the outcomes to a code and a typed reason.
+// wantOutcome checks that every outcome has the given code and reason.
 func wantOutcome(t *testing.T, got []*operatorv1.DeadLetterOutcome, code connect.Code, reason string) {
 	t.Helper()
 	for _, o := range got {
@@ -57,7 +57,7 @@ func wantOutcome(t *testing.T, got []*operatorv1.DeadLetterOutcome, code connect
 	}
 }
 
-// die submits jobs whose module traps, and waits for their ends.
+// submitDeadLetters submits jobs whose module traps, and waits until they are dead-lettered.
 func submitDeadLetters(t *testing.T, w *operatortest.World, c clients, jobs ...*operatorv1.NewJob) []string {
 	t.Helper()
 	w.Do(operatortest.Trap)
@@ -66,8 +66,8 @@ func submitDeadLetters(t *testing.T, w *operatortest.World, c clients, jobs ...*
 	return ids
 }
 
-// decided is the position of the last record that is not about a worker: what verdicts say of workers is recorded a moment
-// after them.
+// lastNonWorkerPosition returns the position of the last record outside the worker streams. Those
+// are ignored because workers' records are updated shortly after a verdict.
 func lastNonWorkerPosition(t *testing.T, w *operatortest.World) (last events.Position) {
 	t.Helper()
 	for r, err := range w.Log.ReadAll(t.Context(), 0, events.Filter{}) {
@@ -124,7 +124,7 @@ func TestDeadLettersAreFiltered(t *testing.T) {
 		f    *operatorv1.DeadLetterFilter
 		want []string
 	}{
-		"nothing asked": {ops, nil, all}, "an empty filter": {ops, &operatorv1.DeadLetterFilter{}, all},
+		"no filter": {ops, nil, all}, "an empty filter": {ops, &operatorv1.DeadLetterFilter{}, all},
 		"a client's":      {alice, nil, sorted(mine...)},
 		"a tenant":        {ops, &operatorv1.DeadLetterFilter{Tenant: "bob"}, sorted(his...)},
 		"several reasons": {ops, &operatorv1.DeadLetterFilter{Reasons: []eventv1.DeadLetterReason{quorum, failed}}, all},
@@ -159,7 +159,7 @@ func TestDeadLettersAreFiltered(t *testing.T) {
 	}
 }
 
-// payload downloads what belongs to a dead letter.
+// payload downloads a dead letter's input, or the output of the given slot.
 func payload(t *testing.T, c clients, id string, slot ...uint32) (string, error) {
 	t.Helper()
 	req := &operatorv1.DownloadPayloadRequest{Id: id}
@@ -178,7 +178,8 @@ func payload(t *testing.T, c clients, id string, slot ...uint32) (string, error)
 	return out.String(), down.Err()
 }
 
-// differ lets every worker return something else; there is no referee in this world.
+// returnDistinctOutputs makes every slot return a different output. The test world has no referee
+// to settle the dispute.
 func returnDistinctOutputs(w *operatortest.World, task actors.Task) {
 	ref, err := w.Blobs.Put(context.Background(), fmt.Appendf(nil, "slot %d", task.Slot))
 	if err == nil {
@@ -186,7 +187,8 @@ func returnDistinctOutputs(w *operatortest.World, task actors.Task) {
 	}
 }
 
-// TestPayloadsOfDeadLetters: the input is its tenant's; what slots returned stays hidden until nobody computes it again.
+// A dead letter's tenant can read its input. The slots' outputs stay hidden until the job can no
+// longer be computed again.
 func TestPayloadsOfDeadLetters(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, bob, eye, root := w.Module(t), dial(w, "alice"), dial(w, "bob"), dial(w, "eye"), dial(w, "root")
@@ -223,7 +225,7 @@ func TestPayloadsOfDeadLetters(t *testing.T) {
 	}
 }
 
-// TestHistoryOfRounds: every life of a job is told, with who brought it back and why.
+// The history lists every round of a job, with the caller and the reason of each requeue.
 func TestHistoryOfRounds(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
@@ -253,11 +255,11 @@ func TestBulkRequeueAndDiscard(t *testing.T) {
 	}
 	wantOutcome(t, dry.Outcomes, 0, "")
 	if after := lastNonWorkerPosition(t, w); after != before {
-		t.Errorf("a dry run took the log from %d to %d", before, after)
+		t.Errorf("a dry run advanced the log from %d to %d", before, after)
 	}
 	again, err := alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: everything, DryRun: true})
 	if err != nil || !proto.Equal(again, dry) {
-		t.Errorf("the same dry run says %v, %v", again, err)
+		t.Errorf("repeating the dry run returned %v, %v", again, err)
 	}
 	w.Do(operatortest.Hold)
 	part, err := alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: everything, Reason: "try", Limit: 3})
@@ -266,7 +268,7 @@ func TestBulkRequeueAndDiscard(t *testing.T) {
 	}
 	for i, o := range part.Outcomes {
 		if o.Id != dry.Outcomes[i].Id || o.Code != 0 {
-			t.Errorf("%d: %v was not what the dry run said", i, o)
+			t.Errorf("outcome %d: %v differs from the dry run", i, o)
 		}
 	}
 	rest, err := alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{
@@ -289,7 +291,7 @@ func TestBulkRequeueAndDiscard(t *testing.T) {
 	}
 }
 
-// TestRacingRequeues: many callers want the same dead letter; one of them has it, and one round is opened.
+// Of many concurrent requeues of one dead letter, exactly one succeeds and opens a round.
 func TestRacingRequeues(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, ops := w.Module(t), dial(w, "alice"), dial(w, "ops")
@@ -311,7 +313,7 @@ func TestRacingRequeues(t *testing.T) {
 			case o.Reason == "NOT_FOUND" || o.Reason == "JOB_NOT_DEAD_LETTERED":
 				lost.Add(1)
 			default:
-				t.Errorf("lost by %v", o)
+				t.Errorf("unexpected outcome %v", o)
 			}
 		})
 	}
@@ -388,11 +390,12 @@ func TestInvalidBulkRequests(t *testing.T) {
 		wantCode(t, "discard: "+name, err, c.code, c.reason)
 	}
 	if got := listDeadLetters(t, ops, nil); !slices.Equal(got, []string{id}) {
-		t.Errorf("after all that there is %v", got)
+		t.Errorf("dead letters after the invalid requests: %v", got)
 	}
 }
 
-// TestBulkPastOnePage: a call takes as many as its limit says, over the pages of the list, and none twice.
+// A bulk call handles as many dead letters as its limit allows, across pages of the list, and none
+// twice.
 func TestBulkPastOnePage(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
@@ -417,14 +420,14 @@ func TestBulkPastOnePage(t *testing.T) {
 		done = append(done, o.Id)
 	}
 	if !slices.Equal(sorted(done...), sorted(all...)) {
-		t.Error("others were discarded than had died")
+		t.Error("the discarded jobs differ from the dead-lettered ones")
 	}
 	if left := listDeadLetters(t, alice, nil); len(left) > 0 {
 		t.Errorf("left over: %v", left)
 	}
 }
 
-// TestBulkEndsWithItsCaller: nothing more is begun when the caller has gone.
+// A bulk call starts no further commands after its caller has cancelled.
 func TestBulkStopsWhenCallerCancels(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, root := w.Module(t), dial(w, "root")
@@ -447,6 +450,6 @@ func TestBulkStopsWhenCallerCancels(t *testing.T) {
 		t.Errorf("ended with %v", err)
 	}
 	if n := begun.Load(); n > 10+64 {
-		t.Errorf("%d were begun although the caller left after 10", n)
+		t.Errorf("%d commands were started although the caller cancelled after 10", n)
 	}
 }

@@ -16,11 +16,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Orchestrator is the host of the entities.
+// Orchestrator sends commands to entities and observes their facts. A *host.Host implements it.
 //
-// Do and Tell MUST answer only after the facts of the decision are durable. Tell MUST NOT block; its callback runs on
-// the entity's goroutine. Observe MUST call its function after the append is durable, in the order of one entity's
-// facts, for every append of this process.
+// Do and Tell MUST reply only after the facts of the decision are durable. Tell MUST NOT block; its
+// callback runs on one of the host's goroutines. Observe MUST call its function for every append of
+// this process, after the append is durable, and in order for each entity.
 type Orchestrator interface {
 	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
 	Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
@@ -28,7 +28,7 @@ type Orchestrator interface {
 	Explain(ctx context.Context, job string) ([]string, error)
 }
 
-// Log is the part of the event log that is read here.
+// Log is the part of the event log that the API reads.
 type Log interface {
 	Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error]
 	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
@@ -36,43 +36,44 @@ type Log interface {
 	Head(ctx context.Context) (events.Position, error)
 }
 
-// Blobs is content by its SHA-256; a *blobs.Store is one.
+// Blobs stores content by its SHA-256 hash. A *blobs.Store implements it.
 //
-// An event appended after Put returned MUST NOT become durable before the blob. A blob that is not there is
-// blobs.ErrNotFound.
+// An event that is appended after Put has returned MUST NOT become durable before the blob. Open
+// returns blobs.ErrNotFound for a missing blob.
 type Blobs interface {
 	Put(ctx context.Context, data []byte) (blobs.Ref, error)
 	Open(ctx context.Context, sum [32]byte) (content io.ReadCloser, size int64, err error)
 }
 
-// ModuleTrial compiles and runs a module where it can do no harm. A module that must not be admitted is a
-// *ModuleRefusal; every other error means that nothing was learned about it.
+// ModuleTrial compiles and runs a module in a sandbox. Trial returns a *ModuleRefusal if the module
+// must not be admitted. Any other error means that the trial was inconclusive.
 type ModuleTrial interface {
 	Trial(ctx context.Context, original, rewritten, canary []byte) (TrialResult, error)
 }
 
-// TrialResult is what a trial learned.
+// TrialResult is the result of a successful trial.
 type TrialResult struct {
-	Fuel uint64 // that the canary used
+	Fuel uint64 // fuel used on the canary input
 }
 
-// ModuleRefusal says why a module is not admitted.
+// ModuleRefusal is the error for a module that failed validation.
 type ModuleRefusal struct {
-	Code   string // typed reason, for programs
-	Detail string // for people
+	Code   string // machine-readable reason
+	Detail string // human-readable explanation
 }
 
 func (r *ModuleRefusal) Error() string {
 	return fmt.Sprintf("module refused: %s: %s", r.Code, r.Detail)
 }
 
-// Live is what the worker door knows about a connected worker beside the facts.
+// Live is the state of a connected worker that the gateway holds in memory and that is not in the
+// log.
 type Live struct {
 	Credits  uint32
 	InFlight uint32
 }
 
-// Deps are the rooms that the API is plugged into. All are needed but those that say otherwise.
+// Deps are the API's dependencies. All are required unless they are marked as optional.
 type Deps struct {
 	Orchestrator Orchestrator
 	Log          Log
@@ -80,28 +81,37 @@ type Deps struct {
 	Catalogue    Catalogue
 	Trial        ModuleTrial
 
-	// Counts is asked by lists that are to count too; without it they do not. Optional.
+	// Counts provides the totals for list requests that ask for them. Optional: without it,
+	// responses have no totals.
 	Counts Counts
-	// Status fills in what only the process knows: version, node, key, counters. Optional.
+	// Status returns the process's version, node name, key and counters. Optional.
 	Status func(ctx context.Context) (*operatorv1.GetStatusResponse, error)
-	// Prover ties the records of a bundle to a signed checkpoint of the log. Optional: bundles then say that nothing does.
+	// Prover ties the records of a bundle to a signed checkpoint of the log. Optional: without it,
+	// bundles state that they have no checkpoint.
 	Prover audit.Prover
 	// Live looks up a connected worker. Optional.
 	Live func(key []byte) (Live, bool)
-	// Public reports content that anyone may fetch beside the admitted modules: the challenge modules. Optional.
+	// Public reports whether a blob other than an admitted module may be fetched without a token,
+	// as the benchmark modules may. Optional.
 	Public func(sum [32]byte) bool
-	// Ticket reports whether a ticket lets its holder fetch that content: workers get some with their tasks. Optional.
+	// Ticket reports whether a ticket authorises a download of the blob. Workers receive tickets
+	// with their tasks. Optional.
 	Ticket func(sum [32]byte, ticket string) bool
-	// Ledger is the ledger that is shared with others. Optional: without it LedgerService is not there.
+	// Ledger is the ledger that is shared with other orchestrators. Optional: without it,
+	// LedgerService returns CodeUnimplemented.
 	Ledger Ledger
-	// Mesh says who this orchestrator is connected with. Optional: without it MeshService is not there.
+	// Mesh returns this orchestrator's peers. Optional: without it, MeshService returns
+	// CodeUnimplemented.
 	Mesh func(ctx context.Context) (*operatorv1.GetMeshResponse, error)
-	// Cluster is the processes that share this one's log and work. Optional: without it ClusterService is not there.
+	// Cluster gives access to the processes that share this one's log and work. Optional: without
+	// it, ClusterService returns CodeUnimplemented.
 	Cluster Cluster
-	// Address is what visitors are told apart by, an address or a network. Optional: the connection's.
+	// Address returns the IP address or network that identifies an anonymous client. Optional: the
+	// default is the connection's remote address.
 	Address func(r *http.Request) netip.Prefix
-	// Ready reports why the process cannot serve yet, or no longer. Optional.
+	// Ready returns an error while the process cannot serve requests. Optional.
 	Ready func(ctx context.Context) error
-	// Expect, if set, hears of each payload that was stored for a job. It may keep it, and MUST NOT block.
+	// Expect is called with each payload that was stored for a job. It may retain the payload and
+	// MUST NOT block. Optional.
 	Expect func(sum [32]byte, input []byte)
 }

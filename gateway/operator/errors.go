@@ -28,49 +28,49 @@ import (
 // ErrorDomain is the domain of every ErrorInfo detail.
 const ErrorDomain = "shardy.network"
 
-// The refusals of this door.
+// Errors that originate in this package. mappings assigns each its code and reason.
 var (
-	errNoToken      = errors.New("a bearer token is needed")
+	errNoToken      = errors.New("a bearer token is required")
 	errBadToken     = errors.New("unknown bearer token")
 	errRole         = errors.New("the token's role does not allow this")
-	errTenant       = errors.New("the token is not of this tenant")
+	errTenant       = errors.New("the token has no access to this tenant")
 	errRate         = errors.New("too many requests for this token")
-	errBusy         = errors.New("too many requests at once")
+	errBusy         = errors.New("too many concurrent requests")
 	errStreams      = errors.New("too many open streams")
-	errSlow         = errors.New("the watcher is too slow: read the state again and watch anew")
-	errNotFound     = errors.New("no such thing")
+	errSlow         = errors.New("the watcher has fallen too far behind: read the current state and watch again")
+	errNotFound     = errors.New("not found")
 	errUndecided    = errors.New("the job is not verified")
 	errNotCompleted = errors.New("the pipeline is not completed")
 	errModule       = errors.New("the module is not admitted for this tenant: admit it first")
 	errBlob         = errors.New("the content is not in the store for this tenant: upload it first")
-	errClosing      = errors.New("the server is closing")
-	errStageOver    = errors.New("the stage of the pipeline is over")
-	errChunk        = errors.New("the pipeline's chunk is in other hands")
-	errRinger       = errors.New("a ringer's answer belongs to what it asks: it is not edited")
-	errNoOutput     = errors.New("the slot returned no content")
+	errClosing      = errors.New("the server is shutting down")
+	errStageOver    = errors.New("the pipeline's stage has ended")
+	errChunk        = errors.New("the pipeline no longer needs this job for its chunk")
+	errRinger       = errors.New("a ringer cannot be edited, because its known answer is valid only for the original job")
+	errNoOutput     = errors.New("the slot returned no output")
 	errNoMesh       = errors.New("this orchestrator runs without --mesh")
 	errNoCluster    = errors.New("this orchestrator runs without --cluster")
 	errAddressRate  = errors.New("too many requests from this address")
-	errIndexing     = errors.New("blocks are still being read: ask again")
-	errWaits        = errors.New("too many wait for a block")
+	errIndexing     = errors.New("block hashes are still being indexed: try again")
+	errWaits        = errors.New("too many requests are waiting for a block")
 	errHidden       = errors.New("results stay hidden while the job may be computed again")
 )
 
-// invalid is a request that says something impossible.
+// fieldError reports an invalid field of a request.
 type fieldError struct{ field, why string }
 
 func (e *fieldError) Error() string { return e.field + ": " + e.why }
 
 func invalidField(field, why string) error { return &fieldError{field, why} }
 
-// mapping is one row of the table from refusals to Connect codes. Reason goes into the ErrorInfo detail.
+// mapping assigns a Connect code to an error. The reason goes into the ErrorInfo detail.
 type mapping struct {
 	err    error
 	code   connect.Code
 	reason string
 }
 
-// mappings is read from the top; the first match counts.
+// mappings is searched in order, and the first match wins.
 var mappings = []mapping{
 	{errNoToken, connect.CodeUnauthenticated, "NO_TOKEN"},
 	{errBadToken, connect.CodeUnauthenticated, "BAD_TOKEN"},
@@ -168,7 +168,8 @@ var mappings = []mapping{
 	{context.DeadlineExceeded, connect.CodeDeadlineExceeded, "DEADLINE"},
 }
 
-// classify finds the code of a refusal. Whatever the table does not know is an internal error.
+// classify returns the Connect code and the reason for an error. An error that it does not
+// recognise is internal.
 func classify(err error) (connect.Code, string) {
 	for i := range mappings {
 		if errors.Is(err, mappings[i].err) {
@@ -187,7 +188,7 @@ func classify(err error) (connect.Code, string) {
 	return connect.CodeInternal, "INTERNAL"
 }
 
-// screaming turns a code into the form that reasons have: A-Z, 0-9 and underscores.
+// toReasonCase converts a code to the form of a reason, which has only A-Z, 0-9 and underscores.
 func toReasonCase(s string) string {
 	b := []byte(s)
 	for i, c := range b {
@@ -202,8 +203,9 @@ func toReasonCase(s string) string {
 	return string(b)
 }
 
-// toConnect turns a refusal into what the client sees: code, text, and an ErrorInfo with the typed reason. The text of
-// an internal error stays here.
+// toConnect converts an error to the form that clients receive: a code, a message, and an ErrorInfo
+// with the typed reason. The text of an internal error is logged and replaced with a generic
+// message.
 func toConnect(err error) error {
 	if err == nil {
 		return nil
@@ -218,7 +220,7 @@ func toConnect(err error) error {
 	}
 	if code == connect.CodeInternal || code == connect.CodeDataLoss {
 		slog.Error("operator request failed", "reason", reason, "error", err)
-		err = errors.New("internal error: the server's log has the cause")
+		err = errors.New("internal error: see the server's log for the cause")
 	}
 	fast, _ := errors.AsType[*rateLimitError](err)
 	out := connect.NewError(code, err)

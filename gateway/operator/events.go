@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	eventBatch      = 256     // events of one response
-	eventBatchBytes = 1 << 20 // of their data and metadata
-	maxTypes        = 64      // prefixes of one request
+	eventBatch      = 256     // events per response
+	eventBatchBytes = 1 << 20 // data and metadata per response
+	maxTypes        = 64      // type prefixes per request
 )
 
-// ReadEvents streams a stream's events, or those of the whole log; with follow it then waits for more. A client reads
-// the streams of its own jobs and pipelines alone.
+// ReadEvents streams the events of one stream or of the whole log. With follow set, it then waits
+// for new events. A client may read only the streams of its own jobs, slots and pipelines.
 func (a *API) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest, out *connect.ServerStream[operatorv1.ReadEventsResponse]) error {
 	c := callerOf(ctx)
 	if err := a.checkEvents(ctx, c, req); err != nil {
@@ -42,17 +42,17 @@ func (a *API) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest,
 func (a *API) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEventsRequest) error {
 	switch {
 	case len(req.Stream) > events.MaxStreamName:
-		return invalidField("stream", "too long")
+		return invalidField("stream", "is too long")
 	case len(req.Types) > maxTypes:
-		return invalidField("types", "too many")
+		return invalidField("types", "has too many entries")
 	case req.Stream != "" && (req.After != 0 || len(req.Types) > 0):
-		return invalidField("after", "belongs to the whole log, like types")
+		return invalidField("after", "after and types apply to the whole log and cannot be combined with stream")
 	case req.Stream == "" && req.From != 0:
-		return invalidField("from", "belongs to one stream")
+		return invalidField("from", "is allowed only together with stream")
 	}
 	for _, t := range req.Types {
 		if t == "" || len(t) > events.MaxTypeName {
-			return invalidField("types", "a prefix has 1 to 128 bytes")
+			return invalidField("types", "each prefix must have 1 to 128 bytes")
 		}
 	}
 	if c.role != Client {
@@ -61,7 +61,8 @@ func (a *API) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEv
 	return a.checkStreamOwner(ctx, c, req.Stream)
 }
 
-// ownsStream refuses a stream that is not of the client's own work.
+// checkStreamOwner returns an error unless the stream belongs to one of the client's jobs or
+// pipelines.
 func (a *API) checkStreamOwner(ctx context.Context, c *caller, stream string) error {
 	entityType, id, _ := strings.Cut(stream, "-")
 	switch entityType {
@@ -71,7 +72,7 @@ func (a *API) checkStreamOwner(ctx context.Context, c *caller, stream string) er
 	case actors.AssignmentType:
 		job, _, err := actors.ParseSlotID(id)
 		if err != nil {
-			return invalidField("stream", "malformed")
+			return invalidField("stream", "is not a valid name of a slot stream")
 		}
 		_, err = a.jobSpec(ctx, c, job)
 		return err
@@ -83,7 +84,8 @@ func (a *API) checkStreamOwner(ctx context.Context, c *caller, stream string) er
 	}
 }
 
-// source is where the events come from. A followed stream is read to its end, then the log's tail goes on behind it.
+// source returns the events that the request selects. To follow a single stream, it reads the
+// stream to its end and then tails the log from that position.
 func (a *API) source(ctx context.Context, req *operatorv1.ReadEventsRequest) iter.Seq2[events.Tick, error] {
 	all := events.Filter{Types: req.Types}
 	switch {
@@ -107,7 +109,7 @@ func (a *API) source(ctx context.Context, req *operatorv1.ReadEventsRequest) ite
 			position = max(position, t.Pos)
 		}
 		for t, err := range a.deps.Log.Tail(ctx, position, events.Filter{Streams: []string{req.Stream}}) {
-			if t.Event != nil && t.Event.Stream != req.Stream { // the filter is a prefix
+			if t.Event != nil && t.Event.Stream != req.Stream { // The filter matches by prefix.
 				continue
 			}
 			if !yield(t, err) || err != nil {
@@ -127,10 +129,10 @@ func asTicks(records iter.Seq2[events.Record, error]) iter.Seq2[events.Tick, err
 	}
 }
 
-// eventSender gathers events into responses: as many as are there, without waiting for more.
+// eventSender batches the events that are ready into responses, without waiting for more.
 type eventSender struct {
 	*redactor
-	limit int // 0: none
+	limit int // 0 means no limit
 	sent  int
 	live  bool
 	out   *connect.ServerStream[operatorv1.ReadEventsResponse]
@@ -169,7 +171,7 @@ func (s *eventSender) drain(ctx context.Context, ticks <-chan events.Tick) error
 	return nil
 }
 
-// add puts a tick into the response and returns its size.
+// add appends a tick's event to the response and returns the event's size in bytes.
 func (s *eventSender) add(ctx context.Context, res *operatorv1.ReadEventsResponse, t events.Tick) (int, error) {
 	res.Live = t.Live
 	if t.Event == nil {

@@ -31,7 +31,7 @@ const (
 	openState = operatorv1.JobState_JOB_STATE_OPEN
 )
 
-// clients speak to a world with one token.
+// clients bundles the service clients for one token.
 type clients struct {
 	op.JobServiceClient
 	op.PipelineServiceClient
@@ -95,7 +95,7 @@ func await(t *testing.T, c clients, ids []string, states ...operatorv1.JobState)
 		}
 	}
 	if len(open) > 0 {
-		t.Fatalf("jobs %v never came to %v: %v", open, states, watch.Err())
+		t.Fatalf("jobs %v never reached %v: %v", open, states, watch.Err())
 	}
 	cancel()
 	watch.Close()
@@ -140,7 +140,7 @@ func TestJobsFromSubmissionToResult(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := operatortest.Start(t, configWithTokens())
 			module, alice := w.Module(t), dial(w, "alice", opts...)
-			long := strings.Repeat("x", 700_000) // several messages
+			long := strings.Repeat("x", 700_000) // large enough for several messages
 			ids := submit(t, alice, newJob(module, "one"), newJob(module, long), newJob(module, "three"))
 			await(t, alice, ids, verified)
 			for i, want := range []string{"one", long, "three"} {
@@ -214,7 +214,7 @@ func TestOtherTenantsSeeNothing(t *testing.T) {
 	}
 }
 
-// TestOutputsHideUntilTheVerdict: while one replica is still computing, nobody but admins sees what the other returned.
+// While one replica is still running, only admins can see the other's output.
 func TestOutputsAreHiddenUntilTheVerdict(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, ops, root := w.Module(t), dial(w, "alice"), dial(w, "ops"), dial(w, "root")
@@ -314,7 +314,7 @@ func TestDeadLetters(t *testing.T) {
 	}
 	for _, e := range evs {
 		if e.Type == "JobRequeued" && !strings.Contains(e.DataJson, `"alice"`) {
-			t.Errorf("the requeue does not say who: %s", e.DataJson)
+			t.Errorf("the requeue does not record its caller: %s", e.DataJson)
 		}
 	}
 }
@@ -412,7 +412,7 @@ func TestModulesAreAdmittedOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // it is not the module's fault, and not recorded
+	for range 2 { // This is not the module's fault, so it is not recorded.
 		_, err = alice.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: large})
 		wantCode(t, "too much memory for this orchestrator", err, connect.CodeInvalidArgument, "INVALID")
 		if !strings.Contains(err.Error(), "513 MiB") {
@@ -443,7 +443,8 @@ func TestModulesAreAdmittedOnce(t *testing.T) {
 	}
 }
 
-// What an earlier version of the rewriter admitted keeps its name; what it refused is tried again.
+// A module that an earlier rewriter version admitted keeps its name. A module that it refused is
+// validated again.
 func TestAdmittedModulesKeepTheirNames(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	alice := dial(w, "alice")

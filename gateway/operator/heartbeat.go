@@ -11,18 +11,20 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// beat makes the message that a quiet stream sends so that no proxy takes its connection for dead: one that says nothing
-// new. The last one sent may be nil. It answers nil when there is nothing to say yet.
+// heartbeatFunc returns the message that an idle stream sends so that proxies do not close its
+// connection. The message must carry no new information. last is the last message sent, or nil. The
+// result is nil if no heartbeat can be sent yet.
 type heartbeatFunc func(last proto.Message) proto.Message
 
-// again repeats a state, for streams whose readers expect one in every message.
+// repeatLast repeats the last message, for streams whose readers expect the full state in every
+// message.
 func repeatLast(last proto.Message) proto.Message { return last }
 
 func constantHeartbeat(message proto.Message) heartbeatFunc {
 	return func(proto.Message) proto.Message { return message }
 }
 
-// beats has every procedure that streams; a test looks.
+// heartbeats has an entry for every streaming procedure, which a test verifies.
 var heartbeats = map[string]heartbeatFunc{
 	op.JobServiceWatchJobsProcedure:              jobsHeartbeat,
 	op.JobStreamServiceRunJobsProcedure:          constantHeartbeat(&operatorv1.RunJobsResponse{}),
@@ -44,7 +46,7 @@ func eventsHeartbeat(last proto.Message) proto.Message {
 	return &operatorv1.ReadEventsResponse{Live: m.GetLive()}
 }
 
-// beatOfOutput adds nothing to the chunk that is being sent.
+// outputHeartbeat returns an empty part of the chunk that is being sent.
 func outputHeartbeat(last proto.Message) proto.Message {
 	m, ok := last.(*operatorv1.DownloadOutputResponse)
 	if !ok {
@@ -53,13 +55,14 @@ func outputHeartbeat(last proto.Message) proto.Message {
 	return &operatorv1.DownloadOutputResponse{Chunk: m.Chunk}
 }
 
-// beatingConn is a stream that is never quiet for long. End MUST be called before the handler returns.
+// heartbeatConn is a stream that sends a heartbeat whenever it has been idle for an interval. The
+// handler MUST call stop before it returns.
 type heartbeatConn struct {
 	connect.StreamingHandlerConn
 	heartbeat heartbeatFunc
 	interval  time.Duration
 
-	mu    sync.Mutex // guards the stream's writing side, and what follows
+	mu    sync.Mutex // guards writes to the stream and the fields below
 	timer *time.Timer
 	last  proto.Message
 	sent  time.Time
@@ -68,7 +71,7 @@ type heartbeatConn struct {
 
 func newHeartbeatConn(conn connect.StreamingHandlerConn, heartbeat heartbeatFunc, every time.Duration) *heartbeatConn {
 	c := &heartbeatConn{StreamingHandlerConn: conn, heartbeat: heartbeat, interval: every, sent: time.Now()}
-	conn.ResponseHeader().Set("X-Accel-Buffering", "no") // nginx would keep small messages back
+	conn.ResponseHeader().Set("X-Accel-Buffering", "no") // Otherwise nginx buffers small messages.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.timer = time.AfterFunc(every, c.tick)
@@ -84,7 +87,8 @@ func (c *heartbeatConn) Send(message any) error {
 	return err
 }
 
-// tick sends a beat if nothing was sent for long enough. A stream that cannot be written to ends with its request.
+// tick sends a heartbeat if the stream has been idle for an interval, and restarts the timer. After
+// a failed write the timer stays off, and the stream ends with its request.
 func (c *heartbeatConn) tick() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

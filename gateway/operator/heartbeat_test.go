@@ -12,33 +12,33 @@ import (
 func TestEveryStreamHasAHeartbeat(t *testing.T) {
 	for procedure := range streaming {
 		if heartbeats[procedure] == nil {
-			t.Errorf("%s may fall silent", procedure)
+			t.Errorf("%s has no heartbeat", procedure)
 		}
 	}
 	if len(heartbeats) != len(streaming) {
-		t.Errorf("%d beats for %d streams", len(heartbeats), len(streaming))
+		t.Errorf("%d heartbeats for %d streams", len(heartbeats), len(streaming))
 	}
 }
 
-// TestBeatsSayNothingNew: readers that know no beats must be able to read them.
+// Clients that are unaware of heartbeats must be able to read them as ordinary messages.
 func TestHeartbeatsCarryNoNewData(t *testing.T) {
 	pipeline := &operatorv1.WatchPipelineResponse{Pipeline: &operatorv1.Pipeline{Id: "p"}}
 	for name, c := range map[string]struct {
 		make       heartbeatFunc
 		last, want proto.Message
 	}{
-		"pipeline":                  {repeatLast, pipeline, pipeline},
-		"pipeline that was not yet": {repeatLast, nil, nil},
-		"jobs":                      {jobsHeartbeat, &operatorv1.WatchJobsResponse{Updates: make([]*operatorv1.JobUpdate, 2), Position: 7}, &operatorv1.WatchJobsResponse{Position: 7}},
-		"events":                    {eventsHeartbeat, &operatorv1.ReadEventsResponse{Events: make([]*operatorv1.Event, 2), Live: true}, &operatorv1.ReadEventsResponse{Live: true}},
-		"output":                    {outputHeartbeat, &operatorv1.DownloadOutputResponse{Chunk: 3, Data: []byte("x")}, &operatorv1.DownloadOutputResponse{Chunk: 3}},
-		"output that was not yet":   {outputHeartbeat, nil, nil},
+		"pipeline":                          {repeatLast, pipeline, pipeline},
+		"pipeline before the first message": {repeatLast, nil, nil},
+		"jobs":                              {jobsHeartbeat, &operatorv1.WatchJobsResponse{Updates: make([]*operatorv1.JobUpdate, 2), Position: 7}, &operatorv1.WatchJobsResponse{Position: 7}},
+		"events":                            {eventsHeartbeat, &operatorv1.ReadEventsResponse{Events: make([]*operatorv1.Event, 2), Live: true}, &operatorv1.ReadEventsResponse{Live: true}},
+		"output":                            {outputHeartbeat, &operatorv1.DownloadOutputResponse{Chunk: 3, Data: []byte("x")}, &operatorv1.DownloadOutputResponse{Chunk: 3}},
+		"output before the first message":   {outputHeartbeat, nil, nil},
 	} {
 		if got := c.make(c.last); (got == nil) != (c.want == nil) || got != nil && !proto.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
 	if h := (Config{}).withDefaults().Heartbeat; h > 20*time.Second {
-		t.Errorf("a beat every %s: some proxies cut after 30 s", h)
+		t.Errorf("the heartbeat interval is %s, but some proxies close connections after 30 s", h)
 	}
 }

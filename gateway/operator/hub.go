@@ -10,20 +10,21 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// linger is how close two flushes of one watch may follow each other: what comes between them travels together.
+// minFlushInterval is the minimum time between two flushes of one watch. Updates that arrive in
+// between are sent together.
 const minFlushInterval = time.Millisecond
 
-// hub hands the facts of this process to those who watch. It never blocks the entity that made them.
+// hub fans out the facts that this process appends to watchers. It never blocks on a slow watcher.
 type hub struct {
-	limit int // updates a watch may lag behind
+	limit int // updates by which a watch may fall behind
 
-	mu        sync.RWMutex // guards the maps; the watches guard themselves
+	mu        sync.RWMutex // guards the maps; each watch has its own lock
 	all       map[*jobWatch]struct{}
 	byJob     map[string][]jobWatcher
 	pipelines map[string][]*wakeup
 }
 
-// jobWatcher hears of a job. push MUST NOT block.
+// jobWatcher receives a job's updates. push MUST NOT block.
 type jobWatcher interface{ push(*operatorv1.JobUpdate) }
 
 func newHub(limit int) *hub {
@@ -32,7 +33,7 @@ func newHub(limit int) *hub {
 	}
 }
 
-// observe is called for every append, on the entity's goroutine.
+// observe is called by the host after every durable append, and must not block.
 func (a *API) observe(to actors.Address, facts []events.Fact) {
 	switch to.Room {
 	case actors.JobType:
@@ -72,7 +73,7 @@ func (h *hub) notifyPipeline(id string) {
 	}
 }
 
-// watchJobs subscribes to the named jobs, or to all. The end function MUST be called.
+// watchJobs subscribes to the given jobs, or to all jobs if ids is empty. The caller MUST call end.
 func (h *hub) watchJobs(ids []string) (w *jobWatch, end func()) {
 	w = &jobWatch{wakeup: newWakeup(), limit: h.limit}
 	h.mu.Lock()
@@ -105,7 +106,7 @@ func (h *hub) unwatchJob(id string, w jobWatcher) {
 	removeSubscriber(h.byJob, id, w)
 }
 
-// watchPipeline subscribes to news that a pipeline has changed. The end function MUST be called.
+// watchPipeline subscribes to notifications that a pipeline has changed. The caller MUST call end.
 func (h *hub) watchPipeline(id string) (w *wakeup, end func()) {
 	w = newWakeup()
 	h.mu.Lock()
@@ -118,7 +119,7 @@ func (h *hub) watchPipeline(id string) (w *wakeup, end func()) {
 	}
 }
 
-// without takes one subscriber out of a key's list, and the key with its last one.
+// removeSubscriber removes w from a key's list, and deletes the key if the list becomes empty.
 func removeSubscriber[W comparable](m map[string][]W, key string, w W) {
 	list := m[key]
 	for i := range list {
@@ -135,7 +136,7 @@ func removeSubscriber[W comparable](m map[string][]W, key string, w W) {
 	m[key] = list
 }
 
-// wakeup tells its owner that there is news, however often it rings.
+// wakeup wakes one goroutine. Signals that arrive before it runs are coalesced.
 type wakeup struct{ ch chan struct{} }
 
 func newWakeup() *wakeup { return &wakeup{ch: make(chan struct{}, 1)} }
@@ -147,14 +148,14 @@ func (w *wakeup) signal() {
 	}
 }
 
-// jobWatch queues what one watcher has not sent yet.
+// jobWatch queues the updates that one watcher has not yet sent.
 type jobWatch struct {
 	*wakeup
 	limit int
 
 	mu       sync.Mutex
-	queue    []*operatorv1.JobUpdate // at most limit
-	overflow bool                    // updates were lost: the watch must end
+	queue    []*operatorv1.JobUpdate // at most limit entries
+	overflow bool                    // updates were dropped, so the watch must end
 }
 
 func (w *jobWatch) push(u *operatorv1.JobUpdate) {
@@ -171,7 +172,8 @@ func (w *jobWatch) push(u *operatorv1.JobUpdate) {
 	}
 }
 
-// take empties the queue into a buffer that the watcher owns.
+// drain returns the queued updates, which the caller then owns, and reuses spare as the new queue.
+// It returns errSlow after an overflow.
 func (w *jobWatch) drain(spare []*operatorv1.JobUpdate) ([]*operatorv1.JobUpdate, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

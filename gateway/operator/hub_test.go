@@ -35,7 +35,8 @@ func TestWatchThatLagsIsEnded(t *testing.T) {
 	}
 }
 
-// TestHubForgetsItsWatchers: whatever comes and goes, nothing stays behind, and each hears of its own jobs alone.
+// For any sequence of subscriptions, each watch receives only its own jobs, and ended watches leave
+// nothing behind.
 func TestHubRemovesEndedWatches(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHub(1000)
@@ -55,7 +56,7 @@ func TestHubRemovesEndedWatches(t *testing.T) {
 			},
 			"leave": func(t *rapid.T) {
 				if len(subs) == 0 {
-					t.Skip("nobody is there")
+					t.Skip("no subscriptions")
 				}
 				i := rapid.IntRange(0, len(subs)-1).Draw(t, "who")
 				subs[i].end()
@@ -91,30 +92,30 @@ func TestHubRemovesEndedWatches(t *testing.T) {
 	})
 }
 
-// TestTenantBookForgetsByHalves: what was learned last is known, and there is an end to how much is.
+// The cache keeps the most recent entries and has a bounded size.
 func TestTenantCacheIsBounded(t *testing.T) {
 	b := newTenantCache()
 	submitted := []events.Fact{&eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "a"}}}
 	b.observe("early", submitted)
 	if _, ok := b.byJob.Get("early"); ok {
-		t.Error("learned without a reader")
+		t.Error("a tenant was cached although there is no watcher")
 	}
 	b.watchers.Add(1)
 	for i := range 3 * maxTenants {
 		b.observe(fmt.Sprint(i), submitted)
 	}
 	if n := b.byJob.Len(); n > maxTenants {
-		t.Errorf("remembers %d jobs", n)
+		t.Errorf("the cache holds %d jobs", n)
 	}
 	for i := 2 * maxTenants; i < 3*maxTenants; i++ {
 		if tenant, ok := b.byJob.Get(fmt.Sprint(i)); !ok || tenant != "a" {
-			t.Fatalf("job %d is forgotten", i)
+			t.Fatalf("job %d was evicted", i)
 		}
 	}
 }
 
-// TestEveryRefusalHasACode: the table gives each refusal one code, also when it is wrapped, and internal errors keep
-// their text to themselves.
+// Every known error maps to one code, also when it is wrapped, and the text of an internal error is
+// not exposed.
 func TestEveryRefusalHasACode(t *testing.T) {
 	reasons := map[string]connect.Code{}
 	for _, m := range mappings {
@@ -127,7 +128,7 @@ func TestEveryRefusalHasACode(t *testing.T) {
 		}
 		reasons[m.reason] = m.code
 		if m.reason != toReasonCase(m.reason) {
-			t.Errorf("reason %s is not in the form of reasons", m.reason)
+			t.Errorf("reason %s is not in upper snake case", m.reason)
 		}
 	}
 	for err, want := range map[error]connect.Code{
@@ -141,12 +142,13 @@ func TestEveryRefusalHasACode(t *testing.T) {
 			t.Errorf("%v: %v", err, got)
 		}
 		if want == connect.CodeInternal && errors.Is(got, err) {
-			t.Errorf("an internal error leaves the house: %v", got)
+			t.Errorf("an internal error is exposed to the client: %v", got)
 		}
 	}
 }
 
-// FuzzPageToken: no token from outside gets past its mark, and every token that was given out is understood.
+// FuzzPageToken checks that only tokens with the right list hash are accepted, and that every
+// issued token can be parsed.
 func FuzzPageToken(f *testing.F) {
 	c, _, _ := openPage(0, "", "jobs", 1)
 	f.Add(c.token("some place"), "place")
@@ -155,7 +157,7 @@ func FuzzPageToken(f *testing.F) {
 	f.Fuzz(func(t *testing.T, token, place string) {
 		_, page, err := openPage(1<<31, token, "jobs", 1)
 		if err == nil && token != "" && c.token(page.After) != token {
-			t.Errorf("token %q was taken as %q", token, page.After)
+			t.Errorf("token %q was parsed as %q", token, page.After)
 		}
 		if page.Limit < 1 || page.Limit > maxPage {
 			t.Errorf("limit %d", page.Limit)
@@ -164,15 +166,15 @@ func FuzzPageToken(f *testing.F) {
 			return
 		}
 		if _, page, err := openPage(0, c.token(place), "jobs", 1); err != nil || page.After != place {
-			t.Errorf("place %q came back as %q, %v", place, page.After, err)
+			t.Errorf("position %q was parsed as %q, %v", place, page.After, err)
 		}
 		if _, _, err := openPage(0, c.token(place), "jobs", 2); err == nil {
-			t.Error("a token was taken for another list")
+			t.Error("a token was accepted for another list")
 		}
 	})
 }
 
-// FuzzSpec: no spec from outside makes the checks fail in another way than by a typed refusal.
+// FuzzSpec checks that validating an arbitrary spec fails only with a typed error.
 func FuzzSpec(f *testing.F) {
 	seed, err := proto.Marshal(&eventv1.JobSpec{Module: make([]byte, 32), FuelLimit: 1, Labels: []*eventv1.Label{{Key: "k"}}})
 	if err != nil {

@@ -13,12 +13,12 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// TestQuietWatchesLive: a watch that has nothing to tell outlives the deadlines of reads and writes, on both versions of
-// HTTP and in all protocols, and still tells what comes then.
+// An idle watch outlives the read and write timeouts and still delivers later updates, over both
+// HTTP versions and all protocols.
 func TestIdleWatchesOutliveIOTimeouts(t *testing.T) {
 	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
-	cfg.ReadTimeout, cfg.WriteTimeout = 2*time.Second, 2*time.Second // they bind the other calls of this test, too
+	cfg.ReadTimeout, cfg.WriteTimeout = 2*time.Second, 2*time.Second // These also apply to the test's other calls.
 	w := operatortest.Start(t, cfg)
 	module := w.Module(t)
 	var h2 http.Protocols
@@ -47,7 +47,7 @@ func TestIdleWatchesOutliveIOTimeouts(t *testing.T) {
 		}
 		watches = append(watches, quiet{name, s})
 	}
-	time.Sleep(3 * time.Second) // the fact to wait for is that nothing happens
+	time.Sleep(3 * time.Second) // The timeouts must pass, and there is no event to wait for.
 	id := submit(t, dial(w, ""), newJob(module, "x"))[0]
 	for _, q := range watches {
 		if !q.stream.Receive() || q.stream.Msg().Updates[0].Id != id {
@@ -60,7 +60,7 @@ func TestIdleWatchesOutliveIOTimeouts(t *testing.T) {
 	}
 }
 
-// TestQuietStreamsBeat: a watch that has nothing to tell says so, again and again, and ends as it would.
+// Idle streams repeatedly send heartbeats that carry no updates.
 func TestIdleStreamsSendHeartbeats(t *testing.T) {
 	cfg := configWithTokens()
 	cfg.Heartbeat = 20 * time.Millisecond
@@ -98,7 +98,7 @@ func TestIdleStreamsSendHeartbeats(t *testing.T) {
 	}
 }
 
-// TestWatchGoesOnBehindAPosition: what was decided while nobody watched is told, once.
+// A resumed watch receives each update that it missed exactly once.
 func TestWatchResumesAfterPosition(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")

@@ -16,11 +16,12 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// draws bounds the search for an id whose work falls to this process: one of 64 finds it two times in three.
+// maxIDAttempts limits the search for an id that this member owns. Even with 64 members, the search
+// succeeds about two times in three.
 const maxIDAttempts = 64
 
-// newID draws the id of something that has no idempotency key. Where processes share the work, it is this one's, so that
-// nothing has to travel.
+// newID returns a random id for a job or pipeline that has no idempotency key. In a cluster it
+// prefers an id that this member owns, so that commands need not be forwarded.
 func (a *API) newID(address func(id string) actors.Address) (id string) {
 	cluster, _ := a.deps.Orchestrator.(interface{ Near(to actors.Address) bool })
 	for range maxIDAttempts {
@@ -34,7 +35,7 @@ func (a *API) newID(address func(id string) actors.Address) (id string) {
 	return id
 }
 
-// idFor is the id of what a client asks for: the same for the same request id.
+// idFor returns the id for a submission. The same tenant and request id always yield the same id.
 func (a *API) idFor(kind, tenant, requestID string, address func(id string) actors.Address) string {
 	if requestID == "" {
 		return a.newID(address)
@@ -42,11 +43,12 @@ func (a *API) idFor(kind, tenant, requestID string, address func(id string) acto
 	return events.DeriveEntityID([]byte(kind), []byte(tenant), []byte(requestID))
 }
 
-// SubmitJobs hands all jobs of a batch over at once and waits for all answers: the log takes them in few syncs.
+// SubmitJobs sends all jobs of a batch to their entities before it waits for the replies, so that
+// the log can commit them with few syncs.
 func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 	n := len(req.Jobs)
 	if n == 0 || n > MaxBatch {
-		return nil, invalidField("jobs", "1 to 256 of them")
+		return nil, invalidField("jobs", "must have 1 to 256 entries")
 	}
 	c := callerOf(ctx)
 	current, err := a.policies.current(ctx, a.deps.Log)
@@ -58,7 +60,7 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	var pending atomic.Int64
 	pending.Store(int64(n))
 	done := make(chan struct{})
-	finish := func(i int, err error) { // the entity's goroutine runs it
+	finish := func(i int, err error) { // also called by the host, so it must not block
 		if err != nil {
 			setRefusal(&out[i], err)
 		}
@@ -80,11 +82,12 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	case <-done:
 		return res, nil
 	case <-ctx.Done():
-		return nil, context.Cause(ctx) // the outcome is unknown; a repeat with the same request ids finds out
+		// The outcome is unknown. Repeating the request with the same request ids reveals it.
+		return nil, context.Cause(ctx)
 	}
 }
 
-// refusal fills in the answer for one job of a batch.
+// setRefusal records an error as the result for one job of a batch.
 func setRefusal(to *operatorv1.SubmittedJob, err error) {
 	err = toConnect(err)
 	to.Id, to.Code = "", uint32(connect.CodeOf(err))
@@ -94,7 +97,7 @@ func setRefusal(to *operatorv1.SubmittedJob, err error) {
 	}
 }
 
-// submission is the id of a job and the command that submits it.
+// submission validates a job and returns its id and the command that submits it.
 func (a *API) submission(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (string, *eventv1.Command, error) {
 	cmd, err := a.prepareJob(ctx, c, current, job)
 	if err != nil {
@@ -104,11 +107,11 @@ func (a *API) submission(ctx context.Context, c *caller, current versionedPolicy
 	return a.idFor("job", spec.Tenant, spec.RequestId, actors.JobAddress), &eventv1.Command{Kind: cmd}, nil
 }
 
-// prepareJob checks a job, stores its payload and resolves its policy.
+// prepareJob validates a job, stores its payload and resolves its policy.
 func (a *API) prepareJob(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (*eventv1.Command_SubmitJob, error) {
 	spec := job.GetSpec()
 	if spec == nil {
-		return nil, invalidField("spec", "is needed")
+		return nil, invalidField("spec", "is required")
 	}
 	tenant, err := c.resolveTenant(spec.Tenant)
 	if err != nil {
@@ -131,21 +134,23 @@ func (a *API) prepareJob(ctx context.Context, c *caller, current versionedPolicy
 	return &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy}}, nil
 }
 
-// prepareInput stores the payload, or checks that the input that is named is there; likewise the verification key.
+// prepareInput stores the payload, or checks that the referenced input exists. It also checks the
+// shared data and the verification key.
 func (a *API) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload []byte, limit uint64) error {
 	if len(payload) > 0 {
 		if spec.Input != nil {
-			return invalidField("payload", "give the payload or the input, not both")
+			return invalidField("payload", "set either payload or input, not both")
 		}
 		if uint64(len(payload)) > limit {
-			return invalidField("payload", "above the deployment's max_input_bytes")
+			return invalidField("payload", "exceeds the deployment's max_input_bytes")
 		}
 		ref, err := a.storeBlob(ctx, payload)
 		spec.Input = ref
 		if err != nil {
 			return err
 		}
-		if callerOf(ctx).role == Client { // the next job of the batch may name it before this one is in the log
+		// The next job of the batch may refer to the payload before this job is in the log.
+		if callerOf(ctx).role == Client {
 			a.owners.Remember(spec.Tenant, [32]byte(ref.Sha256))
 		}
 		if a.deps.Expect != nil {
@@ -170,7 +175,7 @@ func (a *API) checkShared(ctx context.Context, tenant string, shared []*eventv1.
 	return nil
 }
 
-// GetJob shows a job with its slots.
+// GetJob returns a job with its slots.
 func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*operatorv1.GetJobResponse, error) {
 	c := callerOf(ctx)
 	v, err := a.readJob(ctx, c, req.Id)
@@ -188,7 +193,8 @@ func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*opera
 	return &operatorv1.GetJobResponse{Job: v.job}, nil
 }
 
-// CancelJob stops a job that is open, and discards one that is a dead letter.
+// CancelJob cancels an open job. It fails for a dead letter, which must be requeued or discarded
+// instead.
 func (a *API) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (*operatorv1.CancelJobResponse, error) {
 	c := callerOf(ctx)
 	if err := checkReason(req.Reason, false); err != nil {
@@ -203,7 +209,7 @@ func (a *API) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (
 	return &operatorv1.CancelJobResponse{}, err
 }
 
-// ExplainJob tells a job's story so far, and what it waits for.
+// ExplainJob describes a job's history so far and, for an open job, why it is still waiting.
 func (a *API) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest) (*operatorv1.ExplainJobResponse, error) {
 	v, err := a.readJob(ctx, callerOf(ctx), req.Id)
 	if err != nil {

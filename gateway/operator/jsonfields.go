@@ -15,9 +15,9 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-// checkJSON refuses what protojson would drop without a word, or would spend memory on before it is refused: fields and
-// values that the schema does not have, and more elements than the bounds allow. It decodes nothing. Whether values are
-// well-formed is left to protojson.
+// checkJSON rejects unknown fields and enum values, with their path, and lists that exceed
+// repeatedLimits. It only scans the tokens, so an oversized request is rejected before decoding
+// spends memory on it. Checking that values are well-formed is left to protojson.
 func checkJSON(data []byte, m protoreflect.MessageDescriptor) error {
 	return jsonReader{jsontext.NewDecoder(bytes.NewBuffer(data))}.message(m)
 }
@@ -58,7 +58,7 @@ func (r jsonReader) field(f protoreflect.FieldDescriptor) error {
 	limit := repeatedLimits[f.FullName()]
 	for n := 0; r.PeekKind() != ']'; n++ {
 		if n == limit {
-			return invalidField(strings.TrimSuffix(r.path(), fmt.Sprintf("[%d]", n-1)), fmt.Sprintf("at most %d of them", limit))
+			return invalidField(strings.TrimSuffix(r.path(), fmt.Sprintf("[%d]", n-1)), fmt.Sprintf("must have at most %d entries", limit))
 		}
 		if err := r.value(f); err != nil {
 			return err
@@ -69,8 +69,8 @@ func (r jsonReader) field(f protoreflect.FieldDescriptor) error {
 }
 
 func (r jsonReader) value(f protoreflect.FieldDescriptor) error {
-	if f.IsMap() { // no request has one; a test looks
-		return r.errorAtPath("is not taken as JSON")
+	if f.IsMap() { // A test verifies that no request has a map.
+		return r.errorAtPath("map fields are not supported in JSON")
 	}
 	if f.Message() != nil {
 		return r.message(f.Message())
@@ -81,10 +81,10 @@ func (r jsonReader) value(f protoreflect.FieldDescriptor) error {
 	return r.enum(f.Enum())
 }
 
-// single skips a value that holds no others.
+// scalar skips a value that must not be an object or an array.
 func (r jsonReader) scalar() error {
 	if k := r.PeekKind(); k == '{' || k == '[' {
-		return r.errorAtPath("is a single value, not an object or a list")
+		return r.errorAtPath("must be a single value, not an object or a list")
 	}
 	return r.SkipValue()
 }
@@ -118,7 +118,7 @@ func (r jsonReader) enum(e protoreflect.EnumDescriptor) error {
 
 func (r jsonReader) errorAtPath(why string) error { return invalidField(r.path(), why) }
 
-// place is the name of what was read last.
+// path returns the field path of the last token read, such as "jobs[1].spec".
 func (r jsonReader) path() string {
 	var path strings.Builder
 	depth := 0
@@ -136,7 +136,7 @@ func (r jsonReader) path() string {
 	return cmp.Or(path.String(), "request")
 }
 
-// fieldNamed finds a field by either of the names that protojson takes.
+// fieldNamed finds a field by its JSON name or its protobuf name. protojson accepts both.
 func fieldNamed(m protoreflect.MessageDescriptor, name string) protoreflect.FieldDescriptor {
 	if f := m.Fields().ByJSONName(name); f != nil {
 		return f
@@ -152,12 +152,14 @@ func fieldNames(m protoreflect.MessageDescriptor) []string {
 	return names
 }
 
-// maxWord bounds what is quoted of a request, and looked for.
+// maxWord is the maximum length, in bytes, of request text that is quoted in an error or used to
+// suggest a name.
 const maxWord = 64
 
 func quoted(s string) string { return strconv.QuoteToASCII(phrase.ClipBytes(s, maxWord)) }
 
-// plainName leaves a name as it is, unless it could be taken for something else.
+// quoteIfNeeded quotes a name that is empty, too long, or has characters other than letters,
+// digits, '_' and '-'.
 func quoteIfNeeded(s string) string {
 	odd := func(c rune) bool {
 		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '_' || c == '-')
@@ -168,7 +170,8 @@ func quoteIfNeeded(s string) string {
 	return s
 }
 
-// meant proposes the name that was probably meant; nothing when none is near.
+// suggestName returns a "did you mean" suffix with the name closest to word, or "" if no name is
+// close.
 func suggestName(word string, names []string) string {
 	if len(word) > maxWord || len(names) == 0 {
 		return ""
@@ -181,12 +184,12 @@ func suggestName(word string, names []string) string {
 	return "; did you mean " + best + "?"
 }
 
-// bare is a name without what spellings differ in.
+// normalizeName lowers the case of a name and removes its separators.
 func normalizeName(s string) string {
 	return strings.ToLower(strings.NewReplacer("-", "", "_", "", " ", "").Replace(s))
 }
 
-// editDistance is Levenshtein's: how many letters to add, drop or change.
+// editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -11,16 +11,17 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Limits of LedgerService. Whoever waits for its turn longer than maxTurn is refused.
+// Limits of LedgerService. A call that waits for one of the semaphores for longer than
+// semaphoreTimeout is rejected.
 const (
-	maxScans       = 8  // calls at once that look through blocks or accounts
-	maxChecks      = 4  // verifications of a transaction's signatures at once
-	maxProofs      = 64 // proofs made at once
-	maxChanges     = 64 // proofs of changed validators in an answer
+	maxScans       = 8  // concurrent calls that scan blocks or accounts
+	maxChecks      = 4  // concurrent signature checks of transactions
+	maxProofs      = 64 // proofs built concurrently
+	maxChanges     = 64 // proofs of validator changes per response
 	maxAccountScan = 20_000
 )
 
-// shared is the ledger, or why there is none.
+// requireLedger returns the ledger, or errNoMesh if this orchestrator has none.
 func (a *API) requireLedger() (Ledger, error) {
 	if a.deps.Ledger == nil {
 		return nil, errNoMesh
@@ -28,7 +29,7 @@ func (a *API) requireLedger() (Ledger, error) {
 	return a.deps.Ledger, nil
 }
 
-// GetLedger says how the ledger stands.
+// GetLedger returns the current status of the ledger.
 func (a *API) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -43,7 +44,7 @@ func (a *API) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operato
 	}, nil
 }
 
-// GetGenesis answers the bytes that the chain begins with.
+// GetGenesis returns the chain's encoded genesis.
 func (a *API) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (*operatorv1.GetGenesisResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -60,7 +61,7 @@ func (a *API) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (
 	return &operatorv1.GetGenesisResponse{Genesis: encoded}, nil
 }
 
-// GetProof proves what lies at a place of the state, or that nothing does.
+// GetProof returns a proof of the value at a key of the ledger's state, or of its absence.
 func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -81,7 +82,7 @@ func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*o
 	return &operatorv1.GetProofResponse{Header: header, Certificate: certificate, Proof: proof}, nil
 }
 
-// placeOf finds where in the state lies what is asked for.
+// stateKeyOf returns the state key that the request selects.
 func stateKeyOf(req *operatorv1.GetProofRequest) (ledger.Hash, error) {
 	switch p := req.Place.(type) {
 	case *operatorv1.GetProofRequest_Account:
@@ -106,7 +107,7 @@ func stateKeyOf(req *operatorv1.GetProofRequest) (ledger.Hash, error) {
 		}
 		return seal.PenaltyKey(at.GetOrchestrator(), at.GetWorker(), at.GetJob()), err
 	}
-	return ledger.Hash{}, invalidField("place", "is missing")
+	return ledger.Hash{}, invalidField("place", "is required")
 }
 
 func checkJobKey(field string, p *operatorv1.JobPlace) error {
@@ -118,21 +119,21 @@ func checkJobKey(field string, p *operatorv1.JobPlace) error {
 
 func checkPublicKey(field string, key []byte) error {
 	if len(key) != ed25519.PublicKeySize {
-		return invalidField(field, "32 bytes")
+		return invalidField(field, "must be 32 bytes long")
 	}
 	return nil
 }
 
-// checkJobName refuses what names a job on no ledger.
+// checkJobName rejects a string that is not a valid job name on a ledger.
 func checkJobName(field, job string) error {
 	if job == "" || len(job) > ledger.MaxJobBytes || !utf8.ValidString(job) {
-		return invalidField(field, "1 to 128 bytes")
+		return invalidField(field, "must be 1 to 128 bytes of UTF-8")
 	}
 	return nil
 }
 
-// ListAccounts lists accounts in the order of their places in the state. A page looks at maxLook entries of the state at
-// most, so it may be empty although there are more.
+// ListAccounts lists accounts in the order of their state keys. One call scans at most
+// maxAccountScan entries of the state, so a page may be empty although more accounts follow.
 func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -161,15 +162,16 @@ func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequ
 	return res, nil
 }
 
-// ListValidatorChanges proves how the validators of a version became those of today.
+// ListValidatorChanges returns proofs of the changes that lead from a version of the validator set
+// to the current one.
 func (a *API) ListValidatorChanges(ctx context.Context, req *operatorv1.ListValidatorChangesRequest) (*operatorv1.ListValidatorChangesResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
-	after := max(req.AfterVersion, 1) // that of genesis
+	after := max(req.AfterVersion, 1) // Version 1 is the set in genesis.
 	if after > l.State().Validators().GetVersion() {
-		return nil, invalidField("after_version", "there is no such version yet")
+		return nil, invalidField("after_version", "is above the current version of the validator set")
 	}
 	if err := a.scans.acquire(ctx); err != nil {
 		return nil, err

@@ -20,10 +20,10 @@ import (
 
 const receiptOK = ledgerv1.ReceiptCode_RECEIPT_CODE_OK
 
-// shared is a world with a ledger.
+// ledgerWorld is a test world with a ledger.
 type ledgerWorld struct {
 	*operatortest.World
-	op.LedgerServiceClient // without a token
+	op.LedgerServiceClient // sends no token
 	Ledger                 *operatortest.Ledger
 }
 
@@ -34,13 +34,13 @@ func startWithLedger(t testing.TB, cfg operator.Config, accounts int) *ledgerWor
 	return &ledgerWorld{w, op.NewLedgerServiceClient(operatortest.Client(""), w.URL), l}
 }
 
-// transfer makes a transaction that waits for nothing.
+// transfer returns a signed transfer without submitting it.
 func (s *ledgerWorld) transfer(from, to int, amount uint64) (tx []byte) {
 	s.Ledger.Make(func(m *chaintest.Maker) { tx = m.Transfer(chaintest.Key(from), chaintest.Key(to), amount) })
 	return tx
 }
 
-// mineNext makes a block as soon as something waits.
+// mineNext produces a block as soon as a transaction is queued.
 func (s *ledgerWorld) mineNext(ctx context.Context) {
 	select {
 	case <-s.Ledger.Longer(0):
@@ -49,8 +49,8 @@ func (s *ledgerWorld) mineNext(ctx context.Context) {
 	}
 }
 
-// TestTransactionOfAStranger is the whole way of somebody who has a key and no token: submit, see it in a block, and prove
-// to oneself what it did, believing nothing but genesis.
+// A client with a key but no token submits a transaction, finds it in a block, and verifies its
+// effect while trusting only the genesis.
 func TestAnonymousClientSubmitsAndProvesTransaction(t *testing.T) {
 	s := startWithLedger(t, configWithTokens(), 3)
 	ctx := t.Context()
@@ -125,7 +125,7 @@ func TestAnonymousClientSubmitsAndProvesTransaction(t *testing.T) {
 	}
 }
 
-// trusting is a client that knows the genesis that the server gave out.
+// lightClient returns a light client that trusts the genesis served by the API.
 func lightClient(t *testing.T, s *ledgerWorld) *light.Client {
 	t.Helper()
 	res, err := s.GetGenesis(t.Context(), &operatorv1.GetGenesisRequest{})
@@ -158,7 +158,7 @@ func TestGetLedger(t *testing.T) {
 	}
 }
 
-// TestBlocksAreFound by height and by hash, from genesis to the last.
+// Every block from genesis to the last can be found by height and by hash.
 func TestBlocksAreFound(t *testing.T) {
 	s := startWithLedger(t, configWithTokens(), 3)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(45, 1) })
@@ -210,7 +210,7 @@ func TestBlocksAreFound(t *testing.T) {
 	wantCode(t, "transaction", err, connect.CodeNotFound, "NOT_FOUND")
 }
 
-// TestBlocksInARow are those that are found one by one; what is not there is refused as it is there.
+// GetBlocks returns the same blocks and the same errors as GetBlock.
 func TestGetBlocksMatchesGetBlock(t *testing.T) {
 	s := startWithLedger(t, configWithTokens(), 3)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(300, 1) })
@@ -245,14 +245,14 @@ func TestGetBlocksMatchesGetBlock(t *testing.T) {
 	_, err := ask(39, 10)
 	wantCode(t, "pruned", err, connect.CodeNotFound, "PRUNED")
 	if res, err := ask(0, 10); err != nil || len(res.Blocks) != 1 || res.Blocks[0].Block.Block.Header == nil {
-		t.Error("genesis is always there:", res, err)
+		t.Error("genesis must always be available:", res, err)
 	}
 	if res, err := ask(40, 10); err != nil || len(res.Blocks) != 10 {
 		t.Error(res, err)
 	}
 }
 
-// TestAccountsOnPages also takes a token to another list, where it means nothing.
+// TestListAccountsPaging also checks that a page token is rejected for a different list.
 func TestListAccountsPaging(t *testing.T) {
 	s := startWithLedger(t, configWithTokens(), 30)
 	seen := map[string]uint64{}
@@ -281,7 +281,7 @@ func TestListAccountsPaging(t *testing.T) {
 	}
 }
 
-// TestWithoutAMesh has every method say so, and none for another reason.
+// Without a mesh, every ledger and mesh method fails as unimplemented, before any other check.
 func TestWithoutAMesh(t *testing.T) {
 	w := operatortest.Start(t, operator.Config{})
 	for _, method := range []string{

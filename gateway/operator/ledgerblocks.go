@@ -13,19 +13,20 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Limits of what one call looks at.
+// Limits on the blocks that one call reads.
 const (
-	maxBlocks      = 128
-	defaultBlocks  = 20
-	maxBlockBytes  = 16 << 20 // of blocks that are read
-	maxRun         = 256      // blocks of an answer of GetBlocks
-	maxRunBytes    = 4 << 20  // of such an answer, unless it is one block: what clients of gRPC take without being told to
-	maxHashes      = 10_000   // last blocks that are found by their hash
-	maxIndexBlocks = 2000     // of them that one call reads
-	maxIndexBytes  = 64 << 20 // the same, in bytes
+	maxBlocks     = 128
+	defaultBlocks = 20
+	maxBlockBytes = 16 << 20 // bytes of blocks that a list reads
+	maxRun        = 256      // blocks per GetBlocks response
+	// size of a GetBlocks response with several blocks; the default receive limit of gRPC clients
+	maxRunBytes    = 4 << 20
+	maxHashes      = 10_000   // most recent blocks that can be found by hash
+	maxIndexBlocks = 2000     // blocks that one call adds to the hash index
+	maxIndexBytes  = 64 << 20 // bytes of blocks that one call adds to the hash index
 )
 
-// GetBlock returns a block with what became of its transactions.
+// GetBlock returns a block with the receipts of its transactions.
 func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -40,7 +41,7 @@ func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*o
 			return nil, err
 		}
 	default:
-		return nil, invalidField("which", "is missing")
+		return nil, invalidField("which", "set either height or hash")
 	}
 	b, err := a.readBlock(ctx, l, height)
 	if err != nil {
@@ -53,7 +54,7 @@ func blockResponse(b LedgerBlock) *operatorv1.GetBlockResponse {
 	return &operatorv1.GetBlockResponse{Hash: b.Hash[:], Block: b.Block, Receipts: b.Receipts}
 }
 
-// readBlock reads a block when it is the caller's turn.
+// readBlock reads a block under the scan semaphore and charges an anonymous client for it.
 func (a *API) readBlock(ctx context.Context, l Ledger, height uint64) (LedgerBlock, error) {
 	if err := a.scans.acquire(ctx); err != nil {
 		return LedgerBlock{}, err
@@ -64,7 +65,7 @@ func (a *API) readBlock(ctx context.Context, l Ledger, height uint64) (LedgerBlo
 	return b, err
 }
 
-// GetBlocks returns blocks that follow each other, the oldest first.
+// GetBlocks returns consecutive blocks, oldest first.
 func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -86,8 +87,10 @@ func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (
 	return &operatorv1.GetBlocksResponse{Blocks: run}, nil
 }
 
-// readRun reads blocks from a height on: at most n, and no more than an answer holds, but one in any case. Why a later one
-// cannot be read is for whoever asks for it. read is how many bytes they have, with one that was too much.
+// readRun reads up to n consecutive blocks, starting at height from. It stops when the response is
+// full, but always returns at least one block or an error. An error in a later block only ends the
+// run; the client gets it when it asks for that block. read is the number of bytes read, including
+// a block that did not fit.
 func readRun(ctx context.Context, l Ledger, from uint64, n int) (run []*operatorv1.GetBlockResponse, read int, err error) {
 	for size := 0; len(run) < n; {
 		if ctx.Err() != nil {
@@ -102,23 +105,24 @@ func readRun(ctx context.Context, l Ledger, from uint64, n int) (run []*operator
 		}
 		next := blockResponse(b)
 		bytes := proto.Size(next)
-		field := 1 + protowire.SizeBytes(bytes) // of the answer
+		field := 1 + protowire.SizeBytes(bytes) // the block's size as a field of the response
 		read += bytes
 		if size+field > maxRunBytes && len(run) > 0 {
 			return run, read, nil
 		}
 		run, size = append(run, next), size+field
-		if size+field > maxRunBytes { // another one like it: do not even read it
+		if size+field > maxRunBytes { // Another block of this size would not fit, so do not read it.
 			return run, read, nil
 		}
 	}
 	return run, read, nil
 }
 
-// heightOf finds one of the last blocks, or genesis.
+// heightOf returns the height of the block with this hash, which must be genesis or one of the last
+// maxHashes blocks.
 func (a *API) heightOf(ctx context.Context, l Ledger, hash []byte) (uint64, error) {
 	if len(hash) != len(ledger.Hash{}) {
-		return 0, invalidField("hash", "32 bytes")
+		return 0, invalidField("hash", "must be 32 bytes long")
 	}
 	want := ledger.Hash(hash)
 	switch s := l.State(); want {
@@ -130,19 +134,20 @@ func (a *API) heightOf(ctx context.Context, l Ledger, hash []byte) (uint64, erro
 	return a.blockHashes.find(ctx, l, want)
 }
 
-// hashIndex knows the heights of the last blocks by their hashes. It fills when it is asked, each block once, and a part of
-// them at a time: as it has one turn, whoever has it fill waits for nobody and keeps nobody else from reading blocks.
+// hashIndex maps the hashes of recent blocks to their heights. Lookups fill it lazily: each block
+// is read once, and one call reads a bounded number. The index has its own lock and does not use
+// the scan semaphore, so filling it neither waits for nor delays other block reads.
 type hashIndex struct {
-	lock     semaphore              // one: all below is its
-	heights  map[ledger.Hash]uint64 // of the blocks from lo until before hi
+	lock     semaphore              // has capacity 1; guards the fields below
+	heights  map[ledger.Hash]uint64 // covers the heights in [lo, hi)
 	hashes   map[uint64]ledger.Hash
 	lo       uint64
 	hi       uint64
-	capacity uint64 // blocks
+	capacity uint64 // in blocks
 	budget   indexBudget
 }
 
-// learning is what one call may still read.
+// indexBudget is the number of blocks and bytes that the current call may still read.
 type indexBudget struct{ blocks, bytes int }
 
 func newHashIndex(keep uint64) *hashIndex {
@@ -175,17 +180,17 @@ func (x *hashIndex) find(ctx context.Context, l Ledger, want ledger.Hash) (uint6
 	if height := x.heights[want]; height != 0 {
 		return height, nil
 	}
-	return 0, fmt.Errorf("%w: block %x, or it is none of the last %d", ErrNotOnLedger, want, x.capacity)
+	return 0, fmt.Errorf("%w: block %x is not among the last %d blocks", ErrNotOnLedger, want, x.capacity)
 }
 
-// rise learns the blocks that are new, and forgets those that are too old for it.
+// advance indexes the new blocks below height top and evicts those that exceed the capacity.
 func (x *hashIndex) advance(ctx context.Context, l Ledger, top uint64) error {
 	if x.heights == nil || top-x.hi > x.capacity {
 		x.heights, x.hashes, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
 	}
 	for ; x.hi < top; x.hi++ {
 		err := x.indexBlock(ctx, l, x.hi)
-		if errors.Is(err, ErrLedgerPruned) { // the chain went on from a snapshot: begin anew above it
+		if errors.Is(err, ErrLedgerPruned) { // The chain was restored from a snapshot. Restart the index at the top.
 			x.heights, x.hashes, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
 			return nil
 		}
@@ -215,7 +220,7 @@ func (x *hashIndex) indexBlock(ctx context.Context, l Ledger, height uint64) err
 	return err
 }
 
-// ListBlocks lists blocks, the newest first. A page ends early when its blocks are large.
+// ListBlocks lists blocks, newest first. A page ends early if its blocks are large.
 func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -244,8 +249,9 @@ func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest)
 	return res, err
 }
 
-// eachBlock looks at the blocks before a height, the newest first: at most n of them, or maxBlockBytes, or until see says
-// that it is enough. next is the height that it did not come below; 0 when nothing is left.
+// eachBlock calls visit for the blocks below height before, newest first. It stops after n blocks,
+// after maxBlockBytes, or when visit returns false. next is the value of before with which to
+// continue, or 0 if no blocks are left. read is the number of bytes read.
 func eachBlock(ctx context.Context, l Ledger, before uint64, n int, visit func(height uint64, b LedgerBlock) (bool, error)) (next uint64, read int, err error) {
 	for ; before > 0 && n > 0 && read < maxBlockBytes; n-- {
 		if ctx.Err() != nil {
@@ -268,7 +274,7 @@ func eachBlock(ctx context.Context, l Ledger, before uint64, n int, visit func(h
 	return before, read, nil
 }
 
-// summary is a block without its transactions.
+// blockSummary describes a block without including its transactions.
 func blockSummary(b LedgerBlock) (*operatorv1.BlockSummary, error) {
 	h := new(ledgerv1.Header)
 	if err := proto.Unmarshal(b.Block.GetBlock().GetHeader(), h); err != nil {

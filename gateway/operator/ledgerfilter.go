@@ -12,9 +12,11 @@ import (
 
 func transactionID(t *ledgerv1.SignedTransaction) ledger.Hash { return seal.TransactionID(t.Body) }
 
-// transactionFilter narrows the list of transactions. Zero fields do not.
+// transactionFilter selects transactions. An empty field matches everything.
 type transactionFilter struct {
-	account []byte // whose money or name is in it: sender, receiver, paid, punished, owner of an escrow, accused
+	// an account that is involved: as sender, recipient, paid or slashed worker, owner of an
+	// escrow, or accused party
+	account []byte
 	job     string
 }
 
@@ -30,12 +32,14 @@ func (f transactionFilter) check() error {
 	return nil
 }
 
-// may passes over most transactions without decoding them: keys and names of jobs lie in the bytes as they are.
+// mayMatch rules out most transactions without decoding them. It relies on keys and job names
+// appearing verbatim in the encoding.
 func (f transactionFilter) mayMatch(encoded []byte) bool {
 	return bytes.Contains(encoded, f.account) && bytes.Contains(encoded, []byte(f.job))
 }
 
-// matches reports whether an action speaks of the job and of the account. The sender is of all of them.
+// matches reports whether a single action of the transaction involves both the job and the account.
+// The sender is involved in every action.
 func (f transactionFilter) matches(t *ledgerv1.Transaction) bool {
 	sender := len(f.account) == 0 || bytes.Equal(t.Sender, f.account)
 	if sender && f.job == "" {
@@ -58,7 +62,7 @@ func (f transactionFilter) matches(t *ledgerv1.Transaction) bool {
 	return false
 }
 
-// about says of which job, and of whom beside its sender, an action speaks.
+// actionSubjects returns the job and the accounts, other than the sender, that an action involves.
 func actionSubjects(a *ledgerv1.Action) (job string, accounts [][]byte) {
 	switch k := a.Kind.(type) {
 	case *ledgerv1.Action_Transfer:
@@ -87,7 +91,7 @@ func actionSubjects(a *ledgerv1.Action) (job string, accounts [][]byte) {
 	return "", nil
 }
 
-// workersOf are those whom a decision pays or punishes.
+// workersOf returns the workers that a decision pays or slashes.
 func workersOf(d *ledgerv1.Decision) (keys [][]byte) {
 	for _, r := range d.GetAgreeing() {
 		keys = append(keys, r.GetWorker())
@@ -110,7 +114,7 @@ func equivocationSubjects(e *ledgerv1.Equivocation) (job string, accounts [][]by
 	return "", nil
 }
 
-// changed are the validators that a change of the set names.
+// changedValidators returns the validators that a change of the validator set adds or removes.
 func changedValidators(body []byte) (keys [][]byte) {
 	b := new(ledgerv1.ValidatorChangeBody)
 	if proto.Unmarshal(body, b) != nil {

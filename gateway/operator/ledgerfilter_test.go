@@ -9,7 +9,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// TestWhomATransactionIsAbout has one of every kind, and names each key that has a part in it and each that has not.
+// TestTransactionFilterForEveryAction filters a transaction of each kind by every key, both those
+// that it involves and those that it does not.
 func TestTransactionFilterForEveryAction(t *testing.T) {
 	key := func(c byte) []byte { return bytes.Repeat([]byte{c}, 32) }
 	encode := func(m proto.Message) []byte {
@@ -26,7 +27,7 @@ func TestTransactionFilterForEveryAction(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		action *ledgerv1.Action
-		people string // beside the sender
+		people string // the involved keys other than the sender's, one letter each
 		job    bool
 	}{
 		"transfer":  {&ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: key('r')}}}, "r", false},
@@ -65,7 +66,7 @@ func TestTransactionFilterForEveryAction(t *testing.T) {
 					t.Errorf("%s: account %c, job %q: %v", name, k, job, got)
 				}
 				if want && !f.mayMatch(encoded) {
-					t.Errorf("%s: account %c, job %q: passed over", name, k, job)
+					t.Errorf("%s: account %c, job %q: mayMatch skips a matching transaction", name, k, job)
 				}
 			}
 		}
@@ -82,7 +83,7 @@ func accuse(e *ledgerv1.Equivocation) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_Equivocation{Equivocation: e}}
 }
 
-// TestJobAndAccountAreOfOneAction: two actions of one transaction are not taken together.
+// A filter does not match if the job and the account occur in different actions of a transaction.
 func TestJobAndAccountMustMatchSameAction(t *testing.T) {
 	to := bytes.Repeat([]byte{1}, 32)
 	tx := &ledgerv1.Transaction{Sender: bytes.Repeat([]byte{2}, 32), Actions: []*ledgerv1.Action{
@@ -90,6 +91,6 @@ func TestJobAndAccountMustMatchSameAction(t *testing.T) {
 		{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: "j"}}},
 	}}
 	if (transactionFilter{to, "j"}).matches(tx) || !(transactionFilter{tx.Sender, "j"}).matches(tx) || !(transactionFilter{to, ""}).matches(tx) {
-		t.Error("the receiver of a transfer is not of the job that another action speaks of")
+		t.Error("the job and the account must match in the same action")
 	}
 }

@@ -30,7 +30,8 @@ func fuzzGenesis() []byte {
 	return b
 }
 
-// stateAfter is the state after an empty block; of the zero state, that of block 1.
+// stateAfter returns the state after one more empty block. For the zero state it starts from
+// genesis.
 func stateAfter(t testing.TB, s ledger.State) ledger.State {
 	t.Helper()
 	var err error
@@ -46,7 +47,7 @@ func stateAfter(t testing.TB, s ledger.State) ledger.State {
 	return next.State
 }
 
-// queue is a paper chain that takes transactions.
+// fakeMempool is a fakeChain that accepts transactions.
 type fakeMempool struct {
 	*fakeChain
 	submitted [][]byte
@@ -65,7 +66,8 @@ func (q *fakeMempool) Find(ledger.Hash) (LedgerOutcome, error) {
 	return LedgerOutcome{}, ErrNotOnLedger
 }
 
-// FuzzSubmitTransaction: whatever comes, either it is refused with a reason of its own or the next block can hold it.
+// FuzzSubmitTransaction checks that any input is either rejected with a typed error or valid in the
+// next block.
 func FuzzSubmitTransaction(f *testing.F) {
 	sign := func(t *ledgerv1.Transaction) []byte {
 		t.ChainId, t.Sender, t.Salt, t.ValidUntil = "fuzz", fuzzKey.Public().(ed25519.PublicKey), make([]byte, 16), 10
@@ -98,7 +100,8 @@ func FuzzSubmitTransaction(f *testing.F) {
 	})
 }
 
-// FuzzPlaces has page tokens come back as anything, behind the right mark: a list goes on somewhere, or refuses them.
+// FuzzLedgerPageTokens sends tokens with a valid list hash and an arbitrary position. A list must
+// either continue or reject the token.
 func FuzzLedgerPageTokens(f *testing.F) {
 	f.Add([]byte{}, uint32(0))
 	f.Add([]byte(transactionPosition{3, 2}.token()), uint32(3))
@@ -124,7 +127,7 @@ func FuzzLedgerPageTokens(f *testing.F) {
 		}
 		raw := base64.RawURLEncoding.EncodeToString(place)
 		if _, err := a.ListAccounts(t.Context(), &operatorv1.ListAccountsRequest{PageToken: raw}); raw != "" && err == nil {
-			t.Fatal("a token that no list has given out")
+			t.Fatal("a token that no list issued was accepted")
 		}
 	})
 }

@@ -15,7 +15,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestTransactionsOnPages holds every page size and filter against all transactions of a chain.
+// TestListTransactionsPaging compares the results for random page sizes and filters with a model of
+// the chain's transactions.
 func TestListTransactionsPaging(t *testing.T) {
 	s, ctx := startWithLedger(t, operator.Config{}, 6), t.Context()
 	type entry struct {
@@ -24,7 +25,7 @@ func TestListTransactionsPaging(t *testing.T) {
 		to    int
 		job   string
 	}
-	var all []entry // the newest last
+	var all []entry // oldest first
 	s.Ledger.Make(func(m *chaintest.Maker) {
 		for h := range 40 {
 			var txs [][]byte
@@ -78,7 +79,8 @@ func TestListTransactionsPaging(t *testing.T) {
 	})
 }
 
-// TestListsLookAtFewBlocks: a call whose answer would lie far back comes back with a token instead.
+// If the next match is far back in the chain, a call returns a page token instead of scanning all
+// the way.
 func TestListTransactionsBoundsItsScan(t *testing.T) {
 	s := startWithLedger(t, operator.Config{}, 2)
 	s.Ledger.Make(func(m *chaintest.Maker) {
@@ -115,15 +117,15 @@ func TestInvalidLedgerQueries(t *testing.T) {
 	}
 	key := chaintest.Public(chaintest.Key(0))
 	for name, ask := range map[string]func() error{
-		"no place":   place(&operatorv1.GetProofRequest{}),
-		"short key":  place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: short}}),
-		"no anchor":  place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Anchor{}}),
-		"no escrow":  place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{}}),
-		"no job":     place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: &operatorv1.JobPlace{Orchestrator: key}}}),
-		"long job":   place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: &operatorv1.JobPlace{Orchestrator: key, Job: long}}}),
-		"no worker":  place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{Penalty: &operatorv1.PenaltyPlace{Orchestrator: key, Job: "j"}}}),
-		"no penalty": place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{}}),
-		"no block":   func() error { _, err := s.GetBlock(t.Context(), &operatorv1.GetBlockRequest{}); return err },
+		"no state key": place(&operatorv1.GetProofRequest{}),
+		"short key":    place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: short}}),
+		"no anchor":    place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Anchor{}}),
+		"no escrow":    place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{}}),
+		"no job":       place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: &operatorv1.JobPlace{Orchestrator: key}}}),
+		"long job":     place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: &operatorv1.JobPlace{Orchestrator: key, Job: long}}}),
+		"no worker":    place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{Penalty: &operatorv1.PenaltyPlace{Orchestrator: key, Job: "j"}}}),
+		"no penalty":   place(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{}}),
+		"no block":     func() error { _, err := s.GetBlock(t.Context(), &operatorv1.GetBlockRequest{}); return err },
 		"short hash": func() error {
 			_, err := s.GetBlock(t.Context(), &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Hash{Hash: short}})
 			return err

@@ -16,12 +16,12 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// shelf is a chain of blocks of any sizes, from block 1 on.
+// sizedChain is a fake chain whose blocks have the given sizes, starting with block 1.
 type sizedChain struct {
 	Ledger
 	sizes []int
 	low   uint64
-	read  func() // what happens after a block was read
+	read  func() // called on every read of a block
 	reads int
 }
 
@@ -47,8 +47,8 @@ func (s *sizedChain) Block(height uint64) (LedgerBlock, error) {
 
 func apiOf(l Ledger) *API { return &API{deps: Deps{Ledger: l}, scans: make(semaphore, 1)} }
 
-// TestRunsOfBlocks: whoever goes on where an answer has ended has every block once, whatever the blocks weigh; no answer is
-// too large, and hardly a block is read in vain.
+// A client that continues where each response ended gets every block once, whatever their sizes. No
+// response is too large, and at most one block per response is read but not returned.
 func TestGetBlocksPaging(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		size := rapid.OneOf(rapid.IntRange(0, 2000), rapid.SampledFrom([]int{1 << 20, 2<<20 - 99, 2 << 20, 3 << 20, 4<<20 - 80, 4 << 20, len(zeros)}))
@@ -73,21 +73,21 @@ func TestGetBlocksPaging(t *testing.T) {
 			}
 			for _, b := range res.Blocks {
 				if want := fakeHash(next); string(b.Hash) != string(want[:]) {
-					t.Fatalf("%s where block %d belongs", b.Hash, next)
+					t.Fatalf("got %s, want block %d", b.Hash, next)
 				}
 				next++
 			}
 		}
 		if at := uint64(len(sizes)) + 1; answers > 0 && next != at && (first > 0 || next != 1 || l.low < 2) {
-			t.Fatalf("it ends before block %d of %d", next, at)
+			t.Fatalf("paging ended before block %d of %d", next, at)
 		}
 		if most := int(next-first) + answers + 1; l.reads > most {
-			t.Fatalf("%d reads, at most %d would do", l.reads, most)
+			t.Fatalf("%d reads, want at most %d", l.reads, most)
 		}
 	})
 }
 
-// TestFullBlocksAreReadOnce: of blocks as large as they can be only one fits, and the next one is not read in vain.
+// Only one block of the maximum size fits in a response, and the next block is not read.
 func TestFullBlocksAreReadOnce(t *testing.T) {
 	l := &sizedChain{sizes: []int{2 << 20, 2 << 20, 2 << 20}}
 	res, err := apiOf(l).GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: 1})
@@ -96,7 +96,7 @@ func TestFullBlocksAreReadOnce(t *testing.T) {
 	}
 }
 
-// TestAnswersAreWeighedAsTheyAreSent: four blocks of a MiB each are more than 4 MiB.
+// Four blocks of 1 MiB each exceed the limit of 4 MiB once their field headers are counted.
 func TestResponseLimitCountsEncodedSize(t *testing.T) {
 	l := &sizedChain{sizes: make([]int, 4)}
 	for size := 1 << 20; ; size-- {
@@ -114,24 +114,25 @@ func TestResponseLimitCountsEncodedSize(t *testing.T) {
 	}
 }
 
-// TestRunsArePaid for their number and for their weight, also when nobody waits for them any more.
+// An anonymous client is charged for the number and size of the blocks, even if it cancels the
+// call.
 func TestGetBlocksIsCharged(t *testing.T) {
 	for name, c := range map[string]struct {
 		blocks, size int
 		limit        uint32
-		leave        int // after so many
+		leave        int // cancel the call after this many reads
 		units        float64
 		code         connect.Code
 	}{
-		"one":         {300, 0, 1, 0, 1, 0},
-		"sixteen":     {300, 0, 16, 0, 1, 0},
-		"seventeen":   {300, 0, 17, 0, 2, 0},
-		"all":         {300, 0, 0, 0, 16, 0},
-		"heavy":       {300, 1 << 20, 0, 0, 1 + 12, 0},
-		"not there":   {0, 0, 0, 0, 0, connect.CodeNotFound},
-		"not awaited": {300, 0, 0, 100, 7, connect.CodeCanceled},
+		"one":       {300, 0, 1, 0, 1, 0},
+		"sixteen":   {300, 0, 16, 0, 1, 0},
+		"seventeen": {300, 0, 17, 0, 2, 0},
+		"all":       {300, 0, 0, 0, 16, 0},
+		"heavy":     {300, 1 << 20, 0, 0, 1 + 12, 0},
+		"not found": {0, 0, 0, 0, 0, connect.CodeNotFound},
+		"cancelled": {300, 0, 0, 100, 7, connect.CodeCanceled},
 	} {
-		synctest.Test(t, func(t *testing.T) { // nothing comes back in the meantime
+		synctest.Test(t, func(t *testing.T) { // The fake clock keeps the rate limiter from refilling.
 			l := &sizedChain{sizes: make([]int, c.blocks)}
 			for i := range l.sizes {
 				l.sizes[i] = c.size
@@ -156,13 +157,14 @@ func TestGetBlocksIsCharged(t *testing.T) {
 				t.Errorf("%s: %v units, want %v", name, paid, c.units)
 			}
 			if c.leave > 0 && l.reads != c.leave {
-				t.Errorf("%s: %d blocks are read for somebody who left after %d", name, l.reads, c.leave)
+				t.Errorf("%s: %d blocks were read although the caller cancelled after %d", name, l.reads, c.leave)
 			}
 		})
 	}
 }
 
-// FuzzGetBlocks: whatever is asked for, it is a few blocks in order or there are none.
+// FuzzGetBlocks checks that any request yields either a bounded run of consecutive blocks or
+// CodeNotFound.
 func FuzzGetBlocks(f *testing.F) {
 	f.Add(uint64(0), uint32(0), uint64(3))
 	f.Add(uint64(1)<<63, uint32(1)<<31, uint64(0))

@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	maxWait        = time.Minute     // for a block
-	enqueueTimeout = 5 * time.Second // for room among those that wait
+	maxWait        = time.Minute     // longest wait for a block
+	enqueueTimeout = 5 * time.Second // longest wait for space in the transaction queue
 )
 
-// LedgerRefusal is a transaction that could not be executed in the next block.
+// LedgerRefusal is the error for a transaction that could not be executed in the next block.
 type LedgerRefusal struct {
 	Code   ledgerv1.ReceiptCode
-	Detail string // for people; may be empty
+	Detail string // human-readable; may be empty
 }
 
 func (r *LedgerRefusal) Error() string {
@@ -37,7 +37,8 @@ func (r *LedgerRefusal) Error() string {
 	return "transaction would fail: " + plain(r.Code.String(), "RECEIPT_CODE_")
 }
 
-// SubmitTransaction takes a transaction to the validators, and may wait for the block that holds it.
+// SubmitTransaction forwards a transaction to the validators and, if wait_ms is set, waits for the
+// block that contains it.
 func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTransactionRequest) (*operatorv1.SubmitTransactionResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -45,7 +46,7 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 	}
 	wait := time.Duration(req.WaitMs) * time.Millisecond
 	if wait > maxWait {
-		return nil, invalidField("wait_ms", "at most 60,000")
+		return nil, invalidField("wait_ms", "must be at most 60,000")
 	}
 	c, err := a.verifyTransaction(ctx, l, req.Transaction)
 	if err != nil {
@@ -62,7 +63,7 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 		return nil, err
 	}
 	release := func() {}
-	if wait > 0 { // before it is sent: who is refused has done nothing
+	if wait > 0 { // Reserve the wait first, so that a rejected request has submitted nothing.
 		if release, err = a.anonymous.acquireWait(anonymousClientOf(ctx)); err != nil {
 			return nil, err
 		}
@@ -77,7 +78,8 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 	return a.awaitBlock(ctx, l, id, wait, res)
 }
 
-// check verifies a transaction. Signatures are paid for by its size, as an evidence of a few hundred bytes may hold one.
+// verifyTransaction checks a transaction and its signatures. An anonymous client is charged by
+// size, because every few hundred bytes of evidence may contain another signature.
 func (a *API) verifyTransaction(ctx context.Context, l Ledger, encoded []byte) (ledger.Checked, error) {
 	if len(encoded) > ledger.MaxTransactionBytes {
 		return ledger.Checked{}, fmt.Errorf("%w: %d bytes, limit %d", ledger.ErrTooLarge, len(encoded), ledger.MaxTransactionBytes)
@@ -90,16 +92,18 @@ func (a *API) verifyTransaction(ctx context.Context, l Ledger, encoded []byte) (
 	return l.Check(encoded)
 }
 
-// fit refuses what cannot be executed in the next block, so that it takes no place in the queue.
+// checkScreenCode rejects a transaction that cannot be executed in the next block, so that it takes
+// no space in the queue.
 func checkScreenCode(code ledgerv1.ReceiptCode) error {
 	switch code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK, ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED:
-		return nil // what was executed is found by who waits for it
+		return nil // A replayed transaction was already executed, and Await will find it.
 	}
 	return &LedgerRefusal{Code: code}
 }
 
-// offer submits a transaction. A queue that stays full is full.
+// enqueueTransaction submits a transaction. It returns ErrLedgerFull if the queue has no space
+// within enqueueTimeout.
 func enqueueTransaction(ctx context.Context, l Ledger, encoded []byte) error {
 	offering, cancel := context.WithTimeout(ctx, enqueueTimeout)
 	defer cancel()
@@ -110,12 +114,14 @@ func enqueueTransaction(ctx context.Context, l Ledger, encoded []byte) error {
 	return err
 }
 
-// tooEarly reports whether a block may have held a transaction without executing it: then it may come again.
+// tooEarly reports whether a block may have included the transaction without executing it. Such a
+// transaction may be submitted again.
 func tooEarly(r *ledgerv1.Receipt) bool {
 	return r.GetCode() == ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE
 }
 
-// awaitBlock waits for the block that holds a transaction. That there is none in time is no failure.
+// awaitBlock waits for the block that contains a transaction. A timeout is not an error: the
+// response then has no height or receipt.
 func (a *API) awaitBlock(ctx context.Context, l Ledger, id ledger.Hash, wait time.Duration, res *operatorv1.SubmitTransactionResponse) (*operatorv1.SubmitTransactionResponse, error) {
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

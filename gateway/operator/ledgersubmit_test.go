@@ -58,11 +58,11 @@ func TestInvalidTransactions(t *testing.T) {
 	_, err := s.SubmitTransaction(t.Context(), &operatorv1.SubmitTransactionRequest{Transaction: s.transfer(1000, 1, 1)})
 	wantCode(t, "full queue", err, connect.CodeResourceExhausted, "LEDGER_FULL")
 	if n := s.Ledger.Waiting(); n != 0 {
-		t.Errorf("%d transactions of those that were refused wait", n)
+		t.Errorf("%d rejected transactions are in the queue", n)
 	}
 }
 
-// TestWaitThatEndsWithoutABlock is no failure: the transaction is on its way.
+// A wait that times out is not an error, because the transaction is still queued.
 func TestWaitThatEndsWithoutABlock(t *testing.T) {
 	s := startWithLedger(t, configWithTokens(), 1)
 	tx := s.transfer(1000, 2000, 5)
@@ -79,7 +79,8 @@ func TestWaitThatEndsWithoutABlock(t *testing.T) {
 	}
 }
 
-// fromAddress names where a request comes from, for a server that believes the header.
+// fromAddress is an HTTP client that sets its claimed address in a header, which the test server
+// trusts.
 type fromAddress struct{ ip, token string }
 
 func (f fromAddress) Do(r *http.Request) (*http.Response, error) {
@@ -104,7 +105,8 @@ func startWithAnonymousLimits(t *testing.T, limits operator.AnonymousLimits) (*l
 	return &ledgerWorld{w, dial("10.0.0.1", ""), l}, dial
 }
 
-// TestFloodOfOneAddress hurts nobody else: not another address, not a token from the same one, not this machine.
+// A flood from one address affects neither other addresses, nor a token from the same address, nor
+// loopback clients.
 func TestFloodOfOneAddress(t *testing.T) {
 	_, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 20})
 	ask := func(c op.LedgerServiceClient) error {
@@ -122,7 +124,7 @@ func TestFloodOfOneAddress(t *testing.T) {
 	}
 	wantCode(t, "with a wrong token", ask(from("192.0.2.1", "wrong")), connect.CodeResourceExhausted, "RATE")
 	for what, c := range map[string]op.LedgerServiceClient{
-		"another address": from("192.0.2.2", ""), "a token": from("192.0.2.1", "alice"), "this machine": from("127.0.0.1", ""),
+		"another address": from("192.0.2.2", ""), "a token": from("192.0.2.1", "alice"), "loopback": from("127.0.0.1", ""),
 	} {
 		for i := range 15 {
 			if err := ask(c); err != nil {
@@ -132,7 +134,7 @@ func TestFloodOfOneAddress(t *testing.T) {
 	}
 }
 
-// TestLargeAnswersArePaid after they were given: the next request waits.
+// A large response is charged afterwards, which limits the client's next requests.
 func TestLargeResponsesAreCharged(t *testing.T) {
 	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(1, 2000) })
@@ -151,7 +153,7 @@ func TestLargeResponsesAreCharged(t *testing.T) {
 	}
 }
 
-// TestReadingAChainIsPaid: in runs a visitor comes further than block by block, and to an end.
+// With GetBlocks an anonymous client can read more blocks than with GetBlock, but is still limited.
 func TestReadingAChainIsCharged(t *testing.T) {
 	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(600, 0) })
@@ -159,7 +161,7 @@ func TestReadingAChainIsCharged(t *testing.T) {
 	for {
 		res, err := c.GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: 1 + uint64(blocks%300)})
 		if err != nil {
-			wantCode(t, "after so many", err, connect.CodeResourceExhausted, "RATE")
+			wantCode(t, "after the burst", err, connect.CodeResourceExhausted, "RATE")
 			break
 		}
 		blocks += len(res.Blocks)
@@ -172,7 +174,7 @@ func TestReadingAChainIsCharged(t *testing.T) {
 	}
 }
 
-// TestTransactionsArePaidByTheirSize, as their signatures have to be verified.
+// Transactions are charged by size, because their signatures must be verified.
 func TestTransactionsAreChargedBySize(t *testing.T) {
 	_, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	c := from("192.0.2.1", "")
@@ -188,7 +190,8 @@ func TestTransactionsAreChargedBySize(t *testing.T) {
 	}
 }
 
-// TestWaitsAreBounded, of one address and of all, and end when the waiters go or the server does.
+// Waits for a block are limited per address and in total, and end when the client cancels or the
+// API closes.
 func TestWaitsAreBounded(t *testing.T) {
 	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: -1, Waits: 4, WaitsAddress: 2})
 	var wg sync.WaitGroup
@@ -214,13 +217,13 @@ func TestWaitsAreBounded(t *testing.T) {
 	stay = append(stay, wait(t.Context(), "192.0.2.2"), wait(t.Context(), "192.0.2.2"))
 	wantCode(t, "fifth of all", <-wait(t.Context(), "192.0.2.3"), connect.CodeResourceExhausted, "WAITS")
 	if _, err := from("192.0.2.3", "").GetLedger(t.Context(), &operatorv1.GetLedgerRequest{}); err != nil {
-		t.Error("those who wait keep others out:", err)
+		t.Error("waiting requests block other calls:", err)
 	}
 	leave()
 	if err := <-first; connect.CodeOf(err) != connect.CodeCanceled {
 		t.Error(err)
 	}
-	again := func() (c chan error) { // the server sees a moment later that the client is gone
+	again := func() (c chan error) { // The server notices the cancellation a little later.
 		for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); {
 			if c = wait(t.Context(), "192.0.2.3"); len(c) == 0 {
 				return c
@@ -228,7 +231,7 @@ func TestWaitsAreBounded(t *testing.T) {
 			<-c
 			time.Sleep(time.Millisecond)
 		}
-		t.Fatal("a waiter that left keeps its place")
+		t.Fatal("a cancelled wait was never released")
 		return nil
 	}()
 	s.API.Close()
@@ -237,10 +240,12 @@ func TestWaitsAreBounded(t *testing.T) {
 	}
 }
 
-// TestRequestsAtOnceAreBounded of one address, before their messages are read: bodies that never come keep nobody out.
+// Requests are limited per address before their bodies are read, so that stalled bodies cannot lock
+// out other clients.
 func TestConcurrentAnonymousRequestsAreBounded(t *testing.T) {
 	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: -1, Requests: 6, RequestsAddress: 3})
-	// The server asks for a body when it reads the message, so whoever is asked has a place.
+	// The server sends 100 Continue when it starts to read the message, which shows that the
+	// request was admitted.
 	asking := &http.Transport{ExpectContinueTimeout: testTimeout}
 	t.Cleanup(asking.CloseIdleConnections)
 	hang := func(ip string) (end func()) {
@@ -262,7 +267,7 @@ func TestConcurrentAnonymousRequestsAreBounded(t *testing.T) {
 		select {
 		case <-body.asked:
 		case <-over:
-			t.Fatalf("a request of %s that should hang is over", ip)
+			t.Fatalf("a request from %s ended although its body is stalled", ip)
 		}
 		return func() { stop(); <-over }
 	}
@@ -283,11 +288,11 @@ func TestConcurrentAnonymousRequestsAreBounded(t *testing.T) {
 	}
 	refused("seventh of all", "192.0.2.3", "BUSY")
 	if _, err := dial(s.World, "alice").GetStatus(t.Context(), &operatorv1.GetStatusRequest{}); err != nil {
-		t.Error("visitors keep a token out:", err)
+		t.Error("anonymous clients block a caller with a token:", err)
 	}
 }
 
-// drip is a body that begins and does not end before it is told to.
+// stalledBody is a request body that yields one byte and then blocks until it is stopped.
 type stalledBody struct {
 	asked chan struct{}
 	once  sync.Once

@@ -13,22 +13,22 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Limits of the list of transactions.
+// Limits of ListTransactions.
 const (
 	maxTransactions     = 256
 	defaultTransactions = 20
-	maxScanned          = 256     // blocks that one call looks at
-	maxPageBytes        = 4 << 20 // of the transactions on a page
+	maxScanned          = 256     // blocks that one call scans
+	maxPageBytes        = 4 << 20 // size of the transactions on one page
 )
 
-// GetTransaction returns one of the last transactions and what became of it.
+// GetTransaction returns a recent transaction and its receipt.
 func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
 		return nil, err
 	}
 	if len(req.Id) != len(ledger.Hash{}) {
-		return nil, invalidField("id", "32 bytes")
+		return nil, invalidField("id", "must be 32 bytes long")
 	}
 	at, err := l.Find(ledger.Hash(req.Id))
 	if err != nil {
@@ -46,7 +46,7 @@ func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransaction
 	return &operatorv1.GetTransactionResponse{Transaction: view}, nil
 }
 
-// viewOf shows a transaction of a block.
+// transactionView decodes the transaction at an index of a block.
 func transactionView(height uint64, b LedgerBlock, index int) (*operatorv1.TransactionView, error) {
 	h, signed, body := new(ledgerv1.Header), new(ledgerv1.SignedTransaction), new(ledgerv1.Transaction)
 	txs := b.Block.GetBlock().GetTransactions()
@@ -73,8 +73,8 @@ func transactionView(height uint64, b LedgerBlock, index int) (*operatorv1.Trans
 	return v, nil
 }
 
-// transactionPlace is the first transaction that a page looks at: those of the blocks below, and in the block those up to
-// the index, are left.
+// transactionPosition is the position at which a page starts. The list runs backwards, so the
+// remaining transactions are those up to index in this block and all in lower blocks.
 type transactionPosition struct {
 	height uint64
 	index  uint32
@@ -95,7 +95,7 @@ func parseTransactionPosition(s string) (p transactionPosition, err error) {
 	return p, nil
 }
 
-// ListTransactions lists transactions, the newest first.
+// ListTransactions lists transactions, newest first.
 func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
 	l, err := a.requireLedger()
 	if err != nil {
@@ -131,9 +131,9 @@ type transactionScan struct {
 	limit int
 
 	found []*operatorv1.TransactionView
-	size  int // bytes of found
+	size  int // approximate size of found, in bytes
 	full  bool
-	next  transactionPosition // when it is full
+	next  transactionPosition // start of the next page; set if full
 }
 
 func openScan(req *operatorv1.ListTransactionsRequest, top uint64) (*transactionScan, cursor, error) {
@@ -152,13 +152,14 @@ func openScan(req *operatorv1.ListTransactionsRequest, top uint64) (*transaction
 		return s, c, err
 	}
 	at, err := parseTransactionPosition(page.After)
-	if err == nil && at.height <= top { // above the top only after a chain that was followed begins anew
+	// The position is above the top only if the chain that this node followed has been restarted.
+	if err == nil && at.height <= top {
 		s.from = at
 	}
 	return s, c, err
 }
 
-// block takes what is wanted from a block.
+// scanBlock collects a block's matching transactions. It returns false when the page is full.
 func (s *transactionScan) scanBlock(height uint64, b LedgerBlock) (bool, error) {
 	txs := b.Block.GetBlock().GetTransactions()
 	last := len(txs) - 1

@@ -15,7 +15,7 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// counter bounds how many are inside.
+// counter is a non-blocking counting semaphore.
 type counter struct {
 	n   atomic.Int64
 	max int64
@@ -37,9 +37,10 @@ func (c *counter) acquireN(n int64) bool {
 
 func (c *counter) releaseN(n int64) { c.n.Add(-n) }
 
-// limited bounds the requests at work at once and the time that a body or a write may take. Streams are counted apart:
-// they would otherwise keep the unary calls out. So are visitors, by the handler that they go to: nobody without a token
-// takes a place of those who have one.
+// limitConcurrency limits the number of concurrent requests and the time for reading a body and for
+// each write. Streams have a separate limit, so that they cannot starve unary calls. Requests for
+// public procedures go to the anonymous handler, which has its own limits, so that they cannot use
+// up the capacity for callers with tokens.
 func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 	unary, streams := newCounter(cfg.MaxRequests), newCounter(cfg.MaxStreams)
 	refusal := connect.NewErrorWriter()
@@ -62,16 +63,16 @@ func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 	})
 }
 
-// refuseEarly answers a request whose message is not read.
+// refuseEarly rejects a request without reading its message.
 func refuseEarly(refusal *connect.ErrorWriter, w http.ResponseWriter, r *http.Request, why error) {
 	if refusal.IsSupported(r) {
-		_ = refusal.Write(w, r, toConnect(why)) // the client is gone when this fails
+		_ = refusal.Write(w, r, toConnect(why)) // This fails only if the client has disconnected.
 		return
 	}
 	http.Error(w, why.Error(), http.StatusServiceUnavailable)
 }
 
-// visited bounds the requests at work at once of those who need no token, of each address and together.
+// limitAnonymous limits the concurrent requests for public procedures, per address and in total.
 func (a *API) limitAnonymous(next http.Handler) http.Handler {
 	refusal := connect.NewErrorWriter()
 	address := a.deps.Address
@@ -89,23 +90,25 @@ func (a *API) limitAnonymous(next http.Handler) http.Handler {
 	})
 }
 
-// timed bounds the time that a body or a write may take.
+// withIOTimeouts limits the time for reading a request's body and for each write of the response.
 func withIOTimeouts(cfg Config, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
-		if r.URL.Path == op.JobStreamServiceRunJobsProcedure && r.ProtoMajor > 1 { // its body lasts as long as the call
+		// This request's body lasts as long as the call.
+		if r.URL.Path == op.JobStreamServiceRunJobsProcedure && r.ProtoMajor > 1 {
 			r = r.WithContext(context.WithValue(r.Context(), controllerKey{}, rc))
 		} else if r.Body != nil && r.Body != http.NoBody {
 			if rc.SetReadDeadline(time.Now().Add(cfg.ReadTimeout)) == nil {
-				// On a copy: the server looks at the body of its own request to see whether the connection can be used
-				// again. With a foreign one it takes the rest of a body that was given up for the next request.
+				// Replace the body on a copy of the request. The server inspects the body of the
+				// original to decide whether the connection can be reused. If it found a wrapper
+				// there, it would parse the rest of an abandoned body as the next request.
 				body := &timedBody{ReadCloser: r.Body, rc: rc}
 				r = r.WithContext(r.Context())
 				r.Body = body
 			}
 		}
 		tw := &timedWriter{ResponseWriter: w, rc: rc, timeout: cfg.WriteTimeout}
-		_ = rc.SetWriteDeadline(time.Time{}) // of the request before, on the same connection
+		_ = rc.SetWriteDeadline(time.Time{}) // Clear the deadline of the connection's previous request.
 		defer tw.end()
 		next.ServeHTTP(tw, r)
 	})
@@ -113,16 +116,18 @@ func withIOTimeouts(cfg Config, next http.Handler) http.Handler {
 
 type controllerKey struct{}
 
-// stopReading ends a wait for the next message of a stream. The call's handler MUST NOT have returned.
+// stopReading interrupts a pending read of a stream's next message. The call's handler MUST NOT
+// have returned.
 func stopReading(ctx context.Context) {
 	if rc, ok := ctx.Value(controllerKey{}).(*http.ResponseController); ok {
-		_ = rc.SetReadDeadline(longAgo) // fails when the connection is gone, which ends the wait too
+		_ = rc.SetReadDeadline(longAgo) // This fails only if the connection is closed, which also ends the read.
 	}
 }
 
 var longAgo = time.Unix(1, 0)
 
-// timedBody lifts the read deadline once the body was read: a stream's reply may take longer.
+// timedBody clears the read deadline at the end of the body, because a streaming response may take
+// longer.
 type timedBody struct {
 	io.ReadCloser
 	rc   *http.ResponseController
@@ -133,22 +138,23 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if errors.Is(err, io.EOF) && !b.done {
 		b.done = true
-		_ = b.rc.SetReadDeadline(time.Time{}) // worked when it was set
+		_ = b.rc.SetReadDeadline(time.Time{}) // Setting the deadline succeeded before.
 	}
 	return n, err
 }
 
-// timedWriter gives each write its own time: a reader that stands still is cut off. It has a timer of its own, because a
-// stream of HTTP/2 ends at its deadline even when nothing is being written, and each change of that wakes a goroutine.
-// Errors of deadlines are those of a connection that is gone: the next write says so.
+// timedWriter applies a timeout to each write, to disconnect clients that stop reading. It uses a
+// timer instead of a write deadline, because an HTTP/2 stream is reset at its deadline even if no
+// write is pending, and each change of the deadline wakes a goroutine. Errors from setting a
+// deadline are ignored: they mean that the connection is closed, which the next write reports.
 type timedWriter struct {
 	http.ResponseWriter
 	rc      *http.ResponseController
 	timeout time.Duration
-	timer   *time.Timer // runs during a write; nil: there was none
+	timer   *time.Timer // runs during a write; nil before the first write
 
 	mu       sync.Mutex
-	finished bool // the handler has returned, or the reader was cut off; guarded by mu
+	finished bool // the handler has returned or a write timed out; guarded by mu
 }
 
 func (w *timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
@@ -162,7 +168,7 @@ func (w *timedWriter) begin() *time.Timer {
 	return w.timer
 }
 
-// end bounds what the server still has to write when the handler is done.
+// end sets a deadline for the data that the server still has to write after the handler returns.
 func (w *timedWriter) end() { w.lastDeadline(time.Now().Add(w.timeout)) }
 
 func (w *timedWriter) lastDeadline(at time.Time) {
@@ -181,11 +187,10 @@ func (w *timedWriter) Write(p []byte) (int, error) {
 
 func (w *timedWriter) Flush() {
 	defer w.begin().Stop()
-	_ = w.rc.Flush() // a failed flush fails the next write
+	_ = w.rc.Flush() // A failed flush makes the next write fail.
 }
 
-// localOnly keeps pages of other origins, and names that were bound anew to this machine, from an API that needs no
-// token.
+// localOnly protects an API without tokens from cross-origin requests and DNS rebinding.
 func localOnly(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	return cross.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -205,7 +210,8 @@ func localOrigin(origin string) bool {
 	return err == nil && loopback(u.Host)
 }
 
-// NewServer returns a server for the handler that speaks HTTP/1.1 and HTTP/2 without TLS on one port.
+// NewServer returns a server for the handler that serves HTTP/1.1 and HTTP/2, including HTTP/2
+// without TLS, on one port.
 func NewServer(h http.Handler) *http.Server {
 	var p http.Protocols
 	p.SetHTTP1(true)

@@ -11,24 +11,25 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxSearch bounds what a worker's key is looked for by: its digits in hex.
+// maxSearch is the maximum length of a worker search, which is the length of a key in hexadecimal.
 const maxSearch = 64
 
-// statesOf joins the filter for one state with that for several. Unknown states are refused.
+// statesOf merges a request's single-state and multi-state filters. It rejects unknown states.
 func statesOf[S ~int32](one S, more []S, names map[int32]string) ([]S, error) {
 	if one != 0 {
 		more = append(more, one)
 	}
 	for _, s := range more {
 		if s == 0 || names[int32(s)] == "" {
-			return nil, invalidField("states", "unknown")
+			return nil, invalidField("states", "unknown value")
 		}
 	}
 	slices.Sort(more)
 	return slices.Compact(more), nil
 }
 
-// only is the filter for one value; the zero value does not narrow.
+// filterOf returns a filter that matches only v, or an empty filter, which matches everything, if v
+// is zero.
 func filterOf[T comparable](v T) []T {
 	var none T
 	if v == none {
@@ -37,7 +38,8 @@ func filterOf[T comparable](v T) []T {
 	return []T{v}
 }
 
-// when is a bound in microseconds since 1970; 0 is none.
+// timeBound converts microseconds since the Unix epoch to a time. 0 becomes the zero time, which
+// means no bound.
 func timeBound(us int64) time.Time {
 	if us == 0 {
 		return time.Time{}
@@ -45,18 +47,18 @@ func timeBound(us int64) time.Time {
 	return time.UnixMicro(us)
 }
 
-// checkTimes refuses a range of times that nothing can lie in.
+// checkTimes rejects a time range that is negative or empty.
 func checkTimes(fromUs, untilUs int64) error {
 	switch {
 	case fromUs < 0 || untilUs < 0:
-		return invalidField("from_us", "before 1970")
+		return invalidField("from_us", "times must not be negative")
 	case untilUs != 0 && untilUs <= fromUs:
-		return invalidField("until_us", "is not after from_us")
+		return invalidField("until_us", "must be after from_us")
 	}
 	return nil
 }
 
-// jobQuery reads and checks the filters of the list of jobs.
+// jobQuery validates the filters of a ListJobs request and converts them to a query.
 func (c *caller) jobQuery(req *operatorv1.ListJobsRequest) (q readmodel.JobQuery, err error) {
 	q = readmodel.JobQuery{
 		Kinds: filterOf(req.Kind), Pipeline: req.Pipeline, Module: req.Module, Worker: req.Worker, Since: timeBound(req.FromUs), Until: timeBound(req.UntilUs),
@@ -69,11 +71,11 @@ func (c *caller) jobQuery(req *operatorv1.ListJobsRequest) (q readmodel.JobQuery
 	}
 	switch {
 	case eventv1.JobKind_name[int32(req.Kind)] == "":
-		return q, invalidField("kind", "unknown")
+		return q, invalidField("kind", "unknown value")
 	case len(q.Module) != 0 && len(q.Module) != 32:
-		return q, invalidField("module", "SHA-256 of an admitted module")
+		return q, invalidField("module", "must be the 32-byte SHA-256 hash of a module")
 	case len(q.Worker) != 0 && len(q.Worker) != 32:
-		return q, invalidField("worker", "32 bytes")
+		return q, invalidField("worker", "must be 32 bytes long")
 	}
 	if q.Pipeline != "" {
 		if err := events.CheckEntityID(q.Pipeline); err != nil {
@@ -137,7 +139,7 @@ func (a *API) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRe
 // ListWorkers lists workers.
 func (a *API) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersRequest) (*operatorv1.ListWorkersResponse, error) {
 	if len(req.Search) > maxSearch {
-		return nil, invalidField("search", "longer than a key")
+		return nil, invalidField("search", "must be at most 64 characters, the length of a key in hexadecimal")
 	}
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "workers", req.Tier, req.State, req.Search)
 	if err != nil {

@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/leaktest"
 )
 
-// patience is the time that what must happen has: a busy machine may take long, and nobody waits for it otherwise.
+// testTimeout limits waits for events that must happen. It is generous for loaded machines, and
+// passing tests never reach it.
 const testTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { leaktest.Main(m) }

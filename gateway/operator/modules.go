@@ -19,7 +19,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// moduleIndex holds the names of all admitted modules: 32 bytes each, for good.
+// moduleIndex holds the 32-byte names of all admitted modules. Entries are never removed.
 type moduleIndex struct {
 	mu    sync.RWMutex
 	names map[[32]byte]struct{}
@@ -46,7 +46,7 @@ func (x *moduleIndex) add(name []byte) {
 	x.names[[32]byte(name)] = struct{}{}
 }
 
-// load takes the whole list of the catalogue.
+// load adds all modules that the catalogue lists.
 func (x *moduleIndex) load(ctx context.Context, list Catalogue) error {
 	page := readmodel.Page{Limit: maxPage}
 	for {
@@ -69,14 +69,14 @@ func moduleAddress(original []byte) actors.Address {
 	return actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", sum)}
 }
 
-// AdmitModule lints, rewrites and tries a module, and records the outcome. What the module itself cannot be blamed for
-// is not recorded.
+// AdmitModule lints, rewrites and test-runs a module, and records the outcome. Failures that are
+// not the module's fault are not recorded.
 func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error) {
 	switch {
 	case len(req.Module) == 0 || len(req.Module) > MaxModuleBytes:
-		return nil, invalidField("module", "1 byte to 32 MiB")
+		return nil, invalidField("module", "must be 1 byte to 32 MiB long")
 	case len(req.Canary) > MaxCanaryBytes:
-		return nil, invalidField("canary", "above 64 KiB")
+		return nil, invalidField("canary", "must be at most 64 KiB")
 	case req.Reviewed && !callerOf(ctx).hasRole(byAdmin):
 		return nil, errRole
 	}
@@ -101,8 +101,9 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	return &operatorv1.AdmitModuleResponse{Module: known}, nil
 }
 
-// knownModule answers with the verdict that stands, a refusal as an error; nil without error when there is none. What was once
-// admitted keeps its name; a refusal stands until the rules change.
+// knownModule returns the recorded verdict for a module, with a refusal as an error, or nil, nil if
+// there is none. An admitted module keeps its name permanently. A refusal applies only until the
+// rewriter's version changes.
 func (a *API) knownModule(ctx context.Context, at actors.Address) (admitted *eventv1.ModuleAdmitted, err error) {
 	var verdict events.Fact
 	err = a.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 1}, func(f events.Fact, _ events.Record) bool {
@@ -121,7 +122,8 @@ func (a *API) knownModule(ctx context.Context, at actors.Address) (admitted *eve
 	return moduleVerdict(verdict)
 }
 
-// moduleVerdict reads a verdict: what the module's room answers and records.
+// moduleVerdict converts a verdict, as the module entity returns and records it, to a result or an
+// error.
 func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 	switch v := v.(type) {
 	case *eventv1.ModuleAdmitted:
@@ -129,11 +131,11 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 	case *eventv1.ModuleRefused:
 		return nil, &ModuleRefusal{Code: v.Code, Detail: v.Detail}
 	default:
-		return nil, fmt.Errorf("%w: a module's verdict is %T", events.ErrMalformed, v)
+		return nil, fmt.Errorf("%w: unexpected module verdict of type %T", events.ErrMalformed, v)
 	}
 }
 
-// judgeModule tries a module and has the verdict recorded.
+// validateModule validates a module and records the verdict.
 func (a *API) validateModule(ctx context.Context, at actors.Address, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
 	sum := sha256.Sum256(req.Module)
 	cmd := &eventv1.Command{}
@@ -161,14 +163,15 @@ var moduleClasses = map[wasm.Class]eventv1.ModuleClass{
 	wasm.FloatVector: eventv1.ModuleClass_MODULE_CLASS_VECTOR,
 }
 
-// tryModule links a program, lints, rewrites and tries a module, and stores what came out.
+// tryModule links, lints, rewrites and test-runs a module, and stores the rewritten binary.
 func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.AdmitModule, error) {
 	form, err := link.Prepare(req.Module, req.Reviewed)
 	if err != nil {
 		return nil, moduleRefusal(err)
 	}
-	if needs := uint64(form.Info.MemoryPages) << 16; needs > a.cfg.MaxModuleMemory { // not the module's fault: it is not recorded
-		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory; this orchestrator takes modules of up to %d, or more with --module-memory",
+	// This is not the module's fault, so it is not recorded.
+	if needs := uint64(form.Info.MemoryPages) << 16; needs > a.cfg.MaxModuleMemory {
+		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory, but this orchestrator allows %d MiB; raise the limit with --module-memory",
 			needs>>20, a.cfg.MaxModuleMemory>>20))
 	}
 	trial, err := a.deps.Trial.Trial(ctx, form.Plain, form.Metered, req.Canary)
@@ -185,7 +188,8 @@ func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest)
 	}, nil
 }
 
-// moduleRefusal turns what lint or rewriter found into a refusal whose code is the reason's name.
+// moduleRefusal converts an error of the linter or rewriter to a *ModuleRefusal with the matching
+// code. Other errors are returned unchanged.
 func moduleRefusal(err error) error {
 	for _, r := range moduleReasons {
 		if errors.Is(err, r.err) {

@@ -1,14 +1,21 @@
-// Package operator is the door for people and programs that bring work: the Connect API (gRPC, gRPC-Web and JSON over
-// HTTP from one schema), content by its hash, audits, and health; and for everybody, the ledger that is shared with other
-// orchestrators.
+// Package operator implements the API for people and programs that submit work. It serves the
+// Connect API (gRPC, gRPC-Web and JSON over HTTP from one schema), blobs by hash, audits, health
+// checks, and public access to the ledger that is shared with other orchestrators.
 //
-// It promises that nothing is answered before it is durable, that every refusal is typed (a Connect code and an
-// ErrorInfo with a reason), that a client sees its own tenants' work alone and names only their content (owners.go),
-// that the content of a result stays hidden
-// until its job is decided (package secrecy says what that is), and that visitors, who read the ledger without a token,
-// take neither places nor time from those who have one beyond their own limits (visitors.go). Limits: it decides nothing
-// and keeps nothing (states are read from the log, lists come from the Catalogue, the ledger is behind a port); watches
-// see what this process appends; the handler knows no TLS, that is for whoever serves it or a proxy in front.
+// The API guarantees that:
+//
+//   - A change is acknowledged only after it is durable.
+//   - Every error is typed: it has a Connect code and an ErrorInfo with a reason.
+//   - A client sees only the work of its own tenants and can refer only to their content (see
+//     owners.go).
+//   - A result stays hidden until its job is decided. Package secrecy defines which data is hidden.
+//   - Anonymous clients, which use the ledger without a token, have their own limits and cannot
+//     take capacity from callers with tokens beyond them (see anonymous.go).
+//
+// The API makes no decisions and stores no state of its own. It reads entities from the log, lists
+// from the [Catalogue], and the ledger through the [Ledger] interface. Watches see the events that
+// this process appends. The handler does not implement TLS; that is left to the server or to a
+// proxy.
 package operator
 
 import (
@@ -29,8 +36,8 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// API is the whole door. Serve it with NewServer; Close it before the server is shut down, so that watchers
-// are told.
+// API is the HTTP handler for all services. Serve it with NewServer. Close it before shutting the
+// server down, so that open streams end with an error.
 type API struct {
 	cfg  Config
 	deps Deps
@@ -42,28 +49,29 @@ type API struct {
 	tenants     *tenantCache
 	owners      *ownership.Registry
 	validKeys   *lru.Cache[[32]byte, uint64] // sizes of valid verification keys, by hash
-	trials      chan struct{}                // one token per module admission at work
+	trials      chan struct{}                // semaphore for module validations
 	audits      auditSemaphore
 	anonymous   *anonymousClients
 	blockHashes *hashIndex
-	scans       semaphore // through blocks and accounts
-	checks      semaphore // of transactions' signatures
+	scans       semaphore // limits scans of blocks and accounts
+	checks      semaphore // limits signature checks of transactions
 	proofs      semaphore
 
-	ctx     context.Context // ends with Close, and ends every stream
+	ctx     context.Context // cancelled by Close, which ends every stream
 	end     context.CancelCauseFunc
-	stop    func() // ends the observation
+	stop    func() // unregisters observe from the host
 	handler http.Handler
 }
 
-// files are the schema.
+// schemaFiles are the protobuf files that define the API's services.
 var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto,
 }
 
-// services of the schema, and which of their procedures stream.
+// services lists the names of all services, and streaming is the set of procedures that stream
+// responses.
 var services, streaming = func() ([]string, map[string]bool) {
 	var names []string
 	streams := map[string]bool{}
@@ -88,8 +96,8 @@ func eachMethod(s protoreflect.ServiceDescriptor, do func(procedure string, m pr
 	}
 }
 
-// New plugs the API into its rooms. It loads the admitted modules and the policy before it returns; the catalogue must
-// have caught up with the log by then.
+// New returns an API that uses deps. It loads the admitted modules and the policy before it
+// returns, so the catalogue must have caught up with the log.
 func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -99,7 +107,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		"catalogue": deps.Catalogue == nil, "module trial": deps.Trial == nil,
 	} {
 		if missing {
-			return nil, fmt.Errorf("%w: no %s", ErrConfig, name)
+			return nil, fmt.Errorf("%w: missing dependency: %s", ErrConfig, name)
 		}
 	}
 	cfg = cfg.withDefaults()
@@ -112,7 +120,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
 	a.ctx, a.end = context.WithCancelCause(context.Background())
-	a.stop = sync.OnceFunc(deps.Orchestrator.Observe(a.observe)) // before loading: no fact falls between
+	a.stop = sync.OnceFunc(deps.Orchestrator.Observe(a.observe)) // Observe before loading, so that no fact is missed.
 	if err := a.load(ctx); err != nil {
 		a.Close()
 		return nil, err
@@ -131,7 +139,7 @@ func (a *API) load(ctx context.Context) error {
 	return nil
 }
 
-// Paths are the patterns of everything that the API serves, for a mux that serves more.
+// Paths returns the patterns of all routes that the API serves, for mounting it on a larger mux.
 func Paths() []string {
 	paths := []string{"/grpc.health.v1.Health/", "GET /blob/{sha256}", "GET /healthz", "GET /readyz"}
 	for _, s := range services {
@@ -140,11 +148,11 @@ func Paths() []string {
 	return paths
 }
 
-// ServeHTTP serves the API, the content and the health.
+// ServeHTTP serves the Connect services, the blobs and the health checks.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.handler.ServeHTTP(w, r) }
 
-// Close ends every stream with CodeUnavailable. It does not wait for the handlers: the server does. A second call does
-// nothing.
+// Close ends every stream with CodeUnavailable. It does not wait for the handlers to return; the
+// server's shutdown does that. Close is idempotent.
 func (a *API) Close() {
 	a.stop()
 	a.end(errClosing)
@@ -165,7 +173,8 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewJobServiceHandler(a, opts...))
 	mux.Handle(op.NewJobStreamServiceHandler(a, append(opts, connect.WithReadMaxBytes(min(a.cfg.MaxRequestBytes, maxStreamedBytes)))...))
 	mux.Handle(op.NewPipelineServiceHandler(a, opts...))
-	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...)) // JSON takes a third more
+	// Base64 in JSON adds a third.
+	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...))
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
 	mux.Handle(op.NewDeadLetterServiceHandler(a, opts...))
 	mux.Handle(op.NewEventServiceHandler(a, opts...))
@@ -185,8 +194,9 @@ func (a *API) routes() http.Handler {
 	return h
 }
 
-// door turns every refusal into a Connect error, bounds a token's streams, keeps them from falling silent and ends them
-// with the API.
+// apiInterceptor converts errors to Connect errors and accounts for responses to anonymous clients.
+// For streams, it enforces the limit per token, sends heartbeats, and ends them when the API is
+// closed.
 type apiInterceptor struct{ api *API }
 
 func (d apiInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
@@ -229,7 +239,7 @@ func (d apiInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) 
 	}
 }
 
-// ready reports why the process cannot serve.
+// ready returns an error if the process cannot serve requests.
 func (a *API) ready(ctx context.Context) error {
 	if a.ctx.Err() != nil {
 		return errClosing
@@ -248,7 +258,8 @@ func (a *API) serveReady(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, "ready")
 }
 
-// checker answers gRPC's health protocol: serving is what /readyz calls ready.
+// healthChecker implements the gRPC health protocol. It reports serving exactly when /readyz
+// reports ready.
 type healthChecker struct{ api *API }
 
 func (c healthChecker) Check(ctx context.Context, req *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {

@@ -12,9 +12,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// checkOwner returns unknown if the caller may not name this content in the tenant's work. Call it before looking into
-// the store, and pass the error for missing content: the refusal then does not reveal whether the content exists.
-// Admins and operators can read all content, so they may name all of it.
+// checkOwner returns the error unknown if the caller may not refer to this content in the tenant's
+// work. Call it before reading the store, and pass the error for missing content, so that the
+// refusal does not reveal whether the content exists. Admins and operators can read all content, so
+// they may refer to all of it.
 func (a *API) checkOwner(ctx context.Context, tenant string, sum []byte, unknown error) error {
 	c := callerOf(ctx)
 	if c.role != Client {
@@ -32,7 +33,7 @@ func (a *API) checkModule(ctx context.Context, tenant string, name []byte) error
 	if err := a.checkOwner(ctx, tenant, name, errModule); err != nil {
 		return err
 	}
-	if a.deps.Cluster != nil && !a.modules.admitted(name) { // another member may have admitted it a moment ago
+	if a.deps.Cluster != nil && !a.modules.admitted(name) { // Another member may just have admitted it.
 		if err := a.modules.load(ctx, a.deps.Catalogue); err != nil {
 			return err
 		}
@@ -52,8 +53,9 @@ func (a *API) claimModule(ctx context.Context, name []byte) error {
 	return a.owners.Claim(ctx, cmp.Or(callerOf(ctx).owner, ownership.Everyone), [32]byte(name))
 }
 
-// TenantModules returns a test of whether a module is listed for a client with these tenants: they have admitted or run
-// it. A module that an operator admitted is not listed until then, because it may have been meant for another tenant.
+// TenantModules returns a predicate that reports whether a module is listed for a client with these
+// tenants, which is the case if they have admitted or run it. A module that an operator admitted is
+// not listed until then, because it may have been meant for another tenant.
 func (a *API) TenantModules(ctx context.Context, tenants []string) (func(name []byte) bool, error) {
 	owns, err := a.owners.OwnedBy(ctx, append(slices.Clip(tenants), ownership.Owner(tenants))...)
 	if err != nil {
@@ -75,8 +77,8 @@ func (a *API) visibleModules(ctx context.Context, page readmodel.Page) ([]*event
 	return readmodel.FilterPage(ctx, page, a.deps.Catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool { return owns(m.Name) })
 }
 
-// manifestChunks returns the chunks of a recorded manifest. A lost or damaged manifest has none: it must not keep every
-// tenant from using its other content.
+// manifestChunks returns the chunks of a recorded manifest. A lost or damaged manifest is treated
+// as empty, because an error would prevent all tenants from using their other content.
 func (a *API) manifestChunks(ctx context.Context, ref *eventv1.BlobRef) ([]*eventv1.BlobRef, error) {
 	manifest, err := a.readManifest(ctx, ref)
 	_, malformed := errors.AsType[*fieldError](err)

@@ -37,7 +37,7 @@ func refOf(data string) *eventv1.BlobRef {
 	return &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))}
 }
 
-// trySpec submits a job and returns the text of its refusal, or "".
+// trySpec submits a job and returns the error text, or "" if the job was accepted.
 func trySpec(t *testing.T, c clients, spec *eventv1.JobSpec) string {
 	t.Helper()
 	spec.FuelLimit = 1000

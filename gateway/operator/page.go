@@ -8,18 +8,19 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// Sizes of a page.
+// Limits of paged lists.
 const (
 	defaultPage = 50
 	maxPage     = 500
-	maxToken    = 512 // characters of a page token
+	maxToken    = 512 // length of a page token, in characters
 )
 
-// cursor makes page tokens: the place in the list behind a mark of the list and its filters, so that a token goes on
-// with its own list alone.
+// cursor creates page tokens. A token is a hash of the list's name and filters followed by the
+// position in the list, so it is valid only for the same query.
 type cursor struct{ listHash [8]byte }
 
-// openPage reads a page token. The filters are everything that narrows the list.
+// openPage parses a page size and token. filters must include the list's name and every value that
+// selects its rows.
 func openPage(size uint32, token string, filters ...any) (cursor, readmodel.Page, error) {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", filters))
 	c := cursor{listHash: [8]byte(sum[:8])}
@@ -48,10 +49,11 @@ func (c cursor) token(next string) string {
 	return base64.RawURLEncoding.EncodeToString(append(c.listHash[:], next...))
 }
 
-// tenantsOf is whose things a list shows: what was asked for, within what the caller sees.
+// tenantFilter returns the tenants whose rows a list shows: the requested tenant, or all that the
+// caller may access.
 func (c *caller) tenantFilter(asked string) ([]string, error) {
 	if asked == "" {
-		return c.tenants, nil // nil for all but clients: everybody's
+		return c.tenants, nil // nil, meaning all tenants, unless the caller is a client
 	}
 	if err := checkTenant(asked); err != nil {
 		return nil, err

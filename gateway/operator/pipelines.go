@@ -16,15 +16,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxManifestBytes holds MaxChunks references.
+// maxManifestBytes is large enough for a manifest with MaxChunks references.
 const maxManifestBytes = 8 << 20
 
-// SubmitPipeline checks all stages, stores the manifest and submits the pipeline. A stage's policy in the request is a
-// wish, bounded like a job's overrides.
+// SubmitPipeline validates all stages, stores the manifest and submits the pipeline. A stage's
+// policy in the request is treated as a set of overrides, with the same bounds as a job's.
 func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
 	c, spec := callerOf(ctx), req.Spec
 	if spec == nil {
-		return nil, invalidField("spec", "is needed")
+		return nil, invalidField("spec", "is required")
 	}
 	current, err := a.policies.current(ctx, a.deps.Log)
 	if err != nil {
@@ -42,7 +42,7 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 		return nil, err
 	}
 	if len(spec.Stages) == 0 || len(spec.Stages) > MaxStages {
-		return nil, invalidField("stages", "1 to 16 of them")
+		return nil, invalidField("stages", "must have 1 to 16 entries")
 	}
 	for i, stage := range spec.Stages {
 		if err := a.prepareStage(ctx, c, current, tenant, stage); err != nil {
@@ -53,7 +53,7 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 		return nil, err
 	}
 	if spec.MaxFailures > spec.Chunks {
-		return nil, invalidField("max_failures", "above the number of chunks")
+		return nil, invalidField("max_failures", "must not exceed the number of chunks")
 	}
 	id := a.idFor("pipeline", tenant, spec.RequestId, actors.PipelineAddress)
 	_, err = a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
@@ -65,24 +65,24 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 	return &operatorv1.SubmitPipelineResponse{Id: id}, nil
 }
 
-// prepareStage checks a stage's template and resolves its policy.
+// prepareStage validates a stage's template and resolves its policy.
 func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec) error {
 	work := stage.GetTemplate()
 	switch {
 	case work == nil:
-		return invalidField("template", "is needed")
+		return invalidField("template", "is required")
 	case work.Input != nil:
-		return invalidField("template.input", "is set by the orchestrator")
+		return invalidField("template.input", "must not be set: the orchestrator sets it for each chunk")
 	case work.RequestId != "":
-		return invalidField("template.request_id", "belongs to the pipeline")
+		return invalidField("template.request_id", "must not be set: set request_id on the pipeline")
 	case work.Tenant != "" && work.Tenant != tenant:
-		return invalidField("template.tenant", "is the pipeline's")
+		return invalidField("template.tenant", "must be empty or equal to the pipeline's tenant")
 	case work.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST:
-		return invalidField("template.kind", "a stage has no known answer")
+		return invalidField("template.kind", "must not be lite_test, because a stage has no known answer")
 	case eventv1.StageFeed_name[int32(stage.Feed)] == "":
-		return invalidField("feed", "unknown")
+		return invalidField("feed", "unknown value")
 	case stage.ChunkBytes > current.policy.GetMaxInputBytes():
-		return invalidField("chunk_bytes", "above the deployment's max_input_bytes")
+		return invalidField("chunk_bytes", "exceeds the deployment's max_input_bytes")
 	}
 	if err := checkText("stage.name", stage.Name, maxName); err != nil {
 		return err
@@ -105,7 +105,7 @@ func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPoli
 	return err
 }
 
-// wishes reads a client's policy as overrides.
+// overridesOf converts a policy that a client supplied to overrides.
 func overridesOf(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
 	if p == nil {
 		return nil
@@ -117,11 +117,12 @@ func overridesOf(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
 	}
 }
 
-// prepareManifest stores the list of chunks, or reads the one that is named, and checks that each chunk is there.
+// prepareManifest stores the list of chunks as a manifest, or reads the referenced manifest, and
+// checks that every chunk exists.
 func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, chunks []*eventv1.BlobRef, limit uint64) error {
 	if len(chunks) > 0 {
 		if spec.Manifest != nil {
-			return invalidField("chunks", "give the chunks or the manifest, not both")
+			return invalidField("chunks", "set either chunks or manifest, not both")
 		}
 		if err := a.checkChunks(ctx, spec.Tenant, chunks, limit); err != nil {
 			return err
@@ -142,7 +143,7 @@ func (a *API) prepareManifest(ctx context.Context, spec *eventv1.PipelineSpec, c
 		return err
 	}
 	if len(manifest.Chunks) == 0 || spec.Chunks != uint32(len(manifest.Chunks)) {
-		return invalidField("chunks", "not as many as the manifest has")
+		return invalidField("chunks", "must equal the number of chunks in the manifest, which must be at least 1")
 	}
 	return a.checkChunks(ctx, spec.Tenant, manifest.Chunks, limit)
 }
@@ -167,10 +168,10 @@ func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.
 	return manifest, nil
 }
 
-// checkChunks looks each distinct chunk up once.
+// checkChunks checks that every chunk exists. It looks up each distinct chunk once.
 func (a *API) checkChunks(ctx context.Context, tenant string, chunks []*eventv1.BlobRef, limit uint64) error {
 	if len(chunks) > MaxChunks {
-		return invalidField("chunks", "at most 100,000")
+		return invalidField("chunks", "must have at most 100,000 entries")
 	}
 	seen := make(map[string]uint64, len(chunks))
 	for i, ref := range chunks {
@@ -186,7 +187,7 @@ func (a *API) checkChunks(ctx context.Context, tenant string, chunks []*eventv1.
 	return nil
 }
 
-// GetPipeline shows a pipeline.
+// GetPipeline returns a pipeline's current state.
 func (a *API) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineRequest) (*operatorv1.GetPipelineResponse, error) {
 	v, err := a.readPipeline(ctx, callerOf(ctx), req.Id)
 	if err != nil {
@@ -195,7 +196,7 @@ func (a *API) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineReques
 	return &operatorv1.GetPipelineResponse{Pipeline: v.p}, nil
 }
 
-// CancelPipeline stops a pipeline and its open jobs.
+// CancelPipeline cancels a pipeline and its open jobs.
 func (a *API) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipelineRequest) (*operatorv1.CancelPipelineResponse, error) {
 	c := callerOf(ctx)
 	if err := checkReason(req.Reason, false); err != nil {
@@ -210,9 +211,9 @@ func (a *API) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipeline
 	return &operatorv1.CancelPipelineResponse{}, err
 }
 
-// DownloadOutput streams the outputs of the last stage in the order of the chunks. A chunk that failed within the
-// pipeline's tolerance is left out; an empty chunk is one empty response. Of what is there already only the end of a chunk is read
-// again.
+// DownloadOutput streams the outputs of the last stage in chunk order. A chunk that failed within
+// the pipeline's tolerance is skipped, and an empty chunk is sent as one empty response. When a
+// download resumes at an offset, chunks that lie entirely before it are not read.
 func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, out *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
 	v, err := a.readPipeline(ctx, callerOf(ctx), req.Id)
 	if err != nil {
@@ -221,7 +222,7 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 	if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
 		return fmt.Errorf("%w: it is %s", errNotCompleted, plain(v.p.State.String(), "PIPELINE_STATE_"))
 	}
-	at := uint64(0) // in the output
+	at := uint64(0) // offset in the concatenated output
 	for _, chunk := range slices.Sorted(maps.Keys(v.outputs)) {
 		ref := v.outputs[chunk]
 		if end := at + ref.GetSize(); end < req.From || end == req.From && ref.GetSize() > 0 {

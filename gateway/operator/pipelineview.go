@@ -13,13 +13,13 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// pipelineView folds a pipeline's facts as far as they were read.
+// pipelineView is a pipeline's state, folded from the facts read so far.
 type pipelineView struct {
 	p       *operatorv1.Pipeline
-	next    uint64                      // revision to read next
-	outputs map[uint32]*eventv1.BlobRef // of the current stage, by chunk
-	claims  map[uint32]pipeline.Claim   // of the current stage, by chunk: who stands for one that was opened again
-	idle    bool                        // no stage runs: the next one is being cut
+	next    uint64                      // next revision to read
+	outputs map[uint32]*eventv1.BlobRef // outputs of the current stage, by chunk
+	claims  map[uint32]pipeline.Claim   // the job responsible for each reopened chunk of the current stage
+	idle    bool                        // a stage has completed and the next one has not started
 	known   bool
 }
 
@@ -27,7 +27,7 @@ func newPipelineView(id string) *pipelineView {
 	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, outputs: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{}}
 }
 
-// message is a copy to send: the view goes on.
+// snapshot returns a copy of the pipeline that later facts do not modify.
 func (v *pipelineView) snapshot() *operatorv1.Pipeline { return proto.CloneOf(v.p) }
 
 func (v *pipelineView) apply(f events.Fact, atUs int64) {
@@ -79,14 +79,14 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	}
 }
 
-// enter begins to count a stage.
+// startStage resets the progress for a new stage.
 func (v *pipelineView) startStage(stage uint32) {
 	v.p.Stage, v.p.Settled, v.idle = stage, 0, false
 	clear(v.outputs)
 	clear(v.claims)
 }
 
-// foldPipeline reads what is new.
+// foldPipeline applies the facts that were appended since the last call.
 func (a *API) foldPipeline(ctx context.Context, c *caller, v *pipelineView) error {
 	stream := actors.PipelineAddress(v.p.Id).Stream()
 	err := a.readFacts(ctx, stream, events.Span{From: v.next}, func(f events.Fact, r events.Record) bool {
@@ -103,7 +103,8 @@ func (a *API) foldPipeline(ctx context.Context, c *caller, v *pipelineView) erro
 	return nil
 }
 
-// readPipeline folds a pipeline, or says that it does not exist for the caller.
+// readPipeline returns a pipeline's state, or errNotFound if it does not exist or the caller may
+// not access it.
 func (a *API) readPipeline(ctx context.Context, c *caller, id string) (*pipelineView, error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err

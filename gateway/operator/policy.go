@@ -17,28 +17,29 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// policyAddress is the deployment's one policy.
+// policyAddress is the address of the deployment's single policy entity.
 var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
 
-// policyCache holds the policy as it stands. Facts replace it; nobody changes it in place.
+// policyCache holds the current policy. A change replaces the cached value, which is never modified
+// in place.
 type policyCache struct {
 	latest  atomic.Pointer[versionedPolicy]
-	changes atomic.Uint64 // that changed it, as far as this process has heard
-	loaded  atomic.Uint64 // how many of them now has
-	mu      sync.Mutex    // held by who reads it; whoever needs the policy meanwhile waits
+	changes atomic.Uint64 // number of policy changes that this process has observed
+	loaded  atomic.Uint64 // number of those changes that latest reflects
+	mu      sync.Mutex    // held during a reload, so that concurrent callers wait for the new policy
 }
 
-// standing is a policy and its version: the revision of its fact plus one.
+// versionedPolicy is a policy and its version, which is the revision of its fact plus one.
 type versionedPolicy struct {
 	policy   *eventv1.Policy
 	version  uint64
-	defaults map[eventv1.JobKind]*eventv1.JobPolicy // of jobs without wishes
+	defaults map[eventv1.JobKind]*eventv1.JobPolicy // resolved policies for jobs without overrides
 }
 
-// changed notes that a fact has changed the policy.
+// invalidate marks the cached policy as stale.
 func (c *policyCache) invalidate() { c.changes.Add(1) }
 
-// current is the policy, read anew when a fact has changed it.
+// current returns the policy, reloading it first if it is stale.
 func (c *policyCache) current(ctx context.Context, log Log) (versionedPolicy, error) {
 	if c.loaded.Load() != c.changes.Load() {
 		if err := c.reload(ctx, log); err != nil {
@@ -62,7 +63,7 @@ func (c *policyCache) reload(ctx context.Context, log Log) error {
 	return nil
 }
 
-// offer takes a policy unless a later one is there.
+// storeIfNewer caches a policy unless the same or a later version is cached.
 func (c *policyCache) storeIfNewer(next versionedPolicy) {
 	for {
 		old := c.latest.Load()
@@ -75,7 +76,8 @@ func (c *policyCache) storeIfNewer(next versionedPolicy) {
 	}
 }
 
-// load reads the last policy that was set, or takes the built-in one.
+// load reads the most recent policy from the log. If none was ever set, it uses the built-in
+// default.
 func (c *policyCache) load(ctx context.Context, log Log) error {
 	for r, err := range log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {
@@ -101,16 +103,17 @@ func (c *policyCache) load(ctx context.Context, log Log) error {
 	return nil
 }
 
-// GetPolicy shows the policy as it stands.
+// GetPolicy returns the current policy.
 func (a *API) GetPolicy(ctx context.Context, _ *operatorv1.GetPolicyRequest) (*operatorv1.GetPolicyResponse, error) {
 	current, err := a.policies.current(ctx, a.deps.Log)
 	return &operatorv1.GetPolicyResponse{Policy: current.policy}, err
 }
 
-// ChangePolicy replaces the policy. Jobs that were submitted keep theirs.
+// ChangePolicy replaces the policy. Jobs that were already submitted keep the policy that they were
+// given.
 func (a *API) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*operatorv1.ChangePolicyResponse, error) {
 	if req.Policy == nil {
-		return nil, invalidField("policy", "is needed")
+		return nil, invalidField("policy", "is required")
 	}
 	if err := checkReason(req.Reason, true); err != nil {
 		return nil, err
@@ -125,8 +128,8 @@ func (a *API) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequ
 	return &operatorv1.ChangePolicyResponse{}, nil
 }
 
-// resolve makes the policy of one job: the deployment's for its kind, with the client's wishes within their bounds. The
-// result may be shared: nobody changes it.
+// resolve returns the policy for one job: the deployment's policy for its kind, with the client's
+// overrides applied within their bounds. The result may be shared and must not be modified.
 func (s versionedPolicy) resolve(kind eventv1.JobKind, overrides *operatorv1.PolicyOverrides) (*eventv1.JobPolicy, error) {
 	if overrides == nil {
 		if p := s.defaults[kind]; p != nil {
@@ -141,15 +144,16 @@ func (s versionedPolicy) resolve(kind eventv1.JobKind, overrides *operatorv1.Pol
 	return p, nil
 }
 
-// newStanding resolves the policies of jobs without wishes once. A kind whose policy is out of bounds is left out: the
-// job that asks for it is told.
+// newVersionedPolicy resolves the policies for jobs without overrides in advance. A kind whose
+// policy is invalid is omitted, so that resolve reports the error when a job of that kind is
+// submitted.
 func newVersionedPolicy(p *eventv1.Policy, version uint64) versionedPolicy {
 	s := versionedPolicy{policy: p, version: version, defaults: map[eventv1.JobKind]*eventv1.JobPolicy{}}
 	for kind := range eventv1.JobKind_name {
 		kind := eventv1.JobKind(kind)
 		if job, err := policy.Resolve(p, kind, nil); err == nil {
 			job.Version = version
-			job = proto.CloneOf(job) // the policy that people see has this limit once
+			job = proto.CloneOf(job) // Copy it, so that GetPolicy does not show the output limit again under each kind.
 			job.OutputLimit = cmp.Or(job.OutputLimit, p.GetMaxOutputBytes())
 			s.defaults[kind] = job
 		}

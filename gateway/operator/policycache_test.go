@@ -11,7 +11,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// heldLog lets reads wait.
+// blockingLog blocks each read until the test releases it.
 type blockingLog struct {
 	events.Log
 	begun, open chan struct{}
@@ -23,7 +23,7 @@ func (l blockingLog) Read(ctx context.Context, stream string, span events.Span) 
 	return l.Log.Read(ctx, stream, span)
 }
 
-// TestNobodyGetsAnOldPolicy: who comes while somebody reads the changed policy waits for it.
+// A caller that arrives while the policy is being reloaded waits for the new policy.
 func TestPolicyCacheWaitsForReload(t *testing.T) {
 	log := blockingLog{memlog.New(), make(chan struct{}, 10), make(chan struct{})}
 	c := &policyCache{}
@@ -56,7 +56,7 @@ func TestPolicyCacheWaitsForReload(t *testing.T) {
 	close(log.open)
 	for range 2 {
 		if fuel := <-got; fuel != 7 {
-			t.Errorf("somebody got the policy with %d fuel, want 7", fuel)
+			t.Errorf("a caller got a policy with max_fuel %d, want 7", fuel)
 		}
 	}
 }

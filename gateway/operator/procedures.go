@@ -10,18 +10,19 @@ const (
 	byOperator
 	byClient
 	byViewer
-	byAnyone // without a token, too
+	byAnyone // includes callers without a token
 
 	staff      = byAdmin | byOperator
-	submitters = staff | byClient // who brings work
+	submitters = staff | byClient // may submit work and read its content
 	everyone   = staff | byClient | byViewer
-	readers    = staff | byViewer // who sees what belongs to no tenant
+	readers    = staff | byViewer // may see data outside any tenant, such as workers
 	public     = everyone | byAnyone
 )
 
 var roleBits = map[Role]roles{Admin: byAdmin, Operator: byOperator, Client: byClient, Viewer: byViewer}
 
-// procedures says who may call what. A procedure that is missing here is refused to everyone, and a test fails.
+// procedures lists the roles that may call each procedure. A procedure that is missing here is
+// denied to everyone, and a test fails.
 var procedures = map[string]roles{
 	op.JobServiceSubmitJobsProcedure:     submitters,
 	op.JobStreamServiceRunJobsProcedure:  submitters,
@@ -56,7 +57,7 @@ var procedures = map[string]roles{
 	op.DeadLetterServiceDiscardDeadLettersProcedure: submitters,
 	op.DeadLetterServiceEditDeadLetterProcedure:     submitters,
 
-	op.EventServiceReadEventsProcedure: everyone, // clients: streams of their own work
+	op.EventServiceReadEventsProcedure: everyone, // Clients may read only the streams of their own work.
 
 	op.AuditServiceExplainVerdictProcedure: everyone,
 	op.AuditServiceGetBundleProcedure:      submitters,
@@ -70,7 +71,8 @@ var procedures = map[string]roles{
 	op.ClusterServiceGetClusterProcedure: readers,
 	op.ClusterServiceDrainNodeProcedure:  staff,
 
-	// The ledger is public: what is read proves itself, what is written is signed by the account that it is about.
+	// The ledger is public: reads come with proofs, and each transaction is signed by its sender's
+	// account.
 	op.LedgerServiceGetLedgerProcedure:            public,
 	op.LedgerServiceGetGenesisProcedure:           public,
 	op.LedgerServiceGetProofProcedure:             public,

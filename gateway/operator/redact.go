@@ -15,16 +15,16 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxDecided bounds what a redactor remembers of the jobs it met.
+// maxDecided is the maximum size of a redactor's cache of decided jobs.
 const maxDecided = 4096
 
-// redactor turns records into what the caller may see: admins see the very bytes; for everyone else the results of a
-// job that is not decided, and the answer of a ringer that is open, are cut out of fact and envelope, which are then
-// encoded anew.
+// redactor converts log records to events that the caller may see. Admins get the original bytes.
+// For all other callers, the results of an undecided job and the answer of an open ringer are
+// removed from the fact and the envelope, which are then encoded again.
 type redactor struct {
 	api     *API
 	caller  *caller
-	decided map[string]bool // jobs known to be decided: it is for good
+	decided map[string]bool // jobs known to be in a final state
 }
 
 func newRedactor(a *API, c *caller) *redactor {
@@ -38,7 +38,7 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 	}
 	fact, err := events.Decode(r)
 	if errors.Is(err, events.ErrUnknownType) && x.caller.hasRole(byAdmin) {
-		return e, nil // written by newer code, or no fact at all: its bytes are what there is
+		return e, nil // A newer version wrote the record, or it is not a fact. Return the raw bytes.
 	}
 	if errors.Is(err, events.ErrUnknownType) {
 		e.Data, e.Meta = nil, nil
@@ -71,7 +71,7 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 	return e, err
 }
 
-// toJSON is protobuf's JSON without the blanks that protojson strews in on purpose.
+// toJSON returns protobuf JSON without the random whitespace that protojson inserts.
 func toJSON(m proto.Message) (string, error) {
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(m)
 	if err != nil {
@@ -84,7 +84,7 @@ func toJSON(m proto.Message) (string, error) {
 	return out.String(), nil
 }
 
-// mustHide reports whether a record holds something that the caller must not see yet.
+// mustHide reports whether a record contains data that the caller must not see yet.
 func (x *redactor) mustHide(ctx context.Context, stream string, fact events.Fact, env *eventv1.Envelope) (bool, error) {
 	if x.caller.hasRole(byAdmin) || !secrecy.Holds(fact, env.GetCommand()) {
 		return false, nil

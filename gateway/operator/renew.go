@@ -7,14 +7,15 @@ import (
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
 
-// renewer is a store whose unused content can be swept while the API runs.
+// renewer is a blob store whose unused content can be garbage-collected while the API runs.
 type renewer interface {
 	Renew(ctx context.Context, sum [32]byte) (size int64, err error)
 }
 
 var _ renewer = (*blobs.Store)(nil)
 
-// renew returns the size of content that a caller is about to rely on, and keeps a sweep from removing it as old and unused.
+// renew returns the size of a blob that a caller is about to use, and protects the blob from being
+// collected as old and unused.
 func (a *API) renew(ctx context.Context, sum [32]byte) (int64, error) {
 	if store, ok := a.deps.Blobs.(renewer); ok {
 		return store.Renew(ctx, sum)
@@ -26,7 +27,8 @@ func (a *API) renew(ctx context.Context, sum [32]byte) (int64, error) {
 	return size, content.Close()
 }
 
-// putAgain renews small content, which may be in the log. A log server can be stopped and swept between an upload and its use.
+// putAgain renews a small blob by storing it again. Small blobs may be stored in the log, and a log
+// server can be stopped and garbage-collected between a blob's upload and its use.
 func (a *API) putAgain(ctx context.Context, sum [32]byte) error {
 	content, _, err := a.deps.Blobs.Open(ctx, sum)
 	if err != nil {

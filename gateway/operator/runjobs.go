@@ -15,15 +15,18 @@ import (
 )
 
 const (
-	// maxStreamedBytes bounds a request of RunJobs: there may be many more streams than other calls.
+	// maxStreamedBytes is the maximum size of one RunJobs request message. It is lower than the
+	// limit for unary calls, because many more streams may be open.
 	maxStreamedBytes = 4 << 20
-	// acceptPause is how long the news that a job was accepted waits for a verdict to travel with.
+	// acceptDelay is how long the acknowledgement of a submission is delayed, so that it can share
+	// a response with a verdict.
 	acceptDelay = 10 * time.Millisecond
 )
 
 type runStream = connect.BidiStream[operatorv1.RunJobsRequest, operatorv1.RunJobsResponse]
 
-// RunJobs submits what comes on a stream, and answers on it. The call's goroutine receives, another one sends.
+// RunJobs submits the jobs that arrive on a stream, and reports their acceptance and outcome on the
+// same stream. The call's goroutine receives, and a second goroutine sends.
 func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
 	if err := stream.Send(&operatorv1.RunJobsResponse{}); err != nil {
 		return err
@@ -50,32 +53,32 @@ func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
 	return <-sent
 }
 
-// jobRun is one call of RunJobs.
+// jobRun is the state of one RunJobs call.
 type jobRun struct {
 	api      *API
 	caller   *caller
 	stream   *runStream
 	wake     *wakeup
-	capacity chan struct{} // one token for each job of which something is still to be told
-	count    uint64        // of jobs; the receiver's
+	capacity chan struct{} // semaphore with one token per job that is not yet fully reported
+	count    uint64        // jobs received so far; used only by the receiving goroutine
 
-	mu           sync.Mutex // guards what follows, and the fields of the jobs
-	unreported   []*runJob  // whose submission was not told yet, in order
-	ended        []*runJob  // whose submission was told, and whose end was not
+	mu           sync.Mutex // guards the fields below and the fields of each runJob
+	unreported   []*runJob  // jobs whose submission has not been reported, in order
+	ended        []*runJob  // ended jobs whose submission has been reported but whose outcome has not
 	watched      map[*runJob]struct{}
-	timerPending bool // news will ring for the submissions that are answered
-	inputClosed  bool // the client has sent everything
+	timerPending bool // a timer will signal wake for the answered submissions
+	inputClosed  bool // the client has closed its side of the stream
 }
 
-// runJob is one job of such a call.
+// runJob is one job of a RunJobs call.
 type runJob struct {
 	run       *jobRun
-	id        string // never changes; empty: it was refused before it had one
+	id        string // immutable; empty if the job was rejected before it got an id
 	submitted operatorv1.SubmittedJob
 	end       operatorv1.EndedJob
 	answered  bool
-	existing  bool // it was submitted before, and may have ended long ago
-	reported  bool // that it was accepted
+	existing  bool // the job was submitted before and may already have ended
+	reported  bool // the job's acceptance has been reported
 }
 
 func (r *jobRun) receive(ctx context.Context) error {
@@ -88,7 +91,8 @@ func (r *jobRun) receive(ctx context.Context) error {
 			r.wake.signal()
 			return nil
 		}
-		if err == nil && r.caller.limit != nil && r.caller.limit.Wait(ctx) != nil { // the call ends before its turn
+		// The call would end before the rate limit allows the request.
+		if err == nil && r.caller.limit != nil && r.caller.limit.Wait(ctx) != nil {
 			err = errRate
 		}
 		for i := 0; err == nil && i < len(req.Jobs); i++ {
@@ -100,7 +104,8 @@ func (r *jobRun) receive(ctx context.Context) error {
 	}
 }
 
-// submit hands a job over when there is room. It is watched first, so that its end cannot be missed.
+// submit waits for capacity and then submits a job. It subscribes to the job first, so that the
+// outcome cannot be missed.
 func (r *jobRun) submit(ctx context.Context, wanted *operatorv1.NewJob) error {
 	select {
 	case r.capacity <- struct{}{}:
@@ -128,7 +133,7 @@ func (r *jobRun) submit(ctx context.Context, wanted *operatorv1.NewJob) error {
 	return nil
 }
 
-// answer takes the outcome of the submission.
+// onSubmitted records the result of the submission.
 func (j *runJob) onSubmitted(reply any, err error) {
 	r := j.run
 	r.mu.Lock()
@@ -149,7 +154,7 @@ func (j *runJob) onSubmitted(reply any, err error) {
 	}
 }
 
-// push takes the first end of the job.
+// push records the job's first outcome and ignores later updates.
 func (j *runJob) push(u *operatorv1.JobUpdate) {
 	r := j.run
 	r.mu.Lock()
@@ -164,11 +169,11 @@ func (j *runJob) push(u *operatorv1.JobUpdate) {
 	r.wake.signal()
 }
 
-// runNews is what one response says, and what follows from it.
+// runBatch is one response and the follow-up work for the sender.
 type runBatch struct {
 	response operatorv1.RunJobsResponse
-	finished []*runJob // nothing more is told of them
-	existing []*runJob // the log says how they stand
+	finished []*runJob // jobs that are fully reported by this response
+	existing []*runJob // resubmitted jobs whose state must be read from the log
 	last     bool
 }
 
@@ -204,7 +209,7 @@ func (r *jobRun) nextBatch() *runBatch {
 	return n
 }
 
-// send tells news until all is told.
+// send sends responses until the client has closed its side and all jobs are reported.
 func (r *jobRun) send(ctx context.Context) error {
 	for {
 		select {
@@ -235,7 +240,9 @@ func (r *jobRun) send(ctx context.Context) error {
 	}
 }
 
-// unwatch follows the end of receiver and sender, who alone change watched. The hub's lock comes before the run's.
+// unwatch removes the remaining subscriptions. It runs after the receiver and the sender have
+// finished, which are the only writers of watched, so it does not need mu. It must not hold mu
+// either, because the hub's lock is taken before the run's.
 func (r *jobRun) unwatch() {
 	for j := range r.watched {
 		r.api.hub.unwatchJob(j.id, j)

@@ -20,7 +20,7 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// streamedRun is a call of RunJobs with what it has said.
+// streamedRun is a RunJobs call together with the results that it has received.
 type streamedRun struct {
 	*connect.BidiStreamForClientSimple[operatorv1.RunJobsRequest, operatorv1.RunJobsResponse]
 	t         *testing.T
@@ -40,18 +40,18 @@ func runJobs(t *testing.T, w *operatortest.World, opts ...connect.ClientOption) 
 	return &streamedRun{BidiStreamForClientSimple: stream, t: t, ended: map[uint64]operatorv1.JobState{}}
 }
 
-// send leaves it to the receiver to say why a call has ended.
+// send ignores errors, because receive reports why the call has ended.
 func (r *streamedRun) send(jobs ...*operatorv1.NewJob) {
 	_ = r.Send(&operatorv1.RunJobsRequest{Jobs: jobs})
 }
 
-// hear takes a response, and holds it against what the schema promises.
+// receive reads one response and checks the ordering guarantees of the protocol.
 func (r *streamedRun) receive() error {
 	res, err := r.Receive()
 	r.submitted = append(r.submitted, res.GetSubmitted()...)
 	for _, end := range res.GetEnded() {
 		if i := end.Index; i >= uint64(len(r.submitted)) || r.submitted[i].Id != end.Update.Id || r.ended[i] != 0 {
-			r.t.Fatalf("an end comes early, twice, or of another job: %v", end)
+			r.t.Fatalf("outcome is early, duplicated or for another job: %v", end)
 		}
 		r.ended[end.Index] = end.Update.State
 	}
@@ -97,14 +97,15 @@ func TestRunJobsReportsEveryOutcome(t *testing.T) {
 			for i := range uint64(50) {
 				got, err := result(t, dial(w, "alice"), r.submitted[2*i].Id)
 				if got != fmt.Sprint(i) || r.ended[2*i] != verified || connect.Code(r.submitted[2*i+1].Code) != connect.CodePermissionDenied {
-					t.Errorf("job %d is %v with %q, %v; the one behind it: %v", i, r.ended[2*i], got, err, r.submitted[2*i+1])
+					t.Errorf("job %d is %v with %q, %v; the following job: %v", i, r.ended[2*i], got, err, r.submitted[2*i+1])
 				}
 			}
 		})
 	}
 }
 
-// TestRunJobsAgain is what a client does whose call broke: one job has ended meanwhile, one has not.
+// A client resubmits its jobs after its call broke. One job has ended in the meantime and the other
+// has not.
 func TestRunJobsResubmission(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
@@ -113,7 +114,7 @@ func TestRunJobsResubmission(t *testing.T) {
 	ids := submit(t, alice, done)
 	await(t, alice, ids, verified)
 	review, err := events.Encode(events.Origin{ID: events.NewCommandID()}, []events.Fact{&eventv1.RefereeDecided{Again: true}})
-	if err == nil { // the verdict is not the last fact of its job
+	if err == nil { // Make sure that the verdict is not the job's last fact.
 		_, err = w.Log.Append(t.Context(), actors.JobAddress(ids[0]).Stream(), events.Exists, review...)
 	}
 	if err != nil {
@@ -134,8 +135,8 @@ func TestRunJobsResubmission(t *testing.T) {
 	}
 }
 
-// TestRunJobsReadsNoMoreThanItHasRoomFor counts beats to see that nothing else comes. The call outlasts the time that a
-// request's body may take.
+// TestRunJobsAppliesBackpressure waits for several heartbeats to verify that no further jobs are
+// accepted. The call also outlasts ReadTimeout.
 func TestRunJobsAppliesBackpressure(t *testing.T) {
 	cfg := configWithTokens()
 	cfg.WatchQueue, cfg.Heartbeat, cfg.ReadTimeout = 4, 20*time.Millisecond, 20*time.Millisecond
@@ -147,7 +148,7 @@ func TestRunJobsAppliesBackpressure(t *testing.T) {
 	r.awaitSubmitted(4)
 	for range 3 {
 		if err := r.receive(); err != nil || len(r.submitted) != 4 {
-			t.Fatalf("%d jobs were taken, %v", len(r.submitted), err)
+			t.Fatalf("%d jobs were accepted, %v", len(r.submitted), err)
 		}
 	}
 	w.Release(operatortest.Echo)

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// maxTurn is how long somebody waits for a turn.
+// semaphoreTimeout is the longest time that a call waits for a semaphore.
 const semaphoreTimeout = 2 * time.Second
 
-// turns bounds how many are at work at once; the others wait a while.
+// semaphore limits concurrency. acquire fails with errBusy after semaphoreTimeout.
 type semaphore chan struct{}
 
 func (q semaphore) acquire(ctx context.Context) error {

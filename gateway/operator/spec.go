@@ -9,72 +9,74 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Limits of what a client may say of a job or a pipeline.
+// Limits on the requests that clients send.
 const (
-	MaxBatch       = 256     // jobs of one SubmitJobs
-	MaxWatched     = 10_000  // jobs named by one WatchJobs
-	MaxChunks      = 100_000 // of a pipeline's first stage
+	MaxBatch       = 256     // jobs per SubmitJobs request
+	MaxWatched     = 10_000  // job ids per WatchJobs request
+	MaxChunks      = 100_000 // chunks in a pipeline's first stage
 	MaxStages      = 16
 	MaxBlobBytes   = 16 << 20
 	MaxModuleBytes = 32 << 20
 	MaxCanaryBytes = 64 << 10
-	MaxReason      = 500 // characters of a reason
+	MaxReason      = 500 // length of a reason, in bytes
 	maxName        = 128
-	// DefaultTenant is whose work it is when nobody says.
+	// DefaultTenant is the tenant of work that an admin or operator submits without naming one.
 	DefaultTenant = "default"
 )
 
 func checkTenant(s string) error {
 	if s == "" || len(s) > 64 {
-		return invalidField("tenant", "1 to 64 characters")
+		return invalidField("tenant", "must have 1 to 64 characters")
 	}
 	for _, c := range []byte(s) {
 		if c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.' {
 			continue
 		}
-		return invalidField("tenant", "lower-case letters, digits, '-', '_' and '.' only")
+		return invalidField("tenant", "may contain only lower-case letters, digits, '-', '_' and '.'")
 	}
 	return nil
 }
 
-// checkText refuses text that is too long or not UTF-8, and control characters.
+// checkText rejects text that is longer than limit bytes, is not UTF-8, or contains control
+// characters other than newline and tab.
 func checkText(field, s string, limit int) error {
 	if len(s) > limit {
-		return invalidField(field, "too long")
+		return invalidField(field, fmt.Sprintf("must be at most %d bytes, got %d", limit, len(s)))
 	}
 	if !utf8.ValidString(s) {
-		return invalidField(field, "not UTF-8")
+		return invalidField(field, "is not valid UTF-8")
 	}
 	for _, r := range s {
 		if r < ' ' && r != '\n' && r != '\t' || r == 0x7f {
-			return invalidField(field, "control characters")
+			return invalidField(field, "must not contain control characters")
 		}
 	}
 	return nil
 }
 
-// checkReason is checkText of a reason that somebody must give.
+// checkReason validates the reason for an operation. An empty reason is an error if needed is true.
 func checkReason(s string, needed bool) error {
 	if needed && s == "" {
-		return invalidField("reason", "is needed")
+		return invalidField("reason", "is required")
 	}
 	return checkText("reason", s, MaxReason)
 }
 
-// checkRef refuses what cannot name content.
+// checkRef rejects a blob reference that is missing or malformed, or whose size exceeds limit.
 func checkRef(field string, ref *eventv1.BlobRef, limit uint64) error {
 	switch {
 	case ref == nil:
-		return invalidField(field, "is needed")
+		return invalidField(field, "is required")
 	case len(ref.Sha256) != 32:
-		return invalidField(field, "sha256 has 32 bytes")
+		return invalidField(field, "sha256 must be 32 bytes long")
 	case ref.Size > limit:
-		return invalidField(field, "too large")
+		return invalidField(field, fmt.Sprintf("must be at most %d bytes, got %d", limit, ref.Size))
 	}
 	return nil
 }
 
-// tenantOf says whose work it will be: what was asked for, or the caller's only tenant.
+// resolveTenant returns the tenant for new work. If the request names none, it is a client's only
+// tenant, or DefaultTenant for the other roles.
 func (c *caller) resolveTenant(asked string) (string, error) {
 	if asked == "" {
 		switch {
@@ -83,7 +85,7 @@ func (c *caller) resolveTenant(asked string) (string, error) {
 		case len(c.tenants) == 1:
 			return c.tenants[0], nil
 		default:
-			return "", invalidField("tenant", "the token has several: name one")
+			return "", invalidField("tenant", "is required, because the token has several tenants")
 		}
 	}
 	if err := checkTenant(asked); err != nil {

@@ -6,7 +6,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// GetStatus says how the process stands.
+// GetStatus returns the status of the process and the position of the log's head.
 func (a *API) GetStatus(ctx context.Context, _ *operatorv1.GetStatusRequest) (*operatorv1.GetStatusResponse, error) {
 	res := &operatorv1.GetStatusResponse{}
 	if a.deps.Status != nil {

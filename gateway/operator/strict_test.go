@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
-// TestMisspeltFieldsAreRefused asks every service of the port in every way that carries JSON.
+// TestMisspeltFieldsAreRefused covers several services and every protocol that carries JSON.
 func TestMisspeltFieldsAreRefused(t *testing.T) {
 	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
@@ -62,7 +62,7 @@ func TestMisspeltFieldsAreRefused(t *testing.T) {
 	}
 }
 
-// unescaped undoes the percent signs of gRPC's messages.
+// unescaped removes the percent-encoding of a gRPC status message.
 func unescaped(s string) string {
 	if text, err := url.PathUnescape(s); err == nil {
 		return text
@@ -70,7 +70,8 @@ func unescaped(s string) string {
 	return s
 }
 
-// TestRefusedRequestsCostLittle sends what is small on the wire and would be large in memory.
+// TestRefusedRequestsCostLittle sends requests that are small on the wire but would be large once
+// decoded.
 func TestRefusedRequestsCostLittle(t *testing.T) {
 	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
@@ -102,7 +103,8 @@ func TestRefusedRequestsCostLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		res.Body.Close()
-		if got := after.TotalAlloc - before.TotalAlloc; res.StatusCode != http.StatusBadRequest || got > 16*size { // decoded, they took a gigabyte
+		// Decoding them would take about a gigabyte.
+		if got := after.TotalAlloc - before.TotalAlloc; res.StatusCode != http.StatusBadRequest || got > 16*size {
 			t.Errorf("%s: %d after %d MiB of memory", kind, res.StatusCode, got>>20)
 		}
 	}

@@ -28,7 +28,7 @@ func newLRU[K comparable, V any](size int) *lru.Cache[K, V] {
 	return cache
 }
 
-// observe learns from the facts of a job.
+// observe caches the tenant of a newly submitted job.
 func (c *tenantCache) observe(job string, facts []events.Fact) {
 	if c.watchers.Load() == 0 {
 		return
@@ -40,7 +40,7 @@ func (c *tenantCache) observe(job string, facts []events.Fact) {
 	}
 }
 
-// ownsJob reports whether a job is of one of the caller's tenants.
+// ownsJob reports whether a job belongs to one of the caller's tenants.
 func (a *API) ownsJob(ctx context.Context, c *caller, job string) (bool, error) {
 	tenant, ok := a.tenants.byJob.Get(job)
 	if !ok {

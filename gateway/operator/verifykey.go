@@ -11,18 +11,20 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// MaxKeyBytes bounds a verification key: a circuit of some 300 public signals.
+// MaxKeyBytes is the maximum size of a verification key. It suffices for a circuit with about 300
+// public signals.
 const MaxKeyBytes = 64 << 10
 
-// errKey refuses a job whose results nobody could verify.
+// errKey rejects a job whose proofs could not be verified with its key.
 var errKey = errors.New("the verification key is not usable")
 
 // maxValidKeys is the number of verification keys whose validity is cached. Decoding a key costs as much as all other
 // checks of a job together. Content is immutable, so a valid key stays valid.
 const maxValidKeys = 1024
 
-// checkKey refuses a proof whose verification key is not in the store or no key: its results would be unverifiable,
-// whoever computed them. checkProof was there before, so that whoever has a key needs one.
+// checkVerificationKey rejects a proof whose verification key is missing from the store or invalid,
+// because no worker's result could be verified with it. checkSpec has already ensured that a key is
+// present exactly if the proof system needs one.
 func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv1.ProofSpec) error {
 	ref := p.GetVerificationKey()
 	if ref == nil {
@@ -32,7 +34,8 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 	if err := checkRef(field, ref, MaxKeyBytes); err != nil {
 		return err
 	}
-	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil { // the cache of good keys is shared by all tenants
+	// Check ownership first, because all tenants share the cache of valid keys.
+	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil {
 		return fmt.Errorf("%s: %w", field, err)
 	}
 	if size, ok := a.validKeys.Get([32]byte(ref.Sha256)); ok && size == ref.Size {
@@ -46,7 +49,8 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 		return fmt.Errorf("%s: %w", field, err)
 	}
 	defer content.Close()
-	key, err := io.ReadAll(io.LimitReader(content, MaxKeyBytes+1)) // to the end, where the hash is held against the name
+	// Read to the end, where the store verifies the hash.
+	key, err := io.ReadAll(io.LimitReader(content, MaxKeyBytes+1))
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", field, events.ErrUnavailable, err)
 	}

@@ -14,7 +14,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestUnusableVerificationKeysAreRefused: no worker is asked for a proof that nobody could verify.
+// A job is rejected if its proofs could not be verified with its key.
 func TestUnusableVerificationKeysAreRefused(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	w.Do(operatortest.Hold)

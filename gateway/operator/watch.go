@@ -11,20 +11,21 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxFlush is how many updates travel in one response.
+// maxFlush is the maximum number of updates in one response.
 const maxFlush = 1024
 
 type jobStream = connect.ServerStream[operatorv1.WatchJobsResponse]
 
-// WatchJobs first subscribes and says so with an empty response, then sends how the named jobs stand, then every
-// verdict, cancellation, discard and requeue. Between subscribing and reading nothing is lost; an update may be told
-// twice. A watcher that lags too far behind is ended with CodeResourceExhausted.
+// WatchJobs streams job updates. It subscribes, confirms that with an empty response, and sends the
+// current state of the named jobs. It then sends every verdict, cancellation, discard and requeue.
+// No update is lost between subscribing and reading the states, but one may be sent twice. A
+// watcher that falls too far behind is ended with CodeResourceExhausted.
 func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, out *jobStream) error {
 	if len(req.Ids) > MaxWatched {
-		return invalidField("ids", "at most 10,000")
+		return invalidField("ids", "must have at most 10,000 entries")
 	}
 	if len(req.Ids) > 0 && req.After != nil {
-		return invalidField("after", "belongs to a watch of all jobs: how named ones stand is told first")
+		return invalidField("after", "cannot be combined with ids: a watch of named jobs starts with their current state")
 	}
 	c := callerOf(ctx)
 	for _, id := range req.Ids {
@@ -51,7 +52,8 @@ func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, o
 	return s.follow(ctx, w)
 }
 
-// sendStates tells how the named jobs stand. A job that does not exist for the caller ends the watch.
+// sendStates sends the current state of the given jobs. It fails if a job does not exist or the
+// caller may not access it.
 func (a *API) sendStates(ctx context.Context, c *caller, ids []string, out *jobStream) error {
 	for len(ids) > 0 {
 		part := ids[:min(len(ids), maxFlush)]
@@ -71,7 +73,9 @@ func (a *API) sendStates(ctx context.Context, c *caller, ids []string, out *jobS
 	return nil
 }
 
-// jobState reads a job's first fact, for its tenant, and the last one that changed its state: a referee may have spoken since.
+// jobState returns a job's current state. It reads the first fact to check the tenant, and then
+// reads backwards to the last fact that changed the state, because the referee's facts may follow
+// the verdict.
 func (a *API) jobState(ctx context.Context, c *caller, id string) (*operatorv1.JobUpdate, error) {
 	if _, err := a.jobSpec(ctx, c, id); err != nil {
 		return nil, err
@@ -87,7 +91,7 @@ func (a *API) jobState(ctx context.Context, c *caller, id string) (*operatorv1.J
 	return update, err
 }
 
-// mayRead is the update as the caller may see it.
+// redactUpdate removes the output from an update if the caller may not see content.
 func (c *caller) redactUpdate(u *operatorv1.JobUpdate) *operatorv1.JobUpdate {
 	if u.Verdict == nil || c.hasRole(submitters) {
 		return u
@@ -95,14 +99,14 @@ func (c *caller) redactUpdate(u *operatorv1.JobUpdate) *operatorv1.JobUpdate {
 	return &operatorv1.JobUpdate{Id: u.Id, State: u.State, Verdict: withoutOutput(u.Verdict)}
 }
 
-// jobSender is one watch at work.
+// jobSender sends the updates of one WatchJobs call.
 type jobSender struct {
 	api    *API
 	caller *caller
-	all    bool // not only named jobs: each job's tenant must be looked up for a client
+	all    bool // the watch covers all jobs, so a client's updates must be filtered by tenant
 	out    *jobStream
 
-	position uint64 // of a watch of the log: what was read of it
+	position uint64 // last log position read; set only by watchLog
 }
 
 func (s *jobSender) follow(ctx context.Context, w *jobWatch) error {
@@ -157,7 +161,7 @@ func (s *jobSender) send(ctx context.Context, updates []*operatorv1.JobUpdate) e
 	return nil
 }
 
-// filter leaves what the caller may see.
+// filter returns the updates that the caller may see, in redacted form.
 func (s *jobSender) filter(ctx context.Context, updates []*operatorv1.JobUpdate) ([]*operatorv1.JobUpdate, error) {
 	kept := make([]*operatorv1.JobUpdate, 0, len(updates))
 	for _, u := range updates {
@@ -175,7 +179,8 @@ func (s *jobSender) filter(ctx context.Context, updates []*operatorv1.JobUpdate)
 	return kept, nil
 }
 
-// WatchPipeline sends how a pipeline stands, then again whenever it has changed, until it has ended.
+// WatchPipeline sends a pipeline's state at once and after every change, until the pipeline has
+// ended.
 func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRequest, out *connect.ServerStream[operatorv1.WatchPipelineResponse]) error {
 	if err := events.CheckEntityID(req.Id); err != nil {
 		return err
@@ -196,7 +201,7 @@ func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRe
 		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 			return nil
 		}
-		select { // a progress bar needs no more than twenty steps a second
+		select { // Twenty updates a second are enough for a progress bar.
 		case <-pause.C:
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -10,11 +10,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// toldTypes are the facts that a watch of jobs tells of.
+// jobUpdateTypes are the event types that WatchJobs reports.
 var jobUpdateTypes = []string{"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued"}
 
-// watchLog tells of every job from behind a position of the log on: nothing twice and nothing left out, wherever the watch
-// before this one broke.
+// watchLog sends the updates of all jobs after a log position. A client that resumes from the last
+// position it received gets every update exactly once.
 func (s *jobSender) watchLog(ctx context.Context, after events.Position) error {
 	if err := s.out.Send(&operatorv1.WatchJobsResponse{Position: uint64(after)}); err != nil {
 		return err
@@ -32,7 +32,7 @@ func (s *jobSender) watchLog(ctx context.Context, after events.Position) error {
 	return err
 }
 
-// drain sends what is there together.
+// drain sends the updates from ticks until the channel is closed, batching those that are ready.
 func (s *jobSender) drain(ctx context.Context, ticks <-chan events.Tick) error {
 	for t := range ticks {
 		var updates []*operatorv1.JobUpdate
@@ -59,7 +59,7 @@ func (s *jobSender) drain(ctx context.Context, ticks <-chan events.Tick) error {
 	return nil
 }
 
-// toldBy is the update that a record makes, or nil.
+// updateFromRecord returns the job update for a record, or nil if there is none.
 func updateFromRecord(r *events.Record) (*operatorv1.JobUpdate, error) {
 	if r == nil {
 		return nil, nil
@@ -75,10 +75,11 @@ func updateFromRecord(r *events.Record) (*operatorv1.JobUpdate, error) {
 	return jobUpdate(id, []events.Fact{fact}), nil
 }
 
-// pump reads a source on a goroutine of its own, so that what has come together can travel together. End MUST be called.
+// pump reads a source into a buffered channel on its own goroutine, so that the consumer can batch
+// the ticks that are ready. The consumer MUST call end.
 type pump struct {
-	ticks  chan events.Tick // closed with the source's end
-	failed error            // read after ticks is closed
+	ticks  chan events.Tick // closed when the source ends
+	failed error            // may be read only after ticks is closed
 	cancel context.CancelFunc
 }
 
@@ -102,10 +103,10 @@ func newPump(ctx context.Context, source func(context.Context) iter.Seq2[events.
 	return p
 }
 
-// end stops the source, waits for it, and reports why it had ended.
+// end cancels the source, waits for it to finish, and returns its error.
 func (p *pump) end() error {
 	p.cancel()
-	for range p.ticks { // until it is closed
+	for range p.ticks { // Discard ticks until the channel is closed.
 	}
 	return p.failed
 }

@@ -11,7 +11,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// workerView folds a worker's facts.
+// workerView is a worker's state, folded from its facts.
 type workerView struct {
 	w                 *operatorv1.Worker
 	connected         bool
@@ -53,7 +53,8 @@ func (v *workerView) apply(f events.Fact, atUs int64) {
 	}
 }
 
-// finish names the state: the strongest reason why the worker gets no work comes first.
+// finish sets the worker's state and returns the worker. If several states apply, the one that most
+// strongly prevents work is used.
 func (v *workerView) finish() *operatorv1.Worker {
 	w := v.w
 	w.Detail = v.last
@@ -84,7 +85,7 @@ func addTally(a, b *eventv1.Tally) *eventv1.Tally {
 
 func checkWorkerKey(key []byte) error {
 	if len(key) != ed25519.PublicKeySize {
-		return invalidField("key", "32 bytes")
+		return invalidField("key", "must be 32 bytes long")
 	}
 	return nil
 }
@@ -98,7 +99,7 @@ func (a *API) addLive(w *operatorv1.Worker) {
 	}
 }
 
-// readWorker folds a worker's stream.
+// readWorker returns a worker's state, or errNotFound.
 func (a *API) readWorker(ctx context.Context, key []byte) (*workerView, error) {
 	if err := checkWorkerKey(key); err != nil {
 		return nil, err
@@ -115,7 +116,7 @@ func (a *API) readWorker(ctx context.Context, key []byte) (*workerView, error) {
 	return v, err
 }
 
-// GetWorker shows a worker.
+// GetWorker returns a worker's current state.
 func (a *API) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (*operatorv1.GetWorkerResponse, error) {
 	v, err := a.readWorker(ctx, req.Key)
 	if err != nil {
@@ -126,7 +127,7 @@ func (a *API) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (
 	return &operatorv1.GetWorkerResponse{Worker: w}, nil
 }
 
-// DrainWorker lets a worker finish what it has and gives it nothing new.
+// DrainWorker lets a worker finish its current tasks and stops giving it new ones.
 func (a *API) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerRequest) (*operatorv1.DrainWorkerResponse, error) {
 	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_DrainWorker{
 		DrainWorker: &eventv1.DrainWorker{By: callerOf(ctx).name, Reason: req.Reason},
@@ -134,7 +135,7 @@ func (a *API) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerReques
 	return &operatorv1.DrainWorkerResponse{}, err
 }
 
-// BanWorker takes a worker's work away and refuses it from now on.
+// BanWorker takes a worker's tasks away and refuses the worker from now on.
 func (a *API) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (*operatorv1.BanWorkerResponse, error) {
 	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, true, &eventv1.Command{Kind: &eventv1.Command_BanWorker{
 		BanWorker: &eventv1.BanWorker{By: callerOf(ctx).name, Reason: req.Reason},

@@ -15,7 +15,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Catalogue answers lists by reading the whole log. Its places are the ids of the rows.
+// Catalogue implements operator.Catalogue by reading the whole log for each query. Its cursors are
+// row ids.
 type Catalogue struct{ Log events.Log }
 
 func (c Catalogue) each(ctx context.Context, prefix string, do func(id string, f events.Fact, atUs int64)) error {
@@ -32,7 +33,7 @@ func (c Catalogue) each(ctx context.Context, prefix string, do func(id string, f
 	return nil
 }
 
-// cut sorts rows by their ids and leaves one page of those that pass.
+// pageOf returns one page of the rows that pass the filter, sorted by id.
 func pageOf[T any](rows map[string]T, page readmodel.Page, pass func(T) bool) (out []T, next string, err error) {
 	for _, id := range slices.Sorted(maps.Keys(rows)) {
 		if cmp.Compare(id, page.After) <= 0 || !pass(rows[id]) {

@@ -17,22 +17,24 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Ledger is a real chain in memory, whose blocks are made when the test says so.
+// Ledger implements operator.Ledger with a real in-memory chain. Blocks are produced only when the
+// test asks for them.
 type Ledger struct {
 	mu           sync.Mutex
-	maker        *chaintest.Maker // guarded by mu, as all below
+	maker        *chaintest.Maker // guarded by mu, like all fields below
 	genesis      operator.LedgerBlock
 	waiting      [][]byte
-	queueWaiters map[chan struct{}]int // closed when more than so many wait
+	queueWaiters map[chan struct{}]int // each is closed when the queue is longer than its value
 	full         bool
-	low          uint64 // of the blocks that are kept
-	reads        int    // of blocks
+	low          uint64 // height of the oldest stored block
+	reads        int    // number of calls of Block
 	found        map[ledger.Hash]operator.LedgerOutcome
-	changes      []*ledgerv1.ValidatorsProof // one for each version after the first
-	changed      chan struct{}               // closed by the next block
+	changes      []*ledgerv1.ValidatorsProof // one for each version of the validator set after the first
+	changed      chan struct{}               // closed when the next block is produced
 }
 
-// NewLedger begins a chain of four validators, and of accounts with money: chaintest.Key(1000) and on.
+// NewLedger starts a chain with four validators and the given number of funded accounts, whose keys
+// start at chaintest.Key(1000).
 func NewLedger(t testing.TB, accounts int) *Ledger {
 	t.Helper()
 	m := chaintest.New(t, 4, accounts)
@@ -46,7 +48,7 @@ func NewLedger(t testing.TB, accounts int) *Ledger {
 	}
 }
 
-// Make calls a function that may make transactions and blocks.
+// Make calls do, which may create transactions and blocks, and then indexes the new blocks.
 func (l *Ledger) Make(do func(m *chaintest.Maker)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,7 +70,7 @@ func (l *Ledger) Make(do func(m *chaintest.Maker)) {
 	}
 }
 
-// Mine makes a block of what was submitted.
+// Mine produces a block from the queued transactions.
 func (l *Ledger) Mine() {
 	l.Make(func(m *chaintest.Maker) {
 		m.Next(l.waiting...)
@@ -76,7 +78,7 @@ func (l *Ledger) Mine() {
 	})
 }
 
-// Swap replaces a validator by the n-th candidate, in a block.
+// Swap produces a block that replaces a validator with the one whose key is chaintest.Key(n).
 func (l *Ledger) Swap(n int) {
 	l.Make(func(m *chaintest.Maker) {
 		b := m.Swap(chaintest.Key(n))
@@ -90,10 +92,10 @@ func (l *Ledger) Swap(n int) {
 	})
 }
 
-// Fill has the queue refuse what comes.
+// Fill sets whether Submit reports that the queue is full.
 func (l *Ledger) Fill(full bool) { l.mu.Lock(); defer l.mu.Unlock(); l.full = full }
 
-// Waiting is how many transactions are in the queue.
+// Waiting returns the number of queued transactions.
 func (l *Ledger) Waiting() int { l.mu.Lock(); defer l.mu.Unlock(); return len(l.waiting) }
 
 // Longer returns a channel that is closed when more than n transactions are in the queue.
@@ -109,16 +111,16 @@ func (l *Ledger) Longer(n int) <-chan struct{} {
 	return ch
 }
 
-// Prune gives up the blocks below a height.
+// Prune drops the blocks below a height.
 func (l *Ledger) Prune(low uint64) { l.mu.Lock(); defer l.mu.Unlock(); l.low = low }
 
-// Reads is how many blocks were read.
+// Reads returns the number of calls of Block.
 func (l *Ledger) Reads() int { l.mu.Lock(); defer l.mu.Unlock(); return l.reads }
 
-// State is the ledger after the last block.
+// State returns the state after the last block.
 func (l *Ledger) State() ledger.State { l.mu.Lock(); defer l.mu.Unlock(); return l.maker.State }
 
-// Block returns a block.
+// Block returns the block at a height.
 func (l *Ledger) Block(height uint64) (operator.LedgerBlock, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -135,7 +137,7 @@ func (l *Ledger) Block(height uint64) (operator.LedgerBlock, error) {
 	return operator.LedgerBlock{Hash: seal.HeaderHash(b.Block.Header), Block: b, Receipts: l.maker.Receipts[height-1]}, nil
 }
 
-// Prove proves a place.
+// Prove returns a proof of the value at a state key.
 func (l *Ledger) Prove(key ledger.Hash) (header, certificate []byte, p *ledgerv1.TrieProof, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,7 +151,7 @@ func (l *Ledger) Prove(key ledger.Hash) (header, certificate []byte, p *ledgerv1
 	return header, certificate, l.maker.State.Prove(key), nil
 }
 
-// Changes proves what Swap did.
+// Changes returns proofs of the validator changes that Swap made.
 func (l *Ledger) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof, bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,12 +159,12 @@ func (l *Ledger) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof, 
 	return rest[:min(limit, len(rest))], len(rest) > limit, nil
 }
 
-// Check is the ledger's.
+// Check validates a transaction with ledger.Check.
 func (l *Ledger) Check(encoded []byte) (ledger.Checked, error) {
 	return ledger.Check(chaintest.ChainID, encoded)
 }
 
-// Submit puts a transaction into the queue, once.
+// Submit queues a transaction unless it is already queued.
 func (l *Ledger) Submit(ctx context.Context, encoded []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,7 +185,7 @@ func (l *Ledger) Submit(ctx context.Context, encoded []byte) error {
 	return nil
 }
 
-// Find knows all that was in a block.
+// Find returns the outcome of a transaction in any block.
 func (l *Ledger) Find(id ledger.Hash) (operator.LedgerOutcome, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,7 +196,7 @@ func (l *Ledger) Find(id ledger.Hash) (operator.LedgerOutcome, error) {
 	return at, nil
 }
 
-// Await waits for a block.
+// Await waits until the transaction is in a block.
 func (l *Ledger) Await(ctx context.Context, id ledger.Hash) (operator.LedgerOutcome, error) {
 	for {
 		l.mu.Lock()
@@ -212,10 +214,10 @@ func (l *Ledger) Await(ctx context.Context, id ledger.Hash) (operator.LedgerOutc
 	}
 }
 
-// Genesis is that of the chain.
+// Genesis returns the chain's encoded genesis.
 func (l *Ledger) Genesis() ([]byte, error) { return l.maker.Genesis, nil }
 
-// Standing is made up.
+// Standing returns a status in which the node is always a validator.
 func (l *Ledger) Standing() operator.LedgerStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()

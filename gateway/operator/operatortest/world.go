@@ -1,6 +1,7 @@
-// Package operatortest runs the operator API over a real host on a log in memory, with workers that answer at once.
+// Package operatortest runs the operator API on a real host with an in-memory log and fake workers
+// that respond immediately.
 //
-// It is for tests alone: nothing here is durable, and its lists read the whole log each time.
+// It is only for tests: nothing is durable, and every list query reads the whole log.
 package operatortest
 
 import (
@@ -29,10 +30,10 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Answer is what a worker of the world does with a task.
+// Answer defines how the fake workers respond to a task.
 type Answer func(w *World, t actors.Task)
 
-// World is a whole orchestrator without sockets to workers.
+// World is a complete orchestrator whose workers are simulated in the process.
 type World struct {
 	Log   *memlog.Log
 	Host  *host.Host
@@ -42,16 +43,16 @@ type World struct {
 
 	mu     sync.Mutex
 	answer Answer
-	tasks  []actors.Task // held back by Hold
+	tasks  []actors.Task // tasks kept by Hold
 }
 
-// Start runs a world until the test ends. Its workers answer with the input; see Do.
+// Start runs a World until the test ends. Its workers echo their input until Do changes that.
 func Start(t testing.TB, cfg operator.Config) *World {
 	t.Helper()
 	return StartWith(t, cfg, func(*operator.Deps) {})
 }
 
-// StartWith runs a world whose API has more rooms.
+// StartWith is like Start, but lets the test modify the API's dependencies.
 func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *World {
 	t.Helper()
 	w := &World{Log: memlog.New(), answer: Echo}
@@ -67,7 +68,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 		t.Fatal(err)
 	}
 	if cfg.ReadTimeout == 0 {
-		cfg.ReadTimeout = 5 * time.Minute // a busy machine takes its time
+		cfg.ReadTimeout = 5 * time.Minute // generous, for a heavily loaded machine
 	}
 	if cfg.WriteTimeout == 0 {
 		cfg.WriteTimeout = 5 * time.Minute
@@ -108,17 +109,17 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 	return w
 }
 
-// Key is a worker's key.
+// Key returns the key of fake worker i.
 func Key(i int) []byte { return bytes.Repeat([]byte{byte(i + 1)}, 32) }
 
-// Do sets what the workers do from now on.
+// Do sets how the workers respond to later tasks.
 func (w *World) Do(a Answer) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.answer = a
 }
 
-// Deliver is called by the host.
+// Deliver receives a task from the host and passes it to the current Answer.
 func (w *World) Deliver(t actors.Task, _ bool) {
 	w.mu.Lock()
 	answer := w.answer
@@ -126,27 +127,27 @@ func (w *World) Deliver(t actors.Task, _ bool) {
 	answer(w, t)
 }
 
-// Recall is called by the host.
+// Recall receives a task's cancellation from the host and ignores it.
 func (w *World) Recall([]byte, uint64, string) {}
 
-// Echo answers with the input.
+// Echo is an Answer that returns the task's input as its output.
 func Echo(w *World, t actors.Task) {
 	w.Return(t, eventv1.ResultStatus_RESULT_STATUS_OK, t.Spec.Input)
 }
 
-// Trap answers that the module trapped.
+// Trap is an Answer that reports that the module trapped.
 func Trap(w *World, t actors.Task) {
 	w.Return(t, eventv1.ResultStatus_RESULT_STATUS_TRAP, nil)
 }
 
-// Hold keeps tasks back; Release answers them.
+// Hold is an Answer that keeps tasks pending until Release is called.
 func Hold(w *World, t actors.Task) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.tasks = append(w.tasks, t)
 }
 
-// Release answers what was held back, and everything from now on.
+// Release applies a to the held tasks and to all later tasks.
 func (w *World) Release(a Answer) {
 	w.mu.Lock()
 	held := w.tasks
@@ -157,7 +158,7 @@ func (w *World) Release(a Answer) {
 	}
 }
 
-// Return sends a worker's result.
+// Return acknowledges a task and returns a result for it.
 func (w *World) Return(t actors.Task, status eventv1.ResultStatus, output *eventv1.BlobRef) {
 	w.Host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_AckTask{
 		AckTask: &eventv1.AckTask{Token: t.Token},
@@ -197,7 +198,7 @@ func (w *World) Module(t testing.TB) []byte {
 	return name[:]
 }
 
-// Register makes a worker known to the log.
+// Register records a worker's connection in the log.
 func (w *World) Register(t testing.TB, key []byte) {
 	t.Helper()
 	_, err := w.Host.Do(t.Context(), actors.WorkerAddress(key), &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
@@ -208,7 +209,7 @@ func (w *World) Register(t testing.TB, key []byte) {
 	}
 }
 
-// trial lets every module pass.
+// fakeTrial accepts every module, unless the canary input is "diverge".
 type fakeTrial struct{}
 
 func (fakeTrial) Trial(_ context.Context, _, _, canary []byte) (operator.TrialResult, error) {
@@ -218,7 +219,7 @@ func (fakeTrial) Trial(_ context.Context, _, _, canary []byte) (operator.TrialRe
 	return operator.TrialResult{Fuel: 42}, nil
 }
 
-// contents is the store as the host wants it.
+// hostBlobs adapts a blob store to the host's interface.
 type hostBlobs struct{ *blobs.Store }
 
 func (c hostBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
@@ -230,12 +231,12 @@ func (c hostBlobs) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, erro
 	return &eventv1.BlobRef{Sha256: ref.Sum[:], Size: ref.Size}, err
 }
 
-// Client is an HTTP client that sends a bearer token.
+// Client returns an HTTP client that sends a bearer token, or none if token is empty.
 func Client(token string) *http.Client {
 	return &http.Client{Transport: bearer{token, http.DefaultTransport}}
 }
 
-// HTTP2Client is the same for calls that stream both ways.
+// HTTP2Client is like Client, but uses HTTP/2, which bidirectional streams require.
 func HTTP2Client(t testing.TB, token string) *http.Client {
 	next := &http.Transport{Protocols: new(http.Protocols)}
 	next.Protocols.SetUnencryptedHTTP2(true)

@@ -21,7 +21,8 @@ import (
 // stay hidden from the tenant while its job may be computed again.
 var indexed = events.Filter{Types: []string{"ContentClaimed", "JobSubmitted", "TaskVerified", "PipelineSubmitted", "StageStarted"}}
 
-// fingerprint stands for an owner and a content hash. It is long enough that nobody can find a second pair that matches.
+// fingerprint is a hash of an owner and a content hash. It is long enough that finding a second
+// pair with the same fingerprint is infeasible.
 type fingerprint [16]byte
 
 func fingerprintOf(owner string, sum []byte) fingerprint {
@@ -30,14 +31,14 @@ func fingerprintOf(owner string, sum []byte) fingerprint {
 	return fingerprint(digest[:])
 }
 
-// index holds everything that the log gives to each owner, up to a position. It advances only in catchUp.
+// index holds all ownership that the log establishes up to a position. It advances only in catchUp.
 type index struct {
 	log    Log
 	chunks ChunksFunc
 
 	reading  chan struct{} // a lock that can be waited for with a context; guards position
 	position events.Position
-	tenants  *lru.Cache[string, string] // by stream, because only a stream's first fact names its tenant
+	tenants  *lru.Cache[string, string] // tenant by stream, because only a stream's first fact names its tenant
 
 	mu   sync.RWMutex // guards held
 	held map[fingerprint]struct{}

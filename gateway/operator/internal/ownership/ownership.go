@@ -28,8 +28,9 @@ import (
 // Everyone is the owner of modules that every tenant may use. It is not a valid tenant name.
 const Everyone = "*"
 
-// Owner returns the owner of what a token with these tenants uploads. For one tenant it is the tenant. An upload does
-// not say which of several tenants it is for, so it belongs to none of them alone until a job names it.
+// Owner returns the owner of the uploads of a token with these tenants. For a single tenant, the
+// owner is that tenant. An upload does not specify which of several tenants it is for, so it
+// belongs to none of them individually until a job refers to it.
 func Owner(tenants []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(tenants))), ",")
 }
@@ -64,7 +65,7 @@ type holding struct {
 	sum   [32]byte
 }
 
-// New returns a registry. It reads nothing until it is asked.
+// New returns a registry. It does not read the log until the first lookup.
 func New(log Log, host Host, chunks ChunksFunc) *Registry {
 	return &Registry{log: log, host: host, recent: newCache[holding, struct{}](), index: newIndex(log, chunks)}
 }
@@ -95,7 +96,7 @@ func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte) error 
 	return nil
 }
 
-// Remember notes, in this process and for a while, that the owner has the content.
+// Remember caches, in this process only, that the owner has the content. The entry may be evicted.
 func (r *Registry) Remember(owner string, sum [32]byte) {
 	r.recent.Add(holding{owner, sum}, struct{}{})
 }
@@ -125,7 +126,8 @@ func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []stri
 	return false, nil
 }
 
-// Owns reports whether one of the owners has the content, by everything that was in the log when it was called.
+// Owns reports whether one of the owners has the content. The result reflects everything that was
+// in the log when Owns was called.
 func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bool, error) {
 	for _, owner := range owners {
 		if _, ok := r.recent.Get(holding{owner, sum}); ok {
@@ -144,7 +146,8 @@ func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bo
 	return r.index.has(sum, owners), nil
 }
 
-// OwnedBy returns a test for checking many hashes: it answers like Owns, from memory.
+// OwnedBy returns a predicate for checking many hashes. It gives the same results as Owns, from
+// memory.
 func (r *Registry) OwnedBy(ctx context.Context, owners ...string) (func(sum [32]byte) bool, error) {
 	if err := r.index.catchUp(ctx); err != nil {
 		return nil, err
