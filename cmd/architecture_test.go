@@ -11,7 +11,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 const module = "github.com/shardy-network/orchestrator"
@@ -86,8 +89,24 @@ type source struct {
 	lines     int
 }
 
+// sources returns every Go file of the repository. The files are parsed once, and callers must not
+// modify the result.
 func sources(t *testing.T) []source {
 	t.Helper()
+	soaktest.SkipShort(t)
+	out, err := parsedSources()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(out) < 20 {
+		t.Fatalf("found only %d Go files: the walk is broken", len(out))
+	}
+	return out
+}
+
+var parsedSources = sync.OnceValues(parseSources)
+
+func parseSources() ([]source, error) {
 	var out []source
 	set := token.NewFileSet()
 	err := filepath.WalkDir("..", func(p string, d fs.DirEntry, err error) error {
@@ -104,7 +123,7 @@ func sources(t *testing.T) []source {
 		if err != nil {
 			return err
 		}
-		f, err := parser.ParseFile(set, p, nil, parser.ParseComments)
+		f, err := parser.ParseFile(set, p, nil, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			return err
 		}
@@ -112,13 +131,7 @@ func sources(t *testing.T) []source {
 		out = append(out, source{path.Dir(rel), rel, f, set.Position(f.End()).Line})
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(out) < 20 {
-		t.Fatalf("found only %d Go files: the walk is broken", len(out))
-	}
-	return out
+	return out, err
 }
 
 func layerOf(dir string) (int, bool) {

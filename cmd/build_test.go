@@ -4,12 +4,15 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestUnusedTransportsAreNotLinked checks that the binary does not depend on libp2p transports that
 // are never enabled. They would add a tenth to the number of packages and slow down a new user's
 // first build.
 func TestUnusedTransportsAreNotLinked(t *testing.T) {
+	soaktest.SkipShort(t)
 	out, err := exec.Command("go", "list", "-deps", "./shardy").Output()
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var (
@@ -56,6 +58,7 @@ func checkLink(dir, link string) string {
 // TestLinks checks that the README links to every page of the manual, that all relative links in
 // the manual resolve, and that source code refers only to pages that exist.
 func TestLinks(t *testing.T) {
+	soaktest.SkipShort(t)
 	pages, err := filepath.Glob("../docs/*.md")
 	if err != nil || len(pages) < 10 {
 		t.Fatalf("found %d pages: %v", len(pages), err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
@@ -27,6 +28,10 @@ var wantOutput = map[string][]string{
 	"docs/tour.md":            {"664,579 primes", "connected", "sound: nothing in it is wrong", "verdict:   clean", "matches"},
 	"docs/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
 }
+
+// slowPages start several servers and compute a full example, so their snippets run only in soak
+// runs, which include CI.
+var slowPages = map[string]bool{"docs/cluster.md": true, "docs/ledger.md": true}
 
 // prerequisite maps a page to another page whose snippets must run first, in the same shell.
 var prerequisite = map[string]string{"docs/tour.md": "README.md"}
@@ -68,7 +73,13 @@ func TestDocs(t *testing.T) {
 		if first := prerequisite[page]; first != "" {
 			blocks = append(snippets(t, root, first), blocks...)
 		}
-		t.Run(page, func(t *testing.T) { runPage(t, root, bin, page, blocks) })
+		t.Run(page, func(t *testing.T) {
+			if slowPages[page] {
+				soaktest.Only(t)
+			}
+			t.Parallel()
+			runPage(t, root, bin, page, blocks)
+		})
 	}
 	if ran != len(wantOutput) {
 		t.Errorf("%d pages have runnable snippets, want %d; update wantOutput", ran, len(wantOutput))

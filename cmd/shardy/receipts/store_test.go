@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -102,7 +103,7 @@ func TestTornTailIsSkipped(t *testing.T) {
 		t.Fatal(err)
 	}
 	half := len(data) / 2
-	for cut := half - 1; cut < len(data); cut++ {
+	for cut := half - 1; cut < len(data); cut += soaktest.Size(8, 1, 1) {
 		dir := t.TempDir()
 		s := open(t, dir, Config{})
 		keep(t, s, receipt(1, "x"))

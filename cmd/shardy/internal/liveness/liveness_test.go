@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"flag"
@@ -19,11 +20,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 40, "run this many seeds")
+	seeds     = flag.Uint64("seeds", 0, "run this many seeds; 0 means 20, or 40 with SHARDY_SOAK=1 and 2 with -short")
 	firstSeed = flag.Uint64("first-seed", 1, "begin with this seed")
 	onlySeed  = flag.Uint64("seed", 0, "run only this seed, and print the logs of all processes and the event log")
 )
@@ -53,7 +55,7 @@ func (t topology) String() string {
 }
 
 func TestGoesIdleAfterFaults(t *testing.T) {
-	first, n := *firstSeed, *seeds
+	first, n := *firstSeed, cmp.Or(*seeds, soaktest.Size[uint64](2, 20, 40))
 	if *onlySeed > 0 {
 		first, n = *onlySeed, 1
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/projections"
@@ -153,7 +154,7 @@ func (p *process) run(ctx context.Context) error {
 // project waits for the log, and then until the projection of open work has caught up.
 func (p *process) project(ctx, work context.Context, background *sync.WaitGroup) (head events.Position, err error) {
 	for head, err = p.log.Head(ctx); err != nil; head, err = p.log.Head(ctx) {
-		if !sleep(ctx, 250*time.Millisecond) {
+		if ctxtime.Sleep(ctx, 250*time.Millisecond) != nil {
 			return 0, err
 		}
 	}
@@ -265,14 +266,4 @@ func (p *process) Restore(t actors.Task) bool { return p.gateway.Restore(t) }
 
 func (p *process) Yield(worker, session []byte, held []uint64) []actors.Task {
 	return p.gateway.Yield(worker, session, held)
-}
-
-// sleep reports false when ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

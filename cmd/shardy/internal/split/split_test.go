@@ -15,6 +15,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var (
@@ -182,6 +184,7 @@ func TestRefusals(t *testing.T) {
 
 // Records come out whole wherever the reads end, also between CR and LF.
 func TestRecordsSpanReads(t *testing.T) {
+	soaktest.SkipShort(t)
 	const record = "1,\"x\r\"\"y\"\r\n"
 	for pad := range len(record) {
 		header := "a,b" + strings.Repeat("b", pad) + "\r"

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -128,6 +129,7 @@ func (h *fakeCourt) signed(t *testing.T, names ...string) (list []actors.Candida
 }
 
 func TestTrace(t *testing.T) {
+	soaktest.SkipShort(t)
 	const result = 1024 + 4 // offset of the result in the state, in words
 	for _, c := range []struct {
 		name     string
@@ -253,6 +255,7 @@ func TestTraceWithUnresponsiveWorkers(t *testing.T) {
 // TestTraceNeverBlamesHonestWorker runs Trace against random combinations of dishonest and
 // unresponsive workers.
 func TestTraceNeverBlamesHonestWorker(t *testing.T) {
+	soaktest.SkipShort(t)
 	found := 0
 	for seed := range uint64(40) {
 		rng := rand.New(rand.NewPCG(seed, 0))
