@@ -8,7 +8,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -76,7 +75,7 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 		}
 	}
 	add(groupWork, a.runCommand(), a.inferCommand(), a.exampleCommand(), a.jobCommand(), a.pipelineCommand(), a.moduleCommand(), a.wasmCommand(), a.gpuCommand())
-	add(groupRun, a.workerCommand(), a.dlqCommand(), a.policyCommand(), a.statusCommand(), a.clusterCommand())
+	add(groupRun, a.workerCommand(a.workerLedgerCommands()...), a.dlqCommand(), a.policyCommand(), a.statusCommand(), a.clusterCommand())
 	add(groupLook, a.assignmentCommand(), a.eventCommand(), a.logCommand(), a.auditCommand())
 	add(groupLedger, a.ledgerCommand(), a.genesisCommand(), a.meshCommand())
 	add(groupSelf, a.contextCommand(), a.versionCommand())
@@ -145,10 +144,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	if err == nil {
 		return exitOK
 	}
-	if _, ok := errors.AsType[*exitError](err); !ok && isUnknownCommand(err) {
-		err = usage("%w", err)
-	}
-	return a.report(err)
+	return a.report(classifyCobraError(err))
 }
 
 // call gives a command its time limit, and does not start one whose output could not be written or would replace its input.

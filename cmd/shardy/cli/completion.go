@@ -56,7 +56,7 @@ func (a *app) namesFor(noun, argument string) func(context.Context) []string {
 	case "worker KEY", "worker WORKER":
 		return a.ids((*api).workers)
 	case "cluster NODE":
-		return a.nodes
+		return func(ctx context.Context) []string { return a.nodes(ctx) }
 	case "job MODULE":
 		return a.ids((*api).modules)
 	case "example NAME":

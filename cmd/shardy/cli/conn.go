@@ -62,6 +62,9 @@ func dialAt(token string, all ...string) *api {
 	}
 }
 
+// uploads is how many chunks travel at once.
+const uploads = 8
+
 // connections are kept while an upload uses them.
 var connections = func() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()

@@ -85,7 +85,7 @@ func (a *app) examples() []example {
 		name: "fashion", about: "classify the images of cnn8 with its network as an ONNX file",
 		chunks: func() (few, full int, err error) { return fashionChunks, fashionChunks, nil },
 		run:    func(ctx context.Context, api *api, _ bool, to string) error { return a.runFashion(ctx, api, to) },
-		export: a.exportFashion,
+		export: func(ctx context.Context, folder string, full bool) error { return a.exportFashion(ctx, folder, full) },
 	}, example{
 		name: "ocr", about: "read the text of scanned pages with three neural networks",
 		chunks: func() (few, full int, err error) { return sheetChunks, sheetChunks, nil },

@@ -45,6 +45,15 @@ func failed(code int, format string, args ...any) error {
 	return &exitError{code, fmt.Errorf(format, args...)}
 }
 
+// ClassifyCobraError turns cobra's untyped errors for unknown commands and missing flags into usage errors.
+// It returns other errors unchanged.
+func classifyCobraError(err error) error {
+	if _, ok := errors.AsType[*exitError](err); !ok && isUnknownCommand(err) {
+		return usage("%w", err)
+	}
+	return err
+}
+
 func isUnknownCommand(err error) bool {
 	return strings.HasPrefix(err.Error(), "unknown command") || strings.HasPrefix(err.Error(), "required flag")
 }
@@ -91,6 +100,12 @@ type failure struct {
 	Reason string `json:"reason,omitempty"` // of the API or the ledger, for example JOB_DECIDED
 }
 
+// A reasoner is an error that supplies the reason field of a failure.
+type reasoner interface {
+	error
+	FailureReason() string
+}
+
 // report prints an error and returns the exit code.
 func (a *app) report(err error) int {
 	message := redact.Text(err.Error())
@@ -104,8 +119,8 @@ func (a *app) report(err error) int {
 	if e, ok := errors.AsType[*connect.Error](err); ok {
 		f.Code, f.Reason = e.Code().String(), reasonOf(e)
 	}
-	if e, ok := errors.AsType[*receiptError](err); ok {
-		f.Reason = e.reason()
+	if e, ok := errors.AsType[reasoner](err); ok {
+		f.Reason = e.FailureReason()
 	}
 	if !a.json {
 		if f.Error == message {

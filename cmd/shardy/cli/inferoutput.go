@@ -32,10 +32,20 @@ type results struct {
 	table   *csv.Writer
 }
 
-func newResults(n *network, f *inferFlags) (*results, error) {
-	r := &results{format: f.format, top: f.top, ports: n.plan.Outputs}
+// ResultOptions configures a [ResultWriter].
+type resultOptions struct {
+	Format      string // "csv", "json" or "npy"; if empty, the extension of FileName decides
+	FileName    string // the name of the output file
+	Top         int    // the number of best classes per sample; 0 writes all numbers, and a negative value selects the default
+	ClassesFile string // a file with one class name or letter per line; may be empty unless Text is set
+	Text        bool   // decode the outputs as lines of text (CTC)
+}
+
+// NewResultWriter returns a writer for the results of a network with the given outputs.
+func newResults(outputs []plan.Port, o resultOptions) (*results, error) {
+	r := &results{format: o.Format, top: o.Top, ports: outputs}
 	if r.format == "" {
-		if r.format = strings.TrimPrefix(strings.ToLower(filepath.Ext(f.output)), "."); r.format != "json" && r.format != "npy" && r.format != "jsonl" {
+		if r.format = strings.TrimPrefix(strings.ToLower(filepath.Ext(o.FileName)), "."); r.format != "json" && r.format != "npy" && r.format != "jsonl" {
 			r.format = "csv"
 		}
 		r.format = strings.TrimSuffix(r.format, "l")
@@ -52,13 +62,12 @@ func newResults(n *network, f *inferFlags) (*results, error) {
 		}
 	}
 	switch {
-	case f.text:
-		if err := r.readLetters(f.classes); err != nil {
+	case o.Text:
+		if err := r.readLetters(o.ClassesFile); err != nil {
 			return nil, err
 		}
-		n.keepBest()
-	case f.classes != "":
-		if err := r.readClasses(f.classes); err != nil {
+	case o.ClassesFile != "":
+		if err := r.readClasses(o.ClassesFile); err != nil {
 			return nil, err
 		}
 	}

@@ -71,11 +71,11 @@ type target struct {
 	order                 []int // which colour comes first
 }
 
-func (n *network) target(f *inferFlags) (*target, error) {
-	if len(n.plan.Inputs) != 1 {
-		return nil, usage("the network has %d inputs, %s: pictures fit networks with one", len(n.plan.Inputs), portsText(n.plan.Inputs))
+func (r *sampleReader) target() (*target, error) {
+	if len(r.Inputs) != 1 {
+		return nil, usage("the network has %d inputs, %s: pictures fit networks with one", len(r.Inputs), portsText(r.Inputs))
 	}
-	t := &target{port: n.plan.Inputs[0]}
+	t := &target{port: r.Inputs[0]}
 	dims := t.port.Dims
 	if len(dims) == 4 && dims[0] == 1 {
 		dims = dims[1:]
@@ -89,7 +89,7 @@ func (n *network) target(f *inferFlags) (*target, error) {
 	default:
 		return nil, usage("input %s takes %s, which is no picture: give it a NumPy array or a table", t.port.Name, dimsText(t.port.Dims))
 	}
-	return t, t.scale(n.model.Metadata, &f.pictureFlags)
+	return t, t.scale(r.Metadata, &r.Images)
 }
 
 // scale decides which numbers pixels become.
@@ -179,8 +179,8 @@ func (t *target) pixels() *plan.Pixels {
 }
 
 // readPictures makes a sample of each file.
-func (n *network) readPictures(f *inferFlags, files, names []string) (*samples, error) {
-	t, err := n.target(f)
+func (r *sampleReader) readPictures(files, names []string) (*samples, error) {
+	t, err := r.target()
 	if err != nil {
 		return nil, err
 	}

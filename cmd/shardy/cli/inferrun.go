@@ -64,9 +64,12 @@ func (a *app) infer(ctx context.Context, n *network, f *inferFlags) (err error) 
 	if n.refused != nil {
 		return n.refusal()
 	}
-	write, err := newResults(n, f)
+	write, err := newResults(n.plan.Outputs, resultOptions{Format: f.format, FileName: f.output, Top: f.top, ClassesFile: f.classes, Text: f.text})
 	if err != nil {
 		return err
+	}
+	if f.text {
+		n.keepBest()
 	}
 	s, err := a.readSamples(n, f)
 	if err != nil {

@@ -54,9 +54,9 @@ func (k *kept) close() error {
 }
 
 // openKept opens a file. What is none, as standard input, is laid into one first.
-func (a *app) openKept(name string) (*kept, error) {
+func openKept(name string, stdin io.Reader) (*kept, error) {
 	if name == "-" {
-		return keep("standard input", a.in)
+		return keep("standard input", stdin)
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -81,7 +81,7 @@ func keep(name string, r io.Reader) (k *kept, err error) {
 	}
 	k = &kept{File: f, name: name, end: func() error { return os.Remove(f.Name()) }}
 	if k.size, err = io.Copy(f, io.LimitReader(r, maxRunInput+1)); err == nil && k.size > maxRunInput {
-		err = usage("%s is above %s: save it as a file", name, bytesText(maxRunInput))
+		err = usage("%s is above %.1f GiB: save it as a file", name, float64(maxRunInput)/(1<<30))
 	}
 	if err != nil {
 		return nil, errors.Join(err, k.close())
@@ -90,7 +90,8 @@ func keep(name string, r io.Reader) (k *kept, err error) {
 }
 
 // readSamples looks at what --input names: a folder, or a file by what is in it.
-func (a *app) readSamples(n *network, f *inferFlags) (s *samples, err error) {
+func (a *app) readSamples(n *network, f *inferFlags) (*samples, error) {
+	r := &sampleReader{Inputs: n.plan.Inputs, Metadata: n.model.Metadata, Images: f.pictureFlags}
 	if f.input != "-" {
 		info, err := os.Stat(f.input)
 		if err != nil {
@@ -101,37 +102,54 @@ func (a *app) readSamples(n *network, f *inferFlags) (s *samples, err error) {
 			if err != nil {
 				return nil, err
 			}
-			return n.readPictures(f, files, names)
+			return r.readPictures(files, names)
 		}
 	}
-	in, err := a.openKept(f.input)
+	s, err := r.readFile(f.input, a.in)
+	if err != nil {
+		return nil, err
+	}
+	a.note(s.notes...)
+	return s, nil
+}
+
+// A Reader reads samples for the inputs of one network.
+type sampleReader struct {
+	Inputs   []plan.Port
+	Metadata map[string]string // the model's metadata, which may give its pixel range and colour order
+	Images   pictureFlags
+}
+
+// ReadFile opens the named file, or stdin if name is "-", and detects its format from its content.
+// The caller must close the samples.
+func (r *sampleReader) readFile(name string, stdin io.Reader) (s *samples, err error) {
+	in, err := openKept(name, stdin)
 	if err != nil {
 		return nil, err
 	}
 	head := make([]byte, min(in.size, 1<<16))
 	if _, err = in.ReadAt(head, 0); err == nil {
-		s, err = n.samplesOf(f, in, head)
+		s, err = r.samplesOf(in, head)
 	}
 	if err != nil {
 		return nil, errors.Join(err, in.close())
 	}
 	s.input = in
-	a.note(s.notes...)
 	return s, nil
 }
 
-func (n *network) samplesOf(f *inferFlags, in *kept, head []byte) (*samples, error) {
+func (r *sampleReader) samplesOf(in *kept, head []byte) (*samples, error) {
 	switch {
 	case len(head) == 0:
 		return nil, usage("the input is empty")
 	case bytes.HasPrefix(head, []byte(arrayMagic)):
-		return readArray(n.plan.Inputs, in)
+		return readArray(r.Inputs, in)
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
-		return readArchive(n.plan.Inputs, in)
+		return readArchive(r.Inputs, in)
 	case pictureKind(head) != "":
-		return n.readPictures(f, []string{in.Name()}, []string{in.name})
+		return r.readPictures([]string{in.Name()}, []string{in.name})
 	}
-	return readTable(n.plan.Inputs, in, head)
+	return readTable(r.Inputs, in, head)
 }
 
 // clutter is what systems leave in folders.

@@ -37,11 +37,11 @@ func TestSamplesAreReadInParts(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	n := &network{plan: &plan.Plan{Inputs: []plan.Port{{Name: "x", Dims: []int{1, 2}}}}}
+	r := &sampleReader{Inputs: []plan.Port{{Name: "x", Dims: []int{1, 2}}}}
 	for name, input := range map[string][]byte{
 		"table": []byte("a,b\n" + text.String()), "array": array, "archive": archive(zip.Store), "packed archive": archive(zip.Deflate),
 	} {
-		s, err := (&app{in: bytes.NewReader(input)}).readSamples(n, &inferFlags{runFlags: runFlags{input: "-"}})
+		s, err := r.readFile("-", bytes.NewReader(input))
 		if err != nil || s.count != rows {
 			t.Fatalf("%s: %v", name, err)
 		}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -107,7 +108,7 @@ func (a *app) accuseVoters(ctx context.Context, s *sending, file string) error {
 	for _, p := range pairs {
 		errs = append(errs, a.send(ctx, s, accusation(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})))
 	}
-	return firstError(errs...)
+	return cmp.Or(errs...)
 }
 
 // votesTwice finds the validators that voted for both blocks of a fork in one view. Votes whose signatures

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -200,7 +201,7 @@ func findFork(ctx context.Context, a, b party, height uint64) (*fork, error) {
 		x, _, err := a.side(ctx, at)
 		y, _, err2 := b.side(ctx, at)
 		if err != nil || err2 != nil {
-			failure = firstError(err, err2)
+			failure = cmp.Or(err, err2)
 		}
 		return x.Hash != y.Hash
 	})
@@ -224,15 +225,6 @@ func findFork(ctx context.Context, a, b party, height uint64) (*fork, error) {
 		}
 	}
 	return f, nil
-}
-
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (a *app) showComparison(c comparison) error {

@@ -132,10 +132,10 @@ func (c *api) submit(ctx context.Context, tx []byte, wait time.Duration) (*opera
 type receiptError struct{ receipt *ledgerv1.Receipt }
 
 // reason is the typed code, for example INSUFFICIENT_BALANCE.
-func (e *receiptError) reason() string { return strings.ToUpper(name(e.receipt.GetCode())) }
+func (e *receiptError) FailureReason() string { return strings.ToUpper(name(e.receipt.GetCode())) }
 
 func (e *receiptError) Error() string {
-	text := "the ledger refuses: " + e.reason()
+	text := "the ledger refuses: " + e.FailureReason()
 	if d := e.receipt.GetDetail(); d != "" {
 		text += ": " + d
 	}

@@ -93,7 +93,10 @@ func TestOutputIntoPipe(t *testing.T) {
 	read := make(chan string, 1)
 	go func() {
 		data, err := os.ReadFile("pipe")
-		read <- string(data) + word(err != nil, "failed")
+		if err != nil {
+			data = append(data, "failed"...)
+		}
+		read <- string(data)
 	}()
 	if err := checkOutput("link"); err != nil {
 		t.Fatal(err)

@@ -69,20 +69,30 @@ func (a *app) checkReceipts(ctx context.Context, f receiptFlags, rows []*receipt
 	if !trusted {
 		a.say("the genesis %x is what the orchestrator says: name one that you trust with --genesis", root.hash)
 	}
-	x := &examiner{api: api, root: root, blocks: map[uint64]*heldBlock{}}
-	if err := x.examine(ctx, rows); err != nil {
-		return lightError(err)
+	claims, err := examineReceipts(ctx, api, root, rows)
+	if err != nil {
+		return err
 	}
 	if f.to != "" {
-		return a.exportClaim(ctx, f, x, rows)
+		return a.exportClaim(ctx, f, root, claims, rows)
 	}
 	if err := a.printReceipts(rows, true); err != nil {
 		return err
 	}
-	if n := len(x.claims); n > 0 {
+	if n := len(claims); n > 0 {
 		return failed(exitFailed, "%d recorded results were settled without this worker: --export FILE --job JOB writes the proof", n)
 	}
 	return nil
+}
+
+// CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in the row's Check field.
+// It returns a claim for each result that was left out of its job's settlement.
+func examineReceipts(ctx context.Context, api *api, root *chainRoot, rows []*receiptRow) ([]*ledgerv1.Claim, error) {
+	x := &examiner{api: api, root: root, blocks: map[uint64]*heldBlock{}}
+	if err := x.examine(ctx, rows); err != nil {
+		return nil, lightError(err)
+	}
+	return x.claims, nil
 }
 
 func (x *examiner) examine(ctx context.Context, rows []*receiptRow) error {

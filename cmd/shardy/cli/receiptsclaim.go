@@ -8,11 +8,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/claim"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 // exportClaim writes the proof of having been cheated.
-func (a *app) exportClaim(ctx context.Context, f receiptFlags, x *examiner, rows []*receiptRow) error {
-	switch n := len(x.claims); {
+func (a *app) exportClaim(ctx context.Context, f receiptFlags, root *chainRoot, claims []*ledgerv1.Claim, rows []*receiptRow) error {
+	switch n := len(claims); {
 	case n == 0:
 		if err := a.printReceipts(rows, true); err != nil {
 			return err
@@ -21,18 +22,18 @@ func (a *app) exportClaim(ctx context.Context, f receiptFlags, x *examiner, rows
 	case n > 1:
 		return usage("%d of these receipts prove that this worker was cheated: name one with --job and --orchestrator", n)
 	}
-	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(x.claims[0])
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(claims[0])
 	if err != nil {
 		return err
 	}
-	v, err := claim.Check(x.claims[0], *x.root.client())
+	v, err := claim.Check(claims[0], *root.client())
 	if err != nil {
 		return err
 	}
 	if err := a.writeOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
 		return err
 	}
-	return a.showClaim(f.to, len(encoded), x.root, v)
+	return a.showClaim(f.to, len(encoded), root, v)
 }
 
 // verifyClaim checks a proof of having been cheated with nothing but a genesis.

@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// uploads is how many chunks travel at once.
-	uploads = 8
 	// uploadBytes is how much of them is in memory, a chunk's encoding and what the connection has of it apart.
 	uploadBytes = maxInput
 	// strangers is after how many chunks in a row that were not there it is no use to ask for more.

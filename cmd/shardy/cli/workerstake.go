@@ -27,6 +27,11 @@ func (s *sending) workerFlags(c *cobra.Command) {
 	s.otherFlags(c)
 }
 
+// WorkerCommands returns the subcommands of "shardy worker" that use the ledger.
+func (a *app) workerLedgerCommands() []*cobra.Command {
+	return []*cobra.Command{a.workerStake(), a.workerUnstake(), a.workerBalance(), a.workerReceipts()}
+}
+
 func (a *app) workerStake() *cobra.Command {
 	return a.actAmount(&cobra.Command{
 		Use: "stake AMOUNT", Short: "Bind money of this worker's balance until its stake is this high",
