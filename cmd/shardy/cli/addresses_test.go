@@ -4,34 +4,13 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
-
-func TestCleanAddresses(t *testing.T) {
-	for text, want := range map[string][]string{
-		"http://anna:7420": {"http://anna:7420"},
-		"anna:7420, https://bert.example/,http://anna:7420/": {"http://anna:7420", "https://bert.example"},
-	} {
-		if got, err := CleanAddresses(text); err != nil || !slices.Equal(got, want) {
-			t.Errorf("%q: %q, %v", text, got, err)
-		}
-	}
-	many := make([]string, maxAddresses+1)
-	for i := range many {
-		many[i] = "anna:" + strconv.Itoa(7420+i)
-	}
-	for _, text := range []string{"", "anna:7420,", "ftp://anna", strings.Join(many, ",")} {
-		if got, err := CleanAddresses(text); exitCode(err) != exitUsage {
-			t.Errorf("%.40q: %q, %v", text, got, err)
-		}
-	}
-}
 
 // gone is an address where nobody listens, nor will: it is the near end of a connection.
 func gone(t *testing.T) string {
@@ -92,7 +71,7 @@ func TestOrdersAreNotRepeated(t *testing.T) {
 	first, _ := closing(t)
 	second, asked := closing(t)
 	key := s.env["KEY"]
-	if code := s.shardy([]string{"--address", first + "," + second, "worker", "drain", key, "--yes"}); code != exitUnavailable ||
+	if code := s.shardy([]string{"--address", first + "," + second, "worker", "drain", key, "--yes"}); code != core.ExitUnavailable ||
 		!strings.Contains(s.err, first+" may have done it or not") || asked.Load() != 0 {
 		t.Errorf("exit code %d, the other was asked %d times: %s", code, asked.Load(), s.err)
 	}
@@ -103,7 +82,7 @@ func TestErrorNamesAllAddresses(t *testing.T) {
 	a, b := "http://"+gone(t), "http://"+gone(t)
 	for _, args := range [][]string{{"job", "list"}, {"job", "watch"}, {"event", "tail"}, {"worker", "drain", s.env["KEY"], "--yes"}} {
 		code := s.shardy(append([]string{"--json", "--address", a + "," + b}, args...))
-		if code != exitUnavailable || strings.Count(s.err, a+": ") != 1 || strings.Count(s.err, b+": ") != 1 || !strings.Contains(s.err, `"code":"unavailable"`) {
+		if code != core.ExitUnavailable || strings.Count(s.err, a+": ") != 1 || strings.Count(s.err, b+": ") != 1 || !strings.Contains(s.err, `"code":"unavailable"`) {
 			t.Errorf("%v: exit code %d: %s", args, code, s.err)
 		}
 	}

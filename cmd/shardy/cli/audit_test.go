@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
@@ -90,7 +91,7 @@ func casesKey() ed25519.PrivateKey {
 // saveWorld writes a world as a data folder: log, content, key, and the tree with a signed checkpoint.
 func saveWorld(t *testing.T, w *audittest.World, dir string) {
 	t.Helper()
-	log, err := pebblelog.Open(logDir(dir), pebblelog.Options{})
+	log, err := pebblelog.Open(logcmd.LogDir(dir), pebblelog.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +136,7 @@ func saveWorld(t *testing.T, w *audittest.World, dir string) {
 // serveLog serves the log of a data folder until the test ends.
 func serveLog(t *testing.T, dir string) string {
 	t.Helper()
-	log, err := openLog(dir)
+	log, err := logcmd.OpenLog(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/admincmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/examplecmd"
 )
 
 // completionTime bounds what the shell waits for when a key is pressed.
@@ -15,15 +19,15 @@ const completionTime = 2 * time.Second
 
 // offerNames makes the shell complete the first argument of each command where it is the name of something that is known:
 // the orchestrator is asked for ids. Other arguments are files, which the shell completes itself.
-func (a *app) offerNames(c *cobra.Command) {
+func offerNames(a *core.App, c *cobra.Command) {
 	for _, sub := range c.Commands() {
-		a.offerNames(sub)
+		offerNames(a, sub)
 	}
 	words := strings.Fields(c.Use)
 	if len(words) < 2 || c.ValidArgsFunction != nil || !c.HasParent() {
 		return
 	}
-	list := a.namesFor(c.Parent().Name(), strings.Trim(words[1], "[.]"))
+	list := namesFor(a, c.Parent().Name(), strings.Trim(words[1], "[.]"))
 	if list == nil {
 		return
 	}
@@ -45,25 +49,25 @@ func (a *app) offerNames(c *cobra.Command) {
 }
 
 // namesFor returns what lists the things that an argument of a noun's commands names; nil: it names none.
-func (a *app) namesFor(noun, argument string) func(context.Context) []string {
+func namesFor(a *core.App, noun, argument string) func(context.Context) []string {
 	switch noun + " " + argument {
 	case "dlq JOB":
-		return a.ids((*api).deadLetters)
+		return ids(a, (*core.Client).DeadLetterIDs)
 	case "job JOB", "assignment JOB", "audit JOB":
-		return a.ids((*api).jobs)
+		return ids(a, (*core.Client).JobIDs)
 	case "pipeline PIPELINE":
-		return a.ids((*api).pipelines)
+		return ids(a, (*core.Client).PipelineIDs)
 	case "worker KEY", "worker WORKER":
-		return a.ids((*api).workers)
+		return ids(a, (*core.Client).WorkerKeys)
 	case "cluster NODE":
-		return func(ctx context.Context) []string { return a.nodes(ctx) }
+		return func(ctx context.Context) []string { return admincmd.NodeNames(ctx, a) }
 	case "job MODULE":
-		return a.ids((*api).modules)
+		return ids(a, (*core.Client).ModuleNames)
 	case "example NAME":
-		return func(context.Context) []string { return a.exampleNames() }
+		return func(context.Context) []string { return examplecmd.Names(a) }
 	case "context NAME":
 		return func(context.Context) []string {
-			b, err := a.readBook()
+			b, err := a.ReadConfig()
 			if err != nil {
 				return nil
 			}
@@ -74,9 +78,9 @@ func (a *app) namesFor(noun, argument string) func(context.Context) []string {
 }
 
 // ids asks for the first page of a list. A shell that completes shows no errors: there is nothing to offer then.
-func (a *app) ids(list func(*api, context.Context) candidates) func(context.Context) []string {
+func ids(a *core.App, list func(*core.Client, context.Context) core.IDLister) func(context.Context) []string {
 	return func(ctx context.Context) []string {
-		api, err := a.dial()
+		api, err := a.Dial()
 		if err != nil {
 			return nil
 		}

@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
@@ -27,7 +29,7 @@ func (s *script) check(line string, code int, want string) {
 
 func (s *script) expectNothingSubmitted() {
 	s.t.Helper()
-	if s.check("pipeline list --json", exitOK, ""); strings.Contains(s.out, `"id"`) {
+	if s.check("pipeline list --json", core.ExitOK, ""); strings.Contains(s.out, `"id"`) {
 		s.t.Errorf("work was submitted: %s", s.out)
 	}
 }
@@ -55,15 +57,15 @@ func TestNoCommandOverwritesItsInput(t *testing.T) {
 		"infer in -o soft", "infer echo.wasm --input photos/a -o album/a", "infer echo.wasm --input in --classes photos/a -o photos/a",
 		"audit bundle 01k9x2 --data-dir folder -o folder/server.key", "ledger validators approve in --key folder -o folder/server.key",
 	} {
-		s.check(line, exitUsage, "would overwrite")
+		s.check(line, core.ExitUsage, "would overwrite")
 	}
 	s.write("colors.onnx", colors.Bytes())
-	s.check("infer colors.onnx --input photos -o copies/a", exitUsage, "would overwrite")
+	s.check("infer colors.onnx --input photos -o copies/a", core.ExitUsage, "would overwrite")
 	s.expectNothingSubmitted()
 	if _, err := os.Stat("photos/new"); err == nil {
 		t.Error("a refused output directory was created")
 	}
-	s.check("run echo.wasm --split files --input photos/deep -o photos --timeout 1m", exitOK, "") // the parent has no file b
+	s.check("run echo.wasm --split files --input photos/deep -o photos --timeout 1m", core.ExitOK, "") // the parent has no file b
 }
 
 func TestRedirectedStreamsAreFilesToo(t *testing.T) {
@@ -76,7 +78,7 @@ func TestRedirectedStreamsAreFilesToo(t *testing.T) {
 	defer file.Close()
 	for _, line := range []string{"wasm run echo.wasm -o in", "wasm run echo.wasm --input in"} {
 		var stderr strings.Builder
-		if code := run(t.Context(), strings.Fields(line), file, file, &stderr, func(string) string { return "" }); code != exitUsage || s.read("in") != "original" {
+		if code := run(t.Context(), strings.Fields(line), file, file, &stderr, func(string) string { return "" }); code != core.ExitUsage || s.read("in") != "original" {
 			t.Errorf("%s: exit code %d, %q", line, code, &stderr)
 		}
 	}
@@ -93,7 +95,7 @@ func TestEveryDirectoryEntryIsProcessedOrReported(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	s.check("run echo.wasm --split files --input dir -o out --timeout 1m", exitOK, "2 chunks")
+	s.check("run echo.wasm --split files --input dir -o out --timeout 1m", core.ExitOK, "2 chunks")
 	for _, name := range []string{".dot", ".git", "dir-link", "broken", "fifo"} {
 		if !strings.Contains(s.err, "dir/"+name+" is left out") {
 			t.Errorf("%s is not reported: %s", name, s.err)
@@ -102,8 +104,8 @@ func TestEveryDirectoryEntryIsProcessedOrReported(t *testing.T) {
 	if got := s.read("out/file-link"); got != "elsewhere/b" {
 		t.Errorf("the output for a link is %q", got)
 	}
-	s.check("run echo.wasm --split files --input root-link --hidden --detach --json", exitOK, "")
-	var done ran
+	s.check("run echo.wasm --split files --input root-link --hidden --detach --json", core.ExitOK, "")
+	var done workcmd.RunResult
 	if err := json.Unmarshal([]byte(s.out), &done); err != nil || done.Chunks != 4 || len(done.Notes) != 3 {
 		t.Errorf("with --hidden: %s, %v", s.out, err)
 	}
@@ -120,7 +122,7 @@ func TestFailedFilesAreNamed(t *testing.T) {
 	})
 	s.write("dir/good", []byte("a"))
 	s.write("dir/bad", []byte("ab"))
-	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", exitOK, "bad has no new output")
+	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", core.ExitOK, "bad has no new output")
 }
 
 func TestInferReportsWhatItLeavesOut(t *testing.T) {
@@ -128,21 +130,21 @@ func TestInferReportsWhatItLeavesOut(t *testing.T) {
 	s.step([]string{"workers", "compute"})
 	s.write("line.onnx", line.Bytes())
 	s.write("typo.csv", []byte("1,2o\n3,4\n"))
-	s.check("infer line.onnx --input typo.csv --timeout 1m", exitOK, `line 1 of typo.csv is left out as a header, because "2o" is not a number`)
+	s.check("infer line.onnx --input typo.csv --timeout 1m", core.ExitOK, `line 1 of typo.csv is left out as a header, because "2o" is not a number`)
 	s.write("colors.onnx", colors.Bytes())
 	s.write("photos/Thumbs.db", nil)
 	s.write("photos/.a.png", nil)
-	s.check("infer colors.onnx --input photos", exitUsage, "photos/Thumbs.db is left out")
-	s.check("infer colors.onnx --input photos", exitUsage, "photos/.a.png is left out")
+	s.check("infer colors.onnx --input photos", core.ExitUsage, "photos/Thumbs.db is left out")
+	s.check("infer colors.onnx --input photos", core.ExitUsage, "photos/.a.png is left out")
 }
 
 func TestSurplusInputIsRefused(t *testing.T) {
 	s := newScript(t)
 	for _, command := range []string{"run m", "infer m", "wasm run m", "wasm bench m", "gpu run k", "job submit m", "dlq edit j", "example run ocr"} {
-		s.check(command+" --input a --input b", exitUsage, `--input takes one value but was given "a" and "b"`)
-		s.check(command+" --input a b", exitUsage, `"b" is too much`)
+		s.check(command+" --input a --input b", core.ExitUsage, `--input takes one value but was given "a" and "b"`)
+		s.check(command+" --input a b", core.ExitUsage, `"b" is too much`)
 	}
-	s.check("run echo.wasm --canary -", exitUsage, "cannot both read stdin")
+	s.check("run echo.wasm --canary -", core.ExitUsage, "cannot both read stdin")
 	root, _ := newRoot(strings.NewReader(""), io.Discard, io.Discard, func(string) string { return "" }, nil)
 	everyCommand(root, func(c *cobra.Command) {
 		if c.Runnable() && c.Args == nil && !strings.Contains(c.Use, "...") {
@@ -163,25 +165,25 @@ func gzipped(t *testing.T, text string) []byte {
 
 func TestCompressedInput(t *testing.T) {
 	s := newScript(t)
-	small, large := "one\ntwo\n", strings.Repeat(strings.Repeat("x", 1023)+"\n", maxInput/1024+2048)
+	small, large := "one\ntwo\n", strings.Repeat(strings.Repeat("x", 1023)+"\n", workcmd.MaxInput/1024+2048)
 	packed := gzipped(t, large)
 	s.write("cut-short", packed[:len(packed)-6])
-	s.check("run echo.wasm --input cut-short --split lines --detach", exitFailed, "gzip input is truncated or corrupt")
+	s.check("run echo.wasm --input cut-short --split lines --detach", core.ExitFailed, "gzip input is truncated or corrupt")
 	s.write("twice", gzipped(t, string(gzipped(t, small))))
-	s.check("run echo.wasm --input twice --split lines --detach", exitUsage, "still compressed")
+	s.check("run echo.wasm --input twice --split lines --detach", core.ExitUsage, "still compressed")
 	s.expectNothingSubmitted()
 
 	s.write("small", gzipped(t, small))
-	s.check("run echo.wasm --input small --split lines --chunk-size 1 --timeout 1m", exitOK, "2 chunks")
+	s.check("run echo.wasm --input small --split lines --chunk-size 1 --timeout 1m", core.ExitOK, "2 chunks")
 	if s.out != small {
 		t.Errorf("the output is %q", s.out)
 	}
-	if s.check("run echo.wasm --input small --timeout 1m", exitOK, ""); s.out != s.read("small") {
+	if s.check("run echo.wasm --input small --timeout 1m", core.ExitOK, ""); s.out != s.read("small") {
 		t.Errorf("without --split the input was changed to %q", s.out)
 	}
 	s.in = packed
-	s.check("run echo.wasm --split lines --detach --json", exitOK, "")
-	var done ran
+	s.check("run echo.wasm --split lines --detach --json", core.ExitOK, "")
+	var done workcmd.RunResult
 	if err := json.Unmarshal([]byte(s.out), &done); err != nil || done.InputBytes != len(large) {
 		t.Errorf("from stdin: %s, %v", s.out, err)
 	}
@@ -190,11 +192,11 @@ func TestCompressedInput(t *testing.T) {
 func TestCSVFlags(t *testing.T) {
 	s := newScript(t)
 	s.write("in", []byte("Title\ra\tb\r\"x\t1\ry\t2\r"))
-	s.check("run echo.wasm --input in --split csv --no-quotes", exitUsage, "add --header-line 2")
-	s.check("run echo.wasm --input in --split csv --header-line 2", exitUsage, "add --no-quotes")
-	s.check("run echo.wasm --input in --split lines --no-quotes", exitUsage, "need --split csv")
-	s.check("run echo.wasm --input in --split csv --delimiter ab", exitUsage, "one ASCII character")
-	s.check("run echo.wasm --input in --split csv --header-line 2 --no-quotes --delimiter tab --chunk-size 1 --timeout 1m", exitOK, "is left out")
+	s.check("run echo.wasm --input in --split csv --no-quotes", core.ExitUsage, "add --header-line 2")
+	s.check("run echo.wasm --input in --split csv --header-line 2", core.ExitUsage, "add --no-quotes")
+	s.check("run echo.wasm --input in --split lines --no-quotes", core.ExitUsage, "need --split csv")
+	s.check("run echo.wasm --input in --split csv --delimiter ab", core.ExitUsage, "one ASCII character")
+	s.check("run echo.wasm --input in --split csv --header-line 2 --no-quotes --delimiter tab --chunk-size 1 --timeout 1m", core.ExitOK, "is left out")
 	if want := "a\tb\n\"x\t1\na\tb\ny\t2\n"; s.out != want {
 		t.Errorf("the output is %q, want %q", s.out, want)
 	}

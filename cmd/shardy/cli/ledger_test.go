@@ -14,6 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -109,8 +111,8 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 			})
 			defer d.w.spoils(nil)
 			for _, args := range [][]string{{"ledger", "verify", "--json", "--genesis", d.genesis}, {"ledger", "verify", "--json", "--from-height", "3"}} {
-				out, _ := d.want(exitFailed, args...)
-				var r chainReport
+				out, _ := d.want(core.ExitFailed, args...)
+				var r ledgerverify.ChainReport
 				if err := json.Unmarshal([]byte(out), &r); err != nil {
 					t.Fatal(err)
 				}
@@ -120,7 +122,7 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 			}
 		})
 	}
-	out, _ := d.want(exitOK, "ledger", "verify", "--genesis", d.genesis)
+	out, _ := d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 	if !strings.Contains(out, "good: every block") || !strings.Contains(out, "27, 0 of them failed") {
 		t.Error(out)
 	}
@@ -133,33 +135,10 @@ func TestVerifyIsPatient(t *testing.T) {
 	narrow := scriptConfig()
 	narrow.Visitors = operator.AnonymousLimits{Rate: 10, Burst: 1} // this machine has twenty times as much
 	d.w.url = operatortest.StartWith(t, narrow, func(deps *operator.Deps) { deps.Ledger = d.w }).URL
-	out, _ := d.want(exitOK, "ledger", "verify", "--genesis", d.genesis)
+	out, _ := d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 	if !strings.Contains(out, "700, from 1 to 700") {
 		t.Error(out)
 	}
-}
-
-// BenchmarkVerify is what it costs to verify blocks of twenty transfers that four validators agreed on.
-func BenchmarkVerify(b *testing.B) {
-	m := chaintest.New(b, 4, 2)
-	root, err := readRoot(m.Genesis)
-	if err != nil {
-		b.Fatal(err)
-	}
-	m.Grow(50, 20)
-	checks := make([]*operatorv1.GetBlockResponse, len(m.Blocks))
-	for i, block := range m.Blocks {
-		checks[i] = &operatorv1.GetBlockResponse{Block: block, Receipts: m.Receipts[i]}
-	}
-	for b.Loop() {
-		e := &executing{state: root.state}
-		for i, res := range checks {
-			if _, err := e.block(uint64(i)+1, res); err != nil {
-				b.Fatal(err)
-			}
-		}
-	}
-	b.ReportMetric(float64(b.N*len(checks)*20)/b.Elapsed().Seconds(), "transactions/s")
 }
 
 // TestVerifyAfterPruning: what is kept is verified, and it is said that no more could be.
@@ -172,24 +151,24 @@ func TestVerifyAfterPruning(t *testing.T) {
 	d.swap(3, 4)
 	d.grow(4, 2)
 	d.w.misbehave(func() { d.w.low = 6 })
-	out, _ := d.want(exitOK, "ledger", "verify", "--genesis", d.genesis)
+	out, _ := d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 	if !strings.Contains(out, "good from block 6") || !strings.Contains(out, "pruned") {
 		t.Error(out)
 	}
-	out, _ = d.want(exitOK, "ledger", "verify", "--json")
-	var r chainReport
+	out, _ = d.want(core.ExitOK, "ledger", "verify", "--json")
+	var r ledgerverify.ChainReport
 	if err := json.Unmarshal([]byte(out), &r); err != nil || !r.Pruned || r.Executed || r.From != 6 || r.Height != 8 || r.Blocks != 3 {
 		t.Errorf("%+v, %v", r, err)
 	}
 	d.w.changes = nil // without them the new validators are strangers
-	d.want(exitRefused, "ledger", "verify", "--genesis", d.genesis)
+	d.want(core.ExitRefused, "ledger", "verify", "--genesis", d.genesis)
 }
 
 // swap replaces one validator by another, by hand.
 func (d *desk) swap(leaves, joins int) {
 	d.t.Helper()
 	file := filepath.Join(d.dir, "change.pb")
-	d.want(exitOK, "ledger", "validators", "propose", "--add", d.key(joins)+"@new", "--remove", d.key(leaves), "-o", file)
+	d.want(core.ExitOK, "ledger", "validators", "propose", "--add", d.key(joins)+"@new", "--remove", d.key(leaves), "-o", file)
 	for n := range 8 {
 		d.w.mu.Lock()
 		member := false
@@ -198,10 +177,10 @@ func (d *desk) swap(leaves, joins int) {
 		}
 		d.w.mu.Unlock()
 		if member {
-			d.want(exitOK, "ledger", "validators", "approve", file, "--key", d.key(n), "--yes")
+			d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(n), "--yes")
 		}
 	}
-	d.want(exitOK, "ledger", "validators", "submit", file, "--key", d.key(1000))
+	d.want(core.ExitOK, "ledger", "validators", "submit", file, "--key", d.key(1000))
 }
 
 // TestValidatorsChangeByHand: proposal, approvals, submission; and whoever has only the genesis follows.
@@ -209,49 +188,49 @@ func TestValidatorsChangeByHand(t *testing.T) {
 	d := newDesk(t)
 	d.grow(2, 1)
 	file := filepath.Join(d.dir, "change.pb")
-	d.want(exitUsage, "ledger", "validators", "propose", "-o", file)
-	d.want(exitOK, "ledger", "validators", "propose", "--add", d.key(4)+"@dora,/ip4/192.0.2.4/tcp/7430", "--remove", d.key(3), "-o", file)
-	d.want(exitUsage, "ledger", "validators", "submit", file, "--key", d.key(1000)) // nobody approves
-	d.want(exitUsage, "ledger", "validators", "approve", file, "--key", d.key(0))   // nobody said yes
-	_, errOut := d.want(exitOK, "ledger", "validators", "approve", file, "--key", d.key(0), "--yes")
+	d.want(core.ExitUsage, "ledger", "validators", "propose", "-o", file)
+	d.want(core.ExitOK, "ledger", "validators", "propose", "--add", d.key(4)+"@dora,/ip4/192.0.2.4/tcp/7430", "--remove", d.key(3), "-o", file)
+	d.want(core.ExitUsage, "ledger", "validators", "submit", file, "--key", d.key(1000)) // nobody approves
+	d.want(core.ExitUsage, "ledger", "validators", "approve", file, "--key", d.key(0))   // nobody said yes
+	_, errOut := d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(0), "--yes")
 	if !strings.Contains(errOut, "make version 2 of the validators") || !strings.Contains(errOut, "dora /ip4/192.0.2.4/tcp/7430") {
 		t.Error(errOut)
 	}
-	d.want(exitOK, "ledger", "validators", "approve", file, "--key", d.key(0), "--yes") // once is enough
-	d.want(exitOK, "ledger", "validators", "approve", file, "--key", d.key(1), "--yes")
-	d.want(exitRefused, "ledger", "void", "approve", file, "--key", d.key(1), "--yes")
-	_, errOut = d.want(exitRefused, "ledger", "validators", "submit", file, "--key", d.key(1000))
+	d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(0), "--yes") // once is enough
+	d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(1), "--yes")
+	d.want(core.ExitRefused, "ledger", "void", "approve", file, "--key", d.key(1), "--yes")
+	_, errOut = d.want(core.ExitRefused, "ledger", "validators", "submit", file, "--key", d.key(1000))
 	if !strings.Contains(errOut, "NOT_APPROVED: 2 of 4 validators approve, want 3") {
 		t.Error(errOut)
 	}
-	out, _ := d.want(exitOK, "ledger", "validators", "approve", file, "--key", d.key(2), "--yes", "--json")
+	out, _ := d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(2), "--yes", "--json")
 	if strings.Count(out, "approved by") != 3 {
 		t.Error(out)
 	}
-	d.want(exitOK, "ledger", "validators", "submit", file, "--key", d.key(1000))
-	_, errOut = d.want(exitRefused, "ledger", "validators", "submit", file, "--key", d.key(1000))
+	d.want(core.ExitOK, "ledger", "validators", "submit", file, "--key", d.key(1000))
+	_, errOut = d.want(core.ExitRefused, "ledger", "validators", "submit", file, "--key", d.key(1000))
 	if !strings.Contains(errOut, "WRONG_VERSION") {
 		t.Error(errOut)
 	}
 	d.swap(0, 5)
 	d.grow(1, 1)
 
-	out, _ = d.want(exitOK, "ledger", "validators", "--genesis", d.genesis)
+	out, _ = d.want(core.ExitOK, "ledger", "validators", "--genesis", d.genesis)
 	if !strings.Contains(out, "dora") || !strings.Contains(out, "signed by 3 of 4 validators") || !strings.Contains(out, "3 of 4, 1 may lie") {
 		t.Error(out)
 	}
 	public := hex.EncodeToString(chaintest.Public(chaintest.Key(1000)))
-	out, _ = d.want(exitOK, "ledger", "balance", public, "--genesis", d.genesis, "--json")
+	out, _ = d.want(core.ExitOK, "ledger", "balance", public, "--genesis", d.genesis, "--json")
 	if !strings.Contains(out, `"validators_version":3`) {
 		t.Error(out)
 	}
 	proof := filepath.Join(d.dir, "proof")
-	d.want(exitOK, "ledger", "proof", public, "-o", proof)
-	out, _ = d.want(exitOK, "ledger", "proof", "--check", proof, "--genesis", d.genesis, "--json")
+	d.want(core.ExitOK, "ledger", "proof", public, "-o", proof)
+	out, _ = d.want(core.ExitOK, "ledger", "proof", "--check", proof, "--genesis", d.genesis, "--json")
 	if !strings.Contains(out, `"changes":2`) {
 		t.Error(out)
 	}
-	d.want(exitOK, "ledger", "verify", "--genesis", d.genesis)
+	d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 
 	spoilt, err := os.ReadFile(file)
 	if err != nil {
@@ -266,11 +245,11 @@ func TestValidatorsChangeByHand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, errOut = d.want(exitRefused, "ledger", "validators", "submit", d.file("other.pb", encoded), "--key", d.key(1000))
+	_, errOut = d.want(core.ExitRefused, "ledger", "validators", "submit", d.file("other.pb", encoded), "--key", d.key(1000))
 	if !strings.Contains(errOut, "not signed by it") {
 		t.Error(errOut)
 	}
-	d.want(exitRefused, "ledger", "validators", "approve", d.genesis, "--key", d.key(0), "--yes")
+	d.want(core.ExitRefused, "ledger", "validators", "approve", d.genesis, "--key", d.key(0), "--yes")
 }
 
 // TestALiarIsNotBelieved: an orchestrator shows an account that is none.
@@ -283,15 +262,15 @@ func TestALiarIsNotBelieved(t *testing.T) {
 	}
 	d.w.lies(func(p *ledgerv1.TrieProof) { p.Value = rich })
 	public := hex.EncodeToString(chaintest.Public(chaintest.Key(2000)))
-	out, _ := d.want(exitOK, "ledger", "balance", public)
+	out, _ := d.want(core.ExitOK, "ledger", "balance", public)
 	if !strings.Contains(out, "1152921504606.846976") || !strings.Contains(out, "not verified") {
 		t.Error(out)
 	}
-	_, errOut := d.want(exitRefused, "ledger", "balance", public, "--genesis", d.genesis)
+	_, errOut := d.want(core.ExitRefused, "ledger", "balance", public, "--genesis", d.genesis)
 	if !strings.Contains(errOut, "proof does not lead to the root") {
 		t.Error(errOut)
 	}
-	d.want(exitRefused, "ledger", "proof", public, "-o", filepath.Join(d.dir, "p"))
+	d.want(core.ExitRefused, "ledger", "proof", public, "-o", filepath.Join(d.dir, "p"))
 	if _, err := os.Stat(filepath.Join(d.dir, "p")); err == nil {
 		t.Error("a proof that does not hold was written")
 	}
@@ -303,15 +282,15 @@ func TestProofsOfAnotherThing(t *testing.T) {
 	d.grow(2, 1)
 	rich, poor := chaintest.Public(chaintest.Key(1000)), chaintest.Public(chaintest.Key(1001))
 	file := filepath.Join(d.dir, "proof")
-	d.want(exitOK, "ledger", "proof", hexID(rich), "-o", file)
+	d.want(core.ExitOK, "ledger", "proof", core.Hex(rich), "-o", file)
 	encoded, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, spoil := range map[string]func(*operatorv1.ProofFile){
-		"of another account": func(p *operatorv1.ProofFile) { p.Place = accountPlace(poor) },
+		"of another account": func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor) },
 		"of nothing":         func(p *operatorv1.ProofFile) { p.Place = nil },
-		"of a short key":     func(p *operatorv1.ProofFile) { p.Place = accountPlace(poor[:31]) },
+		"of a short key":     func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor[:31]) },
 		"of another genesis": func(p *operatorv1.ProofFile) { p.Genesis[0] ^= 1 },
 		"without signatures": func(p *operatorv1.ProofFile) { p.State.Certificate = nil },
 		"without a state":    func(p *operatorv1.ProofFile) { p.State = nil },
@@ -327,18 +306,18 @@ func TestProofsOfAnotherThing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if code, out, _ := d.run("ledger", "proof", "--check", d.file("spoilt", again), "--genesis", d.genesis); code != exitRefused {
+		if code, out, _ := d.run("ledger", "proof", "--check", d.file("spoilt", again), "--genesis", d.genesis); code != core.ExitRefused {
 			t.Errorf("%s: exit %d, %s", name, code, out)
 		}
 	}
-	d.want(exitOK, "ledger", "proof", "--check", file, "--genesis", d.genesis)
+	d.want(core.ExitOK, "ledger", "proof", "--check", file, "--genesis", d.genesis)
 }
 
 // TestAccusing an orchestrator that signed two logs.
 func TestAccusing(t *testing.T) {
 	d := newDesk(t)
 	note := func(name string, key ed25519.PrivateKey, size int64, root byte) string {
-		signed, err := checkpoint.Sign(checkpoint.Head{Origin: checkpoint.Origin(publicHalf(key)), Size: size, Root: [32]byte{root}}, key)
+		signed, err := checkpoint.Sign(checkpoint.Head{Origin: checkpoint.Origin(core.PublicKey(key)), Size: size, Root: [32]byte{root}}, key)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -351,34 +330,34 @@ func TestAccusing(t *testing.T) {
 		_, errOut := d.want(code, append([]string{"ledger", "accuse", "--checkpoint", a, "--checkpoint", b, "--key", d.key(1000)}, more...)...)
 		return errOut
 	}
-	d.want(exitUsage, "ledger", "accuse", "--checkpoint", mine, "--key", d.key(1000))
+	d.want(core.ExitUsage, "ledger", "accuse", "--checkpoint", mine, "--key", d.key(1000))
 	for other, reason := range map[string]string{mine: "they agree", longer: "both can be heads", foreign: "two logs"} {
-		if got := accuse(exitRefused, mine, other, "--yes"); !strings.Contains(got, reason) {
+		if got := accuse(core.ExitRefused, mine, other, "--yes"); !strings.Contains(got, reason) {
 			t.Error(got)
 		}
 	}
-	accuse(exitUsage, mine, theirs) // nobody said yes
-	accuse(exitRefused, mine, theirs, "--yes", "--accused", hexID(publicHalf(chaintest.Key(1))))
-	accuse(exitOK, mine, theirs, "--yes")
-	out, _ := d.want(exitOK, "ledger", "balance", hexID(publicHalf(liar)), "--genesis", d.genesis)
+	accuse(core.ExitUsage, mine, theirs) // nobody said yes
+	accuse(core.ExitRefused, mine, theirs, "--yes", "--accused", core.Hex(core.PublicKey(chaintest.Key(1))))
+	accuse(core.ExitOK, mine, theirs, "--yes")
+	out, _ := d.want(core.ExitOK, "ledger", "balance", core.Hex(core.PublicKey(liar)), "--genesis", d.genesis)
 	if !strings.Contains(out, "tombstoned") {
 		t.Error(out)
 	}
-	if got := accuse(exitRefused, mine, theirs, "--yes"); !strings.Contains(got, "EVIDENCE_SEEN") {
+	if got := accuse(core.ExitRefused, mine, theirs, "--yes"); !strings.Contains(got, "EVIDENCE_SEEN") {
 		t.Error(got)
 	}
-	d.want(exitOK, "ledger", "verify", "--genesis", d.genesis)
+	d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 }
 
 // TestATransactionThatWaits says that it may still come.
 func TestATransactionThatWaits(t *testing.T) {
 	d := newDesk(t)
 	d.w.misbehave(func() { d.w.silent = true })
-	_, errOut := d.want(exitTimeout, "ledger", "transfer", hexID(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "30ms")
+	_, errOut := d.want(core.ExitTimeout, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "30ms")
 	if !strings.Contains(errOut, "may still come") {
 		t.Error(errOut)
 	}
-	out, _ := d.want(exitOK, "ledger", "transfer", hexID(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "0", "--json")
+	out, _ := d.want(core.ExitOK, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "0", "--json")
 	if !strings.Contains(out, `"height":0`) {
 		t.Error(out)
 	}

@@ -18,6 +18,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
@@ -141,20 +143,20 @@ func (c *cheated) shardy(exit int, args ...string) (out string) {
 	return stdout.String() + stderr.String()
 }
 
-func (c *cheated) checked(exit int, args ...string) map[string]receiptResult {
+func (c *cheated) checked(exit int, args ...string) map[string]ledgerverify.ReceiptResult {
 	c.t.Helper()
 	out := c.shardy(exit, append([]string{"--receipts-dir", c.dir + "/kept", "--genesis", c.genesis, "--check", "--json"}, args...)...)
 	var doc struct {
 		Receipts []struct {
 			Job   string
-			Check *receiptResult
+			Check *ledgerverify.ReceiptResult
 		}
 	}
 	line, _, _ := strings.Cut(out, "\n")
 	if err := json.Unmarshal([]byte(line), &doc); err != nil {
 		c.t.Fatalf("%v in %s", err, out)
 	}
-	found := map[string]receiptResult{}
+	found := map[string]ledgerverify.ReceiptResult{}
 	for _, r := range doc.Receipts {
 		if r.Check != nil {
 			found[r.Job] = *r.Check
@@ -180,7 +182,7 @@ func TestReceiptsAreHeldAgainstTheLedger(t *testing.T) {
 	c.settle(0, decision("punished", 0, a, b))
 	c.slash(0, decision("punished", 0, a, b, chaintest.Key(1005)))
 	key := hex.EncodeToString(chaintest.Public(chaintest.Key(0)))
-	got := c.checked(exitFailed, "--orchestrator", key[:12])
+	got := c.checked(core.ExitFailed, "--orchestrator", key[:12])
 	for job, want := range map[string]string{
 		"cheated": "cheated", "open": "open", "paid": "paid", "requeued": "earlier_round", "unattested": "unattested",
 		"wrong": "contradicted", "punished": "slashed",
@@ -190,10 +192,10 @@ func TestReceiptsAreHeldAgainstTheLedger(t *testing.T) {
 			t.Errorf("job %s: %+v, want %s", job, r, want)
 		}
 	}
-	if r := c.checked(exitOK, "--orchestrator", hex.EncodeToString(chaintest.Public(chaintest.Key(1))))["cheated"]; r.Verdict != "open" {
+	if r := c.checked(core.ExitOK, "--orchestrator", hex.EncodeToString(chaintest.Public(chaintest.Key(1))))["cheated"]; r.Verdict != "open" {
 		t.Errorf("at another orchestrator: %+v", r)
 	}
-	table := c.shardy(exitFailed, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
+	table := c.shardy(core.ExitFailed, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
 	if !strings.Contains(table, "cheated: proven") || !strings.Contains(table, "earlier round") || !strings.Contains(table, "1 recorded results were settled without") {
 		t.Errorf("table:\n%s", table)
 	}
@@ -209,17 +211,17 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 	c.settle(0, decision("second", 0, a, b))
 	kept := []string{"--receipts-dir", c.dir + "/kept", "--genesis", c.genesis}
 	file := filepath.Join(c.dir, "claim")
-	c.shardy(exitUsage, append(kept, "--export", file)...) // which of the two?
+	c.shardy(core.ExitUsage, append(kept, "--export", file)...) // which of the two?
 	if _, err := os.Stat(file); err == nil {
 		t.Fatal("written although it was not said for which job")
 	}
-	c.shardy(exitRefused, append(kept, "--export", file, "--job", "fair")...)
+	c.shardy(core.ExitRefused, append(kept, "--export", file, "--job", "fair")...)
 	for _, job := range []string{"first", "second"} {
-		if out := c.shardy(exitOK, append(kept, "--export", file, "--job", job)...); !strings.Contains(out, "the worker was cheated") {
+		if out := c.shardy(core.ExitOK, append(kept, "--export", file, "--job", job)...); !strings.Contains(out, "the worker was cheated") {
 			t.Fatalf("export: %s", out)
 		}
 		c.url = "http://127.0.0.1:1" // nobody is asked
-		out := c.shardy(exitOK, "--verify", file, "--genesis", c.genesis, "--json")
+		out := c.shardy(core.ExitOK, "--verify", file, "--genesis", c.genesis, "--json")
 		for _, want := range []string{
 			`"job":"` + job + `"`, `"proven":true`, `"verdict":"cheated"`, `"price":7`, `"paid":["` + hex.EncodeToString(chaintest.Public(a)),
 			`"worker":"` + hex.EncodeToString(chaintest.Public(c.worker)), `"orchestrator":"` + hex.EncodeToString(chaintest.Public(chaintest.Key(0))),
@@ -228,8 +230,8 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 				t.Errorf("%s is not in %s", want, out)
 			}
 		}
-		c.shardy(exitUsage, "--verify", file)
-		c.shardy(exitNotFound, "--verify", file+"2", "--genesis", c.genesis)
+		c.shardy(core.ExitUsage, "--verify", file)
+		c.shardy(core.ExitNotFound, "--verify", file+"2", "--genesis", c.genesis)
 		claim, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -241,7 +243,7 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 			if err := os.WriteFile(spoiled, bad, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if out := c.shardy(exitRefused, "--verify", spoiled, "--genesis", c.genesis); !strings.Contains(out, "proves nothing") && !strings.Contains(out, "is no claim") {
+			if out := c.shardy(core.ExitRefused, "--verify", spoiled, "--genesis", c.genesis); !strings.Contains(out, "proves nothing") && !strings.Contains(out, "is no claim") {
 				t.Errorf("spoiled at %d: %s", at, out)
 			}
 		}
@@ -249,7 +251,7 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 		if err := os.WriteFile(stranger, chaintest.New(t, 7, 0).Genesis, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		c.shardy(exitRefused, "--verify", file, "--genesis", stranger)
+		c.shardy(core.ExitRefused, "--verify", file, "--genesis", stranger)
 		c.url = ""
 		*c = *c.reopened()
 	}
@@ -279,7 +281,7 @@ func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 	forged := proof.SignRecorded(chaintest.Key(1), worker, 9, proof.AppendRecorded(nil, proof.Recorded{Job: "forged"}))
 	c.keep(0, &workerv1.KeptReceipt{Kind: &workerv1.KeptReceipt_Recorded{Recorded: forged}})
 	dir := []string{"--receipts-dir", c.dir + "/kept"}
-	out := c.shardy(exitOK, dir...)
+	out := c.shardy(core.ExitOK, dir...)
 	for _, want := range []string{"refused", "fuel", "banned lies", "recorded", "1 entries", hex.EncodeToString(chaintest.Public(key))[:16]} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in\n%s", want, out)
@@ -288,14 +290,14 @@ func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 	if strings.Contains(out, "forged\n") || strings.Contains(out, "\x1b") {
 		t.Errorf("it shows what it must not:\n%s", out)
 	}
-	out = c.shardy(exitOK, append(dir, "--json", "--limit", "2")...)
+	out = c.shardy(core.ExitOK, append(dir, "--json", "--limit", "2")...)
 	if !strings.Contains(out, `"job":"a"`) || strings.Contains(out, `"job":"c"`) || strings.Contains(out, "banned") {
 		t.Errorf("the two newest: %s", out)
 	}
-	if out := c.shardy(exitOK, append(dir, "--json", "--job", "nothing")...); out != `{"receipts":[]}`+"\n" {
+	if out := c.shardy(core.ExitOK, append(dir, "--json", "--job", "nothing")...); out != `{"receipts":[]}`+"\n" {
 		t.Errorf("of no job: %s", out)
 	}
-	if out := c.shardy(exitOK, "--receipts-dir", c.dir+"/nowhere"); !strings.HasPrefix(out, "TIME") {
+	if out := c.shardy(core.ExitOK, "--receipts-dir", c.dir+"/nowhere"); !strings.HasPrefix(out, "TIME") {
 		t.Errorf("no folder: %s", out)
 	}
 }
@@ -310,7 +312,7 @@ func TestReceiptsOfPrunedBlocks(t *testing.T) {
 	c.settle(0, decision("different", 0, a, b))
 	c.ledger.Make(func(m *chaintest.Maker) { m.Grow(3, 1) })
 	c.ledger.Prune(4)
-	got := c.checked(exitOK)
+	got := c.checked(core.ExitOK)
 	if got["same"].Verdict != "unknown" || got["different"].Verdict != "contradicted" || got["same"].Height != 1 {
 		t.Fatalf("%+v", got)
 	}
@@ -347,7 +349,7 @@ func TestReceiptsOfForgottenSettlements(t *testing.T) {
 	if w.m.State.Settled(chaintest.Public(chaintest.Key(0)), "old") != nil {
 		t.Fatal("the state still remembers it")
 	}
-	got := c.checked(exitFailed)
+	got := c.checked(core.ExitFailed)
 	if got["old"].Verdict != "cheated" || got["old"].Height != 8 || got["older"].Verdict != "cheated" || got["open"].Verdict != "open" ||
 		got["open"].Proven || !got["old"].Proven {
 		t.Fatalf("%+v", got)
@@ -356,8 +358,8 @@ func TestReceiptsOfForgottenSettlements(t *testing.T) {
 	w.spoils(func(_ uint64, b *operator.LedgerBlock) {
 		b.Receipts[0].Code = ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED
 	})
-	c.shardy(exitRefused, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
+	c.shardy(core.ExitRefused, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
 	w.spoils(nil)
 	w.lies(func(p *ledgerv1.TrieProof) { p.Value = []byte("no") })
-	c.shardy(exitRefused, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
+	c.shardy(core.ExitRefused, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
 }

@@ -13,6 +13,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
 
 // proxyThatAnswers passes requests on to the script's orchestrator, except those for one procedure. It counts those.
@@ -60,7 +63,7 @@ func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
 		{"DownloadOutput", respond(405, "text/html", ""), "HTTP 405"},
 	} {
 		address, requests := s.proxyThatAnswers(c.procedure, c.answer)
-		s.check("run echo.wasm --input in --timeout 1m --address "+address, exitRefused, c.want)
+		s.check("run echo.wasm --input in --timeout 1m --address "+address, core.ExitRefused, c.want)
 		if requests.Load() != 1 || strings.Contains(s.err, "the work goes on") {
 			t.Errorf("%s: %d requests, %s", c.want, requests.Load(), s.err)
 		}
@@ -70,7 +73,7 @@ func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
 // A proxy may answer and close the connection while the chunk is still being sent.
 func TestRefusalDuringUpload(t *testing.T) {
 	s := newScript(t)
-	s.write("in", bytes.Repeat([]byte("x"), maxInput))
+	s.write("in", bytes.Repeat([]byte("x"), workcmd.MaxInput))
 	address, _ := s.proxyThatAnswers("PutBlob", func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
@@ -80,8 +83,8 @@ func TestRefusalDuringUpload(t *testing.T) {
 		fmt.Fprint(conn, "HTTP/1.1 413 Request Entity Too Large\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 		conn.Close()
 	})
-	s.check("run echo.wasm --input in --timeout 1m --address "+address, exitRefused, "HTTP 413")
-	s.check("run echo.wasm --input in --detach --timeout 1m --address "+address+","+s.world.URL, exitOK, "")
+	s.check("run echo.wasm --input in --timeout 1m --address "+address, core.ExitRefused, "HTTP 413")
+	s.check("run echo.wasm --input in --detach --timeout 1m --address "+address+","+s.world.URL, core.ExitOK, "")
 }
 
 func TestOnlySubmittedWorkIsSaidToGoOn(t *testing.T) {

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
@@ -248,17 +250,17 @@ func (s *script) prepare(w []string) string {
 		s.world.Release(answers[w[1]])
 	case "mklog":
 		var log *pebblelog.Log
-		if log, err = pebblelog.Open(logDir(s.path(w[1])), pebblelog.Options{}); err == nil {
+		if log, err = pebblelog.Open(logcmd.LogDir(s.path(w[1])), pebblelog.Options{}); err == nil {
 			err = log.Close()
 		}
 	case "mkcases":
-		s.env["JOB"], s.env["SERVER"] = mkCases(s.t, s.path(w[1])), hexID(casesKey().Public().(ed25519.PublicKey))
+		s.env["JOB"], s.env["SERVER"] = mkCases(s.t, s.path(w[1])), core.Hex(casesKey().Public().(ed25519.PublicKey))
 	case "servelog":
 		s.env["LOG"] = serveLog(s.t, s.path(w[1]))
 	case "serveledger":
 		var keys []ed25519.PrivateKey
 		for _, dir := range w[2:] {
-			key, err := loadSigner(s.path(dir))
+			key, err := core.LoadSigner(s.path(dir))
 			if err != nil {
 				return err.Error()
 			}
@@ -361,7 +363,7 @@ func putInBucket(dataDir string, data []byte) error {
 // putBlob puts content into the store of a stopped orchestrator's data folder, and a fact after it: content that is
 // staged in the log becomes durable with an append.
 func putBlob(dataDir string, data []byte) error {
-	log, err := openLog(dataDir)
+	log, err := logcmd.OpenLog(dataDir)
 	if err != nil {
 		return err
 	}

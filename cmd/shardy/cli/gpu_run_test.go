@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+)
+
+// TestCardByLibrary computes a kernel on the card that a library reaches, and measures it.
+func TestCardByLibrary(t *testing.T) {
+	library := os.Getenv("WEBGPU_LIBRARY")
+	if library == "" {
+		t.Skip("WEBGPU_LIBRARY names no library with the interface webgpu.h")
+	}
+	var out, said bytes.Buffer
+	const primes = "../../../actors/admission/kernel/testdata/primes.wgsl"
+	code := run(t.Context(), []string{"gpu", "run", primes, "--gpu", library, "--check"}, bytes.NewReader(make([]byte, 4)), &out, &said, os.Getenv)
+	if want := []byte{6542 & 255, 6542 >> 8, 0, 0}; code != core.ExitOK || !bytes.Equal(out.Bytes(), want) || !strings.Contains(said.String(), "the processor computes the same") {
+		t.Errorf("exit code %d, %v\n%s", code, out.Bytes(), &said)
+	}
+	out.Reset()
+	code = run(t.Context(), []string{"gpu", "bench", "--gpu", library, "--json"}, nil, &out, &said, os.Getenv)
+	if code != core.ExitOK || !strings.Contains(out.String(), `"agrees":true`) {
+		t.Errorf("exit code %d, %s\n%s", code, &out, &said)
+	}
+}

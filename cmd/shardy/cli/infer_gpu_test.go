@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"bytes"
+	"image/png"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+)
+
+func TestInferOnCards(t *testing.T) {
+	s := newScript(t)
+	s.step([]string{"workers", "compute"})
+	s.write("halved.onnx", infertest.HalvingNetwork.Bytes())
+	s.write("line.onnx", line.Bytes())
+	s.write("x.csv", []byte("1,2\n3,-4\n100,0.2\n"))
+	s.expect(t, 0, "can compute it: see --card", "infer", "halved.onnx")
+	s.expect(t, 0, `"card":true`, "infer", "halved.onnx", "--json")
+	s.expect(t, 0, "cannot compute it: ", "infer", "line.onnx")
+	s.expect(t, 4, "leave --card out: ", "infer", "line.onnx", "--input", "x.csv", "--card")
+	s.expect(t, 2, "exclude each other", "infer", "halved.onnx", "--card", "--stages", "2")
+	const want = "sample,y_0,y_1\n1,0.25,1.125\n2,2,-1.625\n3,9.625,2.5\n"
+	for _, args := range [][]string{{}, {"--card"}} {
+		if s.expect(t, 0, "3 samples, computed and verified", append([]string{"infer", "halved.onnx", "--input", "x.csv", "--timeout", "5m"}, args...)...); s.out != want {
+			t.Errorf("%v: %s", args, s.out)
+		}
+	}
+}
+
+// The example's network takes bytes and gives sums; its pictures travel as bytes, too.
+func TestInferPicturesOnCards(t *testing.T) {
+	s := newScript(t)
+	s.step([]string{"workers", "compute"})
+	s.write("fashion.onnx", examples.Fashion)
+	photographs, err := examples.Photographs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, p := range photographs[:3] {
+		var b bytes.Buffer
+		if err := png.Encode(&b, p); err != nil {
+			t.Fatal(err)
+		}
+		s.write("photos/"+p.Name+".png", b.Bytes())
+	}
+	args := []string{"infer", "fashion.onnx", "--input", "photos", "--top", "0", "--timeout", "5m"}
+	s.expect(t, 0, "3 samples, computed and verified", args...)
+	want := s.out
+	if s.expect(t, 0, "3 samples, computed and verified", append(args, "--card")...); s.out != want {
+		t.Errorf("%s, not\n%s", s.out, want)
+	}
+}

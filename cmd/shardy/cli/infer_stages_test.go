@@ -1,0 +1,28 @@
+package cli
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+)
+
+// Infer submits the stages as one pipeline.
+func TestInferInStages(t *testing.T) {
+	s := newScript(t)
+	s.step([]string{"workers", "compute"})
+	s.write("deep.onnx", infertest.DeepNetwork().Bytes())
+	s.write("x.npy", append(dataset.ArrayHeader([]int{1, 40}, 3), infertest.EncodeFloats(infertest.Sequence(120))...))
+	s.expect(t, 0, "stages:      3, with", "infer", "deep.onnx", "--stages", "3")
+	s.expect(t, 2, "want 1 to 16", "infer", "deep.onnx", "--stages", "17")
+	var want string
+	for _, n := range []int{1, 3} {
+		s.expect(t, 0, fmt.Sprintf("stage %d/%d", n, n), "infer", "deep.onnx", "--input", "x.npy", "--stages", fmt.Sprint(n), "--timeout", "15m")
+		if n == 1 {
+			want = s.out
+		} else if s.out != want || want == "" {
+			t.Errorf("in %d stages:\n%s, not\n%s", n, s.out, want)
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestNoNumberIsForgotten: every number flag of every command reads numbers alike.
+func TestNoNumberIsForgotten(t *testing.T) {
+	root := NewRoot()
+	c, _, err := root.Find([]string{"job", "list"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for flag, want := range map[string]string{"limit": "10", "timeout": "0s"} {
+		if err := c.ParseFlags([]string{"--limit", "010"}); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Flag(flag).Value.String(); got != want {
+			t.Errorf("--%s is %s, want %s", flag, got, want)
+		}
+	}
+	if help := c.UsageString(); strings.Contains(help, "(default 0") || !strings.Contains(help, "(default 100)") {
+		t.Errorf("%s", help)
+	}
+	if err := c.ParseFlags([]string{"--timeout", "30"}); err == nil || !strings.Contains(err.Error(), "want a time with its unit") {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,180 @@
+package admincmd
+
+import (
+	"context"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/gateway/written"
+)
+
+func ContextCommand(a *core.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "context", Short: "Save which orchestrators there are, and choose one",
+		Long: "A context is an address and a token (and the ledger's genesis), kept in $XDG_CONFIG_HOME/shardy/config.json (mode 0600).\n" +
+			"Of a cluster it holds several addresses: where one does not serve, the next one is asked.\n" +
+			"Flags come before the environment (SHARDY_ADDRESS, SHARDY_TOKEN, SHARDY_CONTEXT), that before the context.",
+	}
+	c.AddCommand(contextAdd(a), contextList(a), contextSelect(a), contextShow(a), contextRemove(a))
+	return c
+}
+
+func contextAdd(a *core.App) *cobra.Command {
+	var s core.Settings
+	var stdin bool
+	c := &cobra.Command{
+		Use: "add NAME", Short: "Save a context, and select it if it is the first", Args: cobra.ExactArgs(1),
+		Example: "  shardy context add prod --to https://shardy.example --token-stdin < token.txt\n" +
+			"  shardy context add all --to http://anna:7420,http://bert:7420",
+		RunE: a.RunE(func(_ context.Context, args []string) error {
+			name := args[0]
+			if name == "" || len(name) > 64 || strings.ContainsAny(name, " \t\n/") {
+				return core.Usagef("context %q: 1 to 64 characters without blanks and slashes", name)
+			}
+			all, err := core.CleanAddresses(s.Address)
+			if err != nil {
+				return err
+			}
+			if s.Genesis != "" && !core.IsHex32(s.Genesis) {
+				return core.Usagef("--genesis %q: want the hash that shardy genesis show prints", s.Genesis)
+			}
+			s.Address, s.Token = strings.Join(all, ","), a.Flags.Token
+			if stdin {
+				data, err := io.ReadAll(io.LimitReader(a.In, 4096))
+				if err != nil {
+					return err
+				}
+				if s.Token = written.Line(data); s.Token == "" {
+					return core.Usagef("--token-stdin: want one line with a token")
+				}
+			}
+			return editBook(a, name, "added", func(b *core.Config) error {
+				if _, ok := b.Contexts[name]; ok && !a.Yes {
+					return core.Exitf(core.ExitRefused, "context %q exists: --yes replaces it", name)
+				}
+				b.Contexts[name] = s
+				if b.Selected == "" {
+					b.Selected = name
+				}
+				return nil
+			})
+		}),
+	}
+	c.Flags().StringVar(&s.Address, "to", core.DefaultAddress, "API of the orchestrator; of several in one cluster, with commas")
+	c.Flags().BoolVar(&stdin, "token-stdin", false, "read the token from stdin")
+	c.Flags().StringVar(&s.Genesis, "genesis", "", "hash of the ledger's genesis: what it says of the ledger is held against it")
+	return c
+}
+
+// editBook changes the saved contexts and reports what was done to one of them.
+func editBook(a *core.App, name, what string, edit func(*core.Config) error) error {
+	b, err := a.ReadConfig()
+	if err != nil {
+		return err
+	}
+	if err := edit(b); err != nil {
+		return err
+	}
+	return workcmd.ReportDone(a, a.WriteConfig(b), name, what)
+}
+
+// savedContext is a context as context list prints it.
+type savedContext struct {
+	Name     string `json:"name"`
+	Address  string `json:"address"`
+	Token    bool   `json:"token"`
+	Selected bool   `json:"selected"`
+}
+
+func contextList(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the saved contexts", Args: cobra.NoArgs, Example: "  shardy context list",
+		RunE: a.RunE(func(context.Context, []string) error {
+			b, err := a.ReadConfig()
+			if err != nil {
+				return err
+			}
+			rows := []savedContext{}
+			for _, name := range slices.Sorted(maps.Keys(b.Contexts)) {
+				s := b.Contexts[name]
+				rows = append(rows, savedContext{name, redact.Passwords(s.Address), s.Token != "", name == b.Selected})
+			}
+			if a.JSON {
+				return a.PrintJSON(map[string]any{"contexts": rows})
+			}
+			return a.PrintTable("NAME ADDRESS TOKEN SELECTED", func(row func(...any)) {
+				for _, r := range rows {
+					row(r.Name, r.Address, word(r.Token, "yes"), word(r.Selected, "*"))
+				}
+			})
+		}),
+	}
+}
+
+func contextSelect(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "select NAME", Short: "Use a context from now on", Args: cobra.ExactArgs(1), Example: "  shardy context select prod",
+		RunE: a.RunE(func(_ context.Context, args []string) error {
+			return editBook(a, args[0], "selected", func(b *core.Config) error {
+				if _, ok := b.Contexts[args[0]]; !ok {
+					return core.Exitf(core.ExitNotFound, "no context %q", args[0])
+				}
+				b.Selected = args[0]
+				return nil
+			})
+		}),
+	}
+}
+
+func contextShow(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "show", Short: "Say which address and token hold, and where they come from", Args: cobra.NoArgs,
+		Example: "  shardy context show",
+		RunE: a.RunE(func(context.Context, []string) error {
+			r, err := a.ResolveSettings()
+			if err != nil {
+				return err
+			}
+			r.Address.Value, r.Token.Value = redact.Passwords(r.Address.Value), core.MaskToken(r.Token.Value)
+			if a.JSON {
+				return a.PrintJSON(r)
+			}
+			return a.PrintTable("WHAT VALUE SOURCE", func(row func(...any)) {
+				row("context", r.Context.Value, r.Context.Source)
+				row("address", r.Address.Value, r.Address.Source)
+				row("token", r.Token.Value, r.Token.Source)
+				row("genesis", r.Genesis.Value, r.Genesis.Source)
+			})
+		}),
+	}
+}
+
+func contextRemove(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "remove NAME", Short: "Forget a context and its token", Args: cobra.ExactArgs(1), Example: "  shardy context remove old --yes",
+		RunE: a.RunE(func(_ context.Context, args []string) error {
+			b, err := a.ReadConfig()
+			if err != nil {
+				return err
+			}
+			if _, ok := b.Contexts[args[0]]; !ok {
+				return core.Exitf(core.ExitNotFound, "no context %q", args[0])
+			}
+			if err := a.Confirm("forget context %q and its token", args[0]); err != nil {
+				return err
+			}
+			delete(b.Contexts, args[0])
+			if b.Selected == args[0] {
+				b.Selected = ""
+			}
+			return workcmd.ReportDone(a, a.WriteConfig(b), args[0], "removed")
+		}),
+	}
+}

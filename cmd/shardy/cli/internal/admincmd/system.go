@@ -1,0 +1,138 @@
+package admincmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+func StatusCommand(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Say how the orchestrator stands", Args: cobra.NoArgs, Example: "  shardy status --json",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			s, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintMessage(s)
+			}
+			pairs := []any{
+				"node", s.Node, "version", s.Version, "key", core.Hex(s.ServerKey), "started", core.FormatTime(s.StartedUs),
+				"log", fmt.Sprintf("position %d, lists %d behind", s.Head, s.Lag),
+				"jobs", fmt.Sprintf("%d open, %d slots waiting, %d in flight, %d dead letters", s.OpenJobs, s.WaitingSlots, s.InFlight, s.DeadLetters),
+			}
+			for _, t := range s.Workers {
+				pairs = append(pairs, fmt.Sprintf("tier %d", t.Tier), fmt.Sprintf("%d workers, %d idle", t.Connected, t.Idle))
+			}
+			for _, c := range s.Counters {
+				pairs = append(pairs, c.Name, c.Value)
+			}
+			if s.Draining || s.Recovering {
+				pairs = append(pairs, "state", strings.TrimSpace(word(s.Draining, "draining ")+word(s.Recovering, "recovering")))
+			}
+			return a.PrintFields(pairs...)
+		}),
+	}
+}
+
+func word(is bool, text string) string {
+	if is {
+		return text
+	}
+	return ""
+}
+
+func PolicyCommand(a *core.App) *cobra.Command {
+	c := &cobra.Command{Use: "policy", Short: "Show and change the deployment's policy"}
+	c.AddCommand(policyShow(a), policySet(a))
+	return c
+}
+
+func policyShow(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "show", Short: "Print the policy as JSON that policy set takes back", Args: cobra.NoArgs,
+		Example: "  shardy policy show > policy.json",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			res, err := api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
+			if err != nil {
+				return err
+			}
+			text, err := protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true}.Marshal(res.Policy)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(json.RawMessage(text))
+			}
+			var lines bytes.Buffer // protojson's own blanks differ from build to build
+			if err := json.Indent(&lines, text, "", "  "); err != nil {
+				return err
+			}
+			return a.PrintDocument(lines.Bytes())
+		}),
+	}
+}
+
+func policySet(a *core.App) *cobra.Command {
+	var reason string
+	c := &cobra.Command{
+		Use: "set FILE", Short: "Replace the policy; jobs that were submitted keep theirs", Args: cobra.ExactArgs(1),
+		Long:    "Set takes a whole policy, as policy show prints it: what a file does not say is refused, not switched off.",
+		Example: "  shardy policy set policy.json --reason 'more replicas' --yes",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			if reason == "" {
+				return core.Usagef("--reason is needed")
+			}
+			data, err := a.ReadInput(args[0], core.MaxPolicyFile)
+			if err != nil {
+				return err
+			}
+			p, err := core.ParsePolicy(data)
+			if err != nil {
+				return core.Usagef("%s: %w", args[0], err)
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			if err := a.Confirm("replace the policy of all jobs to come"); err != nil {
+				return err
+			}
+			_, err = api.ChangePolicy(ctx, &operatorv1.ChangePolicyRequest{Policy: p, Reason: reason})
+			return workcmd.ReportDone(a, err, "policy", "changed")
+		}),
+	}
+	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	return c
+}
+
+func VersionCommand(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Say which build this is", Args: cobra.NoArgs, Example: "  shardy version --json",
+		RunE: a.RunE(func(context.Context, []string) error {
+			b := core.ReadBuildInfo()
+			if a.JSON {
+				return a.PrintJSON(b)
+			}
+			return a.PrintLine("%s", b)
+		}),
+	}
+}

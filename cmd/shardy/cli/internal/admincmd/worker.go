@@ -1,0 +1,165 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// workerCommand manages workers. A command from outside that runs one takes over its verbs, see graft.
+func WorkerCommand(a *core.App, extra ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{Use: "worker", Short: "Look at workers, drain, ban and reinstate them"}
+	c.AddCommand(extra...)
+	c.AddCommand(workerList(a), workerDescribe(a), workerWatch(a),
+		workerRule(a, "drain", "Let a worker finish what it has and give it nothing new", "drained", false,
+			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
+				_, err := api.DrainWorker(ctx, &operatorv1.DrainWorkerRequest{Key: key, Reason: reason})
+				return err
+			}),
+		workerRule(a, "ban", "Take a worker's work away and refuse it from now on", "banned", true,
+			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
+				_, err := api.BanWorker(ctx, &operatorv1.BanWorkerRequest{Key: key, Reason: reason})
+				return err
+			}),
+		workerRule(a, "reinstate", "End a drain or a ban", "reinstated", false,
+			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
+				_, err := api.ReinstateWorker(ctx, &operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
+				return err
+			}))
+	return c
+}
+
+func workerList(a *core.App) *cobra.Command {
+	var p core.Paging
+	var state string
+	var tier uint32
+	c := &cobra.Command{
+		Use: "list", Short: "List workers", Args: cobra.NoArgs, Example: "  shardy worker list --state connected --tier 2",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*operatorv1.Worker, string, error) {
+				res, err := api.ListWorkers(ctx, &operatorv1.ListWorkersRequest{Tier: tier, State: state, PageSize: size, PageToken: token})
+				return res.GetWorkers(), res.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return core.PrintList(a, "workers", rows, next, "KEY STATE TIER PROVEN CREDITS HOLDS AGREED CONTRADICTED SEEN", func(w *operatorv1.Worker) []any {
+				return []any{
+					core.Hex(w.Key), w.State, w.Tier, gflops(w.Proven), w.Credits, w.InFlight, w.Record.GetAgreed(),
+					w.Record.GetContradicted(), core.FormatTime(w.LastSeenUs),
+				}
+			})
+		}),
+	}
+	p.AddFlags(c)
+	c.Flags().StringVar(&state, "state", "", "connected, disconnected, rejected, draining or banned")
+	c.Flags().Uint32Var(&tier, "tier", 0, "only this tier, 1 to 3")
+	return c
+}
+
+func gflops(p *eventv1.Proven) string {
+	if p == nil {
+		return ""
+	}
+	return fmt.Sprintf("%.2f GFLOPS", float64(p.Mflops)/1000)
+}
+
+// cardText names a graphics card as its worker does, behind other words.
+func cardText(g *eventv1.Gpu) string {
+	if g == nil {
+		return ""
+	}
+	return ", graphics card " + cmp.Or(strings.Join(strings.Fields(g.Vendor+" "+g.Architecture+" "+g.Description), " "), "without a name")
+}
+
+func cardSpeed(p *eventv1.Proven) string {
+	if p.GetGpuMops() == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", graphics card %.1f GOPS", float64(p.GpuMops)/1000)
+}
+
+func workerDescribe(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "describe KEY", Short: "Show a worker: claim, proof and record", Args: cobra.ExactArgs(1),
+		Example: "  shardy worker describe 9f3c",
+		RunE: core.RunWithID(a, (*core.Client).ResolveWorker, func(ctx context.Context, api *core.Client, key []byte) error {
+			res, err := api.GetWorker(ctx, &operatorv1.GetWorkerRequest{Key: key})
+			if err != nil {
+				return err
+			}
+			w := res.Worker
+			if a.JSON {
+				return a.PrintMessage(w)
+			}
+			claim, r := w.GetClaim(), w.GetRecord()
+			return a.PrintFields("worker", core.Hex(w.Key), "state", w.State, "detail", w.Detail, "tier", w.Tier, "group", w.Group,
+				"claims", fmt.Sprintf("%.2f GFLOPS, %s, %d cores, %s/%s, %s", float64(claim.GetMflops())/1000,
+					core.FormatBytes(claim.GetMaxAllocationBytes()), claim.GetCores(), claim.GetOs(), claim.GetArch(), claim.GetAgent())+cardText(claim.GetGpu()),
+				"proved", gflops(w.Proven)+", "+core.FormatBytes(w.Proven.GetMemoryBytes())+cardSpeed(w.Proven),
+				"holds", fmt.Sprintf("%d, %d credits", w.InFlight, w.Credits),
+				"record", fmt.Sprintf("%d agreed, %d contradicted, %d rejected, %d timed out, %d dropped, %d failed",
+					r.GetAgreed(), r.GetContradicted(), r.GetRejected(), r.GetTimedOut(), r.GetDropped(), r.GetFailed()),
+				"seen", core.FormatTime(w.LastSeenUs))
+		}),
+	}
+}
+
+func workerWatch(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "watch [KEY]", Short: "Follow the events of a worker, or of all", Args: cobra.MaximumNArgs(1),
+		Example: "  shardy worker watch 9f3c",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			req := &operatorv1.ReadEventsRequest{Follow: true}
+			if len(args) == 0 {
+				req.Types = []string{"Worker", "Profile", "Challenge", "Admission", "Tier", "Reliability"}
+				return printEvents(ctx, a, api, req)
+			}
+			key, err := api.ResolveWorker(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			req.Stream = fmt.Sprintf("worker-%x", key)
+			return printEvents(ctx, a, api, req)
+		}),
+	}
+}
+
+type rule func(ctx context.Context, api *core.Client, key []byte, reason string) error
+
+func workerRule(a *core.App, verb, short, done string, dangerous bool, do rule) *cobra.Command {
+	var reason string
+	c := &cobra.Command{
+		Use: verb + " KEY", Short: short, Args: cobra.ExactArgs(1),
+		Example: "  shardy worker " + verb + " 9f3c --reason 'maintenance'",
+		RunE: core.RunWithID(a, (*core.Client).ResolveWorker, func(ctx context.Context, api *core.Client, key []byte) error {
+			if dangerous {
+				if reason == "" {
+					return core.Usagef("--reason is needed")
+				}
+				if err := a.Confirm("%s worker %x", verb, key); err != nil {
+					return err
+				}
+			}
+			return workcmd.ReportDone(a, do(ctx, api, key, reason), core.Hex(key), done)
+		}),
+	}
+	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	return c
+}

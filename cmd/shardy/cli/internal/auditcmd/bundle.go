@@ -1,0 +1,188 @@
+package auditcmd
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/projections/audit"
+	"github.com/shardy-network/orchestrator/projections/transparency"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// bundleFlags say what goes into a bundle.
+type bundleFlags struct {
+	from      treeFlags
+	to        string
+	noContent bool
+	noProof   bool
+}
+
+// bundledFile is what audit bundle prints with --json.
+type bundledFile struct {
+	audit.Bundled
+	File string `json:"file"`
+	Key  string `json:"key"` // hex; empty without proofs
+}
+
+func auditBundle(a *core.App) *cobra.Command {
+	var f bundleFlags
+	c := &cobra.Command{
+		Use: "bundle JOB", Short: "Write one file that proves a verdict offline", Args: cobra.ExactArgs(1),
+		Long: "Bundle writes the records of a job and its slots as they are stored, the proofs that they are in the log, and\n" +
+			"module, input and outputs. shardy audit check verifies it on any machine, without the log. It reads the log that\n" +
+			"the flags name, or asks the orchestrator.",
+		Example: "  shardy audit bundle 01k9x2 -o verdict.bundle\n  shardy audit bundle 01k9x2 --data-dir /var/lib/shardy --no-content",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			if f.to == "" {
+				if err := core.CheckOutput(args[0] + ".bundle"); err != nil {
+					return err
+				}
+			}
+			out, b, err := writeBundle(ctx, a, &f, args[0])
+			if err != nil {
+				return err
+			}
+			if f.to == "-" {
+				return nil
+			}
+			b.File = out
+			return showBundled(a, b)
+		}),
+	}
+	f.from.flags(c)
+	c.Flags().StringVar(&f.from.from.Blobs, "blobs", "", "where the content is (default: the data folder's)")
+	core.OutputFlag(c, &f.to, "output", "o", "", "file to write, - for stdout (default: JOB.bundle)")
+	c.Flags().BoolVar(&f.noContent, "no-content", false, "leave module, input and outputs out; their hashes stay")
+	c.Flags().BoolVar(&f.noProof, "no-proof", false, "leave the proofs out: nothing then ties the records to a log")
+	return c
+}
+
+// writeBundle writes the file and returns its name.
+func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundledFile, err error) {
+	if !f.from.from.IsSet() {
+		return bundleThere(ctx, a, f, text)
+	}
+	log, err := openForAudit(ctx, &f.from.from)
+	if err != nil {
+		return "", b, err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	id, err := log.jobID(ctx, text)
+	if err != nil {
+		return "", b, err
+	}
+	job, err := audit.Collect(ctx, log, id)
+	if err != nil {
+		return "", b, err
+	}
+	opts := audit.BundleOptions{Software: "shardy " + core.ReadBuildInfo().Version, MadeUs: time.Now().UnixMicro()}
+	if !f.noContent {
+		opts.Content = log.Blobs
+	}
+	if !f.noProof {
+		prover, closeTree, err := treeProver(ctx, a, f.from, log)
+		if err != nil {
+			return "", b, err
+		}
+		defer closeTree()
+		if prover != nil {
+			opts.Prover, b.Key = prover, hex.EncodeToString(prover.Key)
+		}
+	}
+	name, err = toBundleFile(ctx, a, f.to, id, func(to io.Writer) error {
+		b.Bundled, err = job.WriteBundle(ctx, to, opts)
+		return treeError(err)
+	})
+	return name, b, err
+}
+
+// bundleThere asks the orchestrator for the file, and reads from it what it says of itself.
+func bundleThere(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundledFile, err error) {
+	if f.noProof || f.from.tiles != "" || f.from.key != "" || f.from.from.Blobs != "" {
+		return "", b, core.Usagef("--no-proof, --tiles, --key and --blobs are for logs that are read here: give --data-dir or --log")
+	}
+	api, err := a.Dial()
+	if err != nil {
+		return "", b, err
+	}
+	id, err := api.ResolveJob(ctx, text)
+	if err != nil {
+		return "", b, err
+	}
+	var file bytes.Buffer
+	err = core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.GetBundleResponse], error) {
+		file.Reset() // another one is made
+		return api.GetBundle(ctx, &operatorv1.GetBundleRequest{Id: id, NoContent: f.noContent})
+	}, func(res *operatorv1.GetBundleResponse) (bool, error) {
+		if file.Len()+len(res.Data) > audit.MaxBundleBytes {
+			return true, core.Exitf(core.ExitRefused, "the orchestrator sends more than %s", core.FormatBytes(audit.MaxBundleBytes))
+		}
+		_, err := file.Write(res.Data)
+		return false, err
+	})
+	if err != nil {
+		return "", b, err
+	}
+	var key ed25519.PublicKey
+	if b.Bundled, key, err = audit.Describe(file.Bytes()); err != nil {
+		return "", b, core.Exitf(core.ExitFailed, "the orchestrator sent no bundle: %w", err)
+	}
+	b.Key = hex.EncodeToString(key)
+	name, err = toBundleFile(ctx, a, f.to, id, func(to io.Writer) error { return core.WriteAll(to, file.Bytes()) })
+	return name, b, err
+}
+
+func toBundleFile(ctx context.Context, a *core.App, name, job string, write func(io.Writer) error) (string, error) {
+	if name == "" {
+		name = job + ".bundle"
+	}
+	out, err := a.OpenOutput(ctx, name)
+	if err != nil {
+		return "", err
+	}
+	return name, out.Finish(write(out))
+}
+
+// treeProver opens the tree beside the log. Without one it answers nil.
+func treeProver(ctx context.Context, a *core.App, from treeFlags, log *heldLog) (*audit.TreeProver, func(), error) {
+	none := func() {}
+	dir := from.folder()
+	if dir == "" {
+		a.Logf("there is no tree beside the log: nothing will tie the records to it")
+		return nil, none, nil
+	}
+	key, err := from.public()
+	if err != nil {
+		return nil, none, err
+	}
+	if key == nil {
+		return nil, none, core.Usagef("whose signatures? give --key")
+	}
+	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{})
+	if err != nil {
+		return nil, none, treeError(err)
+	}
+	return &audit.TreeProver{Tree: tree, Key: key}, func() { _ = tree.Close() }, nil // it was only read
+}
+
+func showBundled(a *core.App, b bundledFile) error {
+	if a.JSON {
+		return a.PrintJSON(b)
+	}
+	anchored := "none: nothing ties the records to a log"
+	if b.Anchored {
+		anchored = "signed by key " + b.Key
+	}
+	return a.PrintFields("file", fmt.Sprintf("%s, %s", b.File, core.FormatBytes(uint64(b.Bytes))), "records", b.Records,
+		"checkpoint", anchored, "contents", fmt.Sprintf("%d, %d left out", b.Contents, len(b.Left)))
+}

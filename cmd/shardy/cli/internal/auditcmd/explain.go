@@ -1,0 +1,76 @@
+package auditcmd
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
+	"github.com/shardy-network/orchestrator/projections/audit"
+	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+func auditExplain(a *core.App) *cobra.Command {
+	var from logcmd.Flags
+	c := &cobra.Command{
+		Use: "explain JOB", Short: "Tell the story of a verdict in words", Args: cobra.ExactArgs(1),
+		Long: "Explain tells who submitted a job, who got it and what became of each attempt, how the votes stood, which rule\n" +
+			"decided, who was contradicted, what was verified of it, and what is not proven. It reads the log that the flags\n" +
+			"name, or asks the orchestrator.",
+		Example: "  shardy audit explain 01k9x2\n  shardy audit explain 01k9x2 --data-dir /var/lib/shardy --json",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			story, err := explain(ctx, a, from, args[0])
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				err = a.PrintMessage(story)
+			} else {
+				err = a.PrintLines(audit.Tell(story)...)
+			}
+			if n := story.GetEvidence().GetFaultCount(); err == nil && n > 0 {
+				err = core.Exitf(core.ExitFailed, "the records are wrong in %d places", n)
+			}
+			return err
+		}),
+	}
+	from.AddFlags(c)
+	return c
+}
+
+// explain tells a story from the log that is named.
+func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (story *auditv1.Story, err error) {
+	if !from.IsSet() {
+		return explainThere(ctx, a, text)
+	}
+	log, err := openForAudit(ctx, &from)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	id, err := log.jobID(ctx, text)
+	if err != nil {
+		return nil, err
+	}
+	return audit.Explain(ctx, log, id)
+}
+
+// explainThere asks the orchestrator.
+func explainThere(ctx context.Context, a *core.App, text string) (*auditv1.Story, error) {
+	api, err := a.Dial()
+	if err != nil {
+		return nil, err
+	}
+	id, err := api.ResolveJob(ctx, text)
+	if err != nil {
+		return nil, err
+	}
+	res, err := api.ExplainVerdict(ctx, &operatorv1.ExplainVerdictRequest{Id: id})
+	if err != nil {
+		return nil, err
+	}
+	return res.Story, nil
+}

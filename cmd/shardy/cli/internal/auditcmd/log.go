@@ -1,0 +1,100 @@
+package auditcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/projections/audit"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// heldLog is a log that is open for reading, with the content beside it.
+type heldLog struct {
+	events.Log
+	Blobs audit.Blobs // nil: no content is there
+	Dir   string      // data folder; empty for a log that a server has
+	store *blobs.Store
+}
+
+// open opens the log that the flags name. The caller closes it.
+func openForAudit(ctx context.Context, l *logcmd.Flags) (*heldLog, error) {
+	log, err := openEventLog(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	h := &heldLog{Log: log, Dir: l.Dir}
+	content := l.Blobs
+	if content == "" && l.Dir != "" {
+		content = filepath.Join(l.Dir, "blobs")
+		if _, err := os.Stat(content); errors.Is(err, fs.ErrNotExist) {
+			content = ""
+		}
+	}
+	if content == "" {
+		return h, nil
+	}
+	if h.store, err = blobs.Open(ctx, content, blobs.Options{Log: log}); err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
+	h.Blobs = auditBlobs{h.store}
+	return h, nil
+}
+
+func openEventLog(ctx context.Context, l *logcmd.Flags) (events.Log, error) {
+	switch {
+	case !l.IsSet():
+		return nil, core.Usagef("which log? give --data-dir or --log")
+	case l.Dir != "" && l.URI != "":
+		return nil, core.Usagef("give --data-dir or --log, not both")
+	case l.URI != "":
+		return logcmd.OpenRemote(ctx, l.URI, nil)
+	}
+	return logcmd.OpenLog(l.Dir)
+}
+
+// Close closes the content and the log.
+func (h *heldLog) Close() error {
+	var err error
+	if h.store != nil {
+		err = h.store.Close()
+	}
+	return errors.Join(err, h.Log.Close())
+}
+
+// auditBlobs reads content as the audit wants it.
+type auditBlobs struct{ *blobs.Store }
+
+func (b auditBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
+	data, err := b.Store.Get(ctx, sum, blobs.DefaultMaxBytes)
+	if errors.Is(err, blobs.ErrNotFound) {
+		err = fmt.Errorf("%w: %w", events.ErrNotFound, err)
+	}
+	return data, err
+}
+
+// jobID completes a job's short id from the names of the log's streams.
+func (h *heldLog) jobID(ctx context.Context, text string) (string, error) {
+	return core.CompleteID("job", text, core.IsEntityID, func(string) ([]string, string, error) {
+		var ids []string
+		prefix := actors.JobAddress(strings.ToLower(strings.TrimSpace(text))).Stream()
+		for r, err := range h.ReadAll(ctx, 0, events.Filter{Streams: []string{prefix}, Types: []string{events.TypeOf(&eventv1.JobSubmitted{})}}) {
+			if err != nil {
+				return nil, "", err
+			}
+			if ids = append(ids, strings.TrimPrefix(r.Stream, actors.JobType+"-")); len(ids) > 2 {
+				break
+			}
+		}
+		return ids, "", nil
+	})
+}

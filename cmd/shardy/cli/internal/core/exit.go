@@ -1,0 +1,191 @@
+package core
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"connectrpc.com/connect"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// The exit codes; docs/api.md and help name them.
+const (
+	ExitOK          = 0
+	ExitFailed      = 1
+	ExitUsage       = 2
+	ExitNotFound    = 3
+	ExitRefused     = 4
+	ExitUnavailable = 5
+	ExitTimeout     = 6
+)
+
+// exitError is an error that knows its exit code.
+type exitError struct {
+	code int
+	err  error
+}
+
+func (e *exitError) Error() string { return e.err.Error() }
+
+func (e *exitError) Unwrap() error { return e.err }
+
+func Usagef(format string, args ...any) error {
+	return &exitError{ExitUsage, fmt.Errorf(format, args...)}
+}
+
+func Exitf(code int, format string, args ...any) error {
+	return &exitError{code, fmt.Errorf(format, args...)}
+}
+
+// ClassifyCobraError turns cobra's untyped errors for unknown commands and missing flags into usage errors.
+// It returns other errors unchanged.
+func ClassifyCobraError(err error) error {
+	if _, ok := errors.AsType[*exitError](err); !ok && isUnknownCommand(err) {
+		return Usagef("%w", err)
+	}
+	return err
+}
+
+func isUnknownCommand(err error) bool {
+	return strings.HasPrefix(err.Error(), "unknown command") || strings.HasPrefix(err.Error(), "required flag")
+}
+
+var exitCodes = map[connect.Code]int{
+	connect.CodeNotFound:           ExitNotFound,
+	connect.CodeInvalidArgument:    ExitRefused,
+	connect.CodeAlreadyExists:      ExitRefused,
+	connect.CodePermissionDenied:   ExitRefused,
+	connect.CodeUnauthenticated:    ExitRefused,
+	connect.CodeFailedPrecondition: ExitRefused,
+	connect.CodeResourceExhausted:  ExitRefused,
+	connect.CodeUnavailable:        ExitUnavailable,
+	connect.CodeDeadlineExceeded:   ExitTimeout,
+}
+
+// exitCode is the one place where errors become exit codes.
+func ExitCode(err error) int {
+	if e, ok := errors.AsType[*exitError](err); ok {
+		return e.code
+	}
+	if _, ok := errors.AsType[*dataset.InputError](err); ok {
+		return ExitUsage
+	}
+	if _, ok := errors.AsType[*ledgerverify.RejectedError](err); ok {
+		return ExitRefused
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return ExitTimeout
+	}
+	if code, ok := exitCodes[connect.CodeOf(err)]; ok {
+		return code
+	}
+	switch {
+	case errors.Is(err, deployment.ErrMismatch):
+		return ExitRefused
+	case errors.Is(err, blobs.ErrUnavailable):
+		return ExitUnavailable
+	case errors.Is(err, fs.ErrNotExist):
+		return ExitNotFound
+	}
+	return ExitFailed
+}
+
+// failure is an error as --json prints it.
+type failure struct {
+	Error  string `json:"error"`
+	Exit   int    `json:"exit"`
+	Code   string `json:"code,omitempty"`   // of the API, for example not_found
+	Reason string `json:"reason,omitempty"` // of the API or the ledger, for example JOB_DECIDED
+}
+
+// A reasoner is an error that supplies the reason field of a failure.
+type reasoner interface {
+	error
+	FailureReason() string
+}
+
+// report prints an error and returns the exit code.
+func (a *App) ReportError(err error) int {
+	message := redact.Text(err.Error())
+	f := failure{Error: message, Exit: ExitCode(err)}
+	switch {
+	case f.Exit == ExitTimeout && a.Timeout > 0:
+		f.Error = fmt.Sprintf("gave up after %s", a.Timeout)
+	case errors.Is(err, context.Canceled) || connect.CodeOf(err) == connect.CodeCanceled:
+		f.Error = "interrupted"
+	}
+	if e, ok := errors.AsType[*connect.Error](err); ok {
+		f.Code, f.Reason = e.Code().String(), reasonOf(e)
+	}
+	if e, ok := errors.AsType[reasoner](err); ok {
+		f.Reason = e.FailureReason()
+	}
+	if !a.JSON {
+		if f.Error == message {
+			for _, text := range errorLines(err) {
+				a.LogLine("shardy: " + text)
+			}
+		} else {
+			a.LogLine("shardy: " + f.Error)
+		}
+		if f.Exit == ExitUsage {
+			a.LogLine("shardy: see --help")
+		}
+		return f.Exit
+	}
+	line, jerr := json.Marshal(f)
+	if jerr != nil {
+		line = []byte(`{"error":"unprintable","exit":1}`)
+	}
+	a.LogLine(string(line))
+	return f.Exit
+}
+
+// errorLines is a line for each of several errors that were joined. A line break within one is text, whoever wrote it.
+func errorLines(err error) []string {
+	if e := errors.Unwrap(err); e != nil && e.Error() == err.Error() {
+		return errorLines(e)
+	}
+	several, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		return []string{err.Error()}
+	}
+	var lines []string
+	for _, e := range several.Unwrap() {
+		lines = append(lines, errorLines(e)...)
+	}
+	if strings.Join(lines, "\n") != err.Error() { // it says more than its parts
+		return []string{err.Error()}
+	}
+	return lines
+}
+
+func reasonOf(e *connect.Error) string {
+	for _, d := range e.Details() {
+		if v, err := d.Value(); err == nil {
+			if info, ok := v.(*errdetails.ErrorInfo); ok {
+				return info.Reason
+			}
+		}
+	}
+	return ""
+}
+
+// refusedJob is the refusal of one job of a batch as an error of its own.
+func RejectedJobError(j *operatorv1.SubmittedJob) error {
+	return connect.NewError(connect.Code(j.Code), errors.New(j.Detail))
+}
+
+// Usage makes an error one of usage: exit code 2.
+func Usage(err error) error { return &exitError{ExitUsage, err} }

@@ -1,0 +1,89 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// maxNotesShown bounds the notes about the input that are printed. The output of --json has all of them.
+const maxNotesShown = 20
+
+// note tells the user that a part of the input is left out or changed.
+func (a *App) AddNotes(texts ...string) {
+	for _, text := range texts {
+		switch a.Notes = append(a.Notes, text); {
+		case len(a.Notes) <= maxNotesShown:
+			a.Logf("input: %s", text)
+		case len(a.Notes) == maxNotesShown+1:
+			a.Logf("input: more is left out; --json lists everything")
+		}
+	}
+}
+
+func HiddenFlag(c *cobra.Command, hidden *bool) {
+	c.Flags().BoolVar(hidden, "hidden", false, "if the input is a directory, include files and directories whose names begin with a dot")
+}
+
+// dirFile is a regular file below an input directory, or a symbolic link to one.
+type DirFile struct {
+	Path string
+	Name string // relative to the input directory
+	Info fs.FileInfo
+}
+
+// listFiles returns the files below an input directory in the order of their names, and notes every entry that it leaves out.
+// A directory that cannot be read is an error.
+func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
+	var walk func(path, name string) error
+	walk = func(path, name string) error {
+		entries, err := os.ReadDir(path)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			// Join would clean the path, and after a symbolic link ".." is not the lexical parent.
+			f := DirFile{Path: strings.TrimSuffix(path, string(filepath.Separator)) + string(filepath.Separator) + e.Name(), Name: filepath.Join(name, e.Name())}
+			var omitted string
+			switch f.Info, omitted, err = examine(f.Path, e, hidden); {
+			case err != nil:
+			case omitted != "":
+				a.AddNotes(fmt.Sprintf("%s is left out: %s", f.Path, omitted))
+			case e.IsDir():
+				err = walk(f.Path, f.Name)
+			default:
+				files, err = append(files, f), a.Files.addInput(f.Path, f.Info)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err = walk(dir, "")
+	return files, err
+}
+
+// examine returns what a directory entry leads to, or the reason why it is no input.
+func examine(path string, e fs.DirEntry, hidden bool) (info fs.FileInfo, omitted string, err error) {
+	if !hidden && strings.HasPrefix(e.Name(), ".") {
+		return nil, "its name begins with a dot (--hidden includes it)", nil
+	}
+	info, err = os.Stat(path)
+	switch link := e.Type()&fs.ModeSymlink != 0; {
+	case link && err != nil && !errors.Is(err, fs.ErrPermission):
+		return nil, "it is a broken symbolic link", nil
+	case err != nil:
+		return nil, "", err
+	case link && info.IsDir():
+		return nil, "it is a symbolic link to a directory (name it as --input)", nil
+	case !info.IsDir() && !info.Mode().IsRegular():
+		return nil, "it is a pipe, a socket or a device", nil
+	}
+	return info, "", nil
+}

@@ -1,0 +1,110 @@
+package core
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/gateway/agent"
+)
+
+// TestPolicyFileOfToday: what policy show has printed into users' files stays a whole policy. A field that the policy gets
+// must be one that may be missing.
+func TestPolicyFileOfToday(t *testing.T) {
+	data, err := os.ReadFile("testdata/policy.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p, err := ParsePolicy(data); err != nil || !proto.Equal(p, policy.Default()) {
+		t.Fatalf("%v, %v", p, err)
+	}
+	var whole map[string]any
+	if err := json.Unmarshal(data, &whole); err != nil {
+		t.Fatal(err)
+	}
+	tried := 0
+	var without func(fields map[string]any, above string)
+	without = func(fields map[string]any, above string) {
+		for name, value := range fields {
+			if inner, ok := value.(map[string]any); ok {
+				without(inner, above+name+".")
+			}
+			delete(fields, name)
+			part, err := json.Marshal(whole)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = ParsePolicy(part)
+			if may := slices.Contains([]string{"version", "no_worker_patience_ms", "output_limit", "max_wrong_per_million", "value", "in_turn", "known_alone", "allowance", "span", "caution", "look_back", "gpu_mops"}, name); may != (err == nil) || !may && !strings.Contains(err.Error(), " "+above+name+" ") {
+				t.Errorf("without %s%s: %v", above, name, err)
+			}
+			fields[name] = value
+			tried++
+		}
+	}
+	without(whole, "")
+	if tried != 48 {
+		t.Errorf("%d fields tried", tried)
+	}
+}
+
+func TestNumberFlags(t *testing.T) {
+	for text, want := range map[string]string{
+		"--n=0512": "512", "--n=0x10": "16", "--n=1_000": "1000", "--n=-7": "-7", "--u=010": "10",
+		"--f=0.5": "0.5", "--f=1e3": "1000", "--d=90s": "1m30s", "--d=0": "0s",
+		"--n=100,000": `invalid argument "100,000" for "--n" flag: cannot be read: 100,000: thousands separators are not allowed; write 100000`,
+		"--n=1.000":   "write 1000", "--n=many": "want a whole number", "--n=": "want a whole number", "--u=-1": "want a whole number",
+		"--u=99999999999": "out of range", "--f=5.000": "write 5 or 5000", "--f=0,5": "write 0.5", "--f=half": "want a number",
+		"--d=30": "want a time with its unit", "--d=7d": "want a time with its unit",
+	} {
+		c := &cobra.Command{Use: "try"}
+		c.Flags().Int("n", 0, "")
+		c.Flags().Uint32("u", 0, "")
+		c.Flags().Float64("f", 0, "")
+		c.Flags().Duration("d", 0, "")
+		ReadNumbers(c)
+		err := c.ParseFlags([]string{text})
+		if err != nil {
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %s", text, err, want)
+			}
+			continue
+		}
+		if got := c.Flags().Lookup(text[2:3]).Value.String(); got != want {
+			t.Errorf("%s is %s, want %s", text, got, want)
+		}
+	}
+}
+
+// TestKeyFilesAsEditorsSaveThem: a worker's key is a line of text, and somebody opens it in an editor one day.
+func TestKeyFilesAsEditorsSaveThem(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "worker.key")
+	key, err := agent.LoadKey(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	line := strings.TrimSpace(string(text))
+	wide := "\xff\xfe" + strings.Join(strings.Split(line+"\r\n", ""), "\x00") + "\x00"
+	for _, saved := range []string{"\ufeff" + line, line + "\r\n\r\n", wide, strings.ToUpper(line)} {
+		if err := os.WriteFile(name, []byte(saved), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := agent.LoadKey(name); err != nil || !got.Equal(key) {
+			t.Errorf("%q as the worker reads it: %v", saved, err)
+		}
+		if got, err := LoadSigner(name); err != nil || !got.Equal(key) {
+			t.Errorf("%q as a command reads it: %v", saved, err)
+		}
+	}
+}

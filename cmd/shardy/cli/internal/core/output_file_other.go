@@ -1,0 +1,22 @@
+//go:build !unix
+
+package core
+
+import (
+	"io/fs"
+	"os"
+)
+
+// MayWrite knows only the mark against writing that such systems put on files.
+func MayWrite(name string) error {
+	info, err := os.Stat(name)
+	if err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o200 == 0 {
+		err = &fs.PathError{Op: "write to", Path: name, Err: fs.ErrPermission}
+	}
+	return err
+}
+
+func keepOwner(*os.File, fs.FileInfo) {}
+
+// fileNumber returns a number that is the same for all names of a file, and rarely for different files.
+func fileNumber(info fs.FileInfo) uint64 { return uint64(info.ModTime().UnixNano() ^ info.Size()) }

@@ -1,0 +1,214 @@
+package core
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+)
+
+// fileGuard keeps a command from overwriting its own input. Commands declare their outputs and inputs, in either order, before
+// they submit any work. Files are compared by identity, so links and other spellings of a path make no difference. Only
+// existing regular files count: a terminal or a device may be both input and output.
+//
+// The zero value is ready to use. It is not safe for concurrent use.
+type FileGuard struct{ inputs, outputs fileSet }
+
+// fileSet holds files by their [fileNumber].
+type fileSet map[uint64][]namedFile
+
+type namedFile struct {
+	name string
+	info fs.FileInfo
+}
+
+func (s *fileSet) add(name string, info fs.FileInfo) {
+	if *s == nil {
+		*s = fileSet{}
+	}
+	if _, known := s.find(info); !known && info.Mode().IsRegular() {
+		(*s)[fileNumber(info)] = append((*s)[fileNumber(info)], namedFile{name, info})
+	}
+}
+
+func (s *fileSet) find(info fs.FileInfo) (name string, ok bool) {
+	for _, f := range (*s)[fileNumber(info)] {
+		if os.SameFile(f.info, info) {
+			return f.name, true
+		}
+	}
+	return "", false
+}
+
+func overwrites(output, input string) error {
+	return Usagef("writing to %s would overwrite the input %s: choose another output", output, input)
+}
+
+func (g *FileGuard) addInput(name string, info fs.FileInfo) error {
+	if output, ok := g.outputs.find(info); ok {
+		return overwrites(output, name)
+	}
+	g.inputs.add(name, info)
+	return nil
+}
+
+func (g *FileGuard) addOutput(name string, info fs.FileInfo) error {
+	if input, ok := g.inputs.find(info); ok {
+		return overwrites(name, input)
+	}
+	g.outputs.add(name, info)
+	return nil
+}
+
+// declare passes a file to add; "-" stands for a standard stream, which the shell may have redirected. A file that cannot be
+// examined is skipped, because opening it reports the cause.
+func declare(add func(string, fs.FileInfo) error, name string, stream any, streamName string) error {
+	info, err := os.Stat(name)
+	if name == "-" {
+		f, ok := stream.(*os.File)
+		if !ok {
+			return nil
+		}
+		name = streamName
+		info, err = f.Stat()
+	}
+	if err != nil {
+		return nil
+	}
+	return add(name, info)
+}
+
+// reads declares an input of the command.
+func (a *App) DeclareInput(name string) error {
+	return declare(a.Files.addInput, name, a.In, "file on stdin")
+}
+
+// writes declares an output of the command.
+func (a *App) DeclareOutput(name string) error {
+	return declare(a.Files.addOutput, name, a.Out, "stdout")
+}
+
+// writesFiles declares outputs with the given names in a directory. That must not be the input directory or lie in it, where
+// the next run would take the outputs for inputs.
+func (a *App) DeclareOutputFiles(dir string, names []string, input string) error {
+	if isWithin(dir, input) {
+		return Usagef("the output directory %s is the input directory %s or lies inside it, where outputs would overwrite inputs: "+
+			"choose a directory outside it", dir, input)
+	}
+	for _, name := range names {
+		if err := a.DeclareOutput(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isWithin reports whether a path, which need not exist yet, is a directory or lies below it.
+func isWithin(path, dir string) bool {
+	want, err := os.Stat(dir)
+	if err != nil || !want.IsDir() {
+		return false
+	}
+	path = filepath.Clean(path)
+	here, err := os.Stat(path)
+	for err != nil || !here.IsDir() {
+		if path == filepath.Dir(path) {
+			return false
+		}
+		path = filepath.Dir(path)
+		here, err = os.Stat(path)
+	}
+	for !os.SameFile(here, want) {
+		path += string(filepath.Separator) + ".." // the system resolves it, past any symbolic links
+		parent, err := os.Stat(path)
+		if err != nil || os.SameFile(parent, here) {
+			return false
+		}
+		here = parent
+	}
+	return true
+}
+
+// Flags that name input, in whichever command has them.
+var (
+	// inputFlags name the data to process. They may not be repeated, because only the last value would count.
+	inputFlags = []string{"input", "canary", "classes", "fork", "check", "verify"}
+	// otherFileFlags name further files that a command reads.
+	otherFileFlags = []string{"genesis", "key", "key-file", "receipts-dir"}
+	// inputDirFlags name directories that a command reads through another package. No existing file in them may be an output.
+	inputDirFlags = []string{"data-dir", "blobs", "tiles", "receipts-dir"}
+)
+
+// givenValues is the value of an input flag. It remembers everything that it was set to.
+type givenValues struct {
+	pflag.Value
+	all []string
+}
+
+func (g *givenValues) Set(text string) error {
+	g.all = append(g.all, text)
+	return g.Value.Set(text)
+}
+
+// watchInputFlags makes the input flags of a command, and of those below it, remember their values for checkFiles.
+func TrackInputFlags(c *cobra.Command) {
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Value.Type() == "string" && slices.Contains(inputFlags, f.Name) {
+			f.Value = &givenValues{Value: f.Value}
+		}
+	})
+	for _, sub := range c.Commands() {
+		TrackInputFlags(sub)
+	}
+}
+
+// checkFiles refuses a repeated input flag, and declares the files that a command's flags name.
+func (a *App) checkFiles(c *cobra.Command) (err error) {
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if err == nil {
+			err = a.checkFileFlag(c, f)
+		}
+	})
+	return err
+}
+
+func (a *App) checkFileFlag(c *cobra.Command, f *pflag.Flag) error {
+	name := f.Value.String()
+	switch v := f.Value.(type) {
+	case *givenValues:
+		if len(v.all) > 1 {
+			return Usagef("--%s takes one value but was given %q and %q: run the command for each, or combine them into one input",
+				f.Name, v.all[0], v.all[1])
+		}
+		return a.DeclareInput(name)
+	case OutputFlagValue:
+		return errors.Join(checkStores(c, name), a.DeclareOutput(name))
+	}
+	if !slices.Contains(otherFileFlags, f.Name) {
+		return nil
+	}
+	if info, err := os.Stat(name); err == nil && info.IsDir() && f.Name == "key" {
+		name = filepath.Join(name, identity.ServerKey)
+	}
+	return a.DeclareInput(name)
+}
+
+// checkStores refuses an output that would replace a file in a directory that one of the inputDirFlags names.
+func checkStores(c *cobra.Command, output string) error {
+	target, err := filepath.EvalSymlinks(output)
+	if err != nil || output == "-" || output == "" {
+		return nil // there is no file to replace
+	}
+	for _, name := range inputDirFlags {
+		if f := c.Flags().Lookup(name); f != nil && isWithin(target, f.Value.String()) {
+			return Usagef("writing to %s would overwrite a file of --%s %s: choose another output", output, name, f.Value)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+package core
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+)
+
+// TestTerminalGetsText: a person reads text; bytes do not reach the terminal, nor does text that steers it.
+func TestTerminalGetsText(t *testing.T) {
+	for in, want := range map[string]string{
+		"one\ntwo\tthree":          "one\ntwo\tthree\n",
+		"dos\r\n":                  "dos\n",
+		"turned \u202eround\n":     "turned \\u202eround\n",
+		"":                         "",
+		"\x1b[2Jgone":              "",
+		"\x00\x01":                 "",
+		"\xff\xfe":                 "",
+		strings.Repeat("a", 2<<20): "",
+	} {
+		var out, errOut bytes.Buffer
+		s := &TerminalWriter{app: &App{Out: &out, Err: &errOut}}
+		if err := s.finish(WriteAll(s, []byte(in))); err != nil || out.String() != want {
+			t.Errorf("%.20q became %q, %v", in, out.String(), err)
+		}
+		if told := strings.Contains(errOut.String(), "-o FILE"); told != (want == "" && in != "") {
+			t.Errorf("%.20q: said %q", in, errOut.String())
+		}
+	}
+}

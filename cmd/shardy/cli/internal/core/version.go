@@ -1,0 +1,39 @@
+package core
+
+import (
+	"fmt"
+	"runtime/debug"
+	"strings"
+)
+
+// build is what version prints with --json.
+type BuildInfo struct {
+	Version  string `json:"version"`
+	Revision string `json:"revision,omitempty"`
+	Modified bool   `json:"modified,omitempty"`
+	Time     string `json:"time,omitempty"`
+	Go       string `json:"go"`
+}
+
+func ReadBuildInfo() BuildInfo {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return BuildInfo{Version: "unknown"}
+	}
+	b := BuildInfo{Version: info.Main.Version, Go: info.GoVersion}
+	for _, s := range info.Settings {
+		switch s.Key {
+		case "vcs.revision":
+			b.Revision = s.Value
+		case "vcs.time":
+			b.Time = s.Value
+		case "vcs.modified":
+			b.Modified = s.Value == "true"
+		}
+	}
+	return b
+}
+
+func (b BuildInfo) String() string {
+	return strings.TrimSpace(fmt.Sprintf("shardy %s %s %s", b.Version, b.Go, b.Revision))
+}

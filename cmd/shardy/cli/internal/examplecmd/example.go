@@ -1,0 +1,315 @@
+package examplecmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+func Command(a *core.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "example", Short: "Run the programs that come with shardy",
+		Long: "The example programs are part of this binary: modules in WebAssembly, their input, and what must come out.\n" +
+			"Ordinary programs are there as source, and are built with your compiler.",
+	}
+	c.AddCommand(exampleList(a), exampleRun(a), exampleExport(a))
+	return c
+}
+
+// aboutPrograms says what each module and kernel does.
+var aboutPrograms = map[string]string{
+	"raytrace":  "render a picture",
+	"cnn8":      "classify images of clothes with a neural network, written by hand",
+	"primes":    "count primes",
+	"mc":        "price an option by chance",
+	"xf":        "send tokens through a transformer block",
+	"matmul8":   "multiply matrices",
+	"cnn8-card": "the same as cnn8 as a kernel, for graphics cards",
+}
+
+// example is a program as the commands find it.
+type example struct {
+	name, about string
+	chunks      func() (few, full int, err error)
+	run         func(ctx context.Context, api *core.Client, full bool, to string) error // nil: it has a command of its own
+	export      func(ctx context.Context, folder string, full bool) error
+}
+
+// examples lists the modules and kernels, the ordinary programs, and the networks.
+func allExamples(a *core.App) []example {
+	var list []example
+	for _, name := range slices.Concat(examples.Names(), examples.Kernels()) {
+		list = append(list, example{
+			name: name, about: aboutPrograms[name],
+			chunks: func() (few, full int, err error) {
+				return len(examples.New(name, true).OutputSizes()), len(examples.New(name, false).OutputSizes()), nil
+			},
+			run: func(ctx context.Context, api *core.Client, full bool, to string) error {
+				return runExample(ctx, a, api, examples.New(name, !full), full, to)
+			},
+			export: func(ctx context.Context, folder string, full bool) error {
+				return exportProgram(ctx, a, examples.New(name, !full), folder)
+			},
+		})
+	}
+	for _, s := range examples.Sources() {
+		list = append(list, example{
+			name: s.Name, about: s.About,
+			chunks: func() (few, full int, err error) {
+				files, err := s.Files()
+				if err != nil {
+					return 0, 0, err
+				}
+				input, _ := s.InOut()
+				chunks, err := cutSource(s, files[input])
+				if err != nil {
+					return 0, 0, err
+				}
+				return chunks.Count(), chunks.Count(), nil
+			},
+			run: func(ctx context.Context, api *core.Client, _ bool, to string) error {
+				return runSource(ctx, a, api, s, to)
+			},
+			export: func(_ context.Context, folder string, _ bool) error { return exportSource(a, s, folder) },
+		})
+	}
+	return append(list, example{
+		name: "fashion", about: "classify the images of cnn8 with its network as an ONNX file",
+		chunks: func() (few, full int, err error) { return fashionChunks, fashionChunks, nil },
+		run: func(ctx context.Context, api *core.Client, _ bool, to string) error {
+			return runFashion(ctx, a, api, to)
+		},
+		export: func(ctx context.Context, folder string, full bool) error { return exportFashion(ctx, a, folder, full) },
+	}, example{
+		name: "ocr", about: "read the text of scanned pages with three neural networks",
+		chunks: func() (few, full int, err error) { return sheetChunks, sheetChunks, nil },
+		export: func(ctx context.Context, folder string, _ bool) error { return exportOCR(ctx, a, folder) },
+	})
+}
+
+// findExample returns a program by its name.
+func findExample(a *core.App, name string) (example, error) {
+	all := allExamples(a)
+	if i := slices.IndexFunc(all, func(e example) bool { return e.name == name }); i >= 0 {
+		return all[i], nil
+	}
+	return example{}, core.Exitf(core.ExitNotFound, "no example %q: there are %s", name, strings.Join(Names(a), ", "))
+}
+
+func Names(a *core.App) (names []string) {
+	for _, e := range allExamples(a) {
+		names = append(names, e.name)
+	}
+	return names
+}
+
+// listedExample is a program as example list prints it.
+type listedExample struct {
+	Name       string `json:"name"`
+	About      string `json:"about"`
+	Chunks     int    `json:"chunks"`
+	FullChunks int    `json:"full_chunks"`
+}
+
+func exampleList(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the example programs", Args: cobra.NoArgs, Example: "  shardy example list",
+		RunE: a.RunE(func(context.Context, []string) error {
+			rows := []listedExample{}
+			for _, e := range allExamples(a) {
+				few, full, err := e.chunks()
+				if err != nil {
+					return err
+				}
+				rows = append(rows, listedExample{e.name, e.about, few, full})
+			}
+			if a.JSON {
+				return a.PrintJSON(map[string]any{"examples": rows})
+			}
+			return a.PrintTable("NAME CHUNKS --FULL WHAT", func(row func(...any)) {
+				for _, r := range rows {
+					row(r.Name, r.Chunks, r.FullChunks, r.About)
+				}
+			})
+		}),
+	}
+}
+
+// ranExample is what example run prints with --json.
+type ranExample struct {
+	ID      string `json:"id"` // of the pipeline
+	Example string `json:"example"`
+	Answer  string `json:"answer"`
+	Right   bool   `json:"right"` // the output is the one that this program is known to have
+	Chunks  int    `json:"chunks"`
+	Output  string `json:"output,omitempty"`
+}
+
+func exampleRun(a *core.App) *cobra.Command {
+	var full bool
+	var to string
+	c := &cobra.Command{
+		Use: "run NAME", Short: "Have an example computed and verified, and print its answer", Args: cobra.ExactArgs(1),
+		Long: "Run hands an example program to the orchestrator, whose workers compute it, and holds the verified output against\n" +
+			"the one that it must have. Without an orchestrator: shardy dev starts one here, with workers.",
+		Example: "  shardy example run primes\n  shardy example run raytrace -o picture.png",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			e, err := findExample(a, args[0])
+			if err != nil {
+				return err
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			return e.run(ctx, api, full, to)
+		}),
+	}
+	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout: of raytrace the picture, of others the bytes")
+	c.Flags().BoolVar(&full, "full", false, "the whole size: some ten times the work")
+	c.AddCommand(exampleOCR(a))
+	return c
+}
+
+func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.Program, full bool, to string) error {
+	name, chunks := p.Module(), p.Chunks()
+	f := workcmd.RunFlags{Name: "example " + name}
+	f.Fuel, f.Tier = p.Fuel(), 1 // any admitted worker
+	b := workcmd.Batch{Title: f.Name, File: examples.File(name), Module: examples.Module(name), Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)], Chunks: workcmd.Chunks{InMemory: chunks}}
+	done, err := workcmd.Compute(ctx, a, api, b, &f)
+	if err != nil {
+		return err
+	}
+	var joined bytes.Buffer
+	if _, err := core.Download(ctx, a, api, &joined, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+		return api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: done.ID})
+	}, (*operatorv1.DownloadOutputResponse).GetData); err != nil {
+		return err
+	}
+	result, err := assemble(p, joined.Bytes())
+	if err != nil {
+		return err
+	}
+	return showExample(ctx, a, ranExample{ID: done.ID, Example: name, Chunks: len(chunks), Output: to}, p, result, full)
+}
+
+// showExample writes what an example has computed, and says whether it is right.
+func showExample(ctx context.Context, a *core.App, e ranExample, p examples.Program, result []byte, full bool) error {
+	answer, err := p.Describe(result)
+	if err != nil {
+		return err
+	}
+	want, err := examples.Reference(p.Module(), !full)
+	if err != nil {
+		return err
+	}
+	to := e.Output
+	e.Answer, e.Right = answer, examples.Digest(result) == want
+	if picture, ok := p.(interface{ PNG([]byte) ([]byte, error) }); ok && to != "" {
+		if result, err = picture.PNG(result); err != nil {
+			return err
+		}
+	}
+	if to != "" {
+		if err := a.WriteOutput(ctx, to, result); err != nil {
+			return err
+		}
+	}
+	switch {
+	case a.JSON && to != "-":
+		err = a.PrintJSON(e)
+	case to == "-":
+		a.Logf("%s", answer)
+	default:
+		err = a.PrintLine("%s", answer)
+	}
+	return judgeExample(a, e.Example, e.Right, err)
+}
+
+func judgeExample(a *core.App, name string, right bool, err error) error {
+	if err == nil && !right {
+		return core.Exitf(core.ExitFailed, "this is not the output that %s is known to have", name)
+	}
+	a.Logf("right: the output is the one that this program is known to have")
+	return err
+}
+
+// assemble cuts what a pipeline returned into the outputs of its chunks and puts them together as the program does.
+func assemble(p examples.Program, joined []byte) ([]byte, error) {
+	var outputs [][]byte
+	for _, size := range p.OutputSizes() {
+		size = min(size, len(joined))
+		outputs, joined = append(outputs, joined[:size]), joined[size:]
+	}
+	if len(joined) > 0 {
+		return nil, fmt.Errorf("%w: %d bytes too many", examples.ErrOutput, len(joined))
+	}
+	return p.Assemble(outputs)
+}
+
+// exported is what example export prints with --json.
+type exported struct {
+	Module    string `json:"module"`
+	Input     string `json:"input"`
+	ChunkSize int    `json:"chunk_size"`
+	Fuel      uint64 `json:"fuel"`
+	Run       string `json:"run"` // the command that computes it
+}
+
+func exampleExport(a *core.App) *cobra.Command {
+	var full bool
+	c := &cobra.Command{
+		Use: "export NAME [FOLDER]", Short: "Write an example's module and input, for shardy run", Args: cobra.RangeArgs(1, 2),
+		Example: "  shardy example export primes",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			e, err := findExample(a, args[0])
+			if err != nil {
+				return err
+			}
+			folder := "."
+			if len(args) > 1 {
+				folder = args[1]
+				if err := os.MkdirAll(folder, 0o755); err != nil {
+					return err
+				}
+			}
+			return e.export(ctx, folder, full)
+		}),
+	}
+	c.Flags().BoolVar(&full, "full", false, "the whole size: some ten times the work")
+	return c
+}
+
+func exportProgram(ctx context.Context, a *core.App, p examples.Program, folder string) error {
+	e := exported{Module: filepath.Join(folder, examples.File(p.Module())), Input: filepath.Join(folder, p.Module()+".bin"), Fuel: p.Fuel()}
+	var input []byte
+	for i, chunk := range p.Chunks() {
+		if i == 0 {
+			e.ChunkSize = len(chunk)
+		}
+		input = append(input, chunk...)
+	}
+	if err := a.WriteOutput(ctx, e.Module, examples.Module(p.Module())); err != nil {
+		return err
+	}
+	if err := a.WriteOutput(ctx, e.Input, input); err != nil {
+		return err
+	}
+	e.Run = workcmd.CommandLine(a, "run %s --input %s --chunk-size %d --fuel %d --output %s.out", e.Module, e.Input, e.ChunkSize, e.Fuel, strings.TrimSuffix(e.Input, ".bin"))
+	if a.JSON {
+		return a.PrintJSON(e)
+	}
+	return a.PrintFields("module", e.Module, "input", fmt.Sprintf("%s, chunks of %d bytes", e.Input, e.ChunkSize), "run it", e.Run)
+}

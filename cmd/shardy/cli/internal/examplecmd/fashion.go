@@ -1,0 +1,96 @@
+package examplecmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"image/png"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+)
+
+const fashionChunks = 10 // small ones, which slow workers take too
+
+// runFashion has the pictures of cnn8 classified as infer does it, and wants the same scores.
+func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) error {
+	pictures, err := examples.Photographs()
+	if err != nil {
+		return err
+	}
+	n, err := infercmd.NewNetwork("fashion.onnx", examples.Fashion, nil, nil, 0)
+	if err != nil {
+		return err
+	}
+	s := &dataset.Samples{Count: len(pictures), MaxPerChunk: len(pictures) / fashionChunks, Read: func(at, count int) (all []byte, err error) {
+		for _, p := range pictures[at : at+count] {
+			all = append(all, p.Pix...)
+		}
+		return all, nil
+	}}
+	var scores []byte
+	asTheyAre := &plan.Pixels{Axis: 1, By: []float32{1}, Shift: []float32{0}}
+	done, err := infercmd.ComputeNetwork(ctx, a, api, n, asTheyAre, "example fashion", s, func(_ int, numbers []float32) error {
+		for _, x := range numbers {
+			scores = binary.LittleEndian.AppendUint32(scores, uint32(int32(x)))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return showExample(ctx, a, ranExample{ID: done.ID, Example: "fashion", Chunks: done.Chunks, Output: to}, examples.NewCNN(false), scores, true)
+}
+
+// exportedNetwork is what example export fashion prints with --json.
+type ExportedNetwork struct {
+	Model   string `json:"model"`
+	Input   string `json:"input"`
+	Classes string `json:"classes"`
+	Run     string `json:"run"`
+}
+
+const SmallSampleCount = 200 // without --full
+
+func exportFashion(ctx context.Context, a *core.App, folder string, full bool) error {
+	pictures, err := examples.Photographs()
+	if err != nil {
+		return err
+	}
+	if !full {
+		pictures = pictures[:SmallSampleCount]
+	}
+	name := filepath.Join(folder, "fashion")
+	e := ExportedNetwork{Model: name + ".onnx", Input: name, Classes: name + ".txt"}
+	e.Run = workcmd.CommandLine(a, "infer %s --input %s --classes %s -o %s.csv", e.Model, e.Input, e.Classes, name)
+	if err := os.MkdirAll(e.Input, 0o755); err != nil {
+		return err
+	}
+	for _, p := range pictures {
+		var b bytes.Buffer
+		if err := png.Encode(&b, p); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(e.Input, p.Name+".png"), b.Bytes(), 0o644); err != nil {
+			return err
+		}
+	}
+	if err := a.WriteOutput(ctx, e.Classes, []byte(strings.Join(examples.Garments, "\n")+"\n")); err != nil {
+		return err
+	}
+	if err := a.WriteOutput(ctx, e.Model, examples.Fashion); err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintJSON(e)
+	}
+	return a.PrintFields("network", e.Model, "pictures", fmt.Sprintf("%d in %s", len(pictures), e.Input), "run it", e.Run)
+}

@@ -1,0 +1,112 @@
+package examplecmd
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// runSource builds an ordinary program with the compiler that is here and has it computed.
+func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.Source, to string) error {
+	dir, err := os.MkdirTemp("", "shardy-example-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	files, err := writeSource(s, dir)
+	if err != nil {
+		return err
+	}
+	module, err := s.Compile(ctx, dir)
+	if err != nil {
+		return core.Exitf(core.ExitFailed, "%w", err)
+	}
+	input, output := s.InOut()
+	f := workcmd.RunFlags{Name: "example " + s.Name}
+	f.Fuel, f.Tier = workcmd.ProgramFuel, 1
+	b := workcmd.Batch{Title: f.Name, File: s.Name + ".wasm", Module: module}
+	if b.Chunks, err = cutSource(s, files[input]); err != nil {
+		return err
+	}
+	if b.Canary, err = b.Chunk(0); err != nil {
+		return err
+	}
+	done, err := workcmd.Compute(ctx, a, api, b, &f)
+	if err != nil {
+		return err
+	}
+	var result bytes.Buffer
+	stream, err := api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: done.ID})
+	if err := core.Receive(stream, err, func(res *operatorv1.DownloadOutputResponse) (bool, error) {
+		return false, core.WriteAll(&result, res.Data)
+	}); err != nil {
+		return err
+	}
+	right := bytes.Equal(result.Bytes(), files[output])
+	if to != "" {
+		if err := a.WriteOutput(ctx, to, result.Bytes()); err != nil {
+			return err
+		}
+	}
+	lines := bytes.Count(result.Bytes(), []byte("\n"))
+	answer, _, _ := strings.Cut(result.String(), "\n")
+	if a.JSON && to != "-" {
+		err = a.PrintJSON(ranExample{done.ID, s.Name, answer, right, b.Count(), to})
+	} else if to != "-" {
+		err = a.PrintLine("%s", answer)
+		if to == "" {
+			a.Logf("the first of %d lines: see all with -o FILE", lines)
+		}
+	}
+	return judgeExample(a, s.Name, right, err)
+}
+
+// cutSource makes a few chunks of a program's input, which is small.
+func cutSource(s examples.Source, text []byte) (workcmd.Chunks, error) {
+	return workcmd.Input{Data: text, Size: int64(len(text))}.CutText(uint64(len(text)/2), split.Options{MaxChunk: workcmd.MaxInput, CSV: s.Split == "csv"})
+}
+
+// writeSource puts a program's files into a folder.
+func writeSource(s examples.Source, dir string) (map[string][]byte, error) {
+	files, err := s.Files()
+	if err != nil {
+		return nil, err
+	}
+	for name, b := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), b, 0o644); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+// exportedSource is what example export prints of an ordinary program with --json.
+type exportedSource struct {
+	Source string `json:"source"`
+	Input  string `json:"input"`
+	Build  string `json:"build"` // the command that makes the module, in that folder
+	Run    string `json:"run"`   // the command that computes it, there too
+}
+
+func exportSource(a *core.App, s examples.Source, folder string) error {
+	if _, err := writeSource(s, folder); err != nil {
+		return err
+	}
+	input, _ := s.InOut()
+	e := exportedSource{
+		Source: filepath.Join(folder, s.File), Input: filepath.Join(folder, input), Build: strings.Join(s.Build, " "),
+		Run: workcmd.CommandLine(a, "run %s.wasm --input %s --split %s", s.Name, input, s.Split),
+	}
+	if a.JSON {
+		return a.PrintJSON(e)
+	}
+	return a.PrintFields("source", e.Source, "input", e.Input, "build it there", e.Build, "run it", e.Run, "needs", s.Needs)
+}

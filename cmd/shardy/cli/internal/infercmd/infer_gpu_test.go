@@ -1,0 +1,196 @@
+package infercmd
+
+import (
+	"bytes"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/network/kernel"
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+// cardKernelOf is a network's kernel for so many samples.
+func cardKernelOf(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samples int) onCard {
+	t.Helper()
+	m, err := onnx.Read(g.Bytes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := plan.List(m, nil, pixels)
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := cardKernel(l, samples)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, k.Text)
+	}
+	return k
+}
+
+// compute has it computed as workers without a card do.
+func (k onCard) compute(t *testing.T, box *sandbox.Sandbox, samples []byte) []byte {
+	t.Helper()
+	return inferHere(t, box, k.Text, slices.Concat(k.Weights, samples))
+}
+
+// A quantised network has the same results as a kernel and as a program.
+func TestKernelsOfNetworks(t *testing.T) {
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	for seed := range uint64(8) {
+		dice := rand.New(rand.NewPCG(seed, 1))
+		g := onnxtest.Quantized(dice, 9)
+		samples, dims := 1+dice.IntN(3), g.Inputs[0].Dims
+		x := make([]float32, samples*dims[1].(int)*dims[2].(int)*dims[3].(int))
+		for i := range x {
+			x[i] = float32(3 * dice.NormFloat64())
+		}
+		in, program, pixels := infertest.EncodeFloats(x), planned(t, g), (*plan.Pixels)(nil)
+		if seed%4 == 3 { // pictures
+			pixels = &plan.Pixels{Axis: 1, By: make([]float32, dims[1].(int)), Shift: make([]float32, dims[1].(int))}
+			for i := range pixels.By {
+				pixels.By[i], pixels.Shift[i] = dice.Float32()/30, dice.Float32()-1
+			}
+			in, program = in[:len(x)], pictured(t, g, pixels)
+		}
+		want := inferHere(t, box, program, in)
+		k := cardKernelOf(t, g, pixels, samples)
+		if got := k.compute(t, box, append(in, make([]byte, k.parsed.Input()-len(k.Weights)-len(in))...)); !bytes.Equal(got, want) {
+			t.Errorf("seed %d: %v, not %v", seed, infertest.DecodeFloats(got), infertest.DecodeFloats(want))
+		}
+	}
+}
+
+// pictured is the program of a network for pictures; nil: for numbers.
+func pictured(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []byte {
+	t.Helper()
+	m, err := onnx.Read(g.Bytes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := plan.MakeForPixels(m, nil, pixels)
+	if err != nil {
+		t.Fatal(err)
+	}
+	program, _, err := kernel.Program(p.Bytes, p.MemoryBytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return program
+}
+
+// Kernels have no floats: what they compute in whole numbers has the bits of float32.
+func TestArithmeticOfKernels(t *testing.T) {
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	const n = 1 << 13
+	dice := rand.New(rand.NewPCG(5, 6))
+	x, y := make([]float32, n), make([]float32, n)
+	special := []uint32{0, 1 << 31, 1, 0x7fffff, 0x800000, 0x3f800000, 0x7f7fffff, 0x7f800000, 0xff800000, 0x7fc00000}
+	for i := range n {
+		a, b := dice.Uint32(), dice.Uint32()
+		switch i % 4 {
+		case 0: // close to each other
+			b = a ^ 1<<31&dice.Uint32() ^ dice.Uint32N(1<<dice.IntN(28))
+		case 1:
+			a = special[dice.IntN(len(special))]
+		case 2:
+			b = special[dice.IntN(len(special))]
+		}
+		x[i], y[i] = math.Float32frombits(a), math.Float32frombits(b)
+	}
+	for op, of := range map[string]func(x, y float32) float32{
+		"Add": func(x, y float32) float32 { return x + y },
+		"Sub": func(x, y float32) float32 { return x - y },
+		"Mul": func(x, y float32) float32 { return x * y },
+		"Div": func(x, y float32) float32 { return x / y },
+	} {
+		k := cardKernelOf(t, onnxtest.Graph{
+			Inputs: infertest.Ports{onnxtest.In("x", n), onnxtest.In("y", n)}, Outputs: infertest.Ports{onnxtest.In("z")}, Nodes: infertest.Nodes{{Op: op, In: "x y", Out: "z"}},
+		}, nil, 1)
+		got := infertest.DecodeFloats(k.compute(t, box, infertest.EncodeFloats(slices.Concat(x, y))))
+		for i := range got {
+			if want := of(x[i], y[i]); math.Float32bits(got[i]) != math.Float32bits(want) && (got[i] == got[i] || want == want) {
+				t.Fatalf("%s of %x and %x is %x, not %x", op, math.Float32bits(x[i]), math.Float32bits(y[i]), math.Float32bits(got[i]), math.Float32bits(want))
+			}
+		}
+	}
+}
+
+// A sum of whole numbers, of whatever size, times whatever scale is rounded like float32.
+func TestScalesOfKernels(t *testing.T) {
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	const n = 1 << 13
+	dice := rand.New(rand.NewPCG(7, 8))
+	sums, scales := make([]int64, n), make([]float32, n)
+	for i := range n {
+		sums[i] = int64(int32(dice.Uint32()) >> dice.IntN(32))
+		scales[i] = float32(dice.Float64() * 300 / max(1, math.Abs(float64(sums[i]))))
+		switch i % 8 {
+		case 0: // between two numbers
+			scales[i] = float32(math.Ldexp(1, -dice.IntN(31)))
+		case 1:
+			scales[i] = math.Float32frombits(dice.Uint32N(0x7f800000))
+		}
+	}
+	k := cardKernelOf(t, onnxtest.Graph{
+		Inputs: infertest.Ports{{Name: "x", Type: infertest.Uint8s, Dims: []any{1, n, 1, 1}}}, Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{{Op: "QLinearConv", In: "x one zero w by zero one rise bias", Out: "y", Attributes: infertest.Attributes{"group": n}}},
+		Weights: infertest.Weights{
+			"one": onnxtest.Floats(nil, 1), "by": onnxtest.Floats([]int{n}, scales...), "zero": infertest.Quantized(infertest.Uint8s, nil, 0), "rise": infertest.Quantized(infertest.Uint8s, nil, 100),
+			"w": infertest.Quantized(infertest.Uint8s, []int{n, 1, 1, 1}, make([]int64, n)...), "bias": infertest.Quantized(infertest.Int32s, []int{n}, sums...),
+		},
+	}, nil, 1)
+	for i, got := range infertest.DecodeFloats(k.compute(t, box, make([]byte, 4*n))) {
+		want := min(max(math.RoundToEven(float64(float32(sums[i])*scales[i]))+100, 0), 255)
+		if got != float32(want) {
+			t.Fatalf("%d times %x is %v, not %v", sums[i], math.Float32bits(scales[i]), got, want)
+		}
+	}
+}
+
+// A kernel takes chunks of one length: the last one is filled up, and what comes out for that is dropped.
+func TestLastChunkOfCards(t *testing.T) {
+	n, err := NewNetwork("halved.onnx", infertest.HalvingNetwork.Bytes(), nil, nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &dataset.Samples{Count: 5, MaxPerChunk: 2, Read: func(_, count int) ([]byte, error) { return make([]byte, 8*count), nil }}
+	b, filled, err := n.cardBatch(s, &workcmd.RunFlags{Changed: func(string) bool { return false }})
+	if err != nil || filled != 6 || b.Count() != 3 {
+		t.Fatalf("%d chunks for %d samples, %v", b.Count(), filled, err)
+	}
+	for i := range 3 {
+		if data, err := b.Load(i); err != nil || len(data) != b.Size(i) || len(data) != b.Size(0) {
+			t.Errorf("chunk %d has %d bytes, said to be %d: %v", i, len(data), b.Size(i), err)
+		}
+	}
+	var out bytes.Buffer
+	r := &dataset.ResultWriter{Out: &out, Format: "csv", PaddedCount: filled}
+	r.Begin(s, n.plan.Outputs)
+	if _, err = r.Write(make([]byte, 6*8)); err == nil {
+		err = r.Finish()
+	}
+	if err != nil || strings.Count(out.String(), "\n") != 6 {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}

@@ -1,0 +1,77 @@
+package infercmd
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/network/kernel"
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+// A network gives the same bits, wherever it is cut.
+func TestStagesGiveTheSameBits(t *testing.T) {
+	m, err := onnx.Read(infertest.DeepNetwork().Bytes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	whole, err := plan.Prepare(m, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	var want []byte
+	for count := 1; ; count++ {
+		plans, err := whole.Stages(count)
+		if err != nil {
+			if count < 6 {
+				t.Errorf("%d stages: %v", count, err)
+			}
+			break
+		}
+		data, largest := infertest.EncodeFloats(infertest.Sequence(80)), 0 // two samples
+		for _, p := range plans {
+			program, _, err := kernel.Program(p.Bytes, p.MemoryBytes)
+			if err != nil {
+				t.Fatal(err)
+			}
+			data = inferHere(t, box, program, data)
+			largest = max(largest, len(p.Bytes))
+		}
+		if count == 1 {
+			want = data
+		} else if !bytes.Equal(data, want) {
+			t.Errorf("%d stages give other bits", count)
+		}
+		if count == 3 && largest > 40*40*4+2000 {
+			t.Errorf("one of three stages has %d bytes", largest)
+		}
+	}
+}
+
+// A network that a job has no memory for is cut into as many stages as it takes, and not when that would not help.
+func TestStagesForMemory(t *testing.T) {
+	g := infertest.DeepNetwork()
+	const n = 1000 // 4 MB of weights in each layer
+	for name := range g.Weights {
+		g.Weights[name] = onnxtest.Floats([]int{n, n}, make([]float32, n*n)...)
+	}
+	g.Inputs = infertest.Ports{onnxtest.In("x", 1, n)}
+	m, err := onnx.Read(g.Bytes())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for room, want := range map[uint64]int{64 << 20: 1, 18 << 20: 2, 14 << 20: 3, 8 << 20: 0} { // 9 of them are the program's and the output's
+		n := &Network{model: m, room: room}
+		if n.makePlan(nil); len(n.stages) != want || (n.refused == nil) != (want > 0) {
+			t.Errorf("%d MiB: %d stages, not %d: %v", room>>20, len(n.stages), want, n.refused)
+		}
+	}
+}

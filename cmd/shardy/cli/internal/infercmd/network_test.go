@@ -1,0 +1,368 @@
+package infercmd
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/network/kernel"
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+// inferV8 runs the programs of a folder in V8.
+func inferV8(t *testing.T, folder string) {
+	t.Helper()
+	node, err := exec.LookPath("node")
+	if err != nil {
+		t.Skip("node is not installed")
+	}
+	if out, err := exec.CommandContext(t.Context(), node, "testdata/infer.mjs", folder).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// inferHere computes samples as a worker does.
+func inferHere(t *testing.T, box *sandbox.Sandbox, program, input []byte, shared ...[]byte) []byte {
+	t.Helper()
+	form, err := link.Prepare(program, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := wasm.Name(form.Metered)
+	if err := box.Load(t.Context(), name, form.Metered); err != nil {
+		t.Fatal(err)
+	}
+	res, err := box.Run(t.Context(), sandbox.Task{Module: name, Shared: workcmd.SharedData(&workcmd.Chunks{InMemory: shared}), Input: input, FuelLimit: 1 << 32})
+	if err != nil || res.Status != sandbox.OK {
+		t.Fatal(err, res)
+	}
+	return res.Output
+}
+
+func planned(t *testing.T, g onnxtest.Graph) []byte {
+	t.Helper()
+	return pictured(t, g, nil)
+}
+
+// networks are small enough to be worked out by hand.
+var networks = map[string]struct {
+	onnxtest.Graph
+	in, want []float32
+}{
+	// Each number and its neighbours, times 2, less 20, and nothing below zero.
+	"convolution": {onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 1, 1, 3, 3)}, Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{
+			{Op: "Conv", In: "x w", Out: "a", Attributes: infertest.Attributes{"pads": []int{1, 1, 1, 1}}},
+			{Op: "Mul", In: "a two", Out: "b"},
+			{Op: "Sub", In: "b twenty", Out: "c"},
+			{Op: "Relu", In: "c", Out: "y"},
+		},
+		Weights: infertest.Weights{
+			"w": onnxtest.Floats([]int{1, 1, 3, 3}, 1, 1, 1, 1, 1, 1, 1, 1, 1), "two": onnxtest.Floats(nil, 2), "twenty": onnxtest.Floats(nil, 20),
+		},
+	}, infertest.Sequence(9), []float32{4, 22, 12, 34, 70, 46, 28, 58, 36}},
+	// Every pixel makes a block of 1 x 2; then the first channel is doubled, and nothing is above 9.
+	"growing": {onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 1, 1, 2, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{
+			{Op: "ConvTranspose", In: "x w bias", Out: "a", Attributes: infertest.Attributes{"strides": []int{1, 2}}},
+			{Op: "Mul", In: "a scale", Out: "b"},
+			{Op: "Clip", In: "b - top", Out: "y"},
+		},
+		Weights: infertest.Weights{
+			"w": onnxtest.Floats([]int{1, 2, 1, 2}, 1, 10, 100, 2), "bias": onnxtest.Floats([]int{2}, 0, -100),
+			"scale": onnxtest.Floats([]int{1, 2, 1, 1}, 2, 1), "top": onnxtest.Floats(nil, 9),
+		},
+	}, []float32{0, 1, 2, 3}, []float32{0, 0, 2, 9, 4, 9, 6, 9, -100, -100, 0, -98, 9, -96, 9, -94}},
+	// Two channels change places and are laid behind themselves.
+	"moving": {onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 1, 2, 1, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{
+			{Op: "Gather", In: "x turned", Out: "a", Attributes: infertest.Attributes{"axis": 1}},
+			{Op: "Concat", In: "x a", Out: "b", Attributes: infertest.Attributes{"axis": 1}},
+			{Op: "Transpose", In: "b", Out: "y", Attributes: infertest.Attributes{"perm": []int{0, 3, 2, 1}}},
+		},
+		Weights: infertest.Weights{"turned": onnxtest.Ints(1, 0)},
+	}, infertest.Sequence(4), []float32{1, 3, 3, 1, 2, 4, 4, 2}},
+	// Attention between two words: equal keys share their values evenly.
+	"attention": {onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 1, 2, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{
+			{Op: "Sub", In: "x x", Out: "zero"},
+			{Op: "Transpose", In: "x", Out: "t", Attributes: infertest.Attributes{"perm": []int{0, 2, 1}}},
+			{Op: "MatMul", In: "zero t", Out: "a"},
+			{Op: "Softmax", In: "a", Out: "b"},
+			{Op: "MatMul", In: "b x", Out: "y"},
+		},
+	}, infertest.Sequence(4), []float32{2, 3, 2, 3}},
+	// Its input decides: doubled where the sum is above 5, else its opposite. Both branches call their results the same.
+	"choosing": {onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 1, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{
+			{Op: "ReduceSum", In: "x", Out: "sum", Attributes: infertest.Attributes{"keepdims": 0}},
+			{Op: "Greater", In: "sum five", Out: "much"},
+			{Op: "If", In: "much", Out: "y", Attributes: infertest.Attributes{
+				"then_branch": onnxtest.Graph{Outputs: infertest.Ports{onnxtest.In("z")}, Nodes: infertest.Nodes{{Op: "Add", In: "x x", Out: "z"}}},
+				"else_branch": onnxtest.Graph{Outputs: infertest.Ports{onnxtest.In("z")}, Nodes: infertest.Nodes{{Op: "Neg", In: "x", Out: "z"}}},
+			}},
+		},
+		Weights: infertest.Weights{"five": onnxtest.Floats(nil, 5)},
+	}, []float32{1, 2, 3, 4}, []float32{-1, -2, 6, 8}},
+	// Three turns: each adds the opposite of x to what it began with, and keeps what came out.
+	"turning": {onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 2)}, Outputs: infertest.Ports{onnxtest.In("y"), onnxtest.In("all")},
+		Nodes: infertest.Nodes{{Op: "Loop", In: "three go begin", Out: "y all", Attributes: infertest.Attributes{"body": onnxtest.Graph{
+			Inputs: infertest.Ports{{Name: "i", Type: 7}, {Name: "on", Type: 9}, onnxtest.In("was", 2)}, Outputs: infertest.Ports{onnxtest.In("on"), onnxtest.In("now"), onnxtest.In("seen")},
+			Nodes: infertest.Nodes{{Op: "Neg", In: "x", Out: "less"}, {Op: "Add", In: "was less", Out: "now"}, {Op: "Identity", In: "now", Out: "seen"}},
+		}}}},
+		Weights: infertest.Weights{"three": onnxtest.Ints(3), "go": onnxtest.Ints(1), "begin": onnxtest.Floats([]int{2}, 10, 20)},
+	}, []float32{1, 2}, []float32{7, 14, 9, 18, 8, 16, 7, 14}},
+	// A network that remembers: with open gates, the state grows by tanh(0.5) and 0.5 of what was.
+	"memory": {onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 2, 1, 1)}, Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{{Op: "GRU", In: "x w r", Out: "y", Attributes: infertest.Attributes{"hidden_size": 1}}},
+		Weights: infertest.Weights{
+			"w": onnxtest.Floats([]int{1, 3, 1}, 0, 0, 0.5), "r": onnxtest.Floats([]int{1, 3, 1}, 0, 0, 0),
+		},
+	}, []float32{1, 1}, []float32{0.231058579, 0.346587868}},
+}
+
+// Every engine gives the same bits, also after admission has counted the program's fuel; and they are right.
+func TestNetworksAreTheSameEverywhere(t *testing.T) {
+	folder := t.TempDir()
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	here := map[string][]byte{}
+	for name, n := range networks {
+		program := planned(t, n.Graph)
+		here[name] = inferHere(t, box, program, infertest.EncodeFloats(n.in))
+		got := infertest.DecodeFloats(here[name])
+		if !slices.EqualFunc(got, n.want, func(a, b float32) bool { return math.Abs(float64(a-b)) <= 1e-7 }) {
+			t.Errorf("%s: %v, not %v", name, got, n.want)
+		}
+		infertest.WriteFile(t, folder, name+".wasm", program)
+		infertest.WriteFile(t, folder, name+".in", infertest.EncodeFloats(n.in))
+	}
+	inferV8(t, folder)
+	for name, want := range here {
+		if got, err := os.ReadFile(filepath.Join(folder, name+".out")); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s: V8 gives %v, wazero %v, %v", name, infertest.DecodeFloats(got), infertest.DecodeFloats(want), err)
+		}
+	}
+}
+
+// A plan that is too large to be part of the program is a file beside it.
+func TestLargeNetwork(t *testing.T) {
+	const n = 2100 // 17 MiB of weights: each number doubled, at its own place
+	weight := make([]float32, n*n)
+	for i := range n {
+		weight[i*n+i] = 2
+	}
+	g := onnxtest.Graph{
+		Inputs: infertest.Ports{onnxtest.In("x", 1, n)}, Outputs: infertest.Ports{onnxtest.In("y")}, Nodes: infertest.Nodes{{Op: "MatMul", In: "x w", Out: "y"}},
+		Weights: infertest.Weights{"w": onnxtest.Floats([]int{n, n}, weight...)},
+	}
+	file := filepath.Join(t.TempDir(), "large.onnx")
+	infertest.WriteFile(t, filepath.Dir(file), "large.onnx", g.Bytes())
+	network, err := OpenNetwork((&core.App{}), file, nil, nil, 0)
+	if err != nil || network.refused != nil {
+		t.Fatal(err, network.refused)
+	}
+	works, err := network.works(1, &workcmd.RunFlags{})
+	if err != nil || len(works) != 1 || len(works[0].Module) > 1<<20 || len(works[0].Shared) != 2 {
+		t.Fatal(works, err)
+	}
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	got := infertest.DecodeFloats(inferHere(t, box, works[0].Module, infertest.EncodeFloats(infertest.Sequence(n)), works[0].Shared...))
+	for i, x := range got {
+		if x != float32(2*(i+1)) {
+			t.Fatalf("%g at %d", x, i)
+		}
+	}
+}
+
+// operatorTests are the conformance tests of ONNX, where Debian's libonnx-testdata puts them.
+const operatorTests = "/usr/share/libonnx-testdata/data"
+
+// TestOperators runs the conformance tests of every operator that is claimed. A test may be refused, with a reason; a wrong number
+// is a failure.
+func TestOperators(t *testing.T) {
+	files, _ := filepath.Glob(operatorTests + "/*/*/model.onnx")
+	if len(files) == 0 {
+		t.Skip("no tests in " + operatorTests + ": apt-get install libonnx-testdata")
+	}
+	known, tally := plan.Operators(), map[string]int{}
+	folder, wants := t.TempDir(), map[string][]onnxOutput{}
+	for _, file := range files {
+		data, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := onnx.Read(data)
+		if err != nil || slices.ContainsFunc(m.Graph.Nodes, func(n *onnx.Node) bool { return !slices.Contains(known, n.Op) }) {
+			tally["other operators"]++
+			continue
+		}
+		name := filepath.Base(filepath.Dir(file))
+		program, input, want, err := operatorTest(m, filepath.Dir(file))
+		if err != nil {
+			tally["refused"]++
+			t.Logf("%s: %v", name, err)
+			continue
+		}
+		wants[name] = want
+		infertest.WriteFile(t, folder, name+".wasm", program)
+		infertest.WriteFile(t, folder, name+".in", input)
+	}
+	inferV8(t, folder)
+	for _, name := range slices.Sorted(maps.Keys(wants)) {
+		data, err := os.ReadFile(filepath.Join(folder, name+".out"))
+		if wrong := compareOutputs(infertest.DecodeFloats(data), wants[name]); err != nil || wrong != "" {
+			t.Errorf("%s: %s %v", name, wrong, err)
+		}
+		tally["right"]++
+	}
+	if t.Log(tally); tally["right"] < 600 {
+		t.Errorf("only %d tests were tried", tally["right"])
+	}
+}
+
+type onnxOutput struct {
+	dims, planned string
+	numbers       []float32
+}
+
+func compareOutputs(got []float32, want []onnxOutput) string {
+	for i, w := range want {
+		if w.dims != w.planned {
+			return fmt.Sprintf("output %d has the shape %s, not %s", i, w.planned, w.dims)
+		}
+		if len(got) < len(w.numbers) {
+			return fmt.Sprintf("output %d is missing", i)
+		}
+		for j, y := range w.numbers {
+			x, y := float64(got[j]), float64(y)
+			if x != y && !(math.Abs(x-y) <= 1e-7+1e-3*math.Abs(y)) && !(x != x && y != y) {
+				return fmt.Sprintf("output %d has %g at %d, not %g", i, x, j, y)
+			}
+		}
+		got = got[len(w.numbers):]
+	}
+	return ""
+}
+
+// operatorTest prepares one test. What tests give as inputs, networks often have as weights: shapes, indices. So each is tried with
+// all inputs computed first, then with the first one alone.
+func operatorTest(m *onnx.Model, folder string) (program, input []byte, want []onnxOutput, err error) {
+	read := func(kind string, i int) (*onnx.Tensor, error) {
+		b, err := os.ReadFile(fmt.Sprintf("%s/test_data_set_0/%s_%d.pb", folder, kind, i))
+		if err != nil {
+			return nil, err
+		}
+		return tensorOf(b)
+	}
+	var p *plan.Plan
+	inputs := plan.Inputs(m)
+	for fixed := range 2 {
+		sizes := map[string][]int{}
+		input = nil
+		for i, in := range inputs {
+			v, err := read("input", i)
+			if err != nil {
+				return nil, nil, nil, err
+			}
+			if v.Count() == 0 || fixed == 1 && (i > 0 || v.Type == onnx.Int64) {
+				m.Graph.Weights[in.Name] = v
+				continue
+			}
+			sizes[in.Name] = []int{}
+			for _, d := range v.Dims {
+				sizes[in.Name] = append(sizes[in.Name], int(d))
+			}
+			f, err := v.Floats()
+			if err != nil {
+				return nil, nil, nil, err
+			}
+			input = append(input, infertest.EncodeFloats(f)...)
+		}
+		if p, err = plan.Make(m, sizes); err == nil {
+			break
+		}
+	}
+	if err == nil && len(p.Inputs) == 0 {
+		err = fmt.Errorf("nothing is left to compute")
+	}
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	for i, out := range p.Outputs {
+		v, err := read("output", i)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		f, err := v.Floats()
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		want = append(want, onnxOutput{fmt.Sprint(v.Dims), fmt.Sprint(out.Dims), f})
+	}
+	program, _, err = kernel.Program(p.Bytes, p.MemoryBytes)
+	return program, input, want, err
+}
+
+// tensorOf reads a file with one tensor, by putting it into a network as its only weight.
+func tensorOf(b []byte) (*onnx.Tensor, error) {
+	message := func(to []byte, field protowire.Number, b []byte) []byte {
+		return protowire.AppendBytes(protowire.AppendTag(to, field, protowire.BytesType), b)
+	}
+	tensor := message(b[:len(b):len(b)], 8, []byte("x")) // the last name counts
+	m, err := onnx.Read(message(nil, 7, message(message(nil, 5, tensor), 12, message(nil, 1, []byte("x")))))
+	if err != nil {
+		return nil, err
+	}
+	return m.Graph.Weights["x"], nil
+}
+
+// The manual's table of operators is the one that is true.
+func TestManualNamesOperators(t *testing.T) {
+	manual, err := os.ReadFile("../../../../../docs/networks.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(manual), "## Operators")
+	table, _, _ = strings.Cut(table, "An operator")
+	var named []string
+	for line := range strings.SplitSeq(table, "\n") {
+		if cells := strings.Split(line, "|"); len(cells) > 3 && cells[2] != " --- " && cells[2] != " operators " {
+			named = append(named, strings.Split(strings.TrimSpace(cells[2]), ", ")...)
+		}
+	}
+	if slices.Sort(named); !slices.Equal(named, plan.Operators()) {
+		t.Errorf("the manual has\n%v\nthe program has\n%v", named, plan.Operators())
+	}
+}

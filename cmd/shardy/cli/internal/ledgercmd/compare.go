@@ -1,0 +1,98 @@
+package ledgercmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// compareLedgers asks several orchestrators about the highest block that all have.
+func compareLedgers(ctx context.Context, a *core.App, at []string, genesis string) error {
+	if len(at) < 2 {
+		return core.Usagef("--at: want two orchestrators or more")
+	}
+	parties := make([]ledgerverify.Peer, len(at))
+	c := ledgerverify.Comparison{Agree: true}
+	for i, text := range at {
+		clean, err := core.CleanAddress(text)
+		if err != nil {
+			return err
+		}
+		api := core.DialAt("", clean) // the token is another one's secret, and the ledger is open to all
+		p := ledgerverify.Peer{Address: clean, Source: api}
+		if p.Status, err = api.GetLedger(ctx, &operatorv1.GetLedgerRequest{}); err != nil {
+			return fmt.Errorf("%s: %w", clean, err)
+		}
+		if p.Genesis, c.Trusted, err = anyGenesis(ctx, a, api, genesis); err != nil {
+			return fmt.Errorf("%s: %w", clean, err)
+		}
+		parties[i] = p
+		if root := parties[0].Genesis; root.Hash != p.Genesis.Hash || !bytes.Equal(p.Status.Genesis, root.Hash[:]) {
+			return core.Exitf(core.ExitRefused, "the ledger of %s begins with %x, not with %x: it is another one", p.Address, p.Status.Genesis, root.Hash)
+		}
+		if i == 0 || p.Status.Height < c.Height {
+			c.Height = p.Status.Height
+		}
+	}
+	root := parties[0].Genesis
+	c.ChainID, c.Genesis = root.State.Chain(), core.Hex(root.Hash[:])
+	err := c.Compare(ctx, parties)
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		err = a.PrintJSON(c)
+	} else {
+		err = showComparison(a, c)
+	}
+	if err == nil && !c.Agree {
+		err = core.Exitf(core.ExitFailed, "they do not agree")
+	}
+	return err
+}
+
+func showComparison(a *core.App, c ledgerverify.Comparison) error {
+	verdict := fmt.Sprintf("they agree on block %d", c.Height)
+	switch {
+	case c.Fork != nil:
+		verdict = fmt.Sprintf("FORK at block %d: two blocks of one height", c.Fork.Height)
+	case !c.Agree:
+		verdict = "what one says does not hold"
+	}
+	err := a.PrintFields("verdict", verdict, "chain", c.ChainID, "genesis", c.Genesis)
+	if err != nil {
+		return err
+	}
+	a.PrintBlankLine()
+	err = a.PrintTable("ORCHESTRATOR LAST BLOCK STATE SIGNED PROBLEM", func(row func(...any)) {
+		for _, p := range c.Parties {
+			row(p.At, p.Last, p.Hash[:16], p.State[:16], fmt.Sprintf("%d/%d", len(p.Signers), p.Validators), p.Problem)
+		}
+	})
+	if err != nil || c.Fork == nil {
+		return err
+	}
+	for _, s := range c.Fork.Sides {
+		a.PrintBlankLine()
+		pairs := []any{"at", s.At, "block", s.Hash, "proposer", s.Proposer, "time", core.FormatTime(s.TimeUs)}
+		for _, key := range s.Signers {
+			pairs = append(pairs, "signed by", key)
+		}
+		if err := a.PrintFields(append(pairs, "problem", s.Problem, "header", s.Header, "certificate", s.Certificate)...); err != nil {
+			return err
+		}
+	}
+	pairs := []any{}
+	for _, key := range c.Fork.Both {
+		pairs = append(pairs, "signed both", key)
+	}
+	if c.Fork.View && len(c.Fork.Both) > 0 {
+		pairs = append(pairs, "that is", "equivocation: two votes for one height and view")
+	}
+	a.PrintBlankLine()
+	return a.PrintFields(pairs...)
+}

@@ -1,0 +1,347 @@
+package ledgercmd
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// maxPetition bounds a file of a petition: it must fit into a transaction.
+const maxPetition = 64 << 10
+
+func ledgerValidators(a *core.App) *cobra.Command {
+	var genesis string
+	c := &cobra.Command{
+		Use: "validators", Short: "List the validators; change them with the approval of a quorum", Args: cobra.NoArgs,
+		Long: "Without a verb it lists who agrees on the next block, verified if there is a genesis to do it with.\n" +
+			"To change them, one proposes a file, enough of the present validators approve it, and anybody submits it.",
+		Example: "  shardy ledger validators",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			return listValidators(ctx, a, genesis)
+		}),
+	}
+	genesisFlag(c, &genesis)
+	c.AddCommand(validatorsPropose(a), petitionApprove(a, "validators", isValidators), petitionSubmit(a, "validators", isValidators))
+	return c
+}
+
+func listValidators(ctx context.Context, a *core.App, genesis string) error {
+	api, err := a.Dial()
+	if err != nil {
+		return err
+	}
+	root, err := trustedGenesis(ctx, a, api, genesis)
+	if err != nil {
+		return err
+	}
+	h, err := ledgerverify.FetchValue(ctx, api, root, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Validators{Validators: true}})
+	if err != nil {
+		return err
+	}
+	set, ok := h.Value.(*ledgerv1.ValidatorSet)
+	if !ok {
+		return core.Exitf(core.ExitRefused, "%w: no validators", light.ErrMalformed)
+	}
+	if a.JSON {
+		doc := core.MessageToMap(set.ProtoReflect())
+		doc["height"] = h.Header.Height
+		if h.Verification != nil {
+			doc["verified"] = h.Verification
+		}
+		return a.PrintJSON(doc)
+	}
+	word := "no: this is what the orchestrator says"
+	if h.Verification != nil {
+		word = h.Verification.String()
+	}
+	n := len(set.Validators)
+	err = a.PrintFields("version", set.Version, "quorum", fmt.Sprintf("%d of %d, %d may lie", light.Quorum(n), n, light.Faults(n)), "verified", word)
+	if err != nil {
+		return err
+	}
+	return showValidators(a, set.Validators, core.ShortID)
+}
+
+func ledgerVoid(a *core.App) *cobra.Command {
+	c := &cobra.Command{
+		Use: "void", Short: "Give a frozen penalty back, with the approval of a quorum of validators",
+		Long: "One proposes a file, enough of the present validators approve it, and anybody submits it, while the penalty is frozen.",
+	}
+	c.AddCommand(voidPropose(a), petitionApprove(a, "void", isVoid), petitionSubmit(a, "void", isVoid))
+	return c
+}
+
+func isValidators(p *operatorv1.Petition) bool { return p.GetValidators() != nil }
+
+func isVoid(p *operatorv1.Petition) bool { return p.GetVoid() != nil }
+
+func validatorsPropose(a *core.App) *cobra.Command {
+	var add, remove []string
+	var to, genesis string
+	c := &cobra.Command{
+		Use: "propose", Short: "Write a change of the validators that they can approve", Args: cobra.NoArgs,
+		Long: "KEY is a public key in hex or base 64, a key file or a data folder. One with a key that is there replaces it.\n" +
+			"There are 1, or 4 and more validators, and each has the stake that the rules ask for.",
+		Example: "  shardy ledger validators propose --add ./d@dora,/ip4/192.0.2.4/tcp/7430 --remove ./c -o change.pb",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			body := new(ledgerv1.ValidatorChangeBody)
+			for _, text := range add {
+				v, err := parseValidator("--add", text)
+				if err != nil {
+					return err
+				}
+				body.Add = append(body.Add, v)
+			}
+			if len(add)+len(remove) == 0 {
+				return core.Usagef("want --add or --remove")
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			for _, text := range remove {
+				key, err := api.ResolveAccount(ctx, text)
+				if err != nil {
+					return err
+				}
+				body.Remove = append(body.Remove, key)
+			}
+			stand, err := stand(ctx, a, api, genesis)
+			if err != nil {
+				return err
+			}
+			body.Version = stand.GetValidators().GetVersion() + 1
+			encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(body)
+			if err != nil {
+				return err
+			}
+			return writePetition(ctx, a, to, &operatorv1.Petition{
+				ChainId: stand.ChainId, What: &operatorv1.Petition_Validators{Validators: &ledgerv1.ValidatorChange{Body: encoded}},
+			})
+		}),
+	}
+	c.Flags().StringArrayVar(&add, "add", nil, "KEY[@NAME[,MULTIADDR...]] who joins (may be repeated)")
+	c.Flags().StringArrayVar(&remove, "remove", nil, "KEY who leaves (may be repeated)")
+	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout")
+	genesisFlag(c, &genesis)
+	need(c, "output")
+	return c
+}
+
+func voidPropose(a *core.App) *cobra.Command {
+	var orchestrator, worker, job, to, genesis string
+	c := &cobra.Command{
+		Use: "propose", Short: "Write the end of a penalty that validators can approve", Args: cobra.NoArgs,
+		Example: "  shardy ledger void propose --orchestrator 9f3c8a51 --worker 77aa01b2 --job 01jd2h7k3m5n7p9r1t3v5x7z9b -o void.pb",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			body := &ledgerv1.SlashVoidBody{Job: job}
+			if body.Orchestrator, err = api.ResolveAccount(ctx, orchestrator); err != nil {
+				return err
+			}
+			if body.Worker, err = api.ResolveAccount(ctx, worker); err != nil {
+				return err
+			}
+			stand, err := stand(ctx, a, api, genesis)
+			if err != nil {
+				return err
+			}
+			encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(body)
+			if err != nil {
+				return err
+			}
+			return writePetition(ctx, a, to, &operatorv1.Petition{
+				ChainId: stand.ChainId, What: &operatorv1.Petition_Void{Void: &ledgerv1.SlashVoid{Body: encoded}},
+			})
+		}),
+	}
+	c.Flags().StringVar(&orchestrator, "orchestrator", "", "who had it slashed")
+	c.Flags().StringVar(&worker, "worker", "", "who was punished")
+	c.Flags().StringVar(&job, "job", "", "for which job")
+	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout")
+	genesisFlag(c, &genesis)
+	need(c, "orchestrator", "worker", "job", "output")
+	return c
+}
+
+func petitionApprove(a *core.App, noun string, fits func(*operatorv1.Petition) bool) *cobra.Command {
+	var key, to string
+	c := &cobra.Command{
+		Use: "approve FILE", Short: "Sign what a file proposes, as a validator", Args: cobra.ExactArgs(1),
+		Example: "  shardy ledger " + noun + " approve change.pb --key /var/lib/shardy --yes",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			if to == "" {
+				to = args[0]
+			}
+			if err := core.CheckOutput(to); err != nil {
+				return err
+			}
+			a.Files = core.FileGuard{} // the flags have been checked, and the approval may replace the petition that it extends
+			p, err := readPetition(a, args[0], fits)
+			if err != nil {
+				return err
+			}
+			private, err := core.LoadSigner(key)
+			if err != nil {
+				return err
+			}
+			if !a.JSON {
+				for _, l := range petitionLines(p) {
+					a.LogLine(l)
+				}
+			}
+			if err := a.Confirm("approve this as %x", core.PublicKey(private)); err != nil {
+				return err
+			}
+			approve(p, private)
+			return writePetition(ctx, a, to, p)
+		}),
+	}
+	c.Flags().StringVar(&key, "key", "", "who approves: data folder or key file of a validator")
+	core.OutputFlag(c, &to, "output", "o", "", "file to write (default: the same)")
+	need(c, "key")
+	return c
+}
+
+func petitionSubmit(a *core.App, noun string, fits func(*operatorv1.Petition) bool) *cobra.Command {
+	var s sending
+	c := &cobra.Command{
+		Use: "submit FILE", Short: "Hand in what enough validators have approved", Args: cobra.ExactArgs(1),
+		Example: "  shardy ledger " + noun + " submit change.pb --key /var/lib/shardy",
+		RunE: act(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) {
+			p, err := readPetition(a, args[0], fits)
+			if err != nil {
+				return nil, err
+			}
+			if _, approvals := petitionText(p); len(approvals) == 0 {
+				return nil, core.Usagef("%s: nobody has approved it", args[0])
+			}
+			if v := p.GetVoid(); v != nil {
+				return &ledgerv1.Action{Kind: &ledgerv1.Action_VoidSlash{VoidSlash: v}}, nil
+			}
+			return &ledgerv1.Action{Kind: &ledgerv1.Action_ValidatorSet{ValidatorSet: p.GetValidators()}}, nil
+		}),
+	}
+	s.flags(c)
+	return c
+}
+
+// petitionText is what is signed to approve a petition, and who has.
+func petitionText(p *operatorv1.Petition) (text []byte, approvals []*ledgerv1.ValidatorSignature) {
+	if v := p.GetVoid(); v != nil {
+		return seal.VoidText(p.ChainId, v.Body), v.Approvals
+	}
+	return seal.ValidatorsText(p.GetChainId(), p.GetValidators().GetBody()), p.GetValidators().GetApprovals()
+}
+
+// approve adds a signature, in place of one by the same key.
+func approve(p *operatorv1.Petition, key ed25519.PrivateKey) {
+	text, approvals := petitionText(p)
+	public := core.PublicKey(key)
+	approvals = slices.DeleteFunc(approvals, func(s *ledgerv1.ValidatorSignature) bool { return bytes.Equal(s.GetValidator(), public) })
+	approvals = append(approvals, &ledgerv1.ValidatorSignature{Validator: public, Signature: ed25519.Sign(key, text)})
+	if v := p.GetVoid(); v != nil {
+		v.Approvals = approvals
+	} else {
+		p.GetValidators().Approvals = approvals
+	}
+}
+
+// readPetition reads a petition of one kind. Signatures that are none are refused here, where the culprit is at hand.
+func readPetition(a *core.App, file string, fits func(*operatorv1.Petition) bool) (*operatorv1.Petition, error) {
+	encoded, err := a.ReadBinary(file, maxPetition)
+	if err != nil {
+		return nil, err
+	}
+	p, err := parsePetition(encoded)
+	switch {
+	case err != nil:
+		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
+	case !fits(p):
+		return nil, core.Exitf(core.ExitRefused, "%s is about something else: %s", file, petitionLines(p)[0])
+	}
+	return p, nil
+}
+
+func parsePetition(encoded []byte) (*operatorv1.Petition, error) {
+	p := new(operatorv1.Petition)
+	if err := proto.Unmarshal(encoded, p); err != nil || p.GetWhat() == nil || p.ChainId == "" {
+		return nil, fmt.Errorf("it is no petition")
+	}
+	var err error
+	if v := p.GetVoid(); v != nil {
+		err = proto.Unmarshal(v.GetBody(), new(ledgerv1.SlashVoidBody))
+	} else {
+		err = proto.Unmarshal(p.GetValidators().GetBody(), new(ledgerv1.ValidatorChangeBody))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("it is no petition: %w", err)
+	}
+	text, approvals := petitionText(p)
+	for _, s := range approvals {
+		if !seal.Verify(s.GetValidator(), text, s.GetSignature()) {
+			return nil, fmt.Errorf("the approval of %x is not signed by it", s.GetValidator())
+		}
+	}
+	return p, nil
+}
+
+// petitionLines say what a petition asks for, and who has approved it.
+func petitionLines(p *operatorv1.Petition) (lines []string) {
+	if v := p.GetVoid(); v != nil {
+		b := new(ledgerv1.SlashVoidBody)
+		_ = proto.Unmarshal(v.Body, b) // it was parsed
+		lines = append(lines, fmt.Sprintf("on %s, void the penalty of %x for job %s of %x", p.ChainId, b.Worker, b.Job, b.Orchestrator))
+	} else {
+		b := new(ledgerv1.ValidatorChangeBody)
+		_ = proto.Unmarshal(p.GetValidators().GetBody(), b) // it was parsed
+		lines = append(lines, fmt.Sprintf("on %s, make version %d of the validators:", p.ChainId, b.Version))
+		for _, v := range b.Add {
+			lines = append(lines, strings.TrimRight(fmt.Sprintf("  add %x %s %s", v.Key, v.Name, strings.Join(v.Addresses, " ")), " "))
+		}
+		for _, key := range b.Remove {
+			lines = append(lines, fmt.Sprintf("  remove %x", key))
+		}
+	}
+	_, approvals := petitionText(p)
+	for _, s := range approvals {
+		lines = append(lines, fmt.Sprintf("  approved by %x", s.Validator))
+	}
+	return lines
+}
+
+func writePetition(ctx context.Context, a *core.App, to string, p *operatorv1.Petition) error {
+	encoded, err := proto.Marshal(p)
+	if err != nil {
+		return err
+	}
+	if err := a.WriteOutput(ctx, to, encoded); err != nil || to == "-" {
+		return err
+	}
+	_, approvals := petitionText(p)
+	if a.JSON {
+		keys := []string{}
+		for _, s := range approvals {
+			keys = append(keys, core.Hex(s.Validator))
+		}
+		return a.PrintJSON(map[string]any{"file": to, "chain_id": p.ChainId, "asks": petitionLines(p), "approvals": keys})
+	}
+	return a.PrintLines(append(petitionLines(p), fmt.Sprintf("written to %s, %s", to, phrase.Count(len(approvals), "approval")))...)
+}

@@ -1,0 +1,89 @@
+package ledgercmd
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/ledger/claim"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+)
+
+// exportClaim writes the proof of having been cheated.
+func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *ledgerverify.Genesis, claims []*ledgerv1.Claim, rows []*ledgerverify.ReceiptRow) error {
+	switch n := len(claims); {
+	case n == 0:
+		if err := printReceipts(a, rows, true); err != nil {
+			return err
+		}
+		return core.Exitf(core.ExitRefused, "none of these receipts proves that this worker was cheated")
+	case n > 1:
+		return core.Usagef("%d of these receipts prove that this worker was cheated: name one with --job and --orchestrator", n)
+	}
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(claims[0])
+	if err != nil {
+		return err
+	}
+	v, err := claim.Check(claims[0], *root.LightClient())
+	if err != nil {
+		return err
+	}
+	if err := a.WriteOutput(ctx, f.to, encoded); err != nil || f.to == "-" {
+		return err
+	}
+	return showClaim(a, f.to, len(encoded), root, v)
+}
+
+// verifyClaim checks a proof of having been cheated with nothing but a genesis.
+func verifyClaim(a *core.App, f receiptFlags) error {
+	if f.genesis == "" || core.IsHex32(f.genesis) {
+		return core.Usagef("--verify needs --genesis FILE")
+	}
+	root, err := readGenesisFile(a, f.genesis)
+	if err != nil {
+		return err
+	}
+	encoded, err := a.ReadBinary(f.verify, claim.MaxBytes)
+	if err != nil {
+		return err
+	}
+	c, err := claim.Decode(encoded)
+	if err != nil {
+		return core.Exitf(core.ExitRefused, "%s is no claim: %w", f.verify, err)
+	}
+	v, err := claim.Check(c, *root.LightClient())
+	if err != nil {
+		return core.Exitf(core.ExitRefused, "%s proves nothing: %w", f.verify, err)
+	}
+	return showClaim(a, f.verify, len(encoded), root, v)
+}
+
+// showClaim says what a claim proves.
+func showClaim(a *core.App, name string, size int, root *ledgerverify.Genesis, v claim.Verdict) error {
+	paid := make([]string, len(v.Paid))
+	for i, key := range v.Paid {
+		paid[i] = hex.EncodeToString(key)
+	}
+	if a.JSON {
+		return a.PrintJSON(map[string]any{
+			"file": name, "bytes": size, "verdict": ledgerverify.VerdictCheated, "proven": true, "chain_id": v.Chain, "genesis": core.Hex(root.Hash[:]),
+			"orchestrator": core.Hex(v.Orchestrator), "worker": core.Hex(v.Worker), "job": v.Job, "slot": v.Slot, "token": v.Token,
+			"checksum": core.Hex(v.Checksum), "recorded_us": v.RecordedUs, "transaction": core.Hex(v.Transaction[:]), "block": core.Hex(v.Block[:]),
+			"height": v.Height, "time_us": v.TimeUs, "price": v.Price, "paid": paid,
+		})
+	}
+	pairs := []any{
+		"proven", "the worker was cheated", "worker", core.Hex(v.Worker), "by orchestrator", core.Hex(v.Orchestrator), "job", v.Job,
+		"its result", fmt.Sprintf("%x, recorded %s", v.Checksum, core.FormatTime(v.RecordedUs)),
+		"settled with it", fmt.Sprintf("block %d, %s, transaction %x", v.Height, core.FormatTime(v.TimeUs), v.Transaction),
+		"price", core.FormatMoney(v.Price),
+	}
+	for _, key := range paid {
+		pairs = append(pairs, "paid", key)
+	}
+	return a.PrintFields(append(pairs, "ledger", fmt.Sprintf("%s, which begins with %x", v.Chain, root.Hash), "file", fmt.Sprintf("%s, %s", name, core.FormatBytes(uint64(size))))...)
+}

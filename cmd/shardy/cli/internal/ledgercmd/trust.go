@@ -1,0 +1,63 @@
+package ledgercmd
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+)
+
+func genesisFlag(c *cobra.Command, to *string) {
+	c.Flags().StringVar(to, "genesis", "", "genesis file, or its hash, to hold the answers against (default: the context's)")
+}
+
+// root is the genesis that is trusted: of a file, or with a hash of which the orchestrator has the bytes. Nil: the flag is
+// empty, and the context has none.
+func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (*ledgerverify.Genesis, error) {
+	if given == "" {
+		r, err := a.ResolveSettings()
+		if err != nil {
+			return nil, err
+		}
+		given = r.Genesis.Value
+	}
+	switch {
+	case given == "":
+		return nil, nil
+	case !core.IsHex32(given):
+		return readGenesisFile(a, given)
+	}
+	root, err := ledgerverify.FetchGenesis(ctx, api)
+	if err != nil {
+		return nil, err
+	}
+	if got := core.Hex(root.Hash[:]); !strings.EqualFold(got, given) {
+		return nil, core.Exitf(core.ExitRefused, "the orchestrator's ledger begins with %s, not with %s", got, given)
+	}
+	return root, nil
+}
+
+// anyRoot is the genesis that is trusted, or else the one that the orchestrator claims.
+func anyGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (root *ledgerverify.Genesis, trusted bool, err error) {
+	if root, err = trustedGenesis(ctx, a, api, given); root != nil || err != nil {
+		return root, true, err
+	}
+	root, err = ledgerverify.FetchGenesis(ctx, api)
+	return root, false, err
+}
+
+func readGenesisFile(a *core.App, name string) (*ledgerverify.Genesis, error) {
+	encoded, err := a.ReadBinary(name, ledger.MaxGenesisBytes)
+	if err != nil {
+		return nil, err
+	}
+	root, err := ledgerverify.ParseGenesis(encoded)
+	if err != nil {
+		return nil, core.Exitf(core.ExitRefused, "%s: %w", name, err)
+	}
+	return root, nil
+}

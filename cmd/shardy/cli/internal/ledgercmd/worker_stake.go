@@ -1,0 +1,71 @@
+package ledgercmd
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+)
+
+// WorkerKeyFile is where a worker keeps its key unless it is told otherwise.
+func WorkerKeyFile() string {
+	dir, err := os.UserConfigDir()
+	if err != nil {
+		return "shardy-worker.key"
+	}
+	return filepath.Join(dir, "shardy", "worker.key")
+}
+
+func workerKeyFlag(c *cobra.Command, to *string) {
+	c.Flags().StringVar(to, "key-file", WorkerKeyFile(), "the worker's identity")
+}
+
+// workerFlags are those of a transaction that the worker signs.
+func (s *sending) workerFlags(c *cobra.Command) {
+	workerKeyFlag(c, &s.key)
+	s.otherFlags(c)
+}
+
+// WorkerCommands returns the subcommands of "shardy worker" that use the ledger.
+func WorkerCommands(a *core.App) []*cobra.Command {
+	return []*cobra.Command{workerStake(a), workerUnstake(a), workerBalance(a), workerReceipts(a)}
+}
+
+func workerStake(a *core.App) *cobra.Command {
+	return actAmount(a, &cobra.Command{
+		Use: "stake AMOUNT", Short: "Bind money of this worker's balance until its stake is this high",
+		Long:    "Stake raises what the worker earns and what a wrong result costs it. One that is that high stays as it is.\n" + core.AmountHelp,
+		Example: "  shardy worker stake 50",
+	}, (*sending).workerFlags, stakeAction)
+}
+
+func workerUnstake(a *core.App) *cobra.Command {
+	return actAmount(a, &cobra.Command{
+		Use: "unstake AMOUNT", Short: "Take money out of this worker's stake; it is free when the unbonding is over",
+		Long: core.AmountHelp, Example: "  shardy worker unstake 12.5",
+	}, (*sending).workerFlags, unstakeAction)
+}
+
+func workerBalance(a *core.App) *cobra.Command {
+	var file, genesis string
+	c := &cobra.Command{
+		Use: "balance", Short: "Show this worker's account on the ledger", Args: cobra.NoArgs, Example: "  shardy worker balance --genesis lab.genesis",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			key, err := core.LoadSigner(file)
+			if err != nil {
+				return err
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			return showBalance(ctx, a, api, core.PublicKey(key), genesis)
+		}),
+	}
+	workerKeyFlag(c, &file)
+	genesisFlag(c, &genesis)
+	return c
+}

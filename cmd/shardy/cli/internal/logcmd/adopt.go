@@ -1,0 +1,90 @@
+package logcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/events/blobs"
+)
+
+// adopted is what log adopt prints with --json.
+type adopted struct {
+	Deployment string `json:"deployment"`
+	Shorter    bool   `json:"shorter"`
+}
+
+func logAdopt(a *core.App) *cobra.Command {
+	var from Flags
+	c := &cobra.Command{
+		Use: "adopt", Short: "Accept a log that was restored from a backup, or a blob store that was replaced", Args: cobra.NoArgs,
+		Long: "An orchestrator refuses a log that lacks events that it has seen, and a blob store without the deployment's identity.\n" +
+			"Adopt makes the data directory and the blob store accept the log as it is now. Stop the orchestrators first, and run\n" +
+			"it for the data directory of each. It refuses an empty log, and the directory or blob store of another deployment.",
+		Example: "  shardy log adopt --data-dir /var/lib/shardy\n" +
+			"  shardy log adopt --data-dir /var/lib/shardy --log 'esdb://127.0.0.1:2113?tls=false' --blobs /mnt/blobs",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			res, err := adopt(ctx, from)
+			if err != nil {
+				return err
+			}
+			tree := filepath.Join(from.Dir, "tree")
+			if _, err := os.Stat(tree); err == nil && res.Shorter {
+				a.LogLine("The log has lost events. If a signed checkpoint covers them, no new checkpoint is signed until you move " +
+					tree + " elsewhere. Do not move it if this deployment is on a ledger.")
+			}
+			if a.JSON {
+				return a.PrintJSON(adopted{res.ID.String(), res.Shorter})
+			}
+			return a.PrintFields("deployment", res.ID, "log", "adopted")
+		}),
+	}
+	DataDirFlag(c, &from.Dir)
+	storeFlags(c, &from)
+	return c
+}
+
+// storeFlags name the stores that are not in the data directory.
+func storeFlags(c *cobra.Command, to *Flags) {
+	c.Flags().StringVar(&to.URI, "log", "", "remote log, as for serve, for example esdb://127.0.0.1:2113?tls=false (default: the data directory's)")
+	c.Flags().StringVar(&to.Blobs, "blobs", "", "blob store, as --blob-url of serve (default: the data directory's)")
+}
+
+// openStores opens a deployment's log and bucket. The caller closes both.
+func openStores(ctx context.Context, from Flags, bucket string) (s deployment.Stores, err error) {
+	if err := deployment.RefuseBackup(from.Dir); err != nil {
+		return s, core.Exitf(core.ExitRefused, "%w", err)
+	}
+	s.Dir = from.Dir
+	if from.URI != "" {
+		s.Guard = deployment.NewGuard()
+		s.Log, err = OpenRemote(ctx, from.URI, s.Guard)
+	} else if err = deployment.RefuseNewLog(from.Dir); err == nil {
+		s.Log, err = OpenLog(from.Dir)
+	}
+	if err != nil {
+		return s, err
+	}
+	if s.Bucket, err = blobs.Open(ctx, bucket, blobs.Options{Log: s.Log}); err != nil {
+		return s, errors.Join(err, s.Log.Close())
+	}
+	return s, nil
+}
+
+func adopt(ctx context.Context, from Flags) (res deployment.Adopted, err error) {
+	if _, err := os.Stat(from.Dir); err != nil {
+		return res, err
+	}
+	s, err := openStores(ctx, from, cmp.Or(from.Blobs, deployment.BlobDir(from.Dir)))
+	if err != nil {
+		return res, err
+	}
+	defer func() { err = errors.Join(err, s.Bucket.Close(), s.Log.Close()) }()
+	return s.Adopt(ctx)
+}

@@ -1,0 +1,117 @@
+package logcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/pebblelog"
+)
+
+func Command(a *core.App) *cobra.Command {
+	c := &cobra.Command{Use: "log", Short: "Look after the event log of a data folder (the orchestrator must be stopped)"}
+	c.AddCommand(logFsck(a), logBackup(a), logSweep(a), logArchive(a), logAdopt(a))
+	return c
+}
+
+// logDir is where the log of a data directory or of a backup is.
+func LogDir(dataDir string) string {
+	if deployment.IsBackup(dataDir) {
+		return dataDir
+	}
+	return deployment.LogDir(dataDir)
+}
+
+// needLog refuses a data folder without a log: opening it would make one.
+func needLog(dataDir string) error {
+	if _, err := os.Stat(LogDir(dataDir)); err != nil {
+		return core.Exitf(core.ExitNotFound, "no event log in %s: %w", dataDir, err)
+	}
+	return nil
+}
+
+// openLog opens the log of a data folder.
+func OpenLog(dataDir string) (*pebblelog.Log, error) {
+	if err := needLog(dataDir); err != nil {
+		return nil, err
+	}
+	return pebblelog.Open(LogDir(dataDir), pebblelog.Options{Logger: slog.New(slog.DiscardHandler)})
+}
+
+func DataDirFlag(c *cobra.Command, to *string) {
+	c.Flags().StringVar(to, "data-dir", "", "data folder of the orchestrator")
+	if err := c.MarkFlagRequired("data-dir"); err != nil {
+		panic(err) // the flag was defined one line above
+	}
+}
+
+// checked is what log fsck prints with --json.
+type checked struct {
+	Clean    bool   `json:"clean"`
+	Events   uint64 `json:"events"` // up to the first damage, like the other figures
+	Streams  uint64 `json:"streams"`
+	Blobs    uint64 `json:"blobs"`
+	Head     uint64 `json:"head"`
+	Unsealed uint64 `json:"unsealed"`
+	Damage   string `json:"damage,omitempty"`
+}
+
+func logFsck(a *core.App) *cobra.Command {
+	var dir string
+	c := &cobra.Command{
+		Use: "fsck", Short: "Read the whole log and hold it against its format; changes nothing", Args: cobra.NoArgs,
+		Example: "  shardy log fsck --data-dir /var/lib/shardy",
+		RunE: a.RunE(func(context.Context, []string) error {
+			if err := needLog(dir); err != nil {
+				return err
+			}
+			r, err := pebblelog.Fsck(LogDir(dir))
+			if err != nil && !errors.Is(err, events.ErrCorrupt) {
+				return err
+			}
+			res := checked{Clean: err == nil, Events: r.Events, Streams: r.Streams, Blobs: r.Blobs, Head: uint64(r.Head), Unsealed: r.Unsealed}
+			if err != nil {
+				res.Damage = err.Error()
+			}
+			if a.JSON {
+				return errors.Join(a.PrintJSON(res), err)
+			}
+			perr := a.PrintFields("events", fmt.Sprintf("%d of %d streams, head %d", res.Events, res.Streams, res.Head),
+				"blobs", res.Blobs, "unsealed", res.Unsealed)
+			return errors.Join(perr, err)
+		}),
+	}
+	DataDirFlag(c, &dir)
+	return c
+}
+
+func logBackup(a *core.App) *cobra.Command {
+	var dir string
+	c := &cobra.Command{
+		Use: "backup FOLDER", Short: "Copy the event log into a new directory", Args: cobra.ExactArgs(1),
+		Long: "Backup copies the event log with the content up to 64 KiB. Copy the blob store and the *.key files separately.\n" +
+			"The audit commands and log fsck take the backup as --data-dir. To restore it, copy it to DIR/log and run log adopt.",
+		Example: "  shardy log backup /backup/2026-11-22 --data-dir /var/lib/shardy",
+		RunE: a.RunE(func(ctx context.Context, args []string) (err error) {
+			log, err := OpenLog(dir)
+			if err != nil {
+				return err
+			}
+			err = log.Backup(ctx, args[0])
+			if cerr := log.Close(); err == nil {
+				err = cerr
+			}
+			return workcmd.ReportDone(a, err, args[0], "written")
+		}),
+	}
+	DataDirFlag(c, &dir)
+	return c
+}

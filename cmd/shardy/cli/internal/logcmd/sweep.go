@@ -1,0 +1,150 @@
+package logcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/projections"
+)
+
+// swept is what log sweep prints with --json.
+type swept struct {
+	Kept         int   `json:"kept"`
+	Removed      int   `json:"removed"`
+	RemovedBytes int64 `json:"removed_bytes"`
+	Leftovers    int   `json:"leftovers"`
+	Named        int   `json:"named"`
+	DryRun       bool  `json:"dry_run"`
+}
+
+func logSweep(a *core.App) *cobra.Command {
+	var from Flags
+	var age time.Duration
+	var dry bool
+	c := &cobra.Command{
+		Use: "sweep", Short: "Remove content that no fact names", Args: cobra.NoArgs,
+		Long: "Sweep reads the whole log for the names of content, and removes all other content that is old enough: unused uploads\n" +
+			"and late results. With --data-dir alone, the process that uses the directory must be stopped. With --log, orchestrators\n" +
+			"may keep running, and only the blob store is swept: small content on a Shardy log server is swept in that server's\n" +
+			"data directory. Nothing is removed if the log is not the current log of this blob store, has records of a newer\n" +
+			"version, or names a manifest that is missing.",
+		Example: "  shardy log sweep --data-dir /var/lib/shardy --older-than 24h --dry-run\n" +
+			"  shardy log sweep --log 'esdb://127.0.0.1:2113?tls=false' --blobs /mnt/blobs",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			if age <= 0 {
+				return core.Usagef("--older-than %s: must be positive", age)
+			}
+			s, err := sweep(ctx, a, from, age, dry)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(s)
+			}
+			verb := "removed"
+			if dry {
+				verb = "would be removed"
+			}
+			return a.PrintFields("kept", fmt.Sprintf("%d blobs", s.Kept), verb, fmt.Sprintf("%d blobs, %d bytes", s.Removed, s.RemovedBytes),
+				"leftovers of uploads", s.Leftovers)
+		}),
+	}
+	c.Flags().StringVar(&from.Dir, "data-dir", "", "data directory of the orchestrator or of the log server")
+	storeFlags(c, &from)
+	c.Flags().DurationVar(&age, "older-than", 24*time.Hour, "minimum age of removed content; keep it above the longest time between an upload and the submission that uses it")
+	c.Flags().BoolVar(&dry, "dry-run", false, "count, and remove nothing")
+	return c
+}
+
+// sweptBucket is the bucket that the flags name.
+func sweptBucket(from Flags) (at string, none bool, err error) {
+	switch {
+	case !from.IsSet():
+		return "", false, core.Usagef("which log? give --data-dir or --log")
+	case from.Blobs != "":
+		return from.Blobs, false, nil
+	case from.Dir == "":
+		return "", false, core.Usagef("--log needs --blobs or --data-dir to find the blob store")
+	}
+	at = deployment.BlobDir(from.Dir)
+	_, err = os.Stat(at)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && from.URI == "":
+		return "mem://", true, nil // only the content in the log is swept
+	case err != nil:
+		return "", false, fmt.Errorf("no blob store in the data directory; name it with --blobs: %w", err)
+	}
+	return at, false, nil
+}
+
+// sweep holds an embedded log open all the while, so that no orchestrator can start.
+func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry bool) (res swept, err error) {
+	at, none, err := sweptBucket(from)
+	if err != nil {
+		return res, err
+	}
+	s, err := openStores(ctx, from, at)
+	if err != nil {
+		return res, err
+	}
+	store := s.Bucket
+	defer func() { err = errors.Join(err, store.Close(), s.Log.Close()) }()
+	if none {
+		s.Bucket = nil
+	}
+	identified, err := s.Verify(ctx)
+	if err != nil {
+		return res, err
+	}
+	if !identified && from.URI != "" {
+		return res, core.Exitf(core.ExitRefused, "the log has no deployment identity, so it may not be the log of this blob store. %s", identifyFirst)
+	}
+	begin := time.Now()
+	named, err := projections.References(ctx, s.Log, store)
+	if err != nil {
+		return res, err
+	}
+	if !identified {
+		if err := refuseNewerContent(ctx, s.Log, store, named); err != nil {
+			return res, err
+		}
+	}
+	if _, staged := s.Log.(events.Stager); staged && from.URI != "" {
+		a.LogLine("Content up to 64 KiB is on the log server and is not swept. To sweep it, stop the server and give its directory as --data-dir.")
+	}
+	do := store.Sweep
+	if dry {
+		do = store.Orphans
+	}
+	done, err := do(ctx, named.Has, age+time.Since(begin)) // the age counts from the moment at which the names were complete
+	return swept{
+		Kept: done.Kept, Removed: done.Removed, RemovedBytes: done.Bytes, Leftovers: done.Leftovers, Named: len(named), DryRun: dry,
+	}, err
+}
+
+const identifyFirst = "Start the orchestrator once with this version and its usual flags, which records the identity, and sweep then"
+
+// refuseNewerContent protects a bucket without an identity. An earlier release left the embedded log behind when a data
+// directory moved to a remote log, and content that is newer than the log's last event may be the remote log's.
+func refuseNewerContent(ctx context.Context, log events.Log, store *blobs.Store, named projections.BlobSet) error {
+	last, err := deployment.LastEvent(ctx, log, 0)
+	if err != nil {
+		return err
+	}
+	key, err := store.UnwantedSince(ctx, named.Has, last.Time)
+	if err != nil || key == "" {
+		return err
+	}
+	return core.Exitf(core.ExitRefused, "the log has no deployment identity, and the blob %s is newer than its last event, so another log may be "+
+		"using this blob store. %s", key, identifyFirst)
+}

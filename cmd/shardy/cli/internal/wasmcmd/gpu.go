@@ -1,0 +1,71 @@
+package wasmcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+)
+
+func GPUCommand(a *core.App) *cobra.Command {
+	c := &cobra.Command{Use: "gpu", Short: "Check, run and measure kernels: compute shaders that graphics cards and CPUs compute alike"}
+	c.AddCommand(gpuLint(a), gpuRun(a), gpuBench(a))
+	return c
+}
+
+// lintedKernel is what gpu lint prints with --json.
+type lintedKernel struct {
+	Name        string        `json:"name"`
+	Cost        uint64        `json:"cost"`
+	InputBytes  int           `json:"input_bytes"`
+	OutputBytes int           `json:"output_bytes"`
+	MemoryBytes uint64        `json:"memory_bytes"`
+	Passes      []kernel.Pass `json:"passes"`
+	Shader      string        `json:"shader"`
+}
+
+func gpuLint(a *core.App) *cobra.Command {
+	var shader bool
+	c := &cobra.Command{
+		Use: "lint FILE", Short: "Say whether a kernel could be admitted, and what it costs", Args: cobra.ExactArgs(1),
+		Example: "  shardy gpu lint primes.wgsl",
+		RunE: a.RunE(func(_ context.Context, args []string) error {
+			text, err := a.ReadInput(args[0], kernel.MaxBytes+1)
+			if err != nil {
+				return err
+			}
+			k, err := workcmd.ParseKernel(args[0], text)
+			if err != nil {
+				return err
+			}
+			_, twin, _ := k.Twin()
+			name, plan := wasm.Name(twin), k.Plan()
+			l := lintedKernel{
+				Name: core.Hex(name[:]), Cost: k.Cost(), InputBytes: k.Input(), OutputBytes: k.Output(), MemoryBytes: k.Memory(),
+				Passes: plan.Passes, Shader: plan.Shader,
+			}
+			if a.JSON {
+				return a.PrintJSON(l)
+			}
+			if shader {
+				return a.PrintLines(strings.Split(strings.TrimSuffix(l.Shader, "\n"), "\n")...)
+			}
+			facts := []any{
+				"name", l.Name, "cost", fmt.Sprintf("%d fuel", l.Cost), "input", core.FormatBytes(uint64(l.InputBytes)),
+				"output", core.FormatBytes(uint64(l.OutputBytes)), "memory", core.FormatBytes(l.MemoryBytes),
+			}
+			for i, p := range l.Passes {
+				facts = append(facts, fmt.Sprintf("pass %d", i+1), fmt.Sprintf("%d x %d x %d workgroups", p.Groups[0], p.Groups[1], p.Groups[2]))
+			}
+			return a.PrintFields(facts...)
+		}),
+	}
+	c.Flags().BoolVar(&shader, "shader", false, "print the shader that graphics cards get")
+	return c
+}

@@ -1,0 +1,40 @@
+package wasmcmd
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+)
+
+// TestSpotCheck gives results to a spot check as if a card had computed them: the right one, and one with a single wrong bit in a
+// word of each workgroup.
+func TestSpotCheck(t *testing.T) {
+	text, err := os.ReadFile("../../../../../actors/admission/kernel/testdata/tiles.wgsl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	k, err := kernel.Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	input := bytes.Repeat([]byte{3, 1, 4, 1, 5, 9, 2, 6}, k.Input()/8)
+	right, err := runTwin(t.Context(), k, input)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if groups, agrees, err := spotCheck(t.Context(), k, input, right, 5); err != nil || !agrees || groups < 1 || groups > 5 {
+		t.Errorf("the right result: %v after %d workgroups, %v", agrees, groups, err)
+	}
+	wrong := slices.Clone(right)
+	for row := 0; row < 256; row += 16 {
+		for column := 0; column < 256; column += 16 {
+			wrong[(row*256+column)*4] ^= 1
+		}
+	}
+	if _, agrees, err := spotCheck(t.Context(), k, input, wrong, 1); err != nil || agrees {
+		t.Errorf("a wrong result: %v, %v", agrees, err)
+	}
+}

@@ -1,0 +1,264 @@
+package wasmcmd
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+func WasmCommand(a *core.App) *cobra.Command {
+	c := &cobra.Command{Use: "wasm", Short: "Check, run and measure a module on this machine"}
+	c.AddCommand(wasmLint(a), wasmRun(a), wasmBench(a))
+	return c
+}
+
+// linted is what wasm lint prints with --json.
+type linted struct {
+	Original     string `json:"original"`
+	Name         string `json:"name"`
+	Class        string `json:"class"`
+	MemoryBytes  uint64 `json:"memory_bytes"`
+	Functions    int    `json:"functions"`
+	Loops        int    `json:"loops"`
+	Instructions int    `json:"instructions"`
+	CallDepth    int    `json:"call_depth"`
+	SIMD         bool   `json:"simd"`
+	Size         int    `json:"size"`
+	Rewritten    int    `json:"rewritten"`
+	Rewriter     uint32 `json:"rewriter"`
+}
+
+// prepare lints a module and rewrites it as admission does.
+func prepare(a *core.App, file string, p *workcmd.ProgramFlags) (original, rewritten []byte, l linted, err error) {
+	if original, err = a.ReadInput(file, workcmd.MaxModule); err != nil {
+		return nil, nil, l, err
+	}
+	if original, err = workcmd.BindProgram(a, file, original, p); err != nil {
+		return nil, nil, l, err
+	}
+	form, err := link.Prepare(original, false)
+	if err != nil {
+		return nil, nil, l, core.Exitf(core.ExitRefused, "%s: %w", file, err)
+	}
+	info, rewritten := form.Info, form.Metered
+	first, second := wasm.Name(original), wasm.Name(rewritten)
+	return original, rewritten, linted{
+		Original: core.Hex(first[:]), Name: core.Hex(second[:]), Class: classNames[info.Class],
+		MemoryBytes: uint64(info.MemoryPages) << 16, Functions: info.Functions, Loops: info.Loops,
+		Instructions: info.Instructions, CallDepth: info.CallDepth, SIMD: info.SIMD,
+		Size: len(original), Rewritten: len(rewritten), Rewriter: wasm.RewriterVersion,
+	}, nil
+}
+
+var classNames = map[wasm.Class]string{wasm.Integer: "integer", wasm.Float: "float", wasm.FloatVector: "vector"}
+
+func wasmLint(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "lint FILE", Short: "Say whether a module could be admitted, and as what", Args: cobra.ExactArgs(1),
+		Example: "  shardy wasm lint primes.wasm",
+		RunE: a.RunE(func(_ context.Context, args []string) error {
+			_, _, l, err := prepare(a, args[0], &workcmd.ProgramFlags{})
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(l)
+			}
+			return a.PrintFields("name", l.Name, "original", l.Original, "class", l.Class, "memory", core.FormatBytes(l.MemoryBytes),
+				"functions", l.Functions, "loops", l.Loops, "instructions", l.Instructions, "call depth", l.CallDepth,
+				"size", fmt.Sprintf("%s, rewritten %s", core.FormatBytes(uint64(l.Size)), core.FormatBytes(uint64(l.Rewritten))))
+		}),
+	}
+}
+
+// localRun is one run of a module in a sandbox child.
+type localRun struct {
+	workcmd.ProgramFlags
+	file, input string
+	fuel        uint64
+	limit       time.Duration
+	interpreter bool
+	engine      string
+}
+
+// EngineFlag lets people choose what computes.
+func EngineFlag(c *cobra.Command, engine *string) {
+	c.Flags().StringVar(engine, "engine", sandbox.Engines()[0],
+		"what computes: wazero, or wasmtime in a binary built with -tags wasmtime; the results are the same")
+}
+
+func (r *localRun) flags(c *cobra.Command) {
+	r.ProgramFlags.AddFlags(c)
+	c.Flags().StringVar(&r.input, "input", "-", "file with the input, - for stdin")
+	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "fuel limit")
+	c.Flags().DurationVar(&r.limit, "run-timeout", time.Minute, "kill the sandbox after this time")
+	EngineFlag(c, &r.engine)
+	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "run in the interpreter, some 300 times slower")
+}
+
+// open starts a sandbox with the module loaded.
+func openSandbox(ctx context.Context, a *core.App, r *localRun) (*sandbox.Sandbox, sandbox.Task, error) {
+	_, rewritten, l, err := prepare(a, r.file, &r.ProgramFlags)
+	if err != nil {
+		return nil, sandbox.Task{}, err
+	}
+	input, err := a.ReadInput(r.input, 64<<20)
+	if err != nil {
+		return nil, sandbox.Task{}, err
+	}
+	box, err := sandbox.New(sandbox.Config{Engine: r.engine, RunTimeout: r.limit, MaxModuleMemory: max(l.MemoryBytes, 1<<26)})
+	if err != nil {
+		return nil, sandbox.Task{}, core.Usage(err)
+	}
+	name := sha256.Sum256(rewritten)
+	if err := box.Load(ctx, name, rewritten); err != nil {
+		box.Close()
+		return nil, sandbox.Task{}, core.Exitf(core.ExitRefused, "%s: %w", r.file, err)
+	}
+	return box, sandbox.Task{Module: name, Shared: workcmd.SharedData(&r.SharedData), Input: input, FuelLimit: r.fuel, Timeout: r.limit, Interpreter: r.interpreter}, nil
+}
+
+// outcome is what wasm run prints with --json.
+type outcome struct {
+	Status      string  `json:"status"`
+	Fuel        uint64  `json:"fuel"`
+	Seconds     float64 `json:"seconds"`
+	InputBytes  int     `json:"input_bytes"`
+	OutputBytes int     `json:"output_bytes"`
+	Output      string  `json:"output_sha256"`
+	Detail      string  `json:"detail,omitempty"`
+}
+
+func wasmRun(a *core.App) *cobra.Command {
+	var r localRun
+	var to string
+	c := &cobra.Command{
+		Use: "run FILE", Short: "Run a module over one input in a sandbox", Args: cobra.ExactArgs(1),
+		Example: "  shardy wasm run primes.wasm --input chunk.bin --output out.bin",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			r.file = args[0]
+			if a.JSON && to == "-" {
+				to = ""
+			}
+			box, task, err := openSandbox(ctx, a, &r)
+			if err != nil {
+				return err
+			}
+			defer box.Close()
+			begin := time.Now()
+			res, err := box.Run(ctx, task)
+			if err != nil {
+				return err
+			}
+			sum := sha256.Sum256(res.Output)
+			o := outcome{
+				Status: res.Status.String(), Fuel: res.FuelUsed, Seconds: time.Since(begin).Seconds(), Detail: res.Detail,
+				InputBytes: len(task.Input), OutputBytes: len(res.Output), Output: core.Hex(sum[:]),
+			}
+			return finishRun(ctx, a, o, res, to)
+		}),
+	}
+	r.flags(c)
+	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
+	return c
+}
+
+func finishRun(ctx context.Context, a *core.App, o outcome, res sandbox.Result, to string) error {
+	if res.Status == sandbox.OK && to != "" {
+		out, err := a.OpenOutput(ctx, to)
+		if err != nil {
+			return err
+		}
+		if err := out.Finish(core.WriteAll(out, res.Output)); err != nil {
+			return err
+		}
+	}
+	if a.JSON {
+		if err := a.PrintJSON(o); err != nil {
+			return err
+		}
+	}
+	a.Logf("%s: %d fuel, %.3f s, %d bytes, sha256 %s", o.Status, o.Fuel, o.Seconds, o.OutputBytes, o.Output)
+	workcmd.PrintStderr(a, res.Errors)
+	if res.Status != sandbox.OK {
+		return core.Exitf(core.ExitFailed, "the module ended with %s: %s", o.Status, o.Detail)
+	}
+	return nil
+}
+
+// measured is what wasm bench prints with --json.
+type measured struct {
+	Runs       int     `json:"runs"`
+	Fuel       uint64  `json:"fuel"`
+	MedianMs   float64 `json:"median_ms"`
+	FastestMs  float64 `json:"fastest_ms"`
+	SlowestMs  float64 `json:"slowest_ms"`
+	FuelPerMs  float64 `json:"fuel_per_ms"`
+	OutputSize int     `json:"output_bytes"`
+}
+
+func wasmBench(a *core.App) *cobra.Command {
+	var r localRun
+	var runs int
+	c := &cobra.Command{
+		Use: "bench FILE", Short: "Measure a module over one input in a sandbox", Args: cobra.ExactArgs(1),
+		Example: "  shardy wasm bench primes.wasm --input chunk.bin --runs 20",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			if runs < 1 || runs > 100_000 {
+				return core.Usagef("--runs %d: want 1 to 100,000", runs)
+			}
+			r.file = args[0]
+			box, task, err := openSandbox(ctx, a, &r)
+			if err != nil {
+				return err
+			}
+			defer box.Close()
+			m, err := bench(ctx, box, task, runs)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(m)
+			}
+			return a.PrintFields("runs", m.Runs, "fuel", m.Fuel, "median", fmt.Sprintf("%.3f ms", m.MedianMs),
+				"fastest", fmt.Sprintf("%.3f ms", m.FastestMs), "slowest", fmt.Sprintf("%.3f ms", m.SlowestMs),
+				"rate", fmt.Sprintf("%.0f fuel/ms", m.FuelPerMs))
+		}),
+	}
+	r.flags(c)
+	c.Flags().IntVar(&runs, "runs", 10, "how often to run it, after one run to warm up")
+	return c
+}
+
+func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs int) (measured, error) {
+	m := measured{Runs: runs}
+	took := make([]float64, 0, runs)
+	for i := range runs + 1 {
+		begin := time.Now()
+		res, err := box.Run(ctx, task)
+		if err != nil {
+			return m, err
+		}
+		if res.Status != sandbox.OK {
+			return m, core.Exitf(core.ExitFailed, "the module ended with %s: %s", res.Status, res.Detail)
+		}
+		if i > 0 {
+			took = append(took, float64(time.Since(begin).Microseconds())/1000)
+		}
+		m.Fuel, m.OutputSize = res.FuelUsed, len(res.Output)
+	}
+	slices.Sort(took)
+	m.FastestMs, m.MedianMs, m.SlowestMs = took[0], took[len(took)/2], took[len(took)-1]
+	m.FuelPerMs = float64(m.Fuel) / max(m.MedianMs, 0.001)
+	return m, nil
+}

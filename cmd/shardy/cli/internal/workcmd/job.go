@@ -1,0 +1,401 @@
+package workcmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+func JobCommand(a *core.App) *cobra.Command {
+	c := &cobra.Command{Use: "job", Short: "Submit, follow and read single jobs"}
+	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobExplain(a), jobResult(a))
+	return c
+}
+
+// workFlags are the flags that say how work is to be done.
+type WorkFlags struct {
+	Fuel       uint64
+	Tier       uint32
+	Memory     uint64
+	priority   int32
+	tenant     string
+	kind       string
+	redundancy uint32
+	maxWrong   uint32
+	value      uint32
+	inTurn     bool
+	maxOutput  uint64
+	labels     []string
+	requestID  string
+}
+
+func (w *WorkFlags) AddFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "fuel that a chunk may use")
+	f.Uint32Var(&w.Tier, "min-tier", 0, "least tier of the workers, 1 to 3 (0: as deployed)")
+	f.Uint64Var(&w.Memory, "min-memory", 0, "least memory of the workers, in bytes")
+	f.Int32Var(&w.priority, "priority", 0, "-100 to 100, higher first")
+	f.StringVar(&w.tenant, "tenant", "", "whose work it is (default: the token's only tenant)")
+	f.StringVar(&w.kind, "kind", "", "standard or stress")
+	f.Uint32Var(&w.redundancy, "redundancy", 0, "replicas to begin with, at least the deployment's")
+	f.Uint32Var(&w.maxWrong, "max-wrong-per-million", 0, "wrong results that may be accepted, at most the deployment's")
+	f.Uint32Var(&w.value, "value", 0, "what a wrong result counts for against that, 1 to 1000")
+	f.BoolVar(&w.inTurn, "in-turn", false, "place a replica when the result before it is in: slower, and harder to collude on")
+	f.Uint64Var(&w.maxOutput, "max-output", 0, "most bytes of an output (0: the deployment's limit)")
+	f.StringArrayVar(&w.labels, "label", nil, "KEY=VALUE, may be repeated")
+	f.StringVar(&w.requestID, "request-id", "", "idempotency key: a repeat answers with the first id")
+}
+
+func (w *WorkFlags) spec(module []byte) (*eventv1.JobSpec, error) {
+	kind, err := core.ParseEnum[eventv1.JobKind]("kind", w.kind)
+	if err != nil {
+		return nil, err
+	}
+	spec := &eventv1.JobSpec{
+		Module: module, FuelLimit: w.Fuel, MinTier: w.Tier, MinMemoryBytes: w.Memory, Priority: w.priority, Kind: kind,
+		Tenant: w.tenant, Output: &eventv1.OutputSpec{MaxBytes: w.maxOutput},
+	}
+	for _, l := range w.labels {
+		key, value, ok := strings.Cut(l, "=")
+		if !ok {
+			return nil, core.Usagef("--label %q: want KEY=VALUE", l)
+		}
+		spec.Labels = append(spec.Labels, &eventv1.Label{Key: key, Value: value})
+	}
+	return spec, nil
+}
+
+func (w *WorkFlags) overrides() *operatorv1.PolicyOverrides {
+	o := &operatorv1.PolicyOverrides{
+		Redundancy: w.redundancy, MaxWrongPerMillion: w.maxWrong, Value: w.value, InTurn: w.inTurn,
+	}
+	if proto.Equal(o, &operatorv1.PolicyOverrides{}) {
+		return nil
+	}
+	return o
+}
+
+// stagePolicy says the same of a pipeline's stage.
+func (w *WorkFlags) stagePolicy() *eventv1.JobPolicy {
+	o := w.overrides()
+	if o == nil {
+		return nil
+	}
+	return &eventv1.JobPolicy{
+		Redundancy: o.Redundancy, MaxWrongPerMillion: o.MaxWrongPerMillion, Value: o.Value, InTurn: o.InTurn,
+	}
+}
+
+func jobSubmit(a *core.App) *cobra.Command {
+	var w WorkFlags
+	var input string
+	var wait bool
+	c := &cobra.Command{
+		Use: "submit MODULE", Short: "Submit one job: an admitted module and its input", Args: cobra.ExactArgs(1),
+		Example: "  shardy job submit 3f9a2c --input chunk.bin --wait",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			payload, err := a.ReadInput(input, MaxInput)
+			if err != nil {
+				return err
+			}
+			module, err := api.ResolveModule(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			spec, err := w.spec(module)
+			if err != nil {
+				return err
+			}
+			spec.RequestId = api.Addresses.RequestID(w.requestID)
+			id, err := submitOne(ctx, api, &operatorv1.NewJob{Spec: spec, Payload: payload, Overrides: w.overrides()})
+			if err != nil {
+				return err
+			}
+			if wait {
+				return watchJobs(ctx, a, api, []string{id})
+			}
+			if a.JSON {
+				return a.PrintJSON(map[string]string{"id": id})
+			}
+			return a.PrintLine("%s", id)
+		}),
+	}
+	c.Flags().StringVar(&input, "input", "-", "file with the input, - for stdin")
+	c.Flags().BoolVar(&wait, "wait", false, "wait for the verdict")
+	w.AddFlags(c)
+	return c
+}
+
+const MaxInput = 16 << 20
+
+func submitOne(ctx context.Context, api *core.Client, job *operatorv1.NewJob) (string, error) {
+	res, err := api.SubmitJobs(ctx, &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{job}})
+	if err != nil {
+		return "", err
+	}
+	if len(res.Jobs) != 1 {
+		return "", core.Exitf(core.ExitFailed, "the orchestrator answered for %d jobs, not 1", len(res.Jobs))
+	}
+	if r := res.Jobs[0]; r.Code != 0 {
+		return "", core.RejectedJobError(r)
+	}
+	return res.Jobs[0].Id, nil
+}
+
+func jobList(a *core.App) *cobra.Command {
+	var p core.Paging
+	var state, tenant, pipeline, kind string
+	c := &cobra.Command{
+		Use: "list", Short: "List jobs", Args: cobra.NoArgs, Example: "  shardy job list --state dead_lettered --json",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			s, err := core.ParseEnum[operatorv1.JobState]("state", state)
+			if err != nil {
+				return err
+			}
+			k, err := core.ParseEnum[eventv1.JobKind]("kind", kind)
+			if err != nil {
+				return err
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*operatorv1.JobRow, string, error) {
+				res, err := api.ListJobs(ctx, &operatorv1.ListJobsRequest{
+					State: s, Tenant: tenant, Pipeline: pipeline, Kind: k, PageSize: size, PageToken: token,
+				})
+				return res.GetJobs(), res.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return core.PrintList(a, "jobs", rows, next, "ID STATE KIND TENANT PIPELINE SUBMITTED BECAUSE", func(j *operatorv1.JobRow) []any {
+				because := ""
+				switch {
+				case j.DeadLetter != 0:
+					because = core.EnumName(j.DeadLetter)
+				case j.Basis != 0:
+					because = core.EnumName(j.Basis)
+				}
+				return []any{j.Id, core.EnumName(j.State), core.EnumName(j.Kind), j.Tenant, j.Pipeline, core.FormatTime(j.SubmittedUs), because}
+			})
+		}),
+	}
+	p.AddFlags(c)
+	c.Flags().StringVar(&state, "state", "", "open, verified, dead_lettered, cancelled or discarded")
+	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's")
+	c.Flags().StringVar(&pipeline, "pipeline", "", "only this pipeline's")
+	c.Flags().StringVar(&kind, "kind", "", "standard, stress or lite_test")
+	return c
+}
+
+func jobDescribe(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "describe JOB", Short: "Show a job with its slots and results", Args: cobra.ExactArgs(1),
+		Example: "  shardy job describe 01k9x2",
+		RunE: core.RunWithID(a, (*core.Client).ResolveJob, func(ctx context.Context, api *core.Client, id string) error {
+			res, err := api.GetJob(ctx, &operatorv1.GetJobRequest{Id: id})
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintMessage(res.Job)
+			}
+			return describeJob(a, res.Job)
+		}),
+	}
+}
+
+func describeJob(a *core.App, j *operatorv1.Job) error {
+	err := a.PrintFields("job", j.Id, "state", core.EnumName(j.State), "kind", core.EnumName(j.Spec.GetKind()), "tenant", j.Spec.GetTenant(),
+		"pipeline", j.Spec.GetPipeline(), "module", core.Hex(j.Spec.GetModule()),
+		"input", fmt.Sprintf("%s, %x", core.FormatBytes(j.Spec.GetInput().GetSize()), j.Spec.GetInput().GetSha256()),
+		"fuel limit", j.Spec.GetFuelLimit(), "submitted", core.FormatTime(j.SubmittedUs), "decided", core.FormatTime(j.DecidedUs),
+		"round and wave", fmt.Sprintf("%d, %d", j.Round, j.Wave),
+		"verdict", verdictText(j.State, j.Verdict, j.DeadLetter), "replaces", j.Spec.GetReplaces(),
+		"replaced by", j.ReplacedBy, "ended by", j.EndedBy, "because", j.EndedReason)
+	if err != nil {
+		return err
+	}
+	a.PrintBlankLine()
+	return a.PrintTable("SLOT STATE ATTEMPT WORKER DETAIL", func(row func(...any)) {
+		for _, s := range j.Slots {
+			row(s.Slot, s.State, s.Attempt, core.Hex(s.Worker), s.Detail)
+		}
+	})
+}
+
+func verdictText(state operatorv1.JobState, v *eventv1.TaskVerified, d *eventv1.JobDeadLettered) string {
+	switch state {
+	case operatorv1.JobState_JOB_STATE_VERIFIED:
+		return fmt.Sprintf("%s: slots %v agree, %v contradicted; %d fuel, %s", core.EnumName(v.GetBasis()), v.GetAgreeing(),
+			v.GetContradicted(), v.GetFuel(), core.FormatBytes(v.GetOutput().GetSize()))
+	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
+		return fmt.Sprintf("%s: %s", core.EnumName(d.GetReason()), d.GetDetail())
+	}
+	return ""
+}
+
+func jobWatch(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "watch [JOB...]", Short: "Follow jobs until each has ended; without a name, all jobs for ever",
+		Example: "  shardy job watch 01k9x2 01k9x3 --timeout 1m",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			ids := make([]string, len(args))
+			for i, text := range args {
+				if ids[i], err = api.ResolveJob(ctx, text); err != nil {
+					return err
+				}
+			}
+			return watchJobs(ctx, a, api, ids)
+		}),
+	}
+}
+
+// watchJobs prints updates until every named job has ended. A job that ended without a verdict makes it fail.
+func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string) error {
+	if len(ids) == 0 {
+		return a.WatchAll(ctx, api, func(res *operatorv1.WatchJobsResponse) (bool, error) {
+			for _, u := range res.Updates {
+				if err := PrintUpdate(a, u); err != nil {
+					return true, err
+				}
+			}
+			return false, nil
+		})
+	}
+	if len(ids) == 1 {
+		begin := time.Now()
+		defer beside(ctx, a, api, waiting{
+			idle: func() time.Duration { return time.Since(begin) }, job: func(context.Context) string { return ids[0] },
+			note: func(line string) { a.Logf("%s", line) },
+		})()
+	}
+	open, lost := map[string]bool{}, 0 // true: it was told that the job is open
+	for _, id := range ids {
+		open[id] = false
+	}
+	err := core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
+		return api.WatchJobs(ctx, &operatorv1.WatchJobsRequest{Ids: slices.Sorted(maps.Keys(open))})
+	}, func(res *operatorv1.WatchJobsResponse) (bool, error) {
+		for _, u := range res.Updates {
+			told, left := open[u.Id]
+			isOpen := u.State == operatorv1.JobState_JOB_STATE_OPEN
+			if !left || told && isOpen {
+				continue // told twice
+			}
+			if err := PrintUpdate(a, u); err != nil {
+				return true, err
+			}
+			if isOpen {
+				open[u.Id] = true
+				continue
+			}
+			if u.State != operatorv1.JobState_JOB_STATE_VERIFIED {
+				lost++
+			}
+			delete(open, u.Id)
+		}
+		return len(open) == 0, nil
+	})
+	if err == nil && lost > 0 {
+		err = core.Exitf(core.ExitFailed, "%d of %d jobs ended without a verified result", lost, len(ids))
+	}
+	return err
+}
+
+func PrintUpdate(a *core.App, u *operatorv1.JobUpdate) error {
+	if a.JSON {
+		return a.PrintMessage(u)
+	}
+	line := u.Id + "  " + core.EnumName(u.State)
+	if v := verdictText(u.State, u.Verdict, u.DeadLetter); v != "" {
+		line += "  " + v
+	}
+	return a.PrintLine("%s", line)
+}
+
+func jobCancel(a *core.App) *cobra.Command {
+	var reason string
+	c := &cobra.Command{
+		Use: "cancel JOB", Short: "Stop an open job for good", Args: cobra.ExactArgs(1),
+		Example: "  shardy job cancel 01k9x2 --reason 'wrong input' --yes",
+		RunE: core.RunWithID(a, (*core.Client).ResolveJob, func(ctx context.Context, api *core.Client, id string) error {
+			if err := a.Confirm("cancel job %s", id); err != nil {
+				return err
+			}
+			_, err := api.CancelJob(ctx, &operatorv1.CancelJobRequest{Id: id, Reason: reason})
+			return ReportDone(a, err, id, "cancelled")
+		}),
+	}
+	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	return c
+}
+
+// done reports what a command has done to something.
+func ReportDone(a *core.App, err error, id, what string) error {
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintJSON(map[string]string{"id": id, "done": what})
+	}
+	a.Logf("%s: %s", id, what)
+	return nil
+}
+
+func jobExplain(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "explain JOB", Short: "Say why a job is where it is", Args: cobra.ExactArgs(1),
+		Example: "  shardy job explain 01k9x2",
+		RunE: core.RunWithID(a, (*core.Client).ResolveJob, func(ctx context.Context, api *core.Client, id string) error {
+			res, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintMessage(res)
+			}
+			return a.PrintLines(res.Lines...)
+		}),
+	}
+}
+
+func jobResult(a *core.App) *cobra.Command {
+	var to string
+	c := &cobra.Command{
+		Use: "result JOB", Short: "Download the output of a verified job", Args: cobra.ExactArgs(1),
+		Example: "  shardy job result 01k9x2 --output out.bin",
+		RunE: core.RunWithID(a, (*core.Client).ResolveJob, func(ctx context.Context, api *core.Client, id string) error {
+			out, err := a.OpenOutput(ctx, to)
+			if err != nil {
+				return err
+			}
+			_, err = core.Download(ctx, a, api, out, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
+				return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: id})
+			}, (*operatorv1.DownloadResultResponse).GetData)
+			return out.Finish(err)
+		}),
+	}
+	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
+	return c
+}

@@ -1,0 +1,90 @@
+package workcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+const (
+	MaxModule = 32 << 20
+	MaxCanary = 64 << 10
+)
+
+func ModuleCommand(a *core.App) *cobra.Command {
+	c := &cobra.Command{Use: "module", Short: "Admit and list WebAssembly modules"}
+	c.AddCommand(moduleAdmit(a), moduleList(a))
+	return c
+}
+
+func moduleAdmit(a *core.App) *cobra.Command {
+	var canary string
+	var reviewed bool
+	program := ProgramFlags{whole: true}
+	c := &cobra.Command{
+		Use: "admit FILE", Short: "Have a module checked, metered and tried; prints its name", Args: cobra.ExactArgs(1),
+		Example: "  shardy module admit primes.wasm --canary one-chunk.bin",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
+			var err error
+			if req.Module, err = a.ReadInput(args[0], MaxModule); err != nil {
+				return err
+			}
+			if req.Module, err = BindProgram(a, args[0], req.Module, &program); err != nil {
+				return err
+			}
+			if canary != "" {
+				if req.Canary, err = a.ReadInput(canary, MaxCanary); err != nil {
+					return err
+				}
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			res, err := api.AdmitModule(ctx, req)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintMessage(res.Module)
+			}
+			m := res.Module
+			return a.PrintFields("module", core.Hex(m.Name), "original", core.Hex(m.Original), "class", core.EnumName(m.Class),
+				"memory", core.FormatBytes(m.MemoryBytes), "size", core.FormatBytes(m.Size), "canary fuel", m.CanaryFuel, "canonical NaN", m.CanonicalNan)
+		}),
+	}
+	c.Flags().StringVar(&canary, "canary", "", "file with an input for the trial run, at most 64 KiB")
+	c.Flags().BoolVar(&reviewed, "reviewed", false, "admins: floats without canonical NaN")
+	program.AddFlags(c)
+	return c
+}
+
+func moduleList(a *core.App) *cobra.Command {
+	var p core.Paging
+	c := &cobra.Command{
+		Use: "list", Short: "List admitted modules", Args: cobra.NoArgs, Example: "  shardy module list",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*eventv1.ModuleAdmitted, string, error) {
+				res, err := api.ListModules(ctx, &operatorv1.ListModulesRequest{PageSize: size, PageToken: token})
+				return res.GetModules(), res.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return core.PrintList(a, "modules", rows, next, "NAME CLASS MEMORY SIZE CANARY-FUEL", func(m *eventv1.ModuleAdmitted) []any {
+				return []any{core.Hex(m.Name), core.EnumName(m.Class), core.FormatBytes(m.MemoryBytes), core.FormatBytes(m.Size), m.CanaryFuel}
+			})
+		}),
+	}
+	p.AddFlags(c)
+	return c
+}

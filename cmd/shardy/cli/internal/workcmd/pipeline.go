@@ -1,0 +1,212 @@
+package workcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/written"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+func PipelineCommand(a *core.App) *cobra.Command {
+	c := &cobra.Command{Use: "pipeline", Short: "Submit, follow and read pipelines"}
+	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a))
+	return c
+}
+
+func pipelineSubmit(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "submit FILE", Short: "Submit a pipeline from a JSON SubmitPipelineRequest (see the schema)", Args: cobra.ExactArgs(1),
+		Long: "Submit a pipeline from a file with a SubmitPipelineRequest in protobuf's JSON form (bytes are base64).\n" +
+			"For one module over one file, shardy run does all of it.",
+		Example: "  shardy pipeline submit pipeline.json",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			data, err := a.ReadInput(args[0], MaxInput)
+			if err != nil {
+				return err
+			}
+			req := new(operatorv1.SubmitPipelineRequest)
+			if err := written.Message(data, req); err != nil {
+				return core.Usagef("%s: %w", args[0], err)
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			if req.Spec != nil {
+				req.Spec.RequestId = api.Addresses.RequestID(req.Spec.RequestId)
+			}
+			res, err := api.SubmitPipeline(ctx, req)
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintMessage(res)
+			}
+			return a.PrintLine("%s", res.Id)
+		}),
+	}
+}
+
+func pipelineList(a *core.App) *cobra.Command {
+	var p core.Paging
+	var state, tenant string
+	c := &cobra.Command{
+		Use: "list", Short: "List pipelines", Args: cobra.NoArgs, Example: "  shardy pipeline list --state running",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			s, err := core.ParseEnum[operatorv1.PipelineState]("state", state)
+			if err != nil {
+				return err
+			}
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*operatorv1.Pipeline, string, error) {
+				res, err := api.ListPipelines(ctx, &operatorv1.ListPipelinesRequest{State: s, Tenant: tenant, PageSize: size, PageToken: token})
+				return res.GetPipelines(), res.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return core.PrintList(a, "pipelines", rows, next, "ID STATE NAME TENANT STAGE DONE FAILED SUBMITTED", func(p *operatorv1.Pipeline) []any {
+				return []any{
+					p.Id, core.EnumName(p.State), p.Name, p.Tenant, fmt.Sprintf("%d/%d", p.Stage+1, p.Stages),
+					fmt.Sprintf("%d/%d", p.Settled, p.Chunks), p.Failed, core.FormatTime(p.SubmittedUs),
+				}
+			})
+		}),
+	}
+	p.AddFlags(c)
+	c.Flags().StringVar(&state, "state", "", "running, completed, failed or cancelled")
+	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's")
+	return c
+}
+
+func pipelineDescribe(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "describe PIPELINE", Short: "Show a pipeline", Args: cobra.ExactArgs(1), Example: "  shardy pipeline describe 01k9x2",
+		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
+			res, err := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id})
+			if err != nil {
+				return err
+			}
+			p := res.Pipeline
+			if a.JSON {
+				return a.PrintMessage(p)
+			}
+			return a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "tenant", p.Tenant,
+				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %d settled, %d failed", p.Settled, p.Chunks, p.Failed),
+				"submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail)
+		}),
+	}
+}
+
+func pipelineWatch(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "watch PIPELINE", Short: "Follow a pipeline until it has ended", Args: cobra.ExactArgs(1),
+		Example: "  shardy pipeline watch 01k9x2 --timeout 10m",
+		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
+			return followPipeline(ctx, a, api, id, func(p *operatorv1.Pipeline) error {
+				if a.JSON {
+					return a.PrintMessage(p)
+				}
+				return a.PrintLine("%s  stage %d/%d  chunk %d/%d  %d failed", core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, p.Chunks, p.Failed)
+			})
+		}),
+	}
+}
+
+// followPipeline shows every state of a pipeline until it has ended. Every end but completion is an error.
+func followPipeline(ctx context.Context, a *core.App, api *core.Client, id string, show func(*operatorv1.Pipeline) error) error {
+	var last *operatorv1.Pipeline
+	err := core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchPipelineResponse], error) {
+		return api.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
+	}, func(res *operatorv1.WatchPipelineResponse) (bool, error) {
+		if last != nil && proto.Equal(last, res.Pipeline) {
+			return false, nil // the stream only says that it lives
+		}
+		last = res.Pipeline
+		return last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING, show(last)
+	})
+	if err == nil && last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		err = core.Exitf(core.ExitFailed, "pipeline %s is %s: %s", id, core.EnumName(last.GetState()), last.GetDetail())
+	}
+	return err
+}
+
+func pipelineCancel(a *core.App) *cobra.Command {
+	var reason string
+	c := &cobra.Command{
+		Use: "cancel PIPELINE", Short: "Stop a pipeline and its open jobs for good", Args: cobra.ExactArgs(1),
+		Example: "  shardy pipeline cancel 01k9x2 --reason 'wrong model' --yes",
+		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
+			if err := a.Confirm("cancel pipeline %s and its open jobs", id); err != nil {
+				return err
+			}
+			_, err := api.CancelPipeline(ctx, &operatorv1.CancelPipelineRequest{Id: id, Reason: reason})
+			return ReportDone(a, err, id, "cancelled")
+		}),
+	}
+	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	return c
+}
+
+func pipelineOutput(a *core.App) *cobra.Command {
+	var to string
+	c := &cobra.Command{
+		Use: "output PIPELINE", Short: "Download the outputs of the last stage, joined", Args: cobra.ExactArgs(1),
+		Example: "  shardy pipeline output 01k9x2 --output picture.raw",
+		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
+			_, err := download(ctx, a, api, id, to)
+			return err
+		}),
+	}
+	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
+	return c
+}
+
+// outputs writes what the last stage of a pipeline gave, in the order of its chunks.
+func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer) (uint64, error) {
+	return outputsOf(ctx, a, api, id, to, (*operatorv1.DownloadOutputResponse).GetData)
+}
+
+// outputsOf does so for who wants to see each message. After a break it asks for the rest.
+func outputsOf(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer, data func(*operatorv1.DownloadOutputResponse) []byte) (uint64, error) {
+	have := &arrived{Writer: to}
+	return core.Download(ctx, a, api, have, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+		return api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: id, From: have.n})
+	}, data)
+}
+
+// arrived counts what was written.
+type arrived struct {
+	io.Writer
+	n uint64
+}
+
+func (c *arrived) Write(data []byte) (int, error) {
+	n, err := c.Writer.Write(data)
+	c.n += uint64(n)
+	return n, err
+}
+
+// download writes a pipeline's output and returns its size.
+func download(ctx context.Context, a *core.App, api *core.Client, id, to string) (size uint64, err error) {
+	out, err := a.OpenOutput(ctx, to)
+	if err != nil {
+		return 0, err
+	}
+	size, err = WriteOutputs(ctx, a, api, id, out)
+	err = out.Finish(err)
+	if s, ok := out.Writer.(*core.TerminalWriter); ok && s.Hidden {
+		a.Logf("  it is kept:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
+	}
+	return size, err
+}

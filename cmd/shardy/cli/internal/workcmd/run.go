@@ -1,0 +1,335 @@
+package workcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// stageWork is what the jobs of a stage need.
+type StageWork struct {
+	Module       []byte
+	Shared       [][]byte // data beside it
+	Fuel, Memory uint64
+}
+
+// laterStages admits the modules of all stages but the first, and says what they are to the pipeline.
+func laterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
+	for i, w := range b.LaterStages {
+		admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
+		if err != nil {
+			return nil, err
+		}
+		flags := f.WorkFlags
+		flags.Fuel, flags.Memory = w.Fuel, w.Memory
+		work, err := flags.spec(admitted.Module.Name)
+		if err != nil {
+			return nil, err
+		}
+		if work.Shared, err = Upload(ctx, a, api, &Chunks{InMemory: w.Shared}, f.requestID != ""); err != nil {
+			return nil, err
+		}
+		all = append(all, &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2), Template: work, Policy: f.stagePolicy()})
+	}
+	return all, nil
+}
+
+type RunFlags struct {
+	WorkFlags
+	ProgramFlags
+	split                 string
+	csv                   csvFlags
+	Hidden                bool
+	Input, Output, canary string
+	chunk                 uint64
+	failures              uint32
+	Name                  string
+	detach                bool
+	Changed               func(flag string) bool // on the command line
+}
+
+func RunCommand(a *core.App) *cobra.Command {
+	var f RunFlags
+	c := &cobra.Command{
+		Use: "run MODULE", Short: "Run a program, a module or a kernel over a file, cut into chunks", Args: cobra.ExactArgs(1),
+		Long: "Run admits the module, cuts the input into chunks, has each chunk computed and verified, and writes the\n" +
+			"outputs one after the other. Progress goes to stderr.\n\n" +
+			"An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and\n" +
+			"writes its result to standard output. A kernel (WGSL) takes as much at a time as its buffers hold.\n\n" +
+			"With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.",
+		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
+			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			return run(ctx, a, api, args[0], &f)
+		}),
+	}
+	c.Flags().StringVar(&f.Input, "input", "-", "file to compute over, - for stdin")
+	core.OutputFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout")
+	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "bytes of a chunk (0: the whole input is one, or as --split has it)")
+	c.Flags().StringVar(&f.split, "split", "", "where to cut: lines; csv, whose header goes to every chunk; bytes=N; files of a folder")
+	f.csv.flags(c)
+	core.HiddenFlag(c, &f.Hidden)
+	c.Flags().StringVar(&f.canary, "canary", "", "file with an input for the module's trial (default: the first chunk, up to 64 KiB)")
+	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "failed chunks to tolerate")
+	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file)")
+	c.Flags().BoolVar(&f.detach, "detach", false, "print the pipeline's id and do not wait")
+	f.WorkFlags.AddFlags(c)
+	f.ProgramFlags.AddFlags(c)
+	f.Changed = c.Flags().Changed
+	return c
+}
+
+// ran is what run prints with --json.
+type RunResult struct {
+	ID          string   `json:"id"`
+	Module      string   `json:"module"`
+	Chunks      int      `json:"chunks"`
+	Failed      uint32   `json:"failed"`
+	InputBytes  int      `json:"input_bytes"`
+	OutputBytes uint64   `json:"output_bytes"`
+	Output      string   `json:"output"`
+	Notes       []string `json:"notes,omitempty"` // what was left out of the input, or changed in it
+}
+
+// batch is a module and the chunks that it is to compute.
+type Batch struct {
+	Title          string
+	File           string // of the module
+	Module, Canary []byte
+	program        bool   // the module is the user's own WASI program
+	SharedData     Chunks // that all chunks need beside the module
+	LaterStages    []StageWork
+	Chunks
+}
+
+// chunkName says which chunk a person has to look at.
+func (b Batch) chunkName(i uint32) string {
+	if int64(i) < int64(len(b.Names)) {
+		return b.Names[i]
+	}
+	return fmt.Sprint(i)
+}
+
+func run(ctx context.Context, a *core.App, api *core.Client, file string, f *RunFlags) error {
+	if a.JSON && !f.detach && (f.Output == "-" || f.Output == "") {
+		return core.Usagef("with --json the output needs a file: --output F")
+	}
+	if f.Input == "-" && f.canary == "-" {
+		return core.Usagef("--input and --canary cannot both read stdin: name a file for one of them")
+	}
+	b, err := readBatch(a, file, f)
+	if err != nil {
+		return err
+	}
+	a.AddNotes(b.notes...)
+	if !f.detach && b.Names != nil && f.Output != "-" && f.Output != "" {
+		if err := a.DeclareOutputFiles(f.Output, b.Names, f.Input); err != nil {
+			return err
+		}
+	}
+	if !f.detach {
+		if err := outputReady(f.Output, b.Names != nil); err != nil {
+			return err
+		}
+	}
+	done, err := Compute(ctx, a, api, b, f)
+	if err != nil {
+		return err
+	}
+	if f.detach {
+		return printRun(a, done)
+	}
+	if b.Names != nil {
+		done.OutputBytes, err = downloadFiles(ctx, a, api, done, b.Names)
+		done.Notes = a.Notes
+	} else {
+		done.OutputBytes, err = download(ctx, a, api, done.ID, f.Output)
+	}
+	if err != nil {
+		a.Logf("the output is kept: %s", CommandLine(a, "pipeline output %s -o FILE", done.ID))
+		return err
+	}
+	if a.JSON {
+		return printRun(a, done)
+	}
+	return nil
+}
+
+// outputReady finds out before anything is computed that there is no room for the output.
+func outputReady(name string, folder bool) error {
+	dir := name
+	if folder {
+		if err := CheckOutputDir(name); err != nil {
+			return err
+		}
+	} else {
+		if name == "-" || name == "" {
+			return nil
+		}
+		to, err := core.FindDestination(name)
+		if err != nil || to.Direct {
+			return err
+		}
+		dir = core.DirOf(to.Name)
+	}
+	f, err := os.CreateTemp(dir, ".shardy-*")
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(make([]byte, 64<<10))
+	return errors.Join(err, f.Close(), os.Remove(f.Name()))
+}
+
+func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
+	b.File, b.Title = file, f.Name
+	if b.Title == "" {
+		b.Title = filepath.Base(file)
+	}
+	if b.Module, err = a.ReadInput(file, MaxModule); err != nil {
+		return b, err
+	}
+	chunk := 0 // of a kernel
+	if kernel.Is(b.Module) {
+		if chunk, err = suitKernel(a, file, b.Module, f); err != nil {
+			return b, err
+		}
+	}
+	if b.Module, err = BindProgram(a, file, b.Module, &f.ProgramFlags); err != nil {
+		return b, err
+	}
+	b.SharedData = f.SharedData
+	if b.program = link.IsProgram(b.Module); b.program {
+		f.suit(b.Module)
+	}
+	if b.Chunks, err = cut(a, f); err != nil {
+		return b, err
+	}
+	if chunk > 0 {
+		if err := b.checkKernel(chunk); err != nil {
+			return b, err
+		}
+	}
+	if f.canary != "" {
+		b.Canary, err = a.ReadInput(f.canary, MaxCanary)
+		return b, err
+	}
+	first := []byte(nil)
+	if b.pipe != nil {
+		first = b.pipe.first
+	} else if first, err = b.Chunk(0); err != nil {
+		return b, err
+	}
+	b.Canary = first[:min(len(first), MaxCanary)]
+	return b, nil
+}
+
+// suit asks for the fuel and the memory that a program needs, where the flags say nothing.
+func (f *RunFlags) suit(program []byte) {
+	if !f.Changed("fuel") {
+		f.Fuel = ProgramFuel
+	}
+	memory, err := link.Memory(program)
+	if err == nil && memory > 64<<20 && !f.Changed("min-memory") { // every worker has 64 MiB; admission tells the error
+		f.WorkFlags.Memory = memory
+	}
+}
+
+// compute admits the module, submits the chunks and waits until they are verified, unless --detach says not to.
+func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (done RunResult, err error) {
+	admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
+	if err != nil {
+		return done, err
+	}
+	done = RunResult{Module: core.Hex(admitted.Module.Name), Output: f.Output, Notes: a.Notes}
+	if b.program && admitted.Module.Rewriter < wasm.RewriterVersion {
+		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
+			"again if it changes, for example with --env REVISION=2", b.File)
+	}
+	if err = submitRun(ctx, a, api, admitted.Module.Name, b, f, &done); err != nil {
+		return done, err
+	}
+	a.Logf("pipeline %s: %s", done.ID, phrase.Count(done.Chunks, "chunk"))
+	if f.detach {
+		return done, nil
+	}
+	return done, await(ctx, a, api, &done, b)
+}
+
+// await shows how a pipeline goes, why it waits, and what became of it.
+func await(ctx context.Context, a *core.App, api *core.Client, done *RunResult, b Batch) error {
+	show := newProgress(a)
+	stop := beside(ctx, a, api, waiting{
+		idle: show.idle, note: show.note, job: func(ctx context.Context) string { return openJob(ctx, api, done.ID) },
+	})
+	state := operatorv1.PipelineState_PIPELINE_STATE_UNSPECIFIED
+	err := followPipeline(ctx, a, api, done.ID, func(p *operatorv1.Pipeline) error {
+		done.Failed, state = p.Failed, p.State
+		return show.show(p)
+	})
+	stop()
+	show.leave()
+	switch {
+	case err == nil || a.JSON:
+	case ctx.Err() != nil || core.ExitCode(err) == core.ExitTimeout: // the orchestrator may end the watch first
+		sayWhatGoesOn(a, done.ID)
+	case state == operatorv1.PipelineState_PIPELINE_STATE_FAILED:
+		sayWhatFailed(ctx, a, api, done.ID, b)
+	}
+	return err
+}
+
+func printRun(a *core.App, r RunResult) error {
+	if a.JSON {
+		return a.PrintJSON(r)
+	}
+	return a.PrintLine("%s", r.ID)
+}
+
+// submitRun stores the chunks and submits the pipeline.
+func submitRun(ctx context.Context, a *core.App, api *core.Client, module []byte, b Batch, f *RunFlags, done *RunResult) error {
+	work, err := f.spec(module)
+	if err != nil {
+		return err
+	}
+	sayWhoIsMissing(ctx, a, api, work, b.largest())
+	if work.Shared, err = Upload(ctx, a, api, &b.SharedData, f.requestID != ""); err != nil {
+		return fmt.Errorf("shared data: %w", err)
+	}
+	refs, err := Upload(ctx, a, api, &b.Chunks, f.requestID != "")
+	if err != nil {
+		return err
+	}
+	done.Chunks = len(refs)
+	for _, r := range refs {
+		done.InputBytes += int(r.Size)
+	}
+	later, err := laterStages(ctx, a, api, b, f)
+	if err != nil {
+		return err
+	}
+	stages := append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...)
+	res, err := api.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{Chunks: refs, Spec: &eventv1.PipelineSpec{
+		Name: b.Title, Tenant: f.tenant, RequestId: api.Addresses.RequestID(f.requestID), MaxFailures: f.failures, Stages: stages,
+	}})
+	if err != nil {
+		return err
+	}
+	done.ID = res.Id
+	return nil
+}

@@ -1,0 +1,98 @@
+package workcmd
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"iter"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+)
+
+// pipe is an input that comes once, and whose size nobody knows. It is cut as a file of the same content is, up to 12 GiB; from
+// there on chunks grow, so that 100,000 suffice for long.
+type pipe struct {
+	read  func() ([]byte, error) // returns the next chunk, or io.EOF
+	count int
+	first []byte // read ahead, for the module's trial
+}
+
+// cutPipeBytes cuts a pipe anywhere, and reads the first chunk.
+func (in Input) cutPipeBytes(size uint64) (Chunks, error) {
+	if size == 0 || size > MaxInput {
+		return Chunks{}, core.Usagef("an input of more than %s is cut into chunks: see --split and --chunk-size", core.FormatBytes(MaxInput))
+	}
+	r, err := in.open()
+	if err != nil {
+		return Chunks{}, err
+	}
+	return startPipe(func() ([]byte, error) {
+		data := make([]byte, size)
+		n, err := io.ReadFull(r, data)
+		if errors.Is(err, io.ErrUnexpectedEOF) {
+			err = nil
+		}
+		return data[:n], err
+	})
+}
+
+// cutPipeText cuts a pipe between lines or records, and reads the first chunk. A size of 0 lets the chunks grow.
+func (in Input) cutPipeText(size uint64, o split.Options) (Chunks, error) {
+	r, err := in.open()
+	if err != nil {
+		return Chunks{}, err
+	}
+	s, err := split.NewScanner(r, o)
+	if err != nil {
+		return Chunks{}, textError(err)
+	}
+	p, err := startPipe(func() ([]byte, error) {
+		records, err := s.Next(int(min(cmp.Or(size, max(mostPieces, uint64(s.Offset())/(MaxChunks/4))), MaxInput)))
+		if err != nil {
+			return nil, textError(err)
+		}
+		return s.Chunk(records), nil
+	})
+	if errors.Is(err, io.EOF) { // a header without records is a chunk too
+		p, err = Chunks{InMemory: [][]byte{s.Chunk(nil)}}, nil
+	}
+	p.notes = s.Notes()
+	return p, err
+}
+
+func startPipe(read func() ([]byte, error)) (p Chunks, err error) {
+	p.pipe = &pipe{read: read}
+	p.pipe.first, err = p.pipe.next()
+	return p, err
+}
+
+// next returns the next chunk, or io.EOF.
+func (x *pipe) next() (data []byte, err error) {
+	if data = x.first; data != nil {
+		x.first = nil
+		return data, nil
+	}
+	if data, err = x.read(); err != nil {
+		return nil, err
+	}
+	if x.count++; x.count > MaxChunks {
+		return nil, core.Usagef("the input has more than 100,000 chunks: see --chunk-size")
+	}
+	return data, nil
+}
+
+// all gives the chunks as they come. Each is there already, or what went wrong.
+func (x *pipe) all() iter.Seq2[int, func() ([]byte, error)] {
+	return func(yield func(int, func() ([]byte, error)) bool) {
+		for {
+			data, err := x.next()
+			if errors.Is(err, io.EOF) {
+				return
+			}
+			if !yield(len(data), func() ([]byte, error) { return data, err }) || err != nil {
+				return
+			}
+		}
+	}
+}

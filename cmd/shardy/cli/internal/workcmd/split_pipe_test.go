@@ -1,0 +1,120 @@
+package workcmd
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+)
+
+func (in Input) cutPipe(how string, size uint64) (Chunks, error) {
+	if how == "" {
+		return in.cutPipeBytes(size)
+	}
+	return in.cutPipeText(size, split.Options{MaxChunk: MaxInput, CSV: how == "csv"})
+}
+
+// piped cuts a text as if nobody had known its end.
+func piped(text string, how string, size uint64) (chunks [][]byte, err error) {
+	half := len(text) / 2
+	in := Input{Data: []byte(text[:half]), rest: iotest.HalfReader(strings.NewReader(text[half:]))}
+	p, err := in.cutPipe(how, size)
+	if err != nil {
+		return nil, err
+	}
+	for n, read := range p.all() {
+		data, err := read()
+		if err != nil {
+			return nil, err
+		}
+		if len(data) != n {
+			return nil, errors.New("a chunk has another size than was said")
+		}
+		chunks = append(chunks, data)
+	}
+	return chunks, nil
+}
+
+// A pipe is cut as a file is, whatever is in it.
+func TestPipesAreCutLikeFiles(t *testing.T) {
+	dir := t.TempDir()
+	rapid.Check(t, func(t *rapid.T) {
+		text := strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "bc", "\n", "\r\n", "\r", "\"", ",", "\ufeff"}), 2, 60).Draw(t, "text"), "")
+		size := rapid.Uint64Range(1, 20).Draw(t, "size")
+		how := rapid.SampledFrom([]string{"", "lines", "csv"}).Draw(t, "how")
+		var want [][]byte
+		var failed error
+		if how == "" {
+			want = slices.Collect(slices.Chunk([]byte(text), int(size)))
+		} else {
+			want, failed = cutText(t, dir, text, size, how == "csv")
+		}
+		got, err := piped(text, how, size)
+		if (err != nil) != (failed != nil) || !slices.EqualFunc(got, want, bytes.Equal) {
+			t.Fatalf("%q as a pipe gives %q, %v; as a file %q, %v", text, got, err, want, failed)
+		}
+	})
+}
+
+func TestPipesAreRefusedBeforeTheyAreRead(t *testing.T) {
+	for _, size := range []uint64{0, MaxInput + 1} {
+		in := Input{rest: iotest.ErrReader(errors.New("somebody read"))}
+		if _, err := in.cutPipe("", size); core.ExitCode(err) != core.ExitUsage {
+			t.Errorf("in chunks of %d: %v", size, err)
+		}
+	}
+}
+
+// A broken pipe ends the run with its error, not as if the input had ended.
+func TestBrokenPipe(t *testing.T) {
+	for _, how := range []string{"", "lines"} {
+		in := Input{Data: []byte("one\ntwo\n"), rest: iotest.ErrReader(io.ErrClosedPipe)}
+		p, err := in.cutPipe(how, 4)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var last error
+		for _, read := range p.all() {
+			_, last = read()
+		}
+		if !errors.Is(last, io.ErrClosedPipe) {
+			t.Errorf("--split %q: %v", how, last)
+		}
+	}
+}
+
+// What is sent is what was cut: a file that is written to meanwhile is noticed.
+func TestChangedFileIsNoticed(t *testing.T) {
+	file := t.TempDir() + "/input"
+	if err := os.WriteFile(file, []byte("one\ntwo\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	in, err := openInput((&core.App{}), file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := in.CutText(4, split.Options{MaxChunk: MaxInput})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := p.Chunk(1); err != nil {
+		t.Error(err)
+	}
+	for _, text := range []string{"one\nsix\n", "one\n", "one\ntwo\nthree\n"} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.Chunk(1); err == nil || !strings.Contains(err.Error(), "was changed while it was read") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}

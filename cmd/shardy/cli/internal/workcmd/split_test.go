@@ -1,0 +1,165 @@
+package workcmd
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+)
+
+func TestCuttingTheInput(t *testing.T) {
+	for _, c := range []struct {
+		input string
+		size  uint64
+		want  string
+	}{
+		{"abcdef", 2, "ab|cd|ef"}, {"abcde", 2, "ab|cd|e"}, {"abc", 0, "abc"}, {"abc", 100, "abc"}, {"a", 1, "a"},
+	} {
+		p, err := Input{Data: []byte(c.input), Size: int64(len(c.input))}.cutBytes(c.size)
+		var parts []string
+		for i := range p.Count() {
+			part, _ := p.Chunk(i)
+			parts = append(parts, string(part))
+		}
+		if got := strings.Join(parts, "|"); err != nil || got != c.want {
+			t.Errorf("%q by %d: %q, %v", c.input, c.size, got, err)
+		}
+	}
+	for _, size := range []uint64{0, 1, MaxInput + 1} {
+		if _, err := (Input{}).cutBytes(size); core.ExitCode(err) != core.ExitUsage {
+			t.Errorf("nothing by %d: %v", size, err)
+		}
+	}
+	if _, err := (Input{Size: 200_000}).cutBytes(1); core.ExitCode(err) != core.ExitUsage {
+		t.Errorf("too many chunks: %v", err)
+	}
+}
+
+// cutText cuts a text in memory and as a file; both give the same.
+func cutText(t interface {
+	Helper()
+	Fatalf(string, ...any)
+}, dir, text string, size uint64, table bool,
+) (chunks [][]byte, err error) {
+	t.Helper()
+	file := filepath.Join(dir, "input")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatalf("%v", err)
+	}
+	onDisk, err := openInput((&core.App{}), file)
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
+	for _, in := range []Input{{Data: []byte(text), Size: int64(len(text))}, onDisk} {
+		p, failed := in.CutText(size, split.Options{MaxChunk: MaxInput, CSV: table})
+		if failed != nil {
+			return nil, failed
+		}
+		before := chunks
+		chunks = nil
+		for i := range p.Count() {
+			chunk, err := p.Chunk(i)
+			if err != nil || len(chunk) != p.Size(i) {
+				t.Fatalf("chunk %d has %d bytes, want %d: %v", i, len(chunk), p.Size(i), err)
+			}
+			chunks = append(chunks, chunk)
+		}
+		if before != nil && !slices.EqualFunc(chunks, before, bytes.Equal) {
+			t.Fatalf("a file is cut into %q, the same in memory into %q", chunks, before)
+		}
+	}
+	return chunks, nil
+}
+
+func TestCutText(t *testing.T) {
+	for _, c := range []struct {
+		what, input string
+		size        uint64
+		table       bool
+		want        []string
+	}{
+		{"lines", "one\ntwo\nthree\n", 8, false, []string{"one\ntwo\n", "three\n"}},
+		{"no last newline", "one\ntwo", 4, false, []string{"one\n", "two"}},
+		{"mark and CRLF", "\ufeffone\r\ntwo\r\n", 5, false, []string{"one\r\n", "two\r\n"}},
+		{"a long line is a chunk", "one\ntwenty-three\n\nfour\n", 6, false, []string{"one\n", "twenty-three\n", "\nfour\n"}},
+		{"empty lines", "\n\n\n", 1, false, []string{"\n", "\n", "\n"}},
+		{"default size", "one\ntwo\n", 0, false, []string{"one\ntwo\n"}},
+		{"header", "\ufeffa,b\r\n1,2\r\n3,4", 1, true, []string{"a,b\r\n1,2\r\n", "a,b\r\n3,4"}},
+		{"quoted lines", "a,b\n\"1\n2\",3\n4,\"5\"\"\n6\"\n", 1, true, []string{"a,b\n\"1\n2\",3\n", "a,b\n4,\"5\"\"\n6\"\n"}},
+		{"header alone", "a,b", 1, true, []string{"a,b"}},
+	} {
+		got, err := cutText(t, t.TempDir(), c.input, c.size, c.table)
+		var text []string
+		for _, chunk := range got {
+			text = append(text, string(chunk))
+		}
+		if err != nil || !slices.Equal(text, c.want) {
+			t.Errorf("%s: %q, %v", c.what, text, err)
+		}
+	}
+}
+
+func TestCutTextRefuses(t *testing.T) {
+	long := strings.Repeat("x", MaxInput+1)
+	for _, c := range []struct {
+		input, want string
+		table       bool
+	}{
+		{"", "empty", false},
+		{"\ufeff", "empty", false},
+		{"\xff\xfea\x00", "UTF-16", false},
+		{"one\n" + long, "line 2 is longer", false},
+		{"a,b\n1,2\n\"" + long, "line 3 is longer than a chunk may be, 16.0 MiB: is a quote left open?", true},
+		{strings.Repeat("\n", MaxChunks+1), "100,000", false},
+	} {
+		if _, err := cutText(t, t.TempDir(), c.input, 1, c.table); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%.20q: %v, want %q", c.input, err, c.want)
+		}
+	}
+}
+
+// Whatever the text, its lines come back in order, none is cut, and no chunk is too long unless it is one line.
+func TestCutTextLosesNothing(t *testing.T) {
+	dir := t.TempDir()
+	rapid.Check(t, func(t *rapid.T) {
+		input := []byte(strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "bc", "\n", "\r\n", "\"", ","}), 1, 60).Draw(t, "text"), ""))
+		size := rapid.Uint64Range(1, 20).Draw(t, "size")
+		chunks, err := cutText(t, dir, string(input), size, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Equal(slices.Concat(chunks...), input) {
+			t.Fatalf("%q became %q", input, chunks)
+		}
+		for i, c := range chunks {
+			if i < len(chunks)-1 && c[len(c)-1] != '\n' || uint64(len(c)) > size && bytes.IndexByte(c, '\n') < len(c)-1 && i < len(chunks)-1 {
+				t.Fatalf("chunk %d is %q of %q", i, c, input)
+			}
+		}
+	})
+}
+
+// One file that nobody may read is told before any other is sent.
+func TestUnreadableFileIsToldFirst(t *testing.T) {
+	if os.Geteuid() == 0 {
+		t.Skip("root may read everything")
+	}
+	dir := t.TempDir()
+	for name, mode := range map[string]os.FileMode{"a": 0o600, "b": 0, "c": 0o600} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("x"), mode); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := readFolder((&core.App{}), dir, false); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), filepath.Join(dir, "b")) {
+		t.Errorf("%v", err)
+	}
+}

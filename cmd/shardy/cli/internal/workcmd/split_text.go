@@ -1,0 +1,117 @@
+package workcmd
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+)
+
+// csvFlags say how to read a table whose format cannot be inferred.
+type csvFlags struct {
+	headerLine uint32
+	delimiter  string
+	noQuotes   bool
+}
+
+func (f *csvFlags) flags(c *cobra.Command) {
+	c.Flags().Uint32Var(&f.headerLine, "header-line", 0, "with --split csv: line number of the header; the lines above it are left out (0: the first line)")
+	c.Flags().StringVar(&f.delimiter, "delimiter", "", "with --split csv: character between fields, or tab (default: inferred)")
+	c.Flags().BoolVar(&f.noQuotes, "no-quotes", false, "with --split csv: treat quotes as ordinary characters, so that every line is a record")
+}
+
+// options returns the scanner's options for a value of --split.
+func (f csvFlags) options(how string) (split.Options, error) {
+	o := split.Options{MaxChunk: MaxInput, CSV: how == "csv", HeaderLine: int(f.headerLine), NoQuotes: f.noQuotes}
+	switch d := f.delimiter; {
+	case !o.CSV && f != csvFlags{}:
+		return o, core.Usagef("--header-line, --delimiter and --no-quotes need --split csv")
+	case d == "tab" || d == `\t`:
+		o.Delimiter = '\t'
+	case len(d) == 1 && d != `"` && d != "\r" && d != "\n":
+		o.Delimiter = d[0]
+	case d != "":
+		return o, core.Usagef("--delimiter %q: want tab, or one ASCII character other than a quote or a line end", d)
+	}
+	return o, nil
+}
+
+// textError makes the scanner's refusals usage errors.
+func textError(err error) error {
+	if _, refused := errors.AsType[split.Error](err); refused {
+		return core.Usage(err)
+	}
+	return err
+}
+
+// decompressed returns the content of a compressed input, which can then be read only once, or else the input itself.
+func (in Input) decompressed() (Input, error) {
+	raw, err := in.open()
+	if err != nil {
+		return in, err
+	}
+	content, format, err := split.Decompress(raw)
+	if err != nil || format == "" && in.file != "" {
+		return in, errors.Join(textError(err), raw.Close())
+	}
+	out, err := readStream(content)
+	if out.rest == nil { // otherwise the upload reads on, and the file stays open until the command ends
+		err = errors.Join(textError(err), raw.Close())
+	}
+	return out, err
+}
+
+// cutText cuts an input of known size between lines or records. It reads the input once, and keeps only the chunks' positions.
+func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
+	text, err := in.open()
+	if err != nil {
+		return p, err
+	}
+	defer text.Close()
+	s, err := split.NewScanner(text, o)
+	if err != nil {
+		return p, textError(err)
+	}
+	if size == 0 {
+		rest := uint64(in.Size-s.Offset()) + uint64(len(s.Header()))
+		size = max(min(max(rest/32, leastPieces), mostPieces), uint64(in.Size)/(MaxChunks*9/10))
+	}
+	size = min(size, MaxInput)
+	p = Chunks{data: in.Data, text: s, notes: s.Notes()}
+	for {
+		at := s.Offset()
+		records, err := s.Next(int(size))
+		switch {
+		case errors.Is(err, io.EOF) && len(p.places) > 0:
+			return p, nil
+		case err != nil && !errors.Is(err, io.EOF): // a header without records is a chunk too
+			return p, textError(err)
+		case len(p.places) == MaxChunks:
+			return p, core.Usagef("chunks of %s make more than 100,000 of them: see --chunk-size", core.FormatBytes(size))
+		}
+		p.places = append(p.places, place{in.file, at, len(records), in.as})
+	}
+}
+
+// open reads the input from its start. A file is read only up to the size that it had when it was first examined.
+func (in Input) open() (io.ReadCloser, error) {
+	if in.rest != nil {
+		return io.NopCloser(io.MultiReader(bytes.NewReader(in.Data), in.rest)), nil
+	}
+	if in.file == "" {
+		return io.NopCloser(bytes.NewReader(in.Data)), nil
+	}
+	f, err := os.Open(in.file)
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.LimitReader(f, in.Size), f}, nil
+}

@@ -1,0 +1,62 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+)
+
+// TestOutputFlags: every flag that names a file to write is looked at first and written by the one writer.
+func TestOutputFlags(t *testing.T) {
+	root, _ := newRoot(strings.NewReader(""), io.Discard, io.Discard, func(string) string { return "" }, nil)
+	seen := 0
+	everyCommand(root, func(c *cobra.Command) {
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			_, checked := f.Value.(core.OutputFlagValue)
+			if checked {
+				seen++
+			}
+			if writes := strings.Contains(f.Usage, "file to write") || f.Name == "export" || f.Shorthand == "o"; writes && !checked {
+				t.Errorf("%s --%s is no outputFlag", c.CommandPath(), f.Name)
+			}
+		})
+	})
+	if seen < 10 {
+		t.Errorf("only %d flags: the walk is broken", seen)
+	}
+}
+
+func TestOutputIsCheckedFirst(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := errors.Join(os.Mkdir("folder", 0o700), os.Mkdir("closed", 0o500), os.WriteFile("file", nil, 0o600), os.WriteFile("kept", nil, 0o400),
+		os.Symlink("loop", "loop")); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]string{
+		"folder": "is a folder", "missing/file": "no such file", "file/below": "not a directory", "new/": "no such file",
+		"loop": "too many", "closed/file": "permission denied", "kept": "permission denied",
+	} {
+		if want == "permission denied" && os.Geteuid() == 0 {
+			continue // root may
+		}
+		if err := core.CheckOutput(name); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", name, err, want)
+		}
+	}
+	// nothing was read, let alone computed: the module that is missing is not what it complains about
+	var out, errOut bytes.Buffer
+	code := run(t.Context(), []string{"wasm", "run", "missing.wasm", "-o", "folder"}, strings.NewReader(""), &out, &errOut, func(string) string { return "" })
+	if code != core.ExitUsage || !strings.Contains(errOut.String(), "folder is a folder") {
+		t.Errorf("exit %d, %s", code, errOut.String())
+	}
+}

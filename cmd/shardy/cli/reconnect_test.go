@@ -1,0 +1,236 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
+)
+
+// weakProxy hands bytes on and cuts connections.
+type weakProxy struct {
+	url, to  string
+	listener net.Listener
+
+	mu      sync.Mutex
+	budgets []int64 // answers of the next connections, in bytes; none left: no limit
+	open    map[net.Conn]bool
+	made    int // connections
+}
+
+func newWeakProxy(t *testing.T, to string) *weakProxy {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &weakProxy{listener: l, url: "http://" + l.Addr().String(), to: strings.TrimPrefix(to, "http://"), open: map[net.Conn]bool{}}
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			serving.Go(func() { p.serve(c) })
+		}
+	})
+	t.Cleanup(func() {
+		l.Close()
+		p.cut()
+		serving.Wait()
+	})
+	return p
+}
+
+func (p *weakProxy) serve(client net.Conn) {
+	defer client.Close()
+	server, err := net.Dial("tcp", p.to)
+	if err != nil {
+		return
+	}
+	defer server.Close()
+	p.mu.Lock()
+	var answer io.Reader = server
+	if len(p.budgets) > 0 {
+		answer = io.LimitReader(server, p.budgets[0])
+		p.budgets = p.budgets[1:]
+	}
+	p.open[client] = true
+	p.made++
+	p.mu.Unlock()
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		defer server.Close()
+		_, _ = io.Copy(server, client)
+	})
+	_, _ = io.Copy(client, answer) // an end is what this is for
+	client.Close()
+	server.Close()
+	asking.Wait()
+	p.mu.Lock()
+	delete(p.open, client)
+	p.mu.Unlock()
+}
+
+func (p *weakProxy) cut() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for c := range p.open {
+		c.Close()
+	}
+}
+
+func (p *weakProxy) connections() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.made
+}
+
+// lines is what a command has written so far.
+type lines struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (l *lines) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func (l *lines) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
+func eventually(t *testing.T, what string, is func() bool) {
+	t.Helper()
+	for end := time.Now().Add(2 * time.Minute); !is(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("never: " + what)
+		}
+	}
+}
+
+// started runs a command beside the test.
+func (s *script) started(ctx context.Context, args ...string) (out *lines, code <-chan int) {
+	out, done := &lines{}, make(chan int, 1)
+	go func() {
+		done <- run(ctx, args, strings.NewReader(""), out, out, func(k string) string { return s.env[k] })
+	}()
+	return out, done
+}
+
+// admitted returns the name of the module that answers with its input.
+func admitted(t *testing.T, s *script) string {
+	t.Helper()
+	if code := s.shardy([]string{"module", "admit", "echo.wasm"}); code != 0 {
+		t.Fatal(s.err)
+	}
+	_, rest, _ := strings.Cut(s.out, "module:")
+	return firstWord(rest)
+}
+
+func submitted(t *testing.T, s *script, payload string) string {
+	t.Helper()
+	s.write("payload", []byte(payload))
+	module := admitted(t, s)
+	if code := s.shardy([]string{"job", "submit", module, "--input", "payload"}); code != 0 {
+		t.Fatal(s.err)
+	}
+	return firstWord(s.out)
+}
+
+func TestWatchOutlivesItsConnection(t *testing.T) {
+	s := newScript(t)
+	s.world.Do(operatortest.Hold)
+	id := submitted(t, s, "x")
+	p := newWeakProxy(t, s.world.URL)
+	out, code := s.started(t.Context(), "--address", p.url, "job", "watch", id)
+	eventually(t, "the watch tells that the job is open", func() bool { return strings.Contains(out.String(), "open") })
+	before := p.connections()
+	p.cut()
+	eventually(t, "it connects again", func() bool { return p.connections() > before })
+	s.world.Release(operatortest.Echo)
+	if got := <-code; got != 0 || strings.Count(out.String(), "open") != 1 || strings.Count(out.String(), "verified") != 1 {
+		t.Errorf("exit code %d\n%s", got, out)
+	}
+}
+
+// TestWatchOfAllMissesNothing: what ends between two connections is told by the second.
+func TestWatchOfAllMissesNothing(t *testing.T) {
+	s := newScript(t)
+	p := newWeakProxy(t, s.world.URL)
+	ctx, cancel := context.WithCancel(t.Context())
+	out, code := s.started(ctx, "--address", p.url, "job", "watch")
+	n := 0
+	eventually(t, "it watches", func() bool { // it tells of what ends from then on
+		n++
+		submitted(t, s, fmt.Sprint("before ", n))
+		return strings.Contains(out.String(), "verified")
+	})
+	var ids []string
+	for _, payload := range []string{"a", "b", "c"} {
+		p.cut()
+		id := submitted(t, s, payload)
+		ids = append(ids, id)
+		eventually(t, "job "+id+" is told", func() bool { return strings.Contains(out.String(), id) })
+	}
+	cancel()
+	<-code
+	for _, id := range ids {
+		if strings.Count(out.String(), id) != 1 {
+			t.Errorf("%s was not told once:\n%s", id, out)
+		}
+	}
+}
+
+// TestRunGetsItsOutput cuts the way to the orchestrator while it waits, and in the middle of the output.
+func TestRunGetsItsOutput(t *testing.T) {
+	s := newScript(t)
+	input := bytes.Repeat([]byte("0123456789abcdef"), 128<<10)
+	s.write("in", input)
+	s.world.Do(operatortest.Hold)
+	p := newWeakProxy(t, s.world.URL)
+	out, code := s.started(t.Context(), "--address", p.url, "run", "echo.wasm", "--input", "in", "--output", "out", "--chunk-size", "500000")
+	eventually(t, "it waits", func() bool { return strings.Contains(out.String(), "stage 1/1") })
+	before := p.connections()
+	p.cut()
+	eventually(t, "it connects again", func() bool { return p.connections() > before })
+	p.mu.Lock()
+	p.budgets = []int64{300_000, 1_100_000}
+	p.mu.Unlock()
+	p.cut()
+	s.world.Release(operatortest.Echo)
+	if got := <-code; got != 0 {
+		t.Fatalf("exit code %d\n%s", got, out)
+	}
+	if got, err := os.ReadFile(s.path("out")); err != nil || !bytes.Equal(got, input) {
+		t.Errorf("%d bytes of %d: %v", len(got), len(input), err)
+	}
+}
+
+// TestNobodyIsWaitedForWhoNeverAnswered keeps the quick failure of a wrong address.
+func TestNobodyIsWaitedForWhoNeverAnswered(t *testing.T) {
+	s := newScript(t)
+	gone := newWeakProxy(t, s.world.URL)
+	gone.listener.Close()
+	p := newWeakProxy(t, gone.url)
+	for _, args := range [][]string{{"job", "watch"}, {"job", "watch", strings.Repeat("0", 26)}, {"event", "tail", "--history"}} {
+		out, code := s.started(t.Context(), append([]string{"--address", p.url}, args...)...)
+		if got := <-code; got != core.ExitUnavailable {
+			t.Errorf("%v: exit code %d\n%s", args, got, out)
+		}
+	}
+}

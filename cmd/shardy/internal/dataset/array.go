@@ -1,0 +1,286 @@
+package dataset
+
+import (
+	"archive/zip"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+)
+
+// arrayMagic begins every file of NumPy's format, version 1 to 3.
+const arrayMagic = "\x93NUMPY"
+
+// arrayHead begins a file with the outputs of some samples, one after the other along the first axis.
+func ArrayHeader(dims []int, samples int) []byte {
+	if len(dims) == 0 || dims[0] != 1 {
+		dims = append([]int{1}, dims...)
+	}
+	var shape strings.Builder
+	shape.WriteString(strconv.Itoa(samples) + ",")
+	for _, d := range dims[1:] {
+		fmt.Fprintf(&shape, " %d,", d)
+	}
+	text := fmt.Sprintf("{'descr': '<f4', 'fortran_order': False, 'shape': (%s), }", shape.String())
+	text += strings.Repeat(" ", 63-(len(text)+10)%64) + "\n" // the numbers begin at a multiple of 64
+	return append(binary.LittleEndian.AppendUint16([]byte(arrayMagic+"\x01\x00"), uint16(len(text))), text...)
+}
+
+var (
+	arrayType    = regexp.MustCompile(`'descr': *'([<>|=]?)([a-zA-Z])(\d+)'`)
+	arrayColumns = regexp.MustCompile(`'fortran_order': *True`)
+	arrayShape   = regexp.MustCompile(`'shape': *\(([\d, ]*)\)`)
+)
+
+// array is a file of NumPy's format.
+type array struct {
+	name    string
+	from    io.ReaderAt
+	at      int64 // of the first number
+	dims    []int
+	count   int // numbers
+	width   int // bytes of one
+	read    func([]byte) float32
+	columns []float32 // all numbers, if the file has them column by column: a row's lie all over it
+}
+
+func openArray(name string, from io.ReaderAt, size int64) (*array, error) {
+	refuse := func(format string, args ...any) (*array, error) {
+		return nil, inputErrorf("%s: %s", name, fmt.Sprintf(format, args...))
+	}
+	start := make([]byte, min(size, 12))
+	if _, err := from.ReadAt(start, 0); err != nil {
+		return nil, err
+	}
+	if len(start) < 12 || !bytes.HasPrefix(start, []byte(arrayMagic)) {
+		return refuse("this is no NumPy array")
+	}
+	length, at := int64(binary.LittleEndian.Uint16(start[8:])), int64(10)
+	if start[6] > 1 {
+		length, at = int64(binary.LittleEndian.Uint32(start[8:])), 12
+	}
+	if length > size-at {
+		return refuse("the array is cut short")
+	}
+	if length > 1<<16 {
+		return refuse("its elements are no plain numbers")
+	}
+	head := make([]byte, length)
+	if _, err := from.ReadAt(head, at); err != nil {
+		return nil, err
+	}
+	kind, shape := arrayType.FindStringSubmatch(string(head)), arrayShape.FindStringSubmatch(string(head))
+	if kind == nil || shape == nil {
+		return refuse("its elements are no plain numbers: %.100s", head)
+	}
+	a := &array{name: name, from: from, at: at + length, count: 1}
+	for d := range strings.FieldsFuncSeq(shape[1], func(r rune) bool { return r == ',' || r == ' ' }) {
+		n, err := strconv.Atoi(d)
+		if err != nil || n > 0 && a.count > maxArray/n {
+			return refuse("an array of %s is too large", shape[1])
+		}
+		a.dims, a.count = append(a.dims, n), a.count*n
+	}
+	if a.read, a.width = numberReader(kind[2], kind[3], kind[1] == ">"); a.read == nil {
+		return refuse("numbers of type %s%s are not supported: save them as float32", kind[2], kind[3])
+	}
+	if size-a.at != int64(a.count)*int64(a.width) {
+		return refuse("an array of %s has not %d bytes: the file is cut short", FormatDims(a.dims), size-a.at)
+	}
+	if arrayColumns.Match(head) && len(a.dims) > 1 {
+		if a.count > maxBufferedBytes/4 {
+			return refuse("an array of this size must be saved row by row: numpy.ascontiguousarray")
+		}
+		numbers, err := a.numbers(0, a.count)
+		if err != nil {
+			return nil, err
+		}
+		a.columns = byRows(a.dims, numbers)
+	}
+	return a, nil
+}
+
+// maxArray bounds the numbers of an array, so that their bytes can be counted.
+const maxArray = 1 << 50
+
+// numbers reads some of them.
+func (a *array) numbers(first, count int) ([]float32, error) {
+	if a.columns != nil {
+		return a.columns[first : first+count], nil
+	}
+	data := make([]byte, count*a.width)
+	if _, err := a.from.ReadAt(data, a.at+int64(first)*int64(a.width)); err != nil {
+		return nil, fmt.Errorf("%s became shorter while it was read: %w", a.name, err)
+	}
+	out := make([]float32, count)
+	for i := range out {
+		out[i] = a.read(data[i*a.width:])
+	}
+	return out, nil
+}
+
+// numberReader knows NumPy's types of numbers.
+func numberReader(kind, width string, big bool) (read func([]byte) float32, bytes int) {
+	var order binary.ByteOrder = binary.LittleEndian
+	if big {
+		order = binary.BigEndian
+	}
+	switch kind + width {
+	case "f4":
+		return func(b []byte) float32 { return math.Float32frombits(order.Uint32(b)) }, 4
+	case "f8":
+		return func(b []byte) float32 { return float32(math.Float64frombits(order.Uint64(b))) }, 8
+	case "u1", "b1":
+		return func(b []byte) float32 { return float32(b[0]) }, 1
+	case "i1":
+		return func(b []byte) float32 { return float32(int8(b[0])) }, 1
+	case "u2":
+		return func(b []byte) float32 { return float32(order.Uint16(b)) }, 2
+	case "i2":
+		return func(b []byte) float32 { return float32(int16(order.Uint16(b))) }, 2
+	case "u4":
+		return func(b []byte) float32 { return float32(order.Uint32(b)) }, 4
+	case "i4":
+		return func(b []byte) float32 { return float32(int32(order.Uint32(b))) }, 4
+	case "u8":
+		return func(b []byte) float32 { return float32(order.Uint64(b)) }, 8
+	case "i8":
+		return func(b []byte) float32 { return float32(int64(order.Uint64(b))) }, 8
+	}
+	return nil, 0
+}
+
+// byRows puts an array that was saved column by column into the order of its rows.
+func byRows(dims []int, from []float32) []float32 {
+	to := make([]float32, len(from))
+	index := make([]int, len(dims))
+	for i := range to {
+		at, step := 0, 1
+		for a, d := range dims {
+			at += index[a] * step
+			step *= d
+		}
+		to[i] = from[at]
+		for a := len(dims) - 1; a >= 0; a-- {
+			if index[a]++; index[a] < dims[a] {
+				break
+			}
+			index[a] = 0
+		}
+	}
+	return to
+}
+
+func readArray(ports []plan.Port, in *kept) (*Samples, error) {
+	if len(ports) > 1 {
+		return nil, inputErrorf("the network has %d inputs, %s: save them together with numpy.savez", len(ports), portsText(ports))
+	}
+	a, err := openArray(in.name, in, in.size)
+	if err != nil {
+		return nil, err
+	}
+	return samplesOfArrays(ports, []*array{a})
+}
+
+// samplesOfArrays joins arrays, one for each input.
+func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
+	s := &Samples{Count: -1}
+	for i, p := range ports {
+		n, err := samplesIn(p, arrays[i].dims)
+		if err != nil {
+			return nil, err
+		}
+		if s.Count >= 0 && n != s.Count {
+			return nil, inputErrorf("%s has %d samples, the input before it %d", arrays[i].name, n, s.Count)
+		}
+		if s.Count = n; n == 0 {
+			return nil, inputErrorf("%s has no samples", arrays[i].name)
+		}
+	}
+	s.Read = func(at, count int) (all []byte, err error) {
+		parts := make([][]float32, len(ports))
+		for j, p := range ports {
+			if parts[j], err = arrays[j].numbers(at*p.Count(), count*p.Count()); err != nil {
+				return nil, err
+			}
+		}
+		for i := range count {
+			for j, p := range ports {
+				for _, x := range parts[j][i*p.Count() : (i+1)*p.Count()] {
+					all = binary.LittleEndian.AppendUint32(all, math.Float32bits(x))
+				}
+			}
+		}
+		return all, nil
+	}
+	return s, nil
+}
+
+// readArchive reads what numpy.savez writes: an array for each input, by its name. Packed ones are unpacked into temporary files.
+func readArchive(ports []plan.Port, in *kept) (*Samples, error) {
+	z, err := zip.NewReader(in, in.size)
+	if err != nil {
+		return nil, inputErrorf("%s: %w", in.name, err)
+	}
+	var arrays []*array
+	used := map[*zip.File]bool{}
+	for _, p := range ports {
+		at := slices.IndexFunc(z.File, func(f *zip.File) bool { return f.Name == p.Name+".npy" || len(ports) == 1 && len(z.File) == 1 })
+		if at < 0 {
+			return nil, inputErrorf("%s has no array %q: the network wants %s", in.name, p.Name, portsText(ports))
+		}
+		f := z.File[at]
+		used[f] = true
+		name := in.name + ": " + f.Name
+		from, size, err := in.member(f)
+		if err != nil {
+			return nil, inputErrorf("%s: %w", name, err)
+		}
+		a, err := openArray(name, from, size)
+		if err != nil {
+			return nil, err
+		}
+		arrays = append(arrays, a)
+	}
+	s, err := samplesOfArrays(ports, arrays)
+	for _, f := range z.File {
+		if err == nil && !used[f] {
+			s.Notes = append(s.Notes, fmt.Sprintf("%s in %s is left out: the network has no such input", f.Name, in.name))
+		}
+	}
+	return s, err
+}
+
+// member makes a part of an archive one that can be read anywhere.
+func (k *kept) member(f *zip.File) (io.ReaderAt, int64, error) {
+	if f.Method == zip.Store {
+		at, err := f.DataOffset()
+		return io.NewSectionReader(k, at, int64(f.CompressedSize64)), int64(f.CompressedSize64), err
+	}
+	r, err := f.Open()
+	if err != nil {
+		return nil, 0, err
+	}
+	defer r.Close()
+	part, err := keep(f.Name, r)
+	if err != nil {
+		return nil, 0, err
+	}
+	before := k.end
+	k.end = func() error {
+		err := part.close()
+		if before != nil {
+			err = errors.Join(err, before())
+		}
+		return err
+	}
+	return part, part.size, nil
+}

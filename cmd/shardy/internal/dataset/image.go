@@ -1,0 +1,332 @@
+package dataset
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"image"
+	"image/color"
+	_ "image/jpeg" // the formats that pictures may have
+	_ "image/png"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/image/draw"
+
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+)
+
+// pictureFlags say how a picture becomes numbers.
+type ImageOptions struct {
+	Pixels, Colors, Fit string
+	Mean, Deviation     []float32
+}
+
+// maxPixels bounds a picture: a small file can claim a very large one.
+const maxPixels = 200_000_000
+
+// otherPictures are formats that people have and that are not read, by how a file begins.
+var otherPictures = []struct{ at, name string }{
+	{"GIF8", "GIF"}, {"BM", "BMP"}, {"II*\x00", "TIFF"}, {"MM\x00*", "TIFF"}, {"RIFF", "WebP"}, {"%PDF", "PDF"}, {"<svg", "SVG"},
+}
+
+// pictureKind names the format of a picture; empty: it is none.
+func pictureKind(data []byte) string {
+	switch {
+	case bytes.HasPrefix(data, []byte("\x89PNG")):
+		return "PNG"
+	case bytes.HasPrefix(data, []byte("\xff\xd8")):
+		return "JPEG"
+	case len(data) > 12 && string(data[4:8]) == "ftyp":
+		return "HEIC or AVIF"
+	}
+	for _, o := range otherPictures {
+		if bytes.HasPrefix(data, []byte(o.at)) {
+			return o.name
+		}
+	}
+	return ""
+}
+
+// target is what the network wants of a picture.
+type ImageTarget struct {
+	port                  plan.Port
+	colors, height, width int
+	last                  bool // the colours are the last axis
+	fit                   string
+	low, size             float32 // numbers for dark, and from there to bright
+	mean, deviation       []float32
+	order                 []int // which colour comes first
+}
+
+func (r *Reader) newImageTarget() (*ImageTarget, error) {
+	if len(r.Inputs) != 1 {
+		return nil, inputErrorf("the network has %d inputs, %s: pictures fit networks with one", len(r.Inputs), portsText(r.Inputs))
+	}
+	t := &ImageTarget{port: r.Inputs[0]}
+	dims := t.port.Dims
+	if len(dims) == 4 && dims[0] == 1 {
+		dims = dims[1:]
+	}
+	ok := func(colors int) bool { return colors == 1 || colors == 3 }
+	switch {
+	case len(dims) == 3 && ok(dims[0]):
+		t.colors, t.height, t.width = dims[0], dims[1], dims[2]
+	case len(dims) == 3 && ok(dims[2]):
+		t.height, t.width, t.colors, t.last = dims[0], dims[1], dims[2], true
+	default:
+		return nil, inputErrorf("input %s takes %s, which is no picture: give it a NumPy array or a table", t.port.Name, FormatDims(t.port.Dims))
+	}
+	return t, t.scale(r.Metadata, &r.Images)
+}
+
+// scale decides which numbers pixels become.
+func (t *ImageTarget) scale(metadata map[string]string, f *ImageOptions) error {
+	about := func(key string) string { // keys and values may be written in any case
+		for k, v := range metadata {
+			if strings.EqualFold(k, key) {
+				return strings.ToLower(v)
+			}
+		}
+		return ""
+	}
+	pixels, colors := f.Pixels, strings.ToLower(f.Colors)
+	if pixels == "" {
+		known := map[string]string{"normalized_0_1": "0..1", "normalized_1_1": "-1..1", "nominalrange_0_255": "0..255"}
+		switch pixels = known[about("Image.NominalPixelRange")]; {
+		case pixels == "" && t.port.Type.Whole():
+			pixels = "0..255"
+		case pixels == "" && f.Mean != nil:
+			pixels = "0..1"
+		case pixels == "":
+			return inputErrorf("the file does not say which numbers the network wants for dark to bright: --pixels 0..1, -1..1, 0..255 or imagenet (networks of torchvision)")
+		}
+	}
+	if colors == "" && strings.HasPrefix(about("Image.BitmapPixelFormat"), "bgr") {
+		colors = "bgr"
+	}
+	if colors != "" && colors != "rgb" && colors != "bgr" {
+		return inputErrorf("--colors %s: want rgb or bgr", f.Colors)
+	}
+	if !slices.Contains([]string{"crop", "stretch", "pad"}, f.Fit) {
+		return inputErrorf("--fit %s: want crop, stretch or pad", f.Fit)
+	}
+	t.low, t.size = 0, 1
+	t.mean, t.deviation = slices.Repeat([]float32{0}, t.colors), slices.Repeat([]float32{1}, t.colors)
+	switch pixels {
+	case "0..1":
+	case "-1..1":
+		t.low, t.size = -1, 2
+	case "0..255":
+		t.size = 255
+	case "imagenet": // what the pictures of that collection have, and all networks of torchvision want
+		if f.Mean != nil || f.Deviation != nil || t.colors != 3 {
+			return inputErrorf("--pixels imagenet: it has its own --mean and --std, for three colours")
+		}
+		t.mean, t.deviation = []float32{0.485, 0.456, 0.406}, []float32{0.229, 0.224, 0.225}
+	default:
+		return inputErrorf("--pixels %s: want 0..1, -1..1, 0..255 or imagenet", pixels)
+	}
+	for _, o := range []struct {
+		flag string
+		from []float32
+		to   []float32
+	}{{"mean", f.Mean, t.mean}, {"std", f.Deviation, t.deviation}} {
+		switch len(o.from) {
+		case 0:
+		case 1:
+			copy(o.to, slices.Repeat(o.from, t.colors))
+		case t.colors:
+			copy(o.to, o.from)
+		default:
+			return inputErrorf("--%s has %d numbers, the network takes %d colours", o.flag, len(o.from), t.colors)
+		}
+	}
+	if slices.Contains(t.deviation, 0) {
+		return inputErrorf("--std: it cannot be 0")
+	}
+	order := []int{0, 1, 2}
+	if colors == "bgr" && t.colors == 3 {
+		order = []int{2, 1, 0}
+	}
+	t.order, t.fit = order[:t.colors], f.Fit
+	return nil
+}
+
+// pixels says it to the plan: (low + pixel size / 255 - mean) / deviation, for each colour.
+func (t *ImageTarget) Pixels() *plan.Pixels {
+	p := &plan.Pixels{Axis: len(t.port.Dims) - 3}
+	if t.last {
+		p.Axis = len(t.port.Dims) - 1
+	}
+	for c := range t.colors {
+		p.By = append(p.By, t.size/255/t.deviation[c])
+		p.Shift = append(p.Shift, (t.low-t.mean[c])/t.deviation[c])
+	}
+	return p
+}
+
+// readPictures makes a sample of each file.
+func (r *Reader) ReadImages(files, names []string) (*Samples, error) {
+	t, err := r.newImageTarget()
+	if err != nil {
+		return nil, err
+	}
+	for i, file := range files { // before anything is computed
+		if _, err := CheckImage(file, names[i]); err != nil {
+			return nil, err
+		}
+	}
+	return &Samples{Count: len(files), names: names, Images: t, Read: func(at, count int) (all []byte, err error) {
+		for i := at; i < at+count && err == nil; i++ {
+			var picture image.Image
+			var turned int
+			if picture, turned, err = OpenImage(files[i], names[i]); err == nil {
+				all = append(all, t.read(picture, turned)...)
+			}
+		}
+		return all, err
+	}}, nil
+}
+
+// checkPicture says why a file is no picture that can be read, as far as its beginning tells, and its size upright.
+func CheckImage(file, name string) (size image.Point, err error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return size, err
+	}
+	defer f.Close()
+	head := make([]byte, 128<<10) // with what a camera says about how it was held
+	n, err := io.ReadFull(f, head)
+	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
+		return size, err
+	}
+	switch kind := pictureKind(head[:n]); kind {
+	case "":
+		return size, inputErrorf("%s is no picture: want PNG or JPEG", name)
+	case "PNG", "JPEG":
+	default:
+		return size, inputErrorf("%s is %s: save it as PNG or JPEG", name, kind)
+	}
+	about, _, err := image.DecodeConfig(io.MultiReader(bytes.NewReader(head[:n]), f))
+	if err != nil {
+		return size, inputErrorf("%s is damaged: %w", name, err)
+	}
+	if about.Width < 1 || about.Height < 1 || about.Width > maxPixels/about.Height {
+		return size, inputErrorf("%s has %d x %d pixels, at most %d million are read", name, about.Width, about.Height, maxPixels/1_000_000)
+	}
+	if orientation(head[:n]) >= 5 {
+		return image.Pt(about.Height, about.Width), nil
+	}
+	return image.Pt(about.Width, about.Height), nil
+}
+
+// openPicture reads a picture, and how the camera was held.
+func OpenImage(file, name string) (picture image.Image, turned int, err error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return nil, 0, err
+	}
+	if picture, _, err = image.Decode(bytes.NewReader(data)); err != nil {
+		return nil, 0, inputErrorf("%s is damaged: %w", name, err)
+	}
+	return picture, orientation(data), nil
+}
+
+// read brings a picture to the size that is wanted, and its colours into their order.
+func (t *ImageTarget) read(picture image.Image, turned int) []byte {
+	width, height := t.width, t.height
+	if turned >= 5 { // it lies on its side
+		width, height = height, width
+	}
+	from, to := picture.Bounds(), image.Rect(0, 0, width, height)
+	switch w, h := from.Dx(), from.Dy(); t.fit {
+	case "crop": // the middle
+		cut := image.Pt(min(w, max(h*width/height, 1)), min(h, max(w*height/width, 1)))
+		from.Min = from.Min.Add(image.Pt((w-cut.X)/2, (h-cut.Y)/2))
+		from.Max = from.Min.Add(cut)
+	case "pad":
+		size := image.Pt(min(width, max(w*height/h, 1)), min(height, max(h*width/w, 1)))
+		to.Min = image.Pt((width-size.X)/2, (height-size.Y)/2)
+		to.Max = to.Min.Add(size)
+	}
+	small := image.NewRGBA(image.Rect(0, 0, width, height))
+	draw.Draw(small, small.Bounds(), image.NewUniform(color.Black), image.Point{}, draw.Src)
+	draw.BiLinear.Scale(small, to, picture, from, draw.Over, nil)
+	pixels := make([]byte, t.port.Count())
+	for y := range t.height {
+		for x := range t.width {
+			p := small.PixOffset(StoredPosition(turned, x, y, t.width, t.height))
+			rgb := small.Pix[p : p+3]
+			if t.colors == 1 {
+				rgb = []byte{color.GrayModel.Convert(color.RGBA{rgb[0], rgb[1], rgb[2], 255}).(color.Gray).Y}
+			}
+			for c, from := range t.order {
+				at := (c*t.height+y)*t.width + x
+				if t.last {
+					at = (y*t.width+x)*t.colors + c
+				}
+				pixels[at] = rgb[from]
+			}
+		}
+	}
+	return pixels
+}
+
+// upright finds the pixel of a picture as it was stored that is seen at a place, as Exif numbers the ways in which cameras are held.
+func StoredPosition(turned, x, y, width, height int) (int, int) {
+	switch turned {
+	case 2:
+		return width - 1 - x, y
+	case 3:
+		return width - 1 - x, height - 1 - y
+	case 4:
+		return x, height - 1 - y
+	case 5:
+		return y, x
+	case 6:
+		return y, width - 1 - x
+	case 7:
+		return height - 1 - y, width - 1 - x
+	case 8:
+		return height - 1 - y, x
+	}
+	return x, y
+}
+
+// orientation is how the camera was held, from a JPEG's Exif data: 1 to 8, 1 if it does not say.
+func orientation(data []byte) int {
+	for at := 2; at+4 <= len(data) && data[0] == 0xff && data[at] == 0xff && data[at+1] != 0xda; {
+		size := int(binary.BigEndian.Uint16(data[at+2:]))
+		if size < 2 || size > len(data)-at-2 {
+			return 1
+		}
+		part := data[at+4 : at+2+size]
+		if data[at+1] != 0xe1 || !bytes.HasPrefix(part, []byte("Exif\x00\x00")) {
+			at += 2 + size
+			continue
+		}
+		part = part[6:]
+		var order binary.ByteOrder = binary.LittleEndian
+		if bytes.HasPrefix(part, []byte("MM")) {
+			order = binary.BigEndian
+		}
+		if len(part) < 8 || uint64(order.Uint32(part[4:]))+2 > uint64(len(part)) {
+			return 1
+		}
+		list := part[order.Uint32(part[4:]):]
+		entries := list[2:]
+		for i := range int(order.Uint16(list)) {
+			if len(entries) < 12*i+12 {
+				return 1
+			}
+			if e := entries[12*i:]; order.Uint16(e) == 0x112 {
+				return min(max(int(order.Uint16(e[8:])), 1), 8)
+			}
+		}
+		return 1
+	}
+	return 1
+}

@@ -1,0 +1,76 @@
+package dataset
+
+import (
+	"archive/zip"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+)
+
+// Samples are read from anywhere in an input, in any order, and nothing stays behind.
+func TestSamplesAreReadInParts(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	const rows = 20_000 // some marks of a table
+	var text strings.Builder
+	var numbers []float32
+	for i := range rows {
+		fmt.Fprintf(&text, "%d,%d.5\n", i, i)
+		numbers = append(numbers, float32(i), float32(i)+0.5)
+	}
+	array := append(ArrayHeader([]int{1, 2}, rows), infertest.EncodeFloats(numbers)...)
+	archive := func(method uint16) []byte {
+		var b bytes.Buffer
+		z := zip.NewWriter(&b)
+		w, err := z.CreateHeader(&zip.FileHeader{Name: "x.npy", Method: method})
+		if err == nil {
+			_, err = w.Write(array)
+		}
+		if err := errors.Join(err, z.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return b.Bytes()
+	}
+	r := &Reader{Inputs: []plan.Port{{Name: "x", Dims: []int{1, 2}}}}
+	for name, input := range map[string][]byte{
+		"table": []byte("a,b\n" + text.String()), "array": array, "archive": archive(zip.Store), "packed archive": archive(zip.Deflate),
+	} {
+		s, err := r.ReadFile("-", bytes.NewReader(input))
+		if err != nil || s.Count != rows {
+			t.Fatalf("%s: %v", name, err)
+		}
+		for _, at := range []int{19_990, 0, 7_777, 12_345, 1} {
+			got, err := s.Read(at, 10)
+			if err != nil || !bytes.Equal(got, infertest.EncodeFloats(numbers[2*at:2*at+20])) {
+				t.Errorf("%s, from %d: %v, %v", name, at, infertest.DecodeFloats(got), err)
+			}
+		}
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+	if left, err := os.ReadDir(os.TempDir()); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
+	}
+}
+
+// Numbers that were saved column by column come in the order of their rows, and those of other types as float32.
+func TestArraysByColumns(t *testing.T) {
+	head := "{'descr': '>i2', 'fortran_order': True, 'shape': (2, 3), }\n"
+	file := append(binary.LittleEndian.AppendUint16([]byte(arrayMagic+"\x01\x00"), uint16(len(head))), head...)
+	file = append(file, 0, 1, 0, 4, 0, 2, 0, 5, 0, 3, 0, 6)
+	a, err := openArray("x", bytes.NewReader(file), int64(len(file)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := a.numbers(1, 4); err != nil || !slices.Equal(got, []float32{2, 3, 4, 5}) {
+		t.Errorf("%v, %v", got, err)
+	}
+}

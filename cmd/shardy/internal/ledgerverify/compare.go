@@ -1,0 +1,183 @@
+package ledgerverify
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"sort"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// party is one orchestrator of a comparison.
+type Peer struct {
+	Address string
+	Source  Source
+	Status  *operatorv1.GetLedgerResponse
+	Genesis *Genesis
+}
+
+// comparison is what ledger verify --at prints with --json.
+type Comparison struct {
+	ChainID string     `json:"chain_id"`
+	Genesis string     `json:"genesis"`
+	Trusted bool       `json:"genesis_trusted"`
+	Height  uint64     `json:"height"` // the highest that all have
+	Agree   bool       `json:"agree"`
+	Parties []PeerView `json:"orchestrators"`
+	Fork    *fork      `json:"fork,omitempty"`
+}
+
+// partyView is what one says of the common height.
+type PeerView struct {
+	At         string   `json:"at"`
+	Last       uint64   `json:"last"` // its own height
+	Hash       string   `json:"hash"`
+	State      string   `json:"state"`
+	Signers    []string `json:"signers"` // of the certificate, those that are validators and have signed
+	Validators int      `json:"validators"`
+	Problem    string   `json:"problem,omitempty"` // why what it says does not hold
+}
+
+// fork is two blocks of one height.
+type fork struct {
+	Height uint64     `json:"height"` // the first at which they differ
+	Sides  []forkSide `json:"sides"`
+	Both   []string   `json:"signed_both"` // validators
+	View   bool       `json:"same_view"`   // their votes for both are for one view: equivocation that the ledger punishes
+}
+
+// forkSide is the evidence for one block of a fork.
+type forkSide struct {
+	At          string   `json:"at"`
+	Hash        string   `json:"hash"`
+	Header      string   `json:"header"`      // an encoded shardy.ledger.v1.Header
+	Certificate string   `json:"certificate"` // an encoded shardy.ledger.v1.Certificate
+	Proposer    string   `json:"proposer"`
+	TimeUs      int64    `json:"time_us"`
+	Signers     []string `json:"signers"`
+	Problem     string   `json:"problem,omitempty"`
+
+	view uint64
+}
+
+// ask fills in what each says of the common height, and looks for the fork if they differ.
+func (c *Comparison) Compare(ctx context.Context, parties []Peer) error {
+	other := -1
+	for i, p := range parties {
+		side, h, err := p.side(ctx, c.Height)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.Address, err)
+		}
+		c.Parties = append(c.Parties, PeerView{
+			At: p.Address, Last: p.Status.Height, Hash: side.Hash, State: hex.EncodeToString(h.State), Signers: side.Signers, Validators: len(p.set(ctx, h)), Problem: side.Problem,
+		})
+		if side.Problem != "" {
+			c.Agree = false
+		}
+		if side.Hash != c.Parties[0].Hash && other < 0 {
+			other = i
+		}
+	}
+	if other < 0 {
+		return nil
+	}
+	c.Agree = false
+	var err error
+	c.Fork, err = findFork(ctx, parties[0], parties[other], c.Height)
+	return err
+}
+
+// set are the validators who agree on a block, as far as they can be verified.
+func (p Peer) set(ctx context.Context, h *ledgerv1.Header) []*ledgerv1.Validator {
+	client := p.Genesis.LightClient()
+	if _, err := followValidators(ctx, p.Source, client, h.ValidatorsVersion); err != nil {
+		return nil
+	}
+	return client.Validators.GetValidators()
+}
+
+// side is one orchestrator's block of a height with its certificate, verified.
+func (p Peer) side(ctx context.Context, height uint64) (s forkSide, h *ledgerv1.Header, err error) {
+	res, err := p.Source.GetBlock(ctx, BlockRequest(height))
+	if err != nil {
+		return s, nil, err
+	}
+	b := res.GetBlock()
+	header := b.GetBlock().GetHeader()
+	if h, err = light.ParseHeader(p.Genesis.State.Chain(), header); err != nil {
+		return s, nil, ClassifyError(err)
+	}
+	certificate, err := proto.Marshal(b.GetCertificate())
+	if err != nil {
+		return s, nil, err
+	}
+	hash := seal.HeaderHash(header)
+	s = forkSide{
+		At: p.Address, Hash: hex.EncodeToString(hash[:]), Header: hex.EncodeToString(header), Certificate: hex.EncodeToString(certificate),
+		Proposer: hex.EncodeToString(h.Proposer), TimeUs: h.TimeUs, Signers: []string{}, view: b.GetCertificate().GetView(),
+	}
+	if h.Height != height {
+		s.Problem = fmt.Sprintf("it is block %d", h.Height)
+		return s, h, nil
+	}
+	if height == 0 {
+		return s, h, nil // the genesis was compared
+	}
+	client := p.Genesis.LightClient()
+	if _, err := followValidators(ctx, p.Source, client, h.ValidatorsVersion); err != nil {
+		s.Problem = err.Error()
+		return s, h, nil
+	}
+	if _, err := client.Block(header, b.GetCertificate()); err != nil {
+		s.Problem = err.Error()
+	}
+	for _, key := range signers(p.Genesis.State.Chain(), client.Validators, b.GetCertificate()) {
+		s.Signers = append(s.Signers, hex.EncodeToString(key))
+	}
+	return s, h, nil
+}
+
+// findFork looks for the first height at which two orchestrators differ; they do at the given one.
+func findFork(ctx context.Context, a, b Peer, height uint64) (*fork, error) {
+	low := max(a.Status.LowHeight, b.Status.LowHeight, 1)
+	var failure error
+	n := sort.Search(int(height-min(low, height)), func(i int) bool {
+		if failure != nil {
+			return true
+		}
+		at := low + uint64(i)
+		x, _, err := a.side(ctx, at)
+		y, _, err2 := b.side(ctx, at)
+		if err != nil || err2 != nil {
+			failure = cmp.Or(err, err2)
+		}
+		return x.Hash != y.Hash
+	})
+	if failure != nil {
+		return nil, failure
+	}
+	f := &fork{Height: min(low, height) + uint64(n), Both: []string{}}
+	for _, p := range []Peer{a, b} {
+		s, _, err := p.side(ctx, f.Height)
+		if err != nil {
+			return nil, err
+		}
+		f.Sides = append(f.Sides, s)
+	}
+	f.View = f.Sides[0].view == f.Sides[1].view
+	for _, key := range f.Sides[0].Signers {
+		for _, other := range f.Sides[1].Signers {
+			if key == other {
+				f.Both = append(f.Both, key)
+			}
+		}
+	}
+	return f, nil
+}
