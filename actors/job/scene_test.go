@@ -98,11 +98,11 @@ func (p *sceneRunner) slotCommand(t *testing.T, d *datadriven.TestData) (actors.
 	to := actors.SlotAddress(id, slot)
 	switch d.Cmd {
 	case "dispatch":
-		who := word(t, d, "to")
+		worker := word(t, d, "to")
 		return to, &eventv1.DispatchSlot{
-			Worker: named(who), Group: "of " + who, AckTimeoutMs: 5000, ExecutionTimeoutMs: 10_000,
+			Worker: named(worker), Group: "of " + worker, AckTimeoutMs: 5000, ExecutionTimeoutMs: 10_000,
 			MaxAttempts: p.policy.MaxAttempts, Seed: bytes.Repeat([]byte{byte(slot)}, 16), Head: 9,
-			Candidates: [][]byte{named(who)[:8]},
+			Candidates: [][]byte{named(worker)[:8]},
 		}
 	case "ack":
 		return to, &eventv1.AckTask{Token: p.token(t, d, to)}

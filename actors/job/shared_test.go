@@ -17,7 +17,7 @@ func TestSharedDataHasBounds(t *testing.T) {
 		return list
 	}
 	for _, c := range []struct {
-		what   string
+		name   string
 		shared []*eventv1.BlobRef
 		proof  eventv1.ProofSystem
 		good   bool
@@ -38,7 +38,7 @@ func TestSharedDataHasBounds(t *testing.T) {
 			spec.Proof = &eventv1.ProofSpec{System: c.proof}
 		}
 		if err := Check(spec, policy.Default().Standard); (err == nil) != c.good || err != nil && !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: %v", c.name, err)
 		}
 	}
 }

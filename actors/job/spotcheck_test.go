@@ -85,7 +85,7 @@ func TestAWrongVerdictIsWithdrawn(t *testing.T) {
 	s.When(&eventv1.RequeueJob{}).ThenTypes("JobRequeued").
 		When(replicaCommand(2, "y")).ThenTypes("ReplicaReturned").
 		When(replicaCommand(3, "y")).ThenTypes("ReplicaReturned", "TaskVerified").
-		When(drawn).ThenTypes("RefereeRequested") // nothing of the round before counts
+		When(drawn).ThenTypes("RefereeRequested") // Nothing from the previous round counts.
 }
 
 // A spot check is abandoned if the referee has no budget or its run fails.

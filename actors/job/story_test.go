@@ -108,7 +108,7 @@ func TestAgreement(t *testing.T) {
 		Reloaded(actors.Forget{Job: id})
 }
 
-func TestMismatchOpensExactlyWhatTheLeadLacks(t *testing.T) {
+func TestMismatchOpensOnlyTheSlotsNeededForALead(t *testing.T) {
 	s := story.Of(t, &job.EntityType, id).Given(submitted(), replicaFact(0, "x")).
 		When(replicaCommand(1, "y")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened").
 		Effects(actors.Seek{

@@ -59,6 +59,7 @@ func (s State) conclude(facts []events.Fact, draw *eventv1.Draw, atUs int64) []e
 	case v.Outcome == quorum.Exhausted:
 		why = fmt.Sprintf("%s at the cap of %d replicas", why, v.Rule.MaxReplicas)
 	case s.lacksEligibleWorker():
+		// No connected worker is eligible. The wording is recorded in a fact and must not change.
 		why += ", and nobody who is connected may take another replica"
 	default:
 		return append(facts, &eventv1.WaveOpened{Wave: s.Wave + 1, FirstSlot: s.nextSlot(), Slots: v.Need, Why: why})

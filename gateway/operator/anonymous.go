@@ -69,7 +69,7 @@ func (v AnonymousLimits) validate() error {
 
 // anonymousClient holds the limits of one address that calls public procedures.
 type anonymousClient struct {
-	limit    *rate.Limiter // nil: none
+	limit    *rate.Limiter // nil if there is no rate limit
 	burst    int
 	requests *counter
 	waits    *counter

@@ -69,11 +69,11 @@ func TestExplainVerdictAndGetBundle(t *testing.T) {
 	if err != nil || len(bare) > len(file)/2 {
 		t.Errorf("%d bytes without content of %d, %v", len(bare), len(file), err)
 	}
-	for what, c := range map[string]op.AuditServiceClient{id: auditor(w, "bob"), events.DeriveEntityID([]byte("none")): auditor(w, "root")} {
-		_, err := c.ExplainVerdict(t.Context(), &operatorv1.ExplainVerdictRequest{Id: what})
-		wantCode(t, "explain "+what, err, connect.CodeNotFound, "NOT_FOUND")
-		_, err = bundleOf(t, c, &operatorv1.GetBundleRequest{Id: what})
-		wantCode(t, "bundle "+what, err, connect.CodeNotFound, "NOT_FOUND")
+	for name, c := range map[string]op.AuditServiceClient{id: auditor(w, "bob"), events.DeriveEntityID([]byte("none")): auditor(w, "root")} {
+		_, err := c.ExplainVerdict(t.Context(), &operatorv1.ExplainVerdictRequest{Id: name})
+		wantCode(t, "explain "+name, err, connect.CodeNotFound, "NOT_FOUND")
+		_, err = bundleOf(t, c, &operatorv1.GetBundleRequest{Id: name})
+		wantCode(t, "bundle "+name, err, connect.CodeNotFound, "NOT_FOUND")
 	}
 	_, err = auditor(w, "root").ExplainVerdict(t.Context(), &operatorv1.ExplainVerdictRequest{Id: "../x"})
 	wantCode(t, "a malformed id", err, connect.CodeInvalidArgument, "BAD_ID")

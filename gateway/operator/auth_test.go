@@ -114,7 +114,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 
 func checkProcedureRoles(t *testing.T, w *operatortest.World, m protoreflect.MethodDescriptor, bearers map[string]string) {
 	t.Helper()
-	who, ok := allowed[string(m.Name())]
+	client, ok := allowed[string(m.Name())]
 	if !ok {
 		t.Errorf("%s is not in the matrix", m.Name())
 		return
@@ -122,7 +122,7 @@ func checkProcedureRoles(t *testing.T, w *operatortest.World, m protoreflect.Met
 	url := fmt.Sprintf("%s/%s/%s", w.URL, m.Parent().FullName(), m.Name())
 	stream := m.IsStreamingServer()
 	for _, token := range []string{"", "wrong", "Root", "rootroot"} {
-		if got := call(t, url, token, stream); (got == "unauthenticated") == strings.Contains(who, "*") || got == "permission_denied" {
+		if got := call(t, url, token, stream); (got == "unauthenticated") == strings.Contains(client, "*") || got == "permission_denied" {
 			t.Errorf("%s with token %q: %s", m.Name(), token, got)
 		}
 	}
@@ -132,7 +132,7 @@ func checkProcedureRoles(t *testing.T, w *operatortest.World, m protoreflect.Met
 		if m.Name() == "ReadEvents" && role == "a" {
 			denied = false // A client may call it, but may not read the whole log.
 		}
-		if denied == strings.Contains(who, role) || got == "unauthenticated" || got == "internal" {
+		if denied == strings.Contains(client, role) || got == "unauthenticated" || got == "internal" {
 			t.Errorf("%s as %s: %q", m.Name(), token, got)
 		}
 	}

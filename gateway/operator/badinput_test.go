@@ -37,15 +37,15 @@ func TestInvalidJobsAreRefused(t *testing.T) {
 	}
 	unknown := bytes.Repeat([]byte{7}, 32)
 	for name, c := range map[string]struct {
-		job  *operatorv1.NewJob
-		code connect.Code
-		who  clients
+		job    *operatorv1.NewJob
+		code   connect.Code
+		client clients
 	}{
 		"no spec":         {&operatorv1.NewJob{}, connect.CodeInvalidArgument, alice},
 		"no module":       {edit(func(j *operatorv1.NewJob) { j.Spec.Module = nil }), connect.CodeInvalidArgument, alice},
 		"unknown module":  {edit(func(j *operatorv1.NewJob) { j.Spec.Module = unknown }), connect.CodeFailedPrecondition, alice},
 		"no fuel":         {edit(func(j *operatorv1.NewJob) { j.Spec.FuelLimit = 0 }), connect.CodeInvalidArgument, alice},
-		"endless fuel":    {edit(func(j *operatorv1.NewJob) { j.Spec.FuelLimit = 1 << 63 }), connect.CodeInvalidArgument, alice},
+		"too much fuel":   {edit(func(j *operatorv1.NewJob) { j.Spec.FuelLimit = 1 << 63 }), connect.CodeInvalidArgument, alice},
 		"no input":        {edit(func(j *operatorv1.NewJob) { j.Payload = nil }), connect.CodeInvalidArgument, alice},
 		"two inputs":      {edit(func(j *operatorv1.NewJob) { j.Spec.Input = &eventv1.BlobRef{Sha256: unknown} }), connect.CodeInvalidArgument, alice},
 		"unknown input":   {edit(func(j *operatorv1.NewJob) { j.Payload, j.Spec.Input = nil, &eventv1.BlobRef{Sha256: unknown, Size: 1} }), connect.CodeFailedPrecondition, alice},
@@ -72,12 +72,12 @@ func TestInvalidJobsAreRefused(t *testing.T) {
 		"keyless proof": {edit(func(j *operatorv1.NewJob) {
 			j.Spec.Proof = &eventv1.ProofSpec{System: eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254}
 		}), connect.CodeInvalidArgument, alice},
-		"less certainty": {edit(func(j *operatorv1.NewJob) { j.Overrides = &operatorv1.PolicyOverrides{Redundancy: 1} }), connect.CodeInvalidArgument, alice},
-		"99 replicas":    {edit(func(j *operatorv1.NewJob) { j.Overrides = &operatorv1.PolicyOverrides{Redundancy: 99} }), connect.CodeInvalidArgument, alice},
-		"another tenant": {edit(func(j *operatorv1.NewJob) { j.Spec.Tenant = "bob" }), connect.CodePermissionDenied, alice},
-		"giant payload":  {edit(func(j *operatorv1.NewJob) { j.Payload = make([]byte, 16<<20+1) }), connect.CodeInvalidArgument, alice},
+		"lower redundancy": {edit(func(j *operatorv1.NewJob) { j.Overrides = &operatorv1.PolicyOverrides{Redundancy: 1} }), connect.CodeInvalidArgument, alice},
+		"99 replicas":      {edit(func(j *operatorv1.NewJob) { j.Overrides = &operatorv1.PolicyOverrides{Redundancy: 99} }), connect.CodeInvalidArgument, alice},
+		"another tenant":   {edit(func(j *operatorv1.NewJob) { j.Spec.Tenant = "bob" }), connect.CodePermissionDenied, alice},
+		"giant payload":    {edit(func(j *operatorv1.NewJob) { j.Payload = make([]byte, 16<<20+1) }), connect.CodeInvalidArgument, alice},
 	} {
-		res, err := c.who.SubmitJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{c.job, newJob(module, "good")}})
+		res, err := c.client.SubmitJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{c.job, newJob(module, "good")}})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -478,9 +478,9 @@ func TestWatchesMissNothing(t *testing.T) {
 	close(ids)
 	want := map[string]map[string]bool{"alice": {}, "root": {}}
 	for line := range ids {
-		who, id, _ := strings.Cut(line, " ")
+		client, id, _ := strings.Cut(line, " ")
 		want["root"][id] = true
-		if who == "alice" {
+		if client == "alice" {
 			want["alice"][id] = true
 		}
 	}

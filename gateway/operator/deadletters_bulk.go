@@ -95,7 +95,7 @@ func (w *bulkSelection) resolve(ctx context.Context, a *API) (ids []string, next
 	case w.filter == nil:
 		return nil, "", invalidField("which", "set either ids or filter; an empty filter selects all dead letters")
 	case w.limit > MaxLetters:
-		return nil, "", invalidField("limit", "at most 10,000")
+		return nil, "", invalidField("limit", "must be at most 10,000")
 	}
 	f, err := callerOf(ctx).parseDeadLetterFilter(w.filter)
 	if err != nil {

@@ -104,7 +104,7 @@ func TestInvalidEdits(t *testing.T) {
 	await(t, alice, living, verified)
 	unknown := bytes.Repeat([]byte{7}, 32)
 	for name, c := range map[string]struct {
-		who    clients
+		client clients
 		id     string
 		edit   *operatorv1.DeadLetterEdit
 		code   connect.Code
@@ -136,7 +136,7 @@ func TestInvalidEdits(t *testing.T) {
 		for _, dry := range []bool{true, false} {
 			req := editOf(c.id, c.edit)
 			req.DryRun = dry
-			_, err := c.who.EditDeadLetter(t.Context(), req)
+			_, err := c.client.EditDeadLetter(t.Context(), req)
 			wantCode(t, fmt.Sprintf("%s, dry %v", name, dry), err, c.code, c.reason)
 		}
 	}

@@ -111,32 +111,32 @@ func TestDeadLettersAreFiltered(t *testing.T) {
 	mine := submitDeadLetters(t, w, alice, payloads(module, "a", "b")...)
 	stress := newJob(module, "c")
 	stress.Spec.Kind, stress.Spec.Tenant = eventv1.JobKind_JOB_KIND_STRESS, "bob"
-	his := append(submitDeadLetters(t, w, bob, payloads(module, "d")...), submitDeadLetters(t, w, ops, stress)...)
-	all := sorted(append(slices.Clone(mine), his...)...)
+	bobs := append(submitDeadLetters(t, w, bob, payloads(module, "d")...), submitDeadLetters(t, w, ops, stress)...)
+	all := sorted(append(slices.Clone(mine), bobs...)...)
 	rows, err := ops.ListDeadLetters(t.Context(), &operatorv1.ListDeadLettersRequest{Filter: &operatorv1.DeadLetterFilter{Tenant: "bob"}})
 	if err != nil || len(rows.DeadLetters) != 2 {
 		t.Fatal(rows, err)
 	}
-	at := rows.DeadLetters[slices.IndexFunc(rows.DeadLetters, func(d *operatorv1.DeadLetter) bool { return d.Id == his[0] })].AtUs
+	at := rows.DeadLetters[slices.IndexFunc(rows.DeadLetters, func(d *operatorv1.DeadLetter) bool { return d.Id == bobs[0] })].AtUs
 	failed, quorum := eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM
 	for name, c := range map[string]struct {
-		who  clients
-		f    *operatorv1.DeadLetterFilter
-		want []string
+		client clients
+		f      *operatorv1.DeadLetterFilter
+		want   []string
 	}{
 		"no filter": {ops, nil, all}, "an empty filter": {ops, &operatorv1.DeadLetterFilter{}, all},
 		"a client's":      {alice, nil, sorted(mine...)},
-		"a tenant":        {ops, &operatorv1.DeadLetterFilter{Tenant: "bob"}, sorted(his...)},
+		"a tenant":        {ops, &operatorv1.DeadLetterFilter{Tenant: "bob"}, sorted(bobs...)},
 		"several reasons": {ops, &operatorv1.DeadLetterFilter{Reasons: []eventv1.DeadLetterReason{quorum, failed}}, all},
 		"another reason":  {ops, &operatorv1.DeadLetterFilter{Reasons: []eventv1.DeadLetterReason{quorum}}, nil},
-		"a kind":          {ops, &operatorv1.DeadLetterFilter{Kind: eventv1.JobKind_JOB_KIND_STRESS}, his[1:]},
+		"a kind":          {ops, &operatorv1.DeadLetterFilter{Kind: eventv1.JobKind_JOB_KIND_STRESS}, bobs[1:]},
 		"a module":        {alice, &operatorv1.DeadLetterFilter{Module: module}, sorted(mine...)},
 		"another module":  {ops, &operatorv1.DeadLetterFilter{Module: bytes.Repeat([]byte{1}, 32)}, nil},
-		"a moment":        {ops, &operatorv1.DeadLetterFilter{FromUs: at, UntilUs: at + 1, Tenant: "bob"}, his[:1]},
+		"a moment":        {ops, &operatorv1.DeadLetterFilter{FromUs: at, UntilUs: at + 1, Tenant: "bob"}, bobs[:1]},
 		"before it":       {ops, &operatorv1.DeadLetterFilter{UntilUs: at}, sorted(mine...)},
 		"a pipeline":      {ops, &operatorv1.DeadLetterFilter{Pipeline: strings.Repeat("0", 26)}, nil},
 	} {
-		if got := listDeadLetters(t, c.who, c.f); !slices.Equal(got, c.want) {
+		if got := listDeadLetters(t, c.client, c.f); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}

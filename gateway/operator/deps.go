@@ -89,7 +89,8 @@ type Deps struct {
 	// Prover ties the records of a bundle to a signed checkpoint of the log. Optional: without it,
 	// bundles state that they have no checkpoint.
 	Prover audit.Prover
-	// Live looks up a connected worker. Optional.
+	// Live returns the in-memory state of a connected worker, or false if it is not connected.
+	// Optional.
 	Live func(key []byte) (Live, bool)
 	// Public reports whether a blob other than an admitted module may be fetched without a token,
 	// as the benchmark modules may. Optional.

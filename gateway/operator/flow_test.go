@@ -115,10 +115,10 @@ func result(t *testing.T, c clients, id string) (string, error) {
 	return out.String(), down.Err()
 }
 
-func wantCode(t *testing.T, what string, err error, code connect.Code, reason string) {
+func wantCode(t *testing.T, name string, err error, code connect.Code, reason string) {
 	t.Helper()
 	if connect.CodeOf(err) != code {
-		t.Errorf("%s: %v, want %v", what, err, code)
+		t.Errorf("%s: %v, want %v", name, err, code)
 		return
 	}
 	if e, ok := err.(*connect.Error); ok && reason != "" {
@@ -129,7 +129,7 @@ func wantCode(t *testing.T, what string, err error, code connect.Code, reason st
 				}
 			}
 		}
-		t.Errorf("%s: no detail with reason %s: %v", what, reason, e.Details())
+		t.Errorf("%s: no detail with reason %s: %v", name, reason, e.Details())
 	}
 }
 
@@ -236,7 +236,7 @@ func TestOutputsAreHiddenUntilTheVerdict(t *testing.T) {
 	})
 	defer stop()
 	id := submit(t, alice, newJob(module, "secret"))[0]
-	for range 3 { // two deliveries, one replica
+	for range 3 { // Wait for two deliveries and one returned replica.
 		<-first
 	}
 	sum := sha256.Sum256([]byte("secret"))

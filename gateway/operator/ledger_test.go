@@ -101,23 +101,23 @@ func TestAnonymousClientSubmitsAndProvesTransaction(t *testing.T) {
 	if err := proto.Unmarshal(value, a); err != nil || a.Balance != 7 {
 		t.Fatal(a, err)
 	}
-	nobody := bytes.Repeat([]byte{9}, 32)
-	at := &operatorv1.JobPlace{Orchestrator: nobody, Job: "j"}
+	unknownKey := bytes.Repeat([]byte{9}, 32)
+	at := &operatorv1.JobPlace{Orchestrator: unknownKey, Job: "j"}
 	for name, c := range map[string]struct {
 		req   *operatorv1.GetProofRequest
 		place [32]byte
 		there bool
 	}{
-		"nobody":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: nobody}}, seal.AccountKey(nobody), false},
+		"nobody":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: unknownKey}}, seal.AccountKey(unknownKey), false},
 		"validators": {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Validators{Validators: true}}, seal.ValidatorsKey(), true},
 		"supply":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Supply{Supply: true}}, seal.SupplyKey(), true},
 		"params":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Params{Params: true}}, seal.ParamsKey(), true},
-		"anchor":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Anchor{Anchor: nobody}}, seal.AnchorKey(nobody), false},
-		"settled":    {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: at}}, seal.SettledKey(nobody, "j"), false},
-		"escrow":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: at}}, seal.EscrowKey(nobody, "j"), false},
+		"anchor":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Anchor{Anchor: unknownKey}}, seal.AnchorKey(unknownKey), false},
+		"settled":    {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: at}}, seal.SettledKey(unknownKey, "j"), false},
+		"escrow":     {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: at}}, seal.EscrowKey(unknownKey, "j"), false},
 		"penalty": {&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{
-			Penalty: &operatorv1.PenaltyPlace{Orchestrator: nobody, Worker: key, Job: "j"},
-		}}, seal.PenaltyKey(nobody, key, "j"), false},
+			Penalty: &operatorv1.PenaltyPlace{Orchestrator: unknownKey, Worker: key, Job: "j"},
+		}}, seal.PenaltyKey(unknownKey, key, "j"), false},
 	} {
 		if value := prove(c.req, c.place); (len(value) > 0) != c.there {
 			t.Errorf("%s: %x", name, value)

@@ -48,13 +48,13 @@ func TestListTransactionsPaging(t *testing.T) {
 		req := &operatorv1.ListTransactionsRequest{
 			PageSize: uint32(rapid.IntRange(1, 30).Draw(t, "size")), Job: rapid.SampledFrom([]string{"", "", "job-1", "job-3", "job-9"}).Draw(t, "job"),
 		}
-		who := rapid.SampledFrom([]int{0, 1000, 1001, 1005, 3000}).Draw(t, "who")
-		if who != 0 {
-			req.Account = chaintest.Public(chaintest.Key(who))
+		client := rapid.SampledFrom([]int{0, 1000, 1001, 1005, 3000}).Draw(t, "who")
+		if client != 0 {
+			req.Account = chaintest.Public(chaintest.Key(client))
 		}
 		var want, got []string
 		for _, e := range slices.Backward(all) {
-			if (who == 0 || e.from == who || e.to == who) && (req.Job == "" || e.job == req.Job) {
+			if (client == 0 || e.from == client || e.to == client) && (req.Job == "" || e.job == req.Job) {
 				want = append(want, e.place)
 			}
 		}

@@ -123,12 +123,12 @@ func TestFloodOfOneAddress(t *testing.T) {
 		wantCode(t, "flood", ask(flood), connect.CodeResourceExhausted, "RATE")
 	}
 	wantCode(t, "with a wrong token", ask(from("192.0.2.1", "wrong")), connect.CodeResourceExhausted, "RATE")
-	for what, c := range map[string]op.LedgerServiceClient{
+	for name, c := range map[string]op.LedgerServiceClient{
 		"another address": from("192.0.2.2", ""), "a token": from("192.0.2.1", "alice"), "loopback": from("127.0.0.1", ""),
 	} {
 		for i := range 15 {
 			if err := ask(c); err != nil {
-				t.Fatalf("%s, request %d: %v", what, i, err)
+				t.Fatalf("%s, request %d: %v", name, i, err)
 			}
 		}
 	}
@@ -271,10 +271,10 @@ func TestConcurrentAnonymousRequestsAreBounded(t *testing.T) {
 		}
 		return func() { stop(); <-over }
 	}
-	refused := func(what, ip, reason string) {
+	refused := func(name, ip, reason string) {
 		t.Helper()
 		_, err := from(ip, "").GetLedger(t.Context(), &operatorv1.GetLedgerRequest{})
-		wantCode(t, what, err, connect.CodeResourceExhausted, reason)
+		wantCode(t, name, err, connect.CodeResourceExhausted, reason)
 	}
 	for range 3 {
 		defer hang("192.0.2.1")()

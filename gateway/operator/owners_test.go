@@ -48,10 +48,10 @@ func trySpec(t *testing.T, c clients, spec *eventv1.JobSpec) string {
 	return res.Jobs[0].Detail
 }
 
-func wantRefusal(t *testing.T, what, got, want string) {
+func wantRefusal(t *testing.T, name, got, want string) {
 	t.Helper()
 	if (got == "") != (want == "") || !strings.Contains(got, want) {
-		t.Errorf("%s: refusal %q, want %q", what, got, want)
+		t.Errorf("%s: refusal %q, want %q", name, got, want)
 	}
 }
 

@@ -116,8 +116,8 @@ func startValidation(t *testing.T) (*operatortest.World, *eventv1.JobSpec, []spe
 	return w, &eventv1.JobSpec{Module: w.Module(t), FuelLimit: 1000, Input: input}, specChanges(input, upload(t, admin, string(key)))
 }
 
-// TestAPIRefusesWhatTheJobEntityRefuses tries every pair of changes, because some rules involve two fields.
-func TestAPIRefusesWhatTheJobEntityRefuses(t *testing.T) {
+// TestAPIRefusesEverySpecThatTheEntityRefuses tries every pair of changes, because some rules involve two fields.
+func TestAPIRefusesEverySpecThatTheEntityRefuses(t *testing.T) {
 	t.Parallel()
 	w, valid, changes := startValidation(t)
 	ctx, err := w.API.Act(t.Context(), w.API.Open(), op.JobServiceSubmitJobsProcedure)

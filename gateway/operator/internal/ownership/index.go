@@ -17,8 +17,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// indexed selects the facts that give content to an owner. Results that were not verified are left out on purpose: they
-// stay hidden from the tenant while its job may be computed again.
+// indexed selects the facts that establish ownership of content. Unverified results are omitted on
+// purpose, because they stay hidden from the tenant while the job may be computed again.
 var indexed = events.Filter{Types: []string{"ContentClaimed", "JobSubmitted", "TaskVerified", "PipelineSubmitted", "StageStarted"}}
 
 // fingerprint is a hash of an owner and a content hash. It is long enough that finding a second
@@ -66,7 +66,8 @@ func (x *index) add(owner string, sum []byte) {
 	x.held[fingerprintOf(owner, sum)] = struct{}{}
 }
 
-// catchUp reads the log to its end. If it fails or ctx ends, the next call continues where this one stopped.
+// catchUp reads the log to its end. If it fails or ctx is cancelled, the next call continues where
+// this one stopped.
 func (x *index) catchUp(ctx context.Context) error {
 	head, err := x.log.Head(ctx)
 	if err != nil {

@@ -59,7 +59,7 @@ type Registry struct {
 	index  *index
 }
 
-// holding is the statement that an owner has some content.
+// holding records that an owner has some content.
 type holding struct {
 	owner string
 	sum   [32]byte
@@ -87,8 +87,8 @@ func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte) error 
 	_, err := r.host.Do(ctx, address(sum), &eventv1.Command{Kind: &eventv1.Command_ClaimContent{
 		ClaimContent: &eventv1.ClaimContent{Owner: owner},
 	}})
-	// During a rolling upgrade the shard may be on a member that does not know claims. The claim then holds in this
-	// process only, until a job names the content.
+	// During a rolling upgrade, the shard may be on an older member that does not support claims.
+	// The claim is then valid only in this process, until a job refers to the content.
 	if err != nil && !errors.Is(err, host.ErrUnknownEntityType) {
 		return err
 	}
