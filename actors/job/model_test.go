@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -23,6 +24,7 @@ import (
 // the live state, and facts survive encoding. This test checks the invariants that are specific to
 // jobs.
 func TestAnyCommandsKeepTheInvariants(t *testing.T) {
+	soaktest.SkipShort(t)
 	rapid.Check(t, func(t *rapid.T) {
 		p := standardPolicy()
 		p.Redundancy = rapid.Uint32Range(1, 4).Draw(t, "redundancy")
@@ -58,6 +60,7 @@ func TestAnyCommandsKeepTheInvariants(t *testing.T) {
 // TestAnyDisputeKeepsTheInvariants gives a job all of its results in one wave. The referee then
 // randomly refutes some, computes the whole chunk, or fails.
 func TestAnyDisputeKeepsTheInvariants(t *testing.T) {
+	soaktest.SkipShort(t)
 	rapid.Check(t, func(t *rapid.T) {
 		p := standardPolicy()
 		p.Redundancy = rapid.Uint32Range(2, 7).Draw(t, "replicas")

@@ -14,12 +14,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // TestScenes runs a job together with its slots. The transcripts are in testdata/scenes, and
 // -rewrite regenerates them.
 func TestScenes(t *testing.T) {
+	soaktest.SkipShort(t)
 	datadriven.Walk(t, "testdata/scenes", func(t *testing.T, path string) {
 		p := &sceneRunner{scene: story.NewScene(t, &job.EntityType, &assignment.EntityType), spec: spec(), policy: standardPolicy()}
 		datadriven.RunTest(t, path, p.run)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -36,6 +37,7 @@ func TestAddressOf(t *testing.T) {
 
 // When the table is full, new addresses share one limit, and idle clients are evicted.
 func TestFullAnonymousClientTable(t *testing.T) {
+	soaktest.SkipShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		vs := newAnonymousClients(AnonymousLimits{Rate: 1, Burst: 10, Requests: 1 << 20}.withDefaults())
 		address := func(i int) netip.Prefix {
@@ -187,6 +189,7 @@ func TestHashIndexReadsEachBlockOnce(t *testing.T) {
 
 // Each lookup indexes a bounded number of large blocks, and repeated lookups complete the index.
 func TestHashIndexFillsIncrementally(t *testing.T) {
+	soaktest.SkipShort(t)
 	p, x := &fakeChain{low: 1, bytes: 2 << 20}, newHashIndex(1000)
 	for range 80 {
 		p.state = stateAfter(t, p.state)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
@@ -39,6 +40,7 @@ func bundleOf(t *testing.T, c op.AuditServiceClient, req *operatorv1.GetBundleRe
 
 // A job's history and bundle are available to its tenant and to staff, but not to other tenants.
 func TestExplainVerdictAndGetBundle(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	input := strings.Repeat("a large input ", 50_000) // large enough for several messages

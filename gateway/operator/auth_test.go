@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -91,6 +92,7 @@ func call(t *testing.T, url, token string, stream bool) string {
 
 // TestEveryProcedureEnforcesItsRoles iterates over the schema, so that it cannot miss a procedure.
 func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	bearers := map[string]string{"r": "root", "o": "ops", "a": "alice", "e": "eye"}
 	seen := 0

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -28,6 +29,7 @@ import (
 // TestInvalidJobsAreRefused sends each invalid job in a batch with a valid one, which must be
 // accepted regardless.
 func TestInvalidJobsAreRefused(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	edit := func(change func(*operatorv1.NewJob)) *operatorv1.NewJob {
@@ -142,6 +144,7 @@ func TestAnswersOfRingersStayHidden(t *testing.T) {
 }
 
 func TestMalformedRequests(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	post := func(path, kind string, body []byte) *http.Response {
 		t.Helper()
@@ -363,6 +366,7 @@ func TestLimits(t *testing.T) {
 
 // A client that stops reading a download is disconnected, which frees its stream for others.
 func TestStalledReaderIsDisconnected(t *testing.T) {
+	soaktest.SkipShort(t)
 	cfg := configWithTokens()
 	// The timeout also applies to the well-behaved readers in this test.
 	cfg.WriteTimeout, cfg.MaxStreamsToken = 2*time.Second, 2
@@ -402,6 +406,7 @@ func TestStalledReaderIsDisconnected(t *testing.T) {
 
 // The rest of a request body that has timed out must not be parsed as the next request.
 func TestAbandonedBodyIsNotParsedAsRequest(t *testing.T) {
+	soaktest.SkipShort(t)
 	cfg := configWithTokens()
 	cfg.ReadTimeout = 100 * time.Millisecond
 	w := operatortest.Start(t, cfg)
@@ -432,6 +437,7 @@ func TestAbandonedBodyIsNotParsedAsRequest(t *testing.T) {
 // TestWatchesMissNothing submits jobs from several clients while watches of all jobs and of named
 // jobs are running.
 func TestWatchesMissNothing(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module := w.Module(t)
 	alice, bob, root := dial(w, "alice"), dial(w, "bob"), dial(w, "root")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -77,6 +78,7 @@ func forge[F events.Fact](t *testing.T, from events.Log, change func(F)) *memlog
 // Requeues, discards, edits and reopened chunks replay cleanly, and the audit detects a forgery of
 // any of them.
 func TestAuditReplaysDeadLetterCommands(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	tasks := holdInput(w, "last;", trapOn(&eventv1.BlobRef{Sha256: sum("bad;")}))

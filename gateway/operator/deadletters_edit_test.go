@@ -17,6 +17,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -90,6 +91,7 @@ func TestEditedJobIsANewJob(t *testing.T) {
 }
 
 func TestInvalidEdits(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	id := submitDeadLetters(t, w, alice, newJob(module, "x"))[0]
@@ -378,6 +380,7 @@ func outputText(t *testing.T, c clients, id string) string {
 // Two chunks of a running pipeline are dead-lettered. One is requeued and the other is edited. The
 // pipeline waits for both, and its output is complete.
 func TestChunksAreRequeuedAndEdited(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	bad := []*eventv1.BlobRef{{Sha256: sum("bad1;")}, {Sha256: sum("bad3;")}}
@@ -426,6 +429,7 @@ func TestChunksAreRequeuedAndEdited(t *testing.T) {
 // A requeue or edit of a chunk that the pipeline no longer waits for fails with a specific reason,
 // also in a dry run.
 func TestRequeueAndEditFailAfterPipelineMovedOn(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	w.Do(trapOn(&eventv1.BlobRef{Sha256: sum("bad;")}))

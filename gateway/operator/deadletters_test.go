@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -330,6 +331,7 @@ func TestRacingRequeues(t *testing.T) {
 }
 
 func TestInvalidBulkRequests(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice, ops := w.Module(t), dial(w, "alice"), dial(w, "ops")
 	id := submitDeadLetters(t, w, alice, newJob(module, "x"))[0]
@@ -397,6 +399,7 @@ func TestInvalidBulkRequests(t *testing.T) {
 // A bulk call handles as many dead letters as its limit allows, across pages of the list, and none
 // twice.
 func TestBulkPastOnePage(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	var all []string
@@ -429,6 +432,7 @@ func TestBulkPastOnePage(t *testing.T) {
 
 // A bulk call starts no further commands after its caller has cancelled.
 func TestBulkStopsWhenCallerCancels(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, root := w.Module(t), dial(w, "root")
 	ids := submitDeadLetters(t, w, root, payloads(module, slices.Repeat([]string{"x"}, 200)...)...)

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -134,6 +135,7 @@ func wantCode(t *testing.T, name string, err error, code connect.Code, reason st
 }
 
 func TestJobsFromSubmissionToResult(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, opts := range map[string][]connect.ClientOption{
 		"connect": nil, "json": {connect.WithProtoJSON()}, "grpcweb": {connect.WithGRPCWeb()},
 	} {
@@ -320,6 +322,7 @@ func TestDeadLetters(t *testing.T) {
 }
 
 func TestPipelineFromChunksToOutput(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	var chunks []*eventv1.BlobRef

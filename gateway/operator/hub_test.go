@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -94,6 +95,7 @@ func TestHubRemovesEndedWatches(t *testing.T) {
 
 // The cache keeps the most recent entries and has a bounded size.
 func TestTenantCacheIsBounded(t *testing.T) {
+	soaktest.SkipShort(t)
 	b := newTenantCache()
 	submitted := []events.Fact{&eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "a"}}}
 	b.observe("early", submitted)
@@ -101,13 +103,14 @@ func TestTenantCacheIsBounded(t *testing.T) {
 		t.Error("a tenant was cached although there is no watcher")
 	}
 	b.watchers.Add(1)
-	for i := range 3 * maxTenants {
+	jobs := soaktest.Size(maxTenants+100, maxTenants+100, 3*maxTenants)
+	for i := range jobs {
 		b.observe(fmt.Sprint(i), submitted)
 	}
 	if n := b.byJob.Len(); n > maxTenants {
 		t.Errorf("the cache holds %d jobs", n)
 	}
-	for i := 2 * maxTenants; i < 3*maxTenants; i++ {
+	for i := jobs - maxTenants; i < jobs; i++ {
 		if tenant, ok := b.byJob.Get(fmt.Sprint(i)); !ok || tenant != "a" {
 			t.Fatalf("job %d was evicted", i)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -16,6 +17,7 @@ import (
 // An idle watch outlives the read and write timeouts and still delivers later updates, over both
 // HTTP versions and all protocols.
 func TestIdleWatchesOutliveIOTimeouts(t *testing.T) {
+	soaktest.Only(t)
 	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
 	cfg.ReadTimeout, cfg.WriteTimeout = 2*time.Second, 2*time.Second // These also apply to the test's other calls.
@@ -62,6 +64,7 @@ func TestIdleWatchesOutliveIOTimeouts(t *testing.T) {
 
 // Idle streams repeatedly send heartbeats that carry no updates.
 func TestIdleStreamsSendHeartbeats(t *testing.T) {
+	soaktest.SkipShort(t)
 	cfg := configWithTokens()
 	cfg.Heartbeat = 20 * time.Millisecond
 	w := operatortest.Start(t, cfg)

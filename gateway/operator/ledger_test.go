@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -160,6 +161,7 @@ func TestGetLedger(t *testing.T) {
 
 // Every block from genesis to the last can be found by height and by hash.
 func TestBlocksAreFound(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := startWithLedger(t, configWithTokens(), 3)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(45, 1) })
 	var rows []*operatorv1.BlockSummary
@@ -212,6 +214,7 @@ func TestBlocksAreFound(t *testing.T) {
 
 // GetBlocks returns the same blocks and the same errors as GetBlock.
 func TestGetBlocksMatchesGetBlock(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := startWithLedger(t, configWithTokens(), 3)
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(300, 1) })
 	ask := func(from uint64, limit uint32) (*operatorv1.GetBlocksResponse, error) {

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 	"pgregory.net/rapid"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -18,6 +19,7 @@ import (
 // TestListTransactionsPaging compares the results for random page sizes and filters with a model of
 // the chain's transactions.
 func TestListTransactionsPaging(t *testing.T) {
+	soaktest.SkipShort(t)
 	s, ctx := startWithLedger(t, operator.Config{}, 6), t.Context()
 	type entry struct {
 		place string
@@ -82,6 +84,7 @@ func TestListTransactionsPaging(t *testing.T) {
 // If the next match is far back in the chain, a call returns a page token instead of scanning all
 // the way.
 func TestListTransactionsBoundsItsScan(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := startWithLedger(t, operator.Config{}, 2)
 	s.Ledger.Make(func(m *chaintest.Maker) {
 		m.Next(m.Transfer(chaintest.Key(1000), chaintest.Key(7777), 1))

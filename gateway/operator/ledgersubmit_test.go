@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -64,6 +65,7 @@ func TestInvalidTransactions(t *testing.T) {
 
 // A wait that times out is not an error, because the transaction is still queued.
 func TestWaitThatEndsWithoutABlock(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := startWithLedger(t, configWithTokens(), 1)
 	tx := s.transfer(1000, 2000, 5)
 	for range 2 {
@@ -136,6 +138,7 @@ func TestFloodOfOneAddress(t *testing.T) {
 
 // A large response is charged afterwards, which limits the client's next requests.
 func TestLargeResponsesAreCharged(t *testing.T) {
+	soaktest.SkipShort(t)
 	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(1, 2000) })
 	c, paid := from("192.0.2.9", ""), 0
@@ -155,6 +158,7 @@ func TestLargeResponsesAreCharged(t *testing.T) {
 
 // With GetBlocks an anonymous client can read more blocks than with GetBlock, but is still limited.
 func TestReadingAChainIsCharged(t *testing.T) {
+	soaktest.SkipShort(t)
 	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})
 	s.Ledger.Make(func(m *chaintest.Maker) { m.Grow(600, 0) })
 	c, blocks := from("192.0.2.9", ""), 0

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -63,6 +64,7 @@ func errorText(_ any, err error) string {
 }
 
 func TestAnotherTenantsContentLooksMissing(t *testing.T) {
+	soaktest.SkipShort(t)
 	key, err := os.ReadFile("../../actors/proof/testdata/groth16/verification_key.json")
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -81,6 +82,7 @@ func (r *streamedRun) finish() {
 }
 
 func TestRunJobsReportsEveryOutcome(t *testing.T) {
+	soaktest.SkipShort(t)
 	for name, opts := range map[string][]connect.ClientOption{"connect": nil, "json": {connect.WithProtoJSON()}, "grpc": {connect.WithGRPC()}} {
 		t.Run(name, func(t *testing.T) {
 			w := operatortest.Start(t, configWithTokens())
@@ -138,6 +140,7 @@ func TestRunJobsResubmission(t *testing.T) {
 // TestRunJobsAppliesBackpressure waits for several heartbeats to verify that no further jobs are
 // accepted. The call also outlasts ReadTimeout.
 func TestRunJobsAppliesBackpressure(t *testing.T) {
+	soaktest.SkipShort(t)
 	cfg := configWithTokens()
 	cfg.WatchQueue, cfg.Heartbeat, cfg.ReadTimeout = 4, 20*time.Millisecond, 20*time.Millisecond
 	w := operatortest.Start(t, cfg)
@@ -159,6 +162,7 @@ func TestRunJobsAppliesBackpressure(t *testing.T) {
 }
 
 func TestRunJobsReportsWhyItEnds(t *testing.T) {
+	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, r := w.Module(t), runJobs(t, w)
 	r.send(slices.Repeat([]*operatorv1.NewJob{newJob(module, "x")}, operator.MaxBatch+1)...)

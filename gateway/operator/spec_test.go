@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -118,7 +119,7 @@ func startValidation(t *testing.T) (*operatortest.World, *eventv1.JobSpec, []spe
 
 // TestAPIRefusesEverySpecThatTheEntityRefuses tries every pair of changes, because some rules involve two fields.
 func TestAPIRefusesEverySpecThatTheEntityRefuses(t *testing.T) {
-	t.Parallel()
+	soaktest.SkipShort(t)
 	w, valid, changes := startValidation(t)
 	ctx, err := w.API.Act(t.Context(), w.API.Open(), op.JobServiceSubmitJobsProcedure)
 	if err != nil {
@@ -155,7 +156,7 @@ func TestAPIRefusesEverySpecThatTheEntityRefuses(t *testing.T) {
 
 // TestSpecErrorsNameTheField submits pipelines, because their errors carry the reason and the field in an ErrorInfo.
 func TestSpecErrorsNameTheField(t *testing.T) {
-	t.Parallel()
+	soaktest.SkipShort(t)
 	w, valid, changes := startValidation(t)
 	for i, change := range changes {
 		template := proto.CloneOf(valid)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
@@ -73,6 +74,7 @@ func unescaped(s string) string {
 // TestRefusedRequestsCostLittle sends requests that are small on the wire but would be large once
 // decoded.
 func TestRefusedRequestsCostLittle(t *testing.T) {
+	soaktest.SkipShort(t)
 	cfg := configWithTokens()
 	cfg.Tokens, cfg.Listen = nil, "127.0.0.1:0"
 	w := operatortest.Start(t, cfg)
