@@ -90,7 +90,7 @@ func (t *storyWriter) writeSubmission() {
 		t.line("Its results do not have to be signed.")
 	}
 	if n := len(spec.Barred); n > 0 {
-		t.line("Its barred list excludes %s.", phrase.Count(n, "worker"))
+		t.line("It bars %s from computing it.", phrase.Count(n, "worker"))
 	}
 }
 
