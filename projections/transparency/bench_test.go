@@ -25,13 +25,13 @@ func cpu(b *testing.B) time.Duration {
 
 // BenchmarkApply is the cost of the tree on the hot process: leaves, nodes, tiles, their files and checkpoints.
 func BenchmarkApply(b *testing.B) {
-	s := newSlate(4096)
+	s := newSliceLog(4096)
 	for i := range s.records {
 		s.records[i].Data, s.records[i].Meta = make([]byte, 180), make([]byte, 220)
 	}
 	for name, dir := range map[string]string{"memory": "", "disk": b.TempDir()} {
 		b.Run(name, func(b *testing.B) {
-			tree := open(b, dir, new(slate), Options{})
+			tree := open(b, dir, new(sliceLog), Options{})
 			b.ReportAllocs()
 			n, begun := 0, cpu(b)
 			for b.Loop() {

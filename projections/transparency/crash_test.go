@@ -19,30 +19,30 @@ var errDisk = errors.New("the disk is gone")
 
 // faulty is a folder whose process dies, or whose disk fails, at some step of writing. What is there afterwards is
 // anything that a disk may leave: the dice say.
-type faulty struct {
-	*memory
+type faultyStorage struct {
+	*memoryStorage
 	dies bool          // after the fault nothing works; else the next call does
-	dice func(int) int // 0 <= n < bound
+	intn func(int) int // 0 <= n < bound
 
 	mu   sync.Mutex // guards what follows
 	left int        // steps until the fault
 	dead bool
 }
 
-func (f *faulty) isDead() bool {
+func (f *faultyStorage) isDead() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.dead
 }
 
-func (f *faulty) repair() {
+func (f *faultyStorage) repair() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.dead = false
 }
 
 // fails counts a step.
-func (f *faulty) fails() bool {
+func (f *faultyStorage) fails() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.left--
@@ -52,7 +52,7 @@ func (f *faulty) fails() bool {
 	return f.left == 0 || f.dead
 }
 
-func (f *faulty) create(files []file) error {
+func (f *faultyStorage) create(files []file) error {
 	if f.isDead() {
 		return errDisk
 	}
@@ -61,49 +61,49 @@ func (f *faulty) create(files []file) error {
 			continue
 		}
 		for _, done := range files[:i+1] { // none of them was synced with its name
-			switch f.dice(4) {
+			switch f.intn(4) {
 			case 0: // not there
 			case 1:
-				f.memory.replace(done.name, done.data[:f.dice(len(done.data))])
+				f.memoryStorage.replace(done.name, done.data[:f.intn(len(done.data))])
 			case 2:
-				f.memory.replace(done.name, make([]byte, len(done.data)))
+				f.memoryStorage.replace(done.name, make([]byte, len(done.data)))
 			default:
-				f.memory.replace(done.name, done.data)
+				f.memoryStorage.replace(done.name, done.data)
 			}
 		}
 		return errDisk
 	}
-	return f.memory.create(files)
+	return f.memoryStorage.create(files)
 }
 
-func (f *faulty) replace(name string, data []byte) error {
+func (f *faultyStorage) replace(name string, data []byte) error {
 	if f.isDead() {
 		return errDisk
 	}
 	if !f.fails() {
-		return f.memory.replace(name, data)
+		return f.memoryStorage.replace(name, data)
 	}
-	if f.dice(2) == 0 {
-		f.memory.replace(name, data)
+	if f.intn(2) == 0 {
+		f.memoryStorage.replace(name, data)
 	}
 	return errDisk
 }
 
-func (f *faulty) extend(name string, at int64, data []byte) error {
+func (f *faultyStorage) extend(name string, at int64, data []byte) error {
 	if f.isDead() {
 		return errDisk
 	}
 	if !f.fails() {
-		return f.memory.extend(name, at, data)
+		return f.memoryStorage.extend(name, at, data)
 	}
-	switch n := f.dice(len(data) + 1); f.dice(4) {
+	switch n := f.intn(len(data) + 1); f.intn(4) {
 	case 0: // nothing
 	case 1:
-		f.memory.extend(name, at, data[:n])
+		f.memoryStorage.extend(name, at, data[:n])
 	case 2: // the length grew, the blocks were not written
-		f.memory.extend(name, at, append(bytes.Clone(data[:n]), make([]byte, len(data)-n)...))
+		f.memoryStorage.extend(name, at, append(bytes.Clone(data[:n]), make([]byte, len(data)-n)...))
 	default:
-		f.memory.extend(name, at, data)
+		f.memoryStorage.extend(name, at, data)
 	}
 	return errDisk
 }
@@ -111,7 +111,7 @@ func (f *faulty) extend(name string, at int64, data []byte) error {
 // signatures remembers every root that was ever seen signed.
 type signatures map[int64]tlog.Hash
 
-func (s signatures) see(t *rapid.T, tree *Tree) {
+func (s signatures) record(t *rapid.T, tree *Tree) {
 	seen := tree.Kept()
 	if signed, err := tree.Latest(); err == nil {
 		c, err := OpenCheckpoint(signed, public(testKey(1)))
@@ -129,8 +129,8 @@ func (s signatures) see(t *rapid.T, tree *Tree) {
 }
 
 // manual is a tree that writes and signs only when it is told.
-func manual(dir folder, log Log) (*Tree, error) {
-	return Open(context.Background(), "", log, testKey(1), Options{folder: dir, SignEvery: 1 << 40, SignAfter: 1 << 60, Logger: quiet})
+func openManual(dir storage, log Log) (*Tree, error) {
+	return Open(context.Background(), "", log, testKey(1), Options{storage: dir, SignEvery: 1 << 40, SignAfter: 1 << 60, Logger: quiet})
 }
 
 // abandon ends a tree as a crash does: nothing is written any more.
@@ -144,41 +144,41 @@ func abandon(tree *Tree) {
 // TestCrashes ends the process at every kind of step, many times over one folder: the tree goes on without a gap, what
 // was published stays, and in the end it is the tree of the log.
 func TestCrashes(t *testing.T) {
-	want := new(forest)
-	s := newSlate(2600)
+	want := new(referenceTree)
+	s := newSliceLog(2600)
 	for _, r := range s.records {
 		want.add(t, LeafHash(r))
 	}
 	rapid.Check(t, func(rt *rapid.T) {
-		dice := func(n int) int { return rapid.IntRange(0, n-1).Draw(rt, "dice") }
-		disk, seen := newMemory(), signatures{}
+		intn := func(n int) int { return rapid.IntRange(0, n-1).Draw(rt, "dice") }
+		disk, seen := newMemoryStorage(), signatures{}
 		lives := rapid.IntRange(1, 5).Draw(rt, "lives")
 		for life := range lives + 1 {
-			f := &faulty{memory: disk, left: rapid.IntRange(1, 25).Draw(rt, "steps"), dies: rapid.Bool().Draw(rt, "dies"), dice: dice}
+			f := &faultyStorage{memoryStorage: disk, left: rapid.IntRange(1, 25).Draw(rt, "steps"), dies: rapid.Bool().Draw(rt, "dies"), intn: intn}
 			if life == lives {
 				f.left = 0 // nothing fails
 			}
-			tree, err := manual(f, s)
+			tree, err := openManual(f, s)
 			if err != nil {
 				rt.Fatal(err)
 			}
-			seen.see(rt, tree)
+			seen.record(rt, tree)
 			if n := len(seen); n > 0 {
 				if _, err := tree.Latest(); err != nil {
 					rt.Fatalf("nothing is published, although %d checkpoints were", n)
 				}
 			}
 			for steps := rapid.IntRange(1, 6).Draw(rt, "batches"); steps > 0 && !f.isDead(); steps-- {
-				if err := s.grow(t, tree, min(len(s.records), int(tree.Position())+1+dice(700))); err != nil {
+				if err := s.applyTo(t, tree, min(len(s.records), int(tree.Position())+1+intn(700))); err != nil {
 					rt.Fatal(err)
 				}
-				if dice(3) > 0 {
+				if intn(3) > 0 {
 					_, err = tree.Sign(context.Background())
 					if err != nil && !errors.Is(err, errDisk) {
 						rt.Fatal(err)
 					}
 				}
-				seen.see(rt, tree)
+				seen.record(rt, tree)
 			}
 			if err := tree.Err(); err != nil {
 				rt.Fatal(err)
@@ -187,14 +187,14 @@ func TestCrashes(t *testing.T) {
 				abandon(tree)
 				continue
 			}
-			if err := s.grow(t, tree, len(s.records)); err != nil {
+			if err := s.applyTo(t, tree, len(s.records)); err != nil {
 				rt.Fatal(err)
 			}
 			k, err := tree.Sign(context.Background())
 			if err != nil || k.Checkpoint.Size != want.size || k.Checkpoint.Root != want.root(t, want.size) {
 				rt.Fatalf("in the end %+v, %v", k.Checkpoint, err)
 			}
-			seen.see(rt, tree)
+			seen.record(rt, tree)
 			abandon(tree)
 		}
 		for size, root := range seen {
@@ -212,7 +212,7 @@ func TestCrashes(t *testing.T) {
 // of the folder is damaged too. The tiles that name the record stay.
 func TestNeverSignsAFork(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newSlate(rapid.IntRange(1, 1500).Draw(rt, "records"))
+		s := newSliceLog(rapid.IntRange(1, 1500).Draw(rt, "records"))
 		n := len(s.records)
 		signed := rapid.IntRange(1, n).Draw(rt, "signed")
 		m := signedTree(t, s, signed)
@@ -241,7 +241,7 @@ func TestNeverSignsAFork(t *testing.T) {
 		for k, v := range m.files {
 			before[k] = bytes.Clone(v)
 		}
-		tree, err := manual(m, bad)
+		tree, err := openManual(m, bad)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -270,14 +270,14 @@ func TestNeverSignsAFork(t *testing.T) {
 			}
 		}
 		// The log is put right: a rebuild goes on.
-		again, err := manual(m, s)
+		again, err := openManual(m, s)
 		if err != nil {
 			rt.Fatal(err)
 		}
 		if err := again.Reset(context.Background()); err != nil {
 			rt.Fatal(err)
 		}
-		if err := s.grow(t, again, n); err != nil {
+		if err := s.applyTo(t, again, n); err != nil {
 			rt.Fatal(err)
 		}
 		if _, err := again.Sign(context.Background()); err != nil {
@@ -291,14 +291,14 @@ func TestNeverSignsAFork(t *testing.T) {
 }
 
 func TestForeignLogAndKey(t *testing.T) {
-	s := newSlate(600)
+	s := newSliceLog(600)
 	m := signedTree(t, s, 600)
-	other := newSlate(900)
+	other := newSliceLog(900)
 	for i := range other.records {
 		other.records[i].Stream = "other"
 	}
-	for name, log := range map[string]Log{"foreign": other, "empty": new(slate), "shorter": &slate{records: s.records[:599]}} {
-		tree, err := manual(m, log)
+	for name, log := range map[string]Log{"foreign": other, "empty": new(sliceLog), "shorter": &sliceLog{records: s.records[:599]}} {
+		tree, err := openManual(m, log)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -310,7 +310,7 @@ func TestForeignLogAndKey(t *testing.T) {
 		}
 		tree.Close()
 	}
-	tree, err := Open(t.Context(), "", s, testKey(2), Options{folder: m, Logger: quiet})
+	tree, err := Open(t.Context(), "", s, testKey(2), Options{storage: m, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -324,16 +324,16 @@ func TestForeignLogAndKey(t *testing.T) {
 }
 
 // TestDamageIsHealed: damaged tiles are made anew from the log when they are needed, and on disk.
-func TestDamageIsHealed(t *testing.T) {
+func TestDamagedTilesAreRepaired(t *testing.T) {
 	const n = 256*256 + 300
-	s := newSlate(n)
-	for name, damage := range map[string]func(m *memory, name string){
-		"flipped": func(m *memory, name string) { m.files[name][9] ^= 1 },
-		"torn":    func(m *memory, name string) { m.files[name] = m.files[name][:33] },
-		"missing": func(m *memory, name string) { delete(m.files, name) },
+	s := newSliceLog(n)
+	for name, damage := range map[string]func(m *memoryStorage, name string){
+		"flipped": func(m *memoryStorage, name string) { m.files[name][9] ^= 1 },
+		"torn":    func(m *memoryStorage, name string) { m.files[name] = m.files[name][:33] },
+		"missing": func(m *memoryStorage, name string) { delete(m.files, name) },
 	} {
 		m := signedTree(t, s, n)
-		tree, err := manual(m, s)
+		tree, err := openManual(m, s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -374,26 +374,26 @@ func TestDamageIsHealed(t *testing.T) {
 
 // TestFullDisk: what cannot be written stays in memory up to a limit, then the projection waits.
 func TestFullDisk(t *testing.T) {
-	s := newSlate(2000)
-	f := &faulty{memory: newMemory(), dead: true}
-	tree, err := Open(t.Context(), "", s, testKey(1), Options{folder: f, SignEvery: 64, SignAfter: time.Millisecond, MaxPending: 500, Logger: quiet})
+	s := newSliceLog(2000)
+	f := &faultyStorage{memoryStorage: newMemoryStorage(), dead: true}
+	tree, err := Open(t.Context(), "", s, testKey(1), Options{storage: f, SignEvery: 64, SignAfter: time.Millisecond, MaxPending: 500, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.grow(t, tree, 2000); !errors.Is(err, errDisk) {
+	if err := s.applyTo(t, tree, 2000); !errors.Is(err, errDisk) {
 		t.Fatalf("took in more than the limit: %v", err)
 	}
 	if at := tree.Position(); at < 400 || at > 500 {
 		t.Errorf("stopped at %d", at)
 	}
 	f.repair()
-	if err := s.grow(t, tree, 2000); err != nil {
+	if err := s.applyTo(t, tree, 2000); err != nil {
 		t.Fatal(err)
 	}
 	if err := tree.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if r := report(t, s, f.memory); !r.Clean() || r.Signed != 2000 {
+	if r := report(t, s, f.memoryStorage); !r.Clean() || r.Signed != 2000 {
 		t.Errorf("%+v", r)
 	}
 }

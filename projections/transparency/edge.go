@@ -65,7 +65,7 @@ func (e *edge) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 		if t.L >= len(e.levels) || t.N != e.size>>(tileHeight*(t.L+1)) || t.W > len(e.levels[t.L]) {
 			return nil, fmt.Errorf("%w: %s", errNotAtEdge, t.Path())
 		}
-		h, err := tlog.HashFromTile(t, joined(e.levels[t.L]), index)
+		h, err := tlog.HashFromTile(t, encodeHashes(e.levels[t.L]), index)
 		if err != nil {
 			return nil, err
 		}
@@ -93,7 +93,7 @@ func (e *edge) clone() *edge {
 }
 
 // before is the edge that the tree had at a size it has passed. Tile reads a tile of the tree: the first want hashes, or more.
-func (e *edge) before(size int64, tile func(level int, n int64, want int) ([]tlog.Hash, error)) (*edge, error) {
+func (e *edge) atSize(size int64, tile func(level int, n int64, want int) ([]tlog.Hash, error)) (*edge, error) {
 	if size > e.size {
 		return nil, fmt.Errorf("%w: %d of %d leaves", ErrBeyond, size, e.size)
 	}
@@ -126,7 +126,7 @@ func levelsOf(size int64) int {
 }
 
 // joined is a tile as its bytes.
-func joined(hashes []tlog.Hash) []byte {
+func encodeHashes(hashes []tlog.Hash) []byte {
 	b := make([]byte, 0, len(hashes)*tlog.HashSize)
 	for i := range hashes {
 		b = append(b, hashes[i][:]...)
@@ -135,7 +135,7 @@ func joined(hashes []tlog.Hash) []byte {
 }
 
 // split is the inverse of joined; odd bytes at the end are left out.
-func split(b []byte) []tlog.Hash {
+func decodeHashes(b []byte) []tlog.Hash {
 	hashes := make([]tlog.Hash, len(b)/tlog.HashSize)
 	for i := range hashes {
 		copy(hashes[i][:], b[i*tlog.HashSize:])

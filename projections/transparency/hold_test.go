@@ -10,7 +10,7 @@ import (
 
 // TestARestoredLogIsHeldAgainstWhatOthersKeep: a copy of a log that goes on differently signs nothing once it is held
 // against a checkpoint of the first one, neither while it is shorter nor when it is longer.
-func TestARestoredLogIsHeldAgainstWhatOthersKeep(t *testing.T) {
+func TestHoldComparesRestoredLogWithExternalCheckpoint(t *testing.T) {
 	for name, c := range map[string]struct {
 		before int // records when it is held against the checkpoint of 1,000
 		same   bool

@@ -17,9 +17,9 @@ import (
 
 const (
 	// maxProving bounds the requests that read tiles and records at one time; others wait.
-	maxProving = 8
+	maxConcurrentRequests = 8
 	// cacheForGood is for what never changes: a client may keep it.
-	cacheForGood = "public, max-age=31536000, immutable"
+	cacheForever = "public, max-age=31536000, immutable"
 )
 
 // Handler serves the tree: /checkpoint and /tile/ as c2sp.org/tlog-tiles has them (no entry bundles), and proofs:
@@ -31,7 +31,7 @@ const (
 // is part of the answer. Hashes tell nothing of the records, except to those who can guess a record whole; proofs by
 // stream and revision tell whether the record exists.
 func (t *Tree) Handler() http.Handler {
-	s := &server{t: t, slots: make(chan struct{}, maxProving)}
+	s := &server{t: t, slots: make(chan struct{}, maxConcurrentRequests)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /checkpoint", s.checkpoint)
 	mux.HandleFunc("GET /tile/", s.limited(s.tile))
@@ -54,7 +54,7 @@ func (s *server) limited(next func(http.ResponseWriter, *http.Request) error) ht
 			return
 		}
 		if err := next(w, r); err != nil && r.Context().Err() == nil {
-			s.refuse(w, err)
+			s.writeError(w, err)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func (s *server) limited(next func(http.ResponseWriter, *http.Request) error) ht
 func (s *server) checkpoint(w http.ResponseWriter, _ *http.Request) {
 	signed, err := s.t.Latest()
 	if err != nil {
-		s.refuse(w, err)
+		s.writeError(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -80,7 +80,7 @@ func (s *server) tile(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Cache-Control", cacheForGood)
+	w.Header().Set("Cache-Control", cacheForever)
 	w.Write(data)
 	return nil
 }
@@ -103,7 +103,7 @@ func parseTilePath(path string) (level int, n int64, width int, err error) {
 }
 
 // inclusionAnswer is the JSON of an inclusion proof.
-type inclusionAnswer struct {
+type inclusionResponse struct {
 	Index      int64       `json:"index"`
 	Size       int64       `json:"size"`
 	Hashes     []tlog.Hash `json:"hashes"`
@@ -117,7 +117,7 @@ func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var a inclusionAnswer
+	var a inclusionResponse
 	var p Proof
 	cache := "no-cache"
 	if q.Has("size") {
@@ -125,7 +125,7 @@ func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
 		if perr != nil {
 			return perr
 		}
-		cache = cacheForGood
+		cache = cacheForever
 		p, err = s.t.ProveAt(r.Context(), index, size)
 	} else {
 		var signed []byte
@@ -139,11 +139,11 @@ func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if a.Leaf, err = s.t.fetcher(r.Context(), h).leaf(index); err != nil {
+	if a.Leaf, err = s.t.publishedTiles(r.Context(), h).leaf(index); err != nil {
 		return err
 	}
 	a.Index, a.Size, a.Hashes = p.Index, p.Size, append([]tlog.Hash{}, p.Hashes...)
-	return answer(w, cache, a)
+	return writeJSON(w, cache, a)
 }
 
 // index finds the leaf that a query names.
@@ -172,7 +172,7 @@ func (s *server) index(ctx context.Context, q url.Values) (int64, error) {
 }
 
 // consistencyAnswer is the JSON of a consistency proof.
-type consistencyAnswer struct {
+type consistencyResponse struct {
 	From   int64       `json:"from"`
 	To     int64       `json:"to"`
 	Hashes []tlog.Hash `json:"hashes"`
@@ -192,7 +192,7 @@ func (s *server) consistency(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return answer(w, cacheForGood, consistencyAnswer{p.From, p.To, append([]tlog.Hash{}, p.Hashes...)})
+	return writeJSON(w, cacheForever, consistencyResponse{p.From, p.To, append([]tlog.Hash{}, p.Hashes...)})
 }
 
 // errParameter names the parameter that is missing or malformed.
@@ -208,7 +208,7 @@ func parameter(q url.Values, key string) (int64, error) {
 	return n, nil
 }
 
-func answer(w http.ResponseWriter, cache string, v any) error {
+func writeJSON(w http.ResponseWriter, cache string, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -220,7 +220,7 @@ func answer(w http.ResponseWriter, cache string, v any) error {
 }
 
 // refuse maps errors to statuses: the one place that does.
-func (s *server) refuse(w http.ResponseWriter, err error) {
+func (s *server) writeError(w http.ResponseWriter, err error) {
 	status := http.StatusInternalServerError
 	var bad errParameter
 	switch {

@@ -97,13 +97,13 @@ func TestOverHTTP(t *testing.T) {
 				if err != nil {
 					t.Fatalf("leaf %d from tiles: %v", index, err)
 				}
-				checkInclusionAnswers(t, srv.URL, c, r, index)
+				checkInclusionResponses(t, srv.URL, c, r, index)
 			}
 			index++
 		}
 		if round > 0 {
 			status, header, body := get(t, srv.URL, fmt.Sprintf("/proof/consistency?from=%d&to=%d", earlier.Size, c.Size))
-			var a consistencyAnswer
+			var a consistencyResponse
 			if err := json.Unmarshal(body, &a); status != http.StatusOK || err != nil || !strings.Contains(header.Get("Cache-Control"), "immutable") {
 				t.Fatalf("consistency: %d %s %v", status, body, err)
 			}
@@ -121,14 +121,14 @@ func TestOverHTTP(t *testing.T) {
 	}
 }
 
-func checkInclusionAnswers(t *testing.T, base string, c Checkpoint, r events.Record, index int64) {
+func checkInclusionResponses(t *testing.T, base string, c Checkpoint, r events.Record, index int64) {
 	t.Helper()
 	for _, query := range []string{
 		fmt.Sprintf("position=%d", r.Pos), fmt.Sprintf("index=%d", index), fmt.Sprintf("position=%d&size=%d", r.Pos, c.Size),
 		fmt.Sprintf("stream=%s&revision=%d", url.QueryEscape(r.Stream), r.Rev),
 	} {
 		status, _, body := get(t, base, "/proof/inclusion?"+query)
-		var a inclusionAnswer
+		var a inclusionResponse
 		if err := json.Unmarshal(body, &a); status != http.StatusOK || err != nil {
 			t.Fatalf("%s: %d %s", query, status, body)
 		}
@@ -144,7 +144,7 @@ func checkInclusionAnswers(t *testing.T, base string, c Checkpoint, r events.Rec
 	}
 }
 
-func TestRefusalsOverHTTP(t *testing.T) {
+func TestHTTPErrorStatuses(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
 	write(t, log, 0, 300)

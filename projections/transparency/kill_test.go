@@ -12,11 +12,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-const childFolder = "TRANSPARENCY_TEST_FOLDER"
+const childDirEnv = "TRANSPARENCY_TEST_FOLDER"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(childFolder); dir != "" {
-		signForEver(dir)
+	if dir := os.Getenv(childDirEnv); dir != "" {
+		signUntilKilled(dir)
 	}
 	os.Exit(m.Run())
 }
@@ -24,12 +24,12 @@ func TestMain(m *testing.M) {
 const killLeaves = 100_000
 
 // signForEver is a process that grows a tree, signs, and says what it has published, until it is killed.
-func signForEver(dir string) {
+func signUntilKilled(dir string) {
 	fail := func(err error) {
 		fmt.Println("error", err)
 		os.Exit(1)
 	}
-	s := newSlate(killLeaves)
+	s := newSliceLog(killLeaves)
 	tree, err := Open(context.Background(), dir, s, testKey(1), Options{SignEvery: 1 << 40, SignAfter: 1 << 60, Logger: quiet})
 	if err == nil {
 		err = tree.Err()
@@ -57,7 +57,7 @@ func TestKill9(t *testing.T) {
 	published := map[string]string{}
 	for round := range 4 {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^$")
-		cmd.Env = append(os.Environ(), childFolder+"="+dir)
+		cmd.Env = append(os.Environ(), childDirEnv+"="+dir)
 		out, err := cmd.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -101,7 +101,7 @@ func TestKill9(t *testing.T) {
 	if len(published) < 20 {
 		t.Errorf("only %d were published: the test tells nothing", len(published))
 	}
-	s := newSlate(killLeaves)
+	s := newSliceLog(killLeaves)
 	if r, err := Verify(t.Context(), s, dir, VerifyOptions{Key: public(testKey(1))}); err != nil || r.Matched != r.Checkpoints || r.TreeSize == 0 || !r.Clean() {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -109,8 +109,8 @@ func TestKill9(t *testing.T) {
 
 func TestOneWriter(t *testing.T) {
 	dir := t.TempDir()
-	s := newSlate(300)
-	tree := open(t, dir, new(slate), Options{})
+	s := newSliceLog(300)
+	tree := open(t, dir, new(sliceLog), Options{})
 	if _, err := Open(t.Context(), dir, s, testKey(1), Options{Logger: quiet}); !errors.Is(err, ErrLocked) {
 		t.Errorf("second writer: %v", err)
 	}

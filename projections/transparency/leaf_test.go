@@ -27,7 +27,7 @@ func genRecord(t *rapid.T) events.Record {
 }
 
 // TestLeafForStrangers holds the documented bytes: this leaf must never change.
-func TestLeafForStrangers(t *testing.T) {
+func TestLeafEncodingIsStable(t *testing.T) {
 	r := events.Record{
 		Draft: events.Draft{
 			ID: events.ID{0: 0xa0, 15: 0xaf}, Type: "TaskVerified", JSON: true, Data: []byte("{}"), Meta: []byte{7, 8, 9},

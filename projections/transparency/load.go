@@ -31,7 +31,7 @@ func (t *Tree) load(ctx context.Context) error {
 		return err
 	}
 	if err == nil {
-		err = t.adopt(ctx, s)
+		err = t.restore(ctx, s)
 	}
 	if err == nil || t.stopped != nil {
 		return nil
@@ -39,7 +39,7 @@ func (t *Tree) load(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if !errors.Is(err, ErrDamaged) && !errors.Is(err, errUnlike) {
+	if !errors.Is(err, ErrDamaged) && !errors.Is(err, errMismatch) {
 		return err
 	}
 	// The folder is of no use as it is. Before anything in it is replaced, the log must lead to what was signed: the
@@ -48,89 +48,89 @@ func (t *Tree) load(ctx context.Context) error {
 	if t.key == nil {
 		return err
 	}
-	other, err := contradiction(ctx, t.log, s, t.kept)
+	other, err := findContradiction(ctx, t.log, s, t.kept)
 	if err != nil {
 		return err
 	}
 	if other != nil {
 		t.stop(other)
 	}
-	t.begin()
+	t.resetLive()
 	return nil
 }
 
 // errUnlike says that tree and log, or tree and checkpoints, do not fit.
-var errUnlike = errors.New("tree does not fit")
+var errMismatch = errors.New("tree does not fit")
 
 // unlike makes what the tree's own files say wrong with it an errUnlike, and leaves what the log's failures are.
-func unlike(err error) error {
+func asMismatch(err error) error {
 	if errors.Is(err, ErrHistory) || errors.Is(err, ErrBeyond) || errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %w", errUnlike, err)
+		return fmt.Errorf("%w: %w", errMismatch, err)
 	}
 	return err
 }
 
 // adopt takes over what is stored, if it leads to the checkpoints and if the log's records at its end are those of its
 // last leaves. It publishes the last checkpoint.
-func (t *Tree) adopt(ctx context.Context, s *stored) error {
+func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 	t.live, t.at, t.positions, t.written, t.writtenAt = s.edge, s.at, s.positions, s.edge.size, s.at
 	n := len(t.kept)
 	if n > 0 {
 		last := t.kept[n-1]
-		e, err := t.below(ctx, s, false).edgeAt(last.Checkpoint.Size)
+		e, err := t.tilesOf(ctx, s, false).edgeAt(last.Checkpoint.Size)
 		if err != nil {
-			return unlike(err)
+			return asMismatch(err)
 		}
 		if e.root() != last.Checkpoint.Root {
-			return fmt.Errorf("%w: it does not lead to the checkpoint of %d leaves", errUnlike, last.Checkpoint.Size)
+			return fmt.Errorf("%w: it does not lead to the checkpoint of %d leaves", errMismatch, last.Checkpoint.Size)
 		}
 		t.checked = n
 		t.publish(last, e)
 	}
-	return t.compareEnd(ctx, s)
+	return t.verifyLastTile(ctx, s)
 }
 
 // compareEnd hashes the records of the last tile again.
-func (t *Tree) compareEnd(ctx context.Context, s *stored) error {
+func (t *Tree) verifyLastTile(ctx context.Context, s *storedTree) error {
 	size := s.edge.size
 	if size == 0 {
 		return nil
 	}
 	first := (size - 1) &^ (tileWidth - 1)
-	want, err := t.below(ctx, s, false).tile(0, first>>tileHeight)
+	want, err := t.tilesOf(ctx, s, false).tile(0, first>>tileHeight)
 	if err != nil {
-		return unlike(err)
+		return asMismatch(err)
 	}
 	i := 0
 	var buf []byte
 	var h tlog.Hash
-	for r, err := range t.log.ReadAll(ctx, before(s.positions, first), events.Filter{}) {
+	for r, err := range t.log.ReadAll(ctx, positionBefore(s.positions, first), events.Filter{}) {
 		if err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
 		if h, buf = hashLeaf(buf, &r); h != want[i] {
-			return fmt.Errorf("%w: leaf %d is not %s", errUnlike, first+int64(i), name(&r))
+			return fmt.Errorf("%w: leaf %d is not %s", errMismatch, first+int64(i), recordName(&r))
 		}
 		if i++; i == len(want) {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: the log ends after leaf %d, the tree has %d", errUnlike, first+int64(i), size)
+	return fmt.Errorf("%w: the log ends after leaf %d, the tree has %d", errMismatch, first+int64(i), size)
 }
 
 // contradiction reads the whole log and tells with which checkpoint it does not agree, as an ErrHistory, or nil. It writes
 // nothing. A failure to read the log is the second error.
-func contradiction(ctx context.Context, log Log, s *stored, kept []Kept) (error, error) {
+func findContradiction(ctx context.Context, log Log, s *storedTree, kept []Kept) (error, error) {
 	if len(kept) == 0 {
 		return nil, nil
 	}
 	c := newComparer(s, kept, nil, defaultMaxFound)
-	broken := scan(ctx, log, 0, 0, c.take)
+	broken := scan(ctx, log, 0, 0, c.addLeaves)
 	if broken != nil && !errors.Is(broken, events.ErrCorrupt) {
 		return nil, fmt.Errorf("read the log: %w", broken)
 	}
 	c.finish(broken)
-	for _, m := range c.marks {
+	for _, m := range c.checks {
 		if m.matches {
 			continue
 		}

@@ -14,12 +14,12 @@ import (
 )
 
 // forest is a tree that keeps everything, as tlog itself builds it: what the edge is held against.
-type forest struct {
+type referenceTree struct {
 	stored []tlog.Hash
 	size   int64
 }
 
-func (f *forest) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
+func (f *referenceTree) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	out := make([]tlog.Hash, len(indexes))
 	for i, x := range indexes {
 		if x >= int64(len(f.stored)) {
@@ -30,7 +30,7 @@ func (f *forest) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	return out, nil
 }
 
-func (f *forest) add(t testing.TB, leaf tlog.Hash) {
+func (f *referenceTree) add(t testing.TB, leaf tlog.Hash) {
 	t.Helper()
 	more, err := tlog.StoredHashesForRecordHash(f.size, leaf, f)
 	if err != nil {
@@ -40,7 +40,7 @@ func (f *forest) add(t testing.TB, leaf tlog.Hash) {
 	f.size++
 }
 
-func (f *forest) root(t testing.TB, size int64) tlog.Hash {
+func (f *referenceTree) root(t testing.TB, size int64) tlog.Hash {
 	t.Helper()
 	h, err := tlog.TreeHash(size, f)
 	if err != nil {
@@ -54,9 +54,9 @@ func leafOf(i int) tlog.Hash {
 }
 
 // TestEdgeIsTheTree grows an edge and a whole tree side by side.
-func TestEdgeIsTheTree(t *testing.T) {
+func TestEdgeMatchesReferenceTree(t *testing.T) {
 	var e edge
-	f := new(forest)
+	f := new(referenceTree)
 	tiles := map[tlog.Tile][]byte{}
 	const sizes = 256*256 + 600
 	for i := range sizes {
@@ -74,7 +74,7 @@ func TestEdgeIsTheTree(t *testing.T) {
 			}
 		}
 		e.add(leafOf(i), func(level int, n int64, hashes []tlog.Hash) {
-			tiles[tlog.Tile{H: tileHeight, L: level, N: n, W: tileWidth}] = joined(hashes)
+			tiles[tlog.Tile{H: tileHeight, L: level, N: n, W: tileWidth}] = encodeHashes(hashes)
 		})
 		f.add(t, leafOf(i))
 	}
@@ -97,7 +97,7 @@ func TestEdgeIsTheTree(t *testing.T) {
 // TestProofsOfSmallTrees goes through all pairs of small sizes.
 func TestProofsOfSmallTrees(t *testing.T) {
 	const sizes = 70
-	f := new(forest)
+	f := new(referenceTree)
 	at := func(size int) Checkpoint { return Checkpoint{Size: int64(size), Root: f.root(t, int64(size))} }
 	for i := range sizes {
 		f.add(t, leafOf(i))
@@ -142,7 +142,7 @@ func TestProofsOfSmallTrees(t *testing.T) {
 
 // TestForgedProofs: no proof holds after any change of any of its parts.
 func TestForgedProofs(t *testing.T) {
-	f := new(forest)
+	f := new(referenceTree)
 	for i := range 300 {
 		f.add(t, leafOf(i))
 	}
@@ -180,7 +180,7 @@ func TestForgedProofs(t *testing.T) {
 // evidenceOf makes evidence for one of some records.
 func evidenceOf(t testing.TB, records []events.Record, index int) Evidence {
 	t.Helper()
-	f := new(forest)
+	f := new(referenceTree)
 	for _, r := range records {
 		f.add(t, LeafHash(r))
 	}

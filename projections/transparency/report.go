@@ -94,7 +94,7 @@ func (f *findings) add(found Finding) {
 }
 
 // at makes a finding about a record.
-func at(kind Kind, index, count int64, r *events.Record, format string, args ...any) Finding {
+func newFinding(kind Kind, index, count int64, r *events.Record, format string, args ...any) Finding {
 	f := Finding{Kind: kind, Index: index, Count: count, Detail: fmt.Sprintf(format, args...)}
 	if r != nil {
 		f.Stream, f.Revision, f.Position, f.Type = r.Stream, r.Rev, r.Pos, r.Type

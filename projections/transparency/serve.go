@@ -37,10 +37,10 @@ func (t *Tree) Sign(context.Context) (Kept, error) {
 		return Kept{}, ErrReadOnly
 	case t.closed:
 		return Kept{}, events.ErrClosed
-	case t.silence() != nil:
-		return Kept{}, t.silence()
+	case t.signingError() != nil:
+		return Kept{}, t.signingError()
 	}
-	if err := t.settle(); err != nil {
+	if err := t.flushAndSign(); err != nil {
 		return Kept{}, fmt.Errorf("tree: %w", err)
 	}
 	h, err := t.published()
@@ -66,7 +66,7 @@ func (t *Tree) IndexOf(ctx context.Context, pos events.Position) (int64, error) 
 	}
 	tile := sort.Search(len(h.positions), func(i int) bool { return h.positions[i] >= pos })
 	index := int64(tile) << tileHeight
-	for r, err := range t.log.ReadAll(ctx, before(h.positions, index), events.Filter{}) {
+	for r, err := range t.log.ReadAll(ctx, positionBefore(h.positions, index), events.Filter{}) {
 		switch {
 		case err != nil:
 			return 0, err
@@ -91,18 +91,18 @@ func (t *Tree) Record(ctx context.Context, index int64) (events.Record, error) {
 	if index < 0 || index >= h.edge.size {
 		return events.Record{}, fmt.Errorf("%w: leaf %d of %d", ErrBeyond, index, h.edge.size)
 	}
-	want, err := t.fetcher(ctx, h).leaf(index)
+	want, err := t.publishedTiles(ctx, h).leaf(index)
 	if err != nil {
 		return events.Record{}, err
 	}
 	i := index &^ (tileWidth - 1)
-	for r, err := range t.log.ReadAll(ctx, before(h.positions, i), events.Filter{}) {
+	for r, err := range t.log.ReadAll(ctx, positionBefore(h.positions, i), events.Filter{}) {
 		if err != nil {
 			return events.Record{}, err
 		}
 		if i == index {
 			if LeafHash(r) != want {
-				return events.Record{}, fmt.Errorf("%w: leaf %d is not %s", ErrHistory, index, name(&r))
+				return events.Record{}, fmt.Errorf("%w: leaf %d is not %s", ErrHistory, index, recordName(&r))
 			}
 			return r, nil
 		}
@@ -117,7 +117,7 @@ func (t *Tree) Prove(ctx context.Context, index int64) (Proof, []byte, error) {
 	if err != nil {
 		return Proof{}, nil, err
 	}
-	p, err := InclusionProof(h.edge.size, index, t.fetcher(ctx, h))
+	p, err := InclusionProof(h.edge.size, index, t.publishedTiles(ctx, h))
 	return p, slices.Clone(h.kept.Signed), err
 }
 
@@ -130,7 +130,7 @@ func (t *Tree) ProveAt(ctx context.Context, index, size int64) (Proof, error) {
 	if size > h.edge.size {
 		return Proof{}, fmt.Errorf("%w: %d of %d leaves", ErrBeyond, size, h.edge.size)
 	}
-	return InclusionProof(size, index, t.fetcher(ctx, h))
+	return InclusionProof(size, index, t.publishedTiles(ctx, h))
 }
 
 // Consistency proves the tree of one size to be the beginning of that of another, up to the last published checkpoint.
@@ -142,7 +142,7 @@ func (t *Tree) Consistency(ctx context.Context, from, to int64) (Consistency, er
 	if to > h.edge.size {
 		return Consistency{}, fmt.Errorf("%w: %d of %d leaves", ErrBeyond, to, h.edge.size)
 	}
-	return ConsistencyProof(from, to, t.fetcher(ctx, h))
+	return ConsistencyProof(from, to, t.publishedTiles(ctx, h))
 }
 
 // Evidence proves a record of a stream, and signs a checkpoint first if none covers it. A record that the tree has not
@@ -171,7 +171,7 @@ func (t *Tree) Evidence(ctx context.Context, stream string, rev uint64) (Evidenc
 		return Evidence{}, err
 	}
 	if CheckInclusion(c, HashLeaf(e.Leaf), e.Proof) != nil {
-		return Evidence{}, fmt.Errorf("%w: leaf %d is not %s", ErrHistory, index, name(&r))
+		return Evidence{}, fmt.Errorf("%w: leaf %d is not %s", ErrHistory, index, recordName(&r))
 	}
 	return e, nil
 }
@@ -214,29 +214,29 @@ func (t *Tree) Tile(ctx context.Context, level int, n int64, w int) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	hashes, err := t.fetcher(ctx, h).tile(level, n)
+	hashes, err := t.publishedTiles(ctx, h).tile(level, n)
 	if err != nil {
 		return nil, err
 	}
 	if w < 1 || w > len(hashes) {
 		return nil, fmt.Errorf("%w: %d hashes of %s", ErrBeyond, w, tileName(level, n))
 	}
-	return joined(hashes[:w]), nil
+	return encodeHashes(hashes[:w]), nil
 }
 
 // fetcher reads the tiles of what was published, and makes those that are damaged anew.
-func (t *Tree) fetcher(ctx context.Context, h *head) *fetcher {
-	return t.below(ctx, &stored{dir: t.dir, edge: h.edge, positions: h.positions}, true)
+func (t *Tree) publishedTiles(ctx context.Context, h *head) *tileReader {
+	return t.tilesOf(ctx, &storedTree{dir: t.dir, edge: h.edge, positions: h.positions}, true)
 }
 
 // below reads the tiles below a stored edge. When the log cannot make good a tile below what was published, the tree
 // stops: its history is another.
-func (t *Tree) below(ctx context.Context, s *stored, published bool) *fetcher {
-	return &fetcher{
+func (t *Tree) tilesOf(ctx context.Context, s *storedTree, published bool) *tileReader {
+	return &tileReader{
 		edge: s.edge, cache: t.cache,
 		read: func(level int, n int64) ([]tlog.Hash, error) { return s.tile(level, n, tileWidth) },
-		heal: func(level int, n int64, want tlog.Hash) ([]tlog.Hash, error) {
-			hashes, err := t.heal(ctx, s, level, n, want)
+		repair: func(level int, n int64, want tlog.Hash) ([]tlog.Hash, error) {
+			hashes, err := t.repairTile(ctx, s, level, n, want)
 			if published && errors.Is(err, ErrHistory) {
 				t.mu.Lock()
 				defer t.mu.Unlock()
@@ -248,7 +248,7 @@ func (t *Tree) below(ctx context.Context, s *stored, published bool) *fetcher {
 }
 
 // heal makes a tile anew: from the tiles below it, or else from the log.
-func (t *Tree) heal(ctx context.Context, s *stored, level int, n int64, want tlog.Hash) ([]tlog.Hash, error) {
+func (t *Tree) repairTile(ctx context.Context, s *storedTree, level int, n int64, want tlog.Hash) ([]tlog.Hash, error) {
 	hashes, err := tileFromTiles(s, level, n)
 	if err != nil || rootOf(hashes) != want {
 		if hashes, err = tileFromLog(ctx, t.log, s, level, n); err != nil && !errors.Is(err, ErrHistory) {
@@ -262,19 +262,19 @@ func (t *Tree) heal(ctx context.Context, s *stored, level int, n int64, want tlo
 		return nil, err
 	}
 	t.opts.Logger.Warn("tile was damaged and is made anew", "tile", tileName(level, n))
-	t.healing.Lock()
-	defer t.healing.Unlock()
-	if t.key == nil || t.gone {
+	t.repairMu.Lock()
+	defer t.repairMu.Unlock()
+	if t.key == nil || t.dirClosed {
 		return hashes, nil
 	}
-	if err := t.dir.replace(tileName(level, n), joined(hashes)); err != nil {
+	if err := t.dir.replace(tileName(level, n), encodeHashes(hashes)); err != nil {
 		t.opts.Logger.Warn("tile stays damaged on disk", "tile", tileName(level, n), "error", err)
 	}
 	return hashes, nil
 }
 
 // tileFromTiles hashes the tiles below a tile.
-func tileFromTiles(s *stored, level int, n int64) ([]tlog.Hash, error) {
+func tileFromTiles(s *storedTree, level int, n int64) ([]tlog.Hash, error) {
 	if level == 0 {
 		return nil, errNotAtEdge
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // work writes and signs when it is due, until Close.
-func (t *Tree) work() {
+func (t *Tree) signLoop() {
 	defer close(t.ended)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -23,7 +23,7 @@ func (t *Tree) work() {
 }
 
 // idle is how long work sleeps when nothing is due.
-const idle = time.Hour
+const idleInterval = time.Hour
 
 // retryAfter is the pause after a folder that could not be written to.
 const retryAfter = time.Second
@@ -33,27 +33,27 @@ func (t *Tree) step() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopped != nil || t.dueSince.IsZero() {
-		return idle
+		return idleInterval
 	}
 	fresh := t.live.size - max(t.signedSize(), t.written)
 	if wait := t.opts.SignAfter - time.Since(t.dueSince); wait > 0 && fresh < t.opts.SignEvery {
 		return wait
 	}
-	if err := t.settle(); err != nil {
+	if err := t.flushAndSign(); err != nil {
 		t.opts.Logger.Warn("tree could not be written, trying again", "error", err, "again_in", retryAfter)
 		return retryAfter
 	}
-	return idle
+	return idleInterval
 }
 
 // settle writes and signs all that was taken in.
-func (t *Tree) settle() error {
+func (t *Tree) flushAndSign() error {
 	if err := t.write(); err != nil {
 		return err
 	}
-	if t.passed != nil {
-		t.publish(t.kept[len(t.kept)-1], t.passed)
-		t.passed = nil
+	if t.unpublished != nil {
+		t.publish(t.kept[len(t.kept)-1], t.unpublished)
+		t.unpublished = nil
 	}
 	if err := t.sign(); err != nil {
 		return err
@@ -112,7 +112,7 @@ func (t *Tree) sign() error {
 	t.keptBytes += int64(len(entry))
 	t.checked = len(t.kept)
 	t.publish(k, t.live.clone())
-	if err := t.thin(); err != nil {
+	if err := t.pruneCheckpoints(); err != nil {
 		t.opts.Logger.Warn("old checkpoints stay", "error", err)
 	}
 	return nil
@@ -123,11 +123,11 @@ func (t *Tree) publish(k Kept, e *edge) {
 }
 
 // thin writes the file of checkpoints anew when it holds many that need not be kept.
-func (t *Tree) thin() error {
-	if len(t.kept)%thinAt != 0 {
+func (t *Tree) pruneCheckpoints() error {
+	if len(t.kept)%pruneEvery != 0 {
 		return nil
 	}
-	kept := thin(t.kept)
+	kept := prune(t.kept)
 	if len(kept) == len(t.kept) {
 		return nil
 	}

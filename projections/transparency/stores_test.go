@@ -14,7 +14,7 @@ import (
 )
 
 // overTheWire is the same log as EventStoreDB's own client sees it.
-func overTheWire(t *testing.T, log events.Log) events.Log {
+func serveOverESDB(t *testing.T, log events.Log) events.Log {
 	t.Helper()
 	srv, err := esdbserver.New(log, esdbserver.Config{Logger: quiet})
 	if err != nil {
@@ -46,7 +46,7 @@ func overTheWire(t *testing.T, log events.Log) events.Log {
 
 // TestTheSameTreeEverywhere: the same events have the same leaves in memory, on disk and through EventStoreDB's protocol,
 // JSON, empty and deleted ones included.
-func TestTheSameTreeEverywhere(t *testing.T) {
+func TestRootIsIndependentOfStore(t *testing.T) {
 	onDisk, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func TestTheSameTreeEverywhere(t *testing.T) {
 		}
 	}
 	// The server keeps its own stream metadata in the log, under types that begin with "$": no leaves.
-	served := overTheWire(t, onDisk)
+	served := serveOverESDB(t, onDisk)
 	var roots []string
 	for _, log := range []events.Log{onDisk, inMemory, served} {
 		tree := open(t, "", log, Options{})

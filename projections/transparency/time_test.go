@@ -7,11 +7,11 @@ import (
 )
 
 // TestWhenItIsSigned: after so many leaves at once, after so long at the latest, and not at all while nothing changes.
-func TestWhenItIsSigned(t *testing.T) {
+func TestSigningSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSlate(2000)
-		m := newMemory()
-		tree, err := Open(t.Context(), "", s, testKey(1), Options{folder: m, SignEvery: 1000, SignAfter: 5 * time.Second, Logger: quiet})
+		s := newSliceLog(2000)
+		m := newMemoryStorage()
+		tree, err := Open(t.Context(), "", s, testKey(1), Options{storage: m, SignEvery: 1000, SignAfter: 5 * time.Second, Logger: quiet})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -23,7 +23,7 @@ func TestWhenItIsSigned(t *testing.T) {
 			return sizes
 		}
 		grow := func(n int) {
-			if err := s.grow(t, tree, n); err != nil {
+			if err := s.applyTo(t, tree, n); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -57,15 +57,15 @@ func TestWhenItIsSigned(t *testing.T) {
 }
 
 // TestTriesAgain: a folder that cannot be written to is tried again without anyone asking.
-func TestTriesAgain(t *testing.T) {
+func TestFailedWritesAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSlate(300)
-		f := &faulty{memory: newMemory(), dead: true}
-		tree, err := Open(t.Context(), "", s, testKey(1), Options{folder: f, Logger: quiet})
+		s := newSliceLog(300)
+		f := &faultyStorage{memoryStorage: newMemoryStorage(), dead: true}
+		tree, err := Open(t.Context(), "", s, testKey(1), Options{storage: f, Logger: quiet})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.grow(t, tree, 300); err != nil {
+		if err := s.applyTo(t, tree, 300); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)

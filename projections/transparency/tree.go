@@ -31,7 +31,7 @@ type Options struct {
 	// Logger hears of damage, and of a log that contradicts what was signed. Default: slog.Default().
 	Logger *slog.Logger
 
-	folder folder // tests inject faults here
+	storage storage // tests inject faults here
 }
 
 func (o Options) withDefaults() Options {
@@ -73,28 +73,28 @@ type Tree struct {
 	log   Log
 	key   ed25519.PrivateKey // nil: read only
 	opts  Options
-	dir   folder
+	dir   storage
 	cache *tileCache
 	head  atomic.Pointer[head] // nil: nothing is signed
 
-	mu        sync.Mutex // guards what follows; held while the folder is written
-	live      *edge
-	at        events.Position   // taken in up to here
-	positions []events.Position // of the last record of every full tile of level 0; only ever appended to
-	tiles     []file            // full tiles that are not written yet
-	written   int64             // leaves that the size record on disk covers
-	writtenAt events.Position
-	kept      []Kept
-	keptBytes int64       // length of the good part of the file of checkpoints
-	checked   int         // how many of kept the live tree was found to lead to
-	passed    *edge       // of the live tree at the last of kept, until it is published again
-	ahead     *Checkpoint // that others keep and the live tree has not reached: nothing is signed before it
-	dueSince  time.Time
-	stopped   error // nothing is added or signed any more
-	closed    bool
+	mu          sync.Mutex // guards what follows; held while the folder is written
+	live        *edge
+	at          events.Position   // taken in up to here
+	positions   []events.Position // of the last record of every full tile of level 0; only ever appended to
+	tiles       []file            // full tiles that are not written yet
+	written     int64             // leaves that the size record on disk covers
+	writtenAt   events.Position
+	kept        []Kept
+	keptBytes   int64       // length of the good part of the file of checkpoints
+	checked     int         // how many of kept the live tree was found to lead to
+	unpublished *edge       // of the live tree at the last of kept, until it is published again
+	ahead       *Checkpoint // that others keep and the live tree has not reached: nothing is signed before it
+	dueSince    time.Time
+	stopped     error // nothing is added or signed any more
+	closed      bool
 
-	healing sync.Mutex // guards gone; held while a tile is replaced
-	gone    bool       // the folder is closed
+	repairMu  sync.Mutex // guards gone; held while a tile is replaced
+	dirClosed bool       // the folder is closed
 
 	wake  chan struct{} // of capacity 1: something became due
 	quit  chan struct{}
@@ -117,7 +117,7 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 		return nil, checkpoint.ErrKey
 	}
 	t := &Tree{
-		log: log, key: key, opts: opts.withDefaults(), cache: newTileCache(), live: new(edge), dir: opts.folder,
+		log: log, key: key, opts: opts.withDefaults(), cache: newTileCache(), live: new(edge), dir: opts.storage,
 		wake: make(chan struct{}, 1), quit: make(chan struct{}), ended: make(chan struct{}),
 	}
 	if t.opts.Origin == "" && key != nil {
@@ -126,7 +126,7 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 	switch {
 	case t.dir != nil:
 	case dir == "":
-		t.dir = newMemory()
+		t.dir = newMemoryStorage()
 	default:
 		d, err := openDisk(dir, key != nil)
 		if err != nil {
@@ -141,7 +141,7 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 		close(t.ended)
 		return t, nil
 	}
-	go t.work()
+	go t.signLoop()
 	return t, nil
 }
 
@@ -168,7 +168,7 @@ func (t *Tree) Position() events.Position {
 func (t *Tree) Err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.silence()
+	return t.signingError()
 }
 
 // stop must be called with the lock held, or before anyone else has the tree.
@@ -202,7 +202,7 @@ func (t *Tree) Apply(_ context.Context, batch []events.Record, upTo events.Posit
 	}
 	for i := range batch {
 		t.add(hashes[i], batch[i].Pos)
-		if err := t.check(); err != nil {
+		if err := t.checkLive(); err != nil {
 			t.stop(err)
 			return err
 		}
@@ -231,15 +231,15 @@ func (t *Tree) add(leaf tlog.Hash, pos events.Position) {
 		if level == 0 {
 			t.positions = append(t.positions, pos)
 		}
-		t.tiles = append(t.tiles, file{tileName(level, n), joined(hashes)})
+		t.tiles = append(t.tiles, file{tileName(level, n), encodeHashes(hashes)})
 	})
 }
 
 // check holds the live tree against the next checkpoint that it must lead to.
-func (t *Tree) check() error {
+func (t *Tree) checkLive() error {
 	if a := t.ahead; a != nil && a.Size == t.live.size {
 		if t.live.root() != a.Root {
-			return elsewhere(a.Size)
+			return externalMismatch(a.Size)
 		}
 		t.ahead = nil
 	}
@@ -251,7 +251,7 @@ func (t *Tree) check() error {
 		return fmt.Errorf("%w: of %d leaves", ErrHistory, c.Size)
 	}
 	if t.checked++; t.checked == len(t.kept) {
-		t.passed = t.live.clone()
+		t.unpublished = t.live.clone()
 	}
 	return nil
 }
@@ -276,10 +276,10 @@ func (t *Tree) Reset(ctx context.Context) error {
 		defer t.mu.Unlock()
 		return t.stopped
 	}
-	s := &stored{dir: t.dir, edge: t.live.clone(), positions: t.positions[:t.live.size>>tileHeight], at: t.at}
+	s := &storedTree{dir: t.dir, edge: t.live.clone(), positions: t.positions[:t.live.size>>tileHeight], at: t.at}
 	kept := slices.Clone(t.kept)
 	t.mu.Unlock()
-	other, err := contradiction(ctx, t.log, s, kept)
+	other, err := findContradiction(ctx, t.log, s, kept)
 	if err != nil {
 		return err
 	}
@@ -289,19 +289,19 @@ func (t *Tree) Reset(ctx context.Context) error {
 	if other != nil {
 		t.stop(other)
 	}
-	t.begin()
+	t.resetLive()
 	return t.stopped
 }
 
 // begin forgets the live tree.
-func (t *Tree) begin() {
+func (t *Tree) resetLive() {
 	t.live, t.at, t.positions, t.tiles, t.written, t.writtenAt, t.checked = new(edge), 0, nil, nil, 0, 0, 0
-	t.dueSince, t.passed = time.Time{}, nil
+	t.dueSince, t.unpublished = time.Time{}, nil
 	t.cache.clear()
 }
 
 // closePatience is how long Close reads what the runner has not handed over.
-const closePatience = 3 * time.Second
+const closeTimeout = 3 * time.Second
 
 // Close takes in what the log has got since the runner ended, writes it down, signs a last checkpoint, and ends. The
 // runner must have ended, and the log should still be open.
@@ -323,29 +323,29 @@ func (t *Tree) Close() error {
 		t.catchUp()
 	}
 	if t.key != nil && t.stopped == nil {
-		err = t.settle()
+		err = t.flushAndSign()
 	}
-	t.healing.Lock()
-	defer t.healing.Unlock()
-	t.gone = true
+	t.repairMu.Lock()
+	defer t.repairMu.Unlock()
+	t.dirClosed = true
 	return errors.Join(err, t.dir.close())
 }
 
 // catchUp takes in what there is, as far as there is time. The rest is for the next start.
 func (t *Tree) catchUp() {
-	ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	err := scan(ctx, t.log, t.at, 0, func(records []events.Record, hashes []tlog.Hash) error {
 		for i := range records {
 			t.add(hashes[i], records[i].Pos)
-			if err := t.check(); err != nil {
+			if err := t.checkLive(); err != nil {
 				t.stop(err)
 				return err
 			}
 			t.at = records[i].Pos
 		}
 		if t.live.size-t.written > t.opts.MaxPending {
-			return errEnough
+			return errStopScan
 		}
 		return nil
 	})

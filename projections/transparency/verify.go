@@ -31,7 +31,7 @@ const defaultMaxFound = 20
 // the checkpoints from outside. An empty folder's name means that there is no folder. It changes nothing. An error
 // means that it could not be done; what is wrong with the log is in the report.
 func Verify(ctx context.Context, log Log, dir string, opts VerifyOptions) (Report, error) {
-	tree := folder(newMemory())
+	tree := storage(newMemoryStorage())
 	if dir != "" {
 		d, err := openDisk(dir, false)
 		if err != nil {
@@ -42,7 +42,7 @@ func Verify(ctx context.Context, log Log, dir string, opts VerifyOptions) (Repor
 	return verify(ctx, log, tree, opts)
 }
 
-func verify(ctx context.Context, log Log, dir folder, opts VerifyOptions) (Report, error) {
+func verify(ctx context.Context, log Log, dir storage, opts VerifyOptions) (Report, error) {
 	begun := time.Now()
 	if opts.MaxFound < 1 {
 		opts.MaxFound = defaultMaxFound
@@ -64,12 +64,12 @@ func verify(ctx context.Context, log Log, dir folder, opts VerifyOptions) (Repor
 	}
 	c := newComparer(tiles, kept, outside, opts.MaxFound)
 	if kerr != nil {
-		c.found.add(at(Signature, 0, 0, nil, "%v", kerr))
+		c.found.add(newFinding(Signature, 0, 0, nil, "%v", kerr))
 	}
 	if terr != nil {
-		c.found.add(at(Tile, 0, 0, nil, "%v", terr))
+		c.found.add(newFinding(Tile, 0, 0, nil, "%v", terr))
 	}
-	broken := scan(ctx, log, 0, opts.Workers, c.take)
+	broken := scan(ctx, log, 0, opts.Workers, c.addLeaves)
 	if broken != nil && !errors.Is(broken, events.ErrCorrupt) {
 		return Report{}, broken
 	}
@@ -87,9 +87,9 @@ func openFor(signed []byte, key ed25519.PublicKey) (Checkpoint, error) {
 }
 
 func (c *comparer) report(kept []Kept, outside []Checkpoint, begun time.Time) Report {
-	root := c.now.root()
+	root := c.live.root()
 	r := Report{
-		Events: c.now.size, Root: root.String(), TreeSize: c.tiles.edge.size,
+		Events: c.live.size, Root: root.String(), TreeSize: c.tiles.edge.size,
 		Checkpoints: int64(len(kept)), Outside: []Compared{}, Found: []Finding{},
 		Findings: c.found.count, Seconds: time.Since(begun).Seconds(),
 	}
@@ -97,7 +97,7 @@ func (c *comparer) report(kept []Kept, outside []Checkpoint, begun time.Time) Re
 	for _, o := range outside {
 		r.Outside = append(r.Outside, Compared{Origin: o.Origin, Size: o.Size, Root: o.Root.String()})
 	}
-	for _, m := range c.marks {
+	for _, m := range c.checks {
 		switch {
 		case m.outside >= 0:
 			r.Outside[m.outside].Matches = m.matches

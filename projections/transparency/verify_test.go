@@ -15,12 +15,12 @@ import (
 )
 
 // slate is a log whose records anyone can change: what a competent tamperer leaves behind, with dense positions.
-type slate struct {
+type sliceLog struct {
 	records []events.Record
 	broken  error // at the end
 }
 
-func (s *slate) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+func (s *sliceLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for _, r := range s.records[min(uint64(after), uint64(len(s.records))):] {
 			if ctx.Err() != nil {
@@ -37,7 +37,7 @@ func (s *slate) ReadAll(ctx context.Context, after events.Position, f events.Fil
 	}
 }
 
-func (s *slate) Read(_ context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (s *sliceLog) Read(_ context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		n := 0
 		for _, r := range s.records {
@@ -50,27 +50,27 @@ func (s *slate) Read(_ context.Context, stream string, span events.Span) iter.Se
 	}
 }
 
-func (s *slate) Head(context.Context) (events.Position, error) {
+func (s *sliceLog) Head(context.Context) (events.Position, error) {
 	return events.Position(len(s.records)), nil
 }
 
-func (s *slate) number() {
+func (s *sliceLog) renumber() {
 	for i := range s.records {
 		s.records[i].Pos = events.Position(i + 1)
 	}
 }
 
-func newSlate(n int) *slate {
-	s := &slate{records: make([]events.Record, n)}
+func newSliceLog(n int) *sliceLog {
+	s := &sliceLog{records: make([]events.Record, n)}
 	for i := range s.records {
 		s.records[i] = events.Record{Draft: draft(i), Stream: fmt.Sprintf("job-%d", i%5), Rev: uint64(i / 5)}
 	}
-	s.number()
+	s.renumber()
 	return s
 }
 
-func (s *slate) clone() *slate {
-	c := &slate{records: slices.Clone(s.records)}
+func (s *sliceLog) clone() *sliceLog {
+	c := &sliceLog{records: slices.Clone(s.records)}
 	for i := range c.records {
 		c.records[i].Data, c.records[i].Meta = bytes.Clone(c.records[i].Data), bytes.Clone(c.records[i].Meta)
 	}
@@ -78,7 +78,7 @@ func (s *slate) clone() *slate {
 }
 
 // grow feeds the records after a tree's place to it, without a runner.
-func (s *slate) grow(t testing.TB, tree *Tree, upTo int) error {
+func (s *sliceLog) applyTo(t testing.TB, tree *Tree, upTo int) error {
 	t.Helper()
 	for from := int(tree.Position()); from < upTo; from = int(tree.Position()) {
 		next := min(from+64, upTo)
@@ -90,20 +90,20 @@ func (s *slate) grow(t testing.TB, tree *Tree, upTo int) error {
 }
 
 // signedTree is the folder of a tree over a slate, with checkpoints at some sizes, and perhaps unsigned leaves behind.
-func signedTree(t testing.TB, s *slate, sizes ...int) *memory {
+func signedTree(t testing.TB, s *sliceLog, sizes ...int) *memoryStorage {
 	t.Helper()
-	m := newMemory()
-	tree := open(t, "", new(slate), Options{folder: m, SignEvery: 1 << 40, SignAfter: 1 << 60})
+	m := newMemoryStorage()
+	tree := open(t, "", new(sliceLog), Options{storage: m, SignEvery: 1 << 40, SignAfter: 1 << 60})
 	tree.log = s
 	for _, n := range sizes {
-		if err := s.grow(t, tree, n); err != nil {
+		if err := s.applyTo(t, tree, n); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := tree.Sign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.grow(t, tree, len(s.records)); err != nil {
+	if err := s.applyTo(t, tree, len(s.records)); err != nil {
 		t.Fatal(err)
 	}
 	tree.mu.Lock()
@@ -115,7 +115,7 @@ func signedTree(t testing.TB, s *slate, sizes ...int) *memory {
 	return m
 }
 
-func report(t testing.TB, log Log, m folder, outside ...[]byte) Report {
+func report(t testing.TB, log Log, m storage, outside ...[]byte) Report {
 	t.Helper()
 	r, err := verify(t.Context(), log, m, VerifyOptions{Key: public(testKey(1)), Outside: outside})
 	if err != nil {
@@ -125,28 +125,28 @@ func report(t testing.TB, log Log, m folder, outside ...[]byte) Report {
 }
 
 // changes are what a tamperer does to one record.
-var changes = map[string]func(r *events.Record, dice func(int) int){
-	"data": func(r *events.Record, dice func(int) int) { r.Data[dice(len(r.Data))] ^= 1 << dice(8) },
-	"meta": func(r *events.Record, dice func(int) int) { r.Meta[dice(len(r.Meta))] ^= 1 << dice(8) },
-	"id":   func(r *events.Record, dice func(int) int) { r.ID[dice(16)] ^= 1 << dice(8) },
-	"type": func(r *events.Record, dice func(int) int) {
-		i := dice(len(r.Type))
+var changes = map[string]func(r *events.Record, intn func(int) int){
+	"data": func(r *events.Record, intn func(int) int) { r.Data[intn(len(r.Data))] ^= 1 << intn(8) },
+	"meta": func(r *events.Record, intn func(int) int) { r.Meta[intn(len(r.Meta))] ^= 1 << intn(8) },
+	"id":   func(r *events.Record, intn func(int) int) { r.ID[intn(16)] ^= 1 << intn(8) },
+	"type": func(r *events.Record, intn func(int) int) {
+		i := intn(len(r.Type))
 		r.Type = r.Type[:i] + "x" + r.Type[i+1:]
 	},
-	"stream's name": func(r *events.Record, dice func(int) int) {
-		i := dice(len(r.Stream))
+	"stream's name": func(r *events.Record, intn func(int) int) {
+		i := intn(len(r.Stream))
 		r.Stream = r.Stream[:i] + "X" + r.Stream[i+1:]
 	},
-	"revision": func(r *events.Record, dice func(int) int) { r.Rev += uint64(1 + dice(1000)) },
+	"revision": func(r *events.Record, intn func(int) int) { r.Rev += uint64(1 + intn(1000)) },
 	"JSON":     func(r *events.Record, _ func(int) int) { r.JSON = !r.JSON },
 }
 
 // TestAnyChangedByteIsNamed: whatever is changed of whichever record, signed or not yet signed, Verify names the record
 // and says what was changed.
-func TestAnyChangedByteIsNamed(t *testing.T) {
+func TestVerifyLocatesChangedByte(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(1, 1200).Draw(rt, "records")
-		s := newSlate(n)
+		s := newSliceLog(n)
 		m := signedTree(t, s, rapid.IntRange(1, n).Draw(rt, "signed"))
 		if r := report(t, s, m); !r.Clean() || r.Events != int64(n) || r.Matched != 1 {
 			rt.Fatalf("untouched: %+v", r)
@@ -175,10 +175,10 @@ func keys(m map[string]func(*events.Record, func(int) int)) []string {
 }
 
 // TestOtherOrderIsNamed: records that were removed, inserted, exchanged or cut off at the end.
-func TestOtherOrderIsNamed(t *testing.T) {
+func TestVerifyLocatesStructuralChanges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(2, 1200).Draw(rt, "records")
-		s := newSlate(n)
+		s := newSliceLog(n)
 		m := signedTree(t, s, n)
 		bad := s.clone()
 		i := rapid.IntRange(0, n-2).Draw(rt, "place")
@@ -208,7 +208,7 @@ func TestOtherOrderIsNamed(t *testing.T) {
 			kind, size = Truncated, int64(n-i)
 			bad.records = bad.records[:i]
 		}
-		bad.number()
+		bad.renumber()
 		got := report(t, bad, m)
 		first, ok := got.First()
 		if !ok || first.Kind != kind || first.Index != int64(i) || got.Findings != 1 || got.Matched != 0 {
@@ -225,7 +225,7 @@ func TestOtherOrderIsNamed(t *testing.T) {
 
 // TestManyChanges: each is named, and they are counted beyond those that are listed.
 func TestManyChanges(t *testing.T) {
-	s := newSlate(3000)
+	s := newSliceLog(3000)
 	m := signedTree(t, s, 1000, 3000)
 	bad := s.clone()
 	for i := 5; i < 3000; i += 100 {
@@ -242,7 +242,7 @@ func TestManyChanges(t *testing.T) {
 
 // TestRewrittenTree: who changes log, tiles and size record alike is caught by the checkpoint that cannot be signed anew.
 func TestRewrittenTree(t *testing.T) {
-	s := newSlate(2000)
+	s := newSliceLog(2000)
 	good := signedTree(t, s, 500, 1200, 2000)
 	bad := s.clone()
 	bad.records[700].Data[3]++
@@ -278,7 +278,7 @@ func TestRewrittenTree(t *testing.T) {
 	if got.Clean() || got.Found[0].Kind != Outside || !got.Outside[0].Matches || got.Outside[1].Matches || got.Found[0].Index != 500 {
 		t.Errorf("outside: %+v", got)
 	}
-	if got := report(t, newSlate(1100), newMemory(), kept[0].Signed, kept[1].Signed); got.Findings != 1 || got.Found[0].Kind != Outside ||
+	if got := report(t, newSliceLog(1100), newMemoryStorage(), kept[0].Signed, kept[1].Signed); got.Findings != 1 || got.Found[0].Kind != Outside ||
 		got.Found[0].Index != 1100 || got.Found[0].Count != 100 {
 		t.Errorf("shorter than a checkpoint from outside: %+v", got)
 	}
@@ -290,10 +290,10 @@ func TestRewrittenTree(t *testing.T) {
 // TestDamagedTiles: any damage of any file is told apart from a changed log, and both together are found.
 func TestDamagedTiles(t *testing.T) {
 	const n = 256*256 + 900
-	s := newSlate(n)
+	s := newSliceLog(n)
 	m := signedTree(t, s, 300, n-10)
-	clone := func() *memory {
-		c := newMemory()
+	clone := func() *memoryStorage {
+		c := newMemoryStorage()
 		for k, v := range m.files {
 			c.files[k] = bytes.Clone(v)
 		}
@@ -309,11 +309,11 @@ func TestDamagedTiles(t *testing.T) {
 		if strings.HasPrefix(name, "tile/0/") && !strings.HasSuffix(name, "13") {
 			continue
 		}
-		for what, damage := range map[string]func(c *memory){
-			"flipped": func(c *memory) { c.files[name][77] ^= 4 },
-			"torn":    func(c *memory) { c.files[name] = c.files[name][:100] },
-			"zeroed":  func(c *memory) { clear(c.files[name][64:]) },
-			"missing": func(c *memory) { delete(c.files, name) },
+		for what, damage := range map[string]func(c *memoryStorage){
+			"flipped": func(c *memoryStorage) { c.files[name][77] ^= 4 },
+			"torn":    func(c *memoryStorage) { c.files[name] = c.files[name][:100] },
+			"zeroed":  func(c *memoryStorage) { clear(c.files[name][64:]) },
+			"missing": func(c *memoryStorage) { delete(c.files, name) },
 		} {
 			c := clone()
 			damage(c)
@@ -341,14 +341,14 @@ func TestDamagedTiles(t *testing.T) {
 }
 
 func TestUnreadableLog(t *testing.T) {
-	s := newSlate(700)
+	s := newSliceLog(700)
 	m := signedTree(t, s, 700)
-	bad := &slate{records: s.records[:333], broken: fmt.Errorf("%w: record at position 334 does not match its checksum", events.ErrCorrupt)}
+	bad := &sliceLog{records: s.records[:333], broken: fmt.Errorf("%w: record at position 334 does not match its checksum", events.ErrCorrupt)}
 	got := report(t, bad, m)
 	if f, _ := got.First(); got.Findings != 1 || f.Kind != Unreadable || f.Index != 333 || !strings.Contains(f.Detail, "position 334") {
 		t.Errorf("%+v", got)
 	}
-	if _, err := verify(t.Context(), &slate{broken: events.ErrUnavailable}, m, VerifyOptions{}); err == nil {
+	if _, err := verify(t.Context(), &sliceLog{broken: events.ErrUnavailable}, m, VerifyOptions{}); err == nil {
 		t.Error("a log that is away was judged")
 	}
 }

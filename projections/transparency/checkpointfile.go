@@ -27,7 +27,7 @@ const (
 	keepNewest = 256
 	keepHourly = 30 * 24 * time.Hour
 	// thinAt is how many more than needed there may be before the file is written anew.
-	thinAt = 512
+	pruneEvery = 512
 )
 
 func (k Kept) entry() []byte {
@@ -71,7 +71,7 @@ func parseKept(b []byte, server ed25519.PublicKey) (kept []Kept, good int, err e
 	for rest := b; len(rest) > 0; {
 		k, next, err := parseEntry(rest, server)
 		if err != nil {
-			if torn(rest) {
+			if isTornWrite(rest) {
 				return kept, good, nil
 			}
 			return kept, good, fmt.Errorf("%s: entry %d: %w", checkpointsFile, len(kept), err)
@@ -89,7 +89,7 @@ func parseKept(b []byte, server ed25519.PublicKey) (kept []Kept, good int, err e
 
 // torn tells whether these last bytes of the file look like what a crash leaves of one entry: less than what its heading
 // says, or blocks that were never filled.
-func torn(b []byte) bool {
+func isTornWrite(b []byte) bool {
 	if i := bytes.IndexByte(b, 0); i >= 0 {
 		return len(bytes.Trim(b[i:], "\x00")) == 0
 	}
@@ -106,7 +106,7 @@ func torn(b []byte) bool {
 }
 
 // readKept reads the checkpoints of a folder.
-func readKept(dir folder, server ed25519.PublicKey) ([]Kept, int, error) {
+func readKept(dir storage, server ed25519.PublicKey) ([]Kept, int, error) {
 	b, err := dir.read(checkpointsFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, nil
@@ -118,7 +118,7 @@ func readKept(dir folder, server ed25519.PublicKey) ([]Kept, int, error) {
 }
 
 // thin leaves out what need not be kept. Checkpoints are in order; now is the time of the newest.
-func thin(kept []Kept) []Kept {
+func prune(kept []Kept) []Kept {
 	if len(kept) <= keepNewest {
 		return kept
 	}

@@ -70,7 +70,7 @@ func TestTornCheckpoints(t *testing.T) {
 }
 
 // TestThin: the newest stay, and of every older hour and day the last.
-func TestThin(t *testing.T) {
+func TestPrune(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		at := epoch
 		var kept []Kept
@@ -78,8 +78,8 @@ func TestThin(t *testing.T) {
 			at = at.Add(time.Duration(rapid.IntRange(1, 6*3600).Draw(t, "seconds")) * time.Second)
 			kept = append(kept, Kept{At: at, Checkpoint: Checkpoint{Size: int64(len(kept) + 1)}})
 		}
-		out := thin(kept)
-		if again := thin(out); len(again) != len(out) {
+		out := prune(kept)
+		if again := prune(out); len(again) != len(out) {
 			t.Fatalf("thinned twice: %d, then %d", len(out), len(again))
 		}
 		if n := min(len(kept), keepNewest); !reflect.DeepEqual(out[len(out)-n:], kept[len(kept)-n:]) {
@@ -115,21 +115,21 @@ func TestThin(t *testing.T) {
 
 // TestManyCheckpoints: the file stays bounded, and the tree over it whole.
 func TestManyCheckpoints(t *testing.T) {
-	s := newSlate(3 * thinAt)
-	m := newMemory()
-	tree, err := manual(m, s)
+	s := newSliceLog(3 * pruneEvery)
+	m := newMemoryStorage()
+	tree, err := openManual(m, s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for n := range len(s.records) {
-		if err := s.grow(t, tree, n+1); err != nil {
+		if err := s.applyTo(t, tree, n+1); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := tree.Sign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := len(tree.Kept()); n > keepNewest+thinAt {
+	if n := len(tree.Kept()); n > keepNewest+pruneEvery {
 		t.Errorf("%d checkpoints are kept", n)
 	}
 	if err := tree.Close(); err != nil {

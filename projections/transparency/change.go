@@ -13,23 +13,23 @@ import (
 
 const (
 	// clueBytes bounds what is hashed in search of one changed byte: some 100 ms.
-	clueBytes = 128 << 20
+	maxSearchBytes = 128 << 20
 	// clueRevisions is how far a changed revision is looked for.
-	clueRevisions = 4096
+	maxSearchRevisions = 4096
 )
 
 // clue says what of a record differs from the leaf that was recorded in its place, as far as the recorded hash tells:
 // it tries what a small change would have been made from, and else asks the digest that the record's envelope carries.
-func clue(r events.Record, want tlog.Hash) string {
+func describeChange(r events.Record, want tlog.Hash) string {
 	was := r
 	was.JSON = !r.JSON
 	if LeafHash(was) == want {
 		return fmt.Sprintf("the flag for JSON is %t, was %t", r.JSON, was.JSON)
 	}
-	if rev, ok := formerRevision(r, want); ok {
+	if rev, ok := findOriginalRevision(r, want); ok {
 		return fmt.Sprintf("the revision is %d, was %d", r.Rev, rev)
 	}
-	if what, ok := formerByte(r, want); ok {
+	if what, ok := findChangedByte(r, want); ok {
 		return what
 	}
 	env, err := events.DecodeEnvelope(r)
@@ -42,10 +42,10 @@ func clue(r events.Record, want tlog.Hash) string {
 	return "the record is another, with data that fits its metadata"
 }
 
-func formerRevision(r events.Record, want tlog.Hash) (uint64, bool) {
+func findOriginalRevision(r events.Record, want tlog.Hash) (uint64, bool) {
 	leaf := append([]byte{hashPrefix}, AppendLeaf(nil, &r)...)
-	first := r.Rev - min(r.Rev, clueRevisions/2)
-	for rev := first; rev < first+clueRevisions; rev++ {
+	first := r.Rev - min(r.Rev, maxSearchRevisions/2)
+	for rev := first; rev < first+maxSearchRevisions; rev++ {
 		binary.BigEndian.PutUint64(leaf[1+18:], rev)
 		if sha256.Sum256(leaf) == want {
 			return rev, true
@@ -55,9 +55,9 @@ func formerRevision(r events.Record, want tlog.Hash) (uint64, bool) {
 }
 
 // formerByte looks for the one byte that was changed, and for one of the data with the digest in the metadata made to fit.
-func formerByte(r events.Record, want tlog.Hash) (string, bool) {
+func findChangedByte(r events.Record, want tlog.Hash) (string, bool) {
 	leaf := append([]byte{hashPrefix}, AppendLeaf(nil, &r)...)
-	if len(leaf)*len(leaf)*255 > clueBytes {
+	if len(leaf)*len(leaf)*255 > maxSearchBytes {
 		return "", false
 	}
 	digest := events.Digest(r.Data)
@@ -70,7 +70,7 @@ func formerByte(r events.Record, want tlog.Hash) (string, bool) {
 				if sha256.Sum256(leaf) == want {
 					return fmt.Sprintf("byte %d of the %s is 0x%02x, was 0x%02x", i-f.begin, f.name, is, was), true
 				}
-				if f.name == dataField && at >= 0 && fitted(leaf, &r, f, at, want) {
+				if f.name == dataField && at >= 0 && matchesWithDigest(leaf, &r, f, at, want) {
 					return fmt.Sprintf("byte %d of the data is 0x%02x, was 0x%02x, and the digest in the metadata was made to fit", i-f.begin, is, was), true
 				}
 			}
@@ -81,14 +81,14 @@ func formerByte(r events.Record, want tlog.Hash) (string, bool) {
 }
 
 // fitted tells whether a leaf is the wanted one once its metadata has the digest of its data, at a place in the metadata.
-func fitted(leaf []byte, r *events.Record, data leafField, at int, want tlog.Hash) bool {
+func matchesWithDigest(leaf []byte, r *events.Record, data leafField, at int, want tlog.Hash) bool {
 	meta := leaf[1+data.begin-4-len(r.Meta):]
-	place := meta[at : at+events.DigestSize]
-	is := [events.DigestSize]byte(place)
+	field := meta[at : at+events.DigestSize]
+	is := [events.DigestSize]byte(field)
 	digest := events.Digest(leaf[1+data.begin:])
-	copy(place, digest[:])
+	copy(field, digest[:])
 	sum := sha256.Sum256(leaf)
-	copy(place, is[:])
+	copy(field, is[:])
 	return sum == want
 }
 

@@ -12,15 +12,15 @@ import (
 )
 
 // maxClues bounds the records whose former bytes are searched for.
-const maxClues = 3
+const maxSearches = 3
 
 // settle says what kind of difference lies at the beginning of the window, and compares the rest of the window anew.
-func (c *comparer) settle() {
+func (c *comparer) resolveWindow() {
 	for c.window != nil {
 		w := c.window
 		c.window = nil
 		was := c.recordedFrom(w.first+c.shift, windowLeaves)
-		skip := c.judge(w, was)
+		skip := c.classify(w, was)
 		for i := skip; i < len(w.hashes); i++ {
 			index := w.first + int64(i)
 			if want, ok := c.recorded(index + c.shift); ok && want != w.hashes[i] {
@@ -49,38 +49,38 @@ func (c *comparer) recordedFrom(index int64, n int) []tlog.Hash {
 
 // judge names the difference between what is there and what was recorded, which begins with the first leaf of both. It
 // returns how many leaves of what is there it has dealt with.
-func (c *comparer) judge(w *window, was []tlog.Hash) int {
+func (c *comparer) classify(w *window, was []tlog.Hash) int {
 	r := &w.records[0]
 	is := w.hashes
 	goneTo := slices.Index(is, was[0])   // where the recorded leaf lies now
 	cameFrom := slices.Index(was, is[0]) // where the leaf that is there was recorded
-	c.leafs++
+	c.leafFindings++
 	switch {
 	case goneTo > 0 && cameFrom > 0:
 		n := resync(is, was, max(goneTo, cameFrom)+1)
-		c.found.add(at(Reordered, w.first, int64(n), r, "was recorded as leaf %d; the record of this leaf is now %s", w.first+c.shift+int64(cameFrom),
-			name(&w.records[goneTo])))
+		c.found.add(newFinding(Reordered, w.first, int64(n), r, "was recorded as leaf %d; the record of this leaf is now %s", w.first+c.shift+int64(cameFrom),
+			recordName(&w.records[goneTo])))
 		return n
 	case cameFrom > 0:
-		c.found.add(at(Removed, w.first, int64(cameFrom), r, "%s before this one %s removed", phrase.Count(cameFrom, "record"), wasWere(cameFrom)))
+		c.found.add(newFinding(Removed, w.first, int64(cameFrom), r, "%s before this one %s removed", phrase.Count(cameFrom, "record"), wasWere(cameFrom)))
 		c.shift += int64(cameFrom)
 		return 0
 	case goneTo > 0:
-		c.found.add(at(Inserted, w.first, int64(goneTo), r, "%s %s inserted here", phrase.Count(goneTo, "record"), wasWere(goneTo)))
+		c.found.add(newFinding(Inserted, w.first, int64(goneTo), r, "%s %s inserted here", phrase.Count(goneTo, "record"), wasWere(goneTo)))
 		c.shift -= int64(goneTo)
 		return goneTo
 	}
 	n := resync(is, was, 1)
 	detail := "nothing that was recorded follows"
-	if c.clues++; c.clues <= maxClues {
-		detail = clue(*r, was[0])
+	if c.searches++; c.searches <= maxSearches {
+		detail = describeChange(*r, was[0])
 	} else if n < len(is) {
 		detail = "the record is another"
 	}
 	if n > 1 {
 		detail += fmt.Sprintf(" (and so on for %s)", phrase.Count(n, "record"))
 	}
-	c.found.add(at(Changed, w.first, int64(n), r, "%s", detail))
+	c.found.add(newFinding(Changed, w.first, int64(n), r, "%s", detail))
 	return n
 }
 
@@ -96,25 +96,25 @@ func resync(is, was []tlog.Hash, from int) int {
 
 // finish says what the end of the log says. Nothing more comes; broken is what the log itself says about its end.
 func (c *comparer) finish(broken error) {
-	c.passMarks()
+	c.checkRoots()
 	c.ended = true
-	c.settle()
-	size := c.now.size
+	c.resolveWindow()
+	size := c.live.size
 	last := "it is empty"
 	if size > 0 {
-		last = "its last record is " + name(&c.last)
+		last = "its last record is " + recordName(&c.last)
 	}
 	switch {
 	case broken != nil:
-		c.leafs++
-		c.found.add(at(Unreadable, size, 1, nil, "%v; %s", broken, last))
+		c.leafFindings++
+		c.found.add(newFinding(Unreadable, size, 1, nil, "%v; %s", broken, last))
 	case size+c.shift < c.tiles.edge.size:
-		c.leafs++
-		c.found.add(at(Truncated, size, c.tiles.edge.size-c.shift-size, nil, "%s missing at the end of the log; %s",
+		c.leafFindings++
+		c.found.add(newFinding(Truncated, size, c.tiles.edge.size-c.shift-size, nil, "%s missing at the end of the log; %s",
 			phrase.Count(int(c.tiles.edge.size-c.shift-size), "record"), last))
 	}
 	var good, outside int64 // below these everything leads to a kept checkpoint, or to one from outside
-	for _, m := range c.marks {
+	for _, m := range c.checks {
 		switch {
 		case m.matches && m.outside >= 0:
 			outside = m.checkpoint.Size
@@ -122,34 +122,34 @@ func (c *comparer) finish(broken error) {
 			good = m.checkpoint.Size
 		case m.outside >= 0:
 			c.outsideFinding(m, outside, last)
-		case c.leafs > 0: // said already
+		case c.leafFindings > 0: // said already
 		case !m.reached:
-			c.leafs++
-			c.found.add(at(Truncated, size, m.checkpoint.Size-size, nil, "a checkpoint covers %d records; %s", m.checkpoint.Size, last))
+			c.leafFindings++
+			c.found.add(newFinding(Truncated, size, m.checkpoint.Size-size, nil, "a checkpoint covers %d records; %s", m.checkpoint.Size, last))
 		default:
-			c.leafs++
-			c.found.add(at(History, good, m.checkpoint.Size-good, nil, "one or more of these records changed: the log does not lead to the "+
+			c.leafFindings++
+			c.found.add(newFinding(History, good, m.checkpoint.Size-good, nil, "one or more of these records changed: the log does not lead to the "+
 				"checkpoint of %d leaves, and the tiles were changed with it", m.checkpoint.Size))
 		}
 	}
 	slices.SortStableFunc(c.found.kept, func(a, b Finding) int { return cmp.Compare(a.Index, b.Index) })
 }
 
-func (c *comparer) outsideFinding(m mark, good int64, last string) {
+func (c *comparer) outsideFinding(m checkpointCheck, good int64, last string) {
 	if !m.reached {
-		c.found.add(at(Outside, c.now.size, m.checkpoint.Size-c.now.size, nil, "the checkpoint covers %d records, the log has %d; %s",
-			m.checkpoint.Size, c.now.size, last))
+		c.found.add(newFinding(Outside, c.live.size, m.checkpoint.Size-c.live.size, nil, "the checkpoint covers %d records, the log has %d; %s",
+			m.checkpoint.Size, c.live.size, last))
 		return
 	}
-	c.found.add(at(Outside, good, m.checkpoint.Size-good, nil, "the log does not lead to the checkpoint of %d leaves: one or more of these "+
+	c.found.add(newFinding(Outside, good, m.checkpoint.Size-good, nil, "the log does not lead to the checkpoint of %d leaves: one or more of these "+
 		"records differ, or it is the checkpoint of another log", m.checkpoint.Size))
 }
 
-func sortMarks(m []mark) {
-	slices.SortStableFunc(m, func(a, b mark) int { return cmp.Compare(a.checkpoint.Size, b.checkpoint.Size) })
+func sortChecks(m []checkpointCheck) {
+	slices.SortStableFunc(m, func(a, b checkpointCheck) int { return cmp.Compare(a.checkpoint.Size, b.checkpoint.Size) })
 }
 
-func name(r *events.Record) string {
+func recordName(r *events.Record) string {
 	return fmt.Sprintf("%s revision %d at position %d", r.Stream, r.Rev, r.Pos)
 }
 

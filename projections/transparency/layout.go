@@ -42,7 +42,7 @@ func encodeEdge(e *edge, at events.Position) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(e.size))
 	b = binary.BigEndian.AppendUint64(b, uint64(at))
 	for _, l := range e.levels {
-		b = append(b, joined(l)...)
+		b = append(b, encodeHashes(l)...)
 	}
 	sum := sha256.Sum256(b)
 	return append(b, sum[:]...)
@@ -68,7 +68,7 @@ func decodeEdge(b []byte) (*edge, events.Position, error) {
 		if n > len(rest) {
 			return nil, 0, fmt.Errorf("%w: %s: is cut short", ErrDamaged, edgeFile)
 		}
-		e.levels[l] = append(make([]tlog.Hash, 0, tileWidth), split(rest[:n])...)
+		e.levels[l] = append(make([]tlog.Hash, 0, tileWidth), decodeHashes(rest[:n])...)
 		rest = rest[n:]
 	}
 	if len(rest) > 0 {
@@ -102,16 +102,16 @@ func tileName(level int, n int64) string {
 }
 
 // stored is what a folder holds, as the size record has it.
-type stored struct {
-	dir       folder
+type storedTree struct {
+	dir       storage
 	edge      *edge
 	at        events.Position
 	positions []events.Position // of the last record of every full tile of level 0
 }
 
 // readStored reads the size record and the positions. Without a size record the tree is empty.
-func readStored(dir folder) (*stored, error) {
-	s := &stored{dir: dir, edge: new(edge)}
+func readStored(dir storage) (*storedTree, error) {
+	s := &storedTree{dir: dir, edge: new(edge)}
 	b, err := dir.read(edgeFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
@@ -142,7 +142,7 @@ func readStored(dir folder) (*stored, error) {
 
 // tile reads some hashes of a tile as they are stored, without asking whether they are right. It fails with
 // fs.ErrNotExist or ErrDamaged.
-func (s *stored) tile(level int, n int64, want int) ([]tlog.Hash, error) {
+func (s *storedTree) tile(level int, n int64, want int) ([]tlog.Hash, error) {
 	if level < len(s.edge.levels) && n == s.edge.size>>(tileHeight*(level+1)) {
 		if l := s.edge.levels[level]; want <= len(l) {
 			return l[:want], nil
@@ -156,15 +156,15 @@ func (s *stored) tile(level int, n int64, want int) ([]tlog.Hash, error) {
 	if len(b) != tileBytes {
 		return nil, fmt.Errorf("%w: %s has %d bytes", ErrDamaged, name, len(b))
 	}
-	return split(b)[:want], nil
+	return decodeHashes(b)[:want], nil
 }
 
 // edgeAt is the edge that the tree had at a size it has passed, as it is stored.
-func (s *stored) edgeAt(size int64) (*edge, error) { return s.edge.before(size, s.tile) }
+func (s *storedTree) edgeAt(size int64) (*edge, error) { return s.edge.atSize(size, s.tile) }
 
 // before is a position after which the record of this leaf comes, with no more than 255 others before it. The leaf is
 // the first of its tile; positions are those of the last records of full tiles.
-func before(positions []events.Position, first int64) events.Position {
+func positionBefore(positions []events.Position, first int64) events.Position {
 	if tile := first >> tileHeight; tile > 0 {
 		return positions[tile-1]
 	}

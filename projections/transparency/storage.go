@@ -13,7 +13,7 @@ import (
 
 // folder is where a tree is kept. What a call has written MUST be durable when it returns nil; when it fails, any part
 // of it may be there.
-type folder interface {
+type storage interface {
 	// read returns a whole file, or fs.ErrNotExist.
 	read(name string) ([]byte, error)
 	// create writes files that the size record does not cover yet. One that is there with other bytes is replaced.
@@ -34,18 +34,18 @@ type file struct {
 const maxFile = 1 << 30
 
 // disk is a folder of the file system.
-type disk struct {
+type diskStorage struct {
 	dir       string
 	lock      *os.File   // nil: opened to be read only
 	replacing sync.Mutex // held by replace: two may want to make the same tile anew
 }
 
-func openDisk(dir string, write bool) (*disk, error) {
+func openDisk(dir string, write bool) (*diskStorage, error) {
 	if !write {
 		if _, err := os.Stat(dir); err != nil {
 			return nil, err
 		}
-		return &disk{dir: dir}, nil
+		return &diskStorage{dir: dir}, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -54,12 +54,12 @@ func openDisk(dir string, write bool) (*disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &disk{dir: dir, lock: lock}, nil
+	return &diskStorage{dir: dir, lock: lock}, nil
 }
 
-func (d *disk) path(name string) string { return filepath.Join(d.dir, filepath.FromSlash(name)) }
+func (d *diskStorage) path(name string) string { return filepath.Join(d.dir, filepath.FromSlash(name)) }
 
-func (d *disk) read(name string) ([]byte, error) {
+func (d *diskStorage) read(name string) ([]byte, error) {
 	info, err := os.Stat(d.path(name))
 	if err != nil {
 		return nil, err
@@ -72,13 +72,13 @@ func (d *disk) read(name string) ([]byte, error) {
 
 // manyFiles is from when on one sync of the whole file system is cheaper than one of each file: most of what a tile
 // costs is in the file system.
-const manyFiles = 5
+const syncAllThreshold = 5
 
-func (d *disk) create(files []file) error {
+func (d *diskStorage) create(files []file) error {
 	if len(files) == 0 {
 		return nil
 	}
-	each := len(files) < manyFiles || !canSyncAll
+	each := len(files) < syncAllThreshold || !canSyncAll
 	dirs := map[string]bool{}
 	for _, f := range files {
 		path := d.path(f.name)
@@ -87,7 +87,7 @@ func (d *disk) create(files []file) error {
 		}
 		err := writeFile(path, os.O_CREATE|os.O_EXCL, 0, f.data, each)
 		if errors.Is(err, fs.ErrExist) {
-			err = d.again(f)
+			err = d.rewriteExisting(f)
 		}
 		if err != nil {
 			return err
@@ -105,7 +105,7 @@ func (d *disk) create(files []file) error {
 }
 
 // again writes a file that is there already. Even the same bytes may not be durable: a crash may have come between.
-func (d *disk) again(f file) error {
+func (d *diskStorage) rewriteExisting(f file) error {
 	there, err := os.ReadFile(d.path(f.name))
 	if err == nil && string(there) == string(f.data) {
 		return writeFile(d.path(f.name), 0, int64(len(there)), nil, true)
@@ -114,7 +114,7 @@ func (d *disk) again(f file) error {
 }
 
 // mkdir makes a folder below the tree's and notes all whose entries may have changed.
-func (d *disk) mkdir(dir string, changed map[string]bool) error {
+func (d *diskStorage) mkdir(dir string, changed map[string]bool) error {
 	if changed[dir] {
 		return nil
 	}
@@ -127,7 +127,7 @@ func (d *disk) mkdir(dir string, changed map[string]bool) error {
 	return nil
 }
 
-func (d *disk) replace(name string, data []byte) error {
+func (d *diskStorage) replace(name string, data []byte) error {
 	d.replacing.Lock()
 	defer d.replacing.Unlock()
 	path := d.path(name)
@@ -144,7 +144,7 @@ func (d *disk) replace(name string, data []byte) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-func (d *disk) extend(name string, at int64, data []byte) error {
+func (d *diskStorage) extend(name string, at int64, data []byte) error {
 	path := d.path(name)
 	_, err := os.Stat(path)
 	fresh := errors.Is(err, fs.ErrNotExist)
@@ -154,7 +154,7 @@ func (d *disk) extend(name string, at int64, data []byte) error {
 	return durable.SyncDir(d.dir)
 }
 
-func (d *disk) close() error {
+func (d *diskStorage) close() error {
 	if d.lock == nil {
 		return nil
 	}
@@ -180,14 +180,14 @@ func writeFile(path string, flags int, at int64, data []byte, sync bool) (err er
 }
 
 // memory is a folder that ends with the process.
-type memory struct {
+type memoryStorage struct {
 	mu    sync.RWMutex
 	files map[string][]byte
 }
 
-func newMemory() *memory { return &memory{files: map[string][]byte{}} }
+func newMemoryStorage() *memoryStorage { return &memoryStorage{files: map[string][]byte{}} }
 
-func (m *memory) read(name string) ([]byte, error) {
+func (m *memoryStorage) read(name string) ([]byte, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	data, ok := m.files[name]
@@ -197,7 +197,7 @@ func (m *memory) read(name string) ([]byte, error) {
 	return append([]byte(nil), data...), nil
 }
 
-func (m *memory) create(files []file) error {
+func (m *memoryStorage) create(files []file) error {
 	for _, f := range files {
 		if err := m.replace(f.name, f.data); err != nil {
 			return err
@@ -206,14 +206,14 @@ func (m *memory) create(files []file) error {
 	return nil
 }
 
-func (m *memory) replace(name string, data []byte) error {
+func (m *memoryStorage) replace(name string, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.files[name] = append([]byte(nil), data...)
 	return nil
 }
 
-func (m *memory) extend(name string, at int64, data []byte) error {
+func (m *memoryStorage) extend(name string, at int64, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	there := m.files[name]
@@ -224,4 +224,4 @@ func (m *memory) extend(name string, at int64, data []byte) error {
 	return nil
 }
 
-func (m *memory) close() error { return nil }
+func (m *memoryStorage) close() error { return nil }

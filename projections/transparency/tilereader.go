@@ -17,17 +17,17 @@ var ErrHistory = errors.New("log contradicts a signed checkpoint")
 
 // fetcher reads tiles below an edge that is known to be right, and believes none that does not hash to what the tile
 // above it says.
-type fetcher struct {
+type tileReader struct {
 	edge *edge // never changed
 	read func(level int, n int64) ([]tlog.Hash, error)
 	// heal makes a tile that is missing or wrong from the log. It MUST return the hashes that hash to want, or an
 	// error. Nil: such a tile is an error.
-	heal  func(level int, n int64, want tlog.Hash) ([]tlog.Hash, error)
-	cache *tileCache // of tiles that were found right; may be nil
+	repair func(level int, n int64, want tlog.Hash) ([]tlog.Hash, error)
+	cache  *tileCache // of tiles that were found right; may be nil
 }
 
 // tile returns the hashes of a tile in the tree of the edge: all 256, or those that there are.
-func (f *fetcher) tile(level int, n int64) ([]tlog.Hash, error) {
+func (f *tileReader) tile(level int, n int64) ([]tlog.Hash, error) {
 	if level >= len(f.edge.levels) || n < 0 {
 		return nil, fmt.Errorf("%w: %s", ErrBeyond, tileName(level, max(n, 0)))
 	}
@@ -53,10 +53,10 @@ func (f *fetcher) tile(level int, n int64) ([]tlog.Hash, error) {
 		err = fmt.Errorf("%w: %s does not hash to what lies above it", ErrDamaged, tileName(level, n))
 	}
 	if err != nil {
-		if f.heal == nil {
+		if f.repair == nil {
 			return nil, err
 		}
-		if hashes, err = f.heal(level, n, want); err != nil {
+		if hashes, err = f.repair(level, n, want); err != nil {
 			return nil, err
 		}
 	}
@@ -65,7 +65,7 @@ func (f *fetcher) tile(level int, n int64) ([]tlog.Hash, error) {
 }
 
 // ReadHashes answers with stored hashes, as tlog numbers them.
-func (f *fetcher) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
+func (f *tileReader) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	out := make([]tlog.Hash, len(indexes))
 	for i, index := range indexes {
 		t := tlog.TileForIndex(tileHeight, index)
@@ -76,7 +76,7 @@ func (f *fetcher) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 		if t.W > len(hashes) {
 			return nil, fmt.Errorf("%w: %s", ErrBeyond, t.Path())
 		}
-		if out[i], err = tlog.HashFromTile(t, joined(hashes[:t.W]), index); err != nil {
+		if out[i], err = tlog.HashFromTile(t, encodeHashes(hashes[:t.W]), index); err != nil {
 			return nil, err
 		}
 	}
@@ -84,12 +84,12 @@ func (f *fetcher) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 }
 
 // edgeAt is the edge that the tree had at a size it has passed.
-func (f *fetcher) edgeAt(size int64) (*edge, error) {
-	return f.edge.before(size, func(level int, n int64, _ int) ([]tlog.Hash, error) { return f.tile(level, n) })
+func (f *tileReader) edgeAt(size int64) (*edge, error) {
+	return f.edge.atSize(size, func(level int, n int64, _ int) ([]tlog.Hash, error) { return f.tile(level, n) })
 }
 
 // leaf is the hash of one leaf.
-func (f *fetcher) leaf(index int64) (tlog.Hash, error) {
+func (f *tileReader) leaf(index int64) (tlog.Hash, error) {
 	hashes, err := f.tile(0, index>>tileHeight)
 	if err != nil {
 		return tlog.Hash{}, err
@@ -149,15 +149,15 @@ func (c *tileCache) clear() {
 }
 
 // errEnough ends a scan that has seen what it wanted.
-var errEnough = errors.New("enough was read")
+var errStopScan = errors.New("enough was read")
 
 // tileFromLog hashes the records below a tile again.
-func tileFromLog(ctx context.Context, log Log, s *stored, level int, n int64) ([]tlog.Hash, error) {
+func tileFromLog(ctx context.Context, log Log, s *storedTree, level int, n int64) ([]tlog.Hash, error) {
 	first := n << (tileHeight * (level + 1))
 	count := int64(1) << (tileHeight * (level + 1))
 	var e edge
 	var out []tlog.Hash
-	err := scan(ctx, log, before(s.positions, first), 0, func(_ []events.Record, hashes []tlog.Hash) error {
+	err := scan(ctx, log, positionBefore(s.positions, first), 0, func(_ []events.Record, hashes []tlog.Hash) error {
 		for _, h := range hashes {
 			e.add(h, func(l int, _ int64, hashes []tlog.Hash) {
 				if l == level {
@@ -165,12 +165,12 @@ func tileFromLog(ctx context.Context, log Log, s *stored, level int, n int64) ([
 				}
 			})
 			if e.size == count {
-				return errEnough
+				return errStopScan
 			}
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errStopScan) {
 		return nil, err
 	}
 	if e.size < count {
