@@ -362,7 +362,7 @@ func TestDamagedTilesAreRepaired(t *testing.T) {
 		}
 		// A damaged tile over a changed log cannot be healed.
 		damage(m, tiles[0])
-		tree.cache.clear()
+		tree.cache.Purge()
 		s.records[3].Data[0]++
 		if _, _, err := tree.Prove(t.Context(), 3); !errors.Is(err, ErrHistory) || !errors.Is(tree.Err(), ErrHistory) {
 			t.Errorf("%s: healed from a changed log: %v", name, err)

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"sync"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -37,7 +37,7 @@ func (f *tileReader) tile(level int, n int64) ([]tlog.Hash, error) {
 	case n == last:
 		return f.edge.levels[level], nil
 	}
-	if hashes, ok := f.cache.get(level, n); ok {
+	if hashes, ok := f.cache.Get(tileKey{level, n}); ok {
 		return hashes, nil
 	}
 	above, err := f.tile(level+1, n/tileWidth)
@@ -60,7 +60,7 @@ func (f *tileReader) tile(level int, n int64) ([]tlog.Hash, error) {
 			return nil, err
 		}
 	}
-	f.cache.put(level, n, hashes)
+	f.cache.Add(tileKey{level, n}, hashes)
 	return hashes, nil
 }
 
@@ -100,52 +100,21 @@ func (f *tileReader) leaf(index int64) (tlog.Hash, error) {
 	return tlog.Hash{}, fmt.Errorf("%w: leaf %d", ErrBeyond, index)
 }
 
-// cachedTiles bounds a cache: 2 MiB.
+// cachedTiles is the capacity of a tile cache, which amounts to 2 MiB.
 const cachedTiles = 256
 
-// tileCache remembers tiles that were found right. A full tile never changes, so that one cache serves all sizes.
-type tileCache struct {
-	mu    sync.Mutex // guards tiles
-	tiles map[tileKey][]tlog.Hash
-}
+// tileCache holds verified tiles and is safe for concurrent use. A full tile never changes, so one
+// cache serves all tree sizes.
+type tileCache = lru.Cache[tileKey, []tlog.Hash]
 
 type tileKey struct {
 	level int
 	n     int64
 }
 
-func newTileCache() *tileCache { return &tileCache{tiles: make(map[tileKey][]tlog.Hash)} }
-
-func (c *tileCache) get(level int, n int64) ([]tlog.Hash, bool) {
-	if c == nil {
-		return nil, false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h, ok := c.tiles[tileKey{level, n}]
-	return h, ok
-}
-
-// put forgets any one tile when there are too many.
-func (c *tileCache) put(level int, n int64, hashes []tlog.Hash) {
-	if c == nil {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.tiles) >= cachedTiles {
-		for k := range c.tiles {
-			delete(c.tiles, k)
-			break
-		}
-	}
-	c.tiles[tileKey{level, n}] = hashes
-}
-
-func (c *tileCache) clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	clear(c.tiles)
+func newTileCache() *tileCache {
+	c, _ := lru.New[tileKey, []tlog.Hash](cachedTiles) // fails only for a size below 1
+	return c
 }
 
 // errEnough ends a scan that has seen what it wanted.

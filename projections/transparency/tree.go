@@ -297,7 +297,7 @@ func (t *Tree) Reset(ctx context.Context) error {
 func (t *Tree) resetLive() {
 	t.live, t.at, t.positions, t.tiles, t.written, t.writtenAt, t.checked = new(edge), 0, nil, nil, 0, 0, 0
 	t.dueSince, t.unpublished = time.Time{}, nil
-	t.cache.clear()
+	t.cache.Purge()
 }
 
 // closePatience is how long Close reads what the runner has not handed over.
