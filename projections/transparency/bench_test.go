@@ -13,7 +13,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// cpu is what this process has used so far: the machine may be busy with others.
+// cpu returns the CPU time that the process has used. Unlike wall time, it is not inflated by other
+// processes.
 func cpu(b *testing.B) time.Duration {
 	b.Helper()
 	var u syscall.Rusage
@@ -23,7 +24,8 @@ func cpu(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkApply is the cost of the tree on the hot process: leaves, nodes, tiles, their files and checkpoints.
+// BenchmarkApply measures the tree's cost to a running server: hashing, writing tiles and signing
+// checkpoints.
 func BenchmarkApply(b *testing.B) {
 	s := newSliceLog(4096)
 	for i := range s.records {
@@ -49,7 +51,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkVerify reads and hashes an embedded log again.
+// BenchmarkVerify measures Verify on an on-disk log.
 func BenchmarkVerify(b *testing.B) {
 	const n = 200_000
 	log, err := pebblelog.Open(b.TempDir(), pebblelog.Options{Logger: quiet})

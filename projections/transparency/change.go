@@ -12,19 +12,21 @@ import (
 )
 
 const (
-	// clueBytes bounds what is hashed in search of one changed byte: some 100 ms.
+	// maxSearchBytes limits the bytes hashed in the search for one changed byte. It corresponds to
+	// about 100 ms.
 	maxSearchBytes = 128 << 20
-	// clueRevisions is how far a changed revision is looked for.
+	// maxSearchRevisions is the number of revisions tried in the search for a changed revision.
 	maxSearchRevisions = 4096
 )
 
-// clue says what of a record differs from the leaf that was recorded in its place, as far as the recorded hash tells:
-// it tries what a small change would have been made from, and else asks the digest that the record's envelope carries.
+// describeChange describes how r differs from the record whose leaf hash is want. It tries to undo
+// small changes by brute force. If none produces the hash, it compares the data with the digest in
+// the record's envelope.
 func describeChange(r events.Record, want tlog.Hash) string {
 	was := r
 	was.JSON = !r.JSON
 	if LeafHash(was) == want {
-		return fmt.Sprintf("the flag for JSON is %t, was %t", r.JSON, was.JSON)
+		return fmt.Sprintf("the JSON flag is %t, was %t", r.JSON, was.JSON)
 	}
 	if rev, ok := findOriginalRevision(r, want); ok {
 		return fmt.Sprintf("the revision is %d, was %d", r.Rev, rev)
@@ -34,12 +36,12 @@ func describeChange(r events.Record, want tlog.Hash) string {
 	}
 	env, err := events.DecodeEnvelope(r)
 	if err != nil {
-		return "the record is another; its metadata is no envelope"
+		return "the record differs, and its metadata is not an envelope"
 	}
 	if d := events.Digest(r.Data); len(env.GetDigest()) == len(d) && string(env.GetDigest()) != string(d[:]) {
-		return "the data differs: it is not what the digest in the metadata says"
+		return "the data differs: it does not match the digest in the metadata"
 	}
-	return "the record is another, with data that fits its metadata"
+	return "the record differs, although its data is consistent with its metadata"
 }
 
 func findOriginalRevision(r events.Record, want tlog.Hash) (uint64, bool) {
@@ -54,7 +56,8 @@ func findOriginalRevision(r events.Record, want tlog.Hash) (uint64, bool) {
 	return 0, false
 }
 
-// formerByte looks for the one byte that was changed, and for one of the data with the digest in the metadata made to fit.
+// findChangedByte searches for a single changed byte. For a byte of the data, it also considers
+// that the digest in the metadata was updated to match.
 func findChangedByte(r events.Record, want tlog.Hash) (string, bool) {
 	leaf := append([]byte{hashPrefix}, AppendLeaf(nil, &r)...)
 	if len(leaf)*len(leaf)*255 > maxSearchBytes {
@@ -71,7 +74,7 @@ func findChangedByte(r events.Record, want tlog.Hash) (string, bool) {
 					return fmt.Sprintf("byte %d of the %s is 0x%02x, was 0x%02x", i-f.begin, f.name, is, was), true
 				}
 				if f.name == dataField && at >= 0 && matchesWithDigest(leaf, &r, f, at, want) {
-					return fmt.Sprintf("byte %d of the data is 0x%02x, was 0x%02x, and the digest in the metadata was made to fit", i-f.begin, is, was), true
+					return fmt.Sprintf("byte %d of the data is 0x%02x, was 0x%02x, and the digest in the metadata was updated to match", i-f.begin, is, was), true
 				}
 			}
 			leaf[1+i] = is
@@ -80,7 +83,8 @@ func findChangedByte(r events.Record, want tlog.Hash) (string, bool) {
 	return "", false
 }
 
-// fitted tells whether a leaf is the wanted one once its metadata has the digest of its data, at a place in the metadata.
+// matchesWithDigest reports whether leaf hashes to want when the digest of its data is written at
+// offset at of its metadata. It leaves leaf unchanged.
 func matchesWithDigest(leaf []byte, r *events.Record, data leafField, at int, want tlog.Hash) bool {
 	meta := leaf[1+data.begin-4-len(r.Meta):]
 	field := meta[at : at+events.DigestSize]
@@ -99,7 +103,8 @@ type leafField struct {
 	begin, end int
 }
 
-// leafFields says where in a leaf the fields of a record lie, those first that are changed most likely.
+// leafFields returns the byte ranges of r's fields in its leaf, starting with those most likely to
+// be changed.
 func leafFields(r *events.Record) []leafField {
 	at := leafFixed
 	next := func(name string, n int) leafField {
@@ -107,7 +112,7 @@ func leafFields(r *events.Record) []leafField {
 		at = f.end
 		return f
 	}
-	stream, typ := next("stream's name", len(r.Stream)), next("type", len(r.Type))
+	stream, typ := next("stream name", len(r.Stream)), next("type", len(r.Type))
 	meta, data := next("metadata", len(r.Meta)), next(dataField, len(r.Data))
 	return []leafField{data, meta, typ, stream, {"id", 2, 18}, {"revision", 18, leafFixed}}
 }

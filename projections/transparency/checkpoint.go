@@ -6,35 +6,35 @@ import (
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 )
 
-// Checkpoint is the head of a tree: what its first Size leaves hash to. Package checkpoint says how it is written and
-// signed; the ledger anchors the same bytes.
+// A Checkpoint is a tree head: the root hash of the first Size leaves. Package checkpoint defines
+// its encoding and signature. The ledger anchors the same bytes.
 type Checkpoint = checkpoint.Head
 
-// Limits of what comes from outside.
+// These are the limits on untrusted input.
 const (
-	MaxCheckpointBytes = checkpoint.MaxBytes // a signed checkpoint with all its signatures
-	MaxSize            = checkpoint.MaxSize  // leaves of a tree
+	MaxCheckpointBytes = checkpoint.MaxBytes // size of a signed checkpoint, including all signatures
+	MaxSize            = checkpoint.MaxSize  // number of leaves in a tree
 )
 
 var (
-	// ErrCheckpoint refuses what is not a checkpoint.
+	// ErrCheckpoint is returned for a malformed checkpoint.
 	ErrCheckpoint = checkpoint.ErrMalformed
-	// ErrSignature refuses a checkpoint that the given key did not sign.
+	// ErrSignature is returned for a checkpoint that the given key did not sign.
 	ErrSignature = checkpoint.ErrSignature
 )
 
-// Origin is the name under which the log of the server with this key is known.
+// Origin returns the name that identifies the log of the server with the given key.
 func Origin(server ed25519.PublicKey) string { return checkpoint.Origin(server) }
 
-// ParseCheckpoint reads the text of a checkpoint.
+// ParseCheckpoint parses the unsigned text of a checkpoint.
 func ParseCheckpoint(text string) (Checkpoint, error) { return checkpoint.Parse(text) }
 
-// SignCheckpoint makes the signed note of a checkpoint, always the same bytes.
+// SignCheckpoint returns c as a signed note. The result is deterministic.
 func SignCheckpoint(c Checkpoint, server ed25519.PrivateKey) ([]byte, error) {
 	return checkpoint.Sign(c, server)
 }
 
-// OpenCheckpoint reads a signed checkpoint and checks that the server's key signed it.
+// OpenCheckpoint parses a signed checkpoint and verifies the server's signature.
 func OpenCheckpoint(signed []byte, server ed25519.PublicKey) (Checkpoint, error) {
 	return checkpoint.Open(signed, server)
 }

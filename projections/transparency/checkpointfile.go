@@ -11,22 +11,23 @@ import (
 	"time"
 )
 
-// Kept is a checkpoint that was signed.
+// Kept is a signed checkpoint that is stored in the tree's directory.
 type Kept struct {
-	At         time.Time // by the clock of the server, to the second; not signed
+	At         time.Time // the server's time of signing, to the second; not itself signed
 	Checkpoint Checkpoint
 	Signed     []byte
 }
 
-// The file of checkpoints is text: for each a line "== <time, RFC 3339> <length>" and then the signed note, that many
-// bytes. It is only ever added to, and from time to time written anew without those that need not be kept: the newest
-// 256 stay, before them the last of every hour for 30 days, and before those the last of every day for good. That a
-// checkpoint was left out loses nothing: the next one that is kept says the same about the records below it.
+// The checkpoints file is text. Each entry is a line "== <RFC 3339 time> <length>" followed by a
+// signed note of that length. Entries are appended, and the file is occasionally rewritten to prune
+// old ones. Pruning keeps the newest 256, the last of each hour for 30 days, and the last of each
+// day forever. It loses nothing, because the next remaining checkpoint covers the same records.
 const (
 	keptMark   = "== "
 	keepNewest = 256
 	keepHourly = 30 * 24 * time.Hour
-	// thinAt is how many more than needed there may be before the file is written anew.
+	// pruneEvery controls pruning, which is attempted when the number of checkpoints is a multiple
+	// of it.
 	pruneEvery = 512
 )
 
@@ -34,23 +35,23 @@ func (k Kept) entry() []byte {
 	return append(fmt.Appendf(nil, "%s%s %d\n", keptMark, k.At.UTC().Format(time.RFC3339), len(k.Signed)), k.Signed...)
 }
 
-// parseEntry takes one checkpoint off the front. The signature is checked if there is a key to check it with.
+// parseEntry parses the first entry of b. It verifies the signature unless server is nil.
 func parseEntry(b []byte, server ed25519.PublicKey) (k Kept, rest []byte, err error) {
 	line, rest, ok := bytes.Cut(b, []byte("\n"))
 	fields := strings.Split(strings.TrimPrefix(string(line), keptMark), " ")
 	if !ok || !bytes.HasPrefix(b, []byte(keptMark)) || len(fields) != 2 {
-		return k, b, fmt.Errorf("%w: no heading", ErrCheckpoint)
+		return k, b, fmt.Errorf("%w: missing header line", ErrCheckpoint)
 	}
 	at, err := time.Parse(time.RFC3339, fields[0])
 	if err != nil {
-		return k, b, fmt.Errorf("%w: time %q", ErrCheckpoint, fields[0])
+		return k, b, fmt.Errorf("%w: invalid time %q", ErrCheckpoint, fields[0])
 	}
 	n, err := strconv.ParseUint(fields[1], 10, 31)
 	if err != nil || n > MaxCheckpointBytes {
-		return k, b, fmt.Errorf("%w: length %q", ErrCheckpoint, fields[1])
+		return k, b, fmt.Errorf("%w: invalid length %q", ErrCheckpoint, fields[1])
 	}
 	if n > uint64(len(rest)) {
-		return k, b, fmt.Errorf("%w: is cut short", ErrCheckpoint)
+		return k, b, fmt.Errorf("%w: truncated entry", ErrCheckpoint)
 	}
 	k = Kept{At: at.UTC(), Signed: bytes.Clone(rest[:n])}
 	if server == nil {
@@ -65,8 +66,9 @@ func parseEntry(b []byte, server ed25519.PublicKey) (k Kept, rest []byte, err er
 	return k, rest[n:], nil
 }
 
-// parseKept reads a file of checkpoints. It says how many bytes are good: what a crash left behind them was never
-// published. Anything else that is wrong is an error, and comes with what was good before it.
+// parseKept parses a checkpoints file and returns the length of its valid prefix. It ignores a torn
+// final entry, which was never published. For any other damage it returns an error together with
+// the preceding valid entries.
 func parseKept(b []byte, server ed25519.PublicKey) (kept []Kept, good int, err error) {
 	for rest := b; len(rest) > 0; {
 		k, next, err := parseEntry(rest, server)
@@ -77,7 +79,7 @@ func parseKept(b []byte, server ed25519.PublicKey) (kept []Kept, good int, err e
 			return kept, good, fmt.Errorf("%s: entry %d: %w", checkpointsFile, len(kept), err)
 		}
 		if n := len(kept); n > 0 && k.Checkpoint.Size <= kept[n-1].Checkpoint.Size {
-			return kept, good, fmt.Errorf("%s: entry %d: %w: %d leaves after %d", checkpointsFile, n, ErrCheckpoint,
+			return kept, good, fmt.Errorf("%s: entry %d: %w: size %d does not exceed the previous size %d", checkpointsFile, n, ErrCheckpoint,
 				k.Checkpoint.Size, kept[n-1].Checkpoint.Size)
 		}
 		kept = append(kept, k)
@@ -87,8 +89,8 @@ func parseKept(b []byte, server ed25519.PublicKey) (kept []Kept, good int, err e
 	return kept, good, nil
 }
 
-// torn tells whether these last bytes of the file look like what a crash leaves of one entry: less than what its heading
-// says, or blocks that were never filled.
+// isTornWrite reports whether b, the end of the file, looks like an entry that a crash interrupted:
+// it is shorter than its header says, or ends in zeros from unwritten blocks.
 func isTornWrite(b []byte) bool {
 	if i := bytes.IndexByte(b, 0); i >= 0 {
 		return len(bytes.Trim(b[i:], "\x00")) == 0
@@ -105,7 +107,7 @@ func isTornWrite(b []byte) bool {
 	return err == nil && n <= MaxCheckpointBytes && uint64(len(rest)) < n
 }
 
-// readKept reads the checkpoints of a folder.
+// readKept reads the checkpoints file. A missing file counts as empty.
 func readKept(dir storage, server ed25519.PublicKey) ([]Kept, int, error) {
 	b, err := dir.read(checkpointsFile)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,7 +119,8 @@ func readKept(dir storage, server ed25519.PublicKey) ([]Kept, int, error) {
 	return parseKept(b, server)
 }
 
-// thin leaves out what need not be kept. Checkpoints are in order; now is the time of the newest.
+// prune returns the checkpoints to retain. The input is oldest first, and ages are measured from
+// the newest checkpoint.
 func prune(kept []Kept) []Kept {
 	if len(kept) <= keepNewest {
 		return kept

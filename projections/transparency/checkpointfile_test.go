@@ -25,7 +25,7 @@ func keptAt(t testing.TB, size int64, at time.Time) Kept {
 
 var epoch = time.Date(2026, 11, 22, 18, 0, 0, 0, time.UTC)
 
-// TestTornCheckpoints: what a crash leaves of the last entry is passed over; any other damage is an error.
+// A torn final entry is ignored. Any other damage is an error.
 func TestTornCheckpoints(t *testing.T) {
 	var b []byte
 	var want []Kept
@@ -53,23 +53,23 @@ func TestTornCheckpoints(t *testing.T) {
 		bad[i] ^= 0x10
 		kept, _, err := parseKept(bad, public(testKey(1)))
 		if err == nil && len(kept) == 3 && reflect.DeepEqual(kept, want) {
-			t.Fatalf("byte %d changed and nothing said", i)
+			t.Fatalf("a change to byte %d went unnoticed", i)
 		}
 		if err != nil && !errors.Is(err, ErrCheckpoint) && !errors.Is(err, ErrSignature) {
 			t.Fatalf("byte %d: %v", i, err)
 		}
 		for j, k := range kept { // times are not signed
 			if k.Checkpoint != want[j].Checkpoint {
-				t.Fatalf("byte %d: another checkpoint: %v", i, k.Checkpoint)
+				t.Fatalf("byte %d: accepted a modified checkpoint: %v", i, k.Checkpoint)
 			}
 		}
 	}
 	if _, _, err := parseKept(append(bytes.Clone(b), want[0].entry()...), public(testKey(1))); !errors.Is(err, ErrCheckpoint) {
-		t.Errorf("sizes do not ascend: %v", err)
+		t.Errorf("sizes out of order: %v", err)
 	}
 }
 
-// TestThin: the newest stay, and of every older hour and day the last.
+// Pruning keeps the newest checkpoints and the last one of each older hour and day.
 func TestPrune(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		at := epoch
@@ -80,10 +80,10 @@ func TestPrune(t *testing.T) {
 		}
 		out := prune(kept)
 		if again := prune(out); len(again) != len(out) {
-			t.Fatalf("thinned twice: %d, then %d", len(out), len(again))
+			t.Fatalf("prune is not idempotent: %d checkpoints, then %d", len(out), len(again))
 		}
 		if n := min(len(kept), keepNewest); !reflect.DeepEqual(out[len(out)-n:], kept[len(kept)-n:]) {
-			t.Fatal("the newest did not stay")
+			t.Fatal("the newest checkpoints were pruned")
 		}
 		days := map[time.Time]int64{}
 		hours := map[time.Time]int64{}
@@ -99,21 +99,21 @@ func TestPrune(t *testing.T) {
 		}
 		for when, size := range days {
 			if !stays[size] {
-				t.Fatalf("the last of %s is gone", when)
+				t.Fatalf("the last checkpoint of hour %s was pruned", when)
 			}
 		}
 		for when, size := range hours {
 			if !stays[size] {
-				t.Fatalf("the last of %s is gone", when)
+				t.Fatalf("the last checkpoint of hour %s was pruned", when)
 			}
 		}
 		if len(out) > keepNewest+len(days)+len(hours) {
-			t.Fatalf("%d stay", len(out))
+			t.Fatalf("too many checkpoints remain: %d", len(out))
 		}
 	})
 }
 
-// TestManyCheckpoints: the file stays bounded, and the tree over it whole.
+// The checkpoints file stays bounded, and the pruned file still verifies.
 func TestManyCheckpoints(t *testing.T) {
 	s := newSliceLog(3 * pruneEvery)
 	m := newMemoryStorage()
@@ -170,7 +170,7 @@ func FuzzDecodeEdge(f *testing.F) {
 		}
 		e.root() // must not panic
 		if !bytes.Equal(encodeEdge(e, at), b) {
-			t.Error("second form of the same size record")
+			t.Error("the edge file has a second valid encoding")
 		}
 	})
 }

@@ -11,10 +11,11 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-// maxClues bounds the records whose former bytes are searched for.
+// maxSearches limits the changed records on which describeChange runs its brute-force search.
 const maxSearches = 3
 
-// settle says what kind of difference lies at the beginning of the window, and compares the rest of the window anew.
+// resolveWindow classifies the difference at the start of the window, and then compares the rest of
+// the window again.
 func (c *comparer) resolveWindow() {
 	for c.window != nil {
 		w := c.window
@@ -29,12 +30,13 @@ func (c *comparer) resolveWindow() {
 			}
 		}
 		if c.window != nil && len(c.window.hashes) < windowLeaves && !c.ended {
-			return // more of the log will tell more
+			return // wait for more records
 		}
 	}
 }
 
-// recordedFrom is a run of recorded leaves, as far as they are known.
+// recordedFrom returns up to n stored leaf hashes from index. It stops at the first unavailable
+// one.
 func (c *comparer) recordedFrom(index int64, n int) []tlog.Hash {
 	out := make([]tlog.Hash, 0, n)
 	for range n {
@@ -47,13 +49,13 @@ func (c *comparer) recordedFrom(index int64, n int) []tlog.Hash {
 	return out
 }
 
-// judge names the difference between what is there and what was recorded, which begins with the first leaf of both. It
-// returns how many leaves of what is there it has dealt with.
+// classify reports how the window differs from the stored hashes was, given that their first leaves
+// differ. It returns the number of the window's leaves that the finding accounts for.
 func (c *comparer) classify(w *window, was []tlog.Hash) int {
 	r := &w.records[0]
 	is := w.hashes
-	goneTo := slices.Index(is, was[0])   // where the recorded leaf lies now
-	cameFrom := slices.Index(was, is[0]) // where the leaf that is there was recorded
+	goneTo := slices.Index(is, was[0])   // current offset of the first stored leaf
+	cameFrom := slices.Index(was, is[0]) // stored offset of the first current leaf
 	c.leafFindings++
 	switch {
 	case goneTo > 0 && cameFrom > 0:
@@ -71,20 +73,21 @@ func (c *comparer) classify(w *window, was []tlog.Hash) int {
 		return goneTo
 	}
 	n := resync(is, was, 1)
-	detail := "nothing that was recorded follows"
+	detail := "none of the following records matches its stored leaf"
 	if c.searches++; c.searches <= maxSearches {
 		detail = describeChange(*r, was[0])
 	} else if n < len(is) {
-		detail = "the record is another"
+		detail = "the record differs"
 	}
 	if n > 1 {
-		detail += fmt.Sprintf(" (and so on for %s)", phrase.Count(n, "record"))
+		detail += fmt.Sprintf(" (%s differ in a row)", phrase.Count(n, "record"))
 	}
 	c.found.add(newFinding(Changed, w.first, int64(n), r, "%s", detail))
 	return n
 }
 
-// resync is the first place, not before from, where both are the same again, or the end of what is there.
+// resync returns the first index, at or after from, at which both slices are equal again, or
+// len(is) if there is none.
 func resync(is, was []tlog.Hash, from int) int {
 	for i := from; i < min(len(is), len(was)); i++ {
 		if is[i] == was[i] {
@@ -94,7 +97,8 @@ func resync(is, was []tlog.Hash, from int) int {
 	return len(is)
 }
 
-// finish says what the end of the log says. Nothing more comes; broken is what the log itself says about its end.
+// finish reports the findings that are known only at the end of the log. The argument is the
+// corruption error that ended the scan, or nil.
 func (c *comparer) finish(broken error) {
 	c.checkRoots()
 	c.ended = true
@@ -113,7 +117,7 @@ func (c *comparer) finish(broken error) {
 		c.found.add(newFinding(Truncated, size, c.tiles.edge.size-c.shift-size, nil, "%s missing at the end of the log; %s",
 			phrase.Count(int(c.tiles.edge.size-c.shift-size), "record"), last))
 	}
-	var good, outside int64 // below these everything leads to a kept checkpoint, or to one from outside
+	var good, outside int64 // sizes of the last matching stored and external checkpoints
 	for _, m := range c.checks {
 		switch {
 		case m.matches && m.outside >= 0:
@@ -122,13 +126,13 @@ func (c *comparer) finish(broken error) {
 			good = m.checkpoint.Size
 		case m.outside >= 0:
 			c.outsideFinding(m, outside, last)
-		case c.leafFindings > 0: // said already
+		case c.leafFindings > 0: // an earlier finding explains the mismatch
 		case !m.reached:
 			c.leafFindings++
 			c.found.add(newFinding(Truncated, size, m.checkpoint.Size-size, nil, "a checkpoint covers %d records; %s", m.checkpoint.Size, last))
 		default:
 			c.leafFindings++
-			c.found.add(newFinding(History, good, m.checkpoint.Size-good, nil, "one or more of these records changed: the log does not lead to the "+
+			c.found.add(newFinding(History, good, m.checkpoint.Size-good, nil, "one or more of these records changed: the log does not match the "+
 				"checkpoint of %d leaves, and the tiles were changed with it", m.checkpoint.Size))
 		}
 	}
@@ -141,8 +145,7 @@ func (c *comparer) outsideFinding(m checkpointCheck, good int64, last string) {
 			m.checkpoint.Size, c.live.size, last))
 		return
 	}
-	c.found.add(newFinding(Outside, good, m.checkpoint.Size-good, nil, "the log does not lead to the checkpoint of %d leaves: one or more of these "+
-		"records differ, or it is the checkpoint of another log", m.checkpoint.Size))
+	c.found.add(newFinding(Outside, good, m.checkpoint.Size-good, nil, "the log does not match the checkpoint of %d leaves: one or more of these ", m.checkpoint.Size))
 }
 
 func sortChecks(m []checkpointCheck) {

@@ -10,46 +10,49 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// mark is a checkpoint that the log must lead to.
+// checkpointCheck is a checkpoint whose root the log must reproduce, and the result of that
+// comparison.
 type checkpointCheck struct {
 	checkpoint Checkpoint
-	outside    int // index among those from outside, or -1
+	outside    int // index in VerifyOptions.Outside, or -1 for a stored checkpoint
 	reached    bool
 	matches    bool
 }
 
-// comparer takes in the log leaf by leaf and holds it against tiles and checkpoints. Its owner is one goroutine.
+// comparer compares the log, leaf by leaf, with the stored tiles and the checkpoints. It is not
+// safe for concurrent use.
 type comparer struct {
 	tiles  *storedTree
-	signed *tileReader       // tiles below the last checkpoint that they lead to; nil: there is none
-	all    *tileReader       // tiles below the size record
-	checks []checkpointCheck // by size
+	signed *tileReader       // verifies tiles against the last checkpoint that they match; nil if none
+	all    *tileReader       // verifies tiles against the edge file
+	checks []checkpointCheck // sorted by size
 
-	live         edge // of the log as it is
-	next         int  // among marks
+	live         edge // the tree of the log as it is now
+	next         int  // index of the next entry of checks
 	shift        int64
-	last         events.Record // the last one taken in
+	last         events.Record // the latest record read
 	found        findings
-	leafFindings int64 // findings about leaves
+	leafFindings int64 // number of findings about leaves
 	searches     int
-	ended        bool // nothing more comes
+	ended        bool // the end of the log was reached
 
-	tileIndex   int64 // number of the tile in tile; -1: none
+	tileIndex   int64 // index of the loaded tile, or -1
 	tile        []tlog.Hash
-	tileDamaged bool           // the tile in question is damaged
-	want        tlog.Hash      // what a damaged tile should hash to; zero: not known
-	reported    map[int64]bool // damaged tiles that were reported
-	window      *window        // what follows a difference
+	tileDamaged bool           // the loaded tile is damaged
+	want        tlog.Hash      // expected hash of the damaged tile; zero if unknown
+	reported    map[int64]bool // damaged tiles already reported
+	window      *window        // records since an unclassified difference, or nil
 }
 
-// window holds what is needed to tell one kind of difference from another.
+// window buffers the records that follow a difference, so that the difference can be classified.
 type window struct {
-	first   int64 // leaf
+	first   int64 // leaf index of the first record
 	records []events.Record
 	hashes  []tlog.Hash
 }
 
-// windowLeaves is how far a difference is followed: that many records may be missing, inserted or out of order.
+// windowLeaves is the size of a window. It limits how long a run of removed, inserted or reordered
+// records can be recognised as such.
 const windowLeaves = 1024
 
 func newComparer(tiles *storedTree, kept []Kept, outside []Checkpoint, maxFound int) *comparer {
@@ -74,9 +77,9 @@ func (c *comparer) readTile(level int, n int64) ([]tlog.Hash, error) {
 	return c.tiles.tile(level, n, tileWidth)
 }
 
-// take takes in some records.
+// addLeaves compares the next records of the log.
 func (c *comparer) addLeaves(records []events.Record, hashes []tlog.Hash) error {
-	c.checkRoots() // a checkpoint of an empty log
+	c.checkRoots() // for a checkpoint of size 0
 	for i := range records {
 		index := c.live.size
 		c.live.add(hashes[i], c.checkFullTile)
@@ -89,7 +92,7 @@ func (c *comparer) addLeaves(records []events.Record, hashes []tlog.Hash) error 
 	return nil
 }
 
-// passMarks compares the roots of the checkpoints that have as many leaves as were taken in.
+// checkRoots compares the current root with every checkpoint of the current size.
 func (c *comparer) checkRoots() {
 	for ; c.next < len(c.checks) && c.checks[c.next].checkpoint.Size == c.live.size; c.next++ {
 		m := &c.checks[c.next]
@@ -97,7 +100,8 @@ func (c *comparer) checkRoots() {
 	}
 }
 
-// fullTile compares a tile above the leaves; leaves are compared one by one.
+// checkFullTile compares a completed tile above level 0 with the stored one. Leaves are compared
+// individually by compare.
 func (c *comparer) checkFullTile(level int, n int64, hashes []tlog.Hash) {
 	if level == 0 {
 		c.checkDamagedTile(n, hashes)
@@ -116,7 +120,8 @@ func (c *comparer) checkFullTile(level int, n int64, hashes []tlog.Hash) {
 	}
 }
 
-// endRegion says about a damaged tile whether the log is as it was.
+// checkDamagedTile uses the parent tile to check whether the records of a damaged level 0 tile have
+// changed.
 func (c *comparer) checkDamagedTile(n int64, hashes []tlog.Hash) {
 	if c.tileIndex != n || !c.tileDamaged || c.shift != 0 {
 		return
@@ -126,10 +131,10 @@ func (c *comparer) checkDamagedTile(n int64, hashes []tlog.Hash) {
 		return
 	}
 	c.leafFindings++
-	c.found.add(newFinding(History, first, tileWidth, nil, "one or more of these records changed; the tile that would tell which is damaged"))
+	c.found.add(newFinding(History, first, tileWidth, nil, "one or more of these records changed; the tile needed to identify them is damaged"))
 }
 
-// compare holds one leaf against the recorded one.
+// compare compares one leaf with the stored hash.
 func (c *comparer) compare(index int64, r *events.Record, h tlog.Hash) {
 	if c.window != nil {
 		c.window.records, c.window.hashes = append(c.window.records, *r), append(c.window.hashes, h)
@@ -145,7 +150,8 @@ func (c *comparer) compare(index int64, r *events.Record, h tlog.Hash) {
 	c.window = &window{first: index, records: []events.Record{*r}, hashes: []tlog.Hash{h}}
 }
 
-// recorded is the hash of a leaf as the tiles have it. Those below a checkpoint are believed only when they lead to it.
+// recorded returns the stored hash of a leaf. A tile that a checkpoint covers is trusted only if it
+// is consistent with that checkpoint.
 func (c *comparer) recorded(index int64) (tlog.Hash, bool) {
 	if index >= c.tiles.edge.size || index < 0 {
 		return tlog.Hash{}, false

@@ -15,16 +15,16 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-var errDisk = errors.New("the disk is gone")
+var errDisk = errors.New("injected disk failure")
 
-// faulty is a folder whose process dies, or whose disk fails, at some step of writing. What is there afterwards is
-// anything that a disk may leave: the dice say.
+// faultyStorage simulates a crash or a disk failure at a chosen write. The failed write leaves a
+// random state that a real disk could leave.
 type faultyStorage struct {
 	*memoryStorage
-	dies bool          // after the fault nothing works; else the next call does
-	intn func(int) int // 0 <= n < bound
+	dies bool          // if set, all writes after the fault fail too
+	intn func(int) int // returns a random n with 0 <= n < bound
 
-	mu   sync.Mutex // guards what follows
+	mu   sync.Mutex // guards the fields below
 	left int        // steps until the fault
 	dead bool
 }
@@ -41,7 +41,7 @@ func (f *faultyStorage) repair() {
 	f.dead = false
 }
 
-// fails counts a step.
+// fails counts one write step and reports whether it fails.
 func (f *faultyStorage) fails() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -60,9 +60,9 @@ func (f *faultyStorage) create(files []file) error {
 		if !f.fails() {
 			continue
 		}
-		for _, done := range files[:i+1] { // none of them was synced with its name
+		for _, done := range files[:i+1] { // the directory entries of these files were not synced
 			switch f.intn(4) {
-			case 0: // not there
+			case 0: // the file is missing
 			case 1:
 				f.memoryStorage.replace(done.name, done.data[:f.intn(len(done.data))])
 			case 2:
@@ -97,10 +97,10 @@ func (f *faultyStorage) extend(name string, at int64, data []byte) error {
 		return f.memoryStorage.extend(name, at, data)
 	}
 	switch n := f.intn(len(data) + 1); f.intn(4) {
-	case 0: // nothing
+	case 0: // nothing was written
 	case 1:
 		f.memoryStorage.extend(name, at, data[:n])
-	case 2: // the length grew, the blocks were not written
+	case 2: // the file grew, but its blocks were not written
 		f.memoryStorage.extend(name, at, append(bytes.Clone(data[:n]), make([]byte, len(data)-n)...))
 	default:
 		f.memoryStorage.extend(name, at, data)
@@ -108,7 +108,7 @@ func (f *faultyStorage) extend(name string, at int64, data []byte) error {
 	return errDisk
 }
 
-// signatures remembers every root that was ever seen signed.
+// signatures records every signed root that a test has observed, by tree size.
 type signatures map[int64]tlog.Hash
 
 func (s signatures) record(t *rapid.T, tree *Tree) {
@@ -128,12 +128,12 @@ func (s signatures) record(t *rapid.T, tree *Tree) {
 	}
 }
 
-// manual is a tree that writes and signs only when it is told.
+// openManual opens a tree that never writes or signs in the background.
 func openManual(dir storage, log Log) (*Tree, error) {
 	return Open(context.Background(), "", log, testKey(1), Options{storage: dir, SignEvery: 1 << 40, SignAfter: 1 << 60, Logger: quiet})
 }
 
-// abandon ends a tree as a crash does: nothing is written any more.
+// abandon closes a tree without writing anything, as a crash would.
 func abandon(tree *Tree) {
 	tree.mu.Lock()
 	tree.stopped = errDisk
@@ -141,8 +141,8 @@ func abandon(tree *Tree) {
 	tree.Close()
 }
 
-// TestCrashes ends the process at every kind of step, many times over one folder: the tree goes on without a gap, what
-// was published stays, and in the end it is the tree of the log.
+// The test crashes the tree repeatedly at random write steps. Each restart must resume without a
+// gap and keep the published checkpoints, and the final tree must match the log.
 func TestCrashes(t *testing.T) {
 	want := new(referenceTree)
 	s := newSliceLog(2600)
@@ -156,7 +156,7 @@ func TestCrashes(t *testing.T) {
 		for life := range lives + 1 {
 			f := &faultyStorage{memoryStorage: disk, left: rapid.IntRange(1, 25).Draw(rt, "steps"), dies: rapid.Bool().Draw(rt, "dies"), intn: intn}
 			if life == lives {
-				f.left = 0 // nothing fails
+				f.left = 0 // the last run has no fault
 			}
 			tree, err := openManual(f, s)
 			if err != nil {
@@ -165,7 +165,7 @@ func TestCrashes(t *testing.T) {
 			seen.record(rt, tree)
 			if n := len(seen); n > 0 {
 				if _, err := tree.Latest(); err != nil {
-					rt.Fatalf("nothing is published, although %d checkpoints were", n)
+					rt.Fatalf("no checkpoint is published after the restart, but %d were before", n)
 				}
 			}
 			for steps := rapid.IntRange(1, 6).Draw(rt, "batches"); steps > 0 && !f.isDead(); steps-- {
@@ -192,14 +192,14 @@ func TestCrashes(t *testing.T) {
 			}
 			k, err := tree.Sign(context.Background())
 			if err != nil || k.Checkpoint.Size != want.size || k.Checkpoint.Root != want.root(t, want.size) {
-				rt.Fatalf("in the end %+v, %v", k.Checkpoint, err)
+				rt.Fatalf("final checkpoint: %+v, %v", k.Checkpoint, err)
 			}
 			seen.record(rt, tree)
 			abandon(tree)
 		}
 		for size, root := range seen {
 			if root != want.root(t, size) {
-				rt.Fatalf("signed a root of %d leaves that the log does not have", size)
+				rt.Fatalf("the root signed for %d leaves does not match the log", size)
 			}
 		}
 		if r := report(t, s, disk); !r.Clean() {
@@ -208,8 +208,8 @@ func TestCrashes(t *testing.T) {
 	})
 }
 
-// TestNeverSignsAFork: a log that was changed below a checkpoint while the process was away is not signed over, whatever
-// of the folder is damaged too. The tiles that name the record stay.
+// If a signed record changes while the process is down, the tree must refuse to sign, whatever else
+// in its directory is damaged. It must also preserve the tiles that identify the record.
 func TestNeverSignsAFork(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newSliceLog(rapid.IntRange(1, 1500).Draw(rt, "records"))
@@ -217,8 +217,8 @@ func TestNeverSignsAFork(t *testing.T) {
 		signed := rapid.IntRange(1, n).Draw(rt, "signed")
 		m := signedTree(t, s, signed)
 		bad := s.clone()
-		// Without damage to the folder, only the last records are read again at the start: change one of those, and
-		// with it any other one.
+		// With an intact directory, Open rereads only the last tile's records, so change one of
+		// those. With a damaged directory, any record will do.
 		i := rapid.IntRange(0, signed-1).Draw(rt, "record")
 		damage := rapid.SampledFrom([]string{"none", edgeFile, positionsFile, "all tiles"}).Draw(rt, "damage")
 		if damage == "none" || damage == positionsFile && n < 256 {
@@ -246,7 +246,7 @@ func TestNeverSignsAFork(t *testing.T) {
 			rt.Fatal(err)
 		}
 		defer tree.Close()
-		if i >= signed { // changed, but never signed: what the log says now is taken
+		if i >= signed { // a change to an unsigned record is accepted
 			if err := tree.Err(); err != nil {
 				rt.Fatal(err)
 			}
@@ -256,20 +256,20 @@ func TestNeverSignsAFork(t *testing.T) {
 			rt.Fatalf("record %d of %d changed, %d signed, damage %s: %v", i, n, signed, damage, err)
 		}
 		if err := tree.Apply(context.Background(), []events.Record{{Stream: "x", Pos: 9999}}, 9999); !errors.Is(err, ErrHistory) {
-			rt.Fatalf("added: %v", err)
+			rt.Fatalf("Apply: %v, want ErrHistory", err)
 		}
 		if _, err := tree.Sign(context.Background()); !errors.Is(err, ErrHistory) {
-			rt.Fatalf("signed: %v", err)
+			rt.Fatalf("Sign: %v, want ErrHistory", err)
 		}
 		if err := tree.Close(); err != nil {
 			rt.Fatal(err)
 		}
 		for k, v := range before {
 			if !bytes.Equal(m.files[k], v) {
-				rt.Fatalf("%s was written", k)
+				rt.Fatalf("%s was modified", k)
 			}
 		}
-		// The log is put right: a rebuild goes on.
+		// Once the log is restored, a rebuild succeeds.
 		again, err := openManual(m, s)
 		if err != nil {
 			rt.Fatal(err)
@@ -306,7 +306,7 @@ func TestForeignLogAndKey(t *testing.T) {
 			t.Errorf("%s log: %v", name, err)
 		}
 		if _, err := tree.Latest(); err != nil {
-			t.Errorf("%s log: what was published is gone: %v", name, err)
+			t.Errorf("%s log: the published checkpoint is gone: %v", name, err)
 		}
 		tree.Close()
 	}
@@ -323,7 +323,7 @@ func TestForeignLogAndKey(t *testing.T) {
 	}
 }
 
-// TestDamageIsHealed: damaged tiles are made anew from the log when they are needed, and on disk.
+// A damaged tile is rebuilt when it is needed, and is written back to storage.
 func TestDamagedTilesAreRepaired(t *testing.T) {
 	const n = 256*256 + 300
 	s := newSliceLog(n)
@@ -354,25 +354,26 @@ func TestDamagedTilesAreRepaired(t *testing.T) {
 		}
 		for _, tile := range tiles {
 			if !bytes.Equal(m.files[tile], want[tile]) {
-				t.Errorf("%s: %s is not as it was", name, tile)
+				t.Errorf("%s: %s was not restored", name, tile)
 			}
 		}
 		if err := tree.Err(); err != nil {
 			t.Error(err)
 		}
-		// A damaged tile over a changed log cannot be healed.
+		// A damaged tile cannot be repaired if its records have changed.
 		damage(m, tiles[0])
 		tree.cache.Purge()
 		s.records[3].Data[0]++
 		if _, _, err := tree.Prove(t.Context(), 3); !errors.Is(err, ErrHistory) || !errors.Is(tree.Err(), ErrHistory) {
-			t.Errorf("%s: healed from a changed log: %v", name, err)
+			t.Errorf("%s: repair from a changed log returned %v, want ErrHistory", name, err)
 		}
 		s.records[3].Data[0]--
 		tree.Close()
 	}
 }
 
-// TestFullDisk: what cannot be written stays in memory up to a limit, then the projection waits.
+// While writes fail, leaves accumulate in memory up to MaxPending. Apply then fails until the disk
+// recovers.
 func TestFullDisk(t *testing.T) {
 	s := newSliceLog(2000)
 	f := &faultyStorage{memoryStorage: newMemoryStorage(), dead: true}
@@ -381,7 +382,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.applyTo(t, tree, 2000); !errors.Is(err, errDisk) {
-		t.Fatalf("took in more than the limit: %v", err)
+		t.Fatalf("applying beyond MaxPending returned %v, want the disk error", err)
 	}
 	if at := tree.Position(); at < 400 || at > 500 {
 		t.Errorf("stopped at %d", at)

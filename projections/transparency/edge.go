@@ -13,15 +13,16 @@ const (
 	tileBytes  = tileWidth * tlog.HashSize
 )
 
-// edge is the right edge of a tree: all that is needed to go on and to know the root.
+// edge is the right edge of a tree. It suffices to append leaves and to compute the root.
 type edge struct {
 	size int64
-	// levels holds the partial tile of every level: the hashes of full tiles below (leaf hashes at level 0) that do
-	// not fill a tile yet. Each has size/256^level mod 256 of them.
+	// levels holds the partial tile of each level: leaf hashes at level 0, and the hashes of full
+	// lower tiles above it. Level L has size/256^L mod 256 hashes.
 	levels [][]tlog.Hash
 }
 
-// add appends a leaf. Every tile that it fills is handed to full, lower levels first; full MUST NOT keep the slice.
+// add appends a leaf. It calls full for each tile that the leaf completes, lowest level first. The
+// callback MUST NOT retain the slice.
 func (e *edge) add(leaf tlog.Hash, full func(level int, n int64, hashes []tlog.Hash)) {
 	h := leaf
 	for level := 0; ; level++ {
@@ -41,7 +42,7 @@ func (e *edge) add(leaf tlog.Hash, full func(level int, n int64, hashes []tlog.H
 	e.size++
 }
 
-// rootOf is the hash of a full tile.
+// rootOf returns the root hash of a full tile.
 func rootOf(hashes []tlog.Hash) tlog.Hash {
 	var row [tileWidth / 2]tlog.Hash
 	for i := range row {
@@ -55,9 +56,9 @@ func rootOf(hashes []tlog.Hash) tlog.Hash {
 	return row[0]
 }
 
-var errNotAtEdge = errors.New("hash does not lie at the edge of the tree")
+var errNotAtEdge = errors.New("hash is not on the right edge of the tree")
 
-// ReadHashes answers with those stored hashes that lie in the partial tiles.
+// ReadHashes implements tlog.HashReader for the hashes that the partial tiles cover.
 func (e *edge) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	out := make([]tlog.Hash, len(indexes))
 	for i, index := range indexes {
@@ -74,16 +75,16 @@ func (e *edge) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	return out, nil
 }
 
-// root is the hash of the tree. Its parts all lie at the edge.
+// root returns the root hash of the tree, which depends only on the edge.
 func (e *edge) root() tlog.Hash {
 	h, err := tlog.TreeHash(e.size, e)
 	if err != nil {
-		panic(err) // the shape of levels follows from size: not a matter of input
+		panic(err) // unreachable, because size determines the shape of levels
 	}
 	return h
 }
 
-// clone is a copy that goes its own way.
+// clone returns a deep copy.
 func (e *edge) clone() *edge {
 	c := &edge{size: e.size, levels: make([][]tlog.Hash, len(e.levels))}
 	for i, l := range e.levels {
@@ -92,7 +93,8 @@ func (e *edge) clone() *edge {
 	return c
 }
 
-// before is the edge that the tree had at a size it has passed. Tile reads a tile of the tree: the first want hashes, or more.
+// atSize returns the edge that the tree had at an earlier size. The function tile must return at
+// least the first want hashes of a tile.
 func (e *edge) atSize(size int64, tile func(level int, n int64, want int) ([]tlog.Hash, error)) (*edge, error) {
 	if size > e.size {
 		return nil, fmt.Errorf("%w: %d of %d leaves", ErrBeyond, size, e.size)
@@ -113,10 +115,10 @@ func (e *edge) atSize(size int64, tile func(level int, n int64, want int) ([]tlo
 	return b, nil
 }
 
-// width is how many hashes the partial tile of a level has in a tree of this size.
+// width returns the number of hashes in a level's partial tile for a tree of the given size.
 func width(size int64, level int) int { return int(size >> (tileHeight * level) & (tileWidth - 1)) }
 
-// levelsOf is how many levels of tiles a tree of this size has.
+// levelsOf returns the number of tile levels in a tree of the given size.
 func levelsOf(size int64) int {
 	n := 0
 	for ; size > 0; size >>= tileHeight {
@@ -125,7 +127,7 @@ func levelsOf(size int64) int {
 	return n
 }
 
-// joined is a tile as its bytes.
+// encodeHashes concatenates hashes, as in a tile file.
 func encodeHashes(hashes []tlog.Hash) []byte {
 	b := make([]byte, 0, len(hashes)*tlog.HashSize)
 	for i := range hashes {
@@ -134,7 +136,7 @@ func encodeHashes(hashes []tlog.Hash) []byte {
 	return b
 }
 
-// split is the inverse of joined; odd bytes at the end are left out.
+// decodeHashes is the inverse of encodeHashes. It ignores an incomplete hash at the end.
 func decodeHashes(b []byte) []tlog.Hash {
 	hashes := make([]tlog.Hash, len(b)/tlog.HashSize)
 	for i := range hashes {

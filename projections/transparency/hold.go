@@ -11,12 +11,15 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// ErrAhead says that others keep a checkpoint of a longer log: this one is an older copy, or was not read to its end yet.
-var ErrAhead = errors.New("log is shorter than a signed checkpoint of it")
+// ErrAhead means that an external checkpoint covers more records than the tree has. Either the log
+// is an older copy, or the tree has not caught up with it yet.
+var ErrAhead = errors.New("log is shorter than one of its signed checkpoints")
 
-// Hold holds the tree against a checkpoint of this log that somebody else keeps, as the ledger does. A tree that leads
-// elsewhere stops with ErrHistory, as it does for checkpoints of its own. One that is shorter answers with ErrAhead and
-// signs nothing until it is there: two checkpoints of one size with different roots are evidence against its key.
+// Hold compares the tree with an external checkpoint of this log, such as one anchored in the
+// ledger. If the roots differ, the tree stops with ErrHistory, as it does for its own checkpoints.
+// If the tree is shorter, Hold returns ErrAhead, and the tree signs nothing until it has reached
+// that size. Two checkpoints with the same size and different roots would be evidence of
+// misbehaviour by the key's owner.
 func (t *Tree) Hold(ctx context.Context, size int64, root tlog.Hash) error {
 	s, err := t.flushIfReached(size, root)
 	if err != nil {
@@ -35,7 +38,8 @@ func (t *Tree) Hold(ctx context.Context, size int64, root tlog.Hash) error {
 	return t.stopped
 }
 
-// reached is the live tree, written down, if it has so many leaves.
+// flushIfReached writes the live tree to storage and returns a snapshot of it, if it has at least
+// size leaves. Otherwise it records the checkpoint in t.ahead and returns ErrAhead.
 func (t *Tree) flushIfReached(size int64, root tlog.Hash) (*storedTree, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +52,7 @@ func (t *Tree) flushIfReached(size int64, root tlog.Hash) (*storedTree, error) {
 		return nil, t.stopped
 	case size > t.live.size:
 		if t.ahead == nil {
-			t.opts.Logger.Error("the log is shorter than it was: nothing is signed until it is as long again", "records", t.live.size, "signed_before", size)
+			t.opts.Logger.Error("the log is shorter than a signed checkpoint; signing is suspended until the log reaches that size", "records", t.live.size, "signed_before", size)
 		}
 		t.ahead = &Checkpoint{Size: size, Root: root}
 		return nil, t.signingError()
@@ -59,14 +63,14 @@ func (t *Tree) flushIfReached(size int64, root tlog.Hash) (*storedTree, error) {
 	return &storedTree{dir: t.dir, edge: t.live.clone(), positions: slices.Clip(t.positions), at: t.at}, nil
 }
 
-// silence is why nothing is signed now. It must be called with the lock held.
+// signingError returns the reason why the tree cannot sign, or nil. The caller must hold t.mu.
 func (t *Tree) signingError() error {
 	if t.stopped == nil && t.ahead != nil {
-		return fmt.Errorf("%w: %d records, %d were signed", ErrAhead, t.live.size, t.ahead.Size)
+		return fmt.Errorf("%w: it has %d records, but %d were signed", ErrAhead, t.live.size, t.ahead.Size)
 	}
 	return t.stopped
 }
 
 func externalMismatch(size int64) error {
-	return fmt.Errorf("%w: of %d leaves, which others keep", ErrHistory, size)
+	return fmt.Errorf("%w: the external checkpoint of %d leaves has a different root", ErrHistory, size)
 }

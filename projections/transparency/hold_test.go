@@ -8,23 +8,23 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// TestARestoredLogIsHeldAgainstWhatOthersKeep: a copy of a log that goes on differently signs nothing once it is held
-// against a checkpoint of the first one, neither while it is shorter nor when it is longer.
+// A restored copy of a log that has diverged must not sign after Hold has given it a checkpoint of
+// the original, whether the copy is shorter or longer than that checkpoint.
 func TestHoldComparesRestoredLogWithExternalCheckpoint(t *testing.T) {
 	for name, c := range map[string]struct {
-		before int // records when it is held against the checkpoint of 1,000
+		before int // size of the copy when Hold is given the checkpoint of size 1,000
 		same   bool
 	}{
-		"shorter, another history": {600, false},
-		"longer, another history":  {1400, false},
-		"shorter, the same":        {600, true},
-		"longer, the same":         {1400, true},
+		"shorter, diverged":  {600, false},
+		"longer, diverged":   {1400, false},
+		"shorter, identical": {600, true},
+		"longer, identical":  {1400, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			first, second := memlog.New(), memlog.New()
 			defer first.Close()
 			defer second.Close()
-			one := func(log events.Log, from, to, shift int) { // after the other, so that two logs can be the same
+			one := func(log events.Log, from, to, shift int) { // one append per event, so that both logs are identical
 				for i := from; i < to; i++ {
 					write(t, log, i+shift, 1)
 				}
@@ -55,7 +55,7 @@ func TestHoldComparesRestoredLogWithExternalCheckpoint(t *testing.T) {
 					t.Fatalf("shorter: %v, %v", err, tree.Err())
 				}
 				if _, err := tree.Sign(t.Context()); !errors.Is(err, ErrAhead) {
-					t.Errorf("it signs: %v", err)
+					t.Errorf("Sign: %v, want ErrAhead", err)
 				}
 				err = grow(1400)
 			}
@@ -68,10 +68,10 @@ func TestHoldComparesRestoredLogWithExternalCheckpoint(t *testing.T) {
 				return
 			}
 			if !errors.Is(err, ErrHistory) || !errors.Is(tree.Err(), ErrHistory) {
-				t.Errorf("another history: %v, %v", err, tree.Err())
+				t.Errorf("diverged history: %v, %v", err, tree.Err())
 			}
 			if _, err := tree.Sign(t.Context()); !errors.Is(err, ErrHistory) || len(tree.Kept()) > 0 {
-				t.Errorf("it signs %v: %v", tree.Kept(), err)
+				t.Errorf("signed checkpoints %v with error %v, want none and ErrHistory", tree.Kept(), err)
 			}
 		})
 	}

@@ -16,20 +16,22 @@ import (
 )
 
 const (
-	// maxProving bounds the requests that read tiles and records at one time; others wait.
+	// maxConcurrentRequests limits the requests that read tiles and records at the same time.
+	// Further requests wait.
 	maxConcurrentRequests = 8
-	// cacheForGood is for what never changes: a client may keep it.
+	// cacheForever is the Cache-Control value for responses that never change.
 	cacheForever = "public, max-age=31536000, immutable"
 )
 
-// Handler serves the tree: /checkpoint and /tile/ as c2sp.org/tlog-tiles has them (no entry bundles), and proofs:
+// Handler returns an HTTP handler that serves /checkpoint and /tile/ as specified by
+// c2sp.org/tlog-tiles, without entry bundles. It also serves proofs:
 //
-//	GET /proof/inclusion?position=P or ?stream=S&revision=R or ?index=I, and perhaps &size=N
+//	GET /proof/inclusion?position=P or ?stream=S&revision=R or ?index=I, optionally with &size=N
 //	GET /proof/consistency?from=N&to=M
 //
-// Proofs come as JSON, hashes in base 64. Without a size, inclusion is proved in the tree of the last checkpoint, which
-// is part of the answer. Hashes tell nothing of the records, except to those who can guess a record whole; proofs by
-// stream and revision tell whether the record exists.
+// Proofs are JSON, with hashes in base64. Without a size, an inclusion proof refers to the latest
+// checkpoint, which the response includes. A hash reveals nothing about a record unless the client
+// can guess the whole record. A request by stream and revision reveals whether that record exists.
 func (t *Tree) Handler() http.Handler {
 	s := &server{t: t, slots: make(chan struct{}, maxConcurrentRequests)}
 	mux := http.NewServeMux()
@@ -67,7 +69,7 @@ func (s *server) checkpoint(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-cache")
-	w.Write(signed) // whoever left does not care
+	w.Write(signed) // an error means that the client has disconnected
 }
 
 func (s *server) tile(w http.ResponseWriter, r *http.Request) error {
@@ -85,16 +87,16 @@ func (s *server) tile(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// errPath refuses a path that no tile has.
-var errPath = errors.New("no tile has this path")
+// errPath is returned for a malformed tile path.
+var errPath = errors.New("invalid tile path")
 
-// parseTilePath reads /tile/<L>/<N>[.p/<W>].
+// parseTilePath parses /tile/<L>/<N>[.p/<W>].
 func parseTilePath(path string) (level int, n int64, width int, err error) {
 	rest, ok := strings.CutPrefix(path, "/tile/")
 	if !ok || len(rest) > 64 {
 		return 0, 0, 0, errPath
 	}
-	// tlog's own paths name the height too, which is always 8 here.
+	// Package tlog expects the tile height in the path. It is always 8 here.
 	tile, err := tlog.ParseTilePath("tile/" + strconv.Itoa(tileHeight) + "/" + rest)
 	if err != nil || tile.L < 0 || tile.L > 63 || tile.N < 0 || tile.N > MaxSize {
 		return 0, 0, 0, errPath
@@ -102,13 +104,13 @@ func parseTilePath(path string) (level int, n int64, width int, err error) {
 	return tile.L, tile.N, tile.W, nil
 }
 
-// inclusionAnswer is the JSON of an inclusion proof.
+// inclusionResponse is the JSON form of an inclusion proof.
 type inclusionResponse struct {
 	Index      int64       `json:"index"`
 	Size       int64       `json:"size"`
 	Hashes     []tlog.Hash `json:"hashes"`
 	Leaf       tlog.Hash   `json:"leaf_hash"`
-	Checkpoint string      `json:"checkpoint,omitempty"` // signed, of this size
+	Checkpoint string      `json:"checkpoint,omitempty"` // the signed checkpoint for Size
 }
 
 func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
@@ -146,7 +148,7 @@ func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, cache, a)
 }
 
-// index finds the leaf that a query names.
+// index returns the index of the leaf that the query identifies.
 func (s *server) index(ctx context.Context, q url.Values) (int64, error) {
 	switch {
 	case q.Has("index"):
@@ -171,7 +173,7 @@ func (s *server) index(ctx context.Context, q url.Values) (int64, error) {
 	return 0, errParameter("position")
 }
 
-// consistencyAnswer is the JSON of a consistency proof.
+// consistencyResponse is the JSON form of a consistency proof.
 type consistencyResponse struct {
 	From   int64       `json:"from"`
 	To     int64       `json:"to"`
@@ -195,7 +197,7 @@ func (s *server) consistency(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, cacheForever, consistencyResponse{p.From, p.To, append([]tlog.Hash{}, p.Hashes...)})
 }
 
-// errParameter names the parameter that is missing or malformed.
+// errParameter is the name of a query parameter that is missing or malformed.
 type errParameter string
 
 func (e errParameter) Error() string { return "parameter " + string(e) + " is missing or malformed" }
@@ -219,7 +221,7 @@ func writeJSON(w http.ResponseWriter, cache string, v any) error {
 	return nil
 }
 
-// refuse maps errors to statuses: the one place that does.
+// writeError sends an error response. It is the only function that maps errors to HTTP statuses.
 func (s *server) writeError(w http.ResponseWriter, err error) {
 	status := http.StatusInternalServerError
 	var bad errParameter

@@ -35,7 +35,7 @@ func get(t *testing.T, base, path string) (int, http.Header, []byte) {
 	return res.StatusCode, res.Header, body
 }
 
-// tileClient reads tiles over HTTP as any client of c2sp.org/tlog-tiles does.
+// tileClient reads tiles over HTTP like any c2sp.org/tlog-tiles client.
 type tileClient struct {
 	t    *testing.T
 	base string
@@ -58,7 +58,8 @@ func (c tileClient) ReadTiles(tiles []tlog.Tile) ([][]byte, error) {
 
 func (c tileClient) SaveTiles([]tlog.Tile, [][]byte) {}
 
-// TestOverHTTP reads everything as strangers do: with tlog's own tile client, and through the proofs.
+// The test verifies the log as an external client would: with the tile reader of package tlog, and
+// with the proof endpoints.
 func TestOverHTTP(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
@@ -67,7 +68,7 @@ func TestOverHTTP(t *testing.T) {
 	srv := httptest.NewServer(tree.Handler())
 	defer srv.Close()
 	if status, _, _ := get(t, srv.URL, "/checkpoint"); status != http.StatusNotFound {
-		t.Errorf("nothing signed: %d", status)
+		t.Errorf("status before the first checkpoint: %d, want 404", status)
 	}
 	var earlier Checkpoint
 	for round, n := range []int{70, 2000, 1} {
@@ -113,7 +114,7 @@ func TestOverHTTP(t *testing.T) {
 		}
 		earlier = c
 	}
-	// Partial tiles of earlier checkpoints stay.
+	// The partial tiles of earlier checkpoints remain available.
 	_, _, full := get(t, srv.URL, "/tile/0/000")
 	if status, header, part := get(t, srv.URL, "/tile/0/000.p/70"); status != http.StatusOK || !bytes.Equal(part, full[:70*32]) ||
 		header.Get("Content-Type") != "application/octet-stream" || !strings.Contains(header.Get("Cache-Control"), "immutable") {
@@ -200,7 +201,7 @@ func FuzzTilePath(f *testing.F) {
 			back += fmt.Sprintf(".p/%d", w)
 		}
 		if back != path || level < 0 || level > 63 || n < 0 || w < 1 || w > tileWidth {
-			t.Errorf("%q is %d %d %d", path, level, n, w)
+			t.Errorf("%q parsed as level %d, index %d, width %d", path, level, n, w)
 		}
 	})
 }

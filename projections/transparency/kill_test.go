@@ -23,7 +23,8 @@ func TestMain(m *testing.M) {
 
 const killLeaves = 100_000
 
-// signForEver is a process that grows a tree, signs, and says what it has published, until it is killed.
+// signUntilKilled is the child process of TestKill9. It grows a tree, signs it and prints each
+// published checkpoint.
 func signUntilKilled(dir string) {
 	fail := func(err error) {
 		fmt.Println("error", err)
@@ -51,7 +52,8 @@ func signUntilKilled(dir string) {
 	}
 }
 
-// TestKill9 kills that process again and again: what it published is kept, and the tree goes on without a gap.
+// The test kills a signing process repeatedly. Every published checkpoint must survive, and the
+// tree must resume without a gap.
 func TestKill9(t *testing.T) {
 	dir := t.TempDir()
 	published := map[string]string{}
@@ -70,20 +72,20 @@ func TestKill9(t *testing.T) {
 			var size, root string
 			fmt.Sscan(lines.Text(), &size, &root)
 			if was, ok := published[size]; ok && was != root || size == "error" {
-				t.Fatalf("published %q, before %q", lines.Text(), was)
+				t.Fatalf("published %q, but earlier %q", lines.Text(), was)
 			}
 			published[size] = root
 		}
 		if err := cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		for lines.Scan() { // published before the signal came
+		for lines.Scan() { // checkpoints published before the signal arrived
 			var size, root string
 			if n, _ := fmt.Sscan(lines.Text(), &size, &root); n == 2 {
 				published[size] = root
 			}
 		}
-		cmd.Wait() // it was killed
+		cmd.Wait() // fails, because the process was killed
 	}
 	kept, err := ReadCheckpoints(dir, public(testKey(1)))
 	if err != nil {
@@ -99,7 +101,7 @@ func TestKill9(t *testing.T) {
 		}
 	}
 	if len(published) < 20 {
-		t.Errorf("only %d were published: the test tells nothing", len(published))
+		t.Errorf("only %d checkpoints were published, too few for a meaningful test", len(published))
 	}
 	s := newSliceLog(killLeaves)
 	if r, err := Verify(t.Context(), s, dir, VerifyOptions{Key: public(testKey(1))}); err != nil || r.Matched != r.Checkpoints || r.TreeSize == 0 || !r.Clean() {
@@ -119,10 +121,10 @@ func TestOneWriter(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := reader.Sign(t.Context()); !errors.Is(err, ErrReadOnly) {
-		t.Errorf("signed without a key: %v", err)
+		t.Errorf("Sign without a key: %v", err)
 	}
 	if err := reader.Apply(t.Context(), nil, 3); !errors.Is(err, ErrReadOnly) {
-		t.Errorf("added without a key: %v", err)
+		t.Errorf("Apply without a key: %v", err)
 	}
 	if err := reader.Close(); err != nil {
 		t.Error(err)
@@ -134,9 +136,9 @@ func TestOneWriter(t *testing.T) {
 		t.Errorf("closed twice: %v", err)
 	}
 	if err := tree.Apply(t.Context(), s.records[:1], 1); !errors.Is(err, events.ErrClosed) {
-		t.Errorf("added after the end: %v", err)
+		t.Errorf("Apply after Close: %v", err)
 	}
 	if _, err := Open(t.Context(), dir+"/none", s, nil, Options{}); err == nil {
-		t.Error("read a folder that is not there")
+		t.Error("opened a missing directory read-only")
 	}
 }

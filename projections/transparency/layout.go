@@ -14,27 +14,28 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// The files of a tree:
+// A tree's directory contains these files:
 //
-//	tile/<L>/<N>   full tiles, as c2sp.org/tlog-tiles names them; never changed once the size record covers them
-//	positions      of the last record of every full tile of level 0, 8 bytes each, big endian
-//	edge           the size record: how far the tree goes, and its partial tiles
-//	checkpoints    what was signed
-//	lock           held by the process that writes
+//	tile/<L>/<N>   full tiles, named as in c2sp.org/tlog-tiles; immutable once the edge file covers them
+//	positions      log position of the last record of each full level 0 tile; 8 bytes each, big-endian
+//	edge           the tree's size and its partial tiles
+//	checkpoints    the signed checkpoints
+//	lock           locked by the writing process
 const (
 	edgeFile        = "edge"
 	positionsFile   = "positions"
 	checkpointsFile = "checkpoints"
 )
 
-// ErrLocked refuses a folder that another process writes to.
+// ErrLocked is returned when another process has the directory open for writing.
 var ErrLocked = durable.ErrLocked
 
-// ErrDamaged says that a file of the tree is not what was written. The log can make it good.
-var ErrDamaged = errors.New("file of the tree is damaged")
+// ErrDamaged means that one of the tree's files is corrupt. The file can be rebuilt from the log.
+var ErrDamaged = errors.New("tree file is damaged")
 
-// The size record: tag, size (8 bytes), position up to which the log was taken in (8 bytes), the hashes of the partial
-// tiles from level 0 up, SHA-256 of all that; numbers big endian.
+// edgeTag starts the edge file. It is followed by the tree size (8 bytes), the applied log position
+// (8 bytes), the hashes of the partial tiles from level 0 upwards, and the SHA-256 of all preceding
+// bytes. Numbers are big-endian.
 const edgeTag = "shardy tree 1\n"
 
 func encodeEdge(e *edge, at events.Position) []byte {
@@ -51,33 +52,33 @@ func encodeEdge(e *edge, at events.Position) []byte {
 func decodeEdge(b []byte) (*edge, events.Position, error) {
 	body, ok := bytes.CutPrefix(b, []byte(edgeTag))
 	if !ok || len(body) < 16+sha256.Size {
-		return nil, 0, fmt.Errorf("%w: %s: is no size record", ErrDamaged, edgeFile)
+		return nil, 0, fmt.Errorf("%w: %s: invalid header", ErrDamaged, edgeFile)
 	}
 	sum := sha256.Sum256(b[:len(b)-sha256.Size])
 	if !bytes.Equal(sum[:], b[len(b)-sha256.Size:]) {
-		return nil, 0, fmt.Errorf("%w: %s: does not match its sum", ErrDamaged, edgeFile)
+		return nil, 0, fmt.Errorf("%w: %s: checksum mismatch", ErrDamaged, edgeFile)
 	}
 	size, at := binary.BigEndian.Uint64(body), events.Position(binary.BigEndian.Uint64(body[8:]))
 	rest := body[16 : len(body)-sha256.Size]
 	if size > MaxSize {
-		return nil, 0, fmt.Errorf("%w: %s: %d leaves", ErrDamaged, edgeFile, size)
+		return nil, 0, fmt.Errorf("%w: %s: size %d is too large", ErrDamaged, edgeFile, size)
 	}
 	e := &edge{size: int64(size), levels: make([][]tlog.Hash, levelsOf(int64(size)))}
 	for l := range e.levels {
 		n := width(e.size, l) * tlog.HashSize
 		if n > len(rest) {
-			return nil, 0, fmt.Errorf("%w: %s: is cut short", ErrDamaged, edgeFile)
+			return nil, 0, fmt.Errorf("%w: %s: truncated", ErrDamaged, edgeFile)
 		}
 		e.levels[l] = append(make([]tlog.Hash, 0, tileWidth), decodeHashes(rest[:n])...)
 		rest = rest[n:]
 	}
 	if len(rest) > 0 {
-		return nil, 0, fmt.Errorf("%w: %s: is too long", ErrDamaged, edgeFile)
+		return nil, 0, fmt.Errorf("%w: %s: trailing data", ErrDamaged, edgeFile)
 	}
 	return e, at, nil
 }
 
-// decodePositions reads the places of the last records of the first full tiles.
+// decodePositions decodes the given number of entries from the start of the positions file.
 func decodePositions(b []byte, tiles int64) ([]events.Position, error) {
 	if tiles > int64(len(b)/8) {
 		return nil, fmt.Errorf("%w: %s: %d entries, want %d", ErrDamaged, positionsFile, len(b)/8, tiles)
@@ -86,13 +87,13 @@ func decodePositions(b []byte, tiles int64) ([]events.Position, error) {
 	for i := range ps {
 		ps[i] = events.Position(binary.BigEndian.Uint64(b[8*i:]))
 		if i > 0 && ps[i] <= ps[i-1] {
-			return nil, fmt.Errorf("%w: %s: entry %d does not ascend", ErrDamaged, positionsFile, i)
+			return nil, fmt.Errorf("%w: %s: entry %d is out of order", ErrDamaged, positionsFile, i)
 		}
 	}
 	return ps, nil
 }
 
-// tileName is the path of a full tile, in the folder and over HTTP.
+// tileName returns the path of a full tile, both on disk and over HTTP.
 func tileName(level int, n int64) string {
 	name := fmt.Sprintf("%03d", n%1000)
 	for n /= 1000; n > 0; n /= 1000 {
@@ -101,15 +102,15 @@ func tileName(level int, n int64) string {
 	return fmt.Sprintf("tile/%d/%s", level, name)
 }
 
-// stored is what a folder holds, as the size record has it.
+// storedTree is a tree in storage, as described by its edge file.
 type storedTree struct {
 	dir       storage
 	edge      *edge
 	at        events.Position
-	positions []events.Position // of the last record of every full tile of level 0
+	positions []events.Position // position of the last record of each full level 0 tile
 }
 
-// readStored reads the size record and the positions. Without a size record the tree is empty.
+// readStored reads the edge and positions files. If there is no edge file, the tree is empty.
 func readStored(dir storage) (*storedTree, error) {
 	s := &storedTree{dir: dir, edge: new(edge)}
 	b, err := dir.read(edgeFile)
@@ -134,14 +135,14 @@ func readStored(dir storage) (*storedTree, error) {
 		}
 	}
 	if n := len(s.positions); n > 0 && s.positions[n-1] > at {
-		return s, fmt.Errorf("%w: %s lies beyond the size record", ErrDamaged, positionsFile)
+		return s, fmt.Errorf("%w: %s goes beyond the position in the edge file", ErrDamaged, positionsFile)
 	}
 	s.edge, s.at = e, at
 	return s, nil
 }
 
-// tile reads some hashes of a tile as they are stored, without asking whether they are right. It fails with
-// fs.ErrNotExist or ErrDamaged.
+// tile returns the first want hashes of a tile without verifying them. It returns fs.ErrNotExist
+// for a missing tile and ErrDamaged for one of the wrong size.
 func (s *storedTree) tile(level int, n int64, want int) ([]tlog.Hash, error) {
 	if level < len(s.edge.levels) && n == s.edge.size>>(tileHeight*(level+1)) {
 		if l := s.edge.levels[level]; want <= len(l) {
@@ -159,11 +160,12 @@ func (s *storedTree) tile(level int, n int64, want int) ([]tlog.Hash, error) {
 	return decodeHashes(b)[:want], nil
 }
 
-// edgeAt is the edge that the tree had at a size it has passed, as it is stored.
+// edgeAt returns the edge that the tree had at an earlier size, without verifying the tiles.
 func (s *storedTree) edgeAt(size int64) (*edge, error) { return s.edge.atSize(size, s.tile) }
 
-// before is a position after which the record of this leaf comes, with no more than 255 others before it. The leaf is
-// the first of its tile; positions are those of the last records of full tiles.
+// positionBefore returns the log position after which the tile that contains leaf first begins. At
+// most 255 records lie between that position and the leaf. The slice holds the position of the last
+// record of each full tile.
 func positionBefore(positions []events.Position, first int64) events.Position {
 	if tile := first >> tileHeight; tile > 0 {
 		return positions[tile-1]

@@ -13,18 +13,19 @@ import (
 
 const (
 	leafVersion = 1
-	leafJSON    = 1  // flag
-	leafFixed   = 26 // bytes before the first length
-	hashPrefix  = 0  // RFC 6962, section 2.1: what a leaf is hashed with in front
+	leafJSON    = 1  // flag bit for JSON data
+	leafFixed   = 26 // size of the fixed-length header
+	hashPrefix  = 0  // byte prepended to a leaf for hashing (RFC 6962, section 2.1)
 )
 
-// MaxLeafBytes bounds a leaf: an append's bytes, its names and what lies around them.
+// MaxLeafBytes is the maximum size of a leaf: the largest append plus the stream name, the type
+// name and the framing.
 const MaxLeafBytes = leafFixed + 4*4 + events.MaxStreamName + events.MaxTypeName + events.MaxAppendBytes
 
-// ErrLeaf refuses bytes that are not a leaf of a version that this build knows.
+// ErrLeaf is returned for a leaf that is malformed or has an unsupported version.
 var ErrLeaf = errors.New("malformed leaf")
 
-// AppendLeaf appends a record's leaf to b.
+// AppendLeaf appends the leaf encoding of r to b.
 func AppendLeaf(b []byte, r *events.Record) []byte {
 	var head [leafFixed]byte
 	head[0] = leafVersion
@@ -40,18 +41,19 @@ func AppendLeaf(b []byte, r *events.Record) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(len(r.Data))), r.Data...)
 }
 
-// ParseLeaf is the inverse of AppendLeaf: a record without position and time, whose slices share the leaf's bytes.
+// ParseLeaf is the inverse of AppendLeaf. The record has no position or time, and its slices alias
+// b.
 func ParseLeaf(b []byte) (events.Record, error) {
 	var r events.Record
 	switch {
 	case len(b) > MaxLeafBytes:
 		return r, fmt.Errorf("%w: %d bytes, limit %d", ErrLeaf, len(b), MaxLeafBytes)
 	case len(b) < leafFixed:
-		return r, fmt.Errorf("%w: %d bytes", ErrLeaf, len(b))
+		return r, fmt.Errorf("%w: only %d bytes", ErrLeaf, len(b))
 	case b[0] != leafVersion:
-		return r, fmt.Errorf("%w: version %d", ErrLeaf, b[0])
+		return r, fmt.Errorf("%w: unsupported version %d", ErrLeaf, b[0])
 	case b[1]&^leafJSON != 0:
-		return r, fmt.Errorf("%w: flags %#x", ErrLeaf, b[1])
+		return r, fmt.Errorf("%w: unknown flags %#x", ErrLeaf, b[1])
 	}
 	r.JSON = b[1] == leafJSON
 	copy(r.ID[:], b[2:])
@@ -60,31 +62,31 @@ func ParseLeaf(b []byte) (events.Record, error) {
 	var fields [4][]byte
 	for i := range fields {
 		if len(rest) < 4 {
-			return events.Record{}, fmt.Errorf("%w: ends within a length", ErrLeaf)
+			return events.Record{}, fmt.Errorf("%w: truncated length", ErrLeaf)
 		}
 		n := binary.BigEndian.Uint32(rest)
 		if rest = rest[4:]; uint64(n) > uint64(len(rest)) {
-			return events.Record{}, fmt.Errorf("%w: a field ends beyond it", ErrLeaf)
+			return events.Record{}, fmt.Errorf("%w: truncated field", ErrLeaf)
 		}
 		fields[i], rest = rest[:n:n], rest[n:]
 	}
 	if len(rest) > 0 {
-		return events.Record{}, fmt.Errorf("%w: %d bytes too many", ErrLeaf, len(rest))
+		return events.Record{}, fmt.Errorf("%w: %d trailing bytes", ErrLeaf, len(rest))
 	}
 	r.Stream, r.Type, r.Meta, r.Data = string(fields[0]), string(fields[1]), fields[2], fields[3]
 	return r, nil
 }
 
-// LeafHash is the hash of a record's leaf in the tree.
+// LeafHash returns the hash of r's leaf.
 func LeafHash(r events.Record) tlog.Hash {
 	h, _ := hashLeaf(nil, &r)
 	return h
 }
 
-// HashLeaf is the hash of a leaf's bytes.
+// HashLeaf returns the hash of an encoded leaf.
 func HashLeaf(leaf []byte) tlog.Hash { return tlog.RecordHash(leaf) }
 
-// hashLeaf does the same for many records with one buffer.
+// hashLeaf is like LeafHash, but encodes into buf and returns it for reuse.
 func hashLeaf(buf []byte, r *events.Record) (tlog.Hash, []byte) {
 	buf = AppendLeaf(append(buf[:0], hashPrefix), r)
 	return sha256.Sum256(buf), buf

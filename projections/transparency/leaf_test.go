@@ -26,7 +26,7 @@ func genRecord(t *rapid.T) events.Record {
 	return r
 }
 
-// TestLeafForStrangers holds the documented bytes: this leaf must never change.
+// The leaf encoding is documented for external verifiers and must never change.
 func TestLeafEncodingIsStable(t *testing.T) {
 	r := events.Record{
 		Draft: events.Draft{
@@ -51,7 +51,7 @@ func TestLeafIsOneToOne(t *testing.T) {
 		r := genRecord(t)
 		leaf := AppendLeaf(nil, &r)
 		if LeafHash(r) != tlog.RecordHash(leaf) {
-			t.Fatal("hash is not the one of RFC 6962")
+			t.Fatal("the leaf hash differs from that of RFC 6962")
 		}
 		back, err := ParseLeaf(leaf)
 		if err != nil {
@@ -71,7 +71,7 @@ func TestLeafIsOneToOne(t *testing.T) {
 			t.Fatalf("cut at %d of %d: %v", cut, len(leaf), err)
 		}
 		if _, err := ParseLeaf(append(leaf, 0)); !errors.Is(err, ErrLeaf) {
-			t.Fatalf("longer: %v", err)
+			t.Fatalf("trailing byte: %v", err)
 		}
 	})
 }
@@ -82,7 +82,7 @@ func FuzzParseLeaf(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := ParseLeaf(b)
 		if err == nil && string(AppendLeaf(nil, &r)) != string(b) {
-			t.Errorf("%x is a second form of the same leaf", b)
+			t.Errorf("%x is a second valid encoding of a leaf", b)
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// load reads the folder and holds it against the log.
+// load reads the stored tree and compares it with the log.
 func (t *Tree) load(ctx context.Context) error {
 	var server ed25519.PublicKey
 	if t.key != nil {
@@ -42,9 +42,10 @@ func (t *Tree) load(ctx context.Context) error {
 	if !errors.Is(err, ErrDamaged) && !errors.Is(err, errMismatch) {
 		return err
 	}
-	// The folder is of no use as it is. Before anything in it is replaced, the log must lead to what was signed: the
-	// tiles may be what names the record that differs.
-	t.opts.Logger.Warn("tree is of no use as it is, reading the whole log", "error", err)
+	// The stored tree is unusable. Before overwriting any of it, check that the log still matches
+	// the signed checkpoints. If it does not, the old tiles may be needed to identify the changed
+	// record.
+	t.opts.Logger.Warn("stored Merkle tree is unusable; reading the whole log", "error", err)
 	if t.key == nil {
 		return err
 	}
@@ -59,10 +60,11 @@ func (t *Tree) load(ctx context.Context) error {
 	return nil
 }
 
-// errUnlike says that tree and log, or tree and checkpoints, do not fit.
-var errMismatch = errors.New("tree does not fit")
+// errMismatch means that the stored tree does not match the log or the checkpoints.
+var errMismatch = errors.New("stored tree does not match")
 
-// unlike makes what the tree's own files say wrong with it an errUnlike, and leaves what the log's failures are.
+// asMismatch wraps an error about the tree's own files in errMismatch. It returns errors from
+// reading the log unchanged.
 func asMismatch(err error) error {
 	if errors.Is(err, ErrHistory) || errors.Is(err, ErrBeyond) || errors.Is(err, ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", errMismatch, err)
@@ -70,8 +72,8 @@ func asMismatch(err error) error {
 	return err
 }
 
-// adopt takes over what is stored, if it leads to the checkpoints and if the log's records at its end are those of its
-// last leaves. It publishes the last checkpoint.
+// restore makes s the live tree and publishes the latest checkpoint. It fails if s does not match
+// that checkpoint, or if the leaves of its last tile do not match the log.
 func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 	t.live, t.at, t.positions, t.written, t.writtenAt = s.edge, s.at, s.positions, s.edge.size, s.at
 	n := len(t.kept)
@@ -82,7 +84,7 @@ func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 			return asMismatch(err)
 		}
 		if e.root() != last.Checkpoint.Root {
-			return fmt.Errorf("%w: it does not lead to the checkpoint of %d leaves", errMismatch, last.Checkpoint.Size)
+			return fmt.Errorf("%w: its root differs from the checkpoint of %d leaves", errMismatch, last.Checkpoint.Size)
 		}
 		t.checked = n
 		t.publish(last, e)
@@ -90,7 +92,7 @@ func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 	return t.verifyLastTile(ctx, s)
 }
 
-// compareEnd hashes the records of the last tile again.
+// verifyLastTile compares the leaves of the last tile with the log.
 func (t *Tree) verifyLastTile(ctx context.Context, s *storedTree) error {
 	size := s.edge.size
 	if size == 0 {
@@ -109,17 +111,18 @@ func (t *Tree) verifyLastTile(ctx context.Context, s *storedTree) error {
 			return fmt.Errorf("read the log: %w", err)
 		}
 		if h, buf = hashLeaf(buf, &r); h != want[i] {
-			return fmt.Errorf("%w: leaf %d is not %s", errMismatch, first+int64(i), recordName(&r))
+			return fmt.Errorf("%w: leaf %d differs from %s", errMismatch, first+int64(i), recordName(&r))
 		}
 		if i++; i == len(want) {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: the log ends after leaf %d, the tree has %d", errMismatch, first+int64(i), size)
+	return fmt.Errorf("%w: the log has %d records, but the tree has %d leaves", errMismatch, first+int64(i), size)
 }
 
-// contradiction reads the whole log and tells with which checkpoint it does not agree, as an ErrHistory, or nil. It writes
-// nothing. A failure to read the log is the second error.
+// findContradiction reads the whole log and compares it with the checkpoints, without writing
+// anything. The first result is an ErrHistory for the first checkpoint that does not match, or nil.
+// The second reports a failure to read the log.
 func findContradiction(ctx context.Context, log Log, s *storedTree, kept []Kept) (error, error) {
 	if len(kept) == 0 {
 		return nil, nil
@@ -134,7 +137,7 @@ func findContradiction(ctx context.Context, log Log, s *storedTree, kept []Kept)
 		if m.matches {
 			continue
 		}
-		err := fmt.Errorf("%w: of %d leaves", ErrHistory, m.checkpoint.Size)
+		err := fmt.Errorf("%w: the checkpoint of %d leaves", ErrHistory, m.checkpoint.Size)
 		for _, f := range c.found.kept {
 			if f.Kind != Tile {
 				return fmt.Errorf("%w: %s", err, f), nil

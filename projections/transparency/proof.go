@@ -10,33 +10,34 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// maxProofHashes bounds a proof: one hash a level of the largest tree, and one more.
+// maxProofHashes is the maximum length of a proof: one hash per level of the largest tree, plus
+// one.
 const maxProofHashes = 64
 
 var (
-	// ErrProof refuses a proof that does not hold.
-	ErrProof = errors.New("proof does not hold")
-	// ErrBeyond refuses an index or a size beyond the tree.
+	// ErrProof is returned for a proof that fails verification.
+	ErrProof = errors.New("invalid proof")
+	// ErrBeyond is returned for an index or size beyond the end of the tree.
 	ErrBeyond = errors.New("beyond the end of the tree")
 )
 
-// Proof shows that a leaf is in a tree.
+// A Proof shows that a leaf is included in a tree.
 type Proof struct {
-	Index  int64       // of the leaf
-	Size   int64       // of the tree
-	Hashes []tlog.Hash // RFC 6962, section 2.1.1, the leaf's sibling first
+	Index  int64       // index of the leaf
+	Size   int64       // size of the tree
+	Hashes []tlog.Hash // audit path (RFC 6962, section 2.1.1), the leaf's sibling first
 }
 
-// Consistency shows that a tree is the beginning of another.
+// A Consistency proof shows that one tree is a prefix of another.
 type Consistency struct {
-	From, To int64       // sizes
-	Hashes   []tlog.Hash // RFC 6962, section 2.1.2
+	From, To int64       // sizes of the two trees
+	Hashes   []tlog.Hash // see RFC 6962, section 2.1.2
 }
 
-// InclusionProof proves the leaf with this index in the tree of this size, reading stored hashes as tlog numbers them.
+// InclusionProof returns the proof for the leaf at index in the tree of the given size.
 func InclusionProof(size, index int64, r tlog.HashReader) (Proof, error) {
 	if index < 0 || index >= size || size > MaxSize {
-		return Proof{}, fmt.Errorf("%w: leaf %d of %d", ErrBeyond, index, size)
+		return Proof{}, fmt.Errorf("%w: leaf %d of %d is out of range", ErrBeyond, index, size)
 	}
 	p, err := tlog.ProveRecord(size, index, r)
 	if err != nil {
@@ -45,13 +46,13 @@ func InclusionProof(size, index int64, r tlog.HashReader) (Proof, error) {
 	return Proof{Index: index, Size: size, Hashes: p}, nil
 }
 
-// ConsistencyProof proves that the tree of one size is the beginning of the tree of another.
+// ConsistencyProof returns the proof that the tree of size from is a prefix of the tree of size to.
 func ConsistencyProof(from, to int64, r tlog.HashReader) (Consistency, error) {
 	if from < 0 || from > to || to > MaxSize {
-		return Consistency{}, fmt.Errorf("%w: from %d to %d leaves", ErrBeyond, from, to)
+		return Consistency{}, fmt.Errorf("%w: invalid range from %d to %d leaves", ErrBeyond, from, to)
 	}
 	c := Consistency{From: from, To: to}
-	if from == 0 { // every tree begins with the empty one
+	if from == 0 { // the empty tree is a prefix of every tree
 		return c, nil
 	}
 	p, err := tlog.ProveTree(to, from, r)
@@ -59,15 +60,16 @@ func ConsistencyProof(from, to int64, r tlog.HashReader) (Consistency, error) {
 	return c, err
 }
 
-// CheckInclusion verifies that a leaf with this hash is where the proof says, in the tree of the checkpoint.
+// CheckInclusion verifies that the leaf with the given hash is at p.Index in the tree of checkpoint
+// c.
 func CheckInclusion(c Checkpoint, leaf tlog.Hash, p Proof) error {
 	switch {
 	case p.Size != c.Size:
-		return fmt.Errorf("%w: made for %d leaves, the checkpoint has %d", ErrProof, p.Size, c.Size)
+		return fmt.Errorf("%w: it is for %d leaves, but the checkpoint has %d", ErrProof, p.Size, c.Size)
 	case p.Index < 0 || p.Index >= p.Size || p.Size > MaxSize:
-		return fmt.Errorf("%w: leaf %d of %d", ErrProof, p.Index, p.Size)
+		return fmt.Errorf("%w: leaf %d of %d is out of range", ErrProof, p.Index, p.Size)
 	case len(p.Hashes) > maxProofHashes:
-		return fmt.Errorf("%w: %d hashes", ErrProof, len(p.Hashes))
+		return fmt.Errorf("%w: too many hashes (%d)", ErrProof, len(p.Hashes))
 	}
 	if err := tlog.CheckRecord(p.Hashes, p.Size, c.Root, p.Index, leaf); err != nil {
 		return fmt.Errorf("%w: %w", ErrProof, err)
@@ -75,18 +77,18 @@ func CheckInclusion(c Checkpoint, leaf tlog.Hash, p Proof) error {
 	return nil
 }
 
-// CheckConsistency verifies that the later checkpoint's tree begins with the earlier one's.
+// CheckConsistency verifies that the earlier checkpoint's tree is a prefix of the later one's.
 func CheckConsistency(earlier, later Checkpoint, p Consistency) error {
 	switch {
 	case p.From != earlier.Size || p.To != later.Size:
-		return fmt.Errorf("%w: made for %d to %d leaves, the checkpoints have %d and %d", ErrProof, p.From, p.To, earlier.Size, later.Size)
+		return fmt.Errorf("%w: it is for %d to %d leaves, but the checkpoints have %d and %d", ErrProof, p.From, p.To, earlier.Size, later.Size)
 	case p.From < 0 || p.From > p.To || p.To > MaxSize:
-		return fmt.Errorf("%w: from %d to %d leaves", ErrProof, p.From, p.To)
+		return fmt.Errorf("%w: invalid range from %d to %d leaves", ErrProof, p.From, p.To)
 	case len(p.Hashes) > maxProofHashes:
-		return fmt.Errorf("%w: %d hashes", ErrProof, len(p.Hashes))
+		return fmt.Errorf("%w: too many hashes (%d)", ErrProof, len(p.Hashes))
 	case p.From == 0:
 		if len(p.Hashes) > 0 || earlier.Root != emptyRoot {
-			return fmt.Errorf("%w: of an empty tree", ErrProof)
+			return fmt.Errorf("%w: an empty tree must have the empty root and no proof hashes", ErrProof)
 		}
 		return nil
 	}
@@ -96,8 +98,8 @@ func CheckConsistency(earlier, later Checkpoint, p Consistency) error {
 	return nil
 }
 
-// VerifyInclusion verifies with the server's key and nothing else that a record is in the log: the signature of the
-// checkpoint, and the proof that leads from the record to the checkpoint's root.
+// VerifyInclusion verifies that r is in the log, trusting only the server's key. It checks the
+// checkpoint's signature and the proof from r to the checkpoint's root.
 func VerifyInclusion(signed []byte, server ed25519.PublicKey, r events.Record, p Proof) error {
 	c, err := OpenCheckpoint(signed, server)
 	if err != nil {

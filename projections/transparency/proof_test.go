@@ -13,7 +13,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// forest is a tree that keeps everything, as tlog itself builds it: what the edge is held against.
+// referenceTree is a tree that stores all hashes, built by package tlog. Tests compare edge with
+// it.
 type referenceTree struct {
 	stored []tlog.Hash
 	size   int64
@@ -53,7 +54,7 @@ func leafOf(i int) tlog.Hash {
 	return tlog.RecordHash(binary.BigEndian.AppendUint64(nil, uint64(i)))
 }
 
-// TestEdgeIsTheTree grows an edge and a whole tree side by side.
+// The test grows an edge and a reference tree together, and compares their roots and tiles.
 func TestEdgeMatchesReferenceTree(t *testing.T) {
 	var e edge
 	f := new(referenceTree)
@@ -94,7 +95,7 @@ func TestEdgeMatchesReferenceTree(t *testing.T) {
 	}
 }
 
-// TestProofsOfSmallTrees goes through all pairs of small sizes.
+// The test checks every inclusion and consistency proof of trees with up to 70 leaves.
 func TestProofsOfSmallTrees(t *testing.T) {
 	const sizes = 70
 	f := new(referenceTree)
@@ -112,7 +113,7 @@ func TestProofsOfSmallTrees(t *testing.T) {
 				t.Fatalf("leaf %d of %d: %v", i, n, err)
 			}
 			if err := CheckInclusion(at(n), leafOf(i+1), p); !errors.Is(err, ErrProof) {
-				t.Fatalf("other leaf than %d of %d: %v", i, n, err)
+				t.Fatalf("wrong leaf at index %d of %d: %v", i, n, err)
 			}
 		}
 		for m := range n + 1 {
@@ -140,7 +141,7 @@ func TestProofsOfSmallTrees(t *testing.T) {
 	}
 }
 
-// TestForgedProofs: no proof holds after any change of any of its parts.
+// A change to any part of a proof invalidates it.
 func TestForgedProofs(t *testing.T) {
 	f := new(referenceTree)
 	for i := range 300 {
@@ -177,7 +178,7 @@ func TestForgedProofs(t *testing.T) {
 	})
 }
 
-// evidenceOf makes evidence for one of some records.
+// evidenceOf returns the evidence for records[index] in a tree of all the records.
 func evidenceOf(t testing.TB, records []events.Record, index int) Evidence {
 	t.Helper()
 	f := new(referenceTree)
@@ -215,7 +216,7 @@ func TestEvidence(t *testing.T) {
 		if _, _, err := back.Verify(public(testKey(2))); !errors.Is(err, ErrSignature) {
 			rt.Fatalf("other key: %v", err)
 		}
-		// No single changed bit of the leaf passes.
+		// Flipping any bit of the leaf must fail verification.
 		bad := bytes.Clone(e.Leaf)
 		bad[rapid.IntRange(0, len(bad)-1).Draw(rt, "byte")] ^= 1 << rapid.IntRange(0, 7).Draw(rt, "bit")
 		back.Leaf = bad
@@ -235,7 +236,7 @@ func FuzzParseEvidence(f *testing.F) {
 			return
 		}
 		if !bytes.Equal(e.Text(), b) {
-			t.Errorf("second form of the same evidence: %q", b)
+			t.Errorf("the evidence has a second valid encoding: %q", b)
 		}
 		e.Verify(public(testKey(1))) // must not panic
 	})

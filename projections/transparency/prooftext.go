@@ -20,20 +20,21 @@ const (
 	proofIndex = "index "
 )
 
-// MaxProofBytes bounds a proof in a file.
+// MaxProofBytes is the maximum size of a proof file.
 const MaxProofBytes = (MaxLeafBytes+2)/3*4 + MaxCheckpointBytes + 64*maxProofHashes + 256
 
-// ErrProofText refuses what is not a proof in a file.
+// ErrProofText is returned for a malformed proof file.
 var ErrProofText = errors.New("malformed proof")
 
-// Evidence is a record's leaf with the proof that it is in the log, complete for whoever has the server's public key.
+// Evidence is a record's leaf together with its inclusion proof. Verifying it requires only the
+// server's public key.
 type Evidence struct {
-	Leaf       []byte // of the record; see [ParseLeaf]
+	Leaf       []byte // the encoded record; see [ParseLeaf]
 	Proof      Proof
-	Checkpoint []byte // signed, of the proof's size
+	Checkpoint []byte // the signed checkpoint for Proof.Size
 }
 
-// Text is the evidence as a c2sp.org/tlog-proof, whose extra data is the leaf.
+// Text encodes e as a c2sp.org/tlog-proof whose extra data is the leaf.
 func (e Evidence) Text() []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "%s\n", proofTag)
@@ -49,7 +50,7 @@ func (e Evidence) Text() []byte {
 	return b.Bytes()
 }
 
-// ParseEvidence reads a c2sp.org/tlog-proof. Nothing in it is to be trusted before Verify.
+// ParseEvidence parses a c2sp.org/tlog-proof. The result is untrusted until Verify succeeds.
 func ParseEvidence(text []byte) (Evidence, error) {
 	var e Evidence
 	if len(text) > MaxProofBytes {
@@ -58,25 +59,25 @@ func ParseEvidence(text []byte) (Evidence, error) {
 	head, signed, ok := strings.Cut(string(text), "\n\n")
 	lines := strings.Split(head, "\n")
 	if !ok || lines[0] != proofTag {
-		return e, fmt.Errorf("%w: is no %s", ErrProofText, proofTag)
+		return e, fmt.Errorf("%w: not in the format %s", ErrProofText, proofTag)
 	}
 	lines = lines[1:]
 	if len(lines) > 0 && strings.HasPrefix(lines[0], proofExtra) {
 		leaf, err := base64.StdEncoding.Strict().DecodeString(lines[0][len(proofExtra):])
 		if err != nil || len(leaf) == 0 || len(leaf) > MaxLeafBytes {
-			return e, fmt.Errorf("%w: extra data", ErrProofText)
+			return e, fmt.Errorf("%w: invalid extra data", ErrProofText)
 		}
 		e.Leaf, lines = leaf, lines[1:]
 	}
 	if len(lines) == 0 || !strings.HasPrefix(lines[0], proofIndex) {
-		return e, fmt.Errorf("%w: no index", ErrProofText)
+		return e, fmt.Errorf("%w: missing index", ErrProofText)
 	}
 	index, err := checkpoint.ParseNumber(lines[0][len(proofIndex):])
 	if err != nil {
 		return e, fmt.Errorf("%w: index %w", ErrProofText, err)
 	}
 	if lines = lines[1:]; len(lines) > maxProofHashes {
-		return e, fmt.Errorf("%w: %d hashes", ErrProofText, len(lines))
+		return e, fmt.Errorf("%w: too many hashes (%d)", ErrProofText, len(lines))
 	}
 	for _, l := range lines {
 		h, err := checkpoint.ParseHash(l)
@@ -85,10 +86,10 @@ func ParseEvidence(text []byte) (Evidence, error) {
 		}
 		e.Proof.Hashes = append(e.Proof.Hashes, h)
 	}
-	// The size is the one that the checkpoint claims; Verify asks whether it is signed.
+	// The size comes from the unverified checkpoint. Verify checks its signature.
 	text2, _, ok := strings.Cut(signed, "\n\n")
 	if !ok {
-		return e, fmt.Errorf("%w: no checkpoint", ErrProofText)
+		return e, fmt.Errorf("%w: missing checkpoint", ErrProofText)
 	}
 	c, err := ParseCheckpoint(text2 + "\n")
 	if err != nil {
@@ -98,7 +99,7 @@ func ParseEvidence(text []byte) (Evidence, error) {
 	return e, nil
 }
 
-// Verify checks the evidence with the server's key and returns the record, without position and time, and the signed
+// Verify checks e with the server's key. It returns the record, without position and time, and the
 // checkpoint.
 func (e Evidence) Verify(server ed25519.PublicKey) (events.Record, Checkpoint, error) {
 	c, err := OpenCheckpoint(e.Checkpoint, server)
@@ -112,7 +113,7 @@ func (e Evidence) Verify(server ed25519.PublicKey) (events.Record, Checkpoint, e
 	return r, c, err
 }
 
-// emptyRoot is the hash of a tree without leaves.
+// emptyRoot is the root hash of a tree without leaves.
 var emptyRoot = func() tlog.Hash {
 	h, _ := tlog.TreeHash(0, nil) // reads nothing and cannot fail
 	return h

@@ -6,29 +6,30 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Kind names what a finding is about.
+// Kind classifies a finding.
 type Kind string
 
-// The kinds of finding.
+// These are the kinds of finding.
 const (
-	Changed    Kind = "changed"    // another record lies where this leaf was recorded
-	Removed    Kind = "removed"    // recorded leaves are no longer in the log
-	Inserted   Kind = "inserted"   // records lie between those that were recorded
-	Reordered  Kind = "reordered"  // a record lies elsewhere than where it was recorded
-	Truncated  Kind = "truncated"  // the log ends before the tree does
-	Unreadable Kind = "unreadable" // the log itself says that it is corrupt
-	History    Kind = "history"    // records below a checkpoint differ, and no tile tells which
-	Tile       Kind = "tile"       // a file of the tree is damaged; the log is as it was signed
-	Signature  Kind = "signature"  // a kept checkpoint is malformed, or signed by another key
-	Outside    Kind = "outside"    // a checkpoint from outside contradicts the log
+	Changed    Kind = "changed"    // the record differs from the stored leaf
+	Removed    Kind = "removed"    // stored leaves are missing from the log
+	Inserted   Kind = "inserted"   // the log has extra records between stored leaves
+	Reordered  Kind = "reordered"  // a record has moved to a different index
+	Truncated  Kind = "truncated"  // the log is shorter than the tree
+	Unreadable Kind = "unreadable" // reading the log failed with a corruption error
+	History    Kind = "history"    // signed records changed, but the tiles cannot identify them
+	Tile       Kind = "tile"       // a tree file is damaged, which does not imply a changed log
+	Signature  Kind = "signature"  // a stored checkpoint is malformed or signed by another key
+	Outside    Kind = "outside"    // an external checkpoint contradicts the log
 )
 
-// Finding is one place where log, tiles and checkpoints do not agree. The record is the one that lies there in the log
-// now; its fields are empty where there is none.
+// A Finding is one inconsistency between the log, the tiles and the checkpoints. Stream, Revision,
+// Position and Type describe the record that is now at Index. They are empty if the finding is not
+// about a specific record.
 type Finding struct {
 	Kind     Kind            `json:"kind"`
-	Index    int64           `json:"index"` // of the leaf, from 0
-	Count    int64           `json:"count"` // of leaves concerned
+	Index    int64           `json:"index"` // index of the first affected leaf, from 0
+	Count    int64           `json:"count"` // number of affected leaves
 	Stream   string          `json:"stream"`
 	Revision uint64          `json:"revision"`
 	Position events.Position `json:"position"`
@@ -36,7 +37,7 @@ type Finding struct {
 	Detail   string          `json:"detail"`
 }
 
-// String is the finding as one line for people.
+// String formats the finding as one line.
 func (f Finding) String() string {
 	where := fmt.Sprintf("leaf %d", f.Index)
 	if f.Stream != "" {
@@ -45,33 +46,33 @@ func (f Finding) String() string {
 	return fmt.Sprintf("%s: %s: %s", where, f.Kind, f.Detail)
 }
 
-// Compared is what became of a checkpoint from outside.
+// Compared is the result of comparing an external checkpoint with the log.
 type Compared struct {
 	Origin  string `json:"origin"`
 	Size    int64  `json:"size"`
-	Root    string `json:"root"` // base 64
+	Root    string `json:"root"` // base64
 	Matches bool   `json:"matches"`
 }
 
-// Report is what Verify found. Its JSON is a documented contract.
+// Report is the result of [Verify]. Its JSON form is a documented contract.
 type Report struct {
-	Events      int64      `json:"events"`      // leaves that the log has now
-	Root        string     `json:"root"`        // base 64, of all of them
-	TreeSize    int64      `json:"tree_size"`   // leaves that the tiles cover
-	Signed      int64      `json:"signed"`      // leaves below the last good checkpoint
-	Checkpoints int64      `json:"checkpoints"` // kept ones with a good signature
-	Matched     int64      `json:"matched"`     // of those, the ones that the log still leads to
+	Events      int64      `json:"events"`      // leaves in the log now
+	Root        string     `json:"root"`        // root of those leaves, base64
+	TreeSize    int64      `json:"tree_size"`   // leaves covered by the stored tiles
+	Signed      int64      `json:"signed"`      // size of the last stored checkpoint that matches
+	Checkpoints int64      `json:"checkpoints"` // stored checkpoints with a valid signature
+	Matched     int64      `json:"matched"`     // stored checkpoints that match the log
 	Outside     []Compared `json:"outside"`
-	Findings    int64      `json:"findings"` // all of them, those not listed included
-	Found       []Finding  `json:"found"`    // the first ones, in the order of the log
+	Findings    int64      `json:"findings"` // total, including those not in Found
+	Found       []Finding  `json:"found"`    // the first MaxFound findings, in log order
 	Seconds     float64    `json:"seconds"`
 	EventsPerS  float64    `json:"events_per_s"`
 }
 
-// Clean says that log, tiles and checkpoints agree.
+// Clean reports whether the log, the tiles and the checkpoints all agree.
 func (r Report) Clean() bool { return r.Findings == 0 }
 
-// First is the first finding.
+// First returns the first finding, if there is one.
 func (r Report) First() (Finding, bool) {
 	if len(r.Found) == 0 {
 		return Finding{}, false
@@ -79,7 +80,7 @@ func (r Report) First() (Finding, bool) {
 	return r.Found[0], true
 }
 
-// findings counts all and keeps the first.
+// findings counts findings and keeps the first max of them.
 type findings struct {
 	count int64
 	max   int
@@ -93,7 +94,7 @@ func (f *findings) add(found Finding) {
 	}
 }
 
-// at makes a finding about a record.
+// newFinding returns a finding about count leaves from index. The record r may be nil.
 func newFinding(kind Kind, index, count int64, r *events.Record, format string, args ...any) Finding {
 	f := Finding{Kind: kind, Index: index, Count: count, Detail: fmt.Sprintf(format, args...)}
 	if r != nil {

@@ -19,14 +19,14 @@ type Log interface {
 	Head(ctx context.Context) (events.Position, error)
 }
 
-// chunkLeaves is how many records are hashed at a time.
+// chunkLeaves is the number of records that one goroutine hashes at a time.
 const chunkLeaves = 512
 
-// chunk is a run of records and, once done is closed, the hashes of their leaves.
+// chunk is a run of records. Their leaf hashes are valid once done is closed.
 type chunk struct {
 	records []events.Record
 	hashes  []tlog.Hash
-	err     error // of the log, after these records
+	err     error // read error that followed these records
 	done    chan struct{}
 }
 
@@ -38,8 +38,8 @@ func (c *chunk) hash() {
 	close(c.done)
 }
 
-// scan reads the records after a position up to the end of the log, hashes them on several cores, and hands them over
-// in order, until each returns an error. Records MUST NOT be kept beyond the call that hands them over.
+// scan reads the log from after to its end and hashes the records in parallel. It passes them to
+// each in log order, and stops if each returns an error. The callback MUST NOT retain the records.
 func scan(ctx context.Context, log Log, after events.Position, workers int, each func(records []events.Record, hashes []tlog.Hash) error) error {
 	if workers < 1 {
 		workers = runtime.GOMAXPROCS(0)
@@ -66,7 +66,7 @@ func scan(ctx context.Context, log Log, after events.Position, workers int, each
 			case <-ctx.Done():
 				return false
 			}
-			work <- c // the workers end only with this goroutine
+			work <- c // cannot deadlock, because the workers run until work is closed
 			return true
 		})
 	})
@@ -82,7 +82,7 @@ func scan(ctx context.Context, log Log, after events.Position, workers int, each
 	return ctx.Err()
 }
 
-// readChunks cuts the log into chunks. A failure of the log is in the last one.
+// readChunks splits the log into chunks. A read error is stored in the last chunk.
 func readChunks(ctx context.Context, log Log, after events.Position, put func(*chunk) bool) {
 	c := new(chunk)
 	send := func() bool {

@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Latest is the last published checkpoint, signed, or ErrNone.
+// Latest returns the latest published checkpoint as a signed note, or ErrNone.
 func (t *Tree) Latest() ([]byte, error) {
 	h, err := t.published()
 	if err != nil {
@@ -21,14 +21,14 @@ func (t *Tree) Latest() ([]byte, error) {
 	return slices.Clone(h.kept.Signed), nil
 }
 
-// Kept are the checkpoints that are kept, oldest first.
+// Kept returns the stored checkpoints, oldest first.
 func (t *Tree) Kept() []Kept {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.kept)
 }
 
-// Sign writes and signs what was taken in now, instead of when it is due, and returns the last checkpoint.
+// Sign writes and signs all applied records immediately, and returns the latest checkpoint.
 func (t *Tree) Sign(context.Context) (Kept, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,8 +57,8 @@ func (t *Tree) published() (*head, error) {
 	return nil, ErrNone
 }
 
-// IndexOf finds the leaf of the record at a position: ErrNotLeaf if there is none, ErrBeyond if no checkpoint covers it
-// yet. It reads up to 256 records.
+// IndexOf returns the leaf index of the record at pos. It returns ErrNotLeaf if there is no such
+// record, and ErrBeyond if no checkpoint covers it yet. It reads up to 256 records.
 func (t *Tree) IndexOf(ctx context.Context, pos events.Position) (int64, error) {
 	h, err := t.published()
 	if err != nil {
@@ -82,7 +82,8 @@ func (t *Tree) IndexOf(ctx context.Context, pos events.Position) (int64, error) 
 	return 0, fmt.Errorf("%w: position %d", ErrNotLeaf, pos)
 }
 
-// Record reads the record of a leaf. It fails with ErrHistory if the record is not the one that was signed.
+// Record returns the record of a leaf. It returns ErrHistory if the record differs from the signed
+// one.
 func (t *Tree) Record(ctx context.Context, index int64) (events.Record, error) {
 	h, err := t.published()
 	if err != nil {
@@ -102,7 +103,7 @@ func (t *Tree) Record(ctx context.Context, index int64) (events.Record, error) {
 		}
 		if i == index {
 			if LeafHash(r) != want {
-				return events.Record{}, fmt.Errorf("%w: leaf %d is not %s", ErrHistory, index, recordName(&r))
+				return events.Record{}, fmt.Errorf("%w: leaf %d differs from %s", ErrHistory, index, recordName(&r))
 			}
 			return r, nil
 		}
@@ -111,7 +112,8 @@ func (t *Tree) Record(ctx context.Context, index int64) (events.Record, error) {
 	return events.Record{}, fmt.Errorf("%w: the log ends before leaf %d", ErrHistory, index)
 }
 
-// Prove proves a leaf to be in the tree of the last published checkpoint, which comes with it.
+// Prove returns an inclusion proof for a leaf, and the latest published checkpoint, to which the
+// proof refers.
 func (t *Tree) Prove(ctx context.Context, index int64) (Proof, []byte, error) {
 	h, err := t.published()
 	if err != nil {
@@ -121,7 +123,7 @@ func (t *Tree) Prove(ctx context.Context, index int64) (Proof, []byte, error) {
 	return p, slices.Clone(h.kept.Signed), err
 }
 
-// ProveAt proves a leaf to be in the tree as it was at a size.
+// ProveAt returns an inclusion proof for a leaf in the tree of the given size.
 func (t *Tree) ProveAt(ctx context.Context, index, size int64) (Proof, error) {
 	h, err := t.published()
 	if err != nil {
@@ -133,7 +135,8 @@ func (t *Tree) ProveAt(ctx context.Context, index, size int64) (Proof, error) {
 	return InclusionProof(size, index, t.publishedTiles(ctx, h))
 }
 
-// Consistency proves the tree of one size to be the beginning of that of another, up to the last published checkpoint.
+// Consistency returns a proof that the tree of size from is a prefix of the tree of size to.
+// Neither may exceed the latest published checkpoint.
 func (t *Tree) Consistency(ctx context.Context, from, to int64) (Consistency, error) {
 	h, err := t.published()
 	if err != nil {
@@ -145,8 +148,9 @@ func (t *Tree) Consistency(ctx context.Context, from, to int64) (Consistency, er
 	return ConsistencyProof(from, to, t.publishedTiles(ctx, h))
 }
 
-// Evidence proves a record of a stream, and signs a checkpoint first if none covers it. A record that the tree has not
-// taken in yet is ErrBeyond: wait for the projection.
+// Evidence returns the leaf and inclusion proof of a stream's record. It first signs a checkpoint
+// if none covers the record. It returns ErrBeyond if the tree has not applied the record yet; the
+// caller should then wait for the projection.
 func (t *Tree) Evidence(ctx context.Context, stream string, rev uint64) (Evidence, error) {
 	r, err := t.find(ctx, stream, rev)
 	if err != nil {
@@ -171,7 +175,7 @@ func (t *Tree) Evidence(ctx context.Context, stream string, rev uint64) (Evidenc
 		return Evidence{}, err
 	}
 	if CheckInclusion(c, HashLeaf(e.Leaf), e.Proof) != nil {
-		return Evidence{}, fmt.Errorf("%w: leaf %d is not %s", ErrHistory, index, recordName(&r))
+		return Evidence{}, fmt.Errorf("%w: leaf %d differs from %s", ErrHistory, index, recordName(&r))
 	}
 	return e, nil
 }
@@ -195,7 +199,8 @@ func (t *Tree) find(ctx context.Context, stream string, rev uint64) (events.Reco
 	return events.Record{}, fmt.Errorf("%w: %s revision %d", ErrNotLeaf, stream, rev)
 }
 
-// findInAll is for old servers, which tell positions only to those who read the whole log.
+// findInAll finds a record by reading the whole log. Old EventStoreDB servers report positions only
+// in such reads.
 func (t *Tree) findInAll(ctx context.Context, stream string, rev uint64) (events.Record, error) {
 	for r, err := range t.log.ReadAll(ctx, 0, events.Filter{Streams: []string{stream}}) {
 		if err != nil {
@@ -208,7 +213,8 @@ func (t *Tree) findInAll(ctx context.Context, stream string, rev uint64) (events
 	return events.Record{}, fmt.Errorf("%w: %s revision %d", ErrNotLeaf, stream, rev)
 }
 
-// Tile is a tile's bytes as c2sp.org/tlog-tiles has them: the first w hashes, 256 for a full one.
+// Tile returns the first w hashes of a tile, encoded as in c2sp.org/tlog-tiles. A full tile has w =
+// 256.
 func (t *Tree) Tile(ctx context.Context, level int, n int64, w int) ([]byte, error) {
 	h, err := t.published()
 	if err != nil {
@@ -224,13 +230,13 @@ func (t *Tree) Tile(ctx context.Context, level int, n int64, w int) ([]byte, err
 	return encodeHashes(hashes[:w]), nil
 }
 
-// fetcher reads the tiles of what was published, and makes those that are damaged anew.
+// publishedTiles returns a reader for the tiles of the published tree, which repairs damaged tiles.
 func (t *Tree) publishedTiles(ctx context.Context, h *head) *tileReader {
 	return t.tilesOf(ctx, &storedTree{dir: t.dir, edge: h.edge, positions: h.positions}, true)
 }
 
-// below reads the tiles below a stored edge. When the log cannot make good a tile below what was published, the tree
-// stops: its history is another.
+// tilesOf returns a repairing reader for the tiles of s. If s is the published tree and the log
+// does not reproduce a damaged tile, the log has changed, and the tree stops.
 func (t *Tree) tilesOf(ctx context.Context, s *storedTree, published bool) *tileReader {
 	return &tileReader{
 		edge: s.edge, cache: t.cache,
@@ -247,7 +253,7 @@ func (t *Tree) tilesOf(ctx context.Context, s *storedTree, published bool) *tile
 	}
 }
 
-// heal makes a tile anew: from the tiles below it, or else from the log.
+// repairTile rebuilds a tile from its child tiles or, failing that, from the log.
 func (t *Tree) repairTile(ctx context.Context, s *storedTree, level int, n int64, want tlog.Hash) ([]tlog.Hash, error) {
 	hashes, err := tileFromTiles(s, level, n)
 	if err != nil || rootOf(hashes) != want {
@@ -256,24 +262,24 @@ func (t *Tree) repairTile(ctx context.Context, s *storedTree, level int, n int64
 		}
 	}
 	if err == nil && rootOf(hashes) != want {
-		err = fmt.Errorf("%w: below %s", ErrHistory, tileName(level, n))
+		err = fmt.Errorf("%w: the records covered by %s have changed", ErrHistory, tileName(level, n))
 	}
 	if err != nil {
 		return nil, err
 	}
-	t.opts.Logger.Warn("tile was damaged and is made anew", "tile", tileName(level, n))
+	t.opts.Logger.Warn("rebuilt a damaged tile", "tile", tileName(level, n))
 	t.repairMu.Lock()
 	defer t.repairMu.Unlock()
 	if t.key == nil || t.dirClosed {
 		return hashes, nil
 	}
 	if err := t.dir.replace(tileName(level, n), encodeHashes(hashes)); err != nil {
-		t.opts.Logger.Warn("tile stays damaged on disk", "tile", tileName(level, n), "error", err)
+		t.opts.Logger.Warn("cannot write the rebuilt tile to disk", "tile", tileName(level, n), "error", err)
 	}
 	return hashes, nil
 }
 
-// tileFromTiles hashes the tiles below a tile.
+// tileFromTiles recomputes a tile from its child tiles.
 func tileFromTiles(s *storedTree, level int, n int64) ([]tlog.Hash, error) {
 	if level == 0 {
 		return nil, errNotAtEdge

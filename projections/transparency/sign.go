@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// work writes and signs when it is due, until Close.
+// signLoop writes and signs the tree whenever that is due, until Close is called.
 func (t *Tree) signLoop() {
 	defer close(t.ended)
 	timer := time.NewTimer(time.Hour)
@@ -22,13 +22,13 @@ func (t *Tree) signLoop() {
 	}
 }
 
-// idle is how long work sleeps when nothing is due.
+// idleInterval is the time that signLoop sleeps when nothing is due.
 const idleInterval = time.Hour
 
-// retryAfter is the pause after a folder that could not be written to.
+// retryAfter is the delay after a failed write.
 const retryAfter = time.Second
 
-// step does what is due and returns when to look again.
+// step writes and signs the tree if that is due, and returns the delay until the next step.
 func (t *Tree) step() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -40,13 +40,13 @@ func (t *Tree) step() time.Duration {
 		return wait
 	}
 	if err := t.flushAndSign(); err != nil {
-		t.opts.Logger.Warn("tree could not be written, trying again", "error", err, "again_in", retryAfter)
+		t.opts.Logger.Warn("cannot write the Merkle tree; retrying", "error", err, "again_in", retryAfter)
 		return retryAfter
 	}
 	return idleInterval
 }
 
-// settle writes and signs all that was taken in.
+// flushAndSign writes and signs all applied records.
 func (t *Tree) flushAndSign() error {
 	if err := t.write(); err != nil {
 		return err
@@ -62,11 +62,12 @@ func (t *Tree) flushAndSign() error {
 	return nil
 }
 
-// write makes durable what was taken in. The order is what a crash at any point relies on:
+// write makes the applied records durable. Crash recovery depends on this order:
 //
-//  1. Full tiles. The size record does not cover them yet: after a crash they are written again.
-//  2. Their positions, behind those that the size record covers.
-//  3. The size record, whole or not at all. From here on a restart goes on behind these leaves.
+//  1. It writes the full tiles. The edge file does not cover them yet, so they are written again
+//     after a crash.
+//  2. It appends their positions after those that the edge file covers.
+//  3. It replaces the edge file atomically. From then on, a restart resumes after these leaves.
 func (t *Tree) write() error {
 	if t.live.size == t.written && t.at == t.writtenAt {
 		return nil
@@ -84,16 +85,17 @@ func (t *Tree) write() error {
 		}
 	}
 	if err := t.dir.replace(edgeFile, encodeEdge(t.live, t.at)); err != nil {
-		return fmt.Errorf("write the size record: %w", err)
+		return fmt.Errorf("write the edge file: %w", err)
 	}
 	clear(t.tiles)
 	t.tiles, t.written, t.writtenAt = t.tiles[:0], t.live.size, t.at
 	return nil
 }
 
-// sign makes a checkpoint of what was written, unless it is one that was signed already. The tree must lead to all those
-// before, and the checkpoint is on disk before anyone sees it: after a crash between the two it is published by the next
-// start, so that no other root can be signed for its size.
+// sign signs a checkpoint of the written tree if it has grown since the last one. It does nothing
+// until the tree has been checked against all earlier checkpoints. The checkpoint is durable before
+// it is published. After a crash between those two steps, the next start publishes it, so a
+// different root can never be signed for the same size.
 func (t *Tree) sign() error {
 	if t.ahead != nil || t.checked < len(t.kept) || t.written <= t.signedSize() || t.written != t.live.size {
 		return nil
@@ -113,7 +115,7 @@ func (t *Tree) sign() error {
 	t.checked = len(t.kept)
 	t.publish(k, t.live.clone())
 	if err := t.pruneCheckpoints(); err != nil {
-		t.opts.Logger.Warn("old checkpoints stay", "error", err)
+		t.opts.Logger.Warn("cannot prune old checkpoints", "error", err)
 	}
 	return nil
 }
@@ -122,7 +124,7 @@ func (t *Tree) publish(k Kept, e *edge) {
 	t.head.Store(&head{kept: k, edge: e, positions: t.positions[:e.size>>tileHeight]})
 }
 
-// thin writes the file of checkpoints anew when it holds many that need not be kept.
+// pruneCheckpoints occasionally rewrites the checkpoints file without the entries that prune drops.
 func (t *Tree) pruneCheckpoints() error {
 	if len(t.kept)%pruneEvery != 0 {
 		return nil

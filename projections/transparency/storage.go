@@ -11,16 +11,17 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// folder is where a tree is kept. What a call has written MUST be durable when it returns nil; when it fails, any part
-// of it may be there.
+// storage holds the files of a tree. A write MUST be durable when it returns nil. After a failed
+// write, any part of the data may be present.
 type storage interface {
-	// read returns a whole file, or fs.ErrNotExist.
+	// read returns the contents of a file, or fs.ErrNotExist.
 	read(name string) ([]byte, error)
-	// create writes files that the size record does not cover yet. One that is there with other bytes is replaced.
+	// create writes files that the edge file does not cover yet. It replaces existing files whose
+	// contents differ.
 	create(files []file) error
-	// replace makes a file appear whole or not at all.
+	// replace writes a file atomically.
 	replace(name string, data []byte) error
-	// extend writes at an offset of a file and cuts off what lies behind.
+	// extend truncates a file at the given offset and appends data.
 	extend(name string, at int64, data []byte) error
 	close() error
 }
@@ -30,14 +31,15 @@ type file struct {
 	data []byte
 }
 
-// maxFile bounds the files that are read: positions and checkpoints grow, everything else is small.
+// maxFile is the size of the largest file that is read. Only the positions and checkpoints files
+// grow.
 const maxFile = 1 << 30
 
-// disk is a folder of the file system.
+// diskStorage is a storage in a file system directory.
 type diskStorage struct {
 	dir       string
-	lock      *os.File   // nil: opened to be read only
-	replacing sync.Mutex // held by replace: two may want to make the same tile anew
+	lock      *os.File   // nil if opened read-only
+	replacing sync.Mutex // serialises replace, because two callers may repair the same tile
 }
 
 func openDisk(dir string, write bool) (*diskStorage, error) {
@@ -70,8 +72,8 @@ func (d *diskStorage) read(name string) ([]byte, error) {
 	return os.ReadFile(d.path(name))
 }
 
-// manyFiles is from when on one sync of the whole file system is cheaper than one of each file: most of what a tile
-// costs is in the file system.
+// syncAllThreshold is the number of files from which one sync of the whole file system is cheaper
+// than a sync of each file. File system work dominates the cost of a tile.
 const syncAllThreshold = 5
 
 func (d *diskStorage) create(files []file) error {
@@ -104,7 +106,8 @@ func (d *diskStorage) create(files []file) error {
 	return nil
 }
 
-// again writes a file that is there already. Even the same bytes may not be durable: a crash may have come between.
+// rewriteExisting writes a file that already exists. It syncs the file even if the contents are
+// equal, because a crash may have preceded the earlier sync.
 func (d *diskStorage) rewriteExisting(f file) error {
 	there, err := os.ReadFile(d.path(f.name))
 	if err == nil && string(there) == string(f.data) {
@@ -113,7 +116,7 @@ func (d *diskStorage) rewriteExisting(f file) error {
 	return d.replace(f.name, f.data)
 }
 
-// mkdir makes a folder below the tree's and notes all whose entries may have changed.
+// mkdir creates a subdirectory, and adds it and its parents within the tree's directory to changed.
 func (d *diskStorage) mkdir(dir string, changed map[string]bool) error {
 	if changed[dir] {
 		return nil
@@ -161,7 +164,7 @@ func (d *diskStorage) close() error {
 	return d.lock.Close()
 }
 
-// writeFile writes at an offset, where the file then ends.
+// writeFile writes data at an offset. The file ends after the data.
 func writeFile(path string, flags int, at int64, data []byte, sync bool) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|flags, 0o600)
 	if err != nil {
@@ -179,7 +182,7 @@ func writeFile(path string, flags int, at int64, data []byte, sync bool) (err er
 	return f.Sync()
 }
 
-// memory is a folder that ends with the process.
+// memoryStorage is a storage in memory.
 type memoryStorage struct {
 	mu    sync.RWMutex
 	files map[string][]byte

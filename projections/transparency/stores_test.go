@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// overTheWire is the same log as EventStoreDB's own client sees it.
+// serveOverESDB serves log over the EventStoreDB protocol and returns a client for it.
 func serveOverESDB(t *testing.T, log events.Log) events.Log {
 	t.Helper()
 	srv, err := esdbserver.New(log, esdbserver.Config{Logger: quiet})
@@ -44,8 +44,8 @@ func serveOverESDB(t *testing.T, log events.Log) events.Log {
 	return client
 }
 
-// TestTheSameTreeEverywhere: the same events have the same leaves in memory, on disk and through EventStoreDB's protocol,
-// JSON, empty and deleted ones included.
+// The same events produce the same root in memory, on disk and over the EventStoreDB protocol. This
+// includes JSON events, empty events and deleted streams.
 func TestRootIsIndependentOfStore(t *testing.T) {
 	onDisk, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: quiet})
 	if err != nil {
@@ -70,7 +70,8 @@ func TestRootIsIndependentOfStore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// The server keeps its own stream metadata in the log, under types that begin with "$": no leaves.
+	// The server stores its stream metadata in the log under types that begin with "$". Those are
+	// not leaves.
 	served := serveOverESDB(t, onDisk)
 	var roots []string
 	for _, log := range []events.Log{onDisk, inMemory, served} {

@@ -9,7 +9,7 @@ import (
 
 const canSyncAll = true
 
-// syncAll makes durable all that was written to the file system that a folder lies on.
+// syncAll syncs the whole file system that contains dir.
 func syncAll(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

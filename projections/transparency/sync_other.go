@@ -6,5 +6,6 @@ import "github.com/shardy-network/orchestrator/events/durable"
 
 const canSyncAll = false
 
-// syncAll is not what a writer relies on here: it names each file and folder.
+// syncAll exists so that the package compiles. On this platform, writers sync each file and
+// directory instead.
 func syncAll(dir string) error { return durable.SyncDir(dir) }

@@ -12,21 +12,21 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// ErrHistory says that the log is not the one that a signed checkpoint was made of.
+// ErrHistory means that the log differs from the one that a checkpoint signed.
 var ErrHistory = errors.New("log contradicts a signed checkpoint")
 
-// fetcher reads tiles below an edge that is known to be right, and believes none that does not hash to what the tile
-// above it says.
+// tileReader reads the tiles of a tree whose edge is trusted. It verifies each tile against its
+// hash in the parent tile.
 type tileReader struct {
-	edge *edge // never changed
+	edge *edge // immutable
 	read func(level int, n int64) ([]tlog.Hash, error)
-	// heal makes a tile that is missing or wrong from the log. It MUST return the hashes that hash to want, or an
-	// error. Nil: such a tile is an error.
+	// repair rebuilds a missing or corrupt tile. It MUST return hashes whose root is want, or an
+	// error. If repair is nil, such a tile is an error.
 	repair func(level int, n int64, want tlog.Hash) ([]tlog.Hash, error)
-	cache  *tileCache // of tiles that were found right; may be nil
+	cache  *tileCache // verified tiles
 }
 
-// tile returns the hashes of a tile in the tree of the edge: all 256, or those that there are.
+// tile returns the hashes of a tile: 256, or fewer for a partial tile on the edge.
 func (f *tileReader) tile(level int, n int64) ([]tlog.Hash, error) {
 	if level >= len(f.edge.levels) || n < 0 {
 		return nil, fmt.Errorf("%w: %s", ErrBeyond, tileName(level, max(n, 0)))
@@ -50,7 +50,7 @@ func (f *tileReader) tile(level int, n int64) ([]tlog.Hash, error) {
 		return nil, err
 	}
 	if err == nil && rootOf(hashes) != want {
-		err = fmt.Errorf("%w: %s does not hash to what lies above it", ErrDamaged, tileName(level, n))
+		err = fmt.Errorf("%w: %s does not match its hash in the parent tile", ErrDamaged, tileName(level, n))
 	}
 	if err != nil {
 		if f.repair == nil {
@@ -64,7 +64,7 @@ func (f *tileReader) tile(level int, n int64) ([]tlog.Hash, error) {
 	return hashes, nil
 }
 
-// ReadHashes answers with stored hashes, as tlog numbers them.
+// ReadHashes implements tlog.HashReader.
 func (f *tileReader) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	out := make([]tlog.Hash, len(indexes))
 	for i, index := range indexes {
@@ -83,12 +83,12 @@ func (f *tileReader) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	return out, nil
 }
 
-// edgeAt is the edge that the tree had at a size it has passed.
+// edgeAt returns the edge that the tree had at an earlier size.
 func (f *tileReader) edgeAt(size int64) (*edge, error) {
 	return f.edge.atSize(size, func(level int, n int64, _ int) ([]tlog.Hash, error) { return f.tile(level, n) })
 }
 
-// leaf is the hash of one leaf.
+// leaf returns the hash of one leaf.
 func (f *tileReader) leaf(index int64) (tlog.Hash, error) {
 	hashes, err := f.tile(0, index>>tileHeight)
 	if err != nil {
@@ -117,10 +117,10 @@ func newTileCache() *tileCache {
 	return c
 }
 
-// errEnough ends a scan that has seen what it wanted.
-var errStopScan = errors.New("enough was read")
+// errStopScan is returned by a scan callback to end the scan early.
+var errStopScan = errors.New("scan stopped early")
 
-// tileFromLog hashes the records below a tile again.
+// tileFromLog recomputes a full tile from the records that it covers.
 func tileFromLog(ctx context.Context, log Log, s *storedTree, level int, n int64) ([]tlog.Hash, error) {
 	first := n << (tileHeight * (level + 1))
 	count := int64(1) << (tileHeight * (level + 1))
@@ -143,7 +143,7 @@ func tileFromLog(ctx context.Context, log Log, s *storedTree, level int, n int64
 		return nil, err
 	}
 	if e.size < count {
-		return nil, fmt.Errorf("%w: it ends after leaf %d, within what was signed", ErrHistory, first+e.size)
+		return nil, fmt.Errorf("%w: the log has only %d records, fewer than were signed", ErrHistory, first+e.size)
 	}
 	return out, nil
 }

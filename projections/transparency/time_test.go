@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestWhenItIsSigned: after so many leaves at once, after so long at the latest, and not at all while nothing changes.
+// The tree signs immediately after SignEvery leaves, otherwise after SignAfter, and never while it
+// is unchanged.
 func TestSigningSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSliceLog(2000)
@@ -31,7 +32,7 @@ func TestSigningSchedule(t *testing.T) {
 		time.Sleep(4900 * time.Millisecond)
 		grow(3)
 		if got := signed(); len(got) != 0 {
-			t.Errorf("too early: %v", got)
+			t.Errorf("signed too early: %v", got)
 		}
 		time.Sleep(100 * time.Millisecond)
 		if got := signed(); len(got) != 1 || got[0] != 3 {
@@ -39,24 +40,25 @@ func TestSigningSchedule(t *testing.T) {
 		}
 		time.Sleep(24 * time.Hour)
 		if got := signed(); len(got) != 1 {
-			t.Errorf("nothing changed: %v", got)
+			t.Errorf("signed without new leaves: %v", got)
 		}
 		grow(1100)
 		if got := signed(); len(got) != 2 || got[1] < 1003 {
-			t.Errorf("many at once: %v", got)
+			t.Errorf("after SignEvery leaves: %v", got)
 		}
 		grow(1200)
 		time.Sleep(time.Second)
 		if err := tree.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if got := signed(); len(got) != 3 || got[2] != 2000 { // the log has more than the runner handed over
-			t.Errorf("at the end: %v", got)
+		// Close also signs the records that were never passed to Apply
+		if got := signed(); len(got) != 3 || got[2] != 2000 {
+			t.Errorf("after Close: %v", got)
 		}
 	})
 }
 
-// TestTriesAgain: a folder that cannot be written to is tried again without anyone asking.
+// A failed write is retried in the background.
 func TestFailedWritesAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSliceLog(300)
@@ -70,13 +72,13 @@ func TestFailedWritesAreRetried(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if _, err := tree.Latest(); err == nil {
-			t.Error("published what is not on disk")
+			t.Error("published a checkpoint that is not durable")
 		}
 		f.repair()
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if _, err := tree.Latest(); err != nil {
-			t.Errorf("not tried again: %v", err)
+			t.Errorf("the write was not retried: %v", err)
 		}
 		if err := tree.Close(); err != nil {
 			t.Fatal(err)

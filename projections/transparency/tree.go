@@ -18,20 +18,22 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// Options tune a tree. The zero value is right for most.
+// Options configures a tree. The zero value suits most uses.
 type Options struct {
-	// SignEvery and SignAfter say when a checkpoint is signed: after so many new leaves, and at the latest so long
-	// after a new leaf. Default: 65,536 and 5 s.
+	// A checkpoint is signed after SignEvery new leaves, and at most SignAfter after the first new
+	// leaf. The defaults are 65,536 and 5 seconds.
 	SignEvery int64
 	SignAfter time.Duration
-	// MaxPending bounds the leaves that are kept in memory while they cannot be written. Default: 262,144 (8 MiB).
+	// MaxPending is the maximum number of unwritten leaves held in memory. The default is 262,144
+	// (8 MiB).
 	MaxPending int64
-	// Origin names the log in its checkpoints. Default: [Origin] of the key.
+	// Origin is the log's name in its checkpoints. The default is the key's [Origin].
 	Origin string
-	// Logger hears of damage, and of a log that contradicts what was signed. Default: slog.Default().
+	// Logger receives reports of damaged files and of a log that contradicts a checkpoint. The
+	// default is slog.Default().
 	Logger *slog.Logger
 
-	storage storage // tests inject faults here
+	storage storage // replaces the directory; tests use it to inject faults
 }
 
 func (o Options) withDefaults() Options {
@@ -51,52 +53,53 @@ func (o Options) withDefaults() Options {
 }
 
 var (
-	// ErrReadOnly refuses to add to a tree that was opened without a key.
-	ErrReadOnly = errors.New("tree was opened to be read")
-	// ErrNone says that no checkpoint was signed yet.
+	// ErrReadOnly is returned for a write to a tree that was opened without a key.
+	ErrReadOnly = errors.New("tree is open read-only")
+	// ErrNone means that no checkpoint has been signed yet.
 	ErrNone = errors.New("no checkpoint was signed yet")
-	// ErrNotLeaf says that no leaf is where one was asked for.
+	// ErrNotLeaf means that the requested record does not exist or is not a leaf.
 	ErrNotLeaf = errors.New("no such leaf")
 )
 
-// head is what readers see: the last published checkpoint and the tree below it. It never changes.
+// head is the immutable state that readers use: the latest published checkpoint and its tree.
 type head struct {
 	kept      Kept
 	edge      *edge
 	positions []events.Position
 }
 
-// Tree is the Merkle tree over a log, kept up to date by a [projections.Runner].
+// Tree is the Merkle tree over a log. A [projections.Runner] keeps it up to date.
 //
-// What Apply takes in is in memory; the tree's own goroutine writes it down, signs checkpoints and ends with Close.
+// Apply adds records in memory. A background goroutine, which Close stops, writes them to storage
+// and signs checkpoints.
 type Tree struct {
 	log   Log
-	key   ed25519.PrivateKey // nil: read only
+	key   ed25519.PrivateKey // nil if read-only
 	opts  Options
 	dir   storage
 	cache *tileCache
-	head  atomic.Pointer[head] // nil: nothing is signed
+	head  atomic.Pointer[head] // nil until a checkpoint is published
 
-	mu          sync.Mutex // guards what follows; held while the folder is written
+	mu          sync.Mutex // guards the fields below; held while writing to dir
 	live        *edge
-	at          events.Position   // taken in up to here
-	positions   []events.Position // of the last record of every full tile of level 0; only ever appended to
-	tiles       []file            // full tiles that are not written yet
-	written     int64             // leaves that the size record on disk covers
+	at          events.Position   // log position applied so far
+	positions   []events.Position // position of the last record of each full level 0 tile; append-only
+	tiles       []file            // full tiles not yet written
+	written     int64             // number of leaves that the edge file covers
 	writtenAt   events.Position
 	kept        []Kept
-	keptBytes   int64       // length of the good part of the file of checkpoints
-	checked     int         // how many of kept the live tree was found to lead to
-	unpublished *edge       // of the live tree at the last of kept, until it is published again
-	ahead       *Checkpoint // that others keep and the live tree has not reached: nothing is signed before it
+	keptBytes   int64       // length of the valid prefix of the checkpoints file
+	checked     int         // number of entries of kept that the live tree has matched
+	unpublished *edge       // edge at the last entry of kept, until that is republished
+	ahead       *Checkpoint // external checkpoint not yet reached; blocks signing
 	dueSince    time.Time
-	stopped     error // nothing is added or signed any more
+	stopped     error // if set, nothing more is applied or signed
 	closed      bool
 
-	repairMu  sync.Mutex // guards gone; held while a tile is replaced
-	dirClosed bool       // the folder is closed
+	repairMu  sync.Mutex // guards dirClosed; held while a tile is replaced
+	dirClosed bool       // set by Close
 
-	wake  chan struct{} // of capacity 1: something became due
+	wake  chan struct{} // wakes signLoop; has capacity 1
 	quit  chan struct{}
 	ended chan struct{}
 }
@@ -106,12 +109,13 @@ var (
 	_ projections.Batcher    = (*Tree)(nil)
 )
 
-// Open opens the tree in a folder and makes it when it is not there; an empty name keeps it in memory. Without a key the
-// tree is only read, and the folder may be in use by another process.
+// Open opens the tree in dir, creating it if necessary. If dir is empty, the tree is kept in
+// memory. If key is nil, the tree is read-only, and another process may be using the directory.
 //
-// Open reads the last records of the log that the tree knows, and the whole log when the folder is damaged. A log that
-// no longer leads to the checkpoints that were signed, checkpoints that another key signed, and a damaged file of
-// checkpoints do not fail Open: the tree goes on to answer what it can, and Err tells why it adds and signs no more.
+// Open compares the tree's last leaves with the log, and reads the whole log if the directory is
+// damaged. It does not fail if the log contradicts the stored checkpoints, if another key signed
+// them, or if the checkpoints file is damaged. In those cases the tree still serves the reads that
+// it can, but stops applying and signing, and [Tree.Err] returns the reason.
 func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts Options) (*Tree, error) {
 	if key != nil && len(key) != ed25519.PrivateKeySize {
 		return nil, checkpoint.ErrKey
@@ -145,41 +149,42 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 	return t, nil
 }
 
-// Name is "transparency".
+// Name returns "transparency".
 func (t *Tree) Name() string { return "transparency" }
 
-// Filter passes all leaves.
+// Filter matches all leaves.
 func (t *Tree) Filter() events.Filter { return events.Filter{} }
 
-// Batch asks the runner for a few batches a second: what is signed is signed every few seconds.
+// Batch limits the projection to about two batches per second, because checkpoints are signed only
+// every few seconds.
 func (t *Tree) Batch() projections.Batch {
 	return projections.Batch{MinCoalesce: 500 * time.Millisecond}
 }
 
-// Position is the place up to which the log was taken in.
+// Position returns the log position up to which records have been applied.
 func (t *Tree) Position() events.Position {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.at
 }
 
-// Err tells why the tree adds and signs no more: nil, or ErrHistory, ErrSignature or ErrCheckpoint with the details; or why
-// it only adds: ErrAhead.
+// Err returns the reason why the tree is not signing, or nil. After ErrHistory, ErrSignature or
+// ErrCheckpoint, the tree neither applies nor signs. During ErrAhead it still applies records.
 func (t *Tree) Err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.signingError()
 }
 
-// stop must be called with the lock held, or before anyone else has the tree.
+// stop ends applying and signing. The caller must hold t.mu or have exclusive access to t.
 func (t *Tree) stop(err error) {
 	if t.stopped == nil {
 		t.stopped = err
-		t.opts.Logger.Error("transparency stopped: nothing is signed any more", "error", err)
+		t.opts.Logger.Error("transparency stopped: no further checkpoints will be signed", "error", err)
 	}
 }
 
-// Apply takes in a batch.
+// Apply adds a batch of records to the tree.
 func (t *Tree) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
 	hashes := make([]tlog.Hash, len(batch))
 	var buf []byte
@@ -225,7 +230,7 @@ func (t *Tree) signal() {
 	}
 }
 
-// add must be called with the lock held, like all that follows.
+// add appends a leaf to the live tree. The caller must hold t.mu, as for checkLive and signedSize.
 func (t *Tree) add(leaf tlog.Hash, pos events.Position) {
 	t.live.add(leaf, func(level int, n int64, hashes []tlog.Hash) {
 		if level == 0 {
@@ -235,7 +240,8 @@ func (t *Tree) add(leaf tlog.Hash, pos events.Position) {
 	})
 }
 
-// check holds the live tree against the next checkpoint that it must lead to.
+// checkLive compares the live tree with the next stored or external checkpoint, if it has reached
+// that size.
 func (t *Tree) checkLive() error {
 	if a := t.ahead; a != nil && a.Size == t.live.size {
 		if t.live.root() != a.Root {
@@ -248,7 +254,7 @@ func (t *Tree) checkLive() error {
 	}
 	c := t.kept[t.checked].Checkpoint
 	if t.live.root() != c.Root {
-		return fmt.Errorf("%w: of %d leaves", ErrHistory, c.Size)
+		return fmt.Errorf("%w: the checkpoint of %d leaves", ErrHistory, c.Size)
 	}
 	if t.checked++; t.checked == len(t.kept) {
 		t.unpublished = t.live.clone()
@@ -256,7 +262,7 @@ func (t *Tree) checkLive() error {
 	return nil
 }
 
-// signedSize is the size of the last signed checkpoint.
+// signedSize returns the size of the latest signed checkpoint, or 0.
 func (t *Tree) signedSize() int64 {
 	if n := len(t.kept); n > 0 {
 		return t.kept[n-1].Checkpoint.Size
@@ -264,8 +270,9 @@ func (t *Tree) signedSize() int64 {
 	return 0
 }
 
-// Reset begins anew from the log. What was signed stays signed: if the log no longer leads to it, the tree stops. A tree
-// that had stopped because of its log goes on when the log was put right.
+// Reset discards the live tree so that it is rebuilt from the log. Signed checkpoints are retained,
+// and the tree stops if the log no longer matches them. A tree that had stopped with ErrHistory
+// resumes if the log has been restored.
 func (t *Tree) Reset(ctx context.Context) error {
 	t.mu.Lock()
 	if t.key == nil {
@@ -293,18 +300,19 @@ func (t *Tree) Reset(ctx context.Context) error {
 	return t.stopped
 }
 
-// begin forgets the live tree.
+// resetLive empties the live tree.
 func (t *Tree) resetLive() {
 	t.live, t.at, t.positions, t.tiles, t.written, t.writtenAt, t.checked = new(edge), 0, nil, nil, 0, 0, 0
 	t.dueSince, t.unpublished = time.Time{}, nil
 	t.cache.Purge()
 }
 
-// closePatience is how long Close reads what the runner has not handed over.
+// closeTimeout limits the time that Close spends reading records that the runner did not deliver.
 const closeTimeout = 3 * time.Second
 
-// Close takes in what the log has got since the runner ended, writes it down, signs a last checkpoint, and ends. The
-// runner must have ended, and the log should still be open.
+// Close applies the records appended since the runner stopped, writes the tree, signs a final
+// checkpoint and releases the directory. The runner must have stopped, and the log should still be
+// open.
 func (t *Tree) Close() error {
 	t.mu.Lock()
 	if t.closed {
@@ -331,7 +339,8 @@ func (t *Tree) Close() error {
 	return errors.Join(err, t.dir.close())
 }
 
-// catchUp takes in what there is, as far as there is time. The rest is for the next start.
+// catchUp applies the remaining records of the log until closeTimeout expires. The next start
+// applies the rest.
 func (t *Tree) catchUp() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -350,6 +359,6 @@ func (t *Tree) catchUp() {
 		return nil
 	})
 	if err != nil && t.stopped == nil {
-		t.opts.Logger.Debug("last records are left for the next start", "error", err)
+		t.opts.Logger.Debug("leaving the remaining records for the next start", "error", err)
 	}
 }

@@ -11,25 +11,25 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// VerifyOptions say how to verify. The zero value compares log, tiles and kept checkpoints, and trusts the latter's
-// signatures: give the key.
+// VerifyOptions configures [Verify]. The zero value compares the log, the tiles and the stored
+// checkpoints, but does not check signatures, so callers should set Key.
 type VerifyOptions struct {
-	// Key is the server's public key. Nil: signatures are not checked.
+	// Key is the server's public key. If it is nil, signatures are not checked.
 	Key ed25519.PublicKey
-	// Outside are signed checkpoints that were kept elsewhere. Those that are malformed or not signed with the key
-	// are an error.
+	// Outside holds signed checkpoints that were stored elsewhere. Verify fails if one is malformed
+	// or not signed with Key.
 	Outside [][]byte
-	// Workers is the number of goroutines that hash. Default: one a core.
+	// Workers is the number of goroutines that hash records. The default is GOMAXPROCS.
 	Workers int
-	// MaxFound bounds the findings that are listed. Default: 20.
+	// MaxFound is the maximum number of findings to list. The default is 20.
 	MaxFound int
 }
 
 const defaultMaxFound = 20
 
-// Verify hashes the whole log again and holds it against the tiles and the checkpoints in a tree's folder, and against
-// the checkpoints from outside. An empty folder's name means that there is no folder. It changes nothing. An error
-// means that it could not be done; what is wrong with the log is in the report.
+// Verify hashes the whole log and compares it with the tiles and checkpoints in dir and with the
+// external checkpoints. If dir is empty, it uses only the external ones. It writes nothing. An
+// error means that the verification could not be completed; inconsistencies are in the report.
 func Verify(ctx context.Context, log Log, dir string, opts VerifyOptions) (Report, error) {
 	tree := storage(newMemoryStorage())
 	if dir != "" {
@@ -51,7 +51,7 @@ func verify(ctx context.Context, log Log, dir storage, opts VerifyOptions) (Repo
 	for i, signed := range opts.Outside {
 		var err error
 		if outside[i], err = openFor(signed, opts.Key); err != nil {
-			return Report{}, fmt.Errorf("checkpoint from outside: %w", err)
+			return Report{}, fmt.Errorf("external checkpoint: %w", err)
 		}
 	}
 	kept, _, kerr := readKept(dir, opts.Key)
@@ -77,7 +77,7 @@ func verify(ctx context.Context, log Log, dir storage, opts VerifyOptions) (Repo
 	return c.report(kept, outside, begun), nil
 }
 
-// openFor reads a signed checkpoint, and checks its signature if there is a key.
+// openFor parses a signed checkpoint. It verifies the signature unless key is nil.
 func openFor(signed []byte, key ed25519.PublicKey) (Checkpoint, error) {
 	if key != nil {
 		return OpenCheckpoint(signed, key)
@@ -112,8 +112,8 @@ func (c *comparer) report(kept []Kept, outside []Checkpoint, begun time.Time) Re
 	return r
 }
 
-// ReadCheckpoints returns the checkpoints that a tree's folder keeps, oldest first. Without a key signatures are not
-// checked.
+// ReadCheckpoints returns the checkpoints stored in dir, oldest first. If server is nil, signatures
+// are not checked.
 func ReadCheckpoints(dir string, server ed25519.PublicKey) ([]Kept, error) {
 	d, err := openDisk(dir, false)
 	if err != nil {

@@ -14,10 +14,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// slate is a log whose records anyone can change: what a competent tamperer leaves behind, with dense positions.
+// sliceLog is a log whose records a test can modify freely, like a careful attacker. Its positions
+// are consecutive.
 type sliceLog struct {
 	records []events.Record
-	broken  error // at the end
+	broken  error // error yielded after the last record
 }
 
 func (s *sliceLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
@@ -77,7 +78,7 @@ func (s *sliceLog) clone() *sliceLog {
 	return c
 }
 
-// grow feeds the records after a tree's place to it, without a runner.
+// applyTo applies the records between the tree's position and upTo, without a runner.
 func (s *sliceLog) applyTo(t testing.TB, tree *Tree, upTo int) error {
 	t.Helper()
 	for from := int(tree.Position()); from < upTo; from = int(tree.Position()) {
@@ -89,7 +90,8 @@ func (s *sliceLog) applyTo(t testing.TB, tree *Tree, upTo int) error {
 	return nil
 }
 
-// signedTree is the folder of a tree over a slate, with checkpoints at some sizes, and perhaps unsigned leaves behind.
+// signedTree returns the storage of a tree over all records of s, with checkpoints at the given
+// sizes. Later records are written but not signed.
 func signedTree(t testing.TB, s *sliceLog, sizes ...int) *memoryStorage {
 	t.Helper()
 	m := newMemoryStorage()
@@ -111,7 +113,7 @@ func signedTree(t testing.TB, s *sliceLog, sizes ...int) *memoryStorage {
 	if err := tree.write(); err != nil {
 		t.Fatal(err)
 	}
-	tree.stopped = events.ErrClosed // so that the folder stays as it is
+	tree.stopped = events.ErrClosed // prevents further writes
 	return m
 }
 
@@ -124,7 +126,7 @@ func report(t testing.TB, log Log, m storage, outside ...[]byte) Report {
 	return r
 }
 
-// changes are what a tamperer does to one record.
+// changes lists ways to tamper with one record.
 var changes = map[string]func(r *events.Record, intn func(int) int){
 	"data": func(r *events.Record, intn func(int) int) { r.Data[intn(len(r.Data))] ^= 1 << intn(8) },
 	"meta": func(r *events.Record, intn func(int) int) { r.Meta[intn(len(r.Meta))] ^= 1 << intn(8) },
@@ -133,7 +135,7 @@ var changes = map[string]func(r *events.Record, intn func(int) int){
 		i := intn(len(r.Type))
 		r.Type = r.Type[:i] + "x" + r.Type[i+1:]
 	},
-	"stream's name": func(r *events.Record, intn func(int) int) {
+	"stream name": func(r *events.Record, intn func(int) int) {
 		i := intn(len(r.Stream))
 		r.Stream = r.Stream[:i] + "X" + r.Stream[i+1:]
 	},
@@ -141,8 +143,8 @@ var changes = map[string]func(r *events.Record, intn func(int) int){
 	"JSON":     func(r *events.Record, _ func(int) int) { r.JSON = !r.JSON },
 }
 
-// TestAnyChangedByteIsNamed: whatever is changed of whichever record, signed or not yet signed, Verify names the record
-// and says what was changed.
+// For a change to any field of any record, signed or not, Verify identifies the record and the
+// field.
 func TestVerifyLocatesChangedByte(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(1, 1200).Draw(rt, "records")
@@ -174,7 +176,7 @@ func keys(m map[string]func(*events.Record, func(int) int)) []string {
 	return out
 }
 
-// TestOtherOrderIsNamed: records that were removed, inserted, exchanged or cut off at the end.
+// Verify identifies records that were removed, inserted, reordered or truncated.
 func TestVerifyLocatesStructuralChanges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(2, 1200).Draw(rt, "records")
@@ -218,12 +220,12 @@ func TestVerifyLocatesStructuralChanges(t *testing.T) {
 			rt.Fatalf("%s %d at %d of %d: %+v", what, k, i, n, first)
 		}
 		if kind != Truncated && (first.Stream != bad.records[i].Stream || first.Position != events.Position(i+1)) {
-			rt.Fatalf("%s: names %+v", what, first)
+			rt.Fatalf("%s: wrong record in the finding %+v", what, first)
 		}
 	})
 }
 
-// TestManyChanges: each is named, and they are counted beyond those that are listed.
+// Each change is a separate finding, and findings beyond MaxFound are still counted.
 func TestManyChanges(t *testing.T) {
 	s := newSliceLog(3000)
 	m := signedTree(t, s, 1000, 3000)
@@ -240,7 +242,8 @@ func TestManyChanges(t *testing.T) {
 	}
 }
 
-// TestRewrittenTree: who changes log, tiles and size record alike is caught by the checkpoint that cannot be signed anew.
+// An attacker who rewrites the log, the tiles and the edge file is still exposed by the signed
+// checkpoints.
 func TestRewrittenTree(t *testing.T) {
 	s := newSliceLog(2000)
 	good := signedTree(t, s, 500, 1200, 2000)
@@ -253,7 +256,7 @@ func TestRewrittenTree(t *testing.T) {
 	if !ok || first.Kind != History || first.Index != 500 || first.Count != 700 || got.Matched != 1 {
 		t.Errorf("%+v", got)
 	}
-	// Signed anew with another key.
+	// The attacker signs the checkpoints again with another key.
 	kept, _, err := parseKept(good.files[checkpointsFile], public(testKey(1)))
 	if err != nil {
 		t.Fatal(err)
@@ -269,25 +272,25 @@ func TestRewrittenTree(t *testing.T) {
 	if got := report(t, bad, forged); got.Clean() || got.Found[0].Kind != Signature {
 		t.Errorf("other key: %+v", got)
 	}
-	// Everything forged, with the server's own key: only what lies outside tells.
+	// If everything is forged with the server's own key, only an external checkpoint exposes it.
 	whole := signedTree(t, bad, 500, 1200, 2000)
 	if got := report(t, bad, whole); !got.Clean() {
 		t.Errorf("wholly forged: %+v", got)
 	}
 	got = report(t, bad, whole, kept[0].Signed, kept[1].Signed)
 	if got.Clean() || got.Found[0].Kind != Outside || !got.Outside[0].Matches || got.Outside[1].Matches || got.Found[0].Index != 500 {
-		t.Errorf("outside: %+v", got)
+		t.Errorf("with external checkpoints: %+v", got)
 	}
 	if got := report(t, newSliceLog(1100), newMemoryStorage(), kept[0].Signed, kept[1].Signed); got.Findings != 1 || got.Found[0].Kind != Outside ||
 		got.Found[0].Index != 1100 || got.Found[0].Count != 100 {
-		t.Errorf("shorter than a checkpoint from outside: %+v", got)
+		t.Errorf("log shorter than an external checkpoint: %+v", got)
 	}
 	if _, err := verify(t.Context(), bad, whole, VerifyOptions{Key: public(testKey(2)), Outside: [][]byte{kept[0].Signed}}); err == nil {
-		t.Error("checkpoint from outside of another key was taken")
+		t.Error("accepted an external checkpoint that another key signed")
 	}
 }
 
-// TestDamagedTiles: any damage of any file is told apart from a changed log, and both together are found.
+// Verify distinguishes a damaged tree file from a changed log, and detects both when they coincide.
 func TestDamagedTiles(t *testing.T) {
 	const n = 256*256 + 900
 	s := newSliceLog(n)
@@ -301,7 +304,7 @@ func TestDamagedTiles(t *testing.T) {
 	}
 	for name := range m.files {
 		if !strings.HasPrefix(name, "tile/") && name != edgeFile || strings.HasSuffix(name, "7") {
-			continue // a tenth of all tiles is enough
+			continue // test only a sample of the tiles
 		}
 		if len(name) > 12 && !strings.HasSuffix(name, "3") {
 			continue
@@ -329,7 +332,7 @@ func TestDamagedTiles(t *testing.T) {
 			}
 		}
 	}
-	// A changed record below a damaged tile is narrowed down to that tile.
+	// If a record changes and its tile is damaged too, the finding covers that tile's range.
 	c := clone()
 	c.files[tileName(0, 13)][77] ^= 4
 	bad := s.clone()
@@ -349,6 +352,6 @@ func TestUnreadableLog(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	if _, err := verify(t.Context(), &sliceLog{broken: events.ErrUnavailable}, m, VerifyOptions{}); err == nil {
-		t.Error("a log that is away was judged")
+		t.Error("Verify succeeded on an unavailable log")
 	}
 }

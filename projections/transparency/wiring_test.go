@@ -16,14 +16,14 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// draft makes an event that differs from all others.
+// draft returns an event that is unique for n.
 func draft(n int) events.Draft {
 	d := events.Draft{Type: "TaskAcked", Data: fmt.Appendf(nil, "data of %d", n), Meta: fmt.Appendf(nil, "meta of %d", n)}
 	binary.BigEndian.PutUint64(d.ID[:], uint64(n)+1)
 	return d
 }
 
-// write appends events to a few streams.
+// write appends n events, spread over five streams.
 func write(t testing.TB, log events.Log, from, n int) {
 	t.Helper()
 	for i := from; i < from+n; {
@@ -37,7 +37,7 @@ func write(t testing.TB, log events.Log, from, n int) {
 	}
 }
 
-// feed hands a log's records to a projection up to its end, in batches.
+// feed applies the rest of log to tree, in batches.
 func feed(t testing.TB, tree *Tree, log events.Log) error {
 	t.Helper()
 	var batch []events.Record
@@ -58,7 +58,8 @@ func feed(t testing.TB, tree *Tree, log events.Log) error {
 	return nil
 }
 
-// open opens a tree that signs when it is told, however long a test takes.
+// open opens a tree whose SignAfter defaults to an hour, so that a slow test does not trigger
+// signing.
 func open(t testing.TB, dir string, log Log, o Options) *Tree {
 	t.Helper()
 	o.Logger = quiet
@@ -72,7 +73,7 @@ func open(t testing.TB, dir string, log Log, o Options) *Tree {
 	return tree
 }
 
-// TestThroughTheRunner: the tree as a process has it, from the first event to a verified folder.
+// The tree runs under a Runner, as in production, and its directory is verified afterwards.
 func TestThroughTheRunner(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
@@ -115,7 +116,7 @@ func TestThroughTheRunner(t *testing.T) {
 	}
 }
 
-// TestCleanStopSigns and goes on at the next start without reading the log anew.
+// Close signs a final checkpoint, and the next Open resumes without rereading the log.
 func TestCleanStopSigns(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
@@ -124,7 +125,7 @@ func TestCleanStopSigns(t *testing.T) {
 		write(t, log, i*10_000, n)
 		tree := open(t, dir, log, Options{SignAfter: time.Hour})
 		if i > 0 && tree.Position() == 0 {
-			t.Fatal("began anew")
+			t.Fatal("the tree restarted from position 0")
 		}
 		if err := feed(t, tree, log); err != nil {
 			t.Fatal(err)
