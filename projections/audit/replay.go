@@ -33,7 +33,7 @@ type Log interface {
 type Options struct {
 	// Rooms returns the entity type and entity ID of a stream. If it is nil, the entity types of
 	// this build are used.
-	Rooms func(stream string) (room actors.Kind, id string, ok bool)
+	Rooms func(stream string) (entityType actors.Kind, id string, ok bool)
 	// Blobs supplies the content that facts refer to. If it is nil, content is not checked.
 	Blobs Blobs
 	// SkipEvidence skips the second pass, which verifies the stored evidence and costs one

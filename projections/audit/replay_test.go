@@ -607,15 +607,15 @@ func BenchmarkReplayEmbedded(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer log.Close()
-	var lanes errgroup.Group
-	lanes.SetLimit(256)
+	var group errgroup.Group
+	group.SetLimit(256)
 	for _, name := range names {
-		lanes.Go(func() error {
+		group.Go(func() error {
 			_, err := log.Append(context.Background(), name, events.Absent, streams[name]...)
 			return err
 		})
 	}
-	if err := lanes.Wait(); err != nil {
+	if err := group.Wait(); err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
