@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/audit/audittest"
 	"github.com/shardy-network/orchestrator/projections/transparency"
@@ -117,6 +118,7 @@ func withModule(w *audittest.World) func(*eventv1.SubmitJob) {
 
 // For every job outcome, the bundle is sound and yields the same story as the log.
 func TestBundlesOfHonestJobsAreSound(t *testing.T) {
+	t.Parallel()
 	for _, s := range audittest.Scenes {
 		t.Run(s.Name, func(t *testing.T) {
 			w := audittest.New(t)
@@ -200,6 +202,8 @@ func TestCheckRejectsWrongKey(t *testing.T) {
 
 // The test flips one bit in each byte of a bundle, and truncates the bundle at every offset.
 func TestCheckDetectsBitFlipsAndTruncation(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w, id := audittest.Scene(t, "verified")
 	file := bundle(t, w, id, nil)
 	for i := range file {
@@ -231,6 +235,7 @@ func marshalWithSum(t interface{ Fatal(...any) }, b *auditv1.Bundle) []byte {
 // to any blob or to anything that the Merkle tree covers. Positions, times and the maker are not
 // covered, so the test does not change them.
 func TestCheckDetectsForgeryWithValidSum(outer *testing.T) {
+	outer.Parallel()
 	w, id := audittest.Scene(outer, "liar")
 	file := bundle(outer, w, id, nil)
 	rapid.Check(outer, func(t *rapid.T) {
@@ -295,6 +300,7 @@ func forgeOne(t *rapid.T, b *auditv1.Bundle) string {
 
 // Each file is malformed but has a valid checksum.
 func TestCheckRejectsMalformedBundles(t *testing.T) {
+	soaktest.SkipShort(t)
 	w, id := audittest.Scene(t, "verified")
 	file := bundle(t, w, id, nil)
 	for name, change := range map[string]func(*auditv1.Bundle){

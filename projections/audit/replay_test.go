@@ -76,6 +76,7 @@ func TestReplayChecksHistoryInvariants(t *testing.T) {
 // are cancelled and requeued, in random order. The resulting log must be clean, however small
 // MaxOpen is.
 func TestRandomHistoriesReplay(outer *testing.T) {
+	outer.Parallel()
 	rapid.Check(outer, func(t *rapid.T) {
 		w := randomHistory(t, outer)
 		r := replay(t, w.Log, audit.Options{Blobs: w, MaxOpen: rapid.SampledFrom([]int{2, 1000}).Draw(t, "open")})
@@ -208,6 +209,7 @@ func indexOfType(t *testing.T, all []events.Record, name string, n int) int {
 
 // Each kind of tampering must be reported with the right kind, detail and record.
 func TestForgeries(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		// also returns the index of the record to be reported, or -1 for any
 		forge func(*testing.T, []events.Record) ([]events.Record, int)

@@ -32,6 +32,7 @@ func standard(name string, p *eventv1.JobPolicy) audit.Alternative {
 // For any history, the recorded policy reproduces the recorded verdicts slot for slot, however
 // small MaxOpen is.
 func TestWhatIfSamePolicyChangesNothing(outer *testing.T) {
+	outer.Parallel()
 	rapid.Check(outer, func(t *rapid.T) {
 		w := randomHistory(t, outer)
 		c := whatIf(t, w.Log, audit.WhatIfOptions{
@@ -50,6 +51,7 @@ func TestWhatIfSamePolicyChangesNothing(outer *testing.T) {
 
 // The comparison does not depend on Workers or MaxOpen.
 func TestWhatIfIsDeterministic(outer *testing.T) {
+	outer.Parallel()
 	rapid.Check(outer, func(t *rapid.T) {
 		w := randomHistory(t, outer)
 		o := audit.WhatIfOptions{MaxListed: 2, Alternatives: []audit.Alternative{

@@ -16,6 +16,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -220,7 +221,7 @@ func requireEqual(t *testing.T, seed uint64, what, a, b string) {
 // For any history and any checkpoint in it, resuming from the checkpoint gives the same state as
 // reading the whole log.
 func TestCheckpointEqualsReplay(t *testing.T) {
-	for range 10 {
+	for range soaktest.Size(2, 10, 10) {
 		seed := rand.Uint64()
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var o Options

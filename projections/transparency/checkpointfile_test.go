@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func keptAt(t testing.TB, size int64, at time.Time) Kept {
@@ -27,6 +28,8 @@ var epoch = time.Date(2026, 11, 22, 18, 0, 0, 0, time.UTC)
 
 // A torn final entry is ignored. Any other damage is an error.
 func TestTornCheckpoints(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	var b []byte
 	var want []Kept
 	for i := range 3 {
@@ -115,6 +118,8 @@ func TestPrune(t *testing.T) {
 
 // The checkpoints file stays bounded, and the pruned file still verifies.
 func TestManyCheckpoints(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newSliceLog(3 * pruneEvery)
 	m := newMemoryStorage()
 	tree, err := openManual(m, s)

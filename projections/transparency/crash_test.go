@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var errDisk = errors.New("injected disk failure")
@@ -144,6 +145,8 @@ func abandon(tree *Tree) {
 // The test crashes the tree repeatedly at random write steps. Each restart must resume without a
 // gap and keep the published checkpoints, and the final tree must match the log.
 func TestCrashes(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	want := new(referenceTree)
 	s := newSliceLog(2600)
 	for _, r := range s.records {
@@ -211,6 +214,8 @@ func TestCrashes(t *testing.T) {
 // If a signed record changes while the process is down, the tree must refuse to sign, whatever else
 // in its directory is damaged. It must also preserve the tiles that identify the record.
 func TestNeverSignsAFork(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newSliceLog(rapid.IntRange(1, 1500).Draw(rt, "records"))
 		n := len(s.records)
@@ -325,6 +330,8 @@ func TestForeignLogAndKey(t *testing.T) {
 
 // A damaged tile is rebuilt when it is needed, and is written back to storage.
 func TestDamagedTilesAreRepaired(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	const n = 256*256 + 300
 	s := newSliceLog(n)
 	for name, damage := range map[string]func(m *memoryStorage, name string){

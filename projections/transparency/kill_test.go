@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 const childDirEnv = "TRANSPARENCY_TEST_FOLDER"
@@ -55,6 +56,8 @@ func signUntilKilled(dir string) {
 // The test kills a signing process repeatedly. Every published checkpoint must survive, and the
 // tree must resume without a gap.
 func TestKill9(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := t.TempDir()
 	published := map[string]string{}
 	for round := range 4 {

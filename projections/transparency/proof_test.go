@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // referenceTree is a tree that stores all hashes, built by package tlog. Tests compare edge with
@@ -56,6 +57,8 @@ func leafOf(i int) tlog.Hash {
 
 // The test grows an edge and a reference tree together, and compares their roots and tiles.
 func TestEdgeMatchesReferenceTree(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	var e edge
 	f := new(referenceTree)
 	tiles := map[tlog.Tile][]byte{}

@@ -47,6 +47,7 @@ func serveOverESDB(t *testing.T, log events.Log) events.Log {
 // The same events produce the same root in memory, on disk and over the EventStoreDB protocol. This
 // includes JSON events, empty events and deleted streams.
 func TestRootIsIndependentOfStore(t *testing.T) {
+	t.Parallel()
 	onDisk, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: quiet})
 	if err != nil {
 		t.Fatal(err)

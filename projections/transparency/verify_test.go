@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // sliceLog is a log whose records a test can modify freely, like a careful attacker. Its positions
@@ -146,6 +147,7 @@ var changes = map[string]func(r *events.Record, intn func(int) int){
 // For a change to any field of any record, signed or not, Verify identifies the record and the
 // field.
 func TestVerifyLocatesChangedByte(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(1, 1200).Draw(rt, "records")
 		s := newSliceLog(n)
@@ -178,6 +180,7 @@ func keys(m map[string]func(*events.Record, func(int) int)) []string {
 
 // Verify identifies records that were removed, inserted, reordered or truncated.
 func TestVerifyLocatesStructuralChanges(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(2, 1200).Draw(rt, "records")
 		s := newSliceLog(n)
@@ -292,6 +295,8 @@ func TestRewrittenTree(t *testing.T) {
 
 // Verify distinguishes a damaged tree file from a changed log, and detects both when they coincide.
 func TestDamagedTiles(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	const n = 256*256 + 900
 	s := newSliceLog(n)
 	m := signedTree(t, s, 300, n-10)

@@ -75,6 +75,7 @@ func open(t testing.TB, dir string, log Log, o Options) *Tree {
 
 // The tree runs under a Runner, as in production, and its directory is verified afterwards.
 func TestThroughTheRunner(t *testing.T) {
+	t.Parallel()
 	log := memlog.New()
 	defer log.Close()
 	dir := t.TempDir()
@@ -118,6 +119,7 @@ func TestThroughTheRunner(t *testing.T) {
 
 // Close signs a final checkpoint, and the next Open resumes without rereading the log.
 func TestCleanStopSigns(t *testing.T) {
+	t.Parallel()
 	log := memlog.New()
 	defer log.Close()
 	dir := t.TempDir()
