@@ -151,6 +151,14 @@ func (a *allowances) moved(shards []int) {
 	a.ring()
 }
 
+// requestKey asks for the first draw key to be committed. It does not block.
+func (a *allowances) requestKey() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.wanted = true
+	a.ring()
+}
+
 // ring wakes the goroutine that reads and writes the entity.
 func (a *allowances) ring() {
 	select {
@@ -212,19 +220,14 @@ func (a *allowances) openDraws(ctx context.Context) error {
 	if err := a.commitKey(ctx, next, was.Openings); err != nil {
 		return err
 	}
-	_, err = query(ctx, a.host, func(d *dispatcher) bool {
-		d.matcher.UseKey(next, was.Openings+1)
-		return true
-	})
-	if err != nil {
-		return err
-	}
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	if a.opening == 0 {
 		a.book.Restore(was.Accounts)
 	}
 	a.key, a.opening, a.opened = next, was.Openings+1, time.Now()
+	a.mu.Unlock()
+	// This comes last because it resumes placements, whose verdicts need the key.
+	a.host.system.Root.Send(a.host.dispatch, &newDrawKey{next, was.Openings + 1})
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
@@ -136,5 +137,35 @@ func TestNothingIsRecordedWithoutAnAllowance(t *testing.T) {
 	f.close()
 	if got := eventTypes(t, f.log, events.Filter{Types: []string{"DrawsOpened", "AllowanceNoted", "RefereeRequested"}}); len(got) > 0 {
 		t.Errorf("recorded are %v", got)
+	}
+}
+
+// TestPlacementsWaitForTheDrawKey delays the append that commits to the key. The first job must wait for it, but for no
+// longer than maxKeyWait.
+func TestPlacementsWaitForTheDrawKey(t *testing.T) {
+	for _, c := range []struct {
+		delay       time.Duration
+		wantTasks   int    // delivered during the delay
+		wantOpening uint32 // of the placements; 0 means without a key
+	}{{maxKeyWait / 2, 0, 1}, {2 * maxKeyWait, 2, 0}} {
+		inBubble(t, actors.AllowanceType+"-", withAllowance, func(f *fixture, log *heldLog) {
+			log.hold()
+			f.addWorkers(2)
+			f.submitWithAllowance(1)
+			time.Sleep(c.delay)
+			if n := len(f.tasks()); n != c.wantTasks {
+				f.t.Errorf("%d tasks were delivered within %v, want %d", n, c.delay, c.wantTasks)
+			}
+			log.release()
+			time.Sleep(maxKeyWait / 4)
+			if n := len(f.tasks()); n != 2 {
+				f.t.Errorf("%d tasks were delivered after the key was committed, want 2", n)
+			}
+			forEachFact(f.t, log, func(_ events.Record, d *eventv1.AssignmentDispatched) {
+				if d.Opening != c.wantOpening {
+					f.t.Errorf("delay %v: a placement used key %d, want %d", c.delay, d.Opening, c.wantOpening)
+				}
+			})
+		})
 	}
 }

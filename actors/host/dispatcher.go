@@ -23,6 +23,8 @@ type dispatcher struct {
 	loading  map[string]*loadingJob // by job
 	loans    *loans                 // nil: there are no other processes
 	placeDue bool                   // there was news since it placed last
+	key      keyState
+	keyTimer *time.Timer // ends the wait while key is keyAwaited
 }
 
 // openJob is what slots of a job are told on dispatch.
@@ -82,9 +84,15 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	}
 	switch m := ctx.Message().(type) {
 	case actors.Seek:
+		d.requireKey(m.Policy)
 		d.seek(m)
 	case *recoveredJob:
+		d.requireKey(m.seek.Policy)
 		d.enqueueRecovered(m)
+	case *newDrawKey:
+		d.useKey(m)
+	case keyWaitExpired:
+		d.key = keySettled
 	case *evictionQuery:
 		m.jobs <- d.jobsToEvict(time.Now())
 		return
@@ -149,6 +157,9 @@ func (d *dispatcher) placeSoon() {
 }
 
 func (d *dispatcher) place() {
+	if d.key == keyAwaited {
+		return
+	}
 	h := d.host
 	for {
 		placements := d.matcher.Match(h.head.Load(), h.monotonicUs(), matchBatch)
