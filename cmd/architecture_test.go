@@ -234,7 +234,7 @@ func TestDecisionPackagesArePure(t *testing.T) {
 // race.
 func TestBannedCalls(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.dir != "actors/host" {
+		if !under(s.dir, []string{"actors/host"}) {
 			continue
 		}
 		ast.Inspect(s.ast, func(n ast.Node) bool {

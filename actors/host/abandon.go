@@ -33,7 +33,7 @@ func (h *Host) runAbandonTimer() {
 		select {
 		case <-tick.C:
 			timeout := policy.NoWorkerTimeout(h.cfg.Policy())
-			h.system.Root.Send(h.dispatch, &abandonCheck{timeout})
+			h.toDispatcher(&abandonCheck{timeout})
 			tick.Reset(abandonInterval(timeout))
 		case <-h.ctx.Done():
 			return
@@ -55,7 +55,7 @@ func (d *dispatcher) abandon(timeout time.Duration) {
 	if d.host.mode.clustered() {
 		slots = slices.DeleteFunc(slots, d.loans.mayElsewhere)
 	}
-	for _, slot := range slots[:min(len(slots), abandonBatch, h.referees.room())] {
+	for _, slot := range slots[:min(len(slots), abandonBatch, h.checks.Referees.Capacity())] {
 		d.matcher.Abandon(slot)
 		h.abandon(slot)
 	}

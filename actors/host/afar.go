@@ -239,7 +239,7 @@ func (a *afar) peers(members []string) {
 	for _, t := range lost {
 		a.startSearch(t)
 	}
-	a.host.system.Root.Send(a.host.dispatch, &membersChanged{slices.Clone(members)})
+	a.host.toDispatcher(&membersChanged{slices.Clone(members)})
 }
 
 // has reports whether a process is a member.

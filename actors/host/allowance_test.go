@@ -59,7 +59,7 @@ func TestAllowanceHoldsWhenAllWorkersCollude(t *testing.T) {
 			}
 		}
 		f.close()
-		state, _, err := f.host.Inspect(t.Context(), f.host.allowed.address())
+		state, _, err := f.host.Inspect(t.Context(), f.host.checks.Allowances.Address())
 		if err != nil {
 			t.Fatal(err)
 		}

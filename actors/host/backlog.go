@@ -113,7 +113,7 @@ func (h *Host) runBacklogEviction() {
 			return
 		}
 		jobs := make(chan []string, 1)
-		h.system.Root.Send(h.dispatch, &evictionQuery{jobs})
+		h.toDispatcher(&evictionQuery{jobs})
 		select {
 		case ids := <-jobs:
 			for _, id := range ids {

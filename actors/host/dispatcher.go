@@ -57,6 +57,9 @@ type (
 // matchBatch bounds the placements made per message, so that a long queue cannot hold up the mailbox.
 const matchBatch = 64
 
+// toDispatcher sends a message to the dispatcher's actor. It does not block.
+func (h *Host) toDispatcher(message any) { h.system.Root.Send(h.dispatch, message) }
+
 func (h *Host) spawnDispatcher() *actor.PID {
 	d := &dispatcher{host: h, matcher: dispatch.New(h.cfg.Dispatch), jobs: map[string]*openJob{}, loading: map[string]*loadingJob{}}
 	if h.mode.clustered() {
@@ -152,7 +155,7 @@ func (d *dispatcher) placeSoon() {
 		d.place()
 	case !d.placeDue:
 		d.placeDue = true
-		d.host.system.Root.Send(d.host.dispatch, placeNow{})
+		d.host.toDispatcher(placeNow{})
 	}
 }
 
@@ -198,7 +201,7 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 		job:  job.context,
 		onReply: func(_ any, err error) {
 			if err != nil {
-				h.system.Root.Send(h.dispatch, &dispatchFailed{p.Job, holder})
+				h.toDispatcher(&dispatchFailed{p.Job, holder})
 			}
 		},
 	}
@@ -224,20 +227,20 @@ func (d *dispatcher) handleFailure(m *dispatchFailed) {
 }
 
 // WorkerReady tells the dispatcher of an admitted, connected worker, or of a change in one.
-func (h *Host) WorkerReady(w dispatch.Worker) { h.system.Root.Send(h.dispatch, &workerReady{w}) }
+func (h *Host) WorkerReady(w dispatch.Worker) { h.toDispatcher(&workerReady{w}) }
 
 // WorkerCredits sets how many tasks a worker is willing to hold at once.
 func (h *Host) WorkerCredits(key []byte, n uint32) {
-	h.system.Root.Send(h.dispatch, &workerCredits{key, n})
+	h.toDispatcher(&workerCredits{key, n})
 }
 
 // WorkerDrain stops, or takes up again, dispatching to a worker; what it holds it may finish.
 func (h *Host) WorkerDrain(key []byte, on bool) {
-	h.system.Root.Send(h.dispatch, &workerDrain{key, on})
+	h.toDispatcher(&workerDrain{key, on})
 }
 
 // WorkerGone tells the dispatcher that a worker's session ended. Its slots are stripped by whoever held the session.
-func (h *Host) WorkerGone(key []byte) { h.system.Root.Send(h.dispatch, &workerGone{key}) }
+func (h *Host) WorkerGone(key []byte) { h.toDispatcher(&workerGone{key}) }
 
 // Explain says why a job's slots wait, in words.
 func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
@@ -251,7 +254,7 @@ func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
 // query runs ask on the dispatcher's actor.
 func query[T any](ctx context.Context, h *Host, ask func(*dispatcher) T) (T, error) {
 	ch := make(chan T, 1)
-	h.system.Root.Send(h.dispatch, &dispatchQuery{func(d *dispatcher) { ch <- ask(d) }})
+	h.toDispatcher(&dispatchQuery{func(d *dispatcher) { ch <- ask(d) }})
 	var zero T
 	select {
 	case v := <-ch:

@@ -47,10 +47,10 @@ func (d *dispatcher) requireKey(p *eventv1.JobPolicy) {
 	d.key = keyAwaited
 	d.keyTimer = time.AfterFunc(maxKeyWait, func() {
 		if h.ctx.Err() == nil {
-			h.system.Root.Send(h.dispatch, keyWaitExpired{})
+			h.toDispatcher(keyWaitExpired{})
 		}
 	})
-	h.allowed.requestKey()
+	h.checks.Allowances.RequestKey()
 }
 
 // useKey seeds all further placements with the key, and resumes them.

@@ -23,7 +23,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 		case actors.Tell:
 			req := &request{to: x.To, id: cause.Effect(i), cmd: x.Command, kind: kindInternal, job: e.contextFor(x.To)}
 			if job != nil && opensSlot(x) {
-				req.onReply = func(any, error) { h.system.Root.Send(h.dispatch, &slotReported{job}) }
+				req.onReply = func(any, error) { h.toDispatcher(&slotReported{job}) }
 			}
 			h.route(req)
 		case actors.Arm:
@@ -35,9 +35,9 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 		case actors.Disarm:
 			e.parent.deadlines.disarm(e)
 		case actors.Seek, actors.Hold, actors.Forget:
-			h.system.Root.Send(h.dispatch, x)
+			h.toDispatcher(x)
 		case actors.Release:
-			h.system.Root.Send(h.dispatch, effect)
+			h.toDispatcher(effect)
 			if h.mode.clustered() {
 				h.afar.over(x)
 			}
@@ -73,8 +73,7 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 				h.cfg.Courier.Recall(x.Worker, x.Token, x.Reason)
 			}
 		case actors.Referee:
-			h.allowed.reserve(x)
-			h.referees.ask(x)
+			h.checks.Referees.Request(x)
 		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage:
 			h.chunks.add(x)
 		}

@@ -303,7 +303,7 @@ func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, e
 // without reading it. Only an append can confirm that guess, so a decision without facts is made again on the real state.
 func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, error) {
 	for range maxConflicts {
-		e.parent.host.allowed.draw(e.entity, req.cmd)
+		e.parent.host.checks.Allowances.Draw(e.entity, req.cmd)
 		d, refusal := e.entity.Decide(actors.Rules, req.cmd)
 		if refusal != nil || len(d.Facts) == 0 {
 			if !guessed {
@@ -476,7 +476,7 @@ func (e *entityActor) completeWritten(req *request, d actors.Decision) {
 func (e *entityActor) react(req *request, d actors.Decision, commit *postCommit) {
 	h := e.parent.host
 	h.counters.events.Add(int64(len(d.Facts)))
-	h.allowed.see(e.entity, d.Facts)
+	h.checks.Allowances.Appended(e.entity, d.Facts)
 	h.scans.noteAppend(e.addr)
 	commit.effects = e.runInternalEffects(req.id, e.entity.React(d.Facts), false)
 }

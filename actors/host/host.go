@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -35,12 +36,6 @@ type Courier interface {
 	Deliver(t actors.Task, restored bool)
 	// Recall tells a worker to drop an attempt.
 	Recall(worker []byte, token uint64, reason string)
-}
-
-// Referee runs a chunk in the orchestrator's own sandbox. It returns when ctx ends. A check of what votes have decided
-// does not wait for processor time, and leaves some for disputes: the job asks again.
-type Referee interface {
-	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
 }
 
 // Blobs is the content that effects read and write.
@@ -143,11 +138,8 @@ type Host struct {
 	dispatch    *actor.PID
 	settlements *settlementBatcher
 	workCounts  *workCountBatcher
-	referees    *referees
+	checks      *checks.Checks
 	chunks      *chunkRunner
-	allowed     *allowances
-	lookBack    *lookBack
-	ringers     *ringers // nil: none are wanted
 	scans       recoveryScans
 
 	mode        mode
@@ -203,13 +195,8 @@ func New(cfg Config) (*Host, error) {
 	h.health = newHealth(h)
 	h.settlements = newSettlementBatcher(h, cfg.FlushEvery)
 	h.workCounts = newWorkCountBatcher(h, cfg.CountEvery)
-	h.referees = newReferees(h, cfg.RefereeQueue)
+	h.checks = newChecks(h)
 	h.chunks = newChunkRunner(h)
-	h.allowed = newAllowances(h)
-	h.lookBack = newLookBack(h)
-	if len(cfg.RingerKey) > 0 {
-		h.ringers = newRingers(h, cfg.RingerKey)
-	}
 	h.pool = crew.New(idleGoroutines)
 	h.runMailbox = h.runOnOwnGoroutine
 	if !h.mode.waitsForSync() {
@@ -247,16 +234,10 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	}
 	h.wg.Go(h.health.watchForPauses)
 	h.wg.Go(h.runIdleEviction)
-	for range h.cfg.RefereeRuns {
-		h.wg.Go(h.referees.run)
-	}
 	h.wg.Go(h.runAbandonTimer)
 	h.wg.Go(h.runBacklogEviction)
-	h.wg.Go(h.allowed.run)
-	h.wg.Go(h.lookBack.run)
-	if h.ringers != nil {
-		h.wg.Go(h.ringers.run)
-	}
+	h.Observe(h.checks.Allowances.Observe)
+	h.wg.Go(func() { h.checks.Run(h.ctx) })
 	if h.mode.clustered() { // the others say what is this process's
 		h.wg.Go(h.placer.run)
 		h.wg.Go(h.runClusterTimers)
@@ -271,7 +252,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 func (h *Host) Close(ctx context.Context) error {
 	h.settlements.flush()
 	h.workCounts.flush()
-	if err := h.allowed.note(ctx, true); err != nil {
+	if err := h.checks.Allowances.Flush(ctx); err != nil {
 		h.cfg.Logger.Warn("allowance was not recorded", "error", err)
 	}
 	if h.health.close() {
@@ -424,9 +405,7 @@ func (h *Host) editObservers(edit func([]*observer) []*observer) {
 
 // notify tells of facts that this process has written.
 func (h *Host) notify(to actors.Address, facts []events.Fact) {
-	if h.ringers != nil {
-		h.ringers.see(to, facts)
-	}
+	h.checks.Ringers.Committed(to, facts)
 	h.notifyObservers(to, facts)
 }
 

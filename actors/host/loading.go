@@ -36,7 +36,7 @@ func (e *entityActor) announceLoading(effects []actors.Effect) *loadingJob {
 	if o.pending == 0 {
 		return nil
 	}
-	e.parent.host.system.Root.Send(e.parent.host.dispatch, o)
+	e.parent.host.toDispatcher(o)
 	return o
 }
 

@@ -2,8 +2,11 @@ package host
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
 )
 
 // errMoved refuses what only the process that had the shard could mean.
@@ -129,7 +132,7 @@ func (h *Host) runClusterTimers() {
 	for {
 		select {
 		case <-lend.C:
-			h.system.Root.Send(h.dispatch, &lendingTick{})
+			h.toDispatcher(&lendingTick{})
 		case <-resend.C:
 			h.abroad.resendStale()
 		case <-h.ctx.Done():
@@ -140,7 +143,7 @@ func (h *Host) runClusterTimers() {
 
 // lostShards discards what this process keeps in memory about shards that it no longer owns.
 func (h *Host) lostShards(shards []int) {
-	h.allowed.moved(shards)
-	h.system.Root.Send(h.dispatch, &shardsLost{shards})
+	h.checks.Allowances.ReleaseJobs(func(job string) bool { return slices.Contains(shards, h.shardOf(actors.JobAddress(job)).index) })
+	h.toDispatcher(&shardsLost{shards})
 	h.afar.dropShards(shards)
 }

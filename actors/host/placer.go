@@ -206,10 +206,10 @@ func (p *placer) takeOver(v View) {
 		h.graceEnd.Store(&until)
 	}
 	for _, s := range taken {
-		h.system.Root.Send(h.dispatch, shardTaken(s.index))
+		h.toDispatcher(shardTaken(s.index))
 		s.activate()
 	}
-	h.allowed.ring() // its part of the allowance has grown
+	h.checks.Allowances.Refresh() // its part of the allowance has grown
 	for _, s := range taken {
 		h.abroad.home(s.index)
 		h.moves.add(s.index, v.Before[s.index])

@@ -209,7 +209,7 @@ func (s *recoveryScan) enqueue(entity actors.Entity, id string, hasFacts func(ac
 		return false
 	}
 	// With both locks held: the dispatcher hears later of what happens to the job, or to the shard.
-	s.host.system.Root.Send(s.host.dispatch, &recoveredJob{seek, s.enqueued})
+	s.host.toDispatcher(&recoveredJob{seek, s.enqueued})
 	return true
 }
 

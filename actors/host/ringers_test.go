@@ -198,7 +198,7 @@ func TestRingerIsIssuedOnce(t *testing.T) {
 		}
 		for _, id := range []string{derived, sorted} {
 			for range 3 {
-				if err := f.host.ringers.issue(t.Context(), id); err != nil {
+				if err := f.host.checks.Ringers.Issue(t.Context(), id); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -213,7 +213,7 @@ func TestRingerIsIssuedOnce(t *testing.T) {
 		if n := len(ringerJobs(t, f.log)); n != 2 {
 			t.Errorf("%d ringers for 2 jobs", n)
 		}
-		if n := len(f.host.ringers.open); n != 0 {
+		if _, _, n := f.host.checks.Ringers.Counts(); n != 0 {
 			t.Errorf("%d ringers are thought to be open", n)
 		}
 		f.closeInBubble()
@@ -261,23 +261,24 @@ func TestOpenRingersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
 		f.host.Start(t.Context(), Open{})
-		r := f.host.ringers
+		r := f.host.checks.Ringers
 		first, cmd := submission(0)
 		if _, err := f.host.Do(t.Context(), actors.JobAddress(first), cmd); err != nil {
 			t.Fatal(err)
 		}
 		for i := range ringer.MaxOpen {
 			id, _ := submission(i)
-			if !r.admit(id) {
+			if !r.Admit(id) {
 				t.Fatalf("ringer %d is refused", i)
 			}
 		}
-		if r.admit("one more") {
+		if r.Admit("one more") {
 			t.Error("one too many is admitted")
 		}
 		time.Sleep(ringer.Life)
-		if !r.admit("one more") || len(r.open) != ringer.MaxOpen {
-			t.Errorf("the oldest makes no room: %d open", len(r.open))
+		admitted := r.Admit("one more")
+		if _, _, open := r.Counts(); !admitted || open != ringer.MaxOpen {
+			t.Errorf("the oldest makes no room: %d open", open)
 		}
 		<-f.decided
 		if s := f.state(first); s.Phase != job.Cancelled {

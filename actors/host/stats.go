@@ -15,8 +15,6 @@ type counters struct {
 	panics         atomic.Int64
 	dispatchFailed atomic.Int64
 	abandoned      atomic.Int64
-	ringers        atomic.Int64
-	ringersSkipped atomic.Int64
 	recovering     atomic.Int64
 	taking         atomic.Int64 // rounds of taking shards that are under way
 	fenced         atomic.Int64
@@ -54,7 +52,7 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	c := &h.counters
 	s.Events, s.Conflicts, s.Panics = c.events.Load(), c.conflicts.Load(), c.panics.Load()
 	s.DispatchFailed, s.Abandoned = c.dispatchFailed.Load(), c.abandoned.Load()
-	s.Ringers, s.RingersSkipped = c.ringers.Load(), c.ringersSkipped.Load()
+	s.Ringers, s.RingersSkipped, _ = h.checks.Ringers.Counts()
 	s.Recovering, s.Fenced, s.Taking, s.LogAway = c.recovering.Load(), c.fenced.Load(), c.taking.Load() > 0, h.health.inOutage()
 	if h.mode.clustered() {
 		s.Tracked += h.abroad.pending() + h.afar.pending()

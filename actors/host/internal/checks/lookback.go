@@ -1,6 +1,8 @@
-package host
+package checks
 
 import (
+	"context"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -8,7 +10,8 @@ import (
 
 // lookBack has the latest verdicts checked again that a caught worker agreed to.
 type lookBack struct {
-	host  *Host
+	cfg   *Config
+	host  Host
 	queue chan caughtWorker
 }
 
@@ -18,11 +21,13 @@ type caughtWorker struct {
 	job    string
 }
 
-func newLookBack(h *Host) *lookBack { return &lookBack{host: h, queue: make(chan caughtWorker, 1024)} }
+func newLookBack(cfg *Config, host Host) *lookBack {
+	return &lookBack{cfg: cfg, host: host, queue: make(chan caughtWorker, 1024)}
+}
 
 // add never blocks. When very many are caught at once, some are left to their next lie.
 func (l *lookBack) add(c caughtWorker) {
-	if l.host.cfg.Agreed == nil {
+	if l.cfg.Agreed == nil {
 		return
 	}
 	select {
@@ -31,29 +36,28 @@ func (l *lookBack) add(c caughtWorker) {
 	}
 }
 
-func (l *lookBack) run() {
+func (l *lookBack) run(ctx context.Context) {
 	for {
 		select {
 		case c := <-l.queue:
-			l.reviewVerdicts(c)
-		case <-l.host.ctx.Done():
+			l.reviewVerdicts(ctx, c)
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (l *lookBack) reviewVerdicts(c caughtWorker) {
-	h := l.host
-	jobs, err := h.cfg.Agreed(h.ctx, c.worker, allowance.LookBack(h.cfg.Policy().GetAllowance()))
+func (l *lookBack) reviewVerdicts(ctx context.Context, c caughtWorker) {
+	jobs, err := l.cfg.Agreed(ctx, c.worker, allowance.LookBack(l.cfg.Policy().GetAllowance()))
 	if err != nil {
-		if h.ctx.Err() == nil {
-			h.cfg.Logger.Warn("a caught worker's earlier verdicts are not looked at again", "job", c.job, "error", err)
+		if ctx.Err() == nil {
+			l.cfg.Logger.Warn("a caught worker's earlier verdicts are not looked at again", "job", c.job, "error", err)
 		}
 		return
 	}
 	for _, id := range jobs {
 		if id != c.job {
-			h.Tell(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Lie: c.job}}}, nil)
+			l.host.Tell(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Lie: c.job}}}, nil)
 		}
 	}
 }

@@ -1,7 +1,8 @@
-package host
+package checks
 
 import (
 	"context"
+	"sync"
 
 	"github.com/shardy-network/orchestrator/actors"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -9,8 +10,12 @@ import (
 
 // referees has chunks run, disputed ones first and verdicts that stand last. A full queue answers "no budget": for a dispute a dead
 // letter beats a verdict that never comes, and a drawn check is asked for again.
-type referees struct {
-	host     *Host
+type Referees struct {
+	cfg        *Config
+	host       Host
+	allowances *Allowances
+	wg         sync.WaitGroup // the goroutines that run starts, directly or through refute
+
 	disputes chan actors.Referee
 	checks   chan actors.Referee
 	reviews  chan actors.Referee // of verdicts that stand
@@ -22,30 +27,34 @@ const (
 	maxConcurrentRefutes = 8
 )
 
-// Refuter is what a Referee may be besides: who can compute a part of a chunk, and so tell wrong results from those that may be
-// right. Nil: the chunk has to be run as a whole. It MUST return soon after ctx has ended, and may be called several times at once.
+// Referee is host.Referee, which documents it.
+type Referee interface {
+	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
+}
+
+// Refuter is host.Refuter, an optional interface of a Referee.
 type Refuter interface {
 	Refute(ctx context.Context, spec *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee
 }
 
-// Spotter is what a Referee may be besides: who can compute parts of a chunk that a seed draws, and hold them against the accepted
-// result.
+// Spotter is host.Spotter, an optional interface of a Referee.
 type Spotter interface {
-	// HasSpots tells whether a job's module has such parts.
 	HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool
-	// Spot answers PART_RIGHT, REFUTED with the candidate's slots, or why it did not look. It never waits for processor time.
 	Spot(ctx context.Context, spec *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee
 }
 
-func newReferees(h *Host, limit int) *referees {
-	return &referees{
-		host: h, disputes: make(chan actors.Referee, limit), checks: make(chan actors.Referee, checkQueueSize),
+func newReferees(cfg *Config, host Host, allowances *Allowances) *Referees {
+	return &Referees{
+		cfg: cfg, host: host, allowances: allowances,
+		disputes: make(chan actors.Referee, cfg.RefereeQueue), checks: make(chan actors.Referee, checkQueueSize),
 		reviews: make(chan actors.Referee, checkQueueSize), refuting: make(chan struct{}, maxConcurrentRefutes),
 	}
 }
 
-func (r *referees) ask(x actors.Referee) {
-	if r.host.cfg.Referee == nil {
+// Request queues a request for the referee. If it is a drawn check, its price is reserved in the allowance.
+func (r *Referees) Request(x actors.Referee) {
+	r.allowances.reserve(x)
+	if r.cfg.Referee == nil {
 		r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "this orchestrator has no referee"})
 		return
 	}
@@ -64,19 +73,30 @@ func (r *referees) ask(x actors.Referee) {
 }
 
 // room is how many more requests the queue takes.
-func (r *referees) room() int { return cap(r.disputes) - len(r.disputes) }
+func (r *Referees) Capacity() int { return cap(r.disputes) - len(r.disputes) }
 
-func (r *referees) run() {
+func (r *Referees) run(ctx context.Context) {
+	for range r.cfg.RefereeRuns {
+		r.wg.Go(func() { r.work(ctx) })
+	}
+	r.wg.Wait()
+}
+
+func (r *Referees) work(ctx context.Context) {
 	for {
-		x, ok := r.next()
+		x, ok := r.next(ctx)
 		if !ok {
 			return
 		}
-		if !r.host.allowed.stillWanted(&x) || r.refute(x) {
+		if balance, wanted := r.allowances.stillWanted(&x); !wanted {
+			r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED, Balance: balance})
 			continue
 		}
-		verdict := r.decide(&x)
-		if r.host.ctx.Err() != nil {
+		if r.refute(ctx, x) {
+			continue
+		}
+		verdict := r.decide(ctx, &x)
+		if ctx.Err() != nil {
 			return // the job asks again when it is reopened
 		}
 		r.record(x.Job, verdict)
@@ -85,8 +105,8 @@ func (r *referees) run() {
 
 // refute has parts of a disputed chunk looked at, beside the runs of others: it may wait for workers. If that decides nothing, the
 // request comes back for a run of the whole. It returns false if there is nothing to be refuted, or too much at once.
-func (r *referees) refute(x actors.Referee) bool {
-	refuter, ok := r.host.cfg.Referee.(Refuter)
+func (r *Referees) refute(ctx context.Context, x actors.Referee) bool {
+	refuter, ok := r.cfg.Referee.(Refuter)
 	if !ok || len(x.Candidates) < 2 {
 		return false
 	}
@@ -95,10 +115,10 @@ func (r *referees) refute(x actors.Referee) bool {
 	default:
 		return false
 	}
-	r.host.wg.Go(func() {
+	r.wg.Go(func() {
 		defer func() { <-r.refuting }()
-		verdict := refuter.Refute(r.host.ctx, x.Spec, x.Candidates)
-		if r.host.ctx.Err() != nil {
+		verdict := refuter.Refute(ctx, x.Spec, x.Candidates)
+		if ctx.Err() != nil {
 			return
 		}
 		if verdict != nil {
@@ -108,24 +128,24 @@ func (r *referees) refute(x actors.Referee) bool {
 		x.Candidates = nil
 		select {
 		case r.disputes <- x:
-		case <-r.host.ctx.Done():
+		case <-ctx.Done():
 		}
 	})
 	return true
 }
 
-func (r *referees) decide(x *actors.Referee) *eventv1.RecordReferee {
+func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.RecordReferee {
 	if len(x.Spots) > 0 {
-		spotter, ok := r.host.cfg.Referee.(Spotter)
+		spotter, ok := r.cfg.Referee.(Spotter)
 		if !ok || len(x.Candidates) != 1 {
 			return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "this orchestrator computes no parts"}
 		}
-		return spotter.Spot(r.host.ctx, x.Spec, x.Candidates[0], x.Spots)
+		return spotter.Spot(ctx, x.Spec, x.Candidates[0], x.Spots)
 	}
-	return r.host.cfg.Referee.Run(r.host.ctx, x.Spec, x.Check != nil || x.Again)
+	return r.cfg.Referee.Run(ctx, x.Spec, x.Check != nil || x.Again)
 }
 
-func (r *referees) next() (x actors.Referee, ok bool) {
+func (r *Referees) next(ctx context.Context) (x actors.Referee, ok bool) {
 	for _, queue := range []chan actors.Referee{r.disputes, r.checks} {
 		select {
 		case x = <-queue:
@@ -140,11 +160,11 @@ func (r *referees) next() (x actors.Referee, ok bool) {
 		return x, true
 	case x = <-r.reviews:
 		return x, true
-	case <-r.host.ctx.Done():
+	case <-ctx.Done():
 		return x, false
 	}
 }
 
-func (r *referees) record(job string, verdict *eventv1.RecordReferee) {
+func (r *Referees) record(job string, verdict *eventv1.RecordReferee) {
 	r.host.Tell(actors.JobAddress(job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, nil)
 }

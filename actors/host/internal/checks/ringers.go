@@ -1,8 +1,9 @@
-package host
+package checks
 
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -14,10 +15,14 @@ import (
 
 // ringers submits the ringers that their room chooses. A chosen job whose ringer was not submitted when the process
 // ended gets none.
-type ringers struct {
-	host  *Host
-	key   *ringer.Key
-	queue chan string // jobs that were chosen; what does not fit has no ringer
+type Ringers struct {
+	cfg      *Config
+	host     Host
+	referees *Referees
+	key      *ringer.Key // nil if Config.RingerKey is empty, which disables ringers
+	queue    chan string // jobs that were chosen; what does not fit has no ringer
+
+	issued, skipped atomic.Int64
 
 	mu   sync.Mutex
 	open ringer.Open
@@ -25,13 +30,24 @@ type ringers struct {
 
 const ringerQueueSize = 1024
 
-func newRingers(h *Host, key []byte) *ringers {
-	return &ringers{host: h, key: ringer.NewKey(key), queue: make(chan string, ringerQueueSize)}
+func newRingers(cfg *Config, host Host, referees *Referees) *Ringers {
+	r := &Ringers{cfg: cfg, host: host, referees: referees}
+	if len(cfg.RingerKey) > 0 {
+		r.key, r.queue = ringer.NewKey(cfg.RingerKey), make(chan string, ringerQueueSize)
+	}
+	return r
+}
+
+// Counts returns how many ringers have been issued, how many chosen jobs got none, and how many ringers are open.
+func (r *Ringers) Counts() (issued, skipped int64, open int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.issued.Load(), r.skipped.Load(), len(r.open)
 }
 
 // see takes note of verdicts. It runs on the goroutines of all jobs, and decides most of them by one look.
-func (r *ringers) see(to actors.Address, facts []events.Fact) {
-	if to.Room != actors.JobType || len(facts) == 0 {
+func (r *Ringers) Committed(to actors.Address, facts []events.Fact) {
+	if r.key == nil || to.Room != actors.JobType || len(facts) == 0 {
 		return
 	}
 	switch f := facts[len(facts)-1].(type) {
@@ -40,13 +56,13 @@ func (r *ringers) see(to actors.Address, facts []events.Fact) {
 		case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
 			r.markClosed(to.ID)
 		case eventv1.VerdictBasis_VERDICT_BASIS_QUORUM:
-			if !r.key.Chooses(to.ID, r.host.cfg.Policy().GetRingerPerMillion()) {
+			if !r.key.Chooses(to.ID, r.cfg.Policy().GetRingerPerMillion()) {
 				return
 			}
 			select {
 			case r.queue <- to.ID:
 			default:
-				r.host.counters.ringersSkipped.Add(1)
+				r.skipped.Add(1)
 			}
 		}
 	case *eventv1.JobDeadLettered, *eventv1.JobCancelled:
@@ -54,14 +70,14 @@ func (r *ringers) see(to actors.Address, facts []events.Fact) {
 	}
 }
 
-func (r *ringers) run() {
+func (r *Ringers) run(ctx context.Context) {
 	for {
 		select {
 		case id := <-r.queue:
-			if err := r.issue(r.host.ctx, id); err != nil && r.host.ctx.Err() == nil {
-				r.host.cfg.Logger.Warn("ringer was not issued", "original", id, "error", err)
+			if err := r.Issue(ctx, id); err != nil && ctx.Err() == nil {
+				r.cfg.Logger.Warn("ringer was not issued", "original", id, "error", err)
 			}
-		case <-r.host.ctx.Done():
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -69,7 +85,7 @@ func (r *ringers) run() {
 
 // issue submits the ringer of a verified job, unless nobody is there whom it could test. Issuing it twice submits it
 // once.
-func (r *ringers) issue(ctx context.Context, original string) error {
+func (r *Ringers) Issue(ctx context.Context, original string) error {
 	state, _, err := r.host.Inspect(ctx, actors.JobAddress(original))
 	if err != nil {
 		return err
@@ -78,20 +94,20 @@ func (r *ringers) issue(ctx context.Context, original string) error {
 	if !ok || !ringer.Fits(&s) {
 		return nil
 	}
-	r.host.referees.requestSpotCheck(ctx, &s)
-	chosen, err := r.key.Of(&s, r.host.cfg.Policy())
+	r.referees.requestSpotCheck(ctx, &s)
+	chosen, err := r.key.Of(&s, r.cfg.Policy())
 	if err != nil {
 		return err
 	}
-	eligible, err := query(ctx, r.host, func(d *dispatcher) bool { return d.matcher.Anyone(chosen.Submit.Spec, chosen.Barred) })
+	eligible, err := r.host.HasEligibleWorker(ctx, chosen.Submit.Spec, chosen.Barred)
 	if err != nil {
 		return err
 	}
-	if !eligible || !r.admit(chosen.ID) {
-		r.host.counters.ringersSkipped.Add(1)
+	if !eligible || !r.Admit(chosen.ID) {
+		r.skipped.Add(1)
 		return nil
 	}
-	reply, err := r.host.perform(ctx, actors.JobAddress(chosen.ID), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: chosen.Submit}})
+	reply, err := r.host.Perform(ctx, actors.JobAddress(chosen.ID), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: chosen.Submit}})
 	if err != nil {
 		r.markClosed(chosen.ID)
 		return err
@@ -100,12 +116,12 @@ func (r *ringers) issue(ctx context.Context, original string) error {
 		r.markClosed(chosen.ID) // it may have been decided long ago
 		return nil
 	}
-	r.host.counters.ringers.Add(1)
+	r.issued.Add(1)
 	return nil
 }
 
 // admit takes a ringer among the open ones, and cancels the one that makes room for it.
-func (r *ringers) admit(id string) bool {
+func (r *Ringers) Admit(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	cancel, ok := r.open.Admit(id, time.Now())
@@ -118,7 +134,7 @@ func (r *ringers) admit(id string) bool {
 }
 
 // closed forgets a ringer that is decided.
-func (r *ringers) markClosed(id string) {
+func (r *Ringers) markClosed(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.open.Close(id)

@@ -1,9 +1,8 @@
-package host
+package checks
 
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,12 +16,14 @@ import (
 // allowances keeps this process's accounts of wrong results, and makes its draws. What it has to remember is an entity of
 // its own, which is written when a lie was found and when an account has grown by much: a process that dies finds no
 // more than it had. Until the entity is read every verdict is checked.
-type allowances struct {
-	host *Host
+type Allowances struct {
+	cfg  *Config
+	host Host
 	id   string // of the entity
 	wake chan struct{}
 
 	standings *standings
+	lookBack  *lookBack
 
 	mu      sync.Mutex
 	book    *allowance.Book // guarded by mu, like all below
@@ -37,8 +38,8 @@ const (
 	keyLifetime  = 24 * time.Hour // then its draws can be made again by everybody
 )
 
-func newAllowances(h *Host) *allowances {
-	a := &allowances{host: h, id: h.cfg.Node, wake: make(chan struct{}, 1), standings: newStandings(h.cfg.Log)}
+func newAllowances(cfg *Config, host Host, l *lookBack) *Allowances {
+	a := &Allowances{cfg: cfg, host: host, id: cfg.Node, lookBack: l, wake: make(chan struct{}, 1), standings: newStandings(cfg.Log)}
 	if a.id == "" {
 		a.id = "node"
 	}
@@ -46,29 +47,25 @@ func newAllowances(h *Host) *allowances {
 	return a
 }
 
-func (a *allowances) address() actors.Address {
+// Address returns the address of this process's allowance entity.
+func (a *Allowances) Address() actors.Address {
 	return actors.Address{Room: actors.AllowanceType, ID: a.id}
 }
 
 // full is an account that nobody has used.
-func (a *allowances) fullAccounts(of allowance.Name) allowance.Accounts { return a.accountSizes()(of) }
+func (a *Allowances) fullAccounts(of allowance.Name) allowance.Accounts { return a.accountSizes()(of) }
 
 // sizes tells how large accounts are now. Processes that share the work share the promise like the shards.
-func (a *allowances) accountSizes() func(allowance.Name) allowance.Accounts {
-	mine := 0
-	for _, s := range a.host.shards {
-		if s.isOwned() {
-			mine++
-		}
-	}
-	p := a.host.cfg.Policy().GetAllowance()
+func (a *Allowances) accountSizes() func(allowance.Name) allowance.Accounts {
+	owned, total := a.host.OwnedShards()
+	p := a.cfg.Policy().GetAllowance()
 	return func(of allowance.Name) allowance.Accounts {
-		return allowance.Promise(of.MaxWrong, p, mine, len(a.host.shards))
+		return allowance.Promise(of.MaxWrong, p, owned, total)
 	}
 }
 
 // draw adds to a command what its job's decision needs, if it closes a wave of a job with an allowance.
-func (a *allowances) draw(entity actors.Entity, cmd *eventv1.Command) {
+func (a *Allowances) Draw(entity actors.Entity, cmd *eventv1.Command) {
 	if !job.SetDraw(cmd, nil) {
 		return
 	}
@@ -84,17 +81,17 @@ func (a *allowances) draw(entity actors.Entity, cmd *eventv1.Command) {
 	defer a.mu.Unlock()
 	if a.opening == 0 {
 		a.wanted = true
-		a.ring()
+		a.Refresh()
 		return
 	}
 	job.SetDraw(cmd, s.Draw(closing, &job.Sampler{
-		Book: a.book, Key: a.key, Opening: a.opening, Caution: allowance.Caution(a.host.cfg.Policy().GetAllowance()), Known: a.standings.isKnown,
-		Pairs: a.host.cfg.Paid,
+		Book: a.book, Key: a.key, Opening: a.opening, Caution: allowance.Caution(a.cfg.Policy().GetAllowance()), Known: a.standings.isKnown,
+		Pairs: a.cfg.Paid,
 	}))
 }
 
 // hold takes the price of a check that is about to run.
-func (a *allowances) reserve(x actors.Referee) {
+func (a *Allowances) reserve(x actors.Referee) {
 	if x.Check == nil {
 		return
 	}
@@ -103,22 +100,19 @@ func (a *allowances) reserve(x actors.Referee) {
 	a.book.Hold(x.Job, allowance.NameOf(x.Spec, x.Check.Policy), x.Check.Price, x.Check.Backing)
 }
 
-// turn asks whether a check whose turn has come is still wanted, and says so to the job otherwise.
-func (a *allowances) stillWanted(x *actors.Referee) (wanted bool) {
+// stillWanted reports whether a check that has reached the head of the queue is still needed at the account's current
+// balance, which it also returns.
+func (a *Allowances) stillWanted(x *actors.Referee) (balance int64, wanted bool) {
 	if x.Check == nil || x.Check.Draw == nil {
-		return true
+		return 0, true
 	}
 	a.mu.Lock()
-	balance, wanted := a.book.Turn(x.Job, x.Check.Draw, allowance.Value(x.Check.Policy))
-	a.mu.Unlock()
-	if !wanted {
-		a.host.referees.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED, Balance: balance})
-	}
-	return wanted
+	defer a.mu.Unlock()
+	return a.book.Turn(x.Job, x.Check.Draw, allowance.Value(x.Check.Policy))
 }
 
 // see follows a job's verdict.
-func (a *allowances) see(entity actors.Entity, facts []events.Fact) {
+func (a *Allowances) Appended(entity actors.Entity, facts []events.Fact) {
 	s, ok := entity.Look().(*job.State)
 	if !ok || s.Policy.GetMaxWrongPerMillion() == 0 {
 		return
@@ -129,54 +123,57 @@ func (a *allowances) see(entity actors.Entity, facts []events.Fact) {
 		}
 	}
 	for _, worker := range s.Caught(facts) {
-		a.host.lookBack.add(caughtWorker{worker: worker, job: s.ID})
+		a.lookBack.add(caughtWorker{worker: worker, job: s.ID})
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s.Book(a.book, facts) {
-		a.host.cfg.Logger.Warn("workers agreed on a wrong result, and a check found it", "job", s.ID)
-		a.ring()
+		a.cfg.Logger.Warn("workers agreed on a wrong result, and a check found it", "job", s.ID)
+		a.Refresh()
 	}
 }
 
-// moved gives back what was held for the jobs of shards that another process has now: it holds it anew.
-func (a *allowances) moved(shards []int) {
+// ReleaseJobs returns the prices that are reserved for the checks of jobs that have moved to another member. That member
+// reserves them again in its own accounts.
+func (a *Allowances) ReleaseJobs(moved func(job string) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, id := range a.book.Held(func(id string) bool {
-		return slices.Contains(shards, a.host.shardOf(actors.JobAddress(id)).index)
-	}) {
+	for _, id := range a.book.Held(moved) {
 		a.book.Release(id, true)
 	}
-	a.ring()
+	a.Refresh()
 }
 
-// requestKey asks for the first draw key to be committed. It does not block.
-func (a *allowances) requestKey() {
+// RequestKey asks for the first draw key to be committed. It does not block.
+func (a *Allowances) RequestKey() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.wanted = true
-	a.ring()
+	a.Refresh()
 }
 
 // ring wakes the goroutine that reads and writes the entity.
-func (a *allowances) ring() {
+func (a *Allowances) Refresh() {
 	select {
 	case a.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (a *allowances) run() {
-	ctx := a.host.ctx
-	a.host.Observe(func(to actors.Address, facts []events.Fact) {
-		if to.Room == actors.PolicyType {
-			a.ring()
-		}
-		a.standings.observe(to, facts)
-	})
-	a.ring()
-	a.host.wg.Go(func() { a.standings.run(ctx) })
+// Observe must be called with durable facts, including those that other members write. It reacts to changes of the
+// policy and of workers' records.
+func (a *Allowances) Observe(to actors.Address, facts []events.Fact) {
+	if to.Room == actors.PolicyType {
+		a.Refresh()
+	}
+	a.standings.observe(to, facts)
+}
+
+// Flush records every account that differs from the log. The host calls it before it closes.
+func (a *Allowances) Flush(ctx context.Context) error { return a.save(ctx, true) }
+
+func (a *Allowances) run(ctx context.Context) {
+	a.Refresh()
 	tick := time.NewTicker(saveInterval)
 	defer tick.Stop()
 	for {
@@ -186,37 +183,37 @@ func (a *allowances) run() {
 		case <-ctx.Done():
 			return
 		}
-		if err := a.refresh(ctx); err != nil && ctx.Err() == nil {
-			a.host.cfg.Logger.Warn("allowance was not recorded", "error", err)
-			time.AfterFunc(time.Second, a.ring)
+		if err := a.update(ctx); err != nil && ctx.Err() == nil {
+			a.cfg.Logger.Warn("allowance was not recorded", "error", err)
+			time.AfterFunc(time.Second, a.Refresh)
 		}
 	}
 }
 
 // keep opens draws where there are none, or none that are fresh, and records what has changed.
-func (a *allowances) refresh(ctx context.Context) error {
+func (a *Allowances) update(ctx context.Context) error {
 	now := a.accountSizes()
 	a.mu.Lock()
-	a.wanted = a.wanted || a.host.cfg.Policy().GetStandard().GetMaxWrongPerMillion() > 0 // before the first job asks
+	a.wanted = a.wanted || a.cfg.Policy().GetStandard().GetMaxWrongPerMillion() > 0 // before the first job asks
 	stale := a.wanted && a.opening == 0 || a.opening > 0 && time.Since(a.opened) > keyLifetime
 	a.book.Refit(now)
 	a.mu.Unlock()
-	if stale && len(a.host.cfg.RingerKey) > 0 {
+	if stale && len(a.cfg.RingerKey) > 0 {
 		if err := a.openDraws(ctx); err != nil {
 			return err
 		}
 	}
-	return a.note(ctx, false)
+	return a.save(ctx, false)
 }
 
 // open reads the entity and commits to a new key.
-func (a *allowances) openDraws(ctx context.Context) error {
-	state, _, err := a.host.Inspect(ctx, a.address())
+func (a *Allowances) openDraws(ctx context.Context) error {
+	state, _, err := a.host.Inspect(ctx, a.Address())
 	if err != nil && !errors.Is(err, events.ErrNotFound) {
 		return err
 	}
 	was, _ := state.(allowance.State)
-	next := allowance.KeyOf(a.host.cfg.RingerKey, a.id, was.Openings+1)
+	next := allowance.KeyOf(a.cfg.RingerKey, a.id, was.Openings+1)
 	if err := a.commitKey(ctx, next, was.Openings); err != nil {
 		return err
 	}
@@ -227,25 +224,25 @@ func (a *allowances) openDraws(ctx context.Context) error {
 	a.key, a.opening, a.opened = next, was.Openings+1, time.Now()
 	a.mu.Unlock()
 	// This comes last because it resumes placements, whose verdicts need the key.
-	a.host.system.Root.Send(a.host.dispatch, &newDrawKey{next, was.Openings + 1})
+	a.host.UseKey(next, was.Openings+1)
 	return nil
 }
 
 // commit records the hash of the next key, and the last key.
-func (a *allowances) commitKey(ctx context.Context, next allowance.Key, last uint32) error {
+func (a *Allowances) commitKey(ctx context.Context, next allowance.Key, last uint32) error {
 	sum := next.Commitment()
 	c := &eventv1.OpenDraws{Commitment: sum[:]}
 	if last > 0 {
-		key := allowance.KeyOf(a.host.cfg.RingerKey, a.id, last)
+		key := allowance.KeyOf(a.cfg.RingerKey, a.id, last)
 		c.LastKey = key[:]
 	}
 	open := func() error {
-		_, err := a.host.Do(ctx, a.address(), &eventv1.Command{Kind: &eventv1.Command_OpenDraws{OpenDraws: c}})
+		_, err := a.host.Do(ctx, a.Address(), &eventv1.Command{Kind: &eventv1.Command_OpenDraws{OpenDraws: c}})
 		return err
 	}
 	err := open()
 	if errors.Is(err, allowance.ErrWrongKey) {
-		a.host.cfg.Logger.Warn("the key of earlier draws is lost: nobody can make them again", "node", a.id)
+		a.cfg.Logger.Warn("the key of earlier draws is lost: nobody can make them again", "node", a.id)
 		c.LastKey = nil
 		err = open()
 	}
@@ -253,7 +250,7 @@ func (a *allowances) commitKey(ctx context.Context, next allowance.Key, last uin
 }
 
 // note records the accounts that have changed by much, or at the end at all.
-func (a *allowances) note(ctx context.Context, final bool) error {
+func (a *Allowances) save(ctx context.Context, final bool) error {
 	a.mu.Lock()
 	var changed []*eventv1.Allowance
 	if a.opening > 0 {
@@ -263,7 +260,7 @@ func (a *allowances) note(ctx context.Context, final bool) error {
 	if len(changed) == 0 {
 		return nil
 	}
-	_, err := a.host.Do(ctx, a.address(), &eventv1.Command{Kind: &eventv1.Command_NoteAllowance{
+	_, err := a.host.Do(ctx, a.Address(), &eventv1.Command{Kind: &eventv1.Command_NoteAllowance{
 		NoteAllowance: &eventv1.NoteAllowance{Accounts: changed},
 	}})
 	if err != nil {

@@ -1,4 +1,4 @@
-package host
+package checks
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 
 // spot has parts of a verified job computed again, if its module has parts. The jobs are those that ringers are made of: as many as
 // the policy says, and nobody can tell which.
-func (r *referees) requestSpotCheck(ctx context.Context, s *job.State) {
-	spotter, ok := r.host.cfg.Referee.(Spotter)
+func (r *Referees) requestSpotCheck(ctx context.Context, s *job.State) {
+	spotter, ok := r.cfg.Referee.(Spotter)
 	if !ok || s.Policy.GetMaxWrongPerMillion() > 0 || !spotter.HasSpots(ctx, s.Spec) {
 		return
 	}

@@ -1,0 +1,72 @@
+package host
+
+import (
+	"context"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Referee runs chunks in the orchestrator's own sandbox. It may also implement [Refuter] and [Spotter].
+type Referee interface {
+	// Run computes a chunk. It returns early when ctx is done. check is true if the votes have decided the job already.
+	// Such a run does not wait for CPU time, and leaves some for disputes; if there is none, the job asks again later.
+	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
+}
+
+// Refuter is an optional interface of a [Referee] that can compute a part of a chunk.
+type Refuter interface {
+	// Refute computes a part of a disputed chunk to separate the wrong results from those that may be right. It returns
+	// nil if the whole chunk has to be run. It may be called concurrently, and MUST return soon after ctx is done.
+	Refute(ctx context.Context, spec *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee
+}
+
+// Spotter is an optional interface of a [Referee] that can run spot checks: it computes the parts of a chunk that a seed
+// selects, and compares them with the accepted result.
+type Spotter interface {
+	// HasSpots reports whether the job's module has parts that can be computed separately.
+	HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool
+	// Spot returns the outcome PART_RIGHT, REFUTED with the candidate's slots, or the reason why it did not run the
+	// check. It never waits for CPU time.
+	Spot(ctx context.Context, spec *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee
+}
+
+// Package checks finds the optional interfaces by type assertions to its own declarations, which must match these.
+var (
+	_ checks.Refuter = Refuter(nil)
+	_ checks.Spotter = Spotter(nil)
+)
+
+func newChecks(h *Host) *checks.Checks {
+	c := &h.cfg
+	return checks.New(checks.Config{
+		Log: c.Log, Node: c.Node, Logger: c.Logger, Policy: c.Policy, Referee: c.Referee, RefereeQueue: c.RefereeQueue,
+		RefereeRuns: c.RefereeRuns, RingerKey: c.RingerKey, Agreed: c.Agreed, Paid: c.Paid,
+	}, checksHost{h})
+}
+
+// checksHost implements checks.Host.
+type checksHost struct{ *Host }
+
+func (h checksHost) Perform(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
+	return h.perform(ctx, to, cmd)
+}
+
+func (h checksHost) OwnedShards() (owned, total int) {
+	for _, s := range h.shards {
+		if s.isOwned() {
+			owned++
+		}
+	}
+	return owned, len(h.shards)
+}
+
+func (h checksHost) UseKey(key allowance.Key, opening uint32) {
+	h.toDispatcher(&newDrawKey{key, opening})
+}
+
+func (h checksHost) HasEligibleWorker(ctx context.Context, spec *eventv1.JobSpec, barred []actors.Holder) (bool, error) {
+	return query(ctx, h.Host, func(d *dispatcher) bool { return d.matcher.Anyone(spec, barred) })
+}

@@ -1,0 +1,82 @@
+// Package checks runs the host's defences against wrong results that a quorum has not caught, and queues all work for
+// the referee.
+//
+//   - Allowances keeps the accounts that bound the accepted wrong results, and draws the verdicts that are checked.
+//   - Ringers issues verified jobs again to test other workers, and requests spot checks of the same jobs.
+//   - Referees queues disputes, checks and reviews, and reports the referee's findings to the jobs.
+//   - When the referee finds a wrong result, the latest verdicts that its worker agreed to are reviewed.
+//
+// The decisions are made by the pure packages allowance, ringer and job. This package supplies the keys, clocks, queues
+// and goroutines. Its methods are safe for concurrent use, and those without a context do not block.
+package checks
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Host is the part of the host that the checks use.
+type Host interface {
+	// Tell sends a command without waiting. done may be nil.
+	Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
+	// Do sends a command and waits for the reply. It fails at once if the mailbox is full or the log is unavailable.
+	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error)
+	// Perform is like Do, but waits in those cases.
+	Perform(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error)
+	// Inspect reads an entity's state from the log.
+	Inspect(ctx context.Context, to actors.Address) (state any, rev uint64, err error)
+	// OwnedShards returns how many shards this process owns, and how many there are.
+	OwnedShards() (owned, total int)
+	// UseKey makes the dispatcher seed its placements with a new draw key. It does not block.
+	UseKey(key allowance.Key, opening uint32)
+	// HasEligibleWorker reports whether a connected worker that is not barred could run the job.
+	HasEligibleWorker(ctx context.Context, spec *eventv1.JobSpec, barred []actors.Holder) (bool, error)
+}
+
+// Config holds the fields of host.Config that concern the checks. They are documented there, and the host has applied
+// their defaults.
+type Config struct {
+	Log          events.Log
+	Node         string
+	Logger       *slog.Logger
+	Policy       func() *eventv1.Policy
+	Referee      Referee
+	RefereeQueue int
+	RefereeRuns  int
+	RingerKey    []byte
+	Agreed       func(ctx context.Context, worker []byte, most int) ([]string, error)
+	Paid         bool
+}
+
+// Checks holds the checks of one host.
+type Checks struct {
+	Allowances *Allowances
+	Referees   *Referees
+	Ringers    *Ringers
+
+	lookBack *lookBack
+}
+
+// New returns the checks of a host. They queue their work until Run is called.
+func New(cfg Config, host Host) *Checks {
+	c := &Checks{lookBack: newLookBack(&cfg, host)}
+	c.Allowances = newAllowances(&cfg, host, c.lookBack)
+	c.Referees = newReferees(&cfg, host, c.Allowances)
+	c.Ringers = newRingers(&cfg, host, c.Referees)
+	return c
+}
+
+// Run does the background work. It returns when ctx is done and all its goroutines have ended.
+func (c *Checks) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	for _, run := range []func(context.Context){c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.lookBack.run} {
+		wg.Go(func() { run(ctx) })
+	}
+	wg.Wait()
+}
