@@ -52,8 +52,8 @@ func (d *dispatcher) abandon(timeout time.Duration) {
 		return
 	}
 	slots := d.matcher.Abandoned(h.monotonicUs(), timeout)
-	if d.host.mode.clustered() {
-		slots = slices.DeleteFunc(slots, d.loans.mayElsewhere)
+	if h.mode.clustered() {
+		slots = slices.DeleteFunc(slots, d.loans.MayBeServed)
 	}
 	for _, slot := range slots[:min(len(slots), abandonBatch, h.checks.Referees.Capacity())] {
 		d.matcher.Abandon(slot)

@@ -9,6 +9,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/internal/placement"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
@@ -50,10 +51,10 @@ type View struct {
 }
 
 // Say sends a beat to another process.
-func (h *Host) Say(address string, b *clusterv1.Beat) { h.afar.send(address, b) }
+func (h *Host) Say(address string, b *clusterv1.Beat) { h.member.Send(address, b) }
 
 // Retire asks another process to leave the cluster.
-func (h *Host) Retire(address string) { h.afar.send(address, &clusterv1.Retire{}) }
+func (h *Host) Retire(address string) { h.member.Send(address, &clusterv1.Retire{}) }
 
 // HandedOver waits until this process has no shard any more.
 func (h *Host) HandedOver(ctx context.Context) error {
@@ -74,4 +75,44 @@ func NewSystem(logger *slog.Logger) *actor.ActorSystem {
 	return actor.NewActorSystem(actor.WithDeadLetterRequestLogging(false), actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return logger.With("from", "actors")
 	}))
+}
+
+// Place gives a cluster member a new assignment of shards to members. It does not block; the shards move in the
+// background.
+func (h *Host) Place(v View) {
+	m := h.member
+	m.placer.SetView(placement.View(v))
+	for _, address := range m.tasks.SetMembers(v.Members) {
+		h.system.Root.Send(m.orders, &watchPeer{address})
+	}
+	h.toDispatcher(&membersChanged{slices.Clone(v.Members)})
+}
+
+// Near reports whether this process owns the shard of the given address. The entity need not exist.
+func (h *Host) Near(to actors.Address) bool { return h.shardOf(to).isOwned() }
+
+// Elsewhere must be called on a cluster member when a worker connects to it. It ends the worker's sessions at other
+// members, and returns the attempts that the worker still has or should have. held lists the tokens that the worker
+// reports. Elsewhere waits for the replies of the other members until ctx is done.
+func (h *Host) Elsewhere(ctx context.Context, worker, session []byte, held []uint64) []actors.Task {
+	return h.member.tasks.Resume(ctx, worker, session, held)
+}
+
+// A Move records that this process has taken a shard.
+type Move struct {
+	Shard int
+	From  string // the address of the previous owner; empty if there was none, or if it had left the cluster
+	At    time.Time
+}
+
+// Moves returns the latest moves of shards to this process, oldest first, and the total number since it started.
+func (h *Host) Moves() (last []Move, all int) {
+	if !h.mode.clustered() {
+		return nil, 0
+	}
+	moves, all := h.member.placer.Moves()
+	for _, m := range moves {
+		last = append(last, Move(m))
+	}
+	return last, all
 }

@@ -3,13 +3,13 @@ package host
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/host/internal/lending"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -21,7 +21,7 @@ type dispatcher struct {
 	matcher  *dispatch.Matcher
 	jobs     map[string]*openJob    // by id: those that are new, and those that were dispatched
 	loading  map[string]*loadingJob // by job
-	loans    *loans                 // nil: there are no other processes
+	loans    *lending.Loans         // nil: there are no other processes
 	placeDue bool                   // there was news since it placed last
 	key      keyState
 	keyTimer *time.Timer // ends the wait while key is keyAwaited
@@ -63,7 +63,7 @@ func (h *Host) toDispatcher(message any) { h.system.Root.Send(h.dispatch, messag
 func (h *Host) spawnDispatcher() *actor.PID {
 	d := &dispatcher{host: h, matcher: dispatch.New(h.cfg.Dispatch), jobs: map[string]*openJob{}, loading: map[string]*loadingJob{}}
 	if h.mode.clustered() {
-		d.loans = newLoans(d)
+		d.loans = lending.New(lendingHost{h}, d.matcher, h.cfg.Shards, h.cfg.Cluster.Held)
 	}
 	return h.spawn(dispatcherActor, d.Receive)
 }
@@ -71,12 +71,9 @@ func (h *Host) spawnDispatcher() *actor.PID {
 // Receive takes news and places what can be placed. Its mailbox is bounded by its senders: each has at most a few
 // messages per open slot or session under way.
 func (d *dispatcher) Receive(ctx actor.Context) {
-	if d.host.mode.clustered() {
-		if d.loans.receive(ctx) {
-			d.place()
-			return
-		}
-		d.loans.see(ctx.Message())
+	if d.host.mode.clustered() && d.receiveInCluster(ctx) {
+		d.place()
+		return
 	}
 	switch ctx.Message().(type) {
 	case placeNow, *evictionQuery, *abandonCheck, *dispatchQuery: // nobody is shown a slot that waits for no reason
@@ -143,7 +140,7 @@ func (d *dispatcher) release(r actors.Release) {
 	before := d.matcher.InFlight(r.Holder.Worker)
 	d.matcher.Release(r)
 	if d.matcher.InFlight(r.Holder.Worker) < before {
-		d.loans.returnOne(r.Holder.Worker)
+		d.loans.ReturnOne(r.Holder.Worker)
 	}
 }
 
@@ -177,8 +174,8 @@ func (d *dispatcher) place() {
 
 func (d *dispatcher) dispatch(p dispatch.Placement) {
 	h := d.host
-	if d.host.mode.clustered() && strings.HasPrefix(p.Job, foreignPrefix) {
-		d.loans.lend(p)
+	if h.mode.clustered() && lending.IsForeign(p.Job) {
+		d.loans.Lend(p)
 		return
 	}
 	job := d.jobs[p.Job]
@@ -249,6 +246,18 @@ func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
 		lines = append([]string{fmt.Sprintf("the event log is away for %s; everything waits for it", time.Since(since).Round(time.Second))}, lines...)
 	}
 	return lines, err
+}
+
+// explain asks the dispatcher that has the job, which may be another member's.
+func (h *Host) explain(ctx context.Context, job string) ([]string, error) {
+	if h.mode.clustered() && !h.member.OwnsJob(job) {
+		return h.member.explain(ctx, job)
+	}
+	return h.explainLocal(ctx, job)
+}
+
+func (h *Host) explainLocal(ctx context.Context, job string) ([]string, error) {
+	return query(ctx, h, func(d *dispatcher) []string { return d.matcher.Explain(job) })
 }
 
 // query runs ask on the dispatcher's actor.

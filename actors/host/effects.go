@@ -39,7 +39,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 		case actors.Release:
 			h.toDispatcher(effect)
 			if h.mode.clustered() {
-				h.afar.over(x)
+				h.member.tasks.Release(x)
 			}
 		case actors.SettleChunk:
 			h.settlements.add(x)
@@ -68,7 +68,7 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 			h.deliver(x, job)
 		case actors.Recall:
 			if h.mode.clustered() {
-				h.afar.recall(x)
+				h.member.tasks.Recall(x)
 			} else {
 				h.cfg.Courier.Recall(x.Worker, x.Token, x.Reason)
 			}
@@ -99,7 +99,7 @@ func (h *Host) deliver(x actors.Deliver, job *jobContext) {
 	}
 	x.Task.Spec, x.Task.Policy = job.spec, job.policy
 	if h.mode.clustered() {
-		h.afar.deliver(x.Task, x.Restored)
+		h.member.tasks.Deliver(x.Task, x.Restored)
 		return
 	}
 	h.cfg.Courier.Deliver(x.Task, x.Restored)

@@ -5,11 +5,12 @@ import (
 	"errors"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/events"
 )
 
 // ErrFenced refuses to write for a shard that another process has taken since.
-var ErrFenced = errors.New("another process has taken over this work")
+var ErrFenced = hosterr.ErrFenced
 
 // fencedLog returns the log through which the shard's entities write in the fenced modes. Each append is conditional on
 // the shard's own stream being unchanged since this process took the shard. A process that was paused and replaced
@@ -27,7 +28,7 @@ func (s *shard) fencedLog() events.Ahead {
 			return events.Appended{}, err
 		}
 		if h.mode.clustered() {
-			s.handleFenced()
+			h.member.fenced(s)
 		} else {
 			h.markFenced()
 		}

@@ -17,16 +17,20 @@ import (
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
+	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals of the host itself; rooms have their own.
+// The errors of the host itself. Each entity type defines its own refusals.
 var (
-	ErrBusy              = errors.New("mailbox is full")
-	ErrStopped           = errors.New("host is stopped")
-	ErrUnknownEntityType = errors.New("no such room")
+	// ErrBusy is returned to an external caller when the entity's mailbox is full. The caller may retry.
+	ErrBusy = hosterr.ErrBusy
+	// ErrStopped is returned when the host is closing or closed.
+	ErrStopped = hosterr.ErrStopped
+	// ErrUnknownEntityType is returned for an address whose type Config.Rooms does not know.
+	ErrUnknownEntityType = hosterr.ErrUnknownEntityType
 )
 
 // Courier takes attempts to workers. Its methods MUST NOT block.
@@ -146,11 +150,7 @@ type Host struct {
 	log         events.Ahead // cfg.Log, adapted unless the mode is modeAppendAhead
 	postCommits postCommitQueue
 
-	// Of a host in a cluster, else nil.
-	placer *placer
-	abroad *abroad
-	afar   *afar
-	moves  moves
+	member *member // set if the mode is clustered
 
 	// ctx ends when the host is closed; appends and background work hang on it.
 	ctx  context.Context
@@ -203,10 +203,13 @@ func New(cfg Config) (*Host, error) {
 		h.runMailbox = h.pool.Queue(runtime.GOMAXPROCS(0) / 2).Go
 	}
 	if h.mode.clustered() {
-		h.placer, h.abroad, h.afar = newPlacer(h), newAbroad(h), newAfar(h)
+		h.member = newMember(h)
 	}
 	h.dispatch = h.spawnDispatcher()
 	h.spawnShards()
+	if h.mode.clustered() {
+		h.member.spawn()
+	}
 	return h, nil
 }
 
@@ -216,6 +219,12 @@ func (h *Host) startGraceEnd() time.Time {
 		return *until
 	}
 	return time.Time{}
+}
+
+// beginReconnectGrace starts the time that workers have to reconnect after open jobs were restored.
+func (h *Host) beginReconnectGrace() {
+	until := time.Now().Add(h.cfg.ReconnectGrace)
+	h.graceEnd.Store(&until)
 }
 
 // Open lists what was not finished when the log was last written.
@@ -229,8 +238,7 @@ type Open struct {
 // until done or ctx ends, and new commands are taken meanwhile.
 func (h *Host) Start(ctx context.Context, open Open) {
 	if len(open.Jobs) > 0 {
-		until := time.Now().Add(h.cfg.ReconnectGrace)
-		h.graceEnd.Store(&until)
+		h.beginReconnectGrace()
 	}
 	h.wg.Go(h.health.watchForPauses)
 	h.wg.Go(h.runIdleEviction)
@@ -239,13 +247,10 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.Observe(h.checks.Allowances.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })
 	if h.mode.clustered() { // the others say what is this process's
-		h.wg.Go(h.placer.run)
-		h.wg.Go(h.runClusterTimers)
-		h.wg.Go(func() { h.hearOthers(h.cfg.Cluster.From) })
+		h.member.start()
 		return
 	}
-	h.counters.recovering.Store(int64(len(open.Jobs) + len(open.Pipelines)))
-	h.wg.Go(func() { h.reopen(ctx, open, kindInternal) })
+	h.startReopening(ctx, open, kindInternal)
 }
 
 // Close stops the actors, waits for the appends in flight and ends the background work.
@@ -272,9 +277,7 @@ func (h *Host) Close(ctx context.Context) error {
 	h.stop()
 	h.system.Root.Stop(h.dispatch)
 	if h.mode.clustered() {
-		h.abroad.stop()
-		h.system.Root.Stop(h.abroad.pid)
-		h.system.Root.Stop(h.afar.pid)
+		h.member.stop()
 	}
 	h.wg.Wait()
 	h.settlements.stop()

@@ -86,7 +86,7 @@ func (a *parentActor) Receive(ctx actor.Context) {
 	case *actor.Terminated:
 		p.childStopped(ctx, m.Who)
 	case *clusterv1.Order:
-		p.host.shards[p.firstShard].ordered(ctx.Sender(), m)
+		p.host.member.receiveRequest(p.host.shards[p.firstShard], ctx.Sender(), m)
 	}
 }
 

@@ -66,6 +66,9 @@ func (x *recoveryScans) noteAppend(to actors.Address) {
 	}
 }
 
+// typeJobSubmitted is the type of the first event of a job.
+const typeJobSubmitted = "JobSubmitted"
+
 // maxAsked bounds the jobs that were read and wait for the dispatcher, some 1 KB each.
 const maxRecoveredInFlight = 4096
 

@@ -7,6 +7,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
+// startReopening runs reopen in the background. The work counts as recovering from now on.
+func (h *Host) startReopening(ctx context.Context, open Open, kind requestKind) {
+	h.counters.recovering.Add(int64(len(open.Jobs) + len(open.Pipelines)))
+	h.wg.Go(func() { h.reopen(ctx, open, kind) })
+}
+
 // reopen takes up what was open, at most RecoverInFlight at a time. Jobs that nobody has had yet are put in line. Loading the
 // others makes them and their slots repeat every effect that a crash may have cost.
 //

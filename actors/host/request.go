@@ -36,14 +36,14 @@ const (
 	// kindTimer is an expired deadline. It is postponed by an outage. It is dropped if the shard has moved, because the
 	// new owner arms its own deadlines.
 	kindTimer
-	// kindDispatch assigns a slot to a worker that this process's dispatcher has chosen. It fails with errMoved if the
+	// kindDispatch assigns a slot to a worker that this process's dispatcher has chosen. It fails with ErrMoved if the
 	// shard has moved, because no other member could honour the choice.
 	kindDispatch
 	// kindJobContext asks a job for its *jobContext on behalf of the dispatcher, without a decision. It fails like
 	// kindDispatch.
 	kindJobContext
 	// kindPeerInternal and kindPeerExternal are kindInternal and kindExternal requests that another member has
-	// forwarded. They are not forwarded again: they fail with errMoved, and their sender finds the new owner.
+	// forwarded. They are not forwarded again: they fail with ErrMoved, and their sender finds the new owner.
 	kindPeerInternal
 	kindPeerExternal
 )

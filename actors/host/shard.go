@@ -53,6 +53,9 @@ func (h *Host) shardOf(to actors.Address) *shard {
 	return h.shards[f.Sum32()%uint32(len(h.shards))]
 }
 
+// shardOfJob returns the index of a job's shard.
+func (h *Host) shardOfJob(job string) int { return h.shardOf(actors.JobAddress(job)).index }
+
 // shardName is the name under which other processes reach a shard.
 func shardName(index int) string { return "shard-" + strconv.Itoa(index) }
 

@@ -16,7 +16,6 @@ type counters struct {
 	dispatchFailed atomic.Int64
 	abandoned      atomic.Int64
 	recovering     atomic.Int64
-	taking         atomic.Int64 // rounds of taking shards that are under way
 	fenced         atomic.Int64
 }
 
@@ -53,9 +52,10 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	s.Events, s.Conflicts, s.Panics = c.events.Load(), c.conflicts.Load(), c.panics.Load()
 	s.DispatchFailed, s.Abandoned = c.dispatchFailed.Load(), c.abandoned.Load()
 	s.Ringers, s.RingersSkipped, _ = h.checks.Ringers.Counts()
-	s.Recovering, s.Fenced, s.Taking, s.LogAway = c.recovering.Load(), c.fenced.Load(), c.taking.Load() > 0, h.health.inOutage()
+	s.Recovering, s.Fenced, s.LogAway = c.recovering.Load(), c.fenced.Load(), h.health.inOutage()
 	if h.mode.clustered() {
-		s.Tracked += h.abroad.pending() + h.afar.pending()
+		s.Tracked += h.member.outbox.Len() + h.member.inbox.Len() + h.member.tasks.Len()
+		s.Taking = h.member.placer.Taking()
 	}
 	s.Outages, s.Pauses = h.health.count()
 	for _, p := range h.parents {

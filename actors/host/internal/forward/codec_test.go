@@ -1,6 +1,7 @@
-package host
+package forward
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"go/ast"
@@ -35,6 +36,9 @@ func roundTrip(t *testing.T, reply any, err error) (any, error) {
 	}
 	return decodeReply(a)
 }
+
+// wireNames has the errors whose name between processes differs from their name in Go.
+var wireNames = map[string]string{"host.ErrUnknownEntityType": "host.ErrUnknownRoom"}
 
 func TestRepliesRoundTrip(t *testing.T) {
 	for _, want := range []any{
@@ -72,8 +76,8 @@ func TestErrorsRoundTrip(t *testing.T) {
 			}
 		}
 	}
-	for _, dir := range []string{"../job", "../assignment", "../worker", "../pipeline", "../module", "../policy", "../shard", "..", "../../events", "."} {
-		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	for _, dir := range []string{"job", "assignment", "worker", "pipeline", "module", "policy", "shard", ".", "../events", "host"} {
+		files, err := filepath.Glob(filepath.Join("../../..", dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", dir, len(files), err)
 		}
@@ -91,7 +95,7 @@ func TestErrorsRoundTrip(t *testing.T) {
 					return true
 				}
 				for _, name := range v.Names {
-					if full := f.Name.Name + "." + name.Name; strings.HasPrefix(name.Name, "Err") && namedErrors[full] == nil && full != "host.ErrUnknownEntityType" {
+					if full := f.Name.Name + "." + name.Name; strings.HasPrefix(name.Name, "Err") && namedErrors[cmp.Or(wireNames[full], full)] == nil {
 						t.Errorf("%s would lose its kind on the way", full)
 					}
 				}

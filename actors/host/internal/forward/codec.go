@@ -1,4 +1,4 @@
-package host
+package forward
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/assignment"
+	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
@@ -51,7 +52,8 @@ var namedErrors = map[string]error{
 	"events.ErrCorrupt": events.ErrCorrupt, "events.ErrUnknownType": events.ErrUnknownType, "events.ErrMalformed": events.ErrMalformed,
 	"events.ErrBadID": events.ErrBadID,
 
-	"host.ErrBusy": ErrBusy, "host.ErrStopped": ErrStopped, "host.ErrUnknownRoom": ErrUnknownEntityType, "host.ErrFenced": ErrFenced,
+	"host.ErrBusy": hosterr.ErrBusy, "host.ErrStopped": hosterr.ErrStopped,
+	"host.ErrUnknownRoom": hosterr.ErrUnknownEntityType, "host.ErrFenced": hosterr.ErrFenced,
 	"context.DeadlineExceeded": context.DeadlineExceeded, "context.Canceled": context.Canceled,
 }
 

@@ -1,4 +1,12 @@
-package host
+// Package lending lets the slots of one cluster member use the workers of another.
+//
+// A member announces the slots for which it has no idle worker. The other members queue those slots with their own, and
+// lend one credit of a worker when such a slot reaches the head of the queue.
+//
+// Messages between members can be lost, and members can disagree about the membership. A loan is therefore a lease. The
+// borrower lists its loans in every announcement. The lender ends the loans that are not listed in time, and replies
+// with the IDs of any listed loans that have ended.
+package lending
 
 import (
 	"fmt"
@@ -7,21 +15,26 @@ import (
 	"strings"
 	"time"
 
-	"github.com/asynkron/protoactor-go/actor"
-
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// loans lets the slots of one member use the workers of another. A member announces the slots for which it has no idle
-// worker. The others queue those slots with their own, and lend one credit of a worker when it is a slot's turn.
-//
-// Messages between members can be lost, and members can disagree about who is a member. A loan is therefore a lease: the
-// borrower names its loans in every announcement, the lender ends those that are not named in time, and it answers the
-// names of loans that have ended. Only the dispatcher's actor uses this type.
-type loans struct {
-	d       *dispatcher
+// Host is the part of the host that Loans uses. Its methods must not block.
+type Host interface {
+	// Send sends a message to the dispatcher of another member. The message may be lost.
+	Send(member string, message any)
+	// ShardOfJob returns the index of a job's shard.
+	ShardOfJob(job string) int
+	// SetLender records the member to which a borrowed worker's tasks must be sent. An empty member removes the record.
+	SetLender(worker []byte, member string)
+}
+
+// Loans is one member's state as a borrower and as a lender. It changes the dispatcher's matcher directly, so only the
+// dispatcher's actor may use it.
+type Loans struct {
+	host    Host
+	matcher *dispatch.Matcher
 	local   map[string]dispatch.Worker // by key: the workers connected to this process, as they were announced
 	owned   []bool                     // by shard, in the order of the dispatcher's mailbox
 	orphans orphans
@@ -64,7 +77,7 @@ type announcement struct {
 
 // The times of loans.
 const (
-	lendTick         = 50 * time.Millisecond
+	TickInterval     = 50 * time.Millisecond
 	announceInterval = 500 * time.Millisecond // between announcements, while slots wait or loans are held
 	leaseTime        = 3 * time.Second        // for which an announcement, or the answer to it, is valid
 	maxLoanIdle      = 2 * time.Second        // until one that nobody uses is given back
@@ -72,31 +85,17 @@ const (
 	maxAnnounced     = 64
 )
 
-// Messages that only the dispatcher of a cluster member receives.
-type (
-	lendingTick    struct{}
-	membersChanged struct{ members []string }
-	shardTaken     int
-	shardsLost     struct{ shards []int }
-)
-
-// dispatcherActor is the name under which the dispatchers of other processes reach this one's.
-const dispatcherActor = "dispatcher"
-
-func newLoans(d *dispatcher) *loans {
-	return &loans{
-		d: d, local: map[string]dispatch.Worker{}, owned: make([]bool, d.host.cfg.Shards), orphans: newOrphans(d.matcher, d.host.cfg.Cluster.Held),
-		borrowed: map[string]*borrowedWorker{}, eligibleAt: map[string]time.Time{}, lent: map[uint64]*loan{}, announced: map[string]*announcement{},
+// New returns the loans of a member that owns none of the shards yet. held is host.Cluster.Held, and may be nil.
+func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []byte) uint32) *Loans {
+	return &Loans{
+		host: host, matcher: matcher, local: map[string]dispatch.Worker{}, owned: make([]bool, shards), orphans: newOrphans(matcher, held),
+		borrowed: map[string]*borrowedWorker{}, eligibleAt: map[string]time.Time{}, lent: map[uint64]*loan{},
+		announced: map[string]*announcement{},
 	}
 }
 
-func (l *loans) send(to string, m any) {
-	h := l.d.host
-	h.system.Root.RequestWithCustomSender(actor.NewPID(to, dispatcherActor), m, h.dispatch)
-}
-
 // turn runs every lendTick.
-func (l *loans) turn(now time.Time) {
+func (l *Loans) Tick(now time.Time) {
 	l.returnUnused(now)
 	l.expire(now)
 	l.orphans.release()
@@ -104,11 +103,11 @@ func (l *loans) turn(now time.Time) {
 }
 
 // announce tells the other members which slots wait here, and renews the loans that this process holds.
-func (l *loans) announce(now time.Time) {
+func (l *Loans) announce(now time.Time) {
 	if len(l.peers) == 0 {
 		return
 	}
-	wants := slices.DeleteFunc(l.d.matcher.Wanting(maxAnnounced), func(w dispatch.Want) bool { return strings.HasPrefix(w.Job, foreignPrefix) })
+	wants := slices.DeleteFunc(l.matcher.Wanting(maxAnnounced), func(w dispatch.Want) bool { return IsForeign(w.Job) })
 	since, hasNew := make(map[dispatch.Slot]time.Time, len(wants)), false
 	for _, w := range wants {
 		at, known := l.wanted[w.Slot]
@@ -136,15 +135,15 @@ func (l *loans) announce(now time.Time) {
 		held[b.lender] = append(held[b.lender], b.loans...)
 	}
 	for _, p := range l.peers {
-		l.send(p, &clusterv1.Borrow{Wants: announced, Loans: held[p]})
+		l.host.Send(p, &clusterv1.Borrow{Wants: announced, Loans: held[p]})
 	}
 }
 
 // giveBack returns loans that are not used, or have been here for long.
-func (l *loans) returnUnused(now time.Time) {
+func (l *Loans) returnUnused(now time.Time) {
 	back := map[string][]uint64{}
 	for key, b := range l.borrowed {
-		idle := int(l.d.matcher.Idle([]byte(key)))
+		idle := int(l.matcher.Idle([]byte(key)))
 		if idle < len(b.loans) {
 			b.lastUsed = now
 		}
@@ -157,22 +156,22 @@ func (l *loans) returnUnused(now time.Time) {
 	}
 	for at, ids := range back {
 		slices.Sort(ids)
-		l.send(at, &clusterv1.GiveBack{Loans: ids})
+		l.host.Send(at, &clusterv1.GiveBack{Loans: ids})
 	}
 }
 
 // keep reduces the loans of a borrowed worker to the given ones.
-func (l *loans) reduceLoans(key string, loans []uint64) {
+func (l *Loans) reduceLoans(key string, loans []uint64) {
 	if len(loans) == 0 {
 		l.removeBorrowed(key)
 		return
 	}
 	l.borrowed[key].loans = loans
-	l.d.matcher.Credits([]byte(key), uint32(len(loans)))
+	l.matcher.Credits([]byte(key), uint32(len(loans)))
 }
 
 // expire ends the loans, announcements and answers that were not renewed in time.
-func (l *loans) expire(now time.Time) {
+func (l *Loans) expire(now time.Time) {
 	for id, x := range l.lent {
 		if now.After(x.expires) {
 			l.withdraw(id)
@@ -187,14 +186,14 @@ func (l *loans) expire(now time.Time) {
 }
 
 // forget takes a borrowed worker out: it is given nothing more. What it has it may finish.
-func (l *loans) removeBorrowed(key string) {
+func (l *Loans) removeBorrowed(key string) {
 	delete(l.borrowed, key)
-	l.d.host.afar.lent([]byte(key), "")
-	l.d.matcher.Gone([]byte(key))
+	l.host.SetLender([]byte(key), "")
+	l.matcher.Gone([]byte(key))
 }
 
 // take uses what another process has lent.
-func (l *loans) take(from string, m *clusterv1.Lend) {
+func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 	now := time.Now()
 	for _, job := range m.May {
 		l.eligibleAt[job] = now
@@ -210,26 +209,26 @@ func (l *loans) take(from string, m *clusterv1.Lend) {
 	for _, x := range m.Loans {
 		key := string(x.Worker)
 		if _, here := l.local[key]; here || !slices.Contains(l.peers, from) {
-			l.send(from, &clusterv1.GiveBack{Loans: []uint64{x.Id}})
+			l.host.Send(from, &clusterv1.GiveBack{Loans: []uint64{x.Id}})
 			continue
 		}
 		b := l.borrowed[key]
 		if b == nil || b.lender != from {
 			b = &borrowedWorker{lender: from, since: now}
 			l.borrowed[key] = b
-			l.d.host.afar.lent(x.Worker, from)
+			l.host.SetLender(x.Worker, from)
 		}
 		b.loans, b.lastUsed = append(b.loans, x.Id), now
 		b.worker = dispatch.Worker{
 			Key: x.Worker, Group: x.Group, Tier: x.Tier, MemoryBytes: x.MemoryBytes, ChunkBytes: x.ChunkBytes, MFlops: x.Mflops,
 			FuelPerMs: x.FuelPerMs, Credits: uint32(len(b.loans)), SharedData: x.SharedData, Referee: x.Referee,
 		}
-		l.d.matcher.Ready(b.worker)
+		l.matcher.Ready(b.worker)
 	}
 }
 
 // dropEnded stops using loans that their lender has ended.
-func (l *loans) dropEnded(lender string, ids []uint64) {
+func (l *Loans) dropEnded(lender string, ids []uint64) {
 	slices.Sort(ids)
 	for key, b := range l.borrowed {
 		if b.lender == lender {
@@ -244,8 +243,14 @@ func (l *loans) dropEnded(lender string, ids []uint64) {
 // foreign begins the names that other processes' slots have in the matcher. No job's id does.
 const foreignPrefix = "~"
 
+// IsForeign reports whether a job name in the matcher stands for a slot of another member.
+func IsForeign(job string) bool { return strings.HasPrefix(job, foreignPrefix) }
+
+// ShardTaken records that this process owns a shard.
+func (l *Loans) ShardTaken(shard int) { l.owned[shard] = true }
+
 // want handles an announcement: it renews the sender's loans, and queues its slots in place of those announced before.
-func (l *loans) want(from string, m *clusterv1.Borrow) {
+func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 	expires := time.Now().Add(leaseTime)
 	answer := new(clusterv1.Lend)
 	for _, id := range m.Loans {
@@ -259,62 +264,62 @@ func (l *loans) want(from string, m *clusterv1.Borrow) {
 	if w := l.announced[from]; w != nil {
 		before = w.names
 	}
-	now := make(map[string]bool, len(m.Wants))
+	names := make(map[string]bool, len(m.Wants))
 	for _, w := range m.Wants[:min(len(m.Wants), maxAnnounced)] {
 		name := fmt.Sprint(foreignPrefix, from, foreignPrefix, w.Job, foreignPrefix, w.Slot)
-		now[name] = true
+		names[name] = true
 		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs}
 		for _, b := range w.Barred {
 			seek.Barred = append(seek.Barred, actors.Holder{Worker: b.Worker, Group: b.Group})
 		}
 		if !before[name] {
-			l.d.matcher.Seek(seek)
+			l.matcher.Seek(seek)
 		}
-		if l.d.matcher.Anyone(w.Spec, seek.Barred) && !slices.Contains(answer.May, w.Job) {
+		if l.matcher.Anyone(w.Spec, seek.Barred) && !slices.Contains(answer.May, w.Job) {
 			answer.May = append(answer.May, w.Job)
 		}
 	}
 	for name := range before {
-		if !now[name] {
-			l.d.matcher.Forget(name)
+		if !names[name] {
+			l.matcher.Forget(name)
 		}
 	}
-	l.announced[from] = &announcement{now, expires}
+	l.announced[from] = &announcement{names, expires}
 	if len(answer.May)+len(answer.Ended) > 0 {
-		l.send(from, answer)
+		l.host.Send(from, answer)
 	}
 }
 
 // forgetWants takes the announced slots of another member out of the queue.
-func (l *loans) removeAnnouncement(from string) {
+func (l *Loans) removeAnnouncement(from string) {
 	for _, name := range slices.Sorted(maps.Keys(l.announced[from].names)) {
-		l.d.matcher.Forget(name)
+		l.matcher.Forget(name)
 	}
 	delete(l.announced, from)
 }
 
 // lend hands a worker over whom the matcher has given to another process's slot.
-func (l *loans) lend(p dispatch.Placement) {
+func (l *Loans) Lend(p dispatch.Placement) {
 	to, _, _ := strings.Cut(p.Job[len(foreignPrefix):], foreignPrefix)
 	delete(l.announced[to].names, p.Job)
 	w, here := l.local[string(p.Dispatch.Worker)]
 	if !here {
-		l.d.matcher.Drop(p.Job)
+		l.matcher.Drop(p.Job)
 		return
 	}
 	l.lastLoanID++
 	name := fmt.Sprint(foreignPrefix, "lent", foreignPrefix, l.lastLoanID) // the same slot may be wanted again
-	l.d.matcher.Drop(p.Job)
-	l.d.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
+	l.matcher.Drop(p.Job)
+	l.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
 	l.lent[l.lastLoanID] = &loan{borrower: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
-	l.send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{{
+	l.host.Send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{{
 		Id: l.lastLoanID, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,
 		FuelPerMs: w.FuelPerMs, SharedData: w.SharedData, Referee: w.Referee,
 	}}})
 }
 
 // back ends loans that were given back.
-func (l *loans) back(from string, m *clusterv1.GiveBack) {
+func (l *Loans) HandleGiveBack(from string, m *clusterv1.GiveBack) {
 	for _, id := range m.Loans {
 		if x := l.lent[id]; x != nil && x.borrower == from {
 			l.end(id)
@@ -322,13 +327,13 @@ func (l *loans) back(from string, m *clusterv1.GiveBack) {
 	}
 }
 
-func (l *loans) end(id uint64) {
-	l.d.matcher.Drop(l.lent[id].job)
+func (l *Loans) end(id uint64) {
+	l.matcher.Drop(l.lent[id].job)
 	delete(l.lent, id)
 }
 
 // withdraw ends a loan that was not given back. The worker may still be computing the borrower's task.
-func (l *loans) withdraw(id uint64) {
+func (l *Loans) withdraw(id uint64) {
 	worker := l.lent[id].worker
 	l.end(id)
 	l.orphans.add(worker)
@@ -336,59 +341,59 @@ func (l *loans) withdraw(id uint64) {
 
 // returnAll gives back every loan of a worker that the local gateway has reported on. The report changes the worker's entry
 // in the matcher, which then no longer matches the loans. If the worker is still at the lender, it is lent again.
-func (l *loans) returnAll(worker []byte) {
+func (l *Loans) returnAll(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
-		l.send(b.lender, &clusterv1.GiveBack{Loans: b.loans})
+		l.host.Send(b.lender, &clusterv1.GiveBack{Loans: b.loans})
 		l.removeBorrowed(string(worker))
 	}
 }
 
 // returnOne gives back a loan after an attempt has ended without a result. The worker may have left its lender, and the
 // slot would otherwise use up its attempts on it within milliseconds.
-func (l *loans) returnOne(worker []byte) {
+func (l *Loans) ReturnOne(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
-		l.send(b.lender, &clusterv1.GiveBack{Loans: b.loans[:1]})
+		l.host.Send(b.lender, &clusterv1.GiveBack{Loans: b.loans[:1]})
 		l.reduceLoans(string(worker), b.loans[1:])
 	}
 }
 
 // leaves tells those who have borrowed a worker that it takes nothing more.
-func (l *loans) withdrawWorker(key []byte) {
-	told := map[string]bool{}
+func (l *Loans) withdrawWorker(key []byte) {
+	notified := map[string]bool{}
 	for id, x := range l.lent {
 		if string(x.worker) != string(key) {
 			continue
 		}
-		if !told[x.borrower] {
-			told[x.borrower] = true
-			l.send(x.borrower, &clusterv1.Lend{Gone: [][]byte{key}})
+		if !notified[x.borrower] {
+			notified[x.borrower] = true
+			l.host.Send(x.borrower, &clusterv1.Lend{Gone: [][]byte{key}})
 		}
 		l.withdraw(id)
 	}
 }
 
 // members takes note of who is there.
-func (l *loans) members(now []string) {
+func (l *Loans) SetMembers(members []string) {
 	for key, b := range l.borrowed {
-		if !slices.Contains(now, b.lender) {
+		if !slices.Contains(members, b.lender) {
 			l.removeBorrowed(key)
 		}
 	}
 	for id, x := range l.lent {
-		if !slices.Contains(now, x.borrower) {
+		if !slices.Contains(members, x.borrower) {
 			l.withdraw(id)
 		}
 	}
 	for from := range l.announced {
-		if !slices.Contains(now, from) {
+		if !slices.Contains(members, from) {
 			l.removeAnnouncement(from)
 		}
 	}
-	l.peers, l.wanted = now, nil
+	l.peers, l.wanted = members, nil
 }
 
 // mayElsewhere reports whether a slot that nobody here may have waits for a worker of another process, or for its answer.
-func (l *loans) mayElsewhere(s dispatch.Slot) bool {
+func (l *Loans) MayBeServed(s dispatch.Slot) bool {
 	if len(l.peers) == 0 {
 		return false
 	}
@@ -398,81 +403,47 @@ func (l *loans) mayElsewhere(s dispatch.Slot) bool {
 }
 
 // owns reports whether a job belongs to a shard of this process.
-func (l *loans) owns(job string) bool {
-	return l.owned[l.d.host.shardOf(actors.JobAddress(job)).index]
+func (l *Loans) Owns(job string) bool {
+	return l.owned[l.host.ShardOfJob(job)]
 }
 
 // moved forgets the jobs of shards that this process has lost. Their slots end at the new owner, so no Release will come.
-func (l *loans) moved(shards []int) {
+func (l *Loans) ShardsLost(shards []int) {
 	for _, i := range shards {
 		l.owned[i] = false
 	}
-	lost := func(job string) bool { return !strings.HasPrefix(job, foreignPrefix) && !l.owns(job) }
-	for _, worker := range l.d.matcher.Evict(lost) {
+	lost := func(job string) bool { return !IsForeign(job) && !l.Owns(job) }
+	for _, worker := range l.matcher.Evict(lost) {
 		l.orphans.add(worker)
 	}
-	maps.DeleteFunc(l.d.jobs, func(id string, _ *openJob) bool { return lost(id) })
-	maps.DeleteFunc(l.d.loading, func(id string, _ *loadingJob) bool { return lost(id) })
 }
 
-// outdated reports whether a message is about a job of a lost shard. Its entities may finish their work after the loss.
-func (l *loans) outdated(message any) bool {
-	switch m := message.(type) {
-	case actors.Seek:
-		return !l.owns(m.Job)
-	case actors.Hold:
-		return !l.owns(m.Job)
-	case *loadingJob:
-		return !l.owns(m.job)
-	}
-	return false
+// WorkerReady must be called when a worker has connected to this process, or has changed.
+func (l *Loans) WorkerReady(w dispatch.Worker) {
+	l.returnAll(w.Key)
+	l.local[string(w.Key)] = w
+	l.orphans.adopt(w.Key)
 }
 
-// receive handles the messages that are specific to a cluster, and discards outdated ones. It reports whether it has
-// dealt with the message.
-func (l *loans) receive(ctx actor.Context) bool {
-	from := addressOf(ctx.Sender())
-	switch m := ctx.Message().(type) {
-	case *lendingTick:
-		l.turn(time.Now())
-	case *membersChanged:
-		l.members(m.members)
-	case shardTaken:
-		l.owned[m] = true
-	case *shardsLost:
-		l.moved(m.shards)
-	case *clusterv1.Borrow:
-		l.want(from, m)
-	case *clusterv1.Lend:
-		l.take(from, m)
-	case *clusterv1.GiveBack:
-		l.back(from, m)
-	default:
-		return l.outdated(m)
+// WorkerCredits must be called when a local worker changes its credits.
+func (l *Loans) WorkerCredits(key []byte, n uint32) {
+	l.returnAll(key)
+	if w, ok := l.local[string(key)]; ok && n == 0 && w.Credits > 0 {
+		l.withdrawWorker(key)
 	}
-	return true
 }
 
-// see notes what happens to the workers of this process.
-func (l *loans) see(message any) {
-	switch m := message.(type) {
-	case *workerReady:
-		l.returnAll(m.worker.Key)
-		l.local[string(m.worker.Key)] = m.worker
-		l.orphans.adopt(m.worker.Key)
-	case *workerCredits:
-		l.returnAll(m.key)
-		if w, ok := l.local[string(m.key)]; ok && m.n == 0 && w.Credits > 0 {
-			l.withdrawWorker(m.key)
-		}
-	case *workerDrain:
-		l.returnAll(m.key)
-		if m.on {
-			l.withdrawWorker(m.key)
-		}
-	case *workerGone:
-		l.returnAll(m.key)
-		delete(l.local, string(m.key))
-		l.withdrawWorker(m.key)
+// WorkerDrain must be called when a local worker starts or stops draining.
+func (l *Loans) WorkerDrain(key []byte, on bool) {
+	l.returnAll(key)
+	if on {
+		l.withdrawWorker(key)
 	}
+}
+
+// WorkerGone must be called when the session of a local worker has ended.
+func (l *Loans) WorkerGone(key []byte) {
+	l.returnAll(key)
+	delete(l.local, string(key))
+	l.withdrawWorker(key)
 }

@@ -1,0 +1,83 @@
+// Package follow tails the log for facts that other members of a cluster write, so that the local observers see them too.
+package follow
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+)
+
+// observedTypes are the event types, or prefixes of them, that observers need no matter which member wrote them.
+var observedTypes = []string{
+	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
+	"Pipeline", "Stage", "JobsSettled", "ChunksReopened", "PolicyChanged", "Module",
+	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
+}
+
+// typeJobSubmitted is the first event of a job. Only the observers of the job's owner are notified of it.
+const typeJobSubmitted = "JobSubmitted"
+
+// retryDelay is the wait before the log is tailed again after an error.
+const retryDelay = 250 * time.Millisecond
+
+// A Follower reports the facts of other members. Its callbacks run on the goroutine of Run, and must not block.
+type Follower struct {
+	Log    events.Log
+	Node   string // the name of this member, whose own facts are skipped
+	Logger *slog.Logger
+
+	// Notify receives the facts of the observed types, one per call.
+	Notify func(entity actors.Address, facts []events.Fact)
+	// Written, if set, is called first with the position of each such fact, and also of each job submission.
+	Written func(entity actors.Address, pos events.Position)
+}
+
+// Run follows the log after the given position until ctx is done.
+func (f *Follower) Run(ctx context.Context, after events.Position) {
+	filter := events.Filter{Types: observedTypes}
+	if f.Written != nil {
+		filter.Types = append(slices.Clone(observedTypes), typeJobSubmitted)
+	}
+	for ctx.Err() == nil {
+		for t, err := range f.Log.Tail(ctx, after, filter) {
+			if err != nil {
+				break
+			}
+			after = t.Pos
+			if t.Event != nil {
+				f.handle(*t.Event)
+			}
+		}
+		_ = ctxtime.Sleep(ctx, retryDelay) // The loop condition checks ctx.
+	}
+}
+
+func (f *Follower) handle(r events.Record) {
+	entityType, id, ok := strings.Cut(r.Stream, "-")
+	if !ok {
+		return
+	}
+	e, err := events.DecodeEnvelope(r)
+	if err != nil || e.Node == f.Node { // The entity has notified the observers of its own facts.
+		return
+	}
+	entity := actors.Address{Room: entityType, ID: id}
+	if f.Written != nil {
+		f.Written(entity, r.Pos)
+	}
+	if r.Type == typeJobSubmitted {
+		return
+	}
+	fact, err := events.Decode(r)
+	if err != nil {
+		f.Logger.Error("cannot decode an event that another member wrote", "stream", r.Stream, "error", err)
+		return
+	}
+	f.Notify(entity, []events.Fact{fact})
+}

@@ -1,0 +1,15 @@
+// Package hosterr defines the errors that package host shares with its internal packages.
+package hosterr
+
+import "errors"
+
+// Package host exports and documents these errors.
+var (
+	ErrBusy              = errors.New("the entity's mailbox is full; try again later")
+	ErrStopped           = errors.New("host is stopped")
+	ErrUnknownEntityType = errors.New("unknown entity type")
+	ErrFenced            = errors.New("another process has taken over this work")
+)
+
+// ErrMoved fails a request that cannot follow its shard to another member. It never reaches the host's callers.
+var ErrMoved = errors.New("the shard has moved to another process")

@@ -1,0 +1,432 @@
+// Package tracking routes tasks to workers that are connected to other members of a cluster.
+//
+// The member that owns a job may dispatch it to a worker that another member has lent. The Tracker of the owner sends the
+// task to that member and remembers where it is. When the location is lost, because a shard has moved or a member has
+// left, the Tracker searches for the worker at all members. When a worker reconnects at a different member, that
+// member's Tracker collects the worker's tasks from all the others.
+package tracking
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
+)
+
+// Host is the part of the host that a Tracker uses. Its methods must not block.
+type Host interface {
+	// Send sends a message to another member. The message may be lost.
+	Send(member string, message any)
+	// OwnsJob reports whether this process owns the job's shard.
+	OwnsJob(job string) bool
+}
+
+// Courier is host.Courier, which reaches the workers that are connected to this process.
+type Courier interface {
+	Deliver(t actors.Task, restored bool)
+	Recall(worker []byte, token uint64, reason string)
+}
+
+// Gateway is host.Gateway, the worker gateway of this process.
+type Gateway interface {
+	Restore(t actors.Task) (here bool)
+	Yield(worker, session []byte, held []uint64) []actors.Task
+}
+
+// A Tracker records which member has the worker of each open attempt. Its methods are safe for concurrent use.
+type Tracker struct {
+	ctx     context.Context // done when the host has stopped
+	host    Host
+	courier Courier
+	gateway Gateway
+
+	mu          sync.Mutex             // guards the fields below
+	others      []string               // the addresses of the other members; replaced, never modified
+	lenders     map[string]string      // by worker: the member that has lent it
+	tasks       taskTable              // the open attempts of this process's shards
+	searchQueue []actors.Task          // the attempts for the next Restore message
+	searches    map[uint64]*search     // by token: the attempts whose worker no member has reported yet
+	resumptions map[string]*resumption // by session
+}
+
+// farTask is an open attempt, and the member that its worker is connected to.
+type trackedTask struct {
+	actors.Task
+	member string // the member's address; empty: this process, or not known yet
+}
+
+// farTasks are attempts by worker and token. Only the effects of a slot add an entry or remove it, so a late message from
+// another member cannot bring back an attempt that has ended.
+type taskTable map[string]map[uint64]trackedTask
+
+func (f taskTable) put(t actors.Task, member string) {
+	w := f[string(t.Worker)]
+	if w == nil {
+		w = map[uint64]trackedTask{}
+		f[string(t.Worker)] = w
+	}
+	w[t.Token] = trackedTask{t, member}
+}
+
+// locate records where the worker of an attempt is, if the attempt is still open.
+func (f taskTable) locate(t actors.Task, member string) {
+	if known, open := f[string(t.Worker)][t.Token]; open {
+		f.put(known.Task, member)
+	}
+}
+
+// unlocated reports whether an attempt is open and no other member is known to have its worker.
+func (f taskTable) unlocated(t actors.Task) bool {
+	known, open := f[string(t.Worker)][t.Token]
+	return open && known.member == ""
+}
+
+// drop removes those attempts of a worker that the predicate selects.
+func (f taskTable) drop(worker string, selected func(trackedTask) bool) {
+	maps.DeleteFunc(f[worker], func(_ uint64, t trackedTask) bool { return selected(t) })
+	if len(f[worker]) == 0 {
+		delete(f, worker)
+	}
+}
+
+// restore is an attempt whose worker is looked for.
+type search struct {
+	task    actors.Task
+	waiting int // processes that have not answered
+}
+
+// visit collects the attempts of a worker that has come from elsewhere.
+type resumption struct {
+	waiting map[string]bool
+	tasks   []actors.Task
+	done    chan struct{} // closed when nobody is waited for
+}
+
+// The times of questions to the other processes.
+const (
+	searchBatchDelay = 20 * time.Millisecond
+	searchTimeout    = time.Second
+	maxSearchBatch   = 256 // attempts in one message
+)
+
+// New returns a tracker that knows of no other members yet.
+func New(ctx context.Context, host Host, courier Courier, gateway Gateway) *Tracker {
+	return &Tracker{
+		ctx: ctx, host: host, courier: courier, gateway: gateway,
+		lenders: map[string]string{}, tasks: taskTable{}, searches: map[uint64]*search{}, resumptions: map[string]*resumption{},
+	}
+}
+
+// HandleDeliver delivers a task that another member has dispatched to a worker of this process.
+func (tr *Tracker) HandleDeliver(m *clusterv1.Deliver) { tr.courier.Deliver(decodeTask(m.Task), false) }
+
+// lent notes which process has a worker that the dispatcher gives tasks to; an empty one: it is given none any more.
+func (tr *Tracker) SetLender(worker []byte, member string) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if member == "" {
+		delete(tr.lenders, string(worker))
+		return
+	}
+	tr.lenders[string(worker)] = member
+}
+
+// deliver hands an attempt to the member that has its worker.
+func (tr *Tracker) Deliver(t actors.Task, restored bool) {
+	tr.mu.Lock()
+	member := ""
+	if !restored {
+		member = tr.lenders[string(t.Worker)]
+	}
+	if tr.host.OwnsJob(t.Job) { // else dropShards may have run already
+		tr.tasks.put(t, member)
+	}
+	tr.mu.Unlock()
+	switch {
+	case restored:
+		tr.startSearch(t)
+	case member == "":
+		tr.courier.Deliver(t, false)
+	default:
+		tr.host.Send(member, &clusterv1.Deliver{Task: encodeTask(t)})
+	}
+}
+
+// recall tells every member to recall an attempt, because its worker may be moving between them. Recalls are rare.
+func (tr *Tracker) Recall(x actors.Recall) {
+	tr.courier.Recall(x.Worker, x.Token, x.Reason)
+	tr.mu.Lock()
+	others := tr.others
+	tr.mu.Unlock()
+	for _, member := range others {
+		tr.host.Send(member, &clusterv1.Recall{Worker: x.Worker, Token: x.Token, Reason: x.Reason})
+	}
+}
+
+// over forgets an attempt that has ended.
+func (tr *Tracker) Release(x actors.Release) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.tasks.drop(string(x.Holder.Worker), func(t trackedTask) bool { return t.Job == x.Job && t.Slot == x.Holder.Slot })
+}
+
+// DropJobs removes the attempts of jobs whose shards this process no longer owns.
+func (tr *Tracker) DropJobs(lost func(job string) bool) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for worker := range tr.tasks {
+		tr.tasks.drop(worker, func(t trackedTask) bool { return lost(t.Job) })
+	}
+}
+
+// pending counts the attempts that are tracked.
+func (tr *Tracker) Len() (n int) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	for _, tasks := range tr.tasks {
+		n += len(tasks)
+	}
+	return n + len(tr.searches) + len(tr.searchQueue)
+}
+
+// peers takes note of who is there. What workers of a process have that is gone is looked for at the others: they may
+// have come there.
+func (tr *Tracker) SetMembers(members []string) (added []string) {
+	tr.mu.Lock()
+	added = slices.DeleteFunc(slices.Clone(members), func(m string) bool { return slices.Contains(tr.others, m) })
+	tr.others = slices.Clone(members)
+	var lost []actors.Task
+	for _, tasks := range tr.tasks {
+		for _, t := range tasks {
+			if t.member != "" && !slices.Contains(members, t.member) {
+				lost = append(lost, t.Task)
+				tr.tasks.locate(t.Task, "")
+			}
+		}
+	}
+	for worker, member := range tr.lenders {
+		if !slices.Contains(members, member) {
+			delete(tr.lenders, worker)
+		}
+	}
+	for _, res := range tr.resumptions {
+		for member := range res.waiting {
+			if !slices.Contains(members, member) {
+				res.markAnswered(member)
+			}
+		}
+	}
+	tr.mu.Unlock()
+	for _, t := range lost {
+		tr.startSearch(t)
+	}
+	return added
+}
+
+// has reports whether a process is a member.
+func (tr *Tracker) IsMember(member string) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return slices.Contains(tr.others, member)
+}
+
+// restore looks for the door that has an attempt's worker. When none has, the worker is awaited at this one.
+func (tr *Tracker) startSearch(t actors.Task) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.searchQueue = append(tr.searchQueue, t)
+	if len(tr.searchQueue) == 1 {
+		time.AfterFunc(searchBatchDelay, tr.flushSearches)
+	}
+}
+
+// askAll asks every process for the workers of what was restored.
+func (tr *Tracker) flushSearches() {
+	tr.mu.Lock()
+	tasks := slices.DeleteFunc(tr.searchQueue, func(t actors.Task) bool { return !tr.tasks.unlocated(t) })
+	others := tr.others
+	tr.searchQueue = nil
+	tr.mu.Unlock()
+	for len(tasks) > 0 {
+		part := tasks[:min(len(tasks), maxSearchBatch)]
+		tasks = tasks[len(part):]
+		tr.searchBatch(part, others)
+	}
+}
+
+func (tr *Tracker) searchBatch(tasks []actors.Task, others []string) {
+	m := new(clusterv1.Restore)
+	for _, t := range tasks {
+		if tr.gateway.Restore(t) {
+			continue
+		}
+		if len(others) == 0 {
+			tr.courier.Deliver(t, true)
+			continue
+		}
+		m.Tasks = append(m.Tasks, encodeTask(t))
+		tr.mu.Lock()
+		tr.searches[t.Token] = &search{t, len(others)}
+		tr.mu.Unlock()
+	}
+	if len(m.Tasks) == 0 {
+		return
+	}
+	for _, member := range others {
+		tr.host.Send(member, m)
+	}
+	time.AfterFunc(searchTimeout, func() {
+		for _, t := range m.Tasks {
+			tr.awaitLocally(t.Token)
+		}
+	})
+}
+
+// awaitHere keeps an attempt at this door until its worker comes back.
+func (tr *Tracker) awaitLocally(token uint64) {
+	tr.mu.Lock()
+	r := tr.searches[token]
+	delete(tr.searches, token)
+	missing := r != nil && tr.tasks.unlocated(r.task)
+	tr.mu.Unlock()
+	if missing && tr.ctx.Err() == nil {
+		tr.courier.Deliver(r.task, true)
+	}
+}
+
+// restoreFor answers a process that has taken over attempts: which of their workers are here.
+func (tr *Tracker) HandleRestore(from string, m *clusterv1.Restore) {
+	here := new(clusterv1.Restored)
+	for _, t := range m.Tasks {
+		here.Asked = append(here.Asked, t.GetToken())
+		if tr.gateway.Restore(decodeTask(t)) {
+			here.Tokens = append(here.Tokens, t.Token)
+		}
+	}
+	tr.host.Send(from, here)
+}
+
+// restored takes the answer.
+func (tr *Tracker) HandleRestored(from string, m *clusterv1.Restored) {
+	var nowhere []uint64
+	tr.mu.Lock()
+	for _, token := range m.Asked {
+		r := tr.searches[token]
+		if r == nil {
+			continue
+		}
+		if slices.Contains(m.Tokens, token) {
+			tr.tasks.locate(r.task, from)
+			delete(tr.searches, token)
+			continue
+		}
+		if r.waiting--; r.waiting <= 0 {
+			nowhere = append(nowhere, token)
+		}
+	}
+	tr.mu.Unlock()
+	for _, token := range nowhere {
+		tr.awaitLocally(token)
+	}
+}
+
+// Elsewhere ends a worker's sessions at other processes, because it has come here, and returns the attempts that it still
+// has, or should have. It waits for the others' answers until ctx ends.
+func (tr *Tracker) Resume(ctx context.Context, worker, session []byte, held []uint64) []actors.Task {
+	res := &resumption{waiting: map[string]bool{}, done: make(chan struct{})}
+	tr.mu.Lock()
+	others := tr.others
+	for _, member := range others {
+		res.waiting[member] = true
+	}
+	for _, t := range tr.tasks[string(worker)] { // given to it through another door
+		if t.member != "" {
+			res.tasks = append(res.tasks, t.Task)
+			tr.tasks.locate(t.Task, "")
+		}
+	}
+	delete(tr.lenders, string(worker))
+	if len(others) == 0 {
+		tr.mu.Unlock()
+		return res.tasks
+	}
+	tr.resumptions[string(session)] = res
+	tr.mu.Unlock()
+	for _, member := range others {
+		tr.host.Send(member, &clusterv1.Resume{Worker: worker, Session: session, Held: held})
+	}
+	select {
+	case <-res.done:
+	case <-ctx.Done():
+	}
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	delete(tr.resumptions, string(session))
+	return res.tasks
+}
+
+// yield answers a process that a worker has come to.
+func (tr *Tracker) HandleResume(from string, m *clusterv1.Resume) {
+	tasks := tr.gateway.Yield(m.Worker, m.Session, m.Held)
+	answer := &clusterv1.Resumed{Worker: m.Worker, Session: m.Session}
+	tr.mu.Lock()
+	for _, t := range tasks { // they were at this door, and may be this process's own
+		tr.tasks.locate(t, from)
+	}
+	for token, t := range tr.tasks[string(m.Worker)] {
+		if t.member != from && slices.Contains(m.Held, token) { // its door has ended, or is about to
+			tasks = append(tasks, t.Task)
+			tr.tasks.locate(t.Task, from)
+		}
+	}
+	tr.mu.Unlock()
+	for _, t := range tasks {
+		answer.Tasks = append(answer.Tasks, encodeTask(t))
+	}
+	tr.host.Send(from, answer)
+}
+
+func (tr *Tracker) HandleResumed(from string, m *clusterv1.Resumed) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	res := tr.resumptions[string(m.Session)]
+	if res == nil {
+		return
+	}
+	for _, t := range m.Tasks {
+		if !slices.ContainsFunc(res.tasks, func(x actors.Task) bool { return x.Token == t.GetToken() }) {
+			res.tasks = append(res.tasks, decodeTask(t))
+		}
+	}
+	res.markAnswered(from)
+}
+
+// heard notes that a process has answered. The caller holds the mutex of afar.
+func (res *resumption) markAnswered(from string) {
+	if !res.waiting[from] {
+		return
+	}
+	delete(res.waiting, from)
+	if len(res.waiting) == 0 {
+		close(res.done)
+	}
+}
+
+func encodeTask(t actors.Task) *clusterv1.Task {
+	return &clusterv1.Task{
+		Job: t.Job, Slot: t.Slot, Attempt: t.Attempt, Token: t.Token, Worker: t.Worker, Group: t.Group, AckDeadlineUs: t.AckDeadlineUs,
+		ExecutionTimeoutMs: t.ExecutionTimeoutMs, Acked: t.Acked, Spec: t.Spec, Policy: t.Policy,
+	}
+}
+
+func decodeTask(t *clusterv1.Task) actors.Task {
+	return actors.Task{
+		Job: t.GetJob(), Slot: t.GetSlot(), Attempt: t.GetAttempt(), Token: t.GetToken(), Worker: t.GetWorker(), Group: t.GetGroup(),
+		AckDeadlineUs: t.GetAckDeadlineUs(), ExecutionTimeoutMs: t.GetExecutionTimeoutMs(), Acked: t.GetAcked(), Spec: t.GetSpec(),
+		Policy: t.GetPolicy(),
+	}
+}
