@@ -102,7 +102,7 @@ func TestInvalidConfigFilesAreRejected(t *testing.T) {
 		`[]`:                                   "want an object",
 		``:                                     "is empty",
 		`{"node":"a"`:                          "EOF",
-		`{"node":"a"} {}`:                      "behind",
+		`{"node":"a"} {}`:                      "unexpected data after",
 		strings.Repeat(" ", maxConfigBytes+1):  "more than",
 	} {
 		cmd, _ := parseServeFlags(t, "--config", configFile(t, text))
