@@ -48,6 +48,7 @@ func finishAndExpectOneRun(t *testing.T, r *rig, a *agent.Agent, runner *reverse
 
 // A draining gateway sends its workers to the other members, where they continue immediately.
 func TestAgentMovesWhenGatewayDrains(t *testing.T) {
+	t.Parallel()
 	a, b := newGatewayPair(t, nil)
 	worker, runner := startWorkingAgent(t, a, a.url)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -62,6 +63,7 @@ func TestAgentMovesWhenGatewayDrains(t *testing.T) {
 // A worker whose member dies takes its tasks to another member before that member has restored
 // them.
 func TestAgentMovesWhenGatewayDies(t *testing.T) {
+	t.Parallel()
 	a, b := newGatewayPair(t, nil)
 	server := httptest.NewUnstartedServer(a.mux)
 	taken := make(chan net.Conn, 8)
@@ -88,6 +90,7 @@ func TestAgentMovesWhenGatewayDies(t *testing.T) {
 // If an advertised address now belongs to a different orchestrator, the agent must not report its
 // tasks there, because that orchestrator would make it drop them.
 func TestAgentAvoidsGatewayWithDifferentKey(t *testing.T) {
+	t.Parallel()
 	stranger := newRig(t, nil)
 	attempts := make(chan struct{}, 1)
 	taken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

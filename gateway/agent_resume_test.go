@@ -35,6 +35,7 @@ func (r *rig) restart(t *testing.T, swap *swapHandler, restored ...actors.Task) 
 }
 
 func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	swap := &swapHandler{}
 	swap.set(r.gw)
@@ -74,6 +75,7 @@ func TestAgentKeepsAResultAcrossARestart(t *testing.T) {
 }
 
 func TestAgentDrainsWhenItIsStopped(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	hold := make(chan struct{})
 	key, a, stop := startAgent(t, r, func(c *agent.Config) { c.Runner = &reverseRunner{hold: hold} })
@@ -95,6 +97,7 @@ func TestAgentDrainsWhenItIsStopped(t *testing.T) {
 }
 
 func TestAgentDropsCancelledRuns(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &reverseRunner{hold: make(chan struct{})} })
 	r.host.waitReady(t, key)
@@ -120,6 +123,7 @@ func (f failingRunner) Run(_ context.Context, t agent.Task) (agent.Result, error
 }
 
 func TestAgentReportsFailedTask(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = failingRunner{errors.New("sandbox overran")} })
 	r.host.waitReady(t, key)
@@ -134,6 +138,7 @@ func TestAgentReportsFailedTask(t *testing.T) {
 
 // A dishonest worker's signature is valid. Detecting the wrong result is left to the verdict.
 func TestDishonestAgentSignsWrongResult(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	key, _, _ := startAgent(t, r, func(c *agent.Config) {
 		c.Dishonesty = func(_ agent.Task, res *agent.Result) { res.Output[0] ^= 1 }
@@ -148,6 +153,7 @@ func TestDishonestAgentSignsWrongResult(t *testing.T) {
 }
 
 func TestAgentRefusesModuleWithWrongHash(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	key, _, _ := startAgent(t, r, nil)
 	r.host.waitReady(t, key)
@@ -162,6 +168,7 @@ func TestAgentRefusesModuleWithWrongHash(t *testing.T) {
 }
 
 func TestAgentEndsWhenItIsBanned(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	a, ended, _ := runAgent(t, r, nil)
 	r.host.waitReady(t, a.PublicKey())
@@ -176,6 +183,7 @@ func TestAgentEndsWhenItIsBanned(t *testing.T) {
 }
 
 func TestAgentReportsAReceiptForItsRejection(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	_, ended, _ := runAgent(t, r, func(c *agent.Config) { c.Profile = &eventv1.Profile{Mflops: 1 << 63} })
 	var rejected *agent.RejectedError

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -34,6 +35,7 @@ func busyAgent(t *testing.T, r *rig, runner *reverseRunner, drain time.Duration)
 // A stopping agent finishes its running tasks and returns the others at once, which does not count
 // as an attempt.
 func TestStoppingAgentReturnsUnstartedTasks(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	runner := &reverseRunner{hold: make(chan struct{})}
 	_, ended, cancel := busyAgent(t, r, runner, time.Minute)
@@ -48,6 +50,8 @@ func TestStoppingAgentReturnsUnstartedTasks(t *testing.T) {
 
 // A stopping agent also returns its running tasks when DrainTimeout expires or Quit is called.
 func TestStoppingAgentReturnsUnfinishedTasks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, c := range map[string]struct {
 		drain time.Duration
 		quit  bool
@@ -71,6 +75,7 @@ func TestStoppingAgentReturnsUnfinishedTasks(t *testing.T) {
 
 // An agent retries when its machine is too busy for the agent's own speed measurement.
 func TestBusyMachineIsMeasuredAgain(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	var measured atomic.Int32
 	key, _, _ := startAgent(t, r, func(c *agent.Config) {

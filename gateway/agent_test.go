@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
+	"flag"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,7 +16,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) {
+	// The tests mostly wait for timers, so run more of them at once than there are CPUs. The
+	// command line can still override this.
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
+	leaktest.Main(m)
+}
 
 // reverseRunner returns the reversed input as the output of every task.
 type reverseRunner struct {
@@ -93,6 +101,7 @@ func await(t *testing.T, ended <-chan error) error {
 }
 
 func TestAgentRunsTaskUntilResultIsAcknowledged(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	key, a, stop := startAgent(t, r, nil)
 	w := r.host.waitReady(t, key)

@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -163,10 +164,8 @@ func (echo) Run(_ context.Context, t agent.Task) (agent.Result, error) {
 // each connection are in this process, so the test opens only as many as the descriptor limit
 // allows. SHARDY_IDLE overrides the number.
 func TestIdleWorkersAreCheap(t *testing.T) {
-	if testing.Short() {
-		t.Skip("opens thousands of sockets")
-	}
-	n := 2000
+	soaktest.SkipShort(t)
+	n := soaktest.Size(0, 500, 2000)
 	if s := os.Getenv("SHARDY_IDLE"); s != "" {
 		n, _ = strconv.Atoi(s)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -26,6 +27,7 @@ func longDropGrace(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = time.Minu
 // A worker whose connection broke continues with the tasks that it holds. Tasks that were lost in
 // transit are sent again.
 func TestBrokenConnectionCostsNoAttempt(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, longDropGrace)
 	w, _ := r.join(t, nil)
 	running, _ := w.assign("running", r.spec(t, []byte("a")))
@@ -58,6 +60,7 @@ func TestBrokenConnectionCostsNoAttempt(t *testing.T) {
 }
 
 func TestWorkerThatDoesNotReconnectLosesItsTasks(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = 50 * time.Millisecond })
 	w, _ := r.join(t, nil)
 	w.assign("a", r.spec(t, []byte("a")))
@@ -74,6 +77,7 @@ func TestWorkerThatDoesNotReconnectLosesItsTasks(t *testing.T) {
 
 // A worker that closes the connection or announces that it is leaving gets no grace period.
 func TestDeliberateDisconnectGetsNoGracePeriod(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*scriptedWorker){
 		"close frame": func(w *scriptedWorker) { w.conn.End(1000, "bye", testTimeout) },
 		"drain": func(w *scriptedWorker) {
@@ -103,7 +107,9 @@ func TestDeliberateDisconnectGetsNoGracePeriod(t *testing.T) {
 // tasks. It checks that each slot has one holder, that the worker resumes the tasks it still holds,
 // and that an attempt is lost only if its deadline passes or the worker forgets it.
 func TestRandomReconnects(t *testing.T) {
-	for seed := range uint64(8) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	for seed := range soaktest.Size[uint64](0, 3, 8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { newFlakyWorker(t, seed).run(25) })
 	}
 }
@@ -261,6 +267,8 @@ func (f *flakyWorker) expire(m *workerv1.TaskAssign) {
 // The agent's first reconnection attempt is immediate. The backoff in this test would delay a
 // second one by an hour.
 func TestAgentReconnectsImmediately(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	r := newRig(t, longDropGrace)
 	server := httptest.NewUnstartedServer(r.mux)
 	taken := make(chan net.Conn, 8)

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -386,7 +387,7 @@ func reversed(b []byte) []byte {
 	return r
 }
 
-// rig is a real gateway on a loopback socket, with fake dependencies.
+// rig is a real gateway with fake dependencies.
 type rig struct {
 	host       *fakeHost
 	blobs      *fakeBlobs
@@ -395,13 +396,27 @@ type rig struct {
 	cfg        gateway.Config
 	deps       gateway.Deps
 	url        string
+	dialer     func(ctx context.Context, network, address string) (net.Conn, error) // nil for TCP
 	mux        *http.ServeMux
 	module     []byte
 	key        ed25519.PrivateKey
 	peer       *atomic.Pointer[gateway.Gateway] // the other gateway of a pair; holds nil to simulate its death
 }
 
+// newRig returns a rig that listens on a loopback socket. If edit is not nil, it may change the configuration.
 func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
+	t.Helper()
+	return startRig(t, nil, edit)
+}
+
+// newPipeRig is like newRig, but uses in-memory connections, so that it works with synctest's fake clock.
+// Only scripted workers can connect to it.
+func newPipeRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
+	t.Helper()
+	return startRig(t, &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}, edit)
+}
+
+func startRig(t *testing.T, pipes *pipeListener, edit func(*gateway.Config, *gateway.Deps)) *rig {
 	t.Helper()
 	r := &rig{host: newFakeHost(t), blobs: &fakeBlobs{}, module: []byte("a module")}
 	ref, _ := r.blobs.Put(t.Context(), r.module)
@@ -428,7 +443,14 @@ func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 	r.mux = http.NewServeMux()
 	r.mux.Handle("/ws/worker", r.gw)
 	r.mux.Handle("/blob/{sum}", r.blobs)
-	server := httptest.NewServer(r.mux)
+	var server *httptest.Server
+	if pipes == nil {
+		server = httptest.NewServer(r.mux)
+	} else {
+		server = &httptest.Server{Listener: pipes, Config: &http.Server{Handler: r.mux}}
+		server.Start()
+		r.dialer = func(context.Context, string, string) (net.Conn, error) { return pipes.dial(), nil }
+	}
 	r.url = server.URL
 	t.Cleanup(func() {
 		_ = r.gw.Close()

@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway"
@@ -28,6 +29,7 @@ func withOutput(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 
 // A worker is admitted for CPU work however it answers the GPU challenges.
 func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range map[string]func(*workerv1.BenchmarkChallenge, *workerv1.BenchmarkAnswer){
 		"right": nil,
 		"wrong": func(_ *workerv1.BenchmarkChallenge, a *workerv1.BenchmarkAnswer) {
@@ -42,32 +44,34 @@ func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) {
-				if c.Benchmark.Pause = time.Millisecond; name == "late" {
-					c.Benchmark.PrepareTimeout = 2 * time.Second
-				}
-			})
-			w := r.dial(t, nil)
-			w.hello()
-			w.prove()
-			w.profile(gpuProfile())
-			asked := 0
-			m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
-				a := withOutput(c)
-				if c.GetKind() == gpuChallenge {
-					asked++
-					if spoil != nil {
-						spoil(c, a)
+			synctest.Test(t, func(t *testing.T) {
+				r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
+					if c.Benchmark.Pause = time.Millisecond; name == "late" {
+						c.Benchmark.PrepareTimeout = 2 * time.Second
 					}
+				})
+				w := r.dial(t, nil)
+				w.hello()
+				w.prove()
+				w.profile(gpuProfile())
+				asked := 0
+				m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+					a := withOutput(c)
+					if c.GetKind() == gpuChallenge {
+						asked++
+						if spoil != nil {
+							spoil(c, a)
+						}
+					}
+					return a
+				})
+				if a := m.GetAdmitted(); a.GetTier() != 2 || asked == 0 || (a.GetProven().GetGpuMops() > 0) != (spoil == nil) {
+					t.Errorf("after %d GPU challenges, got %v", asked, m)
 				}
-				return a
+				if n := countFacts[*eventv1.AdmissionRejected](r.host); n > 0 {
+					t.Errorf("admission was rejected %d times, want 0", n)
+				}
 			})
-			if a := m.GetAdmitted(); a.GetTier() != 2 || asked == 0 || (a.GetProven().GetGpuMops() > 0) != (spoil == nil) {
-				t.Errorf("after %d GPU challenges, got %v", asked, m)
-			}
-			if n := countFacts[*eventv1.AdmissionRejected](r.host); n > 0 {
-				t.Errorf("admission was rejected %d times, want 0", n)
-			}
 		})
 	}
 }
@@ -75,6 +79,7 @@ func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 // A known worker that reconnects with a GPU is admitted at once. The GPU is benchmarked when the
 // worker is idle.
 func TestGPUOfKnownWorkerIsMeasuredWhenIdle(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, fastRetries)
 	before, _ := r.join(t, nil)
 	_ = before.conn.Close()

@@ -8,6 +8,7 @@ import (
 
 // The fastest GPU result wins, unless one was wrong.
 func TestBetterGPUResult(t *testing.T) {
+	t.Parallel()
 	slow := &eventv1.RecordChallenge{Work: 100, ElapsedUs: 10}
 	fast := &eventv1.RecordChallenge{Work: 800, ElapsedUs: 20}
 	tardy := &eventv1.RecordChallenge{Work: 800, ElapsedUs: 1, Failure: challengeTimedOut}

@@ -13,12 +13,13 @@ import (
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
-
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+	"pgregory.net/rapid"
 )
 
 func TestIdentityGroups(t *testing.T) {
+	t.Parallel()
 	key, owner := []byte("0123456789abcdef"), bytes.Repeat([]byte{1}, 32)
 	group := func(owner []byte, ip string) string { return identityGroup(key, owner, netip.MustParseAddr(ip)) }
 	for _, alone := range []string{"127.0.0.1", "::1", "10.1.2.3", "192.168.1.1", "fd00::1", "fe80::1%eth0"} {
@@ -62,6 +63,7 @@ func TestIdentityGroups(t *testing.T) {
 }
 
 func TestForwardedForIsOnlyUsedFromTrustedProxies(t *testing.T) {
+	t.Parallel()
 	d := &Gateway{cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	for _, c := range []struct{ remote, header, want string }{
 		{"203.0.113.9:1", "1.2.3.4", "203.0.113.9"},
@@ -93,6 +95,7 @@ func TestForwardedForIsOnlyUsedFromTrustedProxies(t *testing.T) {
 }
 
 func TestUnusedForwardingHeadersAreReportedOnce(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ remote, header, want string }{
 		{"127.0.0.1:1", "X-Forwarded-For", "--trusted-proxy"},
 		{"127.0.0.1:1", "Forwarded", "--trusted-proxy"},
@@ -119,6 +122,7 @@ func TestUnusedForwardingHeadersAreReportedOnce(t *testing.T) {
 }
 
 func TestConnLimiterCountsByHost(t *testing.T) {
+	t.Parallel()
 	_, key, _ := ed25519.GenerateKey(nil)
 	cfg, err := Config{
 		Key: key, GroupKey: make([]byte, 16), MaxConnections: 10, MaxConnectionsPerIP: 3, HandshakesPerIPPerSecond: 100, HandshakeBurstPerIP: 100,
@@ -162,6 +166,7 @@ func TestConnLimiterCountsByHost(t *testing.T) {
 
 // At most one worker per host is benchmarked at a time, and never more hosts than there are slots.
 func TestBenchmarkSlots(t *testing.T) {
+	t.Parallel()
 	slots := newBenchmarkSlots(2)
 	hosts := []netip.Prefix{netip.MustParsePrefix("1.0.0.0/32"), netip.MustParsePrefix("2.0.0.0/32"), netip.MustParsePrefix("3.0.0.0/32")}
 	var mu sync.Mutex
@@ -204,6 +209,8 @@ func TestBenchmarkSlots(t *testing.T) {
 }
 
 func TestInputCacheStaysWithinItsBounds(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		c := newInputCache(1000)
 		for range rapid.IntRange(0, 3000).Draw(t, "puts") {
@@ -225,6 +232,7 @@ func TestInputCacheStaysWithinItsBounds(t *testing.T) {
 }
 
 func TestConfigIsChecked(t *testing.T) {
+	t.Parallel()
 	_, key, _ := ed25519.GenerateKey(nil)
 	good := Config{Key: key, GroupKey: make([]byte, 16)}
 	if err := good.Validate(); err != nil {

@@ -60,6 +60,7 @@ func (w *scriptedWorker) barrier() {
 
 // A worker's messages about a task are buffered until the slot's new owner restores it.
 func TestAnOrphanedTaskIsAdopted(t *testing.T) {
+	t.Parallel()
 	t.Run("running", func(t *testing.T) {
 		r, w, m, task := joinWithOrphan(t, nil)
 		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
@@ -129,6 +130,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 
 // An orphan that is not restored within 30 seconds is cancelled and discarded.
 func TestUnclaimedOrphanIsCancelled(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
 		_, key, _ := ed25519.GenerateKey(nil)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestOwnersWorkersAreOneGroup(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	_, owner, _ := ed25519.GenerateKey(nil)
 	var groups []string
@@ -31,6 +32,7 @@ func TestOwnersWorkersAreOneGroup(t *testing.T) {
 // An additional proof is checked with a seed that is drawn after the result has arrived. A wrong
 // product is rejected.
 func TestResultProofsAreVerified(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	input := make([]byte, 16, 18) // A 1 x 1 x 1 product: 3 times 5.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -21,6 +22,7 @@ func countReaders() int {
 // An idle session has no goroutine. A session with tasks keeps its goroutine until it has been idle
 // for a while.
 func TestIdleSessionHasNoGoroutine(t *testing.T) {
+	soaktest.SkipShort(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("parking requires epoll")
 	}

@@ -12,6 +12,7 @@ import (
 // The receipts of disconnected workers have a size limit, are accounted correctly, and eventually
 // expire.
 func TestOfflineReceiptsAreBounded(t *testing.T) {
+	t.Parallel()
 	var a offlineReceipts
 	now := time.Now()
 	worker := func(n int) [32]byte { return [32]byte{byte(n), byte(n >> 8), byte(n >> 16)} }

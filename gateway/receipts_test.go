@@ -61,6 +61,7 @@ func (w *scriptedWorker) expectRecorded(m *workerv1.TaskAssign) {
 }
 
 func TestReceiptFollowsResultAcknowledgement(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, receiptsAfter(20*time.Millisecond))
 	w, _ := r.join(t, nil)
 	for i := range 3 {
@@ -72,6 +73,7 @@ func TestReceiptFollowsResultAcknowledgement(t *testing.T) {
 
 // Results that arrive close together share one signature.
 func TestResultsAreBatchedIntoOneReceipt(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
 	var all []*workerv1.TaskAssign
@@ -90,6 +92,7 @@ func TestResultsAreBatchedIntoOneReceipt(t *testing.T) {
 }
 
 func TestAFullReceiptDoesNotWait(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.ReceiptInterval = time.Minute; c.MaxCredits = 1024 })
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("input"))
@@ -108,6 +111,7 @@ func TestAFullReceiptDoesNotWait(t *testing.T) {
 }
 
 func TestReceiptsAreSentBeforeClose(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*rig, *scriptedWorker){
 		"the gateway closes": func(r *rig, _ *scriptedWorker) { go r.gw.Close() },
 		"the worker violates the protocol": func(_ *rig, w *scriptedWorker) {
@@ -127,6 +131,7 @@ func TestReceiptsAreSentBeforeClose(t *testing.T) {
 
 // A draining worker gets its receipts as soon as it finishes its last task.
 func TestReceiptsComeWhenTheLastTaskOfADrainIsDone(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
 	a, _ := w.assign("a", r.spec(t, []byte("input")))
@@ -140,6 +145,7 @@ func TestReceiptsComeWhenTheLastTaskOfADrainIsDone(t *testing.T) {
 // A worker that reconnects, or opens a second connection, gets the receipts of its previous
 // session.
 func TestReceiptsAreSentInNextSession(t *testing.T) {
+	t.Parallel()
 	for name, leave := range map[string]func(*rig, *scriptedWorker){
 		"after a drop": func(r *rig, w *scriptedWorker) {
 			_ = w.conn.Close()
@@ -162,6 +168,7 @@ func TestReceiptsAreSentInNextSession(t *testing.T) {
 }
 
 func TestRejectedResultsAreInNoReceipt(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, receiptsAfter(20*time.Millisecond))
 	w, _ := r.join(t, nil)
 	bad, _ := w.assign("bad", r.spec(t, []byte("input")))
@@ -195,6 +202,7 @@ func (s *receiptStore) list() []agent.Receipt {
 }
 
 func TestAgentKeepsReceipts(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, receiptsAfter(20*time.Millisecond))
 	var kept receiptStore
 	key, a, _ := startAgent(t, r, func(c *agent.Config) { c.OnReceipt = kept.put })
@@ -213,6 +221,7 @@ func TestAgentKeepsReceipts(t *testing.T) {
 
 // A stopping agent gets its receipts before it exits, however long the receipt interval is.
 func TestAgentLeavesWithItsReceipts(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, receiptsAfter(time.Minute))
 	var kept receiptStore
 	key, a, stop := startAgent(t, r, func(c *agent.Config) { c.OnReceipt = kept.put })
@@ -230,6 +239,7 @@ func TestAgentLeavesWithItsReceipts(t *testing.T) {
 }
 
 func TestAgentKeepsTheReceiptOfARefusal(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	var kept receiptStore
 	key, _, _ := startAgent(t, r, func(c *agent.Config) {
@@ -266,6 +276,7 @@ func (excessFuelRunner) Run(ctx context.Context, t agent.Task) (agent.Result, er
 // If a draining worker's last task fails or is cancelled, the worker gets the receipts for its
 // earlier results.
 func TestReceiptsComeWhenTheLastTaskOfADrainIsGivenUp(t *testing.T) {
+	t.Parallel()
 	for name, giveUp := range map[string]func(*rig, *scriptedWorker, *workerv1.TaskAssign){
 		"by the worker": func(_ *rig, w *scriptedWorker, m *workerv1.TaskAssign) {
 			w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: m.GetToken()}}})
@@ -295,6 +306,7 @@ func TestReceiptsComeWhenTheLastTaskOfADrainIsGivenUp(t *testing.T) {
 // A result that is recorded while its worker is disconnected appears in a receipt when the worker
 // reconnects.
 func TestReceiptsOfResultsThatWereRecordedMeanwhile(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, receiptsAfter(time.Minute))
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("input")))

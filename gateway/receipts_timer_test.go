@@ -19,6 +19,7 @@ import (
 
 // A receipt is signed exactly five seconds after its first result was recorded.
 func TestReceiptsComeAfterFiveSeconds(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		blobs := &fakeBlobs{}
 		input, _ := blobs.Put(t.Context(), []byte("input"))

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -14,6 +15,7 @@ import (
 )
 
 func TestSuspendMovesWorkersWithTheirTasks(t *testing.T) {
+	t.Parallel()
 	a, b := newGatewayPair(t, nil)
 	worker, runner := startWorkingAgent(t, a, a.url)
 	a.gw.Suspend("the log is unreachable")
@@ -33,6 +35,7 @@ func TestSuspendMovesWorkersWithTheirTasks(t *testing.T) {
 }
 
 func TestRedirectedWorkerMovesWithItsTasks(t *testing.T) {
+	t.Parallel()
 	a, b := newGatewayPair(t, nil)
 	worker, runner := startWorkingAgent(t, a, a.url)
 	if asked := a.gw.Redirect(5, b.wsURL()); asked != 1 {
@@ -44,24 +47,31 @@ func TestRedirectedWorkerMovesWithItsTasks(t *testing.T) {
 
 func TestWorkerThatCannotMoveKeepsItsTasksAndIsNotAskedAgain(t *testing.T) {
 	t.Parallel()
-	a, b := newGatewayPair(t, nil)
-	w, _ := a.join(t, nil)
-	m, _ := w.assign("job", a.spec(t, []byte("a")))
-	w.ack(m)
-	a.gw.Redirect(1, b.wsURL())
-	w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
-	again, resume := a.join(t, w.key, m.GetToken())
-	if !slices.Equal(resume, []uint64{m.GetToken()}) {
-		t.Fatalf("resumed %v", resume)
-	}
-	again.expectRecorded(m)
-	if asked := a.gw.Redirect(1, b.wsURL()); asked != 0 {
-		t.Error("the worker was asked again")
-	}
-	a.expectStripCount(t, 0)
+	synctest.Test(t, func(t *testing.T) {
+		const unreachable = "ws://unreachable.invalid/ws/worker"
+		a := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			longDropGrace(c, d)
+			d.Elsewhere = noRemoteTasks
+		})
+		w, _ := a.join(t, nil)
+		m, _ := w.assign("job", a.spec(t, []byte("a")))
+		w.ack(m)
+		a.gw.Redirect(1, unreachable)
+		w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
+		again, resume := a.join(t, w.key, m.GetToken())
+		if !slices.Equal(resume, []uint64{m.GetToken()}) {
+			t.Fatalf("resumed %v", resume)
+		}
+		again.expectRecorded(m)
+		if asked := a.gw.Redirect(1, unreachable); asked != 0 {
+			t.Error("the worker was asked again")
+		}
+		a.expectStripCount(t, 0)
+	})
 }
 
 func TestResultIsSentAgainAfterALongOutageOfTheStore(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.SettleTimeout = time.Millisecond })
 	runner := &reverseRunner{hold: make(chan struct{}), began: make(chan string, 8)}
 	worker, _, _ := runAgent(t, r, func(c *agent.Config) { c.Runner = runner })

@@ -9,15 +9,18 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 func TestTaskAckIsRecorded(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	a, _ := w.assign("a", r.spec(t, []byte("a")))
@@ -30,6 +33,7 @@ func TestTaskAckIsRecorded(t *testing.T) {
 // A task's run time is recorded whether or not its result arrives before its acknowledgement is
 // forwarded.
 func TestQuickTasksAreMeasured(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	m, input := w.assign("quick", r.spec(t, []byte("input")))
@@ -43,6 +47,7 @@ func TestQuickTasksAreMeasured(t *testing.T) {
 }
 
 func TestWorkerMayFailATask(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -54,6 +59,7 @@ func TestWorkerMayFailATask(t *testing.T) {
 }
 
 func TestRecallCancelsTaskOnWorker(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -74,6 +80,7 @@ func TestRecallCancelsTaskOnWorker(t *testing.T) {
 
 // A worker that connects again with the same key keeps exactly the tasks that it still holds.
 func TestSameKeyConnectsAgain(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
 	kept, _ := old.assign("kept", r.spec(t, []byte("a")))
@@ -101,6 +108,7 @@ func TestSameKeyConnectsAgain(t *testing.T) {
 
 // A worker whose proof is still valid is not benchmarked again.
 func TestValidProofSkipsBenchmark(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	_ = w.conn.Close()
@@ -142,6 +150,7 @@ func (h *fakeHost) seedSlot(t *testing.T, job string, spec *eventv1.JobSpec, key
 }
 
 func TestTasksFromBeforeARestart(t *testing.T) {
+	t.Parallel()
 	t.Run("resumed", func(t *testing.T) {
 		r := newRig(t, nil)
 		public, key, _ := ed25519.GenerateKey(nil)
@@ -192,6 +201,7 @@ func TestTasksFromBeforeARestart(t *testing.T) {
 }
 
 func TestUndeliverable(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	public, _, _ := ed25519.GenerateKey(nil)
 	r.host.submit("job", r.spec(t, []byte("a")))
@@ -200,6 +210,7 @@ func TestUndeliverable(t *testing.T) {
 }
 
 func TestBannedWorkerIsClosed(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	w.assign("job", r.spec(t, []byte("a")))
@@ -219,6 +230,7 @@ func TestBannedWorkerIsClosed(t *testing.T) {
 }
 
 func TestDemotedWorkerIsTestedAgain(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	before := r.challenges.n.Load()
@@ -239,6 +251,7 @@ func TestDemotedWorkerIsTestedAgain(t *testing.T) {
 }
 
 func TestDrainWaitsForTasksAndRefusesNewWorkers(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -275,6 +288,7 @@ func TestDrainWaitsForTasksAndRefusesNewWorkers(t *testing.T) {
 // Tasks that are in flight when the gateway closes stay assigned, so that their workers can resume
 // them.
 func TestCloseKeepsTasksAssigned(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	w.assign("job", r.spec(t, []byte("a")))
@@ -287,6 +301,7 @@ func TestCloseKeepsTasksAssigned(t *testing.T) {
 }
 
 func TestWorkerDrainStopsNewWork(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
@@ -298,38 +313,45 @@ func TestWorkerDrainStopsNewWork(t *testing.T) {
 
 // A brief outage of the store does not lose a result.
 func TestResultWaitsForTheStore(t *testing.T) {
-	r := newRig(t, nil)
-	w, _ := r.join(t, nil)
-	m, _ := w.assign("job", r.spec(t, []byte("a")))
-	r.blobs.unavailable.Store(true)
-	w.sendResult(w.result(m, []byte("x")), []byte("x"))
-	w.sendResult(w.result(m, []byte("x")), []byte("x"))
-	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE {
-		t.Fatalf("second: %s", o)
-	}
-	r.host.unavailable.Store(true)
-	r.blobs.unavailable.Store(false)
-	time.AfterFunc(50*time.Millisecond, func() { r.host.unavailable.Store(false) })
-	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
-		t.Fatalf("first: %s", o)
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		w, _ := r.join(t, nil)
+		m, _ := w.assign("job", r.spec(t, []byte("a")))
+		r.blobs.unavailable.Store(true)
+		w.sendResult(w.result(m, []byte("x")), []byte("x"))
+		w.sendResult(w.result(m, []byte("x")), []byte("x"))
+		if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE {
+			t.Fatalf("second: %s", o)
+		}
+		r.host.unavailable.Store(true)
+		r.blobs.unavailable.Store(false)
+		time.AfterFunc(50*time.Millisecond, func() { r.host.unavailable.Store(false) })
+		if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
+			t.Fatalf("first: %s", o)
+		}
+	})
 }
 
 // A store that is unreadable for a second does not make a delivery fail.
 func TestInputWaitsForTheStore(t *testing.T) {
-	r := newRig(t, nil)
-	w, _ := r.join(t, nil)
-	spec := r.spec(t, []byte("a"))
-	r.blobs.failingReads.Store(10)
-	if _, input := w.assign("job", spec); string(input) != "a" {
-		t.Fatalf("got %q", input)
-	}
-	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 || r.blobs.failingReads.Load() >= 0 {
-		t.Fatalf("%d tasks were stripped and %d failing reads remain, want none", n, r.blobs.failingReads.Load())
-	}
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		w, _ := r.join(t, nil)
+		spec := r.spec(t, []byte("a"))
+		r.blobs.failingReads.Store(10)
+		if _, input := w.assign("job", spec); string(input) != "a" {
+			t.Fatalf("got %q", input)
+		}
+		if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 0 || r.blobs.failingReads.Load() >= 0 {
+			t.Fatalf("%d tasks were stripped and %d failing reads remain, want none", n, r.blobs.failingReads.Load())
+		}
+	})
 }
 
 func TestSlowReader(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.MaxQueue = 1 << 20 })
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, make([]byte, 4<<20))
@@ -343,36 +365,43 @@ func TestSlowReader(t *testing.T) {
 }
 
 func TestSilentWorkerTimesOut(t *testing.T) {
-	// Until this is set, silence is ignored, because the handshake may be slow on a busy machine.
-	var watched atomic.Bool
-	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		c.PingInterval = 100 * time.Millisecond
-		d.Paused = func() (woke, forgiven time.Time) {
-			if !watched.Load() {
-				woke = time.Now()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		// Until this is set, silence is ignored, because the handshake may be slow on a busy machine.
+		var watched atomic.Bool
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			c.PingInterval = 100 * time.Millisecond
+			d.Paused = func() (woke, forgiven time.Time) {
+				if !watched.Load() {
+					woke = time.Now()
+				}
+				return woke, forgiven
 			}
-			return woke, forgiven
-		}
+		})
+		w, _ := r.join(t, nil)
+		w.assign("job", r.spec(t, []byte("a"))) // After this the worker does not even answer pings.
+		watched.Store(true)
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+		eventually(t, "counted as a timeout", func() bool { return r.gw.Stats().Closed["TIMEOUT"] == 1 })
 	})
-	w, _ := r.join(t, nil)
-	w.assign("job", r.spec(t, []byte("a"))) // After this the worker does not even answer pings.
-	watched.Store(true)
-	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	eventually(t, "counted as a timeout", func() bool { return r.gw.Stats().Closed["TIMEOUT"] == 1 })
 }
 
 func TestPayloadThatNeverComes(t *testing.T) {
-	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) {
-		c.PayloadTimeout, c.PingInterval, c.Silence = 50*time.Millisecond, 100*time.Millisecond, testTimeout
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
+			c.PayloadTimeout, c.PingInterval, c.Silence = 50*time.Millisecond, 100*time.Millisecond, testTimeout
+		})
+		w, _ := r.join(t, nil)
+		m, _ := w.assign("job", r.spec(t, []byte("a")))
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(m, []byte("x"))}})
+		w.expectClose(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING)
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_PROTOCOL)
 	})
-	w, _ := r.join(t, nil)
-	m, _ := w.assign("job", r.spec(t, []byte("a")))
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(m, []byte("x"))}})
-	w.expectClose(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING)
-	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_PROTOCOL)
 }
 
 func TestTooManyMessages(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.MessagesPerSecond = 100 })
 	w, _ := r.join(t, nil)
 	credits := w.encode(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 1}}})
@@ -382,6 +411,8 @@ func TestTooManyMessages(t *testing.T) {
 
 // A flood of handshakes is refused before the upgrade and does not disturb existing sessions.
 func TestTenThousandHandshakes(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.HandshakesPerSecond, c.HandshakeBurst = 100, 100 })
 	w, _ := r.join(t, nil)
 	begin := time.Now()

@@ -30,6 +30,7 @@ func (j *concatRunner) Run(ctx context.Context, t agent.Task) (agent.Result, err
 
 // A worker fetches shared data with its ticket, and its attestation covers that data.
 func TestSharedDataReachesTheWorker(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	key, _, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &concatRunner{} })
 	if w := r.host.waitReady(t, key); !w.SharedData {

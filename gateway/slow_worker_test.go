@@ -6,9 +6,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -31,6 +33,7 @@ func (w *scriptedWorker) completeTask(job string) {
 
 // Late, repeated and unsolicited answers are ignored and do not end the session.
 func TestLateAnswersAreSkipped(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w := r.dial(t, nil)
 	w.hello()
@@ -61,6 +64,7 @@ func TestLateAnswersAreSkipped(t *testing.T) {
 
 // A worker may return the result of a resumed task before it sends its profile.
 func TestResultBeforeTheProfile(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
 	m, _ := old.assign("job", r.spec(t, []byte("a")))
@@ -80,6 +84,8 @@ func TestResultBeforeTheProfile(t *testing.T) {
 // A worker may return a large result that its task allows, even if the worker's current tier has a
 // lower limit.
 func TestLargeResultOfAnEarlierSession(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	r := newRig(t, nil)
 	old, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("a"))
@@ -101,6 +107,7 @@ func fastRetries(c *gateway.Config, _ *gateway.Deps) {
 // A worker that fails to run or prepare a challenge stays connected, receives the reason, and is
 // benchmarked again.
 func TestBusyWorkerIsTestedAgain(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, fastRetries)
 	w := r.dial(t, nil)
 	w.hello()
@@ -132,6 +139,7 @@ func TestBusyWorkerIsTestedAgain(t *testing.T) {
 
 // The number of benchmarks is limited. After the last one, the worker is told when to reconnect.
 func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
 		fastRetries(c, d)
 		c.Benchmark.Tests, c.Benchmark.MaxPause = 3, 7*time.Second
@@ -151,6 +159,7 @@ func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 // A worker that proves less than it claims is admitted for that much, and is benchmarked again when
 // it is idle.
 func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, fastRetries)
 	w := r.dial(t, nil)
 	w.hello()
@@ -186,35 +195,39 @@ func (r *rig) passedMemoryChallenge(w *scriptedWorker) bool {
 
 // A worker that does not acknowledge a task gets no new tasks until it sends a message.
 func TestUnresponsiveWorkerGetsNoNewTasks(t *testing.T) {
-	r := newRig(t, nil)
-	w, _ := r.join(t, nil)
-	var m *workerv1.TaskAssign
-	// On a busy machine, the timeout may expire before the task is sent.
-	for ack := 50 * time.Millisecond; m.GetAckTimeoutMs() == 0; ack *= 2 {
-		job := fmt.Sprint("unanswered for ", ack)
-		r.host.submit(job, r.spec(t, []byte("a")))
-		r.host.assign(t, job, 0, w.public(), ack)
-		got, _ := w.await("task", isAssign)
-		m = got.GetTaskAssign()
-	}
-	// Wait for the task's acknowledgement deadline.
-	time.Sleep(time.Duration(m.GetAckTimeoutMs()+10) * time.Millisecond)
-	if _, err := r.host.Do(t.Context(), actors.SlotAddress(m.GetJob(), 0), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{
-		ExpireAck: &eventv1.ExpireAck{Attempt: 1},
-	}}); err != nil {
-		t.Fatal(err)
-	}
-	r.host.eventually(t, "no credits", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
-	r.host.submit("next", r.spec(t, []byte("b")))
-	r.host.dispatch(t, "next", 0, w.public()) // This simulates a dispatch that was already in progress.
-	r.expectStripped(t, "next", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
-	r.host.eventually(t, "credits again", func() bool { return r.host.ready[string(w.public())].Credits == 8 })
-	w.completeTask("awake")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		w, _ := r.join(t, nil)
+		var m *workerv1.TaskAssign
+		// On a busy machine, the timeout may expire before the task is sent.
+		for ack := 50 * time.Millisecond; m.GetAckTimeoutMs() == 0; ack *= 2 {
+			job := fmt.Sprint("unanswered for ", ack)
+			r.host.submit(job, r.spec(t, []byte("a")))
+			r.host.assign(t, job, 0, w.public(), ack)
+			got, _ := w.await("task", isAssign)
+			m = got.GetTaskAssign()
+		}
+		// Wait for the task's acknowledgement deadline.
+		time.Sleep(time.Duration(m.GetAckTimeoutMs()+10) * time.Millisecond)
+		if _, err := r.host.Do(t.Context(), actors.SlotAddress(m.GetJob(), 0), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{
+			ExpireAck: &eventv1.ExpireAck{Attempt: 1},
+		}}); err != nil {
+			t.Fatal(err)
+		}
+		r.host.eventually(t, "no credits", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
+		r.host.submit("next", r.spec(t, []byte("b")))
+		r.host.dispatch(t, "next", 0, w.public()) // This simulates a dispatch that was already in progress.
+		r.expectStripped(t, "next", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
+		r.host.eventually(t, "credits again", func() bool { return r.host.ready[string(w.public())].Credits == 8 })
+		w.completeTask("awake")
+	})
 }
 
 // The gateway answers a worker's close frame with its own (RFC 6455, section 5.5.1).
 func TestCloseIsAnswered(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	w.conn.End(1000, "done", testTimeout)
@@ -232,6 +245,7 @@ func TestCloseIsAnswered(t *testing.T) {
 
 // A task that a leaving worker returns does not count as an attempt.
 func TestTaskHandedBackByALeavingWorker(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("a")))
@@ -246,24 +260,27 @@ func TestTaskHandedBackByALeavingWorker(t *testing.T) {
 // A slow connection must not make a worker appear slow. Run time excludes the upload of the result
 // and of any results that were queued before it.
 func TestUploadTimeIsNotCountedAsRunTime(t *testing.T) {
-	r := newRig(t, nil)
-	w, _ := r.join(t, nil)
-	out := make([]byte, 64<<10)
-	first, _ := w.assign("first", r.spec(t, []byte("a")))
-	second, _ := w.assign("second", r.spec(t, []byte("b")))
-	begin := time.Now()
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{first.GetToken(), second.GetToken()}}}})
-	const upload = 900 * time.Millisecond
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(first, out)}})
-	time.Sleep(upload)
-	w.send(out)
-	w.sendResult(w.result(second, []byte("x")), []byte("x"))
-	for _, job := range []string{"first", "second"} {
-		f := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress(job, 0), nil)
-		if most := time.Since(begin) - upload/2; time.Duration(f.GetRunMs())*time.Millisecond > most {
-			t.Errorf("%s has a run time of %d ms, want at most %s", job, f.GetRunMs(), most)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		w, _ := r.join(t, nil)
+		out := make([]byte, 64<<10)
+		first, _ := w.assign("first", r.spec(t, []byte("a")))
+		second, _ := w.assign("second", r.spec(t, []byte("b")))
+		begin := time.Now()
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{first.GetToken(), second.GetToken()}}}})
+		const upload = 900 * time.Millisecond
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(first, out)}})
+		time.Sleep(upload)
+		w.send(out)
+		w.sendResult(w.result(second, []byte("x")), []byte("x"))
+		for _, job := range []string{"first", "second"} {
+			f := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress(job, 0), nil)
+			if most := time.Since(begin) - upload/2; time.Duration(f.GetRunMs())*time.Millisecond > most {
+				t.Errorf("%s has a run time of %d ms, want at most %s", job, f.GetRunMs(), most)
+			}
 		}
-	}
+	})
 }
 
 // slowPool blocks its first calls to Take until their context is done.
@@ -282,18 +299,21 @@ func (p *slowPool) Take(ctx context.Context, kind eventv1.ChallengeKind, size ui
 
 // A benchmark is also retried when the orchestrator is the busy side.
 func TestBenchmarkIsRetriedWhenNoChallengeIsReady(t *testing.T) {
-	pool := &slowPool{}
-	pool.slow.Store(2)
-	r := newRig(t, func(c *gateway.Config, d *gateway.Deps) {
-		fastRetries(c, d)
-		c.Benchmark.Wait = 50 * time.Millisecond
-		pool.Challenges, d.Challenges = d.Challenges, pool
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		pool := &slowPool{}
+		pool.slow.Store(2)
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			fastRetries(c, d)
+			c.Benchmark.Wait = 50 * time.Millisecond
+			pool.Challenges, d.Challenges = d.Challenges, pool
+		})
+		w := r.dial(t, nil)
+		w.hello()
+		w.prove()
+		w.profile(honestProfile())
+		if m := w.answerChallenges(rightAnswer); m.GetAdmitted() == nil {
+			t.Fatalf("got %v", m)
+		}
 	})
-	w := r.dial(t, nil)
-	w.hello()
-	w.prove()
-	w.profile(honestProfile())
-	if m := w.answerChallenges(rightAnswer); m.GetAdmitted() == nil {
-		t.Fatalf("got %v", m)
-	}
 }

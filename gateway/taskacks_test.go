@@ -13,6 +13,7 @@ import (
 // An acknowledgement whose result arrives first is dropped. All others are forwarded after the same
 // delay.
 func TestTaskAcksAreDelayedUntilResultOrTimeout(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		type forwarded struct {
 			token uint64

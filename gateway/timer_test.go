@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,7 @@ import (
 type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
+	once  sync.Once
 }
 
 func (p *pipeListener) Accept() (net.Conn, error) {
@@ -31,7 +33,7 @@ func (p *pipeListener) Accept() (net.Conn, error) {
 }
 
 func (p *pipeListener) Close() error {
-	close(p.done)
+	p.once.Do(func() { close(p.done) })
 	return nil
 }
 
@@ -51,6 +53,7 @@ func (p *pipeListener) dial() net.Conn {
 // Over hours of fake time, a worker that answers pings stays connected. A silent one is closed
 // after 2.5 ping intervals.
 func TestHoursOfPings(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := &instantHost{done: make(chan struct{}), gate: make(chan struct{})}
 		_, key, _ := ed25519.GenerateKey(nil)

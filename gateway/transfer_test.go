@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -102,6 +103,8 @@ func expectDelivered(t *testing.T, want uint64, rigs ...*rig) {
 // A worker that moves to another member continues with its tasks, whether or not its connection
 // broke first.
 func TestWorkerMovesToAnotherMember(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, broken := range map[string]bool{"connected": false, "broken": true} {
 		t.Run(name, func(t *testing.T) {
 			a, b := newGatewayPair(t, nil)
@@ -140,6 +143,7 @@ func TestWorkerMovesToAnotherMember(t *testing.T) {
 // A result that is being recorded when its worker moves still reaches the log, and the new gateway
 // replies to the worker.
 func TestPendingResultSurvivesMove(t *testing.T) {
+	t.Parallel()
 	a, b := newGatewayPair(t, nil)
 	old, _ := a.join(t, nil)
 	m, _ := old.assign("job", a.spec(t, []byte("a")))
@@ -162,6 +166,7 @@ func TestPendingResultSurvivesMove(t *testing.T) {
 }
 
 func TestYieldIgnoresCurrentSession(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w := r.dial(t, nil)
 	w.hello()
@@ -179,6 +184,7 @@ func TestYieldIgnoresCurrentSession(t *testing.T) {
 
 // Restore sends a task only if the worker does not hold it.
 func TestRestore(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, longDropGrace)
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("a"))
@@ -219,6 +225,7 @@ func TestRestore(t *testing.T) {
 
 // A slot's new owner may call Restore at any point during the handshake.
 func TestRestoreDuringHandshake(t *testing.T) {
+	t.Parallel()
 	var r *rig
 	var restored func() bool
 	r = newRig(t, func(c *gateway.Config, d *gateway.Deps) {
@@ -252,6 +259,7 @@ func TestRestoreDuringHandshake(t *testing.T) {
 // A draining gateway advertises the other gateways, and waits until its workers have moved their
 // tasks there.
 func TestDrainAdvertisesOtherGateways(t *testing.T) {
+	t.Parallel()
 	a, b := newGatewayPair(t, func(c *gateway.Config, _ *gateway.Deps) { c.DropGrace = -1 })
 	w, _ := a.join(t, nil)
 	m, _ := w.assign("job", a.spec(t, []byte("a")))
@@ -286,7 +294,9 @@ func TestDrainAdvertisesOtherGateways(t *testing.T) {
 // its tasks, while new slot owners call Restore. Each task must be sent exactly once, and none may
 // be lost.
 func TestRandomMovesBetweenGateways(t *testing.T) {
-	for seed := range uint64(8) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	for seed := range soaktest.Size[uint64](0, 3, 8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 2))
 			a, b := newGatewayPair(t, nil)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -18,6 +19,7 @@ import (
 
 // A protocol violation ends the session with the matching code and strips the worker's task.
 func TestProtocolViolations(t *testing.T) {
+	t.Parallel()
 	garbage := bytes.Repeat([]byte{0xff}, 40)
 	for name, c := range map[string]struct {
 		do   func(w *scriptedWorker, m *workerv1.TaskAssign)
@@ -107,6 +109,7 @@ func floats(v ...float32) []byte {
 // An output that violates the job's specification is still recorded and acknowledged. The job
 // decides on the consequences.
 func TestOutputViolationsAreRecorded(t *testing.T) {
+	t.Parallel()
 	nan := float32(math.NaN())
 	for name, c := range map[string]struct {
 		output []byte
@@ -139,6 +142,7 @@ func TestOutputViolationsAreRecorded(t *testing.T) {
 
 // An invalid result is rejected with a signed receipt, and the session continues.
 func TestInvalidResults(t *testing.T) {
+	t.Parallel()
 	f32 := eventv1.ElementType_ELEMENT_TYPE_F32
 	for name, c := range map[string]struct {
 		output []byte
@@ -211,6 +215,7 @@ func TestInvalidResults(t *testing.T) {
 }
 
 func TestFloatsMayBeInfiniteWhereAllowed(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	spec := r.spec(t, []byte("input"))
@@ -225,6 +230,7 @@ func TestFloatsMayBeInfiniteWhereAllowed(t *testing.T) {
 
 // Late, repeated and unknown tokens are not recorded, and results for them get a reply.
 func TestStaleAndDuplicateTokens(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	m, _ := w.assign("job", r.spec(t, []byte("input")))
@@ -262,6 +268,7 @@ func TestStaleAndDuplicateTokens(t *testing.T) {
 
 // A worker cannot return a result for another worker's task.
 func TestResultForAnotherWorkersTask(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w, _ := r.join(t, nil)
 	thief, _ := r.join(t, nil)
@@ -278,6 +285,7 @@ func TestResultForAnotherWorkersTask(t *testing.T) {
 }
 
 func TestHandshakeViolations(t *testing.T) {
+	t.Parallel()
 	hello := func(key []byte, version uint32) *workerv1.FromWorker {
 		return &workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: key, Version: version}}}
 	}
@@ -308,6 +316,9 @@ func TestHandshakeViolations(t *testing.T) {
 		"nothing after hello": {func(w *scriptedWorker) { w.sendMessage(hello(w.public(), 1)) }, workerv1.ErrorCode_ERROR_CODE_TIMEOUT},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.want == workerv1.ErrorCode_ERROR_CODE_TIMEOUT {
+				soaktest.SkipShort(t)
+			}
 			r := newRig(t, func(cfg *gateway.Config, _ *gateway.Deps) {
 				if cfg.HandshakeTimeout = testTimeout; c.want == workerv1.ErrorCode_ERROR_CODE_TIMEOUT {
 					cfg.HandshakeTimeout = 300 * time.Millisecond
@@ -325,6 +336,7 @@ func TestHandshakeViolations(t *testing.T) {
 }
 
 func TestAbsurdProfilesAreRejectedWithAReceipt(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range map[string]func(*eventv1.Profile){
 		"empty profile":    func(p *eventv1.Profile) { *p = eventv1.Profile{} },
 		"maximum flops":    func(p *eventv1.Profile) { p.Mflops = math.MaxUint64 },
@@ -354,6 +366,7 @@ func TestAbsurdProfilesAreRejectedWithAReceipt(t *testing.T) {
 }
 
 func TestWrongAnswersAreNotAdmitted(t *testing.T) {
+	t.Parallel()
 	r := newRig(t, nil)
 	w := r.dial(t, nil)
 	w.hello()
