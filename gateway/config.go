@@ -195,7 +195,7 @@ func (c Config) check() error {
 		{c.MaxConnections < 0 || c.MaxConnectionsPerIP < 0, "MaxConnections and MaxConnectionsPerIP must not be negative"},
 		{c.HandshakesPerSecond < 0 || c.HandshakeBurst < 0, "HandshakesPerSecond and HandshakeBurst must not be negative"},
 		{c.HandshakesPerIPPerSecond < 0 || c.HandshakeBurstPerIP < 0, "HandshakesPerIPPerSecond and HandshakeBurstPerIP must not be negative"},
-		{c.HandshakeTimeout < 0 || c.CommandTimeout < 0 || c.PayloadTimeout < 0 || c.WriteTimeout < 0, "ReconnectGrace, CloseLinger and SettleTimeout must not be negative"},
+		{c.HandshakeTimeout < 0 || c.CommandTimeout < 0 || c.PayloadTimeout < 0 || c.WriteTimeout < 0, "HandshakeTimeout, CommandTimeout, PayloadTimeout and WriteTimeout must not be negative"},
 		{c.ReconnectGrace < 0 || c.CloseLinger < 0 || c.SettleTimeout < 0, "ReconnectGrace, CloseLinger and SettleTimeout must not be negative"},
 		{c.DropGrace > time.Minute, "DropGrace must not exceed 1 min"},
 		{c.ReceiptInterval < 0 || c.ReceiptInterval > time.Minute, "ReceiptInterval must be between 0 and 1 min"},

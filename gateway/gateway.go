@@ -75,7 +75,7 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		return nil, err
 	}
 	if deps.Orchestrator == nil || deps.Blobs == nil || deps.Challenges == nil || deps.Admission == nil {
-		return nil, fmt.Errorf("%w: a required dependency is missing", ErrConfig)
+		return nil, fmt.Errorf("%w: Deps.Orchestrator, Blobs, Challenges and Admission are required", ErrConfig)
 	}
 	if deps.Attested == nil {
 		deps.Attested = proof.Statement.Verify

@@ -68,6 +68,6 @@ func TestIdleSessionHasNoGoroutine(t *testing.T) {
 		t.Fatalf("%d sessions are left, so the goroutine count proves nothing", n)
 	}
 	if n := countFacts[*eventv1.ResultReturned](r.host); n != 2 {
-		t.Fatalf("%d results were recorded", n)
+		t.Fatalf("%d results were recorded, want 2", n)
 	}
 }

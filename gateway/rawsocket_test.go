@@ -29,14 +29,14 @@ func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		return fmt.Errorf("HTTP %s", resp.Status)
 	}
-	say := func(m *workerv1.FromWorker) error {
+	send := func(m *workerv1.FromWorker) error {
 		b, err := wire.AppendFromWorker(nil, m)
 		if err == nil {
 			_, err = c.Write(maskedFrame(b))
 		}
 		return err
 	}
-	if err := say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: public, Version: 1}}}); err != nil {
+	if err := send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{PublicKey: public, Version: 1}}}); err != nil {
 		return err
 	}
 	m, err := readBareMessage(r)
@@ -45,10 +45,10 @@ func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 	}
 	ch := m.GetChallenge()
 	proof := &workerv1.Proof{Signature: ed25519.Sign(key, wire.HelloText(ch.GetNonce(), ch.GetServerKey(), public, nil)), Held: held}
-	if err := say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: proof}}); err != nil {
+	if err := send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: proof}}); err != nil {
 		return err
 	}
-	if err := say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: honestProfile()}}}); err != nil {
+	if err := send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: honestProfile()}}}); err != nil {
 		return err
 	}
 	for {
@@ -57,7 +57,7 @@ func bareHandshake(c net.Conn, key ed25519.PrivateKey, held ...uint64) error {
 			return err
 		}
 		if m.GetAdmitted() != nil {
-			return say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 1}}})
+			return send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 1}}})
 		}
 	}
 }

@@ -102,7 +102,7 @@ func TestSameKeyConnectsAgain(t *testing.T) {
 		t.Fatalf("resumed task: %s", o)
 	}
 	if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 1 {
-		t.Fatalf("%d tasks were stripped, want 0", n)
+		t.Fatalf("%d tasks were stripped, want 1", n)
 	}
 }
 

@@ -113,11 +113,11 @@ func TestBusyWorkerIsTestedAgain(t *testing.T) {
 	w.hello()
 	w.prove()
 	w.profile(honestProfile())
-	runs, told := 0, ""
+	runs, reason := 0, ""
 	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		a := rightAnswer(c)
 		if c.GetAgain() != "" {
-			told = c.GetAgain()
+			reason = c.GetAgain()
 		}
 		if !c.GetPrepare() {
 			if runs++; runs <= 3 {
@@ -129,8 +129,8 @@ func TestBusyWorkerIsTestedAgain(t *testing.T) {
 	if m.GetAdmitted().GetTier() != 2 {
 		t.Fatalf("got %v", m)
 	}
-	if !strings.Contains(told, "time limit exceeded") || !strings.Contains(told, "next benchmark") {
-		t.Fatalf("the reason for the retry is %q", told)
+	if !strings.Contains(reason, "time limit exceeded") || !strings.Contains(reason, "next benchmark") {
+		t.Fatalf("the reason for the retry is %q", reason)
 	}
 	if connected, rejected := countFacts[*eventv1.WorkerConnected](r.host), countFacts[*eventv1.AdmissionRejected](r.host); connected != 1 || rejected != 0 {
 		t.Fatalf("got %d sessions and %d rejections, want 1 and 0", connected, rejected)

@@ -77,7 +77,7 @@ func (s *session) markUnresponsive() {
 	s.status.unresponsive = true
 	s.mu.Unlock()
 	if first {
-		s.gw.log.Debug("worker does not answer", "worker", s.shortKey())
+		s.gw.log.Debug("worker is unresponsive", "worker", s.shortKey())
 		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
 	}
 }
@@ -139,6 +139,8 @@ func (s *session) requestDrain(reason string, addresses []string) {
 	}
 }
 
+// startDraining stops dispatching to the worker. It reports false if the worker was already draining
+// or the session has ended.
 func (s *session) startDraining() bool {
 	s.mu.Lock()
 	again := !s.status.startDraining() || s.ended

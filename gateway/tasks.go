@@ -18,7 +18,7 @@ func (s *session) deliver(t actors.Task) {
 	}
 	if !t.Acked && s.status.ackOverdue() {
 		s.markUnresponsive()
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker is unresponsive")
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has not acknowledged its previous task")
 		return
 	}
 	fresh, why := s.addNewTask(t)
@@ -100,7 +100,7 @@ func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
 			return
 		}
 		if time.Now().After(end) || s.gw.ctx.Err() != nil || !s.hasTask(t.Token) {
-			s.gw.log.Error("the input cannot be read from the blob store", "job", t.Job, "slot", t.Slot, "error", err)
+			s.gw.log.Error("cannot read the task's input", "job", t.Job, "slot", t.Slot, "error", err)
 			s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the input cannot be read from the blob store")
 			return
 		}

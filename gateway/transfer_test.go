@@ -161,7 +161,7 @@ func TestPendingResultSurvivesMove(t *testing.T) {
 	}
 	a.expectStripCount(t, 0)
 	if n := countFacts[*eventv1.ResultReturned](a.host); n != 1 {
-		t.Errorf("%d results were recorded", n)
+		t.Errorf("%d results were recorded, want 1", n)
 	}
 }
 
@@ -268,8 +268,8 @@ func TestDrainAdvertisesOtherGateways(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	go func() { drained <- a.gw.Drain(ctx) }()
-	told, _ := w.await("drain", func(m *workerv1.FromOrchestrator) bool { return m.GetDrain() != nil })
-	if got := told.GetDrain().GetDoors(); !slices.Equal(got, []string{b.wsURL()}) {
+	drain, _ := w.await("drain", func(m *workerv1.FromOrchestrator) bool { return m.GetDrain() != nil })
+	if got := drain.GetDrain().GetDoors(); !slices.Equal(got, []string{b.wsURL()}) {
 		t.Fatalf("the advertised addresses are %v", got)
 	}
 	_ = w.conn.Close()
