@@ -16,10 +16,10 @@ var ErrBadID = errors.New("malformed id")
 var crockford = base32.NewEncoding("0123456789abcdefghjkmnpqrstvwxyz").WithPadding(base32.NoPadding)
 
 // NewEntityID makes an id that sorts by time: a UUID version 7 (RFC 9562, section 5.7) from a clock and dice.
-func NewEntityID(at time.Time, dice [10]byte) string {
+func NewEntityID(at time.Time, random [10]byte) string {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:], uint64(at.UnixMilli())<<16)
-	copy(b[6:], dice[:])
+	copy(b[6:], random[:])
 	b[6] = b[6]&0x0f | 0x70
 	b[8] = b[8]&0x3f | 0x80
 	return crockford.EncodeToString(b[:])

@@ -134,7 +134,7 @@ func TestEveryFactIsRegistered(t *testing.T) {
 	})
 }
 
-func TestRefusals(t *testing.T) {
+func TestDecodeErrors(t *testing.T) {
 	if _, err := NewFact("NothingHappened"); !errors.Is(err, ErrUnknownType) {
 		t.Errorf("unknown type: %v", err)
 	}

@@ -12,7 +12,7 @@ import (
 
 // generated is a message that every job writes. It has an encoder of its own (proto/buf.gen.yaml), which writes the bytes of
 // the protobuf library in a third of the time.
-type generated interface {
+type fastMessage interface {
 	proto.Message
 	SizeVT() int
 	MarshalToSizedBufferVT([]byte) (int, error)
@@ -20,13 +20,13 @@ type generated interface {
 
 // appendMessage is proto.MarshalOptions.MarshalAppend.
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
-	if g, ok := m.(generated); ok && validText(g) {
-		return appendGenerated(b, g, g.SizeVT())
+	if g, ok := m.(fastMessage); ok && validText(g) {
+		return appendFast(b, g, g.SizeVT())
 	}
 	return proto.MarshalOptions{}.MarshalAppend(b, m)
 }
 
-func appendGenerated(b []byte, m generated, size int) ([]byte, error) {
+func appendFast(b []byte, m fastMessage, size int) ([]byte, error) {
 	b = slices.Grow(b, size)[:len(b)+size]
 	_, err := m.MarshalToSizedBufferVT(b[len(b)-size:])
 	return b, err
@@ -44,7 +44,7 @@ const (
 // appendCommand is appendMessage for a command.
 func appendCommand(b []byte, c *eventv1.Command) ([]byte, error) {
 	var field protowire.Number
-	var m generated
+	var m fastMessage
 	switch k := c.Kind.(type) {
 	case *eventv1.Command_SubmitJob:
 		field, m = commandSubmitJob, k.SubmitJob
@@ -60,12 +60,12 @@ func appendCommand(b []byte, c *eventv1.Command) ([]byte, error) {
 	}
 	size := m.SizeVT()
 	b = protowire.AppendTag(appendNumber(b, commandAtUs, uint64(c.AtUs)), field, protowire.BytesType)
-	return appendGenerated(protowire.AppendVarint(b, uint64(size)), m, size)
+	return appendFast(protowire.AppendVarint(b, uint64(size)), m, size)
 }
 
 // validText reports whether a message is known to hold UTF-8 only. Its own encoder does not look, and a record with other text
 // could never be read again.
-func validText(m generated) bool {
+func validText(m fastMessage) bool {
 	switch m := m.(type) {
 	case *eventv1.SubmitJob:
 		return validSpec(m.GetSpec())

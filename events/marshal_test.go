@@ -13,9 +13,9 @@ import (
 
 // filler gives every field of a message a value, so that a field which the schema gains is tested too.
 type filler struct {
-	dice   *rand.Rand
-	texts  int // so far
-	broken int // which of them is not UTF-8, from 1
+	rng           *rand.Rand
+	stringCount   int // so far
+	invalidString int // which of them is not UTF-8, from 1
 }
 
 func (f *filler) fill(m protoreflect.Message) {
@@ -33,13 +33,13 @@ func (f *filler) fill(m protoreflect.Message) {
 }
 
 func (f *filler) value(field protoreflect.FieldDescriptor, empty protoreflect.Value) protoreflect.Value {
-	n := f.dice.Uint64() >> f.dice.IntN(80)
+	n := f.rng.Uint64() >> f.rng.IntN(80)
 	switch v := empty.Interface().(type) {
 	case protoreflect.Message:
 		f.fill(v)
 		return empty
 	case string:
-		if f.texts++; f.texts == f.broken {
+		if f.stringCount++; f.stringCount == f.invalidString {
 			return protoreflect.ValueOf("caf\xe9")
 		}
 		return protoreflect.ValueOf(string(field.Name()) + "é")
@@ -60,20 +60,20 @@ func (f *filler) value(field protoreflect.FieldDescriptor, empty protoreflect.Va
 }
 
 // likeTheLibrary has a message filled and encoded many times: whole, and with each of its texts broken.
-func likeTheLibrary(t *testing.T, encode func(f *filler, front []byte) (proto.Message, []byte, error)) {
+func compareWithLibrary(t *testing.T, encode func(f *filler, front []byte) (proto.Message, []byte, error)) {
 	for round := range 100 {
-		f := &filler{dice: rand.New(rand.NewPCG(1, uint64(round))), broken: round}
+		f := &filler{rng: rand.New(rand.NewPCG(1, uint64(round))), invalidString: round}
 		m, got, err := encode(f, []byte("front"))
-		want, refusal := proto.MarshalOptions{}.MarshalAppend([]byte("front"), m)
-		if (err == nil) != (refusal == nil) || err == nil && !bytes.Equal(got, want) {
-			t.Fatalf("%T, round %d: %x, %v; the library has %x, %v", m, round, got, err, want, refusal)
+		want, wantErr := proto.MarshalOptions{}.MarshalAppend([]byte("front"), m)
+		if (err == nil) != (wantErr == nil) || err == nil && !bytes.Equal(got, want) {
+			t.Fatalf("%T, round %d: %x, %v; the library has %x, %v", m, round, got, err, want, wantErr)
 		}
 	}
 }
 
-func TestFactsAreEncodedAsByTheLibrary(t *testing.T) {
+func TestFactEncodingMatchesProtobufLibrary(t *testing.T) {
 	for _, fact := range facts {
-		likeTheLibrary(t, func(f *filler, front []byte) (proto.Message, []byte, error) {
+		compareWithLibrary(t, func(f *filler, front []byte) (proto.Message, []byte, error) {
 			m := fact.ProtoReflect().New()
 			f.fill(m)
 			b, err := appendMessage(front, m.Interface())
@@ -82,15 +82,15 @@ func TestFactsAreEncodedAsByTheLibrary(t *testing.T) {
 	}
 }
 
-func TestCommandsAreEncodedAsByTheLibrary(t *testing.T) {
+func TestCommandEncodingMatchesProtobufLibrary(t *testing.T) {
 	schema := new(eventv1.Command).ProtoReflect().Descriptor()
 	kinds := schema.Oneofs().Get(0).Fields()
 	if schema.Fields().Len() != kinds.Len()+1 {
 		t.Fatal("appendCommand knows no field of a command but its time and its kind")
 	}
 	for i := range kinds.Len() {
-		likeTheLibrary(t, func(f *filler, front []byte) (proto.Message, []byte, error) {
-			c := &eventv1.Command{AtUs: f.dice.Int64N(3) - 1}
+		compareWithLibrary(t, func(f *filler, front []byte) (proto.Message, []byte, error) {
+			c := &eventv1.Command{AtUs: f.rng.Int64N(3) - 1}
 			f.fill(c.ProtoReflect().Mutable(kinds.Get(i)).Message())
 			b, err := appendCommand(front, c)
 			return c, b, err

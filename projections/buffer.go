@@ -15,9 +15,9 @@ type buffer struct {
 	mu      sync.Mutex // guards what follows
 	records []events.Record
 	bytes   int
-	seen    events.Position // place of the tail
+	tailPos events.Position // place of the tail
 	live    bool
-	news    bool // something was put since it was taken
+	pending bool // something was put since it was taken
 	spare   []events.Record
 	changed chan struct{} // of capacity 1: something was put
 	space   chan struct{} // of capacity 1: something was taken
@@ -26,7 +26,7 @@ type buffer struct {
 
 func newBuffer(records, bytes int, at events.Position) *buffer {
 	return &buffer{
-		maxRecords: records, maxBytes: bytes, seen: at,
+		maxRecords: records, maxBytes: bytes, tailPos: at,
 		changed: make(chan struct{}, 1), space: make(chan struct{}, 1), filled: make(chan struct{}, 1),
 	}
 }
@@ -50,7 +50,7 @@ func (b *buffer) put(ctx context.Context, t events.Tick) error {
 		b.records = append(b.records, *t.Event)
 		b.bytes += len(t.Event.Data) + len(t.Event.Meta)
 	}
-	b.seen, b.live, b.news = t.Pos, t.Live, true
+	b.tailPos, b.live, b.pending = t.Pos, t.Live, true
 	b.mu.Unlock()
 	signal(b.changed)
 	return nil
@@ -60,13 +60,13 @@ func (b *buffer) put(ctx context.Context, t events.Tick) error {
 func (b *buffer) full() bool { return len(b.records) >= b.maxRecords || b.bytes >= b.maxBytes }
 
 // take waits for something new and takes all there is.
-func (b *buffer) take(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error) {
+func (b *buffer) next(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error) {
 	for {
 		if ctx.Err() != nil {
 			return nil, 0, false, context.Cause(ctx)
 		}
 		b.mu.Lock()
-		if b.news {
+		if b.pending {
 			break
 		}
 		b.mu.Unlock()
@@ -76,22 +76,22 @@ func (b *buffer) take(ctx context.Context) (batch []events.Record, upTo events.P
 		}
 	}
 	batch, b.records, b.spare, b.bytes = b.records, b.spare[:0], nil, 0
-	upTo, live, b.news = b.seen, b.live, false
+	upTo, live, b.pending = b.tailPos, b.live, false
 	b.mu.Unlock()
 	signal(b.space)
 	return batch, upTo, live, nil
 }
 
 // gather waits until the buffer is full, for so long at most, or until somebody is in a hurry.
-func (b *buffer) gather(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
-	gather(ctx, d, hurry, b.filled, func() bool {
-		_, full := b.place()
+func (b *buffer) waitFull(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
+	waitFull(ctx, d, hurry, b.filled, func() bool {
+		_, full := b.progress()
 		return full
 	})
 }
 
 // gather asks full again at each signal: one may be left from an earlier batch.
-func gather(ctx context.Context, d time.Duration, hurry, filled <-chan struct{}, full func() bool) {
+func waitFull(ctx context.Context, d time.Duration, hurry, filled <-chan struct{}, full func() bool) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	for !full() {
@@ -107,16 +107,16 @@ func gather(ctx context.Context, d time.Duration, hurry, filled <-chan struct{},
 }
 
 // more adds to a batch what has come since it was taken.
-func (b *buffer) more(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error) {
+func (b *buffer) extend(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error) {
 	if ctx.Err() != nil {
 		return nil, 0, false, context.Cause(ctx)
 	}
 	b.mu.Lock()
-	if b.news {
+	if b.pending {
 		batch = append(batch, b.records...)
 		clear(b.records)
 		b.records, b.bytes = b.records[:0], 0
-		upTo, live, b.news = b.seen, b.live, false
+		upTo, live, b.pending = b.tailPos, b.live, false
 	}
 	b.mu.Unlock()
 	signal(b.space)
@@ -124,7 +124,7 @@ func (b *buffer) more(ctx context.Context, batch []events.Record, upTo events.Po
 }
 
 // give returns a batch that was applied, for its memory to be used again.
-func (b *buffer) give(batch []events.Record) {
+func (b *buffer) recycle(batch []events.Record) {
 	clear(batch)
 	b.mu.Lock()
 	b.spare = batch[:0]
@@ -132,10 +132,10 @@ func (b *buffer) give(batch []events.Record) {
 }
 
 // place is where the tail is, and whether it waits for space.
-func (b *buffer) place() (events.Position, bool) {
+func (b *buffer) progress() (events.Position, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.seen, b.full()
+	return b.tailPos, b.full()
 }
 
 func signal(c chan struct{}) {

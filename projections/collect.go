@@ -11,7 +11,7 @@ import (
 const smallBatch = 64
 
 // collected is what one Apply is about.
-type collected struct {
+type pendingBatch struct {
 	records []events.Record // that were not folded
 	count   int             // those that were, too
 	upTo    events.Position
@@ -20,18 +20,18 @@ type collected struct {
 }
 
 // collect waits for news, and then for company. took is the time of the last Apply.
-func (r *run) collect(ctx context.Context, src source, took time.Duration) (b collected, err error) {
-	if b.records, b.upTo, b.live, err = src.take(ctx); err != nil || len(b.records) == 0 {
+func (r *projectionRun) collect(ctx context.Context, src source, took time.Duration) (b pendingBatch, err error) {
+	if b.records, b.upTo, b.live, err = src.next(ctx); err != nil || len(b.records) == 0 {
 		return b, err
 	}
-	until := time.Now().Add(r.patience(len(b.records), took))
+	until := time.Now().Add(r.coalesceDelay(len(b.records), took))
 	lazy, folds := r.p.(Lazy)
 	for {
-		if left := time.Until(until); left > 0 && len(b.records) < r.opts.MaxBatch && !r.hurried() {
-			src.gather(ctx, left, r.hurry)
+		if left := time.Until(until); left > 0 && len(b.records) < r.opts.MaxBatch && !r.hasWaiters() {
+			src.waitFull(ctx, left, r.waiterArrived)
 		}
 		if len(b.records) < r.opts.MaxBatch {
-			if b.records, b.upTo, b.live, err = src.more(ctx, b.records, b.upTo, b.live); err != nil {
+			if b.records, b.upTo, b.live, err = src.extend(ctx, b.records, b.upTo, b.live); err != nil {
 				return b, err
 			}
 		}
@@ -44,20 +44,20 @@ func (r *run) collect(ctx context.Context, src source, took time.Duration) (b co
 		b.folding += time.Since(begin)
 		clear(b.records)
 		b.records = b.records[:0]
-		if full || b.live && n < r.opts.MaxBatch && (r.hurried() || begin.After(until)) {
+		if full || b.live && n < r.opts.MaxBatch && (r.hasWaiters() || begin.After(until)) {
 			return b, nil
 		}
 		if !b.live { // there is more, which the tail may not have read yet
-			src.gather(ctx, readAhead, nil)
+			src.waitFull(ctx, readAheadWait, nil)
 		}
 	}
 }
 
 // readAhead is how long a projection that is behind waits for the next batch before it applies what it has folded.
-const readAhead = 5 * time.Millisecond
+const readAheadWait = 5 * time.Millisecond
 
 // patience is for how long a batch waits for company.
-func (r *run) patience(records int, took time.Duration) time.Duration {
+func (r *projectionRun) coalesceDelay(records int, took time.Duration) time.Duration {
 	if r.opts.Coalesce < 0 {
 		return 0
 	}

@@ -15,21 +15,21 @@ import (
 )
 
 // folding is a diary that writes a hundred records at a time.
-type folding struct {
-	relaxed
+type foldingRecorder struct {
+	coalescingRecorder
 	folded []events.Record
 }
 
-func (f *folding) Fold(_ context.Context, batch []events.Record) bool {
+func (f *foldingRecorder) Fold(_ context.Context, batch []events.Record) bool {
 	f.folded = append(f.folded, batch...)
 	return len(f.folded) >= 100
 }
 
-func (f *folding) Unfold() { f.folded = nil }
+func (f *foldingRecorder) Unfold() { f.folded = nil }
 
 // Apply keeps what was folded when it fails: it is for the runner to have that forgotten.
-func (f *folding) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
-	err := f.diary.Apply(ctx, slices.Concat(f.folded, batch), upTo)
+func (f *foldingRecorder) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+	err := f.recorder.Apply(ctx, slices.Concat(f.folded, batch), upTo)
 	if err == nil {
 		f.Unfold()
 	}
@@ -37,16 +37,16 @@ func (f *folding) Apply(ctx context.Context, batch []events.Record, upTo events.
 }
 
 // TestALazyProjectionWritesManyBatchesAtOnce, while it catches up and in the feed, and sees each record once although a write fails.
-func TestALazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
+func TestLazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		f := &folding{relaxed: relaxed{diary{name: "f", fail: errors.New("disk is full")}}}
+		f := &foldingRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "f", fail: errors.New("disk is full")}}}
 		want, last := appendN(t, l, "s", 500)
-		r := start(t, l, Options{MaxBatch: 10}, f, &diary{name: "other"})
+		r := start(t, l, Options{MaxBatch: 10}, f, &recorder{name: "other"})
 		waitFor(t, r, "f", last)
 		for range 505 {
-			more, _ := appendN(t, l, "s", 1)
-			want = append(want, more...)
+			extend, _ := appendN(t, l, "s", 1)
+			want = append(want, extend...)
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(2 * time.Second) // nobody asks for the last ones
@@ -57,24 +57,24 @@ func TestALazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 }
 
 // hoarding folds more between two writes than the feed keeps, and each write takes a while.
-type hoarding struct {
-	relaxed
+type slowFolder struct {
+	coalescingRecorder
 	write  time.Duration
 	writes atomic.Int64
 	shared atomic.Bool // the last record came from the feed
 }
 
-func (h *hoarding) Fold(_ context.Context, batch []events.Record) bool {
+func (h *slowFolder) Fold(_ context.Context, batch []events.Record) bool {
 	h.shared.Store(batch[len(batch)-1].Shared != nil)
 	return false
 }
 
-func (h *hoarding) Unfold() {}
+func (h *slowFolder) Unfold() {}
 
-func (h *hoarding) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+func (h *slowFolder) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
 	h.writes.Add(1)
 	time.Sleep(h.write)
-	return h.diary.Apply(ctx, batch, upTo)
+	return h.recorder.Apply(ctx, batch, upTo)
 }
 
 // flood appends five times what the feed keeps, in 3.5 seconds.
@@ -93,11 +93,11 @@ func flood(t *testing.T, l events.Log) (records uint64) {
 	return records
 }
 
-func TestALazyProjectionJoinsTheFeedUnderLoad(t *testing.T) {
+func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		h := &hoarding{relaxed: relaxed{diary{name: "h"}}, write: 20 * time.Millisecond}
-		start(t, l, Options{}, h, &diary{name: "other"})
+		h := &slowFolder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 20 * time.Millisecond}
+		start(t, l, Options{}, h, &recorder{name: "other"})
 		flood(t, l)
 		if !h.shared.Load() {
 			t.Error("it still reads and decodes the log by itself")
@@ -106,11 +106,11 @@ func TestALazyProjectionJoinsTheFeedUnderLoad(t *testing.T) {
 }
 
 // TestAChangeOfSourceCostsNoWrite: the feed leaves this projection behind during each of its writes.
-func TestAChangeOfSourceCostsNoWrite(t *testing.T) {
+func TestSwitchingSourceForcesNoWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		h := &hoarding{relaxed: relaxed{diary{name: "h"}}, write: 800 * time.Millisecond}
-		r := start(t, l, Options{}, h, &diary{name: "other"})
+		h := &slowFolder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 800 * time.Millisecond}
+		r := start(t, l, Options{}, h, &recorder{name: "other"})
 		synctest.Wait() // it has its seat
 		records := flood(t, l) + flood(t, l)
 		time.Sleep(5 * time.Second)

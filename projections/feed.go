@@ -22,8 +22,8 @@ const segmentRecords = 512
 
 var (
 	// errLeftBehind: the feed does not hold any more what comes next for a seat.
-	errLeftBehind = errors.New("too far behind the others")
-	errTailEnded  = errors.New("tail ended without a reason")
+	errEvicted   = errors.New("too far behind the others")
+	errTailEnded = errors.New("tail ended without a reason")
 )
 
 // feed reads the log once for all projections that are near its end, so that each record is read and decoded once.
@@ -32,7 +32,7 @@ var (
 // Records lie in a chain of segments that only grow: who has a place in the chain keeps what follows, nobody else does.
 type feed struct {
 	log            Log
-	written        written
+	facts          factCache
 	records, bytes int           // most that a seat may be behind
 	wanted         chan struct{} // of capacity 1: somebody sat down while nothing was read
 
@@ -45,7 +45,7 @@ type feed struct {
 	checked uint64 // weight when it was last looked for those who are behind
 	seen    events.Position
 	live    bool
-	seats   []*seat // replaced when one leaves
+	subs    []*subscription // replaced when one leaves
 }
 
 // segment is a piece of the feed. Records below n do not change any more; n, next and weight are guarded by the feed.
@@ -72,24 +72,24 @@ func shareable(f events.Filter) bool {
 
 // sit gives a seat to a projection that is at the end of the log, and begins the feed there if it does not run. The seat
 // begins at its own place, which may be ahead of the projection's.
-func (f *feed) sit(at events.Position, filter events.Filter, records, bytes int) *seat {
+func (f *feed) subscribe(at events.Position, filter events.Filter, records, bytes int) *subscription {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.running {
 		f.running, f.seen, f.live, f.last = true, at, false, &segment{weight: f.weight}
 		signal(f.wanted)
 	}
-	s := &seat{
+	s := &subscription{
 		f: f, filter: filter, maxRecords: records, maxBytes: bytes, begin: f.seen,
 		at: f.last, i: f.last.n, taken: f.total, light: f.weight, seen: f.seen,
 		changed: make(chan struct{}, 1), filled: make(chan struct{}, 1),
 	}
-	f.seats = append(f.seats, s)
+	f.subs = append(f.subs, s)
 	return s
 }
 
 // work reads when there is somebody to read for, until ctx ends.
-func (f *feed) work(ctx context.Context) {
+func (f *feed) loop(ctx context.Context) {
 	for {
 		select {
 		case <-f.wanted:
@@ -103,7 +103,7 @@ func (f *feed) work(ctx context.Context) {
 		f.mu.Unlock()
 		err := f.follow(reading, at)
 		stop(nil)
-		f.end(err)
+		f.dropAll(err)
 	}
 }
 
@@ -117,7 +117,7 @@ func (f *feed) follow(ctx context.Context, after events.Position) error {
 			return err
 		}
 		if r := tick.Event; r != nil {
-			r.Shared = f.written.factOf(r)
+			r.Shared = f.facts.factOf(r)
 		}
 		f.put(tick)
 	}
@@ -128,7 +128,7 @@ func (f *feed) follow(ctx context.Context, after events.Position) error {
 }
 
 // fail ends the reading; the next seat begins it anew.
-func (f *feed) fail(err error) {
+func (f *feed) abort(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.stop != nil {
@@ -137,25 +137,25 @@ func (f *feed) fail(err error) {
 }
 
 // end tells everybody why the reading ended.
-func (f *feed) end(err error) {
+func (f *feed) dropAll(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.running, f.last, f.stop = false, nil, nil
-	for _, s := range f.seats {
+	for _, s := range f.subs {
 		f.drop(s, err)
 	}
 }
 
 // drop must be called with the lock held, like put's helpers.
-func (f *feed) drop(s *seat, why error) {
-	f.unseat(s)
+func (f *feed) drop(s *subscription, why error) {
+	f.remove(s)
 	s.err = why
 	signal(s.changed)
 	signal(s.filled)
 }
 
-func (f *feed) unseat(s *seat) {
-	f.seats = slices.DeleteFunc(slices.Clone(f.seats), func(x *seat) bool { return x == s })
+func (f *feed) remove(s *subscription) {
+	f.subs = slices.DeleteFunc(slices.Clone(f.subs), func(x *subscription) bool { return x == s })
 	s.at = nil
 }
 
@@ -178,7 +178,7 @@ func (f *feed) put(t events.Tick) {
 		}
 	}
 	f.seen, f.live = t.Pos, t.Live
-	for _, s := range f.seats {
+	for _, s := range f.subs {
 		if s.waits {
 			s.waits = false
 			signal(s.changed)
@@ -193,15 +193,15 @@ func (f *feed) put(t events.Tick) {
 // leaveBehind drops those for whom too much is held.
 func (f *feed) leaveBehind() {
 	f.checked = f.weight
-	for _, s := range f.seats {
+	for _, s := range f.subs {
 		if f.total-s.taken >= uint64(f.records) || f.weight-s.light >= uint64(f.bytes) {
-			f.drop(s, errLeftBehind)
+			f.drop(s, errEvicted)
 		}
 	}
 }
 
 // seat is a projection's place in a feed. One goroutine uses it.
-type seat struct {
+type subscription struct {
 	f                    *feed
 	filter               events.Filter
 	maxRecords, maxBytes int
@@ -224,12 +224,12 @@ type seat struct {
 }
 
 // full must be called with the feed's lock held.
-func (s *seat) full() bool {
+func (s *subscription) full() bool {
 	return s.f.total-s.taken >= uint64(s.maxRecords) || s.f.weight-s.light >= uint64(s.maxBytes)
 }
 
 // take waits for something new and takes all there is, as far as a batch goes.
-func (s *seat) take(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error) {
+func (s *subscription) next(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error) {
 	for {
 		if ctx.Err() != nil {
 			return nil, 0, false, context.Cause(ctx)
@@ -254,7 +254,7 @@ func (s *seat) take(ctx context.Context) (batch []events.Record, upTo events.Pos
 }
 
 // collect must be called with the feed's lock held, and gives it up.
-func (s *seat) collect(into []events.Record) (batch []events.Record, upTo events.Position, live bool, err error) {
+func (s *subscription) collect(into []events.Record) (batch []events.Record, upTo events.Position, live bool, err error) {
 	f := s.f
 	from, at, end := s.at, s.i, f.total
 	most := uint64(max(s.maxRecords-len(into), 0))
@@ -287,7 +287,7 @@ func (s *seat) collect(into []events.Record) (batch []events.Record, upTo events
 }
 
 // advance moves the place on. It must be called with the feed's lock held.
-func (s *seat) advance(n uint64) {
+func (s *subscription) advance(n uint64) {
 	s.taken += n
 	for n > 0 {
 		if s.i == segmentRecords {
@@ -302,8 +302,8 @@ func (s *seat) advance(n uint64) {
 }
 
 // gather waits until there is enough for a batch, for so long at most, or until somebody is in a hurry.
-func (s *seat) gather(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
-	gather(ctx, d, hurry, s.filled, func() bool {
+func (s *subscription) waitFull(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
+	waitFull(ctx, d, hurry, s.filled, func() bool {
 		s.f.mu.Lock()
 		defer s.f.mu.Unlock()
 		s.gathers = s.err == nil && !s.full()
@@ -312,7 +312,7 @@ func (s *seat) gather(ctx context.Context, d time.Duration, hurry <-chan struct{
 }
 
 // more adds to a batch what has come since it was taken.
-func (s *seat) more(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error) {
+func (s *subscription) extend(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error) {
 	if ctx.Err() != nil {
 		return nil, 0, false, context.Cause(ctx)
 	}
@@ -325,21 +325,21 @@ func (s *seat) more(ctx context.Context, batch []events.Record, upTo events.Posi
 }
 
 // give returns a batch that was applied, for its memory to be used again.
-func (s *seat) give(batch []events.Record) {
+func (s *subscription) recycle(batch []events.Record) {
 	clear(batch)
 	s.spare = batch[:0]
 }
 
 // place is where the feed is. It never waits for space.
-func (s *seat) place() (events.Position, bool) {
+func (s *subscription) progress() (events.Position, bool) {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
 	return s.f.seen, false
 }
 
 // leave gives the seat up.
-func (s *seat) leave() {
+func (s *subscription) close() {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
-	s.f.unseat(s)
+	s.f.remove(s)
 }

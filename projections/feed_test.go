@@ -17,52 +17,52 @@ import (
 )
 
 // counted counts the tails that are open.
-type counted struct {
-	*deaf
+type tailCountingLog struct {
+	*stallingLog
 	open chan int // of capacity 1
 }
 
-func newCounted(l events.Log) *counted {
-	c := &counted{&deaf{Log: l}, make(chan int, 1)}
+func newTailCountingLog(l events.Log) *tailCountingLog {
+	c := &tailCountingLog{&stallingLog{Log: l}, make(chan int, 1)}
 	c.after.Store(1 << 40)
 	c.open <- 0
 	return c
 }
 
-func (c *counted) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
+func (c *tailCountingLog) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return func(yield func(events.Tick, error) bool) {
 		c.open <- <-c.open + 1
 		defer func() { c.open <- <-c.open - 1 }()
-		c.deaf.Tail(ctx, after, f)(yield)
+		c.stallingLog.Tail(ctx, after, f)(yield)
 	}
 }
 
-func (c *counted) tailsOpen() int {
+func (c *tailCountingLog) tailsOpen() int {
 	n := <-c.open
 	c.open <- n
 	return n
 }
 
-func TestProjectionsAtTheEndShareOneTail(t *testing.T) {
+func TestCaughtUpProjectionsShareOneTail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newCounted(memlog.New())
+		l := newTailCountingLog(memlog.New())
 		want, _ := appendN(t, l.Log, "s", 3000)
-		a, b := &diary{name: "a"}, &diary{name: "b", filter: events.Filter{Types: []string{"A"}}}
-		none := &diary{name: "none", filter: events.Filter{Types: []string{"B"}}}
-		own := &diary{name: "own", filter: events.Filter{Streams: []string{"s"}}} // may want the store's own events
+		a, b := &recorder{name: "a"}, &recorder{name: "b", filter: events.Filter{Types: []string{"A"}}}
+		none := &recorder{name: "none", filter: events.Filter{Types: []string{"B"}}}
+		own := &recorder{name: "own", filter: events.Filter{Streams: []string{"s"}}} // may want the store's own events
 		r := start(t, l, Options{}, a, b, none, own)
 		time.Sleep(time.Second)
 		if n := l.tailsOpen(); n != 2 {
 			t.Errorf("%d tails are open", n)
 		}
 		for range 50 {
-			more, last := appendN(t, l.Log, "s", 37)
-			want = append(want, more...)
+			extend, last := appendN(t, l.Log, "s", 37)
+			want = append(want, extend...)
 			for _, name := range []string{"a", "b", "none", "own"} {
 				waitFor(t, r, name, last)
 			}
 		}
-		for _, d := range []*diary{a, b, own} {
+		for _, d := range []*recorder{a, b, own} {
 			if got := d.entries(); !slices.Equal(got, want) {
 				t.Errorf("%s has %d entries of %d", d.name, len(got), len(want))
 			}
@@ -79,10 +79,10 @@ func TestProjectionsAtTheEndShareOneTail(t *testing.T) {
 	})
 }
 
-func TestOneThatFallsBehindHoldsNobodyUp(t *testing.T) {
+func TestSlowProjectionDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newCounted(memlog.New())
-		slow, fast := &diary{name: "slow"}, &diary{name: "fast"}
+		l := newTailCountingLog(memlog.New())
+		slow, fast := &recorder{name: "slow"}, &recorder{name: "fast"}
 		r := start(t, l, Options{}, slow, fast)
 		r.feed.records = 1000
 		time.Sleep(time.Second)
@@ -93,13 +93,13 @@ func TestOneThatFallsBehindHoldsNobodyUp(t *testing.T) {
 		var want []string
 		var last events.Position
 		for range 20 { // half of what the feed holds, so that the fast one keeps its seat
-			var more []string
-			more, last = appendN(t, l.Log, "s", 500)
-			want = append(want, more...)
+			var extend []string
+			extend, last = appendN(t, l.Log, "s", 500)
+			want = append(want, extend...)
 			waitFor(t, r, "fast", last)
 		}
 		r.feed.mu.Lock()
-		seats := len(r.feed.seats)
+		seats := len(r.feed.subs)
 		r.feed.mu.Unlock()
 		if seats != 1 {
 			t.Errorf("%d seats", seats)
@@ -113,7 +113,7 @@ func TestOneThatFallsBehindHoldsNobodyUp(t *testing.T) {
 		if n := l.tailsOpen(); n != 1 {
 			t.Errorf("%d tails are open", n)
 		}
-		for _, d := range []*diary{slow, fast} {
+		for _, d := range []*recorder{slow, fast} {
 			if got := d.entries(); !slices.Equal(got, want) {
 				t.Errorf("%s has %d entries", d.name, len(got))
 			}
@@ -126,17 +126,17 @@ func TestOneThatFallsBehindHoldsNobodyUp(t *testing.T) {
 	})
 }
 
-func TestSharedTailThatGoesSilentOrAway(t *testing.T) {
+func TestSharedTailRecoversFromStallAndOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty := eventstest.Faulty(memlog.New())
-		l := newCounted(faulty)
-		a, b := &diary{name: "a"}, &diary{name: "b"}
+		l := newTailCountingLog(faulty)
+		a, b := &recorder{name: "a"}, &recorder{name: "b"}
 		r := start(t, l, Options{Watch: time.Second}, a, b)
 		want, _ := appendN(t, l.Log, "s", 100)
 		time.Sleep(time.Second)
 		l.after.Store(0) // deaf
-		more, last := appendN(t, l.Log, "s", 100)
-		want = append(want, more...)
+		extend, last := appendN(t, l.Log, "s", 100)
+		want = append(want, extend...)
 		time.Sleep(500 * time.Millisecond)
 		if n := len(a.entries()); n != 100 {
 			t.Fatalf("the tail is not deaf: %d entries", n)
@@ -153,15 +153,15 @@ func TestSharedTailThatGoesSilentOrAway(t *testing.T) {
 			}
 		}
 		end()
-		more, last = appendN(t, l.Log, "s", 100)
-		want = append(want, more...)
+		extend, last = appendN(t, l.Log, "s", 100)
+		want = append(want, extend...)
 		waitFor(t, r, "a", last)
 		waitFor(t, r, "b", last)
 		time.Sleep(time.Minute)
 		if n := l.tailsOpen(); n != 1 {
 			t.Errorf("%d tails are open", n)
 		}
-		for _, d := range []*diary{a, b} {
+		for _, d := range []*recorder{a, b} {
 			if got := d.entries(); !slices.Equal(got, want) {
 				t.Errorf("%s has %d entries", d.name, len(got))
 			}
@@ -174,21 +174,21 @@ func TestSharingLosesAndRepeatsNothing(t *testing.T) {
 	for range 20 {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { turmoil(t, rand.New(rand.NewPCG(seed, 0))) })
+			synctest.Test(t, func(t *testing.T) { runRandomFaults(t, rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }
 
-func turmoil(t *testing.T, dice *rand.Rand) {
-	l := newCounted(memlog.New())
-	all := []*diary{{name: "0"}, {name: "1"}, {name: "2", filter: events.Filter{Types: []string{"A"}}}}
+func runRandomFaults(t *testing.T, rng *rand.Rand) {
+	l := newTailCountingLog(memlog.New())
+	all := []*recorder{{name: "0"}, {name: "1"}, {name: "2", filter: events.Filter{Types: []string{"A"}}}}
 	r := start(t, l, Options{Watch: time.Second, MaxBatch: 700}, all[0], all[1], all[2])
 	r.feed.records = 2000
 	var want []string
 	var last events.Position
 	for range 40 {
-		d := all[dice.IntN(len(all))]
-		switch dice.IntN(8) {
+		d := all[rng.IntN(len(all))]
+		switch rng.IntN(8) {
 		case 0:
 			d.mu.Lock()
 			d.fail = errors.New("no")
@@ -207,10 +207,10 @@ func turmoil(t *testing.T, dice *rand.Rand) {
 				t.Error(err)
 			}
 		case 4:
-			time.Sleep(time.Duration(dice.IntN(1500)) * time.Millisecond)
+			time.Sleep(time.Duration(rng.IntN(1500)) * time.Millisecond)
 		default:
-			more, at := appendN(t, l.Log, "s", 1+dice.IntN(1000))
-			want, last = append(want, more...), at
+			extend, at := appendN(t, l.Log, "s", 1+rng.IntN(1000))
+			want, last = append(want, extend...), at
 		}
 	}
 	for _, d := range all {
@@ -222,7 +222,7 @@ func turmoil(t *testing.T, dice *rand.Rand) {
 	}
 }
 
-func (d *diary) release() {
+func (d *recorder) release() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.block != nil {
@@ -236,9 +236,9 @@ func BenchmarkFeed(b *testing.B) {
 	for _, seats := range []int{1, 4} {
 		b.Run(fmt.Sprintf("seats=%d", seats), func(b *testing.B) {
 			f := newFeed(nil, feedRecords, feedBytes)
-			var all []*seat
+			var all []*subscription
 			for range seats {
-				all = append(all, f.sit(0, events.Filter{}, 4096, 8<<20))
+				all = append(all, f.subscribe(0, events.Filter{}, 4096, 8<<20))
 			}
 			tick := events.Tick{Event: &events.Record{Draft: events.Draft{Type: "A", Data: make([]byte, 300)}}}
 			for b.Loop() {
@@ -247,11 +247,11 @@ func BenchmarkFeed(b *testing.B) {
 				f.put(tick)
 				if tick.Pos%4096 == 0 {
 					for _, s := range all {
-						batch, _, _, err := s.take(b.Context())
+						batch, _, _, err := s.next(b.Context())
 						if err != nil {
 							b.Fatal(err)
 						}
-						s.give(batch)
+						s.recycle(batch)
 					}
 				}
 			}

@@ -6,7 +6,7 @@ import "time"
 const rateWindow = 10
 
 // rate counts records by the second. The zero rate has seen none.
-type rate struct {
+type rateMeter struct {
 	begin   time.Time // of the first record
 	seconds [rateWindow + 1]struct {
 		second int64
@@ -14,7 +14,7 @@ type rate struct {
 	}
 }
 
-func (r *rate) add(now time.Time, n int) {
+func (r *rateMeter) add(now time.Time, n int) {
 	if r.begin.IsZero() {
 		r.begin = now
 	}
@@ -27,7 +27,7 @@ func (r *rate) add(now time.Time, n int) {
 }
 
 // at is the mean over the last seconds, in records a second.
-func (r *rate) at(now time.Time) float64 {
+func (r *rateMeter) at(now time.Time) float64 {
 	if r.begin.IsZero() {
 		return 0
 	}

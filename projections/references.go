@@ -41,7 +41,7 @@ func (s BlobSet) Has(sum [32]byte) bool {
 // nothing may be removed. Limits: the set is in memory, about 50 bytes a name; the log must not grow meanwhile, or else
 // the caller keeps what was put since.
 func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet, error) {
-	c := collector{names: BlobSet{}, manifests: BlobSet{}, fields: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
+	c := refCollector{names: BlobSet{}, manifests: BlobSet{}, fields: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
 	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
 		if err != nil {
 			return nil, fmt.Errorf("references: %w", err)
@@ -59,14 +59,14 @@ func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet,
 }
 
 // collector gathers names from messages. It belongs to one goroutine.
-type collector struct {
+type refCollector struct {
 	names     BlobSet
 	manifests BlobSet // those names that stand for a ChunkManifest
 	// fields that can hold names or messages, by type of message.
 	fields map[protoreflect.FullName][]protoreflect.FieldDescriptor
 }
 
-func (c *collector) record(r events.Record) error {
+func (c *refCollector) record(r events.Record) error {
 	f, err := events.Decode(r)
 	if errors.Is(err, events.ErrUnknownType) {
 		return fmt.Errorf("%w: %w", ErrForeign, err)
@@ -85,7 +85,7 @@ func (c *collector) record(r events.Record) error {
 }
 
 // message takes the names out of a message and of those inside it.
-func (c *collector) message(m protoreflect.Message) error {
+func (c *refCollector) message(m protoreflect.Message) error {
 	d := m.Descriptor()
 	if len(m.GetUnknown()) > 0 {
 		return fmt.Errorf("%w: %s has fields that are not known", ErrForeign, d.Name())
@@ -110,7 +110,7 @@ func (c *collector) message(m protoreflect.Message) error {
 	return nil
 }
 
-func (c *collector) value(f protoreflect.FieldDescriptor, v protoreflect.Value) error {
+func (c *refCollector) value(f protoreflect.FieldDescriptor, v protoreflect.Value) error {
 	if f.Kind() == protoreflect.BytesKind {
 		if b := v.Bytes(); len(b) == 32 {
 			c.names[[32]byte(b)] = struct{}{}
@@ -129,7 +129,7 @@ func (c *collector) value(f protoreflect.FieldDescriptor, v protoreflect.Value) 
 // the name.
 func isManifest(f protoreflect.FieldDescriptor) bool { return f.Name() == "manifest" }
 
-func (c *collector) fieldsOf(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {
+func (c *refCollector) fieldsOf(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {
 	fields, ok := c.fields[d.FullName()]
 	if ok {
 		return fields
@@ -144,7 +144,7 @@ func (c *collector) fieldsOf(d protoreflect.MessageDescriptor) []protoreflect.Fi
 	return fields
 }
 
-func (c *collector) manifest(ctx context.Context, blobs BlobReader, sum [32]byte) error {
+func (c *refCollector) manifest(ctx context.Context, blobs BlobReader, sum [32]byte) error {
 	data, err := blobs.Get(ctx, sum, MaxManifestBytes)
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ func everyMessage(t *testing.T, do func(protoreflect.MessageDescriptor)) {
 }
 
 // TestTheSchemaIsOneThatReferencesReads: who adds a field that names content says here whether the content names more.
-func TestTheSchemaIsOneThatReferencesReads(t *testing.T) {
+func TestReferencesSupportsEventSchema(t *testing.T) {
 	content := map[protoreflect.Name]bool{"input": true, "shared": true, "output": true, "verification_key": true}
 	refs := 0
 	everyMessage(t, func(d protoreflect.MessageDescriptor) {
@@ -159,7 +159,7 @@ func newFiller(t *testing.T) (*filler, events.Log) {
 }
 
 // decide appends one fact with its command.
-func decide(t *testing.T, l events.Log, n uint64, cmd *eventv1.Command, fact events.Fact) {
+func appendDecision(t *testing.T, l events.Log, n uint64, cmd *eventv1.Command, fact events.Fact) {
 	t.Helper()
 	o := events.Origin{ID: events.NewCommandID([]byte("test"), binary.BigEndian.AppendUint64(nil, n)), Command: cmd}
 	drafts, err := events.Encode(o, []events.Fact{fact})
@@ -172,7 +172,7 @@ func decide(t *testing.T, l events.Log, n uint64, cmd *eventv1.Command, fact eve
 }
 
 // TestEveryNameIsFound fills every field of every fact and every command.
-func TestEveryNameIsFound(t *testing.T) {
+func TestEveryReferenceIsFound(t *testing.T) {
 	f, l := newFiller(t)
 	zero := func(int) int { return 0 }
 	for i, name := range events.Types() {
@@ -181,7 +181,7 @@ func TestEveryNameIsFound(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.fill(fact.ProtoReflect(), zero)
-		decide(t, l, uint64(i), nil, fact)
+		appendDecision(t, l, uint64(i), nil, fact)
 	}
 	kinds := (&eventv1.Command{}).ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
 	for i := range kinds.Len() {
@@ -192,7 +192,7 @@ func TestEveryNameIsFound(t *testing.T) {
 			}
 			return 0
 		})
-		decide(t, l, uint64(1000+i), cmd, &eventv1.JobCancelled{})
+		appendDecision(t, l, uint64(1000+i), cmd, &eventv1.JobCancelled{})
 	}
 	set, err := References(t.Context(), l, f.store)
 	if err != nil {
@@ -209,7 +209,7 @@ func TestEveryNameIsFound(t *testing.T) {
 }
 
 // TestSweepRemovesWhatNothingNames: of arbitrary records and orphans, the orphans go and nothing else does.
-func TestSweepRemovesWhatNothingNames(t *testing.T) {
+func TestSweepRemovesOnlyUnreferencedBlobs(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		f, l := newFiller(t)
 		pick := func(n int) int { return rapid.IntRange(0, n-1).Draw(r, "pick") }
@@ -221,7 +221,7 @@ func TestSweepRemovesWhatNothingNames(t *testing.T) {
 			f.fill(fact.ProtoReflect(), pick)
 			cmd := new(eventv1.Command)
 			f.fill(cmd.ProtoReflect(), pick)
-			decide(t, l, uint64(i), cmd, fact)
+			appendDecision(t, l, uint64(i), cmd, fact)
 		}
 		named := f.named
 		f.named = map[[32]byte]string{}
@@ -256,7 +256,7 @@ type noBlobs struct{ err error }
 func (n noBlobs) Get(context.Context, [32]byte, int64) ([]byte, error) { return nil, n.err }
 
 // TestReferencesRefusesWhatItCannotRead: a name that was overlooked would be content that is lost.
-func TestReferencesRefusesWhatItCannotRead(t *testing.T) {
+func TestReferencesFailsOnUnreadableRecords(t *testing.T) {
 	started := &eventv1.StageStarted{Manifest: &eventv1.BlobRef{Sha256: make([]byte, 32)}}
 	for name, c := range map[string]struct {
 		kind string

@@ -12,33 +12,33 @@ import (
 )
 
 // run is one projection at work.
-type run struct {
+type projectionRun struct {
 	p    Projection
 	log  Log
 	feed *feed // nil: it has a tail of its own
 	opts Options
 
-	mu       sync.Mutex // guards what follows
-	status   Status
-	behind   time.Time     // since when the projection has been behind the watchdog's head; zero: it is not
-	news     chan struct{} // closed and replaced when the projection's place has moved
-	waiters  int           // in waitFor
-	hurry    chan struct{} // of capacity 1: somebody has begun to wait
-	rate     rate
-	rebuilds []chan error // those who asked for a rebuild
-	stop     context.CancelCauseFunc
-	src      source
+	mu            sync.Mutex // guards what follows
+	status        Status
+	behindSince   time.Time     // since when the projection has been behind the watchdog's head; zero: it is not
+	advanced      chan struct{} // closed and replaced when the projection's place has moved
+	waiters       int           // in waitFor
+	waiterArrived chan struct{} // of capacity 1: somebody has begun to wait
+	rate          rateMeter
+	rebuilds      []chan error // those who asked for a rebuild
+	stop          context.CancelCauseFunc
+	src           source
 }
 
-func newRun(p Projection, log Log, o Options) *run {
-	return &run{
-		p: p, log: log, opts: o.liked(p), news: make(chan struct{}), hurry: make(chan struct{}, 1),
+func newProjectionRun(p Projection, log Log, o Options) *projectionRun {
+	return &projectionRun{
+		p: p, log: log, opts: o.forProjection(p), advanced: make(chan struct{}), waiterArrived: make(chan struct{}, 1),
 		status: Status{Name: p.Name(), Position: p.Position()},
 	}
 }
 
 // work follows the log until ctx ends or the log is closed.
-func (r *run) work(ctx context.Context) error {
+func (r *projectionRun) loop(ctx context.Context) error {
 	backoff := r.opts.MinBackoff
 	for {
 		before := r.p.Position()
@@ -48,12 +48,12 @@ func (r *run) work(ctx context.Context) error {
 			r.answerRebuilds(ctx.Err())
 			return nil
 		case errors.Is(err, events.ErrClosed):
-			r.fail(err)
+			r.recordFailure(err)
 			r.answerRebuilds(err)
 			return err
 		case errors.Is(err, errRebuild):
 			err = r.p.Reset(ctx)
-			r.begunAnew(err == nil)
+			r.recordReset(err == nil)
 			r.answerRebuilds(err)
 			if err == nil {
 				continue
@@ -63,20 +63,20 @@ func (r *run) work(ctx context.Context) error {
 				err = e
 			}
 		}
-		r.fail(err)
+		r.recordFailure(err)
 		if r.p.Position() != before {
 			backoff = r.opts.MinBackoff
 		}
-		again := backoff/2 + rand.N(backoff/2+1)
+		delay := backoff/2 + rand.N(backoff/2+1)
 		backoff = min(2*backoff, r.opts.MaxBackoff)
-		r.opts.Logger.Warn("projection stopped", "projection", r.p.Name(), "error", err, "again_in", again)
-		pause(ctx, again)
+		r.opts.Logger.Warn("projection stopped", "projection", r.p.Name(), "error", err, "again_in", delay)
+		pause(ctx, delay)
 	}
 }
 
 // attempt follows the log from the projection's place until something fails. Up to three goroutines share the work: one
 // reads ahead unless the feed does, one applies (this one), one watches.
-func (r *run) attempt(ctx context.Context) error {
+func (r *projectionRun) attempt(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	r.mu.Lock()
@@ -100,15 +100,15 @@ func (r *run) attempt(ctx context.Context) error {
 			}
 		})
 	}
-	src := &relay{run: r, tail: func() (*buffer, func()) { return r.tail(ctx, stop, &wg) }}
+	src := &switchingSource{run: r, tail: func() (*buffer, func()) { return r.startTail(ctx, stop, &wg) }}
 	src.toTail()
-	defer src.leave()
+	defer src.unsubscribe()
 	wg.Go(func() { r.watch(ctx, stop) })
 	return r.follow(ctx, src)
 }
 
 // tail begins to read the log from the projection's place.
-func (r *run) tail(ctx context.Context, stop context.CancelCauseFunc, wg *sync.WaitGroup) (b *buffer, end func()) {
+func (r *projectionRun) startTail(ctx context.Context, stop context.CancelCauseFunc, wg *sync.WaitGroup) (b *buffer, end func()) {
 	ctx, end = context.WithCancel(ctx)
 	at := r.p.Position()
 	b = newBuffer(r.opts.MaxBatch, r.opts.MaxBatchBytes, at)
@@ -133,14 +133,14 @@ func (r *run) tail(ctx context.Context, stop context.CancelCauseFunc, wg *sync.W
 }
 
 // from notes where records come from, for the watchdog.
-func (r *run) from(src source) {
+func (r *projectionRun) setSource(src source) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.src = src
 }
 
 // follow applies what a source has until something fails.
-func (r *run) follow(ctx context.Context, src source) error {
+func (r *projectionRun) follow(ctx context.Context, src source) error {
 	var took time.Duration // by the last Apply
 	if f, ok := r.p.(Lazy); ok {
 		defer f.Unfold()
@@ -159,8 +159,8 @@ func (r *run) follow(ctx context.Context, src source) error {
 			}
 			took = time.Since(begin)
 		}
-		r.applied(upTo, b.count, live, b.folding+took)
-		src.give(b.records)
+		r.recordBatch(upTo, b.count, live, b.folding+took)
+		src.recycle(b.records)
 	}
 }
 
@@ -175,7 +175,7 @@ func pause(ctx context.Context, d time.Duration) {
 
 // watch compares the tail's place with the head of the log, and ends a tail that stands still behind it although
 // there is room for what it reads.
-func (r *run) watch(ctx context.Context, stop context.CancelCauseFunc) {
+func (r *projectionRun) watch(ctx context.Context, stop context.CancelCauseFunc) {
 	every := time.NewTicker(r.opts.Watch)
 	defer every.Stop()
 	var lastSeen, lastHead events.Position
@@ -183,13 +183,13 @@ func (r *run) watch(ctx context.Context, stop context.CancelCauseFunc) {
 		r.mu.Lock()
 		src := r.src
 		r.mu.Unlock()
-		seen, full := src.place()
+		seen, full := src.progress()
 		head, err := r.log.Head(ctx)
 		if err == nil {
-			r.see(head)
+			r.recordHead(head)
 			if !first && !full && seen == lastSeen && seen < lastHead {
-				if s, ok := src.(*seat); ok {
-					s.f.fail(errStalled)
+				if s, ok := src.(*subscription); ok {
+					s.f.abort(errStalled)
 				}
 				stop(errStalled)
 				return
@@ -205,20 +205,20 @@ func (r *run) watch(ctx context.Context, stop context.CancelCauseFunc) {
 }
 
 // see notes the head of the log.
-func (r *run) see(head events.Position) {
+func (r *projectionRun) recordHead(head events.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status.Head = head
 	switch {
 	case r.status.Position >= head:
-		r.behind = time.Time{}
-	case r.behind.IsZero():
-		r.behind = time.Now()
+		r.behindSince = time.Time{}
+	case r.behindSince.IsZero():
+		r.behindSince = time.Now()
 	}
 }
 
 // applied notes a batch.
-func (r *run) applied(to events.Position, records int, live bool, took time.Duration) {
+func (r *projectionRun) recordBatch(to events.Position, records int, live bool, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status.Live, r.status.Err = live, nil
@@ -232,19 +232,19 @@ func (r *run) applied(to events.Position, records int, live bool, took time.Dura
 	}
 	r.rate.add(now, records)
 	if to >= r.status.Head {
-		r.behind = time.Time{}
+		r.behindSince = time.Time{}
 	}
-	r.tell()
+	r.notifyWaiters()
 }
 
 // tell wakes those who wait for the projection. It must be called with the lock held.
-func (r *run) tell() {
-	close(r.news)
-	r.news = make(chan struct{})
+func (r *projectionRun) notifyWaiters() {
+	close(r.advanced)
+	r.advanced = make(chan struct{})
 }
 
 // begunAnew notes that a rebuild has begun.
-func (r *run) begunAnew(ok bool) {
+func (r *projectionRun) recordReset(ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status.Position = r.p.Position()
@@ -252,10 +252,10 @@ func (r *run) begunAnew(ok bool) {
 		r.status.Rebuilds++
 		r.status.Err = nil
 	}
-	r.tell()
+	r.notifyWaiters()
 }
 
-func (r *run) fail(err error) {
+func (r *projectionRun) recordFailure(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status.Err, r.status.Live = err, false
@@ -264,26 +264,26 @@ func (r *run) fail(err error) {
 }
 
 // hurried tells whether someone waits for the projection.
-func (r *run) hurried() bool {
+func (r *projectionRun) hasWaiters() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.waiters > 0
 }
 
-func (r *run) waitFor(ctx context.Context, pos events.Position) error {
+func (r *projectionRun) waitFor(ctx context.Context, pos events.Position) error {
 	r.mu.Lock()
 	r.waiters++
-	signal(r.hurry)
+	signal(r.waiterArrived)
 	defer func() {
 		r.mu.Lock()
 		r.waiters--
 		r.mu.Unlock()
 	}()
 	for r.status.Position < pos {
-		news := r.news
+		advanced := r.advanced
 		r.mu.Unlock()
 		select {
-		case <-news:
+		case <-advanced:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -293,7 +293,7 @@ func (r *run) waitFor(ctx context.Context, pos events.Position) error {
 	return nil
 }
 
-func (r *run) rebuild(ctx context.Context) error {
+func (r *projectionRun) rebuild(ctx context.Context) error {
 	answer := make(chan error, 1)
 	r.mu.Lock()
 	r.rebuilds = append(r.rebuilds, answer)
@@ -309,7 +309,7 @@ func (r *run) rebuild(ctx context.Context) error {
 	}
 }
 
-func (r *run) answerRebuilds(err error) {
+func (r *projectionRun) answerRebuilds(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, answer := range r.rebuilds {
@@ -318,13 +318,13 @@ func (r *run) answerRebuilds(err error) {
 	r.rebuilds = nil
 }
 
-func (r *run) report() Status {
+func (r *projectionRun) report() Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.status
 	s.Rate = r.rate.at(time.Now())
-	if !r.behind.IsZero() {
-		s.Behind = time.Since(r.behind)
+	if !r.behindSince.IsZero() {
+		s.Behind = time.Since(r.behindSince)
 	}
 	return s
 }

@@ -97,7 +97,7 @@ type Options struct {
 }
 
 // liked are the options with what the projection likes.
-func (o Options) liked(p Projection) Options {
+func (o Options) forProjection(p Projection) Options {
 	if l, ok := p.(Batcher); ok {
 		b := l.Batch()
 		if b.Records > 0 {
@@ -140,7 +140,7 @@ func (o Options) withDefaults() Options {
 type Runner struct {
 	log  Log
 	opts Options
-	runs []*run
+	runs []*projectionRun
 	feed *feed // nil: there is nobody to share it
 }
 
@@ -151,7 +151,7 @@ func NewRunner(log Log, opts Options, ps ...Projection) (*Runner, error) {
 		if _, err := r.find(p.Name()); err == nil {
 			return nil, fmt.Errorf("projection %q twice", p.Name())
 		}
-		r.runs = append(r.runs, newRun(p, log, r.opts))
+		r.runs = append(r.runs, newProjectionRun(p, log, r.opts))
 	}
 	if len(ps) > 1 {
 		r.feed = newFeed(log, feedRecords, feedBytes)
@@ -172,14 +172,14 @@ func (r *Runner) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	if r.feed != nil {
 		var feeding sync.WaitGroup
-		feeding.Go(func() { r.feed.work(ctx) })
+		feeding.Go(func() { r.feed.loop(ctx) })
 		defer feeding.Wait()
 		defer cancel()
 	}
 	closed := make([]bool, len(r.runs))
 	for i, run := range r.runs {
 		wg.Go(func() {
-			if errors.Is(run.work(ctx), events.ErrClosed) {
+			if errors.Is(run.loop(ctx), events.ErrClosed) {
 				closed[i] = true
 				cancel()
 			}
@@ -192,7 +192,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	return nil
 }
 
-func (r *Runner) find(name string) (*run, error) {
+func (r *Runner) find(name string) (*projectionRun, error) {
 	for _, run := range r.runs {
 		if run.p.Name() == name {
 			return run, nil

@@ -18,10 +18,10 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLogger = slog.New(slog.DiscardHandler)
 
 // diary is a projection that writes down what it sees.
-type diary struct {
+type recorder struct {
 	name   string
 	filter events.Filter
 
@@ -34,15 +34,15 @@ type diary struct {
 	block   chan struct{} // Apply waits for it when it is not nil
 }
 
-func (d *diary) Name() string          { return d.name }
-func (d *diary) Filter() events.Filter { return d.filter }
-func (d *diary) Position() events.Position {
+func (d *recorder) Name() string          { return d.name }
+func (d *recorder) Filter() events.Filter { return d.filter }
+func (d *recorder) Position() events.Position {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.at
 }
 
-func (d *diary) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+func (d *recorder) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
 	d.mu.Lock()
 	block := d.block
 	d.mu.Unlock()
@@ -67,7 +67,7 @@ func (d *diary) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 	return nil
 }
 
-func (d *diary) Reset(context.Context) error {
+func (d *recorder) Reset(context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.at, d.seen = 0, nil
@@ -75,7 +75,7 @@ func (d *diary) Reset(context.Context) error {
 	return nil
 }
 
-func (d *diary) entries() []string {
+func (d *recorder) entries() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.seen)
@@ -84,7 +84,7 @@ func (d *diary) entries() []string {
 // start runs a runner until the test ends.
 func start(t *testing.T, l Log, o Options, ps ...Projection) *Runner {
 	t.Helper()
-	o.Logger = quiet
+	o.Logger = discardLogger
 	r, err := NewRunner(l, o, ps...)
 	if err != nil {
 		t.Fatal(err)
@@ -126,12 +126,12 @@ func TestRunnerFollowsTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		want, _ := appendN(t, l, "s", 1000)
-		d, other := &diary{name: "d"}, &diary{name: "other", filter: events.Filter{Streams: []string{"x"}}}
+		d, other := &recorder{name: "d"}, &recorder{name: "other", filter: events.Filter{Streams: []string{"x"}}}
 		r := start(t, l, Options{}, d, other)
-		more, last := appendN(t, l, "s", 1000)
+		extend, last := appendN(t, l, "s", 1000)
 		waitFor(t, r, "d", last)
 		waitFor(t, r, "other", last) // its place moves although nothing passes its filter
-		if got := d.entries(); !slices.Equal(got, append(want, more...)) {
+		if got := d.entries(); !slices.Equal(got, append(want, extend...)) {
 			t.Errorf("%d entries", len(got))
 		}
 		if got := other.entries(); len(got) != 0 {
@@ -152,10 +152,10 @@ func TestRunnerFollowsTheLog(t *testing.T) {
 	})
 }
 
-func TestSmallBatchesAreCoalescedUnlessSomeoneWaits(t *testing.T) {
+func TestSmallBatchesAreCoalescedUnlessCallerWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		d := &diary{name: "d"}
+		d := &recorder{name: "d"}
 		r := start(t, l, Options{Coalesce: 50 * time.Millisecond}, d)
 		for range 100 {
 			appendN(t, l, "s", 1)
@@ -182,14 +182,14 @@ func TestSmallBatchesAreCoalescedUnlessSomeoneWaits(t *testing.T) {
 }
 
 // relaxed is a diary that likes large batches.
-type relaxed struct{ diary }
+type coalescingRecorder struct{ recorder }
 
-func (*relaxed) Batch() Batch { return Batch{MinCoalesce: time.Second} }
+func (*coalescingRecorder) Batch() Batch { return Batch{MinCoalesce: time.Second} }
 
-func TestAProjectionMayWaitLonger(t *testing.T) {
+func TestMinCoalesceDelaysBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		d := &relaxed{diary{name: "d"}}
+		d := &coalescingRecorder{recorder{name: "d"}}
 		r := start(t, l, Options{}, d)
 		for range 100 {
 			appendN(t, l, "s", 1)
@@ -209,10 +209,10 @@ func TestAProjectionMayWaitLonger(t *testing.T) {
 	})
 }
 
-func TestFailuresAreTriedAgain(t *testing.T) {
+func TestFailuresAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := eventstest.Faulty(memlog.New())
-		d := &diary{name: "d"}
+		d := &recorder{name: "d"}
 		r := start(t, l, Options{}, d)
 		want, last := appendN(t, l, "s", 10)
 		waitFor(t, r, "d", last)
@@ -220,8 +220,8 @@ func TestFailuresAreTriedAgain(t *testing.T) {
 		d.mu.Lock()
 		d.fail = errors.New("disk is full")
 		d.mu.Unlock()
-		more, last := appendN(t, l, "s", 10)
-		want = append(want, more...)
+		extend, last := appendN(t, l, "s", 10)
+		want = append(want, extend...)
 		waitFor(t, r, "d", last)
 		if s := r.Status()[0]; s.Restarts != 1 || s.Err != nil {
 			t.Errorf("after a failed batch: %+v", s)
@@ -236,8 +236,8 @@ func TestFailuresAreTriedAgain(t *testing.T) {
 			t.Errorf("%d attempts in a minute", n)
 		}
 		end()
-		more, last = appendN(t, l, "s", 10)
-		want = append(want, more...)
+		extend, last = appendN(t, l, "s", 10)
+		want = append(want, extend...)
 		waitFor(t, r, "d", last)
 		if got := d.entries(); !slices.Equal(got, want) {
 			t.Errorf("%v, want %v", got, want)
@@ -248,7 +248,7 @@ func TestFailuresAreTriedAgain(t *testing.T) {
 func TestRebuild(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		d := &diary{name: "d"}
+		d := &recorder{name: "d"}
 		r := start(t, l, Options{}, d)
 		want, last := appendN(t, l, "s", 100)
 		waitFor(t, r, "d", last)
@@ -266,13 +266,13 @@ func TestRebuild(t *testing.T) {
 }
 
 // deaf is a log whose tails stop yielding after some events, without an error.
-type deaf struct {
+type stallingLog struct {
 	events.Log
 	after atomic.Int64 // events until the next tail goes deaf
 	tails atomic.Int64
 }
 
-func (d *deaf) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
+func (d *stallingLog) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	d.tails.Add(1)
 	return func(yield func(events.Tick, error) bool) {
 		for tick, err := range d.Log.Tail(ctx, after, f) {
@@ -286,11 +286,11 @@ func (d *deaf) Tail(ctx context.Context, after events.Position, f events.Filter)
 	}
 }
 
-func TestSilentTailsAreRestarted(t *testing.T) {
+func TestStalledTailsAreRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &deaf{Log: memlog.New()}
+		l := &stallingLog{Log: memlog.New()}
 		l.after.Store(50)
-		d := &diary{name: "d"}
+		d := &recorder{name: "d"}
 		r := start(t, l, Options{Watch: time.Second}, d)
 		want, last := appendN(t, l.Log, "s", 100)
 		time.Sleep(500 * time.Millisecond)
@@ -311,9 +311,9 @@ func TestSilentTailsAreRestarted(t *testing.T) {
 
 func TestSlowProjectionIsNotRestartedAndBuffersLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &deaf{Log: memlog.New()}
+		l := &stallingLog{Log: memlog.New()}
 		l.after.Store(1 << 40)
-		d := &diary{name: "d", block: make(chan struct{})}
+		d := &recorder{name: "d", block: make(chan struct{})}
 		r := start(t, l, Options{MaxBatch: 10, Watch: time.Second}, d)
 		want, last := appendN(t, l.Log, "s", 1000)
 		time.Sleep(time.Minute)
@@ -335,7 +335,7 @@ func TestSlowProjectionIsNotRestartedAndBuffersLittle(t *testing.T) {
 func TestRunnerEndsWithTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		r, err := NewRunner(l, Options{Logger: quiet}, &diary{name: "a"}, &diary{name: "b"})
+		r, err := NewRunner(l, Options{Logger: discardLogger}, &recorder{name: "a"}, &recorder{name: "b"})
 		if err != nil {
 			t.Fatal(err)
 		}

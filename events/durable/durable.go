@@ -26,7 +26,7 @@ func Replace(name string, data ...[]byte) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, removed(f.Name()))
+			err = errors.Join(err, removeIfExists(f.Name()))
 		}
 	}()
 	for _, d := range data {
@@ -43,7 +43,7 @@ func Replace(name string, data ...[]byte) (err error) {
 	return SyncDir(filepath.Dir(name))
 }
 
-func removed(name string) error {
+func removeIfExists(name string) error {
 	if err := os.Remove(name); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}

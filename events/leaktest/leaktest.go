@@ -11,10 +11,10 @@ import (
 )
 
 // patience is what goroutines have to end: a busy machine may take long.
-const patience = time.Minute
+const exitTimeout = time.Minute
 
 // lasting are goroutines that libraries keep for the whole process.
-var lasting = []goleak.Option{
+var permanent = []goleak.Option{
 	goleak.IgnoreAnyFunction("github.com/libp2p/go-flow-metrics.(*sweeper).run"),
 	goleak.IgnoreAnyFunction("github.com/libp2p/go-flow-metrics.(*sweeper).start"),
 	goleak.IgnoreAnyFunction("github.com/asynkron/protoactor-go/actor.(*ActorSystem).start"),
@@ -35,7 +35,7 @@ func Main(m *testing.M) {
 // Find waits for goroutines to end, and returns those that do not.
 func Find() error {
 	for begin := time.Now(); ; {
-		if err := goleak.Find(lasting...); err == nil || time.Since(begin) > patience { // it waits for half a second itself
+		if err := goleak.Find(permanent...); err == nil || time.Since(begin) > exitTimeout { // it waits for half a second itself
 			return err
 		}
 	}

@@ -29,12 +29,12 @@ func Name(d protoreflect.EnumDescriptor, n protoreflect.EnumNumber) string {
 }
 
 // Count says how many there are of what has this name: "1 delivery", "2 deliveries".
-func Count[N int | int64](n N, what string) string {
+func Count[N int | int64](n N, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	if stem, ok := strings.CutSuffix(what, "y"); ok {
+	if stem, ok := strings.CutSuffix(noun, "y"); ok {
 		return fmt.Sprintf("%d %sies", n, stem)
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -6,7 +6,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func TestWords(t *testing.T) {
+func TestEnumsAndCounts(t *testing.T) {
 	reason := eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM
 	for got, want := range map[string]string{
 		Of(reason):                                    "no quorum",

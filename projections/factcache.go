@@ -8,18 +8,18 @@ import (
 
 // written keeps facts from their append until the feed reads their records, which then need no decoding. A fact that
 // another one has pushed out is decoded like those of other processes.
-type written struct {
+type factCache struct {
 	mu    sync.Mutex
-	slots [1 << 13]writtenFact // guarded by mu
+	slots [1 << 13]cachedFact // guarded by mu
 }
 
-type writtenFact struct {
+type cachedFact struct {
 	pos  events.Position
 	fact events.Fact // nil: it was taken
 }
 
 // slot must be called with the lock held.
-func (w *written) slot(pos events.Position) *writtenFact {
+func (w *factCache) slot(pos events.Position) *cachedFact {
 	return &w.slots[uint64(pos)%uint64(len(w.slots))]
 }
 
@@ -29,16 +29,16 @@ func (r *Runner) Written(pos events.Position, fact events.Fact) {
 	if r.feed == nil {
 		return
 	}
-	w := &r.feed.written
+	w := &r.feed.facts
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if s := w.slot(pos); pos > s.pos { // a repeated append is told the position of the first, whose fact may differ
-		*s = writtenFact{pos, fact}
+		*s = cachedFact{pos, fact}
 	}
 }
 
 // factOf returns a record's fact, or nil if it does not decode: who needs it decodes it again, and has the error.
-func (w *written) factOf(r *events.Record) (fact events.Fact) {
+func (w *factCache) factOf(r *events.Record) (fact events.Fact) {
 	w.mu.Lock()
 	if s := w.slot(r.Pos); s.pos == r.Pos {
 		fact, s.fact = s.fact, nil

@@ -81,15 +81,15 @@ func checkSize(count, size, names int) error {
 // CheckStream refuses a stream's name that no log takes.
 func CheckStream(name string) error { return checkName("stream", name, MaxStreamName) }
 
-func checkName(what, name string, limit int) error {
+func checkName(kind, name string, limit int) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%w: empty %s name", ErrInvalid, what)
+		return fmt.Errorf("%w: empty %s name", ErrInvalid, kind)
 	case len(name) > limit:
-		return fmt.Errorf("%w: %s name of %d bytes, limit %d", ErrInvalid, what, len(name), limit)
+		return fmt.Errorf("%w: %s name of %d bytes, limit %d", ErrInvalid, kind, len(name), limit)
 	case printableASCII(name):
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		return fmt.Errorf("%w: %s name %q", ErrInvalid, what, name)
+		return fmt.Errorf("%w: %s name %q", ErrInvalid, kind, name)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // TestAWrittenFactStandsForItsOwnRecordOnly: the records here say nothing, the written fact names attempt 7.
-func TestAWrittenFactStandsForItsOwnRecordOnly(t *testing.T) {
+func TestCachedFactIsUsedOnlyForItsOwnRecord(t *testing.T) {
 	r := &Runner{feed: new(feed)}
 	r.Written(3, &eventv1.TaskAcked{Attempt: 7})
 	r.Written(3, &eventv1.TaskAcked{Attempt: 8}) // a repeat
@@ -16,11 +16,11 @@ func TestAWrittenFactStandsForItsOwnRecordOnly(t *testing.T) {
 		pos  events.Position
 		want uint32
 	}{
-		{3 + events.Position(len(r.feed.written.slots)), 0},
+		{3 + events.Position(len(r.feed.facts.slots)), 0},
 		{3, 7},
 		{3, 0}, // it is not kept any longer
 	} {
-		fact := r.feed.written.factOf(&events.Record{Draft: events.Draft{Type: "TaskAcked"}, Pos: c.pos})
+		fact := r.feed.facts.factOf(&events.Record{Draft: events.Draft{Type: "TaskAcked"}, Pos: c.pos})
 		if got := fact.(*eventv1.TaskAcked).Attempt; got != c.want {
 			t.Errorf("%+v: attempt %d", c, got)
 		}
