@@ -130,8 +130,8 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 		"plain text":           {"esdb://bob:s3cr%3At%40@" + s.addr + "?tls=false", events.ErrUnavailable},
 	} {
 		var logged bytes.Buffer
-		o := kurrent.Options{Logger: slog.New(slog.NewTextHandler(&logged, nil)), CallTimeout: patient, Patience: patient} // the check of a password takes its time
-		most := patient
+		o := kurrent.Options{Logger: slog.New(slog.NewTextHandler(&logged, nil)), CallTimeout: testTimeout, Patience: testTimeout} // the check of a password takes its time
+		most := testTimeout
 		if errors.Is(c.want, events.ErrUnavailable) {
 			most, o.Patience = 600*time.Millisecond, 200*time.Millisecond
 		}
@@ -149,7 +149,7 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 		}
 		err := try()
 		if what == "unknown authority" { // on a busy machine the patience may end before the server has shown its certificate
-			for end := time.Now().Add(patient); errors.Is(err, c.want) && !strings.Contains(err.Error(), "certificate") && time.Now().Before(end); {
+			for end := time.Now().Add(testTimeout); errors.Is(err, c.want) && !strings.Contains(err.Error(), "certificate") && time.Now().Before(end); {
 				err = try()
 			}
 		}
@@ -169,7 +169,7 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 }
 
 // TestTheOfficialClientReadsWhatIsWritten holds that events look to others as if the official client had written them.
-func TestTheOfficialClientReadsWhatIsWritten(t *testing.T) {
+func TestInteroperatesWithOfficialClient(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	l := s.open(kurrent.Options{})
 	cfg, err := esdb.ParseConnectionString(s.uri())

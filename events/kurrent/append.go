@@ -24,38 +24,38 @@ func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
 	}
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return events.Appended{}, err
 	}
 	defer l.calls.Done()
-	c, cancel := l.bound(ctx)
+	c, cancel := l.callContext(ctx)
 	defer cancel()
 	got, err := l.append(c, stream, want, evs)
 	if err == nil {
-		l.opts.Guard.saw(stream, got, &evs[len(evs)-1])
+		l.opts.Guard.observe(stream, got, &evs[len(evs)-1])
 	}
-	return got, l.fault(ctx, err)
+	return got, l.callerError(ctx, err)
 }
 
 func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	if rev, ok := want.Rev(); ok && rev > maxRev {
-		return events.Appended{}, l.conflict(ctx, stream, want)
+		return events.Appended{}, l.readConflict(ctx, stream, want)
 	}
-	got, err := insist(ctx, l, repeatable(want), func(cc *grpc.ClientConn) (events.Appended, error) {
-		return l.put(ctx, cc, stream, want, evs)
+	got, err := retryAppend(ctx, l, safeToRetry(want), func(cc *grpc.ClientConn) (events.Appended, error) {
+		return l.appendOnce(ctx, cc, stream, want, evs)
 	})
-	var somewhere *nowhere
-	if errors.As(err, &somewhere) {
-		return l.locate(ctx, stream, somewhere.rev, evs[len(evs)-1].ID)
+	var noPos *noPositionError
+	if errors.As(err, &noPos) {
+		return l.locate(ctx, stream, noPos.rev, evs[len(evs)-1].ID)
 	}
-	if errors.Is(err, errUnsaid) || want == events.Exists && errors.Is(err, events.ErrDeleted) {
+	if errors.Is(err, errConflictUnknownState) || want == events.Exists && errors.Is(err, events.ErrDeleted) {
 		// A server says "deleted" too of a stream that an append may begin anew.
-		err = l.conflict(ctx, stream, want)
+		err = l.readConflict(ctx, stream, want)
 	}
 	var conflict *events.Conflict
 	if errors.As(err, &conflict) {
-		if first, ok, lookErr := l.repeated(ctx, conflict, evs); lookErr != nil {
-			return events.Appended{}, lookErr
+		if first, ok, findErr := l.findEarlierAppend(ctx, conflict, evs); findErr != nil {
+			return events.Appended{}, findErr
 		} else if ok {
 			return first, nil
 		}
@@ -65,7 +65,7 @@ func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs
 
 // locate finds the position of an event whose append was answered without one.
 func (l *Log) locate(ctx context.Context, stream string, rev uint64, id events.ID) (events.Appended, error) {
-	rs, _, err := l.page(ctx, &query{stream: stream, rev: rev, limit: 1})
+	rs, _, err := l.readPage(ctx, &query{stream: stream, rev: rev, limit: 1})
 	switch {
 	case err != nil:
 		return events.Appended{}, unavailable("the events were written, and cannot be read: %v", err)
@@ -77,24 +77,24 @@ func (l *Log) locate(ctx context.Context, stream string, rev uint64, id events.I
 
 // repeatable says whether a second append of the same events can be told from the first: the expectation of one that
 // was written no longer holds.
-func repeatable(want events.Expect) bool {
+func safeToRetry(want events.Expect) bool {
 	_, at := want.Rev()
 	return at || want == events.Absent
 }
 
 // insist makes an append, and once more when its answer was lost, with a connection as a rule: the same append finds out
 // what became of the first.
-func insist[T any](ctx context.Context, l *Log, repeatable bool, put func(*grpc.ClientConn) (T, error)) (T, error) {
-	got, err := toLeader(ctx, l, put)
-	var away *unreachable
-	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &away) && repeatable && ctx.Err() == nil {
-		return toLeader(ctx, l, put)
+func retryAppend[T any](ctx context.Context, l *Log, repeatable bool, put func(*grpc.ClientConn) (T, error)) (T, error) {
+	got, err := callLeader(ctx, l, put)
+	var dialErr *unreachableError
+	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &dialErr) && repeatable && ctx.Err() == nil {
+		return callLeader(ctx, l, put)
 	}
 	return got, err
 }
 
 // toLeader makes a call that only the leader takes. It is made again when a node refused it because of that.
-func toLeader[T any](ctx context.Context, l *Log, call func(*grpc.ClientConn) (T, error)) (T, error) {
+func callLeader[T any](ctx context.Context, l *Log, call func(*grpc.ClientConn) (T, error)) (T, error) {
 	for attempt := 0; ; attempt++ {
 		cc, err := l.writes.conn(ctx)
 		if err != nil {
@@ -102,11 +102,11 @@ func toLeader[T any](ctx context.Context, l *Log, call func(*grpc.ClientConn) (T
 			return none, err
 		}
 		got, err := call(cc)
-		var no *notLeader
-		if !errors.As(err, &no) || attempt == 2 {
+		var redirect *notLeaderError
+		if !errors.As(err, &redirect) || attempt == 2 {
 			return got, err
 		}
-		if err := l.writes.follow(cc, no.addr); err != nil {
+		if err := l.writes.followLeader(cc, redirect.addr); err != nil {
 			return got, err
 		}
 	}
@@ -118,13 +118,13 @@ func leaderOnly(ctx context.Context) context.Context {
 }
 
 // send makes one append in a call of its own. A broken expectation is a *events.Conflict.
-func send(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
+func appendSingle(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // also frees what an early return leaves open
 	var trailer metadata.MD
 	s, err := streams.NewStreamsClient(cc).Append(leaderOnly(ctx), grpc.Trailer(&trailer))
 	if err != nil {
-		return events.Appended{}, typed(err, trailer, stream)
+		return events.Appended{}, translateError(err, trailer, stream)
 	}
 	err = s.Send(&streams.AppendReq{Content: &streams.AppendReq_Options_{Options: appendOptions(stream, want)}})
 	for i := range evs {
@@ -135,8 +135,8 @@ func send(ctx context.Context, cc *grpc.ClientConn, stream string, want events.E
 	}
 	resp, err := s.CloseAndRecv()
 	if err != nil {
-		err = typed(err, trailer, stream)
-		var wrong *wrongVersion
+		err = translateError(err, trailer, stream)
+		var wrong *wrongVersionError
 		if errors.As(err, &wrong) {
 			err = &events.Conflict{Stream: stream, Want: want, Got: wrong.got}
 		}
@@ -145,34 +145,34 @@ func send(ctx context.Context, cc *grpc.ClientConn, stream string, want events.E
 	if w := resp.GetWrongExpectedVersion(); w != nil {
 		_, at := w.GetCurrentRevisionOption().(*streams.AppendResp_WrongExpectedVersion_CurrentRevision)
 		_, absent := w.GetCurrentRevisionOption().(*streams.AppendResp_WrongExpectedVersion_CurrentNoStream)
-		return events.Appended{}, broken(stream, want, at, absent, w.GetCurrentRevision())
+		return events.Appended{}, conflictError(stream, want, at, absent, w.GetCurrentRevision())
 	}
 	ok := resp.GetSuccess()
 	_, known := ok.GetCurrentRevisionOption().(*streams.AppendResp_Success_CurrentRevision)
-	return appended(known, ok.GetCurrentRevision(), ok.GetPosition())
+	return parseAppended(known, ok.GetCurrentRevision(), ok.GetPosition())
 }
 
 // appended is where the server says that the events are. Only a revision that is one makes a success.
-func appended(known bool, rev uint64, at interface{ GetCommitPosition() uint64 }) (events.Appended, error) {
+func parseAppended(known bool, rev uint64, at interface{ GetCommitPosition() uint64 }) (events.Appended, error) {
 	if !known || rev > maxRev {
 		return events.Appended{}, unavailable("the server did not say where the events are")
 	}
 	pos := at.GetCommitPosition() // 0 when there is none
 	if pos == 0 || pos > maxRev {
-		return events.Appended{}, &nowhere{rev: rev}
+		return events.Appended{}, &noPositionError{rev: rev}
 	}
 	return events.Appended{Rev: rev, Pos: events.Position(pos)}, nil
 }
 
 // broken is the refusal of an expectation, with the stream as the server says it is: at a revision, absent, or neither.
-func broken(stream string, want events.Expect, at, absent bool, rev uint64) error {
+func conflictError(stream string, want events.Expect, at, absent bool, rev uint64) error {
 	switch {
 	case at && rev <= maxRev:
 		return &events.Conflict{Stream: stream, Want: want, Got: events.At(rev)}
 	case at || absent: // numbers beyond are the server's for a stream without events
 		return &events.Conflict{Stream: stream, Want: want, Got: events.Absent}
 	}
-	return errUnsaid
+	return errConflictUnknownState
 }
 
 func appendOptions(stream string, want events.Expect) *streams.AppendReq_Options {
@@ -198,9 +198,9 @@ func proposed(d *events.Draft) *streams.AppendReq_ProposedMessage {
 }
 
 // conflict is the refusal of an expectation that cannot hold, with the stream as it is.
-func (l *Log) conflict(ctx context.Context, stream string, want events.Expect) error {
+func (l *Log) readConflict(ctx context.Context, stream string, want events.Expect) error {
 	c := &events.Conflict{Stream: stream, Want: want, Got: events.Absent}
-	last, _, err := l.page(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
+	last, _, err := l.readPage(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
 	switch {
 	case errors.Is(err, events.ErrNotFound):
 	case err != nil:
@@ -212,7 +212,7 @@ func (l *Log) conflict(ctx context.Context, stream string, want events.Expect) e
 }
 
 // repeated looks for the events where their expectation would have put them.
-func (l *Log) repeated(ctx context.Context, c *events.Conflict, evs []events.Draft) (events.Appended, bool, error) {
+func (l *Log) findEarlierAppend(ctx context.Context, c *events.Conflict, evs []events.Draft) (events.Appended, bool, error) {
 	q := &query{stream: c.Stream, limit: len(evs)}
 	last, exists := c.Got.Rev()
 	rev, at := c.Want.Rev()
@@ -225,7 +225,7 @@ func (l *Log) repeated(ctx context.Context, c *events.Conflict, evs []events.Dra
 	found := 0
 	var first events.Appended
 	for found < len(evs) {
-		rs, more, err := l.page(ctx, q)
+		rs, more, err := l.readPage(ctx, q)
 		if errors.Is(err, events.ErrNotFound) {
 			return events.Appended{}, false, nil
 		}
@@ -252,18 +252,18 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 	if err := events.CheckStream(stream); err != nil {
 		return err
 	}
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
 	defer l.calls.Done()
-	c, cancel := l.bound(ctx)
+	c, cancel := l.callContext(ctx)
 	defer cancel()
-	return l.fault(ctx, l.delete(c, stream, want))
+	return l.callerError(ctx, l.delete(c, stream, want))
 }
 
 func (l *Log) delete(ctx context.Context, stream string, want events.Expect) error {
 	// A server deletes what is not there without a word.
-	last, _, err := l.page(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
+	last, _, err := l.readPage(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
 	got := events.Absent
 	switch {
 	case err != nil && !errors.Is(err, events.ErrNotFound):
@@ -277,19 +277,19 @@ func (l *Log) delete(ctx context.Context, stream string, want events.Expect) err
 	if got == events.Absent {
 		return events.ErrNotFound
 	}
-	_, err = toLeader(ctx, l, func(cc *grpc.ClientConn) (*streams.DeleteResp, error) {
+	_, err = callLeader(ctx, l, func(cc *grpc.ClientConn) (*streams.DeleteResp, error) {
 		var trailer metadata.MD
 		resp, err := streams.NewStreamsClient(cc).Delete(leaderOnly(ctx), deleteRequest(stream, want), grpc.Trailer(&trailer))
 		if err == nil && resp.GetPositionOption() == nil {
 			err = unavailable("the server did not say whether the stream was deleted")
 			return resp, err
 		}
-		return resp, typed(err, trailer, stream)
+		return resp, translateError(err, trailer, stream)
 	})
-	if errors.Is(err, errUnsaid) {
-		return l.conflict(ctx, stream, want)
+	if errors.Is(err, errConflictUnknownState) {
+		return l.readConflict(ctx, stream, want)
 	}
-	var wrong *wrongVersion
+	var wrong *wrongVersionError
 	if errors.As(err, &wrong) {
 		return &events.Conflict{Stream: stream, Want: want, Got: wrong.got}
 	}

@@ -10,27 +10,27 @@ import (
 )
 
 // AppendAll adds events to several streams, all or none, if every condition holds.
-func (l linked) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
+func (l linkedLog) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
 	if err := events.CheckParts(parts); err != nil {
 		return nil, err
 	}
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return nil, err
 	}
 	defer l.calls.Done()
-	c, cancel := l.bound(ctx)
+	c, cancel := l.callContext(ctx)
 	defer cancel()
 	got, err := l.appendAll(c, parts)
-	return got, l.fault(ctx, err)
+	return got, l.callerError(ctx, err)
 }
 
-func (l linked) appendAll(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
+func (l linkedLog) appendAll(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
 	for _, p := range parts {
 		if rev, ok := p.Want.Rev(); ok && rev > maxRev {
-			return nil, l.conflict(ctx, p.Stream, p.Want)
+			return nil, l.readConflict(ctx, p.Stream, p.Want)
 		}
 	}
-	got, err := insist(ctx, l.Log, recognised(parts), func(cc *grpc.ClientConn) ([]events.Appended, error) { return l.over(ctx, cc, parts) })
+	got, err := retryAppend(ctx, l.Log, allSafeToRetry(parts), func(cc *grpc.ClientConn) ([]events.Appended, error) { return l.appendOverLink(ctx, cc, parts) })
 	if err != nil {
 		return nil, err
 	}
@@ -44,13 +44,13 @@ func (l linked) appendAll(ctx context.Context, parts []events.Batch) ([]events.A
 				return nil, err
 			}
 		}
-		l.opts.Guard.saw(p.Stream, got[i], &p.Events[last])
+		l.opts.Guard.observe(p.Stream, got[i], &p.Events[last])
 	}
 	return got, nil
 }
 
 // recognised says whether the log itself tells a second append of the same parts from the first: each that writes expects
 // what then no longer holds.
-func recognised(parts []events.Batch) bool {
-	return !slices.ContainsFunc(parts, func(p events.Batch) bool { return len(p.Events) > 0 && !repeatable(p.Want) })
+func allSafeToRetry(parts []events.Batch) bool {
+	return !slices.ContainsFunc(parts, func(p events.Batch) bool { return len(p.Events) > 0 && !safeToRetry(p.Want) })
 }

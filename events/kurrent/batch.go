@@ -15,7 +15,7 @@ import (
 )
 
 // correlation is the id by which the answer to the n-th append of a lane is known.
-func correlation(n uint64) events.ID {
+func correlationID(n uint64) events.ID {
 	var id events.ID
 	for i := range 8 {
 		id[15-i] = byte(n >> (8 * i))
@@ -25,7 +25,7 @@ func correlation(n uint64) events.ID {
 }
 
 // number is the n of a correlation; a lane does not live to see 2^56 of them.
-func number(id events.ID) (n uint64) {
+func correlationSeq(id events.ID) (n uint64) {
 	for _, b := range id[9:] {
 		n = n<<8 | uint64(b)
 	}
@@ -49,7 +49,7 @@ func batchRequests(n uint64, stream string, want events.Expect, evs []events.Dra
 		o.ExpectedStreamPosition = &streams.BatchAppendReq_Options_Any{Any: &emptypb.Empty{}}
 	}
 	const overhead = 128 // of an event in a message
-	id := uuid(correlation(n))
+	id := uuid(correlationID(n))
 	req := &streams.BatchAppendReq{CorrelationId: id, Options: o, ProposedMessages: make([]*streams.BatchAppendReq_ProposedMessage, 0, len(evs))}
 	all, size := []*streams.BatchAppendReq{req}, 0
 	for i := range evs {
@@ -69,18 +69,18 @@ func batchRequests(n uint64, stream string, want events.Expect, evs []events.Dra
 }
 
 // read is the answer in the words of the log.
-func (p *parcel) read(resp *streams.BatchAppendResp) answer {
+func (p *batchAppend) parseResponse(resp *streams.BatchAppendResp) batchResult {
 	if to := resp.GetStreamIdentifier().GetStreamName(); len(to) > 0 && string(to) != p.stream {
-		return answer{err: unavailable("the server answered for another stream")}
+		return batchResult{err: unavailable("the server answered for another stream")}
 	}
 	if ok := resp.GetSuccess(); ok != nil {
 		_, known := ok.GetCurrentRevisionOption().(*streams.BatchAppendResp_Success_CurrentRevision)
-		at, err := appended(known, ok.GetCurrentRevision(), ok.GetPosition())
-		return answer{at: at, err: err}
+		at, err := parseAppended(known, ok.GetCurrentRevision(), ok.GetPosition())
+		return batchResult{at: at, err: err}
 	}
 	s := resp.GetError()
 	if s == nil {
-		return answer{err: unavailable("the server gave an empty answer")}
+		return batchResult{err: unavailable("the server gave an empty answer")}
 	}
 	var detail proto.Message
 	if all := s.GetDetails(); len(all) > 0 {
@@ -90,19 +90,19 @@ func (p *parcel) read(resp *streams.BatchAppendResp) answer {
 	case *shared.WrongExpectedVersion:
 		_, at := d.GetCurrentStreamRevisionOption().(*shared.WrongExpectedVersion_CurrentStreamRevision)
 		_, absent := d.GetCurrentStreamRevisionOption().(*shared.WrongExpectedVersion_CurrentNoStream)
-		return answer{err: broken(p.stream, p.want, at, absent, d.GetCurrentStreamRevision())}
+		return batchResult{err: conflictError(p.stream, p.want, at, absent, d.GetCurrentStreamRevision())}
 	case *shared.StreamDeleted:
-		return answer{err: fmt.Errorf("%w: %q", events.ErrDeleted, p.stream)}
+		return batchResult{err: fmt.Errorf("%w: %q", events.ErrDeleted, p.stream)}
 	case *shared.AccessDenied:
-		return answer{err: fmt.Errorf("%w: %s", events.ErrDenied, s.GetMessage())}
+		return batchResult{err: fmt.Errorf("%w: %s", events.ErrDenied, s.GetMessage())}
 	case *shared.MaximumAppendSizeExceeded:
-		return answer{err: fmt.Errorf("%w: limit %d", events.ErrTooLarge, d.GetMaxAppendSize())}
+		return batchResult{err: fmt.Errorf("%w: limit %d", events.ErrTooLarge, d.GetMaxAppendSize())}
 	case *shared.BadRequest:
-		return answer{err: fmt.Errorf("%w: %s", events.ErrInvalid, d.GetMessage())}
+		return batchResult{err: fmt.Errorf("%w: %s", events.ErrInvalid, d.GetMessage())}
 	}
 	if s.GetCode() == 0 {
 		// What a server says that is not ready (during an election) or too busy: an error without a code.
-		return answer{err: unavailable("the server refused the append: %s", s.GetMessage())}
+		return batchResult{err: unavailable("the server refused the append: %s", s.GetMessage())}
 	}
-	return answer{err: typed(status.Error(codes.Code(s.GetCode()), s.GetMessage()), nil, p.stream)}
+	return batchResult{err: translateError(status.Error(codes.Code(s.GetCode()), s.GetMessage()), nil, p.stream)}
 }

@@ -21,8 +21,8 @@ import (
 func BenchmarkAppend(b *testing.B) {
 	for _, backend := range []string{"memory", "pebble"} {
 		for _, appenders := range []int{1, 16, 256} {
-			for _, road := range []string{"link", "conditional", "plain"} {
-				b.Run(fmt.Sprintf("%s/%d/%s", backend, appenders, road), func(b *testing.B) {
+			for _, protocol := range []string{"link", "conditional", "plain"} {
+				b.Run(fmt.Sprintf("%s/%d/%s", backend, appenders, protocol), func(b *testing.B) {
 					var log events.Log = memlog.New()
 					if backend == "pebble" {
 						var err error
@@ -30,9 +30,9 @@ func BenchmarkAppend(b *testing.B) {
 							b.Fatal(err)
 						}
 					}
-					l := serve(b, log, esdbserver.Config{}).open(kurrent.Options{Plain: road == "plain"})
+					l := serve(b, log, esdbserver.Config{}).open(kurrent.Options{Plain: protocol == "plain"})
 					put := l.Append
-					if road == "conditional" {
+					if protocol == "conditional" {
 						put = underCondition(l.(events.Atomic))
 					}
 					appendAll(b, put, appenders)

@@ -32,7 +32,7 @@ type checkedConn struct {
 	breaks        *atomic.Uint64 // broken calls on all connections of the Log
 	checkedBreaks atomic.Uint64  // value of breaks when the last successful check began
 
-	turn chan struct{} // holds a token during a check
+	checking chan struct{} // holds a token during a check
 }
 
 // dialOptions attach c to a connection with the given transport security.
@@ -82,19 +82,19 @@ func (c *checkedConn) current() bool {
 }
 
 // check has the Guard check the server, unless the last check still holds.
-func (k *link) check(ctx context.Context, cc *grpc.ClientConn) error {
-	k.mu.Lock()
-	c, left := k.checked, k.cc != cc
-	k.mu.Unlock()
+func (n *nodeConn) check(ctx context.Context, cc *grpc.ClientConn) error {
+	n.mu.Lock()
+	c, switched := n.checked, n.cc != cc
+	n.mu.Unlock()
 	switch {
 	case c == nil:
 		return nil
-	case left:
+	case switched:
 		return unavailable("the node was left")
 	}
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case c.checking <- struct{}{}:
+		defer func() { <-c.checking }()
 	case <-ctx.Done():
 		return unavailable("the log was not checked in time")
 	}
@@ -102,9 +102,9 @@ func (k *link) check(ctx context.Context, cc *grpc.ClientConn) error {
 		return nil
 	}
 	connections, breaks := c.connections.Load(), c.breaks.Load()
-	first, err := k.guard.check(unchecked(ctx), func(ctx context.Context, b events.Bookmark) (bool, error) { return b.In(ctx, reader{cc}.read) })
+	first, err := n.guard.check(unchecked(ctx), func(ctx context.Context, b events.Bookmark) (bool, error) { return b.In(ctx, nodeReader{cc}.read) })
 	if first {
-		k.log.Error("event log was replaced", "error", err)
+		n.log.Error("event log was replaced", "error", err)
 	}
 	if err == nil {
 		c.checked.Store(connections)
@@ -114,10 +114,10 @@ func (k *link) check(ctx context.Context, cc *grpc.ClientConn) error {
 }
 
 // reader reads from one node, whether it is the leader or not.
-type reader struct{ cc *grpc.ClientConn }
+type nodeReader struct{ cc *grpc.ClientConn }
 
 // read yields the first event of a span, if there is one.
-func (n reader) read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (n nodeReader) read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -129,13 +129,13 @@ func (n reader) read(ctx context.Context, stream string, span events.Span) iter.
 			if resp, err = s.Recv(); err != nil {
 				break
 			}
-			if r, ok, err := answered(resp, stream); ok || err != nil {
+			if r, ok, err := parseReadResponse(resp, stream); ok || err != nil {
 				yield(r, err)
 				return
 			}
 		}
 		if !errors.Is(err, io.EOF) {
-			yield(events.Record{}, typed(err, trailer, stream))
+			yield(events.Record{}, translateError(err, trailer, stream))
 		}
 	}
 }

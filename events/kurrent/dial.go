@@ -73,7 +73,7 @@ func newDialer(cfg *esdb.Configuration) (*dialer, error) {
 	}
 	d.security = credentials.NewTLS(t)
 	if cfg.Username != "" {
-		d.opts = append(d.opts, grpc.WithPerRPCCredentials(login(base64.StdEncoding.EncodeToString([]byte(cfg.Username+":"+cfg.Password)))))
+		d.opts = append(d.opts, grpc.WithPerRPCCredentials(basicAuth(base64.StdEncoding.EncodeToString([]byte(cfg.Username+":"+cfg.Password)))))
 	}
 	return d, nil
 }
@@ -92,16 +92,16 @@ func (d *dialer) dial(addr string, checked *checkedConn) (*grpc.ClientConn, erro
 }
 
 // login is a user and a password in base64. It is sent over TLS alone.
-type login string
+type basicAuth string
 
-func (l login) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+func (l basicAuth) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"authorization": "Basic " + string(l)}, nil
 }
 
-func (login) RequireTransportSecurity() bool { return true }
+func (basicAuth) RequireTransportSecurity() bool { return true }
 
-func (login) String() string   { return "login" }
-func (login) GoString() string { return "login" }
+func (basicAuth) String() string   { return "login" }
+func (basicAuth) GoString() string { return "login" }
 
 // find returns the address of the node to talk to: the leader for writes, for reads what the configuration prefers.
 func (d *dialer) find(ctx context.Context, writes bool) (string, error) {
@@ -112,7 +112,7 @@ func (d *dialer) find(ctx context.Context, writes bool) (string, error) {
 	rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
 	var last error
 	for _, seed := range seeds {
-		addr, err := d.ask(ctx, seed, writes)
+		addr, err := d.discover(ctx, seed, writes)
 		if err == nil {
 			return addr, nil
 		}
@@ -122,7 +122,7 @@ func (d *dialer) find(ctx context.Context, writes bool) (string, error) {
 }
 
 // ask asks one seed for the members of its cluster.
-func (d *dialer) ask(ctx context.Context, seed string, writes bool) (string, error) {
+func (d *dialer) discover(ctx context.Context, seed string, writes bool) (string, error) {
 	cc, err := d.dial(seed, nil)
 	if err != nil {
 		return "", err
@@ -132,13 +132,13 @@ func (d *dialer) ask(ctx context.Context, seed string, writes bool) (string, err
 	defer cancel()
 	info, err := gossip.NewGossipClient(cc).Read(ctx, &shared.Empty{})
 	if err != nil {
-		return "", typed(err, nil, "")
+		return "", translateError(err, nil, "")
 	}
 	prefer := d.cfg.NodePreference
 	if writes {
 		prefer = esdb.NodePreferenceLeader
 	}
-	m := pick(info.GetMembers(), prefer)
+	m := pickMember(info.GetMembers(), prefer)
 	if m == nil {
 		return "", unavailable("no member of the cluster can be talked to")
 	}
@@ -150,7 +150,7 @@ func (d *dialer) ask(ctx context.Context, seed string, writes bool) (string, err
 }
 
 // ranks are the states in which a member can be talked to, the best first.
-var ranks = map[esdb.NodePreference][]gossip.MemberInfo_VNodeState{
+var preferredStates = map[esdb.NodePreference][]gossip.MemberInfo_VNodeState{
 	esdb.NodePreferenceLeader:   {gossip.MemberInfo_Leader, gossip.MemberInfo_Follower, gossip.MemberInfo_ReadOnlyReplica},
 	esdb.NodePreferenceFollower: {gossip.MemberInfo_Follower, gossip.MemberInfo_Leader, gossip.MemberInfo_ReadOnlyReplica},
 	esdb.NodePreferenceReadOnlyReplica: {
@@ -159,12 +159,12 @@ var ranks = map[esdb.NodePreference][]gossip.MemberInfo_VNodeState{
 	},
 }
 
-func pick(members []*gossip.MemberInfo, prefer esdb.NodePreference) *gossip.MemberInfo {
+func pickMember(members []*gossip.MemberInfo, prefer esdb.NodePreference) *gossip.MemberInfo {
 	members = slices.Clone(members)
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-	states, ok := ranks[prefer]
+	states, ok := preferredStates[prefer]
 	if !ok { // random
-		states = ranks[esdb.NodePreferenceReadOnlyReplica]
+		states = preferredStates[esdb.NodePreferenceReadOnlyReplica]
 	}
 	for _, want := range states {
 		for _, m := range members {

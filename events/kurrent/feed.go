@@ -31,10 +31,10 @@ type feed struct {
 	first   int             // index of the oldest
 	count   int
 	bytes   int
-	begun   bool            // from and upto are known
+	started bool            // from and upto are known
 	from    events.Position // an event's, or 0
 	upto    events.Position
-	broken  error         // not nil: the server has been away for longer than a call may take
+	err     error         // not nil: the server has been away for longer than a call may take
 	news    chan struct{} // closed and replaced when any of this changes and somebody waits
 	waiting bool
 }
@@ -54,7 +54,7 @@ func (f *feed) wait() {
 
 func (f *feed) run() {
 	defer close(f.done)
-	ctx := f.l.life
+	ctx := f.l.lifetime
 	var since time.Time // of the outage
 	for ctx.Err() == nil {
 		up, err := f.follow(ctx)
@@ -66,14 +66,14 @@ func (f *feed) run() {
 			f.l.log.Debug("log's subscription ended", "error", err)
 		}
 		if time.Since(since) >= f.l.opts.CallTimeout || !errors.Is(err, events.ErrUnavailable) {
-			f.change(func() { f.broken = err })
+			f.update(func() { f.err = err })
 		}
 		_ = pause(ctx, retryPause)
 	}
 }
 
 // change changes the feed and wakes those who wait.
-func (f *feed) change(do func()) {
+func (f *feed) update(do func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	do()
@@ -89,12 +89,12 @@ func (f *feed) wake() {
 	}
 }
 
-var errSilent = errors.New("the subscription has fallen silent")
+var errStalled = errors.New("the subscription has fallen silent")
 
 // follow subscribes behind the last event that the feed has and takes events until the subscription ends. It says
 // whether there was one.
 func (f *feed) follow(ctx context.Context) (up bool, err error) {
-	after, err := f.place(ctx)
+	after, err := f.resumePosition(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -105,9 +105,9 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var trailer metadata.MD
-	early := time.AfterFunc(f.l.opts.CallTimeout, func() { cancel(errSilent) })
-	defer early.Stop()
-	s, err := streams.NewStreamsClient(cc).Read(f.l.preferring(ctx), subscription(after), grpc.Trailer(&trailer))
+	confirmTimer := time.AfterFunc(f.l.opts.CallTimeout, func() { cancel(errStalled) })
+	defer confirmTimer.Stop()
+	s, err := streams.NewStreamsClient(cc).Read(f.l.withNodePreference(ctx), subscribeRequest(after), grpc.Trailer(&trailer))
 	for err == nil {
 		var resp *streams.ReadResp
 		if resp, err = s.Recv(); err != nil {
@@ -115,32 +115,32 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 		}
 		if !up && resp.GetConfirmation() != nil {
 			up = true
-			early.Stop()
-			f.change(func() { f.broken = nil })
+			confirmTimer.Stop()
+			f.update(func() { f.err = nil })
 			var watch sync.WaitGroup
 			watch.Go(func() { f.watch(ctx, cancel) })
 			defer watch.Wait()
 			defer cancel(nil)
 		}
-		if err := f.take(resp); err != nil {
+		if err := f.handleResponse(resp); err != nil {
 			return up, err
 		}
 	}
-	if errors.Is(context.Cause(ctx), errSilent) {
-		return up, unavailable("%v", errSilent)
+	if errors.Is(context.Cause(ctx), errStalled) {
+		return up, unavailable("%v", errStalled)
 	}
-	err = typed(err, trailer, "")
-	var no *notLeader
-	if errors.As(err, &no) {
-		err = errors.Join(err, f.l.reads.follow(cc, no.addr))
+	err = translateError(err, trailer, "")
+	var redirect *notLeaderError
+	if errors.As(err, &redirect) {
+		err = errors.Join(err, f.l.reads.followLeader(cc, redirect.addr))
 	}
 	return up, err
 }
 
 // place is where the next subscription begins: at the log's end the first time.
-func (f *feed) place(ctx context.Context) (events.Position, error) {
+func (f *feed) resumePosition(ctx context.Context) (events.Position, error) {
 	f.mu.Lock()
-	begun, upto := f.begun, f.upto
+	begun, upto := f.started, f.upto
 	f.mu.Unlock()
 	if begun {
 		return upto, nil
@@ -149,11 +149,11 @@ func (f *feed) place(ctx context.Context) (events.Position, error) {
 	if err != nil {
 		return 0, err
 	}
-	f.change(func() { f.begun, f.from, f.upto = true, head, head })
+	f.update(func() { f.started, f.from, f.upto = true, head, head })
 	return head, nil
 }
 
-func subscription(after events.Position) *streams.ReadReq {
+func subscribeRequest(after events.Position) *streams.ReadReq {
 	return &streams.ReadReq{Options: &streams.ReadReq_Options{
 		StreamOption: allFrom(after, false),
 		CountOption:  &streams.ReadReq_Options_Subscription{Subscription: &streams.ReadReq_Options_SubscriptionOptions{}},
@@ -163,19 +163,19 @@ func subscription(after events.Position) *streams.ReadReq {
 }
 
 // take keeps what the subscription sent.
-func (f *feed) take(resp *streams.ReadResp) error {
+func (f *feed) handleResponse(resp *streams.ReadResp) error {
 	if c := resp.GetCheckpoint(); c != nil {
 		if c.GetCommitPosition() > maxRev { // all that follows would count as seen
 			return unavailable("the server sent a checkpoint beyond every position")
 		}
-		f.change(func() { f.upto = max(f.upto, events.Position(c.GetCommitPosition())) })
+		f.update(func() { f.upto = max(f.upto, events.Position(c.GetCommitPosition())) })
 		return nil
 	}
-	r, ok, err := answered(resp, "")
+	r, ok, err := parseReadResponse(resp, "")
 	if err != nil || !ok {
 		return err
 	}
-	f.l.opts.Guard.sawRecord(&r)
+	f.l.opts.Guard.observeRecord(&r)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.Pos <= f.upto {
@@ -199,28 +199,28 @@ func (f *feed) take(resp *streams.ReadResp) error {
 }
 
 // glance is what a tail sees of the feed.
-type glance struct {
-	ready  bool            // the tail may take events from the feed
-	from   events.Position // when not ready: read history until here
-	upto   events.Position
-	news   <-chan struct{} // closed at the next change; not nil when there was nothing to take
-	broken error
+type feedState struct {
+	ready   bool            // the tail may take events from the feed
+	from    events.Position // when not ready: read history until here
+	end     events.Position
+	changed <-chan struct{} // closed at the next change; not nil when there was nothing to take
+	err     error
 }
 
 // look copies some events after a place into buf. They share their bytes with other tails.
-func (f *feed) look(at events.Position, buf []events.Record) ([]events.Record, glance) {
+func (f *feed) read(at events.Position, buf []events.Record) ([]events.Record, feedState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	g := glance{ready: f.begun && at >= f.from, from: f.from, upto: f.upto, broken: f.broken}
+	g := feedState{ready: f.started && at >= f.from, from: f.from, end: f.upto, err: f.err}
 	if g.ready {
 		i := sort.Search(f.count, func(i int) bool { return f.ring[(f.first+i)%len(f.ring)].Pos > at })
 		for ; i < f.count && len(buf) < cap(buf); i++ {
 			buf = append(buf, f.ring[(f.first+i)%len(f.ring)])
 		}
 	}
-	if !f.begun || g.ready && len(buf) == 0 {
+	if !f.started || g.ready && len(buf) == 0 {
 		f.waiting = true
-		g.news = f.news
+		g.changed = f.news
 	}
 	return buf, g
 }
@@ -228,17 +228,17 @@ func (f *feed) look(at events.Position, buf []events.Record) ([]events.Record, g
 // watch ends a subscription that is silent although there is news: servers and networks are known to drop one without
 // a word.
 func (f *feed) watch(ctx context.Context, cancel context.CancelCauseFunc) {
-	var place, head events.Position
+	var last, head events.Position
 	for pause(ctx, f.l.opts.Watch) == nil {
-		_, g := f.look(0, nil)
-		if g.upto == place && head > place {
-			cancel(errSilent)
+		_, g := f.read(0, nil)
+		if g.end == last && head > last {
+			cancel(errStalled)
 			return
 		}
 		h, err := f.l.head(ctx)
 		if err != nil {
 			h = 0 // the outage is not the watchdog's to judge
 		}
-		place, head = g.upto, h
+		last, head = g.end, h
 	}
 }

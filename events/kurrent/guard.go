@@ -58,7 +58,7 @@ func (g *Guard) Err() error {
 }
 
 // saw notes a durable event. A nil Guard ignores it.
-func (g *Guard) saw(stream string, at events.Appended, d *events.Draft) {
+func (g *Guard) observe(stream string, at events.Appended, d *events.Draft) {
 	if g == nil || uint64(at.Pos) <= g.at.Load() ||
 		!slices.ContainsFunc(g.streams, func(prefix string) bool { return strings.HasPrefix(stream, prefix) }) {
 		return
@@ -72,8 +72,8 @@ func (g *Guard) saw(stream string, at events.Appended, d *events.Draft) {
 	}
 }
 
-func (g *Guard) sawRecord(r *events.Record) {
-	g.saw(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
+func (g *Guard) observeRecord(r *events.Record) {
+	g.observe(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
 }
 
 // check looks for the remembered events with has. It reports whether the log has just turned out to be replaced.

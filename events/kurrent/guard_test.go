@@ -27,16 +27,16 @@ func logOf(t *testing.T, drafts ...events.Draft) *memlog.Log {
 }
 
 // replace restarts the server on another log.
-func (s *site) replace(log events.Log) {
+func (s *testServer) replace(log events.Log) {
 	s.stop()
 	s.log = log
 	s.start()
 }
 
 // refused appends until the guard has noticed the replacement, and fails the test if an append gets through.
-func refused(t *testing.T, l events.Log) {
+func expectRefusal(t *testing.T, l events.Log) {
 	t.Helper()
-	for end := time.Now().Add(patient); time.Now().Before(end); {
+	for end := time.Now().Add(testTimeout); time.Now().Before(end); {
 		_, err := l.Append(t.Context(), "job-2", events.Any, eventstest.Draft("B"))
 		if !errors.Is(err, events.ErrUnavailable) {
 			t.Fatalf("append to a replaced log: %v", err)
@@ -48,7 +48,7 @@ func refused(t *testing.T, l events.Log) {
 	t.Fatal("the replacement was not reported")
 }
 
-func TestAReplacedLogIsNotUsed(t *testing.T) {
+func TestReplacedLogIsNotUsed(t *testing.T) {
 	first, second := eventstest.Draft("A"), eventstest.Draft("A")
 	redone := second
 	redone.Meta = []byte("decided again")
@@ -65,7 +65,7 @@ func TestAReplacedLogIsNotUsed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			roads(t, func(t *testing.T, o kurrent.Options) {
+			forEachProtocol(t, func(t *testing.T, o kurrent.Options) {
 				right, wrong := logOf(t, first), logOf(t, c.drafts...)
 				s := serve(t, right, esdbserver.Config{})
 				uri := s.uri()
@@ -75,7 +75,7 @@ func TestAReplacedLogIsNotUsed(t *testing.T) {
 				o.Guard, o.Patience = kurrent.NewGuard("job-"), 200*time.Millisecond
 				o.Guard.Pin(first.Bookmark("job-1", 0))
 				l := open(t, uri, o)
-				sure(t, l, "job-1", events.At(0), second)
+				mustAppend(t, l, "job-1", events.At(0), second)
 				before, _ := wrong.Head(t.Context())
 
 				s.replace(wrong)
@@ -84,7 +84,7 @@ func TestAReplacedLogIsNotUsed(t *testing.T) {
 						_, err = l.Head(t.Context())
 					}
 				}
-				refused(t, l)
+				expectRefusal(t, l)
 				if _, err := l.Head(t.Context()); !errors.Is(err, kurrent.ErrReplaced) || o.Guard.Err() == nil {
 					t.Errorf("read of a replaced log: %v; the guard says %v", err, o.Guard.Err())
 				}
@@ -93,7 +93,7 @@ func TestAReplacedLogIsNotUsed(t *testing.T) {
 				}
 
 				s.replace(right)
-				sure(t, l, "job-1", events.At(1), eventstest.Draft("A"))
+				mustAppend(t, l, "job-1", events.At(1), eventstest.Draft("A"))
 				if err := o.Guard.Err(); err != nil {
 					t.Errorf("the right log is back: %v", err)
 				}
@@ -102,13 +102,13 @@ func TestAReplacedLogIsNotUsed(t *testing.T) {
 	}
 }
 
-func TestTheGuardRemembersEventsOfOtherProcesses(t *testing.T) {
+func TestGuardRemembersEventsOfOtherProcesses(t *testing.T) {
 	first, second := eventstest.Draft("A"), eventstest.Draft("A")
 	right := logOf(t, first)
 	s := serve(t, right, esdbserver.Config{})
 	guard := kurrent.NewGuard("job-")
 	l := s.open(kurrent.Options{Guard: guard})
-	ctx, cancel := context.WithTimeout(t.Context(), patient)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	written := false
 	for tick, err := range l.Tail(ctx, 0, events.Filter{}) {
@@ -117,8 +117,8 @@ func TestTheGuardRemembersEventsOfOtherProcesses(t *testing.T) {
 		}
 		if tick.Live && !written {
 			written = true
-			sure(t, right, "job-1", events.Any, second)
-			sure(t, right, "foreign", events.Any, eventstest.Draft("F")) // its owner may delete it
+			mustAppend(t, right, "job-1", events.Any, second)
+			mustAppend(t, right, "foreign", events.Any, eventstest.Draft("F")) // its owner may delete it
 		}
 		if tick.Event != nil && tick.Event.Stream == "foreign" {
 			break

@@ -10,9 +10,9 @@ import (
 )
 
 // linkMessages writes an append as the messages that it takes, mostly one.
-func linkMessages(n uint64, patience time.Duration, parts []events.Batch) (all [][]byte, err error) {
+func linkMessages(n uint64, timeout time.Duration, parts []events.Batch) (all [][]byte, err error) {
 	const overhead = 48 // of an event in a message
-	a := &esdbv1.LinkAppend{Number: n, PatienceMs: uint32(min(patience.Milliseconds(), 1<<31)), Parts: make([]*esdbv1.LinkPart, 0, len(parts))}
+	a := &esdbv1.LinkAppend{Number: n, PatienceMs: uint32(min(timeout.Milliseconds(), 1<<31)), Parts: make([]*esdbv1.LinkPart, 0, len(parts))}
 	size := 0
 	flush := func() {
 		b, marshalErr := proto.Marshal(&esdbv1.LinkRequest{Appends: []*esdbv1.LinkAppend{a}})

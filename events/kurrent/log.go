@@ -25,19 +25,19 @@ import (
 // Appends and reads have a connection each, so that neither waits for the other's streams: a server takes only 100 at
 // a time on one. All tails of the process share one subscription.
 type Log struct {
-	opts   Options
-	log    *slog.Logger
-	writes *link
-	reads  *link
-	slots  chan struct{} // a token for each page that may be read at the same time
-	feed   *feed
-	lanes  lanes
-	single atomic.Bool // the server does not know BatchAppend
-	linked bool        // the server offered the log link; fixed by Open
-	links  logLinks
+	opts          Options
+	log           *slog.Logger
+	writes        *nodeConn
+	reads         *nodeConn
+	readSlots     chan struct{} // a token for each page that may be read at the same time
+	feed          *feed
+	batches       batchStreams
+	noBatchAppend atomic.Bool // the server does not know BatchAppend
+	linked        bool        // the server offered the log link; fixed by Open
+	links         logLinks
 
-	life context.Context // ends when Close begins
-	end  context.CancelFunc
+	lifetime context.Context // ends when Close begins
+	cancel   context.CancelFunc
 
 	mu     sync.Mutex // guards closed
 	closed bool
@@ -70,15 +70,15 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{opts: o, log: o.Logger, slots: make(chan struct{}, o.Reads)}
-	l.life, l.end = context.WithCancel(context.Background())
-	l.writes = newLink(dialer, o, true)
-	l.reads = newLink(dialer, o, false)
+	l := &Log{opts: o, log: o.Logger, readSlots: make(chan struct{}, o.Reads)}
+	l.lifetime, l.cancel = context.WithCancel(context.Background())
+	l.writes = newNodeConn(dialer, o, true)
+	l.reads = newNodeConn(dialer, o, false)
 	l.feed = newFeed(l)
 	if cfg.DisableTLS && cfg.Username != "" {
 		l.log.Warn("the connection string has a password but no TLS: the password is not sent")
 	}
-	if err := l.await(ctx); err != nil {
+	if err := l.awaitServer(ctx); err != nil {
 		_ = l.Close()
 		if errors.Is(err, events.ErrDenied) {
 			err = fmt.Errorf("%w (to read the whole log of EventStoreDB a user must be in the group $admins)", err)
@@ -86,13 +86,13 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 		return nil, err
 	}
 	if l.linked {
-		return linked{l}, nil
+		return linkedLog{l}, nil
 	}
 	return l, nil
 }
 
 // await asks for the head, and what the server offers, until there is an answer.
-func (l *Log) await(ctx context.Context) error {
+func (l *Log) awaitServer(ctx context.Context) error {
 	var last error
 	for {
 		_, err := l.Head(ctx)
@@ -111,7 +111,7 @@ func (l *Log) await(ctx context.Context) error {
 }
 
 // begin counts a call in, unless ctx has ended or the log is closed.
-func (l *Log) begin(ctx context.Context) error {
+func (l *Log) beginCall(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -125,9 +125,9 @@ func (l *Log) begin(ctx context.Context) error {
 }
 
 // bound returns a context that ends with ctx, with the log, and when a call has taken too long.
-func (l *Log) bound(ctx context.Context) (context.Context, func()) {
+func (l *Log) callContext(ctx context.Context) (context.Context, func()) {
 	c, cancel := context.WithTimeout(ctx, l.opts.CallTimeout)
-	stop := context.AfterFunc(l.life, cancel)
+	stop := context.AfterFunc(l.lifetime, cancel)
 	return c, func() {
 		stop()
 		cancel()
@@ -135,16 +135,16 @@ func (l *Log) bound(ctx context.Context) (context.Context, func()) {
 }
 
 // ended tells a caller that it must stop, and why.
-func (l *Log) ended(ctx context.Context) error {
-	if l.life.Err() != nil {
+func (l *Log) doneErr(ctx context.Context) error {
+	if l.lifetime.Err() != nil {
 		return events.ErrClosed
 	}
 	return ctx.Err()
 }
 
 // fault is what a caller hears of an error. ctx is the caller's own.
-func (l *Log) fault(ctx context.Context, err error) error {
-	switch end := l.ended(ctx); {
+func (l *Log) callerError(ctx context.Context, err error) error {
+	switch end := l.doneErr(ctx); {
 	case err == nil:
 		return nil
 	case errors.Is(end, context.DeadlineExceeded):
@@ -160,10 +160,10 @@ func (l *Log) Close() error {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
-	l.end()
+	l.cancel()
 	l.calls.Wait()
 	l.feed.wait()
-	l.lanes.work.Wait()
+	l.batches.work.Wait()
 	l.writes.close()
 	l.reads.close()
 	return nil

@@ -16,10 +16,10 @@ import (
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // patient lets a busy machine take the largest append, of 65,536 events. Tests wait as long for whatever must happen.
-const patient = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 // roads runs a test over the log link and over EventStoreDB's protocol.
-func roads(t *testing.T, test func(t *testing.T, o kurrent.Options)) {
+func forEachProtocol(t *testing.T, test func(t *testing.T, o kurrent.Options)) {
 	for _, plain := range []bool{false, true} {
 		t.Run(map[bool]string{false: "link", true: "plain"}[plain], func(t *testing.T) {
 			test(t, kurrent.Options{Plain: plain})
@@ -28,7 +28,7 @@ func roads(t *testing.T, test func(t *testing.T, o kurrent.Options)) {
 }
 
 func contract(t *testing.T, o kurrent.Options, open func(t *testing.T) events.Log) {
-	o.CallTimeout = patient
+	o.CallTimeout = testTimeout
 	eventstest.Run(t, func(t *testing.T) events.Log {
 		l := serve(t, open(t), esdbserver.Config{}).open(o)
 		if _, atomic := l.(events.Atomic); atomic == o.Plain {
@@ -39,13 +39,13 @@ func contract(t *testing.T, o kurrent.Options, open func(t *testing.T) events.Lo
 }
 
 func TestContractOverMemory(t *testing.T) {
-	roads(t, func(t *testing.T, o kurrent.Options) {
+	forEachProtocol(t, func(t *testing.T, o kurrent.Options) {
 		contract(t, o, func(*testing.T) events.Log { return memlog.New() })
 	})
 }
 
 func TestContractOverPebble(t *testing.T) {
-	roads(t, func(t *testing.T, o kurrent.Options) {
+	forEachProtocol(t, func(t *testing.T, o kurrent.Options) {
 		contract(t, o, func(t *testing.T) events.Log {
 			log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 			if err != nil {

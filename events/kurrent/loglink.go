@@ -32,24 +32,24 @@ const (
 )
 
 // linked is a log on a server of this product, which has powers that EventStoreDB has not.
-type linked struct{ *Log }
+type linkedLog struct{ *Log }
 
 var (
-	_ events.Backward = linked{}
-	_ events.Atomic   = linked{}
-	_ events.Stager   = linked{}
+	_ events.Backward = linkedLog{}
+	_ events.Atomic   = linkedLog{}
+	_ events.Stager   = linkedLog{}
 )
 
 // offersLink asks the server whether it has the log link.
 func (l *Log) offersLink(ctx context.Context) (bool, error) {
-	ctx, cancel := l.bound(ctx)
+	ctx, cancel := l.callContext(ctx)
 	defer cancel()
 	cc, err := l.writes.conn(ctx)
 	if err != nil {
 		return false, err
 	}
 	all, err := serverfeatures.NewServerFeaturesClient(cc).GetSupportedMethods(ctx, &shared.Empty{})
-	if err = typed(err, nil, ""); errors.Is(err, events.ErrUnavailable) {
+	if err = translateError(err, nil, ""); errors.Is(err, events.ErrUnavailable) {
 		return false, err
 	}
 	for _, m := range all.GetMethods() {
@@ -67,65 +67,65 @@ type logLink struct {
 	call   grpc.ClientStream
 	ctx    context.Context // of the call; ends with it
 	cancel context.CancelFunc
-	desk[*order]
+	pendingCalls[*linkAppend]
 
-	room  *semaphore.Weighted // bytes that may wait to be sent
-	ready chan struct{}       // has a token when there is something to send
-	out   sync.Mutex          // guards queue
-	queue []unsent            // who appends adds to the last one
+	sendBudget *semaphore.Weighted // bytes that may wait to be sent
+	ready      chan struct{}       // has a token when there is something to send
+	queueMu    sync.Mutex          // guards queue
+	queue      []queuedMessage     // who appends adds to the last one
 }
 
 // unsent is a message with whole appends, or a part of a large one.
-type unsent struct {
-	bytes []byte
-	room  int64 // that it gives back
+type queuedMessage struct {
+	bytes    []byte
+	reserved int64 // that it gives back
 }
 
 // order is an append under way.
-type order struct {
+type linkAppend struct {
 	parts  []events.Batch
-	answer chan orderAnswer // has room for the one answer
+	result chan linkResult // has room for the one answer
 }
 
-type orderAnswer struct {
+type linkResult struct {
 	at  []events.Appended // of each part
 	err error
 }
 
 // unsentBytes bounds what waits to be sent. The largest append is larger, and waits alone.
-const unsentBytes = 4 << 20
+const maxQueuedBytes = 4 << 20
 
 // logLinks are the call of now, and the blobs that every call begins with.
 type logLinks struct {
 	mu      sync.Mutex // guards what follows
 	current *logLink
-	blobs   unsettled
+	blobs   pendingBlobs
 }
 
 // linkTo returns a call over this connection, and the number of the last blob that goes before what is queued on it now.
-func (l *Log) linkTo(cc *grpc.ClientConn) (*logLink, uint64, error) {
+func (l *Log) openLink(cc *grpc.ClientConn) (*logLink, uint64, error) {
 	l.links.mu.Lock()
 	defer l.links.mu.Unlock()
 	if k := l.links.current; k != nil && k.cc == cc && k.ctx.Err() == nil {
 		return k, l.links.blobs.last, nil
 	}
-	ctx, cancel := context.WithCancel(l.life)
+	ctx, cancel := context.WithCancel(l.lifetime)
 	call, err := cc.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, linkMethod, grpc.ForceCodecV2(linkCodec{encoding.GetCodecV2("proto")}))
 	if err != nil {
 		cancel()
-		return nil, 0, typed(err, nil, "")
+		return nil, 0, translateError(err, nil, "")
 	}
 	if l.links.current != nil {
 		l.links.current.cancel()
 	}
-	k := &logLink{cc: cc, call: call, ctx: ctx, cancel: cancel, room: semaphore.NewWeighted(unsentBytes), ready: make(chan struct{}, 1)}
+	k := &logLink{cc: cc, call: call, ctx: ctx, cancel: cancel, sendBudget: semaphore.NewWeighted(maxQueuedBytes), ready: make(chan struct{}, 1)}
 	k.init()
 	for _, b := range l.links.blobs.queue {
 		k.enqueue(0, b.message())
 	}
 	l.links.current = k
-	l.lanes.work.Go(k.send)
-	l.lanes.work.Go(k.receive)
+	l.batches.work.Go(k.send)
+	l.batches.work.Go(k.receive)
 	return k, l.links.blobs.last, nil
 }
 
@@ -145,12 +145,12 @@ func (k *logLink) push(ctx context.Context, messages [][]byte) error {
 	for _, m := range messages {
 		size += len(m)
 	}
-	weight := int64(min(size, unsentBytes))
-	if !k.room.TryAcquire(weight) {
+	weight := int64(min(size, maxQueuedBytes))
+	if !k.sendBudget.TryAcquire(weight) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(k.ctx, cancel)()
-		if k.room.Acquire(ctx, weight) != nil {
+		if k.sendBudget.Acquire(ctx, weight) != nil {
 			return unavailable("too much waits to be sent")
 		}
 	}
@@ -159,17 +159,17 @@ func (k *logLink) push(ctx context.Context, messages [][]byte) error {
 }
 
 // enqueue leaves messages to the one goroutine that may send, in this order. They give back room when they are sent.
-func (k *logLink) enqueue(room int64, messages ...[]byte) {
-	k.out.Lock()
+func (k *logLink) enqueue(reserved int64, messages ...[]byte) {
+	k.queueMu.Lock()
 	for _, m := range messages {
 		if last := len(k.queue) - 1; last >= 0 && len(k.queue[last].bytes)+len(m) <= messageBytes {
 			k.queue[last].bytes = append(k.queue[last].bytes, m...)
 		} else {
-			k.queue = append(k.queue, unsent{bytes: m})
+			k.queue = append(k.queue, queuedMessage{bytes: m})
 		}
 	}
-	k.queue[len(k.queue)-1].room += room
-	k.out.Unlock()
+	k.queue[len(k.queue)-1].reserved += reserved
+	k.queueMu.Unlock()
 	select {
 	case k.ready <- struct{}{}:
 	default: // it has been told
@@ -184,15 +184,15 @@ func (k *logLink) send() {
 			return
 		}
 		runtime.Gosched() // lets those append who are about to
-		k.out.Lock()
+		k.queueMu.Lock()
 		all := k.queue
 		k.queue = nil
-		k.out.Unlock()
+		k.queueMu.Unlock()
 		for _, m := range all {
 			if k.call.SendMsg(m.bytes) != nil {
 				return // the reason comes to the receiver
 			}
-			k.room.Release(m.room)
+			k.sendBudget.Release(m.reserved)
 		}
 	}
 }
@@ -203,29 +203,29 @@ func (k *logLink) receive() {
 		err := k.call.RecvMsg(m)
 		if err != nil {
 			k.cancel() // nobody else may come onto it
-			err = typed(err, k.call.Trailer(), "")
-			for _, o := range k.end(err) {
-				o.answer <- orderAnswer{err: err}
+			err = translateError(err, k.call.Trailer(), "")
+			for _, o := range k.close(err) {
+				o.result <- linkResult{err: err}
 			}
 			return
 		}
-		k.hear()
+		k.noteResponse()
 		for _, a := range m.GetAnswers() {
-			if o, ok := k.take(a.GetNumber()); ok {
-				at, err := o.read(a)
-				o.answer <- orderAnswer{at, err}
+			if o, ok := k.remove(a.GetNumber()); ok {
+				at, err := o.parseAnswer(a)
+				o.result <- linkResult{at, err}
 			}
 		}
 	}
 }
 
 // read is the answer in the words of the log.
-func (o *order) read(a *esdbv1.LinkAnswer) ([]events.Appended, error) {
+func (o *linkAppend) parseAnswer(a *esdbv1.LinkAnswer) ([]events.Appended, error) {
 	if r := a.GetRefusal(); r != nil {
 		if c := r.GetConflict(); c != nil {
 			for _, p := range o.parts {
 				if p.Stream == c.GetStream() {
-					return nil, &events.Conflict{Stream: p.Stream, Want: p.Want, Got: stateOf(c.GetActual())}
+					return nil, &events.Conflict{Stream: p.Stream, Want: p.Want, Got: expectFromNumber(c.GetActual())}
 				}
 			}
 		}
@@ -233,7 +233,7 @@ func (o *order) read(a *esdbv1.LinkAnswer) ([]events.Appended, error) {
 		if len(o.parts) == 1 {
 			stream = o.parts[0].Stream
 		}
-		return nil, typed(status.Error(codes.Code(r.GetCode()), r.GetText()), metadata.Pairs("exception", r.GetException()), stream)
+		return nil, translateError(status.Error(codes.Code(r.GetCode()), r.GetText()), metadata.Pairs("exception", r.GetException()), stream)
 	}
 	if len(a.GetPlaces()) != len(o.parts) {
 		return nil, unavailable("the server did not say where the events are")
@@ -249,7 +249,7 @@ func (o *order) read(a *esdbv1.LinkAnswer) ([]events.Appended, error) {
 }
 
 // stateOf reads where a stream is from the number that a refusal names.
-func stateOf(n int64) events.Expect {
+func expectFromNumber(n int64) events.Expect {
 	if n < 0 {
 		return events.Absent
 	}
@@ -257,13 +257,13 @@ func stateOf(n int64) events.Expect {
 }
 
 // over makes one append over the link.
-func (l *Log) over(ctx context.Context, cc *grpc.ClientConn, parts []events.Batch) ([]events.Appended, error) {
-	o := &order{parts: parts, answer: make(chan orderAnswer, 1)}
+func (l *Log) appendOverLink(ctx context.Context, cc *grpc.ClientConn, parts []events.Batch) ([]events.Appended, error) {
+	o := &linkAppend{parts: parts, result: make(chan linkResult, 1)}
 	var k *logLink
 	var n, blob uint64
 	for attempt := 0; ; attempt++ {
 		var err error
-		if k, blob, err = l.linkTo(cc); err != nil {
+		if k, blob, err = l.openLink(cc); err != nil {
 			return nil, err
 		}
 		if n, err = k.add(o); err == nil {
@@ -273,26 +273,26 @@ func (l *Log) over(ctx context.Context, cc *grpc.ClientConn, parts []events.Batc
 			return nil, err
 		}
 	}
-	patience := time.Duration(0)
+	timeout := time.Duration(0)
 	if end, ok := ctx.Deadline(); ok {
-		patience = max(time.Until(end), time.Millisecond)
+		timeout = max(time.Until(end), time.Millisecond)
 	}
-	messages, err := linkMessages(n, patience, parts)
+	messages, err := linkMessages(n, timeout, parts)
 	if err == nil {
 		err = k.push(ctx, messages)
 	}
 	if err != nil {
-		k.take(n)
+		k.remove(n)
 		return nil, err
 	}
 	select {
-	case a := <-o.answer:
-		if a.err == nil && recognised(parts) {
-			l.links.settle(blob)
+	case a := <-o.result:
+		if a.err == nil && allSafeToRetry(parts) {
+			l.links.confirmBlobs(blob)
 		}
 		return a.at, a.err
 	case <-ctx.Done():
-		if k.take(n); k.silent(l.opts.Patience) {
+		if k.remove(n); k.silentFor(l.opts.Patience) {
 			k.cancel()
 		}
 		return nil, unavailable("no answer to an append in time")

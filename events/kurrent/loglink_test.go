@@ -74,19 +74,19 @@ func TestConditionsAcrossRestarts(t *testing.T) {
 	for n := written.Load(); written.Load() < n+500; {
 		time.Sleep(time.Millisecond)
 	}
-	if _, err := within(t, patient, l, "shard-1", events.At(0), eventstest.Draft("Taken")); err != nil {
+	if _, err := within(t, testTimeout, l, "shard-1", events.At(0), eventstest.Draft("Taken")); err != nil {
 		t.Error(err)
 	}
 	wg.Wait()
 	for _, p := range pairs {
-		p[0].holds(t, l)
-		p[1].holds(t, l)
+		p[0].checkStream(t, l)
+		p[1].checkStream(t, l)
 	}
 	t.Logf("%d appends, %d repeated by the writer", written.Load(), lost.Load())
 }
 
 // TestARepeatOutlivesItsCondition: what was written is answered as the first time although its condition has broken since.
-func TestARepeatOutlivesItsCondition(t *testing.T) {
+func TestRetrySucceedsAfterConditionBreaks(t *testing.T) {
 	mem := memlog.New()
 	faults := eventstest.Faulty(mem)
 	l := serve(t, struct {
@@ -115,7 +115,7 @@ func blob(n, size int) ([32]byte, []byte) {
 }
 
 // TestABlobOutlivesTheServer kills a server that had taken a blob and not written it: the next append brings it again.
-func TestABlobOutlivesTheServer(t *testing.T) {
+func TestBlobIsResentAfterServerRestart(t *testing.T) {
 	first, second := memlog.New(), memlog.New()
 	t.Cleanup(func() { _ = second.Close() }) // after the server that has it
 	s := serve(t, first, esdbserver.Config{})
@@ -135,7 +135,7 @@ func TestABlobOutlivesTheServer(t *testing.T) {
 	s.stop()
 	s.log = second // has nothing of what was not durable
 	s.start()
-	if _, err := within(t, patient, l, "t", events.Absent, eventstest.Draft("B")); err != nil {
+	if _, err := within(t, testTimeout, l, "t", events.Absent, eventstest.Draft("B")); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := second.Staged(t.Context(), sum); err != nil || !bytes.Equal(got, data) {
@@ -171,7 +171,7 @@ func TestBlobsWithoutAppends(t *testing.T) {
 	wg.Wait()
 	s.stop()
 	s.start()
-	if _, err := within(t, patient, l, "s", events.Absent, eventstest.Draft("A")); err != nil {
+	if _, err := within(t, testTimeout, l, "s", events.Absent, eventstest.Draft("A")); err != nil {
 		t.Fatal(err)
 	}
 	for n := range stagers * each {
@@ -183,7 +183,7 @@ func TestBlobsWithoutAppends(t *testing.T) {
 }
 
 // TestBlobsAreForTheCluster: who may write to the log may not read what is beside it, nor add to it.
-func TestBlobsAreForTheCluster(t *testing.T) {
+func TestBlobsRequireClusterRole(t *testing.T) {
 	mem := memlog.New()
 	l := serve(t, mem, esdbserver.Config{Anonymous: esdbserver.RoleWriter}).open(kurrent.Options{})
 	sum, data := blob(1, 100)
@@ -243,7 +243,7 @@ func TestHistoryIsFilteredByTheServer(t *testing.T) {
 	if found != 3 {
 		t.Errorf("%d events found", found)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patient)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	expect(ctx, t, l, f, 0, 3)
 	if n := answers.Load(); n > 100 {

@@ -18,7 +18,7 @@ import (
 )
 
 // slack is how much later than its deadline a call may return on a busy machine. One that forgot it takes twice as long.
-const slack = patient / 2
+const slack = testTimeout / 2
 
 // within appends with a deadline and fails the test if the answer comes much later.
 func within(t *testing.T, d time.Duration, l events.Log, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
@@ -41,9 +41,9 @@ type writer struct {
 }
 
 // sure appends through a log whose calls end early, and repeats what a busy machine did not answer in time.
-func sure(t *testing.T, l events.Log, stream string, want events.Expect, d events.Draft) events.Appended {
+func mustAppend(t *testing.T, l events.Log, stream string, want events.Expect, d events.Draft) events.Appended {
 	t.Helper()
-	for end := time.Now().Add(patient); ; {
+	for end := time.Now().Add(testTimeout); ; {
 		got, err := l.Append(t.Context(), stream, want, d)
 		if err == nil {
 			return got
@@ -73,7 +73,7 @@ func (w *writer) append(t *testing.T, l events.Log) bool {
 }
 
 // holds fails the test unless the stream is exactly what the writer wrote.
-func (w *writer) holds(t *testing.T, l events.Log) {
+func (w *writer) checkStream(t *testing.T, l events.Log) {
 	t.Helper()
 	i := 0
 	for r, err := range l.Read(t.Context(), w.stream, events.Span{}) {
@@ -88,7 +88,7 @@ func (w *writer) holds(t *testing.T, l events.Log) {
 	}
 }
 
-func TestOutagesWithWritersInFlight(t *testing.T) { roads(t, testOutages) }
+func TestOutagesWithWritersInFlight(t *testing.T) { forEachProtocol(t, testOutages) }
 
 func testOutages(t *testing.T, o kurrent.Options) {
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
@@ -123,14 +123,14 @@ func testOutages(t *testing.T, o kurrent.Options) {
 		}
 		s.start()
 		// The first append of a new writer comes through, without repeating.
-		if _, err := within(t, patient, l, fmt.Sprintf("after-%v", down), events.Absent, eventstest.Draft("A")); err != nil {
+		if _, err := within(t, testTimeout, l, fmt.Sprintf("after-%v", down), events.Absent, eventstest.Draft("A")); err != nil {
 			t.Errorf("first append after an outage of %v: %v", down, err)
 		}
 	}
 	stop.Store(true)
 	wg.Wait()
 	for _, w := range writers {
-		w.holds(t, l)
+		w.checkStream(t, l)
 	}
 	if lost() == 0 {
 		t.Error("no append fell into an outage")
@@ -142,7 +142,7 @@ func TestTailsSurviveAShortOutage(t *testing.T) {
 	l := s.open(kurrent.Options{Window: 64})
 	const total = 900
 	var wg sync.WaitGroup
-	ctx, cancel := context.WithTimeout(t.Context(), patient)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for i := range 6 {
 		f := events.Filter{}
@@ -189,14 +189,14 @@ func expect(ctx context.Context, t *testing.T, l events.Log, f events.Filter, af
 func TestTailEndsWithALongOutage(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	l := s.open(kurrent.Options{CallTimeout: 300 * time.Millisecond})
-	ctx, cancel := context.WithTimeout(t.Context(), patient)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	first := sure(t, l, "s", events.Absent, eventstest.Draft("A"))
-	for away := false; !away; { // on a busy machine a tail may end before it is live
+	first := mustAppend(t, l, "s", events.Absent, eventstest.Draft("A"))
+	for dialErr := false; !dialErr; { // on a busy machine a tail may end before it is live
 		for tick, err := range l.Tail(ctx, 0, events.Filter{}) {
 			if tick.Live && err == nil {
 				s.stop()
-				away = true
+				dialErr = true
 			}
 			if err != nil && !errors.Is(err, events.ErrUnavailable) {
 				t.Errorf("tail in an outage: %v", err)
@@ -212,7 +212,7 @@ func TestTailEndsWithALongOutage(t *testing.T) {
 		}
 	}
 	s.start()
-	second := sure(t, l, "s", events.At(0), eventstest.Draft("B"))
+	second := mustAppend(t, l, "s", events.At(0), eventstest.Draft("B"))
 	for {
 		for tick, err := range l.Tail(ctx, first.Pos, events.Filter{}) {
 			if err != nil {
@@ -268,14 +268,14 @@ func TestManyAppendersAndTailsOnFewStreams(t *testing.T) {
 				}
 				w.want, w.done = events.At(got.Rev), append(w.done, d.ID)
 			}
-			w.holds(t, l)
+			w.checkStream(t, l)
 		})
 	}
 	wg.Wait()
 }
 
 // TestFaultTable holds that it does not matter what became of an append whose answer was lost, once or twice.
-func TestFaultTable(t *testing.T) { roads(t, testFaultTable) }
+func TestFaultTable(t *testing.T) { forEachProtocol(t, testFaultTable) }
 
 func testFaultTable(t *testing.T, o kurrent.Options) {
 	for _, how := range []eventstest.Fault{eventstest.NotPersisted, eventstest.Persisted} {
@@ -311,6 +311,6 @@ func testFaultTable(t *testing.T, o kurrent.Options) {
 		if _, err := l.Append(t.Context(), "any", events.Any, eventstest.Draft("A")); !errors.Is(err, events.ErrUnavailable) {
 			t.Errorf("fault %d of an append that expects nothing: %v", how, err)
 		}
-		w.holds(t, l)
+		w.checkStream(t, l)
 	}
 }

@@ -46,10 +46,10 @@ func (q *query) size() int {
 
 // page reads one page and says whether there may be more. With an error comes what was good before it. The whole log's
 // page may hold events that the filter does not pass.
-func (l *Log) page(ctx context.Context, q *query) (rs []events.Record, more bool, err error) {
+func (l *Log) readPage(ctx context.Context, q *query) (rs []events.Record, more bool, err error) {
 	select {
-	case l.slots <- struct{}{}:
-		defer func() { <-l.slots }()
+	case l.readSlots <- struct{}{}:
+		defer func() { <-l.readSlots }()
 	case <-ctx.Done():
 		return rs, false, unavailable("too many reads")
 	}
@@ -61,15 +61,15 @@ func (l *Log) page(ctx context.Context, q *query) (rs []events.Record, more bool
 	defer cancel()
 	var trailer metadata.MD
 	filtered := l.linked && q.filter != nil && len(q.filter.Streams)+len(q.filter.Types) > 0
-	ask := func() (streams.Streams_ReadClient, error) {
+	open := func() (streams.Streams_ReadClient, error) {
 		if filtered {
-			return askFiltered(ctx, cc, q, &trailer)
+			return openFilteredRead(ctx, cc, q, &trailer)
 		}
-		return streams.NewStreamsClient(cc).Read(l.preferring(ctx), q.request(), grpc.Trailer(&trailer))
+		return streams.NewStreamsClient(cc).Read(l.withNodePreference(ctx), q.request(), grpc.Trailer(&trailer))
 	}
-	s, err := ask()
+	s, err := open()
 	if err != nil {
-		return rs, false, typed(err, trailer, q.stream)
+		return rs, false, translateError(err, trailer, q.stream)
 	}
 	q.seen = 0
 	size, seen := 0, 0
@@ -79,14 +79,14 @@ func (l *Log) page(ctx context.Context, q *query) (rs []events.Record, more bool
 			return rs, seen >= q.size() || q.seen > q.after, nil
 		}
 		if err != nil {
-			err = typed(err, trailer, q.stream)
-			var no *notLeader
-			if errors.As(err, &no) {
-				err = errors.Join(err, l.reads.follow(cc, no.addr))
+			err = translateError(err, trailer, q.stream)
+			var redirect *notLeaderError
+			if errors.As(err, &redirect) {
+				err = errors.Join(err, l.reads.followLeader(cc, redirect.addr))
 			}
 			return rs, false, err
 		}
-		r, ok, err := answered(resp, q.stream)
+		r, ok, err := parseReadResponse(resp, q.stream)
 		if err != nil {
 			return rs, false, err
 		}
@@ -97,7 +97,7 @@ func (l *Log) page(ctx context.Context, q *query) (rs []events.Record, more bool
 			continue
 		}
 		seen++
-		l.opts.Guard.sawRecord(&r)
+		l.opts.Guard.observeRecord(&r)
 		if q.stream == "" && (!q.back && r.Pos <= q.after || q.back && !q.fromEnd && r.Pos >= q.before) {
 			continue // a server may begin with the event that was asked from
 		}
@@ -109,7 +109,7 @@ func (l *Log) page(ctx context.Context, q *query) (rs []events.Record, more bool
 }
 
 // askFiltered opens a read that the server filters.
-func askFiltered(ctx context.Context, cc *grpc.ClientConn, q *query, trailer *metadata.MD) (streams.Streams_ReadClient, error) {
+func openFilteredRead(ctx context.Context, cc *grpc.ClientConn, q *query, trailer *metadata.MD) (streams.Streams_ReadClient, error) {
 	s, err := cc.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, filterMethod, grpc.Trailer(trailer))
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func askFiltered(ctx context.Context, cc *grpc.ClientConn, q *query, trailer *me
 }
 
 // preferring asks for the leader if the connection string does.
-func (l *Log) preferring(ctx context.Context) context.Context {
+func (l *Log) withNodePreference(ctx context.Context) context.Context {
 	if l.reads.dialer.cfg.NodePreference == "Leader" {
 		return leaderOnly(ctx)
 	}
@@ -172,7 +172,7 @@ func allFrom(after events.Position, end bool) *streams.ReadReq_Options_All {
 
 // Head returns the position of the last event, of the system's own too.
 func (l *Log) Head(ctx context.Context) (events.Position, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return 0, err
 	}
 	defer l.calls.Done()
@@ -180,7 +180,7 @@ func (l *Log) Head(ctx context.Context) (events.Position, error) {
 }
 
 func (l *Log) head(ctx context.Context) (events.Position, error) {
-	last, _, err := l.bounded(ctx, &query{back: true, fromEnd: true, limit: 1})
+	last, _, err := l.readPageWithRetry(ctx, &query{back: true, fromEnd: true, limit: 1})
 	if err != nil || len(last) == 0 {
 		return 0, err
 	}
@@ -188,25 +188,25 @@ func (l *Log) head(ctx context.Context) (events.Position, error) {
 }
 
 // bounded reads one page within a call's time. A page whose connection was lost is read again once.
-func (l *Log) bounded(ctx context.Context, q *query) ([]events.Record, bool, error) {
-	c, cancel := l.bound(ctx)
+func (l *Log) readPageWithRetry(ctx context.Context, q *query) ([]events.Record, bool, error) {
+	c, cancel := l.callContext(ctx)
 	defer cancel()
-	rs, more, err := l.page(c, q)
+	rs, more, err := l.readPage(c, q)
 	if q.filter != nil && (errors.Is(err, events.ErrUnsupported) || errors.Is(err, events.ErrInvalid)) {
 		q.filter = nil // a server that does not know such reads, or takes fewer prefixes
-		rs, more, err = l.page(c, q)
+		rs, more, err = l.readPage(c, q)
 	}
-	var away *unreachable
-	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &away) && c.Err() == nil {
-		rs, more, err = l.page(c, q)
+	var dialErr *unreachableError
+	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &dialErr) && c.Err() == nil {
+		rs, more, err = l.readPage(c, q)
 	}
-	return rs, more, l.fault(ctx, err)
+	return rs, more, l.callerError(ctx, err)
 }
 
 // Read yields a stream's events.
 func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(events.Record{}, err)
 			return
 		}
@@ -215,7 +215,7 @@ func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Se
 		for more := true; more; {
 			var rs []events.Record
 			var err error
-			rs, more, err = l.bounded(ctx, q)
+			rs, more, err = l.readPageWithRetry(ctx, q)
 			if !l.yieldAll(ctx, rs, yield) {
 				return
 			}
@@ -250,7 +250,7 @@ func (q *query) next(rs []events.Record) bool {
 
 func (l *Log) yieldAll(ctx context.Context, rs []events.Record, yield func(events.Record, error) bool) bool {
 	for i := range rs {
-		if err := l.ended(ctx); err != nil {
+		if err := l.doneErr(ctx); err != nil {
 			yield(events.Record{}, err)
 			return false
 		}
@@ -266,7 +266,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 	return func(yield func(events.Record, error) bool) {
 		head, err := l.Head(ctx)
 		if err == nil {
-			err = l.begin(ctx)
+			err = l.beginCall(ctx)
 		}
 		if err != nil {
 			yield(events.Record{}, err)
@@ -276,12 +276,12 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 		q := &query{after: after, filter: &f}
 		for more := true; more && q.after < head; {
 			var rs []events.Record
-			rs, more, err = l.bounded(ctx, q)
+			rs, more, err = l.readPageWithRetry(ctx, q)
 			if len(rs) > 0 {
 				q.after = rs[len(rs)-1].Pos
 			}
 			q.after = max(q.after, q.seen)
-			if !l.yieldAll(ctx, until(rs, head, &f), yield) {
+			if !l.yieldAll(ctx, keepMatching(rs, head, &f), yield) {
 				return
 			}
 			if err != nil {
@@ -289,14 +289,14 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 				return
 			}
 		}
-		if err := l.ended(ctx); err != nil {
+		if err := l.doneErr(ctx); err != nil {
 			yield(events.Record{}, err)
 		}
 	}
 }
 
 // until keeps what lies not beyond head and passes the filter.
-func until(rs []events.Record, head events.Position, f *events.Filter) []events.Record {
+func keepMatching(rs []events.Record, head events.Position, f *events.Filter) []events.Record {
 	kept := rs[:0]
 	for _, r := range rs {
 		if r.Pos <= head && f.Match(r.Stream, r.Type) {
@@ -310,7 +310,7 @@ func until(rs []events.Record, head events.Position, f *events.Filter) []events.
 // streams too.
 func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(events.Record{}, err)
 			return
 		}
@@ -319,11 +319,11 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 		for more := true; more && q.before > 0; {
 			var rs []events.Record
 			var err error
-			rs, more, err = l.bounded(ctx, q)
+			rs, more, err = l.readPageWithRetry(ctx, q)
 			if len(rs) > 0 {
 				q.before = rs[len(rs)-1].Pos
 			}
-			if !l.yieldAll(ctx, until(rs, maxRev, &f), yield) {
+			if !l.yieldAll(ctx, keepMatching(rs, maxRev, &f), yield) {
 				return
 			}
 			if err != nil {

@@ -63,10 +63,10 @@ func malformed(format string, args ...any) error {
 // answered takes the event out of an answer to a read of one stream, or of the whole log when stream is empty. Other news
 // has none; an answer without anything in it is an error, and so is an event that the reader cannot place: it would be
 // lost without a word.
-func answered(resp *streams.ReadResp, stream string) (r events.Record, ok bool, err error) {
+func parseReadResponse(resp *streams.ReadResp, stream string) (r events.Record, ok bool, err error) {
 	switch v := resp.GetContent().(type) {
 	case *streams.ReadResp_Event:
-		if r, err = record(v.Event); err != nil {
+		if r, err = parseRecord(v.Event); err != nil {
 			return r, false, err
 		}
 		if stream == "" && r.Pos == 0 {
@@ -90,7 +90,7 @@ func answered(resp *streams.ReadResp, stream string) (r events.Record, ok bool, 
 }
 
 // record is an event as a server sends it. A link is an event of its own: it is not followed.
-func record(e *streams.ReadResp_ReadEvent) (events.Record, error) {
+func parseRecord(e *streams.ReadResp_ReadEvent) (events.Record, error) {
 	w := e.GetLink()
 	if w == nil {
 		w = e.GetEvent()

@@ -29,14 +29,14 @@ func sent(d events.Draft) *streams.ReadResp_ReadEvent {
 
 func TestRecord(t *testing.T) {
 	d := events.Draft{ID: events.ID{0xff, 1, 2, 15: 0x80}, Type: "T", JSON: true, Data: []byte("{}"), Meta: []byte("m")}
-	r, err := record(sent(d))
+	r, err := parseRecord(sent(d))
 	if err != nil || r.ID != d.ID || r.Type != "T" || !r.JSON || !bytes.Equal(r.Data, d.Data) || !bytes.Equal(r.Meta, d.Meta) ||
 		r.Stream != "job-1" || r.Rev != 7 || r.Pos != 42 || !r.Time.Equal(time.Date(2026, 3, 1, 2, 3, 4, 567_800, time.UTC)) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	text := sent(d)
 	text.Event.Id = &shared.UUID{Value: &shared.UUID_String_{String_: d.ID.String()}}
-	if r, err = record(text); err != nil || r.ID != d.ID {
+	if r, err = parseRecord(text); err != nil || r.ID != d.ID {
 		t.Errorf("id as text: %v, %v", r.ID, err)
 	}
 	for what, break_ := range map[string]func(*streams.ReadResp_ReadEvent){
@@ -53,7 +53,7 @@ func TestRecord(t *testing.T) {
 	} {
 		e := sent(d)
 		break_(e)
-		if _, err := record(e); !errors.Is(err, events.ErrCorrupt) {
+		if _, err := parseRecord(e); !errors.Is(err, events.ErrCorrupt) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -72,14 +72,14 @@ func FuzzRecord(f *testing.F) {
 		if proto.Unmarshal(b, &resp) != nil {
 			return
 		}
-		r, err := record(resp.GetEvent())
+		r, err := parseRecord(resp.GetEvent())
 		if err != nil && !errors.Is(err, events.ErrCorrupt) || err == nil && (r.Stream == "" || r.Type == "") {
 			t.Errorf("%+v, %v", r, err)
 		}
 	})
 }
 
-func TestRefusalsAreTyped(t *testing.T) {
+func TestTranslateError(t *testing.T) {
 	for _, c := range []struct {
 		code    codes.Code
 		trailer metadata.MD
@@ -102,12 +102,12 @@ func TestRefusalsAreTyped(t *testing.T) {
 		{codes.Internal, nil, events.ErrUnavailable},
 		{codes.ResourceExhausted, nil, events.ErrUnavailable},
 	} {
-		if err := typed(status.Error(c.code, "x"), c.trailer, "s"); !errors.Is(err, c.want) {
+		if err := translateError(status.Error(c.code, "x"), c.trailer, "s"); !errors.Is(err, c.want) {
 			t.Errorf("%v %v: %v, want %v", c.code, c.trailer, err, c.want)
 		}
 	}
-	var w *wrongVersion
-	err := typed(status.Error(codes.FailedPrecondition, "x"), metadata.Pairs("exception", "wrong-expected-version", "actual-version", "4"), "s")
+	var w *wrongVersionError
+	err := translateError(status.Error(codes.FailedPrecondition, "x"), metadata.Pairs("exception", "wrong-expected-version", "actual-version", "4"), "s")
 	if !errors.As(err, &w) || w.got != events.At(4) {
 		t.Errorf("wrong version: %v", err)
 	}

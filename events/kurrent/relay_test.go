@@ -94,7 +94,7 @@ func (r *relay) copy(from, to net.Conn) {
 }
 
 // TestAServerThatHangs accepts connections and bytes but no longer answers.
-func TestAServerThatHangs(t *testing.T) {
+func TestHungServer(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	r := relayed(t, s.addr)
 	uri := "esdb://" + r.Addr().String() + "?tls=false"
@@ -120,7 +120,7 @@ func TestAServerThatHangs(t *testing.T) {
 		t.Errorf("open of a server that hangs: %v", err)
 	}
 	r.freeze(false)
-	if _, err := within(t, patient, l, "after", events.Absent, eventstest.Draft("A")); err != nil {
+	if _, err := within(t, testTimeout, l, "after", events.Absent, eventstest.Draft("A")); err != nil {
 		t.Errorf("append after the server hung: %v", err)
 	}
 }

@@ -25,14 +25,14 @@ import (
 )
 
 // TestASilentSubscriptionIsReplaced drops a subscription without a word, as servers and networks do.
-func TestASilentSubscriptionIsReplaced(t *testing.T) {
+func TestStalledSubscriptionIsReplaced(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
 	l := open(t, "esdb://"+p.addr+"?tls=false", kurrent.Options{Watch: 500 * time.Millisecond, CallTimeout: 10 * time.Second})
-	ctx, cancel := context.WithTimeout(t.Context(), patient)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	var silent, dropped atomic.Int64
-	deaf := func(subscription int64, b []byte) []byte {
+	drop := func(subscription int64, b []byte) []byte {
 		if subscription > 0 && (silent.CompareAndSwap(0, subscription) || silent.Load() == subscription) { // a later one works
 			dropped.Add(1)
 			return nil
@@ -59,7 +59,7 @@ func TestASilentSubscriptionIsReplaced(t *testing.T) {
 			}
 		}
 		if seen == 1 && p.answers.Load() == nil { // the subscription works; from now on it does not
-			p.answers.Store(&deaf)
+			p.answers.Store(&drop)
 			for range 5 {
 				if _, err := l.Append(ctx, "s", events.Any, eventstest.Draft("A")); err != nil {
 					t.Fatal(err)
@@ -73,7 +73,7 @@ func TestASilentSubscriptionIsReplaced(t *testing.T) {
 }
 
 // TestTheLeaderIsFollowed lets a node refuse appends and name the leader.
-func TestTheLeaderIsFollowed(t *testing.T) {
+func TestRedirectToLeader(t *testing.T) {
 	leader := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, leader.addr)
 	var refused atomic.Int64
@@ -99,7 +99,7 @@ func TestTheLeaderIsFollowed(t *testing.T) {
 }
 
 // TestAServerWithoutBatches takes each append in a call of its own.
-func TestAServerWithoutBatches(t *testing.T) {
+func TestServerWithoutBatchAppend(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
 	var batches, calls atomic.Int64
@@ -131,7 +131,7 @@ func TestAServerWithoutBatches(t *testing.T) {
 }
 
 // TestAnAnswerWithoutAPosition is what a server gives that recognises a repeat.
-func TestAnAnswerWithoutAPosition(t *testing.T) {
+func TestResponseWithoutPosition(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
 	strip := func(b []byte) []byte {
@@ -153,7 +153,7 @@ func TestAnAnswerWithoutAPosition(t *testing.T) {
 	}
 }
 
-func TestAClusterIsAskedForItsLeader(t *testing.T) {
+func TestClusterDiscovery(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	// Where a connection begins nobody listens, and while it is there no other process is given its port.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -161,15 +161,15 @@ func TestAClusterIsAskedForItsLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	nobody, err := net.Dial("tcp", ln.Addr().String())
+	unlistened, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer nobody.Close()
+	defer unlistened.Close()
 	for _, uri := range []string{
 		"esdb+discover://" + s.addr + "?tls=false",
 		"kurrentdb+discover://" + s.addr + "?tls=false&nodePreference=follower",
-		"esdb://" + nobody.LocalAddr().String() + "," + s.addr + "?tls=false&nodePreference=random",
+		"esdb://" + unlistened.LocalAddr().String() + "," + s.addr + "?tls=false&nodePreference=random",
 	} {
 		l := open(t, uri, kurrent.Options{})
 		if _, err := l.Append(t.Context(), "s", events.Any, eventstest.Draft("A")); err != nil {
@@ -184,14 +184,14 @@ func TestAClusterIsAskedForItsLeader(t *testing.T) {
 }
 
 // TestNonsenseFromTheServerIsAnError changes every answer to a read, and holds that nothing worse than an error follows.
-func TestNonsenseFromTheServerIsAnError(t *testing.T) { roads(t, testNonsense) }
+func TestMalformedResponsesAreErrors(t *testing.T) { forEachProtocol(t, testMalformedResponses) }
 
-func testNonsense(t *testing.T, o kurrent.Options) {
+func testMalformedResponses(t *testing.T, o kurrent.Options) {
 	o.CallTimeout = 500 * time.Millisecond
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
 	l := open(t, "esdb://"+p.addr+"?tls=false", o)
-	sure(t, l, "s", events.Any, eventstest.Draft("A"))
+	mustAppend(t, l, "s", events.Any, eventstest.Draft("A"))
 	for _, nonsense := range []string{"", "\x0a\x00", "\x0a\x02\x0a\x00", "\x0a\x02\x12\x00", "\x22\x00", "\xff", "\x0a\x0a\x0a\x08\x0a\x02\x12\x00\x12\x00"} {
 		change := func(int64, []byte) []byte { return []byte(nonsense) }
 		p.answers.Store(&change)
@@ -212,7 +212,7 @@ func testNonsense(t *testing.T, o kurrent.Options) {
 		}
 		p.appended.Store(nil)
 	}
-	for end, late := time.Now().Add(patient), true; late; { // a busy machine may need longer than a call has here
+	for end, late := time.Now().Add(testTimeout), true; late; { // a busy machine may need longer than a call has here
 		late = false
 		for _, err := range l.Read(t.Context(), "s", events.Span{}) {
 			if late = errors.Is(err, events.ErrUnavailable) && time.Now().Before(end); err != nil && !late {
@@ -224,7 +224,7 @@ func testNonsense(t *testing.T, o kurrent.Options) {
 
 // TestARefusalDuringAnElectionIsNoSuccess gives the answer that EventStoreDB has for a batch while it has no leader: an
 // error with a message and no code.
-func TestARefusalDuringAnElectionIsNoSuccess(t *testing.T) {
+func TestErrorWithoutCodeIsNotSuccess(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
 	l := open(t, "esdb://"+p.addr+"?tls=false", kurrent.Options{Plain: true})

@@ -15,7 +15,7 @@ import (
 
 // unsettled are the blobs that may not be durable yet, in the order in which they were staged. A server that ends may
 // lose them, so they are sent again at the beginning of every call until an append that came after them was written.
-type unsettled struct {
+type pendingBlobs struct {
 	queue []stagedBlob
 	at    map[[32]byte][]byte // the same blobs
 	bytes int
@@ -30,8 +30,8 @@ type stagedBlob struct {
 
 // Bounds of what is unsettled. Beyond, a condition that always holds settles it.
 const (
-	unsettledBytes = 16 << 20
-	blobOverhead   = 256
+	maxPendingBlobBytes = 16 << 20
+	blobOverhead        = 256
 )
 
 // message is the blob on its way to the server: a LinkRequest with one LinkBlob.
@@ -53,7 +53,7 @@ func (ls *logLinks) stage(sum [32]byte, data []byte) bool {
 		return true
 	}
 	size := len(data) + blobOverhead
-	if u.bytes > 0 && u.bytes+size > unsettledBytes {
+	if u.bytes > 0 && u.bytes+size > maxPendingBlobBytes {
 		return false
 	}
 	if u.at == nil {
@@ -71,7 +71,7 @@ func (ls *logLinks) stage(sum [32]byte, data []byte) bool {
 }
 
 // settle forgets the blobs up to a number: an append was written that the server began after it had them.
-func (ls *logLinks) settle(number uint64) {
+func (ls *logLinks) confirmBlobs(number uint64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	u := &ls.blobs
@@ -87,38 +87,38 @@ func (ls *logLinks) settle(number uint64) {
 }
 
 // owes says whether there are blobs that may not be durable.
-func (ls *logLinks) owes() bool {
+func (ls *logLinks) hasPendingBlobs() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return len(ls.blobs.queue) > 0
 }
 
 // Stage takes a copy of a blob. It waits for the server only when much was staged since the last append.
-func (l linked) Stage(ctx context.Context, content events.Blob) error {
+func (l linkedLog) Stage(ctx context.Context, content events.Blob) error {
 	if err := events.CheckStaged(content); err != nil {
 		return err
 	}
 	sum, data := content.Sum(), content.Data()
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
 	defer l.calls.Done()
 	if l.links.stage(sum, data) {
 		return nil
 	}
-	c, cancel := l.bound(ctx)
+	c, cancel := l.callContext(ctx)
 	defer cancel()
 	for !l.links.stage(sum, data) {
 		if _, err := l.appendAll(c, []events.Batch{{Stream: "blobs", Want: events.Any}}); err != nil {
-			return l.fault(ctx, err)
+			return l.callerError(ctx, err)
 		}
 	}
 	return nil
 }
 
 // Staged returns what Stage kept, here or in another process.
-func (l linked) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
-	if err := l.begin(ctx); err != nil {
+func (l linkedLog) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
+	if err := l.beginCall(ctx); err != nil {
 		return nil, err
 	}
 	defer l.calls.Done()
@@ -128,21 +128,21 @@ func (l linked) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	if ok {
 		return slices.Clone(data), nil
 	}
-	c, cancel := l.bound(ctx)
+	c, cancel := l.callContext(ctx)
 	defer cancel()
 	data, err := l.fetch(c, sum)
-	var away *unreachable
-	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &away) && c.Err() == nil {
+	var dialErr *unreachableError
+	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &dialErr) && c.Err() == nil {
 		data, err = l.fetch(c, sum)
 	}
-	return data, l.fault(ctx, err)
+	return data, l.callerError(ctx, err)
 }
 
 // fetch reads a blob from the server.
-func (l linked) fetch(ctx context.Context, sum [32]byte) ([]byte, error) {
+func (l linkedLog) fetch(ctx context.Context, sum [32]byte) ([]byte, error) {
 	select {
-	case l.slots <- struct{}{}:
-		defer func() { <-l.slots }()
+	case l.readSlots <- struct{}{}:
+		defer func() { <-l.readSlots }()
 	case <-ctx.Done():
 		return nil, unavailable("too many reads")
 	}
@@ -152,7 +152,7 @@ func (l linked) fetch(ctx context.Context, sum [32]byte) ([]byte, error) {
 	}
 	var a esdbv1.StagedResponse
 	if err := cc.Invoke(ctx, blobMethod, &esdbv1.StagedRequest{Sha256: sum[:]}, &a); err != nil {
-		return nil, typed(err, nil, "")
+		return nil, translateError(err, nil, "")
 	}
 	b := a.GetBlob()
 	switch {

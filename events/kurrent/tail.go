@@ -17,17 +17,17 @@ const tailBatch = 256
 // passes unseen; a longer one ends the tail with ErrUnavailable.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return func(yield func(events.Tick, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(events.Tick{}, err)
 			return
 		}
 		defer l.calls.Done()
 		l.feed.start()
-		t := tail{l: l, f: f, at: after, told: after, batch: make([]events.Record, 0, tailBatch)}
+		t := tail{l: l, f: f, at: after, reported: after, batch: make([]events.Record, 0, tailBatch)}
 		more, err := true, error(nil)
 		for more && err == nil {
 			if more, err = t.step(ctx, yield); more && err == nil {
-				err = l.ended(ctx)
+				err = l.doneErr(ctx)
 			}
 		}
 		if err != nil {
@@ -38,57 +38,57 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 
 // tail is one reader's place.
 type tail struct {
-	l     *Log
-	f     events.Filter
-	at    events.Position // everything up to here was seen or filtered out
-	told  events.Position // the last place that the reader knows
-	live  bool
-	batch []events.Record
-	stuck time.Time // since when history has not gone on
+	l          *Log
+	f          events.Filter
+	at         events.Position // everything up to here was seen or filtered out
+	reported   events.Position // the last place that the reader knows
+	live       bool
+	batch      []events.Record
+	stuckSince time.Time // since when history has not gone on
 }
 
 // step yields what there is, from the feed or else from history, or waits for more.
 func (t *tail) step(ctx context.Context, yield func(events.Tick, error) bool) (more bool, err error) {
-	rs, g := t.l.feed.look(t.at, t.batch[:0])
+	rs, g := t.l.feed.read(t.at, t.batch[:0])
 	switch {
-	case g.broken != nil && len(rs) == 0:
-		return false, g.broken
+	case g.err != nil && len(rs) == 0:
+		return false, g.err
 	case len(rs) > 0:
 		more, err = t.yield(ctx, rs, true, yield)
 		clear(rs)
 		return more, err
 	case g.ready:
-		t.at = max(t.at, g.upto)
-		if !t.live || t.told != t.at {
-			t.live, t.told = true, t.at
+		t.at = max(t.at, g.end)
+		if !t.live || t.reported != t.at {
+			t.live, t.reported = true, t.at
 			if !yield(events.Tick{Pos: t.at, Live: true}, nil) {
 				return false, nil
 			}
 		}
-	case g.news == nil:
-		return t.history(ctx, yield)
+	case g.changed == nil:
+		return t.readHistory(ctx, yield)
 	}
 	select {
-	case <-g.news:
+	case <-g.changed:
 	case <-ctx.Done():
-	case <-t.l.life.Done():
+	case <-t.l.lifetime.Done():
 	}
 	return true, nil
 }
 
 // history reads a page of what the feed no longer has.
-func (t *tail) history(ctx context.Context, yield func(events.Tick, error) bool) (bool, error) {
+func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) bool) (bool, error) {
 	q := &query{after: t.at, filter: &t.f}
-	rs, _, err := t.l.bounded(ctx, q)
+	rs, _, err := t.l.readPageWithRetry(ctx, q)
 	if more, endErr := t.yield(ctx, rs, false, yield); !more || endErr != nil {
 		return more, endErr
 	}
 	if q.seen > t.at { // the server has left out the rest
-		t.at, t.stuck = q.seen, time.Time{}
+		t.at, t.stuckSince = q.seen, time.Time{}
 		return t.yield(ctx, nil, false, yield)
 	}
 	if len(rs) > 0 {
-		t.stuck = time.Time{}
+		t.stuckSince = time.Time{}
 		if err == nil {
 			return true, nil
 		}
@@ -96,10 +96,10 @@ func (t *tail) history(ctx context.Context, yield func(events.Tick, error) bool)
 	if err == nil {
 		err = unavailable("the node that is read from is behind")
 	}
-	if t.stuck.IsZero() {
-		t.stuck = time.Now()
+	if t.stuckSince.IsZero() {
+		t.stuckSince = time.Now()
 	}
-	if !errors.Is(err, events.ErrUnavailable) || time.Since(t.stuck) >= t.l.opts.CallTimeout {
+	if !errors.Is(err, events.ErrUnavailable) || time.Since(t.stuckSince) >= t.l.opts.CallTimeout {
 		return false, err
 	}
 	// An outage, or the feed knows of events that this node does not have yet.
@@ -110,7 +110,7 @@ func (t *tail) history(ctx context.Context, yield func(events.Tick, error) bool)
 // yield hands on what passes the filter, and the place of the last event.
 func (t *tail) yield(ctx context.Context, rs []events.Record, shared bool, yield func(events.Tick, error) bool) (bool, error) {
 	for i := range rs {
-		if err := t.l.ended(ctx); err != nil {
+		if err := t.l.doneErr(ctx); err != nil {
 			return false, err
 		}
 		r := rs[i]
@@ -121,14 +121,14 @@ func (t *tail) yield(ctx context.Context, rs []events.Record, shared bool, yield
 		if shared {
 			r.Data, r.Meta = slices.Clone(r.Data), slices.Clone(r.Meta)
 		}
-		t.told = r.Pos
+		t.reported = r.Pos
 		if !yield(events.Tick{Event: &r, Pos: r.Pos, Live: t.live}, nil) {
 			return false, nil
 		}
 	}
-	if t.live || t.told == t.at {
+	if t.live || t.reported == t.at {
 		return true, nil
 	}
-	t.told = t.at
+	t.reported = t.at
 	return yield(events.Tick{Pos: t.at, Live: false}, nil), nil
 }

@@ -35,7 +35,7 @@ var settings = map[string]func(value string) error{
 }
 
 // foreign settings mean something to other clients alone.
-var foreign = map[string]bool{"connectionname": true, "throwonappendfailure": true}
+var ignoredSettings = map[string]bool{"connectionname": true, "throwonappendfailure": true}
 
 // parseURI reads a connection string. kurrentdb is another word for esdb.
 func parseURI(uri string) (*esdb.Configuration, error) {
@@ -71,7 +71,7 @@ func checkSettings(rest string) (string, error) {
 	if strings.Contains(rest, "#") {
 		return "", fmt.Errorf("%w: unescaped #", ErrURI)
 	}
-	place, query, _ := strings.Cut(rest, "?")
+	hosts, query, _ := strings.Cut(rest, "?")
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return "", fmt.Errorf("%w: settings are not key=value", ErrURI)
@@ -84,14 +84,14 @@ func checkSettings(rest string) (string, error) {
 		if err := check(vs[0]); err != nil {
 			return "", fmt.Errorf("%w: setting %s: %w", ErrURI, key, err)
 		}
-		if foreign[strings.ToLower(key)] {
+		if ignoredSettings[strings.ToLower(key)] {
 			delete(values, key)
 		}
 	}
 	if len(values) == 0 {
-		return place, nil
+		return hosts, nil
 	}
-	return place + "?" + values.Encode(), nil
+	return hosts + "?" + values.Encode(), nil
 }
 
 func oneOf(words ...string) func(string) error {

@@ -7,8 +7,8 @@ import (
 )
 
 // desk knows who waits for an answer on one long call, by the numbers that it gave them.
-type desk[P any] struct {
-	heard atomic.Int64 // when the server last answered, unix ns
+type pendingCalls[P any] struct {
+	lastResponse atomic.Int64 // when the server last answered, unix ns
 
 	mu      sync.Mutex // guards what follows
 	waiting map[uint64]P
@@ -16,20 +16,20 @@ type desk[P any] struct {
 	err     error  // not nil: the call has ended
 }
 
-func (d *desk[P]) init() {
+func (d *pendingCalls[P]) init() {
 	d.waiting = make(map[uint64]P)
-	d.hear()
+	d.noteResponse()
 }
 
-func (d *desk[P]) hear() { d.heard.Store(time.Now().UnixNano()) }
+func (d *pendingCalls[P]) noteResponse() { d.lastResponse.Store(time.Now().UnixNano()) }
 
 // silent says whether the server has said nothing for longer than that.
-func (d *desk[P]) silent(patience time.Duration) bool {
-	return time.Since(time.Unix(0, d.heard.Load())) > patience
+func (d *pendingCalls[P]) silentFor(timeout time.Duration) bool {
+	return time.Since(time.Unix(0, d.lastResponse.Load())) > timeout
 }
 
 // add gives somebody a number, unless the call has ended.
-func (d *desk[P]) add(p P) (uint64, error) {
+func (d *pendingCalls[P]) add(p P) (uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.err != nil {
@@ -41,7 +41,7 @@ func (d *desk[P]) add(p P) (uint64, error) {
 }
 
 // take returns who has a number, if he still waits, and forgets him.
-func (d *desk[P]) take(n uint64) (P, bool) {
+func (d *pendingCalls[P]) remove(n uint64) (P, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p, ok := d.waiting[n]
@@ -50,7 +50,7 @@ func (d *desk[P]) take(n uint64) (P, bool) {
 }
 
 // end returns all who wait. Nobody else gets a number: they hear why.
-func (d *desk[P]) end(err error) map[uint64]P {
+func (d *pendingCalls[P]) close(err error) map[uint64]P {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	all := d.waiting

@@ -18,44 +18,44 @@ func unavailable(format string, args ...any) error {
 }
 
 // unreachable is an ErrUnavailable that came before anything was sent.
-type unreachable struct{ error }
+type unreachableError struct{ error }
 
-func (u *unreachable) Unwrap() error { return u.error }
+func (u *unreachableError) Unwrap() error { return u.error }
 
 // notLeader is the refusal of a node that knows who the leader is. Nothing was written.
-type notLeader struct{ addr string }
+type notLeaderError struct{ addr string }
 
-func (n *notLeader) Error() string { return "the node is not the leader" }
+func (n *notLeaderError) Error() string { return "the node is not the leader" }
 
 // Is makes it an ErrUnavailable for those who do not follow.
-func (n *notLeader) Is(target error) bool { return target == events.ErrUnavailable }
+func (n *notLeaderError) Is(target error) bool { return target == events.ErrUnavailable }
 
 // nowhere is an answer that lacks the position: a server that recognises a repeat by itself may not know it.
-type nowhere struct{ rev uint64 }
+type noPositionError struct{ rev uint64 }
 
-func (*nowhere) Error() string { return "appended at a position that was not told" }
+func (*noPositionError) Error() string { return "appended at a position that was not told" }
 
 // wrongVersion is the refusal of an expectation, where it does not come as a reply.
-type wrongVersion struct{ got events.Expect }
+type wrongVersionError struct{ got events.Expect }
 
-func (w *wrongVersion) Error() string { return "wrong expected version" }
+func (w *wrongVersionError) Error() string { return "wrong expected version" }
 
 // errUnsaid is the refusal of an expectation that does not tell how the stream is: that must be looked up.
-var errUnsaid = errors.New("wrong expected version, and not the right one")
+var errConflictUnknownState = errors.New("wrong expected version, and not the right one")
 
 // typed is a gRPC error in the words of the log. What a server says in trailers goes before its code. Whatever leaves
 // open whether something was written is ErrUnavailable, and so is a NotFound that names no stream: those who look for a
 // leader say it too, and a stream that is taken for absent is begun anew.
-func typed(err error, trailer metadata.MD, stream string) error {
+func translateError(err error, trailer metadata.MD, stream string) error {
 	if err == nil {
 		return nil
 	}
 	s := status.Convert(err)
-	switch first(trailer, "exception") {
+	switch firstValue(trailer, "exception") {
 	case "not-leader":
-		host, port := first(trailer, "leader-endpoint-host"), first(trailer, "leader-endpoint-port")
+		host, port := firstValue(trailer, "leader-endpoint-host"), firstValue(trailer, "leader-endpoint-port")
 		if n, err := strconv.ParseUint(port, 10, 16); err == nil && n > 0 && host != "" {
-			return &notLeader{addr: net.JoinHostPort(host, port)}
+			return &notLeaderError{addr: net.JoinHostPort(host, port)}
 		}
 		return unavailable("%s", s.Message())
 	case "stream-deleted":
@@ -67,14 +67,14 @@ func typed(err error, trailer metadata.MD, stream string) error {
 	case "maximum-append-size-exceeded", "maximum-append-event-size-exceeded":
 		return fmt.Errorf("%w: %s", events.ErrTooLarge, s.Message())
 	case "wrong-expected-version":
-		n, err := strconv.ParseInt(first(trailer, "actual-version"), 10, 64)
+		n, err := strconv.ParseInt(firstValue(trailer, "actual-version"), 10, 64)
 		switch {
 		case err != nil:
-			return errUnsaid
+			return errConflictUnknownState
 		case n < 0:
-			return &wrongVersion{got: events.Absent}
+			return &wrongVersionError{got: events.Absent}
 		}
-		return &wrongVersion{got: events.At(uint64(n))}
+		return &wrongVersionError{got: events.At(uint64(n))}
 	}
 	switch s.Code() {
 	case codes.Unauthenticated, codes.PermissionDenied:
@@ -90,7 +90,7 @@ func typed(err error, trailer metadata.MD, stream string) error {
 }
 
 // first is the first value of a key, and "" when there is none.
-func first(md metadata.MD, key string) string {
+func firstValue(md metadata.MD, key string) string {
 	if v := md.Get(key); len(v) > 0 {
 		return v[0]
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // site is a server on one port, which can go away and come back.
-type site struct {
+type testServer struct {
 	t    testing.TB
 	log  events.Log
 	cfg  esdbserver.Config
@@ -25,9 +25,9 @@ type site struct {
 }
 
 // serve starts a server over a log. It ends before the log is closed, with the test.
-func serve(t testing.TB, log events.Log, cfg esdbserver.Config) *site {
+func serve(t testing.TB, log events.Log, cfg esdbserver.Config) *testServer {
 	t.Helper()
-	s := &site{t: t, log: log, cfg: cfg, addr: "127.0.0.1:0"}
+	s := &testServer{t: t, log: log, cfg: cfg, addr: "127.0.0.1:0"}
 	s.start()
 	t.Cleanup(func() {
 		s.stop()
@@ -39,14 +39,14 @@ func serve(t testing.TB, log events.Log, cfg esdbserver.Config) *site {
 }
 
 // start listens where the site listened before.
-func (s *site) start() {
+func (s *testServer) start() {
 	s.t.Helper()
 	server, err := esdbserver.New(s.log, s.cfg)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	ln, err := net.Listen("tcp", s.addr)
-	for deadline := time.Now().Add(patient); err != nil && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(testTimeout); err != nil && time.Now().Before(deadline); {
 		time.Sleep(10 * time.Millisecond) // another process of this machine was given the port
 		ln, err = net.Listen("tcp", s.addr)
 	}
@@ -59,7 +59,7 @@ func (s *site) start() {
 	s.serving.Go(func() { _ = server.Serve(ln) })
 }
 
-func (s *site) stop() {
+func (s *testServer) stop() {
 	s.mu.Lock()
 	server := s.server
 	s.server = nil
@@ -70,10 +70,10 @@ func (s *site) stop() {
 	s.serving.Wait()
 }
 
-func (s *site) uri() string { return "esdb://" + s.addr + "?tls=false" }
+func (s *testServer) uri() string { return "esdb://" + s.addr + "?tls=false" }
 
 // open returns a log on the site, which is closed with the test.
-func (s *site) open(o kurrent.Options) events.Log {
+func (s *testServer) open(o kurrent.Options) events.Log {
 	s.t.Helper()
 	return open(s.t, s.uri(), o)
 }
@@ -81,12 +81,12 @@ func (s *site) open(o kurrent.Options) events.Log {
 func open(t testing.TB, uri string, o kurrent.Options) events.Log {
 	t.Helper()
 	if o.CallTimeout == 0 {
-		o.CallTimeout = patient
+		o.CallTimeout = testTimeout
 	}
 	if o.Patience == 0 {
 		o.Patience = o.CallTimeout
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patient)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	l, err := kurrent.Open(ctx, uri, o)
 	if err != nil {

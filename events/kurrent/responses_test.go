@@ -31,7 +31,7 @@ func packed(t *testing.T, m proto.Message) []*anypb.Any {
 }
 
 // TestAnswersToBatches holds that nothing but a revision is a success.
-func TestAnswersToBatches(t *testing.T) {
+func TestBatchAppendResponses(t *testing.T) {
 	good := func(s *batchGood) *batchResp {
 		return &batchResp{Result: &streams.BatchAppendResp_Success_{Success: s}}
 	}
@@ -41,10 +41,10 @@ func TestAnswersToBatches(t *testing.T) {
 	at := func(rev uint64) *streams.BatchAppendResp_Success_CurrentRevision {
 		return &streams.BatchAppendResp_Success_CurrentRevision{CurrentRevision: rev}
 	}
-	place := func(pos uint64) *streams.BatchAppendResp_Success_Position {
+	position := func(pos uint64) *streams.BatchAppendResp_Success_Position {
 		return &streams.BatchAppendResp_Success_Position{Position: &shared.AllStreamPosition{CommitPosition: pos}}
 	}
-	var away *nowhere
+	var dialErr *noPositionError
 	for name, c := range map[string]struct {
 		resp *batchResp
 		want error
@@ -57,43 +57,43 @@ func TestAnswersToBatches(t *testing.T) {
 		"a time out":                       {bad(4, "Timeout", packed(t, &shared.Timeout{})...), events.ErrUnavailable},
 		"a full denial":                    {bad(7, "no", packed(t, &shared.AccessDenied{})...), events.ErrDenied},
 		"an end for good":                  {bad(9, "", packed(t, &shared.StreamDeleted{})...), events.ErrDeleted},
-		"a conflict that says nothing":     {bad(9, "", packed(t, &shared.WrongExpectedVersion{})...), errUnsaid},
+		"a conflict that says nothing":     {bad(9, "", packed(t, &shared.WrongExpectedVersion{})...), errConflictUnknownState},
 		"nothing":                          {&batchResp{}, events.ErrUnavailable},
 		"an empty success":                 {good(&batchGood{}), events.ErrUnavailable},
 		"a success without events": {
-			good(&batchGood{CurrentRevisionOption: &streams.BatchAppendResp_Success_NoStream{}, PositionOption: place(7)}), events.ErrUnavailable,
+			good(&batchGood{CurrentRevisionOption: &streams.BatchAppendResp_Success_NoStream{}, PositionOption: position(7)}), events.ErrUnavailable,
 		},
-		"a revision that is none": {good(&batchGood{CurrentRevisionOption: at(math.MaxUint64), PositionOption: place(7)}), events.ErrUnavailable},
+		"a revision that is none": {good(&batchGood{CurrentRevisionOption: at(math.MaxUint64), PositionOption: position(7)}), events.ErrUnavailable},
 		"another stream's answer": {
-			&batchResp{StreamIdentifier: &shared.StreamIdentifier{StreamName: []byte("other")}, Result: good(&batchGood{CurrentRevisionOption: at(1), PositionOption: place(7)}).Result},
+			&batchResp{StreamIdentifier: &shared.StreamIdentifier{StreamName: []byte("other")}, Result: good(&batchGood{CurrentRevisionOption: at(1), PositionOption: position(7)}).Result},
 			events.ErrUnavailable,
 		},
-		"a success": {good(&batchGood{CurrentRevisionOption: at(1), PositionOption: place(7)}), nil},
+		"a success": {good(&batchGood{CurrentRevisionOption: at(1), PositionOption: position(7)}), nil},
 	} {
-		p := parcel{stream: "s", want: events.Any}
-		got := p.read(c.resp)
+		p := batchAppend{stream: "s", want: events.Any}
+		got := p.parseResponse(c.resp)
 		if !errors.Is(got.err, c.want) || c.want == nil && got.at != (events.Appended{Rev: 1, Pos: 7}) {
 			t.Errorf("%s: %+v, want %v", name, got, c.want)
 		}
 	}
-	for name, place := range map[string]*streams.BatchAppendResp_Success_Position{"position 0": place(0), "no position's number": place(math.MaxUint64)} {
-		p := parcel{stream: "s"}
-		if got := p.read(good(&batchGood{CurrentRevisionOption: at(3), PositionOption: place})); !errors.As(got.err, &away) || away.rev != 3 {
+	for name, position := range map[string]*streams.BatchAppendResp_Success_Position{"position 0": position(0), "no position's number": position(math.MaxUint64)} {
+		p := batchAppend{stream: "s"}
+		if got := p.parseResponse(good(&batchGood{CurrentRevisionOption: at(3), PositionOption: position})); !errors.As(got.err, &dialErr) || dialErr.rev != 3 {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }
 
 // TestAnswersToReads holds that an event is either taken or an error.
-func TestAnswersToReads(t *testing.T) {
+func TestReadResponses(t *testing.T) {
 	event := func(stream string, pos uint64) *streams.ReadResp {
 		e := sent(events.Draft{ID: events.ID{1}, Type: "T"})
 		e.Event.StreamIdentifier = &shared.StreamIdentifier{StreamName: []byte(stream)}
 		e.Event.CommitPosition = pos
 		return &streams.ReadResp{Content: &streams.ReadResp_Event{Event: e}}
 	}
-	news := &streams.ReadResp{}
-	news.ProtoReflect().SetUnknown([]byte("\xfa\x01\x00")) // field 31
+	unknown := &streams.ReadResp{}
+	unknown.ProtoReflect().SetUnknown([]byte("\xfa\x01\x00")) // field 31
 	missing := &streams.ReadResp{Content: &streams.ReadResp_StreamNotFound_{}}
 	for name, c := range map[string]struct {
 		resp   *streams.ReadResp
@@ -107,19 +107,19 @@ func TestAnswersToReads(t *testing.T) {
 		"an event of an old server":           {event("s", math.MaxUint64), "s", true, nil},
 		"an event of the log without a place": {event("s", math.MaxUint64), "", false, events.ErrCorrupt},
 		"nothing":                             {&streams.ReadResp{}, "s", false, events.ErrUnavailable},
-		"news of newer servers":               {news, "s", false, nil},
+		"news of newer servers":               {unknown, "s", false, nil},
 		"other news":                          {&streams.ReadResp{Content: &streams.ReadResp_CaughtUp_{}}, "", false, nil},
 		"no such stream":                      {missing, "s", false, events.ErrNotFound},
 		"no such log":                         {missing, "", false, events.ErrUnavailable},
 	} {
-		r, ok, err := answered(c.resp, c.stream)
+		r, ok, err := parseReadResponse(c.resp, c.stream)
 		if ok != c.ok || !errors.Is(err, c.want) || ok && r.Type != "T" {
 			t.Errorf("%s: %+v, %v, %v", name, r, ok, err)
 		}
 	}
 	f := &feed{upto: 5, news: make(chan struct{})}
 	beyond := &streams.ReadResp{Content: &streams.ReadResp_Checkpoint_{Checkpoint: &streams.ReadResp_Checkpoint{CommitPosition: math.MaxUint64}}}
-	if err := f.take(beyond); !errors.Is(err, events.ErrUnavailable) || f.upto != 5 {
+	if err := f.handleResponse(beyond); !errors.Is(err, events.ErrUnavailable) || f.upto != 5 {
 		t.Errorf("checkpoint beyond every position: %v, then at %d", err, f.upto)
 	}
 }
