@@ -32,53 +32,53 @@ func callerOf(ctx context.Context) caller {
 
 // gate knows the users. Hashing a password is slow on purpose, so that good ones are remembered, as HMACs under a key
 // of this process, and few are hashed at a time.
-type gate struct {
+type authenticator struct {
 	anonymous Role
 	users     map[string]user
-	stranger  passwordHash // stands in for users that there are not, so that time tells nothing
+	dummyHash passwordHash // stands in for users that there are not, so that time tells nothing
 	key       [32]byte
 	slots     chan struct{} // one for each password that is being hashed
 
-	mu   sync.RWMutex // guards good
-	good map[[sha256.Size]byte]caller
+	mu       sync.RWMutex // guards good
+	verified map[[sha256.Size]byte]caller
 }
 
 type user struct {
 	caller
-	hash     passwordHash
-	password bool // whether there is one
+	hash        passwordHash
+	hasPassword bool // whether there is one
 }
 
 const (
-	hashSlots = 2
-	maxGood   = 1024 // at most one for each user is added, so that only a large config fills it
+	hashSlots   = 2
+	maxVerified = 1024 // at most one for each user is added, so that only a large config fills it
 )
 
-func newGate(cfg Config) *gate {
-	g := &gate{
+func newAuthenticator(cfg Config) *authenticator {
+	g := &authenticator{
 		anonymous: cfg.Anonymous, users: make(map[string]user, len(cfg.Users)),
-		slots: make(chan struct{}, hashSlots), good: make(map[[sha256.Size]byte]caller),
-		stranger: passwordHash{rounds: hashRounds, salt: make([]byte, saltSize), key: make([]byte, sha256.Size)},
+		slots: make(chan struct{}, hashSlots), verified: make(map[[sha256.Size]byte]caller),
+		dummyHash: passwordHash{rounds: hashRounds, salt: make([]byte, saltSize), key: make([]byte, sha256.Size)},
 	}
-	if cfg.open() {
+	if cfg.unauthenticated() {
 		g.anonymous = RoleCluster
 	}
 	rand.Read(g.key[:]) // never fails
 	for _, u := range cfg.Users {
 		h, err := parseHash(u.Hash) // Validate has parsed it before
-		g.users[u.Name] = user{caller: caller{u.Name, u.Role}, hash: h, password: u.Hash != "" && err == nil}
+		g.users[u.Name] = user{caller: caller{u.Name, u.Role}, hash: h, hasPassword: u.Hash != "" && err == nil}
 		if err == nil {
-			g.stranger.rounds = h.rounds
+			g.dummyHash.rounds = h.rounds
 		}
 	}
 	return g
 }
 
 // identify finds out who calls: by password, else by certificate, else nobody.
-func (g *gate) identify(ctx context.Context) (caller, error) {
+func (g *authenticator) identify(ctx context.Context) (caller, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if auth := md.Get("authorization"); len(auth) > 0 && len(g.users) > 0 {
-		name, password, ok := basic(auth[0])
+		name, password, ok := parseBasicAuth(auth[0])
 		if !ok {
 			return caller{}, refuse(codes.Unauthenticated, "malformed credentials", "exception", "authentication-failed")
 		}
@@ -95,7 +95,7 @@ func (g *gate) identify(ctx context.Context) (caller, error) {
 }
 
 // basic takes HTTP basic credentials apart (RFC 7617).
-func basic(header string) (name, password string, ok bool) {
+func parseBasicAuth(header string) (name, password string, ok bool) {
 	scheme, text, _ := strings.Cut(header, " ")
 	if !strings.EqualFold(scheme, "Basic") || len(text) > 2*MaxPassword {
 		return "", "", false
@@ -108,12 +108,12 @@ func basic(header string) (name, password string, ok bool) {
 	return name, password, ok && len(password) <= MaxPassword
 }
 
-func (g *gate) login(ctx context.Context, name, password string) (caller, error) {
+func (g *authenticator) login(ctx context.Context, name, password string) (caller, error) {
 	mac := hmac.New(sha256.New, g.key[:])
 	mac.Write([]byte(name + ":" + password)) // names have no colon
 	sum := [sha256.Size]byte(mac.Sum(nil))
 	g.mu.RLock()
-	c, ok := g.good[sum]
+	c, ok := g.verified[sum]
 	g.mu.RUnlock()
 	if ok {
 		return c, nil
@@ -126,23 +126,23 @@ func (g *gate) login(ctx context.Context, name, password string) (caller, error)
 	defer func() { <-g.slots }()
 	u, known := g.users[name]
 	h := u.hash
-	if !known || !u.password {
-		h, known = g.stranger, false
+	if !known || !u.hasPassword {
+		h, known = g.dummyHash, false
 	}
 	if !h.matches(password) || !known {
 		return caller{}, refuse(codes.Unauthenticated, "wrong user or password", "exception", "authentication-failed")
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.good) < maxGood {
-		g.good[sum] = u.caller
+	if len(g.verified) < maxVerified {
+		g.verified[sum] = u.caller
 	}
 	return u.caller, nil
 }
 
 // needs is the role that a call needs at least. Asking what the server can do is free, for clients ask before they log
 // in; writes are held to their streams too.
-func needs(method string) Role {
+func requiredRole(method string) Role {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	if !offered(service, name) {
 		return RoleNone // it will be told so
@@ -167,12 +167,12 @@ func needs(method string) Role {
 }
 
 // admit finds out who calls and whether he may call this method at all.
-func (s *Server) admit(ctx context.Context, method string) (caller, error) {
-	need := needs(method)
+func (s *Server) authorize(ctx context.Context, method string) (caller, error) {
+	need := requiredRole(method)
 	if need == RoleNone {
 		return caller{}, nil
 	}
-	who, err := s.gate.identify(ctx)
+	who, err := s.auth.identify(ctx)
 	if err != nil {
 		return who, err
 	}
@@ -186,7 +186,7 @@ func (s *Server) admit(ctx context.Context, method string) (caller, error) {
 }
 
 // mayWrite holds a write to its stream.
-func (s *Server) mayWrite(ctx context.Context, stream string) error {
+func (s *Server) checkWriteRole(ctx context.Context, stream string) error {
 	who := callerOf(ctx)
 	if s.cfg.ReadOnly {
 		return denied("the server is read-only")
@@ -217,33 +217,33 @@ func (s *Server) protected(stream string) bool {
 	return false
 }
 
-func (s *Server) admitUnary(ctx context.Context, q any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	who, err := s.admit(ctx, info.FullMethod)
+func (s *Server) interceptUnary(ctx context.Context, q any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	who, err := s.authorize(ctx, info.FullMethod)
 	if err == nil {
 		var a any
 		if a, err = handle(context.WithValue(ctx, callerKey{}, who), q); err == nil {
 			return a, nil
 		}
 	}
-	st, trailers := s.refused(ctx, info.FullMethod, "", err)
+	st, trailers := s.toStatus(ctx, info.FullMethod, "", err)
 	if len(trailers) > 0 {
 		_ = grpc.SetTrailer(ctx, trailers) // fails only when the call is over
 	}
 	return nil, st.Err()
 }
 
-func (s *Server) admitStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	ctx := ss.Context()
-	who, err := s.admit(ctx, info.FullMethod)
+	who, err := s.authorize(ctx, info.FullMethod)
 	if err == nil {
-		if err = handle(srv, &admitted{ServerStream: ss, ctx: context.WithValue(ctx, callerKey{}, who)}); err == nil {
+		if err = handle(srv, &callerStream{ServerStream: ss, ctx: context.WithValue(ctx, callerKey{}, who)}); err == nil {
 			return nil
 		}
 	}
 	if info.FullMethod == "/"+streamsService+"/Append" {
 		drain(ss)
 	}
-	st, trailers := s.refused(ctx, info.FullMethod, "", err)
+	st, trailers := s.toStatus(ctx, info.FullMethod, "", err)
 	if len(trailers) > 0 {
 		ss.SetTrailer(trailers)
 	}
@@ -251,9 +251,9 @@ func (s *Server) admitStream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 }
 
 // admitted is a call whose context knows the caller.
-type admitted struct {
+type callerStream struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
-func (a *admitted) Context() context.Context { return a.ctx }
+func (a *callerStream) Context() context.Context { return a.ctx }

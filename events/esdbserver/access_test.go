@@ -125,7 +125,7 @@ func TestAccess(t *testing.T) {
 		{"by certificate alone", "esdb://node-1:@" + addr + "?tls=true" + root, false, false, false, esdb.ErrorCodeUnauthenticated},
 	} {
 		t.Run(c.who, func(t *testing.T) {
-			client, ctx := dial(t, c.uri), limited(t)
+			client, ctx := dial(t, c.uri), testContext(t)
 			check := func(what string, may bool, err error) {
 				t.Helper()
 				if may == (err == nil || code(err) == esdb.ErrorCodeResourceNotFound) && (may || code(err) == c.refused) {
@@ -161,16 +161,16 @@ func TestAccess(t *testing.T) {
 func TestReadOnly(t *testing.T) {
 	_, addr := serve(t, memlog.New(), Config{ReadOnly: true})
 	c := dial(t, "esdb://"+addr+"?tls=false")
-	if _, err := c.AppendToStream(limited(t), "s", esdb.AppendToStreamOptions{}, event("E", `{}`)); code(err) != esdb.ErrorCodeAccessDenied {
+	if _, err := c.AppendToStream(testContext(t), "s", esdb.AppendToStreamOptions{}, event("E", `{}`)); code(err) != esdb.ErrorCodeAccessDenied {
 		t.Errorf("append: %v", err)
 	}
-	if err := c.CreatePersistentSubscription(limited(t), "s", "g", esdb.PersistentStreamSubscriptionOptions{}); code(err) != esdb.ErrorCodeAccessDenied {
+	if err := c.CreatePersistentSubscription(testContext(t), "s", "g", esdb.PersistentStreamSubscriptionOptions{}); code(err) != esdb.ErrorCodeAccessDenied {
 		t.Errorf("group: %v", err)
 	}
 }
 
 // TestOpenServerStaysAtHome: without users the server does not listen where strangers are.
-func TestOpenServerStaysAtHome(t *testing.T) {
+func TestUnauthenticatedServerListensOnlyOnLoopback(t *testing.T) {
 	l, err := net.Listen("tcp", "0.0.0.0:0")
 	if err != nil {
 		t.Fatal(err)
@@ -190,7 +190,7 @@ func TestOpenServerStaysAtHome(t *testing.T) {
 	}
 }
 
-func TestConfigRefusals(t *testing.T) {
+func TestInvalidConfigs(t *testing.T) {
 	h, err := hashPassword("x", 1)
 	if err != nil {
 		t.Fatal(err)

@@ -11,39 +11,39 @@ import (
 )
 
 // deed is what somebody wants to do with a stream, by the name that it has in an $acl.
-type deed string
+type permission string
 
 const (
-	toRead      deed = "$r"
-	toWrite     deed = "$w"
-	toDelete    deed = "$d"
-	toReadMeta  deed = "$mr"
-	toWriteMeta deed = "$mw"
+	permRead      permission = "$r"
+	permWrite     permission = "$w"
+	permDelete    permission = "$d"
+	permReadMeta  permission = "$mr"
+	permWriteMeta permission = "$mw"
 )
 
 // Names in an $acl that are no user's.
 const (
-	everybody = "$all"
-	admins    = "$admins" // those with RoleCluster, who may do everything anyway
+	aclAll    = "$all"
+	aclAdmins = "$admins" // those with RoleCluster, who may do everything anyway
 )
 
 // settingsStream holds the lists for streams that have none of their own.
 const settingsStream = "$settings"
 
 // acl says who may do what with a stream: names of users, or $all. A deed that it does not name is not narrowed.
-type acl map[deed][]string
+type acl map[permission][]string
 
 // nobody is the list that a malformed $acl stands for: what was meant to keep somebody out must not let all in.
-var nobody = acl{toRead: {}, toWrite: {}, toDelete: {}, toReadMeta: {}, toWriteMeta: {}}
+var denyAll = acl{permRead: {}, permWrite: {}, permDelete: {}, permReadMeta: {}, permWriteMeta: {}}
 
 // parseACL reads an $acl: each list is a name or an array of names.
 func parseACL(b json.RawMessage) acl {
 	if len(b) == 0 || string(b) == "null" {
 		return nil
 	}
-	var lists map[deed]json.RawMessage
+	var lists map[permission]json.RawMessage
 	if json.Unmarshal(b, &lists) != nil {
-		return nobody
+		return denyAll
 	}
 	a := acl{}
 	for d, list := range lists {
@@ -55,7 +55,7 @@ func parseACL(b json.RawMessage) acl {
 		case json.Unmarshal(list, &one) == nil:
 			many = []string{one}
 		case json.Unmarshal(list, &many) != nil:
-			return nobody
+			return denyAll
 		}
 		a[d] = append([]string{}, many...)
 	}
@@ -63,37 +63,37 @@ func parseACL(b json.RawMessage) acl {
 }
 
 // may holds a caller to the lists of a stream. His role has been looked at before: lists narrow what it allows.
-func (s *Server) may(ctx context.Context, who caller, stream string, do deed) (bool, error) {
+func (s *Server) aclAllows(ctx context.Context, who caller, stream string, perm permission) (bool, error) {
 	if who.role == RoleCluster {
 		return true, nil
 	}
 	if of, ok := metadataOf(stream); ok {
 		stream = of
-		switch do {
-		case toRead:
-			do = toReadMeta
-		case toWrite, toDelete:
-			do = toWriteMeta
+		switch perm {
+		case permRead:
+			perm = permReadMeta
+		case permWrite, permDelete:
+			perm = permWriteMeta
 		}
 	}
-	a, err := s.about(ctx, stream)
+	a, err := s.streamInfo(ctx, stream)
 	if err != nil {
 		return false, err
 	}
-	list, ok := a.acl[do]
+	list, ok := a.acl[perm]
 	if !ok {
-		if list, ok, err = s.usual(ctx, stream, do); err != nil {
+		if list, ok, err = s.defaultACL(ctx, stream, perm); err != nil {
 			return false, err
 		}
 	}
-	return !ok || slices.Contains(list, everybody) || slices.Contains(list, who.name), nil
+	return !ok || slices.Contains(list, aclAll) || slices.Contains(list, who.name), nil
 }
 
 // usual is the list for a stream that has none of its own.
-func (s *Server) usual(ctx context.Context, stream string, do deed) (list []string, ok bool, err error) {
+func (s *Server) defaultACL(ctx context.Context, stream string, perm permission) (list []string, ok bool, err error) {
 	var last events.Record
 	for r, err := range s.log.Read(ctx, settingsStream, events.Span{Back: true, Limit: 1}) {
-		if missing(err) {
+		if isMissing(err) {
 			return nil, false, nil
 		}
 		if err != nil {
@@ -112,14 +112,14 @@ func (s *Server) usual(ctx context.Context, stream string, do deed) (list []stri
 	if strings.HasPrefix(stream, "$") {
 		lists = parseACL(all.System)
 	}
-	list, ok = lists[do]
+	list, ok = lists[perm]
 	return list, ok, nil
 }
 
 // mayRead refuses a caller who may not read a stream; "" is the whole log.
-func (s *Server) mayRead(ctx context.Context, stream string) error {
+func (s *Server) authorizeRead(ctx context.Context, stream string) error {
 	who := callerOf(ctx)
-	ok, err := s.may(ctx, who, sourceName(stream), toRead)
+	ok, err := s.aclAllows(ctx, who, sourceName(stream), permRead)
 	if err == nil && !ok {
 		err = denied("%s may not read stream %s", who.name, printable(sourceName(stream)))
 	}
@@ -127,7 +127,7 @@ func (s *Server) mayRead(ctx context.Context, stream string) error {
 }
 
 // sight remembers for a moment which streams a reader of the whole log may see.
-type sight struct {
+type readAccessCache struct {
 	s     *Server
 	who   caller
 	known map[string]bool
@@ -135,22 +135,22 @@ type sight struct {
 }
 
 const (
-	sightTime    = time.Second
-	sightStreams = 4096
+	readAccessTTL     = time.Second
+	readAccessEntries = 4096
 )
 
-func (v *sight) sees(ctx context.Context, stream string) (bool, error) {
+func (v *readAccessCache) canRead(ctx context.Context, stream string) (bool, error) {
 	if v.who.role == RoleCluster {
 		return true, nil
 	}
-	if now := time.Now(); v.known == nil || len(v.known) >= sightStreams || now.Sub(v.since) > sightTime {
+	if now := time.Now(); v.known == nil || len(v.known) >= readAccessEntries || now.Sub(v.since) > readAccessTTL {
 		v.known, v.since = make(map[string]bool), now
 	}
 	ok, known := v.known[stream]
 	if known {
 		return ok, nil
 	}
-	ok, err := v.s.may(ctx, v.who, stream, toRead)
+	ok, err := v.s.aclAllows(ctx, v.who, stream, permRead)
 	if err == nil {
 		v.known[stream] = ok
 	}

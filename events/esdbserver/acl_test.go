@@ -14,7 +14,7 @@ import (
 
 // as is a call's context of somebody who was let in.
 func as(t *testing.T, name string, role Role) context.Context {
-	return context.WithValue(limited(t), callerKey{}, caller{name, role})
+	return context.WithValue(testContext(t), callerKey{}, caller{name, role})
 }
 
 func TestACL(t *testing.T) {
@@ -22,35 +22,35 @@ func TestACL(t *testing.T) {
 	s, _ := serve(t, log, Config{})
 	set := func(stream, typ, data string) {
 		t.Helper()
-		if _, err := log.Append(limited(t), stream, events.Any, events.Draft{ID: newUUID(), Type: typ, JSON: true, Data: []byte(data)}); err != nil {
+		if _, err := log.Append(testContext(t), stream, events.Any, events.Draft{ID: newUUID(), Type: typ, JSON: true, Data: []byte(data)}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	all := []deed{toRead, toWrite, toDelete, toReadMeta, toWriteMeta}
-	check := func(what, stream string, allowed map[string][]deed) {
+	all := []permission{permRead, permWrite, permDelete, permReadMeta, permWriteMeta}
+	check := func(what, stream string, allowed map[string][]permission) {
 		t.Helper()
 		for _, who := range []caller{{"eve", RoleWriter}, {"wendy", RoleWriter}, {"node", RoleCluster}} {
 			for _, do := range all {
-				ok, err := s.may(limited(t), who, stream, do)
+				ok, err := s.aclAllows(testContext(t), who, stream, do)
 				if want := who.role == RoleCluster || slices.Contains(allowed[who.name], do); err != nil || ok != want {
 					t.Errorf("%s: %s may %s: %v, %v", what, who.name, do, ok, err)
 				}
 			}
 		}
 	}
-	check("no metadata", "s", map[string][]deed{"eve": all, "wendy": all})
+	check("no metadata", "s", map[string][]permission{"eve": all, "wendy": all})
 	set("$$s", typeMetadata, `{"$maxCount":5,"$acl":{"$r":["wendy","eve"],"$w":"wendy","$d":[],"$mw":"$admins"}}`)
-	check("lists", "s", map[string][]deed{"eve": {toRead, toReadMeta}, "wendy": {toRead, toWrite, toReadMeta}})
+	check("lists", "s", map[string][]permission{"eve": {permRead, permReadMeta}, "wendy": {permRead, permWrite, permReadMeta}})
 	set("$$s", typeMetadata, `{"$acl":{"$r":"$all","$w":null,"$d":"$admins"}}`)
-	check("everybody", "s", map[string][]deed{"eve": {toRead, toWrite, toReadMeta, toWriteMeta}, "wendy": {toRead, toWrite, toReadMeta, toWriteMeta}})
+	check("everybody", "s", map[string][]permission{"eve": {permRead, permWrite, permReadMeta, permWriteMeta}, "wendy": {permRead, permWrite, permReadMeta, permWriteMeta}})
 	for _, broken := range []string{`{"$acl":7}`, `{"$acl":{"$r":7}}`, `{"$maxCount":"x","$acl":{"$r":[1]}}`} {
 		set("$$s", typeMetadata, broken)
 		check(broken, "s", nil)
 	}
 	set("$$s", typeMetadata, `{"$maxCount":"many","$acl":{"$r":"eve","$w":"eve","$d":"eve","$mr":"eve","$mw":"eve"}}`)
-	check("another value is broken", "s", map[string][]deed{"eve": all})
+	check("another value is broken", "s", map[string][]permission{"eve": all})
 	set("$settings", "update", `{"$userStreamAcl":{"$r":"$all","$w":"eve","$d":"eve","$mr":"eve","$mw":"eve"}}`)
-	check("defaults", "other", map[string][]deed{"eve": all, "wendy": {toRead}})
+	check("defaults", "other", map[string][]permission{"eve": all, "wendy": {permRead}})
 
 	// The rights to metadata are those of the stream.
 	set("$$s", typeMetadata, `{"$acl":{"$r":"eve","$mr":"wendy","$w":"$all","$mw":"wendy"}}`)
@@ -58,24 +58,24 @@ func TestACL(t *testing.T) {
 		who, stream string
 		reads       bool
 	}{{"eve", "s", true}, {"eve", "$$s", false}, {"wendy", "s", false}, {"wendy", "$$s", true}} {
-		if err := s.mayRead(as(t, c.who, RoleReader), c.stream); (err == nil) != c.reads {
+		if err := s.authorizeRead(as(t, c.who, RoleReader), c.stream); (err == nil) != c.reads {
 			t.Errorf("%s reads %s: %v", c.who, c.stream, err)
 		}
-		if err := s.mayAppend(as(t, c.who, RoleReader), "s", toWrite); err == nil {
+		if err := s.authorizeWrite(as(t, c.who, RoleReader), "s", permWrite); err == nil {
 			t.Errorf("a list has made a writer of the reader %s", c.who)
 		}
 	}
 }
 
 // TestACLHoldsForEveryWayToAStream tries a stream that one user alone may read, as official clients do.
-func TestACLHoldsForEveryWayToAStream(t *testing.T) {
+func TestACLAppliesToEveryAccessPath(t *testing.T) {
 	pair, root := serverPair(t)
 	_, addr := serve(t, memlog.New(), Config{TLS: pair, Users: []User{
 		{Name: "eve", Hash: mustHash(t, "e"), Role: RoleWriter}, {Name: "wendy", Hash: mustHash(t, "w"), Role: RoleWriter},
 	}})
 	user := func(login string) *esdb.Client { return dial(t, "esdb://"+login+"@"+addr+"?tls=true&tlsCaFile="+root) }
 	eve, wendy := user("eve:e"), user("wendy:w")
-	ctx := limited(t)
+	ctx := testContext(t)
 	put(t, wendy, "salaries", esdb.NoStream{}, event("Paid", `{}`))
 	put(t, wendy, "links", esdb.NoStream{}, event("$>", `0@salaries`), event("Open", `{}`))
 	var m esdb.StreamMetadata
@@ -132,7 +132,7 @@ func TestACLHoldsForEveryWayToAStream(t *testing.T) {
 			t.Errorf("through a link: %s, %v", fmt.Sprint(e), err)
 		}
 	}
-	if got := whole(t, wendy, "salaries"); got != "Paid0" {
+	if got := readWhole(t, wendy, "salaries"); got != "Paid0" {
 		t.Errorf("the owner reads %s", got)
 	}
 }

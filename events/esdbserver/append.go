@@ -32,10 +32,10 @@ func (s *Server) append(ss *appendStream) error {
 	if err != nil {
 		return err
 	}
-	if err := s.mayAppend(ss.Context(), stream, toWrite); err != nil {
+	if err := s.authorizeWrite(ss.Context(), stream, permWrite); err != nil {
 		return err
 	}
-	var load load
+	var body payload
 	for {
 		m, err := ss.Recv()
 		if err == io.EOF {
@@ -44,17 +44,17 @@ func (s *Server) append(ss *appendStream) error {
 		if err != nil {
 			return err
 		}
-		if err := load.add(m.GetProposedMessage()); err != nil {
+		if err := body.add(m.GetProposedMessage()); err != nil {
 			return err
 		}
 	}
-	got, err := s.write(ss.Context(), stream, want, load.drafts)
+	got, err := s.write(ss.Context(), stream, want, body.drafts)
 	var conflict *events.Conflict
 	switch {
 	case errors.As(err, &conflict):
 		return ss.SendMsg(&esdbv1.AppendResponse{Result: &esdbv1.AppendResponse_WrongExpectedVersion_{WrongExpectedVersion: conflictMessage(conflict)}})
 	case err != nil:
-		return named(stream, err)
+		return withStream(stream, err)
 	}
 	return ss.SendMsg(&esdbv1.AppendResponse{Result: &esdbv1.AppendResponse_Success_{Success: got}})
 }
@@ -81,7 +81,7 @@ func drain(ss grpc.ServerStream) {
 }
 
 // named gives the stream's name to a refusal that needs one.
-func named(stream string, err error) error {
+func withStream(stream string, err error) error {
 	if t := translate(stream, err); t != nil {
 		return t
 	}
@@ -89,15 +89,15 @@ func named(stream string, err error) error {
 }
 
 // mayAppend refuses a stream that nobody can write to, or not this caller.
-func (s *Server) mayAppend(ctx context.Context, stream string, do deed) error {
+func (s *Server) authorizeWrite(ctx context.Context, stream string, perm permission) error {
 	if err := events.CheckStream(stream); err != nil {
 		return invalid("%v", err)
 	}
-	if err := s.mayWrite(ctx, stream); err != nil {
+	if err := s.checkWriteRole(ctx, stream); err != nil {
 		return err
 	}
 	who := callerOf(ctx)
-	ok, err := s.may(ctx, who, stream, do)
+	ok, err := s.aclAllows(ctx, who, stream, perm)
 	if err == nil && !ok {
 		err = denied("%s may not write to stream %s", who.name, printable(stream))
 	}
@@ -105,7 +105,7 @@ func (s *Server) mayAppend(ctx context.Context, stream string, do deed) error {
 }
 
 // load is what a client has sent of one append, bounded as it comes in.
-type load struct {
+type payload struct {
 	drafts []events.Draft
 	count  int // of events, wherever their drafts are
 	bytes  int // of data and metadata
@@ -116,9 +116,9 @@ type load struct {
 const draftBytes = 112
 
 // weight is what the load costs in memory.
-func (l *load) weight() int { return l.bytes + l.names + draftBytes*l.count }
+func (l *payload) weight() int { return l.bytes + l.names + draftBytes*l.count }
 
-func (l *load) add(m *esdbv1.ProposedMessage) error {
+func (l *payload) add(m *esdbv1.ProposedMessage) error {
 	if m == nil {
 		return invalid("a message without an event")
 	}
@@ -126,7 +126,7 @@ func (l *load) add(m *esdbv1.ProposedMessage) error {
 	if err != nil {
 		return err
 	}
-	if err := l.hold(&d); err != nil {
+	if err := l.account(&d); err != nil {
 		return err
 	}
 	l.drafts = append(l.drafts, d)
@@ -134,7 +134,7 @@ func (l *load) add(m *esdbv1.ProposedMessage) error {
 }
 
 // hold counts a draft and refuses what no log takes.
-func (l *load) hold(d *events.Draft) error {
+func (l *payload) account(d *events.Draft) error {
 	l.count++
 	l.bytes += len(d.Data) + len(d.Meta)
 	l.names += len(d.Type)

@@ -28,7 +28,7 @@ type atomicAppend struct {
 	ctx   context.Context
 	at    map[string]int // of a stream in parts
 	parts []events.Batch
-	size  load
+	size  payload
 }
 
 func (s *Server) newAtomic(ctx context.Context) (*atomicAppend, error) {
@@ -55,7 +55,7 @@ func (a *atomicAppend) part(stream string) (*events.Batch, error) {
 }
 
 func (a *atomicAppend) add(stream string, m *esdbv1.AtomicRecord) error {
-	if err := a.s.mayAppend(a.ctx, stream, toWrite); err != nil {
+	if err := a.s.authorizeWrite(a.ctx, stream, permWrite); err != nil {
 		return err
 	}
 	p, err := a.part(stream)
@@ -122,7 +122,7 @@ func (s *Server) appendSession(ss *sessionStream) error {
 			return err
 		}
 		if m.ExpectedRevision != nil {
-			if p.Want, err = stateOf(m.GetExpectedRevision()); err != nil {
+			if p.Want, err = expectFromNumber(m.GetExpectedRevision()); err != nil {
 				return err
 			}
 		}
@@ -135,12 +135,12 @@ func (s *Server) appendSession(ss *sessionStream) error {
 	got, err := a.append()
 	var conflict *events.Conflict
 	if errors.As(err, &conflict) {
-		return detailed(codes.FailedPrecondition, conflict.Error(), "StreamRevisionConflictErrorDetails", &esdbv1.StreamRevisionConflict{
+		return detailedError(codes.FailedPrecondition, conflict.Error(), "StreamRevisionConflictErrorDetails", &esdbv1.StreamRevisionConflict{
 			Stream: conflict.Stream, ExpectedRevision: conflict.Want.Number(), ActualRevision: conflict.Got.Number(),
 		})
 	}
 	if err != nil {
-		return a.refused(err)
+		return a.describeError(err)
 	}
 	m := &esdbv1.SessionResponse{}
 	for i, p := range a.parts {
@@ -171,7 +171,7 @@ func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsReque
 		if err != nil {
 			return nil, err
 		}
-		if p.Want, err = stateOf(c.GetStreamState().GetExpectedState()); err != nil {
+		if p.Want, err = expectFromNumber(c.GetStreamState().GetExpectedState()); err != nil {
 			return nil, err
 		}
 	}
@@ -183,7 +183,7 @@ func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsReque
 	got, err := a.append()
 	var conflict *events.Conflict
 	if errors.As(err, &conflict) {
-		return nil, detailed(codes.FailedPrecondition, conflict.Error(), "AppendConsistencyViolationErrorDetails", &esdbv1.AppendConsistencyViolation{
+		return nil, detailedError(codes.FailedPrecondition, conflict.Error(), "AppendConsistencyViolationErrorDetails", &esdbv1.AppendConsistencyViolation{
 			Violations: []*esdbv1.ConsistencyViolation{{
 				CheckIndex: int32(checks[conflict.Stream]),
 				Kind: &esdbv1.ConsistencyViolation_StreamState_{StreamState: &esdbv1.ConsistencyViolation_StreamState{
@@ -193,7 +193,7 @@ func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsReque
 		})
 	}
 	if err != nil {
-		return nil, a.refused(err)
+		return nil, a.describeError(err)
 	}
 	m := &esdbv1.AppendRecordsResponse{}
 	for i, p := range a.parts {
@@ -206,20 +206,20 @@ func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsReque
 }
 
 // refused names the stream that has ended, as far as that can be told: the log does not say which one it was.
-func (a *atomicAppend) refused(err error) error {
+func (a *atomicAppend) describeError(err error) error {
 	if !errors.Is(err, events.ErrDeleted) {
 		return err
 	}
 	for _, p := range a.parts {
-		if _, _, err := a.s.last(a.ctx, p.Stream); errors.Is(err, events.ErrDeleted) {
-			return detailed(codes.FailedPrecondition, "stream "+p.Stream+" is tombstoned", "StreamTombstonedErrorDetails", &esdbv1.StreamTombstoned{Stream: p.Stream})
+		if _, _, err := a.s.lastRevision(a.ctx, p.Stream); errors.Is(err, events.ErrDeleted) {
+			return detailedError(codes.FailedPrecondition, "stream "+p.Stream+" is tombstoned", "StreamTombstonedErrorDetails", &esdbv1.StreamTombstoned{Stream: p.Stream})
 		}
 	}
 	return err
 }
 
 // stateOf reads an expectation written as a number.
-func stateOf(n int64) (events.Expect, error) {
+func expectFromNumber(n int64) (events.Expect, error) {
 	switch {
 	case n >= 0:
 		return events.At(uint64(n)), nil
@@ -234,7 +234,7 @@ func stateOf(n int64) (events.Expect, error) {
 }
 
 // detailed makes a status whose detail newer clients look at.
-func detailed(code codes.Code, text, name string, m proto.Message) error {
+func detailedError(code codes.Code, text, name string, m proto.Message) error {
 	b, err := proto.Marshal(m)
 	if err != nil {
 		return err

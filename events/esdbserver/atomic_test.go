@@ -23,7 +23,7 @@ func atomicRecord(stream string) *esdbv1.AtomicRecord {
 func TestAtomicAppends(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{Users: []User{{Name: "x", Hash: mustHash(t, "x"), Role: RoleReader}}, Anonymous: RoleWriter})
-	c, ctx := raw(t, addr), limited(t)
+	c, ctx := raw(t, addr), testContext(t)
 	ask := func(checks []*esdbv1.ConsistencyCheck, records ...*esdbv1.AtomicRecord) (*esdbv1.AppendRecordsResponse, error) {
 		var a esdbv1.AppendRecordsResponse
 		err := c.Invoke(ctx, "/"+atomicService+"/AppendRecords", &esdbv1.AppendRecordsRequest{Records: records, Checks: checks}, &a)
@@ -78,7 +78,7 @@ type plain struct{ events.Log }
 // TestPlainLog: what a log cannot do is not promised, and refused with a code that says so.
 func TestPlainLog(t *testing.T) {
 	_, addr := serve(t, plain{memlog.New()}, Config{})
-	c, ctx := raw(t, addr), limited(t)
+	c, ctx := raw(t, addr), testContext(t)
 	var m esdbv1.SupportedMethods
 	if err := c.Invoke(ctx, "/"+featuresService+"/GetSupportedMethods", &esdbv1.Empty{}, &m); err != nil {
 		t.Fatal(err)

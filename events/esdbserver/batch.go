@@ -27,44 +27,44 @@ const (
 
 // batches is one call of BatchAppend: many appends, answered as they are done. Appends to one stream are done in the
 // order in which they came.
-type batches struct {
-	s    *Server
-	ss   *batchStream
-	ctx  context.Context
-	open map[events.ID]*batch
-	held int // bytes of open batches
-	room *semaphore.Weighted
+type batchCall struct {
+	s      *Server
+	ss     *batchStream
+	ctx    context.Context
+	open   map[events.ID]*batch
+	held   int // bytes of open batches
+	budget *semaphore.Weighted
 
 	work sync.WaitGroup
 	last map[string]chan struct{} // of each stream with appends under way: closed when the last one is done
 
 	mu       sync.Mutex // guards last, sending and what follows
-	broken   error      // why sending failed
+	sendErr  error      // why sending failed
 	finished bool       // no more appends begin
 }
 
 // batch is one append as it comes in.
 type batch struct {
-	stream  string
-	options *esdbv1.BatchAppendRequest_Options
-	want    events.Expect
-	load    load
-	err     error // why it will not be appended
-	until   time.Time
+	stream   string
+	options  *esdbv1.BatchAppendRequest_Options
+	want     events.Expect
+	payload  payload
+	err      error // why it will not be appended
+	deadline time.Time
 }
 
 func (s *Server) batchAppend(ss *batchStream) error {
-	ctx, cancel := s.ending(ss.Context())
+	ctx, cancel := s.withShutdown(ss.Context())
 	defer cancel()
-	b := &batches{
+	b := &batchCall{
 		s: s, ss: ss, ctx: ctx, open: make(map[events.ID]*batch),
-		room: semaphore.NewWeighted(batchBytes + batchWeight), last: make(map[string]chan struct{}),
+		budget: semaphore.NewWeighted(batchBytes + batchWeight), last: make(map[string]chan struct{}),
 	}
 	defer b.finish()
-	heard := make(chan error, 1)
-	s.work.Go(func() { heard <- b.listen() }) // ends with the call
+	received := make(chan error, 1)
+	s.work.Go(func() { received <- b.receiveLoop() }) // ends with the call
 	select {
-	case err := <-heard:
+	case err := <-received:
 		b.finish()
 		if err == nil {
 			err = b.failure()
@@ -76,7 +76,7 @@ func (s *Server) batchAppend(ss *batchStream) error {
 }
 
 // listen takes batches until there are no more.
-func (b *batches) listen() error {
+func (b *batchCall) receiveLoop() error {
 	for {
 		m, err := b.ss.Recv()
 		if err == io.EOF {
@@ -85,7 +85,7 @@ func (b *batches) listen() error {
 		if err != nil {
 			return err
 		}
-		if err := b.take(m); err != nil {
+		if err := b.handleRequest(m); err != nil {
 			return err
 		}
 		if err := b.failure(); err != nil {
@@ -95,7 +95,7 @@ func (b *batches) listen() error {
 }
 
 // finish begins no more appends and waits for those under way.
-func (b *batches) finish() {
+func (b *batchCall) finish() {
 	b.mu.Lock()
 	b.finished = true
 	b.mu.Unlock()
@@ -103,7 +103,7 @@ func (b *batches) finish() {
 }
 
 // take adds a message to its batch, and sends the batch on its way when that is complete.
-func (b *batches) take(m *esdbv1.BatchAppendRequest) error {
+func (b *batchCall) handleRequest(m *esdbv1.BatchAppendRequest) error {
 	id, err := uuidOf(m.GetCorrelationId())
 	if err != nil {
 		return err
@@ -116,27 +116,27 @@ func (b *batches) take(m *esdbv1.BatchAppendRequest) error {
 		t = b.begin(m.GetOptions())
 		b.open[id] = t
 	}
-	b.held -= t.load.weight()
+	b.held -= t.payload.weight()
 	for _, p := range m.GetProposedMessages() {
 		if t.err == nil {
-			t.err = t.load.add(p)
+			t.err = t.payload.add(p)
 		}
 	}
-	if t.err == nil && b.held+t.load.weight() > batchBytes {
+	if t.err == nil && b.held+t.payload.weight() > batchBytes {
 		t.err = tooLarge()
 	}
 	if t.err != nil { // its bytes are not needed any more
-		t.load = load{}
+		t.payload = payload{}
 	}
 	if !m.GetIsFinal() {
-		b.held += t.load.weight()
+		b.held += t.payload.weight()
 		return nil
 	}
 	delete(b.open, id)
 	return b.start(m.GetCorrelationId(), t)
 }
 
-func (b *batches) begin(o *esdbv1.BatchAppendRequest_Options) *batch {
+func (b *batchCall) begin(o *esdbv1.BatchAppendRequest_Options) *batch {
 	t := &batch{stream: nameOf(o.GetStreamIdentifier()), options: o}
 	switch v := o.GetExpected().(type) {
 	case *esdbv1.BatchAppendRequest_Options_StreamPosition:
@@ -151,21 +151,21 @@ func (b *batches) begin(o *esdbv1.BatchAppendRequest_Options) *batch {
 		t.err = invalid("no expected revision")
 		return t
 	}
-	t.until = time.Now().Add(b.s.cfg.CallTimeout)
+	t.deadline = time.Now().Add(b.s.cfg.CallTimeout)
 	if d := o.GetDeadline(); d.IsValid() && d.AsDuration() < b.s.cfg.CallTimeout {
-		t.until = time.Now().Add(d.AsDuration())
-	} else if at := o.GetDeadlineAt(); at.IsValid() && at.AsTime().Before(t.until) {
-		t.until = at.AsTime()
+		t.deadline = time.Now().Add(d.AsDuration())
+	} else if at := o.GetDeadlineAt(); at.IsValid() && at.AsTime().Before(t.deadline) {
+		t.deadline = at.AsTime()
 	}
-	t.err = b.s.mayAppend(b.ctx, t.stream, toWrite)
+	t.err = b.s.authorizeWrite(b.ctx, t.stream, permWrite)
 	return t
 }
 
 // start appends a complete batch, after the one before it in the same stream. It waits for room, so that a client that
 // does not read its answers is not read either.
-func (b *batches) start(id *esdbv1.UUID, t *batch) error {
-	weight := int64(min(t.load.weight(), batchBytes) + batchWeight)
-	if err := b.room.Acquire(b.ctx, weight); err != nil {
+func (b *batchCall) start(id *esdbv1.UUID, t *batch) error {
+	weight := int64(min(t.payload.weight(), batchBytes) + batchWeight)
+	if err := b.budget.Acquire(b.ctx, weight); err != nil {
 		return err
 	}
 	done := make(chan struct{})
@@ -177,7 +177,7 @@ func (b *batches) start(id *esdbv1.UUID, t *batch) error {
 	before := b.last[t.stream]
 	b.last[t.stream] = done
 	b.work.Go(func() {
-		defer b.room.Release(weight)
+		defer b.budget.Release(weight)
 		if before != nil {
 			<-before
 		}
@@ -189,12 +189,12 @@ func (b *batches) start(id *esdbv1.UUID, t *batch) error {
 		b.mu.Unlock()
 		close(done)
 		a.CorrelationId = id
-		b.answer(a)
+		b.respond(a)
 	})
 	return nil
 }
 
-func (b *batches) append(t *batch) *esdbv1.BatchAppendResponse {
+func (b *batchCall) append(t *batch) *esdbv1.BatchAppendResponse {
 	a := &esdbv1.BatchAppendResponse{StreamIdentifier: identifier(t.stream)}
 	switch v := t.options.GetExpected().(type) {
 	case *esdbv1.BatchAppendRequest_Options_StreamPosition:
@@ -207,12 +207,12 @@ func (b *batches) append(t *batch) *esdbv1.BatchAppendResponse {
 		a.Expected = &esdbv1.BatchAppendResponse_Any{Any: v.Any}
 	}
 	err := t.err
-	if err == nil && !time.Now().Before(t.until) {
+	if err == nil && !time.Now().Before(t.deadline) {
 		err = context.DeadlineExceeded
 	}
 	if err == nil {
 		var got *esdbv1.AppendResponse_Success
-		if got, err = b.s.write(b.ctx, t.stream, t.want, t.load.drafts); err == nil {
+		if got, err = b.s.write(b.ctx, t.stream, t.want, t.payload.drafts); err == nil {
 			a.Result = &esdbv1.BatchAppendResponse_Success{Success: got}
 			return a
 		}
@@ -222,18 +222,18 @@ func (b *batches) append(t *batch) *esdbv1.BatchAppendResponse {
 }
 
 // answer sends what became of a batch.
-func (b *batches) answer(a *esdbv1.BatchAppendResponse) {
+func (b *batchCall) respond(a *esdbv1.BatchAppendResponse) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.broken == nil {
-		b.broken = b.ss.Send(a)
+	if b.sendErr == nil {
+		b.sendErr = b.ss.Send(a)
 	}
 }
 
-func (b *batches) failure() error {
+func (b *batchCall) failure() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.broken
+	return b.sendErr
 }
 
 // batchStatus writes a refusal as clients of BatchAppend look for it: by the type of its detail.
@@ -248,7 +248,7 @@ func (s *Server) batchStatus(ctx context.Context, t *batch, err error) *esdbv1.S
 	if errors.Is(err, context.DeadlineExceeded) {
 		return withDetail(codes.DeadlineExceeded, "Timeout", "Timeout", &esdbv1.Empty{})
 	}
-	st, trailers := s.refused(ctx, "BatchAppend", t.stream, err)
+	st, trailers := s.toStatus(ctx, "BatchAppend", t.stream, err)
 	exception := ""
 	if e := trailers.Get("exception"); len(e) > 0 {
 		exception = e[0]

@@ -26,7 +26,7 @@ func event(typ, data string) esdb.EventData {
 
 func put(t testing.TB, c *esdb.Client, stream string, want esdb.ExpectedRevision, evs ...esdb.EventData) *esdb.WriteResult {
 	t.Helper()
-	got, err := c.AppendToStream(limited(t), stream, esdb.AppendToStreamOptions{ExpectedRevision: want}, evs...)
+	got, err := c.AppendToStream(testContext(t), stream, esdb.AppendToStreamOptions{ExpectedRevision: want}, evs...)
 	if err != nil {
 		t.Fatalf("append to %s: %v", stream, err)
 	}
@@ -68,8 +68,8 @@ func list(rs *esdb.ReadStream) (string, error) {
 }
 
 func TestAppendAndRead(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	got := put(t, c, "s", esdb.NoStream{}, event("A", `{"a":1}`), event("B", `{"b":1}`))
 	if got.NextExpectedVersion != 1 || got.CommitPosition != 2 {
 		t.Errorf("%+v", got)
@@ -111,8 +111,8 @@ func TestAppendAndRead(t *testing.T) {
 }
 
 func TestFollow(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, event("A", `{}`), event("B", `{}`))
 	all, err := c.SubscribeToAll(ctx, esdb.SubscribeToAllOptions{From: esdb.Start{}})
 	if err != nil {
@@ -155,8 +155,8 @@ func appeared(t *testing.T, s *esdb.Subscription, n int) string {
 }
 
 func TestDelete(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, event("A", `{}`), event("B", `{}`))
 	if _, err := c.DeleteStream(ctx, "s", esdb.DeleteStreamOptions{ExpectedRevision: esdb.Revision(0)}); err == nil {
 		t.Error("deleted at another revision")
@@ -175,8 +175,8 @@ func TestDelete(t *testing.T) {
 }
 
 func TestTombstone(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, event("A", `{}`))
 	follower, err := c.SubscribeToStream(ctx, "s", esdb.SubscribeToStreamOptions{From: esdb.Start{}})
 	if err != nil {
@@ -218,8 +218,8 @@ func TestTombstone(t *testing.T) {
 }
 
 func TestStreamMetadata(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, event("A", `{}`), event("B", `{}`), event("C", `{}`), event("D", `{}`))
 	set := func(f func(*esdb.StreamMetadata)) {
 		t.Helper()
@@ -272,23 +272,23 @@ func TestMaxAge(t *testing.T) {
 	now := time.Now()
 	old := events.Record{Rev: 3, Time: now.Add(-2 * time.Minute)}
 	for _, c := range []struct {
-		w    window
+		w    visibleRange
 		want bool
 	}{
-		{window{}, true},
-		{window{since: now.Add(-time.Minute)}, false},
-		{window{since: now.Add(-time.Hour)}, true},
-		{window{first: 4}, false},
+		{visibleRange{}, true},
+		{visibleRange{since: now.Add(-time.Minute)}, false},
+		{visibleRange{since: now.Add(-time.Hour)}, true},
+		{visibleRange{first: 4}, false},
 	} {
-		if c.w.shows(&old) != c.want {
+		if c.w.contains(&old) != c.want {
 			t.Errorf("%+v shows it: %v", c.w, !c.want)
 		}
 	}
 }
 
 func TestFilters(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	for i := range 40 {
 		put(t, c, fmt.Sprintf("a-%d", i%2), esdb.Any{}, event("Apple", `{}`))
 		put(t, c, fmt.Sprintf("b-%d", i%2), esdb.Any{}, event("$system", `{}`))
@@ -340,7 +340,7 @@ func TestFollowWhileThousandsAppend(t *testing.T) {
 	}
 	_, addr := serve(t, log, Config{})
 	c := dial(t, "esdb://"+addr+"?tls=false")
-	ctx := limited(t)
+	ctx := testContext(t)
 	var wg sync.WaitGroup
 	for w := range writers {
 		wg.Go(func() {
@@ -398,8 +398,8 @@ func TestFollowWhileThousandsAppend(t *testing.T) {
 
 // TestFactsPassUntouched reads a record that the product wrote, through the eyes of a stranger.
 func TestFactsPassUntouched(t *testing.T) {
-	c, log := house(t)
-	ctx := limited(t)
+	c, log := newClient(t)
+	ctx := testContext(t)
 	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte("x")), Node: "n"}, []events.Fact{&eventv1.TaskAcked{Attempt: 3}})
 	if err != nil {
 		t.Fatal(err)

@@ -144,14 +144,14 @@ func (c Config) withDefaults() Config {
 	if c.Protected == nil {
 		c.Protected = DefaultProtected()
 	}
-	def(&c.MaxConns, 1024)
-	def(&c.MaxStreamsPerConn, 100)
-	def(&c.MaxSubscriptions, 8192)
-	def(&c.MaxGroups, 256)
-	def(&c.MaxMessageBytes, 4<<20)
-	def(&c.CallTimeout, 30*time.Second)
-	def(&c.KeepaliveMin, 2*time.Second)
-	def(&c.KeepaliveAfter, 20*time.Second)
+	setDefault(&c.MaxConns, 1024)
+	setDefault(&c.MaxStreamsPerConn, 100)
+	setDefault(&c.MaxSubscriptions, 8192)
+	setDefault(&c.MaxGroups, 256)
+	setDefault(&c.MaxMessageBytes, 4<<20)
+	setDefault(&c.CallTimeout, 30*time.Second)
+	setDefault(&c.KeepaliveMin, 2*time.Second)
+	setDefault(&c.KeepaliveAfter, 20*time.Second)
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
@@ -165,16 +165,16 @@ func (c Config) withDefaults() Config {
 }
 
 // open reports that nobody has to say who he is.
-func (c Config) open() bool { return len(c.Users) == 0 && c.Anonymous == RoleNone }
+func (c Config) unauthenticated() bool { return len(c.Users) == 0 && c.Anonymous == RoleNone }
 
-func def[T int | time.Duration](v *T, d T) {
+func setDefault[T int | time.Duration](v *T, d T) {
 	if *v == 0 {
 		*v = d
 	}
 }
 
 // sameMachine reports whether only callers on this machine can reach the address.
-func sameMachine(a net.Addr) bool {
+func isLocal(a net.Addr) bool {
 	t, ok := a.(*net.TCPAddr)
 	return !ok || t.IP.IsLoopback()
 }

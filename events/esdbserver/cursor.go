@@ -21,11 +21,11 @@ type cursor struct {
 
 // read fills a page with what comes next, which may be nothing. When there is nothing more for now it returns a channel
 // that is closed when there may be.
-func (c *cursor) read(ctx context.Context, p *page) (news <-chan struct{}, err error) {
+func (c *cursor) read(ctx context.Context, p *page) (changed <-chan struct{}, err error) {
 	if c.stream != "" && !c.live {
-		return nil, c.history(ctx, p)
+		return nil, c.readHistory(ctx, p)
 	}
-	seen, news, err := c.s.hub.after(p, c.pos)
+	seen, changed, err := c.s.hub.readAfter(p, c.pos)
 	if errors.Is(err, errBehind) {
 		if c.stream != "" {
 			c.live = false
@@ -38,18 +38,18 @@ func (c *cursor) read(ctx context.Context, p *page) (news <-chan struct{}, err e
 	}
 	c.pos = seen
 	if c.stream != "" {
-		return news, c.own(p)
+		return changed, c.filterStream(p)
 	}
-	return news, nil
+	return changed, nil
 }
 
 // history fills a page from the stream.
-func (c *cursor) history(ctx context.Context, p *page) error {
+func (c *cursor) readHistory(ctx context.Context, p *page) error {
 	head, err := c.s.log.Head(ctx)
 	if err != nil {
 		return err
 	}
-	w, err := c.s.window(ctx, c.stream)
+	w, err := c.s.visibleRange(ctx, c.stream)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (c *cursor) history(ctx context.Context, p *page) error {
 	if n := len(p.records); n > 0 {
 		c.next = p.records[n-1].Rev + 1
 	}
-	p.keep(func(e *events.Record) bool { return w.shows(e) })
+	p.keep(func(e *events.Record) bool { return w.contains(e) })
 	if atEnd {
 		c.live, c.pos = true, head
 	}
@@ -69,7 +69,7 @@ func (c *cursor) history(ctx context.Context, p *page) error {
 }
 
 // own leaves in a page of the whole log what is the stream's and new.
-func (c *cursor) own(p *page) error {
+func (c *cursor) filterStream(p *page) error {
 	var ended error
 	p.keep(func(e *events.Record) bool {
 		if e.Stream != c.stream || e.Rev < c.next || ended != nil {

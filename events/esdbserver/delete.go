@@ -12,15 +12,15 @@ import (
 // delete hides a stream's events and says so in its metadata, which forgets what it said before. Deleting what is not
 // there is no error, as with EventStoreDB, unless the client expected something.
 func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.DeleteResponse, error) {
-	stream, want, err := s.toEnd(ctx, q)
+	stream, want, err := s.parseDelete(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	before, err := s.about(ctx, stream)
+	before, err := s.streamInfo(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.outliving()
+	ctx, cancel := s.detachedContext()
 	defer cancel()
 	err = s.log.Delete(ctx, stream, want)
 	var conflict *events.Conflict
@@ -28,11 +28,11 @@ func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.D
 		return nil, streamDeleted(stream)
 	}
 	if errors.Is(err, events.ErrNotFound) && want != events.Exists {
-		s.ghosts.Store(true)
+		s.deletedEmpty.Store(true)
 		err = nil
 	}
 	if err != nil {
-		return nil, ended("Delete", stream, err)
+		return nil, deleteError("Delete", stream, err)
 	}
 	if _, ok := metadataOf(stream); ok || len(stream)+len(metadataPrefix) > events.MaxStreamName {
 		head, err := s.log.Head(ctx)
@@ -47,13 +47,13 @@ func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.D
 	if err != nil {
 		return nil, err
 	}
-	s.ids.setLives(stream, false)
+	s.ids.setNotDeleted(stream, false)
 	return deletedAt(got.Pos), nil
 }
 
 // tombstone ends a stream for good.
 func (s *Server) tombstone(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.DeleteResponse, error) {
-	stream, want, err := s.toEnd(ctx, q)
+	stream, want, err := s.parseDelete(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -63,31 +63,31 @@ func (s *Server) tombstone(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv
 	}
 	got, err := t.Tombstone(ctx, stream, want, events.Draft{ID: newUUID(), Type: typeTombstone, JSON: true, Data: []byte("{}")})
 	if err != nil {
-		return nil, ended("Tombstone", stream, err)
+		return nil, deleteError("Tombstone", stream, err)
 	}
 	return deletedAt(got.Pos), nil
 }
 
-func (s *Server) toEnd(ctx context.Context, q *esdbv1.DeleteRequest) (string, events.Expect, error) {
+func (s *Server) parseDelete(ctx context.Context, q *esdbv1.DeleteRequest) (string, events.Expect, error) {
 	stream := nameOf(q.GetOptions().GetStreamIdentifier())
-	if err := s.mayAppend(ctx, stream, toDelete); err != nil {
+	if err := s.authorizeWrite(ctx, stream, permDelete); err != nil {
 		return "", events.Expect{}, err
 	}
 	want, err := expectOf(q.GetOptions())
 	return stream, want, err
 }
 
-func ended(what, stream string, err error) error {
+func deleteError(op, stream string, err error) error {
 	var conflict *events.Conflict
 	switch {
 	case errors.As(err, &conflict):
-		return wrongVersion(what, conflict)
+		return wrongVersion(op, conflict)
 	case errors.Is(err, events.ErrNotFound):
-		return wrongVersion(what, &events.Conflict{Stream: stream, Want: events.Exists, Got: events.Absent})
+		return wrongVersion(op, &events.Conflict{Stream: stream, Want: events.Exists, Got: events.Absent})
 	}
-	return named(stream, err)
+	return withStream(stream, err)
 }
 
 func deletedAt(p events.Position) *esdbv1.DeleteResponse {
-	return &esdbv1.DeleteResponse{Place: &esdbv1.DeleteResponse_Position{Position: place(p)}}
+	return &esdbv1.DeleteResponse{Place: &esdbv1.DeleteResponse_Position{Position: positionMessage(p)}}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // everything passes system events too.
-var everything = events.Filter{Types: []string{""}}
+var allEvents = events.Filter{Types: []string{""}}
 
 // Bounds of a filter. RE2 runs in time linear in the text, so that length is all there is to bound.
 const (
@@ -22,10 +22,10 @@ const (
 
 // filter is what a client wants to see of the whole log.
 type filter struct {
-	stream   bool // look at the stream's name; else at the type
-	prefixes []string
-	regex    *regexp.Regexp
-	gap      int // events searched between two checkpoints
+	stream        bool // look at the stream's name; else at the type
+	prefixes      []string
+	regex         *regexp.Regexp
+	checkpointGap int // events searched between two checkpoints
 }
 
 func filterOf(f *esdbv1.Filter) (*filter, error) {
@@ -44,7 +44,7 @@ func filterOf(f *esdbv1.Filter) (*filter, error) {
 		gap = uint64(f.GetMax())
 	}
 	gap *= uint64(max(f.GetCheckpointIntervalMultiplier(), 1))
-	out := &filter{stream: stream, gap: int(min(gap, maxCheckpointGap))}
+	out := &filter{stream: stream, checkpointGap: int(min(gap, maxCheckpointGap))}
 	switch {
 	case e.GetRegex() != "" && len(e.GetPrefix()) > 0:
 		return nil, invalid("a filter has a regex or prefixes, not both")
@@ -89,10 +89,10 @@ func (f *filter) passes(r *events.Record) bool {
 }
 
 // pushed is the part of the filter that the log can do itself.
-func (f *filter) pushed() events.Filter {
+func (f *filter) pushdown() events.Filter {
 	switch {
 	case f == nil || f.regex != nil:
-		return everything
+		return allEvents
 	case f.stream:
 		return events.Filter{Streams: f.prefixes}
 	default:

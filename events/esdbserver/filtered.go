@@ -9,9 +9,9 @@ import (
 
 // Bounds of one filtered read. It is short, so that a long search is many calls, none of which takes too long.
 const (
-	searchedEvents = 1 << 15
-	foundEvents    = 1 << 10
-	foundBytes     = 2 << 20
+	maxScannedEvents = 1 << 15
+	maxFoundEvents   = 1 << 10
+	maxFoundBytes    = 2 << 20
 )
 
 type filteredStream = grpc.GenericServerStream[esdbv1.FilteredReadRequest, esdbv1.ReadResponse]
@@ -22,14 +22,14 @@ func (s *Server) readFiltered(q *esdbv1.FilteredReadRequest, ss *filteredStream)
 		return invalid("a filter has %d prefixes at most", maxPrefixes)
 	}
 	ctx := ss.Context()
-	if err := s.mayRead(ctx, ""); err != nil {
+	if err := s.authorizeRead(ctx, ""); err != nil {
 		return err
 	}
-	sight := sight{s: s, who: callerOf(ctx)}
+	access := readAccessCache{s: s, who: callerOf(ctx)}
 	f := events.Filter{Streams: q.GetStreams(), Types: q.GetTypes()}
 	at := events.Position(q.GetAfter())
 	var p page
-	for searched, found, bytes := 0, 0, 0; searched < searchedEvents && found < foundEvents && bytes < foundBytes; {
+	for searched, found, bytes := 0, 0, 0; searched < maxScannedEvents && found < maxFoundEvents && bytes < maxFoundBytes; {
 		seen, err := s.pageAll(ctx, &p, at)
 		if err != nil {
 			return err
@@ -43,7 +43,7 @@ func (s *Server) readFiltered(q *esdbv1.FilteredReadRequest, ss *filteredStream)
 			if !f.Match(e.Stream, e.Type) {
 				continue
 			}
-			ok, err := sight.sees(ctx, e.Stream)
+			ok, err := access.canRead(ctx, e.Stream)
 			if err != nil {
 				return err
 			}
@@ -57,5 +57,5 @@ func (s *Server) readFiltered(q *esdbv1.FilteredReadRequest, ss *filteredStream)
 			bytes += len(e.Data) + len(e.Meta)
 		}
 	}
-	return ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_Checkpoint{Checkpoint: place(at)}})
+	return ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_Checkpoint{Checkpoint: positionMessage(at)}})
 }

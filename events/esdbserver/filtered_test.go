@@ -16,14 +16,14 @@ import (
 func TestFilteredReads(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{Users: []User{{Name: "x", Hash: mustHash(t, "x"), Role: RoleCluster}}, Anonymous: RoleReader})
-	ctx, c := limited(t), raw(t, addr)
+	ctx, c := testContext(t), raw(t, addr)
 	hidden := eventstest.Draft(typeMetadata)
 	hidden.JSON, hidden.Data = true, []byte(`{"$acl":{"$r":"x"}}`)
 	var want strings.Builder
 	for i, stream := range []string{"$$job-2", "job-1", "noise", "job-2", "noise", "job-3"} {
 		n := 1
 		if stream == "noise" {
-			n = searchedEvents
+			n = maxScannedEvents
 		}
 		evs := make([]events.Draft, n)
 		for j := range evs {

@@ -12,7 +12,7 @@ import (
 )
 
 // subscribe counts a follower in, unless there are too many.
-func (s *Server) subscribe() (leave func(), err error) {
+func (s *Server) acquireSubscription() (release func(), err error) {
 	if s.subs.Add(1) > int64(s.cfg.MaxSubscriptions) {
 		s.subs.Add(-1)
 		return nil, refuse(codes.ResourceExhausted, "too many subscriptions")
@@ -21,25 +21,25 @@ func (s *Server) subscribe() (leave func(), err error) {
 }
 
 // ending returns a context that ends with the server too.
-func (s *Server) ending(ctx context.Context) (context.Context, context.CancelFunc) {
+func (s *Server) withShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(s.end, cancel)
+	stop := context.AfterFunc(s.shutdown, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
 // follow confirms a subscription and serves it until the client or the server ends it.
 func (r *reader) follow(stream string) error {
-	leave, err := r.s.subscribe()
+	release, err := r.s.acquireSubscription()
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer release()
 	if err := r.s.hub.start(); err != nil {
 		return err
 	}
-	ctx, cancel := r.s.ending(r.ss.Context())
+	ctx, cancel := r.s.withShutdown(r.ss.Context())
 	defer cancel()
-	c, err := r.begin(ctx, stream)
+	c, err := r.startCursor(ctx, stream)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (r *reader) follow(stream string) error {
 }
 
 // begin finds where the client wants to begin. A place that it names was seen by it.
-func (r *reader) begin(ctx context.Context, stream string) (*cursor, error) {
+func (r *reader) startCursor(ctx context.Context, stream string) (*cursor, error) {
 	c := &cursor{s: r.s, stream: stream}
 	if stream == "" {
 		switch v := r.o.GetAll().GetFrom().(type) {
@@ -80,7 +80,7 @@ func (c *cursor) toHead(ctx context.Context) (err error) {
 	if c.pos, err = c.s.log.Head(ctx); err != nil || c.stream == "" {
 		return err
 	}
-	last, ok, err := c.s.last(ctx, c.stream)
+	last, ok, err := c.s.lastRevision(ctx, c.stream)
 	if ok {
 		c.next = last + 1
 	}
@@ -93,17 +93,17 @@ func (r *reader) pump(ctx context.Context, c *cursor) error {
 	caught, searched := false, 0
 	var p page
 	for {
-		news, err := c.read(ctx, &p)
+		changed, err := c.read(ctx, &p)
 		if err != nil {
 			return err
 		}
 		for i, e := range p.records {
 			p.records[i] = nil // a slow client keeps only what is still to be sent
-			if err := r.pass(e, &searched); err != nil {
+			if err := r.sendIfMatches(e, &searched); err != nil {
 				return err
 			}
 		}
-		if news == nil {
+		if changed == nil {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
@@ -116,7 +116,7 @@ func (r *reader) pump(ctx context.Context, c *cursor) error {
 			}
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -124,7 +124,7 @@ func (r *reader) pump(ctx context.Context, c *cursor) error {
 }
 
 // pass sends an event or passes it over, and tells the client its place from time to time.
-func (r *reader) pass(e *events.Record, searched *int) error {
+func (r *reader) sendIfMatches(e *events.Record, searched *int) error {
 	ok, err := r.passes(e)
 	if err == nil && ok {
 		err = r.send(e)
@@ -135,18 +135,18 @@ func (r *reader) pass(e *events.Record, searched *int) error {
 	if r.filter == nil {
 		return nil
 	}
-	if *searched++; *searched < r.filter.gap {
+	if *searched++; *searched < r.filter.checkpointGap {
 		return nil
 	}
 	*searched = 0
-	return r.ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_Checkpoint{Checkpoint: place(e.Pos)}})
+	return r.ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_Checkpoint{Checkpoint: positionMessage(e.Pos)}})
 }
 
 // caughtUp tells the client, once, that it has seen what there was.
 func (r *reader) caughtUp(c *cursor) error {
 	m := &esdbv1.ReadResponse_CaughtUp{Timestamp: timestamppb.New(time.Now())}
 	if c.stream == "" {
-		m.Position = place(c.pos)
+		m.Position = positionMessage(c.pos)
 	} else if rev := int64(c.next) - 1; c.next > 0 {
 		m.StreamRevision = &rev
 	}

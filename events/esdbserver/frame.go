@@ -30,8 +30,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if !ok {
 		return c.CodecV2.Marshal(v)
 	}
-	p := f.plan()
-	size := field(p.read)
+	p := f.sizes()
+	size := fieldSize(p.read)
 	if mem.IsBelowBufferPoolingThreshold(size) {
 		return mem.BufferSlice{mem.SliceBuffer(f.append(make([]byte, 0, size), p))}, nil
 	}
@@ -46,64 +46,64 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 // plan holds the sizes of a frame's nested messages.
-type plan struct {
+type frameSizes struct {
 	read, event, id, uuid int
 	content, created      string
 }
 
 // field is the size of a field of that many bytes, with its tag and length. All numbers here are below 16: one byte.
-func field(n int) int { return 1 + protowire.SizeBytes(n) }
+func fieldSize(n int) int { return 1 + protowire.SizeBytes(n) }
 
-func number(v uint64) int {
+func varintFieldSize(v uint64) int {
 	if v == 0 {
 		return 0
 	}
 	return 1 + protowire.SizeVarint(v)
 }
 
-func optional(n int) int {
+func optionalFieldSize(n int) int {
 	if n == 0 {
 		return 0
 	}
-	return field(n)
+	return fieldSize(n)
 }
 
 // entry is the size of an entry of a map.
-func entry(key, value int) int { return field(key) + field(value) }
+func mapEntrySize(key, value int) int { return fieldSize(key) + fieldSize(value) }
 
-func (f *frame) plan() (p plan) {
+func (f *frame) sizes() (p frameSizes) {
 	r := f.r
 	most, least := idHalves(r.ID)
-	p.uuid = number(most) + number(least)
-	p.id = field(p.uuid)
+	p.uuid = varintFieldSize(most) + varintFieldSize(least)
+	p.id = fieldSize(p.uuid)
 	if f.text {
-		p.id = field(36)
+		p.id = fieldSize(36)
 	}
 	p.content, p.created = contentBinary, strconv.FormatInt(ticks(r.Time), 10)
 	if r.JSON {
 		p.content = contentJSON
 	}
-	p.event = field(p.id) + field(field(len(r.Stream))) + number(revisionOf(r)) + 2*number(uint64(r.Pos)) +
-		field(entry(len("type"), len(r.Type))) + field(entry(len("content-type"), len(p.content))) +
-		field(entry(len("created"), len(p.created))) + optional(len(r.Meta)) + optional(len(r.Data))
-	p.read = field(p.event) + 1 + protowire.SizeVarint(uint64(r.Pos))
+	p.event = fieldSize(p.id) + fieldSize(fieldSize(len(r.Stream))) + varintFieldSize(revisionOf(r)) + 2*varintFieldSize(uint64(r.Pos)) +
+		fieldSize(mapEntrySize(len("type"), len(r.Type))) + fieldSize(mapEntrySize(len("content-type"), len(p.content))) +
+		fieldSize(mapEntrySize(len("created"), len(p.created))) + optionalFieldSize(len(r.Meta)) + optionalFieldSize(len(r.Data))
+	p.read = fieldSize(p.event) + 1 + protowire.SizeVarint(uint64(r.Pos))
 	return p
 }
 
-func (f *frame) append(b []byte, p plan) []byte {
+func (f *frame) append(b []byte, p frameSizes) []byte {
 	r := f.r
-	b = open(b, 1, p.read)  // ReadResponse.event
-	b = open(b, 1, p.event) // ReadEvent.event
-	b = open(b, 1, p.id)
+	b = appendHeader(b, 1, p.read)  // ReadResponse.event
+	b = appendHeader(b, 1, p.event) // ReadEvent.event
+	b = appendHeader(b, 1, p.id)
 	if f.text {
 		b = protowire.AppendString(protowire.AppendTag(b, 2, protowire.BytesType), r.ID.String())
 	} else {
-		b = open(b, 1, p.uuid)
+		b = appendHeader(b, 1, p.uuid)
 		most, least := idHalves(r.ID)
 		b = appendNumber(b, 1, most)
 		b = appendNumber(b, 2, least)
 	}
-	b = open(b, 2, field(len(r.Stream)))
+	b = appendHeader(b, 2, fieldSize(len(r.Stream)))
 	b = protowire.AppendString(protowire.AppendTag(b, 3, protowire.BytesType), r.Stream)
 	b = appendNumber(b, 3, revisionOf(r))
 	b = appendNumber(b, 4, uint64(r.Pos))
@@ -117,7 +117,7 @@ func (f *frame) append(b []byte, p plan) []byte {
 }
 
 // open begins a nested message.
-func open(b []byte, n protowire.Number, size int) []byte {
+func appendHeader(b []byte, n protowire.Number, size int) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.BytesType), uint64(size))
 }
 
@@ -136,7 +136,7 @@ func appendBytes(b []byte, n protowire.Number, v []byte) []byte {
 }
 
 func appendEntry(b []byte, key, value string) []byte {
-	b = open(b, 6, entry(len(key), len(value)))
+	b = appendHeader(b, 6, mapEntrySize(len(key), len(value)))
 	b = protowire.AppendString(protowire.AppendTag(b, 1, protowire.BytesType), key)
 	return protowire.AppendString(protowire.AppendTag(b, 2, protowire.BytesType), value)
 }

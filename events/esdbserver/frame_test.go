@@ -38,7 +38,7 @@ func TestFrame(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := &esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_Event{Event: &esdbv1.ReadResponse_ReadEvent{
-			Event:    recorded(r, text),
+			Event:    recordedEvent(r, text),
 			Position: &esdbv1.ReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(r.Pos)},
 		}}}
 		if !proto.Equal(&got, want) {

@@ -23,14 +23,14 @@ import (
 )
 
 // fed is a call whose messages come from a fuzzer.
-type fed struct {
+type fuzzStream struct {
 	ctx   context.Context
 	input []byte
 	sent  int
 }
 
 // next cuts a length-prefixed message off the input.
-func (f *fed) next() ([]byte, bool) {
+func (f *fuzzStream) next() ([]byte, bool) {
 	b, n := protowire.ConsumeBytes(f.input)
 	if n < 0 {
 		return nil, false
@@ -39,7 +39,7 @@ func (f *fed) next() ([]byte, bool) {
 	return b, true
 }
 
-func (f *fed) RecvMsg(m any) error {
+func (f *fuzzStream) RecvMsg(m any) error {
 	b, ok := f.next()
 	if !ok {
 		return io.EOF
@@ -50,7 +50,7 @@ func (f *fed) RecvMsg(m any) error {
 	return nil
 }
 
-func (f *fed) SendMsg(m any) error {
+func (f *fuzzStream) SendMsg(m any) error {
 	b, err := newCodec().Marshal(m)
 	if err != nil {
 		return err
@@ -61,11 +61,11 @@ func (f *fed) SendMsg(m any) error {
 	}
 	return f.ctx.Err()
 }
-func (f *fed) Context() context.Context     { return f.ctx }
-func (f *fed) SetHeader(metadata.MD) error  { return nil }
-func (f *fed) SendHeader(metadata.MD) error { return nil }
-func (f *fed) SetTrailer(md metadata.MD)    { checkTrailers(md) }
-func (f *fed) Method() string               { return "" }
+func (f *fuzzStream) Context() context.Context     { return f.ctx }
+func (f *fuzzStream) SetHeader(metadata.MD) error  { return nil }
+func (f *fuzzStream) SendHeader(metadata.MD) error { return nil }
+func (f *fuzzStream) SetTrailer(md metadata.MD)    { checkTrailers(md) }
+func (f *fuzzStream) Method() string               { return "" }
 func checkTrailers(md metadata.MD) {
 	for k, vs := range md {
 		for _, v := range vs {
@@ -129,7 +129,7 @@ func FuzzCalls(f *testing.F) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
 		defer cancel()
-		call := &fed{ctx: ctx, input: input}
+		call := &fuzzStream{ctx: ctx, input: input}
 		switch err := invoke(s, int(method), call); status.Code(err) {
 		case codes.Unknown:
 			if ctx.Err() == nil && call.sent <= 1000 {
@@ -142,7 +142,7 @@ func FuzzCalls(f *testing.F) {
 }
 
 // invoke runs the method with this number as the transport would.
-func invoke(s *Server, number int, call *fed) error {
+func invoke(s *Server, number int, call *fuzzStream) error {
 	var runs []func() error
 	for _, d := range services {
 		for _, m := range d.Methods {
@@ -154,13 +154,13 @@ func invoke(s *Server, number int, call *fed) error {
 					}
 					return status.Error(codes.Internal, "no message") // as the transport does
 				}
-				_, err := m.Handler(s, ctx, decode, s.admitUnary)
+				_, err := m.Handler(s, ctx, decode, s.interceptUnary)
 				return err
 			})
 		}
 		for _, m := range d.Streams {
 			runs = append(runs, func() error {
-				return s.admitStream(s, call, &grpc.StreamServerInfo{FullMethod: "/" + d.ServiceName + "/" + m.StreamName}, m.Handler)
+				return s.interceptStream(s, call, &grpc.StreamServerInfo{FullMethod: "/" + d.ServiceName + "/" + m.StreamName}, m.Handler)
 			})
 		}
 	}
@@ -193,7 +193,7 @@ func FuzzBasic(f *testing.F) {
 	f.Add("basic Og==")
 	f.Add("Bearer x")
 	f.Fuzz(func(t *testing.T, header string) {
-		if _, password, ok := basic(header); ok && len(password) > MaxPassword {
+		if _, password, ok := parseBasicAuth(header); ok && len(password) > MaxPassword {
 			t.Errorf("a password of %d bytes", len(password))
 		}
 	})
@@ -223,7 +223,7 @@ func FuzzTarget(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		stream, rev, ok := target(&events.Record{Draft: events.Draft{Type: typeLink, Data: b}})
+		stream, rev, ok := parseLink(&events.Record{Draft: events.Draft{Type: typeLink, Data: b}})
 		if ok && (events.CheckStream(stream) != nil || rev > math.MaxInt64) {
 			t.Errorf("%q leads to %q at %d", b, stream, rev)
 		}

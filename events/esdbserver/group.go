@@ -12,9 +12,9 @@ import (
 
 // Bounds of one group in memory.
 const (
-	maxOutstanding = 10_000           // events handed out and not settled, in front of which the group waits
-	groupPatience  = 10 * time.Second // for what a group writes
-	groupPause     = time.Second      // before it tries again when the log fails
+	maxOutstanding  = 10_000           // events handed out and not settled, in front of which the group waits
+	groupTimeout    = 10 * time.Second // for what a group writes
+	groupRetryDelay = time.Second      // before it tries again when the log fails
 )
 
 var errGroupDropped = errors.New("group was dropped")
@@ -29,7 +29,7 @@ type group struct {
 	source, name string
 	filter       *filter
 
-	kick    chan struct{} // capacity 1: there is something to do
+	wakeup  chan struct{} // capacity 1: there is something to do
 	dropped chan struct{} // closed when the group was removed
 
 	starting sync.Mutex // guards started
@@ -37,60 +37,60 @@ type group struct {
 
 	cursor cursor // belongs to the goroutine alone
 
-	mu      sync.Mutex // guards what follows
-	cfg     *esdbv1.GroupConfig
-	gone    bool
-	readers []*groupReader
-	turn    int       // whose turn it is
-	ready   []*flight // read and not yet dealt
-	again   []*flight // to be dealt first
-	flying  map[events.ID][]*flight
-	expiry  []expiry // in order
-	toPark  []parking
+	mu         sync.Mutex // guards what follows
+	cfg        *esdbv1.GroupConfig
+	gone       bool
+	readers    []*groupReader
+	nextReader int           // whose turn it is
+	ready      []*groupEvent // read and not yet dealt
+	retries    []*groupEvent // to be dealt first
+	inFlight   map[events.ID][]*groupEvent
+	expiry     []expiry // in order
+	toPark     []parkRequest
 
-	places    outstanding // of the source: revisions or positions
-	dealt     int64
-	written   uint64 // checkpoint as it is in the log
-	writtenAt time.Time
-	settled   int // events since the last checkpoint
+	unsettled      outstanding // of the source: revisions or positions
+	dispatched     int64
+	checkpointed   uint64 // checkpoint as it is in the log
+	checkpointedAt time.Time
+	settled        int // events since the last checkpoint
 
-	parked parked
+	parked parkedState
 }
 
 // flight is an event on its way to being settled.
-type flight struct {
-	record  *events.Record
-	number  uint64 // in group.places, or in parked.places if replayed
-	replay  bool
-	tries   int32
-	reader  *groupReader // who has it; nil: nobody
-	hand    int          // counts the times it was dealt
-	settled bool
+type groupEvent struct {
+	record     *events.Record
+	number     uint64 // in group.places, or in parked.places if replayed
+	replay     bool
+	tries      int32
+	reader     *groupReader // who has it; nil: nobody
+	deliveries int          // counts the times it was dealt
+	settled    bool
 }
 
 type expiry struct {
-	f    *flight
-	hand int
-	at   time.Time
+	f        *groupEvent
+	delivery int
+	at       time.Time
 }
 
-type parking struct {
-	f      *flight
+type parkRequest struct {
+	f      *groupEvent
 	reason string
 }
 
 // groupReader is one call that reads the group.
 type groupReader struct {
-	who, from string
-	ch        chan *dealt // as large as the buffer that the client asked for
-	size      int
-	free      int
-	total     int64
-	left      bool
+	user, addr string
+	ch         chan *delivery // as large as the buffer that the client asked for
+	size       int
+	free       int
+	total      int64
+	left       bool
 }
 
 // dealt is what a reader's call sends.
-type dealt struct {
+type delivery struct {
 	record *events.Record
 	tries  int32
 }
@@ -102,7 +102,7 @@ func newGroup(s *Server, c *esdbv1.GroupConfig) (*group, error) {
 	}
 	return &group{
 		s: s, source: c.GetSource(), name: c.GetName(), filter: f, cfg: c,
-		kick: make(chan struct{}, 1), dropped: make(chan struct{}), flying: make(map[events.ID][]*flight),
+		wakeup: make(chan struct{}, 1), dropped: make(chan struct{}), inFlight: make(map[events.ID][]*groupEvent),
 	}, nil
 }
 
@@ -116,12 +116,12 @@ func (g *group) configure(c *esdbv1.GroupConfig) {
 	g.mu.Lock()
 	g.cfg = c
 	g.mu.Unlock()
-	g.poke()
+	g.wake()
 }
 
-func (g *group) poke() {
+func (g *group) wake() {
 	select {
-	case g.kick <- struct{}{}:
+	case g.wakeup <- struct{}{}:
 	default:
 	}
 }
@@ -143,7 +143,7 @@ func (g *group) start(ctx context.Context) error {
 	if err := g.s.hub.start(); err != nil {
 		return err
 	}
-	g.places.bound, g.written, g.writtenAt = low, low, time.Now()
+	g.unsettled.bound, g.checkpointed, g.checkpointedAt = low, low, time.Now()
 	g.cursor = cursor{s: g.s, stream: g.source, next: low}
 	if g.source == "" {
 		g.cursor.pos = events.Position(max(low, 1) - 1)
@@ -171,32 +171,32 @@ func (g *group) run() {
 	for {
 		g.expire(time.Now()) // what it takes back may have to be parked or dealt
 		parkErr := g.parkAll()
-		keepErr := g.keep(false)
-		wait := g.deal()
-		var news <-chan struct{}
+		saveErr := g.saveProgress(false)
+		wait := g.dispatch()
+		var changed <-chan struct{}
 		var readErr error
 		if g.wantsMore() {
 			var more bool
-			if more, news, readErr = g.readMore(&p); more {
+			if more, changed, readErr = g.readMore(&p); more {
 				continue
 			}
 		}
-		if err := errors.Join(parkErr, keepErr, readErr); err != nil {
-			if g.s.end.Err() == nil && !errors.Is(err, events.ErrUnavailable) && !errors.Is(err, events.ErrClosed) {
+		if err := errors.Join(parkErr, saveErr, readErr); err != nil {
+			if g.s.shutdown.Err() == nil && !errors.Is(err, events.ErrUnavailable) && !errors.Is(err, events.ErrClosed) {
 				g.s.cfg.Logger.Warn("group waits for the log", "source", sourceName(g.source), "group", g.name, "error", err)
 			}
-			news, wait = nil, groupPause
+			changed, wait = nil, groupRetryDelay
 		}
 		timer.Reset(wait)
 		select {
-		case <-g.kick:
-		case <-news:
+		case <-g.wakeup:
+		case <-changed:
 		case <-timer.C:
 		case <-g.dropped:
-			g.erase()
+			g.cleanUp()
 			return
-		case <-g.s.end.Done():
-			_ = g.keep(true) // what is not kept comes again
+		case <-g.s.shutdown.Done():
+			_ = g.saveProgress(true) // what is not kept comes again
 			return
 		}
 	}
@@ -206,13 +206,13 @@ func (g *group) run() {
 func (g *group) wantsMore() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.ready) > 0 || len(g.again) > 0 || len(g.places.items) >= maxOutstanding {
+	if len(g.ready) > 0 || len(g.retries) > 0 || len(g.unsettled.items) >= maxOutstanding {
 		return false
 	}
-	return g.roomy()
+	return g.hasCapacity()
 }
 
-func (g *group) roomy() bool {
+func (g *group) hasCapacity() bool {
 	for _, r := range g.readers {
 		if r.free > 0 {
 			return true
@@ -222,13 +222,13 @@ func (g *group) roomy() bool {
 }
 
 // readMore takes in the next events: those to be replayed first.
-func (g *group) readMore(p *page) (more bool, news <-chan struct{}, err error) {
-	ctx, cancel := context.WithTimeout(g.s.end, groupPatience)
+func (g *group) readMore(p *page) (more bool, changed <-chan struct{}, err error) {
+	ctx, cancel := context.WithTimeout(g.s.shutdown, groupTimeout)
 	defer cancel()
 	if more, err = g.unpark(ctx); more || err != nil {
 		return more, nil, err
 	}
-	news, err = g.cursor.read(ctx, p)
+	changed, err = g.cursor.read(ctx, p)
 	var r *refusal
 	if errors.As(err, &r) {
 		return false, nil, nil // the stream has ended for good: there is nothing more
@@ -239,24 +239,24 @@ func (g *group) readMore(p *page) (more bool, news <-chan struct{}, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, e := range p.records {
-		if !g.filter.passes(e) || g.own(e) {
+		if !g.filter.passes(e) || g.isInternal(e) {
 			continue
 		}
 		key := e.Rev
 		if g.source == "" {
 			key = uint64(e.Pos)
 		}
-		g.ready = append(g.ready, &flight{record: e, number: g.places.add(key)})
+		g.ready = append(g.ready, &groupEvent{record: e, number: g.unsettled.add(key)})
 	}
 	bound := g.cursor.next
 	if g.source == "" {
 		bound = uint64(g.cursor.pos) + 1
 	}
-	g.places.bound = max(g.places.bound, bound)
-	return news == nil, news, nil
+	g.unsettled.bound = max(g.unsettled.bound, bound)
+	return changed == nil, changed, nil
 }
 
 // own tells what groups write themselves, which must not keep them busy.
-func (g *group) own(e *events.Record) bool {
+func (g *group) isInternal(e *events.Record) bool {
 	return g.source == "" && (e.Type == typeCheckpoint || e.Type == typeConfig || e.Type == typeLink && isGroupStream(e.Stream))
 }

@@ -27,7 +27,7 @@ func settings(change func(*esdb.PersistentSubscriptionSettings)) *esdb.Persisten
 
 func createGroup(t *testing.T, c *esdb.Client, stream, name string, from esdb.StreamPosition, change func(*esdb.PersistentSubscriptionSettings)) {
 	t.Helper()
-	err := c.CreatePersistentSubscription(limited(t), stream, name, esdb.PersistentStreamSubscriptionOptions{StartFrom: from, Settings: settings(change)})
+	err := c.CreatePersistentSubscription(testContext(t), stream, name, esdb.PersistentStreamSubscriptionOptions{StartFrom: from, Settings: settings(change)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func joinGroup(t *testing.T, c *esdb.Client, stream, name string, buffer uint32)
 	return sub
 }
 
-func given(t *testing.T, sub *esdb.PersistentSubscription) *esdb.EventAppeared {
+func nextEvent(t *testing.T, sub *esdb.PersistentSubscription) *esdb.EventAppeared {
 	t.Helper()
 	e := sub.Recv()
 	if e.SubscriptionDropped != nil {
@@ -53,12 +53,12 @@ func given(t *testing.T, sub *esdb.PersistentSubscription) *esdb.EventAppeared {
 }
 
 // until asks a group about itself until it is as wanted.
-func until(t *testing.T, c *esdb.Client, stream, name string, done func(*esdb.PersistentSubscriptionInfo) bool) {
+func waitForGroup(t *testing.T, c *esdb.Client, stream, name string, done func(*esdb.PersistentSubscriptionInfo) bool) {
 	t.Helper()
 	var info *esdb.PersistentSubscriptionInfo
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(testTimeout); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		var err error
-		if info, err = c.GetPersistentSubscriptionInfo(limited(t), stream, name, esdb.GetPersistentSubscriptionOptions{}); err != nil {
+		if info, err = c.GetPersistentSubscriptionInfo(testContext(t), stream, name, esdb.GetPersistentSubscriptionOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		if done(info) {
@@ -68,14 +68,14 @@ func until(t *testing.T, c *esdb.Client, stream, name string, done func(*esdb.Pe
 	t.Fatalf("the group stays at %+v %+v", *info, *info.Stats)
 }
 
-func TestGroupDealsEveryEventToOneReader(t *testing.T) {
-	c, _ := house(t)
+func TestGroupDeliversEachEventToOneReader(t *testing.T) {
+	c, _ := newClient(t)
 	createGroup(t, c, "s", "g", esdb.Start{}, nil)
 	const n = 300
 	seen := make(map[uint64]int)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	ctx, cancel := context.WithCancel(limited(t))
+	ctx, cancel := context.WithCancel(testContext(t))
 	defer cancel()
 	for range 3 {
 		sub, err := c.SubscribeToPersistentSubscription(ctx, "s", "g", esdb.SubscribeToPersistentSubscriptionOptions{BufferSize: 7})
@@ -119,8 +119,8 @@ func TestGroupDealsEveryEventToOneReader(t *testing.T) {
 }
 
 func TestGroupRetriesParksAndReplays(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	for i := range 6 {
 		put(t, c, "s", esdb.Any{}, event("E", fmt.Sprint(i)))
 	}
@@ -128,7 +128,7 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 	sub := joinGroup(t, c, "s", "g", 10)
 	tries := map[uint64]int{}
 	for len(tries) < 5 || tries[3] < 3 {
-		e := given(t, sub)
+		e := nextEvent(t, sub)
 		rev := e.Event.Event.EventNumber
 		if e.RetryCount != tries[rev] {
 			t.Errorf("event %d: try %d is said to be %d", rev, tries[rev], e.RetryCount)
@@ -154,7 +154,7 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 	if fmt.Sprint(tries) != "map[1:1 2:1 3:3 4:1 5:1]" {
 		t.Errorf("tries %v", tries)
 	}
-	until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
+	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
 		return i.Stats.ParkedMessagesCount == 3 && i.Stats.OutstandingMessagesCount == 0
 	})
 	// What was parked is told by links in a system stream of the log.
@@ -171,7 +171,7 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 	}
 	again := map[uint64]bool{}
 	for len(again) < 3 {
-		e := given(t, sub)
+		e := nextEvent(t, sub)
 		again[e.Event.Event.EventNumber] = true
 		if err := sub.Ack(e.Event); err != nil {
 			t.Fatal(err)
@@ -180,40 +180,40 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 	if !again[2] || !again[3] || !again[4] {
 		t.Errorf("replayed %v", again)
 	}
-	until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
+	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
 }
 
 // TestGroupParksWhatIsNeverAnswered has a reader that stays silent. It has a group of its own: what others answer must not
 // depend on how fast they are.
-func TestGroupParksWhatIsNeverAnswered(t *testing.T) {
-	c, _ := house(t)
+func TestGroupParksUnacknowledgedEvents(t *testing.T) {
+	c, _ := newClient(t)
 	put(t, c, "s", esdb.Any{}, event("E", "0"))
 	createGroup(t, c, "s", "g", esdb.Start{}, func(s *esdb.PersistentSubscriptionSettings) { s.MaxRetryCount, s.MessageTimeout = 2, 30 })
 	sub := joinGroup(t, c, "s", "g", 10)
 	for try := range 3 {
-		if e := given(t, sub); e.RetryCount != try {
+		if e := nextEvent(t, sub); e.RetryCount != try {
 			t.Errorf("try %d is said to be %d", try, e.RetryCount)
 		}
 	}
-	until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
+	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
 		return i.Stats.ParkedMessagesCount == 1 && i.Stats.OutstandingMessagesCount == 0
 	})
 	patient := esdb.PersistentStreamSubscriptionOptions{Settings: settings(nil)}
-	if err := c.UpdatePersistentSubscription(limited(t), "s", "g", patient); err != nil {
+	if err := c.UpdatePersistentSubscription(testContext(t), "s", "g", patient); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.ReplayParkedMessages(limited(t), "s", "g", esdb.ReplayParkedMessagesOptions{}); err != nil {
+	if err := c.ReplayParkedMessages(testContext(t), "s", "g", esdb.ReplayParkedMessagesOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := sub.Ack(given(t, sub).Event); err != nil {
+	if err := sub.Ack(nextEvent(t, sub).Event); err != nil {
 		t.Fatal(err)
 	}
-	until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
+	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
 }
 
 // TestGroupOutlivesTheServer restarts the server between reading and parking: what was settled does not come again,
 // what was parked can be replayed, and what was in a reader's hands comes again.
-func TestGroupOutlivesTheServer(t *testing.T) {
+func TestGroupSurvivesRestart(t *testing.T) {
 	log := memlog.New()
 	run := func(story func(c *esdb.Client)) {
 		s, err := New(log, Config{})
@@ -253,7 +253,7 @@ func TestGroupOutlivesTheServer(t *testing.T) {
 		createGroup(t, c, "s", "g", esdb.Start{}, nil)
 		sub := joinGroup(t, c, "s", "g", 10)
 		for i := range uint64(10) {
-			e := given(t, sub)
+			e := nextEvent(t, sub)
 			var err error
 			switch {
 			case i == 2:
@@ -265,14 +265,14 @@ func TestGroupOutlivesTheServer(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
+		waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
 			return i.Stats.ParkedMessagesCount == 1 && i.Stats.OutstandingMessagesCount == 4
 		})
 	})
 	run(func(c *esdb.Client) {
 		sub := joinGroup(t, c, "s", "g", 10)
 		for want := uint64(6); want < 10; want++ {
-			e := given(t, sub)
+			e := nextEvent(t, sub)
 			if e.Event.Event.EventNumber != want {
 				t.Fatalf("event %d after the restart, want %d", e.Event.Event.EventNumber, want)
 			}
@@ -280,33 +280,33 @@ func TestGroupOutlivesTheServer(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := c.ReplayParkedMessages(limited(t), "s", "g", esdb.ReplayParkedMessagesOptions{}); err != nil {
+		if err := c.ReplayParkedMessages(testContext(t), "s", "g", esdb.ReplayParkedMessagesOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		if e := given(t, sub); e.Event.Event.EventNumber != 2 {
+		if e := nextEvent(t, sub); e.Event.Event.EventNumber != 2 {
 			t.Errorf("replayed %d", e.Event.Event.EventNumber)
 		} else if err := sub.Ack(e.Event); err != nil {
 			t.Fatal(err)
 		}
-		until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
+		waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
 			return i.Stats.OutstandingMessagesCount == 0 && i.Stats.TotalInFlightMessages == 0
 		})
 	})
 	run(func(c *esdb.Client) {
 		put(t, c, "s", esdb.Any{}, event("E", "10"))
 		sub := joinGroup(t, c, "s", "g", 10)
-		if e := given(t, sub); e.Event.Event.EventNumber != 10 {
+		if e := nextEvent(t, sub); e.Event.Event.EventNumber != 10 {
 			t.Errorf("event %d after the second restart", e.Event.Event.EventNumber)
 		}
-		until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
-		if err := c.DeletePersistentSubscription(limited(t), "s", "g", esdb.DeletePersistentSubscriptionOptions{}); err != nil {
+		waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
+		if err := c.DeletePersistentSubscription(testContext(t), "s", "g", esdb.DeletePersistentSubscriptionOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		if e := sub.Recv(); e.SubscriptionDropped == nil {
 			t.Error("the reader of a group that is no more goes on")
 		}
 		createGroup(t, c, "s", "g", esdb.Start{}, nil)
-		if e := given(t, joinGroup(t, c, "s", "g", 1)); e.Event.Event.EventNumber != 0 {
+		if e := nextEvent(t, joinGroup(t, c, "s", "g", 1)); e.Event.Event.EventNumber != 0 {
 			t.Errorf("a new group of the same name begins at %d", e.Event.Event.EventNumber)
 		}
 	})
@@ -316,8 +316,8 @@ func TestGroupOutlivesTheServer(t *testing.T) {
 }
 
 func TestGroupOfAll(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	for i := range 50 {
 		put(t, c, fmt.Sprintf("a-%d", i), esdb.Any{}, event("E", fmt.Sprint(i)))
 		put(t, c, fmt.Sprintf("b-%d", i), esdb.Any{}, event("E", fmt.Sprint(i)))
@@ -338,7 +338,7 @@ func TestGroupOfAll(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range c2.want {
-			e := given(t, sub)
+			e := nextEvent(t, sub)
 			if e.Event.Event.EventType != "E" {
 				t.Errorf("%s: %s in %s", name, e.Event.Event.EventType, e.Event.Event.StreamID)
 			}
@@ -358,7 +358,7 @@ func TestGroupRefusals(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{MaxGroups: 2, MaxSubscriptions: 3})
 	c := dial(t, "esdb://"+addr+"?tls=false")
-	ctx := limited(t)
+	ctx := testContext(t)
 	createGroup(t, c, "s", "g", esdb.End{}, func(s *esdb.PersistentSubscriptionSettings) { s.MaxSubscriberCount = 1 })
 	options := esdb.PersistentStreamSubscriptionOptions{Settings: settings(nil)}
 	if err := c.CreatePersistentSubscription(ctx, "s", "g", options); code(err) != esdb.ErrorCodeResourceAlreadyExists {
@@ -375,7 +375,7 @@ func TestGroupRefusals(t *testing.T) {
 		t.Errorf("join of none: %v", err)
 	}
 	joinGroup(t, c, "s", "g", 1)
-	until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return len(i.Connections) == 1 })
+	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return len(i.Connections) == 1 })
 	if e := joinGroup(t, c, "s", "g", 1).Recv(); e.SubscriptionDropped == nil {
 		t.Error("one reader too many")
 	}
@@ -383,7 +383,7 @@ func TestGroupRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	joinGroup(t, c, "s", "g", 1)
-	until(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return len(i.Connections) == 2 })
+	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return len(i.Connections) == 2 })
 	createGroup(t, c, "s", "h", esdb.End{}, nil)
 	if err := c.CreatePersistentSubscription(ctx, "s", "i", options); err == nil {
 		t.Error("one group too many")

@@ -119,7 +119,7 @@ func (s *Server) groupConfig(ctx context.Context, o *esdbv1.GroupSettingsRequest
 	if err != nil {
 		return nil, err
 	}
-	if err := s.mayRead(ctx, c.Source); err != nil {
+	if err := s.authorizeRead(ctx, c.Source); err != nil {
 		return nil, err
 	}
 	if len(groupStreams)+len(groupKey(sourceName(c.Source), c.Name))+len("-checkpoint")+len(metadataPrefix) > events.MaxStreamName {
@@ -147,9 +147,9 @@ func (s *Server) startInStream(ctx context.Context, stream string, from *esdbv1.
 	case *esdbv1.StreamFrom_Revision:
 		return v.Revision, nil
 	case *esdbv1.StreamFrom_End:
-		last, ok, err := s.last(ctx, stream)
+		last, ok, err := s.lastRevision(ctx, stream)
 		if err != nil || !ok {
-			return 0, named(stream, err)
+			return 0, withStream(stream, err)
 		}
 		return last + 1, nil
 	}

@@ -37,24 +37,24 @@ func (s *Server) readGroup(ss *groupStream) error {
 		return invalid("a buffer of %d", o.GetBufferSize())
 	}
 	source := nameOf(o.GetStreamIdentifier())
-	if err := s.mayRead(ss.Context(), source); err != nil {
+	if err := s.authorizeRead(ss.Context(), source); err != nil {
 		return err
 	}
-	leave, err := s.subscribe()
+	release, err := s.acquireSubscription()
 	if err != nil {
 		return err
 	}
-	defer leave()
-	ctx, cancel := s.ending(ss.Context())
+	defer release()
+	ctx, cancel := s.withShutdown(ss.Context())
 	defer cancel()
 	g, err := s.groups.get(ctx, source, o.GetGroupName())
 	if err != nil {
 		return err
 	}
 	size := int(min(o.GetBufferSize(), maxReaderBuffer))
-	r := &groupReader{who: callerOf(ss.Context()).name, ch: make(chan *dealt, size), size: size, free: size}
+	r := &groupReader{user: callerOf(ss.Context()).name, ch: make(chan *delivery, size), size: size, free: size}
 	if p, ok := peer.FromContext(ctx); ok {
-		r.from = p.Addr.String()
+		r.addr = p.Addr.String()
 	}
 	// The confirmation goes first: clients wait for it.
 	if err := ss.Send(&esdbv1.GroupReadResponse{Content: &esdbv1.GroupReadResponse_Confirmation{
@@ -63,11 +63,11 @@ func (s *Server) readGroup(ss *groupStream) error {
 		return err
 	}
 	if err := g.join(r); err != nil {
-		return g.ended(err)
+		return g.endError(err)
 	}
-	defer g.part(r)
+	defer g.leave(r)
 	answers := make(chan error, 1)
-	s.work.Go(func() { answers <- g.listen(ss, r) }) // ends with the call
+	s.work.Go(func() { answers <- g.receiveAcks(ss, r) }) // ends with the call
 	text := o.GetUuidOption().GetText() != nil
 	for {
 		select {
@@ -82,14 +82,14 @@ func (s *Server) readGroup(ss *groupStream) error {
 		case err := <-answers:
 			return err
 		case <-g.dropped:
-			return g.ended(errGroupDropped)
+			return g.endError(errGroupDropped)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-func (g *group) ended(err error) error {
+func (g *group) endError(err error) error {
 	if errors.Is(err, errGroupDropped) {
 		return refuse(codes.Canceled, "Subscription group "+g.name+" on stream "+sourceName(g.source)+" was dropped.",
 			groupTrailers("persistent-subscription-dropped", g.source, g.name)...)
@@ -98,7 +98,7 @@ func (g *group) ended(err error) error {
 }
 
 // listen takes a reader's answers until it has no more, and says why.
-func (g *group) listen(ss *groupStream, r *groupReader) error {
+func (g *group) receiveAcks(ss *groupStream, r *groupReader) error {
 	for {
 		m, err := ss.Recv()
 		if err == io.EOF {
@@ -113,7 +113,7 @@ func (g *group) listen(ss *groupStream, r *groupReader) error {
 		case *esdbv1.GroupReadRequest_Nack_:
 			err = g.nack(r, v.Nack)
 			if err == nil && v.Nack.GetAction() == esdbv1.GroupReadRequest_Nack_ACTION_STOP {
-				err = g.ended(errGroupDropped)
+				err = g.endError(errGroupDropped)
 			}
 		default:
 			err = invalid("neither an acknowledgement nor the contrary")
@@ -126,22 +126,22 @@ func (g *group) listen(ss *groupStream, r *groupReader) error {
 
 // message writes what was dealt, and with a link what it leads to if the group is to have that. The reader answers by
 // the link's id.
-func (g *group) message(ctx context.Context, d *dealt, text bool) (*esdbv1.GroupReadResponse, error) {
+func (g *group) message(ctx context.Context, d *delivery, text bool) (*esdbv1.GroupReadResponse, error) {
 	e := &esdbv1.GroupReadResponse_ReadEvent{
 		Position: &esdbv1.GroupReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(d.record.Pos)},
 		Count:    &esdbv1.GroupReadResponse_ReadEvent_RetryCount{RetryCount: d.tries},
 	}
-	if _, _, ok := target(d.record); ok && g.config().GetSettings().GetResolveLinks() {
-		to, err := g.s.followed(ctx, callerOf(ctx), d.record)
+	if _, _, ok := parseLink(d.record); ok && g.config().GetSettings().GetResolveLinks() {
+		to, err := g.s.resolveFor(ctx, callerOf(ctx), d.record)
 		if err != nil {
 			return nil, err
 		}
-		e.Link = recorded(d.record, text)
+		e.Link = recordedEvent(d.record, text)
 		if to != nil {
-			e.Event = recorded(to, text)
+			e.Event = recordedEvent(to, text)
 		}
 	} else {
-		e.Event = recorded(d.record, text)
+		e.Event = recordedEvent(d.record, text)
 	}
 	return &esdbv1.GroupReadResponse{Content: &esdbv1.GroupReadResponse_Event{Event: e}}, nil
 }
@@ -156,13 +156,13 @@ func (g *group) info() *esdbv1.GroupInfo {
 		strategy = map[bool]string{true: "RoundRobin", false: "DispatchToSingle"}[t.GetStrategy() == esdbv1.GroupSettings_STRATEGY_ROUND_ROBIN]
 	}
 	flying := 0
-	for _, fs := range g.flying {
+	for _, fs := range g.inFlight {
 		flying += len(fs)
 	}
 	i := &esdbv1.GroupInfo{
 		EventSource: sourceName(g.source), GroupName: g.name, Status: "Live",
-		TotalItems: g.dealt, ResolveLinkTos: t.GetResolveLinks(),
-		StartFrom:                     g.placeText(g.cfg.GetStart()),
+		TotalItems: g.dispatched, ResolveLinkTos: t.GetResolveLinks(),
+		StartFrom:                     g.formatPosition(g.cfg.GetStart()),
 		MessageTimeoutMilliseconds:    int32(messageTimeout(t) / time.Millisecond),
 		ExtraStatistics:               t.GetExtraStatistics(),
 		MaxRetryCount:                 t.GetMaxRetryCount(),
@@ -173,25 +173,25 @@ func (g *group) info() *esdbv1.GroupInfo {
 		MinCheckpointCount:            t.GetMinCheckpointCount(),
 		MaxCheckpointCount:            t.GetMaxCheckpointCount(),
 		ReadBufferCount:               int32(len(g.ready)),
-		RetryBufferCount:              int32(len(g.again)),
+		RetryBufferCount:              int32(len(g.retries)),
 		TotalInFlightMessages:         int32(flying),
-		OutstandingMessagesCount:      int32(len(g.places.items)),
+		OutstandingMessagesCount:      int32(len(g.unsettled.items)),
 		NamedConsumerStrategy:         strategy,
 		MaxSubscriberCount:            t.GetMaxSubscriberCount(),
 		ParkedMessageCount:            int64(g.parked.end - g.parked.next),
-		LastKnownEventPosition:        g.lastText(g.places.bound),
-		LastCheckpointedEventPosition: g.lastText(g.written),
+		LastKnownEventPosition:        g.formatLastPosition(g.unsettled.bound),
+		LastCheckpointedEventPosition: g.formatLastPosition(g.checkpointed),
 	}
 	for _, r := range g.readers {
 		i.Connections = append(i.Connections, &esdbv1.GroupInfo_Connection{
-			From: r.from, Username: r.who, TotalItems: r.total, AvailableSlots: int32(r.free), InFlightMessages: int32(r.size - r.free),
+			From: r.addr, Username: r.user, TotalItems: r.total, AvailableSlots: int32(r.free), InFlightMessages: int32(r.size - r.free),
 		})
 	}
 	return i
 }
 
 // placeText writes a place in the group's source.
-func (g *group) placeText(n uint64) string {
+func (g *group) formatPosition(n uint64) string {
 	if g.source == "" {
 		return fmt.Sprintf("C:%d/P:%d", n, n)
 	}
@@ -199,9 +199,9 @@ func (g *group) placeText(n uint64) string {
 }
 
 // lastText writes the last place below.
-func (g *group) lastText(below uint64) string {
+func (g *group) formatLastPosition(below uint64) string {
 	if below == 0 || g.source == "" && below == 1 {
 		return ""
 	}
-	return g.placeText(below - 1)
+	return g.formatPosition(below - 1)
 }

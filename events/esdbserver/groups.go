@@ -79,7 +79,7 @@ func (gs *groups) load(ctx context.Context) error {
 }
 
 // change writes the settings of all groups with one of them replaced, added or, if it is nil, removed.
-func (gs *groups) change(ctx context.Context, key string, c *esdbv1.GroupConfig) error {
+func (gs *groups) saveConfigs(ctx context.Context, key string, c *esdbv1.GroupConfig) error {
 	configs := &esdbv1.GroupConfigs{}
 	for k, g := range gs.all {
 		if k != key {
@@ -146,10 +146,10 @@ func (gs *groups) create(ctx context.Context, c *esdbv1.GroupConfig) error {
 	if err != nil {
 		return err
 	}
-	if err := g.forget(ctx); err != nil { // what a group of the same name may have left behind
+	if err := g.deleteStreams(ctx); err != nil { // what a group of the same name may have left behind
 		return err
 	}
-	if err := gs.change(ctx, k, c); err != nil {
+	if err := gs.saveConfigs(ctx, k, c); err != nil {
 		return err
 	}
 	gs.all[k] = g
@@ -166,7 +166,7 @@ func (gs *groups) update(ctx context.Context, c *esdbv1.GroupConfig) error {
 	defer gs.mu.Unlock()
 	old := g.config()
 	c = &esdbv1.GroupConfig{Source: old.GetSource(), Name: old.GetName(), Start: old.GetStart(), Filter: old.GetFilter(), Settings: c.GetSettings()}
-	if err := gs.change(ctx, groupKey(c.GetSource(), c.GetName()), c); err != nil {
+	if err := gs.saveConfigs(ctx, groupKey(c.GetSource(), c.GetName()), c); err != nil {
 		return err
 	}
 	g.configure(c)
@@ -185,7 +185,7 @@ func (gs *groups) remove(ctx context.Context, source, name string) error {
 	if gs.all[k] != g {
 		return nil // somebody was faster
 	}
-	if err := gs.change(ctx, k, nil); err != nil {
+	if err := gs.saveConfigs(ctx, k, nil); err != nil {
 		return err
 	}
 	delete(gs.all, k)

@@ -129,7 +129,7 @@ func TestSlowFollowers(t *testing.T) {
 	}
 	// Somebody who reads gets everything at once.
 	c := dial(t, "esdb://"+addr+"?tls=false")
-	sub, err := c.SubscribeToAll(limited(t), esdb.SubscribeToAllOptions{From: esdb.Start{}})
+	sub, err := c.SubscribeToAll(testContext(t), esdb.SubscribeToAllOptions{From: esdb.Start{}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,7 +159,7 @@ func heap() int64 {
 
 func wait(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !done(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("waited in vain for %s", what)
 		}
@@ -181,7 +181,7 @@ func TestClientsVanish(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx := limited(t)
+		ctx := testContext(t)
 		half := call(t, ctx, gone, methodAppend, expect("half"), &esdbv1.AppendRequest{Content: &esdbv1.AppendRequest_ProposedMessage{ProposedMessage: proposed(10)}})
 		follower := call(t, ctx, gone, methodRead, followEverything())
 		batch := call(t, ctx, gone, methodBatch, &esdbv1.BatchAppendRequest{
@@ -209,13 +209,13 @@ func TestClientsVanish(t *testing.T) {
 		for x.RecvMsg(&esdbv1.Empty{}) == nil { // what had come before the end
 		}
 	}
-	if _, err := streamOf(limited(t), c, "half", esdb.ReadStreamOptions{From: esdb.Start{}}, 1); code(err) != esdb.ErrorCodeResourceNotFound {
+	if _, err := streamOf(testContext(t), c, "half", esdb.ReadStreamOptions{From: esdb.Start{}}, 1); code(err) != esdb.ErrorCodeResourceNotFound {
 		t.Errorf("half an append was written: %v", err)
 	}
 	// What they had in their hands comes to whoever stays.
 	sub := joinGroup(t, c, "s", "g", 10)
 	for want := range uint64(5) {
-		e := given(t, sub)
+		e := nextEvent(t, sub)
 		if e.Event.Event.EventNumber != want {
 			t.Errorf("event %d, want %d", e.Event.Event.EventNumber, want)
 		}
@@ -228,7 +228,7 @@ func TestClientsVanish(t *testing.T) {
 func TestOversizedAppends(t *testing.T) {
 	_, addr := serve(t, memlog.New(), Config{MaxMessageBytes: 2 << 20})
 	c, conn := dial(t, "esdb://"+addr+"?tls=false"), raw(t, addr)
-	ctx := limited(t)
+	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, esdb.EventData{EventID: [16]byte{1}, EventType: "Big", Data: make([]byte, events.MaxAppendBytes), ContentType: esdb.ContentTypeBinary})
 	for what, sizes := range map[string][]int{"one": {events.MaxAppendBytes + 1}, "several": {600 << 10, 600 << 10}} {
 		messages := []proto.Message{expect("s")}
@@ -260,7 +260,7 @@ func TestOversizedAppends(t *testing.T) {
 func TestLimits(t *testing.T) {
 	_, addr := serve(t, memlog.New(), Config{MaxConns: 2, MaxSubscriptions: 1, CallTimeout: 50 * time.Millisecond})
 	conn := raw(t, addr)
-	ctx := limited(t)
+	ctx := testContext(t)
 	first := call(t, ctx, conn, methodRead, followEverything())
 	if err := first.RecvMsg(&esdbv1.ReadResponse{}); err != nil {
 		t.Fatal(err)
@@ -278,7 +278,7 @@ func TestLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 			t.Fatal(err)
 		}
 		// A server greets who greets it, and closes what it does not take.
@@ -296,7 +296,7 @@ func TestBatchesKeepTheirOrder(t *testing.T) {
 	const n = 500
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
-	ss := call(t, limited(t), raw(t, addr), methodBatch)
+	ss := call(t, testContext(t), raw(t, addr), methodBatch)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for i := range n {
@@ -337,7 +337,7 @@ func TestBatchesKeepTheirOrder(t *testing.T) {
 func TestBatchRefusals(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
-	ss := call(t, limited(t), raw(t, addr), methodBatch)
+	ss := call(t, testContext(t), raw(t, addr), methodBatch)
 	nothing := &esdbv1.BatchAppendRequest_Options_Any{Any: &esdbv1.Empty{}}
 	twice := proposed(1)
 	twice.Metadata = nil

@@ -19,32 +19,32 @@ var httpMethods = [][]byte{[]byte("GET "), []byte("POST "), []byte("PUT "), []by
 
 // greeted is a connection that is listened to before anything is said on it: what the server says first would spoil an
 // answer in HTTP.
-type greeted struct {
+type sniffingConn struct {
 	net.Conn
 
-	heard atomic.Bool // the client has said something; set under mu, after held was sent
-	mu    sync.Mutex  // guards held
-	held  []byte      // what the server wants to say first: some 100 bytes
+	received atomic.Bool // the client has said something; set under mu, after held was sent
+	mu       sync.Mutex  // guards held
+	buffered []byte      // what the server wants to say first: some 100 bytes
 }
 
 // Read answers a request of HTTP/1 and reports the end of the connection then.
-func (g *greeted) Read(b []byte) (int, error) {
+func (g *sniffingConn) Read(b []byte) (int, error) {
 	n, err := g.Conn.Read(b)
-	if n == 0 || g.heard.Load() {
+	if n == 0 || g.received.Load() {
 		return n, err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	defer g.heard.Store(true)
+	defer g.received.Store(true)
 	for _, m := range httpMethods {
 		if bytes.HasPrefix(b[:n], m) {
-			g.held = nil
+			g.buffered = nil
 			_, _ = io.WriteString(g.Conn, noHTTP+strconv.Itoa(len(noHTTPText))+"\r\n\r\n"+noHTTPText)
 			return 0, io.EOF
 		}
 	}
-	if held := g.held; len(held) > 0 {
-		g.held = nil
+	if held := g.buffered; len(held) > 0 {
+		g.buffered = nil
 		if _, werr := g.Conn.Write(held); werr != nil {
 			return n, werr
 		}
@@ -53,15 +53,15 @@ func (g *greeted) Read(b []byte) (int, error) {
 }
 
 // Write holds back what comes before the client has said anything.
-func (g *greeted) Write(b []byte) (int, error) {
-	if g.heard.Load() {
+func (g *sniffingConn) Write(b []byte) (int, error) {
+	if g.received.Load() {
 		return g.Conn.Write(b)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.heard.Load() {
+	if g.received.Load() {
 		return g.Conn.Write(b)
 	}
-	g.held = append(g.held, b...)
+	g.buffered = append(g.buffered, b...)
 	return len(b), nil
 }

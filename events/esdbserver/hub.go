@@ -18,15 +18,15 @@ const (
 	hubRecords = 1024
 	hubBytes   = 4 << 20
 	// With many followers waiting, each news wakes them all; it is then told at most once in this time.
-	crowdSize  = 64
-	crowdPause = 2 * time.Millisecond
+	manyWaiters  = 64
+	wakeInterval = 2 * time.Millisecond
 )
 
 // hub is the one tail of the log for all followers. It begins with the first follower and ends with the server.
 type hub struct {
-	log  events.Log
-	end  context.Context
-	work *sync.WaitGroup
+	log      events.Log
+	shutdown context.Context
+	work     *sync.WaitGroup
 
 	mu      sync.Mutex // guards what follows
 	running bool
@@ -42,7 +42,7 @@ type hub struct {
 }
 
 func newHub(end context.Context, log events.Log, work *sync.WaitGroup) *hub {
-	return &hub{end: end, log: log, work: work, records: make([]*events.Record, hubRecords)}
+	return &hub{shutdown: end, log: log, work: work, records: make([]*events.Record, hubRecords)}
 }
 
 // start begins the tail unless it runs.
@@ -52,10 +52,10 @@ func (h *hub) start() error {
 	if h.running {
 		return nil
 	}
-	if h.end.Err() != nil {
+	if h.shutdown.Err() != nil {
 		return events.ErrClosed
 	}
-	head, err := h.log.Head(h.end)
+	head, err := h.log.Head(h.shutdown)
 	if err != nil {
 		return err
 	}
@@ -71,19 +71,19 @@ func (h *hub) start() error {
 func (h *hub) run(after events.Position) {
 	defer h.work.Done()
 	var failure error
-	for tick, err := range h.log.Tail(h.end, after, everything) {
+	for tick, err := range h.log.Tail(h.shutdown, after, allEvents) {
 		if err != nil {
 			failure = err
 			break
 		}
-		if h.take(tick) {
+		if h.publish(tick) {
 			select {
-			case <-time.After(crowdPause):
-			case <-h.end.Done():
+			case <-time.After(wakeInterval):
+			case <-h.shutdown.Done():
 			}
 		}
 	}
-	if h.end.Err() != nil {
+	if h.shutdown.Err() != nil {
 		failure = events.ErrClosed
 	} else if failure == nil {
 		failure = events.ErrUnavailable
@@ -95,7 +95,7 @@ func (h *hub) run(after events.Position) {
 }
 
 // take remembers a record and wakes those who wait. It says whether they were many.
-func (h *hub) take(tick events.Tick) (crowd bool) {
+func (h *hub) publish(tick events.Tick) (crowd bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if r := tick.Event; r != nil {
@@ -110,7 +110,7 @@ func (h *hub) take(tick events.Tick) (crowd bool) {
 		}
 	}
 	h.seen = tick.Pos
-	return h.tell() > crowdSize
+	return h.tell() > manyWaiters
 }
 
 func (h *hub) drop() {
@@ -135,7 +135,7 @@ func (h *hub) tell() int {
 
 // after fills a page with what comes after a position and says up to where that is. If there is nothing it returns a
 // channel that is closed when there may be. It fails with errBehind, or with why the tail ended.
-func (h *hub) after(p *page, pos events.Position) (events.Position, <-chan struct{}, error) {
+func (h *hub) readAfter(p *page, pos events.Position) (events.Position, <-chan struct{}, error) {
 	p.reset()
 	h.mu.Lock()
 	defer h.mu.Unlock()

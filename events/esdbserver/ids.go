@@ -12,22 +12,22 @@ import (
 // Bounds of what is remembered of events that were appended lately.
 const (
 	rememberedIDs = 1 << 16  // at least so many; about 60 bytes each, and twice as many at most beside one append
-	recalledBytes = 64 << 20 // read of the log at most to remember them after a start
+	maxLoadBytes  = 64 << 20 // read of the log at most to remember them after a start
 )
 
 // ids knows where events lie that were appended lately, so that a client which repeats an append because the answer was
 // lost does not write it twice. With an expected revision the log itself finds the repeat; with "any" only the ids can
 // tell it. They are forgotten by halves, and read from the log's end after a start.
-type ids struct {
+type recentIDs struct {
 	seed maphash.Seed
 
-	recalling sync.Mutex // held while the log is read
-	recalled  bool       // under recalling
+	loadMu sync.Mutex // held while the log is read
+	loaded bool       // under recalling
 
-	mu         sync.Mutex // guards what follows
-	young, old map[idKey]uint64
-	busy       map[events.ID]chan struct{} // first events of appends under way; closed at their end
-	living     map[uint64]struct{}         // hashes of streams whose metadata does not say that they are deleted
+	mu                sync.Mutex // guards what follows
+	current, previous map[idKey]uint64
+	busy              map[events.ID]chan struct{} // first events of appends under way; closed at their end
+	notDeleted        map[uint64]struct{}         // hashes of streams whose metadata does not say that they are deleted
 }
 
 // idKey is an event in a stream. The same event may lie in several.
@@ -36,36 +36,36 @@ type idKey struct {
 	stream uint64 // hash of its name
 }
 
-func (m *ids) init() {
+func (m *recentIDs) init() {
 	m.seed = maphash.MakeSeed()
-	m.young, m.old, m.busy = make(map[idKey]uint64), make(map[idKey]uint64), make(map[events.ID]chan struct{})
-	m.living = make(map[uint64]struct{})
+	m.current, m.previous, m.busy = make(map[idKey]uint64), make(map[idKey]uint64), make(map[events.ID]chan struct{})
+	m.notDeleted = make(map[uint64]struct{})
 }
 
-func (m *ids) lives(stream string) bool {
+func (m *recentIDs) isNotDeleted(stream string) bool {
 	hash := maphash.String(m.seed, stream)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, ok := m.living[hash]
+	_, ok := m.notDeleted[hash]
 	return ok
 }
 
-func (m *ids) setLives(stream string, yes bool) {
+func (m *recentIDs) setNotDeleted(stream string, yes bool) {
 	hash := maphash.String(m.seed, stream)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !yes {
-		delete(m.living, hash)
+		delete(m.notDeleted, hash)
 		return
 	}
-	if len(m.living) >= rememberedIDs {
-		clear(m.living)
+	if len(m.notDeleted) >= rememberedIDs {
+		clear(m.notDeleted)
 	}
-	m.living[hash] = struct{}{}
+	m.notDeleted[hash] = struct{}{}
 }
 
 // enter waits until no other append that begins with this event is under way. The caller must leave.
-func (m *ids) enter(ctx context.Context, first events.ID) (leave func(), err error) {
+func (m *recentIDs) lockAppend(ctx context.Context, first events.ID) (release func(), err error) {
 	for {
 		m.mu.Lock()
 		busy := m.busy[first]
@@ -90,32 +90,32 @@ func (m *ids) enter(ctx context.Context, first events.ID) (leave func(), err err
 }
 
 // add remembers the events of one append, whose last has this revision. They are forgotten together.
-func (m *ids) add(stream string, last uint64, drafts []events.Draft) {
+func (m *recentIDs) add(stream string, last uint64, drafts []events.Draft) {
 	hash := maphash.String(m.seed, stream)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.young) >= rememberedIDs {
-		m.old, m.young = m.young, make(map[idKey]uint64, rememberedIDs)
+	if len(m.current) >= rememberedIDs {
+		m.previous, m.current = m.current, make(map[idKey]uint64, rememberedIDs)
 	}
 	for i := range drafts {
 		k := idKey{drafts[i].ID, hash}
-		if _, twice := m.young[k]; !twice {
-			m.young[k] = last + 1 - uint64(len(drafts)-i)
+		if _, twice := m.current[k]; !twice {
+			m.current[k] = last + 1 - uint64(len(drafts)-i)
 		}
 	}
 }
 
 // find looks for the events of an append. It returns how many of the first ones are known and the revision of the last
 // of these.
-func (m *ids) find(stream string, drafts []events.Draft) (known int, rev uint64) {
+func (m *recentIDs) find(stream string, drafts []events.Draft) (known int, rev uint64) {
 	hash := maphash.String(m.seed, stream)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range drafts {
 		k := idKey{drafts[i].ID, hash}
-		at, ok := m.young[k]
+		at, ok := m.current[k]
 		if !ok {
-			at, ok = m.old[k]
+			at, ok = m.previous[k]
 		}
 		if !ok {
 			break
@@ -126,26 +126,26 @@ func (m *ids) find(stream string, drafts []events.Draft) (known int, rev uint64)
 }
 
 // recall reads what a server before this one has appended, once.
-func (m *ids) recall(ctx context.Context, log events.Log) error {
-	m.recalling.Lock()
-	defer m.recalling.Unlock()
+func (m *recentIDs) load(ctx context.Context, log events.Log) error {
+	m.loadMu.Lock()
+	defer m.loadMu.Unlock()
 	back, ok := log.(events.Backward)
-	if m.recalled || !ok {
+	if m.loaded || !ok {
 		return nil
 	}
 	n, size := 0, 0
-	for r, err := range back.ReadAllBack(ctx, math.MaxUint64, everything) {
+	for r, err := range back.ReadAllBack(ctx, math.MaxUint64, allEvents) {
 		if err != nil {
 			return err
 		}
 		m.mu.Lock()
-		m.old[idKey{r.ID, maphash.String(m.seed, r.Stream)}] = r.Rev
+		m.previous[idKey{r.ID, maphash.String(m.seed, r.Stream)}] = r.Rev
 		m.mu.Unlock()
 		n, size = n+1, size+len(r.Data)+len(r.Meta)
-		if n == rememberedIDs || size >= recalledBytes {
+		if n == rememberedIDs || size >= maxLoadBytes {
 			break
 		}
 	}
-	m.recalled = true
+	m.loaded = true
 	return nil
 }

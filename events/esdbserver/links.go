@@ -14,12 +14,12 @@ import (
 const typeLink = "$>"
 
 // missing reports that there is nothing to read.
-func missing(err error) bool {
+func isMissing(err error) bool {
 	return errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted)
 }
 
 // target reads where a link leads.
-func target(l *events.Record) (stream string, rev uint64, ok bool) {
+func parseLink(l *events.Record) (stream string, rev uint64, ok bool) {
 	if l.Type != typeLink {
 		return "", 0, false
 	}
@@ -30,21 +30,21 @@ func target(l *events.Record) (stream string, rev uint64, ok bool) {
 
 // resolve finds what a link leads to, or nothing: it was never there, is deleted or out of sight.
 func (s *Server) resolve(ctx context.Context, l *events.Record) (*events.Record, error) {
-	stream, rev, ok := target(l)
+	stream, rev, ok := parseLink(l)
 	if !ok {
 		return nil, nil
 	}
 	for r, err := range s.log.Read(ctx, stream, events.Span{From: rev, Limit: 1}) {
 		switch {
-		case missing(err):
+		case isMissing(err):
 			return nil, nil
 		case err != nil:
 			return nil, err
 		case r.Rev != rev:
 			return nil, nil
 		}
-		w, err := s.window(ctx, stream)
-		if err != nil || !w.shows(&r) {
+		w, err := s.visibleRange(ctx, stream)
+		if err != nil || !w.contains(&r) {
 			return nil, err
 		}
 		return &r, nil
@@ -53,22 +53,22 @@ func (s *Server) resolve(ctx context.Context, l *events.Record) (*events.Record,
 }
 
 // followed is a link with what it leads to, as far as the caller may see that.
-func (s *Server) followed(ctx context.Context, who caller, l *events.Record) (*events.Record, error) {
+func (s *Server) resolveFor(ctx context.Context, who caller, l *events.Record) (*events.Record, error) {
 	r, err := s.resolve(ctx, l)
 	if r == nil || err != nil {
 		return nil, err
 	}
-	if ok, err := s.may(ctx, who, r.Stream, toRead); !ok || err != nil {
+	if ok, err := s.aclAllows(ctx, who, r.Stream, permRead); !ok || err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
 // linked writes a link for a client that wants to know where it leads. Without an event it leads nowhere.
-func linked(r, l *events.Record, text bool) *esdbv1.ReadResponse {
-	e := &esdbv1.ReadResponse_ReadEvent{Link: recorded(l, text), Position: &esdbv1.ReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(l.Pos)}}
+func linkResponse(r, l *events.Record, text bool) *esdbv1.ReadResponse {
+	e := &esdbv1.ReadResponse_ReadEvent{Link: recordedEvent(l, text), Position: &esdbv1.ReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(l.Pos)}}
 	if r != nil {
-		e.Event = recorded(r, text)
+		e.Event = recordedEvent(r, text)
 	}
 	return &esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_Event{Event: e}}
 }

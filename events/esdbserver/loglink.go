@@ -24,40 +24,40 @@ type linkStream = grpc.GenericServerStream[esdbv1.LinkRequest, esdbv1.LinkRespon
 
 // logLink is one call of the link: all appends of a process. It holds as much at a time as a call of BatchAppend.
 type logLink struct {
-	s    *Server
-	ss   *linkStream
-	ctx  context.Context
-	open *linkAppend // has come in part; only the one who listens touches it
-	room *semaphore.Weighted
+	s      *Server
+	ss     *linkStream
+	ctx    context.Context
+	open   *linkAppend // has come in part; only the one who listens touches it
+	budget *semaphore.Weighted
 
 	mu       sync.Mutex // guards what follows
 	finished bool       // no more appends begin
 	answers  []*esdbv1.LinkAnswer
 	weight   int64 // of the appends that have these answers
 	sending  bool  // somebody sends answers
-	broken   error // why sending failed
+	sendErr  error // why sending failed
 
 	work sync.WaitGroup // appends under way; Add only under mu and while not finished
 }
 
 // linkAppend is one append as it comes in.
 type linkAppend struct {
-	number uint64
-	parts  []events.Batch
-	size   load // of all parts; its drafts lie in parts
-	until  time.Time
-	err    error // why it will not be appended
+	number   uint64
+	parts    []events.Batch
+	size     payload // of all parts; its drafts lie in parts
+	deadline time.Time
+	err      error // why it will not be appended
 }
 
 func (s *Server) linkAppends(ss *linkStream) error {
-	ctx, cancel := s.ending(ss.Context())
+	ctx, cancel := s.withShutdown(ss.Context())
 	defer cancel()
-	k := &logLink{s: s, ss: ss, ctx: ctx, room: semaphore.NewWeighted(batchBytes + batchWeight)}
+	k := &logLink{s: s, ss: ss, ctx: ctx, budget: semaphore.NewWeighted(batchBytes + batchWeight)}
 	defer k.finish()
-	heard := make(chan error, 1)
-	s.work.Go(func() { heard <- k.listen() }) // ends with the call
+	received := make(chan error, 1)
+	s.work.Go(func() { received <- k.receiveLoop() }) // ends with the call
 	select {
-	case err := <-heard:
+	case err := <-received:
 		k.finish()
 		if err == nil {
 			err = k.failure()
@@ -68,7 +68,7 @@ func (s *Server) linkAppends(ss *linkStream) error {
 	}
 }
 
-func (k *logLink) listen() error {
+func (k *logLink) receiveLoop() error {
 	for {
 		m, err := k.ss.Recv()
 		if err == io.EOF {
@@ -83,7 +83,7 @@ func (k *logLink) listen() error {
 			}
 		}
 		for _, a := range m.GetAppends() {
-			if err := k.take(a); err != nil {
+			if err := k.handleRequest(a); err != nil {
 				return err
 			}
 		}
@@ -104,16 +104,16 @@ func (k *logLink) finish() {
 func (k *logLink) failure() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.broken
+	return k.sendErr
 }
 
 // take adds what came to its append, and begins that when it is complete.
-func (k *logLink) take(m *esdbv1.LinkAppend) error {
+func (k *logLink) handleRequest(m *esdbv1.LinkAppend) error {
 	a := k.open
 	if a == nil {
-		a = &linkAppend{number: m.GetNumber(), parts: make([]events.Batch, 0, len(m.GetParts())), until: time.Now().Add(k.s.cfg.CallTimeout)}
+		a = &linkAppend{number: m.GetNumber(), parts: make([]events.Batch, 0, len(m.GetParts())), deadline: time.Now().Add(k.s.cfg.CallTimeout)}
 		if d := time.Duration(m.GetPatienceMs()) * time.Millisecond; d > 0 && d < k.s.cfg.CallTimeout {
-			a.until = time.Now().Add(d)
+			a.deadline = time.Now().Add(d)
 		}
 	}
 	if a.number != m.GetNumber() {
@@ -125,7 +125,7 @@ func (k *logLink) take(m *esdbv1.LinkAppend) error {
 		}
 	}
 	if a.err != nil { // its bytes are not needed any more
-		a.parts, a.size = nil, load{}
+		a.parts, a.size = nil, payload{}
 	}
 	if k.open = nil; m.GetMore() {
 		k.open = a
@@ -140,7 +140,7 @@ func (a *linkAppend) add(m *esdbv1.LinkPart) error {
 		if len(a.parts) == events.MaxAppendParts {
 			return invalid("more than %d streams", events.MaxAppendParts)
 		}
-		want, err := stateOf(m.GetExpected())
+		want, err := expectFromNumber(m.GetExpected())
 		if err != nil {
 			return err
 		}
@@ -158,7 +158,7 @@ func (a *linkAppend) add(m *esdbv1.LinkPart) error {
 			return invalid("events of type %s are the server's own", typeTombstone)
 		}
 		d := events.Draft{ID: events.ID(e.GetId()), Type: e.GetType(), JSON: e.GetJson(), Data: e.GetData(), Meta: e.GetMeta()}
-		if err := a.size.hold(&d); err != nil {
+		if err := a.size.account(&d); err != nil {
 			return err
 		}
 		p.Events = append(p.Events, d)
@@ -169,7 +169,7 @@ func (a *linkAppend) add(m *esdbv1.LinkPart) error {
 // start makes a complete append. It waits for room, so that a client that does not read its answers is not read either.
 func (k *logLink) start(a *linkAppend) error {
 	weight := int64(min(a.size.weight(), batchBytes) + batchWeight)
-	if err := k.room.Acquire(k.ctx, weight); err != nil {
+	if err := k.budget.Acquire(k.ctx, weight); err != nil {
 		return err
 	}
 	k.mu.Lock()
@@ -183,7 +183,7 @@ func (k *logLink) start(a *linkAppend) error {
 		if answer.Places, err = k.append(a); err != nil {
 			answer.Refusal = k.refusal(a, err)
 		}
-		k.answer(answer, weight)
+		k.respond(answer, weight)
 	})
 	return nil
 }
@@ -192,15 +192,15 @@ func (k *logLink) append(a *linkAppend) ([]*esdbv1.LinkPlace, error) {
 	if a.err != nil {
 		return nil, a.err
 	}
-	if !time.Now().Before(a.until) {
+	if !time.Now().Before(a.deadline) {
 		return nil, context.DeadlineExceeded
 	}
 	for _, p := range a.parts {
 		err := error(nil)
 		if len(p.Events) > 0 {
-			err = k.s.mayAppend(k.ctx, p.Stream, toWrite)
+			err = k.s.authorizeWrite(k.ctx, p.Stream, permWrite)
 		} else { // its refusal tells how the stream is
-			err = k.s.mayRead(k.ctx, p.Stream)
+			err = k.s.authorizeRead(k.ctx, p.Stream)
 		}
 		if err != nil {
 			return nil, err
@@ -242,7 +242,7 @@ func (k *logLink) refusal(a *linkAppend, err error) *esdbv1.LinkRefusal {
 	if len(a.parts) == 1 {
 		stream = a.parts[0].Stream
 	}
-	st, trailers := k.s.refused(k.ctx, linkService, stream, err)
+	st, trailers := k.s.toStatus(k.ctx, linkService, stream, err)
 	r := &esdbv1.LinkRefusal{Code: int32(st.Code()), Text: st.Message()}
 	if e := trailers.Get("exception"); len(e) > 0 {
 		r.Exception = e[0]
@@ -251,7 +251,7 @@ func (k *logLink) refusal(a *linkAppend, err error) *esdbv1.LinkRefusal {
 }
 
 // answer sends an answer, or leaves it to the one who is sending: those of one commit come together, and so they leave.
-func (k *logLink) answer(a *esdbv1.LinkAnswer, weight int64) {
+func (k *logLink) respond(a *esdbv1.LinkAnswer, weight int64) {
 	k.mu.Lock()
 	k.answers = append(k.answers, a)
 	k.weight += weight
@@ -268,10 +268,10 @@ func (k *logLink) answer(a *esdbv1.LinkAnswer, weight int64) {
 		k.answers, k.weight = nil, 0
 		k.mu.Unlock()
 		err := k.ss.Send(&esdbv1.LinkResponse{Answers: all})
-		k.room.Release(weight)
+		k.budget.Release(weight)
 		k.mu.Lock()
-		if k.broken == nil {
-			k.broken = err
+		if k.sendErr == nil {
+			k.sendErr = err
 		}
 	}
 	k.sending = false

@@ -31,7 +31,7 @@ func linkPart(stream string, want int64, evs ...*esdbv1.LinkEvent) *esdbv1.LinkP
 func TestLinkAnswersEachAppend(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{Users: []User{{Name: "x", Hash: mustHash(t, "x"), Role: RoleReader}}, Anonymous: RoleWriter})
-	ctx := limited(t)
+	ctx := testContext(t)
 	ss := call(t, ctx, raw(t, addr), methodLink)
 	short, ending := linkEvent(1), linkEvent(1)
 	short.Id, ending.Type = short.Id[1:], typeTombstone
@@ -88,10 +88,10 @@ func TestLinkAnswersEachAppend(t *testing.T) {
 }
 
 // TestLinkTakesAnAppendInPieces holds that only a whole append is written, and that its end cannot be left out.
-func TestLinkTakesAnAppendInPieces(t *testing.T) {
+func TestLinkAcceptsAppendInPieces(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
-	ctx, c := limited(t), raw(t, addr)
+	ctx, c := testContext(t), raw(t, addr)
 	first := &esdbv1.LinkAppend{Number: 1, More: true, Parts: []*esdbv1.LinkPart{linkPart("s", -1, linkEvent(1))}}
 	last := &esdbv1.LinkAppend{Number: 1, Parts: []*esdbv1.LinkPart{linkPart("", 0, linkEvent(1)), linkPart("t", -1, linkEvent(1))}}
 	ss := call(t, ctx, c, methodLink, &esdbv1.LinkRequest{Appends: []*esdbv1.LinkAppend{first}}, &esdbv1.LinkRequest{Appends: []*esdbv1.LinkAppend{last}})
@@ -118,10 +118,10 @@ func TestLinkTakesAnAppendInPieces(t *testing.T) {
 }
 
 // TestLinkStopsReadingWhoDoesNotRead sends appends and never takes an answer.
-func TestLinkStopsReadingWhoDoesNotRead(t *testing.T) {
+func TestLinkAppliesBackpressure(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
-	ss := call(t, limited(t), raw(t, addr), methodLink)
+	ss := call(t, testContext(t), raw(t, addr), methodLink)
 	const most = 200_000
 	var sent atomic.Int64
 	ended := make(chan struct{})

@@ -15,7 +15,7 @@ import (
 )
 
 // patience bounds every wait of a test for something that must happen.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
@@ -54,7 +54,7 @@ func dial(t testing.TB, uri string) *esdb.Client {
 		t.Fatal(err)
 	}
 	cfg.Logger = esdb.NoopLogging()
-	cfg.DefaultDeadline = new(patience)
+	cfg.DefaultDeadline = new(testTimeout)
 	c, err := esdb.NewClient(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -68,14 +68,14 @@ func dial(t testing.TB, uri string) *esdb.Client {
 }
 
 // house is a server of a log in memory with a client.
-func house(t testing.TB) (*esdb.Client, events.Log) {
+func newClient(t testing.TB) (*esdb.Client, events.Log) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
 	return dial(t, "esdb://"+addr+"?tls=false"), log
 }
 
-func limited(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func testContext(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

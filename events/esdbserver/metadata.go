@@ -19,12 +19,12 @@ const metadataPrefix = "$$"
 const softDeleted = math.MaxInt64
 
 // window is what the metadata leaves of a stream.
-type window struct {
+type visibleRange struct {
 	first uint64    // revisions below are out of sight
 	since time.Time // so is what is older
 }
 
-func (w window) shows(r *events.Record) bool {
+func (w visibleRange) contains(r *events.Record) bool {
 	return r.Rev >= w.first && (w.since.IsZero() || !r.Time.Before(w.since))
 }
 
@@ -42,7 +42,7 @@ type streamMetadata struct {
 }
 
 // about is what a stream's metadata says. The zero value is that of a stream without any.
-type about struct {
+type streamInfo struct {
 	exists  bool
 	rev     uint64 // of the metadata
 	data    []byte
@@ -56,7 +56,7 @@ type about struct {
 
 // parseMetadata reads what bounds a stream and who may use it. What is no metadata bounds nothing, and neither do
 // values out of range.
-func parseMetadata(b []byte) (a about) {
+func parseMetadata(b []byte) (a streamInfo) {
 	var m streamMetadata
 	if json.Unmarshal(b, &m) != nil {
 		// A value of the wrong kind must not open a stream whose list of those who may use it is sound.
@@ -90,7 +90,7 @@ func softDeletes(drafts []events.Draft) bool {
 }
 
 // about looks up a stream's metadata.
-func (s *Server) about(ctx context.Context, stream string) (a about, err error) {
+func (s *Server) streamInfo(ctx context.Context, stream string) (a streamInfo, err error) {
 	if len(stream)+len(metadataPrefix) > events.MaxStreamName {
 		return a, nil
 	}
@@ -110,12 +110,12 @@ func (s *Server) about(ctx context.Context, stream string) (a about, err error) 
 }
 
 // window looks up what may be read of a stream. Of metadata itself only the last is seen, as with EventStoreDB.
-func (s *Server) window(ctx context.Context, stream string) (w window, err error) {
+func (s *Server) visibleRange(ctx context.Context, stream string) (w visibleRange, err error) {
 	if _, ok := metadataOf(stream); ok {
-		w.first, _, err = s.last(ctx, stream)
+		w.first, _, err = s.lastRevision(ctx, stream)
 		return w, err
 	}
-	a, err := s.about(ctx, stream)
+	a, err := s.streamInfo(ctx, stream)
 	if err != nil {
 		return w, err
 	}
@@ -124,7 +124,7 @@ func (s *Server) window(ctx context.Context, stream string) (w window, err error
 		w.since = time.Now().Add(-a.maxAge)
 	}
 	if a.maxCount > 0 {
-		last, _, err := s.last(ctx, stream)
+		last, _, err := s.lastRevision(ctx, stream)
 		if err != nil {
 			return w, err
 		}
@@ -136,7 +136,7 @@ func (s *Server) window(ctx context.Context, stream string) (w window, err error
 }
 
 // last returns the revision of a stream's last event, and whether there is one.
-func (s *Server) last(ctx context.Context, stream string) (rev uint64, ok bool, err error) {
+func (s *Server) lastRevision(ctx context.Context, stream string) (rev uint64, ok bool, err error) {
 	for r, err := range s.log.Read(ctx, stream, events.Span{Back: true, Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {
 			return 0, false, nil

@@ -12,7 +12,7 @@ import (
 )
 
 // nodeFolder is a folder with the official clients for Node: SHARDY_NODE_CLIENTS, or a fresh one in CI.
-func nodeFolder(t *testing.T) string {
+func nodeClientsDir(t *testing.T) string {
 	t.Helper()
 	if _, err := exec.LookPath("node"); err != nil {
 		if os.Getenv("CI") == "true" {
@@ -40,7 +40,7 @@ func nodeFolder(t *testing.T) string {
 
 // TestNodeClients drives the server with the unmodified official clients for Node.
 func TestNodeClients(t *testing.T) {
-	dir := nodeFolder(t)
+	dir := nodeClientsDir(t)
 	script, err := os.ReadFile(filepath.Join("testdata", "node", "clients.mjs"))
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestNodeClients(t *testing.T) {
 		{"@kurrent/kurrentdb-client", "kurrentdb"},
 	} {
 		t.Run(strings.ReplaceAll(client.name, "/", " "), func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			// The script is read from standard input, so that packages are looked for in the folder.
 			cmd := exec.CommandContext(ctx, "node", "--input-type=module", "-", client.name, client.scheme+"://"+addr+"?tls=false")

@@ -53,7 +53,7 @@ func (s *Server) pageAll(ctx context.Context, p *page, after events.Position) (e
 	if err != nil {
 		return after, err
 	}
-	atEnd, err := p.fill(s.log.ReadAll(ctx, after, everything))
+	atEnd, err := p.fill(s.log.ReadAll(ctx, after, allEvents))
 	if err != nil {
 		return after, err
 	}

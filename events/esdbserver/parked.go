@@ -15,12 +15,12 @@ import (
 
 // parked is what a group has put aside: links in a stream of its own. Those below the metadata's $tb were replayed and
 // settled since.
-type parked struct {
-	next   uint64 // the first link that waits
-	end    uint64 // after the last link
-	until  uint64 // links below are to be replayed
-	places outstanding
-	kept   uint64 // $tb as it is in the log
+type parkedState struct {
+	next          uint64 // the first link that waits
+	end           uint64 // after the last link
+	replayEnd     uint64 // links below are to be replayed
+	unsettled     outstanding
+	savedTruncate uint64 // $tb as it is in the log
 }
 
 const maxReason = 512 // bytes of why an event was parked
@@ -35,8 +35,8 @@ func (g *group) checkpointStream() string {
 
 func isGroupStream(stream string) bool { return strings.HasPrefix(stream, groupStreams) }
 
-func (p *parked) load(ctx context.Context, s *Server, stream string) error {
-	last, ok, err := s.last(ctx, stream)
+func (p *parkedState) load(ctx context.Context, s *Server, stream string) error {
+	last, ok, err := s.lastRevision(ctx, stream)
 	if err != nil {
 		return err
 	}
@@ -48,28 +48,28 @@ func (p *parked) load(ctx context.Context, s *Server, stream string) error {
 			}
 			p.next = r.Rev
 		}
-		w, err := s.window(ctx, stream)
+		w, err := s.visibleRange(ctx, stream)
 		if err != nil {
 			return err
 		}
 		p.next = min(max(p.next, w.first), p.end)
 	}
-	p.kept, p.places.bound, p.until = p.next, p.next, p.next
+	p.savedTruncate, p.unsettled.bound, p.replayEnd = p.next, p.next, p.next
 	return nil
 }
 
-func (p *parked) dirty() bool { return p.places.low() > p.kept }
+func (p *parkedState) dirty() bool { return p.unsettled.low() > p.savedTruncate }
 
 // replay has the parked events below a place dealt again.
 func (g *group) replay(limit uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.parked.until = max(g.parked.until, min(limit, g.parked.end))
-	g.poke()
+	g.parked.replayEnd = max(g.parked.replayEnd, min(limit, g.parked.end))
+	g.wake()
 }
 
 // link is what a parked event's link says, beside where it is.
-type link struct {
+type parkedMetadata struct {
 	Reason string    `json:"reason"`
 	Added  time.Time `json:"added"`
 }
@@ -77,13 +77,13 @@ type link struct {
 // parkAll writes the links of what is to be parked. What cannot be written is tried again.
 func (g *group) parkAll() error {
 	g.mu.Lock()
-	orders := g.toPark
+	requests := g.toPark
 	g.toPark = nil
 	g.mu.Unlock()
-	for i, o := range orders {
+	for i, o := range requests {
 		if err := g.park(o); err != nil {
 			g.mu.Lock()
-			g.toPark = append(orders[i:], g.toPark...)
+			g.toPark = append(requests[i:], g.toPark...)
 			g.mu.Unlock()
 			return err
 		}
@@ -91,10 +91,10 @@ func (g *group) parkAll() error {
 	return nil
 }
 
-func (g *group) park(o parking) error {
-	ctx, cancel := context.WithTimeout(g.s.end, groupPatience)
+func (g *group) park(o parkRequest) error {
+	ctx, cancel := context.WithTimeout(g.s.shutdown, groupTimeout)
 	defer cancel()
-	meta, err := json.Marshal(link{Reason: strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "?"), Added: time.Now().UTC()})
+	meta, err := json.Marshal(parkedMetadata{Reason: strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "?"), Added: time.Now().UTC()})
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (g *group) park(o parking) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.parked.end == 0 && got.Rev > 0 || g.parked.next > got.Rev { // the stream was begun again
-		g.parked.next, g.parked.until = got.Rev, got.Rev
+		g.parked.next, g.parked.replayEnd = got.Rev, got.Rev
 	}
 	g.parked.end = got.Rev + 1
 	g.settle(o.f)
@@ -118,7 +118,7 @@ func (g *group) park(o parking) error {
 // unpark takes in parked events that are to be replayed.
 func (g *group) unpark(ctx context.Context) (more bool, err error) {
 	g.mu.Lock()
-	from, until := g.parked.next, g.parked.until
+	from, until := g.parked.next, g.parked.replayEnd
 	g.mu.Unlock()
 	if from >= until {
 		return false, nil
@@ -127,7 +127,7 @@ func (g *group) unpark(ctx context.Context) (more bool, err error) {
 	if _, err := g.s.pageStream(ctx, &p, g.parkedStream(), from); err != nil {
 		return false, err
 	}
-	var found []*flight
+	var found []*groupEvent
 	next := until // if there is nothing left of the stream
 	for _, l := range p.records {
 		if l.Rev >= until {
@@ -138,25 +138,25 @@ func (g *group) unpark(ctx context.Context) (more bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		found = append(found, &flight{record: r, replay: true, number: l.Rev})
+		found = append(found, &groupEvent{record: r, replay: true, number: l.Rev})
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, f := range found {
-		f.number = g.parked.places.add(f.number)
+		f.number = g.parked.unsettled.add(f.number)
 		if f.record == nil { // what was parked is gone
-			g.parked.places.settle(f.number)
+			g.parked.unsettled.settle(f.number)
 			continue
 		}
-		g.repeat(f)
+		g.requeue(f)
 	}
 	g.parked.next = next
-	g.parked.places.bound = max(g.parked.places.bound, next)
+	g.parked.unsettled.bound = max(g.parked.unsettled.bound, next)
 	return true, nil
 }
 
 // passedOver is how many places a group passes over, because its filter does, before it notes that in a checkpoint.
-const passedOver = 10_000
+const maxSkipped = 10_000
 
 type checkpoint struct {
 	Settled uint64 `json:"settled"` // everything below
@@ -180,15 +180,15 @@ func (g *group) loadCheckpoint(ctx context.Context) (uint64, error) {
 }
 
 // keep writes how far the group has come, when that is due, or at the end.
-func (g *group) keep(last bool) error {
+func (g *group) saveProgress(final bool) error {
 	g.mu.Lock()
 	t := g.cfg.GetSettings()
-	low, replayed := g.places.low(), g.parked.places.low()
+	low, replayed := g.unsettled.low(), g.parked.unsettled.low()
 	least, most := int(t.GetMinCheckpointCount()), int(t.GetMaxCheckpointCount())
-	late := time.Since(g.writtenAt) >= checkpointAfter(t)
-	due := last || late && g.settled >= max(least, 1) || most > 0 && g.settled >= most
-	passed := late && low > g.written+passedOver
-	write, mark := due && low > g.written && g.settled > 0 || passed, (last || late) && replayed > g.parked.kept
+	late := time.Since(g.checkpointedAt) >= checkpointAfter(t)
+	due := final || late && g.settled >= max(least, 1) || most > 0 && g.settled >= most
+	passed := late && low > g.checkpointed+maxSkipped
+	write, mark := due && low > g.checkpointed && g.settled > 0 || passed, (final || late) && replayed > g.parked.savedTruncate
 	g.mu.Unlock()
 	if write {
 		if err := g.write(g.checkpointStream(), typeCheckpoint, checkpoint{Settled: low}); err != nil {
@@ -203,12 +203,12 @@ func (g *group) keep(last bool) error {
 	if write || mark {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.writtenAt = time.Now()
+		g.checkpointedAt = time.Now()
 		if write {
-			g.written, g.settled = low, 0
+			g.checkpointed, g.settled = low, 0
 		}
 		if mark {
-			g.parked.kept = replayed
+			g.parked.savedTruncate = replayed
 		}
 	}
 	return nil
@@ -220,14 +220,14 @@ func (g *group) write(stream, typ string, v any) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(g.s.end), groupPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(g.s.shutdown), groupTimeout)
 	defer cancel()
 	_, err = g.s.log.Append(ctx, stream, events.Any, events.Draft{ID: newUUID(), Type: typ, JSON: true, Data: data})
 	return err
 }
 
 // forget hides what is kept of the group, so that one of the same name begins anew.
-func (g *group) forget(ctx context.Context) error {
+func (g *group) deleteStreams(ctx context.Context) error {
 	for _, stream := range []string{g.checkpointStream(), metadataPrefix + g.parkedStream(), g.parkedStream()} {
 		if err := g.s.log.Delete(ctx, stream, events.Any); err != nil && !errors.Is(err, events.ErrNotFound) {
 			return err
@@ -237,13 +237,13 @@ func (g *group) forget(ctx context.Context) error {
 }
 
 // erase forgets a dropped group. If that fails the next group of this name does it.
-func (g *group) erase() {
-	ctx, cancel := context.WithTimeout(g.s.end, groupPatience)
+func (g *group) cleanUp() {
+	ctx, cancel := context.WithTimeout(g.s.shutdown, groupTimeout)
 	defer cancel()
-	if err := g.forget(ctx); err != nil && g.s.end.Err() == nil {
+	if err := g.deleteStreams(ctx); err != nil && g.s.shutdown.Err() == nil {
 		g.s.cfg.Logger.Warn("dropped group left traces", "source", sourceName(g.source), "group", g.name, "error", err)
 	}
 }
 
 // byPosition is the order of events in the log.
-func byPosition(a, b *flight) int { return cmp.Compare(a.record.Pos, b.record.Pos) }
+func byPosition(a, b *groupEvent) int { return cmp.Compare(a.record.Pos, b.record.Pos) }

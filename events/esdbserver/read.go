@@ -16,15 +16,15 @@ type readStream = grpc.GenericServerStream[esdbv1.ReadRequest, esdbv1.ReadRespon
 
 // reader is one call of Read: what was asked for and where the answers go.
 type reader struct {
-	s        *Server
-	ss       *readStream
-	o        *esdbv1.ReadOptions
-	text     bool // ids as text
-	filter   *filter
-	back     bool
-	left     uint64 // events that may still be sent
-	position bool   // the client knows first and last positions of streams
-	sight    sight  // of a reader of the whole log
+	s             *Server
+	ss            *readStream
+	o             *esdbv1.ReadOptions
+	text          bool // ids as text
+	filter        *filter
+	back          bool
+	remaining     uint64          // events that may still be sent
+	sendPositions bool            // the client knows first and last positions of streams
+	access        readAccessCache // of a reader of the whole log
 }
 
 // read answers all kinds of reads: of a stream or of the whole log, both ways, once or for good.
@@ -39,9 +39,9 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 	}
 	r := &reader{
 		s: s, ss: ss, o: o, filter: f, text: o.GetUuidOption().GetText() != nil,
-		back: o.GetDirection() == esdbv1.Direction_DIRECTION_BACKWARDS, left: o.GetCount(),
-		position: o.GetControlOption().GetCompatibility() >= 1,
-		sight:    sight{s: s, who: callerOf(ss.Context())},
+		back: o.GetDirection() == esdbv1.Direction_DIRECTION_BACKWARDS, remaining: o.GetCount(),
+		sendPositions: o.GetControlOption().GetCompatibility() >= 1,
+		access:        readAccessCache{s: s, who: callerOf(ss.Context())},
 	}
 	stream := ""
 	switch from := o.GetSource().(type) {
@@ -54,7 +54,7 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 	default:
 		return invalid("what to read is missing")
 	}
-	if err := s.mayRead(ss.Context(), stream); err != nil {
+	if err := s.authorizeRead(ss.Context(), stream); err != nil {
 		return err
 	}
 	switch o.GetAmount().(type) {
@@ -62,7 +62,7 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 		if r.back {
 			return invalid("subscriptions go forwards")
 		}
-		return named(stream, r.follow(stream))
+		return withStream(stream, r.follow(stream))
 	case *esdbv1.ReadOptions_Count:
 	default:
 		return invalid("how much to read is missing")
@@ -70,17 +70,17 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 	if stream == "" {
 		return r.all()
 	}
-	return named(stream, r.stream(stream))
+	return withStream(stream, r.stream(stream))
 }
 
 // send sends one event, and with a link what it leads to if the client wants that.
 func (r *reader) send(e *events.Record) error {
-	if _, _, ok := target(e); ok && r.o.GetResolveLinks() {
-		to, err := r.s.followed(r.ss.Context(), r.sight.who, e)
+	if _, _, ok := parseLink(e); ok && r.o.GetResolveLinks() {
+		to, err := r.s.resolveFor(r.ss.Context(), r.access.who, e)
 		if err != nil {
 			return err
 		}
-		return r.ss.SendMsg(linked(to, e, r.text))
+		return r.ss.SendMsg(linkResponse(to, e, r.text))
 	}
 	return r.ss.SendMsg(&frame{r: e, text: r.text})
 }
@@ -103,7 +103,7 @@ func (r *reader) all() error {
 		return err
 	}
 	var p page
-	for r.left > 0 && after < head {
+	for r.remaining > 0 && after < head {
 		seen, err := r.s.pageAll(ctx, &p, after)
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func (r *reader) all() error {
 			if e.Pos > head {
 				return nil // newer than the read
 			}
-			if err := r.count(e); err != nil {
+			if err := r.sendCounted(e); err != nil {
 				return err
 			}
 		}
@@ -130,18 +130,18 @@ func (r *reader) passes(e *events.Record) (bool, error) {
 	if r.o.GetAll() == nil {
 		return true, nil
 	}
-	return r.sight.sees(r.ss.Context(), e.Stream)
+	return r.access.canRead(r.ss.Context(), e.Stream)
 }
 
 // count sends an event if it passes and there is still one wanted.
-func (r *reader) count(e *events.Record) error {
-	if r.left == 0 {
+func (r *reader) sendCounted(e *events.Record) error {
+	if r.remaining == 0 {
 		return nil
 	}
 	if ok, err := r.passes(e); !ok || err != nil {
 		return err
 	}
-	r.left--
+	r.remaining--
 	return r.send(e)
 }
 
@@ -151,15 +151,15 @@ func (r *reader) allBack(before events.Position) error {
 		return events.ErrUnsupported
 	}
 	var p page
-	for r.left > 0 && before > 0 {
+	for r.remaining > 0 && before > 0 {
 		p.reset()
-		atEnd, err := p.fill(back.ReadAllBack(r.ss.Context(), before, r.filter.pushed()))
+		atEnd, err := p.fill(back.ReadAllBack(r.ss.Context(), before, r.filter.pushdown()))
 		if err != nil {
 			return err
 		}
 		for _, e := range p.records {
 			before = e.Pos
-			if err := r.count(e); err != nil {
+			if err := r.sendCounted(e); err != nil {
 				return err
 			}
 		}
@@ -173,7 +173,7 @@ func (r *reader) allBack(before events.Position) error {
 // stream reads one stream once.
 func (r *reader) stream(stream string) error {
 	ctx := r.ss.Context()
-	last, ok, err := r.s.last(ctx, stream)
+	last, ok, err := r.s.lastRevision(ctx, stream)
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func (r *reader) stream(stream string) error {
 			StreamNotFound: &esdbv1.ReadResponse_StreamNotFound{StreamIdentifier: identifier(stream)},
 		}})
 	}
-	w, err := r.s.window(ctx, stream)
+	w, err := r.s.visibleRange(ctx, stream)
 	if err != nil {
 		return err
 	}
@@ -195,33 +195,33 @@ func (r *reader) stream(stream string) error {
 	}
 	switch {
 	case r.back && fromEnd:
-		return r.streamBack(ctx, stream, w, last)
+		return r.streamBackward(ctx, stream, w, last)
 	case r.back:
-		return r.streamBack(ctx, stream, w, min(from, last))
+		return r.streamBackward(ctx, stream, w, min(from, last))
 	case fromEnd:
 		from = last + 1
 	}
-	return r.streamForth(ctx, stream, w, from, last)
+	return r.streamForward(ctx, stream, w, from, last)
 }
 
-func (r *reader) streamForth(ctx context.Context, stream string, w window, from, last uint64) error {
-	if r.position && w.first > 0 {
+func (r *reader) streamForward(ctx context.Context, stream string, w visibleRange, from, last uint64) error {
+	if r.sendPositions && w.first > 0 {
 		if err := r.ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_FirstStreamPosition{FirstStreamPosition: w.first}}); err != nil {
 			return err
 		}
 	}
 	from = max(from, w.first)
 	var p page
-	for r.left > 0 && from <= last {
+	for r.remaining > 0 && from <= last {
 		atEnd, err := r.s.pageStream(ctx, &p, stream, from)
 		if err != nil {
 			return err
 		}
 		for _, e := range p.records {
-			if from = e.Rev + 1; e.Rev > last || !w.shows(e) {
+			if from = e.Rev + 1; e.Rev > last || !w.contains(e) {
 				continue
 			}
-			if err := r.count(e); err != nil {
+			if err := r.sendCounted(e); err != nil {
 				return err
 			}
 		}
@@ -229,7 +229,7 @@ func (r *reader) streamForth(ctx context.Context, stream string, w window, from,
 			break
 		}
 	}
-	if r.position && r.left > 0 {
+	if r.sendPositions && r.remaining > 0 {
 		return r.ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_LastStreamPosition{LastStreamPosition: last}})
 	}
 	return nil
@@ -237,23 +237,23 @@ func (r *reader) streamForth(ctx context.Context, stream string, w window, from,
 
 // streamBack reads backwards from a revision. The log knows backwards from the end alone, so that pages are read
 // forwards and turned round.
-func (r *reader) streamBack(ctx context.Context, stream string, w window, from uint64) error {
+func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRange, from uint64) error {
 	var p page
-	for r.left > 0 && from >= w.first {
+	for r.remaining > 0 && from >= w.first {
 		low := max(w.first, from-min(from, pageRecords-1))
-		if r.left < pageRecords { // no more than are wanted
-			low = max(low, from-min(from, r.left-1))
+		if r.remaining < pageRecords { // no more than are wanted
+			low = max(low, from-min(from, r.remaining-1))
 		}
-		begins, err := r.between(ctx, &p, stream, low, from)
+		begins, err := r.readRange(ctx, &p, stream, low, from)
 		if err != nil {
 			return err
 		}
 		for i := len(p.records) - 1; i >= 0; i-- {
 			e := p.records[i]
-			if !w.shows(e) {
+			if !w.contains(e) {
 				return nil
 			}
-			if err := r.count(e); err != nil {
+			if err := r.sendCounted(e); err != nil {
 				return err
 			}
 			low = e.Rev
@@ -267,7 +267,7 @@ func (r *reader) streamBack(ctx context.Context, stream string, w window, from u
 }
 
 // between fills a page with the last of the revisions low to high, and says whether there is nothing before them.
-func (r *reader) between(ctx context.Context, p *page, stream string, low, high uint64) (begins bool, err error) {
+func (r *reader) readRange(ctx context.Context, p *page, stream string, low, high uint64) (begins bool, err error) {
 	p.reset()
 	begins = true
 	for e, err := range r.s.log.Read(ctx, stream, events.Span{From: low, Limit: int(high - low + 1)}) {

@@ -92,12 +92,12 @@ func identifier(stream string) *esdbv1.StreamIdentifier {
 }
 
 // place writes a position. Commit and prepare are the same here.
-func place(p events.Position) *esdbv1.Position {
+func positionMessage(p events.Position) *esdbv1.Position {
 	return &esdbv1.Position{CommitPosition: uint64(p), PreparePosition: uint64(p)}
 }
 
 // recorded writes a record for a client. The bytes are the record's own.
-func recorded(r *events.Record, text bool) *esdbv1.RecordedEvent {
+func recordedEvent(r *events.Record, text bool) *esdbv1.RecordedEvent {
 	content := contentBinary
 	if r.JSON {
 		content = contentJSON

@@ -29,24 +29,24 @@ var (
 type Server struct {
 	log  events.Log
 	cfg  Config
-	gate *gate
+	auth *authenticator
 	grpc *grpc.Server
 	hub  *hub
-	ids  ids
+	ids  recentIDs
 
-	ghosts atomic.Bool // streams were deleted that had no events
+	deletedEmpty atomic.Bool // streams were deleted that had no events
 
 	groups *groups
 	id     events.ID // of this node, new in every process
 	subs   atomic.Int64
 
-	end  context.Context // done when Close begins: ends every call that lasts
-	stop context.CancelFunc
-	hard context.Context // done when Close has lost its patience: ends writes
-	cut  context.CancelFunc
-	work sync.WaitGroup // goroutines of ours beside those of the calls
+	shutdown      context.Context // done when Close begins: ends every call that lasts
+	beginShutdown context.CancelFunc
+	abort         context.Context // done when Close has lost its patience: ends writes
+	abortWrites   context.CancelFunc
+	work          sync.WaitGroup // goroutines of ours beside those of the calls
 
-	patience time.Duration // of Close
+	closeTimeout time.Duration // of Close
 
 	mu     sync.Mutex // guards closed, addr
 	closed bool
@@ -59,11 +59,11 @@ func New(log events.Log, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	cfg = cfg.withDefaults()
-	s := &Server{log: log, cfg: cfg, gate: newGate(cfg), id: newUUID(), patience: closePatience}
-	s.end, s.stop = context.WithCancel(context.Background())
-	s.hard, s.cut = context.WithCancel(context.Background())
+	s := &Server{log: log, cfg: cfg, auth: newAuthenticator(cfg), id: newUUID(), closeTimeout: defaultCloseTimeout}
+	s.shutdown, s.beginShutdown = context.WithCancel(context.Background())
+	s.abort, s.abortWrites = context.WithCancel(context.Background())
 	s.ids.init()
-	s.hub = newHub(s.end, log, &s.work)
+	s.hub = newHub(s.shutdown, log, &s.work)
 	s.groups = &groups{s: s}
 	opts := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(cfg.MaxMessageBytes),
@@ -73,11 +73,11 @@ func New(log events.Log, cfg Config) (*Server, error) {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveAfter, Timeout: cfg.KeepaliveAfter}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMin, PermitWithoutStream: true}),
 		grpc.InTapHandle(s.deadline),
-		grpc.UnaryInterceptor(s.admitUnary),
-		grpc.StreamInterceptor(s.admitStream),
+		grpc.UnaryInterceptor(s.interceptUnary),
+		grpc.StreamInterceptor(s.interceptStream),
 		grpc.WaitForHandlers(true),
 		grpc.ForceServerCodecV2(newCodec()),
-		grpc.UnknownServiceHandler(unoffered),
+		grpc.UnknownServiceHandler(handleUnknown),
 	}
 	if cfg.TLS != nil {
 		opts = append(opts, grpc.Creds(credentials.NewTLS(cfg.TLS)))
@@ -91,7 +91,7 @@ func New(log events.Log, cfg Config) (*Server, error) {
 
 // Serve takes calls until Close, and then returns ErrClosed, or until the listener fails. It closes the listener.
 func (s *Server) Serve(l net.Listener) error {
-	if s.cfg.open() && !sameMachine(l.Addr()) {
+	if s.cfg.unauthenticated() && !isLocal(l.Addr()) {
 		return errors.Join(fmt.Errorf("%w, not on %s", ErrOpen, l.Addr()), l.Close())
 	}
 	s.mu.Lock()
@@ -103,14 +103,14 @@ func (s *Server) Serve(l net.Listener) error {
 		s.addr = l.Addr()
 	}
 	s.mu.Unlock()
-	if err := s.grpc.Serve(&crowd{Listener: l, limit: int64(s.cfg.MaxConns)}); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+	if err := s.grpc.Serve(&limitListener{Listener: l, limit: int64(s.cfg.MaxConns)}); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 		return fmt.Errorf("log server: %w", err)
 	}
 	return ErrClosed
 }
 
 // closePatience is how long Close waits for calls that have an end of their own.
-const closePatience = 3 * time.Second
+const defaultCloseTimeout = 3 * time.Second
 
 // Close takes no more calls, ends those that last, waits for the others and then cuts off who is left. An append that
 // is cut off may have been written.
@@ -118,28 +118,28 @@ func (s *Server) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
-	s.stop()
+	s.beginShutdown()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		s.grpc.GracefulStop()
 	}()
-	patience := time.NewTimer(s.patience)
-	defer patience.Stop()
+	timer := time.NewTimer(s.closeTimeout)
+	defer timer.Stop()
 	select {
 	case <-done:
-	case <-patience.C:
-		s.cut()
+	case <-timer.C:
+		s.abortWrites()
 		s.grpc.Stop()
 		<-done
 	}
-	s.cut()
+	s.abortWrites()
 	s.work.Wait()
 	return nil
 }
 
 // lasting are the calls that have no end of their own.
-var lasting = map[string]bool{
+var longLived = map[string]bool{
 	"/" + streamsService + "/Read":        true,
 	"/" + streamsService + "/BatchAppend": true,
 	"/" + groupsService + "/Read":         true,
@@ -148,7 +148,7 @@ var lasting = map[string]bool{
 
 // deadline bounds a call before anything of it is read.
 func (s *Server) deadline(ctx context.Context, info *tap.Info) (context.Context, error) {
-	if lasting[info.FullMethodName] {
+	if longLived[info.FullMethodName] {
 		return ctx, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.CallTimeout)
@@ -157,33 +157,33 @@ func (s *Server) deadline(ctx context.Context, info *tap.Info) (context.Context,
 }
 
 // crowd closes connections beyond the limit.
-type crowd struct {
+type limitListener struct {
 	net.Listener
 	limit int64
 	n     atomic.Int64
 }
 
-func (c *crowd) Accept() (net.Conn, error) {
+func (c *limitListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := c.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
 		if c.n.Add(1) <= c.limit {
-			return &counted{Conn: &greeted{Conn: conn}, n: &c.n}, nil
+			return &countedConn{Conn: &sniffingConn{Conn: conn}, n: &c.n}, nil
 		}
 		c.n.Add(-1)
 		conn.Close()
 	}
 }
 
-type counted struct {
+type countedConn struct {
 	net.Conn
 	once sync.Once
 	n    *atomic.Int64
 }
 
-func (c *counted) Close() error {
+func (c *countedConn) Close() error {
 	c.once.Do(func() { c.n.Add(-1) })
 	return c.Conn.Close()
 }

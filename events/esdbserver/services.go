@@ -31,7 +31,7 @@ var services = []*grpc.ServiceDesc{
 		Streams: []grpc.StreamDesc{
 			streaming("Append", true, false, (*Server).append),
 			streaming("BatchAppend", true, true, (*Server).batchAppend),
-			answering("Read", (*Server).read),
+			serverStreaming("Read", (*Server).read),
 		},
 	},
 	{
@@ -55,7 +55,7 @@ var services = []*grpc.ServiceDesc{
 	{
 		ServiceName: linkService, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{unary("Staged", (*Server).staged)},
-		Streams: []grpc.StreamDesc{streaming("Append", true, true, (*Server).linkAppends), answering("ReadFiltered", (*Server).readFiltered)},
+		Streams: []grpc.StreamDesc{streaming("Append", true, true, (*Server).linkAppends), serverStreaming("ReadFiltered", (*Server).readFiltered)},
 	},
 	{
 		ServiceName: featuresService, HandlerType: (*any)(nil),
@@ -98,7 +98,7 @@ func streaming[Q, A any](name string, client, server bool, call func(*Server, *g
 }
 
 // answering makes a method of a call with one question and many answers.
-func answering[Q, A any](name string, call func(*Server, *Q, *grpc.GenericServerStream[Q, A]) error) grpc.StreamDesc {
+func serverStreaming[Q, A any](name string, call func(*Server, *Q, *grpc.GenericServerStream[Q, A]) error) grpc.StreamDesc {
 	return streaming(name, false, true, func(s *Server, ss *grpc.GenericServerStream[Q, A]) error {
 		q := new(Q)
 		err := ss.RecvMsg(q)
@@ -154,7 +154,7 @@ func (s *Server) gossip(context.Context, *esdbv1.Empty) (*esdbv1.ClusterInfo, er
 }
 
 // unofferedServices are what EventStoreDB has and this server has not.
-var unofferedServices = map[string]string{
+var unsupportedServices = map[string]string{
 	"event_store.client.projections.Projections": "projections",
 	"event_store.client.users.Users":             "the management of users",
 	"event_store.client.operations.Operations":   "operations (scavenges, merges, shutdown)",
@@ -174,10 +174,10 @@ func offered(service, method string) bool {
 }
 
 // unoffered refuses a call that the server does not know, by the name that its users know.
-func unoffered(_ any, ss grpc.ServerStream) error {
+func handleUnknown(_ any, ss grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(ss)
 	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	what, ok := unofferedServices[service]
+	what, ok := unsupportedServices[service]
 	if !ok {
 		what = "the method " + printable(method)
 	}

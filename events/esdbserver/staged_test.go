@@ -11,7 +11,7 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-func TestABlobIsStagedUnderItsOwnNameOnly(t *testing.T) {
+func TestStageVerifiesHash(t *testing.T) {
 	s := &Server{log: memlog.New()}
 	ctx := context.WithValue(t.Context(), callerKey{}, caller{role: RoleCluster})
 	sum := sha256.Sum256([]byte("right"))

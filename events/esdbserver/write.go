@@ -11,8 +11,8 @@ import (
 
 // outliving returns a context for a write that goes on when its client leaves: only who knows how it ended can tell a
 // repeat of it from a new one. It ends with CallTimeout, and some time after Close has begun.
-func (s *Server) outliving() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.hard, s.cfg.CallTimeout)
+func (s *Server) detachedContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(s.abort, s.cfg.CallTimeout)
 }
 
 // write appends and answers in the client's terms. A stream's end is moved by its metadata too.
@@ -21,41 +21,41 @@ func (s *Server) write(ctx context.Context, stream string, want events.Expect, d
 		return nil, err
 	}
 	if len(drafts) == 0 {
-		return s.check(ctx, stream, want)
+		return s.checkExpectation(ctx, stream, want)
 	}
-	ctx, cancel := s.outliving()
+	ctx, cancel := s.detachedContext()
 	defer cancel()
 	if anyRevision(want) {
-		leave, err := s.ids.enter(ctx, drafts[0].ID)
+		release, err := s.ids.lockAppend(ctx, drafts[0].ID)
 		if err != nil {
 			return nil, err
 		}
-		defer leave()
-		if again, err := s.repeated(ctx, stream, want, drafts); again != nil || err != nil {
+		defer release()
+		if again, err := s.findDuplicate(ctx, stream, want, drafts); again != nil || err != nil {
 			return again, err
 		}
 	}
-	got, err := s.put(ctx, stream, want, drafts)
+	got, err := s.appendToLog(ctx, stream, want, drafts)
 	if err != nil {
 		return nil, err
 	}
 	s.ids.add(stream, got.Rev, drafts)
-	s.putRight(ctx, stream, got.Rev+1-uint64(len(drafts)))
+	s.clearDeletedMark(ctx, stream, got.Rev+1-uint64(len(drafts)))
 	if of, ok := metadataOf(stream); ok && softDeletes(drafts) {
 		if err := s.log.Delete(ctx, of, events.Any); err != nil && !errors.Is(err, events.ErrNotFound) {
 			return nil, err
 		}
-		s.ids.setLives(of, false)
+		s.ids.setNotDeleted(of, false)
 	}
-	return written(got.Rev, got.Pos), nil
+	return appendSuccess(got.Rev, got.Pos), nil
 }
 
 func anyRevision(want events.Expect) bool { return want == events.Any || want == events.Exists }
 
-func written(rev uint64, pos events.Position) *esdbv1.AppendResponse_Success {
+func appendSuccess(rev uint64, pos events.Position) *esdbv1.AppendResponse_Success {
 	a := &esdbv1.AppendResponse_Success{
 		Current: &esdbv1.AppendResponse_Success_CurrentRevision{CurrentRevision: rev},
-		Place:   &esdbv1.AppendResponse_Success_Position{Position: place(pos)},
+		Place:   &esdbv1.AppendResponse_Success_Position{Position: positionMessage(pos)},
 	}
 	if pos == 0 {
 		a.Place = &esdbv1.AppendResponse_Success_NoPosition{NoPosition: &esdbv1.Empty{}}
@@ -65,15 +65,15 @@ func written(rev uint64, pos events.Position) *esdbv1.AppendResponse_Success {
 
 // repeated answers an append at any revision whose events are there already, wherever in the stream, as the first time.
 // When only the first of them are there, it is a conflict, as with EventStoreDB.
-func (s *Server) repeated(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
-	if err := s.ids.recall(ctx, s.log); err != nil {
+func (s *Server) findDuplicate(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
+	if err := s.ids.load(ctx, s.log); err != nil {
 		return nil, err
 	}
 	known, rev := s.ids.find(stream, drafts)
 	if known == 0 {
 		return nil, nil
 	}
-	last, exists, err := s.last(ctx, stream)
+	last, exists, err := s.lastRevision(ctx, stream)
 	switch {
 	case err != nil:
 		return nil, err
@@ -95,20 +95,20 @@ func (s *Server) repeated(ctx context.Context, stream string, want events.Expect
 			pos = r.Pos
 		}
 	}
-	return written(rev, pos), nil
+	return appendSuccess(rev, pos), nil
 }
 
 // put appends to one stream.
-func (s *Server) put(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (events.Appended, error) {
+func (s *Server) appendToLog(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (events.Appended, error) {
 	got, err := s.log.Append(ctx, stream, want, drafts...)
 	var conflict *events.Conflict
 	if want != events.Exists || !errors.As(err, &conflict) || conflict.Got != events.Absent {
 		return got, err
 	}
-	m, aboutErr := s.about(ctx, stream)
+	m, infoErr := s.streamInfo(ctx, stream)
 	switch {
-	case aboutErr != nil:
-		return got, aboutErr
+	case infoErr != nil:
+		return got, infoErr
 	case m.deleted: // EventStoreDB tells a deleted stream from one that never was
 		return got, events.ErrDeleted
 	case m.exists: // and takes one for there that has metadata alone
@@ -119,11 +119,11 @@ func (s *Server) put(ctx context.Context, stream string, want events.Expect, dra
 
 // putRight looks after an append whether the stream's metadata still says that it is deleted. That is not asked of
 // streams that are known to live, nor of new ones unless some were deleted before they began.
-func (s *Server) putRight(ctx context.Context, stream string, first uint64) {
-	if _, ok := metadataOf(stream); ok || first == 0 && !s.ghosts.Load() || s.ids.lives(stream) {
+func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint64) {
+	if _, ok := metadataOf(stream); ok || first == 0 && !s.deletedEmpty.Load() || s.ids.isNotDeleted(stream) {
 		return
 	}
-	m, err := s.about(ctx, stream)
+	m, err := s.streamInfo(ctx, stream)
 	if err == nil && m.deleted {
 		err = s.revive(ctx, stream, m)
 	}
@@ -131,11 +131,11 @@ func (s *Server) putRight(ctx context.Context, stream string, first uint64) {
 		s.cfg.Logger.Warn("metadata may still say that a stream is deleted", "stream", stream, "error", err)
 		return
 	}
-	s.ids.setLives(stream, true)
+	s.ids.setNotDeleted(stream, true)
 }
 
 // revive writes into the metadata of a stream that was deleted and has events again where it begins now.
-func (s *Server) revive(ctx context.Context, stream string, m about) error {
+func (s *Server) revive(ctx context.Context, stream string, m streamInfo) error {
 	values := map[string]json.RawMessage{}
 	if err := json.Unmarshal(m.data, &values); err != nil {
 		return err
@@ -165,8 +165,8 @@ func (s *Server) revive(ctx context.Context, stream string, m about) error {
 }
 
 // check answers an append of nothing: it holds when the expectation does.
-func (s *Server) check(ctx context.Context, stream string, want events.Expect) (*esdbv1.AppendResponse_Success, error) {
-	last, exists, err := s.last(ctx, stream)
+func (s *Server) checkExpectation(ctx context.Context, stream string, want events.Expect) (*esdbv1.AppendResponse_Success, error) {
+	last, exists, err := s.lastRevision(ctx, stream)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (s *Server) check(ctx context.Context, stream string, want events.Expect) (
 	if want != events.Any && want != got && (want != events.Exists || !exists) {
 		return nil, &events.Conflict{Stream: stream, Want: want, Got: got}
 	}
-	a := written(last, 0)
+	a := appendSuccess(last, 0)
 	if !exists {
 		a.Current = &esdbv1.AppendResponse_Success_NoStream{NoStream: &esdbv1.Empty{}}
 	}
@@ -189,15 +189,15 @@ func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.outliving()
+	ctx, cancel := s.detachedContext()
 	defer cancel()
 	if first := firstEvent(parts); first != nil {
-		leave, err := s.ids.enter(ctx, first.ID)
+		release, err := s.ids.lockAppend(ctx, first.ID)
 		if err != nil {
 			return nil, err
 		}
-		defer leave()
-		if got, err := s.allRepeated(ctx, parts); got != nil || err != nil {
+		defer release()
+		if got, err := s.findDuplicates(ctx, parts); got != nil || err != nil {
 			return got, err
 		}
 	}
@@ -208,7 +208,7 @@ func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.
 	for i, p := range parts {
 		if len(p.Events) > 0 {
 			s.ids.add(p.Stream, got[i].Rev, p.Events)
-			s.putRight(ctx, p.Stream, got[i].Rev+1-uint64(len(p.Events)))
+			s.clearDeletedMark(ctx, p.Stream, got[i].Rev+1-uint64(len(p.Events)))
 		}
 	}
 	return got, nil
@@ -227,14 +227,14 @@ func firstEvent(parts []events.Batch) (first *events.Draft) {
 	return first
 }
 
-func (s *Server) allRepeated(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
+func (s *Server) findDuplicates(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
 	got := make([]events.Appended, len(parts))
 	missing, found := "", false
 	for i, p := range parts {
 		if len(p.Events) == 0 {
 			continue
 		}
-		a, err := s.repeated(ctx, p.Stream, p.Want, p.Events)
+		a, err := s.findDuplicate(ctx, p.Stream, p.Want, p.Events)
 		if err != nil {
 			return nil, err
 		}
@@ -249,7 +249,7 @@ func (s *Server) allRepeated(ctx context.Context, parts []events.Batch) ([]event
 	case !found:
 		return nil, nil
 	case missing != "": // some parts are there and others are not
-		last, exists, err := s.last(ctx, missing)
+		last, exists, err := s.lastRevision(ctx, missing)
 		if err != nil {
 			return nil, err
 		}

@@ -10,13 +10,13 @@ import (
 )
 
 // deal hands events to readers with room, and returns how long nothing can happen by itself.
-func (g *group) deal() time.Duration {
+func (g *group) dispatch() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
-	for _, queue := range []*[]*flight{&g.again, &g.ready} {
+	for _, queue := range []*[]*groupEvent{&g.retries, &g.ready} {
 		n := 0
-		for n < len(*queue) && g.give((*queue)[n], now) {
+		for n < len(*queue) && g.dispatchOne((*queue)[n], now) {
 			n++
 		}
 		clear((*queue)[:n])
@@ -26,34 +26,34 @@ func (g *group) deal() time.Duration {
 	if len(g.expiry) > 0 {
 		wait = min(wait, g.expiry[0].at.Sub(now))
 	}
-	if g.places.low() > g.written || g.parked.dirty() {
+	if g.unsettled.low() > g.checkpointed || g.parked.dirty() {
 		wait = min(wait, max(checkpointAfter(g.cfg.GetSettings()), 10*time.Millisecond))
 	}
 	return max(wait, time.Millisecond)
 }
 
 // give hands one event to a reader, in turn, or to the first who has room if there is to be one.
-func (g *group) give(f *flight, now time.Time) bool {
+func (g *group) dispatchOne(f *groupEvent, now time.Time) bool {
 	single := g.cfg.GetSettings().GetStrategy() == esdbv1.GroupSettings_STRATEGY_UNSPECIFIED && g.cfg.GetSettings().GetConsumerStrategy() != "RoundRobin"
 	for i := range g.readers {
 		at := i
 		if !single {
-			at = (g.turn + i) % len(g.readers)
+			at = (g.nextReader + i) % len(g.readers)
 		}
 		r := g.readers[at]
 		if r.free == 0 {
 			continue
 		}
-		g.turn = at + 1
+		g.nextReader = at + 1
 		r.free--
 		r.total++
-		g.dealt++
-		f.reader, f.hand = r, f.hand+1
-		g.flying[f.record.ID] = append(g.flying[f.record.ID], f)
+		g.dispatched++
+		f.reader, f.deliveries = r, f.deliveries+1
+		g.inFlight[f.record.ID] = append(g.inFlight[f.record.ID], f)
 		if t := messageTimeout(g.cfg.GetSettings()); t > 0 {
-			g.expiry = append(g.expiry, expiry{f: f, hand: f.hand, at: now.Add(t)})
+			g.expiry = append(g.expiry, expiry{f: f, delivery: f.deliveries, at: now.Add(t)})
 		}
-		r.ch <- &dealt{record: f.record, tries: f.tries} // never blocks: free counts its room
+		r.ch <- &delivery{record: f.record, tries: f.tries} // never blocks: free counts its room
 		return true
 	}
 	return false
@@ -66,13 +66,13 @@ func (g *group) expire(now time.Time) {
 	n := 0
 	for ; n < len(g.expiry); n++ {
 		x := g.expiry[n]
-		if x.f.reader == nil || x.f.hand != x.hand {
+		if x.f.reader == nil || x.f.deliveries != x.delivery {
 			continue // settled or dealt again since
 		}
 		if x.at.After(now) {
 			break
 		}
-		g.takeBack(x.f)
+		g.reclaim(x.f)
 		g.retry(x.f, "no answer in time")
 	}
 	clear(g.expiry[:n])
@@ -80,49 +80,49 @@ func (g *group) expire(now time.Time) {
 }
 
 // takeBack ends a reader's hold on an event.
-func (g *group) takeBack(f *flight) {
+func (g *group) reclaim(f *groupEvent) {
 	id := f.record.ID
-	rest := g.flying[id][:0]
-	for _, o := range g.flying[id] {
+	rest := g.inFlight[id][:0]
+	for _, o := range g.inFlight[id] {
 		if o != f {
 			rest = append(rest, o)
 		}
 	}
 	if len(rest) == 0 {
-		delete(g.flying, id)
+		delete(g.inFlight, id)
 	} else {
-		g.flying[id] = rest
+		g.inFlight[id] = rest
 	}
 	f.reader.free++
 	f.reader = nil
 }
 
 // retry deals an event again, or parks it when that was done too often.
-func (g *group) retry(f *flight, reason string) {
+func (g *group) retry(f *groupEvent, reason string) {
 	if f.tries++; f.tries > g.cfg.GetSettings().GetMaxRetryCount() {
-		g.toPark = append(g.toPark, parking{f, "tried too often: " + reason})
+		g.toPark = append(g.toPark, parkRequest{f, "tried too often: " + reason})
 		return
 	}
-	g.repeat(f)
+	g.requeue(f)
 }
 
 // repeat queues an event to be dealt again, before all later ones.
-func (g *group) repeat(f *flight) {
-	at, _ := slices.BinarySearchFunc(g.again, f, byPosition)
-	g.again = slices.Insert(g.again, at, f)
+func (g *group) requeue(f *groupEvent) {
+	at, _ := slices.BinarySearchFunc(g.retries, f, byPosition)
+	g.retries = slices.Insert(g.retries, at, f)
 }
 
 // settle is the end of an event.
-func (g *group) settle(f *flight) {
+func (g *group) settle(f *groupEvent) {
 	if f.settled {
 		return
 	}
 	f.settled = true
 	if f.replay {
-		g.parked.places.settle(f.number)
+		g.parked.unsettled.settle(f.number)
 		return
 	}
-	g.places.settle(f.number)
+	g.unsettled.settle(f.number)
 	g.settled++
 }
 
@@ -138,12 +138,12 @@ func (g *group) join(r *groupReader) error {
 			groupTrailers("maximum-subscribers-reached", g.source, g.name)...)
 	}
 	g.readers = append(g.readers, r)
-	g.poke()
+	g.wake()
 	return nil
 }
 
 // part removes a reader. What it had is dealt again, with no try counted.
-func (g *group) part(r *groupReader) {
+func (g *group) leave(r *groupReader) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i := range g.readers {
@@ -153,8 +153,8 @@ func (g *group) part(r *groupReader) {
 		}
 	}
 	r.left = true
-	var back []*flight
-	for _, fs := range g.flying {
+	var back []*groupEvent
+	for _, fs := range g.inFlight {
 		for _, f := range fs {
 			if f.reader == r {
 				back = append(back, f)
@@ -162,35 +162,35 @@ func (g *group) part(r *groupReader) {
 		}
 	}
 	for _, f := range back {
-		g.takeBack(f)
+		g.reclaim(f)
 	}
-	g.again = append(g.again, back...)
-	slices.SortFunc(g.again, byPosition)
-	g.poke()
+	g.retries = append(g.retries, back...)
+	slices.SortFunc(g.retries, byPosition)
+	g.wake()
 }
 
 // ack settles what a reader names, if the reader has it.
 func (g *group) ack(r *groupReader, ids []*esdbv1.UUID) error {
-	return g.answered(r, ids, g.settle)
+	return g.resolveInFlight(r, ids, g.settle)
 }
 
 // nack does with an event what the reader asks for.
 func (g *group) nack(r *groupReader, n *esdbv1.GroupReadRequest_Nack) error {
-	return g.answered(r, n.GetIds(), func(f *flight) {
+	return g.resolveInFlight(r, n.GetIds(), func(f *groupEvent) {
 		switch n.GetAction() {
 		case esdbv1.GroupReadRequest_Nack_ACTION_PARK:
-			g.toPark = append(g.toPark, parking{f, n.GetReason()})
+			g.toPark = append(g.toPark, parkRequest{f, n.GetReason()})
 		case esdbv1.GroupReadRequest_Nack_ACTION_SKIP:
 			g.settle(f)
 		case esdbv1.GroupReadRequest_Nack_ACTION_STOP:
-			g.repeat(f)
+			g.requeue(f)
 		default:
 			g.retry(f, n.GetReason())
 		}
 	})
 }
 
-func (g *group) answered(r *groupReader, ids []*esdbv1.UUID, do func(*flight)) error {
+func (g *group) resolveInFlight(r *groupReader, ids []*esdbv1.UUID, do func(*groupEvent)) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, u := range ids {
@@ -198,14 +198,14 @@ func (g *group) answered(r *groupReader, ids []*esdbv1.UUID, do func(*flight)) e
 		if err != nil {
 			return err
 		}
-		for _, f := range g.flying[id] {
+		for _, f := range g.inFlight[id] {
 			if f.reader == r {
-				g.takeBack(f)
+				g.reclaim(f)
 				do(f)
 				break
 			}
 		}
 	}
-	g.poke()
+	g.wake()
 	return nil
 }

@@ -22,9 +22,9 @@ import (
 )
 
 // whole reads a stream and fails the test if it cannot.
-func whole(t *testing.T, c *esdb.Client, stream string) string {
+func readWhole(t *testing.T, c *esdb.Client, stream string) string {
 	t.Helper()
-	got, err := streamOf(limited(t), c, stream, esdb.ReadStreamOptions{From: esdb.Start{}}, math.MaxInt64)
+	got, err := streamOf(testContext(t), c, stream, esdb.ReadStreamOptions{From: esdb.Start{}}, math.MaxInt64)
 	if err != nil {
 		t.Fatalf("read %s: %v", stream, err)
 	}
@@ -32,8 +32,8 @@ func whole(t *testing.T, c *esdb.Client, stream string) string {
 }
 
 // TestARepeatIsFoundByItsIDs repeats appends whose answers were lost, after other writers have appended.
-func TestARepeatIsFoundByItsIDs(t *testing.T) {
-	c, log := house(t)
+func TestDuplicateAppendIsFoundByIDs(t *testing.T) {
+	c, log := newClient(t)
 	paid, parts := event("Paid", `{"euros":10}`), []esdb.EventData{event("P", `1`), event("P", `2`), event("P", `3`)}
 	first := put(t, c, "account", esdb.NoStream{}, paid)
 	put(t, c, "account", esdb.Any{}, event("Seen", `{}`))
@@ -50,19 +50,19 @@ func TestARepeatIsFoundByItsIDs(t *testing.T) {
 			t.Errorf("repeat of the first of three: %+v", again)
 		}
 	}
-	_, err := c.AppendToStream(limited(t), "account", esdb.AppendToStreamOptions{ExpectedRevision: esdb.Any{}}, parts[2], event("New", `{}`))
+	_, err := c.AppendToStream(testContext(t), "account", esdb.AppendToStreamOptions{ExpectedRevision: esdb.Any{}}, parts[2], event("New", `{}`))
 	if code(err) != esdb.ErrorCodeWrongExpectedVersion {
 		t.Errorf("a repeat with something new behind it: %v", err)
 	}
-	if got := whole(t, c, "account"); got != "Paid0 Seen1 P2 P3 P4 Seen5" {
+	if got := readWhole(t, c, "account"); got != "Paid0 Seen1 P2 P3 P4 Seen5" {
 		t.Errorf("after all repeats: %s", got)
 	}
 	// The same event in another stream is another one.
-	if got := put(t, c, "copy", esdb.Any{}, paid); got.NextExpectedVersion != 0 || whole(t, c, "copy") != "Paid0" {
+	if got := put(t, c, "copy", esdb.Any{}, paid); got.NextExpectedVersion != 0 || readWhole(t, c, "copy") != "Paid0" {
 		t.Errorf("copy: %+v", got)
 	}
 	// Another server of the same log finds them too.
-	_, addr := serve(t, &shared{log}, Config{})
+	_, addr := serve(t, &unclosableLog{log}, Config{})
 	after := dial(t, "esdb://"+addr+"?tls=false")
 	if again := put(t, after, "account", esdb.Any{}, paid); again.NextExpectedVersion != 0 {
 		t.Errorf("repeat after a restart: %+v", again)
@@ -70,17 +70,17 @@ func TestARepeatIsFoundByItsIDs(t *testing.T) {
 }
 
 // shared is a log that somebody else closes.
-type shared struct{ events.Log }
+type unclosableLog struct{ events.Log }
 
-func (s *shared) Close() error { return nil }
+func (s *unclosableLog) Close() error { return nil }
 
-func (s *shared) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+func (s *unclosableLog) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return s.Log.(events.Backward).ReadAllBack(ctx, before, f)
 }
 
 // TestIDsAreForgottenByHalves holds the memory's bound, and that an append is remembered whole.
-func TestIDsAreForgottenByHalves(t *testing.T) {
-	var m ids
+func TestRecentIDsAreBounded(t *testing.T) {
+	var m recentIDs
 	m.init()
 	draft := func(i int) events.Draft { return events.Draft{ID: events.ID{1, byte(i), byte(i >> 8), byte(i >> 16)}} }
 	all := make([]events.Draft, 3*rememberedIDs)
@@ -88,7 +88,7 @@ func TestIDsAreForgottenByHalves(t *testing.T) {
 		all[i] = draft(i)
 		m.add("s", uint64(i), all[i:i+1])
 	}
-	if n := len(m.young) + len(m.old); n > 2*rememberedIDs {
+	if n := len(m.current) + len(m.previous); n > 2*rememberedIDs {
 		t.Errorf("%d remembered", n)
 	}
 	if known, rev := m.find("s", all[len(all)-rememberedIDs:]); known != rememberedIDs || rev != uint64(len(all)-1) {
@@ -101,8 +101,8 @@ func TestIDsAreForgottenByHalves(t *testing.T) {
 
 // TestSoftDelete follows a stream through a deletion as EventStoreDB tells it.
 func TestSoftDelete(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, event("A", `{}`), event("B", `{}`))
 	var m esdb.StreamMetadata
 	m.SetMaxCount(1)
@@ -119,7 +119,7 @@ func TestSoftDelete(t *testing.T) {
 	// It goes on at its last revision, and the old $maxCount is gone.
 	put(t, c, "s", esdb.Revision(1), event("C", `{}`), event("D", `{}`))
 	put(t, c, "s", esdb.Revision(3), event("E", `{}`))
-	if got := whole(t, c, "s"); got != "C2 D3 E4" {
+	if got := readWhole(t, c, "s"); got != "C2 D3 E4" {
 		t.Errorf("after the deletion: %s", got)
 	}
 	now, err := c.GetStreamMetadata(ctx, "s", esdb.ReadStreamOptions{})
@@ -158,9 +158,9 @@ func TestSoftDelete(t *testing.T) {
 }
 
 // TestLinksLeadWhereTheReaderAsks reads links with and without what they lead to.
-func TestLinksLeadWhereTheReaderAsks(t *testing.T) {
-	c, _ := house(t)
-	ctx := limited(t)
+func TestLinksAreResolvedOnRequest(t *testing.T) {
+	c, _ := newClient(t)
+	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, event("A", `{}`), event("B", `{}`))
 	put(t, c, "gone", esdb.NoStream{}, event("G", `{}`))
 	link := func(to string) esdb.EventData {
@@ -226,7 +226,7 @@ func TestLinksLeadWhereTheReaderAsks(t *testing.T) {
 		group := joinGroup(t, c, "links", name, 10)
 		got = nil
 		for len(got) < 4 {
-			e := given(t, group)
+			e := nextEvent(t, group)
 			got = append(got, show(e.Event))
 			if err := group.Ack(e.Event); err != nil {
 				t.Fatal(err)
@@ -235,7 +235,7 @@ func TestLinksLeadWhereTheReaderAsks(t *testing.T) {
 		if s := strings.Join(got, " "); s != want {
 			t.Errorf("group, resolved %v: %s, want %s", resolve, s, want)
 		}
-		until(t, c, "links", name, func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.OutstandingMessagesCount == 0 })
+		waitForGroup(t, c, "links", name, func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.OutstandingMessagesCount == 0 })
 	}
 }
 
@@ -256,14 +256,14 @@ func TestLargeAppendsAndLongNames(t *testing.T) {
 	}
 	stream, typ := strings.Repeat("s", 1000), "Shop.Ordered`1[["+strings.Repeat("System.String, ", 60)+"]]"
 	put(t, c, stream, esdb.NoStream{}, event(typ, `{}`))
-	if got := whole(t, c, stream); got != typ+"0" {
+	if got := readWhole(t, c, stream); got != typ+"0" {
 		t.Errorf("%d bytes of type, want %d", len(got)-1, len(typ))
 	}
 }
 
 // TestANackedEventComesBeforeLaterOnes, also when several are given back in another order.
-func TestANackedEventComesBeforeLaterOnes(t *testing.T) {
-	c, _ := house(t)
+func TestNackedEventPrecedesLaterOnes(t *testing.T) {
+	c, _ := newClient(t)
 	for range 6 {
 		put(t, c, "s", esdb.Any{}, event("E", `{}`))
 	}
@@ -271,13 +271,13 @@ func TestANackedEventComesBeforeLaterOnes(t *testing.T) {
 	sub := joinGroup(t, c, "s", "g", 3)
 	var held []*esdb.ResolvedEvent
 	for range 3 {
-		held = append(held, given(t, sub).Event)
+		held = append(held, nextEvent(t, sub).Event)
 	}
 	if err := sub.Nack("again", esdb.NackActionRetry, held[2], held[0], held[1]); err != nil {
 		t.Fatal(err)
 	}
 	for want := range uint64(6) {
-		e := given(t, sub)
+		e := nextEvent(t, sub)
 		if e.Event.Event.EventNumber != want {
 			t.Fatalf("event %d, want %d", e.Event.Event.EventNumber, want)
 		}
@@ -287,9 +287,9 @@ func TestANackedEventComesBeforeLaterOnes(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotOfferedIsNamed(t *testing.T) {
+func TestUnsupportedFeaturesAreNamed(t *testing.T) {
 	_, addr := serve(t, memlog.New(), Config{})
-	conn, ctx := raw(t, addr), limited(t)
+	conn, ctx := raw(t, addr), testContext(t)
 	for method, word := range map[string]string{
 		"/event_store.client.projections.Projections/Create": "projections",
 		"/event_store.client.users.Users/Create":             "users",

@@ -15,7 +15,7 @@ import (
 )
 
 // TestCloseEndsWhatLasts: calls without an end of their own are told that the server closes, at once.
-func TestCloseEndsWhatLasts(t *testing.T) {
+func TestCloseEndsLongLivedCalls(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
 	s, err := New(log, Config{})
@@ -31,7 +31,7 @@ func TestCloseEndsWhatLasts(t *testing.T) {
 	if err := s.groups.create(t.Context(), &esdbv1.GroupConfig{Source: "s", Name: "g", Settings: &esdbv1.GroupSettings{}}); err != nil {
 		t.Fatal(err)
 	}
-	c, ctx := raw(t, l.Addr().String()), limited(t)
+	c, ctx := raw(t, l.Addr().String()), testContext(t)
 	follower := call(t, ctx, c, methodRead, followEverything())
 	member := call(t, ctx, c, methodGroup, &esdbv1.GroupReadRequest{Content: &esdbv1.GroupReadRequest_Options_{Options: &esdbv1.GroupReadRequest_Options{
 		Source: &esdbv1.GroupReadRequest_Options_StreamIdentifier{StreamIdentifier: identifier("s")}, GroupName: "g", BufferSize: 5, UuidOption: structured(),
@@ -45,12 +45,12 @@ func TestCloseEndsWhatLasts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.patience = patience // so that a busy machine is not taken for a call that does not end
+	s.closeTimeout = testTimeout // so that a busy machine is not taken for a call that does not end
 	begin := time.Now()
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	if d := time.Since(begin); d >= s.patience {
+	if d := time.Since(begin); d >= s.closeTimeout {
 		t.Errorf("closing took %v", d)
 	}
 	for what, ss := range map[string]interface{ RecvMsg(any) error }{"follower": follower, "member": member, "batch": batch} {
@@ -74,10 +74,10 @@ func TestCloseEndsWhatLasts(t *testing.T) {
 }
 
 // TestLogGoesAway: when the log is closed under the server, callers hear that it is unavailable.
-func TestLogGoesAway(t *testing.T) {
+func TestClosedLogIsUnavailable(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
-	c, ctx := raw(t, addr), limited(t)
+	c, ctx := raw(t, addr), testContext(t)
 	follower := call(t, ctx, c, methodRead, followEverything())
 	if err := follower.RecvMsg(&esdbv1.Empty{}); err != nil {
 		t.Fatal(err)
@@ -101,13 +101,13 @@ func TestLogGoesAway(t *testing.T) {
 }
 
 // TestSlowHandOver makes followers fall behind the hub and catch up again.
-func TestSlowHandOver(t *testing.T) {
+func TestCursorFallsBehindAndCatchesUp(t *testing.T) {
 	log := memlog.New()
 	s, _ := serve(t, log, Config{})
 	if err := s.hub.start(); err != nil {
 		t.Fatal(err)
 	}
-	ctx := limited(t)
+	ctx := testContext(t)
 	all, one := &cursor{s: s}, &cursor{s: s, stream: "even"}
 	var p page
 	var seenAll, seenOne uint64
@@ -147,13 +147,13 @@ func TestSlowHandOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	last, _, err := s.last(ctx, "even")
+	last, _, err := s.lastRevision(ctx, "even")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for seenAll < uint64(head) || seenOne <= last {
 		for _, c := range []*cursor{all, one} {
-			news, err := c.read(ctx, &p)
+			changed, err := c.read(ctx, &p)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -162,9 +162,9 @@ func TestSlowHandOver(t *testing.T) {
 			} else {
 				seenOne += uint64(len(p.records))
 			}
-			if news != nil && (c == all && seenAll < uint64(head) || c == one && seenOne <= last) {
+			if changed != nil && (c == all && seenAll < uint64(head) || c == one && seenOne <= last) {
 				select {
-				case <-news:
+				case <-changed:
 				case <-ctx.Done():
 					t.Fatalf("saw %d of %d and %d of %d", seenAll, head, seenOne, last+1)
 				}

@@ -45,10 +45,10 @@ func tooLarge() error {
 }
 
 // wrongVersion tells of a conflict in an answer that has no field for it.
-func wrongVersion(what string, c *events.Conflict) error {
+func wrongVersion(op string, c *events.Conflict) error {
 	want, got := expectNumber(c.Want), expectNumber(c.Got)
 	return refuse(codes.FailedPrecondition,
-		fmt.Sprintf("%s failed due to WrongExpectedVersion. Stream: %s, Expected version: %s, Actual version: %s", what, c.Stream, want, got),
+		fmt.Sprintf("%s failed due to WrongExpectedVersion. Stream: %s, Expected version: %s, Actual version: %s", op, c.Stream, want, got),
 		"exception", "wrong-expected-version", "stream-name", printable(c.Stream), "expected-version", want, "actual-version", got)
 }
 
@@ -78,14 +78,14 @@ func printable(s string) string {
 }
 
 // refused turns what went wrong into what the caller is told: its status, and its trailers if it has some.
-func (s *Server) refused(ctx context.Context, method, stream string, err error) (*status.Status, metadata.MD) {
+func (s *Server) toStatus(ctx context.Context, method, stream string, err error) (*status.Status, metadata.MD) {
 	var r *refusal
 	if !errors.As(err, &r) {
 		if st, ok := status.FromError(err); ok {
 			return st, nil
 		}
 		var typed error
-		if typed = translate(stream, err); typed == nil && s.end.Err() != nil {
+		if typed = translate(stream, err); typed == nil && s.shutdown.Err() != nil {
 			typed = refuse(codes.Unavailable, "server is closing")
 		} else if typed == nil && ctx.Err() != nil {
 			return status.FromContextError(ctx.Err()), nil
