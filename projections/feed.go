@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
 // Bounds of what a feed holds for those who have not taken it yet.
@@ -17,47 +18,32 @@ const (
 	feedBytes   = 16 << 20
 )
 
-// segmentRecords is how many records lie in one piece.
-const segmentRecords = 512
-
 var (
 	// errLeftBehind: the feed does not hold any more what comes next for a seat.
 	errEvicted   = errors.New("too far behind the others")
 	errTailEnded = errors.New("tail ended without a reason")
 )
 
-// feed reads the log once for all projections that are near its end, so that each record is read and decoded once.
-// A projection that is not there yet, or falls too far behind, reads on its own.
+// feed reads the log once for all projections that are near its end, so that each record is read
+// and decoded only once. A projection that has not caught up yet, or that falls so far behind that
+// the window evicts its next record, reads from a tail of its own.
 //
-// Records lie in a chain of segments that only grow: who has a place in the chain keeps what follows, nobody else does.
+// The window releases a record as soon as every subscription has read it.
 type feed struct {
-	log            Log
-	facts          factCache
-	records, bytes int           // most that a seat may be behind
-	wanted         chan struct{} // of capacity 1: somebody sat down while nothing was read
+	log    Log
+	facts  factCache
+	wanted chan struct{} // capacity 1; signalled when a projection subscribes to a stopped feed
 
-	mu      sync.Mutex              // guards what follows
-	stop    context.CancelCauseFunc // of the reading; nil: it has not begun
-	running bool                    // something is read, or about to be
-	last    *segment
-	total   uint64 // records ever put
-	weight  uint64 // their bytes
-	checked uint64 // weight when it was last looked for those who are behind
-	seen    events.Position
-	live    bool
-	subs    []*subscription // replaced when one leaves
-}
-
-// segment is a piece of the feed. Records below n do not change any more; n, next and weight are guarded by the feed.
-type segment struct {
-	records [segmentRecords]*events.Record
-	n       int
-	next    *segment
-	weight  uint64 // of all that was put before it
+	mu      sync.Mutex              // guards the following fields
+	stop    context.CancelCauseFunc // cancels the tail; nil until the tail has started
+	running bool                    // whether the tail is running or about to start
+	window  *fanout.Window[*events.Record]
+	live    bool            // whether the tail has reached the end of the log
+	subs    []*subscription // copied on removal, so that a loop over it may remove elements
 }
 
 func newFeed(log Log, records, bytes int) *feed {
-	return &feed{log: log, records: records, bytes: bytes, wanted: make(chan struct{}, 1)}
+	return &feed{log: log, window: fanout.NewWindow[*events.Record](records, bytes), wanted: make(chan struct{}, 1)}
 }
 
 // shareable tells whether all that a filter passes comes by in the feed: it leaves out the store's own events.
@@ -76,13 +62,13 @@ func (f *feed) subscribe(at events.Position, filter events.Filter, records, byte
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.running {
-		f.running, f.seen, f.live, f.last = true, at, false, &segment{weight: f.weight}
+		f.running, f.live = true, false
+		f.window.Reset(at)
 		signal(f.wanted)
 	}
 	s := &subscription{
-		f: f, filter: filter, maxRecords: records, maxBytes: bytes, begin: f.seen,
-		at: f.last, i: f.last.n, taken: f.total, light: f.weight, seen: f.seen,
-		changed: make(chan struct{}, 1), filled: make(chan struct{}, 1),
+		f: f, filter: filter, maxRecords: records, maxBytes: bytes, filled: make(chan struct{}, 1),
+		begin: f.window.End(), seen: f.window.End(), cursor: f.window.EndCursor(),
 	}
 	f.subs = append(f.subs, s)
 	return s
@@ -99,7 +85,7 @@ func (f *feed) loop(ctx context.Context) {
 		reading, stop := context.WithCancelCause(ctx)
 		f.mu.Lock()
 		f.stop = stop
-		at := f.seen
+		at := f.window.End()
 		f.mu.Unlock()
 		err := f.follow(reading, at)
 		stop(nil)
@@ -140,95 +126,87 @@ func (f *feed) abort(err error) {
 func (f *feed) dropAll(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.running, f.last, f.stop = false, nil, nil
+	f.running, f.stop = false, nil
 	for _, s := range f.subs {
 		f.drop(s, err)
 	}
 }
 
-// drop must be called with the lock held, like put's helpers.
-func (f *feed) drop(s *subscription, why error) {
+// drop removes a subscription and makes its next read fail with err. f.mu must be held.
+func (f *feed) drop(s *subscription, err error) {
 	f.remove(s)
-	s.err = why
-	signal(s.changed)
+	s.err = err
+	f.window.Wake()
 	signal(s.filled)
 }
 
+// remove removes a subscription, if it is still there. f.mu must be held.
 func (f *feed) remove(s *subscription) {
 	f.subs = slices.DeleteFunc(slices.Clone(f.subs), func(x *subscription) bool { return x == s })
-	s.at = nil
+	f.release()
 }
 
+// release frees the records that every subscription has read. f.mu must be held.
+func (f *feed) release() {
+	oldest := f.window.EndCursor()
+	for _, s := range f.subs {
+		if s.cursor.Before(oldest) {
+			oldest = s.cursor
+		}
+	}
+	f.window.Release(oldest)
+}
+
+// put publishes a tick, and drops the subscriptions whose next record it evicts.
 func (f *feed) put(t events.Tick) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if t.Event != nil {
-		s := f.last
-		if s.n == segmentRecords {
-			s.next = &segment{weight: f.weight}
-			f.last = s.next
-			s = s.next
-			f.leaveBehind()
-		}
-		s.records[s.n] = t.Event
-		s.n++
-		f.total++
-		if f.weight += uint64(len(t.Event.Data) + len(t.Event.Meta)); f.weight-f.checked > uint64(f.bytes)/16 {
-			f.leaveBehind()
-		}
+	if r := t.Event; r != nil {
+		f.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
 	}
-	f.seen, f.live = t.Pos, t.Live
+	f.window.Advance(t.Pos)
+	f.live = t.Live
+	f.window.Wake()
 	for _, s := range f.subs {
-		if s.waits {
-			s.waits = false
-			signal(s.changed)
-		}
-		if s.gathers && s.full() {
-			s.gathers = false
+		switch {
+		case !f.window.Holds(s.cursor):
+			f.drop(s, errEvicted)
+		case s.filling && s.full():
+			s.filling = false
 			signal(s.filled)
 		}
 	}
-}
-
-// leaveBehind drops those for whom too much is held.
-func (f *feed) leaveBehind() {
-	f.checked = f.weight
-	for _, s := range f.subs {
-		if f.total-s.taken >= uint64(f.records) || f.weight-s.light >= uint64(f.bytes) {
-			f.drop(s, errEvicted)
-		}
+	if len(f.subs) == 0 {
+		f.release()
 	}
 }
 
-// seat is a projection's place in a feed. One goroutine uses it.
+// subscription is a source that reads from the feed. It is used by one goroutine.
 type subscription struct {
 	f                    *feed
 	filter               events.Filter
-	maxRecords, maxBytes int
-	begin                events.Position // what comes after this is taken from the seat
-	changed              chan struct{}   // of capacity 1: there is news
-	filled               chan struct{}   // of capacity 1: there is enough for a batch
+	maxRecords, maxBytes int             // the limits of one batch
+	begin                events.Position // only records after this position are returned
+	filled               chan struct{}   // capacity 1; signalled when a full batch is available
 
-	// Guarded by the feed.
-	at      *segment // of the next record
-	i       int      // in at
-	taken   uint64   // the feed's total at the seat's place
-	light   uint64   // the feed's weight at the seat's place, or somewhat before
-	seen    events.Position
-	live    bool
-	waits   bool
-	gathers bool
-	err     error // it was dropped
+	// The following fields are guarded by f.mu.
+	cursor  fanout.Cursor   // precedes the next record
+	seen    events.Position // the position that the last read returned
+	live    bool            // the live flag that the last read returned
+	filling bool            // whether waitFull wants a signal on filled
+	err     error           // the reason why the subscription was dropped
 
-	spare []events.Record
+	shared []*events.Record // scratch space for readAndUnlock
+	spare  []events.Record  // a recycled batch
 }
 
-// full must be called with the feed's lock held.
+// full reports whether a full batch is available. f.mu must be held.
 func (s *subscription) full() bool {
-	return s.f.total-s.taken >= uint64(s.maxRecords) || s.f.weight-s.light >= uint64(s.maxBytes)
+	records, bytes := s.f.window.Backlog(s.cursor)
+	return records >= s.maxRecords || bytes >= s.maxBytes
 }
 
-// take waits for something new and takes all there is, as far as a batch goes.
+// next waits until the feed has changed, and returns up to one batch of records.
 func (s *subscription) next(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error) {
 	for {
 		if ctx.Err() != nil {
@@ -240,104 +218,86 @@ func (s *subscription) next(ctx context.Context) (batch []events.Record, upTo ev
 			f.mu.Unlock()
 			return nil, 0, false, s.err
 		}
-		if s.seen != f.seen || s.live != f.live || s.taken != f.total {
-			break
+		if s.seen != f.window.End() || s.live != f.live || s.cursor != f.window.EndCursor() {
+			return s.readAndUnlock(s.spare[:0])
 		}
-		s.waits = true
+		changed := f.window.Wait()
 		f.mu.Unlock()
 		select {
-		case <-s.changed:
+		case <-changed:
 		case <-ctx.Done():
 		}
 	}
-	return s.collect(s.spare[:0])
 }
 
-// collect must be called with the feed's lock held, and gives it up.
-func (s *subscription) collect(into []events.Record) (batch []events.Record, upTo events.Position, live bool, err error) {
-	f := s.f
-	from, at, end := s.at, s.i, f.total
-	most := uint64(max(s.maxRecords-len(into), 0))
-	upTo, live = f.seen, f.live
-	left := min(end-s.taken, most)
-	whole := s.taken+left == end
-	s.advance(left)
-	if !whole {
-		upTo, live = s.seen, false
-	} else {
-		s.light = f.weight
+// readAndUnlock appends the next records to into, up to maxRecords in total. It is called with f.mu
+// held, and releases it before it filters and copies the records.
+func (s *subscription) readAndUnlock(into []events.Record) (batch []events.Record, upTo events.Position, live bool, err error) {
+	f, shared := s.f, s.shared[:0]
+	for len(into)+len(shared) < s.maxRecords {
+		r, ok := f.window.Next(&s.cursor)
+		if !ok {
+			break
+		}
+		shared = append(shared, r)
+	}
+	upTo = s.seen
+	if s.cursor == f.window.EndCursor() {
+		upTo, live = f.window.End(), f.live
+	} else if len(shared) > 0 {
+		upTo = shared[len(shared)-1].Pos
 	}
 	s.seen, s.live = upTo, live
+	f.release()
 	f.mu.Unlock()
-	// Segments up to here do not change any more, but for the link to the next one, which is there if there is one to go to.
-	for left > 0 {
-		if at == segmentRecords {
-			from, at = from.next, 0
+
+	for _, r := range shared {
+		if r.Pos > s.begin && s.filter.Match(r.Stream, r.Type) {
+			into = append(into, *r)
 		}
-		n := int(min(left, uint64(segmentRecords-at)))
-		for i := at; i < at+n; i++ {
-			if r := from.records[i]; r.Pos > s.begin && s.filter.Match(r.Stream, r.Type) {
-				into = append(into, *r)
-			}
-		}
-		at += n
-		left -= uint64(n)
 	}
+	clear(shared)
+	s.shared = shared
 	return into, max(upTo, s.begin), live, nil
 }
 
-// advance moves the place on. It must be called with the feed's lock held.
-func (s *subscription) advance(n uint64) {
-	s.taken += n
-	for n > 0 {
-		if s.i == segmentRecords {
-			s.at, s.i = s.at.next, 0
-			s.light = s.at.weight
-		}
-		step := min(n, uint64(segmentRecords-s.i))
-		s.i += int(step)
-		n -= step
-		s.seen = s.at.records[s.i-1].Pos
-	}
-}
-
-// gather waits until there is enough for a batch, for so long at most, or until somebody is in a hurry.
+// waitFull waits until a full batch is available, d has passed or hurry is signalled.
 func (s *subscription) waitFull(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
 	waitFull(ctx, d, hurry, s.filled, func() bool {
 		s.f.mu.Lock()
 		defer s.f.mu.Unlock()
-		s.gathers = s.err == nil && !s.full()
-		return !s.gathers
+		s.filling = s.err == nil && !s.full()
+		return !s.filling
 	})
 }
 
-// more adds to a batch what has come since it was taken.
+// extend appends the records that have arrived since the batch was read. It does not wait.
 func (s *subscription) extend(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error) {
 	if ctx.Err() != nil {
 		return nil, 0, false, context.Cause(ctx)
 	}
 	s.f.mu.Lock()
-	if s.err != nil { // what was taken is good
+	if s.err != nil { // The batch is still valid. The following call of next reports the error.
 		s.f.mu.Unlock()
 		return batch, upTo, live, nil
 	}
-	return s.collect(batch)
+	return s.readAndUnlock(batch)
 }
 
-// give returns a batch that was applied, for its memory to be used again.
+// recycle keeps the memory of an applied batch for the next one.
 func (s *subscription) recycle(batch []events.Record) {
 	clear(batch)
 	s.spare = batch[:0]
 }
 
-// place is where the feed is. It never waits for space.
+// progress returns the position of the feed's tail, which is never blocked by a slow reader.
 func (s *subscription) progress() (events.Position, bool) {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
-	return s.f.seen, false
+	return s.f.window.End(), false
 }
 
-// leave gives the seat up.
+// close ends the subscription.
 func (s *subscription) close() {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()

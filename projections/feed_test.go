@@ -83,8 +83,7 @@ func TestSlowProjectionDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newTailCountingLog(memlog.New())
 		slow, fast := &recorder{name: "slow"}, &recorder{name: "fast"}
-		r := start(t, l, Options{}, slow, fast)
-		r.feed.records = 1000
+		r := startWithFeed(t, l, Options{}, 1000, slow, fast)
 		time.Sleep(time.Second)
 		block := make(chan struct{})
 		slow.mu.Lock()
@@ -182,8 +181,7 @@ func TestSharingLosesAndRepeatsNothing(t *testing.T) {
 func runRandomFaults(t *testing.T, rng *rand.Rand) {
 	l := newTailCountingLog(memlog.New())
 	all := []*recorder{{name: "0"}, {name: "1"}, {name: "2", filter: events.Filter{Types: []string{"A"}}}}
-	r := start(t, l, Options{Watch: time.Second, MaxBatch: 700}, all[0], all[1], all[2])
-	r.feed.records = 2000
+	r := startWithFeed(t, l, Options{Watch: time.Second, MaxBatch: 700}, 2000, all[0], all[1], all[2])
 	var want []string
 	var last events.Position
 	for range 40 {

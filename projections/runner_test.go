@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/fanout"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
@@ -84,10 +85,19 @@ func (d *recorder) entries() []string {
 // start runs a runner until the test ends.
 func start(t *testing.T, l Log, o Options, ps ...Projection) *Runner {
 	t.Helper()
+	return startWithFeed(t, l, o, feedRecords, ps...)
+}
+
+// startWithFeed is like start, but limits the feed to the given number of records.
+func startWithFeed(t *testing.T, l Log, o Options, records int, ps ...Projection) *Runner {
+	t.Helper()
 	o.Logger = discardLogger
 	r, err := NewRunner(l, o, ps...)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if r.feed != nil {
+		r.feed.window = fanout.NewWindow[*events.Record](records, feedBytes)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

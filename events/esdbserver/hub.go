@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
 // errBehind tells a follower that the hub has forgotten what it needs: it reads the log.
@@ -30,19 +31,12 @@ type hub struct {
 
 	mu      sync.Mutex // guards what follows
 	running bool
-	records []*events.Record // a ring, in order from first
-	first   int
-	n       int
-	bytes   int
-	base    events.Position // everything after base, up to seen, is in the ring
-	seen    events.Position
-	wake    chan struct{} // closed when seen moves or the tail ends; nil while nobody waits
-	waiting int
-	failed  error // why the last tail ended
+	window  *fanout.Window[*events.Record]
+	failed  error // the error that ended the last tail
 }
 
 func newHub(end context.Context, log events.Log, work *sync.WaitGroup) *hub {
-	return &hub{shutdown: end, log: log, work: work, records: make([]*events.Record, hubRecords)}
+	return &hub{shutdown: end, log: log, work: work, window: fanout.NewWindow[*events.Record](hubRecords, hubBytes)}
 }
 
 // start begins the tail unless it runs.
@@ -59,9 +53,8 @@ func (h *hub) start() error {
 	if err != nil {
 		return err
 	}
-	clear(h.records)
-	h.first, h.n, h.bytes, h.base, h.seen, h.failed = 0, 0, 0, head, head, nil
-	h.running = true
+	h.window.Reset(head)
+	h.running, h.failed = true, nil
 	h.work.Add(1)
 	go h.run(head)
 	return nil
@@ -90,7 +83,7 @@ func (h *hub) run(after events.Position) {
 	}
 	h.mu.Lock()
 	h.running, h.failed = false, fmt.Errorf("tail: %w", failure)
-	h.tell()
+	h.window.Wake()
 	h.mu.Unlock()
 }
 
@@ -99,38 +92,10 @@ func (h *hub) publish(tick events.Tick) (crowd bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if r := tick.Event; r != nil {
-		if h.n == len(h.records) {
-			h.drop()
-		}
-		h.records[(h.first+h.n)%len(h.records)] = r
-		h.n++
-		h.bytes += len(r.Data) + len(r.Meta)
-		for h.bytes > hubBytes && h.n > 1 {
-			h.drop()
-		}
+		h.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
 	}
-	h.seen = tick.Pos
-	return h.tell() > manyWaiters
-}
-
-func (h *hub) drop() {
-	r := h.records[h.first]
-	h.records[h.first] = nil
-	h.first = (h.first + 1) % len(h.records)
-	h.n--
-	h.bytes -= len(r.Data) + len(r.Meta)
-	h.base = r.Pos
-}
-
-// tell wakes those who wait, and says how many they were.
-func (h *hub) tell() int {
-	if h.wake != nil {
-		close(h.wake)
-		h.wake = nil
-	}
-	n := h.waiting
-	h.waiting = 0
-	return n
+	h.window.Advance(tick.Pos)
+	return h.window.Wake() > manyWaiters
 }
 
 // after fills a page with what comes after a position and says up to where that is. If there is nothing it returns a
@@ -144,29 +109,18 @@ func (h *hub) readAfter(p *page, pos events.Position) (events.Position, <-chan s
 		return pos, nil, h.failed
 	case !h.running:
 		return pos, nil, events.ErrUnavailable
-	case pos < h.base:
+	case pos >= h.window.End():
+		return pos, h.window.Wait(), nil
+	}
+	c, ok := h.window.Seek(pos)
+	if !ok {
 		return pos, nil, errBehind
-	case pos >= h.seen:
-		if h.wake == nil {
-			h.wake = make(chan struct{})
+	}
+	for r, ok := h.window.Next(&c); ok; r, ok = h.window.Next(&c) {
+		if p.full() {
+			return p.records[len(p.records)-1].Pos, nil, nil
 		}
-		h.waiting++
-		return pos, h.wake, nil
+		p.add(r)
 	}
-	low, high := 0, h.n // the first record after pos
-	for low < high {
-		mid := (low + high) / 2
-		if h.records[(h.first+mid)%len(h.records)].Pos <= pos {
-			low = mid + 1
-		} else {
-			high = mid
-		}
-	}
-	for ; low < h.n && !p.full(); low++ {
-		p.add(h.records[(h.first+low)%len(h.records)])
-	}
-	if low == h.n {
-		return h.seen, nil, nil
-	}
-	return p.records[len(p.records)-1].Pos, nil, nil
+	return h.window.End(), nil, nil
 }

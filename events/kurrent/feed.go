@@ -3,7 +3,6 @@ package kurrent
 import (
 	"context"
 	"errors"
-	"sort"
 	"sync"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
 // feedBytes bounds the data and metadata of the events that the feed keeps.
@@ -26,21 +26,14 @@ type feed struct {
 	once sync.Once
 	done chan struct{} // closed when the goroutine has ended
 
-	mu      sync.Mutex      // guards what follows
-	ring    []events.Record // the events after from and up to upto, in order, as a circle
-	first   int             // index of the oldest
-	count   int
-	bytes   int
-	started bool            // from and upto are known
-	from    events.Position // an event's, or 0
-	upto    events.Position
-	err     error         // not nil: the server has been away for longer than a call may take
-	news    chan struct{} // closed and replaced when any of this changes and somebody waits
-	waiting bool
+	mu      sync.Mutex // guards what follows
+	window  *fanout.Window[events.Record]
+	started bool  // whether window has been moved to the head of the log
+	err     error // set after an outage longer than CallTimeout, or at once for any other kind of error
 }
 
 func newFeed(l *Log) *feed {
-	return &feed{l: l, done: make(chan struct{}), ring: make([]events.Record, l.opts.Window), news: make(chan struct{})}
+	return &feed{l: l, done: make(chan struct{}), window: fanout.NewWindow[events.Record](l.opts.Window, feedBytes)}
 }
 
 // start makes sure that the feed runs. The caller is a call in flight.
@@ -77,16 +70,7 @@ func (f *feed) update(do func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	do()
-	f.wake()
-}
-
-// wake runs under mu.
-func (f *feed) wake() {
-	if f.waiting {
-		close(f.news)
-		f.news = make(chan struct{})
-		f.waiting = false
-	}
+	f.window.Wake()
 }
 
 var errStalled = errors.New("the subscription has fallen silent")
@@ -140,16 +124,19 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 // place is where the next subscription begins: at the log's end the first time.
 func (f *feed) resumePosition(ctx context.Context) (events.Position, error) {
 	f.mu.Lock()
-	begun, upto := f.started, f.upto
+	started, end := f.started, f.window.End()
 	f.mu.Unlock()
-	if begun {
-		return upto, nil
+	if started {
+		return end, nil
 	}
 	head, err := f.l.head(ctx)
 	if err != nil {
 		return 0, err
 	}
-	f.update(func() { f.started, f.from, f.upto = true, head, head })
+	f.update(func() {
+		f.started = true
+		f.window.Reset(head)
+	})
 	return head, nil
 }
 
@@ -168,7 +155,7 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 		if c.GetCommitPosition() > maxRev { // all that follows would count as seen
 			return unavailable("the server sent a checkpoint beyond every position")
 		}
-		f.update(func() { f.upto = max(f.upto, events.Position(c.GetCommitPosition())) })
+		f.update(func() { f.window.Advance(events.Position(c.GetCommitPosition())) })
 		return nil
 	}
 	r, ok, err := parseReadResponse(resp, "")
@@ -178,30 +165,17 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 	f.l.opts.Guard.observeRecord(&r)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if r.Pos <= f.upto {
+	if r.Pos <= f.window.End() {
 		return nil // a server that begins with the event it was asked from
 	}
-	size := len(r.Data) + len(r.Meta)
-	for f.count == len(f.ring) || f.count > 0 && f.bytes+size > feedBytes {
-		old := &f.ring[f.first]
-		f.from = old.Pos
-		f.bytes -= len(old.Data) + len(old.Meta)
-		*old = events.Record{}
-		f.first = (f.first + 1) % len(f.ring)
-		f.count--
-	}
-	f.ring[(f.first+f.count)%len(f.ring)] = r
-	f.count++
-	f.bytes += size
-	f.upto = r.Pos
-	f.wake()
+	f.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
+	f.window.Wake()
 	return nil
 }
 
 // glance is what a tail sees of the feed.
 type feedState struct {
-	ready   bool            // the tail may take events from the feed
-	from    events.Position // when not ready: read history until here
+	ready   bool // the tail may take events from the feed
 	end     events.Position
 	changed <-chan struct{} // closed at the next change; not nil when there was nothing to take
 	err     error
@@ -211,16 +185,17 @@ type feedState struct {
 func (f *feed) read(at events.Position, buf []events.Record) ([]events.Record, feedState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	g := feedState{ready: f.started && at >= f.from, from: f.from, end: f.upto, err: f.err}
-	if g.ready {
-		i := sort.Search(f.count, func(i int) bool { return f.ring[(f.first+i)%len(f.ring)].Pos > at })
-		for ; i < f.count && len(buf) < cap(buf); i++ {
-			buf = append(buf, f.ring[(f.first+i)%len(f.ring)])
+	c, ok := f.window.Seek(at)
+	g := feedState{ready: f.started && ok, end: f.window.End(), err: f.err}
+	for g.ready && len(buf) < cap(buf) {
+		r, ok := f.window.Next(&c)
+		if !ok {
+			break
 		}
+		buf = append(buf, r)
 	}
 	if !f.started || g.ready && len(buf) == 0 {
-		f.waiting = true
-		g.changed = f.news
+		g.changed = f.window.Wait()
 	}
 	return buf, g
 }

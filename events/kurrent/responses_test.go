@@ -117,9 +117,10 @@ func TestReadResponses(t *testing.T) {
 			t.Errorf("%s: %+v, %v, %v", name, r, ok, err)
 		}
 	}
-	f := &feed{upto: 5, news: make(chan struct{})}
+	f := newFeed(&Log{opts: Options{}.withDefaults()})
+	f.window.Reset(5)
 	beyond := &streams.ReadResp{Content: &streams.ReadResp_Checkpoint_{Checkpoint: &streams.ReadResp_Checkpoint{CommitPosition: math.MaxUint64}}}
-	if err := f.handleResponse(beyond); !errors.Is(err, events.ErrUnavailable) || f.upto != 5 {
-		t.Errorf("checkpoint beyond every position: %v, then at %d", err, f.upto)
+	if err := f.handleResponse(beyond); !errors.Is(err, events.ErrUnavailable) || f.window.End() != 5 {
+		t.Errorf("checkpoint beyond every position: %v, then at %d", err, f.window.End())
 	}
 }
