@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // run is one projection at work.
@@ -70,7 +71,7 @@ func (r *projectionRun) loop(ctx context.Context) error {
 		delay := backoff/2 + rand.N(backoff/2+1)
 		backoff = min(2*backoff, r.opts.MaxBackoff)
 		r.opts.Logger.Warn("projection stopped", "projection", r.p.Name(), "error", err, "again_in", delay)
-		pause(ctx, delay)
+		_ = ctxtime.Sleep(ctx, delay)
 	}
 }
 
@@ -161,15 +162,6 @@ func (r *projectionRun) follow(ctx context.Context, src source) error {
 		}
 		r.recordBatch(upTo, b.count, live, b.folding+took)
 		src.recycle(b.records)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

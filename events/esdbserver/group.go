@@ -86,7 +86,6 @@ type groupReader struct {
 	size       int
 	free       int
 	total      int64
-	left       bool
 }
 
 // dealt is what a reader's call sends.

@@ -152,7 +152,6 @@ func (g *group) leave(r *groupReader) {
 			break
 		}
 	}
-	r.left = true
 	var back []*groupEvent
 	for _, fs := range g.inFlight {
 		for _, f := range fs {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
@@ -70,10 +71,7 @@ func (h *hub) run(after events.Position) {
 			break
 		}
 		if h.publish(tick) {
-			select {
-			case <-time.After(wakeInterval):
-			case <-h.shutdown.Done():
-			}
+			_ = ctxtime.Sleep(h.shutdown, wakeInterval)
 		}
 	}
 	if h.shutdown.Err() != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
@@ -61,7 +62,7 @@ func (f *feed) run() {
 		if time.Since(since) >= f.l.opts.CallTimeout || !errors.Is(err, events.ErrUnavailable) {
 			f.update(func() { f.err = err })
 		}
-		_ = pause(ctx, retryPause)
+		_ = ctxtime.Sleep(ctx, retryPause)
 	}
 }
 
@@ -204,7 +205,7 @@ func (f *feed) read(at events.Position, buf []events.Record) ([]events.Record, f
 // a word.
 func (f *feed) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	var last, head events.Position
-	for pause(ctx, f.l.opts.Watch) == nil {
+	for ctxtime.Sleep(ctx, f.l.opts.Watch) == nil {
 		_, g := f.read(0, nil)
 		if g.end == last && head > last {
 			cancel(errStalled)

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // Log is an [events.Log] on a server.
@@ -106,7 +107,7 @@ func (l *Log) awaitServer(ctx context.Context) error {
 			return err
 		}
 		last = err
-		_ = pause(ctx, retryPause)
+		_ = ctxtime.Sleep(ctx, retryPause)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // link is a connection to the node that appends, or reads, go to. It outlives the node.
@@ -66,7 +67,7 @@ func (n *nodeConn) conn(ctx context.Context) (*grpc.ClientConn, error) {
 		if cc != nil {
 			n.forget(cc)
 		}
-		if waitCtx.Err() != nil || pause(waitCtx, retryPause) != nil {
+		if waitCtx.Err() != nil || ctxtime.Sleep(waitCtx, retryPause) != nil {
 			err = cmp.Or(n.guard.Err(), err)
 			n.logAvailability(err)
 			return nil, &unreachableError{err}

@@ -1,7 +1,6 @@
 package kurrent
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -74,15 +73,3 @@ func (o Options) withDefaults() Options {
 
 // retryPause lies between attempts to reach a server that is not there.
 const retryPause = 100 * time.Millisecond
-
-// pause waits, or returns why not.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

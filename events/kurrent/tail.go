@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // tailBatch is how many events a tail takes from the feed at a time.
@@ -103,7 +104,7 @@ func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) b
 		return false, err
 	}
 	// An outage, or the feed knows of events that this node does not have yet.
-	_ = pause(ctx, retryPause)
+	_ = ctxtime.Sleep(ctx, retryPause)
 	return true, nil
 }
 
