@@ -8,8 +8,9 @@ import (
 	"iter"
 )
 
-// Bookmark identifies one event without its position, so it is also valid in a copy of the log on another backend. A log
-// that lacks a bookmarked event is a different log, or an older copy. The zero Bookmark is the start of every log.
+// Bookmark identifies one event without using its position, so it is also valid in a copy of the
+// log on another backend. A log that lacks a bookmarked event is a different log, or an older copy.
+// The zero Bookmark is the start of every log.
 type Bookmark struct {
 	Stream string
 	Rev    uint64
@@ -23,7 +24,7 @@ func (d *Draft) Bookmark(stream string, rev uint64) Bookmark {
 	return Bookmark{Stream: stream, Rev: rev, ID: d.ID, Checksum: crc32.ChecksumIEEE(d.Meta)}
 }
 
-// String names the event by its stream and revision.
+// String returns the stream and revision of the event.
 func (b Bookmark) String() string { return fmt.Sprintf("%q revision %d", b.Stream, b.Rev) }
 
 // In reports whether a log has the event. The argument is the log's Read method.

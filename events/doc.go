@@ -1,13 +1,16 @@
-// Package events is the event log's contract: append-only streams with one global order, the envelope around every
-// fact, and the registry of types that turns bytes into facts and back.
+// Package events defines the interface of the event log: append-only streams with one global order.
+// It also defines the envelope around every fact, and the registry of types that converts between
+// bytes and facts.
 //
-// It promises nothing about durability by itself: the rooms below do. memlog keeps nothing, pebblelog syncs every
-// acknowledged append, kurrent is as durable as the server that it speaks to; all of them pass the same suite,
-// eventstest, and so does kurrent over esdbserver, which serves any of them to official clients of EventStoreDB. blobs
-// keeps content by its hash, durable before the event that names it; phrase has the words for people. What must never
-// live here: a clock, a decision, a fact's meaning.
+// Durability depends on the implementation. Package memlog persists nothing, pebblelog syncs every
+// acknowledged append, and kurrent is as durable as the server that it connects to. Package
+// esdbserver serves any of them to the official EventStoreDB clients. All implementations,
+// including kurrent over esdbserver, pass the contract suite in eventstest. Package blobs stores
+// content by its hash and makes it durable before the event that refers to it, and package phrase
+// formats values for display. Nothing in this package may read a clock, make a decision or
+// interpret a fact.
 //
-// The road of data: a decision's facts are encoded, wrapped in an Envelope that also holds the command that caused them,
-// and appended under the expected revision of their stream; readers decode them again by their type ([Decode],
-// [DecodeEnvelope]).
+// The facts of one decision are encoded, each with an Envelope; the first envelope also holds the
+// command that caused them. They are appended at the expected revision of their stream. Readers
+// decode them by their type with [Decode] and [DecodeEnvelope].
 package events

@@ -7,8 +7,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Numbers of the fields of Envelope, which Encode writes by hand: the envelope is most of what a decision writes, and
-// one buffer for all of it saves the greater part of the cost. A test holds it to the generated code.
+// These are the field numbers of Envelope, which Encode writes by hand. Envelopes are most of the
+// bytes that a decision writes, and encoding everything into one buffer saves most of the cost.
+// TestEncode compares the result with the generated code.
 const (
 	envelopeIndex       = 1
 	envelopeCount       = 2
@@ -20,20 +21,22 @@ const (
 	envelopeDigest      = 8
 )
 
-// Encode turns the facts of one decision into drafts: the command travels on the first one.
+// Encode converts the facts of one decision into drafts. The command is stored in the envelope of
+// the first draft.
 func Encode(o Origin, facts []Fact) ([]Draft, error) {
-	const usualRecord = 256 // bytes
+	const usualRecord = 256 // in bytes
 	e := Encoder{buf: make([]byte, 0, usualRecord*(len(facts)+1))}
 	return e.Encode(o, facts)
 }
 
-// Encoder encodes one decision after the other in the same memory. The zero value is ready.
+// Encoder encodes successive decisions and reuses its buffers. The zero value is ready to use.
 type Encoder struct {
 	buf, command []byte
 	drafts       []Draft
 }
 
-// Encode is the function of that name, but its drafts are good until the next call only.
+// Encode is like the function [Encode], but the drafts that it returns are valid only until the
+// next call.
 func (e *Encoder) Encode(o Origin, facts []Fact) (_ []Draft, err error) {
 	e.buf, e.drafts = e.buf[:0], e.drafts[:0]
 	if o.Command != nil {
@@ -53,8 +56,8 @@ func (e *Encoder) Encode(o Origin, facts []Fact) (_ []Draft, err error) {
 	return e.drafts, nil
 }
 
-// appendEnvelope encodes the Envelope of the record with this index. Fields without a value are left out, as everywhere
-// in protobuf.
+// appendEnvelope appends the encoded Envelope of the record with the given index. Fields with a
+// zero value are omitted, as is usual in protobuf.
 func (o Origin) appendEnvelope(b []byte, index, count int, command []byte, digest [DigestSize]byte) []byte {
 	b = appendNumber(b, envelopeIndex, uint64(index))
 	b = appendNumber(b, envelopeCount, uint64(count))

@@ -7,15 +7,16 @@ import (
 	"time"
 )
 
-// EntityIDLen is the length of an entity's id: 128 bits in lower-case Crockford base 32.
+// EntityIDLen is the length of an entity ID, which is 128 bits in lower-case Crockford base 32.
 const EntityIDLen = 26
 
-// ErrBadID refuses text that is not an entity's id.
+// ErrBadID is returned for a string that is not a valid entity ID.
 var ErrBadID = errors.New("malformed id")
 
 var crockford = base32.NewEncoding("0123456789abcdefghjkmnpqrstvwxyz").WithPadding(base32.NoPadding)
 
-// NewEntityID makes an id that sorts by time: a UUID version 7 (RFC 9562, section 5.7) from a clock and dice.
+// NewEntityID returns an ID that sorts by time. It is a version 7 UUID (RFC 9562, section 5.7)
+// built from the given time and random bytes.
 func NewEntityID(at time.Time, random [10]byte) string {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:], uint64(at.UnixMilli())<<16)
@@ -25,19 +26,21 @@ func NewEntityID(at time.Time, random [10]byte) string {
 	return crockford.EncodeToString(b[:])
 }
 
-// DeriveEntityID makes the same id from the same parts: a UUID version 8 from their SHA-256.
+// DeriveEntityID returns an ID that depends only on the given parts. It is a version 8 UUID built
+// from their SHA-256.
 func DeriveEntityID(parts ...[]byte) string {
 	id := NewCommandID(parts...)
 	return crockford.EncodeToString(id[:])
 }
 
-// SortsByTime reports whether an id was made by [NewEntityID].
+// SortsByTime reports whether id was created by [NewEntityID].
 func SortsByTime(id string) bool {
 	b, err := crockford.DecodeString(id)
 	return err == nil && len(b) == 16 && b[6]>>4 == 7
 }
 
-// CheckEntityID refuses what the two makers above cannot have made.
+// CheckEntityID returns ErrBadID unless id has the length and alphabet of the IDs that
+// [NewEntityID] and [DeriveEntityID] return.
 func CheckEntityID(id string) error {
 	if len(id) != EntityIDLen {
 		return ErrBadID

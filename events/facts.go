@@ -11,10 +11,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Fact is a generated message that says what happened.
+// Fact is the content of an event: a protobuf message that records something that happened.
 type Fact = proto.Message
 
-// facts are all facts there are. A record's type is the fact's message name without its package.
+// facts lists every fact type. The type of a record is the message name of its fact, without the
+// package.
 var facts = []Fact{
 	&eventv1.JobSubmitted{}, &eventv1.ReplicaReturned{}, &eventv1.ReplicaFailed{}, &eventv1.ConsensusMismatch{},
 	&eventv1.WaveOpened{}, &eventv1.RefereeRequested{}, &eventv1.RefereeDecided{}, &eventv1.TaskVerified{},
@@ -50,22 +51,23 @@ var factTypes = func() map[string]protoreflect.MessageType {
 	return m
 }()
 
-// ErrUnknownType refuses a record whose type no fact has. Its bytes stay readable in the record.
+// ErrUnknownType is returned for a record whose type is not a registered fact. The raw bytes remain
+// available in the record.
 var ErrUnknownType = errors.New("unknown fact type")
 
-// ErrMalformed refuses bytes that are not an encoded fact or envelope.
+// ErrMalformed is returned for bytes that are not a valid encoding of a fact or an envelope.
 var ErrMalformed = errors.New("malformed record")
 
-// TypeOf is the record type of a fact.
+// TypeOf returns the record type of a fact.
 func TypeOf(f Fact) string { return string(f.ProtoReflect().Descriptor().Name()) }
 
-// Corrects reports whether a fact is a verdict that takes the place of a wrong one.
+// Corrects reports whether f is a verdict that replaces an earlier, wrong verdict.
 func Corrects(f Fact) bool {
 	v, ok := f.(interface{ GetCorrects() bool })
 	return ok && v.GetCorrects()
 }
 
-// Types lists every fact's record type, in the order of the schema.
+// Types returns the record types of all facts, in the order of the schema.
 func Types() []string {
 	names := make([]string, len(facts))
 	for i, f := range facts {
@@ -107,13 +109,14 @@ func DecodeEnvelope(r Record) (*eventv1.Envelope, error) {
 // DigestSize is the length in bytes of the digest in an envelope.
 const DigestSize = 16
 
-// Digest is what an envelope keeps of its record's data: the first 16 bytes of the SHA-256.
+// Digest returns the digest that an envelope stores for its record's data: the first 16 bytes of
+// the SHA-256.
 func Digest(data []byte) [DigestSize]byte {
 	sum := sha256.Sum256(data)
 	return [DigestSize]byte(sum[:DigestSize])
 }
 
-// Origin is what the envelopes of one decision share.
+// Origin holds the fields that all envelopes of one decision share.
 type Origin struct {
 	ID          CommandID
 	Command     *eventv1.Command

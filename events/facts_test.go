@@ -44,7 +44,8 @@ func genFact(t *rapid.T) Fact {
 	).Draw(t, "fact")
 }
 
-// TestEncode holds the hand-written envelope to the generated code, and decoding to encoding.
+// TestEncode compares the hand-written envelope encoder with the generated code, and checks that
+// decoding reverses encoding.
 func TestEncode(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		o := genOrigin(t)
@@ -75,23 +76,24 @@ func TestEncode(t *testing.T) {
 				t.Fatalf("envelope %v, want %v", env, want)
 			}
 			if generated, err := proto.Marshal(want); err != nil || len(generated) != len(d.Meta) {
-				t.Fatalf("envelope of %d bytes, the generated code makes %d (%v)", len(d.Meta), len(generated), err)
+				t.Fatalf("the envelope has %d bytes, but the generated code produces %d (%v)", len(d.Meta), len(generated), err)
 			}
 			if d.ID.Command() != o.ID {
-				t.Fatalf("id %v does not lead back to command %v", d.ID, o.ID)
+				t.Fatalf("event ID %v does not map back to command %v", d.ID, o.ID)
 			}
 		}
 	})
 }
 
-// TestEnvelopeFields fails when the envelope gains a field that Encode does not know.
+// TestEnvelopeFields fails if Envelope gains a field that Encode does not write.
 func TestEnvelopeFields(t *testing.T) {
 	if n := (&eventv1.Envelope{}).ProtoReflect().Descriptor().Fields().Len(); n != envelopeDigest {
 		t.Errorf("Envelope has %d fields, Encode writes %d", n, envelopeDigest)
 	}
 }
 
-// TestEveryFactIsRegistered walks the schema: a message in the past tense that is no fact, or a fact that is missing.
+// TestEveryFactIsRegistered checks that every message in the schema is a registered fact, a command
+// or a part of one.
 func TestEveryFactIsRegistered(t *testing.T) {
 	known := map[string]bool{}
 	for _, name := range Types() {
@@ -101,7 +103,7 @@ func TestEveryFactIsRegistered(t *testing.T) {
 			t.Errorf("NewFact(%q) = %v, %v", name, f, err)
 		}
 	}
-	// Messages that are parts of facts or commands, or commands themselves.
+	// Collect the messages that are commands, or parts of facts or commands.
 	inCommand := map[protoreflect.FullName]bool{}
 	fields := (&eventv1.Command{}).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
@@ -121,7 +123,7 @@ func TestEveryFactIsRegistered(t *testing.T) {
 		}
 		return true
 	})
-	stored := map[string]bool{"Envelope": true, "ChunkManifest": true} // neither fact nor command, by design
+	stored := map[string]bool{"Envelope": true, "ChunkManifest": true} // deliberately neither facts nor commands
 	protoregistry.GlobalFiles.RangeFilesByPackage("shardy.event.v1", func(fd protoreflect.FileDescriptor) bool {
 		for i := range fd.Messages().Len() {
 			m := fd.Messages().Get(i)
@@ -147,7 +149,8 @@ func TestDecodeErrors(t *testing.T) {
 	}
 }
 
-// FuzzDecode feeds foreign bytes to the decoders: errors, never panics, and what decodes encodes again.
+// FuzzDecode checks that the decoders never panic on arbitrary bytes, and that everything they
+// accept can be encoded again.
 func FuzzDecode(f *testing.F) {
 	drafts, err := Encode(Origin{ID: NewCommandID([]byte("x")), Command: &eventv1.Command{AtUs: 1}}, []Fact{&eventv1.TaskAcked{Attempt: 1}})
 	if err != nil {
@@ -173,13 +176,13 @@ func FuzzDecode(f *testing.F) {
 func TestIDs(t *testing.T) {
 	a, b := NewCommandID([]byte("ab"), []byte("c")), NewCommandID([]byte("a"), []byte("bc"))
 	if a == b {
-		t.Error("parts run together")
+		t.Error("different splits of the same bytes give the same command ID")
 	}
 	if a.Effect(0) == a.Effect(1) || a.Effect(0) == a {
 		t.Error("effects share an id")
 	}
 	if id := a.Event(513); id.Command() != a || id == a.Event(1) {
-		t.Error("event id does not lead back")
+		t.Error("the event ID does not map back to its command, or is not unique")
 	}
 	if s := ID(a).String(); len(s) != 36 || s[8] != '-' || s[14] != '8' {
 		t.Errorf("%q is not a UUID of version 8", s)
@@ -195,7 +198,7 @@ func TestIDs(t *testing.T) {
 		}
 	}
 	if !SortsByTime(first) || SortsByTime(DeriveEntityID([]byte("x"))) || SortsByTime("no id") {
-		t.Error("SortsByTime does not know ids")
+		t.Error("SortsByTime misclassifies an ID")
 	}
 	for _, id := range []string{"", "UPPERCASEUPPERCASEUPPERCASE", first + "0", first[:25] + "u"} {
 		if err := CheckEntityID(id); !errors.Is(err, ErrBadID) {
@@ -212,11 +215,11 @@ func TestExpect(t *testing.T) {
 	}
 	var zero Expect
 	if zero != Absent {
-		t.Error("the zero expectation is not absence")
+		t.Error("the zero Expect is not Absent")
 	}
 	c := fmt.Errorf("append: %w", &Conflict{Stream: "s", Want: At(1), Got: Absent})
 	if !errors.Is(c, ErrConflict) || !bytes.Contains([]byte(c.Error()), []byte("want at 1, got absent")) {
-		t.Errorf("conflict says %v", c)
+		t.Errorf("unexpected conflict error: %v", c)
 	}
 }
 

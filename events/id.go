@@ -6,11 +6,12 @@ import (
 	"encoding/hex"
 )
 
-// CommandID names one command. Its last two bytes are zero: event ids are made from it.
+// CommandID identifies a command. Its last two bytes are zero; the IDs of the command's events
+// store their index there.
 type CommandID [16]byte
 
-// NewCommandID derives a command's id from what makes the command unique, so that a repeated command has the same id.
-// Parts are length-prefixed before they are hashed (SHA-256).
+// NewCommandID derives an ID from the parts that make a command unique, so that a retried command
+// has the same ID. The parts are length-prefixed and hashed with SHA-256.
 func NewCommandID(parts ...[]byte) CommandID {
 	h := sha256.New()
 	var n [8]byte
@@ -24,7 +25,7 @@ func NewCommandID(parts ...[]byte) CommandID {
 	return commandID(sum)
 }
 
-// Effect derives the id of the n-th command that follows from this one.
+// Effect derives the ID of the n-th command that c causes.
 func (c CommandID) Effect(n int) CommandID {
 	var b [18]byte
 	copy(b[:], c[:])
@@ -35,29 +36,29 @@ func (c CommandID) Effect(n int) CommandID {
 func commandID(sum [32]byte) CommandID {
 	var id CommandID
 	copy(id[:14], sum[:])
-	id[6] = id[6]&0x0f | 0x80 // UUID version 8: own derivation (RFC 9562, section 5.8)
+	id[6] = id[6]&0x0f | 0x80 // UUID version 8, for custom derivations (RFC 9562, section 5.8)
 	id[8] = id[8]&0x3f | 0x80
 	return id
 }
 
-// Event is the id of the record with this index in the command's decision.
+// Event returns the ID of the record with the given index in the command's decision.
 func (c CommandID) Event(index int) ID {
 	id := ID(c)
 	binary.BigEndian.PutUint16(id[14:], uint16(index))
 	return id
 }
 
-// String is the id as hex.
+// String returns the ID in hexadecimal.
 func (c CommandID) String() string { return hex.EncodeToString(c[:]) }
 
-// Command is the id of the command that caused the event.
+// Command returns the ID of the command that caused the event.
 func (id ID) Command() CommandID {
 	c := CommandID(id)
 	c[14], c[15] = 0, 0
 	return c
 }
 
-// String is the id in the form of a UUID.
+// String returns the ID in the standard text form of a UUID.
 func (id ID) String() string {
 	b := make([]byte, 36)
 	hex.Encode(b, id[:4])

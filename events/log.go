@@ -9,34 +9,36 @@ import (
 	"time"
 )
 
-// Position orders every event of a log. It is opaque: compare it, store it, never compute with it.
-// The zero Position lies before the first event.
+// Position orders all events of a log. It is opaque: callers may compare and store positions, but
+// must not do arithmetic on them. The zero Position precedes the first event.
 type Position uint64
 
-// ID names one event for good. Writers choose it; see [CommandID].
+// ID identifies an event permanently. The writer chooses it; see [CommandID].
 type ID [16]byte
 
 // Draft is an event that is about to be appended.
 type Draft struct {
 	ID   ID     // never zero
 	Type string // the fact's message name, for example "TaskVerified"
-	JSON bool   // Data is JSON text; facts are protobuf
-	Data []byte // the fact; the log keeps these very bytes
+	JSON bool   // whether Data is JSON text; facts are protobuf
+	Data []byte // the encoded fact; the log stores these bytes unchanged
 	Meta []byte // an encoded Envelope
 }
 
-// Record is an event that was appended. Its byte slices belong to the reader.
+// Record is an event that has been appended. The reader owns its byte slices.
 type Record struct {
 	Draft
 	Stream string
-	Rev    uint64 // place in its stream, from 0
+	Rev    uint64 // the index within the stream, from 0
 	Pos    Position
-	Time   time.Time // of the append, UTC; never read by a decision
-	// Shared is Data decoded, where one reader has done that for several; nobody changes it. Logs leave it nil.
+	Time   time.Time // the time of the append, in UTC; decisions never read it
+	// Shared is the decoded Data, if one reader has decoded it on behalf of several. It must not be
+	// modified. Logs leave it nil.
 	Shared Fact
 }
 
-// Expect is what the writer believes about a stream. The zero value means: it does not exist.
+// Expect is the state that a writer expects a stream to be in. The zero value means that the stream
+// does not exist.
 type Expect struct {
 	kind expectKind
 	rev  uint64
@@ -51,20 +53,22 @@ const (
 	expectAny
 )
 
-// The expectations that carry no revision.
+// These expectations carry no revision. Absent requires that the stream does not exist, Exists
+// requires that it does, and Any accepts every state.
 var (
 	Absent = Expect{}
 	Exists = Expect{kind: expectExists}
 	Any    = Expect{kind: expectAny}
 )
 
-// At expects the stream's last event to have this revision.
+// At returns the expectation that the stream's last event has the given revision.
 func At(rev uint64) Expect { return Expect{kind: expectAt, rev: rev} }
 
 // Rev returns the expected revision, and whether the expectation names one.
 func (e Expect) Rev() (uint64, bool) { return e.rev, e.kind == expectAt }
 
-// Number is the expectation in the protocols of EventStoreDB: a revision, or what is below zero there.
+// Number returns the expectation as the EventStoreDB protocols encode it: a revision, or -1 for
+// Absent, -2 for Any and -4 for Exists.
 func (e Expect) Number() int64 {
 	switch e.kind {
 	case expectAt:
@@ -78,7 +82,7 @@ func (e Expect) Number() int64 {
 	}
 }
 
-// String describes the expectation as a sentence's end: "absent", "at 3", "exists", "any".
+// String returns "absent", "exists", "any", or a revision in the form "at 3".
 func (e Expect) String() string {
 	switch e.kind {
 	case expectAbsent:
@@ -92,17 +96,18 @@ func (e Expect) String() string {
 	}
 }
 
-// Appended tells where the last event of an append lies.
+// Appended is the revision and position of the last event of an append.
 type Appended struct {
 	Rev uint64
 	Pos Position
 }
 
-// The refusals of a log. Implementations wrap them; test with errors.Is.
+// These are the errors that a log returns. Implementations wrap them, so test for them with
+// errors.Is.
 var (
-	ErrConflict    = errors.New("stream is not as expected")
+	ErrConflict    = errors.New("stream is not at the expected revision")
 	ErrNotFound    = errors.New("no such stream")
-	ErrDeleted     = errors.New("stream was deleted for good")
+	ErrDeleted     = errors.New("stream was permanently deleted")
 	ErrTooLarge    = errors.New("append is too large")
 	ErrInvalid     = errors.New("append is malformed")
 	ErrUnavailable = errors.New("log is unavailable")
@@ -112,7 +117,8 @@ var (
 	ErrCorrupt     = errors.New("log is corrupt")
 )
 
-// Conflict is the ErrConflict of one stream. Got is Absent or At(n).
+// Conflict is an ErrConflict with the expected and the actual state of the stream. Got is Absent or
+// At(n).
 type Conflict struct {
 	Stream    string
 	Want, Got Expect
@@ -122,79 +128,90 @@ func (c *Conflict) Error() string {
 	return fmt.Sprintf("stream %q: want %v, got %v", c.Stream, c.Want, c.Got)
 }
 
-// Is makes a Conflict an ErrConflict.
+// Is reports whether target is ErrConflict.
 func (c *Conflict) Is(target error) bool { return target == ErrConflict }
 
-// Span bounds a read of one stream. The zero Span reads forward from the start to the end.
+// Span selects a range of one stream. The zero Span reads forward from the start to the end.
 type Span struct {
-	From  uint64 // first revision to yield; ignored when Back
-	Limit int    // 0: no limit
-	Back  bool   // newest first
+	From  uint64 // the first revision to yield; ignored if Back is set
+	Limit int    // the maximum number of events; 0 means no limit
+	Back  bool   // whether to read newest first
 }
 
-// Filter narrows reads of the whole log by prefixes of one kind, so that every log can push it down.
-// The zero Filter passes everything but system events, whose types begin with "$".
+// Filter restricts a read of the whole log by stream or type. It uses only prefixes, so that every
+// backend can evaluate it itself. The zero Filter matches all events except system events, whose
+// types begin with "$".
 type Filter struct {
 	Streams []string
 	Types   []string
 }
 
-// Tick is one step of a tail: an event, or news about the reader's place.
+// Tick is one step of a tail. It carries either an event or only an update of the reader's
+// position.
 type Tick struct {
-	Event *Record  // the reader's own; nil when the tick carries only a place
-	Pos   Position // everything up to here was seen or filtered out; safe to checkpoint after handling
-	Live  bool     // the tail has reached the end of the log and now follows it
+	Event *Record // owned by the reader; nil if the tick carries only a position
+	// Every event up to Pos has been yielded or filtered out. It is safe to checkpoint Pos after
+	// handling the tick.
+	Pos  Position
+	Live bool // whether the tail has reached the end of the log and now follows it
 }
 
-// Limits of every log, so that an append which one backend takes is taken by all.
+// All logs have the same limits, so that an append that one backend accepts is accepted by all.
 const (
-	MaxAppendBytes  = 1 << 20 // data and metadata of one append, as EventStoreDB has it
-	MaxAppendNames  = 4 << 20 // names of stream and type of one append: each event keeps both
+	MaxAppendBytes  = 1 << 20 // data and metadata of one append; the same limit as in EventStoreDB
+	MaxAppendNames  = 4 << 20 // bytes of stream and type names in one append; every event stores both
 	MaxAppendEvents = 1 << 16
-	MaxStreamName   = 1024 // bytes
-	MaxTypeName     = 1024 // bytes: .NET writes assembly and type arguments into them
+	MaxStreamName   = 1024 // in bytes
+	MaxTypeName     = 1024 // in bytes; .NET clients put assembly names and type arguments into type names
 )
 
 // Log is an append-only event log with many small streams, one global order and live tails.
 //
 // Implementations MUST be safe for concurrent use. They share one contract suite (package eventstest).
 type Log interface {
-	// Append adds events to one stream, all or none. When it returns nil the events MUST be durable and MUST be
-	// visible to every later read. After ErrUnavailable, or the end of ctx, the outcome is unknown: the writer
-	// looks for its event ids in the stream's tail before it decides again.
-	// Repeating an append (same ids, same expectation) whose expectation no longer holds because it was
-	// already written is answered with the first answer.
+	// Append atomically adds events to one stream. When it returns nil, the events MUST be durable
+	// and MUST be visible to every later read. If it returns ErrUnavailable or ctx is done, the
+	// outcome is unknown: the writer must look for its event IDs at the end of the stream before it
+	// makes a new decision.
+	//
+	// If an append is retried with the same IDs and the same expectation, and the expectation no
+	// longer holds because the first attempt succeeded, Append returns the result of the first
+	// attempt.
 	Append(ctx context.Context, stream string, want Expect, evs ...Draft) (Appended, error)
 
-	// Read yields a stream's events in the order of Span. A missing stream yields ErrNotFound.
+	// Read yields the events of a stream in the order given by span. If the stream does not exist,
+	// it yields ErrNotFound.
 	Read(ctx context.Context, stream string, span Span) iter.Seq2[Record, error]
 
-	// ReadAll yields events after the given position, in order, up to the end as it was when the read began.
+	// ReadAll yields the events after the given position in order. It stops at the position that
+	// was the end of the log when the read began.
 	ReadAll(ctx context.Context, after Position, f Filter) iter.Seq2[Record, error]
 
-	// Tail yields events after the given position, then waits for new ones; it ends with ctx or an error, which is
-	// the last thing it yields. No event MUST be skipped or repeated within one tail. It yields only durable events.
+	// Tail yields the events after the given position and then waits for new ones. It ends when ctx
+	// is done or an error occurs, and the error is the last value that it yields. One tail MUST NOT
+	// skip or repeat an event. It yields only durable events.
 	Tail(ctx context.Context, after Position, f Filter) iter.Seq2[Tick, error]
 
 	// Head returns the position of the last durable event.
 	Head(ctx context.Context) (Position, error)
 
-	// Delete hides a stream's events; a later append continues its revisions.
+	// Delete hides the events of a stream. A later append continues with the next revision.
 	Delete(ctx context.Context, stream string, want Expect) error
 
-	// Close ends every call in flight with ErrClosed and waits for them.
+	// Close makes all calls in flight fail with ErrClosed, and waits for them to return.
 	Close() error
 }
 
-// Batch is one stream's part of an atomic append. No events makes it a check.
+// Batch is one stream's part of an atomic append. A Batch without events only checks the
+// expectation.
 type Batch struct {
 	Stream string
 	Want   Expect
 	Events []Draft
 }
 
-// Atomic is the optional power to append to several streams at once, all or none. Logs that lack it do not
-// implement it, so domain code must be right without it.
+// Atomic is an optional interface for appending to several streams atomically. Not every log
+// implements it, so domain code must be correct without it.
 type Atomic interface {
 	AppendAll(ctx context.Context, parts ...Batch) ([]Appended, error)
 }

@@ -10,15 +10,16 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// generated is a message that every job writes. It has an encoder of its own (proto/buf.gen.yaml), which writes the bytes of
-// the protobuf library in a third of the time.
+// fastMessage is a message that every job writes. Such messages have a generated encoder (see
+// proto/buf.gen.yaml) that produces the same bytes as the protobuf library in a third of the time.
 type fastMessage interface {
 	proto.Message
 	SizeVT() int
 	MarshalToSizedBufferVT([]byte) (int, error)
 }
 
-// appendMessage is proto.MarshalOptions.MarshalAppend.
+// appendMessage is equivalent to proto.MarshalOptions.MarshalAppend, but uses the generated encoder
+// where it can.
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	if g, ok := m.(fastMessage); ok && validText(g) {
 		return appendFast(b, g, g.SizeVT())
@@ -32,7 +33,7 @@ func appendFast(b []byte, m fastMessage, size int) ([]byte, error) {
 	return b, err
 }
 
-// Numbers of fields of Command.
+// These are field numbers of Command.
 const (
 	commandAtUs          = 1
 	commandSubmitJob     = 10
@@ -41,7 +42,7 @@ const (
 	commandReturnResult  = 32
 )
 
-// appendCommand is appendMessage for a command.
+// appendCommand is like appendMessage, for a Command.
 func appendCommand(b []byte, c *eventv1.Command) ([]byte, error) {
 	var field protowire.Number
 	var m fastMessage
@@ -63,8 +64,8 @@ func appendCommand(b []byte, c *eventv1.Command) ([]byte, error) {
 	return appendFast(protowire.AppendVarint(b, uint64(size)), m, size)
 }
 
-// validText reports whether a message is known to hold UTF-8 only. Its own encoder does not look, and a record with other text
-// could never be read again.
+// validText reports whether all strings in m are known to be valid UTF-8. The generated encoders do
+// not check this, and a record with an invalid string could never be decoded.
 func validText(m fastMessage) bool {
 	switch m := m.(type) {
 	case *eventv1.SubmitJob:

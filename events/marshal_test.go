@@ -11,11 +11,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// filler gives every field of a message a value, so that a field which the schema gains is tested too.
+// filler sets every field of a message, so that fields added to the schema are tested too.
 type filler struct {
 	rng           *rand.Rand
-	stringCount   int // so far
-	invalidString int // which of them is not UTF-8, from 1
+	stringCount   int // the number of strings generated so far
+	invalidString int // the string, counted from 1, that is invalid UTF-8
 }
 
 func (f *filler) fill(m protoreflect.Message) {
@@ -59,14 +59,15 @@ func (f *filler) value(field protoreflect.FieldDescriptor, empty protoreflect.Va
 	return protoreflect.ValueOf(n)
 }
 
-// likeTheLibrary has a message filled and encoded many times: whole, and with each of its texts broken.
+// compareWithLibrary fills and encodes a message many times, once with valid strings and then with
+// each string invalid in turn. It compares each result with that of the protobuf library.
 func compareWithLibrary(t *testing.T, encode func(f *filler, front []byte) (proto.Message, []byte, error)) {
 	for round := range 100 {
 		f := &filler{rng: rand.New(rand.NewPCG(1, uint64(round))), invalidString: round}
 		m, got, err := encode(f, []byte("front"))
 		want, wantErr := proto.MarshalOptions{}.MarshalAppend([]byte("front"), m)
 		if (err == nil) != (wantErr == nil) || err == nil && !bytes.Equal(got, want) {
-			t.Fatalf("%T, round %d: %x, %v; the library has %x, %v", m, round, got, err, want, wantErr)
+			t.Fatalf("%T, round %d: got %x, %v; the protobuf library returns %x, %v", m, round, got, err, want, wantErr)
 		}
 	}
 }
@@ -86,7 +87,7 @@ func TestCommandEncodingMatchesProtobufLibrary(t *testing.T) {
 	schema := new(eventv1.Command).ProtoReflect().Descriptor()
 	kinds := schema.Oneofs().Get(0).Fields()
 	if schema.Fields().Len() != kinds.Len()+1 {
-		t.Fatal("appendCommand knows no field of a command but its time and its kind")
+		t.Fatal("Command has a field besides its time and its kind, which appendCommand does not encode")
 	}
 	for i := range kinds.Len() {
 		compareWithLibrary(t, func(f *filler, front []byte) (proto.Message, []byte, error) {

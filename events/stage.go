@@ -6,40 +6,43 @@ import (
 	"fmt"
 )
 
-// Stager is the optional power to keep small blobs beside the events and make both durable with one sync.
+// Stager is an optional interface for storing small blobs alongside the events, so that one sync
+// makes both durable.
 type Stager interface {
-	// Stage takes a copy of a blob and returns at once. Every Append that begins after Stage
-	// returned MUST fail if the blob does not become durable with it or before it. Staging what is there is free.
+	// Stage copies a blob and returns without waiting for it to be durable. Every Append that
+	// begins after Stage has returned MUST fail unless the blob becomes durable with it or before
+	// it. Staging a blob that is already stored costs nothing.
 	Stage(ctx context.Context, b Blob) error
-	// Staged returns what Stage kept, or ErrNotFound.
+	// Staged returns the content of a staged blob, or ErrNotFound.
 	Staged(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
-// MaxStagedBytes bounds one staged blob.
+// MaxStagedBytes is the maximum size of a staged blob.
 const MaxStagedBytes = 64 << 10
 
-// Blob is content with its SHA-256. Only NewBlob makes one, so that nobody has to hash it again.
+// Blob is content together with its SHA-256. Only NewBlob creates one, so the hash can be trusted
+// without computing it again.
 type Blob struct {
 	sum  [32]byte
 	data []byte
 }
 
-// NewBlob hashes data, which MUST NOT change while the blob is used.
+// NewBlob hashes data, which MUST NOT change while the blob is in use.
 func NewBlob(data []byte) Blob { return Blob{sha256.Sum256(data), data} }
 
-// Sum is the blob's name.
+// Sum returns the SHA-256 of the content, which identifies the blob.
 func (b Blob) Sum() [32]byte { return b.sum }
 
-// Data is its content.
+// Data returns the content.
 func (b Blob) Data() []byte { return b.data }
 
-// CheckStaged refuses a blob that no Stager takes.
+// CheckStaged returns an error if b is too large to be staged or was not created by NewBlob.
 func CheckStaged(b Blob) error {
 	switch {
 	case len(b.data) > MaxStagedBytes:
-		return fmt.Errorf("%w: blob of %d bytes", ErrTooLarge, len(b.data))
+		return fmt.Errorf("%w: a blob of %d bytes exceeds the size limit for staged blobs", ErrTooLarge, len(b.data))
 	case b.sum == [32]byte{}:
-		return fmt.Errorf("%w: blob without a name", ErrInvalid)
+		return fmt.Errorf("%w: the blob has no hash; create it with NewBlob", ErrInvalid)
 	}
 	return nil
 }

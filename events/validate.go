@@ -7,22 +7,22 @@ import (
 	"unicode/utf8"
 )
 
-// MaxAppendParts bounds the streams of one atomic append.
+// MaxAppendParts is the maximum number of streams in one atomic append.
 const MaxAppendParts = 64
 
-// CheckParts holds an atomic append to the limits that every log has.
+// CheckParts validates an atomic append against the limits that all logs share.
 func CheckParts(parts []Batch) error {
 	switch {
 	case len(parts) == 0:
-		return fmt.Errorf("%w: no parts", ErrInvalid)
+		return fmt.Errorf("%w: it names no stream", ErrInvalid)
 	case len(parts) > MaxAppendParts:
-		return fmt.Errorf("%w: %d parts, limit %d", ErrTooLarge, len(parts), MaxAppendParts)
+		return fmt.Errorf("%w: %d streams, limit %d", ErrTooLarge, len(parts), MaxAppendParts)
 	}
 	var size, names, count int
 	for i, p := range parts {
 		for _, q := range parts[:i] {
 			if p.Stream == q.Stream {
-				return fmt.Errorf("%w: stream %q twice", ErrInvalid, p.Stream)
+				return fmt.Errorf("%w: stream %q appears twice", ErrInvalid, p.Stream)
 			}
 		}
 		n, m, err := checkPart(p.Stream, p.Events)
@@ -36,7 +36,8 @@ func CheckParts(parts []Batch) error {
 	return checkSize(count, size, names)
 }
 
-// CheckAppend does the same for an append to one stream, which must have events.
+// CheckAppend validates an append to one stream against the limits that all logs share. The append
+// must have at least one event.
 func CheckAppend(stream string, evs []Draft) error {
 	if len(evs) == 0 {
 		return fmt.Errorf("%w: no events", ErrInvalid)
@@ -71,14 +72,14 @@ func checkSize(count, size, names int) error {
 	case count > MaxAppendEvents:
 		return fmt.Errorf("%w: %d events, limit %d", ErrTooLarge, count, MaxAppendEvents)
 	case names > MaxAppendNames:
-		return fmt.Errorf("%w: %d bytes of names, limit %d", ErrTooLarge, names, MaxAppendNames)
+		return fmt.Errorf("%w: %d bytes of stream and type names, limit %d", ErrTooLarge, names, MaxAppendNames)
 	case size > MaxAppendBytes:
 		return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, MaxAppendBytes)
 	}
 	return nil
 }
 
-// CheckStream refuses a stream's name that no log takes.
+// CheckStream returns an error unless name is a valid stream name.
 func CheckStream(name string) error { return checkName("stream", name, MaxStreamName) }
 
 func checkName(kind, name string, limit int) error {
@@ -89,7 +90,7 @@ func checkName(kind, name string, limit int) error {
 		return fmt.Errorf("%w: %s name of %d bytes, limit %d", ErrInvalid, kind, len(name), limit)
 	case printableASCII(name):
 	case !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
-		return fmt.Errorf("%w: %s name %q", ErrInvalid, kind, name)
+		return fmt.Errorf("%w: %s name %q contains a control character or invalid UTF-8", ErrInvalid, kind, name)
 	}
 	return nil
 }
@@ -103,7 +104,7 @@ func printableASCII(s string) bool {
 	return true
 }
 
-// Match reports whether the filter passes an event.
+// Match reports whether an event with the given stream and type passes the filter.
 func (f *Filter) Match(stream, typ string) bool {
 	if len(f.Streams) == 0 && len(f.Types) == 0 {
 		return !strings.HasPrefix(typ, "$")
@@ -111,7 +112,7 @@ func (f *Filter) Match(stream, typ string) bool {
 	return hasPrefix(stream, f.Streams) && hasPrefix(typ, f.Types)
 }
 
-// hasPrefix is true when there are no prefixes to have.
+// hasPrefix reports whether s has one of the prefixes. An empty list matches every string.
 func hasPrefix(s string, prefixes []string) bool {
 	for _, p := range prefixes {
 		if strings.HasPrefix(s, p) {

@@ -8,20 +8,21 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// buffer holds what a tail has read ahead of its projection. One goroutine puts, one takes.
+// buffer is a source that holds the records that a projection's own tail has read ahead. It has one
+// producer and one consumer.
 type buffer struct {
 	maxRecords, maxBytes int
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the following fields
 	records []events.Record
 	bytes   int
-	tailPos events.Position // place of the tail
+	tailPos events.Position // the position of the tail
 	live    bool
-	pending bool // something was put since it was taken
+	pending bool // whether a tick was added since the last read
 	spare   []events.Record
-	changed chan struct{} // of capacity 1: something was put
-	space   chan struct{} // of capacity 1: something was taken
-	filled  chan struct{} // of capacity 1: somebody waits for space
+	changed chan struct{} // capacity 1; signalled when a tick is added
+	space   chan struct{} // capacity 1; signalled when records are removed
+	filled  chan struct{} // capacity 1; signalled when the producer waits for space
 }
 
 func newBuffer(records, bytes int, at events.Position) *buffer {
@@ -31,7 +32,7 @@ func newBuffer(records, bytes int, at events.Position) *buffer {
 	}
 }
 
-// put adds a tick, after waiting for space.
+// put waits for space and adds a tick.
 func (b *buffer) put(ctx context.Context, t events.Tick) error {
 	for {
 		b.mu.Lock()
@@ -56,10 +57,10 @@ func (b *buffer) put(ctx context.Context, t events.Tick) error {
 	return nil
 }
 
-// full must be called with the lock held.
+// full reports whether the buffer has reached one of its limits. b.mu must be held.
 func (b *buffer) full() bool { return len(b.records) >= b.maxRecords || b.bytes >= b.maxBytes }
 
-// take waits for something new and takes all there is.
+// next waits for a new tick and returns all buffered records.
 func (b *buffer) next(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error) {
 	for {
 		if ctx.Err() != nil {
@@ -82,7 +83,7 @@ func (b *buffer) next(ctx context.Context) (batch []events.Record, upTo events.P
 	return batch, upTo, live, nil
 }
 
-// gather waits until the buffer is full, for so long at most, or until somebody is in a hurry.
+// waitFull waits until the buffer is full, d has passed or hurry is signalled.
 func (b *buffer) waitFull(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
 	waitFull(ctx, d, hurry, b.filled, func() bool {
 		_, full := b.progress()
@@ -90,7 +91,8 @@ func (b *buffer) waitFull(ctx context.Context, d time.Duration, hurry <-chan str
 	})
 }
 
-// gather asks full again at each signal: one may be left from an earlier batch.
+// waitFull waits until full reports true, d has passed or hurry is signalled. It calls full again
+// after each signal on filled, because the signal may be left over from an earlier batch.
 func waitFull(ctx context.Context, d time.Duration, hurry, filled <-chan struct{}, full func() bool) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -106,7 +108,7 @@ func waitFull(ctx context.Context, d time.Duration, hurry, filled <-chan struct{
 	}
 }
 
-// more adds to a batch what has come since it was taken.
+// extend appends the records that have arrived since the batch was read. It does not wait.
 func (b *buffer) extend(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error) {
 	if ctx.Err() != nil {
 		return nil, 0, false, context.Cause(ctx)
@@ -123,7 +125,7 @@ func (b *buffer) extend(ctx context.Context, batch []events.Record, upTo events.
 	return batch, upTo, live, nil
 }
 
-// give returns a batch that was applied, for its memory to be used again.
+// recycle keeps the memory of an applied batch for reuse.
 func (b *buffer) recycle(batch []events.Record) {
 	clear(batch)
 	b.mu.Lock()
@@ -131,7 +133,8 @@ func (b *buffer) recycle(batch []events.Record) {
 	b.mu.Unlock()
 }
 
-// place is where the tail is, and whether it waits for space.
+// progress returns the position of the tail, and whether the tail is blocked because the buffer is
+// full.
 func (b *buffer) progress() (events.Position, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -7,19 +7,20 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// smallBatch is a batch that is worth waiting for company.
+// smallBatch is the number of records below which a batch waits at least Options.Coalesce for more.
 const smallBatch = 64
 
-// collected is what one Apply is about.
+// pendingBatch is the input of one call of Apply.
 type pendingBatch struct {
-	records []events.Record // that were not folded
-	count   int             // those that were, too
+	records []events.Record // the records that have not been passed to Fold
+	count   int             // the number of all records, including folded ones
 	upTo    events.Position
 	live    bool
 	folding time.Duration
 }
 
-// collect waits for news, and then for company. took is the time of the last Apply.
+// collect waits for the first record, then briefly for more to fill a batch. The argument took is
+// the duration of the previous Apply.
 func (r *projectionRun) collect(ctx context.Context, src source, took time.Duration) (b pendingBatch, err error) {
 	if b.records, b.upTo, b.live, err = src.next(ctx); err != nil || len(b.records) == 0 {
 		return b, err
@@ -47,16 +48,17 @@ func (r *projectionRun) collect(ctx context.Context, src source, took time.Durat
 		if full || b.live && n < r.opts.MaxBatch && (r.hasWaiters() || begin.After(until)) {
 			return b, nil
 		}
-		if !b.live { // there is more, which the tail may not have read yet
+		if !b.live { // The log has more records, but the tail may not have read them yet.
 			src.waitFull(ctx, readAheadWait, nil)
 		}
 	}
 }
 
-// readAhead is how long a projection that is behind waits for the next batch before it applies what it has folded.
+// readAheadWait is how long a lazy projection that is catching up waits for the next batch before
+// it applies the records that it has folded.
 const readAheadWait = 5 * time.Millisecond
 
-// patience is for how long a batch waits for company.
+// coalesceDelay returns how long a batch waits for more records.
 func (r *projectionRun) coalesceDelay(records int, took time.Duration) time.Duration {
 	if r.opts.Coalesce < 0 {
 		return 0

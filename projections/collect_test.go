@@ -14,7 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// folding is a diary that writes a hundred records at a time.
+// foldingRecorder is a lazy recorder that writes 100 records at a time.
 type foldingRecorder struct {
 	coalescingRecorder
 	folded []events.Record
@@ -27,7 +27,8 @@ func (f *foldingRecorder) Fold(_ context.Context, batch []events.Record) bool {
 
 func (f *foldingRecorder) Unfold() { f.folded = nil }
 
-// Apply keeps what was folded when it fails: it is for the runner to have that forgotten.
+// Apply keeps the folded records when it fails, because the runner is responsible for calling
+// Unfold.
 func (f *foldingRecorder) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
 	err := f.recorder.Apply(ctx, slices.Concat(f.folded, batch), upTo)
 	if err == nil {
@@ -36,7 +37,8 @@ func (f *foldingRecorder) Apply(ctx context.Context, batch []events.Record, upTo
 	return err
 }
 
-// TestALazyProjectionWritesManyBatchesAtOnce, while it catches up and in the feed, and sees each record once although a write fails.
+// TestLazyProjectionWritesManyBatchesAtOnce covers both catching up and reading from the feed. It
+// also checks that each record is applied once although a write fails.
 func TestLazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
@@ -49,19 +51,19 @@ func TestLazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 			want = append(want, extend...)
 			time.Sleep(time.Millisecond)
 		}
-		time.Sleep(2 * time.Second) // nobody asks for the last ones
+		time.Sleep(2 * time.Second) // The last records are applied without a call of WaitFor.
 		if got, s := f.entries(), r.Status()[0]; !slices.Equal(got, want) || s.Records != 1005 || s.Batches > 30 {
 			t.Errorf("%d of %d entries; %+v", len(got), len(want), s)
 		}
 	})
 }
 
-// hoarding folds more between two writes than the feed keeps, and each write takes a while.
+// slowFolder folds more records between two writes than the feed holds, and its writes are slow.
 type slowFolder struct {
 	coalescingRecorder
 	write  time.Duration
 	writes atomic.Int64
-	shared atomic.Bool // the last record came from the feed
+	shared atomic.Bool // whether the last record came from the feed
 }
 
 func (h *slowFolder) Fold(_ context.Context, batch []events.Record) bool {
@@ -77,7 +79,7 @@ func (h *slowFolder) Apply(ctx context.Context, batch []events.Record, upTo even
 	return h.recorder.Apply(ctx, batch, upTo)
 }
 
-// flood appends five times what the feed keeps, in 3.5 seconds.
+// flood appends five times the capacity of the feed, over 3.5 seconds.
 func flood(t *testing.T, l events.Log) (records uint64) {
 	for range 500 {
 		for range feedRecords / 100 {
@@ -100,18 +102,18 @@ func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
 		start(t, l, Options{}, h, &recorder{name: "other"})
 		flood(t, l)
 		if !h.shared.Load() {
-			t.Error("it still reads and decodes the log by itself")
+			t.Error("the projection still reads from its own tail, want the feed")
 		}
 	})
 }
 
-// TestAChangeOfSourceCostsNoWrite: the feed leaves this projection behind during each of its writes.
+// TestSwitchingSourceForcesNoWrite uses a projection that the feed drops during each of its writes.
 func TestSwitchingSourceForcesNoWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		h := &slowFolder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 800 * time.Millisecond}
 		r := start(t, l, Options{}, h, &recorder{name: "other"})
-		synctest.Wait() // it has its seat
+		synctest.Wait() // Wait until the projection has subscribed.
 		records := flood(t, l) + flood(t, l)
 		time.Sleep(5 * time.Second)
 		if s := r.Status()[0]; s.Records != records || h.writes.Load() > 6 || !h.shared.Load() {

@@ -1,14 +1,26 @@
-// Package projections turns the event log into answers: its runner keeps projections up to date, each in a room below.
+// Package projections runs projections, which derive read models from the event log. Each
+// projection lives in a subpackage.
 //
-// It promises that a projection sees every event that passes its filter once and in order, as far as its own stored
-// place goes, and that nothing here slows an append down. It promises no instant: a projection lags behind the log,
-// and says by how much. What must never live here: a decision, a write to the log, a clock that a decision could see.
+// A projection sees every event that passes its filter once and in order, starting after its stored
+// position. Projections never slow down an append. They lag behind the log, and the runner reports
+// by how much. Nothing here may make a decision, write to the log, or provide a clock that a
+// decision could read.
 //
-// The road of data: record at a position -> Apply -> rows and place, stored together -> a list, a page, a command to
-// something that was found open.
+// The runner passes batches of records to Apply, which stores its rows together with the new
+// position. The rows then serve lists and pages, or lead to commands for work that was found
+// unfinished.
 //
-// The rooms below. Projections that the runner keeps: openwork (what is open, for a restart), readmodel (rows in SQLite
-// for lists, counts and screens), transparency (the Merkle tree over the log, checkpoints, proofs), metrics (Prometheus
-// series) and traces (OpenTelemetry spans). Readers that come when they are asked: audit (the log decided again, stories,
-// bundles, other policies), history (what must be true of every run) and, two floors up, dashboard (the screens).
+// The runner keeps these projections up to date:
+//
+//   - openwork tracks unfinished work, for recovery after a restart.
+//   - readmodel keeps rows in SQLite for lists, counts and the dashboard.
+//   - transparency keeps the Merkle tree over the log, with checkpoints and proofs.
+//   - metrics exports Prometheus series.
+//   - traces exports OpenTelemetry spans.
+//
+// These subpackages read on demand:
+//
+//   - audit replays decisions, narrates histories, builds bundles and evaluates other policies.
+//   - history checks the invariants that every run must satisfy.
+//   - dashboard serves the web dashboard. It belongs to a higher layer.
 package projections

@@ -6,8 +6,9 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// written keeps facts from their append until the feed reads their records, which then need no decoding. A fact that
-// another one has pushed out is decoded like those of other processes.
+// factCache keeps facts from the time of their append until the feed reads their records, which
+// then need no decoding. A fact that was overwritten by a later one is decoded, like the facts of
+// other processes.
 type factCache struct {
 	mu    sync.Mutex
 	slots [1 << 13]cachedFact // guarded by mu
@@ -15,16 +16,17 @@ type factCache struct {
 
 type cachedFact struct {
 	pos  events.Position
-	fact events.Fact // nil: it was taken
+	fact events.Fact // nil once the feed has used it
 }
 
-// slot must be called with the lock held.
+// slot returns the cache slot for pos. w.mu must be held.
 func (w *factCache) slot(pos events.Position) *cachedFact {
 	return &w.slots[uint64(pos)%uint64(len(w.slots))]
 }
 
-// Written tells the runner of a fact that this process has appended, and that nobody changes any more. Projections still
-// get it only when its record comes out of the log.
+// Written passes the runner a fact that this process has appended, to save decoding it. The fact
+// must not be modified afterwards. Projections still receive it only when its record is read from
+// the log.
 func (r *Runner) Written(pos events.Position, fact events.Fact) {
 	if r.feed == nil {
 		return
@@ -32,12 +34,14 @@ func (r *Runner) Written(pos events.Position, fact events.Fact) {
 	w := &r.feed.facts
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s := w.slot(pos); pos > s.pos { // a repeated append is told the position of the first, whose fact may differ
+	// A retried append returns the position of the first attempt, whose fact may differ.
+	if s := w.slot(pos); pos > s.pos {
 		*s = cachedFact{pos, fact}
 	}
 }
 
-// factOf returns a record's fact, or nil if it does not decode: who needs it decodes it again, and has the error.
+// factOf returns the fact of a record, or nil if the record does not decode. In that case a
+// projection that needs the fact decodes it again and gets the error.
 func (w *factCache) factOf(r *events.Record) (fact events.Fact) {
 	w.mu.Lock()
 	if s := w.slot(r.Pos); s.pos == r.Pos {

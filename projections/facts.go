@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Fact is events.Decode for a record of a batch. Other projections may have the same fact: it MUST NOT be changed.
+// Fact is like events.Decode, but reuses the decoded fact if the record has one. The result may be
+// shared with other projections and MUST NOT be modified.
 func Fact(r *events.Record) (events.Fact, error) {
 	if r.Shared != nil {
 		return r.Shared, nil
@@ -16,8 +17,9 @@ func Fact(r *events.Record) (events.Fact, error) {
 	return events.Decode(*r)
 }
 
-// Facts decodes a batch: the fact of batch[i] is at i. A record of a type that this program does not know has nil there, as
-// newer programs may have written it. One that does not decode as its fact is damage, and an error.
+// Facts decodes a batch and returns the fact of batch[i] at index i. The entry for a record of an
+// unknown type is nil, because a newer release may have written it. A record of a known type that
+// does not decode is corrupt, and Facts returns an error.
 func Facts(batch []events.Record) ([]events.Fact, error) {
 	facts := make([]events.Fact, len(batch))
 	for i := range batch {
@@ -30,7 +32,8 @@ func Facts(batch []events.Record) ([]events.Fact, error) {
 	return facts, nil
 }
 
-// StreamReader reads single streams: how a stored place is held against the log it claims to come from.
+// StreamReader reads single streams. Projections use it to check that their stored position belongs
+// to this log.
 type StreamReader interface {
 	Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error]
 }

@@ -26,6 +26,6 @@ func TestFacts(t *testing.T) {
 	}
 	batch[1].Data = []byte{0xff}
 	if _, err := Facts(batch); !errors.Is(err, events.ErrMalformed) {
-		t.Fatalf("damage: %v", err)
+		t.Fatalf("corrupt record: %v, want ErrMalformed", err)
 	}
 }

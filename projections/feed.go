@@ -12,16 +12,17 @@ import (
 	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
-// Bounds of what a feed holds for those who have not taken it yet.
+// These constants limit the records that a feed retains for subscriptions that have not read them
+// yet.
 const (
 	feedRecords = 1 << 15
 	feedBytes   = 16 << 20
 )
 
 var (
-	// errLeftBehind: the feed does not hold any more what comes next for a seat.
-	errEvicted   = errors.New("too far behind the others")
-	errTailEnded = errors.New("tail ended without a reason")
+	// errEvicted means that the feed no longer holds the next record of a subscription.
+	errEvicted   = errors.New("projection fell too far behind the shared feed")
+	errTailEnded = errors.New("log tail ended without an error")
 )
 
 // feed reads the log once for all projections that are near its end, so that each record is read
@@ -46,7 +47,8 @@ func newFeed(log Log, records, bytes int) *feed {
 	return &feed{log: log, window: fanout.NewWindow[*events.Record](records, bytes), wanted: make(chan struct{}, 1)}
 }
 
-// shareable tells whether all that a filter passes comes by in the feed: it leaves out the store's own events.
+// shareable reports whether the feed carries every event that f matches. The feed omits system
+// events.
 func shareable(f events.Filter) bool {
 	for _, t := range f.Types {
 		if t == "" || strings.HasPrefix(t, "$") {
@@ -56,8 +58,9 @@ func shareable(f events.Filter) bool {
 	return len(f.Types) > 0 || len(f.Streams) == 0
 }
 
-// sit gives a seat to a projection that is at the end of the log, and begins the feed there if it does not run. The seat
-// begins at its own place, which may be ahead of the projection's.
+// subscribe returns a subscription for a projection that has reached the end of the log. If the
+// feed is stopped, it restarts at the position at. The subscription begins at the feed's position,
+// which may be ahead of the projection's.
 func (f *feed) subscribe(at events.Position, filter events.Filter, records, bytes int) *subscription {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,7 +77,8 @@ func (f *feed) subscribe(at events.Position, filter events.Filter, records, byte
 	return s
 }
 
-// work reads when there is somebody to read for, until ctx ends.
+// loop starts the tail whenever a projection subscribes to the stopped feed. It returns when ctx is
+// done.
 func (f *feed) loop(ctx context.Context) {
 	for {
 		select {
@@ -93,7 +97,7 @@ func (f *feed) loop(ctx context.Context) {
 	}
 }
 
-// follow reads until something fails.
+// follow publishes the log's records until an error occurs.
 func (f *feed) follow(ctx context.Context, after events.Position) error {
 	for tick, err := range f.log.Tail(ctx, after, events.Filter{}) {
 		if ctx.Err() != nil {
@@ -113,7 +117,7 @@ func (f *feed) follow(ctx context.Context, after events.Position) error {
 	return errTailEnded
 }
 
-// fail ends the reading; the next seat begins it anew.
+// abort stops the tail with err. The next subscription starts a new one.
 func (f *feed) abort(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -122,7 +126,7 @@ func (f *feed) abort(err error) {
 	}
 }
 
-// end tells everybody why the reading ended.
+// dropAll marks the feed as stopped and drops all subscriptions with err.
 func (f *feed) dropAll(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

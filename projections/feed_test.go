@@ -16,10 +16,10 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// counted counts the tails that are open.
+// tailCountingLog counts the open tails.
 type tailCountingLog struct {
 	*stallingLog
-	open chan int // of capacity 1
+	open chan int // capacity 1; holds the count
 }
 
 func newTailCountingLog(l events.Log) *tailCountingLog {
@@ -49,7 +49,8 @@ func TestCaughtUpProjectionsShareOneTail(t *testing.T) {
 		want, _ := appendN(t, l.Log, "s", 3000)
 		a, b := &recorder{name: "a"}, &recorder{name: "b", filter: events.Filter{Types: []string{"A"}}}
 		none := &recorder{name: "none", filter: events.Filter{Types: []string{"B"}}}
-		own := &recorder{name: "own", filter: events.Filter{Streams: []string{"s"}}} // may want the store's own events
+		// This filter can match system events.
+		own := &recorder{name: "own", filter: events.Filter{Streams: []string{"s"}}}
 		r := start(t, l, Options{}, a, b, none, own)
 		time.Sleep(time.Second)
 		if n := l.tailsOpen(); n != 2 {
@@ -68,7 +69,7 @@ func TestCaughtUpProjectionsShareOneTail(t *testing.T) {
 			}
 		}
 		if n := len(none.entries()); n != 0 {
-			t.Errorf("%d entries passed a filter that passes none", n)
+			t.Errorf("%d entries passed a filter that matches no event", n)
 		}
 		time.Sleep(time.Minute)
 		for _, s := range r.Status() {
@@ -91,7 +92,7 @@ func TestSlowProjectionDoesNotBlockOthers(t *testing.T) {
 		slow.mu.Unlock()
 		var want []string
 		var last events.Position
-		for range 20 { // half of what the feed holds, so that the fast one keeps its seat
+		for range 20 { // Each round appends half of the feed's capacity, so that the fast projection stays subscribed.
 			var extend []string
 			extend, last = appendN(t, l.Log, "s", 500)
 			want = append(want, extend...)
@@ -101,7 +102,7 @@ func TestSlowProjectionDoesNotBlockOthers(t *testing.T) {
 		seats := len(r.feed.subs)
 		r.feed.mu.Unlock()
 		if seats != 1 {
-			t.Errorf("%d seats", seats)
+			t.Errorf("%d subscriptions, want 1", seats)
 		}
 		slow.mu.Lock()
 		slow.block = nil
@@ -133,12 +134,12 @@ func TestSharedTailRecoversFromStallAndOutage(t *testing.T) {
 		r := start(t, l, Options{Watch: time.Second}, a, b)
 		want, _ := appendN(t, l.Log, "s", 100)
 		time.Sleep(time.Second)
-		l.after.Store(0) // deaf
+		l.after.Store(0) // Stall the tail.
 		extend, last := appendN(t, l.Log, "s", 100)
 		want = append(want, extend...)
 		time.Sleep(500 * time.Millisecond)
 		if n := len(a.entries()); n != 100 {
-			t.Fatalf("the tail is not deaf: %d entries", n)
+			t.Fatalf("the tail did not stall: %d entries", n)
 		}
 		l.after.Store(1 << 40)
 		waitFor(t, r, "a", last)
@@ -168,7 +169,8 @@ func TestSharedTailRecoversFromStallAndOutage(t *testing.T) {
 	})
 }
 
-// TestSharingLosesAndRepeatsNothing lets projections fail, stand still and start anew while the log grows.
+// TestSharingLosesAndRepeatsNothing randomly fails, blocks and rebuilds projections while the log
+// grows.
 func TestSharingLosesAndRepeatsNothing(t *testing.T) {
 	for range 20 {
 		seed := rand.Uint64()
@@ -229,7 +231,7 @@ func (d *recorder) release() {
 	}
 }
 
-// BenchmarkFeed reports what passing records on to several projections costs.
+// BenchmarkFeed measures the cost of passing records to several projections.
 func BenchmarkFeed(b *testing.B) {
 	for _, seats := range []int{1, 4} {
 		b.Run(fmt.Sprintf("seats=%d", seats), func(b *testing.B) {

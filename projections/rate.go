@@ -2,12 +2,12 @@ package projections
 
 import "time"
 
-// rateWindow is the time over which a rate is taken, in seconds.
+// rateWindow is the period over which a rate is averaged, in seconds.
 const rateWindow = 10
 
-// rate counts records by the second. The zero rate has seen none.
+// rateMeter counts records in buckets of one second. The zero value is ready to use.
 type rateMeter struct {
-	begin   time.Time // of the first record
+	begin   time.Time // the time of the first call of add
 	seconds [rateWindow + 1]struct {
 		second int64
 		n      uint64
@@ -26,7 +26,7 @@ func (r *rateMeter) add(now time.Time, n int) {
 	slot.n += uint64(n)
 }
 
-// at is the mean over the last seconds, in records a second.
+// at returns the mean number of records per second over the last rateWindow seconds.
 func (r *rateMeter) at(now time.Time) float64 {
 	if r.begin.IsZero() {
 		return 0

@@ -12,57 +12,62 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrForeign refuses a log that a newer version wrote: what it names there, nobody here can tell.
+// ErrForeign is returned for a log with records from a newer release, because this release cannot
+// tell which blobs they refer to.
 var ErrForeign = errors.New("written by a newer version")
 
-// MaxManifestBytes bounds one ChunkManifest: more than pipeline.MaxChunks references need.
+// MaxManifestBytes is the maximum size of a ChunkManifest. It is more than pipeline.MaxChunks
+// references need.
 const MaxManifestBytes = 16 << 20
 
-// BlobReader is what References needs of the blob store. A blob of more than limit bytes MUST be an error.
+// BlobReader is the part of the blob store that References uses. Get MUST fail for a blob of more
+// than limit bytes.
 type BlobReader interface {
 	Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error)
 }
 
-// BlobSet is a set of blobs, by their SHA-256.
+// BlobSet is a set of blobs, identified by their SHA-256.
 type BlobSet map[[32]byte]struct{}
 
-// Has tells whether a blob is in the set.
+// Has reports whether a blob is in the set.
 func (s BlobSet) Has(sum [32]byte) bool {
 	_, ok := s[sum]
 	return ok
 }
 
-// References reads the whole log and returns every blob that is still needed: what any fact or recorded command names,
-// and what the manifests among that name in turn.
+// References reads the whole log and returns every blob that is still needed: those that a fact or
+// a recorded command refers to, and those that the manifests among them refer to.
 //
-// It promises never to forget one: every field of 32 bytes, at whatever depth, counts as a name, so that a field that
-// is added to the schema later is covered too. The price is that keys of workers and the like are in the set; they name
-// no blob. A record that this version does not know whole is ErrForeign, a manifest that cannot be read an error: then
-// nothing may be removed. Limits: the set is in memory, about 50 bytes a name; the log must not grow meanwhile, or else
-// the caller keeps what was put since.
+// It never misses a reference. Every 32-byte field at any depth counts as one, so fields that are
+// added to the schema later are covered too. As a result, the set also contains values that are not
+// blobs, such as worker keys. References returns ErrForeign if a record has an unknown type or
+// field, and fails if a manifest cannot be read. After an error, no blob may be removed.
+//
+// The set is held in memory, at about 50 bytes per entry. If the log grows during the call, the
+// caller must keep the blobs that were stored in the meantime.
 func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet, error) {
 	c := refCollector{names: BlobSet{}, manifests: BlobSet{}, fields: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
 	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
 		if err != nil {
-			return nil, fmt.Errorf("references: %w", err)
+			return nil, fmt.Errorf("collect blob references: %w", err)
 		}
 		if err := c.record(r); err != nil {
-			return nil, fmt.Errorf("references: %s/%d: %w", r.Stream, r.Rev, err)
+			return nil, fmt.Errorf("collect blob references: %s/%d: %w", r.Stream, r.Rev, err)
 		}
 	}
 	for sum := range c.manifests {
 		if err := c.manifest(ctx, blobs, sum); err != nil {
-			return nil, fmt.Errorf("references: manifest %x: %w", sum, err)
+			return nil, fmt.Errorf("collect blob references: manifest %x: %w", sum, err)
 		}
 	}
 	return c.names, nil
 }
 
-// collector gathers names from messages. It belongs to one goroutine.
+// refCollector collects blob hashes from messages. It is not safe for concurrent use.
 type refCollector struct {
 	names     BlobSet
-	manifests BlobSet // those names that stand for a ChunkManifest
-	// fields that can hold names or messages, by type of message.
+	manifests BlobSet // the hashes that refer to a ChunkManifest
+	// fields caches, for each message type, the fields that can hold hashes or nested messages.
 	fields map[protoreflect.FullName][]protoreflect.FieldDescriptor
 }
 
@@ -84,11 +89,11 @@ func (c *refCollector) record(r events.Record) error {
 	return c.message(e.ProtoReflect())
 }
 
-// message takes the names out of a message and of those inside it.
+// message collects the hashes in m and in its nested messages.
 func (c *refCollector) message(m protoreflect.Message) error {
 	d := m.Descriptor()
 	if len(m.GetUnknown()) > 0 {
-		return fmt.Errorf("%w: %s has fields that are not known", ErrForeign, d.Name())
+		return fmt.Errorf("%w: %s has unknown fields", ErrForeign, d.Name())
 	}
 	for _, f := range c.fieldsOf(d) {
 		if !m.Has(f) {
@@ -125,8 +130,8 @@ func (c *refCollector) value(f protoreflect.FieldDescriptor, v protoreflect.Valu
 	return c.message(v.Message())
 }
 
-// isManifest tells references to a ChunkManifest from those to content that names nothing. A test holds the schema to
-// the name.
+// isManifest reports whether a field refers to a ChunkManifest rather than to opaque content.
+// TestReferencesSupportsEventSchema checks that the schema follows this naming convention.
 func isManifest(f protoreflect.FieldDescriptor) bool { return f.Name() == "manifest" }
 
 func (c *refCollector) fieldsOf(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {

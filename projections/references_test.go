@@ -20,7 +20,7 @@ import (
 
 var blobRef = (&eventv1.BlobRef{}).ProtoReflect().Descriptor()
 
-// everyMessage calls do for each type of message that a record can hold.
+// everyMessage calls do for each message type that a record can contain.
 func everyMessage(t *testing.T, do func(protoreflect.MessageDescriptor)) {
 	t.Helper()
 	seen := map[protoreflect.FullName]bool{}
@@ -47,7 +47,8 @@ func everyMessage(t *testing.T, do func(protoreflect.MessageDescriptor)) {
 	visit((&eventv1.Envelope{}).ProtoReflect().Descriptor())
 }
 
-// TestTheSchemaIsOneThatReferencesReads: who adds a field that names content says here whether the content names more.
+// TestReferencesSupportsEventSchema checks the assumptions that References makes about the schema.
+// A new BlobRef field must either be named manifest or be listed here as opaque content.
 func TestReferencesSupportsEventSchema(t *testing.T) {
 	content := map[protoreflect.Name]bool{"input": true, "shared": true, "output": true, "verification_key": true}
 	refs := 0
@@ -67,16 +68,16 @@ func TestReferencesSupportsEventSchema(t *testing.T) {
 		}
 	})
 	if refs < 10 {
-		t.Errorf("only %d fields name content: the walk is broken", refs)
+		t.Errorf("only %d fields refer to blobs; the schema walk is broken", refs)
 	}
 }
 
-// filler makes messages in which every field is set, with content that is in the store.
+// filler builds messages in which every field is set and every referenced blob is in the store.
 type filler struct {
 	t     *testing.T
 	store *blobs.Store
 	n     uint64
-	named map[[32]byte]string // by whom
+	named map[[32]byte]string // the field that refers to each blob
 }
 
 func (f *filler) put(by string, data []byte) *eventv1.BlobRef {
@@ -92,12 +93,13 @@ func (f *filler) content(by string) *eventv1.BlobRef {
 	f.n++
 	size := 100
 	if f.n%16 == 0 {
-		size += events.MaxStagedBytes // for the bucket
+		size += events.MaxStagedBytes // too large to stage, so it goes to the bucket
 	}
 	return f.put(by, binary.BigEndian.AppendUint64(make([]byte, size), f.n))
 }
 
-// fill sets all fields of a message that pick, if not nil, chooses. Of a oneof it chooses one.
+// fill sets all fields of m. It calls pick to choose one field of each oneof, and the length of
+// each list.
 func (f *filler) fill(m protoreflect.Message, pick func(n int) int) {
 	d := m.Descriptor()
 	for i := range d.Oneofs().Len() {
@@ -137,7 +139,7 @@ func (f *filler) value(fd protoreflect.FieldDescriptor, fresh func() protoreflec
 		v := fresh()
 		f.fill(v.Message(), pick)
 		return v
-	case fd.Kind() == protoreflect.BytesKind: // the name of a module, say
+	case fd.Kind() == protoreflect.BytesKind: // for example, the hash of a module
 		return protoreflect.ValueOfBytes(f.content(by).Sha256)
 	default:
 		return fresh()
@@ -158,7 +160,7 @@ func newFiller(t *testing.T) (*filler, events.Log) {
 	return &filler{t: t, store: store, named: map[[32]byte]string{}}, l
 }
 
-// decide appends one fact with its command.
+// appendDecision appends one fact with its command.
 func appendDecision(t *testing.T, l events.Log, n uint64, cmd *eventv1.Command, fact events.Fact) {
 	t.Helper()
 	o := events.Origin{ID: events.NewCommandID([]byte("test"), binary.BigEndian.AppendUint64(nil, n)), Command: cmd}
@@ -171,7 +173,7 @@ func appendDecision(t *testing.T, l events.Log, n uint64, cmd *eventv1.Command, 
 	}
 }
 
-// TestEveryNameIsFound fills every field of every fact and every command.
+// TestEveryReferenceIsFound fills every field of every fact and every command.
 func TestEveryReferenceIsFound(t *testing.T) {
 	f, l := newFiller(t)
 	zero := func(int) int { return 0 }
@@ -200,15 +202,16 @@ func TestEveryReferenceIsFound(t *testing.T) {
 	}
 	for sum, by := range f.named {
 		if !set.Has(sum) {
-			t.Errorf("%s is forgotten", by)
+			t.Errorf("the reference in %s was not found", by)
 		}
 	}
 	if len(f.named) < 50 {
-		t.Errorf("only %d names: the test fills nothing", len(f.named))
+		t.Errorf("only %d references; the test does not fill the messages", len(f.named))
 	}
 }
 
-// TestSweepRemovesWhatNothingNames: of arbitrary records and orphans, the orphans go and nothing else does.
+// TestSweepRemovesOnlyUnreferencedBlobs stores random records and orphaned blobs, and checks that a
+// sweep removes exactly the orphans.
 func TestSweepRemovesOnlyUnreferencedBlobs(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		f, l := newFiller(t)
@@ -245,7 +248,7 @@ func TestSweepRemovesOnlyUnreferencedBlobs(t *testing.T) {
 		}
 		for sum, by := range named {
 			if ok, err := f.store.Has(t.Context(), sum); !ok || err != nil {
-				r.Errorf("%s names %x: %v, %v", by, sum, ok, err)
+				r.Errorf("%s refers to %x, but Has returns %v, %v", by, sum, ok, err)
 			}
 		}
 	})
@@ -255,7 +258,8 @@ type noBlobs struct{ err error }
 
 func (n noBlobs) Get(context.Context, [32]byte, int64) ([]byte, error) { return nil, n.err }
 
-// TestReferencesRefusesWhatItCannotRead: a name that was overlooked would be content that is lost.
+// TestReferencesFailsOnUnreadableRecords matters because a missed reference would let a sweep
+// delete content that is still needed.
 func TestReferencesFailsOnUnreadableRecords(t *testing.T) {
 	started := &eventv1.StageStarted{Manifest: &eventv1.BlobRef{Sha256: make([]byte, 32)}}
 	for name, c := range map[string]struct {
@@ -267,7 +271,7 @@ func TestReferencesFailsOnUnreadableRecords(t *testing.T) {
 		"unknown field":           {"StageCompleted", protowire.AppendVarint(protowire.AppendTag(nil, 999, protowire.VarintType), 1), ErrForeign},
 		"unknown field inside":    {"JobSubmitted", []byte{0x0a, 4, 0xfa, 0x3f, 1, 0}, ErrForeign},
 		"malformed fact":          {"JobSubmitted", []byte{0xff}, events.ErrMalformed},
-		"manifest that is gone":   {"StageStarted", mustMarshal(t, started), blobs.ErrNotFound},
+		"missing manifest":        {"StageStarted", mustMarshal(t, started), blobs.ErrNotFound},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := memlog.New()

@@ -12,21 +12,22 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// run is one projection at work.
+// projectionRun is the state of one running projection.
 type projectionRun struct {
 	p    Projection
 	log  Log
-	feed *feed // nil: it has a tail of its own
+	feed *feed // nil if the projection always uses its own tail
 	opts Options
 
-	mu            sync.Mutex // guards what follows
-	status        Status
-	behindSince   time.Time     // since when the projection has been behind the watchdog's head; zero: it is not
-	advanced      chan struct{} // closed and replaced when the projection's place has moved
-	waiters       int           // in waitFor
-	waiterArrived chan struct{} // of capacity 1: somebody has begun to wait
+	mu     sync.Mutex // guards the following fields
+	status Status
+	// when the projection fell behind the head that the watchdog saw; zero if it is not behind
+	behindSince   time.Time
+	advanced      chan struct{} // closed and replaced when the projection's position changes
+	waiters       int           // the number of callers in waitFor
+	waiterArrived chan struct{} // capacity 1; signalled when a caller enters waitFor
 	rate          rateMeter
-	rebuilds      []chan error // those who asked for a rebuild
+	rebuilds      []chan error // one reply channel for each pending rebuild request
 	stop          context.CancelCauseFunc
 	src           source
 }
@@ -38,7 +39,7 @@ func newProjectionRun(p Projection, log Log, o Options) *projectionRun {
 	}
 }
 
-// work follows the log until ctx ends or the log is closed.
+// loop follows the log and retries after failures, until ctx is done or the log is closed.
 func (r *projectionRun) loop(ctx context.Context) error {
 	backoff := r.opts.MinBackoff
 	for {
@@ -70,19 +71,20 @@ func (r *projectionRun) loop(ctx context.Context) error {
 		}
 		delay := backoff/2 + rand.N(backoff/2+1)
 		backoff = min(2*backoff, r.opts.MaxBackoff)
-		r.opts.Logger.Warn("projection stopped", "projection", r.p.Name(), "error", err, "again_in", delay)
+		r.opts.Logger.Warn("projection failed and will be restarted", "projection", r.p.Name(), "error", err, "again_in", delay)
 		_ = ctxtime.Sleep(ctx, delay)
 	}
 }
 
-// attempt follows the log from the projection's place until something fails. Up to three goroutines share the work: one
-// reads ahead unless the feed does, one applies (this one), one watches.
+// attempt follows the log from the projection's position until an error occurs. It uses up to three
+// goroutines: one reads ahead unless the feed does, the calling one applies batches, and one runs
+// the watchdog.
 func (r *projectionRun) attempt(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	r.mu.Lock()
 	r.stop = stop
-	r.status.Position = r.p.Position() // it moves back when a projection had to begin anew
+	r.status.Position = r.p.Position() // The position moves back after a reset or a recovery.
 	asked := len(r.rebuilds) > 0
 	r.mu.Unlock()
 	if asked {
@@ -108,7 +110,7 @@ func (r *projectionRun) attempt(ctx context.Context) error {
 	return r.follow(ctx, src)
 }
 
-// tail begins to read the log from the projection's place.
+// startTail starts reading the log from the projection's position into a new buffer.
 func (r *projectionRun) startTail(ctx context.Context, stop context.CancelCauseFunc, wg *sync.WaitGroup) (b *buffer, end func()) {
 	ctx, end = context.WithCancel(ctx)
 	at := r.p.Position()
@@ -133,16 +135,16 @@ func (r *projectionRun) startTail(ctx context.Context, stop context.CancelCauseF
 	return b, end
 }
 
-// from notes where records come from, for the watchdog.
+// setSource records the current source for the watchdog.
 func (r *projectionRun) setSource(src source) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.src = src
 }
 
-// follow applies what a source has until something fails.
+// follow applies batches from src until an error occurs.
 func (r *projectionRun) follow(ctx context.Context, src source) error {
-	var took time.Duration // by the last Apply
+	var took time.Duration // the duration of the last Apply
 	if f, ok := r.p.(Lazy); ok {
 		defer f.Unfold()
 	}
@@ -165,8 +167,8 @@ func (r *projectionRun) follow(ctx context.Context, src source) error {
 	}
 }
 
-// watch compares the tail's place with the head of the log, and ends a tail that stands still behind it although
-// there is room for what it reads.
+// watch is the watchdog. It compares the tail's position with the head of the log, and stops a tail
+// that is behind and makes no progress although its buffer has space.
 func (r *projectionRun) watch(ctx context.Context, stop context.CancelCauseFunc) {
 	every := time.NewTicker(r.opts.Watch)
 	defer every.Stop()
@@ -196,7 +198,7 @@ func (r *projectionRun) watch(ctx context.Context, stop context.CancelCauseFunc)
 	}
 }
 
-// see notes the head of the log.
+// recordHead records the head of the log.
 func (r *projectionRun) recordHead(head events.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -209,7 +211,7 @@ func (r *projectionRun) recordHead(head events.Position) {
 	}
 }
 
-// applied notes a batch.
+// recordBatch updates the status after a batch has been applied.
 func (r *projectionRun) recordBatch(to events.Position, records int, live bool, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -229,13 +231,13 @@ func (r *projectionRun) recordBatch(to events.Position, records int, live bool, 
 	r.notifyWaiters()
 }
 
-// tell wakes those who wait for the projection. It must be called with the lock held.
+// notifyWaiters wakes the callers of waitFor. r.mu must be held.
 func (r *projectionRun) notifyWaiters() {
 	close(r.advanced)
 	r.advanced = make(chan struct{})
 }
 
-// begunAnew notes that a rebuild has begun.
+// recordReset updates the status after a call of Reset.
 func (r *projectionRun) recordReset(ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -255,7 +257,7 @@ func (r *projectionRun) recordFailure(err error) {
 	r.status.Restarts++
 }
 
-// hurried tells whether someone waits for the projection.
+// hasWaiters reports whether a caller is waiting for the projection to advance.
 func (r *projectionRun) hasWaiters() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

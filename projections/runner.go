@@ -21,82 +21,93 @@ type Log interface {
 
 // Projection is a read model. The runner calls Apply and Reset from one goroutine at a time.
 type Projection interface {
-	// Name is unique among the projections of a runner.
+	// Name returns a name that is unique among the projections of a runner.
 	Name() string
-	// Filter says which events Apply wants. It MUST NOT change.
+	// Filter returns the filter for the events that Apply receives. It MUST NOT change.
 	Filter() events.Filter
-	// Position is the place up to which everything was applied. After a restart the runner goes on from here, so
-	// that it MUST be stored together with what Apply wrote, or behind it when Apply may see an event twice.
+	// Position returns the position up to which all events have been applied. After a restart the
+	// runner resumes from there, so it MUST be stored atomically with the data that Apply writes.
+	// It may be stored later than the data if Apply tolerates seeing an event twice.
 	Position() events.Position
-	// Apply takes in some events in order. Everything up to the given place was in this batch, in an earlier one,
-	// or did not pass the filter. When it returns nil Position MUST be upTo; when it fails it MUST have changed
-	// nothing. It MUST NOT keep the slice, nor change what its records hold: others read it too.
+	// Apply applies a batch of events in order. Every event up to upTo is in this batch, was in an
+	// earlier one, or did not pass the filter. If Apply returns nil, Position MUST return upTo. If
+	// it fails, it MUST have changed nothing. It MUST NOT retain the slice or modify the contents
+	// of the records, which other projections share.
 	Apply(ctx context.Context, batch []events.Record, upTo events.Position) error
-	// Reset forgets everything: Position becomes zero.
+	// Reset discards all state, so that Position returns zero.
 	Reset(ctx context.Context) error
 }
 
-// Batch is how large the batches are that a projection likes when there is much to do. Zero fields mean the runner's.
+// Batch is a projection's preferred batch size under load. If Records or Bytes is zero, the
+// runner's limit applies.
 type Batch struct {
 	Records, Bytes int
-	// MaxCoalesce is how long a batch may wait for company: as long as the one before took to apply, a hundred times over,
-	// but no longer than this, and not at all while somebody waits for the projection.
+	// MaxCoalesce limits how long a batch waits for more records. Up to this limit, a batch waits
+	// 100 times as long as the previous Apply took. It does not wait while a caller is in WaitFor.
 	MaxCoalesce time.Duration
-	// MinCoalesce is how long any batch waits for company while nobody waits for the projection.
+	// MinCoalesce is the minimum time that a batch waits for more records, unless a caller is in
+	// WaitFor.
 	MinCoalesce time.Duration
 }
 
-// Batcher is a projection that has likings.
+// Batcher is implemented by a projection that chooses its own batch size.
 type Batcher interface{ Batch() Batch }
 
-// Lazy is a projection that writes the less the more records come in one Apply, and needs less memory for them folded
-// than they take. The runner gives it several batches, and then applies an empty one.
+// Lazy is implemented by a projection that accumulates records in memory before it writes. This
+// suits a projection that writes less per record when batches are large, and whose accumulated
+// state is smaller than the records. The runner passes several batches to Fold and then calls Apply
+// with an empty batch.
 type Lazy interface {
-	// Fold takes in some events in memory: Position stays, and the next Apply writes them. It reports whether it is time for
-	// that. What Apply says of the slice holds here too.
+	// Fold accumulates events in memory without changing Position. The next Apply writes them. Fold
+	// reports whether that Apply is due. The rules for the slice are the same as for Apply.
 	Fold(ctx context.Context, batch []events.Record) (full bool)
-	// Unfold forgets what was folded and not applied.
+	// Unfold discards the events that were folded but not applied.
 	Unfold()
 }
 
-// Loser is a projection that may find between two batches that it has lost what it had applied.
+// Loser is implemented by a projection that can discover, between two batches, that it has lost
+// data that it had already applied.
 type Loser interface {
-	// Lost is closed when that is so; ask again for the next time.
+	// Lost returns a channel that is closed when data has been lost. Call it again after a recovery
+	// to get a new channel.
 	Lost() <-chan struct{}
-	// Recover lets it begin anew: Position moves back. The runner calls it as it calls Apply, and reads on from there.
+	// Recover prepares the projection to apply the lost events again, and moves Position back. The
+	// runner never calls it concurrently with Apply, and resumes reading from the new position.
 	Recover(ctx context.Context) error
 }
 
 var (
-	// ErrNoProjection: the runner runs no projection of that name.
+	// ErrNoProjection is returned if the runner has no projection with the given name.
 	ErrNoProjection = errors.New("no such projection")
-	// errStalled ends a tail that stays behind the head of the log without a word.
-	errStalled = errors.New("tail stands still behind the log")
-	// errRebuild ends a tail so that the projection starts anew.
-	errRebuild = errors.New("rebuild was asked for")
-	// errLost ends a tail so that the projection recovers.
-	errLost = errors.New("projection has lost its rows")
+	// errStalled stops a tail that stays behind the head of the log without reporting an error.
+	errStalled = errors.New("log tail stalled behind the head of the log")
+	// errRebuild stops a tail so that the projection can be reset.
+	errRebuild = errors.New("rebuild requested")
+	// errLost stops a tail so that the projection can recover.
+	errLost = errors.New("projection lost data that it had already applied")
 )
 
-// Options tune a runner. The zero value is right for most.
+// Options configures a Runner. The zero value suits most uses.
 type Options struct {
-	// MaxBatch bounds the records of one batch and those read ahead. Default: 512.
+	// MaxBatch limits the number of records in one batch, and the number read ahead. Default: 512.
 	MaxBatch int
-	// MaxBatchBytes bounds their data and metadata likewise. Default: 8 MiB.
+	// MaxBatchBytes limits the size of the data and metadata of those records. Default: 8 MiB.
 	MaxBatchBytes int
-	// Coalesce is how long a small batch waits for company while nobody waits for it. Default: 2 ms; negative: none.
+	// Coalesce is how long a small batch waits for more records, unless a caller is in WaitFor. A
+	// negative value disables all such waiting. Default: 2 ms.
 	Coalesce time.Duration
-	// Watch is how often a tail's place is compared with the head of the log. Default: 5 s.
+	// Watch is how often the position of a tail is compared with the head of the log. Default: 5 s.
 	Watch time.Duration
-	// MinBackoff and MaxBackoff bound the pause after a failure, which doubles. Default: 50 ms and 5 s.
+	// MinBackoff and MaxBackoff bound the delay after a failure, which doubles with each retry.
+	// Default: 50 ms and 5 s.
 	MinBackoff, MaxBackoff time.Duration
-	// Logger hears of failures. Default: slog.Default().
+	// Logger receives failures. Default: slog.Default().
 	Logger *slog.Logger
 
-	minCoalesce, maxCoalesce time.Duration // of a projection that likes large batches
+	minCoalesce, maxCoalesce time.Duration // set from the projection's Batch method
 }
 
-// liked are the options with what the projection likes.
+// forProjection returns the options with the batch preferences of p applied.
 func (o Options) forProjection(p Projection) Options {
 	if l, ok := p.(Batcher); ok {
 		b := l.Batch()
@@ -141,15 +152,15 @@ type Runner struct {
 	log  Log
 	opts Options
 	runs []*projectionRun
-	feed *feed // nil: there is nobody to share it
+	feed *feed // nil if there are fewer than two projections
 }
 
-// NewRunner prepares projections to be run. Their names must differ.
+// NewRunner returns a runner for the given projections, whose names must be distinct.
 func NewRunner(log Log, opts Options, ps ...Projection) (*Runner, error) {
 	r := &Runner{log: log, opts: opts.withDefaults()}
 	for _, p := range ps {
 		if _, err := r.find(p.Name()); err == nil {
-			return nil, fmt.Errorf("projection %q twice", p.Name())
+			return nil, fmt.Errorf("two projections are named %q", p.Name())
 		}
 		r.runs = append(r.runs, newProjectionRun(p, log, r.opts))
 	}
@@ -164,8 +175,8 @@ func NewRunner(log Log, opts Options, ps ...Projection) (*Runner, error) {
 	return r, nil
 }
 
-// Run works until ctx ends, and then returns nil, or until the log is closed, and then returns events.ErrClosed.
-// Other failures are logged, shown in Status and tried again.
+// Run runs the projections. It returns nil when ctx is done, and events.ErrClosed when the log is
+// closed. Other failures are logged, reported by Status and retried.
 func (r *Runner) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -201,7 +212,7 @@ func (r *Runner) find(name string) (*projectionRun, error) {
 	return nil, fmt.Errorf("%w: %q", ErrNoProjection, name)
 }
 
-// WaitFor returns when the projection has applied everything up to the given place.
+// WaitFor waits until the named projection has applied all events up to pos.
 func (r *Runner) WaitFor(ctx context.Context, name string, pos events.Position) error {
 	run, err := r.find(name)
 	if err != nil {
@@ -210,7 +221,8 @@ func (r *Runner) WaitFor(ctx context.Context, name string, pos events.Position) 
 	return run.waitFor(ctx, pos)
 }
 
-// Rebuild makes a projection forget everything and start anew. It returns when that has begun; WaitFor tells the end.
+// Rebuild resets the named projection and replays the log into it. It returns when the replay has
+// begun; use WaitFor to wait for its end.
 func (r *Runner) Rebuild(ctx context.Context, name string) error {
 	run, err := r.find(name)
 	if err != nil {
@@ -219,26 +231,27 @@ func (r *Runner) Rebuild(ctx context.Context, name string) error {
 	return run.rebuild(ctx)
 }
 
-// Status is how a projection fares.
+// Status describes the progress and health of a projection.
 type Status struct {
 	Name     string
-	Position events.Position // applied up to here
-	Head     events.Position // of the log when the watchdog last looked
-	Live     bool            // it has reached the end of the log and follows it
-	Behind   time.Duration   // for how long it has been behind the head that the watchdog saw; 0: it is not
-	Records  uint64          // applied by this runner
+	Position events.Position // the position up to which events have been applied
+	Head     events.Position // the head of the log at the watchdog's last check
+	Live     bool            // whether the projection has reached the end of the log and follows it
+	Behind   time.Duration   // how long the projection has been behind Head; 0 if it is not
+	Records  uint64          // the number of records that this runner has applied
 	Batches  uint64
-	Rate     float64       // records a second, over the last seconds
-	Busy     time.Duration // in Apply, so far
-	Applied  time.Time     // when the last batch was; zero: none yet
-	Restarts uint64        // of its tail, after failures
-	Err      error         // the last failure, nil once something was applied or the tail is live again
-	LastErr  error         // the last failure, for as long as the runner lives
-	LastFail time.Time     // when that was
-	Rebuilds uint64        // that were asked for and begun
+	Rate     float64       // records per second, averaged over the last 10 seconds
+	Busy     time.Duration // the total time spent in Apply and Fold
+	Applied  time.Time     // when the last non-empty batch was applied; zero if none was
+	Restarts uint64        // the number of restarts after failures
+	Err      error         // the last failure; nil again once a batch is applied or the tail is live
+	LastErr  error         // the last failure; never cleared
+	LastFail time.Time     // the time of LastErr
+	Rebuilds uint64        // the number of rebuilds that have begun
 }
 
-// Status tells how the projections fare, in the order they were given in.
+// Status returns the status of each projection, in the order in which they were passed to
+// NewRunner.
 func (r *Runner) Status() []Status {
 	all := make([]Status, len(r.runs))
 	for i, run := range r.runs {

@@ -21,7 +21,7 @@ import (
 
 var discardLogger = slog.New(slog.DiscardHandler)
 
-// diary is a projection that writes down what it sees.
+// recorder is a projection that lists the records that it receives.
 type recorder struct {
 	name   string
 	filter events.Filter
@@ -31,8 +31,8 @@ type recorder struct {
 	seen    []string
 	batches int
 	resets  int
-	fail    error         // of the next Apply
-	block   chan struct{} // Apply waits for it when it is not nil
+	fail    error         // the error that the next Apply returns
+	block   chan struct{} // if not nil, Apply waits for it to be closed
 }
 
 func (d *recorder) Name() string          { return d.name }
@@ -140,7 +140,7 @@ func TestRunnerFollowsTheLog(t *testing.T) {
 		r := start(t, l, Options{}, d, other)
 		extend, last := appendN(t, l, "s", 1000)
 		waitFor(t, r, "d", last)
-		waitFor(t, r, "other", last) // its place moves although nothing passes its filter
+		waitFor(t, r, "other", last) // Its position advances although no event passes its filter.
 		if got := d.entries(); !slices.Equal(got, append(want, extend...)) {
 			t.Errorf("%d entries", len(got))
 		}
@@ -157,7 +157,7 @@ func TestRunnerFollowsTheLog(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := NewRunner(l, Options{}, d, d); err == nil {
-			t.Error("two of the same name")
+			t.Error("NewRunner accepted two projections with the same name")
 		}
 	})
 }
@@ -186,12 +186,12 @@ func TestSmallBatchesAreCoalescedUnlessCallerWaits(t *testing.T) {
 		begin := time.Now()
 		appendN(t, l, "s", 1)
 		if took := (<-waiting).Sub(begin); took != 0 {
-			t.Errorf("the one who waits waited %v", took)
+			t.Errorf("WaitFor took %v, want no delay", took)
 		}
 	})
 }
 
-// relaxed is a diary that likes large batches.
+// coalescingRecorder is a recorder that asks for one batch per second.
 type coalescingRecorder struct{ recorder }
 
 func (*coalescingRecorder) Batch() Batch { return Batch{MinCoalesce: time.Second} }
@@ -209,12 +209,12 @@ func TestMinCoalesceDelaysBatches(t *testing.T) {
 		_, last := appendN(t, l, "s", 1)
 		waitFor(t, r, "d", last)
 		if took := time.Since(begin); took != 0 {
-			t.Errorf("who waits for it waited %v", took)
+			t.Errorf("WaitFor took %v, want no delay", took)
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if len(d.seen) != 101 || d.batches > 8 {
-			t.Errorf("%d entries of 5 s in %d batches, want one a second", len(d.seen), d.batches)
+			t.Errorf("%d entries over 5 s in %d batches, want one batch per second", len(d.seen), d.batches)
 		}
 	})
 }
@@ -275,10 +275,10 @@ func TestRebuild(t *testing.T) {
 	})
 }
 
-// deaf is a log whose tails stop yielding after some events, without an error.
+// stallingLog is a log whose tails stop yielding after some ticks, without an error.
 type stallingLog struct {
 	events.Log
-	after atomic.Int64 // events until the next tail goes deaf
+	after atomic.Int64 // the number of ticks until the tails stall
 	tails atomic.Int64
 }
 
@@ -287,7 +287,7 @@ func (d *stallingLog) Tail(ctx context.Context, after events.Position, f events.
 	return func(yield func(events.Tick, error) bool) {
 		for tick, err := range d.Log.Tail(ctx, after, f) {
 			if d.after.Add(-1) < 0 && err == nil {
-				continue // heard nothing
+				continue // Drop the tick.
 			}
 			if !yield(tick, err) {
 				return
@@ -305,7 +305,7 @@ func TestStalledTailsAreRestarted(t *testing.T) {
 		want, last := appendN(t, l.Log, "s", 100)
 		time.Sleep(500 * time.Millisecond)
 		if n := len(d.entries()); n == 100 {
-			t.Fatal("the tail is not deaf")
+			t.Fatal("the tail did not stall")
 		}
 		l.after.Store(1 << 40)
 		waitFor(t, r, "d", last)
@@ -314,7 +314,7 @@ func TestStalledTailsAreRestarted(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		if n := l.tails.Load(); n != 2 {
-			t.Errorf("%d tails after a quiet hour", n)
+			t.Errorf("%d tails after an idle hour, want 2", n)
 		}
 	})
 }

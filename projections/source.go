@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// source is where a projection takes records from: a tail of its own with what it has read ahead, or a seat in the feed.
+// source provides a projection with records. It is either a buffer filled by the projection's own
+// tail, or a subscription to the shared feed.
 type source interface {
 	next(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error)
 	waitFull(ctx context.Context, d time.Duration, hurry <-chan struct{})
@@ -17,14 +18,15 @@ type source interface {
 	progress() (events.Position, bool)
 }
 
-// relay is a source that changes from a projection's own tail to the feed at the end of the log, and back when the feed has
-// left it behind. A batch goes on across the change: a slow projection would get slower with every write that it forced.
+// switchingSource switches from the projection's own tail to the feed on reaching the end of the
+// log, and back if the feed drops the subscription. A batch continues across a switch, because
+// forcing a write at each switch would make a slow projection slower still.
 type switchingSource struct {
 	source
 	run     *projectionRun
 	tail    func() (b *buffer, end func())
-	endTail func()        // nil: the source is the seat
-	sub     *subscription // nil: none yet. It may begin ahead of the tail
+	endTail func()        // stops the projection's own tail; nil while reading from the feed
+	sub     *subscription // nil until subscribed; may begin ahead of the tail
 }
 
 func (r *switchingSource) next(ctx context.Context) (batch []events.Record, upTo events.Position, live bool, err error) {
@@ -47,14 +49,16 @@ func (r *switchingSource) extend(ctx context.Context, batch []events.Record, upT
 	return batch, upTo, live, err
 }
 
-// toTail reads from the projection's place on. All that was taken MUST have been applied.
+// toTail starts a tail at the projection's position. All records read so far MUST have been
+// applied.
 func (r *switchingSource) toTail() {
 	r.unsubscribe()
 	r.source, r.endTail = r.tail()
 	r.run.setSource(r.source)
 }
 
-// toFeed takes a seat, and changes to it once the tail has come as far as it begins.
+// toFeed subscribes to the feed, and switches to the subscription once the tail has reached its
+// first position.
 func (r *switchingSource) toFeed(upTo events.Position) {
 	if r.run.feed == nil || r.endTail == nil {
 		return

@@ -1,8 +1,9 @@
-// Package durable writes small files so that a crash leaves the old content or the new, and keeps a folder for one process.
+// Package durable replaces small files atomically, and locks a directory for use by one process.
 //
-// It promises that what Replace was given is on disk under its name when Replace returns, and that no reader ever sees half
-// of it. Limits: a crash may leave the copy that was being made beside it (Sweep removes those), and where the system knows
-// no lock that ends with its process, Lock only marks the folder.
+// When Replace returns, the content is on disk under its name. A crash leaves either the old or the
+// new content, and no reader ever sees a partial file. A crash may leave a temporary file behind,
+// which Sweep removes. On systems without a lock that is released when its process exits, Lock only
+// creates the lock file.
 package durable
 
 import (
@@ -12,13 +13,15 @@ import (
 	"strings"
 )
 
-// ErrLocked refuses a folder that another process writes to.
+// ErrLocked is returned by Lock if another process holds the lock.
 var ErrLocked = errors.New("in use by another process")
 
-// Ending is that of files and folders which are being made. What ends like this belongs to nobody after a crash.
+// Ending is the name suffix of temporary files and directories. After a crash, anything with this
+// suffix is garbage.
 const Ending = ".new"
 
-// Replace makes a file of these bytes, which only its owner may read, in the place of the one that is there.
+// Replace atomically creates or replaces the named file with the concatenation of data. Only the
+// owner may read the file.
 func Replace(name string, data ...[]byte) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+"-*"+Ending) // mode 0600
 	if err != nil {
@@ -47,10 +50,10 @@ func removeIfExists(name string) error {
 	if err := os.Remove(name); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return nil // it has its name already
+	return nil // The file has already been renamed.
 }
 
-// SyncDir makes the names in a folder durable.
+// SyncDir makes the entries of a directory durable.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -59,7 +62,8 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Sweep removes from a folder what was being made when a process ended. Nobody else may be writing there.
+// Sweep removes the temporary files and directories that an earlier process left in dir. No other
+// writer may be using dir.
 func Sweep(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -23,25 +23,25 @@ func TestReplace(t *testing.T) {
 		t.Errorf("mode %v, %v", info.Mode(), err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
-		t.Errorf("it leaves %v, %v", left, err)
+		t.Errorf("the directory contains %v, %v; want one entry", left, err)
 	}
 }
 
-// TestReplaceFails: what was there stays, and nothing is left beside it.
+// TestReplaceFails checks that a failed Replace keeps the old entry and leaves no temporary file.
 func TestReplaceFails(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, "folder")
-	if err := os.MkdirAll(filepath.Join(name, "inner"), 0o700); err != nil { // no file replaces it
+	if err := os.MkdirAll(filepath.Join(name, "inner"), 0o700); err != nil { // A file cannot replace a directory.
 		t.Fatal(err)
 	}
 	if err := Replace(name, []byte("bytes")); err == nil {
-		t.Fatal("a folder was replaced by a file")
+		t.Fatal("a directory was replaced by a file")
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
-		t.Errorf("it leaves %v, %v", left, err)
+		t.Errorf("the directory contains %v, %v; want one entry", left, err)
 	}
 	if err := Replace(filepath.Join(dir, "missing", "file"), nil); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("in a folder that is not there: %v", err)
+		t.Errorf("Replace in a missing directory: %v", err)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestSweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 || left[0].Name() != "kept" {
-		t.Errorf("left: %v, %v", left, err)
+		t.Errorf("after Sweep the directory contains %v, %v", left, err)
 	}
 }
 
@@ -68,14 +68,14 @@ func TestLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Lock(name); !errors.Is(err, ErrLocked) {
-		t.Errorf("twice: %v", err)
+		t.Errorf("second Lock: %v, want ErrLocked", err)
 	}
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
 	again, err := Lock(name)
 	if err != nil {
-		t.Fatalf("after the first ended: %v", err)
+		t.Fatalf("Lock after the first lock was released: %v", err)
 	}
 	if err := again.Close(); err != nil {
 		t.Fatal(err)

@@ -4,7 +4,8 @@ package durable
 
 import "os"
 
-// Lock only marks the folder: this system has no lock that ends with its process.
+// Lock only creates and opens the named file, because this system has no lock that is released when
+// its process exits.
 func Lock(name string) (*os.File, error) {
 	return os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 }

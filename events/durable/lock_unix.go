@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// Lock keeps other processes out, or is refused with ErrLocked. The lock ends with the file, and with the process.
+// Lock takes an exclusive lock on the named file, or returns ErrLocked. The lock is released when
+// the returned file is closed or the process exits.
 func Lock(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

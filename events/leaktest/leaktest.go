@@ -1,4 +1,4 @@
-// Package leaktest holds that the tests of a package leave no goroutine behind.
+// Package leaktest checks that the tests of a package leak no goroutines.
 package leaktest
 
 import (
@@ -10,17 +10,18 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is what goroutines have to end: a busy machine may take long.
+// exitTimeout is how long goroutines may take to exit. It is generous because the machine may be
+// busy.
 const exitTimeout = time.Minute
 
-// lasting are goroutines that libraries keep for the whole process.
+// permanent lists the goroutines that libraries keep for the life of the process.
 var permanent = []goleak.Option{
 	goleak.IgnoreAnyFunction("github.com/libp2p/go-flow-metrics.(*sweeper).run"),
 	goleak.IgnoreAnyFunction("github.com/libp2p/go-flow-metrics.(*sweeper).start"),
 	goleak.IgnoreAnyFunction("github.com/asynkron/protoactor-go/actor.(*ActorSystem).start"),
 }
 
-// Main is the TestMain of a package.
+// Main runs the tests and then checks for leaked goroutines. Call it from TestMain.
 func Main(m *testing.M) {
 	code := m.Run()
 	if code == 0 {
@@ -32,10 +33,11 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// Find waits for goroutines to end, and returns those that do not.
+// Find waits for all other goroutines to exit, and returns an error that lists those that do not.
 func Find() error {
 	for begin := time.Now(); ; {
-		if err := goleak.Find(permanent...); err == nil || time.Since(begin) > exitTimeout { // it waits for half a second itself
+		// goleak.Find itself retries for half a second.
+		if err := goleak.Find(permanent...); err == nil || time.Since(begin) > exitTimeout {
 			return err
 		}
 	}

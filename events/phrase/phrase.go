@@ -1,4 +1,5 @@
-// Package phrase says values of facts to people, the same way in stories, on pages and in terminals.
+// Package phrase formats values for display, so that job histories, web pages and the CLI show them
+// the same way.
 package phrase
 
 import (
@@ -8,7 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// Of is an enum's value in words: DEAD_LETTER_REASON_NO_QUORUM as "no quorum".
+// Of returns an enum value as words. For example, DEAD_LETTER_REASON_NO_QUORUM becomes "no quorum".
 func Of(e protoreflect.Enum) string {
 	d, n := e.Descriptor(), e.Number()
 	if d.Values().ByNumber(n) == nil {
@@ -17,8 +18,9 @@ func Of(e protoreflect.Enum) string {
 	return strings.ReplaceAll(Name(d, n), "_", " ")
 }
 
-// Name is an enum's value in one word: DEAD_LETTER_REASON_NO_QUORUM as "no_quorum". It leaves out the prefix that every
-// value shares with the zero value; an unknown value is its number.
+// Name returns an enum value as one lower-case word. For example, DEAD_LETTER_REASON_NO_QUORUM
+// becomes "no_quorum". It omits the prefix that all values share with the zero value. An unknown
+// value is returned as its number.
 func Name(d protoreflect.EnumDescriptor, n protoreflect.EnumNumber) string {
 	v := d.Values().ByNumber(n)
 	if v == nil {
@@ -28,7 +30,7 @@ func Name(d protoreflect.EnumDescriptor, n protoreflect.EnumNumber) string {
 	return strings.ToLower(strings.TrimPrefix(string(v.Name()), prefix))
 }
 
-// Count says how many there are of what has this name: "1 delivery", "2 deliveries".
+// Count returns n followed by the noun in the singular or plural: "1 delivery", "2 deliveries".
 func Count[N int | int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
