@@ -73,7 +73,7 @@ func (a *authority) write(name, kind string, der []byte) string {
 	return path
 }
 
-// issue returns the files of a certificate and its key.
+// issue creates a certificate and returns the paths of the certificate file and the key file.
 func (a *authority) issue(name string) (cert, key string) {
 	k := a.newKey()
 	template := &x509.Certificate{
@@ -116,11 +116,11 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 	ca := "tlsCaFile=" + filepath.Join(a.dir, "ca.pem")
 	for what, c := range map[string]struct {
 		uri  string
-		want error // of Open or of an append
+		want error // the error of Open or of the first append
 	}{
 		"password":             {"esdb://bob:s3cr%3At%40@" + s.addr + "?" + ca, nil},
 		"certificate":          {"esdb://" + s.addr + "?" + ca + "&userCertFile=" + aliceCert + "&userKeyFile=" + aliceKey, nil},
-		"no check of the name": {"esdb://bob:s3cr%3At%40@" + s.addr + "?tlsVerifyCert=false", nil},
+		"no certificate check": {"esdb://bob:s3cr%3At%40@" + s.addr + "?tlsVerifyCert=false", nil},
 		"wrong password":       {"esdb://bob:s3cr@" + s.addr + "?" + ca, events.ErrDenied},
 		"unknown user":         {"esdb://carol:s3cr%3At%40@" + s.addr + "?" + ca, events.ErrDenied},
 		"unknown certificate":  {"esdb://" + s.addr + "?" + ca + "&userCertFile=" + malloryCert + "&userKeyFile=" + malloryKey, events.ErrDenied},
@@ -130,7 +130,8 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 		"plain text":           {"esdb://bob:s3cr%3At%40@" + s.addr + "?tls=false", events.ErrUnavailable},
 	} {
 		var logged bytes.Buffer
-		o := kurrent.Options{Logger: slog.New(slog.NewTextHandler(&logged, nil)), CallTimeout: testTimeout, Patience: testTimeout} // the check of a password takes its time
+		// Checking a password is slow.
+		o := kurrent.Options{Logger: slog.New(slog.NewTextHandler(&logged, nil)), CallTimeout: testTimeout, Patience: testTimeout}
 		most := testTimeout
 		if errors.Is(c.want, events.ErrUnavailable) {
 			most, o.Patience = 600*time.Millisecond, 200*time.Millisecond
@@ -148,7 +149,9 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 			return err
 		}
 		err := try()
-		if what == "unknown authority" { // on a busy machine the patience may end before the server has shown its certificate
+		// On a busy machine the connection timeout may expire before the server has sent its
+		// certificate.
+		if what == "unknown authority" {
 			for end := time.Now().Add(testTimeout); errors.Is(err, c.want) && !strings.Contains(err.Error(), "certificate") && time.Now().Before(end); {
 				err = try()
 			}
@@ -160,15 +163,16 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 			t.Errorf("%s: the password is in %v or %s", what, err, logged.String())
 		}
 		if what == "nobody" && (err == nil || !strings.Contains(err.Error(), "$admins")) {
-			t.Errorf("who may read is missing: %v", err)
+			t.Errorf("the error does not mention the group $admins: %v", err)
 		}
 		if what == "unknown authority" && (err == nil || !strings.Contains(err.Error(), "certificate")) {
-			t.Errorf("the cause is missing: %v", err)
+			t.Errorf("the error does not mention the certificate: %v", err)
 		}
 	}
 }
 
-// TestTheOfficialClientReadsWhatIsWritten holds that events look to others as if the official client had written them.
+// TestInteroperatesWithOfficialClient checks that this package and the official client can read
+// each other's events.
 func TestInteroperatesWithOfficialClient(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	l := s.open(kurrent.Options{})

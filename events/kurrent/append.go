@@ -14,12 +14,13 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// maxRev is the last revision that a server can hold: it keeps revisions in 63 bits and gives the numbers beyond
-// meanings of its own.
+// maxRev is the highest revision or position that a server can store. Servers use 63 bits for
+// these, and reserve larger numbers for special values.
 const maxRev = math.MaxInt64
 
-// Append adds events to one stream in one call. When the server finds the expectation broken, the stream is read where
-// the events would lie: a repeat is answered with the first answer.
+// Append adds events to one stream. If the server reports a conflict, Append reads the stream at
+// the expected revision. If the events are already there, the call is a retry and returns the
+// result of the first attempt.
 func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
@@ -49,7 +50,8 @@ func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs
 		return l.locate(ctx, stream, noPos.rev, evs[len(evs)-1].ID)
 	}
 	if errors.Is(err, errConflictUnknownState) || want == events.Exists && errors.Is(err, events.ErrDeleted) {
-		// A server says "deleted" too of a stream that an append may begin anew.
+		// The conflict must be read from the stream. Servers also report "deleted" for a
+		// soft-deleted stream, which an append may recreate.
 		err = l.readConflict(ctx, stream, want)
 	}
 	var conflict *events.Conflict
@@ -63,27 +65,28 @@ func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs
 	return got, err
 }
 
-// locate finds the position of an event whose append was answered without one.
+// locate reads the position of an event whose append response did not include one.
 func (l *Log) locate(ctx context.Context, stream string, rev uint64, id events.ID) (events.Appended, error) {
 	rs, _, err := l.readPage(ctx, &query{stream: stream, rev: rev, limit: 1})
 	switch {
 	case err != nil:
-		return events.Appended{}, unavailable("the events were written, and cannot be read: %v", err)
+		return events.Appended{}, unavailable("the events were written, but reading their position failed: %v", err)
 	case len(rs) == 0 || rs[0].ID != id || rs[0].Rev != rev:
-		return events.Appended{}, unavailable("the events are not where the server said")
+		return events.Appended{}, unavailable("the events are not at the revision that the server reported")
 	}
 	return events.Appended{Rev: rev, Pos: rs[0].Pos}, nil
 }
 
-// repeatable says whether a second append of the same events can be told from the first: the expectation of one that
-// was written no longer holds.
+// safeToRetry reports whether a retry of an append can be recognised as a duplicate. That is the
+// case if a successful append invalidates its own expectation.
 func safeToRetry(want events.Expect) bool {
 	_, at := want.Rev()
 	return at || want == events.Absent
 }
 
-// insist makes an append, and once more when its answer was lost, with a connection as a rule: the same append finds out
-// what became of the first.
+// retryAppend calls put. If the response is lost, usually together with the connection, and the
+// append is safe to retry, it calls put once more. The retry also reveals the outcome of the first
+// attempt.
 func retryAppend[T any](ctx context.Context, l *Log, repeatable bool, put func(*grpc.ClientConn) (T, error)) (T, error) {
 	got, err := callLeader(ctx, l, put)
 	var dialErr *unreachableError
@@ -93,7 +96,8 @@ func retryAppend[T any](ctx context.Context, l *Log, repeatable bool, put func(*
 	return got, err
 }
 
-// toLeader makes a call that only the leader takes. It is made again when a node refused it because of that.
+// callLeader makes a call that only the leader accepts. It follows up to two redirects from other
+// nodes.
 func callLeader[T any](ctx context.Context, l *Log, call func(*grpc.ClientConn) (T, error)) (T, error) {
 	for attempt := 0; ; attempt++ {
 		cc, err := l.writes.conn(ctx)
@@ -112,15 +116,16 @@ func callLeader[T any](ctx context.Context, l *Log, call func(*grpc.ClientConn) 
 	}
 }
 
-// leaderOnly asks a node that is not the leader to refuse.
+// leaderOnly returns a context whose calls are rejected by any node other than the leader.
 func leaderOnly(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "requires-leader", "true")
 }
 
-// send makes one append in a call of its own. A broken expectation is a *events.Conflict.
+// appendSingle makes one append in a gRPC call of its own. If the expectation fails, it returns an
+// *events.Conflict.
 func appendSingle(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // also frees what an early return leaves open
+	defer cancel() // This also releases the stream after an early return.
 	var trailer metadata.MD
 	s, err := streams.NewStreamsClient(cc).Append(leaderOnly(ctx), grpc.Trailer(&trailer))
 	if err != nil {
@@ -129,7 +134,7 @@ func appendSingle(ctx context.Context, cc *grpc.ClientConn, stream string, want 
 	err = s.Send(&streams.AppendReq{Content: &streams.AppendReq_Options_{Options: appendOptions(stream, want)}})
 	for i := range evs {
 		if err != nil {
-			break // the reason comes with the answer
+			break // CloseAndRecv returns the cause.
 		}
 		err = s.Send(&streams.AppendReq{Content: &streams.AppendReq_ProposedMessage_{ProposedMessage: proposed(&evs[i])}})
 	}
@@ -152,24 +157,26 @@ func appendSingle(ctx context.Context, cc *grpc.ClientConn, stream string, want 
 	return parseAppended(known, ok.GetCurrentRevision(), ok.GetPosition())
 }
 
-// appended is where the server says that the events are. Only a revision that is one makes a success.
+// parseAppended converts the revision and position of a success response. A response without a
+// valid revision is not a success.
 func parseAppended(known bool, rev uint64, at interface{ GetCommitPosition() uint64 }) (events.Appended, error) {
 	if !known || rev > maxRev {
-		return events.Appended{}, unavailable("the server did not say where the events are")
+		return events.Appended{}, unavailable("the server's response to an append has no valid revision")
 	}
-	pos := at.GetCommitPosition() // 0 when there is none
+	pos := at.GetCommitPosition() // 0 if the response has no position
 	if pos == 0 || pos > maxRev {
 		return events.Appended{}, &noPositionError{rev: rev}
 	}
 	return events.Appended{Rev: rev, Pos: events.Position(pos)}, nil
 }
 
-// broken is the refusal of an expectation, with the stream as the server says it is: at a revision, absent, or neither.
+// conflictError returns the error for a failed expectation. The server reports the stream as at a
+// revision, as absent, or as neither.
 func conflictError(stream string, want events.Expect, at, absent bool, rev uint64) error {
 	switch {
 	case at && rev <= maxRev:
 		return &events.Conflict{Stream: stream, Want: want, Got: events.At(rev)}
-	case at || absent: // numbers beyond are the server's for a stream without events
+	case at || absent: // Servers use numbers above maxRev for a stream without events.
 		return &events.Conflict{Stream: stream, Want: want, Got: events.Absent}
 	}
 	return errConflictUnknownState
@@ -197,7 +204,8 @@ func proposed(d *events.Draft) *streams.AppendReq_ProposedMessage {
 	}
 }
 
-// conflict is the refusal of an expectation that cannot hold, with the stream as it is.
+// readConflict reads the current state of a stream and returns the conflict for an expectation that
+// is known to have failed.
 func (l *Log) readConflict(ctx context.Context, stream string, want events.Expect) error {
 	c := &events.Conflict{Stream: stream, Want: want, Got: events.Absent}
 	last, _, err := l.readPage(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
@@ -211,7 +219,8 @@ func (l *Log) readConflict(ctx context.Context, stream string, want events.Expec
 	return c
 }
 
-// repeated looks for the events where their expectation would have put them.
+// findEarlierAppend checks whether the events are already in the stream at the revisions that their
+// expectation implies, and if so returns their location.
 func (l *Log) findEarlierAppend(ctx context.Context, c *events.Conflict, evs []events.Draft) (events.Appended, bool, error) {
 	q := &query{stream: c.Stream, limit: len(evs)}
 	last, exists := c.Got.Rev()
@@ -247,7 +256,7 @@ func (l *Log) findEarlierAppend(ctx context.Context, c *events.Conflict, evs []e
 	return first, true, nil
 }
 
-// Delete hides a stream's events.
+// Delete hides the events of a stream.
 func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) error {
 	if err := events.CheckStream(stream); err != nil {
 		return err
@@ -262,7 +271,7 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 }
 
 func (l *Log) delete(ctx context.Context, stream string, want events.Expect) error {
-	// A server deletes what is not there without a word.
+	// Servers report success when deleting a missing stream, so read the stream first.
 	last, _, err := l.readPage(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
 	got := events.Absent
 	switch {
@@ -281,7 +290,7 @@ func (l *Log) delete(ctx context.Context, stream string, want events.Expect) err
 		var trailer metadata.MD
 		resp, err := streams.NewStreamsClient(cc).Delete(leaderOnly(ctx), deleteRequest(stream, want), grpc.Trailer(&trailer))
 		if err == nil && resp.GetPositionOption() == nil {
-			err = unavailable("the server did not say whether the stream was deleted")
+			err = unavailable("the server's response does not confirm that the stream was deleted")
 			return resp, err
 		}
 		return resp, translateError(err, trailer, stream)

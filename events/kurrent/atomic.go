@@ -9,7 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// AppendAll adds events to several streams, all or none, if every condition holds.
+// AppendAll atomically adds events to several streams, provided that every expectation holds.
 func (l linkedLog) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
 	if err := events.CheckParts(parts); err != nil {
 		return nil, err
@@ -49,8 +49,8 @@ func (l linkedLog) appendAll(ctx context.Context, parts []events.Batch) ([]event
 	return got, nil
 }
 
-// recognised says whether the log itself tells a second append of the same parts from the first: each that writes expects
-// what then no longer holds.
+// allSafeToRetry reports whether the log itself can recognise a retry of an atomic append. That is
+// the case if every part with events is safe to retry.
 func allSafeToRetry(parts []events.Batch) bool {
 	return !slices.ContainsFunc(parts, func(p events.Batch) bool { return len(p.Events) > 0 && !safeToRetry(p.Want) })
 }

@@ -14,17 +14,18 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// correlation is the id by which the answer to the n-th append of a lane is known.
+// correlationID returns the ID that matches the n-th append on a batchStream with its response.
 func correlationID(n uint64) events.ID {
 	var id events.ID
 	for i := range 8 {
 		id[15-i] = byte(n >> (8 * i))
 	}
-	id[6], id[8] = 0x80, id[8]|0x80 // a UUID of its own kind
+	id[6], id[8] = 0x80, id[8]|0x80 // a version 8 (custom) UUID
 	return id
 }
 
-// number is the n of a correlation; a lane does not live to see 2^56 of them.
+// correlationSeq is the inverse of correlationID. It decodes 56 bits, which is more than a
+// batchStream ever uses.
 func correlationSeq(id events.ID) (n uint64) {
 	for _, b := range id[9:] {
 		n = n<<8 | uint64(b)
@@ -32,10 +33,11 @@ func correlationSeq(id events.ID) (n uint64) {
 	return n
 }
 
-// messageBytes is about how much of an append goes into one message: a server takes 4 MiB, or less.
+// messageBytes is the approximate size at which an append is split into several messages. Servers
+// accept messages of 4 MiB or less.
 const messageBytes = 1 << 20
 
-// batchRequests writes an append as the messages that it takes. The first one has the options.
+// batchRequests encodes an append as one or more messages. The first one carries the options.
 func batchRequests(n uint64, stream string, want events.Expect, evs []events.Draft) []*streams.BatchAppendReq {
 	o := &streams.BatchAppendReq_Options{StreamIdentifier: &shared.StreamIdentifier{StreamName: []byte(stream)}}
 	switch rev, at := want.Rev(); {
@@ -48,7 +50,7 @@ func batchRequests(n uint64, stream string, want events.Expect, evs []events.Dra
 	default:
 		o.ExpectedStreamPosition = &streams.BatchAppendReq_Options_Any{Any: &emptypb.Empty{}}
 	}
-	const overhead = 128 // of an event in a message
+	const overhead = 128 // bytes per event in a message
 	id := uuid(correlationID(n))
 	req := &streams.BatchAppendReq{CorrelationId: id, Options: o, ProposedMessages: make([]*streams.BatchAppendReq_ProposedMessage, 0, len(evs))}
 	all, size := []*streams.BatchAppendReq{req}, 0
@@ -68,10 +70,10 @@ func batchRequests(n uint64, stream string, want events.Expect, evs []events.Dra
 	return all
 }
 
-// read is the answer in the words of the log.
+// parseResponse converts a BatchAppend response into a result or an error of package events.
 func (p *batchAppend) parseResponse(resp *streams.BatchAppendResp) batchResult {
 	if to := resp.GetStreamIdentifier().GetStreamName(); len(to) > 0 && string(to) != p.stream {
-		return batchResult{err: unavailable("the server answered for another stream")}
+		return batchResult{err: unavailable("the server's response is for a different stream")}
 	}
 	if ok := resp.GetSuccess(); ok != nil {
 		_, known := ok.GetCurrentRevisionOption().(*streams.BatchAppendResp_Success_CurrentRevision)
@@ -80,11 +82,11 @@ func (p *batchAppend) parseResponse(resp *streams.BatchAppendResp) batchResult {
 	}
 	s := resp.GetError()
 	if s == nil {
-		return batchResult{err: unavailable("the server gave an empty answer")}
+		return batchResult{err: unavailable("the server sent an empty response")}
 	}
 	var detail proto.Message
 	if all := s.GetDetails(); len(all) > 0 {
-		detail, _ = all[0].UnmarshalNew() // one that is not known says nothing
+		detail, _ = all[0].UnmarshalNew() // A detail of an unknown type is ignored.
 	}
 	switch d := detail.(type) {
 	case *shared.WrongExpectedVersion:
@@ -101,7 +103,8 @@ func (p *batchAppend) parseResponse(resp *streams.BatchAppendResp) batchResult {
 		return batchResult{err: fmt.Errorf("%w: %s", events.ErrInvalid, d.GetMessage())}
 	}
 	if s.GetCode() == 0 {
-		// What a server says that is not ready (during an election) or too busy: an error without a code.
+		// A server that is overloaded or not ready, for example during an election, sends an error
+		// without a code.
 		return batchResult{err: unavailable("the server refused the append: %s", s.GetMessage())}
 	}
 	return batchResult{err: translateError(status.Error(codes.Code(s.GetCode()), s.GetMessage()), nil, p.stream)}

@@ -14,19 +14,19 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// lane is one long call of BatchAppend that carries the appends of the whole process: a third of the work of a call
-// for each append, and one stream of the connection however many append. A lane that breaks fails what is on it; the
-// next append opens another.
+// batchStream is one long-lived BatchAppend call that carries all appends of the Log. It needs a
+// third of the work of one call per append, and uses a single HTTP/2 stream however many goroutines
+// append. If it breaks, its pending appends fail and the next append opens a new one.
 type batchStream struct {
 	cc     *grpc.ClientConn
 	call   streams.Streams_BatchAppendClient
-	ctx    context.Context // of the call; ends with the lane
+	ctx    context.Context // the context of the call; cancelled when the stream ends
 	cancel context.CancelFunc
-	queue  chan []*streams.BatchAppendReq // to the one goroutine that may send; whole appends
+	queue  chan []*streams.BatchAppendReq // complete appends, for the only goroutine that may send
 	pendingCalls[*batchAppend]
 }
 
-// parcel is an append under way.
+// batchAppend is an append in flight on a batchStream.
 type batchAppend struct {
 	stream string
 	want   events.Expect
@@ -38,14 +38,14 @@ type batchResult struct {
 	err error
 }
 
-// lanes are the lane of now.
+// batchStreams holds the current batchStream.
 type batchStreams struct {
 	mu      sync.Mutex // guards current
 	current *batchStream
-	work    sync.WaitGroup // goroutines of all lanes; they end with the log's life
+	work    sync.WaitGroup // the goroutines of all batch streams and log links; they exit when the Log is closed
 }
 
-// on returns a lane over this connection.
+// open returns the current stream if it is alive and uses cc, and otherwise opens a new one.
 func (ls *batchStreams) open(life context.Context, cc *grpc.ClientConn) (*batchStream, error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -69,7 +69,8 @@ func (ls *batchStreams) open(life context.Context, cc *grpc.ClientConn) (*batchS
 	return ln, nil
 }
 
-// take gives a parcel its place on a lane.
+// register adds p to the pending appends of a stream, and returns that stream and the sequence
+// number of p.
 func (ls *batchStreams) register(life context.Context, cc *grpc.ClientConn, p *batchAppend) (*batchStream, uint64, error) {
 	for attempt := 0; ; attempt++ {
 		ln, err := ls.open(life, cc)
@@ -89,7 +90,7 @@ func (ln *batchStream) send() {
 		case all := <-ln.queue:
 			for _, req := range all {
 				if ln.call.Send(req) != nil {
-					return // the reason comes to the receiver
+					return // The receiving goroutine gets the cause.
 				}
 			}
 		case <-ln.ctx.Done():
@@ -102,7 +103,7 @@ func (ln *batchStream) receive() {
 	for {
 		resp, err := ln.call.Recv()
 		if err != nil {
-			ln.cancel() // nobody else may come onto it
+			ln.cancel() // Prevent new appends from using this stream.
 			ln.fail(translateError(err, ln.call.Trailer(), ""))
 			return
 		}
@@ -110,7 +111,7 @@ func (ln *batchStream) receive() {
 		id, err := parseUUID(resp.GetCorrelationId())
 		if err != nil {
 			ln.cancel()
-			ln.fail(unavailable("the server answered nobody"))
+			ln.fail(unavailable("the server sent a response without a valid correlation ID"))
 			return
 		}
 		if p, ok := ln.remove(correlationSeq(id)); ok {
@@ -125,7 +126,8 @@ func (ln *batchStream) fail(err error) {
 	}
 }
 
-// giveUp forgets a parcel. A lane on which the server has said nothing for longer than patience is ended.
+// abandon forgets a pending append. It also closes the stream if the server has sent nothing for
+// longer than timeout.
 func (ln *batchStream) abandon(n uint64, timeout time.Duration) {
 	ln.remove(n)
 	if ln.silentFor(timeout) {
@@ -133,7 +135,8 @@ func (ln *batchStream) abandon(n uint64, timeout time.Duration) {
 	}
 }
 
-// post makes one append over the lane. A broken expectation is a *events.Conflict.
+// appendBatched makes one append over the batch stream. If the expectation fails, it returns an
+// *events.Conflict.
 func (l *Log) appendBatched(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	p := &batchAppend{stream: stream, want: want, result: make(chan batchResult, 1)}
 	ln, n, err := l.batches.register(l.lifetime, cc, p)
@@ -153,12 +156,13 @@ func (l *Log) appendBatched(ctx context.Context, cc *grpc.ClientConn, stream str
 			return a.at, a.err
 		case <-ctx.Done():
 			ln.abandon(n, l.opts.Patience)
-			return events.Appended{}, unavailable("no answer to an append in time")
+			return events.Appended{}, unavailable("timed out waiting for the response to an append")
 		}
 	}
 }
 
-// put makes one append: over the log link, else with others in one call, else in a call of its own, as the server knows.
+// appendOnce makes one append by the best method that the server supports: the log link, the batch
+// stream, or a call of its own.
 func (l *Log) appendOnce(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	if l.linked {
 		at, err := l.appendOverLink(ctx, cc, []events.Batch{{Stream: stream, Want: want, Events: evs}})
@@ -167,7 +171,8 @@ func (l *Log) appendOnce(ctx context.Context, cc *grpc.ClientConn, stream string
 			return at[0], &noPositionError{rev: at[0].Rev}
 		case err == nil:
 			return at[0], nil
-		case !errors.Is(err, events.ErrUnsupported) || l.links.hasPendingBlobs(): // else another server came than the one that offered it
+		// Otherwise the server that offered the link has been replaced by one without it.
+		case !errors.Is(err, events.ErrUnsupported) || l.links.hasPendingBlobs():
 			return events.Appended{}, err
 		}
 	}
@@ -177,7 +182,7 @@ func (l *Log) appendOnce(ctx context.Context, cc *grpc.ClientConn, stream string
 			return got, err
 		}
 		l.noBatchAppend.Store(true)
-		l.log.Info("the log's server takes no batches")
+		l.log.Info("log server does not support BatchAppend; using one call per append")
 	}
 	return appendSingle(ctx, cc, stream, want, evs)
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// BenchmarkAppend measures appends of 200 bytes, each to a stream of its own appender. The CPU is the client's and the
-// server's together, over the log link, there on a condition on another stream too, and over EventStoreDB's protocol.
+// BenchmarkAppend measures appends of 200 bytes, with one stream per goroutine. It covers the log
+// link, the log link with a condition on a second stream, and EventStoreDB's protocol. The CPU time
+// includes both client and server.
 func BenchmarkAppend(b *testing.B) {
 	for _, backend := range []string{"memory", "pebble"} {
 		for _, appenders := range []int{1, 16, 256} {
@@ -44,7 +45,7 @@ func BenchmarkAppend(b *testing.B) {
 
 type appendFunc = func(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error)
 
-// underCondition appends as long as a stream is not there.
+// underCondition returns an append function whose appends require that another stream is absent.
 func underCondition(l events.Atomic) appendFunc {
 	return func(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 		got, err := l.AppendAll(ctx, events.Batch{Stream: stream, Want: want, Events: evs}, events.Batch{Stream: "shard-1", Want: events.Absent})
@@ -85,7 +86,8 @@ func appendAll(b *testing.B, put appendFunc, appenders int) {
 	b.ReportMetric(float64(cpu)/float64(b.N)/1000, "cpu-us/append")
 }
 
-// BenchmarkRead measures how fast a whole log is read, and how fast eight tails follow it together while it grows.
+// BenchmarkRead measures how fast the whole log is read, and how fast eight concurrent tails follow
+// it while it grows.
 func BenchmarkRead(b *testing.B) {
 	log := memlog.New()
 	l := serve(b, log, esdbserver.Config{}).open(kurrent.Options{})

@@ -21,21 +21,23 @@ import (
 
 // checkedConn tracks whether the Guard has checked the server behind one grpc.ClientConn.
 //
-// gRPC reconnects on its own, possibly between a check and the next call. So the transport credentials count the
-// connections, and the per-call credentials, which gRPC asks after it has chosen the connection for a call, refuse every call
-// on a connection that is newer than the last check.
+// gRPC reconnects on its own, possibly between a check and the next call. The transport credentials
+// therefore count the connections. The per-call credentials, which gRPC consults after it has
+// chosen the connection for a call, reject every call on a connection that is newer than the last
+// check.
 type checkedConn struct {
-	connections atomic.Uint64 // handshakes begun
+	connections atomic.Uint64 // the number of handshakes begun
 	checked     atomic.Uint64 // value of connections when the last successful check began
 
-	// A proxy keeps the connection open while the server behind it is replaced. Only the broken calls show it.
-	breaks        *atomic.Uint64 // broken calls on all connections of the Log
+	// A proxy keeps the connection open while the server behind it is replaced. Failed calls are
+	// then the only sign of the change.
+	breaks        *atomic.Uint64 // the number of calls that failed that way, on all connections of the Log
 	checkedBreaks atomic.Uint64  // value of breaks when the last successful check began
 
 	checking chan struct{} // holds a token during a check
 }
 
-// dialOptions attach c to a connection with the given transport security.
+// dialOptions returns the options that attach c to a connection with the given transport security.
 func (c *checkedConn) dialOptions(security credentials.TransportCredentials) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(countedHandshakes{security, &c.connections}),
@@ -65,7 +67,7 @@ func unchecked(ctx context.Context) context.Context {
 	return context.WithValue(ctx, uncheckedKey{}, true)
 }
 
-// GetRequestMetadata refuses a call on a connection that has not been checked.
+// GetRequestMetadata rejects a call on a connection that has not been checked.
 func (c *checkedConn) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	if c.checked.Load() != c.connections.Load() && ctx.Value(uncheckedKey{}) == nil {
 		return nil, status.Error(codes.Unavailable, "the log has not been checked since the reconnect")
@@ -73,15 +75,16 @@ func (c *checkedConn) GetRequestMetadata(ctx context.Context, _ ...string) (map[
 	return nil, nil
 }
 
-// RequireTransportSecurity is false because no credentials are sent.
+// RequireTransportSecurity returns false because no credentials are sent.
 func (*checkedConn) RequireTransportSecurity() bool { return false }
 
-// current reports whether nothing has happened since the last check. Without a Guard c is nil, and always current.
+// current reports whether there has been no reconnect and no broken call since the last check.
+// Without a Guard, c is nil and current returns true.
 func (c *checkedConn) current() bool {
 	return c == nil || c.checked.Load() == c.connections.Load() && c.checkedBreaks.Load() == c.breaks.Load()
 }
 
-// check has the Guard check the server, unless the last check still holds.
+// check runs the Guard's check against the server, unless the last check is still valid.
 func (n *nodeConn) check(ctx context.Context, cc *grpc.ClientConn) error {
 	n.mu.Lock()
 	c, switched := n.checked, n.cc != cc
@@ -90,13 +93,13 @@ func (n *nodeConn) check(ctx context.Context, cc *grpc.ClientConn) error {
 	case c == nil:
 		return nil
 	case switched:
-		return unavailable("the node was left")
+		return unavailable("the client has switched to another node")
 	}
 	select {
 	case c.checking <- struct{}{}:
 		defer func() { <-c.checking }()
 	case <-ctx.Done():
-		return unavailable("the log was not checked in time")
+		return unavailable("timed out waiting for the check that the log was not replaced")
 	}
 	if c.current() {
 		return nil
@@ -113,7 +116,7 @@ func (n *nodeConn) check(ctx context.Context, cc *grpc.ClientConn) error {
 	return err
 }
 
-// reader reads from one node, whether it is the leader or not.
+// nodeReader reads from one node, whether or not it is the leader.
 type nodeReader struct{ cc *grpc.ClientConn }
 
 // read yields the first event of a span, if there is one.

@@ -13,7 +13,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 )
 
-// TestNoCallUsesAnUncheckedConnection covers a reconnect between the link's check and a call.
+// TestNoCallUsesAnUncheckedConnection covers a reconnect between the guard's check and a call.
 func TestNoCallUsesAnUncheckedConnection(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -36,7 +36,8 @@ func TestNoCallUsesAnUncheckedConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cc.Close()
-	reaches := func(ctx context.Context) bool { // the server knows no method
+	// The server has no methods, so Unimplemented means that the call arrived.
+	reaches := func(ctx context.Context) bool {
 		return status.Code(cc.Invoke(ctx, "/a/b", &shared.Empty{}, &shared.Empty{}, grpc.WaitForReady(true))) == codes.Unimplemented
 	}
 	if reaches(t.Context()) {

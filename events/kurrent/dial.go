@@ -22,14 +22,14 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// maxMessage is the most that one message of a server may hold.
+// maxMessage is the maximum size in bytes of a message to or from a server.
 const maxMessage = 17 << 20
 
-// dialer makes connections to nodes.
+// dialer discovers nodes and creates connections to them.
 type dialer struct {
 	cfg      *esdb.Configuration
 	seeds    []string
-	cluster  bool // seeds are asked for the node to talk to
+	cluster  bool // whether to discover the node by asking the seeds
 	opts     []grpc.DialOption
 	security credentials.TransportCredentials
 	breaks   atomic.Uint64 // see checkedConn
@@ -78,7 +78,7 @@ func newDialer(cfg *esdb.Configuration) (*dialer, error) {
 	return d, nil
 }
 
-// dial makes a connection. Its calls are subject to checked, unless that is nil.
+// dial creates a connection. If checked is not nil, it controls the calls on that connection.
 func (d *dialer) dial(addr string, checked *checkedConn) (*grpc.ClientConn, error) {
 	opts := []grpc.DialOption{grpc.WithTransportCredentials(d.security)}
 	if checked != nil {
@@ -91,7 +91,7 @@ func (d *dialer) dial(addr string, checked *checkedConn) (*grpc.ClientConn, erro
 	return cc, nil
 }
 
-// login is a user and a password in base64. It is sent over TLS alone.
+// basicAuth is a base64-encoded user name and password. It is sent only over TLS.
 type basicAuth string
 
 func (l basicAuth) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
@@ -103,7 +103,8 @@ func (basicAuth) RequireTransportSecurity() bool { return true }
 func (basicAuth) String() string   { return "login" }
 func (basicAuth) GoString() string { return "login" }
 
-// find returns the address of the node to talk to: the leader for writes, for reads what the configuration prefers.
+// find returns the address of the node to use: the leader for writes, and the kind of node that the
+// connection string prefers for reads.
 func (d *dialer) find(ctx context.Context, writes bool) (string, error) {
 	if !d.cluster {
 		return d.seeds[0], nil
@@ -121,7 +122,7 @@ func (d *dialer) find(ctx context.Context, writes bool) (string, error) {
 	return "", last
 }
 
-// ask asks one seed for the members of its cluster.
+// discover asks one seed for the members of its cluster, and returns the address of the best one.
 func (d *dialer) discover(ctx context.Context, seed string, writes bool) (string, error) {
 	cc, err := d.dial(seed, nil)
 	if err != nil {
@@ -140,16 +141,16 @@ func (d *dialer) discover(ctx context.Context, seed string, writes bool) (string
 	}
 	m := pickMember(info.GetMembers(), prefer)
 	if m == nil {
-		return "", unavailable("no member of the cluster can be talked to")
+		return "", unavailable("the cluster has no live member in a usable state")
 	}
 	e := m.GetHttpEndPoint()
 	if e.GetAddress() == "" || e.GetPort() == 0 || e.GetPort() > 65535 {
-		return "", unavailable("a member of the cluster has no address")
+		return "", unavailable("the chosen cluster member has no valid address")
 	}
 	return net.JoinHostPort(e.GetAddress(), strconv.Itoa(int(e.GetPort()))), nil
 }
 
-// ranks are the states in which a member can be talked to, the best first.
+// preferredStates lists the usable member states for each node preference, best first.
 var preferredStates = map[esdb.NodePreference][]gossip.MemberInfo_VNodeState{
 	esdb.NodePreferenceLeader:   {gossip.MemberInfo_Leader, gossip.MemberInfo_Follower, gossip.MemberInfo_ReadOnlyReplica},
 	esdb.NodePreferenceFollower: {gossip.MemberInfo_Follower, gossip.MemberInfo_Leader, gossip.MemberInfo_ReadOnlyReplica},
@@ -163,7 +164,7 @@ func pickMember(members []*gossip.MemberInfo, prefer esdb.NodePreference) *gossi
 	members = slices.Clone(members)
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 	states, ok := preferredStates[prefer]
-	if !ok { // random
+	if !ok { // The preference is "random".
 		states = preferredStates[esdb.NodePreferenceReadOnlyReplica]
 	}
 	for _, want := range states {

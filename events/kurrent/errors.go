@@ -17,35 +17,39 @@ func unavailable(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", events.ErrUnavailable, fmt.Sprintf(format, args...))
 }
 
-// unreachable is an ErrUnavailable that came before anything was sent.
+// unreachableError is an ErrUnavailable that occurred before anything was sent.
 type unreachableError struct{ error }
 
 func (u *unreachableError) Unwrap() error { return u.error }
 
-// notLeader is the refusal of a node that knows who the leader is. Nothing was written.
+// notLeaderError is a redirect from a node that knows the leader's address. Nothing was written.
 type notLeaderError struct{ addr string }
 
 func (n *notLeaderError) Error() string { return "the node is not the leader" }
 
-// Is makes it an ErrUnavailable for those who do not follow.
+// Is makes the error match ErrUnavailable, for callers that do not follow the redirect.
 func (n *notLeaderError) Is(target error) bool { return target == events.ErrUnavailable }
 
-// nowhere is an answer that lacks the position: a server that recognises a repeat by itself may not know it.
+// noPositionError reports a successful append whose response has no position. A server that
+// recognises a duplicate may not know the position.
 type noPositionError struct{ rev uint64 }
 
-func (*noPositionError) Error() string { return "appended at a position that was not told" }
+func (*noPositionError) Error() string { return "the server did not report the position of the append" }
 
-// wrongVersion is the refusal of an expectation, where it does not come as a reply.
+// wrongVersionError is a failed expectation that the server reported in trailers rather than in a
+// response message.
 type wrongVersionError struct{ got events.Expect }
 
 func (w *wrongVersionError) Error() string { return "wrong expected version" }
 
-// errUnsaid is the refusal of an expectation that does not tell how the stream is: that must be looked up.
-var errConflictUnknownState = errors.New("wrong expected version, and not the right one")
+// errConflictUnknownState is a failed expectation for which the server did not report the stream's
+// state. The caller must read it.
+var errConflictUnknownState = errors.New("wrong expected version; the server did not report the actual version")
 
-// typed is a gRPC error in the words of the log. What a server says in trailers goes before its code. Whatever leaves
-// open whether something was written is ErrUnavailable, and so is a NotFound that names no stream: those who look for a
-// leader say it too, and a stream that is taken for absent is begun anew.
+// translateError converts a gRPC error into an error of package events. The trailers take
+// precedence over the status code. Any error that leaves the outcome of a write unknown becomes
+// ErrUnavailable. So does a NotFound status that names no stream: nodes also return it while they
+// look for a leader, and a caller that wrongly believed a stream to be absent would start it again.
 func translateError(err error, trailer metadata.MD, stream string) error {
 	if err == nil {
 		return nil
@@ -89,7 +93,7 @@ func translateError(err error, trailer metadata.MD, stream string) error {
 	return unavailable("%s: %s", s.Code(), s.Message())
 }
 
-// first is the first value of a key, and "" when there is none.
+// firstValue returns the first value of a metadata key, or "" if there is none.
 func firstValue(md metadata.MD, key string) string {
 	if v := md.Get(key); len(v) > 0 {
 		return v[0]

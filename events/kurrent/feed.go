@@ -17,17 +17,18 @@ import (
 	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
-// feedBytes bounds the data and metadata of the events that the feed keeps.
+// feedBytes limits the total data and metadata of the events that the feed keeps.
 const feedBytes = 32 << 20
 
-// feed follows the whole log once, for all tails of the process, and keeps the newest events for them. It never waits
-// for a tail: one that is too slow reads history. Its goroutine begins with the first tail and ends with the log.
+// feed holds one subscription to the whole log on behalf of all tails, and keeps the newest events
+// for them. It never waits for a tail; a tail that is too slow reads history from the server. The
+// feed's goroutine starts with the first tail and exits when the Log is closed.
 type feed struct {
 	l    *Log
 	once sync.Once
-	done chan struct{} // closed when the goroutine has ended
+	done chan struct{} // closed when the goroutine has exited
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the following fields
 	window  *fanout.Window[events.Record]
 	started bool  // whether window has been moved to the head of the log
 	err     error // set after an outage longer than CallTimeout, or at once for any other kind of error
@@ -37,10 +38,11 @@ func newFeed(l *Log) *feed {
 	return &feed{l: l, done: make(chan struct{}), window: fanout.NewWindow[events.Record](l.opts.Window, feedBytes)}
 }
 
-// start makes sure that the feed runs. The caller is a call in flight.
+// start starts the feed unless it is running. The caller must have called beginCall.
 func (f *feed) start() { f.once.Do(func() { go f.run() }) }
 
-// wait returns when the feed has ended; no call is in flight, and none can begin.
+// wait waits for the feed's goroutine to exit. No call may be in flight, and the Log must be
+// closed.
 func (f *feed) wait() {
 	f.once.Do(func() { close(f.done) })
 	<-f.done
@@ -49,7 +51,7 @@ func (f *feed) wait() {
 func (f *feed) run() {
 	defer close(f.done)
 	ctx := f.l.lifetime
-	var since time.Time // of the outage
+	var since time.Time // the start of the current outage
 	for ctx.Err() == nil {
 		up, err := f.follow(ctx)
 		if ctx.Err() != nil {
@@ -57,7 +59,7 @@ func (f *feed) run() {
 		}
 		if up || since.IsZero() {
 			since = time.Now()
-			f.l.log.Debug("log's subscription ended", "error", err)
+			f.l.log.Debug("subscription to the event log ended", "error", err)
 		}
 		if time.Since(since) >= f.l.opts.CallTimeout || !errors.Is(err, events.ErrUnavailable) {
 			f.update(func() { f.err = err })
@@ -66,7 +68,7 @@ func (f *feed) run() {
 	}
 }
 
-// change changes the feed and wakes those who wait.
+// update calls do with f.mu held, and wakes the waiting tails.
 func (f *feed) update(do func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,10 +76,10 @@ func (f *feed) update(do func()) {
 	f.window.Wake()
 }
 
-var errStalled = errors.New("the subscription has fallen silent")
+var errStalled = errors.New("the subscription to the event log has stalled")
 
-// follow subscribes behind the last event that the feed has and takes events until the subscription ends. It says
-// whether there was one.
+// follow subscribes after the feed's last position and stores events until the subscription ends.
+// It reports whether the server confirmed the subscription.
 func (f *feed) follow(ctx context.Context) (up bool, err error) {
 	after, err := f.resumePosition(ctx)
 	if err != nil {
@@ -122,7 +124,8 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 	return up, err
 }
 
-// place is where the next subscription begins: at the log's end the first time.
+// resumePosition returns the position after which the next subscription starts. The first
+// subscription starts at the head of the log.
 func (f *feed) resumePosition(ctx context.Context) (events.Position, error) {
 	f.mu.Lock()
 	started, end := f.started, f.window.End()
@@ -150,11 +153,11 @@ func subscribeRequest(after events.Position) *streams.ReadReq {
 	}}
 }
 
-// take keeps what the subscription sent.
+// handleResponse stores the event or checkpoint in a message of the subscription.
 func (f *feed) handleResponse(resp *streams.ReadResp) error {
 	if c := resp.GetCheckpoint(); c != nil {
-		if c.GetCommitPosition() > maxRev { // all that follows would count as seen
-			return unavailable("the server sent a checkpoint beyond every position")
+		if c.GetCommitPosition() > maxRev { // Accepting it would make the feed skip all later events.
+			return unavailable("the server sent a checkpoint whose position is out of range")
 		}
 		f.update(func() { f.window.Advance(events.Position(c.GetCommitPosition())) })
 		return nil
@@ -167,22 +170,23 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.Pos <= f.window.End() {
-		return nil // a server that begins with the event it was asked from
+		return nil // Some servers begin with the event at the requested position.
 	}
 	f.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
 	f.window.Wake()
 	return nil
 }
 
-// glance is what a tail sees of the feed.
+// feedState is the state of the feed as seen from one tail's position.
 type feedState struct {
-	ready   bool // the tail may take events from the feed
+	ready   bool // whether the feed covers the position
 	end     events.Position
-	changed <-chan struct{} // closed at the next change; not nil when there was nothing to take
+	changed <-chan struct{} // closed at the next change; nil unless the tail has to wait
 	err     error
 }
 
-// look copies some events after a place into buf. They share their bytes with other tails.
+// read appends events after the position at to buf, up to its capacity. Their byte slices are
+// shared with other tails.
 func (f *feed) read(at events.Position, buf []events.Record) ([]events.Record, feedState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -201,8 +205,8 @@ func (f *feed) read(at events.Position, buf []events.Record) ([]events.Record, f
 	return buf, g
 }
 
-// watch ends a subscription that is silent although there is news: servers and networks are known to drop one without
-// a word.
+// watch cancels a subscription that makes no progress although the log has grown. Servers and
+// networks are known to drop subscriptions without an error.
 func (f *feed) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	var last, head events.Position
 	for ctxtime.Sleep(ctx, f.l.opts.Watch) == nil {
@@ -213,7 +217,7 @@ func (f *feed) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 		}
 		h, err := f.l.head(ctx)
 		if err != nil {
-			h = 0 // the outage is not the watchdog's to judge
+			h = 0 // An outage is not a stall; run handles outages.
 		}
 		last, head = g.end, h
 	}

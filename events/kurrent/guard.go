@@ -12,8 +12,9 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// ErrReplaced means that the server lacks an event that this process has seen: it came back with an empty log, a different
-// log or an older copy. Errors that wrap it also wrap events.ErrUnavailable, because the right log may still return.
+// ErrReplaced means that the server lacks an event that this process has seen: it restarted with an
+// empty log, a different log or an older copy. Errors that wrap it also wrap events.ErrUnavailable,
+// because the right log may still return.
 var ErrReplaced = errors.New("the server's event log is empty, different or shorter than before")
 
 // Guard keeps a Log from using a server whose log was replaced. It remembers the newest event that the Log has appended or
@@ -22,18 +23,19 @@ var ErrReplaced = errors.New("the server's event log is empty, different or shor
 // A Guard serves one Log and is safe for concurrent use.
 type Guard struct {
 	streams []string
-	at      atomic.Uint64 // position of newest; written under mu
+	at      atomic.Uint64 // the position of newest; written with mu held
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the following fields
 	pinned   events.Bookmark
 	newest   events.Bookmark
 	replaced error // result of the last completed check
 }
 
-// NewGuard returns a guard that remembers events of streams with the given prefixes. Nobody may delete or truncate them.
+// NewGuard returns a guard that remembers events of streams with the given prefixes. These streams
+// must never be deleted or truncated.
 func NewGuard(streams ...string) *Guard { return &Guard{streams: slices.Clone(streams)} }
 
-// Pin names an event that identifies the log.
+// Pin sets an event that identifies the log.
 func (g *Guard) Pin(b events.Bookmark) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -47,7 +49,8 @@ func (g *Guard) Newest() events.Bookmark {
 	return g.newest
 }
 
-// Err returns an ErrReplaced from a failed check until a later check passes. A nil Guard returns nil.
+// Err returns the ErrReplaced of a failed check, until a later check passes. A nil Guard returns
+// nil.
 func (g *Guard) Err() error {
 	if g == nil {
 		return nil
@@ -57,7 +60,7 @@ func (g *Guard) Err() error {
 	return g.replaced
 }
 
-// saw notes a durable event. A nil Guard ignores it.
+// observe records a durable event. It does nothing on a nil Guard.
 func (g *Guard) observe(stream string, at events.Appended, d *events.Draft) {
 	if g == nil || uint64(at.Pos) <= g.at.Load() ||
 		!slices.ContainsFunc(g.streams, func(prefix string) bool { return strings.HasPrefix(stream, prefix) }) {
@@ -76,7 +79,8 @@ func (g *Guard) observeRecord(r *events.Record) {
 	g.observe(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
 }
 
-// check looks for the remembered events with has. It reports whether the log has just turned out to be replaced.
+// check uses has to look for the remembered events. It reports whether this is the first check to
+// find the log replaced.
 func (g *Guard) check(ctx context.Context, has func(context.Context, events.Bookmark) (bool, error)) (first bool, err error) {
 	g.mu.Lock()
 	wanted := []events.Bookmark{g.pinned, g.newest}

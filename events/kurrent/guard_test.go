@@ -33,7 +33,8 @@ func (s *testServer) replace(log events.Log) {
 	s.start()
 }
 
-// refused appends until the guard has noticed the replacement, and fails the test if an append gets through.
+// expectRefusal appends until the guard has noticed the replacement, and fails the test if an
+// append succeeds.
 func expectRefusal(t *testing.T, l events.Log) {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); time.Now().Before(end); {
@@ -79,14 +80,14 @@ func TestReplacedLogIsNotUsed(t *testing.T) {
 				before, _ := wrong.Head(t.Context())
 
 				s.replace(wrong)
-				if c.proxied { // the proxy ends the open calls a moment after the server has gone
+				if c.proxied { // The proxy ends the open calls shortly after the server has stopped.
 					for _, err := l.Head(t.Context()); err == nil; {
 						_, err = l.Head(t.Context())
 					}
 				}
 				expectRefusal(t, l)
 				if _, err := l.Head(t.Context()); !errors.Is(err, kurrent.ErrReplaced) || o.Guard.Err() == nil {
-					t.Errorf("read of a replaced log: %v; the guard says %v", err, o.Guard.Err())
+					t.Errorf("read of a replaced log: %v; Guard.Err returns %v", err, o.Guard.Err())
 				}
 				if after, _ := wrong.Head(t.Context()); after != before {
 					t.Errorf("the replaced log grew from %d to %d", before, after)
@@ -95,7 +96,7 @@ func TestReplacedLogIsNotUsed(t *testing.T) {
 				s.replace(right)
 				mustAppend(t, l, "job-1", events.At(1), eventstest.Draft("A"))
 				if err := o.Guard.Err(); err != nil {
-					t.Errorf("the right log is back: %v", err)
+					t.Errorf("Guard.Err after the right log was restored: %v", err)
 				}
 			})
 		})
@@ -118,7 +119,8 @@ func TestGuardRemembersEventsOfOtherProcesses(t *testing.T) {
 		if tick.Live && !written {
 			written = true
 			mustAppend(t, right, "job-1", events.Any, second)
-			mustAppend(t, right, "foreign", events.Any, eventstest.Draft("F")) // its owner may delete it
+			// The guard must ignore this stream, because its owner may delete it.
+			mustAppend(t, right, "foreign", events.Any, eventstest.Draft("F"))
 		}
 		if tick.Event != nil && tick.Event.Stream == "foreign" {
 			break

@@ -9,9 +9,9 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// linkMessages writes an append as the messages that it takes, mostly one.
+// linkMessages encodes an append as messages of the log link. Most appends need only one.
 func linkMessages(n uint64, timeout time.Duration, parts []events.Batch) (all [][]byte, err error) {
-	const overhead = 48 // of an event in a message
+	const overhead = 48 // bytes per event in a message
 	a := &esdbv1.LinkAppend{Number: n, PatienceMs: uint32(min(timeout.Milliseconds(), 1<<31)), Parts: make([]*esdbv1.LinkPart, 0, len(parts))}
 	size := 0
 	flush := func() {

@@ -1,12 +1,16 @@
-// Package kurrent keeps an [events.Log] in EventStoreDB or KurrentDB, or in any server that speaks their gRPC protocol
-// (package esdbserver does): every call ends by its context, a server that goes away and comes back is found again,
-// and no event is lost, skipped or repeated on the way.
+// Package kurrent implements [events.Log] on EventStoreDB, KurrentDB or any other server that
+// speaks their gRPC protocol, such as package esdbserver. Every call respects its context, the
+// client reconnects after an outage, and no event is lost, skipped or repeated across a reconnect.
 //
-// It takes the connection string and the protocol's stubs from EventStore-Client-Go v4, and keeps the connection
-// itself: that library's Client is dead for good after an outage of a second, lets callers hang whatever their context
-// says, panics when it is closed during a read, and ends the process over one malformed date. Limits: one log is one
-// cluster; only a log server of this product takes atomic appends to several streams and small blobs, over a service of its
-// own that also costs both ends less (loglink.go); a real server's scavenged events are gone for a tail that has not come to them.
+// The package uses the connection string parser and the protocol stubs of EventStore-Client-Go v4,
+// but manages connections itself. That library's Client fails permanently after an outage of one
+// second, blocks callers regardless of their context, panics if it is closed during a read, and
+// terminates the process on a malformed date.
+//
+// One Log uses one cluster. Atomic appends to several streams and staged blobs work only on
+// Shardy's own log server. They use the "log link" (loglink.go), an additional gRPC service that is
+// also cheaper for both sides. If EventStoreDB scavenges events before a tail has reached them, the
+// tail never sees them.
 package kurrent
 
 import (
@@ -21,28 +25,28 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// Log is an [events.Log] on a server.
+// Log is an [events.Log] on a remote server.
 //
-// Appends and reads have a connection each, so that neither waits for the other's streams: a server takes only 100 at
-// a time on one. All tails of the process share one subscription.
+// Appends and reads use separate connections, because a server allows only 100 concurrent streams
+// per connection and neither should wait for the other. All tails of a Log share one subscription.
 type Log struct {
 	opts          Options
 	log           *slog.Logger
 	writes        *nodeConn
 	reads         *nodeConn
-	readSlots     chan struct{} // a token for each page that may be read at the same time
+	readSlots     chan struct{} // a semaphore that limits concurrent page reads
 	feed          *feed
 	batches       batchStreams
-	noBatchAppend atomic.Bool // the server does not know BatchAppend
-	linked        bool        // the server offered the log link; fixed by Open
+	noBatchAppend atomic.Bool // whether the server lacks BatchAppend
+	linked        bool        // whether the server offered the log link; set once by Open
 	links         logLinks
 
-	lifetime context.Context // ends when Close begins
+	lifetime context.Context // cancelled when Close begins
 	cancel   context.CancelFunc
 
 	mu     sync.Mutex // guards closed
 	closed bool
-	calls  sync.WaitGroup // calls in flight; Add only under mu and while not closed
+	calls  sync.WaitGroup // calls in flight; Add is called only with mu held and before closed is set
 }
 
 var (
@@ -50,11 +54,12 @@ var (
 	_ events.Backward = (*Log)(nil)
 )
 
-// Open connects to the server that a connection string names: esdb://, esdb+discover://, or the same with kurrentdb.
-// It waits for the server until ctx ends, so that the order in which both are started does not matter, and returns at
-// once when the server refuses it (ErrDenied) or the string is malformed (ErrURI). Errors never hold the password.
+// Open connects to the server in a connection string with the scheme esdb, esdb+discover, kurrentdb
+// or kurrentdb+discover. It waits for the server until ctx is done, so client and server may start
+// in any order. It returns at once if access is denied (ErrDenied) or the string is malformed
+// (ErrURI). Errors never contain the password.
 //
-// On a log server of this product the log is also an [events.Atomic] and an [events.Stager].
+// On Shardy's own log server, the returned log also implements [events.Atomic] and [events.Stager].
 func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -77,12 +82,12 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	l.reads = newNodeConn(dialer, o, false)
 	l.feed = newFeed(l)
 	if cfg.DisableTLS && cfg.Username != "" {
-		l.log.Warn("the connection string has a password but no TLS: the password is not sent")
+		l.log.Warn("the connection string has a password but disables TLS, so the password is not sent")
 	}
 	if err := l.awaitServer(ctx); err != nil {
 		_ = l.Close()
 		if errors.Is(err, events.ErrDenied) {
-			err = fmt.Errorf("%w (to read the whole log of EventStoreDB a user must be in the group $admins)", err)
+			err = fmt.Errorf("%w (to read the whole EventStoreDB log, the user must be in the group $admins)", err)
 		}
 		return nil, err
 	}
@@ -92,7 +97,7 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	return l, nil
 }
 
-// await asks for the head, and what the server offers, until there is an answer.
+// awaitServer requests the head of the log and the server's features until the server responds.
 func (l *Log) awaitServer(ctx context.Context) error {
 	var last error
 	for {
@@ -101,7 +106,7 @@ func (l *Log) awaitServer(ctx context.Context) error {
 			l.linked, err = l.offersLink(ctx)
 		}
 		if ctx.Err() != nil && last != nil {
-			return last // says more than that the time is over
+			return last // The last failure is more informative than the context's error.
 		}
 		if err == nil || !errors.Is(err, events.ErrUnavailable) {
 			return err
@@ -111,7 +116,7 @@ func (l *Log) awaitServer(ctx context.Context) error {
 	}
 }
 
-// begin counts a call in, unless ctx has ended or the log is closed.
+// beginCall registers a call in flight. It fails if ctx is done or the log is closed.
 func (l *Log) beginCall(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -125,7 +130,8 @@ func (l *Log) beginCall(ctx context.Context) error {
 	return nil
 }
 
-// bound returns a context that ends with ctx, with the log, and when a call has taken too long.
+// callContext returns a child of ctx that is also cancelled when the log is closed or CallTimeout
+// has passed.
 func (l *Log) callContext(ctx context.Context) (context.Context, func()) {
 	c, cancel := context.WithTimeout(ctx, l.opts.CallTimeout)
 	stop := context.AfterFunc(l.lifetime, cancel)
@@ -135,7 +141,7 @@ func (l *Log) callContext(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// ended tells a caller that it must stop, and why.
+// doneErr returns ErrClosed if the log is closed, and otherwise the error of ctx.
 func (l *Log) doneErr(ctx context.Context) error {
 	if l.lifetime.Err() != nil {
 		return events.ErrClosed
@@ -143,7 +149,8 @@ func (l *Log) doneErr(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// fault is what a caller hears of an error. ctx is the caller's own.
+// callerError returns the error to report to a caller whose operation failed with err. The context
+// must be the caller's own, not the one from callContext.
 func (l *Log) callerError(ctx context.Context, err error) error {
 	switch end := l.doneErr(ctx); {
 	case err == nil:
@@ -156,7 +163,8 @@ func (l *Log) callerError(ctx context.Context, err error) error {
 	return err
 }
 
-// Close ends every call in flight with ErrClosed and waits for them; it must not be called from within a read.
+// Close makes all calls in flight fail with ErrClosed, and waits for them to return. It must not be
+// called from the body of a read loop.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	l.closed = true

@@ -15,10 +15,11 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// patient lets a busy machine take the largest append, of 65,536 events. Tests wait as long for whatever must happen.
+// testTimeout bounds every wait for something that must happen. It is long enough for a busy
+// machine to process the largest append, of 65,536 events.
 const testTimeout = 2 * time.Minute
 
-// roads runs a test over the log link and over EventStoreDB's protocol.
+// forEachProtocol runs a test over the log link and over EventStoreDB's protocol.
 func forEachProtocol(t *testing.T, test func(t *testing.T, o kurrent.Options)) {
 	for _, plain := range []bool{false, true} {
 		t.Run(map[bool]string{false: "link", true: "plain"}[plain], func(t *testing.T) {
@@ -32,7 +33,7 @@ func contract(t *testing.T, o kurrent.Options, open func(t *testing.T) events.Lo
 	eventstest.Run(t, func(t *testing.T) events.Log {
 		l := serve(t, open(t), esdbserver.Config{}).open(o)
 		if _, atomic := l.(events.Atomic); atomic == o.Plain {
-			t.Fatalf("plain %v, atomic %v", o.Plain, atomic)
+			t.Fatalf("Plain is %v, and the log implements Atomic: %v", o.Plain, atomic)
 		}
 		return l
 	})
@@ -56,7 +57,7 @@ func TestContractOverPebble(t *testing.T) {
 	})
 }
 
-// TestContractWithATinyWindow makes nearly every tail read history again and again.
+// TestContractWithATinyWindow makes nearly every tail fall back to reading history repeatedly.
 func TestContractWithATinyWindow(t *testing.T) {
 	contract(t, kurrent.Options{Window: 16, Reads: 2}, func(*testing.T) events.Log { return memlog.New() })
 }

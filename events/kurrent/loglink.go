@@ -23,7 +23,8 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// The log link as a server of this product announces it, and as it is called.
+// These are the feature name under which Shardy's log server announces the log link, and the names
+// of the link's methods.
 const (
 	linkFeature  = "shardy.log.v1.link"
 	linkMethod   = "/shardy.log.v1.Link/Append"
@@ -31,7 +32,8 @@ const (
 	filterMethod = "/shardy.log.v1.Link/ReadFiltered"
 )
 
-// linked is a log on a server of this product, which has powers that EventStoreDB has not.
+// linkedLog is a Log on Shardy's own log server, which supports optional interfaces that
+// EventStoreDB does not.
 type linkedLog struct{ *Log }
 
 var (
@@ -40,7 +42,7 @@ var (
 	_ events.Stager   = linkedLog{}
 )
 
-// offersLink asks the server whether it has the log link.
+// offersLink asks the server whether it supports the log link.
 func (l *Log) offersLink(ctx context.Context) (bool, error) {
 	ctx, cancel := l.callContext(ctx)
 	defer cancel()
@@ -57,52 +59,54 @@ func (l *Log) offersLink(ctx context.Context) (bool, error) {
 			return true, nil
 		}
 	}
-	return false, nil // old servers do not know the question
+	return false, nil // This includes old servers that do not implement GetSupportedMethods.
 }
 
-// logLink is one long call that carries the appends of the whole process, many in a message. A call that breaks fails
-// what is on it; the next append opens another.
+// logLink is one long-lived call that carries all appends of the Log, many per message. If it
+// breaks, its pending appends fail and the next append opens a new one.
 type logLink struct {
 	cc     *grpc.ClientConn
 	call   grpc.ClientStream
-	ctx    context.Context // of the call; ends with it
+	ctx    context.Context // the context of the call; cancelled when the call ends
 	cancel context.CancelFunc
 	pendingCalls[*linkAppend]
 
-	sendBudget *semaphore.Weighted // bytes that may wait to be sent
-	ready      chan struct{}       // has a token when there is something to send
+	sendBudget *semaphore.Weighted // limits the bytes that wait to be sent
+	ready      chan struct{}       // capacity 1; signalled when queue is not empty
 	queueMu    sync.Mutex          // guards queue
-	queue      []queuedMessage     // who appends adds to the last one
+	queue      []queuedMessage     // new appends are merged into the last message if they fit
 }
 
-// unsent is a message with whole appends, or a part of a large one.
+// queuedMessage is a message that holds complete appends, or a part of one large append.
 type queuedMessage struct {
 	bytes    []byte
-	reserved int64 // that it gives back
+	reserved int64 // the amount of sendBudget to release after sending
 }
 
-// order is an append under way.
+// linkAppend is an append in flight on a logLink.
 type linkAppend struct {
 	parts  []events.Batch
-	result chan linkResult // has room for the one answer
+	result chan linkResult // capacity 1
 }
 
 type linkResult struct {
-	at  []events.Appended // of each part
+	at  []events.Appended // one entry per part
 	err error
 }
 
-// unsentBytes bounds what waits to be sent. The largest append is larger, and waits alone.
+// maxQueuedBytes limits the bytes that wait to be sent. The largest possible append exceeds it;
+// such an append takes the whole budget.
 const maxQueuedBytes = 4 << 20
 
-// logLinks are the call of now, and the blobs that every call begins with.
+// logLinks holds the current logLink, and the blobs that each new one must send first.
 type logLinks struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the following fields
 	current *logLink
 	blobs   pendingBlobs
 }
 
-// linkTo returns a call over this connection, and the number of the last blob that goes before what is queued on it now.
+// openLink returns the current link if it is alive and uses cc, and otherwise opens a new one. It
+// also returns the number of the last blob that precedes anything queued on the link from now on.
 func (l *Log) openLink(cc *grpc.ClientConn) (*logLink, uint64, error) {
 	l.links.mu.Lock()
 	defer l.links.mu.Unlock()
@@ -129,7 +133,7 @@ func (l *Log) openLink(cc *grpc.ClientConn) (*logLink, uint64, error) {
 	return k, l.links.blobs.last, nil
 }
 
-// linkCodec sends bytes that are encoded already.
+// linkCodec is a codec that sends a []byte unchanged, as an already encoded message.
 type linkCodec struct{ encoding.CodecV2 }
 
 func (c linkCodec) Marshal(v any) (mem.BufferSlice, error) {
@@ -139,7 +143,7 @@ func (c linkCodec) Marshal(v any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(v)
 }
 
-// push queues the messages of an append.
+// push waits for space in the send budget, and queues the messages of an append.
 func (k *logLink) push(ctx context.Context, messages [][]byte) error {
 	size := 0
 	for _, m := range messages {
@@ -151,14 +155,15 @@ func (k *logLink) push(ctx context.Context, messages [][]byte) error {
 		defer cancel()
 		defer context.AfterFunc(k.ctx, cancel)()
 		if k.sendBudget.Acquire(ctx, weight) != nil {
-			return unavailable("too much waits to be sent")
+			return unavailable("the queue of appends to the server is full")
 		}
 	}
 	k.enqueue(weight, messages...)
 	return nil
 }
 
-// enqueue leaves messages to the one goroutine that may send, in this order. They give back room when they are sent.
+// enqueue queues messages, in order, for the only goroutine that may send. That goroutine releases
+// reserved from the send budget once it has sent them.
 func (k *logLink) enqueue(reserved int64, messages ...[]byte) {
 	k.queueMu.Lock()
 	for _, m := range messages {
@@ -172,7 +177,7 @@ func (k *logLink) enqueue(reserved int64, messages ...[]byte) {
 	k.queueMu.Unlock()
 	select {
 	case k.ready <- struct{}{}:
-	default: // it has been told
+	default: // A signal is already pending.
 	}
 }
 
@@ -183,14 +188,14 @@ func (k *logLink) send() {
 		case <-k.ctx.Done():
 			return
 		}
-		runtime.Gosched() // lets those append who are about to
+		runtime.Gosched() // Let goroutines that are about to append join this message.
 		k.queueMu.Lock()
 		all := k.queue
 		k.queue = nil
 		k.queueMu.Unlock()
 		for _, m := range all {
 			if k.call.SendMsg(m.bytes) != nil {
-				return // the reason comes to the receiver
+				return // The receiving goroutine gets the cause.
 			}
 			k.sendBudget.Release(m.reserved)
 		}
@@ -202,7 +207,7 @@ func (k *logLink) receive() {
 		m := new(esdbv1.LinkResponse)
 		err := k.call.RecvMsg(m)
 		if err != nil {
-			k.cancel() // nobody else may come onto it
+			k.cancel() // Prevent new appends from using this link.
 			err = translateError(err, k.call.Trailer(), "")
 			for _, o := range k.close(err) {
 				o.result <- linkResult{err: err}
@@ -219,7 +224,7 @@ func (k *logLink) receive() {
 	}
 }
 
-// read is the answer in the words of the log.
+// parseAnswer converts the server's response into results or an error of package events.
 func (o *linkAppend) parseAnswer(a *esdbv1.LinkAnswer) ([]events.Appended, error) {
 	if r := a.GetRefusal(); r != nil {
 		if c := r.GetConflict(); c != nil {
@@ -236,19 +241,20 @@ func (o *linkAppend) parseAnswer(a *esdbv1.LinkAnswer) ([]events.Appended, error
 		return nil, translateError(status.Error(codes.Code(r.GetCode()), r.GetText()), metadata.Pairs("exception", r.GetException()), stream)
 	}
 	if len(a.GetPlaces()) != len(o.parts) {
-		return nil, unavailable("the server did not say where the events are")
+		return nil, unavailable("the server's response has a revision or position that is out of range")
 	}
 	at := make([]events.Appended, len(o.parts))
 	for i, p := range a.GetPlaces() {
 		if p.GetRevision() > maxRev || p.GetPosition() > maxRev {
-			return nil, unavailable("the server did not say where the events are")
+			return nil, unavailable("the server's response has a revision or position that is out of range")
 		}
 		at[i] = events.Appended{Rev: p.GetRevision(), Pos: events.Position(p.GetPosition())}
 	}
 	return at, nil
 }
 
-// stateOf reads where a stream is from the number that a refusal names.
+// expectFromNumber converts the actual revision in a conflict response into the state of the
+// stream.
 func expectFromNumber(n int64) events.Expect {
 	if n < 0 {
 		return events.Absent
@@ -256,7 +262,7 @@ func expectFromNumber(n int64) events.Expect {
 	return events.At(uint64(n))
 }
 
-// over makes one append over the link.
+// appendOverLink makes one append over the log link.
 func (l *Log) appendOverLink(ctx context.Context, cc *grpc.ClientConn, parts []events.Batch) ([]events.Appended, error) {
 	o := &linkAppend{parts: parts, result: make(chan linkResult, 1)}
 	var k *logLink
@@ -295,6 +301,6 @@ func (l *Log) appendOverLink(ctx context.Context, cc *grpc.ClientConn, parts []e
 		if k.remove(n); k.silentFor(l.opts.Patience) {
 			k.cancel()
 		}
-		return nil, unavailable("no answer to an append in time")
+		return nil, unavailable("timed out waiting for the response to an append")
 	}
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// TestConditionsAcrossRestarts lets writers append to two streams each, on a condition that all share, while the server
-// goes away and comes back; then the condition breaks.
+// TestConditionsAcrossRestarts restarts the server while writers append to two streams each, under
+// a shared condition. It then makes the condition fail.
 func TestConditionsAcrossRestarts(t *testing.T) {
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
@@ -82,10 +82,11 @@ func TestConditionsAcrossRestarts(t *testing.T) {
 		p[0].checkStream(t, l)
 		p[1].checkStream(t, l)
 	}
-	t.Logf("%d appends, %d repeated by the writer", written.Load(), lost.Load())
+	t.Logf("%d appends, %d retried by the writer", written.Load(), lost.Load())
 }
 
-// TestARepeatOutlivesItsCondition: what was written is answered as the first time although its condition has broken since.
+// TestRetrySucceedsAfterConditionBreaks checks that a retry of a successful append returns the
+// original result, even though its condition no longer holds.
 func TestRetrySucceedsAfterConditionBreaks(t *testing.T) {
 	mem := memlog.New()
 	faults := eventstest.Faulty(mem)
@@ -97,14 +98,14 @@ func TestRetrySucceedsAfterConditionBreaks(t *testing.T) {
 	faults.FailAppend(1, eventstest.Persisted)
 	faults.FailAppend(2, eventstest.NotPersisted)
 	if got, err := l.(events.Atomic).AppendAll(t.Context(), parts...); !errors.Is(err, events.ErrUnavailable) {
-		t.Fatalf("both answers lost: %+v, %v", got, err)
+		t.Fatalf("both responses lost: %+v, %v", got, err)
 	}
 	if _, err := l.Append(t.Context(), "shard", events.Absent, eventstest.Draft("Taken")); err != nil {
 		t.Fatal(err)
 	}
 	got, err := l.(events.Atomic).AppendAll(t.Context(), parts...)
 	if err != nil || got[0] != (events.Appended{Rev: 0, Pos: 1}) || got[1] != (events.Appended{}) {
-		t.Errorf("repeat: %+v, %v", got, err)
+		t.Errorf("retry: %+v, %v", got, err)
 	}
 }
 
@@ -114,13 +115,15 @@ func blob(n, size int) ([32]byte, []byte) {
 	return sha256.Sum256(data), data
 }
 
-// TestABlobOutlivesTheServer kills a server that had taken a blob and not written it: the next append brings it again.
+// TestBlobIsResentAfterServerRestart stops a server that has received a blob but not made it
+// durable. The next append must send the blob again.
 func TestBlobIsResentAfterServerRestart(t *testing.T) {
 	first, second := memlog.New(), memlog.New()
-	t.Cleanup(func() { _ = second.Close() }) // after the server that has it
+	t.Cleanup(func() { _ = second.Close() }) // This runs after the server has stopped.
 	s := serve(t, first, esdbserver.Config{})
 	l := s.open(kurrent.Options{})
-	if _, err := l.Append(t.Context(), "s", events.Absent, eventstest.Draft("A")); err != nil { // from now on there is a call
+	// This append opens the link.
+	if _, err := l.Append(t.Context(), "s", events.Absent, eventstest.Draft("A")); err != nil {
 		t.Fatal(err)
 	}
 	sum, data := blob(1, 1000)
@@ -129,21 +132,22 @@ func TestBlobIsResentAfterServerRestart(t *testing.T) {
 	}
 	for err := events.ErrNotFound; err != nil; time.Sleep(time.Millisecond) {
 		if _, err = first.Staged(t.Context(), sum); t.Context().Err() != nil {
-			t.Fatal("the blob does not come to the server")
+			t.Fatal("the blob did not reach the server")
 		}
 	}
 	s.stop()
-	s.log = second // has nothing of what was not durable
+	s.log = second // This log lacks everything that was not durable.
 	s.start()
 	if _, err := within(t, testTimeout, l, "t", events.Absent, eventstest.Draft("B")); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := second.Staged(t.Context(), sum); err != nil || !bytes.Equal(got, data) {
-		t.Errorf("an append was written without the blob before it: %d bytes, %v", len(got), err)
+		t.Errorf("an append succeeded without the blob that was staged before it: %d bytes, %v", len(got), err)
 	}
 }
 
-// TestBlobsWithoutAppends stages more before an append than a log holds back; then the server goes away and comes back.
+// TestBlobsWithoutAppends stages more than the limit on pending blobs without appending, and then
+// restarts the server.
 func TestBlobsWithoutAppends(t *testing.T) {
 	mem := memlog.New()
 	s := serve(t, mem, esdbserver.Config{})
@@ -182,7 +186,7 @@ func TestBlobsWithoutAppends(t *testing.T) {
 	}
 }
 
-// TestBlobsAreForTheCluster: who may write to the log may not read what is beside it, nor add to it.
+// TestBlobsRequireClusterRole checks that a user with RoleWriter can neither read nor stage blobs.
 func TestBlobsRequireClusterRole(t *testing.T) {
 	mem := memlog.New()
 	l := serve(t, mem, esdbserver.Config{Anonymous: esdbserver.RoleWriter}).open(kurrent.Options{})
@@ -204,11 +208,12 @@ func TestBlobsRequireClusterRole(t *testing.T) {
 		t.Errorf("append after a blob that was refused: %v", err)
 	}
 	if _, err := mem.Staged(context.Background(), sum); !errors.Is(err, events.ErrNotFound) {
-		t.Errorf("the blob is there: %v", err)
+		t.Errorf("Staged of the refused blob: %v, want ErrNotFound", err)
 	}
 }
 
-// TestHistoryIsFilteredByTheServer finds few events among many, in a read and in a tail, and moves no others.
+// TestHistoryIsFilteredByTheServer checks that a read and a tail find a few events among many
+// without transferring the others.
 func TestHistoryIsFilteredByTheServer(t *testing.T) {
 	mem := memlog.New()
 	s := serve(t, mem, esdbserver.Config{})

@@ -18,7 +18,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// link is a connection to the node that appends, or reads, go to. It outlives the node.
+// nodeConn is the connection to the node that serves either appends or reads. It switches to
+// another node when necessary.
 type nodeConn struct {
 	dialer  *dialer
 	log     *slog.Logger
@@ -27,11 +28,11 @@ type nodeConn struct {
 	guard   *Guard // may be nil
 
 	mu         sync.Mutex       // guards what follows
-	cc         *grpc.ClientConn // nil: a node must be found first
-	checked    *checkedConn     // of cc; nil without a guard
-	discovered bool             // the node was not named by the user: it may be wrong later
-	finding    chan struct{}    // not nil while somebody looks for a node; closed at the end
-	inOutage   bool             // an outage was logged whose end was not
+	cc         *grpc.ClientConn // nil until a node has been found
+	checked    *checkedConn     // the check state of cc; nil without a guard
+	discovered bool             // whether the node came from discovery or a redirect, and so may become stale
+	finding    chan struct{}    // not nil while a goroutine is discovering a node; closed when it finishes
+	inOutage   bool             // whether the start of an outage has been logged, but not its end
 	closed     bool
 }
 
@@ -39,7 +40,8 @@ func newNodeConn(d *dialer, o Options, writes bool) *nodeConn {
 	return &nodeConn{dialer: d, log: o.Logger.With("writes", writes), writes: writes, timeout: o.Patience, guard: o.Guard}
 }
 
-// conn returns a connection that is up and has passed the guard's check. It waits for one until the link's timeout or ctx ends.
+// conn returns a connection that is ready and has passed the guard's check. It waits for one until
+// n.timeout has passed or ctx is done.
 func (n *nodeConn) conn(ctx context.Context) (*grpc.ClientConn, error) {
 	n.mu.Lock()
 	cc, checked := n.cc, n.checked
@@ -75,7 +77,7 @@ func (n *nodeConn) conn(ctx context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// node returns the connection to the node that the link has, and finds one when it has none.
+// node returns the connection to the current node, and discovers a node first if there is none.
 func (n *nodeConn) node(ctx context.Context) (*grpc.ClientConn, error) {
 	for {
 		n.mu.Lock()
@@ -93,7 +95,7 @@ func (n *nodeConn) node(ctx context.Context) (*grpc.ClientConn, error) {
 			case <-finding:
 				continue
 			case <-ctx.Done():
-				return nil, unavailable("no node was found in time")
+				return nil, unavailable("timed out discovering a cluster node")
 			}
 		}
 		done := make(chan struct{})
@@ -113,7 +115,7 @@ func (n *nodeConn) node(ctx context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// use makes the link talk to another node.
+// switchTo replaces the current connection with one to addr.
 func (n *nodeConn) switchTo(addr string, found bool) error {
 	var checked *checkedConn
 	if n.guard != nil {
@@ -137,7 +139,8 @@ func (n *nodeConn) switchTo(addr string, found bool) error {
 	return nil
 }
 
-// follow goes where the node says that the leader is, unless the link has left that node already.
+// followLeader follows a redirect received on the connection from, unless that connection has
+// already been replaced.
 func (n *nodeConn) followLeader(from *grpc.ClientConn, leader string) error {
 	n.mu.Lock()
 	current := n.cc
@@ -145,18 +148,18 @@ func (n *nodeConn) followLeader(from *grpc.ClientConn, leader string) error {
 	if current != from {
 		return nil
 	}
-	n.log.Info("log has another leader", "address", leader)
+	n.log.Info("log server redirected to a new leader", "address", leader)
 	return n.switchTo(leader, true)
 }
 
-// ready waits until the connection is up.
+// waitReady waits until the connection is ready.
 func (n *nodeConn) waitReady(ctx context.Context, cc *grpc.ClientConn) error {
 	for {
 		s := cc.GetState()
 		switch s {
 		case connectivity.Ready:
 			return nil
-		case connectivity.Shutdown: // somebody went to another node
+		case connectivity.Shutdown: // Another goroutine has switched to a different node.
 			return unavailable("the node was left")
 		case connectivity.Idle:
 			cc.Connect()
@@ -167,19 +170,19 @@ func (n *nodeConn) waitReady(ctx context.Context, cc *grpc.ClientConn) error {
 	}
 }
 
-// reason asks a connection that is not up why.
+// connectError returns the reason why a connection is not ready.
 func (n *nodeConn) connectError(cc *grpc.ClientConn) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
-	if cc.GetState() == connectivity.TransientFailure { // then it answers at once
+	if cc.GetState() == connectivity.TransientFailure { // In this state a call fails at once with the cause.
 		if _, err := serverfeatures.NewServerFeaturesClient(cc).GetSupportedMethods(unchecked(ctx), &shared.Empty{}); err != nil {
 			return translateError(err, nil, "")
 		}
 	}
-	return unavailable("the server does not answer")
+	return unavailable("the server is not responding")
 }
 
-// forget drops a node that was found by asking, so that the next call asks again.
+// forget drops the connection to a discovered node, so that the next call runs discovery again.
 func (n *nodeConn) forget(cc *grpc.ClientConn) {
 	n.mu.Lock()
 	if n.cc != cc || !n.discovered {
@@ -191,7 +194,7 @@ func (n *nodeConn) forget(cc *grpc.ClientConn) {
 	_ = cc.Close()
 }
 
-// told logs the beginning and the end of an outage.
+// logAvailability logs the start and the end of an outage.
 func (n *nodeConn) logAvailability(err error) {
 	n.mu.Lock()
 	was := n.inOutage

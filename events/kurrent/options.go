@@ -7,44 +7,51 @@ import (
 	"time"
 )
 
-// ErrOptions is the error of Options that make no sense.
-var ErrOptions = errors.New("bad options of the remote log")
+// ErrOptions is returned for Options that are out of range.
+var ErrOptions = errors.New("invalid options for the remote log")
 
-// Options of a log. The zero Options are the defaults.
+// Options configures a Log. The zero value selects the defaults.
 type Options struct {
-	// Logger hears of outages, once at their beginning and once at their end. Default: nobody.
+	// Logger receives one message at the start of each outage and one at its end. By default
+	// nothing is logged.
 	Logger *slog.Logger
-	// CallTimeout ends a call whose context ends later or never. Default 10 s, 100 ms to 10 min; defaultDeadline in
-	// the connection string goes before it. A tail that has lost the server for as long ends too.
+	// CallTimeout limits a call whose context has a later deadline or none. A tail also ends if the
+	// server is unavailable for this long. The setting defaultDeadline in the connection string
+	// takes precedence. Default: 10 s; range: 100 ms to 10 min.
 	CallTimeout time.Duration
-	// Patience is how long a call waits for a connection. Default 2 s, at most CallTimeout.
+	// Patience is the connection timeout: how long a call waits for a connection. Default: 2 s;
+	// range: 10 ms to CallTimeout.
 	Patience time.Duration
-	// Reads is how many pages are read at the same time. Default 32, 1 to 64: a server takes 100 streams.
+	// Reads is the number of pages that may be read concurrently. A server allows 100 streams per
+	// connection. Default: 32; range: 1 to 64.
 	Reads int
-	// Window is how many of the newest events are kept for tails, if they fit into 32 MiB. Default 8192, 16 to 1 Mi.
+	// Window is the number of recent events that are kept for tails, within a limit of 32 MiB.
+	// Default: 8192; range: 16 to 1,048,576.
 	Window int
-	// Watch is how often the subscription is compared with the log's head. Default 5 s, 10 ms to 10 min.
+	// Watch is how often the subscription's position is compared with the head of the log. Default:
+	// 5 s; range: 10 ms to 10 min.
 	Watch time.Duration
-	// Plain keeps to EventStoreDB's protocol even where the server offers the log link.
+	// Plain restricts the client to EventStoreDB's protocol, even if the server offers the log
+	// link.
 	Plain bool
-	// Guard refuses a server that comes back with another log. Default: none, any log is used.
+	// Guard rejects a server that restarts with a different log. By default any log is accepted.
 	Guard *Guard
 }
 
-// Validate refuses what is out of range.
+// Validate returns an ErrOptions if an option is out of range.
 func (o Options) Validate() error {
 	o = o.withDefaults()
 	switch {
 	case o.CallTimeout < 100*time.Millisecond || o.CallTimeout > 10*time.Minute:
-		return fmt.Errorf("%w: call timeout %v", ErrOptions, o.CallTimeout)
+		return fmt.Errorf("%w: CallTimeout is %v, want 100ms to 10m", ErrOptions, o.CallTimeout)
 	case o.Patience < 10*time.Millisecond || o.Patience > o.CallTimeout:
-		return fmt.Errorf("%w: patience %v", ErrOptions, o.Patience)
+		return fmt.Errorf("%w: Patience is %v, want 10ms to CallTimeout", ErrOptions, o.Patience)
 	case o.Reads < 1 || o.Reads > 64:
-		return fmt.Errorf("%w: %d reads", ErrOptions, o.Reads)
+		return fmt.Errorf("%w: Reads is %d, want 1 to 64", ErrOptions, o.Reads)
 	case o.Window < 16 || o.Window > 1<<20:
-		return fmt.Errorf("%w: window of %d", ErrOptions, o.Window)
+		return fmt.Errorf("%w: Window is %d, want 16 to 1048576", ErrOptions, o.Window)
 	case o.Watch < 10*time.Millisecond || o.Watch > 10*time.Minute:
-		return fmt.Errorf("%w: watch every %v", ErrOptions, o.Watch)
+		return fmt.Errorf("%w: Watch is %v, want 10ms to 10m", ErrOptions, o.Watch)
 	}
 	return nil
 }
@@ -71,5 +78,5 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// retryPause lies between attempts to reach a server that is not there.
+// retryPause is the delay between attempts to reach an unavailable server.
 const retryPause = 100 * time.Millisecond

@@ -17,10 +17,11 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// slack is how much later than its deadline a call may return on a busy machine. One that forgot it takes twice as long.
+// slack is how long after its deadline a call may return on a busy machine. A call that ignores its
+// deadline takes twice as long.
 const slack = testTimeout / 2
 
-// within appends with a deadline and fails the test if the answer comes much later.
+// within appends with a deadline, and fails the test if the call returns much later.
 func within(t *testing.T, d time.Duration, l events.Log, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
@@ -32,15 +33,16 @@ func within(t *testing.T, d time.Duration, l events.Log, stream string, want eve
 	return got, err
 }
 
-// writer appends to a stream of its own and repeats what it does not know the outcome of.
+// writer appends to its own stream, and retries appends whose outcome is unknown.
 type writer struct {
 	stream string
 	want   events.Expect
 	done   []events.ID
-	lost   atomic.Int64 // appends that failed at first
+	lost   atomic.Int64 // the number of failed attempts
 }
 
-// sure appends through a log whose calls end early, and repeats what a busy machine did not answer in time.
+// mustAppend appends one event. It retries on ErrUnavailable, because a log with a short timeout
+// may time out on a busy machine.
 func mustAppend(t *testing.T, l events.Log, stream string, want events.Expect, d events.Draft) events.Appended {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); ; {
@@ -72,7 +74,8 @@ func (w *writer) append(t *testing.T, l events.Log) bool {
 	return false
 }
 
-// holds fails the test unless the stream is exactly what the writer wrote.
+// checkStream fails the test unless the stream contains exactly the events that the writer
+// appended.
 func (w *writer) checkStream(t *testing.T, l events.Log) {
 	t.Helper()
 	i := 0
@@ -115,14 +118,14 @@ func testOutages(t *testing.T, o kurrent.Options) {
 		return n
 	}
 	for i, down := range []time.Duration{1500 * time.Millisecond, 10 * time.Millisecond, 300 * time.Millisecond} {
-		time.Sleep(200 * time.Millisecond) // the load that the outage falls into
+		time.Sleep(200 * time.Millisecond) // Let the writers build up load before the outage.
 		s.stop()
 		time.Sleep(down) // the outage
 		for i == 0 && lost() == 0 && t.Context().Err() == nil {
 			time.Sleep(time.Millisecond)
 		}
 		s.start()
-		// The first append of a new writer comes through, without repeating.
+		// After the restart, the first append of a new writer must succeed without a retry.
 		if _, err := within(t, testTimeout, l, fmt.Sprintf("after-%v", down), events.Absent, eventstest.Draft("A")); err != nil {
 			t.Errorf("first append after an outage of %v: %v", down, err)
 		}
@@ -133,7 +136,7 @@ func testOutages(t *testing.T, o kurrent.Options) {
 		w.checkStream(t, l)
 	}
 	if lost() == 0 {
-		t.Error("no append fell into an outage")
+		t.Error("no append failed during an outage")
 	}
 }
 
@@ -164,7 +167,7 @@ func TestTailsSurviveAShortOutage(t *testing.T) {
 	wg.Wait()
 }
 
-// expect follows a tail for so many events of one stream and holds their order.
+// expect follows a tail for n events of one stream and checks their order.
 func expect(ctx context.Context, t *testing.T, l events.Log, f events.Filter, after events.Position, n int) (last events.Position) {
 	next := uint64(0)
 	for tick, err := range l.Tail(ctx, after, f) {
@@ -192,7 +195,7 @@ func TestTailEndsWithALongOutage(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	first := mustAppend(t, l, "s", events.Absent, eventstest.Draft("A"))
-	for dialErr := false; !dialErr; { // on a busy machine a tail may end before it is live
+	for dialErr := false; !dialErr; { // On a busy machine a tail may end before it is live.
 		for tick, err := range l.Tail(ctx, 0, events.Filter{}) {
 			if tick.Live && err == nil {
 				s.stop()
@@ -220,18 +223,19 @@ func TestTailEndsWithALongOutage(t *testing.T) {
 			}
 			if tick.Event != nil {
 				if tick.Pos != second.Pos {
-					t.Errorf("tail goes on at %d, want %d", tick.Pos, second.Pos)
+					t.Errorf("the tail resumed at %d, want %d", tick.Pos, second.Pos)
 				}
 				return
 			}
 		}
 		if ctx.Err() != nil {
-			t.Fatal("no tail after the outage")
+			t.Fatal("no tail delivered an event after the outage")
 		}
 	}
 }
 
-// TestManyAppendersAndTailsOnFewStreams holds that the server's limit of streams for each connection stops nobody.
+// TestManyAppendersAndTailsOnFewStreams checks that the server's limit on streams per connection
+// blocks no appender or tail.
 func TestManyAppendersAndTailsOnFewStreams(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{MaxStreamsPerConn: 100})
 	l := s.open(kurrent.Options{Reads: 64, CallTimeout: 2 * time.Minute})
@@ -274,7 +278,8 @@ func TestManyAppendersAndTailsOnFewStreams(t *testing.T) {
 	wg.Wait()
 }
 
-// TestFaultTable holds that it does not matter what became of an append whose answer was lost, once or twice.
+// TestFaultTable checks that an append whose response is lost once or twice is written exactly
+// once, whether or not the failed attempt was persisted.
 func TestFaultTable(t *testing.T) { forEachProtocol(t, testFaultTable) }
 
 func testFaultTable(t *testing.T, o kurrent.Options) {
@@ -295,21 +300,21 @@ func testFaultTable(t *testing.T, o kurrent.Options) {
 			got, err := l.Append(t.Context(), w.stream, w.want, d)
 			if lost == 2 {
 				if !errors.Is(err, events.ErrUnavailable) {
-					t.Errorf("both answers lost: %v", err)
+					t.Errorf("both responses lost: %v", err)
 				}
 				got, err = l.Append(t.Context(), w.stream, w.want, d)
 			}
 			if err != nil || got.Rev != uint64(lost) || got.Pos <= last {
-				t.Errorf("fault %d, %d answers lost: %+v, %v", how, lost, got, err)
+				t.Errorf("fault %d, %d responses lost: %+v, %v", how, lost, got, err)
 			}
 			if again, err := l.Append(t.Context(), w.stream, w.want, d); err != nil || again != got {
-				t.Errorf("repeat: %+v, %v, first %+v", again, err, got)
+				t.Errorf("retry: %+v, %v; first attempt: %+v", again, err, got)
 			}
 			w.want, w.done, last = events.At(got.Rev), append(w.done, d.ID), got.Pos
 		}
-		faults.FailAppend(1, how) // an append that cannot be told from its repeat is not repeated
+		faults.FailAppend(1, how) // An append that is not safe to retry must not be retried.
 		if _, err := l.Append(t.Context(), "any", events.Any, eventstest.Draft("A")); !errors.Is(err, events.ErrUnavailable) {
-			t.Errorf("fault %d of an append that expects nothing: %v", how, err)
+			t.Errorf("fault %d in an append with events.Any: %v", how, err)
 		}
 		w.checkStream(t, l)
 	}

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// desk knows who waits for an answer on one long call, by the numbers that it gave them.
+// pendingCalls tracks the requests that await a response on one long-lived gRPC stream, by sequence
+// number.
 type pendingCalls[P any] struct {
-	lastResponse atomic.Int64 // when the server last answered, unix ns
+	lastResponse atomic.Int64 // the time of the last response, in Unix nanoseconds
 
 	mu      sync.Mutex // guards what follows
 	waiting map[uint64]P
-	last    uint64 // number given out
-	err     error  // not nil: the call has ended
+	last    uint64 // the last sequence number assigned
+	err     error  // set when the stream has ended
 }
 
 func (d *pendingCalls[P]) init() {
@@ -23,12 +24,12 @@ func (d *pendingCalls[P]) init() {
 
 func (d *pendingCalls[P]) noteResponse() { d.lastResponse.Store(time.Now().UnixNano()) }
 
-// silent says whether the server has said nothing for longer than that.
+// silentFor reports whether the server has sent nothing for longer than timeout.
 func (d *pendingCalls[P]) silentFor(timeout time.Duration) bool {
 	return time.Since(time.Unix(0, d.lastResponse.Load())) > timeout
 }
 
-// add gives somebody a number, unless the call has ended.
+// add registers a request and returns its sequence number. It fails if the stream has ended.
 func (d *pendingCalls[P]) add(p P) (uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -40,7 +41,7 @@ func (d *pendingCalls[P]) add(p P) (uint64, error) {
 	return d.last, nil
 }
 
-// take returns who has a number, if he still waits, and forgets him.
+// remove removes and returns the request with the given number, if it is still pending.
 func (d *pendingCalls[P]) remove(n uint64) (P, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -49,7 +50,7 @@ func (d *pendingCalls[P]) remove(n uint64) (P, bool) {
 	return p, ok
 }
 
-// end returns all who wait. Nobody else gets a number: they hear why.
+// close removes and returns all pending requests. Later calls of add fail with err.
 func (d *pendingCalls[P]) close(err error) map[uint64]P {
 	d.mu.Lock()
 	defer d.mu.Unlock()

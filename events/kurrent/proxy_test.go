@@ -18,10 +18,10 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 )
 
-// frame is a message that nobody looked into.
+// frame is an undecoded gRPC message.
 type frame []byte
 
-// raw passes frames as they are.
+// raw is a codec that passes frames through unchanged.
 type raw struct{}
 
 func (raw) Marshal(v any) ([]byte, error)   { return *v.(*frame), nil }
@@ -30,15 +30,16 @@ func (raw) Name() string                    { return "proto" }
 
 var _ encoding.Codec = raw{}
 
-// proxy stands between a log and its server and does to calls what a bad network or a bad server would.
+// proxy is a gRPC proxy between a log and its server that simulates a faulty network or server.
 type proxy struct {
 	addr string
-	// refuse may end a call before it reaches the server.
+	// refuse, if set, can fail a call before it reaches the server.
 	refuse atomic.Pointer[func(method string) (metadata.MD, error)]
-	// answers may change, or drop (nil), what the server sends to a read; subscription is its number, 0 for none.
+	// answers, if set, can change a response to a read, or drop it by returning nil. Its first
+	// argument is the number of the subscription, or 0 for a plain read.
 	answers       atomic.Pointer[func(subscription int64, b []byte) []byte]
 	subscriptions atomic.Int64
-	// appended may change what the server sends to appends.
+	// appended, if set, can change a response to an append.
 	appended atomic.Pointer[func(b []byte) []byte]
 }
 

@@ -16,27 +16,28 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// A reader takes events in pages, so that a slow one holds no stream of the connection while it works.
+// Events are read in pages, so that a slow reader does not occupy a gRPC stream while it processes
+// them.
 const (
 	pageEvents = 1024
 	pageBytes  = 4 << 20
 )
 
-// query asks for one page of a stream, or of the whole log when stream is empty.
+// query requests one page of a stream, or of the whole log if stream is empty.
 type query struct {
 	stream  string
-	rev     uint64          // of a stream: the first to read
-	after   events.Position // of the whole log: the last not to read
-	before  events.Position // the same, backwards
+	rev     uint64          // for a stream, the first revision to read
+	after   events.Position // for the whole log, the exclusive start of a forward read
+	before  events.Position // for the whole log, the exclusive start of a backward read
 	back    bool
 	fromEnd bool
-	limit   int // events; 0: a full page
+	limit   int // the maximum number of events; 0 means a full page
 
-	filter *events.Filter  // of the whole log: what a server that can leaves out; may be nil
-	seen   events.Position // answer of such a server: up to where it looked
+	filter *events.Filter  // for the whole log, an optional filter that the server applies if it can
+	seen   events.Position // set by readPage to the position up to which a filtering server has scanned
 }
 
-// size is how many events to ask for.
+// size returns the number of events to request.
 func (q *query) size() int {
 	if q.limit > 0 && q.limit < pageEvents {
 		return q.limit
@@ -44,14 +45,15 @@ func (q *query) size() int {
 	return pageEvents
 }
 
-// page reads one page and says whether there may be more. With an error comes what was good before it. The whole log's
-// page may hold events that the filter does not pass.
+// readPage reads one page and reports whether there may be more. On an error it also returns the
+// events that it had read before. A page of the whole log may contain events that do not match the
+// filter.
 func (l *Log) readPage(ctx context.Context, q *query) (rs []events.Record, more bool, err error) {
 	select {
 	case l.readSlots <- struct{}{}:
 		defer func() { <-l.readSlots }()
 	case <-ctx.Done():
-		return rs, false, unavailable("too many reads")
+		return rs, false, unavailable("too many concurrent reads")
 	}
 	cc, err := l.reads.conn(ctx)
 	if err != nil {
@@ -99,7 +101,7 @@ func (l *Log) readPage(ctx context.Context, q *query) (rs []events.Record, more 
 		seen++
 		l.opts.Guard.observeRecord(&r)
 		if q.stream == "" && (!q.back && r.Pos <= q.after || q.back && !q.fromEnd && r.Pos >= q.before) {
-			continue // a server may begin with the event that was asked from
+			continue // Some servers begin with the event at the requested position.
 		}
 		rs = append(rs, r)
 		if size += len(r.Data) + len(r.Meta); size >= pageBytes {
@@ -108,20 +110,20 @@ func (l *Log) readPage(ctx context.Context, q *query) (rs []events.Record, more 
 	}
 }
 
-// askFiltered opens a read that the server filters.
+// openFilteredRead starts a read that is filtered by the server.
 func openFilteredRead(ctx context.Context, cc *grpc.ClientConn, q *query, trailer *metadata.MD) (streams.Streams_ReadClient, error) {
 	s, err := cc.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, filterMethod, grpc.Trailer(trailer))
 	if err != nil {
 		return nil, err
 	}
 	err = s.SendMsg(&esdbv1.FilteredReadRequest{After: uint64(q.after), Streams: q.filter.Streams, Types: q.filter.Types})
-	if err == nil || errors.Is(err, io.EOF) { // then the reason comes with the answer
+	if err == nil || errors.Is(err, io.EOF) { // After io.EOF, Recv returns the cause.
 		err = s.CloseSend()
 	}
 	return &grpc.GenericClientStream[streams.ReadReq, streams.ReadResp]{ClientStream: s}, err
 }
 
-// preferring asks for the leader if the connection string does.
+// withNodePreference requires the leader for a read if the connection string prefers the leader.
 func (l *Log) withNodePreference(ctx context.Context) context.Context {
 	if l.reads.dialer.cfg.NodePreference == "Leader" {
 		return leaderOnly(ctx)
@@ -138,7 +140,7 @@ func (q *query) request() *streams.ReadReq {
 	if q.back {
 		o.ReadDirection = streams.ReadReq_Options_Backwards
 	} else if q.stream == "" && q.after > 0 {
-		count++ // the one that is skipped
+		count++ // The server may begin with the event at q.after, which readPage skips.
 	}
 	o.CountOption = &streams.ReadReq_Options_Count{Count: count}
 	if q.stream == "" {
@@ -170,7 +172,7 @@ func allFrom(after events.Position, end bool) *streams.ReadReq_Options_All {
 	return &streams.ReadReq_Options_All{All: a}
 }
 
-// Head returns the position of the last event, of the system's own too.
+// Head returns the position of the last event, which may be a system event.
 func (l *Log) Head(ctx context.Context) (events.Position, error) {
 	if err := l.beginCall(ctx); err != nil {
 		return 0, err
@@ -187,13 +189,13 @@ func (l *Log) head(ctx context.Context) (events.Position, error) {
 	return last[0].Pos, nil
 }
 
-// bounded reads one page within a call's time. A page whose connection was lost is read again once.
+// readPageWithRetry reads one page within CallTimeout. It retries once if the connection is lost.
 func (l *Log) readPageWithRetry(ctx context.Context, q *query) ([]events.Record, bool, error) {
 	c, cancel := l.callContext(ctx)
 	defer cancel()
 	rs, more, err := l.readPage(c, q)
 	if q.filter != nil && (errors.Is(err, events.ErrUnsupported) || errors.Is(err, events.ErrInvalid)) {
-		q.filter = nil // a server that does not know such reads, or takes fewer prefixes
+		q.filter = nil // The server does not support filtered reads, or accepts fewer prefixes.
 		rs, more, err = l.readPage(c, q)
 	}
 	var dialErr *unreachableError
@@ -203,7 +205,7 @@ func (l *Log) readPageWithRetry(ctx context.Context, q *query) ([]events.Record,
 	return rs, more, l.callerError(ctx, err)
 }
 
-// Read yields a stream's events.
+// Read yields the events of a stream.
 func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -228,7 +230,7 @@ func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Se
 	}
 }
 
-// next moves a stream's query behind what was read, and says whether anything is left to read.
+// next advances a stream query past the records rs, and reports whether anything is left to read.
 func (q *query) next(rs []events.Record) bool {
 	if len(rs) == 0 {
 		return false
@@ -261,7 +263,8 @@ func (l *Log) yieldAll(ctx context.Context, rs []events.Record, yield func(event
 	return true
 }
 
-// ReadAll yields the events after a position that are there when it begins. It shows deleted streams too.
+// ReadAll yields the events after the given position that exist when the read begins. It includes
+// the events of deleted streams.
 func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		head, err := l.Head(ctx)
@@ -295,7 +298,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 	}
 }
 
-// until keeps what lies not beyond head and passes the filter.
+// keepMatching filters rs in place, keeping the records up to head that match f.
 func keepMatching(rs []events.Record, head events.Position, f *events.Filter) []events.Record {
 	kept := rs[:0]
 	for _, r := range rs {
@@ -306,8 +309,8 @@ func keepMatching(rs []events.Record, head events.Position, f *events.Filter) []
 	return kept
 }
 
-// ReadAllBack yields the events before a position that are there when it begins, newest first. It shows deleted
-// streams too.
+// ReadAllBack yields the events before the given position that exist when the read begins, newest
+// first. It includes the events of deleted streams.
 func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		if err := l.beginCall(ctx); err != nil {

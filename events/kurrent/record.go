@@ -15,7 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Keys and values of an event's system metadata.
+// These are keys and values of an event's system metadata.
 const (
 	keyType        = "type"
 	keyContentType = "content-type"
@@ -48,7 +48,7 @@ func parseUUID(u *shared.UUID) (id events.ID, err error) {
 	case *shared.UUID_String_:
 		b, err := hex.DecodeString(strings.ReplaceAll(v.String_, "-", ""))
 		if err != nil || len(b) != len(id) {
-			return id, malformed("id %.40q", v.String_)
+			return id, malformed("the invalid ID %.40q", v.String_)
 		}
 		return events.ID(b), nil
 	default:
@@ -60,9 +60,10 @@ func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: the server sent an event with %s", events.ErrCorrupt, fmt.Sprintf(format, args...))
 }
 
-// answered takes the event out of an answer to a read of one stream, or of the whole log when stream is empty. Other news
-// has none; an answer without anything in it is an error, and so is an event that the reader cannot place: it would be
-// lost without a word.
+// parseReadResponse extracts the event from a response to a read of one stream, or of the whole log
+// if stream is empty. For other kinds of response it reports false. An empty response is an error.
+// So is an event without a position or from the wrong stream, which would otherwise be lost
+// silently.
 func parseReadResponse(resp *streams.ReadResp, stream string) (r events.Record, ok bool, err error) {
 	switch v := resp.GetContent().(type) {
 	case *streams.ReadResp_Event:
@@ -73,30 +74,32 @@ func parseReadResponse(resp *streams.ReadResp, stream string) (r events.Record, 
 			return r, false, malformed("no position")
 		}
 		if stream != "" && r.Stream != stream {
-			return r, false, malformed("another stream, %.40q", r.Stream)
+			return r, false, malformed("the wrong stream name %.40q", r.Stream)
 		}
 		return r, true, nil
 	case *streams.ReadResp_StreamNotFound_:
 		if stream == "" {
-			return r, false, unavailable("the server does not find the whole log")
+			return r, false, unavailable("the server reported \"stream not found\" for a read of the whole log")
 		}
 		return r, false, events.ErrNotFound
 	case nil:
-		if len(resp.ProtoReflect().GetUnknown()) == 0 { // else news of newer servers
-			return r, false, unavailable("the server gave an empty answer")
+		// Otherwise it is a kind of response that only newer servers send.
+		if len(resp.ProtoReflect().GetUnknown()) == 0 {
+			return r, false, unavailable("the server sent an empty response")
 		}
 	}
 	return r, false, nil
 }
 
-// record is an event as a server sends it. A link is an event of its own: it is not followed.
+// parseRecord converts an event from the server's format. A link event is returned as it is, and
+// not resolved.
 func parseRecord(e *streams.ReadResp_ReadEvent) (events.Record, error) {
 	w := e.GetLink()
 	if w == nil {
 		w = e.GetEvent()
 	}
 	if w == nil {
-		return events.Record{}, malformed("nothing in it")
+		return events.Record{}, malformed("no content")
 	}
 	id, err := parseUUID(w.GetId())
 	if err != nil {
@@ -106,16 +109,16 @@ func parseRecord(e *streams.ReadResp_ReadEvent) (events.Record, error) {
 	if stream == "" || meta[keyType] == "" {
 		return events.Record{}, malformed("no stream or no type")
 	}
-	// Tenths of microseconds since 1970.
+	// The creation time is in units of 100 ns since 1970.
 	ticks, err := strconv.ParseInt(meta[keyCreated], 10, 64)
 	if err != nil || ticks < 0 || ticks > math.MaxInt64/100 {
-		return events.Record{}, malformed("a date of %.40q", meta[keyCreated])
+		return events.Record{}, malformed("the invalid date %.40q", meta[keyCreated])
 	}
 	if w.GetStreamRevision() > maxRev {
-		return events.Record{}, malformed("no revision")
+		return events.Record{}, malformed("an invalid revision")
 	}
 	pos := w.GetCommitPosition()
-	if pos > maxRev { // of old servers: not known in a stream's read
+	if pos > maxRev { // Old servers do not report the position when a single stream is read.
 		pos = 0
 	}
 	return events.Record{

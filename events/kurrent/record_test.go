@@ -45,11 +45,11 @@ func TestRecord(t *testing.T) {
 		"bad id": func(e *streams.ReadResp_ReadEvent) {
 			e.Event.Id = &shared.UUID{Value: &shared.UUID_String_{String_: "x"}}
 		},
-		"no stream": func(e *streams.ReadResp_ReadEvent) { e.Event.StreamIdentifier = nil },
-		"no type":   func(e *streams.ReadResp_ReadEvent) { delete(e.Event.Metadata, keyType) },
-		"no date":   func(e *streams.ReadResp_ReadEvent) { delete(e.Event.Metadata, keyCreated) },
-		"bad date":  func(e *streams.ReadResp_ReadEvent) { e.Event.Metadata[keyCreated] = "2026-03-01" },
-		"far date":  func(e *streams.ReadResp_ReadEvent) { e.Event.Metadata[keyCreated] = "9223372036854775807" },
+		"no stream":         func(e *streams.ReadResp_ReadEvent) { e.Event.StreamIdentifier = nil },
+		"no type":           func(e *streams.ReadResp_ReadEvent) { delete(e.Event.Metadata, keyType) },
+		"no date":           func(e *streams.ReadResp_ReadEvent) { delete(e.Event.Metadata, keyCreated) },
+		"bad date":          func(e *streams.ReadResp_ReadEvent) { e.Event.Metadata[keyCreated] = "2026-03-01" },
+		"date out of range": func(e *streams.ReadResp_ReadEvent) { e.Event.Metadata[keyCreated] = "9223372036854775807" },
 	} {
 		e := sent(d)
 		break_(e)
@@ -59,7 +59,8 @@ func TestRecord(t *testing.T) {
 	}
 }
 
-// FuzzRecord feeds what a server may send to the decoder: a record or a typed error, never a panic.
+// FuzzRecord checks that the decoder returns a record or a typed error for any response, and never
+// panics.
 func FuzzRecord(f *testing.F) {
 	b, err := proto.Marshal(&streams.ReadResp{Content: &streams.ReadResp_Event{Event: sent(events.Draft{ID: events.ID{1}, Type: "T"})}})
 	if err != nil {

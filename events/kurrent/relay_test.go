@@ -15,7 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// relay passes bytes between a log and its server until it is frozen.
+// relay is a TCP proxy between a log and its server that can be frozen.
 type relay struct {
 	net.Listener
 	target string
@@ -93,7 +93,7 @@ func (r *relay) copy(from, to net.Conn) {
 	}
 }
 
-// TestAServerThatHangs accepts connections and bytes but no longer answers.
+// TestHungServer uses a server that accepts connections and bytes but no longer responds.
 func TestHungServer(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	r := relayed(t, s.addr)
@@ -104,12 +104,12 @@ func TestHungServer(t *testing.T) {
 	for range 64 {
 		wg.Go(func() {
 			if _, err := within(t, 300*time.Millisecond, l, "s", events.Any, eventstest.Draft("A")); !errors.Is(err, events.ErrUnavailable) {
-				t.Errorf("append to a server that hangs: %v", err)
+				t.Errorf("append to a hung server: %v", err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 			defer cancel()
 			if _, err := l.Head(ctx); !errors.Is(err, events.ErrUnavailable) {
-				t.Errorf("head of a server that hangs: %v", err)
+				t.Errorf("Head on a hung server: %v", err)
 			}
 		})
 	}
@@ -117,11 +117,11 @@ func TestHungServer(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if _, err := kurrent.Open(ctx, uri, kurrent.Options{}); !errors.Is(err, events.ErrUnavailable) {
-		t.Errorf("open of a server that hangs: %v", err)
+		t.Errorf("Open on a hung server: %v", err)
 	}
 	r.freeze(false)
 	if _, err := within(t, testTimeout, l, "after", events.Absent, eventstest.Draft("A")); err != nil {
-		t.Errorf("append after the server hung: %v", err)
+		t.Errorf("append after the server recovered: %v", err)
 	}
 }
 

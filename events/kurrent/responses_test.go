@@ -30,7 +30,7 @@ func packed(t *testing.T, m proto.Message) []*anypb.Any {
 	return []*anypb.Any{a}
 }
 
-// TestAnswersToBatches holds that nothing but a revision is a success.
+// TestBatchAppendResponses checks that only a response with a valid revision counts as a success.
 func TestBatchAppendResponses(t *testing.T) {
 	good := func(s *batchGood) *batchResp {
 		return &batchResp{Result: &streams.BatchAppendResp_Success_{Success: s}}
@@ -49,22 +49,22 @@ func TestBatchAppendResponses(t *testing.T) {
 		resp *batchResp
 		want error
 	}{
-		"not ready, as during an election": {bad(0, "Server Is Not Ready", packed(t, &emptypb.Empty{})...), events.ErrUnavailable},
-		"not ready, without a detail":      {bad(0, "Server Is Not Ready"), events.ErrUnavailable},
-		"an error without a word":          {bad(0, ""), events.ErrUnavailable},
-		"an unknown code":                  {bad(99, "?"), events.ErrUnavailable},
-		"not found, whatever it is":        {bad(5, "no leader info"), events.ErrUnavailable},
-		"a time out":                       {bad(4, "Timeout", packed(t, &shared.Timeout{})...), events.ErrUnavailable},
-		"a full denial":                    {bad(7, "no", packed(t, &shared.AccessDenied{})...), events.ErrDenied},
-		"an end for good":                  {bad(9, "", packed(t, &shared.StreamDeleted{})...), events.ErrDeleted},
-		"a conflict that says nothing":     {bad(9, "", packed(t, &shared.WrongExpectedVersion{})...), errConflictUnknownState},
-		"nothing":                          {&batchResp{}, events.ErrUnavailable},
-		"an empty success":                 {good(&batchGood{}), events.ErrUnavailable},
+		"not ready, as during an election":     {bad(0, "Server Is Not Ready", packed(t, &emptypb.Empty{})...), events.ErrUnavailable},
+		"not ready, without a detail":          {bad(0, "Server Is Not Ready"), events.ErrUnavailable},
+		"error without a message":              {bad(0, ""), events.ErrUnavailable},
+		"an unknown code":                      {bad(99, "?"), events.ErrUnavailable},
+		"not found, without a stream":          {bad(5, "no leader info"), events.ErrUnavailable},
+		"timeout":                              {bad(4, "Timeout", packed(t, &shared.Timeout{})...), events.ErrUnavailable},
+		"access denied":                        {bad(7, "no", packed(t, &shared.AccessDenied{})...), events.ErrDenied},
+		"tombstoned stream":                    {bad(9, "", packed(t, &shared.StreamDeleted{})...), events.ErrDeleted},
+		"conflict without the actual revision": {bad(9, "", packed(t, &shared.WrongExpectedVersion{})...), errConflictUnknownState},
+		"nothing":                              {&batchResp{}, events.ErrUnavailable},
+		"an empty success":                     {good(&batchGood{}), events.ErrUnavailable},
 		"a success without events": {
 			good(&batchGood{CurrentRevisionOption: &streams.BatchAppendResp_Success_NoStream{}, PositionOption: position(7)}), events.ErrUnavailable,
 		},
-		"a revision that is none": {good(&batchGood{CurrentRevisionOption: at(math.MaxUint64), PositionOption: position(7)}), events.ErrUnavailable},
-		"another stream's answer": {
+		"revision out of range": {good(&batchGood{CurrentRevisionOption: at(math.MaxUint64), PositionOption: position(7)}), events.ErrUnavailable},
+		"response for another stream": {
 			&batchResp{StreamIdentifier: &shared.StreamIdentifier{StreamName: []byte("other")}, Result: good(&batchGood{CurrentRevisionOption: at(1), PositionOption: position(7)}).Result},
 			events.ErrUnavailable,
 		},
@@ -76,7 +76,7 @@ func TestBatchAppendResponses(t *testing.T) {
 			t.Errorf("%s: %+v, want %v", name, got, c.want)
 		}
 	}
-	for name, position := range map[string]*streams.BatchAppendResp_Success_Position{"position 0": position(0), "no position's number": position(math.MaxUint64)} {
+	for name, position := range map[string]*streams.BatchAppendResp_Success_Position{"position 0": position(0), "position out of range": position(math.MaxUint64)} {
 		p := batchAppend{stream: "s"}
 		if got := p.parseResponse(good(&batchGood{CurrentRevisionOption: at(3), PositionOption: position})); !errors.As(got.err, &dialErr) || dialErr.rev != 3 {
 			t.Errorf("%s: %+v", name, got)
@@ -84,7 +84,7 @@ func TestBatchAppendResponses(t *testing.T) {
 	}
 }
 
-// TestAnswersToReads holds that an event is either taken or an error.
+// TestReadResponses checks that every event is either returned or reported as an error.
 func TestReadResponses(t *testing.T) {
 	event := func(stream string, pos uint64) *streams.ReadResp {
 		e := sent(events.Draft{ID: events.ID{1}, Type: "T"})
@@ -101,16 +101,16 @@ func TestReadResponses(t *testing.T) {
 		ok     bool
 		want   error
 	}{
-		"an event":                            {event("s", 7), "s", true, nil},
-		"an event of the log":                 {event("s", 7), "", true, nil},
-		"an event of another stream":          {event("x", 7), "s", false, events.ErrCorrupt},
-		"an event of an old server":           {event("s", math.MaxUint64), "s", true, nil},
-		"an event of the log without a place": {event("s", math.MaxUint64), "", false, events.ErrCorrupt},
-		"nothing":                             {&streams.ReadResp{}, "s", false, events.ErrUnavailable},
-		"news of newer servers":               {unknown, "s", false, nil},
-		"other news":                          {&streams.ReadResp{Content: &streams.ReadResp_CaughtUp_{}}, "", false, nil},
-		"no such stream":                      {missing, "s", false, events.ErrNotFound},
-		"no such log":                         {missing, "", false, events.ErrUnavailable},
+		"an event":                               {event("s", 7), "s", true, nil},
+		"an event of the log":                    {event("s", 7), "", true, nil},
+		"an event of another stream":             {event("x", 7), "s", false, events.ErrCorrupt},
+		"an event of an old server":              {event("s", math.MaxUint64), "s", true, nil},
+		"an event of the log without a position": {event("s", math.MaxUint64), "", false, events.ErrCorrupt},
+		"nothing":                                {&streams.ReadResp{}, "s", false, events.ErrUnavailable},
+		"unknown kind of response":               {unknown, "s", false, nil},
+		"caught-up notification":                 {&streams.ReadResp{Content: &streams.ReadResp_CaughtUp_{}}, "", false, nil},
+		"no such stream":                         {missing, "s", false, events.ErrNotFound},
+		"no such log":                            {missing, "", false, events.ErrUnavailable},
 	} {
 		r, ok, err := parseReadResponse(c.resp, c.stream)
 		if ok != c.ok || !errors.Is(err, c.want) || ok && r.Type != "T" {
@@ -121,6 +121,6 @@ func TestReadResponses(t *testing.T) {
 	f.window.Reset(5)
 	beyond := &streams.ReadResp{Content: &streams.ReadResp_Checkpoint_{Checkpoint: &streams.ReadResp_Checkpoint{CommitPosition: math.MaxUint64}}}
 	if err := f.handleResponse(beyond); !errors.Is(err, events.ErrUnavailable) || f.window.End() != 5 {
-		t.Errorf("checkpoint beyond every position: %v, then at %d", err, f.window.End())
+		t.Errorf("checkpoint out of range: got %v, and the feed is at %d", err, f.window.End())
 	}
 }

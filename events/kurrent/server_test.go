@@ -24,7 +24,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// TestASilentSubscriptionIsReplaced drops a subscription without a word, as servers and networks do.
+// TestStalledSubscriptionIsReplaced silently drops the messages of a subscription, as servers and
+// networks sometimes do.
 func TestStalledSubscriptionIsReplaced(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
@@ -33,7 +34,8 @@ func TestStalledSubscriptionIsReplaced(t *testing.T) {
 	defer cancel()
 	var silent, dropped atomic.Int64
 	drop := func(subscription int64, b []byte) []byte {
-		if subscription > 0 && (silent.CompareAndSwap(0, subscription) || silent.Load() == subscription) { // a later one works
+		// Later subscriptions work.
+		if subscription > 0 && (silent.CompareAndSwap(0, subscription) || silent.Load() == subscription) {
 			dropped.Add(1)
 			return nil
 		}
@@ -58,7 +60,7 @@ func TestStalledSubscriptionIsReplaced(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if seen == 1 && p.answers.Load() == nil { // the subscription works; from now on it does not
+		if seen == 1 && p.answers.Load() == nil { // The subscription works. Make it stall from now on.
 			p.answers.Store(&drop)
 			for range 5 {
 				if _, err := l.Append(ctx, "s", events.Any, eventstest.Draft("A")); err != nil {
@@ -72,7 +74,7 @@ func TestStalledSubscriptionIsReplaced(t *testing.T) {
 	}
 }
 
-// TestTheLeaderIsFollowed lets a node refuse appends and name the leader.
+// TestRedirectToLeader uses a node that rejects appends and returns the leader's address.
 func TestRedirectToLeader(t *testing.T) {
 	leader := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, leader.addr)
@@ -94,11 +96,11 @@ func TestRedirectToLeader(t *testing.T) {
 		}
 	}
 	if refused.Load() != 1 {
-		t.Errorf("the node that is not the leader was asked %d times", refused.Load())
+		t.Errorf("the follower received %d appends, want 1", refused.Load())
 	}
 }
 
-// TestAServerWithoutBatches takes each append in a call of its own.
+// TestServerWithoutBatchAppend checks the fallback to one call per append.
 func TestServerWithoutBatchAppend(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
@@ -130,7 +132,7 @@ func TestServerWithoutBatchAppend(t *testing.T) {
 	}
 }
 
-// TestAnAnswerWithoutAPosition is what a server gives that recognises a repeat.
+// TestResponseWithoutPosition covers the response of a server that has recognised a duplicate.
 func TestResponseWithoutPosition(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
@@ -155,7 +157,8 @@ func TestResponseWithoutPosition(t *testing.T) {
 
 func TestClusterDiscovery(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
-	// Where a connection begins nobody listens, and while it is there no other process is given its port.
+	// The local port of an open connection makes a good dead address: nothing listens on it, and no
+	// other process can be given it.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -183,7 +186,8 @@ func TestClusterDiscovery(t *testing.T) {
 	}
 }
 
-// TestNonsenseFromTheServerIsAnError changes every answer to a read, and holds that nothing worse than an error follows.
+// TestMalformedResponsesAreErrors replaces every response with garbage, and checks that nothing
+// worse than an error results.
 func TestMalformedResponsesAreErrors(t *testing.T) { forEachProtocol(t, testMalformedResponses) }
 
 func testMalformedResponses(t *testing.T, o kurrent.Options) {
@@ -208,11 +212,12 @@ func testMalformedResponses(t *testing.T, o kurrent.Options) {
 		answer := func([]byte) []byte { return []byte(nonsense) }
 		p.appended.Store(&answer)
 		if _, err := l.Append(t.Context(), "n", events.Absent, eventstest.Draft("A")); err == nil {
-			t.Errorf("an append was taken for written after the answer %q", nonsense)
+			t.Errorf("an append succeeded although the response was %q", nonsense)
 		}
 		p.appended.Store(nil)
 	}
-	for end, late := time.Now().Add(testTimeout), true; late; { // a busy machine may need longer than a call has here
+	// A busy machine may exceed the short CallTimeout of this test.
+	for end, late := time.Now().Add(testTimeout), true; late; {
 		late = false
 		for _, err := range l.Read(t.Context(), "s", events.Span{}) {
 			if late = errors.Is(err, events.ErrUnavailable) && time.Now().Before(end); err != nil && !late {
@@ -222,8 +227,8 @@ func testMalformedResponses(t *testing.T, o kurrent.Options) {
 	}
 }
 
-// TestARefusalDuringAnElectionIsNoSuccess gives the answer that EventStoreDB has for a batch while it has no leader: an
-// error with a message and no code.
+// TestErrorWithoutCodeIsNotSuccess uses the response that EventStoreDB sends for a batch while it
+// has no leader: an error with a message and no code.
 func TestErrorWithoutCodeIsNotSuccess(t *testing.T) {
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
@@ -242,7 +247,7 @@ func TestErrorWithoutCodeIsNotSuccess(t *testing.T) {
 	p.appended.Store(&refuse)
 	for _, want := range []events.Expect{events.Absent, events.Any} {
 		if got, err := l.Append(t.Context(), "s", want, eventstest.Draft("A")); !errors.Is(err, events.ErrUnavailable) {
-			t.Errorf("append that was refused, want %v: %+v, %v", want, got, err)
+			t.Errorf("rejected append with expectation %v: %+v, %v", want, got, err)
 		}
 	}
 }

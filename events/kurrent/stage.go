@@ -13,13 +13,14 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// unsettled are the blobs that may not be durable yet, in the order in which they were staged. A server that ends may
-// lose them, so they are sent again at the beginning of every call until an append that came after them was written.
+// pendingBlobs holds the staged blobs that may not be durable yet, in the order in which they were
+// staged. A server that stops may lose them, so they are sent again at the start of every new link,
+// until a later append has succeeded.
 type pendingBlobs struct {
 	queue []stagedBlob
-	at    map[[32]byte][]byte // the same blobs
+	at    map[[32]byte][]byte // the blobs in queue, by hash
 	bytes int
-	last  uint64 // number of the last blob staged
+	last  uint64 // the sequence number of the last staged blob
 }
 
 type stagedBlob struct {
@@ -28,15 +29,16 @@ type stagedBlob struct {
 	data   []byte
 }
 
-// Bounds of what is unsettled. Beyond, a condition that always holds settles it.
+// These constants limit the memory of pending blobs. At the limit, Stage makes them durable with an
+// empty append whose expectation always holds.
 const (
 	maxPendingBlobBytes = 16 << 20
 	blobOverhead        = 256
 )
 
-// message is the blob on its way to the server: a LinkRequest with one LinkBlob.
+// message encodes the blob as a LinkRequest with one LinkBlob.
 func (b *stagedBlob) message() []byte {
-	const head = 1 // bytes of a tag
+	const head = 1 // the size of a field tag in bytes
 	size := 2*head + protowire.SizeBytes(len(b.sum)) + protowire.SizeBytes(len(b.data))
 	m := make([]byte, 0, head+protowire.SizeBytes(size))
 	m = protowire.AppendVarint(protowire.AppendTag(m, 2, protowire.BytesType), uint64(size))
@@ -44,7 +46,8 @@ func (b *stagedBlob) message() []byte {
 	return protowire.AppendBytes(protowire.AppendTag(m, 2, protowire.BytesType), b.data)
 }
 
-// stage queues a blob before every append that begins later, and says whether there was room.
+// stage queues a blob ahead of all later appends. It reports false if the limit on pending blobs
+// does not allow that.
 func (ls *logLinks) stage(sum [32]byte, data []byte) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -64,13 +67,14 @@ func (ls *logLinks) stage(sum [32]byte, data []byte) bool {
 	u.queue = append(u.queue, b)
 	u.at[sum] = b.data
 	u.bytes += size
-	if k := ls.current; k != nil && k.ctx.Err() == nil { // else the next call begins with it
+	if k := ls.current; k != nil && k.ctx.Err() == nil { // Otherwise the next link sends it first.
 		k.enqueue(0, b.message())
 	}
 	return true
 }
 
-// settle forgets the blobs up to a number: an append was written that the server began after it had them.
+// confirmBlobs forgets the blobs up to the given number. It is called after an append that followed
+// those blobs has succeeded.
 func (ls *logLinks) confirmBlobs(number uint64) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -86,14 +90,15 @@ func (ls *logLinks) confirmBlobs(number uint64) {
 	}
 }
 
-// owes says whether there are blobs that may not be durable.
+// hasPendingBlobs reports whether some staged blobs may not be durable yet.
 func (ls *logLinks) hasPendingBlobs() bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return len(ls.blobs.queue) > 0
 }
 
-// Stage takes a copy of a blob. It waits for the server only when much was staged since the last append.
+// Stage copies a blob and queues it for the server. It waits for the server only if 16 MiB of blobs
+// are not yet known to be durable.
 func (l linkedLog) Stage(ctx context.Context, content events.Blob) error {
 	if err := events.CheckStaged(content); err != nil {
 		return err
@@ -116,7 +121,7 @@ func (l linkedLog) Stage(ctx context.Context, content events.Blob) error {
 	return nil
 }
 
-// Staged returns what Stage kept, here or in another process.
+// Staged returns a blob that this or another process has staged.
 func (l linkedLog) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	if err := l.beginCall(ctx); err != nil {
 		return nil, err
@@ -144,7 +149,7 @@ func (l linkedLog) fetch(ctx context.Context, sum [32]byte) ([]byte, error) {
 	case l.readSlots <- struct{}{}:
 		defer func() { <-l.readSlots }()
 	case <-ctx.Done():
-		return nil, unavailable("too many reads")
+		return nil, unavailable("too many concurrent reads")
 	}
 	cc, err := l.reads.conn(ctx)
 	if err != nil {
@@ -159,7 +164,7 @@ func (l linkedLog) fetch(ctx context.Context, sum [32]byte) ([]byte, error) {
 	case b == nil:
 		return nil, fmt.Errorf("%w: no blob %x", events.ErrNotFound, sum)
 	case sha256.Sum256(b.GetData()) != sum:
-		return nil, fmt.Errorf("%w: blob %x is not what its name says", events.ErrCorrupt, sum)
+		return nil, fmt.Errorf("%w: the content of blob %x does not match its hash", events.ErrCorrupt, sum)
 	}
 	return b.GetData(), nil
 }

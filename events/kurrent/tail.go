@@ -11,11 +11,11 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// tailBatch is how many events a tail takes from the feed at a time.
+// tailBatch is the number of events that a tail copies from the feed at a time.
 const tailBatch = 256
 
-// Tail yields the events after a position and then follows the log. An outage that is shorter than a call may take
-// passes unseen; a longer one ends the tail with ErrUnavailable.
+// Tail yields the events after the given position and then follows the log. An outage shorter than
+// CallTimeout is invisible to the caller. A longer one ends the tail with ErrUnavailable.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return func(yield func(events.Tick, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -37,18 +37,18 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 	}
 }
 
-// tail is one reader's place.
+// tail is the state of one call of Tail.
 type tail struct {
 	l          *Log
 	f          events.Filter
-	at         events.Position // everything up to here was seen or filtered out
-	reported   events.Position // the last place that the reader knows
+	at         events.Position // every event up to here has been yielded or filtered out
+	reported   events.Position // the last position yielded to the caller
 	live       bool
 	batch      []events.Record
-	stuckSince time.Time // since when history has not gone on
+	stuckSince time.Time // when history reads stopped making progress; zero if they have not
 }
 
-// step yields what there is, from the feed or else from history, or waits for more.
+// step yields the next events from the feed or from history, or waits for new ones.
 func (t *tail) step(ctx context.Context, yield func(events.Tick, error) bool) (more bool, err error) {
 	rs, g := t.l.feed.read(t.at, t.batch[:0])
 	switch {
@@ -77,14 +77,14 @@ func (t *tail) step(ctx context.Context, yield func(events.Tick, error) bool) (m
 	return true, nil
 }
 
-// history reads a page of what the feed no longer has.
+// readHistory reads and yields one page of events that precede the feed's window.
 func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) bool) (bool, error) {
 	q := &query{after: t.at, filter: &t.f}
 	rs, _, err := t.l.readPageWithRetry(ctx, q)
 	if more, endErr := t.yield(ctx, rs, false, yield); !more || endErr != nil {
 		return more, endErr
 	}
-	if q.seen > t.at { // the server has left out the rest
+	if q.seen > t.at { // The server has filtered out the remaining events up to q.seen.
 		t.at, t.stuckSince = q.seen, time.Time{}
 		return t.yield(ctx, nil, false, yield)
 	}
@@ -95,7 +95,7 @@ func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) b
 		}
 	}
 	if err == nil {
-		err = unavailable("the node that is read from is behind")
+		err = unavailable("the node that serves reads is lagging behind the subscription")
 	}
 	if t.stuckSince.IsZero() {
 		t.stuckSince = time.Now()
@@ -103,12 +103,14 @@ func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) b
 	if !errors.Is(err, events.ErrUnavailable) || time.Since(t.stuckSince) >= t.l.opts.CallTimeout {
 		return false, err
 	}
-	// An outage, or the feed knows of events that this node does not have yet.
+	// Either the server is unavailable, or the feed has seen events that this node does not have
+	// yet.
 	_ = ctxtime.Sleep(ctx, retryPause)
 	return true, nil
 }
 
-// yield hands on what passes the filter, and the place of the last event.
+// yield yields the records that match the filter. While the tail is catching up, it also yields the
+// last position if that record was filtered out.
 func (t *tail) yield(ctx context.Context, rs []events.Record, shared bool, yield func(events.Tick, error) bool) (bool, error) {
 	for i := range rs {
 		if err := t.l.doneErr(ctx); err != nil {

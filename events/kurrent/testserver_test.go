@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/kurrent"
 )
 
-// site is a server on one port, which can go away and come back.
+// testServer is a log server that can be stopped and restarted on the same port.
 type testServer struct {
 	t    testing.TB
 	log  events.Log
@@ -24,7 +24,8 @@ type testServer struct {
 	serving sync.WaitGroup
 }
 
-// serve starts a server over a log. It ends before the log is closed, with the test.
+// serve starts a server for log. At the end of the test it stops the server and then closes the
+// log.
 func serve(t testing.TB, log events.Log, cfg esdbserver.Config) *testServer {
 	t.Helper()
 	s := &testServer{t: t, log: log, cfg: cfg, addr: "127.0.0.1:0"}
@@ -32,13 +33,13 @@ func serve(t testing.TB, log events.Log, cfg esdbserver.Config) *testServer {
 	t.Cleanup(func() {
 		s.stop()
 		if err := log.Close(); err != nil {
-			t.Errorf("close of the log behind the server: %v", err)
+			t.Errorf("closing the server's log: %v", err)
 		}
 	})
 	return s
 }
 
-// start listens where the site listened before.
+// start starts the server on its previous address.
 func (s *testServer) start() {
 	s.t.Helper()
 	server, err := esdbserver.New(s.log, s.cfg)
@@ -47,7 +48,7 @@ func (s *testServer) start() {
 	}
 	ln, err := net.Listen("tcp", s.addr)
 	for deadline := time.Now().Add(testTimeout); err != nil && time.Now().Before(deadline); {
-		time.Sleep(10 * time.Millisecond) // another process of this machine was given the port
+		time.Sleep(10 * time.Millisecond) // Another process on this machine has been given the port.
 		ln, err = net.Listen("tcp", s.addr)
 	}
 	if err != nil {
@@ -72,7 +73,7 @@ func (s *testServer) stop() {
 
 func (s *testServer) uri() string { return "esdb://" + s.addr + "?tls=false" }
 
-// open returns a log on the site, which is closed with the test.
+// open returns a client of the server. It is closed at the end of the test.
 func (s *testServer) open(o kurrent.Options) events.Log {
 	s.t.Helper()
 	return open(s.t, s.uri(), o)

@@ -11,12 +11,13 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
 )
 
-// ErrURI is the error of a connection string that names no server. Its text never quotes the string, which may hold
-// a password anywhere.
+// ErrURI is returned for an invalid connection string. The error text never quotes the string,
+// because any part of it may be a password.
 var ErrURI = errors.New("malformed connection string")
 
-// settings are the keys that a connection string may have. The checks come before the library's own, because that
-// logs what it does not know and drops the error of a bad deadline.
+// settings maps each key that a connection string may have to a check of its value. These checks
+// run before the client library's own, because the library logs unknown keys and ignores an invalid
+// deadline.
 var settings = map[string]func(value string) error{
 	"tls":                  oneOf("true", "false"),
 	"tlsverifycert":        oneOf("true", "false"),
@@ -34,10 +35,10 @@ var settings = map[string]func(value string) error{
 	"throwonappendfailure": oneOf("true", "false"),
 }
 
-// foreign settings mean something to other clients alone.
+// ignoredSettings are meaningful only to other clients.
 var ignoredSettings = map[string]bool{"connectionname": true, "throwonappendfailure": true}
 
-// parseURI reads a connection string. kurrentdb is another word for esdb.
+// parseURI parses a connection string. The scheme kurrentdb is a synonym for esdb.
 func parseURI(uri string) (*esdb.Configuration, error) {
 	scheme, rest, ok := strings.Cut(uri, "://")
 	if !ok {
@@ -49,7 +50,7 @@ func parseURI(uri string) (*esdb.Configuration, error) {
 	case "esdb+discover", "kurrentdb+discover", "kurrent+discover":
 		scheme = "esdb+discover"
 	default:
-		return nil, fmt.Errorf("%w: the scheme is none of esdb, esdb+discover, kurrentdb, kurrentdb+discover", ErrURI)
+		return nil, fmt.Errorf("%w: the scheme must be esdb, esdb+discover, kurrentdb or kurrentdb+discover", ErrURI)
 	}
 	rest, err := checkSettings(rest)
 	if err != nil {
@@ -60,21 +61,22 @@ func parseURI(uri string) (*esdb.Configuration, error) {
 		return nil, fmt.Errorf("%w: want esdb://[user:password@]host[:port][,host[:port]][?setting=value&...], reserved characters escaped", ErrURI)
 	}
 	if err := cfg.Validate(); err != nil {
-		return nil, fmt.Errorf("%w: userCertFile and userKeyFile belong together", ErrURI)
+		return nil, fmt.Errorf("%w: userCertFile and userKeyFile must be set together", ErrURI)
 	}
 	cfg.Logger = nil
 	return cfg, nil
 }
 
-// checkSettings returns what follows the scheme without settings that are foreign.
+// checkSettings validates the settings in the part of a connection string after the scheme, and
+// returns that part without the ignored settings.
 func checkSettings(rest string) (string, error) {
 	if strings.Contains(rest, "#") {
-		return "", fmt.Errorf("%w: unescaped #", ErrURI)
+		return "", fmt.Errorf("%w: it contains an unescaped #", ErrURI)
 	}
 	hosts, query, _ := strings.Cut(rest, "?")
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return "", fmt.Errorf("%w: settings are not key=value", ErrURI)
+		return "", fmt.Errorf("%w: settings must have the form key=value", ErrURI)
 	}
 	for key, vs := range values {
 		check, ok := settings[strings.ToLower(key)]

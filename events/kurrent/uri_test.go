@@ -50,7 +50,7 @@ func TestURIs(t *testing.T) {
 			t.Errorf("%s: %v", uri, err)
 		}
 		if err == nil && cfg.Logger != nil {
-			t.Errorf("%s: the library logs", uri)
+			t.Errorf("%s: the client library's logger is enabled", uri)
 		}
 	}
 	cfg, err := parseURI("kurrentdb://host?defaultDeadline=700")
@@ -59,7 +59,8 @@ func TestURIs(t *testing.T) {
 	}
 }
 
-// TestPasswordsStayOutOfErrors tries passwords that break the string at any place.
+// TestPasswordsStayOutOfErrors tries passwords with reserved characters that break the connection
+// string at any point.
 func TestPasswordsStayOutOfErrors(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		password := rapid.StringMatching(`[A-Z:@/?#,%\[\]& ]{0,5}SECRET[A-Z:@/?#,%\[\]&= ]{0,5}`).Draw(t, "password")
