@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// caller is whoever sent a call.
+// caller is the authenticated sender of a call.
 type caller struct {
 	name string
 	role Role
@@ -24,34 +24,36 @@ type caller struct {
 
 type callerKey struct{}
 
-// callerOf returns who was let in. Without that a call has no rights at all.
+// callerOf returns the caller that the interceptor stored in ctx. If there is none, the result has
+// no permissions.
 func callerOf(ctx context.Context) caller {
 	c, _ := ctx.Value(callerKey{}).(caller)
 	return c
 }
 
-// gate knows the users. Hashing a password is slow on purpose, so that good ones are remembered, as HMACs under a key
-// of this process, and few are hashed at a time.
+// authenticator identifies callers. Password hashing is deliberately slow, so it caches verified
+// credentials, as HMACs under a per-process key, and limits the number of concurrent hash
+// computations.
 type authenticator struct {
 	anonymous Role
 	users     map[string]user
-	dummyHash passwordHash // stands in for users that there are not, so that time tells nothing
+	dummyHash passwordHash // checked for unknown users, so that timing does not reveal which users exist
 	key       [32]byte
-	slots     chan struct{} // one for each password that is being hashed
+	slots     chan struct{} // a semaphore that limits concurrent hash computations
 
-	mu       sync.RWMutex // guards good
+	mu       sync.RWMutex // guards verified
 	verified map[[sha256.Size]byte]caller
 }
 
 type user struct {
 	caller
 	hash        passwordHash
-	hasPassword bool // whether there is one
+	hasPassword bool
 }
 
 const (
 	hashSlots   = 2
-	maxVerified = 1024 // at most one for each user is added, so that only a large config fills it
+	maxVerified = 1024 // Each user adds at most one entry, so only a large configuration reaches this limit.
 )
 
 func newAuthenticator(cfg Config) *authenticator {
@@ -65,7 +67,7 @@ func newAuthenticator(cfg Config) *authenticator {
 	}
 	rand.Read(g.key[:]) // never fails
 	for _, u := range cfg.Users {
-		h, err := parseHash(u.Hash) // Validate has parsed it before
+		h, err := parseHash(u.Hash) // Validate has already checked the hash.
 		g.users[u.Name] = user{caller: caller{u.Name, u.Role}, hash: h, hasPassword: u.Hash != "" && err == nil}
 		if err == nil {
 			g.dummyHash.rounds = h.rounds
@@ -74,7 +76,8 @@ func newAuthenticator(cfg Config) *authenticator {
 	return g
 }
 
-// identify finds out who calls: by password, else by certificate, else nobody.
+// identify identifies the caller by password or, failing that, by client certificate. A caller with
+// neither is anonymous.
 func (g *authenticator) identify(ctx context.Context) (caller, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if auth := md.Get("authorization"); len(auth) > 0 && len(g.users) > 0 {
@@ -94,7 +97,7 @@ func (g *authenticator) identify(ctx context.Context) (caller, error) {
 	return caller{name: "anonymous", role: g.anonymous}, nil
 }
 
-// basic takes HTTP basic credentials apart (RFC 7617).
+// parseBasicAuth parses HTTP basic credentials (RFC 7617).
 func parseBasicAuth(header string) (name, password string, ok bool) {
 	scheme, text, _ := strings.Cut(header, " ")
 	if !strings.EqualFold(scheme, "Basic") || len(text) > 2*MaxPassword {
@@ -110,7 +113,7 @@ func parseBasicAuth(header string) (name, password string, ok bool) {
 
 func (g *authenticator) login(ctx context.Context, name, password string) (caller, error) {
 	mac := hmac.New(sha256.New, g.key[:])
-	mac.Write([]byte(name + ":" + password)) // names have no colon
+	mac.Write([]byte(name + ":" + password)) // User names contain no colon.
 	sum := [sha256.Size]byte(mac.Sum(nil))
 	g.mu.RLock()
 	c, ok := g.verified[sum]
@@ -140,12 +143,13 @@ func (g *authenticator) login(ctx context.Context, name, password string) (calle
 	return u.caller, nil
 }
 
-// needs is the role that a call needs at least. Asking what the server can do is free, for clients ask before they log
-// in; writes are held to their streams too.
+// requiredRole returns the minimum role for a method. Feature and cluster discovery need none,
+// because clients use them before they log in. Writes are additionally checked against their
+// stream.
 func requiredRole(method string) Role {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	if !offered(service, name) {
-		return RoleNone // it will be told so
+		return RoleNone // The call will fail as unimplemented.
 	}
 	switch service {
 	case featuresService, gossipService:
@@ -166,7 +170,7 @@ func requiredRole(method string) Role {
 	return RoleWriter
 }
 
-// admit finds out who calls and whether he may call this method at all.
+// authorize identifies the caller and checks that its role allows the method.
 func (s *Server) authorize(ctx context.Context, method string) (caller, error) {
 	need := requiredRole(method)
 	if need == RoleNone {
@@ -180,19 +184,20 @@ func (s *Server) authorize(ctx context.Context, method string) (caller, error) {
 		return who, refuse(codes.Unauthenticated, "credentials are required", "exception", "not-authenticated")
 	}
 	if who.role < need {
-		return who, denied("%s is a %s", who.name, who.role)
+		return who, denied("user %s has only the role %s", who.name, who.role)
 	}
 	return who, nil
 }
 
-// mayWrite holds a write to its stream.
+// checkWriteRole checks that the server's configuration and the caller's role allow a write to
+// stream. It does not check ACLs.
 func (s *Server) checkWriteRole(ctx context.Context, stream string) error {
 	who := callerOf(ctx)
 	if s.cfg.ReadOnly {
 		return denied("the server is read-only")
 	}
 	if of := strings.TrimPrefix(stream, metadataPrefix); of == configStream || isGroupStream(of) {
-		return denied("stream %s is the server's own", printable(stream))
+		return denied("stream %s is reserved for the server", printable(stream))
 	}
 	if who.role == RoleCluster {
 		return nil
@@ -203,7 +208,8 @@ func (s *Server) checkWriteRole(ctx context.Context, stream string) error {
 	return nil
 }
 
-// protected reports whether a stream is the cluster's. A stream's metadata belongs to the stream.
+// protected reports whether only RoleCluster may write to stream. A metadata stream is protected if
+// the stream that it describes is.
 func (s *Server) protected(stream string) bool {
 	stream = strings.TrimPrefix(stream, metadataPrefix)
 	if strings.HasPrefix(stream, "$") {
@@ -227,7 +233,7 @@ func (s *Server) interceptUnary(ctx context.Context, q any, info *grpc.UnaryServ
 	}
 	st, trailers := s.toStatus(ctx, info.FullMethod, "", err)
 	if len(trailers) > 0 {
-		_ = grpc.SetTrailer(ctx, trailers) // fails only when the call is over
+		_ = grpc.SetTrailer(ctx, trailers) // This fails only if the call has already ended.
 	}
 	return nil, st.Err()
 }
@@ -250,7 +256,7 @@ func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Strea
 	return st.Err()
 }
 
-// admitted is a call whose context knows the caller.
+// callerStream is a server stream whose context contains the caller.
 type callerStream struct {
 	grpc.ServerStream
 	ctx context.Context

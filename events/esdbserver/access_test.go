@@ -23,7 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// authority signs certificates and writes them where clients find them.
+// authority signs certificates and writes them to files.
 type authority struct {
 	t    *testing.T
 	dir  string
@@ -38,7 +38,8 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// sign makes a certificate whose common name is the name, and returns its files.
+// sign creates a certificate with the given common name, and returns the paths of the certificate
+// file and the key file.
 func (a *authority) sign(name string, ca bool) (cert, key string) {
 	a.t.Helper()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -78,7 +79,8 @@ func (a *authority) sign(name string, ca bool) (cert, key string) {
 	return cert, key
 }
 
-// serverPair makes the TLS of a server, and the file with the authority that its clients trust.
+// serverPair returns a server's TLS configuration and the path of the CA certificate for its
+// clients.
 func serverPair(t *testing.T) (cfg *tls.Config, root string) {
 	t.Helper()
 	ca := newAuthority(t)
@@ -114,15 +116,15 @@ func TestAccess(t *testing.T) {
 	for _, c := range []struct {
 		who, uri                string
 		reads, writes, protects bool
-		refused                 esdb.ErrorCode // of the first thing that he may not do
+		refused                 esdb.ErrorCode // the error code for forbidden operations
 	}{
 		{"reader", "esdb://eve:read%20me@" + addr + "?tls=true" + root, true, false, false, esdb.ErrorCodeAccessDenied},
 		{"writer", "esdb://wendy:write%20me@" + addr + "?tls=true" + root, true, true, false, esdb.ErrorCodeAccessDenied},
 		{"cluster by certificate", "esdb://" + addr + "?tls=true" + root + "&userCertFile=" + nodeCert + "&userKeyFile=" + nodeKey, true, true, true, 0},
-		{"stranger with a certificate", "esdb://" + addr + "?tls=true" + root + "&userCertFile=" + strangerCert + "&userKeyFile=" + strangerKey, false, false, false, esdb.ErrorCodeUnauthenticated},
+		{"unknown user with a certificate", "esdb://" + addr + "?tls=true" + root + "&userCertFile=" + strangerCert + "&userKeyFile=" + strangerKey, false, false, false, esdb.ErrorCodeUnauthenticated},
 		{"nobody", "esdb://" + addr + "?tls=true" + root, false, false, false, esdb.ErrorCodeUnauthenticated},
 		{"wrong password", "esdb://wendy:write%20us@" + addr + "?tls=true" + root, false, false, false, esdb.ErrorCodeUnauthenticated},
-		{"by certificate alone", "esdb://node-1:@" + addr + "?tls=true" + root, false, false, false, esdb.ErrorCodeUnauthenticated},
+		{"certificate user without the certificate", "esdb://node-1:@" + addr + "?tls=true" + root, false, false, false, esdb.ErrorCodeUnauthenticated},
 	} {
 		t.Run(c.who, func(t *testing.T) {
 			client, ctx := dial(t, c.uri), testContext(t)
@@ -133,7 +135,7 @@ func TestAccess(t *testing.T) {
 				}
 				t.Errorf("%s: %v", what, err)
 			}
-			for range 2 { // the second time from memory
+			for range 2 { // The second read uses the cached credentials.
 				_, err := streamOf(ctx, client, "s", esdb.ReadStreamOptions{From: esdb.Start{}}, 1)
 				check("read", c.reads, err)
 			}
@@ -145,7 +147,7 @@ func TestAccess(t *testing.T) {
 			}
 			for _, stream := range []string{configStream, "$$" + configStream, "$persistentsubscription-s::g-parked"} {
 				if _, err = client.AppendToStream(ctx, stream, esdb.AppendToStreamOptions{}, event("E", `{}`)); err == nil {
-					t.Errorf("append to %s, which is the server's own", stream)
+					t.Errorf("append to the reserved stream %s succeeded", stream)
 				}
 			}
 			_, err = client.DeleteStream(ctx, "worker-1", esdb.DeleteStreamOptions{})
@@ -169,7 +171,8 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-// TestOpenServerStaysAtHome: without users the server does not listen where strangers are.
+// TestUnauthenticatedServerListensOnlyOnLoopback checks that a server without users rejects a
+// listener that other machines can reach.
 func TestUnauthenticatedServerListensOnlyOnLoopback(t *testing.T) {
 	l, err := net.Listen("tcp", "0.0.0.0:0")
 	if err != nil {
@@ -186,7 +189,7 @@ func TestUnauthenticatedServerListensOnlyOnLoopback(t *testing.T) {
 		t.Errorf("serve: %v", err)
 	}
 	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("the listener is still there: %v", err)
+		t.Errorf("the listener was not closed: %v", err)
 	}
 }
 
@@ -196,17 +199,17 @@ func TestInvalidConfigs(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, c := range map[string]Config{
-		"negative limit":      {MaxConns: -1},
-		"small messages":      {MaxMessageBytes: 1},
-		"user twice":          {Users: []User{{"a", h, RoleReader}, {"a", h, RoleReader}}},
-		"user without role":   {Users: []User{{"a", h, RoleNone}}},
-		"user without proof":  {Users: []User{{"a", "", RoleReader}}},
-		"colon in the name":   {Users: []User{{"a:b", h, RoleReader}}},
-		"hash that is none":   {Users: []User{{"a", "secret", RoleReader}}},
-		"advertised nonsense": {Advertise: "here"},
+		"negative limit":           {MaxConns: -1},
+		"small messages":           {MaxMessageBytes: 1},
+		"user twice":               {Users: []User{{"a", h, RoleReader}, {"a", h, RoleReader}}},
+		"user without role":        {Users: []User{{"a", h, RoleNone}}},
+		"user without credentials": {Users: []User{{"a", "", RoleReader}}},
+		"colon in the name":        {Users: []User{{"a:b", h, RoleReader}}},
+		"malformed hash":           {Users: []User{{"a", "secret", RoleReader}}},
+		"malformed address":        {Advertise: "here"},
 	} {
 		if _, err := New(nil, c); err == nil {
-			t.Errorf("%s was taken", what)
+			t.Errorf("%s was accepted", what)
 		}
 	}
 	for _, r := range []Role{RoleReader, RoleWriter, RoleCluster} {
@@ -254,9 +257,9 @@ func TestPasswordHash(t *testing.T) {
 		t.Errorf("%+v, %v", h, err)
 	}
 	if other, err := HashPassword("correct horse"); err != nil || other == s {
-		t.Errorf("no salt: %v", err)
+		t.Errorf("two hashes of one password must differ; error: %v", err)
 	}
 	if _, err := HashPassword(fmt.Sprintf("%*d", MaxPassword+1, 0)); err == nil {
-		t.Error("too long a password was taken")
+		t.Error("a password that is too long was accepted")
 	}
 }

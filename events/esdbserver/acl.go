@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// deed is what somebody wants to do with a stream, by the name that it has in an $acl.
+// permission is an operation on a stream. Its value is the key that the operation has in an $acl.
 type permission string
 
 const (
@@ -21,22 +21,24 @@ const (
 	permWriteMeta permission = "$mw"
 )
 
-// Names in an $acl that are no user's.
+// These names in an $acl stand for groups of users.
 const (
 	aclAll    = "$all"
-	aclAdmins = "$admins" // those with RoleCluster, who may do everything anyway
+	aclAdmins = "$admins" // callers with RoleCluster, which bypasses ACLs anyway
 )
 
-// settingsStream holds the lists for streams that have none of their own.
+// settingsStream holds the default ACLs for streams that have none of their own.
 const settingsStream = "$settings"
 
-// acl says who may do what with a stream: names of users, or $all. A deed that it does not name is not narrowed.
+// acl maps each permission to the user names that have it, or to $all. A permission that is not in
+// the map is not restricted.
 type acl map[permission][]string
 
-// nobody is the list that a malformed $acl stands for: what was meant to keep somebody out must not let all in.
+// denyAll replaces a malformed $acl, so that an ACL that was meant to restrict access never grants
+// it to all users.
 var denyAll = acl{permRead: {}, permWrite: {}, permDelete: {}, permReadMeta: {}, permWriteMeta: {}}
 
-// parseACL reads an $acl: each list is a name or an array of names.
+// parseACL parses an $acl. Each value is a name or an array of names.
 func parseACL(b json.RawMessage) acl {
 	if len(b) == 0 || string(b) == "null" {
 		return nil
@@ -62,7 +64,8 @@ func parseACL(b json.RawMessage) acl {
 	return a
 }
 
-// may holds a caller to the lists of a stream. His role has been looked at before: lists narrow what it allows.
+// aclAllows reports whether the ACL of a stream grants a caller the permission. The caller's role
+// must have been checked already, because an ACL can only restrict it.
 func (s *Server) aclAllows(ctx context.Context, who caller, stream string, perm permission) (bool, error) {
 	if who.role == RoleCluster {
 		return true, nil
@@ -89,7 +92,7 @@ func (s *Server) aclAllows(ctx context.Context, who caller, stream string, perm 
 	return !ok || slices.Contains(list, aclAll) || slices.Contains(list, who.name), nil
 }
 
-// usual is the list for a stream that has none of its own.
+// defaultACL returns the users that have a permission on streams whose own ACL does not mention it.
 func (s *Server) defaultACL(ctx context.Context, stream string, perm permission) (list []string, ok bool, err error) {
 	var last events.Record
 	for r, err := range s.log.Read(ctx, settingsStream, events.Span{Back: true, Limit: 1}) {
@@ -116,7 +119,8 @@ func (s *Server) defaultACL(ctx context.Context, stream string, perm permission)
 	return list, ok, nil
 }
 
-// mayRead refuses a caller who may not read a stream; "" is the whole log.
+// authorizeRead returns an error unless the caller may read stream. The empty name means the whole
+// log.
 func (s *Server) authorizeRead(ctx context.Context, stream string) error {
 	who := callerOf(ctx)
 	ok, err := s.aclAllows(ctx, who, sourceName(stream), permRead)
@@ -126,7 +130,7 @@ func (s *Server) authorizeRead(ctx context.Context, stream string) error {
 	return err
 }
 
-// sight remembers for a moment which streams a reader of the whole log may see.
+// readAccessCache briefly caches which streams a reader of the whole log may read.
 type readAccessCache struct {
 	s     *Server
 	who   caller

@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// as is a call's context of somebody who was let in.
+// as returns the context of a call by an authenticated user.
 func as(t *testing.T, name string, role Role) context.Context {
 	return context.WithValue(testContext(t), callerKey{}, caller{name, role})
 }
@@ -48,11 +48,11 @@ func TestACL(t *testing.T) {
 		check(broken, "s", nil)
 	}
 	set("$$s", typeMetadata, `{"$maxCount":"many","$acl":{"$r":"eve","$w":"eve","$d":"eve","$mr":"eve","$mw":"eve"}}`)
-	check("another value is broken", "s", map[string][]permission{"eve": all})
+	check("another field is malformed", "s", map[string][]permission{"eve": all})
 	set("$settings", "update", `{"$userStreamAcl":{"$r":"$all","$w":"eve","$d":"eve","$mr":"eve","$mw":"eve"}}`)
 	check("defaults", "other", map[string][]permission{"eve": all, "wendy": {permRead}})
 
-	// The rights to metadata are those of the stream.
+	// Access to a metadata stream is governed by the ACL of the stream that it describes.
 	set("$$s", typeMetadata, `{"$acl":{"$r":"eve","$mr":"wendy","$w":"$all","$mw":"wendy"}}`)
 	for _, c := range []struct {
 		who, stream string
@@ -62,12 +62,13 @@ func TestACL(t *testing.T) {
 			t.Errorf("%s reads %s: %v", c.who, c.stream, err)
 		}
 		if err := s.authorizeWrite(as(t, c.who, RoleReader), "s", permWrite); err == nil {
-			t.Errorf("a list has made a writer of the reader %s", c.who)
+			t.Errorf("an ACL allowed the reader %s to write", c.who)
 		}
 	}
 }
 
-// TestACLHoldsForEveryWayToAStream tries a stream that one user alone may read, as official clients do.
+// TestACLAppliesToEveryAccessPath uses the official client to try every kind of access to a stream
+// that only one user may read.
 func TestACLAppliesToEveryAccessPath(t *testing.T) {
 	pair, root := serverPair(t)
 	_, addr := serve(t, memlog.New(), Config{TLS: pair, Users: []User{

@@ -14,11 +14,12 @@ import (
 
 type appendStream = grpc.GenericServerStream[esdbv1.AppendRequest, esdbv1.AppendResponse]
 
-// append takes one append: what the client expects first, then the events.
+// append handles the Append method. The first message holds the stream and the expectation, and the
+// others hold the events.
 func (s *Server) append(ss *appendStream) error {
 	m, err := ss.Recv()
 	if err == io.EOF {
-		return invalid("a call without a message")
+		return invalid("the call contains no request message")
 	}
 	if err != nil {
 		return err
@@ -59,8 +60,9 @@ func (s *Server) append(ss *appendStream) error {
 	return ss.SendMsg(&esdbv1.AppendResponse{Result: &esdbv1.AppendResponse_Success_{Success: got}})
 }
 
-// Bounds of what is read of a refused append, so that the client can finish sending: official clients that are cut off
-// before that report the end of the stream and not why.
+// These constants limit how much of a rejected append is read so that the client can finish
+// sending. If an official client is cut off earlier, it reports the end of the stream instead of
+// the cause.
 const (
 	drainMessages = events.MaxAppendEvents
 	drainBytes    = 8 * events.MaxAppendBytes
@@ -80,7 +82,8 @@ func drain(ss grpc.ServerStream) {
 	}
 }
 
-// named gives the stream's name to a refusal that needs one.
+// withStream translates an error of the log into a refusal that names the stream. It returns other
+// errors unchanged.
 func withStream(stream string, err error) error {
 	if t := translate(stream, err); t != nil {
 		return t
@@ -88,7 +91,8 @@ func withStream(stream string, err error) error {
 	return err
 }
 
-// mayAppend refuses a stream that nobody can write to, or not this caller.
+// authorizeWrite returns an error if the stream name is invalid, or if the caller's role or the
+// stream's ACL denies the permission.
 func (s *Server) authorizeWrite(ctx context.Context, stream string, perm permission) error {
 	if err := events.CheckStream(stream); err != nil {
 		return invalid("%v", err)
@@ -104,23 +108,23 @@ func (s *Server) authorizeWrite(ctx context.Context, stream string, perm permiss
 	return err
 }
 
-// load is what a client has sent of one append, bounded as it comes in.
+// payload accumulates the events of one append, and enforces the size limits as they arrive.
 type payload struct {
 	drafts []events.Draft
-	count  int // of events, wherever their drafts are
-	bytes  int // of data and metadata
-	names  int // bytes of types
+	count  int // the number of events, including those whose drafts are stored elsewhere
+	bytes  int // the size of data and metadata
+	names  int // the size of the type names, in bytes
 }
 
-// draftBytes is what a draft costs beside its data, metadata and type.
+// draftBytes is the memory that a draft uses in addition to its data, metadata and type.
 const draftBytes = 112
 
-// weight is what the load costs in memory.
+// weight returns the memory that the payload uses, in bytes.
 func (l *payload) weight() int { return l.bytes + l.names + draftBytes*l.count }
 
 func (l *payload) add(m *esdbv1.ProposedMessage) error {
 	if m == nil {
-		return invalid("a message without an event")
+		return invalid("the message contains no event")
 	}
 	d, err := draftOf(m)
 	if err != nil {
@@ -133,7 +137,7 @@ func (l *payload) add(m *esdbv1.ProposedMessage) error {
 	return nil
 }
 
-// hold counts a draft and refuses what no log takes.
+// account adds the size of d to the totals, and returns an error if they exceed the log's limits.
 func (l *payload) account(d *events.Draft) error {
 	l.count++
 	l.bytes += len(d.Data) + len(d.Meta)
@@ -155,10 +159,10 @@ func draftOf(m *esdbv1.ProposedMessage) (events.Draft, error) {
 		return events.Draft{}, err
 	}
 	if id == (events.ID{}) {
-		return events.Draft{}, invalid("an event without an id")
+		return events.Draft{}, invalid("the event has no ID")
 	}
 	if typ == typeTombstone {
-		return events.Draft{}, invalid("events of type %s are the server's own", typ)
+		return events.Draft{}, invalid("the event type %s is reserved for the server", typ)
 	}
 	return events.Draft{ID: id, Type: typ, JSON: content == contentJSON, Data: m.GetData(), Meta: m.GetCustomMetadata()}, nil
 }
@@ -174,7 +178,7 @@ func expectOf(o *esdbv1.StreamExpectation) (events.Expect, error) {
 	case *esdbv1.StreamExpectation_Any:
 		return events.Any, nil
 	default:
-		return events.Expect{}, invalid("no expected revision")
+		return events.Expect{}, invalid("the request has no expected revision")
 	}
 }
 

@@ -21,12 +21,12 @@ const atomicService = "kurrentdb.protocol.v2.streams.StreamsService"
 
 type sessionStream = grpc.GenericServerStream[esdbv1.SessionPart, esdbv1.SessionResponse]
 
-// atomicAppend gathers an append to several streams, in the order in which they are first named. The records of one
-// stream stay in their order; between streams there is none.
+// atomicAppend collects an append to several streams, ordered by their first mention. The order of
+// records is preserved within each stream, but not between streams.
 type atomicAppend struct {
 	s     *Server
 	ctx   context.Context
-	at    map[string]int // of a stream in parts
+	at    map[string]int // the index of each stream in parts
 	parts []events.Batch
 	size  payload
 }
@@ -38,7 +38,8 @@ func (s *Server) newAtomic(ctx context.Context) (*atomicAppend, error) {
 	return &atomicAppend{s: s, ctx: ctx, at: make(map[string]int)}, nil
 }
 
-// part finds or adds a stream's part, which expects nothing yet.
+// part returns the part for a stream. If there is none, it adds one with the expectation
+// events.Any.
 func (a *atomicAppend) part(stream string) (*events.Batch, error) {
 	if i, ok := a.at[stream]; ok {
 		return &a.parts[i], nil
@@ -47,7 +48,7 @@ func (a *atomicAppend) part(stream string) (*events.Batch, error) {
 		return nil, invalid("%v", err)
 	}
 	if len(a.parts) == events.MaxAppendParts {
-		return nil, invalid("more than %d streams", events.MaxAppendParts)
+		return nil, invalid("an atomic append may name at most %d streams", events.MaxAppendParts)
 	}
 	a.at[stream] = len(a.parts)
 	a.parts = append(a.parts, events.Batch{Stream: stream, Want: events.Any})
@@ -95,12 +96,13 @@ func (a *atomicAppend) add(stream string, m *esdbv1.AtomicRecord) error {
 	return nil
 }
 
-// append writes all or nothing.
+// append writes all parts atomically.
 func (a *atomicAppend) append() ([]events.Appended, error) {
 	return a.s.appendAll(a.ctx, a.parts)
 }
 
-// appendSession appends one part for each message.
+// appendSession handles the AppendSession method, in which each message is one stream's part of an
+// atomic append.
 func (s *Server) appendSession(ss *sessionStream) error {
 	a, err := s.newAtomic(ss.Context())
 	if err != nil {
@@ -115,7 +117,7 @@ func (s *Server) appendSession(ss *sessionStream) error {
 			return err
 		}
 		if _, twice := a.at[m.GetStream()]; twice {
-			return invalid("stream %s twice", printable(m.GetStream()))
+			return invalid("stream %s appears twice in the session", printable(m.GetStream()))
 		}
 		p, err := a.part(m.GetStream())
 		if err != nil {
@@ -154,7 +156,8 @@ func (s *Server) appendSession(ss *sessionStream) error {
 	return ss.SendMsg(m)
 }
 
-// appendRecords appends records of several streams under checks of the same or other streams.
+// appendRecords handles the AppendRecords method, which appends to several streams subject to
+// checks on the same or other streams.
 func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsRequest) (*esdbv1.AppendRecordsResponse, error) {
 	a, err := s.newAtomic(ctx)
 	if err != nil {
@@ -205,7 +208,8 @@ func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsReque
 	return m, nil
 }
 
-// refused names the stream that has ended, as far as that can be told: the log does not say which one it was.
+// describeError adds the name of the tombstoned stream to an ErrDeleted, if it can find it. The
+// log's error does not identify the stream.
 func (a *atomicAppend) describeError(err error) error {
 	if !errors.Is(err, events.ErrDeleted) {
 		return err
@@ -218,7 +222,7 @@ func (a *atomicAppend) describeError(err error) error {
 	return err
 }
 
-// stateOf reads an expectation written as a number.
+// expectFromNumber is the inverse of events.Expect.Number.
 func expectFromNumber(n int64) (events.Expect, error) {
 	switch {
 	case n >= 0:
@@ -230,10 +234,10 @@ func expectFromNumber(n int64) (events.Expect, error) {
 	case n == -4:
 		return events.Exists, nil
 	}
-	return events.Expect{}, invalid("expected revision %d", n)
+	return events.Expect{}, invalid("invalid expected revision %d", n)
 }
 
-// detailed makes a status whose detail newer clients look at.
+// detailedError returns a status error with a detail message, which newer clients inspect.
 func detailedError(code codes.Code, text, name string, m proto.Message) error {
 	b, err := proto.Marshal(m)
 	if err != nil {

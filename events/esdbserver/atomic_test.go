@@ -48,12 +48,12 @@ func TestAtomicAppends(t *testing.T) {
 		records []*esdbv1.AtomicRecord
 		code    codes.Code
 	}{
-		"failed check":       {[]*esdbv1.ConsistencyCheck{check("b", 7)}, []*esdbv1.AtomicRecord{atomicRecord("a")}, codes.FailedPrecondition},
-		"check of no sense":  {[]*esdbv1.ConsistencyCheck{check("b", -9)}, []*esdbv1.AtomicRecord{atomicRecord("a")}, codes.InvalidArgument},
-		"checked twice":      {[]*esdbv1.ConsistencyCheck{check("b", 0), check("b", 1)}, nil, codes.InvalidArgument},
-		"a protected stream": {nil, []*esdbv1.AtomicRecord{atomicRecord("a"), atomicRecord("job-1")}, codes.PermissionDenied},
-		"too large":          {nil, []*esdbv1.AtomicRecord{huge}, codes.InvalidArgument},
-		"nothing":            {nil, nil, codes.InvalidArgument},
+		"failed check":           {[]*esdbv1.ConsistencyCheck{check("b", 7)}, []*esdbv1.AtomicRecord{atomicRecord("a")}, codes.FailedPrecondition},
+		"invalid expected state": {[]*esdbv1.ConsistencyCheck{check("b", -9)}, []*esdbv1.AtomicRecord{atomicRecord("a")}, codes.InvalidArgument},
+		"checked twice":          {[]*esdbv1.ConsistencyCheck{check("b", 0), check("b", 1)}, nil, codes.InvalidArgument},
+		"a protected stream":     {nil, []*esdbv1.AtomicRecord{atomicRecord("a"), atomicRecord("job-1")}, codes.PermissionDenied},
+		"too large":              {nil, []*esdbv1.AtomicRecord{huge}, codes.InvalidArgument},
+		"nothing":                {nil, nil, codes.InvalidArgument},
 	} {
 		if _, err := ask(x.checks, x.records...); status.Code(err) != x.code {
 			t.Errorf("%s: %v", what, err)
@@ -72,10 +72,11 @@ func TestAtomicAppends(t *testing.T) {
 	}
 }
 
-// plain is a log without optional powers.
+// plain is a log without optional interfaces.
 type plain struct{ events.Log }
 
-// TestPlainLog: what a log cannot do is not promised, and refused with a code that says so.
+// TestPlainLog checks that methods that the log cannot support are not announced, and fail as
+// unimplemented.
 func TestPlainLog(t *testing.T) {
 	_, addr := serve(t, plain{memlog.New()}, Config{})
 	c, ctx := raw(t, addr), testContext(t)
@@ -85,7 +86,7 @@ func TestPlainLog(t *testing.T) {
 	}
 	for _, x := range m.GetMethods() {
 		if x.GetMethodName() == "appendsession" || x.GetMethodName() == "appendrecords" {
-			t.Errorf("%s is promised", x.GetMethodName())
+			t.Errorf("%s is announced as supported", x.GetMethodName())
 		}
 	}
 	err := c.Invoke(ctx, "/"+atomicService+"/AppendRecords", &esdbv1.AppendRecordsRequest{}, &esdbv1.AppendRecordsResponse{}, grpc.WaitForReady(true))

@@ -18,38 +18,39 @@ import (
 
 type batchStream = grpc.GenericServerStream[esdbv1.BatchAppendRequest, esdbv1.BatchAppendResponse]
 
-// Bounds of one call of BatchAppend.
+// These are the limits of one BatchAppend call.
 const (
-	openBatches = 64       // begun and not yet final
-	batchBytes  = 16 << 20 // held by open batches, and as much again by those on their way to the log
-	batchWeight = 1 << 10  // what a batch counts for beside its bytes
+	openBatches = 64       // the number of batches that have begun but are not yet final
+	batchBytes  = 16 << 20 // the bytes in open batches, and separately the bytes in batches being appended
+	batchWeight = 1 << 10  // the fixed cost of a batch, in bytes
 )
 
-// batches is one call of BatchAppend: many appends, answered as they are done. Appends to one stream are done in the
-// order in which they came.
+// batchCall is one BatchAppend call. It carries many appends and responds to each when it
+// completes. Appends to the same stream run in the order of their arrival.
 type batchCall struct {
 	s      *Server
 	ss     *batchStream
 	ctx    context.Context
 	open   map[events.ID]*batch
-	held   int // bytes of open batches
+	held   int // the bytes in open batches
 	budget *semaphore.Weighted
 
 	work sync.WaitGroup
-	last map[string]chan struct{} // of each stream with appends under way: closed when the last one is done
+	// for each stream with appends in flight, a channel that is closed when the last one completes
+	last map[string]chan struct{}
 
-	mu       sync.Mutex // guards last, sending and what follows
-	sendErr  error      // why sending failed
-	finished bool       // no more appends begin
+	mu       sync.Mutex // guards last and the following fields, and serialises sends
+	sendErr  error      // the first error from sending
+	finished bool       // whether new appends are rejected
 }
 
-// batch is one append as it comes in.
+// batch is one append, which may arrive in several messages.
 type batch struct {
 	stream   string
 	options  *esdbv1.BatchAppendRequest_Options
 	want     events.Expect
 	payload  payload
-	err      error // why it will not be appended
+	err      error // the reason why the batch will be rejected
 	deadline time.Time
 }
 
@@ -62,7 +63,7 @@ func (s *Server) batchAppend(ss *batchStream) error {
 	}
 	defer b.finish()
 	received := make(chan error, 1)
-	s.work.Go(func() { received <- b.receiveLoop() }) // ends with the call
+	s.work.Go(func() { received <- b.receiveLoop() }) // The goroutine exits when the call ends.
 	select {
 	case err := <-received:
 		b.finish()
@@ -75,7 +76,7 @@ func (s *Server) batchAppend(ss *batchStream) error {
 	}
 }
 
-// listen takes batches until there are no more.
+// receiveLoop handles requests until the client closes its side of the call or an error occurs.
 func (b *batchCall) receiveLoop() error {
 	for {
 		m, err := b.ss.Recv()
@@ -94,7 +95,7 @@ func (b *batchCall) receiveLoop() error {
 	}
 }
 
-// finish begins no more appends and waits for those under way.
+// finish rejects new appends and waits for those in flight.
 func (b *batchCall) finish() {
 	b.mu.Lock()
 	b.finished = true
@@ -102,7 +103,7 @@ func (b *batchCall) finish() {
 	b.work.Wait()
 }
 
-// take adds a message to its batch, and sends the batch on its way when that is complete.
+// handleRequest adds a message to its batch, and starts the append if the batch is complete.
 func (b *batchCall) handleRequest(m *esdbv1.BatchAppendRequest) error {
 	id, err := uuidOf(m.GetCorrelationId())
 	if err != nil {
@@ -111,7 +112,7 @@ func (b *batchCall) handleRequest(m *esdbv1.BatchAppendRequest) error {
 	t := b.open[id]
 	if t == nil {
 		if len(b.open) >= openBatches {
-			return refuse(codes.ResourceExhausted, "too many batches without an end")
+			return refuse(codes.ResourceExhausted, "too many batches are waiting for their final message")
 		}
 		t = b.begin(m.GetOptions())
 		b.open[id] = t
@@ -125,7 +126,7 @@ func (b *batchCall) handleRequest(m *esdbv1.BatchAppendRequest) error {
 	if t.err == nil && b.held+t.payload.weight() > batchBytes {
 		t.err = tooLarge()
 	}
-	if t.err != nil { // its bytes are not needed any more
+	if t.err != nil { // The events of a rejected batch are no longer needed.
 		t.payload = payload{}
 	}
 	if !m.GetIsFinal() {
@@ -148,7 +149,7 @@ func (b *batchCall) begin(o *esdbv1.BatchAppendRequest_Options) *batch {
 	case *esdbv1.BatchAppendRequest_Options_Any:
 		t.want = events.Any
 	default:
-		t.err = invalid("no expected revision")
+		t.err = invalid("the request has no expected revision")
 		return t
 	}
 	t.deadline = time.Now().Add(b.s.cfg.CallTimeout)
@@ -161,8 +162,8 @@ func (b *batchCall) begin(o *esdbv1.BatchAppendRequest_Options) *batch {
 	return t
 }
 
-// start appends a complete batch, after the one before it in the same stream. It waits for room, so that a client that
-// does not read its answers is not read either.
+// start appends a complete batch after the previous one for the same stream. It waits for space in
+// the budget, which applies backpressure to a client that does not read its responses.
 func (b *batchCall) start(id *esdbv1.UUID, t *batch) error {
 	weight := int64(min(t.payload.weight(), batchBytes) + batchWeight)
 	if err := b.budget.Acquire(b.ctx, weight); err != nil {
@@ -221,7 +222,7 @@ func (b *batchCall) append(t *batch) *esdbv1.BatchAppendResponse {
 	return a
 }
 
-// answer sends what became of a batch.
+// respond sends the result of a batch.
 func (b *batchCall) respond(a *esdbv1.BatchAppendResponse) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -236,7 +237,8 @@ func (b *batchCall) failure() error {
 	return b.sendErr
 }
 
-// batchStatus writes a refusal as clients of BatchAppend look for it: by the type of its detail.
+// batchStatus converts an error into a status. BatchAppend clients identify the error by the type
+// of the status's detail.
 func (s *Server) batchStatus(ctx context.Context, t *batch, err error) *esdbv1.Status {
 	var conflict *events.Conflict
 	if errors.As(err, &conflict) {
@@ -267,7 +269,7 @@ func (s *Server) batchStatus(ctx context.Context, t *batch, err error) *esdbv1.S
 
 func withDetail(code codes.Code, text, name string, m proto.Message) *esdbv1.Status {
 	b, err := proto.Marshal(m)
-	if err != nil { // the messages are made here and are sound
+	if err != nil { // This cannot happen, because the server builds these messages itself.
 		b = nil
 	}
 	return &esdbv1.Status{Code: int32(code), Message: text, Details: []*esdbv1.Status_Detail{

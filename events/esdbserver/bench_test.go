@@ -17,7 +17,7 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// cpu is the CPU time that this process, client and server, has used.
+// cpu returns the CPU time that this process has used, for client and server together.
 func cpu() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
@@ -41,7 +41,8 @@ func durable(b *testing.B) (*pebblelog.Log, string) {
 	return log, addr
 }
 
-// BenchmarkAppend appends single events of 250 bytes with the official client, each to a stream of its own appender.
+// BenchmarkAppend appends single events of 250 bytes with the official client, with one stream per
+// goroutine.
 func BenchmarkAppend(b *testing.B) {
 	for _, appenders := range []int{1, 16, 256} {
 		b.Run(fmt.Sprint(appenders), func(b *testing.B) {

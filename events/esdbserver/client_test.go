@@ -134,7 +134,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// appeared waits for so many events.
+// appeared waits for n events and returns their types and revisions.
 func appeared(t *testing.T, s *esdb.Subscription, n int) string {
 	t.Helper()
 	got := ""
@@ -159,7 +159,7 @@ func TestDelete(t *testing.T) {
 	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, event("A", `{}`), event("B", `{}`))
 	if _, err := c.DeleteStream(ctx, "s", esdb.DeleteStreamOptions{ExpectedRevision: esdb.Revision(0)}); err == nil {
-		t.Error("deleted at another revision")
+		t.Error("a delete with the wrong expected revision succeeded")
 	}
 	if _, err := c.DeleteStream(ctx, "s", esdb.DeleteStreamOptions{ExpectedRevision: esdb.Revision(1)}); err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func TestTombstone(t *testing.T) {
 	defer follower.Close()
 	appeared(t, follower, 1)
 	if _, err := c.TombstoneStream(ctx, "s", esdb.TombstoneStreamOptions{ExpectedRevision: esdb.Revision(7)}); err == nil {
-		t.Error("ended at another revision")
+		t.Error("a tombstone with the wrong expected revision succeeded")
 	}
 	if _, err := c.TombstoneStream(ctx, "s", esdb.TombstoneStreamOptions{ExpectedRevision: esdb.Revision(0)}); err != nil {
 		t.Fatal(err)
@@ -202,10 +202,10 @@ func TestTombstone(t *testing.T) {
 		"delete": func() error { _, err := c.DeleteStream(ctx, "s", esdb.DeleteStreamOptions{}); return err }(),
 	} {
 		if code(err) != esdb.ErrorCodeStreamDeleted {
-			t.Errorf("%s after the end: %v", what, err)
+			t.Errorf("%s after the tombstone: %v", what, err)
 		}
 	}
-	for follower.Recv().SubscriptionDropped == nil { // caught up comes first
+	for follower.Recv().SubscriptionDropped == nil { // The caught-up notification comes first.
 	}
 	rs, err := c.ReadAll(ctx, esdb.ReadAllOptions{From: esdb.End{}, Direction: esdb.Backwards}, 9)
 	if err != nil {
@@ -258,7 +258,7 @@ func TestStreamMetadata(t *testing.T) {
 		t.Errorf("metadata %+v, %v", m, err)
 	}
 	put(t, c, "$$s", esdb.Any{}, event("$metadata", `not json`))
-	reads("metadata that is none", "A0 B1 C2 D3", "D3 C2 B1 A0")
+	reads("malformed metadata", "A0 B1 C2 D3", "D3 C2 B1 A0")
 	put(t, c, "$$s", esdb.Any{}, event("$metadata", `{"$tb":9223372036854775807}`))
 	if _, err = streamOf(ctx, c, "s", esdb.ReadStreamOptions{From: esdb.Start{}}, 1); code(err) != esdb.ErrorCodeResourceNotFound {
 		t.Errorf("deleted by metadata: %v", err)
@@ -267,7 +267,7 @@ func TestStreamMetadata(t *testing.T) {
 	reads("revived", "E4", "E4")
 }
 
-// TestMaxAge looks through the eyes of a reader with a clock: what is older than the metadata allows is out of sight.
+// TestMaxAge checks that events that are older than the metadata allows are hidden.
 func TestMaxAge(t *testing.T) {
 	now := time.Now()
 	old := events.Record{Rev: 3, Time: now.Add(-2 * time.Minute)}
@@ -281,7 +281,7 @@ func TestMaxAge(t *testing.T) {
 		{visibleRange{first: 4}, false},
 	} {
 		if c.w.contains(&old) != c.want {
-			t.Errorf("%+v shows it: %v", c.w, !c.want)
+			t.Errorf("%+v contains the event: %v", c.w, !c.want)
 		}
 	}
 }
@@ -327,11 +327,12 @@ func TestFilters(t *testing.T) {
 	}
 	_, err := c.SubscribeToAll(ctx, esdb.SubscribeToAllOptions{Filter: &esdb.SubscriptionFilter{Type: esdb.EventFilterType, Regex: "(?!a)"}})
 	if err == nil {
-		t.Error("a regex that is none was taken")
+		t.Error("an invalid regex was accepted")
 	}
 }
 
-// TestFollowWhileThousandsAppend starts followers at all times of a busy log: none misses or repeats an event.
+// TestFollowWhileThousandsAppend starts subscriptions while the log is busy, and checks that none
+// of them misses or repeats an event.
 func TestFollowWhileThousandsAppend(t *testing.T) {
 	const writers, each = 8, 250
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
@@ -396,7 +397,8 @@ func TestFollowWhileThousandsAppend(t *testing.T) {
 	wg.Wait()
 }
 
-// TestFactsPassUntouched reads a record that the product wrote, through the eyes of a stranger.
+// TestFactsPassUntouched checks that the official client reads a record written by Shardy
+// unchanged.
 func TestFactsPassUntouched(t *testing.T) {
 	c, log := newClient(t)
 	ctx := testContext(t)
@@ -424,11 +426,11 @@ func TestFactsPassUntouched(t *testing.T) {
 	if r.ContentType != "application/octet-stream" || r.Position.Commit != 1 || r.CreatedDate.Before(before) || r.CreatedDate.After(time.Now()) {
 		t.Errorf("%+v", r)
 	}
-	// A stranger's event keeps its id too, and its repeat is recognised.
+	// An event from the official client also keeps its ID, and its retry is recognised.
 	mine := event("Mine", `{}`)
 	first := put(t, c, "mine", esdb.NoStream{}, mine)
 	if again := put(t, c, "mine", esdb.NoStream{}, mine); again.NextExpectedVersion != 0 || again.CommitPosition != first.CommitPosition {
-		t.Errorf("repeat: %+v, first %+v", again, first)
+		t.Errorf("retry: %+v; first attempt: %+v", again, first)
 	}
 	for r, err := range log.Read(ctx, "mine", events.Span{}) {
 		if err != nil || r.ID != events.ID(mine.EventID) || !r.JSON {

@@ -21,7 +21,7 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// whole reads a stream and fails the test if it cannot.
+// readWhole reads a whole stream, and fails the test on an error.
 func readWhole(t *testing.T, c *esdb.Client, stream string) string {
 	t.Helper()
 	got, err := streamOf(testContext(t), c, stream, esdb.ReadStreamOptions{From: esdb.Start{}}, math.MaxInt64)
@@ -31,7 +31,8 @@ func readWhole(t *testing.T, c *esdb.Client, stream string) string {
 	return got
 }
 
-// TestARepeatIsFoundByItsIDs repeats appends whose answers were lost, after other writers have appended.
+// TestDuplicateAppendIsFoundByIDs retries appends after other events have been appended, as a
+// client would after a lost response.
 func TestDuplicateAppendIsFoundByIDs(t *testing.T) {
 	c, log := newClient(t)
 	paid, parts := event("Paid", `{"euros":10}`), []esdb.EventData{event("P", `1`), event("P", `2`), event("P", `3`)}
@@ -44,32 +45,32 @@ func TestDuplicateAppendIsFoundByIDs(t *testing.T) {
 			t.Errorf("repeat: %+v, first %+v", again, first)
 		}
 		if again := put(t, c, "account", want, parts...); again.NextExpectedVersion != 4 {
-			t.Errorf("repeat of three: %+v", again)
+			t.Errorf("retry of three events: %+v", again)
 		}
 		if again := put(t, c, "account", want, parts[0]); again.NextExpectedVersion != 2 {
-			t.Errorf("repeat of the first of three: %+v", again)
+			t.Errorf("retry of the first of three events: %+v", again)
 		}
 	}
 	_, err := c.AppendToStream(testContext(t), "account", esdb.AppendToStreamOptions{ExpectedRevision: esdb.Any{}}, parts[2], event("New", `{}`))
 	if code(err) != esdb.ErrorCodeWrongExpectedVersion {
-		t.Errorf("a repeat with something new behind it: %v", err)
+		t.Errorf("duplicate followed by a new event: %v", err)
 	}
 	if got := readWhole(t, c, "account"); got != "Paid0 Seen1 P2 P3 P4 Seen5" {
-		t.Errorf("after all repeats: %s", got)
+		t.Errorf("after all retries: %s", got)
 	}
-	// The same event in another stream is another one.
+	// The same event ID in another stream is not a duplicate.
 	if got := put(t, c, "copy", esdb.Any{}, paid); got.NextExpectedVersion != 0 || readWhole(t, c, "copy") != "Paid0" {
 		t.Errorf("copy: %+v", got)
 	}
-	// Another server of the same log finds them too.
+	// Another server for the same log also finds the duplicates.
 	_, addr := serve(t, &unclosableLog{log}, Config{})
 	after := dial(t, "esdb://"+addr+"?tls=false")
 	if again := put(t, after, "account", esdb.Any{}, paid); again.NextExpectedVersion != 0 {
-		t.Errorf("repeat after a restart: %+v", again)
+		t.Errorf("retry after a restart: %+v", again)
 	}
 }
 
-// shared is a log that somebody else closes.
+// unclosableLog is a log whose Close does nothing, because another server owns it.
 type unclosableLog struct{ events.Log }
 
 func (s *unclosableLog) Close() error { return nil }
@@ -78,7 +79,7 @@ func (s *unclosableLog) ReadAllBack(ctx context.Context, before events.Position,
 	return s.Log.(events.Backward).ReadAllBack(ctx, before, f)
 }
 
-// TestIDsAreForgottenByHalves holds the memory's bound, and that an append is remembered whole.
+// TestRecentIDsAreBounded checks that the newest IDs are kept and the oldest are dropped.
 func TestRecentIDsAreBounded(t *testing.T) {
 	var m recentIDs
 	m.init()
@@ -89,17 +90,17 @@ func TestRecentIDsAreBounded(t *testing.T) {
 		m.add("s", uint64(i), all[i:i+1])
 	}
 	if n := len(m.current) + len(m.previous); n > 2*rememberedIDs {
-		t.Errorf("%d remembered", n)
+		t.Errorf("%d IDs are kept", n)
 	}
 	if known, rev := m.find("s", all[len(all)-rememberedIDs:]); known != rememberedIDs || rev != uint64(len(all)-1) {
-		t.Errorf("%d of the last known, at %d", known, rev)
+		t.Errorf("found %d of the newest IDs, up to revision %d", known, rev)
 	}
 	if known, _ := m.find("s", all[:1]); known != 0 {
-		t.Error("the first is still known")
+		t.Error("the oldest ID is still kept")
 	}
 }
 
-// TestSoftDelete follows a stream through a deletion as EventStoreDB tells it.
+// TestSoftDelete checks that deleting and recreating a stream behaves as in EventStoreDB.
 func TestSoftDelete(t *testing.T) {
 	c, _ := newClient(t)
 	ctx := testContext(t)
@@ -114,9 +115,9 @@ func TestSoftDelete(t *testing.T) {
 	}
 	_, err := c.AppendToStream(ctx, "s", esdb.AppendToStreamOptions{ExpectedRevision: esdb.StreamExists{}}, event("X", `{}`))
 	if code(err) != esdb.ErrorCodeStreamDeleted {
-		t.Errorf("append to what must exist: %v", err)
+		t.Errorf("append to a deleted stream with StreamExists: %v", err)
 	}
-	// It goes on at its last revision, and the old $maxCount is gone.
+	// The stream continues from its last revision, and the old $maxCount no longer applies.
 	put(t, c, "s", esdb.Revision(1), event("C", `{}`), event("D", `{}`))
 	put(t, c, "s", esdb.Revision(3), event("E", `{}`))
 	if got := readWhole(t, c, "s"); got != "C2 D3 E4" {
@@ -126,11 +127,11 @@ func TestSoftDelete(t *testing.T) {
 	if err != nil || now.TruncateBefore() == nil || *now.TruncateBefore() != 2 || now.MaxCount() != nil {
 		t.Errorf("metadata %+v, %v", now, err)
 	}
-	// What never was can be deleted, unless the client expects it.
+	// A stream that never existed can be deleted, unless the client expects it to exist.
 	for want, refused := range map[esdb.ExpectedRevision]bool{esdb.Any{}: false, esdb.NoStream{}: false, esdb.Revision(0): true, esdb.StreamExists{}: true} {
 		_, err := c.DeleteStream(ctx, fmt.Sprintf("never-%T", want), esdb.DeleteStreamOptions{ExpectedRevision: want})
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "WrongExpectedVersion") {
-			t.Errorf("delete of what never was, expected %T: %v", want, err)
+			t.Errorf("delete of a missing stream with expectation %T: %v", want, err)
 		}
 	}
 	put(t, c, "never-esdb.Any", esdb.NoStream{}, event("F", `{}`))
@@ -157,7 +158,7 @@ func TestSoftDelete(t *testing.T) {
 	}
 }
 
-// TestLinksLeadWhereTheReaderAsks reads links with and without what they lead to.
+// TestLinksAreResolvedOnRequest reads link events with and without resolving them.
 func TestLinksAreResolvedOnRequest(t *testing.T) {
 	c, _ := newClient(t)
 	ctx := testContext(t)
@@ -239,7 +240,8 @@ func TestLinksAreResolvedOnRequest(t *testing.T) {
 	}
 }
 
-// TestLargeAppendsAndLongNames: an append is bounded by its bytes, and .NET writes long names of types.
+// TestLargeAppendsAndLongNames checks that an append may have many small events, and that the long
+// type names of .NET clients are accepted.
 func TestLargeAppendsAndLongNames(t *testing.T) {
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
@@ -261,7 +263,8 @@ func TestLargeAppendsAndLongNames(t *testing.T) {
 	}
 }
 
-// TestANackedEventComesBeforeLaterOnes, also when several are given back in another order.
+// TestNackedEventPrecedesLaterOnes checks the order of redelivery when several events are nacked
+// out of order.
 func TestNackedEventPrecedesLaterOnes(t *testing.T) {
 	c, _ := newClient(t)
 	for range 6 {
@@ -316,7 +319,8 @@ func TestUnsupportedFeaturesAreNamed(t *testing.T) {
 	if err != nil || resp.StatusCode != http.StatusNotImplemented || !strings.Contains(string(text), "HTTP interface is not offered") {
 		t.Errorf("HTTP: %s %q, %v", resp.Status, text, err)
 	}
-	// Whoever asks for the groups of a stream that has none hears that, as from EventStoreDB; of all there is an empty list.
+	// As in EventStoreDB, listing the groups of a stream that has none is an error, but listing all
+	// groups returns an empty list.
 	if _, err := c.ListPersistentSubscriptionsForStream(ctx, "none", esdb.ListPersistentSubscriptionsOptions{}); code(err) != esdb.ErrorCodeResourceNotFound {
 		t.Errorf("groups of a stream without any: %v", err)
 	}

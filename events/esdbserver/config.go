@@ -12,21 +12,23 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Role is what a caller may do.
+// Role is the access level of a caller.
 type Role uint8
 
 const (
 	// RoleNone may do nothing.
 	RoleNone Role = iota
-	// RoleReader may read and follow everything that no $acl keeps from him.
+	// RoleReader may read and subscribe to every stream, unless its $acl forbids that.
 	RoleReader
-	// RoleWriter may also write to streams that are not protected, and read groups.
+	// RoleWriter may also write to streams that are not protected, and consume persistent
+	// subscriptions.
 	RoleWriter
-	// RoleCluster may do everything, whatever an $acl says: a process of the product, and the group $admins.
+	// RoleCluster may do everything, regardless of any $acl. It is meant for Shardy's own
+	// processes, and corresponds to the group $admins.
 	RoleCluster
 )
 
-// String names the role.
+// String returns the name of the role.
 func (r Role) String() string {
 	switch r {
 	case RoleReader:
@@ -40,95 +42,107 @@ func (r Role) String() string {
 	}
 }
 
-// ParseRole reads what String writes.
+// ParseRole returns the role with the name "reader", "writer" or "cluster".
 func ParseRole(s string) (Role, error) {
 	for _, r := range []Role{RoleReader, RoleWriter, RoleCluster} {
 		if r.String() == s {
 			return r, nil
 		}
 	}
-	return RoleNone, fmt.Errorf("role %q is none of reader, writer, cluster", s)
+	return RoleNone, fmt.Errorf("unknown role %q: want reader, writer or cluster", s)
 }
 
-// User is someone who may call. A client certificate that a CA of Config.TLS has signed is the user whom its common
-// name says.
+// User is an account on the server. A client certificate that is signed by a CA of Config.TLS
+// authenticates the user named by its common name.
 type User struct {
 	Name string
-	Hash string // of the password, made by HashPassword; empty: by certificate alone
+	Hash string // the result of HashPassword; empty if the user authenticates only by certificate
 	Role Role
 }
 
-// Config tunes a server. The zero value serves the log in plain text, to callers on the same machine alone, who may do
-// everything.
+// Config configures a Server. The zero value serves the log without TLS, only to callers on the
+// same machine, and gives them full access.
 type Config struct {
-	// TLS makes the server speak TLS. With ClientCAs it also takes client certificates.
+	// TLS enables TLS. If it has ClientCAs, the server also accepts client certificates.
 	TLS *tls.Config
-	// Users are those who may call. Without any, and without Anonymous, Serve takes only listeners of the same machine.
+	// Users lists the accounts. If it is empty and Anonymous is not set, Serve accepts only
+	// listeners that are local to this machine.
 	Users []User
-	// Anonymous is the role of callers who say no name. Default: RoleCluster without Users, RoleNone with some.
+	// Anonymous is the role of callers without credentials. The default is RoleCluster if Users is
+	// empty, and RoleNone otherwise.
 	Anonymous Role
-	// ReadOnly refuses every write, whoever asks.
+	// ReadOnly rejects every write, regardless of the caller's role.
 	ReadOnly bool
-	// Protected are the prefixes of streams that only RoleCluster may write, delete or give metadata. Streams whose
-	// names begin with "$" are always protected. Default: DefaultProtected; an empty non-nil slice protects no more.
+	// Protected lists the prefixes of the streams that only RoleCluster may append to, delete or
+	// set metadata for. Streams whose names begin with "$" are always protected. The default is
+	// DefaultProtected. An empty non-nil slice protects no further streams.
 	Protected []string
-	// Advertise is the host:port that clients are told to call. Default: where the listener listens.
+	// Advertise is the host:port that cluster discovery returns to clients. The default is the
+	// address of the first listener.
 	Advertise string
 
-	MaxConns          int // connections; more are closed at once. Default: 1024
-	MaxStreamsPerConn int // calls in flight on one connection; more wait at the client. Default: 100, as EventStoreDB
-	MaxSubscriptions  int // followers in total, groups' readers among them. Default: 8192
-	MaxGroups         int // persistent subscriptions. Default: 256
-	MaxMessageBytes   int // of one message from a client, at least 2 MiB. Default: 4 MiB
-	// CallTimeout bounds every call that is not made to last. Default: 30 s.
+	MaxConns int // MaxConns limits the connections. Further ones are closed at once. Default: 1024.
+	// MaxStreamsPerConn limits the calls in flight on one connection. Further ones wait in the
+	// client. Default: 100, as in EventStoreDB.
+	MaxStreamsPerConn int
+	// MaxSubscriptions limits all subscribers, including the consumers of persistent subscriptions.
+	// Default: 8192.
+	MaxSubscriptions int
+	MaxGroups        int // MaxGroups limits the persistent subscriptions. Default: 256.
+	// MaxMessageBytes limits the size of one message from a client. It must be 2 to 64 MiB.
+	// Default: 4 MiB.
+	MaxMessageBytes int
+	// CallTimeout limits every call except the long-lived ones: reads, subscriptions and streams of
+	// appends. Default: 30 s.
 	CallTimeout time.Duration
-	// KeepaliveMin is the shortest pause between a client's pings; who pings faster is cut off. Default: 2 s.
+	// KeepaliveMin is the minimum interval between a client's pings. A client that pings more often
+	// is disconnected. Default: 2 s.
 	KeepaliveMin time.Duration
-	// KeepaliveAfter is after how much silence the server pings; who does not answer within as long is cut off.
-	// Default: 20 s.
+	// KeepaliveAfter is the idle time after which the server pings a client. A client that does not
+	// respond within the same time is disconnected. Default: 20 s.
 	KeepaliveAfter time.Duration
-	// Logger hears of failures that no caller can be blamed for. Default: slog.Default().
+	// Logger receives the failures that are not caused by a caller. Default: slog.Default().
 	Logger *slog.Logger
 }
 
-// DefaultProtected are the product's own streams.
+// DefaultProtected returns the prefixes of Shardy's own streams.
 func DefaultProtected() []string {
 	return []string{
 		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
 	}
 }
 
-// minMessage leaves room for the largest append in one message.
+// minMessage is the lowest allowed MaxMessageBytes. It lets the largest append fit in one message.
 const minMessage = 2 * events.MaxAppendBytes
 
-// Validate refuses settings out of range.
+// Validate returns an error if a setting is invalid.
 func (c Config) Validate() error {
 	if c.MaxConns < 0 || c.MaxStreamsPerConn < 0 || c.MaxSubscriptions < 0 || c.MaxGroups < 0 ||
 		c.CallTimeout < 0 || c.KeepaliveMin < 0 || c.KeepaliveAfter < 0 {
 		return errors.New("log server: limits must not be negative")
 	}
 	if c.MaxMessageBytes != 0 && (c.MaxMessageBytes < minMessage || c.MaxMessageBytes > 64<<20) {
-		return errors.New("log server: messages must be 2 to 64 MiB")
+		return errors.New("log server: the message size limit must be 2 to 64 MiB")
 	}
 	if c.Anonymous > RoleCluster {
-		return errors.New("log server: unknown role of anonymous callers")
+		return errors.New("log server: unknown role for anonymous callers")
 	}
 	if c.Advertise != "" {
 		if _, _, err := splitHostPort(c.Advertise); err != nil {
-			return fmt.Errorf("log server: advertise: %w", err)
+			return fmt.Errorf("log server: invalid advertised address: %w", err)
 		}
 	}
 	seen := map[string]bool{}
 	for _, u := range c.Users {
 		switch {
 		case u.Name == "" || strings.Contains(u.Name, ":"):
-			return fmt.Errorf("log server: user name %q", u.Name)
+			return fmt.Errorf("log server: user name %q is empty or contains a colon", u.Name)
 		case seen[u.Name]:
-			return fmt.Errorf("log server: user %q twice", u.Name)
+			return fmt.Errorf("log server: user %q is listed twice", u.Name)
 		case u.Role == RoleNone || u.Role > RoleCluster:
 			return fmt.Errorf("log server: user %q has no role", u.Name)
 		case u.Hash == "" && (c.TLS == nil || c.TLS.ClientCAs == nil):
-			return fmt.Errorf("log server: user %q has no password, and there are no client certificates", u.Name)
+			return fmt.Errorf("log server: user %q has no password, and client certificates are not enabled", u.Name)
 		}
 		if u.Hash != "" {
 			if _, err := parseHash(u.Hash); err != nil {
@@ -164,7 +178,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// open reports that nobody has to say who he is.
+// unauthenticated reports whether the configuration gives full access to all callers because it has
+// neither users nor an anonymous role.
 func (c Config) unauthenticated() bool { return len(c.Users) == 0 && c.Anonymous == RoleNone }
 
 func setDefault[T int | time.Duration](v *T, d T) {
@@ -173,7 +188,7 @@ func setDefault[T int | time.Duration](v *T, d T) {
 	}
 }
 
-// sameMachine reports whether only callers on this machine can reach the address.
+// isLocal reports whether only callers on this machine can reach the address.
 func isLocal(a net.Addr) bool {
 	t, ok := a.(*net.TCPAddr)
 	return !ok || t.IP.IsLoopback()

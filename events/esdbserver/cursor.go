@@ -8,19 +8,20 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// cursor is a follower's place, in the whole log or in one stream. It hands over from history to live and back without
-// gap or repeat: a stream's history is read to its end after the log's head was noted, and what the hub has seen since
-// then is compared with the next revision.
+// cursor is a subscriber's position in the whole log or in one stream. It switches between history
+// and live events without gaps or duplicates. For a stream, it records the head of the log before
+// reading the history to its end, and then uses the next revision to skip the events from the hub
+// that it has already seen.
 type cursor struct {
 	s      *Server
-	stream string // empty: the whole log
-	next   uint64 // revision to be seen next
+	stream string // empty for the whole log
+	next   uint64 // the next revision to deliver
 	pos    events.Position
-	live   bool // in a stream: its history was seen up to pos
+	live   bool // for a stream, whether its history has been read up to pos
 }
 
-// read fills a page with what comes next, which may be nothing. When there is nothing more for now it returns a channel
-// that is closed when there may be.
+// read fills p with the next records, of which there may be none. If the cursor has caught up, read
+// returns a channel that is closed when there may be more.
 func (c *cursor) read(ctx context.Context, p *page) (changed <-chan struct{}, err error) {
 	if c.stream != "" && !c.live {
 		return nil, c.readHistory(ctx, p)
@@ -43,7 +44,7 @@ func (c *cursor) read(ctx context.Context, p *page) (changed <-chan struct{}, er
 	return changed, nil
 }
 
-// history fills a page from the stream.
+// readHistory fills p by reading the stream from the log.
 func (c *cursor) readHistory(ctx context.Context, p *page) error {
 	head, err := c.s.log.Head(ctx)
 	if err != nil {
@@ -68,7 +69,8 @@ func (c *cursor) readHistory(ctx context.Context, p *page) error {
 	return nil
 }
 
-// own leaves in a page of the whole log what is the stream's and new.
+// filterStream reduces a page of the whole log to the new events of the cursor's stream. It returns
+// an error if the stream has been tombstoned.
 func (c *cursor) filterStream(p *page) error {
 	var ended error
 	p.keep(func(e *events.Record) bool {
@@ -85,7 +87,7 @@ func (c *cursor) filterStream(p *page) error {
 	return ended
 }
 
-// keep drops the records that are not wanted.
+// keep removes the records for which wanted reports false.
 func (p *page) keep(wanted func(*events.Record) bool) {
 	p.records = slices.DeleteFunc(p.records, func(e *events.Record) bool { return !wanted(e) })
 }

@@ -9,8 +9,9 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// delete hides a stream's events and says so in its metadata, which forgets what it said before. Deleting what is not
-// there is no error, as with EventStoreDB, unless the client expected something.
+// delete soft-deletes a stream: it hides the events, and replaces the stream's metadata with a
+// deletion mark. As in EventStoreDB, deleting a missing stream is an error only if the client
+// expected the stream to exist.
 func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.DeleteResponse, error) {
 	stream, want, err := s.parseDelete(ctx, q)
 	if err != nil {
@@ -51,7 +52,7 @@ func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.D
 	return deletedAt(got.Pos), nil
 }
 
-// tombstone ends a stream for good.
+// tombstone deletes a stream permanently.
 func (s *Server) tombstone(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.DeleteResponse, error) {
 	stream, want, err := s.parseDelete(ctx, q)
 	if err != nil {

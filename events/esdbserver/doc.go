@@ -1,23 +1,29 @@
-// Package esdbserver serves any [events.Log] over EventStoreDB's gRPC protocol, so that official clients in every
-// language can read, follow and audit the log, and several processes can share one.
+// Package esdbserver serves any [events.Log] over EventStoreDB's gRPC protocol. Official clients in
+// any language can then read, follow and audit the log, and several processes can share it.
 //
-// It is one node: there is no replication, and what else EventStoreDB has and this has not (projections, the HTTP
-// interface, pinned consumers) is refused by name. What the log calls durable is what a client hears of; bytes of events
-// and of their metadata pass untouched. Of a stream's metadata $maxCount, $maxAge and $tb bound what is read, nothing is
-// ever removed, and $acl narrows what a user's role allows (acl.go). One exception: a group that reads the whole log gets
-// the events of all streams. A log without an optional power (events.Atomic, Tombstoner, Backward) refuses the calls that
-// need it.
+// The server is a single node without replication. Calls for EventStoreDB features that it lacks
+// (projections, the HTTP interface, pinned consumers) fail with an error that names the feature.
+// Clients see an event only once the log reports it durable, and the bytes of events and their
+// metadata pass through unchanged. If the log lacks an optional interface (events.Atomic,
+// events.Tombstoner, events.Backward), the calls that need it fail.
 //
-// Processes of the product itself write over a service of their own (loglink.go), which package events/kurrent looks for
-// among the server's features.
+// In a stream's metadata, $maxCount, $maxAge and $tb limit the events that reads return, but
+// nothing is ever removed. $acl restricts the permissions of a user's role (acl.go). There is one
+// exception: a group (a persistent subscription) on the whole log receives the events of all
+// streams.
 //
-// A repeated append is known by its events' ids: the log finds it at its expected revision however old it is, and one at
-// any revision is found among the last 65,536 events (ids.go), of before a start too.
+// Shardy's own processes write through an additional service, the log link (loglink.go). Package
+// events/kurrent detects it in the server's list of features.
 //
-// The road of data: a call is authenticated and admitted (access.go), its bytes become drafts or places (append.go,
-// read.go), the log answers, and every refusal leaves through one door (refusal.go) with the trailers that clients look
-// at. Followers read the log in pages at their own pace (page.go); one tail for all of them (hub.go) tells when there is
-// more, so that a follower that does not read costs its page and what the transport holds (64 KiB), and nothing else.
-// Events leave in frames written by hand (frame.go). Persistent subscriptions (group.go) keep what they must in system
-// streams of the very log.
+// A retried append is recognised by its event IDs. If it has an expected revision, the log finds it
+// however old it is. Otherwise it is found among the last 65,536 events, including those from
+// before a restart (ids.go).
+//
+// A call is authenticated and authorised (access.go), its messages are converted to drafts or
+// positions (append.go, read.go), and the log executes it. Every error is converted in one place
+// (errors.go) to the status and trailers that clients expect. Subscribers read the log in pages at
+// their own pace (page.go), and one shared tail (hub.go) wakes them when there is more. A
+// subscriber that does not read therefore costs only its page and the transport's buffer of 64 KiB.
+// Events are sent with a hand-written encoder (frame.go). Groups (group.go) store their state in
+// system streams of the log itself.
 package esdbserver

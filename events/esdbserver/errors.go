@@ -13,11 +13,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// refusal is an error with the trailers by which clients tell it from others.
+// refusal is an error with a gRPC status code and the trailers by which clients identify it.
 type refusal struct {
 	code     codes.Code
 	text     string
-	trailers []string // keys and values
+	trailers []string // alternating keys and values
 }
 
 func (r *refusal) Error() string { return r.text }
@@ -44,7 +44,8 @@ func tooLarge() error {
 		"exception", "maximum-append-size-exceeded", "maximum-append-size", limit)
 }
 
-// wrongVersion tells of a conflict in an answer that has no field for it.
+// wrongVersion reports a conflict as an error, for methods whose response has no field for it. The
+// text follows EventStoreDB's.
 func wrongVersion(op string, c *events.Conflict) error {
 	want, got := expectNumber(c.Want), expectNumber(c.Got)
 	return refuse(codes.FailedPrecondition,
@@ -52,7 +53,7 @@ func wrongVersion(op string, c *events.Conflict) error {
 		"exception", "wrong-expected-version", "stream-name", printable(c.Stream), "expected-version", want, "actual-version", got)
 }
 
-// expectNumber writes an expectation as clients do: a revision, or a negative number.
+// expectNumber formats an expectation as clients do: as a revision or a negative number.
 func expectNumber(e events.Expect) string {
 	if rev, ok := e.Rev(); ok {
 		return strconv.FormatUint(rev, 10)
@@ -67,7 +68,7 @@ func expectNumber(e events.Expect) string {
 	}
 }
 
-// printable makes text fit for a trailer, which holds visible ASCII alone.
+// printable returns s, quoted if necessary, because a trailer may contain only printable ASCII.
 func printable(s string) string {
 	for i := range len(s) {
 		if s[i] < 0x20 || s[i] > 0x7e {
@@ -77,7 +78,7 @@ func printable(s string) string {
 	return s
 }
 
-// refused turns what went wrong into what the caller is told: its status, and its trailers if it has some.
+// toStatus converts an error into the status and the trailers, if any, that the caller receives.
 func (s *Server) toStatus(ctx context.Context, method, stream string, err error) (*status.Status, metadata.MD) {
 	var r *refusal
 	if !errors.As(err, &r) {
@@ -90,7 +91,7 @@ func (s *Server) toStatus(ctx context.Context, method, stream string, err error)
 		} else if typed == nil && ctx.Err() != nil {
 			return status.FromContextError(ctx.Err()), nil
 		} else if typed == nil {
-			s.cfg.Logger.Error("log server failed", "method", method, "error", err)
+			s.cfg.Logger.Error("log server call failed with an unexpected error", "method", method, "error", err)
 			typed = refuse(codes.Unknown, "the log failed")
 		}
 		if !errors.As(typed, &r) {
@@ -100,7 +101,7 @@ func (s *Server) toStatus(ctx context.Context, method, stream string, err error)
 	return status.New(r.code, r.text), metadata.Pairs(r.trailers...)
 }
 
-// translate finds the refusal for a log's error.
+// translate returns the refusal for an error of the log, or nil if the error is of no known kind.
 func translate(stream string, err error) error {
 	var conflict *events.Conflict
 	switch {
@@ -115,7 +116,7 @@ func translate(stream string, err error) error {
 	case errors.Is(err, events.ErrNotFound):
 		return refuse(codes.NotFound, "Event stream '"+stream+"' is not found.", "exception", "stream-not-found", "stream-name", printable(stream))
 	case errors.Is(err, events.ErrDenied):
-		return denied("the log refuses")
+		return denied("the underlying log denied access")
 	case errors.Is(err, events.ErrUnavailable), errors.Is(err, events.ErrClosed):
 		return refuse(codes.Unavailable, "the log is unavailable")
 	case errors.Is(err, events.ErrUnsupported):

@@ -8,24 +8,25 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// everything passes system events too.
+// allEvents matches every event, including system events.
 var allEvents = events.Filter{Types: []string{""}}
 
-// Bounds of a filter. RE2 runs in time linear in the text, so that length is all there is to bound.
+// These are the limits of a filter. RE2 runs in time linear in its input, so only lengths need to
+// be limited.
 const (
 	maxRegex         = 1024
 	maxPrefixes      = 64
 	maxPrefix        = 256
 	maxCheckpointGap = 1 << 20
-	searchWindow     = 32 // events between checkpoints unless the client says
+	searchWindow     = 32 // the default number of events between checkpoints
 )
 
-// filter is what a client wants to see of the whole log.
+// filter selects the events of the whole log that a client wants.
 type filter struct {
-	stream        bool // look at the stream's name; else at the type
+	stream        bool // whether to match the stream name rather than the event type
 	prefixes      []string
 	regex         *regexp.Regexp
-	checkpointGap int // events searched between two checkpoints
+	checkpointGap int // the number of events scanned between two checkpoints
 }
 
 func filterOf(f *esdbv1.Filter) (*filter, error) {
@@ -37,7 +38,7 @@ func filterOf(f *esdbv1.Filter) (*filter, error) {
 		e, stream = f.GetStreamIdentifier(), true
 	}
 	if e == nil {
-		return nil, invalid("a filter of nothing")
+		return nil, invalid("the filter must match either stream names or event types")
 	}
 	gap := uint64(searchWindow)
 	if f.GetMax() > 0 {
@@ -47,17 +48,17 @@ func filterOf(f *esdbv1.Filter) (*filter, error) {
 	out := &filter{stream: stream, checkpointGap: int(min(gap, maxCheckpointGap))}
 	switch {
 	case e.GetRegex() != "" && len(e.GetPrefix()) > 0:
-		return nil, invalid("a filter has a regex or prefixes, not both")
+		return nil, invalid("a filter may have a regex or prefixes, but not both")
 	case len(e.GetRegex()) > maxRegex:
 		return nil, invalid("regex of %d bytes, limit %d", len(e.GetRegex()), maxRegex)
 	case e.GetRegex() != "":
 		re, err := regexp.Compile(e.GetRegex())
 		if err != nil {
-			return nil, invalid("regex (RE2 syntax): %v", err)
+			return nil, invalid("invalid regex (RE2 syntax): %v", err)
 		}
 		out.regex = re
 	case len(e.GetPrefix()) == 0 || len(e.GetPrefix()) > maxPrefixes:
-		return nil, invalid("a filter has a regex or 1 to %d prefixes", maxPrefixes)
+		return nil, invalid("a filter must have a regex or 1 to %d prefixes", maxPrefixes)
 	}
 	for _, p := range e.GetPrefix() {
 		if len(p) > maxPrefix {
@@ -68,7 +69,7 @@ func filterOf(f *esdbv1.Filter) (*filter, error) {
 	return out, nil
 }
 
-// passes is true for no filter.
+// passes reports whether r matches the filter. A nil filter matches every record.
 func (f *filter) passes(r *events.Record) bool {
 	if f == nil {
 		return true
@@ -88,7 +89,7 @@ func (f *filter) passes(r *events.Record) bool {
 	return false
 }
 
-// pushed is the part of the filter that the log can do itself.
+// pushdown returns the part of the filter that the log can evaluate itself.
 func (f *filter) pushdown() events.Filter {
 	switch {
 	case f == nil || f.regex != nil:

@@ -7,7 +7,8 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// Bounds of one filtered read. It is short, so that a long search is many calls, none of which takes too long.
+// These constants limit one filtered read. A long scan takes many calls, so that no single call
+// takes too long.
 const (
 	maxScannedEvents = 1 << 15
 	maxFoundEvents   = 1 << 10
@@ -16,10 +17,11 @@ const (
 
 type filteredStream = grpc.GenericServerStream[esdbv1.FilteredReadRequest, esdbv1.ReadResponse]
 
-// readFiltered sends what passes the filter in the next part of the whole log, and then up to where that part went.
+// readFiltered scans the next part of the whole log. It sends the matching events, followed by a
+// checkpoint with the position that the scan reached.
 func (s *Server) readFiltered(q *esdbv1.FilteredReadRequest, ss *filteredStream) error {
 	if len(q.GetStreams()) > maxPrefixes || len(q.GetTypes()) > maxPrefixes {
-		return invalid("a filter has %d prefixes at most", maxPrefixes)
+		return invalid("a filter may have at most %d prefixes", maxPrefixes)
 	}
 	ctx := ss.Context()
 	if err := s.authorizeRead(ctx, ""); err != nil {

@@ -12,7 +12,8 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// TestFilteredReads searches a long log in parts, as a reader from whom one stream is hidden.
+// TestFilteredReads scans a long log in several calls, as a reader that may not see one of the
+// streams.
 func TestFilteredReads(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{Users: []User{{Name: "x", Hash: mustHash(t, "x"), Role: RoleCluster}}, Anonymous: RoleReader})
@@ -64,7 +65,7 @@ func TestFilteredReads(t *testing.T) {
 			at = max(at, r.GetCheckpoint().GetCommitPosition())
 		}
 		if at == before {
-			t.Fatalf("the search does not go on at %d", at)
+			t.Fatalf("the scan makes no progress at %d", at)
 		}
 	}
 	if got != want.String() || calls < 2 {

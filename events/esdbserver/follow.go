@@ -11,7 +11,8 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// subscribe counts a follower in, unless there are too many.
+// acquireSubscription counts a new subscriber, or fails if MaxSubscriptions has been reached. The
+// caller must call release when the subscription ends.
 func (s *Server) acquireSubscription() (release func(), err error) {
 	if s.subs.Add(1) > int64(s.cfg.MaxSubscriptions) {
 		s.subs.Add(-1)
@@ -20,7 +21,7 @@ func (s *Server) acquireSubscription() (release func(), err error) {
 	return func() { s.subs.Add(-1) }, nil
 }
 
-// ending returns a context that ends with the server too.
+// withShutdown returns a child of ctx that is also cancelled when Close begins.
 func (s *Server) withShutdown(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(s.shutdown, cancel)
@@ -52,7 +53,8 @@ func (r *reader) follow(stream string) error {
 	return r.pump(ctx, c)
 }
 
-// begin finds where the client wants to begin. A place that it names was seen by it.
+// startCursor returns a cursor at the start that the client requested. An explicit position or
+// revision is exclusive.
 func (r *reader) startCursor(ctx context.Context, stream string) (*cursor, error) {
 	c := &cursor{s: r.s, stream: stream}
 	if stream == "" {
@@ -75,7 +77,7 @@ func (r *reader) startCursor(ctx context.Context, stream string) (*cursor, error
 	return c, nil
 }
 
-// toHead moves a new cursor to the end.
+// toHead moves a new cursor to the end of the log or of its stream.
 func (c *cursor) toHead(ctx context.Context) (err error) {
 	if c.pos, err = c.s.log.Head(ctx); err != nil || c.stream == "" {
 		return err
@@ -88,7 +90,7 @@ func (c *cursor) toHead(ctx context.Context) (err error) {
 	return err
 }
 
-// pump sends what the cursor finds, at the pace of the client.
+// pump sends the cursor's events at the pace of the client.
 func (r *reader) pump(ctx context.Context, c *cursor) error {
 	caught, searched := false, 0
 	var p page
@@ -98,7 +100,7 @@ func (r *reader) pump(ctx context.Context, c *cursor) error {
 			return err
 		}
 		for i, e := range p.records {
-			p.records[i] = nil // a slow client keeps only what is still to be sent
+			p.records[i] = nil // Release sent records, so that a slow client retains only the unsent ones.
 			if err := r.sendIfMatches(e, &searched); err != nil {
 				return err
 			}
@@ -123,7 +125,8 @@ func (r *reader) pump(ctx context.Context, c *cursor) error {
 	}
 }
 
-// pass sends an event or passes it over, and tells the client its place from time to time.
+// sendIfMatches sends an event if it matches the filter and the client may read it. For a filtered
+// subscription it also sends periodic checkpoints.
 func (r *reader) sendIfMatches(e *events.Record, searched *int) error {
 	ok, err := r.passes(e)
 	if err == nil && ok {
@@ -142,7 +145,8 @@ func (r *reader) sendIfMatches(e *events.Record, searched *int) error {
 	return r.ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_Checkpoint{Checkpoint: positionMessage(e.Pos)}})
 }
 
-// caughtUp tells the client, once, that it has seen what there was.
+// caughtUp notifies the client that it has received all existing events. It is called once per
+// subscription.
 func (r *reader) caughtUp(c *cursor) error {
 	m := &esdbv1.ReadResponse_CaughtUp{Timestamp: timestamppb.New(time.Now())}
 	if c.stream == "" {

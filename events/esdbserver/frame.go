@@ -12,19 +12,20 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// frame is an event on its way to a reader, written without the messages that a ReadResponse is made of: reading is
-// what a log server does most, and they are the greater part of its cost. A test holds it to the generated code.
+// frame is a ReadResponse with one event, which codec encodes without building the nested protobuf
+// messages. Reading is the most frequent operation of a log server, and building those messages
+// would be most of its cost. TestFrame compares the encoding with the generated code.
 type frame struct {
 	r    *events.Record
-	text bool // ids as text
+	text bool // whether to encode the ID as text
 }
 
-// codec encodes frames by hand and leaves the rest to the generated code.
+// codec encodes frames by hand, and all other messages with the standard protobuf codec.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2("proto")} }
 
-// Marshal encodes a message into a buffer that the transport gives back.
+// Marshal encodes a message. A large frame uses a pooled buffer, which the transport releases.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	f, ok := v.(*frame)
 	if !ok {
@@ -40,18 +41,20 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	b := f.append((*buf)[:0], p)
 	if len(b) != size {
 		pool.Put(buf)
-		return nil, fmt.Errorf("event frame of %d bytes was planned with %d", len(b), size)
+		return nil, fmt.Errorf("encoded event frame has %d bytes, but its computed size is %d", len(b), size)
 	}
 	return mem.BufferSlice{mem.NewBuffer(buf, pool)}, nil
 }
 
-// plan holds the sizes of a frame's nested messages.
+// frameSizes holds the sizes of a frame's nested messages, and the metadata values that they depend
+// on.
 type frameSizes struct {
 	read, event, id, uuid int
 	content, created      string
 }
 
-// field is the size of a field of that many bytes, with its tag and length. All numbers here are below 16: one byte.
+// fieldSize returns the encoded size of a field of n bytes, including its tag and length. All field
+// numbers here are below 16, so a tag is one byte.
 func fieldSize(n int) int { return 1 + protowire.SizeBytes(n) }
 
 func varintFieldSize(v uint64) int {
@@ -68,7 +71,7 @@ func optionalFieldSize(n int) int {
 	return fieldSize(n)
 }
 
-// entry is the size of an entry of a map.
+// mapEntrySize returns the encoded size of a map entry whose key and value have the given lengths.
 func mapEntrySize(key, value int) int { return fieldSize(key) + fieldSize(value) }
 
 func (f *frame) sizes() (p frameSizes) {
@@ -116,7 +119,7 @@ func (f *frame) append(b []byte, p frameSizes) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, 3, protowire.VarintType), uint64(r.Pos)) // ReadEvent.commit_position
 }
 
-// open begins a nested message.
+// appendHeader appends the tag and length of a nested message.
 func appendHeader(b []byte, n protowire.Number, size int) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.BytesType), uint64(size))
 }

@@ -11,7 +11,7 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// TestFrame holds the events written by hand to the generated code.
+// TestFrame compares the hand-written encoder with the generated code.
 func TestFrame(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := &events.Record{

@@ -22,14 +22,14 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// fed is a call whose messages come from a fuzzer.
+// fuzzStream is a server stream whose messages come from the fuzzer.
 type fuzzStream struct {
 	ctx   context.Context
 	input []byte
 	sent  int
 }
 
-// next cuts a length-prefixed message off the input.
+// next removes a length-prefixed message from the input and returns it.
 func (f *fuzzStream) next() ([]byte, bool) {
 	b, n := protowire.ConsumeBytes(f.input)
 	if n < 0 {
@@ -76,7 +76,8 @@ func checkTrailers(md metadata.MD) {
 	}
 }
 
-// FuzzCalls feeds every method with foreign bytes: no panic, and every refusal has a code that says something.
+// FuzzCalls passes arbitrary bytes to every method. No call may panic, and every error must have a
+// meaningful code.
 func FuzzCalls(f *testing.F) {
 	seed := func(method int, messages ...proto.Message) {
 		var b []byte
@@ -133,15 +134,15 @@ func FuzzCalls(f *testing.F) {
 		switch err := invoke(s, int(method), call); status.Code(err) {
 		case codes.Unknown:
 			if ctx.Err() == nil && call.sent <= 1000 {
-				t.Errorf("unclear refusal: %v", err)
+				t.Errorf("error without a specific code: %v", err)
 			}
 		case codes.DataLoss, codes.Unavailable:
-			t.Errorf("the log is said to have failed: %v", err)
+			t.Errorf("invalid input was reported as a failure of the log: %v", err)
 		}
 	})
 }
 
-// invoke runs the method with this number as the transport would.
+// invoke runs the method with the given index, as the transport would.
 func invoke(s *Server, number int, call *fuzzStream) error {
 	var runs []func() error
 	for _, d := range services {
@@ -174,7 +175,7 @@ func (t transport) SetHeader(metadata.MD) error     { return nil }
 func (t transport) SendHeader(metadata.MD) error    { return nil }
 func (t transport) SetTrailer(md metadata.MD) error { checkTrailers(md); return nil }
 
-// FuzzParseMetadata: what bounds a stream comes from outside.
+// FuzzParseMetadata covers stream metadata, which clients write.
 func FuzzParseMetadata(f *testing.F) {
 	f.Add([]byte(`{"$maxCount":3,"$maxAge":60,"$tb":9}`))
 	f.Add([]byte(`{"$tb":9223372036854775807}`))
@@ -187,7 +188,7 @@ func FuzzParseMetadata(f *testing.F) {
 	})
 }
 
-// FuzzBasic: so do credentials.
+// FuzzBasic covers the authorization header, which clients send.
 func FuzzBasic(f *testing.F) {
 	f.Add("Basic YWRtaW46Y2hhbmdlaXQ=")
 	f.Add("basic Og==")
@@ -199,7 +200,8 @@ func FuzzBasic(f *testing.F) {
 	})
 }
 
-// FuzzParseACL: a list that is there is a list, whatever it says; what cannot be read lets nobody in.
+// FuzzParseACL checks that every parsed permission has a list of users, and that a malformed ACL
+// never means unrestricted access.
 func FuzzParseACL(f *testing.F) {
 	for _, s := range []string{`{"$r":"eve","$w":["a","b"],"$d":null}`, `null`, `7`, `{"$r":7}`, `{"$r":[]}`, `{"$r":[null]}`} {
 		f.Add([]byte(s))
@@ -212,12 +214,12 @@ func FuzzParseACL(f *testing.F) {
 			}
 		}
 		if a == nil && len(b) > 0 && string(b) != "null" {
-			t.Errorf("%q is no limit", b)
+			t.Errorf("%q was parsed as no restriction", b)
 		}
 	})
 }
 
-// FuzzTarget: where a link leads is text that clients write.
+// FuzzTarget covers the data of link events, which clients write.
 func FuzzTarget(f *testing.F) {
 	for _, s := range []string{"1@s", "0@$$s", "18446744073709551615@s", "@", "-1@s", "1@a@b"} {
 		f.Add([]byte(s))
@@ -225,7 +227,7 @@ func FuzzTarget(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		stream, rev, ok := parseLink(&events.Record{Draft: events.Draft{Type: typeLink, Data: b}})
 		if ok && (events.CheckStream(stream) != nil || rev > math.MaxInt64) {
-			t.Errorf("%q leads to %q at %d", b, stream, rev)
+			t.Errorf("%q was parsed as a link to %q at %d", b, stream, rev)
 		}
 	})
 }

@@ -10,61 +10,63 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// Bounds of one group in memory.
+// These are the limits and timeouts of a group.
 const (
-	maxOutstanding  = 10_000           // events handed out and not settled, in front of which the group waits
-	groupTimeout    = 10 * time.Second // for what a group writes
-	groupRetryDelay = time.Second      // before it tries again when the log fails
+	maxOutstanding  = 10_000           // the number of unsettled events at which the group stops reading
+	groupTimeout    = 10 * time.Second // the timeout of the group's reads and writes of the log
+	groupRetryDelay = time.Second      // the delay before a retry after the log has failed
 )
 
 var errGroupDropped = errors.New("group was dropped")
 
-// group deals the events of one source out to its readers, each event to one of them, until one acknowledges it. One
-// goroutine reads the log, writes what must be kept and deals; calls change the state under the lock and kick it.
+// group is a persistent subscription. It delivers each event of its source to one of its readers,
+// and redelivers it until the event is settled: acknowledged, skipped or parked. One goroutine
+// reads the log, saves progress and dispatches events. The handlers of calls change the state with
+// mu held and wake that goroutine.
 //
-// What is kept: everything below the checkpoint is settled, by an acknowledgement or because it was parked. After a
-// restart events behind the checkpoint come again.
+// Every event below the saved checkpoint is settled. After a restart, the events from the
+// checkpoint onwards are delivered again.
 type group struct {
 	s            *Server
 	source, name string
 	filter       *filter
 
-	wakeup  chan struct{} // capacity 1: there is something to do
-	dropped chan struct{} // closed when the group was removed
+	wakeup  chan struct{} // capacity 1; signalled when the goroutine has work to do
+	dropped chan struct{} // closed when the group has been deleted
 
 	starting sync.Mutex // guards started
 	started  bool
 
-	cursor cursor // belongs to the goroutine alone
+	cursor cursor // used only by the group's goroutine
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the following fields
 	cfg        *esdbv1.GroupConfig
 	gone       bool
 	readers    []*groupReader
-	nextReader int           // whose turn it is
-	ready      []*groupEvent // read and not yet dealt
-	retries    []*groupEvent // to be dealt first
+	nextReader int           // the index in readers at which round-robin dispatch continues
+	ready      []*groupEvent // events that have been read but not yet dispatched
+	retries    []*groupEvent // events to redeliver; they are dispatched before ready
 	inFlight   map[events.ID][]*groupEvent
-	expiry     []expiry // in order
+	expiry     []expiry // in order of dispatch
 	toPark     []parkRequest
 
-	unsettled      outstanding // of the source: revisions or positions
+	unsettled      outstanding // keyed by revision for a stream, and by position for the whole log
 	dispatched     int64
-	checkpointed   uint64 // checkpoint as it is in the log
+	checkpointed   uint64 // the checkpoint stored in the log
 	checkpointedAt time.Time
-	settled        int // events since the last checkpoint
+	settled        int // the number of events settled since the last checkpoint
 
 	parked parkedState
 }
 
-// flight is an event on its way to being settled.
+// groupEvent is an event that a group has read and is trying to settle.
 type groupEvent struct {
 	record     *events.Record
-	number     uint64 // in group.places, or in parked.places if replayed
+	number     uint64 // its number in group.unsettled, or in parkedState.unsettled if replay is set
 	replay     bool
 	tries      int32
-	reader     *groupReader // who has it; nil: nobody
-	deliveries int          // counts the times it was dealt
+	reader     *groupReader // the reader that holds the event, or nil
+	deliveries int          // the number of times it has been dispatched
 	settled    bool
 }
 
@@ -79,16 +81,16 @@ type parkRequest struct {
 	reason string
 }
 
-// groupReader is one call that reads the group.
+// groupReader is one consumer of a group.
 type groupReader struct {
 	user, addr string
-	ch         chan *delivery // as large as the buffer that the client asked for
+	ch         chan *delivery // its capacity is the buffer size that the client requested
 	size       int
 	free       int
 	total      int64
 }
 
-// dealt is what a reader's call sends.
+// delivery is an event that is queued for sending to a reader.
 type delivery struct {
 	record *events.Record
 	tries  int32
@@ -125,7 +127,7 @@ func (g *group) wake() {
 	}
 }
 
-// start reads what is kept of the group and sets it going, once.
+// start loads the group's saved state and starts its goroutine, unless it is already running.
 func (g *group) start(ctx context.Context) error {
 	g.starting.Lock()
 	defer g.starting.Unlock()
@@ -152,7 +154,7 @@ func (g *group) start(ctx context.Context) error {
 	return nil
 }
 
-// drop ends the group and its readers' calls.
+// drop stops the group and ends the calls of its readers.
 func (g *group) drop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -162,13 +164,13 @@ func (g *group) drop() {
 	}
 }
 
-// run is the group's goroutine. It ends when the group is dropped or the server closes.
+// run is the group's goroutine. It returns when the group is dropped or the server closes.
 func (g *group) run() {
 	var p page
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		g.expire(time.Now()) // what it takes back may have to be parked or dealt
+		g.expire(time.Now()) // This comes first, because expired events may have to be parked or dispatched.
 		parkErr := g.parkAll()
 		saveErr := g.saveProgress(false)
 		wait := g.dispatch()
@@ -182,7 +184,7 @@ func (g *group) run() {
 		}
 		if err := errors.Join(parkErr, saveErr, readErr); err != nil {
 			if g.s.shutdown.Err() == nil && !errors.Is(err, events.ErrUnavailable) && !errors.Is(err, events.ErrClosed) {
-				g.s.cfg.Logger.Warn("group waits for the log", "source", sourceName(g.source), "group", g.name, "error", err)
+				g.s.cfg.Logger.Warn("persistent subscription failed to use the log and will retry", "source", sourceName(g.source), "group", g.name, "error", err)
 			}
 			changed, wait = nil, groupRetryDelay
 		}
@@ -195,13 +197,14 @@ func (g *group) run() {
 			g.cleanUp()
 			return
 		case <-g.s.shutdown.Done():
-			_ = g.saveProgress(true) // what is not kept comes again
+			_ = g.saveProgress(true) // If this fails, the events since the last checkpoint are delivered again.
 			return
 		}
 	}
 }
 
-// wantsMore reports whether a reader could take an event that was not read yet.
+// wantsMore reports whether the group should read more events: none are queued, and a reader has
+// capacity.
 func (g *group) wantsMore() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -220,7 +223,7 @@ func (g *group) hasCapacity() bool {
 	return false
 }
 
-// readMore takes in the next events: those to be replayed first.
+// readMore queues the next events. Parked events that are due for replay come first.
 func (g *group) readMore(p *page) (more bool, changed <-chan struct{}, err error) {
 	ctx, cancel := context.WithTimeout(g.s.shutdown, groupTimeout)
 	defer cancel()
@@ -230,7 +233,7 @@ func (g *group) readMore(p *page) (more bool, changed <-chan struct{}, err error
 	changed, err = g.cursor.read(ctx, p)
 	var r *refusal
 	if errors.As(err, &r) {
-		return false, nil, nil // the stream has ended for good: there is nothing more
+		return false, nil, nil // The stream has been tombstoned, so there will be no more events.
 	}
 	if err != nil {
 		return false, nil, errors.Join(err, g.s.hub.start())
@@ -255,7 +258,8 @@ func (g *group) readMore(p *page) (more bool, changed <-chan struct{}, err error
 	return changed == nil, changed, nil
 }
 
-// own tells what groups write themselves, which must not keep them busy.
+// isInternal reports whether groups themselves wrote e. A group on the whole log skips such events,
+// which would otherwise keep it busy forever.
 func (g *group) isInternal(e *events.Record) bool {
 	return g.source == "" && (e.Type == typeCheckpoint || e.Type == typeConfig || e.Type == typeLink && isGroupStream(e.Stream))
 }

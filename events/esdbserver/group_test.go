@@ -52,7 +52,7 @@ func nextEvent(t *testing.T, sub *esdb.PersistentSubscription) *esdb.EventAppear
 	return e.EventAppeared
 }
 
-// until asks a group about itself until it is as wanted.
+// waitForGroup polls the information about a group until done reports true.
 func waitForGroup(t *testing.T, c *esdb.Client, stream, name string, done func(*esdb.PersistentSubscriptionInfo) bool) {
 	t.Helper()
 	var info *esdb.PersistentSubscriptionInfo
@@ -65,7 +65,7 @@ func waitForGroup(t *testing.T, c *esdb.Client, stream, name string, done func(*
 			return
 		}
 	}
-	t.Fatalf("the group stays at %+v %+v", *info, *info.Stats)
+	t.Fatalf("timed out with the group at %+v %+v", *info, *info.Stats)
 }
 
 func TestGroupDeliversEachEventToOneReader(t *testing.T) {
@@ -110,7 +110,7 @@ func TestGroupDeliversEachEventToOneReader(t *testing.T) {
 	wg.Wait()
 	for rev, times := range seen {
 		if times != 1 {
-			t.Errorf("event %d was dealt %d times", rev, times)
+			t.Errorf("event %d was delivered %d times", rev, times)
 		}
 	}
 	if len(seen) != n {
@@ -131,7 +131,7 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 		e := nextEvent(t, sub)
 		rev := e.Event.Event.EventNumber
 		if e.RetryCount != tries[rev] {
-			t.Errorf("event %d: try %d is said to be %d", rev, tries[rev], e.RetryCount)
+			t.Errorf("event %d: retry %d is reported as %d", rev, tries[rev], e.RetryCount)
 		}
 		tries[rev]++
 		var err error
@@ -157,7 +157,7 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
 		return i.Stats.ParkedMessagesCount == 3 && i.Stats.OutstandingMessagesCount == 0
 	})
-	// What was parked is told by links in a system stream of the log.
+	// Parked events are recorded as links in a system stream.
 	rs, err := c.ReadStream(ctx, "$persistentsubscription-s::g-parked", esdb.ReadStreamOptions{From: esdb.Start{}}, 1)
 	if err != nil {
 		t.Fatal(err)
@@ -183,8 +183,8 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
 }
 
-// TestGroupParksWhatIsNeverAnswered has a reader that stays silent. It has a group of its own: what others answer must not
-// depend on how fast they are.
+// TestGroupParksUnacknowledgedEvents uses a reader that never responds. It needs a group of its
+// own, because the short message timeout would make other tests depend on timing.
 func TestGroupParksUnacknowledgedEvents(t *testing.T) {
 	c, _ := newClient(t)
 	put(t, c, "s", esdb.Any{}, event("E", "0"))
@@ -192,7 +192,7 @@ func TestGroupParksUnacknowledgedEvents(t *testing.T) {
 	sub := joinGroup(t, c, "s", "g", 10)
 	for try := range 3 {
 		if e := nextEvent(t, sub); e.RetryCount != try {
-			t.Errorf("try %d is said to be %d", try, e.RetryCount)
+			t.Errorf("retry %d is reported as %d", try, e.RetryCount)
 		}
 	}
 	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool {
@@ -211,8 +211,8 @@ func TestGroupParksUnacknowledgedEvents(t *testing.T) {
 	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return i.Stats.ParkedMessagesCount == 0 })
 }
 
-// TestGroupOutlivesTheServer restarts the server between reading and parking: what was settled does not come again,
-// what was parked can be replayed, and what was in a reader's hands comes again.
+// TestGroupSurvivesRestart checks the state of a group after a server restart: settled events are
+// not redelivered, parked events can be replayed, and events in flight are redelivered.
 func TestGroupSurvivesRestart(t *testing.T) {
 	log := memlog.New()
 	run := func(story func(c *esdb.Client)) {
@@ -303,7 +303,7 @@ func TestGroupSurvivesRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		if e := sub.Recv(); e.SubscriptionDropped == nil {
-			t.Error("the reader of a group that is no more goes on")
+			t.Error("the reader of a deleted group was not dropped")
 		}
 		createGroup(t, c, "s", "g", esdb.Start{}, nil)
 		if e := nextEvent(t, joinGroup(t, c, "s", "g", 1)); e.Event.Event.EventNumber != 0 {
@@ -362,22 +362,22 @@ func TestGroupRefusals(t *testing.T) {
 	createGroup(t, c, "s", "g", esdb.End{}, func(s *esdb.PersistentSubscriptionSettings) { s.MaxSubscriberCount = 1 })
 	options := esdb.PersistentStreamSubscriptionOptions{Settings: settings(nil)}
 	if err := c.CreatePersistentSubscription(ctx, "s", "g", options); code(err) != esdb.ErrorCodeResourceAlreadyExists {
-		t.Errorf("twice: %v", err)
+		t.Errorf("second create: %v", err)
 	}
 	pinned := esdb.PersistentStreamSubscriptionOptions{Settings: settings(func(s *esdb.PersistentSubscriptionSettings) { s.ConsumerStrategyName = esdb.ConsumerStrategyPinned })}
 	if err := c.CreatePersistentSubscription(ctx, "s", "pinned", pinned); err == nil {
-		t.Error("pinned readers were promised")
+		t.Error("the Pinned strategy was accepted")
 	}
 	if err := c.UpdatePersistentSubscription(ctx, "s", "none", options); code(err) != esdb.ErrorCodeResourceNotFound {
-		t.Errorf("update of none: %v", err)
+		t.Errorf("update of a missing group: %v", err)
 	}
 	if _, err := c.SubscribeToPersistentSubscription(ctx, "s", "none", esdb.SubscribeToPersistentSubscriptionOptions{}); code(err) != esdb.ErrorCodeResourceNotFound {
-		t.Errorf("join of none: %v", err)
+		t.Errorf("subscription to a missing group: %v", err)
 	}
 	joinGroup(t, c, "s", "g", 1)
 	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return len(i.Connections) == 1 })
 	if e := joinGroup(t, c, "s", "g", 1).Recv(); e.SubscriptionDropped == nil {
-		t.Error("one reader too many")
+		t.Error("a reader beyond MaxSubscriberCount was accepted")
 	}
 	if err := c.UpdatePersistentSubscription(ctx, "s", "g", esdb.PersistentStreamSubscriptionOptions{Settings: settings(nil)}); err != nil {
 		t.Fatal(err)
@@ -386,11 +386,11 @@ func TestGroupRefusals(t *testing.T) {
 	waitForGroup(t, c, "s", "g", func(i *esdb.PersistentSubscriptionInfo) bool { return len(i.Connections) == 2 })
 	createGroup(t, c, "s", "h", esdb.End{}, nil)
 	if err := c.CreatePersistentSubscription(ctx, "s", "i", options); err == nil {
-		t.Error("one group too many")
+		t.Error("a group beyond MaxGroups was accepted")
 	}
 }
 
-// TestOutstanding compares the watermark with the plain reckoning.
+// TestOutstanding compares the low watermark with a naive model.
 func TestOutstanding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var o outstanding

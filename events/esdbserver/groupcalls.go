@@ -75,7 +75,7 @@ func (s *Server) replayParked(ctx context.Context, q *esdbv1.GroupReplayRequest)
 	limit := uint64(math.MaxUint64)
 	if l, ok := o.GetLimit().(*esdbv1.GroupReplayRequest_Options_StopAt); ok {
 		if l.StopAt < 0 {
-			return nil, invalid("a place to stop at below 0")
+			return nil, invalid("the position at which to stop the replay must not be negative")
 		}
 		limit = uint64(l.StopAt)
 	}
@@ -83,12 +83,13 @@ func (s *Server) replayParked(ctx context.Context, q *esdbv1.GroupReplayRequest)
 	return &esdbv1.Empty{}, nil
 }
 
-// restartSubsystem has nothing to restart.
+// restartSubsystem does nothing, because the server has no subsystem to restart.
 func (s *Server) restartSubsystem(context.Context, *esdbv1.Empty) (*esdbv1.Empty, error) {
 	return &esdbv1.Empty{}, nil
 }
 
-// groupConfig reads what a group is to be, with its start as a number.
+// groupConfig validates a create or update request and converts it into a GroupConfig, with the
+// start resolved to a revision or position.
 func (s *Server) groupConfig(ctx context.Context, o *esdbv1.GroupSettingsRequest_Options) (*esdbv1.GroupConfig, error) {
 	if s.cfg.ReadOnly {
 		return nil, denied("the server is read-only")
@@ -108,7 +109,7 @@ func (s *Server) groupConfig(ctx context.Context, o *esdbv1.GroupSettingsRequest
 	case *esdbv1.GroupSettingsRequest_Options_Stream:
 		c.Source = nameOf(from.Stream.GetStreamIdentifier())
 		c.Start, err = s.startInStream(ctx, c.Source, from.Stream)
-	default: // some clients name the stream in the old way alone
+	default: // Some clients set only the deprecated stream fields.
 		c.Source = nameOf(o.GetStreamIdentifier())
 		old := &esdbv1.StreamFrom{From: &esdbv1.StreamFrom_Revision{Revision: o.GetSettings().GetRevision()}}
 		if o.GetSettings().GetRevision() == math.MaxUint64 {
@@ -123,7 +124,7 @@ func (s *Server) groupConfig(ctx context.Context, o *esdbv1.GroupSettingsRequest
 		return nil, err
 	}
 	if len(groupStreams)+len(groupKey(sourceName(c.Source), c.Name))+len("-checkpoint")+len(metadataPrefix) > events.MaxStreamName {
-		return nil, invalid("the names of stream and group are too long together")
+		return nil, invalid("the stream name and the group name are too long in combination")
 	}
 	return c, nil
 }
@@ -156,7 +157,7 @@ func (s *Server) startInStream(ctx context.Context, stream string, from *esdbv1.
 	return 0, nil
 }
 
-// Bounds of settings.
+// These are limits on the settings of a group.
 const (
 	maxMessageTimeout = 24 * time.Hour
 	maxReaderBuffer   = 1000
@@ -164,30 +165,31 @@ const (
 
 func checkSettings(c *esdbv1.GroupConfig) error {
 	if err := events.CheckStream(c.GetName()); err != nil || len(c.GetName()) > maxGroupName {
-		return invalid("group name %q", c.GetName())
+		return invalid("invalid group name %q", c.GetName())
 	}
 	t := c.GetSettings()
 	if t == nil {
-		return invalid("no settings")
+		return invalid("the request has no group settings")
 	}
 	if pinned := "Pinned"; t.GetStrategy() == esdbv1.GroupSettings_STRATEGY_PINNED || len(t.GetConsumerStrategy()) >= len(pinned) && t.GetConsumerStrategy()[:len(pinned)] == pinned {
 		return refuse(codes.Unimplemented, "the strategy "+cmp.Or(t.GetConsumerStrategy(), pinned)+" is not offered: choose RoundRobin or DispatchToSingle")
 	}
 	for _, n := range []int32{t.GetMaxRetryCount(), t.GetMinCheckpointCount(), t.GetMaxCheckpointCount(), t.GetMaxSubscriberCount(), t.GetReadBatchSize()} {
 		if n < 0 {
-			return invalid("a setting below 0")
+			return invalid("the counts and sizes in group settings must not be negative")
 		}
 	}
 	if d := messageTimeout(t); d < 0 || d > maxMessageTimeout {
-		return invalid("message timeout out of range")
+		return invalid("the message timeout must be between 0 and 24 hours")
 	}
 	if d := checkpointAfter(t); d < 0 || d > maxMessageTimeout {
-		return invalid("checkpoint interval out of range")
+		return invalid("the checkpoint interval must be between 0 and 24 hours")
 	}
 	return nil
 }
 
-// messageTimeout is how long a reader may take for an event; 0: for ever.
+// messageTimeout returns how long a reader may hold an event without responding. Zero means no
+// limit.
 func messageTimeout(t *esdbv1.GroupSettings) time.Duration {
 	switch v := t.GetMessageTimeout().(type) {
 	case *esdbv1.GroupSettings_MessageTimeoutMs:

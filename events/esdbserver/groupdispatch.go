@@ -9,7 +9,8 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// deal hands events to readers with room, and returns how long nothing can happen by itself.
+// dispatch delivers queued events to readers with free capacity. It returns the time until the next
+// message timeout or checkpoint may be due.
 func (g *group) dispatch() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -32,7 +33,8 @@ func (g *group) dispatch() time.Duration {
 	return max(wait, time.Millisecond)
 }
 
-// give hands one event to a reader, in turn, or to the first who has room if there is to be one.
+// dispatchOne delivers an event to one reader, and reports false if no reader has capacity. It
+// chooses round-robin or, with the strategy DispatchToSingle, the first reader with capacity.
 func (g *group) dispatchOne(f *groupEvent, now time.Time) bool {
 	single := g.cfg.GetSettings().GetStrategy() == esdbv1.GroupSettings_STRATEGY_UNSPECIFIED && g.cfg.GetSettings().GetConsumerStrategy() != "RoundRobin"
 	for i := range g.readers {
@@ -53,13 +55,14 @@ func (g *group) dispatchOne(f *groupEvent, now time.Time) bool {
 		if t := messageTimeout(g.cfg.GetSettings()); t > 0 {
 			g.expiry = append(g.expiry, expiry{f: f, delivery: f.deliveries, at: now.Add(t)})
 		}
-		r.ch <- &delivery{record: f.record, tries: f.tries} // never blocks: free counts its room
+		// This never blocks, because r.free tracks the channel's free capacity.
+		r.ch <- &delivery{record: f.record, tries: f.tries}
 		return true
 	}
 	return false
 }
 
-// expire takes back what readers have kept for too long.
+// expire reclaims and retries the events whose message timeout has passed.
 func (g *group) expire(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -67,7 +70,7 @@ func (g *group) expire(now time.Time) {
 	for ; n < len(g.expiry); n++ {
 		x := g.expiry[n]
 		if x.f.reader == nil || x.f.deliveries != x.delivery {
-			continue // settled or dealt again since
+			continue // The event has since been reclaimed, and possibly dispatched again.
 		}
 		if x.at.After(now) {
 			break
@@ -79,7 +82,7 @@ func (g *group) expire(now time.Time) {
 	g.expiry = g.expiry[n:]
 }
 
-// takeBack ends a reader's hold on an event.
+// reclaim takes an event back from the reader that holds it.
 func (g *group) reclaim(f *groupEvent) {
 	id := f.record.ID
 	rest := g.inFlight[id][:0]
@@ -97,7 +100,8 @@ func (g *group) reclaim(f *groupEvent) {
 	f.reader = nil
 }
 
-// retry deals an event again, or parks it when that was done too often.
+// retry queues an event for redelivery, or for parking if it has exceeded the retry limit. The
+// reason is stored with a parked event.
 func (g *group) retry(f *groupEvent, reason string) {
 	if f.tries++; f.tries > g.cfg.GetSettings().GetMaxRetryCount() {
 		g.toPark = append(g.toPark, parkRequest{f, "tried too often: " + reason})
@@ -106,13 +110,13 @@ func (g *group) retry(f *groupEvent, reason string) {
 	g.requeue(f)
 }
 
-// repeat queues an event to be dealt again, before all later ones.
+// requeue queues an event for redelivery, ahead of all later events.
 func (g *group) requeue(f *groupEvent) {
 	at, _ := slices.BinarySearchFunc(g.retries, f, byPosition)
 	g.retries = slices.Insert(g.retries, at, f)
 }
 
-// settle is the end of an event.
+// settle marks an event as finished, which allows the checkpoint to pass it.
 func (g *group) settle(f *groupEvent) {
 	if f.settled {
 		return
@@ -142,7 +146,7 @@ func (g *group) join(r *groupReader) error {
 	return nil
 }
 
-// part removes a reader. What it had is dealt again, with no try counted.
+// leave removes a reader. Its events are redelivered, and this does not count as a retry.
 func (g *group) leave(r *groupReader) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -168,12 +172,12 @@ func (g *group) leave(r *groupReader) {
 	g.wake()
 }
 
-// ack settles what a reader names, if the reader has it.
+// ack settles the events with the given IDs that r holds.
 func (g *group) ack(r *groupReader, ids []*esdbv1.UUID) error {
 	return g.resolveInFlight(r, ids, g.settle)
 }
 
-// nack does with an event what the reader asks for.
+// nack applies the action that the reader requested to the events that it rejected.
 func (g *group) nack(r *groupReader, n *esdbv1.GroupReadRequest_Nack) error {
 	return g.resolveInFlight(r, n.GetIds(), func(f *groupEvent) {
 		switch n.GetAction() {

@@ -17,11 +17,12 @@ import (
 
 type groupStream = grpc.GenericServerStream[esdbv1.GroupReadRequest, esdbv1.GroupReadResponse]
 
-// readGroup is one reader's call: events go out as they are dealt, acknowledgements come in.
+// readGroup serves one consumer of a group. It sends events as they are dispatched, and receives
+// acknowledgements.
 func (s *Server) readGroup(ss *groupStream) error {
 	m, err := ss.Recv()
 	if err == io.EOF {
-		return invalid("a call without a message")
+		return invalid("the call contains no request message")
 	}
 	if err != nil {
 		return err
@@ -34,7 +35,7 @@ func (s *Server) readGroup(ss *groupStream) error {
 		return denied("the server is read-only")
 	}
 	if o.GetBufferSize() < 1 {
-		return invalid("a buffer of %d", o.GetBufferSize())
+		return invalid("the buffer size is %d, want at least 1", o.GetBufferSize())
 	}
 	source := nameOf(o.GetStreamIdentifier())
 	if err := s.authorizeRead(ss.Context(), source); err != nil {
@@ -56,7 +57,7 @@ func (s *Server) readGroup(ss *groupStream) error {
 	if p, ok := peer.FromContext(ctx); ok {
 		r.addr = p.Addr.String()
 	}
-	// The confirmation goes first: clients wait for it.
+	// The confirmation must be sent first, because clients wait for it.
 	if err := ss.Send(&esdbv1.GroupReadResponse{Content: &esdbv1.GroupReadResponse_Confirmation{
 		Confirmation: &esdbv1.GroupReadResponse_SubscriptionConfirmation{SubscriptionId: groupKey(sourceName(source), g.name)},
 	}}); err != nil {
@@ -67,7 +68,7 @@ func (s *Server) readGroup(ss *groupStream) error {
 	}
 	defer g.leave(r)
 	answers := make(chan error, 1)
-	s.work.Go(func() { answers <- g.receiveAcks(ss, r) }) // ends with the call
+	s.work.Go(func() { answers <- g.receiveAcks(ss, r) }) // The goroutine exits when the call ends.
 	text := o.GetUuidOption().GetText() != nil
 	for {
 		select {
@@ -97,7 +98,8 @@ func (g *group) endError(err error) error {
 	return err
 }
 
-// listen takes a reader's answers until it has no more, and says why.
+// receiveAcks handles a reader's acks and nacks. It returns nil when the client closes its side of
+// the call.
 func (g *group) receiveAcks(ss *groupStream, r *groupReader) error {
 	for {
 		m, err := ss.Recv()
@@ -116,7 +118,7 @@ func (g *group) receiveAcks(ss *groupStream, r *groupReader) error {
 				err = g.endError(errGroupDropped)
 			}
 		default:
-			err = invalid("neither an acknowledgement nor the contrary")
+			err = invalid("the message is neither an ack nor a nack")
 		}
 		if err != nil {
 			return err
@@ -124,8 +126,8 @@ func (g *group) receiveAcks(ss *groupStream, r *groupReader) error {
 	}
 }
 
-// message writes what was dealt, and with a link what it leads to if the group is to have that. The reader answers by
-// the link's id.
+// message builds the response for a delivery. If the event is a link and the group resolves links,
+// the response also contains the target. The reader acknowledges it with the ID of the link.
 func (g *group) message(ctx context.Context, d *delivery, text bool) (*esdbv1.GroupReadResponse, error) {
 	e := &esdbv1.GroupReadResponse_ReadEvent{
 		Position: &esdbv1.GroupReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(d.record.Pos)},
@@ -146,7 +148,7 @@ func (g *group) message(ctx context.Context, d *delivery, text bool) (*esdbv1.Gr
 	return &esdbv1.GroupReadResponse{Content: &esdbv1.GroupReadResponse_Event{Event: e}}, nil
 }
 
-// info describes a group as clients know it.
+// info returns the settings and statistics of the group in the protocol's format.
 func (g *group) info() *esdbv1.GroupInfo {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -190,7 +192,7 @@ func (g *group) info() *esdbv1.GroupInfo {
 	return i
 }
 
-// placeText writes a place in the group's source.
+// formatPosition formats a revision or position in the group's source.
 func (g *group) formatPosition(n uint64) string {
 	if g.source == "" {
 		return fmt.Sprintf("C:%d/P:%d", n, n)
@@ -198,7 +200,8 @@ func (g *group) formatPosition(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// lastText writes the last place below.
+// formatLastPosition formats the revision or position that precedes below. It returns "" if there
+// is none.
 func (g *group) formatLastPosition(below uint64) string {
 	if below == 0 || g.source == "" && below == 1 {
 		return ""

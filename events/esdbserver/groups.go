@@ -14,9 +14,9 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// What the server keeps of groups (persistent subscriptions) lies in system streams of the log that it serves: the
-// settings of all in the last event of one stream; of each group its checkpoint, and links to its parked events. Groups
-// so outlive the server.
+// The state of groups (persistent subscriptions) is stored in system streams of the served log, so
+// it survives a restart. The last event of configStream holds the settings of all groups. Each
+// group has one stream for its checkpoints and one for links to its parked events.
 const (
 	groupStreams   = "$persistentsubscription-"
 	configStream   = "$persistentSubscriptionConfig"
@@ -25,19 +25,19 @@ const (
 	maxGroupName   = 128
 )
 
-// groups are all groups of a log.
+// groups is the registry of all groups of a log.
 type groups struct {
 	s *Server
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the following fields
 	loaded bool
-	want   events.Expect // of the stream of settings
+	want   events.Expect // the expected state of configStream
 	all    map[string]*group
 }
 
 func groupKey(source, name string) string { return source + "::" + name }
 
-// load reads the settings once.
+// load reads the settings from the log, unless they are already loaded.
 func (gs *groups) load(ctx context.Context) error {
 	if gs.loaded {
 		return nil
@@ -78,7 +78,8 @@ func (gs *groups) load(ctx context.Context) error {
 	return nil
 }
 
-// change writes the settings of all groups with one of them replaced, added or, if it is nil, removed.
+// saveConfigs writes the settings of all groups, with the entry for key set to c. If c is nil, the
+// entry is removed.
 func (gs *groups) saveConfigs(ctx context.Context, key string, c *esdbv1.GroupConfig) error {
 	configs := &esdbv1.GroupConfigs{}
 	for k, g := range gs.all {
@@ -98,9 +99,9 @@ func (gs *groups) saveConfigs(ctx context.Context, key string, c *esdbv1.GroupCo
 	}
 	got, err := gs.s.log.Append(ctx, configStream, gs.want, events.Draft{ID: newUUID(), Type: typeConfig, Data: data})
 	if err != nil {
-		gs.loaded = false // the outcome is unknown, or somebody else writes
+		gs.loaded = false // The outcome is unknown, or another server has written the settings.
 		if errors.Is(err, events.ErrConflict) {
-			return refuse(codes.Aborted, "the groups were changed elsewhere, try again")
+			return refuse(codes.Aborted, "another server changed the groups at the same time; try again")
 		}
 		return err
 	}
@@ -108,7 +109,7 @@ func (gs *groups) saveConfigs(ctx context.Context, key string, c *esdbv1.GroupCo
 	return nil
 }
 
-// get finds a group and sees that it runs.
+// get returns a group, and starts it if necessary.
 func (gs *groups) get(ctx context.Context, source, name string) (*group, error) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
@@ -146,7 +147,7 @@ func (gs *groups) create(ctx context.Context, c *esdbv1.GroupConfig) error {
 	if err != nil {
 		return err
 	}
-	if err := g.deleteStreams(ctx); err != nil { // what a group of the same name may have left behind
+	if err := g.deleteStreams(ctx); err != nil { // An earlier group with the same name may have left state behind.
 		return err
 	}
 	if err := gs.saveConfigs(ctx, k, c); err != nil {
@@ -156,7 +157,7 @@ func (gs *groups) create(ctx context.Context, c *esdbv1.GroupConfig) error {
 	return nil
 }
 
-// update gives a group other settings. Its place stays.
+// update changes the settings of a group. Its start, filter and progress are unchanged.
 func (gs *groups) update(ctx context.Context, c *esdbv1.GroupConfig) error {
 	g, err := gs.get(ctx, c.GetSource(), c.GetName())
 	if err != nil {
@@ -173,7 +174,7 @@ func (gs *groups) update(ctx context.Context, c *esdbv1.GroupConfig) error {
 	return nil
 }
 
-// remove ends a group and what is kept of it.
+// remove deletes a group and its saved state.
 func (gs *groups) remove(ctx context.Context, source, name string) error {
 	g, err := gs.get(ctx, source, name)
 	if err != nil {
@@ -183,7 +184,7 @@ func (gs *groups) remove(ctx context.Context, source, name string) error {
 	defer gs.mu.Unlock()
 	k := groupKey(source, name)
 	if gs.all[k] != g {
-		return nil // somebody was faster
+		return nil // A concurrent call has already removed it.
 	}
 	if err := gs.saveConfigs(ctx, k, nil); err != nil {
 		return err
@@ -193,7 +194,7 @@ func (gs *groups) remove(ctx context.Context, source, name string) error {
 	return nil
 }
 
-// list returns the groups of one source, or all.
+// list returns the groups whose source matches, and starts them if necessary.
 func (gs *groups) list(ctx context.Context, of func(source string) bool) ([]*group, error) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
@@ -213,7 +214,7 @@ func (gs *groups) list(ctx context.Context, of func(source string) bool) ([]*gro
 	return got, nil
 }
 
-// sourceName is how clients call what a group reads.
+// sourceName returns the name that clients use for the source of a group.
 func sourceName(source string) string {
 	if source == "" {
 		return "$all"

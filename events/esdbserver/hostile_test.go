@@ -25,10 +25,11 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// raw is a connection without an official client.
+// raw returns a plain gRPC connection, without an official client.
 func raw(t testing.TB, addr string) *grpc.ClientConn {
 	t.Helper()
-	// Windows of a fixed size: what grows at the client is not to be blamed on the server.
+	// The flow control windows are fixed, so that growth of the client's buffers is not attributed
+	// to the server.
 	c, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithStaticStreamWindowSize(64<<10), grpc.WithStaticConnWindowSize(16<<20))
 	if err != nil {
@@ -40,7 +41,7 @@ func raw(t testing.TB, addr string) *grpc.ClientConn {
 
 var bothWays = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
 
-// call opens a call and sends what is given.
+// call opens a stream and sends the given messages.
 func call(t testing.TB, ctx context.Context, c *grpc.ClientConn, method string, messages ...proto.Message) grpc.ClientStream {
 	t.Helper()
 	ss, err := c.NewStream(ctx, bothWays, method)
@@ -90,7 +91,8 @@ func proposed(size int) *esdbv1.ProposedMessage {
 	}
 }
 
-// TestSlowFollowers: hundreds of followers that never read cost a bounded amount each, and nobody else notices.
+// TestSlowFollowers checks that hundreds of subscribers that never read use bounded memory each,
+// and do not block other clients.
 func TestSlowFollowers(t *testing.T) {
 	const conns, each, size = 6, 100, 2 << 10
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
@@ -113,7 +115,7 @@ func TestSlowFollowers(t *testing.T) {
 			}
 		}
 	}
-	fill(16) // 2 MiB, more than a follower's windows hold
+	fill(16) // 2 MiB, more than a subscriber's flow control windows hold
 	before := heap()
 	for range conns {
 		c := raw(t, addr)
@@ -121,13 +123,14 @@ func TestSlowFollowers(t *testing.T) {
 			call(t, ctx, c, methodRead, followEverything())
 		}
 	}
-	fill(64) // 8 MiB more, while they stand
+	fill(64) // 8 MiB more, while the subscribers are blocked
 	wait(t, "followers", func() bool { return s.subs.Load() == conns*each })
-	// The figure holds both ends: 64 KiB at the client, 64 KiB in the transport, and the follower's page.
+	// The limit covers both sides: 64 KiB in the client, 64 KiB in the server's transport, and the
+	// subscriber's page.
 	if grown := (heap() - before) / (conns * each); grown > 400<<10 {
 		t.Errorf("%d bytes for each follower", grown)
 	}
-	// Somebody who reads gets everything at once.
+	// A subscriber that does read receives all events.
 	c := dial(t, "esdb://"+addr+"?tls=false")
 	sub, err := c.SubscribeToAll(testContext(t), esdb.SubscribeToAllOptions{From: esdb.Start{}})
 	if err != nil {
@@ -161,12 +164,12 @@ func wait(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); !done(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited in vain for %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
 
-// TestClientsVanish cuts connections in the middle of everything.
+// TestClientsVanish closes connections in the middle of every kind of streaming call.
 func TestClientsVanish(t *testing.T) {
 	log := memlog.New()
 	s, addr := serve(t, log, Config{})
@@ -206,13 +209,13 @@ func TestClientsVanish(t *testing.T) {
 	}
 	wait(t, "calls to end", func() bool { return s.subs.Load() == 0 })
 	for _, x := range calls {
-		for x.RecvMsg(&esdbv1.Empty{}) == nil { // what had come before the end
+		for x.RecvMsg(&esdbv1.Empty{}) == nil { // Drain the messages that arrived before the connection was closed.
 		}
 	}
 	if _, err := streamOf(testContext(t), c, "half", esdb.ReadStreamOptions{From: esdb.Start{}}, 1); code(err) != esdb.ErrorCodeResourceNotFound {
-		t.Errorf("half an append was written: %v", err)
+		t.Errorf("an incomplete append was written: %v", err)
 	}
-	// What they had in their hands comes to whoever stays.
+	// The events that the lost readers held are redelivered to a remaining reader.
 	sub := joinGroup(t, c, "s", "g", 10)
 	for want := range uint64(5) {
 		e := nextEvent(t, sub)
@@ -256,7 +259,7 @@ func TestOversizedAppends(t *testing.T) {
 	}
 }
 
-// TestLimits holds the server to its limits on connections, subscriptions and time.
+// TestLimits checks the limits on connections, subscriptions and call duration.
 func TestLimits(t *testing.T) {
 	_, addr := serve(t, memlog.New(), Config{MaxConns: 2, MaxSubscriptions: 1, CallTimeout: 50 * time.Millisecond})
 	conn := raw(t, addr)
@@ -266,10 +269,10 @@ func TestLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := call(t, ctx, conn, methodRead, followEverything()).RecvMsg(&esdbv1.ReadResponse{}); status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("one subscription too many: %v", err)
+		t.Errorf("subscription beyond the limit: %v", err)
 	}
 	if err := call(t, ctx, conn, methodAppend, expect("s")).RecvMsg(&esdbv1.AppendResponse{}); status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("an append without an end: %v", err)
+		t.Errorf("append that is never completed: %v", err)
 	}
 	d := net.Dialer{}
 	for i := range 3 {
@@ -281,12 +284,13 @@ func TestLimits(t *testing.T) {
 		if err := c.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 			t.Fatal(err)
 		}
-		// A server greets who greets it, and closes what it does not take.
+		// The server responds to the HTTP/2 preface on a connection that it accepts, and closes the
+		// others.
 		if _, err = io.WriteString(c, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"); err == nil {
 			_, err = c.Read(make([]byte, 1))
 		}
 		if taken := err == nil; taken != (i == 0) {
-			t.Errorf("connection %d: taken %v, %v", i+2, taken, err)
+			t.Errorf("connection %d: accepted %v, %v", i+2, taken, err)
 		}
 	}
 }

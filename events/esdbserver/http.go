@@ -9,25 +9,28 @@ import (
 	"sync/atomic"
 )
 
-// EventStoreDB has an HTTP interface on the same port, and this server has not. Who calls it hears that, in HTTP.
+// EventStoreDB serves an HTTP interface on the same port, but this server does not. An HTTP/1
+// client receives a 501 response that explains this.
 const noHTTP = "HTTP/1.1 501 Not Implemented\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\nContent-Length: "
 
 const noHTTPText = "unimplemented: EventStoreDB's HTTP interface is not offered here, only its gRPC protocol\n"
 
-// httpMethods begin a request of HTTP/1. A client of gRPC begins with "PRI", one of TLS with a byte that is no text.
+// httpMethods are the prefixes of an HTTP/1 request. A gRPC client begins with "PRI", and a TLS
+// client with a non-printable byte.
 var httpMethods = [][]byte{[]byte("GET "), []byte("POST "), []byte("PUT "), []byte("HEAD "), []byte("DELETE "), []byte("OPTIONS "), []byte("PATCH ")}
 
-// greeted is a connection that is listened to before anything is said on it: what the server says first would spoil an
-// answer in HTTP.
+// sniffingConn delays the server's first write until the client has sent something. Otherwise the
+// server's HTTP/2 preface would corrupt the response to an HTTP/1 request.
 type sniffingConn struct {
 	net.Conn
 
-	received atomic.Bool // the client has said something; set under mu, after held was sent
-	mu       sync.Mutex  // guards held
-	buffered []byte      // what the server wants to say first: some 100 bytes
+	received atomic.Bool // whether the client has sent data; set with mu held, after buffered has been sent
+	mu       sync.Mutex  // guards buffered
+	buffered []byte      // the server's delayed first writes, about 100 bytes
 }
 
-// Read answers a request of HTTP/1 and reports the end of the connection then.
+// Read reads from the connection. If the first bytes are an HTTP/1 request, it writes the 501
+// response and returns io.EOF.
 func (g *sniffingConn) Read(b []byte) (int, error) {
 	n, err := g.Conn.Read(b)
 	if n == 0 || g.received.Load() {
@@ -52,7 +55,7 @@ func (g *sniffingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write holds back what comes before the client has said anything.
+// Write buffers b until the client has sent its first bytes.
 func (g *sniffingConn) Write(b []byte) (int, error) {
 	if g.received.Load() {
 		return g.Conn.Write(b)

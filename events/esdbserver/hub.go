@@ -12,25 +12,28 @@ import (
 	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
-// errBehind tells a follower that the hub has forgotten what it needs: it reads the log.
-var errBehind = errors.New("behind the hub")
+// errBehind means that the hub no longer holds a subscriber's next record, so the subscriber must
+// read from the log.
+var errBehind = errors.New("the subscriber has fallen behind the shared tail")
 
-// The hub remembers the last records, for the followers that keep up.
+// The hub keeps the newest records, within these limits, for the subscribers that keep up.
 const (
 	hubRecords = 1024
 	hubBytes   = 4 << 20
-	// With many followers waiting, each news wakes them all; it is then told at most once in this time.
+	// Each new record wakes all waiting subscribers. After waking more than manyWaiters, the hub
+	// sleeps for wakeInterval, which limits the rate of such wake-ups.
 	manyWaiters  = 64
 	wakeInterval = 2 * time.Millisecond
 )
 
-// hub is the one tail of the log for all followers. It begins with the first follower and ends with the server.
+// hub is the single tail of the log that all subscribers share. It starts with the first subscriber
+// and stops with the server.
 type hub struct {
 	log      events.Log
 	shutdown context.Context
 	work     *sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the following fields
 	running bool
 	window  *fanout.Window[*events.Record]
 	failed  error // the error that ended the last tail
@@ -40,7 +43,7 @@ func newHub(end context.Context, log events.Log, work *sync.WaitGroup) *hub {
 	return &hub{shutdown: end, log: log, work: work, window: fanout.NewWindow[*events.Record](hubRecords, hubBytes)}
 }
 
-// start begins the tail unless it runs.
+// start starts the tail unless it is running.
 func (h *hub) start() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -61,7 +64,7 @@ func (h *hub) start() error {
 	return nil
 }
 
-// run follows the log until it ends.
+// run follows the log until the tail fails or the server closes.
 func (h *hub) run(after events.Position) {
 	defer h.work.Done()
 	var failure error
@@ -85,7 +88,8 @@ func (h *hub) run(after events.Position) {
 	h.mu.Unlock()
 }
 
-// take remembers a record and wakes those who wait. It says whether they were many.
+// publish adds a tick to the window and wakes the waiting subscribers. It reports whether there
+// were more than manyWaiters.
 func (h *hub) publish(tick events.Tick) (crowd bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -96,8 +100,9 @@ func (h *hub) publish(tick events.Tick) (crowd bool) {
 	return h.window.Wake() > manyWaiters
 }
 
-// after fills a page with what comes after a position and says up to where that is. If there is nothing it returns a
-// channel that is closed when there may be. It fails with errBehind, or with why the tail ended.
+// readAfter fills p with the records after pos and returns the position reached. If there is
+// nothing new, it returns a channel that is closed when there may be. It fails with errBehind, or
+// with the error that ended the tail.
 func (h *hub) readAfter(p *page, pos events.Position) (events.Position, <-chan struct{}, error) {
 	p.reset()
 	h.mu.Lock()

@@ -9,31 +9,39 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Bounds of what is remembered of events that were appended lately.
+// These constants limit the memory of recently appended events.
 const (
-	rememberedIDs = 1 << 16  // at least so many; about 60 bytes each, and twice as many at most beside one append
-	maxLoadBytes  = 64 << 20 // read of the log at most to remember them after a start
+	// the minimum number of IDs kept, at about 60 bytes each; the maximum is twice as many plus one
+	// append per generation
+	rememberedIDs = 1 << 16
+	maxLoadBytes  = 64 << 20 // the maximum number of bytes of the log that load reads after a restart
 )
 
-// ids knows where events lie that were appended lately, so that a client which repeats an append because the answer was
-// lost does not write it twice. With an expected revision the log itself finds the repeat; with "any" only the ids can
-// tell it. They are forgotten by halves, and read from the log's end after a start.
+// recentIDs maps the IDs of recently appended events to their revisions, so that an append that a
+// client retries after a lost response is not written twice. With an expected revision the log
+// itself detects the duplicate, but with "any" only the IDs can. After a restart they are loaded
+// from the end of the log.
+//
+// The IDs are kept in two generations, and the older one is dropped as a whole. Unlike an LRU
+// cache, this never forgets a part of an append.
 type recentIDs struct {
 	seed maphash.Seed
 
-	loadMu sync.Mutex // held while the log is read
-	loaded bool       // under recalling
+	loadMu sync.Mutex // held while load reads the log
+	loaded bool       // guarded by loadMu
 
-	mu                sync.Mutex // guards what follows
+	mu                sync.Mutex // guards the following fields
 	current, previous map[idKey]uint64
-	busy              map[events.ID]chan struct{} // first events of appends under way; closed at their end
-	notDeleted        map[uint64]struct{}         // hashes of streams whose metadata does not say that they are deleted
+	// keyed by the first event of each append in flight; closed when the append completes
+	busy map[events.ID]chan struct{}
+	// hashes of the streams whose metadata is known to have no deletion mark
+	notDeleted map[uint64]struct{}
 }
 
-// idKey is an event in a stream. The same event may lie in several.
+// idKey identifies an event within a stream. The same event ID may occur in several streams.
 type idKey struct {
 	id     events.ID
-	stream uint64 // hash of its name
+	stream uint64 // the hash of the stream name
 }
 
 func (m *recentIDs) init() {
@@ -64,7 +72,8 @@ func (m *recentIDs) setNotDeleted(stream string, yes bool) {
 	m.notDeleted[hash] = struct{}{}
 }
 
-// enter waits until no other append that begins with this event is under way. The caller must leave.
+// lockAppend waits until no other append that begins with the same event is in flight. The caller
+// must call release when its append completes.
 func (m *recentIDs) lockAppend(ctx context.Context, first events.ID) (release func(), err error) {
 	for {
 		m.mu.Lock()
@@ -89,7 +98,8 @@ func (m *recentIDs) lockAppend(ctx context.Context, first events.ID) (release fu
 	}
 }
 
-// add remembers the events of one append, whose last has this revision. They are forgotten together.
+// add records the events of one append, the last of which has the given revision. They all go into
+// the same generation.
 func (m *recentIDs) add(stream string, last uint64, drafts []events.Draft) {
 	hash := maphash.String(m.seed, stream)
 	m.mu.Lock()
@@ -105,8 +115,8 @@ func (m *recentIDs) add(stream string, last uint64, drafts []events.Draft) {
 	}
 }
 
-// find looks for the events of an append. It returns how many of the first ones are known and the revision of the last
-// of these.
+// find looks up the events of an append. It returns the length of the prefix that is known, and the
+// revision of the last event in that prefix.
 func (m *recentIDs) find(stream string, drafts []events.Draft) (known int, rev uint64) {
 	hash := maphash.String(m.seed, stream)
 	m.mu.Lock()
@@ -125,7 +135,8 @@ func (m *recentIDs) find(stream string, drafts []events.Draft) (known int, rev u
 	return known, rev
 }
 
-// recall reads what a server before this one has appended, once.
+// load reads the IDs at the end of the log, which an earlier server process may have appended. It
+// does nothing after the first success, or if the log cannot be read backwards.
 func (m *recentIDs) load(ctx context.Context, log events.Log) error {
 	m.loadMu.Lock()
 	defer m.loadMu.Unlock()

@@ -14,7 +14,8 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// TestCloseEndsWhatLasts: calls without an end of their own are told that the server closes, at once.
+// TestCloseEndsLongLivedCalls checks that Close ends long-lived calls at once, with the code
+// Unavailable.
 func TestCloseEndsLongLivedCalls(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
@@ -40,12 +41,13 @@ func TestCloseEndsLongLivedCalls(t *testing.T) {
 		CorrelationId: uuidMessage(newUUID(), true), IsFinal: true, ProposedMessages: []*esdbv1.ProposedMessage{proposed(10)},
 		Options: &esdbv1.BatchAppendRequest_Options{StreamIdentifier: identifier("s"), Expected: &esdbv1.BatchAppendRequest_Options_Any{Any: &esdbv1.Empty{}}},
 	})
-	for _, ss := range []interface{ RecvMsg(any) error }{follower, member, batch} { // all have begun
+	// Wait until all calls have started.
+	for _, ss := range []interface{ RecvMsg(any) error }{follower, member, batch} {
 		if err := ss.RecvMsg(&esdbv1.Empty{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	s.closeTimeout = testTimeout // so that a busy machine is not taken for a call that does not end
+	s.closeTimeout = testTimeout // A busy machine must not be mistaken for a call that does not end.
 	begin := time.Now()
 	if err := s.Close(); err != nil {
 		t.Error(err)
@@ -73,7 +75,8 @@ func TestCloseEndsLongLivedCalls(t *testing.T) {
 	}
 }
 
-// TestLogGoesAway: when the log is closed under the server, callers hear that it is unavailable.
+// TestClosedLogIsUnavailable checks that callers receive Unavailable if the log is closed while the
+// server runs.
 func TestClosedLogIsUnavailable(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
@@ -100,7 +103,7 @@ func TestClosedLogIsUnavailable(t *testing.T) {
 	}
 }
 
-// TestSlowHandOver makes followers fall behind the hub and catch up again.
+// TestCursorFallsBehindAndCatchesUp makes subscribers fall behind the hub and catch up again.
 func TestCursorFallsBehindAndCatchesUp(t *testing.T) {
 	log := memlog.New()
 	s, _ := serve(t, log, Config{})
@@ -123,7 +126,7 @@ func TestCursorFallsBehindAndCatchesUp(t *testing.T) {
 			}
 			total++
 		}
-		for range round % 5 { // often fewer than would be needed
+		for range round % 5 { // This is often too few reads to catch up.
 			if _, err := all.read(ctx, &p); err != nil {
 				t.Fatal(err)
 			}

@@ -10,15 +10,16 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// typeLink is an event that stands for another one: its data is <revision>@<stream>.
+// typeLink is the type of an event that refers to another event. Its data has the form
+// <revision>@<stream>.
 const typeLink = "$>"
 
-// missing reports that there is nothing to read.
+// isMissing reports whether err means that the stream does not exist or has been tombstoned.
 func isMissing(err error) bool {
 	return errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted)
 }
 
-// target reads where a link leads.
+// parseLink returns the target of a link event.
 func parseLink(l *events.Record) (stream string, rev uint64, ok bool) {
 	if l.Type != typeLink {
 		return "", 0, false
@@ -28,7 +29,8 @@ func parseLink(l *events.Record) (stream string, rev uint64, ok bool) {
 	return stream, rev, err == nil && events.CheckStream(stream) == nil
 }
 
-// resolve finds what a link leads to, or nothing: it was never there, is deleted or out of sight.
+// resolve returns the target of a link. It returns nil if the target never existed, was deleted, or
+// is hidden by its stream's metadata.
 func (s *Server) resolve(ctx context.Context, l *events.Record) (*events.Record, error) {
 	stream, rev, ok := parseLink(l)
 	if !ok {
@@ -52,7 +54,7 @@ func (s *Server) resolve(ctx context.Context, l *events.Record) (*events.Record,
 	return nil, nil
 }
 
-// followed is a link with what it leads to, as far as the caller may see that.
+// resolveFor is like resolve, but also returns nil if the caller may not read the target.
 func (s *Server) resolveFor(ctx context.Context, who caller, l *events.Record) (*events.Record, error) {
 	r, err := s.resolve(ctx, l)
 	if r == nil || err != nil {
@@ -64,7 +66,8 @@ func (s *Server) resolveFor(ctx context.Context, who caller, l *events.Record) (
 	return r, nil
 }
 
-// linked writes a link for a client that wants to know where it leads. Without an event it leads nowhere.
+// linkResponse builds the response for the link l and its target r, which is nil if the link could
+// not be resolved.
 func linkResponse(r, l *events.Record, text bool) *esdbv1.ReadResponse {
 	e := &esdbv1.ReadResponse_ReadEvent{Link: recordedEvent(l, text), Position: &esdbv1.ReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(l.Pos)}}
 	if r != nil {

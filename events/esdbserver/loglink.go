@@ -16,37 +16,39 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// linkService is how processes of this product write to their log: it costs less than what EventStoreDB has, and an
-// append can hang on conditions.
+// linkService is the log link, the service through which Shardy's own processes write to the log.
+// It is cheaper than EventStoreDB's methods, and an append can depend on conditions on other
+// streams.
 const linkService = "shardy.log.v1.Link"
 
 type linkStream = grpc.GenericServerStream[esdbv1.LinkRequest, esdbv1.LinkResponse]
 
-// logLink is one call of the link: all appends of a process. It holds as much at a time as a call of BatchAppend.
+// logLink is one call of the link's Append method, which carries all appends of a client process.
+// It has the same memory budget as a BatchAppend call.
 type logLink struct {
 	s      *Server
 	ss     *linkStream
 	ctx    context.Context
-	open   *linkAppend // has come in part; only the one who listens touches it
+	open   *linkAppend // an append that has arrived only in part; used only by receiveLoop
 	budget *semaphore.Weighted
 
-	mu       sync.Mutex // guards what follows
-	finished bool       // no more appends begin
+	mu       sync.Mutex // guards the following fields
+	finished bool       // whether new appends are rejected
 	answers  []*esdbv1.LinkAnswer
-	weight   int64 // of the appends that have these answers
-	sending  bool  // somebody sends answers
-	sendErr  error // why sending failed
+	weight   int64 // the budget held by the appends in answers
+	sending  bool  // whether a goroutine is sending answers
+	sendErr  error // the first error from sending
 
-	work sync.WaitGroup // appends under way; Add only under mu and while not finished
+	work sync.WaitGroup // appends in flight; Add is called only with mu held and before finished is set
 }
 
-// linkAppend is one append as it comes in.
+// linkAppend is one append, which may arrive in several messages.
 type linkAppend struct {
 	number   uint64
 	parts    []events.Batch
-	size     payload // of all parts; its drafts lie in parts
+	size     payload // the totals of all parts; the drafts themselves are in parts
 	deadline time.Time
-	err      error // why it will not be appended
+	err      error // the reason why the append will be rejected
 }
 
 func (s *Server) linkAppends(ss *linkStream) error {
@@ -55,7 +57,7 @@ func (s *Server) linkAppends(ss *linkStream) error {
 	k := &logLink{s: s, ss: ss, ctx: ctx, budget: semaphore.NewWeighted(batchBytes + batchWeight)}
 	defer k.finish()
 	received := make(chan error, 1)
-	s.work.Go(func() { received <- k.receiveLoop() }) // ends with the call
+	s.work.Go(func() { received <- k.receiveLoop() }) // The goroutine exits when the call ends.
 	select {
 	case err := <-received:
 		k.finish()
@@ -93,7 +95,7 @@ func (k *logLink) receiveLoop() error {
 	}
 }
 
-// finish begins no more appends and waits for those under way.
+// finish rejects new appends and waits for those in flight.
 func (k *logLink) finish() {
 	k.mu.Lock()
 	k.finished = true
@@ -107,7 +109,7 @@ func (k *logLink) failure() error {
 	return k.sendErr
 }
 
-// take adds what came to its append, and begins that when it is complete.
+// handleRequest adds a message to its append, and starts the append if it is complete.
 func (k *logLink) handleRequest(m *esdbv1.LinkAppend) error {
 	a := k.open
 	if a == nil {
@@ -117,14 +119,14 @@ func (k *logLink) handleRequest(m *esdbv1.LinkAppend) error {
 		}
 	}
 	if a.number != m.GetNumber() {
-		return invalid("append %d has no end", a.number)
+		return invalid("another append began before append %d was complete", a.number)
 	}
 	for _, p := range m.GetParts() {
 		if a.err == nil {
 			a.err = a.add(p)
 		}
 	}
-	if a.err != nil { // its bytes are not needed any more
+	if a.err != nil { // The events of a rejected append are no longer needed.
 		a.parts, a.size = nil, payload{}
 	}
 	if k.open = nil; m.GetMore() {
@@ -134,11 +136,11 @@ func (k *logLink) handleRequest(m *esdbv1.LinkAppend) error {
 	return k.start(a)
 }
 
-// add takes one part, or more events of the last one.
+// add adds a new part or, if m has no stream name, more events to the last part.
 func (a *linkAppend) add(m *esdbv1.LinkPart) error {
 	if m.GetStream() != "" {
 		if len(a.parts) == events.MaxAppendParts {
-			return invalid("more than %d streams", events.MaxAppendParts)
+			return invalid("an atomic append may name at most %d streams", events.MaxAppendParts)
 		}
 		want, err := expectFromNumber(m.GetExpected())
 		if err != nil {
@@ -147,15 +149,15 @@ func (a *linkAppend) add(m *esdbv1.LinkPart) error {
 		a.parts = append(a.parts, events.Batch{Stream: m.GetStream(), Want: want, Events: make([]events.Draft, 0, len(m.GetEvents()))})
 	}
 	if len(a.parts) == 0 {
-		return invalid("events without a stream")
+		return invalid("the first part of the append has no stream name")
 	}
 	p := &a.parts[len(a.parts)-1]
 	for _, e := range m.GetEvents() {
 		if len(e.GetId()) != len(events.ID{}) {
-			return invalid("an id of %d bytes", len(e.GetId()))
+			return invalid("an event ID has %d bytes, want 16", len(e.GetId()))
 		}
 		if e.GetType() == typeTombstone {
-			return invalid("events of type %s are the server's own", typeTombstone)
+			return invalid("the event type %s is reserved for the server", typeTombstone)
 		}
 		d := events.Draft{ID: events.ID(e.GetId()), Type: e.GetType(), JSON: e.GetJson(), Data: e.GetData(), Meta: e.GetMeta()}
 		if err := a.size.account(&d); err != nil {
@@ -166,7 +168,8 @@ func (a *linkAppend) add(m *esdbv1.LinkPart) error {
 	return nil
 }
 
-// start makes a complete append. It waits for room, so that a client that does not read its answers is not read either.
+// start executes a complete append. It waits for space in the budget, which applies backpressure to
+// a client that does not read its responses.
 func (k *logLink) start(a *linkAppend) error {
 	weight := int64(min(a.size.weight(), batchBytes) + batchWeight)
 	if err := k.budget.Acquire(k.ctx, weight); err != nil {
@@ -199,7 +202,7 @@ func (k *logLink) append(a *linkAppend) ([]*esdbv1.LinkPlace, error) {
 		err := error(nil)
 		if len(p.Events) > 0 {
 			err = k.s.authorizeWrite(k.ctx, p.Stream, permWrite)
-		} else { // its refusal tells how the stream is
+		} else { // A failed condition reveals the state of the stream, so it needs read permission.
 			err = k.s.authorizeRead(k.ctx, p.Stream)
 		}
 		if err != nil {
@@ -236,7 +239,7 @@ func (k *logLink) refusal(a *linkAppend, err error) *esdbv1.LinkRefusal {
 		}}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &esdbv1.LinkRefusal{Code: int32(codes.DeadlineExceeded), Text: "the append took too long"}
+		return &esdbv1.LinkRefusal{Code: int32(codes.DeadlineExceeded), Text: "the append timed out"}
 	}
 	stream := ""
 	if len(a.parts) == 1 {
@@ -250,7 +253,8 @@ func (k *logLink) refusal(a *linkAppend, err error) *esdbv1.LinkRefusal {
 	return r
 }
 
-// answer sends an answer, or leaves it to the one who is sending: those of one commit come together, and so they leave.
+// respond sends an answer, or leaves it to the goroutine that is already sending. The appends of
+// one commit complete together, so their answers usually share one message.
 func (k *logLink) respond(a *esdbv1.LinkAnswer, weight int64) {
 	k.mu.Lock()
 	k.answers = append(k.answers, a)
@@ -262,7 +266,7 @@ func (k *logLink) respond(a *esdbv1.LinkAnswer, weight int64) {
 	k.sending = true
 	for len(k.answers) > 0 {
 		k.mu.Unlock()
-		runtime.Gosched() // others have their answer at the same time
+		runtime.Gosched() // Let the other appends of the same commit add their answers.
 		k.mu.Lock()
 		all, weight := k.answers, k.weight
 		k.answers, k.weight = nil, 0

@@ -26,8 +26,8 @@ func linkPart(stream string, want int64, evs ...*esdbv1.LinkEvent) *esdbv1.LinkP
 	return &esdbv1.LinkPart{Stream: stream, Expected: want, Events: evs}
 }
 
-// TestLinkAnswersEachAppend sends sound and unsound appends in one message, as somebody who may not write the product's
-// streams.
+// TestLinkAnswersEachAppend sends valid and invalid appends in one message, as a user that may not
+// write to protected streams.
 func TestLinkAnswersEachAppend(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{Users: []User{{Name: "x", Hash: mustHash(t, "x"), Role: RoleReader}}, Anonymous: RoleWriter})
@@ -46,9 +46,9 @@ func TestLinkAnswersEachAppend(t *testing.T) {
 		{"a protected stream", []*esdbv1.LinkPart{linkPart("job-1", -1, linkEvent(1))}, codes.PermissionDenied},
 		{"a protected stream among others", []*esdbv1.LinkPart{linkPart("d", -1, linkEvent(1)), linkPart("$x", -1, linkEvent(1))}, codes.PermissionDenied},
 		{"a short id", []*esdbv1.LinkPart{linkPart("d", -1, short)}, codes.InvalidArgument},
-		{"a type of the server's own", []*esdbv1.LinkPart{linkPart("d", -1, ending)}, codes.InvalidArgument},
-		{"an expectation without sense", []*esdbv1.LinkPart{linkPart("d", -3, linkEvent(1))}, codes.InvalidArgument},
-		{"events of no stream", []*esdbv1.LinkPart{linkPart("", -1, linkEvent(1))}, codes.InvalidArgument},
+		{"a reserved type", []*esdbv1.LinkPart{linkPart("d", -1, ending)}, codes.InvalidArgument},
+		{"an invalid expectation", []*esdbv1.LinkPart{linkPart("d", -3, linkEvent(1))}, codes.InvalidArgument},
+		{"events without a stream", []*esdbv1.LinkPart{linkPart("", -1, linkEvent(1))}, codes.InvalidArgument},
 		{"nothing", nil, codes.InvalidArgument},
 		{"too large", []*esdbv1.LinkPart{linkPart("d", -1, linkEvent(events.MaxAppendBytes))}, codes.InvalidArgument},
 	}
@@ -87,7 +87,8 @@ func TestLinkAnswersEachAppend(t *testing.T) {
 	}
 }
 
-// TestLinkTakesAnAppendInPieces holds that only a whole append is written, and that its end cannot be left out.
+// TestLinkAcceptsAppendInPieces checks that an append in several messages is written only if it is
+// complete.
 func TestLinkAcceptsAppendInPieces(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
@@ -103,7 +104,7 @@ func TestLinkAcceptsAppendInPieces(t *testing.T) {
 	other := &esdbv1.LinkAppend{Number: 2, Parts: []*esdbv1.LinkPart{linkPart("other", -1, linkEvent(1))}}
 	ss = call(t, ctx, c, methodLink, &esdbv1.LinkRequest{Appends: []*esdbv1.LinkAppend{first, other}})
 	if err := ss.RecvMsg(&r); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("an append into another: %v", err)
+		t.Errorf("append that interrupts another: %v", err)
 	}
 	ss = call(t, ctx, c, methodLink, &esdbv1.LinkRequest{Appends: []*esdbv1.LinkAppend{first}})
 	if err := ss.CloseSend(); err != nil {
@@ -117,7 +118,7 @@ func TestLinkAcceptsAppendInPieces(t *testing.T) {
 	}
 }
 
-// TestLinkStopsReadingWhoDoesNotRead sends appends and never takes an answer.
+// TestLinkAppliesBackpressure sends appends without reading the responses.
 func TestLinkAppliesBackpressure(t *testing.T) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
@@ -140,9 +141,9 @@ func TestLinkAppliesBackpressure(t *testing.T) {
 		before = sent.Load()
 	}
 	if n := sent.Load(); n == 0 || n >= most {
-		t.Errorf("%d appends were taken from a client that reads no answers", n)
+		t.Errorf("%d appends were accepted from a client that reads no responses", n)
 	}
-	for r := new(esdbv1.LinkResponse); sent.Load() < most; { // it goes on when he reads
+	for r := new(esdbv1.LinkResponse); sent.Load() < most; { // The server resumes once the client reads.
 		if err := ss.RecvMsg(r); err != nil {
 			t.Fatal(err)
 		}

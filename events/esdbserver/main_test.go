@@ -14,12 +14,12 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// patience bounds every wait of a test for something that must happen.
+// testTimeout bounds every wait for something that must happen.
 const testTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// serve serves a log and returns its address.
+// serve starts a server for log, and returns it with its address.
 func serve(t testing.TB, log events.Log, cfg Config) (*Server, string) {
 	t.Helper()
 	s, err := New(log, cfg)
@@ -67,7 +67,7 @@ func dial(t testing.TB, uri string) *esdb.Client {
 	return c
 }
 
-// house is a server of a log in memory with a client.
+// newClient starts a server for an in-memory log, and returns an official client and the log.
 func newClient(t testing.TB) (*esdb.Client, events.Log) {
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})

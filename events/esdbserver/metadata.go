@@ -11,24 +11,26 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// A stream's metadata is the last event of the stream named after it with this prefix, as JSON.
+// metadataPrefix, followed by the name of a stream, names its metadata stream. The last event of
+// that stream holds the metadata as JSON.
 const metadataPrefix = "$$"
 
-// softDeleted is how metadata says that a stream is deleted. The log itself deletes it too, so that for reading this
-// says nothing more.
+// softDeleted is the value of $tb that marks a stream as deleted. The stream is also deleted in the
+// log itself, so reads need not consider this value.
 const softDeleted = math.MaxInt64
 
-// window is what the metadata leaves of a stream.
+// visibleRange is the part of a stream that its metadata allows clients to read.
 type visibleRange struct {
-	first uint64    // revisions below are out of sight
-	since time.Time // so is what is older
+	first uint64    // lower revisions are hidden
+	since time.Time // older events are hidden
 }
 
 func (w visibleRange) contains(r *events.Record) bool {
 	return r.Rev >= w.first && (w.since.IsZero() || !r.Time.Before(w.since))
 }
 
-// metadataOf returns whose metadata a stream holds.
+// metadataOf returns the stream that a metadata stream describes. It reports false for any other
+// stream.
 func metadataOf(stream string) (string, bool) {
 	of, ok := strings.CutPrefix(stream, metadataPrefix)
 	return of, ok && of != ""
@@ -36,17 +38,18 @@ func metadataOf(stream string) (string, bool) {
 
 type streamMetadata struct {
 	MaxCount json.Number     `json:"$maxCount"`
-	MaxAge   json.Number     `json:"$maxAge"` // seconds
+	MaxAge   json.Number     `json:"$maxAge"` // in seconds
 	Before   json.Number     `json:"$tb"`
 	ACL      json.RawMessage `json:"$acl"`
 }
 
-// about is what a stream's metadata says. The zero value is that of a stream without any.
+// streamInfo is the parsed metadata of a stream. The zero value describes a stream without
+// metadata.
 type streamInfo struct {
 	exists  bool
-	rev     uint64 // of the metadata
+	rev     uint64 // the revision of the metadata event
 	data    []byte
-	deleted bool // softly
+	deleted bool // whether the stream is soft-deleted
 
 	maxCount uint64
 	maxAge   time.Duration
@@ -54,12 +57,12 @@ type streamInfo struct {
 	acl      acl
 }
 
-// parseMetadata reads what bounds a stream and who may use it. What is no metadata bounds nothing, and neither do
-// values out of range.
+// parseMetadata parses the limits and the ACL of a stream. Malformed or out-of-range limits are
+// ignored.
 func parseMetadata(b []byte) (a streamInfo) {
 	var m streamMetadata
 	if json.Unmarshal(b, &m) != nil {
-		// A value of the wrong kind must not open a stream whose list of those who may use it is sound.
+		// A field of the wrong type must not disable a valid ACL.
 		var only struct {
 			ACL json.RawMessage `json:"$acl"`
 		}
@@ -83,13 +86,13 @@ func parseMetadata(b []byte) (a streamInfo) {
 	return a
 }
 
-// softDeletes reports whether the last of the drafts says that the stream is deleted.
+// softDeletes reports whether the last draft is metadata that marks the stream as deleted.
 func softDeletes(drafts []events.Draft) bool {
 	d := drafts[len(drafts)-1]
 	return d.Type == typeMetadata && parseMetadata(d.Data).deleted
 }
 
-// about looks up a stream's metadata.
+// streamInfo reads the metadata of a stream.
 func (s *Server) streamInfo(ctx context.Context, stream string) (a streamInfo, err error) {
 	if len(stream)+len(metadataPrefix) > events.MaxStreamName {
 		return a, nil
@@ -109,7 +112,8 @@ func (s *Server) streamInfo(ctx context.Context, stream string) (a streamInfo, e
 	return a, nil
 }
 
-// window looks up what may be read of a stream. Of metadata itself only the last is seen, as with EventStoreDB.
+// visibleRange returns the readable part of a stream. As in EventStoreDB, only the last event of a
+// metadata stream is readable.
 func (s *Server) visibleRange(ctx context.Context, stream string) (w visibleRange, err error) {
 	if _, ok := metadataOf(stream); ok {
 		w.first, _, err = s.lastRevision(ctx, stream)
@@ -135,7 +139,7 @@ func (s *Server) visibleRange(ctx context.Context, stream string) (w visibleRang
 	return w, nil
 }
 
-// last returns the revision of a stream's last event, and whether there is one.
+// lastRevision returns the revision of the last event of a stream, and whether there is one.
 func (s *Server) lastRevision(ctx context.Context, stream string) (rev uint64, ok bool, err error) {
 	for r, err := range s.log.Read(ctx, stream, events.Span{Back: true, Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {

@@ -11,7 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// nodeFolder is a folder with the official clients for Node: SHARDY_NODE_CLIENTS, or a fresh one in CI.
+// nodeClientsDir returns a directory with the official Node clients. It is SHARDY_NODE_CLIENTS or,
+// in CI, a fresh installation.
 func nodeClientsDir(t *testing.T) string {
 	t.Helper()
 	if _, err := exec.LookPath("node"); err != nil {
@@ -24,7 +25,7 @@ func nodeClientsDir(t *testing.T) string {
 		return dir
 	}
 	if os.Getenv("CI") != "true" {
-		t.Skip("SHARDY_NODE_CLIENTS names no folder with the node_modules of testdata/node")
+		t.Skip("set SHARDY_NODE_CLIENTS to a directory with the node_modules of testdata/node")
 	}
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "node"))); err != nil {
@@ -57,7 +58,8 @@ func TestNodeClients(t *testing.T) {
 		t.Run(strings.ReplaceAll(client.name, "/", " "), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
-			// The script is read from standard input, so that packages are looked for in the folder.
+			// The script is read from standard input, so that Node resolves packages in the working
+			// directory.
 			cmd := exec.CommandContext(ctx, "node", "--input-type=module", "-", client.name, client.scheme+"://"+addr+"?tls=false")
 			cmd.Dir = dir
 			cmd.Stdin = strings.NewReader(string(script))

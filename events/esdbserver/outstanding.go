@@ -1,10 +1,11 @@
 package esdbserver
 
-// outstanding knows which of the keys handed out, in rising order, are still to be settled, and so up to where all is.
+// outstanding tracks which of an increasing sequence of keys are not settled yet, and so the key
+// below which all are settled.
 type outstanding struct {
 	items []item
-	first uint64 // number of the first item; items are numbered as they come
-	bound uint64 // all keys below were handed out or passed over
+	first uint64 // the number of items[0]; items are numbered in the order in which they are added
+	bound uint64 // all lower keys have been added or skipped
 }
 
 type item struct {
@@ -12,14 +13,14 @@ type item struct {
 	settled bool
 }
 
-// add hands out a key and returns its number.
+// add adds an unsettled key and returns its number.
 func (o *outstanding) add(key uint64) (number uint64) {
 	o.items = append(o.items, item{key: key})
 	o.bound = max(o.bound, key+1)
 	return o.first + uint64(len(o.items)) - 1
 }
 
-// settle marks a number once.
+// settle marks the item with the given number as settled. It is idempotent.
 func (o *outstanding) settle(number uint64) {
 	if number < o.first {
 		return
@@ -33,7 +34,7 @@ func (o *outstanding) settle(number uint64) {
 	o.first += uint64(n)
 }
 
-// low is the first key that is not settled.
+// low returns the lowest unsettled key, or bound if all keys are settled.
 func (o *outstanding) low() uint64 {
 	if len(o.items) == 0 {
 		return o.bound

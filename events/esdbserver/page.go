@@ -8,13 +8,14 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// A page is what a follower or a reader holds in memory while its client takes its time.
+// These constants limit a page, which is all that a read or a subscription holds in memory while it
+// waits for its client.
 const (
 	pageRecords = 128
-	pageBytes   = 64 << 10 // checked after each record
+	pageBytes   = 64 << 10 // checked after each record, so a page may exceed it
 )
 
-// page is a part of the log, in order.
+// page is a sequence of records in log order.
 type page struct {
 	records []*events.Record
 	bytes   int
@@ -32,7 +33,7 @@ func (p *page) add(r *events.Record) {
 
 func (p *page) full() bool { return len(p.records) >= pageRecords || p.bytes >= pageBytes }
 
-// fill takes records until the page is full, and says whether the log ended before that.
+// fill adds records until the page is full, and reports whether the sequence ended first.
 func (p *page) fill(records iter.Seq2[events.Record, error]) (atEnd bool, err error) {
 	for r, err := range records {
 		if err != nil {
@@ -46,7 +47,8 @@ func (p *page) fill(records iter.Seq2[events.Record, error]) (atEnd bool, err er
 	return true, nil
 }
 
-// pageAll fills a page with what comes after a position, and says up to where the log has been seen.
+// pageAll fills p with the records after a position, and returns the position up to which the log
+// has been read.
 func (s *Server) pageAll(ctx context.Context, p *page, after events.Position) (events.Position, error) {
 	p.reset()
 	head, err := s.log.Head(ctx)
@@ -60,14 +62,14 @@ func (s *Server) pageAll(ctx context.Context, p *page, after events.Position) (e
 	if n := len(p.records); n > 0 {
 		after = p.records[n-1].Pos
 	}
-	if atEnd { // what was there before the read began is in the page or was passed over
+	if atEnd { // Every event that existed before the read began is in the page or was skipped.
 		after = max(after, head)
 	}
 	return after, nil
 }
 
-// pageStream fills a page with a stream's events from a revision on, and says whether that was all. A stream that is
-// not there is empty.
+// pageStream fills p with the events of a stream from a revision onwards, and reports whether it
+// reached the end. A missing stream counts as empty.
 func (s *Server) pageStream(ctx context.Context, p *page, stream string, from uint64) (atEnd bool, err error) {
 	p.reset()
 	atEnd, err = p.fill(s.log.Read(ctx, stream, events.Span{From: from, Limit: pageRecords}))

@@ -13,17 +13,17 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// parked is what a group has put aside: links in a stream of its own. Those below the metadata's $tb were replayed and
-// settled since.
+// parkedState tracks the events that a group has parked. They are stored as links in a separate
+// stream. The links below that stream's $tb have been replayed and settled.
 type parkedState struct {
-	next          uint64 // the first link that waits
-	end           uint64 // after the last link
-	replayEnd     uint64 // links below are to be replayed
+	next          uint64 // the revision of the first link that has not been replayed
+	end           uint64 // the revision after the last link
+	replayEnd     uint64 // the links below this revision are due for replay
 	unsettled     outstanding
-	savedTruncate uint64 // $tb as it is in the log
+	savedTruncate uint64 // the value of $tb stored in the log
 }
 
-const maxReason = 512 // bytes of why an event was parked
+const maxReason = 512 // the maximum length in bytes of the stored reason for parking an event
 
 func (g *group) parkedStream() string {
 	return groupStreams + groupKey(sourceName(g.source), g.name) + "-parked"
@@ -60,7 +60,7 @@ func (p *parkedState) load(ctx context.Context, s *Server, stream string) error 
 
 func (p *parkedState) dirty() bool { return p.unsettled.low() > p.savedTruncate }
 
-// replay has the parked events below a place dealt again.
+// replay schedules the redelivery of the parked events whose links have revisions below limit.
 func (g *group) replay(limit uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -68,13 +68,14 @@ func (g *group) replay(limit uint64) {
 	g.wake()
 }
 
-// link is what a parked event's link says, beside where it is.
+// parkedMetadata is the metadata of the link to a parked event.
 type parkedMetadata struct {
 	Reason string    `json:"reason"`
 	Added  time.Time `json:"added"`
 }
 
-// parkAll writes the links of what is to be parked. What cannot be written is tried again.
+// parkAll writes the links for the events in toPark. Those that it cannot write stay queued for the
+// next call.
 func (g *group) parkAll() error {
 	g.mu.Lock()
 	requests := g.toPark
@@ -107,7 +108,7 @@ func (g *group) park(o parkRequest) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.parked.end == 0 && got.Rev > 0 || g.parked.next > got.Rev { // the stream was begun again
+	if g.parked.end == 0 && got.Rev > 0 || g.parked.next > got.Rev { // The stream has been deleted and recreated.
 		g.parked.next, g.parked.replayEnd = got.Rev, got.Rev
 	}
 	g.parked.end = got.Rev + 1
@@ -115,7 +116,7 @@ func (g *group) park(o parkRequest) error {
 	return nil
 }
 
-// unpark takes in parked events that are to be replayed.
+// unpark queues the next page of parked events that are due for replay.
 func (g *group) unpark(ctx context.Context) (more bool, err error) {
 	g.mu.Lock()
 	from, until := g.parked.next, g.parked.replayEnd
@@ -128,7 +129,7 @@ func (g *group) unpark(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	var found []*groupEvent
-	next := until // if there is nothing left of the stream
+	next := until // This value remains if the stream has no links left.
 	for _, l := range p.records {
 		if l.Rev >= until {
 			break
@@ -144,7 +145,7 @@ func (g *group) unpark(ctx context.Context) (more bool, err error) {
 	defer g.mu.Unlock()
 	for _, f := range found {
 		f.number = g.parked.unsettled.add(f.number)
-		if f.record == nil { // what was parked is gone
+		if f.record == nil { // The parked event no longer exists.
 			g.parked.unsettled.settle(f.number)
 			continue
 		}
@@ -155,11 +156,12 @@ func (g *group) unpark(ctx context.Context) (more bool, err error) {
 	return true, nil
 }
 
-// passedOver is how many places a group passes over, because its filter does, before it notes that in a checkpoint.
+// maxSkipped is the number of positions that a group's filter may skip before the group writes a
+// checkpoint, even though it has settled no events.
 const maxSkipped = 10_000
 
 type checkpoint struct {
-	Settled uint64 `json:"settled"` // everything below
+	Settled uint64 `json:"settled"` // all lower revisions or positions are settled
 }
 
 func (g *group) loadCheckpoint(ctx context.Context) (uint64, error) {
@@ -179,7 +181,8 @@ func (g *group) loadCheckpoint(ctx context.Context) (uint64, error) {
 	return g.cfg.GetStart(), nil
 }
 
-// keep writes how far the group has come, when that is due, or at the end.
+// saveProgress writes the group's checkpoint and the $tb of its parked stream if they are due. If
+// final is set, it does not wait for the checkpoint interval or the minimum count.
 func (g *group) saveProgress(final bool) error {
 	g.mu.Lock()
 	t := g.cfg.GetSettings()
@@ -214,7 +217,7 @@ func (g *group) saveProgress(final bool) error {
 	return nil
 }
 
-// write appends what the group keeps, also while the server closes.
+// write appends v as JSON to one of the group's streams. It also works while the server is closing.
 func (g *group) write(stream, typ string, v any) error {
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -226,7 +229,8 @@ func (g *group) write(stream, typ string, v any) error {
 	return err
 }
 
-// forget hides what is kept of the group, so that one of the same name begins anew.
+// deleteStreams deletes the group's saved state, so that a new group with the same name starts
+// afresh.
 func (g *group) deleteStreams(ctx context.Context) error {
 	for _, stream := range []string{g.checkpointStream(), metadataPrefix + g.parkedStream(), g.parkedStream()} {
 		if err := g.s.log.Delete(ctx, stream, events.Any); err != nil && !errors.Is(err, events.ErrNotFound) {
@@ -236,14 +240,15 @@ func (g *group) deleteStreams(ctx context.Context) error {
 	return nil
 }
 
-// erase forgets a dropped group. If that fails the next group of this name does it.
+// cleanUp deletes the saved state of a dropped group. If that fails, creating the next group with
+// this name deletes it.
 func (g *group) cleanUp() {
 	ctx, cancel := context.WithTimeout(g.s.shutdown, groupTimeout)
 	defer cancel()
 	if err := g.deleteStreams(ctx); err != nil && g.s.shutdown.Err() == nil {
-		g.s.cfg.Logger.Warn("dropped group left traces", "source", sourceName(g.source), "group", g.name, "error", err)
+		g.s.cfg.Logger.Warn("failed to delete the streams of a removed persistent subscription", "source", sourceName(g.source), "group", g.name, "error", err)
 	}
 }
 
-// byPosition is the order of events in the log.
+// byPosition orders events by their position in the log.
 func byPosition(a, b *groupEvent) int { return cmp.Compare(a.record.Pos, b.record.Pos) }

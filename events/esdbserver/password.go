@@ -12,13 +12,14 @@ import (
 	"strings"
 )
 
-// A password's hash is PBKDF2-HMAC-SHA256 (RFC 8018) in the form pbkdf2-sha256$rounds$salt$key, base 64 without padding.
+// Passwords are hashed with PBKDF2-HMAC-SHA256 (RFC 8018). A hash has the form
+// pbkdf2-sha256$rounds$salt$key, with salt and key in unpadded base64.
 const (
 	hashName   = "pbkdf2-sha256"
-	hashRounds = 600_000 // what OWASP asks for in 2023
+	hashRounds = 600_000 // the OWASP recommendation of 2023
 	saltSize   = 16
 	maxRounds  = 10_000_000
-	// MaxPassword bounds a password, in bytes.
+	// MaxPassword is the maximum length of a password in bytes.
 	MaxPassword = 1024
 )
 
@@ -27,7 +28,7 @@ type passwordHash struct {
 	salt, key []byte
 }
 
-// HashPassword makes what User.Hash holds. It takes a good part of a second on purpose.
+// HashPassword returns a value for User.Hash. It deliberately takes a large fraction of a second.
 func HashPassword(password string) (string, error) {
 	return hashPassword(password, hashRounds)
 }

@@ -7,11 +7,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 )
 
-// TestEveryRoomIsProtected: a kind of entity that comes later must not be open to writers who are not of the product.
+// TestEveryEntityTypeIsProtected makes sure that the streams of a new entity type are not writable
+// by external clients.
 func TestEveryEntityTypeIsProtected(t *testing.T) {
 	for _, k := range rooms.All() {
 		if !slices.Contains(DefaultProtected(), k.Prefix()+"-") {
-			t.Errorf("anyone who may write may write to the streams of %s", k.Prefix())
+			t.Errorf("DefaultProtected lacks the streams of %s, so any writer may write to them", k.Prefix())
 		}
 	}
 }

@@ -14,24 +14,25 @@ import (
 
 type readStream = grpc.GenericServerStream[esdbv1.ReadRequest, esdbv1.ReadResponse]
 
-// reader is one call of Read: what was asked for and where the answers go.
+// reader is the state of one Read call.
 type reader struct {
 	s             *Server
 	ss            *readStream
 	o             *esdbv1.ReadOptions
-	text          bool // ids as text
+	text          bool // whether to send IDs as text
 	filter        *filter
 	back          bool
-	remaining     uint64          // events that may still be sent
-	sendPositions bool            // the client knows first and last positions of streams
-	access        readAccessCache // of a reader of the whole log
+	remaining     uint64          // the number of events that may still be sent
+	sendPositions bool            // whether the client understands messages with a stream's first and last position
+	access        readAccessCache // used when reading the whole log
 }
 
-// read answers all kinds of reads: of a stream or of the whole log, both ways, once or for good.
+// read handles the Read method. It reads one stream or the whole log, forwards or backwards, either
+// once or as a subscription.
 func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 	o := q.GetOptions()
 	if o.GetUuidOption().GetContent() == nil {
-		return invalid("how ids are to be written is missing")
+		return invalid("the request has no UUID format option")
 	}
 	f, err := filterOf(o.GetFilter())
 	if err != nil {
@@ -52,7 +53,7 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 		}
 	case *esdbv1.ReadOptions_All:
 	default:
-		return invalid("what to read is missing")
+		return invalid("the request names neither a stream nor $all")
 	}
 	if err := s.authorizeRead(ss.Context(), stream); err != nil {
 		return err
@@ -60,12 +61,12 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 	switch o.GetAmount().(type) {
 	case *esdbv1.ReadOptions_Subscription:
 		if r.back {
-			return invalid("subscriptions go forwards")
+			return invalid("a subscription cannot read backwards")
 		}
 		return withStream(stream, r.follow(stream))
 	case *esdbv1.ReadOptions_Count:
 	default:
-		return invalid("how much to read is missing")
+		return invalid("the request has neither a count nor a subscription option")
 	}
 	if stream == "" {
 		return r.all()
@@ -73,7 +74,8 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 	return withStream(stream, r.stream(stream))
 }
 
-// send sends one event, and with a link what it leads to if the client wants that.
+// send sends one event. If it is a link and the client asked to resolve links, the target is sent
+// with it.
 func (r *reader) send(e *events.Record) error {
 	if _, _, ok := parseLink(e); ok && r.o.GetResolveLinks() {
 		to, err := r.s.resolveFor(r.ss.Context(), r.access.who, e)
@@ -85,7 +87,8 @@ func (r *reader) send(e *events.Record) error {
 	return r.ss.SendMsg(&frame{r: e, text: r.text})
 }
 
-// all reads the whole log once. Forwards from a position means with it, backwards without.
+// all reads the whole log once. The start position is inclusive for a forward read and exclusive
+// for a backward read.
 func (r *reader) all() error {
 	from := uint64(0)
 	switch v := r.o.GetAll().GetFrom().(type) {
@@ -110,7 +113,7 @@ func (r *reader) all() error {
 		}
 		for _, e := range p.records {
 			if e.Pos > head {
-				return nil // newer than the read
+				return nil // The event was appended after the read began.
 			}
 			if err := r.sendCounted(e); err != nil {
 				return err
@@ -121,8 +124,8 @@ func (r *reader) all() error {
 	return nil
 }
 
-// passes reports whether the client wants an event and may see it. Whether it may see a stream of its own was asked
-// before.
+// passes reports whether e matches the filter and the client may read it. For a read of one stream,
+// access has already been checked.
 func (r *reader) passes(e *events.Record) (bool, error) {
 	if !r.filter.passes(e) {
 		return false, nil
@@ -133,7 +136,7 @@ func (r *reader) passes(e *events.Record) (bool, error) {
 	return r.access.canRead(r.ss.Context(), e.Stream)
 }
 
-// count sends an event if it passes and there is still one wanted.
+// sendCounted sends an event if it passes and the requested count has not been reached.
 func (r *reader) sendCounted(e *events.Record) error {
 	if r.remaining == 0 {
 		return nil
@@ -235,13 +238,13 @@ func (r *reader) streamForward(ctx context.Context, stream string, w visibleRang
 	return nil
 }
 
-// streamBack reads backwards from a revision. The log knows backwards from the end alone, so that pages are read
-// forwards and turned round.
+// streamBackward reads a stream backwards from a revision. The log can read backwards only from the
+// end of a stream, so each page is read forwards and sent in reverse.
 func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRange, from uint64) error {
 	var p page
 	for r.remaining > 0 && from >= w.first {
 		low := max(w.first, from-min(from, pageRecords-1))
-		if r.remaining < pageRecords { // no more than are wanted
+		if r.remaining < pageRecords { // Read no more events than the client wants.
 			low = max(low, from-min(from, r.remaining-1))
 		}
 		begins, err := r.readRange(ctx, &p, stream, low, from)
@@ -266,7 +269,8 @@ func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRan
 	return nil
 }
 
-// between fills a page with the last of the revisions low to high, and says whether there is nothing before them.
+// readRange fills p with the revisions low to high, or with as many of the last ones as fit. It
+// reports whether no events precede the page.
 func (r *reader) readRange(ctx context.Context, p *page, stream string, low, high uint64) (begins bool, err error) {
 	p.reset()
 	begins = true

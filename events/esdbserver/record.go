@@ -16,14 +16,15 @@ const (
 	contentJSON   = "application/json"
 	contentBinary = "application/octet-stream"
 
-	// typeTombstone marks the end of a stream for good. Clients may not append it.
+	// typeTombstone is the type of the event that deletes a stream permanently. Clients may not
+	// append it.
 	typeTombstone = "$streamDeleted"
 	typeMetadata  = "$metadata"
 
-	tombstoneRevision = math.MaxInt64 // by which clients know a tombstone
+	tombstoneRevision = math.MaxInt64 // the revision by which clients recognise a tombstone
 )
 
-// newUUID makes a random id (RFC 9562, version 4).
+// newUUID returns a random ID (RFC 9562, version 4).
 func newUUID() (id events.ID) {
 	rand.Read(id[:]) // never fails
 	id[6] = id[6]&0x0f | 0x40
@@ -31,7 +32,7 @@ func newUUID() (id events.ID) {
 	return id
 }
 
-// uuidOf reads an id. The zero id means that there is none.
+// uuidOf converts a UUID message. It returns the zero ID if the message is empty.
 func uuidOf(u *esdbv1.UUID) (id events.ID, err error) {
 	switch v := u.GetValue().(type) {
 	case *esdbv1.UUID_Structured_:
@@ -79,24 +80,25 @@ func idHalves(id events.ID) (most, least uint64) {
 	return binary.BigEndian.Uint64(id[:8]), binary.BigEndian.Uint64(id[8:])
 }
 
-// ticks counts time as the protocol does: 100 ns since 1970.
+// ticks converts t to the protocol's unit: intervals of 100 ns since 1970.
 func ticks(t time.Time) int64 { return t.UnixMicro()*10 + int64(t.Nanosecond()%1000/100) }
 
 func ticksNow() int64 { return ticks(time.Now()) }
 
-// nameOf is the stream's name.
+// nameOf returns the stream name in an identifier.
 func nameOf(id *esdbv1.StreamIdentifier) string { return string(id.GetStreamName()) }
 
 func identifier(stream string) *esdbv1.StreamIdentifier {
 	return &esdbv1.StreamIdentifier{StreamName: []byte(stream)}
 }
 
-// place writes a position. Commit and prepare are the same here.
+// positionMessage converts a position. On this server the commit and prepare positions are always
+// equal.
 func positionMessage(p events.Position) *esdbv1.Position {
 	return &esdbv1.Position{CommitPosition: uint64(p), PreparePosition: uint64(p)}
 }
 
-// recorded writes a record for a client. The bytes are the record's own.
+// recordedEvent converts a record for a client. The result shares the record's byte slices.
 func recordedEvent(r *events.Record, text bool) *esdbv1.RecordedEvent {
 	content := contentBinary
 	if r.JSON {

@@ -19,13 +19,14 @@ import (
 )
 
 var (
-	// ErrOpen refuses a listener that strangers can reach while nobody has to say who he is.
-	ErrOpen = errors.New("log server without users must listen on this machine alone")
-	// ErrClosed ends Serve when the server was closed.
+	// ErrOpen is returned by Serve if other machines could reach the listener and no authentication
+	// is configured.
+	ErrOpen = errors.New("a log server without users must listen on a loopback address")
+	// ErrClosed is returned by Serve after the server has been closed.
 	ErrClosed = errors.New("log server is closed")
 )
 
-// Server serves one log. Close ends it.
+// Server serves one log until Close is called.
 type Server struct {
 	log  events.Log
 	cfg  Config
@@ -34,26 +35,27 @@ type Server struct {
 	hub  *hub
 	ids  recentIDs
 
-	deletedEmpty atomic.Bool // streams were deleted that had no events
+	deletedEmpty atomic.Bool // whether a stream without events has been deleted
 
 	groups *groups
-	id     events.ID // of this node, new in every process
+	id     events.ID // the instance ID of this node; random for each Server
 	subs   atomic.Int64
 
-	shutdown      context.Context // done when Close begins: ends every call that lasts
+	shutdown      context.Context // cancelled when Close begins; ends all long-lived calls
 	beginShutdown context.CancelFunc
-	abort         context.Context // done when Close has lost its patience: ends writes
+	abort         context.Context // cancelled when Close stops waiting; ends writes in flight
 	abortWrites   context.CancelFunc
-	work          sync.WaitGroup // goroutines of ours beside those of the calls
+	work          sync.WaitGroup // the server's own goroutines, in addition to gRPC's handlers
 
-	closeTimeout time.Duration // of Close
+	closeTimeout time.Duration // how long Close waits for calls to finish
 
 	mu     sync.Mutex // guards closed, addr
 	closed bool
-	addr   net.Addr // of the first listener
+	addr   net.Addr // the address of the first listener
 }
 
-// New makes a server of a log, which stays the caller's own and must outlive it.
+// New returns a server for log. The caller still owns the log, and must keep it open until the
+// server is closed.
 func New(log events.Log, cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -89,7 +91,8 @@ func New(log events.Log, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Serve takes calls until Close, and then returns ErrClosed, or until the listener fails. It closes the listener.
+// Serve accepts calls on l until the listener fails or Close is called; in the latter case it
+// returns ErrClosed. It always closes the listener.
 func (s *Server) Serve(l net.Listener) error {
 	if s.cfg.unauthenticated() && !isLocal(l.Addr()) {
 		return errors.Join(fmt.Errorf("%w, not on %s", ErrOpen, l.Addr()), l.Close())
@@ -109,11 +112,12 @@ func (s *Server) Serve(l net.Listener) error {
 	return ErrClosed
 }
 
-// closePatience is how long Close waits for calls that have an end of their own.
+// defaultCloseTimeout is how long Close waits for the calls that are not long-lived.
 const defaultCloseTimeout = 3 * time.Second
 
-// Close takes no more calls, ends those that last, waits for the others and then cuts off who is left. An append that
-// is cut off may have been written.
+// Close stops accepting calls and cancels the long-lived ones. It waits up to three seconds for the
+// others, and then disconnects the remaining clients. An append that is interrupted may still have
+// been written.
 func (s *Server) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -138,7 +142,7 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// lasting are the calls that have no end of their own.
+// longLived lists the methods to which CallTimeout does not apply.
 var longLived = map[string]bool{
 	"/" + streamsService + "/Read":        true,
 	"/" + streamsService + "/BatchAppend": true,
@@ -146,17 +150,17 @@ var longLived = map[string]bool{
 	"/" + linkService + "/Append":         true,
 }
 
-// deadline bounds a call before anything of it is read.
+// deadline applies CallTimeout to a call before any of its messages is read.
 func (s *Server) deadline(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if longLived[info.FullMethodName] {
 		return ctx, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.CallTimeout)
-	context.AfterFunc(ctx, cancel) // ends with the call's own context
+	context.AfterFunc(ctx, cancel) // Release the timer when the call ends.
 	return ctx, nil
 }
 
-// crowd closes connections beyond the limit.
+// limitListener closes new connections while the limit on open connections is reached.
 type limitListener struct {
 	net.Listener
 	limit int64
@@ -188,10 +192,10 @@ func (c *countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// endpoint is where clients are told to call.
+// endpoint returns the address that is advertised to clients.
 func (s *Server) endpoint() (host string, port uint16) {
 	if s.cfg.Advertise != "" {
-		host, port, _ = splitHostPort(s.cfg.Advertise) // Validate has held it
+		host, port, _ = splitHostPort(s.cfg.Advertise) // Validate has checked the address.
 		return host, port
 	}
 	s.mu.Lock()

@@ -14,7 +14,7 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// The names by which clients call.
+// These are the service names on the wire.
 const (
 	streamsService  = "event_store.client.streams.Streams"
 	groupsService   = "event_store.client.persistent_subscriptions.PersistentSubscriptions"
@@ -22,8 +22,8 @@ const (
 	gossipService   = "event_store.client.gossip.Gossip"
 )
 
-// services are what the server registers. They are written here and not generated, because the schema has other names
-// than the wire.
+// services describes the services that the server registers. The descriptions are written by hand,
+// because the schema's names differ from those on the wire.
 var services = []*grpc.ServiceDesc{
 	{
 		ServiceName: streamsService, HandlerType: (*any)(nil),
@@ -67,7 +67,7 @@ var services = []*grpc.ServiceDesc{
 	},
 }
 
-// unary makes a method of a call with one question and one answer.
+// unary describes a method with one request and one response.
 func unary[Q, A any](name string, call func(*Server, context.Context, *Q) (*A, error)) grpc.MethodDesc {
 	return grpc.MethodDesc{MethodName: name, Handler: func(srv any, ctx context.Context, decode func(any) error, around grpc.UnaryServerInterceptor) (any, error) {
 		q := new(Q)
@@ -77,7 +77,7 @@ func unary[Q, A any](name string, call func(*Server, context.Context, *Q) (*A, e
 		handle := func(ctx context.Context, q any) (any, error) {
 			a, err := call(srv.(*Server), ctx, q.(*Q))
 			if err != nil {
-				return nil, err // not a nil answer in an interface
+				return nil, err // Avoid returning a nil pointer inside a non-nil interface.
 			}
 			return a, nil
 		}
@@ -90,20 +90,20 @@ func method(ctx context.Context) string {
 	return m
 }
 
-// streaming makes a method of a call in which the client sends many messages.
+// streaming describes a method in which the client, the server or both send a stream of messages.
 func streaming[Q, A any](name string, client, server bool, call func(*Server, *grpc.GenericServerStream[Q, A]) error) grpc.StreamDesc {
 	return grpc.StreamDesc{StreamName: name, ClientStreams: client, ServerStreams: server, Handler: func(srv any, ss grpc.ServerStream) error {
 		return call(srv.(*Server), &grpc.GenericServerStream[Q, A]{ServerStream: ss})
 	}}
 }
 
-// answering makes a method of a call with one question and many answers.
+// serverStreaming describes a method with one request and a stream of responses.
 func serverStreaming[Q, A any](name string, call func(*Server, *Q, *grpc.GenericServerStream[Q, A]) error) grpc.StreamDesc {
 	return streaming(name, false, true, func(s *Server, ss *grpc.GenericServerStream[Q, A]) error {
 		q := new(Q)
 		err := ss.RecvMsg(q)
 		if err == io.EOF {
-			return invalid("a call without a message")
+			return invalid("the call contains no request message")
 		}
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func serverStreaming[Q, A any](name string, call func(*Server, *Q, *grpc.Generic
 	})
 }
 
-// supportedMethods lists what is served, in the lower case in which clients look for it.
+// supportedMethods lists the supported methods, in lower case as clients expect.
 func (s *Server) supportedMethods(context.Context, *esdbv1.Empty) (*esdbv1.SupportedMethods, error) {
 	m := func(service, name string, features ...string) *esdbv1.SupportedMethod {
 		return &esdbv1.SupportedMethod{ServiceName: service, MethodName: name, Features: features}
@@ -138,14 +138,15 @@ func (s *Server) supportedMethods(context.Context, *esdbv1.Empty) (*esdbv1.Suppo
 	return a, nil
 }
 
-// ServedVersion is the version of EventStoreDB whose manners the server has. Three numbers: clients parse it.
+// ServedVersion is the EventStoreDB version whose behaviour the server imitates. It must consist of
+// three numbers, because clients parse it.
 const ServedVersion = "24.10.0"
 
-// gossip tells of the only node.
+// gossip describes the cluster, which consists of this node.
 func (s *Server) gossip(context.Context, *esdbv1.Empty) (*esdbv1.ClusterInfo, error) {
 	host, port := s.endpoint()
 	if host == "" {
-		return nil, status.Error(codes.Unavailable, "the server has no address to tell")
+		return nil, status.Error(codes.Unavailable, "the server has no address to advertise")
 	}
 	return &esdbv1.ClusterInfo{Members: []*esdbv1.MemberInfo{{
 		InstanceId: uuidMessage(s.id, false), State: esdbv1.MemberInfo_STATE_LEADER, IsAlive: true, TimeStamp: ticksNow(),
@@ -153,16 +154,16 @@ func (s *Server) gossip(context.Context, *esdbv1.Empty) (*esdbv1.ClusterInfo, er
 	}}}, nil
 }
 
-// unofferedServices are what EventStoreDB has and this server has not.
+// unsupportedServices maps the EventStoreDB services that this server lacks to their descriptions.
 var unsupportedServices = map[string]string{
 	"event_store.client.projections.Projections": "projections",
-	"event_store.client.users.Users":             "the management of users",
+	"event_store.client.users.Users":             "user management",
 	"event_store.client.operations.Operations":   "operations (scavenges, merges, shutdown)",
 	"event_store.client.monitoring.Monitoring":   "monitoring",
 	"event_store.client.redaction.Redaction":     "redaction",
 }
 
-// offered reports whether there is such a method.
+// offered reports whether the server has the given method.
 func offered(service, method string) bool {
 	for _, d := range services {
 		if d.ServiceName == service {
@@ -173,7 +174,7 @@ func offered(service, method string) bool {
 	return false
 }
 
-// unoffered refuses a call that the server does not know, by the name that its users know.
+// handleUnknown rejects a call of an unknown method with an error that names the missing feature.
 func handleUnknown(_ any, ss grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(ss)
 	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")

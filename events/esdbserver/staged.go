@@ -9,11 +9,11 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// stager is the log as a keeper of blobs. They are the cluster's alone: who may read the log may not read what workers
-// have computed before it is decided.
+// stager returns the log as an events.Stager. Only RoleCluster may use staged blobs, because a user
+// who may read the log must not see the outputs of workers before the verdict.
 func (s *Server) stager(ctx context.Context) (events.Stager, error) {
 	if who := callerOf(ctx); who.role != RoleCluster {
-		return nil, denied("%s may not use the blobs beside the log, which are for the role cluster", who.name)
+		return nil, denied("%s may not use staged blobs, which require the role cluster", who.name)
 	}
 	st, ok := s.log.(events.Stager)
 	if !ok {
@@ -22,7 +22,7 @@ func (s *Server) stager(ctx context.Context) (events.Stager, error) {
 	return st, nil
 }
 
-// stage keeps a blob beside the log before any append that is begun later.
+// stage stages a blob, so that it is durable no later than any append that begins afterwards.
 func (s *Server) stage(ctx context.Context, b *esdbv1.LinkBlob) error {
 	st, err := s.stager(ctx)
 	if err != nil {
@@ -32,11 +32,11 @@ func (s *Server) stage(ctx context.Context, b *esdbv1.LinkBlob) error {
 		return denied("the server is read-only")
 	}
 	if len(b.GetSha256()) != 32 {
-		return invalid("a blob's name of %d bytes", len(b.GetSha256()))
+		return invalid("the blob hash has %d bytes, want 32", len(b.GetSha256()))
 	}
 	blob := events.NewBlob(b.GetData())
 	if blob.Sum() != [32]byte(b.GetSha256()) {
-		return fmt.Errorf("%w: blob is not what its sum says", events.ErrInvalid)
+		return fmt.Errorf("%w: the content of the blob does not match its hash", events.ErrInvalid)
 	}
 	return st.Stage(ctx, blob)
 }
@@ -47,7 +47,7 @@ func (s *Server) staged(ctx context.Context, q *esdbv1.StagedRequest) (*esdbv1.S
 		return nil, err
 	}
 	if len(q.GetSha256()) != 32 {
-		return nil, invalid("a blob's name of %d bytes", len(q.GetSha256()))
+		return nil, invalid("the blob hash has %d bytes, want 32", len(q.GetSha256()))
 	}
 	data, err := st.Staged(ctx, [32]byte(q.GetSha256()))
 	if errors.Is(err, events.ErrNotFound) {

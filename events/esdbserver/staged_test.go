@@ -17,7 +17,7 @@ func TestStageVerifiesHash(t *testing.T) {
 	sum := sha256.Sum256([]byte("right"))
 	for data, want := range map[string]error{"right": nil, "wrong": events.ErrInvalid} {
 		if err := s.stage(ctx, &esdbv1.LinkBlob{Sha256: sum[:], Data: []byte(data)}); !errors.Is(err, want) {
-			t.Errorf("the %s content: %v", data, err)
+			t.Errorf("staging the %s content: %v", data, err)
 		}
 	}
 }

@@ -9,13 +9,15 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// outliving returns a context for a write that goes on when its client leaves: only who knows how it ended can tell a
-// repeat of it from a new one. It ends with CallTimeout, and some time after Close has begun.
+// detachedContext returns a context for a write that continues if its client disconnects. The
+// server must learn the outcome in order to recognise a retry. The context ends after CallTimeout,
+// or when Close stops waiting.
 func (s *Server) detachedContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(s.abort, s.cfg.CallTimeout)
 }
 
-// write appends and answers in the client's terms. A stream's end is moved by its metadata too.
+// write appends to one stream and returns the protocol's response. Writing metadata with a deletion
+// mark also deletes the stream that it describes.
 func (s *Server) write(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -63,8 +65,9 @@ func appendSuccess(rev uint64, pos events.Position) *esdbv1.AppendResponse_Succe
 	return a
 }
 
-// repeated answers an append at any revision whose events are there already, wherever in the stream, as the first time.
-// When only the first of them are there, it is a conflict, as with EventStoreDB.
+// findDuplicate checks whether the events of an append without an expected revision are already
+// somewhere in the stream, and if so returns the original response. If only the first few are
+// there, it returns a conflict, as EventStoreDB does.
 func (s *Server) findDuplicate(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
 	if err := s.ids.load(ctx, s.log); err != nil {
 		return nil, err
@@ -78,7 +81,7 @@ func (s *Server) findDuplicate(ctx context.Context, stream string, want events.E
 	case err != nil:
 		return nil, err
 	case !exists && want == events.Exists:
-		return nil, nil // the log refuses it
+		return nil, nil // The log will reject the append.
 	case known < len(drafts):
 		got := events.Absent
 		if exists {
@@ -86,7 +89,7 @@ func (s *Server) findDuplicate(ctx context.Context, stream string, want events.E
 		}
 		return nil, &events.Conflict{Stream: stream, Want: want, Got: got}
 	}
-	pos := events.Position(0) // a deleted event has none any more
+	pos := events.Position(0) // A deleted event no longer has a position.
 	for r, err := range s.log.Read(ctx, stream, events.Span{From: rev, Limit: 1}) {
 		if err != nil && !errors.Is(err, events.ErrNotFound) {
 			return nil, err
@@ -98,7 +101,8 @@ func (s *Server) findDuplicate(ctx context.Context, stream string, want events.E
 	return appendSuccess(rev, pos), nil
 }
 
-// put appends to one stream.
+// appendToLog appends to one stream, with EventStoreDB's semantics for the expectation
+// events.Exists.
 func (s *Server) appendToLog(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (events.Appended, error) {
 	got, err := s.log.Append(ctx, stream, want, drafts...)
 	var conflict *events.Conflict
@@ -109,16 +113,17 @@ func (s *Server) appendToLog(ctx context.Context, stream string, want events.Exp
 	switch {
 	case infoErr != nil:
 		return got, infoErr
-	case m.deleted: // EventStoreDB tells a deleted stream from one that never was
+	case m.deleted: // EventStoreDB distinguishes a deleted stream from one that never existed.
 		return got, events.ErrDeleted
-	case m.exists: // and takes one for there that has metadata alone
+	case m.exists: // It also treats a stream that has only metadata as existing.
 		return s.log.Append(ctx, stream, events.Absent, drafts...)
 	}
 	return got, err
 }
 
-// putRight looks after an append whether the stream's metadata still says that it is deleted. That is not asked of
-// streams that are known to live, nor of new ones unless some were deleted before they began.
+// clearDeletedMark runs after an append, and removes the deletion mark from the stream's metadata
+// if there is one. It skips streams that are known not to be deleted. It also skips new streams,
+// unless a stream without events has been deleted.
 func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint64) {
 	if _, ok := metadataOf(stream); ok || first == 0 && !s.deletedEmpty.Load() || s.ids.isNotDeleted(stream) {
 		return
@@ -128,13 +133,14 @@ func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint
 		err = s.revive(ctx, stream, m)
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("metadata may still say that a stream is deleted", "stream", stream, "error", err)
+		s.cfg.Logger.Warn("failed to clear the deletion mark in the metadata of a stream", "stream", stream, "error", err)
 		return
 	}
 	s.ids.setNotDeleted(stream, true)
 }
 
-// revive writes into the metadata of a stream that was deleted and has events again where it begins now.
+// revive updates the metadata of a deleted stream that has events again, setting $tb to the
+// revision of the first of them.
 func (s *Server) revive(ctx context.Context, stream string, m streamInfo) error {
 	values := map[string]json.RawMessage{}
 	if err := json.Unmarshal(m.data, &values); err != nil {
@@ -142,7 +148,7 @@ func (s *Server) revive(ctx context.Context, stream string, m streamInfo) error 
 	}
 	for r, err := range s.log.Read(ctx, stream, events.Span{Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return nil // deleted again
+			return nil // The stream has been deleted again.
 		}
 		if err != nil {
 			return err
@@ -159,12 +165,12 @@ func (s *Server) revive(ctx context.Context, stream string, m streamInfo) error 
 	}
 	_, err = s.log.Append(ctx, metadataPrefix+stream, events.At(m.rev), events.Draft{ID: newUUID(), Type: typeMetadata, JSON: true, Data: data})
 	if errors.Is(err, events.ErrConflict) {
-		return nil // somebody else has written it
+		return nil // Another call has updated the metadata.
 	}
 	return err
 }
 
-// check answers an append of nothing: it holds when the expectation does.
+// checkExpectation handles an append without events, which succeeds if the expectation holds.
 func (s *Server) checkExpectation(ctx context.Context, stream string, want events.Expect) (*esdbv1.AppendResponse_Success, error) {
 	last, exists, err := s.lastRevision(ctx, stream)
 	if err != nil {
@@ -184,7 +190,8 @@ func (s *Server) checkExpectation(ctx context.Context, stream string, want event
 	return a, nil
 }
 
-// appendAll appends to several streams. Parts that take any revision are looked for among what was appended lately.
+// appendAll appends to several streams atomically. If no part has an expected revision, it first
+// checks the recent IDs for a duplicate.
 func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -214,7 +221,8 @@ func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.
 	return got, nil
 }
 
-// firstEvent is the first event of parts that all take any revision, or nil.
+// firstEvent returns the first event of the parts if they all accept any revision, and nil
+// otherwise.
 func firstEvent(parts []events.Batch) (first *events.Draft) {
 	for i := range parts {
 		if !anyRevision(parts[i].Want) {
@@ -248,7 +256,7 @@ func (s *Server) findDuplicates(ctx context.Context, parts []events.Batch) ([]ev
 	switch {
 	case !found:
 		return nil, nil
-	case missing != "": // some parts are there and others are not
+	case missing != "": // Some parts have been appended before, and others have not.
 		last, exists, err := s.lastRevision(ctx, missing)
 		if err != nil {
 			return nil, err
