@@ -42,7 +42,7 @@ func TestDuplicateAppendIsFoundByIDs(t *testing.T) {
 	put(t, c, "account", esdb.Any{}, event("Seen", `{}`))
 	for _, want := range []esdb.ExpectedRevision{esdb.Any{}, esdb.StreamExists{}} {
 		if again := put(t, c, "account", want, paid); again.NextExpectedVersion != 0 || again.CommitPosition != first.CommitPosition {
-			t.Errorf("repeat: %+v, first %+v", again, first)
+			t.Errorf("retry: %+v; first attempt: %+v", again, first)
 		}
 		if again := put(t, c, "account", want, parts...); again.NextExpectedVersion != 4 {
 			t.Errorf("retry of three events: %+v", again)

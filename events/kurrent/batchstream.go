@@ -30,7 +30,7 @@ type batchStream struct {
 type batchAppend struct {
 	stream string
 	want   events.Expect
-	result chan batchResult // has room for the one answer
+	result chan batchResult // capacity 1
 }
 
 type batchResult struct {

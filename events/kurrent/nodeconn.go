@@ -27,7 +27,7 @@ type nodeConn struct {
 	timeout time.Duration
 	guard   *Guard // may be nil
 
-	mu         sync.Mutex       // guards what follows
+	mu         sync.Mutex       // guards the following fields
 	cc         *grpc.ClientConn // nil until a node has been found
 	checked    *checkedConn     // the check state of cc; nil without a guard
 	discovered bool             // whether the node came from discovery or a redirect, and so may become stale
@@ -160,7 +160,7 @@ func (n *nodeConn) waitReady(ctx context.Context, cc *grpc.ClientConn) error {
 		case connectivity.Ready:
 			return nil
 		case connectivity.Shutdown: // Another goroutine has switched to a different node.
-			return unavailable("the node was left")
+			return unavailable("the client has switched to another node")
 		case connectivity.Idle:
 			cc.Connect()
 		}

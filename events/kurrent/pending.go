@@ -11,7 +11,7 @@ import (
 type pendingCalls[P any] struct {
 	lastResponse atomic.Int64 // the time of the last response, in Unix nanoseconds
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the following fields
 	waiting map[uint64]P
 	last    uint64 // the last sequence number assigned
 	err     error  // set when the stream has ended
