@@ -58,22 +58,22 @@ func TestLazyProjectionWritesManyBatchesAtOnce(t *testing.T) {
 	})
 }
 
-// slowFolder folds more records between two writes than the feed holds, and its writes are slow.
-type slowFolder struct {
+// slowLazyRecorder folds more records between two writes than the feed holds, and its writes are slow.
+type slowLazyRecorder struct {
 	coalescingRecorder
 	write  time.Duration
 	writes atomic.Int64
 	shared atomic.Bool // whether the last record came from the feed
 }
 
-func (h *slowFolder) Fold(_ context.Context, batch []events.Record) bool {
+func (h *slowLazyRecorder) Fold(_ context.Context, batch []events.Record) bool {
 	h.shared.Store(batch[len(batch)-1].Shared != nil)
 	return false
 }
 
-func (h *slowFolder) Unfold() {}
+func (h *slowLazyRecorder) Unfold() {}
 
-func (h *slowFolder) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+func (h *slowLazyRecorder) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
 	h.writes.Add(1)
 	time.Sleep(h.write)
 	return h.recorder.Apply(ctx, batch, upTo)
@@ -98,7 +98,7 @@ func flood(t *testing.T, l events.Log) (records uint64) {
 func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		h := &slowFolder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 20 * time.Millisecond}
+		h := &slowLazyRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 20 * time.Millisecond}
 		start(t, l, Options{}, h, &recorder{name: "other"})
 		flood(t, l)
 		if !h.shared.Load() {
@@ -111,7 +111,7 @@ func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
 func TestSwitchingSourceForcesNoWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		h := &slowFolder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 800 * time.Millisecond}
+		h := &slowLazyRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 800 * time.Millisecond}
 		r := start(t, l, Options{}, h, &recorder{name: "other"})
 		synctest.Wait() // Wait until the projection has subscribed.
 		records := flood(t, l) + flood(t, l)

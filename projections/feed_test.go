@@ -99,10 +99,10 @@ func TestSlowProjectionDoesNotBlockOthers(t *testing.T) {
 			waitFor(t, r, "fast", last)
 		}
 		r.feed.mu.Lock()
-		seats := len(r.feed.subs)
+		subs := len(r.feed.subs)
 		r.feed.mu.Unlock()
-		if seats != 1 {
-			t.Errorf("%d subscriptions, want 1", seats)
+		if subs != 1 {
+			t.Errorf("%d subscriptions, want 1", subs)
 		}
 		slow.mu.Lock()
 		slow.block = nil
@@ -233,11 +233,11 @@ func (d *recorder) release() {
 
 // BenchmarkFeed measures the cost of passing records to several projections.
 func BenchmarkFeed(b *testing.B) {
-	for _, seats := range []int{1, 4} {
-		b.Run(fmt.Sprintf("seats=%d", seats), func(b *testing.B) {
+	for _, subs := range []int{1, 4} {
+		b.Run(fmt.Sprintf("subscriptions=%d", subs), func(b *testing.B) {
 			f := newFeed(nil, feedRecords, feedBytes)
 			var all []*subscription
-			for range seats {
+			for range subs {
 				all = append(all, f.subscribe(0, events.Filter{}, 4096, 8<<20))
 			}
 			tick := events.Tick{Event: &events.Record{Draft: events.Draft{Type: "A", Data: make([]byte, 300)}}}

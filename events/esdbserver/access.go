@@ -176,34 +176,34 @@ func (s *Server) authorize(ctx context.Context, method string) (caller, error) {
 	if need == RoleNone {
 		return caller{}, nil
 	}
-	who, err := s.auth.identify(ctx)
+	principal, err := s.auth.identify(ctx)
 	if err != nil {
-		return who, err
+		return principal, err
 	}
-	if who.role == RoleNone {
-		return who, refuse(codes.Unauthenticated, "credentials are required", "exception", "not-authenticated")
+	if principal.role == RoleNone {
+		return principal, refuse(codes.Unauthenticated, "credentials are required", "exception", "not-authenticated")
 	}
-	if who.role < need {
-		return who, denied("user %s has only the role %s", who.name, who.role)
+	if principal.role < need {
+		return principal, denied("user %s has only the role %s", principal.name, principal.role)
 	}
-	return who, nil
+	return principal, nil
 }
 
 // checkWriteRole checks that the server's configuration and the caller's role allow a write to
 // stream. It does not check ACLs.
 func (s *Server) checkWriteRole(ctx context.Context, stream string) error {
-	who := callerOf(ctx)
+	principal := callerOf(ctx)
 	if s.cfg.ReadOnly {
 		return denied("the server is read-only")
 	}
 	if of := strings.TrimPrefix(stream, metadataPrefix); of == configStream || isGroupStream(of) {
 		return denied("stream %s is reserved for the server", printable(stream))
 	}
-	if who.role == RoleCluster {
+	if principal.role == RoleCluster {
 		return nil
 	}
-	if who.role < RoleWriter || s.protected(stream) {
-		return denied("%s may not write to stream %s", who.name, printable(stream))
+	if principal.role < RoleWriter || s.protected(stream) {
+		return denied("%s may not write to stream %s", principal.name, printable(stream))
 	}
 	return nil
 }
@@ -224,10 +224,10 @@ func (s *Server) protected(stream string) bool {
 }
 
 func (s *Server) interceptUnary(ctx context.Context, q any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	who, err := s.authorize(ctx, info.FullMethod)
+	principal, err := s.authorize(ctx, info.FullMethod)
 	if err == nil {
 		var a any
-		if a, err = handle(context.WithValue(ctx, callerKey{}, who), q); err == nil {
+		if a, err = handle(context.WithValue(ctx, callerKey{}, principal), q); err == nil {
 			return a, nil
 		}
 	}
@@ -240,9 +240,9 @@ func (s *Server) interceptUnary(ctx context.Context, q any, info *grpc.UnaryServ
 
 func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	ctx := ss.Context()
-	who, err := s.authorize(ctx, info.FullMethod)
+	principal, err := s.authorize(ctx, info.FullMethod)
 	if err == nil {
-		if err = handle(srv, &callerStream{ServerStream: ss, ctx: context.WithValue(ctx, callerKey{}, who)}); err == nil {
+		if err = handle(srv, &callerStream{ServerStream: ss, ctx: context.WithValue(ctx, callerKey{}, principal)}); err == nil {
 			return nil
 		}
 	}

@@ -114,7 +114,7 @@ func TestAccess(t *testing.T) {
 	nodeCert, nodeKey := ca.sign("node-1", false)
 	strangerCert, strangerKey := ca.sign("stranger", false)
 	for _, c := range []struct {
-		who, uri                string
+		principal, uri          string
 		reads, writes, protects bool
 		refused                 esdb.ErrorCode // the error code for forbidden operations
 	}{
@@ -126,14 +126,14 @@ func TestAccess(t *testing.T) {
 		{"wrong password", "esdb://wendy:write%20us@" + addr + "?tls=true" + root, false, false, false, esdb.ErrorCodeUnauthenticated},
 		{"certificate user without the certificate", "esdb://node-1:@" + addr + "?tls=true" + root, false, false, false, esdb.ErrorCodeUnauthenticated},
 	} {
-		t.Run(c.who, func(t *testing.T) {
+		t.Run(c.principal, func(t *testing.T) {
 			client, ctx := dial(t, c.uri), testContext(t)
-			check := func(what string, may bool, err error) {
+			check := func(desc string, may bool, err error) {
 				t.Helper()
 				if may == (err == nil || code(err) == esdb.ErrorCodeResourceNotFound) && (may || code(err) == c.refused) {
 					return
 				}
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: %v", desc, err)
 			}
 			for range 2 { // The second read uses the cached credentials.
 				_, err := streamOf(ctx, client, "s", esdb.ReadStreamOptions{From: esdb.Start{}}, 1)
@@ -152,9 +152,9 @@ func TestAccess(t *testing.T) {
 			}
 			_, err = client.DeleteStream(ctx, "worker-1", esdb.DeleteStreamOptions{})
 			check("delete", c.protects, err)
-			_, err = client.TombstoneStream(ctx, "worker-"+c.who, esdb.TombstoneStreamOptions{})
+			_, err = client.TombstoneStream(ctx, "worker-"+c.principal, esdb.TombstoneStreamOptions{})
 			check("tombstone", c.protects, err)
-			err = client.CreatePersistentSubscription(ctx, "s", c.who, esdb.PersistentStreamSubscriptionOptions{Settings: settings(nil)})
+			err = client.CreatePersistentSubscription(ctx, "s", c.principal, esdb.PersistentStreamSubscriptionOptions{Settings: settings(nil)})
 			check("create a group", c.writes, err)
 		})
 	}
@@ -198,7 +198,7 @@ func TestInvalidConfigs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, c := range map[string]Config{
+	for desc, c := range map[string]Config{
 		"negative limit":           {MaxConns: -1},
 		"small messages":           {MaxMessageBytes: 1},
 		"user twice":               {Users: []User{{"a", h, RoleReader}, {"a", h, RoleReader}}},
@@ -209,7 +209,7 @@ func TestInvalidConfigs(t *testing.T) {
 		"malformed address":        {Advertise: "here"},
 	} {
 		if _, err := New(nil, c); err == nil {
-			t.Errorf("%s was accepted", what)
+			t.Errorf("%s was accepted", desc)
 		}
 	}
 	for _, r := range []Role{RoleReader, RoleWriter, RoleCluster} {

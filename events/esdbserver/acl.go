@@ -66,8 +66,8 @@ func parseACL(b json.RawMessage) acl {
 
 // aclAllows reports whether the ACL of a stream grants a caller the permission. The caller's role
 // must have been checked already, because an ACL can only restrict it.
-func (s *Server) aclAllows(ctx context.Context, who caller, stream string, perm permission) (bool, error) {
-	if who.role == RoleCluster {
+func (s *Server) aclAllows(ctx context.Context, principal caller, stream string, perm permission) (bool, error) {
+	if principal.role == RoleCluster {
 		return true, nil
 	}
 	if of, ok := metadataOf(stream); ok {
@@ -89,7 +89,7 @@ func (s *Server) aclAllows(ctx context.Context, who caller, stream string, perm 
 			return false, err
 		}
 	}
-	return !ok || slices.Contains(list, aclAll) || slices.Contains(list, who.name), nil
+	return !ok || slices.Contains(list, aclAll) || slices.Contains(list, principal.name), nil
 }
 
 // defaultACL returns the users that have a permission on streams whose own ACL does not mention it.
@@ -122,20 +122,20 @@ func (s *Server) defaultACL(ctx context.Context, stream string, perm permission)
 // authorizeRead returns an error unless the caller may read stream. The empty name means the whole
 // log.
 func (s *Server) authorizeRead(ctx context.Context, stream string) error {
-	who := callerOf(ctx)
-	ok, err := s.aclAllows(ctx, who, sourceName(stream), permRead)
+	principal := callerOf(ctx)
+	ok, err := s.aclAllows(ctx, principal, sourceName(stream), permRead)
 	if err == nil && !ok {
-		err = denied("%s may not read stream %s", who.name, printable(sourceName(stream)))
+		err = denied("%s may not read stream %s", principal.name, printable(sourceName(stream)))
 	}
 	return err
 }
 
 // readAccessCache briefly caches which streams a reader of the whole log may read.
 type readAccessCache struct {
-	s     *Server
-	who   caller
-	known map[string]bool
-	since time.Time
+	s         *Server
+	principal caller
+	known     map[string]bool
+	since     time.Time
 }
 
 const (
@@ -144,7 +144,7 @@ const (
 )
 
 func (v *readAccessCache) canRead(ctx context.Context, stream string) (bool, error) {
-	if v.who.role == RoleCluster {
+	if v.principal.role == RoleCluster {
 		return true, nil
 	}
 	if now := time.Now(); v.known == nil || len(v.known) >= readAccessEntries || now.Sub(v.since) > readAccessTTL {
@@ -154,7 +154,7 @@ func (v *readAccessCache) canRead(ctx context.Context, stream string) (bool, err
 	if known {
 		return ok, nil
 	}
-	ok, err := v.s.aclAllows(ctx, v.who, stream, permRead)
+	ok, err := v.s.aclAllows(ctx, v.principal, stream, permRead)
 	if err == nil {
 		v.known[stream] = ok
 	}

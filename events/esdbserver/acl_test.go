@@ -27,13 +27,13 @@ func TestACL(t *testing.T) {
 		}
 	}
 	all := []permission{permRead, permWrite, permDelete, permReadMeta, permWriteMeta}
-	check := func(what, stream string, allowed map[string][]permission) {
+	check := func(desc, stream string, allowed map[string][]permission) {
 		t.Helper()
-		for _, who := range []caller{{"eve", RoleWriter}, {"wendy", RoleWriter}, {"node", RoleCluster}} {
+		for _, principal := range []caller{{"eve", RoleWriter}, {"wendy", RoleWriter}, {"node", RoleCluster}} {
 			for _, do := range all {
-				ok, err := s.aclAllows(testContext(t), who, stream, do)
-				if want := who.role == RoleCluster || slices.Contains(allowed[who.name], do); err != nil || ok != want {
-					t.Errorf("%s: %s may %s: %v, %v", what, who.name, do, ok, err)
+				ok, err := s.aclAllows(testContext(t), principal, stream, do)
+				if want := principal.role == RoleCluster || slices.Contains(allowed[principal.name], do); err != nil || ok != want {
+					t.Errorf("%s: %s may %s: %v, %v", desc, principal.name, do, ok, err)
 				}
 			}
 		}
@@ -55,14 +55,14 @@ func TestACL(t *testing.T) {
 	// Access to a metadata stream is governed by the ACL of the stream that it describes.
 	set("$$s", typeMetadata, `{"$acl":{"$r":"eve","$mr":"wendy","$w":"$all","$mw":"wendy"}}`)
 	for _, c := range []struct {
-		who, stream string
-		reads       bool
+		principal, stream string
+		reads             bool
 	}{{"eve", "s", true}, {"eve", "$$s", false}, {"wendy", "s", false}, {"wendy", "$$s", true}} {
-		if err := s.authorizeRead(as(t, c.who, RoleReader), c.stream); (err == nil) != c.reads {
-			t.Errorf("%s reads %s: %v", c.who, c.stream, err)
+		if err := s.authorizeRead(as(t, c.principal, RoleReader), c.stream); (err == nil) != c.reads {
+			t.Errorf("%s reads %s: %v", c.principal, c.stream, err)
 		}
-		if err := s.authorizeWrite(as(t, c.who, RoleReader), "s", permWrite); err == nil {
-			t.Errorf("an ACL allowed the reader %s to write", c.who)
+		if err := s.authorizeWrite(as(t, c.principal, RoleReader), "s", permWrite); err == nil {
+			t.Errorf("an ACL allowed the reader %s to write", c.principal)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestACLAppliesToEveryAccessPath(t *testing.T) {
 	if _, err := wendy.SetStreamMetadata(ctx, "salaries", esdb.AppendToStreamOptions{ExpectedRevision: esdb.Any{}}, m); err != nil {
 		t.Fatal(err)
 	}
-	for what, err := range map[string]error{
+	for desc, err := range map[string]error{
 		"read": func() error {
 			_, err := streamOf(ctx, eve, "salaries", esdb.ReadStreamOptions{From: esdb.Start{}}, 1)
 			return err
@@ -110,7 +110,7 @@ func TestACLAppliesToEveryAccessPath(t *testing.T) {
 		"group": eve.CreatePersistentSubscription(ctx, "salaries", "g", esdb.PersistentStreamSubscriptionOptions{Settings: settings(nil)}),
 	} {
 		if code(err) != esdb.ErrorCodeAccessDenied {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", desc, err)
 		}
 	}
 	for c, want := range map[*esdb.Client]string{eve: "$>0 Open1", wendy: "Paid0 $>0 Open1 $metadata0"} {

@@ -100,10 +100,10 @@ func (s *Server) authorizeWrite(ctx context.Context, stream string, perm permiss
 	if err := s.checkWriteRole(ctx, stream); err != nil {
 		return err
 	}
-	who := callerOf(ctx)
-	ok, err := s.aclAllows(ctx, who, stream, perm)
+	principal := callerOf(ctx)
+	ok, err := s.aclAllows(ctx, principal, stream, perm)
 	if err == nil && !ok {
-		err = denied("%s may not write to stream %s", who.name, printable(stream))
+		err = denied("%s may not write to stream %s", principal.name, printable(stream))
 	}
 	return err
 }

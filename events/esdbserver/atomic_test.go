@@ -43,7 +43,7 @@ func TestAtomicAppends(t *testing.T) {
 	}
 	huge := atomicRecord("a")
 	huge.Data = make([]byte, events.MaxAppendBytes+1)
-	for what, x := range map[string]struct {
+	for desc, x := range map[string]struct {
 		checks  []*esdbv1.ConsistencyCheck
 		records []*esdbv1.AtomicRecord
 		code    codes.Code
@@ -56,7 +56,7 @@ func TestAtomicAppends(t *testing.T) {
 		"nothing":                {nil, nil, codes.InvalidArgument},
 	} {
 		if _, err := ask(x.checks, x.records...); status.Code(err) != x.code {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", desc, err)
 		}
 	}
 	stale := int64(0)

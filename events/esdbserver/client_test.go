@@ -190,7 +190,7 @@ func TestTombstone(t *testing.T) {
 	if _, err := c.TombstoneStream(ctx, "s", esdb.TombstoneStreamOptions{ExpectedRevision: esdb.Revision(0)}); err != nil {
 		t.Fatal(err)
 	}
-	for what, err := range map[string]error{
+	for desc, err := range map[string]error{
 		"read": func() error {
 			_, err := streamOf(ctx, c, "s", esdb.ReadStreamOptions{From: esdb.Start{}}, 1)
 			return err
@@ -202,7 +202,7 @@ func TestTombstone(t *testing.T) {
 		"delete": func() error { _, err := c.DeleteStream(ctx, "s", esdb.DeleteStreamOptions{}); return err }(),
 	} {
 		if code(err) != esdb.ErrorCodeStreamDeleted {
-			t.Errorf("%s after the tombstone: %v", what, err)
+			t.Errorf("%s after the tombstone: %v", desc, err)
 		}
 	}
 	for follower.Recv().SubscriptionDropped == nil { // The caught-up notification comes first.
@@ -229,14 +229,14 @@ func TestStreamMetadata(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	reads := func(what, forth, back string) {
+	reads := func(desc, forth, back string) {
 		t.Helper()
 		for o, want := range map[esdb.ReadStreamOptions]string{
 			{From: esdb.Start{}}:                          forth,
 			{From: esdb.End{}, Direction: esdb.Backwards}: back,
 		} {
 			if got, err := streamOf(ctx, c, "s", o, 99); err != nil || got != want {
-				t.Errorf("%s: %q, %v, want %q", what, got, err, want)
+				t.Errorf("%s: %q, %v, want %q", desc, got, err, want)
 			}
 		}
 	}

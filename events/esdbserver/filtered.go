@@ -27,7 +27,7 @@ func (s *Server) readFiltered(q *esdbv1.FilteredReadRequest, ss *filteredStream)
 	if err := s.authorizeRead(ctx, ""); err != nil {
 		return err
 	}
-	access := readAccessCache{s: s, who: callerOf(ctx)}
+	access := readAccessCache{s: s, principal: callerOf(ctx)}
 	f := events.Filter{Streams: q.GetStreams(), Types: q.GetTypes()}
 	at := events.Position(q.GetAfter())
 	var p page

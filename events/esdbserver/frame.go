@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // the codec for everything but frames
+	_ "google.golang.org/grpc/encoding/proto" // registers the protobuf codec, which encodes all messages except frames
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 

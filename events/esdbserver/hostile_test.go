@@ -160,11 +160,11 @@ func heap() int64 {
 	return int64(m.HeapInuse + m.StackInuse)
 }
 
-func wait(t *testing.T, what string, done func() bool) {
+func wait(t *testing.T, desc string, done func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); !done(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
+			t.Fatalf("timed out waiting for %s", desc)
 		}
 	}
 }
@@ -233,7 +233,7 @@ func TestOversizedAppends(t *testing.T) {
 	c, conn := dial(t, "esdb://"+addr+"?tls=false"), raw(t, addr)
 	ctx := testContext(t)
 	put(t, c, "s", esdb.NoStream{}, esdb.EventData{EventID: [16]byte{1}, EventType: "Big", Data: make([]byte, events.MaxAppendBytes), ContentType: esdb.ContentTypeBinary})
-	for what, sizes := range map[string][]int{"one": {events.MaxAppendBytes + 1}, "several": {600 << 10, 600 << 10}} {
+	for desc, sizes := range map[string][]int{"one": {events.MaxAppendBytes + 1}, "several": {600 << 10, 600 << 10}} {
 		messages := []proto.Message{expect("s")}
 		for _, n := range sizes {
 			messages = append(messages, &esdbv1.AppendRequest{Content: &esdbv1.AppendRequest_ProposedMessage{ProposedMessage: proposed(n)}})
@@ -244,7 +244,7 @@ func TestOversizedAppends(t *testing.T) {
 		}
 		err := ss.RecvMsg(&esdbv1.AppendResponse{})
 		if x := ss.Trailer().Get("exception"); status.Code(err) != codes.InvalidArgument || len(x) != 1 || x[0] != "maximum-append-size-exceeded" {
-			t.Errorf("%s too large: %v, %v", what, err, x)
+			t.Errorf("%s too large: %v, %v", desc, err, x)
 		}
 	}
 	ss := call(t, ctx, conn, methodAppend, expect("s"))
@@ -345,7 +345,7 @@ func TestBatchRefusals(t *testing.T) {
 	nothing := &esdbv1.BatchAppendRequest_Options_Any{Any: &esdbv1.Empty{}}
 	twice := proposed(1)
 	twice.Metadata = nil
-	for what, c := range map[string]struct {
+	for desc, c := range map[string]struct {
 		m      *esdbv1.BatchAppendRequest
 		detail string
 	}{
@@ -376,7 +376,7 @@ func TestBatchRefusals(t *testing.T) {
 		}
 		d := a.GetError().GetDetails()
 		if len(d) != 1 || d[0].GetTypeUrl() != "type.googleapis.com/event_store.client."+c.detail || !proto.Equal(a.GetCorrelationId(), c.m.GetCorrelationId()) {
-			t.Errorf("%s: %v", what, &a)
+			t.Errorf("%s: %v", desc, &a)
 		}
 	}
 }

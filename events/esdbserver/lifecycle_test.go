@@ -55,13 +55,13 @@ func TestCloseEndsLongLivedCalls(t *testing.T) {
 	if d := time.Since(begin); d >= s.closeTimeout {
 		t.Errorf("closing took %v", d)
 	}
-	for what, ss := range map[string]interface{ RecvMsg(any) error }{"follower": follower, "member": member, "batch": batch} {
+	for desc, ss := range map[string]interface{ RecvMsg(any) error }{"follower": follower, "member": member, "batch": batch} {
 		var err error
 		for err == nil {
 			err = ss.RecvMsg(&esdbv1.Empty{})
 		}
 		if status.Code(err) != codes.Unavailable {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", desc, err)
 		}
 	}
 	if err := <-served; !errors.Is(err, ErrClosed) {
@@ -92,13 +92,13 @@ func TestClosedLogIsUnavailable(t *testing.T) {
 	if err := appending.CloseSend(); err != nil {
 		t.Fatal(err)
 	}
-	for what, ss := range map[string]interface{ RecvMsg(any) error }{"follower": follower, "append": appending} {
+	for desc, ss := range map[string]interface{ RecvMsg(any) error }{"follower": follower, "append": appending} {
 		var err error
 		for err == nil {
 			err = ss.RecvMsg(&esdbv1.Empty{})
 		}
 		if status.Code(err) != codes.Unavailable {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", desc, err)
 		}
 	}
 }

@@ -55,12 +55,12 @@ func (s *Server) resolve(ctx context.Context, l *events.Record) (*events.Record,
 }
 
 // resolveFor is like resolve, but also returns nil if the caller may not read the target.
-func (s *Server) resolveFor(ctx context.Context, who caller, l *events.Record) (*events.Record, error) {
+func (s *Server) resolveFor(ctx context.Context, principal caller, l *events.Record) (*events.Record, error) {
 	r, err := s.resolve(ctx, l)
 	if r == nil || err != nil {
 		return nil, err
 	}
-	if ok, err := s.aclAllows(ctx, who, r.Stream, permRead); !ok || err != nil {
+	if ok, err := s.aclAllows(ctx, principal, r.Stream, permRead); !ok || err != nil {
 		return nil, err
 	}
 	return r, nil

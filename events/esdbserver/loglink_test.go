@@ -36,7 +36,7 @@ func TestLinkAnswersEachAppend(t *testing.T) {
 	short, ending := linkEvent(1), linkEvent(1)
 	short.Id, ending.Type = short.Id[1:], typeTombstone
 	appends := []struct {
-		what  string
+		desc  string
 		parts []*esdbv1.LinkPart
 		want  codes.Code
 	}{
@@ -68,10 +68,10 @@ func TestLinkAnswersEachAppend(t *testing.T) {
 			seen++
 			a := appends[answer.GetNumber()]
 			if got := codes.Code(answer.GetRefusal().GetCode()); got != a.want || a.want == codes.OK && len(answer.GetPlaces()) != len(a.parts) {
-				t.Errorf("%s: %v", a.what, answer)
+				t.Errorf("%s: %v", a.desc, answer)
 			}
 			if c := answer.GetRefusal().GetConflict(); a.want == codes.FailedPrecondition && (c.GetStream() != "none" || c.GetExpected() != 7 || c.GetActual() != -1) {
-				t.Errorf("%s: %v", a.what, c)
+				t.Errorf("%s: %v", a.desc, c)
 			}
 		}
 	}

@@ -42,7 +42,7 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 		s: s, ss: ss, o: o, filter: f, text: o.GetUuidOption().GetText() != nil,
 		back: o.GetDirection() == esdbv1.Direction_DIRECTION_BACKWARDS, remaining: o.GetCount(),
 		sendPositions: o.GetControlOption().GetCompatibility() >= 1,
-		access:        readAccessCache{s: s, who: callerOf(ss.Context())},
+		access:        readAccessCache{s: s, principal: callerOf(ss.Context())},
 	}
 	stream := ""
 	switch from := o.GetSource().(type) {
@@ -78,7 +78,7 @@ func (s *Server) read(q *esdbv1.ReadRequest, ss *readStream) error {
 // with it.
 func (r *reader) send(e *events.Record) error {
 	if _, _, ok := parseLink(e); ok && r.o.GetResolveLinks() {
-		to, err := r.s.resolveFor(r.ss.Context(), r.access.who, e)
+		to, err := r.s.resolveFor(r.ss.Context(), r.access.principal, e)
 		if err != nil {
 			return err
 		}

@@ -178,9 +178,9 @@ func offered(service, method string) bool {
 func handleUnknown(_ any, ss grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(ss)
 	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	what, ok := unsupportedServices[service]
+	feature, ok := unsupportedServices[service]
 	if !ok {
-		what = "the method " + printable(method)
+		feature = "the method " + printable(method)
 	}
-	return refuse(codes.Unimplemented, "unimplemented: this server does not offer "+what)
+	return refuse(codes.Unimplemented, "unimplemented: this server does not offer "+feature)
 }

@@ -12,8 +12,8 @@ import (
 // stager returns the log as an events.Stager. Only RoleCluster may use staged blobs, because a user
 // who may read the log must not see the outputs of workers before the verdict.
 func (s *Server) stager(ctx context.Context) (events.Stager, error) {
-	if who := callerOf(ctx); who.role != RoleCluster {
-		return nil, denied("%s may not use staged blobs, which require the role cluster", who.name)
+	if principal := callerOf(ctx); principal.role != RoleCluster {
+		return nil, denied("%s may not use staged blobs, which require the role cluster", principal.name)
 	}
 	st, ok := s.log.(events.Stager)
 	if !ok {

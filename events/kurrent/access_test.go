@@ -114,7 +114,7 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 		},
 	})
 	ca := "tlsCaFile=" + filepath.Join(a.dir, "ca.pem")
-	for what, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		uri  string
 		want error // the error of Open or of the first append
 	}{
@@ -151,21 +151,21 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 		err := try()
 		// On a busy machine the connection timeout may expire before the server has sent its
 		// certificate.
-		if what == "unknown authority" {
+		if name == "unknown authority" {
 			for end := time.Now().Add(testTimeout); errors.Is(err, c.want) && !strings.Contains(err.Error(), "certificate") && time.Now().Before(end); {
 				err = try()
 			}
 		}
 		if !errors.Is(err, c.want) {
-			t.Errorf("%s: %v, want %v", what, err, c.want)
+			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 		if err != nil && strings.Contains(err.Error(), "s3cr") || strings.Contains(logged.String(), "s3cr") {
-			t.Errorf("%s: the password is in %v or %s", what, err, logged.String())
+			t.Errorf("%s: the password is in %v or %s", name, err, logged.String())
 		}
-		if what == "nobody" && (err == nil || !strings.Contains(err.Error(), "$admins")) {
+		if name == "nobody" && (err == nil || !strings.Contains(err.Error(), "$admins")) {
 			t.Errorf("the error does not mention the group $admins: %v", err)
 		}
-		if what == "unknown authority" && (err == nil || !strings.Contains(err.Error(), "certificate")) {
+		if name == "unknown authority" && (err == nil || !strings.Contains(err.Error(), "certificate")) {
 			t.Errorf("the error does not mention the certificate: %v", err)
 		}
 	}

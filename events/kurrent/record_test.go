@@ -39,7 +39,7 @@ func TestRecord(t *testing.T) {
 	if r, err = parseRecord(text); err != nil || r.ID != d.ID {
 		t.Errorf("id as text: %v, %v", r.ID, err)
 	}
-	for what, break_ := range map[string]func(*streams.ReadResp_ReadEvent){
+	for name, break_ := range map[string]func(*streams.ReadResp_ReadEvent){
 		"nothing": func(e *streams.ReadResp_ReadEvent) { e.Event = nil },
 		"no id":   func(e *streams.ReadResp_ReadEvent) { e.Event.Id = nil },
 		"bad id": func(e *streams.ReadResp_ReadEvent) {
@@ -54,7 +54,7 @@ func TestRecord(t *testing.T) {
 		e := sent(d)
 		break_(e)
 		if _, err := parseRecord(e); !errors.Is(err, events.ErrCorrupt) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
