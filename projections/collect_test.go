@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // foldingRecorder is a lazy recorder that writes 100 records at a time.
@@ -96,6 +97,8 @@ func flood(t *testing.T, l events.Log) (records uint64) {
 }
 
 func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		h := &slowLazyRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 20 * time.Millisecond}
@@ -109,6 +112,8 @@ func TestLazyProjectionJoinsFeedUnderLoad(t *testing.T) {
 
 // TestSwitchingSourceForcesNoWrite uses a projection that the feed drops during each of its writes.
 func TestSwitchingSourceForcesNoWrite(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		h := &slowLazyRecorder{coalescingRecorder: coalescingRecorder{recorder{name: "h"}}, write: 800 * time.Millisecond}

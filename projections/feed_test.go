@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // tailCountingLog counts the open tails.
@@ -172,7 +173,7 @@ func TestSharedTailRecoversFromStallAndOutage(t *testing.T) {
 // TestSharingLosesAndRepeatsNothing randomly fails, blocks and rebuilds projections while the log
 // grows.
 func TestSharingLosesAndRepeatsNothing(t *testing.T) {
-	for range 20 {
+	for range soaktest.Size(1, 5, 20) {
 		seed := rand.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runRandomFaults(t, rand.New(rand.NewPCG(seed, 0))) })

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -213,6 +214,8 @@ func TestEveryReferenceIsFound(t *testing.T) {
 // TestSweepRemovesOnlyUnreferencedBlobs stores random records and orphaned blobs, and checks that a
 // sweep removes exactly the orphans.
 func TestSweepRemovesOnlyUnreferencedBlobs(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
 		f, l := newFiller(t)
 		pick := func(n int) int { return rapid.IntRange(0, n-1).Draw(r, "pick") }

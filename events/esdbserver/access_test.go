@@ -21,6 +21,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
 
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // authority signs certificates and writes them to files.
@@ -248,6 +249,8 @@ func FuzzParseUUID(f *testing.F) {
 }
 
 func TestPasswordHash(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, err := HashPassword("correct horse")
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -334,6 +335,8 @@ func TestFilters(t *testing.T) {
 // TestFollowWhileThousandsAppend starts subscriptions while the log is busy, and checks that none
 // of them misses or repeats an event.
 func TestFollowWhileThousandsAppend(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	const writers, each = 8, 250
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -81,6 +82,7 @@ func (s *unclosableLog) ReadAllBack(ctx context.Context, before events.Position,
 
 // TestRecentIDsAreBounded checks that the newest IDs are kept and the oldest are dropped.
 func TestRecentIDsAreBounded(t *testing.T) {
+	soaktest.SkipShort(t)
 	var m recentIDs
 	m.init()
 	draft := func(i int) events.Draft { return events.Draft{ID: events.ID{1, byte(i), byte(i >> 8), byte(i >> 16)}} }
@@ -243,6 +245,7 @@ func TestLinksAreResolvedOnRequest(t *testing.T) {
 // TestLargeAppendsAndLongNames checks that an append may have many small events, and that the long
 // type names of .NET clients are accepted.
 func TestLargeAppendsAndLongNames(t *testing.T) {
+	soaktest.SkipShort(t)
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
 		t.Fatal(err)

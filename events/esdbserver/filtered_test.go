@@ -9,12 +9,14 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
 // TestFilteredReads scans a long log in several calls, as a reader that may not see one of the
 // streams.
 func TestFilteredReads(t *testing.T) {
+	soaktest.SkipShort(t)
 	log := memlog.New()
 	_, addr := serve(t, log, Config{Users: []User{{Name: "x", Hash: mustHash(t, "x"), Role: RoleCluster}}, Anonymous: RoleReader})
 	ctx, c := testContext(t), raw(t, addr)

@@ -186,6 +186,7 @@ func TestGroupRetriesParksAndReplays(t *testing.T) {
 // TestGroupParksUnacknowledgedEvents uses a reader that never responds. It needs a group of its
 // own, because the short message timeout would make other tests depend on timing.
 func TestGroupParksUnacknowledgedEvents(t *testing.T) {
+	t.Parallel()
 	c, _ := newClient(t)
 	put(t, c, "s", esdb.Any{}, event("E", "0"))
 	createGroup(t, c, "s", "g", esdb.Start{}, func(s *esdb.PersistentSubscriptionSettings) { s.MaxRetryCount, s.MessageTimeout = 2, 30 })

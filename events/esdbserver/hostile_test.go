@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -94,6 +95,7 @@ func proposed(size int) *esdbv1.ProposedMessage {
 // TestSlowFollowers checks that hundreds of subscribers that never read use bounded memory each,
 // and do not block other clients.
 func TestSlowFollowers(t *testing.T) {
+	soaktest.SkipShort(t)
 	const conns, each, size = 6, 100, 2 << 10
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
@@ -261,6 +263,7 @@ func TestOversizedAppends(t *testing.T) {
 
 // TestLimits checks the limits on connections, subscriptions and call duration.
 func TestLimits(t *testing.T) {
+	t.Parallel()
 	_, addr := serve(t, memlog.New(), Config{MaxConns: 2, MaxSubscriptions: 1, CallTimeout: 50 * time.Millisecond})
 	conn := raw(t, addr)
 	ctx := testContext(t)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -105,6 +106,7 @@ func TestClosedLogIsUnavailable(t *testing.T) {
 
 // TestCursorFallsBehindAndCatchesUp makes subscribers fall behind the hub and catch up again.
 func TestCursorFallsBehindAndCatchesUp(t *testing.T) {
+	soaktest.SkipShort(t)
 	log := memlog.New()
 	s, _ := serve(t, log, Config{})
 	if err := s.hub.start(); err != nil {

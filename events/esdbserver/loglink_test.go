@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -120,11 +121,13 @@ func TestLinkAcceptsAppendInPieces(t *testing.T) {
 
 // TestLinkAppliesBackpressure sends appends without reading the responses.
 func TestLinkAppliesBackpressure(t *testing.T) {
+	soaktest.SkipShort(t)
 	log := memlog.New()
 	_, addr := serve(t, log, Config{})
 	ss := call(t, testContext(t), raw(t, addr), methodLink)
 	const most = 200_000
-	var sent atomic.Int64
+	var sent, limit atomic.Int64
+	limit.Store(most)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -132,7 +135,7 @@ func TestLinkAppliesBackpressure(t *testing.T) {
 		for range 50 {
 			m.Appends = append(m.Appends, &esdbv1.LinkAppend{Number: 1 << 60, Parts: []*esdbv1.LinkPart{linkPart("none", -1)}})
 		}
-		for sent.Load() < most && ss.SendMsg(m) == nil {
+		for sent.Load() < limit.Load() && ss.SendMsg(m) == nil {
 			sent.Add(int64(len(m.Appends)))
 		}
 	}()
@@ -143,7 +146,10 @@ func TestLinkAppliesBackpressure(t *testing.T) {
 	if n := sent.Load(); n == 0 || n >= most {
 		t.Errorf("%d appends were accepted from a client that reads no responses", n)
 	}
-	for r := new(esdbv1.LinkResponse); sent.Load() < most; { // The server resumes once the client reads.
+	if !soaktest.Enabled() {
+		limit.Store(min(sent.Load()+20_000, most))
+	}
+	for r := new(esdbv1.LinkResponse); sent.Load() < limit.Load(); { // The server resumes once the client reads.
 		if err := ss.RecvMsg(r); err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // nodeClientsDir returns a directory with the official Node clients. It is SHARDY_NODE_CLIENTS or,
@@ -41,6 +42,7 @@ func nodeClientsDir(t *testing.T) string {
 
 // TestNodeClients drives the server with the unmodified official clients for Node.
 func TestNodeClients(t *testing.T) {
+	soaktest.SkipShort(t)
 	dir := nodeClientsDir(t)
 	script, err := os.ReadFile(filepath.Join("testdata", "node", "clients.mjs"))
 	if err != nil {

@@ -27,6 +27,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // authority signs certificates and writes them to files.
@@ -93,6 +94,8 @@ func (a *authority) issue(name string) (cert, key string) {
 }
 
 func TestTLSPasswordsAndCertificates(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	a := newAuthority(t)
 	serverCert, serverKey := a.issue("server")
 	aliceCert, aliceKey := a.issue("alice")

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // logOf returns a log that has these events in the stream job-1.
@@ -50,6 +51,8 @@ func expectRefusal(t *testing.T, l events.Log) {
 }
 
 func TestReplacedLogIsNotUsed(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	first, second := eventstest.Draft("A"), eventstest.Draft("A")
 	redone := second
 	redone.Meta = []byte("decided again")
@@ -132,6 +135,7 @@ func TestGuardRemembersEventsOfOtherProcesses(t *testing.T) {
 }
 
 func TestContractWithAGuard(t *testing.T) {
+	soaktest.SkipShort(t)
 	eventstest.Run(t, func(t *testing.T) events.Log {
 		return serve(t, memlog.New(), esdbserver.Config{}).open(kurrent.Options{Guard: kurrent.NewGuard("job-")})
 	})

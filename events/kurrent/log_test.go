@@ -1,6 +1,7 @@
 package kurrent_test
 
 import (
+	"flag"
 	"testing"
 	"time"
 
@@ -11,9 +12,17 @@ import (
 	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) {
+	// The parallel tests mostly wait for timeouts, so by default run more of them than there are CPUs.
+	// Tests that start many servers stay sequential: they could take the port of a stopped server.
+	if err := flag.Set("test.parallel", "16"); err != nil {
+		panic(err)
+	}
+	leaktest.Main(m)
+}
 
 // testTimeout bounds every wait for something that must happen. It is long enough for a busy
 // machine to process the largest append, of 65,536 events.
@@ -40,13 +49,21 @@ func contract(t *testing.T, o kurrent.Options, open func(t *testing.T) events.Lo
 }
 
 func TestContractOverMemory(t *testing.T) {
+	soaktest.SkipShort(t)
 	forEachProtocol(t, func(t *testing.T, o kurrent.Options) {
+		if !o.Plain {
+			soaktest.Only(t) // TestContractWithAGuard also covers the log link over this backend.
+		}
 		contract(t, o, func(*testing.T) events.Log { return memlog.New() })
 	})
 }
 
 func TestContractOverPebble(t *testing.T) {
+	soaktest.SkipShort(t)
 	forEachProtocol(t, func(t *testing.T, o kurrent.Options) {
+		if o.Plain {
+			soaktest.Only(t) // TestContractOverMemory also covers this protocol.
+		}
 		contract(t, o, func(t *testing.T) events.Log {
 			log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 			if err != nil {
@@ -59,5 +76,6 @@ func TestContractOverPebble(t *testing.T) {
 
 // TestContractWithATinyWindow makes nearly every tail fall back to reading history repeatedly.
 func TestContractWithATinyWindow(t *testing.T) {
+	soaktest.SkipShort(t)
 	contract(t, kurrent.Options{Window: 16, Reads: 2}, func(*testing.T) events.Log { return memlog.New() })
 }

@@ -18,11 +18,14 @@ import (
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestConditionsAcrossRestarts restarts the server while writers append to two streams each, under
 // a shared condition. It then makes the condition fail.
 func TestConditionsAcrossRestarts(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -149,6 +152,7 @@ func TestBlobIsResentAfterServerRestart(t *testing.T) {
 // TestBlobsWithoutAppends stages more than the limit on pending blobs without appending, and then
 // restarts the server.
 func TestBlobsWithoutAppends(t *testing.T) {
+	soaktest.SkipShort(t)
 	mem := memlog.New()
 	s := serve(t, mem, esdbserver.Config{})
 	l := s.open(kurrent.Options{})
@@ -215,6 +219,7 @@ func TestBlobsRequireClusterRole(t *testing.T) {
 // TestHistoryIsFilteredByTheServer checks that a read and a tail find a few events among many
 // without transferring the others.
 func TestHistoryIsFilteredByTheServer(t *testing.T) {
+	soaktest.SkipShort(t)
 	mem := memlog.New()
 	s := serve(t, mem, esdbserver.Config{})
 	for i := range 3 {

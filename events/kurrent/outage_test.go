@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // slack is how long after its deadline a call may return on a busy machine. A call that ignores its
@@ -91,9 +92,14 @@ func (w *writer) checkStream(t *testing.T, l events.Log) {
 	}
 }
 
-func TestOutagesWithWritersInFlight(t *testing.T) { forEachProtocol(t, testOutages) }
+func TestOutagesWithWritersInFlight(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	forEachProtocol(t, testOutages)
+}
 
 func testOutages(t *testing.T, o kurrent.Options) {
+	t.Parallel()
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -141,6 +147,8 @@ func testOutages(t *testing.T, o kurrent.Options) {
 }
 
 func TestTailsSurviveAShortOutage(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	l := s.open(kurrent.Options{Window: 64})
 	const total = 900
@@ -190,6 +198,8 @@ func expect(ctx context.Context, t *testing.T, l events.Log, f events.Filter, af
 }
 
 func TestTailEndsWithALongOutage(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	l := s.open(kurrent.Options{CallTimeout: 300 * time.Millisecond})
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -237,6 +247,7 @@ func TestTailEndsWithALongOutage(t *testing.T) {
 // TestManyAppendersAndTailsOnFewStreams checks that the server's limit on streams per connection
 // blocks no appender or tail.
 func TestManyAppendersAndTailsOnFewStreams(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := serve(t, memlog.New(), esdbserver.Config{MaxStreamsPerConn: 100})
 	l := s.open(kurrent.Options{Reads: 64, CallTimeout: 2 * time.Minute})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // relay is a TCP proxy between a log and its server that can be frozen.
@@ -95,6 +96,8 @@ func (r *relay) copy(from, to net.Conn) {
 
 // TestHungServer uses a server that accepts connections and bytes but no longer responds.
 func TestHungServer(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	r := relayed(t, s.addr)
 	uri := "esdb://" + r.Addr().String() + "?tls=false"

@@ -22,11 +22,14 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestStalledSubscriptionIsReplaced silently drops the messages of a subscription, as servers and
 // networks sometimes do.
 func TestStalledSubscriptionIsReplaced(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
 	l := open(t, "esdb://"+p.addr+"?tls=false", kurrent.Options{Watch: 500 * time.Millisecond, CallTimeout: 10 * time.Second})
@@ -188,9 +191,14 @@ func TestClusterDiscovery(t *testing.T) {
 
 // TestMalformedResponsesAreErrors replaces every response with garbage, and checks that nothing
 // worse than an error results.
-func TestMalformedResponsesAreErrors(t *testing.T) { forEachProtocol(t, testMalformedResponses) }
+func TestMalformedResponsesAreErrors(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	forEachProtocol(t, testMalformedResponses)
+}
 
 func testMalformedResponses(t *testing.T, o kurrent.Options) {
+	t.Parallel()
 	o.CallTimeout = 500 * time.Millisecond
 	s := serve(t, memlog.New(), esdbserver.Config{})
 	p := proxied(t, s.addr)
