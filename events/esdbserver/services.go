@@ -157,7 +157,7 @@ func (s *Server) gossip(context.Context, *esdbv1.Empty) (*esdbv1.ClusterInfo, er
 // unsupportedServices maps the EventStoreDB services that this server lacks to their descriptions.
 var unsupportedServices = map[string]string{
 	"event_store.client.projections.Projections": "projections",
-	"event_store.client.users.Users":             "user management",
+	"event_store.client.users.Users":             "the management of users",
 	"event_store.client.operations.Operations":   "operations (scavenges, merges, shutdown)",
 	"event_store.client.monitoring.Monitoring":   "monitoring",
 	"event_store.client.redaction.Redaction":     "redaction",
