@@ -81,14 +81,16 @@ type Config struct {
 	// address of the first listener.
 	Advertise string
 
-	MaxConns int // MaxConns limits the connections. Further ones are closed at once. Default: 1024.
+	// MaxConns limits the connections. Further ones are closed at once. Default: 1024.
+	MaxConns int
 	// MaxStreamsPerConn limits the calls in flight on one connection. Further ones wait in the
 	// client. Default: 100, as in EventStoreDB.
 	MaxStreamsPerConn int
 	// MaxSubscriptions limits all subscribers, including the consumers of persistent subscriptions.
 	// Default: 8192.
 	MaxSubscriptions int
-	MaxGroups        int // MaxGroups limits the persistent subscriptions. Default: 256.
+	// MaxGroups limits the persistent subscriptions. Default: 256.
+	MaxGroups int
 	// MaxMessageBytes limits the size of one message from a client. It must be 2 to 64 MiB.
 	// Default: 4 MiB.
 	MaxMessageBytes int
