@@ -1,17 +1,18 @@
 package crew
 
-// maxKept is for how many values an empty line keeps room.
+// maxKept is the largest capacity that an empty Line keeps.
 const maxKept = 4096
 
-// Line is a queue, first in, first out, that uses its memory again and needs none for a single value. The zero value is empty.
-// It MUST NOT be copied, and is not safe for concurrent use.
+// A Line is a first-in, first-out queue that reuses its memory, and does not allocate while it
+// holds at most one value. The zero value is an empty queue. A Line MUST NOT be copied, and is not
+// safe for concurrent use.
 type Line[T any] struct {
-	values []T // those from next on wait
+	values []T // values[next:] are queued
 	next   int
 	single [1]T
 }
 
-// Len is how many values wait.
+// Len returns the number of queued values.
 func (l *Line[T]) Len() int { return len(l.values) - l.next }
 
 // Push adds a value at the end.
@@ -31,7 +32,7 @@ func (l *Line[T]) Push(v T) {
 	l.values = append(l.values, v)
 }
 
-// Pop takes the first value. There must be one.
+// Pop removes and returns the first value. The queue must not be empty.
 func (l *Line[T]) Pop() (v T) {
 	v, l.values[l.next] = l.values[l.next], v
 	if l.next++; l.next == len(l.values) {

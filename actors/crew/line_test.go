@@ -17,7 +17,7 @@ func TestLineIsFIFOAndReleasesValues(t *testing.T) {
 			}
 			for range rng.IntN(l.Len() + 1) {
 				if out++; l.Pop() != out || l.Len() != in-out {
-					t.Fatalf("value %d of %d is not the next, or %d wait", out, in, l.Len())
+					t.Fatalf("pop %d of %d: wrong value, or wrong length %d", out, in, l.Len())
 				}
 			}
 		}
@@ -26,7 +26,7 @@ func TestLineIsFIFOAndReleasesValues(t *testing.T) {
 		}
 		for _, v := range append(l.single[:], l.values[:cap(l.values)]...) {
 			if v != 0 || cap(l.values) > maxKept {
-				t.Fatalf("an empty line keeps %d, in room for %d", v, cap(l.values))
+				t.Fatalf("the empty queue retains the value %d, with capacity %d", v, cap(l.values))
 			}
 		}
 	}

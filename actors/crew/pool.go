@@ -1,26 +1,27 @@
-// Package crew runs short jobs on goroutines that are used again, because a new goroutine pays for growing its stack
-// before it encodes its first message.
+// Package crew provides a goroutine pool, and a queue of short jobs that runs on it. Goroutines are
+// reused because a new one has to grow its stack before it can encode its first message.
 //
-// It promises that Crew.Go never blocks and never queues: a job starts at once, on the goroutine that became idle last, whose
-// stack is warm, or on a new one. It does not limit how many run: whoever hands out jobs does.
+// [Pool.Go] never blocks and never queues. A job starts at once, either on the goroutine that
+// became idle last, whose stack is warm, or on a new one. The pool does not limit the number of
+// running jobs; its callers must.
 package crew
 
 import "sync"
 
-// Crew is a set of goroutines. Its methods are safe for concurrent use.
+// A Pool is a set of reusable goroutines. Its methods are safe for concurrent use.
 type Pool struct {
-	maxIdle int // idle goroutines
+	maxIdle int // the limit on len(idle)
 	all     sync.WaitGroup
 
 	mu     sync.Mutex
-	idle   []chan func() // each of capacity 1, of a goroutine that waits on it; the last became idle last
+	idle   []chan func() // a stack with one channel of capacity 1 for each idle goroutine
 	closed bool
 }
 
-// New returns a crew of which at most idle goroutines wait for work. Close ends it.
+// New returns a pool that keeps at most idle goroutines waiting for work. Call Close to end them.
 func New(idle int) *Pool { return &Pool{maxIdle: idle} }
 
-// Go runs f soon, on some goroutine. After Close it MUST NOT be called from outside a job.
+// Go runs f on a goroutine of the pool. Once Close has been called, only running jobs may call Go.
 func (p *Pool) Go(f func()) {
 	p.mu.Lock()
 	if n := len(p.idle); n > 0 {
@@ -47,7 +48,7 @@ func (p *Pool) work(f func()) {
 	}
 }
 
-// rest puts a goroutine among the idle ones, if there is room.
+// park adds a goroutine to the idle ones. It returns false if the goroutine should exit instead.
 func (p *Pool) park(jobs chan func()) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,7 +59,7 @@ func (p *Pool) park(jobs chan func()) bool {
 	return true
 }
 
-// Close waits until every job has ended and the idle goroutines are gone.
+// Close waits until all jobs have finished and all goroutines have exited.
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.closed = true

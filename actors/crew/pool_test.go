@@ -27,11 +27,11 @@ func TestPoolRunsEveryJobAndLeaksNoGoroutine(t *testing.T) {
 	jobs.Wait()
 	c.Close()
 	if n := ran.Load(); n != 1000 {
-		t.Fatalf("%d of 1000 ran", n)
+		t.Fatalf("%d of 1000 jobs ran", n)
 	}
 }
 
-// A job never waits for another one, however many are under way.
+// A job never waits for another one, however many are running.
 func TestJobsDoNotWaitForEachOther(t *testing.T) {
 	c := New(2)
 	defer c.Close()
@@ -41,7 +41,7 @@ func TestJobsDoNotWaitForEachOther(t *testing.T) {
 	for range n {
 		c.Go(func() {
 			all.Done()
-			all.Wait() // each needs all the others to have started
+			all.Wait() // Each job needs all the others to have started.
 		})
 	}
 	all.Wait()

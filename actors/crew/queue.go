@@ -6,45 +6,48 @@ import (
 )
 
 const (
-	// helpFrom is how many jobs wait for each goroutine at work before another one joins.
+	// jobsPerWorker is how many jobs may wait for each running goroutine before another goroutine
+	// is added.
 	jobsPerWorker = 16
-	// A queue stalls when it begins fewer jobs than stallJobs in stallTime. Then it gets four times the goroutines.
+	// A queue has stalled if it starts fewer than stallJobs jobs in stallTime. Its number of
+	// goroutines is then quadrupled.
 	stallJobs = 64
 	stallTime = 10 * time.Millisecond
 )
 
-// Job is what a queue runs.
+// A Job is a unit of work for a Queue.
 type Job interface{ Run() }
 
-// Func is a function as a job.
+// Func adapts a function to the Job interface.
 type Func func()
 
-// Run calls it.
+// Run calls f.
 func (f Func) Run() { f() }
 
-// Queue runs jobs that take microseconds, in the order in which they come, on few goroutines of a crew: to wake a goroutine
-// costs more than such a job. Jobs that block all the same hold up the others for a moment only. Like a crew it does
-// not limit how many jobs there are.
+// A Queue starts jobs in the order of their arrival, on a few goroutines of a pool. It is meant for
+// jobs that take microseconds, which is less than it costs to wake a goroutine. A job that blocks
+// delays the others only briefly, because a stalled queue adds goroutines. Like a Pool, a Queue
+// does not limit the number of jobs.
 type Queue struct {
 	pool   *Pool
 	width  int
-	worker func() // work, made once
+	worker func() // the method value of work, allocated once
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	jobs    Line[Job]
-	working int // goroutines
-	started int // jobs since the watch last looked
+	working int // the number of running goroutines
+	started int // the jobs started since the latest check for a stall
 	watched bool
 }
 
-// Queue returns a queue that at most width goroutines work on while it does not stall.
+// Queue returns a queue that uses at most width goroutines unless it stalls.
 func (p *Pool) Queue(width int) *Queue {
 	q := &Queue{pool: p, width: max(width, 1)}
 	q.worker = q.work
 	return q
 }
 
-// Go runs a job after those before it have begun. It does not block.
+// Go queues a job, which starts after all earlier jobs have started. It does not block.
 func (q *Queue) Go(job Job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -57,7 +60,7 @@ func (q *Queue) Go(job Job) {
 	}
 }
 
-// hire adds a goroutine, which stays until the queue is empty. The caller holds mu.
+// addWorker starts a goroutine that runs jobs until the queue is empty. The caller holds mu.
 func (q *Queue) addWorker() {
 	q.working++
 	q.pool.Go(q.worker)
@@ -76,7 +79,8 @@ func (q *Queue) work() {
 	q.mu.Unlock()
 }
 
-// watch looks again and again while jobs wait.
+// checkForStall adds goroutines if the queue has stalled. It schedules itself again while jobs are
+// waiting.
 func (q *Queue) checkForStall() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

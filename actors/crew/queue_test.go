@@ -12,7 +12,7 @@ func TestQueueKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(4)
 		q := c.Queue(1)
-		var ran []int // without a lock: one job runs at a time
+		var ran []int // needs no lock, because one job runs at a time
 		for i := range 5000 {
 			q.Go(Func(func() { ran = append(ran, i) }))
 		}
@@ -23,11 +23,12 @@ func TestQueueKeepsOrder(t *testing.T) {
 	})
 }
 
-// TestJobsThatWaitDoNotHoldUpAQueue, whether they wait for each other or each for a moment.
+// Jobs that block, either on each other or each for a short time, must not stall the queue for
+// long.
 func TestBlockedJobsDoNotStallQueue(t *testing.T) {
 	const jobs = 1000
 	for name, wait := range map[string]func(*sync.WaitGroup){
-		"for all others": (*sync.WaitGroup).Wait,
+		"for each other": (*sync.WaitGroup).Wait,
 		"for a disk":     func(*sync.WaitGroup) { time.Sleep(5 * time.Millisecond) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -43,7 +44,7 @@ func TestBlockedJobsDoNotStallQueue(t *testing.T) {
 			}
 			c.Close()
 			if took := time.Since(start); took > 200*time.Millisecond {
-				t.Errorf("jobs that wait %s took %v of the test's clock", name, took)
+				t.Errorf("jobs that wait %s took %v of virtual time", name, took)
 			}
 		})
 	}

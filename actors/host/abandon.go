@@ -12,20 +12,24 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The dispatcher is asked several times within the patience that the policy grants, but not too often.
+// The dispatcher checks for slots without an eligible worker several times per no-worker timeout of
+// the policy, at an interval within these bounds.
 const (
 	abandonChecksPerTimeout = 6
 	minAbandonInterval      = 50 * time.Millisecond
 	maxAbandonInterval      = 5 * time.Second
-	// abandonBatch bounds the slots given up a tick, as does the room in the referee's queue: each may lead there, and
-	// a full queue is a dead letter. Those that wait longest come first, the others wait for the next tick.
+	// abandonBatch bounds the slots that are abandoned per check. So does the free capacity of the
+	// referee's queue, because each slot may lead to a dispute, and a dispute that finds the queue
+	// full becomes a dead letter. The slots that have waited longest go first; the others wait for
+	// the next check.
 	abandonBatch = 128
 )
 
-// outOfPatience tells the dispatcher to give up the slots that nobody may have.
+// abandonCheck asks the dispatcher to abandon the slots that have had no eligible worker for the
+// given time.
 type abandonCheck struct{ timeout time.Duration }
 
-// watchPatience asks the dispatcher from time to time, until the host is closed.
+// runAbandonTimer periodically sends abandonCheck to the dispatcher, until the host is closed.
 func (h *Host) runAbandonTimer() {
 	tick := time.NewTimer(abandonInterval(policy.NoWorkerTimeout(h.cfg.Policy())))
 	defer tick.Stop()
@@ -45,7 +49,8 @@ func abandonInterval(timeout time.Duration) time.Duration {
 	return min(max(timeout/abandonChecksPerTimeout, minAbandonInterval), maxAbandonInterval)
 }
 
-// abandon gives up what waits in vain. Until the reconnect grace is over workers may still be on their way back.
+// abandon gives up on the slots that have had no eligible worker for timeout. It does nothing
+// during an outage, a recovery or a grace period, when workers may still be reconnecting.
 func (d *dispatcher) abandon(timeout time.Duration) {
 	h := d.host
 	if now := time.Now(); now.Before(h.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0 {
@@ -61,8 +66,8 @@ func (d *dispatcher) abandon(timeout time.Duration) {
 	}
 }
 
-// abandon tells a slot that nobody may have it. A slot that did not hear it is asked where it stands, and is sought
-// again if it waits.
+// abandon notifies a slot that no worker is eligible for it. If that command fails, the slot is
+// asked to report its state, and asks for a worker again if it is still waiting.
 func (h *Host) abandon(slot dispatch.Slot) {
 	to := actors.SlotAddress(slot.Job, slot.Number)
 	h.counters.abandoned.Add(1)

@@ -18,7 +18,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// judge is a referee that computes rightly.
+// An honestReferee always computes the right result.
 type honestReferee struct{}
 
 func (honestReferee) Run(context.Context, *eventv1.JobSpec, bool) *eventv1.RecordReferee {
@@ -40,7 +40,8 @@ func (f *fixture) submitRefereed(n int) string {
 	return id
 }
 
-// answers makes honest workers of all but those with the given keys, who lie.
+// answerTasks makes the workers with the given keys return a wrong result, and all others the right
+// one.
 func (f *fixture) answerTasks(dishonest ...string) {
 	f.onDeliver = func(task actors.Task) {
 		if slices.Contains(dishonest, string(task.Worker)) {
@@ -53,10 +54,11 @@ func (f *fixture) answerTasks(dishonest ...string) {
 
 func (f *fixture) closeInBubble() {
 	f.close()
-	time.Sleep(3 * time.Second) // the actor system's throttle goroutine ends
+	time.Sleep(3 * time.Second) // Let the actor system's throttle goroutine end.
 }
 
-// TestAnHonestWorkerAndALiar: two more votes are sought in vain, then the referee decides against the liar.
+// The only two workers disagree. No worker is eligible for the two additional slots, so after the
+// no-worker timeout the referee decides.
 func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
@@ -72,7 +74,7 @@ func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 		}
 		<-f.decided
 		if d := time.Since(begin); d < 30*time.Second || d > 40*time.Second {
-			t.Errorf("decided after %v, want the patience of 30 s and a tick", d)
+			t.Errorf("decided after %v, want the no-worker timeout of 30 s plus one check interval", d)
 		}
 		s := f.state(id)
 		if s.Phase != job.Verified || s.Verdict.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE ||
@@ -88,7 +90,8 @@ func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 	})
 }
 
-// TestPatienceOfThePolicy: the standing policy says how long, and a job without referee is dead-lettered.
+// The current policy sets the no-worker timeout. A job that may not use the referee then becomes a
+// dead letter.
 func TestPolicySetsNoWorkerTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := policy.Default()
@@ -101,7 +104,7 @@ func TestPolicySetsNoWorkerTimeout(t *testing.T) {
 		id := f.submit(1)
 		<-f.decided
 		if d := time.Since(begin); d < time.Hour || d > time.Hour+10*time.Second {
-			t.Errorf("given up after %v, want an hour", d)
+			t.Errorf("abandoned after %v, want an hour", d)
 		}
 		if s := f.state(id); s.Phase != job.DeadLettered || s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM {
 			t.Errorf("job is %v: %v", s.Phase, s.DeadLetter)
@@ -110,8 +113,8 @@ func TestPolicySetsNoWorkerTimeout(t *testing.T) {
 	})
 }
 
-// TestWorkersThatComeBackAreWaitedFor: a job without results waits for ever, an outage is no shortage, and whoever
-// comes in time takes the slot.
+// The no-worker timeout does not run while no worker at all is connected. A worker that connects
+// before it expires gets the slot.
 func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
@@ -120,7 +123,7 @@ func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
 		id := f.submitRefereed(1)
 		time.Sleep(10 * time.Hour)
 		f.addWorkers(1)
-		time.Sleep(20 * time.Second) // one replica is there
+		time.Sleep(20 * time.Second) // The job now has one result.
 		f.host.WorkerGone(key(0))
 		time.Sleep(10 * time.Hour)
 		f.addWorkers(1)
@@ -137,7 +140,8 @@ func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
 	})
 }
 
-// TestAbandonedAcrossRestarts ends the host after the slots were given up and before the referee answered.
+// TestAbandonedAcrossRestarts closes the host after the slots were abandoned and before the referee
+// has replied.
 func TestAbandonedAcrossRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
@@ -161,7 +165,7 @@ func TestAbandonedAcrossRestarts(t *testing.T) {
 	})
 }
 
-// stubborn is a referee that never answers.
+// A silentReferee never returns a result.
 type silentReferee struct{}
 
 func (silentReferee) Run(ctx context.Context, _ *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
@@ -169,7 +173,8 @@ func (silentReferee) Run(ctx context.Context, _ *eventv1.JobSpec, _ bool) *event
 	return nil
 }
 
-// TestAbandonThroughAnUnreliableLog loses appends and replies while slots are given up: every job is decided once.
+// TestAbandonThroughAnUnreliableLog loses appends and replies while slots are abandoned. Every job
+// must be decided exactly once.
 func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, broken := 0, false
@@ -204,7 +209,7 @@ func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 	})
 }
 
-// TestAbandonIsRefusedInHand: a slot that a worker took meanwhile stays with the worker.
+// A slot that was assigned before the abandon command arrives stays with its worker.
 func TestAssignedSlotIsNotAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)

@@ -16,7 +16,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// promising is a host that lets one result in ten be wrong, over a hundred jobs.
+// withAllowance configures a host with a referee and an allowance span of 100 jobs.
+// submitWithAllowance then allows one wrong result in ten.
 func withAllowance(c *Config) {
 	p := policy.Default()
 	p.Allowance = &eventv1.AllowancePolicy{Span: 100}
@@ -35,7 +36,8 @@ func (f *fixture) submitWithAllowance(n int) string {
 	return id
 }
 
-// TestEverybodyLies: the promise holds, and over a restart too.
+// When all workers return the same wrong result, the accepted ones stay within the allowance, also
+// across a restart.
 func TestAllowanceHoldsWhenAllWorkersCollude(t *testing.T) {
 	const jobs = 300
 	log := memlog.New()
@@ -55,7 +57,7 @@ func TestAllowanceHoldsWhenAllWorkersCollude(t *testing.T) {
 			case s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM:
 				wrong++
 			case len(s.Verdict.Contradicted) != 2:
-				t.Errorf("the referee contradicts %v", s.Verdict.Contradicted)
+				t.Errorf("the referee contradicted slots %v, want two", s.Verdict.Contradicted)
 			}
 		}
 		f.close()
@@ -66,16 +68,16 @@ func TestAllowanceHoldsWhenAllWorkersCollude(t *testing.T) {
 		return state.(allowance.State)
 	}
 	first, second := run(), run()
-	if wrong == 0 || wrong > jobs*2/10*2 { // twice the mean is five deviations
-		t.Errorf("%d wrong results of %d were accepted, about a tenth may be", wrong, 2*jobs)
+	if wrong == 0 || wrong > jobs*2/10*2 { // Twice the mean is five standard deviations.
+		t.Errorf("%d wrong results of %d were accepted, want about a tenth", wrong, 2*jobs)
 	}
 	if first.Openings != 1 || second.Openings != 2 || len(second.Accounts) != 1 || second.Accounts[0].Balances[0] > 2*allowance.Wrong {
-		t.Errorf("recorded are %v, then %v", first, second)
+		t.Errorf("unexpected allowance states after the two runs: %v and %v", first, second)
 	}
 	checkDraws(t, log)
 }
 
-// recorded calls each with the facts of a type and their records.
+// forEachFact calls each with every fact of type F in the log, and its record.
 func forEachFact[F events.Fact](t *testing.T, log events.Log, each func(events.Record, F)) {
 	t.Helper()
 	var f F
@@ -91,7 +93,7 @@ func forEachFact[F events.Fact](t *testing.T, log events.Log, each func(events.R
 	}
 }
 
-// checkDraws makes the draws of the first key again, as an auditor can.
+// checkDraws verifies the draws and placement seeds of the first key, as an auditor would.
 func checkDraws(t *testing.T, log events.Log) {
 	t.Helper()
 	var key allowance.Key
@@ -108,7 +110,7 @@ func checkDraws(t *testing.T, log events.Log) {
 		}
 		draws++
 		if want, _ := key.Number(r.Stream[len("job-"):], 1); d.Number != want {
-			t.Fatalf("the draw of %s is not the key's", r.Stream)
+			t.Fatalf("the draw of %s does not match the key", r.Stream)
 		}
 	})
 	forEachFact(t, log, func(r events.Record, d *eventv1.AssignmentDispatched) {
@@ -118,15 +120,15 @@ func checkDraws(t *testing.T, log events.Log) {
 		placed++
 		id, slot, err := actors.ParseSlotID(r.Stream[len("assignment-"):])
 		if want := key.Seed(d.Head, id, slot, 0); err != nil || !bytes.Equal(d.Seed, want[:]) {
-			t.Fatalf("the seed of %s is not the key's: %v", r.Stream, err)
+			t.Fatalf("the seed of %s does not match the key: %v", r.Stream, err)
 		}
 	})
 	if draws < 250 || placed < 500 || key == (allowance.Key{}) {
-		t.Errorf("%d draws and %d placements of a shown key", draws, placed)
+		t.Errorf("%d draws and %d placements use the published key, want at least 250 and 500", draws, placed)
 	}
 }
 
-// TestNothingIsRecordedWithoutAPromise: who counts votes alone pays nothing for allowances.
+// Jobs without an allowance cause no allowance events and no checks.
 func TestNothingIsRecordedWithoutAnAllowance(t *testing.T) {
 	f := newFixture(t, memlog.New(), withAllowance)
 	f.answerTasks()
@@ -136,7 +138,7 @@ func TestNothingIsRecordedWithoutAnAllowance(t *testing.T) {
 	<-f.decided
 	f.close()
 	if got := eventTypes(t, f.log, events.Filter{Types: []string{"DrawsOpened", "AllowanceNoted", "RefereeRequested"}}); len(got) > 0 {
-		t.Errorf("recorded are %v", got)
+		t.Errorf("the log has %v, want none of these", got)
 	}
 }
 

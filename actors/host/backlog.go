@@ -9,16 +9,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Jobs that wait for their first worker may be very many, and are not kept in memory: the matcher knows what it takes to
-// find somebody. After a start their actors are not loaded at all; of jobs that are submitted some wait in memory, for a while,
-// because most are dispatched soon. When the turn of the others comes they are read again, before their slots are told of a worker.
+// These limits decide when a job that waits for its first worker is evicted. The package comment
+// explains why such jobs need no actors.
 const (
-	evictWaitingAfter  = 5 * time.Second        // that a job waits in memory
-	evictWaitingEvery  = 500 * time.Millisecond // jobs are looked for that have waited so long, or are too many
-	maxResidentWaiting = 8192                   // jobs that wait in memory: of more, the newest leave
+	evictWaitingAfter  = 5 * time.Second        // how long a waiting job stays in memory
+	evictWaitingEvery  = 500 * time.Millisecond // the interval between eviction rounds
+	maxResidentWaiting = 8192                   // the most waiting jobs in memory; beyond it, the newest are evicted
 )
 
-// What the dispatcher is told of jobs in line.
+// Messages to the dispatcher about waiting jobs without actors.
 type (
 	recoveredJob struct {
 		seek actors.Seek
@@ -27,7 +26,8 @@ type (
 	evictionQuery struct{ jobs chan<- []string }
 )
 
-// call reads a job whose turn has come, and sends the slot's order on with what its job knows.
+// loadJobAndDispatch gets the spec and policy from a job that was evicted or never loaded, adds
+// them to the request for its slot, and routes that request.
 func (h *Host) loadJobAndDispatch(id string, slot *request) {
 	h.route(&request{
 		to: actors.JobAddress(id), id: randomCommandID(), kind: kindJobContext,
@@ -43,7 +43,8 @@ func (h *Host) loadJobAndDispatch(id string, slot *request) {
 	})
 }
 
-// called answers the dispatcher. The job's effects are not repeated: they were carried out before it left memory.
+// replyWithJobContext answers a kindJobContext request. It does not repeat the effects of an open
+// job, because they ran before the job was evicted.
 func (e *entityActor) replyWithJobContext(req *request) error {
 	if !e.loaded {
 		if err := e.load(nil); err != nil {
@@ -52,7 +53,7 @@ func (e *entityActor) replyWithJobContext(req *request) error {
 	}
 	s, ok := e.entity.Look().(*job.State)
 	if !ok || s.Phase != job.Open {
-		e.repeatEffects() // it leaves the line
+		e.repeatEffects() // This removes the job from the matcher.
 		req.reply(nil, job.ErrDecided)
 		return nil
 	}
@@ -60,9 +61,9 @@ func (e *entityActor) replyWithJobContext(req *request) error {
 	return nil
 }
 
-// line puts the slots of a job in line that has left memory.
+// enqueueRecovered gives the matcher the slots of a job that the recovery scan has found.
 func (d *dispatcher) enqueueRecovered(m *recoveredJob) {
-	if d.loading[m.seek.Job] != nil { // it was loaded before, and its slots are being asked
+	if d.loading[m.seek.Job] != nil { // The job has been loaded meanwhile, and its slots are reporting their state.
 		d.seek(m.seek)
 	} else {
 		d.matcher.Seek(m.seek)
@@ -72,8 +73,9 @@ func (d *dispatcher) enqueueRecovered(m *recoveredJob) {
 	}
 }
 
-// rest lists the jobs that have waited in memory for long enough, or are too many, and forgets what it has of them beside the
-// matcher. Jobs of which somebody has had a slot stay.
+// jobsToEvict returns the waiting jobs that have been in memory too long or exceed
+// maxResidentWaiting, and removes them from d.jobs. They stay in the matcher. A job is never
+// evicted here once one of its slots has been dispatched.
 func (d *dispatcher) jobsToEvict(now time.Time) []string {
 	type resident struct {
 		id    string
@@ -102,7 +104,7 @@ func (d *dispatcher) jobsToEvict(now time.Time) []string {
 	return jobs
 }
 
-// letRest has jobs leave memory that wait for long, until the host is closed.
+// runBacklogEviction periodically evicts waiting jobs, until the host is closed.
 func (h *Host) runBacklogEviction() {
 	tick := time.NewTicker(evictWaitingEvery)
 	defer tick.Stop()

@@ -18,7 +18,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// began is where a job was submitted.
+// submittedAt returns the log position of a job's first fact.
 func submittedAt(t *testing.T, log events.Log, id string) events.Position {
 	t.Helper()
 	for r, err := range log.Read(t.Context(), actors.JobAddress(id).Stream(), events.Span{Limit: 1}) {
@@ -31,7 +31,8 @@ func submittedAt(t *testing.T, log events.Log, id string) events.Position {
 	return 0
 }
 
-// inMemory waits until so many jobs are in line, and so many entities in memory.
+// waitForCounts waits until recovery is complete, with the given numbers of waiting jobs and of
+// entities in memory.
 func (f *fixture) waitForCounts(waiting, entities int) {
 	f.t.Helper()
 	waitFor(f.t, func() bool {
@@ -43,7 +44,7 @@ func (f *fixture) waitForCounts(waiting, entities int) {
 	})
 }
 
-// readCounter counts how often a job is read by itself.
+// A readCounter counts the reads of individual job streams.
 type readCounter struct {
 	events.Log
 	jobs atomic.Int64
@@ -56,10 +57,11 @@ func (l *readCounter) Read(ctx context.Context, stream string, span events.Span)
 	return l.Log.Read(ctx, stream, span)
 }
 
-// TestOpenJobsAfterARestart: jobs that nobody had are in line without being in memory, however the log is read, and all are
-// decided once. Of some a worker has a slot, and one was cancelled when the list of open jobs was old.
+// After a restart, jobs that were never dispatched are queued without actors, by either method of
+// reading the log, and every job is decided once. Some jobs have a slot in flight, and one was
+// cancelled after the list of open jobs was made.
 func TestOpenJobsAfterARestart(t *testing.T) {
-	for _, way := range []string{"read in one go", "read one by one"} {
+	for _, way := range []string{"sequential scan", "job by job"} {
 		t.Run(way, func(t *testing.T) {
 			const jobs, held = 200, 5
 			log := memlog.New()
@@ -87,15 +89,15 @@ func TestOpenJobsAfterARestart(t *testing.T) {
 			f.close()
 
 			again := Open{Jobs: open}
-			if way == "read in one go" {
+			if way == "sequential scan" {
 				again.Since = submittedAt(t, log, open[0])
 			}
 			counter := &readCounter{Log: log}
 			g := newFixture(t, counter, nil)
 			g.host.Start(t.Context(), again)
-			g.waitForCounts(jobs-1, 2*held) // jobs of which somebody has a slot, and that slot
+			g.waitForCounts(jobs-1, 2*held) // Each job with a slot in flight is in memory, and so is that slot.
 			if n := counter.jobs.Load(); (n < jobs) != (again.Since > 0) {
-				t.Errorf("%d jobs were read by themselves", n)
+				t.Errorf("%d jobs were read individually", n)
 			}
 			g.onDeliver = func(task actors.Task) { g.finish(task, "right") }
 			g.mu.Lock()
@@ -125,8 +127,8 @@ func TestOpenJobsAfterARestart(t *testing.T) {
 	}
 }
 
-// TestJobsThatWaitLeaveMemory: nobody has had them for long. Who is cancelled meanwhile is given to nobody, the others are
-// when a worker comes.
+// Jobs that wait long for a worker are evicted. They are dispatched when workers connect, except
+// for one that was cancelled meanwhile.
 func TestWaitingJobsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
@@ -140,7 +142,7 @@ func TestWaitingJobsAreEvicted(t *testing.T) {
 		time.Sleep(evictWaitingAfter + 2*evictWaitingEvery)
 		f.waitForCounts(20, 0)
 		if lines, err := f.host.Explain(t.Context(), ids[0]); err != nil || len(lines) == 0 || lines[0] != "waiting for 2 of 2 workers: no worker is connected" {
-			t.Errorf("waits because %q, %v", lines, err)
+			t.Errorf("explanation %q, error %v", lines, err)
 		}
 		if _, err := f.host.Do(t.Context(), actors.JobAddress(ids[0]), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 			CancelJob: &eventv1.CancelJob{By: "somebody", Reason: "not needed"},
@@ -161,11 +163,11 @@ func TestWaitingJobsAreEvicted(t *testing.T) {
 				t.Errorf("job %d is %v, want %v", i, s.Phase, want)
 			}
 		}
-		time.Sleep(3 * time.Second) // the actor system's throttle goroutine ends
+		time.Sleep(3 * time.Second) // Let the actor system's throttle goroutine end.
 	})
 }
 
-// TestTheNewestRestFirst: of more jobs than may wait in memory, those that are served last leave.
+// If too many waiting jobs are in memory, those that will be served last are evicted.
 func TestNewestWaitingJobsAreEvictedFirst(t *testing.T) {
 	now := time.Unix(1000, 0)
 	d := &dispatcher{jobs: map[string]*openJob{}}
@@ -173,12 +175,12 @@ func TestNewestWaitingJobsAreEvictedFirst(t *testing.T) {
 		d.jobs[fmt.Sprint("job", i)] = &openJob{since: now.Add(time.Duration(i) * time.Microsecond)}
 	}
 	d.jobs["old"] = &openJob{since: now.Add(-evictWaitingAfter)}
-	d.jobs["old, in somebody's hands"] = &openJob{since: now.Add(-evictWaitingAfter), placed: 1}
+	d.jobs["old, dispatched"] = &openJob{since: now.Add(-evictWaitingAfter), placed: 1}
 	got := d.jobsToEvict(now.Add(time.Second))
 	slices.Sort(got)
 	want := []string{fmt.Sprint("job", maxResidentWaiting), fmt.Sprint("job", maxResidentWaiting+1), fmt.Sprint("job", maxResidentWaiting+2), "old"}
 	if !slices.Equal(got, want) {
-		t.Errorf("%q leave, want %q", got, want)
+		t.Errorf("evicted %q, want %q", got, want)
 	}
 	if len(d.jobs) != maxResidentWaiting+1 {
 		t.Errorf("%d jobs stay, want %d", len(d.jobs), maxResidentWaiting+1)

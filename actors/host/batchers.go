@@ -10,18 +10,20 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// settleBatch is how many settled chunks make a pipeline's decision at once.
+// settleBatch is the number of finished jobs at which a batch is sent without waiting for the
+// timer.
 const settleBatch = 128
 
-// settler coalesces the ends of jobs into one command a pipeline. What it holds is lost with the process: a reopened
-// pipeline submits its unsettled chunks again, and their jobs answer with their verdicts.
+// A settlementBatcher combines the outcomes of jobs into one command per pipeline stage. Pending
+// outcomes are lost in a crash. That is safe because a reopened pipeline submits its unsettled
+// chunks again, and their jobs report their verdicts again.
 type settlementBatcher struct {
 	host     *Host
 	interval time.Duration
 
 	mu      sync.Mutex
 	pending map[stageKey][]*eventv1.SettledJob
-	timer   *time.Timer // set while something is pending
+	timer   *time.Timer // set while outcomes are pending
 	stopped bool
 }
 
@@ -82,14 +84,14 @@ func (s *settlementBatcher) stop() {
 	}
 }
 
-// counter coalesces what becomes of workers' results into one command a worker. Up to CountEvery of it is lost with
-// the process; verdicts do not depend on it.
+// A workCountBatcher combines the outcomes of each worker's results into one command per worker. A
+// crash loses the counts of up to Config.CountEvery; verdicts do not depend on them.
 type workCountBatcher struct {
 	host     *Host
 	interval time.Duration
 
 	mu      sync.Mutex
-	pending map[string]*eventv1.RecordWork // by key
+	pending map[string]*eventv1.RecordWork // by worker key
 	timer   *time.Timer
 	stopped bool
 }

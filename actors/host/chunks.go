@@ -16,20 +16,21 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// chunkWork carries out the effects of pipelines that read and write blobs. Effects of one pipeline are carried out
-// one after another, in order; each pipeline under way has one goroutine, which ends when its list is empty.
+// A chunkRunner runs the effects of pipelines that read and write blobs. The effects of one
+// pipeline run in order, one at a time. Each pipeline with pending effects has one goroutine, which
+// ends when the pipeline's queue is empty.
 type chunkRunner struct {
 	host *Host
 
 	mu           sync.Mutex
-	waiting      map[string][]actors.Effect // by pipeline; present while its goroutine lives
-	lastSum      string                     // SHA-256 of the manifest that was read last
-	lastManifest []byte                     // its content
+	waiting      map[string][]actors.Effect // by pipeline; the entry exists while the pipeline's goroutine runs
+	lastSum      string                     // the SHA-256 of lastManifest
+	lastManifest []byte                     // the manifest that was read most recently
 }
 
-// Limits of a pipeline's blobs.
+// Limits on the input of a stage that joins and cuts the outputs of the previous one.
 const (
-	maxGatherBytes = 256 << 20 // of the outputs that one stage joins
+	maxGatherBytes = 256 << 20 // the total size of the joined outputs
 	maxGatherCuts  = 100_000
 )
 
@@ -79,13 +80,14 @@ func (c *chunkRunner) run(id string) {
 			return
 		}
 		if err := c.runEffect(x); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, ErrStopped) {
-			c.host.cfg.Logger.Error("pipeline cannot go on", "pipeline", id, "error", err)
+			c.host.cfg.Logger.Error("pipeline failed", "pipeline", id, "error", err)
 			c.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
 		}
 	}
 }
 
-// carryOut runs one effect, and retries it while the blob store is unavailable: an outage must not fail a pipeline.
+// runEffect runs one effect, and retries it while the blob store is unavailable, because an outage
+// must not fail a pipeline.
 func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 	for pause := minProbe; ; pause = min(2*pause, maxProbe) {
 		switch x := x.(type) {
@@ -107,7 +109,8 @@ func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 	}
 }
 
-// ChunkJobID is the id of a pipeline's job: the same whenever the chunk is submitted.
+// ChunkJobID returns the ID of the job for one chunk of a pipeline. The ID is the same each time
+// the chunk is submitted.
 func ChunkJobID(pipeline string, stage, chunk uint32) string {
 	return pipelines.JobID(pipeline, stage, chunk)
 }
@@ -122,7 +125,7 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 		return fmt.Errorf("stage %d: %w", x.Stage, err)
 	}
 	if int(x.Stage) >= len(x.Spec.Stages) {
-		return fmt.Errorf("there is no stage %d", x.Stage)
+		return fmt.Errorf("the pipeline has no stage %d", x.Stage)
 	}
 	stage := x.Spec.Stages[x.Stage]
 	var group sync.WaitGroup
@@ -178,12 +181,13 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 	return nil
 }
 
-// recut joins outputs in order and cuts them into chunks of the given size; 0 makes one.
+// recut concatenates the outputs and cuts the result into chunks of size bytes. If size is 0, the
+// result is one chunk.
 func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
 	var joined []byte
 	for _, ref := range outputs {
 		if uint64(len(joined))+ref.Size > maxGatherBytes {
-			return nil, fmt.Errorf("outputs exceed %d bytes", maxGatherBytes)
+			return nil, fmt.Errorf("the joined outputs exceed the limit of %d bytes", maxGatherBytes)
 		}
 		data, err := c.get(ref)
 		if err != nil {
@@ -195,7 +199,7 @@ func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1
 		size = uint64(len(joined))
 	}
 	if size > 0 && uint64(len(joined))/size >= maxGatherCuts {
-		return nil, fmt.Errorf("more than %d chunks", maxGatherCuts)
+		return nil, fmt.Errorf("the joined outputs make %d or more chunks; use a larger chunk size", maxGatherCuts)
 	}
 	var chunks []*eventv1.BlobRef
 	for len(joined) > 0 {
@@ -209,7 +213,8 @@ func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1
 	return chunks, nil
 }
 
-// manifest reads one, unless it is the last that was read: a large one is asked for again with every hand-out.
+// manifest returns the content of a manifest. It caches the latest one, because a large manifest is
+// needed again for every batch of chunks that is submitted.
 func (c *chunkRunner) manifest(ref *eventv1.BlobRef) ([]byte, error) {
 	c.mu.Lock()
 	last, data := c.lastSum, c.lastManifest
@@ -227,12 +232,12 @@ func (c *chunkRunner) manifest(ref *eventv1.BlobRef) ([]byte, error) {
 	return data, nil
 }
 
-// chunksOf decodes the chunks [from, to) of a manifest, and steps over the others.
+// chunksOf decodes the chunks [from, to) of a manifest without decoding the others.
 func chunksOf(manifest []byte, from, to uint32) ([]*eventv1.BlobRef, error) {
 	var chunks []*eventv1.BlobRef
 	for i := uint32(0); i < to; {
 		if len(manifest) == 0 {
-			return nil, fmt.Errorf("%w: chunks [%d, %d) are not in a manifest of %d", events.ErrMalformed, from, to, i)
+			return nil, fmt.Errorf("%w: chunks [%d, %d) are not in a manifest of %d chunks", events.ErrMalformed, from, to, i)
 		}
 		field, kind, n := protowire.ConsumeTag(manifest)
 		if n < 0 {
@@ -276,6 +281,6 @@ func (c *chunkRunner) put(data []byte) (*eventv1.BlobRef, error) {
 
 func (c *chunkRunner) commandPipeline(pipeline string, cmd *eventv1.Command) {
 	if _, err := c.host.perform(c.host.ctx, actors.PipelineAddress(pipeline), cmd); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, context.Canceled) {
-		c.host.cfg.Logger.Warn("pipeline refused", "pipeline", pipeline, "error", err)
+		c.host.cfg.Logger.Warn("pipeline rejected a command", "pipeline", pipeline, "error", err)
 	}
 }

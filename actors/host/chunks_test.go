@@ -12,7 +12,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A hand-out gets the chunks that the manifest has there, also when the manifest has fields of a later schema.
+// chunksOf returns the requested range of a manifest, even if the manifest has fields from a newer
+// schema.
 func TestChunksOfAManifest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := new(eventv1.ChunkManifest)

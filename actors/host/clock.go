@@ -2,34 +2,40 @@ package host
 
 import "time"
 
-// Waiting is measured by the steady clock, which counts on whatever people and time servers do to the other: a time.Time
-// of time.Now carries it, numbers since 1970 do not. The wall clock is for what goes into the log.
+// Timeouts use the monotonic clock, which is not affected when the system time is set. A time.Time
+// from time.Now carries a monotonic reading; a Unix time does not. The wall clock is used only for
+// times that are written to the log.
 
-// wallUs is the time for commands, in µs since 1970.
+// wallUs returns the timestamp for a command, in microseconds since the Unix epoch.
 func (h *Host) wallUs() int64 { return h.wall().UnixMicro() }
 
-// steadyUs is a time in µs that never jumps. It looks like one since 1970, and is one as long as nobody sets the clock.
+// monotonicUs returns a time in microseconds that never jumps. It equals the Unix time unless the
+// system time has been set since the host was created.
 func (h *Host) monotonicUs() int64 {
 	return h.started.UnixMicro() + time.Since(h.started).Microseconds()
 }
 
-// wallClock is time.Now without its steady clock.
+// wallClock is time.Now without the monotonic reading.
 func wallClock() time.Time { return time.Now().Round(0) }
 
 const (
 	tickInterval = 250 * time.Millisecond
-	// standstill is how much later than it should a beat comes when this process stood still.
+	// minPause is how late a tick must be to count as a pause of the process.
 	minPause = time.Second
 )
 
-// pulse is the last sign of life of this process itself.
+// A pauseDetector holds the time of the latest tick on both clocks.
 type pauseDetector struct {
 	monotonic, wall time.Time
 }
 
-// beat takes the next sign of life and says for how long the process stood still before it: it was stopped, or its
-// machine was suspended, moved or overloaded. While a machine is suspended its steady clock may stand still too; then the
-// wall clock tells, and one that was only set forward does no harm. One that was set back says nothing.
+// tick records a tick. If the process was paused since the previous tick, it returns the time
+// between the two, and otherwise 0. A pause means that the process was stopped, or that its machine
+// was suspended, migrated or overloaded.
+//
+// The monotonic clock may stop while a machine is suspended, so the wall clock is compared too. A
+// wall clock that is set forward is then mistaken for a pause, which is harmless. One that is set
+// back has no effect.
 func (p *pauseDetector) tick(monotonic, wall time.Time) (paused time.Duration) {
 	gap := max(monotonic.Sub(p.monotonic), wall.Sub(p.wall))
 	p.monotonic, p.wall = monotonic, wall

@@ -17,7 +17,7 @@ func TestPauseDetector(t *testing.T) {
 	begin := time.Now()
 	for _, c := range []struct {
 		name         string
-		steady, wall time.Duration // since the last beat
+		steady, wall time.Duration // since the previous tick
 		want         time.Duration
 	}{
 		{"in time", tickInterval, tickInterval, 0},
@@ -29,15 +29,15 @@ func TestPauseDetector(t *testing.T) {
 	} {
 		p := pauseDetector{begin, begin.Round(0)}
 		if got := p.tick(begin.Add(c.steady), begin.Round(0).Add(c.wall)); got != c.want {
-			t.Errorf("%s: stood still for %v, want %v", c.name, got, c.want)
+			t.Errorf("%s: paused for %v, want %v", c.name, got, c.want)
 		}
 		if got := p.tick(begin.Add(c.steady+tickInterval), begin.Round(0).Add(c.wall+tickInterval)); got != 0 {
-			t.Errorf("%s: the next beat says %v", c.name, got)
+			t.Errorf("%s: the next tick reports a pause of %v", c.name, got)
 		}
 	}
 }
 
-// setClock gives the host a wall clock that can be set: it returns the function that does.
+// setClock gives the host an adjustable wall clock, and returns the function that shifts it.
 func (f *fixture) setClock() func(by time.Duration) {
 	var off atomic.Int64
 	f.host.wall = func() time.Time { return time.Now().Add(time.Duration(off.Load())) }
@@ -56,8 +56,8 @@ func (f *fixture) submitQuick(n int) string {
 	return id
 }
 
-// TestAClockThatIsSet sets the clock while two workers are at work: those who return in time are not timed out, and those
-// who do not are, in time.
+// TestTimeoutsSurviveClockChanges shifts the wall clock while two workers compute. Workers that
+// return in time must not time out, and silent workers must time out promptly.
 func TestTimeoutsSurviveClockChanges(t *testing.T) {
 	for name, by := range map[string]time.Duration{"forward": time.Hour, "back": -time.Hour, "a little": 3 * time.Second} {
 		t.Run(name, func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestTimeoutsSurviveClockChanges(t *testing.T) {
 				set(by)
 				<-f.decided
 				if got := eventTypes(t, f.log, events.Filter{Types: []string{"AssignmentStripped"}}); len(got) != 0 {
-					t.Errorf("who returned in time was stripped: %v", got)
+					t.Errorf("workers that returned in time lost their attempts: %v", got)
 				}
 				dead.Store(true)
 				f.submitQuick(2)
@@ -91,11 +91,12 @@ func TestTimeoutsSurviveClockChanges(t *testing.T) {
 				begin := time.Now()
 				for len(eventTypes(t, f.log, events.Filter{Types: []string{"AckTimedOut"}})) < 2 {
 					if time.Sleep(100 * time.Millisecond); time.Since(begin) > time.Minute {
-						t.Fatal("who does not acknowledge is never stripped")
+						t.Fatal("workers that do not acknowledge never time out")
 					}
 				}
-				if took := time.Since(begin); took > 17*time.Second { // a clock set forward may have been a suspended machine
-					t.Errorf("stripped after %v", took)
+				// A clock that is set forward counts as a pause, which adds a grace period.
+				if took := time.Since(begin); took > 17*time.Second {
+					t.Errorf("timed out after %v, want at most 17 s", took)
 				}
 				f.closeInBubble()
 			})
@@ -103,7 +104,8 @@ func TestTimeoutsSurviveClockChanges(t *testing.T) {
 	}
 }
 
-// TestTheRefereeWithAClockThatWasAhead: a clock that is set right costs nobody the referee.
+// Setting back a clock that was ahead must not delay the no-worker timeout that leads to the
+// referee.
 func TestRefereeIsAskedAfterClockIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
@@ -118,7 +120,7 @@ func TestRefereeIsAskedAfterClockIsSetBack(t *testing.T) {
 		id := f.submitRefereed(1)
 		<-f.decided
 		if took := time.Since(begin); took > 40*time.Second {
-			t.Errorf("decided after %v, want the patience of 30 s and a tick", took)
+			t.Errorf("decided after %v, want the no-worker timeout of 30 s plus one check interval", took)
 		}
 		if s := f.state(id); s.Verdict.GetBasis() != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE {
 			t.Errorf("job is %v: %v", s.Phase, s.Verdict)
@@ -127,14 +129,14 @@ func TestRefereeIsAskedAfterClockIsSetBack(t *testing.T) {
 	})
 }
 
-// stop makes the host believe that it stood still for so long until now.
+// simulatePause makes the host detect a pause of length d that ends now.
 func (f *fixture) simulatePause(d time.Duration) {
 	now := time.Now().Add(-d)
 	f.host.health.setDetector(pauseDetector{now, now})
 }
 
-// TestOwnPauses lets deadlines fall due while the process stands still: what came meanwhile is read first, and who is
-// really dead loses its slot a while later.
+// TestProcessPausePostponesDeadlines lets deadlines expire right after a pause. A result that
+// arrives in the grace period is accepted, and a dead worker loses its slot when that period ends.
 func TestProcessPausePostponesDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
@@ -149,10 +151,10 @@ func TestProcessPausePostponesDeadlines(t *testing.T) {
 		f.addWorkers(2)
 		id := f.submitQuick(1)
 		time.Sleep(10*time.Second - time.Millisecond)
-		f.simulatePause(9 * time.Second) // the deadline is a moment away when the process goes on
+		f.simulatePause(9 * time.Second) // The deadline expires a millisecond after the process resumes.
 		time.Sleep(8 * time.Second)
 		if got := eventTypes(t, f.log, events.Filter{Types: []string{"AssignmentStripped"}}); len(got) != 0 {
-			t.Fatalf("workers are blamed for a pause: %v", got)
+			t.Fatalf("workers were blamed for the pause: %v", got)
 		}
 		f.mu.Lock()
 		first := held[0]
@@ -161,18 +163,18 @@ func TestProcessPausePostponesDeadlines(t *testing.T) {
 		begin := time.Now()
 		for len(eventTypes(t, f.log, events.Filter{Types: []string{"ExecutionTimedOut"}})) == 0 {
 			if time.Sleep(100 * time.Millisecond); time.Since(begin) > time.Minute {
-				t.Fatal("who is dead is never stripped")
+				t.Fatal("the dead worker never times out")
 			}
 		}
 		if took := time.Since(begin); took > 3*time.Second {
-			t.Errorf("stripped %v after the grace", took)
+			t.Errorf("timed out %v after the grace period", took)
 		}
 		if s := f.state(id); s.Phase != job.Open {
 			t.Errorf("job is %v", s.Phase)
 		}
 		woke, forgiven := f.host.Paused()
 		if stats, err := f.host.Stats(t.Context()); err != nil || stats.Pauses != 1 || forgiven.Sub(woke).Round(time.Second) != 9*time.Second {
-			t.Errorf("%d pauses, %v; forgiven for %v", stats.Pauses, err, forgiven.Sub(woke))
+			t.Errorf("%d pauses (error %v) and a grace period of %v, want 1 and 9 s", stats.Pauses, err, forgiven.Sub(woke))
 		}
 		f.closeInBubble()
 	})

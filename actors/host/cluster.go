@@ -14,49 +14,54 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// Cluster is what a host needs to share the work of one log with the hosts of other processes.
+// Cluster configures a host that shares the work of one log with the hosts of other processes.
 type Cluster struct {
-	// System has the road to the others. It is the host's from New on.
+	// System is the actor system, with a transport to the other members. New takes ownership of it.
 	System *actor.ActorSystem
-	// Open lists what is not finished as the log has it at this position, or later.
+	// Open returns the unfinished work as of the given log position or a later one.
 	Open func(ctx context.Context, at events.Position) (Open, error)
 	Door Gateway
-	// Heard takes a beat of another process, Broke that a member cannot be reached any more, Retire that an operator wants
-	// this one out. None may block.
+	// Heard is called with each heartbeat of another process, Broke when the link to a member
+	// breaks, and Retire when an operator asks this process to leave the cluster. None of them may
+	// block.
 	Heard  func(from string, b *clusterv1.Beat)
 	Broke  func(address string)
 	Retire func()
 	// Held, if set, returns how many tasks a worker that is connected to this process holds. It must not block. Without it,
 	// the tasks of a shard that has moved stop counting against their workers' credits at once.
 	Held func(worker []byte) uint32
-	// From is where observers begin to hear of what other processes write.
+	// From is the log position after which observers are notified of the facts that other members
+	// write.
 	From events.Position
 }
 
-// Door is what a host in a cluster needs of its worker door beside a Courier. Its methods MUST NOT wait for other
-// processes.
+// Gateway holds the methods of the worker gateway that a cluster member needs in addition to
+// [Courier]. They MUST NOT wait for other processes.
 type Gateway interface {
-	// Restore takes in an attempt that was read from the log after its owner had died. It reports whether the worker is
-	// connected here, or awaited with this attempt.
+	// Restore offers the gateway an attempt whose worker is being searched for, typically after the
+	// attempt's previous owner has died. It reports whether the worker is connected here, or is
+	// expected to reconnect here with this attempt.
 	Restore(t actors.Task) (here bool)
-	// Yield ends a worker's session for a new one at another process, and returns what that one has to look after.
+	// Yield ends a worker's session because the worker has opened a new one at another member. It
+	// returns the attempts that the other member must take over.
 	Yield(worker, session []byte, held []uint64) []actors.Task
 }
 
-// View is how the shards lie: the addresses of the processes that have them.
+// A View assigns the shards to the members of a cluster, which are identified by their addresses.
 type View struct {
-	Owners  []string // by shard; empty: nobody has it now
-	Before  []string // who had it until now; empty: nobody who is still there
-	Members []string // all processes but this one
+	Owners  []string // by shard; empty if the shard has no owner
+	Before  []string // the previous owners, by shard; empty if that process is no longer a member
+	Members []string // all members except this process
 }
 
-// Say sends a beat to another process.
+// Say sends a heartbeat to another process.
 func (h *Host) Say(address string, b *clusterv1.Beat) { h.member.Send(address, b) }
 
 // Retire asks another process to leave the cluster.
 func (h *Host) Retire(address string) { h.member.Send(address, &clusterv1.Retire{}) }
 
-// HandedOver waits until this process has no shard any more.
+// HandedOver waits until this process owns no shard and has finished all work on the shards that it
+// released.
 func (h *Host) HandedOver(ctx context.Context) error {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
@@ -70,7 +75,7 @@ func (h *Host) HandedOver(ctx context.Context) error {
 	return nil
 }
 
-// NewSystem makes the actor system that a road to other processes and a host share.
+// NewSystem returns an actor system that a host and its cluster transport can share.
 func NewSystem(logger *slog.Logger) *actor.ActorSystem {
 	return actor.NewActorSystem(actor.WithDeadLetterRequestLogging(false), actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
 		return logger.With("from", "actors")

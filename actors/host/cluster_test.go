@@ -24,14 +24,15 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// union is several hosts over one log. Their messages are copied as if they had crossed a network.
+// A testCluster is several hosts on one log. Their messages are copied as if they had crossed a
+// network.
 type testCluster struct {
 	t       *testing.T
 	log     *memlog.Log
 	members []*testMember
 }
 
-// part is one process of a union.
+// A testMember is one process of a testCluster. It is also its own Gateway.
 type testMember struct {
 	*fixture
 	cluster *testCluster
@@ -41,9 +42,9 @@ type testMember struct {
 	dead    atomic.Bool
 
 	mu        sync.Mutex
-	connected map[string]bool // workers at this door
-	watchers  []watcher       // of its actors, elsewhere
-	restored  []actors.Task   // that its door has taken in
+	connected map[string]bool // the workers at this member's gateway
+	watchers  []watcher       // the actors of other members that watch this member's actors
+	restored  []actors.Task   // the attempts that its gateway has accepted through Restore
 }
 
 type watcher struct {
@@ -52,7 +53,7 @@ type watcher struct {
 	watched *actor.PID
 }
 
-// line is a process's way to the log.
+// A logLink is one member's connection to the log, which can be cut.
 type logLink struct {
 	*memlog.Log
 	cut atomic.Bool
@@ -86,7 +87,7 @@ func (l *logLink) Head(ctx context.Context) (events.Position, error) {
 	return l.Log.Head(ctx)
 }
 
-// road takes messages of one process to the others.
+// A memTransport carries one member's messages to the others.
 type memTransport struct{ from *testMember }
 
 func (r memTransport) to(pid *actor.PID) *testMember {
@@ -142,7 +143,7 @@ func newTestCluster(t *testing.T, n int, edits ...func(*Config)) *testCluster {
 	return u
 }
 
-// open folds the log, as the projection of open work does.
+// open lists the open jobs by reading the whole log, in place of the open-work projection.
 func (p *testMember) open(ctx context.Context, _ events.Position) (Open, error) {
 	open := map[string]bool{}
 	for r, err := range p.cluster.log.ReadAll(ctx, 0, events.Filter{Streams: []string{"job-"}}) {
@@ -185,7 +186,7 @@ func (p *testMember) worker(i int, credits uint32) {
 	})
 }
 
-// place spreads the shards over the processes that live.
+// place distributes the shards over the live members.
 func (u *testCluster) place() {
 	var alive []string
 	for _, p := range u.members {
@@ -210,7 +211,7 @@ func (u *testCluster) place() {
 	}
 }
 
-// kill ends a process for all others.
+// kill disconnects a member from the log and from the other members.
 func (u *testCluster) kill(p *testMember) {
 	p.dead.Store(true)
 	p.logLink.cut.Store(true)
@@ -227,10 +228,11 @@ func (u *testCluster) close() {
 	for _, p := range u.members {
 		p.close()
 	}
-	time.Sleep(3 * time.Second) // the actor systems' throttle goroutines end
+	time.Sleep(3 * time.Second) // Let the throttle goroutines of the actor systems end.
 }
 
-// verified waits until all jobs are, and holds that each was once.
+// waitVerified waits until no job is open, and checks that each of the given jobs has exactly one
+// verdict.
 func (u *testCluster) waitVerified(ids []string) {
 	u.t.Helper()
 	end := time.Now().Add(10 * time.Minute)
@@ -261,14 +263,14 @@ func (u *testCluster) waitVerified(ids []string) {
 	}
 }
 
-// TestWorkersAreLent: each process has one worker, and every job wants two.
+// Each member has one worker and each job needs two, so every job depends on a loan.
 func TestWorkersAreLent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		for i, p := range u.members {
 			p.onDeliver = func(task actors.Task) {
 				if !bytes.Equal(task.Worker, key(i)) {
-					t.Errorf("process %d delivers to a worker of another one", i)
+					t.Errorf("member %d delivered a task for another member's worker", i)
 				}
 				p.ack(task)
 				p.finish(task, "right")
@@ -284,18 +286,18 @@ func TestWorkersAreLent(t *testing.T) {
 	})
 }
 
-// TestAnyProcessKnowsWhyAJobWaits, also one that has nothing to do with it.
+// Every member can explain why a job waits, including one that does not own the job.
 func TestAnyMemberExplainsAWaitingJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		time.Sleep(time.Second)
-		for n := range 4 { // some are here, some there
+		for n := range 4 { // Each member owns some of the jobs.
 			id := u.members[0].submit(n)
 			time.Sleep(time.Second)
 			for i, p := range u.members {
 				lines, err := p.host.Explain(t.Context(), id)
 				if err != nil || len(lines) == 0 || !strings.HasPrefix(lines[0], "waiting for 2 of 2 workers") {
-					t.Errorf("process %d: %q, %v", i, lines, err)
+					t.Errorf("member %d: %q, %v", i, lines, err)
 				}
 			}
 		}
@@ -303,7 +305,8 @@ func TestAnyMemberExplainsAWaitingJob(t *testing.T) {
 	})
 }
 
-// TestTakeover: a process dies while workers of the others compute its jobs. They go on, and nothing is sent twice.
+// A member dies while the workers of other members compute its jobs. The jobs finish, and no task
+// is delivered twice.
 func TestTakeover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 3)
@@ -325,7 +328,7 @@ func TestTakeover(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		mu.Lock()
 		if len(held) != 60 {
-			t.Errorf("%d slots are with workers, want 60", len(held))
+			t.Errorf("%d tasks were delivered, want 60", len(held))
 		}
 		mu.Unlock()
 		u.kill(u.members[0])
@@ -345,13 +348,13 @@ func TestTakeover(t *testing.T) {
 	})
 }
 
-// allTo gives all shards to one process, in the view of a process that has one other beside it.
+// allTo returns a view that assigns all shards to owner, for a member whose only peer is other.
 func allTo(owner, other *testMember) View {
 	return View{Owners: slices.Repeat([]string{owner.address}, 16), Before: make([]string, 16), Members: []string{other.address}}
 }
 
-// TestALateOwnerIsRefused: a process that does not know that its shards were taken writes nothing more, and its order is
-// carried out by the new owner.
+// A member that does not know that its shards were taken cannot write to them, and the new owner
+// handles its request.
 func TestFormerOwnerIsFenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
@@ -366,7 +369,7 @@ func TestFormerOwnerIsFenced(t *testing.T) {
 		late.host.Place(allTo(next, next))
 		id := <-done
 		if d := time.Since(begin); d > 5*time.Second {
-			t.Errorf("the order took %v", d)
+			t.Errorf("the request took %v", d)
 		}
 		for r, err := range u.log.Read(t.Context(), actors.JobAddress(id).Stream(), events.Span{}) {
 			if err != nil {
@@ -387,8 +390,8 @@ func TestFormerOwnerIsFenced(t *testing.T) {
 	})
 }
 
-// TestALateJobIsHeard: on a log that cannot refuse it, a process submits a job whose shard was taken, and then learns of it. The
-// new owner has the job computed.
+// On a log without a fence, a member submits jobs to shards that it has lost, and only then gets
+// the new view. The new owner must complete those jobs.
 func TestLateSubmissionReachesNewOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2, func(c *Config) { c.Fence = nil })
@@ -412,7 +415,8 @@ func TestLateSubmissionReachesNewOwner(t *testing.T) {
 	})
 }
 
-// TestARepeatedOrderIsCarriedOutOnce: the answer of the process that had the shard got lost.
+// A request is resent because the reply of the shard's previous owner was lost. It must get the
+// original reply, and write nothing.
 func TestResentRequestIsAppliedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)

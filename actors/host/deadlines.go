@@ -9,35 +9,40 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// deadlines are a parent's timers: at most one an entity, kept apart from the entity so that it can leave memory. A due
-// one is an order to the entity like any other. Entities reckon with the wall clock, as the log does; how long is left is
-// read off it once, when a deadline is armed, and measured by the steady one.
+// deadlines holds the timers of a parent's entities, at most one for each. They are kept outside
+// the entities so that an entity with a deadline can be evicted. An expired deadline becomes an
+// ordinary request to its entity.
+//
+// Entities state deadlines in wall-clock time, as the log does. The remaining time is computed
+// once, when the deadline is armed, and is then measured with the monotonic clock.
 type deadlines struct {
 	host *Host
 
-	mu      sync.Mutex
-	parked  map[actors.Address]*deadline // those of the queue whose entities are not in memory: the others hold their own
+	mu sync.Mutex
+	// the deadlines in queue whose entities are not in memory; a loaded entity points to its own
+	parked  map[actors.Address]*deadline
 	queue   deadlineQueue
-	timer   *time.Timer // fires at the first deadline
-	next    time.Time   // what timer is set to; zero: not set
+	timer   *time.Timer // fires at the earliest deadline
+	next    time.Time   // the time that timer is set to; zero if it is not set
 	stopped bool
 }
 
 type deadline struct {
 	addr  actors.Address
-	atUs  int64     // as the entity knows it
-	due   time.Time // by the steady clock
+	atUs  int64     // the wall-clock time that the entity asked for
+	due   time.Time // on the monotonic clock
 	cmd   *eventv1.Command
 	job   *jobContext
-	index int // in the queue; -1: it has left
+	index int // the position in the queue; -1 after removal
 }
 
 func (d *deadlines) init(h *Host) {
 	d.host, d.parked = h, map[actors.Address]*deadline{}
 }
 
-// arm sets an entity's deadline, which is due not before earliest. The same one armed again stays when it was: the wall
-// clock may have been set meanwhile.
+// arm replaces an entity's deadline. The deadline does not expire before earliest. If the same
+// deadline is armed again, it keeps its monotonic time, because the wall clock may have been set in
+// between.
 func (d *deadlines) arm(e *entityActor, a actors.Arm, earliest time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -55,7 +60,7 @@ func (d *deadlines) arm(e *entityActor, a actors.Arm, earliest time.Time) {
 	d.add(e, &deadline{addr: e.addr, atUs: a.AtUs, due: due, cmd: a.Command, job: e.job})
 }
 
-// putOff arms the deadline of an order that was due at a bad time anew.
+// postpone arms the deadline of a timer request again, because it expired during an outage.
 func (d *deadlines) postpone(e *entityActor, req *request, until time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -69,7 +74,8 @@ func (d *deadlines) disarm(e *entityActor) {
 	d.remove(e)
 }
 
-// park keeps the deadline of an entity that leaves memory, for it to be found when it is back.
+// park keeps the deadline of an entity that is being evicted, so that the entity's next actor can
+// find it.
 func (d *deadlines) park(x *deadline) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -78,7 +84,7 @@ func (d *deadlines) park(x *deadline) {
 	}
 }
 
-// add gives a deadline to an entity that has none. The caller holds mu.
+// add sets the deadline of an entity that has none. The caller holds mu.
 func (d *deadlines) add(e *entityActor, x *deadline) {
 	if d.stopped {
 		return
@@ -88,7 +94,8 @@ func (d *deadlines) add(e *entityActor, x *deadline) {
 	d.resetTimer()
 }
 
-// remove takes an entity's deadline away and returns it, if it has one. The caller holds mu.
+// remove cancels and returns an entity's deadline, or returns nil if there is none. The caller
+// holds mu.
 func (d *deadlines) remove(e *entityActor) *deadline {
 	x := e.deadline
 	if e.deadline = nil; x == nil {
@@ -102,7 +109,8 @@ func (d *deadlines) remove(e *entityActor) *deadline {
 	return x
 }
 
-// set makes the timer fire at the first deadline; a timer that fires early finds nothing due. The caller holds mu.
+// resetTimer makes the timer fire no later than the earliest deadline. Firing early is harmless.
+// The caller holds mu.
 func (d *deadlines) resetTimer() {
 	if len(d.queue) == 0 {
 		return
@@ -138,7 +146,8 @@ func (d *deadlines) fire() {
 	d.resetTimer()
 	d.mu.Unlock()
 	for _, x := range due {
-		x.cmd.AtUs = max(h.wallUs(), x.atUs) // the entity must see that it is due, also when the clock was set back
+		// The entity must see that the deadline has passed, even if the clock was set back.
+		x.cmd.AtUs = max(h.wallUs(), x.atUs)
 		h.route(&request{to: x.addr, id: randomCommandID(), cmd: x.cmd, job: x.job, kind: kindTimer})
 	}
 }
@@ -149,7 +158,7 @@ func (d *deadlines) len() int {
 	return len(d.queue)
 }
 
-// each visits the entities that have a deadline.
+// each calls visit for every entity that has a deadline.
 func (d *deadlines) each(visit func(actors.Address)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -158,7 +167,8 @@ func (d *deadlines) each(visit func(actors.Address)) {
 	}
 }
 
-// stop discards all deadlines, and arms none until restart. The shard's next owner finds them in the log.
+// stop discards all deadlines, and ignores new ones until restart is called. The shard's next owner
+// restores them from the log.
 func (d *deadlines) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -178,7 +188,7 @@ func (d *deadlines) restart() {
 	d.stopped = false
 }
 
-// deadlineQueue is a heap by time; container/heap's five methods.
+// deadlineQueue implements heap.Interface, ordered by due time.
 type deadlineQueue []*deadline
 
 func (q deadlineQueue) Len() int           { return len(q) }

@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// TestADeadlineIsFoundByTheEntitysNextActor, which neither doubles it nor leaves it behind.
+// When an entity is evicted, its next actor can replace or cancel its deadline. No deadline is
+// duplicated or leaked.
 func TestDeadlineSurvivesEviction(t *testing.T) {
 	f := newFixture(t, memlog.New(), nil)
 	defer f.close()

@@ -14,27 +14,28 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// dispatcher is the actor around the pure matcher: one a process, no stream of its own, rebuilt at start from what
-// jobs and slots repeat, and a survey finds.
+// The dispatcher is the actor around the pure matcher, which assigns slots to workers. Each process
+// has one. It has no stream: after a restart it is rebuilt from the effects that jobs and slots
+// repeat, and from the recovery scan.
 type dispatcher struct {
 	host     *Host
 	matcher  *dispatch.Matcher
-	jobs     map[string]*openJob    // by id: those that are new, and those that were dispatched
-	loading  map[string]*loadingJob // by job
-	loans    *lending.Loans         // nil: there are no other processes
-	placeDue bool                   // there was news since it placed last
+	jobs     map[string]*openJob    // by ID: the jobs that are new or have been dispatched
+	loading  map[string]*loadingJob // by job ID
+	loans    *lending.Loans         // set if the mode is clustered
+	placeDue bool                   // the matcher has changed, and a placeNow message is on its way
 	key      keyState
 	keyTimer *time.Timer // ends the wait while key is keyAwaited
 }
 
-// openJob is what slots of a job are told on dispatch.
+// An openJob holds the data that the dispatcher sends to the slots of a job.
 type openJob struct {
-	context *jobContext // nil: the job is asked
+	context *jobContext // nil if the job must be loaded to get it
 	since   time.Time
-	placed  uint64 // bit per slot below 64 that was dispatched before: its stream is not empty
+	placed  uint64 // bit n is set if slot n (below 64) was dispatched before, so that its stream is not empty
 }
 
-// What the dispatcher is told beside the effects of jobs and slots.
+// Messages to the dispatcher, in addition to the effects of jobs and slots.
 type (
 	workerReady   struct{ worker dispatch.Worker }
 	workerCredits struct {
@@ -54,7 +55,7 @@ type (
 	dispatchQuery struct{ run func(*dispatcher) }
 )
 
-// matchBatch bounds the placements made per message, so that a long queue cannot hold up the mailbox.
+// matchBatch is the number of placements that are taken from the matcher at a time.
 const matchBatch = 64
 
 // toDispatcher sends a message to the dispatcher's actor. It does not block.
@@ -68,15 +69,17 @@ func (h *Host) spawnDispatcher() *actor.PID {
 	return h.spawn(dispatcherActor, d.Receive)
 }
 
-// Receive takes news and places what can be placed. Its mailbox is bounded by its senders: each has at most a few
-// messages per open slot or session under way.
+// Receive applies a message to the matcher and dispatches the slots that can be placed. The mailbox
+// has no limit of its own: each sender has at most a few messages in flight per open slot or
+// session.
 func (d *dispatcher) Receive(ctx actor.Context) {
 	if d.host.mode.clustered() && d.receiveInCluster(ctx) {
 		d.place()
 		return
 	}
 	switch ctx.Message().(type) {
-	case placeNow, *evictionQuery, *abandonCheck, *dispatchQuery: // nobody is shown a slot that waits for no reason
+	// Place first, so that these handlers never see a slot that could be placed.
+	case placeNow, *evictionQuery, *abandonCheck, *dispatchQuery:
 		if d.placeDue {
 			d.placeDue = false
 			d.place()
@@ -144,8 +147,8 @@ func (d *dispatcher) release(r actors.Release) {
 	}
 }
 
-// placeSoon places when the news that waits already has been heard: a job's slots then mostly go out together. Processes that
-// lend each other workers act on each piece of news.
+// placeSoon places slots after the messages that are already in the mailbox, so that the slots of a
+// job are usually dispatched together. A cluster member places after every message.
 func (d *dispatcher) placeSoon() {
 	switch {
 	case d.host.mode.clustered():
@@ -179,7 +182,7 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 		return
 	}
 	job := d.jobs[p.Job]
-	if job == nil { // it has waited in line, and left memory
+	if job == nil { // The job was evicted while it waited.
 		job = new(openJob)
 		d.jobs[p.Job] = job
 	}
@@ -209,11 +212,12 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 	h.route(req)
 }
 
-// retryDispatch is the pause before a slot that refused a dispatch is asked for its state.
+// retryDispatch is the wait before a slot that refused a command of the dispatcher is asked for its
+// state.
 const retryDispatch = 250 * time.Millisecond
 
-// failed frees the worker. The job is asked whether it still wants the slot: a slot that refused because it is closed
-// is not sought again.
+// handleFailure frees the worker of a dispatch that failed, and asks the slot to report its state.
+// A slot that is still waiting then asks for a worker again; a closed one does not.
 func (d *dispatcher) handleFailure(m *dispatchFailed) {
 	d.matcher.Release(actors.Release{Job: m.job, Holder: m.holder})
 	h := d.host
@@ -223,27 +227,31 @@ func (d *dispatcher) handleFailure(m *dispatchFailed) {
 	})
 }
 
-// WorkerReady tells the dispatcher of an admitted, connected worker, or of a change in one.
+// WorkerReady notifies the dispatcher that an admitted worker is connected, or that its properties
+// have changed.
 func (h *Host) WorkerReady(w dispatch.Worker) { h.toDispatcher(&workerReady{w}) }
 
-// WorkerCredits sets how many tasks a worker is willing to hold at once.
+// WorkerCredits sets the number of tasks that a worker accepts at once.
 func (h *Host) WorkerCredits(key []byte, n uint32) {
 	h.toDispatcher(&workerCredits{key, n})
 }
 
-// WorkerDrain stops, or takes up again, dispatching to a worker; what it holds it may finish.
+// WorkerDrain stops or resumes dispatching to a worker. The worker may finish the tasks that it
+// has.
 func (h *Host) WorkerDrain(key []byte, on bool) {
 	h.toDispatcher(&workerDrain{key, on})
 }
 
-// WorkerGone tells the dispatcher that a worker's session ended. Its slots are stripped by whoever held the session.
+// WorkerGone notifies the dispatcher that a worker's session has ended. The gateway that had the
+// session is responsible for taking the worker's attempts away.
 func (h *Host) WorkerGone(key []byte) { h.toDispatcher(&workerGone{key}) }
 
-// Explain says why a job's slots wait, in words.
+// Explain returns sentences that say why the slots of a job are waiting.
 func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
 	lines, err := h.explain(ctx, job)
 	if since, away := h.health.outageSince(); away && err == nil {
-		lines = append([]string{fmt.Sprintf("the event log is away for %s; everything waits for it", time.Since(since).Round(time.Second))}, lines...)
+		// Released clients recognise this sentence by its first five words.
+		lines = append([]string{fmt.Sprintf("the event log is away for %s; all work waits until it is available again", time.Since(since).Round(time.Second))}, lines...)
 	}
 	return lines, err
 }
@@ -260,7 +268,7 @@ func (h *Host) explainLocal(ctx context.Context, job string) ([]string, error) {
 	return query(ctx, h, func(d *dispatcher) []string { return d.matcher.Explain(job) })
 }
 
-// query runs ask on the dispatcher's actor.
+// query runs ask on the dispatcher's actor and returns its result.
 func query[T any](ctx context.Context, h *Host, ask func(*dispatcher) T) (T, error) {
 	ch := make(chan T, 1)
 	h.toDispatcher(&dispatchQuery{func(d *dispatcher) { ch <- ask(d) }})

@@ -64,7 +64,7 @@
 // # Waiting jobs have no actors
 //
 // A backlog can hold far more jobs than fit in memory as actors. A job that waits for its first worker has no deadline
-// and no attempt in progress, and the dispatcher's matcher already holds what is needed to choose a worker for it. Such
+// and no attempt in progress, and the dispatcher's matcher already holds the data needed to choose a worker for it. Such
 // a job therefore exists only as its stream and an entry in the matcher. A new job keeps its actor for a few seconds,
 // because most jobs are dispatched by then, and is evicted afterwards (backlog.go). After a restart, the recovery scan
 // queues such jobs straight from the log without starting their actors (recovery.go). When a worker is found, the

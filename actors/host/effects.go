@@ -8,9 +8,12 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// carryOut runs an entity's effects, on its goroutine. Nothing here may block. repeated says that the effects may have
-// been carried out before: deadlines among them are not fired before the reconnect grace is over. What goes out of the process
-// is left to the ending, if there is one.
+// runInternalEffects starts the effects that stay within the entities and the dispatcher, and
+// returns the others, reusing the memory of effects. It runs on the entity's goroutine and must not
+// block.
+//
+// If repeated is set, the effects may have run before. Their deadlines then do not expire before
+// the reconnect grace period is over.
 func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actors.Effect, repeated bool) (external []actors.Effect) {
 	h := e.parent.host
 	var job *loadingJob
@@ -60,7 +63,8 @@ func (e *entityActor) repeatAll(cause events.CommandID, effects []actors.Effect)
 	e.parent.host.runExternalEffects(e.runInternalEffects(cause, effects, true), e.job)
 }
 
-// sendOut carries out what somebody notices outside of the entities: workers, the referee, the store of contents.
+// runExternalEffects starts the effects that are visible outside the entities: to workers, the
+// referee and the blob store. The facts that they follow from must be durable.
 func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 	for _, effect := range effects {
 		switch x := effect.(type) {
@@ -80,7 +84,8 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 	}
 }
 
-// contextFor gives a slot what its job knows.
+// contextFor returns the spec and policy of this job for a request to one of its slots, and
+// otherwise nil.
 func (e *entityActor) contextFor(to actors.Address) *jobContext {
 	if to.Room != actors.AssignmentType || !e.loaded {
 		return nil
@@ -91,8 +96,9 @@ func (e *entityActor) contextFor(to actors.Address) *jobContext {
 	return nil
 }
 
-// deliver completes the task with what the slot does not keep. A slot that was loaded by itself has no context: its
-// job's OpenSlot brings it and asks for the delivery again.
+// deliver adds the job's spec and policy to a task, and sends it to its worker. A slot that was
+// loaded without its job lacks them and delivers nothing. The job's next OpenSlot command brings
+// them and triggers the delivery again.
 func (h *Host) deliver(x actors.Deliver, job *jobContext) {
 	if job == nil {
 		return

@@ -15,30 +15,33 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// errFailed answers an order that its entity did not survive.
-var errFailed = errors.New("entity failed")
+// errFailed is the reply to a request whose handling panicked.
+var errFailed = errors.New("entity panicked")
 
-// wake makes a restarted entity load its stream, so that effects which were lost with it are repeated.
+// restarted makes an actor load its entity after a panic, so that any effects that were lost are
+// repeated.
 type restarted struct{ addr actors.Address }
 
-// maxConflicts bounds the lost races absorbed for one command.
+// maxConflicts is how many times a command is decided before revision conflicts make it fail.
 const maxConflicts = 5
 
-// entityActor is the shell around one entity: load, decide, append, evolve, answer, effects, in that order. It blocks
-// in Receive while the log appends: the mailbox is the stash.
+// An entityActor runs one entity at a time, and is reused for another when its entity leaves
+// memory. The package comment lists the steps that it takes for a command. It blocks in Receive
+// while it loads or appends, and further requests wait in its mailbox.
 type entityActor struct {
 	parent *parent
-	entry  *entry // of the order in hand, which may be sent on before it is handled
+	entry  *entry // taken from the current request, which may be redirected before its handling ends
 	addr   actors.Address
 	kind   actors.Kind
 	stream string
 
-	// Owned by the actor's goroutine. Invariant: when loaded, entity is the fold of the stream up to expect.
+	// The actor's goroutine owns the fields below. Invariant: if loaded is set, entity is the fold
+	// of the stream up to expect.
 	entity   actors.Entity
 	expect   events.Expect
 	loaded   bool
 	job      *jobContext
-	deadline *deadline // that it has armed last; nil: none, or one that is parked
+	deadline *deadline // the deadline that it armed last; nil if there is none or it is parked
 }
 
 func (e *entityActor) Receive(ctx actor.Context) {
@@ -47,7 +50,9 @@ func (e *entityActor) Receive(ctx actor.Context) {
 	case *request:
 		e.process(m)
 	case *actor.Stopped, *actor.Restarting:
-		e.reset() // for its deadline, and since the actor library's list of children keeps some of the dead
+		// This parks the deadline, and frees the state: protoactor-go's list of children retains
+		// some stopped actors.
+		e.reset()
 	case restarted:
 		e.bind(m.addr)
 		if !e.loaded {
@@ -56,7 +61,7 @@ func (e *entityActor) Receive(ctx actor.Context) {
 	}
 }
 
-// revive loads the entity, when the log is there, and repeats its effects.
+// reloadAfterRestart loads the entity, waiting for the log if necessary, and repeats its effects.
 func (e *entityActor) reloadAfterRestart() {
 	for try := 0; ; try++ {
 		err := e.load(nil)
@@ -70,7 +75,9 @@ func (e *entityActor) reloadAfterRestart() {
 	}
 }
 
-// outlast waits until the log is back. It reports false when the host closes, and panics when the error is no outage.
+// waitForLog discards the state and waits for the end of the outage that err reports. It returns
+// false if the host closes first. It panics if err is not an outage, so that the supervisor
+// restarts the actor.
 func (e *entityActor) waitForLog(err error, try int) bool {
 	h := e.parent.host
 	e.loaded = false
@@ -84,14 +91,15 @@ func (e *entityActor) waitForLog(err error, try int) bool {
 	return h.health.awaitLog(try)
 }
 
-// take handles an order as the shell of its entity, and forgets the entity when the parent has set the actor free. Nothing
-// is lost with an entity that has no facts: after a start there are two slots a job that nobody has had yet.
+// process handles a request, and releases the entity if it is finished and has no further requests.
+// An entity without facts is released too, because it has no state to keep; after a restart, each
+// waiting job has two such slots.
 func (e *entityActor) process(req *request) {
 	e.bind(req.to)
 	e.entry = req.entry
 	e.handle(req)
 	done := e.loaded && (e.entity.Done() || e.expect == events.Absent)
-	if done { // first: once this actor is free, another may have the entity
+	if done { // Park first: as soon as this actor is free, another one may load the entity.
 		e.parkDeadline()
 	}
 	if e.parent.handled(e.entry, done) {
@@ -99,7 +107,7 @@ func (e *entityActor) process(req *request) {
 	}
 }
 
-// forget leaves nothing of the entity in the actor.
+// reset removes all traces of the current entity from the actor.
 func (e *entityActor) reset() {
 	e.parkDeadline()
 	*e = entityActor{parent: e.parent}
@@ -112,7 +120,8 @@ func (e *entityActor) parkDeadline() {
 	}
 }
 
-// become makes the actor the shell of this entity, which is not loaded yet; the one before has left memory.
+// bind assigns the actor to an entity, without loading it. If the actor had another entity, that
+// one has been released.
 func (e *entityActor) bind(addr actors.Address) {
 	if e.addr == addr {
 		return
@@ -122,7 +131,8 @@ func (e *entityActor) bind(addr actors.Address) {
 	e.kind, _ = e.parent.host.cfg.Rooms(addr.Room)
 }
 
-// logPanic keeps the stack that the supervisor does not log.
+// logPanic fails the current request and logs the stack, which the supervisor does not do. It then
+// panics again.
 func (e *entityActor) logPanic(ctx actor.Context) {
 	if r := recover(); r != nil {
 		if req, ok := ctx.Message().(*request); ok {
@@ -130,12 +140,12 @@ func (e *entityActor) logPanic(ctx actor.Context) {
 			req.reply(nil, fmt.Errorf("%w: %v", errFailed, r))
 		}
 		e.parent.host.counters.panics.Add(1)
-		e.parent.host.cfg.Logger.Error("entity failed", "stream", e.stream, "reason", r, "stack", string(debug.Stack()))
+		e.parent.host.cfg.Logger.Error("entity panicked", "stream", e.stream, "reason", r, "stack", string(debug.Stack()))
 		panic(r)
 	}
 }
 
-// load rebuilds the entity from its stream. each sees the records.
+// load rebuilds the entity from its stream. If each is not nil, it is called with every record.
 func (e *entityActor) load(each func(events.Record)) error {
 	e.loaded = false
 	entity := e.kind.Open(e.addr.ID)
@@ -151,7 +161,8 @@ func (e *entityActor) load(each func(events.Record)) error {
 	return nil
 }
 
-// fold reads the stream, with what this process has written to it just now.
+// fold reads the stream into entity, including any facts that were appended but not yet synced at
+// the time of the call.
 func (e *entityActor) fold(entity actors.Entity, each func(events.Record)) (rev uint64, err error) {
 	if err := e.awaitDurable(); err != nil {
 		return 0, err
@@ -160,22 +171,24 @@ func (e *entityActor) fold(entity actors.Entity, each func(events.Record)) (rev 
 	return fold(h.ctx, h.cfg.Log, e.stream, entity, each)
 }
 
-// synced returns when the entity's facts are durable.
+// awaitDurable returns when the entity's facts are durable.
 func (e *entityActor) awaitDurable() error {
 	h := e.parent.host
 	return h.log.StreamSynced(h.ctx, e.stream)
 }
 
-// repeat carries out the open effects of an entity that was loaded, because a crash may have lost them.
+// repeatEffects runs the open effects of an entity that was just loaded, because a crash may have
+// lost them.
 func (e *entityActor) repeatEffects() {
 	e.repeatEffectsExcept(func(actors.Effect) bool { return false })
 }
 
-// resume is repeat for an entity that was loaded to handle an order.
+// repeatEffectsFor is repeatEffects for an entity that was loaded to handle a request.
 //
-// A finished entity leaves memory after every order, and reports its end to its parent (slot to job, job to pipeline)
-// whenever it is loaded. If it also cancelled its children at every load, parent and child would load each other for ever.
-// It therefore repeats its cancellations only when it is reopened explicitly.
+// A finished entity leaves memory after every request, and reports its outcome to its parent (slot
+// to job, job to pipeline) whenever it is loaded. If it also cancelled its children at every load,
+// parent and child would load each other for ever. It therefore repeats its cancellations only when
+// it is reopened explicitly.
 func (e *entityActor) repeatEffectsFor(req *request) {
 	if !e.entity.Done() || reopens(req.cmd) {
 		e.repeatEffects()
@@ -193,19 +206,21 @@ func (e *entityActor) repeatEffectsExcept(skip func(actors.Effect) bool) {
 	e.repeatAll(id, slices.DeleteFunc(e.entity.React(nil), skip))
 }
 
-// handle sees an order through: to its end, or, when the log goes away meanwhile, to the answer that it did. What
-// became of an append without an answer is looked up when the log is back.
+// handle completes a request, retrying it across outages of the log. A request that fails fast gets
+// its error at once. Even then, an append with an unknown outcome is looked up after the outage, so
+// that its effects are not lost.
 func (e *entityActor) handle(req *request) {
 	if req.job != nil {
 		e.job = req.job
 	}
-	var unconfirmed *actors.Decision // not nil: appended, but nobody knows whether it was written
+	var unconfirmed *actors.Decision // a decision whose append has an unknown outcome
 	for try := 0; ; try++ {
 		var err error
 		if unconfirmed, err = e.attempt(req, unconfirmed); err == nil {
 			return
 		}
-		if e.parent.host.mode.clustered() && errors.Is(err, ErrFenced) { // nothing was written: it is the new owner's
+		// Nothing was written, and the request belongs to the new owner.
+		if e.parent.host.mode.clustered() && errors.Is(err, ErrFenced) {
 			e.loaded = false
 			if req.kind != kindTimer {
 				req.shard.redirect(req)
@@ -215,7 +230,8 @@ func (e *entityActor) handle(req *request) {
 		if req.kind.failsFast() && unavailable(err) || !unavailable(err) && e.parent.host.ctx.Err() == nil {
 			req.reply(nil, err)
 		}
-		if req.kind.failsFast() && unconfirmed == nil && unavailable(err) { // nothing was begun
+		// Nothing was appended, so there is nothing to look up.
+		if req.kind.failsFast() && unconfirmed == nil && unavailable(err) {
 			e.loaded = false
 			e.parent.host.health.beginOutage(err)
 			return
@@ -228,13 +244,14 @@ func (e *entityActor) handle(req *request) {
 			e.postponeTimer(req)
 			return
 		}
-		if !req.kind.failsFast() { // else the command is the sender's again
-			req.cmd.AtUs = e.parent.host.wallUs() // the outage is not held against anybody
+		if !req.kind.failsFast() { // Otherwise the caller has its reply, and owns the command again.
+			req.cmd.AtUs = e.parent.host.wallUs() // The duration of the outage must not count against any deadline.
 		}
 	}
 }
 
-// putOff gives a deadline that fell into an outage the time that is granted after one.
+// postponeTimer moves a deadline that expired during an outage to the end of the grace period after
+// it.
 func (e *entityActor) postponeTimer(req *request) {
 	e.parent.deadlines.postpone(e, req, e.parent.host.health.graceUntil())
 }
@@ -299,8 +316,9 @@ func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, e
 	return req.kind.failsFast(), nil // Such a caller has been given the error already.
 }
 
-// decide decides an order on the loaded state and appends its facts. guessed says that the stream was assumed to be empty
-// without reading it. Only an append can confirm that guess, so a decision without facts is made again on the real state.
+// decide decides a request on the loaded state and appends its facts. guessed says that the stream
+// was assumed to be empty without reading it. Only an append can confirm that guess, so a decision
+// without facts is made again on the real state.
 func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, error) {
 	for range maxConflicts {
 		e.parent.host.checks.Allowances.Draw(e.entity, req.cmd)
@@ -326,11 +344,11 @@ func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, erro
 			return nil, nil
 		}
 	}
-	return nil, fmt.Errorf("%s: lost %d races: %w", e.stream, maxConflicts, events.ErrConflict)
+	return nil, fmt.Errorf("%s: gave up after %d concurrent writes: %w", e.stream, maxConflicts, events.ErrConflict)
 }
 
-// answerUnchanged answers an order that writes nothing: a refusal or a repeat. The answer rests on earlier facts, so it
-// waits until they are durable.
+// replyWithoutFacts answers a request that writes nothing: a refusal or a duplicate. The reply
+// depends on earlier facts, so it waits until they are durable.
 func (e *entityActor) replyWithoutFacts(req *request, d actors.Decision, refusal error) error {
 	if err := e.awaitDurable(); err != nil {
 		return err
@@ -344,7 +362,8 @@ func (e *entityActor) replyWithoutFacts(req *request, d actors.Decision, refusal
 	return nil
 }
 
-// reopens reports whether a command asks for nothing but what loading an entity does anyway.
+// reopens reports whether a command asks only for the repetition of effects, which loading an
+// entity does anyway.
 func reopens(cmd *eventv1.Command) bool {
 	switch cmd.Kind.(type) {
 	case *eventv1.Command_ReopenJob, *eventv1.Command_ReopenPipeline, *eventv1.Command_OpenSlot:
@@ -357,13 +376,14 @@ type appendOutcome int
 
 const (
 	appended       appendOutcome = iota
-	alreadyWritten               // an earlier try of the same command is in the stream, which is loaded anew
-	conflicted                   // somebody else wrote; the stream is loaded anew
+	alreadyWritten               // The stream has the facts of an earlier try of the command. The entity was reloaded.
+	conflicted                   // Another writer changed the stream. The entity was reloaded.
 )
 
 var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 
-// append writes the facts of one decision under the expected revision. With an ending it does not wait until they are durable.
+// append writes the facts of one decision at the expected revision. If the outcome is appended, the
+// log calls commit.synced when they are durable.
 func (e *entityActor) append(req *request, facts []events.Fact, commit *postCommit) (appendOutcome, error) {
 	h := e.parent.host
 	encoder := encoders.Get().(*events.Encoder)
@@ -384,7 +404,7 @@ func (e *entityActor) append(req *request, facts []events.Fact, commit *postComm
 	if err == nil {
 		e.expect = events.At(at.Rev)
 		h.advanceHead(at.Pos)
-		if h.cfg.Written != nil && e.addr.Room != actors.PipelineType { // whose facts may be large
+		if h.cfg.Written != nil && e.addr.Room != actors.PipelineType { // The facts of a pipeline may be large.
 			for i, f := range facts {
 				h.cfg.Written(at.Pos-events.Position(len(facts)-1-i), f)
 			}
@@ -410,15 +430,17 @@ func (e *entityActor) append(req *request, facts []events.Fact, commit *postComm
 	return 0, err
 }
 
-// find loads the entity anew and says whether the order's facts are in its stream: an append that failed may have been
-// written, now or by an earlier try whose answer was lost.
+// reloadAndFind reloads the entity and reports whether its stream has the request's facts. An
+// append that returned an error may have been written, by this try or by an earlier one whose reply
+// was lost.
 func (e *entityActor) reloadAndFind(req *request) (written bool, err error) {
 	err = e.load(func(r events.Record) { written = written || r.ID.Command() == req.id })
 	return written, err
 }
 
-// lookFor answers an order that was carried out before, by this process or by the one that had the shard: decided once more
-// on the state of that moment, the answer is the same.
+// replyIfDuplicate reloads the entity and answers the request if it has been applied before, by
+// this process or by a previous owner of the shard. It obtains the original reply by deciding the
+// command again on the state that preceded its facts.
 func (e *entityActor) replyIfDuplicate(req *request) (done bool, err error) {
 	wasLoaded := e.loaded
 	e.loaded = false

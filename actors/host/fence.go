@@ -9,7 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// ErrFenced refuses to write for a shard that another process has taken since.
+// ErrFenced is returned when the log refuses an append because another process has taken the
+// entity's shard.
 var ErrFenced = hosterr.ErrFenced
 
 // fencedLog returns the log through which the shard's entities write in the fenced modes. Each append is conditional on
@@ -38,5 +39,7 @@ func (s *shard) fencedLog() events.Ahead {
 
 func (h *Host) markFenced() { h.fenceOnce.Do(func() { close(h.fenced) }) }
 
-// Fenced is closed when the log has refused an append because another process has taken over.
+// Fenced returns a channel that is closed when the log has refused an append because another
+// process has taken over. It is never closed for a cluster member, which hands over the affected
+// shard instead.
 func (h *Host) Fenced() <-chan struct{} { return h.fenced }

@@ -10,7 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestFence: when another process has taken the shards, nothing more of this one gets into the log.
+// After another process has taken a shard, the first process can no longer write to it.
 func TestFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
@@ -24,12 +24,12 @@ func TestFence(t *testing.T) {
 			t.Fatal(err)
 		}
 		next := newFixture(t, log, fenced)
-		if _, err := next.host.Do(t.Context(), actors.JobAddress(id), cancel()); err != nil { // takes the shard
+		if _, err := next.host.Do(t.Context(), actors.JobAddress(id), cancel()); err != nil { // This takes the shard.
 			t.Fatal(err)
 		}
 		select {
 		case <-first.host.Fenced():
-			t.Fatal("fenced before it wrote")
+			t.Fatal("the first host was fenced before it tried to write")
 		default:
 		}
 		synctest.Wait()
@@ -38,11 +38,11 @@ func TestFence(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, err := first.host.Do(t.Context(), actors.JobAddress(id), cancel()); !errors.Is(err, ErrFenced) {
-			t.Errorf("the one who was replaced: %v", err)
+			t.Errorf("the replaced host got %v, want ErrFenced", err)
 		}
 		<-first.host.Fenced()
 		if now, err := log.Head(t.Context()); err != nil || now != head {
-			t.Errorf("it still wrote: %v, %v, %v", head, now, err)
+			t.Errorf("the replaced host moved the head from %v to %v (error %v)", head, now, err)
 		}
 		first.close()
 		next.close()

@@ -12,42 +12,45 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// gate is what the host knows of its log: whether it is there. While it is away, commands of those who wait for an
-// answer are refused at once; all others are kept where they are and go on when it is back, so that nobody has to
-// remember what was under way. An outage begins with the first call that finds the log unavailable, and ends when the
-// log tells its head.
+// health tracks outages of the log and pauses of this process.
 //
-// When this process itself stood still, that is forgiven like an outage: what workers said meanwhile is still to be read.
+// An outage begins when a call finds the log unavailable, and ends when a probe of the log's head
+// succeeds. During an outage, requests that fail fast are refused. All others wait where they are
+// and continue afterwards, so no sender has to remember them.
+//
+// A pause is treated like an outage when deadlines expire, because the messages that workers sent
+// during the pause have not been read yet.
 type health struct {
 	host    *Host
 	closing chan struct{} // closed when the host begins to close
-	down    atomic.Bool   // there is an outage: a look without mu
+	down    atomic.Bool   // an outage is in progress; readable without mu
 
 	mu          sync.Mutex
-	recovered   chan struct{} // not nil during an outage; closed at its end
+	recovered   chan struct{} // non-nil during an outage, and closed at its end
 	closed      bool
-	outageStart time.Time // of the last outage
-	// What fell due between these two is put off until the second: it was not the workers' doing.
+	outageStart time.Time // the start of the latest outage
+	// A deadline that expires between graceStart and graceEnd is postponed to graceEnd, because the
+	// worker is not at fault.
 	graceStart, graceEnd time.Time
 	outages              int64
 
-	detector               pauseDetector // zero: nobody watches
-	pauses                 int64         // of this process itself
-	resumedAt              time.Time     // when the last one ended
-	timingsUnreliableUntil time.Time     // until when many a run time on record has a pause in it
+	detector               pauseDetector // zero unless watchForPauses is running
+	pauses                 int64         // the number of pauses of this process
+	resumedAt              time.Time     // the end of the latest pause
+	timingsUnreliableUntil time.Time     // run times that are measured before this may include a pause
 }
 
-// Pauses of those who wait for the log.
+// The backoff between probes and retries, and related durations.
 const (
 	minProbe     = 20 * time.Millisecond
 	maxProbe     = time.Second
 	probeTimeout = 5 * time.Second
-	minGrace     = time.Second // behind the shortest outage
+	minGrace     = time.Second // the grace period after the shortest outage
 )
 
 func newHealth(h *Host) *health { return &health{host: h, closing: make(chan struct{})} }
 
-// watch notices when this process stands still, until the host is closed.
+// watchForPauses ticks the pause detector until the host is closed.
 func (hl *health) watchForPauses() {
 	hl.setDetector(pauseDetector{time.Now(), hl.host.wall()})
 	defer hl.setDetector(pauseDetector{})
@@ -69,8 +72,8 @@ func (hl *health) setDetector(p pauseDetector) {
 	hl.detector = p
 }
 
-// look finds out whether this process stood still just now. Who is about to blame somebody for being late looks first: he
-// may be the first to run again.
+// checkForPause detects a pause that has just ended, and returns the current time. Call it before
+// acting on a timeout: after a pause, the timer may run before watchForPauses does.
 func (hl *health) checkForPause() time.Time {
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
@@ -85,14 +88,15 @@ func (hl *health) checkForPause() time.Time {
 	hl.pauses++
 	hl.resumedAt, hl.timingsUnreliableUntil = now, now.Add(paused)
 	hl.grantGrace(last, now, paused)
-	hl.host.cfg.Logger.Warn("this process stood still, or its clock was set forward; deadlines are put off", "for_ms", paused.Milliseconds())
+	hl.host.cfg.Logger.Warn("this process was paused or its clock was set forward; postponing deadlines", "for_ms", paused.Milliseconds())
 	return now
 }
 
-// forgive puts off what falls due from since on. The time granted is as long as the trouble took, within bounds. The
-// caller holds mu.
+// grantGrace postpones the deadlines that expire after since. The grace period lasts as long as the
+// outage or pause took, but at least minGrace and at most Config.ReconnectGrace. The caller holds
+// mu.
 func (hl *health) grantGrace(since, now time.Time, took time.Duration) {
-	if !now.Before(hl.graceEnd) { // else the one before is not over yet
+	if !now.Before(hl.graceEnd) { // Otherwise the previous grace period is extended.
 		hl.graceStart = since
 	}
 	if until := now.Add(min(max(took, minGrace), hl.host.cfg.ReconnectGrace)); until.After(hl.graceEnd) {
@@ -100,15 +104,15 @@ func (hl *health) grantGrace(since, now time.Time, took time.Duration) {
 	}
 }
 
-// unavailable reports whether an error leaves open what became of a call.
+// unavailable reports whether an error leaves the outcome of a call unknown.
 func unavailable(err error) bool {
 	return errors.Is(err, events.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// errAway is what those hear who come during an outage.
-var errOutage = fmt.Errorf("%w: waiting for it to come back", events.ErrUnavailable)
+// errOutage is returned to external callers during an outage.
+var errOutage = fmt.Errorf("%w: waiting for it to recover", events.ErrUnavailable)
 
-// lost begins an outage, unless there is one.
+// beginOutage starts an outage and its probe, unless one is in progress.
 func (hl *health) beginOutage(cause error) {
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
@@ -121,7 +125,7 @@ func (hl *health) beginOutage(cause error) {
 	hl.host.wg.Go(func() { hl.probe(cause) })
 }
 
-// probe waits for the log to come back.
+// probe polls the log until it responds, and then ends the outage.
 func (hl *health) probe(cause error) {
 	logged := false
 	for pause := minProbe; hl.host.ctx.Err() == nil; pause = min(2*pause, maxProbe) {
@@ -132,9 +136,9 @@ func (hl *health) probe(cause error) {
 			hl.endOutage(logged)
 			return
 		}
-		if !logged { // a call that failed by itself is not worth a line
+		if !logged { // A single failed call is not logged if the first probe succeeds.
 			logged = true
-			hl.host.cfg.Logger.Warn("log is away; work waits for it", "error", cause)
+			hl.host.cfg.Logger.Warn("event log is unavailable; work is suspended until it recovers", "error", cause)
 		}
 		select {
 		case <-time.After(pause):
@@ -150,17 +154,18 @@ func (hl *health) endOutage(logged bool) {
 	took := now.Sub(hl.outageStart)
 	hl.grantGrace(hl.outageStart, now, took)
 	if logged {
-		hl.host.cfg.Logger.Info("log is back", "after_ms", took.Milliseconds())
+		hl.host.cfg.Logger.Info("event log is available again", "after_ms", took.Milliseconds())
 	}
 	hl.down.Store(false)
 	close(hl.recovered)
 	hl.recovered = nil
 }
 
-// away reports whether there is an outage.
+// inOutage reports whether an outage is in progress.
 func (hl *health) inOutage() bool { return hl.down.Load() }
 
-// wait returns when there is no outage. Who comes again waits longer. It reports false when the host closes.
+// awaitLog returns true when no outage is in progress, or false when the host closes. If try is
+// positive, it first sleeps with exponential backoff.
 func (hl *health) awaitLog(try int) bool {
 	if try > 0 {
 		d := min(minProbe<<min(try, 10), maxProbe)
@@ -187,8 +192,8 @@ func (hl *health) awaitLog(try int) bool {
 	}
 }
 
-// postponed returns when a deadline may be fired that fell into the last outage or its grace, or is to be looked at
-// again while there is one; nothing otherwise.
+// postponed reports whether an expired deadline must wait, and until when. During an outage that is
+// the time to ask again. After an outage or pause it is the end of the grace period.
 func (hl *health) postponed(due time.Time) (time.Time, bool) {
 	now := hl.checkForPause()
 	if hl.inOutage() {
@@ -202,7 +207,8 @@ func (hl *health) postponed(due time.Time) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// graceUntil is the end of the time after the last outage in which nothing is taken from workers.
+// graceUntil returns the end of the grace period after the latest outage or pause, during which no
+// attempt is taken from a worker.
 func (hl *health) graceUntil() time.Time {
 	hl.checkForPause()
 	hl.mu.Lock()
@@ -210,7 +216,8 @@ func (hl *health) graceUntil() time.Time {
 	return hl.graceEnd
 }
 
-// isBlurred reports whether run times say little about workers: a pause of this process is in them.
+// timingsUnreliable reports whether run times may include a pause of this process, and so must not
+// be used to rate workers.
 func (hl *health) timingsUnreliable() bool {
 	now := hl.checkForPause()
 	hl.mu.Lock()
@@ -218,7 +225,8 @@ func (hl *health) timingsUnreliable() bool {
 	return now.Before(hl.timingsUnreliableUntil)
 }
 
-// close lets go of everybody who waits. When the log is away it reports so: there is nothing to finish then.
+// close makes all calls of awaitLog return false. It reports whether an outage is in progress, in
+// which case pending appends cannot be finished.
 func (hl *health) close() (inOutage bool) {
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
@@ -229,22 +237,23 @@ func (hl *health) close() (inOutage bool) {
 	return hl.recovered != nil
 }
 
-// awaySince is when the outage began, if there is one.
+// outageSince returns the start of the current outage, and whether there is one.
 func (hl *health) outageSince() (time.Time, bool) {
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
 	return hl.outageStart, hl.recovered != nil
 }
 
-// count counts outages of the log and standstills of this process.
+// count returns the number of outages of the log and of pauses of this process.
 func (hl *health) count() (outages, pauses int64) {
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
 	return hl.outages, hl.pauses
 }
 
-// Paused tells when this process last went on after it had stood still, and until when nobody is blamed for what he
-// missed by that, or by an outage of the log. Zero: never.
+// Paused returns when this process last resumed after a pause, and the time until which workers are
+// not blamed for delays that a pause or an outage of the log has caused. A zero time means that
+// there was none.
 func (h *Host) Paused() (woke, forgiven time.Time) {
 	now := h.health.checkForPause()
 	h.health.mu.Lock()

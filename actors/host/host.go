@@ -33,69 +33,86 @@ var (
 	ErrUnknownEntityType = hosterr.ErrUnknownEntityType
 )
 
-// Courier takes attempts to workers. Its methods MUST NOT block.
+// A Courier delivers attempts to the workers that are connected to this process. Its methods MUST
+// NOT block.
 type Courier interface {
-	// Deliver hands over an attempt. A restored one was delivered before a restart: the courier waits for the
-	// worker to resume it, and strips it when the grace is over.
+	// Deliver sends an attempt to its worker. If restored is set, the attempt was delivered before
+	// a restart. The courier then waits for the worker to resume it, and takes it away from the
+	// worker when the grace period is over.
 	Deliver(t actors.Task, restored bool)
-	// Recall tells a worker to drop an attempt.
+	// Recall asks a worker to abandon an attempt.
 	Recall(worker []byte, token uint64, reason string)
 }
 
-// Blobs is the content that effects read and write.
+// Blobs is the content-addressed store that the effects of pipelines read and write.
 type Blobs interface {
 	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 	Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error)
 }
 
-// DefaultShards is into how many parts the entities fall. In a cluster all processes MUST have the same number.
+// DefaultShards is the default number of shards into which the entities are divided. All members of
+// a cluster MUST use the same number.
 const DefaultShards = 256
 
-// Config is what a host needs. Log, Rooms and Courier are required.
+// Config configures a host. Log, Rooms and Courier are required. Rooms returns the entity type with
+// a given name.
 type Config struct {
 	Log     events.Log
 	Rooms   func(prefix string) (actors.Kind, bool)
 	Courier Courier
-	Referee Referee // nil: a requested referee answers "no budget"
+	Referee Referee // if nil, every request for the referee has the outcome NO_BUDGET
 	Blobs   Blobs   // required for pipelines
-	// Fence is the log again, when other processes reach it and it takes appends on conditions. Nil: their appends are
-	// held apart by the expected revisions alone.
+	// Fence is the same log as Log. Set it if other processes can reach the log and the log
+	// supports appends that are conditional on another stream. If it is nil, only the expected
+	// revisions separate this process's appends from theirs.
 	Fence  events.Atomic
-	Node   string // recorded in envelopes; keep it short
+	Node   string // this process's name, which is recorded in every envelope; keep it short
 	Logger *slog.Logger
 
-	// Policy is the deployment's policy as it stands, which others change: nil is the built-in one.
+	// Policy returns the deployment's current policy. If it is nil, the built-in policy applies.
 	Policy func() *eventv1.Policy
-	// RingerKey keys the choice of the jobs that are issued again to test workers. Keep it, and keep it secret: who
-	// knows it knows every ringer, and which verdicts will be checked. Nil: there are no ringers, and every verdict of a
-	// job with an allowance is checked.
+	// RingerKey is the secret that selects the jobs which are issued again to test workers. It must
+	// be kept across restarts, and kept secret: it reveals every ringer, and every verdict that
+	// will be checked. If it is empty, there are no ringers, and every verdict of a job with an
+	// allowance is checked.
 	RingerKey []byte
 
-	// Agreed lists the latest jobs, at most so many, whose verdict a worker agreed to. They are looked at again when the
-	// referee has caught it with a lie. Nil: nobody looks back.
+	// Agreed returns the latest jobs, up to most, whose verdict a worker agreed to. They are
+	// reviewed when the referee finds a wrong result of that worker. If Agreed is nil, there are no
+	// such reviews.
 	Agreed func(ctx context.Context, worker []byte, most int) ([]string, error)
 
-	// Written, if set, hears of facts that have their place in the embedded log, before they are durable. It MUST NOT block.
+	// Written, if set, is called in append-ahead mode with each fact and its position, possibly
+	// before the fact is durable. The facts of pipelines are left out. It MUST NOT block.
 	Written func(events.Position, events.Fact)
 
-	// Paid says that verdicts are paid on a ledger. It wants two signatures or the referee: no result stands alone.
+	// Paid says that verdicts are paid on a ledger. The ledger requires two signatures or the
+	// referee, so no single result is accepted on its own.
 	Paid bool
 
 	Dispatch dispatch.Config
 
-	// Cluster shares the log's work with other processes. Nil: all of it is this one's.
+	// Cluster makes the host share the log's work with other processes. If it is nil, the host owns
+	// all shards.
 	Cluster *Cluster
 
-	Shards          int           // default DefaultShards
-	EntityMailbox   int           // commands queued for one entity before callers get ErrBusy; default 1,024
-	IdleAfter       time.Duration // an open entity without commands leaves memory; default 1 min; a worker after 3 CountEvery
-	AppendTimeout   time.Duration // after which the outcome of an append is unknown; 0: as long as the log takes (embedded logs)
-	ReconnectGrace  time.Duration // after a start with open work, before anything restored is timed out; default 15 s
-	RefereeQueue    int           // requests waiting for the referee; default 256
-	RefereeRuns     int           // of the referee at once; default 1
-	RecoverInFlight int           // jobs being reopened at once after a start; default 512
-	FlushEvery      time.Duration // settled chunks are coalesced for this long; default 20 ms
-	CountEvery      time.Duration // workers' records are coalesced for this long; default 2 s
+	Shards int // default DefaultShards
+	// the commands that may be queued for one entity before callers get ErrBusy; default 1,024
+	EntityMailbox int
+	// an entity without commands is evicted after this time, a worker entity after at most
+	// 3*CountEvery; default 1 min
+	IdleAfter time.Duration
+	// after this time the outcome of an append counts as unknown; 0 means no limit, which suits
+	// embedded logs
+	AppendTimeout time.Duration
+	// the time that workers have to reconnect after a start with open jobs, before restored
+	// deadlines expire; default 15 s
+	ReconnectGrace  time.Duration
+	RefereeQueue    int           // the disputes that may wait for the referee; default 256
+	RefereeRuns     int           // the concurrent runs of the referee; default 1
+	RecoverInFlight int           // the jobs that are reopened concurrently after a start; default 512
+	FlushEvery      time.Duration // how long the outcomes of a pipeline's jobs are batched; default 20 ms
+	CountEvery      time.Duration // how long updates to workers' records are batched; default 2 s
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -117,7 +134,7 @@ func (c Config) withDefaults() (Config, error) {
 			*d.v = d.n
 		}
 		if *d.v < 0 {
-			return c, fmt.Errorf("host: negative limit %d", *d.v)
+			return c, fmt.Errorf("host: a limit in the configuration is %d; limits must not be negative", *d.v)
 		}
 	}
 	for _, d := range []struct {
@@ -131,14 +148,14 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// Host owns the actor system. Its methods are safe for concurrent use.
+// A Host runs entities on an actor system, which it owns. Its methods are safe for concurrent use.
 type Host struct {
 	cfg         Config
 	system      *actor.ActorSystem
 	shards      []*shard
 	parents     []*parent
 	pool        *crew.Pool
-	runMailbox  func(crew.Job) // runs those of entities and the dispatcher
+	runMailbox  func(crew.Job) // schedules the mailboxes of entities and of the host's own actors
 	dispatch    *actor.PID
 	settlements *settlementBatcher
 	workCounts  *workCountBatcher
@@ -152,29 +169,30 @@ type Host struct {
 
 	member *member // set if the mode is clustered
 
-	// ctx ends when the host is closed; appends and background work hang on it.
+	// ctx is cancelled when the host is closed. Appends and background work use it.
 	ctx  context.Context
 	stop context.CancelFunc
-	wg   sync.WaitGroup // background goroutines: sweeper, referee, patience, ringers, chunk work
+	wg   sync.WaitGroup // all background goroutines
 
-	observers atomic.Pointer[[]*observer] // copied on write, under observeMu
+	observers atomic.Pointer[[]*observer] // copy-on-write; writers hold observeMu
 	observeMu sync.Mutex
 
 	health    *health
 	fenced    chan struct{} // closed when another process has taken over
 	fenceOnce sync.Once
-	head      atomic.Uint64 // the last position that this host has appended
+	head      atomic.Uint64 // the highest log position that this host has appended
 	started   time.Time
-	graceEnd  atomic.Pointer[time.Time] // deadlines restored from the log fire no earlier; nil: none were
-	wall      func() time.Time          // the wall clock; tests set it
-	counters  counters
+	// deadlines restored from the log do not expire before this; nil if no job was restored
+	graceEnd atomic.Pointer[time.Time]
+	wall     func() time.Time // the wall clock, which tests replace
+	counters counters
 }
 
 type observer struct {
 	fn func(actors.Address, []events.Fact)
 }
 
-// New builds a host; Start brings it to life.
+// New returns a host. Call Start to begin its background work.
 func New(cfg Config) (*Host, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -213,7 +231,8 @@ func New(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// startGrace is the end of the time after a start in which nothing is taken from workers.
+// startGraceEnd returns the end of the reconnect grace period, during which no attempt is taken
+// from a worker. It returns the zero time if no job was restored.
 func (h *Host) startGraceEnd() time.Time {
 	if until := h.graceEnd.Load(); until != nil {
 		return *until
@@ -227,15 +246,17 @@ func (h *Host) beginReconnectGrace() {
 	h.graceEnd.Store(&until)
 }
 
-// Open lists what was not finished when the log was last written.
+// Open lists the unfinished jobs and pipelines in the log.
 type Open struct {
 	Jobs      []string
 	Pipelines []string
-	Since     events.Position // where the first of the jobs began; 0: not known
+	Since     events.Position // the position at which the oldest of the jobs began; 0 if unknown
 }
 
-// Start begins the background work and reopens what was open, oldest first. It returns at once; reopening goes on
-// until done or ctx ends, and new commands are taken meanwhile.
+// Start begins the background work and reopens the unfinished work, oldest first. It returns at
+// once. Reopening continues until it is complete or ctx is done, and new commands are accepted
+// meanwhile. A cluster member ignores open, and reopens the work of each shard when it takes the
+// shard.
 func (h *Host) Start(ctx context.Context, open Open) {
 	if len(open.Jobs) > 0 {
 		h.beginReconnectGrace()
@@ -246,7 +267,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.wg.Go(h.runBacklogEviction)
 	h.Observe(h.checks.Allowances.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })
-	if h.mode.clustered() { // the others say what is this process's
+	if h.mode.clustered() { // The views passed to Place determine which work is this process's.
 		h.member.start()
 		return
 	}
@@ -258,10 +279,10 @@ func (h *Host) Close(ctx context.Context) error {
 	h.settlements.flush()
 	h.workCounts.flush()
 	if err := h.checks.Allowances.Flush(ctx); err != nil {
-		h.cfg.Logger.Warn("allowance was not recorded", "error", err)
+		h.cfg.Logger.Warn("cannot record the allowance", "error", err)
 	}
 	if h.health.close() {
-		h.stop() // appends in flight would wait for a log that is away
+		h.stop() // Otherwise the appends in flight would wait for the unavailable log.
 	}
 	for _, p := range h.parents {
 		p.close()
@@ -272,7 +293,7 @@ func (h *Host) Close(ctx context.Context) error {
 			err = e
 		}
 	}
-	_ = h.log.Synced(ctx) // a log that failed has told everybody who waits
+	_ = h.log.Synced(ctx) // If the sync fails, the log reports that to every pending post-commit action.
 	h.postCommits.close()
 	h.stop()
 	h.system.Root.Stop(h.dispatch)
@@ -287,18 +308,20 @@ func (h *Host) Close(ctx context.Context) error {
 	return err
 }
 
-// Do sends a command and waits for its answer. It returns ErrBusy when the entity's mailbox is full. A context that ends
-// leaves the outcome unknown, as does ErrUnavailable, which is returned at once while the log is unavailable.
+// Do sends a command and waits for its reply. It returns ErrBusy if the entity's mailbox is full,
+// and events.ErrUnavailable at once while the log is unavailable. After ErrUnavailable, or if ctx
+// is done first, the command may or may not have been applied.
 func (h *Host) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
 	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, kind: kindExternal, load: hintFor(cmd)})
 }
 
-// perform is Do for the host's own background work: the command waits for a full mailbox and for an unavailable log.
+// perform is Do for the host's own background work. The command is accepted by a full mailbox, and
+// waits for the end of an outage.
 func (h *Host) perform(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
 	return h.await(ctx, &request{to: to, id: randomCommandID(), cmd: cmd, kind: kindInternal, load: hintFor(cmd)})
 }
 
-// await routes an order and waits for its answer.
+// await routes a request and waits for its reply.
 func (h *Host) await(ctx context.Context, req *request) (any, error) {
 	type answer struct {
 		reply any
@@ -317,10 +340,12 @@ func (h *Host) await(ctx context.Context, req *request) (any, error) {
 	}
 }
 
-// Tell sends a command. done may be nil; it is called once, on a goroutine that others wait for, and must not block.
+// Tell sends a command without waiting. If done is not nil, it is called once with the reply. It
+// runs on a goroutine that other work depends on, and must not block.
 //
-// A submission with a callback is subject to back-pressure: like Do, it fails with ErrBusy or ErrUnavailable. Any other
-// command waits for a full mailbox and for an unavailable log, so the caller MUST bound how many it has outstanding.
+// A submission with a callback is subject to backpressure: like Do, it fails with ErrBusy or
+// ErrUnavailable. Any other command is accepted by a full mailbox and waits for the end of an
+// outage, so the caller MUST bound how many it has outstanding.
 func (h *Host) Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
 	kind := kindInternal
 	if done != nil && creates(cmd) {
@@ -338,7 +363,7 @@ func randomCommandID() events.CommandID {
 	for i := range 6 {
 		id[8+i] = byte(b >> (8 * i))
 	}
-	id[6] = id[6]&0x0f | 0x40 // UUID version 4 but for the last two bytes
+	id[6] = id[6]&0x0f | 0x40 // This makes the first 14 bytes of a version 4 UUID.
 	id[8] = id[8]&0x3f | 0x80
 	return id
 }
@@ -358,7 +383,7 @@ func (h *Host) route(req *request) {
 	h.shardOf(req.to).route(req)
 }
 
-// wrote notes how far the log goes.
+// advanceHead raises head to the position of an append.
 func (h *Host) advanceHead(at events.Position) {
 	for {
 		old := h.head.Load()
@@ -368,18 +393,20 @@ func (h *Host) advanceHead(at events.Position) {
 	}
 }
 
-// spawn starts one of the host's own actors. Other processes know it by its name.
+// spawn starts one of the host's own actors, under a name by which other processes can address it.
 func (h *Host) spawn(name string, receive actor.ReceiveFunc) *actor.PID {
 	props := actor.PropsFromFunc(receive, withMailbox(h.runMailbox))
 	pid, err := h.system.Root.SpawnNamed(props, name)
 	if err != nil {
-		panic(fmt.Errorf("spawn %s: %w", name, err)) // another host has this actor system
+		panic(fmt.Errorf("spawn %s: %w", name, err)) // Another host is using this actor system.
 	}
 	return pid
 }
 
-// Observe calls fn after every decision's facts are durable, in the order of an entity's facts: fn must not block. In a cluster
-// it is also called, one fact at a time, for what other processes write and observers ask for (see others.go).
+// Observe registers fn to be called with the facts of every decision once they are durable. The
+// facts of one entity arrive in order. fn must not block. In a cluster, fn also receives, one at a
+// time, the facts of other members that end or requeue a job, or that concern pipelines, modules,
+// the policy or a worker's status.
 func (h *Host) Observe(fn func(to actors.Address, facts []events.Fact)) (stop func()) {
 	o := &observer{fn}
 	h.editObservers(func(list []*observer) []*observer { return append(list, o) })
@@ -406,7 +433,7 @@ func (h *Host) editObservers(edit func([]*observer) []*observer) {
 	h.observers.Store(&next)
 }
 
-// notify tells of facts that this process has written.
+// notify passes durable facts that this process has written to the ringers and the observers.
 func (h *Host) notify(to actors.Address, facts []events.Fact) {
 	h.checks.Ringers.Committed(to, facts)
 	h.notifyObservers(to, facts)
@@ -420,7 +447,7 @@ func (h *Host) notifyObservers(to actors.Address, facts []events.Fact) {
 	}
 }
 
-// Inspect folds an entity's stream and returns its room's State and last revision.
+// Inspect reads an entity's stream, and returns the State of its entity type and the last revision.
 func (h *Host) Inspect(ctx context.Context, to actors.Address) (state any, rev uint64, err error) {
 	kind, ok := h.cfg.Rooms(to.Room)
 	if !ok {
@@ -437,7 +464,8 @@ func (h *Host) Inspect(ctx context.Context, to actors.Address) (state any, rev u
 	return entity.State(), rev, nil
 }
 
-// fold reads a stream into an entity and returns the last revision. each, if given, sees every record first.
+// fold reads a stream into an entity and returns the last revision. If each is not nil, it is
+// called with every record before the record is applied.
 func fold(ctx context.Context, log events.Log, stream string, entity actors.Entity, each func(events.Record)) (uint64, error) {
 	var rev uint64
 	for r, err := range log.Read(ctx, stream, events.Span{}) {

@@ -27,7 +27,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// someRooms are the rooms that these tests need.
+// testEntityTypes returns the entity types that most of these tests need.
 func testEntityTypes(prefix string) (actors.Kind, bool) {
 	k, ok := map[string]actors.Kind{
 		actors.JobType: &job.EntityType, actors.AssignmentType: &assignment.EntityType, actors.ShardType: &shardroom.EntityType,
@@ -35,7 +35,7 @@ func testEntityTypes(prefix string) (actors.Kind, bool) {
 	return k, ok
 }
 
-// field is a host with a courier whose workers do what the test says.
+// A fixture is a host whose courier records deliveries and passes them to the test.
 type fixture struct {
 	t    *testing.T
 	host *Host
@@ -47,7 +47,7 @@ type fixture struct {
 	recalled  []uint64
 	onDeliver func(actors.Task) // called without mu
 
-	decided chan actors.Address // jobs, as they end
+	decided chan actors.Address // receives each job when it ends
 }
 
 func (f *fixture) Deliver(t actors.Task, restored bool) {
@@ -181,7 +181,7 @@ func eventTypes(t *testing.T, log events.Log, filter events.Filter) []string {
 	return out
 }
 
-// TestRoadToOneVerifiedJob holds the budget: ten records, none more.
+// A job that two workers verify writes exactly ten records.
 func TestVerifiedJobWritesTenRecords(t *testing.T) {
 	f := newFixture(t, memlog.New(), nil)
 	f.onDeliver = func(task actors.Task) {
@@ -206,8 +206,9 @@ func TestVerifiedJobWritesTenRecords(t *testing.T) {
 	}
 }
 
-// TestSilentWorkers lives through fifteen hours of ack timeouts: five attempts a slot, each with another worker, then the
-// dead letter. Entities leave memory meanwhile and are woken by their own deadlines.
+// TestSilentWorkers runs through fifteen hours of acknowledgement timeouts. Each slot makes five
+// attempts, each with a different worker, and then the job becomes a dead letter. The entities are
+// evicted in between, and their deadlines load them again.
 func TestSilentWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.IdleAfter = time.Minute })
@@ -233,11 +234,11 @@ func TestSilentWorkers(t *testing.T) {
 		}
 		f.mu.Unlock()
 		f.close()
-		time.Sleep(3 * time.Second) // the actor system's throttle goroutine ends
+		time.Sleep(3 * time.Second) // Let the actor system's throttle goroutine end.
 	})
 }
 
-// TestSlowWorker lets one worker overrun its execution timeout: the client sees a verdict all the same.
+// One worker exceeds its execution timeout on every task. All jobs must be verified nevertheless.
 func TestSlowWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
@@ -263,14 +264,15 @@ func TestSlowWorker(t *testing.T) {
 			}
 		}
 		if len(eventTypes(t, f.log, events.Filter{Types: []string{"ExecutionTimedOut"}})) == 0 {
-			t.Error("the slow worker never overran: the test tests nothing")
+			t.Error("the slow worker never timed out, so the test is ineffective")
 		}
 		f.close()
 		time.Sleep(3 * time.Second)
 	})
 }
 
-// TestRestart ends a host with work in every phase and starts another on the same log.
+// TestRestart closes a host while each job has one slot returned and one in flight, and starts
+// another host on the same log.
 func TestRestart(t *testing.T) {
 	log := memlog.New()
 	f := newFixture(t, log, nil)
@@ -325,14 +327,15 @@ func TestRestart(t *testing.T) {
 	g.close()
 	verdicts := eventTypes(t, log, events.Filter{Types: []string{"TaskVerified"}})
 	if len(verdicts) != 50 || len(g.delivered) != 0 {
-		t.Errorf("%d verdicts, %d delivered anew; want 50 and none", len(verdicts), len(g.delivered))
+		t.Errorf("%d verdicts and %d new deliveries, want 50 and 0", len(verdicts), len(g.delivered))
 	}
 }
 
-// patience is for a machine that does other things as well.
+// testTimeout is generous, to allow for a loaded machine.
 const testTimeout = 2 * time.Minute
 
-// waitFor polls at a process-like border: the log is the only witness.
+// waitFor polls until ok returns true. It is for conditions that the host does not signal, such as
+// the content of the log.
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(testTimeout)
@@ -344,7 +347,7 @@ func waitFor(t *testing.T, ok func() bool) {
 	}
 }
 
-// flaky fails appends as the test says: before or after they are durable.
+// A flakyLog fails the appends that fail selects, either before or after they are written.
 type flakyLog struct {
 	events.Log
 	mu   sync.Mutex
@@ -365,7 +368,8 @@ func (l *flakyLog) Append(ctx context.Context, stream string, want events.Expect
 	return at, err
 }
 
-// TestUnreliableLog loses appends and replies of appends: every job is verified, none twice.
+// TestUnreliableLog loses some appends and some replies to appends. Every job must be verified
+// exactly once.
 func TestUnreliableLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, taken := 0, 0
@@ -379,7 +383,7 @@ func TestUnreliableLog(t *testing.T) {
 		}}
 		f := newFixture(t, log, nil)
 		f.onDeliver = func(task actors.Task) {
-			// A worker whose result was not taken sends it again.
+			// A worker resends a result that was not accepted.
 			f.returnWithRetry(task)
 		}
 		f.host.Start(t.Context(), Open{})
@@ -425,7 +429,8 @@ func (f *fixture) returnWithRetry(t actors.Task) {
 	})
 }
 
-// TestCloseWithoutALog closes at once when the log has gone for good, whatever waits for it.
+// Close returns promptly when the log has failed permanently, even though requests are waiting for
+// it.
 func TestCloseWithoutALog(t *testing.T) {
 	gone := false
 	log := &flakyLog{Log: memlog.New(), fail: func(string) (bool, bool) { return gone, false }}
@@ -438,7 +443,9 @@ func TestCloseWithoutALog(t *testing.T) {
 	log.mu.Lock()
 	gone = true
 	log.mu.Unlock()
-	for i := range 500 { // entities of shards that are taken, and of shards that cannot be any more
+	// Some of these jobs are in shards that were taken, and some in shards that can no longer be
+	// taken.
+	for i := range 500 {
 		id, cmd := submission(100 + i)
 		f.host.Tell(actors.JobAddress(id), cmd, nil)
 	}
@@ -449,7 +456,7 @@ func TestCloseWithoutALog(t *testing.T) {
 	}
 }
 
-// TestFullMailbox answers busy at once and loses nothing that it took.
+// A full mailbox refuses submissions at once, and answers all those that it has accepted.
 func TestFullMailbox(t *testing.T) {
 	gate := make(chan struct{})
 	log := &gatedLog{Log: memlog.New(), gate: gate}
@@ -474,7 +481,7 @@ func TestFullMailbox(t *testing.T) {
 		}
 	}
 	if taken < 10 || busy < 50 {
-		t.Errorf("%d taken, %d refused as busy", taken, busy)
+		t.Errorf("%d submissions were accepted and %d refused as busy, want at least 10 and 50", taken, busy)
 	}
 	f.close()
 	if _, err := f.host.Do(t.Context(), actors.JobAddress(id), &eventv1.Command{}); !errors.Is(err, ErrStopped) {
@@ -492,8 +499,8 @@ func (l *gatedLog) Append(ctx context.Context, stream string, want events.Expect
 	return l.Log.Append(ctx, stream, want, evs...)
 }
 
-// TestRequeuedOverAndOver lets jobs leave memory and come back, in whichever actor is free: none of them may meet what
-// an actor knew of it a round ago.
+// TestRepeatedRequeuesReuseActorsSafely makes jobs leave memory and return in whichever actor is
+// free. No job may see the state that an actor held in an earlier round.
 func TestRepeatedRequeuesReuseActorsSafely(t *testing.T) {
 	f := newFixture(t, memlog.New(), func(c *Config) { c.Shards = 1 })
 	const jobs, rounds = 24, 6
@@ -538,7 +545,8 @@ func TestRepeatedRequeuesReuseActorsSafely(t *testing.T) {
 	}
 }
 
-// TestFreedActorForgets: what a freed actor remembered would be stale when it meets the same entity again.
+// A freed actor must discard its entity, because that state would be stale if the actor got the
+// same entity again.
 func TestFreedActorDropsItsState(t *testing.T) {
 	f := newFixture(t, memlog.New(), nil)
 	id, submit := submission(1)
@@ -557,23 +565,24 @@ func TestFreedActorDropsItsState(t *testing.T) {
 	}
 	give(submit)
 	if e.addr != addr || e.entity.Done() {
-		t.Fatalf("the actor is the shell of %v", e.addr)
+		t.Fatalf("the actor is bound to %v", e.addr)
 	}
 	give(&eventv1.Command{AtUs: 1, Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "test"}}})
 	if e.entity != nil || e.loaded || e.addr != (actors.Address{}) {
-		t.Errorf("the freed actor still knows %v", e.addr)
+		t.Errorf("the freed actor still holds %v", e.addr)
 	}
 	s.mu.Lock()
 	ours := func(x *entry) bool { return x.pid.Id == "test" }
-	if s.children[addr] != nil || !slices.ContainsFunc(s.free, ours) { // beside those of entities that heard of the job
+	// The list may also have actors that the job's effects have used.
+	if s.children[addr] != nil || !slices.ContainsFunc(s.free, ours) {
 		t.Errorf("the entity is still in memory, or its actor is not free")
 	}
-	s.free = slices.DeleteFunc(s.free, ours) // it never was an actor
+	s.free = slices.DeleteFunc(s.free, ours) // The entry has no real actor that Close could stop.
 	s.mu.Unlock()
 	f.close()
 }
 
-// TestUnknownRoom refuses an address that nobody lives at.
+// The host refuses an unknown entity type, and Inspect reports an entity that does not exist.
 func TestUnknownEntityType(t *testing.T) {
 	f := newFixture(t, memlog.New(), nil)
 	defer f.close()

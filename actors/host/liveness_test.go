@@ -56,7 +56,7 @@ func inBubble(t *testing.T, prefix string, edit func(*Config), test func(*fixtur
 		f.host.Start(t.Context(), Open{})
 		test(f, log)
 		f.close()
-		time.Sleep(3 * time.Second) // the actor system's throttle goroutine ends
+		time.Sleep(3 * time.Second) // Let the actor system's throttle goroutine end.
 	})
 }
 
@@ -130,7 +130,7 @@ func TestFullMailboxKeepsTimeout(t *testing.T) {
 func TestRefusedSubmissionLeavesNoEmptyState(t *testing.T) {
 	inBubble(t, "", nil, func(f *fixture, _ *heldLog) {
 		id := f.submit(1)
-		time.Sleep(5 * time.Minute) // the open job leaves memory
+		time.Sleep(5 * time.Minute) // The open job is evicted.
 		_, invalid := submission(1)
 		invalid.GetSubmitJob().Spec.FuelLimit = 0
 		refused, cancelled := make(chan error, 1), make(chan error, 1)
@@ -147,8 +147,8 @@ func TestRefusedSubmissionLeavesNoEmptyState(t *testing.T) {
 	})
 }
 
-// TestCancelledJobWithLateResultGoesIdle has a result cross a cancellation: the slot has returned, and the job never
-// records it.
+// TestCancelledJobWithLateResultGoesIdle races a result with a cancellation, so that the slot has a
+// result which the job never records. The job and the slot must not keep loading each other.
 func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
 	inBubble(t, "job-", nil, func(f *fixture, log *heldLog) {
 		f.addWorkers(2)
@@ -160,7 +160,7 @@ func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
 		time.Sleep(time.Second)
 		log.release()
 		time.Sleep(time.Second)
-		f.ack(f.tasks()[0]) // loads the finished slot
+		f.ack(f.tasks()[0]) // This loads the finished slot.
 		time.Sleep(time.Second)
 		before := log.reads.Load()
 		time.Sleep(time.Second)
@@ -191,7 +191,7 @@ func TestObserversAreNotifiedWhenReactPanics(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if len(f.decided) != 1 {
-			f.t.Errorf("observers heard of %d cancellations, want 1", len(f.decided))
+			f.t.Errorf("observers were notified of %d cancellations, want 1", len(f.decided))
 		}
 	})
 }
@@ -213,8 +213,8 @@ func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
 	})
 }
 
-// TestFullEndingQueueBlocksEntitiesNotTheLog stalls an observer. The log's callbacks must still return, and new appends
-// must wait.
+// TestFullPostCommitQueueBlocksEntitiesNotTheLog stalls an observer. The log's callbacks must still
+// return, and new appends must wait.
 func TestFullPostCommitQueueBlocksEntitiesNotTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, eventstest.WithAhead(memlog.New(), 0), nil)
@@ -224,7 +224,7 @@ func TestFullPostCommitQueueBlocksEntitiesNotTheLog(t *testing.T) {
 		for i := range maxPostCommits + 10 {
 			x := &postCommit{host: f.host}
 			x.arrive()
-			x.synced(nil) // the bubble deadlocks if this blocks
+			x.synced(nil) // The bubble deadlocks if this blocks.
 			if i == 0 {
 				synctest.Wait()
 			}

@@ -8,21 +8,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// opening is a job that was loaded and has asked its open slots how they stand. Until all have answered, the dispatcher
-// does not know who has or had one of them, and could give a second slot to the same worker.
+// A loadingJob is a job that was loaded and has asked its open slots to report their state. Until
+// all have done so, the dispatcher does not know which workers have or had a slot of the job. It
+// holds back the job's requests for workers, because it might otherwise give a second slot to the
+// same worker.
 type loadingJob struct {
 	job string
 
-	// The dispatcher's.
-	pending  int // slots that have not answered
+	// The dispatcher owns the fields below.
+	pending  int // the number of slots that have not reported
 	seeks    []actors.Seek
-	returned []actors.Holder // whose results the job may not know yet
+	returned []actors.Holder // the workers that have returned results which the job may not have recorded yet
 }
 
-// slotOpened says that a slot has answered: what it had to tell the dispatcher lies before this.
+// slotReported signals that a slot has handled OpenSlot. The slot's own messages to the dispatcher
+// precede it.
 type slotReported struct{ job *loadingJob }
 
-// openingOf announces a loaded job to the dispatcher if its effects ask slots.
+// announceLoading sends a loadingJob to the dispatcher and returns it, if the entity is a job whose
+// effects open slots.
 func (e *entityActor) announceLoading(effects []actors.Effect) *loadingJob {
 	if e.addr.Room != actors.JobType {
 		return nil
@@ -49,7 +53,8 @@ func opensSlot(effect actors.Effect) bool {
 	return ok
 }
 
-// open begins to hold a job's slots back. A job that is loaded again begins again.
+// beginLoading starts to hold back a job's requests for workers. If the job is loaded again, the
+// count of slots starts again.
 func (d *dispatcher) beginLoading(o *loadingJob) {
 	if before := d.loading[o.job]; before != nil {
 		o.seeks, o.returned = before.seeks, before.returned
@@ -73,7 +78,7 @@ func (d *dispatcher) slotReported(m *slotReported) {
 	}
 }
 
-// returned notes the worker of a result that a slot of a loaded job has.
+// noteReturned records the worker of a result that a slot of a loading job reports.
 func (d *dispatcher) noteReturned(r actors.Release) {
 	o := d.loading[r.Job]
 	if o == nil || !r.Returned {
@@ -84,7 +89,8 @@ func (d *dispatcher) noteReturned(r actors.Release) {
 	}
 }
 
-// seek puts slots in line, when it is known who may not have them.
+// seek passes a request for workers to the matcher, or holds it back until the excluded workers are
+// known.
 func (d *dispatcher) seek(s actors.Seek) {
 	if o := d.loading[s.Job]; o != nil {
 		if o.pending > 0 {

@@ -12,7 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// slowSlots is a log that is slow to read the first slots of jobs, and refuses to write some types.
+// slowSlots is a log that is slow to read slot 0 of each job, and blocks appends of the event type
+// refuse.
 type slowSlots struct {
 	events.Log
 	refuse string
@@ -33,10 +34,10 @@ func (l *slowSlots) Append(ctx context.Context, stream string, want events.Expec
 	return l.Log.Append(ctx, stream, want, evs...)
 }
 
-// TestOneSlotForAWorkerAfterARestart: a worker that has a slot of a job, or has returned one, gets no other although the slot
-// that waits is loaded first.
+// After a restart, a worker that holds or has returned one slot of a job does not get the other,
+// even if the waiting slot is loaded first.
 func TestOneSlotForAWorkerAfterARestart(t *testing.T) {
-	for name, returned := range map[string]bool{"in its hands": false, "returned, and the job has not heard of it": true} {
+	for name, returned := range map[string]bool{"in flight": false, "returned but not recorded by the job": true} {
 		t.Run(name, func(t *testing.T) {
 			log := &slowSlots{Log: memlog.New()}
 			if returned {
@@ -61,9 +62,10 @@ func TestOneSlotForAWorkerAfterARestart(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			_ = f.host.Close(ctx) // what it could not write is lost, as if it were killed
+			_ = f.host.Close(ctx) // The blocked append is lost, as in a crash.
 
-			g := newFixture(t, &slowSlots{Log: log.Log}, nil) // the first one may still be at work
+			// Use a new wrapper, because the first host may still be running.
+			g := newFixture(t, &slowSlots{Log: log.Log}, nil)
 			again := make(chan actors.Task, 10)
 			g.onDeliver = func(task actors.Task) { again <- task }
 			g.addWorkers(1)

@@ -13,8 +13,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestOneLieBringsDownTheOthers: two workers who always agree on the same wrong result get some accepted. When the referee
-// finds one, it looks at the earlier ones, and they are corrected.
+// Two workers always agree on the same wrong result, and some of those results are accepted. When
+// the referee finds one, the earlier verdicts are reviewed and corrected.
 func TestCaughtWorkersEarlierVerdictsAreCorrected(t *testing.T) {
 	var mu sync.Mutex
 	var accepted []string // guarded by mu
@@ -23,7 +23,7 @@ func TestCaughtWorkersEarlierVerdictsAreCorrected(t *testing.T) {
 		withAllowance(c)
 		c.Agreed = func(_ context.Context, worker []byte, most int) ([]string, error) {
 			if most != 20 {
-				return nil, errors.New("the policy's number is another")
+				return nil, errors.New("the limit differs from the policy's look-back of 20")
 			}
 			asked <- worker
 			mu.Lock()
@@ -64,7 +64,7 @@ func TestCaughtWorkersEarlierVerdictsAreCorrected(t *testing.T) {
 		case worker := <-asked:
 			seen[string(worker)] = true
 		case <-time.After(testTimeout):
-			t.Fatal("one of the two is not looked into")
+			t.Fatal("the verdicts of one of the two workers were not reviewed")
 		}
 	}
 }

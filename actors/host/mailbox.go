@@ -8,15 +8,17 @@ import (
 	"github.com/shardy-network/orchestrator/actors/crew"
 )
 
-// mailbox is an [actor.Mailbox] in one piece of memory that allocates nothing for a message. The library's is six pieces and
-// allocates twice, and with thousands of actors at work none of them is in the processor's cache. Senders bound it.
+// A mailbox is an [actor.Mailbox] that occupies one allocation and usually allocates nothing per
+// message. The library's mailbox consists of six allocations and makes two per message, which
+// causes cache misses when thousands of actors are active. A mailbox has no size limit; its senders
+// must bound it.
 type mailbox struct {
 	start   func(crew.Job)
 	invoker actor.MessageInvoker
 
-	mu        sync.Mutex // guards what follows
-	running   bool       // Run was started and has not found it empty yet
-	suspended bool       // the actor has failed: only its supervisor is heard
+	mu        sync.Mutex // guards the fields below
+	running   bool       // Run has been scheduled and has not found the mailbox empty yet
+	suspended bool       // the actor has failed, and gets only system messages
 	user      crew.Line[any]
 	system    crew.Line[any]
 }
@@ -46,7 +48,7 @@ func (m *mailbox) post(to *crew.Line[any], message any) {
 	}
 }
 
-// Run hands messages to the actor until none is left.
+// Run passes messages to the actor until none is left.
 func (m *mailbox) Run() {
 	for {
 		message, system := m.next()
@@ -57,7 +59,8 @@ func (m *mailbox) Run() {
 	}
 }
 
-// next takes a message, those of the system first. Nil ends the run.
+// next returns the next message, system messages first. If it returns nil, the mailbox is no longer
+// running.
 func (m *mailbox) next() (message any, system bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,13 +94,14 @@ func (m *mailbox) invoke(message any, system bool) {
 	m.invoker.InvokeUserMessage(message)
 }
 
-// withMailbox gives an actor a mailbox that start runs.
+// withMailbox gives an actor a mailbox that is scheduled by start.
 func withMailbox(start func(crew.Job)) actor.PropsOption {
 	return actor.WithMailbox(func() actor.Mailbox { return &mailbox{start: start} })
 }
 
-// runAlone gives a mailbox a goroutine of its own, for an actor that waits for the log.
+// runOnOwnGoroutine runs a mailbox on a goroutine of its own. It is used for actors that block on
+// the log.
 func (h *Host) runOnOwnGoroutine(m crew.Job) { h.pool.Go(m.Run) }
 
-// idleGoroutines is how many wait for a mailbox to run.
+// idleGoroutines is the most idle goroutines that the host's pool keeps.
 const idleGoroutines = 1024

@@ -11,13 +11,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/crew"
 )
 
-// TestAMailboxOutlastsItsActorsFailures: every message is heard once and in its sender's order, and none by an actor that
-// has failed.
+// Every message is delivered once and in its sender's order, and none is delivered between a panic
+// and the restart.
 func TestMailboxSurvivesActorFailures(t *testing.T) {
 	const senders, each = 4, 2000
 	system := NewSystem(slog.New(slog.DiscardHandler))
 	defer system.Shutdown()
-	received := make([][]int, senders) // without a lock: one message at a time
+	received := make([][]int, senders) // needs no lock, because the actor handles one message at a time
 	failed := false
 	pid := system.Root.Spawn(actor.PropsFromFunc(func(ctx actor.Context) {
 		switch m := ctx.Message().(type) {
@@ -25,7 +25,7 @@ func TestMailboxSurvivesActorFailures(t *testing.T) {
 			failed = false
 		case [2]int:
 			if failed {
-				t.Errorf("%v came before the restart", m)
+				t.Errorf("%v was delivered before the restart", m)
 			}
 			received[m[0]] = append(received[m[0]], m[1])
 			if failed = m[1] == each/2; failed {
@@ -57,10 +57,10 @@ func TestASuspendedMailboxKeepsItsMessages(t *testing.T) {
 	m.PostUserMessage("order")
 	m.PostSystemMessage(&actor.SuspendMailbox{})
 	if got, _ := m.next(); got != nil {
-		t.Fatalf("%v while it is suspended", got)
+		t.Fatalf("the suspended mailbox returned %v", got)
 	}
 	m.PostSystemMessage(&actor.ResumeMailbox{})
 	if got, _ := m.next(); got != "order" {
-		t.Fatalf("%v after it was resumed", got)
+		t.Fatalf("the resumed mailbox returned %v, want the queued message", got)
 	}
 }

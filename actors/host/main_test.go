@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// appendAhead makes newField give its host a log with events.Ahead.
+// appendAhead makes newFixture give its host a log that implements events.Ahead.
 var appendAhead bool
 
 // TestMain runs every test in both append modes: first without waiting for the sync, as on the embedded log of

@@ -18,12 +18,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// remote is a log as a client sees one over a network that fails: calls of an outage hang for a while, and what was
-// under way when it began was written or not.
+// A remoteLog simulates a log behind an unreliable network. During an outage, calls hang and then
+// fail, and some appends are written nevertheless.
 type remoteLog struct {
 	events.Log
 	mu    sync.Mutex
-	down  chan struct{} // not nil: away; closed when it is back
+	down  chan struct{} // non-nil during an outage, and closed at its end
 	hang  time.Duration
 	calls int
 }
@@ -40,7 +40,8 @@ func (l *remoteLog) setDown(down bool) {
 	}
 }
 
-// there waits like a client that is not connected. In every third call of an outage the server still hears it.
+// call simulates the network for one call. During an outage it hangs and fails, but every third
+// call still reaches the server.
 func (l *remoteLog) call(ctx context.Context) (reachedServer bool, err error) {
 	l.mu.Lock()
 	down := l.down
@@ -87,8 +88,8 @@ func (l *remoteLog) Head(ctx context.Context) (events.Position, error) {
 	return l.Log.Head(ctx)
 }
 
-// TestOutagesOfTheLog takes the log away again and again while clients submit and workers compute. Nothing is lost,
-// nothing is done twice, and nobody who was at work is blamed.
+// TestOutagesOfTheLog makes the log unavailable several times while clients submit and workers
+// compute. No job may be lost or verified twice, and no worker may be blamed.
 func TestOutagesOfTheLog(t *testing.T) {
 	for _, hang := range []time.Duration{0, 3 * time.Second} {
 		t.Run(fmt.Sprintf("calls hang %v", hang), func(t *testing.T) {
@@ -101,7 +102,7 @@ func outages(t *testing.T, hang time.Duration) {
 	log := &remoteLog{Log: memlog.New(), hang: hang}
 	f := newFixture(t, log, nil)
 	f.onDeliver = func(task actors.Task) {
-		go func() { // a worker that takes its time, not longer than it may
+		go func() { // The worker is slow, but within its timeout.
 			f.ack(task)
 			time.Sleep(1500 * time.Millisecond)
 			f.finish(task, "right")
@@ -158,7 +159,7 @@ func outages(t *testing.T, hang time.Duration) {
 	time.Sleep(time.Minute)
 }
 
-// TestADeadWorkerIsStrippedAfterAnOutage: the grace ends.
+// The grace period after an outage ends, and a dead worker then loses its attempt.
 func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &remoteLog{Log: memlog.New(), hang: time.Second}
@@ -173,23 +174,23 @@ func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
 		time.Sleep(time.Second)
 		log.setDown(true)
 		began := time.Now()
-		time.Sleep(20 * time.Second) // the deadline falls into it
+		time.Sleep(20 * time.Second) // The deadline expires during the outage.
 		log.setDown(false)
 		back := time.Now()
 		for len(eventTypes(t, log.Log, events.Filter{Types: []string{"AssignmentStripped"}})) < 2 {
 			if time.Sleep(100 * time.Millisecond); time.Since(began) > time.Hour {
-				t.Fatal("nobody was stripped")
+				t.Fatal("the attempts were never taken from the dead workers")
 			}
 		}
 		if took := time.Since(back); took < 4*time.Second || took > 10*time.Second {
-			t.Errorf("stripped %v after the log came back, want the grace of 4 s", took)
+			t.Errorf("the attempts were taken %v after the outage, want the grace period of 4 s", took)
 		}
 		f.closeInBubble()
 		time.Sleep(time.Minute)
 	})
 }
 
-// TestCommandsInAnOutage: who waits is told at once, who does not is served later.
+// During an outage, Do fails at once, and a command sent with Tell is applied afterwards.
 func TestCommandsInAnOutage(t *testing.T) { synctest.Test(t, commandsInAnOutage) }
 
 func commandsInAnOutage(t *testing.T) {
@@ -234,7 +235,7 @@ func commandsInAnOutage(t *testing.T) {
 	f.closeInBubble()
 }
 
-// TestCloseInAnOutage does not wait for the log.
+// Close does not wait for an unavailable log.
 func TestCloseInAnOutage(t *testing.T) { synctest.Test(t, closeInAnOutage) }
 
 func closeInAnOutage(t *testing.T) {
@@ -253,5 +254,5 @@ func closeInAnOutage(t *testing.T) {
 	if took := time.Since(began); took > 5*time.Second {
 		t.Errorf("close took %v", took)
 	}
-	time.Sleep(time.Minute) // what hangs, and the actor system's throttle goroutine, ends
+	time.Sleep(time.Minute) // Let the hanging calls and the actor system's throttle goroutine end.
 }

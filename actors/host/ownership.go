@@ -2,29 +2,31 @@ package host
 
 import "github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 
-// isMine reports whether this process has the shard.
+// isOwned reports whether this process owns the shard.
 func (s *shard) isOwned() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.owned
 }
 
-// isBusy reports whether this process has the shard, or still writes what it had begun.
+// isBusy reports whether this process owns the shard, or has released it and is still finishing its
+// requests.
 func (s *shard) isBusy() bool { return s.isOwned() || !s.canTake() }
 
-// refuse hands an order back that the shard cannot take: to the process that has it now, or to its sender when the host
-// closes.
+// redirect deals with a request that the shard cannot accept. Depending on its kind, the request is
+// forwarded to the shard's new owner, dropped or failed. If the host is closing, it fails with
+// ErrStopped.
 func (s *shard) redirect(req *request) {
 	h := s.host
 	s.mu.Lock()
 	mine, closed := s.owned, s.closed
 	s.mu.Unlock()
 	switch {
-	case mine && !closed: // since a moment ago
+	case mine && !closed: // The shard has just been taken.
 		s.route(req)
 	case !h.mode.clustered() || h.ctx.Err() != nil || mine:
 		req.reply(nil, ErrStopped)
-	case req.kind == kindTimer: // the new owner has its own deadlines
+	case req.kind == kindTimer: // The new owner arms its own deadlines.
 	case req.kind == kindDispatch, req.kind == kindJobContext, req.kind == kindPeerInternal, req.kind == kindPeerExternal:
 		req.reply(nil, hosterr.ErrMoved)
 	default:
@@ -32,7 +34,8 @@ func (s *shard) redirect(req *request) {
 	}
 }
 
-// release begins to hand the shard over: its entities finish what they have, and nothing else is decided here.
+// release starts to hand the shard over. Its entities finish their queued requests, and no new ones
+// are accepted.
 func (s *shard) release() {
 	s.mu.Lock()
 	s.owned = false
@@ -40,21 +43,22 @@ func (s *shard) release() {
 	s.close()
 }
 
-// empty is closed when nothing of a released shard is in memory any more.
+// drainedChan returns a channel that is closed when a released shard has no entity in memory.
 func (s *shard) drainedChan() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.drained
 }
 
-// mayTake reports whether nothing of an earlier ownership is under way any more.
+// canTake reports whether all work from an earlier ownership has ended.
 func (s *shard) canTake() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.closed || len(s.children) == 0
 }
 
-// own opens the shard after it was taken. Nothing of the time before is in memory.
+// activate makes a shard accept requests after it was taken. No entity from an earlier ownership is
+// in memory.
 func (s *shard) activate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

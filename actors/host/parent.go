@@ -13,42 +13,44 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// parent is router, supervisor and timer of the entities of its shards. Everybody addresses the parent; whether an entity is
-// in memory is its business. Its actor spawns and buries entities; routing itself is done under mu by whoever
-// sends, which saves a mailbox on the way.
+// A parent routes requests to the entities of its shards, supervises their actors and keeps their
+// deadlines. Senders need not know whether an entity is in memory. The parent's own actor only
+// spawns and stops actors. Routing runs on the sender's goroutine under mu, which saves one mailbox
+// per request.
 type parent struct {
 	host       *Host
 	pid        *actor.PID
-	firstShard int          // of its shards; in a cluster the only one
-	maxFree    int          // bounds free
-	entities   *actor.Props // of every entity: its name tells whose it is
-	spawned    int          // actors so far; owned by the parent's actor
-	spawning   *entry       // whose actor is made right now; likewise
+	firstShard int          // the index of its first shard, which in a cluster is its only one
+	maxFree    int          // the limit on len(free)
+	entities   *actor.Props // shared by all entity actors
+	spawned    int          // the number of actors spawned; owned by the parent's actor
+	spawning   *entry       // the entry whose actor is being spawned; owned by the parent's actor
 
 	mu        sync.Mutex
 	children  map[actors.Address]*entry
-	byPID     map[string]*entry // free ones too
-	free      []*entry          // whose entity has left memory, ready for the next one
+	byPID     map[string]*entry // includes the free entries
+	free      []*entry          // actors without an entity, ready for reuse
 	deadlines deadlines
 	closed    bool
-	owned     bool          // this process has its shards; a host without others has them all
-	drained   chan struct{} // closed when closed and the last kid is gone
+	owned     bool          // this process owns the parent's shards; always true outside a cluster
+	drained   chan struct{} // closed when closed is set and children is empty
 }
 
-// entry is an actor, and the entity in it. Guarded by the parent's mu, but for the mailbox.
+// An entry is the parent's record of an actor and its current entity. The parent's mu guards all
+// fields except mailbox.
 type entry struct {
-	addr      actors.Address // zero: it is free
-	pid       *actor.PID     // nil while the parent's actor has not spawned it
-	pending   int            // orders sent to pid that it has not handled
-	stopping  bool           // poisoned: orders wait in buf until it is gone
-	buf       []*request     // counts towards the limit of the mailbox
-	idleSince time.Time      // when the first sweep after its last order was; zero: there was none
+	addr      actors.Address // zero if the actor is free
+	pid       *actor.PID     // nil until the parent's actor has spawned it
+	pending   int            // the requests in the mailbox or being handled
+	stopping  bool           // the actor has been sent a poison pill; requests wait in buf until it has stopped
+	buf       []*request     // requests that wait for an actor; they count towards Config.EntityMailbox
+	idleSince time.Time      // the time of the first evictIdle after its latest request; zero if there was none
 	mailbox   mailbox
 }
 
 type spawn struct{ addr actors.Address }
 
-// freePerShard is how many actors may wait for an entity.
+// freePerShard is the most free actors that are kept for each shard.
 const freePerShard = 64
 
 func newParent(h *Host, first, shards int) *parent {
@@ -66,13 +68,13 @@ func newParent(h *Host, first, shards int) *parent {
 	)
 	pid, err := h.system.Root.SpawnNamed(props, shardName(first))
 	if err != nil {
-		panic(fmt.Errorf("spawn shard: %w", err)) // another host has this actor system
+		panic(fmt.Errorf("spawn shard: %w", err)) // Another host is using this actor system.
 	}
 	p.pid = pid
 	return p
 }
 
-// parentActor is the parent as its actor sees it.
+// parentActor gives a parent the Receive method of an actor.
 type parentActor parent
 
 func (a *parentActor) Receive(ctx actor.Context) {
@@ -81,7 +83,7 @@ func (a *parentActor) Receive(ctx actor.Context) {
 	case *spawn:
 		p.spawn(ctx, m.addr)
 	case *claim:
-		_ = m.shard.claim() // whoever spawns an entity tries again, and tells
+		_ = m.shard.claim() // After a failure, the next spawn tries again and reports the error.
 		m.done <- struct{}{}
 	case *actor.Terminated:
 		p.childStopped(ctx, m.Who)
@@ -90,8 +92,9 @@ func (a *parentActor) Receive(ctx actor.Context) {
 	}
 }
 
-// route hands an order to its entity, which is loaded on demand. A full mailbox refuses only orders whose callers wait and
-// can retry. All other orders are effects, timers or messages about a task, and their number is bounded by the open slots.
+// route passes a request to its entity, which is loaded on demand. A full mailbox refuses only
+// requests whose callers wait and can retry. All other requests are effects, timers or messages
+// about a task, and their number is bounded by the open slots.
 func (s *shard) route(req *request) {
 	p := s.parent
 	req.shard = s
@@ -118,10 +121,11 @@ func (s *shard) route(req *request) {
 	p.mu.Unlock()
 }
 
-// admit makes an entry for an entity that is not in memory: in an actor that is free, or in one to be spawned. The
-// caller holds mu.
+// addEntry creates the entry for an entity that is not in memory. It reuses a free actor, or has a
+// new one spawned. The caller holds mu.
 func (p *parent) addEntry(s *shard, addr actors.Address) *entry {
-	if last := len(p.free) - 1; last >= 0 && s.takenAt.Load() > 0 { // spawning takes the shard
+	// A shard that has not been taken needs a spawn, which takes it.
+	if last := len(p.free) - 1; last >= 0 && s.takenAt.Load() > 0 {
 		e := p.free[last]
 		p.free = p.free[:last]
 		return p.register(e, addr)
@@ -135,15 +139,16 @@ func (p *parent) register(e *entry, addr actors.Address) *entry {
 	return e
 }
 
-// send hands an order to an entity's actor. The caller holds mu: no order may be queued behind the poison, nor after
-// the actor was set free.
+// send puts a request in an actor's mailbox. The caller holds mu, which ensures that no request is
+// queued behind a poison pill, or after the actor was freed.
 func (p *parent) send(e *entry, req *request) {
 	e.pending++
 	e.idleSince, req.entry = time.Time{}, e
 	e.mailbox.PostUserMessage(req)
 }
 
-// spawn brings an entity to life and hands it what waited. It runs in the parent's actor.
+// spawn takes the entity's shard if necessary, starts an actor for the entity and sends it the
+// buffered requests. It runs on the parent's actor.
 func (p *parent) spawn(ctx actor.Context, addr actors.Address) {
 	s := p.host.shardOf(addr)
 	if err := s.claim(); err != nil {
@@ -174,14 +179,15 @@ func (p *parent) spawn(ctx actor.Context, addr actors.Address) {
 	}
 }
 
-// retryTake is how long a shard that could not be taken waits, as a log that is away usually comes back.
+// retryTake is the wait before another try to take a shard. The usual cause of a failure is a
+// temporary outage of the log.
 const retryTake = 250 * time.Millisecond
 
-// postpone tries an entity again later whose shard could not be taken. Who waits for an answer hears why; the others
-// wait for the next try.
+// retrySpawn schedules another spawn for an entity whose shard could not be taken. Requests that
+// fail fast get the error; the others keep waiting.
 func (p *parent) retrySpawn(s *shard, addr actors.Address, cause error) {
-	if !unavailable(cause) { // an outage is told once
-		p.host.cfg.Logger.Error("shard not taken", "shard", s.index, "error", cause)
+	if !unavailable(cause) { // Outages are logged once, by the probe.
+		p.host.cfg.Logger.Error("cannot take shard", "shard", s.index, "error", cause)
 	}
 	p.mu.Lock()
 	e := p.children[addr]
@@ -212,9 +218,10 @@ func (p *parent) retrySpawn(s *shard, addr actors.Address, cause error) {
 	}
 }
 
-// handled follows every order that an entity's actor has dealt with. An entity that is done, or has not begun, and has no
-// more orders leaves memory, and its actor is free for the next one: most entities live for a few milliseconds. A freed actor MUST
-// forget its entity before it handles another message: what it knows is soon out of date.
+// handled is called after each request that an actor has handled. If done is set and no request is
+// pending, the entity leaves memory and its actor is freed for reuse, which pays because most
+// entities live for a few milliseconds. A freed actor MUST discard its entity before it handles
+// another message, because that state will become stale.
 func (p *parent) handled(e *entry, done bool) (freed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -231,7 +238,7 @@ func (p *parent) handled(e *entry, done bool) (freed bool) {
 	return true
 }
 
-// entityOf says whose actor this is.
+// entityOf returns the address of an actor's current entity, if it has one.
 func (p *parent) entityOf(pid *actor.PID) (actors.Address, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -242,26 +249,27 @@ func (p *parent) entityOf(pid *actor.PID) (actors.Address, bool) {
 	return e.addr, e.addr != actors.Address{}
 }
 
-// bury poisons an entity's actor. The caller holds mu.
+// stopChild sends a poison pill to an entity's actor. The caller holds mu.
 func (p *parent) stopChild(e *entry) {
 	e.stopping = true
 	p.host.system.Root.Poison(e.pid)
 }
 
-// buried follows the end of an entity's actor: orders that came meanwhile bring it back.
-func (p *parent) childStopped(ctx actor.Context, who *actor.PID) {
+// childStopped removes the entry of an actor that has stopped. If requests have arrived meanwhile,
+// it spawns a new actor for them.
+func (p *parent) childStopped(ctx actor.Context, pid *actor.PID) {
 	p.mu.Lock()
-	e := p.byPID[who.Id]
+	e := p.byPID[pid.Id]
 	if e == nil {
 		p.mu.Unlock()
 		return
 	}
-	delete(p.byPID, who.Id)
+	delete(p.byPID, pid.Id)
 	delete(p.children, e.addr)
 	left := e.buf
 	e.buf = nil
 	again := len(left) > 0 && !p.closed
-	if again { // the old mailbox may still be running
+	if again { // Use a new entry, because the old mailbox may still be running.
 		p.register(&entry{buf: left}, e.addr)
 	}
 	p.checkDrained()
@@ -275,7 +283,8 @@ func (p *parent) childStopped(ctx actor.Context, who *actor.PID) {
 	}
 }
 
-// sweep lets entities leave that have had no order for IdleAfter, workers already after quiet.
+// evictIdle stops the entities that have had no request for Config.IdleAfter, and the worker
+// entities that have had none for workerIdleAfter.
 func (p *parent) evictIdle(now time.Time, workerIdleAfter time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -290,7 +299,7 @@ func (p *parent) evictIdle(now time.Time, workerIdleAfter time.Duration) {
 	}
 }
 
-// rest lets an entity leave memory that has nothing to do.
+// evict stops an entity unless it has requests pending.
 func (p *parent) evict(addr actors.Address) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -299,7 +308,7 @@ func (p *parent) evict(addr actors.Address) {
 	}
 }
 
-// close refuses new orders and poisons every entity.
+// close stops all actors after their queued requests, and refuses new requests.
 func (p *parent) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -308,7 +317,7 @@ func (p *parent) close() {
 	}
 	p.closed = true
 	p.deadlines.stop()
-	for _, e := range p.free { // they are waited for like entities
+	for _, e := range p.free { // Register the free actors as children, so that drained waits for them too.
 		p.register(e, actors.Address{ID: e.pid.Id})
 	}
 	p.free = nil
@@ -336,7 +345,7 @@ func (p *parent) checkDrained() {
 	}
 }
 
-// wait returns when the last entity is gone, then ends the parent's actor.
+// wait returns when the last entity has stopped, and then stops the parent's actor.
 func (p *parent) wait(ctx context.Context) error {
 	defer p.host.system.Root.Stop(p.pid)
 	select {
@@ -347,16 +356,17 @@ func (p *parent) wait(ctx context.Context) error {
 	}
 }
 
-// size is the number of entities in memory and of deadlines that are armed.
+// size returns the number of entities in memory and the number of armed deadlines.
 func (p *parent) size() (entities, armed int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.children), p.deadlines.len()
 }
 
-// sweep is the host's one ticker for passivation.
+// runIdleEviction periodically evicts the idle entities of all parents, until the host is closed.
 func (h *Host) runIdleEviction() {
-	// Of a worker that works something is recorded every CountEvery: it stays. Thousands that only wait do not.
+	// The record of a busy worker is updated every CountEvery, so its entity stays in memory. The
+	// entities of idle workers, of which there may be thousands, are evicted early.
 	workerIdleAfter := min(3*h.cfg.CountEvery, h.cfg.IdleAfter)
 	t := time.NewTicker(max(workerIdleAfter/4, time.Millisecond))
 	defer t.Stop()

@@ -10,19 +10,19 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// ending is what has to wait until an order's facts are durable: observers and the sender hear of them, and what goes out of
-// the process begins. The entity itself goes on before, and so does what only leads to more appends: they become durable
-// later than these facts, or not at all.
+// A postCommit holds the work that must wait until the facts of a decision are durable: notifying
+// the observers, replying to the caller and starting the external effects. The entity and its
+// internal effects do not wait for it; the package comment explains why that is safe.
 type postCommit struct {
 	host     *Host
 	entity   actors.Address
-	onReply  func(reply any, err error) // nil: nobody waits, or the answer has been given
+	onReply  func(reply any, err error) // nil if no caller waits, or if the reply has been sent
 	result   any
 	facts    []events.Fact
 	job      *jobContext
 	effects  []actors.Effect
-	err      error         // of the log
-	arrivals atomic.Uint32 // of two who have to be through with it: the entity and the log
+	err      error         // the result of the sync
+	arrivals atomic.Uint32 // counts to 2: once when the entity has finished, and once when the log has synced
 }
 
 // adopt takes over the reply to a request whose facts have been appended.
@@ -55,7 +55,7 @@ func (c *postCommit) run() {
 	defer func() {
 		if r := recover(); r != nil {
 			c.host.counters.panics.Add(1)
-			c.host.cfg.Logger.Error("ending failed", "stream", c.entity.Stream(), "reason", r, "stack", string(debug.Stack()))
+			c.host.cfg.Logger.Error("post-commit action panicked", "stream", c.entity.Stream(), "reason", r, "stack", string(debug.Stack()))
 			c.reply(nil, fmt.Errorf("%w: %v", errFailed, r))
 		}
 	}()
@@ -68,17 +68,18 @@ func (c *postCommit) run() {
 	c.host.runExternalEffects(c.effects, c.job)
 }
 
-// maxEndings is the length of the queue at which entities stop appending. The queue can exceed it by the appends that the
-// log has not synced yet.
+// maxPostCommits is the length of the queue at which entities stop appending. The queue can exceed
+// it by the appends that the log has not synced yet.
 const maxPostCommits = 1 << 16
 
-// endings are carried out one after the other, in the order in which they became durable.
+// A postCommitQueue runs post-commit actions one at a time, in the order in which they become
+// ready. It is used only in append-ahead mode.
 type postCommitQueue struct {
 	host *Host
-	full atomic.Bool // the queue has reached maxEndings; written under mu
+	full atomic.Bool // the queue has reached maxPostCommits; written under mu
 
-	mu      sync.Mutex // guards what follows
-	changed sync.Cond  // of mu: the line is shorter, or nobody is at work any more
+	mu      sync.Mutex // guards the fields below
+	changed sync.Cond  // signalled when the worker takes a batch or stops
 	actions []*postCommit
 	busy    bool
 	closed  bool
@@ -100,7 +101,9 @@ func (q *postCommitQueue) awaitCapacity() {
 	}
 }
 
-// add queues an ending. It runs on the log's committer, and so MUST NOT block.
+// add runs or queues an action that is ready. In append-ahead mode it may be called on the log's
+// committer, and so MUST NOT block. In the other modes it is called on the entity's goroutine, and
+// runs the action there.
 func (q *postCommitQueue) add(c *postCommit) {
 	if q.host.mode.waitsForSync() {
 		c.run()
@@ -145,7 +148,8 @@ func (q *postCommitQueue) work() {
 	}
 }
 
-// close returns when all endings have been carried out. One that comes later runs where it comes from.
+// close waits until the queue is empty. Actions that are added later run on the goroutine that adds
+// them.
 func (q *postCommitQueue) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

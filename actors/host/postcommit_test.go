@@ -19,7 +19,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// patientLog gives appends their places at once and syncs them when the test says so.
+// A manualSyncLog assigns positions at once, and syncs only when the test calls sync or the host
+// waits for it.
 type manualSyncLog struct {
 	*memlog.Log
 	mu       sync.Mutex
@@ -46,7 +47,7 @@ func (l *manualSyncLog) AppendAhead(
 	return at, err
 }
 
-// sync waits until so many appends have their place, and makes them durable.
+// sync waits until n appends are pending, and completes all pending appends with err.
 func (l *manualSyncLog) sync(n int, err error) {
 	l.mu.Lock()
 	for len(l.waiting) < n {
@@ -67,8 +68,8 @@ func (l *manualSyncLog) Synced(context.Context) error {
 
 func (l *manualSyncLog) StreamSynced(ctx context.Context, _ string) error { return l.Synced(ctx) }
 
-// TestNothingLeavesBeforeItIsDurable submits a job to a log that does not sync: its slots are given to workers in the log, but
-// neither the client nor the workers hear of anything.
+// TestRepliesAndTasksWaitForSync submits a job to a log that does not sync. The slots are assigned
+// in the log, but the client gets no reply and the workers get no tasks until the sync.
 func TestRepliesAndTasksWaitForSync(t *testing.T) {
 	log := newManualSyncLog()
 	f := newFixture(t, log, nil)
@@ -86,9 +87,9 @@ func TestRepliesAndTasksWaitForSync(t *testing.T) {
 	log.mu.Unlock()
 	select {
 	case err := <-answered:
-		t.Errorf("the client was answered: %v", err)
+		t.Errorf("the client got a reply before the sync: %v", err)
 	case <-delivered:
-		t.Error("a worker was given a task")
+		t.Error("a worker got a task before the sync")
 	default:
 	}
 	log.sync(4, nil)
@@ -98,7 +99,7 @@ func TestRepliesAndTasksWaitForSync(t *testing.T) {
 	for range 2 {
 		f.finish(<-delivered, "right")
 	}
-	log.sync(4, nil) // two results, and what the job makes of them
+	log.sync(4, nil) // two results, and the job's two decisions on them
 	<-f.decided
 	f.close()
 	if s := f.state(id); s.Phase != job.Verified {
@@ -106,7 +107,8 @@ func TestRepliesAndTasksWaitForSync(t *testing.T) {
 	}
 }
 
-// TestARepeatWaitsForTheFirstSubmission: it writes nothing, but tells the client that the job is there.
+// A duplicate submission writes nothing, but its reply confirms the job, so it must wait until the
+// first submission is durable.
 func TestDuplicateSubmissionWaitsForSync(t *testing.T) {
 	log := newManualSyncLog()
 	f := newFixture(t, log, nil)
@@ -119,11 +121,11 @@ func TestDuplicateSubmissionWaitsForSync(t *testing.T) {
 	log.mu.Lock()
 	defer log.mu.Unlock()
 	if err != nil || len(log.waiting) > 0 {
-		t.Errorf("answered %v while %d appends were not durable", err, len(log.waiting))
+		t.Errorf("got the reply %v while %d appends were not durable", err, len(log.waiting))
 	}
 }
 
-// TestWhoWaitedHearsThatTheLogFailed.
+// A caller that waits for a sync gets the error if the sync fails.
 func TestCallerGetsSyncError(t *testing.T) {
 	log := newManualSyncLog()
 	f := newFixture(t, log, nil)
@@ -131,14 +133,15 @@ func TestCallerGetsSyncError(t *testing.T) {
 	id, cmd := submission(1)
 	answered := make(chan error, 1)
 	f.host.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { answered <- err })
-	log.sync(2, fmt.Errorf("%w: disk on fire", events.ErrUnavailable)) // the shard and the job
+	log.sync(2, fmt.Errorf("%w: disk failure", events.ErrUnavailable)) // the shard and the job
 	if err := <-answered; !errors.Is(err, events.ErrUnavailable) {
-		t.Errorf("the client heard %v", err)
+		t.Errorf("the client got %v, want ErrUnavailable", err)
 	}
 	f.close()
 }
 
-// TestSlotsAreReadAsTheyWereJustWritten repeats each result at once: its slot has left memory, and may not be on disk yet.
+// TestReloadedSlotSeesUnsyncedFacts sends an acknowledgement right after each result. The slot has
+// left memory by then, and its result may not be on disk yet.
 func TestReloadedSlotSeesUnsyncedFacts(t *testing.T) {
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	if err != nil {
@@ -162,7 +165,7 @@ func TestReloadedSlotSeesUnsyncedFacts(t *testing.T) {
 	}
 	for range 2 * jobs {
 		if err := <-again; !errors.Is(err, assignment.ErrDuplicate) {
-			t.Errorf("an acknowledgement behind the result: %v", err)
+			t.Errorf("acknowledgement after the result: %v, want ErrDuplicate", err)
 		}
 	}
 	for range jobs {
@@ -174,6 +177,6 @@ func TestReloadedSlotSeesUnsyncedFacts(t *testing.T) {
 	}
 	f.close()
 	if n := len(eventTypes(t, log, events.Filter{Types: []string{"TaskVerified"}})); n != jobs {
-		t.Errorf("%d verdicts", n)
+		t.Errorf("%d verdicts, want one per job", n)
 	}
 }

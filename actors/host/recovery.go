@@ -14,15 +14,21 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// survey goes through the open jobs after a start. Those of whose slots nobody has had one are put in line without their
-// actors: the log is read in one go where few other events lie between them, else job by job.
+// A recoveryScan resumes the open jobs after a start or a takeover. Jobs that were never dispatched
+// are given to the dispatcher without loading their actors; the others are loaded. If there are few
+// other events between the submissions, the scan reads the log sequentially, and otherwise job by
+// job.
 type recoveryScan struct {
-	host     *Host
-	acquire  func() (done func(), ok bool) // waits for its turn to take up another job; not ok: it is over
-	inFlight chan struct{}                 // one for each job that the dispatcher has not put in line yet
+	host *Host
+	// waits until another job may be loaded; ok is false if the scan is cancelled
+	acquire func() (done func(), ok bool)
+	// a semaphore for the jobs that the dispatcher has been sent but has not queued yet
+	inFlight chan struct{}
 
-	mu   sync.Mutex
-	jobs map[string]bool // that were not taken up yet; true: something has happened since they were submitted. Guarded by mu
+	mu sync.Mutex
+	// the jobs that are not resumed yet; true if the job or one of its slots is known to have
+	// changed; guarded by mu
+	jobs map[string]bool
 }
 
 func newRecoveryScan(h *Host, jobs []string, acquire func() (func(), bool)) *recoveryScan {
@@ -33,9 +39,9 @@ func newRecoveryScan(h *Host, jobs []string, acquire func() (func(), bool)) *rec
 	return s
 }
 
-// surveys are those under way, of which a host in a cluster may have several.
+// recoveryScans is the set of scans in progress. A cluster member may have several.
 type recoveryScans struct {
-	active atomic.Bool // spares others the mutex
+	active atomic.Bool // list is not empty; saves noteAppend the mutex
 	mu     sync.Mutex
 	list   []*recoveryScan // guarded by mu
 }
@@ -54,7 +60,7 @@ func (x *recoveryScans) remove(s *recoveryScan) {
 	x.active.Store(len(x.list) > 0)
 }
 
-// see hears of every decision that was written, before anything follows from it.
+// noteAppend must be called after every append, before any effect of it starts.
 func (x *recoveryScans) noteAppend(to actors.Address) {
 	if !x.active.Load() {
 		return
@@ -69,10 +75,11 @@ func (x *recoveryScans) noteAppend(to actors.Address) {
 // typeJobSubmitted is the type of the first event of a job.
 const typeJobSubmitted = "JobSubmitted"
 
-// maxAsked bounds the jobs that were read and wait for the dispatcher, some 1 KB each.
+// maxRecoveredInFlight bounds the jobs that have been read and wait in the dispatcher's mailbox.
+// Each takes about 1 KB.
 const maxRecoveredInFlight = 4096
 
-// take takes up every job.
+// run resumes all the jobs.
 func (s *recoveryScan) run(ctx context.Context, open Open) {
 	h := s.host
 	h.scans.add(s)
@@ -95,7 +102,7 @@ func (s *recoveryScan) run(ctx context.Context, open Open) {
 	})
 }
 
-// happened notes a fact of a job or of one of its slots.
+// markChanged records that a job or one of its slots has a new fact.
 func (s *recoveryScan) markChanged(to actors.Address) {
 	id := to.ID
 	switch to.Room {
@@ -119,10 +126,12 @@ func (s *recoveryScan) status(id string) (changed, pending bool) {
 	return changed, pending
 }
 
-// scanned is how many events are read in one go for each open job; with more, jobs are read one by one.
+// maxScannedPerJob bounds the sequential scan, in events per open job. If the log has more, the
+// jobs are read one by one.
 const maxScannedPerJob = 4
 
-// scan puts the jobs in line that were submitted after a position.
+// scanLog reads the log sequentially after a position, and queues the jobs that have no fact but
+// their submission.
 func (s *recoveryScan) scanLog(ctx context.Context, after events.Position) {
 	log := s.host.cfg.Log
 	budget, end := maxScannedPerJob*len(s.jobs), after
@@ -150,7 +159,7 @@ func (s *recoveryScan) scanLog(ctx context.Context, after events.Position) {
 		}
 		fact, err := events.Decode(r)
 		if err != nil {
-			continue // its actor tells why
+			continue // The job's actor will report the error.
 		}
 		entity := kind.Open(id)
 		if entity.Evolve(fact) != nil {
@@ -162,7 +171,7 @@ func (s *recoveryScan) scanLog(ctx context.Context, after events.Position) {
 	}
 }
 
-// load has the job's actor see to it. It reports false when it is over.
+// load resumes a job through its actor. It returns false if the scan is cancelled.
 func (s *recoveryScan) load(id string) bool {
 	done, ok := s.acquire()
 	if ok {
@@ -171,10 +180,12 @@ func (s *recoveryScan) load(id string) bool {
 	return ok
 }
 
-// nobody has had a slot of a job that only was submitted.
+// noFacts stands in for Host.hasFacts when the sequential scan has shown that no slot of the job
+// has facts.
 func noFacts(actors.Address) (bool, error) { return false, nil }
 
-// read puts a job in line whose stream is read for it. It reports false when its actor has to see to the job.
+// readAndEnqueue reads a job's stream and queues the job. It returns false if the job must be
+// resumed through its actor.
 func (s *recoveryScan) readAndEnqueue(id string) bool {
 	h, to := s.host, actors.JobAddress(id)
 	kind, ok := h.cfg.Rooms(to.Room)
@@ -188,7 +199,8 @@ func (s *recoveryScan) readAndEnqueue(id string) bool {
 	return s.enqueue(entity, id, h.hasFacts)
 }
 
-// line puts a job in line if there is nothing else to do for it, and nothing has happened since it was read.
+// enqueue gives a job to the dispatcher if the job only waits for workers and has not changed since
+// it was read. It reports whether it did.
 func (s *recoveryScan) enqueue(entity actors.Entity, id string, hasFacts func(actors.Address) (bool, error)) bool {
 	seek, ok := seekIfUnstarted(entity, hasFacts)
 	select {
@@ -211,18 +223,20 @@ func (s *recoveryScan) enqueue(entity actors.Entity, id string, hasFacts func(ac
 		<-s.inFlight
 		return false
 	}
-	// With both locks held: the dispatcher hears later of what happens to the job, or to the shard.
+	// Both locks are held, so any later change to the job or its shard reaches the dispatcher after
+	// this message.
 	s.host.toDispatcher(&recoveredJob{seek, s.enqueued})
 	return true
 }
 
-// lined follows every job that the dispatcher has put in line.
+// enqueued is called by the dispatcher for each job that it has queued.
 func (s *recoveryScan) enqueued() {
 	s.host.counters.recovering.Add(-1)
 	<-s.inFlight
 }
 
-// untouched is the request for workers of a job that has nothing else to repeat: none of its open slots has begun.
+// seekIfUnstarted returns a job's request for workers, if the job has no other open effect and none
+// of its open slots has facts.
 func seekIfUnstarted(entity actors.Entity, begun func(actors.Address) (bool, error)) (seek actors.Seek, ok bool) {
 	for _, effect := range entity.React(nil) {
 		if !opensSlot(effect) {
@@ -251,7 +265,7 @@ func seekIfUnstarted(entity actors.Entity, begun func(actors.Address) (bool, err
 	return seek, ok
 }
 
-// begun reports whether an entity has facts.
+// hasFacts reports whether an entity's stream exists.
 func (h *Host) hasFacts(to actors.Address) (bool, error) {
 	for _, err := range h.cfg.Log.Read(h.ctx, to.Stream(), events.Span{Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {
@@ -262,16 +276,18 @@ func (h *Host) hasFacts(to actors.Address) (bool, error) {
 	return true, nil
 }
 
-// How many read jobs at once: a log on this machine is read as fast as there are processors, one that is further away keeps
-// them waiting.
+// The number of goroutines that read jobs. Reads of a local log are bound by the CPU, and those of
+// a remote log by latency.
 const (
 	localReaders  = 8
 	remoteReaders = 128
-	// readInRow is how many jobs are read before others have the processor, who serve meanwhile.
+	// readsPerYield is how many jobs are read before a reader yields the CPU to the goroutines that
+	// serve requests.
 	readsPerYield = 16
 )
 
-// each calls one for each id, a few at a time and about in their order, until it says no.
+// forEach calls visit for each ID, concurrently and roughly in order. Each goroutine stops when
+// visit returns false.
 func (s *recoveryScan) forEach(ids []string, visit func(id string) bool) {
 	n := localReaders
 	if s.host.mode.clustered() {

@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// finder is a judge that knows a lie by a part of the chunk, if it can have one.
+// A refutingReferee identifies wrong results from a part of the chunk, if parts is set.
 type refutingReferee struct {
 	honestReferee
 	parts bool
@@ -35,17 +35,17 @@ func (f refutingReferee) Refute(_ context.Context, _ *eventv1.JobSpec, candidate
 	return answer
 }
 
-// TestAPartComesFirst: a dispute begins with a part of the chunk where the referee can compute one, and goes on to the whole when
-// that does not decide.
+// A dispute starts with a part of the chunk if the referee can compute one. The whole chunk is run
+// if that part does not decide.
 func TestDisputeTriesRefutationFirst(t *testing.T) {
 	for _, c := range []struct {
 		name             string
 		parts            bool
 		workers, answers int
 	}{
-		{"it decides", true, 3, 1},
-		{"it does not decide", true, 2, 2},
-		{"there is none", false, 3, 1},
+		{"the part decides", true, 3, 1},
+		{"the part does not decide", true, 2, 2},
+		{"the module has no parts", false, 3, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestDisputeTriesRefutationFirst(t *testing.T) {
 					t.Errorf("job is %v: %v", s.Phase, s.Verdict)
 				}
 				if got := eventTypes(t, f.log, events.Filter{Types: []string{"RefereeDecided"}}); len(got) != c.answers {
-					t.Errorf("%d answers of the referee, want %d", len(got), c.answers)
+					t.Errorf("the referee replied %d times, want %d", len(got), c.answers)
 				}
 				f.closeInBubble()
 			})

@@ -13,10 +13,12 @@ func (h *Host) startReopening(ctx context.Context, open Open, kind requestKind) 
 	h.wg.Go(func() { h.reopen(ctx, open, kind) })
 }
 
-// reopen takes up what was open, at most RecoverInFlight at a time. Jobs that nobody has had yet are put in line. Loading the
-// others makes them and their slots repeat every effect that a crash may have cost.
+// reopen resumes unfinished work, with at most RecoverInFlight entities at a time. Jobs that were
+// never dispatched are queued without loading their actors. The other jobs and the pipelines are
+// loaded, which makes them and their slots repeat any effects that a crash has lost.
 //
-// anew has pipelines that are in memory load again: they too repeat their effects then.
+// kind is the kind of the requests to pipelines. With kindReload, pipelines that are already in
+// memory repeat their effects too.
 func (h *Host) reopen(ctx context.Context, open Open, kind requestKind) {
 	limit := make(chan struct{}, h.cfg.RecoverInFlight)
 	acquire := func() (done func(), ok bool) {
@@ -45,13 +47,14 @@ func (h *Host) reopen(ctx context.Context, open Open, kind requestKind) {
 	}
 }
 
-// claim asks a shard to write down that it is this process's.
+// claim asks a parent's actor to take a shard, unless it has been taken.
 type claim struct {
 	shard *shard
 	done  chan<- struct{}
 }
 
-// claim has the shards of these jobs taken: nobody else writes to the jobs then while they are read.
+// claimShardsOf takes the shards of the given jobs, so that no other process writes to the jobs
+// while they are read.
 func (h *Host) claimShardsOf(jobs []string) {
 	asked := make([]bool, len(h.shards))
 	done := make(chan struct{}, len(h.shards))
@@ -72,7 +75,7 @@ func (h *Host) claimShardsOf(jobs []string) {
 	}
 }
 
-// reopenOne loads an entity, which repeats its open effects. done is called once.
+// reopenOne loads a job or pipeline, which then repeats its open effects. done is called once.
 func (h *Host) reopenOne(to actors.Address, kind requestKind, done func()) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
 	if to.Room == actors.PipelineType {
@@ -80,7 +83,7 @@ func (h *Host) reopenOne(to actors.Address, kind requestKind, done func()) {
 	}
 	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, kind: kind, onReply: func(_ any, err error) {
 		if err != nil {
-			h.cfg.Logger.Error("cannot reopen", "stream", to.Stream(), "error", err)
+			h.cfg.Logger.Error("cannot reopen entity", "stream", to.Stream(), "error", err)
 		}
 		done()
 	}})

@@ -20,8 +20,8 @@ type request struct {
 	onReply func(result any, err error) // nil if no caller waits, or if the reply has been sent
 }
 
-// A requestKind says where a request comes from. That determines what happens to it when the mailbox is full, the log is
-// unavailable or the shard has moved.
+// A requestKind says where a request comes from. It determines how the request is treated when the
+// mailbox is full, the log is unavailable or the shard has moved.
 type requestKind uint8
 
 const (
@@ -73,13 +73,13 @@ func hintFor(cmd *eventv1.Command) loadHint {
 	return loadIfNeeded
 }
 
-// jobContext travels with orders to slots, which keep none of it in their own facts.
+// A jobContext accompanies requests to slots, which do not record it in their own facts.
 type jobContext struct {
 	spec   *eventv1.JobSpec
 	policy *eventv1.JobPolicy
 }
 
-// answer tells whoever waits, once.
+// reply calls onReply, at most once.
 func (req *request) reply(reply any, err error) {
 	if done := req.onReply; done != nil {
 		req.onReply = nil
@@ -87,7 +87,7 @@ func (req *request) reply(reply any, err error) {
 	}
 }
 
-// creates reports whether a command usually finds an empty stream, so that looking is left to the append.
+// creates reports whether a command usually goes to an entity that does not exist yet.
 func creates(cmd *eventv1.Command) bool {
 	switch cmd.Kind.(type) {
 	case *eventv1.Command_SubmitJob, *eventv1.Command_SubmitPipeline:

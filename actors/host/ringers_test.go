@@ -20,7 +20,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ringing makes a host whose verified jobs are issued again, as many per million.
+// withRingers configures a host that issues ringers for the given share of verified jobs.
 func withRingers(perMillion uint32) func(*Config) {
 	p := policy.Default()
 	p.RingerPerMillion = perMillion
@@ -30,7 +30,7 @@ func withRingers(perMillion uint32) func(*Config) {
 	}
 }
 
-// ringerJobs are the submissions of lite_test jobs in the log, by id.
+// ringerJobs returns the submissions of ringers, which have the kind LITE_TEST, by job ID.
 func ringerJobs(t *testing.T, log events.Log) map[string]*eventv1.JobSubmitted {
 	t.Helper()
 	found := map[string]*eventv1.JobSubmitted{}
@@ -49,7 +49,8 @@ func ringerJobs(t *testing.T, log events.Log) map[string]*eventv1.JobSubmitted {
 	return found
 }
 
-// loner lies whenever nobody else was given the same job within a second.
+// A loneCheater is a worker that returns a wrong result whenever no other worker gets the same job
+// within a second.
 type loneCheater struct {
 	*fixture
 	key string
@@ -79,8 +80,8 @@ func (l *loneCheater) deliver(task actors.Task) {
 	})
 }
 
-// TestRingersCatchWhoLiesAlone: every standard job comes out right, for the liar is never alone with one of them, and
-// yet it is found out, and nobody else. The log of all this replays without a divergence.
+// The cheater never has a standard job to itself, so all of those are verified correctly. Ringers
+// must expose it, and no other worker. The resulting log must replay without a divergence.
 func TestRingersCatchWorkerThatCheatsWhenAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, workers = 40, 4
@@ -107,7 +108,7 @@ func TestRingersCatchWorkerThatCheatsWhenAlone(t *testing.T) {
 				t.Fatal("a job or its ringer is stuck")
 			}
 		}
-		time.Sleep(10 * time.Second) // the workers' records are written
+		time.Sleep(10 * time.Second) // Let the workers' records be written.
 		f.close()
 
 		found := ringerJobs(t, f.log)
@@ -121,12 +122,12 @@ func TestRingersCatchWorkerThatCheatsWhenAlone(t *testing.T) {
 			if checkRinger(t, id, &s, cheater.key) {
 				failed++
 				if cheater.answers[id] != "wrong" {
-					t.Errorf("ringer %s failed, but nobody lied", id)
+					t.Errorf("ringer %s failed although its result was right", id)
 				}
 			}
 		}
 		if failed == 0 || slots[0] == 0 || slots[1] == 0 || len(slots) != 2 {
-			t.Errorf("%d ringers failed; first slots %v: the test tests nothing", failed, slots)
+			t.Errorf("%d ringers failed, with first slots %v; the test is ineffective", failed, slots)
 		}
 		for i := range workers {
 			state, _, err := f.host.Inspect(t.Context(), actors.WorkerAddress(key(i)))
@@ -152,17 +153,17 @@ func TestRingersCatchWorkerThatCheatsWhenAlone(t *testing.T) {
 	})
 }
 
-// checkRinger holds a decided ringer to its promises and reports whether it failed.
+// checkRinger checks the invariants of a decided ringer, and reports whether its worker failed it.
 func checkRinger(t *testing.T, id string, s *job.State, cheater string) (failed bool) {
 	t.Helper()
 	spec := s.Spec
 	if spec.Tenant != "" || spec.Pipeline != "" || spec.RequestId != "" || len(spec.Labels) != 0 || len(spec.Barred) != 2 ||
 		events.CheckEntityID(id) != nil || len(s.Slots) != 1 {
-		t.Errorf("ringer %s gives itself away: %v", id, spec)
+		t.Errorf("ringer %s is recognisable, or has the wrong shape: %v", id, spec)
 	}
 	by := s.Slots[0].Result.Worker
 	if slices.ContainsFunc(spec.Barred, func(p *eventv1.Party) bool { return bytes.Equal(p.Worker, by) }) {
-		t.Errorf("ringer %s went to a worker who computed the original", id)
+		t.Errorf("ringer %s went to a worker that computed the original", id)
 	}
 	switch s.Phase {
 	case job.Verified:
@@ -180,7 +181,7 @@ func checkRinger(t *testing.T, id string, s *job.State, cheater string) (failed 
 	return false
 }
 
-// TestRingerIsIssuedOnce: the same verdict seen again, by this process or the next, makes the same ringer.
+// Issuing a ringer for the same verdict again, in this process or a later one, yields the same job.
 func TestRingerIsIssuedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
@@ -207,20 +208,21 @@ func TestRingerIsIssuedOnce(t *testing.T) {
 			if err != nil || ringerJobs(t, f.log)[again.ID] == nil {
 				t.Errorf("ringer of %s is not %v: %v", id, again, err)
 			} else if events.SortsByTime(again.ID) != events.SortsByTime(id) {
-				t.Errorf("ringer %s looks different from %s", again.ID, id)
+				t.Errorf("ringer %s has a different kind of ID than %s", again.ID, id)
 			}
 		}
 		if n := len(ringerJobs(t, f.log)); n != 2 {
 			t.Errorf("%d ringers for 2 jobs", n)
 		}
 		if _, _, n := f.host.checks.Ringers.Counts(); n != 0 {
-			t.Errorf("%d ringers are thought to be open", n)
+			t.Errorf("%d ringers are still counted as open", n)
 		}
 		f.closeInBubble()
 	})
 }
 
-// TestNoRingers: nobody to be tested, none wanted, no key, nothing to compare with.
+// No ringer is issued if no worker is eligible, the policy asks for none, there is no key, or the
+// job is a stress test.
 func TestNoRingers(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit    func(*Config)
@@ -228,10 +230,10 @@ func TestNoRingers(t *testing.T) {
 		kind    eventv1.JobKind
 		skipped int64
 	}{
-		"nobody else":   {withRingers(policy.PerMillion), 2, eventv1.JobKind_JOB_KIND_STANDARD, 1},
-		"none wanted":   {withRingers(0), 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
-		"no key":        {func(c *Config) { withRingers(policy.PerMillion)(c); c.RingerKey = nil }, 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
-		"a stress test": {withRingers(policy.PerMillion), 4, eventv1.JobKind_JOB_KIND_STRESS, 0},
+		"no eligible worker": {withRingers(policy.PerMillion), 2, eventv1.JobKind_JOB_KIND_STANDARD, 1},
+		"rate of zero":       {withRingers(0), 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
+		"no key":             {func(c *Config) { withRingers(policy.PerMillion)(c); c.RingerKey = nil }, 4, eventv1.JobKind_JOB_KIND_STANDARD, 0},
+		"a stress test":      {withRingers(policy.PerMillion), 4, eventv1.JobKind_JOB_KIND_STRESS, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -256,7 +258,8 @@ func TestNoRingers(t *testing.T) {
 	}
 }
 
-// TestOpenRingersAreBounded: those that wait in vain make room when they are old.
+// The number of open ringers is bounded. When the oldest has expired, it is cancelled to make space
+// for a new one.
 func TestOpenRingersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
@@ -273,12 +276,12 @@ func TestOpenRingersAreBounded(t *testing.T) {
 			}
 		}
 		if r.Admit("one more") {
-			t.Error("one too many is admitted")
+			t.Error("a ringer beyond the limit was admitted")
 		}
 		time.Sleep(ringer.Life)
 		admitted := r.Admit("one more")
 		if _, _, open := r.Counts(); !admitted || open != ringer.MaxOpen {
-			t.Errorf("the oldest makes no room: %d open", open)
+			t.Errorf("the oldest ringer was not replaced: %d are open", open)
 		}
 		<-f.decided
 		if s := f.state(first); s.Phase != job.Cancelled {

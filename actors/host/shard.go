@@ -12,17 +12,21 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// shard is a part of the entities, which one process owns at a time. The log says which.
+// A shard is a subset of the entities that one process owns at a time. The shard's stream records
+// the owner.
 type shard struct {
 	*parent
-	index   int
-	log     events.Ahead  // the log that the shard's entities append to
-	epoch   uint64        // revision of its newest ShardTaken, plus one; set before any of its entities has an order
-	takenAt atomic.Uint64 // position of that ShardTaken
+	index int
+	log   events.Ahead // the log that the shard's entities append to
+	// the revision of this process's latest ShardTaken, plus one; set before any entity of the
+	// shard gets a request
+	epoch   uint64
+	takenAt atomic.Uint64 // the log position of that ShardTaken; 0 if the shard has not been taken
 }
 
-// spawnShards gives every shard a parent of its own, so that it can move, or wait for the log, alone. On the embedded log
-// neither happens. There shards share parents, whose few tables and free actors stay in the processor's cache.
+// spawnShards creates the shards and their parents. Normally each shard has its own parent, so that
+// it can move, or wait for the log, independently. Neither happens in append-ahead mode. There the
+// shards share one parent per CPU, so that the parents' maps and free actors stay in the CPU cache.
 func (h *Host) spawnShards() {
 	n := h.cfg.Shards
 	if !h.mode.waitsForSync() {
@@ -40,7 +44,8 @@ func (h *Host) spawnShards() {
 	}
 }
 
-// shardOf hashes the entity that owns the address: a job and its slots share a shard.
+// shardOf returns the shard of an entity, by a hash of its ID. A slot uses the ID of its job, so
+// that both are in the same shard.
 func (h *Host) shardOf(to actors.Address) *shard {
 	id := to.ID
 	if to.Room == actors.AssignmentType {
@@ -56,12 +61,12 @@ func (h *Host) shardOf(to actors.Address) *shard {
 // shardOfJob returns the index of a job's shard.
 func (h *Host) shardOfJob(job string) int { return h.shardOf(actors.JobAddress(job)).index }
 
-// shardName is the name under which other processes reach a shard.
+// shardName returns the actor name under which other members reach a shard.
 func shardName(index int) string { return "shard-" + strconv.Itoa(index) }
 
 func (s *shard) id() string { return strconv.Itoa(s.index) }
 
-// claim takes the shard unless it was taken. It runs in the parent's actor.
+// claim takes the shard unless this process has taken it already. It runs on the parent's actor.
 func (s *shard) claim() error {
 	switch {
 	case s.epoch > 0:
@@ -72,7 +77,8 @@ func (s *shard) claim() error {
 	return s.take()
 }
 
-// take records that this process owns the shard from here on. The fact's revision plus one is the epoch.
+// take appends ShardTaken to record that this process owns the shard from now on. The revision of
+// that fact, plus one, is the epoch.
 func (s *shard) take() error {
 	h := s.host
 	addr := actors.Address{Room: actors.ShardType, ID: s.id()}

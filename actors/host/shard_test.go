@@ -9,7 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
-// TestShardsOfOneParentKeepTheirEpochs: an actor that one shard has set free works for another only once that is taken.
+// An actor that one shard has freed is reused for another shard only after that shard has been
+// taken, so every fact carries its shard's current epoch.
 func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
@@ -18,7 +19,7 @@ func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
 	defer log.Close()
 	const starts, jobs = 3, 80
 	var f *fixture
-	for start := range starts { // each takes some of the shards
+	for start := range starts { // Each start takes some of the shards.
 		f = newFixture(t, log, func(c *Config) { c.Shards = DefaultShards })
 		f.onDeliver = func(task actors.Task) { f.finish(task, "right") }
 		f.host.Start(t.Context(), Open{})

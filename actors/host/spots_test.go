@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// spotter is a judge that knows a lie by a part of the accepted result.
+// A spottingReferee identifies a wrong accepted result from a spot check.
 type spottingReferee struct {
 	honestReferee
 	parts bool
@@ -29,7 +29,7 @@ func (s spottingReferee) Spot(_ context.Context, _ *eventv1.JobSpec, accepted ac
 	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT}
 }
 
-// TestSettledJobsAreSpotted: two workers who sign the same lie win the vote, and a check of some parts corrects it.
+// Two workers that agree on a wrong result win the vote, and a spot check corrects the verdict.
 func TestSpotChecksCorrectCollusion(t *testing.T) {
 	for _, c := range []struct {
 		name             string
@@ -37,8 +37,8 @@ func TestSpotChecksCorrectCollusion(t *testing.T) {
 		parts            bool
 		verdicts, looked int
 	}{
-		{"a lie", "wrong", true, 2, 2},
-		{"the truth", "right", true, 1, 1},
+		{"wrong result", "wrong", true, 2, 2},
+		{"right result", "right", true, 1, 1},
 		{"a module without parts", "wrong", false, 1, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestSpotChecksCorrectCollusion(t *testing.T) {
 					t.Errorf("job is %v: %v", s.Phase, s.Verdict)
 				}
 				if got := eventTypes(t, f.log, events.Filter{Types: []string{"RefereeDecided"}}); len(got) != c.looked {
-					t.Errorf("the referee looked %d times, want %d", len(got), c.looked)
+					t.Errorf("the referee ran %d times, want %d", len(got), c.looked)
 				}
 				f.closeInBubble()
 			})

@@ -8,7 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 )
 
-// counters are monotonic but for recovering.
+// counters holds the values for Stats. All except recovering only increase.
 type counters struct {
 	events         atomic.Int64
 	conflicts      atomic.Int64
@@ -19,28 +19,30 @@ type counters struct {
 	fenced         atomic.Int64
 }
 
-// Stats is a snapshot of the host.
+// Stats is a snapshot of the host's state and counters.
 type Stats struct {
-	Entities       int   // in memory
-	Deadlines      int   // armed
-	Tracked        int   // other records of unfinished work: dispatched jobs, attempts, commands between members
-	Events         int64 // appended since the start
+	Entities       int   // entities in memory
+	Deadlines      int   // armed deadlines
+	Tracked        int   // other records of unfinished work: dispatched jobs, attempts, and commands between members
+	Events         int64 // events appended since the start
 	Conflicts      int64 // appends that the log refused because the stream was not at the expected revision
-	Panics         int64 // entities that failed and were restarted
+	Panics         int64 // panics of entities, which were restarted, and of post-commit actions
 	DispatchFailed int64
-	Abandoned      int64 // slots given up because nobody who was connected might have them
-	Ringers        int64 // jobs issued again to test workers
-	RingersSkipped int64 // chosen, but nobody was there to be tested, or too many were open
-	Recovering     int64 // jobs and pipelines still to be reopened
+	Abandoned      int64 // slots that were abandoned because no connected worker was eligible
+	Ringers        int64 // jobs that were issued again to test workers
+	// selected jobs that got no ringer, because no worker was eligible or too many ringers were
+	// open or queued
+	RingersSkipped int64
+	Recovering     int64 // jobs and pipelines that have not been reopened yet
 	Fenced         int64 // appends that the log refused because another process had taken the shard
 	Taking         bool  // shards are being taken over
-	Outages        int64 // times that a call found the log unavailable
-	LogAway        bool  // work waits for the log
-	Pauses         int64 // times that this process stood still for more than a second
+	Outages        int64 // outages of the log
+	LogAway        bool  // the log is unavailable, and work is waiting for it
+	Pauses         int64 // pauses of this process of more than a second
 	Dispatch       dispatch.Stats
 }
 
-// Stats counts what is in memory and under way.
+// Stats returns a snapshot of the host's state and counters.
 func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	s, err := query(ctx, h, func(d *dispatcher) Stats {
 		return Stats{Dispatch: d.matcher.Stats(), Tracked: len(d.jobs) + len(d.loading)}
@@ -66,18 +68,18 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	return s, nil
 }
 
-// ShardStats is what one shard has in memory.
+// ShardStats describes the in-memory state of one shard.
 type ShardStats struct {
 	Shard     int
 	Entities  int
-	Waiting   int // orders in mailboxes
-	Longest   int // the fullest mailbox
-	Deadlines int // armed
+	Waiting   int // requests in all mailboxes
+	Longest   int // requests in the fullest mailbox
+	Deadlines int // armed deadlines
 	Mine      bool
-	Epoch     uint64 // revision of the newest ShardTaken, as far as this process wrote it
+	Epoch     uint64 // the revision of this process's latest ShardTaken; 0 unless it owns the shard and has written one
 }
 
-// Shards tells how busy each shard is, in their order.
+// Shards returns the statistics of all shards, by index.
 func (h *Host) Shards() []ShardStats {
 	all := make([]ShardStats, len(h.shards))
 	for i, s := range h.shards {
@@ -99,7 +101,7 @@ func (s *shard) ownership() ShardStats {
 	return st
 }
 
-// count adds the parent's entities and deadlines to the figures of their shards.
+// addStats adds the parent's entities and deadlines to the statistics of their shards.
 func (p *parent) addStats(all []ShardStats) {
 	p.deadlines.each(func(addr actors.Address) { all[p.host.shardOf(addr).index].Deadlines++ })
 	p.mu.Lock()

@@ -10,9 +10,9 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// backoff restarts a failed entity after an exponential delay with a cap and jitter, and never gives up: the log is
-// the truth, and an entity that cannot be loaded must not be forgotten. While the host closes there is nothing to wait
-// for: the entity is stopped.
+// backoff is the supervisor strategy for entities. It restarts a failed actor after an exponential
+// delay with a cap and jitter. It never gives up, because the entity's work is still in the log and
+// must not be dropped. If the parent is closed, it stops the actor instead.
 type backoff struct {
 	parent           *parent
 	min, max, window time.Duration

@@ -21,14 +21,14 @@ type Condition int
 // The conditions of a path.
 const (
 	Up      Condition = iota
-	Lossy             // messages are dropped, and nobody is notified
-	Stalled           // messages wait
+	Lossy             // messages are dropped without notification
+	Stalled           // messages are held back
 	Down              // the link breaks, and waiting messages are dropped
 )
 
 const (
 	latency    = 500 * time.Microsecond
-	stallProbe = 100 * time.Millisecond // between two looks at a stalled path
+	stallProbe = 100 * time.Millisecond // the interval at which a stalled path is checked
 )
 
 // Network carries messages between processes.
@@ -56,7 +56,7 @@ type envelope struct {
 
 type watch struct{ watcher, watched *actor.PID }
 
-// NewNetwork returns a network that asks condition about a path whenever it has messages for it.
+// NewNetwork returns a network that calls condition whenever it has messages to deliver on a path.
 func NewNetwork(condition func(from, to string) Condition) *Network {
 	return &Network{condition: condition, systems: map[string]*actor.ActorSystem{}, links: map[path]*link{}}
 }
@@ -72,7 +72,7 @@ func (n *Network) Join(address string, logger *slog.Logger) *actor.ActorSystem {
 	return system
 }
 
-// Leave ends a process: its links break.
+// Leave removes a process and breaks its links.
 func (n *Network) Leave(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -103,7 +103,7 @@ func (n *Network) breakLink(broken path) {
 	}
 }
 
-// use lets add change a link, and starts its delivery.
+// enqueue calls add with the path's link under mu, and schedules a delivery.
 func (n *Network) enqueue(p path, add func(*link)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -21,7 +21,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// air is what beats travel through.
+// A testNetwork carries heartbeats between testMembers.
 type testNetwork struct {
 	t   *testing.T
 	log events.Log
@@ -30,7 +30,7 @@ type testNetwork struct {
 	members map[string]*testMember // by address
 }
 
-// voice is one process of a cluster.
+// A testMember is one process of a cluster.
 type testMember struct {
 	*membership.Membership
 	lists chan []string
@@ -107,27 +107,29 @@ func TestCluster(t *testing.T) {
 		time.Sleep(time.Hour)
 		for i, v := range all {
 			if got := v.list(); !slices.Equal(got, []string{"a", "b", "c"}) {
-				t.Errorf("%d sees %v", i, got)
+				t.Errorf("member %d has the list %v", i, got)
 			}
 		}
-		wantFacts(t, a.log, "MemberJoined", "MemberJoined", "MemberJoined") // an idle cluster writes nothing
+		wantFacts(t, a.log, "MemberJoined", "MemberJoined", "MemberJoined") // An idle cluster writes nothing.
 
 		if _, err := a.join("b"); !errors.Is(err, membership.ErrName) {
-			t.Errorf("a second b: %v", err)
+			t.Errorf("a second process named b: %v, want ErrName", err)
 		}
 
-		a.setMuted("c", true) // nobody hears it, but it reaches the log: of two that are cut off, the younger leaves
+		// c loses its peers but still reaches the log. Of two members that are cut off from each
+		// other, the younger leaves.
+		a.setMuted("c", true)
 		time.Sleep(20 * time.Second)
 		if all[2].Has() {
-			t.Error("c is a member though nobody hears it")
+			t.Error("c is still a member although its heartbeats are lost")
 		}
 		if got := all[0].list(); !slices.Equal(got, []string{"a", "b"}) {
-			t.Errorf("a sees %v", got)
+			t.Errorf("a has the list %v", got)
 		}
 		a.setMuted("c", false)
 		time.Sleep(time.Minute)
 		if !all[2].Has() {
-			t.Error("c did not come back")
+			t.Error("c did not rejoin")
 		}
 		for _, v := range all {
 			if err := v.Close(); err != nil {
@@ -135,12 +137,12 @@ func TestCluster(t *testing.T) {
 			}
 		}
 		if got := all[2].list(); len(got) > 0 {
-			t.Errorf("%v are left", got)
+			t.Errorf("the list still has %v", got)
 		}
 	})
 }
 
-// TestBrokenConnection: a process that was killed is lost soon after its connections broke.
+// A process that was killed is removed soon after its connections break.
 func TestBrokenConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &testNetwork{t: t, log: memlog.New(), members: map[string]*testMember{}}
@@ -148,18 +150,18 @@ func TestBrokenConnection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// b joins and dies: nobody answers for it.
+		// b joins and dies, so it never confirms a doubt.
 		if err := deadMember(t, a.log, first); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(300 * time.Millisecond) // a reads it
+		time.Sleep(300 * time.Millisecond) // Let a read the join.
 		begin := time.Now()
 		first.Broke("at b")
 		for slices.Contains(memberNames(first), "b") {
 			time.Sleep(10 * time.Millisecond)
 		}
 		if d := time.Since(begin); d > 1300*time.Millisecond {
-			t.Errorf("b was lost after %v", d)
+			t.Errorf("b was removed after %v", d)
 		}
 		if err := first.Close(); err != nil {
 			t.Fatal(err)
@@ -167,7 +169,7 @@ func TestBrokenConnection(t *testing.T) {
 	})
 }
 
-// late is a log whose clock is behind.
+// A skewedLog is a log whose clock is behind by the given duration.
 type skewedLog struct {
 	events.Log
 	by time.Duration

@@ -7,18 +7,20 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 )
 
-// The causes of isolation.
+// The errors that Isolation returns.
 var (
 	errNoMember = errors.New("this process is not a member of its cluster")
 	errNoLog    = errors.New("this process cannot reach the event log, but other members can")
 	errCutOff   = errors.New("this process can reach neither the event log nor the other members")
 )
 
-// noticeOutage is how long a process may take to notice that the log is unavailable, with a margin for latency.
+// outageDetectionTime is how long a process may take to notice that the log is unavailable, with a
+// margin for latency.
 const outageDetectionTime = pollInterval + logTimeout + pollInterval
 
-// LogUnavailable is for how long this process has been unable to reach the log, or zero. The log is probed four times a
-// second, so an outage is noticed within 1.25 seconds even when the process is idle.
+// LogUnavailable returns how long this process has been unable to reach the log, or zero. The log
+// is probed four times a second, so an outage is noticed within 1.25 seconds even when the process
+// is idle.
 func (m *Membership) LogUnavailable() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 type droppingLog struct {
 	events.Log
 	cut     atomic.Bool
-	latency atomic.Int64 // of a read, as a time.Duration
+	latency atomic.Int64 // the duration of a read, as a time.Duration
 }
 
 func (l *droppingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
@@ -116,7 +116,7 @@ func TestMemberThatReachesNothingIsIsolated(t *testing.T) {
 		logs[1].cut.Store(true)
 		time.Sleep(2100 * time.Millisecond)
 		if members[1].Isolation() == nil {
-			t.Error("it is not isolated")
+			t.Error("the member is not isolated")
 		}
 	})
 }

@@ -1,12 +1,17 @@
-// Package membership keeps one process in the list of members of a log that others may reach too.
+// Package membership maintains one process's entry in the member list of a log that other processes
+// can reach too.
 //
-// It promises that a process without a cluster becomes a member only when no other one answers for the log, that a process
-// in a cluster tells whoever asks which processes are members now, and that one which others took for dead hears of it. It
-// does not stop a frozen process: what such a one had on its way to the log may still be written, and the log's conditions,
-// or expected revisions, join it to one history.
+// It gives three guarantees. A process without a cluster becomes a member only if no other member
+// responds. A process in a cluster can always report the current members. A process that the others
+// have declared dead learns of that.
 //
-// The decisions are those of actors/cluster. This is their shell: it reads the list, tells what this process senses of the
-// others, and appends the answer at the revision that the decision saw.
+// It cannot stop a paused process, whose appends in flight may still be written. The log's fence,
+// or the expected revisions, keep the history consistent in that case.
+//
+// The decisions are made by the pure package actors/cluster. This package reads the list, passes
+// this process's observations of the others to Decide, and appends the resulting fact at the
+// revision that the decision was based on. A member that suspects another one writes a doubt to the
+// list, and the other must confirm through the log that it is alive.
 package membership
 
 import (
@@ -25,77 +30,85 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals of a log.
+// The reasons why a process cannot become or remain a member.
 var (
-	// ErrOccupied refuses to share a log with a process that answers.
-	ErrOccupied = errors.New("another orchestrator works on this log")
-	// ErrName refuses a name that another process of the cluster has.
+	// ErrOccupied means that another process is using the log, and that one of the two is not part
+	// of a cluster.
+	ErrOccupied = errors.New("another orchestrator is using this event log")
+	// ErrName means that a live member of the cluster has the same node name.
 	ErrName = errors.New("another process of the cluster has this name")
-	// ErrClock keeps a process out whose clock is far from the log's: its facts would carry wrong times.
-	ErrClock = errors.New("the clock of this machine is wrong")
-	// ErrLost ends a process that did not answer in time.
-	ErrLost = errors.New("another orchestrator took this one for dead and its work over")
+	// ErrClock means that this machine's clock differs too much from the log's. The process's facts
+	// would carry wrong times.
+	ErrClock = errors.New("this machine's clock is wrong")
+	// ErrLost means that a process without a cluster did not confirm a doubt in time, and has been
+	// replaced.
+	ErrLost = errors.New("another orchestrator declared this one dead and took over its work")
 )
 
 const (
-	pollInterval = 250 * time.Millisecond // between two looks at the list
-	minPause     = time.Second            // by which a look may be late; more is a pause of this process
-	logTimeout   = time.Second            // of a call to the log
-	maxSkew      = 2 * time.Second        // between our clock and the log's
+	pollInterval = 250 * time.Millisecond // between reads of the list
+	// a poll that is later than this indicates a pause of this process; also the shortest outage
+	// that counts
+	minPause   = time.Second
+	logTimeout = time.Second     // for the calls to the log of one poll
+	maxSkew    = 2 * time.Second // the largest allowed difference between the local clock and the log's
 )
 
-// Config of a membership. Log, Node and Logger are required.
+// Config configures a Membership. Log, Node and Logger are required.
 type Config struct {
 	Log    events.Log
 	Node   string
 	Logger *slog.Logger
-	// Cluster is for processes that share the log. Nil: this one wants it alone.
+	// Cluster is set for a process that shares the log with others. If it is nil, the process needs
+	// the log for itself.
 	Cluster *Cluster
 }
 
-// Cluster is how a process speaks with the others. Its functions MUST NOT block.
+// Cluster connects a Membership to the other processes. Its functions MUST NOT block.
 type Cluster struct {
-	// Seat says where others reach this process. Who is filled in.
+	// Seat holds the addresses and properties that this process publishes when it joins. Its Who
+	// field is ignored.
 	Seat *eventv1.MemberJoined
-	// Say sends a beat to the process of this address, which is reached at these multiaddrs.
+	// Say sends a heartbeat to the process with the given address, which can be dialled at
+	// multiaddrs.
 	Say func(address string, multiaddrs []string, b *clusterv1.Beat)
-	// Workers counts those that are connected here.
+	// Workers returns the number of workers that are connected to this process.
 	Workers func() uint32
-	// Changed is told the list whenever it has changed, one call at a time.
+	// Changed is called with the member list whenever it has changed, one call at a time.
 	Changed func(s cluster.State, me cluster.Run)
 }
 
-// Membership is one process's place in the list.
+// A Membership is one process's entry in the member list, and its view of the other members.
 type Membership struct {
 	cfg Config
 
 	stop  context.CancelFunc
-	done  chan struct{} // closed when nobody looks at the list any more
-	ended chan struct{} // closed when the process cannot be a member any more
-	wake  chan struct{} // somebody's connection broke: look now
+	done  chan struct{} // closed when polling has stopped
+	ended chan struct{} // closed when the process can no longer be a member
+	wake  chan struct{} // triggers a poll at once, after a connection has broken
 
 	mu            sync.Mutex
-	cause         error // why ended is closed
+	cause         error // the reason why ended is closed
 	me            cluster.Run
 	state         cluster.State
-	nextRev       uint64 // revision of the next fact
+	nextRev       uint64 // the revision of the next fact to read
 	peers         map[string]*peer
-	reportedAt    time.Time // when our own newest doubt or answer was read
-	outsideSince  time.Time // since when we are no member
+	reportedAt    time.Time // when this process's latest doubt or confirmation was read
+	outsideSince  time.Time // when this process started or last ceased to be a member
 	rejoinDelay   time.Duration
-	joinedAt      time.Time     // when we last became one
-	leaving       bool          // for good
-	polledAt      time.Time     // the last look
-	resumedAt     time.Time     // the end of our last pause
+	joinedAt      time.Time     // when it last became a member
+	leaving       bool          // Leave was called, so it will not rejoin
+	polledAt      time.Time     // the start of the latest poll
+	resumedAt     time.Time     // the end of this process's latest pause
 	paused        bool          // there was a pause, and the list has not been read since
-	outageStart   time.Time     // since when the log does not answer; zero: it does
-	failedProbeAt time.Time     // when the last probe of the log that failed began
-	outageEnd     time.Time     // the end of its last absence
-	appendedAt    time.Time     // when the last append began
-	skew          time.Duration // by which our clock was ahead of the log's when we joined, if that is too much
+	outageStart   time.Time     // the start of the current outage of the log; zero if there is none
+	failedProbeAt time.Time     // the start of the latest poll that found the log unavailable
+	outageEnd     time.Time     // the end of the latest outage
+	appendedAt    time.Time     // the start of the latest append
+	skew          time.Duration // how far the local clock was ahead of the log's at the join; zero if within maxSkew
 }
 
-// New returns a process that is no member yet, but hears others.
+// New returns a Membership that has not joined yet. It accepts heartbeats already.
 func New(cfg Config) *Membership {
 	now := time.Now()
 	return &Membership{
@@ -104,8 +117,10 @@ func New(cfg Config) *Membership {
 	}
 }
 
-// Join waits until the process is a member; Close ends what it begins. Members that do not answer within a second are
-// lost. Without a cluster, one that answers is ErrOccupied; with one, it is ErrName if it has the same name.
+// Join waits until the process is a member, and starts background work that runs until Close.
+// Members that do not confirm a doubt within a second are declared dead. Without a cluster, Join
+// returns ErrOccupied if a member confirms. In a cluster, it returns ErrName if a member with the
+// same name confirms.
 func (m *Membership) Join(ctx context.Context) error {
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	m.stop = stop
@@ -126,7 +141,7 @@ func (m *Membership) Join(ctx context.Context) error {
 		if err == nil {
 			if others := m.memberNames(); len(others) > 0 && time.Since(loggedAt) > 10*time.Second {
 				loggedAt = time.Now()
-				m.cfg.Logger.Info("asking the processes that work on this log", "nodes", others)
+				m.cfg.Logger.Info("checking whether the members that use this event log are alive", "nodes", others)
 			}
 			err = m.awaitNextPoll(ctx)
 		}
@@ -146,7 +161,8 @@ func (m *Membership) Join(ctx context.Context) error {
 
 func newRun(node string) cluster.Run { return cluster.Run{Node: node, Number: max(rand.Uint64(), 1)} }
 
-// pause returns when it is time for the next look: at once when somebody's time to speak or to answer is over.
+// awaitNextPoll sleeps for pollInterval. It returns earlier when a member's heartbeat or
+// confirmation becomes overdue, or when a connection breaks.
 func (m *Membership) awaitNextPoll(ctx context.Context) error {
 	wait := pollInterval
 	m.mu.Lock()
@@ -177,14 +193,14 @@ func (m *Membership) Has() bool {
 	return m.state.Has(m.me)
 }
 
-// Read reads the list before Join.
+// Read reads and returns the member list. It is for use before Join.
 func (m *Membership) Read(ctx context.Context) (cluster.State, error) {
 	err := m.catchUp(ctx)
 	s, _ := m.List()
 	return s, err
 }
 
-// List is who is a member, and which of them this process is.
+// List returns the member list and the identity of this process.
 func (m *Membership) List() (cluster.State, cluster.Run) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -200,11 +216,12 @@ func (m *Membership) memberNames() (nodes []string) {
 	return nodes
 }
 
-// Ended is closed when the process can be no member any more: it MUST NOT decide anything then. In a cluster that is only
-// when another one has its name; who is taken for dead there joins again.
+// Ended returns a channel that is closed when the process can no longer be a member. The process
+// MUST NOT make any decision after that. In a cluster it happens only with ErrName or ErrClock; a
+// process that was declared dead rejoins.
 func (m *Membership) Ended() <-chan struct{} { return m.ended }
 
-// Cause says why, once Ended is closed.
+// Cause returns the reason why the Ended channel was closed, or nil if it is open.
 func (m *Membership) Cause() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,7 +237,7 @@ func (m *Membership) end(cause error) {
 	}
 }
 
-// Leave takes the process out of the list for good. It goes on telling of changes.
+// Leave removes the process from the list permanently. Cluster.Changed is still called afterwards.
 func (m *Membership) Leave() {
 	m.mu.Lock()
 	m.leaving = true
@@ -236,15 +253,17 @@ func (m *Membership) Leave() {
 			_, me := m.List()
 			err = m.decide(ctx, &eventv1.Command{Kind: &eventv1.Command_LeaveCluster{LeaveCluster: &eventv1.LeaveCluster{Me: me.Wire()}}})
 		}
-		if err == nil || errors.Is(err, events.ErrConflict) { // read it back, or: somebody asks whether we are there
+		// Read the new fact: either the departure, or a concurrent write such as a doubt.
+		if err == nil || errors.Is(err, events.ErrConflict) {
 			continue
 		}
-		m.cfg.Logger.Warn("could not leave the list of members; the next start will ask first", "error", err)
+		m.cfg.Logger.Warn("cannot leave the member list; the next start will first check that this process is gone", "error", err)
 		return
 	}
 }
 
-// Close leaves the list, so that the next process need not ask. The log must still be open.
+// Close leaves the list, so that the next process can join without waiting for a doubt to time out.
+// The log must still be open.
 func (m *Membership) Close() error {
 	m.Leave()
 	m.stop()
@@ -252,7 +271,7 @@ func (m *Membership) Close() error {
 	return nil
 }
 
-// keep answers doubts until the membership is closed, or cannot be kept.
+// maintain polls the list until ctx is done or the membership has ended.
 func (m *Membership) maintain(ctx context.Context) {
 	for m.awaitNextPoll(ctx) == nil {
 		err := m.poll(ctx)
@@ -261,7 +280,7 @@ func (m *Membership) maintain(ctx context.Context) {
 			return
 		}
 		if err != nil && ctx.Err() == nil {
-			m.cfg.Logger.Error("list of members", "error", err)
+			m.cfg.Logger.Error("cannot update the member list", "error", err)
 		}
 		if m.cfg.Cluster == nil && !m.Has() {
 			m.end(ErrLost)
@@ -270,7 +289,8 @@ func (m *Membership) maintain(ctx context.Context) {
 	}
 }
 
-// look reads what is new in the list and writes what follows from it. A log that does not answer is no error.
+// poll reads the new facts of the list and appends at most one fact in response. An unavailable log
+// is recorded as an outage, and is not an error.
 func (m *Membership) poll(ctx context.Context) error {
 	now := time.Now()
 	m.mu.Lock()
@@ -283,7 +303,7 @@ func (m *Membership) poll(ctx context.Context) error {
 	err := m.catchUp(call)
 	if err == nil {
 		m.markCaughtUp()
-		if wasMember && !m.Has() { // lost
+		if wasMember && !m.Has() { // This process has just been removed from the list.
 			return nil
 		}
 		if err := m.joinError(); err != nil {
@@ -293,10 +313,11 @@ func (m *Membership) poll(ctx context.Context) error {
 			err = m.decide(call, cmd)
 		}
 		if err == nil {
-			err = m.catchUp(call) // an answer is awaited from when its question was read
+			err = m.catchUp(call) // The time to confirm a doubt starts when the doubt is read back.
 		}
 	}
-	if err == nil || errors.Is(err, events.ErrConflict) { // somebody else wrote: the next look sees it
+	// After a conflict, the next poll reads the other process's fact.
+	if err == nil || errors.Is(err, events.ErrConflict) {
 		return nil
 	}
 	if errors.Is(err, events.ErrUnavailable) || call.Err() != nil && ctx.Err() == nil {
@@ -311,12 +332,13 @@ func (m *Membership) poll(ctx context.Context) error {
 	return err
 }
 
-// refused says why the process cannot join, if a member has answered its doubt.
+// joinError returns the reason why this process must not be a member, or nil. The reasons are a
+// wrong clock, and a conflicting member that has confirmed this process's doubt.
 func (m *Membership) joinError() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.skew != 0 {
-		return fmt.Errorf("%w: it is %v ahead of the log's", ErrClock, m.skew.Round(time.Millisecond))
+		return fmt.Errorf("%w: it is %v ahead of the event log's clock; synchronise the clocks", ErrClock, m.skew.Round(time.Millisecond))
 	}
 	shares := m.cfg.Cluster != nil
 	if shares && m.state.NameTaken(m.me) {
@@ -327,14 +349,14 @@ func (m *Membership) joinError() error {
 			continue
 		}
 		if shares {
-			return fmt.Errorf("%w: node %q answers, and wants it alone; start it as a part of the cluster", ErrOccupied, other.Node)
+			return fmt.Errorf("%w: node %q is running without a cluster; restart it as a member of the cluster", ErrOccupied, other.Node)
 		}
-		return fmt.Errorf("%w: node %q answers; stop it, or give this one a log of its own", ErrOccupied, other.Node)
+		return fmt.Errorf("%w: node %q is running; stop it, or give this orchestrator a log of its own", ErrOccupied, other.Node)
 	}
 	return nil
 }
 
-// present notes that the list was read to its end: pauses and absences of the log are over.
+// markCaughtUp records that the list was read to its end, which ends a pause or an outage.
 func (m *Membership) markCaughtUp() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -350,7 +372,7 @@ func (m *Membership) markCaughtUp() {
 	}
 }
 
-// catchUp reads what is new in the list.
+// catchUp reads and applies the new facts of the list.
 func (m *Membership) catchUp(ctx context.Context) error {
 	m.mu.Lock()
 	from := m.nextRev
@@ -381,7 +403,7 @@ func (m *Membership) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// decide appends what follows from the command at the revision that it was decided on.
+// decide decides a command and appends its facts at the revision that the decision was based on.
 func (m *Membership) decide(ctx context.Context, cmd *eventv1.Command) error {
 	m.mu.Lock()
 	state, next := m.state, m.nextRev

@@ -16,7 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// road is one process's way to the log, which may be cut.
+// A logLink is one process's connection to the log, which can be cut.
 type logLink struct {
 	events.Log
 	cut atomic.Bool
@@ -66,7 +66,8 @@ func wantFacts(t *testing.T, log events.Log, types ...string) {
 	}
 }
 
-// TestAlone: who is alone joins at once, writes nothing for hours, and leaves a clean list to the next one.
+// A single process joins at once, writes nothing while it is idle, and leaves an empty list to the
+// next one.
 func TestSingleProcessJoinsAndLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
@@ -88,7 +89,7 @@ func TestSingleProcessJoinsAndLeaves(t *testing.T) {
 	})
 }
 
-// TestOccupied: a second process is refused, whatever its name, and the first goes on.
+// A second process is refused, whatever its name, and the first remains a member.
 func TestSecondProcessIsRefused(t *testing.T) {
 	for _, node := range []string{"a", "b"} {
 		t.Run(node, func(t *testing.T) {
@@ -101,14 +102,14 @@ func TestSecondProcessIsRefused(t *testing.T) {
 				time.Sleep(time.Minute)
 				begin := time.Now()
 				if _, err := join(t, log, node); !errors.Is(err, membership.ErrOccupied) {
-					t.Errorf("the second one: %v", err)
+					t.Errorf("the second process got %v, want ErrOccupied", err)
 				}
 				if d := time.Since(begin); d > 4*time.Second {
-					t.Errorf("it heard so after %v", d)
+					t.Errorf("the second process was refused after %v", d)
 				}
 				select {
 				case <-m.Ended():
-					t.Error("the first one was taken for dead")
+					t.Error("the first process was declared dead")
 				default:
 				}
 				if err := m.Close(); err != nil {
@@ -120,7 +121,8 @@ func TestSecondProcessIsRefused(t *testing.T) {
 	}
 }
 
-// TestDead: who does not answer is replaced, and learns of it when it is back.
+// A process that does not confirm a doubt is replaced, and learns of that when it reaches the log
+// again.
 func TestUnresponsiveProcessIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
@@ -146,7 +148,7 @@ func TestUnresponsiveProcessIsReplaced(t *testing.T) {
 	})
 }
 
-// TestOutage: a log that is away for long costs nobody its place.
+// A long outage of the log removes no member.
 func TestLogOutageRemovesNoMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()

@@ -11,30 +11,36 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// peer is what the process knows of another one, by its node's name. Zero times: never.
+// A peer holds this process's observations of another one. A zero time means that the event has not
+// happened.
 type peer struct {
-	address               string // that its last beat came from
-	multiaddrs            []string
-	heartbeatAt, mutualAt time.Time     // when its last beat came; when the last one came that names us
-	broken                bool          // the connection broke, and no beat came since
-	outage                time.Duration // for which it had been unable to reach the log, as its last beat said
-	outageEnd             time.Time     // when its first beat came that reported the end of such an outage
-	workers               uint32        // connected to it, as its last beat said
-	joinReadAt            time.Time     // when we read that it joined
-	joinedAt              time.Time     // when it joined, by the log's clock
-	factReadAt            time.Time     // when we read the newest fact about it
-	reportReadAt          time.Time     // when we read whom it hears
+	address    string // the sender's address of its latest heartbeat
+	multiaddrs []string
+	// the arrival of its latest heartbeat, and of the latest one that confirms receipt of this
+	// process's heartbeats
+	heartbeatAt, mutualAt time.Time
+	broken                bool // the connection broke, and no heartbeat has arrived since
+	// how long it had been unable to reach the log, according to its latest heartbeat
+	outage     time.Duration
+	outageEnd  time.Time // the arrival of the first heartbeat after such an outage
+	workers    uint32    // its connected workers, according to its latest heartbeat
+	joinReadAt time.Time // when its MemberJoined was read
+	joinedAt   time.Time // when it joined, by the log's clock
+	factReadAt time.Time // when the latest fact about it was read
+	// when its latest doubt or confirmation was read, which lists the members whose heartbeats it
+	// receives
+	reportReadAt time.Time
 }
 
-// maxPeers bounds those that are remembered: members, and strangers who speak to us.
+// maxPeers bounds the peers that are remembered: members, and other processes that send heartbeats.
 const maxPeers = 4 * cluster.MaxMembers
 
-// peer finds or makes what is known of a node. The caller holds mu.
+// peer returns the entry for a node, and creates it if necessary. The caller holds mu.
 func (m *Membership) peer(node string) *peer {
 	p := m.peers[node]
 	if p == nil {
 		p = new(peer)
-		if len(m.peers) >= maxPeers { // forget who was silent for longest
+		if len(m.peers) >= maxPeers { // Evict the non-member whose latest heartbeat is oldest.
 			oldest := ""
 			for name, x := range m.peers {
 				if _, member := m.state.ByNode(name); !member && (oldest == "" || x.heartbeatAt.Before(m.peers[oldest].heartbeatAt)) {
@@ -48,7 +54,8 @@ func (m *Membership) peer(node string) *peer {
 	return p
 }
 
-// take folds a fact into the list and notes when it was read: waiting is measured from there, by our own clock.
+// apply folds a fact into the list and records when it was read. Timeouts are measured from that
+// moment, on the local clock.
 func (m *Membership) apply(f events.Fact, r events.Record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -87,9 +94,11 @@ func (m *Membership) apply(f events.Fact, r events.Record) error {
 	return nil
 }
 
-// skew is by how much our clock is ahead of the log's, which wrote a record between two moments of ours; 0: not by too much.
+// skew returns how far the local clock is ahead of the log's, given that the log stamped a record
+// with written between the local times from and to. It returns 0 if the difference is within
+// maxSkew.
 func skew(from, written, to time.Time) time.Duration {
-	from, to = from.Round(0), to.Round(0) // wall clocks are compared
+	from, to = from.Round(0), to.Round(0) // Compare wall-clock readings.
 	switch {
 	case from.Sub(written) > maxSkew:
 		return from.Sub(written)
@@ -99,7 +108,9 @@ func skew(from, written, to time.Time) time.Duration {
 	return 0
 }
 
-// left begins the time outside after the process has left the list or was taken for dead. The caller holds mu.
+// prepareRejoin gives the process a new identity and a rejoin delay after it has been removed from
+// the list. The delay doubles unless the previous membership lasted for cluster.Calm. The caller
+// holds mu.
 func (m *Membership) prepareRejoin(now time.Time) {
 	if now.Sub(m.joinedAt) > cluster.Calm {
 		m.rejoinDelay = 0
@@ -107,11 +118,11 @@ func (m *Membership) prepareRejoin(now time.Time) {
 	m.rejoinDelay = min(max(cluster.Return, 2*m.rejoinDelay), cluster.MaxWait)
 	m.outsideSince, m.me = now, newRun(m.me.Node)
 	if !m.leaving {
-		m.cfg.Logger.Warn("this process is no member any more; it joins again", "after_ms", m.rejoinDelay.Milliseconds())
+		m.cfg.Logger.Warn("this process was removed from the cluster; it will rejoin", "after_ms", m.rejoinDelay.Milliseconds())
 	}
 }
 
-// Hear takes a beat of another process.
+// Hear records a heartbeat from another process.
 func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -119,7 +130,8 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	if node == "" || node == m.me.Node {
 		return
 	}
-	if x, member := m.state.ByNode(node); member && x.Number != b.Who.Run { // a run before, or a namesake
+	// The sender is an earlier run of the member, or another process with the same name.
+	if x, member := m.state.ByNode(node); member && x.Number != b.Who.Run {
 		return
 	}
 	now := time.Now()
@@ -134,17 +146,18 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	}
 }
 
-// Peer is another process as this one hears it.
+// Peer describes another process as this one observes it.
 type Peer struct {
-	Address string // that its last beat came from
-	Heard   bool   // lately, and it hears us
+	Address string // the sender's address of its latest heartbeat
+	Heard   bool   // heartbeats have recently passed in both directions
 	Workers uint32
-	Since   time.Time // it joined, by the log's clock
-	// LogUnavailable is for how long it had been unable to reach the log at its last heartbeat, or zero.
+	Since   time.Time // when it joined, by the log's clock
+	// LogUnavailable is how long it had been unable to reach the log at its latest heartbeat, or
+	// zero.
 	LogUnavailable time.Duration
 }
 
-// Peers lists what is known of the others, by node.
+// Peers returns the known processes by node name.
 func (m *Membership) Peers() map[string]Peer {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -155,7 +168,7 @@ func (m *Membership) Peers() map[string]Peer {
 	return peers
 }
 
-// Broke notes that the connection with the process of this address broke.
+// Broke records that the connection to the process with the given address has broken.
 func (m *Membership) Broke(address string) {
 	m.mu.Lock()
 	for _, x := range m.state.Members {
@@ -170,7 +183,7 @@ func (m *Membership) Broke(address string) {
 	}
 }
 
-// beat tells all others that this process is there, until ctx ends.
+// sendHeartbeats periodically sends a heartbeat to the other processes, until ctx is done.
 func (m *Membership) sendHeartbeats(ctx context.Context) {
 	if m.cfg.Cluster == nil {
 		return
@@ -220,10 +233,11 @@ func (m *Membership) broadcastHeartbeat() {
 	}
 }
 
-// never is for how long somebody was silent who was never heard.
+// neverMs is the age, in milliseconds, that is reported for an event that has not happened.
 const neverMs = 1 << 40
 
-// senses is what the process knows of the others; nil when it wants nothing more of the list.
+// watchCommand returns the WatchMembers command with this process's observations, or nil if the
+// process has left permanently.
 func (m *Membership) watchCommand() *eventv1.Command {
 	works := m.cfg.Cluster == nil || m.cfg.Cluster.Workers() > 0
 	m.mu.Lock()
@@ -252,7 +266,7 @@ func (m *Membership) watchCommand() *eventv1.Command {
 		}
 		p := m.peer(x.Node)
 		since := time.Time{}
-		if member { // who joins has as long as everybody to be heard
+		if member { // Silence is counted from the later of the two joins, so that a new member gets the full timeout.
 			since = later(p.joinReadAt, m.joinedAt)
 		}
 		w.Works = w.Works || p.workers > 0 && now.Sub(p.mutualAt) < cluster.Silence

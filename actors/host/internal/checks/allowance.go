@@ -13,29 +13,32 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// allowances keeps this process's accounts of wrong results, and makes its draws. What it has to remember is an entity of
-// its own, which is written when a lie was found and when an account has grown by much: a process that dies finds no
-// more than it had. Until the entity is read every verdict is checked.
+// Allowances keeps this process's accounts of the wrong results that may still be accepted, and
+// makes the draws that select verdicts for checking.
+//
+// The accounts are saved in an entity of their own whenever a wrong result is found or an account
+// has grown considerably, so a process that crashes never restarts with a higher balance than it
+// had. Until that entity has been read, every verdict is checked.
 type Allowances struct {
 	cfg  *Config
 	host Host
-	id   string // of the entity
+	id   string // the ID of the allowance entity
 	wake chan struct{}
 
 	standings *standings
 	lookBack  *lookBack
 
 	mu      sync.Mutex
-	book    *allowance.Book // guarded by mu, like all below
-	key     allowance.Key   // of the draws
-	opening uint32          // 0: the entity was not read yet
+	book    *allowance.Book // guarded by mu, as are the fields below
+	key     allowance.Key   // the current draw key
+	opening uint32          // the serial number of key; 0 until the entity has been read
 	opened  time.Time
-	wanted  bool // a job has asked for a draw
+	wanted  bool // a job has needed a draw key
 }
 
 const (
 	saveInterval = time.Minute
-	keyLifetime  = 24 * time.Hour // then its draws can be made again by everybody
+	keyLifetime  = 24 * time.Hour // Then the key is published, so that an auditor can verify its draws.
 )
 
 func newAllowances(cfg *Config, host Host, l *lookBack) *Allowances {
@@ -52,10 +55,11 @@ func (a *Allowances) Address() actors.Address {
 	return actors.Address{Room: actors.AllowanceType, ID: a.id}
 }
 
-// full is an account that nobody has used.
+// fullAccounts returns the initial state of a set of accounts.
 func (a *Allowances) fullAccounts(of allowance.Name) allowance.Accounts { return a.accountSizes()(of) }
 
-// sizes tells how large accounts are now. Processes that share the work share the promise like the shards.
+// accountSizes returns a function that gives full accounts of the current size. The members of a
+// cluster divide an allowance in proportion to the shards that they own.
 func (a *Allowances) accountSizes() func(allowance.Name) allowance.Accounts {
 	owned, total := a.host.OwnedShards()
 	p := a.cfg.Policy().GetAllowance()
@@ -64,7 +68,8 @@ func (a *Allowances) accountSizes() func(allowance.Name) allowance.Accounts {
 	}
 }
 
-// draw adds to a command what its job's decision needs, if it closes a wave of a job with an allowance.
+// Draw adds a draw to a command that completes a wave of a job with an allowance, and removes any
+// draw that the command had before. The entity calls it just before Decide.
 func (a *Allowances) Draw(entity actors.Entity, cmd *eventv1.Command) {
 	if !job.SetDraw(cmd, nil) {
 		return
@@ -90,7 +95,7 @@ func (a *Allowances) Draw(entity actors.Entity, cmd *eventv1.Command) {
 	}))
 }
 
-// hold takes the price of a check that is about to run.
+// reserve deducts the price of a check that is about to be queued.
 func (a *Allowances) reserve(x actors.Referee) {
 	if x.Check == nil {
 		return
@@ -111,7 +116,8 @@ func (a *Allowances) stillWanted(x *actors.Referee) (balance int64, wanted bool)
 	return a.book.Turn(x.Job, x.Check.Draw, allowance.Value(x.Check.Policy))
 }
 
-// see follows a job's verdict.
+// Appended updates the accounts and the workers' standings after a decision. The entity calls it
+// with its new state, possibly before the facts are durable.
 func (a *Allowances) Appended(entity actors.Entity, facts []events.Fact) {
 	s, ok := entity.Look().(*job.State)
 	if !ok || s.Policy.GetMaxWrongPerMillion() == 0 {
@@ -128,7 +134,7 @@ func (a *Allowances) Appended(entity actors.Entity, facts []events.Fact) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s.Book(a.book, facts) {
-		a.cfg.Logger.Warn("workers agreed on a wrong result, and a check found it", "job", s.ID)
+		a.cfg.Logger.Warn("a check found a wrong result on which workers had agreed", "job", s.ID)
 		a.Refresh()
 	}
 }
@@ -152,7 +158,7 @@ func (a *Allowances) RequestKey() {
 	a.Refresh()
 }
 
-// ring wakes the goroutine that reads and writes the entity.
+// Refresh wakes the goroutine that resizes the accounts, renews the key and saves the entity.
 func (a *Allowances) Refresh() {
 	select {
 	case a.wake <- struct{}{}:
@@ -190,11 +196,13 @@ func (a *Allowances) run(ctx context.Context) {
 	}
 }
 
-// keep opens draws where there are none, or none that are fresh, and records what has changed.
+// update resizes the accounts, commits to a new key if one is needed or the current one has
+// expired, and saves the accounts that have changed.
 func (a *Allowances) update(ctx context.Context) error {
 	now := a.accountSizes()
 	a.mu.Lock()
-	a.wanted = a.wanted || a.cfg.Policy().GetStandard().GetMaxWrongPerMillion() > 0 // before the first job asks
+	// If the standard policy has an allowance, get the key before the first job needs it.
+	a.wanted = a.wanted || a.cfg.Policy().GetStandard().GetMaxWrongPerMillion() > 0
 	stale := a.wanted && a.opening == 0 || a.opening > 0 && time.Since(a.opened) > keyLifetime
 	a.book.Refit(now)
 	a.mu.Unlock()
@@ -206,7 +214,7 @@ func (a *Allowances) update(ctx context.Context) error {
 	return a.save(ctx, false)
 }
 
-// open reads the entity and commits to a new key.
+// openDraws reads the entity, commits to a new key and starts to use it.
 func (a *Allowances) openDraws(ctx context.Context) error {
 	state, _, err := a.host.Inspect(ctx, a.Address())
 	if err != nil && !errors.Is(err, events.ErrNotFound) {
@@ -228,7 +236,8 @@ func (a *Allowances) openDraws(ctx context.Context) error {
 	return nil
 }
 
-// commit records the hash of the next key, and the last key.
+// commitKey records the hash of the next key and publishes the previous key, whose serial number is
+// last.
 func (a *Allowances) commitKey(ctx context.Context, next allowance.Key, last uint32) error {
 	sum := next.Commitment()
 	c := &eventv1.OpenDraws{Commitment: sum[:]}
@@ -242,14 +251,15 @@ func (a *Allowances) commitKey(ctx context.Context, next allowance.Key, last uin
 	}
 	err := open()
 	if errors.Is(err, allowance.ErrWrongKey) {
-		a.cfg.Logger.Warn("the key of earlier draws is lost: nobody can make them again", "node", a.id)
+		a.cfg.Logger.Warn("the previous draw key is lost; its draws cannot be audited", "node", a.id)
 		c.LastKey = nil
 		err = open()
 	}
 	return err
 }
 
-// note records the accounts that have changed by much, or at the end at all.
+// save records the accounts that have shrunk or grown considerably. If final is set, it records all
+// that have changed.
 func (a *Allowances) save(ctx context.Context, final bool) error {
 	a.mu.Lock()
 	var changed []*eventv1.Allowance

@@ -8,14 +8,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// lookBack has the latest verdicts checked again that a caught worker agreed to.
+// A lookBack requests reviews of the latest verdicts that a worker agreed to, after the worker has
+// returned a wrong result.
 type lookBack struct {
 	cfg   *Config
 	host  Host
 	queue chan caughtWorker
 }
 
-// caught is a worker whose result the referee found wrong.
+// A caughtWorker is a worker whose result for a job the referee has found to be wrong.
 type caughtWorker struct {
 	worker []byte
 	job    string
@@ -25,7 +26,8 @@ func newLookBack(cfg *Config, host Host) *lookBack {
 	return &lookBack{cfg: cfg, host: host, queue: make(chan caughtWorker, 1024)}
 }
 
-// add never blocks. When very many are caught at once, some are left to their next lie.
+// add queues a worker without blocking. If the queue is full, the worker is not reviewed until it
+// is caught again.
 func (l *lookBack) add(c caughtWorker) {
 	if l.cfg.Agreed == nil {
 		return
@@ -51,7 +53,7 @@ func (l *lookBack) reviewVerdicts(ctx context.Context, c caughtWorker) {
 	jobs, err := l.cfg.Agreed(ctx, c.worker, allowance.LookBack(l.cfg.Policy().GetAllowance()))
 	if err != nil {
 		if ctx.Err() == nil {
-			l.cfg.Logger.Warn("a caught worker's earlier verdicts are not looked at again", "job", c.job, "error", err)
+			l.cfg.Logger.Warn("cannot list the earlier verdicts of a worker that returned a wrong result; they are not reviewed", "job", c.job, "error", err)
 		}
 		return
 	}

@@ -8,8 +8,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// referees has chunks run, disputed ones first and verdicts that stand last. A full queue answers "no budget": for a dispute a dead
-// letter beats a verdict that never comes, and a drawn check is asked for again.
+// Referees queues the requests for the referee and runs them: disputes first, then drawn checks,
+// then reviews of accepted verdicts. A request that finds its queue full gets the outcome
+// NO_BUDGET. A disputed job then becomes a dead letter, which is better than waiting for ever, and
+// a drawn check is requested again.
 type Referees struct {
 	cfg        *Config
 	host       Host
@@ -18,8 +20,8 @@ type Referees struct {
 
 	disputes chan actors.Referee
 	checks   chan actors.Referee
-	reviews  chan actors.Referee // of verdicts that stand
-	refuting chan struct{}       // holds a token for each dispute whose parts are looked at
+	reviews  chan actors.Referee // requests to review an accepted verdict
+	refuting chan struct{}       // a semaphore for the concurrent calls of Refute
 }
 
 const (
@@ -72,7 +74,7 @@ func (r *Referees) Request(x actors.Referee) {
 	}
 }
 
-// room is how many more requests the queue takes.
+// Capacity returns how many more disputes can be queued.
 func (r *Referees) Capacity() int { return cap(r.disputes) - len(r.disputes) }
 
 func (r *Referees) run(ctx context.Context) {
@@ -97,14 +99,16 @@ func (r *Referees) work(ctx context.Context) {
 		}
 		verdict := r.decide(ctx, &x)
 		if ctx.Err() != nil {
-			return // the job asks again when it is reopened
+			return // The job repeats the request when it is reopened.
 		}
 		r.record(x.Job, verdict)
 	}
 }
 
-// refute has parts of a disputed chunk looked at, beside the runs of others: it may wait for workers. If that decides nothing, the
-// request comes back for a run of the whole. It returns false if there is nothing to be refuted, or too much at once.
+// refute starts to compute a part of a disputed chunk. That happens on a separate goroutine,
+// because it may wait for workers. If the part decides nothing, the request is queued again for a
+// run of the whole chunk. refute returns false if the request or the referee does not allow a
+// refutation, or if too many are in progress.
 func (r *Referees) refute(ctx context.Context, x actors.Referee) bool {
 	refuter, ok := r.cfg.Referee.(Refuter)
 	if !ok || len(x.Candidates) < 2 {

@@ -13,14 +13,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ringers submits the ringers that their room chooses. A chosen job whose ringer was not submitted when the process
-// ended gets none.
+// Ringers submits the ringers that package ringer selects: copies of verified jobs whose known
+// answer tests another worker. If the process ends after a job was selected but before its ringer
+// was submitted, the job gets no ringer.
 type Ringers struct {
 	cfg      *Config
 	host     Host
 	referees *Referees
 	key      *ringer.Key // nil if Config.RingerKey is empty, which disables ringers
-	queue    chan string // jobs that were chosen; what does not fit has no ringer
+	queue    chan string // the IDs of selected jobs; a job that does not fit gets no ringer
 
 	issued, skipped atomic.Int64
 
@@ -45,7 +46,9 @@ func (r *Ringers) Counts() (issued, skipped int64, open int) {
 	return r.issued.Load(), r.skipped.Load(), len(r.open)
 }
 
-// see takes note of verdicts. It runs on the goroutines of all jobs, and decides most of them by one look.
+// Committed must be called with the durable facts of every decision of this process. It selects
+// verified jobs for ringers, and closes the ringers that have ended. It is on the path of every
+// command, and examines only the last fact.
 func (r *Ringers) Committed(to actors.Address, facts []events.Fact) {
 	if r.key == nil || to.Room != actors.JobType || len(facts) == 0 {
 		return
@@ -75,7 +78,7 @@ func (r *Ringers) run(ctx context.Context) {
 		select {
 		case id := <-r.queue:
 			if err := r.Issue(ctx, id); err != nil && ctx.Err() == nil {
-				r.cfg.Logger.Warn("ringer was not issued", "original", id, "error", err)
+				r.cfg.Logger.Warn("cannot issue ringer", "original", id, "error", err)
 			}
 		case <-ctx.Done():
 			return
@@ -83,8 +86,8 @@ func (r *Ringers) run(ctx context.Context) {
 	}
 }
 
-// issue submits the ringer of a verified job, unless nobody is there whom it could test. Issuing it twice submits it
-// once.
+// Issue requests a spot check of a verified job and submits its ringer, unless no connected worker
+// is eligible for it. A second call for the same job submits no second ringer.
 func (r *Ringers) Issue(ctx context.Context, original string) error {
 	state, _, err := r.host.Inspect(ctx, actors.JobAddress(original))
 	if err != nil {
@@ -113,27 +116,28 @@ func (r *Ringers) Issue(ctx context.Context, original string) error {
 		return err
 	}
 	if was, ok := reply.(job.SubmitReply); ok && was.Existing {
-		r.markClosed(chosen.ID) // it may have been decided long ago
+		r.markClosed(chosen.ID) // The ringer may have been decided long ago.
 		return nil
 	}
 	r.issued.Add(1)
 	return nil
 }
 
-// admit takes a ringer among the open ones, and cancels the one that makes room for it.
+// Admit adds a ringer to the open ones, and reports whether there was capacity. It may cancel the
+// oldest ringer to make space.
 func (r *Ringers) Admit(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	cancel, ok := r.open.Admit(id, time.Now())
 	if cancel != "" {
 		r.host.Tell(actors.JobAddress(cancel), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
-			CancelJob: &eventv1.CancelJob{By: "ringers", Reason: "there was nobody to be tested"},
+			CancelJob: &eventv1.CancelJob{By: "ringers", Reason: "no eligible worker was available to be tested"},
 		}}, nil)
 	}
 	return ok
 }
 
-// closed forgets a ringer that is decided.
+// markClosed removes a job from the open ringers, if it is one of them.
 func (r *Ringers) markClosed(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,25 +14,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// standings remembers which workers passed enough checks, as their records in the log have it. Who was not looked up
-// yet is a stranger.
+// standings caches which workers are known, that is, have passed enough consecutive checks
+// according to their streams. A worker that has not been looked up yet counts as unknown.
 type standings struct {
 	log     events.Log
 	lookups chan string
 
 	mu    sync.Mutex
-	known map[string]standing // by key; guarded by mu
+	known map[string]standing // by worker key; guarded by mu
 }
 
 type standing struct {
 	known   bool
-	expires time.Time // then it is looked up again
+	expires time.Time // when the worker must be looked up again
 }
 
 const (
 	maxStandings   = 100_000
 	standingTTL    = 5 * time.Minute
-	maxRecordsRead = 2000 // records of a worker that are looked at
+	maxRecordsRead = 2000 // the most records of a worker that a lookup reads
 )
 
 func newStandings(log events.Log) *standings {
@@ -46,21 +46,21 @@ func (s *standings) isKnown(worker []byte) bool {
 	if !found || time.Now().After(x.expires) {
 		select {
 		case s.lookups <- string(worker):
-		default: // the next result asks again
+		default: // The worker's next result requests the lookup again.
 		}
 	}
 	return x.known
 }
 
-// exposed forgets a worker that was contradicted.
+// markContradicted makes a worker unknown because a verdict has contradicted its result.
 func (s *standings) markContradicted(worker []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.known[string(worker)] = standing{expires: time.Now().Add(standingTTL)}
 }
 
-// recorded has strangers looked up again whose records tell of new checks: enough of them make a worker known, and spare
-// most checks of its later results.
+// observe invalidates the entry of an unknown worker that has passed new checks. Enough of them
+// make the worker known, which spares most checks of its later results.
 func (s *standings) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.WorkerType || !slices.ContainsFunc(facts, func(f events.Fact) bool {
 		r, ok := f.(*eventv1.ReliabilityChanged)
@@ -95,11 +95,11 @@ func (s *standings) lookUp(ctx context.Context, key string) {
 	x, found := s.known[key]
 	s.mu.Unlock()
 	if found && time.Now().Before(x.expires) {
-		return // somebody asked twice
+		return // The lookup was requested twice.
 	}
 	known, err := passedEnoughChecks(ctx, s.log, key)
 	if err != nil {
-		return // the next result asks again
+		return // The worker's next result requests the lookup again.
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +109,8 @@ func (s *standings) lookUp(ctx context.Context, key string) {
 	s.known[key] = standing{known, time.Now().Add(standingTTL)}
 }
 
-// passed reads a worker's record from its end, until it has passed enough checks in a row or was contradicted.
+// passedEnoughChecks reads a worker's stream backwards, and reports whether the worker has passed
+// allowance.KnownAt checks since it was last contradicted or banned.
 func passedEnoughChecks(ctx context.Context, log events.Log, key string) (bool, error) {
 	checks := uint64(0)
 	for r, err := range log.Read(ctx, actors.WorkerAddress([]byte(key)).Stream(), events.Span{Back: true, Limit: maxRecordsRead}) {

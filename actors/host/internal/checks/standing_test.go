@@ -10,7 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestAStrangerBecomesKnown as soon as its record says so, and not when what was looked up is old.
+// A worker becomes known as soon as its record shows enough checks, without waiting for its cache
+// entry to expire.
 func TestWorkerBecomesKnownAfterEnoughChecks(t *testing.T) {
 	log, key := memlog.New(), "a worker's key"
 	a := newStandings(log)
@@ -20,7 +21,7 @@ func TestWorkerBecomesKnownAfterEnoughChecks(t *testing.T) {
 		return a.isKnown([]byte(key))
 	}
 	if known() {
-		t.Fatal("nobody has checked it")
+		t.Fatal("the worker is known before any check")
 	}
 	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte("checks"))}, []events.Fact{fact})
 	if err != nil {
@@ -31,10 +32,10 @@ func TestWorkerBecomesKnownAfterEnoughChecks(t *testing.T) {
 	}
 	a.observe(to, []events.Fact{&eventv1.ReliabilityChanged{Delta: &eventv1.Tally{Agreed: 1}}})
 	if known() {
-		t.Error("a record without checks is no reason to look again")
+		t.Error("a record without checks invalidated the cache entry")
 	}
 	a.observe(to, []events.Fact{fact})
 	if !known() {
-		t.Error("still a stranger")
+		t.Error("the worker is still unknown after enough checks")
 	}
 }

@@ -21,8 +21,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// refusals are the errors that callers tell apart, by the names under which they travel between processes. A test holds
-// that none is missing.
+// namedErrors holds the errors that callers test for with errors.Is. The keys identify them between
+// members and must not change. TestErrorsRoundTrip checks that none is missing.
 var namedErrors = map[string]error{
 	"job.ErrNotFound": job.ErrNotFound, "job.ErrInvalid": job.ErrInvalid, "job.ErrRequestConflict": job.ErrRequestConflict,
 	"job.ErrDecided": job.ErrDecided, "job.ErrDeadLettered": job.ErrDeadLettered, "job.ErrNotDeadLettered": job.ErrNotDeadLettered,
@@ -57,10 +57,10 @@ var namedErrors = map[string]error{
 	"context.DeadlineExceeded": context.DeadlineExceeded, "context.Canceled": context.Canceled,
 }
 
-// errReply is an answer that another process gave and this one does not understand.
-var errMalformedReply = errors.New("answer of another process is malformed")
+// errMalformedReply reports a reply that cannot be encoded or decoded.
+var errMalformedReply = errors.New("malformed reply from another cluster member")
 
-// answerOf is the answer of an entity as it travels.
+// encodeReply converts an entity's reply or error to a message.
 func encodeReply(reply any, err error) *clusterv1.Answer {
 	a := new(clusterv1.Answer)
 	if err != nil {
@@ -96,12 +96,13 @@ func encodeReply(reply any, err error) *clusterv1.Answer {
 	case *eventv1.ModuleRefused:
 		a.Reply = &clusterv1.Answer_ModuleRefused{ModuleRefused: r}
 	default:
-		a.Refusal = &clusterv1.Refusal{Text: fmt.Sprintf("%s: %T does not travel", errMalformedReply, reply)}
+		a.Refusal = &clusterv1.Refusal{Text: fmt.Sprintf("%s: cannot encode a %T", errMalformedReply, reply)}
 	}
 	return a
 }
 
-// refused is a refusal of another process: errors.Is holds as it did there.
+// A remoteError is an error from another member. errors.Is matches the same named errors as it did
+// there.
 type remoteError struct {
 	text  string
 	wraps []error
@@ -110,7 +111,7 @@ type remoteError struct {
 func (r *remoteError) Error() string   { return r.text }
 func (r *remoteError) Unwrap() []error { return r.wraps }
 
-// replyOf is the inverse of answerOf.
+// decodeReply is the inverse of encodeReply.
 func decodeReply(a *clusterv1.Answer) (any, error) {
 	if r := a.Refusal; r != nil {
 		err := &remoteError{text: r.Text}

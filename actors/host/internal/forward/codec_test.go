@@ -23,7 +23,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// travel takes an answer over the wire.
+// roundTrip encodes, marshals and decodes a reply.
 func roundTrip(t *testing.T, reply any, err error) (any, error) {
 	t.Helper()
 	b, failed := proto.Marshal(encodeReply(reply, err))
@@ -59,11 +59,12 @@ func TestRepliesRoundTrip(t *testing.T) {
 		}
 	}
 	if _, err := roundTrip(t, 7, nil); err == nil {
-		t.Error("a reply that nobody knows arrived")
+		t.Error("a reply of an unknown type was encoded without an error")
 	}
 }
 
-// TestRefusalsTravel holds that errors.Is is true on both sides, and that no refusal of the rooms is forgotten.
+// TestErrorsRoundTrip checks that errors.Is gives the same results on both members, and that
+// namedErrors has every exported error of the entity types, the log and the host.
 func TestErrorsRoundTrip(t *testing.T) {
 	for name, refusal := range namedErrors {
 		_, err := roundTrip(t, nil, fmt.Errorf("slot 3: %w", refusal))
@@ -72,7 +73,7 @@ func TestErrorsRoundTrip(t *testing.T) {
 		}
 		for other, x := range namedErrors {
 			if errors.Is(err, x) != errors.Is(refusal, x) {
-				t.Errorf("%s arrives as %s", name, other)
+				t.Errorf("%s and %s match differently after the round trip", name, other)
 			}
 		}
 	}
@@ -96,7 +97,7 @@ func TestErrorsRoundTrip(t *testing.T) {
 				}
 				for _, name := range v.Names {
 					if full := f.Name.Name + "." + name.Name; strings.HasPrefix(name.Name, "Err") && namedErrors[cmp.Or(wireNames[full], full)] == nil {
-						t.Errorf("%s would lose its kind on the way", full)
+						t.Errorf("%s is missing from namedErrors", full)
 					}
 				}
 				return true

@@ -10,20 +10,21 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// outbox is the orders for one shard.
+// A shardQueue holds the unanswered requests for one shard. mu guards all its fields.
 type shardQueue struct {
 	mu       sync.Mutex
-	owner    string    // address of the process that has the shard; empty: nobody, or this one
-	requests []Request // not answered yet, oldest first
-	sent     int       // so many of them are with the owner
-	stale    Request   // the oldest open order at the last call of resendStale
+	owner    string    // the owner's address; empty if the shard has no owner or is local
+	requests []Request // oldest first
+	sent     int       // the length of the prefix of requests that was sent to owner
+	stale    Request   // the oldest request at the previous call of ResendStale
 }
 
-// retryAbroad is how long orders wait whose owner did not have the shard after all, or could not be reached.
+// retryDelay is the wait before requests are resent to a member that did not own the shard or could
+// not be reached.
 const retryDelay = 100 * time.Millisecond
 
-// resendEvery is the interval at which unanswered orders are looked for. The transport may lose an order or its answer
-// without reporting a broken link.
+// ResendInterval is the interval at which ResendStale must be called. The transport may lose a
+// request or its reply without reporting a broken link.
 const ResendInterval = time.Second
 
 // A Request is a command that waits for its shard's owner.
@@ -63,7 +64,7 @@ func NewOutbox(ctx context.Context, host Host, shards, limit int) *Outbox {
 	return &Outbox{ctx: ctx, host: host, limit: limit, queues: make([]shardQueue, shards)}
 }
 
-// send hands an order to the process that has the shard, or keeps it until there is one.
+// Send forwards a request to the shard's owner, or holds it until the shard has one.
 func (o *Outbox) Send(shard int, req Request) {
 	q := &o.queues[shard]
 	q.mu.Lock()
@@ -87,7 +88,8 @@ func (o *Outbox) Send(shard int, req Request) {
 	q.mu.Unlock()
 }
 
-// flush sends what the owner has not got yet. The caller holds the box's mu, which keeps the orders in order.
+// flush sends the requests that the owner has not been sent yet. The caller holds the queue's mu,
+// which keeps the requests in order.
 func (o *Outbox) flush(shard int) {
 	q := &o.queues[shard]
 	if q.owner == "" {
@@ -99,7 +101,8 @@ func (o *Outbox) flush(shard int) {
 	q.sent = len(q.requests)
 }
 
-// answered ends an order, or sends it again when the process that it went to does not have the shard.
+// HandleAnswer completes the request that a reply refers to. If the reply says that its sender does
+// not own the shard, all the shard's requests are resent instead.
 func (o *Outbox) HandleAnswer(from string, m *clusterv1.Answer) {
 	if int(m.Shard) >= len(o.queues) || len(m.CommandId) != len(events.CommandID{}) {
 		return
@@ -125,12 +128,12 @@ func (o *Outbox) HandleAnswer(from string, m *clusterv1.Answer) {
 		}
 	}
 	q.mu.Unlock()
-	if req != nil { // else another owner has answered before
+	if req != nil { // Otherwise this is a duplicate reply.
 		req.Reply(decodeReply(m))
 	}
 }
 
-// later sends a box's orders again in a moment, unless they go elsewhere before.
+// flushLater flushes a shard's queue after retryDelay, to the member that owns the shard then.
 func (o *Outbox) flushLater(shard int) {
 	time.AfterFunc(retryDelay, func() {
 		q := &o.queues[shard]
@@ -142,7 +145,7 @@ func (o *Outbox) flushLater(shard int) {
 	})
 }
 
-// broken sends again what a process that cannot be reached has not answered.
+// LinkBroke schedules the retransmission of all requests that a member has not answered.
 func (o *Outbox) LinkBroke(address string) {
 	for i := range o.queues {
 		q := &o.queues[i]
@@ -155,7 +158,8 @@ func (o *Outbox) LinkBroke(address string) {
 	}
 }
 
-// resendStale sends a shard's orders again when the oldest has been unanswered since the previous call.
+// ResendStale resends the requests of each shard whose oldest request has been unanswered since the
+// previous call.
 func (o *Outbox) ResendStale() {
 	for i := range o.queues {
 		q := &o.queues[i]
@@ -173,7 +177,7 @@ func (o *Outbox) ResendStale() {
 	}
 }
 
-// pending counts the orders that are unanswered, in both directions.
+// Len returns the number of unanswered requests.
 func (o *Outbox) Len() (n int) {
 	for i := range o.queues {
 		q := &o.queues[i]
@@ -184,7 +188,8 @@ func (o *Outbox) Len() (n int) {
 	return n
 }
 
-// place sends the orders of a shard that has a new owner there. An empty address keeps them.
+// SetOwner sends a shard's unanswered and future requests to a new owner. If owner is empty, they
+// are held.
 func (o *Outbox) SetOwner(shard int, owner string) {
 	q := &o.queues[shard]
 	q.mu.Lock()
@@ -195,7 +200,7 @@ func (o *Outbox) SetOwner(shard int, owner string) {
 	}
 }
 
-// owner is the process that has a shard; empty: nobody, or this one.
+// Owner returns the address of a shard's owner, or "" if the shard has no owner or is local.
 func (o *Outbox) Owner(shard int) string {
 	q := &o.queues[shard]
 	q.mu.Lock()
@@ -203,7 +208,7 @@ func (o *Outbox) Owner(shard int) string {
 	return q.owner
 }
 
-// home carries out here what waits for a shard that this process has taken.
+// RouteLocally gives the requests for a shard back to this process, which has just taken the shard.
 func (o *Outbox) RouteLocally(shard int) {
 	q := &o.queues[shard]
 	q.mu.Lock()
@@ -215,7 +220,7 @@ func (o *Outbox) RouteLocally(shard int) {
 	}
 }
 
-// stop answers everybody who still waits. The host's context has ended.
+// Stop fails all unanswered requests with ErrStopped. The outbox's context must be done.
 func (o *Outbox) Stop() {
 	for i := range o.queues {
 		q := &o.queues[i]

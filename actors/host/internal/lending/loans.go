@@ -35,16 +35,17 @@ type Host interface {
 type Loans struct {
 	host    Host
 	matcher *dispatch.Matcher
-	local   map[string]dispatch.Worker // by key: the workers connected to this process, as they were announced
-	owned   []bool                     // by shard, in the order of the dispatcher's mailbox
+	local   map[string]dispatch.Worker // by key: the workers connected to this process, as WorkerReady reported them
+	owned   []bool                     // by shard; updated in the order of the dispatcher's mailbox
 	orphans orphans
 
 	// The borrower's state.
 	peers       []string
 	borrowed    map[string]*borrowedWorker  // by worker
-	wanted      map[dispatch.Slot]time.Time // the announced slots, and since when they have been
-	announcedAt time.Time                   // of the last announcement
-	eligibleAt  map[string]time.Time        // by job: when another member last said that one of its workers is eligible
+	wanted      map[dispatch.Slot]time.Time // the announced slots, with the time of their first announcement
+	announcedAt time.Time                   // the time of the latest announcement
+	// by job: when another member last reported that one of its workers is eligible
+	eligibleAt map[string]time.Time
 
 	// The lender's state.
 	lastLoanID uint64
@@ -52,16 +53,16 @@ type Loans struct {
 	announced  map[string]*announcement // by member
 }
 
-// borrowed is a worker of another process.
+// A borrowedWorker is a worker of another member, of which this process has borrowed some credits.
 type borrowedWorker struct {
 	worker   dispatch.Worker
 	lender   string
 	loans    []uint64
 	since    time.Time
-	lastUsed time.Time // when it last had something of ours
+	lastUsed time.Time // when it last had a task of this process
 }
 
-// loan is one credit of a local worker that another member may use.
+// A loan is one credit of a local worker that another member may use.
 type loan struct {
 	borrower string
 	worker   []byte
@@ -69,20 +70,23 @@ type loan struct {
 	expires  time.Time
 }
 
-// wants are the slots that another member last announced, by their names in the matcher.
+// An announcement holds the slots that another member last announced, by their names in the
+// matcher.
 type announcement struct {
 	names   map[string]bool
 	expires time.Time
 }
 
-// The times of loans.
+// The intervals and limits of lending. TickInterval is the interval at which Tick must be called.
 const (
 	TickInterval     = 50 * time.Millisecond
 	announceInterval = 500 * time.Millisecond // between announcements, while slots wait or loans are held
-	leaseTime        = 3 * time.Second        // for which an announcement, or the answer to it, is valid
-	maxLoanIdle      = 2 * time.Second        // until one that nobody uses is given back
-	maxLoanAge       = 10 * time.Second       // until one is given back at the next chance: the lender has work too
-	maxAnnounced     = 64
+	// how long a loan, an announcement or the reply to it stays valid without renewal
+	leaseTime   = 3 * time.Second
+	maxLoanIdle = 2 * time.Second // an unused loan is returned after this time
+	// after this time a loan is returned as soon as it is idle, because the lender has work too
+	maxLoanAge   = 10 * time.Second
+	maxAnnounced = 64
 )
 
 // New returns the loans of a member that owns none of the shards yet. held is host.Cluster.Held, and may be nil.
@@ -94,7 +98,8 @@ func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []by
 	}
 }
 
-// turn runs every lendTick.
+// Tick returns unused loans, expires leases, frees the credits of finished orphans and announces
+// the waiting slots.
 func (l *Loans) Tick(now time.Time) {
 	l.returnUnused(now)
 	l.expire(now)
@@ -102,7 +107,8 @@ func (l *Loans) Tick(now time.Time) {
 	l.announce(now)
 }
 
-// announce tells the other members which slots wait here, and renews the loans that this process holds.
+// announce sends the slots that wait here to the other members, and renews the loans that this
+// process holds.
 func (l *Loans) announce(now time.Time) {
 	if len(l.peers) == 0 {
 		return
@@ -139,7 +145,8 @@ func (l *Loans) announce(now time.Time) {
 	}
 }
 
-// giveBack returns loans that are not used, or have been here for long.
+// returnUnused returns the idle loans of workers that have been unused for maxLoanIdle or borrowed
+// for maxLoanAge.
 func (l *Loans) returnUnused(now time.Time) {
 	back := map[string][]uint64{}
 	for key, b := range l.borrowed {
@@ -160,7 +167,7 @@ func (l *Loans) returnUnused(now time.Time) {
 	}
 }
 
-// keep reduces the loans of a borrowed worker to the given ones.
+// reduceLoans reduces the loans of a borrowed worker to the given ones.
 func (l *Loans) reduceLoans(key string, loans []uint64) {
 	if len(loans) == 0 {
 		l.removeBorrowed(key)
@@ -170,7 +177,7 @@ func (l *Loans) reduceLoans(key string, loans []uint64) {
 	l.matcher.Credits([]byte(key), uint32(len(loans)))
 }
 
-// expire ends the loans, announcements and answers that were not renewed in time.
+// expire ends the loans, announcements and eligibility reports that were not renewed in time.
 func (l *Loans) expire(now time.Time) {
 	for id, x := range l.lent {
 		if now.After(x.expires) {
@@ -185,14 +192,16 @@ func (l *Loans) expire(now time.Time) {
 	maps.DeleteFunc(l.eligibleAt, func(_ string, at time.Time) bool { return now.Sub(at) > leaseTime })
 }
 
-// forget takes a borrowed worker out: it is given nothing more. What it has it may finish.
+// removeBorrowed stops dispatching to a borrowed worker. The worker may finish the tasks that it
+// has.
 func (l *Loans) removeBorrowed(key string) {
 	delete(l.borrowed, key)
 	l.host.SetLender([]byte(key), "")
 	l.matcher.Gone([]byte(key))
 }
 
-// take uses what another process has lent.
+// HandleLend processes a message from a lender: it makes new loans available to the matcher, and
+// drops those that have ended.
 func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 	now := time.Now()
 	for _, job := range m.May {
@@ -240,7 +249,8 @@ func (l *Loans) dropEnded(lender string, ids []uint64) {
 	}
 }
 
-// foreign begins the names that other processes' slots have in the matcher. No job's id does.
+// foreignPrefix begins the names under which the matcher knows other members' slots, loans and
+// orphans. No job ID begins with it.
 const foreignPrefix = "~"
 
 // IsForeign reports whether a job name in the matcher stands for a slot of another member.
@@ -249,7 +259,8 @@ func IsForeign(job string) bool { return strings.HasPrefix(job, foreignPrefix) }
 // ShardTaken records that this process owns a shard.
 func (l *Loans) ShardTaken(shard int) { l.owned[shard] = true }
 
-// want handles an announcement: it renews the sender's loans, and queues its slots in place of those announced before.
+// HandleBorrow processes an announcement. It renews the sender's loans, and queues the sender's
+// slots in place of those that it announced before.
 func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 	expires := time.Now().Add(leaseTime)
 	answer := new(clusterv1.Lend)
@@ -290,7 +301,7 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 	}
 }
 
-// forgetWants takes the announced slots of another member out of the queue.
+// removeAnnouncement removes the announced slots of another member from the matcher.
 func (l *Loans) removeAnnouncement(from string) {
 	for _, name := range slices.Sorted(maps.Keys(l.announced[from].names)) {
 		l.matcher.Forget(name)
@@ -298,7 +309,7 @@ func (l *Loans) removeAnnouncement(from string) {
 	delete(l.announced, from)
 }
 
-// lend hands a worker over whom the matcher has given to another process's slot.
+// Lend lends one credit of the worker that the matcher has chosen for another member's slot.
 func (l *Loans) Lend(p dispatch.Placement) {
 	to, _, _ := strings.Cut(p.Job[len(foreignPrefix):], foreignPrefix)
 	delete(l.announced[to].names, p.Job)
@@ -308,7 +319,8 @@ func (l *Loans) Lend(p dispatch.Placement) {
 		return
 	}
 	l.lastLoanID++
-	name := fmt.Sprint(foreignPrefix, "lent", foreignPrefix, l.lastLoanID) // the same slot may be wanted again
+	// The slot's own name must be free, because it may be announced again.
+	name := fmt.Sprint(foreignPrefix, "lent", foreignPrefix, l.lastLoanID)
 	l.matcher.Drop(p.Job)
 	l.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
 	l.lent[l.lastLoanID] = &loan{borrower: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
@@ -318,7 +330,7 @@ func (l *Loans) Lend(p dispatch.Placement) {
 	}}})
 }
 
-// back ends loans that were given back.
+// HandleGiveBack ends the loans that a borrower has returned.
 func (l *Loans) HandleGiveBack(from string, m *clusterv1.GiveBack) {
 	for _, id := range m.Loans {
 		if x := l.lent[id]; x != nil && x.borrower == from {
@@ -332,15 +344,17 @@ func (l *Loans) end(id uint64) {
 	delete(l.lent, id)
 }
 
-// withdraw ends a loan that was not given back. The worker may still be computing the borrower's task.
+// withdraw ends a loan that was not returned. The worker may still be computing the borrower's
+// task.
 func (l *Loans) withdraw(id uint64) {
 	worker := l.lent[id].worker
 	l.end(id)
 	l.orphans.add(worker)
 }
 
-// returnAll gives back every loan of a worker that the local gateway has reported on. The report changes the worker's entry
-// in the matcher, which then no longer matches the loans. If the worker is still at the lender, it is lent again.
+// returnAll returns every loan of a worker that the local gateway has reported on. The report
+// changes the worker's entry in the matcher, which then no longer matches the loans. If the worker
+// is still at the lender, it is lent again.
 func (l *Loans) returnAll(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
 		l.host.Send(b.lender, &clusterv1.GiveBack{Loans: b.loans})
@@ -348,8 +362,8 @@ func (l *Loans) returnAll(worker []byte) {
 	}
 }
 
-// returnOne gives back a loan after an attempt has ended without a result. The worker may have left its lender, and the
-// slot would otherwise use up its attempts on it within milliseconds.
+// ReturnOne returns one loan of a worker whose attempt has ended without a result. The worker may
+// have left its lender, and the slot would otherwise use up its attempts on it within milliseconds.
 func (l *Loans) ReturnOne(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
 		l.host.Send(b.lender, &clusterv1.GiveBack{Loans: b.loans[:1]})
@@ -357,7 +371,8 @@ func (l *Loans) ReturnOne(worker []byte) {
 	}
 }
 
-// leaves tells those who have borrowed a worker that it takes nothing more.
+// withdrawWorker ends all loans of a local worker that accepts no more tasks, and notifies the
+// borrowers.
 func (l *Loans) withdrawWorker(key []byte) {
 	notified := map[string]bool{}
 	for id, x := range l.lent {
@@ -372,7 +387,8 @@ func (l *Loans) withdrawWorker(key []byte) {
 	}
 }
 
-// members takes note of who is there.
+// SetMembers replaces the list of other members, and ends the loans and announcements of those that
+// have left.
 func (l *Loans) SetMembers(members []string) {
 	for key, b := range l.borrowed {
 		if !slices.Contains(members, b.lender) {
@@ -392,7 +408,8 @@ func (l *Loans) SetMembers(members []string) {
 	l.peers, l.wanted = members, nil
 }
 
-// mayElsewhere reports whether a slot that nobody here may have waits for a worker of another process, or for its answer.
+// MayBeServed reports whether a slot without an eligible local worker should keep waiting: another
+// member has an eligible worker, or has not had time to say so.
 func (l *Loans) MayBeServed(s dispatch.Slot) bool {
 	if len(l.peers) == 0 {
 		return false
@@ -402,12 +419,13 @@ func (l *Loans) MayBeServed(s dispatch.Slot) bool {
 	return may || !asked || time.Since(since) < leaseTime
 }
 
-// owns reports whether a job belongs to a shard of this process.
+// Owns reports whether a job belongs to a shard of this process.
 func (l *Loans) Owns(job string) bool {
 	return l.owned[l.host.ShardOfJob(job)]
 }
 
-// moved forgets the jobs of shards that this process has lost. Their slots end at the new owner, so no Release will come.
+// ShardsLost removes the jobs of lost shards from the matcher. Their attempts end at the new owner,
+// so no Release will arrive for them, and their tasks become orphans.
 func (l *Loans) ShardsLost(shards []int) {
 	for _, i := range shards {
 		l.owned[i] = false

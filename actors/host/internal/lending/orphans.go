@@ -7,13 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 )
 
-// orphans accounts for tasks that local workers may still hold, although this dispatcher will never be told of their end:
-// the task's shard has moved, the loan that covered it has ended, or the worker has brought it from another member. Each
-// orphan takes one credit until the gateway reports that the worker holds fewer tasks than the matcher counts. Only the
-// dispatcher's actor uses this type.
+// orphans accounts for tasks that local workers may still hold, but whose end this dispatcher will
+// never be notified of: the task's shard has moved, the loan that covered it has ended, or the
+// worker has brought it from another member. Each orphan uses one credit until the gateway reports
+// that the worker holds fewer tasks than the matcher counts. Only the dispatcher's actor uses this
+// type.
 type orphans struct {
 	matcher *dispatch.Matcher
-	held    func(worker []byte) uint32 // nil: unknown
+	held    func(worker []byte) uint32 // nil if the gateway does not report it
 	next    uint64
 	names   map[string][]string // by worker: the names under which the matcher counts its orphans
 }
@@ -22,7 +23,7 @@ func newOrphans(m *dispatch.Matcher, held func([]byte) uint32) orphans {
 	return orphans{matcher: m, held: held, names: map[string][]string{}}
 }
 
-// add takes one credit of a worker, unless it holds no task here.
+// add counts an orphan against a worker's credits, unless the worker holds no task here.
 func (o *orphans) add(worker []byte) {
 	if o.held == nil || o.held(worker) == 0 {
 		return

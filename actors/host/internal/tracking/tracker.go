@@ -53,14 +53,14 @@ type Tracker struct {
 	resumptions map[string]*resumption // by session
 }
 
-// farTask is an open attempt, and the member that its worker is connected to.
+// A trackedTask is an open attempt and the member that its worker is connected to.
 type trackedTask struct {
 	actors.Task
-	member string // the member's address; empty: this process, or not known yet
+	member string // the member's address; empty if it is this process or not known yet
 }
 
-// farTasks are attempts by worker and token. Only the effects of a slot add an entry or remove it, so a late message from
-// another member cannot bring back an attempt that has ended.
+// A taskTable holds attempts by worker and token. Only the effects of a slot add or remove an
+// entry, so a late message from another member cannot bring back an attempt that has ended.
 type taskTable map[string]map[uint64]trackedTask
 
 func (f taskTable) put(t actors.Task, member string) {
@@ -85,7 +85,7 @@ func (f taskTable) unlocated(t actors.Task) bool {
 	return open && known.member == ""
 }
 
-// drop removes those attempts of a worker that the predicate selects.
+// drop removes the attempts of a worker for which selected returns true.
 func (f taskTable) drop(worker string, selected func(trackedTask) bool) {
 	maps.DeleteFunc(f[worker], func(_ uint64, t trackedTask) bool { return selected(t) })
 	if len(f[worker]) == 0 {
@@ -93,24 +93,25 @@ func (f taskTable) drop(worker string, selected func(trackedTask) bool) {
 	}
 }
 
-// restore is an attempt whose worker is looked for.
+// A search is an attempt whose worker the other members have been asked about.
 type search struct {
 	task    actors.Task
-	waiting int // processes that have not answered
+	waiting int // the number of members that have not replied
 }
 
-// visit collects the attempts of a worker that has come from elsewhere.
+// A resumption collects the attempts of a worker that has reconnected to this process.
 type resumption struct {
 	waiting map[string]bool
 	tasks   []actors.Task
-	done    chan struct{} // closed when nobody is waited for
+	done    chan struct{} // closed when waiting becomes empty
 }
 
-// The times of questions to the other processes.
+// Searches are collected for searchBatchDelay and sent together. The other members have
+// searchTimeout to reply.
 const (
 	searchBatchDelay = 20 * time.Millisecond
 	searchTimeout    = time.Second
-	maxSearchBatch   = 256 // attempts in one message
+	maxSearchBatch   = 256 // attempts per message
 )
 
 // New returns a tracker that knows of no other members yet.
@@ -124,7 +125,8 @@ func New(ctx context.Context, host Host, courier Courier, gateway Gateway) *Trac
 // HandleDeliver delivers a task that another member has dispatched to a worker of this process.
 func (tr *Tracker) HandleDeliver(m *clusterv1.Deliver) { tr.courier.Deliver(decodeTask(m.Task), false) }
 
-// lent notes which process has a worker that the dispatcher gives tasks to; an empty one: it is given none any more.
+// SetLender records the member that has lent a worker to this process's dispatcher. An empty member
+// ends the loan.
 func (tr *Tracker) SetLender(worker []byte, member string) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -135,14 +137,15 @@ func (tr *Tracker) SetLender(worker []byte, member string) {
 	tr.lenders[string(worker)] = member
 }
 
-// deliver hands an attempt to the member that has its worker.
+// Deliver sends an attempt to the member that has its worker. The location of a restored attempt is
+// unknown, so its worker is searched for.
 func (tr *Tracker) Deliver(t actors.Task, restored bool) {
 	tr.mu.Lock()
 	member := ""
 	if !restored {
 		member = tr.lenders[string(t.Worker)]
 	}
-	if tr.host.OwnsJob(t.Job) { // else dropShards may have run already
+	if tr.host.OwnsJob(t.Job) { // Otherwise DropJobs may have run already, and the entry would leak.
 		tr.tasks.put(t, member)
 	}
 	tr.mu.Unlock()
@@ -156,7 +159,8 @@ func (tr *Tracker) Deliver(t actors.Task, restored bool) {
 	}
 }
 
-// recall tells every member to recall an attempt, because its worker may be moving between them. Recalls are rare.
+// Recall asks every member to recall an attempt, because its worker may be moving between them.
+// Recalls are rare.
 func (tr *Tracker) Recall(x actors.Recall) {
 	tr.courier.Recall(x.Worker, x.Token, x.Reason)
 	tr.mu.Lock()
@@ -167,7 +171,7 @@ func (tr *Tracker) Recall(x actors.Recall) {
 	}
 }
 
-// over forgets an attempt that has ended.
+// Release removes an attempt that has ended.
 func (tr *Tracker) Release(x actors.Release) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -183,7 +187,7 @@ func (tr *Tracker) DropJobs(lost func(job string) bool) {
 	}
 }
 
-// pending counts the attempts that are tracked.
+// Len returns the number of tracked attempts plus the number of searches.
 func (tr *Tracker) Len() (n int) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -193,8 +197,9 @@ func (tr *Tracker) Len() (n int) {
 	return n + len(tr.searches) + len(tr.searchQueue)
 }
 
-// peers takes note of who is there. What workers of a process have that is gone is looked for at the others: they may
-// have come there.
+// SetMembers replaces the list of other members, and returns those that are new. It searches for
+// the workers that were connected to a member that has left, because they may have reconnected to
+// another one.
 func (tr *Tracker) SetMembers(members []string) (added []string) {
 	tr.mu.Lock()
 	added = slices.DeleteFunc(slices.Clone(members), func(m string) bool { return slices.Contains(tr.others, m) })
@@ -227,14 +232,15 @@ func (tr *Tracker) SetMembers(members []string) (added []string) {
 	return added
 }
 
-// has reports whether a process is a member.
+// IsMember reports whether an address belongs to another current member.
 func (tr *Tracker) IsMember(member string) bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	return slices.Contains(tr.others, member)
 }
 
-// restore looks for the door that has an attempt's worker. When none has, the worker is awaited at this one.
+// startSearch queues a search for the gateway that has an attempt's worker. If no gateway has it,
+// the local one waits for the worker to reconnect.
 func (tr *Tracker) startSearch(t actors.Task) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -244,7 +250,7 @@ func (tr *Tracker) startSearch(t actors.Task) {
 	}
 }
 
-// askAll asks every process for the workers of what was restored.
+// flushSearches starts the queued searches for attempts that are still open and have no location.
 func (tr *Tracker) flushSearches() {
 	tr.mu.Lock()
 	tasks := slices.DeleteFunc(tr.searchQueue, func(t actors.Task) bool { return !tr.tasks.unlocated(t) })
@@ -286,7 +292,8 @@ func (tr *Tracker) searchBatch(tasks []actors.Task, others []string) {
 	})
 }
 
-// awaitHere keeps an attempt at this door until its worker comes back.
+// awaitLocally ends a search that has found no worker. The local gateway keeps the attempt until
+// the worker reconnects.
 func (tr *Tracker) awaitLocally(token uint64) {
 	tr.mu.Lock()
 	r := tr.searches[token]
@@ -298,7 +305,8 @@ func (tr *Tracker) awaitLocally(token uint64) {
 	}
 }
 
-// restoreFor answers a process that has taken over attempts: which of their workers are here.
+// HandleRestore serves another member's search: it offers the attempts to the local gateway, and
+// replies with the tokens of those whose workers are here.
 func (tr *Tracker) HandleRestore(from string, m *clusterv1.Restore) {
 	here := new(clusterv1.Restored)
 	for _, t := range m.Tasks {
@@ -310,7 +318,7 @@ func (tr *Tracker) HandleRestore(from string, m *clusterv1.Restore) {
 	tr.host.Send(from, here)
 }
 
-// restored takes the answer.
+// HandleRestored records a member's reply to a search.
 func (tr *Tracker) HandleRestored(from string, m *clusterv1.Restored) {
 	var nowhere []uint64
 	tr.mu.Lock()
@@ -334,8 +342,9 @@ func (tr *Tracker) HandleRestored(from string, m *clusterv1.Restored) {
 	}
 }
 
-// Elsewhere ends a worker's sessions at other processes, because it has come here, and returns the attempts that it still
-// has, or should have. It waits for the others' answers until ctx ends.
+// Resume ends the sessions at other members of a worker that has connected to this process, and
+// returns the attempts that the worker still has or should have. It waits for the other members'
+// replies until ctx is done.
 func (tr *Tracker) Resume(ctx context.Context, worker, session []byte, held []uint64) []actors.Task {
 	res := &resumption{waiting: map[string]bool{}, done: make(chan struct{})}
 	tr.mu.Lock()
@@ -343,7 +352,7 @@ func (tr *Tracker) Resume(ctx context.Context, worker, session []byte, held []ui
 	for _, member := range others {
 		res.waiting[member] = true
 	}
-	for _, t := range tr.tasks[string(worker)] { // given to it through another door
+	for _, t := range tr.tasks[string(worker)] { // These were delivered through another member's gateway.
 		if t.member != "" {
 			res.tasks = append(res.tasks, t.Task)
 			tr.tasks.locate(t.Task, "")
@@ -369,16 +378,18 @@ func (tr *Tracker) Resume(ctx context.Context, worker, session []byte, held []ui
 	return res.tasks
 }
 
-// yield answers a process that a worker has come to.
+// HandleResume ends the local session of a worker that has connected to another member, and sends
+// that member the worker's attempts.
 func (tr *Tracker) HandleResume(from string, m *clusterv1.Resume) {
 	tasks := tr.gateway.Yield(m.Worker, m.Session, m.Held)
 	answer := &clusterv1.Resumed{Worker: m.Worker, Session: m.Session}
 	tr.mu.Lock()
-	for _, t := range tasks { // they were at this door, and may be this process's own
+	for _, t := range tasks { // The local gateway had these attempts, and this process may also own their jobs.
 		tr.tasks.locate(t, from)
 	}
 	for token, t := range tr.tasks[string(m.Worker)] {
-		if t.member != from && slices.Contains(m.Held, token) { // its door has ended, or is about to
+		// The gateway that had this attempt has stopped, or is about to.
+		if t.member != from && slices.Contains(m.Held, token) {
 			tasks = append(tasks, t.Task)
 			tr.tasks.locate(t.Task, from)
 		}
@@ -405,7 +416,7 @@ func (tr *Tracker) HandleResumed(from string, m *clusterv1.Resumed) {
 	res.markAnswered(from)
 }
 
-// heard notes that a process has answered. The caller holds the mutex of afar.
+// markAnswered records that a member has replied or left. The caller holds the Tracker's mu.
 func (res *resumption) markAnswered(from string) {
 	if !res.waiting[from] {
 		return
