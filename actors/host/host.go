@@ -96,23 +96,30 @@ type Config struct {
 	// all shards.
 	Cluster *Cluster
 
-	Shards int // default DefaultShards
-	// the commands that may be queued for one entity before callers get ErrBusy; default 1,024
+	// Shards is the number of shards. The default is DefaultShards.
+	Shards int
+	// EntityMailbox is how many commands may be queued for one entity before callers get ErrBusy. The
+	// default is 1,024.
 	EntityMailbox int
-	// an entity without commands is evicted after this time, a worker entity after at most
-	// 3*CountEvery; default 1 min
+	// IdleAfter is how long an entity stays in memory without commands. The default is 1 min. A
+	// worker entity stays for at most three times CountEvery.
 	IdleAfter time.Duration
-	// after this time the outcome of an append counts as unknown; 0 means no limit, which suits
-	// embedded logs
+	// AppendTimeout is the time after which the outcome of an append counts as unknown. Zero means no
+	// limit, which suits embedded logs.
 	AppendTimeout time.Duration
-	// the time that workers have to reconnect after a start with open jobs, before restored
-	// deadlines expire; default 15 s
-	ReconnectGrace  time.Duration
-	RefereeQueue    int           // the disputes that may wait for the referee; default 256
-	RefereeRuns     int           // the concurrent runs of the referee; default 1
-	RecoverInFlight int           // the jobs that are reopened concurrently after a start; default 512
-	FlushEvery      time.Duration // how long the outcomes of a pipeline's jobs are batched; default 20 ms
-	CountEvery      time.Duration // how long updates to workers' records are batched; default 2 s
+	// ReconnectGrace is how long workers have to reconnect after a start with open jobs, before the
+	// restored deadlines expire. The default is 15 s.
+	ReconnectGrace time.Duration
+	// RefereeQueue is how many disputes may wait for the referee. The default is 256.
+	RefereeQueue int
+	// RefereeRuns is how many chunks the referee runs concurrently. The default is 1.
+	RefereeRuns int
+	// RecoverInFlight is how many jobs are reopened concurrently after a start. The default is 512.
+	RecoverInFlight int
+	// FlushEvery is how long the outcomes of a pipeline's jobs are batched. The default is 20 ms.
+	FlushEvery time.Duration
+	// CountEvery is how long updates to workers' records are batched. The default is 2 s.
+	CountEvery time.Duration
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -182,7 +189,7 @@ type Host struct {
 	fenceOnce sync.Once
 	head      atomic.Uint64 // the highest log position that this host has appended
 	started   time.Time
-	// deadlines restored from the log do not expire before this; nil if no job was restored
+	// Deadlines restored from the log do not expire before graceEnd. It is nil if no job was restored.
 	graceEnd atomic.Pointer[time.Time]
 	wall     func() time.Time // the wall clock, which tests replace
 	counters counters

@@ -45,9 +45,9 @@ func (c *postCommit) arrive() {
 }
 
 func (c *postCommit) reply(reply any, err error) {
-	if sender := c.onReply; sender != nil {
+	if onReply := c.onReply; onReply != nil {
 		c.onReply = nil
-		sender(reply, err)
+		onReply(reply, err)
 	}
 }
 

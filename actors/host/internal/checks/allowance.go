@@ -17,8 +17,8 @@ import (
 // makes the draws that select verdicts for checking.
 //
 // The accounts are saved in an entity of their own whenever a wrong result is found or an account
-// has grown considerably, so a process that crashes never restarts with a higher balance than it
-// had. Until that entity has been read, every verdict is checked.
+// has grown considerably, so that a crash and restart do not refill them. Until that entity has been
+// read, every verdict is checked.
 type Allowances struct {
 	cfg  *Config
 	host Host
@@ -190,7 +190,7 @@ func (a *Allowances) run(ctx context.Context) {
 			return
 		}
 		if err := a.update(ctx); err != nil && ctx.Err() == nil {
-			a.cfg.Logger.Warn("allowance was not recorded", "error", err)
+			a.cfg.Logger.Warn("cannot record the allowance; retrying", "error", err)
 			time.AfterFunc(time.Second, a.Refresh)
 		}
 	}
