@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -13,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -101,9 +101,7 @@ func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 		if !unavailable(err) {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-c.host.ctx.Done():
+		if ctxtime.Sleep(c.host.ctx, pause) != nil {
 			return ErrStopped
 		}
 	}

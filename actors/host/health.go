@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // health tracks outages of the log and pauses of this process.
@@ -140,10 +141,7 @@ func (hl *health) probe(cause error) {
 			logged = true
 			hl.host.cfg.Logger.Warn("event log is unavailable; work is suspended until it recovers", "error", cause)
 		}
-		select {
-		case <-time.After(pause):
-		case <-hl.host.ctx.Done():
-		}
+		_ = ctxtime.Sleep(hl.host.ctx, pause) // The loop condition checks the context.
 	}
 }
 
