@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -60,6 +61,7 @@ func (f *fixture) closeInBubble() {
 // The only two workers disagree. No worker is eligible for the two additional slots, so after the
 // no-worker timeout the referee decides.
 func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
 		f.answerTasks(string(key(1)))
@@ -93,6 +95,8 @@ func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 // The current policy sets the no-worker timeout. A job that may not use the referee then becomes a
 // dead letter.
 func TestPolicySetsNoWorkerTimeout(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := policy.Default()
 		p.NoWorkerPatienceMs = 3600_000
@@ -116,16 +120,18 @@ func TestPolicySetsNoWorkerTimeout(t *testing.T) {
 // The no-worker timeout does not run while no worker at all is connected. A worker that connects
 // before it expires gets the slot.
 func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
 		f.answerTasks()
 		f.host.Start(t.Context(), Open{})
+		withoutWorkers := soaktest.Size(2*time.Minute, 20*time.Minute, 10*time.Hour)
 		id := f.submitRefereed(1)
-		time.Sleep(10 * time.Hour)
+		time.Sleep(withoutWorkers)
 		f.addWorkers(1)
 		time.Sleep(20 * time.Second) // The job now has one result.
 		f.host.WorkerGone(key(0))
-		time.Sleep(10 * time.Hour)
+		time.Sleep(withoutWorkers)
 		f.addWorkers(1)
 		time.Sleep(20 * time.Second)
 		if s := f.state(id); s.Phase != job.Open || len(s.Slots) != 2 || s.Slots[1].Phase != job.SlotOpen {
@@ -143,6 +149,7 @@ func TestSlotIsNotAbandonedWhileNoWorkerIsConnected(t *testing.T) {
 // TestAbandonedAcrossRestarts closes the host after the slots were abandoned and before the referee
 // has replied.
 func TestAbandonedAcrossRestarts(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		f := newFixture(t, log, func(c *Config) { c.Referee = silentReferee{} })
@@ -176,6 +183,8 @@ func (silentReferee) Run(ctx context.Context, _ *eventv1.JobSpec, _ bool) *event
 // TestAbandonThroughAnUnreliableLog loses appends and replies while slots are abandoned. Every job
 // must be decided exactly once.
 func TestAbandonThroughAnUnreliableLog(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n, broken := 0, false
 		log := &flakyLog{Log: memlog.New(), fail: func(stream string) (bool, bool) {
@@ -211,6 +220,7 @@ func TestAbandonThroughAnUnreliableLog(t *testing.T) {
 
 // A slot that was assigned before the abandon command arrives stays with its worker.
 func TestAssignedSlotIsNotAbandoned(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.host.Start(t.Context(), Open{})

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -39,6 +40,8 @@ func (f *fixture) submitWithAllowance(n int) string {
 // When all workers return the same wrong result, the accepted ones stay within the allowance, also
 // across a restart.
 func TestAllowanceHoldsWhenAllWorkersCollude(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	const jobs = 300
 	log := memlog.New()
 	wrong, submitted := 0, 0
@@ -130,6 +133,7 @@ func checkDraws(t *testing.T, log events.Log) {
 
 // Jobs without an allowance cause no allowance events and no checks.
 func TestNothingIsRecordedWithoutAnAllowance(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, memlog.New(), withAllowance)
 	f.answerTasks()
 	f.host.Start(t.Context(), Open{})
@@ -145,6 +149,7 @@ func TestNothingIsRecordedWithoutAnAllowance(t *testing.T) {
 // TestPlacementsWaitForTheDrawKey delays the append that commits to the key. The first job must wait for it, but for no
 // longer than maxKeyWait.
 func TestPlacementsWaitForTheDrawKey(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		delay       time.Duration
 		wantTasks   int    // delivered during the delay

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -61,6 +62,8 @@ func (l *readCounter) Read(ctx context.Context, stream string, span events.Span)
 // reading the log, and every job is decided once. Some jobs have a slot in flight, and one was
 // cancelled after the list of open jobs was made.
 func TestOpenJobsAfterARestart(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for _, way := range []string{"sequential scan", "job by job"} {
 		t.Run(way, func(t *testing.T) {
 			const jobs, held = 200, 5
@@ -130,6 +133,7 @@ func TestOpenJobsAfterARestart(t *testing.T) {
 // Jobs that wait long for a worker are evicted. They are dispatched when workers connect, except
 // for one that was cancelled meanwhile.
 func TestWaitingJobsAreEvicted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.onDeliver = func(task actors.Task) { f.finish(task, "right") }
@@ -169,6 +173,7 @@ func TestWaitingJobsAreEvicted(t *testing.T) {
 
 // If too many waiting jobs are in memory, those that will be served last are evicted.
 func TestNewestWaitingJobsAreEvictedFirst(t *testing.T) {
+	t.Parallel()
 	now := time.Unix(1000, 0)
 	d := &dispatcher{jobs: map[string]*openJob{}}
 	for i := range maxResidentWaiting + 3 {

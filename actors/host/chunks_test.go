@@ -15,6 +15,7 @@ import (
 // chunksOf returns the requested range of a manifest, even if the manifest has fields from a newer
 // schema.
 func TestChunksOfAManifest(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := new(eventv1.ChunkManifest)
 		for i := range rapid.IntRange(0, 40).Draw(t, "chunks") {

@@ -10,10 +10,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestPauseDetector(t *testing.T) {
+	t.Parallel()
 	begin := time.Now()
 	for _, c := range []struct {
 		name         string
@@ -59,6 +61,8 @@ func (f *fixture) submitQuick(n int) string {
 // TestTimeoutsSurviveClockChanges shifts the wall clock while two workers compute. Workers that
 // return in time must not time out, and silent workers must time out promptly.
 func TestTimeoutsSurviveClockChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, by := range map[string]time.Duration{"forward": time.Hour, "back": -time.Hour, "a little": 3 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -107,6 +111,7 @@ func TestTimeoutsSurviveClockChanges(t *testing.T) {
 // Setting back a clock that was ahead must not delay the no-worker timeout that leads to the
 // referee.
 func TestRefereeIsAskedAfterClockIsSetBack(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
 		set := f.setClock()
@@ -138,6 +143,7 @@ func (f *fixture) simulatePause(d time.Duration) {
 // TestProcessPausePostponesDeadlines lets deadlines expire right after a pause. A result that
 // arrives in the grace period is accepted, and a dead worker loses its slot when that period ends.
 func TestProcessPausePostponesDeadlines(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		var held []actors.Task

@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A testCluster is several hosts on one log. Their messages are copied as if they had crossed a
@@ -265,6 +266,7 @@ func (u *testCluster) waitVerified(ids []string) {
 
 // Each member has one worker and each job needs two, so every job depends on a loan.
 func TestWorkersAreLent(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		for i, p := range u.members {
@@ -288,6 +290,7 @@ func TestWorkersAreLent(t *testing.T) {
 
 // Every member can explain why a job waits, including one that does not own the job.
 func TestAnyMemberExplainsAWaitingJob(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		time.Sleep(time.Second)
@@ -308,6 +311,7 @@ func TestAnyMemberExplainsAWaitingJob(t *testing.T) {
 // A member dies while the workers of other members compute its jobs. The jobs finish, and no task
 // is delivered twice.
 func TestTakeover(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 3)
 		var mu sync.Mutex
@@ -356,6 +360,7 @@ func allTo(owner, other *testMember) View {
 // A member that does not know that its shards were taken cannot write to them, and the new owner
 // handles its request.
 func TestFormerOwnerIsFenced(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		time.Sleep(time.Second)
@@ -393,6 +398,8 @@ func TestFormerOwnerIsFenced(t *testing.T) {
 // On a log without a fence, a member submits jobs to shards that it has lost, and only then gets
 // the new view. The new owner must complete those jobs.
 func TestLateSubmissionReachesNewOwner(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		u := newTestCluster(t, 2, func(c *Config) { c.Fence = nil })
 		time.Sleep(time.Second)
@@ -418,6 +425,7 @@ func TestLateSubmissionReachesNewOwner(t *testing.T) {
 // A request is resent because the reply of the shard's previous owner was lost. It must get the
 // original reply, and write nothing.
 func TestResentRequestIsAppliedOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.host.Start(t.Context(), Open{})

@@ -11,6 +11,7 @@ import (
 // When an entity is evicted, its next actor can replace or cancel its deadline. No deadline is
 // duplicated or leaked.
 func TestDeadlineSurvivesEviction(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, memlog.New(), nil)
 	defer f.close()
 	addr := actors.SlotAddress("job", 0)

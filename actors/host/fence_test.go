@@ -12,6 +12,7 @@ import (
 
 // After another process has taken a shard, the first process can no longer write to it.
 func TestFence(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		fenced := func(c *Config) { c.Fence = log }

@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -183,6 +184,7 @@ func eventTypes(t *testing.T, log events.Log, filter events.Filter) []string {
 
 // A job that two workers verify writes exactly ten records.
 func TestVerifiedJobWritesTenRecords(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, memlog.New(), nil)
 	f.onDeliver = func(task actors.Task) {
 		f.ack(task)
@@ -206,19 +208,25 @@ func TestVerifiedJobWritesTenRecords(t *testing.T) {
 	}
 }
 
-// TestSilentWorkers runs through fifteen hours of acknowledgement timeouts. Each slot makes five
-// attempts, each with a different worker, and then the job becomes a dead letter. The entities are
-// evicted in between, and their deadlines load them again.
+// TestSilentWorkers lets every acknowledgement time out. Each slot makes five attempts, each with a
+// different worker, and then the job becomes a dead letter. The entities are evicted in between, and
+// their deadlines load them again.
 func TestSilentWorkers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, memlog.New(), func(c *Config) { c.IdleAfter = time.Minute })
+		ackTimeout := soaktest.Size(30*time.Second, 2*time.Minute, time.Hour)
+		f := newFixture(t, memlog.New(), func(c *Config) { c.IdleAfter = min(ackTimeout/3, time.Minute) })
 		f.host.Start(t.Context(), Open{})
 		f.addWorkers(12)
-		id := f.submit(1)
+		id, cmd := submission(1)
+		cmd.GetSubmitJob().Policy.AckTimeoutMs = uint32(ackTimeout.Milliseconds())
+		if _, err := f.host.Do(t.Context(), actors.JobAddress(id), cmd); err != nil {
+			t.Fatal(err)
+		}
 		begin := time.Now()
 		<-f.decided
-		if d := time.Since(begin); d < 15*time.Hour || d > 16*time.Hour {
-			t.Errorf("dead-lettered after %v, want ack timeouts of 1, 2, 4, 4 and 4 hours", d)
+		if d := time.Since(begin); d < 15*ackTimeout || d > 16*ackTimeout {
+			t.Errorf("dead-lettered after %v, want ack timeouts of 1, 2, 4, 4 and 4 times %v", d, ackTimeout)
 		}
 		s := f.state(id)
 		if s.Phase != job.DeadLettered || s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED {
@@ -240,6 +248,8 @@ func TestSilentWorkers(t *testing.T) {
 
 // One worker exceeds its execution timeout on every task. All jobs must be verified nevertheless.
 func TestSlowWorker(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		slow := string(key(0))
@@ -274,6 +284,7 @@ func TestSlowWorker(t *testing.T) {
 // TestRestart closes a host while each job has one slot returned and one in flight, and starts
 // another host on the same log.
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	log := memlog.New()
 	f := newFixture(t, log, nil)
 	var held []actors.Task
@@ -371,6 +382,7 @@ func (l *flakyLog) Append(ctx context.Context, stream string, want events.Expect
 // TestUnreliableLog loses some appends and some replies to appends. Every job must be verified
 // exactly once.
 func TestUnreliableLog(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n, taken := 0, 0
 		log := &flakyLog{Log: memlog.New(), fail: func(stream string) (bool, bool) {
@@ -432,6 +444,8 @@ func (f *fixture) returnWithRetry(t actors.Task) {
 // Close returns promptly when the log has failed permanently, even though requests are waiting for
 // it.
 func TestCloseWithoutALog(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	gone := false
 	log := &flakyLog{Log: memlog.New(), fail: func(string) (bool, bool) { return gone, false }}
 	f := newFixture(t, log, func(c *Config) { c.Shards = 64 })
@@ -458,6 +472,7 @@ func TestCloseWithoutALog(t *testing.T) {
 
 // A full mailbox refuses submissions at once, and answers all those that it has accepted.
 func TestFullMailbox(t *testing.T) {
+	t.Parallel()
 	gate := make(chan struct{})
 	log := &gatedLog{Log: memlog.New(), gate: gate}
 	f := newFixture(t, log, func(c *Config) { c.EntityMailbox = 10 })
@@ -502,6 +517,7 @@ func (l *gatedLog) Append(ctx context.Context, stream string, want events.Expect
 // TestRepeatedRequeuesReuseActorsSafely makes jobs leave memory and return in whichever actor is
 // free. No job may see the state that an actor held in an earlier round.
 func TestRepeatedRequeuesReuseActorsSafely(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, memlog.New(), func(c *Config) { c.Shards = 1 })
 	const jobs, rounds = 24, 6
 	var mu sync.Mutex
@@ -548,6 +564,7 @@ func TestRepeatedRequeuesReuseActorsSafely(t *testing.T) {
 // A freed actor must discard its entity, because that state would be stale if the actor got the
 // same entity again.
 func TestFreedActorDropsItsState(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, memlog.New(), nil)
 	id, submit := submission(1)
 	addr := actors.JobAddress(id)
@@ -584,6 +601,7 @@ func TestFreedActorDropsItsState(t *testing.T) {
 
 // The host refuses an unknown entity type, and Inspect reports an entity that does not exist.
 func TestUnknownEntityType(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, memlog.New(), nil)
 	defer f.close()
 	f.host.Start(t.Context(), Open{})

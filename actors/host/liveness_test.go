@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -88,6 +89,7 @@ func cancellation() *eventv1.Command {
 }
 
 func TestFullMailboxKeepsVote(t *testing.T) {
+	t.Parallel()
 	inBubble(t, "job-", nil, func(f *fixture, log *heldLog) {
 		f.addWorkers(2)
 		id := f.submit(1)
@@ -107,6 +109,8 @@ func TestFullMailboxKeepsVote(t *testing.T) {
 }
 
 func TestFullMailboxKeepsTimeout(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	inBubble(t, "assignment-", nil, func(f *fixture, log *heldLog) {
 		f.addWorkers(1)
 		f.submit(1)
@@ -128,6 +132,7 @@ func TestFullMailboxKeepsTimeout(t *testing.T) {
 }
 
 func TestRefusedSubmissionLeavesNoEmptyState(t *testing.T) {
+	t.Parallel()
 	inBubble(t, "", nil, func(f *fixture, _ *heldLog) {
 		id := f.submit(1)
 		time.Sleep(5 * time.Minute) // The open job is evicted.
@@ -150,6 +155,7 @@ func TestRefusedSubmissionLeavesNoEmptyState(t *testing.T) {
 // TestCancelledJobWithLateResultGoesIdle races a result with a cancellation, so that the slot has a
 // result which the job never records. The job and the slot must not keep loading each other.
 func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
+	t.Parallel()
 	inBubble(t, "job-", nil, func(f *fixture, log *heldLog) {
 		f.addWorkers(2)
 		id := f.submit(1)
@@ -171,6 +177,7 @@ func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
 }
 
 func TestObserversAreNotifiedWhenReactPanics(t *testing.T) {
+	t.Parallel()
 	entityType := job.EntityType
 	entityType.React = func(s job.State, facts []events.Fact) []actors.Effect {
 		if len(facts) > 0 && s.Phase == job.Cancelled {
@@ -197,6 +204,7 @@ func TestObserversAreNotifiedWhenReactPanics(t *testing.T) {
 }
 
 func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := eventstest.Faulty(memlog.New())
 		f := newFixture(t, log, nil)
@@ -216,6 +224,8 @@ func TestOutagesAreNotCountedAsConflicts(t *testing.T) {
 // TestFullPostCommitQueueBlocksEntitiesNotTheLog stalls an observer. The log's callbacks must still
 // return, and new appends must wait.
 func TestFullPostCommitQueueBlocksEntitiesNotTheLog(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, eventstest.WithAhead(memlog.New(), 0), nil)
 		f.host.Start(t.Context(), Open{})

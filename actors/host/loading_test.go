@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // slowSlots is a log that is slow to read slot 0 of each job, and blocks appends of the event type
@@ -37,6 +38,8 @@ func (l *slowSlots) Append(ctx context.Context, stream string, want events.Expec
 // After a restart, a worker that holds or has returned one slot of a job does not get the other,
 // even if the waiting slot is loaded first.
 func TestOneSlotForAWorkerAfterARestart(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, returned := range map[string]bool{"in flight": false, "returned but not recorded by the job": true} {
 		t.Run(name, func(t *testing.T) {
 			log := &slowSlots{Log: memlog.New()}

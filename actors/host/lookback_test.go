@@ -16,6 +16,7 @@ import (
 // Two workers always agree on the same wrong result, and some of those results are accepted. When
 // the referee finds one, the earlier verdicts are reviewed and corrected.
 func TestCaughtWorkersEarlierVerdictsAreCorrected(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var accepted []string // guarded by mu
 	asked := make(chan []byte, 1024)

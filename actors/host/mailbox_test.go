@@ -14,6 +14,7 @@ import (
 // Every message is delivered once and in its sender's order, and none is delivered between a panic
 // and the restart.
 func TestMailboxSurvivesActorFailures(t *testing.T) {
+	t.Parallel()
 	const senders, each = 4, 2000
 	system := NewSystem(slog.New(slog.DiscardHandler))
 	defer system.Shutdown()
@@ -53,6 +54,7 @@ func TestMailboxSurvivesActorFailures(t *testing.T) {
 }
 
 func TestASuspendedMailboxKeepsItsMessages(t *testing.T) {
+	t.Parallel()
 	m := &mailbox{start: func(crew.Job) {}}
 	m.PostUserMessage("order")
 	m.PostSystemMessage(&actor.SuspendMailbox{})

@@ -11,6 +11,7 @@ import (
 )
 
 func TestConfigSelectsMode(t *testing.T) {
+	t.Parallel()
 	plain := memlog.New()
 	ahead := eventstest.WithAhead(plain, 0)
 	for want, cfg := range map[mode]Config{
@@ -29,6 +30,7 @@ func TestConfigSelectsMode(t *testing.T) {
 // A remote log may still hold the drafts of an append that has failed, while the entity encodes its next decision into
 // the same buffer.
 func TestSynchronousLogOwnsItsDrafts(t *testing.T) {
+	t.Parallel()
 	var kept []events.Draft
 	log := synchronousLog(func(_ context.Context, _ string, _ events.Expect, drafts ...events.Draft) (events.Appended, error) {
 		kept = drafts

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -91,6 +92,8 @@ func (l *remoteLog) Head(ctx context.Context) (events.Position, error) {
 // TestOutagesOfTheLog makes the log unavailable several times while clients submit and workers
 // compute. No job may be lost or verified twice, and no worker may be blamed.
 func TestOutagesOfTheLog(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for _, hang := range []time.Duration{0, 3 * time.Second} {
 		t.Run(fmt.Sprintf("calls hang %v", hang), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { outages(t, hang) })
@@ -161,6 +164,7 @@ func outages(t *testing.T, hang time.Duration) {
 
 // The grace period after an outage ends, and a dead worker then loses its attempt.
 func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := &remoteLog{Log: memlog.New(), hang: time.Second}
 		f := newFixture(t, log, func(c *Config) { c.ReconnectGrace = 4 * time.Second })
@@ -191,7 +195,10 @@ func TestADeadWorkerIsStrippedAfterAnOutage(t *testing.T) {
 }
 
 // During an outage, Do fails at once, and a command sent with Tell is applied afterwards.
-func TestCommandsInAnOutage(t *testing.T) { synctest.Test(t, commandsInAnOutage) }
+func TestCommandsInAnOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, commandsInAnOutage)
+}
 
 func commandsInAnOutage(t *testing.T) {
 	log := eventstest.Faulty(memlog.New())
@@ -236,7 +243,10 @@ func commandsInAnOutage(t *testing.T) {
 }
 
 // Close does not wait for an unavailable log.
-func TestCloseInAnOutage(t *testing.T) { synctest.Test(t, closeInAnOutage) }
+func TestCloseInAnOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, closeInAnOutage)
+}
 
 func closeInAnOutage(t *testing.T) {
 	log := &remoteLog{Log: memlog.New(), hang: 30 * time.Second}

@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -71,6 +72,7 @@ func (l *manualSyncLog) StreamSynced(ctx context.Context, _ string) error { retu
 // TestRepliesAndTasksWaitForSync submits a job to a log that does not sync. The slots are assigned
 // in the log, but the client gets no reply and the workers get no tasks until the sync.
 func TestRepliesAndTasksWaitForSync(t *testing.T) {
+	t.Parallel()
 	log := newManualSyncLog()
 	f := newFixture(t, log, nil)
 	delivered := make(chan actors.Task, 2)
@@ -110,6 +112,7 @@ func TestRepliesAndTasksWaitForSync(t *testing.T) {
 // A duplicate submission writes nothing, but its reply confirms the job, so it must wait until the
 // first submission is durable.
 func TestDuplicateSubmissionWaitsForSync(t *testing.T) {
+	t.Parallel()
 	log := newManualSyncLog()
 	f := newFixture(t, log, nil)
 	f.host.Start(t.Context(), Open{})
@@ -127,6 +130,7 @@ func TestDuplicateSubmissionWaitsForSync(t *testing.T) {
 
 // A caller that waits for a sync gets the error if the sync fails.
 func TestCallerGetsSyncError(t *testing.T) {
+	t.Parallel()
 	log := newManualSyncLog()
 	f := newFixture(t, log, nil)
 	f.host.Start(t.Context(), Open{})
@@ -143,6 +147,8 @@ func TestCallerGetsSyncError(t *testing.T) {
 // TestReloadedSlotSeesUnsyncedFacts sends an acknowledgement right after each result. The slot has
 // left memory by then, and its result may not be on disk yet.
 func TestReloadedSlotSeesUnsyncedFacts(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	if err != nil {
 		t.Fatal(err)

@@ -38,6 +38,7 @@ func (f refutingReferee) Refute(_ context.Context, _ *eventv1.JobSpec, candidate
 // A dispute starts with a part of the chunk if the referee can compute one. The whole chunk is run
 // if that part does not decide.
 func TestDisputeTriesRefutationFirst(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name             string
 		parts            bool

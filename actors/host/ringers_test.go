@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -83,6 +84,7 @@ func (l *loneCheater) deliver(task actors.Task) {
 // The cheater never has a standard job to itself, so all of those are verified correctly. Ringers
 // must expose it, and no other worker. The resulting log must replay without a divergence.
 func TestRingersCatchWorkerThatCheatsWhenAlone(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, workers = 40, 4
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
@@ -183,6 +185,7 @@ func checkRinger(t *testing.T, id string, s *job.State, cheater string) (failed 
 
 // Issuing a ringer for the same verdict again, in this process or a later one, yields the same job.
 func TestRingerIsIssuedOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
 		f.answerTasks()
@@ -224,6 +227,8 @@ func TestRingerIsIssuedOnce(t *testing.T) {
 // No ringer is issued if no worker is eligible, the policy asks for none, there is no key, or the
 // job is a stress test.
 func TestNoRingers(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, c := range map[string]struct {
 		edit    func(*Config)
 		workers int
@@ -261,6 +266,8 @@ func TestNoRingers(t *testing.T) {
 // The number of open ringers is bounded. When the oldest has expired, it is cancelled to make space
 // for a new one.
 func TestOpenRingersAreBounded(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), withRingers(policy.PerMillion))
 		f.host.Start(t.Context(), Open{})

@@ -7,11 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // An actor that one shard has freed is reused for another shard only after that shard has been
 // taken, so every fact carries its shard's current epoch.
 func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	log, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -51,6 +54,7 @@ func TestShardsOfOneParentKeepTheirEpochs(t *testing.T) {
 }
 
 func TestShardsOfOneParentAreCountedSeparately(t *testing.T) {
+	t.Parallel()
 	log := newManualSyncLog()
 	f := newFixture(t, log, func(c *Config) { c.Shards = DefaultShards })
 	defer f.close()

@@ -31,6 +31,7 @@ func (s spottingReferee) Spot(_ context.Context, _ *eventv1.JobSpec, accepted ac
 
 // Two workers that agree on a wrong result win the vote, and a spot check corrects the verdict.
 func TestSpotChecksCorrectCollusion(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name             string
 		says             string

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -90,6 +91,7 @@ func (v *testMember) list() (last []string) {
 }
 
 func TestCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a := &testNetwork{t: t, log: memlog.New(), members: map[string]*testMember{}}
 		var all []*testMember
@@ -104,7 +106,7 @@ func TestCluster(t *testing.T) {
 			}
 			all = append(all, v)
 		}
-		time.Sleep(time.Hour)
+		time.Sleep(soaktest.Size(time.Minute, 10*time.Minute, time.Hour))
 		for i, v := range all {
 			if got := v.list(); !slices.Equal(got, []string{"a", "b", "c"}) {
 				t.Errorf("member %d has the list %v", i, got)
@@ -144,6 +146,7 @@ func TestCluster(t *testing.T) {
 
 // A process that was killed is removed soon after its connections break.
 func TestBrokenConnection(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a := &testNetwork{t: t, log: memlog.New(), members: map[string]*testMember{}}
 		first, err := a.join("a")
@@ -187,6 +190,7 @@ func (l skewedLog) Read(ctx context.Context, stream string, span events.Span) it
 }
 
 func TestWrongClock(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		a := &testNetwork{t: t, log: skewedLog{log, 1900 * time.Millisecond}, members: map[string]*testMember{}}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // droppingLog does not answer reads while it is cut, like a log behind a firewall that drops packets.
@@ -50,6 +51,7 @@ func withTwoMembers(t *testing.T, test func(t *testing.T, a *testNetwork, member
 }
 
 func TestMemberThatAloneLosesTheLogIsIsolated(t *testing.T) {
+	t.Parallel()
 	withTwoMembers(t, func(t *testing.T, _ *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		logs[1].cut.Store(true)
 		time.Sleep(1300 * time.Millisecond)
@@ -79,11 +81,12 @@ func TestMemberThatAloneLosesTheLogIsIsolated(t *testing.T) {
 // The members notice the start and the end of an outage at different times, depending on the phases of their probes and
 // heartbeats. Different latencies make the phases drift, and outages of many lengths sample them.
 func TestCommonOutageIsolatesNoMember(t *testing.T) {
+	t.Parallel()
 	withTwoMembers(t, func(t *testing.T, _ *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		logs[0].latency.Store(int64(7 * time.Millisecond))
 		logs[1].latency.Store(int64(31 * time.Millisecond))
 		random := rand.New(rand.NewPCG(1, 2))
-		for round := range 1000 {
+		for round := range soaktest.Size(20, 300, 1000) {
 			cut := round%2 == 0
 			logs[0].cut.Store(cut)
 			logs[1].cut.Store(cut)
@@ -98,6 +101,7 @@ func TestCommonOutageIsolatesNoMember(t *testing.T) {
 }
 
 func TestMemberThatAloneStaysWithoutTheLogIsIsolated(t *testing.T) {
+	t.Parallel()
 	withTwoMembers(t, func(t *testing.T, _ *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		logs[0].cut.Store(true)
 		logs[1].cut.Store(true)
@@ -111,6 +115,7 @@ func TestMemberThatAloneStaysWithoutTheLogIsIsolated(t *testing.T) {
 }
 
 func TestMemberThatReachesNothingIsIsolated(t *testing.T) {
+	t.Parallel()
 	withTwoMembers(t, func(t *testing.T, a *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		a.setMuted("b", true)
 		logs[1].cut.Store(true)

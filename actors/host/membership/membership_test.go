@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A logLink is one process's connection to the log, which can be cut.
@@ -69,6 +70,7 @@ func wantFacts(t *testing.T, log events.Log, types ...string) {
 // A single process joins at once, writes nothing while it is idle, and leaves an empty list to the
 // next one.
 func TestSingleProcessJoinsAndLeaves(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		for range 2 {
@@ -80,7 +82,7 @@ func TestSingleProcessJoinsAndLeaves(t *testing.T) {
 			if d := time.Since(begin); d > time.Second {
 				t.Errorf("it took %v to join an empty list", d)
 			}
-			time.Sleep(5 * time.Hour)
+			time.Sleep(soaktest.Size(time.Minute, 30*time.Minute, 5*time.Hour))
 			if err := m.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -91,6 +93,7 @@ func TestSingleProcessJoinsAndLeaves(t *testing.T) {
 
 // A second process is refused, whatever its name, and the first remains a member.
 func TestSecondProcessIsRefused(t *testing.T) {
+	t.Parallel()
 	for _, node := range []string{"a", "b"} {
 		t.Run(node, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -124,6 +127,7 @@ func TestSecondProcessIsRefused(t *testing.T) {
 // A process that does not confirm a doubt is replaced, and learns of that when it reaches the log
 // again.
 func TestUnresponsiveProcessIsReplaced(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		first := &logLink{Log: log}
@@ -150,6 +154,7 @@ func TestUnresponsiveProcessIsReplaced(t *testing.T) {
 
 // A long outage of the log removes no member.
 func TestLogOutageRemovesNoMember(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := memlog.New()
 		first := &logLink{Log: log}
@@ -158,7 +163,7 @@ func TestLogOutageRemovesNoMember(t *testing.T) {
 			t.Fatal(err)
 		}
 		first.cut.Store(true)
-		time.Sleep(time.Hour)
+		time.Sleep(soaktest.Size(time.Minute, 10*time.Minute, time.Hour))
 		first.cut.Store(false)
 		time.Sleep(time.Minute)
 		if err := m.Close(); err != nil {
