@@ -34,7 +34,7 @@ func TestLoginLeadsWhereOneWanted(t *testing.T) {
 	if a.path != "/login?next=%2Fworkers%3Ftier%3D2" || !strings.Contains(a.body, `value="/workers?tier=2"`) {
 		t.Fatalf("ended at %s\n%s", a.path, a.body)
 	}
-	if a := s.post("/login", "token", "wrong", "next", "/"); a.status != http.StatusUnauthorized || !strings.Contains(a.body, "not known here") {
+	if a := s.post("/login", "token", "wrong", "next", "/"); a.status != http.StatusUnauthorized || !strings.Contains(a.body, "Unknown token.") {
 		t.Errorf("a wrong token: %d\n%s", a.status, a.body)
 	}
 	a = s.post("/login", "token", " viewer-token ", "next", "/workers?tier=2")

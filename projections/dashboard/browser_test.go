@@ -286,7 +286,7 @@ func busyScene(t testing.TB, change func(*Deps)) *scene {
 
 var testSections = []Section{
 	{Title: "Host", Rows: []SectionRow{{"Shards", "256", ""}, {"Entities in memory", "1 204", ""}, {"Deadlines armed", "34", ""}, {"Restarts after panics", "0", ""}, {"Conflicts", "0", ""}, {"Events appended", "81 231", ""}}},
-	{Title: "Worker door", Rows: []SectionRow{{"Sessions", "8", ""}, {"Handshakes refused", "2", ""}, {"Tasks delivered", "40 119", ""}, {"Results recorded", "40 031", ""}, {"Results rejected", "2", ""}, {"Stale messages", "11", ""}}},
+	{Title: "Worker gateway", Rows: []SectionRow{{"Sessions", "8", ""}, {"Handshakes refused", "2", ""}, {"Tasks delivered", "40 119", ""}, {"Results recorded", "40 031", ""}, {"Results rejected", "2", ""}, {"Stale messages", "11", ""}}},
 	{Title: "Busiest shards", Columns: []string{"Shard", "Entities#", "Mailbox#", "Restarts#"}, Table: [][]string{{"17", "31", "4", "0"}, {"201", "29", "2", "0"}, {"44", "27", "0", "1"}}},
 	{Title: "Configuration", Note: "Secrets are not shown.", Rows: []SectionRow{
 		{"listen", "127.0.0.1:7420", "flag"}, {"data_dir", "/var/lib/shardy", "file /etc/shardy/shardy.yaml"}, {"tokens", "3 (hidden)", "environment"}, {"log.linger", "1 ms", "default"},

@@ -84,7 +84,7 @@ func throughputChart(points []readmodel.Point, s span) chart {
 		c.Grid = append(c.Grid, plotHeight*float64(i)/4)
 	}
 	if len(points) == 0 {
-		c.Description = "No figures yet."
+		c.Description = "No data yet."
 		return c
 	}
 	width := plotWidth / float64(len(points))
@@ -116,7 +116,7 @@ func throughputChart(points []readmodel.Point, s span) chart {
 	for i := range 5 {
 		c.XLabels = append(c.XLabels, points[0].At.Add(s.long*time.Duration(i)/4).UTC().Format(layout))
 	}
-	c.Description = "Now " + rateOf(perSecond(points[len(points)-1].Verified)) + " a second"
+	c.Description = "Now " + rateOf(perSecond(points[len(points)-1].Verified)) + " per second"
 	if peak > 0 {
 		c.Description += fmt.Sprintf(", peak %s at %s", rateOf(peak), peakAt.UTC().Format(layout))
 	}
@@ -133,7 +133,7 @@ func columnTitle(p readmodel.Point, s span) string {
 	for _, n := range []struct {
 		n    uint64
 		what string
-	}{{p.Mismatches, "mismatches"}, {p.DeadLettered, "dead letters"}, {p.Stripped, "hand-overs lost"}, {p.Rejected, "results refused"}} {
+	}{{p.Mismatches, "mismatches"}, {p.DeadLettered, "dead letters"}, {p.Stripped, "attempts lost"}, {p.Rejected, "results rejected"}} {
 		if n.n > 0 {
 			parts = append(parts, thousands(n.n)+" "+n.what)
 		}

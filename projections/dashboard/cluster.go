@@ -55,7 +55,7 @@ func (d *Dashboard) cluster(ctx context.Context, _ *ask) (any, error) {
 		{Name: "Processes", Value: thousands(len(c.GetMembers())), Href: "#members"},
 		{Name: "Shards taken over", Value: thousands(n.GetTakeovers()), Href: "#moves"},
 		{Name: "Shards handed over", Value: thousands(n.GetMoved()), Href: "#moves"},
-		{Name: "Late writes refused", Value: thousands(n.GetLateWritesRefused()), Href: "#members"},
+		{Name: "Late writes rejected", Value: thousands(n.GetLateWritesRefused()), Href: "#members"},
 	}}
 	v.Said, v.Tone = clusterSaying(c, v.Shards.free)
 	return v, nil
@@ -78,38 +78,38 @@ func clusterSaying(c *operatorv1.GetClusterResponse, free int) (saying, tone) {
 	}
 	switch {
 	case !c.GetMember():
-		return saying{say("This process is no member now: it works on nothing.")}, toneDead
+		return saying{say("This process is not a member of the cluster at the moment and is doing no work.")}, toneDead
 	case len(withoutLog) > 0:
 		return saying{say("%s: %s cannot reach the event log.", all, strings.Join(withoutLog[:min(len(withoutLog), 3)], ", "))}, toneDead
 	case len(doubted) > 0:
-		return saying{say("%s: %s does not answer, and others are about to take over.", all, strings.Join(doubted[:min(len(doubted), 3)], ", "))}, toneMismatch
+		return saying{say("%s: %s is not responding, and other members are about to take over its shards.", all, strings.Join(doubted[:min(len(doubted), 3)], ", "))}, toneMismatch
 	case free > 0:
-		return saying{say("%s: nobody has %s yet, whose work waits until somebody does.", all, phrase.Count(free, "shard"))}, toneMismatch
+		return saying{say("%s; unassigned: %s. Work on a shard waits until the shard has an owner.", all, phrase.Count(free, "shard"))}, toneMismatch
 	case len(c.GetMembers()) == 1:
-		return saying{say("One process has all the work: nobody could take over.")}, toneMismatch
+		return saying{say("One process owns all shards, so no other can take over if it fails.")}, toneMismatch
 	}
-	return saying{say("%s share the work, and all answer.", all)}, toneVerified
+	return saying{say("%s share the work, and all are responding.", all)}, toneVerified
 }
 
 func memberTable(c *operatorv1.GetClusterResponse) table {
 	t := table{
 		Caption: "Processes", Compact: true, Columns: columns("Process", "State", "Shards#", "Workers#", "Joined~", "API~"),
-		Empty: empty{Title: "No process", Text: "Nobody has joined yet. Give others the cluster's file and start them:", Command: "shardy serve --cluster cluster.json --node bert"},
+		Empty: empty{Title: "No processes", Text: "No process has joined yet. Copy the cluster file to the other machines and start them:", Command: "shardy serve --cluster cluster.json --node bert"},
 	}
 	for _, m := range c.GetMembers()[:min(len(c.GetMembers()), maxMembers)] {
 		var parts []string
 		if m.GetNode() == c.GetNode() {
-			parts = append(parts, "shows this page")
+			parts = append(parts, "serves this page")
 		}
 		if m.GetLedger() {
-			parts = append(parts, "has the ledger")
+			parts = append(parts, "runs the ledger")
 		}
 		crew := none()
 		switch {
 		case m.Workers != nil:
 			crew = count(m.GetWorkers())
 		case m.GetWorks():
-			crew = cell{Text: "some", Title: "How many is shown on its own page"}
+			crew = cell{Text: "some", Title: "The number is shown on that process's own dashboard"}
 		}
 		t.add(domID(m.GetNode()), text(m.GetNode()).with(strings.Join(parts, " · ")), memberBadge(m), count(m.GetShards()), crew, microsCell(m.GetSinceUs()), text(m.GetUrl()))
 	}
@@ -119,15 +119,15 @@ func memberTable(c *operatorv1.GetClusterResponse) table {
 func memberBadge(m *operatorv1.ClusterMember) cell {
 	switch {
 	case m.GetDoubted():
-		return state(toneDead, "doubted").with(fromWhom("by ", m.GetDoubtedBy()))
+		return state(toneDead, "suspected").with(fromWhom("by ", m.GetDoubtedBy()))
 	case !m.GetHeard():
-		return state(toneMismatch, "not heard")
+		return state(toneMismatch, "no contact")
 	case m.GetLogUnavailableMs() > 0:
 		return state(toneDead, "log unreachable")
 	case m.GetDraining():
 		return state(toneRunning, "draining")
 	}
-	return state(toneVerified, "answers")
+	return state(toneVerified, "responding")
 }
 
 func fromWhom(prefix, node string) string {
@@ -179,15 +179,15 @@ func stripOf(c *operatorv1.GetClusterResponse) shardStrip {
 		s.Owners = append(s.Owners, shardOwner{clip(plain(node), 40), class[node], owned[node]})
 	}
 	if s.free > 0 {
-		s.Owners = append(s.Owners, shardOwner{"nobody", "free", s.free})
+		s.Owners = append(s.Owners, shardOwner{"unassigned", "free", s.free})
 	}
 	for _, x := range c.GetShards()[:min(len(c.GetShards()), maxShards)] {
 		title := fmt.Sprintf("Shard %d: %s", x.GetNumber(), clip(plain(x.GetOwner()), 40))
 		if x.GetOwner() == "" {
-			title += "nobody"
+			title += "unassigned"
 		}
 		if x.GetNext() != "" {
-			title += ", on its way to " + clip(plain(x.GetNext()), 40)
+			title += ", moving to " + clip(plain(x.GetNext()), 40)
 		}
 		if x.Entities != nil {
 			title += ", " + phrase.Count(int64(x.GetEntities()), "entity") + " in memory"
@@ -228,8 +228,8 @@ func moveLines(moves []*operatorv1.ClusterMove) (lines []*moveLine) {
 
 func moveTable(moves []*operatorv1.ClusterMove) table {
 	t := table{
-		Caption: "The last moves", Compact: true, Columns: columns("When", "Shards#", "To", "Why", "Orders waited#~"),
-		Empty: empty{Title: "No shard has moved", Text: "Shards move when a process joins, leaves or does not answer."},
+		Caption: "Recent shard moves", Compact: true, Columns: columns("When", "Shards#", "To", "Reason", "Request delay#~"),
+		Empty: empty{Title: "No shard has moved", Text: "Shards move when a process joins, leaves or stops responding."},
 	}
 	for _, l := range moveLines(moves) {
 		waited := none()
@@ -246,13 +246,13 @@ func moveTable(moves []*operatorv1.ClusterMove) table {
 func moveReason(r operatorv1.MoveReason) cell {
 	switch r {
 	case operatorv1.MoveReason_MOVE_REASON_FREE:
-		return state(toneQuiet, "was free")
+		return state(toneQuiet, "unassigned")
 	case operatorv1.MoveReason_MOVE_REASON_LOST:
-		return state(toneDead, "no answer")
+		return state(toneDead, "owner lost")
 	case operatorv1.MoveReason_MOVE_REASON_LEFT:
 		return state(toneRunning, "owner left")
 	case operatorv1.MoveReason_MOVE_REASON_BALANCED:
-		return state(toneVerified, "joined")
+		return state(toneVerified, "rebalanced")
 	}
 	return none()
 }

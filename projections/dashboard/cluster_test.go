@@ -72,11 +72,11 @@ func testCluster() *operatorv1.GetClusterResponse {
 
 func TestClusterPage(t *testing.T) {
 	s := newScene(t, func(d *Deps) { d.Cluster = herd{testCluster()} })
-	text := s.says("/cluster", "3 processes: carl does not answer", "shows this page · has the ledger", "draining", "by bert", "anna from dora", "bert from dora", "no answer", "240 ms", "carl from anna", "joined")
-	if strings.Count(text, "no answer") != 2 {
+	text := s.says("/cluster", "3 processes: carl is not responding", "serves this page · runs the ledger", "draining", "by bert", "anna from dora", "bert from dora", "owner lost", "240 ms", "carl from anna", "rebalanced")
+	if strings.Count(text, "owner lost") != 2 {
 		t.Errorf("25 shards that went two ways have not two lines:\n%s", text)
 	}
-	body := s.page("/cluster", `href="/cluster"`, "Shard 7: dora", "on its way to anna", "3 entities in memory", `class="free"`)
+	body := s.page("/cluster", `href="/cluster"`, "Shard 7: dora", "moving to anna", "3 entities in memory", `class="free"`)
 	if n := strings.Count(body, `title="Shard `); n != 256 {
 		t.Errorf("%d shards are drawn", n)
 	}
@@ -85,10 +85,10 @@ func TestClusterPage(t *testing.T) {
 		want   string
 		tone   tone
 	}{
-		{func(c *operatorv1.GetClusterResponse) { c.Member = false }, "no member now", toneDead},
-		{func(c *operatorv1.GetClusterResponse) { c.Members = c.Members[:2] }, "nobody has 3 shards yet", toneMismatch},
+		{func(c *operatorv1.GetClusterResponse) { c.Member = false }, "not a member of the cluster", toneDead},
+		{func(c *operatorv1.GetClusterResponse) { c.Members = c.Members[:2] }, "unassigned: 3 shards", toneMismatch},
 		{func(c *operatorv1.GetClusterResponse) { c.Members, c.Shards = c.Members[:2], nil }, "2 processes share the work", toneVerified},
-		{func(c *operatorv1.GetClusterResponse) { c.Members, c.Shards = c.Members[:1], nil }, "nobody could take over", toneMismatch},
+		{func(c *operatorv1.GetClusterResponse) { c.Members, c.Shards = c.Members[:1], nil }, "no other can take over", toneMismatch},
 	} {
 		now := testCluster()
 		c.change(now)
@@ -109,11 +109,11 @@ func TestWithoutACluster(t *testing.T) {
 }
 
 func TestJoinIsOfferedWhereItIs(t *testing.T) {
-	if a := newScene(t, nil).get("/"); strings.Contains(a.body, "Work with this browser") {
+	if a := newScene(t, nil).get("/"); strings.Contains(a.body, "Use this browser as a worker") {
 		t.Error("the navigation offers what is not there")
 	}
 	s := newScene(t, func(d *Deps) { d.Join = "/join" })
-	if a := s.get("/"); !strings.Contains(a.body, `<a href="/join">Work with this browser</a>`) {
+	if a := s.get("/"); !strings.Contains(a.body, `<a href="/join">Use this browser as a worker</a>`) {
 		t.Errorf("the navigation does not lead to /join:\n%s", a.body)
 	}
 }

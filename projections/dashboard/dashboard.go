@@ -138,7 +138,7 @@ type Dashboard struct {
 // New builds the screens. It fails only for dependencies that are missing.
 func New(deps Deps) (*Dashboard, error) {
 	if deps.Model == nil || deps.Runner == nil || deps.Log == nil {
-		return nil, fmt.Errorf("%w: Model, Runner and Log are needed", ErrDeps)
+		return nil, fmt.Errorf("%w: Model, Runner and Log are required", ErrDeps)
 	}
 	if deps.Logger == nil {
 		deps.Logger = slog.Default()

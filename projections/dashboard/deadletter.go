@@ -62,7 +62,7 @@ func (d *Dashboard) deadLetter(ctx context.Context, q *ask) (any, error) {
 		p := d.look(ctx, "input", j.Spec.GetInput(), nil, linkJob(j.ID)+"/input")
 		v.Input = &p
 	} else {
-		v.Closed = "Your role sees no content."
+		v.Closed = "Your role does not allow viewing inputs and outputs."
 	}
 	v.History, err = d.jobHistory(ctx, q, j)
 	return v, err
@@ -72,13 +72,13 @@ func (d *Dashboard) deadLetter(ctx context.Context, q *ask) (any, error) {
 func deadAdvice(j *readmodel.Job) string {
 	switch j.Reason {
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED:
-		return "Workers took it and did not bring it back. When they are well again, requeue it; if it is too large for them, edit its tier or memory."
+		return "Workers were assigned the job but did not return a result. Requeue it once they have recovered. If it is too large for them, edit its tier or memory."
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM:
-		return "The workers did not agree and the referee did not decide. Look at who said what before you requeue it."
+		return "The workers disagreed and the referee did not decide. Review each worker's result before you requeue the job."
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:
-		return "The workers agree that the module fails on this input. Requeuing changes nothing: edit the fuel or the module, or discard it."
+		return "The workers agree that the module fails on this input, so requeuing will not help. Edit the fuel limit or the module, or discard the job."
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED:
-		return "A worker gave a wrong answer to a job whose answer is known. The record of the worker says so; nothing is left to compute."
+		return "A worker returned a wrong result for a ringer, a job whose answer is known. This is noted in the worker's record; nothing needs to be recomputed."
 	}
 	return ""
 }
@@ -88,23 +88,23 @@ func (v *deadLetterView) offer(j *readmodel.Job) {
 	at, back := linkDeadLetter(j.ID), linkDeadLetters()
 	v.Requeue = &form{
 		Action: at + "/requeue", Button: "Requeue", Reason: true, Back: back,
-		Ask: fmt.Sprintf("Round %d begins with new workers. Earlier results have no voice in it.", j.Round+1),
+		Ask: fmt.Sprintf("Round %d starts with new workers. Results from earlier rounds do not count in it.", j.Round+1),
 	}
 	spec := j.Spec
 	v.Edit = &form{
 		Action: at + "/edit", Button: "Edit and requeue", Reason: true, Back: back,
-		Ask: "A new job stands in for this one, which is discarded. What you leave as it is stays.",
+		Ask: "A new job replaces this one, which is discarded. Fields that you do not edit keep their values.",
 		Fields: []field{
 			{Name: "fuel_limit", Label: "Fuel limit", Value: strconv.FormatUint(spec.GetFuelLimit(), 10), Number: true, Max: 20},
-			{Name: "min_tier", Label: "Least tier of the workers", Value: strconv.Itoa(int(spec.GetMinTier())), Hint: "1 to 3", Number: true, Max: 1},
-			{Name: "min_memory_bytes", Label: "Least memory of the workers, in bytes", Value: strconv.FormatUint(spec.GetMinMemoryBytes(), 10), Number: true, Max: 20},
-			{Name: "priority", Label: "Priority", Value: strconv.Itoa(int(spec.GetPriority())), Hint: "−100 to 100, higher first", Max: 4},
+			{Name: "min_tier", Label: "Minimum worker tier", Value: strconv.Itoa(int(spec.GetMinTier())), Hint: "1 to 3", Number: true, Max: 1},
+			{Name: "min_memory_bytes", Label: "Minimum worker memory, in bytes", Value: strconv.FormatUint(spec.GetMinMemoryBytes(), 10), Number: true, Max: 20},
+			{Name: "priority", Label: "Priority", Value: strconv.Itoa(int(spec.GetPriority())), Hint: "−100 to 100; higher runs first", Max: 4},
 			{Name: "module", Label: "Module", Value: hex.EncodeToString(spec.GetModule()), Hint: "SHA-256 of an admitted module", Max: 64},
 		},
 	}
 	v.Discard = &form{
 		Action: at + "/discard", Button: "Discard", Danger: true, Reason: true, Back: back,
-		Ask: "It is given up for good. Its record stays in the log.",
+		Ask: "The job is discarded permanently. Its events stay in the log.",
 	}
 }
 
@@ -152,9 +152,9 @@ func (d *Dashboard) settleOne(ctx context.Context, q *ask, do string) (done, to 
 		}
 	}
 	if do == doRequeue {
-		return "Job " + shortID(j.ID) + " is requeued.", linkJob(j.ID), nil
+		return "Job " + shortID(j.ID) + " was requeued.", linkJob(j.ID), nil
 	}
-	return "Job " + shortID(j.ID) + " is discarded.", linkDeadLetters(), nil
+	return "Job " + shortID(j.ID) + " was discarded.", linkDeadLetters(), nil
 }
 
 func (d *Dashboard) editDeadLetter(ctx context.Context, q *ask) (done, to string, err error) {
@@ -182,7 +182,7 @@ func (d *Dashboard) editDeadLetter(ctx context.Context, q *ask) (done, to string
 	for _, c := range made.Changes {
 		changes = append(changes, fmt.Sprintf("%s %s → %s", words(c.Field), clip(c.Before, 24), clip(c.After, 24)))
 	}
-	return fmt.Sprintf("Job %s stands in for %s%s.", shortID(made.ID), shortID(j.ID), after(": ", strings.Join(changes, ", "))), linkJob(made.ID), nil
+	return fmt.Sprintf("Job %s replaces %s%s.", shortID(made.ID), shortID(j.ID), after(": ", strings.Join(changes, ", "))), linkJob(made.ID), nil
 }
 
 // editOf reads the form: what is as it was is left out.
@@ -213,7 +213,7 @@ func editOf(form url.Values, spec *eventv1.JobSpec) (JobEdit, error) {
 	if text := strings.TrimSpace(form.Get("priority")); text != "" {
 		n, err := strconv.ParseInt(strings.ReplaceAll(text, "−", "-"), 10, 32)
 		if err != nil {
-			return e, &Refusal{Code: "PRIORITY", Text: "The priority is a number from −100 to 100."}
+			return e, &Refusal{Code: "PRIORITY", Text: "The priority must be a number from −100 to 100."}
 		}
 		if p := int32(n); p != spec.GetPriority() {
 			e.Priority = &p
@@ -221,11 +221,11 @@ func editOf(form url.Values, spec *eventv1.JobSpec) (JobEdit, error) {
 	}
 	if text := strings.TrimSpace(form.Get("module")); text != "" && text != hex.EncodeToString(spec.GetModule()) {
 		if e.Module, err = hex.DecodeString(text); err != nil || len(e.Module) != 32 {
-			return e, &Refusal{Code: "MODULE", Text: "A module is named by 64 hex digits."}
+			return e, &Refusal{Code: "MODULE", Text: "A module hash must be 64 hex digits."}
 		}
 	}
 	if e.Module == nil && e.FuelLimit == nil && e.MinTier == nil && e.MinMemoryBytes == nil && e.Priority == nil {
-		return e, &Refusal{Code: "NO_CHANGE", Text: "Nothing was changed: to try again as it was, requeue it."}
+		return e, &Refusal{Code: "NO_CHANGE", Text: "No field was changed. To retry the job unchanged, requeue it."}
 	}
 	return e, nil
 }
@@ -238,7 +238,7 @@ func editNumber(form url.Values, name string, bits int) (*uint64, error) {
 	}
 	n, err := strconv.ParseUint(text, 10, bits)
 	if err != nil {
-		return nil, &Refusal{Code: strings.ToUpper(name), Text: titleCase(words(name)) + " is a whole number."}
+		return nil, &Refusal{Code: strings.ToUpper(name), Text: titleCase(words(name)) + " must be a whole number."}
 	}
 	return &n, nil
 }

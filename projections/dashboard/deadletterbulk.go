@@ -60,7 +60,7 @@ type planLine struct {
 func (d *Dashboard) planDeadLetters(_ context.Context, q *ask) (done, to string, err error) {
 	do, all := strings.CutSuffix(q.Form.Get("do"), "-all")
 	if doneTo[do] == "" {
-		return "", "", badRequest("the form asks for something that cannot be done")
+		return "", "", badRequest("the operation must be requeue or discard")
 	}
 	pairs := []string{"do", do}
 	for _, name := range deadFilters {
@@ -74,7 +74,7 @@ func (d *Dashboard) planDeadLetters(_ context.Context, q *ask) (done, to string,
 		return "", "", err
 	}
 	if len(ids) == 0 {
-		return "", "", &Refusal{Code: "NOTHING_CHOSEN", Text: "Nothing was chosen: tick the dead letters first."}
+		return "", "", &Refusal{Code: "NOTHING_CHOSEN", Text: "Nothing was selected. Select at least one dead letter."}
 	}
 	return "", list("/deadletters/plan", append(pairs, "ids", strings.Join(ids, ","))...), nil
 }
@@ -94,7 +94,7 @@ func bulkIDs(texts []string) ([]string, error) {
 		}
 	}
 	if len(ids) > maxBulk {
-		return nil, badRequest(fmt.Sprintf("at most %d dead letters are settled at once", maxBulk))
+		return nil, badRequest(fmt.Sprintf("at most %d dead letters can be processed at once", maxBulk))
 	}
 	return ids, nil
 }
@@ -125,13 +125,13 @@ func (d *Dashboard) deadLetterPlan(ctx context.Context, q *ask) (any, error) {
 	}
 	v.Said = fmt.Sprintf("%s would be %s", titleCase(phrase.Count(v.Will, "dead letter")), v.Done)
 	if v.Refused > 0 {
-		v.Said += fmt.Sprintf(", %d refused", v.Refused)
+		v.Said += fmt.Sprintf(", %d rejected", v.Refused)
 	}
 	v.Said += ". Nothing has been written yet."
 	if rest {
-		v.Said += fmt.Sprintf(" More match: this plan holds the first %d of them.", maxBulk)
+		v.Said += fmt.Sprintf(" More dead letters match; this plan covers the first %d.", maxBulk)
 	}
-	v.Empty = empty{Title: "Nothing to do", Text: "No dead letter matches any more."}
+	v.Empty = empty{Title: "Nothing to do", Text: "No dead letters match any more."}
 	return v, nil
 }
 
@@ -172,7 +172,7 @@ func (d *Dashboard) planLine(ctx context.Context, q *ask, o Outcome, v *planView
 	}
 	if o.Refusal != nil {
 		v.Refused++
-		l.Outcome, l.Why = badge{toneMismatch, "refused"}, clip(plain(o.Refusal.Text), maxCell)
+		l.Outcome, l.Why = badge{toneMismatch, "rejected"}, clip(plain(o.Refusal.Text), maxCell)
 		return l
 	}
 	v.Will++
@@ -220,7 +220,7 @@ func (d *Dashboard) sortOut(ctx context.Context, q *ask, ids []string) (mine []s
 func (d *Dashboard) settleDeadLetters(ctx context.Context, q *ask) (done, to string, err error) {
 	do := q.Form.Get("do")
 	if doneTo[do] == "" {
-		return "", "", badRequest("the form asks for something that cannot be done")
+		return "", "", badRequest("the operation must be requeue or discard")
 	}
 	reason, err := q.reason()
 	if err != nil {
@@ -251,7 +251,7 @@ func bulkSaid(do string, outcomes []Outcome) (done, to string, err error) {
 	}
 	said := fmt.Sprintf("%s %s.", titleCase(phrase.Count(settled, "dead letter")), doneTo[do])
 	if refused > 0 {
-		said += fmt.Sprintf(" %s refused: %s", titleCase(phrase.Count(refused, "other")), why)
+		said += fmt.Sprintf(" %s rejected: %s", titleCase(phrase.Count(refused, "other")), why)
 	}
 	if settled == 0 {
 		return "", "", &Refusal{Code: "REFUSED", Text: said}

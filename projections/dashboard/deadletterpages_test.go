@@ -105,16 +105,16 @@ func TestDeadLetterIsLookedIntoAndRequeued(t *testing.T) {
 		spec.Input = w.put([]byte("\x00\x01 bytes of an <input>"))
 	})
 	s.shows("/deadletters", "delivery exhausted", "All 1", "Delivery exhausted 1", "acme", "All 1 that match")
-	page := s.shows(linkDeadLetter(id), "No verdict: delivery exhausted", "Workers took it and did not bring it back", "ack timeout",
+	page := s.shows(linkDeadLetter(id), "No verdict: delivery exhausted", "Workers were assigned the job but did not return a result", "ack timeout",
 		"000000 00 01 20 62 79 74 65 73", "Requeue", "Edit and requeue", "Discard", "attempt 3")
 	hides(t, page, "<input>")
 	if a := s.get(linkJob(id) + "/input"); a.status != http.StatusOK || a.body != "\x00\x01 bytes of an <input>" {
 		t.Errorf("the input: %d %q", a.status, a.body)
 	}
-	if a := s.post(linkDeadLetter(id)+"/requeue", "reason", " "); a.path != linkDeadLetter(id) || !strings.Contains(a.body, "Say why") {
+	if a := s.post(linkDeadLetter(id)+"/requeue", "reason", " "); a.path != linkDeadLetter(id) || !strings.Contains(a.body, "Enter a reason") {
 		t.Errorf("requeued without a reason: %s", a.path)
 	}
-	if a := s.post(linkDeadLetter(id)+"/requeue", "reason", "workers are back"); a.path != linkJob(id) || !strings.Contains(a.body, "is requeued") {
+	if a := s.post(linkDeadLetter(id)+"/requeue", "reason", "workers are back"); a.path != linkJob(id) || !strings.Contains(a.body, "was requeued") {
 		t.Errorf("requeued: %s %s", a.path, visible(a.body))
 	}
 	s.shows(linkJob(id), "Open", "round 2", "requeued by local (workers are back); round 2 opened")
@@ -124,7 +124,7 @@ func TestDeadLetterIsLookedIntoAndRequeued(t *testing.T) {
 	}
 	w.work()
 	s.shows(linkJob(id), "Verified by quorum", "round 2")
-	s.shows(linkDeadLetter(id), "no dead letter any more")
+	s.shows(linkDeadLetter(id), "no longer a dead letter")
 }
 
 // TestDeadLetterIsEdited: the new job and the old one name each other.
@@ -150,7 +150,7 @@ func TestDeadLetterIsEdited(t *testing.T) {
 		t.Errorf("the edit leads to %s", a.path)
 	}
 	s.settle()
-	if page := s.shows(linkJob(made), "Instead of", "a dead letter that was edited", "5 000 000"); !strings.Contains(page, linkJob(id)) {
+	if page := s.shows(linkJob(made), "Replaces", "a dead letter that was edited", "5 000 000"); !strings.Contains(page, linkJob(id)) {
 		t.Error("the new job does not name the old one")
 	}
 	if page := s.shows(linkJob(id), "Discarded", "Replaced by", "too little fuel"); !strings.Contains(page, linkJob(made)) {
@@ -169,7 +169,7 @@ func TestDeadLettersInBulk(t *testing.T) {
 	other := w.deadLetter(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) { spec.Tenant = "other" })
 	s.settle()
 	before := len(w.records(""))
-	if a := s.post("/deadletters/plan", "do", "discard"); !strings.Contains(a.body, "Nothing was chosen") {
+	if a := s.post("/deadletters/plan", "do", "discard"); !strings.Contains(a.body, "Nothing was selected") {
 		t.Errorf("an empty choice: %s", visible(a.body))
 	}
 	a := s.do(http.MethodPost, "/deadletters/plan", url.Values{"do": {"requeue"}, "id": {ids[0], ids[1]}}, nil)
@@ -189,7 +189,7 @@ func TestDeadLettersInBulk(t *testing.T) {
 	}
 	w.must(actors.JobAddress(ids[3]), &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "x", Reason: "meanwhile"}}})
 	a = s.post("/deadletters/settle", "do", "discard", "ids", chosen[1], "reason", "old")
-	if a.path != "/deadletters" || !strings.Contains(visible(a.body), "3 dead letters discarded. 1 other refused: The job is not dead-lettered.") {
+	if a.path != "/deadletters" || !strings.Contains(visible(a.body), "3 dead letters discarded. 1 other rejected: The job is not dead-lettered.") {
 		t.Errorf("the outcome at %s: %s", a.path, visible(a.body))
 	}
 	page := s.shows("/deadletters", "All 1", "other")
@@ -203,7 +203,7 @@ func TestDeadLettersInBulk(t *testing.T) {
 			t.Errorf("%s: %d", path, a.status)
 		}
 	}
-	s.shows("/deadletters/plan?do=requeue&ids="+ids[0], "0 dead letters would be requeued, 1 refused", "not dead-lettered")
+	s.shows("/deadletters/plan?do=requeue&ids="+ids[0], "0 dead letters would be requeued, 1 rejected", "not dead-lettered")
 }
 
 // TestDeadLettersOfOthers are out of reach for a client, in lists, in plans and in actions; who only watches may not act.
@@ -224,7 +224,7 @@ func TestDeadLettersOfOthers(t *testing.T) {
 		t.Errorf("another's dead letter is discarded: %d", a.status)
 	}
 	a := s.post("/deadletters/settle", "do", "discard", "ids", other+","+own, "reason", "mine")
-	if !strings.Contains(visible(a.body), "1 dead letter discarded. 1 other refused: There is no such dead letter.") {
+	if !strings.Contains(visible(a.body), "1 dead letter discarded. 1 other rejected: There is no such dead letter.") {
 		t.Errorf("a mixed bulk: %s", visible(a.body))
 	}
 	s.settle()
@@ -239,14 +239,14 @@ func TestDeadLettersOfOthers(t *testing.T) {
 	if a := s.get("/deadletters/plan?do=discard&all=yes"); a.status != http.StatusForbidden {
 		t.Errorf("a viewer plans: %d", a.status)
 	}
-	hides(t, s.page(linkDeadLetter(other), "Your role sees no content."), "69 6e 70 75 74")
+	hides(t, s.page(linkDeadLetter(other), "Your role does not allow viewing inputs and outputs."), "69 6e 70 75 74")
 }
 
 // TestJobIsCancelled by a form that asks for a reason.
 func TestJobIsCancelled(t *testing.T) {
 	s := benchScene(t, nil)
 	id := s.plant.submit(nil)
-	s.shows(linkJob(id), "Cancel…", "The job stops for good")
+	s.shows(linkJob(id), "Cancel…", "The job is cancelled permanently")
 	if a := s.post(linkJob(id)+"/cancel", "reason", "wrong input", "back", linkJob(id)); a.path != linkJob(id) {
 		t.Errorf("cancelled: %s", a.path)
 	}

@@ -72,7 +72,7 @@ func deadQuery(q *ask) (query readmodel.DeadLetterQuery, f workFilter) {
 		}
 	}
 	if name != "" && query.Reasons == nil {
-		f.refuse("There is no such reason.")
+		f.refuse("Unknown dead-letter reason.")
 	}
 	return query, f
 }
@@ -84,21 +84,21 @@ func (d *Dashboard) deadLetters(ctx context.Context, q *ask) (any, error) {
 	query, f := deadQuery(q)
 	v := &deadLettersView{Filter: f.form(q, "tenant", "pipeline", "module"), Hidden: map[string]string{}, Back: q.with()}
 	d.nameModule(ctx, &v.Filter, f.Module)
-	v.Filter.Picks[1].Name = "Dead within"
+	v.Filter.Picks[1].Name = "Dead-lettered within"
 	for _, name := range deadFilters {
 		if value := q.Query.Get(name); value != "" {
 			v.Hidden[name] = value
 		}
 	}
 	v.Empty = empty{
-		Title: "No dead letters", Text: "A job lands here when nobody could finish it: no worker delivered, the results did not agree, or the module failed.",
+		Title: "No dead letters", Text: "A job appears here when it cannot be completed: no worker returned a result, the results disagreed, or the module failed.",
 		Command: "shardy dlq watch",
 	}
 	if len(v.Hidden) > 0 {
-		v.Empty = empty{Title: "No dead letter matches", Text: "Take a filter away, or look at all of them."}
+		v.Empty = empty{Title: "No matching dead letters", Text: "Remove a filter to see more dead letters."}
 	}
 	if f.wrong != "" {
-		v.Rail, v.Empty = deadRail(q, nil), empty{Title: "No dead letter can match", Text: f.wrong}
+		v.Rail, v.Empty = deadRail(q, nil), empty{Title: "Invalid filter", Text: f.wrong}
 		return v, nil
 	}
 	counted := query

@@ -74,7 +74,7 @@ func sectionOf(i int, s Section) section {
 	}
 	out.hideZeros()
 	if len(s.Columns) > 0 {
-		t := &table{Caption: out.Title, Compact: fewAndShort(s.Columns), Columns: columns(s.Columns...), Empty: empty{Title: "All figures are zero"}}
+		t := &table{Caption: out.Title, Compact: fewAndShort(s.Columns), Columns: columns(s.Columns...), Empty: empty{Title: "All values are zero"}}
 		for _, line := range s.Table[:min(len(s.Table), maxSectionRows)] {
 			if allZero(t.Columns, line) {
 				continue
@@ -143,10 +143,10 @@ func (d *Dashboard) processSection(now time.Time) Section {
 		{Name: "Version", Value: d.deps.Version},
 		{Name: "Node", Value: d.deps.Node},
 		{Name: "Host", Value: host},
-		{Name: "Process id", Value: strconv.Itoa(os.Getpid())},
-		{Name: "Up for", Value: lasting(now.Sub(d.begin).Truncate(time.Second))},
+		{Name: "Process ID", Value: strconv.Itoa(os.Getpid())},
+		{Name: "Uptime", Value: lasting(now.Sub(d.begin).Truncate(time.Second))},
 		{Name: "Go", Value: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH},
-		{Name: "Processors", Value: strconv.Itoa(runtime.GOMAXPROCS(0)) + " of " + strconv.Itoa(runtime.NumCPU())},
+		{Name: "CPUs", Value: strconv.Itoa(runtime.GOMAXPROCS(0)) + " of " + strconv.Itoa(runtime.NumCPU())},
 	}}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -158,7 +158,7 @@ func (d *Dashboard) processSection(now time.Time) Section {
 		case "vcs.revision":
 			s.Rows = append(s.Rows, SectionRow{Name: "Revision", Value: b.Value})
 		case "vcs.time":
-			s.Rows = append(s.Rows, SectionRow{Name: "Revision of", Value: b.Value})
+			s.Rows = append(s.Rows, SectionRow{Name: "Revision time", Value: b.Value})
 		case "vcs.modified":
 			s.Rows = append(s.Rows, SectionRow{Name: "Modified", Value: b.Value})
 		}
@@ -173,11 +173,11 @@ var memoryMetrics = []struct {
 }{
 	{"/sched/goroutines:goroutines", "Goroutines", false},
 	{"/memory/classes/total:bytes", "Memory mapped", true},
-	{"/memory/classes/heap/objects:bytes", "Heap in objects", true},
-	{"/memory/classes/heap/released:bytes", "Heap given back", true},
+	{"/memory/classes/heap/objects:bytes", "Heap objects", true},
+	{"/memory/classes/heap/released:bytes", "Heap released to the OS", true},
 	{"/memory/classes/heap/stacks:bytes", "Stacks", true},
-	{"/gc/heap/goal:bytes", "Heap at the next collection", true},
-	{"/gc/cycles/total:gc-cycles", "Collections", false},
+	{"/gc/heap/goal:bytes", "Heap goal for the next GC", true},
+	{"/gc/cycles/total:gc-cycles", "GC cycles", false},
 }
 
 func memorySection() Section {
@@ -206,9 +206,9 @@ func memorySection() Section {
 func (d *Dashboard) dashboardSection() Section {
 	streams, rooms := d.live.count()
 	return Section{Title: "Dashboard", Rows: []SectionRow{
-		{Name: "Live pages", Value: thousands(streams) + " of at most " + thousands(d.limits.Streams)},
-		{Name: "Renderings shared by them", Value: thousands(rooms)},
-		{Name: "Logins", Value: thousands(d.sessions.count()) + " of at most " + thousands(d.limits.Sessions)},
-		{Name: "Requests at work", Value: thousands(len(d.atWork)) + " of at most " + thousands(d.limits.Requests)},
+		{Name: "Live streams", Value: thousands(streams) + " of at most " + thousands(d.limits.Streams)},
+		{Name: "Distinct live pages", Value: thousands(rooms)},
+		{Name: "Sessions", Value: thousands(d.sessions.count()) + " of at most " + thousands(d.limits.Sessions)},
+		{Name: "Requests in flight", Value: thousands(len(d.atWork)) + " of at most " + thousands(d.limits.Requests)},
 	}}
 }

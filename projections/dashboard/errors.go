@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNotFound says that an action's object does not exist.
-var ErrNotFound = errors.New("no such thing")
+var ErrNotFound = errors.New("not found")
 
 // The refusals of this door.
 var (
@@ -21,10 +21,10 @@ var (
 	errForbidden   = errors.New("the role does not allow this")
 	errNoSession   = errors.New("not logged in")
 	errForeignForm = errors.New("the form was sent by another site")
-	errReadOnly    = errors.New("this dashboard is for reading only")
-	errBusy        = errors.New("too many requests at once")
-	errStreams     = errors.New("too many live pages at once")
-	errClosing     = errors.New("the server is closing")
+	errReadOnly    = errors.New("this dashboard is read-only")
+	errBusy        = errors.New("too many concurrent requests")
+	errStreams     = errors.New("too many live streams")
+	errClosing     = errors.New("the server is shutting down")
 )
 
 // badRequest is a request that says something impossible.
@@ -48,27 +48,27 @@ var troubles = []struct {
 	trouble
 }{
 	{errNoSession, trouble{Status: http.StatusUnauthorized, Title: "Not logged in", Text: "The session has ended.", Hint: "Log in again."}},
-	{errForbidden, trouble{Status: http.StatusForbidden, Title: "Not allowed", Text: "Your role does not allow this.", Hint: "Ask for a token with the right role."}},
-	{errReadOnly, trouble{Status: http.StatusForbidden, Title: "Reading only", Text: "This dashboard is for reading only."}},
-	{errForeignForm, trouble{Status: http.StatusForbidden, Title: "Not from here", Text: "This form was sent by another site, so nothing was done.", Hint: "Open the page here and send the form again."}},
-	{errBusy, trouble{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many requests are at work at once.", Again: true}},
-	{errStreams, trouble{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many live pages are open at once.", Again: true}},
-	{errNoMesh, trouble{Status: http.StatusNotFound, Title: "No mesh here", Text: "This orchestrator runs without --mesh: it shares no ledger with others.", Hint: "Start it with --mesh to join one."}},
-	{errNoCluster, trouble{Status: http.StatusNotFound, Title: "No cluster here", Text: "This orchestrator runs without --cluster: it works alone.", Hint: "Start it with --cluster to share its work."}},
-	{errClosing, trouble{Status: http.StatusServiceUnavailable, Title: "Closing", Text: "The orchestrator is closing.", Again: true}},
-	{readmodel.ErrPage, trouble{Status: http.StatusBadRequest, Title: "No such page", Text: "The address names a page that no list has given out.", Hint: "Go back to the list's first page."}},
-	{readmodel.ErrQuery, trouble{Status: http.StatusBadRequest, Title: "Too much at once", Text: "The filter asks for too much at once.", Hint: "Take some of its values away."}},
-	{readmodel.ErrRebuilding, trouble{Status: http.StatusServiceUnavailable, Title: "Being rebuilt", Text: "The read model is being rebuilt from the log.", Hint: "The page is there when the rebuild has caught up.", Again: true}},
-	{readmodel.ErrClosed, trouble{Status: http.StatusServiceUnavailable, Title: "Closing", Text: "The orchestrator is closing.", Again: true}},
-	{ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "There is nothing here, or it is not yours to see.", Hint: "Things that were just made appear when the read model has caught up."}},
-	{readmodel.ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "There is nothing here, or it is not yours to see.", Hint: "Things that were just made appear when the read model has caught up."}},
-	{events.ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "There is no such stream.", Hint: "Stream names are room and id: job-01J..., worker-9f2c..."}},
-	{events.ErrBadID, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "This is not an id."}},
+	{errForbidden, trouble{Status: http.StatusForbidden, Title: "Not allowed", Text: "Your role does not allow this.", Hint: "Ask an administrator for a token with the required role."}},
+	{errReadOnly, trouble{Status: http.StatusForbidden, Title: "Read-only", Text: "This dashboard is read-only."}},
+	{errForeignForm, trouble{Status: http.StatusForbidden, Title: "Cross-site request", Text: "This form was submitted from another site and was ignored.", Hint: "Open the page in this dashboard and submit the form again."}},
+	{errBusy, trouble{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many requests are in progress.", Again: true}},
+	{errStreams, trouble{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many live pages are open.", Again: true}},
+	{errNoMesh, trouble{Status: http.StatusNotFound, Title: "No mesh", Text: "This orchestrator runs without --mesh, so it shares no ledger with other orchestrators.", Hint: "Start it with --mesh to join a mesh."}},
+	{errNoCluster, trouble{Status: http.StatusNotFound, Title: "No cluster", Text: "This orchestrator runs without --cluster, as a single process.", Hint: "Start it with --cluster to share the work between several processes."}},
+	{errClosing, trouble{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Again: true}},
+	{readmodel.ErrPage, trouble{Status: http.StatusBadRequest, Title: "No such page", Text: "The page cursor in the URL is invalid.", Hint: "Go back to the list's first page."}},
+	{readmodel.ErrQuery, trouble{Status: http.StatusBadRequest, Title: "Filter too large", Text: "The filter has too many values.", Hint: "Remove some of them."}},
+	{readmodel.ErrRebuilding, trouble{Status: http.StatusServiceUnavailable, Title: "Rebuild in progress", Text: "The read model is being rebuilt from the log.", Hint: "This page will be available once the rebuild has caught up.", Again: true}},
+	{readmodel.ErrClosed, trouble{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Again: true}},
+	{ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "This item does not exist, or you are not allowed to see it.", Hint: "A new item appears once the read model has caught up with the log."}},
+	{readmodel.ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "This item does not exist, or you are not allowed to see it.", Hint: "A new item appears once the read model has caught up with the log."}},
+	{events.ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "There is no such stream.", Hint: "A stream name is an entity type and an ID, such as job-01J... or worker-9f2c..."}},
+	{events.ErrBadID, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "The ID is not valid."}},
 	{events.ErrDeleted, trouble{Status: http.StatusNotFound, Title: "Deleted", Text: "This stream was deleted."}},
 	{projections.ErrNoProjection, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "No projection has this name."}},
-	{events.ErrUnavailable, trouble{Status: http.StatusServiceUnavailable, Title: "The log is away", Text: "The event log cannot be reached at the moment.", Hint: "Nothing is lost: work goes on when it is back.", Again: true}},
-	{events.ErrClosed, trouble{Status: http.StatusServiceUnavailable, Title: "Closing", Text: "The orchestrator is closing.", Again: true}},
-	{context.DeadlineExceeded, trouble{Status: http.StatusServiceUnavailable, Title: "Too slow", Text: "The page took too long to build.", Hint: "Narrow the list with a filter.", Again: true}},
+	{events.ErrUnavailable, trouble{Status: http.StatusServiceUnavailable, Title: "Event log unavailable", Text: "The event log cannot be reached at the moment.", Hint: "No data is lost. Work resumes when the log is available again.", Again: true}},
+	{events.ErrClosed, trouble{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Again: true}},
+	{context.DeadlineExceeded, trouble{Status: http.StatusServiceUnavailable, Title: "Timed out", Text: "The page took too long to render.", Hint: "Narrow the list with a filter.", Again: true}},
 }
 
 // troubleOf finds what a page says about an error. What the table does not know is the server's own failure: its text
@@ -78,7 +78,7 @@ func (d *Dashboard) troubleOf(r *http.Request, err error) trouble {
 		return trouble{Status: http.StatusBadRequest, Title: "Bad request", Text: sentence(string(bad))}
 	}
 	if no, ok := errors.AsType[*Refusal](err); ok {
-		return trouble{Status: http.StatusConflict, Title: "Refused", Text: no.Text}
+		return trouble{Status: http.StatusConflict, Title: "Rejected", Text: no.Text}
 	}
 	for _, t := range troubles {
 		if errors.Is(err, t.err) {
@@ -88,8 +88,8 @@ func (d *Dashboard) troubleOf(r *http.Request, err error) trouble {
 	ref := strings.ToLower(rand.Text()[:8])
 	d.log.Error("dashboard request failed", "method", r.Method, "path", clip(r.URL.Path, 256), "ref", ref, "error", err)
 	return trouble{
-		Status: http.StatusInternalServerError, Title: "Something failed", Ref: ref,
-		Text: "The page could not be built. The server's log has the cause.", Again: true,
+		Status: http.StatusInternalServerError, Title: "Internal error", Ref: ref,
+		Text: "The page could not be rendered. See the server log for the cause.", Again: true,
 	}
 }
 

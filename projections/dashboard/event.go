@@ -82,7 +82,7 @@ func (d *Dashboard) eventOfStream(ctx context.Context, q *ask) (any, error) {
 }
 
 func (d *Dashboard) eventView(ctx context.Context, q *ask, at decoded) (*eventView, error) {
-	v := &eventView{Title: clip(plain(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Said: saying{say("bytes that this version cannot read")}}
+	v := &eventView{Title: clip(plain(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Said: saying{say("this version cannot decode the event")}}
 	v.What, v.Where = streamWords(at.Stream)
 	near, decision, err := d.nearOf(ctx, at)
 	if err != nil {
@@ -96,7 +96,7 @@ func (d *Dashboard) eventView(ctx context.Context, q *ask, at decoded) (*eventVi
 	v.describe(at, near)
 	v.Hidden = cut.cut(&at)
 	if at.Fact == nil || at.Env == nil {
-		v.Unread = "The bytes are not what their type says, or were written by a newer version."
+		v.Unread = "The data does not match the event type, or was written by a newer version."
 		if at.Data != nil {
 			v.Dump = dump(at.Data[:min(len(at.Data), maxDump)])
 		}
@@ -244,10 +244,10 @@ func recordFacts(d *decoded) []fact {
 			facts = append(facts, fact{"Epoch", count(e.Epoch)})
 		}
 		if e.Correlation != "" {
-			facts = append(facts, fact{"Belongs to", text(e.Correlation)})
+			facts = append(facts, fact{"Correlation ID", text(e.Correlation)})
 		}
 		facts = append(facts, fact{"Digest", cell{Text: hex.EncodeToString(e.Digest), Mono: true}})
 	}
-	return append(facts, fact{"Event id", cell{Text: d.ID.String(), Mono: true}},
-		fact{"Command id", cell{Text: d.ID.Command().String(), Mono: true}}, fact{"Size", bytesCell(uint64(len(d.Data) + len(d.Meta)))})
+	return append(facts, fact{"Event ID", cell{Text: d.ID.String(), Mono: true}},
+		fact{"Command ID", cell{Text: d.ID.Command().String(), Mono: true}}, fact{"Size", bytesCell(uint64(len(d.Data) + len(d.Meta)))})
 }

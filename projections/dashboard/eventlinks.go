@@ -59,9 +59,9 @@ func relatives(of decoded, near []decoded) (causes, effects []relative) {
 		first := x.Env.GetIndex() == 0
 		switch {
 		case first && slices.Contains(mine[:], other):
-			effects = append(effects, relative{x, "told by this decision"})
+			effects = append(effects, relative{x, "caused by a command from this decision"})
 		case first && isEffect(other, command):
-			causes = append(causes, relative{x, "told it"})
+			causes = append(causes, relative{x, "sent the command"})
 		default:
 			if how := leadsTo(x, of); how != "" {
 				causes = append(causes, relative{x, how})
@@ -109,9 +109,9 @@ func leadsTo(cause, effect decoded) string {
 	case cause.Stream == effect.Stream:
 		return leadsWithin(cause.Fact, effect.Fact)
 	case opensSlot(cause, effect):
-		return "opened the slot, and the dispatcher sought a worker"
+		return "opened the slot, for which the dispatcher then chose a worker"
 	case submitsChunk(cause, effect):
-		return "handed out the chunk"
+		return "submitted the chunk"
 	case settlesChunk(cause, effect):
 		return "settled the chunk"
 	}
@@ -128,7 +128,7 @@ func leadsWithin(cause, effect events.Fact) string {
 	}
 	if _, stripped := cause.(*eventv1.AssignmentStripped); stripped {
 		if d, ok := effect.(*eventv1.AssignmentDispatched); ok && d.Attempt == c.GetAttempt()+1 {
-			return "freed the slot, and the dispatcher sought a worker"
+			return "freed the slot, for which the dispatcher then chose another worker"
 		}
 		return ""
 	}
@@ -137,9 +137,9 @@ func leadsWithin(cause, effect events.Fact) string {
 	}
 	switch cause.(type) {
 	case *eventv1.AssignmentDispatched:
-		return "handed the slot to the worker"
+		return "assigned the slot to the worker"
 	case *eventv1.TaskAcked:
-		return "the worker acknowledged"
+		return "the worker acknowledged the task"
 	case *eventv1.ResultReturned:
 		return "returned the result"
 	}
@@ -305,39 +305,39 @@ func asker(c *eventv1.Command) string {
 	switch k := c.GetKind().(type) {
 	case *eventv1.Command_SubmitJob:
 		if k.SubmitJob.GetSpec().GetPipeline() != "" {
-			return "a pipeline's chunk was submitted"
+			return "a pipeline submitted the job for one of its chunks"
 		}
-		return "a client submitted it"
+		return "a client submitted the pipeline"
 	case *eventv1.Command_RecordReplica, *eventv1.Command_RecordFailure:
-		return "a slot told its job"
+		return "a slot reported its outcome to the job"
 	case *eventv1.Command_RecordReferee:
-		return "the referee answered"
+		return "the referee returned its result"
 	case *eventv1.Command_CancelJob:
-		return by(k.CancelJob.GetBy(), "cancelled it")
+		return by(k.CancelJob.GetBy(), "cancelled the pipeline")
 	case *eventv1.Command_RequeueJob:
-		return by(k.RequeueJob.GetBy(), "requeued it")
+		return by(k.RequeueJob.GetBy(), "requeued the job")
 	case *eventv1.Command_DiscardJob:
-		return by(k.DiscardJob.GetBy(), "discarded it")
+		return by(k.DiscardJob.GetBy(), "discarded the job")
 	case *eventv1.Command_DispatchSlot:
 		return "the dispatcher chose a worker"
 	case *eventv1.Command_AckTask:
-		return "the worker acknowledged"
+		return "the worker acknowledged the task"
 	case *eventv1.Command_ReturnResult:
 		return "the worker returned a result"
 	case *eventv1.Command_ExpireAck, *eventv1.Command_ExpireExecution:
 		return "a deadline passed"
 	case *eventv1.Command_StripSlot:
-		return "the worker door took the task away"
+		return "the worker gateway revoked the task"
 	case *eventv1.Command_CancelSlot:
-		return "the job needs the slot no longer"
+		return "the job no longer needs the slot"
 	case *eventv1.Command_AbandonSlot:
-		return "the dispatcher found nobody who may have it"
+		return "the dispatcher found no eligible worker"
 	case *eventv1.Command_ConnectWorker, *eventv1.Command_ReportProfile, *eventv1.Command_DisconnectWorker:
-		return "the worker door reported it"
+		return "the worker gateway reported the change"
 	case *eventv1.Command_RecordChallenge, *eventv1.Command_AdmitWorker:
-		return "the worker was tested"
+		return "the worker was benchmarked"
 	case *eventv1.Command_RecordWork:
-		return "what became of results was counted"
+		return "the outcomes of the worker's results were recorded"
 	case *eventv1.Command_DrainWorker:
 		return by(k.DrainWorker.GetBy(), "drained the worker")
 	case *eventv1.Command_BanWorker:
@@ -345,32 +345,32 @@ func asker(c *eventv1.Command) string {
 	case *eventv1.Command_ReinstateWorker:
 		return by(k.ReinstateWorker.GetBy(), "reinstated the worker")
 	case *eventv1.Command_SubmitPipeline:
-		return "a client submitted it"
+		return "a client submitted the pipeline"
 	case *eventv1.Command_SettleJobs:
-		return "jobs of the pipeline ended"
+		return "jobs of the pipeline finished"
 	case *eventv1.Command_StartStage:
-		return "the stage before was gathered"
+		return "the outputs of the previous stage were gathered"
 	case *eventv1.Command_FailPipeline:
-		return "the pipeline could not go on"
+		return "the pipeline could not continue"
 	case *eventv1.Command_CancelPipeline:
-		return by(k.CancelPipeline.GetBy(), "cancelled it")
+		return by(k.CancelPipeline.GetBy(), "cancelled the pipeline")
 	case *eventv1.Command_AdmitModule, *eventv1.Command_RefuseModule:
-		return "module admission found it"
+		return "the module was validated"
 	case *eventv1.Command_ClaimContent:
-		return "a client uploaded it"
+		return "a client uploaded the content"
 	case *eventv1.Command_ChangePolicy:
-		return by(k.ChangePolicy.GetBy(), "changed it")
+		return by(k.ChangePolicy.GetBy(), "changed the policy")
 	case *eventv1.Command_TakeShard:
-		return "a process took the shard"
+		return "a process took ownership of the shard"
 	case nil:
 		return ""
 	}
-	return "the orchestrator asked for it"
+	return "the orchestrator issued the command"
 }
 
 func by(who, did string) string {
 	if who == "" {
-		who = "somebody"
+		who = "an unnamed user"
 	}
 	return fmt.Sprintf("%s %s", who, did)
 }

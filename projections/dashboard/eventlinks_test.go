@@ -79,7 +79,7 @@ func TestEffectsOfADecision(t *testing.T) {
 	}
 	stripped := find(t, w.records("assignment-"+id), "AssignmentStripped", 0)
 	_, effects = relatives(stripped, near(w, stripped, ""))
-	if got := names(effects); len(got) != 1 || got[0] != "AssignmentDispatched: freed the slot, and the dispatcher sought a worker" {
+	if got := names(effects); len(got) != 1 || got[0] != "AssignmentDispatched: freed the slot, for which the dispatcher then chose another worker" {
 		t.Errorf("the loss led to %v", got)
 	}
 	wave := find(t, w.records(stream), "WaveOpened", 0)
@@ -96,7 +96,7 @@ func TestEffectsOfADecision(t *testing.T) {
 	}
 	returned := find(t, w.records("assignment-"+id), "ResultReturned", 0)
 	_, effects = relatives(returned, near(w, returned, ""))
-	if got := names(effects); !slices.Contains(got, "ReplicaReturned: told by this decision") {
+	if got := names(effects); !slices.Contains(got, "ReplicaReturned: caused by a command from this decision") {
 		t.Errorf("the result led to %v", got)
 	}
 }

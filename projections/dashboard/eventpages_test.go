@@ -45,7 +45,7 @@ func TestEventsAreReadBothWays(t *testing.T) {
 	}
 	s.shows("/events?type=TaskV", "TaskVerified", "verified by quorum")
 	hides(t, s.page("/events?type=TaskV"), `badge quiet"><span aria-hidden="true">·</span> TaskAcked`)
-	s.shows("/events?stream=pipeline-", "No event matches")
+	s.shows("/events?stream=pipeline-", "No matching events")
 	s.shows("/events?stream=job-&type=Replica", "ReplicaReturned")
 }
 
@@ -72,7 +72,7 @@ func TestRareEventsAreFoundInSteps(t *testing.T) {
 		}
 	}
 	s.plant.submit(nil) // the newest
-	page := s.shows("/events?type=JobSubmitted&order=oldest", "No event matches", "Looked through")
+	page := s.shows("/events?type=JobSubmitted&order=oldest", "No matching events", "Scanned")
 	s.shows(nextOf(page), "JobSubmitted")
 }
 
@@ -97,8 +97,8 @@ func TestWalkFromVerdictToSubmission(t *testing.T) {
 	if got := strings.Join(road, " "); got != "ResultReturned TaskAcked AssignmentDispatched JobSubmitted" {
 		t.Errorf("the links lead over %s", got)
 	}
-	s.shows(at, "a client submitted it", "AssignmentDispatched", "opened the slot", "tenant acme", "record 1 of 1")
-	s.shows(linkRecord(verified.Stream, verified.Rev), "TaskVerified", "Decided together", "ReplicaReturned", "this one")
+	s.shows(at, "a client submitted the job", "AssignmentDispatched", "opened the slot", "tenant acme", "record 1 of 1")
+	s.shows(linkRecord(verified.Stream, verified.Rev), "TaskVerified", "Events of the same decision", "ReplicaReturned", "this event")
 	s.shows(linkStream(verified.Stream), "job "+id, "TaskVerified", "JobSubmitted")
 	s.shows(linkStream(verified.Stream)+"?order=oldest", "TaskVerified")
 }
@@ -113,7 +113,7 @@ func TestEveryRecordOfADecisionTellsTheSame(t *testing.T) {
 	stream := actors.JobAddress(id).Stream()
 	for _, typ := range []string{"ConsensusMismatch", "WaveOpened"} {
 		at := find(t, w.records(stream), typ, 0)
-		page := s.shows(linkRecord(at.Stream, at.Rev), "a slot told its job", "ResultReturned", "told it", "AssignmentDispatched", "opened the slot", "record_replica", "this one")
+		page := s.shows(linkRecord(at.Stream, at.Rev), "a slot reported its outcome to the job", "ResultReturned", "sent the command", "AssignmentDispatched", "opened the slot", "record_replica", "this event")
 		if n := strings.Count(page, "opened the slot"); n != 2 {
 			t.Errorf("%s: the slots were opened %d times", typ, n)
 		}
@@ -154,7 +154,7 @@ func TestHostileRecords(t *testing.T) {
 	for _, path := range []string{"/events", linkStream("shard-" + evil), linkRecord("shard-"+evil, 0), linkRecord("shard-"+evil, 1), linkRecord("shard-"+evil, 2), "/events?stream=shard-%3Cscript%3E&type=%3C"} {
 		hides(t, s.page(path), "<script>alert", "<img src=x")
 	}
-	s.page(linkRecord("shard-"+evil, 1), "not what their type says")
+	s.page(linkRecord("shard-"+evil, 1), "does not match the event type")
 }
 
 // TestEventsHideOpenResults: an operator finds no trace of a result before the verdict; an admin does.
@@ -170,7 +170,7 @@ func TestEventsHideOpenResults(t *testing.T) {
 	s.settle()
 	at := find(t, w.records("assignment-"+id), "ResultReturned", 0)
 	s.login("op")
-	hides(t, s.page(linkRecord(at.Stream, at.Rev), "are left out"), sum)
+	hides(t, s.page(linkRecord(at.Stream, at.Rev), "are hidden until"), sum)
 	s.login("root")
 	s.page(linkRecord(at.Stream, at.Rev), sum)
 	s.login("acme")
@@ -204,7 +204,7 @@ func (f forwardLog) Head(ctx context.Context) (events.Position, error) { return 
 func TestLogThatIsReadForwardOnly(t *testing.T) {
 	s := newScene(t, func(d *Deps) { d.Log = forwardLog{d.Log} })
 	s.plant.submit(nil)
-	s.shows("/events", "JobSubmitted", "read from its beginning only")
+	s.shows("/events", "JobSubmitted", "can only be read oldest first")
 }
 
 // TestWorkerEventsSayWhoActed: an operator's name is in the words, and the worker's page is one step away.

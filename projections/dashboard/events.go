@@ -57,15 +57,15 @@ func (d *Dashboard) events(ctx context.Context, q *ask) (any, error) {
 	v := &eventsView{Types: events.Types(), Table: eventTable(q)}
 	v.Filter = filterForm{
 		Path: q.URL.Path, Hidden: map[string]string{},
-		Fields: []field{{Name: "type", Label: "Type begins with", Value: f.types, Max: events.MaxTypeName}, {Name: "stream", Label: "Stream begins with", Value: f.stream, Max: events.MaxStreamName}},
-		Picks:  []pick{{"Streams of", choices(q, "stream", "All", eventRooms...)}},
+		Fields: []field{{Name: "type", Label: "Type prefix", Value: f.types, Max: events.MaxTypeName}, {Name: "stream", Label: "Stream prefix", Value: f.stream, Max: events.MaxStreamName}},
+		Picks:  []pick{{"Entity type", choices(q, "stream", "All", eventRooms...)}},
 	}
 	back, canBack := d.deps.Log.(events.Backward)
 	v.Newer = q.Query.Get("order") == "oldest" || !canBack
 	v.Order = []choice{{Text: "Newest first", Href: q.with("order", ""), On: !v.Newer}, {Text: "Oldest first", Href: q.with("order", "oldest"), On: v.Newer}}
 	if !canBack {
 		v.Order = nil
-		v.Note = "This log is read from its beginning only. "
+		v.Note = "This event log can only be read oldest first. "
 	}
 	if v.Newer {
 		v.Filter.Hidden["order"] = "oldest"
@@ -98,7 +98,7 @@ func (d *Dashboard) events(ctx context.Context, q *ask) (any, error) {
 	if more {
 		v.Next = q.with("after", strconv.FormatUint(uint64(last), 10))
 		if len(all) < eventsPage {
-			v.Note += fmt.Sprintf("Looked through %s events. ", thousands(eventsScan))
+			v.Note += fmt.Sprintf("Scanned %s events. ", thousands(eventsScan))
 		}
 	}
 	return v, nil
@@ -112,7 +112,7 @@ func placeOf(q *ask) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, badRequest("the address names a place that no list has given out")
+		return 0, badRequest("the page cursor in the URL is invalid")
 	}
 	return n, nil
 }
@@ -141,9 +141,9 @@ func pickRecords(read recordSeq, f eventFilter) (all []decoded, last events.Posi
 
 func eventTable(q *ask) table {
 	t := table{Caption: "Events", Columns: columns("Event", "Stream", "Position#", "When")}
-	t.Empty = empty{Title: "No events yet", Text: "Everything that is decided here becomes an event.", Command: "shardy event tail"}
+	t.Empty = empty{Title: "No events yet", Text: "Every decision of the orchestrator is recorded as an event.", Command: "shardy event tail"}
 	if q.Query.Get("type") != "" || q.Query.Get("stream") != "" {
-		t.Empty = empty{Title: "No event matches", Text: "Types and streams are matched from their beginning: Task, job-01k."}
+		t.Empty = empty{Title: "No matching events", Text: "Types and streams are matched by prefix, for example Task or job-01k."}
 	}
 	return t
 }
@@ -151,7 +151,7 @@ func eventTable(q *ask) table {
 // eventCells are an event's columns in lists.
 func eventCells(d *decoded, stream bool) []cell {
 	b := badge{toneQuiet, d.Type}
-	said := "bytes that this version cannot read"
+	said := "this version cannot decode the event"
 	if d.Fact != nil {
 		b.Tone, said = factTone(d.Fact), tell(d.Fact).String()
 	}

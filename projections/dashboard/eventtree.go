@@ -54,7 +54,7 @@ func messageLeaves(m protoreflect.Message, depth int, left *int) []leaf {
 		leaves = append(leaves, fieldLeaf(f, m.Get(f), depth, left))
 	}
 	if n := len(m.GetUnknown()); n > 0 {
-		leaves = append(leaves, leaf{Name: "…", Text: fmt.Sprintf("%s that this version does not know", sizeOf(uint64(n))), Kind: "note"})
+		leaves = append(leaves, leaf{Name: "…", Text: fmt.Sprintf("%s of fields unknown to this version", sizeOf(uint64(n))), Kind: "note"})
 	}
 	return leaves
 }

@@ -34,7 +34,7 @@ func say(format string, args ...any) word { return word{Text: fmt.Sprintf(format
 // The words that lead somewhere.
 func sayWorker(key []byte) word {
 	if len(key) == 0 {
-		return word{Text: "nobody"}
+		return word{Text: "(none)"}
 	}
 	return word{shortHex(key), linkWorker(key)}
 }

@@ -26,7 +26,7 @@ func TestAWorkerThatLiesLooksLikeOne(t *testing.T) {
 	s.settle()
 	s.login("op")
 	liar := hex.EncodeToString(w.key(1))
-	list := s.page("/workers", "21 contradicted, 2 tests failed", "Wrong results")
+	list := s.page("/workers", "21 contradicted, 2 ringers failed", "Wrong results")
 	if first := list[strings.Index(list, "<tr id="):]; !strings.HasPrefix(first, `<tr id="row-`+liar+`" class="dead">`) {
 		t.Errorf("the liar is not the first, or not marked: %.200s", first)
 	}
@@ -66,7 +66,7 @@ func TestFailuresOfModulesAreNotGreen(t *testing.T) {
 		}
 		w.settle()
 		s.settle()
-		page := s.page(linkJob(id), "The module failed: 2 results say &#34;"+words+"&#34;", "agrees: "+words, "failed: "+words, "job failed")
+		page := s.page(linkJob(id), "The module failed: 2 results reported &#34;"+words+"&#34;", "agrees: "+words, "failed: "+words, "job failed")
 		s.page("/jobs", "job failed")
 		s.page(linkPipeline(pipe), "Completed with gaps")
 		s.page("/pipelines", "Completed with gaps")

@@ -134,7 +134,7 @@ func anyCount(n any) (string, error) {
 	case uint64:
 		return thousands(n), nil
 	}
-	return "", fmt.Errorf("count: %T is no number", n)
+	return "", fmt.Errorf("count: %T is not an integer", n)
 }
 
 // sizeOf writes bytes in binary units, three digits: 1.50 MiB.

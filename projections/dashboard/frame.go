@@ -159,7 +159,7 @@ func (d *Dashboard) renderBare(w http.ResponseWriter, r *http.Request, status in
 	}
 	f.View = view
 	if err := d.send(w, status, d.screens[name], f); err != nil {
-		d.log.Error("dashboard page failed", "page", name, "error", err)
+		d.log.Error("dashboard page failed to render", "page", name, "error", err)
 		http.Error(w, title, status)
 	}
 }

@@ -90,14 +90,14 @@ func (d *Dashboard) job(ctx context.Context, q *ask) (any, error) {
 	case operatorv1.JobState_JOB_STATE_OPEN:
 		v.Cancel = &form{
 			Action: linkJob(j.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkJob(j.ID),
-			Ask: "The job stops for good, and its workers are told to drop it.",
+			Ask: "The job is cancelled permanently, and its workers are told to stop.",
 		}
 		v.Waits = d.explain(ctx, j.ID)
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		v.Dead = linkDeadLetter(j.ID)
 	}
 	if by := d.replacedBy(ctx, j); by != "" {
-		v.Facts = append(v.Facts, fact{"Replaced by", idCell(by, sayJob(by).Href).with("edited out of this one")})
+		v.Facts = append(v.Facts, fact{"Replaced by", idCell(by, sayJob(by).Href).with("an edited copy of this job")})
 	}
 	if f := d.settled(ctx, j); f != nil {
 		v.Facts = append(v.Facts, *f)
@@ -148,9 +148,9 @@ func (d *Dashboard) jobFacts(ctx context.Context, j *readmodel.Job, q *ask) []fa
 	}
 	facts = append(facts, fact{"Workers", text(fmt.Sprintf("tier %d", max(1, j.MinTier))).with(fmt.Sprintf("priority %d", j.Priority))},
 		fact{"Results", text(fmt.Sprintf("%d of %d", j.Returned, j.Slots)).with(fmt.Sprintf("round %d, wave %d", j.Round, j.Wave))},
-		fact{"Attempts", text(fmt.Sprintf("%d, at most %d a slot", j.Attempts, j.Policy.GetMaxAttempts()))})
+		fact{"Attempts", text(fmt.Sprintf("%d, at most %d per slot", j.Attempts, j.Policy.GetMaxAttempts()))})
 	if r := spec.GetReplaces(); r != "" {
-		facts = append(facts, fact{"Instead of", idCell(r, sayJob(r).Href).with("a dead letter that was edited")})
+		facts = append(facts, fact{"Replaces", idCell(r, sayJob(r).Href).with("a dead letter that was edited")})
 	}
 	return facts
 }
@@ -176,17 +176,17 @@ func labelFacts(spec *eventv1.JobSpec) []fact {
 func (d *Dashboard) result(ctx context.Context, q *ask, j *readmodel.Job) (*peek, string) {
 	switch {
 	case j.State == operatorv1.JobState_JOB_STATE_OPEN:
-		return nil, "Outputs stay hidden until the job is decided: another worker could copy them."
+		return nil, "Outputs stay hidden until the job is decided, because another worker could copy them."
 	case j.Verdict == nil || j.State != operatorv1.JobState_JOB_STATE_VERIFIED:
 		return nil, "There is no verified output."
 	case !q.Viewer.content():
-		return nil, "Your role sees no content."
+		return nil, "Your role does not allow viewing inputs and outputs."
 	}
 	p := d.look(ctx, "output", j.Verdict.Output, j.Spec.GetOutput(), linkJob(j.ID)+"/output")
 	if img, ok := d.drawTile(ctx, j.Spec, j.Verdict.Output); ok {
 		p = peek{
 			Name: p.Name, Hash: p.Hash, Size: p.Size, Download: p.Download, Picture: linkJob(j.ID) + "/output.png",
-			Width: img.Rect.Dx(), Height: img.Rect.Dy(), Note: "A tile of the pipeline's picture.",
+			Width: img.Rect.Dx(), Height: img.Rect.Dy(), Note: "A tile of the pipeline's image.",
 		}
 	}
 	return &p, ""
@@ -270,5 +270,5 @@ func (d *Dashboard) cancelJob(ctx context.Context, q *ask) (done, to string, err
 	if err := d.deps.Actions.CancelJob(ctx, q.Viewer.Name, j.ID, reason); err != nil {
 		return "", "", err
 	}
-	return "Job " + shortID(j.ID) + " is cancelled.", linkJob(j.ID), nil
+	return "Job " + shortID(j.ID) + " was cancelled.", linkJob(j.ID), nil
 }

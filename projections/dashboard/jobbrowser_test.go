@@ -251,7 +251,7 @@ func TestALiarIsCaughtOnScreen(t *testing.T) {
 	tab.await(`document.querySelector("[data-live-text]").textContent === "Live"`)
 	tab.await(`document.querySelector(".verdict").innerText.includes("No result yet")`)
 	w.step()
-	tab.await(`document.querySelector(".verdict").innerText.includes("1 result so far, all alike")`)
+	tab.await(`document.querySelector(".verdict").innerText.includes("1 result so far, no disagreement")`)
 	w.step()
 	tab.await(`document.querySelector(".verdict").innerText.includes("The results differ")`)
 	w.work()

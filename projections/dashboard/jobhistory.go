@@ -127,7 +127,7 @@ func (d *Dashboard) jobHistory(ctx context.Context, q *ask, j *readmodel.Job) (h
 		all = all[len(all)-limit:]
 	}
 	if older > 0 || len(j.Assignments) > maxHistorySlots && h.How != "compact" {
-		h.More = fmt.Sprintf("The newest %d records are shown; the download holds all of them.", len(all))
+		h.More = fmt.Sprintf("Only the newest %d events are shown. The download contains all of them.", len(all))
 	}
 	cut := redactorOf(q.Viewer, j.ID, j.State)
 	decisions := map[events.CommandID]time.Time{}
@@ -161,7 +161,7 @@ func newHistoryLine(d *decoded, at, begin time.Time, staff bool) historyLine {
 	}
 	l := historyLine{
 		Key: fmt.Sprintf("%d", uint64(d.Pos)), At: at, Since: "+" + lasting(max(0, at.Sub(begin))), Where: "job", Type: d.Type, Tone: toneQuiet,
-		Words: saying{say("bytes that this version cannot read")},
+		Words: saying{say("this version cannot decode the event")},
 	}
 	if _, slot, ok := slotOfStream(d.Stream); ok {
 		l.Where = fmt.Sprintf("slot %d", slot)

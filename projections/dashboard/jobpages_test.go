@@ -89,10 +89,10 @@ func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
 		}
 	}
 	s.shows("/jobs?tenant=other", "All 1", "Dead letter 1", "Only tenant other")
-	s.shows("/jobs?state=open", "No job matches", "Verified 55")
-	s.shows("/jobs?kind=stress", "No job matches", "All 0")
-	s.shows("/jobs?worker="+strings.Repeat("zz", 32), "64 hex digits", "No job can match")
-	s.shows("/jobs?state=nonsense", "There is no such state.")
+	s.shows("/jobs?state=open", "No matching jobs", "Verified 55")
+	s.shows("/jobs?kind=stress", "No matching jobs", "All 0")
+	s.shows("/jobs?worker="+strings.Repeat("zz", 32), "64 hex digits", "Invalid filter")
+	s.shows("/jobs?state=nonsense", "Unknown job state.")
 	if a := s.get("/jobs?after=nonsense"); a.status != http.StatusBadRequest {
 		t.Errorf("a place that no list gave: %d", a.status)
 	}
@@ -106,7 +106,7 @@ func TestALiarIsCaughtOnThePage(t *testing.T) {
 	id := w.submit(nil)
 	w.work()
 	liar := shortHex(w.key(1))
-	page := s.shows(linkJob(id), "Verified by quorum: 3 of 4 results agree, ahead by 2 groups where 2 needed. Contradicted: "+liar,
+	page := s.shows(linkJob(id), "Verified by quorum: 3 of 4 results agree, with a lead of 2 groups (2 needed). Contradicted: "+liar,
 		"agrees", "contradicted", "3 identity groups", "1 identity group", "wave 2", "out of "+id)
 	if got := strings.Count(page, `<tr id="voice-`); got != 4 {
 		t.Errorf("%d voices in the vote table, want 4", got)
@@ -138,7 +138,7 @@ func TestOpenJobKeepsItsOutputs(t *testing.T) {
 		page := s.page(linkJob(id) + path)
 		hides(t, page, "out of "+id, hexOf(sum.Sha256), base64Of(sum.Sha256))
 	}
-	s.shows(linkJob(id), "hidden until decided", "Outputs stay hidden until the job is decided", "1 result so far, all alike")
+	s.shows(linkJob(id), "hidden until decided", "Outputs stay hidden until the job is decided", "1 result so far, no disagreement")
 	if a := s.get(linkJob(id) + "/output"); a.status != http.StatusNotFound {
 		t.Errorf("the output of an open job: %d", a.status)
 	}
@@ -150,7 +150,7 @@ func TestOpenJobKeepsItsOutputs(t *testing.T) {
 		t.Errorf("the output: %d %v %q", a.status, a.header, a.body)
 	}
 	s.login("eye")
-	hides(t, s.shows(linkJob(id), "Your role sees no content."), "out of "+id)
+	hides(t, s.shows(linkJob(id), "Your role does not allow viewing inputs and outputs."), "out of "+id)
 	if a := s.get(linkJob(id) + "/output"); a.status != http.StatusForbidden {
 		t.Errorf("the output for a viewer: %d", a.status)
 	}
@@ -227,7 +227,7 @@ func TestJobsWithManyEventsStayBounded(t *testing.T) {
 			t.Errorf("%s: %d lines", path, n)
 		}
 	}
-	s.shows(linkJob(id), "older attempts are not drawn", "the download holds all of them")
+	s.shows(linkJob(id), "older attempts are not drawn", "The download contains all of them")
 }
 
 func hexOf(b []byte) string    { return hex.EncodeToString(b) }

@@ -57,7 +57,7 @@ func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef,
 		p.Note = "There is no content."
 		return p
 	case d.deps.Blobs == nil:
-		p.Note = "This process holds no content."
+		p.Note = "This process has no blob store."
 		return p
 	}
 	p.Download = path
@@ -69,7 +69,7 @@ func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef,
 	whole := uint64(len(head)) == ref.Size
 	if kind, size, ok := pictureIn(head); ok && ref.Size <= maxPicture && size.X*size.Y <= maxPixels {
 		p.Picture, p.Width, p.Height = path+".png", size.X, size.Y
-		p.Note = "A " + strings.ToUpper(kind) + " file, drawn anew."
+		p.Note = "A " + strings.ToUpper(kind) + " file, re-encoded as PNG."
 		return p
 	}
 	if numbers := numbersIn(head, spec.GetDtype()); len(numbers) > 0 {
@@ -83,7 +83,7 @@ func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef,
 	if text, ok := textIn(head, whole); ok {
 		p.Text = clipText(text, maxShownText)
 		if len(text) > maxShownText || !whole {
-			p.Note = "The beginning of the text."
+			p.Note = "Only the start of the text is shown."
 		}
 		return p
 	}
@@ -96,9 +96,9 @@ func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef,
 
 func blobTrouble(err error) string {
 	if errors.Is(err, blobs.ErrNotFound) {
-		return "The content is not in the store."
+		return "The content is not in the blob store."
 	}
-	return "The store cannot be reached at the moment."
+	return "The blob store is unavailable."
 }
 
 // readBlob reads the beginning of content.
@@ -140,7 +140,7 @@ func encodePNG(img image.Image) ([]byte, error) {
 	var b bytes.Buffer
 	enc := png.Encoder{CompressionLevel: png.BestSpeed}
 	if err := enc.Encode(&b, img); err != nil {
-		return nil, fmt.Errorf("encode picture: %w", err)
+		return nil, fmt.Errorf("encode image: %w", err)
 	}
 	return b.Bytes(), nil
 }

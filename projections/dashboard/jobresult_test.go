@@ -36,10 +36,10 @@ func TestResultsAreShownAsWhatTheyAre(t *testing.T) {
 		{"floats", floats, eventv1.ElementType_ELEMENT_TYPE_F64, []string{"2.5 -Inf"}},
 		{"many", make([]byte, 400), eventv1.ElementType_ELEMENT_TYPE_U32, []string{"The first 64 of 100 numbers."}},
 		{"text", []byte("Grüße\n<b>bold</b>"), 0, []string{"Grüße <b>bold</b>"}},
-		{"long text", bytes.Repeat([]byte("line\n"), 4000), 0, []string{"The beginning of the text."}},
+		{"long text", bytes.Repeat([]byte("line\n"), 4000), 0, []string{"Only the start of the text is shown."}},
 		{"bytes", []byte{0, 1, 2, 0xff}, 0, []string{"000000 00 01 02 ff", "...."}},
 		{"nothing", nil, 0, []string{"no bytes"}},
-		{"picture", gifFile.Bytes(), 0, []string{"A GIF file, drawn anew."}},
+		{"picture", gifFile.Bytes(), 0, []string{"A GIF file, re-encoded as PNG."}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newScene(t, nil)

@@ -77,10 +77,10 @@ func workFilterOf(q *ask) workFilter {
 		}
 	}
 	if f.Pipeline = q.Query.Get("pipeline"); f.Pipeline != "" && events.CheckEntityID(f.Pipeline) != nil {
-		f.refuse("A pipeline's id has 26 letters and digits.")
+		f.refuse("A pipeline ID must be 26 letters and digits.")
 	}
-	f.Module = f.hash(q, "module", "A module is named by 64 hex digits.")
-	f.Worker = f.hash(q, "worker", "A worker is named by its key: 64 hex digits.")
+	f.Module = f.hash(q, "module", "A module hash must be 64 hex digits.")
+	f.Worker = f.hash(q, "worker", "A worker key must be 64 hex digits.")
 	f.Kinds = f.kinds(q)
 	if within := q.Query.Get("within"); within != "" {
 		age := time.Duration(-1)
@@ -90,7 +90,7 @@ func workFilterOf(q *ask) workFilter {
 			}
 		}
 		if age < 0 {
-			f.refuse("Within is 1h, 24h or 168h.")
+			f.refuse("The within parameter must be 1h, 24h or 168h.")
 		}
 		f.Since = q.Now.Add(-age)
 	}
@@ -119,7 +119,7 @@ func (f *workFilter) kinds(q *ask) []eventv1.JobKind {
 		}
 	}
 	if q.Query.Get("kind") != "" {
-		f.refuse("There is no such kind of job.")
+		f.refuse("Unknown job kind.")
 	}
 	if q.Viewer.Tenants == nil {
 		return nil
@@ -197,11 +197,11 @@ func (d *Dashboard) jobs(ctx context.Context, q *ask) (any, error) {
 	}
 	var state string
 	if query.States, state = jobStatesOf(q); state == "" && q.Query.Get("state") != "" {
-		v.Filter.Wrong = "There is no such state."
+		v.Filter.Wrong = "Unknown job state."
 	}
 	if v.Filter.Wrong != "" {
 		v.Rail = jobRail(q, nil)
-		v.Jobs.Empty = empty{Title: "No job can match", Text: v.Filter.Wrong}
+		v.Jobs.Empty = empty{Title: "Invalid filter", Text: v.Filter.Wrong}
 		return v, nil
 	}
 	counted := query
@@ -224,10 +224,10 @@ func (d *Dashboard) jobs(ctx context.Context, q *ask) (any, error) {
 
 func emptyJobs(q *ask) empty {
 	if len(q.Query) > 0 {
-		return empty{Title: "No job matches", Text: "Take a filter away, or look at all jobs."}
+		return empty{Title: "No matching jobs", Text: "Remove a filter to see more jobs."}
 	}
 	return empty{
-		Title: "No jobs yet", Text: "A job is one chunk of input through one module, computed by several workers and compared.",
+		Title: "No jobs yet", Text: "A job runs one module on one chunk of input. Several workers compute it, and their results are compared.",
 		Command: "shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 	}
 }

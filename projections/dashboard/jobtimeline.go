@@ -118,7 +118,7 @@ func timelineSummary(j *readmodel.Job, all []attemptOf) string {
 	if !j.Decided.IsZero() {
 		s += fmt.Sprintf("; %s after %s", phrase.Of(j.State), lasting(j.Decided.Sub(j.Submitted)))
 	}
-	return s + ". The table of attempts says the same."
+	return s + ". The attempts table has the same data."
 }
 
 // endOf is when an attempt ended, or now.
@@ -232,8 +232,8 @@ func outcomeBadge(a *readmodel.Attempt) badge {
 // attemptsTable says in words what the timeline draws.
 func attemptsTable(j *readmodel.Job, staff bool) table {
 	t := table{
-		Caption: "Attempts", Columns: columns("Slot", "Worker", "Outcome", "Handed over#", "Acknowledged#", "Ended#"),
-		Empty: empty{Title: "No worker has it yet", Text: "An attempt begins when the dispatcher hands a slot to a worker.", Command: "shardy job explain " + j.ID},
+		Caption: "Attempts", Columns: columns("Slot", "Worker", "Outcome", "Dispatched#", "Acknowledged#", "Ended#"),
+		Empty: empty{Title: "No attempts yet", Text: "An attempt starts when the dispatcher assigns a slot to a worker.", Command: "shardy job explain " + j.ID},
 	}
 	all := attemptsOf(j)
 	slices.Reverse(all)

@@ -81,7 +81,7 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 		}
 		b.Groups = append(b.Groups, g)
 	}
-	b.Empty = empty{Title: "No result yet", Text: "Each result is compared by a checksum over its status, its fuel and its output."}
+	b.Empty = empty{Title: "No result yet", Text: "Results are compared by a checksum of their status, fuel and output."}
 	return b
 }
 
@@ -139,7 +139,7 @@ func verdictSaying(j *readmodel.Job, staff bool) (saying, tone) {
 	switch j.State {
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		if f := j.DeadLetter; f.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
-			s := saying{say("The module failed: %s say %q.", phrase.Count(len(f.Agreeing), "result"), narrate.RunStatus(f.Status, f.Misfit))}
+			s := saying{say("The module failed: %s reported %q.", phrase.Count(len(f.Agreeing), "result"), narrate.RunStatus(f.Status, f.Misfit))}
 			if len(f.Contradicted) > 0 {
 				s = append(s, contradictedSaying(j, f.Contradicted, staff)...)
 			}
@@ -155,11 +155,11 @@ func verdictSaying(j *readmodel.Job, staff bool) (saying, tone) {
 	}
 	switch {
 	case j.Refereeing:
-		return saying{say("The referee computes the chunk: the results did not decide it, or it was drawn for a check.")}, toneMismatch
+		return saying{say("The referee is computing the chunk, because the results were inconclusive or the job was selected for a spot check.")}, toneMismatch
 	case len(j.Votes) > 1:
-		return saying{say("The results differ: a group must be ahead of the next one by %d. %s.", j.Policy.GetMargin(), openSlots(j))}, toneMismatch
+		return saying{say("The results differ: one result must lead the next by %d. %s.", j.Policy.GetMargin(), openSlots(j))}, toneMismatch
 	case len(j.Votes) == 1:
-		return saying{say("%s so far, all alike: %s needed. %s.", titleCase(phrase.Count(int(j.Returned), "result")), phrase.Count(int(j.Policy.GetMargin()), "identity group"), openSlots(j))}, toneRunning
+		return saying{say("%s so far, no disagreement; %s needed. %s.", titleCase(phrase.Count(int(j.Returned), "result")), phrase.Count(int(j.Policy.GetMargin()), "identity group"), openSlots(j))}, toneRunning
 	}
 	return saying{say("No result yet. %s.", openSlots(j))}, toneRunning
 }
@@ -169,15 +169,15 @@ func verdictBasis(j *readmodel.Job) string {
 	switch v.Basis {
 	case eventv1.VerdictBasis_VERDICT_BASIS_QUORUM:
 		lead, of := lead(j.Votes)
-		s := fmt.Sprintf("Verified by quorum: %d of %s agree, ahead by %d %s where %d needed", len(v.Agreeing),
+		s := fmt.Sprintf("Verified by quorum: %d of %s agree, with a lead of %d %s (%d needed)", len(v.Agreeing),
 			phrase.Count(len(v.Agreeing)+len(v.Contradicted), "result"), lead, of, j.Policy.GetMargin())
 		if v.CheckedPerMillion > 0 {
-			s += fmt.Sprintf("; the referee checks %s like it", allowance.Often(v.CheckedPerMillion))
+			s += fmt.Sprintf("; the referee checks %s such verdicts", allowance.Often(v.CheckedPerMillion))
 		}
 		return s
 	case eventv1.VerdictBasis_VERDICT_BASIS_REFEREE:
 		if v.Corrects {
-			return "Corrected by the referee: the votes had been accepted, and were wrong"
+			return "Corrected by the referee: the result that the vote had accepted was wrong"
 		}
 		computed := "the chunk"
 		if j.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
@@ -185,11 +185,11 @@ func verdictBasis(j *readmodel.Job) string {
 		}
 		return fmt.Sprintf("Verified by the referee, which computed %s itself: %s", computed, narrate.Agreement(len(v.Agreeing), len(v.Contradicted)))
 	case eventv1.VerdictBasis_VERDICT_BASIS_SINGLE:
-		return "Accepted from one worker: a stress job is not compared"
+		return "Accepted from one worker, because results of stress jobs are not compared"
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
-		return fmt.Sprintf("Accepted from one worker that the referee has often confirmed; it checks %s such results", allowance.Often(v.CheckedPerMillion))
+		return fmt.Sprintf("Accepted from one worker whose results the referee has often confirmed; the referee checks %s such results", allowance.Often(v.CheckedPerMillion))
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER:
-		return "The worker gave the answer that was known before: this job tested it"
+		return "The worker returned the known answer; this job was a ringer that tested the worker"
 	}
 	return "Verified by " + phrase.Of(v.Basis)
 }

@@ -60,7 +60,7 @@ func (d *Dashboard) ledger(ctx context.Context, q *ask) (any, error) {
 		{Name: "Height", Value: thousands(now.GetHeight()), Href: linkBlocks()},
 		{Name: "Accounts", Value: thousands(now.GetAccounts()), Href: linkAccounts()},
 		{Name: "Validators", Value: thousands(len(now.GetValidators().GetValidators())), Href: linkLedger() + "#validators"},
-		{Name: "Pending here", Value: thousands(now.GetConsensus().GetPending()), Href: linkTransactions()},
+		{Name: "Pending transactions", Value: thousands(now.GetConsensus().GetPending()), Href: linkTransactions()},
 	}
 	v.settlement(now.GetSettlement())
 	return v, nil
@@ -72,21 +72,21 @@ func ledgerSaying(now *operatorv1.GetLedgerResponse) (saying, tone) {
 	block := word{"block " + thousands(now.GetHeight()), linkBlock(now.GetHeight())}
 	switch c.GetRole() {
 	case "failed":
-		return saying{say("The ordering of transactions has given up: %s", clip(plain(c.GetFailure()), 300))}, toneDead
+		return saying{say("Consensus has stopped on this node: %s", clip(plain(c.GetFailure()), 300))}, toneDead
 	case "starting":
-		return saying{say("This orchestrator is catching up; it has come to "), block, say(".")}, toneRunning
+		return saying{say("This orchestrator is catching up and has reached "), block, say(".")}, toneRunning
 	case "validator":
 		if bytes.Equal(c.GetLeader(), c.GetKey()) {
-			return saying{say("This orchestrator votes on blocks, and leads. The last one is "), block, say(".")}, toneVerified
+			return saying{say("This orchestrator is a validator and the current leader. The latest block is "), block, say(".")}, toneVerified
 		}
 		if len(c.GetLeader()) == 0 {
-			return saying{say("This orchestrator votes on blocks; nobody leads at the moment. The last one is "), block, say(".")}, toneMismatch
+			return saying{say("This orchestrator is a validator; there is no leader at the moment. The latest block is "), block, say(".")}, toneMismatch
 		}
-		return saying{say("This orchestrator votes on blocks. The last one is "), block, say(".")}, toneVerified
+		return saying{say("This orchestrator is a validator. The latest block is "), block, say(".")}, toneVerified
 	case "observer":
-		return saying{say("This orchestrator follows the ledger without a vote. The last block is "), block, say(".")}, toneVerified
+		return saying{say("This orchestrator is an observer: it follows the ledger but does not vote. The latest block is "), block, say(".")}, toneVerified
 	}
-	return saying{say("The last block is "), block, say(".")}, toneQuiet
+	return saying{say("The latest block is "), block, say(".")}, toneQuiet
 }
 
 func ledgerFacts(now *operatorv1.GetLedgerResponse) []fact {
@@ -99,17 +99,17 @@ func ledgerFacts(now *operatorv1.GetLedgerResponse) []fact {
 		kept = kept.with("snapshot at " + thousands(s))
 	}
 	facts := []fact{
-		{"Last block", hexCell(now.GetBlock(), linkBlock(now.GetHeight()))},
+		{"Latest block", hexCell(now.GetBlock(), linkBlock(now.GetHeight()))},
 		{"Block time", microsCell(now.GetTimeUs())},
 		{"State root", hexCell(now.GetState(), "")},
 		{"Genesis", hexCell(now.GetGenesis(), linkBlock(0))},
-		{"Kept here", kept},
+		{"Stored blocks", kept},
 	}
 	if len(c.GetKey()) > 0 {
 		facts = append(facts, fact{"This orchestrator", accountCell(c.GetKey(), nicknamesOf(now)).with(clip(plain(c.GetRole()), 40))})
 	}
 	if c.GetRestarts() > 0 {
-		facts = append(facts, fact{"Restarts of the ordering", count(c.GetRestarts())})
+		facts = append(facts, fact{"Consensus restarts", count(c.GetRestarts())})
 	}
 	return facts
 }
@@ -173,7 +173,7 @@ func whose(key []byte, n nicknames) cell {
 // sayAccount leads to an account.
 func sayAccount(key []byte, n nicknames) word {
 	if len(key) == 0 {
-		return word{Text: "nobody"}
+		return word{Text: "(none)"}
 	}
 	if name := n[string(key)]; name != "" {
 		return word{name, linkAccount(key)}
@@ -185,13 +185,13 @@ func sayAccount(key []byte, n nicknames) word {
 func validatorTable(now *operatorv1.GetLedgerResponse, head certified) table {
 	c, known := now.GetConsensus(), head.known
 	t := table{
-		Caption: "Validators", Compact: true, Columns: columns("Validator", "Part", "Last block", "Peer~"),
-		Empty: empty{Title: "No validator", Text: "Nobody agrees on blocks."},
+		Caption: "Validators", Compact: true, Columns: columns("Validator", "Role", "Latest block", "Peer~"),
+		Empty: empty{Title: "No validators", Text: "Blocks cannot be committed without validators."},
 	}
 	for _, v := range now.GetValidators().GetValidators() {
-		part := state(toneQuiet, "Votes")
+		part := state(toneQuiet, "Voter")
 		if bytes.Equal(v.GetKey(), c.GetLeader()) {
-			part = state(toneRunning, "Leads")
+			part = state(toneRunning, "Leader")
 		}
 		if bytes.Equal(v.GetKey(), c.GetKey()) {
 			part = part.with("this orchestrator")
@@ -204,10 +204,10 @@ func validatorTable(now *operatorv1.GetLedgerResponse, head certified) table {
 			signed = state(toneVerified, "Signed")
 		case known:
 			signed = state(toneWaiting, "Not needed")
-			signed.Title = "A quorum was complete without this one"
+			signed.Title = "The quorum was reached without this validator's signature"
 		}
 		if bytes.Equal(v.GetKey(), head.header.GetProposer()) {
-			signed = signed.with("proposed it")
+			signed = signed.with("proposer")
 		}
 		t.add(hex.EncodeToString(v.GetKey()), accountCell(v.GetKey(), nicknamesOf(now)), part, signed, peerCell(v))
 	}
@@ -242,10 +242,10 @@ func (v *ledgerView) settlement(s *operatorv1.SettlementStatus) {
 	}
 	v.Settlement = []fact{
 		{"Paid jobs", count(s.GetPaid())},
-		{"Waiting", count(s.GetWaiting()).with("in no transaction yet")},
-		{"On their way", count(s.GetSent()).with("transactions")},
-		{"Refused for good", refused},
-		{"Doubts", count(s.GetDoubts()).with("slashes that wait for the referee")},
+		{"Waiting", count(s.GetWaiting()).with("not yet in a transaction")},
+		{"In flight", count(s.GetSent()).with("transactions")},
+		{"Permanently rejected", refused},
+		{"Unconfirmed slashes", count(s.GetDoubts()).with("slashes waiting for the referee")},
 		{"Not payable", count(s.GetUnpaid()).with("too few signed results")},
 		{"Undecided jobs", count(s.GetOpen())},
 		{"Log", behind},
@@ -255,13 +255,13 @@ func (v *ledgerView) settlement(s *operatorv1.SettlementStatus) {
 	}, toneVerified, toneWaiting, toneMismatch, toneDead)
 	switch {
 	case s.GetTrouble() != "":
-		v.Settles = saying{say("Payments wait: %s.", s.GetTrouble())}
+		v.Settles = saying{say("Payments are delayed: %s.", s.GetTrouble())}
 	case lag == 0 && s.GetWaiting() == 0 && s.GetSent() == 0:
-		v.Settles = saying{say("Every verdict of this orchestrator that can be paid has been paid.")}
+		v.Settles = saying{say("All payable verdicts of this orchestrator have been paid.")}
 	case lag > 0:
-		v.Settles = saying{say("Verdicts are being settled; %s of the log are still to be heard.", phrase.Count(int(min(lag, 1<<31)), "event"))}
+		v.Settles = saying{say("Verdicts are being settled; settlement is %s behind the log.", phrase.Count(int(min(lag, 1<<31)), "event"))}
 	default:
-		v.Settles = saying{say("Verdicts are being settled; a block has still to hold the last of them.")}
+		v.Settles = saying{say("Verdicts are being settled; the most recent ones are not in a block yet.")}
 	}
 	if why := s.GetUnanchored(); why != "" {
 		v.Settles = append(v.Settles, say(" The log is not anchored: %s.", why))
@@ -271,25 +271,25 @@ func (v *ledgerView) settlement(s *operatorv1.SettlementStatus) {
 // paramFacts are the rules of the chain, with what they mean.
 func paramFacts(p *ledgerv1.Params) []fact {
 	blocks := func(n uint64) cell { return text(thousands(n) + " blocks") }
-	basis := text("referee").with("a slash needs the referee's word")
+	basis := text("referee").with("a slash requires the referee's confirmation")
 	if p.GetSlashOnQuorum() {
 		basis = text("quorum").with("a margin of two is enough")
 	}
 	return []fact{
-		{"Fee", moneyCell(p.GetFee()).with("of a transaction, to the treasury")},
+		{"Fee", moneyCell(p.GetFee()).with("per transaction, paid to the treasury")},
 		{"Treasury", text(percent(p.GetTreasuryPpm())).with("of every payment")},
-		{"Bonus for stake", text("up to " + percent(p.GetStakeBonusPpm())).with("half of it at a stake of " + money(p.GetStakeHalf()))},
-		{"Wrong result", text(percent(p.GetSlashWrongPpm())).with("of the stake")},
-		{"Equivocation", text(percent(p.GetSlashEquivocationPpm())).with("of the stake, and out for good")},
-		{"Together", text("× " + thousands(p.GetCorrelationFactor())).with("the part of all stake slashed within " + thousands(p.GetCorrelationBlocks()) + " blocks, on top")},
-		{"Slashes stand on", basis},
-		{"Appeal", blocks(p.GetAppealBlocks()).with("a penalty is frozen so long")},
+		{"Stake bonus", text("up to " + percent(p.GetStakeBonusPpm())).with("half the bonus at a stake of " + money(p.GetStakeHalf()))},
+		{"Penalty for a wrong result", text(percent(p.GetSlashWrongPpm())).with("of the stake")},
+		{"Penalty for equivocation", text(percent(p.GetSlashEquivocationPpm())).with("of the stake, and a permanent ban")},
+		{"Correlation penalty", text("× " + thousands(p.GetCorrelationFactor())).with("the share of all stake slashed within " + thousands(p.GetCorrelationBlocks()) + " blocks, added to the penalty")},
+		{"Basis for slashing", basis},
+		{"Appeal period", blocks(p.GetAppealBlocks()).with("for which a penalty stays frozen")},
 		{"Jail", blocks(p.GetJailBlocks()).with("below a reputation of " + percent(p.GetReputationJailPpm()))},
-		{"Unbonding", blocks(p.GetUnbondingBlocks()).with("until stake is free")},
-		{"Evidence", blocks(p.GetEvidenceBlocks()).with("so long it counts")},
-		{"Claim", blocks(p.GetClaimBlocks()).with("before a refund takes effect")},
-		{"Window", blocks(p.GetWindowBlocks()).with("a transaction may wait")},
-		{"Validator's stake", moneyCell(p.GetMinValidatorStake()).with("at least")},
+		{"Unbonding", blocks(p.GetUnbondingBlocks()).with("until withdrawn stake is released")},
+		{"Evidence", blocks(p.GetEvidenceBlocks()).with("for which evidence is valid")},
+		{"Claim period", blocks(p.GetClaimBlocks()).with("before a refund takes effect")},
+		{"Transaction window", blocks(p.GetWindowBlocks()).with("for which a transaction may be valid")},
+		{"Validator stake", moneyCell(p.GetMinValidatorStake()).with("minimum")},
 	}
 }
 

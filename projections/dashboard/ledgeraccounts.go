@@ -43,10 +43,10 @@ func (d *Dashboard) accounts(ctx context.Context, q *ask) (any, error) {
 	}
 	v := &accountsView{Search: strings.ToLower(strings.TrimSpace(q.Query.Get("key"))), Accounts: table{
 		Caption: "Accounts", Compact: true, Columns: columns("Account", "Balance#", "Stake#", "Reputation#~", "Record~", "Earned#~", "Slashed#~"),
-		Empty: empty{Title: "No account", Text: "No account of this ledger has a key that begins so."},
+		Empty: empty{Title: "No matching accounts", Text: "No account on this ledger has a key with this prefix."},
 	}}
 	if len(v.Search) > 64 || strings.Trim(v.Search, "0123456789abcdef") != "" {
-		v.Accounts.Empty = empty{Title: "This is no key", Text: "An account's key is 64 hexadecimal digits; its beginning is enough."}
+		v.Accounts.Empty = empty{Title: "Invalid key", Text: "Enter an account key (64 hexadecimal digits) or a prefix of one."}
 		return v, nil
 	}
 	var all []*ledgerv1.Account
@@ -99,10 +99,10 @@ func (d *Dashboard) findAccounts(ctx context.Context, begin string) (found []*le
 		}
 	}
 	if len(found) > accountsPage {
-		return found[:accountsPage], "There are more: type more of the key.", nil
+		return found[:accountsPage], "More accounts match. Enter a longer prefix.", nil
 	}
 	if token != "" {
-		return found, "Looked through " + thousands(accountsScan) + " accounts. A whole key finds any.", nil
+		return found, "Only the first " + thousands(accountsScan) + " accounts were searched. Enter the full key to find any account.", nil
 	}
 	return found, "", nil
 }
@@ -151,9 +151,9 @@ func standingText(a *ledgerv1.Account, height uint64) string {
 	case a.GetTombstoned():
 		return "Tombstoned"
 	case a.GetJailedUntil() > height:
-		return "In jail until " + thousands(a.GetJailedUntil())
+		return "Jailed until block " + thousands(a.GetJailedUntil())
 	case a.GetJailedUntil() > 0:
-		return "In jail until it asks to leave"
+		return "Jailed until it requests release"
 	}
 	return ""
 }
@@ -214,7 +214,7 @@ func (d *Dashboard) account(ctx context.Context, q *ask) (any, error) {
 	v := &accountView{Key: hex.EncodeToString(key), Name: names[string(key)], Account: a}
 	v.Transactions = transactionTable(last, names, false)
 	if len(last) == 0 {
-		v.Transactions.Empty = empty{Title: "No transaction lately", Text: "The last blocks hold none by this key or about it."}
+		v.Transactions.Empty = empty{Title: "No recent transactions", Text: "The latest blocks contain no transaction that involves this account."}
 	}
 	v.More = list(linkTransactions(), "account", v.Key)
 	v.Proof = newProofView(proved, now, key)
@@ -229,7 +229,7 @@ func (d *Dashboard) account(ctx context.Context, q *ask) (any, error) {
 		{"Balance", moneyCell(a.GetBalance())},
 		{"Stake", moneyCell(a.GetStake())},
 		{"Unbonding", moneyCell(unbondingSum(a))},
-		{"Reputation", text(reputation(a)).with("50 % is where everybody begins")},
+		{"Reputation", text(reputation(a)).with("new accounts start at 50 %")},
 		{"Earned", moneyCell(a.GetEarned())},
 		{"Slashed", moneyCell(a.GetSlashed())},
 	}
@@ -263,23 +263,23 @@ func accountSaying(a *ledgerv1.Account, now *operatorv1.GetLedgerResponse, key [
 		}
 	}
 	if slices.Equal(now.GetConsensus().GetKey(), key) {
-		part += " It is this orchestrator's."
+		part += " It is this orchestrator's account."
 	}
 	switch {
 	case a == nil:
-		return badge{toneWaiting, "No account"}, saying{say("Nothing was ever sent to this key, and the proof below shows it.")}
+		return badge{toneWaiting, "No matching accounts"}, saying{say("Nothing has ever been sent to this key, as the proof below shows.")}
 	case a.GetTombstoned():
-		return badge{toneDead, "Tombstoned"}, saying{say("This key has signed two things that cannot both be meant. It may not stake, settle or validate any more.%s", part)}
+		return badge{toneDead, "Tombstoned"}, saying{say("This key signed two conflicting statements. It is permanently barred from staking, settling and validating.%s", part)}
 	case a.GetJailedUntil() > height:
-		return badge{toneMismatch, "In jail"}, saying{say("Its reputation fell too low: no bonus for its stake until block %s, and until it asks to be let out.%s", thousands(a.GetJailedUntil()), part)}
+		return badge{toneMismatch, "Jailed"}, saying{say("The account's reputation fell too low. It earns no stake bonus until it requests release, which it can do from block %s.%s", thousands(a.GetJailedUntil()), part)}
 	case a.GetJailedUntil() > 0:
-		return badge{toneMismatch, "In jail"}, saying{say("Its time in jail ended at block %s: it may ask to be let out.%s", thousands(a.GetJailedUntil()), part)}
+		return badge{toneMismatch, "Jailed"}, saying{say("The account's jail term ended at block %s, so it can request release.%s", thousands(a.GetJailedUntil()), part)}
 	}
 	return badge{toneVerified, "In good standing"}, saying{say("As of block "), {thousands(height), linkBlock(height)}, say(".%s", part)}
 }
 
 func unbondingTable(a *ledgerv1.Account, height uint64) table {
-	t := table{Caption: "Unbonding", Compact: true, Columns: columns("Amount#", "Released at block#", "Blocks to go#")}
+	t := table{Caption: "Unbonding", Compact: true, Columns: columns("Amount#", "Released at block#", "Blocks remaining#")}
 	for _, u := range a.GetUnbonding() {
 		t.add("", moneyCell(u.GetAmount()), count(u.GetRelease()), count(u.GetRelease()-min(height, u.GetRelease())))
 	}

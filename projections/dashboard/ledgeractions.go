@@ -65,27 +65,27 @@ func (t teller) tell(a *ledgerv1.Action) saying {
 	case *ledgerv1.Action_Transfer:
 		return saying{say("Sends %s to ", money(k.Transfer.GetAmount())), sayAccount(k.Transfer.GetTo(), t.names)}
 	case *ledgerv1.Action_StakeSet:
-		return saying{say("Binds a stake of %s", money(k.StakeSet.GetStake()))}
+		return saying{say("Raises its stake to %s", money(k.StakeSet.GetStake()))}
 	case *ledgerv1.Action_Unstake:
-		return saying{say("Takes %s out of its stake", money(k.Unstake.GetAmount()))}
+		return saying{say("Withdraws %s from its stake", money(k.Unstake.GetAmount()))}
 	case *ledgerv1.Action_Unjail:
-		return saying{say("Asks to be let out of jail")}
+		return saying{say("Requests release from jail")}
 	case *ledgerv1.Action_JobEscrow:
 		return saying{say("Locks %s for job ", money(k.JobEscrow.GetAmount())), t.job(k.JobEscrow.GetJob())}
 	case *ledgerv1.Action_TaskVerified:
 		d := k.TaskVerified.GetDecision()
 		return saying{say("Pays %s for job ", phrase.Count(len(d.GetAgreeing()), "worker")), t.job(d.GetJob())}
 	case *ledgerv1.Action_Refund:
-		return saying{say("Takes the escrow back of job "), t.job(k.Refund.GetJob()), say(", a dead letter: %s", phrase.Of(k.Refund.GetReason()))}
+		return saying{say("Reclaims the escrow of job "), t.job(k.Refund.GetJob()), say(", a dead letter: %s", phrase.Of(k.Refund.GetReason()))}
 	case *ledgerv1.Action_ConsensusMismatch:
 		d := k.ConsensusMismatch.GetDecision()
-		return saying{say("Punishes %s for wrong results of job ", phrase.Count(len(d.GetContradicted()), "worker")), t.job(d.GetJob())}
+		return saying{say("Slashes %s for wrong results in job ", phrase.Count(len(d.GetContradicted()), "worker")), t.job(d.GetJob())}
 	case *ledgerv1.Action_Equivocation:
 		return t.tellEquivocation(k.Equivocation)
 	case *ledgerv1.Action_LogAnchor:
 		h, err := checkpoint.Read(k.LogAnchor.GetCheckpoint())
 		if err != nil {
-			return saying{say("Anchors a checkpoint that cannot be read")}
+			return saying{say("Anchors a checkpoint that cannot be decoded")}
 		}
 		return saying{say("Anchors its log at a size of %s", thousands(h.Size))}
 	case *ledgerv1.Action_ValidatorSet:
@@ -93,44 +93,44 @@ func (t teller) tell(a *ledgerv1.Action) saying {
 	case *ledgerv1.Action_VoidSlash:
 		b := &ledgerv1.SlashVoidBody{}
 		if proto.Unmarshal(k.VoidSlash.GetBody(), b) != nil {
-			return saying{say("Voids a penalty that cannot be read")}
+			return saying{say("Voids a penalty that cannot be decoded")}
 		}
-		return saying{say("Gives "), sayAccount(b.GetWorker(), t.names), say(" its penalty back for job "), t.job(b.GetJob())}
+		return saying{say("Voids the penalty of "), sayAccount(b.GetWorker(), t.names), say(" for job "), t.job(b.GetJob())}
 	}
-	return saying{say("Does what this version does not know")}
+	return saying{say("Performs an action unknown to this version")}
 }
 
 func (t teller) tellEquivocation(e *ledgerv1.Equivocation) saying {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
 		v := k.Votes
-		return saying{say("Shows that validator "), sayAccount(v.GetValidator(), t.names), say(" has voted for two blocks of height %s", thousands(v.GetFirst().GetHeight()))}
+		return saying{say("Proves that validator "), sayAccount(v.GetValidator(), t.names), say(" voted for two blocks at height %s", thousands(v.GetFirst().GetHeight()))}
 	case *ledgerv1.Equivocation_Checkpoints:
-		return saying{say("Shows that orchestrator "), sayAccount(k.Checkpoints.GetOrchestrator(), t.names), say(" has signed two logs of one size")}
+		return saying{say("Proves that orchestrator "), sayAccount(k.Checkpoints.GetOrchestrator(), t.names), say(" signed two different logs of the same size")}
 	case *ledgerv1.Equivocation_Results:
 		return saying{
-			say("Shows that worker "), sayAccount(k.Results.GetFirst().GetWorker(), t.names),
-			say(" has signed two results of one task of job "), t.job(k.Results.GetJob()),
+			say("Proves that worker "), sayAccount(k.Results.GetFirst().GetWorker(), t.names),
+			say(" signed two different results for one task of job "), t.job(k.Results.GetJob()),
 		}
 	}
-	return saying{say("Shows a contradiction that this version does not know")}
+	return saying{say("Proves an equivocation of a kind unknown to this version")}
 }
 
 func (t teller) tellValidators(c *ledgerv1.ValidatorChange) saying {
 	b := &ledgerv1.ValidatorChangeBody{}
 	if proto.Unmarshal(c.GetBody(), b) != nil {
-		return saying{say("Changes the validators in a way that cannot be read")}
+		return saying{say("Makes a validator change that cannot be decoded")}
 	}
-	s := saying{say("Makes version %s of the validators", thousands(b.GetVersion()))}
+	s := saying{say("Creates version %s of the validator set", thousands(b.GetVersion()))}
 	for i, v := range b.GetAdd() {
 		if i == 0 {
-			s = append(s, say(": with "))
+			s = append(s, say(": adds "))
 		}
 		s = append(s, separated(i, len(b.GetAdd())), word{clip(plain(or(v.GetName(), shortHex(v.GetKey()))), 40), linkAccount(v.GetKey())})
 	}
 	for i, key := range b.GetRemove() {
 		if i == 0 {
-			s = append(s, say(": without "))
+			s = append(s, say(": removes "))
 		}
 		s = append(s, separated(i, len(b.GetRemove())), sayAccount(key, t.names))
 	}

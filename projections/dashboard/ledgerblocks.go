@@ -62,13 +62,13 @@ func blockTable(all []*operatorv1.BlockSummary, now *operatorv1.GetLedgerRespons
 	n, set := nicknamesOf(now), now.GetValidators()
 	t := table{
 		Caption: "Blocks", Compact: true, Columns: columns("Block", "Hash~", "Transactions#", "Signed by#~", "Proposer~", "Size#~", "When"),
-		Empty: empty{Title: "No block here", Text: "Blocks this old are not kept here."},
+		Empty: empty{Title: "No blocks", Text: "This node does not store blocks this old."},
 	}
 	for _, b := range all {
 		h := b.GetHeader()
 		txs := tally(uint64(b.GetTransactions()))
 		if b.GetFailed() > 0 {
-			txs = txs.with(thousands(b.GetFailed()) + " refused")
+			txs = txs.with(thousands(b.GetFailed()) + " rejected")
 		}
 		signed := count(b.GetSignatures())
 		if h.GetValidatorsVersion() == set.GetVersion() && h.GetHeight() > 0 {
@@ -143,7 +143,7 @@ func (d *Dashboard) block(ctx context.Context, q *ask) (any, error) {
 		part, next = part[:blockTransactionsPage], strconv.FormatUint(from+blockTransactionsPage, 10)
 	}
 	v.Transactions = transactionTable(part, names, true)
-	v.Transactions.Empty = empty{Title: "No transaction", Text: "The block holds none: it shows that the validators live, and lets what is due happen."}
+	v.Transactions.Empty = empty{Title: "No transactions", Text: "An empty block shows that the validators are live and triggers the changes that are due at its height."}
 	v.Pager = pagerOf(q, next)
 	return v, nil
 }
@@ -214,11 +214,11 @@ func blockSaying(b fullBlock) (saying, tone) {
 	n := phrase.Count(len(b.txs), "transaction")
 	switch {
 	case b.header.GetHeight() == 0:
-		return saying{say("Genesis: where the chain begins. Its parent is the hash of the genesis file.")}, toneQuiet
+		return saying{say("This is the genesis block. Its parent is the hash of the genesis file.")}, toneQuiet
 	case b.failed > 0:
-		return saying{say("Agreed on with %s, of which %d changed nothing but the fee.", n, b.failed)}, toneVerified
+		return saying{say("Committed with %s, of which %d failed and changed nothing but the fee.", n, b.failed)}, toneVerified
 	}
-	return saying{say("Agreed on with %s.", n)}, toneVerified
+	return saying{say("Committed with %s.", n)}, toneVerified
 }
 
 func blockFacts(b fullBlock, n nicknames) []fact {
@@ -227,7 +227,7 @@ func blockFacts(b fullBlock, n nicknames) []fact {
 		{"Block time", exactly(h.GetTimeUs())},
 		{"Proposer", accountCell(h.GetProposer(), n)},
 		{"Parent", hexCell(h.GetParent(), "")},
-		{"State root after it", hexCell(h.GetState(), "")},
+		{"Resulting state root", hexCell(h.GetState(), "")},
 		{"Transactions root", hexCell(h.GetTransactions(), "")},
 		{"Results root", hexCell(h.GetResults(), "")},
 		{"Validators", text("version " + thousands(h.GetValidatorsVersion()))},
@@ -241,12 +241,12 @@ func blockFacts(b fullBlock, n nicknames) []fact {
 // signersOf lists who has signed a block and who has not, as far as the validators of its time are known.
 func signersOf(b fullBlock, now *operatorv1.GetLedgerResponse, n nicknames) ([]signer, badge) {
 	if b.header.GetHeight() == 0 {
-		return nil, badge{toneQuiet, "Nobody signs genesis"}
+		return nil, badge{toneQuiet, "The genesis block is not signed"}
 	}
 	set := now.GetValidators()
 	part := func(key []byte) string {
 		if string(key) == string(b.header.GetProposer()) {
-			return "proposed it"
+			return "proposer"
 		}
 		return ""
 	}
@@ -255,13 +255,13 @@ func signersOf(b fullBlock, now *operatorv1.GetLedgerResponse, n nicknames) ([]s
 		for _, s := range b.certificate.GetSignatures() {
 			out = append(out, signer{n.of(s.GetValidator()), linkAccount(s.GetValidator()), true, part(s.GetValidator())})
 		}
-		return out, badge{toneQuiet, "Signed by validators of version " + thousands(b.header.GetValidatorsVersion())}
+		return out, badge{toneQuiet, "Signed by validator set version " + thousands(b.header.GetValidatorsVersion())}
 	}
 	for _, v := range set.GetValidators() {
 		out = append(out, signer{n.of(v.GetKey()), linkAccount(v.GetKey()), signedBy(b.certificate, v.GetKey()), part(v.GetKey())})
 	}
 	if light.VerifyCertificate(b.encoded, set, b.certificate) != nil {
-		return out, badge{toneDead, "Certificate broken"}
+		return out, badge{toneDead, "Invalid certificate"}
 	}
 	return out, badge{toneVerified, "Quorum verified"}
 }

@@ -90,13 +90,13 @@ func actionState(index int, r *ledgerv1.Receipt) badge {
 	case code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 		return badge{toneVerified, "Done"}
 	case code == ledgerv1.ReceiptCode_RECEIPT_CODE_UNSPECIFIED:
-		return badge{toneQuiet, "Not known"}
+		return badge{toneQuiet, "Unknown"}
 	case int(r.GetAction()) == index:
 		return refusedBadge(r)
 	case int(r.GetAction()) > index:
-		return badge{toneWaiting, "Undone"}
+		return badge{toneWaiting, "Rolled back"}
 	}
-	return badge{toneWaiting, "Not tried"}
+	return badge{toneWaiting, "Not executed"}
 }
 
 func (t teller) moduleCell(hash []byte) cell {
@@ -110,12 +110,12 @@ func (t teller) moduleCell(hash []byte) cell {
 func (t teller) decisionFacts(d *ledgerv1.Decision) []fact {
 	word := text("no").with("the results alone decided")
 	if d.GetReferee() {
-		word = text("yes").with("the sender has computed it itself")
+		word = text("yes").with("the sender computed the job itself")
 	}
 	facts := []fact{
 		{"Decided checksum", hexCell(d.GetChecksum(), "")},
 		{"Basis", text(phrase.Of(d.GetBasis()))},
-		{"Referee's word", word},
+		{"Confirmed by the referee", word},
 		{"Margin", text(strconv.Itoa(margin(d))).with(fmt.Sprintf("%d agree, %d contradicted", len(d.GetAgreeing()), len(d.GetContradicted())))},
 		{"Module", t.moduleCell(d.GetModule())},
 		{"Input", hexCell(d.GetInput(), "")},
@@ -124,7 +124,7 @@ func (t teller) decisionFacts(d *ledgerv1.Decision) []fact {
 		facts = append(facts, fact{"Policy", text("version " + thousands(n))})
 	}
 	if n := d.GetLogSize(); n > 0 {
-		facts = append(facts, fact{"In the log", text("of " + thousands(n) + " events")})
+		facts = append(facts, fact{"Log size", text(thousands(n) + " events")})
 	}
 	return facts
 }
@@ -155,14 +155,14 @@ func checksumOf(r *ledgerv1.Result) [32]byte {
 
 func (t teller) settlement(v *actionView, s *ledgerv1.Settlement, p *ledgerv1.Params) {
 	d := s.GetDecision()
-	v.Facts = append([]fact{{"Price", moneyCell(s.GetPrice()).with("of each result, before the bonus")}}, t.decisionFacts(d)...)
+	v.Facts = append([]fact{{"Price", moneyCell(s.GetPrice()).with("per result, before the bonus")}}, t.decisionFacts(d)...)
 	sum := d.GetChecksum()
 	v.Groups = []evidence{{
 		Standing: badge{toneVerified, "paid"}, Checksum: shortKey(sum), Full: hex.EncodeToString(sum),
 		Said: phrase.Count(len(d.GetAgreeing()), "signed result"), Results: t.resultTable(v.Number, "Paid results", d.GetAgreeing(), true, s.GetPrice()),
 	}}
 	if bonus := p.GetStakeBonusPpm(); bonus > 0 {
-		v.Note = fmt.Sprintf("Each earns the price and up to %s more by its stake at that block; %s of it go to the treasury. What is left of the escrow went back.", percent(bonus), percent(p.GetTreasuryPpm()))
+		v.Note = fmt.Sprintf("Each worker earns the price plus a bonus of up to %s, depending on its stake at that block; %s of the payment goes to the treasury. The rest of the escrow was refunded.", percent(bonus), percent(p.GetTreasuryPpm()))
 	}
 }
 
@@ -196,7 +196,7 @@ func (t teller) resultTable(action int, caption string, all []*ledgerv1.Result, 
 	if paid {
 		titles = append(titles, "Price#")
 	}
-	out := table{Caption: caption, Compact: true, Columns: columns(titles...), Empty: empty{Title: "No result"}}
+	out := table{Caption: caption, Compact: true, Columns: columns(titles...), Empty: empty{Title: "No results"}}
 	for i, r := range all {
 		sum := checksumOf(r)
 		cells := []cell{
@@ -284,13 +284,13 @@ func (d *Dashboard) penalties(ctx context.Context, t *operatorv1.TransactionView
 		if err != nil {
 			return out, err
 		}
-		what, amount := state(toneWaiting, "Over").with("given away, or voided by the validators"), none()
+		what, amount := state(toneWaiting, "Closed").with("distributed, or voided by the validators"), none()
 		if b := res.GetProof().GetValue(); len(b) > 0 {
 			p := &ledgerv1.Penalty{}
 			if err := proto.Unmarshal(b, p); err != nil {
 				return out, err
 			}
-			what = state(toneMismatch, "Frozen").with("until block " + thousands(p.GetDue()) + ", then half is burned and half goes to those who were right")
+			what = state(toneMismatch, "Frozen").with("until block " + thousands(p.GetDue()) + ", then half is burned and half goes to the workers that were right")
 			amount = moneyCell(p.GetAmount())
 		}
 		out.add("penalty-"+dec.GetJob()+"-"+hex.EncodeToString(r.GetWorker()), accountCell(r.GetWorker(), n), what, amount)

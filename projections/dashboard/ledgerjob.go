@@ -31,14 +31,14 @@ func (d *Dashboard) settled(ctx context.Context, j *readmodel.Job) *fact {
 	if d.at(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: place}}, escrow) {
 		c := linked(money(escrow.GetAmount())+" in escrow", of)
 		if escrow.GetRefundAt() > 0 {
-			return &fact{"Ledger", c.with("goes back at block " + thousands(escrow.GetRefundAt()))}
+			return &fact{"Ledger", c.with("refunded at block " + thousands(escrow.GetRefundAt()))}
 		}
 		return &fact{"Ledger", c.with("since block " + thousands(escrow.GetOpened()))}
 	}
 	if j.Verdict == nil {
 		return nil
 	}
-	return &fact{"Ledger", linked("not settled", of).with("it waits, was refused, or is forgotten by now")}
+	return &fact{"Ledger", linked("not settled", of).with("the settlement is pending, was rejected, or has been pruned from the ledger")}
 }
 
 // ownKey is this orchestrator's account. It never changes.

@@ -91,9 +91,9 @@ func textOf(body string) string { return html.UnescapeString(markup.ReplaceAllSt
 func TestLedgerSaysWhereTheMoneyIs(t *testing.T) {
 	s, m, _ := ledgerScene(t, nil)
 	supply := m.state.Supply()
-	text := s.says("/ledger", "This orchestrator votes on blocks", "425\u202f245 units in all", money(supply.Balances), money(supply.Stakes), money(supply.Escrows),
+	text := s.says("/ledger", "This orchestrator is a validator", "425\u202f245 units in total", money(supply.Balances), money(supply.Stakes), money(supply.Escrows),
 		"Frozen", money(supply.Penalties), "Treasury", money(supply.Treasury), "Burned", money(supply.Burned),
-		"Leads", "Signed", "Not needed", "1\u202f204", "18 events behind", "90 to pay, 12 in escrow", "up to 100 %")
+		"Leader", "Signed", "Not needed", "1\u202f204", "18 events behind", "90 to pay, 12 in escrow", "up to 100 %")
 	if strings.Contains(text, "do not add up") {
 		t.Error("the parts of the supply do not make up the whole")
 	}
@@ -156,8 +156,8 @@ func TestAccountsAreListedAndFound(t *testing.T) {
 			t.Errorf("%s is not found, or others are", key)
 		}
 	}
-	s.page("/ledger/accounts?key=ffffffffff", "No account")
-	s.page("/ledger/accounts?key=xyz", "This is no key")
+	s.page("/ledger/accounts?key=ffffffffff", "No matching accounts")
+	s.page("/ledger/accounts?key=xyz", "Invalid key")
 	if a := s.get("/ledger/accounts?after=nonsense"); a.status != http.StatusConflict {
 		t.Errorf("a place that no list gave out: %d", a.status)
 	}
@@ -166,12 +166,12 @@ func TestAccountsAreListedAndFound(t *testing.T) {
 func TestAccountAndItsProof(t *testing.T) {
 	s, m, all := ledgerScene(t, nil)
 	a, _ := m.state.Account(public(all.liar))
-	s.says(linkAccount(public(all.liar)), "In good standing", money(a.Balance), money(a.Stake), money(a.Slashed), "48.4 %", "Punishes 2 workers",
-		"Verified", "3 of 4, 3 needed", "there is something at this place", "shardy ledger proof "+hexOf(public(all.liar)), "the worker with this key")
+	s.says(linkAccount(public(all.liar)), "In good standing", money(a.Balance), money(a.Stake), money(a.Slashed), "48.4 %", "Slashes 2 workers",
+		"Verified", "3 of 4, 3 needed", "the key is present", "shardy ledger proof "+hexOf(public(all.liar)), "the worker with this key")
 	s.says(linkAccount(public(s.plant.workers[5])), "Unbonding", "400", "12\u202f007") // released unbonding_blocks after block 7
-	s.says(linkAccount(public(m.keys[4])), "Tombstoned", "Shows that validator "+shortHex(public(m.keys[4])))
-	s.says(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's.")
-	s.says(linkAccount(public(seedKey(999))), "No account", "there is nothing at this place", "Verified", "No transaction lately")
+	s.says(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+shortHex(public(m.keys[4])))
+	s.says(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's account.")
+	s.says(linkAccount(public(seedKey(999))), "No matching accounts", "the key is absent", "Verified", "No recent transactions")
 	for _, path := range []string{"/ledger/accounts/xyz", "/ledger/accounts/00", "/ledger/accounts/" + strings.Repeat("00", 33)} {
 		if a := s.get(path); a.status != http.StatusNotFound {
 			t.Errorf("%s: %d", path, a.status)
@@ -226,7 +226,7 @@ func TestAForgedProofIsCalledBroken(t *testing.T) {
 	} {
 		f.spoil = spoil
 		body := s.page(linkAccount(public(all.liar)))
-		if text := textOf(body); !strings.Contains(text, "Broken") || strings.Contains(text, "Verified") {
+		if text := textOf(body); !strings.Contains(text, "Invalid") || strings.Contains(text, "Verified") {
 			t.Errorf("%s: the proof passes", name)
 		}
 	}
@@ -236,13 +236,13 @@ func TestBlocks(t *testing.T) {
 	s, m, all := ledgerScene(t, nil)
 	s.page("/ledger/blocks", linkBlock(74), linkBlock(25), `rel="next"`)
 	s.page("/ledger/blocks?after=25", linkBlock(24), linkBlock(0), `rel="first"`)
-	s.says("/ledger/blocks/74", "Block 74", "Quorum verified", "3 of 4, 3 needed", "south not in it", "No transaction", "version 3")
+	s.says("/ledger/blocks/74", "Block 74", "Quorum verified", "3 of 4, 3 needed", "south not in the certificate", "No transaction", "version 3")
 	if body := s.page("/ledger/blocks/74"); strings.Contains(body, `rel="next"`) || !strings.Contains(body, linkBlock(73)) {
 		t.Error("the last block leads on, or does not lead back")
 	}
-	s.says("/ledger/blocks/10", "Signed by validators of version 1", "5 signatures", "1 × equivocation")
-	s.says("/ledger/blocks/0", "Genesis: where the chain begins", "Nobody signs genesis")
-	s.says("/ledger/blocks/9", "Agreed on with 3 transactions, of which 2 changed nothing but the fee", "Insufficient balance", "Done")
+	s.says("/ledger/blocks/10", "Signed by validator set version 1", "5 signatures", "1 × equivocation")
+	s.says("/ledger/blocks/0", "This is the genesis block", "The genesis block is not signed")
+	s.says("/ledger/blocks/9", "Committed with 3 transactions, of which 2 failed and changed nothing but the fee", "Insufficient balance", "Done")
 	s.page("/ledger/blocks/14", "130 × transfer", `rel="next"`)
 	s.page("/ledger/blocks/14?after=100", linkTransaction(all.many, 14), `rel="first"`)
 	if a := s.get("/ledger/blocks/" + hex.EncodeToString(m.blocks[10].hash)); a.status != http.StatusOK || !strings.Contains(a.body, "Block 10") {
@@ -259,21 +259,21 @@ func TestTransactionsInWords(t *testing.T) {
 	s, _, all := ledgerScene(t, nil)
 	at := func(id []byte) string { return "/ledger/transactions/" + hexOf(id) }
 	w := s.plant
-	s.says(at(all.settlement), "Executed in block 2, all 2 actions or none", "Locks 10 for job "+all.paidJob, "Pays 2 workers for job", "0.0512", "2 agree, 0 contradicted",
-		shortKey(public(w.workers[0])), shortKey(public(w.workers[6])), "2 % of it go to the treasury")
+	s.says(at(all.settlement), "Executed in block 2, all 2 actions atomically", "Locks 10 for job "+all.paidJob, "Pays 2 workers for job", "0.0512", "2 agree, 0 contradicted",
+		shortKey(public(w.workers[0])), shortKey(public(w.workers[6])), "2 % of the payment goes to the treasury")
 	s.page(at(all.settlement), linkJob(all.paidJob), linkAccount(public(w.workers[6])), linkBlock(2))
 	wrong := checksumOf(signedResult("x", all.liar, 0, 498_123))
-	s.says(at(all.slash), "Punishes 2 workers for wrong results", "contradicted "+shortKey(wrong[:])+" 2 signed results", "agree", "4 agree, 2 contradicted",
-		"Referee's word yes", "Frozen", "21", "Over given away, or voided") // 1 % of 2 100; the other worker's was voided
-	s.says(at(all.votes), "has voted for two blocks of height", "First vote", "Second vote")
-	s.says(at(all.notes), "has signed two logs of one size", "First checkpoint", "Second checkpoint", "shardy/")
-	s.says(at(all.results), "has signed two results of one task", "First result", "Second result")
+	s.says(at(all.slash), "Slashes 2 workers for wrong results", "contradicted "+shortKey(wrong[:])+" 2 signed results", "agree", "4 agree, 2 contradicted",
+		"Confirmed by the referee yes", "Frozen", "21", "Closed distributed, or voided") // 1 % of 2 100; the other worker's was voided
+	s.says(at(all.votes), "voted for two blocks at height", "First vote", "Second vote")
+	s.says(at(all.notes), "signed two different logs of the same size", "First checkpoint", "Second checkpoint", "shardy/")
+	s.says(at(all.results), "signed two different results for one task", "First result", "Second result")
 	s.says(at(all.anchor), "Anchors its log at a size of 8\u202f120")
-	s.says(at(all.void), "Gives "+shortHex(public(w.workers[2]))+" its penalty back", "Approved by", "north", "east")
-	s.says(at(all.validators), "Makes version 3 of the validators: with west.", "Approved by", "south signed")
-	s.says(at(all.refused), "Insufficient balance", "Refused in block 9 at action 2 of 2", "It changed nothing but the fee", "1. Transfer ○ Undone", "2. Transfer ✕ Insufficient balance")
-	s.says(at(all.many)+"?block=14", "number 129 in it")
-	s.says(at(all.batch), "all 64 actions or none", "63 Locks 1 for job batched-31", "64 Pays 2 workers for job batched-31")
+	s.says(at(all.void), "Voids the penalty of "+shortHex(public(w.workers[2]))+" for job", "Approved by", "north", "east")
+	s.says(at(all.validators), "Creates version 3 of the validator set: adds west.", "Approved by", "south signed")
+	s.says(at(all.refused), "Insufficient balance", "Rejected in block 9 at action 2 of 2", "It changed nothing but the fee", "1. Transfer ○ Rolled back", "2. Transfer ✕ Insufficient balance")
+	s.says(at(all.many)+"?block=14", "transaction 129 of the block")
+	s.says(at(all.batch), "all 64 actions atomically", "63 Locks 1 for job batched-31", "64 Pays 2 workers for job batched-31")
 	s.says("/ledger/transactions", "Pays for 32 jobs 32 × escrow, 32 × settlement")
 	for _, path := range []string{at(all.many) + "?block=13", at(all.many) + "?block=999", "/ledger/transactions/00", at(make([]byte, 32))} {
 		if a := s.get(path); a.status != http.StatusNotFound {
@@ -287,12 +287,12 @@ func TestTransactionsInWords(t *testing.T) {
 	s.page("/ledger/transactions?job="+all.paidJob, hexOf(all.settlement))
 	s.page("/ledger/transactions?account="+hexOf(public(all.liar)), hexOf(all.slash))
 	s.page("/ledger/transactions?account=xyz", "64 hexadecimal digits")
-	s.page("/ledger/transactions?job=nobody", "No transaction matches")
+	s.page("/ledger/transactions?job=nobody", "No matching transactions")
 }
 
 func TestMeshPage(t *testing.T) {
 	s, _, _ := ledgerScene(t, nil)
-	text := s.says("/mesh", "3 peers connected, among them 2 of the 3 other validators", "41 ms", "−3.5", "4 behind", "lisbon", "inbound", "shardy.blockchain.transactions.v1",
+	text := s.says("/mesh", "3 peers connected, including 2 of the 3 other validators", "41 ms", "−3.5", "4 behind", "lisbon", "inbound", "shardy.blockchain.transactions.v1",
 		"120\u202f422", "/dns4/north.example/tcp/7430", "/api/libp2p/bootstrap")
 	if i, j := strings.Index(text, "east validator"), strings.Index(text, "lisbon observer"); i < 0 || j < i {
 		t.Error("validators are not listed first")
@@ -303,7 +303,7 @@ func TestMeshPage(t *testing.T) {
 		tone tone
 	}{
 		{&operatorv1.GetMeshResponse{Validator: true, Validators: 1}, "the only validator", toneVerified},
-		{&operatorv1.GetMeshResponse{Validators: 4}, "Nobody is connected", toneDead},
+		{&operatorv1.GetMeshResponse{Validators: 4}, "No peers are connected. Pass", toneDead},
 		{&operatorv1.GetMeshResponse{Validators: 1, ValidatorsReached: 1, Peers: []*operatorv1.MeshPeer{{}}}, "all 1 other validators", toneVerified},
 	} {
 		if said, tone := meshSaying(c.m); !strings.Contains(said.String(), c.want) || tone != c.tone {
@@ -317,7 +317,7 @@ func TestJobsAndWorkersLeadToTheLedger(t *testing.T) {
 	s.page(linkJob(all.paidJob), "settled in block 2", linkBlock(2))
 	s.says(linkJob(all.lockedJob), "4 in escrow since block 3")
 	s.page(linkJob(all.unpaidJob), "not settled", "/ledger/transactions?job="+all.unpaidJob)
-	s.says("/", "Ledger's block 74")
+	s.says("/", "Ledger height 74")
 	if text := s.says(linkJob(all.openJob)); strings.Contains(text, "settled") {
 		t.Error("a job that is open speaks of its settlement")
 	}

@@ -39,9 +39,9 @@ func headerHash(header []byte) []byte {
 func newProofView(c certified, now *operatorv1.GetLedgerResponse, key []byte) proofView {
 	v := proofView{Command: fmt.Sprintf("shardy ledger proof %x --genesis chain.genesis -o account.proof\nshardy ledger proof --check account.proof --genesis chain.genesis", key)}
 	v.Checked, v.Said = checkProof(c, seal.AccountKey(key))
-	what := "there is something at this place"
+	what := "the key is present"
 	if len(c.proof.GetValue()) == 0 {
-		what = "there is nothing at this place"
+		what = "the key is absent"
 	}
 	filled := 0
 	for i, s := range c.proof.GetSiblings() {
@@ -53,10 +53,10 @@ func newProofView(c certified, now *operatorv1.GetLedgerResponse, key []byte) pr
 	}
 	v.Facts = []fact{
 		{"Block", linked(thousands(c.header.GetHeight()), linkBlock(c.header.GetHeight()))},
-		{"Hash of its header", hexCell(c.hash, "")},
+		{"Header hash", hexCell(c.hash, "")},
 		{"Signatures", text(signaturesText(c.header, c.certificate, now.GetValidators()))},
 		{"State root", hexCell(c.header.GetState(), "")},
-		{"Place in the trie", hexCell(c.proof.GetKey(), "").with(what)},
+		{"Trie key", hexCell(c.proof.GetKey(), "").with(what)},
 		{"Siblings", text(strconv.Itoa(filled)).with(fmt.Sprintf("of %d levels; the others are empty", len(c.proof.GetSiblings())))},
 	}
 	return v
@@ -77,24 +77,24 @@ func sideOf(place []byte, level int) string {
 func checkProof(c certified, place trie.Hash) (badge, string) {
 	var root trie.Hash
 	if copy(root[:], c.header.GetState()) != len(root) {
-		return badge{toneDead, "Broken"}, "The header has no state root."
+		return badge{toneDead, "Invalid"}, "The header has no state root."
 	}
 	if !bytes.Equal(c.proof.GetKey(), place[:]) {
-		return badge{toneDead, "Broken"}, "The proof is about another place."
+		return badge{toneDead, "Invalid"}, "The proof is for a different key."
 	}
 	if _, err := trie.Verify(root, c.proof); err != nil {
-		return badge{toneDead, "Broken"}, "The proof does not lead to the state root of the block."
+		return badge{toneDead, "Invalid"}, "The proof does not lead to the state root of the block."
 	}
 	switch {
 	case c.header.GetHeight() == 0:
-		return badge{toneVerified, "Leads to genesis"}, "The proof leads to the state that the chain began with: whoever has the genesis file can check it."
+		return badge{toneVerified, "Matches genesis"}, "The proof leads to the genesis state and can be checked with the genesis file."
 	case !c.known:
-		return badge{toneVerified, "Leads to the block"}, "The block made new validators; its own signers are those of version " + thousands(c.header.GetValidatorsVersion()) + "."
+		return badge{toneVerified, "Matches the block"}, "The block changed the validator set; it was signed by version " + thousands(c.header.GetValidatorsVersion()) + "."
 	}
 	if err := light.VerifyCertificate(c.encoded, c.set, c.certificate); err != nil {
-		return badge{toneDead, "Broken"}, "Too few validators have signed the block."
+		return badge{toneDead, "Invalid"}, "The block is not signed by a quorum of validators."
 	}
-	return badge{toneVerified, "Verified"}, "The proof leads to a block that a quorum of the validators has signed. Checked when this page was made."
+	return badge{toneVerified, "Verified"}, "The proof leads to a block signed by a quorum of validators. It was checked when this page was rendered."
 }
 
 // signaturesText says how many of how many have signed a block, and how many must.

@@ -31,12 +31,12 @@ func newSupplyBar(s *ledgerv1.Supply) supplyBar {
 		name, class, meaning string
 		n                    uint64
 	}{
-		{"Balances", "balances", "free to be spent", s.GetBalances()},
-		{"Stakes", "stakes", "bound as surety, unbonding included", s.GetStakes()},
+		{"Balances", "balances", "available to spend", s.GetBalances()},
+		{"Stakes", "stakes", "locked as collateral, including unbonding stake", s.GetStakes()},
 		{"Escrows", "escrows", "locked for jobs", s.GetEscrows()},
-		{"Frozen", "frozen", "penalties within their appeal", s.GetPenalties()},
-		{"Treasury", "treasury", "fees and its part of payments", s.GetTreasury()},
-		{"Burned", "burned", "gone for good", s.GetBurned()},
+		{"Frozen", "frozen", "penalties in their appeal period", s.GetPenalties()},
+		{"Treasury", "treasury", "fees and its share of payments", s.GetTreasury()},
+		{"Burned", "burned", "permanently destroyed", s.GetBurned()},
 	}
 	sum, wide := uint64(0), 0.0
 	total := float64(max(s.GetTotal(), 1))

@@ -44,7 +44,7 @@ func (d *Dashboard) transactions(ctx context.Context, q *ask) (any, error) {
 	v.Transactions = transactionTable(nil, names, false)
 	key, err := hex.DecodeString(account)
 	if err != nil || len(key) != 0 && len(key) != 32 {
-		v.Filter.Wrong = "An account's key is 64 hexadecimal digits."
+		v.Filter.Wrong = "An account key must be 64 hexadecimal digits."
 		return v, nil
 	}
 	all, next, err := d.lookBack(ctx, &operatorv1.ListTransactionsRequest{
@@ -54,13 +54,13 @@ func (d *Dashboard) transactions(ctx context.Context, q *ask) (any, error) {
 		return nil, err
 	}
 	v.Transactions = transactionTable(all, names, false)
-	v.Transactions.Empty = empty{Title: "No transaction", Text: "No block here holds one yet."}
+	v.Transactions.Empty = empty{Title: "No transactions", Text: "The blocks stored on this node contain no transactions yet."}
 	v.Pager = pagerOf(q, next)
 	switch {
 	case next != "" && len(all) == 0:
-		v.Transactions.Empty = empty{Title: "None in these blocks", Text: "Older blocks may hold some."}
+		v.Transactions.Empty = empty{Title: "No transactions in these blocks", Text: "Older blocks may contain some."}
 	case account != "" || job != "":
-		v.Transactions.Empty = empty{Title: "No transaction matches", Text: "None of the blocks that are kept here holds one."}
+		v.Transactions.Empty = empty{Title: "No matching transactions", Text: "The blocks stored on this node contain no transaction that matches the filter."}
 	}
 	return v, nil
 }
@@ -88,9 +88,9 @@ func (d *Dashboard) lookBack(ctx context.Context, req *operatorv1.ListTransactio
 
 // transactionTable lists transactions. Within the list of one block their place in it stands for the block.
 func transactionTable(all []*operatorv1.TransactionView, n nicknames, within bool) table {
-	t := table{Caption: "Transactions", Compact: true, Columns: columns("What", "Transaction~", "Sender~", "Block#~", "Result", "When~")}
+	t := table{Caption: "Transactions", Compact: true, Columns: columns("Actions", "Transaction~", "Sender~", "Block#~", "Result", "When~")}
 	if within {
-		t.Columns = columns("No.#~", "What", "Transaction~", "Sender~", "Result")
+		t.Columns = columns("No.#~", "Actions", "Transaction~", "Sender~", "Result")
 	}
 	for _, v := range all {
 		at := linkTransaction(v.GetId(), v.GetHeight())
@@ -144,8 +144,8 @@ func batchCell(actions []*ledgerv1.Action) cell {
 		}
 	}
 	add(paid, "pays for %s")
-	add(punished, "punishes for %s")
-	add(refunded, "takes escrows of %s back")
+	add(punished, "slashes workers for %s")
+	add(refunded, "reclaims the escrows of %s")
 	if locked > paid {
 		add(locked-paid, "locks money for %s")
 	}
@@ -164,8 +164,8 @@ func receiptCell(r *ledgerv1.Receipt) cell {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 		return state(toneVerified, "Done")
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_UNSPECIFIED:
-		c := state(toneQuiet, "Not known")
-		c.Title = "The block came with a snapshot: its receipts are not kept here"
+		c := state(toneQuiet, "Unknown")
+		c.Title = "The block was received with a snapshot, so this node does not have its receipts"
 		return c
 	}
 	return state(toneDead, sentenceCase(phrase.Of(r.GetCode()))).with(r.GetDetail())
@@ -241,7 +241,7 @@ func (d *Dashboard) findTransaction(ctx context.Context, id []byte, block string
 	}
 	height, err := strconv.ParseUint(block, 10, 64)
 	if err != nil {
-		return nil, badRequest("the address names a block that is no number")
+		return nil, badRequest("the block parameter in the URL is not a number")
 	}
 	b, err := d.readBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: height}}, now)
 	if err != nil {
@@ -259,18 +259,18 @@ func receiptSaying(t *operatorv1.TransactionView) (badge, saying) {
 	r, block := t.GetReceipt(), word{"block " + thousands(t.GetHeight()), linkBlock(t.GetHeight())}
 	how := "."
 	if n := len(t.GetBody().GetActions()); n > 1 {
-		how = fmt.Sprintf(", all %d actions or none.", n)
+		how = fmt.Sprintf(", all %d actions atomically.", n)
 	}
 	switch r.GetCode() {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 		return badge{toneVerified, "Done"}, saying{say("Executed in "), block, say("%s", how)}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_UNSPECIFIED:
-		return badge{toneQuiet, "Not known"}, saying{say("It is in "), block, say(", whose receipts are not kept here.")}
+		return badge{toneQuiet, "Unknown"}, saying{say("Included in "), block, say(", whose receipts this node does not have.")}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED, ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED, ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE:
-		return refusedBadge(r), saying{say("Refused in "), block, say("%s. ", after(": ", clip(plain(r.GetDetail()), 300))), say("It changed nothing.")}
+		return refusedBadge(r), saying{say("Rejected in "), block, say("%s. ", after(": ", clip(plain(r.GetDetail()), 300))), say("It changed nothing.")}
 	}
 	return refusedBadge(r), saying{
-		say("Refused in "), block, say(" at action %d of %d%s. ", r.GetAction()+1, len(t.GetBody().GetActions()), after(": ", clip(plain(r.GetDetail()), 300))),
+		say("Rejected in "), block, say(" at action %d of %d%s. ", r.GetAction()+1, len(t.GetBody().GetActions()), after(": ", clip(plain(r.GetDetail()), 300))),
 		say("It changed nothing but the fee."),
 	}
 }
@@ -283,7 +283,7 @@ func transactionFacts(t *operatorv1.TransactionView, n nicknames) []fact {
 	body := t.GetBody()
 	return []fact{
 		{"Sender", accountCell(body.GetSender(), n)},
-		{"Block", linked(thousands(t.GetHeight()), linkBlock(t.GetHeight())).with(fmt.Sprintf("number %d in it", t.GetIndex()+1))},
+		{"Block", linked(thousands(t.GetHeight()), linkBlock(t.GetHeight())).with(fmt.Sprintf("transaction %d of the block", t.GetIndex()+1))},
 		{"Block time", exactly(t.GetTimeUs())},
 		{"Valid until", text("block " + thousands(body.GetValidUntil()))},
 		{"Size", bytesCell(uint64(len(t.GetEncoded())))},

@@ -229,14 +229,14 @@ func TestCloseAndLogoutEndStreams(t *testing.T) {
 	s := guardedScene(t)
 	s.login("viewer-token")
 	l := s.listen("/live/workers", "")
-	l.await("No worker here")
+	l.await("No workers found")
 	s.post("/logout")
 	if e, ok := l.next(); ok {
 		t.Errorf("after the logout: %v", e)
 	}
 	s.login("viewer-token")
 	l = s.listen("/live/workers", "")
-	l.await("No worker here")
+	l.await("No workers found")
 	s.dash.Close()
 	if e, ok := l.next(); ok {
 		t.Errorf("after Close: %v", e)
@@ -244,7 +244,7 @@ func TestCloseAndLogoutEndStreams(t *testing.T) {
 	if a := s.get("/live/workers"); a.status != http.StatusServiceUnavailable {
 		t.Errorf("a stream after Close: %d, want 503", a.status)
 	}
-	s.page("/workers", "No worker here") // pages themselves are still answered
+	s.page("/workers", "No workers found") // pages themselves are still answered
 }
 
 func TestSlowReadersAreDropped(t *testing.T) {

@@ -84,7 +84,7 @@ func (d *Dashboard) login(w http.ResponseWriter, r *http.Request) {
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, 16<<10)
 	if err := r.ParseForm(); err != nil {
-		d.fail(w, r, badRequest("the form could not be read"))
+		d.fail(w, r, badRequest("the form could not be parsed"))
 		return
 	}
 	next := localPath(r.PostForm.Get("next"))
@@ -94,18 +94,18 @@ func (d *Dashboard) login(w http.ResponseWriter, r *http.Request) {
 	from := d.address(r)
 	if !d.logins.allow(from) {
 		w.Header().Set("Retry-After", "60")
-		again(http.StatusTooManyRequests, "Too many attempts from this address. Wait a minute.")
+		again(http.StatusTooManyRequests, "Too many login attempts from this address. Try again in a minute.")
 		return
 	}
 	token := strings.TrimSpace(r.PostForm.Get("token"))
 	if token == "" || len(token) > maxToken {
-		again(http.StatusUnauthorized, "This token is not known here.")
+		again(http.StatusUnauthorized, "Unknown token.")
 		return
 	}
 	v, err := d.deps.Access.Identify(r.Context(), token)
 	if errors.Is(err, ErrDenied) || err == nil && v.Role == 0 {
-		d.log.Warn("dashboard login refused", "address", from)
-		again(http.StatusUnauthorized, "This token is not known here.")
+		d.log.Warn("dashboard login rejected", "address", from)
+		again(http.StatusUnauthorized, "Unknown token.")
 		return
 	}
 	if err != nil {
@@ -133,7 +133,7 @@ func (d *Dashboard) logout(w http.ResponseWriter, r *http.Request) {
 func (d *Dashboard) theme(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 16<<10)
 	if err := r.ParseForm(); err != nil {
-		d.fail(w, r, badRequest("the form could not be read"))
+		d.fail(w, r, badRequest("the form could not be parsed"))
 		return
 	}
 	d.setCookie(w, r, themeCookie, themeOf(r.PostForm.Get("theme")), 365*24*time.Hour, true)

@@ -72,15 +72,15 @@ func meshSaying(m *operatorv1.GetMeshResponse) (saying, tone) {
 	peers := phrase.Count(len(m.GetPeers()), "peer")
 	switch {
 	case len(m.GetPeers()) == 0 && others == 0:
-		return saying{say("Nobody is connected, and nobody needs to be: this is the only validator.")}, toneVerified
+		return saying{say("No peers are connected. None are needed, because this is the only validator.")}, toneVerified
 	case len(m.GetPeers()) == 0:
-		return saying{say("Nobody is connected. Give an address of another orchestrator with --mesh-bootstrap.")}, toneDead
+		return saying{say("No peers are connected. Pass the address of another orchestrator with --mesh-bootstrap.")}, toneDead
 	case others == 0:
 		return saying{say("%s connected.", peers)}, toneVerified
 	case m.GetValidatorsReached() < others:
-		return saying{say("%s connected, among them %d of the %d other validators.", peers, m.GetValidatorsReached(), others)}, toneMismatch
+		return saying{say("%s connected, including %d of the %d other validators.", peers, m.GetValidatorsReached(), others)}, toneMismatch
 	}
-	return saying{say("%s connected, among them all %d other validators.", peers, others)}, toneVerified
+	return saying{say("%s connected, including all %d other validators.", peers, others)}, toneVerified
 }
 
 func meshFacts(m *operatorv1.GetMeshResponse, now time.Time) []fact {
@@ -93,14 +93,14 @@ func meshFacts(m *operatorv1.GetMeshResponse, now time.Time) []fact {
 		up = duration(now.Sub(time.UnixMicro(m.GetSinceUs())).Truncate(time.Second))
 	}
 	return []fact{
-		{"Peer id", idCell(m.GetPeer(), "")},
+		{"Peer ID", idCell(m.GetPeer(), "")},
 		{"Chain", text(m.GetChainId()).with(part)},
 		{"Height", count(m.GetHeight())},
-		{"Up for", up},
-		{"Peers in the book", count(m.GetKnown())},
+		{"Uptime", up},
+		{"Peers in the peer store", count(m.GetKnown())},
 		{"Routes", count(m.GetRoutes()).with("in the Kademlia table")},
-		{"Refused by the gate", count(m.GetRefused()).with("connections, dials and streams")},
-		{"Cut off", count(m.GetCut()).with("messages beyond an allowance")},
+		{"Rejected by the connection filter", count(m.GetRefused()).with("connections, dials and streams")},
+		{"Rate-limited", count(m.GetCut()).with("messages over a peer's limit")},
 		{"Waiting to be sent", count(m.GetQueued()).with("transactions")},
 	}
 }
@@ -108,7 +108,7 @@ func meshFacts(m *operatorv1.GetMeshResponse, now time.Time) []fact {
 func peerTable(m *operatorv1.GetMeshResponse) table {
 	t := table{
 		Caption: "Peers", Compact: true, Columns: columns("Peer", "Direction~", "Latency#", "Score#", "Height#", "In#~", "Out#~", "Connected~"),
-		Empty: empty{Title: "No peer", Text: "This orchestrator is alone. It finds others by their addresses:", Command: "shardy serve --mesh --mesh-bootstrap http://other-host:7420"},
+		Empty: empty{Title: "No peers", Text: "This orchestrator is not connected to any other. Give it the address of one:", Command: "shardy serve --mesh --mesh-bootstrap http://other-host:7420"},
 	}
 	peers := slices.Clone(m.GetPeers())
 	slices.SortFunc(peers, func(a, b *operatorv1.MeshPeer) int {
@@ -182,7 +182,7 @@ func peerName(p *operatorv1.MeshPeer) cell {
 }
 
 func scoreCell(score float64) cell {
-	c := cell{Text: strconv.FormatFloat(score, 'f', 1, 64), Title: "Of gossip: below zero a peer gets less and less"}
+	c := cell{Text: strconv.FormatFloat(score, 'f', 1, 64), Title: "Gossip score. The further it falls below zero, the less gossip is exchanged with the peer."}
 	if score < 0 {
 		c.Text = "−" + strconv.FormatFloat(-score, 'f', 1, 64)
 	}
@@ -191,8 +191,8 @@ func scoreCell(score float64) cell {
 
 func topicTable(m *operatorv1.GetMeshResponse) table {
 	t := table{
-		Caption: "Topics", Compact: true, Columns: columns("Topic", "Peers#~", "Accepted#", "Published#~", "Bytes#~", "Duplicates#~", "Rejected#", "Ignored#~", "Held back#~"),
-		Empty: empty{Title: "No topic", Text: "Nothing is gossiped about."},
+		Caption: "Topics", Compact: true, Columns: columns("Topic", "Peers#~", "Accepted#", "Published#~", "Bytes#~", "Duplicates#~", "Rejected#", "Ignored#~", "Dropped#~"),
+		Empty: empty{Title: "No topics", Text: "This orchestrator has joined no gossip topic."},
 	}
 	for i, x := range m.GetTopics()[:min(len(m.GetTopics()), maxTopics)] {
 		held := x.GetThrottled() + x.GetOverflowed() + x.GetNotSent()
@@ -216,8 +216,8 @@ func said(n uint32) cell {
 
 func orchestratorTable(m *operatorv1.GetMeshResponse) table {
 	t := table{
-		Caption: "Orchestrators", Compact: true, Columns: columns("Orchestrator", "Height#~", "Idle of tier 1#", "Tier 2#", "Tier 3#", "Would take#~", "Version~", "Heard~"),
-		Empty: empty{Title: "Nobody else says that it lives", Text: "Each orchestrator of a mesh says every few seconds what its workers could do."},
+		Caption: "Orchestrators", Compact: true, Columns: columns("Orchestrator", "Height#~", "Idle workers, tier 1#", "Tier 2#", "Tier 3#", "Free credits#~", "Version~", "Last seen~"),
+		Empty: empty{Title: "No other orchestrator has announced itself", Text: "Each orchestrator in a mesh announces its spare worker capacity every few seconds."},
 	}
 	all := m.GetOrchestrators()
 	for _, o := range all[:min(len(all), maxOrchestrators)] {

@@ -98,7 +98,7 @@ func (d *Dashboard) modules(ctx context.Context, q *ask) (any, error) {
 	}
 	v := &modulesView{Pager: pagerOf(q, next), Modules: table{
 		Caption: "Modules", Compact: true, Columns: columns("Module", "State", "Memory#~", "Size#~", "When~"),
-		Empty: empty{Title: "No module yet", Text: "A module is checked, metered and tried before it runs.", Command: "shardy module admit primes.wasm"},
+		Empty: empty{Title: "No modules yet", Text: "A module is validated, instrumented for fuel metering and test-run before jobs can use it.", Command: "shardy module admit primes.wasm"},
 	}}
 	for _, m := range rows {
 		key, at := hex.EncodeToString(m.Original), when(m.At)
@@ -110,7 +110,7 @@ func (d *Dashboard) modules(ctx context.Context, q *ask) (any, error) {
 			if known := d.nameOf(ctx, m.Original); known != "" {
 				name.Text, name.Mono = known, false
 			}
-			v.Modules.add(key, name, state(toneDead, "Refused").with(fmt.Sprintf("%s: %s", words(f.GetCode()), f.GetDetail())), none(), none(), at)
+			v.Modules.add(key, name, state(toneDead, "Rejected").with(fmt.Sprintf("%s: %s", words(f.GetCode()), f.GetDetail())), none(), none(), at)
 			continue
 		}
 		f := m.Admitted

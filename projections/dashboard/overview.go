@@ -77,7 +77,7 @@ func (d *Dashboard) overview(ctx context.Context, q *ask) (any, error) {
 	}
 	if took.Jobs > 0 {
 		v.Latency = []fact{
-			{"Submission to verdict, p50", duration(took.P50)}, {"p99", duration(took.P99)}, {"Jobs of clients verified", count(took.Jobs)},
+			{"Submission to verdict, p50", duration(took.P50)}, {"p99", duration(took.P99)}, {"Client jobs verified", count(took.Jobs)},
 		}
 	}
 	for i, other := range spans {
@@ -109,7 +109,7 @@ func (d *Dashboard) overviewFigures(ctx context.Context, q *ask, v *overviewView
 	}
 	v.Fresh = total == 0
 	if l := d.deps.Ledger; l != nil {
-		v.Figures = append(v.Figures, figure{"Ledger's block", thousands(l.Height()), linkLedger(), toneQuiet})
+		v.Figures = append(v.Figures, figure{"Ledger height", thousands(l.Height()), linkLedger(), toneQuiet})
 	}
 	if !v.Staff || d.deps.Figures == nil {
 		return nil
@@ -125,9 +125,9 @@ func (d *Dashboard) overviewFigures(ctx context.Context, q *ask, v *overviewView
 	)
 	switch {
 	case f.Draining:
-		v.Note = "The process is closing: no new work is handed out."
+		v.Note = "The process is shutting down and dispatches no new work."
 	case f.Recovering > 0:
-		v.Note = "Work from before the start is being reopened: " + thousands(f.Recovering) + " to go."
+		v.Note = "Recovering jobs and pipelines that were open before the restart: " + thousands(f.Recovering) + " remaining."
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func (d *Dashboard) overviewTiers(ctx context.Context, q *ask, v *overviewView) 
 	v.Tiers = table{
 		Caption: "Workers by tier", Compact: true, Columns: columns("Tier", "Connected#", "Idle#", "Draining#", "Known#"),
 		Empty: empty{
-			Title: "No worker yet", Text: "Workers join over a WebSocket with a key of their own. Start one on this machine:",
+			Title: "No workers yet", Text: "A worker connects over WebSocket and is identified by its own key. Start one on this machine:",
 			Command: workerCommand,
 		},
 	}
@@ -239,12 +239,12 @@ func jobState(s operatorv1.JobState) cell {
 
 func mismatchTable(rows []readmodel.Mismatch) table {
 	t := table{
-		Caption: "Last mismatches", Compact: true, Columns: columns("Job", "Votes", "Now", "When"),
-		Empty: empty{Title: "No mismatch", Text: "Replicas have agreed on every result so far."},
+		Caption: "Recent mismatches", Compact: true, Columns: columns("Job", "Votes", "State", "When"),
+		Empty: empty{Title: "No mismatches", Text: "Replicas have agreed on every result so far."},
 	}
 	for _, m := range rows {
 		t.add(m.Job+"-"+strconv.Itoa(int(m.Round))+"-"+strconv.Itoa(int(m.Wave)), idCell(m.Job, linkJob(m.Job)),
-			cell{Text: votesText(m.Votes), Title: "identity groups behind each answer of wave " + strconv.Itoa(int(m.Wave))}, jobState(m.State), when(m.At))
+			cell{Text: votesText(m.Votes), Title: "identity groups behind each result in wave " + strconv.Itoa(int(m.Wave))}, jobState(m.State), when(m.At))
 	}
 	return t
 }
@@ -266,8 +266,8 @@ func votesText(votes []*eventv1.Vote) string {
 
 func deadLetterTable(rows []readmodel.DeadLetter) table {
 	t := table{
-		Caption: "Last dead letters", Compact: true, Columns: columns("Job", "Reason", "When"),
-		Empty: empty{Title: "No dead letter", Text: "Jobs that nobody could finish are kept here, to be looked at and sent again."},
+		Caption: "Recent dead letters", Compact: true, Columns: columns("Job", "Reason", "When"),
+		Empty: empty{Title: "No dead letters", Text: "Jobs that could not be completed are kept here so that you can inspect and requeue them."},
 	}
 	for _, l := range rows {
 		reason := enumWords(l.Reason.String(), "DEAD_LETTER_REASON_")
@@ -290,7 +290,7 @@ func behindText(s projections.Status, head events.Position) string {
 // FreshWord teaches the first command.
 func (v *overviewView) FreshWord() empty {
 	return empty{
-		Title: "Nothing was computed here yet", Text: "Run a module over a file: the file is cut into chunks, and each chunk is computed by two workers and compared.",
+		Title: "No jobs have run yet", Text: "Run a module on a file. The file is split into chunks, two workers compute each chunk, and their results are compared.",
 		Command: "shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 	}
 }

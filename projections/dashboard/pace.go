@@ -52,9 +52,9 @@ func newPace(newest []readmodel.Attempt, now time.Time) pace {
 	if all == 0 {
 		return p
 	}
-	p.Said = fmt.Sprintf("%s in the last %d minutes, at most %s a minute.", thousands(all), paceMinutes, thousands(most))
+	p.Said = fmt.Sprintf("%s in the last %d minutes, at most %s per minute.", thousands(all), paceMinutes, thousands(most))
 	if len(newest) == readmodel.MaxPage && newest[len(newest)-1].Ended.After(begin) {
-		p.Said = fmt.Sprintf("The last %s, at most %s a minute.", phrase.Count(all, "task"), thousands(most))
+		p.Said = fmt.Sprintf("The last %s, at most %s per minute.", phrase.Count(all, "task"), thousands(most))
 	}
 	const width, height = 600.0 / paceMinutes, 80.0
 	for i, m := range ended {

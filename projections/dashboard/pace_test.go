@@ -17,9 +17,9 @@ func TestRemainingTime(t *testing.T) {
 		row  readmodel.PipelineRow
 	}{
 		{"about 3 min left", readmodel.PipelineRow{Chunks: 40, Settled: 10, Stages: 1, StageStarted: now.Add(-time.Minute)}},
-		{"about 10 s left of this stage", readmodel.PipelineRow{Chunks: 20, Settled: 10, Stages: 2, StageStarted: now.Add(-10 * time.Second)}},
-		{"time left not known: no chunk is done", readmodel.PipelineRow{Chunks: 20, Stages: 1, StageStarted: now.Add(-time.Minute)}},
-		{"time left not known: no chunk is done", readmodel.PipelineRow{Stages: 1}},
+		{"about 10 s left in this stage", readmodel.PipelineRow{Chunks: 20, Settled: 10, Stages: 2, StageStarted: now.Add(-10 * time.Second)}},
+		{"no estimate until a chunk is done", readmodel.PipelineRow{Chunks: 20, Stages: 1, StageStarted: now.Add(-time.Minute)}},
+		{"no estimate until a chunk is done", readmodel.PipelineRow{Stages: 1}},
 		{"", readmodel.PipelineRow{State: operatorv1.PipelineState_PIPELINE_STATE_COMPLETED, Chunks: 4, Settled: 4, Stages: 1}},
 	} {
 		if c.row.State == 0 {
@@ -40,7 +40,7 @@ func TestPaceOfAWorker(t *testing.T) {
 	p := newPace([]readmodel.Attempt{
 		{Outcome: readmodel.OutcomeRunning}, at(ok, time.Second), at(ok, 2*time.Second), at(trap, 3*time.Second), at(wrong, 4*time.Second), at(late, time.Minute), at(ok, 2*time.Hour),
 	}, now)
-	if p.Said != "5 in the last 30 minutes, at most 4 a minute." || len(p.Bars) != 3 {
+	if p.Said != "5 in the last 30 minutes, at most 4 per minute." || len(p.Bars) != 3 {
 		t.Fatalf("%+v", p)
 	}
 	for i, want := range []paceBar{{Tone: toneMismatch, Height: 20, Y: 60}, {Tone: toneVerified, Height: 40, Y: 40}, {Tone: toneDead, Height: 40, Y: 0}} {
@@ -56,7 +56,7 @@ func TestFiguresThatSaySomething(t *testing.T) {
 	page := s.page("/diagnostics", "81 231")
 	hides(t, page, "<dd><bdi>0</bdi></dd>")
 	s.page("/", "Submission to verdict, p50", "p99")
-	s.page(linkWorker(s.plant.key(3)), "Tasks a minute", `class="share verified"`, "in the last 30 minutes")
+	s.page(linkWorker(s.plant.key(3)), "Tasks per minute", `class="share verified"`, "in the last 30 minutes")
 	cut := sectionOf(0, Section{Title: "x", Rows: []SectionRow{{"a", "0", ""}, {"b", "1", ""}, {"c", "0", ""}, {"d_e", "0", ""}}, Columns: []string{"Shard#", "n#"}, Table: [][]string{{"1", "0"}, {"2", "5"}}})
 	if len(cut.Rows) != 1 || cut.Zeros != "A, C, D e" || len(cut.Table.Rows) != 1 {
 		t.Errorf("%+v", cut)

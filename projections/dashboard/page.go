@@ -78,10 +78,10 @@ type ask struct {
 func (q *ask) reason() (string, error) {
 	s := strings.TrimSpace(q.Form.Get("reason"))
 	if s == "" {
-		return "", &Refusal{Code: "REASON", Text: "Say why: the reason becomes part of the record."}
+		return "", &Refusal{Code: "REASON", Text: "Enter a reason. It is recorded in the event log."}
 	}
 	if len(s) > maxReason {
-		return "", &Refusal{Code: "REASON", Text: fmt.Sprintf("The reason is too long: at most %d bytes.", maxReason)}
+		return "", &Refusal{Code: "REASON", Text: fmt.Sprintf("The reason is too long; the limit is %d bytes.", maxReason)}
 	}
 	return s, nil
 }
@@ -118,15 +118,15 @@ var pathNames = regexp.MustCompile(`\{([a-z]+)(\.\.\.)?\}`)
 // askOf reads a request for a route.
 func askOf(r *http.Request, route string, prefix string) (*ask, error) {
 	if len(r.URL.RawQuery) > maxQuery {
-		return nil, badRequest("the address is too long")
+		return nil, badRequest("the URL is too long")
 	}
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return nil, badRequest("the address could not be read")
+		return nil, badRequest("the URL could not be parsed")
 	}
 	for k, v := range query {
 		if k == "" || len(v) > 32 {
-			return nil, badRequest("the address could not be read")
+			return nil, badRequest("the URL could not be parsed")
 		}
 	}
 	q := &ask{Viewer: visitOf(r.Context()).Viewer, Path: map[string]string{}, Query: query, Now: time.Now()}
@@ -135,7 +135,7 @@ func askOf(r *http.Request, route string, prefix string) (*ask, error) {
 	}
 	path := strings.TrimPrefix(r.URL.EscapedPath(), prefix)
 	if q.URL, err = url.Parse(path); err != nil {
-		return nil, badRequest("the address could not be read")
+		return nil, badRequest("the URL could not be parsed")
 	}
 	return q, nil
 }
@@ -184,7 +184,7 @@ func (d *Dashboard) doors(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		secureHeaders(w.Header())
 		if d.deps.Access == nil && !loopback(r.Host) {
-			http.Error(w, "without tokens the dashboard answers only requests for a loopback address", http.StatusForbidden)
+			http.Error(w, "no tokens are configured, so the dashboard serves only requests addressed to a loopback host", http.StatusForbidden)
 			return
 		}
 		if v, ok := d.identify(r); ok {
@@ -299,7 +299,7 @@ func (d *Dashboard) readForm(w http.ResponseWriter, r *http.Request, files bool)
 	if !files {
 		r.Body = http.MaxBytesReader(w, r.Body, d.limits.BodyBytes)
 		if err := r.ParseForm(); err != nil {
-			return nil, badRequest("the form could not be read, or is too large")
+			return nil, badRequest("the form could not be parsed or is too large")
 		}
 		return func() {}, nil
 	}
@@ -319,9 +319,9 @@ func (d *Dashboard) readForm(w http.ResponseWriter, r *http.Request, files bool)
 	if err := r.ParseMultipartForm(1 << 20); err != nil {
 		done()
 		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return nil, badRequest("the file is above " + sizeOf(uint64(d.limits.UploadBytes)) + ": shardy run takes larger ones")
+			return nil, badRequest("the file is larger than " + sizeOf(uint64(d.limits.UploadBytes)) + "; use shardy run for larger files")
 		}
-		return nil, badRequest("the form could not be read")
+		return nil, badRequest("the form could not be parsed")
 	}
 	return done, nil
 }

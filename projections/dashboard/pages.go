@@ -68,7 +68,7 @@ var navigation = []struct {
 	{"Fleet", []entry{
 		{"workers", "Workers", linkWorkers(), true, ofAll},
 		{"cluster", "Cluster", linkCluster(), true, ofCluster},
-		{"join", "Work with this browser", "", false, ofJoin},
+		{"join", "Use this browser as a worker", "", false, ofJoin},
 	}},
 	{"Network", []entry{
 		{"ledger", "Ledger", linkLedger(), false, ofLedger},

@@ -22,7 +22,7 @@ import (
 
 func TestOverviewTeachesTheFirstCommand(t *testing.T) {
 	s := newScene(t, nil)
-	s.page("/", "Nothing was computed here yet", "shardy run", "No worker yet", "shardy worker", "No mismatch", "No dead letter")
+	s.page("/", "No jobs have run yet", "shardy run", "No workers yet", "shardy worker", "No mismatch", "No dead letter")
 }
 
 func TestOverviewCountsJobsAndShowsALiar(t *testing.T) {
@@ -95,8 +95,8 @@ func TestWorkersAreFilteredAndPaged(t *testing.T) {
 	if body := s.page("/workers?key="+search[:10], search); strings.Count(body, "<tr id=") != 1 {
 		t.Error("the search by key finds more than one")
 	}
-	s.page("/workers?key=%22onmouseover", "This is no key")
-	s.page("/workers?state=banned", "No worker here")
+	s.page("/workers?key=%22onmouseover", "Invalid key")
+	s.page("/workers?state=banned", "No workers found")
 	if a := s.get("/workers?tier=9"); a.status != http.StatusBadRequest {
 		t.Errorf("tier 9: %d, want 400", a.status)
 	}
@@ -128,8 +128,8 @@ func TestWorkerSetsClaimsBesideProofs(t *testing.T) {
 	at := actors.WorkerAddress(s.plant.key(0))
 	s.plant.must(at, workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 1234, Contradicted: 2, TimedOut: 3, Fuel: 99}}))
 	s.settle()
-	s.page(linkWorker(s.plant.key(0)), hex.EncodeToString(s.plant.key(0)), "96 GFLOPS", "61 GFLOPS", "64 % of the claim is proven", "Said, and not proven",
-		"wazero/1.12.0", "1\u202f234", "5 tasks", "would take 3 more", "10.0.0.0/24", "Returned", "Drain", "Ban")
+	s.page(linkWorker(s.plant.key(0)), hex.EncodeToString(s.plant.key(0)), "96 GFLOPS", "61 GFLOPS", "64 % of the claimed value", "Reported by the worker, not verified",
+		"wazero/1.12.0", "1\u202f234", "5 tasks", "can accept 3 more", "10.0.0.0/24", "Returned", "Drain", "Ban")
 	if a := s.get("/workers/" + strings.Repeat("ab", 32)); a.status != http.StatusNotFound {
 		t.Errorf("an unknown worker: %d, want 404", a.status)
 	}
@@ -144,7 +144,7 @@ func TestWorkerActionsNeedAReason(t *testing.T) {
 	s.fleet()
 	s.settle()
 	at := linkWorker(s.plant.key(1))
-	if a := s.post(at + "/drain"); !strings.Contains(a.body, "Say why") || a.path != at {
+	if a := s.post(at + "/drain"); !strings.Contains(a.body, "Enter a reason") || a.path != at {
 		t.Errorf("without a reason: %d at %s\n%s", a.status, a.path, a.body)
 	}
 	for _, verb := range []string{"drain", "ban", "reinstate"} {
@@ -176,7 +176,7 @@ func TestProjectionsAreShownAndRebuilt(t *testing.T) {
 	s.plant.submit(nil)
 	s.plant.work()
 	s.settle()
-	s.page("/projections", "read-model", "Live", "Rebuild read-model", "forgets everything")
+	s.page("/projections", "read-model", "Live", "Rebuild read-model", "discards its state")
 	if a := s.post("/projections/read-model/rebuild", "sure", "yes"); !strings.Contains(a.body, "Nothing was rebuilt") {
 		t.Errorf("without the name: %d\n%s", a.status, a.body)
 	}
@@ -264,7 +264,7 @@ func TestWhileTheReadModelIsBuilt(t *testing.T) {
 	if w := get("/"); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "is being rebuilt from the log") {
 		t.Errorf("overview: %d\n%s", w.Code, w.Body)
 	}
-	if w := get(linkWorker(p.key(0))); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "Being rebuilt") {
+	if w := get(linkWorker(p.key(0))); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "Rebuild in progress") {
 		t.Errorf("a worker that may exist: %d\n%s", w.Code, w.Body)
 	}
 }

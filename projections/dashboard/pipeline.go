@@ -119,7 +119,7 @@ func (d *Dashboard) pipeline(ctx context.Context, q *ask) (any, error) {
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 		v.Cancel = &form{
 			Action: linkPipeline(p.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkPipeline(p.ID),
-			Ask: "The pipeline and its open jobs stop for good.",
+			Ask: "The pipeline and its open jobs are cancelled permanently.",
 		}
 	}
 	stage := stageOf(q, p)
@@ -145,9 +145,9 @@ func pipelineSaid(p *readmodel.Pipeline) string {
 		}
 		return s + "."
 	case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
-		s := "Every chunk is verified; the output has " + sizeOf(p.OutputBytes) + "."
+		s := "Every chunk is verified. The output size is " + sizeOf(p.OutputBytes) + "."
 		if p.Failed > 0 {
-			s = fmt.Sprintf("Complete but for %s; the output has %s.", phrase.Count(int(p.Failed), "failed chunk"), sizeOf(p.OutputBytes))
+			s = fmt.Sprintf("Completed except for %s. The output size is %s.", phrase.Count(int(p.Failed), "failed chunk"), sizeOf(p.OutputBytes))
 		}
 		return s
 	}
@@ -190,9 +190,9 @@ func newStageLine(q *ask, p *readmodel.Pipeline, i int, shown uint32) stageLine 
 		l.Name = fmt.Sprintf("stage %d", s.Stage)
 	}
 	if i > 0 && i < len(p.Spec.GetStages()) {
-		l.Feed = "each chunk of the stage before"
+		l.Feed = "each chunk of the previous stage"
 		if p.Spec.Stages[i].GetFeed() == eventv1.StageFeed_STAGE_FEED_GATHER {
-			l.Feed = "the outputs of the stage before, joined and cut anew"
+			l.Feed = "the outputs of the previous stage, concatenated and split again"
 		}
 	}
 	if !s.Started.IsZero() && !s.Completed.IsZero() {
@@ -205,10 +205,10 @@ func newStageLine(q *ask, p *readmodel.Pipeline, i int, shown uint32) stageLine 
 func (d *Dashboard) frameOutput(ctx context.Context, q *ask, p *readmodel.Pipeline, v *pipelineView) {
 	switch {
 	case !q.Viewer.content():
-		v.Closed = "Your role sees no content."
+		v.Closed = "Your role does not allow viewing inputs and outputs."
 		return
 	case d.deps.Blobs == nil:
-		v.Closed = "This process holds no content."
+		v.Closed = "This process has no blob store."
 		return
 	}
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
@@ -220,7 +220,7 @@ func (d *Dashboard) frameOutput(ctx context.Context, q *ask, p *readmodel.Pipeli
 	}
 	easel, err := d.easel(ctx, p.ID, stage)
 	if err != nil {
-		v.Closed = "The picture cannot be put together: its inputs are missing, or are no tiles."
+		v.Closed = "The image cannot be assembled, because its inputs are missing or are not tiles."
 		return
 	}
 	size := easel.canvas.Rect.Max
@@ -233,7 +233,7 @@ func (d *Dashboard) frameOutput(ctx context.Context, q *ask, p *readmodel.Pipeli
 func (d *Dashboard) grid(ctx context.Context, q *ask, p *readmodel.Pipeline, stage uint32) (chunkGrid, error) {
 	var g chunkGrid
 	if int(stage) >= len(p.Progress) || p.Progress[stage].Chunks == 0 {
-		g.Empty = "This stage is not cut into chunks yet: it waits for the one before."
+		g.Empty = "This stage has not been split into chunks yet. It is waiting for the previous stage."
 		return g, nil
 	}
 	total := p.Progress[stage].Chunks
@@ -275,7 +275,7 @@ func (d *Dashboard) grid(ctx context.Context, q *ask, p *readmodel.Pipeline, sta
 
 // failedChunks lists the jobs that the pipeline could not get a verdict on.
 func (d *Dashboard) failedChunks(ctx context.Context, q *ask, p *readmodel.Pipeline) (table, error) {
-	t := table{Caption: "Failed chunks", Columns: columns("Job", "Chunk#", "Why", "Attempts#", "When")}
+	t := table{Caption: "Failed chunks", Columns: columns("Job", "Chunk#", "Reason", "Attempts#", "When")}
 	if p.Failed == 0 {
 		return t, nil
 	}
@@ -356,7 +356,7 @@ func (d *Dashboard) pipelineOutput(w http.ResponseWriter, r *http.Request, q *as
 
 func (d *Dashboard) copyBlob(w io.Writer, r *http.Request, ref *eventv1.BlobRef) error {
 	if len(ref.GetSha256()) != 32 {
-		return fmt.Errorf("%w: a fact names no content", events.ErrMalformed)
+		return fmt.Errorf("%w: a blob reference in an event has no valid SHA-256", events.ErrMalformed)
 	}
 	content, size, err := d.deps.Blobs.Open(r.Context(), [32]byte(ref.Sha256))
 	if err != nil {
@@ -385,5 +385,5 @@ func (d *Dashboard) cancelPipeline(ctx context.Context, q *ask) (done, to string
 	if err := d.deps.Actions.CancelPipeline(ctx, q.Viewer.Name, p.ID, reason); err != nil {
 		return "", "", err
 	}
-	return "Pipeline " + shortID(p.ID) + " is cancelled.", linkPipeline(p.ID), nil
+	return "Pipeline " + shortID(p.ID) + " was cancelled.", linkPipeline(p.ID), nil
 }

@@ -126,7 +126,7 @@ func TestThePictureShowsItselfWhileTilesArrive(t *testing.T) {
 		t.Errorf("the output: %d, %d bytes", a.status, len(a.body))
 	}
 	job := chunkJob(id, 0, 5)
-	s.shows(linkJob(job), "A tile of the pipeline's picture", "chunk 5 of stage 0")
+	s.shows(linkJob(job), "A tile of the pipeline's image", "chunk 5 of stage 0")
 	if size := decodePNG(t, s.get(linkJob(job)+"/output.png")).Bounds().Size(); size != image.Pt(8, 14) {
 		t.Errorf("the tile has %v", size)
 	}
@@ -147,13 +147,13 @@ func TestPipelineOfFailedChunks(t *testing.T) {
 		i = 0
 	}
 	w.work()
-	page := s.shows(linkPipeline(id), "Complete but for 1 failed chunk", "Failed chunks", "delivery exhausted", "Dead letter 1", "Verified 2")
+	page := s.shows(linkPipeline(id), "Completed except for 1 failed chunk", "Failed chunks", "delivery exhausted", "Dead letter 1", "Verified 2")
 	if !strings.Contains(page, linkDeadLetter(lost)) {
 		t.Error("no way to the dead letter")
 	}
 	hides(t, page, "<b>")
 	s.shows("/pipelines", "numbers", "Completed", "3 of 3", "All 1")
-	s.shows("/pipelines?state=running", "No pipeline matches")
+	s.shows("/pipelines?state=running", "No matching pipelines")
 	s.shows("/jobs?pipeline="+id, "All 3", "Verified 2")
 }
 
@@ -180,7 +180,7 @@ func TestPipelinesOfOthersDoNotExist(t *testing.T) {
 		}
 	}
 	s.login("eye")
-	hides(t, s.shows(linkPipeline(id), "Your role sees no content."), "picture.png")
+	hides(t, s.shows(linkPipeline(id), "Your role does not allow viewing inputs and outputs."), "picture.png")
 	for _, path := range []string{"/picture.png", "/output"} {
 		if a := s.get(linkPipeline(id) + path); a.status != http.StatusForbidden {
 			t.Errorf("%s for a viewer: %d", path, a.status)

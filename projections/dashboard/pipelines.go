@@ -48,7 +48,7 @@ func newProgress(chunks, settled, failed uint32) progress {
 	failed = min(failed, settled)
 	p := progress{Text: fmt.Sprintf("%s of %s", thousands(settled), thousands(chunks))}
 	if chunks == 0 {
-		p.Text = "not cut yet"
+		p.Text = "not split yet"
 		return p
 	}
 	p.Verified = 100 * float64(min(settled, chunks)-min(failed, chunks)) / float64(chunks)
@@ -92,10 +92,10 @@ func (d *Dashboard) pipelines(ctx context.Context, q *ask) (any, error) {
 		}
 	}
 	if !known {
-		v.Filter.Wrong = "There is no such state."
+		v.Filter.Wrong = "Unknown pipeline state."
 	}
 	if v.Filter.Wrong != "" {
-		v.Rail, v.Empty = pipelineRail(q, nil), empty{Title: "No pipeline can match", Text: v.Filter.Wrong}
+		v.Rail, v.Empty = pipelineRail(q, nil), empty{Title: "Invalid filter", Text: v.Filter.Wrong}
 		return v, nil
 	}
 	counted := query
@@ -114,11 +114,11 @@ func (d *Dashboard) pipelines(ctx context.Context, q *ask) (any, error) {
 	}
 	v.Pager = pagerOf(q, next)
 	v.Empty = empty{
-		Title: "No pipelines yet", Text: "A pipeline cuts an input into chunks and has each computed and verified.",
+		Title: "No pipelines yet", Text: "A pipeline splits an input into chunks and runs a verified job for each.",
 		Command: "shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 	}
 	if len(q.Query) > 0 {
-		v.Empty = empty{Title: "No pipeline matches", Text: "Take a filter away, or look at all pipelines."}
+		v.Empty = empty{Title: "No matching pipelines", Text: "Remove a filter to see more pipelines."}
 	}
 	return v, nil
 }
@@ -164,13 +164,13 @@ func remaining(p *readmodel.PipelineRow, now time.Time) string {
 	}
 	ran := now.Sub(p.StageStarted)
 	if p.Settled == 0 || p.Chunks == 0 || p.StageStarted.IsZero() || ran <= 0 {
-		return "time left not known: no chunk is done"
+		return "no estimate until a chunk is done"
 	}
 	chunks := float64(p.Chunks - min(p.Settled, p.Chunks))
 	left := time.Duration(min(float64(ran)/float64(p.Settled)*chunks, float64(1000*24*time.Hour)))
 	said := "about " + roughly(max(left, time.Second)) + " left"
 	if p.Stage+1 < p.Stages {
-		said += " of this stage"
+		said += " in this stage"
 	}
 	return said
 }

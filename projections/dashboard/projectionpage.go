@@ -22,12 +22,12 @@ func (d *Dashboard) projectionActions() []action {
 		do: func(ctx context.Context, q *ask) (string, string, error) {
 			name := q.Path["name"]
 			if q.Form.Get("sure") != name {
-				return "", linkProjections(), &Refusal{Code: "CONFIRM", Text: "Nothing was rebuilt: type the projection's name to confirm."}
+				return "", linkProjections(), &Refusal{Code: "CONFIRM", Text: "Nothing was rebuilt. Type the projection's name to confirm."}
 			}
 			if err := d.deps.Runner.Rebuild(ctx, name); err != nil {
 				return "", "", err
 			}
-			d.log.Info("projection rebuild asked for on the dashboard", "projection", name, "by", q.Viewer.Name)
+			d.log.Info("projection rebuild requested from the dashboard", "projection", name, "by", q.Viewer.Name)
 			return "The projection " + name + " is being rebuilt from the log.", linkProjections(), nil
 		},
 	}}
@@ -43,21 +43,21 @@ type projectionsView struct {
 func (d *Dashboard) projections(ctx context.Context, q *ask) (any, error) {
 	v := &projectionsView{Table: table{
 		Caption: "Projections", Columns: columns("Projection", "State", "Position#", "Behind#", "Rate#", "Records#", "Batches#", "Restarts#"),
-		Empty: empty{Title: "No projection", Text: "This process keeps no read model."},
+		Empty: empty{Title: "No projections", Text: "This process runs no projections."},
 	}}
 	head, err := d.deps.Log.Head(ctx)
 	if err != nil {
-		v.Note = "The event log cannot be reached, so that the head is the last one seen."
+		v.Note = "The event log cannot be reached, so the head shown is the last known position."
 	}
 	for _, s := range d.deps.Runner.Status() {
 		if err != nil {
 			head = max(head, s.Head)
 		}
 		v.Table.add(s.Name, text(s.Name).with(errorText(s.Err)), projectionState(s), position(s.Position), cell{Text: behindText(s, max(head, s.Head))},
-			cell{Text: d.rates.rate(s, q.Now), Title: "records a second"}, count(s.Records), count(s.Batches), count(s.Restarts))
+			cell{Text: d.rates.rate(s, q.Now), Title: "records per second"}, count(s.Records), count(s.Batches), count(s.Restarts))
 		v.Forms = append(v.Forms, form{
 			Action: linkProjections() + "/" + s.Name + "/rebuild", Button: "Rebuild " + s.Name, Danger: true,
-			Ask:    "The projection forgets everything and reads the whole log again. Pages that need it are incomplete until it has caught up. The log itself is not touched.",
+			Ask:    "The projection discards its state and reads the whole log again. Pages that depend on it are incomplete until it has caught up. The log is not modified.",
 			Fields: []field{{Name: "sure", Label: "Type " + s.Name + " to confirm", Max: 64}},
 		})
 	}

@@ -48,17 +48,17 @@ type search struct {
 func (d *Dashboard) search(ctx context.Context, q *ask) (any, error) {
 	s := &search{d: d, q: q, text: strings.TrimSpace(q.Query.Get("q"))}
 	s.id = strings.ToLower(s.text)
-	s.found = table{Caption: "Found", Compact: true, Columns: columns("What", "Id", "State~")}
+	s.found = table{Caption: "Found", Compact: true, Columns: columns("Kind", "ID", "State~")}
 	bad := func(title, text string) (any, error) {
 		s.found.Empty = empty{Title: title, Text: text}
 		return &searchView{Found: s.found}, nil
 	}
-	const what = "A job, a pipeline, a worker's key, a module, an event, a transaction or a block: its id, or the beginning of one."
+	const what = "Enter the ID, or an ID prefix, of a job, pipeline, worker, module, event, transaction or block."
 	switch {
 	case s.text == "":
-		return bad("Search for any id", what)
+		return bad("Search for any ID", what)
 	case len(s.text) > maxSearch || strings.Trim(s.id, "0123456789abcdefghijklmnopqrstuvwxyz-_./") != "":
-		return bad("This is no id", "Ids are letters, digits and hyphens. "+what)
+		return bad("Invalid ID", "IDs consist of letters, digits and hyphens. "+what)
 	}
 	for _, look := range []func(context.Context) error{s.streams, s.work, s.workers, s.modules, s.ledger, s.events} {
 		if err := look(ctx); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, readmodel.ErrNotFound) && !errors.Is(err, events.ErrNotFound) {
@@ -67,11 +67,11 @@ func (d *Dashboard) search(ctx context.Context, q *ask) (any, error) {
 	}
 	switch n := len(s.found.Rows); n {
 	case 0:
-		return bad("Nothing here begins with "+clip(s.text, 80), what)
+		return bad("No ID begins with "+clip(s.text, 80), what)
 	case 1:
 		return nil, elsewhere(s.found.Rows[0].Key)
 	default:
-		return &searchView{Said: "Ids that begin with " + s.text + ", at most " + strconv.Itoa(foundPerKind) + " of a kind.", Found: s.found}, nil
+		return &searchView{Said: "IDs that begin with " + s.text + ", at most " + strconv.Itoa(foundPerKind) + " of each kind.", Found: s.found}, nil
 	}
 }
 
@@ -104,7 +104,7 @@ func (s *search) streams(ctx context.Context) error {
 		if one && r.Rev == span.From {
 			s.add("Event", idCell(shortStream(stream)+"/"+rev, ""), linkRecord(stream, r.Rev), text(r.Type))
 		} else if !one {
-			s.add("Events of a stream", idCell(shortStream(stream), ""), linkStream(stream), none())
+			s.add("Event stream", idCell(shortStream(stream), ""), linkStream(stream), none())
 		}
 	}
 	return nil

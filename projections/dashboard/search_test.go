@@ -56,11 +56,11 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 		w.submit(nil)
 	}
 	s.settle()
-	s.page("/search?q="+id[:1], "Ids that begin with "+id[:1], linkJob(id))
-	s.page("/search?q=zzzz", "Nothing here begins with zzzz")
-	s.page("/search?q="+url.QueryEscape(`"><script>`), "This is no id")
-	s.page("/search?q="+strings.Repeat("a", 500), "This is no id")
-	s.page("/search", "Search for any id")
+	s.page("/search?q="+id[:1], "IDs that begin with "+id[:1], linkJob(id))
+	s.page("/search?q=zzzz", "No ID begins with zzzz")
+	s.page("/search?q="+url.QueryEscape(`"><script>`), "Invalid ID")
+	s.page("/search?q="+strings.Repeat("a", 500), "Invalid ID")
+	s.page("/search", "Search for any ID")
 	refused := bytes.Repeat([]byte{3}, 32)
 	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(refused)}, &eventv1.Command{Kind: &eventv1.Command_RefuseModule{
 		RefuseModule: &eventv1.RefuseModule{Original: refused, Code: "imports", Detail: "asks for a clock", Rewriter: 1},
@@ -70,7 +70,7 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 	s.login("ann")
 	hides(t, s.page("/modules", "primes"), "asks for a clock")
 	for _, typed := range []string{id, pipe, key, first.Stream, first.ID.String()} {
-		if a := s.get("/search?q=" + typed); !strings.Contains(a.body, "Nothing here begins with") {
+		if a := s.get("/search?q=" + typed); !strings.Contains(a.body, "No ID begins with") {
 			t.Errorf("a client of another tenant finds %s at %s", typed, a.path)
 		}
 	}
@@ -99,7 +99,7 @@ func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
 	for _, path := range []string{"/modules", "/submit"} {
 		hides(t, s.page(path, hex.EncodeToString(own)), hex.EncodeToString(foreign))
 	}
-	s.page("/search?q=b9b9b9", "Nothing here begins with")
+	s.page("/search?q=b9b9b9", "No ID begins with")
 }
 
 // TestModulesHaveNames: where the log says that a module was made from bytes that have a name, pages show it; others keep their hash.

@@ -73,7 +73,7 @@ func (d *Dashboard) submitForm(ctx context.Context, q *ask) (any, error) {
 		o.On = o.Value == chosen
 		v.Modules = append(v.Modules, o)
 	}
-	v.Tiers = []option{{"", "as deployed", false}}
+	v.Tiers = []option{{"", "server default", false}}
 	for _, t := range []string{"1", "2", "3"} {
 		v.Tiers = append(v.Tiers, option{t, "tier " + t + " or better", v.Value["tier"] == t})
 	}
@@ -104,9 +104,9 @@ func (d *Dashboard) submit(ctx context.Context, q *ask) (done, to string, err er
 	}
 	d.catchUp(ctx)
 	if pipeline == "" {
-		return "Job " + shortID(job) + " is submitted.", linkJob(job), nil
+		return "Job " + shortID(job) + " was submitted.", linkJob(job), nil
 	}
-	return fmt.Sprintf("Pipeline %s is submitted: %s.", shortID(pipeline), phrase.Count(len(w.Chunks), "chunk")), linkPipeline(pipeline), nil
+	return fmt.Sprintf("Pipeline %s was submitted with %s.", shortID(pipeline), phrase.Count(len(w.Chunks), "chunk")), linkPipeline(pipeline), nil
 }
 
 // catchUp waits a moment for the read model, so that the next page knows what was just made.
@@ -129,10 +129,10 @@ func workOf(q *ask) (w Work, err error) {
 	chosen := q.Form.Get("module")
 	switch {
 	case len(w.Upload) > 0 && chosen != "":
-		return w, refuse("Choose a module, or upload one: not both.")
+		return w, refuse("Choose a module or upload one, but not both.")
 	case len(w.Upload) == 0:
 		if w.Module, err = hex.DecodeString(chosen); err != nil || len(w.Module) != 32 {
-			return w, refuse("Choose a module, or upload one.")
+			return w, refuse("Choose a module or upload one.")
 		}
 	case w.Name == "":
 		w.Name = name
@@ -158,7 +158,7 @@ func workOf(q *ask) (w Work, err error) {
 			continue
 		}
 		if *n.to, err = strconv.ParseUint(s, 10, n.bits); err != nil {
-			return w, refuse("The %s is a whole number in digits, not %q.", n.what, clip(s, 40))
+			return w, refuse("The %s must be a whole number in digits, not %q.", n.what, clip(s, 40))
 		}
 	}
 	w.MinTier, w.MaxFailures = uint32(tier), uint32(failures)
@@ -166,7 +166,7 @@ func workOf(q *ask) (w Work, err error) {
 		chunk = uint64(len(input))
 	}
 	if n := (uint64(len(input)) + chunk - 1) / chunk; n > maxFormChunks {
-		return w, refuse("Chunks of %s make %s of this file: at most %s from a page. For more: shardy run.", sizeOf(chunk), phrase.Count(int(n), "chunk"), thousands(maxFormChunks))
+		return w, refuse("A chunk size of %s splits this file into %s, but this form accepts at most %s. Use shardy run for more.", sizeOf(chunk), phrase.Count(int(n), "chunk"), thousands(maxFormChunks))
 	}
 	for len(input) > 0 {
 		n := min(chunk, uint64(len(input)))
@@ -182,7 +182,7 @@ func (q *ask) file(field string, most int64) (data []byte, name string, err erro
 	}
 	head := q.Files[field][0]
 	if head.Size > most {
-		return nil, "", refuse("%s has %s: at most %s.", clip(plain(head.Filename), 60), sizeOf(uint64(head.Size)), sizeOf(uint64(most)))
+		return nil, "", refuse("The size of %s is %s; the limit is %s.", clip(plain(head.Filename), 60), sizeOf(uint64(head.Size)), sizeOf(uint64(most)))
 	}
 	f, err := head.Open()
 	if err != nil {

@@ -65,7 +65,7 @@ func TestSubmitFromThePage(t *testing.T) {
 	s.login("ann")
 	s.page("/submit", `<option value="`+module+`">`, `enctype="multipart/form-data"`)
 	a := s.upload("/submit", "module", module, "@input", "0123456789", "fuel", "77", "tier", "2")
-	if a.path != linkJob(did.made) || !strings.Contains(a.body, "is submitted") {
+	if a.path != linkJob(did.made) || !strings.Contains(a.body, "was submitted") {
 		t.Errorf("a job: %s %d", a.path, a.status)
 	}
 	if got := did.work; got.Fuel != 77 || got.MinTier != 2 || hex.EncodeToString(got.Module) != module || len(got.Chunks) != 1 || got.Name != "input.bin" {
@@ -80,22 +80,22 @@ func TestSubmitFromThePage(t *testing.T) {
 		t.Errorf("asked for %+v", got)
 	}
 	for want, form := range map[string][]string{
-		"Choose a module, or upload one.":               {"@input", "x"},
-		"Choose a module, or upload one: not both.":     {"module", module, "@upload", "x", "@input", "x"},
-		"Choose an input file that is not empty.":       {"module", module, "@input", ""},
-		"The chunk size is a whole number in digits":    {"module", module, "@input", "x", "chunk", "4 KiB"},
-		"The fuel is a whole number in digits":          {"module", module, "@input", "x", "fuel", "-1"},
-		"input.bin has 1.07 KiB: at most 1\u202f000 B.": {"module", module, "@input", strings.Repeat("x", 1100)},
-		`name="fuel" value="5"`:                         {"module", module, "@input", "", "fuel", "5"},
-		`<option value="` + module + `" selected>`:      {"module", module, "@input", ""},
-		"upload.bin has 1.00 MiB: at most 1 MiB.":       {"@upload", strings.Repeat("x", 1<<20+1), "@input", "x"},
-		"The number of failed chunks is a whole numb":   {"module", module, "@input", "x", "failures", "some"},
+		"Choose a module or upload one.":                                {"@input", "x"},
+		"Choose a module or upload one, but not both.":                  {"module", module, "@upload", "x", "@input", "x"},
+		"Choose an input file that is not empty.":                       {"module", module, "@input", ""},
+		"The chunk size must be a whole number in digits":               {"module", module, "@input", "x", "chunk", "4 KiB"},
+		"The fuel must be a whole number in digits":                     {"module", module, "@input", "x", "fuel", "-1"},
+		"The size of input.bin is 1.07 KiB; the limit is 1\u202f000 B.": {"module", module, "@input", strings.Repeat("x", 1100)},
+		`name="fuel" value="5"`:                                         {"module", module, "@input", "", "fuel", "5"},
+		`<option value="` + module + `" selected>`:                      {"module", module, "@input", ""},
+		"The size of upload.bin is 1.00 MiB; the limit is 1 MiB.":       {"@upload", strings.Repeat("x", 1<<20+1), "@input", "x"},
+		"The number of failed chunks must be a whole numb":              {"module", module, "@input", "x", "failures", "some"},
 	} {
 		if a := s.upload("/submit", form...); !strings.Contains(a.body, want) {
 			t.Errorf("no %q at %s:\n%s", want, a.path, between(a.body, `role="status">`, "</bdi></p>"))
 		}
 	}
-	if a := s.upload("/submit", "@input", strings.Repeat("x", 2<<20)); a.status != http.StatusBadRequest || !strings.Contains(a.body, "shardy run takes larger ones") {
+	if a := s.upload("/submit", "@input", strings.Repeat("x", 2<<20)); a.status != http.StatusBadRequest || !strings.Contains(a.body, "use shardy run for larger files") {
 		t.Errorf("too large a form: %d", a.status)
 	}
 	if got := len(did.said()); got != 2 {

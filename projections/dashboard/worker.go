@@ -41,9 +41,9 @@ func (d *Dashboard) workerActions() []action {
 		}
 	}
 	return []action{
-		act("drain", "The worker is draining: it finishes what it holds and gets nothing new.", WorkerActions.DrainWorker),
-		act("ban", "The worker is banned: what it held goes to others.", WorkerActions.BanWorker),
-		act("reinstate", "The worker is reinstated: it gets work when it is connected and proven.", WorkerActions.ReinstateWorker),
+		act("drain", "The worker is draining: it finishes its current tasks and receives no new ones.", WorkerActions.DrainWorker),
+		act("ban", "The worker was banned. Its tasks are reassigned to other workers.", WorkerActions.BanWorker),
+		act("reinstate", "The worker was reinstated. It receives tasks once it is connected and benchmarked.", WorkerActions.ReinstateWorker),
 	}
 }
 
@@ -137,11 +137,11 @@ func (d *Dashboard) workerFacts(w *readmodel.Worker) []fact {
 		{"Sessions", count(w.Sessions)},
 	}
 	if w.Rejection != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
-		facts = append(facts, fact{"Refused because", text(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
+		facts = append(facts, fact{"Rejection reason", text(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
 	}
 	if d.deps.Live != nil && w.Connected {
 		if l, ok := d.deps.Live(w.Key); ok {
-			facts = append(facts, fact{"Works on", text(thousands(l.InFlight) + " tasks").with("would take " + thousands(l.Credits) + " more")})
+			facts = append(facts, fact{"In flight", text(thousands(l.InFlight) + " tasks").with("can accept " + thousands(l.Credits) + " more")})
 		}
 	}
 	return facts
@@ -151,7 +151,7 @@ func (d *Dashboard) workerFacts(w *readmodel.Worker) []fact {
 func compare(w *readmodel.Worker) ([]comparison, []fact) {
 	claim, proven := w.Claim, w.Proven
 	one := func(name string, claimed, proved uint64, write func(uint64) string, haveClaim, haveProof bool) comparison {
-		c := comparison{Name: name, Claimed: "–", Proven: "not proven"}
+		c := comparison{Name: name, Claimed: "–", Proven: "not measured"}
 		if haveClaim {
 			c.Claimed = write(claimed)
 		}
@@ -161,7 +161,7 @@ func compare(w *readmodel.Worker) ([]comparison, []fact) {
 		if haveClaim && haveProof && claimed > 0 {
 			percent := min(100, 100*float64(proved)/float64(claimed))
 			c.Share = []share{{toneVerified, 0, percent}}
-			c.Said = strconv.FormatFloat(percent, 'f', 0, 64) + " % of the claim is proven"
+			c.Said = strconv.FormatFloat(percent, 'f', 0, 64) + " % of the claimed value"
 		}
 		return c
 	}
@@ -175,7 +175,7 @@ func compare(w *readmodel.Worker) ([]comparison, []fact) {
 		compared[2].Proven = sizeOf(w.ChunkBytes) + " offered"
 	}
 	if g := claim.GetGpu(); g != nil {
-		c := one("Graphics card", 0, proven.GetGpuMops(), gops, false, proven.GetGpuMops() > 0)
+		c := one("GPU", 0, proven.GetGpuMops(), gops, false, proven.GetGpuMops() > 0)
 		c.Claimed = text(joined(g.GetVendor(), g.GetArchitecture())).Text
 		compared = append(compared, c)
 	}
@@ -202,14 +202,14 @@ func record(t *eventv1.Tally) ([]fact, []share) {
 	facts := []fact{
 		{"Agreed", count(t.GetAgreed())},
 		{"Contradicted", count(t.GetContradicted())},
-		{"Refused", count(t.GetRejected())},
+		{"Rejected", count(t.GetRejected())},
 		{"Timed out", count(t.GetTimedOut())},
 		{"Dropped", count(t.GetDropped())},
 		{"Failed", count(t.GetFailed())},
 		{"Ringers passed", count(t.GetRingersPassed())},
 		{"Confirmed by the referee", count(t.GetChecksPassed())},
 		{"Ringers failed", count(t.GetRingersFailed())},
-		{"Fuel agreed on", count(t.GetFuel())},
+		{"Fuel of agreed results", count(t.GetFuel())},
 	}
 	return facts, shares(map[tone]uint64{
 		toneVerified: t.GetAgreed(), toneDead: t.GetContradicted() + t.GetRejected(), toneWaiting: t.GetTimedOut() + t.GetDropped() + t.GetFailed(),
@@ -218,8 +218,8 @@ func record(t *eventv1.Tally) ([]fact, []share) {
 
 func sessionTable(rows []readmodel.Session) table {
 	t := table{
-		Caption: "Sessions", Compact: true, Columns: columns("Began", "Lasted", "Ended because", "Group~", "Node~"),
-		Empty: empty{Title: "No session yet", Text: "The worker is registered but has not been connected since."},
+		Caption: "Sessions", Compact: true, Columns: columns("Started", "Duration", "End reason", "Group~", "Node~"),
+		Empty: empty{Title: "No sessions yet", Text: "The worker has not connected since it registered."},
 	}
 	for _, s := range rows {
 		lasted, why := state(toneVerified, "Connected"), none()
@@ -233,8 +233,8 @@ func sessionTable(rows []readmodel.Session) table {
 
 func attemptTable(rows []readmodel.Attempt) table {
 	t := table{
-		Caption: "Last attempts", Compact: true, Columns: columns("Job", "Slot~", "Outcome", "Fuel#~", "Ran#~", "When"),
-		Empty: empty{Title: "No attempt yet", Text: "The worker has not been handed a task."},
+		Caption: "Recent attempts", Compact: true, Columns: columns("Job", "Slot~", "Outcome", "Fuel#~", "Run time#~", "When"),
+		Empty: empty{Title: "No attempts yet", Text: "The worker has not been assigned a task."},
 	}
 	for _, a := range rows {
 		ran := none()
@@ -267,9 +267,9 @@ func outcomeCell(a *readmodel.Attempt) cell {
 // workerForms are what can be done to a worker in its state.
 func workerForms(w *readmodel.Worker) []form {
 	at := linkWorker(w.Key)
-	drain := form{Action: at + "/drain", Button: "Drain", Reason: true, Ask: "The worker finishes what it holds and gets nothing new until it is reinstated."}
-	ban := form{Action: at + "/ban", Button: "Ban", Reason: true, Danger: true, Ask: "The worker is disconnected, what it holds goes to others, and its key is refused until it is reinstated."}
-	reinstate := form{Action: at + "/reinstate", Button: "Reinstate", Reason: true, Ask: "The worker gets work again when it is connected and its proofs stand."}
+	drain := form{Action: at + "/drain", Button: "Drain", Reason: true, Ask: "The worker finishes its current tasks and receives no new ones until it is reinstated."}
+	ban := form{Action: at + "/ban", Button: "Ban", Reason: true, Danger: true, Ask: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated."}
+	reinstate := form{Action: at + "/reinstate", Button: "Reinstate", Reason: true, Ask: "The worker receives tasks again once it is connected and has valid benchmark results."}
 	switch w.State {
 	case readmodel.WorkerBanned:
 		return []form{reinstate}

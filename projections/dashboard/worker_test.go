@@ -12,7 +12,7 @@ import (
 func TestCardOfWorker(t *testing.T) {
 	line := func(claim *eventv1.Profile, mops uint64) string {
 		all, _ := compare(&readmodel.Worker{Claim: claim, Proven: &eventv1.Proven{GpuMops: mops}})
-		i := slices.IndexFunc(all, func(c comparison) bool { return c.Name == "Graphics card" })
+		i := slices.IndexFunc(all, func(c comparison) bool { return c.Name == "GPU" })
 		if i < 0 {
 			return ""
 		}
@@ -26,7 +26,7 @@ func TestCardOfWorker(t *testing.T) {
 	}{
 		{nil, 0, ""},
 		{&eventv1.Profile{}, 0, ""},
-		{acme, 0, "acme / one␊two; not proven"},
+		{acme, 0, "acme / one␊two; not measured"},
 		{acme, 61_000, "acme / one␊two; 61 GOPS"},
 		{&eventv1.Profile{Gpu: &eventv1.Gpu{}}, 500, "–; 0.50 GOPS"},
 	} {

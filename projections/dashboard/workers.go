@@ -86,13 +86,13 @@ func (d *Dashboard) workers(ctx context.Context, q *ask) (any, error) {
 	if t := q.Query.Get("tier"); t != "" {
 		n, err := strconv.ParseUint(t, 10, 8)
 		if err != nil || n > 3 {
-			return nil, badRequest("there is no such tier")
+			return nil, badRequest("the tier must be 0, 1, 2 or 3")
 		}
 		ask.Tiers = []uint32{uint32(n)}
 	}
 	if s := readmodel.WorkerState(q.Query.Get("state")); s != "" {
 		if workerTone(s) == "" {
-			return nil, badRequest("there is no such state of a worker")
+			return nil, badRequest("unknown worker state")
 		}
 		ask.States = []readmodel.WorkerState{s}
 	}
@@ -107,14 +107,14 @@ func (d *Dashboard) workers(ctx context.Context, q *ask) (any, error) {
 		return nil, err
 	}
 	v.Workers = table{
-		Caption: "Workers", Compact: true, Columns: columns("Worker", "Tier", "State", "Proven~", "Record", "Works on#~", "Last seen~"),
+		Caption: "Workers", Compact: true, Columns: columns("Worker", "Tier", "State", "Measured~", "Record", "Tasks#~", "Last seen~"),
 		Empty: empty{
-			Title: "No worker here", Text: "Start one on this machine, or take a filter away:",
+			Title: "No workers found", Text: "Remove a filter, or start a worker on this machine:",
 			Command: workerCommand,
 		},
 	}
 	if len(ask.Search) > 64 || strings.Trim(ask.Search, "0123456789abcdef") != "" {
-		v.Workers.Empty = empty{Title: "This is no key", Text: "A worker's key is 64 hexadecimal digits; its beginning is enough."}
+		v.Workers.Empty = empty{Title: "Invalid key", Text: "Enter a worker key (64 hexadecimal digits) or a prefix of one."}
 		return v, nil
 	}
 	rows, next, err := d.deps.Model.Workers(ctx, ask)
@@ -188,14 +188,14 @@ func workerState(s readmodel.WorkerState) cell {
 
 func tierCell(tier uint32) cell {
 	if tier == 0 {
-		return cell{Text: "–", Title: "No tier: not tested, or the proof has expired"}
+		return cell{Text: "–", Title: "No tier: the worker has not been benchmarked, or its benchmark results have expired"}
 	}
 	return cell{Text: strconv.Itoa(int(tier)), Title: tierText(tier)}
 }
 
 func provenCell(p *eventv1.Proven) cell {
 	if p == nil {
-		return cell{Text: "–", Title: "Nothing is proven yet"}
+		return cell{Text: "–", Title: "Not benchmarked yet"}
 	}
 	return cell{Text: gflops(p.Mflops)}.with(sizeOf(p.MemoryBytes))
 }
@@ -225,7 +225,7 @@ func caughtText(t *eventv1.Tally) string {
 		parts = append(parts, thousands(n)+" contradicted by verdicts")
 	}
 	if n := t.GetRingersFailed(); n > 0 {
-		parts = append(parts, thousands(n)+" wrong where the answer was known")
+		parts = append(parts, thousands(n)+" wrong on jobs with a known answer")
 	}
 	return strings.Join(parts, ", ")
 }
@@ -237,7 +237,7 @@ func (d *Dashboard) banHere(q *ask, key []byte, reason string) *form {
 	}
 	return &form{
 		Action: linkWorker(key) + "/ban", Button: "Ban", Danger: true, Back: q.with(), Hidden: map[string]string{"reason": clip(reason, maxReason/3)},
-		Ask: "The worker is disconnected, what it holds goes to others, and its key is refused until it is reinstated.",
+		Ask: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated.",
 	}
 }
 
@@ -252,10 +252,10 @@ func recordCell(t *eventv1.Tally) cell {
 		bad = append(bad, thousands(t.Contradicted)+" contradicted")
 	}
 	if t.RingersFailed > 0 {
-		bad = append(bad, phrase.Count(int(t.RingersFailed), "test")+" failed")
+		bad = append(bad, phrase.Count(int(t.RingersFailed), "ringer")+" failed")
 	}
 	if t.Rejected > 0 {
-		bad = append(bad, thousands(t.Rejected)+" refused")
+		bad = append(bad, thousands(t.Rejected)+" rejected")
 	}
 	if lost := t.TimedOut + t.Dropped + t.Failed; lost > 0 {
 		bad = append(bad, thousands(lost)+" lost")
@@ -272,5 +272,5 @@ func (d *Dashboard) loadCell(w *readmodel.Worker) cell {
 	if !ok {
 		return none()
 	}
-	return cell{Text: thousands(l.InFlight), Title: "would take " + thousands(l.Credits) + " more"}
+	return cell{Text: thousands(l.InFlight), Title: "can accept " + thousands(l.Credits) + " more"}
 }
