@@ -67,7 +67,7 @@ func (v Viewer) Sees(tenant string) bool {
 }
 
 // rights is equal for viewers who see the same.
-func (v Viewer) rights() string {
+func (v Viewer) permissionKey() string {
 	if v.Tenants == nil {
 		return v.Role.String()
 	}
@@ -85,37 +85,37 @@ const (
 
 // session is one login.
 type session struct {
-	viewer  Viewer
-	expires time.Time
-	ended   chan struct{} // closed when it is logged out or pushed out
-	over    bool          // it is kept, lest its cookie begins it anew
+	viewer    Viewer
+	expires   time.Time
+	ended     chan struct{} // closed when it is logged out or pushed out
+	loggedOut bool          // it is kept, lest its cookie begins it anew
 }
 
 // sessions are the logins of this process. A cookie holds a random id; here is its hash. A session outlives the token
 // that began it by at most its age, and without a box never the process.
-type sessions struct {
-	box   *loginBox // nil: logins hold here only
-	limit int
-	age   time.Duration
-	now   func() time.Time
+type sessionStore struct {
+	cipher *sessionCipher // nil: logins hold here only
+	limit  int
+	maxAge time.Duration
+	now    func() time.Time
 
 	mu    sync.Mutex
 	byID  map[[sha256.Size]byte]*session
 	order [][sha256.Size]byte // as they began; may name ended ones
 }
 
-func newSessions(l Limits) *sessions {
-	return &sessions{limit: l.Sessions, age: l.SessionAge, now: time.Now, byID: map[[sha256.Size]byte]*session{}}
+func newSessionStore(l Limits) *sessionStore {
+	return &sessionStore{limit: l.Sessions, maxAge: l.SessionAge, now: time.Now, byID: map[[sha256.Size]byte]*session{}}
 }
 
 // begin returns the cookie of a new session.
-func (s *sessions) begin(v Viewer) (cookie string, err error) {
+func (s *sessionStore) create(v Viewer) (cookie string, err error) {
 	var secret [32]byte
 	if _, err := rand.Read(secret[:]); err != nil {
 		return "", err
 	}
-	id, expires := hex.EncodeToString(secret[:]), s.now().Add(s.age)
-	if cookie, err = s.box.close(id, v, expires); err != nil {
+	id, expires := hex.EncodeToString(secret[:]), s.now().Add(s.maxAge)
+	if cookie, err = s.cipher.seal(id, v, expires); err != nil {
 		return "", err
 	}
 	s.mu.Lock()
@@ -125,10 +125,10 @@ func (s *sessions) begin(v Viewer) (cookie string, err error) {
 }
 
 // add keeps a session, and ends the oldest ones when there are too many. The caller holds mu.
-func (s *sessions) add(id string, v Viewer, expires time.Time) *session {
-	s.sweep()
+func (s *sessionStore) add(id string, v Viewer, expires time.Time) *session {
+	s.removeExpired()
 	for len(s.byID) >= s.limit && len(s.order) > 0 {
-		s.drop(s.order[0])
+		s.remove(s.order[0])
 		s.order = s.order[1:]
 	}
 	key := sha256.Sum256([]byte(id))
@@ -139,29 +139,29 @@ func (s *sessions) add(id string, v Viewer, expires time.Time) *session {
 }
 
 // sweep forgets what has expired. All live equally long, so that the oldest come first.
-func (s *sessions) sweep() {
+func (s *sessionStore) removeExpired() {
 	now, n := s.now(), 0
 	for _, key := range s.order {
 		old, ok := s.byID[key]
 		if ok && now.Before(old.expires) {
 			break
 		}
-		s.drop(key)
+		s.remove(key)
 		n++
 	}
 	s.order = append(s.order[:0], s.order[n:]...)
 }
 
-func (s *sessions) drop(key [sha256.Size]byte) {
+func (s *sessionStore) remove(key [sha256.Size]byte) {
 	if old, ok := s.byID[key]; ok {
-		if !old.over {
+		if !old.loggedOut {
 			close(old.ended)
 		}
 		delete(s.byID, key)
 	}
 }
 
-func (s *sessions) find(cookie string) (*session, bool) {
+func (s *sessionStore) find(cookie string) (*session, bool) {
 	id, _, _ := strings.Cut(cookie, ".")
 	if len(id) != 64 {
 		return nil, false
@@ -170,63 +170,63 @@ func (s *sessions) find(cookie string) (*session, bool) {
 	defer s.mu.Unlock()
 	found, known := s.byID[sha256.Sum256([]byte(id))]
 	if !known {
-		if from, ok := s.box.open(cookie); ok && s.now().Before(from.Expires) {
+		if from, ok := s.cipher.open(cookie); ok && s.now().Before(from.Expires) {
 			found = s.add(id, from.Viewer, from.Expires)
 		}
 	}
-	if found == nil || found.over || !s.now().Before(found.expires) {
+	if found == nil || found.loggedOut || !s.now().Before(found.expires) {
 		return nil, false
 	}
 	return found, true
 }
 
-func (s *sessions) end(cookie string) {
+func (s *sessionStore) logout(cookie string) {
 	id, _, _ := strings.Cut(cookie, ".")
 	key := sha256.Sum256([]byte(id))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, ok := s.byID[key]
 	switch {
-	case !ok || old.over:
-	case s.box == nil:
-		s.drop(key)
+	case !ok || old.loggedOut:
+	case s.cipher == nil:
+		s.remove(key)
 	default:
 		close(old.ended)
-		old.over = true
+		old.loggedOut = true
 	}
 }
 
 // visit is who sent a request, and the session that says so, if there are sessions.
-type visit struct {
+type identity struct {
 	Viewer
 	session *session
 }
 
-type visitKey struct{}
+type identityKey struct{}
 
-func visitOf(ctx context.Context) visit {
-	v, _ := ctx.Value(visitKey{}).(visit)
+func identityFrom(ctx context.Context) identity {
+	v, _ := ctx.Value(identityKey{}).(identity)
 	return v
 }
 
 // identify finds out who sent a request.
-func (d *Dashboard) identify(r *http.Request) (visit, bool) {
+func (d *Dashboard) identify(r *http.Request) (identity, bool) {
 	if d.deps.Access == nil {
-		return visit{Viewer: Viewer{Name: "local", Role: RoleAdmin}}, true
+		return identity{Viewer: Viewer{Name: "local", Role: RoleAdmin}}, true
 	}
 	c, err := r.Cookie(sessionCookie)
 	if err != nil {
-		return visit{}, false
+		return identity{}, false
 	}
 	s, ok := d.sessions.find(c.Value)
 	if !ok {
-		return visit{}, false
+		return identity{}, false
 	}
-	return visit{Viewer: s.viewer, session: s}, true
+	return identity{Viewer: s.viewer, session: s}, true
 }
 
 // loopback reports whether a host, with or without port, can only mean this machine.
-func loopback(address string) bool {
+func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		host = strings.Trim(address, "[]")
@@ -249,7 +249,7 @@ func (d *Dashboard) setCookie(w http.ResponseWriter, r *http.Request, name, valu
 	http.SetCookie(w, c)
 }
 
-func (s *sessions) count() int {
+func (s *sessionStore) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.byID)

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-var everybody = tokens{
+var testTokens = tokens{
 	"viewer-token":   {Name: "vera", Role: RoleViewer},
 	"operator-token": {Name: "otto", Role: RoleOperator},
 	"admin-token":    {Name: "ada", Role: RoleAdmin},
@@ -20,16 +20,16 @@ var everybody = tokens{
 	"other-token":    {Name: "other", Role: RoleViewer, Tenants: []string{"other"}},
 }
 
-func guardedScene(t testing.TB) *scene {
-	return newScene(t, func(d *Deps) {
-		d.Access = everybody
+func newAuthFixture(t testing.TB) *fixture {
+	return newFixture(t, func(d *Deps) {
+		d.Access = testTokens
 		d.Actions = &fakeActions{}
 		d.Limits.LoginsMinute = 100
 	})
 }
 
-func TestLoginLeadsWhereOneWanted(t *testing.T) {
-	s := guardedScene(t)
+func TestLoginRedirectsToRequestedPage(t *testing.T) {
+	s := newAuthFixture(t)
 	a := s.get("/workers?tier=2")
 	if a.path != "/login?next=%2Fworkers%3Ftier%3D2" || !strings.Contains(a.body, `value="/workers?tier=2"`) {
 		t.Fatalf("ended at %s\n%s", a.path, a.body)
@@ -49,7 +49,7 @@ func TestLoginLeadsWhereOneWanted(t *testing.T) {
 	}
 }
 
-func TestLoginLeadsNowhereElse(t *testing.T) {
+func TestLoginRedirectStaysOnHost(t *testing.T) {
 	for _, next := range []string{"//evil.example", "https://evil.example", `/\evil.example`, "evil", "", "/a\r\nSet-Cookie: x=1", "/" + strings.Repeat("a", 3000)} {
 		if got := localPath(next); got != "/" {
 			t.Errorf("localPath(%.40q) = %.40q", next, got)
@@ -60,8 +60,8 @@ func TestLoginLeadsNowhereElse(t *testing.T) {
 	}
 }
 
-func TestCookiesAreClosed(t *testing.T) {
-	s := guardedScene(t)
+func TestSessionCookieAttributes(t *testing.T) {
+	s := newAuthFixture(t)
 	s.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	a := s.login("viewer-token")
 	cookie := a.header.Get("Set-Cookie")
@@ -80,12 +80,12 @@ func TestCookiesAreClosed(t *testing.T) {
 }
 
 func TestRolesAndTenants(t *testing.T) {
-	s := guardedScene(t)
-	s.fleet()
-	s.plant.submit(nil)
-	s.plant.work()
-	s.settle()
-	at := linkWorker(s.plant.key(0))
+	s := newAuthFixture(t)
+	s.addWorkers()
+	s.sim.submit(nil)
+	s.sim.runAllTasks()
+	s.waitForModel()
+	at := linkWorker(s.sim.key(0))
 	for _, c := range []struct {
 		token, method, path string
 		want                int
@@ -115,12 +115,12 @@ func TestRolesAndTenants(t *testing.T) {
 		}
 	}
 	s.login("viewer-token")
-	if strings.Contains(s.page(at), "Drain") || strings.Contains(s.page("/projections"), "Rebuild") {
+	if strings.Contains(s.expectPage(at), "Drain") || strings.Contains(s.expectPage("/projections"), "Rebuild") {
 		t.Error("a viewer is offered what it may not do")
 	}
 	s.post("/logout")
 	s.login("other-token")
-	body := s.page("/")
+	body := s.expectPage("/")
 	if strings.Contains(body, "Workers by tier") || strings.Contains(body, `href="/workers"`) {
 		t.Errorf("a client sees the fleet\n%s", body)
 	}
@@ -129,24 +129,24 @@ func TestRolesAndTenants(t *testing.T) {
 	}
 }
 
-func TestFormsOfOtherSitesAreRefused(t *testing.T) {
+func TestCrossOriginFormsAreRejected(t *testing.T) {
 	acts := &fakeActions{}
-	s := newScene(t, func(d *Deps) { d.Actions = acts })
-	s.fleet()
-	s.settle()
-	at := linkWorker(s.plant.key(0))
+	s := newFixture(t, func(d *Deps) { d.Actions = acts })
+	s.addWorkers()
+	s.waitForModel()
+	at := linkWorker(s.sim.key(0))
 	for _, h := range []http.Header{{"Sec-Fetch-Site": {"cross-site"}}, {"Origin": {"https://evil.example"}}} {
 		if a := s.do("POST", at+"/ban", url.Values{"reason": {"why"}}, h); a.status != http.StatusForbidden {
 			t.Errorf("%v: %d, want 403", h, a.status)
 		}
 	}
-	if got := acts.said(); len(got) > 0 {
+	if got := acts.calls(); len(got) > 0 {
 		t.Errorf("done all the same: %q", got)
 	}
 }
 
-func TestOpenDashboardAnswersOnlyThisMachine(t *testing.T) {
-	s := newScene(t, nil)
+func TestDashboardWithoutTokensRequiresLoopbackHost(t *testing.T) {
+	s := newFixture(t, nil)
 	r, err := http.NewRequest("GET", s.server.URL+"/", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestOpenDashboardAnswersOnlyThisMachine(t *testing.T) {
 }
 
 func TestLoginAttemptsAreBounded(t *testing.T) {
-	s := newScene(t, func(d *Deps) { d.Access = everybody })
+	s := newFixture(t, func(d *Deps) { d.Access = testTokens })
 	limited := false
 	for range 20 {
 		if a := s.login("guess"); a.status == http.StatusTooManyRequests {
@@ -181,10 +181,10 @@ func TestLoginAttemptsAreBounded(t *testing.T) {
 }
 
 // TestGuessesOfOneLeaveOthersIn: behind a proxy all come by one connection, and whoever knows the proxy tells them apart.
-func TestGuessesOfOneLeaveOthersIn(t *testing.T) {
+func TestLoginLimitIsPerClientAddress(t *testing.T) {
 	from := "6.6.6.6/32"
-	s := newScene(t, func(d *Deps) {
-		d.Access = everybody
+	s := newFixture(t, func(d *Deps) {
+		d.Access = testTokens
 		d.Address = func(*http.Request) string { return from }
 	})
 	for range 20 {
@@ -199,9 +199,9 @@ func TestGuessesOfOneLeaveOthersIn(t *testing.T) {
 	}
 }
 
-func TestAttemptsForgetAfterAMinuteAndStayBounded(t *testing.T) {
+func TestLoginLimiterResetsEachMinuteAndIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAttempts(2)
+		a := newLoginLimiter(2)
 		for i := range 3 {
 			if ok := a.allow("1.2.3.4"); ok != (i < 2) {
 				t.Errorf("attempt %d: %v", i, ok)
@@ -210,8 +210,8 @@ func TestAttemptsForgetAfterAMinuteAndStayBounded(t *testing.T) {
 		for i := range 3 * maxAddresses {
 			a.allow(fmt.Sprint(i))
 		}
-		if len(a.tries) > maxAddresses+1 {
-			t.Errorf("%d addresses are remembered", len(a.tries))
+		if len(a.attempts) > maxAddresses+1 {
+			t.Errorf("%d addresses are remembered", len(a.attempts))
 		}
 		time.Sleep(time.Minute)
 		if !a.allow("1.2.3.4") {
@@ -222,10 +222,10 @@ func TestAttemptsForgetAfterAMinuteAndStayBounded(t *testing.T) {
 
 func TestSessionsEndAndStayBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSessions(Limits{Sessions: 3, SessionAge: time.Hour})
+		s := newSessionStore(Limits{Sessions: 3, SessionAge: time.Hour})
 		var ids []string
 		for i := range 5 {
-			id, err := s.begin(Viewer{Name: fmt.Sprint(i), Role: RoleViewer})
+			id, err := s.create(Viewer{Name: fmt.Sprint(i), Role: RoleViewer})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -241,7 +241,7 @@ func TestSessionsEndAndStayBounded(t *testing.T) {
 		if !ok || newest.viewer.Name != "4" {
 			t.Fatal("the newest session is not found")
 		}
-		s.end(ids[4])
+		s.logout(ids[4])
 		select {
 		case <-newest.ended:
 		default:
@@ -251,25 +251,25 @@ func TestSessionsEndAndStayBounded(t *testing.T) {
 		if _, ok := s.find(ids[3]); ok {
 			t.Error("a session outlives its age")
 		}
-		if _, err := s.begin(Viewer{Role: RoleViewer}); err != nil || s.count() != 1 {
+		if _, err := s.create(Viewer{Role: RoleViewer}); err != nil || s.count() != 1 {
 			t.Errorf("%d sessions after all have expired: %v", s.count(), err)
 		}
 	})
 }
 
 // TestALoginHoldsAtEveryProcess: two processes with the same key, and a third with another one.
-func TestALoginHoldsAtEveryProcess(t *testing.T) {
+func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		process := func(key byte) *sessions {
-			s := newSessions(Limits{Sessions: 3, SessionAge: time.Hour})
+		process := func(key byte) *sessionStore {
+			s := newSessionStore(Limits{Sessions: 3, SessionAge: time.Hour})
 			var err error
-			if s.box, err = newLoginBox(bytes.Repeat([]byte{key}, 32)); err != nil {
+			if s.cipher, err = newSessionCipher(bytes.Repeat([]byte{key}, 32)); err != nil {
 				t.Fatal(err)
 			}
 			return s
 		}
 		first, second, stranger := process(1), process(1), process(2)
-		cookie, err := first.begin(Viewer{Name: "ann", Role: RoleOperator, Tenants: []string{"a"}})
+		cookie, err := first.create(Viewer{Name: "ann", Role: RoleOperator, Tenants: []string{"a"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -286,7 +286,7 @@ func TestALoginHoldsAtEveryProcess(t *testing.T) {
 		if _, ok := stranger.find(cookie); ok {
 			t.Error("a process with another key lets in")
 		}
-		second.end(cookie)
+		second.logout(cookie)
 		if _, ok := second.find(cookie); ok {
 			t.Error("the cookie begins a session anew that was logged out")
 		}
@@ -298,7 +298,7 @@ func TestALoginHoldsAtEveryProcess(t *testing.T) {
 }
 
 func TestThemeIsRemembered(t *testing.T) {
-	s := newScene(t, nil)
+	s := newFixture(t, nil)
 	for _, theme := range []string{"dark", "light", "auto"} {
 		a := s.post("/theme", "theme", theme, "next", "/workers")
 		if a.path != "/workers" || !strings.Contains(a.body, `<html lang="en" data-theme="`+theme+`">`) {
@@ -311,7 +311,7 @@ func TestThemeIsRemembered(t *testing.T) {
 }
 
 func TestLargeFormsAreRefused(t *testing.T) {
-	s := newScene(t, func(d *Deps) { d.Actions = &fakeActions{} })
+	s := newFixture(t, func(d *Deps) { d.Actions = &fakeActions{} })
 	if a := s.post(linkWorker(make([]byte, 32))+"/drain", "reason", strings.Repeat("a", 300<<10)); a.status != http.StatusBadRequest {
 		t.Errorf("%d, want 400", a.status)
 	}
@@ -320,19 +320,19 @@ func TestLargeFormsAreRefused(t *testing.T) {
 	}
 }
 
-func TestHeadersOfEveryAnswer(t *testing.T) {
-	s := newScene(t, nil)
+func TestSecurityHeadersOnEveryResponse(t *testing.T) {
+	s := newFixture(t, nil)
 	for _, path := range []string{"/", "/nowhere", "/workers", s.dash.assets.URL("app.js"), "/live/nowhere"} {
 		h := s.get(path).header
 		for name, want := range map[string]string{
-			"Content-Security-Policy": policy, "X-Content-Type-Options": "nosniff", "Referrer-Policy": "same-origin", "X-Frame-Options": "DENY",
+			"Content-Security-Policy": contentSecurityPolicy, "X-Content-Type-Options": "nosniff", "Referrer-Policy": "same-origin", "X-Frame-Options": "DENY",
 		} {
 			if h.Get(name) != want {
 				t.Errorf("%s: %s is %q", path, name, h.Get(name))
 			}
 		}
 	}
-	if strings.Contains(policy, "unsafe") || !strings.Contains(policy, "default-src 'none'") || !strings.Contains(policy, "frame-ancestors 'none'") {
-		t.Errorf("the policy %q lets too much in", policy)
+	if strings.Contains(contentSecurityPolicy, "unsafe") || !strings.Contains(contentSecurityPolicy, "default-src 'none'") || !strings.Contains(contentSecurityPolicy, "frame-ancestors 'none'") {
+		t.Errorf("the policy %q lets too much in", contentSecurityPolicy)
 	}
 }

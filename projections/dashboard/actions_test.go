@@ -7,29 +7,29 @@ import (
 
 // fakeActions notes what is asked for.
 type fakeActions struct {
-	deeds
-	work Work   // submitted last
-	made string // id that a submission gets
+	callRecorder
+	work        Work   // submitted last
+	submittedID string // id that a submission gets
 }
 
 func (a *fakeActions) DrainWorker(_ context.Context, by string, key []byte, reason string) error {
-	return a.note("drain", by, hex.EncodeToString(key), reason)
+	return a.record("drain", by, hex.EncodeToString(key), reason)
 }
 
 func (a *fakeActions) BanWorker(_ context.Context, by string, key []byte, reason string) error {
-	return a.note("ban", by, hex.EncodeToString(key), reason)
+	return a.record("ban", by, hex.EncodeToString(key), reason)
 }
 
 func (a *fakeActions) ReinstateWorker(_ context.Context, by string, key []byte, reason string) error {
-	return a.note("reinstate", by, hex.EncodeToString(key), reason)
+	return a.record("reinstate", by, hex.EncodeToString(key), reason)
 }
 
 func (a *fakeActions) RequeueJobs(_ context.Context, by string, jobs []string, reason string, _ bool) ([]Outcome, error) {
-	return outcomesOf(jobs), a.note(append([]string{"requeue", by, reason}, jobs...)...)
+	return outcomesOf(jobs), a.record(append([]string{"requeue", by, reason}, jobs...)...)
 }
 
 func (a *fakeActions) DiscardJobs(_ context.Context, by string, jobs []string, reason string, _ bool) ([]Outcome, error) {
-	return outcomesOf(jobs), a.note(append([]string{"discard", by, reason}, jobs...)...)
+	return outcomesOf(jobs), a.record(append([]string{"discard", by, reason}, jobs...)...)
 }
 
 func outcomesOf(jobs []string) []Outcome {
@@ -41,21 +41,21 @@ func outcomesOf(jobs []string) []Outcome {
 }
 
 func (a *fakeActions) CancelJob(_ context.Context, by, job, reason string) error {
-	return a.note("cancel", by, job, reason)
+	return a.record("cancel", by, job, reason)
 }
 
 func (a *fakeActions) CancelPipeline(_ context.Context, by, pipeline, reason string) error {
-	return a.note("cancel pipeline", by, pipeline, reason)
+	return a.record("cancel pipeline", by, pipeline, reason)
 }
 
 func (a *fakeActions) Submit(_ context.Context, by string, w Work) (job, pipeline string, err error) {
 	a.work = w
 	if len(w.Chunks) == 1 {
-		return a.made, "", a.note("submit job", by)
+		return a.submittedID, "", a.record("submit job", by)
 	}
-	return "", a.made, a.note("submit pipeline", by)
+	return "", a.submittedID, a.record("submit pipeline", by)
 }
 
 func (a *fakeActions) EditJob(_ context.Context, by, job string, _ JobEdit, reason string, _ bool) (Edited, error) {
-	return Edited{ID: job}, a.note("edit", by, job, reason)
+	return Edited{ID: job}, a.record("edit", by, job, reason)
 }

@@ -31,9 +31,9 @@ func mustRead(name string) []byte {
 
 // asset is a file that never changes under its name.
 type asset struct {
-	data []byte
-	kind string
-	etag string
+	data        []byte
+	contentType string
+	etag        string
 }
 
 // assets are the static files. The URL of each holds the hash of its content, so that browsers may keep it for good.
@@ -91,7 +91,7 @@ func (a *assets) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Cache-Control", "public, max-age=31536000, immutable")
 	h.Set("ETag", f.etag)
-	h.Set("Content-Type", f.kind)
+	h.Set("Content-Type", f.contentType)
 	if r.Header.Get("If-None-Match") == f.etag {
 		w.WriteHeader(http.StatusNotModified)
 		return

@@ -49,7 +49,7 @@ func TestVendorLock(t *testing.T) {
 	}
 }
 
-func TestAssetsAreKeptForGood(t *testing.T) {
+func TestAssetsAreCachedAsImmutable(t *testing.T) {
 	a, err := loadAssets()
 	if err != nil {
 		t.Fatal(err)

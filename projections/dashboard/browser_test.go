@@ -28,7 +28,7 @@ import (
 )
 
 // browser starts Chromium, or skips the test where there is none.
-func browser(t *testing.T) context.Context {
+func startBrowser(t *testing.T) context.Context {
 	t.Helper()
 	return browsertest.Start(t)
 }
@@ -39,17 +39,17 @@ type tab struct {
 	ctx  context.Context
 	home string
 
-	mu         sync.Mutex
-	complaints []string
-	expected   []string // complaints that hold one of these are none
+	mu       sync.Mutex
+	problems []string
+	expected []string // complaints that hold one of these are none
 }
 
-func open(t *testing.T, browser context.Context, home string) *tab {
+func openTab(t *testing.T, browser context.Context, home string) *tab {
 	t.Helper()
 	ctx, stop := chromedp.NewContext(browser)
 	t.Cleanup(stop)
 	b := &tab{t: t, ctx: ctx, home: home}
-	if err := chromedp.Listen(ctx, b.hear); err != nil {
+	if err := chromedp.Listen(ctx, b.handleEvent); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := chromedp.Call(ctx, log.Enable, cdp.Empty{}); err != nil {
@@ -62,26 +62,26 @@ func open(t *testing.T, browser context.Context, home string) *tab {
 }
 
 // hear notes errors, broken policies and requests to other hosts.
-func (b *tab) hear(ev any) {
+func (b *tab) handleEvent(ev any) {
 	switch e := ev.(type) {
 	case *runtime.EventExceptionThrown:
-		b.complain("exception: %s", e.ExceptionDetails.Text)
+		b.addProblem("exception: %s", e.ExceptionDetails.Text)
 	case *runtime.EventConsoleAPICalled:
 		if e.Type == "error" || e.Type == "warning" {
-			b.complain("console %s: %s", e.Type, e.Args[0].Value)
+			b.addProblem("console %s: %s", e.Type, e.Args[0].Value)
 		}
 	case *log.EventEntryAdded:
 		if e.Entry.Level == "error" || e.Entry.Source == "security" {
-			b.complain("log %s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL)
+			b.addProblem("log %s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL)
 		}
 	case *network.EventRequestWillBeSent:
 		if u, err := url.Parse(e.Request.URL); err == nil && !strings.HasPrefix(e.Request.URL, b.home) && u.Scheme != "about" && u.Scheme != "data" {
-			b.complain("request to %s", e.Request.URL)
+			b.addProblem("request to %s", e.Request.URL)
 		}
 	}
 }
 
-func (b *tab) complain(format string, args ...any) {
+func (b *tab) addProblem(format string, args ...any) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	text := fmt.Sprintf(format, args...)
@@ -90,32 +90,32 @@ func (b *tab) complain(format string, args ...any) {
 			return
 		}
 	}
-	b.complaints = append(b.complaints, text)
+	b.problems = append(b.problems, text)
 }
 
 // content reports what the page has complained about since the last time.
-func (b *tab) content(where string) {
+func (b *tab) checkNoProblems(where string) {
 	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, c := range b.complaints {
+	for _, c := range b.problems {
 		b.t.Errorf("%s: %s", where, c)
 	}
-	b.complaints = nil
+	b.problems = nil
 }
 
 func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	ctx, stop := context.WithTimeout(b.ctx, patience)
+	ctx, stop := context.WithTimeout(b.ctx, testTimeout)
 	defer stop()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func ask1[T any](b *tab, script string) T {
+func evaluate[T any](b *tab, script string) T {
 	b.t.Helper()
-	ctx, stop := context.WithTimeout(b.ctx, patience)
+	ctx, stop := context.WithTimeout(b.ctx, testTimeout)
 	defer stop()
 	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](script))
 	if err != nil {
@@ -128,24 +128,24 @@ func ask1[T any](b *tab, script string) T {
 func (b *tab) await(script string) {
 	b.t.Helper()
 	var err error
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		var ok bool
 		if ok, err = chromedp.Run(b.ctx, chromedp.Evaluate[bool](script)); err == nil && ok {
 			return
 		}
 	}
-	b.t.Fatalf("waited in vain for %s: %v\n%s", script, err, ask1[string](b, "document.body.innerText"))
+	b.t.Fatalf("waited in vain for %s: %v\n%s", script, err, evaluate[string](b, "document.body.innerText"))
 }
 
 // look is a size and a colour scheme.
-type look struct {
+type viewport struct {
 	width, height int64
 	scheme        string
 }
 
-var looks = []look{{390, 844, "light"}, {390, 844, "dark"}, {1440, 900, "light"}, {1440, 900, "dark"}}
+var viewports = []viewport{{390, 844, "light"}, {390, 844, "dark"}, {1440, 900, "light"}, {1440, 900, "dark"}}
 
-func (b *tab) as(l look) {
+func (b *tab) emulate(l viewport) {
 	b.t.Helper()
 	b.do(chromedp.EmulateViewport(l.width, l.height))
 	_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
@@ -157,7 +157,7 @@ func (b *tab) as(l look) {
 }
 
 // shot saves a picture of the page where SHARDY_SCREENSHOTS says.
-func (b *tab) shot(name string) {
+func (b *tab) screenshot(name string) {
 	b.t.Helper()
 	dir := os.Getenv("SHARDY_SCREENSHOTS")
 	if dir == "" {
@@ -173,7 +173,7 @@ func (b *tab) shot(name string) {
 }
 
 // widest tells what is wider than the window, if anything is.
-const widest = `(() => {
+const overflowScript = `(() => {
   const most = document.documentElement.clientWidth;
   if (document.documentElement.scrollWidth <= most) return "";
   let worst = null;
@@ -185,32 +185,32 @@ const widest = `(() => {
 })()`
 
 // clipped tells which table is cut off at the right.
-const clipped = `(() => {
+const clippedScript = `(() => {
   for (const s of document.querySelectorAll(".sheet, .panel")) if (s.scrollWidth > s.clientWidth + 1) return s.scrollWidth + " of " + s.clientWidth + " px: " + s.innerText.slice(0, 200);
   return "";
 })()`
 
 // fits holds that a page does not scroll sideways and has complained about nothing.
-func (b *tab) fits(where string) {
+func (b *tab) checkLayout(where string) {
 	b.t.Helper()
-	if wide := ask1[string](b, widest); wide != "" {
+	if wide := evaluate[string](b, overflowScript); wide != "" {
 		b.t.Errorf("%s scrolls sideways: %s", where, wide)
 	}
-	if cut := ask1[string](b, clipped); cut != "" {
+	if cut := evaluate[string](b, clippedScript); cut != "" {
 		b.t.Errorf("%s is cut off: %s", where, cut)
 	}
-	b.content(where)
+	b.checkNoProblems(where)
 }
 
 // screensOf are the pages that are held to every look, by the name of their picture.
-func screensOf(s *scene) [][2]string {
+func screenshotPages(s *fixture) [][2]string {
 	return [][2]string{
 		{"overview", "/"},
 		{"overview-hour", "/?span=1h"},
 		{"workers", "/workers"},
 		{"submit", "/submit"},
 		{"workers-none", "/workers?state=banned"},
-		{"worker", linkWorker(s.plant.key(3))},
+		{"worker", linkWorker(s.sim.key(3))},
 		{"projections", "/projections"},
 		{"diagnostics", "/diagnostics"},
 		{"not-found", "/nowhere"},
@@ -218,8 +218,8 @@ func screensOf(s *scene) [][2]string {
 }
 
 // busyScene has workers, verified jobs, a liar, mismatches and dead letters.
-func busyScene(t testing.TB, change func(*Deps)) *scene {
-	s := newScene(t, func(d *Deps) {
+func newBusyFixture(t testing.TB, change func(*Deps)) *fixture {
+	s := newFixture(t, func(d *Deps) {
 		d.Figures = func(context.Context) (Figures, error) {
 			return Figures{Tiers: []TierFigures{{1, 3, 3}, {2, 3, 1}, {3, 2, 0}}, WaitingSlots: 12, InFlight: 34, Sessions: 8}, nil
 		}
@@ -230,33 +230,33 @@ func busyScene(t testing.TB, change func(*Deps)) *scene {
 			change(d)
 		}
 	})
-	p := s.plant
-	p.at = time.Now().Add(-5 * time.Minute).UnixMicro()
-	s.fleet()
+	p := s.sim
+	p.nowUs = time.Now().Add(-5 * time.Minute).UnixMicro()
+	s.addWorkers()
 	wave := 0
-	for p.at < time.Now().Add(-20*time.Second).UnixMicro() {
-		p.lies = func(w int, _ actors.Task) bool { return w == 3 && wave%13 == 5 }
+	for p.nowUs < time.Now().Add(-20*time.Second).UnixMicro() {
+		p.isDishonest = func(w int, _ actors.Task) bool { return w == 3 && wave%13 == 5 }
 		for range 4 + (wave*wave)%9 {
 			p.submit(nil)
 		}
-		p.work()
-		p.refereed()
-		p.at += 3_700_000
+		p.runAllTasks()
+		p.runReferee()
+		p.nowUs += 3_700_000
 		if wave%30 == 11 {
 			p.deadLetter(nil)
 		}
 		wave++
 	}
-	p.lies = func(int, actors.Task) bool { return false }
+	p.isDishonest = func(int, actors.Task) bool { return false }
 	p.pipeline("primes below a million", [][]byte{[]byte("one"), []byte("two"), []byte("three"), []byte("four")}, nil)
-	p.work()
+	p.runAllTasks()
 	for _, status := range []eventv1.ResultStatus{eventv1.ResultStatus_RESULT_STATUS_TRAP, eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL} {
 		p.submit(nil)
 		for len(p.tasks) > 0 {
-			task := p.take(0)
+			task := p.removeTask(0)
 			p.ack(task)
-			p.at += 40_000
-			p.answer(task, nil, func(c *eventv1.ReturnResult) { c.Status, c.Output = status, nil })
+			p.nowUs += 40_000
+			p.returnResult(task, nil, func(c *eventv1.ReturnResult) { c.Status, c.Output = status, nil })
 		}
 	}
 	var inputs [][]byte
@@ -265,10 +265,10 @@ func busyScene(t testing.TB, change func(*Deps)) *scene {
 	}
 	p.pipeline("half of it", inputs, nil)
 	for range 17 {
-		p.at += 400_000
-		p.step()
+		p.nowUs += 400_000
+		p.runNextTask()
 	}
-	p.settle()
+	p.settlePipelines()
 	for range 5 {
 		p.submit(nil)
 	}
@@ -278,9 +278,9 @@ func busyScene(t testing.TB, change func(*Deps)) *scene {
 		if i == 3 {
 			tally.Contradicted, tally.Rejected = 21, 2
 		}
-		p.must(actors.WorkerAddress(p.key(i)), workerCmd(&eventv1.RecordWork{Delta: tally}))
+		p.mustExecute(actors.WorkerAddress(p.key(i)), workerCmd(&eventv1.RecordWork{Delta: tally}))
 	}
-	s.settle()
+	s.waitForModel()
 	return s
 }
 
@@ -295,69 +295,69 @@ var testSections = []Section{
 
 var notWord = regexp.MustCompile(`[^A-Za-z]+`)
 
-func kindOfPath(path string) string {
+func pathKind(path string) string {
 	u, err := url.Parse(path)
 	if err != nil {
 		return path
 	}
 	u.RawQuery = ""
-	return kindOf(u)
+	return pageKind(u)
 }
 
 func TestPagesInABrowser(t *testing.T) {
-	b := browser(t)
-	s := busyScene(t, nil)
-	tab := open(t, b, s.server.URL)
+	b := startBrowser(t)
+	s := newBusyFixture(t, nil)
+	tab := openTab(t, b, s.server.URL)
 	tab.expected = []string{"404 (Not Found)"} // of the page that is not found
-	screens := screensOf(s)
+	screens := screenshotPages(s)
 	for _, path := range s.crawl(1) {
-		if !slices.ContainsFunc(screens, func(x [2]string) bool { return kindOfPath(x[1]) == kindOfPath(path) }) {
+		if !slices.ContainsFunc(screens, func(x [2]string) bool { return pathKind(x[1]) == pathKind(path) }) {
 			screens = append(screens, [2]string{strings.Trim(notWord.ReplaceAllString(path, "-"), "-"), path})
 		}
 	}
-	for i, l := range looks {
+	for i, l := range viewports {
 		if os.Getenv("SHARDY_SCREENSHOTS") == "" && (i == 0 || i == 3) {
 			continue // each size and each scheme once; contrast has its own test
 		}
-		tab.as(l)
+		tab.emulate(l)
 		for _, screen := range screens {
 			where := fmt.Sprintf("%s %d %s", screen[0], l.width, l.scheme)
 			tab.do(chromedp.Navigate(s.server.URL + screen[1]))
-			if ask1[bool](tab, `!!document.querySelector("[hx-sse\\:connect]")`) {
+			if evaluate[bool](tab, `!!document.querySelector("[hx-sse\\:connect]")`) {
 				tab.await(`document.querySelector("[data-live-state]").dataset.state === "live"`)
 			}
-			tab.fits(where)
-			tab.shot(strings.ReplaceAll(where, " ", "-"))
+			tab.checkLayout(where)
+			tab.screenshot(strings.ReplaceAll(where, " ", "-"))
 		}
 	}
 }
 
 func TestMenuOnANarrowScreen(t *testing.T) {
-	b := browser(t)
-	s := newScene(t, nil)
-	tab := open(t, b, s.server.URL)
-	tab.as(look{390, 844, "light"})
+	b := startBrowser(t)
+	s := newFixture(t, nil)
+	tab := openTab(t, b, s.server.URL)
+	tab.emulate(viewport{390, 844, "light"})
 	tab.do(chromedp.Navigate(s.server.URL + "/workers"))
 	shown := `getComputedStyle(document.querySelector("#nav")).display !== "none"`
-	if ask1[bool](tab, shown) {
+	if evaluate[bool](tab, shown) {
 		t.Error("the menu is open before anybody asked")
 	}
 	tab.do(chromedp.Click(chromedp.CSS(".menu")))
 	tab.await(shown)
-	tab.shot("menu-390")
+	tab.screenshot("menu-390")
 	tab.do(chromedp.Click(chromedp.CSS(`#nav a[href="/projections"]`)))
 	tab.await(`location.pathname === "/projections"`)
-	tab.content("menu")
+	tab.checkNoProblems("menu")
 }
 
 // lastIDs notes what browsers name when they come back to a stream.
-type lastIDs struct {
+type lastEventIDRecorder struct {
 	next http.Handler
 	mu   sync.Mutex
 	ids  []string
 }
 
-func (l *lastIDs) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *lastEventIDRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if strings.HasPrefix(r.URL.Path, "/live/") {
 		l.mu.Lock()
 		l.ids = append(l.ids, r.Header.Get("Last-Event-ID"))
@@ -366,38 +366,38 @@ func (l *lastIDs) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	l.next.ServeHTTP(w, r)
 }
 
-func (l *lastIDs) all() []string {
+func (l *lastEventIDRecorder) all() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return append([]string(nil), l.ids...)
 }
 
 func TestLiveUpdatesInABrowser(t *testing.T) {
-	b := browser(t)
-	s := newScene(t, nil)
-	ids := &lastIDs{next: s.dash}
+	b := startBrowser(t)
+	s := newFixture(t, nil)
+	ids := &lastEventIDRecorder{next: s.dash}
 	server := httptest.NewServer(ids)
 	t.Cleanup(server.Close)
 	t.Cleanup(func() { s.dash.Close() })
-	s.fleet()
-	s.settle()
-	tab := open(t, b, server.URL)
+	s.addWorkers()
+	s.waitForModel()
+	tab := openTab(t, b, server.URL)
 	tab.expected = []string{"ERR_INCOMPLETE_CHUNKED_ENCODING", "ERR_CONNECTION", "Failed to load resource", "network error"}
-	tab.as(looks[2])
-	tab.do(chromedp.Navigate(server.URL + linkWorker(s.plant.key(0))))
+	tab.emulate(viewports[2])
+	tab.do(chromedp.Navigate(server.URL + linkWorker(s.sim.key(0))))
 	tab.await(`document.querySelector("[data-live-state]").dataset.state === "live"`)
 	said := func(n string) string {
 		return `document.querySelector("#live").innerText.includes("` + n + `")`
 	}
 	agree := func(n uint64) {
-		s.plant.must(actors.WorkerAddress(s.plant.key(0)), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: n}}))
+		s.sim.mustExecute(actors.WorkerAddress(s.sim.key(0)), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: n}}))
 	}
 	agree(7001)
 	tab.await(said("7\u202f001"))
 
 	// The server drops the connection: the page comes back with the last id that it saw, and goes on.
 	server.CloseClientConnections()
-	until(t, "the page is back", func() bool { return len(ids.all()) >= 2 })
+	waitUntil(t, "the page is back", func() bool { return len(ids.all()) >= 2 })
 	agree(10)
 	tab.await(said("7\u202f011"))
 	if again := ids.all(); again[len(again)-1] == "" {
@@ -406,35 +406,35 @@ func TestLiveUpdatesInABrowser(t *testing.T) {
 
 	// A pause ends the stream; going on shows what was missed.
 	tab.do(chromedp.Click(chromedp.CSS("[data-live-toggle]")))
-	until(t, "the stream has ended", func() bool { streams, _ := s.dash.live.count(); return streams == 0 })
+	waitUntil(t, "the stream has ended", func() bool { streams, _ := s.dash.live.count(); return streams == 0 })
 	agree(100)
-	s.settle()
-	if ask1[bool](tab, said("7\u202f111")) {
+	s.waitForModel()
+	if evaluate[bool](tab, said("7\u202f111")) {
 		t.Error("a paused page changed")
 	}
 	tab.do(chromedp.Click(chromedp.CSS("[data-live-toggle]")))
 	tab.await(said("7\u202f111"))
 	tab.await(`document.querySelector("[data-live-text]").textContent === "Live"`)
-	tab.content("live")
+	tab.checkNoProblems("live")
 }
 
 func TestKeyboard(t *testing.T) {
-	b := browser(t)
-	s := busyScene(t, nil)
-	tab := open(t, b, s.server.URL)
-	tab.as(looks[2])
-	tab.do(chromedp.Navigate(s.server.URL + linkWorker(s.plant.key(0))))
+	b := startBrowser(t)
+	s := newBusyFixture(t, nil)
+	tab := openTab(t, b, s.server.URL)
+	tab.emulate(viewports[2])
+	tab.do(chromedp.Navigate(s.server.URL + linkWorker(s.sim.key(0))))
 	tab.do(chromedp.KeyEvent("\t"))
-	if first := ask1[string](tab, `document.activeElement.className`); first != "skip" {
+	if first := evaluate[string](tab, `document.activeElement.className`); first != "skip" {
 		t.Errorf("the first stop is %q, not the way to the content", first)
 	}
 	// Every control can be reached, in the order of the page, with a ring around it.
 	reached := map[string]bool{}
 	for range 60 {
 		tab.do(chromedp.KeyEvent("\t"))
-		reached[ask1[string](tab, `(document.activeElement.innerText || document.activeElement.name || "").trim()`)] = true
-		if ring := ask1[string](tab, `document.activeElement === document.body ? "2px" : getComputedStyle(document.activeElement).outlineWidth`); ring == "0px" {
-			t.Fatalf("no ring around %s", ask1[string](tab, `document.activeElement.outerHTML`))
+		reached[evaluate[string](tab, `(document.activeElement.innerText || document.activeElement.name || "").trim()`)] = true
+		if ring := evaluate[string](tab, `document.activeElement === document.body ? "2px" : getComputedStyle(document.activeElement).outlineWidth`); ring == "0px" {
+			t.Fatalf("no ring around %s", evaluate[string](tab, `document.activeElement.outerHTML`))
 		}
 	}
 	for _, want := range []string{"Overview", "Workers", "Dark", "Pause", "Drain…", "Ban…", "Jobs of this worker"} {
@@ -447,59 +447,59 @@ func TestKeyboard(t *testing.T) {
 	tab.do(chromedp.KeyEvent("/"))
 	tab.await(`document.activeElement.type === "search"`)
 	tab.do(chromedp.KeyEvent("gw")) // typing is not a shortcut
-	if v := ask1[string](tab, `document.activeElement.value`); !strings.HasSuffix(v, "gw") {
+	if v := evaluate[string](tab, `document.activeElement.value`); !strings.HasSuffix(v, "gw") {
 		t.Errorf("typed %q", v)
 	}
-	tab.content("keyboard")
+	tab.checkNoProblems("keyboard")
 }
 
 func TestThemeInABrowser(t *testing.T) {
-	b := browser(t)
-	s := newScene(t, nil)
-	tab := open(t, b, s.server.URL)
-	tab.as(looks[2])
+	b := startBrowser(t)
+	s := newFixture(t, nil)
+	tab := openTab(t, b, s.server.URL)
+	tab.emulate(viewports[2])
 	background := `getComputedStyle(document.documentElement).getPropertyValue("--bg")`
 	tab.do(chromedp.Navigate(s.server.URL + "/workers"))
-	light := ask1[string](tab, background)
+	light := evaluate[string](tab, background)
 	tab.do(chromedp.Click(chromedp.CSS(`button[value="dark"]`)))
 	tab.await(background + ` !== "` + light + `"`)
 	tab.do(chromedp.Navigate(s.server.URL + "/projections"))
-	if ask1[string](tab, background) == light {
+	if evaluate[string](tab, background) == light {
 		t.Error("the next page has forgotten the choice")
 	}
-	tab.as(looks[3]) // the system wants dark, the viewer light
+	tab.emulate(viewports[3]) // the system wants dark, the viewer light
 	tab.do(chromedp.Click(chromedp.CSS(`button[value="light"]`)))
 	tab.await(background + ` === "` + light + `"`)
-	tab.content("theme")
+	tab.checkNoProblems("theme")
 }
 
-func TestFirstScreensInABrowser(t *testing.T) {
-	b := browser(t)
-	fresh, guarded := newScene(t, nil), guardedScene(t)
-	tabs := map[*scene]*tab{fresh: open(t, b, fresh.server.URL), guarded: open(t, b, guarded.server.URL)}
-	for _, l := range looks {
+func TestEmptyPagesAndLoginInABrowser(t *testing.T) {
+	b := startBrowser(t)
+	fresh, guarded := newFixture(t, nil), newAuthFixture(t)
+	tabs := map[*fixture]*tab{fresh: openTab(t, b, fresh.server.URL), guarded: openTab(t, b, guarded.server.URL)}
+	for _, l := range viewports {
 		for _, screen := range []struct {
 			name string
-			s    *scene
+			s    *fixture
 			path string
 		}{{"fresh", fresh, "/"}, {"login", guarded, "/login"}, {"projections-fresh", fresh, "/projections"}} {
 			tab := tabs[screen.s]
-			tab.as(l)
+			tab.emulate(l)
 			tab.do(chromedp.Navigate(screen.s.server.URL + screen.path))
 			where := fmt.Sprintf("%s %d %s", screen.name, l.width, l.scheme)
-			tab.fits(where)
-			tab.shot(strings.ReplaceAll(where, " ", "-"))
+			tab.checkLayout(where)
+			tab.screenshot(strings.ReplaceAll(where, " ", "-"))
 		}
 	}
 	tab := tabs[guarded]
 	tab.expected = []string{"401 (Unauthorized)"}
-	tab.as(looks[2])
+	tab.emulate(viewports[2])
 	tab.do(chromedp.Navigate(guarded.server.URL+"/workers"), chromedp.SendKeys(chromedp.CSS(`input[name="token"]`), "nonsense"), chromedp.Click(chromedp.CSS(".login button")))
 	tab.await(`document.querySelector("[role=alert]") !== null`)
-	tab.shot("login-wrong")
+	tab.screenshot("login-wrong")
 	tab.do(chromedp.SendKeys(chromedp.CSS(`input[name="token"]`), "viewer-token"), chromedp.Click(chromedp.CSS(".login button")))
 	tab.await(`location.pathname === "/workers"`)
 	tab.do(chromedp.Click(chromedp.CSS(`form[action="/logout"] button`)))
 	tab.await(`location.pathname === "/login"`)
-	tab.content("login")
+	tab.checkNoProblems("login")
 }

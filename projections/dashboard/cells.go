@@ -49,66 +49,66 @@ type cell struct {
 // maxCell bounds the characters of a cell in a table.
 const maxCell = 160
 
-func text(s string) cell {
-	c := cell{Text: clip(plain(s), maxCell)}
+func textCell(s string) cell {
+	c := cell{Text: clip(sanitize(s), maxCell)}
 	if c.Text == "" {
 		c.Text = "–"
 	}
 	return c
 }
 
-func linked(s, href string) cell { c := text(s); c.Href = href; return c }
-func count[T int | int32 | int64 | uint | uint32 | uint64](n T) cell {
-	return cell{Text: thousands(n)}
+func linkCell(s, href string) cell { c := textCell(s); c.Href = href; return c }
+func countCell[T int | int32 | int64 | uint | uint32 | uint64](n T) cell {
+	return cell{Text: formatCount(n)}
 }
 
-func bytesCell(n uint64) cell        { return cell{Text: sizeOf(n), Title: thousands(n) + " bytes"} }
-func duration(d time.Duration) cell  { return cell{Text: lasting(d)} }
-func state(t tone, text string) cell { return cell{Badge: &badge{t, text}} }
+func bytesCell(n uint64) cell            { return cell{Text: formatBytes(n), Title: formatCount(n) + " bytes"} }
+func durationCell(d time.Duration) cell  { return cell{Text: formatDuration(d)} }
+func badgeCell(t tone, text string) cell { return cell{Badge: &badge{t, text}} }
 func idCell(id, href string) cell {
-	return cell{Text: shortID(id), Title: plain(clip(id, 256)), Href: href, Mono: true}
+	return cell{Text: shortID(id), Title: sanitize(clip(id, 256)), Href: href, Mono: true}
 }
-func none() cell                       { return cell{Text: "–"} }
-func (c cell) with(second string) cell { c.More = clip(plain(second), maxCell); return c }
+func emptyCell() cell                        { return cell{Text: "–"} }
+func (c cell) withDetail(second string) cell { c.More = clip(sanitize(second), maxCell); return c }
 
 // hexCell shows a key or a hash, and the whole of it on hover.
 func hexCell(b []byte, href string) cell {
 	if len(b) == 0 {
-		return none()
+		return emptyCell()
 	}
 	return idCell(hex.EncodeToString(b), href)
 }
 
 func workerCell(key []byte) cell {
 	if len(key) == 0 {
-		return none()
+		return emptyCell()
 	}
 	return hexCell(key, linkWorker(key))
 }
 
 // when shows a time as how long ago it was.
-func when(t time.Time) cell {
+func timeCell(t time.Time) cell {
 	if t.IsZero() {
-		return none()
+		return emptyCell()
 	}
 	return cell{At: t}
 }
 
 // column is a table's column. Numbers are set to the right. What is roomy is left out of compact tables on narrow screens.
 type column struct {
-	Title  string
-	Number bool
-	Roomy  bool
+	Title    string
+	Number   bool
+	WideOnly bool
 }
 
 // Class is how the column is set.
 func (c column) Class() string {
 	switch {
-	case c.Number && c.Roomy:
+	case c.Number && c.WideOnly:
 		return "num roomy"
 	case c.Number:
 		return "num"
-	case c.Roomy:
+	case c.WideOnly:
 		return "roomy"
 	}
 	return ""
@@ -128,27 +128,27 @@ type table struct {
 	Compact bool
 	Columns []column
 	Rows    []row
-	Empty   empty // when there are no rows
+	Empty   emptyState // when there are no rows
 }
 
 // add appends a line.
 func (t *table) add(key string, cells ...cell) { t.Rows = append(t.Rows, row{Key: key, Cells: cells}) }
 
 // labelled is a cell under its column's title: on narrow screens each line becomes a card.
-type labelled struct {
+type labelledCell struct {
 	cell
 	Label string
 	Class string
 }
 
 // Labelled pairs a row's cells with the columns.
-func (t table) Labelled(r row) []labelled {
-	out := make([]labelled, 0, len(r.Cells))
+func (t table) Labelled(r row) []labelledCell {
+	out := make([]labelledCell, 0, len(r.Cells))
 	for i, c := range r.Cells {
 		if i >= len(t.Columns) {
 			break
 		}
-		out = append(out, labelled{cell: c, Label: t.Columns[i].Title, Class: t.Columns[i].Class()})
+		out = append(out, labelledCell{cell: c, Label: t.Columns[i].Title, Class: t.Columns[i].Class()})
 	}
 	return out
 }
@@ -157,22 +157,22 @@ func (t table) Labelled(r row) []labelled {
 func columns(titles ...string) []column {
 	out := make([]column, len(titles))
 	for i, t := range titles {
-		t = clip(plain(t), 40)
-		t, out[i].Roomy = strings.CutSuffix(t, "~")
+		t = clip(sanitize(t), 40)
+		t, out[i].WideOnly = strings.CutSuffix(t, "~")
 		out[i].Title, out[i].Number = strings.CutSuffix(t, "#")
 	}
 	return out
 }
 
 // empty is what stands where nothing is yet. It teaches the next command.
-type empty struct {
+type emptyState struct {
 	Title   string
 	Text    string
 	Command string // may be empty
 }
 
 // fact is a name with its value, on a page about one thing.
-type fact struct {
+type property struct {
 	Name string
 	cell
 }
@@ -184,46 +184,46 @@ type pager struct {
 }
 
 // pagerOf makes the pager of a list that was asked for with q and went on at next.
-func pagerOf(q *ask, next string) pager {
+func newPager(q *pageRequest, next string) pager {
 	var p pager
 	if q.Query.Get("after") != "" {
-		p.First = q.with()
+		p.First = q.urlWith()
 	}
 	if next != "" {
-		p.Next = q.with("after", next)
+		p.Next = q.urlWith("after", next)
 	}
 	return p
 }
 
 // choice is a filter's value as a link.
 type choice struct {
-	Text  string
-	Href  string
-	Count string // may be empty
-	Tone  tone   // may be empty
-	On    bool
+	Text     string
+	Href     string
+	Count    string // may be empty
+	Tone     tone   // may be empty
+	Selected bool
 }
 
 // choices makes the links of a filter that has one value or none. Values and texts come in pairs.
-func choices(q *ask, param, all string, pairs ...string) []choice {
+func choices(q *pageRequest, param, all string, pairs ...string) []choice {
 	now := q.Query.Get(param)
-	out := []choice{{Text: all, Href: q.with(param, ""), On: now == ""}}
+	out := []choice{{Text: all, Href: q.urlWith(param, ""), Selected: now == ""}}
 	for i := 0; i+1 < len(pairs); i += 2 {
-		out = append(out, choice{Text: pairs[i+1], Href: q.with(param, pairs[i]), On: now == pairs[i]})
+		out = append(out, choice{Text: pairs[i+1], Href: q.urlWith(param, pairs[i]), Selected: now == pairs[i]})
 	}
 	return out
 }
 
 // form posts to an action. With Ask the form hides behind its button, which makes sending it a second step.
 type form struct {
-	Action string
-	Button string
-	Ask    string // the sentence over the button: what will happen
-	Danger bool
-	Reason bool              // asks for a reason
-	Fields []field           // beside the reason
-	Hidden map[string]string //
-	Back   string            // page to go to afterwards
+	Action  string
+	Button  string
+	Confirm string // the sentence over the button: what will happen
+	Danger  bool
+	Reason  bool              // asks for a reason
+	Fields  []field           // beside the reason
+	Hidden  map[string]string //
+	Back    string            // page to go to afterwards
 }
 
 // field is an input of a form.

@@ -11,12 +11,12 @@ import (
 )
 
 // span is a stretch of time that a chart can show, in steps that make 60 to 72 points of it.
-type span struct {
-	name, text string
-	long, step time.Duration
+type chartSpan struct {
+	name, text   string
+	length, step time.Duration
 }
 
-var spans = []span{
+var chartSpans = []chartSpan{
 	{"5m", "5 min", 5 * time.Minute, 5 * time.Second},
 	{"1h", "1 h", time.Hour, time.Minute},
 	{"6h", "6 h", 6 * time.Hour, 5 * time.Minute},
@@ -24,19 +24,19 @@ var spans = []span{
 }
 
 // spanOf finds a span by its name; the first one is shown unless another is asked for.
-func spanOf(name string) span {
-	for _, s := range spans {
+func chartSpanByName(name string) chartSpan {
+	for _, s := range chartSpans {
 		if s.name == name {
 			return s
 		}
 	}
-	return spans[0]
+	return chartSpans[0]
 }
 
 // bounds are the last whole steps before now.
-func (s span) bounds(now time.Time) (since, until time.Time) {
+func (s chartSpan) bounds(now time.Time) (since, until time.Time) {
 	until = now.Truncate(s.step)
-	return until.Add(-s.long), until
+	return until.Add(-s.length), until
 }
 
 // The size of a chart's plot, in its own units. The picture is stretched to the width of the page; strokes are not.
@@ -48,12 +48,12 @@ const (
 // chart is a throughput chart, ready to be drawn: the labels are text around a plot that holds shapes only, so that
 // they stay readable at every width.
 type chart struct {
-	Title, Description      string
-	Area, Verified, Planned string // paths
-	Grid                    []float64
-	YLabels                 []string // from the top
-	XLabels                 []string // from the left
-	Columns                 []chartColumn
+	Title, Description        string
+	Area, Verified, Submitted string // paths
+	Grid                      []float64
+	YLabels                   []string // from the top
+	XLabels                   []string // from the left
+	Columns                   []chartColumn
 }
 
 // chartColumn is one step: a band that tells its figures on hover, and marks below the plot.
@@ -64,7 +64,7 @@ type chartColumn struct {
 }
 
 // throughputChart draws points that lie a step apart.
-func throughputChart(points []readmodel.Point, s span) chart {
+func throughputChart(points []readmodel.Point, s chartSpan) chart {
 	c := chart{Title: "Verified jobs per second, last " + s.text}
 	perSecond := func(n uint64) float64 { return float64(n) / s.step.Seconds() }
 	var peak, top float64
@@ -78,9 +78,9 @@ func throughputChart(points []readmodel.Point, s span) chart {
 		mismatches += p.Mismatches
 		dead += p.DeadLettered
 	}
-	top = niceTop(top)
+	top = roundAxisMax(top)
 	for i := range 5 {
-		c.YLabels = append(c.YLabels, tick(top*float64(4-i)/4))
+		c.YLabels = append(c.YLabels, axisLabel(top*float64(4-i)/4))
 		c.Grid = append(c.Grid, plotHeight*float64(i)/4)
 	}
 	if len(points) == 0 {
@@ -105,7 +105,7 @@ func throughputChart(points []readmodel.Point, s span) chart {
 			X: width * float64(i), Width: width, Title: columnTitle(p, s), Mismatch: p.Mismatches > 0, Dead: p.DeadLettered > 0,
 		})
 	}
-	c.Verified, c.Planned = verified.String(), planned.String()
+	c.Verified, c.Submitted = verified.String(), planned.String()
 	first, _ := at(0, 0)
 	last, _ := at(len(points)-1, 0)
 	c.Area = fmt.Sprintf("%sL%.1f %dL%.1f %dZ", c.Verified, last, plotHeight, first, plotHeight)
@@ -114,43 +114,43 @@ func throughputChart(points []readmodel.Point, s span) chart {
 		layout = "15:04:05"
 	}
 	for i := range 5 {
-		c.XLabels = append(c.XLabels, points[0].At.Add(s.long*time.Duration(i)/4).UTC().Format(layout))
+		c.XLabels = append(c.XLabels, points[0].At.Add(s.length*time.Duration(i)/4).UTC().Format(layout))
 	}
-	c.Description = "Now " + rateOf(perSecond(points[len(points)-1].Verified)) + " per second"
+	c.Description = "Now " + formatRate(perSecond(points[len(points)-1].Verified)) + " per second"
 	if peak > 0 {
-		c.Description += fmt.Sprintf(", peak %s at %s", rateOf(peak), peakAt.UTC().Format(layout))
+		c.Description += fmt.Sprintf(", peak %s at %s", formatRate(peak), peakAt.UTC().Format(layout))
 	}
-	c.Description += fmt.Sprintf("; %s mismatches, %s dead letters (UTC).", thousands(mismatches), thousands(dead))
+	c.Description += fmt.Sprintf("; %s mismatches, %s dead letters (UTC).", formatCount(mismatches), formatCount(dead))
 	return c
 }
 
-func columnTitle(p readmodel.Point, s span) string {
+func columnTitle(p readmodel.Point, s chartSpan) string {
 	parts := []string{
 		fmt.Sprintf("%s UTC", p.At.UTC().Format("15:04:05")),
-		fmt.Sprintf("%s: %s verified (%s/s)", lasting(s.step), thousands(p.Verified), rateOf(float64(p.Verified)/s.step.Seconds())),
-		fmt.Sprintf("%s submitted", thousands(p.Submitted)),
+		fmt.Sprintf("%s: %s verified (%s/s)", formatDuration(s.step), formatCount(p.Verified), formatRate(float64(p.Verified)/s.step.Seconds())),
+		fmt.Sprintf("%s submitted", formatCount(p.Submitted)),
 	}
 	for _, n := range []struct {
 		n    uint64
 		what string
 	}{{p.Mismatches, "mismatches"}, {p.DeadLettered, "dead letters"}, {p.Stripped, "attempts lost"}, {p.Rejected, "results rejected"}} {
 		if n.n > 0 {
-			parts = append(parts, thousands(n.n)+" "+n.what)
+			parts = append(parts, formatCount(n.n)+" "+n.what)
 		}
 	}
 	return strings.Join(parts, ", ")
 }
 
 // tick writes a number of an axis.
-func tick(v float64) string {
+func axisLabel(v float64) string {
 	if v >= 1000 {
-		return thousands(int64(math.Round(v)))
+		return formatCount(int64(math.Round(v)))
 	}
 	return strconv.FormatFloat(math.Round(v*1000)/1000, 'f', -1, 64)
 }
 
 // niceTop rounds up to a number that divides by four well.
-func niceTop(v float64) float64 {
+func roundAxisMax(v float64) float64 {
 	if v <= 0 || math.IsNaN(v) || math.IsInf(v, 0) {
 		return 4
 	}
@@ -164,13 +164,13 @@ func niceTop(v float64) float64 {
 }
 
 // share is a part of a bar, in percent of its width.
-type share struct {
+type barSegment struct {
 	Tone     tone
 	X, Width float64
 }
 
 // shares lays parts of a whole side by side. Nothing at all is an empty bar.
-func shares(parts map[tone]uint64, order ...tone) []share {
+func barSegments(parts map[tone]uint64, order ...tone) []barSegment {
 	var sum float64
 	for _, n := range parts {
 		sum += float64(n)
@@ -178,12 +178,12 @@ func shares(parts map[tone]uint64, order ...tone) []share {
 	if sum == 0 {
 		return nil
 	}
-	var out []share
+	var out []barSegment
 	x := 0.0
 	for _, t := range order {
 		w := 100 * float64(parts[t]) / sum
 		if w > 0 {
-			out = append(out, share{t, x, w})
+			out = append(out, barSegment{t, x, w})
 		}
 		x += w
 	}

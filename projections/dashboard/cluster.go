@@ -22,27 +22,27 @@ type Cluster interface {
 var errNoCluster = errors.New("this orchestrator runs without --cluster")
 
 func (d *Dashboard) clusterPages() []page {
-	return []page{{name: "cluster", route: "/cluster", title: "Cluster", nav: "cluster", needs: staff, every: time.Second, view: d.cluster}}
+	return []page{{name: "cluster", route: "/cluster", title: "Cluster", nav: "cluster", audience: staffOnly, every: time.Second, view: d.cluster}}
 }
 
 type clusterView struct {
-	Said    saying
-	Tone    tone
-	Figures []figure
-	Members table
-	Shards  shardStrip
-	Moves   table
+	Summary    richText
+	Tone       tone
+	Statistics []statistic
+	Members    table
+	Shards     shardStrip
+	Moves      table
 }
 
 // The bounds of what is shown of a cluster.
 const (
-	maxMembers   = 64
-	maxShards    = 256
-	maxMoveLines = 20
-	ownerColours = 8 // of which app.css has as many; more owners share them
+	maxMembers    = 64
+	maxShards     = 256
+	maxMoveGroups = 20
+	ownerColours  = 8 // of which app.css has as many; more owners share them
 )
 
-func (d *Dashboard) cluster(ctx context.Context, _ *ask) (any, error) {
+func (d *Dashboard) cluster(ctx context.Context, _ *pageRequest) (any, error) {
 	if d.deps.Cluster == nil {
 		return nil, errNoCluster
 	}
@@ -51,25 +51,25 @@ func (d *Dashboard) cluster(ctx context.Context, _ *ask) (any, error) {
 		return nil, err
 	}
 	n := c.GetCounters()
-	v := &clusterView{Members: memberTable(c), Shards: stripOf(c), Moves: moveTable(c.GetMoves()), Figures: []figure{
-		{Name: "Processes", Value: thousands(len(c.GetMembers())), Href: "#members"},
-		{Name: "Shards taken over", Value: thousands(n.GetTakeovers()), Href: "#moves"},
-		{Name: "Shards handed over", Value: thousands(n.GetMoved()), Href: "#moves"},
-		{Name: "Late writes rejected", Value: thousands(n.GetLateWritesRefused()), Href: "#members"},
+	v := &clusterView{Members: memberTable(c), Shards: newShardStrip(c), Moves: moveTable(c.GetMoves()), Statistics: []statistic{
+		{Name: "Processes", Value: formatCount(len(c.GetMembers())), Href: "#members"},
+		{Name: "Shards taken over", Value: formatCount(n.GetTakeovers()), Href: "#moves"},
+		{Name: "Shards handed over", Value: formatCount(n.GetMoved()), Href: "#moves"},
+		{Name: "Late writes rejected", Value: formatCount(n.GetLateWritesRefused()), Href: "#members"},
 	}}
-	v.Said, v.Tone = clusterSaying(c, v.Shards.free)
+	v.Summary, v.Tone = clusterSummary(c, v.Shards.free)
 	return v, nil
 }
 
 // clusterSaying says whether everything has somebody who works on it.
-func clusterSaying(c *operatorv1.GetClusterResponse, free int) (saying, tone) {
+func clusterSummary(c *operatorv1.GetClusterResponse, free int) (richText, tone) {
 	var doubted, withoutLog []string
 	for _, m := range c.GetMembers() {
 		if m.GetDoubted() {
-			doubted = append(doubted, clip(plain(m.GetNode()), 40))
+			doubted = append(doubted, clip(sanitize(m.GetNode()), 40))
 		}
 		if m.GetLogUnavailableMs() > 0 {
-			withoutLog = append(withoutLog, clip(plain(m.GetNode()), 40))
+			withoutLog = append(withoutLog, clip(sanitize(m.GetNode()), 40))
 		}
 	}
 	all := strconv.Itoa(len(c.GetMembers())) + " processes"
@@ -78,23 +78,23 @@ func clusterSaying(c *operatorv1.GetClusterResponse, free int) (saying, tone) {
 	}
 	switch {
 	case !c.GetMember():
-		return saying{say("This process is not a member of the cluster at the moment and is doing no work.")}, toneDead
+		return richText{textf("This process is not a member of the cluster at the moment and is doing no work.")}, toneDead
 	case len(withoutLog) > 0:
-		return saying{say("%s: %s cannot reach the event log.", all, strings.Join(withoutLog[:min(len(withoutLog), 3)], ", "))}, toneDead
+		return richText{textf("%s: %s cannot reach the event log.", all, strings.Join(withoutLog[:min(len(withoutLog), 3)], ", "))}, toneDead
 	case len(doubted) > 0:
-		return saying{say("%s: %s is not responding, and other members are about to take over its shards.", all, strings.Join(doubted[:min(len(doubted), 3)], ", "))}, toneMismatch
+		return richText{textf("%s: %s is not responding, and other members are about to take over its shards.", all, strings.Join(doubted[:min(len(doubted), 3)], ", "))}, toneMismatch
 	case free > 0:
-		return saying{say("%s; unassigned: %s. Work on a shard waits until the shard has an owner.", all, phrase.Count(free, "shard"))}, toneMismatch
+		return richText{textf("%s; unassigned: %s. Work on a shard waits until the shard has an owner.", all, phrase.Count(free, "shard"))}, toneMismatch
 	case len(c.GetMembers()) == 1:
-		return saying{say("One process owns all shards, so no other can take over if it fails.")}, toneMismatch
+		return richText{textf("One process owns all shards, so no other can take over if it fails.")}, toneMismatch
 	}
-	return saying{say("%s share the work, and all are responding.", all)}, toneVerified
+	return richText{textf("%s share the work, and all are responding.", all)}, toneVerified
 }
 
 func memberTable(c *operatorv1.GetClusterResponse) table {
 	t := table{
 		Caption: "Processes", Compact: true, Columns: columns("Process", "State", "Shards#", "Workers#", "Joined~", "API~"),
-		Empty: empty{Title: "No processes", Text: "No process has joined yet. Copy the cluster file to the other machines and start them:", Command: "shardy serve --cluster cluster.json --node bert"},
+		Empty: emptyState{Title: "No processes", Text: "No process has joined yet. Copy the cluster file to the other machines and start them:", Command: "shardy serve --cluster cluster.json --node bert"},
 	}
 	for _, m := range c.GetMembers()[:min(len(c.GetMembers()), maxMembers)] {
 		var parts []string
@@ -104,14 +104,14 @@ func memberTable(c *operatorv1.GetClusterResponse) table {
 		if m.GetLedger() {
 			parts = append(parts, "runs the ledger")
 		}
-		crew := none()
+		crew := emptyCell()
 		switch {
 		case m.Workers != nil:
-			crew = count(m.GetWorkers())
+			crew = countCell(m.GetWorkers())
 		case m.GetWorks():
 			crew = cell{Text: "some", Title: "The number is shown on that process's own dashboard"}
 		}
-		t.add(domID(m.GetNode()), text(m.GetNode()).with(strings.Join(parts, " · ")), memberBadge(m), count(m.GetShards()), crew, microsCell(m.GetSinceUs()), text(m.GetUrl()))
+		t.add(domID(m.GetNode()), textCell(m.GetNode()).withDetail(strings.Join(parts, " · ")), memberBadge(m), countCell(m.GetShards()), crew, microsCell(m.GetSinceUs()), textCell(m.GetUrl()))
 	}
 	return t
 }
@@ -119,18 +119,18 @@ func memberTable(c *operatorv1.GetClusterResponse) table {
 func memberBadge(m *operatorv1.ClusterMember) cell {
 	switch {
 	case m.GetDoubted():
-		return state(toneDead, "suspected").with(fromWhom("by ", m.GetDoubtedBy()))
+		return badgeCell(toneDead, "suspected").withDetail(withPrefix("by ", m.GetDoubtedBy()))
 	case !m.GetHeard():
-		return state(toneMismatch, "no contact")
+		return badgeCell(toneMismatch, "no contact")
 	case m.GetLogUnavailableMs() > 0:
-		return state(toneDead, "log unreachable")
+		return badgeCell(toneDead, "log unreachable")
 	case m.GetDraining():
-		return state(toneRunning, "draining")
+		return badgeCell(toneRunning, "draining")
 	}
-	return state(toneVerified, "responding")
+	return badgeCell(toneVerified, "responding")
 }
 
-func fromWhom(prefix, node string) string {
+func withPrefix(prefix, node string) string {
 	if node == "" {
 		return ""
 	}
@@ -156,7 +156,7 @@ type shardOwner struct {
 	Shards int
 }
 
-func stripOf(c *operatorv1.GetClusterResponse) shardStrip {
+func newShardStrip(c *operatorv1.GetClusterResponse) shardStrip {
 	var s shardStrip
 	class := map[string]string{"": "free"}
 	owned := map[string]int{}
@@ -176,18 +176,18 @@ func stripOf(c *operatorv1.GetClusterResponse) shardStrip {
 	slices.Sort(nodes) // a colour lasts as long as nobody joins or leaves
 	for i, node := range nodes[:min(len(nodes), maxMembers)] {
 		class[node] = "owner-" + strconv.Itoa(i%ownerColours)
-		s.Owners = append(s.Owners, shardOwner{clip(plain(node), 40), class[node], owned[node]})
+		s.Owners = append(s.Owners, shardOwner{clip(sanitize(node), 40), class[node], owned[node]})
 	}
 	if s.free > 0 {
 		s.Owners = append(s.Owners, shardOwner{"unassigned", "free", s.free})
 	}
 	for _, x := range c.GetShards()[:min(len(c.GetShards()), maxShards)] {
-		title := fmt.Sprintf("Shard %d: %s", x.GetNumber(), clip(plain(x.GetOwner()), 40))
+		title := fmt.Sprintf("Shard %d: %s", x.GetNumber(), clip(sanitize(x.GetOwner()), 40))
 		if x.GetOwner() == "" {
 			title += "unassigned"
 		}
 		if x.GetNext() != "" {
-			title += ", moving to " + clip(plain(x.GetNext()), 40)
+			title += ", moving to " + clip(sanitize(x.GetNext()), 40)
 		}
 		if x.Entities != nil {
 			title += ", " + phrase.Count(int64(x.GetEntities()), "entity") + " in memory"
@@ -198,30 +198,30 @@ func stripOf(c *operatorv1.GetClusterResponse) shardStrip {
 }
 
 // moveLine is shards that went the same way for the same reason at about the same time.
-type moveLine struct {
-	newest, last *operatorv1.ClusterMove
-	shards       int
-	waitedUs     int64 // the longest
+type moveGroup struct {
+	newest, oldest *operatorv1.ClusterMove
+	shards         int
+	waitedUs       int64 // the longest
 }
 
 // oneMove is how far apart the shards of one line may be.
-const oneMove = 3 * time.Second
+const maxMoveGap = 3 * time.Second
 
 // moveLines gathers moves, the newest first. Those to several processes come mixed.
-func moveLines(moves []*operatorv1.ClusterMove) (lines []*moveLine) {
+func groupMoves(moves []*operatorv1.ClusterMove) (lines []*moveGroup) {
 	for _, m := range moves {
-		i := slices.IndexFunc(lines, func(l *moveLine) bool {
-			return l.last.GetFrom() == m.GetFrom() && l.last.GetTo() == m.GetTo() && l.last.GetReason() == m.GetReason() &&
-				l.last.GetAtUs()-m.GetAtUs() < oneMove.Microseconds()
+		i := slices.IndexFunc(lines, func(l *moveGroup) bool {
+			return l.oldest.GetFrom() == m.GetFrom() && l.oldest.GetTo() == m.GetTo() && l.oldest.GetReason() == m.GetReason() &&
+				l.oldest.GetAtUs()-m.GetAtUs() < maxMoveGap.Microseconds()
 		})
 		if i < 0 {
-			if len(lines) == maxMoveLines {
+			if len(lines) == maxMoveGroups {
 				return lines
 			}
-			i, lines = len(lines), append(lines, &moveLine{newest: m})
+			i, lines = len(lines), append(lines, &moveGroup{newest: m})
 		}
 		l := lines[i]
-		l.last, l.shards, l.waitedUs = m, l.shards+1, max(l.waitedUs, m.GetWaitedUs())
+		l.oldest, l.shards, l.waitedUs = m, l.shards+1, max(l.waitedUs, m.GetWaitedUs())
 	}
 	return lines
 }
@@ -229,16 +229,16 @@ func moveLines(moves []*operatorv1.ClusterMove) (lines []*moveLine) {
 func moveTable(moves []*operatorv1.ClusterMove) table {
 	t := table{
 		Caption: "Recent shard moves", Compact: true, Columns: columns("When", "Shards#", "To", "Reason", "Request delay#~"),
-		Empty: empty{Title: "No shard has moved", Text: "Shards move when a process joins, leaves or stops responding."},
+		Empty: emptyState{Title: "No shard has moved", Text: "Shards move when a process joins, leaves or stops responding."},
 	}
-	for _, l := range moveLines(moves) {
-		waited := none()
+	for _, l := range groupMoves(moves) {
+		waited := emptyCell()
 		if l.waitedUs > 0 {
-			waited = duration(time.Duration(l.waitedUs) * time.Microsecond)
+			waited = durationCell(time.Duration(l.waitedUs) * time.Microsecond)
 		}
 		m := l.newest
-		t.add(fmt.Sprintf("move-%d-%d", m.GetAtUs(), m.GetShard()), microsCell(m.GetAtUs()), count(l.shards),
-			text(m.GetTo()).with(fromWhom("from ", m.GetFrom())), moveReason(m.GetReason()), waited)
+		t.add(fmt.Sprintf("move-%d-%d", m.GetAtUs(), m.GetShard()), microsCell(m.GetAtUs()), countCell(l.shards),
+			textCell(m.GetTo()).withDetail(withPrefix("from ", m.GetFrom())), moveReason(m.GetReason()), waited)
 	}
 	return t
 }
@@ -246,13 +246,13 @@ func moveTable(moves []*operatorv1.ClusterMove) table {
 func moveReason(r operatorv1.MoveReason) cell {
 	switch r {
 	case operatorv1.MoveReason_MOVE_REASON_FREE:
-		return state(toneQuiet, "unassigned")
+		return badgeCell(toneQuiet, "unassigned")
 	case operatorv1.MoveReason_MOVE_REASON_LOST:
-		return state(toneDead, "owner lost")
+		return badgeCell(toneDead, "owner lost")
 	case operatorv1.MoveReason_MOVE_REASON_LEFT:
-		return state(toneRunning, "owner left")
+		return badgeCell(toneRunning, "owner left")
 	case operatorv1.MoveReason_MOVE_REASON_BALANCED:
-		return state(toneVerified, "rebalanced")
+		return badgeCell(toneVerified, "rebalanced")
 	}
-	return none()
+	return emptyCell()
 }

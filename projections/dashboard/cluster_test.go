@@ -15,9 +15,9 @@ import (
 )
 
 // herd is a cluster that is as the test says.
-type herd struct{ *operatorv1.GetClusterResponse }
+type fakeCluster struct{ *operatorv1.GetClusterResponse }
 
-func (h herd) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
+func (h fakeCluster) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
 	return h.GetClusterResponse, nil
 }
 
@@ -71,12 +71,12 @@ func testCluster() *operatorv1.GetClusterResponse {
 }
 
 func TestClusterPage(t *testing.T) {
-	s := newScene(t, func(d *Deps) { d.Cluster = herd{testCluster()} })
-	text := s.says("/cluster", "3 processes: carl is not responding", "serves this page · runs the ledger", "draining", "by bert", "anna from dora", "bert from dora", "owner lost", "240 ms", "carl from anna", "rebalanced")
+	s := newFixture(t, func(d *Deps) { d.Cluster = fakeCluster{testCluster()} })
+	text := s.expectSafeText("/cluster", "3 processes: carl is not responding", "serves this page · runs the ledger", "draining", "by bert", "anna from dora", "bert from dora", "owner lost", "240 ms", "carl from anna", "rebalanced")
 	if strings.Count(text, "owner lost") != 2 {
 		t.Errorf("25 shards that went two ways have not two lines:\n%s", text)
 	}
-	body := s.page("/cluster", `href="/cluster"`, "Shard 7: dora", "moving to anna", "3 entities in memory", `class="free"`)
+	body := s.expectPage("/cluster", `href="/cluster"`, "Shard 7: dora", "moving to anna", "3 entities in memory", `class="free"`)
 	if n := strings.Count(body, `title="Shard `); n != 256 {
 		t.Errorf("%d shards are drawn", n)
 	}
@@ -92,14 +92,14 @@ func TestClusterPage(t *testing.T) {
 	} {
 		now := testCluster()
 		c.change(now)
-		if said, tone := clusterSaying(now, stripOf(now).free); !strings.Contains(said.String(), c.want) || tone != c.tone {
+		if said, tone := clusterSummary(now, newShardStrip(now).free); !strings.Contains(said.String(), c.want) || tone != c.tone {
 			t.Errorf("%s (%s), want %q (%s)", said, tone, c.want, c.tone)
 		}
 	}
 }
 
 func TestWithoutACluster(t *testing.T) {
-	s := newScene(t, nil)
+	s := newFixture(t, nil)
 	if a := s.get("/cluster"); a.status != http.StatusNotFound || !strings.Contains(a.body, "runs without --cluster") {
 		t.Errorf("%d\n%s", a.status, a.body)
 	}
@@ -108,26 +108,26 @@ func TestWithoutACluster(t *testing.T) {
 	}
 }
 
-func TestJoinIsOfferedWhereItIs(t *testing.T) {
-	if a := newScene(t, nil).get("/"); strings.Contains(a.body, "Use this browser as a worker") {
+func TestJoinLinkAppearsOnlyWhenConfigured(t *testing.T) {
+	if a := newFixture(t, nil).get("/"); strings.Contains(a.body, "Use this browser as a worker") {
 		t.Error("the navigation offers what is not there")
 	}
-	s := newScene(t, func(d *Deps) { d.Join = "/join" })
+	s := newFixture(t, func(d *Deps) { d.Join = "/join" })
 	if a := s.get("/"); !strings.Contains(a.body, `<a href="/join">Use this browser as a worker</a>`) {
 		t.Errorf("the navigation does not lead to /join:\n%s", a.body)
 	}
 }
 
 func TestClusterInABrowser(t *testing.T) {
-	b := browser(t)
-	s := newScene(t, func(d *Deps) { d.Cluster = herd{testCluster()} })
-	tab := open(t, b, s.server.URL)
-	for _, l := range looks {
-		tab.as(l)
+	b := startBrowser(t)
+	s := newFixture(t, func(d *Deps) { d.Cluster = fakeCluster{testCluster()} })
+	tab := openTab(t, b, s.server.URL)
+	for _, l := range viewports {
+		tab.emulate(l)
 		name := fmt.Sprintf("cluster-%d-%s", l.width, l.scheme)
 		tab.do(chromedp.Navigate(s.server.URL + "/cluster"))
 		tab.await(`document.readyState === "complete"`)
-		tab.fits(name)
-		tab.shot(name)
+		tab.checkLayout(name)
+		tab.screenshot(name)
 	}
 }

@@ -120,13 +120,13 @@ type Dashboard struct {
 	limits    Limits
 	log       *slog.Logger
 	assets    *assets
-	screens   map[string]*screen // by page name
-	live      *live
-	sessions  *sessions
-	logins    *attempts
+	screens   map[string]*pageTemplate // by page name
+	live      *liveHub
+	sessions  *sessionStore
+	logins    *loginLimiter
 	atWork    chan struct{} // a slot for each request at work
 	uploads   chan struct{} // likewise for forms with files
-	rates     rates
+	rates     rateMeter
 	named     moduleNames
 	paintings paintings              // pictures of pipelines
 	self      atomic.Pointer[[]byte] // this orchestrator's account, once it is known
@@ -145,12 +145,12 @@ func New(deps Deps) (*Dashboard, error) {
 	}
 	limits := deps.Limits.withDefaults()
 	d := &Dashboard{
-		deps: deps, limits: limits, log: deps.Logger, screens: map[string]*screen{}, begin: time.Now(),
-		sessions: newSessions(limits), logins: newAttempts(limits.LoginsMinute), atWork: make(chan struct{}, limits.Requests),
+		deps: deps, limits: limits, log: deps.Logger, screens: map[string]*pageTemplate{}, begin: time.Now(),
+		sessions: newSessionStore(limits), logins: newLoginLimiter(limits.LoginsMinute), atWork: make(chan struct{}, limits.Requests),
 		uploads: make(chan struct{}, limits.Uploads),
 	}
 	var err error
-	if d.sessions.box, err = newLoginBox(deps.LoginKey); err != nil {
+	if d.sessions.cipher, err = newSessionCipher(deps.LoginKey); err != nil {
 		return nil, fmt.Errorf("%w: login key: %w", ErrDeps, err)
 	}
 	rand.Read(d.flashKey[:]) // never fails
@@ -160,7 +160,7 @@ func New(deps Deps) (*Dashboard, error) {
 	if d.assets, err = loadAssets(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDeps, err)
 	}
-	d.live = newLive(d)
+	d.live = newLiveHub(d)
 	if d.handler, err = d.routes(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDeps, err)
 	}

@@ -17,27 +17,27 @@ import (
 )
 
 type deadLetterView struct {
-	ID       string
-	State    badge
-	Dead     bool // it still is one
-	Said     saying
-	Tone     tone
-	Facts    []fact
-	Requeue  *form
-	Edit     *form
-	Discard  *form
-	Ballot   ballot
-	Timeline timeline
-	Attempts table
-	Input    *peek
-	Closed   string
-	History  history
+	ID                string
+	State             badge
+	Dead              bool // it still is one
+	Summary           richText
+	Tone              tone
+	Properties        []property
+	Requeue           *form
+	Edit              *form
+	Discard           *form
+	Ballot            ballot
+	Timeline          timeline
+	Attempts          table
+	Input             *preview
+	UnavailableReason string
+	History           history
 }
 
 // PageTitle names the dead letter.
 func (v *deadLetterView) PageTitle() string { return "Dead letter " + shortID(v.ID) }
 
-func (d *Dashboard) deadLetter(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) deadLetter(ctx context.Context, q *pageRequest) (any, error) {
 	j, err := d.seenJob(ctx, q)
 	if err != nil {
 		return nil, err
@@ -47,29 +47,29 @@ func (d *Dashboard) deadLetter(ctx context.Context, q *ask) (any, error) {
 	}
 	staff := q.Viewer.Staff()
 	v := &deadLetterView{
-		ID: j.ID, State: jobBadge(j.State), Dead: j.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED, Facts: d.jobFacts(ctx, j, q),
+		ID: j.ID, State: jobBadge(j.State), Dead: j.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED, Properties: d.jobFacts(ctx, j, q),
 		Ballot: newBallot(j, staff, true), Timeline: newTimeline(j, q.Now), Attempts: attemptsTable(j, staff),
 	}
-	v.Said, v.Tone = v.Ballot.Verdict, v.Ballot.Tone
+	v.Summary, v.Tone = v.Ballot.Verdict, v.Ballot.Tone
 	if v.Dead {
-		v.Said = append(v.Said, say(" %s", deadAdvice(j)))
-		v.offer(j)
+		v.Summary = append(v.Summary, textf(" %s", deadLetterAdvice(j)))
+		v.addForms(j)
 	}
 	if by := d.replacedBy(ctx, j); by != "" {
-		v.Facts = append(v.Facts, fact{"Replaced by", idCell(by, sayJob(by).Href)})
+		v.Properties = append(v.Properties, property{"Replaced by", idCell(by, jobSpan(by).Href)})
 	}
-	if q.Viewer.content() {
+	if q.Viewer.seesContent() {
 		p := d.look(ctx, "input", j.Spec.GetInput(), nil, linkJob(j.ID)+"/input")
 		v.Input = &p
 	} else {
-		v.Closed = "Your role does not allow viewing inputs and outputs."
+		v.UnavailableReason = "Your role does not allow viewing inputs and outputs."
 	}
 	v.History, err = d.jobHistory(ctx, q, j)
 	return v, err
 }
 
 // deadAdvice says what usually helps.
-func deadAdvice(j *readmodel.Job) string {
+func deadLetterAdvice(j *readmodel.Job) string {
 	switch j.Reason {
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED:
 		return "Workers were assigned the job but did not return a result. Requeue it once they have recovered. If it is too large for them, edit its tier or memory."
@@ -84,16 +84,16 @@ func deadAdvice(j *readmodel.Job) string {
 }
 
 // offer prepares the forms.
-func (v *deadLetterView) offer(j *readmodel.Job) {
+func (v *deadLetterView) addForms(j *readmodel.Job) {
 	at, back := linkDeadLetter(j.ID), linkDeadLetters()
 	v.Requeue = &form{
 		Action: at + "/requeue", Button: "Requeue", Reason: true, Back: back,
-		Ask: fmt.Sprintf("Round %d starts with new workers. Results from earlier rounds do not count in it.", j.Round+1),
+		Confirm: fmt.Sprintf("Round %d starts with new workers. Results from earlier rounds do not count in it.", j.Round+1),
 	}
 	spec := j.Spec
 	v.Edit = &form{
 		Action: at + "/edit", Button: "Edit and requeue", Reason: true, Back: back,
-		Ask: "A new job replaces this one, which is discarded. Fields that you do not edit keep their values.",
+		Confirm: "A new job replaces this one, which is discarded. Fields that you do not edit keep their values.",
 		Fields: []field{
 			{Name: "fuel_limit", Label: "Fuel limit", Value: strconv.FormatUint(spec.GetFuelLimit(), 10), Number: true, Max: 20},
 			{Name: "min_tier", Label: "Minimum worker tier", Value: strconv.Itoa(int(spec.GetMinTier())), Hint: "1 to 3", Number: true, Max: 1},
@@ -104,7 +104,7 @@ func (v *deadLetterView) offer(j *readmodel.Job) {
 	}
 	v.Discard = &form{
 		Action: at + "/discard", Button: "Discard", Danger: true, Reason: true, Back: back,
-		Ask: "The job is discarded permanently. Its events stay in the log.",
+		Confirm: "The job is discarded permanently. Its events stay in the log.",
 	}
 }
 
@@ -121,19 +121,19 @@ func (d *Dashboard) replacedBy(ctx context.Context, j *readmodel.Job) string {
 	return f.GetReplacedBy()
 }
 
-func troubleIsAbsence(err error) bool {
+func isNotFound(err error) bool {
 	return errors.Is(err, readmodel.ErrNotFound) || errors.Is(err, ErrNotFound) || errors.Is(err, events.ErrNotFound)
 }
 
-func (d *Dashboard) requeueDeadLetter(ctx context.Context, q *ask) (done, to string, err error) {
-	return d.settleOne(ctx, q, doRequeue)
+func (d *Dashboard) requeueDeadLetter(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	return d.settleOne(ctx, q, opRequeue)
 }
 
-func (d *Dashboard) discardDeadLetter(ctx context.Context, q *ask) (done, to string, err error) {
-	return d.settleOne(ctx, q, doDiscard)
+func (d *Dashboard) discardDeadLetter(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	return d.settleOne(ctx, q, opDiscard)
 }
 
-func (d *Dashboard) settleOne(ctx context.Context, q *ask, do string) (done, to string, err error) {
+func (d *Dashboard) settleOne(ctx context.Context, q *pageRequest, do string) (done, to string, err error) {
 	reason, err := q.reason()
 	if err != nil {
 		return "", linkDeadLetter(q.Path["id"]), err
@@ -151,13 +151,13 @@ func (d *Dashboard) settleOne(ctx context.Context, q *ask, do string) (done, to 
 			return "", linkDeadLetter(j.ID), o.Refusal
 		}
 	}
-	if do == doRequeue {
+	if do == opRequeue {
 		return "Job " + shortID(j.ID) + " was requeued.", linkJob(j.ID), nil
 	}
 	return "Job " + shortID(j.ID) + " was discarded.", linkDeadLetters(), nil
 }
 
-func (d *Dashboard) editDeadLetter(ctx context.Context, q *ask) (done, to string, err error) {
+func (d *Dashboard) editDeadLetter(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	if d.deps.Actions == nil {
 		return "", "", errReadOnly
 	}
@@ -170,7 +170,7 @@ func (d *Dashboard) editDeadLetter(ctx context.Context, q *ask) (done, to string
 	if err != nil {
 		return "", "", err
 	}
-	edit, err := editOf(q.Form, j.Spec)
+	edit, err := parseJobEdit(q.Form, j.Spec)
 	if err != nil {
 		return "", here, err
 	}
@@ -180,23 +180,23 @@ func (d *Dashboard) editDeadLetter(ctx context.Context, q *ask) (done, to string
 	}
 	var changes []string
 	for _, c := range made.Changes {
-		changes = append(changes, fmt.Sprintf("%s %s → %s", words(c.Field), clip(c.Before, 24), clip(c.After, 24)))
+		changes = append(changes, fmt.Sprintf("%s %s → %s", identifierWords(c.Field), clip(c.Before, 24), clip(c.After, 24)))
 	}
-	return fmt.Sprintf("Job %s replaces %s%s.", shortID(made.ID), shortID(j.ID), after(": ", strings.Join(changes, ", "))), linkJob(made.ID), nil
+	return fmt.Sprintf("Job %s replaces %s%s.", shortID(made.ID), shortID(j.ID), prefixed(": ", strings.Join(changes, ", "))), linkJob(made.ID), nil
 }
 
 // editOf reads the form: what is as it was is left out.
-func editOf(form url.Values, spec *eventv1.JobSpec) (JobEdit, error) {
+func parseJobEdit(form url.Values, spec *eventv1.JobSpec) (JobEdit, error) {
 	var e JobEdit
-	fuel, err := editNumber(form, "fuel_limit", 64)
+	fuel, err := parseUintField(form, "fuel_limit", 64)
 	if err != nil {
 		return e, err
 	}
-	memory, err := editNumber(form, "min_memory_bytes", 64)
+	memory, err := parseUintField(form, "min_memory_bytes", 64)
 	if err != nil {
 		return e, err
 	}
-	tier, err := editNumber(form, "min_tier", 8)
+	tier, err := parseUintField(form, "min_tier", 8)
 	if err != nil {
 		return e, err
 	}
@@ -231,14 +231,14 @@ func editOf(form url.Values, spec *eventv1.JobSpec) (JobEdit, error) {
 }
 
 // editNumber reads a number of so many bits; nil: the field is empty.
-func editNumber(form url.Values, name string, bits int) (*uint64, error) {
+func parseUintField(form url.Values, name string, bits int) (*uint64, error) {
 	text := strings.TrimSpace(form.Get(name))
 	if text == "" {
 		return nil, nil
 	}
 	n, err := strconv.ParseUint(text, 10, bits)
 	if err != nil {
-		return nil, &Refusal{Code: strings.ToUpper(name), Text: titleCase(words(name)) + " must be a whole number."}
+		return nil, &Refusal{Code: strings.ToUpper(name), Text: titleCase(identifierWords(name)) + " must be a whole number."}
 	}
 	return &n, nil
 }

@@ -26,29 +26,29 @@ func (d *Dashboard) deadLetterActions() []action {
 
 // The verbs of a plan.
 const (
-	doRequeue = "requeue"
-	doDiscard = "discard"
+	opRequeue = "requeue"
+	opDiscard = "discard"
 )
 
-var doneTo = map[string]string{doRequeue: "requeued", doDiscard: "discarded"}
+var pastTense = map[string]string{opRequeue: "requeued", opDiscard: "discarded"}
 
 type planView struct {
-	Do      string
-	Done    string // the verb's participle
-	Lines   []planLine
-	Will    int
-	Refused int
-	Said    string
-	IDs     string
-	Back    string
-	Danger  bool
-	Empty   empty
+	Do       string
+	Done     string // the verb's participle
+	Lines    []planRow
+	Accepted int
+	Refused  int
+	Summary  string
+	IDs      string
+	Back     string
+	Danger   bool
+	Empty    emptyState
 }
 
 // PageTitle names the plan.
 func (v *planView) PageTitle() string { return titleCase(v.Do) + ": dry run" }
 
-type planLine struct {
+type planRow struct {
 	ID, Href string
 	Reason   badge
 	Detail   string
@@ -57,30 +57,30 @@ type planLine struct {
 }
 
 // planDeadLetters leads from the list's form to the page that says what would happen.
-func (d *Dashboard) planDeadLetters(_ context.Context, q *ask) (done, to string, err error) {
+func (d *Dashboard) planDeadLetters(_ context.Context, q *pageRequest) (done, to string, err error) {
 	do, all := strings.CutSuffix(q.Form.Get("do"), "-all")
-	if doneTo[do] == "" {
+	if pastTense[do] == "" {
 		return "", "", badRequest("the operation must be requeue or discard")
 	}
 	pairs := []string{"do", do}
-	for _, name := range deadFilters {
+	for _, name := range deadLetterFilters {
 		pairs = append(pairs, name, q.Form.Get(name))
 	}
 	if all {
-		return "", list("/deadletters/plan", append(pairs, "all", "yes")...), nil
+		return "", withQuery("/deadletters/plan", append(pairs, "all", "yes")...), nil
 	}
-	ids, err := bulkIDs(q.Form["id"])
+	ids, err := parseBulkIDs(q.Form["id"])
 	if err != nil {
 		return "", "", err
 	}
 	if len(ids) == 0 {
 		return "", "", &Refusal{Code: "NOTHING_CHOSEN", Text: "Nothing was selected. Select at least one dead letter."}
 	}
-	return "", list("/deadletters/plan", append(pairs, "ids", strings.Join(ids, ","))...), nil
+	return "", withQuery("/deadletters/plan", append(pairs, "ids", strings.Join(ids, ","))...), nil
 }
 
 // bulkIDs checks ids that a form or an address names.
-func bulkIDs(texts []string) ([]string, error) {
+func parseBulkIDs(texts []string) ([]string, error) {
 	var ids []string
 	for _, t := range texts {
 		for id := range strings.SplitSeq(t, ",") {
@@ -100,8 +100,8 @@ func bulkIDs(texts []string) ([]string, error) {
 }
 
 // deadLetterPlan says what would become of each, without writing anything.
-func (d *Dashboard) deadLetterPlan(ctx context.Context, q *ask) (any, error) {
-	v := &planView{Do: q.Query.Get("do"), Done: doneTo[q.Query.Get("do")]}
+func (d *Dashboard) deadLetterPlan(ctx context.Context, q *pageRequest) (any, error) {
+	v := &planView{Do: q.Query.Get("do"), Done: pastTense[q.Query.Get("do")]}
 	switch {
 	case v.Done == "":
 		return nil, errNotFound
@@ -110,8 +110,8 @@ func (d *Dashboard) deadLetterPlan(ctx context.Context, q *ask) (any, error) {
 	case q.Viewer.Role < RoleOperator:
 		return nil, errForbidden
 	}
-	v.Danger = v.Do == doDiscard
-	v.Back = planBack(q)
+	v.Danger = v.Do == opDiscard
+	v.Back = planBackLink(q)
 	ids, rest, err := d.planned(ctx, q)
 	if err != nil {
 		return nil, err
@@ -123,35 +123,35 @@ func (d *Dashboard) deadLetterPlan(ctx context.Context, q *ask) (any, error) {
 	for _, o := range outcomes {
 		v.Lines = append(v.Lines, d.planLine(ctx, q, o, v))
 	}
-	v.Said = fmt.Sprintf("%s would be %s", titleCase(phrase.Count(v.Will, "dead letter")), v.Done)
+	v.Summary = fmt.Sprintf("%s would be %s", titleCase(phrase.Count(v.Accepted, "dead letter")), v.Done)
 	if v.Refused > 0 {
-		v.Said += fmt.Sprintf(", %d rejected", v.Refused)
+		v.Summary += fmt.Sprintf(", %d rejected", v.Refused)
 	}
-	v.Said += ". Nothing has been written yet."
+	v.Summary += ". Nothing has been written yet."
 	if rest {
-		v.Said += fmt.Sprintf(" More dead letters match; this plan covers the first %d.", maxBulk)
+		v.Summary += fmt.Sprintf(" More dead letters match; this plan covers the first %d.", maxBulk)
 	}
-	v.Empty = empty{Title: "Nothing to do", Text: "No dead letters match any more."}
+	v.Empty = emptyState{Title: "Nothing to do", Text: "No dead letters match any more."}
 	return v, nil
 }
 
-func planBack(q *ask) string {
+func planBackLink(q *pageRequest) string {
 	var pairs []string
-	for _, name := range deadFilters {
+	for _, name := range deadLetterFilters {
 		pairs = append(pairs, name, q.Query.Get(name))
 	}
-	return list(linkDeadLetters(), pairs...)
+	return withQuery(linkDeadLetters(), pairs...)
 }
 
 // planned are the ids that an address names, or that its filter finds; rest says that the filter finds more.
-func (d *Dashboard) planned(ctx context.Context, q *ask) (ids []string, rest bool, err error) {
+func (d *Dashboard) planned(ctx context.Context, q *pageRequest) (ids []string, rest bool, err error) {
 	if q.Query.Get("all") == "" {
-		ids, err = bulkIDs(q.Query["ids"])
+		ids, err = parseBulkIDs(q.Query["ids"])
 		return ids, false, err
 	}
-	query, f := deadQuery(q)
-	if f.wrong != "" {
-		return nil, false, badRequest(f.wrong)
+	query, f := parseDeadLetterQuery(q)
+	if f.invalid != "" {
+		return nil, false, badRequest(f.invalid)
 	}
 	query.Page = readmodel.Page{Limit: maxBulk}
 	rows, next, err := d.deps.Model.DeadLetters(ctx, query)
@@ -162,27 +162,27 @@ func (d *Dashboard) planned(ctx context.Context, q *ask) (ids []string, rest boo
 }
 
 // planLine describes one dead letter of a plan and counts it.
-func (d *Dashboard) planLine(ctx context.Context, q *ask, o Outcome, v *planView) planLine {
-	l := planLine{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{toneQuiet, "unknown"}}
+func (d *Dashboard) planLine(ctx context.Context, q *pageRequest, o Outcome, v *planView) planRow {
+	l := planRow{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{toneQuiet, "unknown"}}
 	if j, err := d.deps.Model.Job(ctx, o.Job); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
-		l.Reason, l.Detail = badge{toneDead, phrase.Of(j.Reason)}, clip(plain(j.Detail), maxCell)
+		l.Reason, l.Detail = badge{toneDead, phrase.Of(j.Reason)}, clip(sanitize(j.Detail), maxCell)
 		if j.State != operatorv1.JobState_JOB_STATE_DEAD_LETTERED {
 			l.Reason = jobBadge(j.State)
 		}
 	}
 	if o.Refusal != nil {
 		v.Refused++
-		l.Outcome, l.Why = badge{toneMismatch, "rejected"}, clip(plain(o.Refusal.Text), maxCell)
+		l.Outcome, l.Why = badge{toneMismatch, "rejected"}, clip(sanitize(o.Refusal.Text), maxCell)
 		return l
 	}
-	v.Will++
+	v.Accepted++
 	l.Outcome = badge{toneVerified, "will be " + v.Done}
 	v.IDs += "," + o.Job
 	return l
 }
 
 // settle requeues or discards dead letters that the viewer may see; the others are refused as if they were not there.
-func (d *Dashboard) settle(ctx context.Context, q *ask, do string, ids []string, reason string, dry bool) ([]Outcome, error) {
+func (d *Dashboard) settle(ctx context.Context, q *pageRequest, do string, ids []string, reason string, dry bool) ([]Outcome, error) {
 	if d.deps.Actions == nil {
 		return nil, errReadOnly
 	}
@@ -191,14 +191,14 @@ func (d *Dashboard) settle(ctx context.Context, q *ask, do string, ids []string,
 		return foreign, err
 	}
 	act := d.deps.Actions.RequeueJobs
-	if do == doDiscard {
+	if do == opDiscard {
 		act = d.deps.Actions.DiscardJobs
 	}
 	outcomes, err := act(ctx, q.Viewer.Name, mine, reason, dry)
 	return append(outcomes, foreign...), err
 }
 
-func (d *Dashboard) sortOut(ctx context.Context, q *ask, ids []string) (mine []string, foreign []Outcome, err error) {
+func (d *Dashboard) sortOut(ctx context.Context, q *pageRequest, ids []string) (mine []string, foreign []Outcome, err error) {
 	if q.Viewer.Tenants == nil {
 		return ids, nil, nil
 	}
@@ -207,7 +207,7 @@ func (d *Dashboard) sortOut(ctx context.Context, q *ask, ids []string) (mine []s
 		switch {
 		case err == nil && q.Viewer.seesJob(j.Tenant, j.Kind):
 			mine = append(mine, id)
-		case err == nil || troubleIsAbsence(err):
+		case err == nil || isNotFound(err):
 			foreign = append(foreign, Outcome{Job: id, Refusal: &Refusal{Code: "NOT_FOUND", Text: "There is no such dead letter."}})
 		default:
 			return nil, nil, err
@@ -217,16 +217,16 @@ func (d *Dashboard) sortOut(ctx context.Context, q *ask, ids []string) (mine []s
 }
 
 // settleDeadLetters carries out a plan.
-func (d *Dashboard) settleDeadLetters(ctx context.Context, q *ask) (done, to string, err error) {
+func (d *Dashboard) settleDeadLetters(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	do := q.Form.Get("do")
-	if doneTo[do] == "" {
+	if pastTense[do] == "" {
 		return "", "", badRequest("the operation must be requeue or discard")
 	}
 	reason, err := q.reason()
 	if err != nil {
 		return "", "", err
 	}
-	ids, err := bulkIDs(q.Form["ids"])
+	ids, err := parseBulkIDs(q.Form["ids"])
 	if err != nil {
 		return "", "", err
 	}
@@ -234,11 +234,11 @@ func (d *Dashboard) settleDeadLetters(ctx context.Context, q *ask) (done, to str
 	if err != nil {
 		return "", "", err
 	}
-	return bulkSaid(do, outcomes)
+	return bulkSummary(do, outcomes)
 }
 
 // bulkSaid sums up what was done. All refused is a refusal.
-func bulkSaid(do string, outcomes []Outcome) (done, to string, err error) {
+func bulkSummary(do string, outcomes []Outcome) (done, to string, err error) {
 	settled, refused, why := 0, 0, ""
 	for _, o := range outcomes {
 		if o.Refusal == nil {
@@ -249,7 +249,7 @@ func bulkSaid(do string, outcomes []Outcome) (done, to string, err error) {
 			why = o.Refusal.Text
 		}
 	}
-	said := fmt.Sprintf("%s %s.", titleCase(phrase.Count(settled, "dead letter")), doneTo[do])
+	said := fmt.Sprintf("%s %s.", titleCase(phrase.Count(settled, "dead letter")), pastTense[do])
 	if refused > 0 {
 		said += fmt.Sprintf(" %s rejected: %s", titleCase(phrase.Count(refused, "other")), why)
 	}

@@ -19,22 +19,22 @@ import (
 )
 
 // bench carries actions out on a plant, by the real rooms: what they refuse is refused here.
-type bench struct {
+type simActions struct {
 	fakeActions
-	mu    sync.Mutex
-	plant *plant
+	mu  sync.Mutex
+	sim *simulator
 }
 
-func (b *bench) each(jobs []string, dry bool, cmd func() *eventv1.Command) []Outcome {
+func (b *simActions) each(jobs []string, dry bool, cmd func() *eventv1.Command) []Outcome {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var all []Outcome
 	for _, id := range jobs {
 		o := Outcome{Job: id}
-		if l := b.plant.alive[actors.JobAddress(id)]; l == nil || l.entity.State().(job.State).Phase != job.DeadLettered {
+		if l := b.sim.entities[actors.JobAddress(id)]; l == nil || l.entity.State().(job.State).Phase != job.DeadLettered {
 			o.Refusal = &Refusal{Code: "NOT_DEAD_LETTERED", Text: "The job is not dead-lettered."}
 		} else if !dry {
-			if err := b.plant.do(actors.JobAddress(id), cmd()); err != nil {
+			if err := b.sim.execute(actors.JobAddress(id), cmd()); err != nil {
 				o.Refusal = &Refusal{Code: "REFUSED", Text: err.Error()}
 			}
 		}
@@ -43,71 +43,71 @@ func (b *bench) each(jobs []string, dry bool, cmd func() *eventv1.Command) []Out
 	return all
 }
 
-func (b *bench) RequeueJobs(_ context.Context, by string, jobs []string, reason string, dry bool) ([]Outcome, error) {
+func (b *simActions) RequeueJobs(_ context.Context, by string, jobs []string, reason string, dry bool) ([]Outcome, error) {
 	return b.each(jobs, dry, func() *eventv1.Command {
 		return &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: by, Reason: reason}}}
 	}), nil
 }
 
-func (b *bench) DiscardJobs(_ context.Context, by string, jobs []string, reason string, dry bool) ([]Outcome, error) {
+func (b *simActions) DiscardJobs(_ context.Context, by string, jobs []string, reason string, dry bool) ([]Outcome, error) {
 	return b.each(jobs, dry, func() *eventv1.Command {
 		return &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: by, Reason: reason}}}
 	}), nil
 }
 
-func (b *bench) CancelJob(_ context.Context, by, id, reason string) error {
+func (b *simActions) CancelJob(_ context.Context, by, id, reason string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	err := b.plant.do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: by, Reason: reason}}})
+	err := b.sim.execute(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: by, Reason: reason}}})
 	if errors.Is(err, job.ErrDecided) {
 		return &Refusal{Code: "DECIDED", Text: "The job is decided."}
 	}
 	return err
 }
 
-func (b *bench) EditJob(_ context.Context, by, id string, edit JobEdit, reason string, _ bool) (Edited, error) {
+func (b *simActions) EditJob(_ context.Context, by, id string, edit JobEdit, reason string, _ bool) (Edited, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	old := b.plant.specOf(id)
+	old := b.sim.specOf(id)
 	spec := proto.CloneOf(old)
 	spec.Replaces, spec.ReplacedRound = id, 1
 	if edit.FuelLimit != nil {
 		spec.FuelLimit = *edit.FuelLimit
 	}
 	made := events.DeriveEntityID([]byte("edited"), []byte(id))
-	b.plant.must(actors.JobAddress(made), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: plantPolicy()}}})
-	b.plant.must(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: by, Reason: reason, ReplacedBy: made}}})
-	return Edited{ID: made, Changes: []FieldChange{{"fuel_limit", thousands(old.FuelLimit), thousands(spec.FuelLimit)}}}, nil
+	b.sim.mustExecute(actors.JobAddress(made), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: testPolicy()}}})
+	b.sim.mustExecute(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: by, Reason: reason, ReplacedBy: made}}})
+	return Edited{ID: made, Changes: []FieldChange{{"fuel_limit", formatCount(old.FuelLimit), formatCount(spec.FuelLimit)}}}, nil
 }
 
 // benchScene is a scene whose actions have effects.
-func benchScene(t testing.TB, change func(*Deps)) *scene {
-	b := &bench{}
-	s := newScene(t, func(d *Deps) {
+func newActionFixture(t testing.TB, change func(*Deps)) *fixture {
+	b := &simActions{}
+	s := newFixture(t, func(d *Deps) {
 		d.Actions = b
 		if change != nil {
 			change(d)
 		}
 	})
-	b.plant = s.plant
+	b.sim = s.sim
 	return s
 }
 
-func TestDeadLettersTeachTheNextCommand(t *testing.T) {
-	newScene(t, nil).shows("/deadletters", "No dead letters", "shardy dlq watch", "All 0")
+func TestEmptyDeadLetterListSuggestsCommand(t *testing.T) {
+	newFixture(t, nil).expectText("/deadletters", "No dead letters", "shardy dlq watch", "All 0")
 }
 
 // TestDeadLetterIsLookedIntoAndRequeued: what it is, what was tried, what its input holds; then a new round begins.
-func TestDeadLetterIsLookedIntoAndRequeued(t *testing.T) {
-	s := benchScene(t, nil)
-	w := s.plant
+func TestInspectAndRequeueDeadLetter(t *testing.T) {
+	s := newActionFixture(t, nil)
+	w := s.sim
 	id := w.deadLetter(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 		spec.Input = w.put([]byte("\x00\x01 bytes of an <input>"))
 	})
-	s.shows("/deadletters", "delivery exhausted", "All 1", "Delivery exhausted 1", "acme", "All 1 that match")
-	page := s.shows(linkDeadLetter(id), "No verdict: delivery exhausted", "Workers were assigned the job but did not return a result", "ack timeout",
+	s.expectText("/deadletters", "delivery exhausted", "All 1", "Delivery exhausted 1", "acme", "All 1 that match")
+	page := s.expectText(linkDeadLetter(id), "No verdict: delivery exhausted", "Workers were assigned the job but did not return a result", "ack timeout",
 		"000000 00 01 20 62 79 74 65 73", "Requeue", "Edit and requeue", "Discard", "attempt 3")
-	hides(t, page, "<input>")
+	expectAbsent(t, page, "<input>")
 	if a := s.get(linkJob(id) + "/input"); a.status != http.StatusOK || a.body != "\x00\x01 bytes of an <input>" {
 		t.Errorf("the input: %d %q", a.status, a.body)
 	}
@@ -115,23 +115,23 @@ func TestDeadLetterIsLookedIntoAndRequeued(t *testing.T) {
 		t.Errorf("requeued without a reason: %s", a.path)
 	}
 	if a := s.post(linkDeadLetter(id)+"/requeue", "reason", "workers are back"); a.path != linkJob(id) || !strings.Contains(a.body, "was requeued") {
-		t.Errorf("requeued: %s %s", a.path, visible(a.body))
+		t.Errorf("requeued: %s %s", a.path, visibleText(a.body))
 	}
-	s.shows(linkJob(id), "Open", "round 2", "requeued by local (workers are back); round 2 opened")
-	s.shows("/deadletters", "All 0")
+	s.expectText(linkJob(id), "Open", "round 2", "requeued by local (workers are back); round 2 opened")
+	s.expectText("/deadletters", "All 0")
 	if a := s.post(linkDeadLetter(id)+"/discard", "reason", "late"); !strings.Contains(a.body, "The job is not dead-lettered.") {
-		t.Errorf("an open job was discarded: %s", visible(a.body))
+		t.Errorf("an open job was discarded: %s", visibleText(a.body))
 	}
-	w.work()
-	s.shows(linkJob(id), "Verified by quorum", "round 2")
-	s.shows(linkDeadLetter(id), "no longer a dead letter")
+	w.runAllTasks()
+	s.expectText(linkJob(id), "Verified by quorum", "round 2")
+	s.expectText(linkDeadLetter(id), "no longer a dead letter")
 }
 
 // TestDeadLetterIsEdited: the new job and the old one name each other.
 func TestDeadLetterIsEdited(t *testing.T) {
-	s := benchScene(t, nil)
-	id := s.plant.deadLetter(nil)
-	s.settle()
+	s := newActionFixture(t, nil)
+	id := s.sim.deadLetter(nil)
+	s.waitForModel()
 	for _, wrong := range [][]string{
 		{"reason", "r", "fuel_limit", "1000000"},
 		{"reason", "r", "fuel_limit", "-5"},
@@ -149,36 +149,36 @@ func TestDeadLetterIsEdited(t *testing.T) {
 	if a.path != linkJob(made) && a.path != "" {
 		t.Errorf("the edit leads to %s", a.path)
 	}
-	s.settle()
-	if page := s.shows(linkJob(made), "Replaces", "a dead letter that was edited", "5 000 000"); !strings.Contains(page, linkJob(id)) {
+	s.waitForModel()
+	if page := s.expectText(linkJob(made), "Replaces", "a dead letter that was edited", "5 000 000"); !strings.Contains(page, linkJob(id)) {
 		t.Error("the new job does not name the old one")
 	}
-	if page := s.shows(linkJob(id), "Discarded", "Replaced by", "too little fuel"); !strings.Contains(page, linkJob(made)) {
+	if page := s.expectText(linkJob(id), "Discarded", "Replaced by", "too little fuel"); !strings.Contains(page, linkJob(made)) {
 		t.Error("the old job does not name the new one")
 	}
 }
 
 // TestDeadLettersInBulk: the dry run names each and writes nothing; what is confirmed is what was shown.
 func TestDeadLettersInBulk(t *testing.T) {
-	s := benchScene(t, nil)
-	w := s.plant
+	s := newActionFixture(t, nil)
+	w := s.sim
 	var ids []string
 	for range 4 {
 		ids = append(ids, w.deadLetter(nil))
 	}
 	other := w.deadLetter(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) { spec.Tenant = "other" })
-	s.settle()
+	s.waitForModel()
 	before := len(w.records(""))
 	if a := s.post("/deadletters/plan", "do", "discard"); !strings.Contains(a.body, "Nothing was selected") {
-		t.Errorf("an empty choice: %s", visible(a.body))
+		t.Errorf("an empty choice: %s", visibleText(a.body))
 	}
 	a := s.do(http.MethodPost, "/deadletters/plan", url.Values{"do": {"requeue"}, "id": {ids[0], ids[1]}}, nil)
-	if !strings.HasPrefix(a.path, "/deadletters/plan?") || !strings.Contains(visible(a.body), "2 dead letters would be requeued. Nothing has been written yet.") {
-		t.Errorf("the plan at %s: %s", a.path, visible(a.body))
+	if !strings.HasPrefix(a.path, "/deadletters/plan?") || !strings.Contains(visibleText(a.body), "2 dead letters would be requeued. Nothing has been written yet.") {
+		t.Errorf("the plan at %s: %s", a.path, visibleText(a.body))
 	}
 	a = s.post("/deadletters/plan", "do", "discard-all", "tenant", "acme")
-	if !strings.Contains(visible(a.body), "4 dead letters would be discarded") || strings.Contains(a.body, other) {
-		t.Errorf("the plan for all: %s", visible(a.body))
+	if !strings.Contains(visibleText(a.body), "4 dead letters would be discarded") || strings.Contains(a.body, other) {
+		t.Errorf("the plan for all: %s", visibleText(a.body))
 	}
 	if now := len(w.records("")); now != before {
 		t.Errorf("a dry run wrote %d events", now-before)
@@ -187,14 +187,14 @@ func TestDeadLettersInBulk(t *testing.T) {
 	if chosen == nil {
 		t.Fatal("no ids in the plan's form")
 	}
-	w.must(actors.JobAddress(ids[3]), &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "x", Reason: "meanwhile"}}})
+	w.mustExecute(actors.JobAddress(ids[3]), &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "x", Reason: "meanwhile"}}})
 	a = s.post("/deadletters/settle", "do", "discard", "ids", chosen[1], "reason", "old")
-	if a.path != "/deadletters" || !strings.Contains(visible(a.body), "3 dead letters discarded. 1 other rejected: The job is not dead-lettered.") {
-		t.Errorf("the outcome at %s: %s", a.path, visible(a.body))
+	if a.path != "/deadletters" || !strings.Contains(visibleText(a.body), "3 dead letters discarded. 1 other rejected: The job is not dead-lettered.") {
+		t.Errorf("the outcome at %s: %s", a.path, visibleText(a.body))
 	}
-	page := s.shows("/deadletters", "All 1", "other")
-	hides(t, page, linkDeadLetter(ids[0]))
-	s.shows(linkJob(ids[0]), "Discarded by local: old")
+	page := s.expectText("/deadletters", "All 1", "other")
+	expectAbsent(t, page, linkDeadLetter(ids[0]))
+	s.expectText(linkJob(ids[0]), "Discarded by local: old")
 	if a := s.post("/deadletters/plan", "do", "explode-all"); a.status != http.StatusBadRequest {
 		t.Errorf("an unknown verb: %d", a.status)
 	}
@@ -203,20 +203,20 @@ func TestDeadLettersInBulk(t *testing.T) {
 			t.Errorf("%s: %d", path, a.status)
 		}
 	}
-	s.shows("/deadletters/plan?do=requeue&ids="+ids[0], "0 dead letters would be requeued, 1 rejected", "not dead-lettered")
+	s.expectText("/deadletters/plan?do=requeue&ids="+ids[0], "0 dead letters would be requeued, 1 rejected", "not dead-lettered")
 }
 
 // TestDeadLettersOfOthers are out of reach for a client, in lists, in plans and in actions; who only watches may not act.
-func TestDeadLettersOfOthers(t *testing.T) {
-	s := benchScene(t, func(d *Deps) {
+func TestDeadLetterAccessControl(t *testing.T) {
+	s := newActionFixture(t, func(d *Deps) {
 		d.Access = tokens{"acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}, "eye": {Name: "eye", Role: RoleViewer}}
 	})
-	w := s.plant
+	w := s.sim
 	own := w.deadLetter(nil)
 	other := w.deadLetter(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) { spec.Tenant = "other" })
-	s.settle()
+	s.waitForModel()
 	s.login("acme")
-	hides(t, s.shows("/deadletters", "All 1"), other, "Ringer failed")
+	expectAbsent(t, s.expectText("/deadletters", "All 1"), other, "Ringer failed")
 	if a := s.get(linkDeadLetter(other)); a.status != http.StatusNotFound {
 		t.Errorf("another's dead letter: %d", a.status)
 	}
@@ -224,13 +224,13 @@ func TestDeadLettersOfOthers(t *testing.T) {
 		t.Errorf("another's dead letter is discarded: %d", a.status)
 	}
 	a := s.post("/deadletters/settle", "do", "discard", "ids", other+","+own, "reason", "mine")
-	if !strings.Contains(visible(a.body), "1 dead letter discarded. 1 other rejected: There is no such dead letter.") {
-		t.Errorf("a mixed bulk: %s", visible(a.body))
+	if !strings.Contains(visibleText(a.body), "1 dead letter discarded. 1 other rejected: There is no such dead letter.") {
+		t.Errorf("a mixed bulk: %s", visibleText(a.body))
 	}
-	s.settle()
+	s.waitForModel()
 	s.login("eye")
-	page := s.shows("/deadletters", "All 1")
-	hides(t, page, `type="checkbox"`, "Discard")
+	page := s.expectText("/deadletters", "All 1")
+	expectAbsent(t, page, `type="checkbox"`, "Discard")
 	for _, path := range []string{"/deadletters/settle", "/deadletters/plan", linkDeadLetter(other) + "/requeue"} {
 		if a := s.post(path, "do", "discard", "ids", other, "reason", "r"); a.status != http.StatusForbidden {
 			t.Errorf("a viewer posts %s: %d", path, a.status)
@@ -239,19 +239,19 @@ func TestDeadLettersOfOthers(t *testing.T) {
 	if a := s.get("/deadletters/plan?do=discard&all=yes"); a.status != http.StatusForbidden {
 		t.Errorf("a viewer plans: %d", a.status)
 	}
-	hides(t, s.page(linkDeadLetter(other), "Your role does not allow viewing inputs and outputs."), "69 6e 70 75 74")
+	expectAbsent(t, s.expectPage(linkDeadLetter(other), "Your role does not allow viewing inputs and outputs."), "69 6e 70 75 74")
 }
 
 // TestJobIsCancelled by a form that asks for a reason.
 func TestJobIsCancelled(t *testing.T) {
-	s := benchScene(t, nil)
-	id := s.plant.submit(nil)
-	s.shows(linkJob(id), "Cancel…", "The job is cancelled permanently")
+	s := newActionFixture(t, nil)
+	id := s.sim.submit(nil)
+	s.expectText(linkJob(id), "Cancel…", "The job is cancelled permanently")
 	if a := s.post(linkJob(id)+"/cancel", "reason", "wrong input", "back", linkJob(id)); a.path != linkJob(id) {
 		t.Errorf("cancelled: %s", a.path)
 	}
-	s.shows(linkJob(id), "Cancelled by local: wrong input.")
+	s.expectText(linkJob(id), "Cancelled by local: wrong input.")
 	if a := s.post(linkJob(id)+"/cancel", "reason", "again", "back", linkJob(id)); !strings.Contains(a.body, "The job is decided.") {
-		t.Errorf("cancelled twice: %s", visible(a.body))
+		t.Errorf("cancelled twice: %s", visibleText(a.body))
 	}
 }

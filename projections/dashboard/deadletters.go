@@ -20,8 +20,8 @@ func (d *Dashboard) deadLetterPages() []page {
 type deadLettersView struct {
 	Filter  filterForm
 	Rail    []choice
-	Rows    []deadLetterLine
-	Empty   empty
+	Rows    []deadLetterRow
+	Empty   emptyState
 	Pager   pager
 	Matches int64             // under all filters
 	Hidden  map[string]string // the filters, for the bulk form
@@ -29,21 +29,21 @@ type deadLettersView struct {
 	Back    string
 }
 
-type deadLetterLine struct {
-	ID, Href string
-	Reason   badge
-	Detail   string
-	Kind     string // but the usual one
-	Tenant   string
-	Of       string
-	OfHref   string
-	Attempts string
-	Round    string
-	At       cell
+type deadLetterRow struct {
+	ID, Href  string
+	Reason    badge
+	Detail    string
+	Kind      string // but the usual one
+	Tenant    string
+	Chunk     string
+	ChunkHref string
+	Attempts  string
+	Round     string
+	At        cell
 }
 
 // deadReasons are the typed reasons, in the order of how often they come.
-var deadReasons = []struct {
+var deadLetterReasons = []struct {
 	reason     eventv1.DeadLetterReason
 	name, text string
 }{
@@ -54,51 +54,51 @@ var deadReasons = []struct {
 }
 
 // reasonsFor are those that may be seen.
-func reasonsFor(v Viewer) int {
+func visibleReasonCount(v Viewer) int {
 	if v.Tenants != nil {
-		return len(deadReasons) - 1
+		return len(deadLetterReasons) - 1
 	}
-	return len(deadReasons)
+	return len(deadLetterReasons)
 }
 
 // deadQuery reads the filters of an address; wrong says why nothing can match.
-func deadQuery(q *ask) (query readmodel.DeadLetterQuery, f workFilter) {
-	f = workFilterOf(q)
+func parseDeadLetterQuery(q *pageRequest) (query readmodel.DeadLetterQuery, f workFilter) {
+	f = parseWorkFilter(q)
 	query = readmodel.DeadLetterQuery{Kinds: f.Kinds, Tenants: f.Tenants, Pipeline: f.Pipeline, Module: f.Module, Since: f.Since}
 	name := q.Query.Get("reason")
-	for _, r := range deadReasons[:reasonsFor(q.Viewer)] {
+	for _, r := range deadLetterReasons[:visibleReasonCount(q.Viewer)] {
 		if r.name == name {
 			query.Reasons = []eventv1.DeadLetterReason{r.reason}
 		}
 	}
 	if name != "" && query.Reasons == nil {
-		f.refuse("Unknown dead-letter reason.")
+		f.setInvalid("Unknown dead-letter reason.")
 	}
 	return query, f
 }
 
 // deadFilters are the parameters that narrow the list.
-var deadFilters = []string{"reason", "kind", "tenant", "pipeline", "module", "within"}
+var deadLetterFilters = []string{"reason", "kind", "tenant", "pipeline", "module", "within"}
 
-func (d *Dashboard) deadLetters(ctx context.Context, q *ask) (any, error) {
-	query, f := deadQuery(q)
-	v := &deadLettersView{Filter: f.form(q, "tenant", "pipeline", "module"), Hidden: map[string]string{}, Back: q.with()}
+func (d *Dashboard) deadLetters(ctx context.Context, q *pageRequest) (any, error) {
+	query, f := parseDeadLetterQuery(q)
+	v := &deadLettersView{Filter: f.form(q, "tenant", "pipeline", "module"), Hidden: map[string]string{}, Back: q.urlWith()}
 	d.nameModule(ctx, &v.Filter, f.Module)
-	v.Filter.Picks[1].Name = "Dead-lettered within"
-	for _, name := range deadFilters {
+	v.Filter.Selectors[1].Name = "Dead-lettered within"
+	for _, name := range deadLetterFilters {
 		if value := q.Query.Get(name); value != "" {
 			v.Hidden[name] = value
 		}
 	}
-	v.Empty = empty{
+	v.Empty = emptyState{
 		Title: "No dead letters", Text: "A job appears here when it cannot be completed: no worker returned a result, the results disagreed, or the module failed.",
 		Command: "shardy dlq watch",
 	}
 	if len(v.Hidden) > 0 {
-		v.Empty = empty{Title: "No matching dead letters", Text: "Remove a filter to see more dead letters."}
+		v.Empty = emptyState{Title: "No matching dead letters", Text: "Remove a filter to see more dead letters."}
 	}
-	if f.wrong != "" {
-		v.Rail, v.Empty = deadRail(q, nil), empty{Title: "Invalid filter", Text: f.wrong}
+	if f.invalid != "" {
+		v.Rail, v.Empty = deadLetterRail(q, nil), emptyState{Title: "Invalid filter", Text: f.invalid}
 		return v, nil
 	}
 	counted := query
@@ -107,8 +107,8 @@ func (d *Dashboard) deadLetters(ctx context.Context, q *ask) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.Rail = deadRail(q, counts)
-	for _, r := range deadReasons {
+	v.Rail = deadLetterRail(q, counts)
+	for _, r := range deadLetterReasons {
 		if query.Reasons == nil || query.Reasons[0] == r.reason {
 			v.Matches += counts[r.reason]
 		}
@@ -119,28 +119,28 @@ func (d *Dashboard) deadLetters(ctx context.Context, q *ask) (any, error) {
 		return nil, err
 	}
 	for i := range rows {
-		v.Rows = append(v.Rows, newDeadLetterLine(&rows[i]))
+		v.Rows = append(v.Rows, newDeadLetterRow(&rows[i]))
 	}
-	v.Pager = pagerOf(q, next)
+	v.Pager = newPager(q, next)
 	return v, nil
 }
 
-func newDeadLetterLine(r *readmodel.DeadLetter) deadLetterLine {
-	l := deadLetterLine{
-		ID: r.Job, Href: linkDeadLetter(r.Job), Reason: badge{toneDead, phrase.Of(r.Reason)}, Detail: clip(plain(r.Detail), maxCell),
-		Tenant: clip(plain(r.Tenant), maxCell), Of: "–", Attempts: thousands(r.Attempts), Round: thousands(r.Round), At: when(r.At),
+func newDeadLetterRow(r *readmodel.DeadLetter) deadLetterRow {
+	l := deadLetterRow{
+		ID: r.Job, Href: linkDeadLetter(r.Job), Reason: badge{toneDead, phrase.Of(r.Reason)}, Detail: clip(sanitize(r.Detail), maxCell),
+		Tenant: clip(sanitize(r.Tenant), maxCell), Chunk: "–", Attempts: formatCount(r.Attempts), Round: formatCount(r.Round), At: timeCell(r.At),
 	}
 	if r.Kind != eventv1.JobKind_JOB_KIND_STANDARD {
 		l.Kind = phrase.Of(r.Kind)
 	}
 	if r.Pipeline != "" {
-		l.Of, l.OfHref = fmt.Sprintf("chunk %d of %s", r.Chunk, shortID(r.Pipeline)), linkPipeline(r.Pipeline)
+		l.Chunk, l.ChunkHref = fmt.Sprintf("chunk %d of %s", r.Chunk, shortID(r.Pipeline)), linkPipeline(r.Pipeline)
 	}
 	return l
 }
 
-func deadRail(q *ask, counts map[eventv1.DeadLetterReason]int64) []choice {
-	known := deadReasons[:reasonsFor(q.Viewer)]
+func deadLetterRail(q *pageRequest, counts map[eventv1.DeadLetterReason]int64) []choice {
+	known := deadLetterReasons[:visibleReasonCount(q.Viewer)]
 	var pairs []string
 	var all int64
 	for _, r := range known {

@@ -14,16 +14,16 @@ import (
 
 func (d *Dashboard) diagnosticsPages() []page {
 	return []page{{
-		name: "diagnostics", route: "/diagnostics", title: "Diagnostics", nav: "diagnostics", needs: staff, every: 2 * time.Second, view: d.diagnostics,
+		name: "diagnostics", route: "/diagnostics", title: "Diagnostics", nav: "diagnostics", audience: staffOnly, every: 2 * time.Second, view: d.diagnostics,
 	}}
 }
 
 type diagnosticsView struct {
-	Sections []section
+	Sections []sectionView
 }
 
 // section is a Section, made safe and bounded.
-type section struct {
+type sectionView struct {
 	ID, Title, Note, Text string
 	Origins               bool // some value has one
 	Rows                  []SectionRow
@@ -32,7 +32,7 @@ type section struct {
 }
 
 // Wide reports whether the section needs the whole width.
-func (s section) Wide() bool { return s.Table != nil || s.Text != "" || s.Origins }
+func (s sectionView) Wide() bool { return s.Table != nil || s.Text != "" || s.Origins }
 
 // The bounds of what is shown of a Section.
 const (
@@ -41,7 +41,7 @@ const (
 	maxSectionText = 16 << 10
 )
 
-func (d *Dashboard) diagnostics(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) diagnostics(ctx context.Context, q *pageRequest) (any, error) {
 	sections := []Section{d.processSection(q.Now), memorySection(), d.dashboardSection()}
 	if d.deps.Diagnostics != nil {
 		more, err := d.deps.Diagnostics(ctx)
@@ -52,15 +52,15 @@ func (d *Dashboard) diagnostics(ctx context.Context, q *ask) (any, error) {
 	}
 	v := &diagnosticsView{}
 	for i, s := range sections[:min(len(sections), maxSections)] {
-		v.Sections = append(v.Sections, sectionOf(i, s))
+		v.Sections = append(v.Sections, newSectionView(i, s))
 	}
 	return v, nil
 }
 
-func sectionOf(i int, s Section) section {
-	out := section{ID: "section-" + strconv.Itoa(i), Title: clip(plain(s.Title), 80), Note: clip(plain(s.Note), 400)}
+func newSectionView(i int, s Section) sectionView {
+	out := sectionView{ID: "section-" + strconv.Itoa(i), Title: clip(sanitize(s.Title), 80), Note: clip(sanitize(s.Note), 400)}
 	for _, r := range s.Rows[:min(len(s.Rows), maxSectionRows)] {
-		r.Name, r.Value, r.Origin = clip(plain(r.Name), 120), clip(plain(r.Value), 2048), clip(plain(r.Origin), 80)
+		r.Name, r.Value, r.Origin = clip(sanitize(r.Name), 120), clip(sanitize(r.Value), 2048), clip(sanitize(r.Origin), 80)
 		if r.Value == "" {
 			r.Value = "–"
 		}
@@ -69,19 +69,19 @@ func sectionOf(i int, s Section) section {
 	}
 	if !out.Origins { // settings keep the names that they are set by
 		for i := range out.Rows {
-			out.Rows[i].Name = named(out.Rows[i].Name)
+			out.Rows[i].Name = counterLabel(out.Rows[i].Name)
 		}
 	}
 	out.hideZeros()
 	if len(s.Columns) > 0 {
-		t := &table{Caption: out.Title, Compact: fewAndShort(s.Columns), Columns: columns(s.Columns...), Empty: empty{Title: "All values are zero"}}
+		t := &table{Caption: out.Title, Compact: fitsNarrowScreen(s.Columns), Columns: columns(s.Columns...), Empty: emptyState{Title: "All values are zero"}}
 		for _, line := range s.Table[:min(len(s.Table), maxSectionRows)] {
 			if allZero(t.Columns, line) {
 				continue
 			}
 			var cells []cell
 			for _, c := range line {
-				cells = append(cells, text(c))
+				cells = append(cells, textCell(c))
 			}
 			t.add("", cells...)
 		}
@@ -89,14 +89,14 @@ func sectionOf(i int, s Section) section {
 	}
 	var lines []string
 	for line := range strings.Lines(s.Text) {
-		lines = append(lines, strings.ReplaceAll(plain(strings.TrimRight(line, "\r\n")), "\u2409", "  "))
+		lines = append(lines, strings.ReplaceAll(sanitize(strings.TrimRight(line, "\r\n")), "\u2409", "  "))
 	}
 	out.Text = clip(strings.Join(lines, "\n"), maxSectionText)
 	return out
 }
 
 // hideZeros keeps the names of figures that are zero, and not a line for each. What is configured stays.
-func (s *section) hideZeros() {
+func (s *sectionView) hideZeros() {
 	var names []string
 	kept := s.Rows[:0]
 	for _, r := range s.Rows {
@@ -123,10 +123,10 @@ func allZero(titles []column, line []string) bool {
 }
 
 // named turns the name of a counter into words: events_appended becomes Events appended.
-func named(s string) string { return capital(strings.ReplaceAll(s, "_", " ")) }
+func counterLabel(s string) string { return capitalize(strings.ReplaceAll(s, "_", " ")) }
 
 // fewAndShort reports whether a table with these titles has room on a narrow screen.
-func fewAndShort(titles []string) bool {
+func fitsNarrowScreen(titles []string) bool {
 	sum := 0
 	for _, t := range titles {
 		sum += len(t)
@@ -144,7 +144,7 @@ func (d *Dashboard) processSection(now time.Time) Section {
 		{Name: "Node", Value: d.deps.Node},
 		{Name: "Host", Value: host},
 		{Name: "Process ID", Value: strconv.Itoa(os.Getpid())},
-		{Name: "Uptime", Value: lasting(now.Sub(d.begin).Truncate(time.Second))},
+		{Name: "Uptime", Value: formatDuration(now.Sub(d.begin).Truncate(time.Second))},
 		{Name: "Go", Value: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH},
 		{Name: "CPUs", Value: strconv.Itoa(runtime.GOMAXPROCS(0)) + " of " + strconv.Itoa(runtime.NumCPU())},
 	}}
@@ -191,14 +191,14 @@ func memorySection() Section {
 		if samples[i].Value.Kind() != metrics.KindUint64 {
 			continue
 		}
-		value := thousands(samples[i].Value.Uint64())
+		value := formatCount(samples[i].Value.Uint64())
 		if m.bytes {
-			value = sizeOf(samples[i].Value.Uint64())
+			value = formatBytes(samples[i].Value.Uint64())
 		}
 		s.Rows = append(s.Rows, SectionRow{Name: m.name, Value: value})
 	}
 	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
-		s.Rows = append(s.Rows, SectionRow{Name: "Memory limit", Value: sizeOf(uint64(limit))})
+		s.Rows = append(s.Rows, SectionRow{Name: "Memory limit", Value: formatBytes(uint64(limit))})
 	}
 	return s
 }
@@ -206,9 +206,9 @@ func memorySection() Section {
 func (d *Dashboard) dashboardSection() Section {
 	streams, rooms := d.live.count()
 	return Section{Title: "Dashboard", Rows: []SectionRow{
-		{Name: "Live streams", Value: thousands(streams) + " of at most " + thousands(d.limits.Streams)},
-		{Name: "Distinct live pages", Value: thousands(rooms)},
-		{Name: "Sessions", Value: thousands(d.sessions.count()) + " of at most " + thousands(d.limits.Sessions)},
-		{Name: "Requests in flight", Value: thousands(len(d.atWork)) + " of at most " + thousands(d.limits.Requests)},
+		{Name: "Live streams", Value: formatCount(streams) + " of at most " + formatCount(d.limits.Streams)},
+		{Name: "Distinct live pages", Value: formatCount(rooms)},
+		{Name: "Sessions", Value: formatCount(d.sessions.count()) + " of at most " + formatCount(d.limits.Sessions)},
+		{Name: "Requests in flight", Value: formatCount(len(d.atWork)) + " of at most " + formatCount(d.limits.Requests)},
 	}}
 }

@@ -17,14 +17,14 @@ var ErrNotFound = errors.New("not found")
 
 // The refusals of this door.
 var (
-	errNotFound    = ErrNotFound
-	errForbidden   = errors.New("the role does not allow this")
-	errNoSession   = errors.New("not logged in")
-	errForeignForm = errors.New("the form was sent by another site")
-	errReadOnly    = errors.New("this dashboard is read-only")
-	errBusy        = errors.New("too many concurrent requests")
-	errStreams     = errors.New("too many live streams")
-	errClosing     = errors.New("the server is shutting down")
+	errNotFound       = ErrNotFound
+	errForbidden      = errors.New("the role does not allow this")
+	errNoSession      = errors.New("not logged in")
+	errCrossOrigin    = errors.New("the form was sent by another site")
+	errReadOnly       = errors.New("this dashboard is read-only")
+	errBusy           = errors.New("too many concurrent requests")
+	errTooManyStreams = errors.New("too many live streams")
+	errClosing        = errors.New("the server is shutting down")
 )
 
 // badRequest is a request that says something impossible.
@@ -33,63 +33,63 @@ type badRequest string
 func (e badRequest) Error() string { return string(e) }
 
 // trouble is an error as a page shows it.
-type trouble struct {
-	Status int
-	Title  string
-	Text   string
-	Hint   string // what to do
-	Again  bool   // worth trying again soon
-	Ref    string // finds the line in the server's log
+type errorPage struct {
+	Status    int
+	Title     string
+	Text      string
+	Hint      string // what to do
+	Retryable bool   // worth trying again soon
+	Ref       string // finds the line in the server's log
 }
 
 // troubles is read from the top; the first match counts.
-var troubles = []struct {
+var errorPages = []struct {
 	err error
-	trouble
+	errorPage
 }{
-	{errNoSession, trouble{Status: http.StatusUnauthorized, Title: "Not logged in", Text: "The session has ended.", Hint: "Log in again."}},
-	{errForbidden, trouble{Status: http.StatusForbidden, Title: "Not allowed", Text: "Your role does not allow this.", Hint: "Ask an administrator for a token with the required role."}},
-	{errReadOnly, trouble{Status: http.StatusForbidden, Title: "Read-only", Text: "This dashboard is read-only."}},
-	{errForeignForm, trouble{Status: http.StatusForbidden, Title: "Cross-site request", Text: "This form was submitted from another site and was ignored.", Hint: "Open the page in this dashboard and submit the form again."}},
-	{errBusy, trouble{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many requests are in progress.", Again: true}},
-	{errStreams, trouble{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many live pages are open.", Again: true}},
-	{errNoMesh, trouble{Status: http.StatusNotFound, Title: "No mesh", Text: "This orchestrator runs without --mesh, so it shares no ledger with other orchestrators.", Hint: "Start it with --mesh to join a mesh."}},
-	{errNoCluster, trouble{Status: http.StatusNotFound, Title: "No cluster", Text: "This orchestrator runs without --cluster, as a single process.", Hint: "Start it with --cluster to share the work between several processes."}},
-	{errClosing, trouble{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Again: true}},
-	{readmodel.ErrPage, trouble{Status: http.StatusBadRequest, Title: "No such page", Text: "The page cursor in the URL is invalid.", Hint: "Go back to the list's first page."}},
-	{readmodel.ErrQuery, trouble{Status: http.StatusBadRequest, Title: "Filter too large", Text: "The filter has too many values.", Hint: "Remove some of them."}},
-	{readmodel.ErrRebuilding, trouble{Status: http.StatusServiceUnavailable, Title: "Rebuild in progress", Text: "The read model is being rebuilt from the log.", Hint: "This page will be available once the rebuild has caught up.", Again: true}},
-	{readmodel.ErrClosed, trouble{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Again: true}},
-	{ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "This item does not exist, or you are not allowed to see it.", Hint: "A new item appears once the read model has caught up with the log."}},
-	{readmodel.ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "This item does not exist, or you are not allowed to see it.", Hint: "A new item appears once the read model has caught up with the log."}},
-	{events.ErrNotFound, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "There is no such stream.", Hint: "A stream name is an entity type and an ID, such as job-01J... or worker-9f2c..."}},
-	{events.ErrBadID, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "The ID is not valid."}},
-	{events.ErrDeleted, trouble{Status: http.StatusNotFound, Title: "Deleted", Text: "This stream was deleted."}},
-	{projections.ErrNoProjection, trouble{Status: http.StatusNotFound, Title: "Not found", Text: "No projection has this name."}},
-	{events.ErrUnavailable, trouble{Status: http.StatusServiceUnavailable, Title: "Event log unavailable", Text: "The event log cannot be reached at the moment.", Hint: "No data is lost. Work resumes when the log is available again.", Again: true}},
-	{events.ErrClosed, trouble{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Again: true}},
-	{context.DeadlineExceeded, trouble{Status: http.StatusServiceUnavailable, Title: "Timed out", Text: "The page took too long to render.", Hint: "Narrow the list with a filter.", Again: true}},
+	{errNoSession, errorPage{Status: http.StatusUnauthorized, Title: "Not logged in", Text: "The session has ended.", Hint: "Log in again."}},
+	{errForbidden, errorPage{Status: http.StatusForbidden, Title: "Not allowed", Text: "Your role does not allow this.", Hint: "Ask an administrator for a token with the required role."}},
+	{errReadOnly, errorPage{Status: http.StatusForbidden, Title: "Read-only", Text: "This dashboard is read-only."}},
+	{errCrossOrigin, errorPage{Status: http.StatusForbidden, Title: "Cross-site request", Text: "This form was submitted from another site and was ignored.", Hint: "Open the page in this dashboard and submit the form again."}},
+	{errBusy, errorPage{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many requests are in progress.", Retryable: true}},
+	{errTooManyStreams, errorPage{Status: http.StatusServiceUnavailable, Title: "Busy", Text: "Too many live pages are open.", Retryable: true}},
+	{errNoMesh, errorPage{Status: http.StatusNotFound, Title: "No mesh", Text: "This orchestrator runs without --mesh, so it shares no ledger with other orchestrators.", Hint: "Start it with --mesh to join a mesh."}},
+	{errNoCluster, errorPage{Status: http.StatusNotFound, Title: "No cluster", Text: "This orchestrator runs without --cluster, as a single process.", Hint: "Start it with --cluster to share the work between several processes."}},
+	{errClosing, errorPage{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Retryable: true}},
+	{readmodel.ErrPage, errorPage{Status: http.StatusBadRequest, Title: "No such page", Text: "The page cursor in the URL is invalid.", Hint: "Go back to the list's first page."}},
+	{readmodel.ErrQuery, errorPage{Status: http.StatusBadRequest, Title: "Filter too large", Text: "The filter has too many values.", Hint: "Remove some of them."}},
+	{readmodel.ErrRebuilding, errorPage{Status: http.StatusServiceUnavailable, Title: "Rebuild in progress", Text: "The read model is being rebuilt from the log.", Hint: "This page will be available once the rebuild has caught up.", Retryable: true}},
+	{readmodel.ErrClosed, errorPage{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Retryable: true}},
+	{ErrNotFound, errorPage{Status: http.StatusNotFound, Title: "Not found", Text: "This item does not exist, or you are not allowed to see it.", Hint: "A new item appears once the read model has caught up with the log."}},
+	{readmodel.ErrNotFound, errorPage{Status: http.StatusNotFound, Title: "Not found", Text: "This item does not exist, or you are not allowed to see it.", Hint: "A new item appears once the read model has caught up with the log."}},
+	{events.ErrNotFound, errorPage{Status: http.StatusNotFound, Title: "Not found", Text: "There is no such stream.", Hint: "A stream name is an entity type and an ID, such as job-01J... or worker-9f2c..."}},
+	{events.ErrBadID, errorPage{Status: http.StatusNotFound, Title: "Not found", Text: "The ID is not valid."}},
+	{events.ErrDeleted, errorPage{Status: http.StatusNotFound, Title: "Deleted", Text: "This stream was deleted."}},
+	{projections.ErrNoProjection, errorPage{Status: http.StatusNotFound, Title: "Not found", Text: "No projection has this name."}},
+	{events.ErrUnavailable, errorPage{Status: http.StatusServiceUnavailable, Title: "Event log unavailable", Text: "The event log cannot be reached at the moment.", Hint: "No data is lost. Work resumes when the log is available again.", Retryable: true}},
+	{events.ErrClosed, errorPage{Status: http.StatusServiceUnavailable, Title: "Shutting down", Text: "The orchestrator is shutting down.", Retryable: true}},
+	{context.DeadlineExceeded, errorPage{Status: http.StatusServiceUnavailable, Title: "Timed out", Text: "The page took too long to render.", Hint: "Narrow the list with a filter.", Retryable: true}},
 }
 
 // troubleOf finds what a page says about an error. What the table does not know is the server's own failure: its text
 // goes to the log.
-func (d *Dashboard) troubleOf(r *http.Request, err error) trouble {
+func (d *Dashboard) troubleOf(r *http.Request, err error) errorPage {
 	if bad, ok := errors.AsType[badRequest](err); ok {
-		return trouble{Status: http.StatusBadRequest, Title: "Bad request", Text: sentence(string(bad))}
+		return errorPage{Status: http.StatusBadRequest, Title: "Bad request", Text: sentence(string(bad))}
 	}
 	if no, ok := errors.AsType[*Refusal](err); ok {
-		return trouble{Status: http.StatusConflict, Title: "Rejected", Text: no.Text}
+		return errorPage{Status: http.StatusConflict, Title: "Rejected", Text: no.Text}
 	}
-	for _, t := range troubles {
+	for _, t := range errorPages {
 		if errors.Is(err, t.err) {
-			return t.trouble
+			return t.errorPage
 		}
 	}
 	ref := strings.ToLower(rand.Text()[:8])
 	d.log.Error("dashboard request failed", "method", r.Method, "path", clip(r.URL.Path, 256), "ref", ref, "error", err)
-	return trouble{
+	return errorPage{
 		Status: http.StatusInternalServerError, Title: "Internal error", Ref: ref,
-		Text: "The page could not be rendered. See the server log for the cause.", Again: true,
+		Text: "The page could not be rendered. See the server log for the cause.", Retryable: true,
 	}
 }
 
@@ -97,7 +97,7 @@ func sentence(s string) string {
 	if s == "" {
 		return s
 	}
-	return capital(s) + "."
+	return capitalize(s) + "."
 }
 
 // fail answers with a page about the error. Nobody reads the answer of a request that was given up.
@@ -106,7 +106,7 @@ func (d *Dashboard) fail(w http.ResponseWriter, r *http.Request, err error) {
 		return
 	}
 	t := d.troubleOf(r, err)
-	if t.Again {
+	if t.Retryable {
 		w.Header().Set("Retry-After", "5")
 	}
 	if strings.HasPrefix(r.URL.Path, "/live/") {

@@ -15,33 +15,33 @@ import (
 
 // The bounds of looking for causes and effects.
 const (
-	nearBefore = 32  // records of the own stream before one, and behind it
-	nearBehind = 64  //
-	nearKin    = 256 // newest records of each stream that is related
-	maxKin     = 24  // streams
-	maxRefs    = 64  // shown
+	scanBefore        = 32  // records of the own stream before one, and behind it
+	scanAfter         = 64  //
+	scanRelated       = 256 // newest records of each stream that is related
+	maxRelatedStreams = 24  // streams
+	maxRefs           = 64  // shown
 )
 
 type eventView struct {
-	Title    string
-	Stream   string
-	What     string
-	Where    word
-	Said     saying
-	Tone     tone
-	Facts    []fact
-	Fact     []leaf
-	Command  []leaf
-	Asked    string
-	Siblings []eventRef
-	Causes   []eventRef
-	Effects  []eventRef
-	Before   string
-	Behind   string
-	JSON     string
-	Hidden   bool
-	Unread   string // why the bytes could not be read
-	Dump     string
+	Title         string
+	Stream        string
+	StreamKind    string
+	Location      textSpan
+	Summary       richText
+	Tone          tone
+	Properties    []property
+	Fact          []treeNode
+	Command       []treeNode
+	CommandOrigin string
+	Siblings      []eventRef
+	Causes        []eventRef
+	Effects       []eventRef
+	Prev          string
+	Next          string
+	JSON          string
+	Hidden        bool
+	DecodeError   string // why the bytes could not be read
+	Dump          string
 }
 
 // PageTitle names the event.
@@ -52,19 +52,19 @@ func (v *eventView) Glyph() string { return glyphs[v.Tone] }
 
 // eventRef leads to another event.
 type eventRef struct {
-	Type  string
-	Href  string
-	Where string
-	Said  string
-	How   string
-	Tone  tone
-	Here  bool
+	Type     string
+	Href     string
+	Location string
+	Summary  string
+	Relation string
+	Tone     tone
+	Current  bool
 }
 
 // Glyph shows the tone without colour.
 func (r eventRef) Glyph() string { return glyphs[r.Tone] }
 
-func (d *Dashboard) eventOfStream(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) eventOfStream(ctx context.Context, q *pageRequest) (any, error) {
 	rev, err := strconv.ParseUint(q.Path["rev"], 10, 64)
 	if err != nil || events.CheckStream(q.Path["stream"]) != nil {
 		return nil, errNotFound
@@ -81,9 +81,9 @@ func (d *Dashboard) eventOfStream(ctx context.Context, q *ask) (any, error) {
 	return nil, errNotFound
 }
 
-func (d *Dashboard) eventView(ctx context.Context, q *ask, at decoded) (*eventView, error) {
-	v := &eventView{Title: clip(plain(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Said: saying{say("this version cannot decode the event")}}
-	v.What, v.Where = streamWords(at.Stream)
+func (d *Dashboard) eventView(ctx context.Context, q *pageRequest, at decodedRecord) (*eventView, error) {
+	v := &eventView{Title: clip(sanitize(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Summary: richText{textf("this version cannot decode the event")}}
+	v.StreamKind, v.Location = describeStream(at.Stream)
 	near, decision, err := d.nearOf(ctx, at)
 	if err != nil {
 		return nil, err
@@ -91,33 +91,33 @@ func (d *Dashboard) eventView(ctx context.Context, q *ask, at decoded) (*eventVi
 	v.relate(at, decision, near)
 	cut := d.redactor(ctx, q.Viewer)
 	for i := range near {
-		cut.cut(&near[i])
+		cut.redact(&near[i])
 	}
 	v.describe(at, near)
-	v.Hidden = cut.cut(&at)
+	v.Hidden = cut.redact(&at)
 	if at.Fact == nil || at.Env == nil {
-		v.Unread = "The data does not match the event type, or was written by a newer version."
+		v.DecodeError = "The data does not match the event type, or was written by a newer version."
 		if at.Data != nil {
-			v.Dump = dump(at.Data[:min(len(at.Data), maxDump)])
+			v.Dump = hexDump(at.Data[:min(len(at.Data), maxDump)])
 		}
 	}
 	if at.Fact != nil {
-		v.Said, v.Tone, v.Fact = tell(at.Fact), factTone(at.Fact), tree(at.Fact)
-		v.JSON = showEscapes(prettyJSON(recordJSON(&at)))
+		v.Summary, v.Tone, v.Fact = describeFact(at.Fact), factTone(at.Fact), messageTree(at.Fact)
+		v.JSON = escapeInvisible(prettyJSON(recordJSON(&at)))
 	}
-	v.Facts = recordFacts(&at)
+	v.Properties = recordProperties(&at)
 	for i := range near { // the command travels on the decision's first record
 		if c := near[i].Env.GetCommand(); c != nil && near[i].Stream == at.Stream && near[i].ID.Command() == at.ID.Command() {
-			v.Command, v.Asked = tree(c), asker(c)
+			v.Command, v.CommandOrigin = messageTree(c), commandOrigin(c)
 		}
 	}
 	return v, nil
 }
 
 // nearOf reads the records among which causes and effects are looked for, and finds those that were decided together.
-func (d *Dashboard) nearOf(ctx context.Context, at decoded) (near, decision []decoded, err error) {
-	from := at.Rev - min(at.Rev, nearBefore)
-	if near, err = d.readSpan(ctx, at.Stream, events.Span{From: from, Limit: nearBefore + nearBehind}); err != nil {
+func (d *Dashboard) nearOf(ctx context.Context, at decodedRecord) (near, decision []decodedRecord, err error) {
+	from := at.Rev - min(at.Rev, scanBefore)
+	if near, err = d.readSpan(ctx, at.Stream, events.Span{From: from, Limit: scanBefore + scanAfter}); err != nil {
 		return nil, nil, err
 	}
 	pipeline, err := d.pipelineOf(ctx, at)
@@ -130,14 +130,14 @@ func (d *Dashboard) nearOf(ctx context.Context, at decoded) (near, decision []de
 			continue
 		}
 		decision = append(decision, near[i])
-		for _, stream := range kin(near[i], pipeline) {
-			if !slices.Contains(streams, stream) && len(streams) < maxKin {
+		for _, stream := range relatedStreams(near[i], pipeline) {
+			if !slices.Contains(streams, stream) && len(streams) < maxRelatedStreams {
 				streams = append(streams, stream)
 			}
 		}
 	}
 	for _, stream := range streams {
-		more, err := d.readSpan(ctx, stream, events.Span{Back: true, Limit: nearKin})
+		more, err := d.readSpan(ctx, stream, events.Span{Back: true, Limit: scanRelated})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -147,8 +147,8 @@ func (d *Dashboard) nearOf(ctx context.Context, at decoded) (near, decision []de
 }
 
 // readSpan reads a part of a stream; one that is not there is empty.
-func (d *Dashboard) readSpan(ctx context.Context, stream string, span events.Span) ([]decoded, error) {
-	var all []decoded
+func (d *Dashboard) readSpan(ctx context.Context, stream string, span events.Span) ([]decodedRecord, error) {
+	var all []decodedRecord
 	for r, err := range d.deps.Log.Read(ctx, stream, span) {
 		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
 			return nil, nil
@@ -162,7 +162,7 @@ func (d *Dashboard) readSpan(ctx context.Context, stream string, span events.Spa
 }
 
 // pipelineOf is the pipeline of the job whose stream it is.
-func (d *Dashboard) pipelineOf(ctx context.Context, at decoded) (string, error) {
+func (d *Dashboard) pipelineOf(ctx context.Context, at decodedRecord) (string, error) {
 	if _, ok := idOfStream(at.Stream, actors.JobType); !ok {
 		return "", nil
 	}
@@ -178,28 +178,28 @@ func (d *Dashboard) pipelineOf(ctx context.Context, at decoded) (string, error) 
 }
 
 // relate finds the places of the decision's relatives. Their words come later, when what must be hidden is cut.
-func (v *eventView) relate(at decoded, decision, near []decoded) {
+func (v *eventView) relate(at decodedRecord, decision, near []decodedRecord) {
 	for _, x := range decision {
-		causes, effects := relatives(x, near)
+		causes, effects := findRelated(x, near)
 		v.Causes, v.Effects = addRefs(v.Causes, causes), addRefs(v.Effects, effects)
-		r := refOf(&x, "")
-		r.Here = x.Rev == at.Rev
+		r := newEventRef(&x, "")
+		r.Current = x.Rev == at.Rev
 		v.Siblings = append(v.Siblings, r)
 	}
 	if at.Rev > 0 {
-		v.Before = linkRecord(at.Stream, at.Rev-1)
+		v.Prev = linkRecord(at.Stream, at.Rev-1)
 	}
 	for i := range near {
 		if near[i].Stream == at.Stream && near[i].Rev == at.Rev+1 {
-			v.Behind = linkRecord(at.Stream, at.Rev+1)
+			v.Next = linkRecord(at.Stream, at.Rev+1)
 		}
 	}
 }
 
 // addRefs adds what is not there yet.
-func addRefs(refs []eventRef, more []relative) []eventRef {
+func addRefs(refs []eventRef, more []relatedRecord) []eventRef {
 	for i := range more {
-		r := refOf(&more[i].decoded, more[i].How)
+		r := newEventRef(&more[i].decodedRecord, more[i].Relation)
 		if len(refs) < maxRefs && !slices.ContainsFunc(refs, func(o eventRef) bool { return o.Href == r.Href }) {
 			refs = append(refs, r)
 		}
@@ -207,47 +207,47 @@ func addRefs(refs []eventRef, more []relative) []eventRef {
 	return refs
 }
 
-func refOf(d *decoded, how string) eventRef {
-	return eventRef{Type: clip(plain(d.Type), 60), Href: linkRecord(d.Stream, d.Rev), Where: shortStream(d.Stream) + "/" + thousands(d.Rev), How: how, Tone: toneQuiet}
+func newEventRef(d *decodedRecord, how string) eventRef {
+	return eventRef{Type: clip(sanitize(d.Type), 60), Href: linkRecord(d.Stream, d.Rev), Location: shortStream(d.Stream) + "/" + formatCount(d.Rev), Relation: how, Tone: toneQuiet}
 }
 
 // describe puts the relatives into words.
-func (v *eventView) describe(at decoded, near []decoded) {
-	said := map[string]*decoded{}
+func (v *eventView) describe(at decodedRecord, near []decodedRecord) {
+	said := map[string]*decodedRecord{}
 	for i := range near {
 		said[linkRecord(near[i].Stream, near[i].Rev)] = &near[i]
 	}
 	for _, refs := range [][]eventRef{v.Siblings, v.Causes, v.Effects} {
 		for i := range refs {
 			if x := said[refs[i].Href]; x != nil && x.Fact != nil {
-				refs[i].Said, refs[i].Tone = plain(tell(x.Fact).String()), factTone(x.Fact)
+				refs[i].Summary, refs[i].Tone = sanitize(describeFact(x.Fact).String()), factTone(x.Fact)
 			}
 		}
 	}
 }
 
 // recordFacts are where the record lies and what its envelope says.
-func recordFacts(d *decoded) []fact {
-	facts := []fact{
-		{"Stream", cell{Text: shortStream(d.Stream), Title: plain(d.Stream), Href: linkStream(d.Stream), Mono: true}},
-		{"Revision", count(d.Rev)},
-		{"Position", count(uint64(d.Pos))},
-		{"Appended", when(d.Time)},
+func recordProperties(d *decodedRecord) []property {
+	facts := []property{
+		{"Stream", cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true}},
+		{"Revision", countCell(d.Rev)},
+		{"Position", countCell(uint64(d.Pos))},
+		{"Appended", timeCell(d.Time)},
 	}
 	if at := decidedAt(d); !at.IsZero() {
-		facts = append(facts, fact{"Decided", when(at)})
+		facts = append(facts, property{"Decided", timeCell(at)})
 	}
 	if e := d.Env; e != nil {
-		facts = append(facts, fact{"Decision", text(fmt.Sprintf("record %d of %d", e.Index+1, max(1, e.Count)))})
-		facts = append(facts, fact{"Node", text(e.Node)}, fact{"Rules", text(fmt.Sprintf("version %d", e.Rules))})
+		facts = append(facts, property{"Decision", textCell(fmt.Sprintf("record %d of %d", e.Index+1, max(1, e.Count)))})
+		facts = append(facts, property{"Node", textCell(e.Node)}, property{"Rules", textCell(fmt.Sprintf("version %d", e.Rules))})
 		if e.Epoch > 0 {
-			facts = append(facts, fact{"Epoch", count(e.Epoch)})
+			facts = append(facts, property{"Epoch", countCell(e.Epoch)})
 		}
 		if e.Correlation != "" {
-			facts = append(facts, fact{"Correlation ID", text(e.Correlation)})
+			facts = append(facts, property{"Correlation ID", textCell(e.Correlation)})
 		}
-		facts = append(facts, fact{"Digest", cell{Text: hex.EncodeToString(e.Digest), Mono: true}})
+		facts = append(facts, property{"Digest", cell{Text: hex.EncodeToString(e.Digest), Mono: true}})
 	}
-	return append(facts, fact{"Event ID", cell{Text: d.ID.String(), Mono: true}},
-		fact{"Command ID", cell{Text: d.ID.Command().String(), Mono: true}}, fact{"Size", bytesCell(uint64(len(d.Data) + len(d.Meta)))})
+	return append(facts, property{"Event ID", cell{Text: d.ID.String(), Mono: true}},
+		property{"Command ID", cell{Text: d.ID.Command().String(), Mono: true}}, property{"Size", bytesCell(uint64(len(d.Data) + len(d.Meta)))})
 }

@@ -12,14 +12,14 @@ import (
 )
 
 // decoded is a record with what is in it. Fact and Env are nil when the bytes are not what the type says.
-type decoded struct {
+type decodedRecord struct {
 	events.Record
 	Fact events.Fact
 	Env  *eventv1.Envelope
 }
 
-func decodeRecord(r events.Record) decoded {
-	d := decoded{Record: r}
+func decodeRecord(r events.Record) decodedRecord {
+	d := decodedRecord{Record: r}
 	if f, err := events.Decode(r); err == nil {
 		d.Fact = f
 	}
@@ -30,22 +30,22 @@ func decodeRecord(r events.Record) decoded {
 }
 
 // relative is a record that another follows from, or that follows from it, and how.
-type relative struct {
-	decoded
-	How string
+type relatedRecord struct {
+	decodedRecord
+	Relation string
 }
 
 const (
-	maxEffects  = 96 // commands that follow from one decision: a job that ends tells all its slots
-	maxKinSlots = 16 // slots of a job that are looked into
-	maxKinJobs  = 8  // jobs of a pipeline that are looked into
+	maxEffects      = 96 // commands that follow from one decision: a job that ends tells all its slots
+	maxRelatedSlots = 16 // slots of a job that are looked into
+	maxRelatedJobs  = 8  // jobs of a pipeline that are looked into
 )
 
 // relatives finds, among records near it, what a record follows from and what follows from it. Two kinds of evidence
 // count. The id of a command that one entity told another is derived from the id of the command that caused it, which
 // proves the link. Where the host waits in between (a worker is sought, verdicts are gathered) the facts themselves
 // say what belongs together.
-func relatives(of decoded, near []decoded) (causes, effects []relative) {
+func findRelated(of decodedRecord, near []decodedRecord) (causes, effects []relatedRecord) {
 	var mine [maxEffects]events.CommandID
 	command := of.ID.Command()
 	for n := range mine {
@@ -59,15 +59,15 @@ func relatives(of decoded, near []decoded) (causes, effects []relative) {
 		first := x.Env.GetIndex() == 0
 		switch {
 		case first && slices.Contains(mine[:], other):
-			effects = append(effects, relative{x, "caused by a command from this decision"})
+			effects = append(effects, relatedRecord{x, "caused by a command from this decision"})
 		case first && isEffect(other, command):
-			causes = append(causes, relative{x, "sent the command"})
+			causes = append(causes, relatedRecord{x, "sent the command"})
 		default:
-			if how := leadsTo(x, of); how != "" {
-				causes = append(causes, relative{x, how})
+			if how := causalLink(x, of); how != "" {
+				causes = append(causes, relatedRecord{x, how})
 			}
-			if how := leadsTo(of, x); how != "" {
-				effects = append(effects, relative{x, how})
+			if how := causalLink(of, x); how != "" {
+				effects = append(effects, relatedRecord{x, how})
 			}
 		}
 	}
@@ -85,15 +85,15 @@ func isEffect(of, command events.CommandID) bool {
 
 // nearest keeps causes that lie before a record, and of each kind of evidence the last one; effects that lie behind it,
 // the first ones.
-func nearest(all []relative, at events.Position, before bool) []relative {
-	slices.SortFunc(all, func(a, b relative) int { return cmp.Compare(a.Pos, b.Pos) })
-	all = slices.DeleteFunc(all, func(r relative) bool { return before && r.Pos >= at || !before && r.Pos <= at })
+func nearest(all []relatedRecord, at events.Position, before bool) []relatedRecord {
+	slices.SortFunc(all, func(a, b relatedRecord) int { return cmp.Compare(a.Pos, b.Pos) })
+	all = slices.DeleteFunc(all, func(r relatedRecord) bool { return before && r.Pos >= at || !before && r.Pos <= at })
 	if !before {
 		return all
 	}
-	var kept []relative
+	var kept []relatedRecord
 	for _, r := range slices.Backward(all) {
-		if !slices.ContainsFunc(kept, func(k relative) bool { return k.How == r.How }) {
+		if !slices.ContainsFunc(kept, func(k relatedRecord) bool { return k.Relation == r.Relation }) {
 			kept = append(kept, r)
 		}
 	}
@@ -101,13 +101,13 @@ func nearest(all []relative, at events.Position, before bool) []relative {
 }
 
 // leadsTo reports how a fact leads to another one without naming its command, or "".
-func leadsTo(cause, effect decoded) string {
+func causalLink(cause, effect decodedRecord) string {
 	if cause.Fact == nil || effect.Fact == nil || cause.Pos >= effect.Pos {
 		return ""
 	}
 	switch {
 	case cause.Stream == effect.Stream:
-		return leadsWithin(cause.Fact, effect.Fact)
+		return causalLinkInSlot(cause.Fact, effect.Fact)
 	case opensSlot(cause, effect):
 		return "opened the slot, for which the dispatcher then chose a worker"
 	case submitsChunk(cause, effect):
@@ -119,7 +119,7 @@ func leadsTo(cause, effect decoded) string {
 }
 
 // leadsWithin follows an attempt through its slot's stream.
-func leadsWithin(cause, effect events.Fact) string {
+func causalLinkInSlot(cause, effect events.Fact) string {
 	type attempted interface{ GetAttempt() uint32 }
 	c, ok := cause.(attempted)
 	e, ok2 := effect.(attempted)
@@ -147,7 +147,7 @@ func leadsWithin(cause, effect events.Fact) string {
 }
 
 // opensSlot reports whether a job's fact opened the slot of a first attempt.
-func opensSlot(cause, effect decoded) bool {
+func opensSlot(cause, effect decodedRecord) bool {
 	d, ok := effect.Fact.(*eventv1.AssignmentDispatched)
 	if !ok || d.Attempt > 1 {
 		return false
@@ -174,7 +174,7 @@ func openedSlots(f events.Fact) (first, n uint32) {
 }
 
 // submitsChunk reports whether a pipeline's fact handed out the chunk that became a job.
-func submitsChunk(cause, effect decoded) bool {
+func submitsChunk(cause, effect decodedRecord) bool {
 	s, ok := effect.Fact.(*eventv1.JobSubmitted)
 	if !ok || s.GetSpec().GetPipeline() == "" || cause.Stream != actors.PipelineAddress(s.Spec.Pipeline).Stream() {
 		return false
@@ -189,7 +189,7 @@ func submitsChunk(cause, effect decoded) bool {
 }
 
 // settlesChunk reports whether a pipeline took note of how a job ended.
-func settlesChunk(cause, effect decoded) bool {
+func settlesChunk(cause, effect decodedRecord) bool {
 	settled, ok := effect.Fact.(*eventv1.JobsSettled)
 	if !ok || !endsJob(cause.Fact) {
 		return false
@@ -237,7 +237,7 @@ func slotOfStream(stream string) (job string, slot uint32, ok bool) {
 }
 
 // kin lists the other streams in which causes and effects of a fact may lie. Of names a job's pipeline, if it has one.
-func kin(of decoded, pipeline string) []string {
+func relatedStreams(of decodedRecord, pipeline string) []string {
 	var streams []string
 	if job, ok := idOfStream(of.Stream, actors.JobType); ok {
 		for _, slot := range slotsOf(of.Fact) {
@@ -272,11 +272,11 @@ func slotsOf(f events.Fact) []uint32 {
 		slots = append(slices.Clone(f.Agreeing), f.Contradicted...)
 	default:
 		first, n := openedSlots(f)
-		for i := range min(n, maxKinSlots) {
+		for i := range min(n, maxRelatedSlots) {
 			slots = append(slots, first+i)
 		}
 	}
-	return slots[:min(len(slots), maxKinSlots)]
+	return slots[:min(len(slots), maxRelatedSlots)]
 }
 
 // jobsOf are some of the jobs that a pipeline's fact speaks of.
@@ -285,15 +285,15 @@ func jobsOf(pipeline string, f events.Fact) []string {
 	add := func(stage, chunk uint32) { jobs = append(jobs, chunkJob(pipeline, stage, chunk)) }
 	switch f := f.(type) {
 	case *eventv1.PipelineSubmitted:
-		for i := range min(f.GetSpec().GetChunks(), maxKinJobs) {
+		for i := range min(f.GetSpec().GetChunks(), maxRelatedJobs) {
 			add(0, i)
 		}
 	case *eventv1.StageStarted:
-		for i := range min(f.Chunks, maxKinJobs) {
+		for i := range min(f.Chunks, maxRelatedJobs) {
 			add(f.Stage, i)
 		}
 	case *eventv1.JobsSettled:
-		for _, j := range f.Jobs[:min(len(f.Jobs), maxKinJobs)] {
+		for _, j := range f.Jobs[:min(len(f.Jobs), maxRelatedJobs)] {
 			add(f.Stage, j.GetChunk())
 		}
 	}
@@ -301,7 +301,7 @@ func jobsOf(pipeline string, f events.Fact) []string {
 }
 
 // asker says who gave a command: what no record tells.
-func asker(c *eventv1.Command) string {
+func commandOrigin(c *eventv1.Command) string {
 	switch k := c.GetKind().(type) {
 	case *eventv1.Command_SubmitJob:
 		if k.SubmitJob.GetSpec().GetPipeline() != "" {
@@ -313,11 +313,11 @@ func asker(c *eventv1.Command) string {
 	case *eventv1.Command_RecordReferee:
 		return "the referee returned its result"
 	case *eventv1.Command_CancelJob:
-		return by(k.CancelJob.GetBy(), "cancelled the pipeline")
+		return attributed(k.CancelJob.GetBy(), "cancelled the pipeline")
 	case *eventv1.Command_RequeueJob:
-		return by(k.RequeueJob.GetBy(), "requeued the job")
+		return attributed(k.RequeueJob.GetBy(), "requeued the job")
 	case *eventv1.Command_DiscardJob:
-		return by(k.DiscardJob.GetBy(), "discarded the job")
+		return attributed(k.DiscardJob.GetBy(), "discarded the job")
 	case *eventv1.Command_DispatchSlot:
 		return "the dispatcher chose a worker"
 	case *eventv1.Command_AckTask:
@@ -339,11 +339,11 @@ func asker(c *eventv1.Command) string {
 	case *eventv1.Command_RecordWork:
 		return "the outcomes of the worker's results were recorded"
 	case *eventv1.Command_DrainWorker:
-		return by(k.DrainWorker.GetBy(), "drained the worker")
+		return attributed(k.DrainWorker.GetBy(), "drained the worker")
 	case *eventv1.Command_BanWorker:
-		return by(k.BanWorker.GetBy(), "banned the worker")
+		return attributed(k.BanWorker.GetBy(), "banned the worker")
 	case *eventv1.Command_ReinstateWorker:
-		return by(k.ReinstateWorker.GetBy(), "reinstated the worker")
+		return attributed(k.ReinstateWorker.GetBy(), "reinstated the worker")
 	case *eventv1.Command_SubmitPipeline:
 		return "a client submitted the pipeline"
 	case *eventv1.Command_SettleJobs:
@@ -353,13 +353,13 @@ func asker(c *eventv1.Command) string {
 	case *eventv1.Command_FailPipeline:
 		return "the pipeline could not continue"
 	case *eventv1.Command_CancelPipeline:
-		return by(k.CancelPipeline.GetBy(), "cancelled the pipeline")
+		return attributed(k.CancelPipeline.GetBy(), "cancelled the pipeline")
 	case *eventv1.Command_AdmitModule, *eventv1.Command_RefuseModule:
 		return "the module was validated"
 	case *eventv1.Command_ClaimContent:
 		return "a client uploaded the content"
 	case *eventv1.Command_ChangePolicy:
-		return by(k.ChangePolicy.GetBy(), "changed the policy")
+		return attributed(k.ChangePolicy.GetBy(), "changed the policy")
 	case *eventv1.Command_TakeShard:
 		return "a process took ownership of the shard"
 	case nil:
@@ -368,7 +368,7 @@ func asker(c *eventv1.Command) string {
 	return "the orchestrator issued the command"
 }
 
-func by(who, did string) string {
+func attributed(who, did string) string {
 	if who == "" {
 		who = "an unnamed user"
 	}

@@ -12,15 +12,15 @@ import (
 )
 
 // near reads what the page reads: the record's own stream and its kin.
-func near(w *plant, of decoded, pipeline string) []decoded {
+func nearbyRecords(w *simulator, of decodedRecord, pipeline string) []decodedRecord {
 	all := w.records(of.Stream)
-	for _, s := range kin(of, pipeline) {
+	for _, s := range relatedStreams(of, pipeline) {
 		all = append(all, w.records(s)...)
 	}
 	return all
 }
 
-func find(t *testing.T, all []decoded, typ string, n int) decoded {
+func findRecord(t *testing.T, all []decodedRecord, typ string, n int) decodedRecord {
 	t.Helper()
 	for _, d := range all {
 		if d.Type == typ {
@@ -31,31 +31,31 @@ func find(t *testing.T, all []decoded, typ string, n int) decoded {
 		}
 	}
 	t.Fatalf("no %s", typ)
-	return decoded{}
+	return decodedRecord{}
 }
 
 // names are the types of relatives, with how they are related.
-func names(all []relative) []string {
+func describeRelated(all []relatedRecord) []string {
 	var s []string
 	for _, r := range all {
-		s = append(s, r.Type+": "+r.How)
+		s = append(s, r.Type+": "+r.Relation)
 	}
 	return s
 }
 
 // TestFollowAVerdictBack: from the verdict over the result, the acknowledgement and the hand-over to the submission.
-func TestFollowAVerdictBack(t *testing.T) {
-	w := newPlant(t)
+func TestCausesLeadFromVerdictToSubmission(t *testing.T) {
+	w := newSimulator(t)
 	id := w.submit(nil)
-	w.work()
-	at := find(t, w.records(actors.JobAddress(id).Stream()), "TaskVerified", 0)
+	w.runAllTasks()
+	at := findRecord(t, w.records(actors.JobAddress(id).Stream()), "TaskVerified", 0)
 	var road []string
 	for range 10 {
-		causes, _ := relatives(at, near(w, at, ""))
+		causes, _ := findRelated(at, nearbyRecords(w, at, ""))
 		if len(causes) == 0 {
 			break
 		}
-		at = causes[0].decoded
+		at = causes[0].decodedRecord
 		road = append(road, at.Type)
 	}
 	want := []string{"ResultReturned", "TaskAcked", "AssignmentDispatched", "JobSubmitted"}
@@ -66,26 +66,26 @@ func TestFollowAVerdictBack(t *testing.T) {
 
 // TestEffectsOfADecision: what a lost attempt, a disagreement and a submission led to.
 func TestEffectsOfADecision(t *testing.T) {
-	w := newPlant(t)
-	w.lies = func(worker int, _ actors.Task) bool { return worker == 1 }
+	w := newSimulator(t)
+	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
 	id := w.submit(nil)
-	w.expire(w.take(0))
-	w.work()
+	w.expire(w.removeTask(0))
+	w.runAllTasks()
 	stream := actors.JobAddress(id).Stream()
-	submitted := find(t, w.records(stream), "JobSubmitted", 0)
-	_, effects := relatives(submitted, near(w, submitted, ""))
-	if got := names(effects); len(got) != 2 || effects[0].Type != "AssignmentDispatched" || effects[1].Type != "AssignmentDispatched" {
+	submitted := findRecord(t, w.records(stream), "JobSubmitted", 0)
+	_, effects := findRelated(submitted, nearbyRecords(w, submitted, ""))
+	if got := describeRelated(effects); len(got) != 2 || effects[0].Type != "AssignmentDispatched" || effects[1].Type != "AssignmentDispatched" {
 		t.Errorf("the submission led to %v", got)
 	}
-	stripped := find(t, w.records("assignment-"+id), "AssignmentStripped", 0)
-	_, effects = relatives(stripped, near(w, stripped, ""))
-	if got := names(effects); len(got) != 1 || got[0] != "AssignmentDispatched: freed the slot, for which the dispatcher then chose another worker" {
+	stripped := findRecord(t, w.records("assignment-"+id), "AssignmentStripped", 0)
+	_, effects = findRelated(stripped, nearbyRecords(w, stripped, ""))
+	if got := describeRelated(effects); len(got) != 1 || got[0] != "AssignmentDispatched: freed the slot, for which the dispatcher then chose another worker" {
 		t.Errorf("the loss led to %v", got)
 	}
-	wave := find(t, w.records(stream), "WaveOpened", 0)
-	causes, effects := relatives(wave, near(w, wave, ""))
+	wave := findRecord(t, w.records(stream), "WaveOpened", 0)
+	causes, effects := findRelated(wave, nearbyRecords(w, wave, ""))
 	if len(effects) == 0 || effects[0].Type != "AssignmentDispatched" {
-		t.Errorf("the second wave led to %v", names(effects))
+		t.Errorf("the second wave led to %v", describeRelated(effects))
 	}
 	if len(causes) != 0 { // the slot that told the job is not the wave's own
 		for _, c := range causes {
@@ -94,69 +94,69 @@ func TestEffectsOfADecision(t *testing.T) {
 			}
 		}
 	}
-	returned := find(t, w.records("assignment-"+id), "ResultReturned", 0)
-	_, effects = relatives(returned, near(w, returned, ""))
-	if got := names(effects); !slices.Contains(got, "ReplicaReturned: caused by a command from this decision") {
+	returned := findRecord(t, w.records("assignment-"+id), "ResultReturned", 0)
+	_, effects = findRelated(returned, nearbyRecords(w, returned, ""))
+	if got := describeRelated(effects); !slices.Contains(got, "ReplicaReturned: caused by a command from this decision") {
 		t.Errorf("the result led to %v", got)
 	}
 }
 
 // TestPipelineAndItsJobs: hand-out and settlement are found although no command's id tells of them.
 func TestPipelineAndItsJobs(t *testing.T) {
-	w := newPlant(t)
+	w := newSimulator(t)
 	id := w.pipeline("numbers", [][]byte{{1}, {2}, {3}}, nil)
-	w.work()
+	w.runAllTasks()
 	stream := actors.PipelineAddress(id).Stream()
-	started := find(t, w.records(stream), "StageStarted", 0)
-	_, effects := relatives(started, near(w, started, ""))
+	started := findRecord(t, w.records(stream), "StageStarted", 0)
+	_, effects := findRelated(started, nearbyRecords(w, started, ""))
 	if len(effects) != 3 || effects[0].Type != "JobSubmitted" {
-		t.Errorf("the stage led to %v", names(effects))
+		t.Errorf("the stage led to %v", describeRelated(effects))
 	}
-	settled := find(t, w.records(stream), "JobsSettled", 0)
-	causes, _ := relatives(settled, near(w, settled, ""))
-	if got := names(causes); len(got) != 1 || got[0] != "TaskVerified: settled the chunk" {
+	settled := findRecord(t, w.records(stream), "JobsSettled", 0)
+	causes, _ := findRelated(settled, nearbyRecords(w, settled, ""))
+	if got := describeRelated(causes); len(got) != 1 || got[0] != "TaskVerified: settled the chunk" {
 		t.Errorf("the settlement follows from %v", got)
 	}
-	verified := find(t, w.records(actors.JobAddress(chunkJob(id, 0, 1)).Stream()), "TaskVerified", 0)
-	_, effects = relatives(verified, near(w, verified, id))
-	if got := names(effects); len(got) != 1 || got[0] != "JobsSettled: settled the chunk" {
+	verified := findRecord(t, w.records(actors.JobAddress(chunkJob(id, 0, 1)).Stream()), "TaskVerified", 0)
+	_, effects = findRelated(verified, nearbyRecords(w, verified, id))
+	if got := describeRelated(effects); len(got) != 1 || got[0] != "JobsSettled: settled the chunk" {
 		t.Errorf("the verdict led to %v", got)
 	}
 }
 
 // TestLinksOfDamagedRecords: bytes that are no fact have no relatives by meaning, and nothing breaks.
 func TestLinksOfDamagedRecords(t *testing.T) {
-	w := newPlant(t)
+	w := newSimulator(t)
 	w.submit(nil)
-	w.work()
+	w.runAllTasks()
 	all := w.records("")
 	broken := decodeRecord(events.Record{
 		Draft:  events.Draft{ID: events.ID{1}, Type: "TaskVerified", Data: protowire.AppendTag(nil, 1, 7), Meta: []byte{0xff}},
 		Stream: "assignment--", Pos: 1 << 40,
 	})
-	if causes, effects := relatives(broken, all); len(causes)+len(effects) > 0 {
-		t.Errorf("a broken record has relatives: %v %v", names(causes), names(effects))
+	if causes, effects := findRelated(broken, all); len(causes)+len(effects) > 0 {
+		t.Errorf("a broken record has relatives: %v %v", describeRelated(causes), describeRelated(effects))
 	}
-	if streams := kin(broken, ""); len(streams) > 1 {
+	if streams := relatedStreams(broken, ""); len(streams) > 1 {
 		t.Errorf("kin of a broken record: %v", streams)
 	}
 	for _, d := range all {
-		relatives(d, append(slices.Clone(all), broken))
+		findRelated(d, append(slices.Clone(all), broken))
 	}
 }
 
 // FuzzKin: names and facts from anywhere give few streams.
-func FuzzKin(f *testing.F) {
+func FuzzRelatedStreams(f *testing.F) {
 	f.Add("job-x", "TaskVerified", []byte{0x1a, 2, 1, 2})
 	f.Add("pipeline-x", "JobsSettled", []byte{8, 1})
 	f.Add("assignment-x-4294967295", "JobSubmitted", []byte{24, 255, 255, 255, 255, 15})
 	f.Fuzz(func(t *testing.T, stream, typ string, data []byte) {
 		d := decodeRecord(events.Record{Draft: events.Draft{Type: typ, Data: data}, Stream: stream})
-		if n := len(kin(d, "p")); n > maxKinSlots+1 {
+		if n := len(relatedStreams(d, "p")); n > maxRelatedSlots+1 {
 			t.Fatalf("%d streams", n)
 		}
-		tell(orEmpty(d.Fact))
-		relatives(d, []decoded{d})
+		describeFact(orEmpty(d.Fact))
+		findRelated(d, []decodedRecord{d})
 	})
 }
 

@@ -14,23 +14,23 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func TestEventsTeachTheFirstCommand(t *testing.T) {
-	newScene(t, nil).shows("/events", "No events yet", "shardy event tail")
+func TestEmptyEventListSuggestsCommand(t *testing.T) {
+	newFixture(t, nil).expectText("/events", "No events yet", "shardy event tail")
 }
 
 // TestEventsAreReadBothWays: following the pager shows every event once, whichever end it began at.
-func TestEventsAreReadBothWays(t *testing.T) {
-	s := newScene(t, nil)
-	w := s.plant
+func TestEventListPagesInBothDirections(t *testing.T) {
+	s := newFixture(t, nil)
+	w := s.sim
 	for range 13 {
 		w.submit(nil)
 	}
-	w.work()
+	w.runAllTasks()
 	total := len(w.records(""))
 	for _, start := range []string{"/events", "/events?order=oldest"} {
 		seen := map[string]int{}
-		for at := start; at != ""; at = nextOf(s.page(at)) {
-			for _, m := range regexp.MustCompile(`id="row-event-(\d+)"`).FindAllStringSubmatch(s.page(at), -1) {
+		for at := start; at != ""; at = nextPageLink(s.expectPage(at)) {
+			for _, m := range regexp.MustCompile(`id="row-event-(\d+)"`).FindAllStringSubmatch(s.expectPage(at), -1) {
 				seen[m[1]]++
 			}
 		}
@@ -43,14 +43,14 @@ func TestEventsAreReadBothWays(t *testing.T) {
 			}
 		}
 	}
-	s.shows("/events?type=TaskV", "TaskVerified", "verified by quorum")
-	hides(t, s.page("/events?type=TaskV"), `badge quiet"><span aria-hidden="true">·</span> TaskAcked`)
-	s.shows("/events?stream=pipeline-", "No matching events")
-	s.shows("/events?stream=job-&type=Replica", "ReplicaReturned")
+	s.expectText("/events?type=TaskV", "TaskVerified", "verified by quorum")
+	expectAbsent(t, s.expectPage("/events?type=TaskV"), `badge quiet"><span aria-hidden="true">·</span> TaskAcked`)
+	s.expectText("/events?stream=pipeline-", "No matching events")
+	s.expectText("/events?stream=job-&type=Replica", "ReplicaReturned")
 }
 
 // nextOf is where a page's pager leads on.
-func nextOf(page string) string {
+func nextPageLink(page string) string {
 	m := regexp.MustCompile(`href="([^"]*)" rel="next"`).FindStringSubmatch(page)
 	if m == nil {
 		return ""
@@ -60,33 +60,33 @@ func nextOf(page string) string {
 
 // TestRareEventsAreFoundInSteps: a page looks through a bounded number of events, and leads on.
 func TestRareEventsAreFoundInSteps(t *testing.T) {
-	s := newScene(t, nil)
+	s := newFixture(t, nil)
 	var drafts []events.Draft
-	for i := range eventsScan + 10 {
+	for i := range maxEventsScanned + 10 {
 		drafts = append(drafts, events.Draft{ID: events.NewCommandID(fmt.Append(nil, i)).Event(0), Type: "ShardTaken"})
-		if len(drafts) == 1000 || i == eventsScan+9 {
-			if _, err := s.plant.log.Append(t.Context(), "shard-1", events.Any, drafts...); err != nil {
+		if len(drafts) == 1000 || i == maxEventsScanned+9 {
+			if _, err := s.sim.log.Append(t.Context(), "shard-1", events.Any, drafts...); err != nil {
 				t.Fatal(err)
 			}
 			drafts = nil
 		}
 	}
-	s.plant.submit(nil) // the newest
-	page := s.shows("/events?type=JobSubmitted&order=oldest", "No matching events", "Scanned")
-	s.shows(nextOf(page), "JobSubmitted")
+	s.sim.submit(nil) // the newest
+	page := s.expectText("/events?type=JobSubmitted&order=oldest", "No matching events", "Scanned")
+	s.expectText(nextPageLink(page), "JobSubmitted")
 }
 
 // TestWalkFromVerdictToSubmission follows the links of the pages, as a person would.
 func TestWalkFromVerdictToSubmission(t *testing.T) {
-	s := newScene(t, nil)
-	w := s.plant
+	s := newFixture(t, nil)
+	w := s.sim
 	id := w.submit(nil)
-	w.work()
-	verified := find(t, w.records(actors.JobAddress(id).Stream()), "TaskVerified", 0)
+	w.runAllTasks()
+	verified := findRecord(t, w.records(actors.JobAddress(id).Stream()), "TaskVerified", 0)
 	at := linkRecord(verified.Stream, verified.Rev)
 	var road []string
 	for range 8 {
-		page := s.shows(at)
+		page := s.expectText(at)
 		m := regexp.MustCompile(`<h2>Causes</h2>(?s:.*?)<a href="(/events/streams/[^"]+)">(\w+)</a>`).FindStringSubmatch(page[:strings.Index(page, "<h2>Effects</h2>")])
 		if m == nil {
 			break
@@ -97,23 +97,23 @@ func TestWalkFromVerdictToSubmission(t *testing.T) {
 	if got := strings.Join(road, " "); got != "ResultReturned TaskAcked AssignmentDispatched JobSubmitted" {
 		t.Errorf("the links lead over %s", got)
 	}
-	s.shows(at, "a client submitted the job", "AssignmentDispatched", "opened the slot", "tenant acme", "record 1 of 1")
-	s.shows(linkRecord(verified.Stream, verified.Rev), "TaskVerified", "Events of the same decision", "ReplicaReturned", "this event")
-	s.shows(linkStream(verified.Stream), "job "+id, "TaskVerified", "JobSubmitted")
-	s.shows(linkStream(verified.Stream)+"?order=oldest", "TaskVerified")
+	s.expectText(at, "a client submitted the job", "AssignmentDispatched", "opened the slot", "tenant acme", "record 1 of 1")
+	s.expectText(linkRecord(verified.Stream, verified.Rev), "TaskVerified", "Events of the same decision", "ReplicaReturned", "this event")
+	s.expectText(linkStream(verified.Stream), "job "+id, "TaskVerified", "JobSubmitted")
+	s.expectText(linkStream(verified.Stream)+"?order=oldest", "TaskVerified")
 }
 
 // TestEveryRecordOfADecisionTellsTheSame: the command travels on the first record alone, causes and effects are of all.
-func TestEveryRecordOfADecisionTellsTheSame(t *testing.T) {
-	s := newScene(t, nil)
-	w := s.plant
-	w.lies = func(worker int, _ actors.Task) bool { return worker == 1 }
+func TestRecordsOfOneDecisionShareCommandAndLinks(t *testing.T) {
+	s := newFixture(t, nil)
+	w := s.sim
+	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
 	id := w.submit(nil)
-	w.work()
+	w.runAllTasks()
 	stream := actors.JobAddress(id).Stream()
 	for _, typ := range []string{"ConsensusMismatch", "WaveOpened"} {
-		at := find(t, w.records(stream), typ, 0)
-		page := s.shows(linkRecord(at.Stream, at.Rev), "a slot reported its outcome to the job", "ResultReturned", "sent the command", "AssignmentDispatched", "opened the slot", "record_replica", "this event")
+		at := findRecord(t, w.records(stream), typ, 0)
+		page := s.expectText(linkRecord(at.Stream, at.Rev), "a slot reported its outcome to the job", "ResultReturned", "sent the command", "AssignmentDispatched", "opened the slot", "record_replica", "this event")
 		if n := strings.Count(page, "opened the slot"); n != 2 {
 			t.Errorf("%s: the slots were opened %d times", typ, n)
 		}
@@ -121,14 +121,14 @@ func TestEveryRecordOfADecisionTellsTheSame(t *testing.T) {
 }
 
 // TestEventsThatAreNotThere: addresses that nobody gave out are not found, or refused.
-func TestEventsThatAreNotThere(t *testing.T) {
-	s := newScene(t, nil)
-	s.plant.submit(nil)
-	s.settle()
+func TestInvalidEventURLs(t *testing.T) {
+	s := newFixture(t, nil)
+	s.sim.submit(nil)
+	s.waitForModel()
 	for path, want := range map[string]int{
 		"/events/1": 404, "/events/streams/job-none": 404, "/events/streams/job-none/0": 404,
 		"/events/streams/%00": 404, "/events/streams/" + strings.Repeat("x", 300): 404, "/events?after=x": 400, "/events?after=99999999999": 200,
-		linkStream(s.plant.records("job-")[0].Stream) + "/7": 404, linkStream(s.plant.records("job-")[0].Stream) + "/-1": 404,
+		linkStream(s.sim.records("job-")[0].Stream) + "/7": 404, linkStream(s.sim.records("job-")[0].Stream) + "/-1": 404,
 	} {
 		if a := s.get(path); a.status != want {
 			t.Errorf("%s: %d, want %d", path, a.status, want)
@@ -138,9 +138,9 @@ func TestEventsThatAreNotThere(t *testing.T) {
 
 // TestHostileRecords: types, streams and bytes from anywhere are shown as text.
 func TestHostileRecords(t *testing.T) {
-	s := newScene(t, nil)
+	s := newFixture(t, nil)
 	const evil = `<script>alert(1)</script>"'><img src=x>/../..`
-	w := s.plant
+	w := s.sim
 	for i, d := range []events.Draft{
 		{Type: evil, Data: []byte(evil), Meta: []byte("\xff")},
 		{Type: "ShardTaken", Data: []byte{0x0a, 0xff}},
@@ -152,37 +152,37 @@ func TestHostileRecords(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"/events", linkStream("shard-" + evil), linkRecord("shard-"+evil, 0), linkRecord("shard-"+evil, 1), linkRecord("shard-"+evil, 2), "/events?stream=shard-%3Cscript%3E&type=%3C"} {
-		hides(t, s.page(path), "<script>alert", "<img src=x")
+		expectAbsent(t, s.expectPage(path), "<script>alert", "<img src=x")
 	}
-	s.page(linkRecord("shard-"+evil, 1), "does not match the event type")
+	s.expectPage(linkRecord("shard-"+evil, 1), "does not match the event type")
 }
 
 // TestEventsHideOpenResults: an operator finds no trace of a result before the verdict; an admin does.
 func TestEventsHideOpenResults(t *testing.T) {
-	s := newScene(t, func(d *Deps) {
+	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "root": {Name: "root", Role: RoleAdmin}, "acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}}
 	})
-	w := s.plant
+	w := s.sim
 	id := w.submit(nil)
 	task := w.tasks[0]
-	w.step()
+	w.runNextTask()
 	sum := hexOf(w.put(w.output(task, w.specOf(id))).Sha256)
-	s.settle()
-	at := find(t, w.records("assignment-"+id), "ResultReturned", 0)
+	s.waitForModel()
+	at := findRecord(t, w.records("assignment-"+id), "ResultReturned", 0)
 	s.login("op")
-	hides(t, s.page(linkRecord(at.Stream, at.Rev), "are hidden until"), sum)
+	expectAbsent(t, s.expectPage(linkRecord(at.Stream, at.Rev), "are hidden until"), sum)
 	s.login("root")
-	s.page(linkRecord(at.Stream, at.Rev), sum)
+	s.expectPage(linkRecord(at.Stream, at.Rev), sum)
 	s.login("acme")
 	for _, path := range []string{"/events", linkStream(at.Stream), linkRecord(at.Stream, at.Rev)} {
 		if a := s.get(path); a.status != http.StatusForbidden {
 			t.Errorf("a client reads %s: %d", path, a.status)
 		}
 	}
-	w.work()
+	w.runAllTasks()
 	s.login("op")
-	s.settle()
-	s.page(linkRecord(at.Stream, at.Rev), sum)
+	s.waitForModel()
+	s.expectPage(linkRecord(at.Stream, at.Rev), sum)
 }
 
 // forwardLog cannot read back.
@@ -202,20 +202,20 @@ func (f forwardLog) Tail(ctx context.Context, after events.Position, x events.Fi
 func (f forwardLog) Head(ctx context.Context) (events.Position, error) { return f.log.Head(ctx) }
 
 func TestLogThatIsReadForwardOnly(t *testing.T) {
-	s := newScene(t, func(d *Deps) { d.Log = forwardLog{d.Log} })
-	s.plant.submit(nil)
-	s.shows("/events", "JobSubmitted", "can only be read oldest first")
+	s := newFixture(t, func(d *Deps) { d.Log = forwardLog{d.Log} })
+	s.sim.submit(nil)
+	s.expectText("/events", "JobSubmitted", "can only be read oldest first")
 }
 
 // TestWorkerEventsSayWhoActed: an operator's name is in the words, and the worker's page is one step away.
-func TestWorkerEventsSayWhoActed(t *testing.T) {
-	s := newScene(t, nil)
-	s.join(s.plant.key(0), 900, 620, nil)
-	s.plant.must(actors.WorkerAddress(s.plant.key(0)), workerCmd(&eventv1.DrainWorker{By: "carol", Reason: "disk full"}))
-	page := s.shows("/events?type=WorkerDrained", "drained by carol (disk full)")
+func TestWorkerEventsNameTheOperator(t *testing.T) {
+	s := newFixture(t, nil)
+	s.addWorker(s.sim.key(0), 900, 620, nil)
+	s.sim.mustExecute(actors.WorkerAddress(s.sim.key(0)), workerCmd(&eventv1.DrainWorker{By: "carol", Reason: "disk full"}))
+	page := s.expectText("/events?type=WorkerDrained", "drained by carol (disk full)")
 	_ = page
-	rec := find(t, s.plant.records("worker-"), "WorkerDrained", 0)
-	if page := s.shows(linkRecord(rec.Stream, rec.Rev), "carol drained the worker"); !strings.Contains(page, linkWorker(s.plant.key(0))) {
+	rec := findRecord(t, s.sim.records("worker-"), "WorkerDrained", 0)
+	if page := s.expectText(linkRecord(rec.Stream, rec.Rev), "carol drained the worker"); !strings.Contains(page, linkWorker(s.sim.key(0))) {
 		t.Error("no way to the worker")
 	}
 }

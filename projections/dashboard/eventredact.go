@@ -11,7 +11,7 @@ import (
 )
 
 // content reports whether the viewer may see inputs and outputs: who only watches does not. See the roles of the API.
-func (v Viewer) content() bool {
+func (v Viewer) seesContent() bool {
 	return v.Role >= RoleOperator || v.Role >= RoleViewer && v.Tenants != nil
 }
 
@@ -25,12 +25,12 @@ func (v Viewer) seesJob(tenant string, kind eventv1.JobKind) bool {
 type redactor struct {
 	viewer  Viewer
 	decided func(job string) bool
-	known   map[string]bool
+	cache   map[string]bool
 }
 
 // redactor asks the read model which jobs are decided, each at most once.
 func (d *Dashboard) redactor(ctx context.Context, v Viewer) *redactor {
-	return &redactor{viewer: v, known: map[string]bool{}, decided: func(id string) bool {
+	return &redactor{viewer: v, cache: map[string]bool{}, decided: func(id string) bool {
 		j, err := d.deps.Model.Job(ctx, id)
 		if errors.Is(err, readmodel.ErrNotFound) {
 			return false
@@ -40,13 +40,13 @@ func (d *Dashboard) redactor(ctx context.Context, v Viewer) *redactor {
 }
 
 // redactorOf knows the state of one job.
-func redactorOf(v Viewer, job string, state operatorv1.JobState) *redactor {
-	return &redactor{viewer: v, known: map[string]bool{job: secrecy.Ends(state)}, decided: func(string) bool { return false }}
+func newJobRedactor(v Viewer, job string, state operatorv1.JobState) *redactor {
+	return &redactor{viewer: v, cache: map[string]bool{job: secrecy.Ends(state)}, decided: func(string) bool { return false }}
 }
 
 // cut changes a record that was decoded for this viewer alone. What could not be decoded is not shown to those from
 // whom something may be hidden. It reports whether something was taken away.
-func (x *redactor) cut(d *decoded) bool {
+func (x *redactor) redact(d *decodedRecord) bool {
 	if x.viewer.Role >= RoleAdmin && x.viewer.Tenants == nil {
 		return false
 	}
@@ -66,10 +66,10 @@ func (x *redactor) isDecided(job string) bool {
 	if job == "" {
 		return false
 	}
-	known, ok := x.known[job]
+	known, ok := x.cache[job]
 	if !ok {
 		known = x.decided(job)
-		x.known[job] = known
+		x.cache[job] = known
 	}
 	return known
 }

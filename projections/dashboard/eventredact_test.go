@@ -14,7 +14,7 @@ import (
 // TestResultsOfOpenJobsStayHidden: while a replica is still to be computed, nobody but an admin finds the hash of what
 // the first one returned anywhere in a record, nor the answer of a ringer.
 func TestResultsOfOpenJobsStayHidden(t *testing.T) {
-	w := newPlant(t)
+	w := newSimulator(t)
 	answer := bytes.Repeat([]byte{0xA5}, 32)
 	ringer := w.submit(func(s *eventv1.JobSpec, p *eventv1.JobPolicy) {
 		s.Kind, s.KnownChecksum, p.Redundancy, p.Margin = eventv1.JobKind_JOB_KIND_LITE_TEST, answer, 1, 1
@@ -22,16 +22,16 @@ func TestResultsOfOpenJobsStayHidden(t *testing.T) {
 	w.tasks = nil // nobody works on the ringer
 	id := w.submit(nil)
 	task := w.tasks[0]
-	w.step()
+	w.runNextTask()
 	sum := w.put(w.output(task, w.specOf(id))).Sha256
 	open := operatorv1.JobState_JOB_STATE_OPEN
 	for _, v := range []Viewer{{Role: RoleViewer}, {Role: RoleOperator}, {Role: RoleOperator, Tenants: []string{"acme"}}, {Role: RoleAdmin, Tenants: []string{"acme"}}} {
 		cuts := 0
 		for _, d := range append(w.records("assignment-"+id), w.records(actors.JobAddress(id).Stream())...) {
-			if redactorOf(v, id, open).cut(&d) {
+			if newJobRedactor(v, id, open).redact(&d) {
 				cuts++
 			}
-			if holds(t, d, sum) {
+			if recordContains(t, d, sum) {
 				t.Errorf("%v finds the result in %s", v, d.Type)
 			}
 		}
@@ -39,25 +39,25 @@ func TestResultsOfOpenJobsStayHidden(t *testing.T) {
 			t.Errorf("%v: %d records were cut, want ResultReturned and ReplicaReturned", v, cuts)
 		}
 		for _, d := range w.records(actors.JobAddress(ringer).Stream()) {
-			redactorOf(v, ringer, open).cut(&d)
-			if holds(t, d, answer) {
+			newJobRedactor(v, ringer, open).redact(&d)
+			if recordContains(t, d, answer) {
 				t.Errorf("%v finds the ringer's answer in %s", v, d.Type)
 			}
 		}
 	}
-	admin := redactorOf(Viewer{Role: RoleAdmin}, id, open)
-	d := find(t, w.records("assignment-"+id), "ResultReturned", 0)
-	if admin.cut(&d) || !holds(t, d, sum) {
+	admin := newJobRedactor(Viewer{Role: RoleAdmin}, id, open)
+	d := findRecord(t, w.records("assignment-"+id), "ResultReturned", 0)
+	if admin.redact(&d) || !recordContains(t, d, sum) {
 		t.Error("an admin does not see the result")
 	}
-	operator := redactorOf(Viewer{Role: RoleOperator}, id, operatorv1.JobState_JOB_STATE_VERIFIED)
-	if d := find(t, w.records("assignment-"+id), "ResultReturned", 0); operator.cut(&d) || !holds(t, d, sum) {
+	operator := newJobRedactor(Viewer{Role: RoleOperator}, id, operatorv1.JobState_JOB_STATE_VERIFIED)
+	if d := findRecord(t, w.records("assignment-"+id), "ResultReturned", 0); operator.redact(&d) || !recordContains(t, d, sum) {
 		t.Error("an operator does not see the result of a decided job")
 	}
 }
 
 // holds reports whether a record, as it would be shown, holds these bytes.
-func holds(t *testing.T, d decoded, secret []byte) bool {
+func recordContains(t *testing.T, d decodedRecord, secret []byte) bool {
 	t.Helper()
 	fact, err := proto.Marshal(d.Fact)
 	if err != nil {

@@ -14,27 +14,27 @@ import (
 
 func (d *Dashboard) eventPages() []page {
 	return []page{
-		{name: "events", route: "/events", title: "Events", nav: "events", needs: staff, live: true, view: d.events},
-		{name: "eventstream", route: "/events/streams/{stream}", title: "Stream", nav: "events", needs: staff, live: true, view: d.eventStream},
-		{name: "event", route: "/events/streams/{stream}/{rev}", title: "Event", nav: "events", needs: staff, live: true, view: d.eventOfStream},
+		{name: "events", route: "/events", title: "Events", nav: "events", audience: staffOnly, live: true, view: d.events},
+		{name: "eventstream", route: "/events/streams/{stream}", title: "Stream", nav: "events", audience: staffOnly, live: true, view: d.eventStream},
+		{name: "event", route: "/events/streams/{stream}/{rev}", title: "Event", nav: "events", audience: staffOnly, live: true, view: d.eventOfStream},
 	}
 }
 
 const (
-	eventsPage = 50
+	eventsPageSize = 50
 	// eventsScan is how many records one page looks through for those that a filter passes. What lies beyond is a link.
-	eventsScan = 5000
+	maxEventsScanned = 5000
 )
 
 type eventsView struct {
-	Filter filterForm
-	Types  []string
-	Order  []choice
-	Table  table
-	Note   string
-	First  string // link to the list's beginning
-	Next   string
-	Newer  bool // the list begins with the oldest
+	Filter      filterForm
+	Types       []string
+	Order       []choice
+	Table       table
+	Note        string
+	First       string // link to the list's beginning
+	Next        string
+	OldestFirst bool // the list begins with the oldest
 }
 
 // eventFilter is what the list of all events is narrowed to.
@@ -42,70 +42,70 @@ type eventFilter struct {
 	types, stream string // prefixes
 }
 
-func (f eventFilter) passes(r *events.Record) bool {
+func (f eventFilter) matches(r *events.Record) bool {
 	return strings.HasPrefix(r.Stream, f.stream) && strings.HasPrefix(r.Type, f.types)
 }
 
 // eventRooms are the kinds of streams.
-var eventRooms = []string{
+var streamPrefixes = []string{
 	actors.JobType + "-", "Jobs", actors.AssignmentType + "-", "Assignments", actors.PipelineType + "-", "Pipelines",
 	actors.WorkerType + "-", "Workers", actors.ModuleType + "-", "Modules", actors.PolicyType + "-", "Policy", actors.ShardType + "-", "Shards",
 }
 
-func (d *Dashboard) events(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) events(ctx context.Context, q *pageRequest) (any, error) {
 	f := eventFilter{types: strings.TrimSpace(q.Query.Get("type")), stream: strings.TrimSpace(q.Query.Get("stream"))}
 	v := &eventsView{Types: events.Types(), Table: eventTable(q)}
 	v.Filter = filterForm{
 		Path: q.URL.Path, Hidden: map[string]string{},
-		Fields: []field{{Name: "type", Label: "Type prefix", Value: f.types, Max: events.MaxTypeName}, {Name: "stream", Label: "Stream prefix", Value: f.stream, Max: events.MaxStreamName}},
-		Picks:  []pick{{"Entity type", choices(q, "stream", "All", eventRooms...)}},
+		Fields:    []field{{Name: "type", Label: "Type prefix", Value: f.types, Max: events.MaxTypeName}, {Name: "stream", Label: "Stream prefix", Value: f.stream, Max: events.MaxStreamName}},
+		Selectors: []selector{{"Entity type", choices(q, "stream", "All", streamPrefixes...)}},
 	}
 	back, canBack := d.deps.Log.(events.Backward)
-	v.Newer = q.Query.Get("order") == "oldest" || !canBack
-	v.Order = []choice{{Text: "Newest first", Href: q.with("order", ""), On: !v.Newer}, {Text: "Oldest first", Href: q.with("order", "oldest"), On: v.Newer}}
+	v.OldestFirst = q.Query.Get("order") == "oldest" || !canBack
+	v.Order = []choice{{Text: "Newest first", Href: q.urlWith("order", ""), Selected: !v.OldestFirst}, {Text: "Oldest first", Href: q.urlWith("order", "oldest"), Selected: v.OldestFirst}}
 	if !canBack {
 		v.Order = nil
 		v.Note = "This event log can only be read oldest first. "
 	}
-	if v.Newer {
+	if v.OldestFirst {
 		v.Filter.Hidden["order"] = "oldest"
 	}
-	place, err := placeOf(q)
+	place, err := parseCursor(q)
 	if err != nil {
 		return nil, err
 	}
 	var read recordSeq
 	switch {
-	case v.Newer:
+	case v.OldestFirst:
 		read = d.deps.Log.ReadAll(ctx, events.Position(place), events.Filter{})
 	case place == 0:
 		read = back.ReadAllBack(ctx, math.MaxUint64, events.Filter{})
 	default:
 		read = back.ReadAllBack(ctx, events.Position(place), events.Filter{})
 	}
-	all, last, more, err := pickRecords(read, f)
+	all, last, more, err := filterRecords(read, f)
 	if err != nil {
 		return nil, err
 	}
 	cut := d.redactor(ctx, q.Viewer)
 	for i := range all {
-		cut.cut(&all[i])
+		cut.redact(&all[i])
 		v.Table.add(fmt.Sprintf("event-%d", uint64(all[i].Pos)), eventCells(&all[i], true)...)
 	}
 	if place != 0 {
-		v.First = q.with()
+		v.First = q.urlWith()
 	}
 	if more {
-		v.Next = q.with("after", strconv.FormatUint(uint64(last), 10))
-		if len(all) < eventsPage {
-			v.Note += fmt.Sprintf("Scanned %s events. ", thousands(eventsScan))
+		v.Next = q.urlWith("after", strconv.FormatUint(uint64(last), 10))
+		if len(all) < eventsPageSize {
+			v.Note += fmt.Sprintf("Scanned %s events. ", formatCount(maxEventsScanned))
 		}
 	}
 	return v, nil
 }
 
 // placeOf reads where a part of a list begins; 0: at its beginning.
-func placeOf(q *ask) (uint64, error) {
+func parseCursor(q *pageRequest) (uint64, error) {
 	text := q.Query.Get("after")
 	if text == "" {
 		return 0, nil
@@ -121,48 +121,48 @@ type recordSeq = func(yield func(events.Record, error) bool)
 
 // pickRecords takes a page of records that pass, and looks through no more than it may. Last is the place of the last
 // one that it looked at; more says that there may be others behind it.
-func pickRecords(read recordSeq, f eventFilter) (all []decoded, last events.Position, more bool, err error) {
+func filterRecords(read recordSeq, f eventFilter) (all []decodedRecord, last events.Position, more bool, err error) {
 	seen := 0
 	for r, err := range read {
 		if err != nil {
 			return nil, 0, false, err
 		}
-		if len(all) == eventsPage || seen == eventsScan {
+		if len(all) == eventsPageSize || seen == maxEventsScanned {
 			return all, last, true, nil
 		}
 		seen++
 		last = r.Pos
-		if f.passes(&r) {
+		if f.matches(&r) {
 			all = append(all, decodeRecord(r))
 		}
 	}
 	return all, last, false, nil
 }
 
-func eventTable(q *ask) table {
+func eventTable(q *pageRequest) table {
 	t := table{Caption: "Events", Columns: columns("Event", "Stream", "Position#", "When")}
-	t.Empty = empty{Title: "No events yet", Text: "Every decision of the orchestrator is recorded as an event.", Command: "shardy event tail"}
+	t.Empty = emptyState{Title: "No events yet", Text: "Every decision of the orchestrator is recorded as an event.", Command: "shardy event tail"}
 	if q.Query.Get("type") != "" || q.Query.Get("stream") != "" {
-		t.Empty = empty{Title: "No matching events", Text: "Types and streams are matched by prefix, for example Task or job-01k."}
+		t.Empty = emptyState{Title: "No matching events", Text: "Types and streams are matched by prefix, for example Task or job-01k."}
 	}
 	return t
 }
 
 // eventCells are an event's columns in lists.
-func eventCells(d *decoded, stream bool) []cell {
+func eventCells(d *decodedRecord, stream bool) []cell {
 	b := badge{toneQuiet, d.Type}
 	said := "this version cannot decode the event"
 	if d.Fact != nil {
-		b.Tone, said = factTone(d.Fact), tell(d.Fact).String()
+		b.Tone, said = factTone(d.Fact), describeFact(d.Fact).String()
 	}
-	b.Text = clip(plain(d.Type), maxCell)
-	what := cell{Badge: &b, Href: linkRecord(d.Stream, d.Rev)}.with(said)
+	b.Text = clip(sanitize(d.Type), maxCell)
+	what := cell{Badge: &b, Href: linkRecord(d.Stream, d.Rev)}.withDetail(said)
 	at := cell{At: d.Time}
 	if !stream {
-		return []cell{{Text: thousands(d.Rev), Href: linkRecord(d.Stream, d.Rev)}, what, count(uint64(d.Pos)), at}
+		return []cell{{Text: formatCount(d.Rev), Href: linkRecord(d.Stream, d.Rev)}, what, countCell(uint64(d.Pos)), at}
 	}
-	where := cell{Text: shortStream(d.Stream), Title: plain(d.Stream), Href: linkStream(d.Stream), Mono: true}.with("revision " + thousands(d.Rev))
-	return []cell{what, where, count(uint64(d.Pos)), at}
+	where := cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true}.withDetail("revision " + formatCount(d.Rev))
+	return []cell{what, where, countCell(uint64(d.Pos)), at}
 }
 
 // shortStream shows a stream's room and enough of its id.
@@ -172,55 +172,55 @@ func shortStream(stream string) string {
 		return shortID(stream)
 	}
 	if job, slot, found := strings.Cut(id, "-"); found {
-		return clip(plain(room), 20) + "-" + shortID(job) + "-" + clip(plain(slot), 12)
+		return clip(sanitize(room), 20) + "-" + shortID(job) + "-" + clip(sanitize(slot), 12)
 	}
-	return clip(plain(room), 20) + "-" + shortID(id)
+	return clip(sanitize(room), 20) + "-" + shortID(id)
 }
 
 type streamView struct {
-	Stream string
-	What   string
-	Where  word
-	Order  []choice
-	Table  table
-	First  string
-	Next   string
-	Newer  bool
+	Stream      string
+	StreamKind  string
+	Location    textSpan
+	Order       []choice
+	Table       table
+	First       string
+	Next        string
+	OldestFirst bool
 }
 
 // PageTitle names the stream.
 func (v *streamView) PageTitle() string { return shortStream(v.Stream) }
 
-func (d *Dashboard) eventStream(ctx context.Context, q *ask) (any, error) {
-	v := &streamView{Stream: q.Path["stream"], Newer: q.Query.Get("order") == "oldest"}
+func (d *Dashboard) eventStream(ctx context.Context, q *pageRequest) (any, error) {
+	v := &streamView{Stream: q.Path["stream"], OldestFirst: q.Query.Get("order") == "oldest"}
 	if err := events.CheckStream(v.Stream); err != nil {
 		return nil, errNotFound
 	}
-	v.What, v.Where = streamWords(v.Stream)
-	v.Order = []choice{{Text: "Newest first", Href: q.with("order", ""), On: !v.Newer}, {Text: "Oldest first", Href: q.with("order", "oldest"), On: v.Newer}}
+	v.StreamKind, v.Location = describeStream(v.Stream)
+	v.Order = []choice{{Text: "Newest first", Href: q.urlWith("order", ""), Selected: !v.OldestFirst}, {Text: "Oldest first", Href: q.urlWith("order", "oldest"), Selected: v.OldestFirst}}
 	v.Table = table{Caption: "Events of the stream", Columns: columns("Revision#", "Event", "Position#", "When")}
-	place, err := placeOf(q)
+	place, err := parseCursor(q)
 	if err != nil {
 		return nil, err
 	}
-	all, err := d.streamPage(ctx, v.Stream, place, v.Newer)
+	all, err := d.streamPage(ctx, v.Stream, place, v.OldestFirst)
 	if err != nil {
 		return nil, err
 	}
 	if place != 0 {
-		v.First = q.with()
+		v.First = q.urlWith()
 	}
 	if n := len(all); n > 0 {
-		if v.Newer && n == eventsPage {
-			v.Next = q.with("after", strconv.FormatUint(all[n-1].Rev+1, 10))
+		if v.OldestFirst && n == eventsPageSize {
+			v.Next = q.urlWith("after", strconv.FormatUint(all[n-1].Rev+1, 10))
 		}
-		if !v.Newer && all[n-1].Rev > 0 {
-			v.Next = q.with("after", strconv.FormatUint(all[n-1].Rev, 10))
+		if !v.OldestFirst && all[n-1].Rev > 0 {
+			v.Next = q.urlWith("after", strconv.FormatUint(all[n-1].Rev, 10))
 		}
 	}
 	cut := d.redactor(ctx, q.Viewer)
 	for i := range all {
-		cut.cut(&all[i])
+		cut.redact(&all[i])
 		v.Table.add(fmt.Sprintf("event-%d", all[i].Rev), eventCells(&all[i], false)...)
 	}
 	return v, nil
@@ -228,17 +228,17 @@ func (d *Dashboard) eventStream(ctx context.Context, q *ask) (any, error) {
 
 // streamPage reads a part of a stream: with newer the records from a revision on, else those before it, newest first;
 // before 0 means from the end.
-func (d *Dashboard) streamPage(ctx context.Context, stream string, rev uint64, newer bool) ([]decoded, error) {
-	span := events.Span{From: rev, Limit: eventsPage}
+func (d *Dashboard) streamPage(ctx context.Context, stream string, rev uint64, newer bool) ([]decodedRecord, error) {
+	span := events.Span{From: rev, Limit: eventsPageSize}
 	switch {
 	case newer:
 	case rev == 0:
-		span = events.Span{Back: true, Limit: eventsPage}
+		span = events.Span{Back: true, Limit: eventsPageSize}
 	default: // a stream's revisions have no holes
-		span.From = rev - min(rev, eventsPage)
+		span.From = rev - min(rev, eventsPageSize)
 		span.Limit = int(rev - span.From)
 	}
-	var all []decoded
+	var all []decodedRecord
 	for r, err := range d.deps.Log.Read(ctx, stream, span) {
 		if err != nil {
 			return nil, err

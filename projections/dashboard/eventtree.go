@@ -13,34 +13,34 @@ import (
 )
 
 // leaf is a field of a message as a page shows it: a value, or more fields.
-type leaf struct {
-	Name   string
-	Text   string // of a value
-	Kind   string // of a value: text, number, bytes, enum, time, bool; of others: list, message
-	Href   string // where the value leads
-	Leaves []leaf
+type treeNode struct {
+	Name     string
+	Text     string // of a value
+	Kind     string // of a value: text, number, bytes, enum, time, bool; of others: list, message
+	Href     string // where the value leads
+	Children []treeNode
 }
 
 // The bounds of a tree. What is left out is said.
 const (
-	treeDepth  = 12
-	treeWidth  = 64  // elements of a list
-	treeLeaves = 800 // of one tree
-	treeText   = 512 // bytes of a text
-	treeBytes  = 64  // bytes in hex
+	treeDepth = 12
+	treeWidth = 64  // elements of a list
+	treeNodes = 800 // of one tree
+	treeText  = 512 // bytes of a text
+	treeBytes = 64  // bytes in hex
 )
 
 // tree shows the fields of a message that are set, in the order of the schema.
-func tree(m proto.Message) []leaf {
+func messageTree(m proto.Message) []treeNode {
 	if m == nil {
 		return nil
 	}
-	left := treeLeaves
-	return messageLeaves(m.ProtoReflect(), treeDepth, &left)
+	left := treeNodes
+	return messageNodes(m.ProtoReflect(), treeDepth, &left)
 }
 
-func messageLeaves(m protoreflect.Message, depth int, left *int) []leaf {
-	var leaves []leaf
+func messageNodes(m protoreflect.Message, depth int, left *int) []treeNode {
+	var leaves []treeNode
 	var set []protoreflect.FieldDescriptor
 	m.Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
 		set = append(set, f)
@@ -49,38 +49,38 @@ func messageLeaves(m protoreflect.Message, depth int, left *int) []leaf {
 	slices.SortFunc(set, func(a, b protoreflect.FieldDescriptor) int { return int(a.Number()) - int(b.Number()) })
 	for _, f := range set {
 		if *left <= 0 {
-			return append(leaves, leaf{Name: "…", Text: "more fields are not shown", Kind: "note"})
+			return append(leaves, treeNode{Name: "…", Text: "more fields are not shown", Kind: "note"})
 		}
-		leaves = append(leaves, fieldLeaf(f, m.Get(f), depth, left))
+		leaves = append(leaves, fieldNode(f, m.Get(f), depth, left))
 	}
 	if n := len(m.GetUnknown()); n > 0 {
-		leaves = append(leaves, leaf{Name: "…", Text: fmt.Sprintf("%s of fields unknown to this version", sizeOf(uint64(n))), Kind: "note"})
+		leaves = append(leaves, treeNode{Name: "…", Text: fmt.Sprintf("%s of fields unknown to this version", formatBytes(uint64(n))), Kind: "note"})
 	}
 	return leaves
 }
 
-func fieldLeaf(f protoreflect.FieldDescriptor, v protoreflect.Value, depth int, left *int) leaf {
+func fieldNode(f protoreflect.FieldDescriptor, v protoreflect.Value, depth int, left *int) treeNode {
 	name := string(f.Name())
 	if !f.IsList() {
-		return valueLeaf(name, f, v, depth, left)
+		return valueNode(name, f, v, depth, left)
 	}
 	list := v.List()
-	if plainList(f) {
-		return numbersLeaf(name, f, list, left)
+	if isScalarList(f) {
+		return scalarListNode(name, f, list, left)
 	}
-	out := leaf{Name: name, Kind: "list", Text: strconv.Itoa(list.Len())}
+	out := treeNode{Name: name, Kind: "list", Text: strconv.Itoa(list.Len())}
 	for i := range list.Len() {
 		if i == treeWidth || *left <= 0 {
-			out.Leaves = append(out.Leaves, leaf{Name: "…", Text: fmt.Sprintf("%d more", list.Len()-i), Kind: "note"})
+			out.Children = append(out.Children, treeNode{Name: "…", Text: fmt.Sprintf("%d more", list.Len()-i), Kind: "note"})
 			break
 		}
-		out.Leaves = append(out.Leaves, valueLeaf(strconv.Itoa(i), f, list.Get(i), depth, left))
+		out.Children = append(out.Children, valueNode(strconv.Itoa(i), f, list.Get(i), depth, left))
 	}
 	return out
 }
 
 // plainList reports whether the elements of a list are short enough to stand in one line.
-func plainList(f protoreflect.FieldDescriptor) bool {
+func isScalarList(f protoreflect.FieldDescriptor) bool {
 	switch f.Kind() {
 	case protoreflect.MessageKind, protoreflect.GroupKind, protoreflect.BytesKind, protoreflect.StringKind:
 		return false
@@ -88,15 +88,15 @@ func plainList(f protoreflect.FieldDescriptor) bool {
 	return true
 }
 
-func numbersLeaf(name string, f protoreflect.FieldDescriptor, list protoreflect.List, left *int) leaf {
+func scalarListNode(name string, f protoreflect.FieldDescriptor, list protoreflect.List, left *int) treeNode {
 	var texts []string
-	out := leaf{Name: name}
+	out := treeNode{Name: name}
 	for i := range list.Len() {
 		if i == treeWidth {
 			texts = append(texts, fmt.Sprintf("and %d more", list.Len()-i))
 			break
 		}
-		v := valueLeaf("", f, list.Get(i), 0, left)
+		v := valueNode("", f, list.Get(i), 0, left)
 		out.Kind = v.Kind
 		texts = append(texts, v.Text)
 	}
@@ -104,9 +104,9 @@ func numbersLeaf(name string, f protoreflect.FieldDescriptor, list protoreflect.
 	return out
 }
 
-func valueLeaf(name string, f protoreflect.FieldDescriptor, v protoreflect.Value, depth int, left *int) leaf {
+func valueNode(name string, f protoreflect.FieldDescriptor, v protoreflect.Value, depth int, left *int) treeNode {
 	*left--
-	out := leaf{Name: name}
+	out := treeNode{Name: name}
 	switch f.Kind() {
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		out.Kind = "message"
@@ -114,7 +114,7 @@ func valueLeaf(name string, f protoreflect.FieldDescriptor, v protoreflect.Value
 			out.Text = "too deep to show"
 			return out
 		}
-		out.Leaves = messageLeaves(v.Message(), depth-1, left)
+		out.Children = messageNodes(v.Message(), depth-1, left)
 	case protoreflect.EnumKind:
 		out.Kind, out.Text = "enum", strconv.Itoa(int(v.Enum()))
 		if d := f.Enum().Values().ByNumber(v.Enum()); d != nil {
@@ -139,7 +139,7 @@ func bytesText(b []byte) string {
 	if len(b) <= treeBytes {
 		return hex.EncodeToString(b)
 	}
-	return fmt.Sprintf("%x… (%s)", b[:treeBytes], sizeOf(uint64(len(b))))
+	return fmt.Sprintf("%x… (%s)", b[:treeBytes], formatBytes(uint64(len(b))))
 }
 
 // clipText cuts a text at a rune's border, and says so.
@@ -167,9 +167,9 @@ func bytesLink(f protoreflect.FieldDescriptor, b []byte) string {
 func textLink(f protoreflect.FieldDescriptor, s string) string {
 	switch f.Name() {
 	case "pipeline":
-		return sayPipeline(s).Href
+		return pipelineSpan(s).Href
 	case "replaces", "replaced_by":
-		return sayJob(s).Href
+		return jobSpan(s).Href
 	}
 	return ""
 }

@@ -10,37 +10,37 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func countLeaves(leaves []leaf) int {
+func countNodes(leaves []treeNode) int {
 	n := len(leaves)
 	for _, l := range leaves {
-		n += countLeaves(l.Leaves)
+		n += countNodes(l.Children)
 	}
 	return n
 }
 
-func leafAt(leaves []leaf, path string) *leaf {
+func nodeAt(leaves []treeNode, path string) *treeNode {
 	name, rest, more := strings.Cut(path, "/")
 	for i := range leaves {
 		if leaves[i].Name == name {
 			if !more {
 				return &leaves[i]
 			}
-			return leafAt(leaves[i].Leaves, rest)
+			return nodeAt(leaves[i].Children, rest)
 		}
 	}
 	return nil
 }
 
-func TestTreeShowsWhatIsSet(t *testing.T) {
+func TestTreeShowsPopulatedFields(t *testing.T) {
 	worker := make([]byte, 32)
-	leaves := tree(&eventv1.JobSubmitted{
+	leaves := messageTree(&eventv1.JobSubmitted{
 		Spec: &eventv1.JobSpec{
 			Tenant: "<b>acme</b>", Pipeline: "01k9x2v00000000000000000zz", Kind: 77,
 			Barred: []*eventv1.Party{{Worker: worker}}, Labels: []*eventv1.Label{{Key: "k", Value: strings.Repeat("é", 400)}},
 		},
 		AtUs: 1_790_000_000_000_000,
 	})
-	for path, want := range map[string]leaf{
+	for path, want := range map[string]treeNode{
 		"spec/tenant":          {Text: "<b>acme</b>", Kind: "text"},
 		"spec/kind":            {Text: "77", Kind: "enum"},
 		"spec/pipeline":        {Text: "01k9x2v00000000000000000zz", Kind: "text", Href: "/pipelines/01k9x2v00000000000000000zz"},
@@ -48,12 +48,12 @@ func TestTreeShowsWhatIsSet(t *testing.T) {
 		"at_us":                {Text: "1790000000000000 · 2026-09-21 14:13:20.000000", Kind: "time"},
 		"spec/labels/0/value":  {Text: strings.Repeat("é", 256) + "…", Kind: "text"},
 	} {
-		got := leafAt(leaves, path)
+		got := nodeAt(leaves, path)
 		if got == nil || got.Text != want.Text || got.Kind != want.Kind || got.Href != want.Href {
 			t.Errorf("%s: %+v, want %+v", path, got, want)
 		}
 	}
-	if leafAt(leaves, "slots") != nil {
+	if nodeAt(leaves, "slots") != nil {
 		t.Error("a field that is not set is shown")
 	}
 }
@@ -64,12 +64,12 @@ func TestTreeIsBounded(t *testing.T) {
 	for i := range 100_000 {
 		f.Jobs = append(f.Jobs, &eventv1.SettledJob{Chunk: uint32(i), Output: &eventv1.BlobRef{Sha256: make([]byte, 32)}})
 	}
-	leaves := tree(f)
-	if n := countLeaves(leaves); n > 2*treeLeaves {
+	leaves := messageTree(f)
+	if n := countNodes(leaves); n > 2*treeNodes {
 		t.Errorf("%d leaves", n)
 	}
-	jobs := leafAt(leaves, "jobs")
-	if last := jobs.Leaves[len(jobs.Leaves)-1]; !strings.Contains(last.Text, "more") {
+	jobs := nodeAt(leaves, "jobs")
+	if last := jobs.Children[len(jobs.Children)-1]; !strings.Contains(last.Text, "more") {
 		t.Errorf("the list ends with %+v", last)
 	}
 }
@@ -88,10 +88,10 @@ func FuzzTree(f *testing.F) {
 		if proto.Unmarshal(data, fact) != nil {
 			return
 		}
-		if n := countLeaves(tree(fact)); n > 2*treeLeaves+treeDepth {
+		if n := countNodes(messageTree(fact)); n > 2*treeNodes+treeDepth {
 			t.Fatalf("%d leaves", n)
 		}
-		if strings.TrimSpace(tell(fact).String()) == "" {
+		if strings.TrimSpace(describeFact(fact).String()) == "" {
 			t.Fatalf("%T has no words", fact)
 		}
 	})

@@ -11,38 +11,38 @@ import (
 )
 
 // TestAWorkerThatLiesLooksLikeOne: it is the first of the list, marked by colour and words, and banned from where it is seen.
-func TestAWorkerThatLiesLooksLikeOne(t *testing.T) {
+func TestDishonestWorkerIsHighlighted(t *testing.T) {
 	did := &fakeActions{}
-	s := newScene(t, func(d *Deps) {
+	s := newFixture(t, func(d *Deps) {
 		d.Actions = did
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "eye": {Name: "eye", Role: RoleViewer}}
 	})
-	s.fleet()
-	w := s.plant
-	w.lies = func(worker int, _ actors.Task) bool { return worker == 1 }
+	s.addWorkers()
+	w := s.sim
+	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
 	id := w.submit(nil)
-	w.work()
-	w.must(actors.WorkerAddress(w.key(1)), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 40, Contradicted: 21, RingersFailed: 2}}))
-	s.settle()
+	w.runAllTasks()
+	w.mustExecute(actors.WorkerAddress(w.key(1)), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 40, Contradicted: 21, RingersFailed: 2}}))
+	s.waitForModel()
 	s.login("op")
 	liar := hex.EncodeToString(w.key(1))
-	list := s.page("/workers", "21 contradicted, 2 ringers failed", "Wrong results")
+	list := s.expectPage("/workers", "21 contradicted, 2 ringers failed", "Wrong results")
 	if first := list[strings.Index(list, "<tr id="):]; !strings.HasPrefix(first, `<tr id="row-`+liar+`" class="dead">`) {
 		t.Errorf("the liar is not the first, or not marked: %.200s", first)
 	}
 	if n := strings.Count(list, `action="/workers/`); n != 1 {
 		t.Errorf("%d workers can be banned from the list, want the liar alone", n)
 	}
-	s.page(linkWorker(w.key(1)), "This worker returned wrong results: 21 contradicted by verdicts")
-	s.page(linkJob(id), `action="`+linkWorker(w.key(1))+`/ban"`)
+	s.expectPage(linkWorker(w.key(1)), "This worker returned wrong results: 21 contradicted by verdicts")
+	s.expectPage(linkJob(id), `action="`+linkWorker(w.key(1))+`/ban"`)
 	if a := s.post(linkWorker(w.key(1))+"/ban", "reason", "21 contradicted by verdicts", "back", "/workers?tier=3"); a.path != "/workers?tier=3" || a.status != http.StatusOK {
 		t.Errorf("after the ban: %s %d", a.path, a.status)
 	}
-	if got := strings.Join(did.said(), "; "); got != "ban op "+liar+" 21 contradicted by verdicts" {
+	if got := strings.Join(did.calls(), "; "); got != "ban op "+liar+" 21 contradicted by verdicts" {
 		t.Errorf("done: %s", got)
 	}
 	s.login("eye")
-	hides(t, s.page("/workers", "Wrong results")+s.page(linkJob(id)), liar+"/ban")
+	expectAbsent(t, s.expectPage("/workers", "Wrong results")+s.expectPage(linkJob(id)), liar+"/ban")
 }
 
 // TestFailuresOfModulesAreNotGreen: a result that says trap or out of fuel is no success, wherever it is shown.
@@ -50,27 +50,27 @@ func TestFailuresOfModulesAreNotGreen(t *testing.T) {
 	for status, words := range map[eventv1.ResultStatus]string{
 		eventv1.ResultStatus_RESULT_STATUS_TRAP: "trap", eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL: "out of fuel",
 	} {
-		s := newScene(t, nil)
-		s.fleet()
-		w := s.plant
+		s := newFixture(t, nil)
+		s.addWorkers()
+		w := s.sim
 		pipe := w.pipeline("failing", [][]byte{[]byte("one"), []byte("two")}, func(p *eventv1.PipelineSpec) { p.MaxFailures = 2 })
 		id := w.tasks[0].Job
 		for len(w.tasks) > 0 {
-			task := w.take(0)
+			task := w.removeTask(0)
 			w.ack(task)
-			w.answer(task, []byte("fine"), func(c *eventv1.ReturnResult) {
+			w.returnResult(task, []byte("fine"), func(c *eventv1.ReturnResult) {
 				if task.Job == id {
 					c.Status, c.Output = status, nil
 				}
 			})
 		}
-		w.settle()
-		s.settle()
-		page := s.page(linkJob(id), "The module failed: 2 results reported &#34;"+words+"&#34;", "agrees: "+words, "failed: "+words, "job failed")
-		s.page("/jobs", "job failed")
-		s.page(linkPipeline(pipe), "Completed with gaps")
-		s.page("/pipelines", "Completed with gaps")
-		s.page(linkWorker(w.key(0)), "Failed: "+words)
+		w.settlePipelines()
+		s.waitForModel()
+		page := s.expectPage(linkJob(id), "The module failed: 2 results reported &#34;"+words+"&#34;", "agrees: "+words, "failed: "+words, "job failed")
+		s.expectPage("/jobs", "job failed")
+		s.expectPage(linkPipeline(pipe), "Completed with gaps")
+		s.expectPage("/pipelines", "Completed with gaps")
+		s.expectPage(linkWorker(w.key(0)), "Failed: "+words)
 		for _, green := range []string{`badge verified"`, `class="vote verified`, `class="run verified`, `lane-end verified`, `class="verdict verified`} {
 			if strings.Contains(page, green) {
 				t.Errorf("%s is green: %s", words, green)

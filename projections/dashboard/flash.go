@@ -25,7 +25,7 @@ const flashAge = time.Minute
 
 // setFlash puts a message into a cookie that only this process could have signed.
 func (d *Dashboard) setFlash(w http.ResponseWriter, r *http.Request, f flash) {
-	f.Text = clip(plain(f.Text), 400)
+	f.Text = clip(sanitize(f.Text), 400)
 	text, err := json.Marshal(f)
 	if err != nil {
 		return

@@ -15,10 +15,10 @@ import (
 
 // plain makes text of strangers safe to look at: control characters, and characters that turn the direction of writing
 // or cannot be seen, become visible. Escaping for HTML is left to the template.
-func plain(s string) string {
+func sanitize(s string) string {
 	clean := true
 	for _, r := range s {
-		if hidden(r) {
+		if isInvisible(r) {
 			clean = false
 			break
 		}
@@ -35,7 +35,7 @@ func plain(s string) string {
 			b.WriteRune(0x2400 + r) // control pictures
 		case r == 0x7f:
 			b.WriteRune('\u2421')
-		case hidden(r):
+		case isInvisible(r):
 			fmt.Fprintf(&b, "[U+%04X]", r)
 		default:
 			b.WriteRune(r)
@@ -44,7 +44,7 @@ func plain(s string) string {
 	return b.String()
 }
 
-func hidden(r rune) bool {
+func isInvisible(r rune) bool {
 	return r < 0x20 || r == 0x7f || r == utf8.RuneError || r != ' ' && (unicode.Is(unicode.Cc, r) || unicode.Is(unicode.Cf, r) ||
 		unicode.Is(unicode.Zl, r) || unicode.Is(unicode.Zp, r) || unicode.Is(unicode.Co, r))
 }
@@ -65,10 +65,10 @@ func clip(s string, most int) string {
 }
 
 // words turns an identifier into words: ACK_TIMEOUT and ack_timeout become "ack timeout".
-func words(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", " ")) }
+func identifierWords(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", " ")) }
 
 // capital writes the first letter large.
-func capital(s string) string {
+func capitalize(s string) string {
 	r, n := utf8.DecodeRuneInString(s)
 	if n == 0 || r == utf8.RuneError {
 		return s
@@ -82,12 +82,12 @@ func enumWords(name, prefix string) string {
 	if name == "UNSPECIFIED" {
 		return ""
 	}
-	return words(name)
+	return identifierWords(name)
 }
 
 // shortID shows the beginning and the end of a long id.
 func shortID(id string) string {
-	id = plain(id)
+	id = sanitize(id)
 	if len(id) <= 14 {
 		return id
 	}
@@ -106,73 +106,73 @@ func shortKey(b []byte) string {
 }
 
 // thousands writes a number with thin separators, for example 12 345.
-func thousands[T int | int32 | int64 | uint | uint32 | uint64](n T) string {
+func formatCount[T int | int32 | int64 | uint | uint32 | uint64](n T) string {
 	return narrate.Thousands(n)
 }
 
 // counted writes a count of the read model. One under filters may end at the model's limit.
-func counted(n int64, filtered bool) string {
+func formatFilteredCount(n int64, filtered bool) string {
 	if filtered && n >= readmodel.CountLimit {
-		return thousands(n) + "+"
+		return formatCount(n) + "+"
 	}
-	return thousands(n)
+	return formatCount(n)
 }
 
 // anyCount is thousands for templates.
-func anyCount(n any) (string, error) {
+func formatAnyCount(n any) (string, error) {
 	switch n := n.(type) {
 	case int:
-		return thousands(n), nil
+		return formatCount(n), nil
 	case int32:
-		return thousands(n), nil
+		return formatCount(n), nil
 	case int64:
-		return thousands(n), nil
+		return formatCount(n), nil
 	case uint:
-		return thousands(n), nil
+		return formatCount(n), nil
 	case uint32:
-		return thousands(n), nil
+		return formatCount(n), nil
 	case uint64:
-		return thousands(n), nil
+		return formatCount(n), nil
 	}
 	return "", fmt.Errorf("count: %T is not an integer", n)
 }
 
 // sizeOf writes bytes in binary units, three digits: 1.50 MiB.
-func sizeOf(n uint64) string { return narrate.Size(n) }
+func formatBytes(n uint64) string { return narrate.Size(n) }
 
 // rateOf writes a number a second.
-func rateOf(f float64) string {
+func formatRate(f float64) string {
 	switch {
 	case f <= 0 || math.IsNaN(f) || math.IsInf(f, 0):
 		return "0"
 	case f >= 1000:
-		return thousands(int64(math.Round(f)))
+		return formatCount(int64(math.Round(f)))
 	}
 	return narrate.ThreeDigits(f)
 }
 
 // gops writes million operations a second.
-func gops(million uint64) string { return narrate.ThreeDigits(float64(million)/1000) + " GOPS" }
+func formatGOPS(million uint64) string { return narrate.ThreeDigits(float64(million)/1000) + " GOPS" }
 
 // gflops writes milli-GFLOPS.
-func gflops(milli uint64) string { return narrate.GFLOPS(milli) }
+func formatGFLOPS(milli uint64) string { return narrate.GFLOPS(milli) }
 
 // lasting writes a duration for people: 850 µs, 12 ms, 3.2 s, 4 min 10 s, 3 h 5 min, 2 d 4 h.
-func lasting(d time.Duration) string { return narrate.Duration(d) }
+func formatDuration(d time.Duration) string { return narrate.Duration(d) }
 
 // ago writes how long a time lies back: "now", "5 s ago", "3 min ago", "in 2 h". app.js writes the same words.
-func ago(t, now time.Time) string {
+func formatRelative(t, now time.Time) string {
 	d := now.Sub(t)
 	switch {
 	case d < 0 && d > -time.Second, d >= 0 && d < time.Second:
 		return "now"
 	case d < 0:
-		return "in " + roughly(-d)
+		return "in " + formatRoughDuration(-d)
 	}
-	return roughly(d) + " ago"
+	return formatRoughDuration(d) + " ago"
 }
 
-func roughly(d time.Duration) string {
+func formatRoughDuration(d time.Duration) string {
 	switch {
 	case d < time.Minute:
 		return fmt.Sprintf("%d s", d/time.Second)
@@ -185,4 +185,4 @@ func roughly(d time.Duration) string {
 }
 
 // exact writes a time in full.
-func exact(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000 UTC") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000 UTC") }

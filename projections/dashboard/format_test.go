@@ -14,18 +14,18 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestFiguresInWords(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	for got, want := range map[string]string{
-		thousands(0): "0", thousands(1234567): "1\u202f234\u202f567", thousands(-1234): "−1\u202f234", thousands(int64(math.MinInt64)): "−9\u202f223\u202f372\u202f036\u202f854\u202f775\u202f808",
-		thousands(uint64(math.MaxUint64)): "18\u202f446\u202f744\u202f073\u202f709\u202f551\u202f615",
-		sizeOf(0):                         "0 B", sizeOf(1023): "1\u202f023 B", sizeOf(1536): "1.50 KiB", sizeOf(10 << 20): "10 MiB", sizeOf(math.MaxUint64): "16 EiB",
-		rateOf(0): "0", rateOf(math.NaN()): "0", rateOf(0.25): "0.25", rateOf(66.44): "66.4", rateOf(12345.6): "12\u202f346",
-		gflops(61_000): "61 GFLOPS", gflops(250): "0.25 GFLOPS",
-		lasting(0): "0 s", lasting(850 * time.Microsecond): "850 µs", lasting(12 * time.Millisecond): "12 ms", lasting(3200 * time.Millisecond): "3.2 s",
-		lasting(250 * time.Second): "4 min 10 s", lasting(3 * time.Hour): "3 h", lasting(52 * time.Hour): "2 d 4 h", lasting(-time.Second): "−1.0 s",
-		words("ACK_TIMEOUT"): "ack timeout", capital("élan"): "Élan", capital(""): "", capital("\u0301x"): "\u0301x", enumWords("ROLE_UNSPECIFIED", "ROLE_"): "", enumWords("ROLE_BIG_BOSS", "ROLE_"): "big boss",
+		formatCount(0): "0", formatCount(1234567): "1\u202f234\u202f567", formatCount(-1234): "−1\u202f234", formatCount(int64(math.MinInt64)): "−9\u202f223\u202f372\u202f036\u202f854\u202f775\u202f808",
+		formatCount(uint64(math.MaxUint64)): "18\u202f446\u202f744\u202f073\u202f709\u202f551\u202f615",
+		formatBytes(0):                      "0 B", formatBytes(1023): "1\u202f023 B", formatBytes(1536): "1.50 KiB", formatBytes(10 << 20): "10 MiB", formatBytes(math.MaxUint64): "16 EiB",
+		formatRate(0): "0", formatRate(math.NaN()): "0", formatRate(0.25): "0.25", formatRate(66.44): "66.4", formatRate(12345.6): "12\u202f346",
+		formatGFLOPS(61_000): "61 GFLOPS", formatGFLOPS(250): "0.25 GFLOPS",
+		formatDuration(0): "0 s", formatDuration(850 * time.Microsecond): "850 µs", formatDuration(12 * time.Millisecond): "12 ms", formatDuration(3200 * time.Millisecond): "3.2 s",
+		formatDuration(250 * time.Second): "4 min 10 s", formatDuration(3 * time.Hour): "3 h", formatDuration(52 * time.Hour): "2 d 4 h", formatDuration(-time.Second): "−1.0 s",
+		identifierWords("ACK_TIMEOUT"): "ack timeout", capitalize("élan"): "Élan", capitalize(""): "", capitalize("\u0301x"): "\u0301x", enumWords("ROLE_UNSPECIFIED", "ROLE_"): "", enumWords("ROLE_BIG_BOSS", "ROLE_"): "big boss",
 		shortID("01k9x2"): "01k9x2", shortID("01k9x2aaaaaaaaaaaaaaaaabcd"): "01k9x2aa…abcd",
-		plain("a\x1b[31mred"): "a␛[31mred", plain("evil\u202egpj.exe"): "evil[U+202E]gpj.exe", plain("a\x00b\x7f"): "a␀b␡", plain("a\xffb"): "a\uFFFDb",
+		sanitize("a\x1b[31mred"): "a␛[31mred", sanitize("evil\u202egpj.exe"): "evil[U+202E]gpj.exe", sanitize("a\x00b\x7f"): "a␀b␡", sanitize("a\xffb"): "a\uFFFDb",
 		clip("abcdef", 4): "abc…", clip("ab", 4): "ab", clip("ééééé", 4): "ééé…",
 	} {
 		if got != want {
@@ -34,17 +34,17 @@ func TestFiguresInWords(t *testing.T) {
 	}
 	now := time.Now()
 	for d, want := range map[time.Duration]string{0: "now", 5 * time.Second: "5 s ago", 3 * time.Minute: "3 min ago", 30 * time.Hour: "30 h ago", 72 * time.Hour: "3 d ago", -2 * time.Hour: "in 2 h"} {
-		if got := ago(now.Add(-d), now); got != want {
+		if got := formatRelative(now.Add(-d), now); got != want {
 			t.Errorf("%v: %q, want %q", d, got, want)
 		}
 	}
 }
 
-func TestPlainTextIsSafeToLookAt(t *testing.T) {
+func TestSanitizeRemovesInvisibleCharacters(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.OneOf(rapid.String(), rapid.StringOf(rapid.RuneFrom(nil, unicode.Cc, unicode.Cf)), rapid.Map(rapid.SliceOf(rapid.Byte()), func(b []byte) string { return string(b) })).Draw(t, "text")
-		got := plain(s)
-		if !utf8.ValidString(got) || plain(got) != got {
+		got := sanitize(s)
+		if !utf8.ValidString(got) || sanitize(got) != got {
 			t.Fatalf("plain(%q) = %q, which is not plain", s, got)
 		}
 		for _, r := range got {
@@ -59,10 +59,10 @@ func TestPlainTextIsSafeToLookAt(t *testing.T) {
 	})
 }
 
-func TestNiceTop(t *testing.T) {
+func TestRoundAxisMax(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Float64Range(0, 1e9).Draw(t, "v")
-		top := niceTop(v)
+		top := roundAxisMax(v)
 		if top < v || v > 1 && top > 2*v {
 			t.Fatalf("niceTop(%v) = %v", v, top)
 		}

@@ -33,7 +33,7 @@ var hostile = []string{
 }
 
 // cut bounds a text to what the rooms take.
-func cut(s string, most int) string {
+func truncate(s string, most int) string {
 	if len(s) <= most {
 		return strings.ToValidUTF8(s, "?")
 	}
@@ -41,9 +41,9 @@ func cut(s string, most int) string {
 }
 
 // hostileScene has hostile text in every field that a stranger, or an operator, can fill.
-func hostileScene(t testing.TB) *scene {
+func newHostileFixture(t testing.TB) *fixture {
 	acts := &fakeActions{}
-	s := newScene(t, func(d *Deps) {
+	s := newFixture(t, func(d *Deps) {
 		d.Actions = acts
 		d.Version, d.Node = hostile[0], hostile[1]
 		d.Diagnostics = func(context.Context) ([]Section, error) {
@@ -57,25 +57,25 @@ func hostileScene(t testing.TB) *scene {
 		}
 		d.Live = func([]byte) (LiveWorker, bool) { return LiveWorker{Node: hostile[1]}, true }
 	})
-	p := s.plant
-	s.fleet()
+	p := s.sim
+	s.addWorkers()
 	for i, h := range hostile {
 		key := slices.Repeat([]byte{byte(i + 50)}, 32)
-		h := cut(h, 64)
-		s.join(key, 96_000, 61_000, &eventv1.Profile{Cores: 8, Arch: h, Os: h, Engine: h, Agent: h})
-		p.must(actors.WorkerAddress(key), workerCmd(&eventv1.DrainWorker{By: h, Reason: cut(hostile[i], 256)}))
+		h := truncate(h, 64)
+		s.addWorker(key, 96_000, 61_000, &eventv1.Profile{Cores: 8, Arch: h, Os: h, Engine: h, Agent: h})
+		p.mustExecute(actors.WorkerAddress(key), workerCmd(&eventv1.DrainWorker{By: h, Reason: truncate(hostile[i], 256)}))
 	}
 	for _, h := range hostile {
 		p.deadLetter(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) {
-			spec.Tenant = cut(h, 64)
-			spec.Labels = []*eventv1.Label{{Key: cut(h, 63), Value: cut(h, 63)}}
+			spec.Tenant = truncate(h, 64)
+			spec.Labels = []*eventv1.Label{{Key: truncate(h, 63), Value: truncate(h, 63)}}
 		})
 	}
-	s.settle()
+	s.waitForModel()
 	return s
 }
 
-func hostileScreens() []string {
+func hostilePaths() []string {
 	at := []string{"/", "/workers", "/projections", "/diagnostics", "/nowhere/" + "%3Cscript%3E", "/workers?key=%3Cscript%3E%22%27", "/?span=%3Cscript%3E"}
 	for i := range hostile {
 		at = append(at, linkWorker(slices.Repeat([]byte{byte(i + 50)}, 32)))
@@ -83,9 +83,9 @@ func hostileScreens() []string {
 	return at
 }
 
-func TestHostileTextIsText(t *testing.T) {
-	s := hostileScene(t)
-	for _, path := range append(hostileScreens(), s.crawl(5)...) {
+func TestHostileTextIsEscaped(t *testing.T) {
+	s := newHostileFixture(t)
+	for _, path := range append(hostilePaths(), s.crawl(5)...) {
 		checkPage(t, path, s.get(path).body)
 	}
 	s.do("POST", linkWorker(make([]byte, 32))+"/drain", map[string][]string{"reason": {hostile[0]}, "back": {"//evil.example"}}, nil)
@@ -135,26 +135,26 @@ func checkTag(t *testing.T, path string, tag html.Token) {
 }
 
 func TestHostileTextInABrowser(t *testing.T) {
-	b := browser(t)
-	s := hostileScene(t)
-	tab := open(t, b, s.server.URL)
+	b := startBrowser(t)
+	s := newHostileFixture(t)
+	tab := openTab(t, b, s.server.URL)
 	tab.expected = []string{"404 (Not Found)"}
-	for i, l := range []look{looks[0], looks[3]} {
-		tab.as(l)
-		for _, path := range hostileScreens()[:len(hostileScreens())-10*i] {
+	for i, l := range []viewport{viewports[0], viewports[3]} {
+		tab.emulate(l)
+		for _, path := range hostilePaths()[:len(hostilePaths())-10*i] {
 			tab.do(chromedp.Navigate(s.server.URL + path))
-			if ask1[bool](tab, `!!document.querySelector("[hx-sse\\:connect]")`) {
+			if evaluate[bool](tab, `!!document.querySelector("[hx-sse\\:connect]")`) {
 				tab.await(`document.querySelector("[data-live-state]").dataset.state === "live"`)
 			}
-			if ask1[bool](tab, `"pwned" in window`) {
+			if evaluate[bool](tab, `"pwned" in window`) {
 				t.Errorf("%s ran what a stranger wrote", path)
 			}
-			tab.fits(path)
+			tab.checkLayout(path)
 		}
 		tab.do(chromedp.Navigate(s.server.URL + "/diagnostics"))
-		tab.shot("hostile-diagnostics-" + l.scheme)
-		tab.do(chromedp.Navigate(s.server.URL + hostileScreens()[15]))
-		tab.shot("hostile-worker-" + l.scheme)
+		tab.screenshot("hostile-diagnostics-" + l.scheme)
+		tab.do(chromedp.Navigate(s.server.URL + hostilePaths()[15]))
+		tab.screenshot("hostile-worker-" + l.scheme)
 	}
 }
 
@@ -164,9 +164,9 @@ func FuzzRequests(f *testing.F) {
 	f.Add("POST", "/workers/00/drain", "reason=x", "shardy_flash=AAAA")
 	f.Add("GET", "/live/workers?since=1", "", "shardy_theme=dark")
 	f.Add("POST", "/login", "token=x&next=//evil", "shardy_session=00")
-	s := newScene(f, func(d *Deps) { d.Actions = &fakeActions{} })
-	s.fleet()
-	s.settle()
+	s := newFixture(f, func(d *Deps) { d.Actions = &fakeActions{} })
+	s.addWorkers()
+	s.waitForModel()
 	f.Fuzz(func(t *testing.T, method, path, body, cookie string) {
 		r, err := http.NewRequest(method, "http://localhost/"+strings.TrimPrefix(path, "/"), strings.NewReader(body))
 		if err != nil || strings.HasPrefix(r.URL.Path, "/live") {

@@ -23,8 +23,8 @@ func (d *Dashboard) jobActions() []action {
 	return []action{{route: "/jobs/{id}/cancel", role: RoleOperator, do: d.cancelJob}}
 }
 
-func (d *Dashboard) jobRaws() []raw {
-	return []raw{
+func (d *Dashboard) jobRaws() []rawRoute {
+	return []rawRoute{
 		{route: "/jobs/{id}/history.json", serve: d.downloadHistory},
 		{route: "/jobs/{id}/output", serve: d.downloadOutput},
 		{route: "/jobs/{id}/output.png", serve: d.outputPicture},
@@ -34,26 +34,26 @@ func (d *Dashboard) jobRaws() []raw {
 }
 
 type jobView struct {
-	ID       string
-	State    badge
-	Dead     string // link to the dead letter's page
-	Facts    []fact
-	Cancel   *form
-	Ballot   ballot
-	Timeline timeline
-	Attempts table
-	Waits    []string // why it is where it is
-	Result   *peek
-	Closed   string // why there is no result to see
-	History  history
-	Labels   []fact
+	ID                string
+	State             badge
+	Dead              string // link to the dead letter's page
+	Properties        []property
+	Cancel            *form
+	Ballot            ballot
+	Timeline          timeline
+	Attempts          table
+	WaitReasons       []string // why it is where it is
+	Result            *preview
+	UnavailableReason string // why there is no result to see
+	History           history
+	Labels            []property
 }
 
 // PageTitle names the job.
 func (v *jobView) PageTitle() string { return "Job " + shortID(v.ID) }
 
 // seenJob finds the job of a page, or says that it does not exist for the viewer.
-func (d *Dashboard) seenJob(ctx context.Context, q *ask) (*readmodel.Job, error) {
+func (d *Dashboard) seenJob(ctx context.Context, q *pageRequest) (*readmodel.Job, error) {
 	id := q.Path["id"]
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
@@ -68,21 +68,21 @@ func (d *Dashboard) seenJob(ctx context.Context, q *ask) (*readmodel.Job, error)
 	return j, nil
 }
 
-func (d *Dashboard) job(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) job(ctx context.Context, q *pageRequest) (any, error) {
 	j, err := d.seenJob(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	staff, hidden := q.Viewer.Staff(), !secrecy.Ends(j.State) || !q.Viewer.content()
+	staff, hidden := q.Viewer.Staff(), !secrecy.Ends(j.State) || !q.Viewer.seesContent()
 	v := &jobView{
-		ID: j.ID, State: jobBadge(j.State), Facts: d.jobFacts(ctx, j, q), Labels: labelFacts(j.Spec),
+		ID: j.ID, State: jobBadge(j.State), Properties: d.jobFacts(ctx, j, q), Labels: labelProperties(j.Spec),
 		Ballot: newBallot(j, staff, hidden), Timeline: newTimeline(j, q.Now), Attempts: attemptsTable(j, staff),
 	}
 	for i := range v.Ballot.Groups {
 		g := &v.Ballot.Groups[i]
-		for k := range g.Voices {
-			if key, err := hex.DecodeString(g.Voices[k].Full); err == nil && g.Standing.Text == contradictedText {
-				g.Voices[k].Ban = d.banHere(q, key, fmt.Sprintf("its result for slot %d of job %s was contradicted", g.Voices[k].Slot, j.ID))
+		for k := range g.Results {
+			if key, err := hex.DecodeString(g.Results[k].Full); err == nil && g.Standing.Text == contradictedText {
+				g.Results[k].Ban = d.banHere(q, key, fmt.Sprintf("its result for slot %d of job %s was contradicted", g.Results[k].Slot, j.ID))
 			}
 		}
 	}
@@ -90,19 +90,19 @@ func (d *Dashboard) job(ctx context.Context, q *ask) (any, error) {
 	case operatorv1.JobState_JOB_STATE_OPEN:
 		v.Cancel = &form{
 			Action: linkJob(j.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkJob(j.ID),
-			Ask: "The job is cancelled permanently, and its workers are told to stop.",
+			Confirm: "The job is cancelled permanently, and its workers are told to stop.",
 		}
-		v.Waits = d.explain(ctx, j.ID)
+		v.WaitReasons = d.explain(ctx, j.ID)
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		v.Dead = linkDeadLetter(j.ID)
 	}
 	if by := d.replacedBy(ctx, j); by != "" {
-		v.Facts = append(v.Facts, fact{"Replaced by", idCell(by, sayJob(by).Href).with("an edited copy of this job")})
+		v.Properties = append(v.Properties, property{"Replaced by", idCell(by, jobSpan(by).Href).withDetail("an edited copy of this job")})
 	}
 	if f := d.settled(ctx, j); f != nil {
-		v.Facts = append(v.Facts, *f)
+		v.Properties = append(v.Properties, *f)
 	}
-	v.Result, v.Closed = d.result(ctx, q, j)
+	v.Result, v.UnavailableReason = d.result(ctx, q, j)
 	v.History, err = d.jobHistory(ctx, q, j)
 	return v, err
 }
@@ -122,70 +122,70 @@ func (d *Dashboard) explain(ctx context.Context, id string) []string {
 		lines = append(lines[:32:32], fmt.Sprintf("and %d more", len(lines)-32))
 	}
 	for i := range lines {
-		lines[i] = clip(plain(lines[i]), 400)
+		lines[i] = clip(sanitize(lines[i]), 400)
 	}
 	return lines
 }
 
-func (d *Dashboard) jobFacts(ctx context.Context, j *readmodel.Job, q *ask) []fact {
+func (d *Dashboard) jobFacts(ctx context.Context, j *readmodel.Job, q *pageRequest) []property {
 	spec := j.Spec
-	facts := []fact{
-		{"Submitted", when(j.Submitted)},
-		tookFact(j, q.Now),
-		{"Kind", text(phrase.Of(j.Kind))},
-		{"Tenant", linked(j.Tenant, list(linkJobs(), "tenant", j.Tenant))},
+	facts := []property{
+		{"Submitted", timeCell(j.Submitted)},
+		elapsedProperty(j, q.Now),
+		{"Kind", textCell(phrase.Of(j.Kind))},
+		{"Tenant", linkCell(j.Tenant, withQuery(linkJobs(), "tenant", j.Tenant))},
 		{"Module", d.moduleCell(ctx, j.Module)},
 		{"Input", bytesCell(spec.GetInput().GetSize())},
 	}
 	if j.Pipeline != "" {
-		facts = append(facts, fact{"Pipeline", idCell(j.Pipeline, linkPipeline(j.Pipeline)).with(fmt.Sprintf("chunk %d of stage %d", j.Chunk, j.Stage))})
+		facts = append(facts, property{"Pipeline", idCell(j.Pipeline, linkPipeline(j.Pipeline)).withDetail(fmt.Sprintf("chunk %d of stage %d", j.Chunk, j.Stage))})
 	}
 	if v := j.Verdict; v != nil {
-		facts = append(facts, fact{"Output", bytesCell(v.GetOutput().GetSize())},
-			fact{"Fuel", count(v.Fuel).with("of " + thousands(spec.GetFuelLimit()))})
+		facts = append(facts, property{"Output", bytesCell(v.GetOutput().GetSize())},
+			property{"Fuel", countCell(v.Fuel).withDetail("of " + formatCount(spec.GetFuelLimit()))})
 	} else {
-		facts = append(facts, fact{"Fuel limit", count(spec.GetFuelLimit())})
+		facts = append(facts, property{"Fuel limit", countCell(spec.GetFuelLimit())})
 	}
-	facts = append(facts, fact{"Workers", text(fmt.Sprintf("tier %d", max(1, j.MinTier))).with(fmt.Sprintf("priority %d", j.Priority))},
-		fact{"Results", text(fmt.Sprintf("%d of %d", j.Returned, j.Slots)).with(fmt.Sprintf("round %d, wave %d", j.Round, j.Wave))},
-		fact{"Attempts", text(fmt.Sprintf("%d, at most %d per slot", j.Attempts, j.Policy.GetMaxAttempts()))})
+	facts = append(facts, property{"Workers", textCell(fmt.Sprintf("tier %d", max(1, j.MinTier))).withDetail(fmt.Sprintf("priority %d", j.Priority))},
+		property{"Results", textCell(fmt.Sprintf("%d of %d", j.Returned, j.Slots)).withDetail(fmt.Sprintf("round %d, wave %d", j.Round, j.Wave))},
+		property{"Attempts", textCell(fmt.Sprintf("%d, at most %d per slot", j.Attempts, j.Policy.GetMaxAttempts()))})
 	if r := spec.GetReplaces(); r != "" {
-		facts = append(facts, fact{"Replaces", idCell(r, sayJob(r).Href).with("a dead letter that was edited")})
+		facts = append(facts, property{"Replaces", idCell(r, jobSpan(r).Href).withDetail("a dead letter that was edited")})
 	}
 	return facts
 }
 
-func tookFact(j *readmodel.Job, now time.Time) fact {
+func elapsedProperty(j *readmodel.Job, now time.Time) property {
 	if j.Decided.IsZero() {
-		return fact{"Open for", duration(max(0, now.Sub(j.Submitted)).Truncate(time.Second))}
+		return property{"Open for", durationCell(max(0, now.Sub(j.Submitted)).Truncate(time.Second))}
 	}
-	c := duration(j.Decided.Sub(j.Submitted))
-	c.Title = exact(j.Decided)
-	return fact{"Took", c}
+	c := durationCell(j.Decided.Sub(j.Submitted))
+	c.Title = formatTime(j.Decided)
+	return property{"Took", c}
 }
 
-func labelFacts(spec *eventv1.JobSpec) []fact {
-	var facts []fact
+func labelProperties(spec *eventv1.JobSpec) []property {
+	var facts []property
 	for _, l := range spec.GetLabels() {
-		facts = append(facts, fact{clip(plain(l.GetKey()), 64), text(l.GetValue())})
+		facts = append(facts, property{clip(sanitize(l.GetKey()), 64), textCell(l.GetValue())})
 	}
 	return facts
 }
 
 // result is what the job computed, if the viewer may see it.
-func (d *Dashboard) result(ctx context.Context, q *ask, j *readmodel.Job) (*peek, string) {
+func (d *Dashboard) result(ctx context.Context, q *pageRequest, j *readmodel.Job) (*preview, string) {
 	switch {
 	case j.State == operatorv1.JobState_JOB_STATE_OPEN:
 		return nil, "Outputs stay hidden until the job is decided, because another worker could copy them."
 	case j.Verdict == nil || j.State != operatorv1.JobState_JOB_STATE_VERIFIED:
 		return nil, "There is no verified output."
-	case !q.Viewer.content():
+	case !q.Viewer.seesContent():
 		return nil, "Your role does not allow viewing inputs and outputs."
 	}
 	p := d.look(ctx, "output", j.Verdict.Output, j.Spec.GetOutput(), linkJob(j.ID)+"/output")
 	if img, ok := d.drawTile(ctx, j.Spec, j.Verdict.Output); ok {
-		p = peek{
-			Name: p.Name, Hash: p.Hash, Size: p.Size, Download: p.Download, Picture: linkJob(j.ID) + "/output.png",
+		p = preview{
+			Name: p.Name, Hash: p.Hash, Size: p.Size, Download: p.Download, Image: linkJob(j.ID) + "/output.png",
 			Width: img.Rect.Dx(), Height: img.Rect.Dy(), Note: "A tile of the pipeline's image.",
 		}
 	}
@@ -193,12 +193,12 @@ func (d *Dashboard) result(ctx context.Context, q *ask, j *readmodel.Job) (*peek
 }
 
 // verified finds a job whose content the viewer may have.
-func (d *Dashboard) verified(r *http.Request, q *ask) (*readmodel.Job, error) {
+func (d *Dashboard) verified(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
 	j, err := d.seenJob(r.Context(), q)
 	if err != nil {
 		return nil, err
 	}
-	if !q.Viewer.content() {
+	if !q.Viewer.seesContent() {
 		return nil, errForbidden
 	}
 	if j.State != operatorv1.JobState_JOB_STATE_VERIFIED || j.Verdict == nil {
@@ -207,7 +207,7 @@ func (d *Dashboard) verified(r *http.Request, q *ask) (*readmodel.Job, error) {
 	return j, nil
 }
 
-func (d *Dashboard) downloadOutput(w http.ResponseWriter, r *http.Request, q *ask) error {
+func (d *Dashboard) downloadOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	j, err := d.verified(r, q)
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (d *Dashboard) downloadOutput(w http.ResponseWriter, r *http.Request, q *as
 	return d.sendBlob(w, r, j.Verdict.Output, "job-"+j.ID+".out")
 }
 
-func (d *Dashboard) outputPicture(w http.ResponseWriter, r *http.Request, q *ask) error {
+func (d *Dashboard) outputPicture(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	j, err := d.verified(r, q)
 	if err != nil {
 		return err
@@ -231,15 +231,15 @@ func (d *Dashboard) outputPicture(w http.ResponseWriter, r *http.Request, q *ask
 }
 
 // ownInput finds the input of a job that the viewer may have. That of a ringer is no secret: it was a client's.
-func (d *Dashboard) ownInput(r *http.Request, q *ask) (*readmodel.Job, error) {
+func (d *Dashboard) ownInput(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
 	j, err := d.seenJob(r.Context(), q)
-	if err == nil && !q.Viewer.content() {
+	if err == nil && !q.Viewer.seesContent() {
 		err = errForbidden
 	}
 	return j, err
 }
 
-func (d *Dashboard) downloadInput(w http.ResponseWriter, r *http.Request, q *ask) error {
+func (d *Dashboard) downloadInput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	j, err := d.ownInput(r, q)
 	if err != nil {
 		return err
@@ -247,7 +247,7 @@ func (d *Dashboard) downloadInput(w http.ResponseWriter, r *http.Request, q *ask
 	return d.sendBlob(w, r, j.Spec.GetInput(), "job-"+j.ID+".in")
 }
 
-func (d *Dashboard) inputPicture(w http.ResponseWriter, r *http.Request, q *ask) error {
+func (d *Dashboard) inputPicture(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	j, err := d.ownInput(r, q)
 	if err != nil {
 		return err
@@ -255,7 +255,7 @@ func (d *Dashboard) inputPicture(w http.ResponseWriter, r *http.Request, q *ask)
 	return d.sendPicture(w, r, j.Spec.GetInput())
 }
 
-func (d *Dashboard) cancelJob(ctx context.Context, q *ask) (done, to string, err error) {
+func (d *Dashboard) cancelJob(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	if d.deps.Actions == nil {
 		return "", "", errReadOnly
 	}

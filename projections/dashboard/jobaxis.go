@@ -42,7 +42,7 @@ func newAxis(busy []interval) axis {
 	}
 	cutGaps(pieces)
 	a := axis{pieces: joinPieces(pieces), beginUs: merged[0].fromUs}
-	a.spread()
+	a.layOut()
 	return a
 }
 
@@ -102,7 +102,7 @@ func joinPieces(pieces []axisPiece) []axisPiece {
 }
 
 // spread gives every piece its place.
-func (a *axis) spread() {
+func (a *axis) layOut() {
 	cuts, drawn := 0, int64(0)
 	for _, p := range a.pieces {
 		if p.cut {
@@ -165,8 +165,8 @@ var tickSteps = []time.Duration{
 }
 
 const (
-	wantTicks = 4
-	tickRoom  = 18.0 // that a tick's text needs
+	wantTicks      = 4
+	tickLabelWidth = 18.0 // that a tick's text needs
 )
 
 // ticks are the marks to draw: round times since the beginning, and the breaks.
@@ -186,29 +186,29 @@ func (a axis) ticks() []axisTick {
 	}
 	var ticks []axisTick
 	add := func(t axisTick) {
-		room := tickRoom
+		room := tickLabelWidth
 		if t.End() {
-			room = 2 * tickRoom // two texts lie between the marks
+			room = 2 * tickLabelWidth // two texts lie between the marks
 		}
-		if n := len(ticks); (t.Break || t.At <= 100-tickRoom/2) && (n == 0 || t.At-ticks[n-1].At >= room) {
+		if n := len(ticks); (t.Break || t.At <= 100-tickLabelWidth/2) && (n == 0 || t.At-ticks[n-1].At >= room) {
 			ticks = append(ticks, t)
 		}
 	}
 	for _, p := range a.pieces {
 		if p.cut {
 			middle := (p.from + p.to) / 2
-			for n := len(ticks); n > 0 && !ticks[n-1].Break && middle-ticks[n-1].At < 2*tickRoom; n-- {
+			for n := len(ticks); n > 0 && !ticks[n-1].Break && middle-ticks[n-1].At < 2*tickLabelWidth; n-- {
 				ticks = ticks[:n-1]
 			}
-			add(axisTick{middle, lasting(microsecondsLong(p.toUs - p.fromUs)), true})
+			add(axisTick{middle, formatDuration(fromMicroseconds(p.toUs - p.fromUs)), true})
 			continue
 		}
 		size := step.Microseconds()
 		for n, us := 0, (p.fromUs-a.beginUs+size-1)/size*size; us <= p.toUs-a.beginUs && n <= 4*wantTicks; n, us = n+1, us+size {
-			add(axisTick{At: a.at(a.beginUs + us), Text: "+" + lasting(microsecondsLong(us))})
+			add(axisTick{At: a.at(a.beginUs + us), Text: "+" + formatDuration(fromMicroseconds(us))})
 		}
 	}
 	return ticks
 }
 
-func microsecondsLong(us int64) time.Duration { return time.Duration(us) * time.Microsecond }
+func fromMicroseconds(us int64) time.Duration { return time.Duration(us) * time.Microsecond }

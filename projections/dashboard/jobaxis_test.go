@@ -25,9 +25,9 @@ func TestAxisKeepsTheOrderOfTime(t *testing.T) {
 				t.Fatalf("%d lies at %v", x, p)
 			}
 		}
-		last := -tickRoom
+		last := -tickLabelWidth
 		for _, k := range a.ticks() {
-			if k.At < 0 || k.At > 100 || k.At-last < tickRoom {
+			if k.At < 0 || k.At > 100 || k.At-last < tickLabelWidth {
 				t.Fatalf("tick %v after %v", k, last)
 			}
 			last = k.At
@@ -36,7 +36,7 @@ func TestAxisKeepsTheOrderOfTime(t *testing.T) {
 }
 
 // TestAxisCutsLongWhiles: two attempts of 100 ms, two days apart, both stay wide enough to be seen.
-func TestAxisCutsLongWhiles(t *testing.T) {
+func TestAxisCollapsesLongGaps(t *testing.T) {
 	const ms, day = 1000, 24 * 3600 * 1e6
 	a := newAxis([]interval{{0, 100 * ms}, {2 * day, 2*day + 100*ms}})
 	for _, b := range []interval{{0, 100 * ms}, {2 * day, 2*day + 100*ms}} {
@@ -54,7 +54,7 @@ func TestAxisCutsLongWhiles(t *testing.T) {
 }
 
 // TestAxisDrawsShortWhilesToScale: what is comparable is not cut.
-func TestAxisDrawsShortWhilesToScale(t *testing.T) {
+func TestAxisDrawsShortGapsToScale(t *testing.T) {
 	a := newAxis([]interval{{0, 10_000}, {20_000, 40_000}})
 	if got := a.at(20_000); got != 50 {
 		t.Errorf("the middle lies at %v", got)

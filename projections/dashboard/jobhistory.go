@@ -33,7 +33,7 @@ const (
 
 // history is what became of a job, told in one of three ways.
 type history struct {
-	How     string // compact, feed or json
+	Format  string // compact, feed or json
 	Choices []choice
 	Order   choice
 	Lines   []historyLine
@@ -45,14 +45,14 @@ type history struct {
 
 // historyLine is one record.
 type historyLine struct {
-	Key   string
-	At    time.Time
-	Since string // after the submission
-	Where string // "job" or "slot 2"
-	Type  string
-	Tone  tone
-	Words saying
-	Href  string // of the record; empty: the viewer may not read streams
+	Key      string
+	At       time.Time
+	Since    string // after the submission
+	Location string // "job" or "slot 2"
+	Type     string
+	Tone     tone
+	Words    richText
+	Href     string // of the record; empty: the viewer may not read streams
 }
 
 // Glyph shows the tone without colour.
@@ -60,7 +60,7 @@ func (l historyLine) Glyph() string { return glyphs[l.Tone] }
 
 // readHistory reads a job's stream, and with slots those of its slots, in the order of the log. It returns how many
 // older records of the job's own stream there are.
-func (d *Dashboard) readHistory(ctx context.Context, j *readmodel.Job, slots bool, limit int) (all []decoded, older uint64, err error) {
+func (d *Dashboard) readHistory(ctx context.Context, j *readmodel.Job, slots bool, limit int) (all []decodedRecord, older uint64, err error) {
 	all, err = d.readBack(ctx, actors.JobAddress(j.ID).Stream(), limit)
 	if err != nil {
 		return nil, 0, err
@@ -77,14 +77,14 @@ func (d *Dashboard) readHistory(ctx context.Context, j *readmodel.Job, slots boo
 			}
 			all = append(all, more...)
 		}
-		slices.SortFunc(all, func(a, b decoded) int { return cmp.Compare(a.Pos, b.Pos) })
+		slices.SortFunc(all, func(a, b decodedRecord) int { return cmp.Compare(a.Pos, b.Pos) })
 	}
 	return all, older, nil
 }
 
 // readBack reads the newest records of a stream and returns them oldest first. A stream that is not there has none.
-func (d *Dashboard) readBack(ctx context.Context, stream string, limit int) ([]decoded, error) {
-	var all []decoded
+func (d *Dashboard) readBack(ctx context.Context, stream string, limit int) ([]decodedRecord, error) {
+	var all []decodedRecord
 	for r, err := range d.deps.Log.Read(ctx, stream, events.Span{Back: true, Limit: limit}) {
 		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
 			return nil, nil
@@ -99,37 +99,37 @@ func (d *Dashboard) readBack(ctx context.Context, stream string, limit int) ([]d
 }
 
 // historyWays are the ways to tell a history.
-var historyWays = []string{"compact", "Compact", "feed", "Feed", "json", "JSON"}
+var historyFormats = []string{"compact", "Compact", "feed", "Feed", "json", "JSON"}
 
-func (d *Dashboard) jobHistory(ctx context.Context, q *ask, j *readmodel.Job) (history, error) {
-	h := history{How: "compact", File: linkJob(j.ID) + "/history.json"}
+func (d *Dashboard) jobHistory(ctx context.Context, q *pageRequest, j *readmodel.Job) (history, error) {
+	h := history{Format: "compact", File: linkJob(j.ID) + "/history.json"}
 	if how := q.Query.Get("history"); how == "feed" || how == "json" {
-		h.How = how
+		h.Format = how
 	}
-	h.Choices = choices(q, "history", "Compact", historyWays[2:]...)
+	h.Choices = choices(q, "history", "Compact", historyFormats[2:]...)
 	oldest := q.Query.Get("order") == "oldest"
-	h.Order = choice{Text: "Oldest first", Href: q.with("order", "oldest")}
+	h.Order = choice{Text: "Oldest first", Href: q.urlWith("order", "oldest")}
 	if oldest {
-		h.Order = choice{Text: "Newest first", Href: q.with("order", "")}
+		h.Order = choice{Text: "Newest first", Href: q.urlWith("order", "")}
 	}
 	if q.Viewer.Staff() {
 		h.Stream = linkStream(actors.JobAddress(j.ID).Stream())
 	}
 	limit := maxHistory
-	if h.How == "json" {
+	if h.Format == "json" {
 		limit = maxHistoryJSON
 	}
-	all, older, err := d.readHistory(ctx, j, h.How != "compact", limit)
+	all, older, err := d.readHistory(ctx, j, h.Format != "compact", limit)
 	if err != nil {
 		return h, err
 	}
 	if len(all) > limit {
 		all = all[len(all)-limit:]
 	}
-	if older > 0 || len(j.Assignments) > maxHistorySlots && h.How != "compact" {
+	if older > 0 || len(j.Assignments) > maxHistorySlots && h.Format != "compact" {
 		h.More = fmt.Sprintf("Only the newest %d events are shown. The download contains all of them.", len(all))
 	}
-	cut := redactorOf(q.Viewer, j.ID, j.State)
+	cut := newJobRedactor(q.Viewer, j.ID, j.State)
 	decisions := map[events.CommandID]time.Time{}
 	for i := range all {
 		if at := decidedAt(&all[i]); !at.IsZero() {
@@ -141,33 +141,33 @@ func (d *Dashboard) jobHistory(ctx context.Context, q *ask, j *readmodel.Job) (h
 	}
 	var records []json.RawMessage
 	for i := range all {
-		cut.cut(&all[i])
-		if h.How == "json" {
+		cut.redact(&all[i])
+		if h.Format == "json" {
 			records = append(records, recordJSON(&all[i]))
 			continue
 		}
 		h.Lines = append(h.Lines, newHistoryLine(&all[i], decisions[all[i].ID.Command()], j.Submitted, q.Viewer.Staff()))
 	}
-	if h.How == "json" {
+	if h.Format == "json" {
 		h.JSON = indentJSON(records)
 	}
 	return h, nil
 }
 
 // newHistoryLine tells one record. At is when its decision was taken; zero: the record does not say.
-func newHistoryLine(d *decoded, at, begin time.Time, staff bool) historyLine {
+func newHistoryLine(d *decodedRecord, at, begin time.Time, staff bool) historyLine {
 	if at.IsZero() {
 		at = d.Time
 	}
 	l := historyLine{
-		Key: fmt.Sprintf("%d", uint64(d.Pos)), At: at, Since: "+" + lasting(max(0, at.Sub(begin))), Where: "job", Type: d.Type, Tone: toneQuiet,
-		Words: saying{say("this version cannot decode the event")},
+		Key: fmt.Sprintf("%d", uint64(d.Pos)), At: at, Since: "+" + formatDuration(max(0, at.Sub(begin))), Location: "job", Type: d.Type, Tone: toneQuiet,
+		Words: richText{textf("this version cannot decode the event")},
 	}
 	if _, slot, ok := slotOfStream(d.Stream); ok {
-		l.Where = fmt.Sprintf("slot %d", slot)
+		l.Location = fmt.Sprintf("slot %d", slot)
 	}
 	if d.Fact != nil {
-		l.Tone, l.Words = factTone(d.Fact), tell(d.Fact)
+		l.Tone, l.Words = factTone(d.Fact), describeFact(d.Fact)
 	}
 	if staff {
 		l.Href = linkRecord(d.Stream, d.Rev)
@@ -182,7 +182,7 @@ func newHistoryLine(d *decoded, at, begin time.Time, staff bool) historyLine {
 }
 
 // decidedAt is when the decision was taken, as its command says; zero for records after the first of a decision.
-func decidedAt(d *decoded) time.Time {
+func decidedAt(d *decodedRecord) time.Time {
 	if us := d.Env.GetCommand().GetAtUs(); us > 0 {
 		return time.UnixMicro(us)
 	}
@@ -190,7 +190,7 @@ func decidedAt(d *decoded) time.Time {
 }
 
 // shownRecord is a record as JSON.
-type shownRecord struct {
+type jsonRecord struct {
 	Position uint64          `json:"position"`
 	Stream   string          `json:"stream"`
 	Revision uint64          `json:"revision"`
@@ -201,8 +201,8 @@ type shownRecord struct {
 	Meta     json.RawMessage `json:"meta"`
 }
 
-func recordJSON(d *decoded) json.RawMessage {
-	r := shownRecord{uint64(d.Pos), d.Stream, d.Rev, hex.EncodeToString(d.ID[:]), d.Type, d.Time.UnixMicro(), factJSON(d.Fact), nil}
+func recordJSON(d *decodedRecord) json.RawMessage {
+	r := jsonRecord{uint64(d.Pos), d.Stream, d.Rev, hex.EncodeToString(d.ID[:]), d.Type, d.Time.UnixMicro(), factJSON(d.Fact), nil}
 	if d.Env != nil {
 		r.Meta = factJSON(d.Env)
 	}
@@ -237,19 +237,19 @@ func indentJSON(records []json.RawMessage) string {
 	if err != nil {
 		return "[]"
 	}
-	return showEscapes(string(out))
+	return escapeInvisible(string(out))
 }
 
 // showEscapes writes the characters of a JSON text that cannot be seen, or turn the direction of writing, as escapes:
 // it stays the same JSON.
-func showEscapes(text string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return r != '\n' && hidden(r) }) {
+func escapeInvisible(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r != '\n' && isInvisible(r) }) {
 		return text
 	}
 	var b strings.Builder
 	for _, r := range text {
 		switch {
-		case r == '\n' || !hidden(r):
+		case r == '\n' || !isInvisible(r):
 			b.WriteRune(r)
 		default:
 			for _, u := range utf16.Encode([]rune{r}) {
@@ -261,7 +261,7 @@ func showEscapes(text string) string {
 }
 
 // downloadHistory sends all records of a job and of its slots: a JSON array, a stream after the other.
-func (d *Dashboard) downloadHistory(w http.ResponseWriter, r *http.Request, q *ask) error {
+func (d *Dashboard) downloadHistory(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	ctx := r.Context()
 	j, err := d.seenJob(ctx, q)
 	if err != nil {
@@ -271,7 +271,7 @@ func (d *Dashboard) downloadHistory(w http.ResponseWriter, r *http.Request, q *a
 	for _, s := range j.Assignments {
 		streams = append(streams, actors.SlotAddress(j.ID, s.Slot).Stream())
 	}
-	cut := redactorOf(q.Viewer, j.ID, j.State)
+	cut := newJobRedactor(q.Viewer, j.ID, j.State)
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Disposition", `attachment; filename="job-`+j.ID+`.json"`)
@@ -289,7 +289,7 @@ func (d *Dashboard) downloadHistory(w http.ResponseWriter, r *http.Request, q *a
 				panic(http.ErrAbortHandler)
 			}
 			x := decodeRecord(rec)
-			cut.cut(&x)
+			cut.redact(&x)
 			if _, err := fmt.Fprintf(w, "%s%s", separator, recordJSON(&x)); err != nil {
 				return nil // the reader is gone
 			}

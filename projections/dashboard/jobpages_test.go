@@ -15,7 +15,7 @@ import (
 )
 
 // visible is a page's text without its tags, in one line.
-func visible(page string) string {
+func visibleText(page string) string {
 	if _, main, ok := strings.Cut(page, "<main"); ok {
 		page = "<main" + main
 	}
@@ -36,11 +36,11 @@ func visible(page string) string {
 }
 
 // shows gets a page and holds its text to say all of this.
-func (s *scene) shows(path string, texts ...string) string {
+func (s *fixture) expectText(path string, texts ...string) string {
 	s.t.Helper()
-	s.settle()
-	page := s.page(path)
-	seen := visible(page)
+	s.waitForModel()
+	page := s.expectPage(path)
+	seen := visibleText(page)
 	for _, want := range texts {
 		if !strings.Contains(seen, want) {
 			s.t.Errorf("%s does not say %q:\n%s", path, want, seen)
@@ -49,7 +49,7 @@ func (s *scene) shows(path string, texts ...string) string {
 	return page
 }
 
-func hides(t testing.TB, page string, texts ...string) {
+func expectAbsent(t testing.TB, page string, texts ...string) {
 	t.Helper()
 	for _, no := range texts {
 		if strings.Contains(page, no) {
@@ -58,22 +58,22 @@ func hides(t testing.TB, page string, texts ...string) {
 	}
 }
 
-func TestJobsTeachTheFirstCommand(t *testing.T) {
-	s := newScene(t, nil)
-	s.shows("/jobs", "No jobs yet", "shardy run primes.wasm", "Verified 0")
+func TestEmptyJobListSuggestsCommand(t *testing.T) {
+	s := newFixture(t, nil)
+	s.expectText("/jobs", "No jobs yet", "shardy run primes.wasm", "Verified 0")
 }
 
 // TestJobsAreCountedFilteredAndPaged: the rail counts what the other filters leave, and pages neither repeat nor skip.
 func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
-	s := newScene(t, nil)
-	w := s.plant
+	s := newFixture(t, nil)
+	w := s.sim
 	var ids []string
 	for range 55 {
 		ids = append(ids, w.submit(nil))
 	}
-	w.work()
+	w.runAllTasks()
 	dead := w.deadLetter(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) { spec.Tenant = "other" })
-	page := s.shows("/jobs", "All 56", "Verified 55", "Dead letter 1", "Older →")
+	page := s.expectText("/jobs", "All 56", "Verified 55", "Dead letter 1", "Older →")
 	if !strings.Contains(page, linkJob(dead)) || strings.Contains(page, linkJob(ids[0])) {
 		t.Error("the first page does not show the newest jobs")
 	}
@@ -82,31 +82,31 @@ func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
 	older := page[:strings.Index(page, `rel="next"`)]
 	older = older[strings.LastIndex(older, `href="`)+len(`href="`):]
 	older = strings.ReplaceAll(older[:strings.Index(older, `"`)], "&amp;", "&")
-	second := s.shows(older, "← Newest")
+	second := s.expectText(older, "← Newest")
 	for _, id := range ids[:6] {
 		if !strings.Contains(second, linkJob(id)) {
 			t.Errorf("the second page lacks %s", id)
 		}
 	}
-	s.shows("/jobs?tenant=other", "All 1", "Dead letter 1", "Only tenant other")
-	s.shows("/jobs?state=open", "No matching jobs", "Verified 55")
-	s.shows("/jobs?kind=stress", "No matching jobs", "All 0")
-	s.shows("/jobs?worker="+strings.Repeat("zz", 32), "64 hex digits", "Invalid filter")
-	s.shows("/jobs?state=nonsense", "Unknown job state.")
+	s.expectText("/jobs?tenant=other", "All 1", "Dead letter 1", "Only tenant other")
+	s.expectText("/jobs?state=open", "No matching jobs", "Verified 55")
+	s.expectText("/jobs?kind=stress", "No matching jobs", "All 0")
+	s.expectText("/jobs?worker="+strings.Repeat("zz", 32), "64 hex digits", "Invalid filter")
+	s.expectText("/jobs?state=nonsense", "Unknown job state.")
 	if a := s.get("/jobs?after=nonsense"); a.status != http.StatusBadRequest {
 		t.Errorf("a place that no list gave: %d", a.status)
 	}
 }
 
 // TestALiarIsCaughtOnThePage: the job's page names the worker that is contradicted, beside those that agree.
-func TestALiarIsCaughtOnThePage(t *testing.T) {
-	s := newScene(t, nil)
-	w := s.plant
-	w.lies = func(worker int, _ actors.Task) bool { return worker == 1 }
+func TestJobPageNamesContradictedWorker(t *testing.T) {
+	s := newFixture(t, nil)
+	w := s.sim
+	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
 	id := w.submit(nil)
-	w.work()
+	w.runAllTasks()
 	liar := shortHex(w.key(1))
-	page := s.shows(linkJob(id), "Verified by quorum: 3 of 4 results agree, with a lead of 2 groups (2 needed). Contradicted: "+liar,
+	page := s.expectText(linkJob(id), "Verified by quorum: 3 of 4 results agree, with a lead of 2 groups (2 needed). Contradicted: "+liar,
 		"agrees", "contradicted", "3 identity groups", "1 identity group", "wave 2", "out of "+id)
 	if got := strings.Count(page, `<tr id="voice-`); got != 4 {
 		t.Errorf("%d voices in the vote table, want 4", got)
@@ -114,8 +114,8 @@ func TestALiarIsCaughtOnThePage(t *testing.T) {
 	if got := strings.Count(page, `class="lane"`); got != 4 {
 		t.Errorf("%d lanes in the timeline, want 4", got)
 	}
-	s.shows(linkJob(id)+"?history=feed", "ConsensusMismatch", "wave 1 does not agree", "TaskAcked", "slot 3 ·")
-	s.shows(linkJob(id)+"?history=json", `"agreeing"`)
+	s.expectText(linkJob(id)+"?history=feed", "ConsensusMismatch", "wave 1 does not agree", "TaskAcked", "slot 3 ·")
+	s.expectText(linkJob(id)+"?history=json", `"agreeing"`)
 	a := s.get(linkJob(id) + "/history.json")
 	if a.status != http.StatusOK || !strings.Contains(a.header.Get("Content-Disposition"), "attachment") || strings.Count(a.body, `"TaskAcked"`) != 4 {
 		t.Errorf("the download: %d %v", a.status, a.header)
@@ -123,63 +123,63 @@ func TestALiarIsCaughtOnThePage(t *testing.T) {
 }
 
 // TestOpenJobKeepsItsOutputs: before the verdict neither page nor download gives away what the first worker returned.
-func TestOpenJobKeepsItsOutputs(t *testing.T) {
-	s := newScene(t, func(d *Deps) {
+func TestOpenJobHidesOutputs(t *testing.T) {
+	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "eye": {Name: "eye", Role: RoleViewer}}
 	})
-	w := s.plant
+	w := s.sim
 	id := w.submit(nil)
 	task := w.tasks[0]
-	w.step()
+	w.runNextTask()
 	sum := w.put(w.output(task, w.specOf(id)))
 	s.login("op")
 	for _, path := range []string{"", "?history=feed", "?history=json", "/history.json"} {
-		s.settle()
-		page := s.page(linkJob(id) + path)
-		hides(t, page, "out of "+id, hexOf(sum.Sha256), base64Of(sum.Sha256))
+		s.waitForModel()
+		page := s.expectPage(linkJob(id) + path)
+		expectAbsent(t, page, "out of "+id, hexOf(sum.Sha256), base64Of(sum.Sha256))
 	}
-	s.shows(linkJob(id), "hidden until decided", "Outputs stay hidden until the job is decided", "1 result so far, no disagreement")
+	s.expectText(linkJob(id), "hidden until decided", "Outputs stay hidden until the job is decided", "1 result so far, no disagreement")
 	if a := s.get(linkJob(id) + "/output"); a.status != http.StatusNotFound {
 		t.Errorf("the output of an open job: %d", a.status)
 	}
-	w.work()
-	s.shows(linkJob(id), "out of "+id)
+	w.runAllTasks()
+	s.expectText(linkJob(id), "out of "+id)
 	a := s.get(linkJob(id) + "/output")
 	if a.status != http.StatusOK || a.body != "out of "+id || a.header.Get("Content-Type") != "application/octet-stream" ||
 		!strings.Contains(a.header.Get("Content-Security-Policy"), "sandbox") || !strings.HasPrefix(a.header.Get("Content-Disposition"), "attachment") {
 		t.Errorf("the output: %d %v %q", a.status, a.header, a.body)
 	}
 	s.login("eye")
-	hides(t, s.shows(linkJob(id), "Your role does not allow viewing inputs and outputs."), "out of "+id)
+	expectAbsent(t, s.expectText(linkJob(id), "Your role does not allow viewing inputs and outputs."), "out of "+id)
 	if a := s.get(linkJob(id) + "/output"); a.status != http.StatusForbidden {
 		t.Errorf("the output for a viewer: %d", a.status)
 	}
 }
 
 // TestTenantsSeeTheirJobsAlone: others' jobs and the tests of workers do not exist for a client.
-func TestTenantsSeeTheirJobsAlone(t *testing.T) {
-	s := newScene(t, func(d *Deps) {
+func TestClientsSeeOnlyTheirTenantsJobs(t *testing.T) {
+	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}}
 	})
-	w := s.plant
+	w := s.sim
 	own := w.submit(nil)
 	other := w.submit(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) { spec.Tenant = "other" })
 	ringer := w.submit(func(spec *eventv1.JobSpec, p *eventv1.JobPolicy) {
 		spec.Kind, spec.KnownChecksum, p.Redundancy, p.Margin = eventv1.JobKind_JOB_KIND_LITE_TEST, make([]byte, 32), 1, 1
 	})
 	s.login("acme")
-	page := s.shows("/jobs", "All 1")
+	page := s.expectText("/jobs", "All 1")
 	if !strings.Contains(page, linkJob(own)) {
 		t.Error("the own job is missing")
 	}
-	hides(t, page, other, ringer, "Lite test")
+	expectAbsent(t, page, other, ringer, "Lite test")
 	for _, path := range []string{linkJob(other), linkJob(ringer), linkJob(ringer) + "/history.json", linkJob(other) + "/output"} {
 		if a := s.get(path); a.status != http.StatusNotFound {
 			t.Errorf("%s: %d, want 404", path, a.status)
 		}
 	}
-	hides(t, s.shows("/jobs?tenant=other", "All 0"), other)
-	hides(t, s.page(linkJob(own)), `href="/workers/`, `href="/events`)
+	expectAbsent(t, s.expectText("/jobs?tenant=other", "All 0"), other)
+	expectAbsent(t, s.expectPage(linkJob(own)), `href="/workers/`, `href="/events`)
 	if a := s.get("/jobs?worker=" + strings.Repeat("00", 32)); a.status != http.StatusForbidden {
 		t.Errorf("a client asks for a worker's jobs: %d", a.status)
 	}
@@ -187,39 +187,39 @@ func TestTenantsSeeTheirJobsAlone(t *testing.T) {
 
 // TestHostileJob: strings of strangers are shown as text wherever they appear, and control characters are made visible.
 func TestHostileJob(t *testing.T) {
-	s := newScene(t, nil)
-	w := s.plant
+	s := newFixture(t, nil)
+	w := s.sim
 	const evil = "<script>alert(1)</script>\"'><img src=x onerror=y>\u202e\u0000"
 	w.output = func(actors.Task, *eventv1.JobSpec) []byte { return []byte("<html><script>alert(2)</script>") }
 	id := w.submit(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) {
 		spec.Tenant = strings.TrimRight(evil, "\x00")
 		spec.Labels = []*eventv1.Label{{Key: evil[:40], Value: strings.Repeat("x", 250)}}
 	})
-	w.work()
+	w.runAllTasks()
 	dead := w.deadLetter(nil)
-	w.must(actors.JobAddress(dead), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: evil, Reason: evil}}})
-	s.settle()
+	w.mustExecute(actors.JobAddress(dead), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: evil, Reason: evil}}})
+	s.waitForModel()
 	for _, path := range []string{"/jobs", linkJob(id), linkJob(dead), linkJob(dead) + "?history=feed", linkJob(dead) + "?history=json"} {
-		hides(t, s.page(path), "<script>alert", "<img src=x", "\u202e", "\u0000")
+		expectAbsent(t, s.expectPage(path), "<script>alert", "<img src=x", "\u202e", "\u0000")
 	}
-	hides(t, s.page("/jobs?tenant="+url.QueryEscape(evil)), "<script>alert", "<img src=x", "\u0000")
+	expectAbsent(t, s.expectPage("/jobs?tenant="+url.QueryEscape(evil)), "<script>alert", "<img src=x", "\u0000")
 }
 
 // TestJobsWithManyEventsStayBounded: a job with thousands of records does not make a page of thousands of lines.
 func TestJobsWithManyEventsStayBounded(t *testing.T) {
-	s := newScene(t, nil)
-	w := s.plant
+	s := newFixture(t, nil)
+	w := s.sim
 	id := w.deadLetter(nil)
 	for range 400 {
-		w.must(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "me", Reason: "again"}}})
+		w.mustExecute(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "me", Reason: "again"}}})
 		for len(w.tasks) > 0 {
-			w.expire(w.take(0))
+			w.expire(w.removeTask(0))
 		}
 	}
-	s.settle()
+	s.waitForModel()
 	for _, path := range []string{linkJob(id), linkJob(id) + "?history=feed", linkJob(id) + "?history=json"} {
 		begin := time.Now()
-		page := s.page(path)
+		page := s.expectPage(path)
 		if len(page) > 1<<20 || time.Since(begin) > time.Minute {
 			t.Errorf("%s: %d bytes in %v", path, len(page), time.Since(begin))
 		}
@@ -227,7 +227,7 @@ func TestJobsWithManyEventsStayBounded(t *testing.T) {
 			t.Errorf("%s: %d lines", path, n)
 		}
 	}
-	s.shows(linkJob(id), "older attempts are not drawn", "The download contains all of them")
+	s.expectText(linkJob(id), "older attempts are not drawn", "The download contains all of them")
 }
 
 func hexOf(b []byte) string    { return hex.EncodeToString(b) }

@@ -27,22 +27,22 @@ type jobsView struct {
 
 // filterForm narrows a list. Its values are those of the page's address.
 type filterForm struct {
-	Path   string
-	Fields []field  // typed
-	Picks  []pick   // chosen
-	Active []choice // what narrows now; the link takes it away
-	Hidden map[string]string
-	Wrong  string // why a value means nothing
+	Path      string
+	Fields    []field    // typed
+	Selectors []selector // chosen
+	Active    []choice   // what narrows now; the link takes it away
+	Hidden    map[string]string
+	Error     string // why a value means nothing
 }
 
 // pick is a filter with few values, as links.
-type pick struct {
+type selector struct {
 	Name    string
 	Choices []choice
 }
 
 // withins are the ages that lists can be narrowed to.
-var withins = []struct {
+var ageFilters = []struct {
 	name string
 	age  time.Duration
 	text string
@@ -58,17 +58,17 @@ type workFilter struct {
 	Worker   []byte
 	Kinds    []eventv1.JobKind
 	Since    time.Time
-	wrong    string
+	invalid  string
 }
 
-func (f *workFilter) refuse(format string, args ...any) {
-	if f.wrong == "" {
-		f.wrong = fmt.Sprintf(format, args...)
+func (f *workFilter) setInvalid(format string, args ...any) {
+	if f.invalid == "" {
+		f.invalid = fmt.Sprintf(format, args...)
 	}
 }
 
 // workFilterOf reads an address. Values that mean nothing are told of, and narrow the list to nothing.
-func workFilterOf(q *ask) workFilter {
+func parseWorkFilter(q *pageRequest) workFilter {
 	f := workFilter{Tenants: q.Viewer.Tenants}
 	if t := q.Query.Get("tenant"); t != "" {
 		f.Tenants = []string{}
@@ -77,40 +77,40 @@ func workFilterOf(q *ask) workFilter {
 		}
 	}
 	if f.Pipeline = q.Query.Get("pipeline"); f.Pipeline != "" && events.CheckEntityID(f.Pipeline) != nil {
-		f.refuse("A pipeline ID must be 26 letters and digits.")
+		f.setInvalid("A pipeline ID must be 26 letters and digits.")
 	}
 	f.Module = f.hash(q, "module", "A module hash must be 64 hex digits.")
 	f.Worker = f.hash(q, "worker", "A worker key must be 64 hex digits.")
 	f.Kinds = f.kinds(q)
 	if within := q.Query.Get("within"); within != "" {
 		age := time.Duration(-1)
-		for _, w := range withins {
+		for _, w := range ageFilters {
 			if w.name == within {
 				age = w.age
 			}
 		}
 		if age < 0 {
-			f.refuse("The within parameter must be 1h, 24h or 168h.")
+			f.setInvalid("The within parameter must be 1h, 24h or 168h.")
 		}
 		f.Since = q.Now.Add(-age)
 	}
 	return f
 }
 
-func (f *workFilter) hash(q *ask, param, wrong string) []byte {
+func (f *workFilter) hash(q *pageRequest, param, wrong string) []byte {
 	text := strings.TrimSpace(q.Query.Get(param))
 	if text == "" {
 		return nil
 	}
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != 32 {
-		f.refuse("%s", wrong)
+		f.setInvalid("%s", wrong)
 	}
 	return b
 }
 
 // kinds are the kinds that may be seen: that a job tests its worker is for the staff alone.
-func (f *workFilter) kinds(q *ask) []eventv1.JobKind {
+func (f *workFilter) kinds(q *pageRequest) []eventv1.JobKind {
 	var all []eventv1.JobKind
 	for _, k := range jobKinds(q.Viewer) {
 		all = append(all, k.kind)
@@ -119,7 +119,7 @@ func (f *workFilter) kinds(q *ask) []eventv1.JobKind {
 		}
 	}
 	if q.Query.Get("kind") != "" {
-		f.refuse("Unknown job kind.")
+		f.setInvalid("Unknown job kind.")
 	}
 	if q.Viewer.Tenants == nil {
 		return nil
@@ -146,8 +146,8 @@ func jobKinds(v Viewer) []jobKind {
 }
 
 // form is the filter as the page shows it.
-func (f *workFilter) form(q *ask, typed ...string) filterForm {
-	out := filterForm{Path: q.URL.Path, Wrong: f.wrong, Hidden: map[string]string{}}
+func (f *workFilter) form(q *pageRequest, typed ...string) filterForm {
+	out := filterForm{Path: q.URL.Path, Error: f.invalid, Hidden: map[string]string{}}
 	for _, name := range []string{"state", "reason", "kind", "within"} {
 		if v := q.Query.Get(name); v != "" {
 			out.Hidden[name] = v
@@ -157,21 +157,21 @@ func (f *workFilter) form(q *ask, typed ...string) filterForm {
 		if name == "worker" && !q.Viewer.Staff() {
 			continue
 		}
-		value := clip(plain(q.Query.Get(name)), maxCell)
+		value := clip(sanitize(q.Query.Get(name)), maxCell)
 		out.Fields = append(out.Fields, field{Name: name, Label: titleCase(name), Value: q.Query.Get(name), Max: 128})
 		if value != "" {
-			out.Active = append(out.Active, choice{Text: name + " " + shortID(value), Href: q.with(name, "")})
+			out.Active = append(out.Active, choice{Text: name + " " + shortID(value), Href: q.urlWith(name, "")})
 		}
 	}
 	kinds := make([]string, 0, 6)
 	for _, k := range jobKinds(q.Viewer) {
 		kinds = append(kinds, k.name, k.text)
 	}
-	ages := make([]string, 0, 2*len(withins))
-	for _, w := range withins {
+	ages := make([]string, 0, 2*len(ageFilters))
+	for _, w := range ageFilters {
 		ages = append(ages, w.name, w.text)
 	}
-	out.Picks = []pick{{"Kind", choices(q, "kind", "Any", kinds...)}, {"Submitted within", choices(q, "within", "Any time", ages...)}}
+	out.Selectors = []selector{{"Kind", choices(q, "kind", "Any", kinds...)}, {"Submitted within", choices(q, "within", "Any time", ages...)}}
 	return out
 }
 
@@ -179,11 +179,11 @@ func titleCase(s string) string {
 	if s == "" {
 		return s
 	}
-	return strings.ToUpper(s[:1]) + words(s[1:])
+	return strings.ToUpper(s[:1]) + identifierWords(s[1:])
 }
 
-func (d *Dashboard) jobs(ctx context.Context, q *ask) (any, error) {
-	f := workFilterOf(q)
+func (d *Dashboard) jobs(ctx context.Context, q *pageRequest) (any, error) {
+	f := parseWorkFilter(q)
 	v := &jobsView{Filter: f.form(q, "tenant", "pipeline", "worker", "module")}
 	d.nameModule(ctx, &v.Filter, f.Module)
 	v.Jobs = table{Caption: "Jobs", Columns: columns("Job", "State", "Tenant", "Results#", "Attempts#", "Submitted", "Took#")}
@@ -196,12 +196,12 @@ func (d *Dashboard) jobs(ctx context.Context, q *ask) (any, error) {
 		return nil, errForbidden
 	}
 	var state string
-	if query.States, state = jobStatesOf(q); state == "" && q.Query.Get("state") != "" {
-		v.Filter.Wrong = "Unknown job state."
+	if query.States, state = parseJobState(q); state == "" && q.Query.Get("state") != "" {
+		v.Filter.Error = "Unknown job state."
 	}
-	if v.Filter.Wrong != "" {
+	if v.Filter.Error != "" {
 		v.Rail = jobRail(q, nil)
-		v.Jobs.Empty = empty{Title: "Invalid filter", Text: v.Filter.Wrong}
+		v.Jobs.Empty = emptyState{Title: "Invalid filter", Text: v.Filter.Error}
 		return v, nil
 	}
 	counted := query
@@ -218,23 +218,23 @@ func (d *Dashboard) jobs(ctx context.Context, q *ask) (any, error) {
 	for i := range rows {
 		v.Jobs.add(rows[i].ID, jobCells(&rows[i], q.Now)...)
 	}
-	v.Pager = pagerOf(q, next)
+	v.Pager = newPager(q, next)
 	return v, nil
 }
 
-func emptyJobs(q *ask) empty {
+func emptyJobs(q *pageRequest) emptyState {
 	if len(q.Query) > 0 {
-		return empty{Title: "No matching jobs", Text: "Remove a filter to see more jobs."}
+		return emptyState{Title: "No matching jobs", Text: "Remove a filter to see more jobs."}
 	}
-	return empty{
+	return emptyState{
 		Title: "No jobs yet", Text: "A job runs one module on one chunk of input. Several workers compute it, and their results are compared.",
 		Command: "shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 	}
 }
 
 // jobStatesOf reads the filter by state.
-func jobStatesOf(q *ask) ([]operatorv1.JobState, string) {
-	for _, s := range everyJobState() {
+func parseJobState(q *pageRequest) ([]operatorv1.JobState, string) {
+	for _, s := range allJobStates() {
 		if s.name == q.Query.Get("state") {
 			return []operatorv1.JobState{s.state}, s.name
 		}
@@ -249,7 +249,7 @@ type jobStateRow struct {
 }
 
 // everyJobState lists the states in the order of a job's life.
-func everyJobState() []jobStateRow {
+func allJobStates() []jobStateRow {
 	return []jobStateRow{
 		{operatorv1.JobState_JOB_STATE_OPEN, "open", "Open", toneRunning},
 		{operatorv1.JobState_JOB_STATE_VERIFIED, "verified", "Verified", toneVerified},
@@ -261,7 +261,7 @@ func everyJobState() []jobStateRow {
 
 // jobBadge is a job's state.
 func jobBadge(s operatorv1.JobState) badge {
-	for _, row := range everyJobState() {
+	for _, row := range allJobStates() {
 		if row.state == s {
 			return badge{row.tone, row.text}
 		}
@@ -272,10 +272,10 @@ func jobBadge(s operatorv1.JobState) badge {
 func jobStateCell(s operatorv1.JobState) cell { b := jobBadge(s); return cell{Badge: &b} }
 
 // jobRail is the filter by state with its counts.
-func jobRail(q *ask, counts map[operatorv1.JobState]int64) []choice {
+func jobRail(q *pageRequest, counts map[operatorv1.JobState]int64) []choice {
 	var pairs []string
 	var all int64
-	for _, s := range everyJobState() {
+	for _, s := range allJobStates() {
 		pairs = append(pairs, s.name, s.text)
 		all += counts[s.state]
 	}
@@ -284,7 +284,7 @@ func jobRail(q *ask, counts map[operatorv1.JobState]int64) []choice {
 		return rail
 	}
 	rail[0].Count = countText(all)
-	for i, s := range everyJobState() {
+	for i, s := range allJobStates() {
 		rail[i+1].Count, rail[i+1].Tone = countText(counts[s.state]), s.tone
 	}
 	return rail
@@ -293,35 +293,35 @@ func jobRail(q *ask, counts map[operatorv1.JobState]int64) []choice {
 // countText is a count that may have ended early.
 func countText(n int64) string {
 	if n == readmodel.CountLimit {
-		return thousands(n) + "+"
+		return formatCount(n) + "+"
 	}
-	return thousands(n)
+	return formatCount(n)
 }
 
 // jobCells are a job's columns in lists.
 func jobCells(j *readmodel.JobRow, now time.Time) []cell {
 	id := idCell(j.ID, linkJob(j.ID))
 	if j.Pipeline != "" {
-		id = id.with(fmt.Sprintf("chunk %d of %s", j.Chunk, shortID(j.Pipeline)))
+		id = id.withDetail(fmt.Sprintf("chunk %d of %s", j.Chunk, shortID(j.Pipeline)))
 	}
 	st := jobStateCell(j.State)
 	switch {
 	case j.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED && j.Reason != 0:
-		st = st.with(phrase.Of(j.Reason))
+		st = st.withDetail(phrase.Of(j.Reason))
 	case j.Contradicted > 0:
-		st = st.with(phrase.Count(int(j.Contradicted), "worker") + " contradicted")
+		st = st.withDetail(phrase.Count(int(j.Contradicted), "worker") + " contradicted")
 	case j.Mismatches > 0:
-		st = st.with("results differed")
+		st = st.withDetail("results differed")
 	}
-	results := count(j.Returned)
+	results := countCell(j.Returned)
 	results.Text = fmt.Sprintf("%d of %d", j.Returned, j.Slots)
-	took := none()
+	took := emptyCell()
 	if !j.Decided.IsZero() {
-		took = duration(j.Decided.Sub(j.Submitted))
+		took = durationCell(j.Decided.Sub(j.Submitted))
 	}
-	whose := text(j.Tenant)
+	whose := textCell(j.Tenant)
 	if j.Kind != eventv1.JobKind_JOB_KIND_STANDARD {
-		whose = whose.with(phrase.Of(j.Kind))
+		whose = whose.withDetail(phrase.Of(j.Kind))
 	}
-	return []cell{id, st, whose, results, count(j.Attempts), when(j.Submitted), took}
+	return []cell{id, st, whose, results, countCell(j.Attempts), timeCell(j.Submitted), took}
 }

@@ -18,7 +18,7 @@ import (
 type timeline struct {
 	Height  int
 	Top     int // where the lanes begin
-	Foot    int // where they end
+	Bottom  int // where they end
 	Marks   []timeMark
 	Lanes   []lane
 	Ticks   []axisTick
@@ -52,32 +52,32 @@ type lane struct {
 type timeBar struct{ X, Y, W float64 }
 
 const (
-	laneHeight = 40
-	markHeight = 15
-	maxLanes   = 40
-	leastBar   = 0.6 // percent: what happened is seen, however short it was
+	laneHeight  = 40
+	markHeight  = 15
+	maxLanes    = 40
+	minBarWidth = 0.6 // percent: what happened is seen, however short it was
 )
 
 // attemptOf is an attempt with the round and wave of its slot.
-type attemptOf struct {
+type slotAttempt struct {
 	readmodel.Attempt
 	Round, Wave uint32
 }
 
-func attemptsOf(j *readmodel.Job) []attemptOf {
-	var all []attemptOf
+func slotAttempts(j *readmodel.Job) []slotAttempt {
+	var all []slotAttempt
 	for _, s := range j.Assignments {
 		for _, a := range s.Attempts {
-			all = append(all, attemptOf{a, s.Round, s.Wave})
+			all = append(all, slotAttempt{a, s.Round, s.Wave})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b attemptOf) int { return a.Dispatched.Compare(b.Dispatched) })
+	slices.SortStableFunc(all, func(a, b slotAttempt) int { return a.Dispatched.Compare(b.Dispatched) })
 	return all
 }
 
 // newTimeline draws a job as it stands at a time.
 func newTimeline(j *readmodel.Job, now time.Time) timeline {
-	all := attemptsOf(j)
+	all := slotAttempts(j)
 	var t timeline
 	if len(all) > maxLanes {
 		t.Omitted = len(all) - maxLanes
@@ -89,7 +89,7 @@ func newTimeline(j *readmodel.Job, now time.Time) timeline {
 		busy = append(busy, interval{m.us, m.us})
 	}
 	for _, a := range all {
-		busy = append(busy, interval{a.Dispatched.UnixMicro(), endOf(a, now).UnixMicro()})
+		busy = append(busy, interval{a.Dispatched.UnixMicro(), attemptEnd(a, now).UnixMicro()})
 	}
 	if j.State == operatorv1.JobState_JOB_STATE_OPEN && len(busy) > 0 {
 		busy = append(busy, interval{now.UnixMicro(), now.UnixMicro()})
@@ -100,14 +100,14 @@ func newTimeline(j *readmodel.Job, now time.Time) timeline {
 	for i, a := range all {
 		t.Lanes = append(t.Lanes, newLane(a, x, t.Top+i*laneHeight, now))
 	}
-	t.Foot = t.Top + len(all)*laneHeight
-	t.Height = t.Foot + 22
+	t.Bottom = t.Top + len(all)*laneHeight
+	t.Height = t.Bottom + 22
 	t.Ticks = x.ticks()
 	t.Summary = timelineSummary(j, all)
 	return t
 }
 
-func timelineSummary(j *readmodel.Job, all []attemptOf) string {
+func timelineSummary(j *readmodel.Job, all []slotAttempt) string {
 	lost := 0
 	for _, a := range all {
 		if a.Outcome.Lost() {
@@ -116,13 +116,13 @@ func timelineSummary(j *readmodel.Job, all []attemptOf) string {
 	}
 	s := fmt.Sprintf("%s in %s, %d lost", phrase.Count(int(j.Attempts), "attempt"), phrase.Count(max(len(j.Waves), 1), "wave"), lost)
 	if !j.Decided.IsZero() {
-		s += fmt.Sprintf("; %s after %s", phrase.Of(j.State), lasting(j.Decided.Sub(j.Submitted)))
+		s += fmt.Sprintf("; %s after %s", phrase.Of(j.State), formatDuration(j.Decided.Sub(j.Submitted)))
 	}
 	return s + ". The attempts table has the same data."
 }
 
 // endOf is when an attempt ended, or now.
-func endOf(a attemptOf, now time.Time) time.Time {
+func attemptEnd(a slotAttempt, now time.Time) time.Time {
 	if !a.Ended.IsZero() {
 		return a.Ended
 	}
@@ -139,7 +139,7 @@ type momentMark struct {
 }
 
 // timeMarks are the moments of the job: those before the first attempt that is drawn are left out with it.
-func timeMarks(j *readmodel.Job, drawn []attemptOf, cut bool) []momentMark {
+func timeMarks(j *readmodel.Job, drawn []slotAttempt, cut bool) []momentMark {
 	marks := []momentMark{{j.Submitted.UnixMicro(), "submitted", toneQuiet}}
 	for i, w := range j.Waves {
 		switch {
@@ -185,12 +185,12 @@ func (t *timeline) placeMarks(marks []momentMark, x axis) (rows int) {
 	return rows
 }
 
-func newLane(a attemptOf, x axis, top int, now time.Time) lane {
+func newLane(a slotAttempt, x axis, top int, now time.Time) lane {
 	l := lane{
 		Y: top + 14, Key: fmt.Sprintf("%d-%d", a.Slot, a.Attempt.Attempt), Name: fmt.Sprintf("slot %d · attempt %d", a.Slot, a.Attempt.Attempt),
 		Worker: shortHex(a.Worker), Href: linkWorker(a.Worker), Outcome: outcomeBadge(&a.Attempt),
 	}
-	end := endOf(a, now)
+	end := attemptEnd(a, now)
 	ran := a.Acked
 	if ran.IsZero() {
 		ran = end
@@ -199,13 +199,13 @@ func newLane(a attemptOf, x axis, top int, now time.Time) lane {
 	if a.Acked.IsZero() {
 		l.Running = timeBar{}
 	}
-	l.Title = fmt.Sprintf("%s, worker %s: %s after %s", l.Name, l.Worker, l.Outcome.Text, lasting(end.Sub(a.Dispatched)))
+	l.Title = fmt.Sprintf("%s, worker %s: %s after %s", l.Name, l.Worker, l.Outcome.Text, formatDuration(end.Sub(a.Dispatched)))
 	return l
 }
 
 func barBetween(x axis, from, to time.Time, y int) timeBar {
 	b := timeBar{X: x.at(from.UnixMicro()), Y: float64(y)}
-	b.W = max(x.at(to.UnixMicro())-b.X, leastBar)
+	b.W = max(x.at(to.UnixMicro())-b.X, minBarWidth)
 	b.X = min(b.X, 100-b.W)
 	return b
 }
@@ -222,20 +222,20 @@ func outcomeBadge(a *readmodel.Attempt) badge {
 	case a.Outcome == readmodel.OutcomeRejected && a.Rejected != 0:
 		return badge{toneDead, "rejected: " + phrase.Of(a.Rejected)}
 	case a.Outcome.Lost():
-		return badge{toneDead, words(a.Outcome.String())}
+		return badge{toneDead, identifierWords(a.Outcome.String())}
 	case a.Outcome == readmodel.OutcomeRunning:
 		return badge{toneRunning, "running"}
 	}
-	return badge{toneWaiting, words(a.Outcome.String())}
+	return badge{toneWaiting, identifierWords(a.Outcome.String())}
 }
 
 // attemptsTable says in words what the timeline draws.
 func attemptsTable(j *readmodel.Job, staff bool) table {
 	t := table{
 		Caption: "Attempts", Columns: columns("Slot", "Worker", "Outcome", "Dispatched#", "Acknowledged#", "Ended#"),
-		Empty: empty{Title: "No attempts yet", Text: "An attempt starts when the dispatcher assigns a slot to a worker.", Command: "shardy job explain " + j.ID},
+		Empty: emptyState{Title: "No attempts yet", Text: "An attempt starts when the dispatcher assigns a slot to a worker.", Command: "shardy job explain " + j.ID},
 	}
-	all := attemptsOf(j)
+	all := slotAttempts(j)
 	slices.Reverse(all)
 	if len(all) > maxShownAttempts {
 		all = all[:maxShownAttempts]
@@ -247,13 +247,13 @@ func attemptsTable(j *readmodel.Job, staff bool) table {
 			who.Href = ""
 		}
 		b := outcomeBadge(&a.Attempt)
-		slot := text(fmt.Sprintf("%d · attempt %d", a.Slot, a.Attempt.Attempt)).with(fmt.Sprintf("round %d, wave %d", a.Round, a.Wave))
+		slot := textCell(fmt.Sprintf("%d · attempt %d", a.Slot, a.Attempt.Attempt)).withDetail(fmt.Sprintf("round %d, wave %d", a.Round, a.Wave))
 		if staff {
 			slot.Href = linkStream(actors.SlotAddress(j.ID, a.Slot).Stream())
 		}
 		t.add(fmt.Sprintf("attempt-%d-%d", a.Slot, a.Attempt.Attempt),
 			slot, who,
-			cell{Badge: &b}.with(a.Detail), sinceCell(j.Submitted, a.Dispatched), sinceCell(a.Dispatched, a.Acked), sinceCell(a.Dispatched, a.Ended))
+			cell{Badge: &b}.withDetail(a.Detail), sinceCell(j.Submitted, a.Dispatched), sinceCell(a.Dispatched, a.Acked), sinceCell(a.Dispatched, a.Ended))
 	}
 	return t
 }
@@ -263,8 +263,8 @@ const maxShownAttempts = 200
 // sinceCell is how long after another time something was.
 func sinceCell(from, at time.Time) cell {
 	if at.IsZero() {
-		return none()
+		return emptyCell()
 	}
-	c := cell{Text: "+" + lasting(at.Sub(from)), Title: exact(at)}
+	c := cell{Text: "+" + formatDuration(at.Sub(from)), Title: formatTime(at)}
 	return c
 }

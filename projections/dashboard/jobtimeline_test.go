@@ -45,8 +45,8 @@ func TestTimelineStaysOnItsAxis(t *testing.T) {
 		}
 		last := line.Top - laneHeight
 		for _, l := range line.Lanes {
-			if l.Y-last < laneHeight || l.Y > line.Foot {
-				t.Fatalf("a lane at %d after %d, foot %d", l.Y, last, line.Foot)
+			if l.Y-last < laneHeight || l.Y > line.Bottom {
+				t.Fatalf("a lane at %d after %d, foot %d", l.Y, last, line.Bottom)
 			}
 			last = l.Y
 			for _, b := range []timeBar{l.Waiting, l.Running} {

@@ -18,11 +18,11 @@ import (
 
 // ballot is the vote of a job's round: who says what, and what it comes to.
 type ballot struct {
-	Verdict saying // one sentence
+	Verdict richText // one sentence
 	Tone    tone
 	Groups  []ballotGroup
 	Margin  uint32
-	Empty   empty
+	Empty   emptyState
 }
 
 // ballotGroup is one group of identical results.
@@ -33,11 +33,11 @@ type ballotGroup struct {
 	Groups   string  // how many identities say it
 	Standing badge   // agrees, contradicted, undecided
 	Share    float64 // of all voices, percent
-	Voices   []voice
+	Results  []ballotResult
 }
 
 // voice is one worker's result.
-type voice struct {
+type ballotResult struct {
 	Key      string
 	Slot     uint32
 	Worker   string
@@ -57,7 +57,7 @@ type voice struct {
 // newBallot counts the voices of the current round. hidden says that outputs must not be seen.
 func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 	b := ballot{Margin: j.Policy.GetMargin(), Tone: toneRunning}
-	b.Verdict, b.Tone = verdictSaying(j, staff)
+	b.Verdict, b.Tone = verdictSummary(j, staff)
 	var voices uint32
 	for _, v := range j.Votes {
 		voices += v.Groups
@@ -66,7 +66,7 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 		v := &j.Votes[i]
 		g := ballotGroup{
 			Checksum: shortKey(v.Checksum), Full: hex.EncodeToString(v.Checksum), Status: narrate.RunStatus(v.Status, v.Misfit),
-			Groups: phrase.Count(int(v.Groups), "identity group"), Standing: standing(j, v),
+			Groups: phrase.Count(int(v.Groups), "identity group"), Standing: voteStanding(j, v),
 		}
 		if voices > 0 {
 			g.Share = 100 * float64(v.Groups) / float64(voices)
@@ -75,20 +75,20 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 			for k := range s.Attempts {
 				a := &s.Attempts[k]
 				if s.Round == j.Round && a.Outcome == readmodel.OutcomeReturned && slices.Contains(v.Slots, a.Slot) {
-					g.Voices = append(g.Voices, newVoice(a, g.Standing, staff, hidden))
+					g.Results = append(g.Results, newBallotResult(a, g.Standing, staff, hidden))
 				}
 			}
 		}
 		b.Groups = append(b.Groups, g)
 	}
-	b.Empty = empty{Title: "No result yet", Text: "Results are compared by a checksum of their status, fuel and output."}
+	b.Empty = emptyState{Title: "No result yet", Text: "Results are compared by a checksum of their status, fuel and output."}
 	return b
 }
 
-func newVoice(a *readmodel.Attempt, s badge, staff, hidden bool) voice {
-	v := voice{
-		Key: fmt.Sprintf("%d", a.Slot), Slot: a.Slot, Worker: shortKey(a.Worker), Full: hex.EncodeToString(a.Worker), Group: plain(clip(a.Group, 48)),
-		Checksum: shortKey(a.Checksum), Took: "–", Fuel: thousands(a.Fuel), Size: "hidden until decided", Status: narrate.RunStatus(a.Status, a.Misfit),
+func newBallotResult(a *readmodel.Attempt, s badge, staff, hidden bool) ballotResult {
+	v := ballotResult{
+		Key: fmt.Sprintf("%d", a.Slot), Slot: a.Slot, Worker: shortKey(a.Worker), Full: hex.EncodeToString(a.Worker), Group: sanitize(clip(a.Group, 48)),
+		Checksum: shortKey(a.Checksum), Took: "–", Fuel: formatCount(a.Fuel), Size: "hidden until decided", Status: narrate.RunStatus(a.Status, a.Misfit),
 		Attested: a.Attested, Standing: s,
 	}
 	if staff {
@@ -97,13 +97,13 @@ func newVoice(a *readmodel.Attempt, s badge, staff, hidden bool) voice {
 		v.Group = ""
 	}
 	if a.RunMs > 0 {
-		v.Took = lasting(time.Duration(a.RunMs) * time.Millisecond)
+		v.Took = formatDuration(time.Duration(a.RunMs) * time.Millisecond)
 	}
 	switch {
 	case a.Status != eventv1.ResultStatus_RESULT_STATUS_OK:
 		v.Size = "none"
 	case !hidden:
-		v.Size = sizeOf(a.Output.GetSize())
+		v.Size = formatBytes(a.Output.GetSize())
 	}
 	return v
 }
@@ -111,7 +111,7 @@ func newVoice(a *readmodel.Attempt, s badge, staff, hidden bool) voice {
 const contradictedText = "contradicted"
 
 // standing says whether the verdict is with a vote.
-func standing(j *readmodel.Job, v *readmodel.Vote) badge {
+func voteStanding(j *readmodel.Job, v *readmodel.Vote) badge {
 	switch {
 	case v.Decided:
 		return badge{toneVerified, "agrees"}
@@ -128,47 +128,47 @@ func standing(j *readmodel.Job, v *readmodel.Vote) badge {
 }
 
 // verdictSaying is the verdict in one sentence: its basis, its margin, and whom it contradicts.
-func verdictSaying(j *readmodel.Job, staff bool) (saying, tone) {
+func verdictSummary(j *readmodel.Job, staff bool) (richText, tone) {
 	if v := j.Verdict; v != nil && j.State == operatorv1.JobState_JOB_STATE_VERIFIED {
-		s := saying{say("%s.", verdictBasis(j))}
+		s := richText{textf("%s.", verdictBasis(j))}
 		if len(v.Contradicted) > 0 {
-			s = append(s, contradictedSaying(j, v.Contradicted, staff)...)
+			s = append(s, contradictedWorkers(j, v.Contradicted, staff)...)
 		}
 		return s, toneVerified
 	}
 	switch j.State {
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		if f := j.DeadLetter; f.GetReason() == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
-			s := saying{say("The module failed: %s reported %q.", phrase.Count(len(f.Agreeing), "result"), narrate.RunStatus(f.Status, f.Misfit))}
+			s := richText{textf("The module failed: %s reported %q.", phrase.Count(len(f.Agreeing), "result"), narrate.RunStatus(f.Status, f.Misfit))}
 			if len(f.Contradicted) > 0 {
-				s = append(s, contradictedSaying(j, f.Contradicted, staff)...)
+				s = append(s, contradictedWorkers(j, f.Contradicted, staff)...)
 			}
 			return s, toneDead
 		}
-		s := saying{say("No verdict: %s%s.", phrase.Of(j.Reason), after(": ", strings.TrimSuffix(j.Detail, ".")))}
+		s := richText{textf("No verdict: %s%s.", phrase.Of(j.Reason), prefixed(": ", strings.TrimSuffix(j.Detail, ".")))}
 		if wrong := j.DeadLetter.GetContradicted(); len(wrong) > 0 {
-			s = append(s, contradictedSaying(j, wrong, staff)...)
+			s = append(s, contradictedWorkers(j, wrong, staff)...)
 		}
 		return s, toneDead
 	case operatorv1.JobState_JOB_STATE_CANCELLED, operatorv1.JobState_JOB_STATE_DISCARDED:
-		return saying{say("%s%s%s.", titleCase(phrase.Of(j.State)), after(" by ", j.By), after(": ", strings.TrimSuffix(j.Detail, ".")))}, toneWaiting
+		return richText{textf("%s%s%s.", titleCase(phrase.Of(j.State)), prefixed(" by ", j.By), prefixed(": ", strings.TrimSuffix(j.Detail, ".")))}, toneWaiting
 	}
 	switch {
 	case j.Refereeing:
-		return saying{say("The referee is computing the chunk, because the results were inconclusive or the job was selected for a spot check.")}, toneMismatch
+		return richText{textf("The referee is computing the chunk, because the results were inconclusive or the job was selected for a spot check.")}, toneMismatch
 	case len(j.Votes) > 1:
-		return saying{say("The results differ: one result must lead the next by %d. %s.", j.Policy.GetMargin(), openSlots(j))}, toneMismatch
+		return richText{textf("The results differ: one result must lead the next by %d. %s.", j.Policy.GetMargin(), openSlots(j))}, toneMismatch
 	case len(j.Votes) == 1:
-		return saying{say("%s so far, no disagreement; %s needed. %s.", titleCase(phrase.Count(int(j.Returned), "result")), phrase.Count(int(j.Policy.GetMargin()), "identity group"), openSlots(j))}, toneRunning
+		return richText{textf("%s so far, no disagreement; %s needed. %s.", titleCase(phrase.Count(int(j.Returned), "result")), phrase.Count(int(j.Policy.GetMargin()), "identity group"), openSlots(j))}, toneRunning
 	}
-	return saying{say("No result yet. %s.", openSlots(j))}, toneRunning
+	return richText{textf("No result yet. %s.", openSlots(j))}, toneRunning
 }
 
 func verdictBasis(j *readmodel.Job) string {
 	v := j.Verdict
 	switch v.Basis {
 	case eventv1.VerdictBasis_VERDICT_BASIS_QUORUM:
-		lead, of := lead(j.Votes)
+		lead, of := voteLead(j.Votes)
 		s := fmt.Sprintf("Verified by quorum: %d of %s agree, with a lead of %d %s (%d needed)", len(v.Agreeing),
 			phrase.Count(len(v.Agreeing)+len(v.Contradicted), "result"), lead, of, j.Policy.GetMargin())
 		if v.CheckedPerMillion > 0 {
@@ -195,7 +195,7 @@ func verdictBasis(j *readmodel.Job) string {
 }
 
 // lead is by how many identity groups the first vote is ahead.
-func lead(votes []readmodel.Vote) (uint32, string) {
+func voteLead(votes []readmodel.Vote) (uint32, string) {
 	var n uint32
 	if len(votes) > 0 {
 		n = votes[0].Groups
@@ -224,8 +224,8 @@ func openSlots(j *readmodel.Job) string {
 }
 
 // contradictedSaying names the workers whose results the verdict contradicts.
-func contradictedSaying(j *readmodel.Job, slots []uint32, staff bool) saying {
-	s := saying{say(" Contradicted: ")}
+func contradictedWorkers(j *readmodel.Job, slots []uint32, staff bool) richText {
+	s := richText{textf(" Contradicted: ")}
 	n := 0
 	for _, as := range j.Assignments {
 		for i := range as.Attempts {
@@ -234,12 +234,12 @@ func contradictedSaying(j *readmodel.Job, slots []uint32, staff bool) saying {
 				continue
 			}
 			if n > 0 {
-				s = append(s, say(", "))
+				s = append(s, textf(", "))
 			}
 			if n++; n > 6 {
-				return append(s, say("%d more.", len(slots)-6))
+				return append(s, textf("%d more.", len(slots)-6))
 			}
-			w := sayWorker(a.Worker)
+			w := workerSpan(a.Worker)
 			if !staff {
 				w.Href = ""
 			}
@@ -247,7 +247,7 @@ func contradictedSaying(j *readmodel.Job, slots []uint32, staff bool) saying {
 		}
 	}
 	if n == 0 {
-		return append(s, say("%s.", narrate.FirstSlots(slots)))
+		return append(s, textf("%s.", narrate.FirstSlots(slots)))
 	}
-	return append(s, say("."))
+	return append(s, textf("."))
 }

@@ -23,22 +23,22 @@ func (d *Dashboard) ledgerPages() []page {
 }
 
 type ledgerView struct {
-	Chain      string
-	Verdict    saying // how the ledger is, in one sentence
-	Tone       tone
-	Figures    []figure
-	Facts      []fact
-	Validators table
-	Version    uint64
-	Supply     supplyBar
-	Settlement []fact
-	Progress   []share // of what was to be paid
-	Settles    saying
-	Params     []fact
-	Blocks     table
+	Chain             string
+	Verdict           richText // how the ledger is, in one sentence
+	Tone              tone
+	Statistics        []statistic
+	Properties        []property
+	Validators        table
+	Version           uint64
+	Supply            supplyBar
+	Settlement        []property
+	Progress          []barSegment // of what was to be paid
+	SettlementSummary richText
+	Params            []property
+	Blocks            table
 }
 
-func (d *Dashboard) ledger(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) ledger(ctx context.Context, q *pageRequest) (any, error) {
 	now, err := d.ledgerNow(ctx)
 	if err != nil {
 		return nil, err
@@ -47,58 +47,58 @@ func (d *Dashboard) ledger(ctx context.Context, q *ask) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	blocks, err := d.deps.Ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{PageSize: latest})
+	blocks, err := d.deps.Ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{PageSize: recentRows})
 	if err != nil {
 		return nil, err
 	}
 	v := &ledgerView{
-		Chain: clip(plain(now.GetChainId()), 40), Facts: ledgerFacts(now), Validators: validatorTable(now, head), Version: now.GetValidators().GetVersion(),
-		Supply: newSupplyBar(now.GetSupply()), Params: paramFacts(now.GetParams()), Blocks: blockTable(blocks.GetBlocks(), now),
+		Chain: clip(sanitize(now.GetChainId()), 40), Properties: ledgerProperties(now), Validators: validatorTable(now, head), Version: now.GetValidators().GetVersion(),
+		Supply: newSupplyBar(now.GetSupply()), Params: paramProperties(now.GetParams()), Blocks: blockTable(blocks.GetBlocks(), now),
 	}
-	v.Verdict, v.Tone = ledgerSaying(now)
-	v.Figures = []figure{
-		{Name: "Height", Value: thousands(now.GetHeight()), Href: linkBlocks()},
-		{Name: "Accounts", Value: thousands(now.GetAccounts()), Href: linkAccounts()},
-		{Name: "Validators", Value: thousands(len(now.GetValidators().GetValidators())), Href: linkLedger() + "#validators"},
-		{Name: "Pending transactions", Value: thousands(now.GetConsensus().GetPending()), Href: linkTransactions()},
+	v.Verdict, v.Tone = ledgerSummary(now)
+	v.Statistics = []statistic{
+		{Name: "Height", Value: formatCount(now.GetHeight()), Href: linkBlocks()},
+		{Name: "Accounts", Value: formatCount(now.GetAccounts()), Href: linkAccounts()},
+		{Name: "Validators", Value: formatCount(len(now.GetValidators().GetValidators())), Href: linkLedger() + "#validators"},
+		{Name: "Pending transactions", Value: formatCount(now.GetConsensus().GetPending()), Href: linkTransactions()},
 	}
-	v.settlement(now.GetSettlement())
+	v.setSettlement(now.GetSettlement())
 	return v, nil
 }
 
 // ledgerSaying is the state of the ledger in one sentence.
-func ledgerSaying(now *operatorv1.GetLedgerResponse) (saying, tone) {
+func ledgerSummary(now *operatorv1.GetLedgerResponse) (richText, tone) {
 	c := now.GetConsensus()
-	block := word{"block " + thousands(now.GetHeight()), linkBlock(now.GetHeight())}
+	block := textSpan{"block " + formatCount(now.GetHeight()), linkBlock(now.GetHeight())}
 	switch c.GetRole() {
 	case "failed":
-		return saying{say("Consensus has stopped on this node: %s", clip(plain(c.GetFailure()), 300))}, toneDead
+		return richText{textf("Consensus has stopped on this node: %s", clip(sanitize(c.GetFailure()), 300))}, toneDead
 	case "starting":
-		return saying{say("This orchestrator is catching up and has reached "), block, say(".")}, toneRunning
+		return richText{textf("This orchestrator is catching up and has reached "), block, textf(".")}, toneRunning
 	case "validator":
 		if bytes.Equal(c.GetLeader(), c.GetKey()) {
-			return saying{say("This orchestrator is a validator and the current leader. The latest block is "), block, say(".")}, toneVerified
+			return richText{textf("This orchestrator is a validator and the current leader. The latest block is "), block, textf(".")}, toneVerified
 		}
 		if len(c.GetLeader()) == 0 {
-			return saying{say("This orchestrator is a validator; there is no leader at the moment. The latest block is "), block, say(".")}, toneMismatch
+			return richText{textf("This orchestrator is a validator; there is no leader at the moment. The latest block is "), block, textf(".")}, toneMismatch
 		}
-		return saying{say("This orchestrator is a validator. The latest block is "), block, say(".")}, toneVerified
+		return richText{textf("This orchestrator is a validator. The latest block is "), block, textf(".")}, toneVerified
 	case "observer":
-		return saying{say("This orchestrator is an observer: it follows the ledger but does not vote. The latest block is "), block, say(".")}, toneVerified
+		return richText{textf("This orchestrator is an observer: it follows the ledger but does not vote. The latest block is "), block, textf(".")}, toneVerified
 	}
-	return saying{say("The latest block is "), block, say(".")}, toneQuiet
+	return richText{textf("The latest block is "), block, textf(".")}, toneQuiet
 }
 
-func ledgerFacts(now *operatorv1.GetLedgerResponse) []fact {
+func ledgerProperties(now *operatorv1.GetLedgerResponse) []property {
 	c := now.GetConsensus()
-	kept := text("all blocks")
+	kept := textCell("all blocks")
 	if low := now.GetLowHeight(); low > 1 {
-		kept = linked("from block "+thousands(low)+" on", linkBlock(low))
+		kept = linkCell("from block "+formatCount(low)+" on", linkBlock(low))
 	}
 	if s := now.GetSnapshotHeight(); s > 0 {
-		kept = kept.with("snapshot at " + thousands(s))
+		kept = kept.withDetail("snapshot at " + formatCount(s))
 	}
-	facts := []fact{
+	facts := []property{
 		{"Latest block", hexCell(now.GetBlock(), linkBlock(now.GetHeight()))},
 		{"Block time", microsCell(now.GetTimeUs())},
 		{"State root", hexCell(now.GetState(), "")},
@@ -106,45 +106,45 @@ func ledgerFacts(now *operatorv1.GetLedgerResponse) []fact {
 		{"Stored blocks", kept},
 	}
 	if len(c.GetKey()) > 0 {
-		facts = append(facts, fact{"This orchestrator", accountCell(c.GetKey(), nicknamesOf(now)).with(clip(plain(c.GetRole()), 40))})
+		facts = append(facts, property{"This orchestrator", accountCell(c.GetKey(), newValidatorNames(now)).withDetail(clip(sanitize(c.GetRole()), 40))})
 	}
 	if c.GetRestarts() > 0 {
-		facts = append(facts, fact{"Consensus restarts", count(c.GetRestarts())})
+		facts = append(facts, property{"Consensus restarts", countCell(c.GetRestarts())})
 	}
 	return facts
 }
 
 func microsCell(us int64) cell {
 	if us <= 0 {
-		return none()
+		return emptyCell()
 	}
-	return when(time.UnixMicro(us))
+	return timeCell(time.UnixMicro(us))
 }
 
 // exactly shows a time on a page that stays as it is.
-func exactly(us int64) cell {
+func exactTimeCell(us int64) cell {
 	c := microsCell(us)
 	if us > 0 {
-		c.More = exact(time.UnixMicro(us))
+		c.More = formatTime(time.UnixMicro(us))
 	}
 	return c
 }
 
 // nicknames are what validators call themselves, by key.
-type nicknames map[string]string
+type validatorNames map[string]string
 
-func nicknamesOf(now *operatorv1.GetLedgerResponse) nicknames {
-	n := nicknames{}
+func newValidatorNames(now *operatorv1.GetLedgerResponse) validatorNames {
+	n := validatorNames{}
 	for _, v := range now.GetValidators().GetValidators() {
 		if v.GetName() != "" {
-			n[string(v.GetKey())] = clip(plain(v.GetName()), 40)
+			n[string(v.GetKey())] = clip(sanitize(v.GetName()), 40)
 		}
 	}
 	return n
 }
 
 // of is what a key is called: its name and its beginning, or its beginning and end.
-func (n nicknames) of(key []byte) string {
+func (n validatorNames) label(key []byte) string {
 	if name := n[string(key)]; name != "" {
 		return name
 	}
@@ -152,9 +152,9 @@ func (n nicknames) of(key []byte) string {
 }
 
 // accountCell shows whose key it is.
-func accountCell(key []byte, n nicknames) cell {
+func accountCell(key []byte, n validatorNames) cell {
 	if len(key) == 0 {
-		return none()
+		return emptyCell()
 	}
 	c := hexCell(key, linkAccount(key))
 	if name := n[string(key)]; name != "" {
@@ -164,146 +164,146 @@ func accountCell(key []byte, n nicknames) cell {
 }
 
 // whose is accountCell on one line.
-func whose(key []byte, n nicknames) cell {
+func shortAccountCell(key []byte, n validatorNames) cell {
 	c := accountCell(key, n)
 	c.More = ""
 	return c
 }
 
 // sayAccount leads to an account.
-func sayAccount(key []byte, n nicknames) word {
+func accountSpan(key []byte, n validatorNames) textSpan {
 	if len(key) == 0 {
-		return word{Text: "(none)"}
+		return textSpan{Text: "(none)"}
 	}
 	if name := n[string(key)]; name != "" {
-		return word{name, linkAccount(key)}
+		return textSpan{name, linkAccount(key)}
 	}
-	return word{shortHex(key), linkAccount(key)}
+	return textSpan{shortHex(key), linkAccount(key)}
 }
 
 // validatorTable lists who votes, who leads, and who signed the last block.
-func validatorTable(now *operatorv1.GetLedgerResponse, head certified) table {
-	c, known := now.GetConsensus(), head.known
+func validatorTable(now *operatorv1.GetLedgerResponse, head certifiedProof) table {
+	c, known := now.GetConsensus(), head.currentSet
 	t := table{
 		Caption: "Validators", Compact: true, Columns: columns("Validator", "Role", "Latest block", "Peer~"),
-		Empty: empty{Title: "No validators", Text: "Blocks cannot be committed without validators."},
+		Empty: emptyState{Title: "No validators", Text: "Blocks cannot be committed without validators."},
 	}
 	for _, v := range now.GetValidators().GetValidators() {
-		part := state(toneQuiet, "Voter")
+		part := badgeCell(toneQuiet, "Voter")
 		if bytes.Equal(v.GetKey(), c.GetLeader()) {
-			part = state(toneRunning, "Leader")
+			part = badgeCell(toneRunning, "Leader")
 		}
 		if bytes.Equal(v.GetKey(), c.GetKey()) {
-			part = part.with("this orchestrator")
+			part = part.withDetail("this orchestrator")
 		}
-		signed := none()
+		signed := emptyCell()
 		switch {
 		case head.header.GetHeight() == 0:
-			signed = text("genesis")
+			signed = textCell("genesis")
 		case head.signed(v.GetKey()):
-			signed = state(toneVerified, "Signed")
+			signed = badgeCell(toneVerified, "Signed")
 		case known:
-			signed = state(toneWaiting, "Not needed")
+			signed = badgeCell(toneWaiting, "Not needed")
 			signed.Title = "The quorum was reached without this validator's signature"
 		}
 		if bytes.Equal(v.GetKey(), head.header.GetProposer()) {
-			signed = signed.with("proposer")
+			signed = signed.withDetail("proposer")
 		}
-		t.add(hex.EncodeToString(v.GetKey()), accountCell(v.GetKey(), nicknamesOf(now)), part, signed, peerCell(v))
+		t.add(hex.EncodeToString(v.GetKey()), accountCell(v.GetKey(), newValidatorNames(now)), part, signed, peerCell(v))
 	}
 	return t
 }
 
 // peerCell shows how a validator is reached.
 func peerCell(v *ledgerv1.Validator) cell {
-	c := none()
+	c := emptyCell()
 	if len(v.GetAddresses()) > 0 {
-		c = text(v.GetAddresses()[0])
+		c = textCell(v.GetAddresses()[0])
 		if n := len(v.GetAddresses()); n > 1 {
-			c = c.with("and " + strconv.Itoa(n-1) + " more")
+			c = c.withDetail("and " + strconv.Itoa(n-1) + " more")
 		}
 	}
 	return c
 }
 
 // settlement tells how far this orchestrator has paid.
-func (v *ledgerView) settlement(s *operatorv1.SettlementStatus) {
+func (v *ledgerView) setSettlement(s *operatorv1.SettlementStatus) {
 	if s == nil {
 		return
 	}
 	lag := s.GetLogHead() - min(s.GetPosition(), s.GetLogHead())
-	behind := text("up to date")
+	behind := textCell("up to date")
 	if lag > 0 {
-		behind = text(thousands(lag) + " events behind").with("at " + thousands(s.GetPosition()) + " of " + thousands(s.GetLogHead()))
+		behind = textCell(formatCount(lag) + " events behind").withDetail("at " + formatCount(s.GetPosition()) + " of " + formatCount(s.GetLogHead()))
 	}
-	refused := count(s.GetRefused())
+	refused := countCell(s.GetRefused())
 	if s.GetLastRefusal() != "" {
-		refused = refused.with("last: " + s.GetLastRefusal())
+		refused = refused.withDetail("last: " + s.GetLastRefusal())
 	}
-	v.Settlement = []fact{
-		{"Paid jobs", count(s.GetPaid())},
-		{"Waiting", count(s.GetWaiting()).with("not yet in a transaction")},
-		{"In flight", count(s.GetSent()).with("transactions")},
+	v.Settlement = []property{
+		{"Paid jobs", countCell(s.GetPaid())},
+		{"Waiting", countCell(s.GetWaiting()).withDetail("not yet in a transaction")},
+		{"In flight", countCell(s.GetSent()).withDetail("transactions")},
 		{"Permanently rejected", refused},
-		{"Unconfirmed slashes", count(s.GetDoubts()).with("slashes waiting for the referee")},
-		{"Not payable", count(s.GetUnpaid()).with("too few signed results")},
-		{"Undecided jobs", count(s.GetOpen())},
+		{"Unconfirmed slashes", countCell(s.GetDoubts()).withDetail("slashes waiting for the referee")},
+		{"Not payable", countCell(s.GetUnpaid()).withDetail("too few signed results")},
+		{"Undecided jobs", countCell(s.GetOpen())},
 		{"Log", behind},
 	}
-	v.Progress = shares(map[tone]uint64{
+	v.Progress = barSegments(map[tone]uint64{
 		toneVerified: s.GetPaid(), toneWaiting: s.GetWaiting(), toneDead: s.GetRefused(), toneMismatch: s.GetDoubts(),
 	}, toneVerified, toneWaiting, toneMismatch, toneDead)
 	switch {
 	case s.GetTrouble() != "":
-		v.Settles = saying{say("Payments are delayed: %s.", s.GetTrouble())}
+		v.SettlementSummary = richText{textf("Payments are delayed: %s.", s.GetTrouble())}
 	case lag == 0 && s.GetWaiting() == 0 && s.GetSent() == 0:
-		v.Settles = saying{say("All payable verdicts of this orchestrator have been paid.")}
+		v.SettlementSummary = richText{textf("All payable verdicts of this orchestrator have been paid.")}
 	case lag > 0:
-		v.Settles = saying{say("Verdicts are being settled; settlement is %s behind the log.", phrase.Count(int(min(lag, 1<<31)), "event"))}
+		v.SettlementSummary = richText{textf("Verdicts are being settled; settlement is %s behind the log.", phrase.Count(int(min(lag, 1<<31)), "event"))}
 	default:
-		v.Settles = saying{say("Verdicts are being settled; the most recent ones are not in a block yet.")}
+		v.SettlementSummary = richText{textf("Verdicts are being settled; the most recent ones are not in a block yet.")}
 	}
 	if why := s.GetUnanchored(); why != "" {
-		v.Settles = append(v.Settles, say(" The log is not anchored: %s.", why))
+		v.SettlementSummary = append(v.SettlementSummary, textf(" The log is not anchored: %s.", why))
 	}
 }
 
 // paramFacts are the rules of the chain, with what they mean.
-func paramFacts(p *ledgerv1.Params) []fact {
-	blocks := func(n uint64) cell { return text(thousands(n) + " blocks") }
-	basis := text("referee").with("a slash requires the referee's confirmation")
+func paramProperties(p *ledgerv1.Params) []property {
+	blocks := func(n uint64) cell { return textCell(formatCount(n) + " blocks") }
+	basis := textCell("referee").withDetail("a slash requires the referee's confirmation")
 	if p.GetSlashOnQuorum() {
-		basis = text("quorum").with("a margin of two is enough")
+		basis = textCell("quorum").withDetail("a margin of two is enough")
 	}
-	return []fact{
-		{"Fee", moneyCell(p.GetFee()).with("per transaction, paid to the treasury")},
-		{"Treasury", text(percent(p.GetTreasuryPpm())).with("of every payment")},
-		{"Stake bonus", text("up to " + percent(p.GetStakeBonusPpm())).with("half the bonus at a stake of " + money(p.GetStakeHalf()))},
-		{"Penalty for a wrong result", text(percent(p.GetSlashWrongPpm())).with("of the stake")},
-		{"Penalty for equivocation", text(percent(p.GetSlashEquivocationPpm())).with("of the stake, and a permanent ban")},
-		{"Correlation penalty", text("× " + thousands(p.GetCorrelationFactor())).with("the share of all stake slashed within " + thousands(p.GetCorrelationBlocks()) + " blocks, added to the penalty")},
+	return []property{
+		{"Fee", moneyCell(p.GetFee()).withDetail("per transaction, paid to the treasury")},
+		{"Treasury", textCell(formatPPM(p.GetTreasuryPpm())).withDetail("of every payment")},
+		{"Stake bonus", textCell("up to " + formatPPM(p.GetStakeBonusPpm())).withDetail("half the bonus at a stake of " + formatMoney(p.GetStakeHalf()))},
+		{"Penalty for a wrong result", textCell(formatPPM(p.GetSlashWrongPpm())).withDetail("of the stake")},
+		{"Penalty for equivocation", textCell(formatPPM(p.GetSlashEquivocationPpm())).withDetail("of the stake, and a permanent ban")},
+		{"Correlation penalty", textCell("× " + formatCount(p.GetCorrelationFactor())).withDetail("the share of all stake slashed within " + formatCount(p.GetCorrelationBlocks()) + " blocks, added to the penalty")},
 		{"Basis for slashing", basis},
-		{"Appeal period", blocks(p.GetAppealBlocks()).with("for which a penalty stays frozen")},
-		{"Jail", blocks(p.GetJailBlocks()).with("below a reputation of " + percent(p.GetReputationJailPpm()))},
-		{"Unbonding", blocks(p.GetUnbondingBlocks()).with("until withdrawn stake is released")},
-		{"Evidence", blocks(p.GetEvidenceBlocks()).with("for which evidence is valid")},
-		{"Claim period", blocks(p.GetClaimBlocks()).with("before a refund takes effect")},
-		{"Transaction window", blocks(p.GetWindowBlocks()).with("for which a transaction may be valid")},
-		{"Validator stake", moneyCell(p.GetMinValidatorStake()).with("minimum")},
+		{"Appeal period", blocks(p.GetAppealBlocks()).withDetail("for which a penalty stays frozen")},
+		{"Jail", blocks(p.GetJailBlocks()).withDetail("below a reputation of " + formatPPM(p.GetReputationJailPpm()))},
+		{"Unbonding", blocks(p.GetUnbondingBlocks()).withDetail("until withdrawn stake is released")},
+		{"Evidence", blocks(p.GetEvidenceBlocks()).withDetail("for which evidence is valid")},
+		{"Claim period", blocks(p.GetClaimBlocks()).withDetail("before a refund takes effect")},
+		{"Transaction window", blocks(p.GetWindowBlocks()).withDetail("for which a transaction may be valid")},
+		{"Validator stake", moneyCell(p.GetMinValidatorStake()).withDetail("minimum")},
 	}
 }
 
 // moneyCell shows an amount, and on hover its micro-units.
 func moneyCell(n uint64) cell {
-	return cell{Text: money(n), Title: thousands(n) + " micro-units", Faint: n == 0}
+	return cell{Text: formatMoney(n), Title: formatCount(n) + " micro-units", Faint: n == 0}
 }
 
 // tally counts something that often is nothing.
-func tally(n uint64) cell { return cell{Text: thousands(n), Faint: n == 0} }
+func faintZeroCell(n uint64) cell { return cell{Text: formatCount(n), Faint: n == 0} }
 
 // money writes micro-units as units, without digits that say nothing.
-func money(n uint64) string {
-	whole, part := thousands(n/1_000_000), strconv.FormatUint(1_000_000+n%1_000_000, 10)[1:]
+func formatMoney(n uint64) string {
+	whole, part := formatCount(n/1_000_000), strconv.FormatUint(1_000_000+n%1_000_000, 10)[1:]
 	if part = strings.TrimRight(part, "0"); part == "" {
 		return whole
 	}
@@ -311,40 +311,40 @@ func money(n uint64) string {
 }
 
 // percent writes millionths.
-func percent(ppm uint64) string {
+func formatPPM(ppm uint64) string {
 	return strconv.FormatFloat(float64(ppm)/10_000, 'f', -1, 64) + " %"
 }
 
 // certified is the header of the last block, its certificate and a proof under its state.
-type certified struct {
+type certifiedProof struct {
 	hash        []byte
 	header      *ledgerv1.Header
 	certificate *ledgerv1.Certificate
 	proof       *ledgerv1.TrieProof
 	encoded     []byte // header
-	known       bool   // the set that signed it is the present one
+	currentSet  bool   // the set that signed it is the present one
 	set         *ledgerv1.ValidatorSet
 }
 
 // certified asks for a proof, and reads what it came with.
-func (d *Dashboard) certified(ctx context.Context, req *operatorv1.GetProofRequest, now *operatorv1.GetLedgerResponse) (certified, error) {
+func (d *Dashboard) certified(ctx context.Context, req *operatorv1.GetProofRequest, now *operatorv1.GetLedgerResponse) (certifiedProof, error) {
 	res, err := d.deps.Ledger.GetProof(ctx, req)
 	if err != nil {
-		return certified{}, err
+		return certifiedProof{}, err
 	}
-	c := certified{encoded: res.GetHeader(), proof: res.GetProof(), certificate: &ledgerv1.Certificate{}, set: now.GetValidators()}
+	c := certifiedProof{encoded: res.GetHeader(), proof: res.GetProof(), certificate: &ledgerv1.Certificate{}, set: now.GetValidators()}
 	if c.header, err = light.ParseHeader(now.GetChainId(), res.GetHeader()); err != nil {
-		return certified{}, err
+		return certifiedProof{}, err
 	}
 	if err := proto.Unmarshal(res.GetCertificate(), c.certificate); err != nil {
-		return certified{}, err
+		return certifiedProof{}, err
 	}
-	c.hash, c.known = headerHash(res.GetHeader()), c.header.GetValidatorsVersion() == c.set.GetVersion()
+	c.hash, c.currentSet = headerHash(res.GetHeader()), c.header.GetValidatorsVersion() == c.set.GetVersion()
 	return c, nil
 }
 
 // signed reports whether a validator's signature is in the certificate.
-func (c certified) signed(key []byte) bool { return signedBy(c.certificate, key) }
+func (c certifiedProof) signed(key []byte) bool { return signedBy(c.certificate, key) }
 
 func signedBy(c *ledgerv1.Certificate, key []byte) bool {
 	for _, s := range c.GetSignatures() {

@@ -23,10 +23,10 @@ func (d *Dashboard) accountPages() []page {
 }
 
 const (
-	accountsPage = 50
+	accountsPageSize = 50
 	// accountsScan bounds the accounts that a search by the beginning of a key looks through, in calls of 500.
-	accountsScan = 2_000
-	scanPage     = 500
+	maxAccountsScanned  = 2_000
+	accountScanPageSize = 500
 )
 
 type accountsView struct {
@@ -36,17 +36,17 @@ type accountsView struct {
 	Note     string
 }
 
-func (d *Dashboard) accounts(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) accounts(ctx context.Context, q *pageRequest) (any, error) {
 	now, err := d.ledgerNow(ctx)
 	if err != nil {
 		return nil, err
 	}
 	v := &accountsView{Search: strings.ToLower(strings.TrimSpace(q.Query.Get("key"))), Accounts: table{
 		Caption: "Accounts", Compact: true, Columns: columns("Account", "Balance#", "Stake#", "Reputation#~", "Record~", "Earned#~", "Slashed#~"),
-		Empty: empty{Title: "No matching accounts", Text: "No account on this ledger has a key with this prefix."},
+		Empty: emptyState{Title: "No matching accounts", Text: "No account on this ledger has a key with this prefix."},
 	}}
 	if len(v.Search) > 64 || strings.Trim(v.Search, "0123456789abcdef") != "" {
-		v.Accounts.Empty = empty{Title: "Invalid key", Text: "Enter an account key (64 hexadecimal digits) or a prefix of one."}
+		v.Accounts.Empty = emptyState{Title: "Invalid key", Text: "Enter an account key (64 hexadecimal digits) or a prefix of one."}
 		return v, nil
 	}
 	var all []*ledgerv1.Account
@@ -68,13 +68,13 @@ func (d *Dashboard) accounts(ctx context.Context, q *ask) (any, error) {
 			return nil, err
 		}
 	default:
-		res, err := d.deps.Ledger.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: accountsPage, PageToken: q.Query.Get("after")})
+		res, err := d.deps.Ledger.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: accountsPageSize, PageToken: q.Query.Get("after")})
 		if err != nil {
 			return nil, err
 		}
-		all, v.Pager = res.GetAccounts(), pagerOf(q, res.GetNextPageToken())
+		all, v.Pager = res.GetAccounts(), newPager(q, res.GetNextPageToken())
 	}
-	names := nicknamesOf(now)
+	names := newValidatorNames(now)
 	for _, a := range all {
 		v.Accounts.add(hex.EncodeToString(a.GetKey()), accountRow(a, now.GetHeight(), names)...)
 	}
@@ -84,8 +84,8 @@ func (d *Dashboard) accounts(ctx context.Context, q *ask) (any, error) {
 // findAccounts looks for keys that begin with some digits, within bounds.
 func (d *Dashboard) findAccounts(ctx context.Context, begin string) (found []*ledgerv1.Account, note string, err error) {
 	token := ""
-	for range accountsScan / scanPage {
-		res, err := d.deps.Ledger.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: scanPage, PageToken: token})
+	for range maxAccountsScanned / accountScanPageSize {
+		res, err := d.deps.Ledger.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: accountScanPageSize, PageToken: token})
 		if err != nil {
 			return nil, "", err
 		}
@@ -98,39 +98,39 @@ func (d *Dashboard) findAccounts(ctx context.Context, begin string) (found []*le
 			break
 		}
 	}
-	if len(found) > accountsPage {
-		return found[:accountsPage], "More accounts match. Enter a longer prefix.", nil
+	if len(found) > accountsPageSize {
+		return found[:accountsPageSize], "More accounts match. Enter a longer prefix.", nil
 	}
 	if token != "" {
-		return found, "Only the first " + thousands(accountsScan) + " accounts were searched. Enter the full key to find any account.", nil
+		return found, "Only the first " + formatCount(maxAccountsScanned) + " accounts were searched. Enter the full key to find any account.", nil
 	}
 	return found, "", nil
 }
 
-func accountRow(a *ledgerv1.Account, height uint64, n nicknames) []cell {
+func accountRow(a *ledgerv1.Account, height uint64, n validatorNames) []cell {
 	who := accountCell(a.GetKey(), n)
 	if who.More == "" {
 		who.More = strings.ToLower(standingText(a, height))
 	}
 	stake := moneyCell(a.GetStake())
 	if sum := unbondingSum(a); sum > 0 {
-		stake = stake.with(money(sum) + " unbonding")
+		stake = stake.withDetail(formatMoney(sum) + " unbonding")
 	}
 	rep := cell{Text: reputation(a), Faint: a.GetSettled()+a.GetContradicted() == 0}
 	return []cell{
-		who, moneyCell(a.GetBalance()), stake, rep, judged(a), moneyCell(a.GetEarned()), moneyCell(a.GetSlashed()),
+		who, moneyCell(a.GetBalance()), stake, rep, accountRecordCell(a), moneyCell(a.GetEarned()), moneyCell(a.GetSlashed()),
 	}
 }
 
 // judged tells what became of an account's results.
-func judged(a *ledgerv1.Account) cell {
+func accountRecordCell(a *ledgerv1.Account) cell {
 	switch {
 	case a.GetSettled() == 0 && a.GetContradicted() == 0:
 		return cell{Text: "–", Faint: true}
 	case a.GetContradicted() == 0:
-		return cell{Text: thousands(a.GetSettled()) + " paid"}
+		return cell{Text: formatCount(a.GetSettled()) + " paid"}
 	}
-	return cell{Text: thousands(a.GetSettled()) + " paid"}.with(thousands(a.GetContradicted()) + " contradicted")
+	return cell{Text: formatCount(a.GetSettled()) + " paid"}.withDetail(formatCount(a.GetContradicted()) + " contradicted")
 }
 
 // reputation is that of an account in percent.
@@ -151,7 +151,7 @@ func standingText(a *ledgerv1.Account, height uint64) string {
 	case a.GetTombstoned():
 		return "Tombstoned"
 	case a.GetJailedUntil() > height:
-		return "Jailed until block " + thousands(a.GetJailedUntil())
+		return "Jailed until block " + formatCount(a.GetJailedUntil())
 	case a.GetJailedUntil() > 0:
 		return "Jailed until it requests release"
 	}
@@ -163,10 +163,10 @@ type accountView struct {
 	Name         string
 	Account      *ledgerv1.Account
 	Standing     badge
-	Said         saying
-	Facts        []fact
-	Record       []fact
-	Shares       []share
+	Summary      richText
+	Properties   []property
+	Record       []property
+	Shares       []barSegment
 	Unbonding    table
 	Transactions table
 	More         string // link to all transactions of the account
@@ -182,7 +182,7 @@ func (v *accountView) PageTitle() string {
 	return "Account " + shortID(v.Key)
 }
 
-func accountKey(q *ask) ([]byte, error) {
+func accountKey(q *pageRequest) ([]byte, error) {
 	key, err := hex.DecodeString(q.Path["key"])
 	if err != nil || len(key) != 32 {
 		return nil, errNotFound
@@ -193,7 +193,7 @@ func accountKey(q *ask) ([]byte, error) {
 // accountTransactions is how many of its transactions an account's page shows.
 const accountTransactions = 10
 
-func (d *Dashboard) account(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) account(ctx context.Context, q *pageRequest) (any, error) {
 	now, err := d.ledgerNow(ctx)
 	if err != nil {
 		return nil, err
@@ -210,37 +210,37 @@ func (d *Dashboard) account(ctx context.Context, q *ask) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	names := nicknamesOf(now)
+	names := newValidatorNames(now)
 	v := &accountView{Key: hex.EncodeToString(key), Name: names[string(key)], Account: a}
 	v.Transactions = transactionTable(last, names, false)
 	if len(last) == 0 {
-		v.Transactions.Empty = empty{Title: "No recent transactions", Text: "The latest blocks contain no transaction that involves this account."}
+		v.Transactions.Empty = emptyState{Title: "No recent transactions", Text: "The latest blocks contain no transaction that involves this account."}
 	}
-	v.More = list(linkTransactions(), "account", v.Key)
+	v.More = withQuery(linkTransactions(), "account", v.Key)
 	v.Proof = newProofView(proved, now, key)
 	if v.Worker, err = d.workerOf(ctx, q, key); err != nil {
 		return nil, err
 	}
-	v.Standing, v.Said = accountSaying(a, now, key)
+	v.Standing, v.Summary = accountSummary(a, now, key)
 	if a == nil {
 		return v, nil
 	}
-	v.Facts = []fact{
+	v.Properties = []property{
 		{"Balance", moneyCell(a.GetBalance())},
 		{"Stake", moneyCell(a.GetStake())},
 		{"Unbonding", moneyCell(unbondingSum(a))},
-		{"Reputation", text(reputation(a)).with("new accounts start at 50 %")},
+		{"Reputation", textCell(reputation(a)).withDetail("new accounts start at 50 %")},
 		{"Earned", moneyCell(a.GetEarned())},
 		{"Slashed", moneyCell(a.GetSlashed())},
 	}
-	v.Record = []fact{{"Results paid", count(a.GetSettled())}, {"Results contradicted", count(a.GetContradicted())}}
-	v.Shares = shares(map[tone]uint64{toneVerified: a.GetSettled(), toneMismatch: a.GetContradicted()}, toneVerified, toneMismatch)
+	v.Record = []property{{"Results paid", countCell(a.GetSettled())}, {"Results contradicted", countCell(a.GetContradicted())}}
+	v.Shares = barSegments(map[tone]uint64{toneVerified: a.GetSettled(), toneMismatch: a.GetContradicted()}, toneVerified, toneMismatch)
 	v.Unbonding = unbondingTable(a, now.GetHeight())
 	return v, nil
 }
 
 // workerOf leads to the worker with an account's key, for those who may see workers.
-func (d *Dashboard) workerOf(ctx context.Context, q *ask, key []byte) (string, error) {
+func (d *Dashboard) workerOf(ctx context.Context, q *pageRequest, key []byte) (string, error) {
 	if !q.Viewer.Staff() {
 		return "", nil
 	}
@@ -254,7 +254,7 @@ func (d *Dashboard) workerOf(ctx context.Context, q *ask, key []byte) (string, e
 	return "", err
 }
 
-func accountSaying(a *ledgerv1.Account, now *operatorv1.GetLedgerResponse, key []byte) (badge, saying) {
+func accountSummary(a *ledgerv1.Account, now *operatorv1.GetLedgerResponse, key []byte) (badge, richText) {
 	height := now.GetHeight()
 	part := ""
 	for _, v := range now.GetValidators().GetValidators() {
@@ -267,27 +267,27 @@ func accountSaying(a *ledgerv1.Account, now *operatorv1.GetLedgerResponse, key [
 	}
 	switch {
 	case a == nil:
-		return badge{toneWaiting, "No matching accounts"}, saying{say("Nothing has ever been sent to this key, as the proof below shows.")}
+		return badge{toneWaiting, "No matching accounts"}, richText{textf("Nothing has ever been sent to this key, as the proof below shows.")}
 	case a.GetTombstoned():
-		return badge{toneDead, "Tombstoned"}, saying{say("This key signed two conflicting statements. It is permanently barred from staking, settling and validating.%s", part)}
+		return badge{toneDead, "Tombstoned"}, richText{textf("This key signed two conflicting statements. It is permanently barred from staking, settling and validating.%s", part)}
 	case a.GetJailedUntil() > height:
-		return badge{toneMismatch, "Jailed"}, saying{say("The account's reputation fell too low. It earns no stake bonus until it requests release, which it can do from block %s.%s", thousands(a.GetJailedUntil()), part)}
+		return badge{toneMismatch, "Jailed"}, richText{textf("The account's reputation fell too low. It earns no stake bonus until it requests release, which it can do from block %s.%s", formatCount(a.GetJailedUntil()), part)}
 	case a.GetJailedUntil() > 0:
-		return badge{toneMismatch, "Jailed"}, saying{say("The account's jail term ended at block %s, so it can request release.%s", thousands(a.GetJailedUntil()), part)}
+		return badge{toneMismatch, "Jailed"}, richText{textf("The account's jail term ended at block %s, so it can request release.%s", formatCount(a.GetJailedUntil()), part)}
 	}
-	return badge{toneVerified, "In good standing"}, saying{say("As of block "), {thousands(height), linkBlock(height)}, say(".%s", part)}
+	return badge{toneVerified, "In good standing"}, richText{textf("As of block "), {formatCount(height), linkBlock(height)}, textf(".%s", part)}
 }
 
 func unbondingTable(a *ledgerv1.Account, height uint64) table {
 	t := table{Caption: "Unbonding", Compact: true, Columns: columns("Amount#", "Released at block#", "Blocks remaining#")}
 	for _, u := range a.GetUnbonding() {
-		t.add("", moneyCell(u.GetAmount()), count(u.GetRelease()), count(u.GetRelease()-min(height, u.GetRelease())))
+		t.add("", moneyCell(u.GetAmount()), countCell(u.GetRelease()), countCell(u.GetRelease()-min(height, u.GetRelease())))
 	}
 	return t
 }
 
 // accountProof reads an account out of its proof. A nil account: there is none.
-func (d *Dashboard) accountProof(ctx context.Context, key []byte, now *operatorv1.GetLedgerResponse) (*ledgerv1.Account, certified, error) {
+func (d *Dashboard) accountProof(ctx context.Context, key []byte, now *operatorv1.GetLedgerResponse) (*ledgerv1.Account, certifiedProof, error) {
 	c, err := d.certified(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: key}}, now)
 	if err != nil || len(c.proof.GetValue()) == 0 {
 		return nil, c, err

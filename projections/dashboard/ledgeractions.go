@@ -14,7 +14,7 @@ import (
 )
 
 // kindOfAction names what an action is.
-func kindOfAction(a *ledgerv1.Action) string {
+func actionKindName(a *ledgerv1.Action) string {
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_Transfer:
 		return "Transfer"
@@ -48,103 +48,103 @@ func kindOfAction(a *ledgerv1.Action) string {
 }
 
 // tellAction says in words what an action does, for a list.
-func tellAction(a *ledgerv1.Action, n nicknames) saying {
-	return teller{names: n, job: func(id string) word { return word{Text: shortID(id)} }}.tell(a)
+func describeAction(a *ledgerv1.Action, n validatorNames) richText {
+	return actionDescriber{names: n, job: func(id string) textSpan { return textSpan{Text: shortID(id)} }}.describe(a)
 }
 
 // teller tells what transactions do. It knows what accounts are called, and which jobs the viewer can look at.
-type teller struct {
-	names  nicknames
-	job    func(id string) word
+type actionDescriber struct {
+	names  validatorNames
+	job    func(id string) textSpan
 	module func(hash []byte) cell // nil: modules are shown by their hash
 }
 
 // tell says what an action does, without the full stop.
-func (t teller) tell(a *ledgerv1.Action) saying {
+func (t actionDescriber) describe(a *ledgerv1.Action) richText {
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_Transfer:
-		return saying{say("Sends %s to ", money(k.Transfer.GetAmount())), sayAccount(k.Transfer.GetTo(), t.names)}
+		return richText{textf("Sends %s to ", formatMoney(k.Transfer.GetAmount())), accountSpan(k.Transfer.GetTo(), t.names)}
 	case *ledgerv1.Action_StakeSet:
-		return saying{say("Raises its stake to %s", money(k.StakeSet.GetStake()))}
+		return richText{textf("Raises its stake to %s", formatMoney(k.StakeSet.GetStake()))}
 	case *ledgerv1.Action_Unstake:
-		return saying{say("Withdraws %s from its stake", money(k.Unstake.GetAmount()))}
+		return richText{textf("Withdraws %s from its stake", formatMoney(k.Unstake.GetAmount()))}
 	case *ledgerv1.Action_Unjail:
-		return saying{say("Requests release from jail")}
+		return richText{textf("Requests release from jail")}
 	case *ledgerv1.Action_JobEscrow:
-		return saying{say("Locks %s for job ", money(k.JobEscrow.GetAmount())), t.job(k.JobEscrow.GetJob())}
+		return richText{textf("Locks %s for job ", formatMoney(k.JobEscrow.GetAmount())), t.job(k.JobEscrow.GetJob())}
 	case *ledgerv1.Action_TaskVerified:
 		d := k.TaskVerified.GetDecision()
-		return saying{say("Pays %s for job ", phrase.Count(len(d.GetAgreeing()), "worker")), t.job(d.GetJob())}
+		return richText{textf("Pays %s for job ", phrase.Count(len(d.GetAgreeing()), "worker")), t.job(d.GetJob())}
 	case *ledgerv1.Action_Refund:
-		return saying{say("Reclaims the escrow of job "), t.job(k.Refund.GetJob()), say(", a dead letter: %s", phrase.Of(k.Refund.GetReason()))}
+		return richText{textf("Reclaims the escrow of job "), t.job(k.Refund.GetJob()), textf(", a dead letter: %s", phrase.Of(k.Refund.GetReason()))}
 	case *ledgerv1.Action_ConsensusMismatch:
 		d := k.ConsensusMismatch.GetDecision()
-		return saying{say("Slashes %s for wrong results in job ", phrase.Count(len(d.GetContradicted()), "worker")), t.job(d.GetJob())}
+		return richText{textf("Slashes %s for wrong results in job ", phrase.Count(len(d.GetContradicted()), "worker")), t.job(d.GetJob())}
 	case *ledgerv1.Action_Equivocation:
-		return t.tellEquivocation(k.Equivocation)
+		return t.describeEquivocation(k.Equivocation)
 	case *ledgerv1.Action_LogAnchor:
 		h, err := checkpoint.Read(k.LogAnchor.GetCheckpoint())
 		if err != nil {
-			return saying{say("Anchors a checkpoint that cannot be decoded")}
+			return richText{textf("Anchors a checkpoint that cannot be decoded")}
 		}
-		return saying{say("Anchors its log at a size of %s", thousands(h.Size))}
+		return richText{textf("Anchors its log at a size of %s", formatCount(h.Size))}
 	case *ledgerv1.Action_ValidatorSet:
-		return t.tellValidators(k.ValidatorSet)
+		return t.describeValidatorChange(k.ValidatorSet)
 	case *ledgerv1.Action_VoidSlash:
 		b := &ledgerv1.SlashVoidBody{}
 		if proto.Unmarshal(k.VoidSlash.GetBody(), b) != nil {
-			return saying{say("Voids a penalty that cannot be decoded")}
+			return richText{textf("Voids a penalty that cannot be decoded")}
 		}
-		return saying{say("Voids the penalty of "), sayAccount(b.GetWorker(), t.names), say(" for job "), t.job(b.GetJob())}
+		return richText{textf("Voids the penalty of "), accountSpan(b.GetWorker(), t.names), textf(" for job "), t.job(b.GetJob())}
 	}
-	return saying{say("Performs an action unknown to this version")}
+	return richText{textf("Performs an action unknown to this version")}
 }
 
-func (t teller) tellEquivocation(e *ledgerv1.Equivocation) saying {
+func (t actionDescriber) describeEquivocation(e *ledgerv1.Equivocation) richText {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
 		v := k.Votes
-		return saying{say("Proves that validator "), sayAccount(v.GetValidator(), t.names), say(" voted for two blocks at height %s", thousands(v.GetFirst().GetHeight()))}
+		return richText{textf("Proves that validator "), accountSpan(v.GetValidator(), t.names), textf(" voted for two blocks at height %s", formatCount(v.GetFirst().GetHeight()))}
 	case *ledgerv1.Equivocation_Checkpoints:
-		return saying{say("Proves that orchestrator "), sayAccount(k.Checkpoints.GetOrchestrator(), t.names), say(" signed two different logs of the same size")}
+		return richText{textf("Proves that orchestrator "), accountSpan(k.Checkpoints.GetOrchestrator(), t.names), textf(" signed two different logs of the same size")}
 	case *ledgerv1.Equivocation_Results:
-		return saying{
-			say("Proves that worker "), sayAccount(k.Results.GetFirst().GetWorker(), t.names),
-			say(" signed two different results for one task of job "), t.job(k.Results.GetJob()),
+		return richText{
+			textf("Proves that worker "), accountSpan(k.Results.GetFirst().GetWorker(), t.names),
+			textf(" signed two different results for one task of job "), t.job(k.Results.GetJob()),
 		}
 	}
-	return saying{say("Proves an equivocation of a kind unknown to this version")}
+	return richText{textf("Proves an equivocation of a kind unknown to this version")}
 }
 
-func (t teller) tellValidators(c *ledgerv1.ValidatorChange) saying {
+func (t actionDescriber) describeValidatorChange(c *ledgerv1.ValidatorChange) richText {
 	b := &ledgerv1.ValidatorChangeBody{}
 	if proto.Unmarshal(c.GetBody(), b) != nil {
-		return saying{say("Makes a validator change that cannot be decoded")}
+		return richText{textf("Makes a validator change that cannot be decoded")}
 	}
-	s := saying{say("Creates version %s of the validator set", thousands(b.GetVersion()))}
+	s := richText{textf("Creates version %s of the validator set", formatCount(b.GetVersion()))}
 	for i, v := range b.GetAdd() {
 		if i == 0 {
-			s = append(s, say(": adds "))
+			s = append(s, textf(": adds "))
 		}
-		s = append(s, separated(i, len(b.GetAdd())), word{clip(plain(or(v.GetName(), shortHex(v.GetKey()))), 40), linkAccount(v.GetKey())})
+		s = append(s, listSeparator(i, len(b.GetAdd())), textSpan{clip(sanitize(or(v.GetName(), shortHex(v.GetKey()))), 40), linkAccount(v.GetKey())})
 	}
 	for i, key := range b.GetRemove() {
 		if i == 0 {
-			s = append(s, say(": removes "))
+			s = append(s, textf(": removes "))
 		}
-		s = append(s, separated(i, len(b.GetRemove())), sayAccount(key, t.names))
+		s = append(s, listSeparator(i, len(b.GetRemove())), accountSpan(key, t.names))
 	}
 	return s
 }
 
-func separated(i, of int) word {
+func listSeparator(i, of int) textSpan {
 	switch {
 	case i == 0:
-		return word{}
+		return textSpan{}
 	case i == of-1:
-		return word{Text: " and "}
+		return textSpan{Text: " and "}
 	}
-	return word{Text: ", "}
+	return textSpan{Text: ", "}
 }
 
 func or(a, b string) string {
@@ -169,7 +169,7 @@ func transactionJSON(t *operatorv1.TransactionView) string {
 		if size += len(line); size > maxTransactionJSON {
 			return strings.Join(append(lines, "…"), "\n")
 		}
-		lines = append(lines, plain(strings.TrimRight(line, "\n")))
+		lines = append(lines, sanitize(strings.TrimRight(line, "\n")))
 	}
 	return strings.Join(lines, "\n")
 }

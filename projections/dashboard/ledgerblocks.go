@@ -27,8 +27,8 @@ func (d *Dashboard) blockPages() []page {
 }
 
 const (
-	blocksPage            = 50
-	blockTransactionsPage = 100
+	blocksPageSize            = 50
+	blockTransactionsPageSize = 100
 )
 
 type blocksView struct {
@@ -36,16 +36,16 @@ type blocksView struct {
 	Pager  pager
 }
 
-func (d *Dashboard) blocks(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) blocks(ctx context.Context, q *pageRequest) (any, error) {
 	now, err := d.ledgerNow(ctx)
 	if err != nil {
 		return nil, err
 	}
-	before, err := placeOf(q)
+	before, err := parseCursor(q)
 	if err != nil {
 		return nil, err
 	}
-	res, err := d.deps.Ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{Before: before, PageSize: blocksPage})
+	res, err := d.deps.Ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{Before: before, PageSize: blocksPageSize})
 	if err != nil {
 		return nil, err
 	}
@@ -54,29 +54,29 @@ func (d *Dashboard) blocks(ctx context.Context, q *ask) (any, error) {
 	if n := res.GetNextBefore(); n > 0 {
 		next = strconv.FormatUint(n, 10)
 	}
-	v.Pager = pagerOf(q, next)
+	v.Pager = newPager(q, next)
 	return v, nil
 }
 
 func blockTable(all []*operatorv1.BlockSummary, now *operatorv1.GetLedgerResponse) table {
-	n, set := nicknamesOf(now), now.GetValidators()
+	n, set := newValidatorNames(now), now.GetValidators()
 	t := table{
 		Caption: "Blocks", Compact: true, Columns: columns("Block", "Hash~", "Transactions#", "Signed by#~", "Proposer~", "Size#~", "When"),
-		Empty: empty{Title: "No blocks", Text: "This node does not store blocks this old."},
+		Empty: emptyState{Title: "No blocks", Text: "This node does not store blocks this old."},
 	}
 	for _, b := range all {
 		h := b.GetHeader()
-		txs := tally(uint64(b.GetTransactions()))
+		txs := faintZeroCell(uint64(b.GetTransactions()))
 		if b.GetFailed() > 0 {
-			txs = txs.with(thousands(b.GetFailed()) + " rejected")
+			txs = txs.withDetail(formatCount(b.GetFailed()) + " rejected")
 		}
-		signed := count(b.GetSignatures())
+		signed := countCell(b.GetSignatures())
 		if h.GetValidatorsVersion() == set.GetVersion() && h.GetHeight() > 0 {
-			signed.Text += " of " + thousands(len(set.GetValidators()))
+			signed.Text += " of " + formatCount(len(set.GetValidators()))
 		}
 		at := linkBlock(h.GetHeight())
-		t.add(strconv.FormatUint(h.GetHeight(), 10), cell{Text: thousands(h.GetHeight()), Href: at}, hexCell(b.GetHash(), at), txs, signed,
-			whose(h.GetProposer(), n), bytesCell(b.GetBytes()), microsCell(h.GetTimeUs()))
+		t.add(strconv.FormatUint(h.GetHeight(), 10), cell{Text: formatCount(h.GetHeight()), Href: at}, hexCell(b.GetHash(), at), txs, signed,
+			shortAccountCell(h.GetProposer(), n), bytesCell(b.GetBytes()), microsCell(h.GetTimeUs()))
 	}
 	return t
 }
@@ -84,11 +84,11 @@ func blockTable(all []*operatorv1.BlockSummary, now *operatorv1.GetLedgerRespons
 type blockView struct {
 	Height       uint64
 	Hash         string
-	Said         saying
+	Summary      richText
 	Tone         tone
-	Before       string // link to the parent
-	Behind       string // link to the next one
-	Facts        []fact
+	Prev         string // link to the parent
+	Next         string // link to the next one
+	Properties   []property
 	Signers      []signer
 	Signed       string
 	Checked      badge
@@ -98,22 +98,22 @@ type blockView struct {
 }
 
 // PageTitle names the block.
-func (v *blockView) PageTitle() string { return "Block " + thousands(v.Height) }
+func (v *blockView) PageTitle() string { return "Block " + formatCount(v.Height) }
 
 // signer is a validator, and whether it has signed a block.
 type signer struct {
-	Who    string
+	Name   string
 	Href   string
 	Signed bool
-	Part   string
+	Note   string
 }
 
-func (d *Dashboard) block(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) block(ctx context.Context, q *pageRequest) (any, error) {
 	now, err := d.ledgerNow(ctx)
 	if err != nil {
 		return nil, err
 	}
-	req, err := whichBlock(q.Path["which"])
+	req, err := parseBlockRef(q.Path["which"])
 	if err != nil {
 		return nil, err
 	}
@@ -121,35 +121,35 @@ func (d *Dashboard) block(ctx context.Context, q *ask) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, err := placeOf(q)
+	from, err := parseCursor(q)
 	if err != nil {
 		return nil, err
 	}
-	names := nicknamesOf(now)
+	names := newValidatorNames(now)
 	h := b.header
-	v := &blockView{Height: h.GetHeight(), Hash: hex.EncodeToString(b.hash), Facts: blockFacts(b, names)}
-	v.Said, v.Tone = blockSaying(b)
+	v := &blockView{Height: h.GetHeight(), Hash: hex.EncodeToString(b.hash), Properties: blockProperties(b, names)}
+	v.Summary, v.Tone = blockSummary(b)
 	if parent := h.GetHeight() - 1; h.GetHeight() > 0 && (parent == 0 || parent >= now.GetLowHeight()) {
-		v.Before = linkBlock(parent)
+		v.Prev = linkBlock(parent)
 	}
 	if h.GetHeight() < now.GetHeight() {
-		v.Behind = linkBlock(h.GetHeight() + 1)
+		v.Next = linkBlock(h.GetHeight() + 1)
 	}
 	v.Signed = signaturesText(h, b.certificate, now.GetValidators())
 	v.Signers, v.Checked = signersOf(b, now, names)
 	v.Kinds = kindsText(b.txs)
 	part, next := b.txs[min(from, uint64(len(b.txs))):], ""
-	if len(part) > blockTransactionsPage {
-		part, next = part[:blockTransactionsPage], strconv.FormatUint(from+blockTransactionsPage, 10)
+	if len(part) > blockTransactionsPageSize {
+		part, next = part[:blockTransactionsPageSize], strconv.FormatUint(from+blockTransactionsPageSize, 10)
 	}
 	v.Transactions = transactionTable(part, names, true)
-	v.Transactions.Empty = empty{Title: "No transactions", Text: "An empty block shows that the validators are live and triggers the changes that are due at its height."}
-	v.Pager = pagerOf(q, next)
+	v.Transactions.Empty = emptyState{Title: "No transactions", Text: "An empty block shows that the validators are live and triggers the changes that are due at its height."}
+	v.Pager = newPager(q, next)
 	return v, nil
 }
 
 // whichBlock reads a height or a hash.
-func whichBlock(text string) (*operatorv1.GetBlockRequest, error) {
+func parseBlockRef(text string) (*operatorv1.GetBlockRequest, error) {
 	if hash, err := hex.DecodeString(text); err == nil && len(hash) == 32 {
 		return &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Hash{Hash: hash}}, nil
 	}
@@ -181,7 +181,7 @@ func (d *Dashboard) readBlock(ctx context.Context, req *operatorv1.GetBlockReque
 	}
 	b.hash = headerHash(b.encoded)
 	for i, encoded := range res.GetBlock().GetBlock().GetTransactions() {
-		v, err := viewOf(encoded)
+		v, err := decodeTransaction(encoded)
 		if err != nil {
 			return fullBlock{}, err
 		}
@@ -198,7 +198,7 @@ func (d *Dashboard) readBlock(ctx context.Context, req *operatorv1.GetBlockReque
 }
 
 // viewOf reads a transaction as it lies in a block.
-func viewOf(encoded []byte) (*operatorv1.TransactionView, error) {
+func decodeTransaction(encoded []byte) (*operatorv1.TransactionView, error) {
 	signed, body := &ledgerv1.SignedTransaction{}, &ledgerv1.Transaction{}
 	if err := proto.Unmarshal(encoded, signed); err != nil {
 		return nil, fmt.Errorf("transaction: %w", err)
@@ -210,36 +210,36 @@ func viewOf(encoded []byte) (*operatorv1.TransactionView, error) {
 	return &operatorv1.TransactionView{Id: id[:], Encoded: encoded, Body: body}, nil
 }
 
-func blockSaying(b fullBlock) (saying, tone) {
+func blockSummary(b fullBlock) (richText, tone) {
 	n := phrase.Count(len(b.txs), "transaction")
 	switch {
 	case b.header.GetHeight() == 0:
-		return saying{say("This is the genesis block. Its parent is the hash of the genesis file.")}, toneQuiet
+		return richText{textf("This is the genesis block. Its parent is the hash of the genesis file.")}, toneQuiet
 	case b.failed > 0:
-		return saying{say("Committed with %s, of which %d failed and changed nothing but the fee.", n, b.failed)}, toneVerified
+		return richText{textf("Committed with %s, of which %d failed and changed nothing but the fee.", n, b.failed)}, toneVerified
 	}
-	return saying{say("Committed with %s.", n)}, toneVerified
+	return richText{textf("Committed with %s.", n)}, toneVerified
 }
 
-func blockFacts(b fullBlock, n nicknames) []fact {
+func blockProperties(b fullBlock, n validatorNames) []property {
 	h := b.header
-	facts := []fact{
-		{"Block time", exactly(h.GetTimeUs())},
+	facts := []property{
+		{"Block time", exactTimeCell(h.GetTimeUs())},
 		{"Proposer", accountCell(h.GetProposer(), n)},
 		{"Parent", hexCell(h.GetParent(), "")},
 		{"Resulting state root", hexCell(h.GetState(), "")},
 		{"Transactions root", hexCell(h.GetTransactions(), "")},
 		{"Results root", hexCell(h.GetResults(), "")},
-		{"Validators", text("version " + thousands(h.GetValidatorsVersion()))},
+		{"Validators", textCell("version " + formatCount(h.GetValidatorsVersion()))},
 	}
 	if h.GetHeight() > 0 {
-		facts = append(facts, fact{"View", count(b.certificate.GetView())})
+		facts = append(facts, property{"View", countCell(b.certificate.GetView())})
 	}
 	return facts
 }
 
 // signersOf lists who has signed a block and who has not, as far as the validators of its time are known.
-func signersOf(b fullBlock, now *operatorv1.GetLedgerResponse, n nicknames) ([]signer, badge) {
+func signersOf(b fullBlock, now *operatorv1.GetLedgerResponse, n validatorNames) ([]signer, badge) {
 	if b.header.GetHeight() == 0 {
 		return nil, badge{toneQuiet, "The genesis block is not signed"}
 	}
@@ -253,12 +253,12 @@ func signersOf(b fullBlock, now *operatorv1.GetLedgerResponse, n nicknames) ([]s
 	var out []signer
 	if b.header.GetValidatorsVersion() != set.GetVersion() {
 		for _, s := range b.certificate.GetSignatures() {
-			out = append(out, signer{n.of(s.GetValidator()), linkAccount(s.GetValidator()), true, part(s.GetValidator())})
+			out = append(out, signer{n.label(s.GetValidator()), linkAccount(s.GetValidator()), true, part(s.GetValidator())})
 		}
-		return out, badge{toneQuiet, "Signed by validator set version " + thousands(b.header.GetValidatorsVersion())}
+		return out, badge{toneQuiet, "Signed by validator set version " + formatCount(b.header.GetValidatorsVersion())}
 	}
 	for _, v := range set.GetValidators() {
-		out = append(out, signer{n.of(v.GetKey()), linkAccount(v.GetKey()), signedBy(b.certificate, v.GetKey()), part(v.GetKey())})
+		out = append(out, signer{n.label(v.GetKey()), linkAccount(v.GetKey()), signedBy(b.certificate, v.GetKey()), part(v.GetKey())})
 	}
 	if light.VerifyCertificate(b.encoded, set, b.certificate) != nil {
 		return out, badge{toneDead, "Invalid certificate"}
@@ -278,7 +278,7 @@ func kindsText(txs []*operatorv1.TransactionView) string {
 func kindsOf(actions []*ledgerv1.Action) string {
 	counts := map[string]int{}
 	for _, a := range actions {
-		counts[kindOfAction(a)]++
+		counts[actionKindName(a)]++
 	}
 	var kinds []string
 	for _, kind := range slices.Sorted(maps.Keys(counts)) {

@@ -20,22 +20,22 @@ import (
 
 // actionView is one action of a transaction with what it rests on.
 type actionView struct {
-	Number    int
-	Kind      string
-	State     badge // what became of it
-	Said      saying
-	Facts     []fact
-	Groups    []evidence  // results, those with one checksum together
-	Pair      []statement // signed statements that contradict each other
-	Penalties table       // of a slash, while they are frozen
-	Approvals []signer
-	Note      string
-	Folded    bool
+	Number     int
+	Kind       string
+	State      badge // what became of it
+	Summary    richText
+	Properties []property
+	Groups     []evidence  // results, those with one checksum together
+	Pair       []statement // signed statements that contradict each other
+	Penalties  table       // of a slash, while they are frozen
+	Approvals  []signer
+	Note       string
+	Folded     bool
 }
 
 // Rests reports whether there is more to see of the action than what it does.
-func (a actionView) Rests() bool {
-	return len(a.Facts)+len(a.Groups)+len(a.Pair)+len(a.Approvals)+len(a.Penalties.Rows) > 0
+func (a actionView) HasDetails() bool {
+	return len(a.Properties)+len(a.Groups)+len(a.Pair)+len(a.Approvals)+len(a.Penalties.Rows) > 0
 }
 
 // evidence are results with one checksum.
@@ -43,39 +43,39 @@ type evidence struct {
 	Standing badge
 	Checksum string
 	Full     string
-	Said     string
+	Summary  string
 	Results  table
 }
 
 // statement is one of two that one key has signed.
 type statement struct {
-	Title string
-	Facts []fact
-	Text  string // what was signed, when it is text
+	Title      string
+	Properties []property
+	Text       string // what was signed, when it is text
 }
 
 // knownJob leads to a job of this orchestrator's log that the viewer may see. Jobs of others are only named.
-func (d *Dashboard) knownJob(ctx context.Context, q *ask, id string) word {
+func (d *Dashboard) knownJob(ctx context.Context, q *pageRequest, id string) textSpan {
 	if events.CheckEntityID(id) == nil {
 		if j, err := d.deps.Model.Job(ctx, id); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
-			return word{id, linkJob(id)}
+			return textSpan{id, linkJob(id)}
 		}
 	}
-	return word{Text: clip(plain(id), 100)}
+	return textSpan{Text: clip(sanitize(id), 100)}
 }
 
 // view shows an action. Index counts the actions of the transaction.
-func (t teller) view(index int, a *ledgerv1.Action, of *operatorv1.TransactionView, p *ledgerv1.Params) actionView {
-	v := actionView{Number: index + 1, Kind: kindOfAction(a), State: actionState(index, of.GetReceipt()), Said: t.tell(a)}
+func (t actionDescriber) view(index int, a *ledgerv1.Action, of *operatorv1.TransactionView, p *ledgerv1.Params) actionView {
+	v := actionView{Number: index + 1, Kind: actionKindName(a), State: actionState(index, of.GetReceipt()), Summary: t.describe(a)}
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_TaskVerified:
-		t.settlement(&v, k.TaskVerified, p)
+		t.addSettlement(&v, k.TaskVerified, p)
 	case *ledgerv1.Action_ConsensusMismatch:
-		t.slash(&v, k.ConsensusMismatch.GetDecision())
+		t.addSlash(&v, k.ConsensusMismatch.GetDecision())
 	case *ledgerv1.Action_Equivocation:
-		t.contradiction(&v, k.Equivocation)
+		t.addEquivocation(&v, k.Equivocation)
 	case *ledgerv1.Action_LogAnchor:
-		v.Pair = []statement{noteOf("Checkpoint", k.LogAnchor.GetCheckpoint())}
+		v.Pair = []statement{checkpointStatement("Checkpoint", k.LogAnchor.GetCheckpoint())}
 	case *ledgerv1.Action_ValidatorSet:
 		v.Approvals = approvalsOf(k.ValidatorSet.GetApprovals(), t.names)
 	case *ledgerv1.Action_VoidSlash:
@@ -99,7 +99,7 @@ func actionState(index int, r *ledgerv1.Receipt) badge {
 	return badge{toneWaiting, "Not executed"}
 }
 
-func (t teller) moduleCell(hash []byte) cell {
+func (t actionDescriber) moduleCell(hash []byte) cell {
 	if t.module == nil {
 		return hexCell(hash, "")
 	}
@@ -107,24 +107,24 @@ func (t teller) moduleCell(hash []byte) cell {
 }
 
 // decisionFacts are what a settlement and a slash share.
-func (t teller) decisionFacts(d *ledgerv1.Decision) []fact {
-	word := text("no").with("the results alone decided")
+func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
+	word := textCell("no").withDetail("the results alone decided")
 	if d.GetReferee() {
-		word = text("yes").with("the sender computed the job itself")
+		word = textCell("yes").withDetail("the sender computed the job itself")
 	}
-	facts := []fact{
+	facts := []property{
 		{"Decided checksum", hexCell(d.GetChecksum(), "")},
-		{"Basis", text(phrase.Of(d.GetBasis()))},
+		{"Basis", textCell(phrase.Of(d.GetBasis()))},
 		{"Confirmed by the referee", word},
-		{"Margin", text(strconv.Itoa(margin(d))).with(fmt.Sprintf("%d agree, %d contradicted", len(d.GetAgreeing()), len(d.GetContradicted())))},
+		{"Margin", textCell(strconv.Itoa(margin(d))).withDetail(fmt.Sprintf("%d agree, %d contradicted", len(d.GetAgreeing()), len(d.GetContradicted())))},
 		{"Module", t.moduleCell(d.GetModule())},
 		{"Input", hexCell(d.GetInput(), "")},
 	}
 	if n := d.GetPolicyVersion(); n > 0 {
-		facts = append(facts, fact{"Policy", text("version " + thousands(n))})
+		facts = append(facts, property{"Policy", textCell("version " + formatCount(n))})
 	}
 	if n := d.GetLogSize(); n > 0 {
-		facts = append(facts, fact{"Log size", text(thousands(n) + " events")})
+		facts = append(facts, property{"Log size", textCell(formatCount(n) + " events")})
 	}
 	return facts
 }
@@ -153,25 +153,25 @@ func checksumOf(r *ledgerv1.Result) [32]byte {
 	return proof.Checksum(r.GetStatus(), r.GetFuel(), out)
 }
 
-func (t teller) settlement(v *actionView, s *ledgerv1.Settlement, p *ledgerv1.Params) {
+func (t actionDescriber) addSettlement(v *actionView, s *ledgerv1.Settlement, p *ledgerv1.Params) {
 	d := s.GetDecision()
-	v.Facts = append([]fact{{"Price", moneyCell(s.GetPrice()).with("per result, before the bonus")}}, t.decisionFacts(d)...)
+	v.Properties = append([]property{{"Price", moneyCell(s.GetPrice()).withDetail("per result, before the bonus")}}, t.decisionProperties(d)...)
 	sum := d.GetChecksum()
 	v.Groups = []evidence{{
 		Standing: badge{toneVerified, "paid"}, Checksum: shortKey(sum), Full: hex.EncodeToString(sum),
-		Said: phrase.Count(len(d.GetAgreeing()), "signed result"), Results: t.resultTable(v.Number, "Paid results", d.GetAgreeing(), true, s.GetPrice()),
+		Summary: phrase.Count(len(d.GetAgreeing()), "signed result"), Results: t.resultTable(v.Number, "Paid results", d.GetAgreeing(), true, s.GetPrice()),
 	}}
 	if bonus := p.GetStakeBonusPpm(); bonus > 0 {
-		v.Note = fmt.Sprintf("Each worker earns the price plus a bonus of up to %s, depending on its stake at that block; %s of the payment goes to the treasury. The rest of the escrow was refunded.", percent(bonus), percent(p.GetTreasuryPpm()))
+		v.Note = fmt.Sprintf("Each worker earns the price plus a bonus of up to %s, depending on its stake at that block; %s of the payment goes to the treasury. The rest of the escrow was refunded.", formatPPM(bonus), formatPPM(p.GetTreasuryPpm()))
 	}
 }
 
-func (t teller) slash(v *actionView, d *ledgerv1.Decision) {
-	v.Facts = t.decisionFacts(d)
+func (t actionDescriber) addSlash(v *actionView, d *ledgerv1.Decision) {
+	v.Properties = t.decisionProperties(d)
 	sum := d.GetChecksum()
 	v.Groups = []evidence{{
 		Standing: badge{toneVerified, "agree"}, Checksum: shortKey(sum), Full: hex.EncodeToString(sum),
-		Said: phrase.Count(len(d.GetAgreeing()), "signed result"), Results: t.resultTable(v.Number, "Agreeing results", d.GetAgreeing(), false, 0),
+		Summary: phrase.Count(len(d.GetAgreeing()), "signed result"), Results: t.resultTable(v.Number, "Agreeing results", d.GetAgreeing(), false, 0),
 	}}
 	var order [][32]byte
 	by := map[[32]byte][]*ledgerv1.Result{}
@@ -185,22 +185,22 @@ func (t teller) slash(v *actionView, d *ledgerv1.Decision) {
 	for _, sum := range order {
 		v.Groups = append(v.Groups, evidence{
 			Standing: badge{toneDead, contradictedText}, Checksum: shortKey(sum[:]), Full: hex.EncodeToString(sum[:]),
-			Said: phrase.Count(len(by[sum]), "signed result"), Results: t.resultTable(v.Number, "Contradicted results", by[sum], false, 0),
+			Summary: phrase.Count(len(by[sum]), "signed result"), Results: t.resultTable(v.Number, "Contradicted results", by[sum], false, 0),
 		})
 	}
 }
 
 // resultTable lists results. All of one table have the same checksum, which is said above it.
-func (t teller) resultTable(action int, caption string, all []*ledgerv1.Result, paid bool, price uint64) table {
+func (t actionDescriber) resultTable(action int, caption string, all []*ledgerv1.Result, paid bool, price uint64) table {
 	titles := []string{"Worker", "Slot#", "Checksum", "Status~", "Fuel#~", "Output~"}
 	if paid {
 		titles = append(titles, "Price#")
 	}
-	out := table{Caption: caption, Compact: true, Columns: columns(titles...), Empty: empty{Title: "No results"}}
+	out := table{Caption: caption, Compact: true, Columns: columns(titles...), Empty: emptyState{Title: "No results"}}
 	for i, r := range all {
 		sum := checksumOf(r)
 		cells := []cell{
-			accountCell(r.GetWorker(), t.names), count(r.GetSlot()), hexCell(sum[:], ""), text(phrase.Of(r.GetStatus())), count(r.GetFuel()), hexCell(r.GetOutput(), ""),
+			accountCell(r.GetWorker(), t.names), countCell(r.GetSlot()), hexCell(sum[:], ""), textCell(phrase.Of(r.GetStatus())), countCell(r.GetFuel()), hexCell(r.GetOutput(), ""),
 		}
 		if paid {
 			cells = append(cells, moneyCell(price))
@@ -210,59 +210,59 @@ func (t teller) resultTable(action int, caption string, all []*ledgerv1.Result, 
 	return out
 }
 
-func (t teller) contradiction(v *actionView, e *ledgerv1.Equivocation) {
+func (t actionDescriber) addEquivocation(v *actionView, e *ledgerv1.Equivocation) {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
-		v.Pair = []statement{voteOf("First vote", k.Votes.GetFirst()), voteOf("Second vote", k.Votes.GetSecond())}
+		v.Pair = []statement{voteStatement("First vote", k.Votes.GetFirst()), voteStatement("Second vote", k.Votes.GetSecond())}
 	case *ledgerv1.Equivocation_Checkpoints:
-		v.Pair = []statement{noteOf("First checkpoint", k.Checkpoints.GetFirst()), noteOf("Second checkpoint", k.Checkpoints.GetSecond())}
+		v.Pair = []statement{checkpointStatement("First checkpoint", k.Checkpoints.GetFirst()), checkpointStatement("Second checkpoint", k.Checkpoints.GetSecond())}
 	case *ledgerv1.Equivocation_Results:
-		v.Facts = []fact{{"Module", t.moduleCell(k.Results.GetModule())}, {"Input", hexCell(k.Results.GetInput(), "")}}
-		v.Pair = []statement{resultOf("First result", k.Results.GetFirst()), resultOf("Second result", k.Results.GetSecond())}
+		v.Properties = []property{{"Module", t.moduleCell(k.Results.GetModule())}, {"Input", hexCell(k.Results.GetInput(), "")}}
+		v.Pair = []statement{resultStatement("First result", k.Results.GetFirst()), resultStatement("Second result", k.Results.GetSecond())}
 	}
 }
 
-func voteOf(title string, v *ledgerv1.Vote) statement {
-	return statement{Title: title, Facts: []fact{
+func voteStatement(title string, v *ledgerv1.Vote) statement {
+	return statement{Title: title, Properties: []property{
 		{"Block", hexCell(v.GetBlock(), "")},
-		{"Height", count(v.GetHeight())},
-		{"View", count(v.GetView())},
-		{"Validators", text("version " + thousands(v.GetValidatorsVersion()))},
+		{"Height", countCell(v.GetHeight())},
+		{"View", countCell(v.GetView())},
+		{"Validators", textCell("version " + formatCount(v.GetValidatorsVersion()))},
 		{"Signature", hexCell(v.GetSignature(), "")},
 	}}
 }
 
-func resultOf(title string, r *ledgerv1.Result) statement {
+func resultStatement(title string, r *ledgerv1.Result) statement {
 	sum := checksumOf(r)
-	return statement{Title: title, Facts: []fact{
+	return statement{Title: title, Properties: []property{
 		{"Checksum", hexCell(sum[:], "")},
 		{"Output", hexCell(r.GetOutput(), "")},
-		{"Slot", count(r.GetSlot())},
-		{"Token", count(r.GetToken())},
-		{"Fuel", count(r.GetFuel())},
-		{"Status", text(phrase.Of(r.GetStatus()))},
+		{"Slot", countCell(r.GetSlot())},
+		{"Token", countCell(r.GetToken())},
+		{"Fuel", countCell(r.GetFuel())},
+		{"Status", textCell(phrase.Of(r.GetStatus()))},
 		{"Attestation", hexCell(r.GetAttestation(), "")},
 	}}
 }
 
 // noteOf shows a signed checkpoint of a log.
-func noteOf(title string, note []byte) statement {
+func checkpointStatement(title string, note []byte) statement {
 	s := statement{Title: title}
 	if h, err := checkpoint.Read(note); err == nil {
-		s.Facts = []fact{{"Log", text(h.Origin)}, {"Size", count(h.Size)}, {"Root", hexCell(h.Root[:], "")}}
+		s.Properties = []property{{"Log", textCell(h.Origin)}, {"Size", countCell(h.Size)}, {"Root", hexCell(h.Root[:], "")}}
 	}
 	var lines [][]byte
 	for line := range bytes.Lines(note[:min(len(note), 2048)]) {
-		lines = append(lines, []byte(plain(string(bytes.TrimRight(line, "\n")))))
+		lines = append(lines, []byte(sanitize(string(bytes.TrimRight(line, "\n")))))
 	}
 	s.Text = string(bytes.Join(lines, []byte("\n")))
 	return s
 }
 
-func approvalsOf(all []*ledgerv1.ValidatorSignature, n nicknames) []signer {
+func approvalsOf(all []*ledgerv1.ValidatorSignature, n validatorNames) []signer {
 	var out []signer
 	for _, s := range all {
-		out = append(out, signer{Who: n.of(s.GetValidator()), Href: linkAccount(s.GetValidator()), Signed: true})
+		out = append(out, signer{Name: n.label(s.GetValidator()), Href: linkAccount(s.GetValidator()), Signed: true})
 	}
 	return out
 }
@@ -271,7 +271,7 @@ func approvalsOf(all []*ledgerv1.ValidatorSignature, n nicknames) []signer {
 const shownPenalties = 16
 
 // penalties tells what became of the penalties of a slash.
-func (d *Dashboard) penalties(ctx context.Context, t *operatorv1.TransactionView, dec *ledgerv1.Decision, now *operatorv1.GetLedgerResponse, n nicknames) (table, error) {
+func (d *Dashboard) penalties(ctx context.Context, t *operatorv1.TransactionView, dec *ledgerv1.Decision, now *operatorv1.GetLedgerResponse, n validatorNames) (table, error) {
 	out := table{Caption: "Penalties", Compact: true, Columns: columns("Worker", "Penalty", "Amount#")}
 	all := dec.GetContradicted()
 	for _, r := range all[:min(len(all), shownPenalties)] {
@@ -284,13 +284,13 @@ func (d *Dashboard) penalties(ctx context.Context, t *operatorv1.TransactionView
 		if err != nil {
 			return out, err
 		}
-		what, amount := state(toneWaiting, "Closed").with("distributed, or voided by the validators"), none()
+		what, amount := badgeCell(toneWaiting, "Closed").withDetail("distributed, or voided by the validators"), emptyCell()
 		if b := res.GetProof().GetValue(); len(b) > 0 {
 			p := &ledgerv1.Penalty{}
 			if err := proto.Unmarshal(b, p); err != nil {
 				return out, err
 			}
-			what = state(toneMismatch, "Frozen").with("until block " + thousands(p.GetDue()) + ", then half is burned and half goes to the workers that were right")
+			what = badgeCell(toneMismatch, "Frozen").withDetail("until block " + formatCount(p.GetDue()) + ", then half is burned and half goes to the workers that were right")
 			amount = moneyCell(p.GetAmount())
 		}
 		out.add("penalty-"+dec.GetJob()+"-"+hex.EncodeToString(r.GetWorker()), accountCell(r.GetWorker(), n), what, amount)

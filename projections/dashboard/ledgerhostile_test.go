@@ -18,13 +18,13 @@ import (
 )
 
 // evil is a ledger whose texts want out of where they are shown.
-type evil struct {
-	*mint
+type hostileLedger struct {
+	*fakeLedger
 	text string
 }
 
-func (e *evil) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
-	res, err := e.mint.GetLedger(ctx, req)
+func (e *hostileLedger) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
+	res, err := e.fakeLedger.GetLedger(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -37,8 +37,8 @@ func (e *evil) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) 
 	return res, nil
 }
 
-func (e *evil) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
-	res, err := e.mint.GetBlock(ctx, req)
+func (e *hostileLedger) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
+	res, err := e.fakeLedger.GetBlock(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (e *evil) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*
 	return res, nil
 }
 
-func hostileKnots() knots {
+func hostileMesh() fakeMesh {
 	m := &operatorv1.GetMeshResponse{Peer: hostile[0], ChainId: hostile[1], Node: hostile[2], Version: hostile[3], SinceUs: -5, Listen: hostile, Validators: 1 << 31}
 	for _, h := range hostile {
 		m.Peers = append(m.Peers, &operatorv1.MeshPeer{Peer: h, Node: h, Addresses: []string{h}, Direction: h, Agent: h, LatencyUs: -1, Height: 1<<64 - 1, SinceUs: 1 << 62})
@@ -59,58 +59,58 @@ func hostileKnots() knots {
 	for range 3 * maxPeers {
 		m.Peers = append(m.Peers, &operatorv1.MeshPeer{})
 	}
-	return knots{m}
+	return fakeMesh{m}
 }
 
 // hostileLedger has transactions whose texts are hostile, as far as the rules of the chain let them.
-func hostileLedger(t testing.TB) (*scene, *evil) {
-	e := &evil{text: hostile[0]}
-	s := newScene(t, func(d *Deps) { d.Ledger, d.Mesh = e, hostileKnots() })
-	s.fleet()
-	e.mint = newMint(t, time.Now().Add(-time.Minute).UnixMicro(), s.plant.workers, func(g *ledgerv1.Genesis) {
+func newHostileLedgerFixture(t testing.TB) (*fixture, *hostileLedger) {
+	e := &hostileLedger{text: hostile[0]}
+	s := newFixture(t, func(d *Deps) { d.Ledger, d.Mesh = e, hostileMesh() })
+	s.addWorkers()
+	e.fakeLedger = newFakeLedger(t, time.Now().Add(-time.Minute).UnixMicro(), s.sim.workers, func(g *ledgerv1.Genesis) {
 		for i, v := range g.Validators {
-			v.Name = cut(hostile[i], 60)
+			v.Name = truncate(hostile[i], 60)
 		}
 	})
-	w, own := s.plant.workers, e.keys[0]
+	w, own := s.sim.workers, e.keys[0]
 	for _, h := range hostile {
-		job := cut(strings.ToValidUTF8(h, "?"), 120)
-		d := decided(job, w[4:8], w[1])
-		e.add(e.tx(own, lock(job, 4_000_000), payFor(d, 5)), e.tx(own, punish(d)), e.tx(own, punish(d)), e.tx(own, lock(job, 1), &ledgerv1.Action{Kind: &ledgerv1.Action_Refund{
+		job := truncate(strings.ToValidUTF8(h, "?"), 120)
+		d := newDecision(job, w[4:8], w[1])
+		e.addBlock(e.tx(own, escrowAction(job, 4_000_000), settlementAction(d, 5)), e.tx(own, slashAction(d)), e.tx(own, slashAction(d)), e.tx(own, escrowAction(job, 1), &ledgerv1.Action{Kind: &ledgerv1.Action_Refund{
 			Refund: &ledgerv1.Refund{Job: job, Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM},
 		}}))
 	}
-	s.settle()
+	s.waitForModel()
 	return s, e
 }
 
-func TestHostileLedgerIsText(t *testing.T) {
-	s, e := hostileLedger(t)
+func TestHostileLedgerTextIsEscaped(t *testing.T) {
+	s, e := newHostileLedgerFixture(t)
 	for _, h := range hostile {
 		e.text = h
 		for _, path := range []string{"/ledger", "/ledger/accounts", "/ledger/blocks", "/ledger/blocks/3", "/ledger/transactions", "/mesh"} {
-			checkPage(t, path, s.page(path))
+			checkPage(t, path, s.expectPage(path))
 		}
 		b := e.blocks[4]
 		for i := range b.receipts {
 			path := linkTransaction(b.receipts[i].Transaction, 4)
-			checkPage(t, path, s.page(path))
+			checkPage(t, path, s.expectPage(path))
 		}
 	}
 	for _, path := range s.crawl(6) {
 		checkPage(t, path, s.get(path).body)
 	}
 	for _, path := range []string{"/ledger/transactions?job=%3Cscript%3E%22%27&account=%3C", "/ledger/accounts?key=%3Cscript%3E", "/ledger/blocks?after=1"} {
-		checkPage(t, path, s.page(path))
+		checkPage(t, path, s.expectPage(path))
 	}
 }
 
 func TestHostileLedgerInABrowser(t *testing.T) {
-	b := browser(t)
-	s, e := hostileLedger(t)
-	tab := open(t, b, s.server.URL)
-	for i, l := range []look{looks[0], looks[3]} {
-		tab.as(l)
+	b := startBrowser(t)
+	s, e := newHostileLedgerFixture(t)
+	tab := openTab(t, b, s.server.URL)
+	for i, l := range []viewport{viewports[0], viewports[3]} {
+		tab.emulate(l)
 		for j, h := range hostile {
 			if j%2 != i || j > 1 && j != 4 && j != 9 { // all of them are looked at without a browser
 				continue
@@ -118,10 +118,10 @@ func TestHostileLedgerInABrowser(t *testing.T) {
 			e.text = h
 			for _, path := range []string{"/ledger", "/ledger/accounts", "/ledger/transactions", "/ledger/blocks/3", linkTransaction(e.blocks[j+1].receipts[1].Transaction, uint64(j+1)), "/mesh"} {
 				tab.do(chromedp.Navigate(s.server.URL + path))
-				if ask1[bool](tab, `"pwned" in window`) {
+				if evaluate[bool](tab, `"pwned" in window`) {
 					t.Errorf("%s ran what a stranger wrote", path)
 				}
-				tab.fits(path + " " + l.scheme)
+				tab.checkLayout(path + " " + l.scheme)
 			}
 		}
 	}
@@ -129,8 +129,8 @@ func TestHostileLedgerInABrowser(t *testing.T) {
 
 // FuzzLedgerRequests holds that no address makes the pages of the ledger fail.
 func FuzzLedgerRequests(f *testing.F) {
-	s, m, all := ledgerScene(f, nil)
-	for _, screen := range ledgerScreens(m, all) {
+	s, m, all := newLedgerFixture(f, nil)
+	for _, screen := range ledgerScreenshotPages(m, all) {
 		f.Add(screen[1])
 	}
 	f.Add("/ledger/accounts?key=00&after=x")

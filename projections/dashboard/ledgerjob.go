@@ -13,7 +13,7 @@ import (
 
 // settled tells what the ledger holds of a job of this orchestrator: two looks at places of its state. It is nil where
 // there is nothing to tell.
-func (d *Dashboard) settled(ctx context.Context, j *readmodel.Job) *fact {
+func (d *Dashboard) settled(ctx context.Context, j *readmodel.Job) *property {
 	if d.deps.Ledger == nil {
 		return nil
 	}
@@ -23,22 +23,22 @@ func (d *Dashboard) settled(ctx context.Context, j *readmodel.Job) *fact {
 	if len(place.Orchestrator) == 0 {
 		return nil
 	}
-	of := list(linkTransactions(), "job", j.ID)
+	of := withQuery(linkTransactions(), "job", j.ID)
 	settled, escrow := &ledgerv1.Settled{}, &ledgerv1.Escrow{}
 	if d.at(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: place}}, settled) {
-		return &fact{"Ledger", linked("settled in block "+thousands(settled.GetHeight()), linkBlock(settled.GetHeight()))}
+		return &property{"Ledger", linkCell("settled in block "+formatCount(settled.GetHeight()), linkBlock(settled.GetHeight()))}
 	}
 	if d.at(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: place}}, escrow) {
-		c := linked(money(escrow.GetAmount())+" in escrow", of)
+		c := linkCell(formatMoney(escrow.GetAmount())+" in escrow", of)
 		if escrow.GetRefundAt() > 0 {
-			return &fact{"Ledger", c.with("refunded at block " + thousands(escrow.GetRefundAt()))}
+			return &property{"Ledger", c.withDetail("refunded at block " + formatCount(escrow.GetRefundAt()))}
 		}
-		return &fact{"Ledger", c.with("since block " + thousands(escrow.GetOpened()))}
+		return &property{"Ledger", c.withDetail("since block " + formatCount(escrow.GetOpened()))}
 	}
 	if j.Verdict == nil {
 		return nil
 	}
-	return &fact{"Ledger", linked("not settled", of).with("the settlement is pending, was rejected, or has been pruned from the ledger")}
+	return &property{"Ledger", linkCell("not settled", of).withDetail("the settlement is pending, was rejected, or has been pruned from the ledger")}
 }
 
 // ownKey is this orchestrator's account. It never changes.

@@ -17,13 +17,13 @@ import (
 )
 
 // ledgerScreens are the pages of the ledger and the mesh, by the name of their picture.
-func ledgerScreens(m *mint, all ledgerDeeds) [][2]string {
+func ledgerScreenshotPages(m *fakeLedger, all ledgerIDs) [][2]string {
 	at := func(id []byte) string { return "/ledger/transactions/" + hexOf(id) }
 	return [][2]string{
 		{"ledger", "/ledger"},
 		{"accounts", "/ledger/accounts"},
 		{"accounts-none", "/ledger/accounts?key=ffffffff"},
-		{"account", linkAccount(public(all.liar))},
+		{"account", linkAccount(public(all.slashedWorker))},
 		{"account-validator", linkAccount(public(m.keys[0]))},
 		{"account-none", linkAccount(public(seedKey(999)))},
 		{"account-tombstoned", linkAccount(public(m.keys[4]))},
@@ -36,7 +36,7 @@ func ledgerScreens(m *mint, all ledgerDeeds) [][2]string {
 		{"settlement", at(all.settlement)},
 		{"slash", at(all.slash)},
 		{"votes", at(all.votes)},
-		{"notes", at(all.notes)},
+		{"notes", at(all.checkpoints)},
 		{"results", at(all.results)},
 		{"anchor", at(all.anchor)},
 		{"void", at(all.void)},
@@ -50,11 +50,11 @@ func ledgerScreens(m *mint, all ledgerDeeds) [][2]string {
 }
 
 // says gets a page and holds its text, without markup, to what is wanted.
-func (s *scene) says(path string, wants ...string) string {
+func (s *fixture) expectSafeText(path string, wants ...string) string {
 	s.t.Helper()
-	body := s.page(path)
+	body := s.expectPage(path)
 	checkPage(s.t.(*testing.T), path, body)
-	text := plainly.Replace(strings.Join(strings.Fields(textOf(body)), " "))
+	text := spaceBeforePunctuation.Replace(strings.Join(strings.Fields(textOf(body)), " "))
 	for _, want := range wants {
 		if !strings.Contains(text, strings.ReplaceAll(want, "\u202f", " ")) {
 			s.t.Errorf("%s does not say %q:\n%s", path, want, text)
@@ -64,19 +64,19 @@ func (s *scene) says(path string, wants ...string) string {
 }
 
 var (
-	markup   = regexp.MustCompile(`<[^>]*>`)
-	plainly  = strings.NewReplacer(" .", ".", " ,", ",", " :", ":") // behind a link
-	nextLink = regexp.MustCompile(`<a href="([^"]+)" rel="next">`)
+	markup                 = regexp.MustCompile(`<[^>]*>`)
+	spaceBeforePunctuation = strings.NewReplacer(" .", ".", " ,", ",", " :", ":") // behind a link
+	nextLink               = regexp.MustCompile(`<a href="([^"]+)" rel="next">`)
 )
 
 var ids = regexp.MustCompile(` id="([^"]*)"`)
 
 // TestIDsAreUnique: an update finds each line again by its id.
 func TestIDsAreUnique(t *testing.T) {
-	s, m, all := ledgerScene(t, nil)
-	for _, screen := range ledgerScreens(m, all) {
+	s, m, all := newLedgerFixture(t, nil)
+	for _, screen := range ledgerScreenshotPages(m, all) {
 		seen := map[string]bool{}
-		for _, id := range ids.FindAllStringSubmatch(s.page(screen[1]), -1) {
+		for _, id := range ids.FindAllStringSubmatch(s.expectPage(screen[1]), -1) {
 			if seen[id[1]] {
 				t.Errorf("%s has two of %q", screen[1], id[1])
 			}
@@ -88,11 +88,11 @@ func TestIDsAreUnique(t *testing.T) {
 // textOf is what a page says.
 func textOf(body string) string { return html.UnescapeString(markup.ReplaceAllString(body, " ")) }
 
-func TestLedgerSaysWhereTheMoneyIs(t *testing.T) {
-	s, m, _ := ledgerScene(t, nil)
+func TestLedgerPageShowsSupply(t *testing.T) {
+	s, m, _ := newLedgerFixture(t, nil)
 	supply := m.state.Supply()
-	text := s.says("/ledger", "This orchestrator is a validator", "425\u202f245 units in total", money(supply.Balances), money(supply.Stakes), money(supply.Escrows),
-		"Frozen", money(supply.Penalties), "Treasury", money(supply.Treasury), "Burned", money(supply.Burned),
+	text := s.expectSafeText("/ledger", "This orchestrator is a validator", "425\u202f245 units in total", formatMoney(supply.Balances), formatMoney(supply.Stakes), formatMoney(supply.Escrows),
+		"Frozen", formatMoney(supply.Penalties), "Treasury", formatMoney(supply.Treasury), "Burned", formatMoney(supply.Burned),
 		"Leader", "Signed", "Not needed", "1\u202f204", "18 events behind", "90 to pay, 12 in escrow", "up to 100 %")
 	if strings.Contains(text, "do not add up") {
 		t.Error("the parts of the supply do not make up the whole")
@@ -104,7 +104,7 @@ func TestLedgerSaysWhereTheMoneyIs(t *testing.T) {
 	}
 }
 
-func TestSupplyBarIsWhole(t *testing.T) {
+func TestSupplyBarFillsItsWidth(t *testing.T) {
 	for _, s := range []*ledgerv1.Supply{
 		{}, {Total: 1, Balances: 1}, {Total: 1 << 62, Balances: 1<<62 - 5, Stakes: 1, Escrows: 1, Penalties: 1, Treasury: 1, Burned: 1}, {Total: 10, Burned: 10},
 	} {
@@ -122,11 +122,11 @@ func TestSupplyBarIsWhole(t *testing.T) {
 }
 
 func TestAccountsAreListedAndFound(t *testing.T) {
-	s, m, all := ledgerScene(t, nil)
+	s, m, all := newLedgerFixture(t, nil)
 	seen := map[string]bool{}
 	at := "/ledger/accounts"
 	for range 10 {
-		body := s.page(at)
+		body := s.expectPage(at)
 		for _, row := range strings.Split(body, `id="row-`)[1:] {
 			key, _, _ := strings.Cut(row, `"`)
 			if seen[key] {
@@ -150,28 +150,28 @@ func TestAccountsAreListedAndFound(t *testing.T) {
 	if len(seen) != n {
 		t.Errorf("%d accounts are listed, there are %d", len(seen), n)
 	}
-	liar := hexOf(public(all.liar))
+	liar := hexOf(public(all.slashedWorker))
 	for _, key := range []string{liar, liar[:6], strings.ToUpper(liar[:9])} {
-		if body := s.page("/ledger/accounts?key=" + key); strings.Count(body, `id="row-`) != 1 || !strings.Contains(body, linkAccount(public(all.liar))) {
+		if body := s.expectPage("/ledger/accounts?key=" + key); strings.Count(body, `id="row-`) != 1 || !strings.Contains(body, linkAccount(public(all.slashedWorker))) {
 			t.Errorf("%s is not found, or others are", key)
 		}
 	}
-	s.page("/ledger/accounts?key=ffffffffff", "No matching accounts")
-	s.page("/ledger/accounts?key=xyz", "Invalid key")
+	s.expectPage("/ledger/accounts?key=ffffffffff", "No matching accounts")
+	s.expectPage("/ledger/accounts?key=xyz", "Invalid key")
 	if a := s.get("/ledger/accounts?after=nonsense"); a.status != http.StatusConflict {
 		t.Errorf("a place that no list gave out: %d", a.status)
 	}
 }
 
 func TestAccountAndItsProof(t *testing.T) {
-	s, m, all := ledgerScene(t, nil)
-	a, _ := m.state.Account(public(all.liar))
-	s.says(linkAccount(public(all.liar)), "In good standing", money(a.Balance), money(a.Stake), money(a.Slashed), "48.4 %", "Slashes 2 workers",
-		"Verified", "3 of 4, 3 needed", "the key is present", "shardy ledger proof "+hexOf(public(all.liar)), "the worker with this key")
-	s.says(linkAccount(public(s.plant.workers[5])), "Unbonding", "400", "12\u202f007") // released unbonding_blocks after block 7
-	s.says(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+shortHex(public(m.keys[4])))
-	s.says(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's account.")
-	s.says(linkAccount(public(seedKey(999))), "No matching accounts", "the key is absent", "Verified", "No recent transactions")
+	s, m, all := newLedgerFixture(t, nil)
+	a, _ := m.state.Account(public(all.slashedWorker))
+	s.expectSafeText(linkAccount(public(all.slashedWorker)), "In good standing", formatMoney(a.Balance), formatMoney(a.Stake), formatMoney(a.Slashed), "48.4 %", "Slashes 2 workers",
+		"Verified", "3 of 4, 3 needed", "the key is present", "shardy ledger proof "+hexOf(public(all.slashedWorker)), "the worker with this key")
+	s.expectSafeText(linkAccount(public(s.sim.workers[5])), "Unbonding", "400", "12\u202f007") // released unbonding_blocks after block 7
+	s.expectSafeText(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+shortHex(public(m.keys[4])))
+	s.expectSafeText(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's account.")
+	s.expectSafeText(linkAccount(public(seedKey(999))), "No matching accounts", "the key is absent", "Verified", "No recent transactions")
 	for _, path := range []string{"/ledger/accounts/xyz", "/ledger/accounts/00", "/ledger/accounts/" + strings.Repeat("00", 33)} {
 		if a := s.get(path); a.status != http.StatusNotFound {
 			t.Errorf("%s: %d", path, a.status)
@@ -180,24 +180,24 @@ func TestAccountAndItsProof(t *testing.T) {
 }
 
 // forged answers with proofs that somebody has tampered with.
-type forged struct {
-	*mint
-	spoil func(*operatorv1.GetProofResponse)
+type forgingLedger struct {
+	*fakeLedger
+	tamper func(*operatorv1.GetProofResponse)
 }
 
-func (f forged) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
-	res, err := f.mint.GetProof(ctx, req)
+func (f forgingLedger) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
+	res, err := f.fakeLedger.GetProof(ctx, req)
 	if err == nil {
 		res = proto.CloneOf(res)
-		f.spoil(res)
+		f.tamper(res)
 	}
 	return res, err
 }
 
-func TestAForgedProofIsCalledBroken(t *testing.T) {
-	f := &forged{}
-	s, m, all := ledgerScene(t, func(d *Deps) {
-		f.mint = d.Ledger.(*mint)
+func TestForgedProofIsShownAsInvalid(t *testing.T) {
+	f := &forgingLedger{}
+	s, m, all := newLedgerFixture(t, func(d *Deps) {
+		f.fakeLedger = d.Ledger.(*fakeLedger)
 		d.Ledger = f
 	})
 	other := seal.AccountKey(public(seedKey(1)))
@@ -224,8 +224,8 @@ func TestAForgedProofIsCalledBroken(t *testing.T) {
 			r.Certificate, _ = proto.Marshal(c)
 		},
 	} {
-		f.spoil = spoil
-		body := s.page(linkAccount(public(all.liar)))
+		f.tamper = spoil
+		body := s.expectPage(linkAccount(public(all.slashedWorker)))
 		if text := textOf(body); !strings.Contains(text, "Invalid") || strings.Contains(text, "Verified") {
 			t.Errorf("%s: the proof passes", name)
 		}
@@ -233,18 +233,18 @@ func TestAForgedProofIsCalledBroken(t *testing.T) {
 }
 
 func TestBlocks(t *testing.T) {
-	s, m, all := ledgerScene(t, nil)
-	s.page("/ledger/blocks", linkBlock(74), linkBlock(25), `rel="next"`)
-	s.page("/ledger/blocks?after=25", linkBlock(24), linkBlock(0), `rel="first"`)
-	s.says("/ledger/blocks/74", "Block 74", "Quorum verified", "3 of 4, 3 needed", "south not in the certificate", "No transaction", "version 3")
-	if body := s.page("/ledger/blocks/74"); strings.Contains(body, `rel="next"`) || !strings.Contains(body, linkBlock(73)) {
+	s, m, all := newLedgerFixture(t, nil)
+	s.expectPage("/ledger/blocks", linkBlock(74), linkBlock(25), `rel="next"`)
+	s.expectPage("/ledger/blocks?after=25", linkBlock(24), linkBlock(0), `rel="first"`)
+	s.expectSafeText("/ledger/blocks/74", "Block 74", "Quorum verified", "3 of 4, 3 needed", "south not in the certificate", "No transaction", "version 3")
+	if body := s.expectPage("/ledger/blocks/74"); strings.Contains(body, `rel="next"`) || !strings.Contains(body, linkBlock(73)) {
 		t.Error("the last block leads on, or does not lead back")
 	}
-	s.says("/ledger/blocks/10", "Signed by validator set version 1", "5 signatures", "1 × equivocation")
-	s.says("/ledger/blocks/0", "This is the genesis block", "The genesis block is not signed")
-	s.says("/ledger/blocks/9", "Committed with 3 transactions, of which 2 failed and changed nothing but the fee", "Insufficient balance", "Done")
-	s.page("/ledger/blocks/14", "130 × transfer", `rel="next"`)
-	s.page("/ledger/blocks/14?after=100", linkTransaction(all.many, 14), `rel="first"`)
+	s.expectSafeText("/ledger/blocks/10", "Signed by validator set version 1", "5 signatures", "1 × equivocation")
+	s.expectSafeText("/ledger/blocks/0", "This is the genesis block", "The genesis block is not signed")
+	s.expectSafeText("/ledger/blocks/9", "Committed with 3 transactions, of which 2 failed and changed nothing but the fee", "Insufficient balance", "Done")
+	s.expectPage("/ledger/blocks/14", "130 × transfer", `rel="next"`)
+	s.expectPage("/ledger/blocks/14?after=100", linkTransaction(all.many, 14), `rel="first"`)
 	if a := s.get("/ledger/blocks/" + hex.EncodeToString(m.blocks[10].hash)); a.status != http.StatusOK || !strings.Contains(a.body, "Block 10") {
 		t.Errorf("a block by its hash: %d", a.status)
 	}
@@ -255,26 +255,26 @@ func TestBlocks(t *testing.T) {
 	}
 }
 
-func TestTransactionsInWords(t *testing.T) {
-	s, _, all := ledgerScene(t, nil)
+func TestTransactionDescriptions(t *testing.T) {
+	s, _, all := newLedgerFixture(t, nil)
 	at := func(id []byte) string { return "/ledger/transactions/" + hexOf(id) }
-	w := s.plant
-	s.says(at(all.settlement), "Executed in block 2, all 2 actions atomically", "Locks 10 for job "+all.paidJob, "Pays 2 workers for job", "0.0512", "2 agree, 0 contradicted",
+	w := s.sim
+	s.expectSafeText(at(all.settlement), "Executed in block 2, all 2 actions atomically", "Locks 10 for job "+all.paidJob, "Pays 2 workers for job", "0.0512", "2 agree, 0 contradicted",
 		shortKey(public(w.workers[0])), shortKey(public(w.workers[6])), "2 % of the payment goes to the treasury")
-	s.page(at(all.settlement), linkJob(all.paidJob), linkAccount(public(w.workers[6])), linkBlock(2))
-	wrong := checksumOf(signedResult("x", all.liar, 0, 498_123))
-	s.says(at(all.slash), "Slashes 2 workers for wrong results", "contradicted "+shortKey(wrong[:])+" 2 signed results", "agree", "4 agree, 2 contradicted",
+	s.expectPage(at(all.settlement), linkJob(all.paidJob), linkAccount(public(w.workers[6])), linkBlock(2))
+	wrong := checksumOf(signedResult("x", all.slashedWorker, 0, 498_123))
+	s.expectSafeText(at(all.slash), "Slashes 2 workers for wrong results", "contradicted "+shortKey(wrong[:])+" 2 signed results", "agree", "4 agree, 2 contradicted",
 		"Confirmed by the referee yes", "Frozen", "21", "Closed distributed, or voided") // 1 % of 2 100; the other worker's was voided
-	s.says(at(all.votes), "voted for two blocks at height", "First vote", "Second vote")
-	s.says(at(all.notes), "signed two different logs of the same size", "First checkpoint", "Second checkpoint", "shardy/")
-	s.says(at(all.results), "signed two different results for one task", "First result", "Second result")
-	s.says(at(all.anchor), "Anchors its log at a size of 8\u202f120")
-	s.says(at(all.void), "Voids the penalty of "+shortHex(public(w.workers[2]))+" for job", "Approved by", "north", "east")
-	s.says(at(all.validators), "Creates version 3 of the validator set: adds west.", "Approved by", "south signed")
-	s.says(at(all.refused), "Insufficient balance", "Rejected in block 9 at action 2 of 2", "It changed nothing but the fee", "1. Transfer ○ Rolled back", "2. Transfer ✕ Insufficient balance")
-	s.says(at(all.many)+"?block=14", "transaction 129 of the block")
-	s.says(at(all.batch), "all 64 actions atomically", "63 Locks 1 for job batched-31", "64 Pays 2 workers for job batched-31")
-	s.says("/ledger/transactions", "Pays for 32 jobs 32 × escrow, 32 × settlement")
+	s.expectSafeText(at(all.votes), "voted for two blocks at height", "First vote", "Second vote")
+	s.expectSafeText(at(all.checkpoints), "signed two different logs of the same size", "First checkpoint", "Second checkpoint", "shardy/")
+	s.expectSafeText(at(all.results), "signed two different results for one task", "First result", "Second result")
+	s.expectSafeText(at(all.anchor), "Anchors its log at a size of 8\u202f120")
+	s.expectSafeText(at(all.void), "Voids the penalty of "+shortHex(public(w.workers[2]))+" for job", "Approved by", "north", "east")
+	s.expectSafeText(at(all.validators), "Creates version 3 of the validator set: adds west.", "Approved by", "south signed")
+	s.expectSafeText(at(all.refused), "Insufficient balance", "Rejected in block 9 at action 2 of 2", "It changed nothing but the fee", "1. Transfer ○ Rolled back", "2. Transfer ✕ Insufficient balance")
+	s.expectSafeText(at(all.many)+"?block=14", "transaction 129 of the block")
+	s.expectSafeText(at(all.batch), "all 64 actions atomically", "63 Locks 1 for job batched-31", "64 Pays 2 workers for job batched-31")
+	s.expectSafeText("/ledger/transactions", "Pays for 32 jobs 32 × escrow, 32 × settlement")
 	for _, path := range []string{at(all.many) + "?block=13", at(all.many) + "?block=999", "/ledger/transactions/00", at(make([]byte, 32))} {
 		if a := s.get(path); a.status != http.StatusNotFound {
 			t.Errorf("%s: %d", path, a.status)
@@ -283,16 +283,16 @@ func TestTransactionsInWords(t *testing.T) {
 	if a := s.get(at(all.many) + "?block=x"); a.status != http.StatusBadRequest {
 		t.Errorf("a block that is no number: %d", a.status)
 	}
-	s.page("/ledger/transactions", hexOf(all.many), `rel="next"`)
-	s.page("/ledger/transactions?job="+all.paidJob, hexOf(all.settlement))
-	s.page("/ledger/transactions?account="+hexOf(public(all.liar)), hexOf(all.slash))
-	s.page("/ledger/transactions?account=xyz", "64 hexadecimal digits")
-	s.page("/ledger/transactions?job=nobody", "No matching transactions")
+	s.expectPage("/ledger/transactions", hexOf(all.many), `rel="next"`)
+	s.expectPage("/ledger/transactions?job="+all.paidJob, hexOf(all.settlement))
+	s.expectPage("/ledger/transactions?account="+hexOf(public(all.slashedWorker)), hexOf(all.slash))
+	s.expectPage("/ledger/transactions?account=xyz", "64 hexadecimal digits")
+	s.expectPage("/ledger/transactions?job=nobody", "No matching transactions")
 }
 
 func TestMeshPage(t *testing.T) {
-	s, _, _ := ledgerScene(t, nil)
-	text := s.says("/mesh", "3 peers connected, including 2 of the 3 other validators", "41 ms", "−3.5", "4 behind", "lisbon", "inbound", "shardy.blockchain.transactions.v1",
+	s, _, _ := newLedgerFixture(t, nil)
+	text := s.expectSafeText("/mesh", "3 peers connected, including 2 of the 3 other validators", "41 ms", "−3.5", "4 behind", "lisbon", "inbound", "shardy.blockchain.transactions.v1",
 		"120\u202f422", "/dns4/north.example/tcp/7430", "/api/libp2p/bootstrap")
 	if i, j := strings.Index(text, "east validator"), strings.Index(text, "lisbon observer"); i < 0 || j < i {
 		t.Error("validators are not listed first")
@@ -306,35 +306,35 @@ func TestMeshPage(t *testing.T) {
 		{&operatorv1.GetMeshResponse{Validators: 4}, "No peers are connected. Pass", toneDead},
 		{&operatorv1.GetMeshResponse{Validators: 1, ValidatorsReached: 1, Peers: []*operatorv1.MeshPeer{{}}}, "all 1 other validators", toneVerified},
 	} {
-		if said, tone := meshSaying(c.m); !strings.Contains(said.String(), c.want) || tone != c.tone {
+		if said, tone := meshSummary(c.m); !strings.Contains(said.String(), c.want) || tone != c.tone {
 			t.Errorf("%v: %s (%s)", c.m, said, tone)
 		}
 	}
 }
 
-func TestJobsAndWorkersLeadToTheLedger(t *testing.T) {
-	s, _, all := ledgerScene(t, nil)
-	s.page(linkJob(all.paidJob), "settled in block 2", linkBlock(2))
-	s.says(linkJob(all.lockedJob), "4 in escrow since block 3")
-	s.page(linkJob(all.unpaidJob), "not settled", "/ledger/transactions?job="+all.unpaidJob)
-	s.says("/", "Ledger height 74")
-	if text := s.says(linkJob(all.openJob)); strings.Contains(text, "settled") {
+func TestJobsAndWorkersLinkToTheLedger(t *testing.T) {
+	s, _, all := newLedgerFixture(t, nil)
+	s.expectPage(linkJob(all.paidJob), "settled in block 2", linkBlock(2))
+	s.expectSafeText(linkJob(all.lockedJob), "4 in escrow since block 3")
+	s.expectPage(linkJob(all.unpaidJob), "not settled", "/ledger/transactions?job="+all.unpaidJob)
+	s.expectSafeText("/", "Ledger height 74")
+	if text := s.expectSafeText(linkJob(all.openJob)); strings.Contains(text, "settled") {
 		t.Error("a job that is open speaks of its settlement")
 	}
-	s.page(linkWorker(public(all.liar)), linkAccount(public(all.liar)))
-	s.page(linkAccount(public(all.liar)), linkWorker(public(all.liar)))
+	s.expectPage(linkWorker(public(all.slashedWorker)), linkAccount(public(all.slashedWorker)))
+	s.expectPage(linkAccount(public(all.slashedWorker)), linkWorker(public(all.slashedWorker)))
 }
 
 func TestWithoutMesh(t *testing.T) {
-	s := newScene(t, nil)
-	id := s.plant.submit(nil)
-	s.settle()
+	s := newFixture(t, nil)
+	id := s.sim.submit(nil)
+	s.waitForModel()
 	for _, path := range []string{"/ledger", "/ledger/accounts", linkAccount(make([]byte, 32)), "/ledger/blocks", "/ledger/blocks/1", "/ledger/transactions", "/ledger/transactions/" + strings.Repeat("00", 32), "/mesh"} {
 		if a := s.get(path); a.status != http.StatusNotFound || !strings.Contains(a.body, "runs without --mesh") {
 			t.Errorf("%s: %d\n%s", path, a.status, a.body)
 		}
 	}
-	for _, path := range []string{"/", linkJob(id), linkWorker(s.plant.key(0))} {
+	for _, path := range []string{"/", linkJob(id), linkWorker(s.sim.key(0))} {
 		if a := s.get(path); strings.Contains(a.body, `href="/ledger`) || strings.Contains(a.body, `href="/mesh`) {
 			t.Errorf("%s offers what is not there", path)
 		}
@@ -343,13 +343,13 @@ func TestWithoutMesh(t *testing.T) {
 
 // TestTheLedgerIsPublic: whoever may look at anything may look at the ledger; the mesh and workers are the staff's.
 func TestTheLedgerIsPublic(t *testing.T) {
-	s, _, all := ledgerScene(t, func(d *Deps) { d.Access = everybody })
+	s, _, all := newLedgerFixture(t, func(d *Deps) { d.Access = testTokens })
 	if a := s.get("/ledger"); !strings.HasPrefix(a.path, "/login") {
 		t.Errorf("without a login: %d at %s", a.status, a.path)
 	}
 	s.login("other-token")
-	for _, path := range []string{"/ledger", "/ledger/accounts", "/ledger/blocks", "/ledger/blocks/2", "/ledger/transactions", "/ledger/transactions/" + hexOf(all.slash), linkAccount(public(all.liar))} {
-		if body := s.page(path); strings.Contains(body, linkWorkers()) || strings.Contains(body, linkMesh()) {
+	for _, path := range []string{"/ledger", "/ledger/accounts", "/ledger/blocks", "/ledger/blocks/2", "/ledger/transactions", "/ledger/transactions/" + hexOf(all.slash), linkAccount(public(all.slashedWorker))} {
+		if body := s.expectPage(path); strings.Contains(body, linkWorkers()) || strings.Contains(body, linkMesh()) {
 			t.Errorf("%s leads a client to workers or the mesh", path)
 		}
 	}
@@ -357,7 +357,7 @@ func TestTheLedgerIsPublic(t *testing.T) {
 		t.Errorf("a client sees the mesh: %d", a.status)
 	}
 	// The job is of another tenant: the ledger names it, and leads nowhere.
-	body := s.page("/ledger/transactions/"+hexOf(all.settlement), all.paidJob)
+	body := s.expectPage("/ledger/transactions/"+hexOf(all.settlement), all.paidJob)
 	if strings.Contains(body, linkJob(all.paidJob)) {
 		t.Error("a client is led to a job that it may not see")
 	}

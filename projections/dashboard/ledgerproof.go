@@ -16,11 +16,11 @@ import (
 
 // proofView shows what stands behind a value of the ledger: a block, those who signed it, and the way through the trie.
 type proofView struct {
-	Checked  badge
-	Said     string
-	Facts    []fact
-	Siblings []sibling
-	Command  string // makes a file of the proof, and checks it without this orchestrator
+	Checked    badge
+	Summary    string
+	Properties []property
+	Siblings   []sibling
+	Command    string // makes a file of the proof, and checks it without this orchestrator
 }
 
 // sibling is a hash beside the way from the root to a value.
@@ -36,9 +36,9 @@ func headerHash(header []byte) []byte {
 }
 
 // newProofView shows the proof of an account.
-func newProofView(c certified, now *operatorv1.GetLedgerResponse, key []byte) proofView {
+func newProofView(c certifiedProof, now *operatorv1.GetLedgerResponse, key []byte) proofView {
 	v := proofView{Command: fmt.Sprintf("shardy ledger proof %x --genesis chain.genesis -o account.proof\nshardy ledger proof --check account.proof --genesis chain.genesis", key)}
-	v.Checked, v.Said = checkProof(c, seal.AccountKey(key))
+	v.Checked, v.Summary = checkProof(c, seal.AccountKey(key))
 	what := "the key is present"
 	if len(c.proof.GetValue()) == 0 {
 		what = "the key is absent"
@@ -51,13 +51,13 @@ func newProofView(c certified, now *operatorv1.GetLedgerResponse, key []byte) pr
 		filled++
 		v.Siblings = append(v.Siblings, sibling{Level: i + 1, Side: sideOf(c.proof.GetKey(), i), Hash: hex.EncodeToString(s)})
 	}
-	v.Facts = []fact{
-		{"Block", linked(thousands(c.header.GetHeight()), linkBlock(c.header.GetHeight()))},
+	v.Properties = []property{
+		{"Block", linkCell(formatCount(c.header.GetHeight()), linkBlock(c.header.GetHeight()))},
 		{"Header hash", hexCell(c.hash, "")},
-		{"Signatures", text(signaturesText(c.header, c.certificate, now.GetValidators()))},
+		{"Signatures", textCell(signaturesText(c.header, c.certificate, now.GetValidators()))},
 		{"State root", hexCell(c.header.GetState(), "")},
-		{"Trie key", hexCell(c.proof.GetKey(), "").with(what)},
-		{"Siblings", text(strconv.Itoa(filled)).with(fmt.Sprintf("of %d levels; the others are empty", len(c.proof.GetSiblings())))},
+		{"Trie key", hexCell(c.proof.GetKey(), "").withDetail(what)},
+		{"Siblings", textCell(strconv.Itoa(filled)).withDetail(fmt.Sprintf("of %d levels; the others are empty", len(c.proof.GetSiblings())))},
 	}
 	return v
 }
@@ -74,7 +74,7 @@ func sideOf(place []byte, level int) string {
 }
 
 // checkProof checks the proof of a place here, as the command does it elsewhere.
-func checkProof(c certified, place trie.Hash) (badge, string) {
+func checkProof(c certifiedProof, place trie.Hash) (badge, string) {
 	var root trie.Hash
 	if copy(root[:], c.header.GetState()) != len(root) {
 		return badge{toneDead, "Invalid"}, "The header has no state root."
@@ -88,8 +88,8 @@ func checkProof(c certified, place trie.Hash) (badge, string) {
 	switch {
 	case c.header.GetHeight() == 0:
 		return badge{toneVerified, "Matches genesis"}, "The proof leads to the genesis state and can be checked with the genesis file."
-	case !c.known:
-		return badge{toneVerified, "Matches the block"}, "The block changed the validator set; it was signed by version " + thousands(c.header.GetValidatorsVersion()) + "."
+	case !c.currentSet:
+		return badge{toneVerified, "Matches the block"}, "The block changed the validator set; it was signed by version " + formatCount(c.header.GetValidatorsVersion()) + "."
 	}
 	if err := light.VerifyCertificate(c.encoded, c.set, c.certificate); err != nil {
 		return badge{toneDead, "Invalid"}, "The block is not signed by a quorum of validators."

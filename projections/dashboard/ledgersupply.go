@@ -13,7 +13,7 @@ type supplyBar struct {
 	Micro    string // micro-units
 	Parts    []supplyPart
 	Balanced bool // the parts make up the whole
-	Said     string
+	Summary  string
 }
 
 // supplyPart is one place where money is.
@@ -23,10 +23,10 @@ type supplyPart struct {
 }
 
 // leastWidth makes every part that is not empty visible.
-const leastWidth = 1.2
+const minSupplyPartWidth = 1.2
 
 func newSupplyBar(s *ledgerv1.Supply) supplyBar {
-	b := supplyBar{Total: money(s.GetTotal()), Micro: thousands(s.GetTotal())}
+	b := supplyBar{Total: formatMoney(s.GetTotal()), Micro: formatCount(s.GetTotal())}
 	parts := []struct {
 		name, class, meaning string
 		n                    uint64
@@ -42,9 +42,9 @@ func newSupplyBar(s *ledgerv1.Supply) supplyBar {
 	total := float64(max(s.GetTotal(), 1))
 	for _, p := range parts {
 		sum += p.n
-		part := supplyPart{Name: p.name, Class: p.class, Meaning: p.meaning, Amount: money(p.n), Micro: thousands(p.n), Share: shareText(float64(p.n) / total)}
+		part := supplyPart{Name: p.name, Class: p.class, Meaning: p.meaning, Amount: formatMoney(p.n), Micro: formatCount(p.n), Share: shareText(float64(p.n) / total)}
 		if p.n > 0 {
-			part.Width = max(leastWidth, 100*float64(p.n)/total)
+			part.Width = max(minSupplyPartWidth, 100*float64(p.n)/total)
 		}
 		wide += part.Width
 		b.Parts = append(b.Parts, part)
@@ -58,7 +58,7 @@ func newSupplyBar(s *ledgerv1.Supply) supplyBar {
 		p.X = x
 		x += p.Width
 		if p.Width > 0 {
-			b.Said += fmt.Sprintf("%s %s. ", p.Name, p.Share)
+			b.Summary += fmt.Sprintf("%s %s. ", p.Name, p.Share)
 		}
 	}
 	b.Balanced = sum == s.GetTotal()

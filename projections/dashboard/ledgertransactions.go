@@ -21,7 +21,7 @@ func (d *Dashboard) transactionPages() []page {
 	}
 }
 
-const transactionsPage = 50
+const transactionsPageSize = 50
 
 type transactionsView struct {
 	Filter       filterForm
@@ -30,13 +30,13 @@ type transactionsView struct {
 	Note         string
 }
 
-func (d *Dashboard) transactions(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) transactions(ctx context.Context, q *pageRequest) (any, error) {
 	now, err := d.ledgerNow(ctx)
 	if err != nil {
 		return nil, err
 	}
 	account, job := strings.ToLower(strings.TrimSpace(q.Query.Get("account"))), strings.TrimSpace(q.Query.Get("job"))
-	names := nicknamesOf(now)
+	names := newValidatorNames(now)
 	v := &transactionsView{Filter: filterForm{
 		Path: q.URL.Path, Hidden: map[string]string{},
 		Fields: []field{{Name: "account", Label: "Account", Value: account, Max: 64}, {Name: "job", Label: "Job", Value: job, Max: 128}},
@@ -44,35 +44,35 @@ func (d *Dashboard) transactions(ctx context.Context, q *ask) (any, error) {
 	v.Transactions = transactionTable(nil, names, false)
 	key, err := hex.DecodeString(account)
 	if err != nil || len(key) != 0 && len(key) != 32 {
-		v.Filter.Wrong = "An account key must be 64 hexadecimal digits."
+		v.Filter.Error = "An account key must be 64 hexadecimal digits."
 		return v, nil
 	}
 	all, next, err := d.lookBack(ctx, &operatorv1.ListTransactionsRequest{
-		Account: key, Job: job, PageSize: transactionsPage, PageToken: q.Query.Get("after"),
+		Account: key, Job: job, PageSize: transactionsPageSize, PageToken: q.Query.Get("after"),
 	})
 	if err != nil {
 		return nil, err
 	}
 	v.Transactions = transactionTable(all, names, false)
-	v.Transactions.Empty = empty{Title: "No transactions", Text: "The blocks stored on this node contain no transactions yet."}
-	v.Pager = pagerOf(q, next)
+	v.Transactions.Empty = emptyState{Title: "No transactions", Text: "The blocks stored on this node contain no transactions yet."}
+	v.Pager = newPager(q, next)
 	switch {
 	case next != "" && len(all) == 0:
-		v.Transactions.Empty = empty{Title: "No transactions in these blocks", Text: "Older blocks may contain some."}
+		v.Transactions.Empty = emptyState{Title: "No transactions in these blocks", Text: "Older blocks may contain some."}
 	case account != "" || job != "":
-		v.Transactions.Empty = empty{Title: "No matching transactions", Text: "The blocks stored on this node contain no transaction that matches the filter."}
+		v.Transactions.Empty = emptyState{Title: "No matching transactions", Text: "The blocks stored on this node contain no transaction that matches the filter."}
 	}
 	return v, nil
 }
 
 // lookBacks is how often a list asks on for transactions: each answer looks at some 256 blocks, and most of those of a
 // quiet chain are empty.
-const lookBacks = 4
+const maxTransactionQueries = 4
 
 // lookBack collects a page of transactions, the newest first, and says where the list goes on.
 func (d *Dashboard) lookBack(ctx context.Context, req *operatorv1.ListTransactionsRequest) (all []*operatorv1.TransactionView, next string, err error) {
 	size := int(req.GetPageSize())
-	for range lookBacks {
+	for range maxTransactionQueries {
 		res, err := d.deps.Ledger.ListTransactions(ctx, req)
 		if err != nil {
 			return nil, "", err
@@ -87,34 +87,34 @@ func (d *Dashboard) lookBack(ctx context.Context, req *operatorv1.ListTransactio
 }
 
 // transactionTable lists transactions. Within the list of one block their place in it stands for the block.
-func transactionTable(all []*operatorv1.TransactionView, n nicknames, within bool) table {
+func transactionTable(all []*operatorv1.TransactionView, n validatorNames, within bool) table {
 	t := table{Caption: "Transactions", Compact: true, Columns: columns("Actions", "Transaction~", "Sender~", "Block#~", "Result", "When~")}
 	if within {
 		t.Columns = columns("No.#~", "Actions", "Transaction~", "Sender~", "Result")
 	}
 	for _, v := range all {
 		at := linkTransaction(v.GetId(), v.GetHeight())
-		what, id, sender := actionsCell(v.GetBody().GetActions(), n), hexCell(v.GetId(), at), whose(v.GetBody().GetSender(), n)
+		what, id, sender := actionsCell(v.GetBody().GetActions(), n), hexCell(v.GetId(), at), shortAccountCell(v.GetBody().GetSender(), n)
 		what.Href = at
 		if within {
-			t.add(hex.EncodeToString(v.GetId()), count(v.GetIndex()+1), what, id, sender, receiptCell(v.GetReceipt()))
+			t.add(hex.EncodeToString(v.GetId()), countCell(v.GetIndex()+1), what, id, sender, receiptCell(v.GetReceipt()))
 			continue
 		}
-		t.add(hex.EncodeToString(v.GetId()), what, id, sender, cell{Text: thousands(v.GetHeight()), Href: linkBlock(v.GetHeight())},
+		t.add(hex.EncodeToString(v.GetId()), what, id, sender, cell{Text: formatCount(v.GetHeight()), Href: linkBlock(v.GetHeight())},
 			receiptCell(v.GetReceipt()), microsCell(v.GetTimeUs()))
 	}
 	return t
 }
 
 // actionsCell says what a transaction does, in short.
-func actionsCell(actions []*ledgerv1.Action, n nicknames) cell {
+func actionsCell(actions []*ledgerv1.Action, n validatorNames) cell {
 	switch len(actions) {
 	case 0:
-		return none()
+		return emptyCell()
 	case 1:
-		return text(tellAction(actions[0], n).String())
+		return textCell(describeAction(actions[0], n).String())
 	case 2:
-		return text(tellAction(actions[0], n).String()).with(tellAction(actions[1], n).String())
+		return textCell(describeAction(actions[0], n).String()).withDetail(describeAction(actions[1], n).String())
 	}
 	return batchCell(actions)
 }
@@ -150,47 +150,47 @@ func batchCell(actions []*ledgerv1.Action) cell {
 		add(locked-paid, "locks money for %s")
 	}
 	if len(parts) == 0 {
-		return text(sentenceCase(kindsOf(actions)))
+		return textCell(sentenceCase(kindsOf(actions)))
 	}
 	if others > 0 {
 		parts = append(parts, "and more")
 	}
-	return text(capital(strings.Join(parts, ", "))).with(kindsOf(actions))
+	return textCell(capitalize(strings.Join(parts, ", "))).withDetail(kindsOf(actions))
 }
 
 // receiptCell is what became of a transaction.
 func receiptCell(r *ledgerv1.Receipt) cell {
 	switch r.GetCode() {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
-		return state(toneVerified, "Done")
+		return badgeCell(toneVerified, "Done")
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_UNSPECIFIED:
-		c := state(toneQuiet, "Unknown")
+		c := badgeCell(toneQuiet, "Unknown")
 		c.Title = "The block was received with a snapshot, so this node does not have its receipts"
 		return c
 	}
-	return state(toneDead, sentenceCase(phrase.Of(r.GetCode()))).with(r.GetDetail())
+	return badgeCell(toneDead, sentenceCase(phrase.Of(r.GetCode()))).withDetail(r.GetDetail())
 }
 
 // openActions is how many actions a page shows with all they rest on. More of them are folded.
-const openActions = 4
+const maxExpandedActions = 4
 
 type transactionView struct {
-	ID      string
-	Tone    tone
-	State   badge
-	Said    saying
-	Facts   []fact
-	Actions []actionView
-	JSON    string
+	ID         string
+	Tone       tone
+	State      badge
+	Summary    richText
+	Properties []property
+	Actions    []actionView
+	JSON       string
 }
 
 // Many reports whether the actions are folded.
-func (v *transactionView) Many() bool { return len(v.Actions) > openActions }
+func (v *transactionView) Many() bool { return len(v.Actions) > maxExpandedActions }
 
 // PageTitle names the transaction.
 func (v *transactionView) PageTitle() string { return "Transaction " + shortID(v.ID) }
 
-func (d *Dashboard) transaction(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) transaction(ctx context.Context, q *pageRequest) (any, error) {
 	now, err := d.ledgerNow(ctx)
 	if err != nil {
 		return nil, err
@@ -203,11 +203,11 @@ func (d *Dashboard) transaction(ctx context.Context, q *ask) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	names := nicknamesOf(now)
-	v := &transactionView{ID: hex.EncodeToString(id), Facts: transactionFacts(t, names), JSON: transactionJSON(t)}
-	v.State, v.Said = receiptSaying(t)
+	names := newValidatorNames(now)
+	v := &transactionView{ID: hex.EncodeToString(id), Properties: transactionProperties(t, names), JSON: transactionJSON(t)}
+	v.State, v.Summary = receiptSummary(t)
 	v.Tone = v.State.Tone
-	known := teller{names: names, job: func(id string) word { return d.knownJob(ctx, q, id) }, module: func(hash []byte) cell { return d.moduleCell(ctx, hash) }}
+	known := actionDescriber{names: names, job: func(id string) textSpan { return d.knownJob(ctx, q, id) }, module: func(hash []byte) cell { return d.moduleCell(ctx, hash) }}
 	for i, a := range t.GetBody().GetActions() {
 		action := known.view(i, a, t, now.GetParams())
 		if slash := a.GetConsensusMismatch(); slash != nil && t.GetReceipt().GetCode() == ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
@@ -215,7 +215,7 @@ func (d *Dashboard) transaction(ctx context.Context, q *ask) (any, error) {
 				return nil, err
 			}
 		}
-		action.Folded = len(t.GetBody().GetActions()) > openActions
+		action.Folded = len(t.GetBody().GetActions()) > maxExpandedActions
 		v.Actions = append(v.Actions, action)
 	}
 	return v, nil
@@ -230,7 +230,7 @@ func (d *Dashboard) findTransaction(ctx context.Context, id []byte, block string
 		}
 		t := res.GetTransaction()
 		if t.GetBody() == nil {
-			read, err := viewOf(t.GetEncoded())
+			read, err := decodeTransaction(t.GetEncoded())
 			if err != nil {
 				return nil, err
 			}
@@ -255,23 +255,23 @@ func (d *Dashboard) findTransaction(ctx context.Context, id []byte, block string
 	return nil, errNotFound
 }
 
-func receiptSaying(t *operatorv1.TransactionView) (badge, saying) {
-	r, block := t.GetReceipt(), word{"block " + thousands(t.GetHeight()), linkBlock(t.GetHeight())}
+func receiptSummary(t *operatorv1.TransactionView) (badge, richText) {
+	r, block := t.GetReceipt(), textSpan{"block " + formatCount(t.GetHeight()), linkBlock(t.GetHeight())}
 	how := "."
 	if n := len(t.GetBody().GetActions()); n > 1 {
 		how = fmt.Sprintf(", all %d actions atomically.", n)
 	}
 	switch r.GetCode() {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
-		return badge{toneVerified, "Done"}, saying{say("Executed in "), block, say("%s", how)}
+		return badge{toneVerified, "Done"}, richText{textf("Executed in "), block, textf("%s", how)}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_UNSPECIFIED:
-		return badge{toneQuiet, "Unknown"}, saying{say("Included in "), block, say(", whose receipts this node does not have.")}
+		return badge{toneQuiet, "Unknown"}, richText{textf("Included in "), block, textf(", whose receipts this node does not have.")}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED, ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED, ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE:
-		return refusedBadge(r), saying{say("Rejected in "), block, say("%s. ", after(": ", clip(plain(r.GetDetail()), 300))), say("It changed nothing.")}
+		return refusedBadge(r), richText{textf("Rejected in "), block, textf("%s. ", prefixed(": ", clip(sanitize(r.GetDetail()), 300))), textf("It changed nothing.")}
 	}
-	return refusedBadge(r), saying{
-		say("Rejected in "), block, say(" at action %d of %d%s. ", r.GetAction()+1, len(t.GetBody().GetActions()), after(": ", clip(plain(r.GetDetail()), 300))),
-		say("It changed nothing but the fee."),
+	return refusedBadge(r), richText{
+		textf("Rejected in "), block, textf(" at action %d of %d%s. ", r.GetAction()+1, len(t.GetBody().GetActions()), prefixed(": ", clip(sanitize(r.GetDetail()), 300))),
+		textf("It changed nothing but the fee."),
 	}
 }
 
@@ -279,13 +279,13 @@ func refusedBadge(r *ledgerv1.Receipt) badge {
 	return badge{toneDead, sentenceCase(phrase.Of(r.GetCode()))}
 }
 
-func transactionFacts(t *operatorv1.TransactionView, n nicknames) []fact {
+func transactionProperties(t *operatorv1.TransactionView, n validatorNames) []property {
 	body := t.GetBody()
-	return []fact{
+	return []property{
 		{"Sender", accountCell(body.GetSender(), n)},
-		{"Block", linked(thousands(t.GetHeight()), linkBlock(t.GetHeight())).with(fmt.Sprintf("transaction %d of the block", t.GetIndex()+1))},
-		{"Block time", exactly(t.GetTimeUs())},
-		{"Valid until", text("block " + thousands(body.GetValidUntil()))},
+		{"Block", linkCell(formatCount(t.GetHeight()), linkBlock(t.GetHeight())).withDetail(fmt.Sprintf("transaction %d of the block", t.GetIndex()+1))},
+		{"Block time", exactTimeCell(t.GetTimeUs())},
+		{"Valid until", textCell("block " + formatCount(body.GetValidUntil()))},
 		{"Size", bytesCell(uint64(len(t.GetEncoded())))},
 		{"Salt", hexCell(body.GetSalt(), "")},
 	}

@@ -55,7 +55,7 @@ func linkRecord(stream string, rev uint64) string {
 func linkDeadLetter(id string) string { return linkDeadLetters() + "/" + url.PathEscape(id) }
 
 // list adds a query to a list's path. Pairs with empty values are left out.
-func list(path string, pairs ...string) string {
+func withQuery(path string, pairs ...string) string {
 	q := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != "" {

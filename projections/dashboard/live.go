@@ -14,18 +14,18 @@ import (
 )
 
 // live keeps the live pages. Equal pages of viewers with equal rights share one room, which renders for all of them.
-type live struct {
+type liveHub struct {
 	d       *Dashboard
 	ctx     context.Context // ends with Close
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
 	renders chan struct{} // a slot for each rendering at work
 
-	mu      sync.Mutex
-	closed  bool
-	rooms   map[string]*room // by URL and rights
-	readers map[string]int   // streams by viewer name
-	streams int
+	mu              sync.Mutex
+	closed          bool
+	feeds           map[string]*pageFeed // by URL and rights
+	streamsByViewer map[string]int       // streams by viewer name
+	streams         int
 }
 
 // fragment is a rendering of a live block.
@@ -41,38 +41,38 @@ func (f *fragment) id() string {
 }
 
 // shows reports whether a browser that names an id has just this rendering.
-func (f *fragment) shows(id string) bool {
+func (f *fragment) hasContentOf(id string) bool {
 	_, sum, ok := strings.Cut(id, "-")
 	return ok && sum == hex.EncodeToString(f.sum[:4])
 }
 
 // from reports whether a browser that names a place, or an id, has a rendering of the same place. The two may differ in
 // what was written while one of them was made; the next fragment tells then.
-func (f *fragment) from(id string) bool {
+func (f *fragment) hasPositionOf(id string) bool {
 	at, _, _ := strings.Cut(id, "-")
 	return at == strconv.FormatUint(uint64(f.at), 10)
 }
 
 // room renders one page for its readers, while it has any.
-type room struct {
-	screen  *screen
-	ask     *ask
-	stop    context.CancelFunc
-	readers int // guarded by live.mu
+type pageFeed struct {
+	template    *pageTemplate
+	request     *pageRequest
+	stop        context.CancelFunc
+	subscribers int // guarded by live.mu
 
-	mu   sync.Mutex
-	last *fragment     // nil until the first rendering
-	err  error         // of the last rendering
-	news chan struct{} // closed and replaced when last has changed, if only its place
+	mu      sync.Mutex
+	last    *fragment     // nil until the first rendering
+	err     error         // of the last rendering
+	updated chan struct{} // closed and replaced when last has changed, if only its place
 }
 
-func newLive(d *Dashboard) *live {
-	l := &live{d: d, renders: make(chan struct{}, d.limits.Renders), rooms: map[string]*room{}, readers: map[string]int{}}
+func newLiveHub(d *Dashboard) *liveHub {
+	l := &liveHub{d: d, renders: make(chan struct{}, d.limits.Renders), feeds: map[string]*pageFeed{}, streamsByViewer: map[string]int{}}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	return l
 }
 
-func (l *live) close() {
+func (l *liveHub) close() {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
@@ -81,48 +81,48 @@ func (l *live) close() {
 }
 
 // enter counts a reader in and returns its room.
-func (l *live) enter(s *screen, q *ask, name string) (*room, error) {
-	q = &ask{Viewer: q.Viewer, Path: q.Path, URL: q.URL, Query: q.Query, frag: true}
+func (l *liveHub) subscribe(s *pageTemplate, q *pageRequest, name string) (*pageFeed, error) {
+	q = &pageRequest{Viewer: q.Viewer, Path: q.Path, URL: q.URL, Query: q.Query, frag: true}
 	q.Viewer.Name = ""
-	key := q.URL.Path + "?" + q.Query.Encode() + "\n" + q.Viewer.rights()
+	key := q.URL.Path + "?" + q.Query.Encode() + "\n" + q.Viewer.permissionKey()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		return nil, errClosing
 	}
-	if l.streams >= l.d.limits.Streams || l.readers[name] >= l.d.limits.StreamsViewer {
-		return nil, errStreams
+	if l.streams >= l.d.limits.Streams || l.streamsByViewer[name] >= l.d.limits.StreamsViewer {
+		return nil, errTooManyStreams
 	}
-	r, ok := l.rooms[key]
+	r, ok := l.feeds[key]
 	if !ok {
 		ctx, stop := context.WithCancel(l.ctx)
-		r = &room{screen: s, ask: q, stop: stop, news: make(chan struct{})}
-		l.rooms[key] = r
-		l.wg.Go(func() { l.render(ctx, r) })
+		r = &pageFeed{template: s, request: q, stop: stop, updated: make(chan struct{})}
+		l.feeds[key] = r
+		l.wg.Go(func() { l.runFeed(ctx, r) })
 	}
-	r.readers++
+	r.subscribers++
 	l.streams++
-	l.readers[name]++
+	l.streamsByViewer[name]++
 	l.wg.Add(1)
 	return r, nil
 }
 
 // leave counts a reader out. The last one ends the room.
-func (l *live) leave(r *room, name string) {
+func (l *liveHub) unsubscribe(r *pageFeed, name string) {
 	defer l.wg.Done()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.streams--
-	if l.readers[name]--; l.readers[name] == 0 {
-		delete(l.readers, name)
+	if l.streamsByViewer[name]--; l.streamsByViewer[name] == 0 {
+		delete(l.streamsByViewer, name)
 	}
-	if r.readers--; r.readers > 0 {
+	if r.subscribers--; r.subscribers > 0 {
 		return
 	}
 	r.stop()
-	for key, other := range l.rooms {
+	for key, other := range l.feeds {
 		if other == r {
-			delete(l.rooms, key)
+			delete(l.feeds, key)
 		}
 	}
 }
@@ -139,11 +139,11 @@ func (d *Dashboard) place(p page) events.Position {
 }
 
 // render keeps a room's fragment new until the last reader has gone.
-func (l *live) render(ctx context.Context, r *room) {
+func (l *liveHub) runFeed(ctx context.Context, r *pageFeed) {
 	for {
-		at, changed := l.d.place(r.screen.page), l.d.deps.Model.Changed()
+		at, changed := l.d.place(r.template.page), l.d.deps.Model.Changed()
 		begin := time.Now()
-		frag, err := l.once(ctx, r)
+		frag, err := l.renderOnce(ctx, r)
 		if ctx.Err() != nil {
 			return
 		}
@@ -152,19 +152,19 @@ func (l *live) render(ctx context.Context, r *room) {
 		if !wait(ctx, nil, max(l.d.limits.RenderEvery, 4*time.Since(begin))) {
 			return
 		}
-		if !l.pause(ctx, r.screen.page, at, changed) {
+		if !l.waitForChange(ctx, r.template.page, at, changed) {
 			return
 		}
 	}
 }
 
 // pause waits until a page that showed a place may have changed. It returns false when ctx has ended.
-func (l *live) pause(ctx context.Context, p page, at events.Position, changed <-chan struct{}) bool {
+func (l *liveHub) waitForChange(ctx context.Context, p page, at events.Position, changed <-chan struct{}) bool {
 	switch {
 	case p.chain && l.d.deps.Ledger != nil:
 		waiting, stop := context.WithCancel(ctx)
 		defer stop()
-		changed = l.behind(waiting, uint64(at))
+		changed = l.nextBlock(waiting, uint64(at))
 	case !p.live:
 		changed = nil
 	}
@@ -173,7 +173,7 @@ func (l *live) pause(ctx context.Context, p page, at events.Position, changed <-
 
 // behind returns a channel that is closed when there is a block behind a height. That the ledger ends is news too: the
 // next rendering tells of it.
-func (l *live) behind(ctx context.Context, height uint64) <-chan struct{} {
+func (l *liveHub) nextBlock(ctx context.Context, height uint64) <-chan struct{} {
 	next := make(chan struct{})
 	l.wg.Go(func() {
 		if err := l.d.deps.Ledger.Await(ctx, height+1); err == nil || ctx.Err() == nil {
@@ -202,7 +202,7 @@ func wait(ctx context.Context, changed <-chan struct{}, every time.Duration) boo
 }
 
 // once renders a room's page one time.
-func (l *live) once(ctx context.Context, r *room) (*fragment, error) {
+func (l *liveHub) renderOnce(ctx context.Context, r *pageFeed) (*fragment, error) {
 	select {
 	case l.renders <- struct{}{}:
 		defer func() { <-l.renders }()
@@ -211,15 +211,15 @@ func (l *live) once(ctx context.Context, r *room) (*fragment, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.d.limits.PageTimeout)
 	defer cancel()
-	q := *r.ask
+	q := *r.request
 	q.Now = time.Now()
-	at := l.d.place(r.screen.page)
-	view, err := r.screen.page.view(ctx, &q)
+	at := l.d.place(r.template.page)
+	view, err := r.template.page.view(ctx, &q)
 	if err != nil {
 		return nil, err
 	}
-	body, err := r.screen.renderLive(frame{
-		Title: r.screen.page.title, Nav: r.screen.page.nav, Viewer: q.Viewer, Acts: l.d.deps.Actions != nil,
+	body, err := r.template.renderLive(templateData{
+		Title: r.template.page.title, Nav: r.template.page.nav, Viewer: q.Viewer, HasActions: l.d.deps.Actions != nil,
 		Path: q.URL.RequestURI(), Now: q.Now, Node: l.d.deps.Node, Version: l.d.deps.Version,
 		Rebuilding: l.d.rebuilding(), View: view,
 	})
@@ -229,7 +229,7 @@ func (l *live) once(ctx context.Context, r *room) (*fragment, error) {
 	return &fragment{at: at, body: body, sum: sha256.Sum256(body)}, nil
 }
 
-func (r *room) publish(f *fragment, err error) {
+func (r *pageFeed) publish(f *fragment, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	same := fmt.Sprint(err) == fmt.Sprint(r.err) && (f == nil || r.last != nil && f.sum == r.last.sum && f.at == r.last.at)
@@ -240,19 +240,19 @@ func (r *room) publish(f *fragment, err error) {
 	if same {
 		return
 	}
-	close(r.news)
-	r.news = make(chan struct{})
+	close(r.updated)
+	r.updated = make(chan struct{})
 }
 
 // see returns the room's fragment and what is closed when there is another.
-func (r *room) see() (*fragment, <-chan struct{}, error) {
+func (r *pageFeed) current() (*fragment, <-chan struct{}, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.last, r.news, r.err
+	return r.last, r.updated, r.err
 }
 
-func (l *live) count() (streams, rooms int) {
+func (l *liveHub) count() (streams, rooms int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.streams, len(l.rooms)
+	return l.streams, len(l.feeds)
 }

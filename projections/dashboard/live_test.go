@@ -19,7 +19,7 @@ import (
 )
 
 // listener reads one stream of server-sent events.
-type listener struct {
+type sseClient struct {
 	t     testing.TB
 	stop  context.CancelFunc
 	lines *bufio.Scanner
@@ -29,7 +29,7 @@ type listener struct {
 // sse is one event as a browser sees it.
 type sse struct{ id, event, data string }
 
-func (s *scene) listen(path, lastID string) *listener {
+func (s *fixture) listen(path, lastID string) *sseClient {
 	s.t.Helper()
 	ctx, stop := context.WithCancel(s.t.Context())
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, s.server.URL+path, nil)
@@ -46,19 +46,19 @@ func (s *scene) listen(path, lastID string) *listener {
 	if res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != "text/event-stream" {
 		s.t.Fatalf("%s: %d %s", path, res.StatusCode, res.Header.Get("Content-Type"))
 	}
-	l := &listener{t: s.t, stop: stop, lines: bufio.NewScanner(res.Body), body: res.Body}
+	l := &sseClient{t: s.t, stop: stop, lines: bufio.NewScanner(res.Body), body: res.Body}
 	l.lines.Buffer(nil, 8<<20)
 	s.t.Cleanup(l.close)
 	return l
 }
 
-func (l *listener) close() {
+func (l *sseClient) close() {
 	l.stop()
 	l.body.Close()
 }
 
 // next returns the next event with data; false at the end of the stream.
-func (l *listener) next() (sse, bool) {
+func (l *sseClient) next() (sse, bool) {
 	var e sse
 	var data []string
 	for l.lines.Scan() {
@@ -82,9 +82,9 @@ func (l *listener) next() (sse, bool) {
 }
 
 // await reads events until one says what is wanted.
-func (l *listener) await(want string) sse {
+func (l *sseClient) await(want string) sse {
 	l.t.Helper()
-	stuck := time.AfterFunc(patience, l.stop)
+	stuck := time.AfterFunc(testTimeout, l.stop)
 	defer stuck.Stop()
 	for {
 		e, ok := l.next()
@@ -98,7 +98,7 @@ func (l *listener) await(want string) sse {
 }
 
 // quiet holds that nothing comes for a time.
-func (l *listener) quiet(d time.Duration) {
+func (l *sseClient) expectSilence(d time.Duration) {
 	l.t.Helper()
 	time.AfterFunc(d, l.stop)
 	if e, ok := l.next(); ok {
@@ -106,8 +106,8 @@ func (l *listener) quiet(d time.Duration) {
 	}
 }
 
-func fastScene(t testing.TB, change func(*Deps)) *scene {
-	return newScene(t, func(d *Deps) {
+func newFastFixture(t testing.TB, change func(*Deps)) *fixture {
+	return newFixture(t, func(d *Deps) {
 		d.Limits.RenderEvery = 20 * time.Millisecond
 		if change != nil {
 			change(d)
@@ -115,29 +115,29 @@ func fastScene(t testing.TB, change func(*Deps)) *scene {
 	})
 }
 
-func TestLivePageTellsChangesAndResumes(t *testing.T) {
-	s := fastScene(t, nil)
-	s.fleet()
-	s.settle()
-	key := s.plant.key(0)
-	body := s.page(linkWorker(key))
+func TestLivePageStreamsChangesAndResumes(t *testing.T) {
+	s := newFastFixture(t, nil)
+	s.addWorkers()
+	s.waitForModel()
+	key := s.sim.key(0)
+	body := s.expectPage(linkWorker(key))
 	at := strings.ReplaceAll(between(body, `hx-sse:connect="`, `" hx-swap`), "&amp;", "&")
 	if !strings.HasPrefix(at, "/live/workers/") {
 		t.Fatalf("live from %q", at)
 	}
-	s.listen(at, "").quiet(300 * time.Millisecond) // the page has just been rendered
+	s.listen(at, "").expectSilence(300 * time.Millisecond) // the page has just been rendered
 
 	l := s.listen(at, "")
-	s.plant.must(actors.WorkerAddress(key), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 4321}}))
+	s.sim.mustExecute(actors.WorkerAddress(key), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 4321}}))
 	e := l.await("4\u202f321")
 	l.close()
 	if pos, _, _ := strings.Cut(e.id, "-"); pos != fmt.Sprint(uint64(s.model.Position())) {
 		t.Errorf("event id %s, the read model is at %d", e.id, s.model.Position())
 	}
-	s.listen(at, e.id).quiet(300 * time.Millisecond) // came back and missed nothing
+	s.listen(at, e.id).expectSilence(300 * time.Millisecond) // came back and missed nothing
 
-	s.plant.must(actors.WorkerAddress(key), workerCmd(&eventv1.DrainWorker{By: "otto", Reason: "a new disk"}))
-	s.settle()
+	s.sim.mustExecute(actors.WorkerAddress(key), workerCmd(&eventv1.DrainWorker{By: "otto", Reason: "a new disk"}))
+	s.waitForModel()
 	back := s.listen(at, e.id)
 	if got := back.await("Draining"); strings.Contains(got.data, "<html") || !strings.Contains(got.data, "4\u202f321") {
 		t.Errorf("the fragment is not the live block:\n%s", got.data)
@@ -145,25 +145,25 @@ func TestLivePageTellsChangesAndResumes(t *testing.T) {
 }
 
 // A rendering begins at a place and may show what is written there a moment later.
-func TestARenderingThatWasAheadOfItsPlaceIsSent(t *testing.T) {
-	d := &Dashboard{live: &live{ctx: t.Context()}, limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}
-	room := &room{screen: &screen{}, news: make(chan struct{})}
+func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
+	d := &Dashboard{live: &liveHub{ctx: t.Context()}, limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}
+	room := &pageFeed{template: &pageTemplate{}, updated: make(chan struct{})}
 	news := fragment{body: []byte("news"), sum: [32]byte{1}}
 	room.publish(&fragment{at: 7, body: news.body, sum: news.sum}, nil)
 	out := httptest.NewRecorder()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	pages := &turns{ResponseRecorder: out, wrote: make(chan struct{}, 9)}
+	pages := &notifyingRecorder{ResponseRecorder: out, wrote: make(chan struct{}, 9)}
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
-		d.stream(&streamWriter{w: pages, rc: http.NewResponseController(pages), timeout: time.Hour}, r, room, visit{}, "7")
+		d.stream(&streamWriter{w: pages, rc: http.NewResponseController(pages), timeout: time.Hour}, r, room, identity{}, "7")
 	})
 	<-pages.wrote // the greeting
 	room.publish(&fragment{at: 8, body: news.body, sum: news.sum}, nil)
 	select {
 	case <-pages.wrote:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("the reader is never told")
 	}
 	stop()
@@ -174,25 +174,25 @@ func TestARenderingThatWasAheadOfItsPlaceIsSent(t *testing.T) {
 }
 
 // turns tells of each write.
-type turns struct {
+type notifyingRecorder struct {
 	*httptest.ResponseRecorder
 	wrote chan struct{}
 }
 
-func (w *turns) Write(p []byte) (int, error) {
+func (w *notifyingRecorder) Write(p []byte) (int, error) {
 	defer func() { w.wrote <- struct{}{} }()
 	return w.ResponseRecorder.Write(p)
 }
 
-func TestLivePagesOfEqualRightsShareTheirRendering(t *testing.T) {
-	s := guardedScene(t)
-	s.fleet()
-	s.settle()
+func TestViewersWithEqualPermissionsShareAFeed(t *testing.T) {
+	s := newAuthFixture(t)
+	s.addWorkers()
+	s.waitForModel()
 	s.login("viewer-token")
 	a, b := s.listen("/live/workers", ""), s.listen("/live/workers?", "")
 	s.login("admin-token")
 	c := s.listen("/live/workers", "")
-	for _, l := range []*listener{a, b, c} {
+	for _, l := range []*sseClient{a, b, c} {
 		if e := l.await("Tier 3"); strings.Contains(e.data, "vera") || strings.Contains(e.data, "ada") {
 			t.Error("a shared rendering names a viewer")
 		}
@@ -203,12 +203,12 @@ func TestLivePagesOfEqualRightsShareTheirRendering(t *testing.T) {
 	a.close()
 	b.close()
 	c.close()
-	until(t, "the rooms are empty", func() bool { streams, rooms := s.dash.live.count(); return streams == 0 && rooms == 0 })
+	waitUntil(t, "the rooms are empty", func() bool { streams, rooms := s.dash.live.count(); return streams == 0 && rooms == 0 })
 }
 
-func until(t testing.TB, what string, ok func() bool) {
+func waitUntil(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain: %s", what)
 		}
@@ -216,7 +216,7 @@ func until(t testing.TB, what string, ok func() bool) {
 }
 
 func TestLiveStreamsAreBounded(t *testing.T) {
-	s := fastScene(t, func(d *Deps) { d.Limits.Streams, d.Limits.StreamsViewer = 3, 3 })
+	s := newFastFixture(t, func(d *Deps) { d.Limits.Streams, d.Limits.StreamsViewer = 3, 3 })
 	for range 3 {
 		s.listen("/live/workers", "")
 	}
@@ -226,7 +226,7 @@ func TestLiveStreamsAreBounded(t *testing.T) {
 }
 
 func TestCloseAndLogoutEndStreams(t *testing.T) {
-	s := guardedScene(t)
+	s := newAuthFixture(t)
 	s.login("viewer-token")
 	l := s.listen("/live/workers", "")
 	l.await("No workers found")
@@ -244,13 +244,13 @@ func TestCloseAndLogoutEndStreams(t *testing.T) {
 	if a := s.get("/live/workers"); a.status != http.StatusServiceUnavailable {
 		t.Errorf("a stream after Close: %d, want 503", a.status)
 	}
-	s.page("/workers", "No workers found") // pages themselves are still answered
+	s.expectPage("/workers", "No workers found") // pages themselves are still answered
 }
 
 func TestSlowReadersAreDropped(t *testing.T) {
-	s := fastScene(t, func(d *Deps) { d.Limits.WriteTimeout, d.Limits.KeepAlive = 100*time.Millisecond, 5*time.Millisecond })
-	s.fleet()
-	s.settle()
+	s := newFastFixture(t, func(d *Deps) { d.Limits.WriteTimeout, d.Limits.KeepAlive = 100*time.Millisecond, 5*time.Millisecond })
+	s.addWorkers()
+	s.waitForModel()
 	out := make(chan struct{})
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer close(out)
@@ -274,8 +274,8 @@ func TestSlowReadersAreDropped(t *testing.T) {
 	}
 	fmt.Fprintf(c, "GET /live/ HTTP/1.1\r\nHost: %s\r\n\r\n", server.Listener.Addr())
 	// It never reads. The overview changes with every job, until its connection is full.
-	until(t, "the reader is out", func() bool {
-		s.plant.submit(nil)
+	waitUntil(t, "the reader is out", func() bool {
+		s.sim.submit(nil)
 		select {
 		case <-out:
 			return true
@@ -293,12 +293,12 @@ func TestSlowReadersAreDropped(t *testing.T) {
 }
 
 func TestHostileTextCannotEndAnEvent(t *testing.T) {
-	s := fastScene(t, func(d *Deps) {
+	s := newFastFixture(t, func(d *Deps) {
 		d.Diagnostics = func(context.Context) ([]Section, error) {
 			return nil, nil
 		}
 	})
-	w := &recorded{}
+	w := &bufferResponse{}
 	sw := &streamWriter{w: w, rc: http.NewResponseController(w), timeout: time.Second}
 	if err := sw.event("7", "", []byte("a\r\n\r\nevent: evil\rdata: x\n\nid: 9")); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		t.Fatal(err)
@@ -311,38 +311,38 @@ func TestHostileTextCannotEndAnEvent(t *testing.T) {
 }
 
 // recorded is a response that is only written to.
-type recorded struct{ strings.Builder }
+type bufferResponse struct{ strings.Builder }
 
-func (*recorded) Header() http.Header { return http.Header{} }
-func (*recorded) WriteHeader(int)     {}
-func (*recorded) Flush()              {}
+func (*bufferResponse) Header() http.Header { return http.Header{} }
+func (*bufferResponse) WriteHeader(int)     {}
+func (*bufferResponse) Flush()              {}
 
 // TestLivePageUnderLoad opens a page while events flow as fast as they can be written: renderings stay within their
 // bounds, and the page ends up at the last event.
 func TestLivePageUnderLoad(t *testing.T) {
-	s := newScene(t, nil) // the product's limits
-	s.fleet()
-	s.settle()
-	listeners := make([]*listener, 5)
+	s := newFixture(t, nil) // the product's limits
+	s.addWorkers()
+	s.waitForModel()
+	listeners := make([]*sseClient, 5)
 	for i := range listeners {
 		listeners[i] = s.listen("/live/", "")
 	}
 	begin, jobs := time.Now(), 0
 	for time.Since(begin) < 2*time.Second {
-		s.plant.submit(nil)
-		s.plant.work()
+		s.sim.submit(nil)
+		s.sim.runAllTasks()
 		jobs++
 	}
-	head, err := s.plant.log.Head(t.Context())
+	head, err := s.sim.log.Head(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	seconds := time.Since(begin).Seconds()
 	t.Logf("%.0f events/s", float64(head)/seconds)
-	want := `<span class="n">` + thousands(jobs) + `</span>`
+	want := `<span class="n">` + formatCount(jobs) + `</span>`
 	for _, l := range listeners {
 		n := 0
-		stuck := time.AfterFunc(patience, l.stop)
+		stuck := time.AfterFunc(testTimeout, l.stop)
 		for {
 			e, ok := l.next()
 			if !ok {

@@ -10,35 +10,35 @@ import (
 )
 
 // attempts bounds how often an address may try to log in.
-type attempts struct {
+type loginLimiter struct {
 	limit int
 	now   func() time.Time
 
-	mu    sync.Mutex
-	since time.Time // the minute began
-	tries map[string]int
+	mu          sync.Mutex
+	windowStart time.Time // the minute began
+	attempts    map[string]int
 }
 
 // maxAddresses bounds the addresses that are told apart in a minute. When there are more they share one count.
 const maxAddresses = 4096
 
-func newAttempts(limit int) *attempts {
-	return &attempts{limit: limit, now: time.Now, tries: map[string]int{}}
+func newLoginLimiter(limit int) *loginLimiter {
+	return &loginLimiter{limit: limit, now: time.Now, attempts: map[string]int{}}
 }
 
 // allow counts an attempt.
-func (a *attempts) allow(address string) bool {
+func (a *loginLimiter) allow(address string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if now := a.now(); now.Sub(a.since) >= time.Minute {
-		clear(a.tries)
-		a.since = now
+	if now := a.now(); now.Sub(a.windowStart) >= time.Minute {
+		clear(a.attempts)
+		a.windowStart = now
 	}
-	if _, known := a.tries[address]; !known && len(a.tries) >= maxAddresses {
+	if _, known := a.attempts[address]; !known && len(a.attempts) >= maxAddresses {
 		address = ""
 	}
-	a.tries[address]++
-	return a.tries[address] <= a.limit
+	a.attempts[address]++
+	return a.attempts[address] <= a.limit
 }
 
 // address is who tries to log in.
@@ -56,7 +56,7 @@ func (d *Dashboard) address(r *http.Request) string {
 // loginView is the page that asks for a token.
 type loginView struct {
 	Next  string
-	Wrong string
+	Error string
 }
 
 // localPath returns a path on this host to go to, or the overview.
@@ -89,7 +89,7 @@ func (d *Dashboard) login(w http.ResponseWriter, r *http.Request) {
 	}
 	next := localPath(r.PostForm.Get("next"))
 	again := func(status int, why string) {
-		d.renderBare(w, r, status, "login", "Log in", loginView{Next: next, Wrong: why})
+		d.renderBare(w, r, status, "login", "Log in", loginView{Next: next, Error: why})
 	}
 	from := d.address(r)
 	if !d.logins.allow(from) {
@@ -112,7 +112,7 @@ func (d *Dashboard) login(w http.ResponseWriter, r *http.Request) {
 		d.fail(w, r, err)
 		return
 	}
-	id, err := d.sessions.begin(v)
+	id, err := d.sessions.create(v)
 	if err != nil {
 		d.fail(w, r, err)
 		return
@@ -123,7 +123,7 @@ func (d *Dashboard) login(w http.ResponseWriter, r *http.Request) {
 
 func (d *Dashboard) logout(w http.ResponseWriter, r *http.Request) {
 	if c, err := r.Cookie(sessionCookie); err == nil {
-		d.sessions.end(c.Value)
+		d.sessions.logout(c.Value)
 	}
 	d.setCookie(w, r, sessionCookie, "", 0, false)
 	http.Redirect(w, r, "/login", http.StatusSeeOther)
@@ -136,12 +136,12 @@ func (d *Dashboard) theme(w http.ResponseWriter, r *http.Request) {
 		d.fail(w, r, badRequest("the form could not be parsed"))
 		return
 	}
-	d.setCookie(w, r, themeCookie, themeOf(r.PostForm.Get("theme")), 365*24*time.Hour, true)
+	d.setCookie(w, r, themeCookie, parseTheme(r.PostForm.Get("theme")), 365*24*time.Hour, true)
 	http.Redirect(w, r, localPath(r.PostForm.Get("next")), http.StatusSeeOther)
 }
 
 // themeOf returns one of the themes: "auto" follows the system.
-func themeOf(s string) string {
+func parseTheme(s string) string {
 	if s == "light" || s == "dark" {
 		return s
 	}

@@ -13,14 +13,14 @@ import (
 )
 
 func (d *Dashboard) meshPages() []page {
-	return []page{{name: "mesh", route: "/mesh", title: "Mesh", nav: "mesh", needs: staff, every: 2 * time.Second, view: d.mesh}}
+	return []page{{name: "mesh", route: "/mesh", title: "Mesh", nav: "mesh", audience: staffOnly, every: 2 * time.Second, view: d.mesh}}
 }
 
 type meshView struct {
-	Said          saying
+	Summary       richText
 	Tone          tone
-	Figures       []figure
-	Facts         []fact
+	Statistics    []statistic
+	Properties    []property
 	Peers         table
 	More          string // how many peers are not shown
 	Topics        table
@@ -36,7 +36,7 @@ const (
 	maxListen        = 16
 )
 
-func (d *Dashboard) mesh(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) mesh(ctx context.Context, q *pageRequest) (any, error) {
 	if d.deps.Mesh == nil {
 		return nil, errNoMesh
 	}
@@ -45,26 +45,26 @@ func (d *Dashboard) mesh(ctx context.Context, q *ask) (any, error) {
 		return nil, err
 	}
 	v := &meshView{
-		Facts: meshFacts(m, q.Now), Peers: peerTable(m), Topics: topicTable(m), Orchestrators: orchestratorTable(m),
-		Figures: []figure{
-			{Name: "Peers", Value: thousands(len(m.GetPeers())), Href: "#peers"},
-			{Name: "Orchestrators", Value: thousands(len(m.GetOrchestrators())), Href: "#orchestrators"},
-			{Name: "Received", Value: sizeOf(m.GetBytesIn()), Href: "#topics"},
-			{Name: "Sent", Value: sizeOf(m.GetBytesOut()), Href: "#topics"},
+		Properties: meshProperties(m, q.Now), Peers: peerTable(m), Topics: topicTable(m), Orchestrators: orchestratorTable(m),
+		Statistics: []statistic{
+			{Name: "Peers", Value: formatCount(len(m.GetPeers())), Href: "#peers"},
+			{Name: "Orchestrators", Value: formatCount(len(m.GetOrchestrators())), Href: "#orchestrators"},
+			{Name: "Received", Value: formatBytes(m.GetBytesIn()), Href: "#topics"},
+			{Name: "Sent", Value: formatBytes(m.GetBytesOut()), Href: "#topics"},
 		},
 	}
 	if n := len(m.GetPeers()); n > maxPeers {
-		v.More = thousands(n-maxPeers) + " more peers are not shown."
+		v.More = formatCount(n-maxPeers) + " more peers are not shown."
 	}
 	for _, a := range m.GetListen()[:min(len(m.GetListen()), maxListen)] {
-		v.Listen = append(v.Listen, clip(plain(a), 300))
+		v.Listen = append(v.Listen, clip(sanitize(a), 300))
 	}
-	v.Said, v.Tone = meshSaying(m)
+	v.Summary, v.Tone = meshSummary(m)
 	return v, nil
 }
 
 // meshSaying says whether enough validators are near.
-func meshSaying(m *operatorv1.GetMeshResponse) (saying, tone) {
+func meshSummary(m *operatorv1.GetMeshResponse) (richText, tone) {
 	others := m.GetValidators()
 	if m.GetValidator() && others > 0 {
 		others--
@@ -72,43 +72,43 @@ func meshSaying(m *operatorv1.GetMeshResponse) (saying, tone) {
 	peers := phrase.Count(len(m.GetPeers()), "peer")
 	switch {
 	case len(m.GetPeers()) == 0 && others == 0:
-		return saying{say("No peers are connected. None are needed, because this is the only validator.")}, toneVerified
+		return richText{textf("No peers are connected. None are needed, because this is the only validator.")}, toneVerified
 	case len(m.GetPeers()) == 0:
-		return saying{say("No peers are connected. Pass the address of another orchestrator with --mesh-bootstrap.")}, toneDead
+		return richText{textf("No peers are connected. Pass the address of another orchestrator with --mesh-bootstrap.")}, toneDead
 	case others == 0:
-		return saying{say("%s connected.", peers)}, toneVerified
+		return richText{textf("%s connected.", peers)}, toneVerified
 	case m.GetValidatorsReached() < others:
-		return saying{say("%s connected, including %d of the %d other validators.", peers, m.GetValidatorsReached(), others)}, toneMismatch
+		return richText{textf("%s connected, including %d of the %d other validators.", peers, m.GetValidatorsReached(), others)}, toneMismatch
 	}
-	return saying{say("%s connected, including all %d other validators.", peers, others)}, toneVerified
+	return richText{textf("%s connected, including all %d other validators.", peers, others)}, toneVerified
 }
 
-func meshFacts(m *operatorv1.GetMeshResponse, now time.Time) []fact {
+func meshProperties(m *operatorv1.GetMeshResponse, now time.Time) []property {
 	part := "observer"
 	if m.GetValidator() {
 		part = "validator"
 	}
-	up := none()
+	up := emptyCell()
 	if m.GetSinceUs() > 0 {
-		up = duration(now.Sub(time.UnixMicro(m.GetSinceUs())).Truncate(time.Second))
+		up = durationCell(now.Sub(time.UnixMicro(m.GetSinceUs())).Truncate(time.Second))
 	}
-	return []fact{
+	return []property{
 		{"Peer ID", idCell(m.GetPeer(), "")},
-		{"Chain", text(m.GetChainId()).with(part)},
-		{"Height", count(m.GetHeight())},
+		{"Chain", textCell(m.GetChainId()).withDetail(part)},
+		{"Height", countCell(m.GetHeight())},
 		{"Uptime", up},
-		{"Peers in the peer store", count(m.GetKnown())},
-		{"Routes", count(m.GetRoutes()).with("in the Kademlia table")},
-		{"Rejected by the connection filter", count(m.GetRefused()).with("connections, dials and streams")},
-		{"Rate-limited", count(m.GetCut()).with("messages over a peer's limit")},
-		{"Waiting to be sent", count(m.GetQueued()).with("transactions")},
+		{"Peers in the peer store", countCell(m.GetKnown())},
+		{"Routes", countCell(m.GetRoutes()).withDetail("in the Kademlia table")},
+		{"Rejected by the connection filter", countCell(m.GetRefused()).withDetail("connections, dials and streams")},
+		{"Rate-limited", countCell(m.GetCut()).withDetail("messages over a peer's limit")},
+		{"Waiting to be sent", countCell(m.GetQueued()).withDetail("transactions")},
 	}
 }
 
 func peerTable(m *operatorv1.GetMeshResponse) table {
 	t := table{
 		Caption: "Peers", Compact: true, Columns: columns("Peer", "Direction~", "Latency#", "Score#", "Height#", "In#~", "Out#~", "Connected~"),
-		Empty: empty{Title: "No peers", Text: "This orchestrator is not connected to any other. Give it the address of one:", Command: "shardy serve --mesh --mesh-bootstrap http://other-host:7420"},
+		Empty: emptyState{Title: "No peers", Text: "This orchestrator is not connected to any other. Give it the address of one:", Command: "shardy serve --mesh --mesh-bootstrap http://other-host:7420"},
 	}
 	peers := slices.Clone(m.GetPeers())
 	slices.SortFunc(peers, func(a, b *operatorv1.MeshPeer) int {
@@ -117,13 +117,13 @@ func peerTable(m *operatorv1.GetMeshResponse) table {
 	for _, p := range peers[:min(len(peers), maxPeers)] {
 		latency := cell{Text: "–", Title: "Not measured yet"}
 		if p.GetLatencyUs() > 0 {
-			latency = duration(time.Duration(p.GetLatencyUs()) * time.Microsecond)
+			latency = durationCell(time.Duration(p.GetLatencyUs()) * time.Microsecond)
 		}
-		height := count(p.GetHeight())
+		height := countCell(p.GetHeight())
 		if behind := m.GetHeight() - min(m.GetHeight(), p.GetHeight()); behind > 0 {
-			height = height.with(thousands(behind) + " behind")
+			height = height.withDetail(formatCount(behind) + " behind")
 		}
-		t.add(domID(p.GetPeer()), peerName(p), text(p.GetDirection()).with(first(p.GetAddresses())), latency, scoreCell(p.GetScore()), height,
+		t.add(domID(p.GetPeer()), peerName(p), textCell(p.GetDirection()).withDetail(first(p.GetAddresses())), latency, scoreCell(p.GetScore()), height,
 			bytesCell(p.GetBytesIn()), bytesCell(p.GetBytesOut()), microsCell(p.GetSinceUs()))
 	}
 	return t
@@ -158,7 +158,7 @@ func first(all []string) string {
 
 // shortPeer is the end of a peer id: they all begin alike.
 func shortPeer(id string) string {
-	if id = plain(id); len(id) > 10 && domID(id) == id {
+	if id = sanitize(id); len(id) > 10 && domID(id) == id {
 		return "…" + id[len(id)-8:]
 	}
 	return clip(id, 14)
@@ -174,11 +174,11 @@ func peerName(p *operatorv1.MeshPeer) cell {
 	}
 	if p.GetNode() != "" {
 		id := c.Text
-		c = text(p.GetNode())
-		c.Title = clip(plain(p.GetPeer()), 256)
-		return c.with(part + " · " + id)
+		c = textCell(p.GetNode())
+		c.Title = clip(sanitize(p.GetPeer()), 256)
+		return c.withDetail(part + " · " + id)
 	}
-	return c.with(part)
+	return c.withDetail(part)
 }
 
 func scoreCell(score float64) cell {
@@ -192,32 +192,32 @@ func scoreCell(score float64) cell {
 func topicTable(m *operatorv1.GetMeshResponse) table {
 	t := table{
 		Caption: "Topics", Compact: true, Columns: columns("Topic", "Peers#~", "Accepted#", "Published#~", "Bytes#~", "Duplicates#~", "Rejected#", "Ignored#~", "Dropped#~"),
-		Empty: empty{Title: "No topics", Text: "This orchestrator has joined no gossip topic."},
+		Empty: emptyState{Title: "No topics", Text: "This orchestrator has joined no gossip topic."},
 	}
 	for i, x := range m.GetTopics()[:min(len(m.GetTopics()), maxTopics)] {
 		held := x.GetThrottled() + x.GetOverflowed() + x.GetNotSent()
-		back := tally(held)
+		back := faintZeroCell(held)
 		if held > 0 {
-			back.Title = thousands(x.GetThrottled()) + " throttled, " + thousands(x.GetOverflowed()) + " overflowed, " + thousands(x.GetNotSent()) + " not sent"
+			back.Title = formatCount(x.GetThrottled()) + " throttled, " + formatCount(x.GetOverflowed()) + " overflowed, " + formatCount(x.GetNotSent()) + " not sent"
 		}
-		t.add("topic-"+strconv.Itoa(i), text(x.GetName()), count(x.GetPeers()), count(x.GetAccepted()), count(x.GetPublished()), bytesCell(x.GetBytes()),
-			tally(x.GetDuplicates()), tally(x.GetRejected()), tally(x.GetIgnored()), back)
+		t.add("topic-"+strconv.Itoa(i), textCell(x.GetName()), countCell(x.GetPeers()), countCell(x.GetAccepted()), countCell(x.GetPublished()), bytesCell(x.GetBytes()),
+			faintZeroCell(x.GetDuplicates()), faintZeroCell(x.GetRejected()), faintZeroCell(x.GetIgnored()), back)
 	}
 	return t
 }
 
 // said is a number that another orchestrator says of itself: one that cannot be is not written out.
-func said(n uint32) cell {
+func reportedCountCell(n uint32) cell {
 	if most := uint32(99_999); n > most {
-		return cell{Text: thousands(most) + "+", Title: thousands(n)}
+		return cell{Text: formatCount(most) + "+", Title: formatCount(n)}
 	}
-	return count(n)
+	return countCell(n)
 }
 
 func orchestratorTable(m *operatorv1.GetMeshResponse) table {
 	t := table{
 		Caption: "Orchestrators", Compact: true, Columns: columns("Orchestrator", "Height#~", "Idle workers, tier 1#", "Tier 2#", "Tier 3#", "Free credits#~", "Version~", "Last seen~"),
-		Empty: empty{Title: "No other orchestrator has announced itself", Text: "Each orchestrator in a mesh announces its spare worker capacity every few seconds."},
+		Empty: emptyState{Title: "No other orchestrator has announced itself", Text: "Each orchestrator in a mesh announces its spare worker capacity every few seconds."},
 	}
 	all := m.GetOrchestrators()
 	for _, o := range all[:min(len(all), maxOrchestrators)] {
@@ -231,16 +231,16 @@ func orchestratorTable(m *operatorv1.GetMeshResponse) table {
 		}
 		if o.GetNode() != "" {
 			short := who.Text
-			who.Text, who.Mono = clip(plain(o.GetNode()), 60), false
+			who.Text, who.Mono = clip(sanitize(o.GetNode()), 60), false
 			part += " · " + short
 		}
-		idle := [3]cell{none(), none(), none()}
+		idle := [3]cell{emptyCell(), emptyCell(), emptyCell()}
 		for i := range idle {
 			if i < len(o.GetIdle()) {
-				idle[i] = said(o.Idle[i])
+				idle[i] = reportedCountCell(o.Idle[i])
 			}
 		}
-		t.add(domID(o.GetPeer()), who.with(part), count(o.GetHeight()), idle[0], idle[1], idle[2], count(o.GetFreeCredits()), text(o.GetVersion()), microsCell(o.GetSeenUs()))
+		t.add(domID(o.GetPeer()), who.withDetail(part), countCell(o.GetHeight()), idle[0], idle[1], idle[2], countCell(o.GetFreeCredits()), textCell(o.GetVersion()), microsCell(o.GetSeenUs()))
 	}
 	return t
 }

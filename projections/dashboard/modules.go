@@ -54,9 +54,9 @@ func (d *Dashboard) nameOf(ctx context.Context, module []byte) string {
 
 // moduleCell shows a module by its name, or else by its hash, and leads to its jobs.
 func (d *Dashboard) moduleCell(ctx context.Context, module []byte) cell {
-	c := hexCell(module, list(linkJobs(), "module", hex.EncodeToString(module)))
+	c := hexCell(module, withQuery(linkJobs(), "module", hex.EncodeToString(module)))
 	if len(module) == 0 {
-		return none()
+		return emptyCell()
 	}
 	if name := d.nameOf(ctx, module); name != "" {
 		c.Text, c.Mono = name, false
@@ -91,17 +91,17 @@ type modulesView struct {
 	Pager   pager
 }
 
-func (d *Dashboard) modules(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) modules(ctx context.Context, q *pageRequest) (any, error) {
 	rows, next, err := d.visibleModules(ctx, q.Viewer, readmodel.Page{After: q.Query.Get("after")})
 	if err != nil {
 		return nil, err
 	}
-	v := &modulesView{Pager: pagerOf(q, next), Modules: table{
+	v := &modulesView{Pager: newPager(q, next), Modules: table{
 		Caption: "Modules", Compact: true, Columns: columns("Module", "State", "Memory#~", "Size#~", "When~"),
-		Empty: empty{Title: "No modules yet", Text: "A module is validated, instrumented for fuel metering and test-run before jobs can use it.", Command: "shardy module admit primes.wasm"},
+		Empty: emptyState{Title: "No modules yet", Text: "A module is validated, instrumented for fuel metering and test-run before jobs can use it.", Command: "shardy module admit primes.wasm"},
 	}}
 	for _, m := range rows {
-		key, at := hex.EncodeToString(m.Original), when(m.At)
+		key, at := hex.EncodeToString(m.Original), timeCell(m.At)
 		if f := m.Refused; f != nil {
 			if !q.Viewer.Staff() {
 				continue // what somebody else tried is the staff's to see
@@ -110,11 +110,11 @@ func (d *Dashboard) modules(ctx context.Context, q *ask) (any, error) {
 			if known := d.nameOf(ctx, m.Original); known != "" {
 				name.Text, name.Mono = known, false
 			}
-			v.Modules.add(key, name, state(toneDead, "Rejected").with(fmt.Sprintf("%s: %s", words(f.GetCode()), f.GetDetail())), none(), none(), at)
+			v.Modules.add(key, name, badgeCell(toneDead, "Rejected").withDetail(fmt.Sprintf("%s: %s", identifierWords(f.GetCode()), f.GetDetail())), emptyCell(), emptyCell(), at)
 			continue
 		}
 		f := m.Admitted
-		v.Modules.add(key, d.moduleCell(ctx, f.GetName()), state(toneVerified, "Admitted").with(phrase.Of(f.GetClass())), bytesCell(f.GetMemoryBytes()), bytesCell(f.GetSize()), at)
+		v.Modules.add(key, d.moduleCell(ctx, f.GetName()), badgeCell(toneVerified, "Admitted").withDetail(phrase.Of(f.GetClass())), bytesCell(f.GetMemoryBytes()), bytesCell(f.GetSize()), at)
 	}
 	return v, nil
 }

@@ -20,38 +20,38 @@ func (d *Dashboard) overviewPages() []page {
 }
 
 // figure is a number that leads somewhere.
-type figure struct {
+type statistic struct {
 	Name, Value, Href string
 	Tone              tone
 }
 
 // Glyph shows the tone without colour.
-func (f figure) Glyph() string { return glyphs[f.Tone] }
+func (f statistic) Glyph() string { return glyphs[f.Tone] }
 
 type overviewView struct {
-	Figures     []figure
-	Staff       bool
-	Fresh       bool // nothing was ever submitted, and nobody has ever joined
-	Chart       chart
-	Spans       []choice
-	Latency     []fact // from submission to verdict
-	Tiers       table
-	Caught      table // workers that returned wrong results and are not banned
-	Projections table
-	Mismatches  table
-	DeadLetters table
-	Note        string // about the process as a whole
+	Statistics   []statistic
+	Staff        bool
+	FirstRun     bool // nothing was ever submitted, and nobody has ever joined
+	Chart        chart
+	Spans        []choice
+	Latency      []property // from submission to verdict
+	Tiers        table
+	WrongResults table // workers that returned wrong results and are not banned
+	Projections  table
+	Mismatches   table
+	DeadLetters  table
+	Note         string // about the process as a whole
 }
 
 // latest is how many lines the overview's lists have.
-const latest = 6
+const recentRows = 6
 
-func (d *Dashboard) overview(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) overview(ctx context.Context, q *pageRequest) (any, error) {
 	v := &overviewView{Staff: q.Viewer.Staff()}
 	if err := d.overviewFigures(ctx, q, v); err != nil {
 		return nil, err
 	}
-	dead, _, err := d.deps.Model.DeadLetters(ctx, readmodel.DeadLetterQuery{Page: readmodel.Page{Limit: latest}, Tenants: q.Viewer.Tenants})
+	dead, _, err := d.deps.Model.DeadLetters(ctx, readmodel.DeadLetterQuery{Page: readmodel.Page{Limit: recentRows}, Tenants: q.Viewer.Tenants})
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (d *Dashboard) overview(ctx context.Context, q *ask) (any, error) {
 	if !v.Staff {
 		return v, nil
 	}
-	s := spanOf(q.Query.Get("span"))
+	s := chartSpanByName(q.Query.Get("span"))
 	since, until := s.bounds(q.Now)
 	points, err := d.deps.Model.Throughput(ctx, since, until, s.step)
 	if err != nil {
@@ -76,23 +76,23 @@ func (d *Dashboard) overview(ctx context.Context, q *ask) (any, error) {
 		return nil, err
 	}
 	if took.Jobs > 0 {
-		v.Latency = []fact{
-			{"Submission to verdict, p50", duration(took.P50)}, {"p99", duration(took.P99)}, {"Client jobs verified", count(took.Jobs)},
+		v.Latency = []property{
+			{"Submission to verdict, p50", durationCell(took.P50)}, {"p99", durationCell(took.P99)}, {"Client jobs verified", countCell(took.Jobs)},
 		}
 	}
-	for i, other := range spans {
+	for i, other := range chartSpans {
 		name := other.name
 		if i == 0 {
 			name = ""
 		}
-		v.Spans = append(v.Spans, choice{Text: other.text, Href: q.with("span", name), On: other.name == s.name})
+		v.Spans = append(v.Spans, choice{Text: other.text, Href: q.urlWith("span", name), Selected: other.name == s.name})
 	}
 	v.Projections = d.lagTable(ctx)
 	return v, d.overviewTiers(ctx, q, v)
 }
 
 // overviewFigures counts the jobs by state, and what is in memory.
-func (d *Dashboard) overviewFigures(ctx context.Context, q *ask, v *overviewView) error {
+func (d *Dashboard) overviewFigures(ctx context.Context, q *pageRequest, v *overviewView) error {
 	counts, err := d.deps.Model.CountJobs(ctx, readmodel.JobQuery{Tenants: q.Viewer.Tenants})
 	if err != nil {
 		return err
@@ -101,15 +101,15 @@ func (d *Dashboard) overviewFigures(ctx context.Context, q *ask, v *overviewView
 	for _, s := range jobStates {
 		n := counts[s.state]
 		total += n
-		href := list(linkJobs(), "state", s.name)
+		href := withQuery(linkJobs(), "state", s.name)
 		if s.state == operatorv1.JobState_JOB_STATE_DEAD_LETTERED {
 			href = linkDeadLetters()
 		}
-		v.Figures = append(v.Figures, figure{s.text, counted(n, q.Viewer.Tenants != nil), href, s.tone})
+		v.Statistics = append(v.Statistics, statistic{s.text, formatFilteredCount(n, q.Viewer.Tenants != nil), href, s.tone})
 	}
-	v.Fresh = total == 0
+	v.FirstRun = total == 0
 	if l := d.deps.Ledger; l != nil {
-		v.Figures = append(v.Figures, figure{"Ledger height", thousands(l.Height()), linkLedger(), toneQuiet})
+		v.Statistics = append(v.Statistics, statistic{"Ledger height", formatCount(l.Height()), linkLedger(), toneQuiet})
 	}
 	if !v.Staff || d.deps.Figures == nil {
 		return nil
@@ -118,30 +118,30 @@ func (d *Dashboard) overviewFigures(ctx context.Context, q *ask, v *overviewView
 	if err != nil {
 		return err
 	}
-	v.Figures = append(
-		v.Figures,
-		figure{"Slots waiting", thousands(f.WaitingSlots), list(linkJobs(), "state", "open"), toneWaiting},
-		figure{"In flight", thousands(f.InFlight), list(linkJobs(), "state", "open"), toneRunning},
+	v.Statistics = append(
+		v.Statistics,
+		statistic{"Slots waiting", formatCount(f.WaitingSlots), withQuery(linkJobs(), "state", "open"), toneWaiting},
+		statistic{"In flight", formatCount(f.InFlight), withQuery(linkJobs(), "state", "open"), toneRunning},
 	)
 	switch {
 	case f.Draining:
 		v.Note = "The process is shutting down and dispatches no new work."
 	case f.Recovering > 0:
-		v.Note = "Recovering jobs and pipelines that were open before the restart: " + thousands(f.Recovering) + " remaining."
+		v.Note = "Recovering jobs and pipelines that were open before the restart: " + formatCount(f.Recovering) + " remaining."
 	}
 	return nil
 }
 
 // mismatchesOf returns the last mismatches that a viewer may see.
 func (d *Dashboard) mismatchesOf(ctx context.Context, v Viewer) ([]readmodel.Mismatch, error) {
-	limit := latest
+	limit := recentRows
 	if v.Tenants != nil {
 		limit = 200
 	}
 	rows, _, err := d.deps.Model.Mismatches(ctx, readmodel.Page{Limit: limit})
 	own := rows[:0]
 	for _, m := range rows {
-		if v.Sees(m.Tenant) && len(own) < latest {
+		if v.Sees(m.Tenant) && len(own) < recentRows {
 			own = append(own, m)
 		}
 	}
@@ -152,33 +152,33 @@ func (d *Dashboard) mismatchesOf(ctx context.Context, v Viewer) ([]readmodel.Mis
 var notBanned = []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDisconnected, readmodel.WorkerRejected, readmodel.WorkerDraining}
 
 // overviewTiers counts the workers by tier, and lists those that returned wrong results.
-func (d *Dashboard) overviewTiers(ctx context.Context, q *ask, v *overviewView) error {
+func (d *Dashboard) overviewTiers(ctx context.Context, q *pageRequest, v *overviewView) error {
 	tiers, err := d.tiers(ctx)
 	if err != nil {
 		return err
 	}
 	v.Tiers = table{
 		Caption: "Workers by tier", Compact: true, Columns: columns("Tier", "Connected#", "Idle#", "Draining#", "Known#"),
-		Empty: empty{
+		Empty: emptyState{
 			Title: "No workers yet", Text: "A worker connects over WebSocket and is identified by its own key. Start one on this machine:",
 			Command: workerCommand,
 		},
 	}
-	v.Caught = table{Caption: "Workers with wrong results", Compact: true, Columns: columns("Worker", "State", "Record", "Last seen~")}
-	rows, _, err := d.deps.Model.Workers(ctx, readmodel.WorkerQuery{CaughtFirst: true, States: notBanned, Page: readmodel.Page{Limit: latest}})
+	v.WrongResults = table{Caption: "Workers with wrong results", Compact: true, Columns: columns("Worker", "State", "Record", "Last seen~")}
+	rows, _, err := d.deps.Model.Workers(ctx, readmodel.WorkerQuery{CaughtFirst: true, States: notBanned, Page: readmodel.Page{Limit: recentRows}})
 	if err != nil {
 		return err
 	}
 	for i := range rows {
 		if w := &rows[i]; readmodel.Caught(w.Record) {
-			v.Caught.add(hex.EncodeToString(w.Key), workerCell(w.Key), d.standingHere(q, w), recordCell(w.Record), when(w.LastSeen))
-			v.Caught.Rows[len(v.Caught.Rows)-1].Tone = toneDead
+			v.WrongResults.add(hex.EncodeToString(w.Key), workerCell(w.Key), d.standingHere(q, w), recordCell(w.Record), timeCell(w.LastSeen))
+			v.WrongResults.Rows[len(v.WrongResults.Rows)-1].Tone = toneDead
 		}
 	}
 	for _, t := range tiers {
-		v.Fresh = false
-		v.Tiers.add(strconv.Itoa(int(t.tier)), linked(tierText(t.tier), list(linkWorkers(), "tier", strconv.Itoa(int(t.tier)))),
-			count(t.by[readmodel.WorkerConnected]), t.idle, count(t.by[readmodel.WorkerDraining]), count(t.known))
+		v.FirstRun = false
+		v.Tiers.add(strconv.Itoa(int(t.tier)), linkCell(tierText(t.tier), withQuery(linkWorkers(), "tier", strconv.Itoa(int(t.tier)))),
+			countCell(t.by[readmodel.WorkerConnected]), t.idle, countCell(t.by[readmodel.WorkerDraining]), countCell(t.known))
 	}
 	return nil
 }
@@ -191,7 +191,7 @@ func (d *Dashboard) lagTable(ctx context.Context) table {
 		if err != nil {
 			head = s.Head
 		}
-		t.add(s.Name, linked(s.Name, linkProjections()), projectionState(s), cell{Text: behindText(s, head)})
+		t.add(s.Name, linkCell(s.Name, linkProjections()), projectionState(s), cell{Text: behindText(s, head)})
 	}
 	return t
 }
@@ -200,11 +200,11 @@ func (d *Dashboard) lagTable(ctx context.Context) table {
 func projectionState(s projections.Status) cell {
 	switch {
 	case s.Err != nil:
-		return state(toneDead, "Failing")
+		return badgeCell(toneDead, "Failing")
 	case s.Live:
-		return state(toneVerified, "Live")
+		return badgeCell(toneVerified, "Live")
 	}
-	return state(toneRunning, "Catching up")
+	return badgeCell(toneRunning, "Catching up")
 }
 
 // jobStates are the states of a job in the order of its life.
@@ -225,26 +225,26 @@ var jobStates = []struct {
 func jobState(s operatorv1.JobState) cell {
 	switch s {
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
-		return state(toneDead, "Dead letter")
+		return badgeCell(toneDead, "Dead letter")
 	case operatorv1.JobState_JOB_STATE_UNSPECIFIED:
-		return state(toneQuiet, "Unknown")
+		return badgeCell(toneQuiet, "Unknown")
 	}
 	for _, known := range jobStates {
 		if known.state == s {
-			return state(known.tone, known.text)
+			return badgeCell(known.tone, known.text)
 		}
 	}
-	return state(toneQuiet, s.String())
+	return badgeCell(toneQuiet, s.String())
 }
 
 func mismatchTable(rows []readmodel.Mismatch) table {
 	t := table{
 		Caption: "Recent mismatches", Compact: true, Columns: columns("Job", "Votes", "State", "When"),
-		Empty: empty{Title: "No mismatches", Text: "Replicas have agreed on every result so far."},
+		Empty: emptyState{Title: "No mismatches", Text: "Replicas have agreed on every result so far."},
 	}
 	for _, m := range rows {
 		t.add(m.Job+"-"+strconv.Itoa(int(m.Round))+"-"+strconv.Itoa(int(m.Wave)), idCell(m.Job, linkJob(m.Job)),
-			cell{Text: votesText(m.Votes), Title: "identity groups behind each result in wave " + strconv.Itoa(int(m.Wave))}, jobState(m.State), when(m.At))
+			cell{Text: votesText(m.Votes), Title: "identity groups behind each result in wave " + strconv.Itoa(int(m.Wave))}, jobState(m.State), timeCell(m.At))
 	}
 	return t
 }
@@ -267,11 +267,11 @@ func votesText(votes []*eventv1.Vote) string {
 func deadLetterTable(rows []readmodel.DeadLetter) table {
 	t := table{
 		Caption: "Recent dead letters", Compact: true, Columns: columns("Job", "Reason", "When"),
-		Empty: empty{Title: "No dead letters", Text: "Jobs that could not be completed are kept here so that you can inspect and requeue them."},
+		Empty: emptyState{Title: "No dead letters", Text: "Jobs that could not be completed are kept here so that you can inspect and requeue them."},
 	}
 	for _, l := range rows {
 		reason := enumWords(l.Reason.String(), "DEAD_LETTER_REASON_")
-		t.add(l.Job, idCell(l.Job, linkJob(l.Job)), state(toneDead, sentenceCase(reason)).with(l.Detail), when(l.At))
+		t.add(l.Job, idCell(l.Job, linkJob(l.Job)), badgeCell(toneDead, sentenceCase(reason)).withDetail(l.Detail), timeCell(l.At))
 	}
 	return t
 }
@@ -282,14 +282,14 @@ func behindText(s projections.Status, head events.Position) string {
 		return "0"
 	}
 	if s.Behind > 0 {
-		return lasting(s.Behind)
+		return formatDuration(s.Behind)
 	}
 	return "< 1 s"
 }
 
 // FreshWord teaches the first command.
-func (v *overviewView) FreshWord() empty {
-	return empty{
+func (v *overviewView) FirstRunHint() emptyState {
+	return emptyState{
 		Title: "No jobs have run yet", Text: "Run a module on a file. The file is split into chunks, two workers compute each chunk, and their results are compared.",
 		Command: "shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 	}

@@ -19,25 +19,25 @@ import (
 type audience bool
 
 const (
-	everyone audience = false // clients too: the page shows them their tenants' things only
-	staff    audience = true  // viewers, operators and admins without tenants
+	everyone  audience = false // clients too: the page shows them their tenants' things only
+	staffOnly audience = true  // viewers, operators and admins without tenants
 )
 
 // page is one screen. See the package doc.
 type page struct {
-	name  string        // of its template file and among all pages
-	route string        // pattern of net/http without a method, for example /workers/{key}
-	title string        //
-	nav   string        // entry of the navigation that is lit
-	needs audience      //
-	live  bool          // rendered again when the read model moves
-	chain bool          // rendered again when the ledger has a new block; such a page does not follow the read model
-	every time.Duration // a live page that is also rendered again after this time; 0: it is not
-	view  func(context.Context, *ask) (any, error)
+	name     string        // of its template file and among all pages
+	route    string        // pattern of net/http without a method, for example /workers/{key}
+	title    string        //
+	nav      string        // entry of the navigation that is lit
+	audience audience      //
+	live     bool          // rendered again when the read model moves
+	chain    bool          // rendered again when the ledger has a new block; such a page does not follow the read model
+	every    time.Duration // a live page that is also rendered again after this time; 0: it is not
+	view     func(context.Context, *pageRequest) (any, error)
 }
 
 // follows reports whether a page changes while it is looked at.
-func (p page) follows() bool { return p.live || p.chain || p.every > 0 }
+func (p page) isLive() bool { return p.live || p.chain || p.every > 0 }
 
 // titled is a view that has its own title.
 type titled interface{ PageTitle() string }
@@ -45,37 +45,37 @@ type titled interface{ PageTitle() string }
 // action is what a form posts to. It returns what to tell the viewer, and where: a local path, or "" for the page
 // that the form was on.
 type action struct {
-	route string // pattern of net/http without a method
-	role  Role   // the least that may do it
-	needs audience
+	route    string // pattern of net/http without a method
+	role     Role   // the least that may do it
+	audience audience
 	// upload says that the form may hold files, and takes its time.
 	upload bool
-	do     func(context.Context, *ask) (done, to string, err error)
+	do     func(context.Context, *pageRequest) (done, to string, err error)
 }
 
 // raw is an answer that is no page: a picture, a download. It writes the answer itself when it returns nil, and has
 // written nothing when it returns an error.
-type raw struct {
-	route string
-	needs audience
-	serve func(http.ResponseWriter, *http.Request, *ask) error
+type rawRoute struct {
+	route    string
+	audience audience
+	serve    func(http.ResponseWriter, *http.Request, *pageRequest) error
 }
 
 // ask is what a page is asked for.
-type ask struct {
-	Viewer Viewer
-	Path   map[string]string // the route's {names}
-	URL    *url.URL          // path and query of the page
-	Query  url.Values        // of the URL; do not change it
-	Form   url.Values        // of an action
-	Files  map[string][]*multipart.FileHeader
-	most   int64 // bytes of the form
-	Now    time.Time
-	frag   bool
+type pageRequest struct {
+	Viewer    Viewer
+	Path      map[string]string // the route's {names}
+	URL       *url.URL          // path and query of the page
+	Query     url.Values        // of the URL; do not change it
+	Form      url.Values        // of an action
+	Files     map[string][]*multipart.FileHeader
+	maxUpload int64 // bytes of the form
+	Now       time.Time
+	frag      bool
 }
 
 // reason returns the reason that a form must give, or a refusal.
-func (q *ask) reason() (string, error) {
+func (q *pageRequest) reason() (string, error) {
 	s := strings.TrimSpace(q.Form.Get("reason"))
 	if s == "" {
 		return "", &Refusal{Code: "REASON", Text: "Enter a reason. It is recorded in the event log."}
@@ -90,7 +90,7 @@ const maxReason = 256
 
 // with returns the page's own URL with some parameters changed; an empty value removes one. The place in a list goes
 // away unless it is set.
-func (q *ask) with(pairs ...string) string {
+func (q *pageRequest) urlWith(pairs ...string) string {
 	query := url.Values{}
 	for k, v := range q.Query {
 		if k != "after" {
@@ -116,7 +116,7 @@ const maxQuery = 4096
 var pathNames = regexp.MustCompile(`\{([a-z]+)(\.\.\.)?\}`)
 
 // askOf reads a request for a route.
-func askOf(r *http.Request, route string, prefix string) (*ask, error) {
+func parseRequest(r *http.Request, route string, prefix string) (*pageRequest, error) {
 	if len(r.URL.RawQuery) > maxQuery {
 		return nil, badRequest("the URL is too long")
 	}
@@ -129,7 +129,7 @@ func askOf(r *http.Request, route string, prefix string) (*ask, error) {
 			return nil, badRequest("the URL could not be parsed")
 		}
 	}
-	q := &ask{Viewer: visitOf(r.Context()).Viewer, Path: map[string]string{}, Query: query, Now: time.Now()}
+	q := &pageRequest{Viewer: identityFrom(r.Context()).Viewer, Path: map[string]string{}, Query: query, Now: time.Now()}
 	for _, m := range pathNames.FindAllStringSubmatch(route, -1) {
 		q.Path[m[1]] = r.PathValue(m[1])
 	}
@@ -155,21 +155,21 @@ func (d *Dashboard) routes() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.screens["login"] = templates.screen(page{name: "login"})
-	d.screens["error"] = templates.screen(page{name: "error"})
+	d.screens["login"] = templates.forPage(page{name: "login"})
+	d.screens["error"] = templates.forPage(page{name: "error"})
 	for _, s := range d.subjects() {
 		for _, p := range s.pages {
-			d.screens[p.name] = templates.screen(p)
-			mux.Handle("GET "+p.route, d.guarded(p.needs, d.servePage(d.screens[p.name])))
-			if p.follows() {
-				mux.Handle("GET /live"+p.route, d.guarded(p.needs, d.serveLive(d.screens[p.name])))
+			d.screens[p.name] = templates.forPage(p)
+			mux.Handle("GET "+p.route, d.guarded(p.audience, d.servePage(d.screens[p.name])))
+			if p.isLive() {
+				mux.Handle("GET /live"+p.route, d.guarded(p.audience, d.serveLive(d.screens[p.name])))
 			}
 		}
 		for _, a := range s.actions {
-			mux.Handle("POST "+a.route, d.guarded(a.needs, d.serveAction(a)))
+			mux.Handle("POST "+a.route, d.guarded(a.audience, d.serveAction(a)))
 		}
 		for _, x := range s.raws {
-			mux.Handle("GET "+x.route, d.guarded(x.needs, d.serveRaw(x)))
+			mux.Handle("GET "+x.route, d.guarded(x.audience, d.serveRaw(x)))
 		}
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { d.fail(w, r, errNotFound) })
@@ -179,27 +179,27 @@ func (d *Dashboard) routes() (http.Handler, error) {
 // doors is what every request passes: headers, the loopback rule, cross-origin protection, identity.
 func (d *Dashboard) doors(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
-	cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { d.fail(w, r, errForeignForm) }))
+	cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { d.fail(w, r, errCrossOrigin) }))
 	inner := cross.Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		secureHeaders(w.Header())
-		if d.deps.Access == nil && !loopback(r.Host) {
+		setSecurityHeaders(w.Header())
+		if d.deps.Access == nil && !isLoopback(r.Host) {
 			http.Error(w, "no tokens are configured, so the dashboard serves only requests addressed to a loopback host", http.StatusForbidden)
 			return
 		}
 		if v, ok := d.identify(r); ok {
-			r = r.WithContext(context.WithValue(r.Context(), visitKey{}, v))
+			r = r.WithContext(context.WithValue(r.Context(), identityKey{}, v))
 		}
 		inner.ServeHTTP(w, r)
 	})
 }
 
 // policy lets a page load its own scripts, styles, pictures and streams, and nothing else.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-func secureHeaders(h http.Header) {
-	h.Set("Content-Security-Policy", policy)
+func setSecurityHeaders(h http.Header) {
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Frame-Options", "DENY")
@@ -212,7 +212,7 @@ func secureHeaders(h http.Header) {
 // guarded lets only those in who may see what is behind it.
 func (d *Dashboard) guarded(needs audience, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		v := visitOf(r.Context())
+		v := identityFrom(r.Context())
 		if v.Role == 0 {
 			if r.Method == http.MethodGet && !strings.HasPrefix(r.URL.Path, "/live/") {
 				http.Redirect(w, r, linkLogin(r.URL.RequestURI()), http.StatusSeeOther)
@@ -221,7 +221,7 @@ func (d *Dashboard) guarded(needs audience, next http.Handler) http.Handler {
 			d.fail(w, r, errNoSession)
 			return
 		}
-		if needs == staff && !v.Staff() {
+		if needs == staffOnly && !v.Staff() {
 			d.fail(w, r, errForbidden)
 			return
 		}
@@ -249,16 +249,16 @@ func (d *Dashboard) workFor(w http.ResponseWriter, r *http.Request, long time.Du
 	}
 }
 
-func (d *Dashboard) servePage(s *screen) http.Handler {
+func (d *Dashboard) servePage(s *pageTemplate) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d.work(w, r, func(ctx context.Context) error {
-			q, err := askOf(r, s.page.route, "")
+			q, err := parseRequest(r, s.page.route, "")
 			if err != nil {
 				return err
 			}
 			at := d.place(s.page)
 			view, err := s.page.view(ctx, q)
-			if to, ok := errors.AsType[elsewhere](err); ok {
+			if to, ok := errors.AsType[redirect](err); ok {
 				http.Redirect(w, r, localPath(string(to)), http.StatusSeeOther)
 				return nil
 			}
@@ -270,7 +270,7 @@ func (d *Dashboard) servePage(s *screen) http.Handler {
 			if t, ok := view.(titled); ok {
 				f.Title = t.PageTitle()
 			}
-			if s.page.follows() {
+			if s.page.isLive() {
 				f.LiveURL = liveURL(q.URL.EscapedPath(), q.Query, at)
 			}
 			return d.send(w, http.StatusOK, s, f)
@@ -292,7 +292,7 @@ func cloneQuery(query url.Values) url.Values {
 }
 
 // uploadTime bounds a form with files: how long it travels, and how long it is worked on.
-const uploadTime = 2 * time.Minute
+const uploadTimeout = 2 * time.Minute
 
 // readForm reads a posted form. Call done when its files are no longer needed.
 func (d *Dashboard) readForm(w http.ResponseWriter, r *http.Request, files bool) (done func(), err error) {
@@ -314,12 +314,12 @@ func (d *Dashboard) readForm(w http.ResponseWriter, r *http.Request, files bool)
 		}
 		<-d.uploads
 	}
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(uploadTime)) // where it cannot be set, the server's own holds
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(uploadTimeout)) // where it cannot be set, the server's own holds
 	r.Body = http.MaxBytesReader(w, r.Body, d.limits.UploadBytes+maxFormModule+d.limits.BodyBytes)
 	if err := r.ParseMultipartForm(1 << 20); err != nil {
 		done()
 		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return nil, badRequest("the file is larger than " + sizeOf(uint64(d.limits.UploadBytes)) + "; use shardy run for larger files")
+			return nil, badRequest("the file is larger than " + formatBytes(uint64(d.limits.UploadBytes)) + "; use shardy run for larger files")
 		}
 		return nil, badRequest("the form could not be parsed")
 	}
@@ -329,11 +329,11 @@ func (d *Dashboard) readForm(w http.ResponseWriter, r *http.Request, files bool)
 func (d *Dashboard) serveAction(a action) http.Handler {
 	long := d.limits.PageTimeout
 	if a.upload {
-		long = uploadTime
+		long = uploadTimeout
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d.workFor(w, r, long, func(ctx context.Context) error {
-			if visitOf(r.Context()).Role < a.role {
+			if identityFrom(r.Context()).Role < a.role {
 				return errForbidden
 			}
 			read, err := d.readForm(w, r, a.upload)
@@ -341,11 +341,11 @@ func (d *Dashboard) serveAction(a action) http.Handler {
 				return err
 			}
 			defer read()
-			q, err := askOf(r, a.route, "")
+			q, err := parseRequest(r, a.route, "")
 			if err != nil {
 				return err
 			}
-			q.Form, q.most = r.PostForm, d.limits.UploadBytes
+			q.Form, q.maxUpload = r.PostForm, d.limits.UploadBytes
 			if r.MultipartForm != nil {
 				q.Files = r.MultipartForm.File
 			}
@@ -368,10 +368,10 @@ func (d *Dashboard) serveAction(a action) http.Handler {
 	})
 }
 
-func (d *Dashboard) serveRaw(x raw) http.Handler {
+func (d *Dashboard) serveRaw(x rawRoute) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d.work(w, r, func(ctx context.Context) error {
-			q, err := askOf(r, x.route, "")
+			q, err := parseRequest(r, x.route, "")
 			if err != nil {
 				return err
 			}

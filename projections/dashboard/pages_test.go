@@ -20,38 +20,38 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func TestOverviewTeachesTheFirstCommand(t *testing.T) {
-	s := newScene(t, nil)
-	s.page("/", "No jobs have run yet", "shardy run", "No workers yet", "shardy worker", "No mismatch", "No dead letter")
+func TestEmptyOverviewSuggestsCommands(t *testing.T) {
+	s := newFixture(t, nil)
+	s.expectPage("/", "No jobs have run yet", "shardy run", "No workers yet", "shardy worker", "No mismatch", "No dead letter")
 }
 
-func TestOverviewCountsJobsAndShowsALiar(t *testing.T) {
-	s := newScene(t, func(d *Deps) {
+func TestOverviewCountsJobsAndShowsMismatches(t *testing.T) {
+	s := newFixture(t, func(d *Deps) {
 		d.Figures = func(context.Context) (Figures, error) {
 			return Figures{Tiers: []TierFigures{{Tier: 3, Connected: 2, Idle: 1}}, WaitingSlots: 17, InFlight: 23}, nil
 		}
 	})
-	s.fleet()
+	s.addWorkers()
 	for range 12 {
-		s.plant.submit(nil)
+		s.sim.submit(nil)
 	}
-	s.plant.work()
-	s.plant.lies = func(w int, _ actors.Task) bool { return w == 3 }
+	s.sim.runAllTasks()
+	s.sim.isDishonest = func(w int, _ actors.Task) bool { return w == 3 }
 	for range 6 {
-		s.plant.submit(nil)
+		s.sim.submit(nil)
 	}
-	s.plant.work()
-	s.plant.refereed()
-	dead := s.plant.deadLetter(nil)
-	s.settle()
-	body := s.page("/", "17", "23", "Tier 3", "Tier 2", "Tier 1", "1 : 1", linkJob(dead), "Delivery exhausted", "read-model", "Live")
+	s.sim.runAllTasks()
+	s.sim.runReferee()
+	dead := s.sim.deadLetter(nil)
+	s.waitForModel()
+	body := s.expectPage("/", "17", "23", "Tier 3", "Tier 2", "Tier 1", "1 : 1", linkJob(dead), "Delivery exhausted", "read-model", "Live")
 	if !strings.Contains(body, `<path class="line verified"`) || !strings.Contains(body, "<desc>") {
 		t.Errorf("no chart in\n%s", body)
 	}
 }
 
-func TestEveryLinkLeadsSomewhere(t *testing.T) {
-	s := busyScene(t, nil)
+func TestNoBrokenLinks(t *testing.T) {
+	s := newBusyFixture(t, nil)
 	pages := s.crawl(4)
 	for _, want := range []string{"/jobs", "/pipelines", "/deadletters", "/workers", "/events", "/projections", "/diagnostics"} {
 		if !slices.Contains(pages, want) {
@@ -64,39 +64,39 @@ func TestEveryLinkLeadsSomewhere(t *testing.T) {
 }
 
 func TestOverviewSpans(t *testing.T) {
-	s := newScene(t, nil)
+	s := newFixture(t, nil)
 	for _, span := range []string{"", "?span=1h", "?span=6h", "?span=24h", "?span=nonsense"} {
-		s.page("/"+span, "Verified jobs per second, last ")
+		s.expectPage("/"+span, "Verified jobs per second, last ")
 	}
 }
 
 func TestWorkersAreFilteredAndPaged(t *testing.T) {
-	s := newScene(t, nil)
-	s.fleet()
+	s := newFixture(t, nil)
+	s.addWorkers()
 	for i := range 60 {
 		key := slices.Repeat([]byte{byte(i + 100)}, 32)
-		s.join(key, 900, 600, nil)
+		s.addWorker(key, 900, 600, nil)
 	}
-	s.settle()
-	body := s.page("/workers?tier=3", hex.EncodeToString(s.plant.key(0)), "61 GFLOPS", " GiB")
-	if strings.Contains(body, hex.EncodeToString(s.plant.key(7))) {
+	s.waitForModel()
+	body := s.expectPage("/workers?tier=3", hex.EncodeToString(s.sim.key(0)), "61 GFLOPS", " GiB")
+	if strings.Contains(body, hex.EncodeToString(s.sim.key(7))) {
 		t.Error("a worker of tier 1 among those of tier 3")
 	}
-	first := s.page("/workers")
+	first := s.expectPage("/workers")
 	next := between(first, `<a href="`, `" rel="next"`)
 	if next == "" {
 		t.Fatalf("no second page in\n%s", first)
 	}
-	second := s.page(strings.ReplaceAll(next, "&amp;", "&"), "← Newest")
-	if n, m := strings.Count(first, "<tr id="), strings.Count(second, "<tr id="); n != workerPage || n+m != 68 {
+	second := s.expectPage(strings.ReplaceAll(next, "&amp;", "&"), "← Newest")
+	if n, m := strings.Count(first, "<tr id="), strings.Count(second, "<tr id="); n != workersPageSize || n+m != 68 {
 		t.Errorf("pages of %d and %d workers, want 50 and 18", n, m)
 	}
-	search := hex.EncodeToString(s.plant.key(4))
-	if body := s.page("/workers?key="+search[:10], search); strings.Count(body, "<tr id=") != 1 {
+	search := hex.EncodeToString(s.sim.key(4))
+	if body := s.expectPage("/workers?key="+search[:10], search); strings.Count(body, "<tr id=") != 1 {
 		t.Error("the search by key finds more than one")
 	}
-	s.page("/workers?key=%22onmouseover", "Invalid key")
-	s.page("/workers?state=banned", "No workers found")
+	s.expectPage("/workers?key=%22onmouseover", "Invalid key")
+	s.expectPage("/workers?state=banned", "No workers found")
 	if a := s.get("/workers?tier=9"); a.status != http.StatusBadRequest {
 		t.Errorf("tier 9: %d, want 400", a.status)
 	}
@@ -115,20 +115,20 @@ func between(s, from, to string) string {
 	return s[begin+len(from) : end]
 }
 
-func TestWorkerSetsClaimsBesideProofs(t *testing.T) {
-	s := newScene(t, func(d *Deps) {
+func TestWorkerPageComparesClaimedAndMeasured(t *testing.T) {
+	s := newFixture(t, func(d *Deps) {
 		d.Live = func([]byte) (LiveWorker, bool) { return LiveWorker{Credits: 3, InFlight: 5}, true }
 		d.Actions = &fakeActions{}
 	})
-	s.fleet()
+	s.addWorkers()
 	for range 4 {
-		s.plant.submit(nil)
+		s.sim.submit(nil)
 	}
-	s.plant.work()
-	at := actors.WorkerAddress(s.plant.key(0))
-	s.plant.must(at, workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 1234, Contradicted: 2, TimedOut: 3, Fuel: 99}}))
-	s.settle()
-	s.page(linkWorker(s.plant.key(0)), hex.EncodeToString(s.plant.key(0)), "96 GFLOPS", "61 GFLOPS", "64 % of the claimed value", "Reported by the worker, not verified",
+	s.sim.runAllTasks()
+	at := actors.WorkerAddress(s.sim.key(0))
+	s.sim.mustExecute(at, workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 1234, Contradicted: 2, TimedOut: 3, Fuel: 99}}))
+	s.waitForModel()
+	s.expectPage(linkWorker(s.sim.key(0)), hex.EncodeToString(s.sim.key(0)), "96 GFLOPS", "61 GFLOPS", "64 % of the claimed value", "Reported by the worker, not verified",
 		"wazero/1.12.0", "1\u202f234", "5 tasks", "can accept 3 more", "10.0.0.0/24", "Returned", "Drain", "Ban")
 	if a := s.get("/workers/" + strings.Repeat("ab", 32)); a.status != http.StatusNotFound {
 		t.Errorf("an unknown worker: %d, want 404", a.status)
@@ -140,10 +140,10 @@ func TestWorkerSetsClaimsBesideProofs(t *testing.T) {
 
 func TestWorkerActionsNeedAReason(t *testing.T) {
 	acts := &fakeActions{}
-	s := newScene(t, func(d *Deps) { d.Actions = acts })
-	s.fleet()
-	s.settle()
-	at := linkWorker(s.plant.key(1))
+	s := newFixture(t, func(d *Deps) { d.Actions = acts })
+	s.addWorkers()
+	s.waitForModel()
+	at := linkWorker(s.sim.key(1))
 	if a := s.post(at + "/drain"); !strings.Contains(a.body, "Enter a reason") || a.path != at {
 		t.Errorf("without a reason: %d at %s\n%s", a.status, a.path, a.body)
 	}
@@ -155,9 +155,9 @@ func TestWorkerActionsNeedAReason(t *testing.T) {
 			t.Errorf("the message about %s is shown twice", verb)
 		}
 	}
-	key := hex.EncodeToString(s.plant.key(1))
+	key := hex.EncodeToString(s.sim.key(1))
 	want := []string{"drain local " + key + " it <b>smells</b>", "ban local " + key + " it <b>smells</b>", "reinstate local " + key + " it <b>smells</b>"}
-	if got := acts.said(); !slices.Equal(got, want) {
+	if got := acts.calls(); !slices.Equal(got, want) {
 		t.Errorf("asked for %q, want %q", got, want)
 	}
 	acts.err = &Refusal{Code: "WORKER_BANNED", Text: "The worker is banned."}
@@ -171,27 +171,27 @@ func TestWorkerActionsNeedAReason(t *testing.T) {
 }
 
 func TestProjectionsAreShownAndRebuilt(t *testing.T) {
-	s := newScene(t, nil)
-	s.fleet()
-	s.plant.submit(nil)
-	s.plant.work()
-	s.settle()
-	s.page("/projections", "read-model", "Live", "Rebuild read-model", "discards its state")
+	s := newFixture(t, nil)
+	s.addWorkers()
+	s.sim.submit(nil)
+	s.sim.runAllTasks()
+	s.waitForModel()
+	s.expectPage("/projections", "read-model", "Live", "Rebuild read-model", "discards its state")
 	if a := s.post("/projections/read-model/rebuild", "sure", "yes"); !strings.Contains(a.body, "Nothing was rebuilt") {
 		t.Errorf("without the name: %d\n%s", a.status, a.body)
 	}
 	if a := s.post("/projections/read-model/rebuild", "sure", "read-model"); !strings.Contains(a.body, "is being rebuilt") {
 		t.Errorf("rebuild: %d\n%s", a.status, a.body)
 	}
-	s.settle()
-	s.page("/", "Verified")
+	s.waitForModel()
+	s.expectPage("/", "Verified")
 	if a := s.post("/projections/nope/rebuild", "sure", "nope"); a.status != http.StatusNotFound {
 		t.Errorf("an unknown projection: %d, want 404", a.status)
 	}
 }
 
-func TestDiagnosticsShowWhatIsPluggedIn(t *testing.T) {
-	s := newScene(t, func(d *Deps) {
+func TestDiagnosticsShowSuppliedSections(t *testing.T) {
+	s := newFixture(t, func(d *Deps) {
 		d.Diagnostics = func(context.Context) ([]Section, error) {
 			return []Section{
 				{Title: "Configuration", Rows: []SectionRow{{"listen", "127.0.0.1:7420", "flag"}, {"token ops", "(hidden)", "file"}}},
@@ -200,11 +200,11 @@ func TestDiagnosticsShowWhatIsPluggedIn(t *testing.T) {
 			}, nil
 		}
 	})
-	s.page("/diagnostics", "Goroutines", "Memory mapped", "1.2.3", "north", "127.0.0.1:7420", "flag", "(hidden)", "Busiest shards", "512", "goroutine 1 [running]:")
+	s.expectPage("/diagnostics", "Goroutines", "Memory mapped", "1.2.3", "north", "127.0.0.1:7420", "flag", "(hidden)", "Busiest shards", "512", "goroutine 1 [running]:")
 }
 
 func TestErrorPagesAreTyped(t *testing.T) {
-	s := newScene(t, func(d *Deps) {
+	s := newFixture(t, func(d *Deps) {
 		d.Diagnostics = func(context.Context) ([]Section, error) { return nil, context.DeadlineExceeded }
 	})
 	for path, want := range map[string]int{"/nowhere": 404, "/diagnostics": 503, "/?" + strings.Repeat("x", maxQuery+1): 400, "/?%zz=1": 400} {
@@ -218,10 +218,10 @@ func TestErrorPagesAreTyped(t *testing.T) {
 	}
 }
 
-func TestLogAway(t *testing.T) {
-	s := newScene(t, nil)
-	s.plant.log.Close()
-	deadline := time.Now().Add(patience)
+func TestProjectionsPageReportsUnavailableLog(t *testing.T) {
+	s := newFixture(t, nil)
+	s.sim.log.Close()
+	deadline := time.Now().Add(testTimeout)
 	for {
 		if a := s.get("/projections"); a.status == http.StatusOK && strings.Contains(a.body, "cannot be reached") && strings.Contains(a.body, "Failing") {
 			return
@@ -235,9 +235,9 @@ func TestLogAway(t *testing.T) {
 
 // TestWhileTheReadModelIsBuilt opens a dashboard whose read model was damaged and has not read the log again yet.
 func TestWhileTheReadModelIsBuilt(t *testing.T) {
-	p := newPlant(t)
+	p := newSimulator(t)
 	p.submit(nil)
-	p.work()
+	p.runAllTasks()
 	path := filepath.Join(t.TempDir(), "model.db")
 	if err := os.WriteFile(path, []byte("this was a database"), 0o600); err != nil {
 		t.Fatal(err)
@@ -269,7 +269,7 @@ func TestWhileTheReadModelIsBuilt(t *testing.T) {
 	}
 }
 
-func TestDepsAreNeeded(t *testing.T) {
+func TestNewRequiresDeps(t *testing.T) {
 	if _, err := New(Deps{}); !errors.Is(err, ErrDeps) {
 		t.Errorf("no dependencies: %v", err)
 	}

@@ -24,44 +24,44 @@ func (d *Dashboard) pipelineActions() []action {
 	return []action{{route: "/pipelines/{id}/cancel", role: RoleOperator, do: d.cancelPipeline}}
 }
 
-func (d *Dashboard) pipelineRaws() []raw {
-	return []raw{
+func (d *Dashboard) pipelineRaws() []rawRoute {
+	return []rawRoute{
 		{route: "/pipelines/{id}/picture.png", serve: d.pipelinePicture},
 		{route: "/pipelines/{id}/output", serve: d.pipelineOutput},
 	}
 }
 
 // gridPage is how many chunks one page draws.
-const gridPage = 500
+const gridPageSize = 500
 
 type pipelineView struct {
-	ID      string
-	Name    string
-	State   badge
-	Said    string
-	Facts   []fact
-	Cancel  *form
-	Picture string // link
-	Width   int
-	Height  int
-	Drawn   string // how much of it is there
-	Closed  string // why no output is shown
-	Output  string // link to the download
-	Stages  []stageLine
-	Grid    chunkGrid
-	Failed  table
-	Jobs    string
-	Stream  string
+	ID                string
+	Name              string
+	State             badge
+	Summary           string
+	Properties        []property
+	Cancel            *form
+	Image             string // link
+	Width             int
+	Height            int
+	TileProgress      string // how much of it is there
+	UnavailableReason string // why no output is shown
+	Output            string // link to the download
+	Stages            []stageRow
+	Grid              chunkGrid
+	Failed            table
+	Jobs              string
+	Stream            string
 }
 
 // PageTitle names the pipeline.
 func (v *pipelineView) PageTitle() string { return v.Name }
 
-type stageLine struct {
+type stageRow struct {
 	Stage     uint32
 	Name      string
 	Href      string
-	On        bool
+	Selected  bool
 	Module    cell
 	Feed      string
 	Progress  progress
@@ -75,21 +75,21 @@ type stageLine struct {
 type chunkGrid struct {
 	Stage  string
 	Range  string
-	Chunks []chunkField
+	Chunks []chunkSquare
 	Counts []badge // what the colours mean
-	Before string
-	Behind string
+	Prev   string
+	Next   string
 	Empty  string
 }
 
-type chunkField struct {
+type chunkSquare struct {
 	Key   uint32
 	Href  string
 	Tone  tone
 	Title string
 }
 
-func (d *Dashboard) seenPipeline(ctx context.Context, q *ask) (*readmodel.Pipeline, error) {
+func (d *Dashboard) seenPipeline(ctx context.Context, q *pageRequest) (*readmodel.Pipeline, error) {
 	id := q.Path["id"]
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
@@ -104,14 +104,14 @@ func (d *Dashboard) seenPipeline(ctx context.Context, q *ask) (*readmodel.Pipeli
 	return p, nil
 }
 
-func (d *Dashboard) pipeline(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) pipeline(ctx context.Context, q *pageRequest) (any, error) {
 	p, err := d.seenPipeline(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	v := &pipelineView{
-		ID: p.ID, Name: pipelineName(&p.PipelineRow), State: pipelineBadge(&p.PipelineRow), Said: pipelineSaid(p),
-		Facts: pipelineFacts(p, q.Now), Jobs: list(linkJobs(), "pipeline", p.ID),
+		ID: p.ID, Name: pipelineName(&p.PipelineRow), State: pipelineBadge(&p.PipelineRow), Summary: pipelineSummary(p),
+		Properties: pipelineProperties(p, q.Now), Jobs: withQuery(linkJobs(), "pipeline", p.ID),
 	}
 	if q.Viewer.Staff() {
 		v.Stream = linkStream(actors.PipelineAddress(p.ID).Stream())
@@ -119,12 +119,12 @@ func (d *Dashboard) pipeline(ctx context.Context, q *ask) (any, error) {
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 		v.Cancel = &form{
 			Action: linkPipeline(p.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkPipeline(p.ID),
-			Ask: "The pipeline and its open jobs are cancelled permanently.",
+			Confirm: "The pipeline and its open jobs are cancelled permanently.",
 		}
 	}
-	stage := stageOf(q, p)
+	stage := selectedStage(q, p)
 	for i := range p.Progress {
-		line := newStageLine(q, p, i, stage)
+		line := newStageRow(q, p, i, stage)
 		line.Module = d.moduleCell(ctx, p.Progress[i].Module)
 		v.Stages = append(v.Stages, line)
 	}
@@ -136,55 +136,55 @@ func (d *Dashboard) pipeline(ctx context.Context, q *ask) (any, error) {
 	return v, err
 }
 
-func pipelineSaid(p *readmodel.Pipeline) string {
+func pipelineSummary(p *readmodel.Pipeline) string {
 	switch p.State {
 	case operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
 		s := fmt.Sprintf("Stage %d of %d: %s chunks done", p.Stage+1, max(1, p.Stages), newProgress(p.Chunks, p.Settled, 0).Text)
 		if p.StageFailed > 0 {
-			s += fmt.Sprintf(", %s of them failed", thousands(p.StageFailed))
+			s += fmt.Sprintf(", %s of them failed", formatCount(p.StageFailed))
 		}
 		return s + "."
 	case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
-		s := "Every chunk is verified. The output size is " + sizeOf(p.OutputBytes) + "."
+		s := "Every chunk is verified. The output size is " + formatBytes(p.OutputBytes) + "."
 		if p.Failed > 0 {
-			s = fmt.Sprintf("Completed except for %s. The output size is %s.", phrase.Count(int(p.Failed), "failed chunk"), sizeOf(p.OutputBytes))
+			s = fmt.Sprintf("Completed except for %s. The output size is %s.", phrase.Count(int(p.Failed), "failed chunk"), formatBytes(p.OutputBytes))
 		}
 		return s
 	}
-	return clip(plain(titleCase(phrase.Of(p.State))+after(" by ", p.By)+after(": ", p.Detail)), 400)
+	return clip(sanitize(titleCase(phrase.Of(p.State))+prefixed(" by ", p.By)+prefixed(": ", p.Detail)), 400)
 }
 
-func pipelineFacts(p *readmodel.Pipeline, now time.Time) []fact {
-	facts := []fact{
-		{"Submitted", when(p.Submitted)},
-		{"Took", text(pipelineTook(&p.PipelineRow, now))},
-		{"Tenant", linked(p.Tenant, list(linkPipelines(), "tenant", p.Tenant))},
-		{"Stages", count(p.Stages)},
-		{"Failed chunks", count(p.Failed).with(fmt.Sprintf("%d tolerated", p.Spec.GetMaxFailures()))},
+func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
+	facts := []property{
+		{"Submitted", timeCell(p.Submitted)},
+		{"Took", textCell(pipelineElapsed(&p.PipelineRow, now))},
+		{"Tenant", linkCell(p.Tenant, withQuery(linkPipelines(), "tenant", p.Tenant))},
+		{"Stages", countCell(p.Stages)},
+		{"Failed chunks", countCell(p.Failed).withDetail(fmt.Sprintf("%d tolerated", p.Spec.GetMaxFailures()))},
 	}
 	if p.Ended.IsZero() {
-		facts[1] = fact{"Running for", duration(max(0, now.Sub(p.Submitted)).Truncate(time.Second)).with(remaining(&p.PipelineRow, now))}
+		facts[1] = property{"Running for", durationCell(max(0, now.Sub(p.Submitted)).Truncate(time.Second)).withDetail(timeRemaining(&p.PipelineRow, now))}
 	}
 	if p.OutputBytes > 0 {
-		facts = append(facts, fact{"Output", bytesCell(p.OutputBytes)})
+		facts = append(facts, property{"Output", bytesCell(p.OutputBytes)})
 	}
 	return facts
 }
 
 // stageOf is the stage whose chunks are shown: that of the address, or the current one.
-func stageOf(q *ask, p *readmodel.Pipeline) uint32 {
+func selectedStage(q *pageRequest, p *readmodel.Pipeline) uint32 {
 	if n, err := strconv.ParseUint(q.Query.Get("stage"), 10, 32); err == nil && n < uint64(len(p.Progress)) {
 		return uint32(n)
 	}
 	return min(p.Stage, uint32(max(0, len(p.Progress)-1)))
 }
 
-func newStageLine(q *ask, p *readmodel.Pipeline, i int, shown uint32) stageLine {
+func newStageRow(q *pageRequest, p *readmodel.Pipeline, i int, shown uint32) stageRow {
 	s := p.Progress[i]
-	l := stageLine{
-		Stage: s.Stage, Name: clip(plain(s.Name), 60), Href: q.with("stage", strconv.Itoa(int(s.Stage)), "chunk", ""), On: s.Stage == shown,
+	l := stageRow{
+		Stage: s.Stage, Name: clip(sanitize(s.Name), 60), Href: q.urlWith("stage", strconv.Itoa(int(s.Stage)), "chunk", ""), Selected: s.Stage == shown,
 		Progress: newProgress(s.Chunks, s.Settled, s.Failed),
-		Failed:   thousands(s.Failed), Started: s.Started, Completed: s.Completed, Feed: "the submitted chunks", Took: "–",
+		Failed:   formatCount(s.Failed), Started: s.Started, Completed: s.Completed, Feed: "the submitted chunks", Took: "–",
 	}
 	if l.Name == "" {
 		l.Name = fmt.Sprintf("stage %d", s.Stage)
@@ -196,41 +196,41 @@ func newStageLine(q *ask, p *readmodel.Pipeline, i int, shown uint32) stageLine 
 		}
 	}
 	if !s.Started.IsZero() && !s.Completed.IsZero() {
-		l.Took = lasting(s.Completed.Sub(s.Started))
+		l.Took = formatDuration(s.Completed.Sub(s.Started))
 	}
 	return l
 }
 
 // frameOutput finds out what of the output can be shown.
-func (d *Dashboard) frameOutput(ctx context.Context, q *ask, p *readmodel.Pipeline, v *pipelineView) {
+func (d *Dashboard) frameOutput(ctx context.Context, q *pageRequest, p *readmodel.Pipeline, v *pipelineView) {
 	switch {
-	case !q.Viewer.content():
-		v.Closed = "Your role does not allow viewing inputs and outputs."
+	case !q.Viewer.seesContent():
+		v.UnavailableReason = "Your role does not allow viewing inputs and outputs."
 		return
 	case d.deps.Blobs == nil:
-		v.Closed = "This process has no blob store."
+		v.UnavailableReason = "This process has no blob store."
 		return
 	}
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
 		v.Output = linkPipeline(p.ID) + "/output"
 	}
-	stage, ok := paintedStage(p)
+	stage, ok := lastTiledStage(p)
 	if !ok {
 		return
 	}
 	easel, err := d.easel(ctx, p.ID, stage)
 	if err != nil {
-		v.Closed = "The image cannot be assembled, because its inputs are missing or are not tiles."
+		v.UnavailableReason = "The image cannot be assembled, because its inputs are missing or are not tiles."
 		return
 	}
 	size := easel.canvas.Rect.Max
 	done := stage.Settled - min(stage.Failed, stage.Settled)
-	v.Picture = fmt.Sprintf("%s/picture.png?tiles=%d", linkPipeline(p.ID), done)
+	v.Image = fmt.Sprintf("%s/picture.png?tiles=%d", linkPipeline(p.ID), done)
 	v.Width, v.Height = size.X, size.Y
-	v.Drawn = fmt.Sprintf("%s of %s, each verified", thousands(done), phrase.Count(int(stage.Chunks), "tile"))
+	v.TileProgress = fmt.Sprintf("%s of %s, each verified", formatCount(done), phrase.Count(int(stage.Chunks), "tile"))
 }
 
-func (d *Dashboard) grid(ctx context.Context, q *ask, p *readmodel.Pipeline, stage uint32) (chunkGrid, error) {
+func (d *Dashboard) grid(ctx context.Context, q *pageRequest, p *readmodel.Pipeline, stage uint32) (chunkGrid, error) {
 	var g chunkGrid
 	if int(stage) >= len(p.Progress) || p.Progress[stage].Chunks == 0 {
 		g.Empty = "This stage has not been split into chunks yet. It is waiting for the previous stage."
@@ -240,21 +240,21 @@ func (d *Dashboard) grid(ctx context.Context, q *ask, p *readmodel.Pipeline, sta
 	g.Stage = fmt.Sprintf("stage %d", stage)
 	from := uint32(0)
 	if n, err := strconv.ParseUint(q.Query.Get("chunk"), 10, 32); err == nil && n < uint64(total) {
-		from = uint32(n) / gridPage * gridPage
+		from = uint32(n) / gridPageSize * gridPageSize
 	}
-	chunks, err := d.deps.Model.Chunks(ctx, p.ID, stage, from, gridPage)
+	chunks, err := d.deps.Model.Chunks(ctx, p.ID, stage, from, gridPageSize)
 	if err != nil {
 		return g, err
 	}
 	to := from + uint32(len(chunks))
-	if total > gridPage {
-		g.Range = fmt.Sprintf("%s to %s of %s", thousands(from), thousands(max(to, 1)-1), thousands(total))
+	if total > gridPageSize {
+		g.Range = fmt.Sprintf("%s to %s of %s", formatCount(from), formatCount(max(to, 1)-1), formatCount(total))
 	}
 	if from > 0 {
-		g.Before = q.with("chunk", strconv.Itoa(int(from-min(from, gridPage))))
+		g.Prev = q.urlWith("chunk", strconv.Itoa(int(from-min(from, gridPageSize))))
 	}
 	if to < total {
-		g.Behind = q.with("chunk", strconv.Itoa(int(to)))
+		g.Next = q.urlWith("chunk", strconv.Itoa(int(to)))
 	}
 	counts := map[badge]int{}
 	for _, c := range chunks {
@@ -263,18 +263,18 @@ func (d *Dashboard) grid(ctx context.Context, q *ask, p *readmodel.Pipeline, sta
 			b = jobBadge(c.State)
 		}
 		counts[b]++
-		g.Chunks = append(g.Chunks, chunkField{c.Chunk, linkJob(c.Job), b.Tone, fmt.Sprintf("chunk %d: %s", c.Chunk, b.Text)})
+		g.Chunks = append(g.Chunks, chunkSquare{c.Chunk, linkJob(c.Job), b.Tone, fmt.Sprintf("chunk %d: %s", c.Chunk, b.Text)})
 	}
-	for _, s := range append(everyJobState(), jobStateRow{text: "Waiting", tone: toneWaiting}) {
+	for _, s := range append(allJobStates(), jobStateRow{text: "Waiting", tone: toneWaiting}) {
 		if n := counts[badge{s.tone, s.text}]; n > 0 {
-			g.Counts = append(g.Counts, badge{s.tone, fmt.Sprintf("%s %s", s.text, thousands(n))})
+			g.Counts = append(g.Counts, badge{s.tone, fmt.Sprintf("%s %s", s.text, formatCount(n))})
 		}
 	}
 	return g, nil
 }
 
 // failedChunks lists the jobs that the pipeline could not get a verdict on.
-func (d *Dashboard) failedChunks(ctx context.Context, q *ask, p *readmodel.Pipeline) (table, error) {
+func (d *Dashboard) failedChunks(ctx context.Context, q *pageRequest, p *readmodel.Pipeline) (table, error) {
 	t := table{Caption: "Failed chunks", Columns: columns("Job", "Chunk#", "Reason", "Attempts#", "When")}
 	if p.Failed == 0 {
 		return t, nil
@@ -292,26 +292,26 @@ func (d *Dashboard) failedChunks(ctx context.Context, q *ask, p *readmodel.Pipel
 		if j.State != operatorv1.JobState_JOB_STATE_DEAD_LETTERED {
 			link = linkJob(j.ID)
 		}
-		t.add(j.ID, idCell(j.ID, link), count(j.Chunk), state(toneDead, phrase.Of(j.Reason)).with(j.Detail), count(j.Attempts), when(j.Decided))
+		t.add(j.ID, idCell(j.ID, link), countCell(j.Chunk), badgeCell(toneDead, phrase.Of(j.Reason)).withDetail(j.Detail), countCell(j.Attempts), timeCell(j.Decided))
 	}
 	return t, nil
 }
 
 // ownPipeline finds a pipeline whose content the viewer may have.
-func (d *Dashboard) ownPipeline(r *http.Request, q *ask) (*readmodel.Pipeline, error) {
+func (d *Dashboard) ownPipeline(r *http.Request, q *pageRequest) (*readmodel.Pipeline, error) {
 	p, err := d.seenPipeline(r.Context(), q)
-	if err == nil && !q.Viewer.content() {
+	if err == nil && !q.Viewer.seesContent() {
 		err = errForbidden
 	}
 	return p, err
 }
 
-func (d *Dashboard) pipelinePicture(w http.ResponseWriter, r *http.Request, q *ask) error {
+func (d *Dashboard) pipelinePicture(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	p, err := d.ownPipeline(r, q)
 	if err != nil {
 		return err
 	}
-	stage, ok := paintedStage(p)
+	stage, ok := lastTiledStage(p)
 	if !ok {
 		return errNotFound
 	}
@@ -324,7 +324,7 @@ func (d *Dashboard) pipelinePicture(w http.ResponseWriter, r *http.Request, q *a
 
 // pipelineOutput sends the outputs of the last stage one after the other, in the order of the chunks; chunks that
 // failed within the pipeline's tolerance are left out.
-func (d *Dashboard) pipelineOutput(w http.ResponseWriter, r *http.Request, q *ask) error {
+func (d *Dashboard) pipelineOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	p, err := d.ownPipeline(r, q)
 	if err != nil {
 		return err
@@ -333,7 +333,7 @@ func (d *Dashboard) pipelineOutput(w http.ResponseWriter, r *http.Request, q *as
 		return errNotFound
 	}
 	last := p.Progress[len(p.Progress)-1]
-	safeContent(w.Header())
+	setUntrustedContentHeaders(w.Header())
 	w.Header().Set("Content-Disposition", `attachment; filename="pipeline-`+p.ID+`.out"`)
 	begun := false
 	for from := uint32(0); from < last.Chunks; from += readmodel.MaxPage {
@@ -370,7 +370,7 @@ func (d *Dashboard) copyBlob(w io.Writer, r *http.Request, ref *eventv1.BlobRef)
 	return err
 }
 
-func (d *Dashboard) cancelPipeline(ctx context.Context, q *ask) (done, to string, err error) {
+func (d *Dashboard) cancelPipeline(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	if d.deps.Actions == nil {
 		return "", "", errReadOnly
 	}

@@ -17,13 +17,13 @@ func (d *Dashboard) pipelinesPages() []page {
 type pipelinesView struct {
 	Filter filterForm
 	Rail   []choice
-	Rows   []pipelineLine
-	Empty  empty
+	Rows   []pipelineRow
+	Empty  emptyState
 	Pager  pager
 }
 
 // pipelineLine is a pipeline in the list.
-type pipelineLine struct {
+type pipelineRow struct {
 	ID, Name, Href, Tenant string
 	State                  badge
 	Stage                  string
@@ -42,11 +42,11 @@ type progress struct {
 }
 
 // Rest is where the failed share begins.
-func (p progress) Rest() float64 { return p.Verified }
+func (p progress) FailedOffset() float64 { return p.Verified }
 
 func newProgress(chunks, settled, failed uint32) progress {
 	failed = min(failed, settled)
-	p := progress{Text: fmt.Sprintf("%s of %s", thousands(settled), thousands(chunks))}
+	p := progress{Text: fmt.Sprintf("%s of %s", formatCount(settled), formatCount(chunks))}
 	if chunks == 0 {
 		p.Text = "not split yet"
 		return p
@@ -80,10 +80,10 @@ func pipelineBadge(p *readmodel.PipelineRow) badge {
 	return badge{toneQuiet, phrase.Of(p.State)}
 }
 
-func (d *Dashboard) pipelines(ctx context.Context, q *ask) (any, error) {
-	f := workFilterOf(q)
+func (d *Dashboard) pipelines(ctx context.Context, q *pageRequest) (any, error) {
+	f := parseWorkFilter(q)
 	v := &pipelinesView{Filter: f.form(q, "tenant")}
-	v.Filter.Picks = v.Filter.Picks[1:] // pipelines have no kind
+	v.Filter.Selectors = v.Filter.Selectors[1:] // pipelines have no kind
 	query := readmodel.PipelineQuery{Tenants: f.Tenants, Since: f.Since, Page: readmodel.Page{After: q.Query.Get("after")}}
 	known := q.Query.Get("state") == ""
 	for _, s := range pipelineStates {
@@ -92,10 +92,10 @@ func (d *Dashboard) pipelines(ctx context.Context, q *ask) (any, error) {
 		}
 	}
 	if !known {
-		v.Filter.Wrong = "Unknown pipeline state."
+		v.Filter.Error = "Unknown pipeline state."
 	}
-	if v.Filter.Wrong != "" {
-		v.Rail, v.Empty = pipelineRail(q, nil), empty{Title: "Invalid filter", Text: v.Filter.Wrong}
+	if v.Filter.Error != "" {
+		v.Rail, v.Empty = pipelineRail(q, nil), emptyState{Title: "Invalid filter", Text: v.Filter.Error}
 		return v, nil
 	}
 	counted := query
@@ -110,20 +110,20 @@ func (d *Dashboard) pipelines(ctx context.Context, q *ask) (any, error) {
 		return nil, err
 	}
 	for i := range rows {
-		v.Rows = append(v.Rows, newPipelineLine(&rows[i], q.Now))
+		v.Rows = append(v.Rows, newPipelineRow(&rows[i], q.Now))
 	}
-	v.Pager = pagerOf(q, next)
-	v.Empty = empty{
+	v.Pager = newPager(q, next)
+	v.Empty = emptyState{
 		Title: "No pipelines yet", Text: "A pipeline splits an input into chunks and runs a verified job for each.",
 		Command: "shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 	}
 	if len(q.Query) > 0 {
-		v.Empty = empty{Title: "No matching pipelines", Text: "Remove a filter to see more pipelines."}
+		v.Empty = emptyState{Title: "No matching pipelines", Text: "Remove a filter to see more pipelines."}
 	}
 	return v, nil
 }
 
-func pipelineRail(q *ask, counts map[operatorv1.PipelineState]int64) []choice {
+func pipelineRail(q *pageRequest, counts map[operatorv1.PipelineState]int64) []choice {
 	var pairs []string
 	var all int64
 	for _, s := range pipelineStates {
@@ -141,11 +141,11 @@ func pipelineRail(q *ask, counts map[operatorv1.PipelineState]int64) []choice {
 	return rail
 }
 
-func newPipelineLine(p *readmodel.PipelineRow, now time.Time) pipelineLine {
-	l := pipelineLine{
-		ID: p.ID, Name: pipelineName(p), Href: linkPipeline(p.ID), Tenant: plain(clip(p.Tenant, maxCell)), State: pipelineBadge(p),
+func newPipelineRow(p *readmodel.PipelineRow, now time.Time) pipelineRow {
+	l := pipelineRow{
+		ID: p.ID, Name: pipelineName(p), Href: linkPipeline(p.ID), Tenant: sanitize(clip(p.Tenant, maxCell)), State: pipelineBadge(p),
 		Stage: fmt.Sprintf("%d of %d", p.Stage+1, max(1, p.Stages)), Progress: newProgress(p.Chunks, p.Settled, p.StageFailed),
-		Failed: thousands(p.Failed), Submitted: p.Submitted, Took: pipelineTook(p, now), Left: remaining(p, now),
+		Failed: formatCount(p.Failed), Submitted: p.Submitted, Took: pipelineElapsed(p, now), Left: timeRemaining(p, now),
 	}
 	return l
 }
@@ -154,11 +154,11 @@ func pipelineName(p *readmodel.PipelineRow) string {
 	if p.Name == "" {
 		return "unnamed"
 	}
-	return clip(plain(p.Name), 80)
+	return clip(sanitize(p.Name), 80)
 }
 
 // remaining is how long the stage that runs will still take at the pace that it has had since it began.
-func remaining(p *readmodel.PipelineRow, now time.Time) string {
+func timeRemaining(p *readmodel.PipelineRow, now time.Time) string {
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 		return ""
 	}
@@ -168,16 +168,16 @@ func remaining(p *readmodel.PipelineRow, now time.Time) string {
 	}
 	chunks := float64(p.Chunks - min(p.Settled, p.Chunks))
 	left := time.Duration(min(float64(ran)/float64(p.Settled)*chunks, float64(1000*24*time.Hour)))
-	said := "about " + roughly(max(left, time.Second)) + " left"
+	said := "about " + formatRoughDuration(max(left, time.Second)) + " left"
 	if p.Stage+1 < p.Stages {
 		said += " in this stage"
 	}
 	return said
 }
 
-func pipelineTook(p *readmodel.PipelineRow, now time.Time) string {
+func pipelineElapsed(p *readmodel.PipelineRow, now time.Time) string {
 	if p.Ended.IsZero() {
-		return "for " + lasting(max(0, now.Sub(p.Submitted)))
+		return "for " + formatDuration(max(0, now.Sub(p.Submitted)))
 	}
-	return lasting(p.Ended.Sub(p.Submitted))
+	return formatDuration(p.Ended.Sub(p.Submitted))
 }

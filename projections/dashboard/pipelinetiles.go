@@ -25,11 +25,11 @@ const PreviewLabel = "preview"
 const PreviewTiles = "tiles/rgb8"
 
 const (
-	maxCanvas     = 2 << 20 // pixels of a picture that is put together
-	maxTiles      = 4096
-	maxPaintings  = 8 // kept
-	tileHeader    = 24
-	manifestLimit = 8 << 20
+	maxCanvas      = 2 << 20 // pixels of a picture that is put together
+	maxTiles       = 4096
+	maxStageImages = 8 // kept
+	tileHeader     = 24
+	manifestLimit  = 8 << 20
 )
 
 // isTiled reports whether a job's output is a tile of a picture.
@@ -45,11 +45,11 @@ func isTiled(spec *eventv1.JobSpec) bool {
 // tile is where an output lies on a picture.
 type tile struct {
 	canvas image.Point
-	at     image.Rectangle
+	bounds image.Rectangle
 }
 
 // tileOf reads the beginning of an input.
-func tileOf(input []byte) (tile, bool) {
+func parseTile(input []byte) (tile, bool) {
 	if len(input) < tileHeader {
 		return tile{}, false
 	}
@@ -62,21 +62,21 @@ func tileOf(input []byte) (tile, bool) {
 		n[i] = int(v)
 	}
 	t := tile{image.Pt(n[0], n[1]), image.Rect(n[2], n[3], n[2]+n[4], n[3]+n[5])}
-	if n[0] <= 0 || n[1] <= 0 || n[4] <= 0 || n[5] <= 0 || n[0]*n[1] > maxCanvas || !t.at.In(image.Rect(0, 0, n[0], n[1])) {
+	if n[0] <= 0 || n[1] <= 0 || n[4] <= 0 || n[5] <= 0 || n[0]*n[1] > maxCanvas || !t.bounds.In(image.Rect(0, 0, n[0], n[1])) {
 		return tile{}, false
 	}
 	return t, true
 }
 
 // size is how many bytes the tile's output has.
-func (t tile) size() int { return 3 * t.at.Dx() * t.at.Dy() }
+func (t tile) size() int { return 3 * t.bounds.Dx() * t.bounds.Dy() }
 
 // paint puts an output on a canvas, unless it has another size. Shift moves it.
 func (t tile) paint(on *image.NRGBA, output []byte, shift image.Point) bool {
 	if len(output) != t.size() {
 		return false
 	}
-	at := t.at.Add(shift)
+	at := t.bounds.Add(shift)
 	for y := at.Min.Y; y < at.Max.Y; y++ {
 		for x := at.Min.X; x < at.Max.X; x++ {
 			on.SetNRGBA(x, y, color.NRGBA{output[0], output[1], output[2], 255})
@@ -87,28 +87,28 @@ func (t tile) paint(on *image.NRGBA, output []byte, shift image.Point) bool {
 }
 
 // painting is the picture of one stage, as far as its tiles are there.
-type painting struct {
-	mu      sync.Mutex // guards what follows
-	refs    []*eventv1.BlobRef
-	canvas  *image.NRGBA
-	painted map[uint32]bool // chunks that were put on it, or that cannot be
-	shown   int             // of them, put on it
-	png     []byte          // of the canvas with so many chunks
-	pngOf   int
+type stageImage struct {
+	mu        sync.Mutex // guards what follows
+	inputs    []*eventv1.BlobRef
+	canvas    *image.NRGBA
+	painted   map[uint32]bool // chunks that were put on it, or that cannot be
+	shown     int             // of them, put on it
+	png       []byte          // of the canvas with so many chunks
+	pngChunks int
 }
 
 // paintings are the pictures that were looked at lately.
 type paintings struct {
 	mu    sync.Mutex
 	order []string // oldest first
-	byKey map[string]*painting
+	byKey map[string]*stageImage
 }
 
-func (p *paintings) of(key string) *painting {
+func (p *paintings) of(key string) *stageImage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.byKey == nil {
-		p.byKey = map[string]*painting{}
+		p.byKey = map[string]*stageImage{}
 	}
 	for i, k := range p.order {
 		if k == key {
@@ -116,18 +116,18 @@ func (p *paintings) of(key string) *painting {
 			return p.byKey[key]
 		}
 	}
-	if len(p.order) >= maxPaintings {
+	if len(p.order) >= maxStageImages {
 		delete(p.byKey, p.order[0])
 		p.order = p.order[1:]
 	}
-	made := &painting{painted: map[uint32]bool{}}
+	made := &stageImage{painted: map[uint32]bool{}}
 	p.order = append(p.order, key)
 	p.byKey[key] = made
 	return made
 }
 
 // paintedStage is the last stage of a pipeline that draws and has begun.
-func paintedStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
+func lastTiledStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
 	for i, s := range p.Progress {
 		if i < len(p.Spec.GetStages()) && s.Manifest != nil && s.Chunks > 0 && s.Chunks <= maxTiles && isTiled(p.Spec.Stages[i].GetTemplate()) {
 			stage, ok = s, true
@@ -137,7 +137,7 @@ func paintedStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
 }
 
 // easel finds the painting of a stage and makes it ready: it knows the inputs and has its size.
-func (d *Dashboard) easel(ctx context.Context, id string, s readmodel.Stage) (*painting, error) {
+func (d *Dashboard) easel(ctx context.Context, id string, s readmodel.Stage) (*stageImage, error) {
 	p := d.paintings.of(fmt.Sprintf("%s/%d/%x", id, s.Stage, s.Manifest.GetSha256()))
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,11 +156,11 @@ func (d *Dashboard) easel(ctx context.Context, id string, s readmodel.Stage) (*p
 	if err != nil {
 		return nil, err
 	}
-	first, ok := tileOf(head)
+	first, ok := parseTile(head)
 	if !ok {
 		return nil, errNotFound
 	}
-	p.refs, p.canvas = manifest.Chunks, image.NewNRGBA(image.Rectangle{Max: first.canvas})
+	p.inputs, p.canvas = manifest.Chunks, image.NewNRGBA(image.Rectangle{Max: first.canvas})
 	return p, nil
 }
 
@@ -178,7 +178,7 @@ func (d *Dashboard) draw(ctx context.Context, id string, s readmodel.Stage) ([]b
 			return nil, err
 		}
 		for _, c := range chunks {
-			if c.State != operatorv1.JobState_JOB_STATE_VERIFIED || p.painted[c.Chunk] || int(c.Chunk) >= len(p.refs) {
+			if c.State != operatorv1.JobState_JOB_STATE_VERIFIED || p.painted[c.Chunk] || int(c.Chunk) >= len(p.inputs) {
 				continue
 			}
 			shown, err := d.paintChunk(ctx, p, c)
@@ -191,22 +191,22 @@ func (d *Dashboard) draw(ctx context.Context, id string, s readmodel.Stage) ([]b
 			}
 		}
 	}
-	if p.png == nil || p.pngOf != len(p.painted) {
+	if p.png == nil || p.pngChunks != len(p.painted) {
 		if p.png, err = encodePNG(p.canvas); err != nil {
 			return nil, err
 		}
-		p.pngOf = len(p.painted)
+		p.pngChunks = len(p.painted)
 	}
 	return p.png, nil
 }
 
 // paintChunk reports whether the chunk is a tile of this canvas.
-func (d *Dashboard) paintChunk(ctx context.Context, p *painting, c readmodel.Chunk) (bool, error) {
-	head, err := d.readBlob(ctx, p.refs[c.Chunk], tileHeader)
+func (d *Dashboard) paintChunk(ctx context.Context, p *stageImage, c readmodel.Chunk) (bool, error) {
+	head, err := d.readBlob(ctx, p.inputs[c.Chunk], tileHeader)
 	if err != nil {
 		return false, err
 	}
-	t, ok := tileOf(head)
+	t, ok := parseTile(head)
 	if !ok || t.canvas != p.canvas.Rect.Max || c.Output.GetSize() != uint64(t.size()) {
 		return false, nil
 	}
@@ -226,7 +226,7 @@ func (d *Dashboard) drawTile(ctx context.Context, spec *eventv1.JobSpec, output 
 	if err != nil {
 		return nil, false
 	}
-	t, ok := tileOf(head)
+	t, ok := parseTile(head)
 	if !ok || output.GetSize() != uint64(t.size()) {
 		return nil, false
 	}
@@ -234,6 +234,6 @@ func (d *Dashboard) drawTile(ctx context.Context, spec *eventv1.JobSpec, output 
 	if err != nil {
 		return nil, false
 	}
-	img := image.NewNRGBA(image.Rectangle{Max: t.at.Size()})
-	return img, t.paint(img, data, image.Point{}.Sub(t.at.Min))
+	img := image.NewNRGBA(image.Rectangle{Max: t.bounds.Size()})
+	return img, t.paint(img, data, image.Point{}.Sub(t.bounds.Min))
 }

@@ -11,15 +11,15 @@ import (
 
 func (d *Dashboard) projectionPages() []page {
 	return []page{{
-		name: "projections", route: "/projections", title: "Projections", nav: "projections", needs: staff,
+		name: "projections", route: "/projections", title: "Projections", nav: "projections", audience: staffOnly,
 		live: true, every: 2 * time.Second, view: d.projections,
 	}}
 }
 
 func (d *Dashboard) projectionActions() []action {
 	return []action{{
-		route: "/projections/{name}/rebuild", role: RoleAdmin, needs: staff,
-		do: func(ctx context.Context, q *ask) (string, string, error) {
+		route: "/projections/{name}/rebuild", role: RoleAdmin, audience: staffOnly,
+		do: func(ctx context.Context, q *pageRequest) (string, string, error) {
 			name := q.Path["name"]
 			if q.Form.Get("sure") != name {
 				return "", linkProjections(), &Refusal{Code: "CONFIRM", Text: "Nothing was rebuilt. Type the projection's name to confirm."}
@@ -40,10 +40,10 @@ type projectionsView struct {
 	Note  string
 }
 
-func (d *Dashboard) projections(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) projections(ctx context.Context, q *pageRequest) (any, error) {
 	v := &projectionsView{Table: table{
 		Caption: "Projections", Columns: columns("Projection", "State", "Position#", "Behind#", "Rate#", "Records#", "Batches#", "Restarts#"),
-		Empty: empty{Title: "No projections", Text: "This process runs no projections."},
+		Empty: emptyState{Title: "No projections", Text: "This process runs no projections."},
 	}}
 	head, err := d.deps.Log.Head(ctx)
 	if err != nil {
@@ -53,20 +53,20 @@ func (d *Dashboard) projections(ctx context.Context, q *ask) (any, error) {
 		if err != nil {
 			head = max(head, s.Head)
 		}
-		v.Table.add(s.Name, text(s.Name).with(errorText(s.Err)), projectionState(s), position(s.Position), cell{Text: behindText(s, max(head, s.Head))},
-			cell{Text: d.rates.rate(s, q.Now), Title: "records per second"}, count(s.Records), count(s.Batches), count(s.Restarts))
+		v.Table.add(s.Name, textCell(s.Name).withDetail(errorText(s.Err)), projectionState(s), positionCell(s.Position), cell{Text: behindText(s, max(head, s.Head))},
+			cell{Text: d.rates.rate(s, q.Now), Title: "records per second"}, countCell(s.Records), countCell(s.Batches), countCell(s.Restarts))
 		v.Forms = append(v.Forms, form{
 			Action: linkProjections() + "/" + s.Name + "/rebuild", Button: "Rebuild " + s.Name, Danger: true,
-			Ask:    "The projection discards its state and reads the whole log again. Pages that depend on it are incomplete until it has caught up. The log is not modified.",
-			Fields: []field{{Name: "sure", Label: "Type " + s.Name + " to confirm", Max: 64}},
+			Confirm: "The projection discards its state and reads the whole log again. Pages that depend on it are incomplete until it has caught up. The log is not modified.",
+			Fields:  []field{{Name: "sure", Label: "Type " + s.Name + " to confirm", Max: 64}},
 		})
 	}
-	v.Head = position(head)
+	v.Head = positionCell(head)
 	return v, nil
 }
 
-func position[T ~uint64](p T) cell {
-	return cell{Text: thousands(uint64(p)), Title: strconv.FormatUint(uint64(p), 10)}
+func positionCell[T ~uint64](p T) cell {
+	return cell{Text: formatCount(uint64(p)), Title: strconv.FormatUint(uint64(p), 10)}
 }
 
 func errorText(err error) string {
@@ -77,38 +77,38 @@ func errorText(err error) string {
 }
 
 // rates measures how fast projections take in records, from one look to the next.
-type rates struct {
+type rateMeter struct {
 	mu   sync.Mutex
-	seen map[string]rateMark
+	last map[string]rateSample
 }
 
 // rateMark is the last look that a rate was taken from.
-type rateMark struct {
+type rateSample struct {
 	at      time.Time
 	records uint64
 	text    string
 }
 
 // rateEvery is the least time between two looks that a rate is taken from.
-const rateEvery = time.Second
+const minRateInterval = time.Second
 
-func (r *rates) rate(s projections.Status, now time.Time) string {
+func (r *rateMeter) rate(s projections.Status, now time.Time) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.seen == nil {
-		r.seen = map[string]rateMark{}
+	if r.last == nil {
+		r.last = map[string]rateSample{}
 	}
-	last, ok := r.seen[s.Name]
+	last, ok := r.last[s.Name]
 	if !ok || s.Records < last.records {
-		r.seen[s.Name] = rateMark{now, s.Records, "–"}
+		r.last[s.Name] = rateSample{now, s.Records, "–"}
 		return "–"
 	}
 	since := now.Sub(last.at)
-	if since < rateEvery {
+	if since < minRateInterval {
 		return last.text
 	}
-	last.text = rateOf(float64(s.Records-last.records)/since.Seconds()) + "/s"
+	last.text = formatRate(float64(s.Records-last.records)/since.Seconds()) + "/s"
 	last.at, last.records = now, s.Records
-	r.seen[s.Name] = last
+	r.last[s.Name] = last
 	return last.text
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // TestRefutedInWords: a page tells a part of a chunk from the whole, and names whom it found out where there is no verdict.
-func TestRefutedInWords(t *testing.T) {
+func TestPartialRefereeCheckDescriptions(t *testing.T) {
 	fact := &eventv1.RefereeDecided{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: []uint32{1, 4}, Detail: "1 workgroup of 1024",
 	}
@@ -20,14 +20,14 @@ func TestRefutedInWords(t *testing.T) {
 		JobRow:     readmodel.JobRow{State: operatorv1.JobState_JOB_STATE_DEAD_LETTERED, Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM},
 		DeadLetter: &eventv1.JobDeadLettered{Contradicted: []uint32{1}},
 	}
-	ofVerified, _ := verdictSaying(verified, true)
-	ofDead, _ := verdictSaying(dead, true)
+	ofVerified, _ := verdictSummary(verified, true)
+	ofDead, _ := verdictSummary(dead, true)
 	right := &eventv1.RefereeDecided{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT, Detail: "8 workgroups of 1024"}
 	for got, want := range map[string]string{
-		tell(right).String(): "the referee ran part of the chunk (8 workgroups of 1024) and found that part correct",
-		tell(fact).String():  "the referee ran part of the chunk (1 workgroup of 1024) and found wrong results in slots 1 and 4",
-		ofVerified.String():  "Verified by the referee, which computed a part of the chunk itself: 2 agree, 2 contradicted. Contradicted: slots 1 and 4.",
-		ofDead.String():      "No verdict: no quorum. Contradicted: slot 1.",
+		describeFact(right).String(): "the referee ran part of the chunk (8 workgroups of 1024) and found that part correct",
+		describeFact(fact).String():  "the referee ran part of the chunk (1 workgroup of 1024) and found wrong results in slots 1 and 4",
+		ofVerified.String():          "Verified by the referee, which computed a part of the chunk itself: 2 agree, 2 contradicted. Contradicted: slots 1 and 4.",
+		ofDead.String():              "No verdict: no quorum. Contradicted: slot 1.",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

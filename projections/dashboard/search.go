@@ -22,35 +22,35 @@ func (d *Dashboard) searchPages() []page {
 }
 
 const (
-	maxSearch    = 200 // characters
-	foundPerKind = 10
+	maxSearch         = 200 // characters
+	maxResultsPerKind = 10
 )
 
 // elsewhere is the answer of a page that is at another place.
-type elsewhere string
+type redirect string
 
-func (e elsewhere) Error() string { return "see " + string(e) }
+func (e redirect) Error() string { return "see " + string(e) }
 
 type searchView struct {
-	Said  string
-	Found table
+	Summary string
+	Found   table
 }
 
 // search finds what has an id: the only thing that fits is shown at once, several are listed.
 type search struct {
 	d     *Dashboard
-	q     *ask
+	q     *pageRequest
 	text  string // as typed
 	id    string // in small letters
 	found table
 }
 
-func (d *Dashboard) search(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) search(ctx context.Context, q *pageRequest) (any, error) {
 	s := &search{d: d, q: q, text: strings.TrimSpace(q.Query.Get("q"))}
 	s.id = strings.ToLower(s.text)
 	s.found = table{Caption: "Found", Compact: true, Columns: columns("Kind", "ID", "State~")}
 	bad := func(title, text string) (any, error) {
-		s.found.Empty = empty{Title: title, Text: text}
+		s.found.Empty = emptyState{Title: title, Text: text}
 		return &searchView{Found: s.found}, nil
 	}
 	const what = "Enter the ID, or an ID prefix, of a job, pipeline, worker, module, event, transaction or block."
@@ -69,9 +69,9 @@ func (d *Dashboard) search(ctx context.Context, q *ask) (any, error) {
 	case 0:
 		return bad("No ID begins with "+clip(s.text, 80), what)
 	case 1:
-		return nil, elsewhere(s.found.Rows[0].Key)
+		return nil, redirect(s.found.Rows[0].Key)
 	default:
-		return &searchView{Said: "IDs that begin with " + s.text + ", at most " + strconv.Itoa(foundPerKind) + " of each kind.", Found: s.found}, nil
+		return &searchView{Summary: "IDs that begin with " + s.text + ", at most " + strconv.Itoa(maxResultsPerKind) + " of each kind.", Found: s.found}, nil
 	}
 }
 
@@ -81,14 +81,14 @@ func (s *search) add(what string, id cell, href string, now cell) {
 		return
 	}
 	id.Href = href
-	s.found.add(href, text(what), id, now)
+	s.found.add(href, textCell(what), id, now)
 }
 
 // streams finds a stream of events, or an event in it, by its name: job-01k..., worker-9f2c.../3.
 func (s *search) streams(ctx context.Context) error {
 	stream, rev, one := strings.Cut(s.id, "/")
 	room, _, ok := strings.Cut(stream, "-")
-	if !ok || !s.q.Viewer.Staff() || events.CheckStream(stream) != nil || !slices.Contains(eventRooms, room+"-") {
+	if !ok || !s.q.Viewer.Staff() || events.CheckStream(stream) != nil || !slices.Contains(streamPrefixes, room+"-") {
 		return nil
 	}
 	span := events.Span{Limit: 1}
@@ -102,9 +102,9 @@ func (s *search) streams(ctx context.Context) error {
 			return err
 		}
 		if one && r.Rev == span.From {
-			s.add("Event", idCell(shortStream(stream)+"/"+rev, ""), linkRecord(stream, r.Rev), text(r.Type))
+			s.add("Event", idCell(shortStream(stream)+"/"+rev, ""), linkRecord(stream, r.Rev), textCell(r.Type))
 		} else if !one {
-			s.add("Event stream", idCell(shortStream(stream), ""), linkStream(stream), none())
+			s.add("Event stream", idCell(shortStream(stream), ""), linkStream(stream), emptyCell())
 		}
 	}
 	return nil
@@ -112,14 +112,14 @@ func (s *search) streams(ctx context.Context) error {
 
 // work finds jobs and pipelines.
 func (s *search) work(ctx context.Context) error {
-	jobs, err := s.d.deps.Model.FindJobs(ctx, s.id, foundPerKind, func(j *readmodel.JobRow) bool { return s.q.Viewer.seesJob(j.Tenant, j.Kind) })
+	jobs, err := s.d.deps.Model.FindJobs(ctx, s.id, maxResultsPerKind, func(j *readmodel.JobRow) bool { return s.q.Viewer.seesJob(j.Tenant, j.Kind) })
 	if err != nil {
 		return err
 	}
 	for i := range jobs {
 		s.add("Job", idCell(jobs[i].ID, ""), linkJob(jobs[i].ID), jobStateCell(jobs[i].State))
 	}
-	pipelines, err := s.d.deps.Model.FindPipelines(ctx, s.id, foundPerKind, s.q.Viewer.Sees)
+	pipelines, err := s.d.deps.Model.FindPipelines(ctx, s.id, maxResultsPerKind, s.q.Viewer.Sees)
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (s *search) work(ctx context.Context) error {
 			return err
 		}
 		b := pipelineBadge(&p.PipelineRow)
-		s.add("Pipeline", idCell(id, "").with(pipelineName(&p.PipelineRow)), linkPipeline(id), cell{Badge: &b})
+		s.add("Pipeline", idCell(id, "").withDetail(pipelineName(&p.PipelineRow)), linkPipeline(id), cell{Badge: &b})
 	}
 	return nil
 }
@@ -138,9 +138,9 @@ func (s *search) workers(ctx context.Context) error {
 	if !s.q.Viewer.Staff() {
 		return nil
 	}
-	rows, _, err := s.d.deps.Model.Workers(ctx, readmodel.WorkerQuery{Search: s.id, Page: readmodel.Page{Limit: foundPerKind}})
+	rows, _, err := s.d.deps.Model.Workers(ctx, readmodel.WorkerQuery{Search: s.id, Page: readmodel.Page{Limit: maxResultsPerKind}})
 	for i := range rows {
-		s.add("Worker", hexCell(rows[i].Key, ""), linkWorker(rows[i].Key), standingOf(&rows[i]))
+		s.add("Worker", hexCell(rows[i].Key, ""), linkWorker(rows[i].Key), workerStatusCell(&rows[i]))
 	}
 	return err
 }
@@ -150,13 +150,13 @@ func (s *search) modules(ctx context.Context) error {
 	rows, _, err := s.d.visibleModules(ctx, s.q.Viewer, readmodel.Page{Limit: readmodel.MaxPage})
 	n := 0
 	for _, m := range rows {
-		if m.Admitted == nil || n == foundPerKind {
+		if m.Admitted == nil || n == maxResultsPerKind {
 			continue
 		}
 		c := s.d.moduleCell(ctx, m.Admitted.GetName())
 		if strings.HasPrefix(c.Title, s.id) || strings.HasPrefix(hex.EncodeToString(m.Original), s.id) || !c.Mono && strings.HasPrefix(c.Text, s.id) {
 			n++
-			s.add("Module", c, c.Href, none())
+			s.add("Module", c, c.Href, emptyCell())
 		}
 	}
 	return err
@@ -169,17 +169,17 @@ func (s *search) ledger(ctx context.Context) error {
 		return nil
 	}
 	if height, err := strconv.ParseUint(s.id, 10, 64); err == nil && height <= l.Height() {
-		s.add("Block", text(thousands(height)), linkBlock(height), none())
+		s.add("Block", textCell(formatCount(height)), linkBlock(height), emptyCell())
 	}
 	if sum, err := hex.DecodeString(s.id); err == nil && len(sum) == 32 {
 		b, err := l.GetBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Hash{Hash: sum}})
 		head := new(ledgerv1.Header)
 		if err == nil && proto.Unmarshal(b.GetBlock().GetBlock().GetHeader(), head) == nil {
-			s.add("Block", text(thousands(head.GetHeight())), linkBlock(head.GetHeight()), none())
+			s.add("Block", textCell(formatCount(head.GetHeight())), linkBlock(head.GetHeight()), emptyCell())
 		}
 		t, err := l.GetTransaction(ctx, &operatorv1.GetTransactionRequest{Id: sum})
 		if err == nil {
-			s.add("Transaction", hexCell(sum, ""), linkTransaction(sum, t.GetTransaction().GetHeight()), none())
+			s.add("Transaction", hexCell(sum, ""), linkTransaction(sum, t.GetTransaction().GetHeight()), emptyCell())
 		}
 		return nil
 	}
@@ -189,9 +189,9 @@ func (s *search) ledger(ctx context.Context) error {
 	all, _, err := s.d.lookBack(ctx, &operatorv1.ListTransactionsRequest{PageSize: 200})
 	n := 0
 	for _, t := range all {
-		if n < foundPerKind && strings.HasPrefix(hex.EncodeToString(t.GetId()), s.id) {
+		if n < maxResultsPerKind && strings.HasPrefix(hex.EncodeToString(t.GetId()), s.id) {
 			n++
-			s.add("Transaction", hexCell(t.GetId(), ""), linkTransaction(t.GetId(), t.GetHeight()), none())
+			s.add("Transaction", hexCell(t.GetId(), ""), linkTransaction(t.GetId(), t.GetHeight()), emptyCell())
 		}
 	}
 	return err
@@ -208,7 +208,7 @@ func (s *search) events(ctx context.Context) error {
 				return err
 			}
 			if uint64(r.Pos) == place {
-				s.add("Event", cell{Text: "position " + thousands(place)}, linkRecord(r.Stream, r.Rev), text(r.Type))
+				s.add("Event", cell{Text: "position " + formatCount(place)}, linkRecord(r.Stream, r.Rev), textCell(r.Type))
 			}
 			break
 		}
@@ -222,12 +222,12 @@ func (s *search) events(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if seen++; seen > eventsScan || n == foundPerKind {
+		if seen++; seen > maxEventsScanned || n == maxResultsPerKind {
 			break
 		}
 		if strings.HasPrefix(r.ID.String(), s.id) {
 			n++
-			s.add("Event", idCell(r.ID.String(), ""), linkRecord(r.Stream, r.Rev), text(r.Type))
+			s.add("Event", idCell(r.ID.String(), ""), linkRecord(r.Stream, r.Rev), textCell(r.Type))
 		}
 	}
 	return nil

@@ -25,18 +25,18 @@ func admitted(original [32]byte, name []byte) *eventv1.Command {
 // TestSearchFindsEveryKindOfID: a whole id or its beginning leads to the thing, and what fits several is listed.
 func TestSearchFindsEveryKindOfID(t *testing.T) {
 	original := sha256.Sum256([]byte("the primes"))
-	s := newScene(t, func(d *Deps) {
+	s := newFixture(t, func(d *Deps) {
 		d.ModuleNames = map[[32]byte]string{original: "primes"}
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "ann": {Name: "ann", Role: RoleOperator, Tenants: []string{"other"}}}
 	})
-	s.fleet()
-	w := s.plant
+	s.addWorkers()
+	w := s.sim
 	module := bytes.Repeat([]byte{7}, 32) // what the plant's jobs run
-	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, module))
+	w.mustExecute(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, module))
 	id := w.submit(nil)
 	pipe := w.pipeline("two", [][]byte{[]byte("a")}, nil)
-	w.work()
-	s.settle()
+	w.runAllTasks()
+	s.waitForModel()
 	s.login("op")
 	first := w.records("job-" + id)[0]
 	key := hex.EncodeToString(w.key(2))
@@ -55,20 +55,20 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 	for range 90 { // enough for two with the same first letter
 		w.submit(nil)
 	}
-	s.settle()
-	s.page("/search?q="+id[:1], "IDs that begin with "+id[:1], linkJob(id))
-	s.page("/search?q=zzzz", "No ID begins with zzzz")
-	s.page("/search?q="+url.QueryEscape(`"><script>`), "Invalid ID")
-	s.page("/search?q="+strings.Repeat("a", 500), "Invalid ID")
-	s.page("/search", "Search for any ID")
+	s.waitForModel()
+	s.expectPage("/search?q="+id[:1], "IDs that begin with "+id[:1], linkJob(id))
+	s.expectPage("/search?q=zzzz", "No ID begins with zzzz")
+	s.expectPage("/search?q="+url.QueryEscape(`"><script>`), "Invalid ID")
+	s.expectPage("/search?q="+strings.Repeat("a", 500), "Invalid ID")
+	s.expectPage("/search", "Search for any ID")
 	refused := bytes.Repeat([]byte{3}, 32)
-	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(refused)}, &eventv1.Command{Kind: &eventv1.Command_RefuseModule{
+	w.mustExecute(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(refused)}, &eventv1.Command{Kind: &eventv1.Command_RefuseModule{
 		RefuseModule: &eventv1.RefuseModule{Original: refused, Code: "imports", Detail: "asks for a clock", Rewriter: 1},
 	}})
-	s.settle()
-	s.page("/modules", "imports: asks for a clock", "primes")
+	s.waitForModel()
+	s.expectPage("/modules", "imports: asks for a clock", "primes")
 	s.login("ann")
-	hides(t, s.page("/modules", "primes"), "asks for a clock")
+	expectAbsent(t, s.expectPage("/modules", "primes"), "asks for a clock")
 	for _, typed := range []string{id, pipe, key, first.Stream, first.ID.String()} {
 		if a := s.get("/search?q=" + typed); !strings.Contains(a.body, "No ID begins with") {
 			t.Errorf("a client of another tenant finds %s at %s", typed, a.path)
@@ -81,7 +81,7 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 
 func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
 	own, foreign := bytes.Repeat([]byte{0xa7}, 32), bytes.Repeat([]byte{0xb9}, 32)
-	s := newScene(t, func(d *Deps) {
+	s := newFixture(t, func(d *Deps) {
 		d.Actions = &fakeActions{}
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "ann": {Name: "ann", Role: RoleOperator, Tenants: []string{"acme"}}}
 		d.TenantModules = func(_ context.Context, tenants []string) (func([]byte) bool, error) {
@@ -90,45 +90,45 @@ func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
 	})
 	for _, name := range [][]byte{own, foreign} {
 		original := sha256.Sum256(name)
-		s.plant.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, name))
+		s.sim.mustExecute(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, name))
 	}
-	s.settle()
+	s.waitForModel()
 	s.login("op")
-	s.page("/modules", hex.EncodeToString(own), hex.EncodeToString(foreign))
+	s.expectPage("/modules", hex.EncodeToString(own), hex.EncodeToString(foreign))
 	s.login("ann")
 	for _, path := range []string{"/modules", "/submit"} {
-		hides(t, s.page(path, hex.EncodeToString(own)), hex.EncodeToString(foreign))
+		expectAbsent(t, s.expectPage(path, hex.EncodeToString(own)), hex.EncodeToString(foreign))
 	}
-	s.page("/search?q=b9b9b9", "No ID begins with")
+	s.expectPage("/search?q=b9b9b9", "No ID begins with")
 }
 
 // TestModulesHaveNames: where the log says that a module was made from bytes that have a name, pages show it; others keep their hash.
 func TestModulesHaveNames(t *testing.T) {
 	original, unknown := sha256.Sum256([]byte("the primes")), sha256.Sum256([]byte("somebody's"))
-	s := newScene(t, func(d *Deps) { d.ModuleNames = map[[32]byte]string{original: "primes"} })
-	w := s.plant
+	s := newFixture(t, func(d *Deps) { d.ModuleNames = map[[32]byte]string{original: "primes"} })
+	w := s.sim
 	module, other := bytes.Repeat([]byte{7}, 32), bytes.Repeat([]byte{9}, 32)
-	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, module))
-	w.must(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(unknown[:])}, admitted(unknown, other))
+	w.mustExecute(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, module))
+	w.mustExecute(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(unknown[:])}, admitted(unknown, other))
 	pipe := w.pipeline("two", [][]byte{[]byte("a")}, nil)
-	w.work()
-	s.settle()
+	w.runAllTasks()
+	s.waitForModel()
 	named := `href="/jobs?module=` + hex.EncodeToString(module) + `" title="` + hex.EncodeToString(module) + `"><bdi>primes</bdi>`
-	s.page(linkJob(chunkJob(pipe, 0, 0)), named)
-	s.page(linkPipeline(pipe), named)
-	s.page("/modules", named, `<bdi>`+shortKey(other)+`</bdi>`, "Admitted")
-	s.page("/jobs?module="+hex.EncodeToString(module), "module primes")
+	s.expectPage(linkJob(chunkJob(pipe, 0, 0)), named)
+	s.expectPage(linkPipeline(pipe), named)
+	s.expectPage("/modules", named, `<bdi>`+shortKey(other)+`</bdi>`, "Admitted")
+	s.expectPage("/jobs?module="+hex.EncodeToString(module), "module primes")
 }
 
 func TestSearchFindsBlocksAndTransactions(t *testing.T) {
-	s, m, all := ledgerScene(t, nil)
-	s.settle()
+	s, m, all := newLedgerFixture(t, nil)
+	s.waitForModel()
 	for _, typed := range []string{hex.EncodeToString(all.slash), hex.EncodeToString(all.slash[:9])} {
 		if a := s.get("/search?q=" + typed); !strings.HasPrefix(a.path, linkTransactions()+"/"+hex.EncodeToString(all.slash)) || a.status != http.StatusOK {
 			t.Errorf("%s leads to %s (%d)", typed, a.path, a.status)
 		}
 	}
-	s.page("/search?q=2", `href="`+linkBlock(2)+`"`)
+	s.expectPage("/search?q=2", `href="`+linkBlock(2)+`"`)
 	b, err := m.GetBlock(t.Context(), &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: 2}})
 	if err != nil {
 		t.Fatal(err)

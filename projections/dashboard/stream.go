@@ -13,9 +13,9 @@ const sinceParam = "since"
 // serveLive streams the changes of a page: each event is the whole live block, its id begins with the place that it shows.
 // A reader that comes back and has missed nothing is sent nothing. Without TLS a browser speaks HTTP/1.1 and opens at
 // most six connections to a host, so that hidden tabs let their streams go (the SSE extension does that) and come back.
-func (d *Dashboard) serveLive(s *screen) http.Handler {
+func (d *Dashboard) serveLive(s *pageTemplate) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		q, err := askOf(r, s.page.route, "/live")
+		q, err := parseRequest(r, s.page.route, "/live")
 		if err != nil {
 			d.fail(w, r, err)
 			return
@@ -27,13 +27,13 @@ func (d *Dashboard) serveLive(s *screen) http.Handler {
 		q.Query = cloneQuery(q.Query)
 		q.Query.Del(sinceParam)
 		q.URL.RawQuery = q.Query.Encode()
-		who := visitOf(r.Context())
-		room, err := d.live.enter(s, q, who.Name)
+		who := identityFrom(r.Context())
+		room, err := d.live.subscribe(s, q, who.Name)
 		if err != nil {
 			d.fail(w, r, err)
 			return
 		}
-		defer d.live.leave(room, who.Name)
+		defer d.live.unsubscribe(room, who.Name)
 		h := w.Header()
 		h.Set("Content-Type", "text/event-stream")
 		h.Set("X-Accel-Buffering", "no")
@@ -42,7 +42,7 @@ func (d *Dashboard) serveLive(s *screen) http.Handler {
 }
 
 // stream sends fragments until the reader goes, is too slow, is logged out, or the dashboard closes.
-func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *room, who visit, seen string) {
+func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *pageFeed, who identity, seen string) {
 	var ended <-chan struct{} // never, without a session
 	var expired <-chan time.Time
 	if who.session != nil {
@@ -58,16 +58,16 @@ func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *room, who vis
 	}
 	var sent *fragment
 	for {
-		frag, news, err := room.see()
+		frag, news, err := room.current()
 		switch {
 		case err != nil:
-			if w.event("", "trouble", []byte(d.troubleOf(r, err).Text)) != nil || !transient(err) {
+			if w.event("", "trouble", []byte(d.troubleOf(r, err).Text)) != nil || !isTransient(err) {
 				return
 			}
 		case frag == nil || sent != nil && frag.sum == sent.sum:
-		case sent == nil && frag.shows(seen):
+		case sent == nil && frag.hasContentOf(seen):
 			sent = frag
-		case sent == nil && room.screen.page.every == 0 && frag.from(seen): // only time changes the other pages
+		case sent == nil && room.template.page.every == 0 && frag.hasPositionOf(seen): // only time changes the other pages
 		default:
 			if w.event(frag.id(), "", frag.body) != nil {
 				return
@@ -96,7 +96,7 @@ func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *room, who vis
 }
 
 // transient reports whether a page that could not be built may be built later.
-func transient(err error) bool {
+func isTransient(err error) bool {
 	return !errors.Is(err, ErrNotFound) && !errors.Is(err, errForbidden) && !errors.Is(err, errNoMesh) && !errors.Is(err, errNoCluster)
 }
 

@@ -22,42 +22,42 @@ func (d *Dashboard) submitActions() []action {
 }
 
 const (
-	maxFormModule = 1 << 20
-	maxFormChunks = 2000 // each is stored by itself while the browser waits
-	offered       = 200  // modules to choose from
-	usualFuel     = 1_000_000_000
+	maxFormModule    = 1 << 20
+	maxFormChunks    = 2000 // each is stored by itself while the browser waits
+	maxModuleOptions = 200  // modules to choose from
+	defaultFuel      = 1_000_000_000
 )
 
 // formFields are the fields that the page keeps when a submission is refused.
 var formFields = []string{"module", "name", "chunk", "fuel", "tier", "failures", "tenant"}
 
 type submitView struct {
-	Modules []option
-	Tiers   []option
-	Value   map[string]string
-	Tenant  bool // must be told: there are several, or any
-	Most    string
+	Modules   []option
+	Tiers     []option
+	Value     map[string]string
+	Tenant    bool // must be told: there are several, or any
+	MaxUpload string
 }
 
 type option struct {
 	Value, Text string
-	On          bool
+	Selected    bool
 }
 
-func (d *Dashboard) submitForm(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) submitForm(ctx context.Context, q *pageRequest) (any, error) {
 	if d.deps.Actions == nil {
 		return nil, errReadOnly
 	}
 	if q.Viewer.Role < RoleOperator {
 		return nil, errForbidden
 	}
-	v := &submitView{Value: map[string]string{"fuel": strconv.Itoa(usualFuel), "failures": "0"}, Tenant: len(q.Viewer.Tenants) != 1, Most: sizeOf(uint64(d.limits.UploadBytes))}
+	v := &submitView{Value: map[string]string{"fuel": strconv.Itoa(defaultFuel), "failures": "0"}, Tenant: len(q.Viewer.Tenants) != 1, MaxUpload: formatBytes(uint64(d.limits.UploadBytes))}
 	for _, name := range formFields {
 		if s := q.Query.Get(name); s != "" {
-			v.Value[name] = clip(plain(s), 128)
+			v.Value[name] = clip(sanitize(s), 128)
 		}
 	}
-	rows, _, err := d.visibleModules(ctx, q.Viewer, readmodel.Page{Limit: offered})
+	rows, _, err := d.visibleModules(ctx, q.Viewer, readmodel.Page{Limit: maxModuleOptions})
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (d *Dashboard) submitForm(ctx context.Context, q *ask) (any, error) {
 		if o.Text = shortID(o.Value); d.nameOf(ctx, m.Admitted.GetName()) != "" {
 			o.Text = d.nameOf(ctx, m.Admitted.GetName()) + " · " + o.Text
 		}
-		o.On = o.Value == chosen
+		o.Selected = o.Value == chosen
 		v.Modules = append(v.Modules, o)
 	}
 	v.Tiers = []option{{"", "server default", false}}
@@ -80,12 +80,12 @@ func (d *Dashboard) submitForm(ctx context.Context, q *ask) (any, error) {
 	return v, nil
 }
 
-func refuse(format string, args ...any) error {
+func formErrorf(format string, args ...any) error {
 	return &Refusal{Code: "FORM", Text: fmt.Sprintf(format, args...)}
 }
 
 // submit has a file computed. What the form does not know is checked behind it, as for every other client.
-func (d *Dashboard) submit(ctx context.Context, q *ask) (done, to string, err error) {
+func (d *Dashboard) submit(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	if d.deps.Actions == nil {
 		return "", "", errReadOnly
 	}
@@ -93,8 +93,8 @@ func (d *Dashboard) submit(ctx context.Context, q *ask) (done, to string, err er
 	for _, name := range formFields {
 		kept = append(kept, name, clip(q.Form.Get(name), 128))
 	}
-	back := list("/submit", kept...)
-	w, err := workOf(q)
+	back := withQuery("/submit", kept...)
+	w, err := parseWork(q)
 	if err != nil {
 		return "", back, err
 	}
@@ -119,8 +119,8 @@ func (d *Dashboard) catchUp(ctx context.Context) {
 }
 
 // workOf reads the form.
-func workOf(q *ask) (w Work, err error) {
-	w.Fuel = usualFuel
+func parseWork(q *pageRequest) (w Work, err error) {
+	w.Fuel = defaultFuel
 	w.Name, w.Tenant = strings.TrimSpace(q.Form.Get("name")), strings.TrimSpace(q.Form.Get("tenant"))
 	var name string
 	if w.Upload, name, err = q.file("upload", maxFormModule); err != nil {
@@ -129,20 +129,20 @@ func workOf(q *ask) (w Work, err error) {
 	chosen := q.Form.Get("module")
 	switch {
 	case len(w.Upload) > 0 && chosen != "":
-		return w, refuse("Choose a module or upload one, but not both.")
+		return w, formErrorf("Choose a module or upload one, but not both.")
 	case len(w.Upload) == 0:
 		if w.Module, err = hex.DecodeString(chosen); err != nil || len(w.Module) != 32 {
-			return w, refuse("Choose a module or upload one.")
+			return w, formErrorf("Choose a module or upload one.")
 		}
 	case w.Name == "":
 		w.Name = name
 	}
-	input, name, err := q.file("input", q.most)
+	input, name, err := q.file("input", q.maxUpload)
 	if err != nil {
 		return w, err
 	}
 	if len(input) == 0 {
-		return w, refuse("Choose an input file that is not empty.")
+		return w, formErrorf("Choose an input file that is not empty.")
 	}
 	if w.Name == "" {
 		w.Name = name
@@ -158,7 +158,7 @@ func workOf(q *ask) (w Work, err error) {
 			continue
 		}
 		if *n.to, err = strconv.ParseUint(s, 10, n.bits); err != nil {
-			return w, refuse("The %s must be a whole number in digits, not %q.", n.what, clip(s, 40))
+			return w, formErrorf("The %s must be a whole number in digits, not %q.", n.what, clip(s, 40))
 		}
 	}
 	w.MinTier, w.MaxFailures = uint32(tier), uint32(failures)
@@ -166,7 +166,7 @@ func workOf(q *ask) (w Work, err error) {
 		chunk = uint64(len(input))
 	}
 	if n := (uint64(len(input)) + chunk - 1) / chunk; n > maxFormChunks {
-		return w, refuse("A chunk size of %s splits this file into %s, but this form accepts at most %s. Use shardy run for more.", sizeOf(chunk), phrase.Count(int(n), "chunk"), thousands(maxFormChunks))
+		return w, formErrorf("A chunk size of %s splits this file into %s, but this form accepts at most %s. Use shardy run for more.", formatBytes(chunk), phrase.Count(int(n), "chunk"), formatCount(maxFormChunks))
 	}
 	for len(input) > 0 {
 		n := min(chunk, uint64(len(input)))
@@ -176,13 +176,13 @@ func workOf(q *ask) (w Work, err error) {
 }
 
 // file reads a file of a form, and its name. No file is no error.
-func (q *ask) file(field string, most int64) (data []byte, name string, err error) {
+func (q *pageRequest) file(field string, most int64) (data []byte, name string, err error) {
 	if len(q.Files[field]) == 0 {
 		return nil, "", nil
 	}
 	head := q.Files[field][0]
 	if head.Size > most {
-		return nil, "", refuse("The size of %s is %s; the limit is %s.", clip(plain(head.Filename), 60), sizeOf(uint64(head.Size)), sizeOf(uint64(most)))
+		return nil, "", formErrorf("The size of %s is %s; the limit is %s.", clip(sanitize(head.Filename), 60), formatBytes(uint64(head.Size)), formatBytes(uint64(most)))
 	}
 	f, err := head.Open()
 	if err != nil {
@@ -190,5 +190,5 @@ func (q *ask) file(field string, most int64) (data []byte, name string, err erro
 	}
 	defer f.Close()
 	data, err = io.ReadAll(f)
-	return data, clip(plain(head.Filename), 60), err
+	return data, clip(sanitize(head.Filename), 60), err
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // upload posts a form with files; a field whose name begins with @ is one.
-func (s *scene) upload(path string, pairs ...string) answered {
+func (s *fixture) upload(path string, pairs ...string) response {
 	s.t.Helper()
 	var b bytes.Buffer
 	m := multipart.NewWriter(&b)
@@ -47,33 +47,33 @@ func (s *scene) upload(path string, pairs ...string) answered {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return answered{res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(body)}
+	return response{res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(body)}
 }
 
 // TestSubmitFromThePage: a client submits a job or a pipeline with a form, and what the form cannot mean is said beside it.
 func TestSubmitFromThePage(t *testing.T) {
 	did := &fakeActions{}
-	s := newScene(t, func(d *Deps) {
+	s := newFixture(t, func(d *Deps) {
 		d.Actions, d.Limits.UploadBytes = did, 1000
 		d.Access = tokens{"ann": {Name: "ann", Role: RoleOperator, Tenants: []string{"acme"}}, "eye": {Name: "eye", Role: RoleViewer}}
 	})
-	w := s.plant
+	w := s.sim
 	module := hex.EncodeToString(bytes.Repeat([]byte{7}, 32))
-	w.must(actors.Address{Room: actors.ModuleType, ID: strings.Repeat("ab", 32)}, admitted([32]byte(bytes.Repeat([]byte{0xab}, 32)), bytes.Repeat([]byte{7}, 32)))
-	did.made = w.submit(nil)
-	s.settle()
+	w.mustExecute(actors.Address{Room: actors.ModuleType, ID: strings.Repeat("ab", 32)}, admitted([32]byte(bytes.Repeat([]byte{0xab}, 32)), bytes.Repeat([]byte{7}, 32)))
+	did.submittedID = w.submit(nil)
+	s.waitForModel()
 	s.login("ann")
-	s.page("/submit", `<option value="`+module+`">`, `enctype="multipart/form-data"`)
+	s.expectPage("/submit", `<option value="`+module+`">`, `enctype="multipart/form-data"`)
 	a := s.upload("/submit", "module", module, "@input", "0123456789", "fuel", "77", "tier", "2")
-	if a.path != linkJob(did.made) || !strings.Contains(a.body, "was submitted") {
+	if a.path != linkJob(did.submittedID) || !strings.Contains(a.body, "was submitted") {
 		t.Errorf("a job: %s %d", a.path, a.status)
 	}
 	if got := did.work; got.Fuel != 77 || got.MinTier != 2 || hex.EncodeToString(got.Module) != module || len(got.Chunks) != 1 || got.Name != "input.bin" {
 		t.Errorf("asked for %+v", got)
 	}
-	did.made = w.pipeline("three", [][]byte{[]byte("a")}, nil)
+	did.submittedID = w.pipeline("three", [][]byte{[]byte("a")}, nil)
 	a = s.upload("/submit", "module", "", "@upload", "\x00asm", "@input", "0123456789", "chunk", "4", "name", "three", "failures", "1")
-	if a.path != linkPipeline(did.made) || !strings.Contains(a.body, "3 chunks") {
+	if a.path != linkPipeline(did.submittedID) || !strings.Contains(a.body, "3 chunks") {
 		t.Errorf("a pipeline: %s %d", a.path, a.status)
 	}
 	if got := did.work; string(bytes.Join(got.Chunks, []byte(","))) != "0123,4567,89" || string(got.Upload) != "\x00asm" || got.MaxFailures != 1 || got.Name != "three" {
@@ -98,7 +98,7 @@ func TestSubmitFromThePage(t *testing.T) {
 	if a := s.upload("/submit", "@input", strings.Repeat("x", 2<<20)); a.status != http.StatusBadRequest || !strings.Contains(a.body, "use shardy run for larger files") {
 		t.Errorf("too large a form: %d", a.status)
 	}
-	if got := len(did.said()); got != 2 {
+	if got := len(did.calls()); got != 2 {
 		t.Errorf("%d submissions reached the orchestrator, want 2", got)
 	}
 	s.login("eye")

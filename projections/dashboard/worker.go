@@ -12,15 +12,15 @@ import (
 
 func (d *Dashboard) workerPages() []page {
 	return []page{{
-		name: "worker", route: "/workers/{key}", title: "Worker", nav: "workers", needs: staff, live: true, view: d.worker,
+		name: "worker", route: "/workers/{key}", title: "Worker", nav: "workers", audience: staffOnly, live: true, view: d.worker,
 	}}
 }
 
 func (d *Dashboard) workerActions() []action {
 	act := func(name, done string, do func(WorkerActions, context.Context, string, []byte, string) error) action {
 		return action{
-			route: "/workers/{key}/" + name, role: RoleOperator, needs: staff,
-			do: func(ctx context.Context, q *ask) (string, string, error) {
+			route: "/workers/{key}/" + name, role: RoleOperator, audience: staffOnly,
+			do: func(ctx context.Context, q *pageRequest) (string, string, error) {
 				key, err := workerKey(q)
 				if err != nil {
 					return "", "", err
@@ -48,22 +48,22 @@ func (d *Dashboard) workerActions() []action {
 }
 
 type workerView struct {
-	Key      string
-	Caught   string // what its wrong results were; empty: none
-	Worker   *readmodel.Worker
-	State    cell
-	Tier     string
-	Facts    []fact
-	Compared []comparison
-	Claims   []fact // what nobody has proven
-	Shares   []share
-	Record   []fact
-	Sessions table
-	Attempts table
-	Pace     pace
-	JobsLink string
-	Stream   string
-	Forms    []form
+	Key          string
+	WrongResults string // what its wrong results were; empty: none
+	Worker       *readmodel.Worker
+	State        cell
+	Tier         string
+	Properties   []property
+	Compared     []comparison
+	Claims       []property // what nobody has proven
+	Shares       []barSegment
+	Record       []property
+	Sessions     table
+	Attempts     table
+	Activity     activityChart
+	JobsLink     string
+	Stream       string
+	Forms        []form
 }
 
 // PageTitle names the worker.
@@ -72,11 +72,11 @@ func (v *workerView) PageTitle() string { return "Worker " + shortID(v.Key) }
 // comparison is a claim beside its proof.
 type comparison struct {
 	Name, Claimed, Proven string
-	Share                 []share // how much of the claim is proven
-	Said                  string  // the same in words
+	Share                 []barSegment // how much of the claim is proven
+	Summary               string       // the same in words
 }
 
-func workerKey(q *ask) ([]byte, error) {
+func workerKey(q *pageRequest) ([]byte, error) {
 	key, err := hex.DecodeString(q.Path["key"])
 	if err != nil || len(key) != 32 {
 		return nil, errNotFound
@@ -86,11 +86,11 @@ func workerKey(q *ask) ([]byte, error) {
 
 // attemptsShown and sessionsShown bound the lists of a worker's page.
 const (
-	attemptsShown = 20
-	sessionsShown = 10
+	maxWorkerAttempts = 20
+	maxWorkerSessions = 10
 )
 
-func (d *Dashboard) worker(ctx context.Context, q *ask) (any, error) {
+func (d *Dashboard) worker(ctx context.Context, q *pageRequest) (any, error) {
 	key, err := workerKey(q)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (d *Dashboard) worker(ctx context.Context, q *ask) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	sessions, _, err := d.deps.Model.Sessions(ctx, key, readmodel.Page{Limit: sessionsShown})
+	sessions, _, err := d.deps.Model.Sessions(ctx, key, readmodel.Page{Limit: maxWorkerSessions})
 	if err != nil {
 		return nil, err
 	}
@@ -110,45 +110,45 @@ func (d *Dashboard) worker(ctx context.Context, q *ask) (any, error) {
 	name := hex.EncodeToString(key)
 	v := &workerView{
 		Key: name, Worker: w, State: workerState(w.State), Tier: tierText(w.Tier), Sessions: sessionTable(sessions),
-		Attempts: attemptTable(attempts[:min(len(attempts), attemptsShown)]), Pace: newPace(attempts, q.Now), JobsLink: list(linkJobs(), "worker", name), Stream: linkStream("worker-" + name),
+		Attempts: attemptTable(attempts[:min(len(attempts), maxWorkerAttempts)]), Activity: newActivityChart(attempts, q.Now), JobsLink: withQuery(linkJobs(), "worker", name), Stream: linkStream("worker-" + name),
 		Forms: workerForms(w),
 	}
 	if readmodel.Caught(w.Record) {
-		v.Caught = "This worker returned wrong results: " + caughtText(w.Record) + "."
+		v.WrongResults = "This worker returned wrong results: " + wrongResultsText(w.Record) + "."
 	}
-	v.Facts = d.workerFacts(w)
+	v.Properties = d.workerFacts(w)
 	if d.deps.Ledger != nil {
-		v.Facts = append(v.Facts, fact{"Account", hexCell(key, linkAccount(key)).with("on the ledger")})
+		v.Properties = append(v.Properties, property{"Account", hexCell(key, linkAccount(key)).withDetail("on the ledger")})
 	}
-	v.Compared, v.Claims = compare(w)
-	v.Record, v.Shares = record(w.Record)
+	v.Compared, v.Claims = compareClaims(w)
+	v.Record, v.Shares = recordBreakdown(w.Record)
 	return v, nil
 }
 
-func (d *Dashboard) workerFacts(w *readmodel.Worker) []fact {
-	facts := []fact{
-		{"State", standingOf(w).with(w.Detail)},
-		{"Tier", text(tierText(w.Tier))},
-		{"Last seen", when(w.LastSeen)},
-		{"Registered", when(w.Registered)},
+func (d *Dashboard) workerFacts(w *readmodel.Worker) []property {
+	facts := []property{
+		{"State", workerStatusCell(w).withDetail(w.Detail)},
+		{"Tier", textCell(tierText(w.Tier))},
+		{"Last seen", timeCell(w.LastSeen)},
+		{"Registered", timeCell(w.Registered)},
 		{"Owner", hexCell(w.Owner, "")},
-		{"Identity group", text(w.Group)},
-		{"Connected to", text(w.Node)},
-		{"Sessions", count(w.Sessions)},
+		{"Identity group", textCell(w.Group)},
+		{"Connected to", textCell(w.Node)},
+		{"Sessions", countCell(w.Sessions)},
 	}
 	if w.Rejection != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
-		facts = append(facts, fact{"Rejection reason", text(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
+		facts = append(facts, property{"Rejection reason", textCell(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
 	}
 	if d.deps.Live != nil && w.Connected {
 		if l, ok := d.deps.Live(w.Key); ok {
-			facts = append(facts, fact{"In flight", text(thousands(l.InFlight) + " tasks").with("can accept " + thousands(l.Credits) + " more")})
+			facts = append(facts, property{"In flight", textCell(formatCount(l.InFlight) + " tasks").withDetail("can accept " + formatCount(l.Credits) + " more")})
 		}
 	}
 	return facts
 }
 
 // compare sets claims beside proofs, and lists the claims that stay claims.
-func compare(w *readmodel.Worker) ([]comparison, []fact) {
+func compareClaims(w *readmodel.Worker) ([]comparison, []property) {
 	claim, proven := w.Claim, w.Proven
 	one := func(name string, claimed, proved uint64, write func(uint64) string, haveClaim, haveProof bool) comparison {
 		c := comparison{Name: name, Claimed: "–", Proven: "not measured"}
@@ -160,37 +160,37 @@ func compare(w *readmodel.Worker) ([]comparison, []fact) {
 		}
 		if haveClaim && haveProof && claimed > 0 {
 			percent := min(100, 100*float64(proved)/float64(claimed))
-			c.Share = []share{{toneVerified, 0, percent}}
-			c.Said = strconv.FormatFloat(percent, 'f', 0, 64) + " % of the claimed value"
+			c.Share = []barSegment{{toneVerified, 0, percent}}
+			c.Summary = strconv.FormatFloat(percent, 'f', 0, 64) + " % of the claimed value"
 		}
 		return c
 	}
 	compared := []comparison{
-		one("Speed", claim.GetMflops(), proven.GetMflops(), gflops, claim != nil, proven != nil),
-		one("Memory", claim.GetMaxAllocationBytes(), proven.GetMemoryBytes(), sizeOf, claim != nil, proven != nil),
-		one("Chunk size", claim.GetChunkBytes(), 0, sizeOf, claim != nil, false),
-		one("Fuel rate", 0, proven.GetFuelPerMs(), func(n uint64) string { return thousands(n) + " per ms" }, false, proven.GetFuelPerMs() > 0),
+		one("Speed", claim.GetMflops(), proven.GetMflops(), formatGFLOPS, claim != nil, proven != nil),
+		one("Memory", claim.GetMaxAllocationBytes(), proven.GetMemoryBytes(), formatBytes, claim != nil, proven != nil),
+		one("Chunk size", claim.GetChunkBytes(), 0, formatBytes, claim != nil, false),
+		one("Fuel rate", 0, proven.GetFuelPerMs(), func(n uint64) string { return formatCount(n) + " per ms" }, false, proven.GetFuelPerMs() > 0),
 	}
 	if compared[2].Proven = "none offered"; w.ChunkBytes > 0 {
-		compared[2].Proven = sizeOf(w.ChunkBytes) + " offered"
+		compared[2].Proven = formatBytes(w.ChunkBytes) + " offered"
 	}
 	if g := claim.GetGpu(); g != nil {
-		c := one("GPU", 0, proven.GetGpuMops(), gops, false, proven.GetGpuMops() > 0)
-		c.Claimed = text(joined(g.GetVendor(), g.GetArchitecture())).Text
+		c := one("GPU", 0, proven.GetGpuMops(), formatGOPS, false, proven.GetGpuMops() > 0)
+		c.Claimed = textCell(joinWithSlash(g.GetVendor(), g.GetArchitecture())).Text
 		compared = append(compared, c)
 	}
 	if claim == nil {
 		return compared, nil
 	}
-	return compared, []fact{
-		{"Cores", count(claim.Cores)},
-		{"System", text(joined(claim.Os, claim.Arch))},
-		{"Engine", text(claim.Engine)},
-		{"Software", text(claim.Agent)},
+	return compared, []property{
+		{"Cores", countCell(claim.Cores)},
+		{"System", textCell(joinWithSlash(claim.Os, claim.Arch))},
+		{"Engine", textCell(claim.Engine)},
+		{"Software", textCell(claim.Agent)},
 	}
 }
 
-func joined(a, b string) string {
+func joinWithSlash(a, b string) string {
 	if a == "" || b == "" {
 		return a + b
 	}
@@ -198,20 +198,20 @@ func joined(a, b string) string {
 }
 
 // record tells what became of a worker's results.
-func record(t *eventv1.Tally) ([]fact, []share) {
-	facts := []fact{
-		{"Agreed", count(t.GetAgreed())},
-		{"Contradicted", count(t.GetContradicted())},
-		{"Rejected", count(t.GetRejected())},
-		{"Timed out", count(t.GetTimedOut())},
-		{"Dropped", count(t.GetDropped())},
-		{"Failed", count(t.GetFailed())},
-		{"Ringers passed", count(t.GetRingersPassed())},
-		{"Confirmed by the referee", count(t.GetChecksPassed())},
-		{"Ringers failed", count(t.GetRingersFailed())},
-		{"Fuel of agreed results", count(t.GetFuel())},
+func recordBreakdown(t *eventv1.Tally) ([]property, []barSegment) {
+	facts := []property{
+		{"Agreed", countCell(t.GetAgreed())},
+		{"Contradicted", countCell(t.GetContradicted())},
+		{"Rejected", countCell(t.GetRejected())},
+		{"Timed out", countCell(t.GetTimedOut())},
+		{"Dropped", countCell(t.GetDropped())},
+		{"Failed", countCell(t.GetFailed())},
+		{"Ringers passed", countCell(t.GetRingersPassed())},
+		{"Confirmed by the referee", countCell(t.GetChecksPassed())},
+		{"Ringers failed", countCell(t.GetRingersFailed())},
+		{"Fuel of agreed results", countCell(t.GetFuel())},
 	}
-	return facts, shares(map[tone]uint64{
+	return facts, barSegments(map[tone]uint64{
 		toneVerified: t.GetAgreed(), toneDead: t.GetContradicted() + t.GetRejected(), toneWaiting: t.GetTimedOut() + t.GetDropped() + t.GetFailed(),
 	}, toneVerified, toneDead, toneWaiting)
 }
@@ -219,14 +219,14 @@ func record(t *eventv1.Tally) ([]fact, []share) {
 func sessionTable(rows []readmodel.Session) table {
 	t := table{
 		Caption: "Sessions", Compact: true, Columns: columns("Started", "Duration", "End reason", "Group~", "Node~"),
-		Empty: empty{Title: "No sessions yet", Text: "The worker has not connected since it registered."},
+		Empty: emptyState{Title: "No sessions yet", Text: "The worker has not connected since it registered."},
 	}
 	for _, s := range rows {
-		lasted, why := state(toneVerified, "Connected"), none()
+		lasted, why := badgeCell(toneVerified, "Connected"), emptyCell()
 		if !s.Ended.IsZero() {
-			lasted, why = duration(s.Ended.Sub(s.Connected)), text(words(s.Why))
+			lasted, why = durationCell(s.Ended.Sub(s.Connected)), textCell(identifierWords(s.Why))
 		}
-		t.add(hex.EncodeToString(s.ID), when(s.Connected), lasted, why, text(s.Group), text(s.Node))
+		t.add(hex.EncodeToString(s.ID), timeCell(s.Connected), lasted, why, textCell(s.Group), textCell(s.Node))
 	}
 	return t
 }
@@ -234,19 +234,19 @@ func sessionTable(rows []readmodel.Session) table {
 func attemptTable(rows []readmodel.Attempt) table {
 	t := table{
 		Caption: "Recent attempts", Compact: true, Columns: columns("Job", "Slot~", "Outcome", "Fuel#~", "Run time#~", "When"),
-		Empty: empty{Title: "No attempts yet", Text: "The worker has not been assigned a task."},
+		Empty: emptyState{Title: "No attempts yet", Text: "The worker has not been assigned a task."},
 	}
 	for _, a := range rows {
-		ran := none()
+		ran := emptyCell()
 		if a.RunMs > 0 {
-			ran = duration(time.Duration(a.RunMs) * time.Millisecond)
+			ran = durationCell(time.Duration(a.RunMs) * time.Millisecond)
 		}
-		fuel := none()
+		fuel := emptyCell()
 		if a.Fuel > 0 {
-			fuel = count(a.Fuel)
+			fuel = countCell(a.Fuel)
 		}
 		t.add(a.Job+"-"+strconv.Itoa(int(a.Slot))+"-"+strconv.Itoa(int(a.Attempt)), idCell(a.Job, linkJob(a.Job)),
-			text(strconv.Itoa(int(a.Slot))).with(attemptText(a.Attempt)), outcomeCell(&a), fuel, ran, when(a.Dispatched))
+			textCell(strconv.Itoa(int(a.Slot))).withDetail(attemptText(a.Attempt)), outcomeCell(&a), fuel, ran, timeCell(a.Dispatched))
 	}
 	return t
 }
@@ -261,15 +261,15 @@ func attemptText(n uint32) string {
 // outcomeCell tells what became of a hand-over.
 func outcomeCell(a *readmodel.Attempt) cell {
 	b := outcomeBadge(a)
-	return state(b.Tone, capital(b.Text)).with(a.Detail)
+	return badgeCell(b.Tone, capitalize(b.Text)).withDetail(a.Detail)
 }
 
 // workerForms are what can be done to a worker in its state.
 func workerForms(w *readmodel.Worker) []form {
 	at := linkWorker(w.Key)
-	drain := form{Action: at + "/drain", Button: "Drain", Reason: true, Ask: "The worker finishes its current tasks and receives no new ones until it is reinstated."}
-	ban := form{Action: at + "/ban", Button: "Ban", Reason: true, Danger: true, Ask: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated."}
-	reinstate := form{Action: at + "/reinstate", Button: "Reinstate", Reason: true, Ask: "The worker receives tasks again once it is connected and has valid benchmark results."}
+	drain := form{Action: at + "/drain", Button: "Drain", Reason: true, Confirm: "The worker finishes its current tasks and receives no new ones until it is reinstated."}
+	ban := form{Action: at + "/ban", Button: "Ban", Reason: true, Danger: true, Confirm: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated."}
+	reinstate := form{Action: at + "/reinstate", Button: "Reinstate", Reason: true, Confirm: "The worker receives tasks again once it is connected and has valid benchmark results."}
 	switch w.State {
 	case readmodel.WorkerBanned:
 		return []form{reinstate}

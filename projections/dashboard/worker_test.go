@@ -9,9 +9,9 @@ import (
 )
 
 // TestCardOfWorker: a graphics card is a line where one is claimed, in the worker's words and with the proven speed.
-func TestCardOfWorker(t *testing.T) {
+func TestWorkerGPURow(t *testing.T) {
 	line := func(claim *eventv1.Profile, mops uint64) string {
-		all, _ := compare(&readmodel.Worker{Claim: claim, Proven: &eventv1.Proven{GpuMops: mops}})
+		all, _ := compareClaims(&readmodel.Worker{Claim: claim, Proven: &eventv1.Proven{GpuMops: mops}})
 		i := slices.IndexFunc(all, func(c comparison) bool { return c.Name == "GPU" })
 		if i < 0 {
 			return ""

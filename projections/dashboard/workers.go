@@ -14,7 +14,7 @@ import (
 
 func (d *Dashboard) workersPages() []page {
 	return []page{{
-		name: "workers", route: "/workers", title: "Workers", nav: "workers", needs: staff, live: true, every: 5 * time.Second, view: d.workers,
+		name: "workers", route: "/workers", title: "Workers", nav: "workers", audience: staffOnly, live: true, every: 5 * time.Second, view: d.workers,
 	}}
 }
 
@@ -49,7 +49,7 @@ func (d *Dashboard) tiers(ctx context.Context) ([]tierCount, error) {
 	}
 	var out []tierCount
 	for _, tier := range []uint32{3, 2, 1, 0} {
-		t := tierCount{tier: tier, by: map[readmodel.WorkerState]int64{}, idle: none()}
+		t := tierCount{tier: tier, by: map[readmodel.WorkerState]int64{}, idle: emptyCell()}
 		for _, c := range counts {
 			if c.Tier == tier {
 				t.known += c.N
@@ -58,7 +58,7 @@ func (d *Dashboard) tiers(ctx context.Context) ([]tierCount, error) {
 		}
 		for _, f := range figures.Tiers {
 			if f.Tier == tier {
-				t.idle = count(f.Idle)
+				t.idle = countCell(f.Idle)
 			}
 		}
 		if t.known > 0 {
@@ -79,10 +79,10 @@ func tierText(tier uint32) string {
 const workerCommand = "shardy worker --server http://127.0.0.1:7420"
 
 // workerPage is how many workers a page lists.
-const workerPage = 50
+const workersPageSize = 50
 
-func (d *Dashboard) workers(ctx context.Context, q *ask) (any, error) {
-	ask := readmodel.WorkerQuery{CaughtFirst: true, Page: readmodel.Page{After: q.Query.Get("after"), Limit: workerPage}}
+func (d *Dashboard) workers(ctx context.Context, q *pageRequest) (any, error) {
+	ask := readmodel.WorkerQuery{CaughtFirst: true, Page: readmodel.Page{After: q.Query.Get("after"), Limit: workersPageSize}}
 	if t := q.Query.Get("tier"); t != "" {
 		n, err := strconv.ParseUint(t, 10, 8)
 		if err != nil || n > 3 {
@@ -108,13 +108,13 @@ func (d *Dashboard) workers(ctx context.Context, q *ask) (any, error) {
 	}
 	v.Workers = table{
 		Caption: "Workers", Compact: true, Columns: columns("Worker", "Tier", "State", "Measured~", "Record", "Tasks#~", "Last seen~"),
-		Empty: empty{
+		Empty: emptyState{
 			Title: "No workers found", Text: "Remove a filter, or start a worker on this machine:",
 			Command: workerCommand,
 		},
 	}
 	if len(ask.Search) > 64 || strings.Trim(ask.Search, "0123456789abcdef") != "" {
-		v.Workers.Empty = empty{Title: "Invalid key", Text: "Enter a worker key (64 hexadecimal digits) or a prefix of one."}
+		v.Workers.Empty = emptyState{Title: "Invalid key", Text: "Enter a worker key (64 hexadecimal digits) or a prefix of one."}
 		return v, nil
 	}
 	rows, next, err := d.deps.Model.Workers(ctx, ask)
@@ -124,17 +124,17 @@ func (d *Dashboard) workers(ctx context.Context, q *ask) (any, error) {
 	for i := range rows {
 		w := &rows[i]
 		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key), tierCell(w.Tier), d.standingHere(q, w), provenCell(w.Proven), recordCell(w.Record),
-			d.loadCell(w), when(w.LastSeen))
+			d.loadCell(w), timeCell(w.LastSeen))
 		if readmodel.Caught(w.Record) {
 			v.Workers.Rows[i].Tone = toneDead
 		}
 	}
-	v.Pager = pagerOf(q, next)
+	v.Pager = newPager(q, next)
 	return v, nil
 }
 
 // workerFilters makes the links by tier and state. The numbers of the states are those of the chosen tier.
-func (d *Dashboard) workerFilters(ctx context.Context, q *ask, v *workersView) error {
+func (d *Dashboard) workerFilters(ctx context.Context, q *pageRequest, v *workersView) error {
 	counts, err := d.deps.Model.CountWorkers(ctx, readmodel.WorkerQuery{})
 	if err != nil {
 		return err
@@ -150,7 +150,7 @@ func (d *Dashboard) workerFilters(ctx context.Context, q *ask, v *workersView) e
 	}
 	v.Tiers = choices(q, "tier", "All", "3", "Tier 3", "2", "Tier 2", "1", "Tier 1", "0", "No tier")
 	for i, tier := range []string{"3", "2", "1", "0"} {
-		v.Tiers[i+1].Count = thousands(byTier[tier])
+		v.Tiers[i+1].Count = formatCount(byTier[tier])
 	}
 	var pairs []string
 	for _, s := range readmodel.WorkerStates {
@@ -158,12 +158,12 @@ func (d *Dashboard) workerFilters(ctx context.Context, q *ask, v *workersView) e
 	}
 	v.States = choices(q, "state", "All", pairs...)
 	for i, s := range readmodel.WorkerStates {
-		v.States[i+1].Count = thousands(byState[string(s)])
+		v.States[i+1].Count = formatCount(byState[string(s)])
 	}
 	return nil
 }
 
-func sentenceCase(s string) string { return capital(words(s)) }
+func sentenceCase(s string) string { return capitalize(identifierWords(s)) }
 
 func workerTone(s readmodel.WorkerState) tone {
 	switch s {
@@ -181,9 +181,9 @@ func workerTone(s readmodel.WorkerState) tone {
 
 func workerState(s readmodel.WorkerState) cell {
 	if t := workerTone(s); t != "" {
-		return state(t, sentenceCase(string(s)))
+		return badgeCell(t, sentenceCase(string(s)))
 	}
-	return state(toneQuiet, "Unknown")
+	return badgeCell(toneQuiet, "Unknown")
 }
 
 func tierCell(tier uint32) cell {
@@ -197,80 +197,80 @@ func provenCell(p *eventv1.Proven) cell {
 	if p == nil {
 		return cell{Text: "–", Title: "Not benchmarked yet"}
 	}
-	return cell{Text: gflops(p.Mflops)}.with(sizeOf(p.MemoryBytes))
+	return cell{Text: formatGFLOPS(p.Mflops)}.withDetail(formatBytes(p.MemoryBytes))
 }
 
 // standingOf is a worker's state; that it returned wrong results comes before whether it is connected.
-func standingOf(w *readmodel.Worker) cell {
+func workerStatusCell(w *readmodel.Worker) cell {
 	c := workerState(w.State)
 	if !readmodel.Caught(w.Record) || w.State == readmodel.WorkerBanned {
 		return c
 	}
-	return state(toneDead, "Wrong results").with(words(string(w.State)))
+	return badgeCell(toneDead, "Wrong results").withDetail(identifierWords(string(w.State)))
 }
 
 // standingHere is a worker's state, with the form that bans it if it returned wrong results.
-func (d *Dashboard) standingHere(q *ask, w *readmodel.Worker) cell {
-	c := standingOf(w)
+func (d *Dashboard) standingHere(q *pageRequest, w *readmodel.Worker) cell {
+	c := workerStatusCell(w)
 	if readmodel.Caught(w.Record) && w.State != readmodel.WorkerBanned {
-		c.Form = d.banHere(q, w.Key, caughtText(w.Record))
+		c.Form = d.banHere(q, w.Key, wrongResultsText(w.Record))
 	}
 	return c
 }
 
 // caughtText says which of a worker's results were wrong.
-func caughtText(t *eventv1.Tally) string {
+func wrongResultsText(t *eventv1.Tally) string {
 	var parts []string
 	if n := t.GetContradicted(); n > 0 {
-		parts = append(parts, thousands(n)+" contradicted by verdicts")
+		parts = append(parts, formatCount(n)+" contradicted by verdicts")
 	}
 	if n := t.GetRingersFailed(); n > 0 {
-		parts = append(parts, thousands(n)+" wrong on jobs with a known answer")
+		parts = append(parts, formatCount(n)+" wrong on jobs with a known answer")
 	}
 	return strings.Join(parts, ", ")
 }
 
 // banHere is the form that bans a worker where it is seen. It has its reason, so that it may stand in a live part of a page.
-func (d *Dashboard) banHere(q *ask, key []byte, reason string) *form {
+func (d *Dashboard) banHere(q *pageRequest, key []byte, reason string) *form {
 	if d.deps.Actions == nil || !q.Viewer.Staff() || q.Viewer.Role < RoleOperator {
 		return nil
 	}
 	return &form{
-		Action: linkWorker(key) + "/ban", Button: "Ban", Danger: true, Back: q.with(), Hidden: map[string]string{"reason": clip(reason, maxReason/3)},
-		Ask: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated.",
+		Action: linkWorker(key) + "/ban", Button: "Ban", Danger: true, Back: q.urlWith(), Hidden: map[string]string{"reason": clip(reason, maxReason/3)},
+		Confirm: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated.",
 	}
 }
 
 // recordCell tells what became of a worker's results.
 func recordCell(t *eventv1.Tally) cell {
 	if t == nil {
-		return none()
+		return emptyCell()
 	}
-	c := cell{Text: thousands(t.Agreed) + " agreed"}
+	c := cell{Text: formatCount(t.Agreed) + " agreed"}
 	var bad []string
 	if t.Contradicted > 0 {
-		bad = append(bad, thousands(t.Contradicted)+" contradicted")
+		bad = append(bad, formatCount(t.Contradicted)+" contradicted")
 	}
 	if t.RingersFailed > 0 {
 		bad = append(bad, phrase.Count(int(t.RingersFailed), "ringer")+" failed")
 	}
 	if t.Rejected > 0 {
-		bad = append(bad, thousands(t.Rejected)+" rejected")
+		bad = append(bad, formatCount(t.Rejected)+" rejected")
 	}
 	if lost := t.TimedOut + t.Dropped + t.Failed; lost > 0 {
-		bad = append(bad, thousands(lost)+" lost")
+		bad = append(bad, formatCount(lost)+" lost")
 	}
-	return c.with(strings.Join(bad, ", "))
+	return c.withDetail(strings.Join(bad, ", "))
 }
 
 // loadCell tells what a connected worker does now.
 func (d *Dashboard) loadCell(w *readmodel.Worker) cell {
 	if d.deps.Live == nil || !w.Connected {
-		return none()
+		return emptyCell()
 	}
 	l, ok := d.deps.Live(w.Key)
 	if !ok {
-		return none()
+		return emptyCell()
 	}
-	return cell{Text: thousands(l.InFlight), Title: "can accept " + thousands(l.Credits) + " more"}
+	return cell{Text: formatCount(l.InFlight), Title: "can accept " + formatCount(l.Credits) + " more"}
 }

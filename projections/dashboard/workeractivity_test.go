@@ -25,25 +25,25 @@ func TestRemainingTime(t *testing.T) {
 		if c.row.State == 0 {
 			c.row.State = operatorv1.PipelineState_PIPELINE_STATE_RUNNING
 		}
-		if got := remaining(&c.row, now); got != c.want {
+		if got := timeRemaining(&c.row, now); got != c.want {
 			t.Errorf("%+v: %q, want %q", c.row, got, c.want)
 		}
 	}
 }
 
-func TestPaceOfAWorker(t *testing.T) {
+func TestWorkerActivityChart(t *testing.T) {
 	now := time.Unix(1_790_000_000, 0).Truncate(time.Minute).Add(30 * time.Second)
 	ok := readmodel.Attempt{Outcome: readmodel.OutcomeReturned, Status: eventv1.ResultStatus_RESULT_STATUS_OK}
 	at := func(a readmodel.Attempt, ago time.Duration) readmodel.Attempt { a.Ended = now.Add(-ago); return a }
 	trap, late, wrong := ok, ok, ok
 	trap.Status, late.Outcome, wrong.Contradicted = eventv1.ResultStatus_RESULT_STATUS_TRAP, readmodel.OutcomeAckTimeout, true
-	p := newPace([]readmodel.Attempt{
+	p := newActivityChart([]readmodel.Attempt{
 		{Outcome: readmodel.OutcomeRunning}, at(ok, time.Second), at(ok, 2*time.Second), at(trap, 3*time.Second), at(wrong, 4*time.Second), at(late, time.Minute), at(ok, 2*time.Hour),
 	}, now)
-	if p.Said != "5 in the last 30 minutes, at most 4 per minute." || len(p.Bars) != 3 {
+	if p.Summary != "5 in the last 30 minutes, at most 4 per minute." || len(p.Bars) != 3 {
 		t.Fatalf("%+v", p)
 	}
-	for i, want := range []paceBar{{Tone: toneMismatch, Height: 20, Y: 60}, {Tone: toneVerified, Height: 40, Y: 40}, {Tone: toneDead, Height: 40, Y: 0}} {
+	for i, want := range []activityBar{{Tone: toneMismatch, Height: 20, Y: 60}, {Tone: toneVerified, Height: 40, Y: 40}, {Tone: toneDead, Height: 40, Y: 0}} {
 		if b := p.Bars[i]; b.Tone != want.Tone || b.Height != want.Height || b.Y != want.Y || !strings.Contains(b.Title, "UTC: ") {
 			t.Errorf("bar %d: %+v", i, b)
 		}
@@ -51,13 +51,13 @@ func TestPaceOfAWorker(t *testing.T) {
 }
 
 // TestFiguresThatSaySomething: zeros are counted, not listed; latency and time left are on their pages.
-func TestFiguresThatSaySomething(t *testing.T) {
-	s := busyScene(t, nil)
-	page := s.page("/diagnostics", "81 231")
-	hides(t, page, "<dd><bdi>0</bdi></dd>")
-	s.page("/", "Submission to verdict, p50", "p99")
-	s.page(linkWorker(s.plant.key(3)), "Tasks per minute", `class="share verified"`, "in the last 30 minutes")
-	cut := sectionOf(0, Section{Title: "x", Rows: []SectionRow{{"a", "0", ""}, {"b", "1", ""}, {"c", "0", ""}, {"d_e", "0", ""}}, Columns: []string{"Shard#", "n#"}, Table: [][]string{{"1", "0"}, {"2", "5"}}})
+func TestPagesShowLatencyAndActivityAndCollapseZeros(t *testing.T) {
+	s := newBusyFixture(t, nil)
+	page := s.expectPage("/diagnostics", "81 231")
+	expectAbsent(t, page, "<dd><bdi>0</bdi></dd>")
+	s.expectPage("/", "Submission to verdict, p50", "p99")
+	s.expectPage(linkWorker(s.sim.key(3)), "Tasks per minute", `class="share verified"`, "in the last 30 minutes")
+	cut := newSectionView(0, Section{Title: "x", Rows: []SectionRow{{"a", "0", ""}, {"b", "1", ""}, {"c", "0", ""}, {"d_e", "0", ""}}, Columns: []string{"Shard#", "n#"}, Table: [][]string{{"1", "0"}, {"2", "5"}}})
 	if len(cut.Rows) != 1 || cut.Zeros != "A, C, D e" || len(cut.Table.Rows) != 1 {
 		t.Errorf("%+v", cut)
 	}

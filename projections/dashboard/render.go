@@ -16,45 +16,45 @@ import (
 var templateFiles embed.FS
 
 // frame is the dot of every template.
-type frame struct {
-	Title   string
-	Nav     string // entry that is lit
-	Viewer  Viewer // without a name in live blocks
-	Open    bool   // there are no tokens, so that nobody logs in
-	Acts    bool   // there are actions
-	Theme   string // auto, light, dark
-	Path    string // of this page, with its query
-	Flash   *flash
-	LiveURL string // empty: the page stays as it is
-	Now     time.Time
-	Node    string
-	Version string
-	Ledger  bool   // there is one
-	Mesh    bool   // there is one
-	Cluster bool   // there is one
-	Join    string // where a browser becomes a worker; empty: nowhere
+type templateData struct {
+	Title      string
+	Nav        string // entry that is lit
+	Viewer     Viewer // without a name in live blocks
+	NoAuth     bool   // there are no tokens, so that nobody logs in
+	HasActions bool   // there are actions
+	Theme      string // auto, light, dark
+	Path       string // of this page, with its query
+	Flash      *flash
+	LiveURL    string // empty: the page stays as it is
+	Now        time.Time
+	Node       string
+	Version    string
+	Ledger     bool   // there is one
+	Mesh       bool   // there is one
+	Cluster    bool   // there is one
+	Join       string // where a browser becomes a worker; empty: nowhere
 	// Rebuilding says that the read model is not complete yet.
 	Rebuilding bool
 	View       any
 }
 
 // May reports whether to offer an action that needs a role.
-func (f frame) May(role string) bool { return f.Acts && f.Viewer.Can(role) }
+func (f templateData) May(role string) bool { return f.HasActions && f.Viewer.Can(role) }
 
 // group is a part of the navigation.
-type group struct {
+type navGroup struct {
 	Title   string
-	Entries []entry
+	Entries []navEntry
 }
 
 // Groups is the navigation for this viewer.
-func (f frame) Groups() []group {
-	var out []group
+func (f templateData) Groups() []navGroup {
+	var out []navGroup
 	for _, g := range navigation {
-		own := group{Title: g.Title}
+		own := navGroup{Title: g.Title}
 		for _, e := range g.Entries {
-			if (!e.staff || f.Viewer.Staff()) && f.has(e.only) {
-				if e.only == ofJoin {
+			if (!e.staff || f.Viewer.Staff()) && f.has(e.requires) {
+				if e.requires == featureJoin {
 					e.Href = f.Join
 				}
 				own.Entries = append(own.Entries, e)
@@ -67,48 +67,48 @@ func (f frame) Groups() []group {
 	return out
 }
 
-func (f frame) has(s source) bool {
+func (f templateData) has(s feature) bool {
 	switch s {
-	case ofLedger:
+	case featureLedger:
 		return f.Ledger
-	case ofMesh:
+	case featureMesh:
 		return f.Mesh
-	case ofCluster:
+	case featureCluster:
 		return f.Cluster
-	case ofJoin:
+	case featureJoin:
 		return f.Join != ""
 	}
 	return true
 }
 
 // screen is a page with its templates.
-type screen struct {
+type pageTemplate struct {
 	page      page
 	templates func() (*template.Template, error)
 }
 
-type templates struct {
+type layoutTemplates struct {
 	layout *template.Template
 }
 
-func loadTemplates(a *assets) (templates, error) {
+func loadTemplates(a *assets) (layoutTemplates, error) {
 	t := template.New("layout").Funcs(template.FuncMap{
 		"asset": a.URL, "now": time.Now,
-		"ago": ago, "exact": exact, "lasting": lasting, "bytes": sizeOf, "count": anyCount, "rate": rateOf, "gflops": gflops,
-		"short": shortID, "shorthex": shortKey, "plain": plain, "clip": func(n int, s string) string { return clip(plain(s), n) },
-		"words": words, "iso": func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
+		"ago": formatRelative, "timestamp": formatTime, "duration": formatDuration, "bytes": formatBytes, "count": formatAnyCount, "rate": formatRate, "gflops": formatGFLOPS,
+		"short": shortID, "shorthex": shortKey, "sanitize": sanitize, "clip": func(n int, s string) string { return clip(sanitize(s), n) },
+		"words": identifierWords, "iso": func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
 		"micros": time.UnixMicro,
-		"badge":  func(t, s string) badge { return badge{tone(t), s} }, "when": when,
+		"badge":  func(t, s string) badge { return badge{tone(t), s} }, "when": timeCell,
 		"job": linkJob, "pipeline": linkPipeline, "worker": linkWorker, "stream": linkStream,
 	})
 	t, err := t.ParseFS(templateFiles, "templates/layout.html", "templates/partials.html", "templates/work.html", "templates/evidence.html")
-	return templates{t}, err
+	return layoutTemplates{t}, err
 }
 
 // screen parses a page's own file over the layout when it is first shown. All pages together are megabytes of small objects,
 // which every garbage collection would visit.
-func (t templates) screen(p page) *screen {
-	return &screen{p, sync.OnceValues(func() (*template.Template, error) {
+func (t layoutTemplates) forPage(p page) *pageTemplate {
+	return &pageTemplate{p, sync.OnceValues(func() (*template.Template, error) {
 		own, err := t.layout.Clone()
 		if err != nil {
 			return nil, err
@@ -117,7 +117,7 @@ func (t templates) screen(p page) *screen {
 	})}
 }
 
-func (s *screen) execute(w io.Writer, name string, f frame) error {
+func (s *pageTemplate) execute(w io.Writer, name string, f templateData) error {
 	t, err := s.templates()
 	if err != nil {
 		return err
@@ -126,21 +126,21 @@ func (s *screen) execute(w io.Writer, name string, f frame) error {
 }
 
 // frame fills in what every page shows of the request.
-func (d *Dashboard) frame(w http.ResponseWriter, r *http.Request, p page) frame {
-	f := frame{
-		Title: p.title, Nav: p.nav, Viewer: visitOf(r.Context()).Viewer, Open: d.deps.Access == nil, Acts: d.deps.Actions != nil,
+func (d *Dashboard) frame(w http.ResponseWriter, r *http.Request, p page) templateData {
+	f := templateData{
+		Title: p.title, Nav: p.nav, Viewer: identityFrom(r.Context()).Viewer, NoAuth: d.deps.Access == nil, HasActions: d.deps.Actions != nil,
 		Theme: "auto", Path: r.URL.RequestURI(), Now: time.Now(), Node: d.deps.Node, Version: d.deps.Version,
 		Ledger: d.deps.Ledger != nil, Mesh: d.deps.Mesh != nil, Cluster: d.deps.Cluster != nil, Join: d.deps.Join, Rebuilding: d.rebuilding(),
 	}
 	if c, err := r.Cookie(themeCookie); err == nil {
-		f.Theme = themeOf(c.Value)
+		f.Theme = parseTheme(c.Value)
 	}
 	f.Flash = d.takeFlash(w, r)
 	return f
 }
 
 // send renders a whole page, and only then begins the answer.
-func (d *Dashboard) send(w http.ResponseWriter, status int, s *screen, f frame) error {
+func (d *Dashboard) send(w http.ResponseWriter, status int, s *pageTemplate, f templateData) error {
 	var b bytes.Buffer
 	if err := s.execute(&b, "layout", f); err != nil {
 		return fmt.Errorf("page %s: %w", s.page.name, err)
@@ -165,7 +165,7 @@ func (d *Dashboard) renderBare(w http.ResponseWriter, r *http.Request, status in
 }
 
 // renderLive renders the live block of a page.
-func (s *screen) renderLive(f frame) ([]byte, error) {
+func (s *pageTemplate) renderLive(f templateData) ([]byte, error) {
 	var b bytes.Buffer
 	if err := s.execute(&b, "live", f); err != nil {
 		return nil, fmt.Errorf("page %s: %w", s.page.name, err)

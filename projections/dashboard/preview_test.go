@@ -17,7 +17,7 @@ import (
 )
 
 // TestResultsAreShownAsWhatTheyAre: numbers as the job types them, text, a picture drawn anew, or a dump.
-func TestResultsAreShownAsWhatTheyAre(t *testing.T) {
+func TestOutputPreviewFormats(t *testing.T) {
 	img := image.NewPaletted(image.Rect(0, 0, 3, 2), color.Palette{color.White, color.Black})
 	var gifFile bytes.Buffer
 	if err := gif.Encode(&gifFile, img, nil); err != nil {
@@ -42,12 +42,12 @@ func TestResultsAreShownAsWhatTheyAre(t *testing.T) {
 		{"picture", gifFile.Bytes(), 0, []string{"A GIF file, re-encoded as PNG."}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := newScene(t, nil)
-			w := s.plant
+			s := newFixture(t, nil)
+			w := s.sim
 			w.output = func(actors.Task, *eventv1.JobSpec) []byte { return c.output }
 			id := w.submit(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) { spec.Output = &eventv1.OutputSpec{Dtype: c.dtype} })
-			w.work()
-			hides(t, s.shows(linkJob(id), c.want...), "<b>bold", "<script>alert")
+			w.runAllTasks()
+			expectAbsent(t, s.expectText(linkJob(id), c.want...), "<b>bold", "<script>alert")
 			a := s.get(linkJob(id) + "/output.png")
 			if c.name != "picture" {
 				if a.status != http.StatusNotFound {
@@ -63,24 +63,24 @@ func TestResultsAreShownAsWhatTheyAre(t *testing.T) {
 }
 
 // TestPictureBombs: a file that claims more pixels than are drawn is not decoded.
-func TestPictureBombs(t *testing.T) {
+func TestOversizedImagesAreNotDecoded(t *testing.T) {
 	var b bytes.Buffer
 	if err := png.Encode(&b, image.NewGray(image.Rect(0, 0, 4096, 1025))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := repaint(b.Bytes()); err == nil {
+	if _, err := reencodeImage(b.Bytes()); err == nil {
 		t.Error("4 Mi pixels and more were drawn")
 	}
 	claim := b.Bytes()
 	binary.BigEndian.PutUint32(claim[16:], math.MaxInt32)
 	binary.BigEndian.PutUint32(claim[20:], math.MaxInt32)
-	if _, err := repaint(claim); err == nil {
+	if _, err := reencodeImage(claim); err == nil {
 		t.Error("2^62 pixels were drawn")
 	}
 }
 
 // FuzzLook: bytes of strangers never break what looks into them.
-func FuzzLook(f *testing.F) {
+func FuzzPreview(f *testing.F) {
 	var b bytes.Buffer
 	if err := png.Encode(&b, image.NewGray(image.Rect(0, 0, 2, 2))); err != nil {
 		f.Fatal(err)
@@ -89,17 +89,17 @@ func FuzzLook(f *testing.F) {
 	f.Add([]byte("GIF89a\x02\x00\x02\x00\x80\x00\x00"), uint8(3))
 	f.Add([]byte("text \xc3"), uint8(10))
 	f.Fuzz(func(t *testing.T, data []byte, kind uint8) {
-		if out, err := repaint(data); err == nil {
+		if out, err := reencodeImage(data); err == nil {
 			if img, err := png.Decode(bytes.NewReader(out)); err != nil || img.Bounds().Dx()*img.Bounds().Dy() > maxPixels {
 				t.Fatalf("%d bytes were drawn as %v", len(data), err)
 			}
 		}
-		if n := len(numbersIn(data, eventv1.ElementType(kind%16))); n > maxNumbers {
+		if n := len(decodeNumbers(data, eventv1.ElementType(kind%16))); n > maxNumbers {
 			t.Fatalf("%d numbers", n)
 		}
-		textIn(data, kind%2 == 0)
-		tileOf(data)
-		if strings.Count(dump(data), "\n") > len(data)/16+1 {
+		decodeText(data, kind%2 == 0)
+		parseTile(data)
+		if strings.Count(hexDump(data), "\n") > len(data)/16+1 {
 			t.Fatal("a dump of too many lines")
 		}
 	})

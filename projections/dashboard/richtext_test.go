@@ -8,13 +8,13 @@ import (
 )
 
 // TestWordsLeadSomewhere: a worker's key in a sentence is a link; an id that is none leads nowhere.
-func TestWordsLeadSomewhere(t *testing.T) {
+func TestDescriptionsLinkToEntities(t *testing.T) {
 	key := make([]byte, 32)
-	s := tell(&eventv1.AssignmentDispatched{Worker: key})
+	s := describeFact(&eventv1.AssignmentDispatched{Worker: key})
 	if want := "/workers/" + strings.Repeat("00", 32); s[1].Href != want {
 		t.Errorf("%v does not lead to %s", s, want)
 	}
-	if w := sayJob("../../etc"); w.Href != "" {
+	if w := jobSpan("../../etc"); w.Href != "" {
 		t.Errorf("%v leads somewhere", w)
 	}
 	for stream, want := range map[string]string{
@@ -24,7 +24,7 @@ func TestWordsLeadSomewhere(t *testing.T) {
 		"worker-" + strings.Repeat("00", 32):      "/workers/" + strings.Repeat("00", 32),
 		"worker-zz":                               "", "shard-7": "", "nonsense": "", "": "", "job-": "", "assignment-x": "",
 	} {
-		if _, where := streamWords(stream); where.Href != want {
+		if _, where := describeStream(stream); where.Href != want {
 			t.Errorf("%q leads to %q, want %q", stream, where.Href, want)
 		}
 	}

@@ -9,30 +9,30 @@ import (
 )
 
 // paceMinutes is how far back a worker's plot reaches.
-const paceMinutes = 30
+const activityMinutes = 30
 
 // pace is how many tasks of a worker ended in each of the last minutes, by how they ended.
-type pace struct {
-	Said string
-	Bars []paceBar
+type activityChart struct {
+	Summary string
+	Bars    []activityBar
 }
 
-type paceBar struct {
+type activityBar struct {
 	X, Y, Width, Height float64
 	Tone                tone
 	Title               string
 }
 
 // newPace counts a worker's newest attempts. When there are no more than fit a page, the minutes before them are not known.
-func newPace(newest []readmodel.Attempt, now time.Time) pace {
+func newActivityChart(newest []readmodel.Attempt, now time.Time) activityChart {
 	tones := []tone{toneVerified, toneMismatch, toneDead}
-	var ended [paceMinutes]map[tone]int
-	begin := now.Truncate(time.Minute).Add(-(paceMinutes - 1) * time.Minute)
+	var ended [activityMinutes]map[tone]int
+	begin := now.Truncate(time.Minute).Add(-(activityMinutes - 1) * time.Minute)
 	all, most := 0, 0
 	for i := range newest {
 		a := &newest[i]
 		minute := int(a.Ended.Sub(begin) / time.Minute)
-		if a.Ended.Before(begin) || minute >= paceMinutes {
+		if a.Ended.Before(begin) || minute >= activityMinutes {
 			continue
 		}
 		if ended[minute] == nil {
@@ -48,15 +48,15 @@ func newPace(newest []readmodel.Attempt, now time.Time) pace {
 	for _, m := range ended {
 		most = max(most, m[toneVerified]+m[toneMismatch]+m[toneDead])
 	}
-	p := pace{Said: fmt.Sprintf("None in the last %d minutes.", paceMinutes)}
+	p := activityChart{Summary: fmt.Sprintf("None in the last %d minutes.", activityMinutes)}
 	if all == 0 {
 		return p
 	}
-	p.Said = fmt.Sprintf("%s in the last %d minutes, at most %s per minute.", thousands(all), paceMinutes, thousands(most))
+	p.Summary = fmt.Sprintf("%s in the last %d minutes, at most %s per minute.", formatCount(all), activityMinutes, formatCount(most))
 	if len(newest) == readmodel.MaxPage && newest[len(newest)-1].Ended.After(begin) {
-		p.Said = fmt.Sprintf("The last %s, at most %s per minute.", phrase.Count(all, "task"), thousands(most))
+		p.Summary = fmt.Sprintf("The last %s, at most %s per minute.", phrase.Count(all, "task"), formatCount(most))
 	}
-	const width, height = 600.0 / paceMinutes, 80.0
+	const width, height = 600.0 / activityMinutes, 80.0
 	for i, m := range ended {
 		y := height
 		for _, t := range tones {
@@ -65,7 +65,7 @@ func newPace(newest []readmodel.Attempt, now time.Time) pace {
 			}
 			h := height * float64(m[t]) / float64(most)
 			y -= h
-			p.Bars = append(p.Bars, paceBar{X: width*float64(i) + 1, Y: y, Width: width - 2, Height: h, Tone: t, Title: fmt.Sprintf(
+			p.Bars = append(p.Bars, activityBar{X: width*float64(i) + 1, Y: y, Width: width - 2, Height: h, Tone: t, Title: fmt.Sprintf(
 				"%s UTC: %d returned, %d lost, %d wrong", begin.Add(time.Duration(i)*time.Minute).UTC().Format("15:04"), m[toneVerified], m[toneMismatch], m[toneDead],
 			)})
 		}

@@ -28,41 +28,41 @@ import (
 
 // plant is a small orchestrator: it drives the real rooms into a log in memory as the host does, with workers that have
 // keys, some of which lie.
-type plant struct {
+type simulator struct {
 	t   testing.TB
 	log *memlog.Log
 
-	mu      sync.Mutex // guards blobs, which pages read meanwhile
-	blobs   map[[32]byte][]byte
-	at      int64
-	count   uint64
-	alive   map[actors.Address]*living
-	workers []ed25519.PrivateKey
-	turn    int
-	tasks   []actors.Task // delivered and not settled
-	referee []actors.Referee
-	settled map[string]*eventv1.SettleJobs
-	queue   []plantEffect
-	lies    func(worker int, t actors.Task) bool
-	output  func(t actors.Task, spec *eventv1.JobSpec) []byte // what an honest worker returns
+	mu          sync.Mutex // guards blobs, which pages read meanwhile
+	blobs       map[[32]byte][]byte
+	nowUs       int64
+	count       uint64
+	entities    map[actors.Address]*loadedEntity
+	workers     []ed25519.PrivateKey
+	nextWorker  int
+	tasks       []actors.Task // delivered and not settled
+	referee     []actors.Referee
+	settled     map[string]*eventv1.SettleJobs
+	queue       []queuedEffect
+	isDishonest func(worker int, t actors.Task) bool
+	output      func(t actors.Task, spec *eventv1.JobSpec) []byte // what an honest worker returns
 }
 
-type living struct {
+type loadedEntity struct {
 	entity actors.Entity
 	next   uint64
 }
 
-type plantEffect struct {
+type queuedEffect struct {
 	effect actors.Effect
 	id     events.CommandID
 }
 
-func newPlant(t testing.TB) *plant {
-	w := &plant{
-		t: t, log: memlog.New(), at: 1_790_000_000_000_000, alive: map[actors.Address]*living{}, blobs: map[[32]byte][]byte{},
-		settled: map[string]*eventv1.SettleJobs{},
-		lies:    func(int, actors.Task) bool { return false },
-		output:  func(t actors.Task, _ *eventv1.JobSpec) []byte { return []byte("out of " + t.Job) },
+func newSimulator(t testing.TB) *simulator {
+	w := &simulator{
+		t: t, log: memlog.New(), nowUs: 1_790_000_000_000_000, entities: map[actors.Address]*loadedEntity{}, blobs: map[[32]byte][]byte{},
+		settled:     map[string]*eventv1.SettleJobs{},
+		isDishonest: func(int, actors.Task) bool { return false },
+		output:      func(t actors.Task, _ *eventv1.JobSpec) []byte { return []byte("out of " + t.Job) },
 	}
 	t.Cleanup(func() { w.log.Close() })
 	for i := range 8 {
@@ -71,9 +71,9 @@ func newPlant(t testing.TB) *plant {
 	return w
 }
 
-func (w *plant) key(worker int) []byte { return w.workers[worker].Public().(ed25519.PublicKey) }
+func (w *simulator) key(worker int) []byte { return w.workers[worker].Public().(ed25519.PublicKey) }
 
-func (w *plant) put(data []byte) *eventv1.BlobRef {
+func (w *simulator) put(data []byte) *eventv1.BlobRef {
 	sum := sha256.Sum256(data)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -82,7 +82,7 @@ func (w *plant) put(data []byte) *eventv1.BlobRef {
 }
 
 // Open makes the plant a place where content is.
-func (w *plant) Open(_ context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
+func (w *simulator) Open(_ context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	data, ok := w.blobs[sum]
@@ -92,7 +92,7 @@ func (w *plant) Open(_ context.Context, sum [32]byte) (io.ReadCloser, int64, err
 	return io.NopCloser(bytes.NewReader(data)), int64(len(data)), nil
 }
 
-func (w *plant) spec() *eventv1.JobSpec {
+func (w *simulator) spec() *eventv1.JobSpec {
 	w.count++
 	return &eventv1.JobSpec{
 		Module: slices.Repeat([]byte{7}, 32), Input: w.put(binary.BigEndian.AppendUint64([]byte("input "), w.count)), FuelLimit: 1_000_000,
@@ -100,7 +100,7 @@ func (w *plant) spec() *eventv1.JobSpec {
 	}
 }
 
-func plantPolicy() *eventv1.JobPolicy {
+func testPolicy() *eventv1.JobPolicy {
 	return &eventv1.JobPolicy{
 		Redundancy: 2, Margin: 2, MaxReplicas: 5, MaxAttempts: 3, AckTimeoutMs: 5000, MinExecutionTimeoutMs: 10_000,
 		MaxExecutionTimeoutMs: 3_600_000, ExecutionSlack: 4, RequireAttestation: true,
@@ -109,18 +109,18 @@ func plantPolicy() *eventv1.JobPolicy {
 }
 
 // submit submits a job alone.
-func (w *plant) submit(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) string {
-	spec, rules := w.spec(), plantPolicy()
+func (w *simulator) submit(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) string {
+	spec, rules := w.spec(), testPolicy()
 	if change != nil {
 		change(spec, rules)
 	}
 	id := events.DeriveEntityID(binary.BigEndian.AppendUint64([]byte("plant"), w.count))
-	w.must(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: rules}}})
+	w.mustExecute(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: rules}}})
 	return id
 }
 
 // pipeline submits a pipeline of one stage over these inputs.
-func (w *plant) pipeline(name string, inputs [][]byte, change func(*eventv1.PipelineSpec)) string {
+func (w *simulator) pipeline(name string, inputs [][]byte, change func(*eventv1.PipelineSpec)) string {
 	manifest := &eventv1.ChunkManifest{}
 	for _, in := range inputs {
 		manifest.Chunks = append(manifest.Chunks, w.put(in))
@@ -133,32 +133,32 @@ func (w *plant) pipeline(name string, inputs [][]byte, change func(*eventv1.Pipe
 	template.Input, template.Tenant = nil, ""
 	spec := &eventv1.PipelineSpec{
 		Name: name, Tenant: "acme", Manifest: w.put(data), Chunks: uint32(len(inputs)), MaxFailures: 1,
-		Stages: []*eventv1.StageSpec{{Name: "only", Template: template, Policy: plantPolicy()}},
+		Stages: []*eventv1.StageSpec{{Name: "only", Template: template, Policy: testPolicy()}},
 	}
 	if change != nil {
 		change(spec)
 	}
 	id := events.DeriveEntityID(binary.BigEndian.AppendUint64([]byte("plant pipeline"), w.count))
-	w.must(actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
+	w.mustExecute(actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
 	return id
 }
 
 // must gives a command that may not be refused, and plays on until nothing is left to do.
-func (w *plant) must(to actors.Address, cmd *eventv1.Command) {
+func (w *simulator) mustExecute(to actors.Address, cmd *eventv1.Command) {
 	w.t.Helper()
-	if err := w.do(to, cmd); err != nil {
+	if err := w.execute(to, cmd); err != nil {
 		w.t.Fatalf("%s: %v", to.Stream(), err)
 	}
 }
 
-func (w *plant) do(to actors.Address, cmd *eventv1.Command) error {
-	err := w.tell(to, cmd, w.fresh())
+func (w *simulator) execute(to actors.Address, cmd *eventv1.Command) error {
+	err := w.apply(to, cmd, w.newCommandID())
 	for len(w.queue) > 0 {
 		e := w.queue[0]
 		w.queue = w.queue[1:]
 		switch x := e.effect.(type) {
 		case actors.Tell:
-			_ = w.tell(x.To, x.Command, e.id) // an answer to a repeat may be a refusal
+			_ = w.apply(x.To, x.Command, e.id) // an answer to a repeat may be a refusal
 		case actors.Seek:
 			for _, slot := range x.Slots {
 				w.dispatch(x, slot)
@@ -182,28 +182,28 @@ func (w *plant) do(to actors.Address, cmd *eventv1.Command) error {
 }
 
 // fresh is the id of a command that nobody told.
-func (w *plant) fresh() events.CommandID {
+func (w *simulator) newCommandID() events.CommandID {
 	w.count++
 	return events.NewCommandID(binary.BigEndian.AppendUint64([]byte("fresh"), w.count))
 }
 
-func (w *plant) tell(to actors.Address, cmd *eventv1.Command, id events.CommandID) error {
-	w.at += 1000
-	cmd.AtUs = w.at
-	l := w.alive[to]
+func (w *simulator) apply(to actors.Address, cmd *eventv1.Command, id events.CommandID) error {
+	w.nowUs += 1000
+	cmd.AtUs = w.nowUs
+	l := w.entities[to]
 	if l == nil {
 		kind, ok := rooms.Of(to.Room)
 		if !ok {
 			w.t.Fatalf("no room %q", to.Room)
 		}
-		l = &living{entity: kind.Open(to.ID)}
-		w.alive[to] = l
+		l = &loadedEntity{entity: kind.Open(to.ID)}
+		w.entities[to] = l
 	}
 	d, err := l.entity.Decide(actors.Rules, cmd)
 	if err != nil {
 		return err
 	}
-	w.follow(id, d.Effects)
+	w.enqueue(id, d.Effects)
 	if len(d.Facts) == 0 {
 		return nil
 	}
@@ -224,24 +224,24 @@ func (w *plant) tell(to actors.Address, cmd *eventv1.Command, id events.CommandI
 			w.t.Fatal(err)
 		}
 	}
-	w.follow(id, l.entity.React(d.Facts))
+	w.enqueue(id, l.entity.React(d.Facts))
 	return nil
 }
 
-func (w *plant) follow(id events.CommandID, effects []actors.Effect) {
+func (w *simulator) enqueue(id events.CommandID, effects []actors.Effect) {
 	for i, e := range effects {
-		w.queue = append(w.queue, plantEffect{e, id.Effect(i)})
+		w.queue = append(w.queue, queuedEffect{e, id.Effect(i)})
 	}
 }
 
 // dispatch picks a worker that has not had the job, in turn.
-func (w *plant) dispatch(s actors.Seek, slot uint32) {
+func (w *simulator) dispatch(s actors.Seek, slot uint32) {
 	head, err := w.log.Head(context.Background())
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	seed := dispatch.Seed(uint64(head), s.Job, slot, 0)
-	pick := w.turn % len(w.workers)
+	pick := w.nextWorker % len(w.workers)
 	for range w.workers {
 		used := slices.ContainsFunc(s.Used, func(h actors.Holder) bool { return bytes.Equal(h.Worker, w.key(pick)) })
 		if !used {
@@ -249,8 +249,8 @@ func (w *plant) dispatch(s actors.Seek, slot uint32) {
 		}
 		pick = (pick + 1) % len(w.workers)
 	}
-	w.turn++
-	w.queue = append(w.queue, plantEffect{id: events.NewCommandID([]byte("dispatch"), []byte(s.Job), seed[:]), effect: actors.Tell{
+	w.nextWorker++
+	w.queue = append(w.queue, queuedEffect{id: events.NewCommandID([]byte("dispatch"), []byte(s.Job), seed[:]), effect: actors.Tell{
 		To: actors.SlotAddress(s.Job, slot),
 		Command: &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{DispatchSlot: &eventv1.DispatchSlot{
 			Worker: w.key(pick), Group: fmt.Sprintf("group %d", pick), AckTimeoutMs: 5000, ExecutionTimeoutMs: 10_000, MaxAttempts: 3,
@@ -259,7 +259,7 @@ func (w *plant) dispatch(s actors.Seek, slot uint32) {
 	}})
 }
 
-func (w *plant) submitChunks(x actors.SubmitChunks) {
+func (w *simulator) submitChunks(x actors.SubmitChunks) {
 	w.mu.Lock()
 	data := w.blobs[[32]byte(x.Manifest.Sha256)]
 	w.mu.Unlock()
@@ -271,7 +271,7 @@ func (w *plant) submitChunks(x actors.SubmitChunks) {
 	for i := x.From; i < x.To; i++ {
 		spec := proto.CloneOf(stage.Template)
 		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = manifest.Chunks[i], x.Pipeline, x.Stage, i, x.Spec.Tenant
-		w.queue = append(w.queue, plantEffect{id: w.fresh(), effect: actors.Tell{
+		w.queue = append(w.queue, queuedEffect{id: w.newCommandID(), effect: actors.Tell{
 			To:      actors.JobAddress(chunkJob(x.Pipeline, x.Stage, i)),
 			Command: &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}},
 		}})
@@ -279,27 +279,27 @@ func (w *plant) submitChunks(x actors.SubmitChunks) {
 }
 
 // settle tells the pipelines which of their jobs have ended.
-func (w *plant) settle() {
+func (w *simulator) settlePipelines() {
 	for id, s := range w.settled {
 		delete(w.settled, id)
-		w.must(actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: s}})
+		w.mustExecute(actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: s}})
 	}
 }
 
-func (w *plant) workerOf(t actors.Task) int {
+func (w *simulator) workerOf(t actors.Task) int {
 	return slices.IndexFunc(w.workers, func(k ed25519.PrivateKey) bool { return bytes.Equal(k.Public().(ed25519.PublicKey), t.Worker) })
 }
 
-func (w *plant) ack(t actors.Task) {
-	w.must(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}}})
+func (w *simulator) ack(t actors.Task) {
+	w.mustExecute(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}}})
 }
 
-func (w *plant) specOf(jobID string) *eventv1.JobSpec {
-	return w.alive[actors.JobAddress(jobID)].entity.State().(job.State).Spec
+func (w *simulator) specOf(jobID string) *eventv1.JobSpec {
+	return w.entities[actors.JobAddress(jobID)].entity.State().(job.State).Spec
 }
 
 // answer returns a result for a task, signed by its worker over what it returns.
-func (w *plant) answer(t actors.Task, output []byte, change func(*eventv1.ReturnResult)) {
+func (w *simulator) returnResult(t actors.Task, output []byte, change func(*eventv1.ReturnResult)) {
 	spec, out := w.specOf(t.Job), w.put(output)
 	s := proof.Statement{
 		Job: t.Job, Slot: t.Slot, Token: t.Token, Module: [32]byte(spec.Module), Input: [32]byte(spec.Input.Sha256),
@@ -311,62 +311,62 @@ func (w *plant) answer(t actors.Task, output []byte, change func(*eventv1.Return
 	if change != nil {
 		change(c)
 	}
-	w.must(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: c}})
+	w.mustExecute(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: c}})
 }
 
 // take removes a task from those that are out.
-func (w *plant) take(i int) actors.Task {
+func (w *simulator) removeTask(i int) actors.Task {
 	t := w.tasks[i]
 	w.tasks = slices.Delete(w.tasks, i, i+1)
 	return t
 }
 
 // work does everything that is out, as honestly as the workers are.
-func (w *plant) work() {
+func (w *simulator) runAllTasks() {
 	for len(w.tasks) > 0 {
-		w.step()
+		w.runNextTask()
 	}
-	w.settle()
+	w.settlePipelines()
 }
 
 // step does the oldest task that is out.
-func (w *plant) step() {
-	t := w.take(0)
-	w.at += 3000
+func (w *simulator) runNextTask() {
+	t := w.removeTask(0)
+	w.nowUs += 3000
 	w.ack(t)
-	w.at += 20_000 + int64(w.count%7)*3000
+	w.nowUs += 20_000 + int64(w.count%7)*3000
 	out := w.output(t, w.specOf(t.Job))
-	if w.lies(w.workerOf(t), t) {
+	if w.isDishonest(w.workerOf(t), t) {
 		out = append([]byte("a lie, "), out...)
 	}
-	w.answer(t, out, nil)
+	w.returnResult(t, out, nil)
 }
 
 // expire lets the acknowledgement of a task come too late.
-func (w *plant) expire(t actors.Task) {
-	w.at += 6_000_000
-	w.must(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: t.Attempt}}})
+func (w *simulator) expire(t actors.Task) {
+	w.nowUs += 6_000_000
+	w.mustExecute(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: t.Attempt}}})
 }
 
 // deadLetter submits a job that nobody acknowledges.
-func (w *plant) deadLetter(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) string {
+func (w *simulator) deadLetter(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) string {
 	id := w.submit(change)
 	for i := 0; i < len(w.tasks); {
 		if w.tasks[i].Job != id {
 			i++
 			continue
 		}
-		w.expire(w.take(i))
+		w.expire(w.removeTask(i))
 		i = 0
 	}
 	return id
 }
 
-func (w *plant) refereed() {
+func (w *simulator) runReferee() {
 	for len(w.referee) > 0 {
 		r := w.referee[0]
 		w.referee = w.referee[1:]
-		w.must(actors.JobAddress(r.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
+		w.mustExecute(actors.JobAddress(r.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
 			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_OK,
 			Output: w.put([]byte("out of " + r.Job)), Fuel: 500_000,
 		}}})
@@ -374,8 +374,8 @@ func (w *plant) refereed() {
 }
 
 // records copies the streams whose names begin with a prefix.
-func (w *plant) records(prefix string) []decoded {
-	var all []decoded
+func (w *simulator) records(prefix string) []decodedRecord {
+	var all []decodedRecord
 	for r, err := range w.log.ReadAll(context.Background(), 0, events.Filter{}) {
 		if err != nil {
 			w.t.Fatal(err)

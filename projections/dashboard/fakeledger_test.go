@@ -26,7 +26,7 @@ import (
 const testChain = "demo-1"
 
 // mint is a chain in memory: the real state machine, and blocks that its validators sign. It answers what the screens ask.
-type mint struct {
+type fakeLedger struct {
 	t       testing.TB
 	keys    []ed25519.PrivateKey // of validators; the first is this orchestrator's
 	genesis []byte
@@ -34,15 +34,15 @@ type mint struct {
 	at      int64
 	absent  int // validator who signs nothing; 0: all sign
 
-	mu     sync.Mutex
-	state  ledger.State
-	blocks []minted
-	news   chan struct{}
-	status *operatorv1.SettlementStatus
-	role   string
+	mu       sync.Mutex
+	state    ledger.State
+	blocks   []storedBlock
+	newBlock chan struct{}
+	status   *operatorv1.SettlementStatus
+	role     string
 }
 
-type minted struct {
+type storedBlock struct {
 	hash     []byte
 	block    *ledgerv1.CertifiedBlock
 	receipts []*ledgerv1.Receipt
@@ -57,9 +57,9 @@ func seedKey(n int) ed25519.PrivateKey {
 func public(key ed25519.PrivateKey) []byte { return key.Public().(ed25519.PublicKey) }
 
 // newMint begins a chain of five validators. Workers get some money, and stakes that differ.
-func newMint(t testing.TB, at int64, workers []ed25519.PrivateKey, change func(*ledgerv1.Genesis)) *mint {
+func newFakeLedger(t testing.TB, at int64, workers []ed25519.PrivateKey, change func(*ledgerv1.Genesis)) *fakeLedger {
 	t.Helper()
-	m := &mint{t: t, at: at, news: make(chan struct{}), role: "validator"}
+	m := &fakeLedger{t: t, at: at, newBlock: make(chan struct{}), role: "validator"}
 	params := ledger.DefaultParams()
 	params.WindowBlocks, params.UnbondingBlocks, params.EvidenceBlocks, params.ClaimBlocks, params.AppealBlocks = 600, 12_000, 10_000, 300, 400
 	g := &ledgerv1.Genesis{ChainId: testChain, TimeUs: at, Params: params}
@@ -86,12 +86,12 @@ func newMint(t testing.TB, at int64, workers []ed25519.PrivateKey, change func(*
 		t.Fatal(err)
 	}
 	m.state = state
-	m.blocks = []minted{{hash: headerHash(header), block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: header}}}}
+	m.blocks = []storedBlock{{hash: headerHash(header), block: &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: header}}}}
 	return m
 }
 
 // tx makes a signed transaction.
-func (m *mint) tx(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) ledger.Checked {
+func (m *fakeLedger) tx(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) ledger.Checked {
 	m.t.Helper()
 	m.salt++
 	c, err := ledger.Check(testChain, ledger.Sign(&ledgerv1.Transaction{
@@ -104,7 +104,7 @@ func (m *mint) tx(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) ledger
 }
 
 // add makes a block, in which the transactions may fail.
-func (m *mint) add(txs ...ledger.Checked) []*ledgerv1.Receipt {
+func (m *fakeLedger) addBlock(txs ...ledger.Checked) []*ledgerv1.Receipt {
 	m.t.Helper()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,34 +126,34 @@ func (m *mint) add(txs ...ledger.Checked) []*ledgerv1.Receipt {
 	for _, t := range txs {
 		block.Transactions = append(block.Transactions, t.Encoded())
 	}
-	m.blocks = append(m.blocks, minted{hash[:], &ledgerv1.CertifiedBlock{Block: block, Certificate: cert}, next.Receipts})
+	m.blocks = append(m.blocks, storedBlock{hash[:], &ledgerv1.CertifiedBlock{Block: block, Certificate: cert}, next.Receipts})
 	m.state = next.State
-	close(m.news)
-	m.news = make(chan struct{})
+	close(m.newBlock)
+	m.newBlock = make(chan struct{})
 	return next.Receipts
 }
 
 // must adds a block with one transaction that works, and returns its id.
-func (m *mint) must(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) []byte {
+func (m *fakeLedger) mustCommit(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) []byte {
 	m.t.Helper()
 	t := m.tx(sender, actions...)
-	if r := m.add(t)[0]; r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
+	if r := m.addBlock(t)[0]; r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 		m.t.Fatalf("%v: %s", r.Code, r.Detail)
 	}
 	id := t.ID()
 	return id[:]
 }
 
-func (m *mint) Height() uint64 {
+func (m *fakeLedger) Height() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.Height()
 }
 
-func (m *mint) Await(ctx context.Context, height uint64) error {
+func (m *fakeLedger) Await(ctx context.Context, height uint64) error {
 	for {
 		m.mu.Lock()
-		there, news := m.state.Height() >= height, m.news
+		there, news := m.state.Height() >= height, m.newBlock
 		m.mu.Unlock()
 		if there {
 			return nil
@@ -166,7 +166,7 @@ func (m *mint) Await(ctx context.Context, height uint64) error {
 	}
 }
 
-func (m *mint) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
+func (m *fakeLedger) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	head, root := m.state.Head(), m.state.Root()
@@ -181,7 +181,7 @@ func (m *mint) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operat
 	return res, nil
 }
 
-func (m *mint) GetProof(_ context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
+func (m *fakeLedger) GetProof(_ context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
 	var place ledger.Hash
 	switch p := req.Place.(type) {
 	case *operatorv1.GetProofRequest_Account:
@@ -204,7 +204,7 @@ func (m *mint) GetProof(_ context.Context, req *operatorv1.GetProofRequest) (*op
 	return &operatorv1.GetProofResponse{Header: last.Block.Header, Certificate: cert, Proof: m.state.Prove(place)}, err
 }
 
-func (m *mint) ListAccounts(_ context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
+func (m *fakeLedger) ListAccounts(_ context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	size := int(req.GetPageSize())
@@ -229,9 +229,9 @@ func (m *mint) ListAccounts(_ context.Context, req *operatorv1.ListAccountsReque
 	return res, nil
 }
 
-func (m *mint) view(height, index int) *operatorv1.TransactionView {
+func (m *fakeLedger) view(height, index int) *operatorv1.TransactionView {
 	b := m.blocks[height]
-	v, err := viewOf(b.block.Block.Transactions[index])
+	v, err := decodeTransaction(b.block.Block.Transactions[index])
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -244,7 +244,7 @@ func (m *mint) view(height, index int) *operatorv1.TransactionView {
 	return v
 }
 
-func (m *mint) GetBlock(_ context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
+func (m *fakeLedger) GetBlock(_ context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, b := range m.blocks {
@@ -255,7 +255,7 @@ func (m *mint) GetBlock(_ context.Context, req *operatorv1.GetBlockRequest) (*op
 	return nil, ErrNotFound
 }
 
-func (m *mint) ListBlocks(_ context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
+func (m *fakeLedger) ListBlocks(_ context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	res := &operatorv1.ListBlocksResponse{}
@@ -287,7 +287,7 @@ func (m *mint) ListBlocks(_ context.Context, req *operatorv1.ListBlocksRequest) 
 	return res, nil
 }
 
-func (m *mint) GetTransaction(_ context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
+func (m *fakeLedger) GetTransaction(_ context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for h, b := range m.blocks {
@@ -301,7 +301,7 @@ func (m *mint) GetTransaction(_ context.Context, req *operatorv1.GetTransactionR
 }
 
 // ListTransactions finds what names an account or a job anywhere, which is more than the real one does.
-func (m *mint) ListTransactions(_ context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
+func (m *fakeLedger) ListTransactions(_ context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	res, skip := &operatorv1.ListTransactionsResponse{}, 0
@@ -342,7 +342,7 @@ func signedResult(job string, worker ed25519.PrivateKey, slot uint32, fuel uint6
 }
 
 // decided is what a job's orchestrator decided, with the results it decided from.
-func decided(job string, good []ed25519.PrivateKey, bad ...ed25519.PrivateKey) *ledgerv1.Decision {
+func newDecision(job string, good []ed25519.PrivateKey, bad ...ed25519.PrivateKey) *ledgerv1.Decision {
 	d := &ledgerv1.Decision{
 		Job: job, Module: testModule[:], Input: testInput[:], Basis: eventv1.VerdictBasis_VERDICT_BASIS_QUORUM, Referee: true, PolicyVersion: 4, LogSize: 8_120,
 	}
@@ -357,25 +357,25 @@ func decided(job string, good []ed25519.PrivateKey, bad ...ed25519.PrivateKey) *
 	return d
 }
 
-func sendTo(to []byte, amount uint64) *ledgerv1.Action {
+func transferAction(to []byte, amount uint64) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: to, Amount: amount}}}
 }
 
-func lock(job string, amount uint64) *ledgerv1.Action {
+func escrowAction(job string, amount uint64) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: job, Amount: amount}}}
 }
 
-func payFor(d *ledgerv1.Decision, price uint64) *ledgerv1.Action {
+func settlementAction(d *ledgerv1.Decision, price uint64) *ledgerv1.Action {
 	d = proto.CloneOf(d)
 	d.Contradicted = nil
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{Decision: d, Price: price}}}
 }
 
-func punish(d *ledgerv1.Decision) *ledgerv1.Action {
+func slashAction(d *ledgerv1.Decision) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_ConsensusMismatch{ConsensusMismatch: &ledgerv1.Slash{Decision: d}}}
 }
 
-func accuse(e *ledgerv1.Equivocation) *ledgerv1.Action {
+func equivocationAction(e *ledgerv1.Equivocation) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_Equivocation{Equivocation: e}}
 }
 
@@ -386,5 +386,5 @@ func twoVotes(key ed25519.PrivateKey, height uint64) *ledgerv1.Action {
 		v.Signature = seal.SignVote(testChain, v, key)
 		return v
 	}
-	return accuse(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: &ledgerv1.VotePair{Validator: public(key), First: vote("one"), Second: vote("other")}}})
+	return equivocationAction(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: &ledgerv1.VotePair{Validator: public(key), First: vote("one"), Second: vote("other")}}})
 }

@@ -26,21 +26,21 @@ import (
 
 // The bounds of looking into content.
 const (
-	maxLook      = 64 << 10 // bytes that are read for a text, numbers or a dump
-	maxPicture   = 4 << 20  // bytes of a picture file
-	maxPixels    = 4 << 20
-	maxNumbers   = 64
-	maxDump      = 2 << 10
-	maxShownText = 8 << 10 // bytes shown of a text
+	maxPreviewBytes = 64 << 10 // bytes that are read for a text, numbers or a dump
+	maxImageBytes   = 4 << 20  // bytes of a picture file
+	maxPixels       = 4 << 20
+	maxNumbers      = 64
+	maxDump         = 2 << 10
+	maxShownText    = 8 << 10 // bytes shown of a text
 )
 
 // peek is what a page shows of content. It never holds markup.
-type peek struct {
+type preview struct {
 	Name     string
 	Hash     string
 	Size     uint64
 	Download string // link; empty: the viewer may not have it
-	Picture  string // link to a picture
+	Image    string // link to a picture
 	Width    int
 	Height   int
 	Numbers  []string
@@ -50,8 +50,8 @@ type peek struct {
 }
 
 // look prepares the preview of content. path is where it is served below: path for the bytes, path.png for the picture.
-func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef, spec *eventv1.OutputSpec, path string) peek {
-	p := peek{Name: name, Size: ref.GetSize(), Hash: hex.EncodeToString(ref.GetSha256())}
+func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef, spec *eventv1.OutputSpec, path string) preview {
+	p := preview{Name: name, Size: ref.GetSize(), Hash: hex.EncodeToString(ref.GetSha256())}
 	switch {
 	case len(ref.GetSha256()) != 32:
 		p.Note = "There is no content."
@@ -61,40 +61,40 @@ func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef,
 		return p
 	}
 	p.Download = path
-	head, err := d.readBlob(ctx, ref, maxLook)
+	head, err := d.readBlob(ctx, ref, maxPreviewBytes)
 	if err != nil {
-		p.Note = blobTrouble(err)
+		p.Note = blobErrorText(err)
 		return p
 	}
 	whole := uint64(len(head)) == ref.Size
-	if kind, size, ok := pictureIn(head); ok && ref.Size <= maxPicture && size.X*size.Y <= maxPixels {
-		p.Picture, p.Width, p.Height = path+".png", size.X, size.Y
+	if kind, size, ok := detectImage(head); ok && ref.Size <= maxImageBytes && size.X*size.Y <= maxPixels {
+		p.Image, p.Width, p.Height = path+".png", size.X, size.Y
 		p.Note = "A " + strings.ToUpper(kind) + " file, re-encoded as PNG."
 		return p
 	}
-	if numbers := numbersIn(head, spec.GetDtype()); len(numbers) > 0 {
+	if numbers := decodeNumbers(head, spec.GetDtype()); len(numbers) > 0 {
 		p.Numbers = numbers
 		element, _ := job.ElementSize(spec.GetDtype()) // known, or there were no numbers
 		if total := ref.Size / element; total > uint64(len(numbers)) {
-			p.Note = fmt.Sprintf("The first %d of %s numbers.", len(numbers), thousands(total))
+			p.Note = fmt.Sprintf("The first %d of %s numbers.", len(numbers), formatCount(total))
 		}
 		return p
 	}
-	if text, ok := textIn(head, whole); ok {
+	if text, ok := decodeText(head, whole); ok {
 		p.Text = clipText(text, maxShownText)
 		if len(text) > maxShownText || !whole {
 			p.Note = "Only the start of the text is shown."
 		}
 		return p
 	}
-	p.Dump = dump(head[:min(len(head), maxDump)])
+	p.Dump = hexDump(head[:min(len(head), maxDump)])
 	if ref.Size > maxDump {
-		p.Note = fmt.Sprintf("The first %s.", sizeOf(maxDump))
+		p.Note = fmt.Sprintf("The first %s.", formatBytes(maxDump))
 	}
 	return p
 }
 
-func blobTrouble(err error) string {
+func blobErrorText(err error) string {
 	if errors.Is(err, blobs.ErrNotFound) {
 		return "The content is not in the blob store."
 	}
@@ -115,7 +115,7 @@ func (d *Dashboard) readBlob(ctx context.Context, ref *eventv1.BlobRef, limit in
 }
 
 // pictureIn recognises a picture file and its size.
-func pictureIn(head []byte) (kind string, size image.Point, ok bool) {
+func detectImage(head []byte) (kind string, size image.Point, ok bool) {
 	cfg, kind, err := image.DecodeConfig(bytes.NewReader(head))
 	if err != nil || cfg.Width <= 0 || cfg.Height <= 0 || cfg.Width > maxPixels || cfg.Height > maxPixels {
 		return "", image.Point{}, false
@@ -124,8 +124,8 @@ func pictureIn(head []byte) (kind string, size image.Point, ok bool) {
 }
 
 // repaint decodes a picture file and encodes it anew: nothing of the file but its pixels reaches a browser.
-func repaint(data []byte) ([]byte, error) {
-	_, size, ok := pictureIn(data)
+func reencodeImage(data []byte) ([]byte, error) {
+	_, size, ok := detectImage(data)
 	if !ok || size.X*size.Y > maxPixels {
 		return nil, errNotFound
 	}
@@ -146,7 +146,7 @@ func encodePNG(img image.Image) ([]byte, error) {
 }
 
 // numbersIn reads the first elements of an array, as the job says that its output is.
-func numbersIn(data []byte, t eventv1.ElementType) []string {
+func decodeNumbers(data []byte, t eventv1.ElementType) []string {
 	element, _ := job.ElementSize(t)
 	if element == 0 {
 		return nil
@@ -154,12 +154,12 @@ func numbersIn(data []byte, t eventv1.ElementType) []string {
 	size := int(element) // at most 8
 	var out []string
 	for i := 0; i+size <= len(data) && len(out) < maxNumbers; i += size {
-		out = append(out, number(data[i:i+size], t))
+		out = append(out, formatElement(data[i:i+size], t))
 	}
 	return out
 }
 
-func number(b []byte, t eventv1.ElementType) string {
+func formatElement(b []byte, t eventv1.ElementType) string {
 	le := binary.LittleEndian
 	switch t {
 	case eventv1.ElementType_ELEMENT_TYPE_U8:
@@ -185,7 +185,7 @@ func number(b []byte, t eventv1.ElementType) string {
 }
 
 // textIn reports whether content is text that people can read. The last letter may be cut.
-func textIn(data []byte, whole bool) (string, bool) {
+func decodeText(data []byte, whole bool) (string, bool) {
 	if len(data) == 0 {
 		return "", false
 	}
@@ -206,7 +206,7 @@ func textIn(data []byte, whole bool) (string, bool) {
 }
 
 // dump shows bytes in hex beside their letters, sixteen a line.
-func dump(data []byte) string {
+func hexDump(data []byte) string {
 	if len(data) == 0 {
 		return "no bytes"
 	}
@@ -238,7 +238,7 @@ func dump(data []byte) string {
 
 // safeContent is what makes bytes of strangers harmless in a browser: they are never shown, and if they were, nothing
 // in them would run.
-func safeContent(h http.Header) {
+func setUntrustedContentHeaders(h http.Header) {
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Content-Security-Policy", "default-src 'none'; sandbox")
@@ -258,7 +258,7 @@ func (d *Dashboard) sendBlob(w http.ResponseWriter, r *http.Request, ref *eventv
 		return err
 	}
 	defer content.Close()
-	safeContent(w.Header())
+	setUntrustedContentHeaders(w.Header())
 	w.Header().Set("Content-Disposition", `attachment; filename="`+file+`"`)
 	w.Header().Set("Content-Length", strconv.FormatInt(size, 10))
 	// Unverified bytes must not look whole: a copy that ends early, or in an error, drops the connection.
@@ -270,17 +270,17 @@ func (d *Dashboard) sendBlob(w http.ResponseWriter, r *http.Request, ref *eventv
 
 // sendPicture sends a picture file of strangers, drawn anew.
 func (d *Dashboard) sendPicture(w http.ResponseWriter, r *http.Request, ref *eventv1.BlobRef) error {
-	if ref.GetSize() > maxPicture {
+	if ref.GetSize() > maxImageBytes {
 		return errNotFound
 	}
-	data, err := d.readBlob(r.Context(), ref, maxPicture+1)
+	data, err := d.readBlob(r.Context(), ref, maxImageBytes+1)
 	if errors.Is(err, blobs.ErrNotFound) {
 		return errNotFound
 	}
 	if err != nil {
 		return err
 	}
-	out, err := repaint(data)
+	out, err := reencodeImage(data)
 	if err != nil {
 		return err
 	}
@@ -288,7 +288,7 @@ func (d *Dashboard) sendPicture(w http.ResponseWriter, r *http.Request, ref *eve
 }
 
 func sendPNG(w http.ResponseWriter, data []byte) error {
-	safeContent(w.Header())
+	setUntrustedContentHeaders(w.Header())
 	w.Header().Set("Content-Type", "image/png")
 	w.Header().Set("Content-Length", strconv.Itoa(len(data)))
 	_, _ = w.Write(data) // the reader is gone when this fails

@@ -13,15 +13,15 @@ import (
 )
 
 // word is a part of a sentence: text, and where it leads.
-type word struct {
+type textSpan struct {
 	Text string
 	Href string // empty: nowhere
 }
 
 // saying says what a fact means.
-type saying []word
+type richText []textSpan
 
-func (s saying) String() string {
+func (s richText) String() string {
 	var b strings.Builder
 	for _, w := range s {
 		b.WriteString(w.Text)
@@ -29,28 +29,28 @@ func (s saying) String() string {
 	return b.String()
 }
 
-func say(format string, args ...any) word { return word{Text: fmt.Sprintf(format, args...)} }
+func textf(format string, args ...any) textSpan { return textSpan{Text: fmt.Sprintf(format, args...)} }
 
 // The words that lead somewhere.
-func sayWorker(key []byte) word {
+func workerSpan(key []byte) textSpan {
 	if len(key) == 0 {
-		return word{Text: "(none)"}
+		return textSpan{Text: "(none)"}
 	}
-	return word{shortHex(key), linkWorker(key)}
+	return textSpan{shortHex(key), linkWorker(key)}
 }
 
-func sayJob(id string) word {
+func jobSpan(id string) textSpan {
 	if events.CheckEntityID(id) != nil {
-		return word{Text: id}
+		return textSpan{Text: id}
 	}
-	return word{id, linkJob(id)}
+	return textSpan{id, linkJob(id)}
 }
 
-func sayPipeline(id string) word {
+func pipelineSpan(id string) textSpan {
 	if events.CheckEntityID(id) != nil {
-		return word{Text: id}
+		return textSpan{Text: id}
 	}
-	return word{id, linkPipeline(id)}
+	return textSpan{id, linkPipeline(id)}
 }
 
 // shortHex is enough of a key or a hash to tell it from others on one page.
@@ -83,25 +83,25 @@ func factTone(f events.Fact) tone {
 }
 
 // tell describes a fact, with links to the workers, jobs and pipelines that it names.
-func tell(f events.Fact) saying {
-	var s saying
+func describeFact(f events.Fact) richText {
+	var s richText
 	for _, span := range narrate.Fact(f) {
 		switch span.EntityType {
 		case actors.JobType:
-			s = append(s, sayJob(span.ID))
+			s = append(s, jobSpan(span.ID))
 		case actors.PipelineType:
-			s = append(s, sayPipeline(span.ID))
+			s = append(s, pipelineSpan(span.ID))
 		case actors.WorkerType:
 			key, _ := hex.DecodeString(span.ID) // narrate encoded it
-			s = append(s, sayWorker(key))
+			s = append(s, workerSpan(key))
 		default:
-			s = append(s, word{Text: span.Text})
+			s = append(s, textSpan{Text: span.Text})
 		}
 	}
 	return s
 }
 
-func after(sep, text string) string {
+func prefixed(sep, text string) string {
 	if text == "" {
 		return ""
 	}
@@ -109,21 +109,21 @@ func after(sep, text string) string {
 }
 
 // streamWords says whose stream it is, and where that leads.
-func streamWords(stream string) (what string, where word) {
+func describeStream(stream string) (what string, where textSpan) {
 	room, id, _ := strings.Cut(stream, "-")
 	switch room {
 	case actors.JobType:
-		return "job", sayJob(id)
+		return "job", jobSpan(id)
 	case actors.AssignmentType:
 		if job, slot, err := actors.ParseSlotID(id); err == nil {
-			return fmt.Sprintf("slot %d of job", slot), sayJob(job)
+			return fmt.Sprintf("slot %d of job", slot), jobSpan(job)
 		}
 	case actors.PipelineType:
-		return "pipeline", sayPipeline(id)
+		return "pipeline", pipelineSpan(id)
 	case actors.WorkerType:
 		if key, err := hex.DecodeString(id); err == nil && len(key) == 32 {
-			return "worker", sayWorker(key)
+			return "worker", workerSpan(key)
 		}
 	}
-	return room, word{Text: id}
+	return room, textSpan{Text: id}
 }

@@ -28,12 +28,12 @@ import (
 )
 
 // patience is for a machine that does other things as well.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 // scene is a dashboard over a real read model that follows a plant's log.
-type scene struct {
+type fixture struct {
 	t      testing.TB
-	plant  *plant
+	sim    *simulator
 	model  *readmodel.Model
 	runner *projections.Runner
 	dash   *Dashboard
@@ -42,11 +42,11 @@ type scene struct {
 }
 
 // newScene serves a dashboard. Change may plug in more than the read model.
-func newScene(t testing.TB, change func(*Deps)) *scene {
+func newFixture(t testing.TB, change func(*Deps)) *fixture {
 	t.Helper()
-	s := &scene{t: t, plant: newPlant(t)}
-	s.plant.at = time.Now().Add(-2 * time.Minute).UnixMicro()
-	log := retold{s.plant.log}
+	s := &fixture{t: t, sim: newSimulator(t)}
+	s.sim.nowUs = time.Now().Add(-2 * time.Minute).UnixMicro()
+	log := backdatedLog{s.sim.log}
 	var err error
 	if s.model, err = readmodel.Open(t.Context(), "", log, readmodel.Options{}); err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func newScene(t testing.TB, change func(*Deps)) *scene {
 			t.Error(err)
 		}
 	})
-	deps := Deps{Model: s.model, Runner: s.runner, Log: s.plant.log, Blobs: s.plant, Version: "1.2.3", Node: "north"}
+	deps := Deps{Model: s.model, Runner: s.runner, Log: s.sim.log, Blobs: s.sim, Version: "1.2.3", Node: "north"}
 	if change != nil {
 		change(&deps)
 	}
@@ -88,9 +88,9 @@ func newScene(t testing.TB, change func(*Deps)) *scene {
 }
 
 // retold is a log whose records carry the time of their command, so that a scene can lie in the past.
-type retold struct{ *memlog.Log }
+type backdatedLog struct{ *memlog.Log }
 
-func (l retold) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
+func (l backdatedLog) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return func(yield func(events.Tick, error) bool) {
 		var last time.Time
 		for tick, err := range l.Log.Tail(ctx, after, f) {
@@ -110,13 +110,13 @@ func (l retold) Tail(ctx context.Context, after events.Position, f events.Filter
 }
 
 // settle waits until the read model shows everything that is in the log.
-func (s *scene) settle() {
+func (s *fixture) waitForModel() {
 	s.t.Helper()
-	head, err := s.plant.log.Head(s.t.Context())
+	head, err := s.sim.log.Head(s.t.Context())
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), testTimeout)
 	defer cancel()
 	if err := s.runner.WaitFor(ctx, s.model.Name(), head); err != nil {
 		s.t.Fatal(err)
@@ -124,19 +124,19 @@ func (s *scene) settle() {
 }
 
 // answered is what a request got, with the page where it ended up.
-type answered struct {
+type response struct {
 	status int
 	header http.Header
 	path   string
 	body   string
 }
 
-func (s *scene) get(path string) answered {
+func (s *fixture) get(path string) response {
 	s.t.Helper()
 	return s.do(http.MethodGet, path, nil, nil)
 }
 
-func (s *scene) post(path string, pairs ...string) answered {
+func (s *fixture) post(path string, pairs ...string) response {
 	s.t.Helper()
 	form := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {
@@ -145,7 +145,7 @@ func (s *scene) post(path string, pairs ...string) answered {
 	return s.do(http.MethodPost, path, form, nil)
 }
 
-func (s *scene) do(method, path string, form url.Values, header http.Header) answered {
+func (s *fixture) do(method, path string, form url.Values, header http.Header) response {
 	s.t.Helper()
 	r, err := http.NewRequestWithContext(s.t.Context(), method, s.server.URL+path, strings.NewReader(form.Encode()))
 	if err != nil {
@@ -164,11 +164,11 @@ func (s *scene) do(method, path string, form url.Values, header http.Header) ans
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return answered{res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(body)}
+	return response{res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(body)}
 }
 
 // page gets a page that must be there, and holds its text to what is wanted.
-func (s *scene) page(path string, wants ...string) string {
+func (s *fixture) expectPage(path string, wants ...string) string {
 	s.t.Helper()
 	a := s.get(path)
 	if a.status != http.StatusOK {
@@ -186,7 +186,7 @@ var links = regexp.MustCompile(`<a [^>]*?href="([^"#]+)"`)
 
 // crawl follows the links from the first screen, some of each kind of page, and returns the pages that it saw. Every
 // link must lead to something.
-func (s *scene) crawl(perKind int) []string {
+func (s *fixture) crawl(perKind int) []string {
 	s.t.Helper()
 	kinds, seen, queue := map[string]int{}, map[string]bool{"/": true}, []string{"/"}
 	var pages []string
@@ -208,7 +208,7 @@ func (s *scene) crawl(perKind int) []string {
 			if err != nil || seen[to] || !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") {
 				continue
 			}
-			kind := kindOf(u)
+			kind := pageKind(u)
 			if kinds[kind] >= perKind {
 				continue
 			}
@@ -221,7 +221,7 @@ func (s *scene) crawl(perKind int) []string {
 }
 
 // kindOf tells pages of one sort by their path without ids, and the names of their parameters.
-func kindOf(u *url.URL) string {
+func pageKind(u *url.URL) string {
 	parts := strings.Split(u.Path, "/")
 	for i, p := range parts {
 		if i > 1 && strings.ContainsAny(p, "0123456789") {
@@ -259,9 +259,9 @@ func workerCmd(kind any) *eventv1.Command {
 }
 
 // join lets a worker connect, claim a speed and prove another one. The tier follows from the proof.
-func (s *scene) join(key []byte, claimed, proven uint64, profile *eventv1.Profile) {
+func (s *fixture) addWorker(key []byte, claimed, proven uint64, profile *eventv1.Profile) {
 	s.t.Helper()
-	p, at := s.plant, actors.WorkerAddress(key)
+	p, at := s.sim, actors.WorkerAddress(key)
 	session := make([]byte, 16)
 	if _, err := rand.Read(session); err != nil {
 		s.t.Fatal(err)
@@ -270,23 +270,23 @@ func (s *scene) join(key []byte, claimed, proven uint64, profile *eventv1.Profil
 		profile = &eventv1.Profile{Cores: 8, Arch: "amd64", Os: "linux", Engine: "wazero/1.12.0", Agent: "shardy/1.2.3"}
 	}
 	profile.Mflops, profile.MaxAllocationBytes, profile.ChunkBytes = claimed, 4<<30, 1<<20
-	p.must(at, workerCmd(&eventv1.ConnectWorker{Key: key, Session: session, Group: "10.0.0.0/24", Node: "north"}))
-	p.must(at, workerCmd(&eventv1.ReportProfile{Profile: profile}))
+	p.mustExecute(at, workerCmd(&eventv1.ConnectWorker{Key: key, Session: session, Group: "10.0.0.0/24", Node: "north"}))
+	p.mustExecute(at, workerCmd(&eventv1.ReportProfile{Profile: profile}))
 	work, elapsed := proven*1_000_000, uint64(1_000_000) // milli-GFLOPS over a second
-	p.must(at, workerCmd(&eventv1.RecordChallenge{
+	p.mustExecute(at, workerCmd(&eventv1.RecordChallenge{
 		Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: session, Work: work, Fuel: work, ElapsedUs: elapsed, ProofTtlS: 86_400,
 	}))
-	p.must(at, workerCmd(&eventv1.RecordChallenge{ // a nonce counts once
+	p.mustExecute(at, workerCmd(&eventv1.RecordChallenge{ // a nonce counts once
 		Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Nonce: append([]byte{^session[0]}, session[1:]...), Work: 3 << 30, ElapsedUs: elapsed, ProofTtlS: 86_400,
 	}))
-	p.must(at, workerCmd(&eventv1.AdmitWorker{Policy: &eventv1.AdmissionPolicy{
+	p.mustExecute(at, workerCmd(&eventv1.AdmitWorker{Policy: &eventv1.AdmissionPolicy{
 		Tiers: []*eventv1.TierFloor{{Tier: 1, Mflops: 250, MemoryBytes: 64 << 20}, {Tier: 2, Mflops: 2000, MemoryBytes: 256 << 20}, {Tier: 3, Mflops: 40_000, MemoryBytes: 2 << 30}}, ProofTtlS: 86_400, MaxChunkBytes: 64 << 20,
 	}}))
 }
 
 // fleet lets the plant's workers join: two of tier 3, three of tier 2, the rest of tier 1.
-func (s *scene) fleet() {
-	for i := range s.plant.workers {
+func (s *fixture) addWorkers() {
+	for i := range s.sim.workers {
 		claimed, proven := uint64(900), uint64(620)
 		switch {
 		case i < 2:
@@ -294,7 +294,7 @@ func (s *scene) fleet() {
 		case i < 5:
 			claimed, proven = 12_000, 7_400
 		}
-		s.join(s.plant.key(i), claimed, proven, nil)
+		s.addWorker(s.sim.key(i), claimed, proven, nil)
 	}
 }
 
@@ -310,30 +310,30 @@ func (a tokens) Identify(_ context.Context, token string) (Viewer, error) {
 }
 
 // login logs a client in with a token.
-func (s *scene) login(token string) answered {
+func (s *fixture) login(token string) response {
 	s.t.Helper()
 	return s.post("/login", "token", token, "next", "/")
 }
 
 // deeds records what the screens ask for.
-type deeds struct {
-	mu   sync.Mutex
-	done []string
-	err  error
+type callRecorder struct {
+	mu       sync.Mutex
+	recorded []string
+	err      error
 }
 
-func (d *deeds) note(parts ...string) error {
+func (d *callRecorder) record(parts ...string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.err != nil {
 		return d.err
 	}
-	d.done = append(d.done, strings.Join(parts, " "))
+	d.recorded = append(d.recorded, strings.Join(parts, " "))
 	return nil
 }
 
-func (d *deeds) said() []string {
+func (d *callRecorder) calls() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return append([]string(nil), d.done...)
+	return append([]string(nil), d.recorded...)
 }

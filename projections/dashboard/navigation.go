@@ -1,0 +1,85 @@
+package dashboard
+
+// subject is what one file adds to the dashboard.
+type routeSet struct {
+	pages   []page
+	actions []action
+	raws    []rawRoute
+}
+
+// subjects lists everything that is served. A new subject is a line here.
+func (d *Dashboard) subjects() []routeSet {
+	return []routeSet{
+		{pages: d.overviewPages()},
+		{pages: d.pipelinesPages()},
+		{pages: d.pipelinePages(), actions: d.pipelineActions(), raws: d.pipelineRaws()},
+		{pages: d.jobsPages()},
+		{pages: d.deadLetterPages(), actions: d.deadLetterActions()},
+		{pages: d.jobPages(), actions: d.jobActions(), raws: d.jobRaws()},
+		{pages: d.modulePages()},
+		{pages: d.searchPages()},
+		{pages: d.submitPages(), actions: d.submitActions()},
+		{pages: d.workersPages()},
+		{pages: d.workerPages(), actions: d.workerActions()},
+		{pages: d.projectionPages(), actions: d.projectionActions()},
+		{pages: d.eventPages()},
+		{pages: d.ledgerPages()},
+		{pages: d.accountPages()},
+		{pages: d.blockPages()},
+		{pages: d.transactionPages()},
+		{pages: d.meshPages()},
+		{pages: d.clusterPages()},
+		{pages: d.diagnosticsPages()},
+	}
+}
+
+// entry is a line of the navigation.
+type navEntry struct {
+	Name     string // a page's nav
+	Title    string
+	Href     string
+	staff    bool
+	requires feature // what must be there
+}
+
+// source is something that not every orchestrator has.
+type feature uint8
+
+const (
+	featureNone feature = iota
+	featureLedger
+	featureMesh
+	featureCluster
+	featureJoin
+)
+
+// navigation groups the entries. What a viewer may not see is left out.
+var navigation = []struct {
+	Title   string
+	Entries []navEntry
+}{
+	{"", []navEntry{{"overview", "Overview", linkOverview(), false, featureNone}}},
+	{"Work", []navEntry{
+		{"pipelines", "Pipelines", linkPipelines(), false, featureNone},
+		{"jobs", "Jobs", linkJobs(), false, featureNone},
+		{"deadletters", "Dead letters", linkDeadLetters(), false, featureNone},
+		{"modules", "Modules", linkModules(), false, featureNone},
+	}},
+	{"Fleet", []navEntry{
+		{"workers", "Workers", linkWorkers(), true, featureNone},
+		{"cluster", "Cluster", linkCluster(), true, featureCluster},
+		{"join", "Use this browser as a worker", "", false, featureJoin},
+	}},
+	{"Network", []navEntry{
+		{"ledger", "Ledger", linkLedger(), false, featureLedger},
+		{"blocks", "Blocks", linkBlocks(), false, featureLedger},
+		{"transactions", "Transactions", linkTransactions(), false, featureLedger},
+		{"accounts", "Accounts", linkAccounts(), false, featureLedger},
+		{"mesh", "Mesh", linkMesh(), true, featureMesh},
+	}},
+	{"Record", []navEntry{{"events", "Events", linkEvents(), true, featureNone}}},
+	{"System", []navEntry{
+		{"projections", "Projections", linkProjections(), true, featureNone},
+		{"diagnostics", "Diagnostics", linkDiagnostics(), true, featureNone},
+	}},
+}
