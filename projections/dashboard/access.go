@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -209,22 +208,6 @@ func identityFrom(ctx context.Context) identity {
 	return v
 }
 
-// identify finds out who sent a request.
-func (d *Dashboard) identify(r *http.Request) (identity, bool) {
-	if d.deps.Access == nil {
-		return identity{Viewer: Viewer{Name: "local", Role: RoleAdmin}}, true
-	}
-	c, err := r.Cookie(sessionCookie)
-	if err != nil {
-		return identity{}, false
-	}
-	s, ok := d.sessions.find(c.Value)
-	if !ok {
-		return identity{}, false
-	}
-	return identity{Viewer: s.viewer, session: s}, true
-}
-
 // loopback reports whether a host, with or without port, can only mean this machine.
 func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
@@ -236,17 +219,6 @@ func isLoopback(address string) bool {
 	}
 	ip, err := netip.ParseAddr(host)
 	return err == nil && ip.IsLoopback()
-}
-
-func (d *Dashboard) setCookie(w http.ResponseWriter, r *http.Request, name, value string, age time.Duration, script bool) {
-	c := &http.Cookie{
-		Name: name, Value: value, Path: "/", SameSite: http.SameSiteStrictMode, HttpOnly: !script,
-		Secure: r.TLS != nil || d.deps.Secure, MaxAge: int(age / time.Second),
-	}
-	if value == "" {
-		c.MaxAge = -1
-	}
-	http.SetCookie(w, c)
 }
 
 func (s *sessionStore) count() int {

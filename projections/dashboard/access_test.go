@@ -73,7 +73,8 @@ func TestSessionCookieAttributes(t *testing.T) {
 	if strings.Contains(cookie, "Secure") || strings.Contains(cookie, "viewer-token") {
 		t.Errorf("cookie %q without TLS", cookie)
 	}
-	s.dash.deps.Secure = true
+	s = newFixture(t, func(d *Deps) { d.Access, d.Secure = testTokens, true })
+	s.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if cookie := s.login("viewer-token").header.Get("Set-Cookie"); !strings.Contains(cookie, "Secure") {
 		t.Errorf("cookie %q behind TLS", cookie)
 	}
@@ -322,7 +323,7 @@ func TestLargeFormsAreRefused(t *testing.T) {
 
 func TestSecurityHeadersOnEveryResponse(t *testing.T) {
 	s := newFixture(t, nil)
-	for _, path := range []string{"/", "/nowhere", "/workers", s.dash.assets.URL("app.js"), "/live/nowhere"} {
+	for _, path := range []string{"/", "/nowhere", "/workers", s.dash.live.render.assets.URL("app.js"), "/live/nowhere"} {
 		h := s.get(path).header
 		for name, want := range map[string]string{
 			"Content-Security-Policy": contentSecurityPolicy, "X-Content-Type-Options": "nosniff", "Referrer-Policy": "same-origin", "X-Frame-Options": "DENY",

@@ -13,6 +13,19 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// clusterPages serves the status of the cluster.
+type clusterPages struct {
+	source Cluster // nil if there is no cluster
+}
+
+func (pg *clusterPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "cluster", route: "/cluster", title: "Cluster", nav: "cluster", audience: staffOnly, every: time.Second, view: pg.show},
+		},
+	}
+}
+
 // Cluster is what the screen of the cluster reads: the question of the API's ClusterService.
 type Cluster interface {
 	GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error)
@@ -20,10 +33,6 @@ type Cluster interface {
 
 // errNoCluster is what the page says where there is none.
 var errNoCluster = errors.New("this orchestrator runs without --cluster")
-
-func (d *Dashboard) clusterPages() []page {
-	return []page{{name: "cluster", route: "/cluster", title: "Cluster", nav: "cluster", audience: staffOnly, every: time.Second, view: d.cluster}}
-}
 
 type clusterView struct {
 	Summary    richText
@@ -42,11 +51,11 @@ const (
 	ownerColours  = 8 // of which app.css has as many; more owners share them
 )
 
-func (d *Dashboard) cluster(ctx context.Context, _ *pageRequest) (any, error) {
-	if d.deps.Cluster == nil {
+func (pg *clusterPages) show(ctx context.Context, _ *pageRequest) (any, error) {
+	if pg.source == nil {
 		return nil, errNoCluster
 	}
-	c, err := d.deps.Cluster.GetCluster(ctx, &operatorv1.GetClusterRequest{})
+	c, err := pg.source.GetCluster(ctx, &operatorv1.GetClusterRequest{})
 	if err != nil {
 		return nil, err
 	}

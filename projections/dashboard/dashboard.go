@@ -2,13 +2,10 @@ package dashboard
 
 import (
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
-	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -116,23 +113,8 @@ var ErrDeps = errors.New("dashboard")
 
 // Dashboard is the handler of the screens. Close ends its live streams.
 type Dashboard struct {
-	deps      Deps
-	limits    Limits
-	log       *slog.Logger
-	assets    *assets
-	screens   map[string]*pageTemplate // by page name
-	live      *liveHub
-	sessions  *sessionStore
-	logins    *loginLimiter
-	atWork    chan struct{} // a slot for each request at work
-	uploads   chan struct{} // likewise for forms with files
-	rates     rateMeter
-	named     moduleNames
-	paintings paintings              // pictures of pipelines
-	self      atomic.Pointer[[]byte] // this orchestrator's account, once it is known
-	flashKey  [32]byte
-	begin     time.Time
-	handler   http.Handler
+	handler http.Handler
+	live    *liveHub
 }
 
 // New builds the screens. It fails only for dependencies that are missing.
@@ -143,28 +125,47 @@ func New(deps Deps) (*Dashboard, error) {
 	if deps.Logger == nil {
 		deps.Logger = slog.Default()
 	}
-	limits := deps.Limits.withDefaults()
-	d := &Dashboard{
-		deps: deps, limits: limits, log: deps.Logger, screens: map[string]*pageTemplate{}, begin: time.Now(),
-		sessions: newSessionStore(limits), logins: newLoginLimiter(limits.LoginsMinute), atWork: make(chan struct{}, limits.Requests),
-		uploads: make(chan struct{}, limits.Uploads),
-	}
-	var err error
-	if d.sessions.cipher, err = newSessionCipher(deps.LoginKey); err != nil {
-		return nil, fmt.Errorf("%w: login key: %w", ErrDeps, err)
-	}
-	rand.Read(d.flashKey[:]) // never fails
-	if deps.LoginKey != nil {
-		d.flashKey = sha256.Sum256(append([]byte("flash"), deps.LoginKey...))
-	}
-	if d.assets, err = loadAssets(); err != nil {
+	deps.Limits = deps.Limits.withDefaults()
+	render, err := newRenderer(deps)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDeps, err)
 	}
-	d.live = newLiveHub(d)
-	if d.handler, err = d.routes(); err != nil {
+	auth, err := newAuthenticator(deps, render)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDeps, err)
 	}
-	return d, nil
+	rt := &router{
+		limits: deps.Limits, auth: auth, render: render, live: newLiveHub(deps, render),
+		requests: make(chan struct{}, deps.Limits.Requests), uploads: make(chan struct{}, deps.Limits.Uploads),
+	}
+	return &Dashboard{handler: rt.handler(pageGroups(deps, rt)), live: rt.live}, nil
+}
+
+// pageGroups builds every page group with the dependencies that it uses.
+func pageGroups(deps Deps, rt *router) []pageGroup {
+	var (
+		model, actions = deps.Model, deps.Actions
+		log            = logReader{deps.Log}
+		content        = blobReader{deps.Blobs}
+		ledger         = &ledgerReader{Ledger: deps.Ledger}
+		modules        = &moduleCatalog{model: model, names: deps.ModuleNames, tenantModules: deps.TenantModules}
+	)
+	return []pageGroup{
+		&overviewPages{model: model, runner: deps.Runner, log: deps.Log, ledger: deps.Ledger, figures: deps.Figures, actions: actions},
+		&pipelinePages{model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions},
+		&jobPages{model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain, actions: actions},
+		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},
+		&modulePages{modules: modules},
+		&searchPages{model: model, log: deps.Log, modules: modules, ledger: ledger},
+		&submitPages{model: model, runner: deps.Runner, log: deps.Log, modules: modules, maxUpload: deps.Limits.UploadBytes, actions: actions},
+		&workerPages{model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions},
+		&projectionPages{runner: deps.Runner, log: deps.Log, logger: deps.Logger},
+		&eventPages{model: model, log: log},
+		&ledgerPages{model: model, ledger: ledger, modules: modules},
+		&meshPages{source: deps.Mesh},
+		&clusterPages{source: deps.Cluster},
+		&diagnosticsPages{version: deps.Version, node: deps.Node, started: time.Now(), extra: deps.Diagnostics, router: rt},
+	}
 }
 
 // ServeHTTP answers a request for a screen, its live stream, an action or a static file.

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -37,8 +36,8 @@ type deadLetterView struct {
 // PageTitle names the dead letter.
 func (v *deadLetterView) PageTitle() string { return "Dead letter " + shortID(v.ID) }
 
-func (d *Dashboard) deadLetter(ctx context.Context, q *pageRequest) (any, error) {
-	j, err := d.seenJob(ctx, q)
+func (pg *deadLetterPages) show(ctx context.Context, q *pageRequest) (any, error) {
+	j, err := visibleJob(ctx, pg.model, q)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +46,7 @@ func (d *Dashboard) deadLetter(ctx context.Context, q *pageRequest) (any, error)
 	}
 	staff := q.Viewer.Staff()
 	v := &deadLetterView{
-		ID: j.ID, State: jobBadge(j.State), Dead: j.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED, Properties: d.jobFacts(ctx, j, q),
+		ID: j.ID, State: jobBadge(j.State), Dead: j.State == operatorv1.JobState_JOB_STATE_DEAD_LETTERED, Properties: jobProperties(ctx, pg.modules, j, q),
 		Ballot: newBallot(j, staff, true), Timeline: newTimeline(j, q.Now), Attempts: attemptsTable(j, staff),
 	}
 	v.Summary, v.Tone = v.Ballot.Verdict, v.Ballot.Tone
@@ -55,16 +54,16 @@ func (d *Dashboard) deadLetter(ctx context.Context, q *pageRequest) (any, error)
 		v.Summary = append(v.Summary, textf(" %s", deadLetterAdvice(j)))
 		v.addForms(j)
 	}
-	if by := d.replacedBy(ctx, j); by != "" {
+	if by := pg.log.replacedBy(ctx, j); by != "" {
 		v.Properties = append(v.Properties, property{"Replaced by", idCell(by, jobSpan(by).Href)})
 	}
 	if q.Viewer.seesContent() {
-		p := d.look(ctx, "input", j.Spec.GetInput(), nil, linkJob(j.ID)+"/input")
+		p := pg.content.preview(ctx, "input", j.Spec.GetInput(), nil, linkJob(j.ID)+"/input")
 		v.Input = &p
 	} else {
 		v.UnavailableReason = "Your role does not allow viewing inputs and outputs."
 	}
-	v.History, err = d.jobHistory(ctx, q, j)
+	v.History, err = pg.log.jobHistory(ctx, q, j)
 	return v, err
 }
 
@@ -108,41 +107,28 @@ func (v *deadLetterView) addForms(j *readmodel.Job) {
 	}
 }
 
-// replacedBy is the job that was edited out of a discarded one, or "".
-func (d *Dashboard) replacedBy(ctx context.Context, j *readmodel.Job) string {
-	if j.State != operatorv1.JobState_JOB_STATE_DISCARDED {
-		return ""
-	}
-	last, err := d.readBack(ctx, actors.JobAddress(j.ID).Stream(), 1)
-	if err != nil || len(last) == 0 {
-		return ""
-	}
-	f, _ := last[0].Fact.(*eventv1.JobDiscarded)
-	return f.GetReplacedBy()
-}
-
 func isNotFound(err error) bool {
 	return errors.Is(err, readmodel.ErrNotFound) || errors.Is(err, ErrNotFound) || errors.Is(err, events.ErrNotFound)
 }
 
-func (d *Dashboard) requeueDeadLetter(ctx context.Context, q *pageRequest) (done, to string, err error) {
-	return d.settleOne(ctx, q, opRequeue)
+func (pg *deadLetterPages) requeue(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	return pg.applyToOne(ctx, q, opRequeue)
 }
 
-func (d *Dashboard) discardDeadLetter(ctx context.Context, q *pageRequest) (done, to string, err error) {
-	return d.settleOne(ctx, q, opDiscard)
+func (pg *deadLetterPages) discard(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	return pg.applyToOne(ctx, q, opDiscard)
 }
 
-func (d *Dashboard) settleOne(ctx context.Context, q *pageRequest, do string) (done, to string, err error) {
+func (pg *deadLetterPages) applyToOne(ctx context.Context, q *pageRequest, do string) (done, to string, err error) {
 	reason, err := q.reason()
 	if err != nil {
 		return "", linkDeadLetter(q.Path["id"]), err
 	}
-	j, err := d.seenJob(ctx, q)
+	j, err := visibleJob(ctx, pg.model, q)
 	if err != nil {
 		return "", "", err
 	}
-	outcomes, err := d.settle(ctx, q, do, []string{j.ID}, reason, false)
+	outcomes, err := pg.apply(ctx, q, do, []string{j.ID}, reason, false)
 	if err != nil {
 		return "", "", err
 	}
@@ -157,8 +143,8 @@ func (d *Dashboard) settleOne(ctx context.Context, q *pageRequest, do string) (d
 	return "Job " + shortID(j.ID) + " was discarded.", linkDeadLetters(), nil
 }
 
-func (d *Dashboard) editDeadLetter(ctx context.Context, q *pageRequest) (done, to string, err error) {
-	if d.deps.Actions == nil {
+func (pg *deadLetterPages) edit(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	if pg.actions == nil {
 		return "", "", errReadOnly
 	}
 	here := linkDeadLetter(q.Path["id"])
@@ -166,7 +152,7 @@ func (d *Dashboard) editDeadLetter(ctx context.Context, q *pageRequest) (done, t
 	if err != nil {
 		return "", here, err
 	}
-	j, err := d.seenJob(ctx, q)
+	j, err := visibleJob(ctx, pg.model, q)
 	if err != nil {
 		return "", "", err
 	}
@@ -174,7 +160,7 @@ func (d *Dashboard) editDeadLetter(ctx context.Context, q *pageRequest) (done, t
 	if err != nil {
 		return "", here, err
 	}
-	made, err := d.deps.Actions.EditJob(ctx, q.Viewer.Name, j.ID, edit, reason, false)
+	made, err := pg.actions.EditJob(ctx, q.Viewer.Name, j.ID, edit, reason, false)
 	if err != nil {
 		return "", here, err
 	}

@@ -14,16 +14,6 @@ import (
 // maxBulk is how many dead letters are settled at once. What more match is settled by doing it again.
 const maxBulk = 500
 
-func (d *Dashboard) deadLetterActions() []action {
-	return []action{
-		{route: "/deadletters/plan", role: RoleOperator, do: d.planDeadLetters},
-		{route: "/deadletters/settle", role: RoleOperator, do: d.settleDeadLetters},
-		{route: "/deadletters/{id}/requeue", role: RoleOperator, do: d.requeueDeadLetter},
-		{route: "/deadletters/{id}/discard", role: RoleOperator, do: d.discardDeadLetter},
-		{route: "/deadletters/{id}/edit", role: RoleOperator, do: d.editDeadLetter},
-	}
-}
-
 // The verbs of a plan.
 const (
 	opRequeue = "requeue"
@@ -57,7 +47,7 @@ type planRow struct {
 }
 
 // planDeadLetters leads from the list's form to the page that says what would happen.
-func (d *Dashboard) planDeadLetters(_ context.Context, q *pageRequest) (done, to string, err error) {
+func (pg *deadLetterPages) redirectToPlan(_ context.Context, q *pageRequest) (done, to string, err error) {
 	do, all := strings.CutSuffix(q.Form.Get("do"), "-all")
 	if pastTense[do] == "" {
 		return "", "", badRequest("the operation must be requeue or discard")
@@ -100,28 +90,28 @@ func parseBulkIDs(texts []string) ([]string, error) {
 }
 
 // deadLetterPlan says what would become of each, without writing anything.
-func (d *Dashboard) deadLetterPlan(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *deadLetterPages) showPlan(ctx context.Context, q *pageRequest) (any, error) {
 	v := &planView{Do: q.Query.Get("do"), Done: pastTense[q.Query.Get("do")]}
 	switch {
 	case v.Done == "":
 		return nil, errNotFound
-	case d.deps.Actions == nil:
+	case pg.actions == nil:
 		return nil, errReadOnly
 	case q.Viewer.Role < RoleOperator:
 		return nil, errForbidden
 	}
 	v.Danger = v.Do == opDiscard
 	v.Back = planBackLink(q)
-	ids, rest, err := d.planned(ctx, q)
+	ids, rest, err := pg.plannedIDs(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	outcomes, err := d.settle(ctx, q, v.Do, ids, "dry run", true)
+	outcomes, err := pg.apply(ctx, q, v.Do, ids, "dry run", true)
 	if err != nil {
 		return nil, err
 	}
 	for _, o := range outcomes {
-		v.Lines = append(v.Lines, d.planLine(ctx, q, o, v))
+		v.Lines = append(v.Lines, pg.planRow(ctx, q, o, v))
 	}
 	v.Summary = fmt.Sprintf("%s would be %s", titleCase(phrase.Count(v.Accepted, "dead letter")), v.Done)
 	if v.Refused > 0 {
@@ -144,7 +134,7 @@ func planBackLink(q *pageRequest) string {
 }
 
 // planned are the ids that an address names, or that its filter finds; rest says that the filter finds more.
-func (d *Dashboard) planned(ctx context.Context, q *pageRequest) (ids []string, rest bool, err error) {
+func (pg *deadLetterPages) plannedIDs(ctx context.Context, q *pageRequest) (ids []string, rest bool, err error) {
 	if q.Query.Get("all") == "" {
 		ids, err = parseBulkIDs(q.Query["ids"])
 		return ids, false, err
@@ -154,7 +144,7 @@ func (d *Dashboard) planned(ctx context.Context, q *pageRequest) (ids []string, 
 		return nil, false, badRequest(f.invalid)
 	}
 	query.Page = readmodel.Page{Limit: maxBulk}
-	rows, next, err := d.deps.Model.DeadLetters(ctx, query)
+	rows, next, err := pg.model.DeadLetters(ctx, query)
 	for i := range rows {
 		ids = append(ids, rows[i].Job)
 	}
@@ -162,9 +152,9 @@ func (d *Dashboard) planned(ctx context.Context, q *pageRequest) (ids []string, 
 }
 
 // planLine describes one dead letter of a plan and counts it.
-func (d *Dashboard) planLine(ctx context.Context, q *pageRequest, o Outcome, v *planView) planRow {
+func (pg *deadLetterPages) planRow(ctx context.Context, q *pageRequest, o Outcome, v *planView) planRow {
 	l := planRow{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{toneQuiet, "unknown"}}
-	if j, err := d.deps.Model.Job(ctx, o.Job); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
+	if j, err := pg.model.Job(ctx, o.Job); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
 		l.Reason, l.Detail = badge{toneDead, phrase.Of(j.Reason)}, clip(sanitize(j.Detail), maxCell)
 		if j.State != operatorv1.JobState_JOB_STATE_DEAD_LETTERED {
 			l.Reason = jobBadge(j.State)
@@ -182,28 +172,28 @@ func (d *Dashboard) planLine(ctx context.Context, q *pageRequest, o Outcome, v *
 }
 
 // settle requeues or discards dead letters that the viewer may see; the others are refused as if they were not there.
-func (d *Dashboard) settle(ctx context.Context, q *pageRequest, do string, ids []string, reason string, dry bool) ([]Outcome, error) {
-	if d.deps.Actions == nil {
+func (pg *deadLetterPages) apply(ctx context.Context, q *pageRequest, do string, ids []string, reason string, dry bool) ([]Outcome, error) {
+	if pg.actions == nil {
 		return nil, errReadOnly
 	}
-	mine, foreign, err := d.sortOut(ctx, q, ids)
+	mine, foreign, err := pg.partitionVisible(ctx, q, ids)
 	if err != nil || len(mine) == 0 {
 		return foreign, err
 	}
-	act := d.deps.Actions.RequeueJobs
+	act := pg.actions.RequeueJobs
 	if do == opDiscard {
-		act = d.deps.Actions.DiscardJobs
+		act = pg.actions.DiscardJobs
 	}
 	outcomes, err := act(ctx, q.Viewer.Name, mine, reason, dry)
 	return append(outcomes, foreign...), err
 }
 
-func (d *Dashboard) sortOut(ctx context.Context, q *pageRequest, ids []string) (mine []string, foreign []Outcome, err error) {
+func (pg *deadLetterPages) partitionVisible(ctx context.Context, q *pageRequest, ids []string) (mine []string, foreign []Outcome, err error) {
 	if q.Viewer.Tenants == nil {
 		return ids, nil, nil
 	}
 	for _, id := range ids {
-		j, err := d.deps.Model.Job(ctx, id)
+		j, err := pg.model.Job(ctx, id)
 		switch {
 		case err == nil && q.Viewer.seesJob(j.Tenant, j.Kind):
 			mine = append(mine, id)
@@ -217,7 +207,7 @@ func (d *Dashboard) sortOut(ctx context.Context, q *pageRequest, ids []string) (
 }
 
 // settleDeadLetters carries out a plan.
-func (d *Dashboard) settleDeadLetters(ctx context.Context, q *pageRequest) (done, to string, err error) {
+func (pg *deadLetterPages) executePlan(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	do := q.Form.Get("do")
 	if pastTense[do] == "" {
 		return "", "", badRequest("the operation must be requeue or discard")
@@ -230,7 +220,7 @@ func (d *Dashboard) settleDeadLetters(ctx context.Context, q *pageRequest) (done
 	if err != nil {
 		return "", "", err
 	}
-	outcomes, err := d.settle(ctx, q, do, ids, reason, false)
+	outcomes, err := pg.apply(ctx, q, do, ids, reason, false)
 	if err != nil {
 		return "", "", err
 	}

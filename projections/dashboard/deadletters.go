@@ -9,11 +9,30 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func (d *Dashboard) deadLetterPages() []page {
-	return []page{
-		{name: "deadletters", route: "/deadletters", title: "Dead letters", nav: "deadletters", live: true, view: d.deadLetters},
-		{name: "deadletterplan", route: "/deadletters/plan", title: "Dry run", nav: "deadletters", view: d.deadLetterPlan},
-		{name: "deadletter", route: "/deadletters/{id}", title: "Dead letter", nav: "deadletters", live: true, view: d.deadLetter},
+// deadLetterPages serves the dead-letter pages and the forms that requeue, edit and discard
+// dead letters.
+type deadLetterPages struct {
+	model   *readmodel.Model
+	log     logReader
+	modules *moduleCatalog
+	content blobReader
+	actions Actions // nil if the dashboard is read-only
+}
+
+func (pg *deadLetterPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "deadletters", route: "/deadletters", title: "Dead letters", nav: "deadletters", live: true, view: pg.list},
+			{name: "deadletterplan", route: "/deadletters/plan", title: "Dry run", nav: "deadletters", view: pg.showPlan},
+			{name: "deadletter", route: "/deadletters/{id}", title: "Dead letter", nav: "deadletters", live: true, view: pg.show},
+		},
+		actions: []action{
+			{route: "/deadletters/plan", role: RoleOperator, do: pg.redirectToPlan},
+			{route: "/deadletters/settle", role: RoleOperator, do: pg.executePlan},
+			{route: "/deadletters/{id}/requeue", role: RoleOperator, do: pg.requeue},
+			{route: "/deadletters/{id}/discard", role: RoleOperator, do: pg.discard},
+			{route: "/deadletters/{id}/edit", role: RoleOperator, do: pg.edit},
+		},
 	}
 }
 
@@ -80,10 +99,10 @@ func parseDeadLetterQuery(q *pageRequest) (query readmodel.DeadLetterQuery, f wo
 // deadFilters are the parameters that narrow the list.
 var deadLetterFilters = []string{"reason", "kind", "tenant", "pipeline", "module", "within"}
 
-func (d *Dashboard) deadLetters(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *deadLetterPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	query, f := parseDeadLetterQuery(q)
 	v := &deadLettersView{Filter: f.form(q, "tenant", "pipeline", "module"), Hidden: map[string]string{}, Back: q.urlWith()}
-	d.nameModule(ctx, &v.Filter, f.Module)
+	pg.modules.labelFilter(ctx, &v.Filter, f.Module)
 	v.Filter.Selectors[1].Name = "Dead-lettered within"
 	for _, name := range deadLetterFilters {
 		if value := q.Query.Get(name); value != "" {
@@ -103,7 +122,7 @@ func (d *Dashboard) deadLetters(ctx context.Context, q *pageRequest) (any, error
 	}
 	counted := query
 	counted.Reasons = nil
-	counts, err := d.deps.Model.CountDeadLetters(ctx, counted)
+	counts, err := pg.model.CountDeadLetters(ctx, counted)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +133,7 @@ func (d *Dashboard) deadLetters(ctx context.Context, q *pageRequest) (any, error
 		}
 	}
 	query.Page = readmodel.Page{After: q.Query.Get("after")}
-	rows, next, err := d.deps.Model.DeadLetters(ctx, query)
+	rows, next, err := pg.model.DeadLetters(ctx, query)
 	if err != nil {
 		return nil, err
 	}

@@ -12,10 +12,22 @@ import (
 	"time"
 )
 
-func (d *Dashboard) diagnosticsPages() []page {
-	return []page{{
-		name: "diagnostics", route: "/diagnostics", title: "Diagnostics", nav: "diagnostics", audience: staffOnly, every: 2 * time.Second, view: d.diagnostics,
-	}}
+// diagnosticsPages serves the diagnostics of this process.
+type diagnosticsPages struct {
+	version, node string
+	started       time.Time
+	extra         func(context.Context) ([]Section, error) // may be nil
+	router        *router
+}
+
+func (pg *diagnosticsPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{
+				name: "diagnostics", route: "/diagnostics", title: "Diagnostics", nav: "diagnostics", audience: staffOnly, every: 2 * time.Second, view: pg.show,
+			},
+		},
+	}
 }
 
 type diagnosticsView struct {
@@ -41,10 +53,10 @@ const (
 	maxSectionText = 16 << 10
 )
 
-func (d *Dashboard) diagnostics(ctx context.Context, q *pageRequest) (any, error) {
-	sections := []Section{d.processSection(q.Now), memorySection(), d.dashboardSection()}
-	if d.deps.Diagnostics != nil {
-		more, err := d.deps.Diagnostics(ctx)
+func (pg *diagnosticsPages) show(ctx context.Context, q *pageRequest) (any, error) {
+	sections := []Section{pg.processSection(q.Now), memorySection(), pg.dashboardSection()}
+	if pg.extra != nil {
+		more, err := pg.extra(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -134,17 +146,17 @@ func fitsNarrowScreen(titles []string) bool {
 	return len(titles) <= 5 && sum <= 40
 }
 
-func (d *Dashboard) processSection(now time.Time) Section {
+func (pg *diagnosticsPages) processSection(now time.Time) Section {
 	host, err := os.Hostname()
 	if err != nil {
 		host = ""
 	}
 	s := Section{Title: "Process", Rows: []SectionRow{
-		{Name: "Version", Value: d.deps.Version},
-		{Name: "Node", Value: d.deps.Node},
+		{Name: "Version", Value: pg.version},
+		{Name: "Node", Value: pg.node},
 		{Name: "Host", Value: host},
 		{Name: "Process ID", Value: strconv.Itoa(os.Getpid())},
-		{Name: "Uptime", Value: formatDuration(now.Sub(d.begin).Truncate(time.Second))},
+		{Name: "Uptime", Value: formatDuration(now.Sub(pg.started).Truncate(time.Second))},
 		{Name: "Go", Value: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH},
 		{Name: "CPUs", Value: strconv.Itoa(runtime.GOMAXPROCS(0)) + " of " + strconv.Itoa(runtime.NumCPU())},
 	}}
@@ -203,12 +215,12 @@ func memorySection() Section {
 	return s
 }
 
-func (d *Dashboard) dashboardSection() Section {
-	streams, rooms := d.live.count()
+func (pg *diagnosticsPages) dashboardSection() Section {
+	streams, rooms := pg.router.live.count()
 	return Section{Title: "Dashboard", Rows: []SectionRow{
-		{Name: "Live streams", Value: formatCount(streams) + " of at most " + formatCount(d.limits.Streams)},
+		{Name: "Live streams", Value: formatCount(streams) + " of at most " + formatCount(pg.router.limits.Streams)},
 		{Name: "Distinct live pages", Value: formatCount(rooms)},
-		{Name: "Sessions", Value: formatCount(d.sessions.count()) + " of at most " + formatCount(d.limits.Sessions)},
-		{Name: "Requests in flight", Value: formatCount(len(d.atWork)) + " of at most " + formatCount(d.limits.Requests)},
+		{Name: "Sessions", Value: formatCount(pg.router.auth.sessions.count()) + " of at most " + formatCount(pg.router.limits.Sessions)},
+		{Name: "Requests in flight", Value: formatCount(len(pg.router.requests)) + " of at most " + formatCount(pg.router.limits.Requests)},
 	}}
 }

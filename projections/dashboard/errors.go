@@ -73,7 +73,7 @@ var errorPages = []struct {
 
 // troubleOf finds what a page says about an error. What the table does not know is the server's own failure: its text
 // goes to the log.
-func (d *Dashboard) troubleOf(r *http.Request, err error) errorPage {
+func (rd *renderer) errorPageFor(r *http.Request, err error) errorPage {
 	if bad, ok := errors.AsType[badRequest](err); ok {
 		return errorPage{Status: http.StatusBadRequest, Title: "Bad request", Text: sentence(string(bad))}
 	}
@@ -86,7 +86,7 @@ func (d *Dashboard) troubleOf(r *http.Request, err error) errorPage {
 		}
 	}
 	ref := strings.ToLower(rand.Text()[:8])
-	d.log.Error("dashboard request failed", "method", r.Method, "path", clip(r.URL.Path, 256), "ref", ref, "error", err)
+	rd.logger.Error("dashboard request failed", "method", r.Method, "path", clip(r.URL.Path, 256), "ref", ref, "error", err)
 	return errorPage{
 		Status: http.StatusInternalServerError, Title: "Internal error", Ref: ref,
 		Text: "The page could not be rendered. See the server log for the cause.", Retryable: true,
@@ -101,11 +101,11 @@ func sentence(s string) string {
 }
 
 // fail answers with a page about the error. Nobody reads the answer of a request that was given up.
-func (d *Dashboard) fail(w http.ResponseWriter, r *http.Request, err error) {
+func (rd *renderer) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil {
 		return
 	}
-	t := d.troubleOf(r, err)
+	t := rd.errorPageFor(r, err)
 	if t.Retryable {
 		w.Header().Set("Retry-After", "5")
 	}
@@ -113,5 +113,5 @@ func (d *Dashboard) fail(w http.ResponseWriter, r *http.Request, err error) {
 		http.Error(w, t.Text, t.Status)
 		return
 	}
-	d.renderBare(w, r, t.Status, "error", t.Title, t)
+	rd.renderBare(w, r, t.Status, "error", t.Title, t)
 }

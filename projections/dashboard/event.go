@@ -3,14 +3,11 @@ package dashboard
 import (
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // The bounds of looking for causes and effects.
@@ -64,32 +61,32 @@ type eventRef struct {
 // Glyph shows the tone without colour.
 func (r eventRef) Glyph() string { return glyphs[r.Tone] }
 
-func (d *Dashboard) eventOfStream(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *eventPages) showEvent(ctx context.Context, q *pageRequest) (any, error) {
 	rev, err := strconv.ParseUint(q.Path["rev"], 10, 64)
 	if err != nil || events.CheckStream(q.Path["stream"]) != nil {
 		return nil, errNotFound
 	}
-	for r, err := range d.deps.Log.Read(ctx, q.Path["stream"], events.Span{From: rev, Limit: 1}) {
+	for r, err := range pg.log.Read(ctx, q.Path["stream"], events.Span{From: rev, Limit: 1}) {
 		if err != nil {
 			return nil, err
 		}
 		if r.Rev != rev {
 			break
 		}
-		return d.eventView(ctx, q, decodeRecord(r))
+		return pg.newEventView(ctx, q, decodeRecord(r))
 	}
 	return nil, errNotFound
 }
 
-func (d *Dashboard) eventView(ctx context.Context, q *pageRequest, at decodedRecord) (*eventView, error) {
+func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decodedRecord) (*eventView, error) {
 	v := &eventView{Title: clip(sanitize(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Summary: richText{textf("this version cannot decode the event")}}
 	v.StreamKind, v.Location = describeStream(at.Stream)
-	near, decision, err := d.nearOf(ctx, at)
+	near, decision, err := pg.log.readNearby(ctx, at)
 	if err != nil {
 		return nil, err
 	}
 	v.relate(at, decision, near)
-	cut := d.redactor(ctx, q.Viewer)
+	cut := newRedactor(ctx, pg.model, q.Viewer)
 	for i := range near {
 		cut.redact(&near[i])
 	}
@@ -112,69 +109,6 @@ func (d *Dashboard) eventView(ctx context.Context, q *pageRequest, at decodedRec
 		}
 	}
 	return v, nil
-}
-
-// nearOf reads the records among which causes and effects are looked for, and finds those that were decided together.
-func (d *Dashboard) nearOf(ctx context.Context, at decodedRecord) (near, decision []decodedRecord, err error) {
-	from := at.Rev - min(at.Rev, scanBefore)
-	if near, err = d.readSpan(ctx, at.Stream, events.Span{From: from, Limit: scanBefore + scanAfter}); err != nil {
-		return nil, nil, err
-	}
-	pipeline, err := d.pipelineOf(ctx, at)
-	if err != nil {
-		return nil, nil, err
-	}
-	var streams []string
-	for i := range near {
-		if near[i].ID.Command() != at.ID.Command() {
-			continue
-		}
-		decision = append(decision, near[i])
-		for _, stream := range relatedStreams(near[i], pipeline) {
-			if !slices.Contains(streams, stream) && len(streams) < maxRelatedStreams {
-				streams = append(streams, stream)
-			}
-		}
-	}
-	for _, stream := range streams {
-		more, err := d.readSpan(ctx, stream, events.Span{Back: true, Limit: scanRelated})
-		if err != nil {
-			return nil, nil, err
-		}
-		near = append(near, more...)
-	}
-	return near, decision, nil
-}
-
-// readSpan reads a part of a stream; one that is not there is empty.
-func (d *Dashboard) readSpan(ctx context.Context, stream string, span events.Span) ([]decodedRecord, error) {
-	var all []decodedRecord
-	for r, err := range d.deps.Log.Read(ctx, stream, span) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, decodeRecord(r))
-	}
-	return all, nil
-}
-
-// pipelineOf is the pipeline of the job whose stream it is.
-func (d *Dashboard) pipelineOf(ctx context.Context, at decodedRecord) (string, error) {
-	if _, ok := idOfStream(at.Stream, actors.JobType); !ok {
-		return "", nil
-	}
-	first, err := d.readSpan(ctx, at.Stream, events.Span{Limit: 1})
-	if err != nil || len(first) == 0 {
-		return "", err
-	}
-	s, ok := first[0].Fact.(*eventv1.JobSubmitted)
-	if !ok {
-		return "", nil
-	}
-	return s.GetSpec().GetPipeline(), nil
 }
 
 // relate finds the places of the decision's relatives. Their words come later, when what must be hidden is cut.

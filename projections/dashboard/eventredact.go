@@ -29,9 +29,9 @@ type redactor struct {
 }
 
 // redactor asks the read model which jobs are decided, each at most once.
-func (d *Dashboard) redactor(ctx context.Context, v Viewer) *redactor {
+func newRedactor(ctx context.Context, model *readmodel.Model, v Viewer) *redactor {
 	return &redactor{viewer: v, cache: map[string]bool{}, decided: func(id string) bool {
-		j, err := d.deps.Model.Job(ctx, id)
+		j, err := model.Job(ctx, id)
 		if errors.Is(err, readmodel.ErrNotFound) {
 			return false
 		}

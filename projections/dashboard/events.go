@@ -4,19 +4,27 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-func (d *Dashboard) eventPages() []page {
-	return []page{
-		{name: "events", route: "/events", title: "Events", nav: "events", audience: staffOnly, live: true, view: d.events},
-		{name: "eventstream", route: "/events/streams/{stream}", title: "Stream", nav: "events", audience: staffOnly, live: true, view: d.eventStream},
-		{name: "event", route: "/events/streams/{stream}/{rev}", title: "Event", nav: "events", audience: staffOnly, live: true, view: d.eventOfStream},
+// eventPages serves the event list, the page of one stream and the page of one event.
+type eventPages struct {
+	model *readmodel.Model
+	log   logReader
+}
+
+func (pg *eventPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "events", route: "/events", title: "Events", nav: "events", audience: staffOnly, live: true, view: pg.list},
+			{name: "eventstream", route: "/events/streams/{stream}", title: "Stream", nav: "events", audience: staffOnly, live: true, view: pg.showStream},
+			{name: "event", route: "/events/streams/{stream}/{rev}", title: "Event", nav: "events", audience: staffOnly, live: true, view: pg.showEvent},
+		},
 	}
 }
 
@@ -52,7 +60,7 @@ var streamPrefixes = []string{
 	actors.WorkerType + "-", "Workers", actors.ModuleType + "-", "Modules", actors.PolicyType + "-", "Policy", actors.ShardType + "-", "Shards",
 }
 
-func (d *Dashboard) events(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *eventPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	f := eventFilter{types: strings.TrimSpace(q.Query.Get("type")), stream: strings.TrimSpace(q.Query.Get("stream"))}
 	v := &eventsView{Types: events.Types(), Table: eventTable(q)}
 	v.Filter = filterForm{
@@ -60,7 +68,7 @@ func (d *Dashboard) events(ctx context.Context, q *pageRequest) (any, error) {
 		Fields:    []field{{Name: "type", Label: "Type prefix", Value: f.types, Max: events.MaxTypeName}, {Name: "stream", Label: "Stream prefix", Value: f.stream, Max: events.MaxStreamName}},
 		Selectors: []selector{{"Entity type", choices(q, "stream", "All", streamPrefixes...)}},
 	}
-	back, canBack := d.deps.Log.(events.Backward)
+	back, canBack := pg.log.Log.(events.Backward)
 	v.OldestFirst = q.Query.Get("order") == "oldest" || !canBack
 	v.Order = []choice{{Text: "Newest first", Href: q.urlWith("order", ""), Selected: !v.OldestFirst}, {Text: "Oldest first", Href: q.urlWith("order", "oldest"), Selected: v.OldestFirst}}
 	if !canBack {
@@ -77,7 +85,7 @@ func (d *Dashboard) events(ctx context.Context, q *pageRequest) (any, error) {
 	var read recordSeq
 	switch {
 	case v.OldestFirst:
-		read = d.deps.Log.ReadAll(ctx, events.Position(place), events.Filter{})
+		read = pg.log.ReadAll(ctx, events.Position(place), events.Filter{})
 	case place == 0:
 		read = back.ReadAllBack(ctx, math.MaxUint64, events.Filter{})
 	default:
@@ -87,7 +95,7 @@ func (d *Dashboard) events(ctx context.Context, q *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	cut := d.redactor(ctx, q.Viewer)
+	cut := newRedactor(ctx, pg.model, q.Viewer)
 	for i := range all {
 		cut.redact(&all[i])
 		v.Table.add(fmt.Sprintf("event-%d", uint64(all[i].Pos)), eventCells(&all[i], true)...)
@@ -191,7 +199,7 @@ type streamView struct {
 // PageTitle names the stream.
 func (v *streamView) PageTitle() string { return shortStream(v.Stream) }
 
-func (d *Dashboard) eventStream(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *eventPages) showStream(ctx context.Context, q *pageRequest) (any, error) {
 	v := &streamView{Stream: q.Path["stream"], OldestFirst: q.Query.Get("order") == "oldest"}
 	if err := events.CheckStream(v.Stream); err != nil {
 		return nil, errNotFound
@@ -203,7 +211,7 @@ func (d *Dashboard) eventStream(ctx context.Context, q *pageRequest) (any, error
 	if err != nil {
 		return nil, err
 	}
-	all, err := d.streamPage(ctx, v.Stream, place, v.OldestFirst)
+	all, err := pg.log.streamPage(ctx, v.Stream, place, v.OldestFirst)
 	if err != nil {
 		return nil, err
 	}
@@ -218,35 +226,10 @@ func (d *Dashboard) eventStream(ctx context.Context, q *pageRequest) (any, error
 			v.Next = q.urlWith("after", strconv.FormatUint(all[n-1].Rev, 10))
 		}
 	}
-	cut := d.redactor(ctx, q.Viewer)
+	cut := newRedactor(ctx, pg.model, q.Viewer)
 	for i := range all {
 		cut.redact(&all[i])
 		v.Table.add(fmt.Sprintf("event-%d", all[i].Rev), eventCells(&all[i], false)...)
 	}
 	return v, nil
-}
-
-// streamPage reads a part of a stream: with newer the records from a revision on, else those before it, newest first;
-// before 0 means from the end.
-func (d *Dashboard) streamPage(ctx context.Context, stream string, rev uint64, newer bool) ([]decodedRecord, error) {
-	span := events.Span{From: rev, Limit: eventsPageSize}
-	switch {
-	case newer:
-	case rev == 0:
-		span = events.Span{Back: true, Limit: eventsPageSize}
-	default: // a stream's revisions have no holes
-		span.From = rev - min(rev, eventsPageSize)
-		span.Limit = int(rev - span.From)
-	}
-	var all []decodedRecord
-	for r, err := range d.deps.Log.Read(ctx, stream, span) {
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, decodeRecord(r))
-	}
-	if !newer && rev != 0 {
-		slices.Reverse(all)
-	}
-	return all, nil
 }

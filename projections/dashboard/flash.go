@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"crypto/hmac"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
@@ -23,32 +24,50 @@ const (
 
 const flashAge = time.Minute
 
+// flashStore carries a flash to the next page in a signed cookie.
+type flashStore struct {
+	key     [32]byte // HMAC key
+	cookies cookieWriter
+}
+
+// newFlashStore derives the signing key from loginKey, so that processes that share logins also
+// accept each other's flashes. If loginKey is nil, the signing key is random.
+func newFlashStore(loginKey []byte, cookies cookieWriter) *flashStore {
+	s := &flashStore{cookies: cookies}
+	if loginKey != nil {
+		s.key = sha256.Sum256(append([]byte("flash"), loginKey...))
+	} else {
+		rand.Read(s.key[:]) // never fails
+	}
+	return s
+}
+
 // setFlash puts a message into a cookie that only this process could have signed.
-func (d *Dashboard) setFlash(w http.ResponseWriter, r *http.Request, f flash) {
+func (s *flashStore) set(w http.ResponseWriter, r *http.Request, f flash) {
 	f.Text = clip(sanitize(f.Text), 400)
 	text, err := json.Marshal(f)
 	if err != nil {
 		return
 	}
-	signed := append(d.signFlash(text), text...)
-	d.setCookie(w, r, flashCookie, base64.RawURLEncoding.EncodeToString(signed), flashAge, false)
+	signed := append(s.sign(text), text...)
+	s.cookies.set(w, r, flashCookie, base64.RawURLEncoding.EncodeToString(signed), flashAge, false)
 }
 
-func (d *Dashboard) signFlash(text []byte) []byte {
-	m := hmac.New(sha256.New, d.flashKey[:])
+func (s *flashStore) sign(text []byte) []byte {
+	m := hmac.New(sha256.New, s.key[:])
 	m.Write(text)
 	return m.Sum(nil)
 }
 
 // takeFlash returns the message for this page, if there is one, and takes it away.
-func (d *Dashboard) takeFlash(w http.ResponseWriter, r *http.Request) *flash {
+func (s *flashStore) pop(w http.ResponseWriter, r *http.Request) *flash {
 	c, err := r.Cookie(flashCookie)
 	if err != nil {
 		return nil
 	}
-	d.setCookie(w, r, flashCookie, "", 0, false)
+	s.cookies.set(w, r, flashCookie, "", 0, false)
 	raw, err := base64.RawURLEncoding.DecodeString(c.Value)
-	if err != nil || len(raw) < sha256.Size || !hmac.Equal(raw[:sha256.Size], d.signFlash(raw[sha256.Size:])) {
+	if err != nil || len(raw) < sha256.Size || !hmac.Equal(raw[:sha256.Size], s.sign(raw[sha256.Size:])) {
 		return nil
 	}
 	var f flash

@@ -15,24 +15,6 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (d *Dashboard) jobPages() []page {
-	return []page{{name: "job", route: "/jobs/{id}", title: "Job", nav: "jobs", live: true, every: 5 * time.Second, view: d.job}}
-}
-
-func (d *Dashboard) jobActions() []action {
-	return []action{{route: "/jobs/{id}/cancel", role: RoleOperator, do: d.cancelJob}}
-}
-
-func (d *Dashboard) jobRaws() []rawRoute {
-	return []rawRoute{
-		{route: "/jobs/{id}/history.json", serve: d.downloadHistory},
-		{route: "/jobs/{id}/output", serve: d.downloadOutput},
-		{route: "/jobs/{id}/output.png", serve: d.outputPicture},
-		{route: "/jobs/{id}/input", serve: d.downloadInput},
-		{route: "/jobs/{id}/input.png", serve: d.inputPicture},
-	}
-}
-
 type jobView struct {
 	ID                string
 	State             badge
@@ -53,12 +35,12 @@ type jobView struct {
 func (v *jobView) PageTitle() string { return "Job " + shortID(v.ID) }
 
 // seenJob finds the job of a page, or says that it does not exist for the viewer.
-func (d *Dashboard) seenJob(ctx context.Context, q *pageRequest) (*readmodel.Job, error) {
+func visibleJob(ctx context.Context, model *readmodel.Model, q *pageRequest) (*readmodel.Job, error) {
 	id := q.Path["id"]
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
 	}
-	j, err := d.deps.Model.Job(ctx, id)
+	j, err := model.Job(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -68,21 +50,21 @@ func (d *Dashboard) seenJob(ctx context.Context, q *pageRequest) (*readmodel.Job
 	return j, nil
 }
 
-func (d *Dashboard) job(ctx context.Context, q *pageRequest) (any, error) {
-	j, err := d.seenJob(ctx, q)
+func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
+	j, err := visibleJob(ctx, pg.model, q)
 	if err != nil {
 		return nil, err
 	}
 	staff, hidden := q.Viewer.Staff(), !secrecy.Ends(j.State) || !q.Viewer.seesContent()
 	v := &jobView{
-		ID: j.ID, State: jobBadge(j.State), Properties: d.jobFacts(ctx, j, q), Labels: labelProperties(j.Spec),
+		ID: j.ID, State: jobBadge(j.State), Properties: jobProperties(ctx, pg.modules, j, q), Labels: labelProperties(j.Spec),
 		Ballot: newBallot(j, staff, hidden), Timeline: newTimeline(j, q.Now), Attempts: attemptsTable(j, staff),
 	}
 	for i := range v.Ballot.Groups {
 		g := &v.Ballot.Groups[i]
 		for k := range g.Results {
 			if key, err := hex.DecodeString(g.Results[k].Full); err == nil && g.Standing.Text == contradictedText {
-				g.Results[k].Ban = d.banHere(q, key, fmt.Sprintf("its result for slot %d of job %s was contradicted", g.Results[k].Slot, j.ID))
+				g.Results[k].Ban = banForm(pg.actions, q, key, fmt.Sprintf("its result for slot %d of job %s was contradicted", g.Results[k].Slot, j.ID))
 			}
 		}
 	}
@@ -92,29 +74,29 @@ func (d *Dashboard) job(ctx context.Context, q *pageRequest) (any, error) {
 			Action: linkJob(j.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkJob(j.ID),
 			Confirm: "The job is cancelled permanently, and its workers are told to stop.",
 		}
-		v.WaitReasons = d.explain(ctx, j.ID)
+		v.WaitReasons = pg.explain(ctx, j.ID)
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
 		v.Dead = linkDeadLetter(j.ID)
 	}
-	if by := d.replacedBy(ctx, j); by != "" {
+	if by := pg.log.replacedBy(ctx, j); by != "" {
 		v.Properties = append(v.Properties, property{"Replaced by", idCell(by, jobSpan(by).Href).withDetail("an edited copy of this job")})
 	}
-	if f := d.settled(ctx, j); f != nil {
+	if f := pg.ledger.settlementProperty(ctx, j); f != nil {
 		v.Properties = append(v.Properties, *f)
 	}
-	v.Result, v.UnavailableReason = d.result(ctx, q, j)
-	v.History, err = d.jobHistory(ctx, q, j)
+	v.Result, v.UnavailableReason = pg.outputPreview(ctx, q, j)
+	v.History, err = pg.log.jobHistory(ctx, q, j)
 	return v, err
 }
 
 // explain asks the host why the job waits. A host that does not know says nothing.
-func (d *Dashboard) explain(ctx context.Context, id string) []string {
-	if d.deps.Explain == nil {
+func (pg *jobPages) explain(ctx context.Context, id string) []string {
+	if pg.explainJob == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	lines, err := d.deps.Explain(ctx, id)
+	lines, err := pg.explainJob(ctx, id)
 	if err != nil {
 		return nil
 	}
@@ -127,14 +109,14 @@ func (d *Dashboard) explain(ctx context.Context, id string) []string {
 	return lines
 }
 
-func (d *Dashboard) jobFacts(ctx context.Context, j *readmodel.Job, q *pageRequest) []property {
+func jobProperties(ctx context.Context, modules *moduleCatalog, j *readmodel.Job, q *pageRequest) []property {
 	spec := j.Spec
 	facts := []property{
 		{"Submitted", timeCell(j.Submitted)},
 		elapsedProperty(j, q.Now),
 		{"Kind", textCell(phrase.Of(j.Kind))},
 		{"Tenant", linkCell(j.Tenant, withQuery(linkJobs(), "tenant", j.Tenant))},
-		{"Module", d.moduleCell(ctx, j.Module)},
+		{"Module", modules.cell(ctx, j.Module)},
 		{"Input", bytesCell(spec.GetInput().GetSize())},
 	}
 	if j.Pipeline != "" {
@@ -173,7 +155,7 @@ func labelProperties(spec *eventv1.JobSpec) []property {
 }
 
 // result is what the job computed, if the viewer may see it.
-func (d *Dashboard) result(ctx context.Context, q *pageRequest, j *readmodel.Job) (*preview, string) {
+func (pg *jobPages) outputPreview(ctx context.Context, q *pageRequest, j *readmodel.Job) (*preview, string) {
 	switch {
 	case j.State == operatorv1.JobState_JOB_STATE_OPEN:
 		return nil, "Outputs stay hidden until the job is decided, because another worker could copy them."
@@ -182,8 +164,8 @@ func (d *Dashboard) result(ctx context.Context, q *pageRequest, j *readmodel.Job
 	case !q.Viewer.seesContent():
 		return nil, "Your role does not allow viewing inputs and outputs."
 	}
-	p := d.look(ctx, "output", j.Verdict.Output, j.Spec.GetOutput(), linkJob(j.ID)+"/output")
-	if img, ok := d.drawTile(ctx, j.Spec, j.Verdict.Output); ok {
+	p := pg.content.preview(ctx, "output", j.Verdict.Output, j.Spec.GetOutput(), linkJob(j.ID)+"/output")
+	if img, ok := pg.content.drawTile(ctx, j.Spec, j.Verdict.Output); ok {
 		p = preview{
 			Name: p.Name, Hash: p.Hash, Size: p.Size, Download: p.Download, Image: linkJob(j.ID) + "/output.png",
 			Width: img.Rect.Dx(), Height: img.Rect.Dy(), Note: "A tile of the pipeline's image.",
@@ -193,8 +175,8 @@ func (d *Dashboard) result(ctx context.Context, q *pageRequest, j *readmodel.Job
 }
 
 // verified finds a job whose content the viewer may have.
-func (d *Dashboard) verified(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
-	j, err := d.seenJob(r.Context(), q)
+func (pg *jobPages) verifiedJob(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
+	j, err := visibleJob(r.Context(), pg.model, q)
 	if err != nil {
 		return nil, err
 	}
@@ -207,67 +189,67 @@ func (d *Dashboard) verified(r *http.Request, q *pageRequest) (*readmodel.Job, e
 	return j, nil
 }
 
-func (d *Dashboard) downloadOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	j, err := d.verified(r, q)
+func (pg *jobPages) downloadOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
+	j, err := pg.verifiedJob(r, q)
 	if err != nil {
 		return err
 	}
-	return d.sendBlob(w, r, j.Verdict.Output, "job-"+j.ID+".out")
+	return pg.content.sendBlob(w, r, j.Verdict.Output, "job-"+j.ID+".out")
 }
 
-func (d *Dashboard) outputPicture(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	j, err := d.verified(r, q)
+func (pg *jobPages) outputImage(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
+	j, err := pg.verifiedJob(r, q)
 	if err != nil {
 		return err
 	}
-	if img, ok := d.drawTile(r.Context(), j.Spec, j.Verdict.Output); ok {
+	if img, ok := pg.content.drawTile(r.Context(), j.Spec, j.Verdict.Output); ok {
 		data, err := encodePNG(img)
 		if err != nil {
 			return err
 		}
 		return sendPNG(w, data)
 	}
-	return d.sendPicture(w, r, j.Verdict.Output)
+	return pg.content.sendImage(w, r, j.Verdict.Output)
 }
 
 // ownInput finds the input of a job that the viewer may have. That of a ringer is no secret: it was a client's.
-func (d *Dashboard) ownInput(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
-	j, err := d.seenJob(r.Context(), q)
+func (pg *jobPages) jobWithContent(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
+	j, err := visibleJob(r.Context(), pg.model, q)
 	if err == nil && !q.Viewer.seesContent() {
 		err = errForbidden
 	}
 	return j, err
 }
 
-func (d *Dashboard) downloadInput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	j, err := d.ownInput(r, q)
+func (pg *jobPages) downloadInput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
+	j, err := pg.jobWithContent(r, q)
 	if err != nil {
 		return err
 	}
-	return d.sendBlob(w, r, j.Spec.GetInput(), "job-"+j.ID+".in")
+	return pg.content.sendBlob(w, r, j.Spec.GetInput(), "job-"+j.ID+".in")
 }
 
-func (d *Dashboard) inputPicture(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	j, err := d.ownInput(r, q)
+func (pg *jobPages) inputImage(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
+	j, err := pg.jobWithContent(r, q)
 	if err != nil {
 		return err
 	}
-	return d.sendPicture(w, r, j.Spec.GetInput())
+	return pg.content.sendImage(w, r, j.Spec.GetInput())
 }
 
-func (d *Dashboard) cancelJob(ctx context.Context, q *pageRequest) (done, to string, err error) {
-	if d.deps.Actions == nil {
+func (pg *jobPages) cancel(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	if pg.actions == nil {
 		return "", "", errReadOnly
 	}
 	reason, err := q.reason()
 	if err != nil {
 		return "", "", err
 	}
-	j, err := d.seenJob(ctx, q)
+	j, err := visibleJob(ctx, pg.model, q)
 	if err != nil {
 		return "", "", err
 	}
-	if err := d.deps.Actions.CancelJob(ctx, q.Viewer.Name, j.ID, reason); err != nil {
+	if err := pg.actions.CancelJob(ctx, q.Viewer.Name, j.ID, reason); err != nil {
 		return "", "", err
 	}
 	return "Job " + shortID(j.ID) + " was cancelled.", linkJob(j.ID), nil

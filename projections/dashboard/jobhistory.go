@@ -60,8 +60,8 @@ func (l historyLine) Glyph() string { return glyphs[l.Tone] }
 
 // readHistory reads a job's stream, and with slots those of its slots, in the order of the log. It returns how many
 // older records of the job's own stream there are.
-func (d *Dashboard) readHistory(ctx context.Context, j *readmodel.Job, slots bool, limit int) (all []decodedRecord, older uint64, err error) {
-	all, err = d.readBack(ctx, actors.JobAddress(j.ID).Stream(), limit)
+func (lr logReader) readHistory(ctx context.Context, j *readmodel.Job, slots bool, limit int) (all []decodedRecord, older uint64, err error) {
+	all, err = lr.readBack(ctx, actors.JobAddress(j.ID).Stream(), limit)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -71,7 +71,7 @@ func (d *Dashboard) readHistory(ctx context.Context, j *readmodel.Job, slots boo
 	if slots {
 		from := max(0, len(j.Assignments)-maxHistorySlots)
 		for _, s := range j.Assignments[from:] {
-			more, err := d.readBack(ctx, actors.SlotAddress(j.ID, s.Slot).Stream(), maxSlotRecords)
+			more, err := lr.readBack(ctx, actors.SlotAddress(j.ID, s.Slot).Stream(), maxSlotRecords)
 			if err != nil {
 				return nil, 0, err
 			}
@@ -82,26 +82,10 @@ func (d *Dashboard) readHistory(ctx context.Context, j *readmodel.Job, slots boo
 	return all, older, nil
 }
 
-// readBack reads the newest records of a stream and returns them oldest first. A stream that is not there has none.
-func (d *Dashboard) readBack(ctx context.Context, stream string, limit int) ([]decodedRecord, error) {
-	var all []decodedRecord
-	for r, err := range d.deps.Log.Read(ctx, stream, events.Span{Back: true, Limit: limit}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", stream, err)
-		}
-		all = append(all, decodeRecord(r))
-	}
-	slices.Reverse(all)
-	return all, nil
-}
-
 // historyWays are the ways to tell a history.
 var historyFormats = []string{"compact", "Compact", "feed", "Feed", "json", "JSON"}
 
-func (d *Dashboard) jobHistory(ctx context.Context, q *pageRequest, j *readmodel.Job) (history, error) {
+func (lr logReader) jobHistory(ctx context.Context, q *pageRequest, j *readmodel.Job) (history, error) {
 	h := history{Format: "compact", File: linkJob(j.ID) + "/history.json"}
 	if how := q.Query.Get("history"); how == "feed" || how == "json" {
 		h.Format = how
@@ -119,7 +103,7 @@ func (d *Dashboard) jobHistory(ctx context.Context, q *pageRequest, j *readmodel
 	if h.Format == "json" {
 		limit = maxHistoryJSON
 	}
-	all, older, err := d.readHistory(ctx, j, h.Format != "compact", limit)
+	all, older, err := lr.readHistory(ctx, j, h.Format != "compact", limit)
 	if err != nil {
 		return h, err
 	}
@@ -261,9 +245,9 @@ func escapeInvisible(text string) string {
 }
 
 // downloadHistory sends all records of a job and of its slots: a JSON array, a stream after the other.
-func (d *Dashboard) downloadHistory(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
+func (pg *jobPages) downloadHistory(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	ctx := r.Context()
-	j, err := d.seenJob(ctx, q)
+	j, err := visibleJob(ctx, pg.model, q)
 	if err != nil {
 		return err
 	}
@@ -278,7 +262,7 @@ func (d *Dashboard) downloadHistory(w http.ResponseWriter, r *http.Request, q *p
 	sent := 0
 	separator := "[\n"
 	for _, stream := range streams {
-		for rec, err := range d.deps.Log.Read(ctx, stream, events.Span{Limit: maxDownload - sent}) {
+		for rec, err := range pg.log.Read(ctx, stream, events.Span{Limit: maxDownload - sent}) {
 			if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
 				break
 			}

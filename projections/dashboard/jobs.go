@@ -14,8 +14,34 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (d *Dashboard) jobsPages() []page {
-	return []page{{name: "jobs", route: "/jobs", title: "Jobs", nav: "jobs", live: true, view: d.jobs}}
+// jobPages serves the job list, the page of one job, and its downloads.
+type jobPages struct {
+	model      *readmodel.Model
+	log        logReader
+	modules    *moduleCatalog
+	content    blobReader
+	ledger     *ledgerReader
+	explainJob func(ctx context.Context, job string) ([]string, error) // may be nil
+	actions    Actions                                                 // nil if the dashboard is read-only
+}
+
+func (pg *jobPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "jobs", route: "/jobs", title: "Jobs", nav: "jobs", live: true, view: pg.list},
+			{name: "job", route: "/jobs/{id}", title: "Job", nav: "jobs", live: true, every: 5 * time.Second, view: pg.show},
+		},
+		actions: []action{
+			{route: "/jobs/{id}/cancel", role: RoleOperator, do: pg.cancel},
+		},
+		raws: []rawRoute{
+			{route: "/jobs/{id}/history.json", serve: pg.downloadHistory},
+			{route: "/jobs/{id}/output", serve: pg.downloadOutput},
+			{route: "/jobs/{id}/output.png", serve: pg.outputImage},
+			{route: "/jobs/{id}/input", serve: pg.downloadInput},
+			{route: "/jobs/{id}/input.png", serve: pg.inputImage},
+		},
+	}
 }
 
 type jobsView struct {
@@ -182,10 +208,10 @@ func titleCase(s string) string {
 	return strings.ToUpper(s[:1]) + identifierWords(s[1:])
 }
 
-func (d *Dashboard) jobs(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *jobPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	f := parseWorkFilter(q)
 	v := &jobsView{Filter: f.form(q, "tenant", "pipeline", "worker", "module")}
-	d.nameModule(ctx, &v.Filter, f.Module)
+	pg.modules.labelFilter(ctx, &v.Filter, f.Module)
 	v.Jobs = table{Caption: "Jobs", Columns: columns("Job", "State", "Tenant", "Results#", "Attempts#", "Submitted", "Took#")}
 	v.Jobs.Empty = emptyJobs(q)
 	query := readmodel.JobQuery{
@@ -206,12 +232,12 @@ func (d *Dashboard) jobs(ctx context.Context, q *pageRequest) (any, error) {
 	}
 	counted := query
 	counted.States, counted.Page = nil, readmodel.Page{}
-	counts, err := d.deps.Model.CountJobs(ctx, counted)
+	counts, err := pg.model.CountJobs(ctx, counted)
 	if err != nil {
 		return nil, err
 	}
 	v.Rail = jobRail(q, counts)
-	rows, next, err := d.deps.Model.Jobs(ctx, query)
+	rows, next, err := pg.model.Jobs(ctx, query)
 	if err != nil {
 		return nil, err
 	}

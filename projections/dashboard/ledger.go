@@ -8,18 +8,34 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/readmodel"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (d *Dashboard) ledgerPages() []page {
-	return []page{{
-		name: "ledger", route: "/ledger", title: "Ledger", nav: "ledger", chain: true, every: 5 * time.Second, view: d.ledger,
-	}}
+// ledgerPages serves the ledger summary and the pages of accounts, blocks and transactions. The
+// pages of a single block and a single transaction never change, so they are not live.
+type ledgerPages struct {
+	model   *readmodel.Model
+	ledger  *ledgerReader
+	modules *moduleCatalog
+}
+
+func (pg *ledgerPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{
+				name: "ledger", route: "/ledger", title: "Ledger", nav: "ledger", chain: true, every: 5 * time.Second, view: pg.summary,
+			},
+			{name: "accounts", route: "/ledger/accounts", title: "Accounts", nav: "accounts", chain: true, view: pg.accounts},
+			{name: "account", route: "/ledger/accounts/{key}", title: "Account", nav: "accounts", chain: true, view: pg.account},
+			{name: "blocks", route: "/ledger/blocks", title: "Blocks", nav: "blocks", chain: true, view: pg.blocks},
+			{name: "block", route: "/ledger/blocks/{which}", title: "Block", nav: "blocks", view: pg.block},
+			{name: "transactions", route: "/ledger/transactions", title: "Transactions", nav: "transactions", chain: true, view: pg.transactions},
+			{name: "transaction", route: "/ledger/transactions/{id}", title: "Transaction", nav: "transactions", view: pg.transaction},
+		},
+	}
 }
 
 type ledgerView struct {
@@ -38,16 +54,16 @@ type ledgerView struct {
 	Blocks            table
 }
 
-func (d *Dashboard) ledger(ctx context.Context, q *pageRequest) (any, error) {
-	now, err := d.ledgerNow(ctx)
+func (pg *ledgerPages) summary(ctx context.Context, q *pageRequest) (any, error) {
+	now, err := pg.ledger.status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	head, err := d.certified(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Supply{Supply: true}}, now)
+	head, err := pg.ledger.prove(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Supply{Supply: true}}, now)
 	if err != nil {
 		return nil, err
 	}
-	blocks, err := d.deps.Ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{PageSize: recentRows})
+	blocks, err := pg.ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{PageSize: recentRows})
 	if err != nil {
 		return nil, err
 	}
@@ -324,23 +340,6 @@ type certifiedProof struct {
 	encoded     []byte // header
 	currentSet  bool   // the set that signed it is the present one
 	set         *ledgerv1.ValidatorSet
-}
-
-// certified asks for a proof, and reads what it came with.
-func (d *Dashboard) certified(ctx context.Context, req *operatorv1.GetProofRequest, now *operatorv1.GetLedgerResponse) (certifiedProof, error) {
-	res, err := d.deps.Ledger.GetProof(ctx, req)
-	if err != nil {
-		return certifiedProof{}, err
-	}
-	c := certifiedProof{encoded: res.GetHeader(), proof: res.GetProof(), certificate: &ledgerv1.Certificate{}, set: now.GetValidators()}
-	if c.header, err = light.ParseHeader(now.GetChainId(), res.GetHeader()); err != nil {
-		return certifiedProof{}, err
-	}
-	if err := proto.Unmarshal(res.GetCertificate(), c.certificate); err != nil {
-		return certifiedProof{}, err
-	}
-	c.hash, c.currentSet = headerHash(res.GetHeader()), c.header.GetValidatorsVersion() == c.set.GetVersion()
-	return c, nil
 }
 
 // signed reports whether a validator's signature is in the certificate.

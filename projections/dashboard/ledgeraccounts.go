@@ -8,19 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-func (d *Dashboard) accountPages() []page {
-	return []page{
-		{name: "accounts", route: "/ledger/accounts", title: "Accounts", nav: "accounts", chain: true, view: d.accounts},
-		{name: "account", route: "/ledger/accounts/{key}", title: "Account", nav: "accounts", chain: true, view: d.account},
-	}
-}
 
 const (
 	accountsPageSize = 50
@@ -36,8 +27,8 @@ type accountsView struct {
 	Note     string
 }
 
-func (d *Dashboard) accounts(ctx context.Context, q *pageRequest) (any, error) {
-	now, err := d.ledgerNow(ctx)
+func (pg *ledgerPages) accounts(ctx context.Context, q *pageRequest) (any, error) {
+	now, err := pg.ledger.status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +47,7 @@ func (d *Dashboard) accounts(ctx context.Context, q *pageRequest) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		a, _, err := d.accountProof(ctx, key, now)
+		a, _, err := pg.ledger.accountProof(ctx, key, now)
 		if err != nil {
 			return nil, err
 		}
@@ -64,11 +55,11 @@ func (d *Dashboard) accounts(ctx context.Context, q *pageRequest) (any, error) {
 			all = append(all, a)
 		}
 	case v.Search != "":
-		if all, v.Note, err = d.findAccounts(ctx, v.Search); err != nil {
+		if all, v.Note, err = pg.ledger.findAccounts(ctx, v.Search); err != nil {
 			return nil, err
 		}
 	default:
-		res, err := d.deps.Ledger.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: accountsPageSize, PageToken: q.Query.Get("after")})
+		res, err := pg.ledger.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: accountsPageSize, PageToken: q.Query.Get("after")})
 		if err != nil {
 			return nil, err
 		}
@@ -79,32 +70,6 @@ func (d *Dashboard) accounts(ctx context.Context, q *pageRequest) (any, error) {
 		v.Accounts.add(hex.EncodeToString(a.GetKey()), accountRow(a, now.GetHeight(), names)...)
 	}
 	return v, nil
-}
-
-// findAccounts looks for keys that begin with some digits, within bounds.
-func (d *Dashboard) findAccounts(ctx context.Context, begin string) (found []*ledgerv1.Account, note string, err error) {
-	token := ""
-	for range maxAccountsScanned / accountScanPageSize {
-		res, err := d.deps.Ledger.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: accountScanPageSize, PageToken: token})
-		if err != nil {
-			return nil, "", err
-		}
-		for _, a := range res.GetAccounts() {
-			if strings.HasPrefix(hex.EncodeToString(a.GetKey()), begin) {
-				found = append(found, a)
-			}
-		}
-		if token = res.GetNextPageToken(); token == "" {
-			break
-		}
-	}
-	if len(found) > accountsPageSize {
-		return found[:accountsPageSize], "More accounts match. Enter a longer prefix.", nil
-	}
-	if token != "" {
-		return found, "Only the first " + formatCount(maxAccountsScanned) + " accounts were searched. Enter the full key to find any account.", nil
-	}
-	return found, "", nil
 }
 
 func accountRow(a *ledgerv1.Account, height uint64, n validatorNames) []cell {
@@ -193,8 +158,8 @@ func accountKey(q *pageRequest) ([]byte, error) {
 // accountTransactions is how many of its transactions an account's page shows.
 const accountTransactions = 10
 
-func (d *Dashboard) account(ctx context.Context, q *pageRequest) (any, error) {
-	now, err := d.ledgerNow(ctx)
+func (pg *ledgerPages) account(ctx context.Context, q *pageRequest) (any, error) {
+	now, err := pg.ledger.status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -202,11 +167,11 @@ func (d *Dashboard) account(ctx context.Context, q *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, proved, err := d.accountProof(ctx, key, now)
+	a, proved, err := pg.ledger.accountProof(ctx, key, now)
 	if err != nil {
 		return nil, err
 	}
-	last, _, err := d.lookBack(ctx, &operatorv1.ListTransactionsRequest{Account: key, PageSize: accountTransactions})
+	last, _, err := pg.ledger.recentTransactions(ctx, &operatorv1.ListTransactionsRequest{Account: key, PageSize: accountTransactions})
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +183,7 @@ func (d *Dashboard) account(ctx context.Context, q *pageRequest) (any, error) {
 	}
 	v.More = withQuery(linkTransactions(), "account", v.Key)
 	v.Proof = newProofView(proved, now, key)
-	if v.Worker, err = d.workerOf(ctx, q, key); err != nil {
+	if v.Worker, err = pg.workerLink(ctx, q, key); err != nil {
 		return nil, err
 	}
 	v.Standing, v.Summary = accountSummary(a, now, key)
@@ -240,11 +205,11 @@ func (d *Dashboard) account(ctx context.Context, q *pageRequest) (any, error) {
 }
 
 // workerOf leads to the worker with an account's key, for those who may see workers.
-func (d *Dashboard) workerOf(ctx context.Context, q *pageRequest, key []byte) (string, error) {
+func (pg *ledgerPages) workerLink(ctx context.Context, q *pageRequest, key []byte) (string, error) {
 	if !q.Viewer.Staff() {
 		return "", nil
 	}
-	_, err := d.deps.Model.Worker(ctx, key)
+	_, err := pg.model.Worker(ctx, key)
 	switch {
 	case err == nil:
 		return linkWorker(key), nil
@@ -284,17 +249,4 @@ func unbondingTable(a *ledgerv1.Account, height uint64) table {
 		t.add("", moneyCell(u.GetAmount()), countCell(u.GetRelease()), countCell(u.GetRelease()-min(height, u.GetRelease())))
 	}
 	return t
-}
-
-// accountProof reads an account out of its proof. A nil account: there is none.
-func (d *Dashboard) accountProof(ctx context.Context, key []byte, now *operatorv1.GetLedgerResponse) (*ledgerv1.Account, certifiedProof, error) {
-	c, err := d.certified(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: key}}, now)
-	if err != nil || len(c.proof.GetValue()) == 0 {
-		return nil, c, err
-	}
-	a := &ledgerv1.Account{}
-	if err := proto.Unmarshal(c.proof.GetValue(), a); err != nil {
-		return nil, c, err
-	}
-	return a, c, nil
 }

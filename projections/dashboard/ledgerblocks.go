@@ -18,14 +18,6 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// blockPages: the list follows the chain; a block stays what it is.
-func (d *Dashboard) blockPages() []page {
-	return []page{
-		{name: "blocks", route: "/ledger/blocks", title: "Blocks", nav: "blocks", chain: true, view: d.blocks},
-		{name: "block", route: "/ledger/blocks/{which}", title: "Block", nav: "blocks", view: d.block},
-	}
-}
-
 const (
 	blocksPageSize            = 50
 	blockTransactionsPageSize = 100
@@ -36,8 +28,8 @@ type blocksView struct {
 	Pager  pager
 }
 
-func (d *Dashboard) blocks(ctx context.Context, q *pageRequest) (any, error) {
-	now, err := d.ledgerNow(ctx)
+func (pg *ledgerPages) blocks(ctx context.Context, q *pageRequest) (any, error) {
+	now, err := pg.ledger.status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +37,7 @@ func (d *Dashboard) blocks(ctx context.Context, q *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	res, err := d.deps.Ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{Before: before, PageSize: blocksPageSize})
+	res, err := pg.ledger.ListBlocks(ctx, &operatorv1.ListBlocksRequest{Before: before, PageSize: blocksPageSize})
 	if err != nil {
 		return nil, err
 	}
@@ -108,8 +100,8 @@ type signer struct {
 	Note   string
 }
 
-func (d *Dashboard) block(ctx context.Context, q *pageRequest) (any, error) {
-	now, err := d.ledgerNow(ctx)
+func (pg *ledgerPages) block(ctx context.Context, q *pageRequest) (any, error) {
+	now, err := pg.ledger.status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +109,7 @@ func (d *Dashboard) block(ctx context.Context, q *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := d.readBlock(ctx, req, now)
+	b, err := pg.ledger.readBlock(ctx, req, now)
 	if err != nil {
 		return nil, err
 	}
@@ -168,33 +160,6 @@ type fullBlock struct {
 	certificate *ledgerv1.Certificate
 	txs         []*operatorv1.TransactionView
 	failed      int
-}
-
-func (d *Dashboard) readBlock(ctx context.Context, req *operatorv1.GetBlockRequest, now *operatorv1.GetLedgerResponse) (fullBlock, error) {
-	res, err := d.deps.Ledger.GetBlock(ctx, req)
-	if err != nil {
-		return fullBlock{}, err
-	}
-	b := fullBlock{encoded: res.GetBlock().GetBlock().GetHeader(), certificate: res.GetBlock().GetCertificate()}
-	if b.header, err = light.ParseHeader(now.GetChainId(), b.encoded); err != nil {
-		return fullBlock{}, err
-	}
-	b.hash = headerHash(b.encoded)
-	for i, encoded := range res.GetBlock().GetBlock().GetTransactions() {
-		v, err := decodeTransaction(encoded)
-		if err != nil {
-			return fullBlock{}, err
-		}
-		v.Height, v.Index, v.TimeUs = b.header.GetHeight(), uint32(i), b.header.GetTimeUs()
-		if i < len(res.GetReceipts()) {
-			v.Receipt = res.Receipts[i]
-			if v.Receipt.GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
-				b.failed++
-			}
-		}
-		b.txs = append(b.txs, v)
-	}
-	return b, nil
 }
 
 // viewOf reads a transaction as it lies in a block.

@@ -55,9 +55,9 @@ type statement struct {
 }
 
 // knownJob leads to a job of this orchestrator's log that the viewer may see. Jobs of others are only named.
-func (d *Dashboard) knownJob(ctx context.Context, q *pageRequest, id string) textSpan {
+func (pg *ledgerPages) visibleJobSpan(ctx context.Context, q *pageRequest, id string) textSpan {
 	if events.CheckEntityID(id) == nil {
-		if j, err := d.deps.Model.Job(ctx, id); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
+		if j, err := pg.model.Job(ctx, id); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
 			return textSpan{id, linkJob(id)}
 		}
 	}
@@ -271,11 +271,11 @@ func approvalsOf(all []*ledgerv1.ValidatorSignature, n validatorNames) []signer 
 const shownPenalties = 16
 
 // penalties tells what became of the penalties of a slash.
-func (d *Dashboard) penalties(ctx context.Context, t *operatorv1.TransactionView, dec *ledgerv1.Decision, now *operatorv1.GetLedgerResponse, n validatorNames) (table, error) {
+func (lr *ledgerReader) penalties(ctx context.Context, t *operatorv1.TransactionView, dec *ledgerv1.Decision, now *operatorv1.GetLedgerResponse, n validatorNames) (table, error) {
 	out := table{Caption: "Penalties", Compact: true, Columns: columns("Worker", "Penalty", "Amount#")}
 	all := dec.GetContradicted()
 	for _, r := range all[:min(len(all), shownPenalties)] {
-		res, err := d.deps.Ledger.GetProof(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{Penalty: &operatorv1.PenaltyPlace{
+		res, err := lr.Ledger.GetProof(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{Penalty: &operatorv1.PenaltyPlace{
 			Orchestrator: t.GetBody().GetSender(), Worker: r.GetWorker(), Job: dec.GetJob(),
 		}}})
 		if errors.Is(err, ErrNotFound) {

@@ -44,11 +44,3 @@ type Mesh interface {
 
 // errNoMesh is what the pages of the ledger and the mesh say where there is none.
 var errNoMesh = errors.New("this orchestrator runs without --mesh")
-
-// ledgerNow is the ledger after the last block.
-func (d *Dashboard) ledgerNow(ctx context.Context) (*operatorv1.GetLedgerResponse, error) {
-	if d.deps.Ledger == nil {
-		return nil, errNoMesh
-	}
-	return d.deps.Ledger.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
-}

@@ -1,25 +1,15 @@
 package dashboard
 
 import (
-	"bytes"
 	"context"
 	"encoding/hex"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-// transactionPages: the list follows the chain; what is in a block stays as it is.
-func (d *Dashboard) transactionPages() []page {
-	return []page{
-		{name: "transactions", route: "/ledger/transactions", title: "Transactions", nav: "transactions", chain: true, view: d.transactions},
-		{name: "transaction", route: "/ledger/transactions/{id}", title: "Transaction", nav: "transactions", view: d.transaction},
-	}
-}
 
 const transactionsPageSize = 50
 
@@ -30,8 +20,8 @@ type transactionsView struct {
 	Note         string
 }
 
-func (d *Dashboard) transactions(ctx context.Context, q *pageRequest) (any, error) {
-	now, err := d.ledgerNow(ctx)
+func (pg *ledgerPages) transactions(ctx context.Context, q *pageRequest) (any, error) {
+	now, err := pg.ledger.status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +37,7 @@ func (d *Dashboard) transactions(ctx context.Context, q *pageRequest) (any, erro
 		v.Filter.Error = "An account key must be 64 hexadecimal digits."
 		return v, nil
 	}
-	all, next, err := d.lookBack(ctx, &operatorv1.ListTransactionsRequest{
+	all, next, err := pg.ledger.recentTransactions(ctx, &operatorv1.ListTransactionsRequest{
 		Account: key, Job: job, PageSize: transactionsPageSize, PageToken: q.Query.Get("after"),
 	})
 	if err != nil {
@@ -68,23 +58,6 @@ func (d *Dashboard) transactions(ctx context.Context, q *pageRequest) (any, erro
 // lookBacks is how often a list asks on for transactions: each answer looks at some 256 blocks, and most of those of a
 // quiet chain are empty.
 const maxTransactionQueries = 4
-
-// lookBack collects a page of transactions, the newest first, and says where the list goes on.
-func (d *Dashboard) lookBack(ctx context.Context, req *operatorv1.ListTransactionsRequest) (all []*operatorv1.TransactionView, next string, err error) {
-	size := int(req.GetPageSize())
-	for range maxTransactionQueries {
-		res, err := d.deps.Ledger.ListTransactions(ctx, req)
-		if err != nil {
-			return nil, "", err
-		}
-		all, next = append(all, res.GetTransactions()...), res.GetNextPageToken()
-		if next == "" || len(all) >= size {
-			break
-		}
-		req.PageToken, req.PageSize = next, uint32(size-len(all))
-	}
-	return all, next, nil
-}
 
 // transactionTable lists transactions. Within the list of one block their place in it stands for the block.
 func transactionTable(all []*operatorv1.TransactionView, n validatorNames, within bool) table {
@@ -190,8 +163,8 @@ func (v *transactionView) Many() bool { return len(v.Actions) > maxExpandedActio
 // PageTitle names the transaction.
 func (v *transactionView) PageTitle() string { return "Transaction " + shortID(v.ID) }
 
-func (d *Dashboard) transaction(ctx context.Context, q *pageRequest) (any, error) {
-	now, err := d.ledgerNow(ctx)
+func (pg *ledgerPages) transaction(ctx context.Context, q *pageRequest) (any, error) {
+	now, err := pg.ledger.status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +172,7 @@ func (d *Dashboard) transaction(ctx context.Context, q *pageRequest) (any, error
 	if err != nil || len(id) != 32 {
 		return nil, errNotFound
 	}
-	t, err := d.findTransaction(ctx, id, q.Query.Get("block"), now)
+	t, err := pg.ledger.findTransaction(ctx, id, q.Query.Get("block"), now)
 	if err != nil {
 		return nil, err
 	}
@@ -207,11 +180,11 @@ func (d *Dashboard) transaction(ctx context.Context, q *pageRequest) (any, error
 	v := &transactionView{ID: hex.EncodeToString(id), Properties: transactionProperties(t, names), JSON: transactionJSON(t)}
 	v.State, v.Summary = receiptSummary(t)
 	v.Tone = v.State.Tone
-	known := actionDescriber{names: names, job: func(id string) textSpan { return d.knownJob(ctx, q, id) }, module: func(hash []byte) cell { return d.moduleCell(ctx, hash) }}
+	known := actionDescriber{names: names, job: func(id string) textSpan { return pg.visibleJobSpan(ctx, q, id) }, module: func(hash []byte) cell { return pg.modules.cell(ctx, hash) }}
 	for i, a := range t.GetBody().GetActions() {
 		action := known.view(i, a, t, now.GetParams())
 		if slash := a.GetConsensusMismatch(); slash != nil && t.GetReceipt().GetCode() == ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
-			if action.Penalties, err = d.penalties(ctx, t, slash.GetDecision(), now, names); err != nil {
+			if action.Penalties, err = pg.ledger.penalties(ctx, t, slash.GetDecision(), now, names); err != nil {
 				return nil, err
 			}
 		}
@@ -219,40 +192,6 @@ func (d *Dashboard) transaction(ctx context.Context, q *pageRequest) (any, error
 		v.Actions = append(v.Actions, action)
 	}
 	return v, nil
-}
-
-// findTransaction looks in the block that a link names, or among the last ones.
-func (d *Dashboard) findTransaction(ctx context.Context, id []byte, block string, now *operatorv1.GetLedgerResponse) (*operatorv1.TransactionView, error) {
-	if block == "" {
-		res, err := d.deps.Ledger.GetTransaction(ctx, &operatorv1.GetTransactionRequest{Id: id})
-		if err != nil {
-			return nil, err
-		}
-		t := res.GetTransaction()
-		if t.GetBody() == nil {
-			read, err := decodeTransaction(t.GetEncoded())
-			if err != nil {
-				return nil, err
-			}
-			read.Height, read.Index, read.TimeUs, read.Receipt = t.GetHeight(), t.GetIndex(), t.GetTimeUs(), t.GetReceipt()
-			t = read
-		}
-		return t, nil
-	}
-	height, err := strconv.ParseUint(block, 10, 64)
-	if err != nil {
-		return nil, badRequest("the block parameter in the URL is not a number")
-	}
-	b, err := d.readBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: height}}, now)
-	if err != nil {
-		return nil, err
-	}
-	for _, t := range b.txs {
-		if bytes.Equal(t.GetId(), id) {
-			return t, nil
-		}
-	}
-	return nil, errNotFound
 }
 
 func receiptSummary(t *operatorv1.TransactionView) (badge, richText) {

@@ -11,11 +11,16 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
 // live keeps the live pages. Equal pages of viewers with equal rights share one room, which renders for all of them.
 type liveHub struct {
-	d       *Dashboard
+	limits Limits
+	model  *readmodel.Model
+	ledger Ledger // nil if there is no ledger
+	render *renderer
+
 	ctx     context.Context // ends with Close
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
@@ -66,8 +71,11 @@ type pageFeed struct {
 	updated chan struct{} // closed and replaced when last has changed, if only its place
 }
 
-func newLiveHub(d *Dashboard) *liveHub {
-	l := &liveHub{d: d, renders: make(chan struct{}, d.limits.Renders), feeds: map[string]*pageFeed{}, streamsByViewer: map[string]int{}}
+func newLiveHub(deps Deps, render *renderer) *liveHub {
+	l := &liveHub{
+		limits: deps.Limits, model: deps.Model, ledger: deps.Ledger, render: render,
+		renders: make(chan struct{}, deps.Limits.Renders), feeds: map[string]*pageFeed{}, streamsByViewer: map[string]int{},
+	}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	return l
 }
@@ -90,7 +98,7 @@ func (l *liveHub) subscribe(s *pageTemplate, q *pageRequest, name string) (*page
 	if l.closed {
 		return nil, errClosing
 	}
-	if l.streams >= l.d.limits.Streams || l.streamsByViewer[name] >= l.d.limits.StreamsViewer {
+	if l.streams >= l.limits.Streams || l.streamsByViewer[name] >= l.limits.StreamsViewer {
 		return nil, errTooManyStreams
 	}
 	r, ok := l.feeds[key]
@@ -128,20 +136,20 @@ func (l *liveHub) unsubscribe(r *pageFeed, name string) {
 }
 
 // place is where what a page follows is: the read model in the log, or the ledger's last block.
-func (d *Dashboard) place(p page) events.Position {
+func (l *liveHub) position(p page) events.Position {
 	if !p.chain {
-		return d.deps.Model.Position()
+		return l.model.Position()
 	}
-	if d.deps.Ledger == nil {
+	if l.ledger == nil {
 		return 0
 	}
-	return events.Position(d.deps.Ledger.Height())
+	return events.Position(l.ledger.Height())
 }
 
 // render keeps a room's fragment new until the last reader has gone.
 func (l *liveHub) runFeed(ctx context.Context, r *pageFeed) {
 	for {
-		at, changed := l.d.place(r.template.page), l.d.deps.Model.Changed()
+		at, changed := l.position(r.template.page), l.model.Changed()
 		begin := time.Now()
 		frag, err := l.renderOnce(ctx, r)
 		if ctx.Err() != nil {
@@ -149,7 +157,7 @@ func (l *liveHub) runFeed(ctx context.Context, r *pageFeed) {
 		}
 		r.publish(frag, err)
 		// At most one rendering in RenderEvery, and at most a quarter of the time spent on them.
-		if !wait(ctx, nil, max(l.d.limits.RenderEvery, 4*time.Since(begin))) {
+		if !wait(ctx, nil, max(l.limits.RenderEvery, 4*time.Since(begin))) {
 			return
 		}
 		if !l.waitForChange(ctx, r.template.page, at, changed) {
@@ -161,7 +169,7 @@ func (l *liveHub) runFeed(ctx context.Context, r *pageFeed) {
 // pause waits until a page that showed a place may have changed. It returns false when ctx has ended.
 func (l *liveHub) waitForChange(ctx context.Context, p page, at events.Position, changed <-chan struct{}) bool {
 	switch {
-	case p.chain && l.d.deps.Ledger != nil:
+	case p.chain && l.ledger != nil:
 		waiting, stop := context.WithCancel(ctx)
 		defer stop()
 		changed = l.nextBlock(waiting, uint64(at))
@@ -176,7 +184,7 @@ func (l *liveHub) waitForChange(ctx context.Context, p page, at events.Position,
 func (l *liveHub) nextBlock(ctx context.Context, height uint64) <-chan struct{} {
 	next := make(chan struct{})
 	l.wg.Go(func() {
-		if err := l.d.deps.Ledger.Await(ctx, height+1); err == nil || ctx.Err() == nil {
+		if err := l.ledger.Await(ctx, height+1); err == nil || ctx.Err() == nil {
 			close(next)
 		}
 	})
@@ -209,20 +217,18 @@ func (l *liveHub) renderOnce(ctx context.Context, r *pageFeed) (*fragment, error
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.d.limits.PageTimeout)
+	ctx, cancel := context.WithTimeout(ctx, l.limits.PageTimeout)
 	defer cancel()
 	q := *r.request
 	q.Now = time.Now()
-	at := l.d.place(r.template.page)
+	at := l.position(r.template.page)
 	view, err := r.template.page.view(ctx, &q)
 	if err != nil {
 		return nil, err
 	}
-	body, err := r.template.renderLive(templateData{
-		Title: r.template.page.title, Nav: r.template.page.nav, Viewer: q.Viewer, HasActions: l.d.deps.Actions != nil,
-		Path: q.URL.RequestURI(), Now: q.Now, Node: l.d.deps.Node, Version: l.d.deps.Version,
-		Rebuilding: l.d.rebuilding(), View: view,
-	})
+	data := l.render.baseData(r.template.page, q.Viewer, q.URL.RequestURI(), q.Now)
+	data.View = view
+	body, err := r.template.renderLive(data)
 	if err != nil {
 		return nil, err
 	}

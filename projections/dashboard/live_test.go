@@ -146,7 +146,7 @@ func TestLivePageStreamsChangesAndResumes(t *testing.T) {
 
 // A rendering begins at a place and may show what is written there a moment later.
 func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
-	d := &Dashboard{live: &liveHub{ctx: t.Context()}, limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}
+	hub := &liveHub{ctx: t.Context(), limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}
 	room := &pageFeed{template: &pageTemplate{}, updated: make(chan struct{})}
 	news := fragment{body: []byte("news"), sum: [32]byte{1}}
 	room.publish(&fragment{at: 7, body: news.body, sum: news.sum}, nil)
@@ -157,7 +157,7 @@ func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
-		d.stream(&streamWriter{w: pages, rc: http.NewResponseController(pages), timeout: time.Hour}, r, room, identity{}, "7")
+		hub.stream(&streamWriter{w: pages, rc: http.NewResponseController(pages), timeout: time.Hour}, r, room, identity{}, "7")
 	})
 	<-pages.wrote // the greeting
 	room.publish(&fragment{at: 8, body: news.body, sum: news.sum}, nil)

@@ -2,12 +2,53 @@ package dashboard
 
 import (
 	"errors"
+	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
 )
+
+// authenticator identifies the viewer of a request and handles login and logout.
+type authenticator struct {
+	access   Access                     // nil if no tokens are configured
+	address  func(*http.Request) string // may be nil; see Deps.Address
+	sessions *sessionStore
+	limiter  *loginLimiter
+	cookies  cookieWriter
+	render   *renderer
+	logger   *slog.Logger
+}
+
+func newAuthenticator(deps Deps, render *renderer) (*authenticator, error) {
+	sessions := newSessionStore(deps.Limits)
+	var err error
+	if sessions.cipher, err = newSessionCipher(deps.LoginKey); err != nil {
+		return nil, fmt.Errorf("login key: %w", err)
+	}
+	return &authenticator{
+		access: deps.Access, address: deps.Address, sessions: sessions, limiter: newLoginLimiter(deps.Limits.LoginsMinute),
+		cookies: render.cookies, render: render, logger: deps.Logger,
+	}, nil
+}
+
+// identify finds out who sent a request.
+func (a *authenticator) identify(r *http.Request) (identity, bool) {
+	if a.access == nil {
+		return identity{Viewer: Viewer{Name: "local", Role: RoleAdmin}}, true
+	}
+	c, err := r.Cookie(sessionCookie)
+	if err != nil {
+		return identity{}, false
+	}
+	s, ok := a.sessions.find(c.Value)
+	if !ok {
+		return identity{}, false
+	}
+	return identity{Viewer: s.viewer, session: s}, true
+}
 
 // attempts bounds how often an address may try to log in.
 type loginLimiter struct {
@@ -42,9 +83,9 @@ func (a *loginLimiter) allow(address string) bool {
 }
 
 // address is who tries to log in.
-func (d *Dashboard) address(r *http.Request) string {
-	if d.deps.Address != nil {
-		return d.deps.Address(r)
+func (a *authenticator) clientAddress(r *http.Request) string {
+	if a.address != nil {
+		return a.address(r)
 	}
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil {
@@ -67,32 +108,32 @@ func localPath(p string) string {
 	return p
 }
 
-func (d *Dashboard) showLogin(w http.ResponseWriter, r *http.Request) {
-	if _, ok := d.identify(r); ok {
+func (a *authenticator) showLogin(w http.ResponseWriter, r *http.Request) {
+	if _, ok := a.identify(r); ok {
 		http.Redirect(w, r, localPath(r.URL.Query().Get("next")), http.StatusSeeOther)
 		return
 	}
-	d.renderBare(w, r, http.StatusOK, "login", "Log in", loginView{Next: localPath(r.URL.Query().Get("next"))})
+	a.render.renderBare(w, r, http.StatusOK, "login", "Log in", loginView{Next: localPath(r.URL.Query().Get("next"))})
 }
 
 const maxToken = 512 // bytes of a token that is looked at
 
-func (d *Dashboard) login(w http.ResponseWriter, r *http.Request) {
-	if d.deps.Access == nil {
+func (a *authenticator) login(w http.ResponseWriter, r *http.Request) {
+	if a.access == nil {
 		http.Redirect(w, r, linkOverview(), http.StatusSeeOther)
 		return
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, 16<<10)
 	if err := r.ParseForm(); err != nil {
-		d.fail(w, r, badRequest("the form could not be parsed"))
+		a.render.fail(w, r, badRequest("the form could not be parsed"))
 		return
 	}
 	next := localPath(r.PostForm.Get("next"))
 	again := func(status int, why string) {
-		d.renderBare(w, r, status, "login", "Log in", loginView{Next: next, Error: why})
+		a.render.renderBare(w, r, status, "login", "Log in", loginView{Next: next, Error: why})
 	}
-	from := d.address(r)
-	if !d.logins.allow(from) {
+	from := a.clientAddress(r)
+	if !a.limiter.allow(from) {
 		w.Header().Set("Retry-After", "60")
 		again(http.StatusTooManyRequests, "Too many login attempts from this address. Try again in a minute.")
 		return
@@ -102,48 +143,29 @@ func (d *Dashboard) login(w http.ResponseWriter, r *http.Request) {
 		again(http.StatusUnauthorized, "Unknown token.")
 		return
 	}
-	v, err := d.deps.Access.Identify(r.Context(), token)
+	v, err := a.access.Identify(r.Context(), token)
 	if errors.Is(err, ErrDenied) || err == nil && v.Role == 0 {
-		d.log.Warn("dashboard login rejected", "address", from)
+		a.logger.Warn("dashboard login rejected", "address", from)
 		again(http.StatusUnauthorized, "Unknown token.")
 		return
 	}
 	if err != nil {
-		d.fail(w, r, err)
+		a.render.fail(w, r, err)
 		return
 	}
-	id, err := d.sessions.create(v)
+	id, err := a.sessions.create(v)
 	if err != nil {
-		d.fail(w, r, err)
+		a.render.fail(w, r, err)
 		return
 	}
-	d.setCookie(w, r, sessionCookie, id, d.limits.SessionAge, false)
+	a.cookies.set(w, r, sessionCookie, id, a.sessions.maxAge, false)
 	http.Redirect(w, r, next, http.StatusSeeOther)
 }
 
-func (d *Dashboard) logout(w http.ResponseWriter, r *http.Request) {
+func (a *authenticator) logout(w http.ResponseWriter, r *http.Request) {
 	if c, err := r.Cookie(sessionCookie); err == nil {
-		d.sessions.logout(c.Value)
+		a.sessions.logout(c.Value)
 	}
-	d.setCookie(w, r, sessionCookie, "", 0, false)
+	a.cookies.set(w, r, sessionCookie, "", 0, false)
 	http.Redirect(w, r, "/login", http.StatusSeeOther)
-}
-
-// theme remembers light or dark. It works without a script; app.js spares the trip.
-func (d *Dashboard) theme(w http.ResponseWriter, r *http.Request) {
-	r.Body = http.MaxBytesReader(w, r.Body, 16<<10)
-	if err := r.ParseForm(); err != nil {
-		d.fail(w, r, badRequest("the form could not be parsed"))
-		return
-	}
-	d.setCookie(w, r, themeCookie, parseTheme(r.PostForm.Get("theme")), 365*24*time.Hour, true)
-	http.Redirect(w, r, localPath(r.PostForm.Get("next")), http.StatusSeeOther)
-}
-
-// themeOf returns one of the themes: "auto" follows the system.
-func parseTheme(s string) string {
-	if s == "light" || s == "dark" {
-		return s
-	}
-	return "auto"
 }

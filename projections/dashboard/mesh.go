@@ -12,8 +12,17 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (d *Dashboard) meshPages() []page {
-	return []page{{name: "mesh", route: "/mesh", title: "Mesh", nav: "mesh", audience: staffOnly, every: 2 * time.Second, view: d.mesh}}
+// meshPages serves the status of the peer-to-peer network.
+type meshPages struct {
+	source Mesh // nil if there is no mesh
+}
+
+func (pg *meshPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "mesh", route: "/mesh", title: "Mesh", nav: "mesh", audience: staffOnly, every: 2 * time.Second, view: pg.show},
+		},
+	}
 }
 
 type meshView struct {
@@ -36,11 +45,11 @@ const (
 	maxListen        = 16
 )
 
-func (d *Dashboard) mesh(ctx context.Context, q *pageRequest) (any, error) {
-	if d.deps.Mesh == nil {
+func (pg *meshPages) show(ctx context.Context, q *pageRequest) (any, error) {
+	if pg.source == nil {
 		return nil, errNoMesh
 	}
-	m, err := d.deps.Mesh.GetMesh(ctx, &operatorv1.GetMeshRequest{})
+	m, err := pg.source.GetMesh(ctx, &operatorv1.GetMeshRequest{})
 	if err != nil {
 		return nil, err
 	}

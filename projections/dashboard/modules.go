@@ -13,60 +13,72 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-func (d *Dashboard) modulePages() []page {
-	return []page{{name: "modules", route: "/modules", title: "Modules", nav: "modules", live: true, view: d.modules}}
+// modulePages serves the module list.
+type modulePages struct {
+	modules *moduleCatalog
+}
+
+func (pg *modulePages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "modules", route: "/modules", title: "Modules", nav: "modules", live: true, view: pg.list},
+		},
+	}
 }
 
 // moduleNames remembers which admitted modules were made from bytes that have a name.
-type moduleNames struct {
-	mu     sync.Mutex
-	looked time.Time
-	byHash map[string]string // SHA-256 of the admitted bytes
+type moduleCatalog struct {
+	model         *readmodel.Model
+	names         map[[32]byte]string                                                         // see Deps.ModuleNames
+	tenantModules func(ctx context.Context, tenants []string) (func(name []byte) bool, error) // may be nil
+
+	mu        sync.Mutex
+	refreshed time.Time
+	byHash    map[string]string // SHA-256 of the admitted bytes
 }
 
 // nameOf is a module's name, if the log says that it was made from bytes that have one; otherwise "".
-func (d *Dashboard) nameOf(ctx context.Context, module []byte) string {
-	if len(d.deps.ModuleNames) == 0 || len(module) == 0 {
+func (mc *moduleCatalog) nameOf(ctx context.Context, module []byte) string {
+	if len(mc.names) == 0 || len(module) == 0 {
 		return ""
 	}
-	n := &d.named
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if name, ok := n.byHash[string(module)]; ok || time.Since(n.looked) < time.Second {
+	mc.mu.Lock()
+	defer mc.mu.Unlock()
+	if name, ok := mc.byHash[string(module)]; ok || time.Since(mc.refreshed) < time.Second {
 		return name
 	}
-	n.looked = time.Now()
-	if n.byHash == nil {
-		n.byHash = map[string]string{}
+	mc.refreshed = time.Now()
+	if mc.byHash == nil {
+		mc.byHash = map[string]string{}
 	}
-	for original, name := range d.deps.ModuleNames {
-		m, err := d.deps.Model.Module(ctx, original[:])
+	for original, name := range mc.names {
+		m, err := mc.model.Module(ctx, original[:])
 		if err != nil && !errors.Is(err, readmodel.ErrNotFound) {
 			return "" // the page shows the hash
 		}
-		n.byHash[string(original[:])] = name
+		mc.byHash[string(original[:])] = name
 		if admitted := m.Admitted.GetName(); len(admitted) > 0 {
-			n.byHash[string(admitted)] = name
+			mc.byHash[string(admitted)] = name
 		}
 	}
-	return n.byHash[string(module)]
+	return mc.byHash[string(module)]
 }
 
 // moduleCell shows a module by its name, or else by its hash, and leads to its jobs.
-func (d *Dashboard) moduleCell(ctx context.Context, module []byte) cell {
+func (mc *moduleCatalog) cell(ctx context.Context, module []byte) cell {
 	c := hexCell(module, withQuery(linkJobs(), "module", hex.EncodeToString(module)))
 	if len(module) == 0 {
 		return emptyCell()
 	}
-	if name := d.nameOf(ctx, module); name != "" {
+	if name := mc.nameOf(ctx, module); name != "" {
 		c.Text, c.Mono = name, false
 	}
 	return c
 }
 
 // nameModule names the module that a list is narrowed to.
-func (d *Dashboard) nameModule(ctx context.Context, f *filterForm, module []byte) {
-	name := d.nameOf(ctx, module)
+func (mc *moduleCatalog) labelFilter(ctx context.Context, f *filterForm, module []byte) {
+	name := mc.nameOf(ctx, module)
 	for i := range f.Active {
 		if name != "" && strings.HasPrefix(f.Active[i].Text, "module ") {
 			f.Active[i].Text = "module " + name
@@ -75,15 +87,15 @@ func (d *Dashboard) nameModule(ctx context.Context, f *filterForm, module []byte
 }
 
 // visibleModules returns a page of the modules that the viewer may see.
-func (d *Dashboard) visibleModules(ctx context.Context, v Viewer, page readmodel.Page) ([]readmodel.Module, string, error) {
-	if v.Staff() || d.deps.TenantModules == nil {
-		return d.deps.Model.Modules(ctx, page)
+func (mc *moduleCatalog) visible(ctx context.Context, v Viewer, page readmodel.Page) ([]readmodel.Module, string, error) {
+	if v.Staff() || mc.tenantModules == nil {
+		return mc.model.Modules(ctx, page)
 	}
-	owns, err := d.deps.TenantModules(ctx, v.Tenants)
+	owns, err := mc.tenantModules(ctx, v.Tenants)
 	if err != nil {
 		return nil, "", err
 	}
-	return readmodel.FilterPage(ctx, page, d.deps.Model.Modules, func(m readmodel.Module) bool { return owns(m.Admitted.GetName()) })
+	return readmodel.FilterPage(ctx, page, mc.model.Modules, func(m readmodel.Module) bool { return owns(m.Admitted.GetName()) })
 }
 
 type modulesView struct {
@@ -91,8 +103,8 @@ type modulesView struct {
 	Pager   pager
 }
 
-func (d *Dashboard) modules(ctx context.Context, q *pageRequest) (any, error) {
-	rows, next, err := d.visibleModules(ctx, q.Viewer, readmodel.Page{After: q.Query.Get("after")})
+func (pg *modulePages) list(ctx context.Context, q *pageRequest) (any, error) {
+	rows, next, err := pg.modules.visible(ctx, q.Viewer, readmodel.Page{After: q.Query.Get("after")})
 	if err != nil {
 		return nil, err
 	}
@@ -107,14 +119,14 @@ func (d *Dashboard) modules(ctx context.Context, q *pageRequest) (any, error) {
 				continue // what somebody else tried is the staff's to see
 			}
 			name := hexCell(m.Original, "")
-			if known := d.nameOf(ctx, m.Original); known != "" {
+			if known := pg.modules.nameOf(ctx, m.Original); known != "" {
 				name.Text, name.Mono = known, false
 			}
 			v.Modules.add(key, name, badgeCell(toneDead, "Rejected").withDetail(fmt.Sprintf("%s: %s", identifierWords(f.GetCode()), f.GetDetail())), emptyCell(), emptyCell(), at)
 			continue
 		}
 		f := m.Admitted
-		v.Modules.add(key, d.moduleCell(ctx, f.GetName()), badgeCell(toneVerified, "Admitted").withDetail(phrase.Of(f.GetClass())), bytesCell(f.GetMemoryBytes()), bytesCell(f.GetSize()), at)
+		v.Modules.add(key, pg.modules.cell(ctx, f.GetName()), badgeCell(toneVerified, "Admitted").withDetail(phrase.Of(f.GetClass())), bytesCell(f.GetMemoryBytes()), bytesCell(f.GetSize()), at)
 	}
 	return v, nil
 }

@@ -1,38 +1,5 @@
 package dashboard
 
-// subject is what one file adds to the dashboard.
-type routeSet struct {
-	pages   []page
-	actions []action
-	raws    []rawRoute
-}
-
-// subjects lists everything that is served. A new subject is a line here.
-func (d *Dashboard) subjects() []routeSet {
-	return []routeSet{
-		{pages: d.overviewPages()},
-		{pages: d.pipelinesPages()},
-		{pages: d.pipelinePages(), actions: d.pipelineActions(), raws: d.pipelineRaws()},
-		{pages: d.jobsPages()},
-		{pages: d.deadLetterPages(), actions: d.deadLetterActions()},
-		{pages: d.jobPages(), actions: d.jobActions(), raws: d.jobRaws()},
-		{pages: d.modulePages()},
-		{pages: d.searchPages()},
-		{pages: d.submitPages(), actions: d.submitActions()},
-		{pages: d.workersPages()},
-		{pages: d.workerPages(), actions: d.workerActions()},
-		{pages: d.projectionPages(), actions: d.projectionActions()},
-		{pages: d.eventPages()},
-		{pages: d.ledgerPages()},
-		{pages: d.accountPages()},
-		{pages: d.blockPages()},
-		{pages: d.transactionPages()},
-		{pages: d.meshPages()},
-		{pages: d.clusterPages()},
-		{pages: d.diagnosticsPages()},
-	}
-}
-
 // entry is a line of the navigation.
 type navEntry struct {
 	Name     string // a page's nav

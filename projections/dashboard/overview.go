@@ -13,10 +13,24 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (d *Dashboard) overviewPages() []page {
-	return []page{{
-		name: "overview", route: "/{$}", title: "Overview", nav: "overview", live: true, every: 2 * time.Second, view: d.overview,
-	}}
+// overviewPages serves the front page.
+type overviewPages struct {
+	model   *readmodel.Model
+	runner  Runner
+	log     Log
+	ledger  Ledger                                 // nil if there is no ledger
+	figures func(context.Context) (Figures, error) // may be nil
+	actions Actions                                // nil if the dashboard is read-only
+}
+
+func (pg *overviewPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{
+				name: "overview", route: "/{$}", title: "Overview", nav: "overview", live: true, every: 2 * time.Second, view: pg.overview,
+			},
+		},
+	}
 }
 
 // figure is a number that leads somewhere.
@@ -46,17 +60,17 @@ type overviewView struct {
 // latest is how many lines the overview's lists have.
 const recentRows = 6
 
-func (d *Dashboard) overview(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *overviewPages) overview(ctx context.Context, q *pageRequest) (any, error) {
 	v := &overviewView{Staff: q.Viewer.Staff()}
-	if err := d.overviewFigures(ctx, q, v); err != nil {
+	if err := pg.addStatistics(ctx, q, v); err != nil {
 		return nil, err
 	}
-	dead, _, err := d.deps.Model.DeadLetters(ctx, readmodel.DeadLetterQuery{Page: readmodel.Page{Limit: recentRows}, Tenants: q.Viewer.Tenants})
+	dead, _, err := pg.model.DeadLetters(ctx, readmodel.DeadLetterQuery{Page: readmodel.Page{Limit: recentRows}, Tenants: q.Viewer.Tenants})
 	if err != nil {
 		return nil, err
 	}
 	v.DeadLetters = deadLetterTable(dead)
-	mismatches, err := d.mismatchesOf(ctx, q.Viewer)
+	mismatches, err := pg.recentMismatches(ctx, q.Viewer)
 	if err != nil {
 		return nil, err
 	}
@@ -66,12 +80,12 @@ func (d *Dashboard) overview(ctx context.Context, q *pageRequest) (any, error) {
 	}
 	s := chartSpanByName(q.Query.Get("span"))
 	since, until := s.bounds(q.Now)
-	points, err := d.deps.Model.Throughput(ctx, since, until, s.step)
+	points, err := pg.model.Throughput(ctx, since, until, s.step)
 	if err != nil {
 		return nil, err
 	}
 	v.Chart = throughputChart(points, s)
-	took, err := d.deps.Model.Latency(ctx, since, q.Now)
+	took, err := pg.model.Latency(ctx, since, q.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -87,13 +101,13 @@ func (d *Dashboard) overview(ctx context.Context, q *pageRequest) (any, error) {
 		}
 		v.Spans = append(v.Spans, choice{Text: other.text, Href: q.urlWith("span", name), Selected: other.name == s.name})
 	}
-	v.Projections = d.lagTable(ctx)
-	return v, d.overviewTiers(ctx, q, v)
+	v.Projections = pg.lagTable(ctx)
+	return v, pg.addWorkerTables(ctx, q, v)
 }
 
 // overviewFigures counts the jobs by state, and what is in memory.
-func (d *Dashboard) overviewFigures(ctx context.Context, q *pageRequest, v *overviewView) error {
-	counts, err := d.deps.Model.CountJobs(ctx, readmodel.JobQuery{Tenants: q.Viewer.Tenants})
+func (pg *overviewPages) addStatistics(ctx context.Context, q *pageRequest, v *overviewView) error {
+	counts, err := pg.model.CountJobs(ctx, readmodel.JobQuery{Tenants: q.Viewer.Tenants})
 	if err != nil {
 		return err
 	}
@@ -108,13 +122,13 @@ func (d *Dashboard) overviewFigures(ctx context.Context, q *pageRequest, v *over
 		v.Statistics = append(v.Statistics, statistic{s.text, formatFilteredCount(n, q.Viewer.Tenants != nil), href, s.tone})
 	}
 	v.FirstRun = total == 0
-	if l := d.deps.Ledger; l != nil {
+	if l := pg.ledger; l != nil {
 		v.Statistics = append(v.Statistics, statistic{"Ledger height", formatCount(l.Height()), linkLedger(), toneQuiet})
 	}
-	if !v.Staff || d.deps.Figures == nil {
+	if !v.Staff || pg.figures == nil {
 		return nil
 	}
-	f, err := d.deps.Figures(ctx)
+	f, err := pg.figures(ctx)
 	if err != nil {
 		return err
 	}
@@ -133,12 +147,12 @@ func (d *Dashboard) overviewFigures(ctx context.Context, q *pageRequest, v *over
 }
 
 // mismatchesOf returns the last mismatches that a viewer may see.
-func (d *Dashboard) mismatchesOf(ctx context.Context, v Viewer) ([]readmodel.Mismatch, error) {
+func (pg *overviewPages) recentMismatches(ctx context.Context, v Viewer) ([]readmodel.Mismatch, error) {
 	limit := recentRows
 	if v.Tenants != nil {
 		limit = 200
 	}
-	rows, _, err := d.deps.Model.Mismatches(ctx, readmodel.Page{Limit: limit})
+	rows, _, err := pg.model.Mismatches(ctx, readmodel.Page{Limit: limit})
 	own := rows[:0]
 	for _, m := range rows {
 		if v.Sees(m.Tenant) && len(own) < recentRows {
@@ -152,8 +166,8 @@ func (d *Dashboard) mismatchesOf(ctx context.Context, v Viewer) ([]readmodel.Mis
 var notBanned = []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDisconnected, readmodel.WorkerRejected, readmodel.WorkerDraining}
 
 // overviewTiers counts the workers by tier, and lists those that returned wrong results.
-func (d *Dashboard) overviewTiers(ctx context.Context, q *pageRequest, v *overviewView) error {
-	tiers, err := d.tiers(ctx)
+func (pg *overviewPages) addWorkerTables(ctx context.Context, q *pageRequest, v *overviewView) error {
+	tiers, err := countTiers(ctx, pg.model, pg.figures)
 	if err != nil {
 		return err
 	}
@@ -165,13 +179,13 @@ func (d *Dashboard) overviewTiers(ctx context.Context, q *pageRequest, v *overvi
 		},
 	}
 	v.WrongResults = table{Caption: "Workers with wrong results", Compact: true, Columns: columns("Worker", "State", "Record", "Last seen~")}
-	rows, _, err := d.deps.Model.Workers(ctx, readmodel.WorkerQuery{CaughtFirst: true, States: notBanned, Page: readmodel.Page{Limit: recentRows}})
+	rows, _, err := pg.model.Workers(ctx, readmodel.WorkerQuery{CaughtFirst: true, States: notBanned, Page: readmodel.Page{Limit: recentRows}})
 	if err != nil {
 		return err
 	}
 	for i := range rows {
 		if w := &rows[i]; readmodel.Caught(w.Record) {
-			v.WrongResults.add(hex.EncodeToString(w.Key), workerCell(w.Key), d.standingHere(q, w), recordCell(w.Record), timeCell(w.LastSeen))
+			v.WrongResults.add(hex.EncodeToString(w.Key), workerCell(w.Key), workerStatusWithBan(pg.actions, q, w), recordCell(w.Record), timeCell(w.LastSeen))
 			v.WrongResults.Rows[len(v.WrongResults.Rows)-1].Tone = toneDead
 		}
 	}
@@ -184,10 +198,10 @@ func (d *Dashboard) overviewTiers(ctx context.Context, q *pageRequest, v *overvi
 }
 
 // lagTable tells how far each projection is behind the log.
-func (d *Dashboard) lagTable(ctx context.Context) table {
+func (pg *overviewPages) lagTable(ctx context.Context) table {
 	t := table{Caption: "Projections", Compact: true, Columns: columns("Projection", "State", "Behind#")}
-	head, err := d.deps.Log.Head(ctx)
-	for _, s := range d.deps.Runner.Status() {
+	head, err := pg.log.Head(ctx)
+	for _, s := range pg.runner.Status() {
 		if err != nil {
 			head = s.Head
 		}

@@ -2,17 +2,13 @@ package dashboard
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"mime/multipart"
 	"net/http"
 	"net/url"
 	"regexp"
 	"strings"
 	"time"
-
-	"github.com/shardy-network/orchestrator/events"
 )
 
 // audience says who may see a page.
@@ -59,6 +55,13 @@ type rawRoute struct {
 	route    string
 	audience audience
 	serve    func(http.ResponseWriter, *http.Request, *pageRequest) error
+}
+
+// subject is what one file adds to the dashboard.
+type routeSet struct {
+	pages   []page
+	actions []action
+	raws    []rawRoute
 }
 
 // ask is what a page is asked for.
@@ -138,244 +141,4 @@ func parseRequest(r *http.Request, route string, prefix string) (*pageRequest, e
 		return nil, badRequest("the URL could not be parsed")
 	}
 	return q, nil
-}
-
-// routes builds the router. Every handler behind it sees a request that may see it.
-func (d *Dashboard) routes() (http.Handler, error) {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /static/{file...}", d.assets.serve)
-	mux.HandleFunc("GET /favicon.ico", func(w http.ResponseWriter, r *http.Request) {
-		http.Redirect(w, r, d.assets.URL("mark.svg"), http.StatusMovedPermanently)
-	})
-	mux.HandleFunc("GET /login", d.showLogin)
-	mux.HandleFunc("POST /login", d.login)
-	mux.HandleFunc("POST /logout", d.logout)
-	mux.HandleFunc("POST /theme", d.theme)
-	templates, err := loadTemplates(d.assets)
-	if err != nil {
-		return nil, err
-	}
-	d.screens["login"] = templates.forPage(page{name: "login"})
-	d.screens["error"] = templates.forPage(page{name: "error"})
-	for _, s := range d.subjects() {
-		for _, p := range s.pages {
-			d.screens[p.name] = templates.forPage(p)
-			mux.Handle("GET "+p.route, d.guarded(p.audience, d.servePage(d.screens[p.name])))
-			if p.isLive() {
-				mux.Handle("GET /live"+p.route, d.guarded(p.audience, d.serveLive(d.screens[p.name])))
-			}
-		}
-		for _, a := range s.actions {
-			mux.Handle("POST "+a.route, d.guarded(a.audience, d.serveAction(a)))
-		}
-		for _, x := range s.raws {
-			mux.Handle("GET "+x.route, d.guarded(x.audience, d.serveRaw(x)))
-		}
-	}
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { d.fail(w, r, errNotFound) })
-	return d.doors(mux), nil
-}
-
-// doors is what every request passes: headers, the loopback rule, cross-origin protection, identity.
-func (d *Dashboard) doors(next http.Handler) http.Handler {
-	cross := http.NewCrossOriginProtection()
-	cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { d.fail(w, r, errCrossOrigin) }))
-	inner := cross.Handler(next)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		setSecurityHeaders(w.Header())
-		if d.deps.Access == nil && !isLoopback(r.Host) {
-			http.Error(w, "no tokens are configured, so the dashboard serves only requests addressed to a loopback host", http.StatusForbidden)
-			return
-		}
-		if v, ok := d.identify(r); ok {
-			r = r.WithContext(context.WithValue(r.Context(), identityKey{}, v))
-		}
-		inner.ServeHTTP(w, r)
-	})
-}
-
-// policy lets a page load its own scripts, styles, pictures and streams, and nothing else.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
-	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
-
-func setSecurityHeaders(h http.Header) {
-	h.Set("Content-Security-Policy", contentSecurityPolicy)
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Referrer-Policy", "same-origin")
-	h.Set("X-Frame-Options", "DENY")
-	h.Set("Cross-Origin-Opener-Policy", "same-origin")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	h.Set("Permissions-Policy", "camera=(), microphone=(), geolocation=()")
-	h.Set("Cache-Control", "no-store")
-}
-
-// guarded lets only those in who may see what is behind it.
-func (d *Dashboard) guarded(needs audience, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		v := identityFrom(r.Context())
-		if v.Role == 0 {
-			if r.Method == http.MethodGet && !strings.HasPrefix(r.URL.Path, "/live/") {
-				http.Redirect(w, r, linkLogin(r.URL.RequestURI()), http.StatusSeeOther)
-				return
-			}
-			d.fail(w, r, errNoSession)
-			return
-		}
-		if needs == staffOnly && !v.Staff() {
-			d.fail(w, r, errForbidden)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
-}
-
-// work takes a slot for a request, or refuses it.
-func (d *Dashboard) work(w http.ResponseWriter, r *http.Request, do func(context.Context) error) {
-	d.workFor(w, r, d.limits.PageTimeout, do)
-}
-
-func (d *Dashboard) workFor(w http.ResponseWriter, r *http.Request, long time.Duration, do func(context.Context) error) {
-	select {
-	case d.atWork <- struct{}{}:
-		defer func() { <-d.atWork }()
-	default:
-		d.fail(w, r, errBusy)
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), long)
-	defer cancel()
-	if err := do(ctx); err != nil {
-		d.fail(w, r, err)
-	}
-}
-
-func (d *Dashboard) servePage(s *pageTemplate) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		d.work(w, r, func(ctx context.Context) error {
-			q, err := parseRequest(r, s.page.route, "")
-			if err != nil {
-				return err
-			}
-			at := d.place(s.page)
-			view, err := s.page.view(ctx, q)
-			if to, ok := errors.AsType[redirect](err); ok {
-				http.Redirect(w, r, localPath(string(to)), http.StatusSeeOther)
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			f := d.frame(w, r, s.page)
-			f.View = view
-			if t, ok := view.(titled); ok {
-				f.Title = t.PageTitle()
-			}
-			if s.page.isLive() {
-				f.LiveURL = liveURL(q.URL.EscapedPath(), q.Query, at)
-			}
-			return d.send(w, http.StatusOK, s, f)
-		})
-	})
-}
-
-// liveURL is where the changes of a page come from that was rendered at the given place.
-func liveURL(path string, query url.Values, at events.Position) string {
-	query = cloneQuery(query)
-	query.Set(sinceParam, fmt.Sprint(uint64(at)))
-	return "/live" + path + "?" + query.Encode()
-}
-
-func cloneQuery(query url.Values) url.Values {
-	out := make(url.Values, len(query)+1)
-	maps.Copy(out, query)
-	return out
-}
-
-// uploadTime bounds a form with files: how long it travels, and how long it is worked on.
-const uploadTimeout = 2 * time.Minute
-
-// readForm reads a posted form. Call done when its files are no longer needed.
-func (d *Dashboard) readForm(w http.ResponseWriter, r *http.Request, files bool) (done func(), err error) {
-	if !files {
-		r.Body = http.MaxBytesReader(w, r.Body, d.limits.BodyBytes)
-		if err := r.ParseForm(); err != nil {
-			return nil, badRequest("the form could not be parsed or is too large")
-		}
-		return func() {}, nil
-	}
-	select {
-	case d.uploads <- struct{}{}:
-	default:
-		return nil, errBusy
-	}
-	done = func() {
-		if r.MultipartForm != nil {
-			_ = r.MultipartForm.RemoveAll() // temporary files
-		}
-		<-d.uploads
-	}
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(uploadTimeout)) // where it cannot be set, the server's own holds
-	r.Body = http.MaxBytesReader(w, r.Body, d.limits.UploadBytes+maxFormModule+d.limits.BodyBytes)
-	if err := r.ParseMultipartForm(1 << 20); err != nil {
-		done()
-		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return nil, badRequest("the file is larger than " + formatBytes(uint64(d.limits.UploadBytes)) + "; use shardy run for larger files")
-		}
-		return nil, badRequest("the form could not be parsed")
-	}
-	return done, nil
-}
-
-func (d *Dashboard) serveAction(a action) http.Handler {
-	long := d.limits.PageTimeout
-	if a.upload {
-		long = uploadTimeout
-	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		d.workFor(w, r, long, func(ctx context.Context) error {
-			if identityFrom(r.Context()).Role < a.role {
-				return errForbidden
-			}
-			read, err := d.readForm(w, r, a.upload)
-			if err != nil {
-				return err
-			}
-			defer read()
-			q, err := parseRequest(r, a.route, "")
-			if err != nil {
-				return err
-			}
-			q.Form, q.maxUpload = r.PostForm, d.limits.UploadBytes
-			if r.MultipartForm != nil {
-				q.Files = r.MultipartForm.File
-			}
-			done, to, err := a.do(ctx, q)
-			f := flash{flashDone, done}
-			if refusal, ok := errors.AsType[*Refusal](err); ok {
-				f = flash{flashRefused, refusal.Text}
-			} else if err != nil {
-				return err
-			}
-			if to == "" {
-				to = r.PostForm.Get("back")
-			}
-			if f.Text != "" {
-				d.setFlash(w, r, f)
-			}
-			http.Redirect(w, r, localPath(to), http.StatusSeeOther)
-			return nil
-		})
-	})
-}
-
-func (d *Dashboard) serveRaw(x rawRoute) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		d.work(w, r, func(ctx context.Context) error {
-			q, err := parseRequest(r, x.route, "")
-			if err != nil {
-				return err
-			}
-			return x.serve(w, r.WithContext(ctx), q)
-		})
-	})
 }

@@ -3,7 +3,6 @@ package dashboard
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 	"time"
@@ -15,21 +14,6 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-func (d *Dashboard) pipelinePages() []page {
-	return []page{{name: "pipeline", route: "/pipelines/{id}", title: "Pipeline", nav: "pipelines", live: true, every: 5 * time.Second, view: d.pipeline}}
-}
-
-func (d *Dashboard) pipelineActions() []action {
-	return []action{{route: "/pipelines/{id}/cancel", role: RoleOperator, do: d.cancelPipeline}}
-}
-
-func (d *Dashboard) pipelineRaws() []rawRoute {
-	return []rawRoute{
-		{route: "/pipelines/{id}/picture.png", serve: d.pipelinePicture},
-		{route: "/pipelines/{id}/output", serve: d.pipelineOutput},
-	}
-}
 
 // gridPage is how many chunks one page draws.
 const gridPageSize = 500
@@ -89,12 +73,12 @@ type chunkSquare struct {
 	Title string
 }
 
-func (d *Dashboard) seenPipeline(ctx context.Context, q *pageRequest) (*readmodel.Pipeline, error) {
+func (pg *pipelinePages) visiblePipeline(ctx context.Context, q *pageRequest) (*readmodel.Pipeline, error) {
 	id := q.Path["id"]
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
 	}
-	p, err := d.deps.Model.Pipeline(ctx, id)
+	p, err := pg.model.Pipeline(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -104,8 +88,8 @@ func (d *Dashboard) seenPipeline(ctx context.Context, q *pageRequest) (*readmode
 	return p, nil
 }
 
-func (d *Dashboard) pipeline(ctx context.Context, q *pageRequest) (any, error) {
-	p, err := d.seenPipeline(ctx, q)
+func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) {
+	p, err := pg.visiblePipeline(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -125,14 +109,14 @@ func (d *Dashboard) pipeline(ctx context.Context, q *pageRequest) (any, error) {
 	stage := selectedStage(q, p)
 	for i := range p.Progress {
 		line := newStageRow(q, p, i, stage)
-		line.Module = d.moduleCell(ctx, p.Progress[i].Module)
+		line.Module = pg.modules.cell(ctx, p.Progress[i].Module)
 		v.Stages = append(v.Stages, line)
 	}
-	d.frameOutput(ctx, q, p, v)
-	if v.Grid, err = d.grid(ctx, q, p, stage); err != nil {
+	pg.addOutput(ctx, q, p, v)
+	if v.Grid, err = pg.grid(ctx, q, p, stage); err != nil {
 		return nil, err
 	}
-	v.Failed, err = d.failedChunks(ctx, q, p)
+	v.Failed, err = pg.failedChunks(ctx, q, p)
 	return v, err
 }
 
@@ -202,12 +186,12 @@ func newStageRow(q *pageRequest, p *readmodel.Pipeline, i int, shown uint32) sta
 }
 
 // frameOutput finds out what of the output can be shown.
-func (d *Dashboard) frameOutput(ctx context.Context, q *pageRequest, p *readmodel.Pipeline, v *pipelineView) {
+func (pg *pipelinePages) addOutput(ctx context.Context, q *pageRequest, p *readmodel.Pipeline, v *pipelineView) {
 	switch {
 	case !q.Viewer.seesContent():
 		v.UnavailableReason = "Your role does not allow viewing inputs and outputs."
 		return
-	case d.deps.Blobs == nil:
+	case pg.content.blobs == nil:
 		v.UnavailableReason = "This process has no blob store."
 		return
 	}
@@ -218,7 +202,7 @@ func (d *Dashboard) frameOutput(ctx context.Context, q *pageRequest, p *readmode
 	if !ok {
 		return
 	}
-	easel, err := d.easel(ctx, p.ID, stage)
+	easel, err := pg.tiles.prepare(ctx, p.ID, stage)
 	if err != nil {
 		v.UnavailableReason = "The image cannot be assembled, because its inputs are missing or are not tiles."
 		return
@@ -230,7 +214,7 @@ func (d *Dashboard) frameOutput(ctx context.Context, q *pageRequest, p *readmode
 	v.TileProgress = fmt.Sprintf("%s of %s, each verified", formatCount(done), phrase.Count(int(stage.Chunks), "tile"))
 }
 
-func (d *Dashboard) grid(ctx context.Context, q *pageRequest, p *readmodel.Pipeline, stage uint32) (chunkGrid, error) {
+func (pg *pipelinePages) grid(ctx context.Context, q *pageRequest, p *readmodel.Pipeline, stage uint32) (chunkGrid, error) {
 	var g chunkGrid
 	if int(stage) >= len(p.Progress) || p.Progress[stage].Chunks == 0 {
 		g.Empty = "This stage has not been split into chunks yet. It is waiting for the previous stage."
@@ -242,7 +226,7 @@ func (d *Dashboard) grid(ctx context.Context, q *pageRequest, p *readmodel.Pipel
 	if n, err := strconv.ParseUint(q.Query.Get("chunk"), 10, 32); err == nil && n < uint64(total) {
 		from = uint32(n) / gridPageSize * gridPageSize
 	}
-	chunks, err := d.deps.Model.Chunks(ctx, p.ID, stage, from, gridPageSize)
+	chunks, err := pg.model.Chunks(ctx, p.ID, stage, from, gridPageSize)
 	if err != nil {
 		return g, err
 	}
@@ -274,12 +258,12 @@ func (d *Dashboard) grid(ctx context.Context, q *pageRequest, p *readmodel.Pipel
 }
 
 // failedChunks lists the jobs that the pipeline could not get a verdict on.
-func (d *Dashboard) failedChunks(ctx context.Context, q *pageRequest, p *readmodel.Pipeline) (table, error) {
+func (pg *pipelinePages) failedChunks(ctx context.Context, q *pageRequest, p *readmodel.Pipeline) (table, error) {
 	t := table{Caption: "Failed chunks", Columns: columns("Job", "Chunk#", "Reason", "Attempts#", "When")}
 	if p.Failed == 0 {
 		return t, nil
 	}
-	rows, _, err := d.deps.Model.Jobs(ctx, readmodel.JobQuery{
+	rows, _, err := pg.model.Jobs(ctx, readmodel.JobQuery{
 		Pipeline: p.ID, Tenants: q.Viewer.Tenants, States: []operatorv1.JobState{operatorv1.JobState_JOB_STATE_DEAD_LETTERED, operatorv1.JobState_JOB_STATE_DISCARDED},
 		Page: readmodel.Page{Limit: 50},
 	})
@@ -298,16 +282,16 @@ func (d *Dashboard) failedChunks(ctx context.Context, q *pageRequest, p *readmod
 }
 
 // ownPipeline finds a pipeline whose content the viewer may have.
-func (d *Dashboard) ownPipeline(r *http.Request, q *pageRequest) (*readmodel.Pipeline, error) {
-	p, err := d.seenPipeline(r.Context(), q)
+func (pg *pipelinePages) pipelineWithContent(r *http.Request, q *pageRequest) (*readmodel.Pipeline, error) {
+	p, err := pg.visiblePipeline(r.Context(), q)
 	if err == nil && !q.Viewer.seesContent() {
 		err = errForbidden
 	}
 	return p, err
 }
 
-func (d *Dashboard) pipelinePicture(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	p, err := d.ownPipeline(r, q)
+func (pg *pipelinePages) serveImage(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
+	p, err := pg.pipelineWithContent(r, q)
 	if err != nil {
 		return err
 	}
@@ -315,7 +299,7 @@ func (d *Dashboard) pipelinePicture(w http.ResponseWriter, r *http.Request, q *p
 	if !ok {
 		return errNotFound
 	}
-	data, err := d.draw(r.Context(), p.ID, stage)
+	data, err := pg.tiles.render(r.Context(), p.ID, stage)
 	if err != nil {
 		return err
 	}
@@ -324,12 +308,12 @@ func (d *Dashboard) pipelinePicture(w http.ResponseWriter, r *http.Request, q *p
 
 // pipelineOutput sends the outputs of the last stage one after the other, in the order of the chunks; chunks that
 // failed within the pipeline's tolerance are left out.
-func (d *Dashboard) pipelineOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	p, err := d.ownPipeline(r, q)
+func (pg *pipelinePages) downloadOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
+	p, err := pg.pipelineWithContent(r, q)
 	if err != nil {
 		return err
 	}
-	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED || len(p.Progress) == 0 || d.deps.Blobs == nil {
+	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED || len(p.Progress) == 0 || pg.content.blobs == nil {
 		return errNotFound
 	}
 	last := p.Progress[len(p.Progress)-1]
@@ -337,10 +321,10 @@ func (d *Dashboard) pipelineOutput(w http.ResponseWriter, r *http.Request, q *pa
 	w.Header().Set("Content-Disposition", `attachment; filename="pipeline-`+p.ID+`.out"`)
 	begun := false
 	for from := uint32(0); from < last.Chunks; from += readmodel.MaxPage {
-		chunks, err := d.deps.Model.Chunks(r.Context(), p.ID, last.Stage, from, readmodel.MaxPage)
+		chunks, err := pg.model.Chunks(r.Context(), p.ID, last.Stage, from, readmodel.MaxPage)
 		for _, c := range chunks {
 			if err == nil && c.Output != nil {
-				err = d.copyBlob(w, r, c.Output)
+				err = pg.content.copyBlob(w, r, c.Output)
 				begun = true
 			}
 		}
@@ -354,35 +338,19 @@ func (d *Dashboard) pipelineOutput(w http.ResponseWriter, r *http.Request, q *pa
 	return nil
 }
 
-func (d *Dashboard) copyBlob(w io.Writer, r *http.Request, ref *eventv1.BlobRef) error {
-	if len(ref.GetSha256()) != 32 {
-		return fmt.Errorf("%w: a blob reference in an event has no valid SHA-256", events.ErrMalformed)
-	}
-	content, size, err := d.deps.Blobs.Open(r.Context(), [32]byte(ref.Sha256))
-	if err != nil {
-		return err
-	}
-	defer content.Close()
-	n, err := io.Copy(w, content)
-	if err == nil && n != size {
-		err = io.ErrUnexpectedEOF
-	}
-	return err
-}
-
-func (d *Dashboard) cancelPipeline(ctx context.Context, q *pageRequest) (done, to string, err error) {
-	if d.deps.Actions == nil {
+func (pg *pipelinePages) cancel(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	if pg.actions == nil {
 		return "", "", errReadOnly
 	}
 	reason, err := q.reason()
 	if err != nil {
 		return "", "", err
 	}
-	p, err := d.seenPipeline(ctx, q)
+	p, err := pg.visiblePipeline(ctx, q)
 	if err != nil {
 		return "", "", err
 	}
-	if err := d.deps.Actions.CancelPipeline(ctx, q.Viewer.Name, p.ID, reason); err != nil {
+	if err := pg.actions.CancelPipeline(ctx, q.Viewer.Name, p.ID, reason); err != nil {
 		return "", "", err
 	}
 	return "Pipeline " + shortID(p.ID) + " was cancelled.", linkPipeline(p.ID), nil

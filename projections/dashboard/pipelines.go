@@ -10,8 +10,29 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (d *Dashboard) pipelinesPages() []page {
-	return []page{{name: "pipelines", route: "/pipelines", title: "Pipelines", nav: "pipelines", live: true, view: d.pipelines}}
+// pipelinePages serves the pipeline list, the page of one pipeline, and its downloads.
+type pipelinePages struct {
+	model   *readmodel.Model
+	modules *moduleCatalog
+	content blobReader
+	tiles   *tileRenderer
+	actions Actions // nil if the dashboard is read-only
+}
+
+func (pg *pipelinePages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "pipelines", route: "/pipelines", title: "Pipelines", nav: "pipelines", live: true, view: pg.list},
+			{name: "pipeline", route: "/pipelines/{id}", title: "Pipeline", nav: "pipelines", live: true, every: 5 * time.Second, view: pg.show},
+		},
+		actions: []action{
+			{route: "/pipelines/{id}/cancel", role: RoleOperator, do: pg.cancel},
+		},
+		raws: []rawRoute{
+			{route: "/pipelines/{id}/picture.png", serve: pg.serveImage},
+			{route: "/pipelines/{id}/output", serve: pg.downloadOutput},
+		},
+	}
 }
 
 type pipelinesView struct {
@@ -80,7 +101,7 @@ func pipelineBadge(p *readmodel.PipelineRow) badge {
 	return badge{toneQuiet, phrase.Of(p.State)}
 }
 
-func (d *Dashboard) pipelines(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *pipelinePages) list(ctx context.Context, q *pageRequest) (any, error) {
 	f := parseWorkFilter(q)
 	v := &pipelinesView{Filter: f.form(q, "tenant")}
 	v.Filter.Selectors = v.Filter.Selectors[1:] // pipelines have no kind
@@ -100,12 +121,12 @@ func (d *Dashboard) pipelines(ctx context.Context, q *pageRequest) (any, error) 
 	}
 	counted := query
 	counted.States, counted.Page = nil, readmodel.Page{}
-	counts, err := d.deps.Model.CountPipelines(ctx, counted)
+	counts, err := pg.model.CountPipelines(ctx, counted)
 	if err != nil {
 		return nil, err
 	}
 	v.Rail = pipelineRail(q, counts)
-	rows, next, err := d.deps.Model.Pipelines(ctx, query)
+	rows, next, err := pg.model.Pipelines(ctx, query)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"image/color"
 	"sync"
 
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -97,33 +98,30 @@ type stageImage struct {
 	pngChunks int
 }
 
-// paintings are the pictures that were looked at lately.
-type paintings struct {
-	mu    sync.Mutex
-	order []string // oldest first
-	byKey map[string]*stageImage
+// tileRenderer assembles the images of tiled stages and caches the most recently viewed ones.
+type tileRenderer struct {
+	model   *readmodel.Model
+	content blobReader
+
+	mu     sync.Mutex // guards images
+	images *simplelru.LRU[string, *stageImage]
 }
 
-func (p *paintings) of(key string) *stageImage {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.byKey == nil {
-		p.byKey = map[string]*stageImage{}
+func newTileRenderer(model *readmodel.Model, content blobReader) *tileRenderer {
+	images, _ := simplelru.NewLRU[string, *stageImage](maxStageImages, nil) // fails only if the size is not positive
+	return &tileRenderer{model: model, content: content, images: images}
+}
+
+// cached returns the image with the given key, and adds an empty one if there is none.
+func (tr *tileRenderer) cached(key string) *stageImage {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	img, ok := tr.images.Get(key)
+	if !ok {
+		img = &stageImage{painted: map[uint32]bool{}}
+		tr.images.Add(key, img)
 	}
-	for i, k := range p.order {
-		if k == key {
-			p.order = append(append(p.order[:i:i], p.order[i+1:]...), key)
-			return p.byKey[key]
-		}
-	}
-	if len(p.order) >= maxStageImages {
-		delete(p.byKey, p.order[0])
-		p.order = p.order[1:]
-	}
-	made := &stageImage{painted: map[uint32]bool{}}
-	p.order = append(p.order, key)
-	p.byKey[key] = made
-	return made
+	return img
 }
 
 // paintedStage is the last stage of a pipeline that draws and has begun.
@@ -137,14 +135,14 @@ func lastTiledStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
 }
 
 // easel finds the painting of a stage and makes it ready: it knows the inputs and has its size.
-func (d *Dashboard) easel(ctx context.Context, id string, s readmodel.Stage) (*stageImage, error) {
-	p := d.paintings.of(fmt.Sprintf("%s/%d/%x", id, s.Stage, s.Manifest.GetSha256()))
+func (tr *tileRenderer) prepare(ctx context.Context, id string, s readmodel.Stage) (*stageImage, error) {
+	p := tr.cached(fmt.Sprintf("%s/%d/%x", id, s.Stage, s.Manifest.GetSha256()))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.canvas != nil {
 		return p, nil
 	}
-	data, err := d.readBlob(ctx, s.Manifest, manifestLimit)
+	data, err := tr.content.readPrefix(ctx, s.Manifest, manifestLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +150,7 @@ func (d *Dashboard) easel(ctx context.Context, id string, s readmodel.Stage) (*s
 	if err := proto.Unmarshal(data, manifest); err != nil || len(manifest.Chunks) == 0 {
 		return nil, errNotFound
 	}
-	head, err := d.readBlob(ctx, manifest.Chunks[0], tileHeader)
+	head, err := tr.content.readPrefix(ctx, manifest.Chunks[0], tileHeader)
 	if err != nil {
 		return nil, err
 	}
@@ -165,15 +163,15 @@ func (d *Dashboard) easel(ctx context.Context, id string, s readmodel.Stage) (*s
 }
 
 // draw puts the verified tiles of a stage on its canvas that are not there yet, and returns the picture.
-func (d *Dashboard) draw(ctx context.Context, id string, s readmodel.Stage) ([]byte, error) {
-	p, err := d.easel(ctx, id, s)
+func (tr *tileRenderer) render(ctx context.Context, id string, s readmodel.Stage) ([]byte, error) {
+	p, err := tr.prepare(ctx, id, s)
 	if err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for from := uint32(0); from < s.Chunks; from += readmodel.MaxPage {
-		chunks, err := d.deps.Model.Chunks(ctx, id, s.Stage, from, readmodel.MaxPage)
+		chunks, err := tr.model.Chunks(ctx, id, s.Stage, from, readmodel.MaxPage)
 		if err != nil {
 			return nil, err
 		}
@@ -181,7 +179,7 @@ func (d *Dashboard) draw(ctx context.Context, id string, s readmodel.Stage) ([]b
 			if c.State != operatorv1.JobState_JOB_STATE_VERIFIED || p.painted[c.Chunk] || int(c.Chunk) >= len(p.inputs) {
 				continue
 			}
-			shown, err := d.paintChunk(ctx, p, c)
+			shown, err := tr.paintChunk(ctx, p, c)
 			if err != nil {
 				return nil, err
 			}
@@ -201,8 +199,8 @@ func (d *Dashboard) draw(ctx context.Context, id string, s readmodel.Stage) ([]b
 }
 
 // paintChunk reports whether the chunk is a tile of this canvas.
-func (d *Dashboard) paintChunk(ctx context.Context, p *stageImage, c readmodel.Chunk) (bool, error) {
-	head, err := d.readBlob(ctx, p.inputs[c.Chunk], tileHeader)
+func (tr *tileRenderer) paintChunk(ctx context.Context, p *stageImage, c readmodel.Chunk) (bool, error) {
+	head, err := tr.content.readPrefix(ctx, p.inputs[c.Chunk], tileHeader)
 	if err != nil {
 		return false, err
 	}
@@ -210,7 +208,7 @@ func (d *Dashboard) paintChunk(ctx context.Context, p *stageImage, c readmodel.C
 	if !ok || t.canvas != p.canvas.Rect.Max || c.Output.GetSize() != uint64(t.size()) {
 		return false, nil
 	}
-	output, err := d.readBlob(ctx, c.Output, int64(t.size()))
+	output, err := tr.content.readPrefix(ctx, c.Output, int64(t.size()))
 	if err != nil {
 		return false, err
 	}
@@ -218,11 +216,11 @@ func (d *Dashboard) paintChunk(ctx context.Context, p *stageImage, c readmodel.C
 }
 
 // drawTile makes a picture of one job's output.
-func (d *Dashboard) drawTile(ctx context.Context, spec *eventv1.JobSpec, output *eventv1.BlobRef) (*image.NRGBA, bool) {
+func (br blobReader) drawTile(ctx context.Context, spec *eventv1.JobSpec, output *eventv1.BlobRef) (*image.NRGBA, bool) {
 	if !isTiled(spec) {
 		return nil, false
 	}
-	head, err := d.readBlob(ctx, spec.GetInput(), tileHeader)
+	head, err := br.readPrefix(ctx, spec.GetInput(), tileHeader)
 	if err != nil {
 		return nil, false
 	}
@@ -230,7 +228,7 @@ func (d *Dashboard) drawTile(ctx context.Context, spec *eventv1.JobSpec, output 
 	if !ok || output.GetSize() != uint64(t.size()) {
 		return nil, false
 	}
-	data, err := d.readBlob(ctx, output, int64(t.size()))
+	data, err := br.readPrefix(ctx, output, int64(t.size()))
 	if err != nil {
 		return nil, false
 	}

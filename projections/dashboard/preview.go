@@ -20,9 +20,15 @@ import (
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
+
+// blobReader reads job inputs and outputs for previews and downloads.
+type blobReader struct {
+	blobs Blobs // nil if this process has no blob store
+}
 
 // The bounds of looking into content.
 const (
@@ -50,18 +56,18 @@ type preview struct {
 }
 
 // look prepares the preview of content. path is where it is served below: path for the bytes, path.png for the picture.
-func (d *Dashboard) look(ctx context.Context, name string, ref *eventv1.BlobRef, spec *eventv1.OutputSpec, path string) preview {
+func (br blobReader) preview(ctx context.Context, name string, ref *eventv1.BlobRef, spec *eventv1.OutputSpec, path string) preview {
 	p := preview{Name: name, Size: ref.GetSize(), Hash: hex.EncodeToString(ref.GetSha256())}
 	switch {
 	case len(ref.GetSha256()) != 32:
 		p.Note = "There is no content."
 		return p
-	case d.deps.Blobs == nil:
+	case br.blobs == nil:
 		p.Note = "This process has no blob store."
 		return p
 	}
 	p.Download = path
-	head, err := d.readBlob(ctx, ref, maxPreviewBytes)
+	head, err := br.readPrefix(ctx, ref, maxPreviewBytes)
 	if err != nil {
 		p.Note = blobErrorText(err)
 		return p
@@ -102,11 +108,11 @@ func blobErrorText(err error) string {
 }
 
 // readBlob reads the beginning of content.
-func (d *Dashboard) readBlob(ctx context.Context, ref *eventv1.BlobRef, limit int64) ([]byte, error) {
-	if len(ref.GetSha256()) != 32 || d.deps.Blobs == nil {
+func (br blobReader) readPrefix(ctx context.Context, ref *eventv1.BlobRef, limit int64) ([]byte, error) {
+	if len(ref.GetSha256()) != 32 || br.blobs == nil {
 		return nil, blobs.ErrNotFound
 	}
-	content, _, err := d.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
+	content, _, err := br.blobs.Open(ctx, [32]byte(ref.Sha256))
 	if err != nil {
 		return nil, err
 	}
@@ -246,11 +252,11 @@ func setUntrustedContentHeaders(h http.Header) {
 }
 
 // sendBlob sends content as a file.
-func (d *Dashboard) sendBlob(w http.ResponseWriter, r *http.Request, ref *eventv1.BlobRef, file string) error {
-	if len(ref.GetSha256()) != 32 || d.deps.Blobs == nil {
+func (br blobReader) sendBlob(w http.ResponseWriter, r *http.Request, ref *eventv1.BlobRef, file string) error {
+	if len(ref.GetSha256()) != 32 || br.blobs == nil {
 		return errNotFound
 	}
-	content, size, err := d.deps.Blobs.Open(r.Context(), [32]byte(ref.Sha256))
+	content, size, err := br.blobs.Open(r.Context(), [32]byte(ref.Sha256))
 	if errors.Is(err, blobs.ErrNotFound) {
 		return errNotFound
 	}
@@ -269,11 +275,11 @@ func (d *Dashboard) sendBlob(w http.ResponseWriter, r *http.Request, ref *eventv
 }
 
 // sendPicture sends a picture file of strangers, drawn anew.
-func (d *Dashboard) sendPicture(w http.ResponseWriter, r *http.Request, ref *eventv1.BlobRef) error {
+func (br blobReader) sendImage(w http.ResponseWriter, r *http.Request, ref *eventv1.BlobRef) error {
 	if ref.GetSize() > maxImageBytes {
 		return errNotFound
 	}
-	data, err := d.readBlob(r.Context(), ref, maxImageBytes+1)
+	data, err := br.readPrefix(r.Context(), ref, maxImageBytes+1)
 	if errors.Is(err, blobs.ErrNotFound) {
 		return errNotFound
 	}
@@ -293,4 +299,20 @@ func sendPNG(w http.ResponseWriter, data []byte) error {
 	w.Header().Set("Content-Length", strconv.Itoa(len(data)))
 	_, _ = w.Write(data) // the reader is gone when this fails
 	return nil
+}
+
+func (br blobReader) copyBlob(w io.Writer, r *http.Request, ref *eventv1.BlobRef) error {
+	if len(ref.GetSha256()) != 32 {
+		return fmt.Errorf("%w: a blob reference in an event has no valid SHA-256", events.ErrMalformed)
+	}
+	content, size, err := br.blobs.Open(r.Context(), [32]byte(ref.Sha256))
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	n, err := io.Copy(w, content)
+	if err == nil && n != size {
+		err = io.ErrUnexpectedEOF
+	}
+	return err
 }

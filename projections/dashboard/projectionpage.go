@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"log/slog"
 	"strconv"
 	"sync"
 	"time"
@@ -9,28 +10,39 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-func (d *Dashboard) projectionPages() []page {
-	return []page{{
-		name: "projections", route: "/projections", title: "Projections", nav: "projections", audience: staffOnly,
-		live: true, every: 2 * time.Second, view: d.projections,
-	}}
+// projectionPages serves the status of the projections and the form that rebuilds one.
+type projectionPages struct {
+	runner Runner
+	log    Log
+	logger *slog.Logger
+	rates  rateMeter
 }
 
-func (d *Dashboard) projectionActions() []action {
-	return []action{{
-		route: "/projections/{name}/rebuild", role: RoleAdmin, audience: staffOnly,
-		do: func(ctx context.Context, q *pageRequest) (string, string, error) {
-			name := q.Path["name"]
-			if q.Form.Get("sure") != name {
-				return "", linkProjections(), &Refusal{Code: "CONFIRM", Text: "Nothing was rebuilt. Type the projection's name to confirm."}
-			}
-			if err := d.deps.Runner.Rebuild(ctx, name); err != nil {
-				return "", "", err
-			}
-			d.log.Info("projection rebuild requested from the dashboard", "projection", name, "by", q.Viewer.Name)
-			return "The projection " + name + " is being rebuilt from the log.", linkProjections(), nil
+func (pg *projectionPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{
+				name: "projections", route: "/projections", title: "Projections", nav: "projections", audience: staffOnly,
+				live: true, every: 2 * time.Second, view: pg.list,
+			},
 		},
-	}}
+		actions: []action{
+			{
+				route: "/projections/{name}/rebuild", role: RoleAdmin, audience: staffOnly,
+				do: func(ctx context.Context, q *pageRequest) (string, string, error) {
+					name := q.Path["name"]
+					if q.Form.Get("sure") != name {
+						return "", linkProjections(), &Refusal{Code: "CONFIRM", Text: "Nothing was rebuilt. Type the projection's name to confirm."}
+					}
+					if err := pg.runner.Rebuild(ctx, name); err != nil {
+						return "", "", err
+					}
+					pg.logger.Info("projection rebuild requested from the dashboard", "projection", name, "by", q.Viewer.Name)
+					return "The projection " + name + " is being rebuilt from the log.", linkProjections(), nil
+				},
+			},
+		},
+	}
 }
 
 type projectionsView struct {
@@ -40,21 +52,21 @@ type projectionsView struct {
 	Note  string
 }
 
-func (d *Dashboard) projections(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *projectionPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	v := &projectionsView{Table: table{
 		Caption: "Projections", Columns: columns("Projection", "State", "Position#", "Behind#", "Rate#", "Records#", "Batches#", "Restarts#"),
 		Empty: emptyState{Title: "No projections", Text: "This process runs no projections."},
 	}}
-	head, err := d.deps.Log.Head(ctx)
+	head, err := pg.log.Head(ctx)
 	if err != nil {
 		v.Note = "The event log cannot be reached, so the head shown is the last known position."
 	}
-	for _, s := range d.deps.Runner.Status() {
+	for _, s := range pg.runner.Status() {
 		if err != nil {
 			head = max(head, s.Head)
 		}
 		v.Table.add(s.Name, textCell(s.Name).withDetail(errorText(s.Err)), projectionState(s), positionCell(s.Position), cell{Text: behindText(s, max(head, s.Head))},
-			cell{Text: d.rates.rate(s, q.Now), Title: "records per second"}, countCell(s.Records), countCell(s.Batches), countCell(s.Restarts))
+			cell{Text: pg.rates.rate(s, q.Now), Title: "records per second"}, countCell(s.Records), countCell(s.Batches), countCell(s.Restarts))
 		v.Forms = append(v.Forms, form{
 			Action: linkProjections() + "/" + s.Name + "/rebuild", Button: "Rebuild " + s.Name, Danger: true,
 			Confirm: "The projection discards its state and reads the whole log again. Pages that depend on it are incomplete until it has caught up. The log is not modified.",

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"html/template"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
 //go:embed templates
@@ -125,22 +128,58 @@ func (s *pageTemplate) execute(w io.Writer, name string, f templateData) error {
 	return t.ExecuteTemplate(w, name, f)
 }
 
-// frame fills in what every page shows of the request.
-func (d *Dashboard) frame(w http.ResponseWriter, r *http.Request, p page) templateData {
-	f := templateData{
-		Title: p.title, Nav: p.nav, Viewer: identityFrom(r.Context()).Viewer, NoAuth: d.deps.Access == nil, HasActions: d.deps.Actions != nil,
-		Theme: "auto", Path: r.URL.RequestURI(), Now: time.Now(), Node: d.deps.Node, Version: d.deps.Version,
-		Ledger: d.deps.Ledger != nil, Mesh: d.deps.Mesh != nil, Cluster: d.deps.Cluster != nil, Join: d.deps.Join, Rebuilding: d.rebuilding(),
+// renderer renders whole pages and error pages.
+type renderer struct {
+	site    templateData // the fields that are the same for every request
+	model   *readmodel.Model
+	assets  *assets
+	layout  layoutTemplates
+	bare    map[string]*pageTemplate // the login and error pages, by name
+	cookies cookieWriter
+	flash   *flashStore
+	logger  *slog.Logger
+}
+
+func newRenderer(deps Deps) (*renderer, error) {
+	assets, err := loadAssets()
+	if err != nil {
+		return nil, err
 	}
+	layout, err := loadTemplates(assets)
+	if err != nil {
+		return nil, err
+	}
+	cookies := cookieWriter{secure: deps.Secure}
+	return &renderer{
+		site: templateData{
+			NoAuth: deps.Access == nil, HasActions: deps.Actions != nil, Theme: "auto", Node: deps.Node, Version: deps.Version,
+			Ledger: deps.Ledger != nil, Mesh: deps.Mesh != nil, Cluster: deps.Cluster != nil, Join: deps.Join,
+		},
+		model: deps.Model, assets: assets, layout: layout,
+		bare:    map[string]*pageTemplate{"login": layout.forPage(page{name: "login"}), "error": layout.forPage(page{name: "error"})},
+		cookies: cookies, flash: newFlashStore(deps.LoginKey, cookies), logger: deps.Logger,
+	}, nil
+}
+
+// baseData returns the template data that whole pages and live fragments have in common.
+func (rd *renderer) baseData(p page, v Viewer, path string, now time.Time) templateData {
+	f := rd.site
+	f.Title, f.Nav, f.Viewer, f.Path, f.Now, f.Rebuilding = p.title, p.nav, v, path, now, rd.model.Rebuilding()
+	return f
+}
+
+// frame fills in what every page shows of the request.
+func (rd *renderer) pageData(w http.ResponseWriter, r *http.Request, p page) templateData {
+	f := rd.baseData(p, identityFrom(r.Context()).Viewer, r.URL.RequestURI(), time.Now())
 	if c, err := r.Cookie(themeCookie); err == nil {
 		f.Theme = parseTheme(c.Value)
 	}
-	f.Flash = d.takeFlash(w, r)
+	f.Flash = rd.flash.pop(w, r)
 	return f
 }
 
 // send renders a whole page, and only then begins the answer.
-func (d *Dashboard) send(w http.ResponseWriter, status int, s *pageTemplate, f templateData) error {
+func (rd *renderer) send(w http.ResponseWriter, status int, s *pageTemplate, f templateData) error {
 	var b bytes.Buffer
 	if err := s.execute(&b, "layout", f); err != nil {
 		return fmt.Errorf("page %s: %w", s.page.name, err)
@@ -152,14 +191,14 @@ func (d *Dashboard) send(w http.ResponseWriter, status int, s *pageTemplate, f t
 }
 
 // renderBare answers with a page that needs no right: login, an error.
-func (d *Dashboard) renderBare(w http.ResponseWriter, r *http.Request, status int, name, title string, view any) {
-	f := d.frame(w, r, page{name: name, title: title})
+func (rd *renderer) renderBare(w http.ResponseWriter, r *http.Request, status int, name, title string, view any) {
+	f := rd.pageData(w, r, page{name: name, title: title})
 	if name == "error" && f.Viewer.Role > 0 {
 		f.Nav = "none" // of its entries; the navigation is there
 	}
 	f.View = view
-	if err := d.send(w, status, d.screens[name], f); err != nil {
-		d.log.Error("dashboard page failed to render", "page", name, "error", err)
+	if err := rd.send(w, status, rd.bare[name], f); err != nil {
+		rd.logger.Error("dashboard page failed to render", "page", name, "error", err)
 		http.Error(w, title, status)
 	}
 }
@@ -171,4 +210,23 @@ func (s *pageTemplate) renderLive(f templateData) ([]byte, error) {
 		return nil, fmt.Errorf("page %s: %w", s.page.name, err)
 	}
 	return []byte(strings.TrimSpace(b.String())), nil
+}
+
+// theme remembers light or dark. It works without a script; app.js spares the trip.
+func (rd *renderer) setTheme(w http.ResponseWriter, r *http.Request) {
+	r.Body = http.MaxBytesReader(w, r.Body, 16<<10)
+	if err := r.ParseForm(); err != nil {
+		rd.fail(w, r, badRequest("the form could not be parsed"))
+		return
+	}
+	rd.cookies.set(w, r, themeCookie, parseTheme(r.PostForm.Get("theme")), 365*24*time.Hour, true)
+	http.Redirect(w, r, localPath(r.PostForm.Get("next")), http.StatusSeeOther)
+}
+
+// themeOf returns one of the themes: "auto" follows the system.
+func parseTheme(s string) string {
+	if s == "light" || s == "dark" {
+		return s
+	}
+	return "auto"
 }

@@ -17,8 +17,20 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (d *Dashboard) searchPages() []page {
-	return []page{{name: "search", route: "/search", title: "Search", nav: "none", view: d.search}}
+// searchPages serves the search for IDs.
+type searchPages struct {
+	model   *readmodel.Model
+	log     Log
+	modules *moduleCatalog
+	ledger  *ledgerReader
+}
+
+func (pg *searchPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "search", route: "/search", title: "Search", nav: "none", view: pg.search},
+		},
+	}
 }
 
 const (
@@ -38,15 +50,15 @@ type searchView struct {
 
 // search finds what has an id: the only thing that fits is shown at once, several are listed.
 type search struct {
-	d     *Dashboard
+	from  *searchPages
 	q     *pageRequest
 	text  string // as typed
 	id    string // in small letters
 	found table
 }
 
-func (d *Dashboard) search(ctx context.Context, q *pageRequest) (any, error) {
-	s := &search{d: d, q: q, text: strings.TrimSpace(q.Query.Get("q"))}
+func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) {
+	s := &search{from: pg, q: q, text: strings.TrimSpace(q.Query.Get("q"))}
 	s.id = strings.ToLower(s.text)
 	s.found = table{Caption: "Found", Compact: true, Columns: columns("Kind", "ID", "State~")}
 	bad := func(title, text string) (any, error) {
@@ -97,7 +109,7 @@ func (s *search) streams(ctx context.Context) error {
 	} else if one {
 		return nil
 	}
-	for r, err := range s.d.deps.Log.Read(ctx, stream, span) {
+	for r, err := range s.from.log.Read(ctx, stream, span) {
 		if err != nil {
 			return err
 		}
@@ -112,19 +124,19 @@ func (s *search) streams(ctx context.Context) error {
 
 // work finds jobs and pipelines.
 func (s *search) work(ctx context.Context) error {
-	jobs, err := s.d.deps.Model.FindJobs(ctx, s.id, maxResultsPerKind, func(j *readmodel.JobRow) bool { return s.q.Viewer.seesJob(j.Tenant, j.Kind) })
+	jobs, err := s.from.model.FindJobs(ctx, s.id, maxResultsPerKind, func(j *readmodel.JobRow) bool { return s.q.Viewer.seesJob(j.Tenant, j.Kind) })
 	if err != nil {
 		return err
 	}
 	for i := range jobs {
 		s.add("Job", idCell(jobs[i].ID, ""), linkJob(jobs[i].ID), jobStateCell(jobs[i].State))
 	}
-	pipelines, err := s.d.deps.Model.FindPipelines(ctx, s.id, maxResultsPerKind, s.q.Viewer.Sees)
+	pipelines, err := s.from.model.FindPipelines(ctx, s.id, maxResultsPerKind, s.q.Viewer.Sees)
 	if err != nil {
 		return err
 	}
 	for _, id := range pipelines {
-		p, err := s.d.deps.Model.Pipeline(ctx, id)
+		p, err := s.from.model.Pipeline(ctx, id)
 		if err != nil {
 			return err
 		}
@@ -138,7 +150,7 @@ func (s *search) workers(ctx context.Context) error {
 	if !s.q.Viewer.Staff() {
 		return nil
 	}
-	rows, _, err := s.d.deps.Model.Workers(ctx, readmodel.WorkerQuery{Search: s.id, Page: readmodel.Page{Limit: maxResultsPerKind}})
+	rows, _, err := s.from.model.Workers(ctx, readmodel.WorkerQuery{Search: s.id, Page: readmodel.Page{Limit: maxResultsPerKind}})
 	for i := range rows {
 		s.add("Worker", hexCell(rows[i].Key, ""), linkWorker(rows[i].Key), workerStatusCell(&rows[i]))
 	}
@@ -147,13 +159,13 @@ func (s *search) workers(ctx context.Context) error {
 
 // modules finds admitted modules by their name, their hash or that of their original bytes, among the newest.
 func (s *search) modules(ctx context.Context) error {
-	rows, _, err := s.d.visibleModules(ctx, s.q.Viewer, readmodel.Page{Limit: readmodel.MaxPage})
+	rows, _, err := s.from.modules.visible(ctx, s.q.Viewer, readmodel.Page{Limit: readmodel.MaxPage})
 	n := 0
 	for _, m := range rows {
 		if m.Admitted == nil || n == maxResultsPerKind {
 			continue
 		}
-		c := s.d.moduleCell(ctx, m.Admitted.GetName())
+		c := s.from.modules.cell(ctx, m.Admitted.GetName())
 		if strings.HasPrefix(c.Title, s.id) || strings.HasPrefix(hex.EncodeToString(m.Original), s.id) || !c.Mono && strings.HasPrefix(c.Text, s.id) {
 			n++
 			s.add("Module", c, c.Href, emptyCell())
@@ -164,7 +176,7 @@ func (s *search) modules(ctx context.Context) error {
 
 // ledger finds blocks by height or hash, and transactions: by their whole id, or among the newest.
 func (s *search) ledger(ctx context.Context) error {
-	l := s.d.deps.Ledger
+	l := s.from.ledger.Ledger
 	if l == nil {
 		return nil
 	}
@@ -186,7 +198,7 @@ func (s *search) ledger(ctx context.Context) error {
 	if len(s.id) > 64 || strings.Trim(s.id, "0123456789abcdef") != "" {
 		return nil
 	}
-	all, _, err := s.d.lookBack(ctx, &operatorv1.ListTransactionsRequest{PageSize: 200})
+	all, _, err := s.from.ledger.recentTransactions(ctx, &operatorv1.ListTransactionsRequest{PageSize: 200})
 	n := 0
 	for _, t := range all {
 		if n < maxResultsPerKind && strings.HasPrefix(hex.EncodeToString(t.GetId()), s.id) {
@@ -203,7 +215,7 @@ func (s *search) events(ctx context.Context) error {
 		return nil
 	}
 	if place, err := strconv.ParseUint(s.id, 10, 64); err == nil && place > 0 {
-		for r, err := range s.d.deps.Log.ReadAll(ctx, events.Position(place-1), events.Filter{}) {
+		for r, err := range s.from.log.ReadAll(ctx, events.Position(place-1), events.Filter{}) {
 			if err != nil {
 				return err
 			}
@@ -213,7 +225,7 @@ func (s *search) events(ctx context.Context) error {
 			break
 		}
 	}
-	back, ok := s.d.deps.Log.(events.Backward)
+	back, ok := s.from.log.(events.Backward)
 	if !ok || len(s.id) < 8 || len(s.id) > 36 || strings.Trim(s.id, "0123456789abcdef-") != "" {
 		return nil
 	}

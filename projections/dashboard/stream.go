@@ -13,11 +13,11 @@ const sinceParam = "since"
 // serveLive streams the changes of a page: each event is the whole live block, its id begins with the place that it shows.
 // A reader that comes back and has missed nothing is sent nothing. Without TLS a browser speaks HTTP/1.1 and opens at
 // most six connections to a host, so that hidden tabs let their streams go (the SSE extension does that) and come back.
-func (d *Dashboard) serveLive(s *pageTemplate) http.Handler {
+func (l *liveHub) handler(s *pageTemplate) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		q, err := parseRequest(r, s.page.route, "/live")
 		if err != nil {
-			d.fail(w, r, err)
+			l.render.fail(w, r, err)
 			return
 		}
 		seen := r.Header.Get("Last-Event-ID")
@@ -28,21 +28,21 @@ func (d *Dashboard) serveLive(s *pageTemplate) http.Handler {
 		q.Query.Del(sinceParam)
 		q.URL.RawQuery = q.Query.Encode()
 		who := identityFrom(r.Context())
-		room, err := d.live.subscribe(s, q, who.Name)
+		room, err := l.subscribe(s, q, who.Name)
 		if err != nil {
-			d.fail(w, r, err)
+			l.render.fail(w, r, err)
 			return
 		}
-		defer d.live.unsubscribe(room, who.Name)
+		defer l.unsubscribe(room, who.Name)
 		h := w.Header()
 		h.Set("Content-Type", "text/event-stream")
 		h.Set("X-Accel-Buffering", "no")
-		d.stream(&streamWriter{w: w, rc: http.NewResponseController(w), timeout: d.limits.WriteTimeout}, r, room, who, seen)
+		l.stream(&streamWriter{w: w, rc: http.NewResponseController(w), timeout: l.limits.WriteTimeout}, r, room, who, seen)
 	})
 }
 
 // stream sends fragments until the reader goes, is too slow, is logged out, or the dashboard closes.
-func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *pageFeed, who identity, seen string) {
+func (l *liveHub) stream(w *streamWriter, r *http.Request, room *pageFeed, who identity, seen string) {
 	var ended <-chan struct{} // never, without a session
 	var expired <-chan time.Time
 	if who.session != nil {
@@ -51,7 +51,7 @@ func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *pageFeed, who
 		defer t.Stop()
 		expired = t.C
 	}
-	quiet := time.NewTicker(d.limits.KeepAlive)
+	quiet := time.NewTicker(l.limits.KeepAlive)
 	defer quiet.Stop()
 	if w.write([]byte("retry: 1000\n\n")) != nil {
 		return
@@ -61,7 +61,7 @@ func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *pageFeed, who
 		frag, news, err := room.current()
 		switch {
 		case err != nil:
-			if w.event("", "trouble", []byte(d.troubleOf(r, err).Text)) != nil || !isTransient(err) {
+			if w.event("", "trouble", []byte(l.render.errorPageFor(r, err).Text)) != nil || !isTransient(err) {
 				return
 			}
 		case frag == nil || sent != nil && frag.sum == sent.sum:
@@ -88,7 +88,7 @@ func (d *Dashboard) stream(w *streamWriter, r *http.Request, room *pageFeed, who
 				return
 			case <-r.Context().Done():
 				return
-			case <-d.live.ctx.Done():
+			case <-l.ctx.Done():
 				return
 			}
 		}

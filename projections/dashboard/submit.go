@@ -13,12 +13,25 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-func (d *Dashboard) submitPages() []page {
-	return []page{{name: "submit", route: "/submit", title: "Submit work", nav: "pipelines", view: d.submitForm}}
+// submitPages serves the form that submits a job or a pipeline.
+type submitPages struct {
+	model     *readmodel.Model
+	runner    Runner
+	log       Log
+	modules   *moduleCatalog
+	maxUpload int64   // in bytes
+	actions   Actions // nil if the dashboard is read-only
 }
 
-func (d *Dashboard) submitActions() []action {
-	return []action{{route: "/submit", role: RoleOperator, upload: true, do: d.submit}}
+func (pg *submitPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{name: "submit", route: "/submit", title: "Submit work", nav: "pipelines", view: pg.showForm},
+		},
+		actions: []action{
+			{route: "/submit", role: RoleOperator, upload: true, do: pg.submit},
+		},
+	}
 }
 
 const (
@@ -44,20 +57,20 @@ type option struct {
 	Selected    bool
 }
 
-func (d *Dashboard) submitForm(ctx context.Context, q *pageRequest) (any, error) {
-	if d.deps.Actions == nil {
+func (pg *submitPages) showForm(ctx context.Context, q *pageRequest) (any, error) {
+	if pg.actions == nil {
 		return nil, errReadOnly
 	}
 	if q.Viewer.Role < RoleOperator {
 		return nil, errForbidden
 	}
-	v := &submitView{Value: map[string]string{"fuel": strconv.Itoa(defaultFuel), "failures": "0"}, Tenant: len(q.Viewer.Tenants) != 1, MaxUpload: formatBytes(uint64(d.limits.UploadBytes))}
+	v := &submitView{Value: map[string]string{"fuel": strconv.Itoa(defaultFuel), "failures": "0"}, Tenant: len(q.Viewer.Tenants) != 1, MaxUpload: formatBytes(uint64(pg.maxUpload))}
 	for _, name := range formFields {
 		if s := q.Query.Get(name); s != "" {
 			v.Value[name] = clip(sanitize(s), 128)
 		}
 	}
-	rows, _, err := d.visibleModules(ctx, q.Viewer, readmodel.Page{Limit: maxModuleOptions})
+	rows, _, err := pg.modules.visible(ctx, q.Viewer, readmodel.Page{Limit: maxModuleOptions})
 	if err != nil {
 		return nil, err
 	}
@@ -67,8 +80,8 @@ func (d *Dashboard) submitForm(ctx context.Context, q *pageRequest) (any, error)
 			continue
 		}
 		o := option{Value: hex.EncodeToString(m.Admitted.GetName())}
-		if o.Text = shortID(o.Value); d.nameOf(ctx, m.Admitted.GetName()) != "" {
-			o.Text = d.nameOf(ctx, m.Admitted.GetName()) + " · " + o.Text
+		if o.Text = shortID(o.Value); pg.modules.nameOf(ctx, m.Admitted.GetName()) != "" {
+			o.Text = pg.modules.nameOf(ctx, m.Admitted.GetName()) + " · " + o.Text
 		}
 		o.Selected = o.Value == chosen
 		v.Modules = append(v.Modules, o)
@@ -85,8 +98,8 @@ func formErrorf(format string, args ...any) error {
 }
 
 // submit has a file computed. What the form does not know is checked behind it, as for every other client.
-func (d *Dashboard) submit(ctx context.Context, q *pageRequest) (done, to string, err error) {
-	if d.deps.Actions == nil {
+func (pg *submitPages) submit(ctx context.Context, q *pageRequest) (done, to string, err error) {
+	if pg.actions == nil {
 		return "", "", errReadOnly
 	}
 	kept := make([]string, 0, 2*len(formFields))
@@ -98,11 +111,11 @@ func (d *Dashboard) submit(ctx context.Context, q *pageRequest) (done, to string
 	if err != nil {
 		return "", back, err
 	}
-	job, pipeline, err := d.deps.Actions.Submit(ctx, q.Viewer.Name, w)
+	job, pipeline, err := pg.actions.Submit(ctx, q.Viewer.Name, w)
 	if err != nil {
 		return "", back, err
 	}
-	d.catchUp(ctx)
+	pg.catchUp(ctx)
 	if pipeline == "" {
 		return "Job " + shortID(job) + " was submitted.", linkJob(job), nil
 	}
@@ -110,11 +123,11 @@ func (d *Dashboard) submit(ctx context.Context, q *pageRequest) (done, to string
 }
 
 // catchUp waits a moment for the read model, so that the next page knows what was just made.
-func (d *Dashboard) catchUp(ctx context.Context) {
+func (pg *submitPages) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	if head, err := d.deps.Log.Head(ctx); err == nil {
-		_ = d.deps.Runner.WaitFor(ctx, d.deps.Model.Name(), head) // a page that is not there yet says so
+	if head, err := pg.log.Head(ctx); err == nil {
+		_ = pg.runner.WaitFor(ctx, pg.model.Name(), head) // a page that is not there yet says so
 	}
 }
 

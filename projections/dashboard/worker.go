@@ -10,13 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func (d *Dashboard) workerPages() []page {
-	return []page{{
-		name: "worker", route: "/workers/{key}", title: "Worker", nav: "workers", audience: staffOnly, live: true, view: d.worker,
-	}}
-}
-
-func (d *Dashboard) workerActions() []action {
+func (pg *workerPages) formActions() []action {
 	act := func(name, done string, do func(WorkerActions, context.Context, string, []byte, string) error) action {
 		return action{
 			route: "/workers/{key}/" + name, role: RoleOperator, audience: staffOnly,
@@ -33,10 +27,10 @@ func (d *Dashboard) workerActions() []action {
 				if err != nil {
 					return "", to, err
 				}
-				if d.deps.Actions == nil {
+				if pg.actions == nil {
 					return "", to, errReadOnly
 				}
-				return done, to, do(d.deps.Actions, ctx, q.Viewer.Name, key, reason)
+				return done, to, do(pg.actions, ctx, q.Viewer.Name, key, reason)
 			},
 		}
 	}
@@ -90,20 +84,20 @@ const (
 	maxWorkerSessions = 10
 )
 
-func (d *Dashboard) worker(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	key, err := workerKey(q)
 	if err != nil {
 		return nil, err
 	}
-	w, err := d.deps.Model.Worker(ctx, key)
+	w, err := pg.model.Worker(ctx, key)
 	if err != nil {
 		return nil, err
 	}
-	sessions, _, err := d.deps.Model.Sessions(ctx, key, readmodel.Page{Limit: maxWorkerSessions})
+	sessions, _, err := pg.model.Sessions(ctx, key, readmodel.Page{Limit: maxWorkerSessions})
 	if err != nil {
 		return nil, err
 	}
-	attempts, _, err := d.deps.Model.Attempts(ctx, readmodel.AttemptQuery{Page: readmodel.Page{Limit: readmodel.MaxPage}, Worker: key})
+	attempts, _, err := pg.model.Attempts(ctx, readmodel.AttemptQuery{Page: readmodel.Page{Limit: readmodel.MaxPage}, Worker: key})
 	if err != nil {
 		return nil, err
 	}
@@ -116,8 +110,8 @@ func (d *Dashboard) worker(ctx context.Context, q *pageRequest) (any, error) {
 	if readmodel.Caught(w.Record) {
 		v.WrongResults = "This worker returned wrong results: " + wrongResultsText(w.Record) + "."
 	}
-	v.Properties = d.workerFacts(w)
-	if d.deps.Ledger != nil {
+	v.Properties = pg.properties(w)
+	if pg.hasLedger {
 		v.Properties = append(v.Properties, property{"Account", hexCell(key, linkAccount(key)).withDetail("on the ledger")})
 	}
 	v.Compared, v.Claims = compareClaims(w)
@@ -125,7 +119,7 @@ func (d *Dashboard) worker(ctx context.Context, q *pageRequest) (any, error) {
 	return v, nil
 }
 
-func (d *Dashboard) workerFacts(w *readmodel.Worker) []property {
+func (pg *workerPages) properties(w *readmodel.Worker) []property {
 	facts := []property{
 		{"State", workerStatusCell(w).withDetail(w.Detail)},
 		{"Tier", textCell(tierText(w.Tier))},
@@ -139,8 +133,8 @@ func (d *Dashboard) workerFacts(w *readmodel.Worker) []property {
 	if w.Rejection != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
 		facts = append(facts, property{"Rejection reason", textCell(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
 	}
-	if d.deps.Live != nil && w.Connected {
-		if l, ok := d.deps.Live(w.Key); ok {
+	if pg.connected != nil && w.Connected {
+		if l, ok := pg.connected(w.Key); ok {
 			facts = append(facts, property{"In flight", textCell(formatCount(l.InFlight) + " tasks").withDetail("can accept " + formatCount(l.Credits) + " more")})
 		}
 	}

@@ -12,10 +12,28 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func (d *Dashboard) workersPages() []page {
-	return []page{{
-		name: "workers", route: "/workers", title: "Workers", nav: "workers", audience: staffOnly, live: true, every: 5 * time.Second, view: d.workers,
-	}}
+// workerPages serves the worker list, the page of one worker, and the forms that drain, ban and
+// reinstate a worker.
+type workerPages struct {
+	model     *readmodel.Model
+	figures   func(context.Context) (Figures, error) // may be nil
+	connected func(key []byte) (LiveWorker, bool)    // may be nil
+	hasLedger bool
+	actions   Actions // nil if the dashboard is read-only
+}
+
+func (pg *workerPages) routes() routeSet {
+	return routeSet{
+		pages: []page{
+			{
+				name: "workers", route: "/workers", title: "Workers", nav: "workers", audience: staffOnly, live: true, every: 5 * time.Second, view: pg.list,
+			},
+			{
+				name: "worker", route: "/workers/{key}", title: "Worker", nav: "workers", audience: staffOnly, live: true, view: pg.show,
+			},
+		},
+		actions: pg.formActions(),
+	}
 }
 
 type workersView struct {
@@ -36,14 +54,14 @@ type tierCount struct {
 }
 
 // tiers counts the workers by tier, the strongest first, and those without a tier last.
-func (d *Dashboard) tiers(ctx context.Context) ([]tierCount, error) {
-	counts, err := d.deps.Model.CountWorkers(ctx, readmodel.WorkerQuery{})
+func countTiers(ctx context.Context, model *readmodel.Model, readFigures func(context.Context) (Figures, error)) ([]tierCount, error) {
+	counts, err := model.CountWorkers(ctx, readmodel.WorkerQuery{})
 	if err != nil {
 		return nil, err
 	}
 	var figures Figures
-	if d.deps.Figures != nil {
-		if figures, err = d.deps.Figures(ctx); err != nil {
+	if readFigures != nil {
+		if figures, err = readFigures(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -81,7 +99,7 @@ const workerCommand = "shardy worker --server http://127.0.0.1:7420"
 // workerPage is how many workers a page lists.
 const workersPageSize = 50
 
-func (d *Dashboard) workers(ctx context.Context, q *pageRequest) (any, error) {
+func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	ask := readmodel.WorkerQuery{CaughtFirst: true, Page: readmodel.Page{After: q.Query.Get("after"), Limit: workersPageSize}}
 	if t := q.Query.Get("tier"); t != "" {
 		n, err := strconv.ParseUint(t, 10, 8)
@@ -103,7 +121,7 @@ func (d *Dashboard) workers(ctx context.Context, q *pageRequest) (any, error) {
 			v.Hidden[k] = s
 		}
 	}
-	if err := d.workerFilters(ctx, q, v); err != nil {
+	if err := pg.addFilters(ctx, q, v); err != nil {
 		return nil, err
 	}
 	v.Workers = table{
@@ -117,14 +135,14 @@ func (d *Dashboard) workers(ctx context.Context, q *pageRequest) (any, error) {
 		v.Workers.Empty = emptyState{Title: "Invalid key", Text: "Enter a worker key (64 hexadecimal digits) or a prefix of one."}
 		return v, nil
 	}
-	rows, next, err := d.deps.Model.Workers(ctx, ask)
+	rows, next, err := pg.model.Workers(ctx, ask)
 	if err != nil {
 		return nil, err
 	}
 	for i := range rows {
 		w := &rows[i]
-		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key), tierCell(w.Tier), d.standingHere(q, w), provenCell(w.Proven), recordCell(w.Record),
-			d.loadCell(w), timeCell(w.LastSeen))
+		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key), tierCell(w.Tier), workerStatusWithBan(pg.actions, q, w), provenCell(w.Proven), recordCell(w.Record),
+			pg.loadCell(w), timeCell(w.LastSeen))
 		if readmodel.Caught(w.Record) {
 			v.Workers.Rows[i].Tone = toneDead
 		}
@@ -134,8 +152,8 @@ func (d *Dashboard) workers(ctx context.Context, q *pageRequest) (any, error) {
 }
 
 // workerFilters makes the links by tier and state. The numbers of the states are those of the chosen tier.
-func (d *Dashboard) workerFilters(ctx context.Context, q *pageRequest, v *workersView) error {
-	counts, err := d.deps.Model.CountWorkers(ctx, readmodel.WorkerQuery{})
+func (pg *workerPages) addFilters(ctx context.Context, q *pageRequest, v *workersView) error {
+	counts, err := pg.model.CountWorkers(ctx, readmodel.WorkerQuery{})
 	if err != nil {
 		return err
 	}
@@ -210,10 +228,10 @@ func workerStatusCell(w *readmodel.Worker) cell {
 }
 
 // standingHere is a worker's state, with the form that bans it if it returned wrong results.
-func (d *Dashboard) standingHere(q *pageRequest, w *readmodel.Worker) cell {
+func workerStatusWithBan(actions Actions, q *pageRequest, w *readmodel.Worker) cell {
 	c := workerStatusCell(w)
 	if readmodel.Caught(w.Record) && w.State != readmodel.WorkerBanned {
-		c.Form = d.banHere(q, w.Key, wrongResultsText(w.Record))
+		c.Form = banForm(actions, q, w.Key, wrongResultsText(w.Record))
 	}
 	return c
 }
@@ -231,8 +249,8 @@ func wrongResultsText(t *eventv1.Tally) string {
 }
 
 // banHere is the form that bans a worker where it is seen. It has its reason, so that it may stand in a live part of a page.
-func (d *Dashboard) banHere(q *pageRequest, key []byte, reason string) *form {
-	if d.deps.Actions == nil || !q.Viewer.Staff() || q.Viewer.Role < RoleOperator {
+func banForm(actions Actions, q *pageRequest, key []byte, reason string) *form {
+	if actions == nil || !q.Viewer.Staff() || q.Viewer.Role < RoleOperator {
 		return nil
 	}
 	return &form{
@@ -264,11 +282,11 @@ func recordCell(t *eventv1.Tally) cell {
 }
 
 // loadCell tells what a connected worker does now.
-func (d *Dashboard) loadCell(w *readmodel.Worker) cell {
-	if d.deps.Live == nil || !w.Connected {
+func (pg *workerPages) loadCell(w *readmodel.Worker) cell {
+	if pg.connected == nil || !w.Connected {
 		return emptyCell()
 	}
-	l, ok := d.deps.Live(w.Key)
+	l, ok := pg.connected(w.Key)
 	if !ok {
 		return emptyCell()
 	}

@@ -1,0 +1,134 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/readmodel"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// logReader reads and decodes parts of streams for the pages that show events.
+type logReader struct{ Log }
+
+// readSpan reads a part of a stream; one that is not there is empty.
+func (lr logReader) readSpan(ctx context.Context, stream string, span events.Span) ([]decodedRecord, error) {
+	var all []decodedRecord
+	for r, err := range lr.Read(ctx, stream, span) {
+		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, decodeRecord(r))
+	}
+	return all, nil
+}
+
+// readBack reads the newest records of a stream and returns them oldest first. A stream that is not there has none.
+func (lr logReader) readBack(ctx context.Context, stream string, limit int) ([]decodedRecord, error) {
+	var all []decodedRecord
+	for r, err := range lr.Read(ctx, stream, events.Span{Back: true, Limit: limit}) {
+		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", stream, err)
+		}
+		all = append(all, decodeRecord(r))
+	}
+	slices.Reverse(all)
+	return all, nil
+}
+
+// streamPage reads a part of a stream: with newer the records from a revision on, else those before it, newest first;
+// before 0 means from the end.
+func (lr logReader) streamPage(ctx context.Context, stream string, rev uint64, newer bool) ([]decodedRecord, error) {
+	span := events.Span{From: rev, Limit: eventsPageSize}
+	switch {
+	case newer:
+	case rev == 0:
+		span = events.Span{Back: true, Limit: eventsPageSize}
+	default: // a stream's revisions have no holes
+		span.From = rev - min(rev, eventsPageSize)
+		span.Limit = int(rev - span.From)
+	}
+	var all []decodedRecord
+	for r, err := range lr.Read(ctx, stream, span) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, decodeRecord(r))
+	}
+	if !newer && rev != 0 {
+		slices.Reverse(all)
+	}
+	return all, nil
+}
+
+// pipelineOf is the pipeline of the job whose stream it is.
+func (lr logReader) pipelineOf(ctx context.Context, at decodedRecord) (string, error) {
+	if _, ok := idOfStream(at.Stream, actors.JobType); !ok {
+		return "", nil
+	}
+	first, err := lr.readSpan(ctx, at.Stream, events.Span{Limit: 1})
+	if err != nil || len(first) == 0 {
+		return "", err
+	}
+	s, ok := first[0].Fact.(*eventv1.JobSubmitted)
+	if !ok {
+		return "", nil
+	}
+	return s.GetSpec().GetPipeline(), nil
+}
+
+// nearOf reads the records among which causes and effects are looked for, and finds those that were decided together.
+func (lr logReader) readNearby(ctx context.Context, at decodedRecord) (near, decision []decodedRecord, err error) {
+	from := at.Rev - min(at.Rev, scanBefore)
+	if near, err = lr.readSpan(ctx, at.Stream, events.Span{From: from, Limit: scanBefore + scanAfter}); err != nil {
+		return nil, nil, err
+	}
+	pipeline, err := lr.pipelineOf(ctx, at)
+	if err != nil {
+		return nil, nil, err
+	}
+	var streams []string
+	for i := range near {
+		if near[i].ID.Command() != at.ID.Command() {
+			continue
+		}
+		decision = append(decision, near[i])
+		for _, stream := range relatedStreams(near[i], pipeline) {
+			if !slices.Contains(streams, stream) && len(streams) < maxRelatedStreams {
+				streams = append(streams, stream)
+			}
+		}
+	}
+	for _, stream := range streams {
+		more, err := lr.readSpan(ctx, stream, events.Span{Back: true, Limit: scanRelated})
+		if err != nil {
+			return nil, nil, err
+		}
+		near = append(near, more...)
+	}
+	return near, decision, nil
+}
+
+// replacedBy is the job that was edited out of a discarded one, or "".
+func (lr logReader) replacedBy(ctx context.Context, j *readmodel.Job) string {
+	if j.State != operatorv1.JobState_JOB_STATE_DISCARDED {
+		return ""
+	}
+	last, err := lr.readBack(ctx, actors.JobAddress(j.ID).Stream(), 1)
+	if err != nil || len(last) == 0 {
+		return ""
+	}
+	f, _ := last[0].Fact.(*eventv1.JobDiscarded)
+	return f.GetReplacedBy()
+}
