@@ -269,7 +269,7 @@ func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
 			}
 			return s
 		}
-		first, second, stranger := process(1), process(1), process(2)
+		first, second, otherKey := process(1), process(1), process(2)
 		cookie, err := first.create(Viewer{Name: "ann", Role: RoleOperator, Tenants: []string{"a"}})
 		if err != nil {
 			t.Fatal(err)
@@ -284,7 +284,7 @@ func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
 				t.Errorf("%s is a login", what)
 			}
 		}
-		if _, ok := stranger.find(cookie); ok {
+		if _, ok := otherKey.find(cookie); ok {
 			t.Error("a process with another key lets in")
 		}
 		second.logout(cookie)

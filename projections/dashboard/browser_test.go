@@ -309,10 +309,10 @@ func TestPagesInABrowser(t *testing.T) {
 	s := newBusyFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)
 	tab.expected = []string{"404 (Not Found)"} // of the page that is not found
-	screens := screenshotPages(s)
+	pages := screenshotPages(s)
 	for _, path := range s.crawl(1) {
-		if !slices.ContainsFunc(screens, func(x [2]string) bool { return pathKind(x[1]) == pathKind(path) }) {
-			screens = append(screens, [2]string{strings.Trim(notWord.ReplaceAllString(path, "-"), "-"), path})
+		if !slices.ContainsFunc(pages, func(x [2]string) bool { return pathKind(x[1]) == pathKind(path) }) {
+			pages = append(pages, [2]string{strings.Trim(notWord.ReplaceAllString(path, "-"), "-"), path})
 		}
 	}
 	for i, l := range viewports {
@@ -320,9 +320,9 @@ func TestPagesInABrowser(t *testing.T) {
 			continue // each size and each scheme once; contrast has its own test
 		}
 		tab.emulate(l)
-		for _, screen := range screens {
-			where := fmt.Sprintf("%s %d %s", screen[0], l.width, l.scheme)
-			tab.do(chromedp.Navigate(s.server.URL + screen[1]))
+		for _, pg := range pages {
+			where := fmt.Sprintf("%s %d %s", pg[0], l.width, l.scheme)
+			tab.do(chromedp.Navigate(s.server.URL + pg[1]))
 			if evaluate[bool](tab, `!!document.querySelector("[hx-sse\\:connect]")`) {
 				tab.await(`document.querySelector("[data-live-state]").dataset.state === "live"`)
 			}
@@ -386,22 +386,22 @@ func TestLiveUpdatesInABrowser(t *testing.T) {
 	tab.emulate(viewports[2])
 	tab.do(chromedp.Navigate(server.URL + linkWorker(s.sim.key(0))))
 	tab.await(`document.querySelector("[data-live-state]").dataset.state === "live"`)
-	said := func(n string) string {
+	summary := func(n string) string {
 		return `document.querySelector("#live").innerText.includes("` + n + `")`
 	}
 	agree := func(n uint64) {
 		s.sim.mustExecute(actors.WorkerAddress(s.sim.key(0)), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: n}}))
 	}
 	agree(7001)
-	tab.await(said("7\u202f001"))
+	tab.await(summary("7\u202f001"))
 
 	// The server drops the connection: the page comes back with the last id that it saw, and goes on.
 	server.CloseClientConnections()
 	waitUntil(t, "the page is back", func() bool { return len(ids.all()) >= 2 })
 	agree(10)
-	tab.await(said("7\u202f011"))
-	if again := ids.all(); again[len(again)-1] == "" {
-		t.Errorf("came back without an id: %q", again)
+	tab.await(summary("7\u202f011"))
+	if retry := ids.all(); retry[len(retry)-1] == "" {
+		t.Errorf("came back without an id: %q", retry)
 	}
 
 	// A pause ends the stream; going on shows what was missed.
@@ -409,11 +409,11 @@ func TestLiveUpdatesInABrowser(t *testing.T) {
 	waitUntil(t, "the stream has ended", func() bool { streams, _ := s.dash.live.count(); return streams == 0 })
 	agree(100)
 	s.waitForModel()
-	if evaluate[bool](tab, said("7\u202f111")) {
+	if evaluate[bool](tab, summary("7\u202f111")) {
 		t.Error("a paused page changed")
 	}
 	tab.do(chromedp.Click(chromedp.CSS("[data-live-toggle]")))
-	tab.await(said("7\u202f111"))
+	tab.await(summary("7\u202f111"))
 	tab.await(`document.querySelector("[data-live-text]").textContent === "Live"`)
 	tab.checkNoProblems("live")
 }
@@ -478,15 +478,15 @@ func TestEmptyPagesAndLoginInABrowser(t *testing.T) {
 	fresh, guarded := newFixture(t, nil), newAuthFixture(t)
 	tabs := map[*fixture]*tab{fresh: openTab(t, b, fresh.server.URL), guarded: openTab(t, b, guarded.server.URL)}
 	for _, l := range viewports {
-		for _, screen := range []struct {
+		for _, pg := range []struct {
 			name string
 			s    *fixture
 			path string
 		}{{"fresh", fresh, "/"}, {"login", guarded, "/login"}, {"projections-fresh", fresh, "/projections"}} {
-			tab := tabs[screen.s]
+			tab := tabs[pg.s]
 			tab.emulate(l)
-			tab.do(chromedp.Navigate(screen.s.server.URL + screen.path))
-			where := fmt.Sprintf("%s %d %s", screen.name, l.width, l.scheme)
+			tab.do(chromedp.Navigate(pg.s.server.URL + pg.path))
+			where := fmt.Sprintf("%s %d %s", pg.name, l.width, l.scheme)
 			tab.checkLayout(where)
 			tab.screenshot(strings.ReplaceAll(where, " ", "-"))
 		}

@@ -113,14 +113,14 @@ func memberTable(c *operatorv1.GetClusterResponse) table {
 		if m.GetLedger() {
 			parts = append(parts, "runs the ledger")
 		}
-		crew := emptyCell()
+		workers := emptyCell()
 		switch {
 		case m.Workers != nil:
-			crew = countCell(m.GetWorkers())
+			workers = countCell(m.GetWorkers())
 		case m.GetWorks():
-			crew = cell{Text: "some", Title: "The number is shown on that process's own dashboard"}
+			workers = cell{Text: "some", Title: "The number is shown on that process's own dashboard"}
 		}
-		t.add(domID(m.GetNode()), textCell(m.GetNode()).withDetail(strings.Join(parts, " · ")), memberBadge(m), countCell(m.GetShards()), crew, microsCell(m.GetSinceUs()), textCell(m.GetUrl()))
+		t.add(domID(m.GetNode()), textCell(m.GetNode()).withDetail(strings.Join(parts, " · ")), memberBadge(m), countCell(m.GetShards()), workers, microsCell(m.GetSinceUs()), textCell(m.GetUrl()))
 	}
 	return t
 }

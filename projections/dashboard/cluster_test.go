@@ -92,8 +92,8 @@ func TestClusterPage(t *testing.T) {
 	} {
 		now := testCluster()
 		c.change(now)
-		if said, tone := clusterSummary(now, newShardStrip(now).free); !strings.Contains(said.String(), c.want) || tone != c.tone {
-			t.Errorf("%s (%s), want %q (%s)", said, tone, c.want, c.tone)
+		if summary, tone := clusterSummary(now, newShardStrip(now).free); !strings.Contains(summary.String(), c.want) || tone != c.tone {
+			t.Errorf("%s (%s), want %q (%s)", summary, tone, c.want, c.tone)
 		}
 	}
 }

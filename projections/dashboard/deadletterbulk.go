@@ -239,12 +239,12 @@ func bulkSummary(do string, outcomes []Outcome) (done, to string, err error) {
 			why = o.Refusal.Text
 		}
 	}
-	said := fmt.Sprintf("%s %s.", titleCase(phrase.Count(settled, "dead letter")), pastTense[do])
+	summary := fmt.Sprintf("%s %s.", titleCase(phrase.Count(settled, "dead letter")), pastTense[do])
 	if refused > 0 {
-		said += fmt.Sprintf(" %s rejected: %s", titleCase(phrase.Count(refused, "other")), why)
+		summary += fmt.Sprintf(" %s rejected: %s", titleCase(phrase.Count(refused, "other")), why)
 	}
 	if settled == 0 {
-		return "", "", &Refusal{Code: "REFUSED", Text: said}
+		return "", "", &Refusal{Code: "REFUSED", Text: summary}
 	}
-	return said, linkDeadLetters(), nil
+	return summary, linkDeadLetters(), nil
 }

@@ -216,10 +216,10 @@ func memorySection() Section {
 }
 
 func (pg *diagnosticsPages) dashboardSection() Section {
-	streams, rooms := pg.router.live.count()
+	streams, feeds := pg.router.live.count()
 	return Section{Title: "Dashboard", Rows: []SectionRow{
 		{Name: "Live streams", Value: formatCount(streams) + " of at most " + formatCount(pg.router.limits.Streams)},
-		{Name: "Distinct live pages", Value: formatCount(rooms)},
+		{Name: "Distinct live pages", Value: formatCount(feeds)},
 		{Name: "Sessions", Value: formatCount(pg.router.auth.sessions.count()) + " of at most " + formatCount(pg.router.limits.Sessions)},
 		{Name: "Requests in flight", Value: formatCount(len(pg.router.requests)) + " of at most " + formatCount(pg.router.limits.Requests)},
 	}}

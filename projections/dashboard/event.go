@@ -86,12 +86,12 @@ func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decod
 		return nil, err
 	}
 	v.relate(at, decision, near)
-	cut := newRedactor(ctx, pg.model, q.Viewer)
+	red := newRedactor(ctx, pg.model, q.Viewer)
 	for i := range near {
-		cut.redact(&near[i])
+		red.redact(&near[i])
 	}
 	v.describe(at, near)
-	v.Hidden = cut.redact(&at)
+	v.Hidden = red.redact(&at)
 	if at.Fact == nil || at.Env == nil {
 		v.DecodeError = "The data does not match the event type, or was written by a newer version."
 		if at.Data != nil {
@@ -147,13 +147,13 @@ func newEventRef(d *decodedRecord, how string) eventRef {
 
 // describe puts the relatives into words.
 func (v *eventView) describe(at decodedRecord, near []decodedRecord) {
-	said := map[string]*decodedRecord{}
+	summary := map[string]*decodedRecord{}
 	for i := range near {
-		said[linkRecord(near[i].Stream, near[i].Rev)] = &near[i]
+		summary[linkRecord(near[i].Stream, near[i].Rev)] = &near[i]
 	}
 	for _, refs := range [][]eventRef{v.Siblings, v.Causes, v.Effects} {
 		for i := range refs {
-			if x := said[refs[i].Href]; x != nil && x.Fact != nil {
+			if x := summary[refs[i].Href]; x != nil && x.Fact != nil {
 				refs[i].Summary, refs[i].Tone = sanitize(describeFact(x.Fact).String()), factTone(x.Fact)
 			}
 		}
@@ -162,26 +162,26 @@ func (v *eventView) describe(at decodedRecord, near []decodedRecord) {
 
 // recordFacts are where the record lies and what its envelope says.
 func recordProperties(d *decodedRecord) []property {
-	facts := []property{
+	props := []property{
 		{"Stream", cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true}},
 		{"Revision", countCell(d.Rev)},
 		{"Position", countCell(uint64(d.Pos))},
 		{"Appended", timeCell(d.Time)},
 	}
 	if at := decidedAt(d); !at.IsZero() {
-		facts = append(facts, property{"Decided", timeCell(at)})
+		props = append(props, property{"Decided", timeCell(at)})
 	}
 	if e := d.Env; e != nil {
-		facts = append(facts, property{"Decision", textCell(fmt.Sprintf("record %d of %d", e.Index+1, max(1, e.Count)))})
-		facts = append(facts, property{"Node", textCell(e.Node)}, property{"Rules", textCell(fmt.Sprintf("version %d", e.Rules))})
+		props = append(props, property{"Decision", textCell(fmt.Sprintf("record %d of %d", e.Index+1, max(1, e.Count)))})
+		props = append(props, property{"Node", textCell(e.Node)}, property{"Rules", textCell(fmt.Sprintf("version %d", e.Rules))})
 		if e.Epoch > 0 {
-			facts = append(facts, property{"Epoch", countCell(e.Epoch)})
+			props = append(props, property{"Epoch", countCell(e.Epoch)})
 		}
 		if e.Correlation != "" {
-			facts = append(facts, property{"Correlation ID", textCell(e.Correlation)})
+			props = append(props, property{"Correlation ID", textCell(e.Correlation)})
 		}
-		facts = append(facts, property{"Digest", cell{Text: hex.EncodeToString(e.Digest), Mono: true}})
+		props = append(props, property{"Digest", cell{Text: hex.EncodeToString(e.Digest), Mono: true}})
 	}
-	return append(facts, property{"Event ID", cell{Text: d.ID.String(), Mono: true}},
+	return append(props, property{"Event ID", cell{Text: d.ID.String(), Mono: true}},
 		property{"Command ID", cell{Text: d.ID.Command().String(), Mono: true}}, property{"Size", bytesCell(uint64(len(d.Data) + len(d.Meta)))})
 }

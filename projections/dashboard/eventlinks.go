@@ -220,11 +220,11 @@ func chunkJob(pipeline string, stage, chunk uint32) string {
 	return events.DeriveEntityID([]byte("chunk"), []byte(pipeline), s, c)
 }
 
-func idOfStream(stream, room string) (string, bool) {
-	if len(stream) <= len(room)+1 || stream[:len(room)] != room || stream[len(room)] != '-' {
+func idOfStream(stream, entityType string) (string, bool) {
+	if len(stream) <= len(entityType)+1 || stream[:len(entityType)] != entityType || stream[len(entityType)] != '-' {
 		return "", false
 	}
-	return stream[len(room)+1:], true
+	return stream[len(entityType)+1:], true
 }
 
 func slotOfStream(stream string) (job string, slot uint32, ok bool) {
@@ -368,9 +368,9 @@ func commandOrigin(c *eventv1.Command) string {
 	return "the orchestrator issued the command"
 }
 
-func attributed(who, did string) string {
-	if who == "" {
-		who = "an unnamed user"
+func attributed(user, did string) string {
+	if user == "" {
+		user = "an unnamed user"
 	}
-	return fmt.Sprintf("%s %s", who, did)
+	return fmt.Sprintf("%s %s", user, did)
 }

@@ -49,18 +49,18 @@ func TestCausesLeadFromVerdictToSubmission(t *testing.T) {
 	id := w.submit(nil)
 	w.runAllTasks()
 	at := findRecord(t, w.records(actors.JobAddress(id).Stream()), "TaskVerified", 0)
-	var road []string
+	var chain []string
 	for range 10 {
 		causes, _ := findRelated(at, nearbyRecords(w, at, ""))
 		if len(causes) == 0 {
 			break
 		}
 		at = causes[0].decodedRecord
-		road = append(road, at.Type)
+		chain = append(chain, at.Type)
 	}
 	want := []string{"ResultReturned", "TaskAcked", "AssignmentDispatched", "JobSubmitted"}
-	if !slices.Equal(road, want) {
-		t.Errorf("the road back: %v, want %v", road, want)
+	if !slices.Equal(chain, want) {
+		t.Errorf("the road back: %v, want %v", chain, want)
 	}
 }
 

@@ -84,7 +84,7 @@ func TestWalkFromVerdictToSubmission(t *testing.T) {
 	w.runAllTasks()
 	verified := findRecord(t, w.records(actors.JobAddress(id).Stream()), "TaskVerified", 0)
 	at := linkRecord(verified.Stream, verified.Rev)
-	var road []string
+	var chain []string
 	for range 8 {
 		page := s.expectText(at)
 		m := regexp.MustCompile(`<h2>Causes</h2>(?s:.*?)<a href="(/events/streams/[^"]+)">(\w+)</a>`).FindStringSubmatch(page[:strings.Index(page, "<h2>Effects</h2>")])
@@ -92,9 +92,9 @@ func TestWalkFromVerdictToSubmission(t *testing.T) {
 			break
 		}
 		at = m[1]
-		road = append(road, m[2])
+		chain = append(chain, m[2])
 	}
-	if got := strings.Join(road, " "); got != "ResultReturned TaskAcked AssignmentDispatched JobSubmitted" {
+	if got := strings.Join(chain, " "); got != "ResultReturned TaskAcked AssignmentDispatched JobSubmitted" {
 		t.Errorf("the links lead over %s", got)
 	}
 	s.expectText(at, "a client submitted the job", "AssignmentDispatched", "opened the slot", "tenant acme", "record 1 of 1")

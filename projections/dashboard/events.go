@@ -78,29 +78,29 @@ func (pg *eventPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	if v.OldestFirst {
 		v.Filter.Hidden["order"] = "oldest"
 	}
-	place, err := parseCursor(q)
+	cursor, err := parseCursor(q)
 	if err != nil {
 		return nil, err
 	}
 	var read recordSeq
 	switch {
 	case v.OldestFirst:
-		read = pg.log.ReadAll(ctx, events.Position(place), events.Filter{})
-	case place == 0:
+		read = pg.log.ReadAll(ctx, events.Position(cursor), events.Filter{})
+	case cursor == 0:
 		read = back.ReadAllBack(ctx, math.MaxUint64, events.Filter{})
 	default:
-		read = back.ReadAllBack(ctx, events.Position(place), events.Filter{})
+		read = back.ReadAllBack(ctx, events.Position(cursor), events.Filter{})
 	}
 	all, last, more, err := filterRecords(read, f)
 	if err != nil {
 		return nil, err
 	}
-	cut := newRedactor(ctx, pg.model, q.Viewer)
+	red := newRedactor(ctx, pg.model, q.Viewer)
 	for i := range all {
-		cut.redact(&all[i])
+		red.redact(&all[i])
 		v.Table.add(fmt.Sprintf("event-%d", uint64(all[i].Pos)), eventCells(&all[i], true)...)
 	}
-	if place != 0 {
+	if cursor != 0 {
 		v.First = q.urlWith()
 	}
 	if more {
@@ -159,12 +159,12 @@ func eventTable(q *pageRequest) table {
 // eventCells are an event's columns in lists.
 func eventCells(d *decodedRecord, stream bool) []cell {
 	b := badge{toneQuiet, d.Type}
-	said := "this version cannot decode the event"
+	summary := "this version cannot decode the event"
 	if d.Fact != nil {
-		b.Tone, said = factTone(d.Fact), describeFact(d.Fact).String()
+		b.Tone, summary = factTone(d.Fact), describeFact(d.Fact).String()
 	}
 	b.Text = clip(sanitize(d.Type), maxCell)
-	what := cell{Badge: &b, Href: linkRecord(d.Stream, d.Rev)}.withDetail(said)
+	what := cell{Badge: &b, Href: linkRecord(d.Stream, d.Rev)}.withDetail(summary)
 	at := cell{At: d.Time}
 	if !stream {
 		return []cell{{Text: formatCount(d.Rev), Href: linkRecord(d.Stream, d.Rev)}, what, countCell(uint64(d.Pos)), at}
@@ -175,14 +175,14 @@ func eventCells(d *decodedRecord, stream bool) []cell {
 
 // shortStream shows a stream's room and enough of its id.
 func shortStream(stream string) string {
-	room, id, ok := strings.Cut(stream, "-")
+	entityType, id, ok := strings.Cut(stream, "-")
 	if !ok {
 		return shortID(stream)
 	}
 	if job, slot, found := strings.Cut(id, "-"); found {
-		return clip(sanitize(room), 20) + "-" + shortID(job) + "-" + clip(sanitize(slot), 12)
+		return clip(sanitize(entityType), 20) + "-" + shortID(job) + "-" + clip(sanitize(slot), 12)
 	}
-	return clip(sanitize(room), 20) + "-" + shortID(id)
+	return clip(sanitize(entityType), 20) + "-" + shortID(id)
 }
 
 type streamView struct {
@@ -207,15 +207,15 @@ func (pg *eventPages) showStream(ctx context.Context, q *pageRequest) (any, erro
 	v.StreamKind, v.Location = describeStream(v.Stream)
 	v.Order = []choice{{Text: "Newest first", Href: q.urlWith("order", ""), Selected: !v.OldestFirst}, {Text: "Oldest first", Href: q.urlWith("order", "oldest"), Selected: v.OldestFirst}}
 	v.Table = table{Caption: "Events of the stream", Columns: columns("Revision#", "Event", "Position#", "When")}
-	place, err := parseCursor(q)
+	cursor, err := parseCursor(q)
 	if err != nil {
 		return nil, err
 	}
-	all, err := pg.log.streamPage(ctx, v.Stream, place, v.OldestFirst)
+	all, err := pg.log.streamPage(ctx, v.Stream, cursor, v.OldestFirst)
 	if err != nil {
 		return nil, err
 	}
-	if place != 0 {
+	if cursor != 0 {
 		v.First = q.urlWith()
 	}
 	if n := len(all); n > 0 {
@@ -226,9 +226,9 @@ func (pg *eventPages) showStream(ctx context.Context, q *pageRequest) (any, erro
 			v.Next = q.urlWith("after", strconv.FormatUint(all[n-1].Rev, 10))
 		}
 	}
-	cut := newRedactor(ctx, pg.model, q.Viewer)
+	red := newRedactor(ctx, pg.model, q.Viewer)
 	for i := range all {
-		cut.redact(&all[i])
+		red.redact(&all[i])
 		v.Table.add(fmt.Sprintf("event-%d", all[i].Rev), eventCells(&all[i], false)...)
 	}
 	return v, nil

@@ -25,9 +25,9 @@ func TestDishonestWorkerIsHighlighted(t *testing.T) {
 	w.mustExecute(actors.WorkerAddress(w.key(1)), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 40, Contradicted: 21, RingersFailed: 2}}))
 	s.waitForModel()
 	s.login("op")
-	liar := hex.EncodeToString(w.key(1))
+	dishonest := hex.EncodeToString(w.key(1))
 	list := s.expectPage("/workers", "21 contradicted, 2 ringers failed", "Wrong results")
-	if first := list[strings.Index(list, "<tr id="):]; !strings.HasPrefix(first, `<tr id="row-`+liar+`" class="dead">`) {
+	if first := list[strings.Index(list, "<tr id="):]; !strings.HasPrefix(first, `<tr id="row-`+dishonest+`" class="dead">`) {
 		t.Errorf("the liar is not the first, or not marked: %.200s", first)
 	}
 	if n := strings.Count(list, `action="/workers/`); n != 1 {
@@ -38,11 +38,11 @@ func TestDishonestWorkerIsHighlighted(t *testing.T) {
 	if a := s.post(linkWorker(w.key(1))+"/ban", "reason", "21 contradicted by verdicts", "back", "/workers?tier=3"); a.path != "/workers?tier=3" || a.status != http.StatusOK {
 		t.Errorf("after the ban: %s %d", a.path, a.status)
 	}
-	if got := strings.Join(did.calls(), "; "); got != "ban op "+liar+" 21 contradicted by verdicts" {
+	if got := strings.Join(did.calls(), "; "); got != "ban op "+dishonest+" 21 contradicted by verdicts" {
 		t.Errorf("done: %s", got)
 	}
 	s.login("eye")
-	expectAbsent(t, s.expectPage("/workers", "Wrong results")+s.expectPage(linkJob(id)), liar+"/ban")
+	expectAbsent(t, s.expectPage("/workers", "Wrong results")+s.expectPage(linkJob(id)), dishonest+"/ban")
 }
 
 // TestFailuresOfModulesAreNotGreen: a result that says trap or out of fuel is no success, wherever it is shown.

@@ -153,13 +153,13 @@ func (m *fakeLedger) Height() uint64 {
 func (m *fakeLedger) Await(ctx context.Context, height uint64) error {
 	for {
 		m.mu.Lock()
-		there, news := m.state.Height() >= height, m.newBlock
+		there, updated := m.state.Height() >= height, m.newBlock
 		m.mu.Unlock()
 		if there {
 			return nil
 		}
 		select {
-		case <-news:
+		case <-updated:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -182,18 +182,18 @@ func (m *fakeLedger) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*
 }
 
 func (m *fakeLedger) GetProof(_ context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
-	var place ledger.Hash
+	var trieKey ledger.Hash
 	switch p := req.Place.(type) {
 	case *operatorv1.GetProofRequest_Account:
-		place = seal.AccountKey(p.Account)
+		trieKey = seal.AccountKey(p.Account)
 	case *operatorv1.GetProofRequest_Supply:
-		place = seal.SupplyKey()
+		trieKey = seal.SupplyKey()
 	case *operatorv1.GetProofRequest_Settled:
-		place = seal.SettledKey(p.Settled.Orchestrator, p.Settled.Job)
+		trieKey = seal.SettledKey(p.Settled.Orchestrator, p.Settled.Job)
 	case *operatorv1.GetProofRequest_Escrow:
-		place = seal.EscrowKey(p.Escrow.Orchestrator, p.Escrow.Job)
+		trieKey = seal.EscrowKey(p.Escrow.Orchestrator, p.Escrow.Job)
 	case *operatorv1.GetProofRequest_Penalty:
-		place = seal.PenaltyKey(p.Penalty.Orchestrator, p.Penalty.Worker, p.Penalty.Job)
+		trieKey = seal.PenaltyKey(p.Penalty.Orchestrator, p.Penalty.Worker, p.Penalty.Job)
 	default:
 		m.t.Errorf("a place that no screen needs: %v", req)
 	}
@@ -201,7 +201,7 @@ func (m *fakeLedger) GetProof(_ context.Context, req *operatorv1.GetProofRequest
 	defer m.mu.Unlock()
 	last := m.blocks[len(m.blocks)-1].block
 	cert, err := proto.Marshal(last.GetCertificate())
-	return &operatorv1.GetProofResponse{Header: last.Block.Header, Certificate: cert, Proof: m.state.Prove(place)}, err
+	return &operatorv1.GetProofResponse{Header: last.Block.Header, Certificate: cert, Proof: m.state.Prove(trieKey)}, err
 }
 
 func (m *fakeLedger) ListAccounts(_ context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {

@@ -226,8 +226,8 @@ func pageKind(u *url.URL) string {
 	for i, p := range parts {
 		if i > 1 && strings.ContainsAny(p, "0123456789") {
 			parts[i] = "*"
-			if room, _, ok := strings.Cut(p, "-"); ok {
-				parts[i] = room + "-*"
+			if entityType, _, ok := strings.Cut(p, "-"); ok {
+				parts[i] = entityType + "-*"
 			}
 		}
 	}

@@ -50,13 +50,13 @@ func isInvisible(r rune) bool {
 }
 
 // clip cuts text to so many characters.
-func clip(s string, most int) string {
-	if len(s) <= most {
+func clip(s string, limit int) string {
+	if len(s) <= limit {
 		return s
 	}
 	n := 0
 	for i := range s {
-		if n == most-1 {
+		if n == limit-1 {
 			return s[:i] + "…"
 		}
 		n++

@@ -106,12 +106,12 @@ func TestContrast(t *testing.T) {
 	if !ok {
 		t.Fatal("no dark theme")
 	}
-	wished, chosen, ok := strings.Cut(rest, `:root[data-theme="dark"]`)
+	system, chosen, ok := strings.Cut(rest, `:root[data-theme="dark"]`)
 	if !ok {
 		t.Fatal("no dark theme by choice")
 	}
 	chosen, _, _ = strings.Cut(chosen, "}")
-	for name, theme := range map[string]map[string]string{"light": colours(light), "dark by wish": colours(wished), "dark by choice": colours(chosen)} {
+	for name, theme := range map[string]map[string]string{"light": colours(light), "dark by wish": colours(system), "dark by choice": colours(chosen)} {
 		for _, pair := range [][2]string{
 			{"text", "bg"},
 			{"text", "panel"},
@@ -143,7 +143,7 @@ func TestContrast(t *testing.T) {
 			}
 		}
 	}
-	if a, b := colours(wished), colours(chosen); len(a) != len(b) {
+	if a, b := colours(system), colours(chosen); len(a) != len(b) {
 		t.Errorf("dark by wish has %d colours, by choice %d", len(a), len(b))
 	} else {
 		for k, v := range a {

@@ -33,11 +33,11 @@ var hostile = []string{
 }
 
 // cut bounds a text to what the rooms take.
-func truncate(s string, most int) string {
-	if len(s) <= most {
+func truncate(s string, limit int) string {
+	if len(s) <= limit {
 		return strings.ToValidUTF8(s, "?")
 	}
-	return strings.ToValidUTF8(s[:most], "?")
+	return strings.ToValidUTF8(s[:limit], "?")
 }
 
 // hostileScene has hostile text in every field that a stranger, or an operator, can fill.

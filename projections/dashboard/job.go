@@ -111,7 +111,7 @@ func (pg *jobPages) explain(ctx context.Context, id string) []string {
 
 func jobProperties(ctx context.Context, modules *moduleCatalog, j *readmodel.Job, q *pageRequest) []property {
 	spec := j.Spec
-	facts := []property{
+	props := []property{
 		{"Submitted", timeCell(j.Submitted)},
 		elapsedProperty(j, q.Now),
 		{"Kind", textCell(phrase.Of(j.Kind))},
@@ -120,21 +120,21 @@ func jobProperties(ctx context.Context, modules *moduleCatalog, j *readmodel.Job
 		{"Input", bytesCell(spec.GetInput().GetSize())},
 	}
 	if j.Pipeline != "" {
-		facts = append(facts, property{"Pipeline", idCell(j.Pipeline, linkPipeline(j.Pipeline)).withDetail(fmt.Sprintf("chunk %d of stage %d", j.Chunk, j.Stage))})
+		props = append(props, property{"Pipeline", idCell(j.Pipeline, linkPipeline(j.Pipeline)).withDetail(fmt.Sprintf("chunk %d of stage %d", j.Chunk, j.Stage))})
 	}
 	if v := j.Verdict; v != nil {
-		facts = append(facts, property{"Output", bytesCell(v.GetOutput().GetSize())},
+		props = append(props, property{"Output", bytesCell(v.GetOutput().GetSize())},
 			property{"Fuel", countCell(v.Fuel).withDetail("of " + formatCount(spec.GetFuelLimit()))})
 	} else {
-		facts = append(facts, property{"Fuel limit", countCell(spec.GetFuelLimit())})
+		props = append(props, property{"Fuel limit", countCell(spec.GetFuelLimit())})
 	}
-	facts = append(facts, property{"Workers", textCell(fmt.Sprintf("tier %d", max(1, j.MinTier))).withDetail(fmt.Sprintf("priority %d", j.Priority))},
+	props = append(props, property{"Workers", textCell(fmt.Sprintf("tier %d", max(1, j.MinTier))).withDetail(fmt.Sprintf("priority %d", j.Priority))},
 		property{"Results", textCell(fmt.Sprintf("%d of %d", j.Returned, j.Slots)).withDetail(fmt.Sprintf("round %d, wave %d", j.Round, j.Wave))},
 		property{"Attempts", textCell(fmt.Sprintf("%d, at most %d per slot", j.Attempts, j.Policy.GetMaxAttempts()))})
 	if r := spec.GetReplaces(); r != "" {
-		facts = append(facts, property{"Replaces", idCell(r, jobSpan(r).Href).withDetail("a dead letter that was edited")})
+		props = append(props, property{"Replaces", idCell(r, jobSpan(r).Href).withDetail("a dead letter that was edited")})
 	}
-	return facts
+	return props
 }
 
 func elapsedProperty(j *readmodel.Job, now time.Time) property {
@@ -147,11 +147,11 @@ func elapsedProperty(j *readmodel.Job, now time.Time) property {
 }
 
 func labelProperties(spec *eventv1.JobSpec) []property {
-	var facts []property
+	var props []property
 	for _, l := range spec.GetLabels() {
-		facts = append(facts, property{clip(sanitize(l.GetKey()), 64), textCell(l.GetValue())})
+		props = append(props, property{clip(sanitize(l.GetKey()), 64), textCell(l.GetValue())})
 	}
-	return facts
+	return props
 }
 
 // result is what the job computed, if the viewer may see it.

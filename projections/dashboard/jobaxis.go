@@ -186,11 +186,11 @@ func (a axis) ticks() []axisTick {
 	}
 	var ticks []axisTick
 	add := func(t axisTick) {
-		room := tickLabelWidth
+		width := tickLabelWidth
 		if t.End() {
-			room = 2 * tickLabelWidth // two texts lie between the marks
+			width = 2 * tickLabelWidth // two texts lie between the marks
 		}
-		if n := len(ticks); (t.Break || t.At <= 100-tickLabelWidth/2) && (n == 0 || t.At-ticks[n-1].At >= room) {
+		if n := len(ticks); (t.Break || t.At <= 100-tickLabelWidth/2) && (n == 0 || t.At-ticks[n-1].At >= width) {
 			ticks = append(ticks, t)
 		}
 	}

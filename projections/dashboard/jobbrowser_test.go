@@ -191,7 +191,7 @@ func TestWorkInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s, all := newWorkFixture(t)
 	verdict := findRecord(t, s.sim.records(actors.JobAddress(all.contradicted).Stream()), "TaskVerified", 0)
-	screens := [][2]string{
+	pages := [][2]string{
 		{"jobs", "/jobs"},
 		{"jobs-filtered", "/jobs?state=dead_lettered&tenant=acme"},
 		{"jobs-none", "/jobs?tenant=nobody"},
@@ -226,9 +226,9 @@ func TestWorkInABrowser(t *testing.T) {
 	}
 	for _, l := range sizes {
 		tab.emulate(l)
-		for _, screen := range screens {
-			name := fmt.Sprintf("%s-%d-%s", screen[0], l.width, l.scheme)
-			tab.do(chromedp.Navigate(s.server.URL + screen[1]))
+		for _, pg := range pages {
+			name := fmt.Sprintf("%s-%d-%s", pg[0], l.width, l.scheme)
+			tab.do(chromedp.Navigate(s.server.URL + pg[1]))
 			tab.await(`document.readyState === "complete"`)
 			tab.checkLayout(name)
 			tab.screenshot(name)
@@ -255,8 +255,8 @@ func TestContradictionAppearsLiveInABrowser(t *testing.T) {
 	w.runNextTask()
 	tab.await(`document.querySelector(".verdict").innerText.includes("The results differ")`)
 	w.runAllTasks()
-	liar := shortHex(w.key(1))
-	tab.await(`document.querySelector(".verdict").innerText.includes("Contradicted: ` + liar + `")`)
+	dishonest := shortHex(w.key(1))
+	tab.await(`document.querySelector(".verdict").innerText.includes("Contradicted: ` + dishonest + `")`)
 	tab.await(`document.querySelector(".vote.dead").innerText.includes("contradicted") && document.querySelectorAll(".vote.verified tbody tr").length === 3`)
 	if name := evaluate[string](tab, `document.querySelector(".vote.dead tbody a").title`); name != hexOf(w.key(1)) {
 		t.Errorf("the page contradicts %s, the liar is %x", name, w.key(1))

@@ -113,7 +113,7 @@ func (lr logReader) jobHistory(ctx context.Context, q *pageRequest, j *readmodel
 	if older > 0 || len(j.Assignments) > maxHistorySlots && h.Format != "compact" {
 		h.More = fmt.Sprintf("Only the newest %d events are shown. The download contains all of them.", len(all))
 	}
-	cut := newJobRedactor(q.Viewer, j.ID, j.State)
+	red := newJobRedactor(q.Viewer, j.ID, j.State)
 	decisions := map[events.CommandID]time.Time{}
 	for i := range all {
 		if at := decidedAt(&all[i]); !at.IsZero() {
@@ -125,7 +125,7 @@ func (lr logReader) jobHistory(ctx context.Context, q *pageRequest, j *readmodel
 	}
 	var records []json.RawMessage
 	for i := range all {
-		cut.redact(&all[i])
+		red.redact(&all[i])
 		if h.Format == "json" {
 			records = append(records, recordJSON(&all[i]))
 			continue
@@ -255,7 +255,7 @@ func (pg *jobPages) downloadHistory(w http.ResponseWriter, r *http.Request, q *p
 	for _, s := range j.Assignments {
 		streams = append(streams, actors.SlotAddress(j.ID, s.Slot).Stream())
 	}
-	cut := newJobRedactor(q.Viewer, j.ID, j.State)
+	red := newJobRedactor(q.Viewer, j.ID, j.State)
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Disposition", `attachment; filename="job-`+j.ID+`.json"`)
@@ -273,7 +273,7 @@ func (pg *jobPages) downloadHistory(w http.ResponseWriter, r *http.Request, q *p
 				panic(http.ErrAbortHandler)
 			}
 			x := decodeRecord(rec)
-			cut.redact(&x)
+			red.redact(&x)
 			if _, err := fmt.Fprintf(w, "%s%s", separator, recordJSON(&x)); err != nil {
 				return nil // the reader is gone
 			}

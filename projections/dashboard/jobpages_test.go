@@ -105,8 +105,8 @@ func TestJobPageNamesContradictedWorker(t *testing.T) {
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
 	id := w.submit(nil)
 	w.runAllTasks()
-	liar := shortHex(w.key(1))
-	page := s.expectText(linkJob(id), "Verified by quorum: 3 of 4 results agree, with a lead of 2 groups (2 needed). Contradicted: "+liar,
+	dishonest := shortHex(w.key(1))
+	page := s.expectText(linkJob(id), "Verified by quorum: 3 of 4 results agree, with a lead of 2 groups (2 needed). Contradicted: "+dishonest,
 		"agrees", "contradicted", "3 identity groups", "1 identity group", "wave 2", "out of "+id)
 	if got := strings.Count(page, `<tr id="voice-`); got != 4 {
 		t.Errorf("%d voices in the vote table, want 4", got)

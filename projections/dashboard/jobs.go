@@ -345,9 +345,9 @@ func jobCells(j *readmodel.JobRow, now time.Time) []cell {
 	if !j.Decided.IsZero() {
 		took = durationCell(j.Decided.Sub(j.Submitted))
 	}
-	whose := textCell(j.Tenant)
+	tenant := textCell(j.Tenant)
 	if j.Kind != eventv1.JobKind_JOB_KIND_STANDARD {
-		whose = whose.withDetail(phrase.Of(j.Kind))
+		tenant = tenant.withDetail(phrase.Of(j.Kind))
 	}
-	return []cell{id, st, whose, results, countCell(j.Attempts), timeCell(j.Submitted), took}
+	return []cell{id, st, tenant, results, countCell(j.Attempts), timeCell(j.Submitted), took}
 }

@@ -163,18 +163,18 @@ func timeMarks(j *readmodel.Job, drawn []slotAttempt, cut bool) []momentMark {
 
 // placeMarks puts the texts of marks that lie close to each other into rows of their own.
 func (t *timeline) placeMarks(marks []momentMark, x axis) (rows int) {
-	const room, most = 26.0, 4 // percent that a text needs where the page is narrow; rows
+	const labelWidth, limit = 26.0, 4 // percent that a text needs where the page is narrow; rows
 	type span struct{ from, to float64 }
-	var taken [most][]span
+	var taken [limit][]span
 	for _, m := range marks {
 		at := x.at(m.us)
 		mark := timeMark{At: at, Text: m.text, Tone: m.tone, End: at > 60}
-		s := span{at, at + room}
+		s := span{at, at + labelWidth}
 		if mark.End {
-			s = span{at - room, at}
+			s = span{at - labelWidth, at}
 		}
 		row := 0
-		for row < most-1 && slices.ContainsFunc(taken[row], func(o span) bool { return s.from < o.to && o.from < s.to }) {
+		for row < limit-1 && slices.ContainsFunc(taken[row], func(o span) bool { return s.from < o.to && o.from < s.to }) {
 			row++
 		}
 		taken[row] = append(taken[row], s)
@@ -242,9 +242,9 @@ func attemptsTable(j *readmodel.Job, staff bool) table {
 	}
 	for i := range all {
 		a := &all[i]
-		who := workerCell(a.Worker)
+		name := workerCell(a.Worker)
 		if !staff {
-			who.Href = ""
+			name.Href = ""
 		}
 		b := outcomeBadge(&a.Attempt)
 		slot := textCell(fmt.Sprintf("%d · attempt %d", a.Slot, a.Attempt.Attempt)).withDetail(fmt.Sprintf("round %d, wave %d", a.Round, a.Wave))
@@ -252,7 +252,7 @@ func attemptsTable(j *readmodel.Job, staff bool) table {
 			slot.Href = linkStream(actors.SlotAddress(j.ID, a.Slot).Stream())
 		}
 		t.add(fmt.Sprintf("attempt-%d-%d", a.Slot, a.Attempt.Attempt),
-			slot, who,
+			slot, name,
 			cell{Badge: &b}.withDetail(a.Detail), sinceCell(j.Submitted, a.Dispatched), sinceCell(a.Dispatched, a.Acked), sinceCell(a.Dispatched, a.Ended))
 	}
 	return t

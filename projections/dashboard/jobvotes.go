@@ -58,9 +58,9 @@ type ballotResult struct {
 func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 	b := ballot{Margin: j.Policy.GetMargin(), Tone: toneRunning}
 	b.Verdict, b.Tone = verdictSummary(j, staff)
-	var voices uint32
+	var votes uint32
 	for _, v := range j.Votes {
-		voices += v.Groups
+		votes += v.Groups
 	}
 	for i := range j.Votes {
 		v := &j.Votes[i]
@@ -68,8 +68,8 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 			Checksum: shortKey(v.Checksum), Full: hex.EncodeToString(v.Checksum), Status: narrate.RunStatus(v.Status, v.Misfit),
 			Groups: phrase.Count(int(v.Groups), "identity group"), Standing: voteStanding(j, v),
 		}
-		if voices > 0 {
-			g.Share = 100 * float64(v.Groups) / float64(voices)
+		if votes > 0 {
+			g.Share = 100 * float64(v.Groups) / float64(votes)
 		}
 		for _, s := range j.Assignments {
 			for k := range s.Attempts {

@@ -114,7 +114,7 @@ func ledgerProperties(now *operatorv1.GetLedgerResponse) []property {
 	if s := now.GetSnapshotHeight(); s > 0 {
 		kept = kept.withDetail("snapshot at " + formatCount(s))
 	}
-	facts := []property{
+	props := []property{
 		{"Latest block", hexCell(now.GetBlock(), linkBlock(now.GetHeight()))},
 		{"Block time", microsCell(now.GetTimeUs())},
 		{"State root", hexCell(now.GetState(), "")},
@@ -122,12 +122,12 @@ func ledgerProperties(now *operatorv1.GetLedgerResponse) []property {
 		{"Stored blocks", kept},
 	}
 	if len(c.GetKey()) > 0 {
-		facts = append(facts, property{"This orchestrator", accountCell(c.GetKey(), newValidatorNames(now)).withDetail(clip(sanitize(c.GetRole()), 40))})
+		props = append(props, property{"This orchestrator", accountCell(c.GetKey(), newValidatorNames(now)).withDetail(clip(sanitize(c.GetRole()), 40))})
 	}
 	if c.GetRestarts() > 0 {
-		facts = append(facts, property{"Consensus restarts", countCell(c.GetRestarts())})
+		props = append(props, property{"Consensus restarts", countCell(c.GetRestarts())})
 	}
-	return facts
+	return props
 }
 
 func microsCell(us int64) cell {

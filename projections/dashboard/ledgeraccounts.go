@@ -73,9 +73,9 @@ func (pg *ledgerPages) accounts(ctx context.Context, q *pageRequest) (any, error
 }
 
 func accountRow(a *ledgerv1.Account, height uint64, n validatorNames) []cell {
-	who := accountCell(a.GetKey(), n)
-	if who.More == "" {
-		who.More = strings.ToLower(standingText(a, height))
+	name := accountCell(a.GetKey(), n)
+	if name.More == "" {
+		name.More = strings.ToLower(standingText(a, height))
 	}
 	stake := moneyCell(a.GetStake())
 	if sum := unbondingSum(a); sum > 0 {
@@ -83,7 +83,7 @@ func accountRow(a *ledgerv1.Account, height uint64, n validatorNames) []cell {
 	}
 	rep := cell{Text: reputation(a), Faint: a.GetSettled()+a.GetContradicted() == 0}
 	return []cell{
-		who, moneyCell(a.GetBalance()), stake, rep, accountRecordCell(a), moneyCell(a.GetEarned()), moneyCell(a.GetSlashed()),
+		name, moneyCell(a.GetBalance()), stake, rep, accountRecordCell(a), moneyCell(a.GetEarned()), moneyCell(a.GetSlashed()),
 	}
 }
 

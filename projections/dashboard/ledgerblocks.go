@@ -188,7 +188,7 @@ func blockSummary(b fullBlock) (richText, tone) {
 
 func blockProperties(b fullBlock, n validatorNames) []property {
 	h := b.header
-	facts := []property{
+	props := []property{
 		{"Block time", exactTimeCell(h.GetTimeUs())},
 		{"Proposer", accountCell(h.GetProposer(), n)},
 		{"Parent", hexCell(h.GetParent(), "")},
@@ -198,9 +198,9 @@ func blockProperties(b fullBlock, n validatorNames) []property {
 		{"Validators", textCell("version " + formatCount(h.GetValidatorsVersion()))},
 	}
 	if h.GetHeight() > 0 {
-		facts = append(facts, property{"View", countCell(b.certificate.GetView())})
+		props = append(props, property{"View", countCell(b.certificate.GetView())})
 	}
-	return facts
+	return props
 }
 
 // signersOf lists who has signed a block and who has not, as far as the validators of its time are known.

@@ -22,9 +22,9 @@ func TestLedgerInABrowser(t *testing.T) {
 	}
 	for _, l := range sizes {
 		tab.emulate(l)
-		for _, screen := range ledgerScreenshotPages(m, all) {
-			name := fmt.Sprintf("%s-%d-%s", screen[0], l.width, l.scheme)
-			tab.do(chromedp.Navigate(s.server.URL + screen[1]))
+		for _, pg := range ledgerScreenshotPages(m, all) {
+			name := fmt.Sprintf("%s-%d-%s", pg[0], l.width, l.scheme)
+			tab.do(chromedp.Navigate(s.server.URL + pg[1]))
 			tab.await(`document.readyState === "complete"`)
 			tab.checkLayout(name)
 			tab.screenshot(name)

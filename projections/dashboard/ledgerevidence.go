@@ -112,7 +112,7 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 	if d.GetReferee() {
 		word = textCell("yes").withDetail("the sender computed the job itself")
 	}
-	facts := []property{
+	props := []property{
 		{"Decided checksum", hexCell(d.GetChecksum(), "")},
 		{"Basis", textCell(phrase.Of(d.GetBasis()))},
 		{"Confirmed by the referee", word},
@@ -121,17 +121,17 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 		{"Input", hexCell(d.GetInput(), "")},
 	}
 	if n := d.GetPolicyVersion(); n > 0 {
-		facts = append(facts, property{"Policy", textCell("version " + formatCount(n))})
+		props = append(props, property{"Policy", textCell("version " + formatCount(n))})
 	}
 	if n := d.GetLogSize(); n > 0 {
-		facts = append(facts, property{"Log size", textCell(formatCount(n) + " events")})
+		props = append(props, property{"Log size", textCell(formatCount(n) + " events")})
 	}
-	return facts
+	return props
 }
 
 // margin is by how many workers those who agree are ahead of the largest group of the contradicted.
 func margin(d *ledgerv1.Decision) int {
-	agree, groups, most := map[string]bool{}, map[[32]byte]map[string]bool{}, 0
+	agree, groups, limit := map[string]bool{}, map[[32]byte]map[string]bool{}, 0
 	for _, r := range d.GetAgreeing() {
 		agree[string(r.GetWorker())] = true
 	}
@@ -141,9 +141,9 @@ func margin(d *ledgerv1.Decision) int {
 			groups[sum] = map[string]bool{}
 		}
 		groups[sum][string(r.GetWorker())] = true
-		most = max(most, len(groups[sum]))
+		limit = max(limit, len(groups[sum]))
 	}
-	return len(agree) - most
+	return len(agree) - limit
 }
 
 // checksumOf is what a result says, as results are compared.

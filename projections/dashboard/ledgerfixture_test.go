@@ -102,12 +102,12 @@ func newLedgerFixture(t testing.TB, change func(*Deps)) (*fixture, *fakeLedger, 
 	}}})
 	id = west.ID()
 	all.validators = bytes.Clone(id[:])
-	var deeds []*ledgerv1.Action
+	var actions []*ledgerv1.Action
 	for i := range 32 {
 		job := fmt.Sprintf("batched-%d", i)
-		deeds = append(deeds, escrowAction(job, 1_000_000), settlementAction(newDecision(job, []ed25519.PrivateKey{w.workers[0], w.workers[6]}), 51_200))
+		actions = append(actions, escrowAction(job, 1_000_000), settlementAction(newDecision(job, []ed25519.PrivateKey{w.workers[0], w.workers[6]}), 51_200))
 	}
-	batch := m.tx(own, deeds...)
+	batch := m.tx(own, actions...)
 	id = batch.ID()
 	all.batch = bytes.Clone(id[:])
 	m.addBlock(append(crowd, west, batch)...)
@@ -125,8 +125,8 @@ func newLedgerFixture(t testing.TB, change func(*Deps)) (*fixture, *fakeLedger, 
 }
 
 // approve has validators sign a text.
-func (m *fakeLedger) approve(text []byte, who ...int) (out []*ledgerv1.ValidatorSignature) {
-	for _, i := range who {
+func (m *fakeLedger) approve(text []byte, validators ...int) (out []*ledgerv1.ValidatorSignature) {
+	for _, i := range validators {
 		out = append(out, &ledgerv1.ValidatorSignature{Validator: public(m.keys[i]), Signature: ed25519.Sign(m.keys[i], text)})
 	}
 	return out

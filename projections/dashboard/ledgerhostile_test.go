@@ -130,8 +130,8 @@ func TestHostileLedgerInABrowser(t *testing.T) {
 // FuzzLedgerRequests holds that no address makes the pages of the ledger fail.
 func FuzzLedgerRequests(f *testing.F) {
 	s, m, all := newLedgerFixture(f, nil)
-	for _, screen := range ledgerScreenshotPages(m, all) {
-		f.Add(screen[1])
+	for _, pg := range ledgerScreenshotPages(m, all) {
+		f.Add(pg[1])
 	}
 	f.Add("/ledger/accounts?key=00&after=x")
 	f.Add("/ledger/transactions?account=ff&after=-1")

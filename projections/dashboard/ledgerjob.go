@@ -17,16 +17,16 @@ func (lr *ledgerReader) settlementProperty(ctx context.Context, j *readmodel.Job
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	place := &operatorv1.JobPlace{Orchestrator: lr.ownKey(ctx), Job: j.ID}
-	if len(place.Orchestrator) == 0 {
+	ref := &operatorv1.JobPlace{Orchestrator: lr.ownKey(ctx), Job: j.ID}
+	if len(ref.Orchestrator) == 0 {
 		return nil
 	}
 	of := withQuery(linkTransactions(), "job", j.ID)
 	settled, escrow := &ledgerv1.Settled{}, &ledgerv1.Escrow{}
-	if lr.readValue(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: place}}, settled) {
+	if lr.readValue(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: ref}}, settled) {
 		return &property{"Ledger", linkCell("settled in block "+formatCount(settled.GetHeight()), linkBlock(settled.GetHeight()))}
 	}
-	if lr.readValue(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: place}}, escrow) {
+	if lr.readValue(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: ref}}, escrow) {
 		c := linkCell(formatMoney(escrow.GetAmount())+" in escrow", of)
 		if escrow.GetRefundAt() > 0 {
 			return &property{"Ledger", c.withDetail("refunded at block " + formatCount(escrow.GetRefundAt()))}

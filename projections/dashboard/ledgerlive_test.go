@@ -67,7 +67,7 @@ func TestLedgerPagesFollowTheBlocks(t *testing.T) {
 	waitUntil(t, "the page waits for a block", func() bool { return w.waiting.Load() == 1 })
 	w.addBlock()
 	e := l.await(linkBlock(2))
-	if place, _, _ := strings.Cut(e.id, "-"); place != "2" {
+	if pos, _, _ := strings.Cut(e.id, "-"); pos != "2" {
 		t.Errorf("event id %s, the ledger is at 2", e.id)
 	}
 	l.close()
@@ -114,8 +114,8 @@ func TestManyBlocksCostTwoRendersASecond(t *testing.T) {
 	for _, l := range listeners {
 		l.await(fmt.Sprintf(`href="%s"`, linkBlock(w.Height())))
 	}
-	if n, most := w.lists.Load()-asked, int64(time.Since(begin).Seconds()*2)+2; n > most {
-		t.Errorf("%d renderings of %d blocks in %.1f s, at most %d", n, w.Height(), time.Since(begin).Seconds(), most)
+	if n, limit := w.lists.Load()-asked, int64(time.Since(begin).Seconds()*2)+2; n > limit {
+		t.Errorf("%d renderings of %d blocks in %.1f s, at most %d", n, w.Height(), time.Since(begin).Seconds(), limit)
 	}
 }
 

@@ -74,11 +74,11 @@ var ids = regexp.MustCompile(` id="([^"]*)"`)
 // TestIDsAreUnique: an update finds each line again by its id.
 func TestIDsAreUnique(t *testing.T) {
 	s, m, all := newLedgerFixture(t, nil)
-	for _, screen := range ledgerScreenshotPages(m, all) {
+	for _, pg := range ledgerScreenshotPages(m, all) {
 		seen := map[string]bool{}
-		for _, id := range ids.FindAllStringSubmatch(s.expectPage(screen[1]), -1) {
+		for _, id := range ids.FindAllStringSubmatch(s.expectPage(pg[1]), -1) {
 			if seen[id[1]] {
-				t.Errorf("%s has two of %q", screen[1], id[1])
+				t.Errorf("%s has two of %q", pg[1], id[1])
 			}
 			seen[id[1]] = true
 		}
@@ -150,8 +150,8 @@ func TestAccountsAreListedAndFound(t *testing.T) {
 	if len(seen) != n {
 		t.Errorf("%d accounts are listed, there are %d", len(seen), n)
 	}
-	liar := hexOf(public(all.slashedWorker))
-	for _, key := range []string{liar, liar[:6], strings.ToUpper(liar[:9])} {
+	dishonest := hexOf(public(all.slashedWorker))
+	for _, key := range []string{dishonest, dishonest[:6], strings.ToUpper(dishonest[:9])} {
 		if body := s.expectPage("/ledger/accounts?key=" + key); strings.Count(body, `id="row-`) != 1 || !strings.Contains(body, linkAccount(public(all.slashedWorker))) {
 			t.Errorf("%s is not found, or others are", key)
 		}
@@ -306,8 +306,8 @@ func TestMeshPage(t *testing.T) {
 		{&operatorv1.GetMeshResponse{Validators: 4}, "No peers are connected. Pass", toneDead},
 		{&operatorv1.GetMeshResponse{Validators: 1, ValidatorsReached: 1, Peers: []*operatorv1.MeshPeer{{}}}, "all 1 other validators", toneVerified},
 	} {
-		if said, tone := meshSummary(c.m); !strings.Contains(said.String(), c.want) || tone != c.tone {
-			t.Errorf("%v: %s (%s)", c.m, said, tone)
+		if summary, tone := meshSummary(c.m); !strings.Contains(summary.String(), c.want) || tone != c.tone {
+			t.Errorf("%v: %s (%s)", c.m, summary, tone)
 		}
 	}
 }

@@ -63,23 +63,23 @@ func newProofView(c certifiedProof, now *operatorv1.GetLedgerResponse, key []byt
 }
 
 // sideOf is where the sibling of a level lies: opposite the way that the place takes there.
-func sideOf(place []byte, level int) string {
-	if level/8 >= len(place) {
+func sideOf(trieKey []byte, level int) string {
+	if level/8 >= len(trieKey) {
 		return "–"
 	}
-	if place[level/8]>>(7-level%8)&1 == 1 {
+	if trieKey[level/8]>>(7-level%8)&1 == 1 {
 		return "left"
 	}
 	return "right"
 }
 
 // checkProof checks the proof of a place here, as the command does it elsewhere.
-func checkProof(c certifiedProof, place trie.Hash) (badge, string) {
+func checkProof(c certifiedProof, trieKey trie.Hash) (badge, string) {
 	var root trie.Hash
 	if copy(root[:], c.header.GetState()) != len(root) {
 		return badge{toneDead, "Invalid"}, "The header has no state root."
 	}
-	if !bytes.Equal(c.proof.GetKey(), place[:]) {
+	if !bytes.Equal(c.proof.GetKey(), trieKey[:]) {
 		return badge{toneDead, "Invalid"}, "The proof is for a different key."
 	}
 	if _, err := trie.Verify(root, c.proof); err != nil {

@@ -257,7 +257,7 @@ func (r *pageFeed) current() (*fragment, <-chan struct{}, error) {
 	return r.last, r.updated, r.err
 }
 
-func (l *liveHub) count() (streams, rooms int) {
+func (l *liveHub) count() (streams, feeds int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.streams, len(l.feeds)

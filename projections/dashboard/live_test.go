@@ -147,9 +147,9 @@ func TestLivePageStreamsChangesAndResumes(t *testing.T) {
 // A rendering begins at a place and may show what is written there a moment later.
 func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
 	hub := &liveHub{ctx: t.Context(), limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}
-	room := &pageFeed{template: &pageTemplate{}, updated: make(chan struct{})}
-	news := fragment{body: []byte("news"), sum: [32]byte{1}}
-	room.publish(&fragment{at: 7, body: news.body, sum: news.sum}, nil)
+	feed := &pageFeed{template: &pageTemplate{}, updated: make(chan struct{})}
+	updated := fragment{body: []byte("news"), sum: [32]byte{1}}
+	feed.publish(&fragment{at: 7, body: updated.body, sum: updated.sum}, nil)
 	out := httptest.NewRecorder()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -157,10 +157,10 @@ func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
-		hub.stream(&streamWriter{w: pages, rc: http.NewResponseController(pages), timeout: time.Hour}, r, room, identity{}, "7")
+		hub.stream(&streamWriter{w: pages, rc: http.NewResponseController(pages), timeout: time.Hour}, r, feed, identity{}, "7")
 	})
 	<-pages.wrote // the greeting
-	room.publish(&fragment{at: 8, body: news.body, sum: news.sum}, nil)
+	feed.publish(&fragment{at: 8, body: updated.body, sum: updated.sum}, nil)
 	select {
 	case <-pages.wrote:
 	case <-time.After(testTimeout):
@@ -197,13 +197,13 @@ func TestViewersWithEqualPermissionsShareAFeed(t *testing.T) {
 			t.Error("a shared rendering names a viewer")
 		}
 	}
-	if streams, rooms := s.dash.live.count(); streams != 3 || rooms != 2 {
-		t.Errorf("%d streams in %d rooms, want 3 in 2", streams, rooms)
+	if streams, feeds := s.dash.live.count(); streams != 3 || feeds != 2 {
+		t.Errorf("%d streams in %d rooms, want 3 in 2", streams, feeds)
 	}
 	a.close()
 	b.close()
 	c.close()
-	waitUntil(t, "the rooms are empty", func() bool { streams, rooms := s.dash.live.count(); return streams == 0 && rooms == 0 })
+	waitUntil(t, "the rooms are empty", func() bool { streams, feeds := s.dash.live.count(); return streams == 0 && feeds == 0 })
 }
 
 func waitUntil(t testing.TB, what string, ok func() bool) {
@@ -354,8 +354,8 @@ func TestLivePageUnderLoad(t *testing.T) {
 			}
 		}
 		stuck.Stop()
-		if most := int(time.Since(begin).Seconds()*2) + 2; n > most {
-			t.Errorf("%d renderings in %.1f s, at most %d", n, time.Since(begin).Seconds(), most)
+		if limit := int(time.Since(begin).Seconds()*2) + 2; n > limit {
+			t.Errorf("%d renderings in %.1f s, at most %d", n, time.Since(begin).Seconds(), limit)
 		}
 	}
 }

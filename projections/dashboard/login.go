@@ -129,24 +129,24 @@ func (a *authenticator) login(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	next := localPath(r.PostForm.Get("next"))
-	again := func(status int, why string) {
+	retry := func(status int, why string) {
 		a.render.renderBare(w, r, status, "login", "Log in", loginView{Next: next, Error: why})
 	}
 	from := a.clientAddress(r)
 	if !a.limiter.allow(from) {
 		w.Header().Set("Retry-After", "60")
-		again(http.StatusTooManyRequests, "Too many login attempts from this address. Try again in a minute.")
+		retry(http.StatusTooManyRequests, "Too many login attempts from this address. Try again in a minute.")
 		return
 	}
 	token := strings.TrimSpace(r.PostForm.Get("token"))
 	if token == "" || len(token) > maxToken {
-		again(http.StatusUnauthorized, "Unknown token.")
+		retry(http.StatusUnauthorized, "Unknown token.")
 		return
 	}
 	v, err := a.access.Identify(r.Context(), token)
 	if errors.Is(err, ErrDenied) || err == nil && v.Role == 0 {
 		a.logger.Warn("dashboard login rejected", "address", from)
-		again(http.StatusUnauthorized, "Unknown token.")
+		retry(http.StatusUnauthorized, "Unknown token.")
 		return
 	}
 	if err != nil {

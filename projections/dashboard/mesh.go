@@ -217,8 +217,8 @@ func topicTable(m *operatorv1.GetMeshResponse) table {
 
 // said is a number that another orchestrator says of itself: one that cannot be is not written out.
 func reportedCountCell(n uint32) cell {
-	if most := uint32(99_999); n > most {
-		return cell{Text: formatCount(most) + "+", Title: formatCount(n)}
+	if limit := uint32(99_999); n > limit {
+		return cell{Text: formatCount(limit) + "+", Title: formatCount(n)}
 	}
 	return countCell(n)
 }
@@ -230,17 +230,17 @@ func orchestratorTable(m *operatorv1.GetMeshResponse) table {
 	}
 	all := m.GetOrchestrators()
 	for _, o := range all[:min(len(all), maxOrchestrators)] {
-		who := hexCell(o.GetKey(), "")
+		name := hexCell(o.GetKey(), "")
 		if len(o.GetKey()) == 32 {
-			who.Href = linkAccount(o.GetKey())
+			name.Href = linkAccount(o.GetKey())
 		}
 		part := "observer"
 		if o.GetValidator() {
 			part = "validator"
 		}
 		if o.GetNode() != "" {
-			short := who.Text
-			who.Text, who.Mono = clip(sanitize(o.GetNode()), 60), false
+			short := name.Text
+			name.Text, name.Mono = clip(sanitize(o.GetNode()), 60), false
 			part += " · " + short
 		}
 		idle := [3]cell{emptyCell(), emptyCell(), emptyCell()}
@@ -249,7 +249,7 @@ func orchestratorTable(m *operatorv1.GetMeshResponse) table {
 				idle[i] = reportedCountCell(o.Idle[i])
 			}
 		}
-		t.add(domID(o.GetPeer()), who.withDetail(part), countCell(o.GetHeight()), idle[0], idle[1], idle[2], countCell(o.GetFreeCredits()), textCell(o.GetVersion()), microsCell(o.GetSeenUs()))
+		t.add(domID(o.GetPeer()), name.withDetail(part), countCell(o.GetHeight()), idle[0], idle[1], idle[2], countCell(o.GetFreeCredits()), textCell(o.GetVersion()), microsCell(o.GetSeenUs()))
 	}
 	return t
 }

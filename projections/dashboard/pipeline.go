@@ -139,7 +139,7 @@ func pipelineSummary(p *readmodel.Pipeline) string {
 }
 
 func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
-	facts := []property{
+	props := []property{
 		{"Submitted", timeCell(p.Submitted)},
 		{"Took", textCell(pipelineElapsed(&p.PipelineRow, now))},
 		{"Tenant", linkCell(p.Tenant, withQuery(linkPipelines(), "tenant", p.Tenant))},
@@ -147,12 +147,12 @@ func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
 		{"Failed chunks", countCell(p.Failed).withDetail(fmt.Sprintf("%d tolerated", p.Spec.GetMaxFailures()))},
 	}
 	if p.Ended.IsZero() {
-		facts[1] = property{"Running for", durationCell(max(0, now.Sub(p.Submitted)).Truncate(time.Second)).withDetail(timeRemaining(&p.PipelineRow, now))}
+		props[1] = property{"Running for", durationCell(max(0, now.Sub(p.Submitted)).Truncate(time.Second)).withDetail(timeRemaining(&p.PipelineRow, now))}
 	}
 	if p.OutputBytes > 0 {
-		facts = append(facts, property{"Output", bytesCell(p.OutputBytes)})
+		props = append(props, property{"Output", bytesCell(p.OutputBytes)})
 	}
-	return facts
+	return props
 }
 
 // stageOf is the stage whose chunks are shown: that of the address, or the current one.
@@ -202,12 +202,12 @@ func (pg *pipelinePages) addOutput(ctx context.Context, q *pageRequest, p *readm
 	if !ok {
 		return
 	}
-	easel, err := pg.tiles.prepare(ctx, p.ID, stage)
+	stageImg, err := pg.tiles.prepare(ctx, p.ID, stage)
 	if err != nil {
 		v.UnavailableReason = "The image cannot be assembled, because its inputs are missing or are not tiles."
 		return
 	}
-	size := easel.canvas.Rect.Max
+	size := stageImg.canvas.Rect.Max
 	done := stage.Settled - min(stage.Failed, stage.Settled)
 	v.Image = fmt.Sprintf("%s/picture.png?tiles=%d", linkPipeline(p.ID), done)
 	v.Width, v.Height = size.X, size.Y

@@ -82,8 +82,8 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 2 }
 	id := w.tiledPipeline()
 	page := s.expectText(linkPipeline(id), "Stage 1 of 1: 0 of 6 chunks done", "0 of 6 tiles, each verified", "Open 6")
-	picture := regexp.MustCompile(`src="(/pipelines/[^"]+)" width="40" height="30"`)
-	at := picture.FindStringSubmatch(page)
+	imageTag := regexp.MustCompile(`src="(/pipelines/[^"]+)" width="40" height="30"`)
+	at := imageTag.FindStringSubmatch(page)
 	if at == nil {
 		t.Fatalf("no picture on the page:\n%s", page)
 	}
@@ -111,10 +111,10 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	}
 	w.runAllTasks()
 	page = s.expectText(linkPipeline(id), "Completed", "6 of 6 tiles, each verified", "Verified 6", "Download")
-	if again := picture.FindStringSubmatch(page); again == nil || again[1] == at[1] {
+	if retry := imageTag.FindStringSubmatch(page); retry == nil || retry[1] == at[1] {
 		t.Error("the picture's address does not change with it")
 	}
-	img = decodePNG(t, s.get(picture.FindStringSubmatch(page)[1]))
+	img = decodePNG(t, s.get(imageTag.FindStringSubmatch(page)[1]))
 	for y := range 30 {
 		for x := range 40 {
 			if c := color.NRGBAModel.Convert(img.At(x, y)).(color.NRGBA); c != colourAt(x, y) {

@@ -189,11 +189,11 @@ func timeRemaining(p *readmodel.PipelineRow, now time.Time) string {
 	}
 	chunks := float64(p.Chunks - min(p.Settled, p.Chunks))
 	left := time.Duration(min(float64(ran)/float64(p.Settled)*chunks, float64(1000*24*time.Hour)))
-	said := "about " + formatRoughDuration(max(left, time.Second)) + " left"
+	summary := "about " + formatRoughDuration(max(left, time.Second)) + " left"
 	if p.Stage+1 < p.Stages {
-		said += " in this stage"
+		summary += " in this stage"
 	}
-	return said
+	return summary
 }
 
 func pipelineElapsed(p *readmodel.PipelineRow, now time.Time) string {

@@ -110,8 +110,8 @@ func prefixed(sep, text string) string {
 
 // streamWords says whose stream it is, and where that leads.
 func describeStream(stream string) (what string, where textSpan) {
-	room, id, _ := strings.Cut(stream, "-")
-	switch room {
+	entityType, id, _ := strings.Cut(stream, "-")
+	switch entityType {
 	case actors.JobType:
 		return "job", jobSpan(id)
 	case actors.AssignmentType:
@@ -125,5 +125,5 @@ func describeStream(stream string) (what string, where textSpan) {
 			return "worker", workerSpan(key)
 		}
 	}
-	return room, textSpan{Text: id}
+	return entityType, textSpan{Text: id}
 }

@@ -72,8 +72,8 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 	case len(s.text) > maxSearch || strings.Trim(s.id, "0123456789abcdefghijklmnopqrstuvwxyz-_./") != "":
 		return bad("Invalid ID", "IDs consist of letters, digits and hyphens. "+what)
 	}
-	for _, look := range []func(context.Context) error{s.streams, s.work, s.workers, s.modules, s.ledger, s.events} {
-		if err := look(ctx); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, readmodel.ErrNotFound) && !errors.Is(err, events.ErrNotFound) {
+	for _, find := range []func(context.Context) error{s.streams, s.work, s.workers, s.modules, s.ledger, s.events} {
+		if err := find(ctx); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, readmodel.ErrNotFound) && !errors.Is(err, events.ErrNotFound) {
 			return nil, err
 		}
 	}
@@ -99,8 +99,8 @@ func (s *search) add(what string, id cell, href string, now cell) {
 // streams finds a stream of events, or an event in it, by its name: job-01k..., worker-9f2c.../3.
 func (s *search) streams(ctx context.Context) error {
 	stream, rev, one := strings.Cut(s.id, "/")
-	room, _, ok := strings.Cut(stream, "-")
-	if !ok || !s.q.Viewer.Staff() || events.CheckStream(stream) != nil || !slices.Contains(streamPrefixes, room+"-") {
+	entityType, _, ok := strings.Cut(stream, "-")
+	if !ok || !s.q.Viewer.Staff() || events.CheckStream(stream) != nil || !slices.Contains(streamPrefixes, entityType+"-") {
 		return nil
 	}
 	span := events.Span{Limit: 1}
@@ -214,13 +214,13 @@ func (s *search) events(ctx context.Context) error {
 	if !s.q.Viewer.Staff() {
 		return nil
 	}
-	if place, err := strconv.ParseUint(s.id, 10, 64); err == nil && place > 0 {
-		for r, err := range s.from.log.ReadAll(ctx, events.Position(place-1), events.Filter{}) {
+	if pos, err := strconv.ParseUint(s.id, 10, 64); err == nil && pos > 0 {
+		for r, err := range s.from.log.ReadAll(ctx, events.Position(pos-1), events.Filter{}) {
 			if err != nil {
 				return err
 			}
-			if uint64(r.Pos) == place {
-				s.add("Event", cell{Text: "position " + formatCount(place)}, linkRecord(r.Stream, r.Rev), textCell(r.Type))
+			if uint64(r.Pos) == pos {
+				s.add("Event", cell{Text: "position " + formatCount(pos)}, linkRecord(r.Stream, r.Rev), textCell(r.Type))
 			}
 			break
 		}

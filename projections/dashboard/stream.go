@@ -27,27 +27,27 @@ func (l *liveHub) handler(s *pageTemplate) http.Handler {
 		q.Query = cloneQuery(q.Query)
 		q.Query.Del(sinceParam)
 		q.URL.RawQuery = q.Query.Encode()
-		who := identityFrom(r.Context())
-		room, err := l.subscribe(s, q, who.Name)
+		viewer := identityFrom(r.Context())
+		feed, err := l.subscribe(s, q, viewer.Name)
 		if err != nil {
 			l.render.fail(w, r, err)
 			return
 		}
-		defer l.unsubscribe(room, who.Name)
+		defer l.unsubscribe(feed, viewer.Name)
 		h := w.Header()
 		h.Set("Content-Type", "text/event-stream")
 		h.Set("X-Accel-Buffering", "no")
-		l.stream(&streamWriter{w: w, rc: http.NewResponseController(w), timeout: l.limits.WriteTimeout}, r, room, who, seen)
+		l.stream(&streamWriter{w: w, rc: http.NewResponseController(w), timeout: l.limits.WriteTimeout}, r, feed, viewer, seen)
 	})
 }
 
 // stream sends fragments until the reader goes, is too slow, is logged out, or the dashboard closes.
-func (l *liveHub) stream(w *streamWriter, r *http.Request, room *pageFeed, who identity, seen string) {
+func (l *liveHub) stream(w *streamWriter, r *http.Request, feed *pageFeed, viewer identity, seen string) {
 	var ended <-chan struct{} // never, without a session
 	var expired <-chan time.Time
-	if who.session != nil {
-		ended = who.session.ended
-		t := time.NewTimer(time.Until(who.session.expires))
+	if viewer.session != nil {
+		ended = viewer.session.ended
+		t := time.NewTimer(time.Until(viewer.session.expires))
 		defer t.Stop()
 		expired = t.C
 	}
@@ -58,7 +58,7 @@ func (l *liveHub) stream(w *streamWriter, r *http.Request, room *pageFeed, who i
 	}
 	var sent *fragment
 	for {
-		frag, news, err := room.current()
+		frag, updated, err := feed.current()
 		switch {
 		case err != nil:
 			if w.event("", "trouble", []byte(l.render.errorPageFor(r, err).Text)) != nil || !isTransient(err) {
@@ -67,17 +67,17 @@ func (l *liveHub) stream(w *streamWriter, r *http.Request, room *pageFeed, who i
 		case frag == nil || sent != nil && frag.sum == sent.sum:
 		case sent == nil && frag.hasContentOf(seen):
 			sent = frag
-		case sent == nil && room.template.page.every == 0 && frag.hasPositionOf(seen): // only time changes the other pages
+		case sent == nil && feed.template.page.every == 0 && frag.hasPositionOf(seen): // only time changes the other pages
 		default:
 			if w.event(frag.id(), "", frag.body) != nil {
 				return
 			}
 			sent = frag
 		}
-		for again := true; again; {
+		for retry := true; retry; {
 			select {
-			case <-news:
-				again = false
+			case <-updated:
+				retry = false
 			case <-quiet.C:
 				if w.write([]byte(":\n\n")) != nil {
 					return

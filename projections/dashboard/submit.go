@@ -189,13 +189,13 @@ func parseWork(q *pageRequest) (w Work, err error) {
 }
 
 // file reads a file of a form, and its name. No file is no error.
-func (q *pageRequest) file(field string, most int64) (data []byte, name string, err error) {
+func (q *pageRequest) file(field string, limit int64) (data []byte, name string, err error) {
 	if len(q.Files[field]) == 0 {
 		return nil, "", nil
 	}
 	head := q.Files[field][0]
-	if head.Size > most {
-		return nil, "", formErrorf("The size of %s is %s; the limit is %s.", clip(sanitize(head.Filename), 60), formatBytes(uint64(head.Size)), formatBytes(uint64(most)))
+	if head.Size > limit {
+		return nil, "", formErrorf("The size of %s is %s; the limit is %s.", clip(sanitize(head.Filename), 60), formatBytes(uint64(head.Size)), formatBytes(uint64(limit)))
 	}
 	f, err := head.Open()
 	if err != nil {

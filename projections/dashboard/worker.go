@@ -120,7 +120,7 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 }
 
 func (pg *workerPages) properties(w *readmodel.Worker) []property {
-	facts := []property{
+	props := []property{
 		{"State", workerStatusCell(w).withDetail(w.Detail)},
 		{"Tier", textCell(tierText(w.Tier))},
 		{"Last seen", timeCell(w.LastSeen)},
@@ -131,14 +131,14 @@ func (pg *workerPages) properties(w *readmodel.Worker) []property {
 		{"Sessions", countCell(w.Sessions)},
 	}
 	if w.Rejection != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
-		facts = append(facts, property{"Rejection reason", textCell(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
+		props = append(props, property{"Rejection reason", textCell(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
 	}
 	if pg.connected != nil && w.Connected {
 		if l, ok := pg.connected(w.Key); ok {
-			facts = append(facts, property{"In flight", textCell(formatCount(l.InFlight) + " tasks").withDetail("can accept " + formatCount(l.Credits) + " more")})
+			props = append(props, property{"In flight", textCell(formatCount(l.InFlight) + " tasks").withDetail("can accept " + formatCount(l.Credits) + " more")})
 		}
 	}
-	return facts
+	return props
 }
 
 // compare sets claims beside proofs, and lists the claims that stay claims.
@@ -193,7 +193,7 @@ func joinWithSlash(a, b string) string {
 
 // record tells what became of a worker's results.
 func recordBreakdown(t *eventv1.Tally) ([]property, []barSegment) {
-	facts := []property{
+	props := []property{
 		{"Agreed", countCell(t.GetAgreed())},
 		{"Contradicted", countCell(t.GetContradicted())},
 		{"Rejected", countCell(t.GetRejected())},
@@ -205,7 +205,7 @@ func recordBreakdown(t *eventv1.Tally) ([]property, []barSegment) {
 		{"Ringers failed", countCell(t.GetRingersFailed())},
 		{"Fuel of agreed results", countCell(t.GetFuel())},
 	}
-	return facts, barSegments(map[tone]uint64{
+	return props, barSegments(map[tone]uint64{
 		toneVerified: t.GetAgreed(), toneDead: t.GetContradicted() + t.GetRejected(), toneWaiting: t.GetTimedOut() + t.GetDropped() + t.GetFailed(),
 	}, toneVerified, toneDead, toneWaiting)
 }

@@ -28,7 +28,7 @@ func newActivityChart(newest []readmodel.Attempt, now time.Time) activityChart {
 	tones := []tone{toneVerified, toneMismatch, toneDead}
 	var ended [activityMinutes]map[tone]int
 	begin := now.Truncate(time.Minute).Add(-(activityMinutes - 1) * time.Minute)
-	all, most := 0, 0
+	all, limit := 0, 0
 	for i := range newest {
 		a := &newest[i]
 		minute := int(a.Ended.Sub(begin) / time.Minute)
@@ -46,15 +46,15 @@ func newActivityChart(newest []readmodel.Attempt, now time.Time) activityChart {
 		all++
 	}
 	for _, m := range ended {
-		most = max(most, m[toneVerified]+m[toneMismatch]+m[toneDead])
+		limit = max(limit, m[toneVerified]+m[toneMismatch]+m[toneDead])
 	}
 	p := activityChart{Summary: fmt.Sprintf("None in the last %d minutes.", activityMinutes)}
 	if all == 0 {
 		return p
 	}
-	p.Summary = fmt.Sprintf("%s in the last %d minutes, at most %s per minute.", formatCount(all), activityMinutes, formatCount(most))
+	p.Summary = fmt.Sprintf("%s in the last %d minutes, at most %s per minute.", formatCount(all), activityMinutes, formatCount(limit))
 	if len(newest) == readmodel.MaxPage && newest[len(newest)-1].Ended.After(begin) {
-		p.Summary = fmt.Sprintf("The last %s, at most %s per minute.", phrase.Count(all, "task"), formatCount(most))
+		p.Summary = fmt.Sprintf("The last %s, at most %s per minute.", phrase.Count(all, "task"), formatCount(limit))
 	}
 	const width, height = 600.0 / activityMinutes, 80.0
 	for i, m := range ended {
@@ -63,7 +63,7 @@ func newActivityChart(newest []readmodel.Attempt, now time.Time) activityChart {
 			if m[t] == 0 {
 				continue
 			}
-			h := height * float64(m[t]) / float64(most)
+			h := height * float64(m[t]) / float64(limit)
 			y -= h
 			p.Bars = append(p.Bars, activityBar{X: width*float64(i) + 1, Y: y, Width: width - 2, Height: h, Tone: t, Title: fmt.Sprintf(
 				"%s UTC: %d returned, %d lost, %d wrong", begin.Add(time.Duration(i)*time.Minute).UTC().Format("15:04"), m[toneVerified], m[toneMismatch], m[toneDead],

@@ -100,22 +100,22 @@ const workerCommand = "shardy worker --server http://127.0.0.1:7420"
 const workersPageSize = 50
 
 func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
-	ask := readmodel.WorkerQuery{CaughtFirst: true, Page: readmodel.Page{After: q.Query.Get("after"), Limit: workersPageSize}}
+	query := readmodel.WorkerQuery{CaughtFirst: true, Page: readmodel.Page{After: q.Query.Get("after"), Limit: workersPageSize}}
 	if t := q.Query.Get("tier"); t != "" {
 		n, err := strconv.ParseUint(t, 10, 8)
 		if err != nil || n > 3 {
 			return nil, badRequest("the tier must be 0, 1, 2 or 3")
 		}
-		ask.Tiers = []uint32{uint32(n)}
+		query.Tiers = []uint32{uint32(n)}
 	}
 	if s := readmodel.WorkerState(q.Query.Get("state")); s != "" {
 		if workerTone(s) == "" {
 			return nil, badRequest("unknown worker state")
 		}
-		ask.States = []readmodel.WorkerState{s}
+		query.States = []readmodel.WorkerState{s}
 	}
-	ask.Search = strings.ToLower(strings.TrimSpace(q.Query.Get("key")))
-	v := &workersView{Search: ask.Search, Hidden: map[string]string{}}
+	query.Search = strings.ToLower(strings.TrimSpace(q.Query.Get("key")))
+	v := &workersView{Search: query.Search, Hidden: map[string]string{}}
 	for _, k := range []string{"tier", "state"} {
 		if s := q.Query.Get(k); s != "" {
 			v.Hidden[k] = s
@@ -131,11 +131,11 @@ func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 			Command: workerCommand,
 		},
 	}
-	if len(ask.Search) > 64 || strings.Trim(ask.Search, "0123456789abcdef") != "" {
+	if len(query.Search) > 64 || strings.Trim(query.Search, "0123456789abcdef") != "" {
 		v.Workers.Empty = emptyState{Title: "Invalid key", Text: "Enter a worker key (64 hexadecimal digits) or a prefix of one."}
 		return v, nil
 	}
-	rows, next, err := pg.model.Workers(ctx, ask)
+	rows, next, err := pg.model.Workers(ctx, query)
 	if err != nil {
 		return nil, err
 	}
