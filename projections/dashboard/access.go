@@ -14,18 +14,18 @@ import (
 	"time"
 )
 
-// ErrDenied refuses a token that nobody has.
+// ErrDenied is returned by [Access.Identify] for an unknown token.
 var ErrDenied = errors.New("unknown token")
 
-// Role is what a viewer may do: each role may do what the ones before may.
+// Role is a viewer's permission level. Each role includes the permissions of the lower ones.
 type Role uint8
 
-// The roles. A Viewer with tenants is a client: it sees the work of its tenants and may do what its role allows with
-// it, and sees nothing of workers, projections and diagnostics.
+// The roles, from lowest to highest. A Viewer with tenants is a client: it sees only its tenants'
+// work and acts on that work as its role allows. It cannot see workers, projections or diagnostics.
 const (
-	RoleViewer   Role = iota + 1 // sees
-	RoleOperator                 // acts on workers and work
-	RoleAdmin                    // rebuilds projections, and sees what is hidden until a job is decided
+	RoleViewer   Role = iota + 1 // can view pages
+	RoleOperator                 // can also act on workers, jobs and pipelines
+	RoleAdmin                    // can also rebuild projections and see the results of undecided jobs
 )
 
 func (r Role) String() string {
@@ -40,14 +40,14 @@ func (r Role) String() string {
 	return "nobody"
 }
 
-// Viewer is who looks at a page.
+// Viewer is the authenticated user of a page.
 type Viewer struct {
-	Name    string   // of the token, for the record
-	Role    Role     //
-	Tenants []string // nil: all
+	Name    string // name of the token; recorded with the user's actions
+	Role    Role
+	Tenants []string // tenants that the user may see; nil means all
 }
 
-// Can reports whether the viewer has at least the named role. Templates ask it.
+// Can reports whether the viewer has at least the named role. Templates call it.
 func (v Viewer) Can(role string) bool {
 	for r := RoleViewer; r <= RoleAdmin; r++ {
 		if r.String() == role {
@@ -57,15 +57,16 @@ func (v Viewer) Can(role string) bool {
 	return false
 }
 
-// Staff reports whether the viewer may see what belongs to no tenant.
+// Staff reports whether the viewer is unrestricted by tenant, and may therefore see data that
+// belongs to no tenant, such as workers.
 func (v Viewer) Staff() bool { return v.Role >= RoleViewer && v.Tenants == nil }
 
-// Sees reports whether things of this tenant exist for the viewer.
+// Sees reports whether the viewer may see the given tenant's data.
 func (v Viewer) Sees(tenant string) bool {
 	return v.Role >= RoleViewer && (v.Tenants == nil || slices.Contains(v.Tenants, tenant))
 }
 
-// rights is equal for viewers who see the same.
+// permissionKey returns a string that is equal for viewers with the same role and tenants.
 func (v Viewer) permissionKey() string {
 	if v.Tenants == nil {
 		return v.Role.String()
@@ -75,39 +76,42 @@ func (v Viewer) permissionKey() string {
 	return v.Role.String() + " of " + strings.Join(slices.Compact(tenants), "\x00")
 }
 
-// The cookies. They hold no secret that outlives the process.
+// Cookie names. Unless Deps.LoginKey is set, no cookie holds a secret that outlives the process.
 const (
 	sessionCookie = "shardy_session"
 	flashCookie   = "shardy_flash"
 	themeCookie   = "shardy_theme"
 )
 
-// session is one login.
+// session is the state of one login.
 type session struct {
-	viewer    Viewer
-	expires   time.Time
-	ended     chan struct{} // closed when it is logged out or pushed out
-	loggedOut bool          // it is kept, lest its cookie begins it anew
+	viewer  Viewer
+	expires time.Time
+	ended   chan struct{} // closed on logout or eviction
+	// loggedOut marks a session that stays in the store after logout, so that its sealed cookie
+	// cannot create it again.
+	loggedOut bool
 }
 
-// sessions are the logins of this process. A cookie holds a random id; here is its hash. A session outlives the token
-// that began it by at most its age, and without a box never the process.
+// sessionStore holds the sessions of this process. A cookie contains a random ID, and the store
+// keeps only the hash of that ID. A session can outlive the token that created it by at most
+// maxAge. Without a cipher it never outlives the process.
 type sessionStore struct {
-	cipher *sessionCipher // nil: logins hold here only
+	cipher *sessionCipher // nil if sessions are valid only in this process
 	limit  int
 	maxAge time.Duration
 	now    func() time.Time
 
 	mu    sync.Mutex
 	byID  map[[sha256.Size]byte]*session
-	order [][sha256.Size]byte // as they began; may name ended ones
+	order [][sha256.Size]byte // keys in creation order; may include removed sessions
 }
 
 func newSessionStore(l Limits) *sessionStore {
 	return &sessionStore{limit: l.Sessions, maxAge: l.SessionAge, now: time.Now, byID: map[[sha256.Size]byte]*session{}}
 }
 
-// begin returns the cookie of a new session.
+// create starts a session for v and returns its cookie value.
 func (s *sessionStore) create(v Viewer) (cookie string, err error) {
 	var secret [32]byte
 	if _, err := rand.Read(secret[:]); err != nil {
@@ -123,7 +127,8 @@ func (s *sessionStore) create(v Viewer) (cookie string, err error) {
 	return cookie, nil
 }
 
-// add keeps a session, and ends the oldest ones when there are too many. The caller holds mu.
+// add stores a session, first evicting the oldest ones if the store is full. The caller must hold
+// mu.
 func (s *sessionStore) add(id string, v Viewer, expires time.Time) *session {
 	s.removeExpired()
 	for len(s.byID) >= s.limit && len(s.order) > 0 {
@@ -137,7 +142,8 @@ func (s *sessionStore) add(id string, v Viewer, expires time.Time) *session {
 	return x
 }
 
-// sweep forgets what has expired. All live equally long, so that the oldest come first.
+// removeExpired removes expired sessions from the front of order. All sessions have the same
+// lifetime, so the oldest expire first.
 func (s *sessionStore) removeExpired() {
 	now, n := s.now(), 0
 	for _, key := range s.order {
@@ -195,7 +201,7 @@ func (s *sessionStore) logout(cookie string) {
 	}
 }
 
-// visit is who sent a request, and the session that says so, if there are sessions.
+// identity is the sender of a request. Its session is nil if no tokens are configured.
 type identity struct {
 	Viewer
 	session *session
@@ -208,7 +214,8 @@ func identityFrom(ctx context.Context) identity {
 	return v
 }
 
-// loopback reports whether a host, with or without port, can only mean this machine.
+// isLoopback reports whether address, with or without a port, is localhost or a loopback IP
+// address.
 func isLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

@@ -32,20 +32,20 @@ func TestLoginRedirectsToRequestedPage(t *testing.T) {
 	s := newAuthFixture(t)
 	a := s.get("/workers?tier=2")
 	if a.path != "/login?next=%2Fworkers%3Ftier%3D2" || !strings.Contains(a.body, `value="/workers?tier=2"`) {
-		t.Fatalf("ended at %s\n%s", a.path, a.body)
+		t.Fatalf("redirected to %s, want the login page\n%s", a.path, a.body)
 	}
 	if a := s.post("/login", "token", "wrong", "next", "/"); a.status != http.StatusUnauthorized || !strings.Contains(a.body, "Unknown token.") {
-		t.Errorf("a wrong token: %d\n%s", a.status, a.body)
+		t.Errorf("login with a wrong token: status %d, want 401\n%s", a.status, a.body)
 	}
 	a = s.post("/login", "token", " viewer-token ", "next", "/workers?tier=2")
 	if a.status != http.StatusOK || a.path != "/workers?tier=2" || !strings.Contains(a.body, "vera") {
-		t.Fatalf("after the login: %d at %s\n%s", a.status, a.path, a.body)
+		t.Fatalf("after login: status %d at %s\n%s", a.status, a.path, a.body)
 	}
 	if a := s.post("/logout"); !strings.HasPrefix(a.path, "/login") {
-		t.Errorf("after the logout at %s", a.path)
+		t.Errorf("after logout: at %s, want the login page", a.path)
 	}
 	if a := s.get("/workers"); !strings.HasPrefix(a.path, "/login") {
-		t.Errorf("logged out, and still at %s", a.path)
+		t.Errorf("request after logout ended at %s, want the login page", a.path)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestLoginRedirectStaysOnHost(t *testing.T) {
 		}
 	}
 	if got := localPath("/jobs?state=open#x"); got != "/jobs?state=open#x" {
-		t.Errorf("a path of ours became %q", got)
+		t.Errorf("localPath changed a local path to %q", got)
 	}
 }
 
@@ -71,12 +71,12 @@ func TestSessionCookieAttributes(t *testing.T) {
 		}
 	}
 	if strings.Contains(cookie, "Secure") || strings.Contains(cookie, "viewer-token") {
-		t.Errorf("cookie %q without TLS", cookie)
+		t.Errorf("cookie %q is Secure without TLS, or contains the token", cookie)
 	}
 	s = newFixture(t, func(d *Deps) { d.Access, d.Secure = testTokens, true })
 	s.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if cookie := s.login("viewer-token").header.Get("Set-Cookie"); !strings.Contains(cookie, "Secure") {
-		t.Errorf("cookie %q behind TLS", cookie)
+		t.Errorf("cookie %q is not Secure behind a TLS proxy", cookie)
 	}
 }
 
@@ -117,16 +117,16 @@ func TestRolesAndTenants(t *testing.T) {
 	}
 	s.login("viewer-token")
 	if strings.Contains(s.expectPage(at), "Drain") || strings.Contains(s.expectPage("/projections"), "Rebuild") {
-		t.Error("a viewer is offered what it may not do")
+		t.Error("a viewer is offered actions that its role forbids")
 	}
 	s.post("/logout")
 	s.login("other-token")
 	body := s.expectPage("/")
 	if strings.Contains(body, "Workers by tier") || strings.Contains(body, `href="/workers"`) {
-		t.Errorf("a client sees the fleet\n%s", body)
+		t.Errorf("a client can see the workers\n%s", body)
 	}
 	if n := strings.Count(body, `<span class="n zero">0</span>`); n != len(jobStates) {
-		t.Errorf("a client counts jobs of others\n%s", body)
+		t.Errorf("a client's counts include other tenants' jobs\n%s", body)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestCrossOriginFormsAreRejected(t *testing.T) {
 		}
 	}
 	if got := acts.calls(); len(got) > 0 {
-		t.Errorf("done all the same: %q", got)
+		t.Errorf("cross-origin forms ran actions: %q", got)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestDashboardWithoutTokensRequiresLoopbackHost(t *testing.T) {
 	}
 	res.Body.Close()
 	if res.StatusCode != http.StatusForbidden {
-		t.Errorf("by another name: %d, want 403", res.StatusCode)
+		t.Errorf("request for a non-loopback host: status %d, want 403", res.StatusCode)
 	}
 }
 
@@ -170,18 +170,18 @@ func TestLoginAttemptsAreBounded(t *testing.T) {
 		if a := s.login("guess"); a.status == http.StatusTooManyRequests {
 			limited = true
 		} else if limited {
-			t.Fatalf("%d after it was limited", a.status)
+			t.Fatalf("status %d after the limit was reached, want 429", a.status)
 		}
 	}
 	if !limited {
-		t.Error("twenty guesses in a row were all answered")
+		t.Error("20 consecutive login attempts were not rate-limited")
 	}
 	if a := s.login("viewer-token"); a.status != http.StatusTooManyRequests {
-		t.Errorf("the right token after all the guesses: %d, want 429", a.status)
+		t.Errorf("valid token after the limit was reached: status %d, want 429", a.status)
 	}
 }
 
-// TestGuessesOfOneLeaveOthersIn: behind a proxy all come by one connection, and whoever knows the proxy tells them apart.
+// Behind a proxy all requests share a remote address, so Deps.Address must distinguish the clients.
 func TestLoginLimitIsPerClientAddress(t *testing.T) {
 	from := "6.6.6.6/32"
 	s := newFixture(t, func(d *Deps) {
@@ -192,11 +192,11 @@ func TestLoginLimitIsPerClientAddress(t *testing.T) {
 		s.login("guess")
 	}
 	if a := s.login("viewer-token"); a.status != http.StatusTooManyRequests {
-		t.Errorf("who guesses: %d, want 429", a.status)
+		t.Errorf("rate-limited client: status %d, want 429", a.status)
 	}
 	from = "1.2.3.4/32"
 	if a := s.login("viewer-token"); a.status != http.StatusOK {
-		t.Errorf("somebody else: %d, want the overview", a.status)
+		t.Errorf("other client: status %d, want 200", a.status)
 	}
 }
 
@@ -216,7 +216,7 @@ func TestLoginLimiterResetsEachMinuteAndIsBounded(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if !a.allow("1.2.3.4") {
-			t.Error("refused a minute later")
+			t.Error("the limit was not reset after a minute")
 		}
 	})
 }
@@ -236,7 +236,7 @@ func TestSessionsEndAndStayBounded(t *testing.T) {
 			t.Errorf("%d sessions, %d in order", s.count(), len(s.order))
 		}
 		if _, ok := s.find(ids[1]); ok {
-			t.Error("the oldest session stands")
+			t.Error("the oldest session was not evicted")
 		}
 		newest, ok := s.find(ids[4])
 		if !ok || newest.viewer.Name != "4" {
@@ -246,11 +246,11 @@ func TestSessionsEndAndStayBounded(t *testing.T) {
 		select {
 		case <-newest.ended:
 		default:
-			t.Error("a logout does not end what the session holds open")
+			t.Error("logout did not close the session's ended channel")
 		}
 		time.Sleep(time.Hour)
 		if _, ok := s.find(ids[3]); ok {
-			t.Error("a session outlives its age")
+			t.Error("an expired session is still valid")
 		}
 		if _, err := s.create(Viewer{Role: RoleViewer}); err != nil || s.count() != 1 {
 			t.Errorf("%d sessions after all have expired: %v", s.count(), err)
@@ -258,7 +258,7 @@ func TestSessionsEndAndStayBounded(t *testing.T) {
 	})
 }
 
-// TestALoginHoldsAtEveryProcess: two processes with the same key, and a third with another one.
+// Two processes share a login key, and a third has a different one.
 func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		process := func(key byte) *sessionStore {
@@ -279,21 +279,21 @@ func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
 			t.Errorf("the second process: %+v, %v", got, ok)
 		}
 		id, rest, _ := strings.Cut(cookie, ".")
-		for what, c := range map[string]string{"no seal": id, "another id": strings.Repeat("0", 64) + "." + rest, "a cut seal": cookie[:len(cookie)-2]} {
+		for what, c := range map[string]string{"a cookie without the sealed part": id, "a cookie with another ID": strings.Repeat("0", 64) + "." + rest, "a truncated cookie": cookie[:len(cookie)-2]} {
 			if _, ok := process(1).find(c); ok {
-				t.Errorf("%s is a login", what)
+				t.Errorf("%s was accepted", what)
 			}
 		}
 		if _, ok := otherKey.find(cookie); ok {
-			t.Error("a process with another key lets in")
+			t.Error("a process with a different key accepted the cookie")
 		}
 		second.logout(cookie)
 		if _, ok := second.find(cookie); ok {
-			t.Error("the cookie begins a session anew that was logged out")
+			t.Error("the cookie recreated a session after logout")
 		}
 		time.Sleep(time.Hour)
 		if _, ok := process(1).find(cookie); ok {
-			t.Error("a login outlives its age elsewhere")
+			t.Error("another process accepted an expired session")
 		}
 	})
 }
@@ -307,7 +307,7 @@ func TestThemeIsRemembered(t *testing.T) {
 		}
 	}
 	if a := s.post("/theme", "theme", `"><script>`); !strings.Contains(a.body, `data-theme="auto"`) {
-		t.Errorf("a theme that is none:\n%.200s", a.body)
+		t.Errorf("an invalid theme did not fall back to auto:\n%.200s", a.body)
 	}
 }
 
@@ -317,7 +317,7 @@ func TestLargeFormsAreRefused(t *testing.T) {
 		t.Errorf("%d, want 400", a.status)
 	}
 	if a := s.post("/login", "token", strings.Repeat("a", 300<<10)); a.status != http.StatusOK {
-		t.Errorf("open, and the login says %d", a.status)
+		t.Errorf("login without configured tokens: status %d, want 200", a.status)
 	}
 }
 
@@ -334,6 +334,6 @@ func TestSecurityHeadersOnEveryResponse(t *testing.T) {
 		}
 	}
 	if strings.Contains(contentSecurityPolicy, "unsafe") || !strings.Contains(contentSecurityPolicy, "default-src 'none'") || !strings.Contains(contentSecurityPolicy, "frame-ancestors 'none'") {
-		t.Errorf("the policy %q lets too much in", contentSecurityPolicy)
+		t.Errorf("content security policy %q is too permissive", contentSecurityPolicy)
 	}
 }

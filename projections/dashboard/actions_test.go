@@ -5,11 +5,11 @@ import (
 	"encoding/hex"
 )
 
-// fakeActions notes what is asked for.
+// fakeActions records the actions that the dashboard requests.
 type fakeActions struct {
 	callRecorder
-	work        Work   // submitted last
-	submittedID string // id that a submission gets
+	work        Work   // the latest submission
+	submittedID string // ID that Submit returns
 }
 
 func (a *fakeActions) DrainWorker(_ context.Context, by string, key []byte, reason string) error {

@@ -16,7 +16,8 @@ import (
 //go:embed static
 var staticFiles embed.FS
 
-// Look is the style of the screens and the product's picture, for pages that others serve.
+// Look returns the dashboard's style sheet and the product's logo, for pages that other packages
+// serve.
 func Look() (style, mark []byte) {
 	return slices.Concat(mustRead("static/app.css"), mustRead("static/work.css")), mustRead("static/mark.svg")
 }
@@ -24,22 +25,23 @@ func Look() (style, mark []byte) {
 func mustRead(name string) []byte {
 	data, err := staticFiles.ReadFile(name)
 	if err != nil {
-		panic(err) // it is part of the binary
+		panic(err) // the file is embedded in the binary
 	}
 	return data
 }
 
-// asset is a file that never changes under its name.
+// asset is a static file. Its content never changes under the same URL.
 type asset struct {
 	data        []byte
 	contentType string
 	etag        string
 }
 
-// assets are the static files. The URL of each holds the hash of its content, so that browsers may keep it for good.
+// assets serves the static files. Each URL contains the hash of the file's content, so browsers may
+// cache it indefinitely.
 type assets struct {
-	urls  map[string]string // by file name
-	files map[string]asset  // by URL below /static/
+	urls  map[string]string // keyed by file name
+	files map[string]asset  // keyed by the path below /static/
 }
 
 func loadAssets() (*assets, error) {
@@ -74,7 +76,8 @@ func loadAssets() (*assets, error) {
 	return a, err
 }
 
-// URL returns where a static file is. A name that does not exist is a mistake in a template: the tests find it.
+// URL returns the URL of a static file. An unknown name is a bug in a template; it yields a broken
+// URL, which the tests detect.
 func (a *assets) URL(name string) string {
 	if u, ok := a.urls[name]; ok {
 		return u
@@ -96,5 +99,5 @@ func (a *assets) serve(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
-	_, _ = w.Write(f.data) // the reader is gone when this fails
+	_, _ = w.Write(f.data) // a failure means that the client has disconnected
 }

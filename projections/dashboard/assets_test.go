@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestVendorLock holds that what strangers wrote is byte for byte what its registry gave out.
+// TestVendorLock checks that the vendored files match the hashes of the published package.
 func TestVendorLock(t *testing.T) {
 	lock, err := staticFiles.ReadFile("static/vendor/vendor.lock")
 	if err != nil {
@@ -41,11 +41,11 @@ func TestVendorLock(t *testing.T) {
 		}
 		sum := sha256.Sum256(data)
 		if got := hex.EncodeToString(sum[:]); want != "" && got != want {
-			t.Errorf("%s: sha256 %s, locked is %s", e.Name(), got, want)
+			t.Errorf("%s: sha256 %s, want %s", e.Name(), got, want)
 		}
 	}
 	for name := range locked {
-		t.Errorf("%s is locked but not there", name)
+		t.Errorf("%s is in vendor.lock but missing", name)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestAssetsAreCachedAsImmutable(t *testing.T) {
 		t.Fatalf("app.css: %d %v", w.Code, w.Header())
 	}
 	if w := get(a.URL("app.css"), w.Header().Get("ETag")); w.Code != http.StatusNotModified || w.Body.Len() != 0 {
-		t.Errorf("the same again: %d with %d bytes, want 304", w.Code, w.Body.Len())
+		t.Errorf("conditional request: status %d with %d bytes, want 304", w.Code, w.Body.Len())
 	}
 	if w := get("/static/app.css", ""); w.Code != http.StatusNotFound {
 		t.Errorf("without a hash: %d, want 404", w.Code)

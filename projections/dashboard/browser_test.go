@@ -27,13 +27,13 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// browser starts Chromium, or skips the test where there is none.
+// startBrowser starts Chromium. It skips the test under -short or if Chromium is not installed.
 func startBrowser(t *testing.T) context.Context {
 	t.Helper()
 	return browsertest.Start(t)
 }
 
-// tab is a page in a browser, and what it complains about.
+// tab is a browser tab that collects the problems its pages report.
 type tab struct {
 	t    *testing.T
 	ctx  context.Context
@@ -41,7 +41,7 @@ type tab struct {
 
 	mu       sync.Mutex
 	problems []string
-	expected []string // complaints that hold one of these are none
+	expected []string // problems that contain one of these strings are ignored
 }
 
 func openTab(t *testing.T, browser context.Context, home string) *tab {
@@ -61,7 +61,7 @@ func openTab(t *testing.T, browser context.Context, home string) *tab {
 	return b
 }
 
-// hear notes errors, broken policies and requests to other hosts.
+// handleEvent records errors, security policy violations and requests to other hosts.
 func (b *tab) handleEvent(ev any) {
 	switch e := ev.(type) {
 	case *runtime.EventExceptionThrown:
@@ -93,7 +93,7 @@ func (b *tab) addProblem(format string, args ...any) {
 	b.problems = append(b.problems, text)
 }
 
-// content reports what the page has complained about since the last time.
+// checkNoProblems fails the test for each problem recorded since the last call.
 func (b *tab) checkNoProblems(where string) {
 	b.t.Helper()
 	b.mu.Lock()
@@ -124,7 +124,7 @@ func evaluate[T any](b *tab, script string) T {
 	return v
 }
 
-// await waits until a script says true, also across a navigation.
+// await polls until script evaluates to true. It tolerates navigation.
 func (b *tab) await(script string) {
 	b.t.Helper()
 	var err error
@@ -134,10 +134,10 @@ func (b *tab) await(script string) {
 			return
 		}
 	}
-	b.t.Fatalf("waited in vain for %s: %v\n%s", script, err, evaluate[string](b, "document.body.innerText"))
+	b.t.Fatalf("timed out waiting for %s: %v\n%s", script, err, evaluate[string](b, "document.body.innerText"))
 }
 
-// look is a size and a colour scheme.
+// viewport is a window size and a colour scheme.
 type viewport struct {
 	width, height int64
 	scheme        string
@@ -156,7 +156,7 @@ func (b *tab) emulate(l viewport) {
 	}
 }
 
-// shot saves a picture of the page where SHARDY_SCREENSHOTS says.
+// screenshot saves a screenshot in the directory named by SHARDY_SCREENSHOTS, if that is set.
 func (b *tab) screenshot(name string) {
 	b.t.Helper()
 	dir := os.Getenv("SHARDY_SCREENSHOTS")
@@ -172,7 +172,7 @@ func (b *tab) screenshot(name string) {
 	}
 }
 
-// widest tells what is wider than the window, if anything is.
+// overflowScript describes the element that makes the page wider than the window, if any.
 const overflowScript = `(() => {
   const most = document.documentElement.clientWidth;
   if (document.documentElement.scrollWidth <= most) return "";
@@ -184,25 +184,27 @@ const overflowScript = `(() => {
   return document.documentElement.scrollWidth + " of " + most + " px" + (worst ? ": " + worst.outerHTML.slice(0, 300) : "");
 })()`
 
-// clipped tells which table is cut off at the right.
+// clippedScript describes the first table or panel that is clipped on the right, if any.
 const clippedScript = `(() => {
   for (const s of document.querySelectorAll(".sheet, .panel")) if (s.scrollWidth > s.clientWidth + 1) return s.scrollWidth + " of " + s.clientWidth + " px: " + s.innerText.slice(0, 200);
   return "";
 })()`
 
-// fits holds that a page does not scroll sideways and has complained about nothing.
+// checkLayout checks that the page does not scroll horizontally, clips nothing and has reported no
+// problems.
 func (b *tab) checkLayout(where string) {
 	b.t.Helper()
 	if wide := evaluate[string](b, overflowScript); wide != "" {
-		b.t.Errorf("%s scrolls sideways: %s", where, wide)
+		b.t.Errorf("%s scrolls horizontally: %s", where, wide)
 	}
 	if cut := evaluate[string](b, clippedScript); cut != "" {
-		b.t.Errorf("%s is cut off: %s", where, cut)
+		b.t.Errorf("%s is clipped: %s", where, cut)
 	}
 	b.checkNoProblems(where)
 }
 
-// screensOf are the pages that are held to every look, by the name of their picture.
+// screenshotPages returns the screenshot name and path of each page that is checked in every
+// viewport.
 func screenshotPages(s *fixture) [][2]string {
 	return [][2]string{
 		{"overview", "/"},
@@ -217,7 +219,8 @@ func screenshotPages(s *fixture) [][2]string {
 	}
 }
 
-// busyScene has workers, verified jobs, a liar, mismatches and dead letters.
+// newBusyFixture returns a fixture with honest and dishonest workers, verified jobs, mismatches and
+// dead letters.
 func newBusyFixture(t testing.TB, change func(*Deps)) *fixture {
 	s := newFixture(t, func(d *Deps) {
 		d.Figures = func(context.Context) (Figures, error) {
@@ -308,7 +311,7 @@ func TestPagesInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s := newBusyFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)
-	tab.expected = []string{"404 (Not Found)"} // of the page that is not found
+	tab.expected = []string{"404 (Not Found)"} // expected for the not-found page
 	pages := screenshotPages(s)
 	for _, path := range s.crawl(1) {
 		if !slices.ContainsFunc(pages, func(x [2]string) bool { return pathKind(x[1]) == pathKind(path) }) {
@@ -317,7 +320,7 @@ func TestPagesInABrowser(t *testing.T) {
 	}
 	for i, l := range viewports {
 		if os.Getenv("SHARDY_SCREENSHOTS") == "" && (i == 0 || i == 3) {
-			continue // each size and each scheme once; contrast has its own test
+			continue // cover each size and scheme once; TestContrast checks the colours
 		}
 		tab.emulate(l)
 		for _, pg := range pages {
@@ -340,7 +343,7 @@ func TestMenuOnANarrowScreen(t *testing.T) {
 	tab.do(chromedp.Navigate(s.server.URL + "/workers"))
 	shown := `getComputedStyle(document.querySelector("#nav")).display !== "none"`
 	if evaluate[bool](tab, shown) {
-		t.Error("the menu is open before anybody asked")
+		t.Error("the menu is open on page load")
 	}
 	tab.do(chromedp.Click(chromedp.CSS(".menu")))
 	tab.await(shown)
@@ -350,7 +353,7 @@ func TestMenuOnANarrowScreen(t *testing.T) {
 	tab.checkNoProblems("menu")
 }
 
-// lastIDs notes what browsers name when they come back to a stream.
+// lastEventIDRecorder records the Last-Event-ID header of each stream request.
 type lastEventIDRecorder struct {
 	next http.Handler
 	mu   sync.Mutex
@@ -395,16 +398,17 @@ func TestLiveUpdatesInABrowser(t *testing.T) {
 	agree(7001)
 	tab.await(summary("7\u202f001"))
 
-	// The server drops the connection: the page comes back with the last id that it saw, and goes on.
+	// When the server drops the connection, the page reconnects with the last event ID and
+	// continues.
 	server.CloseClientConnections()
-	waitUntil(t, "the page is back", func() bool { return len(ids.all()) >= 2 })
+	waitUntil(t, "the page has reconnected", func() bool { return len(ids.all()) >= 2 })
 	agree(10)
 	tab.await(summary("7\u202f011"))
 	if retry := ids.all(); retry[len(retry)-1] == "" {
-		t.Errorf("came back without an id: %q", retry)
+		t.Errorf("the page reconnected without an event ID: %q", retry)
 	}
 
-	// A pause ends the stream; going on shows what was missed.
+	// Pausing ends the stream. Resuming shows the missed update.
 	tab.do(chromedp.Click(chromedp.CSS("[data-live-toggle]")))
 	waitUntil(t, "the stream has ended", func() bool { streams, _ := s.dash.live.count(); return streams == 0 })
 	agree(100)
@@ -426,15 +430,15 @@ func TestKeyboard(t *testing.T) {
 	tab.do(chromedp.Navigate(s.server.URL + linkWorker(s.sim.key(0))))
 	tab.do(chromedp.KeyEvent("\t"))
 	if first := evaluate[string](tab, `document.activeElement.className`); first != "skip" {
-		t.Errorf("the first stop is %q, not the way to the content", first)
+		t.Errorf("the first tab stop is %q, want the skip link", first)
 	}
-	// Every control can be reached, in the order of the page, with a ring around it.
+	// Every control must be reachable with Tab and show a focus ring.
 	reached := map[string]bool{}
 	for range 60 {
 		tab.do(chromedp.KeyEvent("\t"))
 		reached[evaluate[string](tab, `(document.activeElement.innerText || document.activeElement.name || "").trim()`)] = true
 		if ring := evaluate[string](tab, `document.activeElement === document.body ? "2px" : getComputedStyle(document.activeElement).outlineWidth`); ring == "0px" {
-			t.Fatalf("no ring around %s", evaluate[string](tab, `document.activeElement.outerHTML`))
+			t.Fatalf("no focus ring around %s", evaluate[string](tab, `document.activeElement.outerHTML`))
 		}
 	}
 	for _, want := range []string{"Overview", "Workers", "Dark", "Pause", "Drain…", "Ban…", "Jobs of this worker"} {
@@ -446,7 +450,7 @@ func TestKeyboard(t *testing.T) {
 	tab.await(`location.pathname === "/workers" && document.readyState === "complete"`)
 	tab.do(chromedp.KeyEvent("/"))
 	tab.await(`document.activeElement.type === "search"`)
-	tab.do(chromedp.KeyEvent("gw")) // typing is not a shortcut
+	tab.do(chromedp.KeyEvent("gw")) // typing in a field must not trigger shortcuts
 	if v := evaluate[string](tab, `document.activeElement.value`); !strings.HasSuffix(v, "gw") {
 		t.Errorf("typed %q", v)
 	}
@@ -465,9 +469,9 @@ func TestThemeInABrowser(t *testing.T) {
 	tab.await(background + ` !== "` + light + `"`)
 	tab.do(chromedp.Navigate(s.server.URL + "/projections"))
 	if evaluate[string](tab, background) == light {
-		t.Error("the next page has forgotten the choice")
+		t.Error("the theme was lost on the next page")
 	}
-	tab.emulate(viewports[3]) // the system wants dark, the viewer light
+	tab.emulate(viewports[3]) // the system prefers dark, and the viewer chooses light
 	tab.do(chromedp.Click(chromedp.CSS(`button[value="light"]`)))
 	tab.await(background + ` === "` + light + `"`)
 	tab.checkNoProblems("theme")

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// tone is the colour of a badge or a bar. Its text always says the same.
+// tone is the colour of a badge or bar. Colour is never the only signal: the accompanying text
+// carries the same information.
 type tone string
 
-// The tones.
+// The tones. Each value is also a CSS class.
 const (
 	toneVerified tone = "verified"
 	toneMismatch tone = "mismatch"
@@ -19,34 +20,34 @@ const (
 	toneQuiet    tone = "quiet"
 )
 
-// glyphs show a badge's tone without colour.
+// glyphs maps each tone to a symbol that conveys it without colour.
 var glyphs = map[tone]string{
 	toneVerified: "●", toneMismatch: "▲", toneDead: "✕", toneWaiting: "○", toneRunning: "◐", toneQuiet: "·",
 }
 
-// badge is a state: a colour, a glyph and a word.
+// badge displays a state as a colour, a glyph and a label.
 type badge struct {
 	Tone tone
 	Text string
 }
 
-// Glyph is the badge's sign.
+// Glyph returns the symbol for the badge's tone.
 func (b badge) Glyph() string { return glyphs[b.Tone] }
 
-// cell is one value of a table or of facts. Exactly one of Text, At and Badge is what it shows.
+// cell is a value in a table or property list. It displays exactly one of Text, At and Badge.
 type cell struct {
 	Text  string
-	Title string // on hover
+	Title string // tooltip
 	Href  string
 	At    time.Time
 	Badge *badge
-	Mono  bool   // an id, a hash, a number of fixed width
-	More  string // second line, less important
-	Faint bool   // nothing to look at: a zero among others
-	Form  *form  // what can be done about it, without typed text
+	Mono  bool   // use a monospace font, as for IDs and hashes
+	More  string // secondary line of text
+	Faint bool   // de-emphasise the value, as for a zero
+	Form  *form  // optional action on the value; must not have text inputs
 }
 
-// maxCell bounds the characters of a cell in a table.
+// maxCell is the maximum length of a cell's text, in characters.
 const maxCell = 160
 
 func textCell(s string) cell {
@@ -71,7 +72,7 @@ func idCell(id, href string) cell {
 func emptyCell() cell                        { return cell{Text: "–"} }
 func (c cell) withDetail(second string) cell { c.More = clip(sanitize(second), maxCell); return c }
 
-// hexCell shows a key or a hash, and the whole of it on hover.
+// hexCell displays an abbreviated key or hash, with the full value as its tooltip.
 func hexCell(b []byte, href string) cell {
 	if len(b) == 0 {
 		return emptyCell()
@@ -86,7 +87,7 @@ func workerCell(key []byte) cell {
 	return hexCell(key, linkWorker(key))
 }
 
-// when shows a time as how long ago it was.
+// timeCell displays t relative to the present.
 func timeCell(t time.Time) cell {
 	if t.IsZero() {
 		return emptyCell()
@@ -94,14 +95,15 @@ func timeCell(t time.Time) cell {
 	return cell{At: t}
 }
 
-// column is a table's column. Numbers are set to the right. What is roomy is left out of compact tables on narrow screens.
+// column describes a table column. Number columns are right-aligned. WideOnly columns are omitted
+// from compact tables on narrow screens.
 type column struct {
 	Title    string
 	Number   bool
 	WideOnly bool
 }
 
-// Class is how the column is set.
+// Class returns the column's CSS classes.
 func (c column) Class() string {
 	switch {
 	case c.Number && c.WideOnly:
@@ -114,34 +116,37 @@ func (c column) Class() string {
 	return ""
 }
 
-// row is a line of a table. Its key is unique in the table and keeps the line in its place when the page is morphed.
+// row is a table row. Key must be unique within the table; it identifies the row when a live update
+// is merged into the page.
 type row struct {
 	Key   string
 	Cells []cell
-	Tone  tone // of the whole line; empty: as all
+	Tone  tone // colour of the whole row; empty for the default
 }
 
-// table is a list. Its caption is read aloud and not shown. A compact one has few and short columns: it stays a table on
-// narrow screens, where each line of the others becomes a card.
+// table is the data of the "table" template. Caption is visible only to screen readers. A Compact
+// table has few, short columns and remains a table on narrow screens; other tables are laid out
+// there as one block per row.
 type table struct {
 	Caption string
 	Compact bool
 	Columns []column
 	Rows    []row
-	Empty   emptyState // when there are no rows
+	Empty   emptyState // shown if there are no rows
 }
 
-// add appends a line.
+// add appends a row.
 func (t *table) add(key string, cells ...cell) { t.Rows = append(t.Rows, row{Key: key, Cells: cells}) }
 
-// labelled is a cell under its column's title: on narrow screens each line becomes a card.
+// labelledCell is a cell with the title of its column, which is shown beside the value on narrow
+// screens.
 type labelledCell struct {
 	cell
 	Label string
 	Class string
 }
 
-// Labelled pairs a row's cells with the columns.
+// Labelled pairs the cells of r with the table's columns.
 func (t table) Labelled(r row) []labelledCell {
 	out := make([]labelledCell, 0, len(r.Cells))
 	for i, c := range r.Cells {
@@ -153,7 +158,8 @@ func (t table) Labelled(r row) []labelledCell {
 	return out
 }
 
-// columns makes plain columns; a title that ends in "#" is one of numbers, and one that ends in "~" (or "#~") is roomy.
+// columns builds columns from titles. The suffix "#" marks a Number column, "~" a WideOnly column,
+// and "#~" both.
 func columns(titles ...string) []column {
 	out := make([]column, len(titles))
 	for i, t := range titles {
@@ -164,26 +170,26 @@ func columns(titles ...string) []column {
 	return out
 }
 
-// empty is what stands where nothing is yet. It teaches the next command.
+// emptyState is the message shown in place of an empty list. It can suggest a command to run next.
 type emptyState struct {
 	Title   string
 	Text    string
-	Command string // may be empty
+	Command string // optional
 }
 
-// fact is a name with its value, on a page about one thing.
+// property is a labelled value on a detail page.
 type property struct {
 	Name string
 	cell
 }
 
-// pager leads to the rest of a list.
+// pager holds the pagination links of a list.
 type pager struct {
-	First string // link to the list's beginning; empty: it is shown
-	Next  string // link to the next part; empty: there is none
+	First string // link to the first page; empty on the first page
+	Next  string // link to the next page; empty on the last page
 }
 
-// pagerOf makes the pager of a list that was asked for with q and went on at next.
+// newPager returns the pager for the list requested by q, given the cursor of the next page.
 func newPager(q *pageRequest, next string) pager {
 	var p pager
 	if q.Query.Get("after") != "" {
@@ -195,16 +201,17 @@ func newPager(q *pageRequest, next string) pager {
 	return p
 }
 
-// choice is a filter's value as a link.
+// choice is a link that selects one value of a filter.
 type choice struct {
 	Text     string
 	Href     string
-	Count    string // may be empty
-	Tone     tone   // may be empty
+	Count    string // optional
+	Tone     tone   // optional
 	Selected bool
 }
 
-// choices makes the links of a filter that has one value or none. Values and texts come in pairs.
+// choices returns the links of a single-valued filter on the query parameter param. The first link,
+// labelled all, clears the filter. The pairs alternate between values and labels.
 func choices(q *pageRequest, param, all string, pairs ...string) []choice {
 	now := q.Query.Get(param)
 	out := []choice{{Text: all, Href: q.urlWith(param, ""), Selected: now == ""}}
@@ -214,21 +221,22 @@ func choices(q *pageRequest, param, all string, pairs ...string) []choice {
 	return out
 }
 
-// form posts to an action. With Ask the form hides behind its button, which makes sending it a second step.
+// form is a form that posts to an action. If Confirm is set, the form is collapsed behind its
+// button, so submitting it takes a second step.
 type form struct {
 	Action  string
 	Button  string
-	Confirm string // the sentence over the button: what will happen
+	Confirm string // description of the consequences, shown above the submit button
 	Danger  bool
-	Reason  bool              // asks for a reason
-	Fields  []field           // beside the reason
-	Hidden  map[string]string //
-	Back    string            // page to go to afterwards
+	Reason  bool    // include an input for the reason
+	Fields  []field // other inputs
+	Hidden  map[string]string
+	Back    string // page to return to afterwards
 }
 
-// field is an input of a form.
+// field is a text input of a form.
 type field struct {
 	Name, Label, Value, Hint string
 	Number                   bool
-	Max                      int // characters
+	Max                      int // maximum length in characters
 }

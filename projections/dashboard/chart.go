@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// span is a stretch of time that a chart can show, in steps that make 60 to 72 points of it.
+// chartSpan is a time range that a chart can show. The step divides it into 60 to 72 points.
 type chartSpan struct {
 	name, text   string
 	length, step time.Duration
@@ -23,7 +23,7 @@ var chartSpans = []chartSpan{
 	{"24h", "24 h", 24 * time.Hour, 20 * time.Minute},
 }
 
-// spanOf finds a span by its name; the first one is shown unless another is asked for.
+// chartSpanByName returns the span with the given name, or the first span if there is none.
 func chartSpanByName(name string) chartSpan {
 	for _, s := range chartSpans {
 		if s.name == name {
@@ -33,37 +33,39 @@ func chartSpanByName(name string) chartSpan {
 	return chartSpans[0]
 }
 
-// bounds are the last whole steps before now.
+// bounds returns the time range of the span, ending at the last step boundary before now.
 func (s chartSpan) bounds(now time.Time) (since, until time.Time) {
 	until = now.Truncate(s.step)
 	return until.Add(-s.length), until
 }
 
-// The size of a chart's plot, in its own units. The picture is stretched to the width of the page; strokes are not.
+// The size of a chart's plot in SVG units. The plot is stretched to the page width, but stroke
+// widths are not scaled.
 const (
 	plotWidth  = 600
 	plotHeight = 160
 )
 
-// chart is a throughput chart, ready to be drawn: the labels are text around a plot that holds shapes only, so that
-// they stay readable at every width.
+// chart is the data of a throughput chart. The SVG plot contains only shapes. The labels are HTML
+// text around it, so they stay readable at any width.
 type chart struct {
 	Title, Description        string
-	Area, Verified, Submitted string // paths
+	Area, Verified, Submitted string // SVG path data
 	Grid                      []float64
-	YLabels                   []string // from the top
-	XLabels                   []string // from the left
+	YLabels                   []string // top to bottom
+	XLabels                   []string // left to right
 	Columns                   []chartColumn
 }
 
-// chartColumn is one step: a band that tells its figures on hover, and marks below the plot.
+// chartColumn is one time step of a chart: a vertical band with a tooltip, and markers below the
+// plot for mismatches and dead letters.
 type chartColumn struct {
 	X, Width       float64
 	Title          string
 	Mismatch, Dead bool
 }
 
-// throughputChart draws points that lie a step apart.
+// throughputChart builds the chart for points that are s.step apart.
 func throughputChart(points []readmodel.Point, s chartSpan) chart {
 	c := chart{Title: "Verified jobs per second, last " + s.text}
 	perSecond := func(n uint64) float64 { return float64(n) / s.step.Seconds() }
@@ -141,7 +143,7 @@ func columnTitle(p readmodel.Point, s chartSpan) string {
 	return strings.Join(parts, ", ")
 }
 
-// tick writes a number of an axis.
+// axisLabel formats a value of the y axis.
 func axisLabel(v float64) string {
 	if v >= 1000 {
 		return formatCount(int64(math.Round(v)))
@@ -149,7 +151,7 @@ func axisLabel(v float64) string {
 	return strconv.FormatFloat(math.Round(v*1000)/1000, 'f', -1, 64)
 }
 
-// niceTop rounds up to a number that divides by four well.
+// roundAxisMax rounds v up to a value whose quarters are round numbers.
 func roundAxisMax(v float64) float64 {
 	if v <= 0 || math.IsNaN(v) || math.IsInf(v, 0) {
 		return 4
@@ -163,13 +165,13 @@ func roundAxisMax(v float64) float64 {
 	return 10 * unit
 }
 
-// share is a part of a bar, in percent of its width.
+// barSegment is one part of a stacked bar. X and Width are percentages of the bar's width.
 type barSegment struct {
 	Tone     tone
 	X, Width float64
 }
 
-// shares lays parts of a whole side by side. Nothing at all is an empty bar.
+// barSegments lays out parts side by side in the given order. It returns nil if all parts are zero.
 func barSegments(parts map[tone]uint64, order ...tone) []barSegment {
 	var sum float64
 	for _, n := range parts {

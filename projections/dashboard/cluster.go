@@ -26,12 +26,12 @@ func (pg *clusterPages) routes() routeSet {
 	}
 }
 
-// Cluster is what the screen of the cluster reads: the question of the API's ClusterService.
+// Cluster supplies the data of the cluster page. Its method is that of the API's ClusterService.
 type Cluster interface {
 	GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error)
 }
 
-// errNoCluster is what the page says where there is none.
+// errNoCluster is returned by the cluster page if Deps.Cluster is nil.
 var errNoCluster = errors.New("this orchestrator runs without --cluster")
 
 type clusterView struct {
@@ -43,12 +43,12 @@ type clusterView struct {
 	Moves      table
 }
 
-// The bounds of what is shown of a cluster.
+// Display limits of the cluster page.
 const (
 	maxMembers    = 64
 	maxShards     = 256
 	maxMoveGroups = 20
-	ownerColours  = 8 // of which app.css has as many; more owners share them
+	ownerColours  = 8 // must match app.css; colours repeat if there are more owners
 )
 
 func (pg *clusterPages) show(ctx context.Context, _ *pageRequest) (any, error) {
@@ -70,7 +70,8 @@ func (pg *clusterPages) show(ctx context.Context, _ *pageRequest) (any, error) {
 	return v, nil
 }
 
-// clusterSaying says whether everything has somebody who works on it.
+// clusterSummary describes the health of the cluster in one sentence. free is the number of
+// unassigned shards.
 func clusterSummary(c *operatorv1.GetClusterResponse, free int) (richText, tone) {
 	var doubted, withoutLog []string
 	for _, m := range c.GetMembers() {
@@ -146,7 +147,7 @@ func withPrefix(prefix, node string) string {
 	return prefix + node
 }
 
-// shardStrip is a picture of all shards, each in the colour of its owner.
+// shardStrip is a map of all shards, each coloured by its owner.
 type shardStrip struct {
 	Squares []shardSquare
 	Owners  []shardOwner
@@ -178,11 +179,11 @@ func newShardStrip(c *operatorv1.GetClusterResponse) shardStrip {
 		nodes = append(nodes, m.GetNode())
 	}
 	for node := range owned {
-		if node != "" && !slices.Contains(nodes, node) { // lost, and nobody has taken its shards yet
+		if node != "" && !slices.Contains(nodes, node) { // a lost member whose shards have not been taken over yet
 			nodes = append(nodes, node)
 		}
 	}
-	slices.Sort(nodes) // a colour lasts as long as nobody joins or leaves
+	slices.Sort(nodes) // colours stay stable until a member joins or leaves
 	for i, node := range nodes[:min(len(nodes), maxMembers)] {
 		class[node] = "owner-" + strconv.Itoa(i%ownerColours)
 		s.Owners = append(s.Owners, shardOwner{clip(sanitize(node), 40), class[node], owned[node]})
@@ -206,17 +207,19 @@ func newShardStrip(c *operatorv1.GetClusterResponse) shardStrip {
 	return s
 }
 
-// moveLine is shards that went the same way for the same reason at about the same time.
+// moveGroup is a set of shard moves with the same source, destination and reason at about the same
+// time.
 type moveGroup struct {
 	newest, oldest *operatorv1.ClusterMove
 	shards         int
-	waitedUs       int64 // the longest
+	waitedUs       int64 // longest delay in the group
 }
 
-// oneMove is how far apart the shards of one line may be.
+// maxMoveGap is the maximum time between consecutive moves of one group.
 const maxMoveGap = 3 * time.Second
 
-// moveLines gathers moves, the newest first. Those to several processes come mixed.
+// groupMoves groups moves, which are ordered newest first. Moves to different processes may be
+// interleaved.
 func groupMoves(moves []*operatorv1.ClusterMove) (lines []*moveGroup) {
 	for _, m := range moves {
 		i := slices.IndexFunc(lines, func(l *moveGroup) bool {

@@ -14,14 +14,14 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// herd is a cluster that is as the test says.
+// fakeCluster is a Cluster that returns a fixed response.
 type fakeCluster struct{ *operatorv1.GetClusterResponse }
 
 func (h fakeCluster) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
 	return h.GetClusterResponse, nil
 }
 
-// testCluster has lost dora a moment ago, and doubts carl.
+// testCluster returns a cluster that has just lost the member dora and suspects the member carl.
 func testCluster() *operatorv1.GetClusterResponse {
 	now := time.Now()
 	ago := func(d time.Duration) int64 { return now.Add(-d).UnixMicro() }
@@ -74,7 +74,7 @@ func TestClusterPage(t *testing.T) {
 	s := newFixture(t, func(d *Deps) { d.Cluster = fakeCluster{testCluster()} })
 	text := s.expectSafeText("/cluster", "3 processes: carl is not responding", "serves this page · runs the ledger", "draining", "by bert", "anna from dora", "bert from dora", "owner lost", "240 ms", "carl from anna", "rebalanced")
 	if strings.Count(text, "owner lost") != 2 {
-		t.Errorf("25 shards that went two ways have not two lines:\n%s", text)
+		t.Errorf("25 shards moved to two members are not shown as two rows:\n%s", text)
 	}
 	body := s.expectPage("/cluster", `href="/cluster"`, "Shard 7: dora", "moving to anna", "3 entities in memory", `class="free"`)
 	if n := strings.Count(body, `title="Shard `); n != 256 {
@@ -104,17 +104,17 @@ func TestWithoutACluster(t *testing.T) {
 		t.Errorf("%d\n%s", a.status, a.body)
 	}
 	if a := s.get("/"); strings.Contains(a.body, linkCluster()) {
-		t.Error("the navigation offers what is not there")
+		t.Error("the navigation links to the join page although none is configured")
 	}
 }
 
 func TestJoinLinkAppearsOnlyWhenConfigured(t *testing.T) {
 	if a := newFixture(t, nil).get("/"); strings.Contains(a.body, "Use this browser as a worker") {
-		t.Error("the navigation offers what is not there")
+		t.Error("the navigation links to the join page although none is configured")
 	}
 	s := newFixture(t, func(d *Deps) { d.Join = "/join" })
 	if a := s.get("/"); !strings.Contains(a.body, `<a href="/join">Use this browser as a worker</a>`) {
-		t.Errorf("the navigation does not lead to /join:\n%s", a.body)
+		t.Errorf("the navigation does not link to /join:\n%s", a.body)
 	}
 }
 

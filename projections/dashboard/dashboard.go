@@ -11,77 +11,88 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// Deps is what the dashboard is plugged into. Model, Runner and Log are needed; a screen whose source is missing says
-// so, or is not offered.
+// Deps holds the dependencies and configuration of a dashboard. Model, Runner and Log are required.
+// A page whose optional dependency is missing either reports that or is left out of the navigation.
 type Deps struct {
-	// Model answers the lists and pages. Its projection runs in Runner under Model.Name().
+	// Model is the read model behind the pages. Its projection must run in Runner under the name
+	// Model.Name().
 	Model *readmodel.Model
-	// Runner keeps the projections: *projections.Runner.
+	// Runner runs the projections. It is normally a *projections.Runner.
 	Runner Runner
-	// Log is the event log: events.Log.
+	// Log is the event log. It is normally an events.Log.
 	Log Log
-	// Blobs holds inputs and outputs: *blobs.Store. Optional: without it content is not shown.
+	// Blobs stores inputs and outputs. It is normally a *blobs.Store. If it is nil, inputs and
+	// outputs are not shown.
 	Blobs Blobs
-	// Access knows the tokens. Nil: there are none; then everyone is an admin, and only requests for a loopback
-	// host are answered.
+	// Access authenticates tokens. If it is nil, every user is an admin and only requests addressed
+	// to a loopback host are served.
 	Access Access
-	// Actions carries out what an operator asks for. Nil: the screens are for reading only.
+	// Actions executes operators' requests. If it is nil, the dashboard is read-only.
 	Actions Actions
-	// Figures counts what is in memory: connected workers, waiting slots. Optional.
+	// Figures returns in-memory statistics, such as the numbers of connected workers and waiting
+	// slots. It is optional.
 	Figures func(ctx context.Context) (Figures, error)
-	// Live looks up a connected worker by its key. Optional.
+	// Live looks up a connected worker by its key. It is optional.
 	Live func(key []byte) (LiveWorker, bool)
-	// Explain says why a job waits: (*host.Host).Explain. Optional.
+	// Explain returns the reasons why a job is waiting. It is normally (*host.Host).Explain and is
+	// optional.
 	Explain func(ctx context.Context, job string) ([]string, error)
-	// Ledger is the ledger that this orchestrator shares with others. Nil: there is none, and no screen of it is offered.
+	// Ledger is the ledger that this orchestrator shares with others. If it is nil, the ledger
+	// pages are left out of the navigation.
 	Ledger Ledger
-	// Mesh is who this orchestrator is connected with. Nil: nobody.
+	// Mesh reports this orchestrator's peers. It is nil if there is no mesh.
 	Mesh Mesh
-	// Cluster is the processes that share this one's work. Nil: it works alone, and no screen of them is offered.
+	// Cluster reports the processes that share the work with this one. If it is nil, the cluster
+	// page is left out of the navigation.
 	Cluster Cluster
-	// Join is where a browser becomes a worker. Empty: nowhere.
+	// Join is the URL of the page that turns a browser into a worker, or empty if there is none.
 	Join string
-	// ModuleNames are the names of modules that everybody knows, by the SHA-256 of their original bytes. Optional.
+	// ModuleNames maps the SHA-256 of the original bytes of well-known modules to display names. It
+	// is optional.
 	ModuleNames map[[32]byte]string
 	// TenantModules returns a test of whether a module, given by its name, belongs to a viewer with these tenants.
 	// Optional: without it every viewer sees all admitted modules.
 	TenantModules func(ctx context.Context, tenants []string) (func(name []byte) bool, error)
-	// Diagnostics lists what only the process knows: shards, mailboxes, counters, configuration. Secrets are already
-	// redacted. Build, memory and goroutines are added here. Optional.
+	// Diagnostics returns process state for the diagnostics page, such as shards, mailboxes,
+	// counters and configuration. It must redact secrets. The dashboard adds build, memory and
+	// goroutine information itself. It is optional.
 	Diagnostics func(ctx context.Context) ([]Section, error)
 
-	Version string // of the program
+	Version string // program version
 	Node    string // name of this process
-	// Secure says that browsers reach this handler by TLS although the requests that arrive here do not: a proxy is
-	// in front. Cookies are then Secure in any case.
+	// Secure indicates that a proxy terminates TLS in front of this handler. Cookies are then
+	// marked Secure even though requests arrive without TLS.
 	Secure bool
-	// Address names who asks, for the count of attempts to log in: behind a proxy the connection does not tell.
-	// Default: the peer of the connection.
+	// Address returns the client address by which login attempts are rate-limited. Set it behind a
+	// proxy, where the connection does not identify the client. The default is the connection's
+	// remote host.
 	Address func(r *http.Request) string
-	// LoginKey, of 32 bytes, makes a login hold at every process that has the same one. Nil: it holds here.
+	// LoginKey is a 32-byte key. A login is valid on every process that has the same key. If it is
+	// nil, a login is valid only in this process.
 	LoginKey []byte
-	// Limits bound what the handler spends on its visitors. The zero value is right for most.
+	// Limits bounds the resources that clients can use. The zero value suits most deployments.
 	Limits Limits
-	// Logger hears of failures. Default: slog.Default().
+	// Logger receives failures. The default is slog.Default().
 	Logger *slog.Logger
 }
 
-// Limits bound what the dashboard spends.
+// Limits bounds the resources that the dashboard uses. A field that is not positive takes its
+// default.
 type Limits struct {
-	Streams       int           // live pages at once. Default 512
-	StreamsViewer int           // the same, of one viewer name. Default 64
-	Renders       int           // renderings of live pages at once. Default 2
-	Requests      int           // requests at work at once, streams aside. Default 128
-	RenderEvery   time.Duration // least time between two renderings of a live page. Default 500 ms
-	WriteTimeout  time.Duration // for one write to a live page: slower readers are dropped. Default 10 s
-	KeepAlive     time.Duration // silence after which a live page gets an empty line. Default 15 s
-	PageTimeout   time.Duration // for building a page. Default 10 s
-	Sessions      int           // logins at once; the oldest one goes. Default 1,024
-	SessionAge    time.Duration // Default 12 h
-	LoginsMinute  int           // attempts a minute and address. Default 10
-	BodyBytes     int64         // of a posted form. Default 256 KiB
-	UploadBytes   int64         // of a form with files. Default 16 MiB
-	Uploads       int           // such forms at work at once. Default 2
+	Streams       int           // concurrent live streams; default 512
+	StreamsViewer int           // concurrent live streams per viewer name; default 64
+	Renders       int           // concurrent renderings of live pages; default 2
+	Requests      int           // concurrent requests, excluding streams; default 128
+	RenderEvery   time.Duration // minimum interval between renderings of a live page; default 500 ms
+	WriteTimeout  time.Duration // per write to a live stream, after which the client is dropped; default 10 s
+	KeepAlive     time.Duration // interval between keep-alive messages on a live stream; default 15 s
+	PageTimeout   time.Duration // time to build a page; default 10 s
+	Sessions      int           // concurrent sessions, beyond which the oldest is evicted; default 1,024
+	SessionAge    time.Duration // lifetime of a session; default 12 h
+	LoginsMinute  int           // login attempts per minute and address; default 10
+	BodyBytes     int64         // size of a posted form; default 256 KiB
+	UploadBytes   int64         // size of an uploaded input file; default 16 MiB
+	Uploads       int           // concurrent forms with files; default 2
 }
 
 func orDefault[T int | int64 | time.Duration](v *T, def T) {
@@ -108,16 +119,16 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// ErrDeps refuses dependencies that cannot make a dashboard.
+// ErrDeps is wrapped by the errors that New returns for missing or invalid dependencies.
 var ErrDeps = errors.New("dashboard")
 
-// Dashboard is the handler of the screens. Close ends its live streams.
+// Dashboard is the HTTP handler of the dashboard. Call Close to end its live streams.
 type Dashboard struct {
 	handler http.Handler
 	live    *liveHub
 }
 
-// New builds the screens. It fails only for dependencies that are missing.
+// New returns a dashboard. It fails only if a dependency is missing or invalid.
 func New(deps Deps) (*Dashboard, error) {
 	if deps.Model == nil || deps.Runner == nil || deps.Log == nil {
 		return nil, fmt.Errorf("%w: Model, Runner and Log are required", ErrDeps)
@@ -168,10 +179,10 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 	}
 }
 
-// ServeHTTP answers a request for a screen, its live stream, an action or a static file.
+// ServeHTTP serves pages, their live streams, form actions and static files.
 func (d *Dashboard) ServeHTTP(w http.ResponseWriter, r *http.Request) { d.handler.ServeHTTP(w, r) }
 
-// Close ends the live streams and waits for them. It may be called more than once.
+// Close ends the live streams and waits for them to finish. It may be called more than once.
 func (d *Dashboard) Close() error {
 	d.live.close()
 	return nil

@@ -18,7 +18,7 @@ import (
 type deadLetterView struct {
 	ID                string
 	State             badge
-	Dead              bool // it still is one
+	Dead              bool // whether the job is still dead-lettered
 	Summary           richText
 	Tone              tone
 	Properties        []property
@@ -33,7 +33,7 @@ type deadLetterView struct {
 	History           history
 }
 
-// PageTitle names the dead letter.
+// PageTitle returns a title with the dead letter's ID.
 func (v *deadLetterView) PageTitle() string { return "Dead letter " + shortID(v.ID) }
 
 func (pg *deadLetterPages) show(ctx context.Context, q *pageRequest) (any, error) {
@@ -67,7 +67,7 @@ func (pg *deadLetterPages) show(ctx context.Context, q *pageRequest) (any, error
 	return v, err
 }
 
-// deadAdvice says what usually helps.
+// deadLetterAdvice returns the usual remedy for the reason why j was dead-lettered.
 func deadLetterAdvice(j *readmodel.Job) string {
 	switch j.Reason {
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED:
@@ -82,7 +82,7 @@ func deadLetterAdvice(j *readmodel.Job) string {
 	return ""
 }
 
-// offer prepares the forms.
+// addForms adds the requeue, edit and discard forms for j.
 func (v *deadLetterView) addForms(j *readmodel.Job) {
 	at, back := linkDeadLetter(j.ID), linkDeadLetters()
 	v.Requeue = &form{
@@ -171,7 +171,7 @@ func (pg *deadLetterPages) edit(ctx context.Context, q *pageRequest) (done, to s
 	return fmt.Sprintf("Job %s replaces %s%s.", shortID(made.ID), shortID(j.ID), prefixed(": ", strings.Join(changes, ", "))), linkJob(made.ID), nil
 }
 
-// editOf reads the form: what is as it was is left out.
+// parseJobEdit parses the edit form. Fields whose value equals that in spec are left unset.
 func parseJobEdit(form url.Values, spec *eventv1.JobSpec) (JobEdit, error) {
 	var e JobEdit
 	fuel, err := parseUintField(form, "fuel_limit", 64)
@@ -216,7 +216,8 @@ func parseJobEdit(form url.Values, spec *eventv1.JobSpec) (JobEdit, error) {
 	return e, nil
 }
 
-// editNumber reads a number of so many bits; nil: the field is empty.
+// parseUintField parses a form field as an unsigned integer of the given bit size. It returns nil
+// if the field is empty.
 func parseUintField(form url.Values, name string, bits int) (*uint64, error) {
 	text := strings.TrimSpace(form.Get(name))
 	if text == "" {

@@ -11,10 +11,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxBulk is how many dead letters are settled at once. What more match is settled by doing it again.
+// maxBulk is the maximum number of dead letters in one bulk operation. If more match, the operator
+// repeats the operation.
 const maxBulk = 500
 
-// The verbs of a plan.
+// The bulk operations, as they appear in the "do" parameter.
 const (
 	opRequeue = "requeue"
 	opDiscard = "discard"
@@ -24,7 +25,7 @@ var pastTense = map[string]string{opRequeue: "requeued", opDiscard: "discarded"}
 
 type planView struct {
 	Do       string
-	Done     string // the verb's participle
+	Done     string // past participle of Do
 	Lines    []planRow
 	Accepted int
 	Refused  int
@@ -35,7 +36,7 @@ type planView struct {
 	Empty    emptyState
 }
 
-// PageTitle names the plan.
+// PageTitle returns a title with the name of the operation.
 func (v *planView) PageTitle() string { return titleCase(v.Do) + ": dry run" }
 
 type planRow struct {
@@ -46,7 +47,7 @@ type planRow struct {
 	Why      string
 }
 
-// planDeadLetters leads from the list's form to the page that says what would happen.
+// redirectToPlan handles the bulk form of the list by redirecting to the dry-run page.
 func (pg *deadLetterPages) redirectToPlan(_ context.Context, q *pageRequest) (done, to string, err error) {
 	do, all := strings.CutSuffix(q.Form.Get("do"), "-all")
 	if pastTense[do] == "" {
@@ -69,7 +70,7 @@ func (pg *deadLetterPages) redirectToPlan(_ context.Context, q *pageRequest) (do
 	return "", withQuery("/deadletters/plan", append(pairs, "ids", strings.Join(ids, ","))...), nil
 }
 
-// bulkIDs checks ids that a form or an address names.
+// parseBulkIDs splits and validates the comma-separated job IDs of a form or URL.
 func parseBulkIDs(texts []string) ([]string, error) {
 	var ids []string
 	for _, t := range texts {
@@ -89,7 +90,8 @@ func parseBulkIDs(texts []string) ([]string, error) {
 	return ids, nil
 }
 
-// deadLetterPlan says what would become of each, without writing anything.
+// showPlan shows the outcome that a bulk operation would have for each dead letter. It writes
+// nothing.
 func (pg *deadLetterPages) showPlan(ctx context.Context, q *pageRequest) (any, error) {
 	v := &planView{Do: q.Query.Get("do"), Done: pastTense[q.Query.Get("do")]}
 	switch {
@@ -133,7 +135,8 @@ func planBackLink(q *pageRequest) string {
 	return withQuery(linkDeadLetters(), pairs...)
 }
 
-// planned are the ids that an address names, or that its filter finds; rest says that the filter finds more.
+// plannedIDs returns the IDs that the URL lists or that its filter matches. rest reports whether
+// the filter matches more than maxBulk.
 func (pg *deadLetterPages) plannedIDs(ctx context.Context, q *pageRequest) (ids []string, rest bool, err error) {
 	if q.Query.Get("all") == "" {
 		ids, err = parseBulkIDs(q.Query["ids"])
@@ -151,7 +154,7 @@ func (pg *deadLetterPages) plannedIDs(ctx context.Context, q *pageRequest) (ids 
 	return ids, next != "", err
 }
 
-// planLine describes one dead letter of a plan and counts it.
+// planRow returns the row for one dead letter of a plan and adds it to the totals in v.
 func (pg *deadLetterPages) planRow(ctx context.Context, q *pageRequest, o Outcome, v *planView) planRow {
 	l := planRow{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{toneQuiet, "unknown"}}
 	if j, err := pg.model.Job(ctx, o.Job); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
@@ -171,7 +174,8 @@ func (pg *deadLetterPages) planRow(ctx context.Context, q *pageRequest, o Outcom
 	return l
 }
 
-// settle requeues or discards dead letters that the viewer may see; the others are refused as if they were not there.
+// apply requeues or discards the dead letters that the viewer may see. It rejects the others as if
+// they did not exist.
 func (pg *deadLetterPages) apply(ctx context.Context, q *pageRequest, do string, ids []string, reason string, dry bool) ([]Outcome, error) {
 	if pg.actions == nil {
 		return nil, errReadOnly
@@ -206,7 +210,7 @@ func (pg *deadLetterPages) partitionVisible(ctx context.Context, q *pageRequest,
 	return mine, foreign, nil
 }
 
-// settleDeadLetters carries out a plan.
+// executePlan performs a bulk operation that the operator has confirmed.
 func (pg *deadLetterPages) executePlan(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	do := q.Form.Get("do")
 	if pastTense[do] == "" {
@@ -227,7 +231,7 @@ func (pg *deadLetterPages) executePlan(ctx context.Context, q *pageRequest) (don
 	return bulkSummary(do, outcomes)
 }
 
-// bulkSaid sums up what was done. All refused is a refusal.
+// bulkSummary summarises the outcomes of a bulk operation. It returns a *Refusal if none succeeded.
 func bulkSummary(do string, outcomes []Outcome) (done, to string, err error) {
 	settled, refused, why := 0, 0, ""
 	for _, o := range outcomes {

@@ -18,7 +18,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// bench carries actions out on a plant, by the real rooms: what they refuse is refused here.
+// simActions executes actions on a simulator's real entities, so it rejects the commands that they
+// reject.
 type simActions struct {
 	fakeActions
 	mu  sync.Mutex
@@ -80,7 +81,7 @@ func (b *simActions) EditJob(_ context.Context, by, id string, edit JobEdit, rea
 	return Edited{ID: made, Changes: []FieldChange{{"fuel_limit", formatCount(old.FuelLimit), formatCount(spec.FuelLimit)}}}, nil
 }
 
-// benchScene is a scene whose actions have effects.
+// newActionFixture returns a fixture whose actions change the simulated orchestrator.
 func newActionFixture(t testing.TB, change func(*Deps)) *fixture {
 	b := &simActions{}
 	s := newFixture(t, func(d *Deps) {
@@ -97,7 +98,7 @@ func TestEmptyDeadLetterListSuggestsCommand(t *testing.T) {
 	newFixture(t, nil).expectText("/deadletters", "No dead letters", "shardy dlq watch", "All 0")
 }
 
-// TestDeadLetterIsLookedIntoAndRequeued: what it is, what was tried, what its input holds; then a new round begins.
+// The page shows the reason, the attempts and the input. Requeuing starts a new round.
 func TestInspectAndRequeueDeadLetter(t *testing.T) {
 	s := newActionFixture(t, nil)
 	w := s.sim
@@ -127,7 +128,7 @@ func TestInspectAndRequeueDeadLetter(t *testing.T) {
 	s.expectText(linkDeadLetter(id), "no longer a dead letter")
 }
 
-// TestDeadLetterIsEdited: the new job and the old one name each other.
+// After an edit, the new job and the old one link to each other.
 func TestDeadLetterIsEdited(t *testing.T) {
 	s := newActionFixture(t, nil)
 	id := s.sim.deadLetter(nil)
@@ -147,18 +148,19 @@ func TestDeadLetterIsEdited(t *testing.T) {
 	a := s.post(linkDeadLetter(id)+"/edit", "reason", "too little fuel", "fuel_limit", "5000000", "min_tier", "1")
 	made := events.DeriveEntityID([]byte("edited"), []byte(id))
 	if a.path != linkJob(made) && a.path != "" {
-		t.Errorf("the edit leads to %s", a.path)
+		t.Errorf("the edit redirected to %s", a.path)
 	}
 	s.waitForModel()
 	if page := s.expectText(linkJob(made), "Replaces", "a dead letter that was edited", "5 000 000"); !strings.Contains(page, linkJob(id)) {
-		t.Error("the new job does not name the old one")
+		t.Error("the new job does not link to the old one")
 	}
 	if page := s.expectText(linkJob(id), "Discarded", "Replaced by", "too little fuel"); !strings.Contains(page, linkJob(made)) {
-		t.Error("the old job does not name the new one")
+		t.Error("the old job does not link to the new one")
 	}
 }
 
-// TestDeadLettersInBulk: the dry run names each and writes nothing; what is confirmed is what was shown.
+// The dry run lists each job and writes nothing. Confirming it affects exactly the jobs that it
+// listed.
 func TestDeadLettersInBulk(t *testing.T) {
 	s := newActionFixture(t, nil)
 	w := s.sim
@@ -170,7 +172,7 @@ func TestDeadLettersInBulk(t *testing.T) {
 	s.waitForModel()
 	before := len(w.records(""))
 	if a := s.post("/deadletters/plan", "do", "discard"); !strings.Contains(a.body, "Nothing was selected") {
-		t.Errorf("an empty choice: %s", visibleText(a.body))
+		t.Errorf("empty selection: %s", visibleText(a.body))
 	}
 	a := s.do(http.MethodPost, "/deadletters/plan", url.Values{"do": {"requeue"}, "id": {ids[0], ids[1]}}, nil)
 	if !strings.HasPrefix(a.path, "/deadletters/plan?") || !strings.Contains(visibleText(a.body), "2 dead letters would be requeued. Nothing has been written yet.") {
@@ -196,7 +198,7 @@ func TestDeadLettersInBulk(t *testing.T) {
 	expectAbsent(t, page, linkDeadLetter(ids[0]))
 	s.expectText(linkJob(ids[0]), "Discarded by local: old")
 	if a := s.post("/deadletters/plan", "do", "explode-all"); a.status != http.StatusBadRequest {
-		t.Errorf("an unknown verb: %d", a.status)
+		t.Errorf("unknown operation: status %d, want 400", a.status)
 	}
 	for _, path := range []string{"/deadletters/plan", "/deadletters/plan?do=requeue&ids=../..", "/deadletters/plan?do=requeue&all=1&reason=none", "/deadletters/01k9x2v00000000000000000zz"} {
 		if a := s.get(path); a.status != http.StatusNotFound && a.status != http.StatusBadRequest {
@@ -206,7 +208,8 @@ func TestDeadLettersInBulk(t *testing.T) {
 	s.expectText("/deadletters/plan?do=requeue&ids="+ids[0], "0 dead letters would be requeued, 1 rejected", "not dead-lettered")
 }
 
-// TestDeadLettersOfOthers are out of reach for a client, in lists, in plans and in actions; who only watches may not act.
+// A client cannot list, plan or act on other tenants' dead letters. The viewer role cannot act at
+// all.
 func TestDeadLetterAccessControl(t *testing.T) {
 	s := newActionFixture(t, func(d *Deps) {
 		d.Access = tokens{"acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}, "eye": {Name: "eye", Role: RoleViewer}}
@@ -218,14 +221,14 @@ func TestDeadLetterAccessControl(t *testing.T) {
 	s.login("acme")
 	expectAbsent(t, s.expectText("/deadletters", "All 1"), other, "Ringer failed")
 	if a := s.get(linkDeadLetter(other)); a.status != http.StatusNotFound {
-		t.Errorf("another's dead letter: %d", a.status)
+		t.Errorf("viewing another tenant's dead letter: status %d, want 404", a.status)
 	}
 	if a := s.post(linkDeadLetter(other)+"/discard", "reason", "mine"); a.status != http.StatusNotFound {
-		t.Errorf("another's dead letter is discarded: %d", a.status)
+		t.Errorf("discarding another tenant's dead letter: status %d, want 404", a.status)
 	}
 	a := s.post("/deadletters/settle", "do", "discard", "ids", other+","+own, "reason", "mine")
 	if !strings.Contains(visibleText(a.body), "1 dead letter discarded. 1 other rejected: There is no such dead letter.") {
-		t.Errorf("a mixed bulk: %s", visibleText(a.body))
+		t.Errorf("bulk operation across tenants: %s", visibleText(a.body))
 	}
 	s.waitForModel()
 	s.login("eye")
@@ -233,16 +236,15 @@ func TestDeadLetterAccessControl(t *testing.T) {
 	expectAbsent(t, page, `type="checkbox"`, "Discard")
 	for _, path := range []string{"/deadletters/settle", "/deadletters/plan", linkDeadLetter(other) + "/requeue"} {
 		if a := s.post(path, "do", "discard", "ids", other, "reason", "r"); a.status != http.StatusForbidden {
-			t.Errorf("a viewer posts %s: %d", path, a.status)
+			t.Errorf("viewer posting to %s: status %d, want 403", path, a.status)
 		}
 	}
 	if a := s.get("/deadletters/plan?do=discard&all=yes"); a.status != http.StatusForbidden {
-		t.Errorf("a viewer plans: %d", a.status)
+		t.Errorf("viewer requesting a dry run: status %d, want 403", a.status)
 	}
 	expectAbsent(t, s.expectPage(linkDeadLetter(other), "Your role does not allow viewing inputs and outputs."), "69 6e 70 75 74")
 }
 
-// TestJobIsCancelled by a form that asks for a reason.
 func TestJobIsCancelled(t *testing.T) {
 	s := newActionFixture(t, nil)
 	id := s.sim.submit(nil)

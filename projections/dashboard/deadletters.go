@@ -42,9 +42,9 @@ type deadLettersView struct {
 	Rows    []deadLetterRow
 	Empty   emptyState
 	Pager   pager
-	Matches int64             // under all filters
-	Hidden  map[string]string // the filters, for the bulk form
-	Newest  string            // id of the newest, to tell whether the list has grown
+	Matches int64             // number of dead letters that match all filters
+	Hidden  map[string]string // the filters, as hidden inputs of the bulk form
+	Newest  string            // ID of the newest dead letter
 	Back    string
 }
 
@@ -52,7 +52,7 @@ type deadLetterRow struct {
 	ID, Href  string
 	Reason    badge
 	Detail    string
-	Kind      string // but the usual one
+	Kind      string // empty for a standard job
 	Tenant    string
 	Chunk     string
 	ChunkHref string
@@ -61,7 +61,7 @@ type deadLetterRow struct {
 	At        cell
 }
 
-// deadReasons are the typed reasons, in the order of how often they come.
+// deadLetterReasons lists the reasons for dead-lettering, most frequent first.
 var deadLetterReasons = []struct {
 	reason     eventv1.DeadLetterReason
 	name, text string
@@ -72,7 +72,8 @@ var deadLetterReasons = []struct {
 	{eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED, "ringer_failed", "Ringer failed"},
 }
 
-// reasonsFor are those that may be seen.
+// visibleReasonCount returns how many leading entries of deadLetterReasons v may see. Clients do
+// not see the last one, which concerns ringers.
 func visibleReasonCount(v Viewer) int {
 	if v.Tenants != nil {
 		return len(deadLetterReasons) - 1
@@ -80,7 +81,7 @@ func visibleReasonCount(v Viewer) int {
 	return len(deadLetterReasons)
 }
 
-// deadQuery reads the filters of an address; wrong says why nothing can match.
+// parseDeadLetterQuery parses the filters in the URL. If one is invalid, f.invalid explains why.
 func parseDeadLetterQuery(q *pageRequest) (query readmodel.DeadLetterQuery, f workFilter) {
 	f = parseWorkFilter(q)
 	query = readmodel.DeadLetterQuery{Kinds: f.Kinds, Tenants: f.Tenants, Pipeline: f.Pipeline, Module: f.Module, Since: f.Since}
@@ -96,7 +97,7 @@ func parseDeadLetterQuery(q *pageRequest) (query readmodel.DeadLetterQuery, f wo
 	return query, f
 }
 
-// deadFilters are the parameters that narrow the list.
+// deadLetterFilters lists the query parameters that filter the list.
 var deadLetterFilters = []string{"reason", "kind", "tenant", "pipeline", "module", "within"}
 
 func (pg *deadLetterPages) list(ctx context.Context, q *pageRequest) (any, error) {

@@ -34,19 +34,19 @@ type diagnosticsView struct {
 	Sections []sectionView
 }
 
-// section is a Section, made safe and bounded.
+// sectionView is a Section that has been sanitised and truncated for display.
 type sectionView struct {
 	ID, Title, Note, Text string
-	Origins               bool // some value has one
+	Origins               bool // whether any row has an Origin
 	Rows                  []SectionRow
-	Zeros                 string // names of the figures that are zero
+	Zeros                 string // comma-separated names of the rows whose value is zero
 	Table                 *table
 }
 
-// Wide reports whether the section needs the whole width.
+// Wide reports whether the section needs the full page width.
 func (s sectionView) Wide() bool { return s.Table != nil || s.Text != "" || s.Origins }
 
-// The bounds of what is shown of a Section.
+// Display limits of the diagnostics page.
 const (
 	maxSections    = 64
 	maxSectionRows = 512
@@ -79,7 +79,7 @@ func newSectionView(i int, s Section) sectionView {
 		out.Origins = out.Origins || r.Origin != ""
 		out.Rows = append(out.Rows, r)
 	}
-	if !out.Origins { // settings keep the names that they are set by
+	if !out.Origins { // configuration keys keep their exact spelling
 		for i := range out.Rows {
 			out.Rows[i].Name = counterLabel(out.Rows[i].Name)
 		}
@@ -107,7 +107,8 @@ func newSectionView(i int, s Section) sectionView {
 	return out
 }
 
-// hideZeros keeps the names of figures that are zero, and not a line for each. What is configured stays.
+// hideZeros removes the rows whose value is zero and lists their names in Zeros. Configuration rows
+// are always kept.
 func (s *sectionView) hideZeros() {
 	var names []string
 	kept := s.Rows[:0]
@@ -121,7 +122,7 @@ func (s *sectionView) hideZeros() {
 	s.Rows, s.Zeros = kept, strings.Join(names, ", ")
 }
 
-// allZero reports whether a line has nothing but zeros behind its name.
+// allZero reports whether a row has numeric columns after its first one, and all of them are zero.
 func allZero(titles []column, line []string) bool {
 	figures := 0
 	for i, v := range line {
@@ -134,10 +135,11 @@ func allZero(titles []column, line []string) bool {
 	return figures > 0
 }
 
-// named turns the name of a counter into words: events_appended becomes Events appended.
+// counterLabel turns a counter name into a label. For example, events_appended becomes "Events
+// appended".
 func counterLabel(s string) string { return capitalize(strings.ReplaceAll(s, "_", " ")) }
 
-// fewAndShort reports whether a table with these titles has room on a narrow screen.
+// fitsNarrowScreen reports whether a table with these column titles fits on a narrow screen.
 func fitsNarrowScreen(titles []string) bool {
 	sum := 0
 	for _, t := range titles {
@@ -178,7 +180,8 @@ func (pg *diagnosticsPages) processSection(now time.Time) Section {
 	return s
 }
 
-// memoryMetrics are read from the runtime, with their names for people. They stop nothing.
+// memoryMetrics lists the runtime metrics to show, with their labels. Reading them does not stop
+// the world.
 var memoryMetrics = []struct {
 	key, name string
 	bytes     bool

@@ -1,38 +1,54 @@
-// Package dashboard serves the operator's screens: pages rendered on the server from the read model, which stay live
-// by server-sent events, read without JavaScript, and fetch nothing from a foreign host.
+// Package dashboard serves the operator's web interface. Pages are rendered on the server from the
+// read model and kept up to date with server-sent events. They are readable without JavaScript and
+// load nothing from other hosts.
 //
-// It promises that every value of a page is escaped and bounded, that nobody sees what their role and tenants do not
-// allow, and that a page costs at most two renderings a second however fast events flow and however many look at it.
-// It decides nothing and writes nothing but through [Actions]; what a page shows may lag behind the log, and says so.
+// Every value on a page is escaped and limited in size, and viewers see only the data that their
+// role and tenants allow. By default a live page is rendered at most twice per second, regardless of
+// the event rate and the number of viewers. The dashboard makes no decisions and writes to the event
+// log only through [Actions]. A page may lag behind the log; the lag is displayed.
+//
+// # Structure
+//
+// [New] wires these parts together:
+//
+//   - router matches routes and applies authorisation and request limits.
+//   - authenticator handles login and sessions.
+//   - renderer executes the templates and maps errors to error pages.
+//   - liveHub re-renders live pages and streams them to browsers.
+//   - Page groups, such as jobPages, build the views. Each holds only the dependencies that it uses.
 //
 // # Adding a page
 //
-// A subject is one Go file and its templates:
+// A page group lists its routes:
 //
-//	func (d *Dashboard) thingPages() []page {
-//		return []page{{
-//			name:  "thing",          // templates/thing.html
-//			route: "/things/{id}",   // of GET; {id} is in ask.Path
-//			title: "Thing",          // a view with a method PageTitle() string replaces it
-//			nav:   "things",         // the entry of the navigation that is lit
-//			needs: everyone,         // or staff: viewers, operators and admins, not clients
-//			live:  true,             // re-rendered when the read model moves; chain: when the ledger does; every: also after a time
-//			view:  d.thing,          // func(context.Context, *ask) (any, error)
-//		}}
+//	func (pg *thingPages) routes() routeSet {
+//		return routeSet{pages: []page{{
+//			name:     "thing",        // templates/thing.html
+//			route:    "/things/{id}", // the ID is in pageRequest.Path
+//			title:    "Thing",        // a view's PageTitle method overrides it
+//			nav:      "things",       // the highlighted navigation entry
+//			audience: everyone,       // or staffOnly, which excludes clients
+//			live:     true,           // see also the chain and every fields
+//			view:     pg.show,        // func(context.Context, *pageRequest) (any, error)
+//		}}}
 //	}
 //
-// and a line in subjects (pages.go). The template file defines the blocks "above" (optional: what stays as it was
-// loaded, such as filters and forms), "live" (re-rendered and morphed in place) and "below" (optional, static). Their
-// dot is a [frame]: .View is what the view function returned, .Viewer who looks. In a live block .Viewer has no name,
-// because viewers with equal rights share its rendering, and there must be no form with typed text. The view function
-// answers only from the ask: two asks with the same URL and rights must give the same view. It returns a refusal as an
-// error (errors.go maps them to pages); a thing of another tenant is errNotFound.
+// Add a new group to pageGroups. The template file defines the block "live", which is re-rendered
+// and merged into the open page, and optionally the static blocks "above" and "below" for filters
+// and forms. Each block is executed with a templateData, whose View field is the result of the view
+// function.
 //
-// Build tables as [table] values (cells.go has the cells) and draw them with {{template "table" .View.Things}}; the
-// partials badge, when, pager, empty, form, chart and facts are in templates/partials.html. Links come from links.go.
-// Templates hold no style attribute and no script: the content security policy refuses both.
+// Viewers with equal permissions share the renderings of a live block. Its .Viewer therefore has no
+// name, and the view function must return the same view for the same URL and permissions. A live
+// block must not contain text inputs; a form there carries its reason in a hidden field. A view
+// function rejects a request by returning an error, which errors.go maps to a page. Another
+// tenant's data must be reported as errNotFound.
 //
-// A form posts to an action: thingActions() []action with route, role and do, also listed in subjects; upload lets it
-// hold files. A form in a live block has its reason in Hidden. Anything else (a picture, a
-// download) is a raw: thingRaws() []raw.
+// Build a table from the cells in cells.go and render it with {{template "table" .View.Things}}.
+// The shared templates badge, when, pager, empty, form, chart and properties are in
+// templates/partials.html, and links.go builds the URLs. Templates must not contain style attributes
+// or inline scripts, because the content security policy blocks both.
+//
+// A routeSet can also list actions, which handle posted forms, and raws, which serve images and
+// downloads.
 package dashboard

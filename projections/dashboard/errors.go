@@ -12,10 +12,10 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// ErrNotFound says that an action's object does not exist.
+// ErrNotFound reports that the object of an action or query does not exist.
 var ErrNotFound = errors.New("not found")
 
-// The refusals of this door.
+// Errors with which the dashboard rejects a request.
 var (
 	errNotFound       = ErrNotFound
 	errForbidden      = errors.New("the role does not allow this")
@@ -27,22 +27,22 @@ var (
 	errClosing        = errors.New("the server is shutting down")
 )
 
-// badRequest is a request that says something impossible.
+// badRequest is the error for a malformed request. Its text is shown to the user.
 type badRequest string
 
 func (e badRequest) Error() string { return string(e) }
 
-// trouble is an error as a page shows it.
+// errorPage is the data of the error template.
 type errorPage struct {
 	Status    int
 	Title     string
 	Text      string
-	Hint      string // what to do
-	Retryable bool   // worth trying again soon
-	Ref       string // finds the line in the server's log
+	Hint      string // suggested remedy
+	Retryable bool   // whether a retry may succeed soon
+	Ref       string // identifies the entry in the server log
 }
 
-// troubles is read from the top; the first match counts.
+// errorPages maps errors to pages. The first match wins.
 var errorPages = []struct {
 	err error
 	errorPage
@@ -71,8 +71,8 @@ var errorPages = []struct {
 	{context.DeadlineExceeded, errorPage{Status: http.StatusServiceUnavailable, Title: "Timed out", Text: "The page took too long to render.", Hint: "Narrow the list with a filter.", Retryable: true}},
 }
 
-// troubleOf finds what a page says about an error. What the table does not know is the server's own failure: its text
-// goes to the log.
+// errorPageFor returns the page for err. An error that errorPages does not list is an internal
+// failure: it is logged, and the page shows only a reference to the log entry.
 func (rd *renderer) errorPageFor(r *http.Request, err error) errorPage {
 	if bad, ok := errors.AsType[badRequest](err); ok {
 		return errorPage{Status: http.StatusBadRequest, Title: "Bad request", Text: sentence(string(bad))}
@@ -100,7 +100,7 @@ func sentence(s string) string {
 	return capitalize(s) + "."
 }
 
-// fail answers with a page about the error. Nobody reads the answer of a request that was given up.
+// fail responds with an error page. It writes nothing if the request has been cancelled.
 func (rd *renderer) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil {
 		return

@@ -10,13 +10,13 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// The bounds of looking for causes and effects.
+// Limits on the search for the causes and effects of an event.
 const (
-	scanBefore        = 32  // records of the own stream before one, and behind it
-	scanAfter         = 64  //
-	scanRelated       = 256 // newest records of each stream that is related
-	maxRelatedStreams = 24  // streams
-	maxRefs           = 64  // shown
+	scanBefore        = 32  // records before the event in its own stream
+	scanAfter         = 64  // records from the event onwards
+	scanRelated       = 256 // newest records of each related stream
+	maxRelatedStreams = 24  // related streams
+	maxRefs           = 64  // causes shown, and likewise effects
 )
 
 type eventView struct {
@@ -37,17 +37,17 @@ type eventView struct {
 	Next          string
 	JSON          string
 	Hidden        bool
-	DecodeError   string // why the bytes could not be read
+	DecodeError   string // why the record could not be decoded
 	Dump          string
 }
 
-// PageTitle names the event.
+// PageTitle returns the event type.
 func (v *eventView) PageTitle() string { return v.Title }
 
-// Glyph shows the tone without colour.
+// Glyph returns the symbol for the event's tone.
 func (v *eventView) Glyph() string { return glyphs[v.Tone] }
 
-// eventRef leads to another event.
+// eventRef is a link to another event.
 type eventRef struct {
 	Type     string
 	Href     string
@@ -58,7 +58,7 @@ type eventRef struct {
 	Current  bool
 }
 
-// Glyph shows the tone without colour.
+// Glyph returns the symbol for the event's tone.
 func (r eventRef) Glyph() string { return glyphs[r.Tone] }
 
 func (pg *eventPages) showEvent(ctx context.Context, q *pageRequest) (any, error) {
@@ -103,7 +103,7 @@ func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decod
 		v.JSON = escapeInvisible(prettyJSON(recordJSON(&at)))
 	}
 	v.Properties = recordProperties(&at)
-	for i := range near { // the command travels on the decision's first record
+	for i := range near { // only the first record of a decision carries the command
 		if c := near[i].Env.GetCommand(); c != nil && near[i].Stream == at.Stream && near[i].ID.Command() == at.ID.Command() {
 			v.Command, v.CommandOrigin = messageTree(c), commandOrigin(c)
 		}
@@ -111,7 +111,8 @@ func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decod
 	return v, nil
 }
 
-// relate finds the places of the decision's relatives. Their words come later, when what must be hidden is cut.
+// relate adds links to the causes, effects and sibling records of the decision. describe adds their
+// summaries later, after redaction.
 func (v *eventView) relate(at decodedRecord, decision, near []decodedRecord) {
 	for _, x := range decision {
 		causes, effects := findRelated(x, near)
@@ -130,7 +131,7 @@ func (v *eventView) relate(at decodedRecord, decision, near []decodedRecord) {
 	}
 }
 
-// addRefs adds what is not there yet.
+// addRefs appends links to the records in more, skipping duplicates, up to maxRefs.
 func addRefs(refs []eventRef, more []relatedRecord) []eventRef {
 	for i := range more {
 		r := newEventRef(&more[i].decodedRecord, more[i].Relation)
@@ -145,7 +146,7 @@ func newEventRef(d *decodedRecord, how string) eventRef {
 	return eventRef{Type: clip(sanitize(d.Type), 60), Href: linkRecord(d.Stream, d.Rev), Location: shortStream(d.Stream) + "/" + formatCount(d.Rev), Relation: how, Tone: toneQuiet}
 }
 
-// describe puts the relatives into words.
+// describe fills in the summary and tone of each linked event.
 func (v *eventView) describe(at decodedRecord, near []decodedRecord) {
 	summary := map[string]*decodedRecord{}
 	for i := range near {
@@ -160,7 +161,7 @@ func (v *eventView) describe(at decodedRecord, near []decodedRecord) {
 	}
 }
 
-// recordFacts are where the record lies and what its envelope says.
+// recordProperties returns the location of a record and the fields of its envelope.
 func recordProperties(d *decodedRecord) []property {
 	props := []property{
 		{"Stream", cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true}},

@@ -11,7 +11,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// decoded is a record with what is in it. Fact and Env are nil when the bytes are not what the type says.
+// decodedRecord is a record with its decoded content. Fact or Env is nil if its bytes could not be
+// decoded.
 type decodedRecord struct {
 	events.Record
 	Fact events.Fact
@@ -29,22 +30,25 @@ func decodeRecord(r events.Record) decodedRecord {
 	return d
 }
 
-// relative is a record that another follows from, or that follows from it, and how.
+// relatedRecord is a cause or effect of another record, with a description of the relation.
 type relatedRecord struct {
 	decodedRecord
 	Relation string
 }
 
 const (
-	maxEffects      = 96 // commands that follow from one decision: a job that ends tells all its slots
-	maxRelatedSlots = 16 // slots of a job that are looked into
-	maxRelatedJobs  = 8  // jobs of a pipeline that are looked into
+	maxEffects      = 96 // commands caused by one decision; a finished job notifies all its slots
+	maxRelatedSlots = 16 // slots of a job that are searched
+	maxRelatedJobs  = 8  // jobs of a pipeline that are searched
 )
 
-// relatives finds, among records near it, what a record follows from and what follows from it. Two kinds of evidence
-// count. The id of a command that one entity told another is derived from the id of the command that caused it, which
-// proves the link. Where the host waits in between (a worker is sought, verdicts are gathered) the facts themselves
-// say what belongs together.
+// findRelated finds the causes and effects of a record among nearby records. It uses two kinds of
+// evidence.
+//
+// When one entity sends a command to another, the command's ID is derived from the ID of the
+// command that caused it, which proves the link. When the host intervenes between the two, for
+// example to choose a worker or to batch verdicts, the link is inferred from the content of the
+// facts.
 func findRelated(of decodedRecord, near []decodedRecord) (causes, effects []relatedRecord) {
 	var mine [maxEffects]events.CommandID
 	command := of.ID.Command()
@@ -53,7 +57,7 @@ func findRelated(of decodedRecord, near []decodedRecord) (causes, effects []rela
 	}
 	for _, x := range near {
 		if x.Stream == of.Stream && x.ID.Command() == command {
-			continue // the same decision: shown by itself
+			continue // records of the same decision are listed separately
 		}
 		other := x.ID.Command()
 		first := x.Env.GetIndex() == 0
@@ -83,8 +87,8 @@ func isEffect(of, command events.CommandID) bool {
 	return false
 }
 
-// nearest keeps causes that lie before a record, and of each kind of evidence the last one; effects that lie behind it,
-// the first ones.
+// nearest filters related records by position. If before is true, it keeps the latest record of
+// each relation before at. Otherwise it keeps all records after at, oldest first.
 func nearest(all []relatedRecord, at events.Position, before bool) []relatedRecord {
 	slices.SortFunc(all, func(a, b relatedRecord) int { return cmp.Compare(a.Pos, b.Pos) })
 	all = slices.DeleteFunc(all, func(r relatedRecord) bool { return before && r.Pos >= at || !before && r.Pos <= at })
@@ -100,7 +104,8 @@ func nearest(all []relatedRecord, at events.Position, before bool) []relatedReco
 	return kept
 }
 
-// leadsTo reports how a fact leads to another one without naming its command, or "".
+// causalLink describes how cause led to effect where command IDs do not show the link. It returns
+// "" if the two are unrelated.
 func causalLink(cause, effect decodedRecord) string {
 	if cause.Fact == nil || effect.Fact == nil || cause.Pos >= effect.Pos {
 		return ""
@@ -118,7 +123,8 @@ func causalLink(cause, effect decodedRecord) string {
 	return ""
 }
 
-// leadsWithin follows an attempt through its slot's stream.
+// causalLinkInSlot is causalLink for two facts in the stream of one slot. It matches them by
+// attempt number.
 func causalLinkInSlot(cause, effect events.Fact) string {
 	type attempted interface{ GetAttempt() uint32 }
 	c, ok := cause.(attempted)
@@ -146,7 +152,8 @@ func causalLinkInSlot(cause, effect events.Fact) string {
 	return ""
 }
 
-// opensSlot reports whether a job's fact opened the slot of a first attempt.
+// opensSlot reports whether cause is a job's fact that opened the slot whose first attempt is
+// effect.
 func opensSlot(cause, effect decodedRecord) bool {
 	d, ok := effect.Fact.(*eventv1.AssignmentDispatched)
 	if !ok || d.Attempt > 1 {
@@ -160,7 +167,7 @@ func opensSlot(cause, effect decodedRecord) bool {
 	return slot >= first && slot-first < n
 }
 
-// openedSlots are the slots that a fact opens.
+// openedSlots returns the range of slots that f opens.
 func openedSlots(f events.Fact) (first, n uint32) {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
@@ -173,7 +180,8 @@ func openedSlots(f events.Fact) (first, n uint32) {
 	return 0, 0
 }
 
-// submitsChunk reports whether a pipeline's fact handed out the chunk that became a job.
+// submitsChunk reports whether cause is the pipeline's fact that started the stage of the job
+// submitted in effect.
 func submitsChunk(cause, effect decodedRecord) bool {
 	s, ok := effect.Fact.(*eventv1.JobSubmitted)
 	if !ok || s.GetSpec().GetPipeline() == "" || cause.Stream != actors.PipelineAddress(s.Spec.Pipeline).Stream() {
@@ -188,7 +196,7 @@ func submitsChunk(cause, effect decodedRecord) bool {
 	return false
 }
 
-// settlesChunk reports whether a pipeline took note of how a job ended.
+// settlesChunk reports whether effect is a pipeline's record of the job outcome in cause.
 func settlesChunk(cause, effect decodedRecord) bool {
 	settled, ok := effect.Fact.(*eventv1.JobsSettled)
 	if !ok || !endsJob(cause.Fact) {
@@ -214,7 +222,7 @@ func endsJob(f events.Fact) bool {
 	return false
 }
 
-// chunkJob is the id of a pipeline's job, as the host derives it.
+// chunkJob returns the ID of the job for a pipeline's chunk. It must match the host's derivation.
 func chunkJob(pipeline string, stage, chunk uint32) string {
 	s, c := binary.BigEndian.AppendUint32(nil, stage), binary.BigEndian.AppendUint32(nil, chunk)
 	return events.DeriveEntityID([]byte("chunk"), []byte(pipeline), s, c)
@@ -236,7 +244,8 @@ func slotOfStream(stream string) (job string, slot uint32, ok bool) {
 	return job, slot, err == nil
 }
 
-// kin lists the other streams in which causes and effects of a fact may lie. Of names a job's pipeline, if it has one.
+// relatedStreams returns the other streams that may contain causes or effects of a record. If the
+// record belongs to a job in a pipeline, pipeline is the ID of that pipeline.
 func relatedStreams(of decodedRecord, pipeline string) []string {
 	var streams []string
 	if job, ok := idOfStream(of.Stream, actors.JobType); ok {
@@ -258,7 +267,7 @@ func relatedStreams(of decodedRecord, pipeline string) []string {
 	return streams
 }
 
-// slotsOf are the slots that a job's fact speaks of.
+// slotsOf returns up to maxRelatedSlots of the slots that a job's fact refers to.
 func slotsOf(f events.Fact) []uint32 {
 	var slots []uint32
 	switch f := f.(type) {
@@ -279,7 +288,7 @@ func slotsOf(f events.Fact) []uint32 {
 	return slots[:min(len(slots), maxRelatedSlots)]
 }
 
-// jobsOf are some of the jobs that a pipeline's fact speaks of.
+// jobsOf returns up to maxRelatedJobs of the jobs that a pipeline's fact refers to.
 func jobsOf(pipeline string, f events.Fact) []string {
 	var jobs []string
 	add := func(stage, chunk uint32) { jobs = append(jobs, chunkJob(pipeline, stage, chunk)) }
@@ -300,7 +309,8 @@ func jobsOf(pipeline string, f events.Fact) []string {
 	return jobs
 }
 
-// asker says who gave a command: what no record tells.
+// commandOrigin describes the source of a command. No record states the source, so it is inferred
+// from the kind of command.
 func commandOrigin(c *eventv1.Command) string {
 	switch k := c.GetKind().(type) {
 	case *eventv1.Command_SubmitJob:

@@ -11,7 +11,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// near reads what the page reads: the record's own stream and its kin.
+// nearbyRecords returns the records that the event page would search: the record's own stream and
+// its related streams.
 func nearbyRecords(w *simulator, of decodedRecord, pipeline string) []decodedRecord {
 	all := w.records(of.Stream)
 	for _, s := range relatedStreams(of, pipeline) {
@@ -34,7 +35,7 @@ func findRecord(t *testing.T, all []decodedRecord, typ string, n int) decodedRec
 	return decodedRecord{}
 }
 
-// names are the types of relatives, with how they are related.
+// describeRelated formats each record as its type and relation.
 func describeRelated(all []relatedRecord) []string {
 	var s []string
 	for _, r := range all {
@@ -43,7 +44,8 @@ func describeRelated(all []relatedRecord) []string {
 	return s
 }
 
-// TestFollowAVerdictBack: from the verdict over the result, the acknowledgement and the hand-over to the submission.
+// The causes of a verdict lead through the result, the acknowledgement and the dispatch to the
+// submission.
 func TestCausesLeadFromVerdictToSubmission(t *testing.T) {
 	w := newSimulator(t)
 	id := w.submit(nil)
@@ -60,11 +62,11 @@ func TestCausesLeadFromVerdictToSubmission(t *testing.T) {
 	}
 	want := []string{"ResultReturned", "TaskAcked", "AssignmentDispatched", "JobSubmitted"}
 	if !slices.Equal(chain, want) {
-		t.Errorf("the road back: %v, want %v", chain, want)
+		t.Errorf("chain of causes: %v, want %v", chain, want)
 	}
 }
 
-// TestEffectsOfADecision: what a lost attempt, a disagreement and a submission led to.
+// This test checks the effects of a submission, a lost attempt, a disagreement and a result.
 func TestEffectsOfADecision(t *testing.T) {
 	w := newSimulator(t)
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
@@ -87,10 +89,10 @@ func TestEffectsOfADecision(t *testing.T) {
 	if len(effects) == 0 || effects[0].Type != "AssignmentDispatched" {
 		t.Errorf("the second wave led to %v", describeRelated(effects))
 	}
-	if len(causes) != 0 { // the slot that told the job is not the wave's own
+	if len(causes) != 0 { // the slot whose result caused the wave is not one of the wave's own slots
 		for _, c := range causes {
 			if c.Pos >= wave.Pos {
-				t.Errorf("a cause behind its effect: %v", c.Type)
+				t.Errorf("cause %v is logged after its effect", c.Type)
 			}
 		}
 	}
@@ -101,7 +103,7 @@ func TestEffectsOfADecision(t *testing.T) {
 	}
 }
 
-// TestPipelineAndItsJobs: hand-out and settlement are found although no command's id tells of them.
+// The submission and settlement of a chunk are linked although no command ID connects them.
 func TestPipelineAndItsJobs(t *testing.T) {
 	w := newSimulator(t)
 	id := w.pipeline("numbers", [][]byte{{1}, {2}, {3}}, nil)
@@ -124,7 +126,7 @@ func TestPipelineAndItsJobs(t *testing.T) {
 	}
 }
 
-// TestLinksOfDamagedRecords: bytes that are no fact have no relatives by meaning, and nothing breaks.
+// A record that cannot be decoded has no inferred causes or effects, and causes no panic.
 func TestLinksOfDamagedRecords(t *testing.T) {
 	w := newSimulator(t)
 	w.submit(nil)
@@ -135,17 +137,17 @@ func TestLinksOfDamagedRecords(t *testing.T) {
 		Stream: "assignment--", Pos: 1 << 40,
 	})
 	if causes, effects := findRelated(broken, all); len(causes)+len(effects) > 0 {
-		t.Errorf("a broken record has relatives: %v %v", describeRelated(causes), describeRelated(effects))
+		t.Errorf("an undecodable record has related records: %v %v", describeRelated(causes), describeRelated(effects))
 	}
 	if streams := relatedStreams(broken, ""); len(streams) > 1 {
-		t.Errorf("kin of a broken record: %v", streams)
+		t.Errorf("related streams of an undecodable record: %v", streams)
 	}
 	for _, d := range all {
 		findRelated(d, append(slices.Clone(all), broken))
 	}
 }
 
-// FuzzKin: names and facts from anywhere give few streams.
+// FuzzRelatedStreams checks that any record yields a bounded number of related streams.
 func FuzzRelatedStreams(f *testing.F) {
 	f.Add("job-x", "TaskVerified", []byte{0x1a, 2, 1, 2})
 	f.Add("pipeline-x", "JobsSettled", []byte{8, 1})

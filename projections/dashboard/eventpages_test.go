@@ -18,7 +18,7 @@ func TestEmptyEventListSuggestsCommand(t *testing.T) {
 	newFixture(t, nil).expectText("/events", "No events yet", "shardy event tail")
 }
 
-// TestEventsAreReadBothWays: following the pager shows every event once, whichever end it began at.
+// Following the pager shows every event exactly once, in either direction.
 func TestEventListPagesInBothDirections(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -49,7 +49,7 @@ func TestEventListPagesInBothDirections(t *testing.T) {
 	s.expectText("/events?stream=job-&type=Replica", "ReplicaReturned")
 }
 
-// nextOf is where a page's pager leads on.
+// nextPageLink returns the target of the page's "next" link, or "".
 func nextPageLink(page string) string {
 	m := regexp.MustCompile(`href="([^"]*)" rel="next"`).FindStringSubmatch(page)
 	if m == nil {
@@ -58,7 +58,7 @@ func nextPageLink(page string) string {
 	return strings.ReplaceAll(m[1], "&amp;", "&")
 }
 
-// TestRareEventsAreFoundInSteps: a page looks through a bounded number of events, and leads on.
+// A page scans a bounded number of events and links to the continuation.
 func TestRareEventsAreFoundInSteps(t *testing.T) {
 	s := newFixture(t, nil)
 	var drafts []events.Draft
@@ -71,12 +71,12 @@ func TestRareEventsAreFoundInSteps(t *testing.T) {
 			drafts = nil
 		}
 	}
-	s.sim.submit(nil) // the newest
+	s.sim.submit(nil) // the only match is the newest event
 	page := s.expectText("/events?type=JobSubmitted&order=oldest", "No matching events", "Scanned")
 	s.expectText(nextPageLink(page), "JobSubmitted")
 }
 
-// TestWalkFromVerdictToSubmission follows the links of the pages, as a person would.
+// TestWalkFromVerdictToSubmission follows the links between event pages as a user would.
 func TestWalkFromVerdictToSubmission(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -95,7 +95,7 @@ func TestWalkFromVerdictToSubmission(t *testing.T) {
 		chain = append(chain, m[2])
 	}
 	if got := strings.Join(chain, " "); got != "ResultReturned TaskAcked AssignmentDispatched JobSubmitted" {
-		t.Errorf("the links lead over %s", got)
+		t.Errorf("the links lead through %s", got)
 	}
 	s.expectText(at, "a client submitted the job", "AssignmentDispatched", "opened the slot", "tenant acme", "record 1 of 1")
 	s.expectText(linkRecord(verified.Stream, verified.Rev), "TaskVerified", "Events of the same decision", "ReplicaReturned", "this event")
@@ -103,7 +103,8 @@ func TestWalkFromVerdictToSubmission(t *testing.T) {
 	s.expectText(linkStream(verified.Stream)+"?order=oldest", "TaskVerified")
 }
 
-// TestEveryRecordOfADecisionTellsTheSame: the command travels on the first record alone, causes and effects are of all.
+// Only the first record of a decision carries the command, but every record's page shows it, with
+// the causes and effects of the whole decision.
 func TestRecordsOfOneDecisionShareCommandAndLinks(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -120,7 +121,7 @@ func TestRecordsOfOneDecisionShareCommandAndLinks(t *testing.T) {
 	}
 }
 
-// TestEventsThatAreNotThere: addresses that nobody gave out are not found, or refused.
+// URLs of events that do not exist return 404, and malformed cursors return 400.
 func TestInvalidEventURLs(t *testing.T) {
 	s := newFixture(t, nil)
 	s.sim.submit(nil)
@@ -136,7 +137,7 @@ func TestInvalidEventURLs(t *testing.T) {
 	}
 }
 
-// TestHostileRecords: types, streams and bytes from anywhere are shown as text.
+// Untrusted event types, stream names and data are escaped.
 func TestHostileRecords(t *testing.T) {
 	s := newFixture(t, nil)
 	const evil = `<script>alert(1)</script>"'><img src=x>/../..`
@@ -157,7 +158,7 @@ func TestHostileRecords(t *testing.T) {
 	s.expectPage(linkRecord("shard-"+evil, 1), "does not match the event type")
 }
 
-// TestEventsHideOpenResults: an operator finds no trace of a result before the verdict; an admin does.
+// Before the verdict, a result is hidden from an operator but visible to an admin.
 func TestEventsHideOpenResults(t *testing.T) {
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "root": {Name: "root", Role: RoleAdmin}, "acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}}
@@ -176,7 +177,7 @@ func TestEventsHideOpenResults(t *testing.T) {
 	s.login("acme")
 	for _, path := range []string{"/events", linkStream(at.Stream), linkRecord(at.Stream, at.Rev)} {
 		if a := s.get(path); a.status != http.StatusForbidden {
-			t.Errorf("a client reads %s: %d", path, a.status)
+			t.Errorf("client reading %s: status %d, want 403", path, a.status)
 		}
 	}
 	w.runAllTasks()
@@ -185,7 +186,7 @@ func TestEventsHideOpenResults(t *testing.T) {
 	s.expectPage(linkRecord(at.Stream, at.Rev), sum)
 }
 
-// forwardLog cannot read back.
+// forwardLog is a Log that does not implement events.Backward.
 type forwardLog struct{ log Log }
 
 func (f forwardLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
@@ -207,7 +208,7 @@ func TestLogThatIsReadForwardOnly(t *testing.T) {
 	s.expectText("/events", "JobSubmitted", "can only be read oldest first")
 }
 
-// TestWorkerEventsSayWhoActed: an operator's name is in the words, and the worker's page is one step away.
+// The event's description names the operator, and its page links to the worker.
 func TestWorkerEventsNameTheOperator(t *testing.T) {
 	s := newFixture(t, nil)
 	s.addWorker(s.sim.key(0), 900, 620, nil)
@@ -216,6 +217,6 @@ func TestWorkerEventsNameTheOperator(t *testing.T) {
 	_ = page
 	rec := findRecord(t, s.sim.records("worker-"), "WorkerDrained", 0)
 	if page := s.expectText(linkRecord(rec.Stream, rec.Rev), "carol drained the worker"); !strings.Contains(page, linkWorker(s.sim.key(0))) {
-		t.Error("no way to the worker")
+		t.Error("the event page does not link to the worker")
 	}
 }

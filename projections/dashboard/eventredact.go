@@ -10,25 +10,29 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// content reports whether the viewer may see inputs and outputs: who only watches does not. See the roles of the API.
+// seesContent reports whether the viewer may see inputs and outputs. As in the API, operators,
+// admins and clients may, and staff with only the viewer role may not.
 func (v Viewer) seesContent() bool {
 	return v.Role >= RoleOperator || v.Role >= RoleViewer && v.Tenants != nil
 }
 
-// seesJob reports whether a job exists for the viewer. That a job tests its worker is nobody's business but the staff's.
+// seesJob reports whether the viewer may see a job. Ringers, the jobs that test workers, are
+// visible only to staff.
 func (v Viewer) seesJob(tenant string, kind eventv1.JobKind) bool {
 	return v.Sees(tenant) && (v.Tenants == nil || kind != eventv1.JobKind_JOB_KIND_LITE_TEST)
 }
 
-// redactor cuts out of records what the viewer must not see, by the rules of the API: admins see everything; others do
-// not see results of a job that is not decided, nor the answer of a ringer that is open.
+// redactor removes from records the data that the viewer must not see, following the API's rules.
+// Admins without a tenant restriction see everything. Other viewers see neither the results of an
+// undecided job nor the known answer of an open ringer.
 type redactor struct {
 	viewer  Viewer
 	decided func(job string) bool
 	cache   map[string]bool
 }
 
-// redactor asks the read model which jobs are decided, each at most once.
+// newRedactor returns a redactor that looks up in the read model whether a job is decided, at most
+// once per job.
 func newRedactor(ctx context.Context, model *readmodel.Model, v Viewer) *redactor {
 	return &redactor{viewer: v, cache: map[string]bool{}, decided: func(id string) bool {
 		j, err := model.Job(ctx, id)
@@ -39,13 +43,14 @@ func newRedactor(ctx context.Context, model *readmodel.Model, v Viewer) *redacto
 	}}
 }
 
-// redactorOf knows the state of one job.
+// newJobRedactor returns a redactor for the records of one job whose state is already known.
 func newJobRedactor(v Viewer, job string, state operatorv1.JobState) *redactor {
 	return &redactor{viewer: v, cache: map[string]bool{job: secrecy.Ends(state)}, decided: func(string) bool { return false }}
 }
 
-// cut changes a record that was decoded for this viewer alone. What could not be decoded is not shown to those from
-// whom something may be hidden. It reports whether something was taken away.
+// redact removes hidden data from d and reports whether it removed any. It modifies d, which must
+// not be shared with other viewers. A record that could not be decoded may contain hidden data, so
+// its bytes are removed as well.
 func (x *redactor) redact(d *decodedRecord) bool {
 	if x.viewer.Role >= RoleAdmin && x.viewer.Tenants == nil {
 		return false
@@ -57,7 +62,7 @@ func (x *redactor) redact(d *decodedRecord) bool {
 	if !secrecy.Holds(d.Fact, d.Env.GetCommand()) || x.isDecided(secrecy.JobOf(d.Stream)) {
 		return false
 	}
-	d.Data, d.Meta = nil, nil // not the bytes that hold it
+	d.Data, d.Meta = nil, nil // the raw bytes contain the hidden data too
 	secrecy.Cut(d.Fact, d.Env.GetCommand())
 	return true
 }

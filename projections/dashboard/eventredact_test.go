@@ -11,15 +11,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestResultsOfOpenJobsStayHidden: while a replica is still to be computed, nobody but an admin finds the hash of what
-// the first one returned anywhere in a record, nor the answer of a ringer.
+// While a job is open, only an admin can find a returned output hash or a ringer's known answer
+// anywhere in its records.
 func TestResultsOfOpenJobsStayHidden(t *testing.T) {
 	w := newSimulator(t)
 	answer := bytes.Repeat([]byte{0xA5}, 32)
 	ringer := w.submit(func(s *eventv1.JobSpec, p *eventv1.JobPolicy) {
 		s.Kind, s.KnownChecksum, p.Redundancy, p.Margin = eventv1.JobKind_JOB_KIND_LITE_TEST, answer, 1, 1
 	})
-	w.tasks = nil // nobody works on the ringer
+	w.tasks = nil // leave the ringer open
 	id := w.submit(nil)
 	task := w.tasks[0]
 	w.runNextTask()
@@ -36,7 +36,7 @@ func TestResultsOfOpenJobsStayHidden(t *testing.T) {
 			}
 		}
 		if cuts != 2 {
-			t.Errorf("%v: %d records were cut, want ResultReturned and ReplicaReturned", v, cuts)
+			t.Errorf("%v: %d records were redacted, want ResultReturned and ReplicaReturned", v, cuts)
 		}
 		for _, d := range w.records(actors.JobAddress(ringer).Stream()) {
 			newJobRedactor(v, ringer, open).redact(&d)
@@ -56,7 +56,7 @@ func TestResultsOfOpenJobsStayHidden(t *testing.T) {
 	}
 }
 
-// holds reports whether a record, as it would be shown, holds these bytes.
+// recordContains reports whether any displayable part of d contains secret.
 func recordContains(t *testing.T, d decodedRecord, secret []byte) bool {
 	t.Helper()
 	fact, err := proto.Marshal(d.Fact)

@@ -30,7 +30,8 @@ func (pg *eventPages) routes() routeSet {
 
 const (
 	eventsPageSize = 50
-	// eventsScan is how many records one page looks through for those that a filter passes. What lies beyond is a link.
+	// maxEventsScanned is the number of records that one page scans for matches. A link continues
+	// the scan.
 	maxEventsScanned = 5000
 )
 
@@ -40,21 +41,21 @@ type eventsView struct {
 	Order       []choice
 	Table       table
 	Note        string
-	First       string // link to the list's beginning
+	First       string // link to the first page
 	Next        string
-	OldestFirst bool // the list begins with the oldest
+	OldestFirst bool
 }
 
-// eventFilter is what the list of all events is narrowed to.
+// eventFilter selects events for the event list.
 type eventFilter struct {
-	types, stream string // prefixes
+	types, stream string // prefixes to match
 }
 
 func (f eventFilter) matches(r *events.Record) bool {
 	return strings.HasPrefix(r.Stream, f.stream) && strings.HasPrefix(r.Type, f.types)
 }
 
-// eventRooms are the kinds of streams.
+// streamPrefixes alternates between the stream prefix of an entity type and its label.
 var streamPrefixes = []string{
 	actors.JobType + "-", "Jobs", actors.AssignmentType + "-", "Assignments", actors.PipelineType + "-", "Pipelines",
 	actors.WorkerType + "-", "Workers", actors.ModuleType + "-", "Modules", actors.PolicyType + "-", "Policy", actors.ShardType + "-", "Shards",
@@ -112,7 +113,7 @@ func (pg *eventPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	return v, nil
 }
 
-// placeOf reads where a part of a list begins; 0: at its beginning.
+// parseCursor returns the numeric page cursor in the "after" parameter, or 0 for the first page.
 func parseCursor(q *pageRequest) (uint64, error) {
 	text := q.Query.Get("after")
 	if text == "" {
@@ -127,8 +128,9 @@ func parseCursor(q *pageRequest) (uint64, error) {
 
 type recordSeq = func(yield func(events.Record, error) bool)
 
-// pickRecords takes a page of records that pass, and looks through no more than it may. Last is the place of the last
-// one that it looked at; more says that there may be others behind it.
+// filterRecords returns one page of the records that match f, scanning at most maxEventsScanned.
+// last is the position of the last record scanned, and more reports whether records remain after
+// it.
 func filterRecords(read recordSeq, f eventFilter) (all []decodedRecord, last events.Position, more bool, err error) {
 	seen := 0
 	for r, err := range read {
@@ -156,7 +158,8 @@ func eventTable(q *pageRequest) table {
 	return t
 }
 
-// eventCells are an event's columns in lists.
+// eventCells returns the cells of an event in a list. If stream is true, they include the stream
+// name.
 func eventCells(d *decodedRecord, stream bool) []cell {
 	b := badge{toneQuiet, d.Type}
 	summary := "this version cannot decode the event"
@@ -173,7 +176,7 @@ func eventCells(d *decodedRecord, stream bool) []cell {
 	return []cell{what, where, countCell(uint64(d.Pos)), at}
 }
 
-// shortStream shows a stream's room and enough of its id.
+// shortStream abbreviates a stream name to its entity type and a shortened ID.
 func shortStream(stream string) string {
 	entityType, id, ok := strings.Cut(stream, "-")
 	if !ok {
@@ -196,7 +199,7 @@ type streamView struct {
 	OldestFirst bool
 }
 
-// PageTitle names the stream.
+// PageTitle returns the abbreviated stream name.
 func (v *streamView) PageTitle() string { return shortStream(v.Stream) }
 
 func (pg *eventPages) showStream(ctx context.Context, q *pageRequest) (any, error) {

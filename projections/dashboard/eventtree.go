@@ -12,25 +12,25 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// leaf is a field of a message as a page shows it: a value, or more fields.
+// treeNode is a protobuf field prepared for display. It has either a value or children.
 type treeNode struct {
 	Name     string
-	Text     string // of a value
-	Kind     string // of a value: text, number, bytes, enum, time, bool; of others: list, message
-	Href     string // where the value leads
+	Text     string // formatted value
+	Kind     string // text, number, bytes, enum, time, bool, list, message or note
+	Href     string // link target of the value, if any
 	Children []treeNode
 }
 
-// The bounds of a tree. What is left out is said.
+// Display limits of a tree. The tree notes where something was omitted.
 const (
 	treeDepth = 12
-	treeWidth = 64  // elements of a list
-	treeNodes = 800 // of one tree
-	treeText  = 512 // bytes of a text
-	treeBytes = 64  // bytes in hex
+	treeWidth = 64  // elements per list
+	treeNodes = 800 // nodes per tree
+	treeText  = 512 // bytes per string
+	treeBytes = 64  // bytes shown in hex per value
 )
 
-// tree shows the fields of a message that are set, in the order of the schema.
+// messageTree returns the populated fields of m, ordered by field number.
 func messageTree(m proto.Message) []treeNode {
 	if m == nil {
 		return nil
@@ -79,7 +79,8 @@ func fieldNode(f protoreflect.FieldDescriptor, v protoreflect.Value, depth int, 
 	return out
 }
 
-// plainList reports whether the elements of a list are short enough to stand in one line.
+// isScalarList reports whether the elements of a repeated field are short enough to be shown on one
+// line.
 func isScalarList(f protoreflect.FieldDescriptor) bool {
 	switch f.Kind() {
 	case protoreflect.MessageKind, protoreflect.GroupKind, protoreflect.BytesKind, protoreflect.StringKind:
@@ -142,7 +143,7 @@ func bytesText(b []byte) string {
 	return fmt.Sprintf("%x… (%s)", b[:treeBytes], formatBytes(uint64(len(b))))
 }
 
-// clipText cuts a text at a rune's border, and says so.
+// clipText truncates s to limit bytes at a rune boundary and appends an ellipsis if it does.
 func clipText(s string, limit int) string {
 	s = strings.ToValidUTF8(s, "\uFFFD")
 	if len(s) <= limit {
@@ -155,7 +156,7 @@ func clipText(s string, limit int) string {
 	return s[:cut] + "…"
 }
 
-// bytesLink leads from a worker's key to the worker.
+// bytesLink returns the link to a worker's page if the field is a worker key, and "" otherwise.
 func bytesLink(f protoreflect.FieldDescriptor, b []byte) string {
 	if len(b) != 32 || f.Name() != "worker" && f.FullName() != "shardy.event.v1.WorkerRegistered.key" {
 		return ""
@@ -163,7 +164,7 @@ func bytesLink(f protoreflect.FieldDescriptor, b []byte) string {
 	return linkWorker(b)
 }
 
-// textLink leads from an id to what it names.
+// textLink returns the link to a job or pipeline if the field is its ID, and "" otherwise.
 func textLink(f protoreflect.FieldDescriptor, s string) string {
 	switch f.Name() {
 	case "pipeline":

@@ -58,7 +58,7 @@ func TestTreeShowsPopulatedFields(t *testing.T) {
 	}
 }
 
-// TestTreeIsBounded: a fact of 100,000 entries does not become a page of 100,000 lines, and the page says so.
+// A fact with 100,000 entries is truncated, and the tree notes the omission.
 func TestTreeIsBounded(t *testing.T) {
 	f := &eventv1.JobsSettled{}
 	for i := range 100_000 {
@@ -66,7 +66,7 @@ func TestTreeIsBounded(t *testing.T) {
 	}
 	leaves := messageTree(f)
 	if n := countNodes(leaves); n > 2*treeNodes {
-		t.Errorf("%d leaves", n)
+		t.Errorf("the tree has %d nodes", n)
 	}
 	jobs := nodeAt(leaves, "jobs")
 	if last := jobs.Children[len(jobs.Children)-1]; !strings.Contains(last.Text, "more") {
@@ -74,7 +74,7 @@ func TestTreeIsBounded(t *testing.T) {
 	}
 }
 
-// FuzzTree: whatever bytes a record holds, its tree is bounded.
+// FuzzTree checks that the tree of any record is bounded.
 func FuzzTree(f *testing.F) {
 	for i := range events.Types() {
 		f.Add(uint8(i), []byte{0x0a, 3, 0x0a, 1, 7, 0x12, 0x00})
@@ -89,10 +89,10 @@ func FuzzTree(f *testing.F) {
 			return
 		}
 		if n := countNodes(messageTree(fact)); n > 2*treeNodes+treeDepth {
-			t.Fatalf("%d leaves", n)
+			t.Fatalf("the tree has %d nodes", n)
 		}
 		if strings.TrimSpace(describeFact(fact).String()) == "" {
-			t.Fatalf("%T has no words", fact)
+			t.Fatalf("%T has no description", fact)
 		}
 	})
 }

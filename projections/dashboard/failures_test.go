@@ -10,7 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestAWorkerThatLiesLooksLikeOne: it is the first of the list, marked by colour and words, and banned from where it is seen.
+// A dishonest worker is listed first, is marked by colour and text, and can be banned from the
+// pages that show it.
 func TestDishonestWorkerIsHighlighted(t *testing.T) {
 	did := &fakeActions{}
 	s := newFixture(t, func(d *Deps) {
@@ -28,10 +29,10 @@ func TestDishonestWorkerIsHighlighted(t *testing.T) {
 	dishonest := hex.EncodeToString(w.key(1))
 	list := s.expectPage("/workers", "21 contradicted, 2 ringers failed", "Wrong results")
 	if first := list[strings.Index(list, "<tr id="):]; !strings.HasPrefix(first, `<tr id="row-`+dishonest+`" class="dead">`) {
-		t.Errorf("the liar is not the first, or not marked: %.200s", first)
+		t.Errorf("the dishonest worker is not first or not marked: %.200s", first)
 	}
 	if n := strings.Count(list, `action="/workers/`); n != 1 {
-		t.Errorf("%d workers can be banned from the list, want the liar alone", n)
+		t.Errorf("%d workers have a ban form in the list, want 1", n)
 	}
 	s.expectPage(linkWorker(w.key(1)), "This worker returned wrong results: 21 contradicted by verdicts")
 	s.expectPage(linkJob(id), `action="`+linkWorker(w.key(1))+`/ban"`)
@@ -39,13 +40,13 @@ func TestDishonestWorkerIsHighlighted(t *testing.T) {
 		t.Errorf("after the ban: %s %d", a.path, a.status)
 	}
 	if got := strings.Join(did.calls(), "; "); got != "ban op "+dishonest+" 21 contradicted by verdicts" {
-		t.Errorf("done: %s", got)
+		t.Errorf("actions requested: %s", got)
 	}
 	s.login("eye")
 	expectAbsent(t, s.expectPage("/workers", "Wrong results")+s.expectPage(linkJob(id)), dishonest+"/ban")
 }
 
-// TestFailuresOfModulesAreNotGreen: a result that says trap or out of fuel is no success, wherever it is shown.
+// No page shows a trap or an out-of-fuel result as a success.
 func TestFailuresOfModulesAreNotGreen(t *testing.T) {
 	for status, words := range map[eventv1.ResultStatus]string{
 		eventv1.ResultStatus_RESULT_STATUS_TRAP: "trap", eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL: "out of fuel",

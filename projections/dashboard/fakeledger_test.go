@@ -25,14 +25,15 @@ import (
 
 const testChain = "demo-1"
 
-// mint is a chain in memory: the real state machine, and blocks that its validators sign. It answers what the screens ask.
+// fakeLedger is an in-memory Ledger. It runs the real state machine and signs blocks with its
+// validators' keys.
 type fakeLedger struct {
 	t       testing.TB
-	keys    []ed25519.PrivateKey // of validators; the first is this orchestrator's
+	keys    []ed25519.PrivateKey // validators' keys; the first is this orchestrator's
 	genesis []byte
 	salt    uint64
 	at      int64
-	absent  int // validator who signs nothing; 0: all sign
+	absent  int // index of a validator that never signs; 0 if all sign
 
 	mu       sync.Mutex
 	state    ledger.State
@@ -56,7 +57,8 @@ func seedKey(n int) ed25519.PrivateKey {
 
 func public(key ed25519.PrivateKey) []byte { return key.Public().(ed25519.PublicKey) }
 
-// newMint begins a chain of five validators. Workers get some money, and stakes that differ.
+// newFakeLedger starts a chain with five validators. Each worker gets a different balance and
+// stake.
 func newFakeLedger(t testing.TB, at int64, workers []ed25519.PrivateKey, change func(*ledgerv1.Genesis)) *fakeLedger {
 	t.Helper()
 	m := &fakeLedger{t: t, at: at, newBlock: make(chan struct{}), role: "validator"}
@@ -90,7 +92,7 @@ func newFakeLedger(t testing.TB, at int64, workers []ed25519.PrivateKey, change 
 	return m
 }
 
-// tx makes a signed transaction.
+// tx returns a signed transaction.
 func (m *fakeLedger) tx(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) ledger.Checked {
 	m.t.Helper()
 	m.salt++
@@ -103,7 +105,7 @@ func (m *fakeLedger) tx(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) 
 	return c
 }
 
-// add makes a block, in which the transactions may fail.
+// addBlock commits a block and returns the receipts of its transactions, which may have failed.
 func (m *fakeLedger) addBlock(txs ...ledger.Checked) []*ledgerv1.Receipt {
 	m.t.Helper()
 	m.mu.Lock()
@@ -133,7 +135,8 @@ func (m *fakeLedger) addBlock(txs ...ledger.Checked) []*ledgerv1.Receipt {
 	return next.Receipts
 }
 
-// must adds a block with one transaction that works, and returns its id.
+// mustCommit commits a block with one transaction, which must succeed, and returns the
+// transaction's ID.
 func (m *fakeLedger) mustCommit(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) []byte {
 	m.t.Helper()
 	t := m.tx(sender, actions...)
@@ -195,7 +198,7 @@ func (m *fakeLedger) GetProof(_ context.Context, req *operatorv1.GetProofRequest
 	case *operatorv1.GetProofRequest_Penalty:
 		trieKey = seal.PenaltyKey(p.Penalty.Orchestrator, p.Penalty.Worker, p.Penalty.Job)
 	default:
-		m.t.Errorf("a place that no screen needs: %v", req)
+		m.t.Errorf("unexpected proof request: %v", req)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -209,7 +212,7 @@ func (m *fakeLedger) ListAccounts(_ context.Context, req *operatorv1.ListAccount
 	defer m.mu.Unlock()
 	size := int(req.GetPageSize())
 	if size == 0 || size > 500 {
-		m.t.Errorf("a page of %d accounts", size)
+		m.t.Errorf("invalid page size %d", size)
 	}
 	res := &operatorv1.ListAccountsResponse{Height: m.state.Height()}
 	found := req.GetPageToken() == ""
@@ -300,7 +303,8 @@ func (m *fakeLedger) GetTransaction(_ context.Context, req *operatorv1.GetTransa
 	return nil, ErrNotFound
 }
 
-// ListTransactions finds what names an account or a job anywhere, which is more than the real one does.
+// ListTransactions matches the account or job anywhere in the encoded transaction, which is looser
+// than the real implementation.
 func (m *fakeLedger) ListTransactions(_ context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -332,7 +336,7 @@ func (m *fakeLedger) ListTransactions(_ context.Context, req *operatorv1.ListTra
 
 var testModule, testInput = sha256.Sum256([]byte("module")), sha256.Sum256([]byte("input"))
 
-// signedResult is a worker's signed answer. Those with the same fuel agree.
+// signedResult returns a worker's signed result. Results with the same fuel agree.
 func signedResult(job string, worker ed25519.PrivateKey, slot uint32, fuel uint64) *ledgerv1.Result {
 	output := sha256.Sum256(binary.BigEndian.AppendUint64(nil, fuel))
 	s := proof.Statement{
@@ -341,7 +345,7 @@ func signedResult(job string, worker ed25519.PrivateKey, slot uint32, fuel uint6
 	return &ledgerv1.Result{Worker: public(worker), Slot: slot, Token: s.Token, Status: s.Status, Fuel: fuel, Output: output[:], Attestation: s.Sign(worker)}
 }
 
-// decided is what a job's orchestrator decided, with the results it decided from.
+// newDecision returns a verdict in which the good workers agree and the bad ones are contradicted.
 func newDecision(job string, good []ed25519.PrivateKey, bad ...ed25519.PrivateKey) *ledgerv1.Decision {
 	d := &ledgerv1.Decision{
 		Job: job, Module: testModule[:], Input: testInput[:], Basis: eventv1.VerdictBasis_VERDICT_BASIS_QUORUM, Referee: true, PolicyVersion: 4, LogSize: 8_120,

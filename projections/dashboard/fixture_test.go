@@ -27,10 +27,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// patience is for a machine that does other things as well.
+// testTimeout is generous so that tests pass on a loaded machine.
 const testTimeout = 2 * time.Minute
 
-// scene is a dashboard over a real read model that follows a plant's log.
+// fixture serves a dashboard over a real read model that follows a simulator's log.
 type fixture struct {
 	t      testing.TB
 	sim    *simulator
@@ -41,7 +41,7 @@ type fixture struct {
 	client *http.Client
 }
 
-// newScene serves a dashboard. Change may plug in more than the read model.
+// newFixture starts a fixture. If change is not nil, it can modify the dashboard's dependencies.
 func newFixture(t testing.TB, change func(*Deps)) *fixture {
 	t.Helper()
 	s := &fixture{t: t, sim: newSimulator(t)}
@@ -87,7 +87,8 @@ func newFixture(t testing.TB, change func(*Deps)) *fixture {
 	return s
 }
 
-// retold is a log whose records carry the time of their command, so that a scene can lie in the past.
+// backdatedLog gives each record the time of its command, so that a fixture can have a history in
+// the past.
 type backdatedLog struct{ *memlog.Log }
 
 func (l backdatedLog) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
@@ -109,7 +110,7 @@ func (l backdatedLog) Tail(ctx context.Context, after events.Position, f events.
 	}
 }
 
-// settle waits until the read model shows everything that is in the log.
+// waitForModel waits until the read model has applied the whole log.
 func (s *fixture) waitForModel() {
 	s.t.Helper()
 	head, err := s.sim.log.Head(s.t.Context())
@@ -123,7 +124,7 @@ func (s *fixture) waitForModel() {
 	}
 }
 
-// answered is what a request got, with the page where it ended up.
+// response is an HTTP response, with the path reached after redirects.
 type response struct {
 	status int
 	header http.Header
@@ -167,7 +168,7 @@ func (s *fixture) do(method, path string, form url.Values, header http.Header) r
 	return response{res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(body)}
 }
 
-// page gets a page that must be there, and holds its text to what is wanted.
+// expectPage fetches a page, requires status 200, and checks that its HTML contains all of wants.
 func (s *fixture) expectPage(path string, wants ...string) string {
 	s.t.Helper()
 	a := s.get(path)
@@ -184,8 +185,8 @@ func (s *fixture) expectPage(path string, wants ...string) string {
 
 var links = regexp.MustCompile(`<a [^>]*?href="([^"#]+)"`)
 
-// crawl follows the links from the first screen, some of each kind of page, and returns the pages that it saw. Every
-// link must lead to something.
+// crawl follows links from the overview, at most perKind for each kind of page, and returns the
+// pages that it visited. It fails the test on a broken link.
 func (s *fixture) crawl(perKind int) []string {
 	s.t.Helper()
 	kinds, seen, queue := map[string]int{}, map[string]bool{"/": true}, []string{"/"}
@@ -195,7 +196,7 @@ func (s *fixture) crawl(perKind int) []string {
 		queue = queue[1:]
 		a := s.get(at)
 		if a.status != http.StatusOK {
-			s.t.Errorf("%s leads to %d\n%.600s", at, a.status, a.body)
+			s.t.Errorf("GET %s: status %d\n%.600s", at, a.status, a.body)
 			continue
 		}
 		if !strings.HasPrefix(a.header.Get("Content-Type"), "text/html") {
@@ -220,7 +221,7 @@ func (s *fixture) crawl(perKind int) []string {
 	return pages
 }
 
-// kindOf tells pages of one sort by their path without ids, and the names of their parameters.
+// pageKind classifies a URL by its path with the IDs masked, and by the names of its parameters.
 func pageKind(u *url.URL) string {
 	parts := strings.Split(u.Path, "/")
 	for i, p := range parts {
@@ -258,7 +259,8 @@ func workerCmd(kind any) *eventv1.Command {
 	return nil
 }
 
-// join lets a worker connect, claim a speed and prove another one. The tier follows from the proof.
+// addWorker connects a worker that claims one speed and is benchmarked at another, both in MFLOPS.
+// The benchmark determines its tier.
 func (s *fixture) addWorker(key []byte, claimed, proven uint64, profile *eventv1.Profile) {
 	s.t.Helper()
 	p, at := s.sim, actors.WorkerAddress(key)
@@ -272,11 +274,11 @@ func (s *fixture) addWorker(key []byte, claimed, proven uint64, profile *eventv1
 	profile.Mflops, profile.MaxAllocationBytes, profile.ChunkBytes = claimed, 4<<30, 1<<20
 	p.mustExecute(at, workerCmd(&eventv1.ConnectWorker{Key: key, Session: session, Group: "10.0.0.0/24", Node: "north"}))
 	p.mustExecute(at, workerCmd(&eventv1.ReportProfile{Profile: profile}))
-	work, elapsed := proven*1_000_000, uint64(1_000_000) // milli-GFLOPS over a second
+	work, elapsed := proven*1_000_000, uint64(1_000_000) // the work done in one second at that speed
 	p.mustExecute(at, workerCmd(&eventv1.RecordChallenge{
 		Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: session, Work: work, Fuel: work, ElapsedUs: elapsed, ProofTtlS: 86_400,
 	}))
-	p.mustExecute(at, workerCmd(&eventv1.RecordChallenge{ // a nonce counts once
+	p.mustExecute(at, workerCmd(&eventv1.RecordChallenge{ // a nonce can be used only once
 		Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Nonce: append([]byte{^session[0]}, session[1:]...), Work: 3 << 30, ElapsedUs: elapsed, ProofTtlS: 86_400,
 	}))
 	p.mustExecute(at, workerCmd(&eventv1.AdmitWorker{Policy: &eventv1.AdmissionPolicy{
@@ -284,7 +286,8 @@ func (s *fixture) addWorker(key []byte, claimed, proven uint64, profile *eventv1
 	}}))
 }
 
-// fleet lets the plant's workers join: two of tier 3, three of tier 2, the rest of tier 1.
+// addWorkers connects the simulator's workers: two in tier 3, three in tier 2, and the rest in tier
+// 1.
 func (s *fixture) addWorkers() {
 	for i := range s.sim.workers {
 		claimed, proven := uint64(900), uint64(620)
@@ -298,7 +301,7 @@ func (s *fixture) addWorkers() {
 	}
 }
 
-// tokens is an Access for tests: a token is the name of its viewer.
+// tokens is an Access backed by a map from token to viewer.
 type tokens map[string]Viewer
 
 func (a tokens) Identify(_ context.Context, token string) (Viewer, error) {
@@ -309,13 +312,13 @@ func (a tokens) Identify(_ context.Context, token string) (Viewer, error) {
 	return v, nil
 }
 
-// login logs a client in with a token.
+// login logs the fixture's client in with token.
 func (s *fixture) login(token string) response {
 	s.t.Helper()
 	return s.post("/login", "token", token, "next", "/")
 }
 
-// deeds records what the screens ask for.
+// callRecorder records calls as strings, or fails them with err if that is set.
 type callRecorder struct {
 	mu       sync.Mutex
 	recorded []string

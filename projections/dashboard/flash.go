@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// flash is one message that the next page shows: what became of an action.
+// flash is a one-time message that reports the outcome of an action on the next page.
 type flash struct {
-	Kind string // "done" or "refused"
+	Kind string // flashDone or flashRefused
 	Text string
 }
 
-// The kinds of messages.
+// The kinds of flash. Each value is also a CSS class.
 const (
 	flashDone    = "done"
 	flashRefused = "refused"
@@ -42,7 +42,7 @@ func newFlashStore(loginKey []byte, cookies cookieWriter) *flashStore {
 	return s
 }
 
-// setFlash puts a message into a cookie that only this process could have signed.
+// set stores f in a signed cookie.
 func (s *flashStore) set(w http.ResponseWriter, r *http.Request, f flash) {
 	f.Text = clip(sanitize(f.Text), 400)
 	text, err := json.Marshal(f)
@@ -59,7 +59,8 @@ func (s *flashStore) sign(text []byte) []byte {
 	return m.Sum(nil)
 }
 
-// takeFlash returns the message for this page, if there is one, and takes it away.
+// pop returns the request's flash and deletes its cookie. It returns nil if there is no validly
+// signed flash.
 func (s *flashStore) pop(w http.ResponseWriter, r *http.Request) *flash {
 	c, err := r.Cookie(flashCookie)
 	if err != nil {

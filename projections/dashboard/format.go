@@ -13,8 +13,9 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// plain makes text of strangers safe to look at: control characters, and characters that turn the direction of writing
-// or cannot be seen, become visible. Escaping for HTML is left to the template.
+// sanitize makes untrusted text safe to display. It replaces control characters, bidirectional
+// overrides and other invisible characters with visible ones. HTML escaping is left to the
+// template.
 func sanitize(s string) string {
 	clean := true
 	for _, r := range s {
@@ -32,7 +33,7 @@ func sanitize(s string) string {
 		case r == utf8.RuneError:
 			b.WriteRune('\uFFFD')
 		case r < 0x20:
-			b.WriteRune(0x2400 + r) // control pictures
+			b.WriteRune(0x2400 + r) // Unicode Control Pictures block
 		case r == 0x7f:
 			b.WriteRune('\u2421')
 		case isInvisible(r):
@@ -64,10 +65,11 @@ func clip(s string, limit int) string {
 	return s
 }
 
-// words turns an identifier into words: ACK_TIMEOUT and ack_timeout become "ack timeout".
+// identifierWords turns an identifier into lower-case words. Both ACK_TIMEOUT and ack_timeout
+// become "ack timeout".
 func identifierWords(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", " ")) }
 
-// capital writes the first letter large.
+// capitalize converts the first letter of s to upper case.
 func capitalize(s string) string {
 	r, n := utf8.DecodeRuneInString(s)
 	if n == 0 || r == utf8.RuneError {
@@ -76,7 +78,8 @@ func capitalize(s string) string {
 	return string(unicode.ToUpper(r)) + s[n:]
 }
 
-// enumWords names a value of a protobuf enum without the prefix that all its values share. It is "" for unspecified.
+// enumWords returns the name of a protobuf enum value as words, without the given prefix. It
+// returns "" for the unspecified value.
 func enumWords(name, prefix string) string {
 	name = strings.TrimPrefix(name, prefix)
 	if name == "UNSPECIFIED" {
@@ -85,7 +88,7 @@ func enumWords(name, prefix string) string {
 	return identifierWords(name)
 }
 
-// shortID shows the beginning and the end of a long id.
+// shortID abbreviates a long ID to its start and end.
 func shortID(id string) string {
 	id = sanitize(id)
 	if len(id) <= 14 {
@@ -97,7 +100,7 @@ func shortID(id string) string {
 	return clip(id, 14)
 }
 
-// shortKey shows a key or a hash.
+// shortKey formats a key or hash as abbreviated hex, or as a dash if it is empty.
 func shortKey(b []byte) string {
 	if len(b) == 0 {
 		return "–"
@@ -105,12 +108,13 @@ func shortKey(b []byte) string {
 	return shortID(hex.EncodeToString(b))
 }
 
-// thousands writes a number with thin separators, for example 12 345.
+// formatCount formats n with narrow spaces as thousands separators, for example 12 345.
 func formatCount[T int | int32 | int64 | uint | uint32 | uint64](n T) string {
 	return narrate.Thousands(n)
 }
 
-// counted writes a count of the read model. One under filters may end at the model's limit.
+// formatFilteredCount formats a count from the read model. A filtered count stops at
+// readmodel.CountLimit and is then shown with a plus sign.
 func formatFilteredCount(n int64, filtered bool) string {
 	if filtered && n >= readmodel.CountLimit {
 		return formatCount(n) + "+"
@@ -118,7 +122,7 @@ func formatFilteredCount(n int64, filtered bool) string {
 	return formatCount(n)
 }
 
-// anyCount is thousands for templates.
+// formatAnyCount is formatCount for templates, which cannot call generic functions.
 func formatAnyCount(n any) (string, error) {
 	switch n := n.(type) {
 	case int:
@@ -137,10 +141,10 @@ func formatAnyCount(n any) (string, error) {
 	return "", fmt.Errorf("count: %T is not an integer", n)
 }
 
-// sizeOf writes bytes in binary units, three digits: 1.50 MiB.
+// formatBytes formats a size in binary units with three significant digits, for example 1.50 MiB.
 func formatBytes(n uint64) string { return narrate.Size(n) }
 
-// rateOf writes a number a second.
+// formatRate formats a rate, without its unit.
 func formatRate(f float64) string {
 	switch {
 	case f <= 0 || math.IsNaN(f) || math.IsInf(f, 0):
@@ -151,16 +155,18 @@ func formatRate(f float64) string {
 	return narrate.ThreeDigits(f)
 }
 
-// gops writes million operations a second.
+// formatGOPS formats millions of operations per second as GOPS.
 func formatGOPS(million uint64) string { return narrate.ThreeDigits(float64(million)/1000) + " GOPS" }
 
-// gflops writes milli-GFLOPS.
+// formatGFLOPS formats MFLOPS as GFLOPS.
 func formatGFLOPS(milli uint64) string { return narrate.GFLOPS(milli) }
 
-// lasting writes a duration for people: 850 µs, 12 ms, 3.2 s, 4 min 10 s, 3 h 5 min, 2 d 4 h.
+// formatDuration formats d for display, for example 850 µs, 12 ms, 3.2 s, 4 min 10 s, 3 h 5 min or
+// 2 d 4 h.
 func formatDuration(d time.Duration) string { return narrate.Duration(d) }
 
-// ago writes how long a time lies back: "now", "5 s ago", "3 min ago", "in 2 h". app.js writes the same words.
+// formatRelative formats t relative to now, for example "now", "5 s ago" or "in 2 h". app.js must
+// produce the same text.
 func formatRelative(t, now time.Time) string {
 	d := now.Sub(t)
 	switch {
@@ -184,5 +190,5 @@ func formatRoughDuration(d time.Duration) string {
 	return fmt.Sprintf("%d d", d/(24*time.Hour))
 }
 
-// exact writes a time in full.
+// formatTime formats t in UTC with millisecond precision.
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000 UTC") }

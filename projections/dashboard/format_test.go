@@ -45,11 +45,11 @@ func TestSanitizeRemovesInvisibleCharacters(t *testing.T) {
 		s := rapid.OneOf(rapid.String(), rapid.StringOf(rapid.RuneFrom(nil, unicode.Cc, unicode.Cf)), rapid.Map(rapid.SliceOf(rapid.Byte()), func(b []byte) string { return string(b) })).Draw(t, "text")
 		got := sanitize(s)
 		if !utf8.ValidString(got) || sanitize(got) != got {
-			t.Fatalf("plain(%q) = %q, which is not plain", s, got)
+			t.Fatalf("sanitize(%q) = %q, which is invalid UTF-8 or changes when sanitised again", s, got)
 		}
 		for _, r := range got {
 			if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) {
-				t.Fatalf("plain(%q) lets %U through", s, r)
+				t.Fatalf("sanitize(%q) lets %U through", s, r)
 			}
 		}
 		n := rapid.IntRange(1, 40).Draw(t, "most")
@@ -71,7 +71,7 @@ func TestRoundAxisMax(t *testing.T) {
 
 var token = regexp.MustCompile(`--([a-z-]+): (#[0-9a-f]{6});`)
 
-// colours reads the tokens of one theme out of the style sheet.
+// colours extracts the colour variables from a section of the style sheet.
 func colours(css string) map[string]string {
 	out := map[string]string{}
 	for _, m := range token.FindAllStringSubmatch(css, -1) {
@@ -95,8 +95,9 @@ func luminance(t *testing.T, hex string) float64 {
 	return 0.2126*part(n>>16) + 0.7152*part(n>>8) + 0.0722*part(n)
 }
 
-// TestContrast holds every pair of colours that text uses to WCAG 2.2 AA, 4.5 to 1, in both themes, and the dark theme
-// to being the same by choice and by the system's wish.
+// TestContrast checks that every text and background pair meets the WCAG 2.2 AA contrast ratio of
+// 4.5 to 1 in both themes. It also checks that the dark theme is the same whether the user or the
+// system selects it.
 func TestContrast(t *testing.T) {
 	css, err := os.ReadFile("static/app.css")
 	if err != nil {
@@ -108,10 +109,10 @@ func TestContrast(t *testing.T) {
 	}
 	system, chosen, ok := strings.Cut(rest, `:root[data-theme="dark"]`)
 	if !ok {
-		t.Fatal("no dark theme by choice")
+		t.Fatal("no user-selected dark theme")
 	}
 	chosen, _, _ = strings.Cut(chosen, "}")
-	for name, theme := range map[string]map[string]string{"light": colours(light), "dark by wish": colours(system), "dark by choice": colours(chosen)} {
+	for name, theme := range map[string]map[string]string{"light": colours(light), "system dark": colours(system), "user-selected dark": colours(chosen)} {
 		for _, pair := range [][2]string{
 			{"text", "bg"},
 			{"text", "panel"},
@@ -144,11 +145,11 @@ func TestContrast(t *testing.T) {
 		}
 	}
 	if a, b := colours(system), colours(chosen); len(a) != len(b) {
-		t.Errorf("dark by wish has %d colours, by choice %d", len(a), len(b))
+		t.Errorf("the system dark theme has %d colours, the user-selected one %d", len(a), len(b))
 	} else {
 		for k, v := range a {
 			if b[k] != v {
-				t.Errorf("dark --%s is %s by wish, %s by choice", k, v, b[k])
+				t.Errorf("--%s is %s in the system dark theme, %s in the user-selected one", k, v, b[k])
 			}
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// hostile are texts that want out of where they are shown.
+// hostile lists strings that try to escape from the context in which they are displayed.
 var hostile = []string{
 	`<script>window.pwned=1</script>`,
 	`"><img src=x onerror=window.pwned=1>`,
@@ -32,7 +32,7 @@ var hostile = []string{
 	"\xff\xfe not text",
 }
 
-// cut bounds a text to what the rooms take.
+// truncate shortens s to valid UTF-8 that the entities accept.
 func truncate(s string, limit int) string {
 	if len(s) <= limit {
 		return strings.ToValidUTF8(s, "?")
@@ -40,7 +40,8 @@ func truncate(s string, limit int) string {
 	return strings.ToValidUTF8(s[:limit], "?")
 }
 
-// hostileScene has hostile text in every field that a stranger, or an operator, can fill.
+// newHostileFixture returns a fixture with hostile text in every field that a worker, client or
+// operator controls.
 func newHostileFixture(t testing.TB) *fixture {
 	acts := &fakeActions{}
 	s := newFixture(t, func(d *Deps) {
@@ -91,7 +92,8 @@ func TestHostileTextIsEscaped(t *testing.T) {
 	s.do("POST", linkWorker(make([]byte, 32))+"/drain", map[string][]string{"reason": {hostile[0]}, "back": {"//evil.example"}}, nil)
 }
 
-// checkPage parses a page and holds that it runs nothing and leads nowhere but here.
+// checkPage parses a page and checks that it has no inline scripts, no invisible control characters
+// and no links to other hosts.
 func checkPage(t *testing.T, path, body string) {
 	t.Helper()
 	z := html.NewTokenizer(strings.NewReader(body))
@@ -104,7 +106,7 @@ func checkPage(t *testing.T, path, body string) {
 			return
 		case html.TextToken:
 			if text := string(z.Text()); strings.ContainsAny(text, "\x1b\x00\x07\u202e\u2066\u200b") {
-				t.Errorf("%s: text that acts: %.80q", path, text)
+				t.Errorf("%s: text contains control characters: %.80q", path, text)
 			}
 		case html.StartTagToken, html.SelfClosingTagToken:
 			checkTag(t, path, z.Token())
@@ -122,12 +124,12 @@ func checkTag(t *testing.T, path string, tag html.Token) {
 			t.Errorf("%s: <%s %s=%.80q>", path, tag.Data, a.Key, a.Val)
 		case slices.Contains([]string{"href", "src", "action"}, a.Key):
 			if a.Val != "" && !strings.HasPrefix(a.Val, "/") && !strings.HasPrefix(a.Val, "#") || strings.HasPrefix(a.Val, "//") {
-				t.Errorf("%s: <%s %s=%.80q> leads away", path, tag.Data, a.Key, a.Val)
+				t.Errorf("%s: <%s %s=%.80q> points to another origin", path, tag.Data, a.Key, a.Val)
 			}
 		}
 	}
 	if tag.Data == "script" && !slices.ContainsFunc(tag.Attr, func(a html.Attribute) bool { return a.Key == "src" && strings.HasPrefix(a.Val, "/static/") }) {
-		t.Errorf("%s: a script of its own", path)
+		t.Errorf("%s: script that is not a static asset", path)
 	}
 	if tag.Data == "iframe" || tag.Data == "object" || tag.Data == "embed" || tag.Data == "base" {
 		t.Errorf("%s: <%s>", path, tag.Data)
@@ -147,7 +149,7 @@ func TestHostileTextInABrowser(t *testing.T) {
 				tab.await(`document.querySelector("[data-live-state]").dataset.state === "live"`)
 			}
 			if evaluate[bool](tab, `"pwned" in window`) {
-				t.Errorf("%s ran what a stranger wrote", path)
+				t.Errorf("%s executed an injected script", path)
 			}
 			tab.checkLayout(path)
 		}
@@ -158,7 +160,8 @@ func TestHostileTextInABrowser(t *testing.T) {
 	}
 }
 
-// FuzzRequests holds that no address, form or cookie makes the handler fail.
+// FuzzRequests checks that no URL, form or cookie causes an internal error or a redirect to another
+// host.
 func FuzzRequests(f *testing.F) {
 	f.Add("GET", "/workers?tier=2", "", "")
 	f.Add("POST", "/workers/00/drain", "reason=x", "shardy_flash=AAAA")
@@ -180,7 +183,7 @@ func FuzzRequests(f *testing.F) {
 			t.Fatalf("%s %q %q: 500\n%s", method, path, body, w.Body)
 		}
 		if to := w.Header().Get("Location"); to != "" && (!strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//")) {
-			t.Fatalf("%s %q %q leads to %q", method, path, body, to)
+			t.Fatalf("%s %q %q redirects to %q", method, path, body, to)
 		}
 	})
 }

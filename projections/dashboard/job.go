@@ -18,23 +18,24 @@ import (
 type jobView struct {
 	ID                string
 	State             badge
-	Dead              string // link to the dead letter's page
+	Dead              string // link to the dead-letter page, if the job is dead-lettered
 	Properties        []property
 	Cancel            *form
 	Ballot            ballot
 	Timeline          timeline
 	Attempts          table
-	WaitReasons       []string // why it is where it is
+	WaitReasons       []string
 	Result            *preview
-	UnavailableReason string // why there is no result to see
+	UnavailableReason string // why Result is nil
 	History           history
 	Labels            []property
 }
 
-// PageTitle names the job.
+// PageTitle returns a title with the job's ID.
 func (v *jobView) PageTitle() string { return "Job " + shortID(v.ID) }
 
-// seenJob finds the job of a page, or says that it does not exist for the viewer.
+// visibleJob returns the job that the request's path names. It returns errNotFound if the viewer
+// may not see the job.
 func visibleJob(ctx context.Context, model *readmodel.Model, q *pageRequest) (*readmodel.Job, error) {
 	id := q.Path["id"]
 	if err := events.CheckEntityID(id); err != nil {
@@ -89,7 +90,7 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	return v, err
 }
 
-// explain asks the host why the job waits. A host that does not know says nothing.
+// explain asks the host why the job is waiting. It returns nil if the host fails or is too slow.
 func (pg *jobPages) explain(ctx context.Context, id string) []string {
 	if pg.explainJob == nil {
 		return nil
@@ -154,7 +155,8 @@ func labelProperties(spec *eventv1.JobSpec) []property {
 	return props
 }
 
-// result is what the job computed, if the viewer may see it.
+// outputPreview returns a preview of the job's verified output, or else the reason why none is
+// shown.
 func (pg *jobPages) outputPreview(ctx context.Context, q *pageRequest, j *readmodel.Job) (*preview, string) {
 	switch {
 	case j.State == operatorv1.JobState_JOB_STATE_OPEN:
@@ -174,7 +176,7 @@ func (pg *jobPages) outputPreview(ctx context.Context, q *pageRequest, j *readmo
 	return &p, ""
 }
 
-// verified finds a job whose content the viewer may have.
+// verifiedJob returns the requested job if it is verified and the viewer may see its output.
 func (pg *jobPages) verifiedJob(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
 	j, err := visibleJob(r.Context(), pg.model, q)
 	if err != nil {
@@ -212,7 +214,8 @@ func (pg *jobPages) outputImage(w http.ResponseWriter, r *http.Request, q *pageR
 	return pg.content.sendImage(w, r, j.Verdict.Output)
 }
 
-// ownInput finds the input of a job that the viewer may have. That of a ringer is no secret: it was a client's.
+// jobWithContent returns the requested job if the viewer may see its input. A ringer's input needs
+// no extra protection, because it is copied from a client's job.
 func (pg *jobPages) jobWithContent(r *http.Request, q *pageRequest) (*readmodel.Job, error) {
 	j, err := visibleJob(r.Context(), pg.model, q)
 	if err == nil && !q.Viewer.seesContent() {

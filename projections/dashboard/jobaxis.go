@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// axis maps times to places from 0 to 100. Time is drawn to scale, but for long whiles in which nothing happened: these
-// are cut, so that a job that was requeued after two days still shows what its attempts did.
+// axis maps times to positions from 0 to 100. Time is drawn to scale, except that long idle gaps
+// are collapsed. The attempts of a job that was requeued after two days therefore remain visible.
 type axis struct {
-	pieces  []axisPiece // in the order of time, without holes
+	pieces  []axisPiece // contiguous and in time order
 	beginUs int64
 }
 
@@ -19,15 +19,15 @@ type axisPiece struct {
 	cut          bool
 }
 
-// interval is a while in which something happened; a moment has no length.
+// interval is a period of activity, in Unix microseconds. An instant has zero length.
 type interval struct{ fromUs, toUs int64 }
 
 const (
-	cutWidth  = 6.0  // of a while that was cut
-	cutsWidth = 40.0 // of all of them together
+	cutWidth  = 6.0  // width of one collapsed gap
+	cutsWidth = 40.0 // maximum total width of the collapsed gaps
 )
 
-// newAxis draws an axis over everything that happened.
+// newAxis returns an axis that covers all the given intervals.
 func newAxis(busy []interval) axis {
 	merged := mergeIntervals(busy)
 	if len(merged) == 0 {
@@ -63,8 +63,9 @@ func mergeIntervals(busy []interval) []interval {
 	return merged
 }
 
-// cutGaps marks the gaps (every second piece) that are longer than all that is drawn without them. Short gaps are
-// looked at first: what is drawn grows with them.
+// cutGaps marks a gap, which is every second piece, as collapsed if it is more than twice as long
+// as the time drawn to scale. It considers short gaps first, because each gap that is kept adds to
+// that time.
 func cutGaps(pieces []axisPiece) {
 	drawn := int64(1000)
 	var gaps []int
@@ -88,7 +89,7 @@ func cutGaps(pieces []axisPiece) {
 	}
 }
 
-// joinPieces makes one piece of neighbours that are drawn to scale.
+// joinPieces merges adjacent pieces that are drawn to scale.
 func joinPieces(pieces []axisPiece) []axisPiece {
 	var joined []axisPiece
 	for _, p := range pieces {
@@ -101,7 +102,7 @@ func joinPieces(pieces []axisPiece) []axisPiece {
 	return joined
 }
 
-// spread gives every piece its place.
+// layOut assigns each piece its range of positions.
 func (a *axis) layOut() {
 	cuts, drawn := 0, int64(0)
 	for _, p := range a.pieces {
@@ -130,7 +131,7 @@ func (a *axis) layOut() {
 	a.pieces[len(a.pieces)-1].to = 100
 }
 
-// at is the place of a time; times outside the axis lie at its ends.
+// at returns the position of a time. Times outside the axis are clamped to its ends.
 func (a axis) at(us int64) float64 {
 	i, _ := slices.BinarySearchFunc(a.pieces, us, func(p axisPiece, us int64) int { return cmp.Compare(p.toUs, us) })
 	if i == len(a.pieces) {
@@ -143,17 +144,18 @@ func (a axis) at(us int64) float64 {
 	return min(p.from+(p.to-p.from)*float64(us-p.fromUs)/float64(max(p.toUs-p.fromUs, 1)), p.to)
 }
 
-// axisTick is a mark on the axis, or the break where a while was cut.
+// axisTick is a tick mark on the axis, or the break that marks a collapsed gap.
 type axisTick struct {
 	At    float64
 	Text  string
 	Break bool
 }
 
-// End says that the text lies before the mark: behind it is no room.
+// End reports whether the label must be drawn left of the tick because it would not fit on the
+// right.
 func (t axisTick) End() bool { return t.At > 82 }
 
-// tickSteps are round lengths of time.
+// tickSteps lists the possible intervals between ticks.
 var tickSteps = []time.Duration{
 	time.Microsecond, 2 * time.Microsecond, 5 * time.Microsecond, 10 * time.Microsecond, 20 * time.Microsecond, 50 * time.Microsecond,
 	100 * time.Microsecond, 200 * time.Microsecond, 500 * time.Microsecond,
@@ -166,10 +168,11 @@ var tickSteps = []time.Duration{
 
 const (
 	wantTicks      = 4
-	tickLabelWidth = 18.0 // that a tick's text needs
+	tickLabelWidth = 18.0 // in percent of the axis
 )
 
-// ticks are the marks to draw: round times since the beginning, and the breaks.
+// ticks returns the ticks to draw: round offsets from the start of the axis, and a break for each
+// collapsed gap.
 func (a axis) ticks() []axisTick {
 	drawn := int64(0)
 	for _, p := range a.pieces {
@@ -188,7 +191,7 @@ func (a axis) ticks() []axisTick {
 	add := func(t axisTick) {
 		width := tickLabelWidth
 		if t.End() {
-			width = 2 * tickLabelWidth // two texts lie between the marks
+			width = 2 * tickLabelWidth // both labels lie between the two ticks
 		}
 		if n := len(ticks); (t.Break || t.At <= 100-tickLabelWidth/2) && (n == 0 || t.At-ticks[n-1].At >= width) {
 			ticks = append(ticks, t)

@@ -6,7 +6,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestAxisKeepsTheOrderOfTime: later is never further left, all places are on the axis, and no text is drawn over another.
+// The axis is monotonic, every position lies on it, and no labels overlap.
 func TestAxisKeepsTheOrderOfTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		us := rapid.Int64Range(0, 1<<50)
@@ -35,7 +35,7 @@ func TestAxisKeepsTheOrderOfTime(t *testing.T) {
 	})
 }
 
-// TestAxisCutsLongWhiles: two attempts of 100 ms, two days apart, both stay wide enough to be seen.
+// Two attempts of 100 ms that are two days apart both stay wide enough to see.
 func TestAxisCollapsesLongGaps(t *testing.T) {
 	const ms, day = 1000, 24 * 3600 * 1e6
 	a := newAxis([]interval{{0, 100 * ms}, {2 * day, 2*day + 100*ms}})
@@ -53,7 +53,7 @@ func TestAxisCollapsesLongGaps(t *testing.T) {
 	}
 }
 
-// TestAxisDrawsShortWhilesToScale: what is comparable is not cut.
+// A gap about as long as the activity around it is not collapsed.
 func TestAxisDrawsShortGapsToScale(t *testing.T) {
 	a := newAxis([]interval{{0, 10_000}, {20_000, 40_000}})
 	if got := a.at(20_000); got != 50 {

@@ -21,7 +21,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// works are the things whose pages are looked at.
+// workIDs holds the IDs of the jobs and pipelines that newWorkFixture creates.
 type workIDs struct {
 	contradicted, open, lost, long, dead, numbers, hostile, image, stages string
 }
@@ -30,7 +30,7 @@ const hostileText = "<script>alert(1)</script>\"'><img src=x onerror=y>\u202e</t
 
 var hostileStream = "shard-" + strings.Repeat("X", 200) + `"'><b>/..`
 
-// workScene has one of everything that happens to work.
+// newWorkFixture returns a fixture with jobs and pipelines in every state.
 func newWorkFixture(t testing.TB) (*fixture, workIDs) {
 	s := newActionFixture(t, func(d *Deps) {
 		d.Explain = func(context.Context, string) ([]string, error) {
@@ -142,7 +142,7 @@ func numberInputs(n int) [][]byte {
 	return all
 }
 
-// picturePipeline draws the shipped example's picture in its 48 tiles.
+// imagePipeline submits a pipeline that reproduces the example image in 48 tiles.
 func imagePipeline(t testing.TB, w *simulator) string {
 	data, err := os.ReadFile("../../cmd/shardy/examples/picture.png")
 	if err != nil {
@@ -186,7 +186,7 @@ func pixels(img image.Image, at image.Rectangle) []byte {
 	return out
 }
 
-// TestWorkInABrowser: every screen of work fits at every size and in both schemes, and complains about nothing.
+// Every job, pipeline, dead-letter and event page fits each viewport and reports no problems.
 func TestWorkInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s, all := newWorkFixture(t)
@@ -236,7 +236,7 @@ func TestWorkInABrowser(t *testing.T) {
 	}
 }
 
-// TestALiarIsCaughtOnScreen: the page of an open job shows the contradiction by itself, when the last result arrives.
+// The page of an open job shows the contradiction without a reload when the last result arrives.
 func TestContradictionAppearsLiveInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s := newActionFixture(t, nil)
@@ -259,13 +259,12 @@ func TestContradictionAppearsLiveInABrowser(t *testing.T) {
 	tab.await(`document.querySelector(".verdict").innerText.includes("Contradicted: ` + dishonest + `")`)
 	tab.await(`document.querySelector(".vote.dead").innerText.includes("contradicted") && document.querySelectorAll(".vote.verified tbody tr").length === 3`)
 	if name := evaluate[string](tab, `document.querySelector(".vote.dead tbody a").title`); name != hexOf(w.key(1)) {
-		t.Errorf("the page contradicts %s, the liar is %x", name, w.key(1))
+		t.Errorf("the page shows %s as contradicted, want %x", name, w.key(1))
 	}
 	tab.checkNoProblems("the job's page")
 	tab.screenshot("liar-caught-live")
 }
 
-// TestThePictureGrowsOnScreen: tiles appear on an open page.
 func TestTilesAppearLiveInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s := newActionFixture(t, nil)
@@ -287,7 +286,7 @@ func TestTilesAppearLiveInABrowser(t *testing.T) {
 	tab.checkNoProblems("the pipeline's page")
 }
 
-// TestDeadLettersInABrowser: one is looked into and requeued; the others are discarded together, after a dry run.
+// One dead letter is inspected and requeued. The others are discarded in bulk after a dry run.
 func TestDeadLettersInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s := newActionFixture(t, nil)
@@ -333,7 +332,7 @@ func typesOf(all []decodedRecord) []string {
 	return types
 }
 
-// TestEventsTailInABrowser: new events appear at the top, and not while the page is paused.
+// New events appear at the top of the list, except while the page is paused.
 func TestEventsTailInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s := newFixture(t, nil)
@@ -348,7 +347,7 @@ func TestEventsTailInABrowser(t *testing.T) {
 	tab.await(`document.querySelector("[data-live-text]").textContent === "Paused"`)
 	s.sim.deadLetter(nil)
 	s.waitForModel()
-	time.Sleep(700 * time.Millisecond) // longer than between two renderings: nothing must come
+	time.Sleep(700 * time.Millisecond) // longer than the render interval, so an update would have arrived
 	if top := evaluate[string](tab, `document.querySelector("tbody tr").innerText`); !strings.Contains(top, "TaskVerified") {
 		t.Errorf("a paused page shows %s", top)
 	}

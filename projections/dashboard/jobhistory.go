@@ -22,44 +22,45 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// The bounds of a history on a page; the download has its own.
+// Limits on the history shown on a page. Only maxDownload applies to the download.
 const (
-	maxHistory      = 200 // lines
-	maxHistorySlots = 32  // slots whose streams are read: those opened last
-	maxSlotRecords  = 64  // of one slot: the newest
+	maxHistory      = 200 // events listed
+	maxHistorySlots = 32  // slots whose streams are read, most recently opened first
+	maxSlotRecords  = 64  // newest records read per slot
 	maxHistoryJSON  = 64  // records shown as JSON
 	maxDownload     = 50_000
 )
 
-// history is what became of a job, told in one of three ways.
+// history lists the events of a job in one of three formats.
 type history struct {
-	Format  string // compact, feed or json
+	Format  string // "compact", "feed" or "json"
 	Choices []choice
 	Order   choice
 	Lines   []historyLine
 	JSON    string
-	More    string // what is not shown
-	Stream  string // link to all of it; empty: the viewer may not read streams
+	More    string // note on omitted events
+	Stream  string // link to the job's stream; empty if the viewer may not read streams
 	File    string // link to the download
 }
 
-// historyLine is one record.
+// historyLine is one event in a history.
 type historyLine struct {
 	Key      string
 	At       time.Time
-	Since    string // after the submission
+	Since    string // time since the submission
 	Location string // "job" or "slot 2"
 	Type     string
 	Tone     tone
 	Words    richText
-	Href     string // of the record; empty: the viewer may not read streams
+	Href     string // link to the event; empty if the viewer may not read streams
 }
 
-// Glyph shows the tone without colour.
+// Glyph returns the symbol for the event's tone.
 func (l historyLine) Glyph() string { return glyphs[l.Tone] }
 
-// readHistory reads a job's stream, and with slots those of its slots, in the order of the log. It returns how many
-// older records of the job's own stream there are.
+// readHistory reads the newest limit records of a job's stream and, if slots is true, the streams
+// of its slots. It returns the records in log order, and the number of older records in the job's
+// stream that it omitted.
 func (lr logReader) readHistory(ctx context.Context, j *readmodel.Job, slots bool, limit int) (all []decodedRecord, older uint64, err error) {
 	all, err = lr.readBack(ctx, actors.JobAddress(j.ID).Stream(), limit)
 	if err != nil {
@@ -82,7 +83,7 @@ func (lr logReader) readHistory(ctx context.Context, j *readmodel.Job, slots boo
 	return all, older, nil
 }
 
-// historyWays are the ways to tell a history.
+// historyFormats alternates between the name of a history format and its label.
 var historyFormats = []string{"compact", "Compact", "feed", "Feed", "json", "JSON"}
 
 func (lr logReader) jobHistory(ctx context.Context, q *pageRequest, j *readmodel.Job) (history, error) {
@@ -138,7 +139,8 @@ func (lr logReader) jobHistory(ctx context.Context, q *pageRequest, j *readmodel
 	return h, nil
 }
 
-// newHistoryLine tells one record. At is when its decision was taken; zero: the record does not say.
+// newHistoryLine describes one record. at is the time of its decision; if at is zero, the append
+// time is used.
 func newHistoryLine(d *decodedRecord, at, begin time.Time, staff bool) historyLine {
 	if at.IsZero() {
 		at = d.Time
@@ -165,7 +167,8 @@ func newHistoryLine(d *decodedRecord, at, begin time.Time, staff bool) historyLi
 	return l
 }
 
-// decidedAt is when the decision was taken, as its command says; zero for records after the first of a decision.
+// decidedAt returns the time in the record's command. It is zero except for the first record of a
+// decision, which alone carries the command.
 func decidedAt(d *decodedRecord) time.Time {
 	if us := d.Env.GetCommand().GetAtUs(); us > 0 {
 		return time.UnixMicro(us)
@@ -173,7 +176,7 @@ func decidedAt(d *decodedRecord) time.Time {
 	return time.Time{}
 }
 
-// shownRecord is a record as JSON.
+// jsonRecord is the JSON form of a record.
 type jsonRecord struct {
 	Position uint64          `json:"position"`
 	Stream   string          `json:"stream"`
@@ -197,7 +200,8 @@ func recordJSON(d *decodedRecord) json.RawMessage {
 	return out
 }
 
-// factJSON is protobuf's JSON without the blanks that protojson strews in on purpose.
+// factJSON returns the protobuf JSON of m, without the random whitespace that protojson inserts
+// deliberately.
 func factJSON(m proto.Message) json.RawMessage {
 	if m == nil {
 		return json.RawMessage("null")
@@ -224,8 +228,8 @@ func indentJSON(records []json.RawMessage) string {
 	return escapeInvisible(string(out))
 }
 
-// showEscapes writes the characters of a JSON text that cannot be seen, or turn the direction of writing, as escapes:
-// it stays the same JSON.
+// escapeInvisible replaces invisible and bidirectional control characters in JSON text with \u
+// escapes. The JSON value is unchanged.
 func escapeInvisible(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return r != '\n' && isInvisible(r) }) {
 		return text
@@ -244,7 +248,8 @@ func escapeInvisible(text string) string {
 	return b.String()
 }
 
-// downloadHistory sends all records of a job and of its slots: a JSON array, a stream after the other.
+// downloadHistory sends the records of a job and its slots as one JSON array, stream by stream, up
+// to maxDownload records.
 func (pg *jobPages) downloadHistory(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	ctx := r.Context()
 	j, err := visibleJob(ctx, pg.model, q)
@@ -269,13 +274,13 @@ func (pg *jobPages) downloadHistory(w http.ResponseWriter, r *http.Request, q *p
 			if err != nil && sent == 0 {
 				return err
 			}
-			if err != nil { // the answer has begun: it must not look whole
+			if err != nil { // the response has started; abort it so that it does not look complete
 				panic(http.ErrAbortHandler)
 			}
 			x := decodeRecord(rec)
 			red.redact(&x)
 			if _, err := fmt.Fprintf(w, "%s%s", separator, recordJSON(&x)); err != nil {
-				return nil // the reader is gone
+				return nil // the client has disconnected
 			}
 			separator = ",\n"
 			sent++

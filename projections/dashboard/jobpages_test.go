@@ -14,7 +14,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// visible is a page's text without its tags, in one line.
+// visibleText returns the text of a page's main element on one line, without tags.
 func visibleText(page string) string {
 	if _, main, ok := strings.Cut(page, "<main"); ok {
 		page = "<main" + main
@@ -35,7 +35,8 @@ func visibleText(page string) string {
 	return strings.Join(strings.Fields(html.UnescapeString(b.String())), " ")
 }
 
-// shows gets a page and holds its text to say all of this.
+// expectText waits for the read model, fetches a page, and checks that its visible text contains
+// all of texts. It returns the HTML.
 func (s *fixture) expectText(path string, texts ...string) string {
 	s.t.Helper()
 	s.waitForModel()
@@ -43,7 +44,7 @@ func (s *fixture) expectText(path string, texts ...string) string {
 	seen := visibleText(page)
 	for _, want := range texts {
 		if !strings.Contains(seen, want) {
-			s.t.Errorf("%s does not say %q:\n%s", path, want, seen)
+			s.t.Errorf("%s does not contain %q:\n%s", path, want, seen)
 		}
 	}
 	return page
@@ -53,7 +54,7 @@ func expectAbsent(t testing.TB, page string, texts ...string) {
 	t.Helper()
 	for _, no := range texts {
 		if strings.Contains(page, no) {
-			t.Errorf("the page says %q", no)
+			t.Errorf("the page unexpectedly contains %q", no)
 		}
 	}
 }
@@ -63,7 +64,7 @@ func TestEmptyJobListSuggestsCommand(t *testing.T) {
 	s.expectText("/jobs", "No jobs yet", "shardy run primes.wasm", "Verified 0")
 }
 
-// TestJobsAreCountedFilteredAndPaged: the rail counts what the other filters leave, and pages neither repeat nor skip.
+// The state counts respect the other filters, and pages neither repeat nor skip jobs.
 func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -94,11 +95,11 @@ func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
 	s.expectText("/jobs?worker="+strings.Repeat("zz", 32), "64 hex digits", "Invalid filter")
 	s.expectText("/jobs?state=nonsense", "Unknown job state.")
 	if a := s.get("/jobs?after=nonsense"); a.status != http.StatusBadRequest {
-		t.Errorf("a place that no list gave: %d", a.status)
+		t.Errorf("invalid page cursor: status %d, want 400", a.status)
 	}
 }
 
-// TestALiarIsCaughtOnThePage: the job's page names the worker that is contradicted, beside those that agree.
+// The job page shows the contradicted worker beside the agreeing ones.
 func TestJobPageNamesContradictedWorker(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -109,7 +110,7 @@ func TestJobPageNamesContradictedWorker(t *testing.T) {
 	page := s.expectText(linkJob(id), "Verified by quorum: 3 of 4 results agree, with a lead of 2 groups (2 needed). Contradicted: "+dishonest,
 		"agrees", "contradicted", "3 identity groups", "1 identity group", "wave 2", "out of "+id)
 	if got := strings.Count(page, `<tr id="voice-`); got != 4 {
-		t.Errorf("%d voices in the vote table, want 4", got)
+		t.Errorf("%d results in the vote table, want 4", got)
 	}
 	if got := strings.Count(page, `class="lane"`); got != 4 {
 		t.Errorf("%d lanes in the timeline, want 4", got)
@@ -122,7 +123,7 @@ func TestJobPageNamesContradictedWorker(t *testing.T) {
 	}
 }
 
-// TestOpenJobKeepsItsOutputs: before the verdict neither page nor download gives away what the first worker returned.
+// Before the verdict, neither the page nor the download reveals the first worker's output.
 func TestOpenJobHidesOutputs(t *testing.T) {
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "eye": {Name: "eye", Role: RoleViewer}}
@@ -156,7 +157,7 @@ func TestOpenJobHidesOutputs(t *testing.T) {
 	}
 }
 
-// TestTenantsSeeTheirJobsAlone: others' jobs and the tests of workers do not exist for a client.
+// A client sees neither other tenants' jobs nor ringers.
 func TestClientsSeeOnlyTheirTenantsJobs(t *testing.T) {
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}}
@@ -170,7 +171,7 @@ func TestClientsSeeOnlyTheirTenantsJobs(t *testing.T) {
 	s.login("acme")
 	page := s.expectText("/jobs", "All 1")
 	if !strings.Contains(page, linkJob(own)) {
-		t.Error("the own job is missing")
+		t.Error("the client's own job is missing")
 	}
 	expectAbsent(t, page, other, ringer, "Lite test")
 	for _, path := range []string{linkJob(other), linkJob(ringer), linkJob(ringer) + "/history.json", linkJob(other) + "/output"} {
@@ -181,11 +182,11 @@ func TestClientsSeeOnlyTheirTenantsJobs(t *testing.T) {
 	expectAbsent(t, s.expectText("/jobs?tenant=other", "All 0"), other)
 	expectAbsent(t, s.expectPage(linkJob(own)), `href="/workers/`, `href="/events`)
 	if a := s.get("/jobs?worker=" + strings.Repeat("00", 32)); a.status != http.StatusForbidden {
-		t.Errorf("a client asks for a worker's jobs: %d", a.status)
+		t.Errorf("client filtering by worker: status %d, want 403", a.status)
 	}
 }
 
-// TestHostileJob: strings of strangers are shown as text wherever they appear, and control characters are made visible.
+// Untrusted strings are escaped wherever they appear, and control characters are made visible.
 func TestHostileJob(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -205,7 +206,7 @@ func TestHostileJob(t *testing.T) {
 	expectAbsent(t, s.expectPage("/jobs?tenant="+url.QueryEscape(evil)), "<script>alert", "<img src=x", "\u0000")
 }
 
-// TestJobsWithManyEventsStayBounded: a job with thousands of records does not make a page of thousands of lines.
+// The page of a job with thousands of events is truncated.
 func TestJobsWithManyEventsStayBounded(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim

@@ -51,23 +51,23 @@ type jobsView struct {
 	Pager  pager
 }
 
-// filterForm narrows a list. Its values are those of the page's address.
+// filterForm is the form that filters a list. Its values come from the page's URL.
 type filterForm struct {
 	Path      string
-	Fields    []field    // typed
-	Selectors []selector // chosen
-	Active    []choice   // what narrows now; the link takes it away
+	Fields    []field    // text inputs
+	Selectors []selector // filters with fixed values
+	Active    []choice   // text filters in effect; each link removes one
 	Hidden    map[string]string
-	Error     string // why a value means nothing
+	Error     string // why a value is invalid
 }
 
-// pick is a filter with few values, as links.
+// selector is a filter with a few fixed values, shown as links.
 type selector struct {
 	Name    string
 	Choices []choice
 }
 
-// withins are the ages that lists can be narrowed to.
+// ageFilters lists the values of the "within" filter.
 var ageFilters = []struct {
 	name string
 	age  time.Duration
@@ -76,7 +76,7 @@ var ageFilters = []struct {
 	{"1h", time.Hour, "1 h"}, {"24h", 24 * time.Hour, "1 d"}, {"168h", 7 * 24 * time.Hour, "7 d"},
 }
 
-// workFilter reads what the lists of work have in common.
+// workFilter holds the filters that the lists of jobs, pipelines and dead letters share.
 type workFilter struct {
 	Tenants  []string
 	Pipeline string
@@ -93,7 +93,8 @@ func (f *workFilter) setInvalid(format string, args ...any) {
 	}
 }
 
-// workFilterOf reads an address. Values that mean nothing are told of, and narrow the list to nothing.
+// parseWorkFilter parses the filters in the URL. If a value is invalid, the invalid field explains
+// why, and the caller shows an empty list.
 func parseWorkFilter(q *pageRequest) workFilter {
 	f := workFilter{Tenants: q.Viewer.Tenants}
 	if t := q.Query.Get("tenant"); t != "" {
@@ -135,7 +136,8 @@ func (f *workFilter) hash(q *pageRequest, param, wrong string) []byte {
 	return b
 }
 
-// kinds are the kinds that may be seen: that a job tests its worker is for the staff alone.
+// kinds returns the job kinds to list, or nil for all. Jobs that test workers are visible only to
+// staff.
 func (f *workFilter) kinds(q *pageRequest) []eventv1.JobKind {
 	var all []eventv1.JobKind
 	for _, k := range jobKinds(q.Viewer) {
@@ -171,7 +173,7 @@ func jobKinds(v Viewer) []jobKind {
 	return all
 }
 
-// form is the filter as the page shows it.
+// form returns the filter's form, with a text input for each parameter named in typed.
 func (f *workFilter) form(q *pageRequest, typed ...string) filterForm {
 	out := filterForm{Path: q.URL.Path, Error: f.invalid, Hidden: map[string]string{}}
 	for _, name := range []string{"state", "reason", "kind", "within"} {
@@ -258,7 +260,8 @@ func emptyJobs(q *pageRequest) emptyState {
 	}
 }
 
-// jobStatesOf reads the filter by state.
+// parseJobState parses the "state" filter. It returns nil and "" if the filter is absent or
+// invalid.
 func parseJobState(q *pageRequest) ([]operatorv1.JobState, string) {
 	for _, s := range allJobStates() {
 		if s.name == q.Query.Get("state") {
@@ -274,7 +277,7 @@ type jobStateRow struct {
 	tone       tone
 }
 
-// everyJobState lists the states in the order of a job's life.
+// allJobStates lists the job states in lifecycle order.
 func allJobStates() []jobStateRow {
 	return []jobStateRow{
 		{operatorv1.JobState_JOB_STATE_OPEN, "open", "Open", toneRunning},
@@ -285,7 +288,7 @@ func allJobStates() []jobStateRow {
 	}
 }
 
-// jobBadge is a job's state.
+// jobBadge returns the badge for a job state.
 func jobBadge(s operatorv1.JobState) badge {
 	for _, row := range allJobStates() {
 		if row.state == s {
@@ -297,7 +300,7 @@ func jobBadge(s operatorv1.JobState) badge {
 
 func jobStateCell(s operatorv1.JobState) cell { b := jobBadge(s); return cell{Badge: &b} }
 
-// jobRail is the filter by state with its counts.
+// jobRail returns the links of the state filter, with the number of jobs in each state.
 func jobRail(q *pageRequest, counts map[operatorv1.JobState]int64) []choice {
 	var pairs []string
 	var all int64
@@ -316,7 +319,7 @@ func jobRail(q *pageRequest, counts map[operatorv1.JobState]int64) []choice {
 	return rail
 }
 
-// countText is a count that may have ended early.
+// countText formats a count, with a plus sign if counting stopped at readmodel.CountLimit.
 func countText(n int64) string {
 	if n == readmodel.CountLimit {
 		return formatCount(n) + "+"
@@ -324,7 +327,7 @@ func countText(n int64) string {
 	return formatCount(n)
 }
 
-// jobCells are a job's columns in lists.
+// jobCells returns the cells of a job in a list.
 func jobCells(j *readmodel.JobRow, now time.Time) []cell {
 	id := idCell(j.ID, linkJob(j.ID))
 	if j.Pipeline != "" {

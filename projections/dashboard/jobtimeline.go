@@ -13,52 +13,52 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// timeline is a job's attempts on one axis. Places along the axis are in percent, so that the drawing has any width and
-// its letters keep their size; places across are in pixels.
+// timeline shows a job's attempts on one time axis. Horizontal positions are percentages, so the
+// drawing can have any width without scaling its text. Vertical positions are in pixels.
 type timeline struct {
 	Height  int
-	Top     int // where the lanes begin
-	Bottom  int // where they end
+	Top     int // y coordinate where the lanes start
+	Bottom  int // y coordinate where the lanes end
 	Marks   []timeMark
 	Lanes   []lane
 	Ticks   []axisTick
-	Omitted int // attempts that are not drawn: the oldest
+	Omitted int // number of oldest attempts that are not drawn
 	Summary string
 }
 
-// timeMark is a moment of the whole job: a wave opened, the verdict.
+// timeMark marks an event of the whole job, such as the start of a wave or the verdict.
 type timeMark struct {
 	At   float64
-	Y    int // of its text
+	Y    int // y coordinate of the label
 	Text string
 	Tone tone
-	End  bool // the text lies before the mark
+	End  bool // draw the label left of the mark
 }
 
-// lane is one attempt.
+// lane is the row of one attempt in a timeline.
 type lane struct {
-	Y       int // of its text
+	Y       int // y coordinate of the label
 	Key     string
-	Name    string // slot and attempt
+	Name    string // slot and attempt numbers
 	Worker  string
 	Href    string
 	Outcome badge
-	Waiting timeBar // from the hand-over to the acknowledgement, or to the end without one
+	Waiting timeBar // from dispatch to the acknowledgement, or to the end if there was none
 	Running timeBar // from the acknowledgement to the end
-	Title   string  // read aloud, and on hover
+	Title   string  // tooltip and text for screen readers
 }
 
-// timeBar is a while; without width it did not happen.
+// timeBar is a period in a lane. A zero width means that the period did not occur.
 type timeBar struct{ X, Y, W float64 }
 
 const (
 	laneHeight  = 40
 	markHeight  = 15
 	maxLanes    = 40
-	minBarWidth = 0.6 // percent: what happened is seen, however short it was
+	minBarWidth = 0.6 // in percent; keeps very short periods visible
 )
 
-// attemptOf is an attempt with the round and wave of its slot.
+// slotAttempt is an attempt with the round and wave of its slot.
 type slotAttempt struct {
 	readmodel.Attempt
 	Round, Wave uint32
@@ -75,7 +75,7 @@ func slotAttempts(j *readmodel.Job) []slotAttempt {
 	return all
 }
 
-// newTimeline draws a job as it stands at a time.
+// newTimeline lays out the attempts of j as of now.
 func newTimeline(j *readmodel.Job, now time.Time) timeline {
 	all := slotAttempts(j)
 	var t timeline
@@ -121,7 +121,7 @@ func timelineSummary(j *readmodel.Job, all []slotAttempt) string {
 	return s + ". The attempts table has the same data."
 }
 
-// endOf is when an attempt ended, or now.
+// attemptEnd returns the time at which an attempt ended, or now if it is still running.
 func attemptEnd(a slotAttempt, now time.Time) time.Time {
 	if !a.Ended.IsZero() {
 		return a.Ended
@@ -138,7 +138,8 @@ type momentMark struct {
 	tone tone
 }
 
-// timeMarks are the moments of the job: those before the first attempt that is drawn are left out with it.
+// timeMarks returns the job's marks. If cut is true, older attempts were omitted, and so are the
+// marks before the first attempt that is drawn.
 func timeMarks(j *readmodel.Job, drawn []slotAttempt, cut bool) []momentMark {
 	marks := []momentMark{{j.Submitted.UnixMicro(), "submitted", toneQuiet}}
 	for i, w := range j.Waves {
@@ -161,9 +162,10 @@ func timeMarks(j *readmodel.Job, drawn []slotAttempt, cut bool) []momentMark {
 	return slices.DeleteFunc(marks, func(m momentMark) bool { return m.us < from })
 }
 
-// placeMarks puts the texts of marks that lie close to each other into rows of their own.
+// placeMarks adds the marks to t, moving labels that would overlap to separate rows. It returns the
+// number of rows.
 func (t *timeline) placeMarks(marks []momentMark, x axis) (rows int) {
-	const labelWidth, limit = 26.0, 4 // percent that a text needs where the page is narrow; rows
+	const labelWidth, limit = 26.0, 4 // label width in percent on a narrow page, and maximum number of rows
 	type span struct{ from, to float64 }
 	var taken [limit][]span
 	for _, m := range marks {
@@ -210,7 +212,7 @@ func barBetween(x axis, from, to time.Time, y int) timeBar {
 	return b
 }
 
-// outcomeBadge says what became of an attempt.
+// outcomeBadge returns the badge for an attempt's outcome.
 func outcomeBadge(a *readmodel.Attempt) badge {
 	switch {
 	case a.Contradicted:
@@ -218,7 +220,7 @@ func outcomeBadge(a *readmodel.Attempt) badge {
 	case a.Outcome == readmodel.OutcomeReturned && a.Status == eventv1.ResultStatus_RESULT_STATUS_OK && a.Misfit == 0:
 		return badge{toneVerified, "returned"}
 	case a.Outcome == readmodel.OutcomeReturned:
-		return badge{toneDead, "failed: " + narrate.RunStatus(a.Status, a.Misfit)} // the module, not the worker
+		return badge{toneDead, "failed: " + narrate.RunStatus(a.Status, a.Misfit)} // the module failed, not the worker
 	case a.Outcome == readmodel.OutcomeRejected && a.Rejected != 0:
 		return badge{toneDead, "rejected: " + phrase.Of(a.Rejected)}
 	case a.Outcome.Lost():
@@ -229,7 +231,7 @@ func outcomeBadge(a *readmodel.Attempt) badge {
 	return badge{toneWaiting, identifierWords(a.Outcome.String())}
 }
 
-// attemptsTable says in words what the timeline draws.
+// attemptsTable returns the data of the timeline as a table.
 func attemptsTable(j *readmodel.Job, staff bool) table {
 	t := table{
 		Caption: "Attempts", Columns: columns("Slot", "Worker", "Outcome", "Dispatched#", "Acknowledged#", "Ended#"),
@@ -260,7 +262,7 @@ func attemptsTable(j *readmodel.Job, staff bool) table {
 
 const maxShownAttempts = 200
 
-// sinceCell is how long after another time something was.
+// sinceCell displays the time from from to at.
 func sinceCell(from, at time.Time) cell {
 	if at.IsZero() {
 		return emptyCell()

@@ -11,8 +11,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestTimelineStaysOnItsAxis: whatever attempts a job has had, no bar leaves the axis, no lane lies on another, and what
-// is not drawn is counted.
+// For any attempts, all bars stay on the axis, no lanes overlap, and omitted attempts are counted.
 func TestTimelineStaysOnItsAxis(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		begin := time.UnixMicro(1_790_000_000_000_000)
@@ -46,7 +45,7 @@ func TestTimelineStaysOnItsAxis(t *testing.T) {
 		last := line.Top - laneHeight
 		for _, l := range line.Lanes {
 			if l.Y-last < laneHeight || l.Y > line.Bottom {
-				t.Fatalf("a lane at %d after %d, foot %d", l.Y, last, line.Bottom)
+				t.Fatalf("lane at %d follows lane at %d; bottom is %d", l.Y, last, line.Bottom)
 			}
 			last = l.Y
 			for _, b := range []timeBar{l.Waiting, l.Running} {
@@ -63,7 +62,7 @@ func TestTimelineStaysOnItsAxis(t *testing.T) {
 	})
 }
 
-// TestTimelineOfARequeuedJob marks the rounds, and what is new in each.
+// The timeline marks each round and wave.
 func TestTimelineOfARequeuedJob(t *testing.T) {
 	begin := time.UnixMicro(1_790_000_000_000_000)
 	at := func(s int) time.Time { return begin.Add(time.Duration(s) * time.Second) }
@@ -87,7 +86,7 @@ func TestTimelineOfARequeuedJob(t *testing.T) {
 		t.Errorf("the lost attempt: %+v", l)
 	}
 	if l := line.Lanes[1]; l.Outcome.Text != "contradicted" || l.Outcome.Tone != toneDead || l.Running.W < 5*l.Waiting.W {
-		t.Errorf("the liar's attempt: %+v", l)
+		t.Errorf("the contradicted attempt: %+v", l)
 	}
 	if !strings.Contains(line.Summary, "2 attempts in 3 waves, 1 lost; verified after 1 min 30 s") {
 		t.Errorf("summary: %s", line.Summary)

@@ -16,7 +16,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ballot is the vote of a job's round: who says what, and what it comes to.
+// ballot shows the vote in a job's current round: each worker's result and the verdict.
 type ballot struct {
 	Verdict richText // one sentence
 	Tone    tone
@@ -25,24 +25,24 @@ type ballot struct {
 	Empty   emptyState
 }
 
-// ballotGroup is one group of identical results.
+// ballotGroup is a set of identical results.
 type ballotGroup struct {
-	Checksum string // in short
+	Checksum string // abbreviated
 	Full     string
 	Status   string
-	Groups   string  // how many identities say it
-	Standing badge   // agrees, contradicted, undecided
-	Share    float64 // of all voices, percent
+	Groups   string  // number of identity groups that returned this result
+	Standing badge   // agrees, contradicted or undecided
+	Share    float64 // percentage of all votes
 	Results  []ballotResult
 }
 
-// voice is one worker's result.
+// ballotResult is one worker's result.
 type ballotResult struct {
 	Key      string
 	Slot     uint32
 	Worker   string
 	Full     string
-	Href     string // empty: the viewer does not see workers
+	Href     string // link to the worker; empty if the viewer may not see workers
 	Group    string
 	Checksum string
 	Took     string
@@ -51,10 +51,10 @@ type ballotResult struct {
 	Status   string
 	Attested bool
 	Standing badge
-	Ban      *form // beside a result that was contradicted
+	Ban      *form // set only for a contradicted result
 }
 
-// newBallot counts the voices of the current round. hidden says that outputs must not be seen.
+// newBallot tallies the results of the current round. If hidden is true, output sizes are withheld.
 func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 	b := ballot{Margin: j.Policy.GetMargin(), Tone: toneRunning}
 	b.Verdict, b.Tone = verdictSummary(j, staff)
@@ -110,7 +110,7 @@ func newBallotResult(a *readmodel.Attempt, s badge, staff, hidden bool) ballotRe
 
 const contradictedText = "contradicted"
 
-// standing says whether the verdict is with a vote.
+// voteStanding returns a badge that shows whether the vote agrees with the verdict.
 func voteStanding(j *readmodel.Job, v *readmodel.Vote) badge {
 	switch {
 	case v.Decided:
@@ -127,7 +127,7 @@ func voteStanding(j *readmodel.Job, v *readmodel.Vote) badge {
 	return badge{toneWaiting, "no verdict"}
 }
 
-// verdictSaying is the verdict in one sentence: its basis, its margin, and whom it contradicts.
+// verdictSummary describes the verdict: its basis, its margin and the workers that it contradicts.
 func verdictSummary(j *readmodel.Job, staff bool) (richText, tone) {
 	if v := j.Verdict; v != nil && j.State == operatorv1.JobState_JOB_STATE_VERIFIED {
 		s := richText{textf("%s.", verdictBasis(j))}
@@ -194,7 +194,8 @@ func verdictBasis(j *readmodel.Job) string {
 	return "Verified by " + phrase.Of(v.Basis)
 }
 
-// lead is by how many identity groups the first vote is ahead.
+// voteLead returns the first vote's lead in identity groups, and the noun that goes with that
+// number.
 func voteLead(votes []readmodel.Vote) (uint32, string) {
 	var n uint32
 	if len(votes) > 0 {
@@ -223,7 +224,7 @@ func openSlots(j *readmodel.Job) string {
 	return titleCase(phrase.Count(open, "slot")) + " open"
 }
 
-// contradictedSaying names the workers whose results the verdict contradicts.
+// contradictedWorkers lists the workers whose results in the given slots were contradicted.
 func contradictedWorkers(j *readmodel.Job, slots []uint32, staff bool) richText {
 	s := richText{textf(" Contradicted: ")}
 	n := 0

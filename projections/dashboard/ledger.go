@@ -40,7 +40,7 @@ func (pg *ledgerPages) routes() routeSet {
 
 type ledgerView struct {
 	Chain             string
-	Verdict           richText // how the ledger is, in one sentence
+	Verdict           richText // the ledger's status in one sentence
 	Tone              tone
 	Statistics        []statistic
 	Properties        []property
@@ -48,7 +48,7 @@ type ledgerView struct {
 	Version           uint64
 	Supply            supplyBar
 	Settlement        []property
-	Progress          []barSegment // of what was to be paid
+	Progress          []barSegment // settlements by outcome
 	SettlementSummary richText
 	Params            []property
 	Blocks            table
@@ -82,7 +82,7 @@ func (pg *ledgerPages) summary(ctx context.Context, q *pageRequest) (any, error)
 	return v, nil
 }
 
-// ledgerSaying is the state of the ledger in one sentence.
+// ledgerSummary describes this orchestrator's consensus status in one sentence.
 func ledgerSummary(now *operatorv1.GetLedgerResponse) (richText, tone) {
 	c := now.GetConsensus()
 	block := textSpan{"block " + formatCount(now.GetHeight()), linkBlock(now.GetHeight())}
@@ -137,7 +137,7 @@ func microsCell(us int64) cell {
 	return timeCell(time.UnixMicro(us))
 }
 
-// exactly shows a time on a page that stays as it is.
+// exactTimeCell displays a time both relatively and in full, for pages that are not live.
 func exactTimeCell(us int64) cell {
 	c := microsCell(us)
 	if us > 0 {
@@ -146,7 +146,7 @@ func exactTimeCell(us int64) cell {
 	return c
 }
 
-// nicknames are what validators call themselves, by key.
+// validatorNames maps validators' keys to their self-chosen names.
 type validatorNames map[string]string
 
 func newValidatorNames(now *operatorv1.GetLedgerResponse) validatorNames {
@@ -159,7 +159,7 @@ func newValidatorNames(now *operatorv1.GetLedgerResponse) validatorNames {
 	return n
 }
 
-// of is what a key is called: its name and its beginning, or its beginning and end.
+// label returns the validator's name for key, or the abbreviated key if it has none.
 func (n validatorNames) label(key []byte) string {
 	if name := n[string(key)]; name != "" {
 		return name
@@ -167,7 +167,7 @@ func (n validatorNames) label(key []byte) string {
 	return shortKey(key)
 }
 
-// accountCell shows whose key it is.
+// accountCell displays a link to an account, using its validator name if it has one.
 func accountCell(key []byte, n validatorNames) cell {
 	if len(key) == 0 {
 		return emptyCell()
@@ -179,14 +179,14 @@ func accountCell(key []byte, n validatorNames) cell {
 	return c
 }
 
-// whose is accountCell on one line.
+// shortAccountCell is accountCell without the secondary line.
 func shortAccountCell(key []byte, n validatorNames) cell {
 	c := accountCell(key, n)
 	c.More = ""
 	return c
 }
 
-// sayAccount leads to an account.
+// accountSpan returns a link to an account for use in a sentence.
 func accountSpan(key []byte, n validatorNames) textSpan {
 	if len(key) == 0 {
 		return textSpan{Text: "(none)"}
@@ -197,7 +197,7 @@ func accountSpan(key []byte, n validatorNames) textSpan {
 	return textSpan{shortHex(key), linkAccount(key)}
 }
 
-// validatorTable lists who votes, who leads, and who signed the last block.
+// validatorTable lists the validators, and marks the leader and the signers of the latest block.
 func validatorTable(now *operatorv1.GetLedgerResponse, head certifiedProof) table {
 	c, known := now.GetConsensus(), head.currentSet
 	t := table{
@@ -230,7 +230,7 @@ func validatorTable(now *operatorv1.GetLedgerResponse, head certifiedProof) tabl
 	return t
 }
 
-// peerCell shows how a validator is reached.
+// peerCell displays a validator's first network address and the number of others.
 func peerCell(v *ledgerv1.Validator) cell {
 	c := emptyCell()
 	if len(v.GetAddresses()) > 0 {
@@ -242,7 +242,7 @@ func peerCell(v *ledgerv1.Validator) cell {
 	return c
 }
 
-// settlement tells how far this orchestrator has paid.
+// setSettlement fills in the progress of this orchestrator's payments.
 func (v *ledgerView) setSettlement(s *operatorv1.SettlementStatus) {
 	if s == nil {
 		return
@@ -284,7 +284,7 @@ func (v *ledgerView) setSettlement(s *operatorv1.SettlementStatus) {
 	}
 }
 
-// paramFacts are the rules of the chain, with what they mean.
+// paramProperties returns the chain parameters with a short explanation of each.
 func paramProperties(p *ledgerv1.Params) []property {
 	blocks := func(n uint64) cell { return textCell(formatCount(n) + " blocks") }
 	basis := textCell("referee").withDetail("a slash requires the referee's confirmation")
@@ -309,15 +309,15 @@ func paramProperties(p *ledgerv1.Params) []property {
 	}
 }
 
-// moneyCell shows an amount, and on hover its micro-units.
+// moneyCell displays an amount in units, with the micro-units as its tooltip.
 func moneyCell(n uint64) cell {
 	return cell{Text: formatMoney(n), Title: formatCount(n) + " micro-units", Faint: n == 0}
 }
 
-// tally counts something that often is nothing.
+// faintZeroCell displays a count and de-emphasises it if it is zero.
 func faintZeroCell(n uint64) cell { return cell{Text: formatCount(n), Faint: n == 0} }
 
-// money writes micro-units as units, without digits that say nothing.
+// formatMoney formats micro-units as units, without trailing zeros.
 func formatMoney(n uint64) string {
 	whole, part := formatCount(n/1_000_000), strconv.FormatUint(1_000_000+n%1_000_000, 10)[1:]
 	if part = strings.TrimRight(part, "0"); part == "" {
@@ -326,23 +326,23 @@ func formatMoney(n uint64) string {
 	return whole + "." + part
 }
 
-// percent writes millionths.
+// formatPPM formats parts per million as a percentage.
 func formatPPM(ppm uint64) string {
 	return strconv.FormatFloat(float64(ppm)/10_000, 'f', -1, 64) + " %"
 }
 
-// certified is the header of the last block, its certificate and a proof under its state.
+// certifiedProof is a state proof together with the header and certificate of the latest block.
 type certifiedProof struct {
 	hash        []byte
 	header      *ledgerv1.Header
 	certificate *ledgerv1.Certificate
 	proof       *ledgerv1.TrieProof
-	encoded     []byte // header
-	currentSet  bool   // the set that signed it is the present one
+	encoded     []byte // encoded header
+	currentSet  bool   // whether the current validator set signed the block
 	set         *ledgerv1.ValidatorSet
 }
 
-// signed reports whether a validator's signature is in the certificate.
+// signed reports whether the certificate contains a signature by the given validator.
 func (c certifiedProof) signed(key []byte) bool { return signedBy(c.certificate, key) }
 
 func signedBy(c *ledgerv1.Certificate, key []byte) bool {

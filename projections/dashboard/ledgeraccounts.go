@@ -15,7 +15,8 @@ import (
 
 const (
 	accountsPageSize = 50
-	// accountsScan bounds the accounts that a search by the beginning of a key looks through, in calls of 500.
+	// maxAccountsScanned is the number of accounts that a search by key prefix scans, in pages of
+	// accountScanPageSize.
 	maxAccountsScanned  = 2_000
 	accountScanPageSize = 500
 )
@@ -87,7 +88,7 @@ func accountRow(a *ledgerv1.Account, height uint64, n validatorNames) []cell {
 	}
 }
 
-// judged tells what became of an account's results.
+// accountRecordCell displays how many of an account's results were paid and contradicted.
 func accountRecordCell(a *ledgerv1.Account) cell {
 	switch {
 	case a.GetSettled() == 0 && a.GetContradicted() == 0:
@@ -98,7 +99,7 @@ func accountRecordCell(a *ledgerv1.Account) cell {
 	return cell{Text: formatCount(a.GetSettled()) + " paid"}.withDetail(formatCount(a.GetContradicted()) + " contradicted")
 }
 
-// reputation is that of an account in percent.
+// reputation formats an account's reputation as a percentage.
 func reputation(a *ledgerv1.Account) string {
 	return strconv.FormatFloat(float64(a.GetReputationPpm())/10_000, 'f', 1, 64) + " %"
 }
@@ -110,7 +111,7 @@ func unbondingSum(a *ledgerv1.Account) (sum uint64) {
 	return sum
 }
 
-// standingText says what an account may not do; "" if nothing is wrong.
+// standingText describes the restriction on an account, or returns "" if there is none.
 func standingText(a *ledgerv1.Account, height uint64) string {
 	switch {
 	case a.GetTombstoned():
@@ -139,7 +140,7 @@ type accountView struct {
 	Proof        proofView
 }
 
-// PageTitle names the account.
+// PageTitle returns a title with the account's name or key.
 func (v *accountView) PageTitle() string {
 	if v.Name != "" {
 		return "Account " + v.Name
@@ -155,7 +156,7 @@ func accountKey(q *pageRequest) ([]byte, error) {
 	return key, nil
 }
 
-// accountTransactions is how many of its transactions an account's page shows.
+// accountTransactions is the number of transactions shown on an account's page.
 const accountTransactions = 10
 
 func (pg *ledgerPages) account(ctx context.Context, q *pageRequest) (any, error) {
@@ -204,7 +205,8 @@ func (pg *ledgerPages) account(ctx context.Context, q *pageRequest) (any, error)
 	return v, nil
 }
 
-// workerOf leads to the worker with an account's key, for those who may see workers.
+// workerLink returns the link to the worker with an account's key. It returns "" if there is no
+// such worker or the viewer may not see workers.
 func (pg *ledgerPages) workerLink(ctx context.Context, q *pageRequest, key []byte) (string, error) {
 	if !q.Viewer.Staff() {
 		return "", nil

@@ -13,7 +13,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// kindOfAction names what an action is.
+// actionKindName returns the display name of an action's kind.
 func actionKindName(a *ledgerv1.Action) string {
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_Transfer:
@@ -47,19 +47,20 @@ func actionKindName(a *ledgerv1.Action) string {
 	}
 }
 
-// tellAction says in words what an action does, for a list.
+// describeAction describes an action for a list, where job IDs are not links.
 func describeAction(a *ledgerv1.Action, n validatorNames) richText {
 	return actionDescriber{names: n, job: func(id string) textSpan { return textSpan{Text: shortID(id)} }}.describe(a)
 }
 
-// teller tells what transactions do. It knows what accounts are called, and which jobs the viewer can look at.
+// actionDescriber describes ledger actions. Its fields determine how accounts, jobs and modules are
+// displayed.
 type actionDescriber struct {
 	names  validatorNames
 	job    func(id string) textSpan
-	module func(hash []byte) cell // nil: modules are shown by their hash
+	module func(hash []byte) cell // if nil, modules are shown by their hash
 }
 
-// tell says what an action does, without the full stop.
+// describe returns a sentence about an action, without the final full stop.
 func (t actionDescriber) describe(a *ledgerv1.Action) richText {
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_Transfer:
@@ -154,10 +155,10 @@ func or(a, b string) string {
 	return b
 }
 
-// maxTransactionJSON bounds the JSON of a transaction on its page.
+// maxTransactionJSON is the maximum size in bytes of the JSON shown on a transaction's page.
 const maxTransactionJSON = 128 << 10
 
-// transactionJSON is all of a transaction, for who wants to look closely.
+// transactionJSON formats the body of a transaction as indented, sanitised JSON.
 func transactionJSON(t *operatorv1.TransactionView) string {
 	b, err := protojson.MarshalOptions{Multiline: true, Indent: "  "}.Marshal(t.GetBody())
 	if err != nil {

@@ -78,21 +78,21 @@ type blockView struct {
 	Hash         string
 	Summary      richText
 	Tone         tone
-	Prev         string // link to the parent
-	Next         string // link to the next one
+	Prev         string // link to the parent block
+	Next         string // link to the next block
 	Properties   []property
 	Signers      []signer
 	Signed       string
 	Checked      badge
 	Transactions table
-	Kinds        string // how many actions of each kind
+	Kinds        string // number of actions of each kind
 	Pager        pager
 }
 
-// PageTitle names the block.
+// PageTitle returns a title with the block's height.
 func (v *blockView) PageTitle() string { return "Block " + formatCount(v.Height) }
 
-// signer is a validator, and whether it has signed a block.
+// signer is a validator together with whether it signed a block.
 type signer struct {
 	Name   string
 	Href   string
@@ -140,7 +140,7 @@ func (pg *ledgerPages) block(ctx context.Context, q *pageRequest) (any, error) {
 	return v, nil
 }
 
-// whichBlock reads a height or a hash.
+// parseBlockRef parses a block height or hash.
 func parseBlockRef(text string) (*operatorv1.GetBlockRequest, error) {
 	if hash, err := hex.DecodeString(text); err == nil && len(hash) == 32 {
 		return &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Hash{Hash: hash}}, nil
@@ -152,17 +152,17 @@ func parseBlockRef(text string) (*operatorv1.GetBlockRequest, error) {
 	return &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: height}}, nil
 }
 
-// fullBlock is a block, decoded.
+// fullBlock is a decoded block with its transactions.
 type fullBlock struct {
 	hash        []byte
-	encoded     []byte // header
+	encoded     []byte // encoded header
 	header      *ledgerv1.Header
 	certificate *ledgerv1.Certificate
 	txs         []*operatorv1.TransactionView
 	failed      int
 }
 
-// viewOf reads a transaction as it lies in a block.
+// decodeTransaction decodes a signed transaction as it is stored in a block.
 func decodeTransaction(encoded []byte) (*operatorv1.TransactionView, error) {
 	signed, body := &ledgerv1.SignedTransaction{}, &ledgerv1.Transaction{}
 	if err := proto.Unmarshal(encoded, signed); err != nil {
@@ -203,7 +203,8 @@ func blockProperties(b fullBlock, n validatorNames) []property {
 	return props
 }
 
-// signersOf lists who has signed a block and who has not, as far as the validators of its time are known.
+// signersOf lists the signers of a block. If the current validator set signed the block, it also
+// lists the validators that did not sign, and it verifies the certificate.
 func signersOf(b fullBlock, now *operatorv1.GetLedgerResponse, n validatorNames) ([]signer, badge) {
 	if b.header.GetHeight() == 0 {
 		return nil, badge{toneQuiet, "The genesis block is not signed"}
@@ -231,7 +232,7 @@ func signersOf(b fullBlock, now *operatorv1.GetLedgerResponse, n validatorNames)
 	return out, badge{toneVerified, "Quorum verified"}
 }
 
-// kindsText counts the actions of transactions by kind.
+// kindsText summarises the actions of txs as a count per kind.
 func kindsText(txs []*operatorv1.TransactionView) string {
 	var all []*ledgerv1.Action
 	for _, t := range txs {

@@ -10,8 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 )
 
-// TestLedgerInABrowser: every screen of the ledger and the mesh fits at every size and in both schemes, and complains
-// about nothing.
+// Every ledger and mesh page fits each viewport and reports no problems.
 func TestLedgerInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s, m, all := newLedgerFixture(t, nil)
@@ -32,7 +31,7 @@ func TestLedgerInABrowser(t *testing.T) {
 	}
 }
 
-// TestBlocksArriveOnScreen: an open page of the ledger shows a new block by itself, and not while it is paused.
+// An open ledger page shows new blocks without a reload, except while it is paused.
 func TestBlocksAppearLiveInABrowser(t *testing.T) {
 	b := startBrowser(t)
 	s, m, all := newLedgerFixture(t, nil)

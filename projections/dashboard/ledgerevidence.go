@@ -18,27 +18,27 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// actionView is one action of a transaction with what it rests on.
+// actionView is one action of a transaction with its supporting evidence.
 type actionView struct {
 	Number     int
 	Kind       string
-	State      badge // what became of it
+	State      badge // outcome of the action
 	Summary    richText
 	Properties []property
-	Groups     []evidence  // results, those with one checksum together
-	Pair       []statement // signed statements that contradict each other
-	Penalties  table       // of a slash, while they are frozen
+	Groups     []evidence  // results, grouped by checksum
+	Pair       []statement // conflicting signed statements, or one anchored checkpoint
+	Penalties  table       // set only for a slash
 	Approvals  []signer
 	Note       string
 	Folded     bool
 }
 
-// Rests reports whether there is more to see of the action than what it does.
+// HasDetails reports whether the action has anything to show beyond its description.
 func (a actionView) HasDetails() bool {
 	return len(a.Properties)+len(a.Groups)+len(a.Pair)+len(a.Approvals)+len(a.Penalties.Rows) > 0
 }
 
-// evidence are results with one checksum.
+// evidence is a group of signed results with the same checksum.
 type evidence struct {
 	Standing badge
 	Checksum string
@@ -47,14 +47,15 @@ type evidence struct {
 	Results  table
 }
 
-// statement is one of two that one key has signed.
+// statement is a signed vote, result or checkpoint.
 type statement struct {
 	Title      string
 	Properties []property
-	Text       string // what was signed, when it is text
+	Text       string // the signed content, if it is text
 }
 
-// knownJob leads to a job of this orchestrator's log that the viewer may see. Jobs of others are only named.
+// visibleJobSpan returns a link to a job if this orchestrator has the job and the viewer may see
+// it. Otherwise it returns the ID as plain text.
 func (pg *ledgerPages) visibleJobSpan(ctx context.Context, q *pageRequest, id string) textSpan {
 	if events.CheckEntityID(id) == nil {
 		if j, err := pg.model.Job(ctx, id); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
@@ -64,7 +65,7 @@ func (pg *ledgerPages) visibleJobSpan(ctx context.Context, q *pageRequest, id st
 	return textSpan{Text: clip(sanitize(id), 100)}
 }
 
-// view shows an action. Index counts the actions of the transaction.
+// view builds the view of the action at the given index in the transaction of.
 func (t actionDescriber) view(index int, a *ledgerv1.Action, of *operatorv1.TransactionView, p *ledgerv1.Params) actionView {
 	v := actionView{Number: index + 1, Kind: actionKindName(a), State: actionState(index, of.GetReceipt()), Summary: t.describe(a)}
 	switch k := a.GetKind().(type) {
@@ -84,7 +85,8 @@ func (t actionDescriber) view(index int, a *ledgerv1.Action, of *operatorv1.Tran
 	return v
 }
 
-// actionState says what became of one action: the failure of any undoes all.
+// actionState returns the outcome of one action. If any action fails, the whole transaction is
+// rolled back.
 func actionState(index int, r *ledgerv1.Receipt) badge {
 	switch code := r.GetCode(); {
 	case code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
@@ -106,7 +108,7 @@ func (t actionDescriber) moduleCell(hash []byte) cell {
 	return t.module(hash)
 }
 
-// decisionFacts are what a settlement and a slash share.
+// decisionProperties returns the properties that settlements and slashes share.
 func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 	word := textCell("no").withDetail("the results alone decided")
 	if d.GetReferee() {
@@ -129,7 +131,8 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 	return props
 }
 
-// margin is by how many workers those who agree are ahead of the largest group of the contradicted.
+// margin returns the number of workers by which the agreeing group exceeds the largest contradicted
+// group.
 func margin(d *ledgerv1.Decision) int {
 	agree, groups, limit := map[string]bool{}, map[[32]byte]map[string]bool{}, 0
 	for _, r := range d.GetAgreeing() {
@@ -146,7 +149,7 @@ func margin(d *ledgerv1.Decision) int {
 	return len(agree) - limit
 }
 
-// checksumOf is what a result says, as results are compared.
+// checksumOf returns the checksum by which r is compared with other results.
 func checksumOf(r *ledgerv1.Result) [32]byte {
 	var out [32]byte
 	copy(out[:], r.GetOutput())
@@ -190,7 +193,8 @@ func (t actionDescriber) addSlash(v *actionView, d *ledgerv1.Decision) {
 	}
 }
 
-// resultTable lists results. All of one table have the same checksum, which is said above it.
+// resultTable lists signed results that share one checksum. If paid is true, it adds a price
+// column.
 func (t actionDescriber) resultTable(action int, caption string, all []*ledgerv1.Result, paid bool, price uint64) table {
 	titles := []string{"Worker", "Slot#", "Checksum", "Status~", "Fuel#~", "Output~"}
 	if paid {
@@ -245,7 +249,7 @@ func resultStatement(title string, r *ledgerv1.Result) statement {
 	}}
 }
 
-// noteOf shows a signed checkpoint of a log.
+// checkpointStatement displays a signed log checkpoint.
 func checkpointStatement(title string, note []byte) statement {
 	s := statement{Title: title}
 	if h, err := checkpoint.Read(note); err == nil {
@@ -267,10 +271,10 @@ func approvalsOf(all []*ledgerv1.ValidatorSignature, n validatorNames) []signer 
 	return out
 }
 
-// shownPenalties bounds the workers of a slash whose penalties are looked up.
+// shownPenalties is the maximum number of workers in a slash whose penalties are looked up.
 const shownPenalties = 16
 
-// penalties tells what became of the penalties of a slash.
+// penalties returns the current state of the penalties that a slash imposed.
 func (lr *ledgerReader) penalties(ctx context.Context, t *operatorv1.TransactionView, dec *ledgerv1.Decision, now *operatorv1.GetLedgerResponse, n validatorNames) (table, error) {
 	out := table{Caption: "Penalties", Compact: true, Columns: columns("Worker", "Penalty", "Amount#")}
 	all := dec.GetContradicted()

@@ -20,21 +20,22 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// knots is a mesh that is as the test says.
+// fakeMesh is a Mesh that returns a fixed response.
 type fakeMesh struct{ *operatorv1.GetMeshResponse }
 
 func (k fakeMesh) GetMesh(context.Context, *operatorv1.GetMeshRequest) (*operatorv1.GetMeshResponse, error) {
 	return k.GetMeshResponse, nil
 }
 
-// deeds on the ledger whose pages are looked at, by their ids.
+// ledgerIDs holds the transaction IDs, job IDs and keys that newLedgerFixture creates.
 type ledgerIDs struct {
 	settlement, slash, votes, checkpoints, results, anchor, void, validators, refused, many, batch []byte
 	paidJob, lockedJob, unpaidJob, openJob                                                         string
 	slashedWorker, rich, client                                                                    ed25519.PrivateKey
 }
 
-// ledgerScene is a dashboard with a ledger on which everything has happened that can.
+// newLedgerFixture returns a fixture whose ledger contains many kinds of actions, evidence and
+// failures.
 func newLedgerFixture(t testing.TB, change func(*Deps)) (*fixture, *fakeLedger, ledgerIDs) {
 	m := &fakeLedger{}
 	s := newFixture(t, func(d *Deps) {
@@ -47,7 +48,7 @@ func newLedgerFixture(t testing.TB, change func(*Deps)) (*fixture, *fakeLedger, 
 	s.addWorkers()
 	var all ledgerIDs
 	all.client = seedKey(70)
-	*m = *newFakeLedger(t, time.Now().Add(-3*time.Minute).UnixMicro(), append(slices.Clone(w.workers), all.client), nil) //nolint:govet // nobody holds the lock yet
+	*m = *newFakeLedger(t, time.Now().Add(-3*time.Minute).UnixMicro(), append(slices.Clone(w.workers), all.client), nil) //nolint:govet // the mutex is not in use yet
 	own := m.keys[0]
 	all.slashedWorker, all.rich = w.workers[3], w.workers[7]
 	jobs := make([]string, 4)
@@ -124,7 +125,7 @@ func newLedgerFixture(t testing.TB, change func(*Deps)) (*fixture, *fakeLedger, 
 	return s, m, all
 }
 
-// approve has validators sign a text.
+// approve returns the signatures of text by the validators with the given indexes.
 func (m *fakeLedger) approve(text []byte, validators ...int) (out []*ledgerv1.ValidatorSignature) {
 	for _, i := range validators {
 		out = append(out, &ledgerv1.ValidatorSignature{Validator: public(m.keys[i]), Signature: ed25519.Sign(m.keys[i], text)})
@@ -132,7 +133,7 @@ func (m *fakeLedger) approve(text []byte, validators ...int) (out []*ledgerv1.Va
 	return out
 }
 
-// note is a signed checkpoint of the log of a key.
+// signedCheckpoint returns a log checkpoint signed with key.
 func signedCheckpoint(t testing.TB, key ed25519.PrivateKey, size int64, root byte) []byte {
 	t.Helper()
 	b, err := checkpoint.Sign(checkpoint.Head{Origin: checkpoint.Origin(public(key)), Size: size, Root: sha256.Sum256([]byte{root})}, key)

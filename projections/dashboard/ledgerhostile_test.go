@@ -17,7 +17,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// evil is a ledger whose texts want out of where they are shown.
+// hostileLedger is a Ledger that puts text into the string fields of its responses.
 type hostileLedger struct {
 	*fakeLedger
 	text string
@@ -62,7 +62,8 @@ func hostileMesh() fakeMesh {
 	return fakeMesh{m}
 }
 
-// hostileLedger has transactions whose texts are hostile, as far as the rules of the chain let them.
+// newHostileLedgerFixture returns a fixture whose transactions contain as much hostile text as the
+// chain's rules allow.
 func newHostileLedgerFixture(t testing.TB) (*fixture, *hostileLedger) {
 	e := &hostileLedger{text: hostile[0]}
 	s := newFixture(t, func(d *Deps) { d.Ledger, d.Mesh = e, hostileMesh() })
@@ -112,14 +113,14 @@ func TestHostileLedgerInABrowser(t *testing.T) {
 	for i, l := range []viewport{viewports[0], viewports[3]} {
 		tab.emulate(l)
 		for j, h := range hostile {
-			if j%2 != i || j > 1 && j != 4 && j != 9 { // all of them are looked at without a browser
+			if j%2 != i || j > 1 && j != 4 && j != 9 { // TestHostileLedgerTextIsEscaped covers all the strings
 				continue
 			}
 			e.text = h
 			for _, path := range []string{"/ledger", "/ledger/accounts", "/ledger/transactions", "/ledger/blocks/3", linkTransaction(e.blocks[j+1].receipts[1].Transaction, uint64(j+1)), "/mesh"} {
 				tab.do(chromedp.Navigate(s.server.URL + path))
 				if evaluate[bool](tab, `"pwned" in window`) {
-					t.Errorf("%s ran what a stranger wrote", path)
+					t.Errorf("%s executed an injected script", path)
 				}
 				tab.checkLayout(path + " " + l.scheme)
 			}
@@ -127,7 +128,7 @@ func TestHostileLedgerInABrowser(t *testing.T) {
 	}
 }
 
-// FuzzLedgerRequests holds that no address makes the pages of the ledger fail.
+// FuzzLedgerRequests checks that no URL makes a ledger page fail with an internal error.
 func FuzzLedgerRequests(f *testing.F) {
 	s, m, all := newLedgerFixture(f, nil)
 	for _, pg := range ledgerScreenshotPages(m, all) {

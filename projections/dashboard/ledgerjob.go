@@ -9,8 +9,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// settled tells what the ledger holds of a job of this orchestrator: two looks at places of its state. It is nil where
-// there is nothing to tell.
+// settlementProperty returns the ledger status of one of this orchestrator's jobs. It reads at most
+// two state keys: the job's settlement and its escrow. It returns nil if there is nothing to show.
 func (lr *ledgerReader) settlementProperty(ctx context.Context, j *readmodel.Job) *property {
 	if lr.Ledger == nil {
 		return nil

@@ -13,7 +13,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// watched counts who waits for blocks, and can end.
+// countingLedger counts the callers blocked in Await and the calls of ListBlocks. Calling end
+// simulates a ledger that has stopped.
 type countingLedger struct {
 	*fakeLedger
 	waiting atomic.Int64
@@ -39,7 +40,7 @@ func (w *countingLedger) ListBlocks(ctx context.Context, req *operatorv1.ListBlo
 	return w.fakeLedger.ListBlocks(ctx, req)
 }
 
-// watchedScene has a short chain.
+// newCountingLedgerFixture returns a fixture with a countingLedger of height 1.
 func newCountingLedgerFixture(t *testing.T, change func(*Deps)) (*fixture, *countingLedger) {
 	w := &countingLedger{fakeLedger: newFakeLedger(t, time.Now().UnixMicro(), nil, nil)}
 	w.life, w.end = context.WithCancel(t.Context())
@@ -60,9 +61,9 @@ func TestLedgerPagesFollowTheBlocks(t *testing.T) {
 	body := s.expectPage("/ledger/blocks")
 	at := strings.ReplaceAll(between(body, `hx-sse:connect="`, `" hx-swap`), "&amp;", "&")
 	if at != "/live/ledger/blocks?since=1" {
-		t.Fatalf("live from %q", at)
+		t.Fatalf("unexpected stream URL %q", at)
 	}
-	s.listen(at, "").expectSilence(200 * time.Millisecond) // the page has just been rendered
+	s.listen(at, "").expectSilence(200 * time.Millisecond) // the client already has this rendering
 	l := s.listen(at, "")
 	waitUntil(t, "the page waits for a block", func() bool { return w.waiting.Load() == 1 })
 	w.addBlock()
@@ -71,13 +72,12 @@ func TestLedgerPagesFollowTheBlocks(t *testing.T) {
 		t.Errorf("event id %s, the ledger is at 2", e.id)
 	}
 	l.close()
-	s.listen(at, e.id).expectSilence(200 * time.Millisecond) // came back and missed nothing
+	s.listen(at, e.id).expectSilence(200 * time.Millisecond) // a client that missed nothing receives nothing
 	w.addBlock()
 	s.listen(at, e.id).await(linkBlock(3))
 }
 
-// TestLedgerPagesWaitForBlocksOnly: what happens to jobs does not render them again, and while nothing happens they ask
-// nothing.
+// Job events do not re-render ledger pages, and an idle ledger page makes no queries.
 func TestLedgerPagesWaitForBlocksOnly(t *testing.T) {
 	s, w := newCountingLedgerFixture(t, renderQuickly)
 	l := s.listen("/live/ledger/blocks", "")
@@ -93,12 +93,13 @@ func TestLedgerPagesWaitForBlocksOnly(t *testing.T) {
 	s.waitForModel()
 	l.expectSilence(200 * time.Millisecond)
 	if n := w.lists.Load(); n != asked {
-		t.Errorf("asked %d times for blocks while there were none", n-asked)
+		t.Errorf("%d ListBlocks calls without a new block", n-asked)
 	}
-	waitUntil(t, "nobody waits any more", func() bool { return w.waiting.Load() == 0 })
+	waitUntil(t, "no feed is waiting for a block", func() bool { return w.waiting.Load() == 0 })
 }
 
-// TestManyBlocksCostTwoRendersASecond holds the bound of the product, and that all readers share it.
+// With the default limits, a page is rendered at most twice per second for all its clients
+// together.
 func TestManyBlocksCostTwoRendersASecond(t *testing.T) {
 	s, w := newCountingLedgerFixture(t, nil)
 	listeners := make([]*sseClient, 4)
@@ -126,10 +127,10 @@ func TestLivePageReportsClosedLedger(t *testing.T) {
 	waitUntil(t, "the page waits for a block", func() bool { return w.waiting.Load() == 1 })
 	w.end()
 	if e := l.await("The ledger has ended."); e.event != "trouble" {
-		t.Errorf("told by %q", e.event)
+		t.Errorf("SSE event type %q, want trouble", e.event)
 	}
 	l.close()
-	waitUntil(t, "nobody waits any more", func() bool { return w.waiting.Load() == 0 })
+	waitUntil(t, "no feed is waiting for a block", func() bool { return w.waiting.Load() == 0 })
 }
 
 func TestImmutablePagesAreNotLive(t *testing.T) {

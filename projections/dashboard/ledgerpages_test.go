@@ -16,7 +16,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ledgerScreens are the pages of the ledger and the mesh, by the name of their picture.
+// ledgerScreenshotPages returns the screenshot name and path of each ledger and mesh page.
 func ledgerScreenshotPages(m *fakeLedger, all ledgerIDs) [][2]string {
 	at := func(id []byte) string { return "/ledger/transactions/" + hexOf(id) }
 	return [][2]string{
@@ -49,7 +49,8 @@ func ledgerScreenshotPages(m *fakeLedger, all ledgerIDs) [][2]string {
 	}
 }
 
-// says gets a page and holds its text, without markup, to what is wanted.
+// expectSafeText fetches a page, runs checkPage on it, and checks that its text contains all of
+// wants. It returns the text without markup.
 func (s *fixture) expectSafeText(path string, wants ...string) string {
 	s.t.Helper()
 	body := s.expectPage(path)
@@ -57,7 +58,7 @@ func (s *fixture) expectSafeText(path string, wants ...string) string {
 	text := spaceBeforePunctuation.Replace(strings.Join(strings.Fields(textOf(body)), " "))
 	for _, want := range wants {
 		if !strings.Contains(text, strings.ReplaceAll(want, "\u202f", " ")) {
-			s.t.Errorf("%s does not say %q:\n%s", path, want, text)
+			s.t.Errorf("%s does not contain %q:\n%s", path, want, text)
 		}
 	}
 	return text
@@ -65,27 +66,27 @@ func (s *fixture) expectSafeText(path string, wants ...string) string {
 
 var (
 	markup                 = regexp.MustCompile(`<[^>]*>`)
-	spaceBeforePunctuation = strings.NewReplacer(" .", ".", " ,", ",", " :", ":") // behind a link
+	spaceBeforePunctuation = strings.NewReplacer(" .", ".", " ,", ",", " :", ":") // left by removing a link's tags
 	nextLink               = regexp.MustCompile(`<a href="([^"]+)" rel="next">`)
 )
 
 var ids = regexp.MustCompile(` id="([^"]*)"`)
 
-// TestIDsAreUnique: an update finds each line again by its id.
+// Element IDs must be unique, because live updates match rows by ID.
 func TestIDsAreUnique(t *testing.T) {
 	s, m, all := newLedgerFixture(t, nil)
 	for _, pg := range ledgerScreenshotPages(m, all) {
 		seen := map[string]bool{}
 		for _, id := range ids.FindAllStringSubmatch(s.expectPage(pg[1]), -1) {
 			if seen[id[1]] {
-				t.Errorf("%s has two of %q", pg[1], id[1])
+				t.Errorf("%s has the duplicate ID %q", pg[1], id[1])
 			}
 			seen[id[1]] = true
 		}
 	}
 }
 
-// textOf is what a page says.
+// textOf returns a page's text without markup.
 func textOf(body string) string { return html.UnescapeString(markup.ReplaceAllString(body, " ")) }
 
 func TestLedgerPageShowsSupply(t *testing.T) {
@@ -95,12 +96,12 @@ func TestLedgerPageShowsSupply(t *testing.T) {
 		"Frozen", formatMoney(supply.Penalties), "Treasury", formatMoney(supply.Treasury), "Burned", formatMoney(supply.Burned),
 		"Leader", "Signed", "Not needed", "1\u202f204", "18 events behind", "90 to pay, 12 in escrow", "up to 100 %")
 	if strings.Contains(text, "do not add up") {
-		t.Error("the parts of the supply do not make up the whole")
+		t.Error("the parts of the supply do not add up to the total")
 	}
 	supply = proto.CloneOf(supply)
 	supply.Burned++
 	if newSupplyBar(supply).Balanced {
-		t.Error("a supply that does not add up is not noticed")
+		t.Error("an unbalanced supply was not detected")
 	}
 }
 
@@ -159,7 +160,7 @@ func TestAccountsAreListedAndFound(t *testing.T) {
 	s.expectPage("/ledger/accounts?key=ffffffffff", "No matching accounts")
 	s.expectPage("/ledger/accounts?key=xyz", "Invalid key")
 	if a := s.get("/ledger/accounts?after=nonsense"); a.status != http.StatusConflict {
-		t.Errorf("a place that no list gave out: %d", a.status)
+		t.Errorf("invalid page token: status %d, want 409", a.status)
 	}
 }
 
@@ -168,7 +169,8 @@ func TestAccountAndItsProof(t *testing.T) {
 	a, _ := m.state.Account(public(all.slashedWorker))
 	s.expectSafeText(linkAccount(public(all.slashedWorker)), "In good standing", formatMoney(a.Balance), formatMoney(a.Stake), formatMoney(a.Slashed), "48.4 %", "Slashes 2 workers",
 		"Verified", "3 of 4, 3 needed", "the key is present", "shardy ledger proof "+hexOf(public(all.slashedWorker)), "the worker with this key")
-	s.expectSafeText(linkAccount(public(s.sim.workers[5])), "Unbonding", "400", "12\u202f007") // released unbonding_blocks after block 7
+	// released unbonding_blocks after block 7
+	s.expectSafeText(linkAccount(public(s.sim.workers[5])), "Unbonding", "400", "12\u202f007")
 	s.expectSafeText(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+shortHex(public(m.keys[4])))
 	s.expectSafeText(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's account.")
 	s.expectSafeText(linkAccount(public(seedKey(999))), "No matching accounts", "the key is absent", "Verified", "No recent transactions")
@@ -179,7 +181,7 @@ func TestAccountAndItsProof(t *testing.T) {
 	}
 }
 
-// forged answers with proofs that somebody has tampered with.
+// forgingLedger is a Ledger that tampers with the proofs that it returns.
 type forgingLedger struct {
 	*fakeLedger
 	tamper func(*operatorv1.GetProofResponse)
@@ -202,9 +204,9 @@ func TestForgedProofIsShownAsInvalid(t *testing.T) {
 	})
 	other := seal.AccountKey(public(seedKey(1)))
 	for name, spoil := range map[string]func(*operatorv1.GetProofResponse){
-		"another value":     func(r *operatorv1.GetProofResponse) { r.Proof.Value = append(r.Proof.Value, 0x18, 1) },
-		"another place":     func(r *operatorv1.GetProofResponse) { r.Proof = m.state.Prove(other) },
-		"a sibling is gone": func(r *operatorv1.GetProofResponse) { r.Proof.Siblings = r.Proof.Siblings[1:] },
+		"another value":   func(r *operatorv1.GetProofResponse) { r.Proof.Value = append(r.Proof.Value, 0x18, 1) },
+		"another key":     func(r *operatorv1.GetProofResponse) { r.Proof = m.state.Prove(other) },
+		"missing sibling": func(r *operatorv1.GetProofResponse) { r.Proof.Siblings = r.Proof.Siblings[1:] },
 		"too few signatures": func(r *operatorv1.GetProofResponse) {
 			c := &ledgerv1.Certificate{}
 			if err := proto.Unmarshal(r.Certificate, c); err != nil {
@@ -213,7 +215,7 @@ func TestForgedProofIsShownAsInvalid(t *testing.T) {
 			c.Signatures = c.Signatures[:2]
 			r.Certificate, _ = proto.Marshal(c)
 		},
-		"no signature is right": func(r *operatorv1.GetProofResponse) {
+		"invalid signatures": func(r *operatorv1.GetProofResponse) {
 			c := &ledgerv1.Certificate{}
 			if err := proto.Unmarshal(r.Certificate, c); err != nil {
 				t.Fatal(err)
@@ -227,7 +229,7 @@ func TestForgedProofIsShownAsInvalid(t *testing.T) {
 		f.tamper = spoil
 		body := s.expectPage(linkAccount(public(all.slashedWorker)))
 		if text := textOf(body); !strings.Contains(text, "Invalid") || strings.Contains(text, "Verified") {
-			t.Errorf("%s: the proof passes", name)
+			t.Errorf("%s: the forged proof was accepted", name)
 		}
 	}
 }
@@ -238,7 +240,7 @@ func TestBlocks(t *testing.T) {
 	s.expectPage("/ledger/blocks?after=25", linkBlock(24), linkBlock(0), `rel="first"`)
 	s.expectSafeText("/ledger/blocks/74", "Block 74", "Quorum verified", "3 of 4, 3 needed", "south not in the certificate", "No transaction", "version 3")
 	if body := s.expectPage("/ledger/blocks/74"); strings.Contains(body, `rel="next"`) || !strings.Contains(body, linkBlock(73)) {
-		t.Error("the last block leads on, or does not lead back")
+		t.Error("the latest block links to a next block, or does not link to its parent")
 	}
 	s.expectSafeText("/ledger/blocks/10", "Signed by validator set version 1", "5 signatures", "1 × equivocation")
 	s.expectSafeText("/ledger/blocks/0", "This is the genesis block", "The genesis block is not signed")
@@ -264,7 +266,8 @@ func TestTransactionDescriptions(t *testing.T) {
 	s.expectPage(at(all.settlement), linkJob(all.paidJob), linkAccount(public(w.workers[6])), linkBlock(2))
 	wrong := checksumOf(signedResult("x", all.slashedWorker, 0, 498_123))
 	s.expectSafeText(at(all.slash), "Slashes 2 workers for wrong results", "contradicted "+shortKey(wrong[:])+" 2 signed results", "agree", "4 agree, 2 contradicted",
-		"Confirmed by the referee yes", "Frozen", "21", "Closed distributed, or voided") // 1 % of 2 100; the other worker's was voided
+		// 1 % of 2,100; the other worker's penalty was voided
+		"Confirmed by the referee yes", "Frozen", "21", "Closed distributed, or voided")
 	s.expectSafeText(at(all.votes), "voted for two blocks at height", "First vote", "Second vote")
 	s.expectSafeText(at(all.checkpoints), "signed two different logs of the same size", "First checkpoint", "Second checkpoint", "shardy/")
 	s.expectSafeText(at(all.results), "signed two different results for one task", "First result", "Second result")
@@ -281,7 +284,7 @@ func TestTransactionDescriptions(t *testing.T) {
 		}
 	}
 	if a := s.get(at(all.many) + "?block=x"); a.status != http.StatusBadRequest {
-		t.Errorf("a block that is no number: %d", a.status)
+		t.Errorf("non-numeric block parameter: status %d, want 400", a.status)
 	}
 	s.expectPage("/ledger/transactions", hexOf(all.many), `rel="next"`)
 	s.expectPage("/ledger/transactions?job="+all.paidJob, hexOf(all.settlement))
@@ -319,7 +322,7 @@ func TestJobsAndWorkersLinkToTheLedger(t *testing.T) {
 	s.expectPage(linkJob(all.unpaidJob), "not settled", "/ledger/transactions?job="+all.unpaidJob)
 	s.expectSafeText("/", "Ledger height 74")
 	if text := s.expectSafeText(linkJob(all.openJob)); strings.Contains(text, "settled") {
-		t.Error("a job that is open speaks of its settlement")
+		t.Error("the page of an open job mentions settlement")
 	}
 	s.expectPage(linkWorker(public(all.slashedWorker)), linkAccount(public(all.slashedWorker)))
 	s.expectPage(linkAccount(public(all.slashedWorker)), linkWorker(public(all.slashedWorker)))
@@ -336,12 +339,12 @@ func TestWithoutMesh(t *testing.T) {
 	}
 	for _, path := range []string{"/", linkJob(id), linkWorker(s.sim.key(0))} {
 		if a := s.get(path); strings.Contains(a.body, `href="/ledger`) || strings.Contains(a.body, `href="/mesh`) {
-			t.Errorf("%s offers what is not there", path)
+			t.Errorf("%s links to the ledger or mesh although there is none", path)
 		}
 	}
 }
 
-// TestTheLedgerIsPublic: whoever may look at anything may look at the ledger; the mesh and workers are the staff's.
+// Every logged-in viewer may see the ledger, but only staff may see the mesh and the workers.
 func TestTheLedgerIsPublic(t *testing.T) {
 	s, _, all := newLedgerFixture(t, func(d *Deps) { d.Access = testTokens })
 	if a := s.get("/ledger"); !strings.HasPrefix(a.path, "/login") {
@@ -350,15 +353,15 @@ func TestTheLedgerIsPublic(t *testing.T) {
 	s.login("other-token")
 	for _, path := range []string{"/ledger", "/ledger/accounts", "/ledger/blocks", "/ledger/blocks/2", "/ledger/transactions", "/ledger/transactions/" + hexOf(all.slash), linkAccount(public(all.slashedWorker))} {
 		if body := s.expectPage(path); strings.Contains(body, linkWorkers()) || strings.Contains(body, linkMesh()) {
-			t.Errorf("%s leads a client to workers or the mesh", path)
+			t.Errorf("%s shows a client links to workers or the mesh", path)
 		}
 	}
 	if a := s.get("/mesh"); a.status != http.StatusForbidden {
 		t.Errorf("a client sees the mesh: %d", a.status)
 	}
-	// The job is of another tenant: the ledger names it, and leads nowhere.
+	// The job belongs to another tenant, so the page shows its ID without a link.
 	body := s.expectPage("/ledger/transactions/"+hexOf(all.settlement), all.paidJob)
 	if strings.Contains(body, linkJob(all.paidJob)) {
-		t.Error("a client is led to a job that it may not see")
+		t.Error("a client is shown a link to another tenant's job")
 	}
 }

@@ -14,19 +14,20 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// proofView shows what stands behind a value of the ledger: a block, those who signed it, and the way through the trie.
+// proofView shows the proof of a ledger value: the block, its signatures and the path through the
+// state trie.
 type proofView struct {
 	Checked    badge
 	Summary    string
 	Properties []property
 	Siblings   []sibling
-	Command    string // makes a file of the proof, and checks it without this orchestrator
+	Command    string // commands that export the proof and verify it without this orchestrator
 }
 
-// sibling is a hash beside the way from the root to a value.
+// sibling is a sibling hash on the path from the trie's root to a value.
 type sibling struct {
 	Level int
-	Side  string // where it lies
+	Side  string // "left" or "right"
 	Hash  string
 }
 
@@ -35,7 +36,7 @@ func headerHash(header []byte) []byte {
 	return h[:]
 }
 
-// newProofView shows the proof of an account.
+// newProofView checks and displays the proof of the account with the given key.
 func newProofView(c certifiedProof, now *operatorv1.GetLedgerResponse, key []byte) proofView {
 	v := proofView{Command: fmt.Sprintf("shardy ledger proof %x --genesis chain.genesis -o account.proof\nshardy ledger proof --check account.proof --genesis chain.genesis", key)}
 	v.Checked, v.Summary = checkProof(c, seal.AccountKey(key))
@@ -62,7 +63,8 @@ func newProofView(c certifiedProof, now *operatorv1.GetLedgerResponse, key []byt
 	return v
 }
 
-// sideOf is where the sibling of a level lies: opposite the way that the place takes there.
+// sideOf returns the side of the sibling at a trie level, which is opposite the branch that the key
+// takes.
 func sideOf(trieKey []byte, level int) string {
 	if level/8 >= len(trieKey) {
 		return "–"
@@ -73,7 +75,7 @@ func sideOf(trieKey []byte, level int) string {
 	return "right"
 }
 
-// checkProof checks the proof of a place here, as the command does it elsewhere.
+// checkProof verifies the proof for a trie key in the same way as "shardy ledger proof --check".
 func checkProof(c certifiedProof, trieKey trie.Hash) (badge, string) {
 	var root trie.Hash
 	if copy(root[:], c.header.GetState()) != len(root) {
@@ -97,7 +99,7 @@ func checkProof(c certifiedProof, trieKey trie.Hash) (badge, string) {
 	return badge{toneVerified, "Verified"}, "The proof leads to a block signed by a quorum of validators. It was checked when this page was rendered."
 }
 
-// signaturesText says how many of how many have signed a block, and how many must.
+// signaturesText formats the numbers of signatures, validators and required signatures of a block.
 func signaturesText(h *ledgerv1.Header, c *ledgerv1.Certificate, set *ledgerv1.ValidatorSet) string {
 	n := len(c.GetSignatures())
 	if h.GetHeight() == 0 {

@@ -22,7 +22,7 @@ type ledgerReader struct {
 	self atomic.Pointer[[]byte] // key of this orchestrator's account, once known
 }
 
-// ledgerNow is the ledger after the last block.
+// status returns the ledger's status as of the latest block, or errNoMesh if there is no ledger.
 func (lr *ledgerReader) status(ctx context.Context) (*operatorv1.GetLedgerResponse, error) {
 	if lr.Ledger == nil {
 		return nil, errNoMesh
@@ -30,7 +30,8 @@ func (lr *ledgerReader) status(ctx context.Context) (*operatorv1.GetLedgerRespon
 	return lr.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
 }
 
-// ownKey is this orchestrator's account. It never changes.
+// ownKey returns the key of this orchestrator's account, or nil if it is unknown. The key never
+// changes, so it is cached.
 func (lr *ledgerReader) ownKey(ctx context.Context) []byte {
 	if key := lr.self.Load(); key != nil {
 		return *key
@@ -44,7 +45,7 @@ func (lr *ledgerReader) ownKey(ctx context.Context) []byte {
 	return key
 }
 
-// certified asks for a proof, and reads what it came with.
+// prove requests a state proof and decodes the header and certificate that accompany it.
 func (lr *ledgerReader) prove(ctx context.Context, req *operatorv1.GetProofRequest, now *operatorv1.GetLedgerResponse) (certifiedProof, error) {
 	res, err := lr.GetProof(ctx, req)
 	if err != nil {
@@ -61,7 +62,8 @@ func (lr *ledgerReader) prove(ctx context.Context, req *operatorv1.GetProofReque
 	return c, nil
 }
 
-// accountProof reads an account out of its proof. A nil account: there is none.
+// accountProof returns an account and its proof. The account is nil if the proof shows that it does
+// not exist.
 func (lr *ledgerReader) accountProof(ctx context.Context, key []byte, now *operatorv1.GetLedgerResponse) (*ledgerv1.Account, certifiedProof, error) {
 	c, err := lr.prove(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: key}}, now)
 	if err != nil || len(c.proof.GetValue()) == 0 {
@@ -74,13 +76,15 @@ func (lr *ledgerReader) accountProof(ctx context.Context, key []byte, now *opera
 	return a, c, nil
 }
 
-// at reads what lies at a place of the ledger, and reports whether anything does.
+// readValue decodes the value at a key of the ledger state into into, and reports whether it
+// succeeded.
 func (lr *ledgerReader) readValue(ctx context.Context, req *operatorv1.GetProofRequest, into proto.Message) bool {
 	res, err := lr.GetProof(ctx, req)
 	return err == nil && len(res.GetProof().GetValue()) > 0 && proto.Unmarshal(res.GetProof().GetValue(), into) == nil
 }
 
-// findAccounts looks for keys that begin with some digits, within bounds.
+// findAccounts returns accounts whose hex key has the prefix begin. The note explains why the
+// result is incomplete, if it is.
 func (lr *ledgerReader) findAccounts(ctx context.Context, begin string) (found []*ledgerv1.Account, note string, err error) {
 	token := ""
 	for range maxAccountsScanned / accountScanPageSize {
@@ -133,7 +137,8 @@ func (lr *ledgerReader) readBlock(ctx context.Context, req *operatorv1.GetBlockR
 	return b, nil
 }
 
-// lookBack collects a page of transactions, the newest first, and says where the list goes on.
+// recentTransactions returns one page of transactions, newest first, and the token of the next
+// page.
 func (lr *ledgerReader) recentTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (all []*operatorv1.TransactionView, next string, err error) {
 	size := int(req.GetPageSize())
 	for range maxTransactionQueries {
@@ -150,7 +155,8 @@ func (lr *ledgerReader) recentTransactions(ctx context.Context, req *operatorv1.
 	return all, next, nil
 }
 
-// findTransaction looks in the block that a link names, or among the last ones.
+// findTransaction looks for a transaction in the block at the given decimal height, or in the
+// recent blocks if block is empty.
 func (lr *ledgerReader) findTransaction(ctx context.Context, id []byte, block string, now *operatorv1.GetLedgerResponse) (*operatorv1.TransactionView, error) {
 	if block == "" {
 		res, err := lr.GetTransaction(ctx, &operatorv1.GetTransactionRequest{Id: id})

@@ -7,22 +7,23 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// supplyBar shows where all the money is, as parts of one bar with a legend.
+// supplyBar shows the distribution of the money supply as a stacked bar with a legend.
 type supplyBar struct {
 	Total    string
-	Micro    string // micro-units
+	Micro    string // total in micro-units
 	Parts    []supplyPart
-	Balanced bool // the parts make up the whole
+	Balanced bool // whether the parts add up to the total
 	Summary  string
 }
 
-// supplyPart is one place where money is.
+// supplyPart is one category of the supply, such as balances or stakes.
 type supplyPart struct {
 	Name, Class, Amount, Micro, Share, Meaning string
-	X, Width                                   float64 // of the bar, in percent
+	X, Width                                   float64 // in percent of the bar
 }
 
-// leastWidth makes every part that is not empty visible.
+// minSupplyPartWidth is the minimum width in percent of a non-empty part, which keeps small parts
+// visible.
 const minSupplyPartWidth = 1.2
 
 func newSupplyBar(s *ledgerv1.Supply) supplyBar {
@@ -65,7 +66,7 @@ func newSupplyBar(s *ledgerv1.Supply) supplyBar {
 	return b
 }
 
-// shareText writes a part of one in percent, with as many digits as it takes to be more than nothing.
+// shareText formats a fraction as a percentage. A non-zero fraction is never shown as zero.
 func shareText(part float64) string {
 	switch p := 100 * part; {
 	case p == 0:

@@ -55,11 +55,12 @@ func (pg *ledgerPages) transactions(ctx context.Context, q *pageRequest) (any, e
 	return v, nil
 }
 
-// lookBacks is how often a list asks on for transactions: each answer looks at some 256 blocks, and most of those of a
-// quiet chain are empty.
+// maxTransactionQueries is the maximum number of queries made to fill one page of transactions.
+// Each query scans about 256 blocks, and on a quiet chain most blocks are empty.
 const maxTransactionQueries = 4
 
-// transactionTable lists transactions. Within the list of one block their place in it stands for the block.
+// transactionTable lists transactions. If within is true, they all belong to one block, and the
+// table shows each transaction's index instead of its block.
 func transactionTable(all []*operatorv1.TransactionView, n validatorNames, within bool) table {
 	t := table{Caption: "Transactions", Compact: true, Columns: columns("Actions", "Transaction~", "Sender~", "Block#~", "Result", "When~")}
 	if within {
@@ -79,7 +80,7 @@ func transactionTable(all []*operatorv1.TransactionView, n validatorNames, withi
 	return t
 }
 
-// actionsCell says what a transaction does, in short.
+// actionsCell summarises the actions of a transaction.
 func actionsCell(actions []*ledgerv1.Action, n validatorNames) cell {
 	switch len(actions) {
 	case 0:
@@ -92,8 +93,8 @@ func actionsCell(actions []*ledgerv1.Action, n validatorNames) cell {
 	return batchCell(actions)
 }
 
-// batchCell says what many actions do together. Orchestrators settle many jobs in one transaction, most of them with
-// the escrow that pays for them.
+// batchCell summarises a transaction with many actions. Orchestrators settle many jobs in one
+// transaction, usually together with the escrows that fund them.
 func batchCell(actions []*ledgerv1.Action) cell {
 	paid, punished, refunded, locked, others := 0, 0, 0, 0, 0
 	for _, a := range actions {
@@ -131,7 +132,7 @@ func batchCell(actions []*ledgerv1.Action) cell {
 	return textCell(capitalize(strings.Join(parts, ", "))).withDetail(kindsOf(actions))
 }
 
-// receiptCell is what became of a transaction.
+// receiptCell displays the outcome of a transaction.
 func receiptCell(r *ledgerv1.Receipt) cell {
 	switch r.GetCode() {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
@@ -144,7 +145,8 @@ func receiptCell(r *ledgerv1.Receipt) cell {
 	return badgeCell(toneDead, sentenceCase(phrase.Of(r.GetCode()))).withDetail(r.GetDetail())
 }
 
-// openActions is how many actions a page shows with all they rest on. More of them are folded.
+// maxExpandedActions is the largest number of actions that a page shows expanded. If a transaction
+// has more, all are collapsed.
 const maxExpandedActions = 4
 
 type transactionView struct {
@@ -157,10 +159,10 @@ type transactionView struct {
 	JSON       string
 }
 
-// Many reports whether the actions are folded.
+// Many reports whether the actions are collapsed.
 func (v *transactionView) Many() bool { return len(v.Actions) > maxExpandedActions }
 
-// PageTitle names the transaction.
+// PageTitle returns a title with the transaction's ID.
 func (v *transactionView) PageTitle() string { return "Transaction " + shortID(v.ID) }
 
 func (pg *ledgerPages) transaction(ctx context.Context, q *pageRequest) (any, error) {

@@ -6,7 +6,7 @@ import (
 	"net/url"
 )
 
-// Where things are. Templates and cells take links from here only.
+// The functions in this file build the dashboard's URLs. Views take their links only from here.
 
 func linkOverview() string { return "/" }
 
@@ -38,23 +38,24 @@ func linkAccount(key []byte) string { return linkAccounts() + "/" + hex.EncodeTo
 func linkBlocks() string            { return "/ledger/blocks" }
 func linkTransactions() string      { return "/ledger/transactions" }
 
-// linkBlock leads to a block by its height.
+// linkBlock returns the URL of the block at a height.
 func linkBlock(height uint64) string { return fmt.Sprintf("%s/%d", linkBlocks(), height) }
 
-// linkTransaction leads to a transaction. Old ones are found only in their block.
+// linkTransaction returns the URL of a transaction. It includes the height, because an old
+// transaction can be found only through its block.
 func linkTransaction(id []byte, height uint64) string {
 	return fmt.Sprintf("%s/%x?block=%d", linkTransactions(), id, height)
 }
 
-// linkRecord leads to one event of a stream.
+// linkRecord returns the URL of one event in a stream.
 func linkRecord(stream string, rev uint64) string {
 	return fmt.Sprintf("%s/%d", linkStream(stream), rev)
 }
 
-// linkDeadLetter leads to a job as a dead letter.
+// linkDeadLetter returns the URL of a job's dead-letter page.
 func linkDeadLetter(id string) string { return linkDeadLetters() + "/" + url.PathEscape(id) }
 
-// list adds a query to a list's path. Pairs with empty values are left out.
+// withQuery appends a query of name and value pairs to path. Pairs with an empty value are omitted.
 func withQuery(path string, pairs ...string) string {
 	q := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {

@@ -14,61 +14,65 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// live keeps the live pages. Equal pages of viewers with equal rights share one room, which renders for all of them.
+// liveHub renders live pages and streams them to browsers. Viewers with the same URL and
+// permissions share one pageFeed, so the page is rendered once for all of them.
 type liveHub struct {
 	limits Limits
 	model  *readmodel.Model
 	ledger Ledger // nil if there is no ledger
 	render *renderer
 
-	ctx     context.Context // ends with Close
+	ctx     context.Context // cancelled by close
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
-	renders chan struct{} // a slot for each rendering at work
+	renders chan struct{} // semaphore for renderings in progress
 
 	mu              sync.Mutex
 	closed          bool
-	feeds           map[string]*pageFeed // by URL and rights
-	streamsByViewer map[string]int       // streams by viewer name
+	feeds           map[string]*pageFeed // keyed by URL and permissions
+	streamsByViewer map[string]int       // keyed by viewer name
 	streams         int
 }
 
-// fragment is a rendering of a live block.
+// fragment is one rendering of a page's live block.
 type fragment struct {
-	at   events.Position // of what the page follows when the rendering began
+	at   events.Position // position of the page's data source when rendering began
 	body []byte
 	sum  [sha256.Size]byte
 }
 
-// id is what a browser names when it comes back: the place that was shown, and what the rendering looked like.
+// id returns the SSE event ID, which a browser sends back when it reconnects. It consists of the
+// position and a prefix of the content hash.
 func (f *fragment) id() string {
 	return strconv.FormatUint(uint64(f.at), 10) + "-" + hex.EncodeToString(f.sum[:4])
 }
 
-// shows reports whether a browser that names an id has just this rendering.
+// hasContentOf reports whether the event ID names a rendering with the same content as f.
 func (f *fragment) hasContentOf(id string) bool {
 	_, sum, ok := strings.Cut(id, "-")
 	return ok && sum == hex.EncodeToString(f.sum[:4])
 }
 
-// from reports whether a browser that names a place, or an id, has a rendering of the same place. The two may differ in
-// what was written while one of them was made; the next fragment tells then.
+// hasPositionOf reports whether id, an event ID or a bare position, names a rendering at the same
+// position as f. The two can still differ by events that were applied while one of them was
+// rendered. The next fragment then corrects the page.
 func (f *fragment) hasPositionOf(id string) bool {
 	at, _, _ := strings.Cut(id, "-")
 	return at == strconv.FormatUint(uint64(f.at), 10)
 }
 
-// room renders one page for its readers, while it has any.
+// pageFeed holds the latest rendering of one page for its subscribers. It exists only while it has
+// any.
 type pageFeed struct {
 	template    *pageTemplate
 	request     *pageRequest
 	stop        context.CancelFunc
-	subscribers int // guarded by live.mu
+	subscribers int // guarded by liveHub.mu
 
 	mu      sync.Mutex
 	last    *fragment     // nil until the first rendering
-	err     error         // of the last rendering
-	updated chan struct{} // closed and replaced when last has changed, if only its place
+	err     error         // error of the latest rendering
+	updated chan struct{} // closed and replaced when err or the content or position of last changes
 }
 
 func newLiveHub(deps Deps, render *renderer) *liveHub {
@@ -88,7 +92,8 @@ func (l *liveHub) close() {
 	l.wg.Wait()
 }
 
-// enter counts a reader in and returns its room.
+// subscribe registers a stream for the named viewer and returns the feed of its page, starting the
+// feed if necessary.
 func (l *liveHub) subscribe(s *pageTemplate, q *pageRequest, name string) (*pageFeed, error) {
 	q = &pageRequest{Viewer: q.Viewer, Path: q.Path, URL: q.URL, Query: q.Query, frag: true}
 	q.Viewer.Name = ""
@@ -115,7 +120,7 @@ func (l *liveHub) subscribe(s *pageTemplate, q *pageRequest, name string) (*page
 	return r, nil
 }
 
-// leave counts a reader out. The last one ends the room.
+// unsubscribe unregisters a stream, and stops the feed if that was its last subscriber.
 func (l *liveHub) unsubscribe(r *pageFeed, name string) {
 	defer l.wg.Done()
 	l.mu.Lock()
@@ -135,7 +140,8 @@ func (l *liveHub) unsubscribe(r *pageFeed, name string) {
 	}
 }
 
-// place is where what a page follows is: the read model in the log, or the ledger's last block.
+// position returns the position of a page's data source: the read model's position in the log, or
+// the height of the ledger.
 func (l *liveHub) position(p page) events.Position {
 	if !p.chain {
 		return l.model.Position()
@@ -146,7 +152,7 @@ func (l *liveHub) position(p page) events.Position {
 	return events.Position(l.ledger.Height())
 }
 
-// render keeps a room's fragment new until the last reader has gone.
+// runFeed re-renders a feed's page whenever it may have changed, until ctx is cancelled.
 func (l *liveHub) runFeed(ctx context.Context, r *pageFeed) {
 	for {
 		at, changed := l.position(r.template.page), l.model.Changed()
@@ -156,7 +162,8 @@ func (l *liveHub) runFeed(ctx context.Context, r *pageFeed) {
 			return
 		}
 		r.publish(frag, err)
-		// At most one rendering in RenderEvery, and at most a quarter of the time spent on them.
+		// Render at most once per RenderEvery, and pause for at least four times as long as the
+		// rendering took.
 		if !wait(ctx, nil, max(l.limits.RenderEvery, 4*time.Since(begin))) {
 			return
 		}
@@ -166,7 +173,8 @@ func (l *liveHub) runFeed(ctx context.Context, r *pageFeed) {
 	}
 }
 
-// pause waits until a page that showed a place may have changed. It returns false when ctx has ended.
+// waitForChange waits until a page rendered at position at may have changed. It returns false if
+// ctx is done.
 func (l *liveHub) waitForChange(ctx context.Context, p page, at events.Position, changed <-chan struct{}) bool {
 	switch {
 	case p.chain && l.ledger != nil:
@@ -179,8 +187,8 @@ func (l *liveHub) waitForChange(ctx context.Context, p page, at events.Position,
 	return wait(ctx, changed, p.every)
 }
 
-// behind returns a channel that is closed when there is a block behind a height. That the ledger ends is news too: the
-// next rendering tells of it.
+// nextBlock returns a channel that is closed when a block above height exists. It is also closed if
+// the ledger stops, so that the next rendering reports the error.
 func (l *liveHub) nextBlock(ctx context.Context, height uint64) <-chan struct{} {
 	next := make(chan struct{})
 	l.wg.Go(func() {
@@ -191,7 +199,8 @@ func (l *liveHub) nextBlock(ctx context.Context, height uint64) <-chan struct{} 
 	return next
 }
 
-// wait returns true after a change, or after some time if that is not zero.
+// wait returns true when changed is closed or, if every is positive, after that duration. It
+// returns false if ctx is done first.
 func wait(ctx context.Context, changed <-chan struct{}, every time.Duration) bool {
 	var tick <-chan time.Time
 	if every > 0 {
@@ -209,7 +218,7 @@ func wait(ctx context.Context, changed <-chan struct{}, every time.Duration) boo
 	}
 }
 
-// once renders a room's page one time.
+// renderOnce renders a feed's page, after waiting for the rendering semaphore.
 func (l *liveHub) renderOnce(ctx context.Context, r *pageFeed) (*fragment, error) {
 	select {
 	case l.renders <- struct{}{}:
@@ -250,7 +259,8 @@ func (r *pageFeed) publish(f *fragment, err error) {
 	r.updated = make(chan struct{})
 }
 
-// see returns the room's fragment and what is closed when there is another.
+// current returns the latest fragment, a channel that is closed at the next update, and the error
+// of the latest rendering.
 func (r *pageFeed) current() (*fragment, <-chan struct{}, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// listener reads one stream of server-sent events.
+// sseClient reads one stream of server-sent events.
 type sseClient struct {
 	t     testing.TB
 	stop  context.CancelFunc
@@ -26,7 +26,7 @@ type sseClient struct {
 	body  io.Closer
 }
 
-// sse is one event as a browser sees it.
+// sse is one parsed server-sent event.
 type sse struct{ id, event, data string }
 
 func (s *fixture) listen(path, lastID string) *sseClient {
@@ -57,7 +57,7 @@ func (l *sseClient) close() {
 	l.body.Close()
 }
 
-// next returns the next event with data; false at the end of the stream.
+// next returns the next event that has data, or false at the end of the stream.
 func (l *sseClient) next() (sse, bool) {
 	var e sse
 	var data []string
@@ -81,7 +81,7 @@ func (l *sseClient) next() (sse, bool) {
 	return sse{}, false
 }
 
-// await reads events until one says what is wanted.
+// await reads events until one contains want, and returns it.
 func (l *sseClient) await(want string) sse {
 	l.t.Helper()
 	stuck := time.AfterFunc(testTimeout, l.stop)
@@ -97,12 +97,12 @@ func (l *sseClient) await(want string) sse {
 	}
 }
 
-// quiet holds that nothing comes for a time.
+// expectSilence checks that no event arrives within d, and then closes the stream.
 func (l *sseClient) expectSilence(d time.Duration) {
 	l.t.Helper()
 	time.AfterFunc(d, l.stop)
 	if e, ok := l.next(); ok {
-		l.t.Fatalf("an event that nobody needs: id %s\n%s", e.id, e.data)
+		l.t.Fatalf("unexpected event: id %s\n%s", e.id, e.data)
 	}
 }
 
@@ -123,9 +123,9 @@ func TestLivePageStreamsChangesAndResumes(t *testing.T) {
 	body := s.expectPage(linkWorker(key))
 	at := strings.ReplaceAll(between(body, `hx-sse:connect="`, `" hx-swap`), "&amp;", "&")
 	if !strings.HasPrefix(at, "/live/workers/") {
-		t.Fatalf("live from %q", at)
+		t.Fatalf("unexpected stream URL %q", at)
 	}
-	s.listen(at, "").expectSilence(300 * time.Millisecond) // the page has just been rendered
+	s.listen(at, "").expectSilence(300 * time.Millisecond) // the client already has this rendering
 
 	l := s.listen(at, "")
 	s.sim.mustExecute(actors.WorkerAddress(key), workerCmd(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 4321}}))
@@ -134,7 +134,7 @@ func TestLivePageStreamsChangesAndResumes(t *testing.T) {
 	if pos, _, _ := strings.Cut(e.id, "-"); pos != fmt.Sprint(uint64(s.model.Position())) {
 		t.Errorf("event id %s, the read model is at %d", e.id, s.model.Position())
 	}
-	s.listen(at, e.id).expectSilence(300 * time.Millisecond) // came back and missed nothing
+	s.listen(at, e.id).expectSilence(300 * time.Millisecond) // a client that missed nothing receives nothing
 
 	s.sim.mustExecute(actors.WorkerAddress(key), workerCmd(&eventv1.DrainWorker{By: "otto", Reason: "a new disk"}))
 	s.waitForModel()
@@ -144,7 +144,9 @@ func TestLivePageStreamsChangesAndResumes(t *testing.T) {
 	}
 }
 
-// A rendering begins at a place and may show what is written there a moment later.
+// A fragment carries the position at which its rendering began, but it can include events applied
+// just afterwards. When the position catches up, the fragment must be sent even though its content
+// has not changed.
 func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
 	hub := &liveHub{ctx: t.Context(), limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}
 	feed := &pageFeed{template: &pageTemplate{}, updated: make(chan struct{})}
@@ -159,21 +161,21 @@ func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)
 		hub.stream(&streamWriter{w: pages, rc: http.NewResponseController(pages), timeout: time.Hour}, r, feed, identity{}, "7")
 	})
-	<-pages.wrote // the greeting
+	<-pages.wrote // the initial retry field
 	feed.publish(&fragment{at: 8, body: updated.body, sum: updated.sum}, nil)
 	select {
 	case <-pages.wrote:
 	case <-time.After(testTimeout):
-		t.Error("the reader is never told")
+		t.Error("the fragment was never sent")
 	}
 	stop()
 	reader.Wait()
 	if got := strings.Count(out.Body.String(), "data: news"); got != 1 {
-		t.Errorf("told %d times:\n%s", got, out.Body)
+		t.Errorf("the fragment was sent %d times, want 1:\n%s", got, out.Body)
 	}
 }
 
-// turns tells of each write.
+// notifyingRecorder signals on wrote after each write.
 type notifyingRecorder struct {
 	*httptest.ResponseRecorder
 	wrote chan struct{}
@@ -198,19 +200,19 @@ func TestViewersWithEqualPermissionsShareAFeed(t *testing.T) {
 		}
 	}
 	if streams, feeds := s.dash.live.count(); streams != 3 || feeds != 2 {
-		t.Errorf("%d streams in %d rooms, want 3 in 2", streams, feeds)
+		t.Errorf("%d streams in %d feeds, want 3 in 2", streams, feeds)
 	}
 	a.close()
 	b.close()
 	c.close()
-	waitUntil(t, "the rooms are empty", func() bool { streams, feeds := s.dash.live.count(); return streams == 0 && feeds == 0 })
+	waitUntil(t, "all feeds have stopped", func() bool { streams, feeds := s.dash.live.count(); return streams == 0 && feeds == 0 })
 }
 
 func waitUntil(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(testTimeout); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain: %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
@@ -221,7 +223,7 @@ func TestLiveStreamsAreBounded(t *testing.T) {
 		s.listen("/live/workers", "")
 	}
 	if a := s.get("/live/workers"); a.status != http.StatusServiceUnavailable || a.header.Get("Retry-After") == "" {
-		t.Errorf("one too many: %d", a.status)
+		t.Errorf("stream over the limit: status %d, want 503 with Retry-After", a.status)
 	}
 }
 
@@ -244,7 +246,7 @@ func TestCloseAndLogoutEndStreams(t *testing.T) {
 	if a := s.get("/live/workers"); a.status != http.StatusServiceUnavailable {
 		t.Errorf("a stream after Close: %d, want 503", a.status)
 	}
-	s.expectPage("/workers", "No workers found") // pages themselves are still answered
+	s.expectPage("/workers", "No workers found") // pages are still served
 }
 
 func TestSlowReadersAreDropped(t *testing.T) {
@@ -273,8 +275,9 @@ func TestSlowReadersAreDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	fmt.Fprintf(c, "GET /live/ HTTP/1.1\r\nHost: %s\r\n\r\n", server.Listener.Addr())
-	// It never reads. The overview changes with every job, until its connection is full.
-	waitUntil(t, "the reader is out", func() bool {
+	// The client never reads. Each job changes the overview, so the connection's buffers eventually
+	// fill.
+	waitUntil(t, "the client is dropped", func() bool {
 		s.sim.submit(nil)
 		select {
 		case <-out:
@@ -288,7 +291,7 @@ func TestSlowReadersAreDropped(t *testing.T) {
 	}
 	first, err := bufio.NewReader(c).ReadString('\n')
 	if err != nil || !strings.Contains(first, "200 OK") {
-		t.Errorf("the reader was not let in: %q, %v", first, err)
+		t.Errorf("the stream did not start with 200 OK: %q, %v", first, err)
 	}
 }
 
@@ -310,17 +313,17 @@ func TestHostileTextCannotEndAnEvent(t *testing.T) {
 	_ = s
 }
 
-// recorded is a response that is only written to.
+// bufferResponse is an http.ResponseWriter that only collects the body.
 type bufferResponse struct{ strings.Builder }
 
 func (*bufferResponse) Header() http.Header { return http.Header{} }
 func (*bufferResponse) WriteHeader(int)     {}
 func (*bufferResponse) Flush()              {}
 
-// TestLivePageUnderLoad opens a page while events flow as fast as they can be written: renderings stay within their
-// bounds, and the page ends up at the last event.
+// TestLivePageUnderLoad streams a page while events are appended as fast as possible. The rendering
+// rate must stay within its limit, and the page must end up showing the last event.
 func TestLivePageUnderLoad(t *testing.T) {
-	s := newFixture(t, nil) // the product's limits
+	s := newFixture(t, nil) // default limits
 	s.addWorkers()
 	s.waitForModel()
 	listeners := make([]*sseClient, 5)

@@ -34,7 +34,7 @@ func newAuthenticator(deps Deps, render *renderer) (*authenticator, error) {
 	}, nil
 }
 
-// identify finds out who sent a request.
+// identify returns the identity of the sender of r, and false if the sender is not logged in.
 func (a *authenticator) identify(r *http.Request) (identity, bool) {
 	if a.access == nil {
 		return identity{Viewer: Viewer{Name: "local", Role: RoleAdmin}}, true
@@ -50,24 +50,25 @@ func (a *authenticator) identify(r *http.Request) (identity, bool) {
 	return identity{Viewer: s.viewer, session: s}, true
 }
 
-// attempts bounds how often an address may try to log in.
+// loginLimiter limits the login attempts per address in fixed one-minute windows.
 type loginLimiter struct {
 	limit int
 	now   func() time.Time
 
 	mu          sync.Mutex
-	windowStart time.Time // the minute began
+	windowStart time.Time
 	attempts    map[string]int
 }
 
-// maxAddresses bounds the addresses that are told apart in a minute. When there are more they share one count.
+// maxAddresses is the number of addresses tracked separately in one window. Further addresses share
+// one counter.
 const maxAddresses = 4096
 
 func newLoginLimiter(limit int) *loginLimiter {
 	return &loginLimiter{limit: limit, now: time.Now, attempts: map[string]int{}}
 }
 
-// allow counts an attempt.
+// allow counts an attempt from address and reports whether it is within the limit.
 func (a *loginLimiter) allow(address string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -82,7 +83,7 @@ func (a *loginLimiter) allow(address string) bool {
 	return a.attempts[address] <= a.limit
 }
 
-// address is who tries to log in.
+// clientAddress returns the address by which the login attempts of r's sender are counted.
 func (a *authenticator) clientAddress(r *http.Request) string {
 	if a.address != nil {
 		return a.address(r)
@@ -94,13 +95,14 @@ func (a *authenticator) clientAddress(r *http.Request) string {
 	return host
 }
 
-// loginView is the page that asks for a token.
+// loginView is the data of the login page.
 type loginView struct {
 	Next  string
 	Error string
 }
 
-// localPath returns a path on this host to go to, or the overview.
+// localPath returns p if it is safe as a redirect target on this host, and the overview's path
+// otherwise.
 func localPath(p string) string {
 	if len(p) > 2048 || !strings.HasPrefix(p, "/") || strings.HasPrefix(p, "//") || strings.ContainsAny(p, "\\\r\n\t") {
 		return linkOverview()
@@ -116,7 +118,7 @@ func (a *authenticator) showLogin(w http.ResponseWriter, r *http.Request) {
 	a.render.renderBare(w, r, http.StatusOK, "login", "Log in", loginView{Next: localPath(r.URL.Query().Get("next"))})
 }
 
-const maxToken = 512 // bytes of a token that is looked at
+const maxToken = 512 // maximum length of a token in bytes
 
 func (a *authenticator) login(w http.ResponseWriter, r *http.Request) {
 	if a.access == nil {

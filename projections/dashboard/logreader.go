@@ -16,7 +16,7 @@ import (
 // logReader reads and decodes parts of streams for the pages that show events.
 type logReader struct{ Log }
 
-// readSpan reads a part of a stream; one that is not there is empty.
+// readSpan reads part of a stream. A missing or deleted stream is treated as empty.
 func (lr logReader) readSpan(ctx context.Context, stream string, span events.Span) ([]decodedRecord, error) {
 	var all []decodedRecord
 	for r, err := range lr.Read(ctx, stream, span) {
@@ -31,7 +31,8 @@ func (lr logReader) readSpan(ctx context.Context, stream string, span events.Spa
 	return all, nil
 }
 
-// readBack reads the newest records of a stream and returns them oldest first. A stream that is not there has none.
+// readBack reads the newest records of a stream and returns them oldest first. A missing or deleted
+// stream is treated as empty.
 func (lr logReader) readBack(ctx context.Context, stream string, limit int) ([]decodedRecord, error) {
 	var all []decodedRecord
 	for r, err := range lr.Read(ctx, stream, events.Span{Back: true, Limit: limit}) {
@@ -47,15 +48,16 @@ func (lr logReader) readBack(ctx context.Context, stream string, limit int) ([]d
 	return all, nil
 }
 
-// streamPage reads a part of a stream: with newer the records from a revision on, else those before it, newest first;
-// before 0 means from the end.
+// streamPage reads one page of a stream. If newer is true, it returns the records from rev onwards,
+// oldest first. Otherwise it returns the records before rev, newest first, and a rev of 0 means the
+// end of the stream.
 func (lr logReader) streamPage(ctx context.Context, stream string, rev uint64, newer bool) ([]decodedRecord, error) {
 	span := events.Span{From: rev, Limit: eventsPageSize}
 	switch {
 	case newer:
 	case rev == 0:
 		span = events.Span{Back: true, Limit: eventsPageSize}
-	default: // a stream's revisions have no holes
+	default: // the revisions of a stream are contiguous
 		span.From = rev - min(rev, eventsPageSize)
 		span.Limit = int(rev - span.From)
 	}
@@ -72,7 +74,7 @@ func (lr logReader) streamPage(ctx context.Context, stream string, rev uint64, n
 	return all, nil
 }
 
-// pipelineOf is the pipeline of the job whose stream it is.
+// pipelineOf returns the pipeline of the job in whose stream at lies, or "" if there is none.
 func (lr logReader) pipelineOf(ctx context.Context, at decodedRecord) (string, error) {
 	if _, ok := idOfStream(at.Stream, actors.JobType); !ok {
 		return "", nil
@@ -88,7 +90,8 @@ func (lr logReader) pipelineOf(ctx context.Context, at decodedRecord) (string, e
 	return s.GetSpec().GetPipeline(), nil
 }
 
-// nearOf reads the records among which causes and effects are looked for, and finds those that were decided together.
+// readNearby reads the records to search for the causes and effects of at. It also returns the
+// records of the same decision as at.
 func (lr logReader) readNearby(ctx context.Context, at decodedRecord) (near, decision []decodedRecord, err error) {
 	from := at.Rev - min(at.Rev, scanBefore)
 	if near, err = lr.readSpan(ctx, at.Stream, events.Span{From: from, Limit: scanBefore + scanAfter}); err != nil {
@@ -120,7 +123,8 @@ func (lr logReader) readNearby(ctx context.Context, at decodedRecord) (near, dec
 	return near, decision, nil
 }
 
-// replacedBy is the job that was edited out of a discarded one, or "".
+// replacedBy returns the ID of the edited job that replaced the discarded job j, or "" if there is
+// none.
 func (lr logReader) replacedBy(ctx context.Context, j *readmodel.Job) string {
 	if j.State != operatorv1.JobState_JOB_STATE_DISCARDED {
 		return ""

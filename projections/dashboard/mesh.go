@@ -31,13 +31,13 @@ type meshView struct {
 	Statistics    []statistic
 	Properties    []property
 	Peers         table
-	More          string // how many peers are not shown
+	More          string // note on the number of peers not shown
 	Topics        table
 	Orchestrators table
 	Listen        []string
 }
 
-// The bounds of what is shown of a mesh.
+// Display limits of the mesh page.
 const (
 	maxPeers         = 200
 	maxOrchestrators = 200
@@ -72,7 +72,7 @@ func (pg *meshPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	return v, nil
 }
 
-// meshSaying says whether enough validators are near.
+// meshSummary describes in one sentence how many of the other validators are connected.
 func meshSummary(m *operatorv1.GetMeshResponse) (richText, tone) {
 	others := m.GetValidators()
 	if m.GetValidator() && others > 0 {
@@ -138,7 +138,8 @@ func peerTable(m *operatorv1.GetMeshResponse) table {
 	return t
 }
 
-// domID makes an id of what another orchestrator says: letters and digits of it.
+// domID turns an untrusted string into an HTML element ID by keeping only its ASCII letters and
+// digits.
 func domID(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {
@@ -165,7 +166,7 @@ func first(all []string) string {
 	return all[0]
 }
 
-// shortPeer is the end of a peer id: they all begin alike.
+// shortPeer abbreviates a peer ID to its end, because all peer IDs share a prefix.
 func shortPeer(id string) string {
 	if id = sanitize(id); len(id) > 10 && domID(id) == id {
 		return "…" + id[len(id)-8:]
@@ -173,7 +174,7 @@ func shortPeer(id string) string {
 	return clip(id, 14)
 }
 
-// peerName shows a peer by the name that it gives itself, and by its id.
+// peerName displays a peer's self-reported name, its role and its ID.
 func peerName(p *operatorv1.MeshPeer) cell {
 	c := idCell(p.GetPeer(), "")
 	c.Text = shortPeer(p.GetPeer())
@@ -215,7 +216,8 @@ func topicTable(m *operatorv1.GetMeshResponse) table {
 	return t
 }
 
-// said is a number that another orchestrator says of itself: one that cannot be is not written out.
+// reportedCountCell displays a count that another orchestrator reports about itself. Implausibly
+// large values are capped.
 func reportedCountCell(n uint32) cell {
 	if limit := uint32(99_999); n > limit {
 		return cell{Text: formatCount(limit) + "+", Title: formatCount(n)}

@@ -26,7 +26,8 @@ func (pg *modulePages) routes() routeSet {
 	}
 }
 
-// moduleNames remembers which admitted modules were made from bytes that have a name.
+// moduleCatalog lists modules and resolves their display names. It caches the names of the admitted
+// modules that were built from well-known originals.
 type moduleCatalog struct {
 	model         *readmodel.Model
 	names         map[[32]byte]string                                                         // see Deps.ModuleNames
@@ -34,10 +35,11 @@ type moduleCatalog struct {
 
 	mu        sync.Mutex
 	refreshed time.Time
-	byHash    map[string]string // SHA-256 of the admitted bytes
+	byHash    map[string]string // names, keyed by the SHA-256 of the admitted or original bytes
 }
 
-// nameOf is a module's name, if the log says that it was made from bytes that have one; otherwise "".
+// nameOf returns the name of a module that was admitted from one of the well-known originals, and
+// "" for any other. A cache miss queries the read model at most once per second.
 func (mc *moduleCatalog) nameOf(ctx context.Context, module []byte) string {
 	if len(mc.names) == 0 || len(module) == 0 {
 		return ""
@@ -54,7 +56,7 @@ func (mc *moduleCatalog) nameOf(ctx context.Context, module []byte) string {
 	for original, name := range mc.names {
 		m, err := mc.model.Module(ctx, original[:])
 		if err != nil && !errors.Is(err, readmodel.ErrNotFound) {
-			return "" // the page shows the hash
+			return "" // the page falls back to the hash
 		}
 		mc.byHash[string(original[:])] = name
 		if admitted := m.Admitted.GetName(); len(admitted) > 0 {
@@ -64,7 +66,7 @@ func (mc *moduleCatalog) nameOf(ctx context.Context, module []byte) string {
 	return mc.byHash[string(module)]
 }
 
-// moduleCell shows a module by its name, or else by its hash, and leads to its jobs.
+// cell displays a module by its name, or by its hash if it has none, and links to its jobs.
 func (mc *moduleCatalog) cell(ctx context.Context, module []byte) cell {
 	c := hexCell(module, withQuery(linkJobs(), "module", hex.EncodeToString(module)))
 	if len(module) == 0 {
@@ -76,7 +78,7 @@ func (mc *moduleCatalog) cell(ctx context.Context, module []byte) cell {
 	return c
 }
 
-// nameModule names the module that a list is narrowed to.
+// labelFilter replaces the hash in an active module filter with the module's name, if it has one.
 func (mc *moduleCatalog) labelFilter(ctx context.Context, f *filterForm, module []byte) {
 	name := mc.nameOf(ctx, module)
 	for i := range f.Active {
@@ -86,7 +88,7 @@ func (mc *moduleCatalog) labelFilter(ctx context.Context, f *filterForm, module 
 	}
 }
 
-// visibleModules returns a page of the modules that the viewer may see.
+// visible returns a page of the modules that the viewer may see.
 func (mc *moduleCatalog) visible(ctx context.Context, v Viewer, page readmodel.Page) ([]readmodel.Module, string, error) {
 	if v.Staff() || mc.tenantModules == nil {
 		return mc.model.Modules(ctx, page)
@@ -116,7 +118,7 @@ func (pg *modulePages) list(ctx context.Context, q *pageRequest) (any, error) {
 		key, at := hex.EncodeToString(m.Original), timeCell(m.At)
 		if f := m.Refused; f != nil {
 			if !q.Viewer.Staff() {
-				continue // what somebody else tried is the staff's to see
+				continue // only staff see rejected modules, which may be another tenant's
 			}
 			name := hexCell(m.Original, "")
 			if known := pg.modules.nameOf(ctx, m.Original); known != "" {

@@ -1,15 +1,15 @@
 package dashboard
 
-// entry is a line of the navigation.
+// navEntry is a link in the navigation.
 type navEntry struct {
-	Name     string // a page's nav
+	Name     string // matches page.nav
 	Title    string
 	Href     string
 	staff    bool
-	requires feature // what must be there
+	requires feature // feature without which the entry is hidden
 }
 
-// source is something that not every orchestrator has.
+// feature is an optional part of an orchestrator.
 type feature uint8
 
 const (
@@ -20,7 +20,7 @@ const (
 	featureJoin
 )
 
-// navigation groups the entries. What a viewer may not see is left out.
+// navigation lists all entries by group. templateData.Groups filters it for a viewer.
 var navigation = []struct {
 	Title   string
 	Entries []navEntry

@@ -33,19 +33,19 @@ func (pg *overviewPages) routes() routeSet {
 	}
 }
 
-// figure is a number that leads somewhere.
+// statistic is a headline number with a link to its details.
 type statistic struct {
 	Name, Value, Href string
 	Tone              tone
 }
 
-// Glyph shows the tone without colour.
+// Glyph returns the symbol for the statistic's tone.
 func (f statistic) Glyph() string { return glyphs[f.Tone] }
 
 type overviewView struct {
 	Statistics   []statistic
 	Staff        bool
-	FirstRun     bool // nothing was ever submitted, and nobody has ever joined
+	FirstRun     bool // no job has been submitted and no worker has registered
 	Chart        chart
 	Spans        []choice
 	Latency      []property // from submission to verdict
@@ -54,10 +54,10 @@ type overviewView struct {
 	Projections  table
 	Mismatches   table
 	DeadLetters  table
-	Note         string // about the process as a whole
+	Note         string // notice about the state of the process
 }
 
-// latest is how many lines the overview's lists have.
+// recentRows is the number of rows in the short lists of summary pages.
 const recentRows = 6
 
 func (pg *overviewPages) overview(ctx context.Context, q *pageRequest) (any, error) {
@@ -105,7 +105,7 @@ func (pg *overviewPages) overview(ctx context.Context, q *pageRequest) (any, err
 	return v, pg.addWorkerTables(ctx, q, v)
 }
 
-// overviewFigures counts the jobs by state, and what is in memory.
+// addStatistics adds the job counts by state, the ledger height and the in-memory statistics to v.
 func (pg *overviewPages) addStatistics(ctx context.Context, q *pageRequest, v *overviewView) error {
 	counts, err := pg.model.CountJobs(ctx, readmodel.JobQuery{Tenants: q.Viewer.Tenants})
 	if err != nil {
@@ -146,7 +146,7 @@ func (pg *overviewPages) addStatistics(ctx context.Context, q *pageRequest, v *o
 	return nil
 }
 
-// mismatchesOf returns the last mismatches that a viewer may see.
+// recentMismatches returns the latest mismatches that v may see.
 func (pg *overviewPages) recentMismatches(ctx context.Context, v Viewer) ([]readmodel.Mismatch, error) {
 	limit := recentRows
 	if v.Tenants != nil {
@@ -162,10 +162,11 @@ func (pg *overviewPages) recentMismatches(ctx context.Context, v Viewer) ([]read
 	return own, err
 }
 
-// notBanned are the states of workers that may still have to be banned.
+// notBanned lists every worker state except banned.
 var notBanned = []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDisconnected, readmodel.WorkerRejected, readmodel.WorkerDraining}
 
-// overviewTiers counts the workers by tier, and lists those that returned wrong results.
+// addWorkerTables adds the worker counts by tier and the list of workers that returned wrong
+// results to v.
 func (pg *overviewPages) addWorkerTables(ctx context.Context, q *pageRequest, v *overviewView) error {
 	tiers, err := countTiers(ctx, pg.model, pg.figures)
 	if err != nil {
@@ -197,7 +198,7 @@ func (pg *overviewPages) addWorkerTables(ctx context.Context, q *pageRequest, v 
 	return nil
 }
 
-// lagTable tells how far each projection is behind the log.
+// lagTable shows how far each projection lags behind the log.
 func (pg *overviewPages) lagTable(ctx context.Context) table {
 	t := table{Caption: "Projections", Compact: true, Columns: columns("Projection", "State", "Behind#")}
 	head, err := pg.log.Head(ctx)
@@ -210,7 +211,7 @@ func (pg *overviewPages) lagTable(ctx context.Context) table {
 	return t
 }
 
-// projectionState is a projection's badge.
+// projectionState returns the badge for a projection's status.
 func projectionState(s projections.Status) cell {
 	switch {
 	case s.Err != nil:
@@ -221,10 +222,10 @@ func projectionState(s projections.Status) cell {
 	return badgeCell(toneRunning, "Catching up")
 }
 
-// jobStates are the states of a job in the order of its life.
+// jobStates lists the job states in lifecycle order, with their labels on the overview.
 var jobStates = []struct {
 	state operatorv1.JobState
-	name  string // in addresses
+	name  string // value in URLs
 	text  string
 	tone  tone
 }{
@@ -235,7 +236,7 @@ var jobStates = []struct {
 	{operatorv1.JobState_JOB_STATE_DISCARDED, "discarded", "Discarded", toneWaiting},
 }
 
-// jobState is a job's badge.
+// jobState returns a cell with the badge for a job state.
 func jobState(s operatorv1.JobState) cell {
 	switch s {
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
@@ -263,7 +264,7 @@ func mismatchTable(rows []readmodel.Mismatch) table {
 	return t
 }
 
-// votesText tells how many identity groups stood behind each answer, for example "1 : 1".
+// votesText formats the number of identity groups behind each result, for example "1 : 1".
 func votesText(votes []*eventv1.Vote) string {
 	s := ""
 	for i, v := range votes {
@@ -290,7 +291,7 @@ func deadLetterTable(rows []readmodel.DeadLetter) table {
 	return t
 }
 
-// behindText tells how far a projection is behind the head of the log.
+// behindText formats a projection's lag behind the head of the log.
 func behindText(s projections.Status, head events.Position) string {
 	if s.Position >= head {
 		return "0"
@@ -301,7 +302,7 @@ func behindText(s projections.Status, head events.Position) string {
 	return "< 1 s"
 }
 
-// FreshWord teaches the first command.
+// FirstRunHint returns the message that suggests a first command on a new installation.
 func (v *overviewView) FirstRunHint() emptyState {
 	return emptyState{
 		Title: "No jobs have run yet", Text: "Run a module on a file. The file is split into chunks, two workers compute each chunk, and their results are compared.",

@@ -11,73 +11,74 @@ import (
 	"time"
 )
 
-// audience says who may see a page.
+// audience determines which viewers may access a route.
 type audience bool
 
 const (
-	everyone  audience = false // clients too: the page shows them their tenants' things only
-	staffOnly audience = true  // viewers, operators and admins without tenants
+	everyone  audience = false // includes clients, who must be shown only their tenants' data
+	staffOnly audience = true  // viewers, operators and admins without a tenant restriction
 )
 
-// page is one screen. See the package doc.
+// page describes one page. The package documentation has an example.
 type page struct {
-	name     string        // of its template file and among all pages
-	route    string        // pattern of net/http without a method, for example /workers/{key}
-	title    string        //
-	nav      string        // entry of the navigation that is lit
-	audience audience      //
-	live     bool          // rendered again when the read model moves
-	chain    bool          // rendered again when the ledger has a new block; such a page does not follow the read model
-	every    time.Duration // a live page that is also rendered again after this time; 0: it is not
+	name     string // unique; also the base name of the template file
+	route    string // net/http pattern without a method, for example /workers/{key}
+	title    string
+	nav      string // name of the highlighted navigation entry
+	audience audience
+	live     bool          // re-render when the read model advances
+	chain    bool          // re-render on each new ledger block, instead of following the read model
+	every    time.Duration // if positive, also re-render after this interval
 	view     func(context.Context, *pageRequest) (any, error)
 }
 
-// follows reports whether a page changes while it is looked at.
+// isLive reports whether the page updates itself while it is open.
 func (p page) isLive() bool { return p.live || p.chain || p.every > 0 }
 
-// titled is a view that has its own title.
+// titled is implemented by views that override the page's title.
 type titled interface{ PageTitle() string }
 
-// action is what a form posts to. It returns what to tell the viewer, and where: a local path, or "" for the page
-// that the form was on.
+// action describes the target of a form. Its do function returns a message for the viewer and a
+// local path to redirect to. An empty path means the page that contained the form.
 type action struct {
-	route    string // pattern of net/http without a method
-	role     Role   // the least that may do it
+	route    string // net/http pattern without a method
+	role     Role   // minimum role
 	audience audience
-	// upload says that the form may hold files, and takes its time.
+	// upload allows the form to contain files and extends its timeout to uploadTimeout.
 	upload bool
 	do     func(context.Context, *pageRequest) (done, to string, err error)
 }
 
-// raw is an answer that is no page: a picture, a download. It writes the answer itself when it returns nil, and has
-// written nothing when it returns an error.
+// rawRoute describes a response other than a page, such as an image or a download. Its serve
+// function either writes the whole response and returns nil, or writes nothing and returns an
+// error.
 type rawRoute struct {
 	route    string
 	audience audience
 	serve    func(http.ResponseWriter, *http.Request, *pageRequest) error
 }
 
-// subject is what one file adds to the dashboard.
+// routeSet holds the routes of one page group.
 type routeSet struct {
 	pages   []page
 	actions []action
 	raws    []rawRoute
 }
 
-// ask is what a page is asked for.
+// pageRequest is the parsed request that views and actions receive.
 type pageRequest struct {
 	Viewer    Viewer
-	Path      map[string]string // the route's {names}
+	Path      map[string]string // values of the route's {wildcards}
 	URL       *url.URL          // path and query of the page
-	Query     url.Values        // of the URL; do not change it
-	Form      url.Values        // of an action
+	Query     url.Values        // parsed query; must not be modified
+	Form      url.Values        // posted values; set only for actions
 	Files     map[string][]*multipart.FileHeader
-	maxUpload int64 // bytes of the form
+	maxUpload int64 // maximum size of an uploaded input, in bytes
 	Now       time.Time
 	frag      bool
 }
 
-// reason returns the reason that a form must give, or a refusal.
+// reason returns the form's mandatory reason field, or a *Refusal if it is empty or too long.
 func (q *pageRequest) reason() (string, error) {
 	s := strings.TrimSpace(q.Form.Get("reason"))
 	if s == "" {
@@ -91,8 +92,8 @@ func (q *pageRequest) reason() (string, error) {
 
 const maxReason = 256
 
-// with returns the page's own URL with some parameters changed; an empty value removes one. The place in a list goes
-// away unless it is set.
+// urlWith returns the page's URL with the given name and value pairs set. An empty value removes
+// the parameter. The page cursor is dropped unless a pair sets it.
 func (q *pageRequest) urlWith(pairs ...string) string {
 	query := url.Values{}
 	for k, v := range q.Query {
@@ -113,12 +114,12 @@ func (q *pageRequest) urlWith(pairs ...string) string {
 	return q.URL.EscapedPath() + "?" + query.Encode()
 }
 
-// maxQuery bounds the bytes of a URL's query.
+// maxQuery is the maximum size of a URL's query, in bytes.
 const maxQuery = 4096
 
 var pathNames = regexp.MustCompile(`\{([a-z]+)(\.\.\.)?\}`)
 
-// askOf reads a request for a route.
+// parseRequest parses r, which matched route. It strips prefix from the path.
 func parseRequest(r *http.Request, route string, prefix string) (*pageRequest, error) {
 	if len(r.URL.RawQuery) > maxQuery {
 		return nil, badRequest("the URL is too long")

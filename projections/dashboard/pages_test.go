@@ -55,7 +55,7 @@ func TestNoBrokenLinks(t *testing.T) {
 	pages := s.crawl(4)
 	for _, want := range []string{"/jobs", "/pipelines", "/deadletters", "/workers", "/events", "/projections", "/diagnostics"} {
 		if !slices.Contains(pages, want) {
-			t.Errorf("no link leads to %s", want)
+			t.Errorf("no page links to %s", want)
 		}
 	}
 	if len(pages) < 40 {
@@ -80,7 +80,7 @@ func TestWorkersAreFilteredAndPaged(t *testing.T) {
 	s.waitForModel()
 	body := s.expectPage("/workers?tier=3", hex.EncodeToString(s.sim.key(0)), "61 GFLOPS", " GiB")
 	if strings.Contains(body, hex.EncodeToString(s.sim.key(7))) {
-		t.Error("a worker of tier 1 among those of tier 3")
+		t.Error("the tier 3 list contains a tier 1 worker")
 	}
 	first := s.expectPage("/workers")
 	next := between(first, `<a href="`, `" rel="next"`)
@@ -101,11 +101,12 @@ func TestWorkersAreFilteredAndPaged(t *testing.T) {
 		t.Errorf("tier 9: %d, want 400", a.status)
 	}
 	if a := s.get("/workers?after=nonsense"); a.status != http.StatusBadRequest {
-		t.Errorf("a place that no list gave: %d, want 400", a.status)
+		t.Errorf("invalid page cursor: status %d, want 400", a.status)
 	}
 }
 
-// between returns the last text that ends at to and begins after from.
+// between returns the text between the first occurrence of to and the last occurrence of from
+// before it.
 func between(s, from, to string) string {
 	end := strings.Index(s, to)
 	if end < 0 {
@@ -134,7 +135,7 @@ func TestWorkerPageComparesClaimedAndMeasured(t *testing.T) {
 		t.Errorf("an unknown worker: %d, want 404", a.status)
 	}
 	if a := s.get("/workers/nonsense"); a.status != http.StatusNotFound {
-		t.Errorf("no key: %d, want 404", a.status)
+		t.Errorf("invalid key: status %d, want 404", a.status)
 	}
 }
 
@@ -158,7 +159,7 @@ func TestWorkerActionsNeedAReason(t *testing.T) {
 	key := hex.EncodeToString(s.sim.key(1))
 	want := []string{"drain local " + key + " it <b>smells</b>", "ban local " + key + " it <b>smells</b>", "reinstate local " + key + " it <b>smells</b>"}
 	if got := acts.calls(); !slices.Equal(got, want) {
-		t.Errorf("asked for %q, want %q", got, want)
+		t.Errorf("actions requested: %q, want %q", got, want)
 	}
 	acts.err = &Refusal{Code: "WORKER_BANNED", Text: "The worker is banned."}
 	if a := s.post(at+"/drain", "reason", "again"); !strings.Contains(a.body, "The worker is banned.") || !strings.Contains(a.body, `class="flash refused"`) {
@@ -227,13 +228,14 @@ func TestProjectionsPageReportsUnavailableLog(t *testing.T) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatal("the projections page does not say that the log is away")
+			t.Fatal("the projections page does not report that the log is unavailable")
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
 }
 
-// TestWhileTheReadModelIsBuilt opens a dashboard whose read model was damaged and has not read the log again yet.
+// TestWhileTheReadModelIsBuilt opens a dashboard whose read model was corrupt and has not been
+// rebuilt yet.
 func TestWhileTheReadModelIsBuilt(t *testing.T) {
 	p := newSimulator(t)
 	p.submit(nil)
@@ -265,7 +267,7 @@ func TestWhileTheReadModelIsBuilt(t *testing.T) {
 		t.Errorf("overview: %d\n%s", w.Code, w.Body)
 	}
 	if w := get(linkWorker(p.key(0))); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), "Rebuild in progress") {
-		t.Errorf("a worker that may exist: %d\n%s", w.Code, w.Body)
+		t.Errorf("worker page during the rebuild: status %d, want 503\n%s", w.Code, w.Body)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// gridPage is how many chunks one page draws.
+// gridPageSize is the number of chunks that one page of the grid shows.
 const gridPageSize = 500
 
 type pipelineView struct {
@@ -25,10 +25,10 @@ type pipelineView struct {
 	Summary           string
 	Properties        []property
 	Cancel            *form
-	Image             string // link
+	Image             string // link to the output image
 	Width             int
 	Height            int
-	TileProgress      string // how much of it is there
+	TileProgress      string // how many tiles of the image are complete
 	UnavailableReason string // why no output is shown
 	Output            string // link to the download
 	Stages            []stageRow
@@ -38,7 +38,7 @@ type pipelineView struct {
 	Stream            string
 }
 
-// PageTitle names the pipeline.
+// PageTitle returns the pipeline's name.
 func (v *pipelineView) PageTitle() string { return v.Name }
 
 type stageRow struct {
@@ -55,12 +55,12 @@ type stageRow struct {
 	Took      string
 }
 
-// chunkGrid is a part of a stage's chunks, a field each.
+// chunkGrid shows one page of a stage's chunks, as one square per chunk.
 type chunkGrid struct {
 	Stage  string
 	Range  string
 	Chunks []chunkSquare
-	Counts []badge // what the colours mean
+	Counts []badge // legend, with the number of chunks in each state
 	Prev   string
 	Next   string
 	Empty  string
@@ -155,7 +155,8 @@ func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
 	return props
 }
 
-// stageOf is the stage whose chunks are shown: that of the address, or the current one.
+// selectedStage returns the stage whose chunks are shown: the one in the URL, or else the current
+// one.
 func selectedStage(q *pageRequest, p *readmodel.Pipeline) uint32 {
 	if n, err := strconv.ParseUint(q.Query.Get("stage"), 10, 32); err == nil && n < uint64(len(p.Progress)) {
 		return uint32(n)
@@ -185,7 +186,7 @@ func newStageRow(q *pageRequest, p *readmodel.Pipeline, i int, shown uint32) sta
 	return l
 }
 
-// frameOutput finds out what of the output can be shown.
+// addOutput adds the output's download link and image to v, or the reason why they are unavailable.
 func (pg *pipelinePages) addOutput(ctx context.Context, q *pageRequest, p *readmodel.Pipeline, v *pipelineView) {
 	switch {
 	case !q.Viewer.seesContent():
@@ -257,7 +258,7 @@ func (pg *pipelinePages) grid(ctx context.Context, q *pageRequest, p *readmodel.
 	return g, nil
 }
 
-// failedChunks lists the jobs that the pipeline could not get a verdict on.
+// failedChunks lists the pipeline's jobs that were dead-lettered or discarded.
 func (pg *pipelinePages) failedChunks(ctx context.Context, q *pageRequest, p *readmodel.Pipeline) (table, error) {
 	t := table{Caption: "Failed chunks", Columns: columns("Job", "Chunk#", "Reason", "Attempts#", "When")}
 	if p.Failed == 0 {
@@ -281,7 +282,7 @@ func (pg *pipelinePages) failedChunks(ctx context.Context, q *pageRequest, p *re
 	return t, nil
 }
 
-// ownPipeline finds a pipeline whose content the viewer may have.
+// pipelineWithContent returns the requested pipeline if the viewer may see its inputs and outputs.
 func (pg *pipelinePages) pipelineWithContent(r *http.Request, q *pageRequest) (*readmodel.Pipeline, error) {
 	p, err := pg.visiblePipeline(r.Context(), q)
 	if err == nil && !q.Viewer.seesContent() {
@@ -306,8 +307,8 @@ func (pg *pipelinePages) serveImage(w http.ResponseWriter, r *http.Request, q *p
 	return sendPNG(w, data)
 }
 
-// pipelineOutput sends the outputs of the last stage one after the other, in the order of the chunks; chunks that
-// failed within the pipeline's tolerance are left out.
+// downloadOutput sends the concatenated outputs of the last stage in chunk order. It skips chunks
+// that failed within the pipeline's tolerance.
 func (pg *pipelinePages) downloadOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
 	p, err := pg.pipelineWithContent(r, q)
 	if err != nil {
@@ -331,7 +332,7 @@ func (pg *pipelinePages) downloadOutput(w http.ResponseWriter, r *http.Request, 
 		if err != nil && !begun {
 			return err
 		}
-		if err != nil { // the answer has begun: it must not look whole
+		if err != nil { // the response has started; abort it so that it does not look complete
 			panic(http.ErrAbortHandler)
 		}
 	}

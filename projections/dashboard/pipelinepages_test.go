@@ -18,7 +18,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// tileInput is the input of a tile, followed by what the module needs beside.
+// tileInput returns a tile header followed by some module parameters.
 func tileInput(n ...uint32) []byte {
 	var b []byte
 	for _, v := range n {
@@ -27,10 +27,11 @@ func tileInput(n ...uint32) []byte {
 	return append(b, "samples"...)
 }
 
-// colourAt is a pattern that tells every pixel from its neighbours.
+// colourAt returns the test image's pixel, which differs from its neighbours.
 func colourAt(x, y int) color.NRGBA { return color.NRGBA{uint8(x), uint8(y), uint8(x * y), 255} }
 
-// drawing submits a pipeline that draws 40 by 30 pixels in tiles of 16 by 16, those at the edges smaller.
+// tiledPipeline submits a pipeline that draws a 40×30 image in 16×16 tiles, with smaller tiles at
+// the edges.
 func (w *simulator) tiledPipeline() string {
 	var inputs [][]byte
 	for y := 0; y < 30; y += 16 {
@@ -65,7 +66,7 @@ func decodePNG(t testing.TB, a response) image.Image {
 	t.Helper()
 	if a.status != http.StatusOK || a.header.Get("Content-Type") != "image/png" || a.header.Get("X-Content-Type-Options") != "nosniff" ||
 		!strings.Contains(a.header.Get("Content-Security-Policy"), "sandbox") {
-		t.Fatalf("a picture: %d %v", a.status, a.header)
+		t.Fatalf("unexpected image response: %d %v", a.status, a.header)
 	}
 	img, err := png.Decode(strings.NewReader(a.body))
 	if err != nil {
@@ -74,8 +75,8 @@ func decodePNG(t testing.TB, a response) image.Image {
 	return img
 }
 
-// TestThePictureShowsItselfWhileTilesArrive: after some tiles it holds those and is clear elsewhere; in the end every
-// pixel is the one that the workers agreed on, although one of them lies.
+// Partway through, the image contains the verified tiles and is transparent elsewhere. At the end
+// every pixel is correct, although one worker is dishonest.
 func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -85,7 +86,7 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	imageTag := regexp.MustCompile(`src="(/pipelines/[^"]+)" width="40" height="30"`)
 	at := imageTag.FindStringSubmatch(page)
 	if at == nil {
-		t.Fatalf("no picture on the page:\n%s", page)
+		t.Fatalf("no image on the page:\n%s", page)
 	}
 	for range 5 {
 		w.runNextTask()
@@ -107,12 +108,12 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 		}
 	}
 	if clear == 0 || drawn == 0 {
-		t.Errorf("half-way %d pixels are clear and %d drawn", clear, drawn)
+		t.Errorf("partway through, %d pixels are transparent and %d are drawn; want some of each", clear, drawn)
 	}
 	w.runAllTasks()
 	page = s.expectText(linkPipeline(id), "Completed", "6 of 6 tiles, each verified", "Verified 6", "Download")
 	if retry := imageTag.FindStringSubmatch(page); retry == nil || retry[1] == at[1] {
-		t.Error("the picture's address does not change with it")
+		t.Error("the image URL did not change with its content")
 	}
 	img = decodePNG(t, s.get(imageTag.FindStringSubmatch(page)[1]))
 	for y := range 30 {
@@ -132,7 +133,7 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	}
 }
 
-// TestPipelineOfFailedChunks: what could not be computed is named, with the way to it.
+// The page lists the failed chunk and links to its dead letter.
 func TestPipelinePageListsFailedChunks(t *testing.T) {
 	s := newFixture(t, nil)
 	w := s.sim
@@ -149,7 +150,7 @@ func TestPipelinePageListsFailedChunks(t *testing.T) {
 	w.runAllTasks()
 	page := s.expectText(linkPipeline(id), "Completed except for 1 failed chunk", "Failed chunks", "delivery exhausted", "Dead letter 1", "Verified 2")
 	if !strings.Contains(page, linkDeadLetter(lost)) {
-		t.Error("no way to the dead letter")
+		t.Error("the page does not link to the dead letter")
 	}
 	expectAbsent(t, page, "<b>")
 	s.expectText("/pipelines", "numbers", "Completed", "3 of 3", "All 1")
@@ -161,11 +162,11 @@ func TestEmptyPipelineListSuggestsCommand(t *testing.T) {
 	s := newFixture(t, nil)
 	s.expectText("/pipelines", "No pipelines yet", "shardy run primes.wasm")
 	if a := s.get("/pipelines/01k9x2v00000000000000000zz"); a.status != http.StatusNotFound {
-		t.Errorf("a pipeline that is not there: %d", a.status)
+		t.Errorf("unknown pipeline: status %d, want 404", a.status)
 	}
 }
 
-// TestPipelinesOfOthersDoNotExist for clients, and who only watches sees no content.
+// A client cannot see other tenants' pipelines, and the viewer role cannot see outputs.
 func TestPipelineAccessControl(t *testing.T) {
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"eve": {Name: "eve", Role: RoleOperator, Tenants: []string{"eve"}}, "eye": {Name: "eye", Role: RoleViewer}}
@@ -188,7 +189,7 @@ func TestPipelineAccessControl(t *testing.T) {
 	}
 }
 
-// TestPipelineWithManyChunksStaysBounded: 2,000 chunks are shown in pages.
+// The grid of a pipeline with 1,200 chunks is paginated.
 func TestPipelineWithManyChunksStaysBounded(t *testing.T) {
 	s := newFixture(t, nil)
 	var inputs [][]byte
@@ -198,7 +199,7 @@ func TestPipelineWithManyChunksStaysBounded(t *testing.T) {
 	id := s.sim.pipeline("many", inputs, nil)
 	page := s.expectText(linkPipeline(id), "0 to 499 of 1 200", "Open 256 ○ Waiting 244")
 	if n := strings.Count(page, `id="chunk-`); n != gridPageSize {
-		t.Errorf("%d fields", n)
+		t.Errorf("the grid has %d squares", n)
 	}
 	if len(page) > 300_000 {
 		t.Errorf("%d bytes", len(page))
@@ -207,7 +208,7 @@ func TestPipelineWithManyChunksStaysBounded(t *testing.T) {
 	s.expectText(linkPipeline(id)+"?chunk=99999999999&stage=7", "0 to 499")
 }
 
-// TestTilesOfLiars: whatever an input or an output says, painting stays on the canvas.
+// Painting stays within the canvas for any input and output.
 func TestMalformedTilesStayOnCanvas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		input := rapid.SliceOfN(rapid.Byte(), 0, 40).Draw(t, "input")

@@ -43,7 +43,7 @@ type pipelinesView struct {
 	Pager  pager
 }
 
-// pipelineLine is a pipeline in the list.
+// pipelineRow is a row of the pipeline list.
 type pipelineRow struct {
 	ID, Name, Href, Tenant string
 	State                  badge
@@ -52,17 +52,17 @@ type pipelineRow struct {
 	Failed                 string
 	Submitted              time.Time
 	Took                   string
-	Left                   string // how long it will still take
+	Left                   string // estimated time remaining
 }
 
-// progress is how far a stage is: shares of its chunks in percent.
+// progress shows how much of a stage is done. Verified and Failed are percentages of its chunks.
 type progress struct {
 	Text     string
 	Verified float64
 	Failed   float64
 }
 
-// Rest is where the failed share begins.
+// FailedOffset returns the position in the bar where the failed segment starts.
 func (p progress) FailedOffset() float64 { return p.Verified }
 
 func newProgress(chunks, settled, failed uint32) progress {
@@ -88,7 +88,8 @@ var pipelineStates = []struct {
 	{operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, "cancelled", "Cancelled", toneWaiting},
 }
 
-// pipelineBadge is a pipeline's state. One that is complete but for some chunks is no plain success.
+// pipelineBadge returns the badge for a pipeline's state. A pipeline that completed with failed
+// chunks is not shown as a plain success.
 func pipelineBadge(p *readmodel.PipelineRow) badge {
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && p.Failed > 0 {
 		return badge{toneMismatch, "Completed with gaps"}
@@ -178,7 +179,7 @@ func pipelineName(p *readmodel.PipelineRow) string {
 	return clip(sanitize(p.Name), 80)
 }
 
-// remaining is how long the stage that runs will still take at the pace that it has had since it began.
+// timeRemaining estimates how long the current stage will still take, from its average rate so far.
 func timeRemaining(p *readmodel.PipelineRow, now time.Time) string {
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 		return ""

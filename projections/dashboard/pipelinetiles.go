@@ -16,24 +16,26 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// PreviewLabel is the label of a job, or of a stage's template, that says how its output becomes a picture. It is a
-// client's word: what it says is drawn within bounds, as pixels.
+// PreviewLabel is the key of the label, on a job or a stage template, that says how to display the
+// output as an image. Clients set the label, so it is untrusted: the output is only ever drawn as
+// pixels, within size limits.
 const PreviewLabel = "preview"
 
-// PreviewTiles says that the input begins with six 32-bit little-endian numbers (width and height of the whole picture,
-// left, top, width and height of the tile), and that the output is the tile: three bytes a pixel (red, green, blue),
-// row by row.
+// PreviewTiles is the PreviewLabel value for jobs that each compute one tile of an image. The input
+// starts with six little-endian 32-bit integers: the width and height of the whole image, then the
+// left, top, width and height of the tile. The output is the tile's pixels row by row, with three
+// bytes (red, green, blue) per pixel.
 const PreviewTiles = "tiles/rgb8"
 
 const (
-	maxCanvas      = 2 << 20 // pixels of a picture that is put together
+	maxCanvas      = 2 << 20 // pixels in an assembled image
 	maxTiles       = 4096
-	maxStageImages = 8 // kept
+	maxStageImages = 8 // size of the image cache
 	tileHeader     = 24
 	manifestLimit  = 8 << 20
 )
 
-// isTiled reports whether a job's output is a tile of a picture.
+// isTiled reports whether a job's output is a tile of an image.
 func isTiled(spec *eventv1.JobSpec) bool {
 	for _, l := range spec.GetLabels() {
 		if l.GetKey() == PreviewLabel && l.GetValue() == PreviewTiles {
@@ -43,13 +45,13 @@ func isTiled(spec *eventv1.JobSpec) bool {
 	return false
 }
 
-// tile is where an output lies on a picture.
+// tile is the location of a job's output within an image of size canvas.
 type tile struct {
 	canvas image.Point
 	bounds image.Rectangle
 }
 
-// tileOf reads the beginning of an input.
+// parseTile parses and validates the tile header at the start of a job's input.
 func parseTile(input []byte) (tile, bool) {
 	if len(input) < tileHeader {
 		return tile{}, false
@@ -69,10 +71,11 @@ func parseTile(input []byte) (tile, bool) {
 	return t, true
 }
 
-// size is how many bytes the tile's output has.
+// size returns the expected size of the tile's output in bytes.
 func (t tile) size() int { return 3 * t.bounds.Dx() * t.bounds.Dy() }
 
-// paint puts an output on a canvas, unless it has another size. Shift moves it.
+// paint draws output onto an image at the tile's location plus shift. It returns false and draws
+// nothing if output has the wrong size.
 func (t tile) paint(on *image.NRGBA, output []byte, shift image.Point) bool {
 	if len(output) != t.size() {
 		return false
@@ -87,14 +90,14 @@ func (t tile) paint(on *image.NRGBA, output []byte, shift image.Point) bool {
 	return true
 }
 
-// painting is the picture of one stage, as far as its tiles are there.
+// stageImage is the image of one stage, assembled from the tiles that are verified so far.
 type stageImage struct {
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	inputs    []*eventv1.BlobRef
 	canvas    *image.NRGBA
-	painted   map[uint32]bool // chunks that were put on it, or that cannot be
-	shown     int             // of them, put on it
-	png       []byte          // of the canvas with so many chunks
+	painted   map[uint32]bool // chunks that were drawn or found to be invalid
+	shown     int             // number of chunks that were drawn
+	png       []byte          // encoded canvas, as of pngChunks entries in painted
 	pngChunks int
 }
 
@@ -124,7 +127,7 @@ func (tr *tileRenderer) cached(key string) *stageImage {
 	return img
 }
 
-// paintedStage is the last stage of a pipeline that draws and has begun.
+// lastTiledStage returns the last started stage of p that produces tiles.
 func lastTiledStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
 	for i, s := range p.Progress {
 		if i < len(p.Spec.GetStages()) && s.Manifest != nil && s.Chunks > 0 && s.Chunks <= maxTiles && isTiled(p.Spec.Stages[i].GetTemplate()) {
@@ -134,7 +137,8 @@ func lastTiledStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
 	return stage, ok
 }
 
-// easel finds the painting of a stage and makes it ready: it knows the inputs and has its size.
+// prepare returns the cached image of a stage. On first use it loads the chunk manifest and
+// allocates the canvas.
 func (tr *tileRenderer) prepare(ctx context.Context, id string, s readmodel.Stage) (*stageImage, error) {
 	p := tr.cached(fmt.Sprintf("%s/%d/%x", id, s.Stage, s.Manifest.GetSha256()))
 	p.mu.Lock()
@@ -162,7 +166,7 @@ func (tr *tileRenderer) prepare(ctx context.Context, id string, s readmodel.Stag
 	return p, nil
 }
 
-// draw puts the verified tiles of a stage on its canvas that are not there yet, and returns the picture.
+// render draws the stage's newly verified tiles onto its canvas and returns the image as PNG.
 func (tr *tileRenderer) render(ctx context.Context, id string, s readmodel.Stage) ([]byte, error) {
 	p, err := tr.prepare(ctx, id, s)
 	if err != nil {
@@ -198,7 +202,7 @@ func (tr *tileRenderer) render(ctx context.Context, id string, s readmodel.Stage
 	return p.png, nil
 }
 
-// paintChunk reports whether the chunk is a tile of this canvas.
+// paintChunk draws a chunk's output onto p and reports whether it was a valid tile of that canvas.
 func (tr *tileRenderer) paintChunk(ctx context.Context, p *stageImage, c readmodel.Chunk) (bool, error) {
 	head, err := tr.content.readPrefix(ctx, p.inputs[c.Chunk], tileHeader)
 	if err != nil {
@@ -215,7 +219,7 @@ func (tr *tileRenderer) paintChunk(ctx context.Context, p *stageImage, c readmod
 	return t.paint(p.canvas, output, image.Point{}), nil
 }
 
-// drawTile makes a picture of one job's output.
+// drawTile returns one job's output as an image, if it is a valid tile.
 func (br blobReader) drawTile(ctx context.Context, spec *eventv1.JobSpec, output *eventv1.BlobRef) (*image.NRGBA, bool) {
 	if !isTiled(spec) {
 		return nil, false

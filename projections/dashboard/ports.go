@@ -9,15 +9,15 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// Runner keeps the projections up to date; *projections.Runner is one.
+// Runner keeps the projections up to date. *projections.Runner implements it.
 type Runner interface {
 	Status() []projections.Status
-	// Rebuild returns when the projection has begun anew.
+	// Rebuild returns once the projection has restarted from the beginning of the log.
 	Rebuild(ctx context.Context, name string) error
 	WaitFor(ctx context.Context, name string, pos events.Position) error
 }
 
-// Log is the part of the event log that is read here; an events.Log is one.
+// Log is the subset of events.Log that the dashboard uses.
 type Log interface {
 	Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error]
 	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
@@ -25,77 +25,82 @@ type Log interface {
 	Head(ctx context.Context) (events.Position, error)
 }
 
-// Blobs is content by its SHA-256; a *blobs.Store is one. A blob that is not there is blobs.ErrNotFound.
+// Blobs opens content by its SHA-256. *blobs.Store implements it. A missing blob is reported as
+// blobs.ErrNotFound.
 type Blobs interface {
 	Open(ctx context.Context, sum [32]byte) (content io.ReadCloser, size int64, err error)
 }
 
-// Access knows the tokens.
+// Access authenticates tokens.
 type Access interface {
-	// Identify finds the bearer of a token. An unknown token MUST be ErrDenied; the time that it takes MUST NOT tell
-	// how much of a token was right. It MUST be safe for concurrent use.
+	// Identify returns the viewer that a token belongs to. It MUST return ErrDenied for an unknown
+	// token. Its running time MUST NOT reveal how much of a token was correct, and it MUST be safe
+	// for concurrent use.
 	Identify(ctx context.Context, token string) (Viewer, error)
 }
 
-// Actions carries out what an operator asks for, and answers after it is durable.
+// Actions executes operators' requests. Each method returns after its change is durable.
 //
-// By is the viewer's name, for the record. A refusal that the operator should read MUST be a *Refusal; any other error
-// is shown as a failure of the server. A thing that is not there is ErrNotFound.
+// The by argument is the viewer's name, which is recorded with the change. An error that the
+// operator should read MUST be a *Refusal, and a missing object is reported as ErrNotFound. Any
+// other error is shown as an internal error.
 type Actions interface {
 	WorkerActions
 	WorkActions
 }
 
-// WorkerActions is what can be done to a worker.
+// WorkerActions is the set of actions on workers.
 type WorkerActions interface {
 	DrainWorker(ctx context.Context, by string, key []byte, reason string) error
 	BanWorker(ctx context.Context, by string, key []byte, reason string) error
 	ReinstateWorker(ctx context.Context, by string, key []byte, reason string) error
 }
 
-// WorkActions is what can be done to jobs and pipelines.
+// WorkActions is the set of actions on jobs and pipelines.
 //
-// With dry nothing is written: the answer says what would become of it.
+// If dry is true, a method writes nothing and reports what it would do.
 type WorkActions interface {
-	// RequeueJobs opens a new round for each of some dead letters, and DiscardJobs gives each up for good. There is an
-	// outcome for each, in the same order; the error is about all of them.
+	// RequeueJobs opens a new round for each of the given dead letters, and DiscardJobs discards
+	// each permanently. Both return one outcome per job, in the same order. The error applies to
+	// the whole call.
 	RequeueJobs(ctx context.Context, by string, jobs []string, reason string, dry bool) ([]Outcome, error)
 	DiscardJobs(ctx context.Context, by string, jobs []string, reason string, dry bool) ([]Outcome, error)
-	// EditJob submits a dead letter again in another way, and discards the old one.
+	// EditJob submits an edited copy of a dead letter and discards the original.
 	EditJob(ctx context.Context, by, job string, edit JobEdit, reason string, dry bool) (Edited, error)
 	CancelJob(ctx context.Context, by, job, reason string) error
 	CancelPipeline(ctx context.Context, by, pipeline, reason string) error
-	// Submit has work computed: one chunk as a job, several as a pipeline. It answers with the id of either.
+	// Submit submits a single chunk as a job, or several chunks as a pipeline. It returns the ID of
+	// whichever it created.
 	Submit(ctx context.Context, by string, w Work) (job, pipeline string, err error)
 }
 
-// Work is what a viewer wants to have computed.
+// Work is a submission from the dashboard's form.
 type Work struct {
 	Name, Tenant string
-	Module       []byte   // SHA-256 of an admitted module; empty: Upload is to be admitted
-	Upload       []byte   // a module
+	Module       []byte   // SHA-256 of an admitted module; if empty, Upload is validated and used
+	Upload       []byte   // bytes of a module
 	Chunks       [][]byte // at least one; none is empty
-	Fuel         uint64   // of each chunk
-	MinTier      uint32   // 0: as deployed
-	MaxFailures  uint32   // chunks
+	Fuel         uint64   // fuel limit per chunk
+	MinTier      uint32   // 0 selects the server's default
+	MaxFailures  uint32   // number of failed chunks to tolerate
 }
 
-// Outcome is what became of one of many, or would.
+// Outcome is the result for one job of a bulk action or its dry run.
 type Outcome struct {
 	Job     string
-	Refusal *Refusal // nil: it is done
+	Refusal *Refusal // nil on success
 }
 
-// Edited is the job that stands in for a dead letter.
+// Edited describes the job that replaces an edited dead letter.
 type Edited struct {
 	ID      string
 	Changes []FieldChange
 }
 
-// FieldChange is a field of a job's spec that was edited.
+// FieldChange describes an edited field of a job's spec.
 type FieldChange struct{ Field, Before, After string }
 
-// JobEdit is what an edited job has in another way. Nil: as it was.
+// JobEdit holds the changes to a job's spec. A nil field keeps its value.
 type JobEdit struct {
 	Module         []byte // SHA-256 of an admitted module
 	FuelLimit      *uint64
@@ -104,8 +109,8 @@ type JobEdit struct {
 	Priority       *int32
 }
 
-// Refusal is an answer no, in words that the operator sees. Code is one of the API's typed reasons, for example
-// JOB_NOT_DEAD_LETTERED.
+// Refusal is an error whose Text is shown to the operator. Code is one of the API's error reasons,
+// for example JOB_NOT_DEAD_LETTERED.
 type Refusal struct {
 	Code string
 	Text string
@@ -113,42 +118,43 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Text }
 
-// Figures counts what is in memory.
+// Figures holds the orchestrator's in-memory statistics.
 type Figures struct {
-	Tiers        []TierFigures // ascending
-	WaitingSlots int           // of jobs, without a worker
-	InFlight     int           // slots in the hands of workers
-	Sessions     int           // of workers
-	Recovering   int64         // jobs and pipelines still to be reopened after the start
-	Draining     bool          // the process is about to end
+	Tiers        []TierFigures // in ascending order of tier
+	WaitingSlots int           // slots that have no worker yet
+	InFlight     int           // slots that are assigned to workers
+	Sessions     int           // worker sessions
+	Recovering   int64         // jobs and pipelines that remain to be recovered after startup
+	Draining     bool          // whether the process is shutting down
 }
 
-// TierFigures counts the connected workers of one proven tier.
+// TierFigures counts the connected workers of one tier.
 type TierFigures struct {
 	Tier            uint32
 	Connected, Idle int
 }
 
-// LiveWorker is what a connected worker does.
+// LiveWorker is the current load of a connected worker.
 type LiveWorker struct {
-	Credits  uint32 // tasks that it would take now
-	InFlight int    // tasks that it holds
-	Node     string // process that it is connected to; empty: this one
+	Credits  uint32 // additional tasks that it can accept
+	InFlight int    // tasks assigned to it
+	Node     string // process that it is connected to; empty for this one
 }
 
-// Section is a part of the diagnostics: names with values, or a table, or a text. What is empty is left out.
+// Section is one panel of the diagnostics page. It can hold named values, a table and preformatted
+// text. Empty parts are omitted.
 type Section struct {
 	Title string
-	Note  string // one sentence under the title; may be empty
+	Note  string // optional sentence shown with the title
 	Rows  []SectionRow
 
-	Columns []string   // of Table; a title that ends in "#" is one of numbers
-	Table   [][]string // for example the busiest shards; at most 512 lines are shown
-	Text    string     // for example the stack of the last panic
+	Columns []string   // column titles of Table; the suffix "#" marks a numeric column
+	Table   [][]string // for example the busiest shards; at most 512 rows are shown
+	Text    string     // for example the stack trace of the last panic
 }
 
-// SectionRow is a value with its name. Origin says where a configured value came from: flag, environment, file,
-// default; empty for what is no configuration.
+// SectionRow is a named value. For a configuration value, Origin is its source: flag, environment,
+// file or default. For other values it is empty.
 type SectionRow struct {
 	Name, Value, Origin string
 }

@@ -30,32 +30,33 @@ type blobReader struct {
 	blobs Blobs // nil if this process has no blob store
 }
 
-// The bounds of looking into content.
+// Limits of previews.
 const (
-	maxPreviewBytes = 64 << 10 // bytes that are read for a text, numbers or a dump
-	maxImageBytes   = 4 << 20  // bytes of a picture file
+	maxPreviewBytes = 64 << 10 // bytes read for a text, numeric or hex preview
+	maxImageBytes   = 4 << 20  // size of an image file
 	maxPixels       = 4 << 20
 	maxNumbers      = 64
 	maxDump         = 2 << 10
-	maxShownText    = 8 << 10 // bytes shown of a text
+	maxShownText    = 8 << 10 // bytes of text shown
 )
 
-// peek is what a page shows of content. It never holds markup.
+// preview is the displayed form of an input or output. It never contains markup.
 type preview struct {
 	Name     string
 	Hash     string
 	Size     uint64
-	Download string // link; empty: the viewer may not have it
-	Image    string // link to a picture
+	Download string // download link; empty if the content is not available
+	Image    string // link to the content as an image
 	Width    int
 	Height   int
 	Numbers  []string
 	Text     string
 	Dump     string
-	Note     string // why nothing is shown, or what is left out
+	Note     string // why the content is missing or incomplete
 }
 
-// look prepares the preview of content. path is where it is served below: path for the bytes, path.png for the picture.
+// preview builds the preview of a blob. The raw bytes are served at path, and the image, if any, at
+// path + ".png".
 func (br blobReader) preview(ctx context.Context, name string, ref *eventv1.BlobRef, spec *eventv1.OutputSpec, path string) preview {
 	p := preview{Name: name, Size: ref.GetSize(), Hash: hex.EncodeToString(ref.GetSha256())}
 	switch {
@@ -80,7 +81,7 @@ func (br blobReader) preview(ctx context.Context, name string, ref *eventv1.Blob
 	}
 	if numbers := decodeNumbers(head, spec.GetDtype()); len(numbers) > 0 {
 		p.Numbers = numbers
-		element, _ := job.ElementSize(spec.GetDtype()) // known, or there were no numbers
+		element, _ := job.ElementSize(spec.GetDtype()) // the type is valid, or numbers would be empty
 		if total := ref.Size / element; total > uint64(len(numbers)) {
 			p.Note = fmt.Sprintf("The first %d of %s numbers.", len(numbers), formatCount(total))
 		}
@@ -107,7 +108,7 @@ func blobErrorText(err error) string {
 	return "The blob store is unavailable."
 }
 
-// readBlob reads the beginning of content.
+// readPrefix reads at most limit bytes from the start of a blob.
 func (br blobReader) readPrefix(ctx context.Context, ref *eventv1.BlobRef, limit int64) ([]byte, error) {
 	if len(ref.GetSha256()) != 32 || br.blobs == nil {
 		return nil, blobs.ErrNotFound
@@ -120,7 +121,7 @@ func (br blobReader) readPrefix(ctx context.Context, ref *eventv1.BlobRef, limit
 	return io.ReadAll(io.LimitReader(content, limit))
 }
 
-// pictureIn recognises a picture file and its size.
+// detectImage returns the format and dimensions of the image file that starts with head.
 func detectImage(head []byte) (kind string, size image.Point, ok bool) {
 	cfg, kind, err := image.DecodeConfig(bytes.NewReader(head))
 	if err != nil || cfg.Width <= 0 || cfg.Height <= 0 || cfg.Width > maxPixels || cfg.Height > maxPixels {
@@ -129,7 +130,8 @@ func detectImage(head []byte) (kind string, size image.Point, ok bool) {
 	return kind, image.Pt(cfg.Width, cfg.Height), true
 }
 
-// repaint decodes a picture file and encodes it anew: nothing of the file but its pixels reaches a browser.
+// reencodeImage decodes an image file and encodes it as PNG, so that only the pixels of an
+// untrusted file reach the browser.
 func reencodeImage(data []byte) ([]byte, error) {
 	_, size, ok := detectImage(data)
 	if !ok || size.X*size.Y > maxPixels {
@@ -151,7 +153,7 @@ func encodePNG(img image.Image) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// numbersIn reads the first elements of an array, as the job says that its output is.
+// decodeNumbers formats up to maxNumbers leading elements of a little-endian array of type t.
 func decodeNumbers(data []byte, t eventv1.ElementType) []string {
 	element, _ := job.ElementSize(t)
 	if element == 0 {
@@ -190,7 +192,8 @@ func formatElement(b []byte, t eventv1.ElementType) string {
 	return strconv.FormatFloat(math.Float64frombits(le.Uint64(b)), 'g', -1, 64)
 }
 
-// textIn reports whether content is text that people can read. The last letter may be cut.
+// decodeText returns data as a string if it is printable UTF-8. If whole is false, data is a prefix
+// and may end in a partial character.
 func decodeText(data []byte, whole bool) (string, bool) {
 	if len(data) == 0 {
 		return "", false
@@ -211,7 +214,7 @@ func decodeText(data []byte, whole bool) (string, bool) {
 	return string(data), true
 }
 
-// dump shows bytes in hex beside their letters, sixteen a line.
+// hexDump formats data as a hex dump with an ASCII column, 16 bytes per line.
 func hexDump(data []byte) string {
 	if len(data) == 0 {
 		return "no bytes"
@@ -242,8 +245,8 @@ func hexDump(data []byte) string {
 	return b.String()
 }
 
-// safeContent is what makes bytes of strangers harmless in a browser: they are never shown, and if they were, nothing
-// in them would run.
+// setUntrustedContentHeaders sets headers that make untrusted bytes harmless. The browser does not
+// display them, and would run nothing in them if it did.
 func setUntrustedContentHeaders(h http.Header) {
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -251,7 +254,7 @@ func setUntrustedContentHeaders(h http.Header) {
 	h.Set("Cache-Control", "private, no-store")
 }
 
-// sendBlob sends content as a file.
+// sendBlob sends a blob as a download with the given file name.
 func (br blobReader) sendBlob(w http.ResponseWriter, r *http.Request, ref *eventv1.BlobRef, file string) error {
 	if len(ref.GetSha256()) != 32 || br.blobs == nil {
 		return errNotFound
@@ -267,14 +270,15 @@ func (br blobReader) sendBlob(w http.ResponseWriter, r *http.Request, ref *event
 	setUntrustedContentHeaders(w.Header())
 	w.Header().Set("Content-Disposition", `attachment; filename="`+file+`"`)
 	w.Header().Set("Content-Length", strconv.FormatInt(size, 10))
-	// Unverified bytes must not look whole: a copy that ends early, or in an error, drops the connection.
+	// If the copy fails or ends early, abort the connection so that the client cannot mistake
+	// unverified bytes for a complete file.
 	if n, err := io.Copy(w, content); err != nil || n != size {
 		panic(http.ErrAbortHandler)
 	}
 	return nil
 }
 
-// sendPicture sends a picture file of strangers, drawn anew.
+// sendImage sends an untrusted image file after re-encoding it.
 func (br blobReader) sendImage(w http.ResponseWriter, r *http.Request, ref *eventv1.BlobRef) error {
 	if ref.GetSize() > maxImageBytes {
 		return errNotFound

@@ -16,7 +16,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestResultsAreShownAsWhatTheyAre: numbers as the job types them, text, a picture drawn anew, or a dump.
+// An output is shown as numbers of the job's element type, as text, as a re-encoded image, or as a
+// hex dump.
 func TestOutputPreviewFormats(t *testing.T) {
 	img := image.NewPaletted(image.Rect(0, 0, 3, 2), color.Palette{color.White, color.Black})
 	var gifFile bytes.Buffer
@@ -51,35 +52,34 @@ func TestOutputPreviewFormats(t *testing.T) {
 			a := s.get(linkJob(id) + "/output.png")
 			if c.name != "picture" {
 				if a.status != http.StatusNotFound {
-					t.Errorf("a picture of %s: %d", c.name, a.status)
+					t.Errorf("image of the %s output: status %d, want 404", c.name, a.status)
 				}
 				return
 			}
 			if size := decodePNG(t, a).Bounds().Size(); size != image.Pt(3, 2) || strings.Contains(a.body, "script") {
-				t.Errorf("the picture has %v", size)
+				t.Errorf("the image has size %v, or was not re-encoded", size)
 			}
 		})
 	}
 }
 
-// TestPictureBombs: a file that claims more pixels than are drawn is not decoded.
 func TestOversizedImagesAreNotDecoded(t *testing.T) {
 	var b bytes.Buffer
 	if err := png.Encode(&b, image.NewGray(image.Rect(0, 0, 4096, 1025))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := reencodeImage(b.Bytes()); err == nil {
-		t.Error("4 Mi pixels and more were drawn")
+		t.Error("an image of more than 4 Mi pixels was decoded")
 	}
 	claim := b.Bytes()
 	binary.BigEndian.PutUint32(claim[16:], math.MaxInt32)
 	binary.BigEndian.PutUint32(claim[20:], math.MaxInt32)
 	if _, err := reencodeImage(claim); err == nil {
-		t.Error("2^62 pixels were drawn")
+		t.Error("an image that claims 2^62 pixels was decoded")
 	}
 }
 
-// FuzzLook: bytes of strangers never break what looks into them.
+// FuzzPreview checks that the preview decoders handle arbitrary bytes within their limits.
 func FuzzPreview(f *testing.F) {
 	var b bytes.Buffer
 	if err := png.Encode(&b, image.NewGray(image.Rect(0, 0, 2, 2))); err != nil {
@@ -91,7 +91,7 @@ func FuzzPreview(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte, kind uint8) {
 		if out, err := reencodeImage(data); err == nil {
 			if img, err := png.Decode(bytes.NewReader(out)); err != nil || img.Bounds().Dx()*img.Bounds().Dy() > maxPixels {
-				t.Fatalf("%d bytes were drawn as %v", len(data), err)
+				t.Fatalf("%d bytes were re-encoded as an invalid or oversized image: %v", len(data), err)
 			}
 		}
 		if n := len(decodeNumbers(data, eventv1.ElementType(kind%16))); n > maxNumbers {
@@ -100,7 +100,7 @@ func FuzzPreview(f *testing.F) {
 		decodeText(data, kind%2 == 0)
 		parseTile(data)
 		if strings.Count(hexDump(data), "\n") > len(data)/16+1 {
-			t.Fatal("a dump of too many lines")
+			t.Fatal("the hex dump has too many lines")
 		}
 	})
 }

@@ -88,20 +88,20 @@ func errorText(err error) string {
 	return "Last error: " + err.Error()
 }
 
-// rates measures how fast projections take in records, from one look to the next.
+// rateMeter measures each projection's throughput between successive renderings.
 type rateMeter struct {
 	mu   sync.Mutex
 	last map[string]rateSample
 }
 
-// rateMark is the last look that a rate was taken from.
+// rateSample is the last sample of a projection's record count, with the rate computed from it.
 type rateSample struct {
 	at      time.Time
 	records uint64
 	text    string
 }
 
-// rateEvery is the least time between two looks that a rate is taken from.
+// minRateInterval is the minimum time between two samples.
 const minRateInterval = time.Second
 
 func (r *rateMeter) rate(s projections.Status, now time.Time) string {

@@ -8,7 +8,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestRefutedInWords: a page tells a part of a chunk from the whole, and names whom it found out where there is no verdict.
+// The descriptions distinguish a partial recomputation by the referee from a full one, and name the
+// contradicted slots even without a verdict.
 func TestPartialRefereeCheckDescriptions(t *testing.T) {
 	fact := &eventv1.RefereeDecided{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: []uint32{1, 4}, Detail: "1 workgroup of 1024",

@@ -18,39 +18,39 @@ import (
 //go:embed templates
 var templateFiles embed.FS
 
-// frame is the dot of every template.
+// templateData is the value that every page template is executed with.
 type templateData struct {
 	Title      string
-	Nav        string // entry that is lit
-	Viewer     Viewer // without a name in live blocks
-	NoAuth     bool   // there are no tokens, so that nobody logs in
-	HasActions bool   // there are actions
-	Theme      string // auto, light, dark
-	Path       string // of this page, with its query
+	Nav        string // name of the highlighted navigation entry
+	Viewer     Viewer // has no Name in live fragments
+	NoAuth     bool   // no tokens are configured, so there is no login
+	HasActions bool   // the dashboard is not read-only
+	Theme      string // "auto", "light" or "dark"
+	Path       string // path and query of this page
 	Flash      *flash
-	LiveURL    string // empty: the page stays as it is
+	LiveURL    string // URL of the update stream; empty if the page is not live
 	Now        time.Time
 	Node       string
 	Version    string
-	Ledger     bool   // there is one
-	Mesh       bool   // there is one
-	Cluster    bool   // there is one
-	Join       string // where a browser becomes a worker; empty: nowhere
-	// Rebuilding says that the read model is not complete yet.
+	Ledger     bool   // whether there is a ledger
+	Mesh       bool   // whether there is a mesh
+	Cluster    bool   // whether there is a cluster
+	Join       string // see Deps.Join
+	// Rebuilding reports that the read model is still incomplete.
 	Rebuilding bool
 	View       any
 }
 
-// May reports whether to offer an action that needs a role.
+// May reports whether to offer the viewer an action that requires the named role.
 func (f templateData) May(role string) bool { return f.HasActions && f.Viewer.Can(role) }
 
-// group is a part of the navigation.
+// navGroup is a titled section of the navigation.
 type navGroup struct {
 	Title   string
 	Entries []navEntry
 }
 
-// Groups is the navigation for this viewer.
+// Groups returns the navigation entries that are available to this viewer.
 func (f templateData) Groups() []navGroup {
 	var out []navGroup
 	for _, g := range navigation {
@@ -84,7 +84,7 @@ func (f templateData) has(s feature) bool {
 	return true
 }
 
-// screen is a page with its templates.
+// pageTemplate is a page with its lazily parsed templates.
 type pageTemplate struct {
 	page      page
 	templates func() (*template.Template, error)
@@ -108,8 +108,9 @@ func loadTemplates(a *assets) (layoutTemplates, error) {
 	return layoutTemplates{t}, err
 }
 
-// screen parses a page's own file over the layout when it is first shown. All pages together are megabytes of small objects,
-// which every garbage collection would visit.
+// forPage returns the template of p. The page's file is parsed into a copy of the layout on first
+// use, because all pages together would occupy megabytes of small objects that every garbage
+// collection would scan.
 func (t layoutTemplates) forPage(p page) *pageTemplate {
 	return &pageTemplate{p, sync.OnceValues(func() (*template.Template, error) {
 		own, err := t.layout.Clone()
@@ -168,7 +169,8 @@ func (rd *renderer) baseData(p page, v Viewer, path string, now time.Time) templ
 	return f
 }
 
-// frame fills in what every page shows of the request.
+// pageData returns the template data for a whole page, without its View. It consumes the request's
+// flash.
 func (rd *renderer) pageData(w http.ResponseWriter, r *http.Request, p page) templateData {
 	f := rd.baseData(p, identityFrom(r.Context()).Viewer, r.URL.RequestURI(), time.Now())
 	if c, err := r.Cookie(themeCookie); err == nil {
@@ -178,7 +180,8 @@ func (rd *renderer) pageData(w http.ResponseWriter, r *http.Request, p page) tem
 	return f
 }
 
-// send renders a whole page, and only then begins the answer.
+// send renders a whole page into a buffer and then writes it, so a template error leaves the
+// response untouched.
 func (rd *renderer) send(w http.ResponseWriter, status int, s *pageTemplate, f templateData) error {
 	var b bytes.Buffer
 	if err := s.execute(&b, "layout", f); err != nil {
@@ -190,11 +193,11 @@ func (rd *renderer) send(w http.ResponseWriter, status int, s *pageTemplate, f t
 	return nil
 }
 
-// renderBare answers with a page that needs no right: login, an error.
+// renderBare responds with a page that requires no permission: the login page or an error page.
 func (rd *renderer) renderBare(w http.ResponseWriter, r *http.Request, status int, name, title string, view any) {
 	f := rd.pageData(w, r, page{name: name, title: title})
 	if name == "error" && f.Viewer.Role > 0 {
-		f.Nav = "none" // of its entries; the navigation is there
+		f.Nav = "none" // show the navigation without a highlighted entry
 	}
 	f.View = view
 	if err := rd.send(w, status, rd.bare[name], f); err != nil {
@@ -212,7 +215,8 @@ func (s *pageTemplate) renderLive(f templateData) ([]byte, error) {
 	return []byte(strings.TrimSpace(b.String())), nil
 }
 
-// theme remembers light or dark. It works without a script; app.js spares the trip.
+// setTheme stores the chosen theme in a cookie. It serves browsers without JavaScript; app.js sets
+// the cookie directly.
 func (rd *renderer) setTheme(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, 16<<10)
 	if err := r.ParseForm(); err != nil {
@@ -223,7 +227,8 @@ func (rd *renderer) setTheme(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, localPath(r.PostForm.Get("next")), http.StatusSeeOther)
 }
 
-// themeOf returns one of the themes: "auto" follows the system.
+// parseTheme returns s if it is "light" or "dark". Otherwise it returns "auto", which follows the
+// system setting.
 func parseTheme(s string) string {
 	if s == "light" || s == "dark" {
 		return s

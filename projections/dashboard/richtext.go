@@ -12,13 +12,13 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// word is a part of a sentence: text, and where it leads.
+// textSpan is a piece of a sentence, optionally with a link.
 type textSpan struct {
 	Text string
-	Href string // empty: nowhere
+	Href string // empty for plain text
 }
 
-// saying says what a fact means.
+// richText is a sentence that can contain links.
 type richText []textSpan
 
 func (s richText) String() string {
@@ -31,7 +31,7 @@ func (s richText) String() string {
 
 func textf(format string, args ...any) textSpan { return textSpan{Text: fmt.Sprintf(format, args...)} }
 
-// The words that lead somewhere.
+// workerSpan returns a link to a worker for use in a sentence.
 func workerSpan(key []byte) textSpan {
 	if len(key) == 0 {
 		return textSpan{Text: "(none)"}
@@ -53,10 +53,10 @@ func pipelineSpan(id string) textSpan {
 	return textSpan{id, linkPipeline(id)}
 }
 
-// shortHex is enough of a key or a hash to tell it from others on one page.
+// shortHex abbreviates a key or hash enough to distinguish it from the others on a page.
 func shortHex(b []byte) string { return narrate.ShortHex(b) }
 
-// factTone is how a page colours a fact.
+// factTone returns the colour in which f is displayed.
 func factTone(f events.Fact) tone {
 	switch f := f.(type) {
 	case *eventv1.TaskVerified, *eventv1.PipelineCompleted, *eventv1.WorkerAdmitted, *eventv1.ChallengePassed, *eventv1.ModuleAdmitted:
@@ -71,7 +71,7 @@ func factTone(f events.Fact) tone {
 		if readmodel.Caught(f.GetDelta()) {
 			return toneDead
 		}
-	case interface { // a result that was returned, or that of the referee
+	case interface { // a worker's or the referee's result
 		GetStatus() eventv1.ResultStatus
 		GetMisfit() eventv1.OutputMisfit
 	}:
@@ -82,7 +82,7 @@ func factTone(f events.Fact) tone {
 	return toneQuiet
 }
 
-// tell describes a fact, with links to the workers, jobs and pipelines that it names.
+// describeFact describes a fact, with links to the workers, jobs and pipelines that it names.
 func describeFact(f events.Fact) richText {
 	var s richText
 	for _, span := range narrate.Fact(f) {
@@ -108,7 +108,8 @@ func prefixed(sep, text string) string {
 	return sep + text
 }
 
-// streamWords says whose stream it is, and where that leads.
+// describeStream returns the kind of entity that a stream belongs to and, where the entity has a
+// page, a link to it.
 func describeStream(stream string) (what string, where textSpan) {
 	entityType, id, _ := strings.Cut(stream, "-")
 	switch entityType {

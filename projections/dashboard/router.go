@@ -57,7 +57,8 @@ func (rt *router) handler(groups []pageGroup) http.Handler {
 	return rt.protect(mux)
 }
 
-// doors is what every request passes: headers, the loopback rule, cross-origin protection, identity.
+// protect wraps next with the steps that apply to every request: security headers, the loopback
+// check if there are no tokens, authentication, and cross-origin protection.
 func (rt *router) protect(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
 	cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { rt.render.fail(w, r, errCrossOrigin) }))
@@ -75,7 +76,8 @@ func (rt *router) protect(next http.Handler) http.Handler {
 	})
 }
 
-// policy lets a page load its own scripts, styles, pictures and streams, and nothing else.
+// contentSecurityPolicy allows a page to load scripts, styles, images and streams from its own
+// origin, and nothing else.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
@@ -90,7 +92,7 @@ func setSecurityHeaders(h http.Header) {
 	h.Set("Cache-Control", "no-store")
 }
 
-// guarded lets only those in who may see what is behind it.
+// authorize wraps next so that only logged-in viewers in the given audience reach it.
 func (rt *router) authorize(needs audience, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := identityFrom(r.Context())
@@ -110,7 +112,8 @@ func (rt *router) authorize(needs audience, next http.Handler) http.Handler {
 	})
 }
 
-// work takes a slot for a request, or refuses it.
+// run calls do with the page timeout and responds with an error page if it fails. It rejects the
+// request if too many are in progress.
 func (rt *router) run(w http.ResponseWriter, r *http.Request, do func(context.Context) error) {
 	rt.runWithTimeout(w, r, rt.limits.PageTimeout, do)
 }
@@ -159,7 +162,7 @@ func (rt *router) servePage(s *pageTemplate) http.Handler {
 	})
 }
 
-// liveURL is where the changes of a page come from that was rendered at the given place.
+// liveURL returns the URL of the update stream for a page that was rendered at position at.
 func liveURL(path string, query url.Values, at events.Position) string {
 	query = cloneQuery(query)
 	query.Set(sinceParam, fmt.Sprint(uint64(at)))
@@ -172,10 +175,11 @@ func cloneQuery(query url.Values) url.Values {
 	return out
 }
 
-// uploadTime bounds a form with files: how long it travels, and how long it is worked on.
+// uploadTimeout limits both the upload and the processing of a form with files.
 const uploadTimeout = 2 * time.Minute
 
-// readForm reads a posted form. Call done when its files are no longer needed.
+// readForm parses a posted form. The caller must call done when it no longer needs the form's
+// files.
 func (rt *router) readForm(w http.ResponseWriter, r *http.Request, files bool) (done func(), err error) {
 	if !files {
 		r.Body = http.MaxBytesReader(w, r.Body, rt.limits.BodyBytes)
@@ -191,11 +195,12 @@ func (rt *router) readForm(w http.ResponseWriter, r *http.Request, files bool) (
 	}
 	done = func() {
 		if r.MultipartForm != nil {
-			_ = r.MultipartForm.RemoveAll() // temporary files
+			_ = r.MultipartForm.RemoveAll() // removes the temporary files
 		}
 		<-rt.uploads
 	}
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(uploadTimeout)) // where it cannot be set, the server's own holds
+	// if this is unsupported, the server's own deadline applies
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(uploadTimeout))
 	r.Body = http.MaxBytesReader(w, r.Body, rt.limits.UploadBytes+maxFormModule+rt.limits.BodyBytes)
 	if err := r.ParseMultipartForm(1 << 20); err != nil {
 		done()

@@ -34,11 +34,11 @@ func (pg *searchPages) routes() routeSet {
 }
 
 const (
-	maxSearch         = 200 // characters
+	maxSearch         = 200 // in bytes
 	maxResultsPerKind = 10
 )
 
-// elsewhere is the answer of a page that is at another place.
+// redirect is an error with which a view redirects the browser to a local path.
 type redirect string
 
 func (e redirect) Error() string { return "see " + string(e) }
@@ -48,12 +48,13 @@ type searchView struct {
 	Found   table
 }
 
-// search finds what has an id: the only thing that fits is shown at once, several are listed.
+// search holds the state of one search by ID. A single match redirects to its page, and several
+// matches are listed.
 type search struct {
 	from  *searchPages
 	q     *pageRequest
-	text  string // as typed
-	id    string // in small letters
+	text  string // the query as typed
+	id    string // the query in lower case
 	found table
 }
 
@@ -87,7 +88,7 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 	}
 }
 
-// add lists a thing. Each place is listed once.
+// add adds a match to the results, unless one with the same link is already there.
 func (s *search) add(what string, id cell, href string, now cell) {
 	if slices.ContainsFunc(s.found.Rows, func(r row) bool { return r.Key == href }) {
 		return
@@ -96,7 +97,7 @@ func (s *search) add(what string, id cell, href string, now cell) {
 	s.found.add(href, textCell(what), id, now)
 }
 
-// streams finds a stream of events, or an event in it, by its name: job-01k..., worker-9f2c.../3.
+// streams finds a stream or one of its events by name, for example job-01k... or worker-9f2c.../3.
 func (s *search) streams(ctx context.Context) error {
 	stream, rev, one := strings.Cut(s.id, "/")
 	entityType, _, ok := strings.Cut(stream, "-")
@@ -157,7 +158,8 @@ func (s *search) workers(ctx context.Context) error {
 	return err
 }
 
-// modules finds admitted modules by their name, their hash or that of their original bytes, among the newest.
+// modules searches the newest admitted modules by name, by hash and by the hash of their original
+// bytes.
 func (s *search) modules(ctx context.Context) error {
 	rows, _, err := s.from.modules.visible(ctx, s.q.Viewer, readmodel.Page{Limit: readmodel.MaxPage})
 	n := 0
@@ -174,7 +176,8 @@ func (s *search) modules(ctx context.Context) error {
 	return err
 }
 
-// ledger finds blocks by height or hash, and transactions: by their whole id, or among the newest.
+// ledger finds blocks by height or hash, and transactions by full ID. An ID prefix is matched only
+// against recent transactions.
 func (s *search) ledger(ctx context.Context) error {
 	l := s.from.ledger.Ledger
 	if l == nil {
@@ -209,7 +212,8 @@ func (s *search) ledger(ctx context.Context) error {
 	return err
 }
 
-// events finds an event by its place in the log, or by its id among the newest ones: no index knows event ids.
+// events finds an event by its log position or its ID. Event IDs are not indexed, so only recent
+// events are searched for one.
 func (s *search) events(ctx context.Context) error {
 	if !s.q.Viewer.Staff() {
 		return nil

@@ -22,7 +22,7 @@ func admitted(original [32]byte, name []byte) *eventv1.Command {
 	}}}
 }
 
-// TestSearchFindsEveryKindOfID: a whole id or its beginning leads to the thing, and what fits several is listed.
+// A full ID or a unique prefix redirects to its item. An ambiguous prefix lists the matches.
 func TestSearchFindsEveryKindOfID(t *testing.T) {
 	original := sha256.Sum256([]byte("the primes"))
 	s := newFixture(t, func(d *Deps) {
@@ -31,7 +31,7 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 	})
 	s.addWorkers()
 	w := s.sim
-	module := bytes.Repeat([]byte{7}, 32) // what the plant's jobs run
+	module := bytes.Repeat([]byte{7}, 32) // the module of the simulator's jobs
 	w.mustExecute(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(original[:])}, admitted(original, module))
 	id := w.submit(nil)
 	pipe := w.pipeline("two", [][]byte{[]byte("a")}, nil)
@@ -49,10 +49,10 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 		first.Stream: linkStream(first.Stream),
 	} {
 		if a := s.get("/search?q=" + url.QueryEscape(typed)); a.path != want || a.status != http.StatusOK {
-			t.Errorf("%q leads to %s (%d), want %s", typed, a.path, a.status, want)
+			t.Errorf("search for %q ended at %s (%d), want %s", typed, a.path, a.status, want)
 		}
 	}
-	for range 90 { // enough for two with the same first letter
+	for range 90 { // enough jobs for two IDs to share their first character
 		w.submit(nil)
 	}
 	s.waitForModel()
@@ -75,7 +75,7 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 		}
 	}
 	if events.CheckEntityID(id) != nil {
-		t.Error("the scene has no real id")
+		t.Error("the fixture's job ID is invalid")
 	}
 }
 
@@ -102,7 +102,8 @@ func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
 	s.expectPage("/search?q=b9b9b9", "No ID begins with")
 }
 
-// TestModulesHaveNames: where the log says that a module was made from bytes that have a name, pages show it; others keep their hash.
+// Pages show the name of a module that was admitted from a well-known original, and the hash of any
+// other.
 func TestModulesHaveNames(t *testing.T) {
 	original, unknown := sha256.Sum256([]byte("the primes")), sha256.Sum256([]byte("somebody's"))
 	s := newFixture(t, func(d *Deps) { d.ModuleNames = map[[32]byte]string{original: "primes"} })
@@ -125,7 +126,7 @@ func TestSearchFindsBlocksAndTransactions(t *testing.T) {
 	s.waitForModel()
 	for _, typed := range []string{hex.EncodeToString(all.slash), hex.EncodeToString(all.slash[:9])} {
 		if a := s.get("/search?q=" + typed); !strings.HasPrefix(a.path, linkTransactions()+"/"+hex.EncodeToString(all.slash)) || a.status != http.StatusOK {
-			t.Errorf("%s leads to %s (%d)", typed, a.path, a.status)
+			t.Errorf("search for %s ended at %s (%d)", typed, a.path, a.status)
 		}
 	}
 	s.expectPage("/search?q=2", `href="`+linkBlock(2)+`"`)
@@ -134,6 +135,6 @@ func TestSearchFindsBlocksAndTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a := s.get("/search?q=" + hex.EncodeToString(b.GetHash())); a.path != linkBlock(2) {
-		t.Errorf("a block's hash leads to %s", a.path)
+		t.Errorf("search for a block hash ended at %s", a.path)
 	}
 }

@@ -9,17 +9,18 @@ import (
 	"time"
 )
 
-// loginBox writes a login into its cookie, so that it holds at every process that has the same key. It is ended by the browser,
-// which forgets the cookie, and by its age.
+// sessionCipher encrypts a session into its cookie, so that the session is valid on every process
+// with the same key. Across processes, such a session ends only when the browser deletes the cookie
+// or the session expires.
 type sessionCipher struct{ aead cipher.AEAD }
 
-// sealed is what a cookie carries beside the session's id.
+// sealedSession is the encrypted part of a cookie, which follows the session ID.
 type sealedSession struct {
 	Viewer  Viewer
 	Expires time.Time
 }
 
-// newLoginBox returns nil without a key.
+// newSessionCipher returns a cipher for key, or nil if key is nil.
 func newSessionCipher(key []byte) (*sessionCipher, error) {
 	if key == nil {
 		return nil, nil
@@ -32,7 +33,7 @@ func newSessionCipher(key []byte) (*sessionCipher, error) {
 	return &sessionCipher{box}, err
 }
 
-// close returns the cookie of a session.
+// seal returns the cookie value for a session. If s is nil, the value is just the ID.
 func (s *sessionCipher) seal(id string, v Viewer, expires time.Time) (cookie string, err error) {
 	if s == nil {
 		return id, nil
@@ -44,7 +45,8 @@ func (s *sessionCipher) seal(id string, v Viewer, expires time.Time) (cookie str
 	return id + "." + base64.RawURLEncoding.EncodeToString(s.aead.Seal(nil, nil, data, []byte(id))), nil
 }
 
-// open returns what a cookie says of a session that began at another process.
+// open decrypts the cookie of a session that another process created. It reports false if s is nil
+// or the cookie is invalid.
 func (s *sessionCipher) open(cookie string) (v sealedSession, ok bool) {
 	id, rest, _ := strings.Cut(cookie, ".")
 	if s == nil {

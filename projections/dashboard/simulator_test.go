@@ -26,25 +26,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// plant is a small orchestrator: it drives the real rooms into a log in memory as the host does, with workers that have
-// keys, some of which lie.
+// simulator is a minimal orchestrator. Like the host, it runs the real entities and appends their
+// facts to an in-memory log. Its workers sign their results and can be made dishonest.
 type simulator struct {
 	t   testing.TB
 	log *memlog.Log
 
-	mu          sync.Mutex // guards blobs, which pages read meanwhile
+	mu          sync.Mutex // guards blobs, which pages read concurrently
 	blobs       map[[32]byte][]byte
 	nowUs       int64
 	count       uint64
 	entities    map[actors.Address]*loadedEntity
 	workers     []ed25519.PrivateKey
 	nextWorker  int
-	tasks       []actors.Task // delivered and not settled
+	tasks       []actors.Task // delivered tasks without an outcome yet
 	referee     []actors.Referee
 	settled     map[string]*eventv1.SettleJobs
 	queue       []queuedEffect
 	isDishonest func(worker int, t actors.Task) bool
-	output      func(t actors.Task, spec *eventv1.JobSpec) []byte // what an honest worker returns
+	output      func(t actors.Task, spec *eventv1.JobSpec) []byte // computes an honest worker's output
 }
 
 type loadedEntity struct {
@@ -81,7 +81,7 @@ func (w *simulator) put(data []byte) *eventv1.BlobRef {
 	return &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))}
 }
 
-// Open makes the plant a place where content is.
+// Open implements Blobs.
 func (w *simulator) Open(_ context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -108,7 +108,7 @@ func testPolicy() *eventv1.JobPolicy {
 	}
 }
 
-// submit submits a job alone.
+// submit submits a standalone job and returns its ID.
 func (w *simulator) submit(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) string {
 	spec, rules := w.spec(), testPolicy()
 	if change != nil {
@@ -119,7 +119,7 @@ func (w *simulator) submit(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) st
 	return id
 }
 
-// pipeline submits a pipeline of one stage over these inputs.
+// pipeline submits a single-stage pipeline with the given chunks and returns its ID.
 func (w *simulator) pipeline(name string, inputs [][]byte, change func(*eventv1.PipelineSpec)) string {
 	manifest := &eventv1.ChunkManifest{}
 	for _, in := range inputs {
@@ -143,7 +143,7 @@ func (w *simulator) pipeline(name string, inputs [][]byte, change func(*eventv1.
 	return id
 }
 
-// must gives a command that may not be refused, and plays on until nothing is left to do.
+// mustExecute executes a command and all its effects. It fails the test if the command is rejected.
 func (w *simulator) mustExecute(to actors.Address, cmd *eventv1.Command) {
 	w.t.Helper()
 	if err := w.execute(to, cmd); err != nil {
@@ -158,7 +158,7 @@ func (w *simulator) execute(to actors.Address, cmd *eventv1.Command) error {
 		w.queue = w.queue[1:]
 		switch x := e.effect.(type) {
 		case actors.Tell:
-			_ = w.apply(x.To, x.Command, e.id) // an answer to a repeat may be a refusal
+			_ = w.apply(x.To, x.Command, e.id) // a repeated command may be rejected
 		case actors.Seek:
 			for _, slot := range x.Slots {
 				w.dispatch(x, slot)
@@ -181,7 +181,7 @@ func (w *simulator) execute(to actors.Address, cmd *eventv1.Command) error {
 	return err
 }
 
-// fresh is the id of a command that nobody told.
+// newCommandID returns an ID that is not derived from another command.
 func (w *simulator) newCommandID() events.CommandID {
 	w.count++
 	return events.NewCommandID(binary.BigEndian.AppendUint64([]byte("fresh"), w.count))
@@ -194,7 +194,7 @@ func (w *simulator) apply(to actors.Address, cmd *eventv1.Command, id events.Com
 	if l == nil {
 		kind, ok := rooms.Of(to.Room)
 		if !ok {
-			w.t.Fatalf("no room %q", to.Room)
+			w.t.Fatalf("unknown entity type %q", to.Room)
 		}
 		l = &loadedEntity{entity: kind.Open(to.ID)}
 		w.entities[to] = l
@@ -234,7 +234,7 @@ func (w *simulator) enqueue(id events.CommandID, effects []actors.Effect) {
 	}
 }
 
-// dispatch picks a worker that has not had the job, in turn.
+// dispatch assigns a slot round-robin to a worker that has not had the job.
 func (w *simulator) dispatch(s actors.Seek, slot uint32) {
 	head, err := w.log.Head(context.Background())
 	if err != nil {
@@ -278,7 +278,7 @@ func (w *simulator) submitChunks(x actors.SubmitChunks) {
 	}
 }
 
-// settle tells the pipelines which of their jobs have ended.
+// settlePipelines reports the finished jobs to their pipelines.
 func (w *simulator) settlePipelines() {
 	for id, s := range w.settled {
 		delete(w.settled, id)
@@ -298,7 +298,7 @@ func (w *simulator) specOf(jobID string) *eventv1.JobSpec {
 	return w.entities[actors.JobAddress(jobID)].entity.State().(job.State).Spec
 }
 
-// answer returns a result for a task, signed by its worker over what it returns.
+// returnResult returns a result for a task, signed by the task's worker.
 func (w *simulator) returnResult(t actors.Task, output []byte, change func(*eventv1.ReturnResult)) {
 	spec, out := w.specOf(t.Job), w.put(output)
 	s := proof.Statement{
@@ -314,14 +314,14 @@ func (w *simulator) returnResult(t actors.Task, output []byte, change func(*even
 	w.mustExecute(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: c}})
 }
 
-// take removes a task from those that are out.
+// removeTask removes and returns the outstanding task at index i.
 func (w *simulator) removeTask(i int) actors.Task {
 	t := w.tasks[i]
 	w.tasks = slices.Delete(w.tasks, i, i+1)
 	return t
 }
 
-// work does everything that is out, as honestly as the workers are.
+// runAllTasks runs tasks until none are outstanding, and then settles the pipelines.
 func (w *simulator) runAllTasks() {
 	for len(w.tasks) > 0 {
 		w.runNextTask()
@@ -329,7 +329,7 @@ func (w *simulator) runAllTasks() {
 	w.settlePipelines()
 }
 
-// step does the oldest task that is out.
+// runNextTask acknowledges the oldest outstanding task and returns its result.
 func (w *simulator) runNextTask() {
 	t := w.removeTask(0)
 	w.nowUs += 3000
@@ -342,13 +342,13 @@ func (w *simulator) runNextTask() {
 	w.returnResult(t, out, nil)
 }
 
-// expire lets the acknowledgement of a task come too late.
+// expire lets a task's acknowledgement time out.
 func (w *simulator) expire(t actors.Task) {
 	w.nowUs += 6_000_000
 	w.mustExecute(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: t.Attempt}}})
 }
 
-// deadLetter submits a job that nobody acknowledges.
+// deadLetter submits a job and lets every attempt time out, so that it is dead-lettered.
 func (w *simulator) deadLetter(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) string {
 	id := w.submit(change)
 	for i := 0; i < len(w.tasks); {
@@ -373,7 +373,7 @@ func (w *simulator) runReferee() {
 	}
 }
 
-// records copies the streams whose names begin with a prefix.
+// records returns the decoded records of all streams whose names start with prefix.
 func (w *simulator) records(prefix string) []decodedRecord {
 	var all []decodedRecord
 	for r, err := range w.log.ReadAll(context.Background(), 0, events.Filter{}) {

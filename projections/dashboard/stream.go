@@ -7,12 +7,16 @@ import (
 	"time"
 )
 
-// sinceParam is the place that the page was rendered at, for the first connection; later ones name Last-Event-ID.
+// sinceParam is the query parameter with the position at which the page was rendered. It applies to
+// the first connection; a reconnecting browser sends Last-Event-ID instead.
 const sinceParam = "since"
 
-// serveLive streams the changes of a page: each event is the whole live block, its id begins with the place that it shows.
-// A reader that comes back and has missed nothing is sent nothing. Without TLS a browser speaks HTTP/1.1 and opens at
-// most six connections to a host, so that hidden tabs let their streams go (the SSE extension does that) and come back.
+// handler returns the handler that streams a page's updates as server-sent events. Each event
+// contains the whole live block, and its ID starts with the position that it shows. A client that
+// reconnects without having missed an update receives nothing.
+//
+// Without TLS a browser uses HTTP/1.1 and opens at most six connections per host. The SSE extension
+// therefore closes the streams of hidden tabs and reconnects them later.
 func (l *liveHub) handler(s *pageTemplate) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		q, err := parseRequest(r, s.page.route, "/live")
@@ -41,9 +45,10 @@ func (l *liveHub) handler(s *pageTemplate) http.Handler {
 	})
 }
 
-// stream sends fragments until the reader goes, is too slow, is logged out, or the dashboard closes.
+// stream sends fragments until the client disconnects, is too slow or loses its session, or until
+// the dashboard closes. seen identifies the rendering that the client already has.
 func (l *liveHub) stream(w *streamWriter, r *http.Request, feed *pageFeed, viewer identity, seen string) {
-	var ended <-chan struct{} // never, without a session
+	var ended <-chan struct{} // nil, and so never ready, without a session
 	var expired <-chan time.Time
 	if viewer.session != nil {
 		ended = viewer.session.ended
@@ -67,7 +72,8 @@ func (l *liveHub) stream(w *streamWriter, r *http.Request, feed *pageFeed, viewe
 		case frag == nil || sent != nil && frag.sum == sent.sum:
 		case sent == nil && frag.hasContentOf(seen):
 			sent = frag
-		case sent == nil && feed.template.page.every == 0 && frag.hasPositionOf(seen): // only time changes the other pages
+		// a page with a timer can change while its position does not
+		case sent == nil && feed.template.page.every == 0 && frag.hasPositionOf(seen):
 		default:
 			if w.event(frag.id(), "", frag.body) != nil {
 				return
@@ -95,12 +101,13 @@ func (l *liveHub) stream(w *streamWriter, r *http.Request, feed *pageFeed, viewe
 	}
 }
 
-// transient reports whether a page that could not be built may be built later.
+// isTransient reports whether a page that failed to render with err may succeed later.
 func isTransient(err error) bool {
 	return !errors.Is(err, ErrNotFound) && !errors.Is(err, errForbidden) && !errors.Is(err, errNoMesh) && !errors.Is(err, errNoCluster)
 }
 
-// streamWriter writes server-sent events. Each write has its own deadline: a reader that stands still is cut off.
+// streamWriter writes server-sent events. Each write has its own deadline, so a client that stops
+// reading is disconnected.
 type streamWriter struct {
 	w       http.ResponseWriter
 	rc      *http.ResponseController
@@ -108,7 +115,8 @@ type streamWriter struct {
 }
 
 func (s *streamWriter) write(p []byte) error {
-	// A deadline that cannot be set leaves the server's own; one that is over fails the write.
+	// If the deadline cannot be set, the server's own deadline applies. An expired deadline fails
+	// the write.
 	_ = s.rc.SetWriteDeadline(time.Now().Add(s.timeout))
 	if _, err := s.w.Write(p); err != nil {
 		return err
@@ -120,7 +128,8 @@ func (s *streamWriter) write(p []byte) error {
 	return nil
 }
 
-// event writes one event. Any line break in the data is one of the format, so that no text can end the event.
+// event writes one event. Every line of data gets its own "data:" prefix, so the content cannot end
+// the event early.
 func (s *streamWriter) event(id, name string, data []byte) error {
 	var b bytes.Buffer
 	if id != "" {

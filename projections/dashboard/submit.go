@@ -36,19 +36,19 @@ func (pg *submitPages) routes() routeSet {
 
 const (
 	maxFormModule    = 1 << 20
-	maxFormChunks    = 2000 // each is stored by itself while the browser waits
-	maxModuleOptions = 200  // modules to choose from
+	maxFormChunks    = 2000 // each chunk is stored separately while the browser waits
+	maxModuleOptions = 200  // modules listed in the form
 	defaultFuel      = 1_000_000_000
 )
 
-// formFields are the fields that the page keeps when a submission is refused.
+// formFields lists the fields whose values are restored after a rejected submission.
 var formFields = []string{"module", "name", "chunk", "fuel", "tier", "failures", "tenant"}
 
 type submitView struct {
 	Modules   []option
 	Tiers     []option
 	Value     map[string]string
-	Tenant    bool // must be told: there are several, or any
+	Tenant    bool // whether to ask for the tenant, because the viewer does not have exactly one
 	MaxUpload string
 }
 
@@ -97,7 +97,8 @@ func formErrorf(format string, args ...any) error {
 	return &Refusal{Code: "FORM", Text: fmt.Sprintf(format, args...)}
 }
 
-// submit has a file computed. What the form does not know is checked behind it, as for every other client.
+// submit submits an uploaded file as a job or pipeline. Actions.Submit applies the remaining
+// validation, as for any other client.
 func (pg *submitPages) submit(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	if pg.actions == nil {
 		return "", "", errReadOnly
@@ -122,16 +123,17 @@ func (pg *submitPages) submit(ctx context.Context, q *pageRequest) (done, to str
 	return fmt.Sprintf("Pipeline %s was submitted with %s.", shortID(pipeline), phrase.Count(len(w.Chunks), "chunk")), linkPipeline(pipeline), nil
 }
 
-// catchUp waits a moment for the read model, so that the next page knows what was just made.
+// catchUp waits briefly for the read model to reach the head of the log, so that the next page can
+// show the new job or pipeline.
 func (pg *submitPages) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	if head, err := pg.log.Head(ctx); err == nil {
-		_ = pg.runner.WaitFor(ctx, pg.model.Name(), head) // a page that is not there yet says so
+		_ = pg.runner.WaitFor(ctx, pg.model.Name(), head) // on a timeout, the not-found page explains the lag
 	}
 }
 
-// workOf reads the form.
+// parseWork parses the submit form and splits the input into chunks.
 func parseWork(q *pageRequest) (w Work, err error) {
 	w.Fuel = defaultFuel
 	w.Name, w.Tenant = strings.TrimSpace(q.Form.Get("name")), strings.TrimSpace(q.Form.Get("tenant"))
@@ -188,7 +190,8 @@ func parseWork(q *pageRequest) (w Work, err error) {
 	return w, nil
 }
 
-// file reads a file of a form, and its name. No file is no error.
+// file returns the content and name of an uploaded file of at most limit bytes. It returns no error
+// if the field has no file.
 func (q *pageRequest) file(field string, limit int64) (data []byte, name string, err error) {
 	if len(q.Files[field]) == 0 {
 		return nil, "", nil

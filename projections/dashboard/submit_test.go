@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 )
 
-// upload posts a form with files; a field whose name begins with @ is one.
+// upload posts a multipart form. A field whose name starts with @ is sent as a file.
 func (s *fixture) upload(path string, pairs ...string) response {
 	s.t.Helper()
 	var b bytes.Buffer
@@ -50,7 +50,8 @@ func (s *fixture) upload(path string, pairs ...string) response {
 	return response{res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(body)}
 }
 
-// TestSubmitFromThePage: a client submits a job or a pipeline with a form, and what the form cannot mean is said beside it.
+// A client submits a job and a pipeline with the form. Invalid input is explained on the form's
+// page.
 func TestSubmitFromThePage(t *testing.T) {
 	did := &fakeActions{}
 	s := newFixture(t, func(d *Deps) {
@@ -69,7 +70,7 @@ func TestSubmitFromThePage(t *testing.T) {
 		t.Errorf("a job: %s %d", a.path, a.status)
 	}
 	if got := did.work; got.Fuel != 77 || got.MinTier != 2 || hex.EncodeToString(got.Module) != module || len(got.Chunks) != 1 || got.Name != "input.bin" {
-		t.Errorf("asked for %+v", got)
+		t.Errorf("submitted %+v", got)
 	}
 	did.submittedID = w.pipeline("three", [][]byte{[]byte("a")}, nil)
 	a = s.upload("/submit", "module", "", "@upload", "\x00asm", "@input", "0123456789", "chunk", "4", "name", "three", "failures", "1")
@@ -77,7 +78,7 @@ func TestSubmitFromThePage(t *testing.T) {
 		t.Errorf("a pipeline: %s %d", a.path, a.status)
 	}
 	if got := did.work; string(bytes.Join(got.Chunks, []byte(","))) != "0123,4567,89" || string(got.Upload) != "\x00asm" || got.MaxFailures != 1 || got.Name != "three" {
-		t.Errorf("asked for %+v", got)
+		t.Errorf("submitted %+v", got)
 	}
 	for want, form := range map[string][]string{
 		"Choose a module or upload one.":                                {"@input", "x"},
@@ -96,7 +97,7 @@ func TestSubmitFromThePage(t *testing.T) {
 		}
 	}
 	if a := s.upload("/submit", "@input", strings.Repeat("x", 2<<20)); a.status != http.StatusBadRequest || !strings.Contains(a.body, "use shardy run for larger files") {
-		t.Errorf("too large a form: %d", a.status)
+		t.Errorf("oversized form: status %d, want 400", a.status)
 	}
 	if got := len(did.calls()); got != 2 {
 		t.Errorf("%d submissions reached the orchestrator, want 2", got)

@@ -21,7 +21,7 @@ func (pg *workerPages) formActions() []action {
 				}
 				to := linkWorker(key)
 				if q.Form.Get("back") != "" {
-					to = "" // to where the worker was seen
+					to = "" // return to the page that contained the form
 				}
 				reason, err := q.reason()
 				if err != nil {
@@ -43,13 +43,13 @@ func (pg *workerPages) formActions() []action {
 
 type workerView struct {
 	Key          string
-	WrongResults string // what its wrong results were; empty: none
+	WrongResults string // summary of the worker's wrong results; empty if there are none
 	Worker       *readmodel.Worker
 	State        cell
 	Tier         string
 	Properties   []property
 	Compared     []comparison
-	Claims       []property // what nobody has proven
+	Claims       []property // self-reported values that are not measured
 	Shares       []barSegment
 	Record       []property
 	Sessions     table
@@ -60,14 +60,14 @@ type workerView struct {
 	Forms        []form
 }
 
-// PageTitle names the worker.
+// PageTitle returns a title with the worker's key.
 func (v *workerView) PageTitle() string { return "Worker " + shortID(v.Key) }
 
-// comparison is a claim beside its proof.
+// comparison is a value that the worker claims, beside the value that its benchmark measured.
 type comparison struct {
 	Name, Claimed, Proven string
-	Share                 []barSegment // how much of the claim is proven
-	Summary               string       // the same in words
+	Share                 []barSegment // measured share of the claim
+	Summary               string       // Share as text
 }
 
 func workerKey(q *pageRequest) ([]byte, error) {
@@ -78,7 +78,7 @@ func workerKey(q *pageRequest) ([]byte, error) {
 	return key, nil
 }
 
-// attemptsShown and sessionsShown bound the lists of a worker's page.
+// Display limits of a worker's page.
 const (
 	maxWorkerAttempts = 20
 	maxWorkerSessions = 10
@@ -141,7 +141,8 @@ func (pg *workerPages) properties(w *readmodel.Worker) []property {
 	return props
 }
 
-// compare sets claims beside proofs, and lists the claims that stay claims.
+// compareClaims pairs a worker's claims with its benchmark results. It also returns the claims that
+// no benchmark measures.
 func compareClaims(w *readmodel.Worker) ([]comparison, []property) {
 	claim, proven := w.Claim, w.Proven
 	one := func(name string, claimed, proved uint64, write func(uint64) string, haveClaim, haveProof bool) comparison {
@@ -191,7 +192,7 @@ func joinWithSlash(a, b string) string {
 	return a + " / " + b
 }
 
-// record tells what became of a worker's results.
+// recordBreakdown returns a worker's result counts by outcome, as properties and as a stacked bar.
 func recordBreakdown(t *eventv1.Tally) ([]property, []barSegment) {
 	props := []property{
 		{"Agreed", countCell(t.GetAgreed())},
@@ -252,13 +253,13 @@ func attemptText(n uint32) string {
 	return "attempt " + strconv.Itoa(int(n))
 }
 
-// outcomeCell tells what became of a hand-over.
+// outcomeCell displays the outcome of an attempt.
 func outcomeCell(a *readmodel.Attempt) cell {
 	b := outcomeBadge(a)
 	return badgeCell(b.Tone, capitalize(b.Text)).withDetail(a.Detail)
 }
 
-// workerForms are what can be done to a worker in its state.
+// workerForms returns the forms for the actions that apply to a worker in its current state.
 func workerForms(w *readmodel.Worker) []form {
 	at := linkWorker(w.Key)
 	drain := form{Action: at + "/drain", Button: "Drain", Reason: true, Confirm: "The worker finishes its current tasks and receives no new ones until it is reinstated."}

@@ -8,7 +8,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestCardOfWorker: a graphics card is a line where one is claimed, in the worker's words and with the proven speed.
+// The GPU row appears only if the worker claims a GPU. It shows the reported model and the measured
+// speed.
 func TestWorkerGPURow(t *testing.T) {
 	line := func(claim *eventv1.Profile, mops uint64) string {
 		all, _ := compareClaims(&readmodel.Worker{Claim: claim, Proven: &eventv1.Proven{GpuMops: mops}})

@@ -8,10 +8,10 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// paceMinutes is how far back a worker's plot reaches.
+// activityMinutes is the number of minutes that a worker's activity chart covers.
 const activityMinutes = 30
 
-// pace is how many tasks of a worker ended in each of the last minutes, by how they ended.
+// activityChart shows how many of a worker's tasks ended in each recent minute, by outcome.
 type activityChart struct {
 	Summary string
 	Bars    []activityBar
@@ -23,7 +23,9 @@ type activityBar struct {
 	Title               string
 }
 
-// newPace counts a worker's newest attempts. When there are no more than fit a page, the minutes before them are not known.
+// newActivityChart builds the chart from a worker's latest attempts. If they fill a whole
+// read-model page, older attempts in the period may be missing, and the summary is worded
+// accordingly.
 func newActivityChart(newest []readmodel.Attempt, now time.Time) activityChart {
 	tones := []tone{toneVerified, toneMismatch, toneDead}
 	var ended [activityMinutes]map[tone]int

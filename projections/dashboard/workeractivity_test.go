@@ -50,7 +50,8 @@ func TestWorkerActivityChart(t *testing.T) {
 	}
 }
 
-// TestFiguresThatSaySomething: zeros are counted, not listed; latency and time left are on their pages.
+// Zero counters are collapsed into one line, the overview shows latency, and the worker page shows
+// activity.
 func TestPagesShowLatencyAndActivityAndCollapseZeros(t *testing.T) {
 	s := newBusyFixture(t, nil)
 	page := s.expectPage("/diagnostics", "81 231")

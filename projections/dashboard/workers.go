@@ -37,15 +37,15 @@ func (pg *workerPages) routes() routeSet {
 }
 
 type workersView struct {
-	Tiers   []choice // with the number of known workers
+	Tiers   []choice // with the number of known workers in each tier
 	States  []choice
 	Search  string
-	Hidden  map[string]string // what a search keeps of the address
+	Hidden  map[string]string // filters that the search form preserves
 	Workers table
 	Pager   pager
 }
 
-// tierCount is how many workers of a tier there are.
+// tierCount holds the worker counts of one tier.
 type tierCount struct {
 	tier  uint32
 	known int64
@@ -53,7 +53,8 @@ type tierCount struct {
 	idle  cell
 }
 
-// tiers counts the workers by tier, the strongest first, and those without a tier last.
+// countTiers counts the workers by tier. The highest tier comes first, and workers without a tier
+// come last.
 func countTiers(ctx context.Context, model *readmodel.Model, readFigures func(context.Context) (Figures, error)) ([]tierCount, error) {
 	counts, err := model.CountWorkers(ctx, readmodel.WorkerQuery{})
 	if err != nil {
@@ -93,10 +94,11 @@ func tierText(tier uint32) string {
 	return "Tier " + strconv.Itoa(int(tier))
 }
 
-// workerCommand starts a worker on the machine of a default configuration.
+// workerCommand is the command that starts a worker for a local orchestrator with the default
+// configuration.
 const workerCommand = "shardy worker --server http://127.0.0.1:7420"
 
-// workerPage is how many workers a page lists.
+// workersPageSize is the number of workers per page.
 const workersPageSize = 50
 
 func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
@@ -151,7 +153,7 @@ func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	return v, nil
 }
 
-// workerFilters makes the links by tier and state. The numbers of the states are those of the chosen tier.
+// addFilters adds the tier and state filters to v. The state counts cover only the selected tier.
 func (pg *workerPages) addFilters(ctx context.Context, q *pageRequest, v *workersView) error {
 	counts, err := pg.model.CountWorkers(ctx, readmodel.WorkerQuery{})
 	if err != nil {
@@ -218,7 +220,8 @@ func provenCell(p *eventv1.Proven) cell {
 	return cell{Text: formatGFLOPS(p.Mflops)}.withDetail(formatBytes(p.MemoryBytes))
 }
 
-// standingOf is a worker's state; that it returned wrong results comes before whether it is connected.
+// workerStatusCell displays a worker's state. Wrong results take precedence over every state except
+// banned.
 func workerStatusCell(w *readmodel.Worker) cell {
 	c := workerState(w.State)
 	if !readmodel.Caught(w.Record) || w.State == readmodel.WorkerBanned {
@@ -227,7 +230,7 @@ func workerStatusCell(w *readmodel.Worker) cell {
 	return badgeCell(toneDead, "Wrong results").withDetail(identifierWords(string(w.State)))
 }
 
-// standingHere is a worker's state, with the form that bans it if it returned wrong results.
+// workerStatusWithBan is workerStatusCell plus a ban form if the worker returned wrong results.
 func workerStatusWithBan(actions Actions, q *pageRequest, w *readmodel.Worker) cell {
 	c := workerStatusCell(w)
 	if readmodel.Caught(w.Record) && w.State != readmodel.WorkerBanned {
@@ -236,7 +239,7 @@ func workerStatusWithBan(actions Actions, q *pageRequest, w *readmodel.Worker) c
 	return c
 }
 
-// caughtText says which of a worker's results were wrong.
+// wrongResultsText summarises a worker's wrong results.
 func wrongResultsText(t *eventv1.Tally) string {
 	var parts []string
 	if n := t.GetContradicted(); n > 0 {
@@ -248,7 +251,8 @@ func wrongResultsText(t *eventv1.Tally) string {
 	return strings.Join(parts, ", ")
 }
 
-// banHere is the form that bans a worker where it is seen. It has its reason, so that it may stand in a live part of a page.
+// banForm returns an inline form that bans a worker, or nil if the viewer may not. The reason is
+// preset, so the form has no text input and can appear in a live block.
 func banForm(actions Actions, q *pageRequest, key []byte, reason string) *form {
 	if actions == nil || !q.Viewer.Staff() || q.Viewer.Role < RoleOperator {
 		return nil
@@ -259,7 +263,7 @@ func banForm(actions Actions, q *pageRequest, key []byte, reason string) *form {
 	}
 }
 
-// recordCell tells what became of a worker's results.
+// recordCell summarises the outcomes of a worker's results.
 func recordCell(t *eventv1.Tally) cell {
 	if t == nil {
 		return emptyCell()
@@ -281,7 +285,7 @@ func recordCell(t *eventv1.Tally) cell {
 	return c.withDetail(strings.Join(bad, ", "))
 }
 
-// loadCell tells what a connected worker does now.
+// loadCell displays the number of tasks assigned to a connected worker.
 func (pg *workerPages) loadCell(w *readmodel.Worker) cell {
 	if pg.connected == nil || !w.Connected {
 		return emptyCell()

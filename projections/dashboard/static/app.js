@@ -1,10 +1,10 @@
-// The dashboard's own script: relative times that go on, pausing of live pages, the choice of colours and a few keys.
-// Everything it does is a convenience: pages work without it.
+// This script updates relative times, pauses live pages, switches the theme and handles keyboard shortcuts.
+// All of these are conveniences; the pages work without it.
 (() => {
   "use strict";
   const find = (selector) => document.querySelector(selector);
 
-  // Relative times, in the words of format.go.
+  // Relative times. The text must match formatRelative in format.go.
   const roughly = (s) => {
     if (s < 60) return Math.floor(s) + " s";
     if (s < 3600) return Math.floor(s / 60) + " min";
@@ -25,7 +25,7 @@
   tick();
   setInterval(() => document.hidden || tick(), 1000);
 
-  // Live pages: htmx and its SSE extension swap the fragments; this shows the state and pauses.
+  // htmx and its SSE extension apply live updates. This code shows the connection state and implements pausing.
   const live = find("#live[hx-sse\\:connect]"), state = find("[data-live-state]");
   if (live && state) {
     const text = state.querySelector("[data-live-text]"), toggle = state.querySelector("[data-live-toggle]");
@@ -66,7 +66,7 @@
     window.addEventListener("keydown", (e) => { if (e.key === "p" && plainKey(e)) setPaused(!paused); });
   }
 
-  // Colours: the cookie is what the server reads; this spares the trip.
+  // The server reads the theme from a cookie. Setting the cookie here avoids a page load.
   const themes = find("[data-theme-form]");
   if (themes) themes.addEventListener("submit", (e) => {
     const value = e.submitter && e.submitter.value;
@@ -78,14 +78,14 @@
     for (const b of themes.querySelectorAll("button")) b.setAttribute("aria-pressed", String(b.value === value));
   });
 
-  // Keys: g and a letter go to a screen, / goes to the filter.
+  // Keyboard shortcuts: g followed by a letter opens a page, and / focuses the filter.
   const plainKey = (e) => !e.ctrlKey && !e.metaKey && !e.altKey && !/^(INPUT|TEXTAREA|SELECT)$/.test(e.target.tagName);
-  const screens = { o: "/", j: "/jobs", l: "/pipelines", d: "/deadletters", w: "/workers", e: "/events", p: "/projections", s: "/diagnostics", c: "/ledger", b: "/ledger/blocks", t: "/ledger/transactions", a: "/ledger/accounts", m: "/mesh", u: "/modules" };
+  const pages = { o: "/", j: "/jobs", l: "/pipelines", d: "/deadletters", w: "/workers", e: "/events", p: "/projections", s: "/diagnostics", c: "/ledger", b: "/ledger/blocks", t: "/ledger/transactions", a: "/ledger/accounts", m: "/mesh", u: "/modules" };
   let g = 0;
   window.addEventListener("keydown", (e) => {
     if (!plainKey(e)) return;
     if (e.key === "g") { g = Date.now(); return; }
-    const to = Date.now() - g < 1000 && screens[e.key];
+    const to = Date.now() - g < 1000 && pages[e.key];
     g = 0;
     if (to && document.querySelector('nav a[href="' + to + '"]')) { e.stopImmediatePropagation(); location.assign(to); return; }
     const search = find("main input[type=search]") || find("input[type=search]");
