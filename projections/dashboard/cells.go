@@ -4,6 +4,8 @@ import (
 	"encoding/hex"
 	"strings"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // tone is the colour of a badge or bar. Colour is never the only signal: the accompanying text
@@ -51,7 +53,7 @@ type cell struct {
 const maxCell = 160
 
 func textCell(s string) cell {
-	c := cell{Text: clip(sanitize(s), maxCell)}
+	c := cell{Text: phrase.Clip(sanitize(s), maxCell)}
 	if c.Text == "" {
 		c.Text = "–"
 	}
@@ -67,10 +69,13 @@ func bytesCell(n uint64) cell            { return cell{Text: formatBytes(n), Tit
 func durationCell(d time.Duration) cell  { return cell{Text: formatDuration(d)} }
 func badgeCell(t tone, text string) cell { return cell{Badge: &badge{t, text}} }
 func idCell(id, href string) cell {
-	return cell{Text: shortID(id), Title: sanitize(clip(id, 256)), Href: href, Mono: true}
+	return cell{Text: shortID(id), Title: sanitize(phrase.Clip(id, 256)), Href: href, Mono: true}
 }
-func emptyCell() cell                        { return cell{Text: "–"} }
-func (c cell) withDetail(second string) cell { c.More = clip(sanitize(second), maxCell); return c }
+func emptyCell() cell { return cell{Text: "–"} }
+func (c cell) withDetail(second string) cell {
+	c.More = phrase.Clip(sanitize(second), maxCell)
+	return c
+}
 
 // hexCell displays an abbreviated key or hash, with the full value as its tooltip.
 func hexCell(b []byte, href string) cell {
@@ -163,7 +168,7 @@ func (t table) Labelled(r row) []labelledCell {
 func columns(titles ...string) []column {
 	out := make([]column, len(titles))
 	for i, t := range titles {
-		t = clip(sanitize(t), 40)
+		t = phrase.Clip(sanitize(t), 40)
 		t, out[i].WideOnly = strings.CutSuffix(t, "~")
 		out[i].Title, out[i].Number = strings.CutSuffix(t, "#")
 	}

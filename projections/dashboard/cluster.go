@@ -76,10 +76,10 @@ func clusterSummary(c *operatorv1.GetClusterResponse, free int) (richText, tone)
 	var doubted, withoutLog []string
 	for _, m := range c.GetMembers() {
 		if m.GetDoubted() {
-			doubted = append(doubted, clip(sanitize(m.GetNode()), 40))
+			doubted = append(doubted, phrase.Clip(sanitize(m.GetNode()), 40))
 		}
 		if m.GetLogUnavailableMs() > 0 {
-			withoutLog = append(withoutLog, clip(sanitize(m.GetNode()), 40))
+			withoutLog = append(withoutLog, phrase.Clip(sanitize(m.GetNode()), 40))
 		}
 	}
 	all := strconv.Itoa(len(c.GetMembers())) + " processes"
@@ -186,18 +186,18 @@ func newShardStrip(c *operatorv1.GetClusterResponse) shardStrip {
 	slices.Sort(nodes) // colours stay stable until a member joins or leaves
 	for i, node := range nodes[:min(len(nodes), maxMembers)] {
 		class[node] = "owner-" + strconv.Itoa(i%ownerColours)
-		s.Owners = append(s.Owners, shardOwner{clip(sanitize(node), 40), class[node], owned[node]})
+		s.Owners = append(s.Owners, shardOwner{phrase.Clip(sanitize(node), 40), class[node], owned[node]})
 	}
 	if s.free > 0 {
 		s.Owners = append(s.Owners, shardOwner{"unassigned", "free", s.free})
 	}
 	for _, x := range c.GetShards()[:min(len(c.GetShards()), maxShards)] {
-		title := fmt.Sprintf("Shard %d: %s", x.GetNumber(), clip(sanitize(x.GetOwner()), 40))
+		title := fmt.Sprintf("Shard %d: %s", x.GetNumber(), phrase.Clip(sanitize(x.GetOwner()), 40))
 		if x.GetOwner() == "" {
 			title += "unassigned"
 		}
 		if x.GetNext() != "" {
-			title += ", moving to " + clip(sanitize(x.GetNext()), 40)
+			title += ", moving to " + phrase.Clip(sanitize(x.GetNext()), 40)
 		}
 		if x.Entities != nil {
 			title += ", " + phrase.Count(int64(x.GetEntities()), "entity") + " in memory"

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -166,7 +167,7 @@ func (pg *deadLetterPages) edit(ctx context.Context, q *pageRequest) (done, to s
 	}
 	var changes []string
 	for _, c := range made.Changes {
-		changes = append(changes, fmt.Sprintf("%s %s → %s", identifierWords(c.Field), clip(c.Before, 24), clip(c.After, 24)))
+		changes = append(changes, fmt.Sprintf("%s %s → %s", identifierWords(c.Field), phrase.Clip(c.Before, 24), phrase.Clip(c.After, 24)))
 	}
 	return fmt.Sprintf("Job %s replaces %s%s.", shortID(made.ID), shortID(j.ID), prefixed(": ", strings.Join(changes, ", "))), linkJob(made.ID), nil
 }

@@ -158,14 +158,14 @@ func (pg *deadLetterPages) plannedIDs(ctx context.Context, q *pageRequest) (ids 
 func (pg *deadLetterPages) planRow(ctx context.Context, q *pageRequest, o Outcome, v *planView) planRow {
 	l := planRow{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{toneQuiet, "unknown"}}
 	if j, err := pg.model.Job(ctx, o.Job); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
-		l.Reason, l.Detail = badge{toneDead, phrase.Of(j.Reason)}, clip(sanitize(j.Detail), maxCell)
+		l.Reason, l.Detail = badge{toneDead, phrase.Of(j.Reason)}, phrase.Clip(sanitize(j.Detail), maxCell)
 		if j.State != operatorv1.JobState_JOB_STATE_DEAD_LETTERED {
 			l.Reason = jobBadge(j.State)
 		}
 	}
 	if o.Refusal != nil {
 		v.Refused++
-		l.Outcome, l.Why = badge{toneMismatch, "rejected"}, clip(sanitize(o.Refusal.Text), maxCell)
+		l.Outcome, l.Why = badge{toneMismatch, "rejected"}, phrase.Clip(sanitize(o.Refusal.Text), maxCell)
 		return l
 	}
 	v.Accepted++

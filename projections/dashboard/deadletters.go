@@ -44,7 +44,6 @@ type deadLettersView struct {
 	Pager   pager
 	Matches int64             // number of dead letters that match all filters
 	Hidden  map[string]string // the filters, as hidden inputs of the bulk form
-	Newest  string            // ID of the newest dead letter
 	Back    string
 }
 
@@ -147,8 +146,8 @@ func (pg *deadLetterPages) list(ctx context.Context, q *pageRequest) (any, error
 
 func newDeadLetterRow(r *readmodel.DeadLetter) deadLetterRow {
 	l := deadLetterRow{
-		ID: r.Job, Href: linkDeadLetter(r.Job), Reason: badge{toneDead, phrase.Of(r.Reason)}, Detail: clip(sanitize(r.Detail), maxCell),
-		Tenant: clip(sanitize(r.Tenant), maxCell), Chunk: "–", Attempts: formatCount(r.Attempts), Round: formatCount(r.Round), At: timeCell(r.At),
+		ID: r.Job, Href: linkDeadLetter(r.Job), Reason: badge{toneDead, phrase.Of(r.Reason)}, Detail: phrase.Clip(sanitize(r.Detail), maxCell),
+		Tenant: phrase.Clip(sanitize(r.Tenant), maxCell), Chunk: "–", Attempts: formatCount(r.Attempts), Round: formatCount(r.Round), At: timeCell(r.At),
 	}
 	if r.Kind != eventv1.JobKind_JOB_KIND_STANDARD {
 		l.Kind = phrase.Of(r.Kind)

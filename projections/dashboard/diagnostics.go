@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // diagnosticsPages serves the diagnostics of this process.
@@ -70,9 +72,9 @@ func (pg *diagnosticsPages) show(ctx context.Context, q *pageRequest) (any, erro
 }
 
 func newSectionView(i int, s Section) sectionView {
-	out := sectionView{ID: "section-" + strconv.Itoa(i), Title: clip(sanitize(s.Title), 80), Note: clip(sanitize(s.Note), 400)}
+	out := sectionView{ID: "section-" + strconv.Itoa(i), Title: phrase.Clip(sanitize(s.Title), 80), Note: phrase.Clip(sanitize(s.Note), 400)}
 	for _, r := range s.Rows[:min(len(s.Rows), maxSectionRows)] {
-		r.Name, r.Value, r.Origin = clip(sanitize(r.Name), 120), clip(sanitize(r.Value), 2048), clip(sanitize(r.Origin), 80)
+		r.Name, r.Value, r.Origin = phrase.Clip(sanitize(r.Name), 120), phrase.Clip(sanitize(r.Value), 2048), phrase.Clip(sanitize(r.Origin), 80)
 		if r.Value == "" {
 			r.Value = "–"
 		}
@@ -103,7 +105,7 @@ func newSectionView(i int, s Section) sectionView {
 	for line := range strings.Lines(s.Text) {
 		lines = append(lines, strings.ReplaceAll(sanitize(strings.TrimRight(line, "\r\n")), "\u2409", "  "))
 	}
-	out.Text = clip(strings.Join(lines, "\n"), maxSectionText)
+	out.Text = phrase.Clip(strings.Join(lines, "\n"), maxSectionText)
 	return out
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
@@ -86,7 +87,7 @@ func (rd *renderer) errorPageFor(r *http.Request, err error) errorPage {
 		}
 	}
 	ref := strings.ToLower(rand.Text()[:8])
-	rd.logger.Error("dashboard request failed", "method", r.Method, "path", clip(r.URL.Path, 256), "ref", ref, "error", err)
+	rd.logger.Error("dashboard request failed", "method", r.Method, "path", phrase.Clip(r.URL.Path, 256), "ref", ref, "error", err)
 	return errorPage{
 		Status: http.StatusInternalServerError, Title: "Internal error", Ref: ref,
 		Text: "The page could not be rendered. See the server log for the cause.", Retryable: true,

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // Limits on the search for the causes and effects of an event.
@@ -79,7 +80,7 @@ func (pg *eventPages) showEvent(ctx context.Context, q *pageRequest) (any, error
 }
 
 func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decodedRecord) (*eventView, error) {
-	v := &eventView{Title: clip(sanitize(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Summary: richText{textf("this version cannot decode the event")}}
+	v := &eventView{Title: phrase.Clip(sanitize(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Summary: richText{textf("this version cannot decode the event")}}
 	v.StreamKind, v.Location = describeStream(at.Stream)
 	near, decision, err := pg.log.readNearby(ctx, at)
 	if err != nil {
@@ -143,7 +144,7 @@ func addRefs(refs []eventRef, more []relatedRecord) []eventRef {
 }
 
 func newEventRef(d *decodedRecord, how string) eventRef {
-	return eventRef{Type: clip(sanitize(d.Type), 60), Href: linkRecord(d.Stream, d.Rev), Location: shortStream(d.Stream) + "/" + formatCount(d.Rev), Relation: how, Tone: toneQuiet}
+	return eventRef{Type: phrase.Clip(sanitize(d.Type), 60), Href: linkRecord(d.Stream, d.Rev), Location: shortStream(d.Stream) + "/" + formatCount(d.Rev), Relation: how, Tone: toneQuiet}
 }
 
 // describe fills in the summary and tone of each linked event.

@@ -213,8 +213,7 @@ func TestWorkerEventsNameTheOperator(t *testing.T) {
 	s := newFixture(t, nil)
 	s.addWorker(s.sim.key(0), 900, 620, nil)
 	s.sim.mustExecute(actors.WorkerAddress(s.sim.key(0)), workerCmd(&eventv1.DrainWorker{By: "carol", Reason: "disk full"}))
-	page := s.expectText("/events?type=WorkerDrained", "drained by carol (disk full)")
-	_ = page
+	s.expectText("/events?type=WorkerDrained", "drained by carol (disk full)")
 	rec := findRecord(t, s.sim.records("worker-"), "WorkerDrained", 0)
 	if page := s.expectText(linkRecord(rec.Stream, rec.Rev), "carol drained the worker"); !strings.Contains(page, linkWorker(s.sim.key(0))) {
 		t.Error("the event page does not link to the worker")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
@@ -166,7 +167,7 @@ func eventCells(d *decodedRecord, stream bool) []cell {
 	if d.Fact != nil {
 		b.Tone, summary = factTone(d.Fact), describeFact(d.Fact).String()
 	}
-	b.Text = clip(sanitize(d.Type), maxCell)
+	b.Text = phrase.Clip(sanitize(d.Type), maxCell)
 	what := cell{Badge: &b, Href: linkRecord(d.Stream, d.Rev)}.withDetail(summary)
 	at := cell{At: d.Time}
 	if !stream {
@@ -183,9 +184,9 @@ func shortStream(stream string) string {
 		return shortID(stream)
 	}
 	if job, slot, found := strings.Cut(id, "-"); found {
-		return clip(sanitize(entityType), 20) + "-" + shortID(job) + "-" + clip(sanitize(slot), 12)
+		return phrase.Clip(sanitize(entityType), 20) + "-" + shortID(job) + "-" + phrase.Clip(sanitize(slot), 12)
 	}
-	return clip(sanitize(entityType), 20) + "-" + shortID(id)
+	return phrase.Clip(sanitize(entityType), 20) + "-" + shortID(id)
 }
 
 type streamView struct {

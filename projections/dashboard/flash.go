@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"net/http"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // flash is a one-time message that reports the outcome of an action on the next page.
@@ -44,7 +46,7 @@ func newFlashStore(loginKey []byte, cookies cookieWriter) *flashStore {
 
 // set stores f in a signed cookie.
 func (s *flashStore) set(w http.ResponseWriter, r *http.Request, f flash) {
-	f.Text = clip(sanitize(f.Text), 400)
+	f.Text = phrase.Clip(sanitize(f.Text), 400)
 	text, err := json.Marshal(f)
 	if err != nil {
 		return

@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
@@ -50,21 +51,6 @@ func isInvisible(r rune) bool {
 		unicode.Is(unicode.Zl, r) || unicode.Is(unicode.Zp, r) || unicode.Is(unicode.Co, r))
 }
 
-// clip cuts text to so many characters.
-func clip(s string, limit int) string {
-	if len(s) <= limit {
-		return s
-	}
-	n := 0
-	for i := range s {
-		if n == limit-1 {
-			return s[:i] + "…"
-		}
-		n++
-	}
-	return s
-}
-
 // identifierWords turns an identifier into lower-case words. Both ACK_TIMEOUT and ack_timeout
 // become "ack timeout".
 func identifierWords(s string) string { return strings.ToLower(strings.ReplaceAll(s, "_", " ")) }
@@ -97,7 +83,7 @@ func shortID(id string) string {
 	if utf8.ValidString(id) && utf8.RuneCountInString(id) == len(id) {
 		return id[:8] + "…" + id[len(id)-4:]
 	}
-	return clip(id, 14)
+	return phrase.Clip(id, 14)
 }
 
 // shortKey formats a key or hash as abbreviated hex, or as a dash if it is empty.

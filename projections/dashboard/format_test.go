@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 func TestFormatting(t *testing.T) {
@@ -26,7 +28,7 @@ func TestFormatting(t *testing.T) {
 		identifierWords("ACK_TIMEOUT"): "ack timeout", capitalize("élan"): "Élan", capitalize(""): "", capitalize("\u0301x"): "\u0301x", enumWords("ROLE_UNSPECIFIED", "ROLE_"): "", enumWords("ROLE_BIG_BOSS", "ROLE_"): "big boss",
 		shortID("01k9x2"): "01k9x2", shortID("01k9x2aaaaaaaaaaaaaaaaabcd"): "01k9x2aa…abcd",
 		sanitize("a\x1b[31mred"): "a␛[31mred", sanitize("evil\u202egpj.exe"): "evil[U+202E]gpj.exe", sanitize("a\x00b\x7f"): "a␀b␡", sanitize("a\xffb"): "a\uFFFDb",
-		clip("abcdef", 4): "abc…", clip("ab", 4): "ab", clip("ééééé", 4): "ééé…",
+		phrase.Clip("abcdef", 4): "abc…", phrase.Clip("ab", 4): "ab", phrase.Clip("ééééé", 4): "ééé…",
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -53,7 +55,7 @@ func TestSanitizeRemovesInvisibleCharacters(t *testing.T) {
 			}
 		}
 		n := rapid.IntRange(1, 40).Draw(t, "most")
-		if c := clip(s, n); len(s) > n && utf8.RuneCountInString(c) > n {
+		if c := phrase.Clip(s, n); len(s) > n && utf8.RuneCountInString(c) > n {
 			t.Fatalf("clip(%q, %d) = %q", s, n, c)
 		}
 	})

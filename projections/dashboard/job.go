@@ -105,7 +105,7 @@ func (pg *jobPages) explain(ctx context.Context, id string) []string {
 		lines = append(lines[:32:32], fmt.Sprintf("and %d more", len(lines)-32))
 	}
 	for i := range lines {
-		lines[i] = clip(sanitize(lines[i]), 400)
+		lines[i] = phrase.Clip(sanitize(lines[i]), 400)
 	}
 	return lines
 }
@@ -150,7 +150,7 @@ func elapsedProperty(j *readmodel.Job, now time.Time) property {
 func labelProperties(spec *eventv1.JobSpec) []property {
 	var props []property
 	for _, l := range spec.GetLabels() {
-		props = append(props, property{clip(sanitize(l.GetKey()), 64), textCell(l.GetValue())})
+		props = append(props, property{phrase.Clip(sanitize(l.GetKey()), 64), textCell(l.GetValue())})
 	}
 	return props
 }

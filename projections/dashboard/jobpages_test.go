@@ -78,8 +78,6 @@ func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
 	if !strings.Contains(page, linkJob(dead)) || strings.Contains(page, linkJob(ids[0])) {
 		t.Error("the first page does not show the newest jobs")
 	}
-	next := between(page, `rel="next"`, "Older")
-	_ = next
 	older := page[:strings.Index(page, `rel="next"`)]
 	older = older[strings.LastIndex(older, `href="`)+len(`href="`):]
 	older = strings.ReplaceAll(older[:strings.Index(older, `"`)], "&amp;", "&")

@@ -185,7 +185,7 @@ func (f *workFilter) form(q *pageRequest, typed ...string) filterForm {
 		if name == "worker" && !q.Viewer.Staff() {
 			continue
 		}
-		value := clip(sanitize(q.Query.Get(name)), maxCell)
+		value := phrase.Clip(sanitize(q.Query.Get(name)), maxCell)
 		out.Fields = append(out.Fields, field{Name: name, Label: titleCase(name), Value: q.Query.Get(name), Max: 128})
 		if value != "" {
 			out.Active = append(out.Active, choice{Text: name + " " + shortID(value), Href: q.urlWith(name, "")})

@@ -87,7 +87,7 @@ func newBallot(j *readmodel.Job, staff, hidden bool) ballot {
 
 func newBallotResult(a *readmodel.Attempt, s badge, staff, hidden bool) ballotResult {
 	v := ballotResult{
-		Key: fmt.Sprintf("%d", a.Slot), Slot: a.Slot, Worker: shortKey(a.Worker), Full: hex.EncodeToString(a.Worker), Group: sanitize(clip(a.Group, 48)),
+		Key: fmt.Sprintf("%d", a.Slot), Slot: a.Slot, Worker: shortKey(a.Worker), Full: hex.EncodeToString(a.Worker), Group: sanitize(phrase.Clip(a.Group, 48)),
 		Checksum: shortKey(a.Checksum), Took: "–", Fuel: formatCount(a.Fuel), Size: "hidden until decided", Status: narrate.RunStatus(a.Status, a.Misfit),
 		Attested: a.Attested, Standing: s,
 	}

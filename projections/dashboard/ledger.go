@@ -68,7 +68,7 @@ func (pg *ledgerPages) summary(ctx context.Context, q *pageRequest) (any, error)
 		return nil, err
 	}
 	v := &ledgerView{
-		Chain: clip(sanitize(now.GetChainId()), 40), Properties: ledgerProperties(now), Validators: validatorTable(now, head), Version: now.GetValidators().GetVersion(),
+		Chain: phrase.Clip(sanitize(now.GetChainId()), 40), Properties: ledgerProperties(now), Validators: validatorTable(now, head), Version: now.GetValidators().GetVersion(),
 		Supply: newSupplyBar(now.GetSupply()), Params: paramProperties(now.GetParams()), Blocks: blockTable(blocks.GetBlocks(), now),
 	}
 	v.Verdict, v.Tone = ledgerSummary(now)
@@ -88,7 +88,7 @@ func ledgerSummary(now *operatorv1.GetLedgerResponse) (richText, tone) {
 	block := textSpan{"block " + formatCount(now.GetHeight()), linkBlock(now.GetHeight())}
 	switch c.GetRole() {
 	case "failed":
-		return richText{textf("Consensus has stopped on this node: %s", clip(sanitize(c.GetFailure()), 300))}, toneDead
+		return richText{textf("Consensus has stopped on this node: %s", phrase.Clip(sanitize(c.GetFailure()), 300))}, toneDead
 	case "starting":
 		return richText{textf("This orchestrator is catching up and has reached "), block, textf(".")}, toneRunning
 	case "validator":
@@ -122,7 +122,7 @@ func ledgerProperties(now *operatorv1.GetLedgerResponse) []property {
 		{"Stored blocks", kept},
 	}
 	if len(c.GetKey()) > 0 {
-		props = append(props, property{"This orchestrator", accountCell(c.GetKey(), newValidatorNames(now)).withDetail(clip(sanitize(c.GetRole()), 40))})
+		props = append(props, property{"This orchestrator", accountCell(c.GetKey(), newValidatorNames(now)).withDetail(phrase.Clip(sanitize(c.GetRole()), 40))})
 	}
 	if c.GetRestarts() > 0 {
 		props = append(props, property{"Consensus restarts", countCell(c.GetRestarts())})
@@ -153,7 +153,7 @@ func newValidatorNames(now *operatorv1.GetLedgerResponse) validatorNames {
 	n := validatorNames{}
 	for _, v := range now.GetValidators().GetValidators() {
 		if v.GetName() != "" {
-			n[string(v.GetKey())] = clip(sanitize(v.GetName()), 40)
+			n[string(v.GetKey())] = phrase.Clip(sanitize(v.GetName()), 40)
 		}
 	}
 	return n

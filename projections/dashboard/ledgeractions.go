@@ -127,7 +127,7 @@ func (t actionDescriber) describeValidatorChange(c *ledgerv1.ValidatorChange) ri
 		if i == 0 {
 			s = append(s, textf(": adds "))
 		}
-		s = append(s, listSeparator(i, len(b.GetAdd())), textSpan{clip(sanitize(or(v.GetName(), shortHex(v.GetKey()))), 40), linkAccount(v.GetKey())})
+		s = append(s, listSeparator(i, len(b.GetAdd())), textSpan{phrase.Clip(sanitize(or(v.GetName(), shortHex(v.GetKey()))), 40), linkAccount(v.GetKey())})
 	}
 	for i, key := range b.GetRemove() {
 		if i == 0 {

@@ -62,7 +62,7 @@ func (pg *ledgerPages) visibleJobSpan(ctx context.Context, q *pageRequest, id st
 			return textSpan{id, linkJob(id)}
 		}
 	}
-	return textSpan{Text: clip(sanitize(id), 100)}
+	return textSpan{Text: phrase.Clip(sanitize(id), 100)}
 }
 
 // view builds the view of the action at the given index in the transaction of.

@@ -208,10 +208,10 @@ func receiptSummary(t *operatorv1.TransactionView) (badge, richText) {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_UNSPECIFIED:
 		return badge{toneQuiet, "Unknown"}, richText{textf("Included in "), block, textf(", whose receipts this node does not have.")}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED, ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED, ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE:
-		return refusedBadge(r), richText{textf("Rejected in "), block, textf("%s. ", prefixed(": ", clip(sanitize(r.GetDetail()), 300))), textf("It changed nothing.")}
+		return refusedBadge(r), richText{textf("Rejected in "), block, textf("%s. ", prefixed(": ", phrase.Clip(sanitize(r.GetDetail()), 300))), textf("It changed nothing.")}
 	}
 	return refusedBadge(r), richText{
-		textf("Rejected in "), block, textf(" at action %d of %d%s. ", r.GetAction()+1, len(t.GetBody().GetActions()), prefixed(": ", clip(sanitize(r.GetDetail()), 300))),
+		textf("Rejected in "), block, textf(" at action %d of %d%s. ", r.GetAction()+1, len(t.GetBody().GetActions()), prefixed(": ", phrase.Clip(sanitize(r.GetDetail()), 300))),
 		textf("It changed nothing but the fee."),
 	}
 }

@@ -95,7 +95,7 @@ func (l *liveHub) close() {
 // subscribe registers a stream for the named viewer and returns the feed of its page, starting the
 // feed if necessary.
 func (l *liveHub) subscribe(s *pageTemplate, q *pageRequest, name string) (*pageFeed, error) {
-	q = &pageRequest{Viewer: q.Viewer, Path: q.Path, URL: q.URL, Query: q.Query, frag: true}
+	q = &pageRequest{Viewer: q.Viewer, Path: q.Path, URL: q.URL, Query: q.Query}
 	q.Viewer.Name = ""
 	key := q.URL.Path + "?" + q.Query.Encode() + "\n" + q.Viewer.permissionKey()
 	l.mu.Lock()

@@ -296,11 +296,6 @@ func TestSlowReadersAreDropped(t *testing.T) {
 }
 
 func TestHostileTextCannotEndAnEvent(t *testing.T) {
-	s := newFastFixture(t, func(d *Deps) {
-		d.Diagnostics = func(context.Context) ([]Section, error) {
-			return nil, nil
-		}
-	})
 	w := &bufferResponse{}
 	sw := &streamWriter{w: w, rc: http.NewResponseController(w), timeout: time.Second}
 	if err := sw.event("7", "", []byte("a\r\n\r\nevent: evil\rdata: x\n\nid: 9")); err != nil && !errors.Is(err, http.ErrNotSupported) {
@@ -310,7 +305,6 @@ func TestHostileTextCannotEndAnEvent(t *testing.T) {
 	if got := w.String(); got != want {
 		t.Errorf("wrote %q, want %q", got, want)
 	}
-	_ = s
 }
 
 // bufferResponse is an http.ResponseWriter that only collects the body.

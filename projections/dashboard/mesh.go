@@ -66,7 +66,7 @@ func (pg *meshPages) show(ctx context.Context, q *pageRequest) (any, error) {
 		v.More = formatCount(n-maxPeers) + " more peers are not shown."
 	}
 	for _, a := range m.GetListen()[:min(len(m.GetListen()), maxListen)] {
-		v.Listen = append(v.Listen, clip(sanitize(a), 300))
+		v.Listen = append(v.Listen, phrase.Clip(sanitize(a), 300))
 	}
 	v.Summary, v.Tone = meshSummary(m)
 	return v, nil
@@ -146,7 +146,7 @@ func domID(s string) string {
 			return r
 		}
 		return -1
-	}, clip(s, 80))
+	}, phrase.Clip(s, 80))
 }
 
 func compareBool(a, b bool) int {
@@ -171,7 +171,7 @@ func shortPeer(id string) string {
 	if id = sanitize(id); len(id) > 10 && domID(id) == id {
 		return "…" + id[len(id)-8:]
 	}
-	return clip(id, 14)
+	return phrase.Clip(id, 14)
 }
 
 // peerName displays a peer's self-reported name, its role and its ID.
@@ -185,7 +185,7 @@ func peerName(p *operatorv1.MeshPeer) cell {
 	if p.GetNode() != "" {
 		id := c.Text
 		c = textCell(p.GetNode())
-		c.Title = clip(sanitize(p.GetPeer()), 256)
+		c.Title = phrase.Clip(sanitize(p.GetPeer()), 256)
 		return c.withDetail(part + " · " + id)
 	}
 	return c.withDetail(part)
@@ -242,7 +242,7 @@ func orchestratorTable(m *operatorv1.GetMeshResponse) table {
 		}
 		if o.GetNode() != "" {
 			short := name.Text
-			name.Text, name.Mono = clip(sanitize(o.GetNode()), 60), false
+			name.Text, name.Mono = phrase.Clip(sanitize(o.GetNode()), 60), false
 			part += " · " + short
 		}
 		idle := [3]cell{emptyCell(), emptyCell(), emptyCell()}

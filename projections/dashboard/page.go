@@ -75,7 +75,6 @@ type pageRequest struct {
 	Files     map[string][]*multipart.FileHeader
 	maxUpload int64 // maximum size of an uploaded input, in bytes
 	Now       time.Time
-	frag      bool
 }
 
 // reason returns the form's mandatory reason field, or a *Refusal if it is empty or too long.

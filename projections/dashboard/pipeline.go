@@ -135,7 +135,7 @@ func pipelineSummary(p *readmodel.Pipeline) string {
 		}
 		return s
 	}
-	return clip(sanitize(titleCase(phrase.Of(p.State))+prefixed(" by ", p.By)+prefixed(": ", p.Detail)), 400)
+	return phrase.Clip(sanitize(titleCase(phrase.Of(p.State))+prefixed(" by ", p.By)+prefixed(": ", p.Detail)), 400)
 }
 
 func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
@@ -167,7 +167,7 @@ func selectedStage(q *pageRequest, p *readmodel.Pipeline) uint32 {
 func newStageRow(q *pageRequest, p *readmodel.Pipeline, i int, shown uint32) stageRow {
 	s := p.Progress[i]
 	l := stageRow{
-		Stage: s.Stage, Name: clip(sanitize(s.Name), 60), Href: q.urlWith("stage", strconv.Itoa(int(s.Stage)), "chunk", ""), Selected: s.Stage == shown,
+		Stage: s.Stage, Name: phrase.Clip(sanitize(s.Name), 60), Href: q.urlWith("stage", strconv.Itoa(int(s.Stage)), "chunk", ""), Selected: s.Stage == shown,
 		Progress: newProgress(s.Chunks, s.Settled, s.Failed),
 		Failed:   formatCount(s.Failed), Started: s.Started, Completed: s.Completed, Feed: "the submitted chunks", Took: "–",
 	}

@@ -165,7 +165,7 @@ func pipelineRail(q *pageRequest, counts map[operatorv1.PipelineState]int64) []c
 
 func newPipelineRow(p *readmodel.PipelineRow, now time.Time) pipelineRow {
 	l := pipelineRow{
-		ID: p.ID, Name: pipelineName(p), Href: linkPipeline(p.ID), Tenant: sanitize(clip(p.Tenant, maxCell)), State: pipelineBadge(p),
+		ID: p.ID, Name: pipelineName(p), Href: linkPipeline(p.ID), Tenant: sanitize(phrase.Clip(p.Tenant, maxCell)), State: pipelineBadge(p),
 		Stage: fmt.Sprintf("%d of %d", p.Stage+1, max(1, p.Stages)), Progress: newProgress(p.Chunks, p.Settled, p.StageFailed),
 		Failed: formatCount(p.Failed), Submitted: p.Submitted, Took: pipelineElapsed(p, now), Left: timeRemaining(p, now),
 	}
@@ -176,7 +176,7 @@ func pipelineName(p *readmodel.PipelineRow) string {
 	if p.Name == "" {
 		return "unnamed"
 	}
-	return clip(sanitize(p.Name), 80)
+	return phrase.Clip(sanitize(p.Name), 80)
 }
 
 // timeRemaining estimates how long the current stage will still take, from its average rate so far.

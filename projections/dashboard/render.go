@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
@@ -98,7 +99,7 @@ func loadTemplates(a *assets) (layoutTemplates, error) {
 	t := template.New("layout").Funcs(template.FuncMap{
 		"asset": a.URL, "now": time.Now,
 		"ago": formatRelative, "timestamp": formatTime, "duration": formatDuration, "bytes": formatBytes, "count": formatAnyCount, "rate": formatRate, "gflops": formatGFLOPS,
-		"short": shortID, "shorthex": shortKey, "sanitize": sanitize, "clip": func(n int, s string) string { return clip(sanitize(s), n) },
+		"short": shortID, "shorthex": shortKey, "sanitize": sanitize, "clip": func(n int, s string) string { return phrase.Clip(sanitize(s), n) },
 		"words": identifierWords, "iso": func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
 		"micros": time.UnixMicro,
 		"badge":  func(t, s string) badge { return badge{tone(t), s} }, "when": timeCell,

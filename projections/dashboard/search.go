@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -80,7 +81,7 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 	}
 	switch n := len(s.found.Rows); n {
 	case 0:
-		return bad("No ID begins with "+clip(s.text, 80), what)
+		return bad("No ID begins with "+phrase.Clip(s.text, 80), what)
 	case 1:
 		return nil, redirect(s.found.Rows[0].Key)
 	default:

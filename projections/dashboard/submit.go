@@ -67,7 +67,7 @@ func (pg *submitPages) showForm(ctx context.Context, q *pageRequest) (any, error
 	v := &submitView{Value: map[string]string{"fuel": strconv.Itoa(defaultFuel), "failures": "0"}, Tenant: len(q.Viewer.Tenants) != 1, MaxUpload: formatBytes(uint64(pg.maxUpload))}
 	for _, name := range formFields {
 		if s := q.Query.Get(name); s != "" {
-			v.Value[name] = clip(sanitize(s), 128)
+			v.Value[name] = phrase.Clip(sanitize(s), 128)
 		}
 	}
 	rows, _, err := pg.modules.visible(ctx, q.Viewer, readmodel.Page{Limit: maxModuleOptions})
@@ -105,7 +105,7 @@ func (pg *submitPages) submit(ctx context.Context, q *pageRequest) (done, to str
 	}
 	kept := make([]string, 0, 2*len(formFields))
 	for _, name := range formFields {
-		kept = append(kept, name, clip(q.Form.Get(name), 128))
+		kept = append(kept, name, phrase.Clip(q.Form.Get(name), 128))
 	}
 	back := withQuery("/submit", kept...)
 	w, err := parseWork(q)
@@ -173,7 +173,7 @@ func parseWork(q *pageRequest) (w Work, err error) {
 			continue
 		}
 		if *n.to, err = strconv.ParseUint(s, 10, n.bits); err != nil {
-			return w, formErrorf("The %s must be a whole number in digits, not %q.", n.what, clip(s, 40))
+			return w, formErrorf("The %s must be a whole number in digits, not %q.", n.what, phrase.Clip(s, 40))
 		}
 	}
 	w.MinTier, w.MaxFailures = uint32(tier), uint32(failures)
@@ -198,7 +198,7 @@ func (q *pageRequest) file(field string, limit int64) (data []byte, name string,
 	}
 	head := q.Files[field][0]
 	if head.Size > limit {
-		return nil, "", formErrorf("The size of %s is %s; the limit is %s.", clip(sanitize(head.Filename), 60), formatBytes(uint64(head.Size)), formatBytes(uint64(limit)))
+		return nil, "", formErrorf("The size of %s is %s; the limit is %s.", phrase.Clip(sanitize(head.Filename), 60), formatBytes(uint64(head.Size)), formatBytes(uint64(limit)))
 	}
 	f, err := head.Open()
 	if err != nil {
@@ -206,5 +206,5 @@ func (q *pageRequest) file(field string, limit int64) (data []byte, name string,
 	}
 	defer f.Close()
 	data, err = io.ReadAll(f)
-	return data, clip(sanitize(head.Filename), 60), err
+	return data, phrase.Clip(sanitize(head.Filename), 60), err
 }

@@ -258,7 +258,7 @@ func banForm(actions Actions, q *pageRequest, key []byte, reason string) *form {
 		return nil
 	}
 	return &form{
-		Action: linkWorker(key) + "/ban", Button: "Ban", Danger: true, Back: q.urlWith(), Hidden: map[string]string{"reason": clip(reason, maxReason/3)},
+		Action: linkWorker(key) + "/ban", Button: "Ban", Danger: true, Back: q.urlWith(), Hidden: map[string]string{"reason": phrase.Clip(reason, maxReason/3)},
 		Confirm: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated.",
 	}
 }
