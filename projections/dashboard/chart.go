@@ -133,11 +133,11 @@ func columnTitle(p readmodel.Point, s chartSpan) string {
 		fmt.Sprintf("%s submitted", formatCount(p.Submitted)),
 	}
 	for _, n := range []struct {
-		n    uint64
-		what string
+		n     uint64
+		label string
 	}{{p.Mismatches, "mismatches"}, {p.DeadLettered, "dead letters"}, {p.Stripped, "attempts lost"}, {p.Rejected, "results rejected"}} {
 		if n.n > 0 {
-			parts = append(parts, formatCount(n.n)+" "+n.what)
+			parts = append(parts, formatCount(n.n)+" "+n.label)
 		}
 	}
 	return strings.Join(parts, ", ")

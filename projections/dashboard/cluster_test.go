@@ -104,7 +104,7 @@ func TestWithoutACluster(t *testing.T) {
 		t.Errorf("%d\n%s", a.status, a.body)
 	}
 	if a := s.get("/"); strings.Contains(a.body, linkCluster()) {
-		t.Error("the navigation links to the join page although none is configured")
+		t.Error("the navigation links to the cluster page without a cluster")
 	}
 }
 

@@ -50,8 +50,8 @@ type Deps struct {
 	// ModuleNames maps the SHA-256 of the original bytes of well-known modules to display names. It
 	// is optional.
 	ModuleNames map[[32]byte]string
-	// TenantModules returns a test of whether a module, given by its name, belongs to a viewer with these tenants.
-	// Optional: without it every viewer sees all admitted modules.
+	// TenantModules returns a predicate that reports whether the module with a given hash belongs
+	// to one of the tenants. If it is nil, every viewer sees all admitted modules.
 	TenantModules func(ctx context.Context, tenants []string) (func(name []byte) bool, error)
 	// Diagnostics returns process state for the diagnostics page, such as shards, mailboxes,
 	// counters and configuration. It must redact secrets. The dashboard adds build, memory and

@@ -317,13 +317,13 @@ func commandOrigin(c *eventv1.Command) string {
 		if k.SubmitJob.GetSpec().GetPipeline() != "" {
 			return "a pipeline submitted the job for one of its chunks"
 		}
-		return "a client submitted the pipeline"
+		return "a client submitted the job"
 	case *eventv1.Command_RecordReplica, *eventv1.Command_RecordFailure:
 		return "a slot reported its outcome to the job"
 	case *eventv1.Command_RecordReferee:
 		return "the referee returned its result"
 	case *eventv1.Command_CancelJob:
-		return attributed(k.CancelJob.GetBy(), "cancelled the pipeline")
+		return attributed(k.CancelJob.GetBy(), "cancelled the job")
 	case *eventv1.Command_RequeueJob:
 		return attributed(k.RequeueJob.GetBy(), "requeued the job")
 	case *eventv1.Command_DiscardJob:

@@ -168,13 +168,13 @@ func eventCells(d *decodedRecord, stream bool) []cell {
 		b.Tone, summary = factTone(d.Fact), describeFact(d.Fact).String()
 	}
 	b.Text = phrase.Clip(sanitize(d.Type), maxCell)
-	what := cell{Badge: &b, Href: linkRecord(d.Stream, d.Rev)}.withDetail(summary)
+	event := cell{Badge: &b, Href: linkRecord(d.Stream, d.Rev)}.withDetail(summary)
 	at := cell{At: d.Time}
 	if !stream {
-		return []cell{{Text: formatCount(d.Rev), Href: linkRecord(d.Stream, d.Rev)}, what, countCell(uint64(d.Pos)), at}
+		return []cell{{Text: formatCount(d.Rev), Href: linkRecord(d.Stream, d.Rev)}, event, countCell(uint64(d.Pos)), at}
 	}
 	where := cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true}.withDetail("revision " + formatCount(d.Rev))
-	return []cell{what, where, countCell(uint64(d.Pos)), at}
+	return []cell{event, where, countCell(uint64(d.Pos)), at}
 }
 
 // shortStream abbreviates a stream name to its entity type and a shortened ID.

@@ -234,7 +234,7 @@ func accountSummary(a *ledgerv1.Account, now *operatorv1.GetLedgerResponse, key 
 	}
 	switch {
 	case a == nil:
-		return badge{toneWaiting, "No matching accounts"}, richText{textf("Nothing has ever been sent to this key, as the proof below shows.")}
+		return badge{toneWaiting, "No account"}, richText{textf("Nothing has ever been sent to this key, as the proof below shows.")}
 	case a.GetTombstoned():
 		return badge{toneDead, "Tombstoned"}, richText{textf("This key signed two conflicting statements. It is permanently barred from staking, settling and validating.%s", part)}
 	case a.GetJailedUntil() > height:

@@ -288,16 +288,16 @@ func (lr *ledgerReader) penalties(ctx context.Context, t *operatorv1.Transaction
 		if err != nil {
 			return out, err
 		}
-		what, amount := badgeCell(toneWaiting, "Closed").withDetail("distributed, or voided by the validators"), emptyCell()
+		status, amount := badgeCell(toneWaiting, "Closed").withDetail("distributed, or voided by the validators"), emptyCell()
 		if b := res.GetProof().GetValue(); len(b) > 0 {
 			p := &ledgerv1.Penalty{}
 			if err := proto.Unmarshal(b, p); err != nil {
 				return out, err
 			}
-			what = badgeCell(toneMismatch, "Frozen").withDetail("until block " + formatCount(p.GetDue()) + ", then half is burned and half goes to the workers that were right")
+			status = badgeCell(toneMismatch, "Frozen").withDetail("until block " + formatCount(p.GetDue()) + ", then half is burned and half goes to the workers that were right")
 			amount = moneyCell(p.GetAmount())
 		}
-		out.add("penalty-"+dec.GetJob()+"-"+hex.EncodeToString(r.GetWorker()), accountCell(r.GetWorker(), n), what, amount)
+		out.add("penalty-"+dec.GetJob()+"-"+hex.EncodeToString(r.GetWorker()), accountCell(r.GetWorker(), n), status, amount)
 	}
 	return out, nil
 }

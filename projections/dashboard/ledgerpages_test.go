@@ -173,7 +173,7 @@ func TestAccountAndItsProof(t *testing.T) {
 	s.expectSafeText(linkAccount(public(s.sim.workers[5])), "Unbonding", "400", "12\u202f007")
 	s.expectSafeText(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+shortHex(public(m.keys[4])))
 	s.expectSafeText(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's account.")
-	s.expectSafeText(linkAccount(public(seedKey(999))), "No matching accounts", "the key is absent", "Verified", "No recent transactions")
+	s.expectSafeText(linkAccount(public(seedKey(999))), "No account", "the key is absent", "Verified", "No recent transactions")
 	for _, path := range []string{"/ledger/accounts/xyz", "/ledger/accounts/00", "/ledger/accounts/" + strings.Repeat("00", 33)} {
 		if a := s.get(path); a.status != http.StatusNotFound {
 			t.Errorf("%s: %d", path, a.status)

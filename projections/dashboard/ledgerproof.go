@@ -40,9 +40,9 @@ func headerHash(header []byte) []byte {
 func newProofView(c certifiedProof, now *operatorv1.GetLedgerResponse, key []byte) proofView {
 	v := proofView{Command: fmt.Sprintf("shardy ledger proof %x --genesis chain.genesis -o account.proof\nshardy ledger proof --check account.proof --genesis chain.genesis", key)}
 	v.Checked, v.Summary = checkProof(c, seal.AccountKey(key))
-	what := "the key is present"
+	presence := "the key is present"
 	if len(c.proof.GetValue()) == 0 {
-		what = "the key is absent"
+		presence = "the key is absent"
 	}
 	filled := 0
 	for i, s := range c.proof.GetSiblings() {
@@ -57,7 +57,7 @@ func newProofView(c certifiedProof, now *operatorv1.GetLedgerResponse, key []byt
 		{"Header hash", hexCell(c.hash, "")},
 		{"Signatures", textCell(signaturesText(c.header, c.certificate, now.GetValidators()))},
 		{"State root", hexCell(c.header.GetState(), "")},
-		{"Trie key", hexCell(c.proof.GetKey(), "").withDetail(what)},
+		{"Trie key", hexCell(c.proof.GetKey(), "").withDetail(presence)},
 		{"Siblings", textCell(strconv.Itoa(filled)).withDetail(fmt.Sprintf("of %d levels; the others are empty", len(c.proof.GetSiblings())))},
 	}
 	return v

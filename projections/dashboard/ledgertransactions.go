@@ -68,13 +68,13 @@ func transactionTable(all []*operatorv1.TransactionView, n validatorNames, withi
 	}
 	for _, v := range all {
 		at := linkTransaction(v.GetId(), v.GetHeight())
-		what, id, sender := actionsCell(v.GetBody().GetActions(), n), hexCell(v.GetId(), at), shortAccountCell(v.GetBody().GetSender(), n)
-		what.Href = at
+		actions, id, sender := actionsCell(v.GetBody().GetActions(), n), hexCell(v.GetId(), at), shortAccountCell(v.GetBody().GetSender(), n)
+		actions.Href = at
 		if within {
-			t.add(hex.EncodeToString(v.GetId()), countCell(v.GetIndex()+1), what, id, sender, receiptCell(v.GetReceipt()))
+			t.add(hex.EncodeToString(v.GetId()), countCell(v.GetIndex()+1), actions, id, sender, receiptCell(v.GetReceipt()))
 			continue
 		}
-		t.add(hex.EncodeToString(v.GetId()), what, id, sender, cell{Text: formatCount(v.GetHeight()), Href: linkBlock(v.GetHeight())},
+		t.add(hex.EncodeToString(v.GetId()), actions, id, sender, cell{Text: formatCount(v.GetHeight()), Href: linkBlock(v.GetHeight())},
 			receiptCell(v.GetReceipt()), microsCell(v.GetTimeUs()))
 	}
 	return t

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"image"
-	_ "image/gif" // formats that a result may have
+	_ "image/gif" // decoders for the image formats that an output may have
 	_ "image/jpeg"
 	"image/png"
 	"io"
@@ -301,7 +301,7 @@ func sendPNG(w http.ResponseWriter, data []byte) error {
 	setUntrustedContentHeaders(w.Header())
 	w.Header().Set("Content-Type", "image/png")
 	w.Header().Set("Content-Length", strconv.Itoa(len(data)))
-	_, _ = w.Write(data) // the reader is gone when this fails
+	_, _ = w.Write(data) // a failure means that the client has disconnected
 	return nil
 }
 

@@ -190,7 +190,7 @@ func (rd *renderer) send(w http.ResponseWriter, status int, s *pageTemplate, f t
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = w.Write(b.Bytes()) // the reader is gone when this fails
+	_, _ = w.Write(b.Bytes()) // a failure means that the client has disconnected
 	return nil
 }
 

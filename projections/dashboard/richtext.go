@@ -110,7 +110,7 @@ func prefixed(sep, text string) string {
 
 // describeStream returns the kind of entity that a stream belongs to and, where the entity has a
 // page, a link to it.
-func describeStream(stream string) (what string, where textSpan) {
+func describeStream(stream string) (kind string, where textSpan) {
 	entityType, id, _ := strings.Cut(stream, "-")
 	switch entityType {
 	case actors.JobType:

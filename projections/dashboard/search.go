@@ -67,12 +67,12 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 		s.found.Empty = emptyState{Title: title, Text: text}
 		return &searchView{Found: s.found}, nil
 	}
-	const what = "Enter the ID, or an ID prefix, of a job, pipeline, worker, module, event, transaction or block."
+	const hint = "Enter the ID, or an ID prefix, of a job, pipeline, worker, module, event, transaction or block."
 	switch {
 	case s.text == "":
-		return bad("Search for any ID", what)
+		return bad("Search for any ID", hint)
 	case len(s.text) > maxSearch || strings.Trim(s.id, "0123456789abcdefghijklmnopqrstuvwxyz-_./") != "":
-		return bad("Invalid ID", "IDs consist of letters, digits and hyphens. "+what)
+		return bad("Invalid ID", "IDs consist of letters, digits and hyphens. "+hint)
 	}
 	for _, find := range []func(context.Context) error{s.streams, s.work, s.workers, s.modules, s.ledger, s.events} {
 		if err := find(ctx); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, readmodel.ErrNotFound) && !errors.Is(err, events.ErrNotFound) {
@@ -81,7 +81,7 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 	}
 	switch n := len(s.found.Rows); n {
 	case 0:
-		return bad("No ID begins with "+phrase.Clip(s.text, 80), what)
+		return bad("No ID begins with "+phrase.Clip(s.text, 80), hint)
 	case 1:
 		return nil, redirect(s.found.Rows[0].Key)
 	default:
@@ -90,12 +90,12 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 }
 
 // add adds a match to the results, unless one with the same link is already there.
-func (s *search) add(what string, id cell, href string, now cell) {
+func (s *search) add(kind string, id cell, href string, now cell) {
 	if slices.ContainsFunc(s.found.Rows, func(r row) bool { return r.Key == href }) {
 		return
 	}
 	id.Href = href
-	s.found.add(href, textCell(what), id, now)
+	s.found.add(href, textCell(kind), id, now)
 }
 
 // streams finds a stream or one of its events by name, for example job-01k... or worker-9f2c.../3.

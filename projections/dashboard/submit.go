@@ -164,16 +164,16 @@ func parseWork(q *pageRequest) (w Work, err error) {
 	}
 	var chunk, tier, failures uint64
 	for _, n := range []struct {
-		field, what string
-		bits        int
-		to          *uint64
+		field, label string
+		bits         int
+		to           *uint64
 	}{{"chunk", "chunk size", 63, &chunk}, {"fuel", "fuel", 64, &w.Fuel}, {"tier", "tier", 32, &tier}, {"failures", "number of failed chunks", 32, &failures}} {
 		s := strings.TrimSpace(q.Form.Get(n.field))
 		if s == "" {
 			continue
 		}
 		if *n.to, err = strconv.ParseUint(s, 10, n.bits); err != nil {
-			return w, formErrorf("The %s must be a whole number in digits, not %q.", n.what, phrase.Clip(s, 40))
+			return w, formErrorf("The %s must be a whole number in digits, not %q.", n.label, phrase.Clip(s, 40))
 		}
 	}
 	w.MinTier, w.MaxFailures = uint32(tier), uint32(failures)
