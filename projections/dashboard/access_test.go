@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var testTokens = tokens{
@@ -29,6 +31,7 @@ func newAuthFixture(t testing.TB) *fixture {
 }
 
 func TestLoginRedirectsToRequestedPage(t *testing.T) {
+	t.Parallel()
 	s := newAuthFixture(t)
 	a := s.get("/workers?tier=2")
 	if a.path != "/login?next=%2Fworkers%3Ftier%3D2" || !strings.Contains(a.body, `value="/workers?tier=2"`) {
@@ -50,6 +53,7 @@ func TestLoginRedirectsToRequestedPage(t *testing.T) {
 }
 
 func TestLoginRedirectStaysOnHost(t *testing.T) {
+	t.Parallel()
 	for _, next := range []string{"//evil.example", "https://evil.example", `/\evil.example`, "evil", "", "/a\r\nSet-Cookie: x=1", "/" + strings.Repeat("a", 3000)} {
 		if got := localPath(next); got != "/" {
 			t.Errorf("localPath(%.40q) = %.40q", next, got)
@@ -61,6 +65,7 @@ func TestLoginRedirectStaysOnHost(t *testing.T) {
 }
 
 func TestSessionCookieAttributes(t *testing.T) {
+	t.Parallel()
 	s := newAuthFixture(t)
 	s.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	a := s.login("viewer-token")
@@ -81,6 +86,7 @@ func TestSessionCookieAttributes(t *testing.T) {
 }
 
 func TestRolesAndTenants(t *testing.T) {
+	t.Parallel()
 	s := newAuthFixture(t)
 	s.addWorkers()
 	s.sim.submit(nil)
@@ -131,6 +137,7 @@ func TestRolesAndTenants(t *testing.T) {
 }
 
 func TestCrossOriginFormsAreRejected(t *testing.T) {
+	t.Parallel()
 	acts := &fakeActions{}
 	s := newFixture(t, func(d *Deps) { d.Actions = acts })
 	s.addWorkers()
@@ -147,6 +154,7 @@ func TestCrossOriginFormsAreRejected(t *testing.T) {
 }
 
 func TestDashboardWithoutTokensRequiresLoopbackHost(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	r, err := http.NewRequest("GET", s.server.URL+"/", nil)
 	if err != nil {
@@ -164,6 +172,7 @@ func TestDashboardWithoutTokensRequiresLoopbackHost(t *testing.T) {
 }
 
 func TestLoginAttemptsAreBounded(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) { d.Access = testTokens })
 	limited := false
 	for range 20 {
@@ -183,6 +192,7 @@ func TestLoginAttemptsAreBounded(t *testing.T) {
 
 // Behind a proxy all requests share a remote address, so Deps.Address must distinguish the clients.
 func TestLoginLimitIsPerClientAddress(t *testing.T) {
+	t.Parallel()
 	from := "6.6.6.6/32"
 	s := newFixture(t, func(d *Deps) {
 		d.Access = testTokens
@@ -201,6 +211,7 @@ func TestLoginLimitIsPerClientAddress(t *testing.T) {
 }
 
 func TestLoginLimiterResetsEachMinuteAndIsBounded(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		a := newLoginLimiter(2)
 		for i := range 3 {
@@ -222,6 +233,7 @@ func TestLoginLimiterResetsEachMinuteAndIsBounded(t *testing.T) {
 }
 
 func TestSessionsEndAndStayBounded(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSessionStore(Limits{Sessions: 3, SessionAge: time.Hour})
 		var ids []string
@@ -260,6 +272,7 @@ func TestSessionsEndAndStayBounded(t *testing.T) {
 
 // Two processes share a login key, and a third has a different one.
 func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		process := func(key byte) *sessionStore {
 			s := newSessionStore(Limits{Sessions: 3, SessionAge: time.Hour})
@@ -299,6 +312,7 @@ func TestSessionIsValidOnProcessesWithSameKey(t *testing.T) {
 }
 
 func TestThemeIsRemembered(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	for _, theme := range []string{"dark", "light", "auto"} {
 		a := s.post("/theme", "theme", theme, "next", "/workers")
@@ -312,6 +326,8 @@ func TestThemeIsRemembered(t *testing.T) {
 }
 
 func TestLargeFormsAreRefused(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) { d.Actions = &fakeActions{} })
 	if a := s.post(linkWorker(make([]byte, 32))+"/drain", "reason", strings.Repeat("a", 300<<10)); a.status != http.StatusBadRequest {
 		t.Errorf("%d, want 400", a.status)
@@ -322,6 +338,7 @@ func TestLargeFormsAreRefused(t *testing.T) {
 }
 
 func TestSecurityHeadersOnEveryResponse(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	for _, path := range []string{"/", "/nowhere", "/workers", s.dash.live.render.assets.URL("app.js"), "/live/nowhere"} {
 		h := s.get(path).header

@@ -13,6 +13,7 @@ import (
 
 // TestVendorLock checks that the vendored files match the hashes of the published package.
 func TestVendorLock(t *testing.T) {
+	t.Parallel()
 	lock, err := staticFiles.ReadFile("static/vendor/vendor.lock")
 	if err != nil {
 		t.Fatal(err)
@@ -50,6 +51,7 @@ func TestVendorLock(t *testing.T) {
 }
 
 func TestAssetsAreCachedAsImmutable(t *testing.T) {
+	t.Parallel()
 	a, err := loadAssets()
 	if err != nil {
 		t.Fatal(err)

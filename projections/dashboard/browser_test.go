@@ -23,6 +23,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -30,7 +31,15 @@ import (
 // startBrowser starts Chromium. It skips the test under -short or if Chromium is not installed.
 func startBrowser(t *testing.T) context.Context {
 	t.Helper()
+	soaktest.SkipShort(t)
 	return browsertest.Start(t)
+}
+
+// skipCombination reports whether to skip the page with the given index in the viewport with the
+// given index. A normal run shows each page in one of the viewports in rotation. Soak runs and runs
+// that save screenshots show every page in all of them.
+func skipCombination(page, viewport, viewports int) bool {
+	return !soaktest.Enabled() && os.Getenv("SHARDY_SCREENSHOTS") == "" && page%viewports != viewport
 }
 
 // tab is a browser tab that collects the problems its pages report.
@@ -308,6 +317,7 @@ func pathKind(path string) string {
 }
 
 func TestPagesInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newBusyFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)
@@ -323,7 +333,10 @@ func TestPagesInABrowser(t *testing.T) {
 			continue // cover each size and scheme once; TestContrast checks the colours
 		}
 		tab.emulate(l)
-		for _, pg := range pages {
+		for j, pg := range pages {
+			if skipCombination(j, i/2, 2) {
+				continue
+			}
 			where := fmt.Sprintf("%s %d %s", pg[0], l.width, l.scheme)
 			tab.do(chromedp.Navigate(s.server.URL + pg[1]))
 			if evaluate[bool](tab, `!!document.querySelector("[hx-sse\\:connect]")`) {
@@ -336,6 +349,7 @@ func TestPagesInABrowser(t *testing.T) {
 }
 
 func TestMenuOnANarrowScreen(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)
@@ -376,6 +390,7 @@ func (l *lastEventIDRecorder) all() []string {
 }
 
 func TestLiveUpdatesInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newFixture(t, nil)
 	ids := &lastEventIDRecorder{next: s.dash}
@@ -423,6 +438,7 @@ func TestLiveUpdatesInABrowser(t *testing.T) {
 }
 
 func TestKeyboard(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newBusyFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)
@@ -458,6 +474,7 @@ func TestKeyboard(t *testing.T) {
 }
 
 func TestThemeInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)
@@ -478,15 +495,19 @@ func TestThemeInABrowser(t *testing.T) {
 }
 
 func TestEmptyPagesAndLoginInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	fresh, guarded := newFixture(t, nil), newAuthFixture(t)
 	tabs := map[*fixture]*tab{fresh: openTab(t, b, fresh.server.URL), guarded: openTab(t, b, guarded.server.URL)}
-	for _, l := range viewports {
-		for _, pg := range []struct {
+	for i, l := range viewports {
+		for j, pg := range []struct {
 			name string
 			s    *fixture
 			path string
 		}{{"fresh", fresh, "/"}, {"login", guarded, "/login"}, {"projections-fresh", fresh, "/projections"}} {
+			if skipCombination(j, i, len(viewports)) {
+				continue
+			}
 			tab := tabs[pg.s]
 			tab.emulate(l)
 			tab.do(chromedp.Navigate(pg.s.server.URL + pg.path))

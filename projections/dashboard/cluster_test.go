@@ -71,6 +71,7 @@ func testCluster() *operatorv1.GetClusterResponse {
 }
 
 func TestClusterPage(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) { d.Cluster = fakeCluster{testCluster()} })
 	text := s.expectSafeText("/cluster", "3 processes: carl is not responding", "serves this page · runs the ledger", "draining", "by bert", "anna from dora", "bert from dora", "owner lost", "240 ms", "carl from anna", "rebalanced")
 	if strings.Count(text, "owner lost") != 2 {
@@ -99,6 +100,7 @@ func TestClusterPage(t *testing.T) {
 }
 
 func TestWithoutACluster(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	if a := s.get("/cluster"); a.status != http.StatusNotFound || !strings.Contains(a.body, "runs without --cluster") {
 		t.Errorf("%d\n%s", a.status, a.body)
@@ -109,6 +111,7 @@ func TestWithoutACluster(t *testing.T) {
 }
 
 func TestJoinLinkAppearsOnlyWhenConfigured(t *testing.T) {
+	t.Parallel()
 	if a := newFixture(t, nil).get("/"); strings.Contains(a.body, "Use this browser as a worker") {
 		t.Error("the navigation links to the join page although none is configured")
 	}
@@ -119,6 +122,7 @@ func TestJoinLinkAppearsOnlyWhenConfigured(t *testing.T) {
 }
 
 func TestClusterInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newFixture(t, func(d *Deps) { d.Cluster = fakeCluster{testCluster()} })
 	tab := openTab(t, b, s.server.URL)

@@ -95,11 +95,13 @@ func newActionFixture(t testing.TB, change func(*Deps)) *fixture {
 }
 
 func TestEmptyDeadLetterListSuggestsCommand(t *testing.T) {
+	t.Parallel()
 	newFixture(t, nil).expectText("/deadletters", "No dead letters", "shardy dlq watch", "All 0")
 }
 
 // The page shows the reason, the attempts and the input. Requeuing starts a new round.
 func TestInspectAndRequeueDeadLetter(t *testing.T) {
+	t.Parallel()
 	s := newActionFixture(t, nil)
 	w := s.sim
 	id := w.deadLetter(func(spec *eventv1.JobSpec, _ *eventv1.JobPolicy) {
@@ -130,6 +132,7 @@ func TestInspectAndRequeueDeadLetter(t *testing.T) {
 
 // After an edit, the new job and the old one link to each other.
 func TestDeadLetterIsEdited(t *testing.T) {
+	t.Parallel()
 	s := newActionFixture(t, nil)
 	id := s.sim.deadLetter(nil)
 	s.waitForModel()
@@ -162,6 +165,7 @@ func TestDeadLetterIsEdited(t *testing.T) {
 // The dry run lists each job and writes nothing. Confirming it affects exactly the jobs that it
 // listed.
 func TestDeadLettersInBulk(t *testing.T) {
+	t.Parallel()
 	s := newActionFixture(t, nil)
 	w := s.sim
 	var ids []string
@@ -211,6 +215,7 @@ func TestDeadLettersInBulk(t *testing.T) {
 // A client cannot list, plan or act on other tenants' dead letters. The viewer role cannot act at
 // all.
 func TestDeadLetterAccessControl(t *testing.T) {
+	t.Parallel()
 	s := newActionFixture(t, func(d *Deps) {
 		d.Access = tokens{"acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}, "eye": {Name: "eye", Role: RoleViewer}}
 	})
@@ -246,6 +251,7 @@ func TestDeadLetterAccessControl(t *testing.T) {
 }
 
 func TestJobIsCancelled(t *testing.T) {
+	t.Parallel()
 	s := newActionFixture(t, nil)
 	id := s.sim.submit(nil)
 	s.expectText(linkJob(id), "Cancel…", "The job is cancelled permanently")

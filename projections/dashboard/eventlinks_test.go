@@ -47,6 +47,7 @@ func describeRelated(all []relatedRecord) []string {
 // The causes of a verdict lead through the result, the acknowledgement and the dispatch to the
 // submission.
 func TestCausesLeadFromVerdictToSubmission(t *testing.T) {
+	t.Parallel()
 	w := newSimulator(t)
 	id := w.submit(nil)
 	w.runAllTasks()
@@ -68,6 +69,7 @@ func TestCausesLeadFromVerdictToSubmission(t *testing.T) {
 
 // This test checks the effects of a submission, a lost attempt, a disagreement and a result.
 func TestEffectsOfADecision(t *testing.T) {
+	t.Parallel()
 	w := newSimulator(t)
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
 	id := w.submit(nil)
@@ -105,6 +107,7 @@ func TestEffectsOfADecision(t *testing.T) {
 
 // The submission and settlement of a chunk are linked although no command ID connects them.
 func TestPipelineAndItsJobs(t *testing.T) {
+	t.Parallel()
 	w := newSimulator(t)
 	id := w.pipeline("numbers", [][]byte{{1}, {2}, {3}}, nil)
 	w.runAllTasks()
@@ -128,6 +131,7 @@ func TestPipelineAndItsJobs(t *testing.T) {
 
 // A record that cannot be decoded has no inferred causes or effects, and causes no panic.
 func TestLinksOfDamagedRecords(t *testing.T) {
+	t.Parallel()
 	w := newSimulator(t)
 	w.submit(nil)
 	w.runAllTasks()

@@ -11,15 +11,19 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestEmptyEventListSuggestsCommand(t *testing.T) {
+	t.Parallel()
 	newFixture(t, nil).expectText("/events", "No events yet", "shardy event tail")
 }
 
 // Following the pager shows every event exactly once, in either direction.
 func TestEventListPagesInBothDirections(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	for range 13 {
@@ -60,6 +64,7 @@ func nextPageLink(page string) string {
 
 // A page scans a bounded number of events and links to the continuation.
 func TestRareEventsAreFoundInSteps(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	var drafts []events.Draft
 	for i := range maxEventsScanned + 10 {
@@ -78,6 +83,7 @@ func TestRareEventsAreFoundInSteps(t *testing.T) {
 
 // TestWalkFromVerdictToSubmission follows the links between event pages as a user would.
 func TestWalkFromVerdictToSubmission(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	id := w.submit(nil)
@@ -106,6 +112,7 @@ func TestWalkFromVerdictToSubmission(t *testing.T) {
 // Only the first record of a decision carries the command, but every record's page shows it, with
 // the causes and effects of the whole decision.
 func TestRecordsOfOneDecisionShareCommandAndLinks(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
@@ -123,6 +130,7 @@ func TestRecordsOfOneDecisionShareCommandAndLinks(t *testing.T) {
 
 // URLs of events that do not exist return 404, and malformed cursors return 400.
 func TestInvalidEventURLs(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.sim.submit(nil)
 	s.waitForModel()
@@ -139,6 +147,7 @@ func TestInvalidEventURLs(t *testing.T) {
 
 // Untrusted event types, stream names and data are escaped.
 func TestHostileRecords(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	const evil = `<script>alert(1)</script>"'><img src=x>/../..`
 	w := s.sim
@@ -160,6 +169,7 @@ func TestHostileRecords(t *testing.T) {
 
 // Before the verdict, a result is hidden from an operator but visible to an admin.
 func TestEventsHideOpenResults(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "root": {Name: "root", Role: RoleAdmin}, "acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}}
 	})
@@ -203,6 +213,7 @@ func (f forwardLog) Tail(ctx context.Context, after events.Position, x events.Fi
 func (f forwardLog) Head(ctx context.Context) (events.Position, error) { return f.log.Head(ctx) }
 
 func TestLogThatIsReadForwardOnly(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) { d.Log = forwardLog{d.Log} })
 	s.sim.submit(nil)
 	s.expectText("/events", "JobSubmitted", "can only be read oldest first")
@@ -210,6 +221,7 @@ func TestLogThatIsReadForwardOnly(t *testing.T) {
 
 // The event's description names the operator, and its page links to the worker.
 func TestWorkerEventsNameTheOperator(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.addWorker(s.sim.key(0), 900, 620, nil)
 	s.sim.mustExecute(actors.WorkerAddress(s.sim.key(0)), workerCmd(&eventv1.DrainWorker{By: "carol", Reason: "disk full"}))

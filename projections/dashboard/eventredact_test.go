@@ -14,6 +14,7 @@ import (
 // While a job is open, only an admin can find a returned output hash or a ringer's known answer
 // anywhere in its records.
 func TestResultsOfOpenJobsStayHidden(t *testing.T) {
+	t.Parallel()
 	w := newSimulator(t)
 	answer := bytes.Repeat([]byte{0xA5}, 32)
 	ringer := w.submit(func(s *eventv1.JobSpec, p *eventv1.JobPolicy) {

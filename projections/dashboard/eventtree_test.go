@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -32,6 +33,7 @@ func nodeAt(leaves []treeNode, path string) *treeNode {
 }
 
 func TestTreeShowsPopulatedFields(t *testing.T) {
+	t.Parallel()
 	worker := make([]byte, 32)
 	leaves := messageTree(&eventv1.JobSubmitted{
 		Spec: &eventv1.JobSpec{
@@ -60,6 +62,8 @@ func TestTreeShowsPopulatedFields(t *testing.T) {
 
 // A fact with 100,000 entries is truncated, and the tree notes the omission.
 func TestTreeIsBounded(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	f := &eventv1.JobsSettled{}
 	for i := range 100_000 {
 		f.Jobs = append(f.Jobs, &eventv1.SettledJob{Chunk: uint32(i), Output: &eventv1.BlobRef{Sha256: make([]byte, 32)}})

@@ -13,6 +13,7 @@ import (
 // A dishonest worker is listed first, is marked by colour and text, and can be banned from the
 // pages that show it.
 func TestDishonestWorkerIsHighlighted(t *testing.T) {
+	t.Parallel()
 	did := &fakeActions{}
 	s := newFixture(t, func(d *Deps) {
 		d.Actions = did
@@ -48,6 +49,7 @@ func TestDishonestWorkerIsHighlighted(t *testing.T) {
 
 // No page shows a trap or an out-of-fuel result as a success.
 func TestFailuresOfModulesAreNotGreen(t *testing.T) {
+	t.Parallel()
 	for status, words := range map[eventv1.ResultStatus]string{
 		eventv1.ResultStatus_RESULT_STATUS_TRAP: "trap", eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL: "out of fuel",
 	} {

@@ -17,6 +17,7 @@ import (
 )
 
 func TestFormatting(t *testing.T) {
+	t.Parallel()
 	for got, want := range map[string]string{
 		formatCount(0): "0", formatCount(1234567): "1\u202f234\u202f567", formatCount(-1234): "−1\u202f234", formatCount(int64(math.MinInt64)): "−9\u202f223\u202f372\u202f036\u202f854\u202f775\u202f808",
 		formatCount(uint64(math.MaxUint64)): "18\u202f446\u202f744\u202f073\u202f709\u202f551\u202f615",
@@ -43,6 +44,7 @@ func TestFormatting(t *testing.T) {
 }
 
 func TestSanitizeRemovesInvisibleCharacters(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.OneOf(rapid.String(), rapid.StringOf(rapid.RuneFrom(nil, unicode.Cc, unicode.Cf)), rapid.Map(rapid.SliceOf(rapid.Byte()), func(b []byte) string { return string(b) })).Draw(t, "text")
 		got := sanitize(s)
@@ -62,6 +64,7 @@ func TestSanitizeRemovesInvisibleCharacters(t *testing.T) {
 }
 
 func TestRoundAxisMax(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Float64Range(0, 1e9).Draw(t, "v")
 		top := roundAxisMax(v)
@@ -101,6 +104,7 @@ func luminance(t *testing.T, hex string) float64 {
 // 4.5 to 1 in both themes. It also checks that the dark theme is the same whether the user or the
 // system selects it.
 func TestContrast(t *testing.T) {
+	t.Parallel()
 	css, err := os.ReadFile("static/app.css")
 	if err != nil {
 		t.Fatal(err)

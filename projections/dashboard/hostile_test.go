@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -85,8 +86,10 @@ func hostilePaths() []string {
 }
 
 func TestHostileTextIsEscaped(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newHostileFixture(t)
-	for _, path := range append(hostilePaths(), s.crawl(5)...) {
+	for _, path := range append(hostilePaths(), s.crawl(soaktest.Size(1, 1, 5))...) {
 		checkPage(t, path, s.get(path).body)
 	}
 	s.do("POST", linkWorker(make([]byte, 32))+"/drain", map[string][]string{"reason": {hostile[0]}, "back": {"//evil.example"}}, nil)
@@ -137,13 +140,17 @@ func checkTag(t *testing.T, path string, tag html.Token) {
 }
 
 func TestHostileTextInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newHostileFixture(t)
 	tab := openTab(t, b, s.server.URL)
 	tab.expected = []string{"404 (Not Found)"}
 	for i, l := range []viewport{viewports[0], viewports[3]} {
 		tab.emulate(l)
-		for _, path := range hostilePaths()[:len(hostilePaths())-10*i] {
+		for j, path := range hostilePaths()[:len(hostilePaths())-10*i] {
+			if skipCombination(j, i, 3) {
+				continue
+			}
 			tab.do(chromedp.Navigate(s.server.URL + path))
 			if evaluate[bool](tab, `!!document.querySelector("[hx-sse\\:connect]")`) {
 				tab.await(`document.querySelector("[data-live-state]").dataset.state === "live"`)

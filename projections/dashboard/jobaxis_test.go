@@ -8,6 +8,7 @@ import (
 
 // The axis is monotonic, every position lies on it, and no labels overlap.
 func TestAxisKeepsTheOrderOfTime(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		us := rapid.Int64Range(0, 1<<50)
 		busy := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) interval {
@@ -37,6 +38,7 @@ func TestAxisKeepsTheOrderOfTime(t *testing.T) {
 
 // Two attempts of 100 ms that are two days apart both stay wide enough to see.
 func TestAxisCollapsesLongGaps(t *testing.T) {
+	t.Parallel()
 	const ms, day = 1000, 24 * 3600 * 1e6
 	a := newAxis([]interval{{0, 100 * ms}, {2 * day, 2*day + 100*ms}})
 	for _, b := range []interval{{0, 100 * ms}, {2 * day, 2*day + 100*ms}} {
@@ -55,6 +57,7 @@ func TestAxisCollapsesLongGaps(t *testing.T) {
 
 // A gap about as long as the activity around it is not collapsed.
 func TestAxisDrawsShortGapsToScale(t *testing.T) {
+	t.Parallel()
 	a := newAxis([]interval{{0, 10_000}, {20_000, 40_000}})
 	if got := a.at(20_000); got != 50 {
 		t.Errorf("the middle lies at %v", got)

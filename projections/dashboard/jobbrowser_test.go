@@ -188,6 +188,7 @@ func pixels(img image.Image, at image.Rectangle) []byte {
 
 // Every job, pipeline, dead-letter and event page fits each viewport and reports no problems.
 func TestWorkInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s, all := newWorkFixture(t)
 	verdict := findRecord(t, s.sim.records(actors.JobAddress(all.contradicted).Stream()), "TaskVerified", 0)
@@ -224,9 +225,12 @@ func TestWorkInABrowser(t *testing.T) {
 	if os.Getenv("SHARDY_SCREENSHOTS") != "" {
 		sizes = viewports
 	}
-	for _, l := range sizes {
+	for i, l := range sizes {
 		tab.emulate(l)
-		for _, pg := range pages {
+		for j, pg := range pages {
+			if skipCombination(j, i, len(sizes)) {
+				continue
+			}
 			name := fmt.Sprintf("%s-%d-%s", pg[0], l.width, l.scheme)
 			tab.do(chromedp.Navigate(s.server.URL + pg[1]))
 			tab.await(`document.readyState === "complete"`)
@@ -238,6 +242,7 @@ func TestWorkInABrowser(t *testing.T) {
 
 // The page of an open job shows the contradiction without a reload when the last result arrives.
 func TestContradictionAppearsLiveInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newActionFixture(t, nil)
 	w := s.sim
@@ -266,6 +271,7 @@ func TestContradictionAppearsLiveInABrowser(t *testing.T) {
 }
 
 func TestTilesAppearLiveInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newActionFixture(t, nil)
 	w := s.sim
@@ -288,6 +294,7 @@ func TestTilesAppearLiveInABrowser(t *testing.T) {
 
 // One dead letter is inspected and requeued. The others are discarded in bulk after a dry run.
 func TestDeadLettersInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newActionFixture(t, nil)
 	w := s.sim
@@ -334,6 +341,7 @@ func typesOf(all []decodedRecord) []string {
 
 // New events appear at the top of the list, except while the page is paused.
 func TestEventsTailInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s := newFixture(t, nil)
 	s.sim.submit(nil)

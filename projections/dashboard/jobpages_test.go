@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -60,12 +61,14 @@ func expectAbsent(t testing.TB, page string, texts ...string) {
 }
 
 func TestEmptyJobListSuggestsCommand(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.expectText("/jobs", "No jobs yet", "shardy run primes.wasm", "Verified 0")
 }
 
 // The state counts respect the other filters, and pages neither repeat nor skip jobs.
 func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	var ids []string
@@ -99,6 +102,7 @@ func TestJobsAreCountedFilteredAndPaged(t *testing.T) {
 
 // The job page shows the contradicted worker beside the agreeing ones.
 func TestJobPageNamesContradictedWorker(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
@@ -123,6 +127,7 @@ func TestJobPageNamesContradictedWorker(t *testing.T) {
 
 // Before the verdict, neither the page nor the download reveals the first worker's output.
 func TestOpenJobHidesOutputs(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"op": {Name: "op", Role: RoleOperator}, "eye": {Name: "eye", Role: RoleViewer}}
 	})
@@ -157,6 +162,7 @@ func TestOpenJobHidesOutputs(t *testing.T) {
 
 // A client sees neither other tenants' jobs nor ringers.
 func TestClientsSeeOnlyTheirTenantsJobs(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"acme": {Name: "acme", Role: RoleOperator, Tenants: []string{"acme"}}}
 	})
@@ -186,6 +192,7 @@ func TestClientsSeeOnlyTheirTenantsJobs(t *testing.T) {
 
 // Untrusted strings are escaped wherever they appear, and control characters are made visible.
 func TestHostileJob(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	const evil = "<script>alert(1)</script>\"'><img src=x onerror=y>\u202e\u0000"
@@ -206,6 +213,8 @@ func TestHostileJob(t *testing.T) {
 
 // The page of a job with thousands of events is truncated.
 func TestJobsWithManyEventsStayBounded(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	id := w.deadLetter(nil)

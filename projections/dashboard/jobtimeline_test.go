@@ -13,6 +13,7 @@ import (
 
 // For any attempts, all bars stay on the axis, no lanes overlap, and omitted attempts are counted.
 func TestTimelineStaysOnItsAxis(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		begin := time.UnixMicro(1_790_000_000_000_000)
 		moment := func(name string) time.Time {
@@ -64,6 +65,7 @@ func TestTimelineStaysOnItsAxis(t *testing.T) {
 
 // The timeline marks each round and wave.
 func TestTimelineOfARequeuedJob(t *testing.T) {
+	t.Parallel()
 	begin := time.UnixMicro(1_790_000_000_000_000)
 	at := func(s int) time.Time { return begin.Add(time.Duration(s) * time.Second) }
 	j := &readmodel.Job{

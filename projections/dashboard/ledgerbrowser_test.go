@@ -12,6 +12,7 @@ import (
 
 // Every ledger and mesh page fits each viewport and reports no problems.
 func TestLedgerInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s, m, all := newLedgerFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)
@@ -19,9 +20,12 @@ func TestLedgerInABrowser(t *testing.T) {
 	if os.Getenv("SHARDY_SCREENSHOTS") != "" {
 		sizes = viewports
 	}
-	for _, l := range sizes {
+	for i, l := range sizes {
 		tab.emulate(l)
-		for _, pg := range ledgerScreenshotPages(m, all) {
+		for j, pg := range ledgerScreenshotPages(m, all) {
+			if skipCombination(j, i, len(sizes)) {
+				continue
+			}
 			name := fmt.Sprintf("%s-%d-%s", pg[0], l.width, l.scheme)
 			tab.do(chromedp.Navigate(s.server.URL + pg[1]))
 			tab.await(`document.readyState === "complete"`)
@@ -33,6 +37,7 @@ func TestLedgerInABrowser(t *testing.T) {
 
 // An open ledger page shows new blocks without a reload, except while it is paused.
 func TestBlocksAppearLiveInABrowser(t *testing.T) {
+	t.Parallel()
 	b := startBrowser(t)
 	s, m, all := newLedgerFixture(t, nil)
 	tab := openTab(t, b, s.server.URL)

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -86,6 +87,8 @@ func newHostileLedgerFixture(t testing.TB) (*fixture, *hostileLedger) {
 }
 
 func TestHostileLedgerTextIsEscaped(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, e := newHostileLedgerFixture(t)
 	for _, h := range hostile {
 		e.text = h
@@ -98,7 +101,7 @@ func TestHostileLedgerTextIsEscaped(t *testing.T) {
 			checkPage(t, path, s.expectPage(path))
 		}
 	}
-	for _, path := range s.crawl(6) {
+	for _, path := range s.crawl(soaktest.Size(1, 1, 6)) {
 		checkPage(t, path, s.get(path).body)
 	}
 	for _, path := range []string{"/ledger/transactions?job=%3Cscript%3E%22%27&account=%3C", "/ledger/accounts?key=%3Cscript%3E", "/ledger/blocks?after=1"} {
@@ -107,6 +110,8 @@ func TestHostileLedgerTextIsEscaped(t *testing.T) {
 }
 
 func TestHostileLedgerInABrowser(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
 	b := startBrowser(t)
 	s, e := newHostileLedgerFixture(t)
 	tab := openTab(t, b, s.server.URL)
@@ -130,6 +135,7 @@ func TestHostileLedgerInABrowser(t *testing.T) {
 
 // FuzzLedgerRequests checks that no URL makes a ledger page fail with an internal error.
 func FuzzLedgerRequests(f *testing.F) {
+	soaktest.SkipShort(f)
 	s, m, all := newLedgerFixture(f, nil)
 	for _, pg := range ledgerScreenshotPages(m, all) {
 		f.Add(pg[1])

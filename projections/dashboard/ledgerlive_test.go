@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -57,6 +58,8 @@ func newCountingLedgerFixture(t *testing.T, change func(*Deps)) (*fixture, *coun
 func renderQuickly(d *Deps) { d.Limits.RenderEvery = 20 * time.Millisecond }
 
 func TestLedgerPagesFollowTheBlocks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, w := newCountingLedgerFixture(t, renderQuickly)
 	body := s.expectPage("/ledger/blocks")
 	at := strings.ReplaceAll(between(body, `hx-sse:connect="`, `" hx-swap`), "&amp;", "&")
@@ -79,6 +82,8 @@ func TestLedgerPagesFollowTheBlocks(t *testing.T) {
 
 // Job events do not re-render ledger pages, and an idle ledger page makes no queries.
 func TestLedgerPagesWaitForBlocksOnly(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, w := newCountingLedgerFixture(t, renderQuickly)
 	l := s.listen("/live/ledger/blocks", "")
 	l.await(linkBlock(1))
@@ -101,6 +106,8 @@ func TestLedgerPagesWaitForBlocksOnly(t *testing.T) {
 // With the default limits, a page is rendered at most twice per second for all its clients
 // together.
 func TestManyBlocksCostTwoRendersASecond(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, w := newCountingLedgerFixture(t, nil)
 	listeners := make([]*sseClient, 4)
 	for i := range listeners {
@@ -108,7 +115,7 @@ func TestManyBlocksCostTwoRendersASecond(t *testing.T) {
 		listeners[i].await(linkBlock(1))
 	}
 	begin, asked := time.Now(), w.lists.Load()
-	for time.Since(begin) < 2*time.Second {
+	for time.Since(begin) < soaktest.Size(time.Second, time.Second, 2*time.Second) {
 		w.addBlock()
 		time.Sleep(2 * time.Millisecond)
 	}
@@ -121,6 +128,7 @@ func TestManyBlocksCostTwoRendersASecond(t *testing.T) {
 }
 
 func TestLivePageReportsClosedLedger(t *testing.T) {
+	t.Parallel()
 	s, w := newCountingLedgerFixture(t, renderQuickly)
 	l := s.listen("/live/ledger/blocks", "")
 	l.await(linkBlock(1))
@@ -134,6 +142,8 @@ func TestLivePageReportsClosedLedger(t *testing.T) {
 }
 
 func TestImmutablePagesAreNotLive(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, _, all := newLedgerFixture(t, nil)
 	for _, path := range []string{"/ledger/blocks/2", "/ledger/transactions/" + hexOf(all.slash)} {
 		if strings.Contains(s.expectPage(path), "hx-sse:connect") {

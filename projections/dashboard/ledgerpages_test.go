@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -74,6 +75,8 @@ var ids = regexp.MustCompile(` id="([^"]*)"`)
 
 // Element IDs must be unique, because live updates match rows by ID.
 func TestIDsAreUnique(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, m, all := newLedgerFixture(t, nil)
 	for _, pg := range ledgerScreenshotPages(m, all) {
 		seen := map[string]bool{}
@@ -90,6 +93,7 @@ func TestIDsAreUnique(t *testing.T) {
 func textOf(body string) string { return html.UnescapeString(markup.ReplaceAllString(body, " ")) }
 
 func TestLedgerPageShowsSupply(t *testing.T) {
+	t.Parallel()
 	s, m, _ := newLedgerFixture(t, nil)
 	supply := m.state.Supply()
 	text := s.expectSafeText("/ledger", "This orchestrator is a validator", "425\u202f245 units in total", formatMoney(supply.Balances), formatMoney(supply.Stakes), formatMoney(supply.Escrows),
@@ -106,6 +110,7 @@ func TestLedgerPageShowsSupply(t *testing.T) {
 }
 
 func TestSupplyBarFillsItsWidth(t *testing.T) {
+	t.Parallel()
 	for _, s := range []*ledgerv1.Supply{
 		{}, {Total: 1, Balances: 1}, {Total: 1 << 62, Balances: 1<<62 - 5, Stakes: 1, Escrows: 1, Penalties: 1, Treasury: 1, Burned: 1}, {Total: 10, Burned: 10},
 	} {
@@ -123,6 +128,7 @@ func TestSupplyBarFillsItsWidth(t *testing.T) {
 }
 
 func TestAccountsAreListedAndFound(t *testing.T) {
+	t.Parallel()
 	s, m, all := newLedgerFixture(t, nil)
 	seen := map[string]bool{}
 	at := "/ledger/accounts"
@@ -165,6 +171,7 @@ func TestAccountsAreListedAndFound(t *testing.T) {
 }
 
 func TestAccountAndItsProof(t *testing.T) {
+	t.Parallel()
 	s, m, all := newLedgerFixture(t, nil)
 	a, _ := m.state.Account(public(all.slashedWorker))
 	s.expectSafeText(linkAccount(public(all.slashedWorker)), "In good standing", formatMoney(a.Balance), formatMoney(a.Stake), formatMoney(a.Slashed), "48.4 %", "Slashes 2 workers",
@@ -197,6 +204,8 @@ func (f forgingLedger) GetProof(ctx context.Context, req *operatorv1.GetProofReq
 }
 
 func TestForgedProofIsShownAsInvalid(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	f := &forgingLedger{}
 	s, m, all := newLedgerFixture(t, func(d *Deps) {
 		f.fakeLedger = d.Ledger.(*fakeLedger)
@@ -235,6 +244,8 @@ func TestForgedProofIsShownAsInvalid(t *testing.T) {
 }
 
 func TestBlocks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, m, all := newLedgerFixture(t, nil)
 	s.expectPage("/ledger/blocks", linkBlock(74), linkBlock(25), `rel="next"`)
 	s.expectPage("/ledger/blocks?after=25", linkBlock(24), linkBlock(0), `rel="first"`)
@@ -258,6 +269,8 @@ func TestBlocks(t *testing.T) {
 }
 
 func TestTransactionDescriptions(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, _, all := newLedgerFixture(t, nil)
 	at := func(id []byte) string { return "/ledger/transactions/" + hexOf(id) }
 	w := s.sim
@@ -294,6 +307,7 @@ func TestTransactionDescriptions(t *testing.T) {
 }
 
 func TestMeshPage(t *testing.T) {
+	t.Parallel()
 	s, _, _ := newLedgerFixture(t, nil)
 	text := s.expectSafeText("/mesh", "3 peers connected, including 2 of the 3 other validators", "41 ms", "−3.5", "4 behind", "lisbon", "inbound", "shardy.blockchain.transactions.v1",
 		"120\u202f422", "/dns4/north.example/tcp/7430", "/api/libp2p/bootstrap")
@@ -316,6 +330,7 @@ func TestMeshPage(t *testing.T) {
 }
 
 func TestJobsAndWorkersLinkToTheLedger(t *testing.T) {
+	t.Parallel()
 	s, _, all := newLedgerFixture(t, nil)
 	s.expectPage(linkJob(all.paidJob), "settled in block 2", linkBlock(2))
 	s.expectSafeText(linkJob(all.lockedJob), "4 in escrow since block 3")
@@ -329,6 +344,7 @@ func TestJobsAndWorkersLinkToTheLedger(t *testing.T) {
 }
 
 func TestWithoutMesh(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	id := s.sim.submit(nil)
 	s.waitForModel()
@@ -346,6 +362,8 @@ func TestWithoutMesh(t *testing.T) {
 
 // Every logged-in viewer may see the ledger, but only staff may see the mesh and the workers.
 func TestTheLedgerIsPublic(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, _, all := newLedgerFixture(t, func(d *Deps) { d.Access = testTokens })
 	if a := s.get("/ledger"); !strings.HasPrefix(a.path, "/login") {
 		t.Errorf("without a login: %d at %s", a.status, a.path)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -116,6 +117,8 @@ func newFastFixture(t testing.TB, change func(*Deps)) *fixture {
 }
 
 func TestLivePageStreamsChangesAndResumes(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newFastFixture(t, nil)
 	s.addWorkers()
 	s.waitForModel()
@@ -148,6 +151,7 @@ func TestLivePageStreamsChangesAndResumes(t *testing.T) {
 // just afterwards. When the position catches up, the fragment must be sent even though its content
 // has not changed.
 func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
+	t.Parallel()
 	hub := &liveHub{ctx: t.Context(), limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}
 	feed := &pageFeed{template: &pageTemplate{}, updated: make(chan struct{})}
 	updated := fragment{body: []byte("news"), sum: [32]byte{1}}
@@ -187,6 +191,7 @@ func (w *notifyingRecorder) Write(p []byte) (int, error) {
 }
 
 func TestViewersWithEqualPermissionsShareAFeed(t *testing.T) {
+	t.Parallel()
 	s := newAuthFixture(t)
 	s.addWorkers()
 	s.waitForModel()
@@ -218,6 +223,7 @@ func waitUntil(t testing.TB, what string, ok func() bool) {
 }
 
 func TestLiveStreamsAreBounded(t *testing.T) {
+	t.Parallel()
 	s := newFastFixture(t, func(d *Deps) { d.Limits.Streams, d.Limits.StreamsViewer = 3, 3 })
 	for range 3 {
 		s.listen("/live/workers", "")
@@ -228,6 +234,7 @@ func TestLiveStreamsAreBounded(t *testing.T) {
 }
 
 func TestCloseAndLogoutEndStreams(t *testing.T) {
+	t.Parallel()
 	s := newAuthFixture(t)
 	s.login("viewer-token")
 	l := s.listen("/live/workers", "")
@@ -250,6 +257,8 @@ func TestCloseAndLogoutEndStreams(t *testing.T) {
 }
 
 func TestSlowReadersAreDropped(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newFastFixture(t, func(d *Deps) { d.Limits.WriteTimeout, d.Limits.KeepAlive = 100*time.Millisecond, 5*time.Millisecond })
 	s.addWorkers()
 	s.waitForModel()
@@ -296,6 +305,7 @@ func TestSlowReadersAreDropped(t *testing.T) {
 }
 
 func TestHostileTextCannotEndAnEvent(t *testing.T) {
+	t.Parallel()
 	w := &bufferResponse{}
 	sw := &streamWriter{w: w, rc: http.NewResponseController(w), timeout: time.Second}
 	if err := sw.event("7", "", []byte("a\r\n\r\nevent: evil\rdata: x\n\nid: 9")); err != nil && !errors.Is(err, http.ErrNotSupported) {
@@ -317,6 +327,8 @@ func (*bufferResponse) Flush()              {}
 // TestLivePageUnderLoad streams a page while events are appended as fast as possible. The rendering
 // rate must stay within its limit, and the page must end up showing the last event.
 func TestLivePageUnderLoad(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newFixture(t, nil) // default limits
 	s.addWorkers()
 	s.waitForModel()
@@ -325,7 +337,7 @@ func TestLivePageUnderLoad(t *testing.T) {
 		listeners[i] = s.listen("/live/", "")
 	}
 	begin, jobs := time.Now(), 0
-	for time.Since(begin) < 2*time.Second {
+	for time.Since(begin) < soaktest.Size(time.Second, time.Second, 2*time.Second) {
 		s.sim.submit(nil)
 		s.sim.runAllTasks()
 		jobs++

@@ -15,17 +15,20 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestEmptyOverviewSuggestsCommands(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.expectPage("/", "No jobs have run yet", "shardy run", "No workers yet", "shardy worker", "No mismatch", "No dead letter")
 }
 
 func TestOverviewCountsJobsAndShowsMismatches(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Figures = func(context.Context) (Figures, error) {
 			return Figures{Tiers: []TierFigures{{Tier: 3, Connected: 2, Idle: 1}}, WaitingSlots: 17, InFlight: 23}, nil
@@ -51,8 +54,10 @@ func TestOverviewCountsJobsAndShowsMismatches(t *testing.T) {
 }
 
 func TestNoBrokenLinks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newBusyFixture(t, nil)
-	pages := s.crawl(4)
+	pages := s.crawl(soaktest.Size(1, 1, 4))
 	for _, want := range []string{"/jobs", "/pipelines", "/deadletters", "/workers", "/events", "/projections", "/diagnostics"} {
 		if !slices.Contains(pages, want) {
 			t.Errorf("no page links to %s", want)
@@ -64,6 +69,7 @@ func TestNoBrokenLinks(t *testing.T) {
 }
 
 func TestOverviewSpans(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	for _, span := range []string{"", "?span=1h", "?span=6h", "?span=24h", "?span=nonsense"} {
 		s.expectPage("/"+span, "Verified jobs per second, last ")
@@ -71,6 +77,7 @@ func TestOverviewSpans(t *testing.T) {
 }
 
 func TestWorkersAreFilteredAndPaged(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.addWorkers()
 	for i := range 60 {
@@ -117,6 +124,7 @@ func between(s, from, to string) string {
 }
 
 func TestWorkerPageComparesClaimedAndMeasured(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Live = func([]byte) (LiveWorker, bool) { return LiveWorker{Credits: 3, InFlight: 5}, true }
 		d.Actions = &fakeActions{}
@@ -140,6 +148,7 @@ func TestWorkerPageComparesClaimedAndMeasured(t *testing.T) {
 }
 
 func TestWorkerActionsNeedAReason(t *testing.T) {
+	t.Parallel()
 	acts := &fakeActions{}
 	s := newFixture(t, func(d *Deps) { d.Actions = acts })
 	s.addWorkers()
@@ -172,6 +181,7 @@ func TestWorkerActionsNeedAReason(t *testing.T) {
 }
 
 func TestProjectionsAreShownAndRebuilt(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.addWorkers()
 	s.sim.submit(nil)
@@ -192,6 +202,7 @@ func TestProjectionsAreShownAndRebuilt(t *testing.T) {
 }
 
 func TestDiagnosticsShowSuppliedSections(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Diagnostics = func(context.Context) ([]Section, error) {
 			return []Section{
@@ -205,6 +216,7 @@ func TestDiagnosticsShowSuppliedSections(t *testing.T) {
 }
 
 func TestErrorPagesAreTyped(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Diagnostics = func(context.Context) ([]Section, error) { return nil, context.DeadlineExceeded }
 	})
@@ -220,6 +232,7 @@ func TestErrorPagesAreTyped(t *testing.T) {
 }
 
 func TestProjectionsPageReportsUnavailableLog(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.sim.log.Close()
 	deadline := time.Now().Add(testTimeout)
@@ -237,6 +250,7 @@ func TestProjectionsPageReportsUnavailableLog(t *testing.T) {
 // TestWhileTheReadModelIsBuilt opens a dashboard whose read model was corrupt and has not been
 // rebuilt yet.
 func TestWhileTheReadModelIsBuilt(t *testing.T) {
+	t.Parallel()
 	p := newSimulator(t)
 	p.submit(nil)
 	p.runAllTasks()
@@ -272,6 +286,7 @@ func TestWhileTheReadModelIsBuilt(t *testing.T) {
 }
 
 func TestNewRequiresDeps(t *testing.T) {
+	t.Parallel()
 	if _, err := New(Deps{}); !errors.Is(err, ErrDeps) {
 		t.Errorf("no dependencies: %v", err)
 	}

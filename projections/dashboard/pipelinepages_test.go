@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -78,6 +79,7 @@ func decodePNG(t testing.TB, a response) image.Image {
 // Partway through, the image contains the verified tiles and is transparent elsewhere. At the end
 // every pixel is correct, although one worker is dishonest.
 func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 2 }
@@ -135,6 +137,7 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 
 // The page lists the failed chunk and links to its dead letter.
 func TestPipelinePageListsFailedChunks(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
 	id := w.pipeline("numbers <b>", [][]byte{{1}, {2}, {3}}, nil)
@@ -159,6 +162,7 @@ func TestPipelinePageListsFailedChunks(t *testing.T) {
 }
 
 func TestEmptyPipelineListSuggestsCommand(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, nil)
 	s.expectText("/pipelines", "No pipelines yet", "shardy run primes.wasm")
 	if a := s.get("/pipelines/01k9x2v00000000000000000zz"); a.status != http.StatusNotFound {
@@ -168,6 +172,7 @@ func TestEmptyPipelineListSuggestsCommand(t *testing.T) {
 
 // A client cannot see other tenants' pipelines, and the viewer role cannot see outputs.
 func TestPipelineAccessControl(t *testing.T) {
+	t.Parallel()
 	s := newFixture(t, func(d *Deps) {
 		d.Access = tokens{"eve": {Name: "eve", Role: RoleOperator, Tenants: []string{"eve"}}, "eye": {Name: "eye", Role: RoleViewer}}
 	})
@@ -191,6 +196,8 @@ func TestPipelineAccessControl(t *testing.T) {
 
 // The grid of a pipeline with 1,200 chunks is paginated.
 func TestPipelineWithManyChunksStaysBounded(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newFixture(t, nil)
 	var inputs [][]byte
 	for i := range 1200 {
@@ -210,6 +217,7 @@ func TestPipelineWithManyChunksStaysBounded(t *testing.T) {
 
 // Painting stays within the canvas for any input and output.
 func TestMalformedTilesStayOnCanvas(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		input := rapid.SliceOfN(rapid.Byte(), 0, 40).Draw(t, "input")
 		if rapid.Bool().Draw(t, "plausible") {

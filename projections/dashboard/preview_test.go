@@ -13,12 +13,15 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // An output is shown as numbers of the job's element type, as text, as a re-encoded image, or as a
 // hex dump.
 func TestOutputPreviewFormats(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	img := image.NewPaletted(image.Rect(0, 0, 3, 2), color.Palette{color.White, color.Black})
 	var gifFile bytes.Buffer
 	if err := gif.Encode(&gifFile, img, nil); err != nil {
@@ -64,6 +67,7 @@ func TestOutputPreviewFormats(t *testing.T) {
 }
 
 func TestOversizedImagesAreNotDecoded(t *testing.T) {
+	t.Parallel()
 	var b bytes.Buffer
 	if err := png.Encode(&b, image.NewGray(image.Rect(0, 0, 4096, 1025))); err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 // The descriptions distinguish a partial recomputation by the referee from a full one, and name the
 // contradicted slots even without a verdict.
 func TestPartialRefereeCheckDescriptions(t *testing.T) {
+	t.Parallel()
 	fact := &eventv1.RefereeDecided{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED, RefutedSlots: []uint32{1, 4}, Detail: "1 workgroup of 1024",
 	}

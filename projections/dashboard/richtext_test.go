@@ -9,6 +9,7 @@ import (
 
 // Valid worker keys and entity IDs become links, and invalid ones do not.
 func TestDescriptionsLinkToEntities(t *testing.T) {
+	t.Parallel()
 	key := make([]byte, 32)
 	s := describeFact(&eventv1.AssignmentDispatched{Worker: key})
 	if want := "/workers/" + strings.Repeat("00", 32); s[1].Href != want {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -24,6 +25,7 @@ func admitted(original [32]byte, name []byte) *eventv1.Command {
 
 // A full ID or a unique prefix redirects to its item. An ambiguous prefix lists the matches.
 func TestSearchFindsEveryKindOfID(t *testing.T) {
+	t.Parallel()
 	original := sha256.Sum256([]byte("the primes"))
 	s := newFixture(t, func(d *Deps) {
 		d.ModuleNames = map[[32]byte]string{original: "primes"}
@@ -80,6 +82,7 @@ func TestSearchFindsEveryKindOfID(t *testing.T) {
 }
 
 func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
+	t.Parallel()
 	own, foreign := bytes.Repeat([]byte{0xa7}, 32), bytes.Repeat([]byte{0xb9}, 32)
 	s := newFixture(t, func(d *Deps) {
 		d.Actions = &fakeActions{}
@@ -105,6 +108,7 @@ func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
 // Pages show the name of a module that was admitted from a well-known original, and the hash of any
 // other.
 func TestModulesHaveNames(t *testing.T) {
+	t.Parallel()
 	original, unknown := sha256.Sum256([]byte("the primes")), sha256.Sum256([]byte("somebody's"))
 	s := newFixture(t, func(d *Deps) { d.ModuleNames = map[[32]byte]string{original: "primes"} })
 	w := s.sim
@@ -122,6 +126,8 @@ func TestModulesHaveNames(t *testing.T) {
 }
 
 func TestSearchFindsBlocksAndTransactions(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, m, all := newLedgerFixture(t, nil)
 	s.waitForModel()
 	for _, typed := range []string{hex.EncodeToString(all.slash), hex.EncodeToString(all.slash[:9])} {

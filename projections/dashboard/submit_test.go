@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // upload posts a multipart form. A field whose name starts with @ is sent as a file.
@@ -53,6 +54,8 @@ func (s *fixture) upload(path string, pairs ...string) response {
 // A client submits a job and a pipeline with the form. Invalid input is explained on the form's
 // page.
 func TestSubmitFromThePage(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	did := &fakeActions{}
 	s := newFixture(t, func(d *Deps) {
 		d.Actions, d.Limits.UploadBytes = did, 1000

@@ -11,6 +11,7 @@ import (
 // The GPU row appears only if the worker claims a GPU. It shows the reported model and the measured
 // speed.
 func TestWorkerGPURow(t *testing.T) {
+	t.Parallel()
 	line := func(claim *eventv1.Profile, mops uint64) string {
 		all, _ := compareClaims(&readmodel.Worker{Claim: claim, Proven: &eventv1.Proven{GpuMops: mops}})
 		i := slices.IndexFunc(all, func(c comparison) bool { return c.Name == "GPU" })

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func TestRemainingTime(t *testing.T) {
+	t.Parallel()
 	now := time.Unix(1_790_000_000, 0)
 	for _, c := range []struct {
 		want string
@@ -32,6 +34,7 @@ func TestRemainingTime(t *testing.T) {
 }
 
 func TestWorkerActivityChart(t *testing.T) {
+	t.Parallel()
 	now := time.Unix(1_790_000_000, 0).Truncate(time.Minute).Add(30 * time.Second)
 	ok := readmodel.Attempt{Outcome: readmodel.OutcomeReturned, Status: eventv1.ResultStatus_RESULT_STATUS_OK}
 	at := func(a readmodel.Attempt, ago time.Duration) readmodel.Attempt { a.Ended = now.Add(-ago); return a }
@@ -53,6 +56,8 @@ func TestWorkerActivityChart(t *testing.T) {
 // Zero counters are collapsed into one line, the overview shows latency, and the worker page shows
 // activity.
 func TestPagesShowLatencyAndActivityAndCollapseZeros(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := newBusyFixture(t, nil)
 	page := s.expectPage("/diagnostics", "81 231")
 	expectAbsent(t, page, "<dd><bdi>0</bdi></dd>")
