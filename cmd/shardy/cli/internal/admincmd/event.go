@@ -131,7 +131,7 @@ func plainFact(e *operatorv1.Event) any {
 	if err != nil {
 		return rawJSON(e.DataJson)
 	}
-	return core.SetFieldsToMap(fact.ProtoReflect())
+	return core.PopulatedFieldsToMap(fact.ProtoReflect())
 }
 
 func plainEnvelope(e *operatorv1.Event) any {
@@ -139,7 +139,7 @@ func plainEnvelope(e *operatorv1.Event) any {
 	if err != nil {
 		return rawJSON(e.MetaJson)
 	}
-	return core.SetFieldsToMap(env.ProtoReflect())
+	return core.PopulatedFieldsToMap(env.ProtoReflect())
 }
 
 func rawJSON(text string) json.RawMessage {

@@ -48,47 +48,47 @@ func CleanAddresses(text string) ([]string, error) {
 type AddressList struct {
 	all []string // at least one
 
-	mu  sync.Mutex
-	use int // index of the one in use
+	mu    sync.Mutex
+	index int // index of the one in use
 }
 
-func (x *AddressList) inUse() int {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.use
+func (l *AddressList) current() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.index
 }
 
 // leave goes on to the next address, unless somebody has left this one already.
-func (x *AddressList) leave(at int) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.use == at {
-		x.use = (at + 1) % len(x.all)
+func (l *AddressList) advance(failed int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.index == failed {
+		l.index = (failed + 1) % len(l.all)
 	}
 }
 
-type atKey struct{}
+type addressIndexKey struct{}
 
 // sender sends requests, which are made for the first address, to the one that their context names, or that is in use.
-type sender struct {
+type routingClient struct {
 	*http.Client
-	to *AddressList
+	addresses *AddressList
 }
 
-func (s sender) Do(r *http.Request) (*http.Response, error) {
-	at, ok := r.Context().Value(atKey{}).(int)
+func (c routingClient) Do(r *http.Request) (*http.Response, error) {
+	at, ok := r.Context().Value(addressIndexKey{}).(int)
 	if !ok {
-		at = s.to.inUse()
+		at = c.addresses.current()
 	}
 	if at != 0 {
-		u, err := url.Parse(s.to.all[at] + strings.TrimPrefix(r.URL.String(), s.to.all[0]))
+		u, err := url.Parse(c.addresses.all[at] + strings.TrimPrefix(r.URL.String(), c.addresses.all[0]))
 		if err != nil {
 			return nil, err
 		}
 		r = r.Clone(r.Context())
 		r.URL, r.Host = u, u.Host
 	}
-	res, err := s.Client.Do(r)
+	res, err := c.Client.Do(r)
 	if err == nil {
 		err = checkResponse(r, res)
 	}
@@ -100,66 +100,66 @@ func (s sender) Do(r *http.Request) (*http.Response, error) {
 
 // reaching brings a call to an orchestrator that answers. Reads, and calls whose repetition changes nothing, are made again
 // at the next address where one does not serve; any other only if nobody has heard it.
-type reaching struct {
-	to *AddressList
-	*answers
+type failover struct {
+	addresses *AddressList
+	*callHistory
 }
 
 // ample is how long an address may take for a call that others could answer; the last one may take any time. A process that
 // is frozen accepts connections and says nothing.
-const ample = 5 * time.Second
+const failoverTimeout = 5 * time.Second
 
-var errSilent = errors.New("no answer")
+var errNoResponse = errors.New("no answer")
 
-func (x reaching) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (f failover) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		var missed unreached
+		var failures allFailedError
 		for {
-			at := x.to.inUse()
-			last := len(missed.errs) == len(x.to.all)-1
-			res, err := askAt(ctx, at, !last && isBrief(req), next, req)
+			at := f.addresses.current()
+			last := len(failures.errs) == len(f.addresses.all)-1
+			res, err := callAddress(ctx, at, !last && expectsQuickResponse(req), next, req)
 			if err == nil {
-				x.answered.Store(true)
+				f.answered.Store(true)
 				switch req.Any().(type) {
 				case *operatorv1.SubmitJobsRequest, *operatorv1.SubmitPipelineRequest:
-					x.submitted.Store(true)
+					f.submitted.Store(true)
 				}
 				return res, nil
 			}
-			where := x.to.all[at]
-			if ctx.Err() != nil || !isAway(err) {
-				return res, explained(where, req.Spec().Procedure, err)
+			address := f.addresses.all[at]
+			if ctx.Err() != nil || !shouldFailOver(err) {
+				return res, explainCallError(address, req.Spec().Procedure, err)
 			}
-			x.to.leave(at)
+			f.addresses.advance(at)
 			switch {
-			case len(x.to.all) == 1:
-				return res, explained(where, req.Spec().Procedure, err)
-			case !unheard(err) && !repeatable(req):
-				return res, Exitf(ExitUnavailable, "%s may have done it or not, so no other was asked: %w", where, err)
+			case len(f.addresses.all) == 1:
+				return res, explainCallError(address, req.Spec().Procedure, err)
+			case !wasNotDelivered(err) && !isIdempotent(req):
+				return res, Exitf(ExitUnavailable, "%s may have done it or not, so no other was asked: %w", address, err)
 			}
-			if missed.add(where, err); last {
-				return res, &missed
+			if failures.add(address, err); last {
+				return res, &failures
 			}
 		}
 	}
 }
 
-func askAt(ctx context.Context, at int, brief bool, next connect.UnaryFunc, req connect.AnyRequest) (connect.AnyResponse, error) {
-	asked := context.WithValue(ctx, atKey{}, at)
-	if brief {
+func callAddress(ctx context.Context, index int, limited bool, next connect.UnaryFunc, req connect.AnyRequest) (connect.AnyResponse, error) {
+	callCtx := context.WithValue(ctx, addressIndexKey{}, index)
+	if limited {
 		var cancel context.CancelFunc
-		asked, cancel = context.WithTimeoutCause(asked, ample, errSilent)
+		callCtx, cancel = context.WithTimeoutCause(callCtx, failoverTimeout, errNoResponse)
 		defer cancel()
 	}
-	res, err := next(asked, req)
-	if err != nil && ctx.Err() == nil && asked.Err() != nil {
-		err = connect.NewError(connect.CodeUnavailable, fmt.Errorf("%w within %s", errSilent, ample))
+	res, err := next(callCtx, req)
+	if err != nil && ctx.Err() == nil && callCtx.Err() != nil {
+		err = connect.NewError(connect.CodeUnavailable, fmt.Errorf("%w within %s", errNoResponse, failoverTimeout))
 	}
-	return res, closed(ctx, err)
+	return res, mapClosedConnection(ctx, err)
 }
 
 // isAway reports whether an error is of the way to an orchestrator, or says that this one cannot serve now.
-func isAway(err error) bool {
+func shouldFailOver(err error) bool {
 	if isRefusal(err) { // the proxy of another address may accept the request, but credentials and paths are the same everywhere
 		code := connect.CodeOf(err)
 		return code == connect.CodeResourceExhausted || code == connect.CodeFailedPrecondition
@@ -168,14 +168,14 @@ func isAway(err error) bool {
 }
 
 // unheard reports whether nobody was there who could have heard a call.
-func unheard(err error) bool {
+func wasNotDelivered(err error) bool {
 	e, ok := errors.AsType[*net.OpError](err)
 	return ok && e.Op == "dial" || isRefusal(err)
 }
 
 // repeatable reports whether a call may be made twice: it changes nothing, carries a request id, or names what it makes by
 // its content.
-func repeatable(req connect.AnyRequest) bool {
+func isIdempotent(req connect.AnyRequest) bool {
 	if req.Spec().IdempotencyLevel == connect.IdempotencyNoSideEffects {
 		return true
 	}
@@ -193,71 +193,71 @@ func repeatable(req connect.AnyRequest) bool {
 
 // requestID is what a submission carries: what the user has given, or, where it may be made again elsewhere, one of its own.
 // With one address there is none, and the orchestrator chooses an id that suits it.
-func (x *AddressList) RequestID(given string) string {
-	if given != "" || len(x.all) == 1 {
+func (l *AddressList) RequestID(given string) string {
+	if given != "" || len(l.all) == 1 {
 		return given
 	}
 	return rand.Text()
 }
 
 // isBrief reports whether a call is answered soon by who can, whatever the line: it may be made again where it is not.
-func isBrief(req connect.AnyRequest) bool {
+func expectsQuickResponse(req connect.AnyRequest) bool {
 	_, large := req.Any().(*operatorv1.PutBlobRequest)
-	return !large && !ofLedger(req.Spec().Procedure) && repeatable(req) // the ledger's are waited for, and read in bulk
+	return !large && !isLedgerProcedure(req.Spec().Procedure) && isIdempotent(req) // the ledger's are waited for, and read in bulk
 }
 
-func ofLedger(procedure string) bool {
+func isLedgerProcedure(procedure string) bool {
 	return strings.HasPrefix(procedure, "/"+op.LedgerServiceName+"/")
 }
 
 // explained says where nobody answered, or where there is no ledger or cluster.
-func explained(at, procedure string, err error) error {
+func explainCallError(address, procedure string, err error) error {
 	e, ok := errors.AsType[*connect.Error](err)
 	switch {
 	case !ok:
 	case e.Code() == connect.CodeUnavailable && len(e.Details()) == 0:
-		return Exitf(ExitUnavailable, "no orchestrator answers at %s%s: %w", at, startHint(at), err)
-	case e.Code() == connect.CodeUnimplemented && (ofLedger(procedure) || strings.HasPrefix(procedure, "/"+op.MeshServiceName+"/")):
-		return Exitf(ExitRefused, "the orchestrator at %s shares no ledger (serve --mesh): %w", at, err)
+		return Exitf(ExitUnavailable, "no orchestrator answers at %s%s: %w", address, startHint(address), err)
+	case e.Code() == connect.CodeUnimplemented && (isLedgerProcedure(procedure) || strings.HasPrefix(procedure, "/"+op.MeshServiceName+"/")):
+		return Exitf(ExitRefused, "the orchestrator at %s shares no ledger (serve --mesh): %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && strings.HasPrefix(procedure, "/"+op.ClusterServiceName+"/"):
-		return Exitf(ExitRefused, "the orchestrator at %s is in no cluster (serve --cluster): %w", at, err)
+		return Exitf(ExitRefused, "the orchestrator at %s is in no cluster (serve --cluster): %w", address, err)
 	}
 	return err
 }
 
 // startHint says how there would be an orchestrator on this machine.
-func startHint(at string) string {
-	u, err := url.Parse(at)
+func startHint(address string) string {
+	u, err := url.Parse(address)
 	if err != nil || u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
 		return ""
 	}
 	return " (shardy dev starts one with workers)"
 }
 
-func (x reaching) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+func (f failover) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return next
 }
 
-func (x reaching) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (f failover) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return next
 }
 
 // unreached says why none of several addresses could serve.
-type unreached struct {
-	at   []string
-	errs []error
+type allFailedError struct {
+	addresses []string
+	errs      []error
 }
 
-func (u *unreached) add(at string, err error) {
-	u.at, u.errs = append(u.at, at), append(u.errs, err)
+func (u *allFailedError) add(at string, err error) {
+	u.addresses, u.errs = append(u.addresses, at), append(u.errs, err)
 }
 
-func (u *unreached) Error() string {
+func (u *allFailedError) Error() string {
 	all := make([]string, len(u.errs))
 	for i, err := range u.errs {
-		all[i] = u.at[i] + ": " + err.Error()
+		all[i] = u.addresses[i] + ": " + err.Error()
 	}
 	return "none of the orchestrators serves: " + strings.Join(all, "; ")
 }
 
-func (u *unreached) Unwrap() []error { return u.errs }
+func (u *allFailedError) Unwrap() []error { return u.errs }

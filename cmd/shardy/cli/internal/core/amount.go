@@ -16,41 +16,41 @@ const MicroPerUnit = 1_000_000
 const AmountHelp = "Amounts are in units, with at most six places: 12.5. A unit has 1,000,000 micro-units, which is what --json counts in."
 
 // parseAmount reads an amount in units and returns micro-units.
-func ParseAmount(what, text string) (uint64, error) {
+func ParseAmount(name, text string) (uint64, error) {
 	if _, err := written.Fraction(text); err != nil {
-		return 0, Usagef("%s %w", what, err)
+		return 0, Usagef("%s %w", name, err)
 	}
 	whole, part, dotted := strings.Cut(text, ".")
-	if !digits(whole) || dotted && (!digits(part) || len(part) > 6) || len(whole) > 20 {
-		return 0, Usagef("%s %q: want units with at most six places, for example 12.5", what, text)
+	if !allDigits(whole) || dotted && (!allDigits(part) || len(part) > 6) || len(whole) > 20 {
+		return 0, Usagef("%s %q: want units with at most six places, for example 12.5", name, text)
 	}
 	units, err := strconv.ParseUint(whole, 10, 64)
 	if err != nil || units > ledger.MaxSupply/MicroPerUnit {
-		return 0, Usagef("%s %q: more than there can be", what, text)
+		return 0, Usagef("%s %q: more than there can be", name, text)
 	}
 	micro := uint64(0)
 	if dotted {
 		micro, err = strconv.ParseUint(part+strings.Repeat("0", 6-len(part)), 10, 64)
 		if err != nil {
-			return 0, Usagef("%s %q: %w", what, text, err)
+			return 0, Usagef("%s %q: %w", name, text, err)
 		}
 	}
 	if sum := units*MicroPerUnit + micro; sum <= ledger.MaxSupply {
 		return sum, nil
 	}
-	return 0, Usagef("%s %q: more than there can be", what, text)
+	return 0, Usagef("%s %q: more than there can be", name, text)
 }
 
 // someAmount is parseAmount of what must be more than nothing.
-func ParsePositiveAmount(what, text string) (uint64, error) {
-	n, err := ParseAmount(what, text)
+func ParsePositiveAmount(name, text string) (uint64, error) {
+	n, err := ParseAmount(name, text)
 	if err == nil && n == 0 {
-		err = Usagef("%s %q: want more than nothing", what, text)
+		err = Usagef("%s %q: want more than nothing", name, text)
 	}
 	return n, err
 }
 
-func digits(s string) bool {
+func allDigits(s string) bool {
 	return s != "" && strings.Trim(s, "0123456789") == ""
 }
 

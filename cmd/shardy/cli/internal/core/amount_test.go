@@ -27,7 +27,7 @@ func TestAmounts(t *testing.T) {
 }
 
 // TestAmountsAsTheyArePrinted can be typed in again.
-func TestAmountsAsTheyArePrinted(t *testing.T) {
+func TestAmountRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Uint64Range(0, ledger.MaxSupply).Draw(t, "n")
 		if got, err := ParseAmount("amount", FormatUnits(n)); err != nil || got != n {
@@ -36,7 +36,7 @@ func TestAmountsAsTheyArePrinted(t *testing.T) {
 	})
 }
 
-func TestParts(t *testing.T) {
+func TestFormatPercent(t *testing.T) {
 	for ppm, want := range map[uint64]string{0: "0 %", 10_000: "1 %", 500_000: "50 %", 1_000_000: "100 %", 12_300: "1.23 %", 15_000: "1.5 %", 484_375: "48.44 %"} {
 		if got := FormatPercent(ppm); got != want {
 			t.Errorf("%d is %s, want %s", ppm, got, want)

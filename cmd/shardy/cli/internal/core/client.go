@@ -29,11 +29,11 @@ type Client struct {
 	op.ClusterServiceClient
 
 	Addresses *AddressList
-	*answers
+	*callHistory
 }
 
 // answers remembers whether any orchestrator has ever answered, and whether one has accepted work from this command.
-type answers struct{ answered, submitted atomic.Bool }
+type callHistory struct{ answered, submitted atomic.Bool }
 
 // dial reads the settings; the first call connects.
 func (a *App) Dial() (*Client, error) {
@@ -50,15 +50,15 @@ func (a *App) Dial() (*Client, error) {
 
 // dialAt speaks to an orchestrator, or to whichever of several serves.
 func DialAt(token string, all ...string) *Client {
-	to, answers := &AddressList{all: all}, new(answers)
-	h, at := sender{&http.Client{Transport: bearer{token, connections}}, to}, all[0]
-	opts := connect.WithInterceptors(reaching{to, answers}, insistent)
+	addresses, history := &AddressList{all: all}, new(callHistory)
+	h, at := routingClient{&http.Client{Transport: bearerTransport{token, sharedTransport}}, addresses}, all[0]
+	opts := connect.WithInterceptors(failover{addresses, history}, retryLedgerReads)
 	return &Client{
 		op.NewJobServiceClient(h, at, opts), op.NewPipelineServiceClient(h, at, opts), op.NewModuleServiceClient(h, at, opts),
 		op.NewWorkerServiceClient(h, at, opts), op.NewDeadLetterServiceClient(h, at, opts),
 		op.NewEventServiceClient(h, at, opts), op.NewAuditServiceClient(h, at, opts), op.NewSystemServiceClient(h, at, opts),
 		op.NewLedgerServiceClient(h, at, opts), op.NewMeshServiceClient(h, at, opts), op.NewClusterServiceClient(h, at, opts),
-		to, answers,
+		addresses, history,
 	}
 }
 
@@ -66,18 +66,18 @@ func DialAt(token string, all ...string) *Client {
 const ParallelUploads = 8
 
 // connections are kept while an upload uses them.
-var connections = func() *http.Transport {
+var sharedTransport = func() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.MaxIdleConnsPerHost = ParallelUploads
 	return t
 }()
 
-type bearer struct {
+type bearerTransport struct {
 	token string
 	next  http.RoundTripper
 }
 
-func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
+func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if b.token != "" {
 		r = r.Clone(r.Context())
 		r.Header.Set("Authorization", "Bearer "+b.token)
@@ -87,12 +87,12 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // insistent asks again when the ledger's door says that this address has asked too often: to verify a ledger is to read all
 // of it.
-var insistent = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
+var retryLedgerReads = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		for wait := 100 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
 			res, err := next(ctx, req)
 			if connect.CodeOf(err) != connect.CodeResourceExhausted || req.Spec().IdempotencyLevel != connect.IdempotencyNoSideEffects ||
-				!ofLedger(req.Spec().Procedure) || isRefusal(err) {
+				!isLedgerProcedure(req.Spec().Procedure) || isRefusal(err) {
 				return res, err
 			}
 			select {
@@ -132,12 +132,12 @@ func Receive[T any](stream *connect.ServerStreamForClient[T], err error, do func
 			return err
 		}
 	}
-	return broken(stream.Err())
+	return explainStreamError(stream.Err())
 }
 
 // closed tells a connection that was closed in the middle of a request, which connect reports as cancelled, from a request
 // that was given up here.
-func closed(ctx context.Context, err error) error {
+func mapClosedConnection(ctx context.Context, err error) error {
 	if e, ok := errors.AsType[*connect.Error](err); ok && e.Code() == connect.CodeCanceled && len(e.Details()) == 0 && ctx.Err() == nil {
 		return connect.NewError(connect.CodeUnavailable, errors.New("the connection was closed"))
 	}
@@ -145,7 +145,7 @@ func closed(ctx context.Context, err error) error {
 }
 
 // broken says in plain words that the connection ended in the middle of a stream.
-func broken(err error) error {
+func explainStreamError(err error) error {
 	if e, ok := errors.AsType[*connect.Error](err); ok && len(e.Details()) == 0 && strings.Contains(e.Message(), "EOF") {
 		return Exitf(ExitUnavailable, "the connection to the orchestrator broke: %w", err)
 	}

@@ -102,7 +102,7 @@ func ExitCode(err error) int {
 }
 
 // failure is an error as --json prints it.
-type failure struct {
+type jsonError struct {
 	Error  string `json:"error"`
 	Exit   int    `json:"exit"`
 	Code   string `json:"code,omitempty"`   // of the API, for example not_found
@@ -118,7 +118,7 @@ type reasoner interface {
 // report prints an error and returns the exit code.
 func (a *App) ReportError(err error) int {
 	message := redact.Text(err.Error())
-	f := failure{Error: message, Exit: ExitCode(err)}
+	f := jsonError{Error: message, Exit: ExitCode(err)}
 	switch {
 	case f.Exit == ExitTimeout && a.Timeout > 0:
 		f.Error = fmt.Sprintf("gave up after %s", a.Timeout)

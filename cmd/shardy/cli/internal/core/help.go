@@ -31,7 +31,7 @@ func WrapUsageErrors(c *cobra.Command) {
 			if len(args) == 0 {
 				return c.Help()
 			}
-			return unknownVerb(c, args[0])
+			return unknownSubcommand(c, args[0])
 		}
 	}
 	for _, sub := range c.Commands() {
@@ -40,7 +40,7 @@ func WrapUsageErrors(c *cobra.Command) {
 }
 
 // unknownVerb refuses a word that is no command, and names the one that it looks like.
-func unknownVerb(c *cobra.Command, word string) error {
+func unknownSubcommand(c *cobra.Command, word string) error {
 	return Usagef("unknown command %q for %q%s", word, c.CommandPath(), didYouMean("", c.SuggestionsFor(word)))
 }
 
@@ -59,7 +59,7 @@ func argumentError(c *cobra.Command, args []string, err error) string {
 	case len(args) < len(names) && !strings.HasPrefix(names[len(args)], "["):
 		return fmt.Sprintf("%s is missing: %s %s", names[len(args)], c.CommandPath(), strings.Join(names, " "))
 	case len(args) > 0 && c.HasSubCommands(): // a noun that does something itself
-		return strings.TrimSuffix(unknownVerb(c, args[0]).Error(), "\n")
+		return strings.TrimSuffix(unknownSubcommand(c, args[0]).Error(), "\n")
 	case len(args) > len(names) && !many:
 		return fmt.Sprintf("%q is too much: %s", args[len(names)], strings.TrimSpace(c.CommandPath()+" "+strings.Join(names, " ")))
 	}
@@ -91,21 +91,21 @@ func FitHelp(root *cobra.Command, width int) {
 		c.SetOut(&text)
 		help(c, args)
 		c.SetOut(out)
-		fmt.Fprint(out, fit(text.String(), width))
+		fmt.Fprint(out, reflowHelp(text.String(), width))
 	})
 }
 
 // fit breaks sentences anew, and lines of lists under their second column. Examples stay: they are to be copied.
-func fit(help string, width int) string {
+func reflowHelp(help string, width int) string {
 	about, lists, _ := strings.Cut(help, "Usage:\n")
 	lines := strings.Split("Usage:\n"+lists, "\n")
 	example := false
 	for i, line := range lines {
 		if example = line == "Examples:" || example && line != ""; !example {
-			lines[i] = hang(line, width)
+			lines[i] = wrapListLine(line, width)
 		}
 	}
-	return wrap(about, width) + strings.Join(lines, "\n")
+	return wrapText(about, width) + strings.Join(lines, "\n")
 }
 
 var (
@@ -114,7 +114,7 @@ var (
 )
 
 // hang breaks one line of a list.
-func hang(line string, width int) string {
+func wrapListLine(line string, width int) string {
 	if len(line) <= width {
 		return line
 	}
@@ -124,13 +124,13 @@ func hang(line string, width int) string {
 	}
 	if len(first) > width/2 {
 		first = line[:len(line)-len(strings.TrimLeft(line, " "))] + "    "
-		return first[4:] + strings.ReplaceAll(wrap(strings.TrimSpace(line), width-len(first)), "\n", "\n"+first)
+		return first[4:] + strings.ReplaceAll(wrapText(strings.TrimSpace(line), width-len(first)), "\n", "\n"+first)
 	}
-	return first + strings.ReplaceAll(wrap(line[len(first):], width-len(first)), "\n", "\n"+strings.Repeat(" ", len(first)))
+	return first + strings.ReplaceAll(wrapText(line[len(first):], width-len(first)), "\n", "\n"+strings.Repeat(" ", len(first)))
 }
 
 // wrap breaks lines at blanks. A line that was long enough to be broken by hand goes on with the next one.
-func wrap(text string, width int) string {
+func wrapText(text string, width int) string {
 	var out strings.Builder
 	column := 0
 	previous := 0 // length of the line before

@@ -50,7 +50,7 @@ func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 			// Join would clean the path, and after a symbolic link ".." is not the lexical parent.
 			f := DirFile{Path: strings.TrimSuffix(path, string(filepath.Separator)) + string(filepath.Separator) + e.Name(), Name: filepath.Join(name, e.Name())}
 			var omitted string
-			switch f.Info, omitted, err = examine(f.Path, e, hidden); {
+			switch f.Info, omitted, err = statEntry(f.Path, e, hidden); {
 			case err != nil:
 			case omitted != "":
 				a.AddNotes(fmt.Sprintf("%s is left out: %s", f.Path, omitted))
@@ -70,7 +70,7 @@ func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 }
 
 // examine returns what a directory entry leads to, or the reason why it is no input.
-func examine(path string, e fs.DirEntry, hidden bool) (info fs.FileInfo, omitted string, err error) {
+func statEntry(path string, e fs.DirEntry, hidden bool) (info fs.FileInfo, omitted string, err error) {
 	if !hidden && strings.HasPrefix(e.Name(), ".") {
 		return nil, "its name begins with a dot (--hidden includes it)", nil
 	}

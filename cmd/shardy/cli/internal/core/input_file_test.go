@@ -17,7 +17,7 @@ import (
 
 // TestPolicyFileOfToday: what policy show has printed into users' files stays a whole policy. A field that the policy gets
 // must be one that may be missing.
-func TestPolicyFileOfToday(t *testing.T) {
+func TestReleasedPolicyFileStillParses(t *testing.T) {
 	data, err := os.ReadFile("testdata/policy.json")
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +84,7 @@ func TestNumberFlags(t *testing.T) {
 }
 
 // TestKeyFilesAsEditorsSaveThem: a worker's key is a line of text, and somebody opens it in an editor one day.
-func TestKeyFilesAsEditorsSaveThem(t *testing.T) {
+func TestKeyFileSurvivesTextEditors(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "worker.key")
 	key, err := agent.LoadKey(name)
 	if err != nil {

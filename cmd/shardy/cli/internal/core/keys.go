@@ -86,13 +86,13 @@ func decodePublic(text string) (ed25519.PublicKey, bool) {
 
 // publicOf reads a public key, or takes it from the file of a private one or from the data folder of an orchestrator. A line
 // of hex in a file is a worker's private key, unless the file is called .pub.
-func LoadPublicKey(what, text string) (ed25519.PublicKey, error) {
+func LoadPublicKey(name, text string) (ed25519.PublicKey, error) {
 	if key, ok := decodePublic(text); ok {
 		return key, nil
 	}
 	info, err := os.Stat(text)
 	if err != nil {
-		return nil, Usagef("%s %q: neither a public key (hex or base 64) nor a key file nor a data folder", what, text)
+		return nil, Usagef("%s %q: neither a public key (hex or base 64) nor a key file nor a data folder", name, text)
 	}
 	if !info.IsDir() {
 		data, err := written.File(text, MaxKeyFile)

@@ -14,7 +14,7 @@ import (
 )
 
 // TestKeysOfEveryKind: workers and orchestrators keep their keys as they do, and both can sign.
-func TestKeysOfEveryKind(t *testing.T) {
+func TestLoadKeysInEveryFormat(t *testing.T) {
 	dir := t.TempDir()
 	worker, err := agent.LoadKey(filepath.Join(dir, "worker.key"))
 	if err != nil {

@@ -13,9 +13,9 @@ import (
 )
 
 // number is a flag whose text is read as people mean it. A configuration sets it by the same way.
-type number struct{ pflag.Value }
+type numberValue struct{ pflag.Value }
 
-func (n number) Set(text string) (err error) {
+func (n numberValue) Set(text string) (err error) {
 	want := "a whole number, for example 100000"
 	plain := text
 	switch n.Type() {
@@ -44,8 +44,8 @@ func ReadNumbers(c *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
 		switch f.Value.Type() {
 		case "int", "int8", "int16", "int32", "int64", "uint", "uint8", "uint16", "uint32", "uint64", "float32", "float64", "duration":
-			if _, done := f.Value.(number); !done {
-				f.Value = number{f.Value}
+			if _, done := f.Value.(numberValue); !done {
+				f.Value = numberValue{f.Value}
 				if f.DefValue == "0s" {
 					f.DefValue = "0" // which the help leaves out
 				}

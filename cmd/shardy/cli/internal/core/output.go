@@ -32,12 +32,12 @@ func (a *App) PrintMessage(m proto.Message) error { return a.PrintJSON(MessageTo
 
 // plainMessage turns a message into what JSON.md promises: names as in the schema, every scalar, bytes in hex, 64-bit
 // numbers as numbers, enum values in lower case without their type's name; messages that are not set are left out.
-func MessageToMap(m protoreflect.Message) map[string]any { return plain(m, true) }
+func MessageToMap(m protoreflect.Message) map[string]any { return messageToMap(m, true) }
 
 // setFields is plainMessage without the fields that are not set: facts are long enough.
-func SetFieldsToMap(m protoreflect.Message) map[string]any { return plain(m, false) }
+func PopulatedFieldsToMap(m protoreflect.Message) map[string]any { return messageToMap(m, false) }
 
-func plain(m protoreflect.Message, all bool) map[string]any {
+func messageToMap(m protoreflect.Message, all bool) map[string]any {
 	out := map[string]any{}
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
@@ -49,21 +49,21 @@ func plain(m protoreflect.Message, all bool) map[string]any {
 			list := m.Get(f).List()
 			items := make([]any, list.Len())
 			for j := range items {
-				items[j] = plainValue(f, list.Get(j), all)
+				items[j] = fieldValue(f, list.Get(j), all)
 			}
 			out[name] = items
 		case f.Kind() == protoreflect.MessageKind && !m.Has(f):
 		default:
-			out[name] = plainValue(f, m.Get(f), all)
+			out[name] = fieldValue(f, m.Get(f), all)
 		}
 	}
 	return out
 }
 
-func plainValue(f protoreflect.FieldDescriptor, v protoreflect.Value, all bool) any {
+func fieldValue(f protoreflect.FieldDescriptor, v protoreflect.Value, all bool) any {
 	switch f.Kind() {
 	case protoreflect.MessageKind:
-		return plain(v.Message(), all)
+		return messageToMap(v.Message(), all)
 	case protoreflect.BytesKind:
 		return hex.EncodeToString(v.Bytes())
 	case protoreflect.EnumKind:

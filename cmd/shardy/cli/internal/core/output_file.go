@@ -64,13 +64,13 @@ func FindDestination(name string) (d Destination, err error) {
 		return d, Usagef("%s is a folder: name a file in it", name)
 	case !d.old.Mode().IsRegular():
 		d.Name, d.Direct = name, true
-		return d, MayWrite(name)
+		return d, CheckWritable(name)
 	}
 	if d.Name, d.Direct, err = followLinks(name); err != nil || d.Direct {
 		return d, err
 	}
 	if d.old != nil {
-		if err := MayWrite(d.Name); err != nil {
+		if err := CheckWritable(d.Name); err != nil {
 			return d, err
 		}
 	}
@@ -82,7 +82,7 @@ func FindDestination(name string) (d Destination, err error) {
 	if !info.IsDir() {
 		return d, Usagef("%s is no folder", dir)
 	}
-	if err := MayWrite(dir); err != nil {
+	if err := CheckWritable(dir); err != nil {
 		return d, fmt.Errorf("the folder of %s: %w", name, err)
 	}
 	return d, nil
@@ -91,14 +91,14 @@ func FindDestination(name string) (d Destination, err error) {
 // maxLinks is how many links a name may lead through, as in Linux.
 const maxLinks = 40
 
-var openFiles = regexp.MustCompile(`^(/dev|/proc/[^/]+)/fd/$`)
+var fdDirPattern = regexp.MustCompile(`^(/dev|/proc/[^/]+)/fd/$`)
 
 // followLinks returns the name at the end of the links, also when nothing is there. What a process has open goes by a name
 // too (/dev/fd/3): that file is written into, whoever opened it goes on with it.
 func followLinks(name string) (end string, open bool, err error) {
 	for range maxLinks {
 		dir, _ := filepath.Split(name) // as it is: behind a link, ".." is not what the text says
-		if openFiles.MatchString(dir) {
+		if fdDirPattern.MatchString(dir) {
 			return name, true, nil
 		}
 		info, err := os.Lstat(name)
@@ -178,7 +178,7 @@ func OpenFile(ctx context.Context, name string) (*Output, error) {
 		return nil, err
 	}
 	if to.Direct {
-		return openAsIs(ctx, to.Name)
+		return openDirect(ctx, to.Name)
 	}
 	mode := fs.FileMode(0o666) // less what the user's umask takes
 	if to.old != nil {
@@ -189,7 +189,7 @@ func OpenFile(ctx context.Context, name string) (*Output, error) {
 		return nil, err
 	}
 	if to.old != nil {
-		keepOwner(f, to.old)
+		copyOwner(f, to.old)
 		if err := f.Chmod(mode); err != nil {
 			return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
@@ -209,7 +209,7 @@ func OpenFile(ctx context.Context, name string) (*Output, error) {
 }
 
 // openAsIs opens a pipe or device. Whoever waits for the reader of a pipe can still be interrupted.
-func openAsIs(ctx context.Context, name string) (*Output, error) {
+func openDirect(ctx context.Context, name string) (*Output, error) {
 	type opened struct {
 		file *os.File
 		err  error
@@ -226,11 +226,11 @@ func openAsIs(ctx context.Context, name string) (*Output, error) {
 		if o.err != nil {
 			return nil, o.err
 		}
-		wake := context.AfterFunc(ctx, func() {
+		stop := context.AfterFunc(ctx, func() {
 			_ = o.file.SetWriteDeadline(time.Unix(1, 0)) // a file that knows no deadlines does not wait either
 		})
 		return &Output{o.file, func(err error) error {
-			if !wake() && err != nil {
+			if !stop() && err != nil {
 				err = context.Cause(ctx)
 			}
 			return errors.Join(err, o.file.Close())

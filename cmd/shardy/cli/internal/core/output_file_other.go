@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// MayWrite knows only the mark against writing that such systems put on files.
-func MayWrite(name string) error {
+// CheckWritable knows only the mark against writing that such systems put on files.
+func CheckWritable(name string) error {
 	info, err := os.Stat(name)
 	if err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o200 == 0 {
 		err = &fs.PathError{Op: "write to", Path: name, Err: fs.ErrPermission}
@@ -16,7 +16,7 @@ func MayWrite(name string) error {
 	return err
 }
 
-func keepOwner(*os.File, fs.FileInfo) {}
+func copyOwner(*os.File, fs.FileInfo) {}
 
 // fileNumber returns a number that is the same for all names of a file, and rarely for different files.
 func fileNumber(info fs.FileInfo) uint64 { return uint64(info.ModTime().UnixNano() ^ info.Size()) }

@@ -23,7 +23,7 @@ func readFile(t *testing.T, name string) string {
 	return string(data)
 }
 
-func TestOutputKeepsWhatIsThere(t *testing.T) {
+func TestOutputPreservesModeAndSymlinks(t *testing.T) {
 	t.Chdir(t.TempDir())
 	a := &App{}
 	write := func(name, text string) {
@@ -121,7 +121,7 @@ func TestOutputIsInterrupted(t *testing.T) {
 }
 
 // TestOutputOfOpenFile: a file that a process has open is gone on with, not replaced.
-func TestOutputOfOpenFile(t *testing.T) {
+func TestOutputAppendsToOpenDescriptor(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "log")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -147,7 +147,7 @@ func TestOutputOfOpenFile(t *testing.T) {
 }
 
 // TestStdoutByName: what is not to be mixed with the answer asks for "-".
-func TestStdoutByName(t *testing.T) {
+func TestStdoutPathsBecomeDash(t *testing.T) {
 	for _, name := range []string{"/dev/stdout", "/dev/fd/1", "/proc/self/fd/1", "-"} {
 		var to string
 		if err := (OutputFlagValue{&to}).Set(name); err != nil || to != "-" {

@@ -11,7 +11,7 @@ import (
 )
 
 // mayWrite asks the system whether this user may write to a file or folder.
-func MayWrite(name string) error {
+func CheckWritable(name string) error {
 	if err := unix.Access(name, unix.W_OK); err != nil {
 		return &fs.PathError{Op: "write to", Path: name, Err: err}
 	}
@@ -20,7 +20,7 @@ func MayWrite(name string) error {
 
 // keepOwner gives a file the owner of the one whose place it takes. Only root can, and for everybody else the owner is the
 // same, or becomes the one who writes.
-func keepOwner(f *os.File, old fs.FileInfo) {
+func copyOwner(f *os.File, old fs.FileInfo) {
 	if s, ok := old.Sys().(*syscall.Stat_t); ok {
 		_ = f.Chown(int(s.Uid), int(s.Gid))
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // TestPlainForm is the contract's rules, one by one.
-func TestPlainForm(t *testing.T) {
+func TestMessageToMap(t *testing.T) {
 	m := &operatorv1.Job{
 		Id: "j", State: operatorv1.JobState_JOB_STATE_DEAD_LETTERED, SubmittedUs: 1 << 60, Wave: 1,
 		Spec:       &eventv1.JobSpec{Module: []byte{0xab, 0xcd}, Kind: 99},
@@ -33,7 +33,7 @@ func TestPlainForm(t *testing.T) {
 			t.Errorf("%s is in %s", not, got)
 		}
 	}
-	got, err = json.Marshal(SetFieldsToMap((&eventv1.Command{AtUs: 5, Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{}}}).ProtoReflect()))
+	got, err = json.Marshal(PopulatedFieldsToMap((&eventv1.Command{AtUs: 5, Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{}}}).ProtoReflect()))
 	if err != nil || string(got) != `{"ack_task":{},"at_us":5}` {
 		t.Errorf("a command is %s, %v", got, err)
 	}

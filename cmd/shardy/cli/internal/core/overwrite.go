@@ -46,13 +46,13 @@ func (s *fileSet) find(info fs.FileInfo) (name string, ok bool) {
 	return "", false
 }
 
-func overwrites(output, input string) error {
+func overwriteError(output, input string) error {
 	return Usagef("writing to %s would overwrite the input %s: choose another output", output, input)
 }
 
 func (g *FileGuard) addInput(name string, info fs.FileInfo) error {
 	if output, ok := g.outputs.find(info); ok {
-		return overwrites(output, name)
+		return overwriteError(output, name)
 	}
 	g.inputs.add(name, info)
 	return nil
@@ -60,7 +60,7 @@ func (g *FileGuard) addInput(name string, info fs.FileInfo) error {
 
 func (g *FileGuard) addOutput(name string, info fs.FileInfo) error {
 	if input, ok := g.inputs.find(info); ok {
-		return overwrites(name, input)
+		return overwriteError(name, input)
 	}
 	g.outputs.add(name, info)
 	return nil
@@ -146,12 +146,12 @@ var (
 )
 
 // givenValues is the value of an input flag. It remembers everything that it was set to.
-type givenValues struct {
+type trackedValue struct {
 	pflag.Value
 	all []string
 }
 
-func (g *givenValues) Set(text string) error {
+func (g *trackedValue) Set(text string) error {
 	g.all = append(g.all, text)
 	return g.Value.Set(text)
 }
@@ -160,7 +160,7 @@ func (g *givenValues) Set(text string) error {
 func TrackInputFlags(c *cobra.Command) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Value.Type() == "string" && slices.Contains(inputFlags, f.Name) {
-			f.Value = &givenValues{Value: f.Value}
+			f.Value = &trackedValue{Value: f.Value}
 		}
 	})
 	for _, sub := range c.Commands() {
@@ -181,14 +181,14 @@ func (a *App) checkFiles(c *cobra.Command) (err error) {
 func (a *App) checkFileFlag(c *cobra.Command, f *pflag.Flag) error {
 	name := f.Value.String()
 	switch v := f.Value.(type) {
-	case *givenValues:
+	case *trackedValue:
 		if len(v.all) > 1 {
 			return Usagef("--%s takes one value but was given %q and %q: run the command for each, or combine them into one input",
 				f.Name, v.all[0], v.all[1])
 		}
 		return a.DeclareInput(name)
 	case OutputFlagValue:
-		return errors.Join(checkStores(c, name), a.DeclareOutput(name))
+		return errors.Join(checkInputDirs(c, name), a.DeclareOutput(name))
 	}
 	if !slices.Contains(otherFileFlags, f.Name) {
 		return nil
@@ -200,7 +200,7 @@ func (a *App) checkFileFlag(c *cobra.Command, f *pflag.Flag) error {
 }
 
 // checkStores refuses an output that would replace a file in a directory that one of the inputDirFlags names.
-func checkStores(c *cobra.Command, output string) error {
+func checkInputDirs(c *cobra.Command, output string) error {
 	target, err := filepath.EvalSymlinks(output)
 	if err != nil || output == "-" || output == "" {
 		return nil // there is no file to replace

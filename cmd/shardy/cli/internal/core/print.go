@@ -18,7 +18,7 @@ import (
 // OneLine shows a text as one line that means what it looks like: what would move the cursor, colour or break the line, turn
 // the direction of writing around, or not be seen at all, is written as JSON escapes it. JSON stays the same JSON.
 func OneLine(s string) string {
-	if strings.IndexFunc(s, unseen) < 0 { // also true for U+FFFD, which bytes that are no text are read as
+	if strings.IndexFunc(s, needsEscape) < 0 { // also true for U+FFFD, which bytes that are no text are read as
 		return s
 	}
 	var b strings.Builder
@@ -33,10 +33,10 @@ func OneLine(s string) string {
 			b.WriteString(`\r`)
 		case r == '\t':
 			b.WriteString(`\t`)
-		case r > 0xffff && unseen(r):
+		case r > 0xffff && needsEscape(r):
 			high, low := utf16.EncodeRune(r)
 			fmt.Fprintf(&b, `\u%04x\u%04x`, high, low)
-		case r != utf8.RuneError && unseen(r):
+		case r != utf8.RuneError && needsEscape(r):
 			fmt.Fprintf(&b, `\u%04x`, r)
 		default:
 			b.WriteString(s[:size])
@@ -47,7 +47,7 @@ func OneLine(s string) string {
 }
 
 // unseen are the characters that a terminal does not show as themselves.
-func unseen(r rune) bool {
+func needsEscape(r rune) bool {
 	if r < utf8.RuneSelf {
 		return r < ' ' || r == 0x7f
 	}

@@ -14,92 +14,92 @@ import (
 
 // How a stream is taken up again after its connection broke.
 const (
-	firstPause = 100 * time.Millisecond
-	mostPause  = 5 * time.Second
-	quietly    = 2 * time.Second // what is mended by then is not worth a line
-	patience   = 10 * time.Minute
+	initialBackoff    = 100 * time.Millisecond
+	maxBackoff        = 5 * time.Second
+	outageReportDelay = 2 * time.Second // what is mended by then is not worth a line
+	reconnectTimeout  = 10 * time.Minute
 )
 
 // silence is how long a stream may say nothing when others could go on with it: a living orchestrator says something every
 // 15 seconds.
-const silence = 50 * time.Second
+const streamIdleTimeout = 50 * time.Second
 
 // lasting receives a stream to its end, as receive does, and opens it anew where its connection breaks, at the next address
 // if there are several: open asks for what is still missing. An orchestrator is not waited for when none has ever answered.
 func ReceiveWithRetry[T any](
 	ctx context.Context, a *App, api *Client, open func(context.Context) (*connect.ServerStreamForClient[T], error), do func(*T) (stop bool, err error),
 ) error {
-	var out Outage
-	var missed unreached
+	var outage Outage
+	var failures allFailedError
 	for {
-		at := api.Addresses.inUse()
-		streamed, quiet := listening(ctx, len(api.Addresses.all) > 1)
-		var own error // of do: no connection is to blame
-		stream, err := open(streamed)
+		at := api.Addresses.current()
+		streamCtx, watchdog := withIdleWatchdog(ctx, len(api.Addresses.all) > 1)
+		var handlerErr error // of do: no connection is to blame
+		stream, err := open(streamCtx)
 		err = Receive(stream, err, func(m *T) (bool, error) {
-			quiet.Stop() // do may take any time
+			watchdog.Stop() // do may take any time
 			api.answered.Store(true)
-			out.Reset(a)
-			missed = unreached{}
+			outage.Reset(a)
+			failures = allFailedError{}
 			var stop bool
-			stop, own = do(m)
-			quiet.start()
-			return stop, own
+			stop, handlerErr = do(m)
+			watchdog.start()
+			return stop, handlerErr
 		})
-		err = closed(ctx, quiet.end(err))
-		if err == nil || own != nil || ctx.Err() != nil || !IsConnectionError(err) {
+		err = mapClosedConnection(ctx, watchdog.end(err))
+		if err == nil || handlerErr != nil || ctx.Err() != nil || !IsConnectionError(err) {
 			return err
 		}
-		api.Addresses.leave(at)
-		missed.add(api.Addresses.all[at], err)
-		_, all := errors.AsType[*unreached](err) // the call that came before the stream has asked them
-		if !all && len(missed.errs) < len(api.Addresses.all) {
+		api.Addresses.advance(at)
+		failures.add(api.Addresses.all[at], err)
+		_, allTried := errors.AsType[*allFailedError](err) // the call that came before the stream has asked them
+		if !allTried && len(failures.errs) < len(api.Addresses.all) {
 			continue
 		}
-		if !all && len(api.Addresses.all) > 1 {
-			err = &unreached{missed.at, missed.errs}
+		if !allTried && len(api.Addresses.all) > 1 {
+			err = &allFailedError{failures.addresses, failures.errs}
 		}
-		missed = unreached{}
-		meanwhile := ""
+		failures = allFailedError{}
+		workStatus := ""
 		if api.submitted.Load() {
-			meanwhile = "the work goes on, "
+			workStatus = "the work goes on, "
 		}
-		if !api.answered.Load() || !out.Wait(ctx, a, meanwhile, err) {
+		if !api.answered.Load() || !outage.Wait(ctx, a, workStatus, err) {
 			return err
 		}
 	}
 }
 
 // quiet ends a stream that says nothing for too long.
-type quiet struct {
+type idleWatchdog struct {
 	*time.Timer
-	on     bool
-	ctx    context.Context
-	cancel context.CancelCauseFunc
+	enabled bool
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
 }
 
-func listening(ctx context.Context, on bool) (context.Context, *quiet) {
-	q := &quiet{on: on}
-	q.ctx, q.cancel = context.WithCancelCause(ctx)
-	q.Timer = time.AfterFunc(silence, func() { q.cancel(errSilent) })
-	if !on {
-		q.Stop()
+func withIdleWatchdog(ctx context.Context, enabled bool) (context.Context, *idleWatchdog) {
+	w := &idleWatchdog{enabled: enabled}
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	w.Timer = time.AfterFunc(streamIdleTimeout, func() { w.cancel(errNoResponse) })
+	if !enabled {
+		w.Stop()
 	}
-	return q.ctx, q
+	return w.ctx, w
 }
 
-func (q *quiet) start() {
-	if q.on {
-		q.Reset(silence)
+func (w *idleWatchdog) start() {
+	if w.enabled {
+		w.Reset(streamIdleTimeout)
 	}
 }
 
 // end frees what the stream held, and says of its error when silence was the cause.
-func (q *quiet) end(err error) error {
-	q.Stop()
-	defer q.cancel(nil)
-	if err != nil && context.Cause(q.ctx) == errSilent {
-		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%w for %s", errSilent, silence))
+func (w *idleWatchdog) end(err error) error {
+	w.Stop()
+	defer w.cancel(nil)
+	if err != nil && context.Cause(w.ctx) == errNoResponse {
+		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%w for %s", errNoResponse, streamIdleTimeout))
 	}
 	return err
 }
@@ -124,35 +124,35 @@ func IsConnectionError(err error) bool {
 
 // outage is the time since a connection broke. The zero value: it stands.
 type Outage struct {
-	since time.Time
-	pause time.Duration
-	told  bool
+	since    time.Time
+	backoff  time.Duration
+	reported bool
 }
 
 // wait reports whether to try again, after a pause that grows. Meanwhile tells the user the state of the work.
-func (o *Outage) Wait(ctx context.Context, a *App, meanwhile string, err error) bool {
+func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error) bool {
 	if o.since.IsZero() {
-		o.since, o.pause = time.Now(), firstPause
+		o.since, o.backoff = time.Now(), initialBackoff
 	}
-	away := time.Since(o.since)
-	if away > patience {
+	elapsed := time.Since(o.since)
+	if elapsed > reconnectTimeout {
 		return false
 	}
-	if away > quietly && !o.told {
-		o.told = true
-		a.Logf("the connection to the orchestrator broke; %strying again for %s: %s", meanwhile, patience, err)
+	if elapsed > outageReportDelay && !o.reported {
+		o.reported = true
+		a.Logf("the connection to the orchestrator broke; %strying again for %s: %s", workStatus, reconnectTimeout, err)
 	}
 	select {
-	case <-time.After(o.pause):
+	case <-time.After(o.backoff):
 	case <-ctx.Done():
 		return false
 	}
-	o.pause = min(2*o.pause, mostPause)
+	o.backoff = min(2*o.backoff, maxBackoff)
 	return true
 }
 
 func (o *Outage) Reset(a *App) {
-	if o.told {
+	if o.reported {
 		a.Logf("connected again after %s", time.Since(o.since).Round(time.Second))
 	}
 	*o = Outage{}
@@ -163,17 +163,17 @@ func (o *Outage) Reset(a *App) {
 func Download[T any](
 	ctx context.Context, a *App, api *Client, to io.Writer, open func(context.Context) (*connect.ServerStreamForClient[T], error), data func(*T) []byte,
 ) (size uint64, err error) {
-	var have uint64 // of this connection's
+	var offset uint64 // of this connection's
 	err = ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[T], error) {
-		have = 0
+		offset = 0
 		return open(ctx)
 	}, func(m *T) (bool, error) {
 		part := data(m)
 		if x, ok := any(m).(interface{ GetAt() uint64 }); ok {
-			have = max(have, x.GetAt())
+			offset = max(offset, x.GetAt())
 		}
-		known := min(size-have, uint64(len(part)))
-		have += uint64(len(part))
+		known := min(size-offset, uint64(len(part)))
+		offset += uint64(len(part))
 		if part = part[known:]; len(part) == 0 {
 			return false, nil
 		}

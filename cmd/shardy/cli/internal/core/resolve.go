@@ -56,13 +56,13 @@ const (
 type IDLister func(token string) (ids []string, next string, err error)
 
 // complete finds the one id that begins with the text. Whole ids are taken as they are.
-func CompleteID(what, text string, whole func(string) bool, list IDLister) (string, error) {
+func CompleteID(kind, text string, isComplete func(string) bool, list IDLister) (string, error) {
 	text = strings.ToLower(strings.TrimSpace(text))
-	if whole(text) {
+	if isComplete(text) {
 		return text, nil
 	}
 	if len(text) < minPrefix {
-		return "", Usagef("%s %q: give the whole id or its first characters, at least %d", what, text, minPrefix)
+		return "", Usagef("%s %q: give the whole id or its first characters, at least %d", kind, text, minPrefix)
 	}
 	var found []string
 	token, seen := "", 0
@@ -83,11 +83,11 @@ func CompleteID(what, text string, whole func(string) bool, list IDLister) (stri
 	}
 	switch len(found) {
 	case 0:
-		return "", Exitf(ExitNotFound, "no %s begins with %q", what, text)
+		return "", Exitf(ExitNotFound, "no %s begins with %q", kind, text)
 	case 1:
 		return found[0], nil
 	default:
-		return "", Usagef("%s %q is not unique: %s, ...", what, text, strings.Join(found[:2], ", "))
+		return "", Usagef("%s %q is not unique: %s, ...", kind, text, strings.Join(found[:2], ", "))
 	}
 }
 

@@ -27,7 +27,7 @@ type Settings struct {
 }
 
 // maxBook bounds the file of saved contexts.
-const maxBook = 1 << 20
+const maxConfigFile = 1 << 20
 
 // book is the file of saved contexts.
 type Config struct {
@@ -49,7 +49,7 @@ type ResolvedSettings struct {
 	Genesis Setting `json:"genesis"`
 }
 
-func (a *App) bookPath() (string, error) {
+func (a *App) configPath() (string, error) {
 	dir := a.Env("XDG_CONFIG_HOME")
 	if dir == "" {
 		home := a.Env("HOME")
@@ -63,14 +63,14 @@ func (a *App) bookPath() (string, error) {
 
 // readBook reads the saved contexts. It refuses a file that others can read: it holds tokens.
 func (a *App) ReadConfig() (*Config, error) {
-	b := &Config{Contexts: map[string]Settings{}}
-	name, err := a.bookPath()
+	cfg := &Config{Contexts: map[string]Settings{}}
+	name, err := a.configPath()
 	if err != nil {
-		return b, nil // no home, no contexts
+		return cfg, nil // no home, no contexts
 	}
 	info, err := os.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return b, nil
+		return cfg, nil
 	}
 	if err != nil {
 		return nil, err
@@ -78,26 +78,26 @@ func (a *App) ReadConfig() (*Config, error) {
 	if info.Mode().Perm()&0o077 != 0 {
 		return nil, Exitf(ExitRefused, "%s holds tokens and others can read it: chmod 600 it", name)
 	}
-	data, err := written.File(name, maxBook)
+	data, err := written.File(name, maxConfigFile)
 	if err != nil {
 		return nil, err
 	}
-	if err := written.JSON(data, b); err != nil {
+	if err := written.JSON(data, cfg); err != nil {
 		return nil, Exitf(ExitUsage, "%s: %w", name, err)
 	}
-	if b.Contexts == nil {
-		b.Contexts = map[string]Settings{}
+	if cfg.Contexts == nil {
+		cfg.Contexts = map[string]Settings{}
 	}
-	return b, nil
+	return cfg, nil
 }
 
 // writeBook replaces the file as a whole.
-func (a *App) WriteConfig(b *Config) error {
-	name, err := a.bookPath()
+func (a *App) WriteConfig(cfg *Config) error {
+	name, err := a.configPath()
 	if err != nil {
 		return err
 	}
-	data, err := json.MarshalIndent(b, "", "  ")
+	data, err := json.MarshalIndent(cfg, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -109,28 +109,28 @@ func (a *App) WriteConfig(b *Config) error {
 
 // resolve applies flag before environment before file before default.
 func (a *App) ResolveSettings() (ResolvedSettings, error) {
-	b, err := a.ReadConfig()
+	cfg, err := a.ReadConfig()
 	if err != nil {
 		return ResolvedSettings{}, err
 	}
 	r := ResolvedSettings{
-		Context: pick(Setting{a.Flags.Context, "flag"}, Setting{a.Env("SHARDY_CONTEXT"), "env SHARDY_CONTEXT"}, Setting{b.Selected, "selected"}),
+		Context: firstSet(Setting{a.Flags.Context, "flag"}, Setting{a.Env("SHARDY_CONTEXT"), "env SHARDY_CONTEXT"}, Setting{cfg.Selected, "selected"}),
 	}
-	saved, ok := b.Contexts[r.Context.Value]
+	saved, ok := cfg.Contexts[r.Context.Value]
 	if !ok && r.Context.Value != "" {
 		return ResolvedSettings{}, Exitf(ExitUsage, "no context %q: see shardy context list", r.Context.Value)
 	}
 	from := "context " + r.Context.Value
-	r.Address = pick(Setting{a.Flags.Address, "flag"}, Setting{a.Env("SHARDY_ADDRESS"), "env SHARDY_ADDRESS"},
+	r.Address = firstSet(Setting{a.Flags.Address, "flag"}, Setting{a.Env("SHARDY_ADDRESS"), "env SHARDY_ADDRESS"},
 		Setting{saved.Address, from}, Setting{DefaultAddress, "default"})
-	r.Token = pick(Setting{a.Flags.Token, "flag"}, Setting{a.Env("SHARDY_TOKEN"), "env SHARDY_TOKEN"}, Setting{saved.Token, from})
-	r.Genesis = pick(Setting{saved.Genesis, from})
+	r.Token = firstSet(Setting{a.Flags.Token, "flag"}, Setting{a.Env("SHARDY_TOKEN"), "env SHARDY_TOKEN"}, Setting{saved.Token, from})
+	r.Genesis = firstSet(Setting{saved.Genesis, from})
 	all, err := CleanAddresses(r.Address.Value)
 	r.Address.Value = strings.Join(all, ",")
 	return r, err
 }
 
-func pick(choices ...Setting) Setting {
+func firstSet(choices ...Setting) Setting {
 	for _, c := range choices {
 		if c.Value != "" {
 			return c

@@ -7,7 +7,7 @@ import (
 )
 
 // maxShown bounds an answer that a terminal gets.
-const maxShown = 1 << 20
+const maxTerminalOutput = 1 << 20
 
 // shown collects an answer that goes to a terminal. It appears if a person can read it.
 type TerminalWriter struct {
@@ -15,12 +15,12 @@ type TerminalWriter struct {
 	text []byte // its beginning
 	size uint64
 
-	Hidden bool // it was no text
+	Suppressed bool // it was no text
 }
 
 func (s *TerminalWriter) Write(data []byte) (int, error) {
 	s.size += uint64(len(data))
-	if len(s.text)+len(data) <= maxShown {
+	if len(s.text)+len(data) <= maxTerminalOutput {
 		s.text = append(s.text, data...)
 	}
 	return len(data), nil
@@ -30,8 +30,8 @@ func (s *TerminalWriter) finish(err error) error {
 	if err != nil || s.size == 0 {
 		return err
 	}
-	if s.size > uint64(len(s.text)) || !readable(s.text) {
-		s.Hidden = true
+	if s.size > uint64(len(s.text)) || !isText(s.text) {
+		s.Suppressed = true
 		s.app.LogLine("the output is " + FormatBytes(s.size) + " and nothing to read on a terminal: write it with -o FILE, or into a pipe")
 		return nil
 	}
@@ -48,7 +48,7 @@ func (s *TerminalWriter) finish(err error) error {
 }
 
 // readable says whether bytes are text: letters and signs in lines.
-func readable(data []byte) bool {
+func isText(data []byte) bool {
 	return utf8.Valid(data) && strings.IndexFunc(string(data), func(r rune) bool {
 		return unicode.IsControl(r) && !strings.ContainsRune("\n\r\t", r) || r == utf8.RuneError
 	}) < 0

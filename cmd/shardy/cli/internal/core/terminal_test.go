@@ -7,7 +7,7 @@ import (
 )
 
 // TestTerminalGetsText: a person reads text; bytes do not reach the terminal, nor does text that steers it.
-func TestTerminalGetsText(t *testing.T) {
+func TestTerminalReceivesOnlyText(t *testing.T) {
 	for in, want := range map[string]string{
 		"one\ntwo\tthree":          "one\ntwo\tthree\n",
 		"dos\r\n":                  "dos\n",

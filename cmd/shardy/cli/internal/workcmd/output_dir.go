@@ -83,5 +83,5 @@ func CheckOutputDir(name string) error {
 	if err := os.MkdirAll(name, 0o755); err != nil {
 		return err
 	}
-	return core.MayWrite(name)
+	return core.CheckWritable(name)
 }

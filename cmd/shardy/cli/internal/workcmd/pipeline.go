@@ -205,7 +205,7 @@ func download(ctx context.Context, a *core.App, api *core.Client, id, to string)
 	}
 	size, err = WriteOutputs(ctx, a, api, id, out)
 	err = out.Finish(err)
-	if s, ok := out.Writer.(*core.TerminalWriter); ok && s.Hidden {
+	if s, ok := out.Writer.(*core.TerminalWriter); ok && s.Suppressed {
 		a.Logf("  it is kept:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
 	}
 	return size, err
