@@ -17,24 +17,24 @@ import (
 )
 
 // TestAppendsAheadAreToldInOrder lets many append at once, some with a wait and some without.
-func TestAppendsAheadAreToldInOrder(t *testing.T) {
+func TestAppendAheadCallbacksRunInOrder(t *testing.T) {
 	l := open(t, t.TempDir(), Options{groupEvents: 16})
 	defer l.Close()
 	const writers, each = 8, 200
-	type told struct {
+	type report struct {
 		pos     events.Position
 		durable uint64 // when it was told
 	}
 	var (
 		mu    sync.Mutex
-		order []*told
+		order []*report
 		wg    sync.WaitGroup
 	)
 	for w := range writers {
 		wg.Go(func() {
 			stream, want := fmt.Sprint("s", w), events.Absent
 			for range each {
-				x := new(told)
+				x := new(report)
 				got, err := l.AppendAhead(t.Context(), stream, want, func(err error) {
 					mu.Lock()
 					defer mu.Unlock()
@@ -73,13 +73,13 @@ func TestAppendsAheadAreToldInOrder(t *testing.T) {
 }
 
 // TestRefusedAppendsAhead are answered like others: by then what they rest on is durable.
-func TestRefusedAppendsAhead(t *testing.T) {
+func TestAppendAheadConflictAndRepeat(t *testing.T) {
 	l := open(t, t.TempDir(), Options{})
 	defer l.Close()
 	synced := make(chan error, 1)
-	tell := func(err error) { synced <- err }
+	onSync := func(err error) { synced <- err }
 	first := eventstest.Draft("A")
-	at, err := l.AppendAhead(t.Context(), "s", events.Absent, tell, first)
+	at, err := l.AppendAhead(t.Context(), "s", events.Absent, onSync, first)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestRefusedAppendsAhead(t *testing.T) {
 	if err := <-synced; err != nil {
 		t.Error(err)
 	}
-	again, err := l.AppendAhead(t.Context(), "s", events.Absent, tell, first)
+	again, err := l.AppendAhead(t.Context(), "s", events.Absent, onSync, first)
 	if err != nil || again != at {
 		t.Errorf("the repeated append is at %v, %v; want %v", again, err, at)
 	}
@@ -102,7 +102,7 @@ func TestRefusedAppendsAhead(t *testing.T) {
 }
 
 // TestAStuckDiskIsTold: the committer hangs in a sync when the log fails; who appended ahead hears of it all the same.
-func TestAStuckDiskIsTold(t *testing.T) {
+func TestCallbacksFailWhileCommitterIsStuck(t *testing.T) {
 	var hangs atomic.Bool
 	stuck, release := make(chan struct{}, 1), make(chan struct{})
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

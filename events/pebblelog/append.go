@@ -13,7 +13,7 @@ func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs
 		return events.Appended{}, err
 	}
 	parts := []part{{Batch: events.Batch{Stream: stream, Want: want, Events: evs}}}
-	if err := l.run(ctx, parts, func() error { return l.place(parts) }); err != nil {
+	if err := l.runWrite(ctx, parts, func() error { return l.sequenceParts(parts) }); err != nil {
 		return events.Appended{}, err
 	}
 	return parts[0].got, nil
@@ -28,7 +28,7 @@ func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.
 	for i := range batches {
 		parts[i].Batch = batches[i]
 	}
-	if err := l.run(ctx, parts, func() error { return l.place(parts) }); err != nil {
+	if err := l.runWrite(ctx, parts, func() error { return l.sequenceParts(parts) }); err != nil {
 		return nil, err
 	}
 	got := make([]events.Appended, len(parts))
@@ -44,15 +44,15 @@ func (l *Log) AppendAhead(ctx context.Context, stream string, want events.Expect
 		return events.Appended{}, err
 	}
 	parts := []part{{Batch: events.Batch{Stream: stream, Want: want, Events: evs}}}
-	if err := l.enterWith(ctx, parts); err != nil {
+	if err := l.lockWithHeads(ctx, parts); err != nil {
 		return events.Appended{}, err
 	}
-	if l.place(parts) == nil && !parts[0].repeated {
-		l.desk.open.told = append(l.desk.open.told, synced)
-		l.leave()
+	if l.sequenceParts(parts) == nil && !parts[0].repeated {
+		l.seq.open.callbacks = append(l.seq.open.callbacks, synced)
+		l.unlockAndWake()
 		return parts[0].got, nil
 	}
-	l.leave()
+	l.unlockAndWake()
 	got, err := l.Append(ctx, stream, want, evs...) // refusals and repeats wait until what they rest on is durable
 	if err == nil {
 		synced(nil)
@@ -65,15 +65,15 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 	if err := events.CheckStream(stream); err != nil {
 		return err
 	}
-	return l.run(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
-		h, err := l.expected(stream, want)
+	return l.runWrite(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
+		h, err := l.checkedHead(stream, want)
 		if err != nil {
 			return err
 		}
 		if !h.exists() {
 			return events.ErrNotFound
 		}
-		l.mask(h, h.next)
+		l.hideRevisions(h, h.next)
 		return nil
 	})
 }
@@ -84,11 +84,11 @@ func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, 
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return got, err
 	}
-	err = l.run(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
-		h, err := l.expected(stream, want)
+	err = l.runWrite(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
+		h, err := l.checkedHead(stream, want)
 		if err == nil {
-			got = l.write(h, evs)
-			l.mask(h, buried)
+			got = l.addRecords(h, evs)
+			l.hideRevisions(h, tombstoned)
 		}
 		return err
 	})
@@ -97,48 +97,48 @@ func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, 
 
 // run calls judge with the desk locked, and returns its verdict when the open group is durable: a refusal, too, is worth as
 // much as what it rests on. The parts name the streams that judge looks at.
-func (l *Log) run(ctx context.Context, parts []part, judge func() error) error {
+func (l *Log) runWrite(ctx context.Context, parts []part, apply func() error) error {
 	for {
-		if err := l.enterWith(ctx, parts); err != nil {
+		if err := l.lockWithHeads(ctx, parts); err != nil {
 			return err
 		}
-		verdict, o := judge(), l.desk.open.awaited()
-		l.leave()
+		result, o := apply(), l.seq.open.ensureOutcome()
+		l.unlockAndWake()
 		if err := l.await(ctx, o); err != nil {
 			return err
 		}
-		if !errors.Is(verdict, errNotDurable) {
-			return verdict
+		if !errors.Is(result, errNotDurable) {
+			return result
 		}
 	}
 }
 
 // Synced returns when everything that was placed before the call is durable.
 func (l *Log) Synced(ctx context.Context) error {
-	d := &l.desk
-	d.mu.Lock()
-	g := d.open
-	if g.members == 0 {
-		g = d.flight
+	seq := &l.seq
+	seq.mu.Lock()
+	g := seq.open
+	if g.calls == 0 {
+		g = seq.inFlight
 	}
 	if g == nil {
-		defer d.mu.Unlock()
-		if d.last != d.tip.last {
+		defer seq.mu.Unlock()
+		if seq.last != seq.tip.last {
 			return l.unavailable()
 		}
 		return nil
 	}
-	o := g.awaited()
-	d.mu.Unlock()
+	o := g.ensureOutcome()
+	seq.mu.Unlock()
 	return l.await(ctx, o)
 }
 
 // StreamSynced returns when the events are durable that a stream had before the call.
 func (l *Log) StreamSynced(ctx context.Context, stream string) error {
-	l.desk.mu.Lock()
-	h, _ := l.desk.unindexed(stream)
-	l.desk.mu.Unlock()
-	if n := len(h.run); n == 0 || h.run[n-1] <= l.durable.Load() {
+	l.seq.mu.Lock()
+	h, _ := l.seq.memoryHead(stream)
+	l.seq.mu.Unlock()
+	if n := len(h.recent); n == 0 || h.recent[n-1] <= l.durable.Load() {
 		return nil
 	}
 	return l.Synced(ctx)

@@ -60,20 +60,20 @@ func (l *Log) Archive(ctx context.Context, before time.Time) (last events.Positi
 }
 
 // archive does nothing where fewer events than least are old enough.
-func (l *Log) archive(ctx context.Context, before time.Time, least uint64) (events.Position, error) {
-	if err := l.begin(ctx); err != nil {
+func (l *Log) archive(ctx context.Context, before time.Time, minEvents uint64) (events.Position, error) {
+	if err := l.beginCall(ctx); err != nil {
 		return 0, err
 	}
 	defer l.calls.Done()
-	l.moving.Lock()
-	defer l.moving.Unlock()
-	if l.disk.frozen() {
+	l.filesMu.Lock()
+	defer l.filesMu.Unlock()
+	if l.disk.hasFailed() {
 		return 0, l.unavailable()
 	}
-	err := l.archiveTables(ctx, before, least)
-	last := l.tables.archived()
-	if err == nil && last == l.tables.last && l.tip().end.segment > 0 {
-		last, err = l.archiveSegments(ctx, before, least)
+	err := l.archiveLegacyRecords(ctx, before, minEvents)
+	last := l.legacy.archived()
+	if err == nil && last == l.legacy.last && l.tip().end.segment > 0 {
+		last, err = l.archiveSegments(ctx, before, minEvents)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("archive: %w", err)
@@ -81,24 +81,24 @@ func (l *Log) archive(ctx context.Context, before time.Time, least uint64) (even
 	return events.Position(last), nil
 }
 
-func (l *Log) archiveSegments(ctx context.Context, before time.Time, least uint64) (last uint64, err error) {
+func (l *Log) archiveSegments(ctx context.Context, before time.Time, minEvents uint64) (last uint64, err error) {
 	s, first, now := l.segments, uint32(1), l.tip()
-	for first < now.end.segment && s.folder(first) != s.dir {
+	for first < now.end.segment && s.dirOf(first) != s.dir {
 		first++
 	}
-	from, err := s.after(first - 1)
+	from, err := s.tipAfter(first - 1)
 	if err != nil {
 		return 0, err
 	}
-	if now.micros < before.UnixMicro() && now.last-from.last >= least {
-		if err := l.roll(ctx); err != nil {
+	if now.micros < before.UnixMicro() && now.last-from.last >= minEvents {
+		if err := l.rollSegment(ctx); err != nil {
 			return 0, err
 		}
 	}
 	var ends []address
 	last = from.last
 	for n := first; n < l.tip().end.segment; n++ {
-		to, err := s.after(n)
+		to, err := s.tipAfter(n)
 		if err != nil {
 			return 0, err
 		}
@@ -107,18 +107,18 @@ func (l *Log) archiveSegments(ctx context.Context, before time.Time, least uint6
 		}
 		ends, last = append(ends, to.end), to.last
 	}
-	if last-from.last < least {
+	if last-from.last < minEvents {
 		return from.last, s.removeArchived()
 	}
 	a := l.newArchive(from.last+1, last)
-	if err := l.fillArchive(ctx, a.dir+unfinished, ends); err != nil {
-		return 0, errors.Join(err, s.fs.RemoveAll(a.dir+unfinished))
+	if err := l.fillArchive(ctx, a.dir+tempSuffix, ends); err != nil {
+		return 0, errors.Join(err, s.fs.RemoveAll(a.dir+tempSuffix))
 	}
-	if err := giveName(s.fs, a.dir); err != nil {
+	if err := renameIntoPlace(s.fs, a.dir); err != nil {
 		return 0, err
 	}
 	for _, end := range ends {
-		s.put(end.segment, a.dir)
+		s.setDir(end.segment, a.dir)
 	}
 	return last, s.removeArchived()
 }
@@ -131,7 +131,7 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 	}
 	names, err := disk.List(l.archiveDir())
 	for _, name := range names {
-		if filepath.Ext(name) == unfinished { // of a call that did not end
+		if filepath.Ext(name) == tempSuffix { // of a call that did not end
 			err = errors.Join(err, disk.RemoveAll(filepath.Join(l.archiveDir(), name)))
 		}
 	}
@@ -147,7 +147,7 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 		if err != nil {
 			return err
 		}
-		err = seg.scan(firstGroup(n), end.offset, func(frame) error { return l.ended(ctx) })
+		err = seg.scan(firstGroup(n), end.offset, func(frame) error { return l.stopError(ctx) })
 		if err := errors.Join(err, seg.file.Close()); err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 func (s *segments) removeArchived() error {
 	numbers, err := s.list(s.dir)
 	for _, n := range numbers {
-		if folder := s.folder(n); folder != s.dir && folder != "" {
+		if segDir := s.dirOf(n); segDir != s.dir && segDir != "" {
 			err = errors.Join(err, s.fs.Remove(filepath.Join(s.dir, segmentName(n))))
 		}
 	}
@@ -167,23 +167,23 @@ func (s *segments) removeArchived() error {
 }
 
 // keepArchiving makes an archive whenever there are enough old events. It ends with the log.
-func (l *Log) keepArchiving() {
+func (l *Log) archiveLoop() {
 	defer l.calls.Done()
 	tick := time.NewTicker(l.opts.archiveEvery)
 	defer tick.Stop()
-	var told events.Position
+	var logged events.Position
 	for {
 		select {
 		case <-l.done:
 			return
 		case <-tick.C:
 		}
-		until, err := l.archive(context.Background(), time.Now().Add(-l.opts.ArchiveAfter), l.opts.archiveLeast)
+		until, err := l.archive(context.Background(), time.Now().Add(-l.opts.ArchiveAfter), l.opts.archiveMinEvents)
 		switch {
 		case err != nil && !errors.Is(err, events.ErrClosed):
 			l.log.Warn("old events could not be archived", "error", err)
-		case until > told:
-			told = until
+		case until > logged:
+			logged = until
 			l.log.Info("old events are in archives", "until", until, "folder", l.archiveDir())
 		}
 	}

@@ -18,13 +18,13 @@ import (
 )
 
 // archivist archives all that it can, again and again, while it is used.
-type archivist struct {
+type archivingLog struct {
 	*Log
 	appends atomic.Int64
 	failed  func(error)
 }
 
-func (a *archivist) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+func (a *archivingLog) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	if n := a.appends.Add(1); n < 64 && n%8 == 3 || n%1000 == 0 {
 		if _, err := a.Archive(ctx, time.Now().Add(time.Hour)); err != nil && ctx.Err() == nil && !errors.Is(err, events.ErrClosed) {
 			a.failed(err)
@@ -36,12 +36,12 @@ func (a *archivist) Append(ctx context.Context, stream string, want events.Expec
 // TestContractOfArchives: nobody who reads or appends can tell where events lie.
 func TestContractOfArchives(t *testing.T) {
 	eventstest.Run(t, func(t *testing.T) events.Log {
-		return &archivist{Log: open(t, t.TempDir(), Options{generationEntries: 8}), failed: func(err error) { t.Error(err) }}
+		return &archivingLog{Log: open(t, t.TempDir(), Options{generationEntries: 8}), failed: func(err error) { t.Error(err) }}
 	})
 }
 
 // all reads a log forwards, backwards and by stream.
-func all(t *testing.T, l *Log) (records []events.Record) {
+func readEveryWay(t *testing.T, l *Log) (records []events.Record) {
 	t.Helper()
 	streams := map[string][]events.Record{}
 	for r, err := range l.ReadAll(t.Context(), 0, events.Filter{}) {
@@ -81,7 +81,7 @@ func TestArchive(t *testing.T) {
 	t.Run("begun in format 1", func(t *testing.T) { testArchive(t, true) })
 }
 
-func testArchive(t *testing.T, tables bool) {
+func testArchive(t *testing.T, legacy bool) {
 	dir := t.TempDir()
 	l := open(t, dir, Options{})
 	write := func(from, to int) {
@@ -97,18 +97,18 @@ func testArchive(t *testing.T, tables bool) {
 	if err := l.Stage(t.Context(), events.NewBlob(blob)); err != nil {
 		t.Fatal(err)
 	}
-	must(t, l.roll(t.Context()))
+	must(t, l.rollSegment(t.Context()))
 	middle := time.Now()
 	for time.Since(middle) < time.Millisecond { // records know microseconds
 	}
 	write(700, 1200)
-	if tables {
+	if legacy {
 		must(t, l.Close())
 		dir = inFormat1(t, dir)
 		l = open(t, dir, Options{})
 	}
 	write(1200, 1500)
-	want := all(t, l)
+	want := readEveryWay(t, l)
 	for _, c := range []struct {
 		before time.Time
 		last   events.Position
@@ -116,7 +116,7 @@ func testArchive(t *testing.T, tables bool) {
 		if last, err := l.Archive(t.Context(), c.before); err != nil || last != c.last {
 			t.Fatalf("archived up to %d, %v; want %d", last, err, c.last)
 		}
-		if got := all(t, l); !reflect.DeepEqual(got, want) {
+		if got := readEveryWay(t, l); !reflect.DeepEqual(got, want) {
 			t.Fatalf("up to %d archived: %d other records", c.last, len(got))
 		}
 	}
@@ -137,15 +137,15 @@ func testArchive(t *testing.T, tables bool) {
 	if err := errors.Join(os.Rename(old, elsewhere), os.Symlink(elsewhere, old)); err != nil {
 		t.Fatal(err)
 	}
-	for folder, events := range map[string]uint64{dir: 1600, copied: 1500} {
-		if r, err := Fsck(folder); err != nil || r.Events != events || r.Streams != 7 {
+	for segDir, events := range map[string]uint64{dir: 1600, copied: 1500} {
+		if r, err := Fsck(segDir); err != nil || r.Events != events || r.Streams != 7 {
 			t.Errorf("%+v, %v", r, err)
 		}
-		l := open(t, folder, Options{})
+		l := open(t, segDir, Options{})
 		if got, err := l.Staged(t.Context(), sumOf(blob)); err != nil || !bytes.Equal(got, blob) {
 			t.Errorf("%d bytes are staged, %v", len(got), err)
 		}
-		if got := all(t, l); len(got) != int(events) || !reflect.DeepEqual(got[:1500], want) {
+		if got := readEveryWay(t, l); len(got) != int(events) || !reflect.DeepEqual(got[:1500], want) {
 			t.Errorf("%d records", len(got))
 		}
 		if err := l.Close(); err != nil {
@@ -165,7 +165,7 @@ func testArchive(t *testing.T, tables bool) {
 }
 
 // TestArchiveThatWasNotEnded: what a process left behind that died over an archive is made anew.
-func TestArchiveThatWasNotEnded(t *testing.T) {
+func TestInterruptedArchiveIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "archive", "1-9.new")
 	if err := os.MkdirAll(left, 0o700); err != nil {
@@ -183,7 +183,7 @@ func TestArchiveThatWasNotEnded(t *testing.T) {
 	if last, err := l.Archive(t.Context(), time.Now().Add(time.Hour)); err != nil || last != 10 {
 		t.Fatalf("%d, %v", last, err)
 	}
-	if got := all(t, l); len(got) != 10 {
+	if got := readEveryWay(t, l); len(got) != 10 {
 		t.Errorf("%d records", len(got))
 	}
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
@@ -195,8 +195,8 @@ func TestArchiveThatWasNotEnded(t *testing.T) {
 }
 
 // TestArchivingByItself waits for enough events, and leaves the young ones.
-func TestArchivingByItself(t *testing.T) {
-	l := open(t, t.TempDir(), Options{ArchiveAfter: time.Nanosecond, archiveEvery: time.Millisecond, archiveLeast: 50})
+func TestAutomaticArchiving(t *testing.T) {
+	l := open(t, t.TempDir(), Options{ArchiveAfter: time.Nanosecond, archiveEvery: time.Millisecond, archiveMinEvents: 50})
 	for i := range 200 {
 		if _, err := l.Append(t.Context(), "s", events.Any, events.Draft{ID: events.ID{1, byte(i)}, Type: "T"}); err != nil {
 			t.Fatal(err)
@@ -209,7 +209,7 @@ func TestArchivingByItself(t *testing.T) {
 		must(t, err)
 		time.Sleep(time.Millisecond)
 	}
-	if got := all(t, l); len(got) != 200 {
+	if got := readEveryWay(t, l); len(got) != 200 {
 		t.Errorf("%d records", len(got))
 	}
 	for _, p := range made {

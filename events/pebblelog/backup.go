@@ -14,17 +14,17 @@ import (
 // event acknowledged before the call and is opened like the log itself; on the same file system it shares the log's
 // unchanging files by hard links. Several calls may run at once.
 func (l *Log) Backup(ctx context.Context, dir string) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
 	defer l.calls.Done()
-	if l.disk.frozen() {
+	if l.disk.hasFailed() {
 		return l.unavailable()
 	}
-	l.moving.RLock()
-	defer l.moving.RUnlock()
+	l.filesMu.RLock()
+	defer l.filesMu.RUnlock()
 	// The index first: it may lack the end of the segments, but must not know of more.
-	err := typed(l.db.Checkpoint(dir, pebble.WithFlushedWAL()))
+	err := wrapCorruption(l.db.Checkpoint(dir, pebble.WithFlushedWAL()))
 	if err == nil {
 		err = l.copyArchives(filepath.Join(dir, archiveDir))
 	}
@@ -69,7 +69,7 @@ func (l *Log) copySegments(to string) error {
 	}
 	var names []string
 	for n := uint32(1); n < end.segment; n++ {
-		if s.folder(n) == s.dir {
+		if s.dirOf(n) == s.dir {
 			names = append(names, segmentName(n))
 		}
 	}
@@ -77,10 +77,10 @@ func (l *Log) copySegments(to string) error {
 		return err
 	}
 	name := filepath.Join(to, segmentName(end.segment))
-	if err := s.copy(name+unfinished, end, nil); err != nil {
+	if err := s.copy(name+tempSuffix, end, nil); err != nil {
 		return err
 	}
-	return giveName(s.fs, name)
+	return renameIntoPlace(s.fs, name)
 }
 
 // linkAll makes a folder with files of another one that never change, by hard links where that is possible.

@@ -25,7 +25,7 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func folderSize(t testing.TB, dir string) (n int64) {
+func dirSize(t testing.TB, dir string) (n int64) {
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -55,7 +55,7 @@ func BenchmarkAppend(b *testing.B) {
 			defer l.Close()
 			var left atomic.Int64
 			left.Store(int64(b.N))
-			var nap atomic.Int64
+			var waited atomic.Int64
 			b.ReportAllocs()
 			b.ResetTimer()
 			start, used := time.Now(), cpu()
@@ -73,7 +73,7 @@ func BenchmarkAppend(b *testing.B) {
 							b.Error(err)
 							return
 						}
-						nap.Add(int64(time.Since(t0)))
+						waited.Add(int64(time.Since(t0)))
 						want = events.At(got.Rev)
 					}
 				})
@@ -81,16 +81,16 @@ func BenchmarkAppend(b *testing.B) {
 			wg.Wait()
 			b.StopTimer()
 			report(b, b.N, start, cpu()-used)
-			b.ReportMetric(float64(nap.Load())/float64(b.N)/1e3, "wait-µs/event")
+			b.ReportMetric(float64(waited.Load())/float64(b.N)/1e3, "wait-µs/event")
 		})
 	}
 }
 
 // road writes what one verified job writes: ten records in three streams with nine appends, and its payload.
-func road(ctx context.Context, l *Log, n uint64, dice *rand.Rand) error {
-	id := events.NewEntityID(time.UnixMilli(1_800_000_000_000+int64(n)), [10]byte(binary.BigEndian.AppendUint64([]byte{byte(n), 1}, dice.Uint64())))
+func writeJob(ctx context.Context, l *Log, n uint64, rng *rand.Rand) error {
+	id := events.NewEntityID(time.UnixMilli(1_800_000_000_000+int64(n)), [10]byte(binary.BigEndian.AppendUint64([]byte{byte(n), 1}, rng.Uint64())))
 	payload := make([]byte, 1024)
-	noise(dice, payload)
+	fillRandom(rng, payload)
 	if err := l.Stage(ctx, events.NewBlob(payload)); err != nil {
 		return err
 	}
@@ -112,9 +112,9 @@ func road(ctx context.Context, l *Log, n uint64, dice *rand.Rand) error {
 		evs := make([]events.Draft, len(s.typs))
 		for i, typ := range s.typs {
 			// Half of a fact and of its envelope is digests, keys and signatures, which do not compress.
-			data, meta := make([]byte, 100+dice.IntN(50)), make([]byte, 100+dice.IntN(50))
-			noise(dice, data[:len(data)/2])
-			noise(dice, meta[:len(meta)/2])
+			data, meta := make([]byte, 100+rng.IntN(50)), make([]byte, 100+rng.IntN(50))
+			fillRandom(rng, data[:len(data)/2])
+			fillRandom(rng, meta[:len(meta)/2])
 			evs[i] = events.Draft{ID: cmd.Event(i), Type: typ, Data: data, Meta: meta}
 		}
 		if _, err := l.Append(ctx, s.stream, s.want, evs...); err != nil {
@@ -124,9 +124,9 @@ func road(ctx context.Context, l *Log, n uint64, dice *rand.Rand) error {
 	return nil
 }
 
-func noise(dice *rand.Rand, b []byte) {
+func fillRandom(rng *rand.Rand, b []byte) {
 	for i := range b {
-		b[i] = byte(dice.Uint32())
+		b[i] = byte(rng.Uint32())
 	}
 }
 
@@ -141,13 +141,13 @@ func BenchmarkJob(b *testing.B) {
 	var wg sync.WaitGroup
 	for w := range 512 {
 		wg.Go(func() {
-			dice := rand.New(rand.NewPCG(uint64(w), 1))
+			rng := rand.New(rand.NewPCG(uint64(w), 1))
 			for {
 				i := n.Add(1)
 				if i > uint64(b.N) {
 					return
 				}
-				if err := road(context.Background(), l, i, dice); err != nil {
+				if err := writeJob(context.Background(), l, i, rng); err != nil {
 					b.Error(err)
 					return
 				}
@@ -159,23 +159,23 @@ func BenchmarkJob(b *testing.B) {
 	report(b, b.N*10, start, cpu()-used)
 	b.ReportMetric(float64(b.N)/time.Since(start).Seconds(), "jobs/s")
 	m := l.db.Metrics()
-	b.ReportMetric(float64(folderSize(b, dir))/float64(b.N), "B/job-live")
+	b.ReportMetric(float64(dirSize(b, dir))/float64(b.N), "B/job-live")
 	b.ReportMetric(float64(m.WAL.PhysicalSize+m.WAL.ObsoletePhysicalSize)/float64(b.N), "B/job-wal")
 	t := m.Total() // its flushes have the write-ahead log in them
 	b.ReportMetric(float64(t.TableBytesCompacted+t.TableBytesFlushed)/float64(b.N), "written-B/job")
 	if err := l.Close(); err != nil {
 		b.Fatal(err)
 	}
-	b.ReportMetric(float64(folderSize(b, dir))/float64(b.N), "B/job-closed")
+	b.ReportMetric(float64(dirSize(b, dir))/float64(b.N), "B/job-closed")
 }
 
 // BenchmarkReadAll replays a log from disk.
 func BenchmarkReadAll(b *testing.B) {
 	l := open(b, b.TempDir(), Options{})
 	defer l.Close()
-	dice := rand.New(rand.NewPCG(1, 1))
+	rng := rand.New(rand.NewPCG(1, 1))
 	for i := range uint64(2000) {
-		if err := road(context.Background(), l, i, dice); err != nil {
+		if err := writeJob(context.Background(), l, i, rng); err != nil {
 			b.Fatal(err)
 		}
 	}

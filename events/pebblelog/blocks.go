@@ -16,52 +16,52 @@ type blockEntry struct {
 
 // blocks knows where the durable blocks lie that the engine does not know yet, and keeps those that streams were read from
 // last: jobs that came together are read together.
-type blocks struct {
-	mu      sync.Mutex // guards what follows
-	after   uint64     // the engine knows the blocks up to this position
-	entries []blockEntry
-	kept    [64]block // a ring
-	next    int
+type blockCache struct {
+	mu          sync.Mutex // guards what follows
+	indexedUpTo uint64     // the engine knows the blocks up to this position
+	entries     []blockEntry
+	recent      [64]block // a ring
+	next        int
 }
 
-func (c *blocks) add(entries ...blockEntry) {
+func (c *blockCache) add(entries ...blockEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.entries = append(c.entries, entries...)
 }
 
 // search finds the first entry that reaches a position. It must be called with the lock held.
-func (c *blocks) search(pos uint64) int {
+func (c *blockCache) search(pos uint64) int {
 	i, _ := slices.BinarySearchFunc(c.entries, pos, func(e blockEntry, pos uint64) int { return cmp.Compare(e.last, pos) })
 	return i
 }
 
-func (c *blocks) upTo(pos uint64) []blockEntry {
+func (c *blockCache) upTo(pos uint64) []blockEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.entries[:c.search(pos+1)]
 }
 
-func (c *blocks) dropUpTo(pos uint64) {
+func (c *blockCache) dropUpTo(pos uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.after, c.entries = pos, c.entries[c.search(pos+1):]
+	c.indexedUpTo, c.entries = pos, c.entries[c.search(pos+1):]
 }
 
-func (c *blocks) find(pos uint64) (extent, bool) {
+func (c *blockCache) find(pos uint64) (extent, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := c.search(pos); pos > c.after && i < len(c.entries) {
+	if i := c.search(pos); pos > c.indexedUpTo && i < len(c.entries) {
 		return c.entries[i].extent, true
 	}
 	return extent{}, false
 }
 
 // record returns an encoded record of a block that is kept, or nil.
-func (c *blocks) record(pos uint64) []byte {
+func (c *blockCache) record(pos uint64) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, b := range &c.kept {
+	for _, b := range &c.recent {
 		if b.has(pos) {
 			return b.at(pos)
 		}
@@ -69,21 +69,21 @@ func (c *blocks) record(pos uint64) []byte {
 	return nil
 }
 
-func (c *blocks) keep(b block) {
+func (c *blockCache) cache(b block) {
 	if len(b.records) == 1 { // it has no neighbours, and may be large
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.kept[c.next] = b
-	c.next = (c.next + 1) % len(c.kept)
+	c.recent[c.next] = b
+	c.next = (c.next + 1) % len(c.recent)
 }
 
 // block reads a durable record with some of its neighbours, into memory that is the caller's. Where there is a choice these
 // lie towards another position.
 func (l *Log) block(pos, towards uint64) (block, error) {
-	if pos <= l.tables.last {
-		return l.tables.block(pos, min(towards, l.tables.last))
+	if pos <= l.legacy.last {
+		return l.legacy.block(pos, min(towards, l.legacy.last))
 	}
 	at, err := l.findBlock(pos)
 	if err != nil {
@@ -100,7 +100,7 @@ func (l *Log) findBlock(pos uint64) (at extent, err error) {
 	if at, ok := l.blocks.find(pos); ok {
 		return at, nil
 	}
-	err = l.look(blockKey(nil, pos), []byte(blocksEnd), func(it *pebble.Iterator) (err error) {
+	err = l.withIterator(blockKey(nil, pos), []byte(blocksEnd), func(it *pebble.Iterator) (err error) {
 		if !it.First() {
 			return damaged(pos, "is missing")
 		}
@@ -111,20 +111,20 @@ func (l *Log) findBlock(pos uint64) (at extent, err error) {
 }
 
 // recordAt reads a durable record. Others may share its bytes.
-func (l *Log) recordAt(pos uint64) (raw, error) {
+func (l *Log) recordAt(pos uint64) (rawRecord, error) {
 	if b := l.blocks.record(pos); b != nil {
 		return parseRecord(pos, b)
 	}
 	b, err := l.block(pos, pos)
 	if err != nil {
-		return raw{}, err
+		return rawRecord{}, err
 	}
-	l.blocks.keep(b)
+	l.blocks.cache(b)
 	return parseRecord(pos, b.at(pos))
 }
 
 // streamRecord reads the record that a stream's entry names.
-func (l *Log) streamRecord(pos uint64, stream string, rev uint64) (raw, error) {
+func (l *Log) streamRecord(pos uint64, stream string, rev uint64) (rawRecord, error) {
 	r, err := l.recordAt(pos)
 	if err == nil && (string(r.stream) != stream || r.rev != rev) {
 		err = damaged(pos, "is not the one that its stream names")

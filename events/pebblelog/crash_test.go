@@ -193,9 +193,9 @@ func fill(dir string, fail func(string, ...any) int) int {
 	}
 	ctx := context.Background()
 	acked, data := uint64(0), make([]byte, 10_000)
-	dice := rand.New(rand.NewPCG(1, 1))
+	rng := rand.New(rand.NewPCG(1, 1))
 	for err == nil {
-		noise(dice, data)
+		fillRandom(rng, data)
 		id := events.ID{1}
 		binary.BigEndian.PutUint64(id[8:], acked)
 		if _, err = l.Append(ctx, "s", events.Any, events.Draft{ID: id, Type: "T", Data: data}); err == nil {

@@ -21,7 +21,7 @@ import (
 var errDisk = errors.New("no space left on device (injected)")
 
 // faulty is a disk in memory whose writes fail from the n-th on, or only the n-th.
-type faulty struct {
+type faultyDisk struct {
 	mem    *vfs.MemFS
 	fs     vfs.FS
 	writes atomic.Int64
@@ -29,8 +29,8 @@ type faulty struct {
 	once   bool
 }
 
-func newFaulty(mem *vfs.MemFS, at int64, once bool) *faulty {
-	f := &faulty{mem: mem, at: at, once: once}
+func newFaultyDisk(mem *vfs.MemFS, at int64, once bool) *faultyDisk {
+	f := &faultyDisk{mem: mem, at: at, once: once}
 	f.fs = errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		switch op.Kind {
 		case errorfs.OpFileClose, errorfs.OpLock, errorfs.OpFilePreallocate, errorfs.OpRemove:
@@ -48,11 +48,11 @@ func newFaulty(mem *vfs.MemFS, at int64, once bool) *faulty {
 }
 
 // work appends until the log stops or it has appended enough, with a blob for each event.
-func work(ctx context.Context, l *Log, n int) (acked int, err error) {
-	dice := rand.New(rand.NewPCG(1, 1))
+func appendWithBlobs(ctx context.Context, l *Log, n int) (acked int, err error) {
+	rng := rand.New(rand.NewPCG(1, 1))
 	for ; acked < n; acked++ {
 		data := make([]byte, 20_000)
-		noise(dice, data)
+		fillRandom(rng, data)
 		sum := sha256.Sum256(data)
 		if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 			return acked, err
@@ -73,15 +73,15 @@ func TestEveryWriteMayFail(t *testing.T) {
 	if testing.Short() {
 		step = 197
 	}
-	sound := newFaulty(vfs.NewCrashableMem(), 0, true)
-	oneLife(t, sound, fewAppends)
-	writes := sound.writes.Load()
+	healthy := newFaultyDisk(vfs.NewCrashableMem(), 0, true)
+	fillAndCrash(t, healthy, appendsPerRun)
+	writes := healthy.writes.Load()
 	var stopped atomic.Int64
 	t.Run("write", func(t *testing.T) {
 		for at := 1 + rand.Int64N(step); at <= writes; at += step {
 			t.Run(fmt.Sprint(at), func(t *testing.T) {
 				t.Parallel()
-				if oneLife(t, newFaulty(vfs.NewCrashableMem(), at, at%2 == 0), fewAppends) {
+				if fillAndCrash(t, newFaultyDisk(vfs.NewCrashableMem(), at, at%2 == 0), appendsPerRun) {
 					stopped.Add(1)
 				}
 			})
@@ -93,10 +93,10 @@ func TestEveryWriteMayFail(t *testing.T) {
 	t.Logf("%d writes, %d faults stopped the log", writes, stopped.Load())
 }
 
-const fewAppends = 120 // enough for flushes and compactions
+const appendsPerRun = 120 // enough for flushes and compactions
 
 // oneLife fills a log, and tells whether it was stopped.
-func oneLife(t *testing.T, disk *faulty, appends int) (stopped bool) {
+func fillAndCrash(t *testing.T, disk *faultyDisk, appends int) (stopped bool) {
 	l, err := Open("log", Options{Logger: quiet, MemTableBytes: 1, generationEntries: 4, segmentBytes: 256 << 10, fs: disk.fs})
 	if err != nil {
 		if !errors.Is(err, errDisk) && !errors.Is(err, events.ErrUnavailable) {
@@ -104,7 +104,7 @@ func oneLife(t *testing.T, disk *faulty, appends int) (stopped bool) {
 		}
 		return false
 	}
-	acked, err := work(t.Context(), l, appends)
+	acked, err := appendWithBlobs(t.Context(), l, appends)
 	if err != nil {
 		if !errors.Is(err, events.ErrUnavailable) || !errors.Is(err, errDisk) {
 			t.Fatalf("stopped with %v", err)
@@ -152,11 +152,11 @@ func afterPowerLoss(t *testing.T, fs vfs.FS, acked int) {
 
 // TestTheListOfTablesMayFail fails the engine's manifest while flushes and compactions run side by side. The engine
 // would go on with a half-changed list of its tables, and panic.
-func TestTheListOfTablesMayFail(t *testing.T) {
+func TestManifestWriteMayFail(t *testing.T) {
 	for at := range int64(16) {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			t.Parallel()
-			disk := &faulty{mem: vfs.NewCrashableMem(), at: at}
+			disk := &faultyDisk{mem: vfs.NewCrashableMem(), at: at}
 			disk.fs = errorfs.Wrap(disk.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if !strings.Contains(op.Path, "MANIFEST") || op.Kind.ReadOrWrite() != errorfs.OpIsWrite || op.Kind == errorfs.OpFileClose {
 					return nil
@@ -166,7 +166,7 @@ func TestTheListOfTablesMayFail(t *testing.T) {
 				}
 				return nil
 			}))
-			if !oneLife(t, disk, 20*fewAppends) { // until it fails: on a busy machine flushes are fewer, and larger
+			if !fillAndCrash(t, disk, 20*appendsPerRun) { // until it fails: on a busy machine flushes are fewer, and larger
 				t.Error("the failure did not stop the log")
 			}
 		})
@@ -174,7 +174,7 @@ func TestTheListOfTablesMayFail(t *testing.T) {
 }
 
 // TestFailureAnswersAllWhoWait: one failed sync, many appenders; each gets the cause, and none waits for ever.
-func TestFailureAnswersAllWhoWait(t *testing.T) {
+func TestPendingAppendsFailWhenLogFails(t *testing.T) {
 	var stuck atomic.Bool
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if stuck.Load() && isSegment(op.Path) && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {

@@ -39,9 +39,9 @@ const (
 )
 
 const (
-	beginSize  = frameHeader + 4 + tipSize
-	commitSize = frameHeader + 4 + 8
-	blobFront  = 8 + 32
+	beginSize      = frameHeader + 4 + tipSize
+	commitSize     = frameHeader + 4 + 8
+	blobHeaderSize = 8 + 32
 )
 
 // address is a place in the segments, which are numbered from 1.
@@ -49,8 +49,8 @@ type address struct{ segment, offset uint32 }
 
 func (a address) plus(n int) address { return address{a.segment, a.offset + uint32(n)} }
 
-func (a address) damaged(what string) error {
-	return fmt.Errorf("%w: segment %s %s at byte %d", events.ErrCorrupt, segmentName(a.segment), what, a.offset)
+func (a address) damaged(problem string) error {
+	return fmt.Errorf("%w: segment %s %s at byte %d", events.ErrCorrupt, segmentName(a.segment), problem, a.offset)
 }
 
 // extent is where a frame lies.
@@ -112,8 +112,8 @@ type frame struct {
 	body []byte
 }
 
-var shortestBody = [...]int{
-	frameBegin: beginSize - frameHeader, frameBlock: 8, frameBlob: blobFront, frameHide: 8, frameUnstage: 32,
+var minBodySize = [...]int{
+	frameBegin: beginSize - frameHeader, frameBlock: 8, frameBlob: blobHeaderSize, frameHide: 8, frameUnstage: 32,
 	frameCommit: commitSize - frameHeader,
 }
 
@@ -127,25 +127,25 @@ func parseFrame(b []byte, salt uint32, at address) (frame, error) {
 		return frame{}, at.damaged("does not match its checksum")
 	}
 	f := frame{extent{at, uint32(len(b))}, b[offKind], b[frameHeader:]}
-	if f.kind < frameBegin || f.kind > frameCommit || len(f.body) < shortestBody[f.kind] {
+	if f.kind < frameBegin || f.kind > frameCommit || len(f.body) < minBodySize[f.kind] {
 		return frame{}, at.damaged("has a frame of an unknown form")
 	}
 	return f, nil
 }
 
 // appendPacked adds data as an S2 block.
-func appendPacked(b, data []byte) []byte {
+func appendCompressed(b, data []byte) []byte {
 	b = slices.Grow(b, s2.MaxEncodedLen(len(data)))
 	return b[:len(b)+len(s2.Encode(b[len(b):cap(b)], data))]
 }
 
 // unpack returns the content of the S2 block that follows so many bytes of the body, in memory of its own.
-func (f frame) unpack(kind byte, front int) ([]byte, error) {
+func (f frame) decompress(kind byte, skip int) ([]byte, error) {
 	if f.kind != kind {
 		return nil, f.damaged("has another frame than the index says")
 	}
-	if n, err := s2.DecodedLen(f.body[front:]); err == nil && n <= maxFrame {
-		if data, err := s2.Decode(make([]byte, n), f.body[front:]); err == nil {
+	if n, err := s2.DecodedLen(f.body[skip:]); err == nil && n <= maxFrame {
+		if data, err := s2.Decode(make([]byte, n), f.body[skip:]); err == nil {
 			return data, nil
 		}
 	}
@@ -163,7 +163,7 @@ func (b block) has(pos uint64) bool  { return pos >= b.first && pos-b.first < ui
 func (b block) at(pos uint64) []byte { return b.records[pos-b.first] }
 
 func (f frame) block() (block, error) {
-	data, err := f.unpack(frameBlock, 8)
+	data, err := f.decompress(frameBlock, 8)
 	if err != nil {
 		return block{}, err
 	}

@@ -74,7 +74,7 @@ func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 	}
 	defer func() { err = errors.Join(err, l.closeFiles(), l.lock.Close()) }()
 	c := &checker{log: l, rep: &rep, heads: map[string]*head{}}
-	for _, pass := range []func() error{c.events, c.streams, c.blobs, c.frames, c.strangers} {
+	for _, pass := range []func() error{c.events, c.streams, c.blobs, c.frames, c.unknownKeys} {
 		err := pass()
 		if d, ok := errors.AsType[*Damage](err); ok {
 			return rep, d
@@ -106,10 +106,10 @@ func (c *checker) events() (err error) {
 			return c.unreadable("a record is damaged", pos, err)
 		}
 		at := Damage{Stream: string(r.stream), Rev: r.rev, Pos: events.Position(pos)}
-		if err := c.named(&at); err != nil {
+		if err := c.checkStreamEntry(&at); err != nil {
 			return err
 		}
-		if err := c.sealed(&r, &at); err != nil {
+		if err := c.checkDigest(&r, &at); err != nil {
 			return err
 		}
 		c.rep.Events++
@@ -120,24 +120,24 @@ func (c *checker) events() (err error) {
 
 // unreadable names the stream of a damaged record by the entry that points to it, for what the record says of itself
 // cannot be believed.
-func (c *checker) unreadable(what string, pos uint64, cause error) error {
-	d := &Damage{What: what, Pos: events.Position(pos), Err: cause}
+func (c *checker) unreadable(problem string, pos uint64, cause error) error {
+	d := &Damage{What: problem, Pos: events.Position(pos), Err: cause}
 	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
 		e, _ := parseStreamEntry(k, v) // the record's damage is told first
-		if i := slices.Index(e.run, pos); i >= 0 {
+		if i := slices.Index(e.positions, pos); i >= 0 {
 			d.Stream, d.Rev = string(e.stream), e.rev+uint64(i)
-			return errLeft
+			return errStopIteration
 		}
 		return nil
 	})
-	if err != nil && !errors.Is(err, errLeft) {
+	if err != nil && !errors.Is(err, errStopIteration) {
 		d.Err = errors.Join(cause, err)
 	}
 	return d
 }
 
 // named checks that a record's stream has an entry for it.
-func (c *checker) named(at *Damage) error {
+func (c *checker) checkStreamEntry(at *Damage) error {
 	const maxHeads = 1 << 14
 	if len(c.heads) >= maxHeads {
 		clear(c.heads)
@@ -164,7 +164,7 @@ func (c *checker) named(at *Damage) error {
 }
 
 // sealed checks the digest of the data in the envelope.
-func (c *checker) sealed(r *raw, at *Damage) error {
+func (c *checker) checkDigest(r *rawRecord, at *Damage) error {
 	env, err := events.DecodeEnvelope(events.Record{Draft: events.Draft{Meta: r.meta}})
 	if err != nil || len(env.GetDigest()) != events.DigestSize {
 		c.rep.Unsealed++
@@ -183,7 +183,7 @@ func (c *checker) streams() error {
 	var entries, next, last, hidden uint64
 	var name string
 	end := func() error {
-		if hidden > next && hidden != buried {
+		if hidden > next && hidden != tombstoned {
 			return &Damage{What: "more is hidden than there is", Stream: name, Rev: hidden}
 		}
 		return nil
@@ -205,10 +205,10 @@ func (c *checker) streams() error {
 			return &Damage{What: what, Stream: name, Rev: next, Pos: events.Position(pos)}
 		}
 		if e.rev != next {
-			return damage("a revision is missing", cmp.Or(e.run...))
+			return damage("a revision is missing", cmp.Or(e.positions...))
 		}
 		hidden = max(hidden, e.hidden)
-		for _, pos := range e.run {
+		for _, pos := range e.positions {
 			if pos <= last {
 				return damage("revisions and positions are not in the same order", pos)
 			}
@@ -225,7 +225,7 @@ func (c *checker) streams() error {
 	if entries != indexed {
 		return &Damage{What: fmt.Sprintf("streams name %d records, there are %d", entries, indexed)}
 	}
-	for _, h := range c.log.desk.young.heads.byKey {
+	for _, h := range c.log.seq.active.heads.byKey {
 		if h.base() == 0 {
 			c.rep.Streams++
 		}
@@ -236,7 +236,7 @@ func (c *checker) streams() error {
 // blobs checks that every blob is what its name says.
 func (c *checker) blobs() error {
 	return c.log.eachBlob(func(b *blob) error {
-		if _, err := c.log.content(b); err != nil {
+		if _, err := c.log.readBlob(b); err != nil {
 			return &Damage{What: "a blob is not what its name says", Blob: fmt.Sprintf("%x", b.sum), Err: err}
 		}
 		c.rep.Blobs++
@@ -247,7 +247,7 @@ func (c *checker) blobs() error {
 // frames checks what no key points to, but a new index would be made from.
 func (c *checker) frames() (err error) {
 	s := c.log.segments
-	for to := c.log.tip(); to.end.segment > 0 && err == nil; to, err = s.after(to.end.segment - 1) {
+	for to := c.log.tip(); to.end.segment > 0 && err == nil; to, err = s.tipAfter(to.end.segment - 1) {
 		if err := s.scan(firstGroup(to.end.segment), to.end, func(frame) error { return nil }); err != nil {
 			return err
 		}
@@ -256,7 +256,7 @@ func (c *checker) frames() (err error) {
 }
 
 // strangers looks for keys that no log has.
-func (c *checker) strangers() error {
+func (c *checker) unknownKeys() error {
 	for _, gap := range [][2]string{{"", blobPrefix}, {blobsEnd, eventPrefix}, {eventsEnd, blockPrefix}, {blocksEnd, streamPrefix}, {streamsEnd, keysEnd}} {
 		err := eachKey(c.log.db, gap[0], gap[1], func(k, _ []byte) error {
 			if bytes.Equal(k, keyFormat) || bytes.Equal(k, keyIndexed) || bytes.Equal(k, keyArchived) {

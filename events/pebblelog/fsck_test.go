@@ -67,7 +67,7 @@ func TestFsckPassesAGoodLog(t *testing.T) {
 }
 
 // TestFsckNamesTheDamage alters one thing of a good log at a time. In format 1 each has a key of its own.
-func TestFsckNamesTheDamage(t *testing.T) {
+func TestFsckLocatesCorruption(t *testing.T) {
 	u64 := func(vs ...uint64) (b []byte) {
 		for _, v := range vs {
 			b = binary.BigEndian.AppendUint64(b, v)
@@ -139,7 +139,7 @@ func TestFsckNamesTheDamage(t *testing.T) {
 			var dir string
 			dir, blob = sample(t)
 			dir = inFormat1(t, dir)
-			inEngine(t, dir, c.harm)
+			editPebble(t, dir, c.harm)
 			rep, err := Fsck(dir)
 			var d *Damage
 			if !errors.As(err, &d) || !errors.Is(err, events.ErrCorrupt) {
@@ -166,10 +166,10 @@ func alter(db *pebble.DB, key []byte, f func(v []byte)) error {
 }
 
 // TestReadersTellDamage: what fsck would find is an error for readers too, behind what was good before it.
-func TestReadersTellDamage(t *testing.T) {
+func TestReadsReportCorruption(t *testing.T) {
 	dir, _ := sample(t)
 	dir = inFormat1(t, dir)
-	inEngine(t, dir, func(db *pebble.DB) error { return alter(db, eventKey(nil, 4), func(v []byte) { v[len(v)-1] ^= 1 }) })
+	editPebble(t, dir, func(db *pebble.DB) error { return alter(db, eventKey(nil, 4), func(v []byte) { v[len(v)-1] ^= 1 }) })
 	l := open(t, dir, Options{})
 	defer l.Close()
 	good := map[string]int{"read": 1, "read all": 3, "tail": 3} // what lies before the damage
@@ -269,7 +269,7 @@ func TestFsckNeedsAClosedLogOfThisFormat(t *testing.T) {
 		t.Errorf("no folder: %v", err)
 	}
 	other := t.TempDir()
-	db, err := pebble.Open(other, &pebble.Options{Logger: newDisk(nil, quiet)})
+	db, err := pebble.Open(other, &pebble.Options{Logger: newGuardedFS(nil, quiet)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,9 +15,9 @@ func TestFullFileSystem(t *testing.T) {
 		t.Skip("cannot mount a small file system:", err)
 	}
 	defer syscall.Unmount(dir, syscall.MNT_DETACH)
-	said := ""
-	if code := fill(filepath.Join(dir, "log"), func(f string, args ...any) int { said = fmt.Sprintf(f, args...); return 1 }); code != 0 {
-		t.Fatal(said)
+	failure := ""
+	if code := fill(filepath.Join(dir, "log"), func(f string, args ...any) int { failure = fmt.Sprintf(f, args...); return 1 }); code != 0 {
+		t.Fatal(failure)
 	}
 	if err := syscall.Mount("none", dir, "tmpfs", syscall.MS_REMOUNT, "size=64m"); err != nil {
 		t.Fatal(err)

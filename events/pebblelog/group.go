@@ -14,25 +14,25 @@ const blockBytes = 16 << 10
 // group is what one sync makes durable, and who waits for it. The desk's lock guards it while it is open, and told and
 // outcome until it is answered.
 type group struct {
-	frames  []byte // all but those of records, without checksums
-	records []byte // each behind its length
-	cuts    []cut  // of records into blocks
+	frames  []byte      // all but those of records, without checksums
+	records []byte      // each behind its length
+	spans   []blockSpan // of records into blocks
 	blobs   []*blob
 	events  int
-	members int  // calls that it serves
+	calls   int  // calls that it serves
 	roll    bool // it begins a segment
 
-	told    []func(error) // of those who do not wait
-	outcome *outcome      // of those who do; nil: nobody
+	callbacks []func(error) // of those who do not wait
+	outcome   *outcome      // of those who do; nil: nobody
 
 	// The committer's.
-	at     address
-	blocks []blockEntry
-	ends   *generation // not nil: it is the last group of that one
+	at             address
+	blocks         []blockEntry
+	endsGeneration *generation // not nil: it is the last group of that one
 }
 
 // cut is a block of a group's records.
-type cut struct {
+type blockSpan struct {
 	begin, end int
 	last       uint64 // position
 }
@@ -45,7 +45,7 @@ type outcome struct {
 
 func (g *group) bytes() int { return len(g.frames) + len(g.records) }
 
-func (g *group) awaited() *outcome {
+func (g *group) ensureOutcome() *outcome {
 	if g.outcome == nil {
 		g.outcome = &outcome{done: make(chan struct{})}
 	}
@@ -58,15 +58,15 @@ func (g *group) addRecord(stream string, d *events.Draft, pos, rev uint64, micro
 	body := g.records[from+4:]
 	le.PutUint32(g.records[from:], uint32(len(body)))
 	seal(body, pos, rev, micros)
-	if n := len(g.cuts); n == 0 || len(g.records)-g.cuts[n-1].begin > blockBytes {
-		g.cuts = append(g.cuts, cut{begin: from})
+	if n := len(g.spans); n == 0 || len(g.records)-g.spans[n-1].begin > blockBytes {
+		g.spans = append(g.spans, blockSpan{begin: from})
 	}
-	c := &g.cuts[len(g.cuts)-1]
+	c := &g.spans[len(g.spans)-1]
 	c.end, c.last = len(g.records), pos
 	g.events++
 }
 
 // reset makes an answered group empty.
 func (g *group) reset() {
-	*g = group{frames: g.frames[:0], records: g.records[:0], cuts: g.cuts[:0], blobs: g.blobs[:0], told: g.told[:0], blocks: g.blocks[:0]}
+	*g = group{frames: g.frames[:0], records: g.records[:0], spans: g.spans[:0], blobs: g.blobs[:0], callbacks: g.callbacks[:0], blocks: g.blocks[:0]}
 }

@@ -12,17 +12,17 @@ import (
 
 // head is where a stream ends.
 type head struct {
-	stream string
-	next   uint64    // revision of the next event; 0: the stream never existed
-	hidden uint64    // revisions below are deleted; buried: for good
-	id     events.ID // of the last event; zero: not known
-	masked bool      // its generation has changed hidden
-	run    []uint64  // positions of the last revisions: in a generation those that it has added
-	short  [4]uint64 // holds the run of most streams
+	stream        string
+	next          uint64    // revision of the next event; 0: the stream never existed
+	hidden        uint64    // revisions below are deleted; buried: for good
+	id            events.ID // of the last event; zero: not known
+	hiddenChanged bool      // its generation has changed hidden
+	recent        []uint64  // positions of the last revisions: in a generation those that it has added
+	recentBuf     [4]uint64 // holds the run of most streams
 }
 
 // base is the first revision of the run.
-func (h *head) base() uint64 { return h.next - uint64(len(h.run)) }
+func (h *head) base() uint64 { return h.next - uint64(len(h.recent)) }
 
 func (h *head) exists() bool { return h.next > h.hidden }
 
@@ -34,7 +34,7 @@ func (h *head) expect() events.Expect {
 }
 
 func (h *head) conflict(want events.Expect) error {
-	if h.hidden == buried {
+	if h.hidden == tombstoned {
 		return events.ErrDeleted
 	}
 	got := h.expect()
@@ -50,48 +50,48 @@ func (h *head) conflict(want events.Expect) error {
 // head returns a stream's end in the young generation. It is good while the desk stays locked. Only recovery reads the engine
 // here: all other callers come through enterWith.
 func (l *Log) head(stream string) (*head, error) {
-	d := &l.desk
-	if h := d.young.heads.byKey[stream]; h != nil {
+	seq := &l.seq
+	if h := seq.active.heads.byKey[stream]; h != nil {
 		return h, nil
 	}
-	if old := d.old.heads.byKey[stream]; old != nil {
-		return d.addHead(old), nil
+	if previous := seq.previous.heads.byKey[stream]; previous != nil {
+		return seq.addHead(previous), nil
 	}
-	if !d.resolve(stream) {
+	if !seq.resolveInMemory(stream) {
 		found, err := l.lookUp(stream)
 		if err != nil {
 			return nil, err
 		}
-		l.admit(found)
+		l.installLookup(found)
 	}
-	return d.young.heads.byKey[stream], nil
+	return seq.active.heads.byKey[stream], nil
 }
 
 // inMemory reports whether a generation has a stream's head. The desk must be locked.
-func (d *desk) inMemory(stream string) bool {
-	return d.young.heads.byKey[stream] != nil || d.old.heads.byKey[stream] != nil
+func (seq *sequencer) inMemory(stream string) bool {
+	return seq.active.heads.byKey[stream] != nil || seq.previous.heads.byKey[stream] != nil
 }
 
 // addHead continues a stream in the young generation. The desk must be locked.
-func (d *desk) addHead(was *head) *head {
-	h := d.young.heads.add(was.stream)
-	*h = head{stream: was.stream, next: was.next, hidden: was.hidden, id: was.id}
-	h.run = h.short[:0]
+func (seq *sequencer) addHead(from *head) *head {
+	h := seq.active.heads.add(from.stream)
+	*h = head{stream: from.stream, next: from.next, hidden: from.hidden, id: from.id}
+	h.recent = h.recentBuf[:0]
 	return h
 }
 
 // advance notes a stream's next record. The desk must be locked.
-func (d *desk) advance(h *head, id events.ID) {
-	d.last++
-	d.young.records++
-	h.next, h.id, h.run = h.next+1, id, append(h.run, d.last)
+func (seq *sequencer) advance(h *head, id events.ID) {
+	seq.last++
+	seq.active.records++
+	h.next, h.id, h.recent = h.next+1, id, append(h.recent, seq.last)
 }
 
 // unindexed returns a copy of a stream's end with all the positions that are in memory. The desk must be locked.
-func (d *desk) unindexed(stream string) (h head, ok bool) {
-	for _, g := range []*generation{d.old, d.young} {
+func (seq *sequencer) memoryHead(stream string) (h head, ok bool) {
+	for _, g := range []*generation{seq.previous, seq.active} {
 		if x := g.heads.byKey[stream]; x != nil {
-			h = head{stream: stream, next: x.next, hidden: x.hidden, masked: h.masked || x.masked, run: append(h.run, x.run...)}
+			h = head{stream: stream, next: x.next, hidden: x.hidden, hiddenChanged: h.hiddenChanged || x.hiddenChanged, recent: append(h.recent, x.recent...)}
 			ok = true
 		}
 	}
@@ -100,20 +100,20 @@ func (d *desk) unindexed(stream string) (h head, ok bool) {
 
 // durableHead returns a stream's end for a reader.
 func (l *Log) durableHead(stream string) (head, error) {
-	l.desk.mu.Lock()
-	h, ok := l.desk.unindexed(stream)
+	l.seq.mu.Lock()
+	h, ok := l.seq.memoryHead(stream)
 	durable := l.durable.Load()
-	l.desk.mu.Unlock()
+	l.seq.mu.Unlock()
 	if !ok {
 		return l.indexedHead(stream)
 	}
-	n, _ := slices.BinarySearch(h.run, durable+1)
-	h.next, h.run = h.base()+uint64(n), h.run[:n]
+	n, _ := slices.BinarySearch(h.recent, durable+1)
+	h.next, h.recent = h.base()+uint64(n), h.recent[:n]
 	return h, nil
 }
 
 func (l *Log) streamEntries(stream string, f func(*pebble.Iterator) error) error {
-	return l.look(streamKey(nil, stream, 0), streamEnd(nil, stream), f)
+	return l.withIterator(streamKey(nil, stream, 0), streamEnd(nil, stream), f)
 }
 
 // indexedHead returns a stream's end as the engine has it, with the positions of its last entry.
@@ -133,7 +133,7 @@ func (h *head) read(it *pebble.Iterator) error {
 			return err
 		}
 		if h.hidden = max(h.hidden, e.hidden); h.next == 0 {
-			h.next, h.run = e.rev+uint64(len(e.run)), e.run
+			h.next, h.recent = e.rev+uint64(len(e.positions)), e.positions
 		}
 		if e.rev == 0 {
 			break
@@ -146,7 +146,7 @@ func (h *head) read(it *pebble.Iterator) error {
 func (l *Log) positions(h *head, from, to uint64) ([]uint64, error) {
 	base := h.base()
 	if from >= base {
-		return h.run[from-base : to-base], nil
+		return h.recent[from-base : to-base], nil
 	}
 	found := make([]uint64, 0, to-from)
 	rev, end := from, min(to, base)
@@ -156,8 +156,8 @@ func (l *Log) positions(h *head, from, to uint64) ([]uint64, error) {
 			if err != nil {
 				return err
 			}
-			for ; rev < end && rev >= e.rev && rev-e.rev < uint64(len(e.run)); rev++ {
-				found = append(found, e.run[rev-e.rev])
+			for ; rev < end && rev >= e.rev && rev-e.rev < uint64(len(e.positions)); rev++ {
+				found = append(found, e.positions[rev-e.rev])
 			}
 		}
 		return nil
@@ -165,5 +165,5 @@ func (l *Log) positions(h *head, from, to uint64) ([]uint64, error) {
 	if rev < end {
 		return nil, cmp.Or(err, fmt.Errorf("%w: stream %q lacks revision %d", events.ErrCorrupt, h.stream, rev))
 	}
-	return append(found, h.run[:to-end]...), nil
+	return append(found, h.recent[:to-end]...), nil
 }

@@ -37,7 +37,7 @@ func (g *generation) reset() {
 }
 
 // exceeds reports whether a generation is so many times as large as it should be.
-func (l *Log) exceeds(g *generation, times int) bool {
+func (l *Log) generationExceeds(g *generation, times int) bool {
 	return g.records+g.heads.used+g.blobs.used >= times*l.opts.generationEntries || g.bytes >= times*generationBytes
 }
 
@@ -84,47 +84,47 @@ func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
 
 // turn makes a full young generation the old one and returns it; else nil. When the engine is far behind, the log waits
 // for it here. It is called and returns with the desk locked.
-func (l *Log) turn() *generation {
-	d := &l.desk
-	if !l.exceeds(d.young, 1) {
+func (l *Log) rotateGenerations() *generation {
+	seq := &l.seq
+	if !l.generationExceeds(seq.active, 1) {
 		return nil
 	}
 	select {
-	case <-d.old.indexed:
+	case <-seq.previous.indexed:
 	default:
-		if !l.exceeds(d.young, 3) {
+		if !l.generationExceeds(seq.active, 3) {
 			return nil
 		}
-		d.mu.Unlock()
+		seq.mu.Unlock()
 		select {
-		case <-d.old.indexed:
+		case <-seq.previous.indexed:
 		case <-l.disk.failed:
 		}
-		d.mu.Lock()
+		seq.mu.Lock()
 	}
-	if l.disk.frozen() { // the engine may lack the old one, and reads go on
+	if l.disk.hasFailed() { // the engine may lack the old one, and reads go on
 		return nil
 	}
-	d.young, d.old = d.old, d.young
-	d.forget(d.young)
-	return d.old
+	seq.active, seq.previous = seq.previous, seq.active
+	seq.dropGeneration(seq.active)
+	return seq.previous
 }
 
 // forget empties a generation that the engine has. The desk must be locked.
-func (d *desk) forget(g *generation) {
-	d.seen.dropped(g)
-	d.forgotten++
+func (seq *sequencer) dropGeneration(g *generation) {
+	seq.filter.generationDropped(g)
+	seq.blobEpoch++
 	g.reset()
 }
 
 // index gives the engine a generation that is durable up to a tip. Calls come one after the other.
-func (l *Log) index(g *generation, to tip) {
+func (l *Log) flushGeneration(g *generation, to tip) {
 	defer close(g.indexed)
-	if l.disk.frozen() || g.bytes == 0 {
+	if l.disk.hasFailed() || g.bytes == 0 {
 		return
 	}
 	if err := l.writeIndex(g, to); err != nil {
-		l.disk.fail(typed(err))
+		l.disk.fail(wrapCorruption(err))
 	}
 }
 
@@ -152,13 +152,13 @@ func (l *Log) writeIndex(g *generation, to tip) (err error) {
 	state := indexState{tip: to, streams: l.indexed.streams}
 	for _, h := range g.heads.sorted(func(a, b *head) int { return strings.Compare(a.stream, b.stream) }) {
 		rev := h.base()
-		if rev == 0 && len(h.run) > 0 {
+		if rev == 0 && len(h.recent) > 0 {
 			state.streams++
 		}
-		if h.masked && len(h.run) == 0 {
+		if h.hiddenChanged && len(h.recent) == 0 {
 			set(streamKey(key, h.stream, rev), appendRun(value, h.hidden, nil))
 		}
-		for run := range slices.Chunk(h.run, maxRun) {
+		for run := range slices.Chunk(h.recent, maxRun) {
 			set(streamKey(key, h.stream, rev), appendRun(value, h.hidden, run))
 			rev += uint64(len(run))
 		}
@@ -171,10 +171,10 @@ func (l *Log) writeIndex(g *generation, to tip) (err error) {
 		return err
 	}
 	l.indexed = state
-	l.cursors.expire()
+	l.iterators.expire()
 	l.blocks.dropUpTo(to.last)
 	select {
-	case l.grown <- struct{}{}:
+	case l.indexGrew <- struct{}{}:
 	default:
 	}
 	return nil

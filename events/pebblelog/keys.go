@@ -38,7 +38,7 @@ const (
 )
 
 // buried stands for the number of hidden revisions in a stream that has ended for good.
-const buried = math.MaxUint64
+const tombstoned = math.MaxUint64
 
 const format = "shardy event log 3"
 
@@ -51,11 +51,11 @@ var (
 )
 
 const (
-	eventKeyLen = len(eventPrefix) + 8
-	blobKeyLen  = len(blobPrefix) + 32
-	extentSize  = 3 * 4
-	ofSegments  = 0x01 // begins a value of today's format
-	maxRun      = 256  // positions in one entry of a stream
+	eventKeyLen     = len(eventPrefix) + 8
+	blobKeyLen      = len(blobPrefix) + 32
+	extentSize      = 3 * 4
+	segmentValueTag = 0x01 // begins a value of today's format
+	maxRun          = 256  // positions in one entry of a stream
 )
 
 // indexState is the value of keyIndexed.
@@ -73,8 +73,8 @@ func parseIndexState(v []byte) (indexState, error) {
 	return indexState{parseTip((*[tipSize]byte)(v)), le.Uint64(v[tipSize:])}, nil
 }
 
-func malformed(what string, v []byte) error {
-	return fmt.Errorf("%w: %s of %d bytes is malformed", events.ErrCorrupt, what, len(v))
+func malformed(subject string, v []byte) error {
+	return fmt.Errorf("%w: %s of %d bytes is malformed", events.ErrCorrupt, subject, len(v))
 }
 
 func blockKey(b []byte, last uint64) []byte {
@@ -94,7 +94,7 @@ func parseExtent(v []byte) (extent, error) {
 
 // kindEnd is where the keys end that are of one kind with this one; nil: nowhere. The engine's tables end there too. Keys of
 // most jobs and slots come in their order: a table with one kind of them overlaps few older ones, and is seldom written again.
-func kindEnd(key []byte) []byte {
+func keyRangeEnd(key []byte) []byte {
 	for _, end := range []string{blobsEnd, eventsEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job."} {
 		if string(key) < end {
 			return []byte(end)
@@ -133,7 +133,7 @@ func parseStreamKey(k []byte) (stream []byte, rev uint64, err error) {
 }
 
 func appendRun(b []byte, hidden uint64, run []uint64) []byte {
-	b = binary.AppendUvarint(append(b, ofSegments), hidden)
+	b = binary.AppendUvarint(append(b, segmentValueTag), hidden)
 	var before uint64
 	for _, pos := range run {
 		b, before = binary.AppendUvarint(b, pos-before), pos
@@ -145,7 +145,7 @@ func appendRun(b []byte, hidden uint64, run []uint64) []byte {
 type streamEntry struct {
 	stream      []byte // a part of the key
 	rev, hidden uint64
-	run         []uint64 // positions from rev on; none where the entry only hides
+	positions   []uint64 // positions from rev on; none where the entry only hides
 }
 
 func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
@@ -153,12 +153,12 @@ func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
 		return e, err
 	}
 	switch {
-	case len(v) > 1 && v[0] == ofSegments:
+	case len(v) > 1 && v[0] == segmentValueTag:
 	case len(v) == 16 && e.rev == 0:
 		e.hidden = binary.BigEndian.Uint64(v[8:])
 		fallthrough
 	case len(v) == 8:
-		e.run = []uint64{binary.BigEndian.Uint64(v)}
+		e.positions = []uint64{binary.BigEndian.Uint64(v)}
 		return e, nil
 	default:
 		return e, malformed("a stream's entry", v)
@@ -171,9 +171,9 @@ func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
 		}
 		numbers, rest = append(numbers, x), rest[n:]
 	}
-	e.hidden, e.run = numbers[0], numbers[1:]
-	for i := 1; i < len(e.run); i++ {
-		e.run[i] += e.run[i-1]
+	e.hidden, e.positions = numbers[0], numbers[1:]
+	for i := 1; i < len(e.positions); i++ {
+		e.positions[i] += e.positions[i-1]
 	}
 	return e, nil
 }
@@ -181,7 +181,7 @@ func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
 func blobKey(b []byte, sum *[32]byte) []byte { return append(append(b, blobPrefix...), sum[:]...) }
 
 func appendBlobValue(v []byte, b *blob) []byte {
-	return appendExtent(le.AppendUint64(append(v, ofSegments), uint64(b.micros)), b.extent)
+	return appendExtent(le.AppendUint64(append(v, segmentValueTag), uint64(b.micros)), b.extent)
 }
 
 // parseBlobEntry shares the bytes of a content that is inline.
@@ -191,7 +191,7 @@ func parseBlobEntry(k, v []byte) (b blob, err error) {
 	}
 	b.sum = [32]byte(k[len(blobPrefix):])
 	switch {
-	case len(v) > 8 && v[0] == ofSegments:
+	case len(v) > 8 && v[0] == segmentValueTag:
 		b.micros = int64(le.Uint64(v[1:]))
 		b.extent, err = parseExtent(v[1+8:])
 	case len(v) >= 8 && len(v) <= 8+events.MaxStagedBytes:

@@ -34,41 +34,41 @@ var (
 )
 
 // closePatience is how long Close waits for an engine that can no longer write before it leaves it behind.
-const closePatience = 3 * time.Second
+const closeTimeout = 3 * time.Second
 
 // Log is an [events.Log] that has every optional power.
 type Log struct {
 	dir  string
 	db   *pebble.DB
 	lock *pebble.Lock
-	disk *disk // watches the engine's writes; owns the failed state
+	disk *guardedFS // watches the engine's writes; owns the failed state
 	log  *slog.Logger
 	opts Options
 
-	watch     io.Closer // of the writes to segments
-	segments  *segments
-	tables    *tables
-	blocks    blocks
-	cursors   cursors
-	news      news
-	names     names
-	durable   atomic.Uint64 // last position on disk; readers never look beyond it
-	committer chan struct{} // closed when the committer has ended
-	grown     chan struct{} // of capacity 1: the index has taken a generation
-	done      chan struct{} // closed by Close
+	healthChecks  io.Closer // of the writes to segments
+	segments      *segments
+	legacy        *legacyRecords
+	blocks        blockCache
+	iterators     iteratorPool
+	tails         notifier
+	typeNames     interner
+	durable       atomic.Uint64 // last position on disk; readers never look beyond it
+	committerDone chan struct{} // closed when the committer has ended
+	indexGrew     chan struct{} // of capacity 1: the index has taken a generation
+	done          chan struct{} // closed by Close
 
 	mu     sync.RWMutex // guards closed
 	closed bool
 	calls  sync.WaitGroup // calls in flight; Add only under mu and while not closed
 
-	moving  sync.RWMutex // held while files are moved or replaced; shared while they are copied
-	desk    desk
+	filesMu sync.RWMutex // held while files are moved or replaced; shared while they are copied
+	seq     sequencer
 	indexed indexState // what the engine has; owned by the call of index that is under way
 
 	// The committer's.
-	writer   segmentWriter
-	upgraded bool // the engine names today's format
-	usual    int  // calls in recent groups, a moving average times 8
+	writer        segmentWriter
+	upgraded      bool // the engine names today's format
+	avgGroupCalls int  // calls in recent groups, a moving average times 8
 }
 
 var (
@@ -82,7 +82,7 @@ var (
 )
 
 // begin counts a call in, unless ctx has ended or the log is closed.
-func (l *Log) begin(ctx context.Context) error {
+func (l *Log) beginCall(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (l *Log) begin(ctx context.Context) error {
 }
 
 // ended tells a reader that it must stop, and why.
-func (l *Log) ended(ctx context.Context) error {
+func (l *Log) stopError(ctx context.Context) error {
 	if l.isClosed() {
 		return events.ErrClosed
 	}
@@ -114,7 +114,7 @@ func (l *Log) isClosed() bool {
 
 // Head returns the position of the last durable event.
 func (l *Log) Head(ctx context.Context) (events.Position, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return 0, err
 	}
 	defer l.calls.Done()
@@ -134,32 +134,32 @@ func (l *Log) Close() error {
 	l.mu.Lock()
 	if l.closed {
 		l.mu.Unlock()
-		<-l.committer
+		<-l.committerDone
 		return nil
 	}
 	l.closed = true
 	close(l.done)
 	l.mu.Unlock()
-	l.desk.close()
-	ended := make(chan error, 1)
+	l.seq.close()
+	closed := make(chan error, 1)
 	go func() {
-		<-l.committer
+		<-l.committerDone
 		l.calls.Wait()
-		ended <- errors.Join(l.watch.Close(), l.closeFiles())
+		closed <- errors.Join(l.healthChecks.Close(), l.closeFiles())
 	}()
 	if l.disk.cause() == nil {
 		select {
-		case err := <-ended:
-			return errors.Join(typed(err), l.lock.Close())
+		case err := <-closed:
+			return errors.Join(wrapCorruption(err), l.lock.Close())
 		case <-l.disk.failed:
 		}
 	}
-	patience := time.NewTimer(closePatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(closeTimeout)
+	defer timeout.Stop()
 	select {
-	case err := <-ended:
-		return errors.Join(typed(err), l.lock.Close())
-	case <-patience.C:
+	case err := <-closed:
+		return errors.Join(wrapCorruption(err), l.lock.Close())
+	case <-timeout.C:
 		return errors.Join(fmt.Errorf("%w: engine left behind", l.unavailable()), l.lock.Close())
 	}
 }
@@ -170,11 +170,11 @@ func (l *Log) unavailable() error {
 }
 
 // typed makes the engine's finding of damage an ErrCorrupt.
-func typed(err error) error {
+func wrapCorruption(err error) error {
 	if err != nil && pebble.IsCorruptionError(err) && !errors.Is(err, events.ErrCorrupt) {
 		return fmt.Errorf("%w: %w", events.ErrCorrupt, err)
 	}
 	return err
 }
 
-var _ vfs.FS = (*disk)(nil)
+var _ vfs.FS = (*guardedFS)(nil)

@@ -21,17 +21,17 @@ func Open(dir string, opts Options) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.writer = segmentWriter{segments: l.segments, limit: uint32(l.opts.segmentBytes), tip: l.desk.tip}
-	l.writer.fs, l.watch = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.stuck)
-	l.desk.seen.streams, l.desk.seen.least = l.indexed.streams, l.opts.vainLookups
-	l.desk.seen.patience = l.desk.seen.mostPatience()
+	l.writer = segmentWriter{segments: l.segments, limit: uint32(l.opts.segmentBytes), tip: l.seq.tip}
+	l.writer.fs, l.healthChecks = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.reportStuckWrite)
+	l.seq.filter.streams, l.seq.filter.baseBudget = l.indexed.streams, l.opts.missesBeforeBloom
+	l.seq.filter.missBudget = l.seq.filter.maxMissBudget()
 	l.calls.Add(1)
-	go l.keepTidy()
-	go l.commit()
-	go l.abandon()
+	go l.compactLoop()
+	go l.commitLoop()
+	go l.failPendingCallbacks()
 	if opts.ArchiveAfter > 0 {
 		l.calls.Add(1)
-		go l.keepArchiving()
+		go l.archiveLoop()
 	}
 	return l, nil
 }
@@ -39,8 +39,8 @@ func Open(dir string, opts Options) (*Log, error) {
 // load opens a log as far as reading needs it.
 func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 	l := &Log{
-		dir: dir, disk: newDisk(opts.fs, opts.Logger), log: opts.Logger, opts: opts,
-		committer: make(chan struct{}), done: make(chan struct{}), grown: make(chan struct{}, 1),
+		dir: dir, disk: newGuardedFS(opts.fs, opts.Logger), log: opts.Logger, opts: opts,
+		committerDone: make(chan struct{}), done: make(chan struct{}), indexGrew: make(chan struct{}, 1),
 	}
 	if l.db, l.lock, err = openDB(dir, opts, l.disk, readOnly); err != nil {
 		return nil, err
@@ -57,13 +57,13 @@ func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.tables, err = openTables(l.db, archives, opts); err != nil {
+	if l.legacy, err = openLegacyRecords(l.db, archives, opts); err != nil {
 		return nil, err
 	}
 	if l.segments, err = findSegments(opts.fs, dir, archives); err != nil {
 		return nil, err
 	}
-	l.indexed.last = l.tables.last
+	l.indexed.last = l.legacy.last
 	state, err := get(l.db, keyIndexed)
 	if state != nil {
 		l.indexed, err = parseIndexState(state)
@@ -71,24 +71,24 @@ func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 	if err != nil {
 		return nil, err
 	}
-	l.blocks.after = l.indexed.last
-	l.desk.init(l.indexed.tip)
+	l.blocks.indexedUpTo = l.indexed.last
+	l.seq.init(l.indexed.tip)
 	return l, l.recover(readOnly)
 }
 
 func (l *Log) closeFiles() (err error) {
-	l.cursors.expire()
+	l.iterators.expire()
 	if l.segments != nil {
 		l.segments.close()
 	}
-	if l.tables != nil {
-		err = l.tables.close()
+	if l.legacy != nil {
+		err = l.legacy.close()
 	}
 	return errors.Join(err, l.db.Close())
 }
 
 // openDB locks the folder and opens the engine.
-func openDB(dir string, opts Options, d *disk, readOnly bool) (*pebble.DB, *pebble.Lock, error) {
+func openDB(dir string, opts Options, d *guardedFS, readOnly bool) (*pebble.DB, *pebble.Lock, error) {
 	if !readOnly {
 		if err := d.MkdirAll(dir, 0o700); err != nil {
 			return nil, nil, fmt.Errorf("event log: %w", err)
@@ -109,7 +109,7 @@ func openDB(dir string, opts Options, d *disk, readOnly bool) (*pebble.DB, *pebb
 	po.ErrorIfNotExists = readOnly
 	db, err := pebble.Open(dir, po)
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("event log: %w", typed(err)), lock.Close())
+		return nil, nil, errors.Join(fmt.Errorf("event log: %w", wrapCorruption(err)), lock.Close())
 	}
 	if err := d.cause(); err != nil && !readOnly { // the engine did not see that a journal failed
 		return nil, nil, errors.Join(fmt.Errorf("%w: %w", events.ErrUnavailable, err), db.Close(), lock.Close())
@@ -154,7 +154,7 @@ func get(db *pebble.DB, key []byte) ([]byte, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("event log: %w", typed(err))
+		return nil, fmt.Errorf("event log: %w", wrapCorruption(err))
 	}
 	defer closer.Close()
 	return append([]byte{}, v...), nil

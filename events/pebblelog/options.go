@@ -22,14 +22,14 @@ type Options struct {
 	// Logger hears of stalls, damage and the failure that stops the log. Default: slog.Default().
 	Logger *slog.Logger
 
-	fs           vfs.FS        // the disk; tests inject faults here
-	archiveEvery time.Duration // how often it looks for old events
-	archiveLeast uint64        // how many make an archive
+	fs               vfs.FS        // the disk; tests inject faults here
+	archiveEvery     time.Duration // how often it looks for old events
+	archiveMinEvents uint64        // how many make an archive
 
 	groupEvents, groupBytes int    // after which appenders wait for the next group
 	generationEntries       int    // records, streams and blobs after which the engine is told of them
 	lingerFrom              int    // calls in recent groups from which on a commit waits for company
-	vainLookups             uint64 // of new streams, after which a small log makes its filters
+	missesBeforeBloom       uint64 // of new streams, after which a small log makes its filters
 	segmentBytes            int    // after which a segment ends
 }
 
@@ -48,17 +48,17 @@ func (o Options) Validate() error {
 }
 
 func (o Options) withDefaults() Options {
-	def(&o.BlockCacheBytes, 32<<20)
-	def(&o.MemTableBytes, 8<<20)
+	setDefault(&o.BlockCacheBytes, 32<<20)
+	setDefault(&o.MemTableBytes, 8<<20)
 	o.MemTableBytes = max(o.MemTableBytes, 16<<10)
-	def(&o.generationEntries, 32<<10)
-	def(&o.lingerFrom, 128)
-	def(&o.vainLookups, 4096)
-	def(&o.segmentBytes, 64<<20)
-	def(&o.groupEvents, maxGroupEvents)
-	def(&o.groupBytes, maxGroupBytes)
-	def(&o.archiveEvery, time.Hour)
-	def(&o.archiveLeast, 20_000_000)
+	setDefault(&o.generationEntries, 32<<10)
+	setDefault(&o.lingerFrom, 128)
+	setDefault(&o.missesBeforeBloom, 4096)
+	setDefault(&o.segmentBytes, 64<<20)
+	setDefault(&o.groupEvents, maxGroupEvents)
+	setDefault(&o.groupBytes, maxGroupBytes)
+	setDefault(&o.archiveEvery, time.Hour)
+	setDefault(&o.archiveMinEvents, 20_000_000)
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
@@ -68,7 +68,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-func def[T int | int64 | uint64 | time.Duration](v *T, d T) {
+func setDefault[T int | int64 | uint64 | time.Duration](v *T, d T) {
 	if *v == 0 {
 		*v = d
 	}
@@ -76,7 +76,7 @@ func def[T int | int64 | uint64 | time.Duration](v *T, d T) {
 
 // pebble is the engine's part of the options. Keys are mostly hashes, which are not worth a slow compression; the filters are
 // for those of blobs.
-func (o Options) pebble(d *disk, cache *pebble.Cache) *pebble.Options {
+func (o Options) pebble(d *guardedFS, cache *pebble.Cache) *pebble.Options {
 	po := &pebble.Options{
 		FS:                          d,
 		Cache:                       cache,
@@ -99,6 +99,6 @@ func (o Options) pebble(d *disk, cache *pebble.Cache) *pebble.Options {
 		po.Levels[i].FilterType = pebble.TableFilter
 	}
 	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
-	po.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) { return pebble.SpanPolicy{}, kindEnd(key), nil }
+	po.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) { return pebble.SpanPolicy{}, keyRangeEnd(key), nil }
 	return po
 }

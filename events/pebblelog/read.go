@@ -9,27 +9,27 @@ import (
 )
 
 // errLeft ends a read whose reader wants no more.
-var errLeft = errors.New("the reader has left")
+var errStopIteration = errors.New("the reader has left")
 
 // reading makes a sequence of a read, which is a call in flight and hands what it finds to emit until that fails.
-func reading[T any](ctx context.Context, l *Log, read func(emit func(T) error) error) iter.Seq2[T, error] {
+func readSeq[T any](ctx context.Context, l *Log, read func(emit func(T) error) error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(none, err)
 			return
 		}
 		defer l.calls.Done()
 		err := read(func(v T) error {
-			if err := l.ended(ctx); err != nil {
+			if err := l.stopError(ctx); err != nil {
 				return err
 			}
 			if !yield(v, nil) {
-				return errLeft
+				return errStopIteration
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, errLeft) {
+		if err != nil && !errors.Is(err, errStopIteration) {
 			yield(none, err)
 		}
 	}
@@ -37,15 +37,15 @@ func reading[T any](ctx context.Context, l *Log, read func(emit func(T) error) e
 
 // Read yields a stream's events. Hidden ones are left out; a wholly hidden stream is not found.
 func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
-	return reading(ctx, l, func(emit func(events.Record) error) error {
+	return readSeq(ctx, l, func(emit func(events.Record) error) error {
 		h, err := l.durableHead(stream)
-		if err == nil && h.masked && !l.disk.frozen() { // nobody learns of a deletion before it is durable
+		if err == nil && h.hiddenChanged && !l.disk.hasFailed() { // nobody learns of a deletion before it is durable
 			err = l.Synced(ctx)
 		}
 		switch {
 		case err != nil:
 			return err
-		case h.hidden == buried:
+		case h.hidden == tombstoned:
 			return events.ErrDeleted
 		case !h.exists():
 			return events.ErrNotFound
@@ -60,12 +60,12 @@ func (l *Log) readSpan(h *head, span events.Span, emit func(events.Record) error
 	if !span.Back {
 		low = min(max(low, span.From), high)
 	}
-	left := high - low
+	remaining := high - low
 	if span.Limit > 0 {
-		left = min(left, uint64(span.Limit))
+		remaining = min(remaining, uint64(span.Limit))
 	}
-	for left > 0 {
-		n, from := min(left, maxRun), low
+	for remaining > 0 {
+		n, from := min(remaining, maxRun), low
 		if span.Back {
 			from = high - n
 		}
@@ -82,18 +82,18 @@ func (l *Log) readSpan(h *head, span events.Span, emit func(events.Record) error
 				return err
 			}
 			r.detach()
-			if err := emit(r.record(positions[i], h.stream, l.names.of(r.typ))); err != nil {
+			if err := emit(r.record(positions[i], h.stream, l.typeNames.intern(r.typ))); err != nil {
 				return err
 			}
 		}
-		low, high, left = low+n, high-n, left-n
+		low, high, remaining = low+n, high-n, remaining-n
 	}
 	return nil
 }
 
 // ReadAll yields the events after a position that are durable when it begins. It shows deleted streams too.
 func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
-	return reading(ctx, l, func(emit func(events.Record) error) (err error) {
+	return readSeq(ctx, l, func(emit func(events.Record) error) (err error) {
 		for at, end := uint64(after), l.durable.Load(); at < end && err == nil; {
 			at, err = l.readBlock(ctx, at+1, end, &f, emit)
 		}
@@ -104,7 +104,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 // ReadAllBack yields the events before a position that are durable when it begins, newest first. It shows deleted
 // streams too.
 func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
-	return reading(ctx, l, func(emit func(events.Record) error) (err error) {
+	return readSeq(ctx, l, func(emit func(events.Record) error) (err error) {
 		for at := min(uint64(before), l.durable.Load()+1); at > 1 && err == nil; {
 			at, err = l.readBlock(ctx, at-1, 1, &f, emit)
 		}
@@ -129,7 +129,7 @@ func (l *Log) readBlock(ctx context.Context, pos, to uint64, f *events.Filter, e
 		if string(r.stream) != stream {
 			stream = string(r.stream)
 		}
-		if typ := l.names.of(r.typ); f.Match(stream, typ) {
+		if typ := l.typeNames.intern(r.typ); f.Match(stream, typ) {
 			if len(f.Streams)+len(f.Types) > 0 { // a rare record must not keep its whole block in memory
 				r.detach()
 			}
@@ -143,7 +143,7 @@ func (l *Log) readBlock(ctx context.Context, pos, to uint64, f *events.Filter, e
 		case pos > to:
 			pos--
 		default:
-			return pos, l.ended(ctx)
+			return pos, l.stopError(ctx)
 		}
 	}
 }

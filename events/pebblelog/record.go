@@ -70,7 +70,7 @@ func checksum(b []byte, pos uint64) uint32 {
 }
 
 // raw is a record whose parts still lie in the encoded bytes.
-type raw struct {
+type rawRecord struct {
 	id                      events.ID
 	json                    bool
 	rev                     uint64
@@ -79,8 +79,8 @@ type raw struct {
 }
 
 // parseRecord checks an encoded record and takes it apart.
-func parseRecord(pos uint64, b []byte) (raw, error) {
-	var r raw
+func parseRecord(pos uint64, b []byte) (rawRecord, error) {
+	var r rawRecord
 	switch {
 	case len(b) < offNames:
 		return r, damaged(pos, "is cut short")
@@ -99,7 +99,7 @@ func parseRecord(pos uint64, b []byte) (raw, error) {
 	for _, field := range []*[]byte{&r.stream, &r.typ, &r.meta} {
 		n, k := binary.Uvarint(rest)
 		if k <= 0 || n > uint64(len(rest)-k) {
-			return raw{}, damaged(pos, "has a field beyond its end")
+			return rawRecord{}, damaged(pos, "has a field beyond its end")
 		}
 		*field, rest = rest[k:k+int(n)], rest[k+int(n):]
 	}
@@ -107,18 +107,18 @@ func parseRecord(pos uint64, b []byte) (raw, error) {
 	return r, nil
 }
 
-func damaged(pos uint64, what string) error {
-	return fmt.Errorf("%w: record at position %d %s", events.ErrCorrupt, pos, what)
+func damaged(pos uint64, problem string) error {
+	return fmt.Errorf("%w: record at position %d %s", events.ErrCorrupt, pos, problem)
 }
 
 // detach gives metadata and data memory of their own.
-func (r *raw) detach() {
+func (r *rawRecord) detach() {
 	own := append(append(make([]byte, 0, len(r.meta)+len(r.data)), r.meta...), r.data...)
 	r.meta, r.data = own[:len(r.meta)], own[len(r.meta):]
 }
 
 // record shares the bytes of metadata and data.
-func (r *raw) record(pos uint64, stream, typ string) events.Record {
+func (r *rawRecord) record(pos uint64, stream, typ string) events.Record {
 	return events.Record{
 		Draft:  events.Draft{ID: r.id, Type: typ, JSON: r.json, Meta: slices.Clip(r.meta), Data: r.data},
 		Stream: stream, Rev: r.rev, Pos: events.Position(pos),
@@ -127,16 +127,16 @@ func (r *raw) record(pos uint64, stream, typ string) events.Record {
 }
 
 // names keeps one string for each record type, so that a read does not make one for each record.
-type names struct {
-	seen atomic.Pointer[map[string]string] // copied when it grows
-	mu   sync.Mutex                        // for those who make it grow
+type interner struct {
+	strings atomic.Pointer[map[string]string] // copied when it grows
+	mu      sync.Mutex                        // for those who make it grow
 }
 
 // maxNames bounds the record types remembered; the schema has some fifty.
 const maxNames = 512
 
-func (n *names) of(b []byte) string {
-	if m := n.seen.Load(); m != nil {
+func (n *interner) intern(b []byte) string {
+	if m := n.strings.Load(); m != nil {
 		if s, ok := (*m)[string(b)]; ok {
 			return s
 		}
@@ -145,7 +145,7 @@ func (n *names) of(b []byte) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	next := map[string]string{s: s}
-	if m := n.seen.Load(); m != nil {
+	if m := n.strings.Load(); m != nil {
 		if len(*m) >= maxNames {
 			return s
 		}
@@ -153,6 +153,6 @@ func (n *names) of(b []byte) string {
 			next[k] = k
 		}
 	}
-	n.seen.Store(&next)
+	n.strings.Store(&next)
 	return s
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-func TestRecordsComeBackAsTheyWere(t *testing.T) {
+func TestRecordRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var d events.Draft
 		copy(d.ID[:], rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "id"))
@@ -52,7 +52,7 @@ func FuzzParseRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, pos uint64, b []byte) {
 		if len(b) >= offNames { // get past the checksum
 			own := append([]byte(nil), b...)
-			var r raw
+			var r rawRecord
 			seal(own, pos, 3, 4)
 			r, err := parseRecord(pos, own)
 			if err == nil {
@@ -90,7 +90,7 @@ func FuzzKeys(f *testing.F) {
 		}
 		key := streamKey(nil, "s", 0)
 		if e, err := parseStreamEntry(key, k); err == nil {
-			if again, err := parseStreamEntry(key, appendRun(nil, e.hidden, e.run)); err != nil || !reflect.DeepEqual(again, e) {
+			if again, err := parseStreamEntry(key, appendRun(nil, e.hidden, e.positions)); err != nil || !reflect.DeepEqual(again, e) {
 				t.Errorf("entry %+v became %+v, %v", e, again, err)
 			}
 		}

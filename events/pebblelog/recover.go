@@ -19,60 +19,60 @@ import (
 //   - while a group was written or synced: it counts if it is whole, and was not acknowledged if it is not;
 //   - before a generation was in the engine: it is made again here.
 func (l *Log) recover(readOnly bool) error {
-	d := &l.desk
+	seq := &l.seq
 	last, err := l.lastSegment()
 	if err != nil {
 		return err
 	}
-	for n := max(d.tip.end.segment, 1); n <= last; n++ {
-		if n > d.tip.end.segment {
-			before, err := l.segments.after(n - 1)
+	for n := max(seq.tip.end.segment, 1); n <= last; n++ {
+		if n > seq.tip.end.segment {
+			before, err := l.segments.tipAfter(n - 1)
 			if err != nil {
 				return err
 			}
-			if before != d.tip {
+			if before != seq.tip {
 				return address{segment: n}.damaged("does not go on where the log before it ends")
 			}
-			d.tip.end = firstGroup(n)
+			seq.tip.end = firstGroup(n)
 		}
 		var to tip
 		if n < last {
-			to, err = l.segments.after(n)
+			to, err = l.segments.tipAfter(n)
 		} else {
-			to.end, err = l.segments.wholeUpTo(d.tip.end, !readOnly)
+			to.end, err = l.segments.lastCompleteGroupEnd(seq.tip.end, !readOnly)
 		}
 		if err != nil {
 			return err
 		}
-		if err := l.segments.scan(d.tip.end, to.end, l.replay); err != nil {
+		if err := l.segments.scan(seq.tip.end, to.end, l.replay); err != nil {
 			return err
 		}
-		if !readOnly && l.exceeds(d.young, 1) {
-			if err := l.writeIndex(d.young, d.tip); err != nil {
-				return fmt.Errorf("event log: %w", typed(err))
+		if !readOnly && l.generationExceeds(seq.active, 1) {
+			if err := l.writeIndex(seq.active, seq.tip); err != nil {
+				return fmt.Errorf("event log: %w", wrapCorruption(err))
 			}
-			d.forget(d.young)
+			seq.dropGeneration(seq.active)
 		}
 	}
-	l.durable.Store(d.last)
+	l.durable.Store(seq.last)
 	return nil
 }
 
 // lastSegment returns the number of the last segment, if none is missing.
 func (l *Log) lastSegment() (uint32, error) {
-	numbers := slices.Sorted(maps.Keys(l.segments.folders))
+	numbers := slices.Sorted(maps.Keys(l.segments.dirs))
 	for i, n := range numbers {
 		if n == uint32(i+1) {
 			continue
 		}
-		gap, err := l.segments.after(n - 1)
+		gap, err := l.segments.tipAfter(n - 1)
 		if err != nil {
 			return 0, err
 		}
 		return 0, fmt.Errorf("%w: segments %d to %d, with events up to %d, lie neither in %s nor in %s",
 			ErrArchive, i+1, n-1, gap.last, l.archiveDir(), l.segments.dir)
 	}
-	if end := l.desk.tip.end; int(end.segment) > len(numbers) {
+	if end := l.seq.tip.end; int(end.segment) > len(numbers) {
 		return 0, fmt.Errorf("%w: segment %s is missing in %s", events.ErrCorrupt, segmentName(end.segment), l.segments.dir)
 	}
 	return uint32(len(numbers)), nil
@@ -80,7 +80,7 @@ func (l *Log) lastSegment() (uint32, error) {
 
 // wholeUpTo finds the end of the last whole group in the last segment. A process that was killed may have left groups in the
 // system's cache only: they are synced before anybody reads them.
-func (s *segments) wholeUpTo(from address, sync bool) (end address, err error) {
+func (s *segments) lastCompleteGroupEnd(from address, sync bool) (end address, err error) {
 	seg, err := s.acquire(from.segment)
 	if err != nil {
 		return end, err
@@ -99,7 +99,7 @@ func (s *segments) wholeUpTo(from address, sync bool) (end address, err error) {
 	if !errors.Is(broken, events.ErrCorrupt) {
 		return end, broken
 	}
-	rest, err := io.ReadAll(seg.from(end))
+	rest, err := io.ReadAll(seg.readerAt(end))
 	if err != nil {
 		return end, fmt.Errorf("event log: %w", err)
 	}
@@ -131,35 +131,35 @@ func hasLaterGroup(rest []byte, salt uint32, broken address) bool {
 
 // replay enters a frame of a whole group in the young generation.
 func (l *Log) replay(f frame) error {
-	d := &l.desk
-	d.young.bytes += int(f.size)
+	seq := &l.seq
+	seq.active.bytes += int(f.size)
 	switch f.kind {
 	case frameBlock:
 		return l.replayBlock(f)
 	case frameBlob:
-		d.note(blob{sum: [32]byte(f.body[8:]), micros: int64(le.Uint64(f.body)), extent: f.extent})
+		seq.addBlob(blob{sum: [32]byte(f.body[8:]), micros: int64(le.Uint64(f.body)), extent: f.extent})
 	case frameUnstage:
-		d.note(blob{sum: [32]byte(f.body)})
+		seq.addBlob(blob{sum: [32]byte(f.body)})
 	case frameHide:
 		h, err := l.head(string(f.body[8:]))
 		if err != nil {
 			return err
 		}
-		h.hidden, h.masked = le.Uint64(f.body), true
+		h.hidden, h.hiddenChanged = le.Uint64(f.body), true
 	case frameCommit:
-		d.tip = tip{f.plus(int(f.size)), d.last, int64(le.Uint64(f.body[4:]))}
+		seq.tip = tip{f.plus(int(f.size)), seq.last, int64(le.Uint64(f.body[4:]))}
 	}
 	return nil
 }
 
 func (l *Log) replayBlock(f frame) error {
-	d := &l.desk
+	seq := &l.seq
 	b, err := f.block()
 	if err != nil {
 		return err
 	}
 	for _, encoded := range b.records {
-		r, err := parseRecord(d.last+1, encoded)
+		r, err := parseRecord(seq.last+1, encoded)
 		if err != nil {
 			return err
 		}
@@ -168,10 +168,10 @@ func (l *Log) replayBlock(f frame) error {
 			return err
 		}
 		if r.rev != h.next {
-			return damaged(d.last+1, "is not the next one of its stream")
+			return damaged(seq.last+1, "is not the next one of its stream")
 		}
-		d.advance(h, r.id)
+		seq.advance(h, r.id)
 	}
-	l.blocks.add(blockEntry{d.last, f.extent})
+	l.blocks.add(blockEntry{seq.last, f.extent})
 	return nil
 }

@@ -69,7 +69,7 @@ func TestATornGroupIsDropped(t *testing.T) {
 }
 
 // TestDamageIsNotTakenForATornGroup: acknowledged events would be dropped without a word.
-func TestDamageIsNotTakenForATornGroup(t *testing.T) {
+func TestCorruptionIsNotMistakenForTornWrite(t *testing.T) {
 	segment, ends := unindexedLog(t)
 	for at := range ends[1] {
 		if _, err := Open("log", Options{Logger: quiet, fs: withSegment(t, flipped(segment, at))}); !errors.Is(err, events.ErrCorrupt) {
@@ -78,7 +78,7 @@ func TestDamageIsNotTakenForATornGroup(t *testing.T) {
 	}
 }
 
-func TestALostEndIsRefused(t *testing.T) {
+func TestOpenRejectsLostLastSegment(t *testing.T) {
 	for what, harm := range map[string]func(string) error{"removed": os.Remove, "cut": func(name string) error { return os.Truncate(name, 100) }} {
 		dir, _ := sample(t)
 		must(t, harm(filepath.Join(dir, segmentDir, segmentName(1))))
@@ -90,15 +90,15 @@ func TestALostEndIsRefused(t *testing.T) {
 
 // TestAgainstALogInMemory does the same to both. This one has tiny segments and generations, and meanwhile loses power, loses
 // its index, is archived, swept and restored from backups.
-func TestAgainstALogInMemory(t *testing.T) {
+func TestMatchesMemlog(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			w := &twins{t: t, dice: rand.New(rand.NewPCG(seed, 1)), fs: vfs.NewCrashableMem(), dir: "log", model: memlog.New()}
+			w := &modelTest{t: t, rng: rand.New(rand.NewPCG(seed, 1)), fs: vfs.NewCrashableMem(), dir: "log", model: memlog.New()}
 			w.open()
 			for range 300 {
 				w.change()
-				if w.dice.IntN(8) == 0 {
-					w.upset()
+				if w.rng.IntN(8) == 0 {
+					w.disrupt()
 					w.compare()
 				}
 			}
@@ -107,24 +107,24 @@ func TestAgainstALogInMemory(t *testing.T) {
 	}
 }
 
-type twins struct {
+type modelTest struct {
 	t     *testing.T
-	dice  *rand.Rand
+	rng   *rand.Rand
 	fs    *vfs.MemFS
 	dir   string
 	log   *Log
 	model *memlog.Log
 }
 
-const twinNames = 9 // of streams, and of blobs
+const modelNames = 9 // of streams, and of blobs
 
-func twinBlob(n int) []byte { return bytes.Repeat([]byte{byte(n)}, n*1000) }
+func modelBlob(n int) []byte { return bytes.Repeat([]byte{byte(n)}, n*1000) }
 
-func (w *twins) open() {
-	w.log = open(w.t, w.dir, Options{fs: w.fs, segmentBytes: 2000, generationEntries: 1 + w.dice.IntN(40)})
+func (w *modelTest) open() {
+	w.log = open(w.t, w.dir, Options{fs: w.fs, segmentBytes: 2000, generationEntries: 1 + w.rng.IntN(40)})
 }
 
-type wholeLog interface {
+type fullLog interface {
 	events.Log
 	events.Stager
 	events.Tombstoner
@@ -132,7 +132,7 @@ type wholeLog interface {
 }
 
 // both holds the answers of the two logs against each other.
-func (w *twins) both(call func(wholeLog) (any, error)) {
+func (w *modelTest) both(call func(fullLog) (any, error)) {
 	w.t.Helper()
 	got, err := call(w.log)
 	want, wantErr := call(w.model)
@@ -141,36 +141,36 @@ func (w *twins) both(call func(wholeLog) (any, error)) {
 	}
 }
 
-func (w *twins) change() {
-	ctx, n, what := w.t.Context(), w.dice.IntN(twinNames), w.dice.IntN(100)
-	stream, blob := fmt.Sprint("s", n), twinBlob(n)
-	evs := make([]events.Draft, 1+what%3)
-	if what == 99 {
+func (w *modelTest) change() {
+	ctx, n, choice := w.t.Context(), w.rng.IntN(modelNames), w.rng.IntN(100)
+	stream, blob := fmt.Sprint("s", n), modelBlob(n)
+	evs := make([]events.Draft, 1+choice%3)
+	if choice == 99 {
 		evs = make([]events.Draft, maxRun+n)
 	}
 	for i := range evs {
 		evs[i] = eventstest.Draft("A")
 	}
-	w.both(func(l wholeLog) (any, error) {
+	w.both(func(l fullLog) (any, error) {
 		switch {
-		case what < 1:
+		case choice < 1:
 			return l.Tombstone(ctx, stream, events.Any, evs[0])
-		case what < 6:
+		case choice < 6:
 			return nil, l.Delete(ctx, stream, events.Any)
-		case what < 16:
+		case choice < 16:
 			return l.Unstage(ctx, sumOf(blob), time.Now().Add(time.Hour))
-		case what < 40:
+		case choice < 40:
 			return nil, l.Stage(ctx, events.NewBlob(blob))
 		}
 		return l.Append(ctx, stream, events.Any, evs...)
 	})
 }
 
-func (w *twins) upset() {
+func (w *modelTest) disrupt() {
 	t, ctx := w.t, w.t.Context()
 	must(t, w.log.Synced(ctx))
-	what := w.dice.IntN(6)
-	switch what {
+	choice := w.rng.IntN(6)
+	switch choice {
 	case 0:
 		_, err := w.log.Archive(ctx, time.Now().Add(time.Hour))
 		must(t, err)
@@ -186,7 +186,7 @@ func (w *twins) upset() {
 	must(t, w.log.Close())
 	_, err := fsck(w.dir, w.fs)
 	must(t, err)
-	if what == 3 {
+	if choice == 3 {
 		names, err := w.fs.List(w.dir)
 		must(t, err)
 		for _, name := range names {
@@ -198,7 +198,7 @@ func (w *twins) upset() {
 	w.open()
 }
 
-func (w *twins) compare() {
+func (w *modelTest) compare() {
 	ctx := w.t.Context()
 	list := func(records iter.Seq2[events.Record, error]) (all []string, _ error) {
 		for r, err := range records {
@@ -209,12 +209,12 @@ func (w *twins) compare() {
 		}
 		return all, nil
 	}
-	w.both(func(l wholeLog) (any, error) { return list(l.ReadAll(ctx, 0, events.Filter{})) })
-	for n := range twinNames {
-		span := events.Span{From: w.dice.Uint64N(20), Limit: w.dice.IntN(3) * 7, Back: w.dice.IntN(2) == 0}
-		w.both(func(l wholeLog) (any, error) { return list(l.Read(ctx, fmt.Sprint("s", n), span)) })
-		w.both(func(l wholeLog) (any, error) {
-			data, err := l.Staged(ctx, sumOf(twinBlob(n)))
+	w.both(func(l fullLog) (any, error) { return list(l.ReadAll(ctx, 0, events.Filter{})) })
+	for n := range modelNames {
+		span := events.Span{From: w.rng.Uint64N(20), Limit: w.rng.IntN(3) * 7, Back: w.rng.IntN(2) == 0}
+		w.both(func(l fullLog) (any, error) { return list(l.Read(ctx, fmt.Sprint("s", n), span)) })
+		w.both(func(l fullLog) (any, error) {
+			data, err := l.Staged(ctx, sumOf(modelBlob(n)))
 			return string(data), err
 		})
 	}
@@ -223,8 +223,8 @@ func (w *twins) compare() {
 func FuzzFrames(f *testing.F) {
 	var g group
 	g.addRecord("s", &events.Draft{ID: events.ID{1}, Type: "T"}, 1, 0, 1)
-	f.Add(byte(frameBlock), appendPacked(le.AppendUint64(nil, 1), g.records))
-	f.Add(byte(frameBlob), appendPacked(make([]byte, blobFront), []byte("content")))
+	f.Add(byte(frameBlock), appendCompressed(le.AppendUint64(nil, 1), g.records))
+	f.Add(byte(frameBlob), appendCompressed(make([]byte, blobHeaderSize), []byte("content")))
 	f.Add(byte(frameHide), []byte("12345678s"))
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
 		at := firstGroup(1)
@@ -239,8 +239,8 @@ func FuzzFrames(f *testing.F) {
 		}
 		if err == nil {
 			l := new(Log)
-			l.desk.init(tip{})
-			l.desk.seen.gaps[0].to = strings.Repeat("\xff", 1+maxFrame) // there is no engine to ask
+			l.seq.init(tip{})
+			l.seq.filter.gaps[0].to = strings.Repeat("\xff", 1+maxFrame) // there is no engine to ask
 			err = l.replay(frame)
 		}
 		if err != nil && !errors.Is(err, events.ErrCorrupt) {

@@ -19,7 +19,7 @@ import (
 const (
 	segmentDir    = "segments"
 	segmentSuffix = ".seg"
-	unfinished    = ".new" // ends the name of a file or folder until it is whole
+	tempSuffix    = ".new" // ends the name of a file or folder until it is whole
 
 	maxOpenSegments = 64 // beside those that are being read
 )
@@ -32,9 +32,9 @@ type segments struct {
 	dir     string    // of those that are in no archive
 	buffers sync.Pool // of *[]byte
 
-	mu      sync.Mutex        // guards what follows
-	folders map[uint32]string // of every segment
-	open    map[uint32]*segment
+	mu   sync.Mutex        // guards what follows
+	dirs map[uint32]string // of every segment
+	open map[uint32]*segment
 }
 
 // segment is a file that is open for reading.
@@ -42,32 +42,32 @@ type segment struct {
 	file   vfs.File
 	salt   uint32
 	before tip
-	users  int // readers, and segments.open; guarded by segments.mu
+	refs   int // readers, and segments.open; guarded by segments.mu
 }
 
 // findSegments lists the segments of a log. One that is in an archive is read there.
 func findSegments(disk vfs.FS, dir string, archives []archive) (*segments, error) {
-	s := &segments{fs: disk, dir: filepath.Join(dir, segmentDir), folders: map[uint32]string{}, open: map[uint32]*segment{}}
+	s := &segments{fs: disk, dir: filepath.Join(dir, segmentDir), dirs: map[uint32]string{}, open: map[uint32]*segment{}}
 	s.buffers.New = func() any { return new([]byte) }
-	folders := []string{s.dir}
+	dirs := []string{s.dir}
 	for _, a := range archives {
-		folders = append(folders, a.dir)
+		dirs = append(dirs, a.dir)
 	}
-	for _, folder := range folders {
-		numbers, err := s.list(folder)
+	for _, segDir := range dirs {
+		numbers, err := s.list(segDir)
 		if err != nil {
 			return nil, fmt.Errorf("event log: %w", err)
 		}
 		for _, n := range numbers {
-			s.folders[n] = folder
+			s.dirs[n] = segDir
 		}
 	}
 	return s, nil
 }
 
 // list returns the numbers of the segments in a folder, in order.
-func (s *segments) list(folder string) (numbers []uint32, err error) {
-	names, err := s.fs.List(folder)
+func (s *segments) list(segDir string) (numbers []uint32, err error) {
+	names, err := s.fs.List(segDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -82,19 +82,19 @@ func (s *segments) list(folder string) (numbers []uint32, err error) {
 }
 
 // folder is where a segment lies; empty: nowhere.
-func (s *segments) folder(n uint32) string {
+func (s *segments) dirOf(n uint32) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.folders[n]
+	return s.dirs[n]
 }
 
-func (s *segments) path(n uint32) string { return filepath.Join(s.folder(n), segmentName(n)) }
+func (s *segments) path(n uint32) string { return filepath.Join(s.dirOf(n), segmentName(n)) }
 
 // put notes a segment that is new, has moved, or was replaced.
-func (s *segments) put(n uint32, folder string) {
+func (s *segments) setDir(n uint32, segDir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.folders[n] = folder
+	s.dirs[n] = segDir
 	s.evict(n)
 }
 
@@ -102,12 +102,12 @@ func (s *segments) put(n uint32, folder string) {
 func (s *segments) evict(n uint32) {
 	if seg := s.open[n]; seg != nil {
 		delete(s.open, n)
-		seg.leave()
+		seg.unref()
 	}
 }
 
-func (seg *segment) leave() {
-	if seg.users--; seg.users == 0 {
+func (seg *segment) unref() {
+	if seg.refs--; seg.refs == 0 {
 		_ = seg.file.Close() // nothing was written through it
 	}
 }
@@ -125,13 +125,13 @@ func (s *segments) acquire(n uint32) (*segment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.open[n] == nil {
-		folder := s.folders[n]
+		segDir := s.dirs[n]
 		s.mu.Unlock()
-		seg, err := openSegment(s.fs, folder, n)
+		seg, err := openSegment(s.fs, segDir, n)
 		s.mu.Lock()
-		if s.folders[n] != folder || s.open[n] != nil { // it has moved, or somebody was faster
+		if s.dirs[n] != segDir || s.open[n] != nil { // it has moved, or somebody was faster
 			if err == nil {
-				seg.leave()
+				seg.unref()
 			}
 			continue
 		}
@@ -145,26 +145,26 @@ func (s *segments) acquire(n uint32) (*segment, error) {
 		}
 		s.open[n] = seg
 	}
-	s.open[n].users++
+	s.open[n].refs++
 	return s.open[n], nil
 }
 
 func (s *segments) release(seg *segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	seg.leave()
+	seg.unref()
 }
 
-func openSegment(disk vfs.FS, folder string, n uint32) (*segment, error) {
+func openSegment(disk vfs.FS, segDir string, n uint32) (*segment, error) {
 	at := address{segment: n}
-	if folder == "" {
+	if segDir == "" {
 		return nil, at.damaged("is missing")
 	}
-	file, err := disk.Open(filepath.Join(folder, segmentName(n)))
+	file, err := disk.Open(filepath.Join(segDir, segmentName(n)))
 	if err != nil {
 		return nil, fmt.Errorf("event log: %w", err)
 	}
-	seg := &segment{file: file, users: 1}
+	seg := &segment{file: file, refs: 1}
 	f, err := seg.frame(at, make([]byte, beginSize))
 	if err == nil && f.kind == frameBegin {
 		seg.salt, seg.before = le.Uint32(f.body), parseTip((*[tipSize]byte)(f.body[4:]))
@@ -189,7 +189,7 @@ func (seg *segment) frame(at address, buf []byte) (frame, error) {
 
 // scan shows the frames from an address up to an offset, or up to the first error. A body is good until each returns.
 func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
-	in := bufio.NewReaderSize(seg.from(at), 256<<10)
+	in := bufio.NewReaderSize(seg.readerAt(at), 256<<10)
 	var buf []byte
 	for at.offset < end {
 		size := frameHeader
@@ -216,7 +216,7 @@ func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
 	return nil
 }
 
-func (seg *segment) from(at address) io.Reader {
+func (seg *segment) readerAt(at address) io.Reader {
 	return io.NewSectionReader(seg.file, int64(at.offset), math.MaxUint32)
 }
 
@@ -234,7 +234,7 @@ func (s *segments) scan(from, end address, each func(frame) error) error {
 func firstGroup(segment uint32) address { return address{segment, beginSize} }
 
 // after is the tip of the log at the end of a segment that is not the last: the next one says so.
-func (s *segments) after(n uint32) (tip, error) {
+func (s *segments) tipAfter(n uint32) (tip, error) {
 	seg, err := s.acquire(n + 1)
 	if err != nil {
 		return tip{}, err

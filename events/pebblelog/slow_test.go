@@ -44,7 +44,7 @@ func (f *slowFile) SyncTo(n int64) (bool, error) {
 
 // TestASlowDiskIsTold: an operator who wonders why everything waits finds the reason in the log, and not a thousand
 // times.
-func TestASlowDiskIsTold(t *testing.T) {
+func TestSlowDiskIsLoggedOnce(t *testing.T) {
 	var text bytes.Buffer
 	delay := new(atomic.Int64)
 	l, err := Open("log", Options{fs: slowFS{vfs.NewMem(), delay}, Logger: slog.New(slog.NewTextHandler(&text, nil))})
@@ -70,22 +70,22 @@ func TestASlowDiskIsTold(t *testing.T) {
 }
 
 // TestTheEngineWatchesTheDisk holds that a sync that hangs is told of before it ends.
-func TestTheEngineWatchesTheDisk(t *testing.T) {
-	d := newDisk(vfs.NewMem(), slog.New(slog.DiscardHandler))
+func TestPebbleHasDiskHealthChecks(t *testing.T) {
+	d := newGuardedFS(vfs.NewMem(), slog.New(slog.DiscardHandler))
 	po := Options{}.withDefaults().pebble(d, nil)
 	if po.FS == vfs.FS(d) || po.FS.Unwrap() != vfs.FS(d) {
 		t.Errorf("the engine writes to %T, which watches nothing", po.FS)
 	}
 }
 
-func TestComplaintsOfASlowDiskAreBounded(t *testing.T) {
+func TestSlowDiskWarningsAreRateLimited(t *testing.T) {
 	var text bytes.Buffer
-	s := slowness{log: slog.New(slog.NewTextHandler(&text, nil))}
+	s := slowDiskLog{log: slog.New(slog.NewTextHandler(&text, nil))}
 	at := time.Unix(1_700_000_000, 0)
 	for i := range 121 { // every second for two minutes
-		s.commit(2*time.Second, at.Add(time.Duration(i)*time.Second))
+		s.observeCommit(2*time.Second, at.Add(time.Duration(i)*time.Second))
 	}
-	s.commit(slowCommit-1, at)
+	s.observeCommit(slowCommit-1, at)
 	if lines := strings.Count(text.String(), "\n"); lines != 3 || s.total != 121 || !strings.Contains(text.String(), "more_since_last=59") {
 		t.Errorf("%d lines of %d slow commits:\n%s", lines, s.total, &text)
 	}

@@ -16,26 +16,26 @@ const lookupBytes = 4 << 10
 
 // blob says where a staged blob lies.
 type blob struct {
-	sum    [32]byte
-	micros int64  // when it was staged last
-	extent        // of its frame; zero: it was removed, or is inline
-	in     *group // not nil: it is on its way to the disk, and its offset is one in the group's frames
-	inline []byte // of formats 1 and 2, which kept the content in the engine
+	sum     [32]byte
+	micros  int64  // when it was staged last
+	extent         // of its frame; zero: it was removed, or is inline
+	pending *group // not nil: it is on its way to the disk, and its offset is one in the group's frames
+	inline  []byte // of formats 1 and 2, which kept the content in the engine
 }
 
 func (b *blob) removed() bool { return b.size == 0 && b.inline == nil }
 
 // blob returns what the generations know of a blob, or nil. The desk must be locked.
-func (d *desk) blob(sum [32]byte) *blob {
-	if b := d.young.blobs.byKey[sum]; b != nil {
+func (seq *sequencer) blob(sum [32]byte) *blob {
+	if b := seq.active.blobs.byKey[sum]; b != nil {
 		return b
 	}
-	return d.old.blobs.byKey[sum]
+	return seq.previous.blobs.byKey[sum]
 }
 
 // note enters a blob in the young generation. The desk must be locked.
-func (d *desk) note(b blob) *blob {
-	entry := d.young.blobs.add(b.sum)
+func (seq *sequencer) addBlob(b blob) *blob {
+	entry := seq.active.blobs.add(b.sum)
 	*entry = b
 	return entry
 }
@@ -48,56 +48,56 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	}
 	sum, data := content.Sum(), content.Data()
 	var stored blob
-	var forgotten uint64
+	var epoch uint64
 	if len(data) >= lookupBytes {
-		stored, forgotten = l.soundCopy(ctx, sum)
+		stored, epoch = l.findIntactBlob(ctx, sum)
 	}
 	now := time.Now().UnixMicro()
-	if err := l.enter(ctx); err != nil {
+	if err := l.lockForWrite(ctx); err != nil {
 		return err
 	}
-	defer l.leave()
-	d := &l.desk
-	switch b := d.young.blobs.byKey[sum]; {
+	defer l.unlockAndWake()
+	seq := &l.seq
+	switch b := seq.active.blobs.byKey[sum]; {
 	case b != nil && !b.removed():
 		b.micros = now
-	case stored.size > 0 && forgotten == d.forgotten:
+	case stored.size > 0 && epoch == seq.blobEpoch:
 		stored.micros = now
-		d.note(stored)
-		d.young.bytes++ // the index has something to learn
+		seq.addBlob(stored)
+		seq.active.bytes++ // the index has something to learn
 	default:
-		g, from := d.open, len(d.open.frames)
+		g, from := seq.open, len(seq.open.frames)
 		g.frames = appendFrame(g.frames, frameBlob, func(b []byte) []byte {
-			return appendPacked(append(le.AppendUint64(b, uint64(now)), sum[:]...), data)
+			return appendCompressed(append(le.AppendUint64(b, uint64(now)), sum[:]...), data)
 		})
 		at := extent{address{offset: uint32(from)}, uint32(len(g.frames) - from)}
-		g.blobs = append(g.blobs, d.note(blob{sum: sum, micros: now, extent: at, in: g}))
+		g.blobs = append(g.blobs, seq.addBlob(blob{sum: sum, micros: now, extent: at, pending: g}))
 	}
 	return nil
 }
 
 // soundCopy looks for a blob that is durable and readable. What it finds holds while desk.forgotten stays as returned.
-func (l *Log) soundCopy(ctx context.Context, sum [32]byte) (b blob, forgotten uint64) {
-	if l.begin(ctx) != nil {
+func (l *Log) findIntactBlob(ctx context.Context, sum [32]byte) (b blob, epoch uint64) {
+	if l.beginCall(ctx) != nil {
 		return blob{}, 0
 	}
 	defer l.calls.Done()
-	l.desk.mu.Lock()
-	forgotten = l.desk.forgotten
-	l.desk.mu.Unlock()
+	l.seq.mu.Lock()
+	epoch = l.seq.blobEpoch
+	l.seq.mu.Unlock()
 	b, err := l.findBlob(sum)
 	if err == nil {
-		_, err = l.content(&b)
+		_, err = l.readBlob(&b)
 	}
 	if err != nil { // a new copy mends that
 		return blob{}, 0
 	}
-	return b, forgotten
+	return b, epoch
 }
 
 // Staged returns what Stage kept.
 func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return nil, err
 	}
 	defer l.calls.Done()
@@ -106,7 +106,7 @@ func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		data, err := l.content(&b)
+		data, err := l.readBlob(&b)
 		if !errors.Is(err, events.ErrCorrupt) || b.extent == tried {
 			return data, err
 		}
@@ -116,16 +116,16 @@ func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 
 // findBlob says where a blob lies, or that it is removed. One that is on its way to the disk comes inline.
 func (l *Log) findBlob(sum [32]byte) (b blob, err error) {
-	l.desk.mu.Lock()
-	known := l.desk.blob(sum)
+	l.seq.mu.Lock()
+	known := l.seq.blob(sum)
 	if known == nil {
-		l.desk.mu.Unlock()
+		l.seq.mu.Unlock()
 		return l.indexedBlob(sum)
 	}
-	defer l.desk.mu.Unlock()
-	if b = *known; b.in != nil {
-		b.inline, err = frame{kind: frameBlob, body: b.in.frames[b.offset+frameHeader : b.offset+b.size]}.content()
-		b.extent, b.in = extent{}, nil
+	defer l.seq.mu.Unlock()
+	if b = *known; b.pending != nil {
+		b.inline, err = frame{kind: frameBlob, body: b.pending.frames[b.offset+frameHeader : b.offset+b.size]}.content()
+		b.extent, b.pending = extent{}, nil
 	}
 	return b, err
 }
@@ -139,10 +139,10 @@ func (l *Log) indexedBlob(sum [32]byte) (blob, error) {
 	return parseBlobEntry(key, v)
 }
 
-func (f frame) content() ([]byte, error) { return f.unpack(frameBlob, blobFront) }
+func (f frame) content() ([]byte, error) { return f.decompress(frameBlob, blobHeaderSize) }
 
 // content reads a blob and holds it against its name.
-func (l *Log) content(b *blob) (data []byte, err error) {
+func (l *Log) readBlob(b *blob) (data []byte, err error) {
 	if b.removed() {
 		return nil, events.ErrNotFound
 	}

@@ -81,13 +81,13 @@ func TestReclaim(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{generationEntries: 1})
 	defer l.Close()
-	dice := rand.New(rand.NewPCG(1, 1))
+	rng := rand.New(rand.NewPCG(1, 1))
 	removed, large, small := make([]byte, 40_000), make([]byte, 40_000), make([]byte, 400)
 	for _, data := range [][]byte{removed, large, small} {
-		noise(dice, data)
+		fillRandom(rng, data)
 		for range 5 {
 			must(t, errors.Join(l.Stage(ctx, events.NewBlob(data)), l.Synced(ctx)))
-			<-l.desk.old.indexed
+			<-l.seq.previous.indexed
 		}
 	}
 	copies := func(dir string, data []byte) int {
@@ -99,7 +99,7 @@ func TestReclaim(t *testing.T) {
 		t.Errorf("a large blob was written %d times, a small one %d times", a, b)
 	}
 	backup := filepath.Join(t.TempDir(), "copy")
-	must(t, errors.Join(l.roll(ctx), l.Backup(ctx, backup)))
+	must(t, errors.Join(l.rollSegment(ctx), l.Backup(ctx, backup)))
 	_, err := l.Unstage(ctx, sumOf(removed), time.Now().Add(time.Hour))
 	must(t, errors.Join(err, l.Reclaim(ctx), l.Close()))
 	if got := [...]int{copies(dir, removed), copies(dir, large), copies(dir, small), copies(backup, removed)}; got != [...]int{0, 1, 1, 1} {

@@ -15,10 +15,10 @@ import (
 
 // StagedBefore yields the sums of the blobs that were last staged before the given time.
 func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error] {
-	return reading(ctx, l, func(emit func([32]byte) error) error {
+	return readSeq(ctx, l, func(emit func([32]byte) error) error {
 		return l.eachBlob(func(b *blob) error {
 			if b.micros >= at.UnixMicro() {
-				return l.ended(ctx)
+				return l.stopError(ctx)
 			}
 			return emit(b.sum)
 		})
@@ -28,13 +28,13 @@ func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte
 // eachBlob shows every blob once.
 func (l *Log) eachBlob(each func(*blob) error) error {
 	recent := map[[32]byte]blob{}
-	l.desk.mu.Lock()
-	for _, g := range []*generation{l.desk.old, l.desk.young} {
+	l.seq.mu.Lock()
+	for _, g := range []*generation{l.seq.previous, l.seq.active} {
 		for sum, b := range g.blobs.byKey {
 			recent[sum] = *b
 		}
 	}
-	l.desk.mu.Unlock()
+	l.seq.mu.Unlock()
 	for _, b := range recent {
 		if b.removed() {
 			continue
@@ -62,7 +62,7 @@ func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) e
 		}
 		it, err := db.NewIter(bounds)
 		if err != nil {
-			return typed(err)
+			return wrapCorruption(err)
 		}
 		more := it.First()
 		for n := 0; more && err == nil && n < atOnce; n++ {
@@ -71,7 +71,7 @@ func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) e
 		if from = nil; more {
 			from = bytes.Clone(it.Key())
 		}
-		if err := errors.Join(err, typed(it.Close())); err != nil {
+		if err := errors.Join(err, wrapCorruption(it.Close())); err != nil {
 			return err
 		}
 	}
@@ -81,9 +81,9 @@ func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) e
 // Unstage removes a blob, unless it was staged again at or after the given time. It tells whether it did. The bytes stay in
 // their segment until Reclaim.
 func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (removed bool, err error) {
-	d := &l.desk
-	err = l.run(ctx, nil, func() error {
-		b := d.blob(sum)
+	seq := &l.seq
+	err = l.runWrite(ctx, nil, func() error {
+		b := seq.blob(sum)
 		if b == nil {
 			indexed, err := l.indexedBlob(sum)
 			if err != nil {
@@ -92,9 +92,9 @@ func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (remo
 			b = &indexed
 		}
 		if removed = !b.removed() && b.micros < before.UnixMicro(); removed {
-			d.note(blob{sum: sum})
-			d.forgotten++
-			d.open.frames = appendFrame(d.open.frames, frameUnstage, func(b []byte) []byte { return append(b, sum[:]...) })
+			seq.addBlob(blob{sum: sum})
+			seq.blobEpoch++
+			seq.open.frames = appendFrame(seq.open.frames, frameUnstage, func(b []byte) []byte { return append(b, sum[:]...) })
 		}
 		return nil
 	})
@@ -104,17 +104,17 @@ func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (remo
 // Reclaim erases removed blobs, and surplus copies of others, from the segments that are in no archive. A segment that has
 // some is replaced by a file with holes in their place, so that no address changes, and no backup that shares the old file.
 func (l *Log) Reclaim(ctx context.Context) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
 	defer l.calls.Done()
-	l.moving.Lock()
-	defer l.moving.Unlock()
-	if err := l.roll(ctx); err != nil {
+	l.filesMu.Lock()
+	defer l.filesMu.Unlock()
+	if err := l.rollSegment(ctx); err != nil {
 		return err
 	}
 	for n, last := uint32(1), l.tip().end.segment; n < last; n++ {
-		if l.segments.folder(n) != l.segments.dir {
+		if l.segments.dirOf(n) != l.segments.dir {
 			continue
 		}
 		if err := l.reclaim(ctx, n); err != nil {
@@ -125,12 +125,12 @@ func (l *Log) Reclaim(ctx context.Context) error {
 }
 
 func (l *Log) reclaim(ctx context.Context, n uint32) error {
-	after, err := l.segments.after(n)
+	after, err := l.segments.tipAfter(n)
 	if err != nil {
 		return err
 	}
 	var holes []extent
-	fresh := false
+	hasNewHoles := false
 	err = l.segments.scan(firstGroup(n), after.end, func(f frame) error {
 		unused := f.kind == frameErased
 		if f.kind == frameBlob {
@@ -139,25 +139,25 @@ func (l *Log) reclaim(ctx context.Context, n uint32) error {
 				return err
 			}
 			unused = b.extent != f.extent
-			fresh = fresh || unused
+			hasNewHoles = hasNewHoles || unused
 		}
 		if unused {
 			holes = addHole(holes, f.extent)
 		}
-		return l.ended(ctx)
+		return l.stopError(ctx)
 	})
-	if err != nil || !fresh {
+	if err != nil || !hasNewHoles {
 		return err
 	}
-	if err := l.run(ctx, nil, func() error { return nil }); err != nil { // what has made them unused must be durable first
+	if err := l.runWrite(ctx, nil, func() error { return nil }); err != nil { // what has made them unused must be durable first
 		return err
 	}
 	name := l.segments.path(n)
-	if err := l.segments.copy(name+unfinished, after.end, holes); err != nil {
-		return errors.Join(err, l.opts.fs.RemoveAll(name+unfinished))
+	if err := l.segments.copy(name+tempSuffix, after.end, holes); err != nil {
+		return errors.Join(err, l.opts.fs.RemoveAll(name+tempSuffix))
 	}
-	defer l.segments.put(n, l.segments.dir)
-	return giveName(l.opts.fs, name)
+	defer l.segments.setDir(n, l.segments.dir)
+	return renameIntoPlace(l.opts.fs, name)
 }
 
 // addHole joins neighbours: a file system frees whole pages only.
@@ -183,7 +183,7 @@ func (s *segments) copy(name string, end address, holes []extent) (err error) {
 	defer func() { err = errors.Join(err, file.Close()) }()
 	at := address{segment: end.segment}
 	copyUpTo := func(to address) error {
-		_, err := io.CopyN(io.NewOffsetWriter(file, int64(at.offset)), seg.from(at), int64(to.offset-at.offset))
+		_, err := io.CopyN(io.NewOffsetWriter(file, int64(at.offset)), seg.readerAt(at), int64(to.offset-at.offset))
 		return err
 	}
 	for _, hole := range holes {

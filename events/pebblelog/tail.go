@@ -9,57 +9,57 @@ import (
 )
 
 // tellEvery is after how many records that were filtered out a tail tells its place.
-const tellEvery = 512
+const progressEvery = 512
 
 // tailRoom is how many records of a tail share one piece of memory.
-const tailRoom = 16
+const tailBatch = 16
 
 // Tail yields the events after a position and then follows the log. What was just written comes from the system's cache.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
-	return reading(ctx, l, func(emit func(events.Tick) error) (err error) {
-		at, told, live := uint64(after), uint64(after), false
-		var room []events.Record // made for many at a time
+	return readSeq(ctx, l, func(emit func(events.Tick) error) (err error) {
+		at, reported, live := uint64(after), uint64(after), false
+		var buf []events.Record // made for many at a time
 		record := func(r events.Record) error {
-			if len(room) == cap(room) {
-				room = make([]events.Record, 0, min(l.durable.Load()+1-uint64(r.Pos), tailRoom))
+			if len(buf) == cap(buf) {
+				buf = make([]events.Record, 0, min(l.durable.Load()+1-uint64(r.Pos), tailBatch))
 			}
-			room, told = append(room, r), uint64(r.Pos)
-			return emit(events.Tick{Event: &room[len(room)-1], Pos: r.Pos, Live: live})
+			buf, reported = append(buf, r), uint64(r.Pos)
+			return emit(events.Tick{Event: &buf[len(buf)-1], Pos: r.Pos, Live: live})
 		}
 		for err == nil {
 			switch end := l.durable.Load(); {
-			case at < end && at-told < tellEvery:
+			case at < end && at-reported < progressEvery:
 				at, err = l.readBlock(ctx, at+1, end, &f, record)
-			case told != at || !live:
-				told, live = at, live || at >= end
+			case reported != at || !live:
+				reported, live = at, live || at >= end
 				err = emit(events.Tick{Pos: events.Position(at), Live: live})
 			default:
-				err = l.awaitNews(ctx, at)
+				err = l.awaitDurable(ctx, at)
 			}
 		}
 		return err
 	})
 }
 
-func (l *Log) awaitNews(ctx context.Context, after uint64) error {
-	news := l.news.next() // taken before the end is read: what comes in between closes it
+func (l *Log) awaitDurable(ctx context.Context, after uint64) error {
+	wake := l.tails.next() // taken before the end is read: what comes in between closes it
 	if l.durable.Load() <= after {
 		select {
-		case <-news:
+		case <-wake:
 		case <-ctx.Done():
 		case <-l.done:
 		}
 	}
-	return l.ended(ctx)
+	return l.stopError(ctx)
 }
 
 // news wakes the tails. The news itself is in Log.durable.
-type news struct {
+type notifier struct {
 	mu   sync.Mutex
 	wake chan struct{} // not nil while a tail waits; guarded by mu
 }
 
-func (n *news) tell() {
+func (n *notifier) notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.wake != nil {
@@ -69,7 +69,7 @@ func (n *news) tell() {
 }
 
 // next returns a channel that is closed when something becomes durable after this call.
-func (n *news) next() <-chan struct{} {
+func (n *notifier) next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.wake == nil {

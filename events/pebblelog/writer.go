@@ -25,18 +25,18 @@ type segmentWriter struct {
 	segments *segments
 	limit    uint32 // bytes after which a segment ends
 
-	tip   tip
-	file  vfs.File // nil: none was begun
-	salt  uint32
-	size  uint32 // up to which zeros were written
-	usual int    // bytes of recent groups, a moving average
-	out   []byte
+	tip           tip
+	file          vfs.File // nil: none was begun
+	salt          uint32
+	size          uint32 // up to which zeros were written
+	avgGroupBytes int    // bytes of recent groups, a moving average
+	out           []byte
 }
 
 // write makes a group durable, and notes in it where its frames lie.
 func (w *segmentWriter) write(g *group, micros int64) error {
 	if w.file == nil || w.tip.end.offset >= w.limit || g.roll {
-		if err := w.begin(); err != nil {
+		if err := w.beginSegment(); err != nil {
 			return err
 		}
 	}
@@ -45,10 +45,10 @@ func (w *segmentWriter) write(g *group, micros int64) error {
 	}
 	g.at = w.tip.end
 	out, last := append(w.out[:0], g.frames...), w.tip.last
-	for _, c := range g.cuts {
+	for _, c := range g.spans {
 		begin := len(out)
 		out = appendFrame(out, frameBlock, func(b []byte) []byte {
-			return appendPacked(le.AppendUint64(b, last+1), g.records[c.begin:c.end])
+			return appendCompressed(le.AppendUint64(b, last+1), g.records[c.begin:c.end])
 		})
 		g.blocks = append(g.blocks, blockEntry{c.last, extent{g.at.plus(begin), uint32(len(out) - begin)}})
 		last = c.last
@@ -59,7 +59,7 @@ func (w *segmentWriter) write(g *group, micros int64) error {
 	sealFrames(out, w.salt, g.at.offset)
 	end := g.at.plus(len(out))
 	w.out = out
-	if err := w.put(out); err != nil {
+	if err := w.writeAtTip(out); err != nil {
 		return err
 	}
 	if err := w.file.SyncData(); err != nil {
@@ -70,11 +70,11 @@ func (w *segmentWriter) write(g *group, micros int64) error {
 }
 
 // put writes at the tip.
-func (w *segmentWriter) put(b []byte) error {
+func (w *segmentWriter) writeAtTip(b []byte) error {
 	_, err := w.file.WriteAt(b, int64(w.tip.end.offset))
-	w.usual += (len(b) - w.usual) / 16
+	w.avgGroupBytes += (len(b) - w.avgGroupBytes) / 16
 	end := w.tip.end.plus(len(b)).offset
-	if end <= w.size || w.usual >= smallGroup {
+	if end <= w.size || w.avgGroupBytes >= smallGroup {
 		return err
 	}
 	// Page by page: Linux caches one long write as one large page, and each sync would go through all of it.
@@ -86,7 +86,7 @@ func (w *segmentWriter) put(b []byte) error {
 }
 
 // begin starts the next segment. It gets its name when its first frame is durable.
-func (w *segmentWriter) begin() (err error) {
+func (w *segmentWriter) beginSegment() (err error) {
 	if err := w.close(); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (w *segmentWriter) begin() (err error) {
 		return err
 	}
 	name := filepath.Join(dir, segmentName(n))
-	if w.file, err = w.fs.Create(name+unfinished, vfs.WriteCategoryUnspecified); err != nil {
+	if w.file, err = w.fs.Create(name+tempSuffix, vfs.WriteCategoryUnspecified); err != nil {
 		return err
 	}
 	var salt [4]byte
@@ -107,10 +107,10 @@ func (w *segmentWriter) begin() (err error) {
 	if err := w.file.Sync(); err != nil {
 		return err
 	}
-	if err := giveName(w.fs, name); err != nil {
+	if err := renameIntoPlace(w.fs, name); err != nil {
 		return err
 	}
-	w.segments.put(n, dir)
+	w.segments.setDir(n, dir)
 	w.tip.end, w.size = firstGroup(n), beginSize
 	return nil
 }
@@ -131,8 +131,8 @@ func (w *segmentWriter) close() error {
 }
 
 // giveName renames an unfinished file or folder, durably.
-func giveName(fs vfs.FS, name string) error {
-	if err := fs.Rename(name+unfinished, name); err != nil {
+func renameIntoPlace(fs vfs.FS, name string) error {
+	if err := fs.Rename(name+tempSuffix, name); err != nil {
 		return err
 	}
 	return syncDir(fs, filepath.Dir(name))

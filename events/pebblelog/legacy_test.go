@@ -13,9 +13,9 @@ import (
 )
 
 // inEngine changes the keys of a log that is closed.
-func inEngine(t *testing.T, dir string, change func(db *pebble.DB) error) {
+func editPebble(t *testing.T, dir string, change func(db *pebble.DB) error) {
 	t.Helper()
-	db, err := pebble.Open(dir, &pebble.Options{Logger: newDisk(nil, quiet), FormatMajorVersion: pebble.FormatNewest})
+	db, err := pebble.Open(dir, &pebble.Options{Logger: newGuardedFS(nil, quiet), FormatMajorVersion: pebble.FormatNewest})
 	must(t, err)
 	must(t, errors.Join(change(db), db.Close()))
 }
@@ -25,7 +25,7 @@ func inFormat1(t *testing.T, dir string) string {
 	t.Helper()
 	l, old := open(t, dir, Options{}), t.TempDir()
 	defer l.Close()
-	inEngine(t, old, func(db *pebble.DB) error {
+	editPebble(t, old, func(db *pebble.DB) error {
 		for r, err := range l.ReadAll(t.Context(), 0, events.Filter{}) {
 			must(t, err)
 			record, entry := appendRecord(nil, r.Stream, &r.Draft), binary.BigEndian.AppendUint64(nil, uint64(r.Pos))
@@ -37,7 +37,7 @@ func inFormat1(t *testing.T, dir string) string {
 			must(t, errors.Join(err, db.Set(eventKey(nil, uint64(r.Pos)), record, pebble.NoSync), db.Set(streamKey(nil, r.Stream, r.Rev), entry, pebble.NoSync)))
 		}
 		must(t, l.eachBlob(func(b *blob) error {
-			data, err := l.content(b)
+			data, err := l.readBlob(b)
 			return errors.Join(err, db.Set(blobKey(nil, &b.sum), append(binary.BigEndian.AppendUint64(nil, uint64(b.micros)), data...), nil))
 		}))
 		return db.Set(keyFormat, []byte("shardy event log 1"), nil)
@@ -46,7 +46,7 @@ func inFormat1(t *testing.T, dir string) string {
 }
 
 // TestFormat1GoesOn: reading leaves it as it is; the first append makes it one that older programs refuse.
-func TestFormat1GoesOn(t *testing.T) {
+func TestFormat1IsReadAndUpgraded(t *testing.T) {
 	dir, blob := sample(t)
 	dir, ctx := inFormat1(t, dir), t.Context()
 	check := func(format string, revisions ...uint64) {
@@ -61,7 +61,7 @@ func TestFormat1GoesOn(t *testing.T) {
 			t.Errorf("revisions %v, want %v; blob: %v", got, revisions, err)
 		}
 		must(t, l.Close())
-		inEngine(t, dir, func(db *pebble.DB) error {
+		editPebble(t, dir, func(db *pebble.DB) error {
 			v, err := get(db, keyFormat)
 			if string(v) != format {
 				t.Errorf("it is a %q, want a %q", v, format)

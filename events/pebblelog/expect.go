@@ -19,10 +19,10 @@ type part struct {
 }
 
 // place checks an append's expectations and writes its records into the open group.
-func (l *Log) place(parts []part) (err error) {
+func (l *Log) sequenceParts(parts []part) (err error) {
 	var conflict error
 	var repeated *part
-	fresh := false
+	hasNewEvents := false
 	for i := range parts {
 		p := &parts[i]
 		if p.head, err = l.head(p.Stream); err != nil {
@@ -37,10 +37,10 @@ func (l *Log) place(parts []part) (err error) {
 		if !p.repeated && conflict == nil {
 			conflict = p.head.conflict(p.Want)
 		}
-		fresh = fresh || !p.repeated && len(p.Events) > 0
+		hasNewEvents = hasNewEvents || !p.repeated && len(p.Events) > 0
 	}
 	switch {
-	case repeated != nil && !fresh:
+	case repeated != nil && !hasNewEvents:
 		return nil
 	case conflict != nil:
 		return conflict
@@ -48,7 +48,7 @@ func (l *Log) place(parts []part) (err error) {
 		return &events.Conflict{Stream: repeated.Stream, Want: repeated.Want, Got: repeated.head.expect()}
 	}
 	for i := range parts {
-		parts[i].got = l.write(parts[i].head, parts[i].Events)
+		parts[i].got = l.addRecords(parts[i].head, parts[i].Events)
 	}
 	return nil
 }
@@ -75,12 +75,12 @@ func (l *Log) isRepeat(p *part) (bool, error) {
 	if !h.exists() || from < h.hidden || from >= h.next || h.next-from < n {
 		return false, nil
 	}
-	known, _ := l.desk.unindexed(p.Stream)
+	known, _ := l.seq.memoryHead(p.Stream)
 	positions, err := l.positions(&known, from, from+n)
 	if err != nil {
 		return false, err
 	}
-	if last := positions[n-1]; last > l.durable.Load() && last <= l.desk.last {
+	if last := positions[n-1]; last > l.durable.Load() && last <= l.seq.last {
 		return false, errNotDurable
 	}
 	for i, pos := range positions {
@@ -93,18 +93,18 @@ func (l *Log) isRepeat(p *part) (bool, error) {
 }
 
 // write puts records into the open group and moves the stream's head.
-func (l *Log) write(h *head, evs []events.Draft) (got events.Appended) {
-	d, now := &l.desk, time.Now().UnixMicro()
+func (l *Log) addRecords(h *head, evs []events.Draft) (got events.Appended) {
+	seq, now := &l.seq, time.Now().UnixMicro()
 	for i := range evs {
-		d.advance(h, evs[i].ID)
-		got = events.Appended{Rev: h.next - 1, Pos: events.Position(d.last)}
-		d.open.addRecord(h.stream, &evs[i], d.last, got.Rev, now)
+		seq.advance(h, evs[i].ID)
+		got = events.Appended{Rev: h.next - 1, Pos: events.Position(seq.last)}
+		seq.open.addRecord(h.stream, &evs[i], seq.last, got.Rev, now)
 	}
 	return got
 }
 
 // expected returns the head of a stream that is as the caller expects.
-func (l *Log) expected(stream string, want events.Expect) (*head, error) {
+func (l *Log) checkedHead(stream string, want events.Expect) (*head, error) {
 	h, err := l.head(stream)
 	if err != nil {
 		return nil, err
@@ -113,8 +113,8 @@ func (l *Log) expected(stream string, want events.Expect) (*head, error) {
 }
 
 // mask hides a stream's revisions below one.
-func (l *Log) mask(h *head, hidden uint64) {
-	h.hidden, h.masked = hidden, true
-	g := l.desk.open
+func (l *Log) hideRevisions(h *head, hidden uint64) {
+	h.hidden, h.hiddenChanged = hidden, true
+	g := l.seq.open
 	g.frames = appendFrame(g.frames, frameHide, func(b []byte) []byte { return append(le.AppendUint64(b, hidden), h.stream...) })
 }

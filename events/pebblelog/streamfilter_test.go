@@ -20,9 +20,9 @@ import (
 )
 
 // TestSieve holds the one promise of the filter, and that it is of use.
-func TestSieve(t *testing.T) {
+func TestBloomFilter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var s sieve
+		var s bloomFilter
 		for _, h := range rapid.SliceOf(rapid.Uint64()).Draw(t, "members") {
 			s.add(h)
 			if !s.has(h) {
@@ -30,42 +30,42 @@ func TestSieve(t *testing.T) {
 			}
 		}
 	})
-	s := seen{seed: maphash.MakeSeed(), fresh: new(sieve)}
-	s.older.Store(new(sieve))
-	const n = firstSieve + 1000 // two layers
+	s := streamFilter{seed: maphash.MakeSeed(), recent: new(bloomFilter)}
+	s.indexed.Store(new(bloomFilter))
+	const n = firstLayerMembers + 1000 // two layers
 	for i := range n {
 		s.add(fmt.Sprint("member-", i))
 	}
-	strangers := 0
+	falsePositives := 0
 	for i := range n {
 		if !s.add(fmt.Sprint("member-", i)) {
 			t.Fatalf("member %d never existed", i)
 		}
 		if s.add(fmt.Sprint("stranger-", i)) {
-			strangers++
+			falsePositives++
 		}
 	}
-	if strangers > n/400 {
-		t.Errorf("%d of %d strangers pass", strangers, n)
+	if falsePositives > n/400 {
+		t.Errorf("%d of %d strangers pass", falsePositives, n)
 	}
-	full := sieve{full: true}
+	full := bloomFilter{full: true}
 	if full.add(1); !full.has(2) {
 		t.Error("a full filter denies")
 	}
 }
 
 // TestNoStreamIsBegunTwice, be it in a generation, in the engine, beside a gap, or from before the filters or the start.
-func TestNoStreamIsBegunTwice(t *testing.T) {
+func TestNoStreamIsCreatedTwice(t *testing.T) {
 	for seed := range uint64(8) {
-		dice, begun := rand.New(rand.NewPCG(seed, 0)), map[string]bool{}
-		opts := Options{fs: vfs.NewMem(), generationEntries: 16, vainLookups: 1 + 20*seed}
+		rng, begun := rand.New(rand.NewPCG(seed, 0)), map[string]bool{}
+		opts := Options{fs: vfs.NewMem(), generationEntries: 16, missesBeforeBloom: 1 + 20*seed}
 		for round := range 3 {
 			l, err := Open("log", opts)
 			must(t, err)
 			for i := range 600 {
-				stream := fmt.Sprintf("%c-%04d", 'a'+dice.IntN(2), dice.IntN(1000))
+				stream := fmt.Sprintf("%c-%04d", 'a'+rng.IntN(2), rng.IntN(1000))
 				if i%2 == 0 { // nearly in order
-					stream = fmt.Sprintf("b-%04d", (600*round+i)/4+dice.IntN(12))
+					stream = fmt.Sprintf("b-%04d", (600*round+i)/4+rng.IntN(12))
 				}
 				_, err := l.Append(t.Context(), stream, events.Absent, eventstest.Draft("A"))
 				if begun[stream] && !errors.Is(err, events.ErrConflict) || !begun[stream] && err != nil {
@@ -81,19 +81,19 @@ func TestNoStreamIsBegunTwice(t *testing.T) {
 // TestOnlyHashedNamesNeedFilters, and with them a scan of all streams.
 func TestOnlyHashedNamesNeedFilters(t *testing.T) {
 	for _, hashed := range []bool{false, true} {
-		l, err := Open("log", Options{fs: vfs.NewMem(), generationEntries: 1024, vainLookups: 50})
+		l, err := Open("log", Options{fs: vfs.NewMem(), generationEntries: 1024, missesBeforeBloom: 50})
 		must(t, err)
 		for i := range 4000 {
 			id := fmt.Sprintf("%05d", i)
 			if hashed {
 				id = events.DeriveEntityID([]byte(id))
 			}
-			for _, room := range []string{"job-", "assignment-"} {
-				_, err := l.Append(t.Context(), room+id, events.Absent, eventstest.Draft("A"))
+			for _, prefix := range []string{"job-", "assignment-"} {
+				_, err := l.Append(t.Context(), prefix+id, events.Absent, eventstest.Draft("A"))
 				must(t, err)
 			}
 		}
-		if made := l.desk.seen.fresh != nil; made != hashed {
+		if made := l.seq.filter.recent != nil; made != hashed {
 			t.Errorf("hashed names: %v, filters: %v", hashed, made)
 		}
 		must(t, l.Close())
@@ -101,14 +101,14 @@ func TestOnlyHashedNamesNeedFilters(t *testing.T) {
 }
 
 // TestPatienceIsNotSavedUp: after ten million jobs whose ids sort by time, the first large pipeline soon gets its filters.
-func TestPatienceIsNotSavedUp(t *testing.T) {
-	s, g := seen{least: 4096, patience: 4096}, new(generation)
+func TestMissBudgetIsCapped(t *testing.T) {
+	s, g := streamFilter{baseBudget: 4096, missBudget: 4096}, new(generation)
 	g.heads.used = 10_000
 	for range 3000 {
-		s.dropped(g)
+		s.generationDropped(g)
 	}
-	if s.patience < 4096 || s.patience > 40_000 {
-		t.Errorf("%d vain looks until the filters are made", s.patience)
+	if s.missBudget < 4096 || s.missBudget > 40_000 {
+		t.Errorf("%d vain looks until the filters are made", s.missBudget)
 	}
 }
 
@@ -137,7 +137,7 @@ func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
 	must(t, err)
 	churn()
 	must(t, l.db.Flush())
-	l.cursors.expire()
+	l.iterators.expire()
 	for !l.db.Metrics().Table.InitialStatsCollectionComplete || l.db.Metrics().Table.PendingStatsCollectionCount > 0 {
 		runtime.Gosched() // the engine reads a new table once by itself
 	}
@@ -154,9 +154,9 @@ func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
 	if !unblock.Stop() {
 		t.Fatal("appends waited for the index read of another stream")
 	}
-	l.desk.mu.Lock()
-	l.desk.addHead(&head{stream: "cold", next: 1}) // as a second, faster lookup would
-	l.desk.mu.Unlock()
+	l.seq.mu.Lock()
+	l.seq.addHead(&head{stream: "cold", next: 1}) // as a second, faster lookup would
+	l.seq.mu.Unlock()
 	_, err = l.Append(t.Context(), "cold", events.At(0), eventstest.Draft("Early"))
 	churn()
 	close(release)

@@ -8,7 +8,7 @@ import (
 )
 
 // TestNamesInOrderLeaveFewLayers, although each table of them touches the one before.
-func TestNamesInOrderLeaveFewLayers(t *testing.T) {
+func TestSortedNamesLeaveFewSublevels(t *testing.T) {
 	l, err := Open("log", Options{fs: vfs.NewMem()})
 	must(t, err)
 	defer l.Close()
@@ -17,7 +17,7 @@ func TestNamesInOrderLeaveFewLayers(t *testing.T) {
 			must(t, l.db.Set(streamKey(nil, fmt.Sprintf("job-%04d", n), 0), appendRun(nil, 0, []uint64{1}), nil))
 		}
 		must(t, l.db.Flush())
-		must(t, l.tidy())
+		must(t, l.compactLevel0())
 		if n := l.db.Metrics().Levels[0].Sublevels; n > maxSublevels {
 			t.Fatalf("%d layers after %d tables", n, i+1)
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // TestTombstoneOutlivesTheProcess ends streams with and without a past, opens the log again and checks it.
-func TestTombstoneOutlivesTheProcess(t *testing.T) {
+func TestTombstoneSurvivesReopen(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{})
 	if _, err := l.Append(ctx, "past", events.Absent, eventstest.Draft("A"), eventstest.Draft("B")); err != nil {

@@ -110,7 +110,7 @@ func TestBackup(t *testing.T) {
 }
 
 // TestStagedBlobsOutliveTheProcess, also those that were never named.
-func TestStagedBlobsOutliveTheProcess(t *testing.T) {
+func TestStagedBlobsSurviveReopen(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{generationEntries: 10})
 	var sums [][32]byte
@@ -182,7 +182,7 @@ func TestUnstage(t *testing.T) {
 }
 
 // TestAbandonedAppends: callers that leave early leave nothing half done, and their requests are not mixed up.
-func TestAbandonedAppends(t *testing.T) {
+func TestCancelledAppends(t *testing.T) {
 	l := open(t, t.TempDir(), Options{groupEvents: 4})
 	defer l.Close()
 	var wg sync.WaitGroup

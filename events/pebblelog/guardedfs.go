@@ -20,21 +20,21 @@ import (
 // From then on the disk is as a crash at that moment would have left it: the engine's journals swallow what comes
 // (nobody is told that it is durable, see Log.finish), nothing is removed, and every other write fails. In particular
 // no table is entered in the manifest whose name may not be durable. Reads are untouched.
-type disk struct {
+type guardedFS struct {
 	vfs.FS
 	log    *slog.Logger
-	slow   slowness
+	slow   slowDiskLog
 	failed chan struct{} // closed when err is set
 	once   sync.Once
 	err    error // set before failed is closed
 }
 
-func newDisk(fs vfs.FS, log *slog.Logger) *disk {
-	return &disk{FS: fs, log: log, slow: slowness{log: log}, failed: make(chan struct{})}
+func newGuardedFS(fs vfs.FS, log *slog.Logger) *guardedFS {
+	return &guardedFS{FS: fs, log: log, slow: slowDiskLog{log: log}, failed: make(chan struct{})}
 }
 
 // fail stops the log. The first cause counts.
-func (d *disk) fail(err error) {
+func (d *guardedFS) fail(err error) {
 	d.once.Do(func() {
 		d.err = err
 		d.log.Error("event log stopped taking appends", "error", err)
@@ -42,7 +42,7 @@ func (d *disk) fail(err error) {
 	})
 }
 
-func (d *disk) cause() error {
+func (d *guardedFS) cause() error {
 	select {
 	case <-d.failed:
 		return d.err
@@ -51,7 +51,7 @@ func (d *disk) cause() error {
 	}
 }
 
-func (d *disk) frozen() bool { return d.cause() != nil }
+func (d *guardedFS) hasFailed() bool { return d.cause() != nil }
 
 // isWAL tells the engine's write-ahead logs by their names.
 func isWAL(name string) bool { return strings.HasSuffix(name, ".log") }
@@ -63,9 +63,9 @@ func isJournal(name string) bool {
 	return isWAL(base) || strings.HasPrefix(base, "MANIFEST-") || strings.HasPrefix(base, "marker.")
 }
 
-func (d *disk) Unwrap() vfs.FS { return d.FS }
+func (d *guardedFS) Unwrap() vfs.FS { return d.FS }
 
-func (d *disk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *guardedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if !isJournal(name) {
 		if err := d.cause(); err != nil {
 			return nil, err
@@ -74,38 +74,38 @@ func (d *disk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &otherFile{File: f, d: d}, nil
+		return &regularFile{File: f, d: d}, nil
 	}
-	if d.frozen() {
-		return sink{}, nil
+	if d.hasFailed() {
+		return discardFile{}, nil
 	}
 	f, err := d.FS.Create(name, c)
 	return d.journal(f, err)
 }
 
-func (d *disk) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (d *guardedFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if !isJournal(to) {
 		if err := d.cause(); err != nil {
 			return nil, err
 		}
 		return d.FS.ReuseForWrite(from, to, c)
 	}
-	if d.frozen() {
-		return sink{}, nil
+	if d.hasFailed() {
+		return discardFile{}, nil
 	}
 	f, err := d.FS.ReuseForWrite(from, to, c)
 	return d.journal(f, err)
 }
 
-func (d *disk) journal(f vfs.File, err error) (vfs.File, error) {
+func (d *guardedFS) journal(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		d.fail(err)
-		return sink{}, nil
+		return discardFile{}, nil
 	}
 	return &journalFile{File: f, d: d}, nil
 }
 
-func (d *disk) OpenDir(name string) (vfs.File, error) {
+func (d *guardedFS) OpenDir(name string) (vfs.File, error) {
 	f, err := d.FS.OpenDir(name)
 	if err != nil {
 		return nil, err
@@ -113,29 +113,29 @@ func (d *disk) OpenDir(name string) (vfs.File, error) {
 	return &dirFile{File: f, d: d}, nil
 }
 
-func (d *disk) Rename(from, to string) error {
+func (d *guardedFS) Rename(from, to string) error {
 	if err := d.cause(); err != nil {
 		return err
 	}
 	return d.FS.Rename(from, to)
 }
 
-func (d *disk) Link(from, to string) error {
+func (d *guardedFS) Link(from, to string) error {
 	if err := d.cause(); err != nil {
 		return err
 	}
 	return d.FS.Link(from, to)
 }
 
-func (d *disk) Remove(name string) error {
-	if d.frozen() {
+func (d *guardedFS) Remove(name string) error {
+	if d.hasFailed() {
 		return nil
 	}
 	return d.FS.Remove(name)
 }
 
-func (d *disk) RemoveAll(name string) error {
-	if d.frozen() {
+func (d *guardedFS) RemoveAll(name string) error {
+	if d.hasFailed() {
 		return nil
 	}
 	return d.FS.RemoveAll(name)
@@ -144,12 +144,12 @@ func (d *disk) RemoveAll(name string) error {
 // journalFile is a journal being written.
 type journalFile struct {
 	vfs.File
-	d *disk
+	d *guardedFS
 }
 
 // hold runs a write unless the disk is frozen, and freezes it when the write fails.
-func (f *journalFile) hold(write func() error) {
-	if f.d.frozen() {
+func (f *journalFile) guard(write func() error) {
+	if f.d.hasFailed() {
 		return
 	}
 	if err := write(); err != nil {
@@ -158,27 +158,27 @@ func (f *journalFile) hold(write func() error) {
 }
 
 func (f *journalFile) Write(p []byte) (int, error) {
-	f.hold(func() error { _, err := f.File.Write(p); return err })
+	f.guard(func() error { _, err := f.File.Write(p); return err })
 	return len(p), nil
 }
 
 func (f *journalFile) Sync() error {
-	f.hold(f.File.Sync)
+	f.guard(f.File.Sync)
 	return nil
 }
 
 func (f *journalFile) SyncData() error {
-	f.hold(f.File.SyncData)
+	f.guard(f.File.SyncData)
 	return nil
 }
 
 func (f *journalFile) SyncTo(n int64) (full bool, err error) {
-	f.hold(func() error { full, err = f.File.SyncTo(n); return err })
+	f.guard(func() error { full, err = f.File.SyncTo(n); return err })
 	return full, nil
 }
 
 func (f *journalFile) Preallocate(off, n int64) error {
-	if f.d.frozen() {
+	if f.d.hasFailed() {
 		return nil
 	}
 	return f.File.Preallocate(off, n) // the engine takes a refusal lightly, and so may we: the write will tell
@@ -192,33 +192,33 @@ func (f *journalFile) Close() error {
 }
 
 // otherFile is any other file being written.
-type otherFile struct {
+type regularFile struct {
 	vfs.File
-	d *disk
+	d *guardedFS
 }
 
-func (f *otherFile) Write(p []byte) (int, error) {
+func (f *regularFile) Write(p []byte) (int, error) {
 	if err := f.d.cause(); err != nil {
 		return 0, err
 	}
 	return f.File.Write(p)
 }
 
-func (f *otherFile) Sync() error {
+func (f *regularFile) Sync() error {
 	if err := f.d.cause(); err != nil {
 		return err
 	}
 	return f.File.Sync()
 }
 
-func (f *otherFile) SyncData() error {
+func (f *regularFile) SyncData() error {
 	if err := f.d.cause(); err != nil {
 		return err
 	}
 	return f.File.SyncData()
 }
 
-func (f *otherFile) SyncTo(n int64) (bool, error) {
+func (f *regularFile) SyncTo(n int64) (bool, error) {
 	if err := f.d.cause(); err != nil {
 		return false, err
 	}
@@ -228,11 +228,11 @@ func (f *otherFile) SyncTo(n int64) (bool, error) {
 // dirFile is a folder being synced. A new write-ahead log needs that, so that a failure must not reach the engine.
 type dirFile struct {
 	vfs.File
-	d *disk
+	d *guardedFS
 }
 
 func (f *dirFile) Sync() error {
-	if f.d.frozen() {
+	if f.d.hasFailed() {
 		return nil
 	}
 	if err := f.File.Sync(); err != nil {
@@ -242,32 +242,32 @@ func (f *dirFile) Sync() error {
 }
 
 // sink stands in for a journal that could not be made.
-type sink struct{ vfs.File }
+type discardFile struct{ vfs.File }
 
-func (sink) Close() error                   { return nil }
-func (sink) Write(p []byte) (int, error)    { return len(p), nil }
-func (sink) Preallocate(int64, int64) error { return nil }
-func (sink) Sync() error                    { return nil }
-func (sink) SyncData() error                { return nil }
-func (sink) SyncTo(int64) (bool, error)     { return true, nil }
-func (sink) Prefetch(int64, int64) error    { return nil }
-func (sink) Fd() uintptr                    { return vfs.InvalidFd }
-func (sink) Stat() (vfs.FileInfo, error)    { return sinkInfo{}, nil }
+func (discardFile) Close() error                   { return nil }
+func (discardFile) Write(p []byte) (int, error)    { return len(p), nil }
+func (discardFile) Preallocate(int64, int64) error { return nil }
+func (discardFile) Sync() error                    { return nil }
+func (discardFile) SyncData() error                { return nil }
+func (discardFile) SyncTo(int64) (bool, error)     { return true, nil }
+func (discardFile) Prefetch(int64, int64) error    { return nil }
+func (discardFile) Fd() uintptr                    { return vfs.InvalidFd }
+func (discardFile) Stat() (vfs.FileInfo, error)    { return discardFileInfo{}, nil }
 
-type sinkInfo struct{}
+type discardFileInfo struct{}
 
-func (sinkInfo) Name() string           { return "" }
-func (sinkInfo) Size() int64            { return 0 }
-func (sinkInfo) Mode() fs.FileMode      { return 0 }
-func (sinkInfo) ModTime() time.Time     { return time.Time{} }
-func (sinkInfo) IsDir() bool            { return false }
-func (sinkInfo) Sys() any               { return nil }
-func (sinkInfo) DeviceID() vfs.DeviceID { return vfs.DeviceID{} }
+func (discardFileInfo) Name() string           { return "" }
+func (discardFileInfo) Size() int64            { return 0 }
+func (discardFileInfo) Mode() fs.FileMode      { return 0 }
+func (discardFileInfo) ModTime() time.Time     { return time.Time{} }
+func (discardFileInfo) IsDir() bool            { return false }
+func (discardFileInfo) Sys() any               { return nil }
+func (discardFileInfo) DeviceID() vfs.DeviceID { return vfs.DeviceID{} }
 
 // retryPause slows the engine down when it repeats failed background work without a pause of its own.
 const retryPause = 100 * time.Millisecond
 
-func (d *disk) listener() *pebble.EventListener {
+func (d *guardedFS) listener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
 			if errors.Is(err, pebble.ErrCancelledCompaction) || errors.Is(err, pebble.ErrClosed) {
@@ -277,30 +277,30 @@ func (d *disk) listener() *pebble.EventListener {
 			time.Sleep(retryPause)
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			d.fail(typed(info.Details))
+			d.fail(wrapCorruption(info.Details))
 		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 			d.log.Warn("event log stalls: the disk does not keep up", "reason", info.Reason)
 		},
 		WriteStallEnd: func() { d.log.Warn("event log goes on after a stall") },
-		DiskSlow:      d.stuck,
+		DiskSlow:      d.reportStuckWrite,
 	}
 }
 
-func (d *disk) stuck(info vfs.DiskSlowInfo) {
-	d.slow.tell(info.OpType.String()+" "+filepath.Base(info.Path), info.Duration, time.Now())
+func (d *guardedFS) reportStuckWrite(info vfs.DiskSlowInfo) {
+	d.slow.warn(info.OpType.String()+" "+filepath.Base(info.Path), info.Duration, time.Now())
 }
 
 // Infof leaves out the engine's chatter.
-func (d *disk) Infof(string, ...any) {}
+func (d *guardedFS) Infof(string, ...any) {}
 
 // Errorf passes the engine's complaints on.
-func (d *disk) Errorf(format string, args ...any) {
+func (d *guardedFS) Errorf(format string, args ...any) {
 	d.log.Error("event log engine", "message", fmt.Sprintf(format, args...))
 }
 
 // Fatalf stops the log where the engine would end the process.
-func (d *disk) Fatalf(format string, args ...any) {
+func (d *guardedFS) Fatalf(format string, args ...any) {
 	for _, a := range args {
 		if err, ok := a.(error); ok {
 			d.fail(err)

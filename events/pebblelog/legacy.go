@@ -19,21 +19,21 @@ import (
 
 // tables are the records that formats 1 and 2 kept in the engine, each under its position. They are read where they are, so
 // that an upgrade rewrites nothing. Their archives are engines too.
-type tables struct {
+type legacyRecords struct {
 	db       *pebble.DB
 	last     uint64 // position; what follows is in segments
-	archives atomic.Pointer[[]tableArchive]
+	archives atomic.Pointer[[]legacyArchive]
 }
 
-type tableArchive struct {
+type legacyArchive struct {
 	archive
 	db   *pebble.DB
 	lock *pebble.Lock
 }
 
-func openTables(db *pebble.DB, archives []archive, opts Options) (*tables, error) {
-	t := &tables{db: db}
-	t.archives.Store(new([]tableArchive))
+func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacyRecords, error) {
+	t := &legacyRecords{db: db}
+	t.archives.Store(new([]legacyArchive))
 	v, err := get(db, keyArchived)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func openTables(db *pebble.DB, archives []archive, opts Options) (*tables, error
 		if a.first != t.archived()+1 || a.last > archived { // not made to the end, or one of segments
 			continue
 		}
-		opened, err := openTableArchive(a, opts)
+		opened, err := openLegacyArchive(a, opts)
 		if err != nil {
 			return nil, errors.Join(err, t.close())
 		}
@@ -68,39 +68,41 @@ func openTables(db *pebble.DB, archives []archive, opts Options) (*tables, error
 func lastPosition(db *pebble.DB) (uint64, error) {
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: eventKey(nil, 0), UpperBound: []byte(eventsEnd)})
 	if err != nil {
-		return 0, fmt.Errorf("event log: %w", typed(err))
+		return 0, fmt.Errorf("event log: %w", wrapCorruption(err))
 	}
 	defer it.Close()
 	if !it.Last() {
-		return 0, typed(it.Error())
+		return 0, wrapCorruption(it.Error())
 	}
 	return parseEventKey(it.Key())
 }
 
-func openTableArchive(a archive, opts Options) (tableArchive, error) {
+func openLegacyArchive(a archive, opts Options) (legacyArchive, error) {
 	opts.BlockCacheBytes = 4 << 20
-	db, lock, err := openDB(a.dir, opts, newDisk(opts.fs, slog.New(slog.DiscardHandler)), true)
+	db, lock, err := openDB(a.dir, opts, newGuardedFS(opts.fs, slog.New(slog.DiscardHandler)), true)
 	if err != nil {
-		return tableArchive{}, fmt.Errorf("%w: %w", ErrArchive, err)
+		return legacyArchive{}, fmt.Errorf("%w: %w", ErrArchive, err)
 	}
-	return tableArchive{a, db, lock}, nil
+	return legacyArchive{a, db, lock}, nil
 }
 
-func (a tableArchive) close() error { return errors.Join(typed(a.db.Close()), a.lock.Close()) }
+func (a legacyArchive) close() error {
+	return errors.Join(wrapCorruption(a.db.Close()), a.lock.Close())
+}
 
-func (t *tables) close() (err error) {
+func (t *legacyRecords) close() (err error) {
 	for _, a := range *t.archives.Load() {
 		err = errors.Join(err, a.close())
 	}
 	return err
 }
 
-func (t *tables) add(a tableArchive) {
+func (t *legacyRecords) add(a legacyArchive) {
 	t.archives.Store(new(append(slices.Clone(*t.archives.Load()), a)))
 }
 
 // archived is the last position that is in an archive.
-func (t *tables) archived() uint64 {
+func (t *legacyRecords) archived() uint64 {
 	if all := *t.archives.Load(); len(all) > 0 {
 		return all[len(all)-1].last
 	}
@@ -108,22 +110,22 @@ func (t *tables) archived() uint64 {
 }
 
 // block is Log.block for a record of the tables.
-func (t *tables) block(pos, towards uint64) (block, error) {
+func (t *legacyRecords) block(pos, towards uint64) (block, error) {
 	if pos > t.archived() {
 		// An archive is noted before its records are removed from the engine.
-		if b, err := tableBlock(t.db, pos, towards); err == nil || pos > t.archived() {
+		if b, err := legacyBlock(t.db, pos, towards); err == nil || pos > t.archived() {
 			return b, err
 		}
 	}
 	all := *t.archives.Load()
-	i, _ := slices.BinarySearchFunc(all, pos, func(a tableArchive, pos uint64) int { return cmp.Compare(a.last, pos) })
-	return tableBlock(all[i].db, pos, min(max(towards, all[i].first), all[i].last))
+	i, _ := slices.BinarySearchFunc(all, pos, func(a legacyArchive, pos uint64) int { return cmp.Compare(a.last, pos) })
+	return legacyBlock(all[i].db, pos, min(max(towards, all[i].first), all[i].last))
 }
 
-func tableBlock(db *pebble.DB, pos, towards uint64) (block, error) {
+func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: eventKey(nil, min(pos, towards)), UpperBound: eventKey(nil, max(pos, towards)+1)})
 	if err != nil {
-		return block{}, typed(err)
+		return block{}, wrapCorruption(err)
 	}
 	defer it.Close()
 	begin, step := it.First, it.Next
@@ -139,7 +141,7 @@ func tableBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 		b.first, b.records, size = min(b.first, at), append(b.records, bytes.Clone(it.Value())), size+len(it.Value())
 	}
 	if len(b.records) == 0 {
-		return block{}, cmp.Or(typed(it.Error()), damaged(pos, "is missing"))
+		return block{}, cmp.Or(wrapCorruption(it.Error()), damaged(pos, "is missing"))
 	}
 	if towards < pos {
 		slices.Reverse(b.records)
@@ -148,18 +150,18 @@ func tableBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 }
 
 // archiveTables moves records of the tables that are older than a time into an archive: at least so many, or all that are left.
-func (l *Log) archiveTables(ctx context.Context, before time.Time, least uint64) error {
-	first := l.tables.archived() + 1
-	last, err := l.lastBefore(before, first, l.tables.last)
-	if err != nil || last < first || last-first+1 < least && last < l.tables.last {
+func (l *Log) archiveLegacyRecords(ctx context.Context, before time.Time, minEvents uint64) error {
+	first := l.legacy.archived() + 1
+	last, err := l.lastBefore(before, first, l.legacy.last)
+	if err != nil || last < first || last-first+1 < minEvents && last < l.legacy.last {
 		return err
 	}
 	a := l.newArchive(first, last)
-	opened, err := l.copyOut(ctx, a)
+	opened, err := l.createTableArchive(ctx, a)
 	if err != nil {
 		return errors.Join(err, l.opts.fs.RemoveAll(a.dir))
 	}
-	l.tables.add(opened)
+	l.legacy.add(opened)
 	b := l.db.NewBatch()
 	defer b.Close()
 	err = errors.Join(
@@ -169,7 +171,7 @@ func (l *Log) archiveTables(ctx context.Context, before time.Time, least uint64)
 	if err == nil {
 		err = b.Commit(pebble.Sync)
 	}
-	return cmp.Or(typed(err), l.disk.cause())
+	return cmp.Or(wrapCorruption(err), l.disk.cause())
 }
 
 // lastBefore finds the last position in [first, last] that was appended before a time, or first-1.
@@ -190,15 +192,15 @@ func (l *Log) lastBefore(before time.Time, first, last uint64) (uint64, error) {
 }
 
 // copyOut makes an archive of tables and reads every record in it.
-func (l *Log) copyOut(ctx context.Context, a archive) (opened tableArchive, err error) {
+func (l *Log) createTableArchive(ctx context.Context, a archive) (opened legacyArchive, err error) {
 	fs := l.opts.fs
-	if err := errors.Join(typed(l.db.Flush()), makeDir(fs, l.archiveDir())); err != nil {
+	if err := errors.Join(wrapCorruption(l.db.Flush()), makeDir(fs, l.archiveDir())); err != nil {
 		return opened, err
 	}
-	left, err := listArchives(fs, l.archiveDir())
-	for _, x := range left {
-		if x.first == a.first { // a call that did not end has left it
-			err = errors.Join(err, fs.RemoveAll(x.dir))
+	existing, err := listArchives(fs, l.archiveDir())
+	for _, other := range existing {
+		if other.first == a.first { // a call that did not end has left it
+			err = errors.Join(err, fs.RemoveAll(other.dir))
 		}
 	}
 	if err != nil {
@@ -206,20 +208,20 @@ func (l *Log) copyOut(ctx context.Context, a archive) (opened tableArchive, err 
 	}
 	span := pebble.CheckpointSpan{Start: eventKey(nil, a.first), End: eventKey(nil, a.last+1)}
 	if err := l.db.Checkpoint(a.dir, pebble.WithFlushedWAL(), pebble.WithRestrictToSpans([]pebble.CheckpointSpan{span})); err != nil {
-		return opened, typed(err)
+		return opened, wrapCorruption(err)
 	}
 	if err := syncDir(fs, l.archiveDir()); err != nil {
 		return opened, err
 	}
-	if opened, err = openTableArchive(a, l.opts); err != nil {
+	if opened, err = openLegacyArchive(a, l.opts); err != nil {
 		return opened, err
 	}
 	for pos := a.first; pos <= a.last; {
-		b, err := tableBlock(opened.db, pos, a.last)
+		b, err := legacyBlock(opened.db, pos, a.last)
 		for ; err == nil && b.has(pos); pos++ {
 			_, err = parseRecord(pos, b.at(pos))
 		}
-		if err = cmp.Or(err, l.ended(ctx)); err != nil {
+		if err = cmp.Or(err, l.stopError(ctx)); err != nil {
 			return opened, errors.Join(err, opened.close())
 		}
 	}

@@ -1,0 +1,72 @@
+package pebblelog
+
+import "math/bits"
+
+// sieve is a set of hashes that grows by layers. A member's bits lie in one cache line of a layer (Putze, Sanders and
+// Singler, 2007). When it is full it claims to have everything.
+type bloomFilter struct {
+	layers [][]cacheLine
+	size   int // members that all layers take
+	free   int // members that the last layer still takes
+	full   bool
+}
+
+type cacheLine [8]uint64
+
+const (
+	membersPerLine    = 32 // 16 bits each: one stranger in 1,000 passes a layer
+	firstLayerMembers = 1 << 18
+	maxBloomMembers   = 1 << 26 // members; 128 MiB
+)
+
+// pattern is a bit in each word of a line.
+func pattern(h uint64) (p cacheLine) {
+	h = (h ^ h>>32) * 0x9e3779b97f4a7c15
+	for i := range p {
+		p[i], h = 1<<(h>>58), h<<6
+	}
+	return p
+}
+
+func lineOf(layer []cacheLine, h uint64) *cacheLine {
+	at, _ := bits.Mul64(h, uint64(len(layer)))
+	return &layer[at]
+}
+
+func (f *bloomFilter) has(h uint64) bool {
+	p := pattern(h)
+	for _, layer := range f.layers {
+		var missing uint64
+		for i, word := range lineOf(layer, h) {
+			missing |= p[i] &^ word
+		}
+		if missing == 0 {
+			return true
+		}
+	}
+	return f.full
+}
+
+// add reports whether the sieve had the hash.
+func (f *bloomFilter) add(h uint64) bool {
+	if f.has(h) {
+		return true
+	}
+	if f.free == 0 && f.size >= maxBloomMembers {
+		f.layers, f.full = nil, true
+		return false
+	}
+	if f.free == 0 {
+		f.grow(min(max(2*f.size, firstLayerMembers), maxBloomMembers-f.size))
+	}
+	f.free--
+	l := lineOf(f.layers[len(f.layers)-1], h)
+	for i, bit := range pattern(h) {
+		l[i] |= bit
+	}
+	return false
+}
+
+func (f *bloomFilter) grow(members int) {
+	f.layers, f.size, f.free = append(f.layers, make([]cacheLine, 1+members/membersPerLine)), f.size+members, members
+}
