@@ -16,14 +16,15 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
-// TestAppendsAheadAreToldInOrder lets many append at once, some with a wait and some without.
+// TestAppendAheadCallbacksRunInOrder mixes concurrent AppendAhead and Append calls. Callbacks must
+// run in position order, and only after the sync.
 func TestAppendAheadCallbacksRunInOrder(t *testing.T) {
 	l := open(t, t.TempDir(), Options{groupEvents: 16})
 	defer l.Close()
 	const writers, each = 8, 200
 	type report struct {
 		pos     events.Position
-		durable uint64 // when it was told
+		durable uint64 // durable position when the callback ran
 	}
 	var (
 		mu    sync.Mutex
@@ -60,19 +61,20 @@ func TestAppendAheadCallbacksRunInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(order) != writers*each {
-		t.Fatalf("%d of %d were told", len(order), writers*each)
+		t.Fatalf("%d of %d callbacks ran", len(order), writers*each)
 	}
 	for i, x := range order {
 		if i > 0 && x.pos <= order[i-1].pos {
-			t.Fatalf("%d was told after %d", x.pos, order[i-1].pos)
+			t.Fatalf("callback for position %d ran after the one for %d", x.pos, order[i-1].pos)
 		}
 		if uint64(x.pos) > x.durable {
-			t.Fatalf("%d was told when the log was durable up to %d", x.pos, x.durable)
+			t.Fatalf("callback for position %d ran when the log was durable only up to %d", x.pos, x.durable)
 		}
 	}
 }
 
-// TestRefusedAppendsAhead are answered like others: by then what they rest on is durable.
+// TestAppendAheadConflictAndRepeat checks that a conflict or a repeated append returns only after
+// the events that it depends on are durable.
 func TestAppendAheadConflictAndRepeat(t *testing.T) {
 	l := open(t, t.TempDir(), Options{})
 	defer l.Close()
@@ -83,11 +85,11 @@ func TestAppendAheadConflictAndRepeat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.AppendAhead(t.Context(), "s", events.Absent, func(error) { t.Error("a refusal was told as well") }, eventstest.Draft("A")); !errors.Is(err, events.ErrConflict) {
-		t.Errorf("got %v", err)
+	if _, err := l.AppendAhead(t.Context(), "s", events.Absent, func(error) { t.Error("the callback ran for a rejected append") }, eventstest.Draft("A")); !errors.Is(err, events.ErrConflict) {
+		t.Errorf("got %v, want ErrConflict", err)
 	}
 	if durable := l.durable.Load(); durable < uint64(at.Pos) {
-		t.Errorf("refused when the log was durable up to %d", durable)
+		t.Errorf("conflict returned when the log was durable only up to %d", durable)
 	}
 	if err := <-synced; err != nil {
 		t.Error(err)
@@ -101,7 +103,8 @@ func TestAppendAheadConflictAndRepeat(t *testing.T) {
 	}
 }
 
-// TestAStuckDiskIsTold: the committer hangs in a sync when the log fails; who appended ahead hears of it all the same.
+// TestCallbacksFailWhileCommitterIsStuck fails the log while the committer is blocked in a write.
+// The AppendAhead callbacks must still receive the error.
 func TestCallbacksFailWhileCommitterIsStuck(t *testing.T) {
 	var hangs atomic.Bool
 	stuck, release := make(chan struct{}, 1), make(chan struct{})
@@ -126,16 +129,16 @@ func TestCallbacksFailWhileCommitterIsStuck(t *testing.T) {
 	soon, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
 	if own, other := l.StreamSynced(soon, "s1"), l.StreamSynced(t.Context(), "other"); own == nil || other != nil {
-		t.Errorf("a stream that waits for the disk is synced: %v; another one: %v", own, other)
+		t.Errorf("StreamSynced = %v for a pending stream and %v for another; want an error and nil", own, other)
 	}
 	l.disk.fail(errDisk)
 	for range 2 {
 		if err := <-synced; !errors.Is(err, events.ErrUnavailable) || !errors.Is(err, errDisk) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrUnavailable with the disk error", err)
 		}
 	}
-	if _, err := l.AppendAhead(t.Context(), "late", events.Absent, func(error) { t.Error("told twice") }, eventstest.Draft("A")); !errors.Is(err, events.ErrUnavailable) {
-		t.Errorf("a later append: %v", err)
+	if _, err := l.AppendAhead(t.Context(), "late", events.Absent, func(error) { t.Error("the callback ran for an append that returned an error") }, eventstest.Draft("A")); !errors.Is(err, events.ErrUnavailable) {
+		t.Errorf("append after the failure: got %v, want ErrUnavailable", err)
 	}
 	close(release)
 	if err := l.Close(); err != nil {

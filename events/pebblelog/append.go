@@ -7,7 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Append adds events to one stream. It returns when they are synced.
+// Append adds events to one stream and returns once they are synced to disk.
 func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
@@ -19,7 +19,8 @@ func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs
 	return parts[0].got, nil
 }
 
-// AppendAll adds events to several streams, all or none. The answer to a check, a part without events, is zero.
+// AppendAll atomically adds events to several streams. A batch without events only checks its
+// expectation, and its result is the zero Appended.
 func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.Appended, error) {
 	if err := events.CheckParts(batches); err != nil {
 		return nil, err
@@ -38,7 +39,9 @@ func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.
 	return got, nil
 }
 
-// AppendAhead adds events to one stream like Append, but returns when they have their place, before they are synced.
+// AppendAhead adds events to one stream like Append, but returns as soon as they have positions,
+// before they are synced. If it returns no error, synced is called exactly once with the outcome of
+// the sync.
 func (l *Log) AppendAhead(ctx context.Context, stream string, want events.Expect, synced func(error), evs ...events.Draft) (events.Appended, error) {
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
@@ -53,14 +56,17 @@ func (l *Log) AppendAhead(ctx context.Context, stream string, want events.Expect
 		return parts[0].got, nil
 	}
 	l.unlockAndWake()
-	got, err := l.Append(ctx, stream, want, evs...) // refusals and repeats wait until what they rest on is durable
+	// A conflict or a repeated append takes the synchronous path, because its result may depend on
+	// events that are not yet durable.
+	got, err := l.Append(ctx, stream, want, evs...)
 	if err == nil {
 		synced(nil)
 	}
 	return got, err
 }
 
-// Delete hides a stream's events from Read. They stay in the log, and in ReadAll and Tail.
+// Delete hides a stream's events from Read. The events remain in the log, and ReadAll and Tail
+// still return them.
 func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) error {
 	if err := events.CheckStream(stream); err != nil {
 		return err
@@ -78,7 +84,7 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 	})
 }
 
-// Tombstone ends a stream for good with a last record.
+// Tombstone appends a last record to a stream and deletes the stream permanently.
 func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, last events.Draft) (got events.Appended, err error) {
 	evs := []events.Draft{last}
 	if err := events.CheckAppend(stream, evs); err != nil {
@@ -95,8 +101,10 @@ func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, 
 	return got, err
 }
 
-// run calls judge with the desk locked, and returns its verdict when the open group is durable: a refusal, too, is worth as
-// much as what it rests on. The parts name the streams that judge looks at.
+// runWrite calls apply with the sequencer locked and returns its result once the open group is
+// durable. It also waits if apply returns an error, because a conflict may depend on events that
+// are not yet durable. parts names the streams whose heads apply needs. If apply returns
+// errNotDurable, it is called again after the sync.
 func (l *Log) runWrite(ctx context.Context, parts []part, apply func() error) error {
 	for {
 		if err := l.lockWithHeads(ctx, parts); err != nil {
@@ -113,7 +121,7 @@ func (l *Log) runWrite(ctx context.Context, parts []part, apply func() error) er
 	}
 }
 
-// Synced returns when everything that was placed before the call is durable.
+// Synced waits until all writes that were accepted before the call are durable.
 func (l *Log) Synced(ctx context.Context) error {
 	seq := &l.seq
 	seq.mu.Lock()
@@ -133,7 +141,7 @@ func (l *Log) Synced(ctx context.Context) error {
 	return l.await(ctx, o)
 }
 
-// StreamSynced returns when the events are durable that a stream had before the call.
+// StreamSynced waits until all events that were appended to the stream before the call are durable.
 func (l *Log) StreamSynced(ctx context.Context, stream string) error {
 	l.seq.mu.Lock()
 	h, _ := l.seq.memoryHead(stream)
@@ -149,7 +157,7 @@ func (l *Log) await(ctx context.Context, o *outcome) (err error) {
 	case <-o.done:
 	case <-ctx.Done():
 		err = ctx.Err()
-	case <-l.disk.failed: // the committer may be stuck in a write
+	case <-l.disk.failed: // The committer may be stuck in a write.
 		err = l.unavailable()
 	}
 	select {

@@ -15,13 +15,13 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// ErrArchive refuses a log whose archives are not all there.
+// ErrArchive is returned by Open and Fsck when one of the log's archives is missing.
 var ErrArchive = errors.New("an archive of the event log is missing")
 
 const archiveDir = "archive"
 
-// archive is a folder with old segments, named after their first and their last position. It never changes, so that it can
-// be moved to another disk and linked.
+// An archive is a directory of old segments, named after its first and last position. It is
+// immutable, so an operator can move it to another disk and leave a symbolic link.
 type archive struct {
 	first, last uint64
 	dir         string
@@ -37,11 +37,11 @@ func (l *Log) newArchive(first, last uint64) archive {
 	return a
 }
 
-// listArchives returns the archives in a folder, oldest first.
+// listArchives returns the archives in a directory, oldest first.
 func listArchives(disk vfs.FS, dir string) (all []archive, err error) {
 	names, err := disk.List(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("event log: archives: %w", err)
+		return nil, fmt.Errorf("event log: listing archives: %w", err)
 	}
 	for _, name := range names {
 		a := archive{dir: filepath.Join(dir, name)}
@@ -53,13 +53,14 @@ func listArchives(disk vfs.FS, dir string) (all []archive, err error) {
 	return all, nil
 }
 
-// Archive moves the segments that were written before a time into an archive of their own, events and staged blobs, and says
-// up to which position events are in archives. The log still reads them there, and goes on meanwhile.
+// Archive moves the segments that were written before the given time, with their events and staged
+// blobs, into a new archive. It returns the last position that is archived. Archived events remain
+// readable, and appends and reads continue during the call.
 func (l *Log) Archive(ctx context.Context, before time.Time) (last events.Position, err error) {
 	return l.archive(ctx, before, 1)
 }
 
-// archive does nothing where fewer events than least are old enough.
+// archive implements Archive. It creates no archive if fewer than minEvents events are old enough.
 func (l *Log) archive(ctx context.Context, before time.Time, minEvents uint64) (events.Position, error) {
 	if err := l.beginCall(ctx); err != nil {
 		return 0, err
@@ -123,7 +124,7 @@ func (l *Log) archiveSegments(ctx context.Context, before time.Time, minEvents u
 	return last, s.removeArchived()
 }
 
-// fillArchive links or copies segments into a folder, and reads every frame there.
+// fillArchive links or copies segments into dir and verifies every frame of the copies.
 func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error {
 	disk := l.opts.fs
 	if err := makeDir(disk, l.archiveDir()); err != nil {
@@ -131,7 +132,7 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 	}
 	names, err := disk.List(l.archiveDir())
 	for _, name := range names {
-		if filepath.Ext(name) == tempSuffix { // of a call that did not end
+		if filepath.Ext(name) == tempSuffix { // An interrupted call left this directory behind.
 			err = errors.Join(err, disk.RemoveAll(filepath.Join(l.archiveDir(), name)))
 		}
 	}
@@ -155,7 +156,8 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 	return syncDir(disk, dir)
 }
 
-// removeArchived removes the segments from the log's own folder that an archive has, those of a call that did not end too.
+// removeArchived removes the segments that exist in an archive from the log's own directory,
+// including those that an interrupted call left behind.
 func (s *segments) removeArchived() error {
 	numbers, err := s.list(s.dir)
 	for _, n := range numbers {
@@ -166,7 +168,8 @@ func (s *segments) removeArchived() error {
 	return err
 }
 
-// keepArchiving makes an archive whenever there are enough old events. It ends with the log.
+// archiveLoop periodically creates an archive if there are enough old events. It runs until the log
+// is closed.
 func (l *Log) archiveLoop() {
 	defer l.calls.Done()
 	tick := time.NewTicker(l.opts.archiveEvery)
@@ -181,10 +184,10 @@ func (l *Log) archiveLoop() {
 		until, err := l.archive(context.Background(), time.Now().Add(-l.opts.ArchiveAfter), l.opts.archiveMinEvents)
 		switch {
 		case err != nil && !errors.Is(err, events.ErrClosed):
-			l.log.Warn("old events could not be archived", "error", err)
+			l.log.Warn("archiving old events failed", "error", err)
 		case until > logged:
 			logged = until
-			l.log.Info("old events are in archives", "until", until, "folder", l.archiveDir())
+			l.log.Info("archived old events", "until", until, "folder", l.archiveDir())
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
-// archivist archives all that it can, again and again, while it is used.
+// An archivingLog repeatedly archives all of its events while it is in use.
 type archivingLog struct {
 	*Log
 	appends atomic.Int64
@@ -33,14 +33,15 @@ func (a *archivingLog) Append(ctx context.Context, stream string, want events.Ex
 	return a.Log.Append(ctx, stream, want, evs...)
 }
 
-// TestContractOfArchives: nobody who reads or appends can tell where events lie.
+// TestContractOfArchives checks that archiving is invisible to readers and writers.
 func TestContractOfArchives(t *testing.T) {
 	eventstest.Run(t, func(t *testing.T) events.Log {
 		return &archivingLog{Log: open(t, t.TempDir(), Options{generationEntries: 8}), failed: func(err error) { t.Error(err) }}
 	})
 }
 
-// all reads a log forwards, backwards and by stream.
+// readEveryWay reads a log forwards, backwards and by stream, checks that the results agree, and
+// returns the records.
 func readEveryWay(t *testing.T, l *Log) (records []events.Record) {
 	t.Helper()
 	streams := map[string][]events.Record{}
@@ -59,7 +60,7 @@ func readEveryWay(t *testing.T, l *Log) (records []events.Record) {
 		back = append(back, r)
 	}
 	if slices.Reverse(back); !reflect.DeepEqual(back, records) {
-		t.Fatalf("%d records forwards, others or %d backwards", len(records), len(back))
+		t.Fatalf("the %d records read forwards differ from the %d read backwards", len(records), len(back))
 	}
 	for stream, want := range streams {
 		var got []events.Record
@@ -70,7 +71,7 @@ func readEveryWay(t *testing.T, l *Log) (records []events.Record) {
 			got = append(got, r)
 		}
 		if !reflect.DeepEqual(got, want) {
-			t.Fatalf("stream %s has %d events, or others than %d", stream, len(got), len(want))
+			t.Fatalf("stream %s: the %d events from Read differ from the %d from ReadAll", stream, len(got), len(want))
 		}
 	}
 	return records
@@ -78,7 +79,7 @@ func readEveryWay(t *testing.T, l *Log) (records []events.Record) {
 
 func TestArchive(t *testing.T) {
 	t.Run("segments", func(t *testing.T) { testArchive(t, false) })
-	t.Run("begun in format 1", func(t *testing.T) { testArchive(t, true) })
+	t.Run("created in format 1", func(t *testing.T) { testArchive(t, true) })
 }
 
 func testArchive(t *testing.T, legacy bool) {
@@ -99,7 +100,7 @@ func testArchive(t *testing.T, legacy bool) {
 	}
 	must(t, l.rollSegment(t.Context()))
 	middle := time.Now()
-	for time.Since(middle) < time.Millisecond { // records know microseconds
+	for time.Since(middle) < time.Millisecond { // Record times have microsecond resolution.
 	}
 	write(700, 1200)
 	if legacy {
@@ -117,11 +118,11 @@ func testArchive(t *testing.T, legacy bool) {
 			t.Fatalf("archived up to %d, %v; want %d", last, err, c.last)
 		}
 		if got := readEveryWay(t, l); !reflect.DeepEqual(got, want) {
-			t.Fatalf("up to %d archived: %d other records", c.last, len(got))
+			t.Fatalf("after archiving up to %d, the %d records read differ from those written", c.last, len(got))
 		}
 	}
 	if left, err := l.segments.list(l.segments.dir); err != nil || len(left) != 1 || l.tip().end != firstGroup(left[0]) {
-		t.Errorf("segments %v are left in the log's own folder, %v; want an empty one", left, err)
+		t.Errorf("unarchived segments = %v, %v; want one empty segment", left, err)
 	}
 	copied := filepath.Join(t.TempDir(), "copy")
 	if err := l.Backup(t.Context(), copied); err != nil {
@@ -132,21 +133,21 @@ func testArchive(t *testing.T, legacy bool) {
 		t.Fatal(err)
 	}
 
-	// An archive may lie elsewhere.
+	// An archive can be moved and replaced by a symbolic link.
 	old, elsewhere := filepath.Join(dir, "archive", "1-700"), filepath.Join(t.TempDir(), "old")
 	if err := errors.Join(os.Rename(old, elsewhere), os.Symlink(elsewhere, old)); err != nil {
 		t.Fatal(err)
 	}
 	for segDir, events := range map[string]uint64{dir: 1600, copied: 1500} {
 		if r, err := Fsck(segDir); err != nil || r.Events != events || r.Streams != 7 {
-			t.Errorf("%+v, %v", r, err)
+			t.Errorf("Fsck = %+v, %v", r, err)
 		}
 		l := open(t, segDir, Options{})
 		if got, err := l.Staged(t.Context(), sumOf(blob)); err != nil || !bytes.Equal(got, blob) {
-			t.Errorf("%d bytes are staged, %v", len(got), err)
+			t.Errorf("Staged returned %d bytes, %v; want the staged blob", len(got), err)
 		}
 		if got := readEveryWay(t, l); len(got) != int(events) || !reflect.DeepEqual(got[:1500], want) {
-			t.Errorf("%d records", len(got))
+			t.Errorf("the %d records read differ from those written", len(got))
 		}
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
@@ -157,14 +158,15 @@ func testArchive(t *testing.T, legacy bool) {
 		t.Fatal(err)
 	}
 	if _, err := Open(dir, Options{Logger: quiet}); !errors.Is(err, ErrArchive) {
-		t.Errorf("opened without an archive: %v", err)
+		t.Errorf("Open with a missing archive: got %v, want ErrArchive", err)
 	}
 	if _, err := Fsck(dir); !errors.Is(err, ErrArchive) {
-		t.Errorf("checked without an archive: %v", err)
+		t.Errorf("Fsck with a missing archive: got %v, want ErrArchive", err)
 	}
 }
 
-// TestArchiveThatWasNotEnded: what a process left behind that died over an archive is made anew.
+// TestInterruptedArchiveIsReplaced checks that Archive removes the incomplete archive that a
+// crashed process left behind.
 func TestInterruptedArchiveIsReplaced(t *testing.T) {
 	dir := t.TempDir()
 	left := filepath.Join(dir, "archive", "1-9.new")
@@ -181,10 +183,10 @@ func TestInterruptedArchiveIsReplaced(t *testing.T) {
 		}
 	}
 	if last, err := l.Archive(t.Context(), time.Now().Add(time.Hour)); err != nil || last != 10 {
-		t.Fatalf("%d, %v", last, err)
+		t.Fatalf("Archive = %d, %v; want 10", last, err)
 	}
 	if got := readEveryWay(t, l); len(got) != 10 {
-		t.Errorf("%d records", len(got))
+		t.Errorf("read %d records, want 10", len(got))
 	}
 	if _, err := os.Stat(left); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the unfinished archive is still there: %v", err)
@@ -194,7 +196,8 @@ func TestInterruptedArchiveIsReplaced(t *testing.T) {
 	}
 }
 
-// TestArchivingByItself waits for enough events, and leaves the young ones.
+// TestAutomaticArchiving checks that the background archiver creates only archives of at least the
+// minimum size.
 func TestAutomaticArchiving(t *testing.T) {
 	l := open(t, t.TempDir(), Options{ArchiveAfter: time.Nanosecond, archiveEvery: time.Millisecond, archiveMinEvents: 50})
 	for i := range 200 {
@@ -210,11 +213,11 @@ func TestAutomaticArchiving(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	if got := readEveryWay(t, l); len(got) != 200 {
-		t.Errorf("%d records", len(got))
+		t.Errorf("read %d records, want 200", len(got))
 	}
 	for _, p := range made {
 		if p.last-p.first < 49 {
-			t.Errorf("an archive of %d to %d", p.first, p.last)
+			t.Errorf("archive %d-%d has fewer than 50 events", p.first, p.last)
 		}
 	}
 	if err := l.Close(); err != nil {

@@ -10,9 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Backup makes a copy of the log in a folder that must not exist yet, while the log goes on. The copy holds every
-// event acknowledged before the call and is opened like the log itself; on the same file system it shares the log's
-// unchanging files by hard links. Several calls may run at once.
+// Backup copies the log into dir, which must not exist yet, while appends and reads continue. The
+// copy holds every event that was acknowledged before the call and can be passed to Open. On the
+// same file system it shares the log's immutable files through hard links. Concurrent calls are
+// allowed.
 func (l *Log) Backup(ctx context.Context, dir string) error {
 	if err := l.beginCall(ctx); err != nil {
 		return err
@@ -23,7 +24,8 @@ func (l *Log) Backup(ctx context.Context, dir string) error {
 	}
 	l.filesMu.RLock()
 	defer l.filesMu.RUnlock()
-	// The index first: it may lack the end of the segments, but must not know of more.
+	// Copy the index first. It may lag behind the segments, but it must never refer to data that
+	// the copied segments lack.
 	err := wrapCorruption(l.db.Checkpoint(dir, pebble.WithFlushedWAL()))
 	if err == nil {
 		err = l.copyArchives(filepath.Join(dir, archiveDir))
@@ -51,7 +53,8 @@ func (l *Log) copyArchives(to string) error {
 		if err != nil {
 			return err
 		}
-		names = slices.DeleteFunc(names, func(name string) bool { return name == lockFile }) // a linked one would lock both
+		// A hard link to the lock file would lock both the original and the copy.
+		names = slices.DeleteFunc(names, func(name string) bool { return name == lockFile })
 		if err := linkAll(fs, a.dir, filepath.Join(to, a.name()), names); err != nil {
 			return err
 		}
@@ -61,7 +64,8 @@ func (l *Log) copyArchives(to string) error {
 
 const lockFile = "LOCK"
 
-// copySegments copies the last segment, which may still grow, and links the others.
+// copySegments copies the last segment, which may still grow, and links the other unarchived
+// segments.
 func (l *Log) copySegments(to string) error {
 	s, end := l.segments, l.tip().end
 	if end.segment == 0 {
@@ -83,7 +87,8 @@ func (l *Log) copySegments(to string) error {
 	return renameIntoPlace(s.fs, name)
 }
 
-// linkAll makes a folder with files of another one that never change, by hard links where that is possible.
+// linkAll creates the directory to and fills it with the named immutable files of the directory
+// from. It uses hard links where possible and copies otherwise.
 func linkAll(fs vfs.FS, from, to string, names []string) error {
 	if err := makeDir(fs, to); err != nil {
 		return err

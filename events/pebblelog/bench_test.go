@@ -16,7 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// cpu is the CPU time that this process has used.
+// cpu returns the CPU time that this process has used.
 func cpu() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
@@ -47,7 +47,8 @@ func report(b *testing.B, n int, start time.Time, used time.Duration) {
 	b.ReportMetric(float64(used.Microseconds())/float64(n), "cpu-µs/event")
 }
 
-// BenchmarkAppend appends single events, each to a stream of its own appender, from so many at once.
+// BenchmarkAppend measures appends of single events by concurrent goroutines, each with its own
+// stream.
 func BenchmarkAppend(b *testing.B) {
 	for _, appenders := range []int{1, 16, 256, 1000} {
 		b.Run(fmt.Sprint(appenders), func(b *testing.B) {
@@ -86,7 +87,8 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// road writes what one verified job writes: ten records in three streams with nine appends, and its payload.
+// writeJob writes the data of one verified job: its payload, and ten records in three streams with
+// nine appends.
 func writeJob(ctx context.Context, l *Log, n uint64, rng *rand.Rand) error {
 	id := events.NewEntityID(time.UnixMilli(1_800_000_000_000+int64(n)), [10]byte(binary.BigEndian.AppendUint64([]byte{byte(n), 1}, rng.Uint64())))
 	payload := make([]byte, 1024)
@@ -111,7 +113,8 @@ func writeJob(ctx context.Context, l *Log, n uint64, rng *rand.Rand) error {
 		cmd := events.NewCommandID([]byte(s.stream), []byte(s.typs[0]), []byte(s.want.String()))
 		evs := make([]events.Draft, len(s.typs))
 		for i, typ := range s.typs {
-			// Half of a fact and of its envelope is digests, keys and signatures, which do not compress.
+			// Half of a fact and of its envelope consists of digests, keys and signatures, which do
+			// not compress.
 			data, meta := make([]byte, 100+rng.IntN(50)), make([]byte, 100+rng.IntN(50))
 			fillRandom(rng, data[:len(data)/2])
 			fillRandom(rng, meta[:len(meta)/2])
@@ -130,7 +133,7 @@ func fillRandom(rng *rand.Rand, b []byte) {
 	}
 }
 
-// BenchmarkJob writes whole jobs from 512 submitters and reports what a job costs.
+// BenchmarkJob writes complete jobs from 512 goroutines and reports the cost per job.
 func BenchmarkJob(b *testing.B) {
 	dir := b.TempDir()
 	l := open(b, dir, Options{})
@@ -161,7 +164,7 @@ func BenchmarkJob(b *testing.B) {
 	m := l.db.Metrics()
 	b.ReportMetric(float64(dirSize(b, dir))/float64(b.N), "B/job-live")
 	b.ReportMetric(float64(m.WAL.PhysicalSize+m.WAL.ObsoletePhysicalSize)/float64(b.N), "B/job-wal")
-	t := m.Total() // its flushes have the write-ahead log in them
+	t := m.Total() // The flushed bytes of the total include the write-ahead log.
 	b.ReportMetric(float64(t.TableBytesCompacted+t.TableBytesFlushed)/float64(b.N), "written-B/job")
 	if err := l.Close(); err != nil {
 		b.Fatal(err)

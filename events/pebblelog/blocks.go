@@ -8,19 +8,20 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// blockEntry says where a block lies.
+// A blockEntry is the location of a block of records.
 type blockEntry struct {
-	last uint64 // position of its last record
+	last uint64 // position of the block's last record
 	extent
 }
 
-// blocks knows where the durable blocks lie that the engine does not know yet, and keeps those that streams were read from
-// last: jobs that came together are read together.
+// A blockCache holds the locations of the durable blocks that are not yet in the Pebble index. It
+// also caches the blocks that stream reads decoded most recently, because jobs that were written
+// together tend to be read together.
 type blockCache struct {
-	mu          sync.Mutex // guards what follows
-	indexedUpTo uint64     // the engine knows the blocks up to this position
+	mu          sync.Mutex // guards the fields below
+	indexedUpTo uint64     // last position whose block is in the Pebble index
 	entries     []blockEntry
-	recent      [64]block // a ring
+	recent      [64]block // ring buffer of decoded blocks
 	next        int
 }
 
@@ -30,7 +31,7 @@ func (c *blockCache) add(entries ...blockEntry) {
 	c.entries = append(c.entries, entries...)
 }
 
-// search finds the first entry that reaches a position. It must be called with the lock held.
+// search returns the index of the first entry that ends at or after pos. c.mu must be held.
 func (c *blockCache) search(pos uint64) int {
 	i, _ := slices.BinarySearchFunc(c.entries, pos, func(e blockEntry, pos uint64) int { return cmp.Compare(e.last, pos) })
 	return i
@@ -57,7 +58,7 @@ func (c *blockCache) find(pos uint64) (extent, bool) {
 	return extent{}, false
 }
 
-// record returns an encoded record of a block that is kept, or nil.
+// record returns the encoded record at pos if its block is cached, and nil otherwise.
 func (c *blockCache) record(pos uint64) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +71,7 @@ func (c *blockCache) record(pos uint64) []byte {
 }
 
 func (c *blockCache) cache(b block) {
-	if len(b.records) == 1 { // it has no neighbours, and may be large
+	if len(b.records) == 1 { // Such a block serves no other record and may be large.
 		return
 	}
 	c.mu.Lock()
@@ -79,8 +80,9 @@ func (c *blockCache) cache(b block) {
 	c.next = (c.next + 1) % len(c.recent)
 }
 
-// block reads a durable record with some of its neighbours, into memory that is the caller's. Where there is a choice these
-// lie towards another position.
+// block reads the durable record at pos and some adjacent records into memory that the caller owns.
+// For legacy records, which are not stored in blocks, it chooses the records between pos and
+// towards.
 func (l *Log) block(pos, towards uint64) (block, error) {
 	if pos <= l.legacy.last {
 		return l.legacy.block(pos, min(towards, l.legacy.last))
@@ -110,7 +112,8 @@ func (l *Log) findBlock(pos uint64) (at extent, err error) {
 	return at, err
 }
 
-// recordAt reads a durable record. Others may share its bytes.
+// recordAt reads the durable record at pos. The result may share memory with the block cache and
+// must not be modified.
 func (l *Log) recordAt(pos uint64) (rawRecord, error) {
 	if b := l.blocks.record(pos); b != nil {
 		return parseRecord(pos, b)
@@ -123,11 +126,12 @@ func (l *Log) recordAt(pos uint64) (rawRecord, error) {
 	return parseRecord(pos, b.at(pos))
 }
 
-// streamRecord reads the record that a stream's entry names.
+// streamRecord reads the record at pos and checks that it has the stream and revision that the
+// index gives for it.
 func (l *Log) streamRecord(pos uint64, stream string, rev uint64) (rawRecord, error) {
 	r, err := l.recordAt(pos)
 	if err == nil && (string(r.stream) != stream || r.rev != rev) {
-		err = damaged(pos, "is not the one that its stream names")
+		err = damaged(pos, "does not have the stream and revision listed in the index")
 	}
 	return r, err
 }

@@ -2,24 +2,25 @@ package pebblelog
 
 import "math/bits"
 
-// sieve is a set of hashes that grows by layers. A member's bits lie in one cache line of a layer (Putze, Sanders and
-// Singler, 2007). When it is full it claims to have everything.
+// A bloomFilter is a blocked Bloom filter of 64-bit hashes that grows by adding layers. All bits of
+// a member are in one cache line of one layer (Putze, Sanders and Singler, 2007). Beyond
+// maxBloomMembers it reports every hash as present.
 type bloomFilter struct {
 	layers [][]cacheLine
-	size   int // members that all layers take
-	free   int // members that the last layer still takes
+	size   int // capacity of all layers, in members
+	free   int // remaining capacity of the last layer
 	full   bool
 }
 
 type cacheLine [8]uint64
 
 const (
-	membersPerLine    = 32 // 16 bits each: one stranger in 1,000 passes a layer
+	membersPerLine    = 32 // 16 bits per member, for a false positive rate of 1 in 1,000 per layer
 	firstLayerMembers = 1 << 18
-	maxBloomMembers   = 1 << 26 // members; 128 MiB
+	maxBloomMembers   = 1 << 26 // takes 128 MiB
 )
 
-// pattern is a bit in each word of a line.
+// pattern returns the bits that represent h: one in each word of a cache line.
 func pattern(h uint64) (p cacheLine) {
 	h = (h ^ h>>32) * 0x9e3779b97f4a7c15
 	for i := range p {
@@ -47,7 +48,7 @@ func (f *bloomFilter) has(h uint64) bool {
 	return f.full
 }
 
-// add reports whether the sieve had the hash.
+// add inserts h and reports whether the filter already appeared to contain it.
 func (f *bloomFilter) add(h uint64) bool {
 	if f.has(h) {
 		return true

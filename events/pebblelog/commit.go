@@ -2,22 +2,25 @@ package pebblelog
 
 import "time"
 
-// commit is the committer goroutine. It ends when the log is closed, and everything is written and indexed.
+// commitLoop is the committer goroutine. It returns after the log is closed and every accepted
+// write is on disk and indexed.
 func (l *Log) commitLoop() {
 	defer close(l.committerDone)
 	for g := l.nextGroup(new(group)); g != nil; g = l.nextGroup(g) {
 		if !l.commitGroup(g) {
-			g = new(group) // blobs that never reached the disk still lie in the other
+			g = new(group) // The failed group cannot be reused: reads still find its unwritten blobs in it.
 		}
 	}
 	<-l.seq.previous.indexed
-	l.flushGeneration(l.seq.active, l.writer.tip) // so that the next start replays nothing
+	// Flush the last generation so that the next Open has nothing to replay.
+	l.flushGeneration(l.seq.active, l.writer.tip)
 	if err := l.writer.close(); err != nil {
 		l.disk.fail(err)
 	}
 }
 
-// finish syncs a group, makes it visible and answers it, in this order. It reports whether the group is durable.
+// commitGroup writes and syncs a group, makes it visible to readers, and then notifies its callers,
+// in that order. It reports whether the group is durable.
 func (l *Log) commitGroup(g *group) bool {
 	if (g.bytes() > 0 || g.roll) && !l.disk.hasFailed() {
 		began := time.Now()
@@ -67,7 +70,7 @@ func (l *Log) commitGroup(g *group) bool {
 	return true
 }
 
-// publish shows a durable group to the readers. The desk must be locked.
+// publish makes a durable group visible to readers. The sequencer must be locked.
 func (l *Log) publish(g *group) {
 	for _, b := range g.blobs {
 		b.address, b.pending = g.at.plus(int(b.offset)), nil
@@ -77,7 +80,8 @@ func (l *Log) publish(g *group) {
 	l.durable.Store(l.writer.tip.last)
 }
 
-// abandon answers those who do not wait themselves once the disk has failed: the committer may be stuck in a write.
+// failPendingCallbacks runs in its own goroutine. When the disk fails, it calls the pending
+// AppendAhead callbacks with the error, because the committer may be stuck in a write.
 func (l *Log) failPendingCallbacks() {
 	select {
 	case <-l.disk.failed:
@@ -85,7 +89,7 @@ func (l *Log) failPendingCallbacks() {
 		return
 	}
 	seq := &l.seq
-	seq.mu.Lock() // whoever comes later is refused
+	seq.mu.Lock() // Appends that take the lock after this are rejected.
 	var callbacks []func(error)
 	for _, g := range []*group{seq.inFlight, seq.open} {
 		if g != nil {

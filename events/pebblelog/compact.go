@@ -8,11 +8,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// maxSublevels is how many layers the engine's newest tables may form. Every read looks into each.
+// maxSublevels limits the number of sublevels in Pebble's level 0. Every read searches each of
+// them.
 const maxSublevels = 24
 
-// keepTidy runs until the log is closed. The engine merges new tables where many of them cover one key. Tables of ids that sort
-// by time only touch their neighbours, and would form a staircase of hundreds of layers.
+// compactLoop calls compactLevel0 after each flush of a generation, until the log is closed. Pebble
+// compacts level 0 only where many tables cover the same key. Tables of time-sorted IDs overlap
+// only their neighbours, so they would otherwise build up hundreds of sublevels.
 func (l *Log) compactLoop() {
 	defer l.calls.Done()
 	for {
@@ -22,12 +24,13 @@ func (l *Log) compactLoop() {
 			return
 		}
 		if err := l.compactLevel0(); err != nil {
-			l.log.Warn("event log's index was not merged", "error", err)
+			l.log.Warn("compacting the event log index failed", "error", err)
 		}
 	}
 }
 
-// tidy has the oldest of the new tables merged, and with it all that are joined to it, while there are too many layers.
+// compactLevel0 compacts the oldest level 0 table, and with it the tables that overlap it, until
+// there are at most maxSublevels sublevels.
 func (l *Log) compactLevel0() error {
 	for l.writeError() == nil && l.db.Metrics().Levels[0].Sublevels > maxSublevels {
 		levels, err := l.db.SSTables()

@@ -7,7 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestNamesInOrderLeaveFewLayers, although each table of them touches the one before.
+// TestSortedNamesLeaveFewSublevels checks that compactLevel0 limits the sublevels when each table
+// overlaps only the previous one.
 func TestSortedNamesLeaveFewSublevels(t *testing.T) {
 	l, err := Open("log", Options{fs: vfs.NewMem()})
 	must(t, err)
@@ -19,7 +20,7 @@ func TestSortedNamesLeaveFewSublevels(t *testing.T) {
 		must(t, l.db.Flush())
 		must(t, l.compactLevel0())
 		if n := l.db.Metrics().Levels[0].Sublevels; n > maxSublevels {
-			t.Fatalf("%d layers after %d tables", n, i+1)
+			t.Fatalf("%d sublevels after %d tables", n, i+1)
 		}
 	}
 }

@@ -20,9 +20,9 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// The test binary runs itself as a process that writes to a log, told by these variables.
+// These environment variables make the test binary run as a child process that writes to a log.
 const (
-	envRole  = "PEBBLELOG_TEST_ROLE" // writer or filler
+	envRole  = "PEBBLELOG_TEST_ROLE" // "writer" or "filler"
 	envDir   = "PEBBLELOG_TEST_DIR"
 	envRound = "PEBBLELOG_TEST_ROUND"
 )
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// child prepares the test binary to be run in a role.
+// child returns a command that runs the test binary in the given role.
 func child(t *testing.T, role, dir string, env ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -46,13 +46,13 @@ func child(t *testing.T, role, dir string, env ...string) *exec.Cmd {
 	return cmd
 }
 
-// payload is the blob that goes with an event.
+// payload returns the blob that belongs to an event.
 func payload(stream string, rev uint64) []byte {
 	return []byte(strings.Repeat(fmt.Sprint(stream, rev, " "), 40))
 }
 
-// writer appends from many goroutines until it is killed, each event with a staged blob that it names, and says on
-// stdout what was acknowledged: "stream revision position".
+// writer appends from many goroutines until it is killed. Each event refers to a staged blob. For
+// each acknowledged append it prints "stream revision position" to stdout.
 func writer() int {
 	l, err := Open(os.Getenv(envDir), Options{Logger: quiet, MemTableBytes: 256 << 10, generationEntries: 2000, segmentBytes: 256 << 10})
 	if err != nil {
@@ -96,15 +96,15 @@ func writer() int {
 	return 0
 }
 
-// TestKill kills a writing process at a random moment, again and again, and looks after each time for every event
-// that it had acknowledged, and for gaps.
+// TestKill repeatedly kills a writing process at a random moment. After each kill, the log must
+// have no gaps and contain every acknowledged event.
 func TestKill(t *testing.T) {
 	dir := t.TempDir()
 	rounds := 5
 	if testing.Short() {
 		rounds = 2
 	}
-	acked := map[string]uint64{} // "stream/revision" to position
+	acked := map[string]uint64{} // maps "stream/revision" to position
 	for round := range rounds {
 		cmd := child(t, "writer", dir, envRound+"="+strconv.Itoa(round))
 		out, err := cmd.StdoutPipe()
@@ -118,12 +118,12 @@ func TestKill(t *testing.T) {
 		killed := false
 		scan := bufio.NewScanner(out)
 		for scan.Scan() {
-			if !killed { // from the first acknowledgement on
+			if !killed { // Start the timer at the first acknowledgement.
 				killed = true
 				time.AfterFunc(wait, func() { cmd.Process.Kill() })
 			}
 			f := strings.Fields(scan.Text())
-			if len(f) != 3 { // cut off by the kill
+			if len(f) != 3 { // The kill truncated this line.
 				continue
 			}
 			rev, err1 := strconv.ParseUint(f[1], 10, 64)
@@ -134,7 +134,7 @@ func TestKill(t *testing.T) {
 			acked[fmt.Sprint(f[0], "/", rev)] = pos
 		}
 		if err := cmd.Wait(); err == nil || !killed {
-			t.Fatalf("round %d: the writer ended by itself: %v", round, err)
+			t.Fatalf("round %d: the writer exited before it was killed: %v", round, err)
 		}
 		rep, err := Fsck(dir)
 		if err != nil {
@@ -161,18 +161,18 @@ func checkAcked(t *testing.T, dir string, acked map[string]uint64, rep Report) {
 			}
 		}
 		if _, err := l.Staged(t.Context(), [32]byte(r.Data)); err != nil {
-			t.Fatalf("blob named by %s/%d: %v", r.Stream, r.Rev, err)
+			t.Fatalf("blob of event %s/%d: %v", r.Stream, r.Rev, err)
 		}
 	}
 	if found != len(acked) {
-		t.Fatalf("%d of %d acknowledged appends are gone", len(acked)-found, len(acked))
+		t.Fatalf("%d of %d acknowledged appends are lost", len(acked)-found, len(acked))
 	}
 	if rep.Events < uint64(found) {
-		t.Fatalf("fsck saw %d events, there are %d", rep.Events, found)
+		t.Fatalf("Fsck counted %d events, want at least %d", rep.Events, found)
 	}
 }
 
-// filler appends until the log stops, under a limit of bytes per file, and then looks whether it stopped cleanly.
+// filler limits the process's file size and then runs fill.
 func filler() int {
 	fail := func(what string, args ...any) int {
 		fmt.Printf(what+"\n", args...)
@@ -185,7 +185,7 @@ func filler() int {
 	return fill(os.Getenv(envDir), fail)
 }
 
-// fill appends until the log stops. It prints "acked N" at the end.
+// fill appends until the log fails, checks that it failed cleanly, and prints "acked N".
 func fill(dir string, fail func(string, ...any) int) int {
 	l, err := Open(dir, Options{Logger: quiet, MemTableBytes: 1})
 	if err != nil {
@@ -225,7 +225,7 @@ func fill(dir string, fail func(string, ...any) int) int {
 		return fail("%d events can be read, %d were acknowledged", n, acked)
 	}
 	begin := time.Now()
-	_ = l.Close() // may say that the engine is stuck; it must return
+	_ = l.Close() // Close may report that Pebble is stuck, but it must return.
 	if took := time.Since(begin); took > time.Minute {
 		return fail("close took %v", took)
 	}
@@ -233,26 +233,27 @@ func fill(dir string, fail func(string, ...any) int) int {
 	return 0
 }
 
-// afterFull checks what a process left that ran into a full disk: all that was acknowledged, and a log that goes on.
+// afterFull checks a log whose writer ran out of disk space. It must contain every acknowledged
+// event and accept appends again.
 func afterFull(t *testing.T, dir string, out []byte) {
 	t.Helper()
 	var acked uint64
 	if _, err := fmt.Sscanf(string(out), "acked %d", &acked); err != nil || acked == 0 {
-		t.Fatalf("%q: %v", out, err)
+		t.Fatalf("unexpected output %q: %v", out, err)
 	}
 	rep, err := Fsck(dir)
 	if err != nil || rep.Events < acked {
-		t.Fatalf("%d were acknowledged; %+v, %v", acked, rep, err)
+		t.Fatalf("%d events were acknowledged, but Fsck = %+v, %v", acked, rep, err)
 	}
 	l := open(t, dir, Options{})
 	defer l.Close()
 	if _, err := l.Append(t.Context(), "after", events.Absent, events.Draft{ID: events.ID{3}, Type: "T"}); err != nil {
 		t.Errorf("append after the disk was made larger: %v", err)
 	}
-	t.Logf("%d events were acknowledged, %d are there", acked, rep.Events)
+	t.Logf("%d events were acknowledged, %d are stored", acked, rep.Events)
 }
 
-// TestFullDisk runs a process into the limit of what it may write to a file.
+// TestFullDisk simulates a full disk with a file size limit in a child process.
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	out, err := child(t, "filler", dir).Output()

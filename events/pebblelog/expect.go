@@ -7,18 +7,21 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// errNotDurable: what was placed must become durable before the call can be judged.
-var errNotDurable = errors.New("needs what is not durable yet")
+// errNotDurable means that a call can be evaluated only after the pending writes are durable.
+// Log.runWrite then retries it.
+var errNotDurable = errors.New("the result depends on events that are not yet durable")
 
-// part is one stream's part of an append. Everything in this file runs with the desk locked.
+// A part is the portion of an append that goes to one stream. All functions in this file require
+// the sequencer to be locked.
 type part struct {
 	events.Batch
 	head     *head
 	got      events.Appended
-	repeated bool // it was found to be there already
+	repeated bool // whether the stream already contains these events
 }
 
-// place checks an append's expectations and writes its records into the open group.
+// sequenceParts checks the expectations of an append and adds its records to the open group. An
+// append whose events are all stored already succeeds without writing.
 func (l *Log) sequenceParts(parts []part) (err error) {
 	var conflict error
 	var repeated *part
@@ -44,7 +47,7 @@ func (l *Log) sequenceParts(parts []part) (err error) {
 		return nil
 	case conflict != nil:
 		return conflict
-	case repeated != nil: // some parts are there and others are not: ids were used twice, in different appends
+	case repeated != nil: // Only some parts are already stored, so event IDs were reused in a different append.
 		return &events.Conflict{Stream: repeated.Stream, Want: repeated.Want, Got: repeated.head.expect()}
 	}
 	for i := range parts {
@@ -53,8 +56,9 @@ func (l *Log) sequenceParts(parts []part) (err error) {
 	return nil
 }
 
-// isRepeat looks for a part's events where its expectation would have put them. For Any and Exists, which always
-// hold, it looks at the stream's end.
+// isRepeat reports whether the part's events are already stored at the revisions that its
+// expectation implies, and if so sets p.got. For Any and Exists, which imply no revision, it
+// compares with the end of the stream.
 func (l *Log) isRepeat(p *part) (bool, error) {
 	h := p.head
 	from, n := h.hidden, uint64(len(p.Events))
@@ -63,7 +67,7 @@ func (l *Log) isRepeat(p *part) (bool, error) {
 		return false, nil
 	case ok:
 		from = rev + 1
-		if from == 0 { // overflow
+		if from == 0 { // rev+1 overflowed.
 			return false, nil
 		}
 	case p.Want != events.Absent:
@@ -92,7 +96,7 @@ func (l *Log) isRepeat(p *part) (bool, error) {
 	return true, nil
 }
 
-// write puts records into the open group and moves the stream's head.
+// addRecords adds records to the open group and advances the stream's head.
 func (l *Log) addRecords(h *head, evs []events.Draft) (got events.Appended) {
 	seq, now := &l.seq, time.Now().UnixMicro()
 	for i := range evs {
@@ -103,7 +107,7 @@ func (l *Log) addRecords(h *head, evs []events.Draft) (got events.Appended) {
 	return got
 }
 
-// expected returns the head of a stream that is as the caller expects.
+// checkedHead returns the stream's head, and an error if the stream does not match want.
 func (l *Log) checkedHead(stream string, want events.Expect) (*head, error) {
 	h, err := l.head(stream)
 	if err != nil {
@@ -112,7 +116,7 @@ func (l *Log) checkedHead(stream string, want events.Expect) (*head, error) {
 	return h, h.conflict(want)
 }
 
-// mask hides a stream's revisions below one.
+// hideRevisions hides the stream's revisions below hidden and records this in the open group.
 func (l *Log) hideRevisions(h *head, hidden uint64) {
 	h.hidden, h.hiddenChanged = hidden, true
 	g := l.seq.open

@@ -17,10 +17,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// errDisk is what the injected faults say.
+// errDisk is the error of injected faults.
 var errDisk = errors.New("no space left on device (injected)")
 
-// faulty is a disk in memory whose writes fail from the n-th on, or only the n-th.
+// A faultyDisk is an in-memory disk on which write number at fails. Unless once is set, all later
+// writes fail too.
 type faultyDisk struct {
 	mem    *vfs.MemFS
 	fs     vfs.FS
@@ -34,7 +35,7 @@ func newFaultyDisk(mem *vfs.MemFS, at int64, once bool) *faultyDisk {
 	f.fs = errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		switch op.Kind {
 		case errorfs.OpFileClose, errorfs.OpLock, errorfs.OpFilePreallocate, errorfs.OpRemove:
-			return nil // these do not fail for want of space
+			return nil // These operations do not fail on a full disk.
 		}
 		if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
 			return nil
@@ -47,7 +48,7 @@ func newFaultyDisk(mem *vfs.MemFS, at int64, once bool) *faultyDisk {
 	return f
 }
 
-// work appends until the log stops or it has appended enough, with a blob for each event.
+// appendWithBlobs appends up to n events, each with a blob, and stops at the first error.
 func appendWithBlobs(ctx context.Context, l *Log, n int) (acked int, err error) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	for ; acked < n; acked++ {
@@ -66,8 +67,9 @@ func appendWithBlobs(ctx context.Context, l *Log, n int) (acked int, err error) 
 	return acked, nil
 }
 
-// TestEveryWriteMayFail lets each write of a log's life fail in turn, once or for good. The log must stop cleanly or
-// go on; after a loss of power every acknowledged event and its blob must be there.
+// TestEveryWriteMayFail injects a transient or permanent failure at writes sampled across a whole
+// run. The log must either continue or stop cleanly, and every acknowledged event and its blob must
+// survive a power loss.
 func TestEveryWriteMayFail(t *testing.T) {
 	step := int64(23)
 	if testing.Short() {
@@ -95,7 +97,8 @@ func TestEveryWriteMayFail(t *testing.T) {
 
 const appendsPerRun = 120 // enough for flushes and compactions
 
-// oneLife fills a log, and tells whether it was stopped.
+// fillAndCrash fills a log, simulates a power loss and checks the result. It reports whether a
+// fault stopped the log.
 func fillAndCrash(t *testing.T, disk *faultyDisk, appends int) (stopped bool) {
 	l, err := Open("log", Options{Logger: quiet, MemTableBytes: 1, generationEntries: 4, segmentBytes: 256 << 10, fs: disk.fs})
 	if err != nil {
@@ -120,12 +123,13 @@ func fillAndCrash(t *testing.T, disk *faultyDisk, appends int) (stopped bool) {
 		}
 		seen++
 	}
-	if seen != acked && (err == nil || seen != acked+1) { // one may be durable whose answer was overtaken by the failure
-		t.Fatalf("%d events to be read, %d acknowledged", seen, acked)
+	// One more event may be durable if the failure was reported before its acknowledgement.
+	if seen != acked && (err == nil || seen != acked+1) {
+		t.Fatalf("read %d events, but %d were acknowledged", seen, acked)
 	}
 	left := disk.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(uint64(disk.at), 1))})
 	afterPowerLoss(t, left, acked)
-	_ = l.Close() // tells the failure again
+	_ = l.Close() // Close may report the failure again.
 	return err != nil
 }
 
@@ -133,7 +137,7 @@ func afterPowerLoss(t *testing.T, fs vfs.FS, acked int) {
 	t.Helper()
 	rep, err := fsck("log", fs)
 	if err != nil || rep.Events < uint64(acked) || rep.Events > uint64(acked)+1 {
-		t.Fatalf("after the loss of power %+v, %v; acknowledged %d", rep, err, acked)
+		t.Fatalf("after a power loss Fsck = %+v, %v; %d events were acknowledged", rep, err, acked)
 	}
 	l := open(t, "log", Options{fs: fs})
 	defer l.Close()
@@ -146,12 +150,13 @@ func afterPowerLoss(t *testing.T, fs vfs.FS, acked int) {
 		}
 	}
 	if _, err := l.Append(t.Context(), "s", events.Any, events.Draft{ID: events.ID{9}, Type: "T"}); err != nil {
-		t.Fatalf("append after the loss of power: %v", err)
+		t.Fatalf("append after a power loss: %v", err)
 	}
 }
 
-// TestTheListOfTablesMayFail fails the engine's manifest while flushes and compactions run side by side. The engine
-// would go on with a half-changed list of its tables, and panic.
+// TestManifestWriteMayFail fails writes to Pebble's manifest while flushes and compactions run
+// concurrently. Without guardedFS, Pebble would continue with a partly updated list of tables and
+// panic.
 func TestManifestWriteMayFail(t *testing.T) {
 	for at := range int64(16) {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
@@ -166,14 +171,16 @@ func TestManifestWriteMayFail(t *testing.T) {
 				}
 				return nil
 			}))
-			if !fillAndCrash(t, disk, 20*appendsPerRun) { // until it fails: on a busy machine flushes are fewer, and larger
+			// Append until the fault occurs. On a busy machine there are fewer, larger flushes.
+			if !fillAndCrash(t, disk, 20*appendsPerRun) {
 				t.Error("the failure did not stop the log")
 			}
 		})
 	}
 }
 
-// TestFailureAnswersAllWhoWait: one failed sync, many appenders; each gets the cause, and none waits for ever.
+// TestPendingAppendsFailWhenLogFails checks that every concurrent appender receives the cause of a
+// failed write, and that none blocks forever.
 func TestPendingAppendsFailWhenLogFails(t *testing.T) {
 	var stuck atomic.Bool
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -202,13 +209,13 @@ func TestPendingAppendsFailWhenLogFails(t *testing.T) {
 	}
 	for range cap(ended) {
 		if err := <-ended; !errors.Is(err, events.ErrUnavailable) || !errors.Is(err, errDisk) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrUnavailable with the disk error", err)
 		}
 	}
 	select {
 	case <-l.Failed():
 	default:
-		t.Error("the log does not say that it failed")
+		t.Error("the Failed channel is not closed")
 	}
 	head, err := l.Head(ctx)
 	n := events.Position(0)
@@ -219,6 +226,6 @@ func TestPendingAppendsFailWhenLogFails(t *testing.T) {
 		n++
 	}
 	if err != nil || n != head {
-		t.Errorf("%d events, head %d, %v", n, head, err)
+		t.Errorf("read %d events, but Head = %d, %v", n, head, err)
 	}
 }

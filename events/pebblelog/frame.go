@@ -11,31 +11,38 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// A segment is a run of frames. All their numbers are little endian.
+// A segment is a sequence of frames with the following layout. All integers are little endian.
 //
-//	offset 0  CRC-32C of all that follows, begun with the segment's salt plus the frame's offset
+//	offset 0  CRC-32C of the rest of the frame, seeded with the segment's salt plus the frame's offset
 //	offset 4  length of the body, 4 bytes
 //	offset 8  kind, 1 byte
 //	offset 9  body
 //
-// The salt is drawn and never shown, so that nobody can submit content that passes for a frame.
+// The salt is random and never exposed, so a client cannot submit content that would be mistaken
+// for a frame.
 const (
 	offLength   = 4
 	offKind     = 8
 	frameHeader = 9
 
-	maxFrame = 4 << 20 // bytes: well above a block with the largest record
+	maxFrame = 4 << 20 // in bytes; well above the size of a block that holds the largest record
 )
 
-// The kinds of frames, with their bodies.
+// These are the frame kinds. Each comment gives the layout of the body, with sizes in bytes.
 const (
-	frameBegin   = 1 + iota // salt (4), tip of the log before the segment. First in a segment; its own salt is 0
-	frameBlock              // first position (8), S2 block of records, each behind its length (4)
-	frameBlob               // time (8), SHA-256, S2 block of the content
-	frameHide               // hidden revisions (8), name of the stream
-	frameUnstage            // SHA-256
-	frameErased             // zeros where a blob was
-	frameCommit             // offset of the group's first frame (4), time (8). A group without it was never acknowledged
+	// frameBegin is the first frame of a segment: salt (4), tip of the log before the segment. Its
+	// own checksum uses salt 0.
+	frameBegin = 1 + iota
+	// frameBlock holds records: first position (8), S2-compressed records, each prefixed with its
+	// length (4).
+	frameBlock
+	frameBlob    // frameBlob holds a staged blob: time (8), SHA-256, S2-compressed content.
+	frameHide    // frameHide deletes events of a stream: number of hidden revisions (8), stream name.
+	frameUnstage // frameUnstage removes a blob: SHA-256.
+	frameErased  // frameErased replaces reclaimed blobs: zeros.
+	// frameCommit ends a group: offset of the group's first frame (4), time (8). A group without it
+	// was never acknowledged.
+	frameCommit
 )
 
 const (
@@ -44,7 +51,7 @@ const (
 	blobHeaderSize = 8 + 32
 )
 
-// address is a place in the segments, which are numbered from 1.
+// An address is a byte offset in a segment. Segments are numbered from 1.
 type address struct{ segment, offset uint32 }
 
 func (a address) plus(n int) address { return address{a.segment, a.offset + uint32(n)} }
@@ -53,17 +60,17 @@ func (a address) damaged(problem string) error {
 	return fmt.Errorf("%w: segment %s %s at byte %d", events.ErrCorrupt, segmentName(a.segment), problem, a.offset)
 }
 
-// extent is where a frame lies.
+// An extent is the address and size of a frame.
 type extent struct {
 	address
 	size uint32
 }
 
-// tip is the end of a log.
+// A tip describes the end of the log.
 type tip struct {
-	end    address // behind the last group; zero: there is no segment
-	last   uint64  // position
-	micros int64   // time of the last group
+	end    address // address after the last group; zero if there is no segment
+	last   uint64  // position of the last event
+	micros int64   // time of the last group, in Unix microseconds
 }
 
 const tipSize = 4 + 4 + 8 + 8
@@ -79,7 +86,8 @@ func parseTip(b *[tipSize]byte) tip {
 	return tip{address{le.Uint32(b[:]), le.Uint32(b[4:])}, le.Uint64(b[8:]), int64(le.Uint64(b[16:]))}
 }
 
-// appendFrame adds a frame with the body that fill appends. It has no checksum until it has a place: see sealFrames.
+// appendFrame appends a frame to b, calling fill to append the body. The checksum depends on the
+// frame's offset, so sealFrames sets it later.
 func appendFrame(b []byte, kind byte, fill func([]byte) []byte) []byte {
 	from := len(b)
 	b = fill(append(b, 0, 0, 0, 0, 0, 0, 0, 0, kind))
@@ -87,7 +95,7 @@ func appendFrame(b []byte, kind byte, fill func([]byte) []byte) []byte {
 	return b
 }
 
-// frameSize is the size of the frame that begins with this header.
+// frameSize returns the total size of the frame that starts with header.
 func frameSize(header []byte) int {
 	return frameHeader + int(min(le.Uint32(header[offLength:]), maxFrame))
 }
@@ -96,7 +104,7 @@ func frameSum(frame []byte, salt, offset uint32) uint32 {
 	return crc32.Update(salt+offset, castagnoli, frame[offLength:])
 }
 
-// sealFrames gives a run of frames their checksums.
+// sealFrames sets the checksums of consecutive frames that will be written at offset.
 func sealFrames(b []byte, salt, offset uint32) {
 	for len(b) > 0 {
 		n := frameSize(b)
@@ -105,7 +113,7 @@ func sealFrames(b []byte, salt, offset uint32) {
 	}
 }
 
-// frame is one whose checksum was right, and whose body is long enough for its kind.
+// A frame is a parsed frame. Its checksum is verified and its body is long enough for its kind.
 type frame struct {
 	extent
 	kind byte
@@ -117,10 +125,10 @@ var minBodySize = [...]int{
 	frameCommit: commitSize - frameHeader,
 }
 
-// parseFrame checks the frame at the front of b.
+// parseFrame verifies and returns the frame at the start of b.
 func parseFrame(b []byte, salt uint32, at address) (frame, error) {
 	if len(b) < frameHeader || len(b) < frameSize(b) {
-		return frame{}, at.damaged("is cut short")
+		return frame{}, at.damaged("is truncated")
 	}
 	b = b[:frameSize(b)]
 	if le.Uint32(b) != frameSum(b, salt, at.offset) {
@@ -128,21 +136,22 @@ func parseFrame(b []byte, salt uint32, at address) (frame, error) {
 	}
 	f := frame{extent{at, uint32(len(b))}, b[offKind], b[frameHeader:]}
 	if f.kind < frameBegin || f.kind > frameCommit || len(f.body) < minBodySize[f.kind] {
-		return frame{}, at.damaged("has a frame of an unknown form")
+		return frame{}, at.damaged("has a frame of unknown kind or invalid length")
 	}
 	return f, nil
 }
 
-// appendPacked adds data as an S2 block.
+// appendCompressed appends data to b as an S2-compressed block.
 func appendCompressed(b, data []byte) []byte {
 	b = slices.Grow(b, s2.MaxEncodedLen(len(data)))
 	return b[:len(b)+len(s2.Encode(b[len(b):cap(b)], data))]
 }
 
-// unpack returns the content of the S2 block that follows so many bytes of the body, in memory of its own.
+// decompress checks the frame's kind and decompresses the S2 block that starts skip bytes into the
+// body. The result is newly allocated.
 func (f frame) decompress(kind byte, skip int) ([]byte, error) {
 	if f.kind != kind {
-		return nil, f.damaged("has another frame than the index says")
+		return nil, f.damaged("has a frame whose kind does not match the index")
 	}
 	if n, err := s2.DecodedLen(f.body[skip:]); err == nil && n <= maxFrame {
 		if data, err := s2.Decode(make([]byte, n), f.body[skip:]); err == nil {
@@ -152,7 +161,7 @@ func (f frame) decompress(kind byte, skip int) ([]byte, error) {
 	return nil, f.damaged("cannot be decompressed")
 }
 
-// block is a run of encoded records with consecutive positions.
+// A block is a sequence of encoded records with consecutive positions.
 type block struct {
 	first   uint64
 	records [][]byte
@@ -167,11 +176,11 @@ func (f frame) block() (block, error) {
 	if err != nil {
 		return block{}, err
 	}
-	const usualRecord = 256 // bytes
+	const usualRecord = 256 // in bytes
 	b := block{first: le.Uint64(f.body), records: make([][]byte, 0, 1+min(len(data), blockBytes)/usualRecord)}
 	for len(data) > 0 {
 		if len(data) < 4 || uint64(le.Uint32(data)) > uint64(len(data)-4) {
-			return block{}, f.damaged("has a record beyond the end of its block")
+			return block{}, f.damaged("has a record that extends past the end of its block")
 		}
 		end := 4 + le.Uint32(data)
 		b.records, data = append(b.records, data[4:end:end]), data[end:]

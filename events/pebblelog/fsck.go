@@ -13,24 +13,25 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Report is what Fsck has counted, up to the first damage.
+// Report holds the totals that Fsck counted before it finished or found the first corruption.
 type Report struct {
 	Events  uint64
 	Streams uint64
 	Blobs   uint64
 	Head    events.Position
-	// Unsealed are events whose metadata is no envelope with a digest of the data: others than this system wrote them.
+	// Unsealed is the number of events whose metadata is not an envelope with a digest of the data.
+	// Other programs wrote these events.
 	Unsealed uint64
 }
 
-// Damage names what is wrong, and where. It is an events.ErrCorrupt.
+// Damage describes a corruption and its location. It matches events.ErrCorrupt under errors.Is.
 type Damage struct {
-	Stream string          // empty if not known
-	Rev    uint64          // in the stream, if that is known
-	Pos    events.Position // 0 if not known
-	Blob   string          // in hex; for damaged blobs only
-	What   string
-	Err    error // what the engine says, if it found the damage
+	Stream string          // empty if unknown
+	Rev    uint64          // revision in Stream, if Stream is known
+	Pos    events.Position // 0 if unknown
+	Blob   string          // SHA-256 in hex; set only for a corrupt blob
+	What   string          // description of the corruption
+	Err    error           // the underlying error, if any
 }
 
 func (d *Damage) Error() string {
@@ -50,15 +51,22 @@ func (d *Damage) Error() string {
 	return s
 }
 
-// Is makes damage an ErrCorrupt.
+// Is reports whether target is events.ErrCorrupt.
 func (d *Damage) Is(target error) bool { return target == events.ErrCorrupt }
 
-// Unwrap returns what the engine says.
+// Unwrap returns the underlying error.
 func (d *Damage) Unwrap() error { return d.Err }
 
-// Fsck reads a whole log that is not open and holds it against its format: the checksum of every frame and record, dense
-// positions, dense revisions, streams and records naming each other one to one, digests in envelopes, blobs and their
-// names. It changes nothing. The first damage is a *Damage; it fails with ErrLocked or ErrFormat before that.
+// Fsck verifies the whole log in dir, which must not be open, without modifying it. It checks:
+//
+//   - the checksum of every frame and record
+//   - that positions and revisions have no gaps
+//   - that records and stream index entries correspond one to one
+//   - the digests in envelopes
+//   - that every blob matches its SHA-256
+//
+// Fsck stops at the first corruption and returns it as a *Damage. It returns ErrLocked, ErrFormat
+// or ErrArchive if it cannot start.
 func Fsck(dir string) (Report, error) {
 	return fsck(dir, vfs.Default)
 }
@@ -67,7 +75,7 @@ func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 	opts := Options{Logger: slog.New(slog.DiscardHandler), fs: fs}.withDefaults()
 	l, err := load(dir, opts, true)
 	if errors.Is(err, events.ErrCorrupt) {
-		return rep, &Damage{What: "it cannot be opened", Err: err}
+		return rep, &Damage{What: "the log cannot be opened", Err: err}
 	}
 	if err != nil {
 		return rep, err
@@ -80,7 +88,7 @@ func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 			return rep, d
 		}
 		if err != nil {
-			return rep, &Damage{What: "a part of it cannot be read", Err: err}
+			return rep, &Damage{What: "part of the log cannot be read", Err: err}
 		}
 	}
 	return rep, nil
@@ -89,10 +97,10 @@ func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 type checker struct {
 	log   *Log
 	rep   *Report
-	heads map[string]*head // of the streams met last
+	heads map[string]*head // cached heads of recently checked streams
 }
 
-// events checks every record, and that its stream names it.
+// events verifies every record and checks that its stream's index refers to it.
 func (c *checker) events() (err error) {
 	var b block
 	for pos, last := uint64(1), c.log.durable.Load(); pos <= last; pos++ {
@@ -118,12 +126,12 @@ func (c *checker) events() (err error) {
 	return nil
 }
 
-// unreadable names the stream of a damaged record by the entry that points to it, for what the record says of itself
-// cannot be believed.
+// unreadable returns the Damage for a corrupt record. It finds the stream and revision by searching
+// the index, because the record's own fields cannot be trusted.
 func (c *checker) unreadable(problem string, pos uint64, cause error) error {
 	d := &Damage{What: problem, Pos: events.Position(pos), Err: cause}
 	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
-		e, _ := parseStreamEntry(k, v) // the record's damage is told first
+		e, _ := parseStreamEntry(k, v) // The corrupt record is reported in preference to a corrupt entry.
 		if i := slices.Index(e.positions, pos); i >= 0 {
 			d.Stream, d.Rev = string(e.stream), e.rev+uint64(i)
 			return errStopIteration
@@ -136,7 +144,7 @@ func (c *checker) unreadable(problem string, pos uint64, cause error) error {
 	return d
 }
 
-// named checks that a record's stream has an entry for it.
+// checkStreamEntry checks that the index of the record's stream maps its revision to its position.
 func (c *checker) checkStreamEntry(at *Damage) error {
 	const maxHeads = 1 << 14
 	if len(c.heads) >= maxHeads {
@@ -154,16 +162,16 @@ func (c *checker) checkStreamEntry(at *Damage) error {
 	}
 	switch {
 	case len(found) == 0:
-		at.What = "a record has no entry in its stream"
+		at.What = "a record has no entry in its stream's index"
 	case found[0] != uint64(at.Pos):
-		at.What = "the entry in the stream names another record"
+		at.What = "the stream's index entry refers to another record"
 	default:
 		return nil
 	}
 	return at
 }
 
-// sealed checks the digest of the data in the envelope.
+// checkDigest compares the record's data with the digest in its envelope.
 func (c *checker) checkDigest(r *rawRecord, at *Damage) error {
 	env, err := events.DecodeEnvelope(events.Record{Draft: events.Draft{Meta: r.meta}})
 	if err != nil || len(env.GetDigest()) != events.DigestSize {
@@ -171,28 +179,28 @@ func (c *checker) checkDigest(r *rawRecord, at *Damage) error {
 		return nil
 	}
 	if digest := events.Digest(r.data); string(env.GetDigest()) != string(digest[:]) {
-		at.What = "the data does not have the digest in its envelope"
+		at.What = "the data does not match the digest in its envelope"
 		return at
 	}
 	return nil
 }
 
-// streams checks the order within every stream. The records have each found their entry, so that an entry without a
-// record shows in the number.
+// streams checks the order of the entries of every stream. The events pass has found an entry for
+// each record, so comparing the totals detects any entry without a record.
 func (c *checker) streams() error {
 	var entries, next, last, hidden uint64
 	var name string
 	end := func() error {
 		if hidden > next && hidden != tombstoned {
-			return &Damage{What: "more is hidden than there is", Stream: name, Rev: hidden}
+			return &Damage{What: "a stream has more hidden revisions than events", Stream: name, Rev: hidden}
 		}
 		return nil
 	}
-	indexed := c.log.indexed.last // what follows was checked when it was read again
+	indexed := c.log.indexed.last // Later records were verified when load replayed them.
 	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
 		e, err := parseStreamEntry(k, v)
 		if err != nil {
-			return &Damage{What: "an entry of a stream is damaged", Stream: string(e.stream), Rev: e.rev, Err: err}
+			return &Damage{What: "a stream's index entry is damaged", Stream: string(e.stream), Rev: e.rev, Err: err}
 		}
 		if string(e.stream) != name {
 			if err := end(); err != nil {
@@ -201,8 +209,8 @@ func (c *checker) streams() error {
 			name, next, last, hidden = string(e.stream), 0, 0, 0
 			c.rep.Streams++
 		}
-		damage := func(what string, pos uint64) error {
-			return &Damage{What: what, Stream: name, Rev: next, Pos: events.Position(pos)}
+		damage := func(problem string, pos uint64) error {
+			return &Damage{What: problem, Stream: name, Rev: next, Pos: events.Position(pos)}
 		}
 		if e.rev != next {
 			return damage("a revision is missing", cmp.Or(e.positions...))
@@ -213,7 +221,7 @@ func (c *checker) streams() error {
 				return damage("revisions and positions are not in the same order", pos)
 			}
 			if pos > indexed {
-				return damage("a stream names a record that is not there", pos)
+				return damage("a stream refers to a record that does not exist", pos)
 			}
 			next, last, entries = next+1, pos, entries+1
 		}
@@ -223,7 +231,7 @@ func (c *checker) streams() error {
 		return err
 	}
 	if entries != indexed {
-		return &Damage{What: fmt.Sprintf("streams name %d records, there are %d", entries, indexed)}
+		return &Damage{What: fmt.Sprintf("streams refer to %d records, but the log has %d", entries, indexed)}
 	}
 	for _, h := range c.log.seq.active.heads.byKey {
 		if h.base() == 0 {
@@ -233,18 +241,19 @@ func (c *checker) streams() error {
 	return nil
 }
 
-// blobs checks that every blob is what its name says.
+// blobs checks that the content of every blob matches its SHA-256.
 func (c *checker) blobs() error {
 	return c.log.eachBlob(func(b *blob) error {
 		if _, err := c.log.readBlob(b); err != nil {
-			return &Damage{What: "a blob is not what its name says", Blob: fmt.Sprintf("%x", b.sum), Err: err}
+			return &Damage{What: "a blob does not match its SHA-256", Blob: fmt.Sprintf("%x", b.sum), Err: err}
 		}
 		c.rep.Blobs++
 		return nil
 	})
 }
 
-// frames checks what no key points to, but a new index would be made from.
+// frames verifies all frames, including those that no index key refers to. They are needed to
+// rebuild the index.
 func (c *checker) frames() (err error) {
 	s := c.log.segments
 	for to := c.log.tip(); to.end.segment > 0 && err == nil; to, err = s.tipAfter(to.end.segment - 1) {
@@ -255,14 +264,14 @@ func (c *checker) frames() (err error) {
 	return err
 }
 
-// strangers looks for keys that no log has.
+// unknownKeys checks that the index has no keys outside the documented format.
 func (c *checker) unknownKeys() error {
 	for _, gap := range [][2]string{{"", blobPrefix}, {blobsEnd, eventPrefix}, {eventsEnd, blockPrefix}, {blocksEnd, streamPrefix}, {streamsEnd, keysEnd}} {
 		err := eachKey(c.log.db, gap[0], gap[1], func(k, _ []byte) error {
 			if bytes.Equal(k, keyFormat) || bytes.Equal(k, keyIndexed) || bytes.Equal(k, keyArchived) {
 				return nil
 			}
-			return &Damage{What: fmt.Sprintf("key %q belongs to nothing", k)}
+			return &Damage{What: fmt.Sprintf("the index has the unknown key %q", k)}
 		})
 		if err != nil {
 			return err

@@ -16,7 +16,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// sample makes a closed log: stream a at 1, 2, 5 (hidden, then 6), stream b at 3, 4; two blobs.
+// sample creates a closed log with two blobs and three streams. Stream a has the hidden positions
+// 1, 2 and 5 and the visible position 6, stream b has 3 and 4, and stream foreign has 7.
 func sample(t *testing.T) (dir string, blob [32]byte) {
 	t.Helper()
 	dir = t.TempDir()
@@ -62,11 +63,12 @@ func TestFsckPassesAGoodLog(t *testing.T) {
 	dir, _ := sample(t)
 	rep, err := Fsck(dir)
 	if err != nil || rep != (Report{Events: 7, Streams: 3, Blobs: 2, Head: 7, Unsealed: 1}) {
-		t.Errorf("%+v, %v", rep, err)
+		t.Errorf("Fsck = %+v, %v", rep, err)
 	}
 }
 
-// TestFsckNamesTheDamage alters one thing of a good log at a time. In format 1 each has a key of its own.
+// TestFsckLocatesCorruption corrupts one item of a valid log at a time. It uses format 1, in which
+// each item has its own key.
 func TestFsckLocatesCorruption(t *testing.T) {
 	u64 := func(vs ...uint64) (b []byte) {
 		for _, v := range vs {
@@ -77,13 +79,13 @@ func TestFsckLocatesCorruption(t *testing.T) {
 	var blob [32]byte
 	for what, c := range map[string]struct {
 		harm func(db *pebble.DB) error
-		want Damage // What is a part of the sentence
+		want Damage // want.What is a substring of the expected description.
 	}{
 		"bit flipped": {
 			func(db *pebble.DB) error { return alter(db, eventKey(nil, 4), func(v []byte) { v[len(v)-1] ^= 1 }) },
 			Damage{Stream: "b", Rev: 1, Pos: 4, What: "record is damaged"},
 		},
-		"version of the future": {
+		"unknown record version": {
 			func(db *pebble.DB) error { return alter(db, eventKey(nil, 2), func(v []byte) { v[0] = 9 }) },
 			Damage{Stream: "a", Rev: 1, Pos: 2, What: "record is damaged"},
 		},
@@ -96,9 +98,9 @@ func TestFsckLocatesCorruption(t *testing.T) {
 			},
 			Damage{Stream: "b", Rev: 1, Pos: 4, What: "digest"},
 		},
-		"record gone":      {func(db *pebble.DB) error { return db.Delete(eventKey(nil, 3), nil) }, Damage{Stream: "b", Pos: 3, What: "missing"}},
-		"last record gone": {func(db *pebble.DB) error { return db.Delete(eventKey(nil, 7), nil) }, Damage{Stream: "foreign", Pos: 7, What: "not there"}},
-		"entry gone": {
+		"record missing":      {func(db *pebble.DB) error { return db.Delete(eventKey(nil, 3), nil) }, Damage{Stream: "b", Pos: 3, What: "missing"}},
+		"last record missing": {func(db *pebble.DB) error { return db.Delete(eventKey(nil, 7), nil) }, Damage{Stream: "foreign", Pos: 7, What: "does not exist"}},
+		"entry missing": {
 			func(db *pebble.DB) error { return db.Delete(streamKey(nil, "b", 1), nil) },
 			Damage{Stream: "b", Rev: 1, Pos: 4, What: "no entry"},
 		},
@@ -106,13 +108,13 @@ func TestFsckLocatesCorruption(t *testing.T) {
 			func(db *pebble.DB) error { return db.Set(streamKey(nil, "b", 1), u64(3), nil) },
 			Damage{Stream: "b", Rev: 1, Pos: 4, What: "another record"},
 		},
-		"entry too many": {
+		"extra entry": {
 			func(db *pebble.DB) error { return db.Set(streamKey(nil, "b", 2), u64(5), nil) },
-			Damage{What: "streams name 8"},
+			Damage{What: "streams refer to 8"},
 		},
-		"entry too many, beyond": {
+		"extra entry beyond the end": {
 			func(db *pebble.DB) error { return db.Set(streamKey(nil, "b", 2), u64(99), nil) },
-			Damage{Stream: "b", Rev: 2, Pos: 99, What: "not there"},
+			Damage{Stream: "b", Rev: 2, Pos: 99, What: "does not exist"},
 		},
 		"gap in a stream": {
 			func(db *pebble.DB) error { return db.Set(streamKey(nil, "b", 3), u64(5), nil) },
@@ -122,7 +124,7 @@ func TestFsckLocatesCorruption(t *testing.T) {
 			func(db *pebble.DB) error { return db.Set(streamKey(nil, "a", 0), u64(1, 50), nil) },
 			Damage{Stream: "a", Rev: 50, What: "hidden"},
 		},
-		"entry cut": {
+		"entry truncated": {
 			func(db *pebble.DB) error { return db.Set(streamKey(nil, "a", 0), []byte{1}, nil) },
 			Damage{Stream: "a", Pos: 1, What: "no entry"},
 		},
@@ -132,8 +134,8 @@ func TestFsckLocatesCorruption(t *testing.T) {
 			},
 			Damage{What: "blob"},
 		},
-		"stray key": {func(db *pebble.DB) error { return db.Set([]byte("x/y"), nil, nil) }, Damage{What: "belongs to nothing"}},
-		"bad key":   {func(db *pebble.DB) error { return db.Set([]byte("e/zz"), nil, nil) }, Damage{What: "cannot be opened"}},
+		"unknown key": {func(db *pebble.DB) error { return db.Set([]byte("x/y"), nil, nil) }, Damage{What: "unknown key"}},
+		"bad key":     {func(db *pebble.DB) error { return db.Set([]byte("e/zz"), nil, nil) }, Damage{What: "cannot be opened"}},
 	} {
 		t.Run(what, func(t *testing.T) {
 			var dir string
@@ -143,7 +145,7 @@ func TestFsckLocatesCorruption(t *testing.T) {
 			rep, err := Fsck(dir)
 			var d *Damage
 			if !errors.As(err, &d) || !errors.Is(err, events.ErrCorrupt) {
-				t.Fatalf("%+v, %v", rep, err)
+				t.Fatalf("Fsck = %+v, %v; want a *Damage", rep, err)
 			}
 			if d.Stream != c.want.Stream || d.Rev != c.want.Rev || d.Pos != c.want.Pos || !strings.Contains(d.What, c.want.What) {
 				t.Errorf("got %v, want %+v", d, c.want)
@@ -165,14 +167,15 @@ func alter(db *pebble.DB, key []byte, f func(v []byte)) error {
 	return db.Set(key, own, nil)
 }
 
-// TestReadersTellDamage: what fsck would find is an error for readers too, behind what was good before it.
+// TestReadsReportCorruption checks that each kind of read yields the records before a corrupt one
+// and then ErrCorrupt.
 func TestReadsReportCorruption(t *testing.T) {
 	dir, _ := sample(t)
 	dir = inFormat1(t, dir)
 	editPebble(t, dir, func(db *pebble.DB) error { return alter(db, eventKey(nil, 4), func(v []byte) { v[len(v)-1] ^= 1 }) })
 	l := open(t, dir, Options{})
 	defer l.Close()
-	good := map[string]int{"read": 1, "read all": 3, "tail": 3} // what lies before the damage
+	good := map[string]int{"read": 1, "read all": 3, "tail": 3} // number of records before the corrupt one
 	for name, seq := range map[string]func() (int, error){
 		"read": func() (n int, err error) {
 			for _, err = range l.Read(t.Context(), "b", events.Span{}) {
@@ -196,12 +199,12 @@ func TestReadsReportCorruption(t *testing.T) {
 		},
 	} {
 		if n, err := seq(); !errors.Is(err, events.ErrCorrupt) || n != good[name]+1 {
-			t.Errorf("%s: %d steps, %v", name, n, err)
+			t.Errorf("%s: yielded %d times, last error %v", name, n, err)
 		}
 	}
 }
 
-// TestBitRotOnDisk flips a byte in the middle of each file of a log that lies in tables.
+// TestBitRotOnDisk flips a bit in each Pebble table of a log in turn.
 func TestBitRotOnDisk(t *testing.T) {
 	dir, _ := sample(t)
 	l := open(t, dir, Options{})
@@ -230,11 +233,12 @@ func TestBitRotOnDisk(t *testing.T) {
 		}
 	}
 	if _, err := Fsck(dir); err != nil {
-		t.Errorf("put right again: %v", err)
+		t.Errorf("Fsck after restoring the files: %v", err)
 	}
 }
 
-// TestBitRotInASegment: no byte of it changes unnoticed, and a damaged record is named by its stream.
+// TestBitRotInASegment checks that Fsck detects a flipped bit anywhere in a segment and reports the
+// stream of a corrupt record.
 func TestBitRotInASegment(t *testing.T) {
 	dir, _ := sample(t)
 	l := open(t, dir, Options{})
@@ -266,7 +270,7 @@ func TestFsckNeedsAClosedLogOfThisFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Fsck(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("no folder: %v", err)
+		t.Errorf("missing directory: %v", err)
 	}
 	other := t.TempDir()
 	db, err := pebble.Open(other, &pebble.Options{Logger: newGuardedFS(nil, quiet)})
@@ -277,9 +281,9 @@ func TestFsckNeedsAClosedLogOfThisFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(other, Options{Logger: quiet}); !errors.Is(err, ErrFormat) {
-		t.Errorf("another's folder: %v", err)
+		t.Errorf("Open of an unrelated database: %v", err)
 	}
 	if _, err := Fsck(other); !errors.Is(err, ErrFormat) {
-		t.Errorf("fsck of another's folder: %v", err)
+		t.Errorf("Fsck of an unrelated database: %v", err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestFullFileSystem runs into the end of a small file system of memory, where mounting one is allowed.
+// TestFullFileSystem fills a small tmpfs. It is skipped if mounting is not permitted.
 func TestFullFileSystem(t *testing.T) {
 	dir := t.TempDir()
 	if err := syscall.Mount("none", dir, "tmpfs", 0, "size=24m"); err != nil {
@@ -24,9 +24,9 @@ func TestFullFileSystem(t *testing.T) {
 	}
 	rep, err := Fsck(filepath.Join(dir, "log"))
 	if errors.Is(err, ErrLocked) {
-		t.Skip("the engine is stuck in this process and holds the folder")
+		t.Skip("Pebble is stuck in this process and still holds the directory lock")
 	}
 	if err != nil || rep.Events == 0 {
-		t.Errorf("%+v, %v", rep, err)
+		t.Errorf("Fsck = %+v, %v", rep, err)
 	}
 }

@@ -2,42 +2,45 @@ package pebblelog
 
 import "github.com/shardy-network/orchestrator/events"
 
-// Bounds of a group, checked before each call, so that one call may exceed them.
+// These are the default limits of a group. They are checked before a call is added, so the last
+// call may exceed them.
 const (
 	maxGroupEvents = 4096
 	maxGroupBytes  = 2 << 20
 )
 
-// blockBytes is how many bytes of records are compressed together, and so decompressed to read one of them.
+// blockBytes is the amount of record data that is compressed together. Reading one record
+// decompresses its whole block.
 const blockBytes = 16 << 10
 
-// group is what one sync makes durable, and who waits for it. The desk's lock guards it while it is open, and told and
-// outcome until it is answered.
+// A group is the set of writes that one sync makes durable, together with the callers that wait for
+// it. The sequencer's lock guards all fields while the group is open, and guards callbacks and
+// outcome until the callers are notified.
 type group struct {
-	frames  []byte      // all but those of records, without checksums
-	records []byte      // each behind its length
-	spans   []blockSpan // of records into blocks
+	frames  []byte      // encoded frames other than blocks, without checksums
+	records []byte      // encoded records, each prefixed with its length
+	spans   []blockSpan // division of records into blocks
 	blobs   []*blob
 	events  int
-	calls   int  // calls that it serves
-	roll    bool // it begins a segment
+	calls   int  // number of calls in the group
+	roll    bool // whether the group starts a new segment
 
-	callbacks []func(error) // of those who do not wait
-	outcome   *outcome      // of those who do; nil: nobody
+	callbacks []func(error) // from AppendAhead
+	outcome   *outcome      // shared by the blocked callers; nil if there are none
 
-	// The committer's.
+	// The committer owns the following fields.
 	at             address
 	blocks         []blockEntry
-	endsGeneration *generation // not nil: it is the last group of that one
+	endsGeneration *generation // the generation that this group completes, or nil
 }
 
-// cut is a block of a group's records.
+// A blockSpan is the byte range of group.records that becomes one block.
 type blockSpan struct {
 	begin, end int
-	last       uint64 // position
+	last       uint64 // position of the block's last record
 }
 
-// outcome is what became of a group.
+// An outcome is the result of committing a group.
 type outcome struct {
 	done chan struct{}
 	err  error // set before done is closed
@@ -66,7 +69,7 @@ func (g *group) addRecord(stream string, d *events.Draft, pos, rev uint64, micro
 	g.events++
 }
 
-// reset makes an answered group empty.
+// reset empties a committed group for reuse.
 func (g *group) reset() {
 	*g = group{frames: g.frames[:0], records: g.records[:0], spans: g.spans[:0], blobs: g.blobs[:0], callbacks: g.callbacks[:0], blocks: g.blocks[:0]}
 }

@@ -14,30 +14,31 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// disk is the engine's file system and logger. It turns the first failed write into the log's failed state, in place
-// of the engine's own answers, which are to end the process or to panic with a lock held.
+// A guardedFS is the file system and logger that Pebble uses. It turns the first failed write into
+// the log's failed state. Without it, Pebble would exit the process or panic while holding a lock.
 //
-// From then on the disk is as a crash at that moment would have left it: the engine's journals swallow what comes
-// (nobody is told that it is durable, see Log.finish), nothing is removed, and every other write fails. In particular
-// no table is entered in the manifest whose name may not be durable. Reads are untouched.
+// After a failure the files stay as a crash at that moment would have left them. Writes to Pebble's
+// journals (see isJournal) are silently discarded, no file is removed, and every other write fails.
+// Discarded writes are never acknowledged; see Log.commitGroup. In particular, the manifest never
+// lists a table whose directory entry may not be durable. Reads are not affected.
 type guardedFS struct {
 	vfs.FS
 	log    *slog.Logger
 	slow   slowDiskLog
-	failed chan struct{} // closed when err is set
+	failed chan struct{} // closed on the first failure
 	once   sync.Once
-	err    error // set before failed is closed
+	err    error // the first failure; set before failed is closed
 }
 
 func newGuardedFS(fs vfs.FS, log *slog.Logger) *guardedFS {
 	return &guardedFS{FS: fs, log: log, slow: slowDiskLog{log: log}, failed: make(chan struct{})}
 }
 
-// fail stops the log. The first cause counts.
+// fail puts the log into its failed state. Only the first error is kept.
 func (d *guardedFS) fail(err error) {
 	d.once.Do(func() {
 		d.err = err
-		d.log.Error("event log stopped taking appends", "error", err)
+		d.log.Error("event log failed and accepts no more appends", "error", err)
 		close(d.failed)
 	})
 }
@@ -53,11 +54,12 @@ func (d *guardedFS) cause() error {
 
 func (d *guardedFS) hasFailed() bool { return d.cause() != nil }
 
-// isWAL tells the engine's write-ahead logs by their names.
+// isWAL reports whether name is one of Pebble's write-ahead logs.
 func isWAL(name string) bool { return strings.HasSuffix(name, ".log") }
 
-// isJournal tells the files whose failed writes the engine cannot go on after: write-ahead logs, the manifest, and the
-// markers that name the manifest in use. After a failed manifest it would keep a half-changed list of its tables.
+// isJournal reports whether name is a file whose write errors Pebble cannot survive: a write-ahead
+// log, a manifest, or a marker that names the current manifest. After a failed manifest write,
+// Pebble would continue with a partly updated list of its tables.
 func isJournal(name string) bool {
 	base := filepath.Base(name)
 	return isWAL(base) || strings.HasPrefix(base, "MANIFEST-") || strings.HasPrefix(base, "marker.")
@@ -141,13 +143,15 @@ func (d *guardedFS) RemoveAll(name string) error {
 	return d.FS.RemoveAll(name)
 }
 
-// journalFile is a journal being written.
+// A journalFile is a journal that is open for writing. It reports write errors to the guardedFS and
+// hides them from Pebble.
 type journalFile struct {
 	vfs.File
 	d *guardedFS
 }
 
-// hold runs a write unless the disk is frozen, and freezes it when the write fails.
+// guard runs write unless the disk has already failed, and fails the disk if write returns an
+// error.
 func (f *journalFile) guard(write func() error) {
 	if f.d.hasFailed() {
 		return
@@ -181,7 +185,8 @@ func (f *journalFile) Preallocate(off, n int64) error {
 	if f.d.hasFailed() {
 		return nil
 	}
-	return f.File.Preallocate(off, n) // the engine takes a refusal lightly, and so may we: the write will tell
+	// Pebble tolerates a failed preallocation. If space is short, the write itself fails.
+	return f.File.Preallocate(off, n)
 }
 
 func (f *journalFile) Close() error {
@@ -191,7 +196,8 @@ func (f *journalFile) Close() error {
 	return nil
 }
 
-// otherFile is any other file being written.
+// A regularFile is a file other than a journal that is open for writing. Its writes return an error
+// once the disk has failed.
 type regularFile struct {
 	vfs.File
 	d *guardedFS
@@ -225,7 +231,8 @@ func (f *regularFile) SyncTo(n int64) (bool, error) {
 	return f.File.SyncTo(n)
 }
 
-// dirFile is a folder being synced. A new write-ahead log needs that, so that a failure must not reach the engine.
+// A dirFile is a directory that is open for syncing. Pebble syncs the directory when it creates a
+// write-ahead log, so errors are hidden from it as they are for journals.
 type dirFile struct {
 	vfs.File
 	d *guardedFS
@@ -241,7 +248,7 @@ func (f *dirFile) Sync() error {
 	return nil
 }
 
-// sink stands in for a journal that could not be made.
+// A discardFile replaces a journal that could not be created. It discards all writes.
 type discardFile struct{ vfs.File }
 
 func (discardFile) Close() error                   { return nil }
@@ -264,7 +271,8 @@ func (discardFileInfo) IsDir() bool            { return false }
 func (discardFileInfo) Sys() any               { return nil }
 func (discardFileInfo) DeviceID() vfs.DeviceID { return vfs.DeviceID{} }
 
-// retryPause slows the engine down when it repeats failed background work without a pause of its own.
+// retryPause is the delay after a background error. Pebble retries failed background work without a
+// delay of its own.
 const retryPause = 100 * time.Millisecond
 
 func (d *guardedFS) listener() *pebble.EventListener {
@@ -280,9 +288,9 @@ func (d *guardedFS) listener() *pebble.EventListener {
 			d.fail(wrapCorruption(info.Details))
 		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
-			d.log.Warn("event log stalls: the disk does not keep up", "reason", info.Reason)
+			d.log.Warn("event log writes are stalled because the disk is too slow", "reason", info.Reason)
 		},
-		WriteStallEnd: func() { d.log.Warn("event log goes on after a stall") },
+		WriteStallEnd: func() { d.log.Warn("event log writes resumed after a stall") },
 		DiskSlow:      d.reportStuckWrite,
 	}
 }
@@ -291,15 +299,15 @@ func (d *guardedFS) reportStuckWrite(info vfs.DiskSlowInfo) {
 	d.slow.warn(info.OpType.String()+" "+filepath.Base(info.Path), info.Duration, time.Now())
 }
 
-// Infof leaves out the engine's chatter.
+// Infof discards Pebble's informational messages.
 func (d *guardedFS) Infof(string, ...any) {}
 
-// Errorf passes the engine's complaints on.
+// Errorf forwards Pebble's error messages to the logger.
 func (d *guardedFS) Errorf(format string, args ...any) {
-	d.log.Error("event log engine", "message", fmt.Sprintf(format, args...))
+	d.log.Error("event log index (Pebble) reported an error", "message", fmt.Sprintf(format, args...))
 }
 
-// Fatalf stops the log where the engine would end the process.
+// Fatalf fails the log. Pebble's default logger would exit the process.
 func (d *guardedFS) Fatalf(format string, args ...any) {
 	for _, a := range args {
 		if err, ok := a.(error); ok {

@@ -10,18 +10,18 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// head is where a stream ends.
+// A head is the current state of a stream.
 type head struct {
 	stream        string
-	next          uint64    // revision of the next event; 0: the stream never existed
-	hidden        uint64    // revisions below are deleted; buried: for good
-	id            events.ID // of the last event; zero: not known
-	hiddenChanged bool      // its generation has changed hidden
-	recent        []uint64  // positions of the last revisions: in a generation those that it has added
-	recentBuf     [4]uint64 // holds the run of most streams
+	next          uint64    // revision of the next event; 0 if the stream never existed
+	hidden        uint64    // revisions below this are deleted; tombstoned if the stream is permanently deleted
+	id            events.ID // ID of the last event; zero if unknown
+	hiddenChanged bool      // whether hidden changed in this generation
+	recent        []uint64  // positions of the latest revisions; in a generation, those that the generation added
+	recentBuf     [4]uint64 // backing array of recent, large enough for most streams
 }
 
-// base is the first revision of the run.
+// base returns the revision of h.recent[0].
 func (h *head) base() uint64 { return h.next - uint64(len(h.recent)) }
 
 func (h *head) exists() bool { return h.next > h.hidden }
@@ -42,13 +42,14 @@ func (h *head) conflict(want events.Expect) error {
 		return nil
 	}
 	if !h.exists() && h.next > 0 && want == events.At(h.next-1) {
-		return nil // a deleted stream is absent, and at its last revision too
+		return nil // A deleted stream matches both Absent and its last revision.
 	}
 	return &events.Conflict{Stream: h.stream, Want: want, Got: got}
 }
 
-// head returns a stream's end in the young generation. It is good while the desk stays locked. Only recovery reads the engine
-// here: all other callers come through enterWith.
+// head returns the stream's head in the active generation, adding it if necessary. The pointer is
+// valid while the sequencer stays locked. head reads Pebble only during recovery; all other callers
+// have loaded the stream with lockWithHeads.
 func (l *Log) head(stream string) (*head, error) {
 	seq := &l.seq
 	if h := seq.active.heads.byKey[stream]; h != nil {
@@ -67,12 +68,13 @@ func (l *Log) head(stream string) (*head, error) {
 	return seq.active.heads.byKey[stream], nil
 }
 
-// inMemory reports whether a generation has a stream's head. The desk must be locked.
+// inMemory reports whether either generation holds the stream's head. The sequencer must be locked.
 func (seq *sequencer) inMemory(stream string) bool {
 	return seq.active.heads.byKey[stream] != nil || seq.previous.heads.byKey[stream] != nil
 }
 
-// addHead continues a stream in the young generation. The desk must be locked.
+// addHead adds a head to the active generation that continues where from ends. The sequencer must
+// be locked.
 func (seq *sequencer) addHead(from *head) *head {
 	h := seq.active.heads.add(from.stream)
 	*h = head{stream: from.stream, next: from.next, hidden: from.hidden, id: from.id}
@@ -80,14 +82,15 @@ func (seq *sequencer) addHead(from *head) *head {
 	return h
 }
 
-// advance notes a stream's next record. The desk must be locked.
+// advance assigns the next position to the stream's next record. The sequencer must be locked.
 func (seq *sequencer) advance(h *head, id events.ID) {
 	seq.last++
 	seq.active.records++
 	h.next, h.id, h.recent = h.next+1, id, append(h.recent, seq.last)
 }
 
-// unindexed returns a copy of a stream's end with all the positions that are in memory. The desk must be locked.
+// memoryHead returns a copy of the stream's head with the positions from both generations, and
+// reports whether either has the stream. The sequencer must be locked.
 func (seq *sequencer) memoryHead(stream string) (h head, ok bool) {
 	for _, g := range []*generation{seq.previous, seq.active} {
 		if x := g.heads.byKey[stream]; x != nil {
@@ -98,7 +101,7 @@ func (seq *sequencer) memoryHead(stream string) (h head, ok bool) {
 	return h, ok
 }
 
-// durableHead returns a stream's end for a reader.
+// durableHead returns the stream's head for a reader, without the events that are not yet durable.
 func (l *Log) durableHead(stream string) (head, error) {
 	l.seq.mu.Lock()
 	h, ok := l.seq.memoryHead(stream)
@@ -116,7 +119,8 @@ func (l *Log) streamEntries(stream string, f func(*pebble.Iterator) error) error
 	return l.withIterator(streamKey(nil, stream, 0), streamEnd(nil, stream), f)
 }
 
-// indexedHead returns a stream's end as the engine has it, with the positions of its last entry.
+// indexedHead returns the stream's head according to the Pebble index, with the positions of its
+// last entry.
 func (l *Log) indexedHead(stream string) (head, error) {
 	h := head{stream: stream}
 	err := l.streamEntries(stream, h.read)
@@ -124,7 +128,8 @@ func (l *Log) indexedHead(stream string) (head, error) {
 }
 
 func (h *head) read(it *pebble.Iterator) error {
-	for _, move := range []func() bool{it.Last, it.First} { // format 1 says in the first entry what is hidden
+	// Format 1 stores the number of hidden revisions in the first entry.
+	for _, move := range []func() bool{it.Last, it.First} {
 		if !move() {
 			break
 		}
@@ -142,7 +147,8 @@ func (h *head) read(it *pebble.Iterator) error {
 	return nil
 }
 
-// positions returns where the revisions [from, to) lie. The head is one of unindexed or durableHead, and has them all.
+// positions returns the positions of the revisions [from, to). h must come from memoryHead or
+// durableHead, and to must not exceed h.next.
 func (l *Log) positions(h *head, from, to uint64) ([]uint64, error) {
 	base := h.base()
 	if from >= base {

@@ -11,21 +11,23 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// generationBytes bounds what a generation stands for in the segments, and with it what a start after a crash reads again.
+// generationBytes limits the segment bytes that one generation covers, and thereby the amount that
+// recovery replays after a crash.
 const generationBytes = 32 << 20
 
-// generation is a part of the index in memory: what a run of groups has changed. It goes to the engine as one sorted batch,
-// in which a stream that lived for a moment is a single key.
+// A generation is an in-memory part of the index. It holds the changes made by consecutive groups
+// and is flushed to Pebble as one sorted batch, in which a short-lived stream takes a single key.
 //
-// The young generation takes the changes, under the desk's lock. The old one no longer changes once its last group is
-// durable, and is dropped only when the engine has it: who looks at the young one, the old one and the engine in this order
-// misses nothing.
+// There are two generations. The active one receives changes under the sequencer's lock. The
+// previous one is immutable once its last group is durable, and is dropped only after it has been
+// flushed. A reader that consults the active generation, the previous generation and Pebble in that
+// order therefore misses nothing.
 type generation struct {
 	heads   reusedMap[string, head]
 	blobs   reusedMap[[32]byte, blob]
 	records int
 	bytes   int
-	indexed chan struct{} // closed when the engine has it, or the log has failed
+	indexed chan struct{} // closed when the generation is flushed to Pebble or the log has failed
 }
 
 func newGeneration() *generation { return &generation{indexed: make(chan struct{})} }
@@ -36,19 +38,20 @@ func (g *generation) reset() {
 	g.records, g.bytes, g.indexed = 0, 0, make(chan struct{})
 }
 
-// exceeds reports whether a generation is so many times as large as it should be.
+// generationExceeds reports whether g has reached the given multiple of its target size.
 func (l *Log) generationExceeds(g *generation, times int) bool {
 	return g.records+g.heads.used+g.blobs.used >= times*l.opts.generationEntries || g.bytes >= times*generationBytes
 }
 
-// reusedMap is a map that uses its values again after a reset: a busy log fills one in less than a second.
+// A reusedMap is a map that recycles the memory of its values after a reset. This avoids garbage,
+// since a busy log fills a generation in less than a second.
 type reusedMap[K comparable, V any] struct {
 	byKey  map[K]*V
 	values []*V
 	used   int
 }
 
-// add gives a key another value, which the caller overwrites.
+// add maps key to a recycled value and returns it. The caller must overwrite the value.
 func (t *reusedMap[K, V]) add(key K) *V {
 	if t.byKey == nil {
 		t.byKey = map[K]*V{}
@@ -70,10 +73,12 @@ func (t *reusedMap[K, V]) reset() {
 	t.used = 0
 }
 
-// sorted returns the values that keys have now.
+// sorted returns the current value of every key, sorted by order.
 func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
 	values := make([]*V, 0, len(t.byKey))
-	if len(t.byKey) == t.used { // no key has had two; in this order they lie side by side
+	// No key was added twice, so every used value is current. In this order they are adjacent in
+	// memory.
+	if len(t.byKey) == t.used {
 		values = append(values, t.values[:t.used]...)
 	} else {
 		values = slices.AppendSeq(values, maps.Values(t.byKey))
@@ -82,8 +87,11 @@ func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
 	return values
 }
 
-// turn makes a full young generation the old one and returns it; else nil. When the engine is far behind, the log waits
-// for it here. It is called and returns with the desk locked.
+// rotateGenerations replaces a full active generation with an empty one and returns the full one
+// for flushing. It returns nil if there is nothing to flush yet. If the previous flush is still
+// running and the active generation has reached three times its target size, it waits for that
+// flush, which applies backpressure to writers. The sequencer must be locked; the lock is released
+// while waiting.
 func (l *Log) rotateGenerations() *generation {
 	seq := &l.seq
 	if !l.generationExceeds(seq.active, 1) {
@@ -102,7 +110,7 @@ func (l *Log) rotateGenerations() *generation {
 		}
 		seq.mu.Lock()
 	}
-	if l.disk.hasFailed() { // the engine may lack the old one, and reads go on
+	if l.disk.hasFailed() { // The previous generation may not be in Pebble, and reads still need it.
 		return nil
 	}
 	seq.active, seq.previous = seq.previous, seq.active
@@ -110,14 +118,16 @@ func (l *Log) rotateGenerations() *generation {
 	return seq.previous
 }
 
-// forget empties a generation that the engine has. The desk must be locked.
+// dropGeneration empties a generation that has been flushed to Pebble. The sequencer must be
+// locked.
 func (seq *sequencer) dropGeneration(g *generation) {
 	seq.filter.generationDropped(g)
 	seq.blobEpoch++
 	g.reset()
 }
 
-// index gives the engine a generation that is durable up to a tip. Calls come one after the other.
+// flushGeneration writes a generation, whose groups are durable up to the tip to, into Pebble.
+// Calls never overlap.
 func (l *Log) flushGeneration(g *generation, to tip) {
 	defer close(g.indexed)
 	if l.disk.hasFailed() || g.bytes == 0 {
@@ -128,8 +138,8 @@ func (l *Log) flushGeneration(g *generation, to tip) {
 	}
 }
 
-// writeIndex writes in the order of the keys, which the engine takes fastest. Between the parts it lets others run: nobody
-// waits for it.
+// writeIndex writes a generation to Pebble as one batch in key order, which Pebble inserts fastest.
+// It yields the CPU between its phases because appends do not normally wait for it.
 func (l *Log) writeIndex(g *generation, to tip) (err error) {
 	batch := l.db.NewBatchWithSize(64 * (g.heads.used + g.blobs.used + 1))
 	defer batch.Close()

@@ -10,20 +10,22 @@ import (
 
 const (
 	maxIdleIterators = 8
-	// cursorLife is how long one is used again: it keeps the engine from deleting the tables that it has merged since.
+	// iteratorLifetime is how long an iterator may be reused. An open iterator prevents Pebble from
+	// deleting the tables that it has compacted since.
 	iteratorLifetime = time.Second
 )
 
-// cursors are iterators of the engine that are used again: making one costs more than a look, and more with every layer.
-// Each sees the index as it was when it was made.
+// An iteratorPool reuses Pebble iterators. Creating an iterator costs more than a lookup, and the
+// cost grows with the number of levels. Each iterator sees the index as it was when the iterator
+// was created.
 type iteratorPool struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	idle    []*pebble.Iterator
-	version uint64      // counts the calls of expire
-	timer   *time.Timer // calls it; nil: none was put back since
+	version uint64      // number of calls of expire
+	timer   *time.Timer // calls expire; nil if no iterator was returned since the last call
 }
 
-// look calls f with an iterator over a range of the index.
+// withIterator calls f with an iterator over the index keys in [lower, upper).
 func (l *Log) withIterator(lower, upper []byte, f func(*pebble.Iterator) error) (err error) {
 	it, version := l.iterators.get()
 	if it == nil {
@@ -60,12 +62,13 @@ func (p *iteratorPool) put(it *pebble.Iterator, version uint64) (kept bool) {
 	return true
 }
 
-// expire makes every later look see the index as it is now. It MUST follow a write before memory forgets what was written.
+// expire discards the pooled iterators so that later lookups see the current index. After a write
+// to the index, it MUST be called before the written entries are dropped from memory.
 func (p *iteratorPool) expire() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, it := range p.idle {
-		_ = it.Close() // it has no error, or it would not be here
+		_ = it.Close() // Only iterators without an error are pooled.
 	}
 	if p.timer != nil {
 		p.timer.Stop()

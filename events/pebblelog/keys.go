@@ -8,23 +8,24 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// The keys of the engine. Positions and revisions in them have 8 bytes, big endian.
+// The Pebble index has the following keys. Positions and revisions in keys are 8 bytes, big endian.
 //
-//	m/format                    the format's name
-//	m/indexed                   the tip up to which the keys below tell of the segments; how many streams they have
+//	m/format                    name of the format
+//	m/indexed                   tip up to which the segments are indexed, and the number of indexed streams
 //	p/<position>                extent of the block that ends with this position
-//	s/<stream> 0x00 <revision>  0x01, then uvarints: how many revisions are hidden (all bits set: the stream has ended for
-//	                            good); the positions from this revision on, each less the one before
+//	s/<stream> 0x00 <revision>  0x01, then uvarints: the number of hidden revisions (all bits set if the stream is
+//	                            tombstoned), and the delta-encoded positions from this revision on
 //	b/<sha256>                  0x01, time of staging in microseconds, extent of the blob
 //
-// What formats 1 and 2 wrote stays. Their numbers have 8 bytes, big endian, and so begin with 0x00:
+// Entries written by formats 1 and 2 are never converted. The integers in their values are 8 bytes,
+// big endian, so these values start with 0x00:
 //
-//	m/archived                  the last position of the tables that is in an archive
+//	m/archived                  last position of a legacy record that is in an archive
 //	e/<position>                record
-//	s/<stream> 0x00 <revision>  one position; on revision 0 maybe also how many revisions are hidden
+//	s/<stream> 0x00 <revision>  one position; at revision 0, optionally followed by the number of hidden revisions
 //	b/<sha256>                  time of staging, content
 //
-// Stream names hold no control characters, so that 0x00 ends them.
+// Stream names contain no control characters, so 0x00 terminates them unambiguously.
 const (
 	eventPrefix  = "e/"
 	eventsEnd    = "e0"
@@ -37,7 +38,7 @@ const (
 	keysEnd      = "\xff\xff"
 )
 
-// buried stands for the number of hidden revisions in a stream that has ended for good.
+// tombstoned is the number of hidden revisions that marks a permanently deleted stream.
 const tombstoned = math.MaxUint64
 
 const format = "shardy event log 3"
@@ -54,8 +55,8 @@ const (
 	eventKeyLen     = len(eventPrefix) + 8
 	blobKeyLen      = len(blobPrefix) + 32
 	extentSize      = 3 * 4
-	segmentValueTag = 0x01 // begins a value of today's format
-	maxRun          = 256  // positions in one entry of a stream
+	segmentValueTag = 0x01 // first byte of stream and blob values in the current format
+	maxRun          = 256  // maximum number of positions in one stream entry
 )
 
 // indexState is the value of keyIndexed.
@@ -68,7 +69,7 @@ func (s indexState) append(b []byte) []byte { return le.AppendUint64(s.tip.appen
 
 func parseIndexState(v []byte) (indexState, error) {
 	if len(v) != tipSize+8 {
-		return indexState{}, malformed("the state of the index", v)
+		return indexState{}, malformed("the index state", v)
 	}
 	return indexState{parseTip((*[tipSize]byte)(v)), le.Uint64(v[tipSize:])}, nil
 }
@@ -92,8 +93,10 @@ func parseExtent(v []byte) (extent, error) {
 	return extent{address{le.Uint32(v), le.Uint32(v[4:])}, le.Uint32(v[8:])}, nil
 }
 
-// kindEnd is where the keys end that are of one kind with this one; nil: nowhere. The engine's tables end there too. Keys of
-// most jobs and slots come in their order: a table with one kind of them overlaps few older ones, and is seldom written again.
+// keyRangeEnd returns the end of the key range that contains key, or nil for the last range. Pebble
+// splits its tables at these boundaries. The keys of most jobs, and those of most slots, arrive in
+// sorted order, so a table with keys of only one range overlaps few older tables and is rarely
+// rewritten.
 func keyRangeEnd(key []byte) []byte {
 	for _, end := range []string{blobsEnd, eventsEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job."} {
 		if string(key) < end {
@@ -109,7 +112,7 @@ func eventKey(b []byte, pos uint64) []byte {
 
 func parseEventKey(k []byte) (uint64, error) {
 	if len(k) != eventKeyLen || string(k[:len(eventPrefix)]) != eventPrefix {
-		return 0, fmt.Errorf("%w: key %q is not a position", events.ErrCorrupt, k)
+		return 0, fmt.Errorf("%w: key %q is not an event key", events.ErrCorrupt, k)
 	}
 	return binary.BigEndian.Uint64(k[len(eventPrefix):]), nil
 }
@@ -119,7 +122,7 @@ func streamKey(b []byte, stream string, rev uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, rev)
 }
 
-// streamEnd is the key after a stream's last.
+// streamEnd returns the exclusive upper bound of a stream's keys.
 func streamEnd(b []byte, stream string) []byte {
 	return append(append(append(b, streamPrefix...), stream...), 1)
 }
@@ -127,7 +130,7 @@ func streamEnd(b []byte, stream string) []byte {
 func parseStreamKey(k []byte) (stream []byte, rev uint64, err error) {
 	n := len(k) - 8 - 1
 	if n <= len(streamPrefix) || string(k[:len(streamPrefix)]) != streamPrefix || k[n] != 0 {
-		return nil, 0, fmt.Errorf("%w: key %q is not a stream's", events.ErrCorrupt, k)
+		return nil, 0, fmt.Errorf("%w: key %q is not a stream key", events.ErrCorrupt, k)
 	}
 	return k[len(streamPrefix):n], binary.BigEndian.Uint64(k[n+1:]), nil
 }
@@ -141,11 +144,11 @@ func appendRun(b []byte, hidden uint64, run []uint64) []byte {
 	return b
 }
 
-// streamEntry is a key of a stream with its value.
+// A streamEntry is a decoded stream key and its value.
 type streamEntry struct {
-	stream      []byte // a part of the key
+	stream      []byte // shares memory with the key
 	rev, hidden uint64
-	positions   []uint64 // positions from rev on; none where the entry only hides
+	positions   []uint64 // positions from rev on; empty if the entry only hides revisions
 }
 
 func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
@@ -161,13 +164,13 @@ func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
 		e.positions = []uint64{binary.BigEndian.Uint64(v)}
 		return e, nil
 	default:
-		return e, malformed("a stream's entry", v)
+		return e, malformed("a stream entry", v)
 	}
 	numbers := make([]uint64, 0, len(v)/2)
 	for rest := v[1:]; len(rest) > 0; {
 		x, n := binary.Uvarint(rest)
 		if n <= 0 {
-			return e, malformed("a stream's entry", v)
+			return e, malformed("a stream entry", v)
 		}
 		numbers, rest = append(numbers, x), rest[n:]
 	}
@@ -184,10 +187,10 @@ func appendBlobValue(v []byte, b *blob) []byte {
 	return appendExtent(le.AppendUint64(append(v, segmentValueTag), uint64(b.micros)), b.extent)
 }
 
-// parseBlobEntry shares the bytes of a content that is inline.
+// parseBlobEntry decodes a blob key and its value. Inline content shares memory with v.
 func parseBlobEntry(k, v []byte) (b blob, err error) {
 	if len(k) != blobKeyLen || string(k[:len(blobPrefix)]) != blobPrefix {
-		return b, fmt.Errorf("%w: key %q is not a blob's", events.ErrCorrupt, k)
+		return b, fmt.Errorf("%w: key %q is not a blob key", events.ErrCorrupt, k)
 	}
 	b.sum = [32]byte(k[len(blobPrefix):])
 	switch {
@@ -197,7 +200,7 @@ func parseBlobEntry(k, v []byte) (b blob, err error) {
 	case len(v) >= 8 && len(v) <= 8+events.MaxStagedBytes:
 		b.micros, b.inline = int64(binary.BigEndian.Uint64(v)), v[8:]
 	default:
-		err = malformed("a blob's entry", v)
+		err = malformed("a blob entry", v)
 	}
 	return b, err
 }

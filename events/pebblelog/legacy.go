@@ -17,11 +17,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// tables are the records that formats 1 and 2 kept in the engine, each under its position. They are read where they are, so
-// that an upgrade rewrites nothing. Their archives are engines too.
+// legacyRecords reads the records that formats 1 and 2 stored in Pebble, keyed by position. They
+// are read in place, so an upgrade rewrites nothing. Their archives are Pebble databases too.
 type legacyRecords struct {
 	db       *pebble.DB
-	last     uint64 // position; what follows is in segments
+	last     uint64 // position of the last legacy record; later records are in segments
 	archives atomic.Pointer[[]legacyArchive]
 }
 
@@ -39,7 +39,7 @@ func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacy
 		return nil, err
 	}
 	if v != nil && len(v) != 8 {
-		return nil, fmt.Errorf("%w: the mark of what is archived has %d bytes", events.ErrCorrupt, len(v))
+		return nil, fmt.Errorf("%w: the last archived position has %d bytes instead of 8", events.ErrCorrupt, len(v))
 	}
 	var archived uint64
 	if v != nil {
@@ -50,7 +50,7 @@ func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacy
 	}
 	t.last = max(t.last, archived)
 	for _, a := range archives {
-		if a.first != t.archived()+1 || a.last > archived { // not made to the end, or one of segments
+		if a.first != t.archived()+1 || a.last > archived { // This archive is incomplete or holds segments.
 			continue
 		}
 		opened, err := openLegacyArchive(a, opts)
@@ -60,7 +60,7 @@ func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacy
 		t.add(opened)
 	}
 	if t.archived() != archived {
-		return nil, errors.Join(fmt.Errorf("%w: events %d to %d lie in none", ErrArchive, t.archived()+1, archived), t.close())
+		return nil, errors.Join(fmt.Errorf("%w: no archive holds events %d to %d", ErrArchive, t.archived()+1, archived), t.close())
 	}
 	return t, nil
 }
@@ -101,7 +101,7 @@ func (t *legacyRecords) add(a legacyArchive) {
 	t.archives.Store(new(append(slices.Clone(*t.archives.Load()), a)))
 }
 
-// archived is the last position that is in an archive.
+// archived returns the position of the last archived legacy record.
 func (t *legacyRecords) archived() uint64 {
 	if all := *t.archives.Load(); len(all) > 0 {
 		return all[len(all)-1].last
@@ -109,10 +109,11 @@ func (t *legacyRecords) archived() uint64 {
 	return 0
 }
 
-// block is Log.block for a record of the tables.
+// block implements Log.block for a legacy record.
 func (t *legacyRecords) block(pos, towards uint64) (block, error) {
 	if pos > t.archived() {
-		// An archive is noted before its records are removed from the engine.
+		// An archive is registered before its records are deleted from Pebble, so after a failed
+		// read t.archived shows whether the record has just moved.
 		if b, err := legacyBlock(t.db, pos, towards); err == nil || pos > t.archived() {
 			return b, err
 		}
@@ -136,7 +137,7 @@ func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 	for more := begin(); more && size < 8*blockBytes; more = step() {
 		at, err := parseEventKey(it.Key())
 		if err != nil || max(at, pos)-min(at, pos) != uint64(len(b.records)) {
-			break // whoever reads on finds the damage
+			break // The next read reaches the corrupt key and reports it.
 		}
 		b.first, b.records, size = min(b.first, at), append(b.records, bytes.Clone(it.Value())), size+len(it.Value())
 	}
@@ -149,7 +150,8 @@ func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 	return b, nil
 }
 
-// archiveTables moves records of the tables that are older than a time into an archive: at least so many, or all that are left.
+// archiveLegacyRecords moves the legacy records that are older than before into an archive. It does
+// so only if there are at least minEvents of them or they are all that remain.
 func (l *Log) archiveLegacyRecords(ctx context.Context, before time.Time, minEvents uint64) error {
 	first := l.legacy.archived() + 1
 	last, err := l.lastBefore(before, first, l.legacy.last)
@@ -157,7 +159,7 @@ func (l *Log) archiveLegacyRecords(ctx context.Context, before time.Time, minEve
 		return err
 	}
 	a := l.newArchive(first, last)
-	opened, err := l.createTableArchive(ctx, a)
+	opened, err := l.createLegacyArchive(ctx, a)
 	if err != nil {
 		return errors.Join(err, l.opts.fs.RemoveAll(a.dir))
 	}
@@ -174,7 +176,8 @@ func (l *Log) archiveLegacyRecords(ctx context.Context, before time.Time, minEve
 	return cmp.Or(wrapCorruption(err), l.disk.cause())
 }
 
-// lastBefore finds the last position in [first, last] that was appended before a time, or first-1.
+// lastBefore returns the last position in [first, last] that was appended before the given time, or
+// first-1 if there is none.
 func (l *Log) lastBefore(before time.Time, first, last uint64) (uint64, error) {
 	for end := last + 1; first < end; {
 		middle := first + (end-first)/2
@@ -191,15 +194,16 @@ func (l *Log) lastBefore(before time.Time, first, last uint64) (uint64, error) {
 	return first - 1, nil
 }
 
-// copyOut makes an archive of tables and reads every record in it.
-func (l *Log) createTableArchive(ctx context.Context, a archive) (opened legacyArchive, err error) {
+// createLegacyArchive creates an archive of legacy records as a Pebble checkpoint and verifies every
+// record in it.
+func (l *Log) createLegacyArchive(ctx context.Context, a archive) (opened legacyArchive, err error) {
 	fs := l.opts.fs
 	if err := errors.Join(wrapCorruption(l.db.Flush()), makeDir(fs, l.archiveDir())); err != nil {
 		return opened, err
 	}
 	existing, err := listArchives(fs, l.archiveDir())
 	for _, other := range existing {
-		if other.first == a.first { // a call that did not end has left it
+		if other.first == a.first { // An interrupted call left this archive behind.
 			err = errors.Join(err, fs.RemoveAll(other.dir))
 		}
 	}

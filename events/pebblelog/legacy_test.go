@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
-// inEngine changes the keys of a log that is closed.
+// editPebble opens the Pebble database of a closed log and calls change on it.
 func editPebble(t *testing.T, dir string, change func(db *pebble.DB) error) {
 	t.Helper()
 	db, err := pebble.Open(dir, &pebble.Options{Logger: newGuardedFS(nil, quiet), FormatMajorVersion: pebble.FormatNewest})
@@ -20,7 +20,7 @@ func editPebble(t *testing.T, dir string, change func(db *pebble.DB) error) {
 	must(t, errors.Join(change(db), db.Close()))
 }
 
-// inFormat1 writes what a closed log holds into another folder, as the first release kept it.
+// inFormat1 copies a closed log into a new directory in format 1 and returns that directory.
 func inFormat1(t *testing.T, dir string) string {
 	t.Helper()
 	l, old := open(t, dir, Options{}), t.TempDir()
@@ -45,7 +45,8 @@ func inFormat1(t *testing.T, dir string) string {
 	return old
 }
 
-// TestFormat1GoesOn: reading leaves it as it is; the first append makes it one that older programs refuse.
+// TestFormat1IsReadAndUpgraded checks that reads leave a format 1 log unchanged and that the first
+// append upgrades its format key.
 func TestFormat1IsReadAndUpgraded(t *testing.T) {
 	dir, blob := sample(t)
 	dir, ctx := inFormat1(t, dir), t.Context()
@@ -64,7 +65,7 @@ func TestFormat1IsReadAndUpgraded(t *testing.T) {
 		editPebble(t, dir, func(db *pebble.DB) error {
 			v, err := get(db, keyFormat)
 			if string(v) != format {
-				t.Errorf("it is a %q, want a %q", v, format)
+				t.Errorf("format = %q, want %q", v, format)
 			}
 			return err
 		})
@@ -72,11 +73,11 @@ func TestFormat1IsReadAndUpgraded(t *testing.T) {
 	check("shardy event log 1", 3)
 	l := open(t, dir, Options{})
 	if got, err := l.Append(ctx, "a", events.At(3), eventstest.Draft("New")); err != nil || got != (events.Appended{Rev: 4, Pos: 8}) {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Append = %+v, %v; want revision 4 at position 8", got, err)
 	}
 	must(t, l.Close())
 	check("shardy event log 3", 3, 4)
 	if rep, err := Fsck(dir); err != nil || rep != (Report{Events: 8, Streams: 3, Blobs: 2, Head: 8, Unsealed: 2}) {
-		t.Errorf("%+v, %v", rep, err)
+		t.Errorf("Fsck = %+v, %v", rep, err)
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
-// TestReopen: what was written is there after a restart, in its place, and a repeat from before it is still known.
+// TestReopen checks that events keep their positions across restarts and that a repeat of an
+// earlier append is still recognised.
 func TestReopen(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	first := eventstest.Draft("A")
@@ -54,11 +55,11 @@ func TestReopen(t *testing.T) {
 	l = open(t, dir, Options{})
 	defer l.Close()
 	if got, err := l.Append(ctx, "s", events.Absent, eventstest.Draft("D")); err != nil || got.Rev != 6 {
-		t.Errorf("revived after a restart: %+v, %v", got, err)
+		t.Errorf("append to a deleted stream after a restart = %+v, %v; want revision 6", got, err)
 	}
 }
 
-// TestBackup takes copies while others write.
+// TestBackup makes backups during concurrent writes.
 func TestBackup(t *testing.T) {
 	l := open(t, t.TempDir(), Options{})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -94,7 +95,7 @@ func TestBackup(t *testing.T) {
 			t.Errorf("copy %d: %+v, %v; head was %d", n, rep, err, head)
 		}
 		if err := l.Backup(ctx, dir); err == nil {
-			t.Error("a copy over a copy")
+			t.Error("Backup into an existing directory succeeded")
 		}
 	}
 	cancel()
@@ -109,7 +110,8 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-// TestStagedBlobsOutliveTheProcess, also those that were never named.
+// TestStagedBlobsSurviveReopen checks that staged blobs survive a restart even if no event refers
+// to them.
 func TestStagedBlobsSurviveReopen(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{generationEntries: 10})
@@ -141,7 +143,8 @@ func TestStagedBlobsSurviveReopen(t *testing.T) {
 	check()
 }
 
-// TestUnstage: a blob that is staged while it is being removed is there afterwards.
+// TestUnstage runs Stage and Unstage concurrently, and checks that a recently staged blob is never
+// removed.
 func TestUnstage(t *testing.T) {
 	l := open(t, t.TempDir(), Options{})
 	defer l.Close()
@@ -149,7 +152,7 @@ func TestUnstage(t *testing.T) {
 	data := []byte("wanted again and again")
 	sum := sha256.Sum256(data)
 	if ok, err := l.Unstage(ctx, sum, time.Now()); ok || err != nil {
-		t.Errorf("before it was staged: %v, %v", ok, err)
+		t.Errorf("Unstage of an unknown blob = %v, %v", ok, err)
 	}
 	for range 300 {
 		var wg sync.WaitGroup
@@ -167,13 +170,13 @@ func TestUnstage(t *testing.T) {
 			}
 		})
 		wg.Wait()
-		// Staged before the removal began: it may be gone. Else it is there. Put it there, and look with the
-		// eyes of the disk.
+		// The blob is gone if it was staged before the removal began. Stage it again, and check
+		// that an Unstage with an earlier cutoff keeps it.
 		if err := l.Stage(ctx, events.NewBlob(data)); err != nil {
 			t.Fatal(err)
 		}
 		if ok, err := l.Unstage(ctx, sum, time.Now().Add(-time.Hour)); ok || err != nil {
-			t.Fatalf("a young blob was removed: %v, %v", ok, err)
+			t.Fatalf("Unstage of a recently staged blob = %v, %v", ok, err)
 		}
 		if _, err := l.Staged(ctx, sum); err != nil {
 			t.Fatal(err)
@@ -181,7 +184,8 @@ func TestUnstage(t *testing.T) {
 	}
 }
 
-// TestAbandonedAppends: callers that leave early leave nothing half done, and their requests are not mixed up.
+// TestCancelledAppends checks that a cancelled append is stored completely or not at all, and that
+// the log does not retain the caller's buffers.
 func TestCancelledAppends(t *testing.T) {
 	l := open(t, t.TempDir(), Options{groupEvents: 4})
 	defer l.Close()
@@ -198,7 +202,7 @@ func TestCancelledAppends(t *testing.T) {
 					if !errors.Is(err, context.DeadlineExceeded) {
 						t.Error(err)
 					}
-					copy(d.Data, "!!!") // the caller's again
+					copy(d.Data, "!!!") // The caller owns the buffer again.
 					d.Data = []byte(stream)
 					if got, err = l.Append(t.Context(), stream, want, d); err != nil {
 						t.Errorf("repeat: %v", err)
@@ -218,7 +222,7 @@ func TestCancelledAppends(t *testing.T) {
 		n++
 	}
 	if n != 16*150 {
-		t.Errorf("%d events", n)
+		t.Errorf("read %d events, want one per append", n)
 	}
 }
 
@@ -226,7 +230,7 @@ func TestOptions(t *testing.T) {
 	for _, o := range []Options{{ArchiveAfter: -1}, {BlockCacheBytes: -1}, {MemTableBytes: 2 << 30}} {
 		if l, err := Open(t.TempDir(), o); err == nil {
 			l.Close()
-			t.Errorf("%+v was taken", o)
+			t.Errorf("Open accepted %+v", o)
 		}
 	}
 }

@@ -1,13 +1,53 @@
-// Package pebblelog is the event log of one process: every acknowledged append is on disk, synced, under a dense position,
-// in the order in which readers and tails see it.
+// Package pebblelog implements a durable event log on the local disk, for use by a single process.
+// Every acknowledged append is synced to disk. Positions have no gaps, and all readers and tails
+// see events in position order.
 //
-// Records and small blobs are written once, into segments (frame.go). One goroutine commits: what has come together is one
-// write and one sync. Pebble holds the index (keys.go), which follows in batches and which no append waits for: what it lacks
-// is in memory (index.go), and after a crash is read from the segments again (recover.go).
+// Events and small ("staged") blobs are written once, to append-only segment files. Pebble, an
+// embedded key-value store, holds only the index, which can be rebuilt from the segments.
 //
-// The folder belongs to one process at a time. When the disk fails or is full, appends stop for good (ErrUnavailable with the
-// cause) while reads go on; open the log again once the cause is gone. Events are never dropped; old ones can be moved into
-// archives.
+// # Write path
+//
+//  1. The caller locks the sequencer (sequencer.go), checks its expected revision against the
+//     stream's head (expect.go), and encodes its records into the open group (group.go). This
+//     assigns their positions.
+//  2. The committer goroutine (commit.go) swaps in an empty group and appends the filled one to the
+//     last segment with one write and one sync (writer.go). Other callers fill the next group
+//     meanwhile.
+//  3. The committer advances the durable position, wakes the tails, and notifies the group's
+//     callers.
+//  4. Index changes collect in memory in a generation (index.go), which is flushed to Pebble in the
+//     background when it is full. Appends wait for a flush only if Pebble falls far behind. After a
+//     crash, Open replays the part of the segments that was not yet indexed (recover.go).
+//
+// Most new streams are recognised as new without reading Pebble; see streamfilter.go.
+//
+// # Layout on disk
+//
+//	<dir>/                         Pebble's files and the lock file (keys.go describes the keys)
+//	<dir>/segments/<number>.seg    segments, made of checksummed frames (frame.go, record.go)
+//	<dir>/archive/<first>-<last>/  immutable archives of old events, named by position (archive.go)
+//
+// Events are never removed, but old segments can be moved into archives. Formats 1 and 2 stored
+// records in Pebble itself, and those records are still read from there (legacy.go).
+//
+// # Locks
+//
+//   - sequencer.mu guards the open group, the generations and the stream filter. Every write takes
+//     it, and readers take it briefly to copy a stream's head. It is never held during a write to
+//     disk. Stream heads are read from Pebble without it; only the check for a repeated append and
+//     Unstage read the disk while holding it.
+//   - Log.filesMu is held exclusively by Archive and Reclaim, which move or replace files, and is
+//     shared by Backup. It is acquired before sequencer.mu.
+//   - Log.mu only orders Close against the start of other calls.
+//   - The caches of blocks, iterators and open segments each have their own mutex, which may be
+//     acquired while sequencer.mu is held.
+//
+// A file lock restricts the directory to one open Log at a time.
+//
+// # Failures
+//
+// After a write error, such as a full disk, all appends fail with events.ErrUnavailable and the
+// cause, while reads continue (guardedfs.go). To resume, remove the cause and open the log again.
 package pebblelog
 
 import (
@@ -27,48 +67,51 @@ import (
 )
 
 var (
-	// ErrLocked refuses a folder that is open, here or in another process.
+	// ErrLocked is returned when the directory is already open, in this process or another.
 	ErrLocked = errors.New("event log is in use")
-	// ErrFormat refuses a folder that another version wrote, or that is no event log.
-	ErrFormat = errors.New("not an event log of this version")
+	// ErrFormat is returned when the directory holds an unsupported format version or is not an
+	// event log.
+	ErrFormat = errors.New("not an event log in a format that this version supports")
 )
 
-// closePatience is how long Close waits for an engine that can no longer write before it leaves it behind.
+// closeTimeout is how long Close waits for a failed log to shut down before it abandons Pebble.
 const closeTimeout = 3 * time.Second
 
-// Log is an [events.Log] that has every optional power.
+// Log is an [events.Log] that also implements the optional interfaces [events.Atomic],
+// [events.Stager], [events.Ahead], [events.Tombstoner] and [events.Backward]. It is safe for
+// concurrent use.
 type Log struct {
 	dir  string
 	db   *pebble.DB
 	lock *pebble.Lock
-	disk *guardedFS // watches the engine's writes; owns the failed state
+	disk *guardedFS // intercepts Pebble's writes and holds the failed state
 	log  *slog.Logger
 	opts Options
 
-	healthChecks  io.Closer // of the writes to segments
+	healthChecks  io.Closer // stops the detection of stuck segment writes
 	segments      *segments
 	legacy        *legacyRecords
 	blocks        blockCache
 	iterators     iteratorPool
 	tails         notifier
 	typeNames     interner
-	durable       atomic.Uint64 // last position on disk; readers never look beyond it
-	committerDone chan struct{} // closed when the committer has ended
-	indexGrew     chan struct{} // of capacity 1: the index has taken a generation
+	durable       atomic.Uint64 // last durable position; readers never read past it
+	committerDone chan struct{} // closed when the committer has exited
+	indexGrew     chan struct{} // signalled after a generation is flushed; capacity 1
 	done          chan struct{} // closed by Close
 
 	mu     sync.RWMutex // guards closed
 	closed bool
-	calls  sync.WaitGroup // calls in flight; Add only under mu and while not closed
+	calls  sync.WaitGroup // calls in progress; Add requires mu to be held and closed to be false
 
-	filesMu sync.RWMutex // held while files are moved or replaced; shared while they are copied
+	filesMu sync.RWMutex // locked while files are moved or replaced; read-locked while they are copied
 	seq     sequencer
-	indexed indexState // what the engine has; owned by the call of index that is under way
+	indexed indexState // extent of the Pebble index; owned by the running flushGeneration
 
-	// The committer's.
+	// The committer owns the following fields.
 	writer        segmentWriter
-	upgraded      bool // the engine names today's format
-	avgGroupCalls int  // calls in recent groups, a moving average times 8
+	upgraded      bool // whether the format key names the current format
+	avgGroupCalls int  // moving average of the calls per group, multiplied by 8
 }
 
 var (
@@ -81,7 +124,8 @@ var (
 	_ events.Backward   = (*Log)(nil)
 )
 
-// begin counts a call in, unless ctx has ended or the log is closed.
+// beginCall registers a call in l.calls, unless ctx is done or the log is closed. On success the
+// caller must call l.calls.Done.
 func (l *Log) beginCall(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -95,7 +139,8 @@ func (l *Log) beginCall(ctx context.Context) error {
 	return nil
 }
 
-// ended tells a reader that it must stop, and why.
+// stopError returns a non-nil error if a long-running call must stop because the log is closed or
+// ctx is done.
 func (l *Log) stopError(ctx context.Context) error {
 	if l.isClosed() {
 		return events.ErrClosed
@@ -121,15 +166,18 @@ func (l *Log) Head(ctx context.Context) (events.Position, error) {
 	return events.Position(l.durable.Load()), nil
 }
 
-// Failed is closed when the log has stopped taking appends; Cause then says why.
+// Failed returns a channel that is closed when a failure stops the log from accepting appends.
+// Cause then returns the failure.
 func (l *Log) Failed() <-chan struct{} { return l.disk.failed }
 
-// Cause returns why the log takes no more appends, or nil.
+// Cause returns the failure that stopped the log from accepting appends, or nil.
 func (l *Log) Cause() error { return l.disk.cause() }
 
-// Close ends every call in flight with ErrClosed, waits for them and for the commit under way. It must not be called
-// from within a read. The engine of a log that failed may be stuck: it is then left behind after three seconds, with the
-// folder locked until the process ends, and Close says so.
+// Close interrupts the calls in progress with ErrClosed and waits for them and for the pending
+// commits. It must not be called from inside a read loop.
+//
+// If the log has failed, Pebble may be stuck. Close then abandons it after three seconds and
+// returns an error, and the directory stays locked until the process exits.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	if l.closed {
@@ -160,16 +208,17 @@ func (l *Log) Close() error {
 	case err := <-closed:
 		return errors.Join(wrapCorruption(err), l.lock.Close())
 	case <-timeout.C:
-		return errors.Join(fmt.Errorf("%w: engine left behind", l.unavailable()), l.lock.Close())
+		return errors.Join(fmt.Errorf("%w: gave up waiting for the index to close", l.unavailable()), l.lock.Close())
 	}
 }
 
-// unavailable is the answer to appends after a failure.
+// unavailable returns the error that appends receive after the log has failed.
 func (l *Log) unavailable() error {
 	return fmt.Errorf("%w: %w", events.ErrUnavailable, l.disk.cause())
 }
 
-// typed makes the engine's finding of damage an ErrCorrupt.
+// wrapCorruption wraps Pebble's corruption errors in events.ErrCorrupt and returns other errors
+// unchanged.
 func wrapCorruption(err error) error {
 	if err != nil && pebble.IsCorruptionError(err) && !errors.Is(err, events.ErrCorrupt) {
 		return fmt.Errorf("%w: %w", events.ErrCorrupt, err)

@@ -23,7 +23,7 @@ func must(t testing.TB, err error) {
 
 func isSegment(name string) bool { return strings.Contains(name, segmentSuffix) }
 
-// open opens a log that is expected to open.
+// open opens a log and fails the test on error.
 func open(t testing.TB, dir string, opts Options) *Log {
 	t.Helper()
 	if opts.Logger == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Open opens the log in a folder and makes it when it is not there. It fails with ErrLocked, ErrFormat, ErrArchive or
-// events.ErrCorrupt.
+// Open opens the log in dir, creating it if necessary. Its errors include ErrLocked, ErrFormat,
+// ErrArchive and events.ErrCorrupt.
 func Open(dir string, opts Options) (*Log, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func Open(dir string, opts Options) (*Log, error) {
 	return l, nil
 }
 
-// load opens a log as far as reading needs it.
+// load opens and recovers a log so that it can be read. It does not start the committer.
 func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 	l := &Log{
 		dir: dir, disk: newGuardedFS(opts.fs, opts.Logger), log: opts.Logger, opts: opts,
@@ -87,7 +87,7 @@ func (l *Log) closeFiles() (err error) {
 	return errors.Join(err, l.db.Close())
 }
 
-// openDB locks the folder and opens the engine.
+// openDB locks the directory and opens Pebble.
 func openDB(dir string, opts Options, d *guardedFS, readOnly bool) (*pebble.DB, *pebble.Lock, error) {
 	if !readOnly {
 		if err := d.MkdirAll(dir, 0o700); err != nil {
@@ -111,13 +111,14 @@ func openDB(dir string, opts Options, d *guardedFS, readOnly bool) (*pebble.DB, 
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("event log: %w", wrapCorruption(err)), lock.Close())
 	}
-	if err := d.cause(); err != nil && !readOnly { // the engine did not see that a journal failed
+	if err := d.cause(); err != nil && !readOnly { // A journal write failed, and guardedFS hid the error from Pebble.
 		return nil, nil, errors.Join(fmt.Errorf("%w: %w", events.ErrUnavailable, err), db.Close(), lock.Close())
 	}
 	return db, lock, nil
 }
 
-// checkFormat refuses what is no log that this program knows, and marks an empty engine as one.
+// checkFormat returns ErrFormat unless the database has a known format. If the database is empty
+// and writable, it writes the format key.
 func (l *Log) checkFormat(readOnly bool) error {
 	v, err := get(l.db, keyFormat)
 	l.upgraded = string(v) == format
@@ -135,7 +136,8 @@ func (l *Log) checkFormat(readOnly bool) error {
 	return l.upgrade()
 }
 
-// upgrade marks the log as one of today's format, which older programs refuse. A log that is only read stays as it is.
+// upgrade marks the log as having the current format, which older releases refuse to open. It runs
+// before the first write, so a log that is only read keeps its format.
 func (l *Log) upgrade() error {
 	if l.upgraded {
 		return nil
@@ -147,7 +149,7 @@ func (l *Log) upgrade() error {
 	return l.disk.cause()
 }
 
-// get returns a copy of a key's value, or nil.
+// get returns a copy of the key's value, or nil if the key does not exist.
 func get(db *pebble.DB, key []byte) ([]byte, error) {
 	v, closer, err := db.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {

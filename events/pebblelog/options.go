@@ -11,35 +11,39 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Options tune a log. The zero value is right for most.
+// Options configures a Log. The zero value suits most uses.
 type Options struct {
-	// BlockCacheBytes is the read cache of the index, its write buffers included. Default: 32 MiB.
+	// BlockCacheBytes is the size of the index's read cache, including its write buffers. The
+	// default is 32 MiB.
 	BlockCacheBytes int64
-	// MemTableBytes is the write buffer of the index; up to three exist at a time. Default: 8 MiB.
+	// MemTableBytes is the size of one write buffer of the index. Up to three exist at a time. The
+	// default is 8 MiB.
 	MemTableBytes int
-	// ArchiveAfter moves events that are older into archives now and then, many at a time. Default: 0, never.
+	// ArchiveAfter is the age after which events are archived automatically, in large batches. The
+	// default, 0, disables automatic archiving.
 	ArchiveAfter time.Duration
-	// Logger hears of stalls, damage and the failure that stops the log. Default: slog.Default().
+	// Logger receives reports of stalls, corruption and the failure that stops the log. The default
+	// is slog.Default().
 	Logger *slog.Logger
 
-	fs               vfs.FS        // the disk; tests inject faults here
-	archiveEvery     time.Duration // how often it looks for old events
-	archiveMinEvents uint64        // how many make an archive
+	fs               vfs.FS        // file system; tests inject faults here
+	archiveEvery     time.Duration // interval between checks for old events
+	archiveMinEvents uint64        // minimum number of events in an automatic archive
 
-	groupEvents, groupBytes int    // after which appenders wait for the next group
-	generationEntries       int    // records, streams and blobs after which the engine is told of them
-	lingerFrom              int    // calls in recent groups from which on a commit waits for company
-	missesBeforeBloom       uint64 // of new streams, after which a small log makes its filters
-	segmentBytes            int    // after which a segment ends
+	groupEvents, groupBytes int    // group size at which appends wait for the next group
+	generationEntries       int    // number of records, streams and blobs at which a generation is flushed
+	lingerFrom              int    // average calls per group at which a commit starts to wait for more calls
+	missesBeforeBloom       uint64 // lookups of new streams after which a small log builds its Bloom filters
+	segmentBytes            int    // size after which a new segment is started
 }
 
-// Validate refuses settings out of range.
+// Validate returns an error if an option is out of range.
 func (o Options) Validate() error {
 	if o.ArchiveAfter < 0 {
 		return errors.New("event log: the age of events to archive must not be negative")
 	}
 	if o.BlockCacheBytes < 0 || o.MemTableBytes < 0 {
-		return errors.New("event log: sizes must not be negative")
+		return errors.New("event log: the block cache and write buffer sizes must not be negative")
 	}
 	if o.MemTableBytes > 1<<30 {
 		return errors.New("event log: write buffer must not exceed 1 GiB")
@@ -74,8 +78,8 @@ func setDefault[T int | int64 | uint64 | time.Duration](v *T, d T) {
 	}
 }
 
-// pebble is the engine's part of the options. Keys are mostly hashes, which are not worth a slow compression; the filters are
-// for those of blobs.
+// pebble returns the options for Pebble. Keys are mostly hashes, which compress poorly, so it
+// selects the fastest compression. Pebble's Bloom filters serve the lookups of blob keys.
 func (o Options) pebble(d *guardedFS, cache *pebble.Cache) *pebble.Options {
 	po := &pebble.Options{
 		FS:                          d,
@@ -84,15 +88,15 @@ func (o Options) pebble(d *guardedFS, cache *pebble.Cache) *pebble.Options {
 		FormatMajorVersion:          pebble.FormatNewest,
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: 3,
-		L0CompactionThreshold:       32, // hardly anybody reads there: fewer, larger merges write less
+		L0CompactionThreshold:       32, // Level 0 is rarely read, and fewer, larger compactions write less.
 		L0StopWritesThreshold:       60,
-		MaxManifestFileSize:         64 << 10, // a start reads all of it
+		MaxManifestFileSize:         64 << 10, // Open reads the whole manifest.
 		LBaseMaxBytes:               32 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) },
 		Logger:                      d,
 		EventListener:               d.listener(),
 	}
-	po.WithFSDefaults() // watches the disk: without that the engine never tells of a slow one
+	po.WithFSDefaults() // This enables the health checks without which Pebble never reports a slow disk.
 	for i := range po.Levels {
 		po.Levels[i].BlockSize = 8 << 10
 		po.Levels[i].FilterPolicy = bloom.FilterPolicy(10)

@@ -8,10 +8,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// errLeft ends a read whose reader wants no more.
-var errStopIteration = errors.New("the reader has left")
+// errStopIteration ends an iteration early. It is never returned to callers of the package.
+var errStopIteration = errors.New("iteration stopped")
 
-// reading makes a sequence of a read, which is a call in flight and hands what it finds to emit until that fails.
+// readSeq adapts read to an iterator and registers it as a call in progress. read passes each
+// result to emit and must stop when emit returns an error.
 func readSeq[T any](ctx context.Context, l *Log, read func(emit func(T) error) error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
@@ -35,11 +36,13 @@ func readSeq[T any](ctx context.Context, l *Log, read func(emit func(T) error) e
 	}
 }
 
-// Read yields a stream's events. Hidden ones are left out; a wholly hidden stream is not found.
+// Read yields a stream's events, except those hidden by Delete. It yields ErrNotFound if the stream
+// has no visible events and ErrDeleted if it is tombstoned.
 func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) error {
 		h, err := l.durableHead(stream)
-		if err == nil && h.hiddenChanged && !l.disk.hasFailed() { // nobody learns of a deletion before it is durable
+		// A deletion must be durable before a reader observes it.
+		if err == nil && h.hiddenChanged && !l.disk.hasFailed() {
 			err = l.Synced(ctx)
 		}
 		switch {
@@ -54,7 +57,8 @@ func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Se
 	})
 }
 
-// readSpan takes positions a run at a time, so that a slow reader holds nothing of the engine while it works.
+// readSpan emits the records of a span. It looks up at most maxRun positions at a time, so a slow
+// consumer holds no Pebble iterator.
 func (l *Log) readSpan(h *head, span events.Span, emit func(events.Record) error) error {
 	low, high := h.hidden, h.next
 	if !span.Back {
@@ -91,7 +95,8 @@ func (l *Log) readSpan(h *head, span events.Span, emit func(events.Record) error
 	return nil
 }
 
-// ReadAll yields the events after a position that are durable when it begins. It shows deleted streams too.
+// ReadAll yields the events after the given position that are durable when the iteration starts. It
+// includes deleted streams.
 func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) (err error) {
 		for at, end := uint64(after), l.durable.Load(); at < end && err == nil; {
@@ -101,8 +106,8 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 	})
 }
 
-// ReadAllBack yields the events before a position that are durable when it begins, newest first. It shows deleted
-// streams too.
+// ReadAllBack yields the events before the given position that are durable when the iteration
+// starts, newest first. It includes deleted streams.
 func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) (err error) {
 		for at := min(uint64(before), l.durable.Load()+1); at > 1 && err == nil; {
@@ -112,8 +117,8 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 	})
 }
 
-// readBlock goes from one position towards another as far as one block reaches, emits the records that pass the filter, and
-// returns the last position that it looked at.
+// readBlock reads from pos towards to, in either direction, and stops at the edge of the block. It
+// emits the records that match f and returns the last position that it examined.
 func (l *Log) readBlock(ctx context.Context, pos, to uint64, f *events.Filter, emit func(events.Record) error) (uint64, error) {
 	b, err := l.block(pos, to)
 	if err != nil {
@@ -130,7 +135,8 @@ func (l *Log) readBlock(ctx context.Context, pos, to uint64, f *events.Filter, e
 			stream = string(r.stream)
 		}
 		if typ := l.typeNames.intern(r.typ); f.Match(stream, typ) {
-			if len(f.Streams)+len(f.Types) > 0 { // a rare record must not keep its whole block in memory
+			// Copy the record so that a rare match does not keep its whole block in memory.
+			if len(f.Streams)+len(f.Types) > 0 {
 				r.detach()
 			}
 			if err := emit(r.record(pos, stream, typ)); err != nil {

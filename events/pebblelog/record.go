@@ -35,7 +35,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// appendRecord encodes all that the appender knows; seal adds what the log decides.
+// appendRecord appends the encoding of d to b. It leaves the time, revision and checksum for seal
+// to set.
 func appendRecord(b []byte, stream string, d *events.Draft) []byte {
 	var head [offNames]byte
 	head[0] = recordVersion
@@ -53,7 +54,7 @@ func appendRecord(b []byte, stream string, d *events.Draft) []byte {
 	return append(b, d.Data...)
 }
 
-// seal completes an encoded record.
+// seal sets the time, revision and checksum of an encoded record.
 func seal(b []byte, pos, rev uint64, micros int64) {
 	binary.LittleEndian.PutUint64(b[offTime:], uint64(micros))
 	binary.LittleEndian.PutUint64(b[offRev:], rev)
@@ -62,14 +63,15 @@ func seal(b []byte, pos, rev uint64, micros int64) {
 
 func checksum(b []byte, pos uint64) uint32 {
 	sum := ^uint32(0)
-	for shift := 56; shift >= 0; shift -= 8 { // bytes handed to crc32 would be allocated
+	// Hash the position by hand, because a slice passed to crc32 would escape to the heap.
+	for shift := 56; shift >= 0; shift -= 8 {
 		sum = castagnoli[byte(sum)^byte(pos>>shift)] ^ sum>>8
 	}
 	sum = crc32.Update(^sum, castagnoli, b[:offSum])
 	return crc32.Update(sum, castagnoli, b[offTime:])
 }
 
-// raw is a record whose parts still lie in the encoded bytes.
+// A rawRecord is a parsed record whose slices point into the encoded bytes.
 type rawRecord struct {
 	id                      events.ID
 	json                    bool
@@ -78,12 +80,12 @@ type rawRecord struct {
 	stream, typ, meta, data []byte
 }
 
-// parseRecord checks an encoded record and takes it apart.
+// parseRecord verifies and parses the encoded record at position pos.
 func parseRecord(pos uint64, b []byte) (rawRecord, error) {
 	var r rawRecord
 	switch {
 	case len(b) < offNames:
-		return r, damaged(pos, "is cut short")
+		return r, damaged(pos, "is truncated")
 	case b[0] != recordVersion:
 		return r, damaged(pos, "has an unknown version")
 	case b[offFlags]&^flagJSON != 0:
@@ -99,7 +101,7 @@ func parseRecord(pos uint64, b []byte) (rawRecord, error) {
 	for _, field := range []*[]byte{&r.stream, &r.typ, &r.meta} {
 		n, k := binary.Uvarint(rest)
 		if k <= 0 || n > uint64(len(rest)-k) {
-			return rawRecord{}, damaged(pos, "has a field beyond its end")
+			return rawRecord{}, damaged(pos, "has a field that extends past its end")
 		}
 		*field, rest = rest[k:k+int(n)], rest[k+int(n):]
 	}
@@ -111,13 +113,13 @@ func damaged(pos uint64, problem string) error {
 	return fmt.Errorf("%w: record at position %d %s", events.ErrCorrupt, pos, problem)
 }
 
-// detach gives metadata and data memory of their own.
+// detach copies the metadata and data so that they no longer point into the encoded bytes.
 func (r *rawRecord) detach() {
 	own := append(append(make([]byte, 0, len(r.meta)+len(r.data)), r.meta...), r.data...)
 	r.meta, r.data = own[:len(r.meta)], own[len(r.meta):]
 }
 
-// record shares the bytes of metadata and data.
+// record converts r to an events.Record that shares r's metadata and data.
 func (r *rawRecord) record(pos uint64, stream, typ string) events.Record {
 	return events.Record{
 		Draft:  events.Draft{ID: r.id, Type: typ, JSON: r.json, Meta: slices.Clip(r.meta), Data: r.data},
@@ -126,13 +128,13 @@ func (r *rawRecord) record(pos uint64, stream, typ string) events.Record {
 	}
 }
 
-// names keeps one string for each record type, so that a read does not make one for each record.
+// An interner keeps one string per record type, so that reads do not allocate one per record.
 type interner struct {
-	strings atomic.Pointer[map[string]string] // copied when it grows
-	mu      sync.Mutex                        // for those who make it grow
+	strings atomic.Pointer[map[string]string] // copy-on-write
+	mu      sync.Mutex                        // serialises writers
 }
 
-// maxNames bounds the record types remembered; the schema has some fifty.
+// maxNames limits the number of interned record types. The schema has about fifty.
 const maxNames = 512
 
 func (n *interner) intern(b []byte) string {

@@ -32,7 +32,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			got.Stream != stream || got.Rev != rev || got.Pos != events.Position(pos) || !got.Time.Equal(time.UnixMicro(micros)) {
 			t.Fatalf("wrote %+v, read %+v", d, got)
 		}
-		// No byte can be altered, and no record can stand at another place, unnoticed.
+		// The checksum detects both a wrong position and any flipped bit.
 		if _, err := parseRecord(pos+1, b); !errors.Is(err, events.ErrCorrupt) {
 			t.Fatalf("at another position: %v", err)
 		}
@@ -50,7 +50,7 @@ func FuzzParseRecord(f *testing.F) {
 	f.Add(uint64(0), b[:offNames])
 	f.Add(uint64(1), []byte{})
 	f.Fuzz(func(t *testing.T, pos uint64, b []byte) {
-		if len(b) >= offNames { // get past the checksum
+		if len(b) >= offNames { // Set a valid checksum so that the rest of the parser runs.
 			own := append([]byte(nil), b...)
 			var r rawRecord
 			seal(own, pos, 3, 4)
@@ -103,7 +103,8 @@ func FuzzKeys(f *testing.F) {
 	})
 }
 
-// TestStreamsAreNotMixedUp: names that are prefixes of each other, or that look like keys, keep apart.
+// TestStreamsAreNotMixedUp uses stream names that are prefixes of each other or resemble index
+// keys.
 func TestStreamsAreNotMixedUp(t *testing.T) {
 	l := open(t, t.TempDir(), Options{generationEntries: 1})
 	defer l.Close()

@@ -12,12 +12,16 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// recover reads the groups that the engine's index lacks. Nobody else uses the log yet.
+// recover replays the groups that are in the segments but not in the Pebble index. It runs before
+// the log is shared with other goroutines.
 //
-// A crash may have come
-//   - while a segment was begun: it has no name yet, and is begun again;
-//   - while a group was written or synced: it counts if it is whole, and was not acknowledged if it is not;
-//   - before a generation was in the engine: it is made again here.
+// It handles a crash at each of these points:
+//
+//   - While a segment was being created. The file still has its temporary name and is created
+//     again.
+//   - While a group was being written or synced. A complete group is kept; an incomplete group was
+//     never acknowledged and is ignored.
+//   - Before a generation was flushed to Pebble. The generation is rebuilt here.
 func (l *Log) recover(readOnly bool) error {
 	seq := &l.seq
 	last, err := l.lastSegment()
@@ -31,7 +35,7 @@ func (l *Log) recover(readOnly bool) error {
 				return err
 			}
 			if before != seq.tip {
-				return address{segment: n}.damaged("does not go on where the log before it ends")
+				return address{segment: n}.damaged("does not continue from the end of the previous segment")
 			}
 			seq.tip.end = firstGroup(n)
 		}
@@ -58,7 +62,7 @@ func (l *Log) recover(readOnly bool) error {
 	return nil
 }
 
-// lastSegment returns the number of the last segment, if none is missing.
+// lastSegment returns the number of the last segment, or an error if any segment is missing.
 func (l *Log) lastSegment() (uint32, error) {
 	numbers := slices.Sorted(maps.Keys(l.segments.dirs))
 	for i, n := range numbers {
@@ -69,7 +73,7 @@ func (l *Log) lastSegment() (uint32, error) {
 		if err != nil {
 			return 0, err
 		}
-		return 0, fmt.Errorf("%w: segments %d to %d, with events up to %d, lie neither in %s nor in %s",
+		return 0, fmt.Errorf("%w: segments %d to %d, with events up to position %d, are neither in %s nor in %s",
 			ErrArchive, i+1, n-1, gap.last, l.archiveDir(), l.segments.dir)
 	}
 	if end := l.seq.tip.end; int(end.segment) > len(numbers) {
@@ -78,8 +82,9 @@ func (l *Log) lastSegment() (uint32, error) {
 	return uint32(len(numbers)), nil
 }
 
-// wholeUpTo finds the end of the last whole group in the last segment. A process that was killed may have left groups in the
-// system's cache only: they are synced before anybody reads them.
+// lastCompleteGroupEnd returns the end of the last complete group in the last segment, scanning
+// from the given address. A killed process may have left groups only in the page cache, so if sync
+// is set they are synced before they become readable.
 func (s *segments) lastCompleteGroupEnd(from address, sync bool) (end address, err error) {
 	seg, err := s.acquire(from.segment)
 	if err != nil {
@@ -112,8 +117,9 @@ func (s *segments) lastCompleteGroupEnd(from address, sync bool) (end address, e
 	return end, err
 }
 
-// hasLaterGroup tells damage from a torn write. A group is written only when the one before is durable: if another follows
-// the broken one at this address, that one was acknowledged.
+// hasLaterGroup reports whether rest contains the commit frame of a group after the broken one.
+// This distinguishes corruption from a torn write: a group is written only after its predecessor is
+// durable, so a broken group that has a successor was acknowledged.
 func hasLaterGroup(rest []byte, salt uint32, broken address) bool {
 	mark := append(le.AppendUint32(nil, commitSize-frameHeader), frameCommit)
 	for at := 0; at+commitSize <= len(rest); at++ {
@@ -129,7 +135,7 @@ func hasLaterGroup(rest []byte, salt uint32, broken address) bool {
 	return false
 }
 
-// replay enters a frame of a whole group in the young generation.
+// replay applies one frame of a complete group to the active generation.
 func (l *Log) replay(f frame) error {
 	seq := &l.seq
 	seq.active.bytes += int(f.size)
@@ -168,7 +174,7 @@ func (l *Log) replayBlock(f frame) error {
 			return err
 		}
 		if r.rev != h.next {
-			return damaged(seq.last+1, "is not the next one of its stream")
+			return damaged(seq.last+1, "does not have the next revision of its stream")
 		}
 		seq.advance(h, r.id)
 	}

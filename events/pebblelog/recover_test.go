@@ -21,7 +21,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
-// unindexedLog returns a segment with one group for each of three events, and where these end.
+// unindexedLog returns a segment with three groups of one event each, and the end offsets of the
+// groups.
 func unindexedLog(t *testing.T) (segment []byte, ends []int) {
 	l := open(t, t.TempDir(), Options{})
 	defer l.Close()
@@ -35,7 +36,7 @@ func unindexedLog(t *testing.T) (segment []byte, ends []int) {
 	return segment[:ends[2]], ends
 }
 
-// withSegment is a disk with a log that has this segment and no index.
+// withSegment returns a file system with a log that has only the given segment and no index.
 func withSegment(t *testing.T, segment []byte) vfs.FS {
 	fs := vfs.NewMem()
 	must(t, fs.MkdirAll("log/segments", 0o700))
@@ -52,7 +53,8 @@ func flipped(b []byte, at int) []byte {
 	return b
 }
 
-// TestATornGroupIsDropped, whichever of its bytes did not reach the disk, and the log goes on behind the one before.
+// TestATornGroupIsDropped checks that an incomplete last group is dropped, whichever of its bytes
+// were lost, and that the log continues after the previous group.
 func TestATornGroupIsDropped(t *testing.T) {
 	segment, ends := unindexedLog(t)
 	for at := ends[1]; at < ends[2]; at += 3 {
@@ -68,7 +70,8 @@ func TestATornGroupIsDropped(t *testing.T) {
 	}
 }
 
-// TestDamageIsNotTakenForATornGroup: acknowledged events would be dropped without a word.
+// TestCorruptionIsNotMistakenForTornWrite checks that Open reports corruption before the last group
+// instead of silently dropping acknowledged events.
 func TestCorruptionIsNotMistakenForTornWrite(t *testing.T) {
 	segment, ends := unindexedLog(t)
 	for at := range ends[1] {
@@ -88,8 +91,9 @@ func TestOpenRejectsLostLastSegment(t *testing.T) {
 	}
 }
 
-// TestAgainstALogInMemory does the same to both. This one has tiny segments and generations, and meanwhile loses power, loses
-// its index, is archived, swept and restored from backups.
+// TestMatchesMemlog applies the same random operations to this log and to memlog and compares the
+// results. The log has tiny segments and generations. Between operations it loses power, loses its
+// index, archives, reclaims, and is restored from backups.
 func TestMatchesMemlog(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -116,7 +120,7 @@ type modelTest struct {
 	model *memlog.Log
 }
 
-const modelNames = 9 // of streams, and of blobs
+const modelNames = 9 // number of distinct streams, and of distinct blobs
 
 func modelBlob(n int) []byte { return bytes.Repeat([]byte{byte(n)}, n*1000) }
 
@@ -131,7 +135,7 @@ type fullLog interface {
 	Unstage(context.Context, [32]byte, time.Time) (bool, error)
 }
 
-// both holds the answers of the two logs against each other.
+// both runs call on both logs and compares the results.
 func (w *modelTest) both(call func(fullLog) (any, error)) {
 	w.t.Helper()
 	got, err := call(w.log)
@@ -231,7 +235,7 @@ func FuzzFrames(f *testing.F) {
 		b := appendFrame(nil, kind, func(b []byte) []byte { return append(b, body...) })
 		sealFrames(b, 7, at.offset)
 		if _, err := parseFrame(b, 7, at.plus(1)); err == nil || hasLaterGroup(body, 7, at) {
-			t.Fatal("bytes pass for a frame at a place that they were not written to")
+			t.Fatal("a frame was accepted at an offset that it was not written for")
 		}
 		frame, err := parseFrame(b, 7, at)
 		if err == nil && kind == frameBlob {
@@ -240,7 +244,8 @@ func FuzzFrames(f *testing.F) {
 		if err == nil {
 			l := new(Log)
 			l.seq.init(tip{})
-			l.seq.filter.gaps[0].to = strings.Repeat("\xff", 1+maxFrame) // there is no engine to ask
+			// This gap covers all names, because the test has no Pebble to read.
+			l.seq.filter.gaps[0].to = strings.Repeat("\xff", 1+maxFrame)
 			err = l.replay(frame)
 		}
 		if err != nil && !errors.Is(err, events.ErrCorrupt) {

@@ -19,33 +19,35 @@ import (
 const (
 	segmentDir    = "segments"
 	segmentSuffix = ".seg"
-	tempSuffix    = ".new" // ends the name of a file or folder until it is whole
+	tempSuffix    = ".new" // suffix of a file or directory that is not yet complete
 
-	maxOpenSegments = 64 // beside those that are being read
+	maxOpenSegments = 64 // not counting evicted segments that are still being read
 )
 
 func segmentName(n uint32) string { return fmt.Sprintf("%010d%s", n, segmentSuffix) }
 
-// segments finds and reads the files that hold records and blobs, in the log's folder and in its archives.
+// segments locates and reads the segment files, both in the log's own directory and in its
+// archives.
 type segments struct {
 	fs      vfs.FS
-	dir     string    // of those that are in no archive
-	buffers sync.Pool // of *[]byte
+	dir     string    // directory of the segments that are not archived
+	buffers sync.Pool // read buffers of type *[]byte
 
-	mu   sync.Mutex        // guards what follows
-	dirs map[uint32]string // of every segment
+	mu   sync.Mutex        // guards the fields below
+	dirs map[uint32]string // directory of each segment, by number
 	open map[uint32]*segment
 }
 
-// segment is a file that is open for reading.
+// A segment is a segment file that is open for reading.
 type segment struct {
 	file   vfs.File
 	salt   uint32
 	before tip
-	refs   int // readers, and segments.open; guarded by segments.mu
+	refs   int // one per reader, plus one while in segments.open; guarded by segments.mu
 }
 
-// findSegments lists the segments of a log. One that is in an archive is read there.
+// findSegments lists the segments of a log. If a segment is both in the log's directory and in an
+// archive, the archived copy is used.
 func findSegments(disk vfs.FS, dir string, archives []archive) (*segments, error) {
 	s := &segments{fs: disk, dir: filepath.Join(dir, segmentDir), dirs: map[uint32]string{}, open: map[uint32]*segment{}}
 	s.buffers.New = func() any { return new([]byte) }
@@ -65,7 +67,7 @@ func findSegments(disk vfs.FS, dir string, archives []archive) (*segments, error
 	return s, nil
 }
 
-// list returns the numbers of the segments in a folder, in order.
+// list returns the sorted numbers of the segments in a directory.
 func (s *segments) list(segDir string) (numbers []uint32, err error) {
 	names, err := s.fs.List(segDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -81,7 +83,7 @@ func (s *segments) list(segDir string) (numbers []uint32, err error) {
 	return numbers, nil
 }
 
-// folder is where a segment lies; empty: nowhere.
+// dirOf returns the directory of segment n, or "" if the segment does not exist.
 func (s *segments) dirOf(n uint32) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +92,8 @@ func (s *segments) dirOf(n uint32) string {
 
 func (s *segments) path(n uint32) string { return filepath.Join(s.dirOf(n), segmentName(n)) }
 
-// put notes a segment that is new, has moved, or was replaced.
+// setDir records the directory of a segment that was created, moved or replaced, and evicts its
+// open file.
 func (s *segments) setDir(n uint32, segDir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -98,7 +101,8 @@ func (s *segments) setDir(n uint32, segDir string) {
 	s.evict(n)
 }
 
-// evict must be called with the lock held, like leave.
+// evict removes segment n from the cache of open files. s.mu must be held, as it must for
+// segment.unref.
 func (s *segments) evict(n uint32) {
 	if seg := s.open[n]; seg != nil {
 		delete(s.open, n)
@@ -108,7 +112,7 @@ func (s *segments) evict(n uint32) {
 
 func (seg *segment) unref() {
 	if seg.refs--; seg.refs == 0 {
-		_ = seg.file.Close() // nothing was written through it
+		_ = seg.file.Close() // The file is read-only, so a close error loses no data.
 	}
 }
 
@@ -120,7 +124,8 @@ func (s *segments) close() {
 	}
 }
 
-// acquire returns an open segment, which the caller releases. Files are opened without the lock: an archive may be slow.
+// acquire returns the open segment n, which the caller must release. It opens the file without
+// holding s.mu, because an archive may be on a slow disk.
 func (s *segments) acquire(n uint32) (*segment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,7 +134,7 @@ func (s *segments) acquire(n uint32) (*segment, error) {
 		s.mu.Unlock()
 		seg, err := openSegment(s.fs, segDir, n)
 		s.mu.Lock()
-		if s.dirs[n] != segDir || s.open[n] != nil { // it has moved, or somebody was faster
+		if s.dirs[n] != segDir || s.open[n] != nil { // The segment has moved, or another goroutine opened it first.
 			if err == nil {
 				seg.unref()
 			}
@@ -170,7 +175,7 @@ func openSegment(disk vfs.FS, segDir string, n uint32) (*segment, error) {
 		seg.salt, seg.before = le.Uint32(f.body), parseTip((*[tipSize]byte)(f.body[4:]))
 	}
 	if err == nil && (f.kind != frameBegin || seg.before.end.segment != n-1) {
-		err = at.damaged("begins like another one")
+		err = at.damaged("has the header of a different segment")
 	}
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
@@ -178,7 +183,7 @@ func openSegment(disk vfs.FS, segDir string, n uint32) (*segment, error) {
 	return seg, nil
 }
 
-// frame reads a frame that is as long as buf.
+// frame reads the frame at the given address into buf, which must have the frame's size.
 func (seg *segment) frame(at address, buf []byte) (frame, error) {
 	n, err := seg.file.ReadAt(buf, int64(at.offset))
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -187,7 +192,8 @@ func (seg *segment) frame(at address, buf []byte) (frame, error) {
 	return parseFrame(buf[:n], seg.salt, at)
 }
 
-// scan shows the frames from an address up to an offset, or up to the first error. A body is good until each returns.
+// scan calls each for every frame from at up to the offset end, and stops at the first error. A
+// frame's body is valid only until each returns.
 func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
 	in := bufio.NewReaderSize(seg.readerAt(at), 256<<10)
 	var buf []byte
@@ -220,7 +226,7 @@ func (seg *segment) readerAt(at address) io.Reader {
 	return io.NewSectionReader(seg.file, int64(at.offset), math.MaxUint32)
 }
 
-// scan shows the frames between two addresses of one segment.
+// scan calls each for every frame between two addresses of the same segment.
 func (s *segments) scan(from, end address, each func(frame) error) error {
 	seg, err := s.acquire(from.segment)
 	if err != nil {
@@ -230,10 +236,11 @@ func (s *segments) scan(from, end address, each func(frame) error) error {
 	return seg.scan(from, end.offset, each)
 }
 
-// firstGroup is where the groups of a segment begin.
+// firstGroup returns the address of a segment's first group.
 func firstGroup(segment uint32) address { return address{segment, beginSize} }
 
-// after is the tip of the log at the end of a segment that is not the last: the next one says so.
+// tipAfter returns the tip of the log at the end of segment n. It reads the header of segment n+1,
+// so n must not be the last segment.
 func (s *segments) tipAfter(n uint32) (tip, error) {
 	seg, err := s.acquire(n + 1)
 	if err != nil {
@@ -243,7 +250,8 @@ func (s *segments) tipAfter(n uint32) (tip, error) {
 	return seg.before, nil
 }
 
-// readFrame returns what decode makes of a frame. decode MUST NOT keep the body.
+// readFrame reads the frame at the given extent and returns the result of decode. decode MUST NOT
+// retain the frame's body.
 func readFrame[T any](s *segments, at extent, decode func(frame) (T, error)) (none T, err error) {
 	seg, err := s.acquire(at.segment)
 	if err != nil {

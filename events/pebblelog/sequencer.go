@@ -9,23 +9,28 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// desk is where appends get their places. Each caller judges its own and writes it into the open group, one at a time,
-// while the committer syncs the group before.
+// A sequencer orders writes and assigns their positions. Holding mu, each caller checks its own
+// expectation and encodes its records into the open group. Meanwhile the committer syncs the
+// previous group.
 type sequencer struct {
-	mu               sync.Mutex // guards what follows
+	mu               sync.Mutex // guards the fields below, except wake
 	active, previous *generation
-	blobEpoch        uint64 // counts the generations that were dropped and the blobs that were removed
-	filter           streamFilter
-	tip              tip    // what is durable
-	last             uint64 // position given out last; ahead of the tip while a group is on its way
-	open             *group
-	inFlight         *group        // the committer has it
-	spaceAvailable   chan struct{} // not nil while someone waits for it; closed when there may be some
-	closed           bool
-	idle             bool // the committer waits on wake
-	wakeAt           int  // for so many calls
+	// blobEpoch increases when a generation is dropped or a blob is removed. A blob location that
+	// was read without the lock is valid only while blobEpoch is unchanged.
+	blobEpoch uint64
+	filter    streamFilter
+	tip       tip    // end of the durable log
+	last      uint64 // last position assigned; ahead of tip while a group is not yet durable
+	open      *group
+	inFlight  *group // the group that the committer is writing, or nil
+	// spaceAvailable is non-nil while a caller waits because the open group is full. It is closed
+	// when the open group is replaced.
+	spaceAvailable chan struct{}
+	closed         bool
+	idle           bool // whether the committer is waiting on wake
+	wakeAt         int  // number of calls in the open group at which the committer is woken
 
-	wake chan struct{} // of capacity 1
+	wake chan struct{} // wakes the committer; capacity 1
 }
 
 func (seq *sequencer) init(at tip) {
@@ -41,7 +46,7 @@ func (l *Log) tip() tip {
 	return l.seq.tip
 }
 
-// roll ends the last segment, unless it is empty.
+// rollSegment starts a new segment, unless the last segment is empty.
 func (l *Log) rollSegment(ctx context.Context) error {
 	if err := l.Synced(ctx); err != nil {
 		return err
@@ -52,7 +57,8 @@ func (l *Log) rollSegment(ctx context.Context) error {
 	})
 }
 
-// enter waits until the open group takes something, and returns with the desk locked; or with an error, and not.
+// lockForWrite waits until the open group has space and locks the sequencer. If it returns an
+// error, the sequencer is not locked.
 func (l *Log) lockForWrite(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -82,7 +88,7 @@ func (l *Log) lockForWrite(ctx context.Context) error {
 	}
 }
 
-// refusal says why nothing is written any more.
+// writeError returns the reason why the log accepts no more writes, or nil if it accepts them.
 func (l *Log) writeError() error {
 	if l.isClosed() {
 		return events.ErrClosed
@@ -97,7 +103,8 @@ func (l *Log) groupFull(g *group) bool {
 	return g.events >= l.opts.groupEvents || g.bytes() >= l.opts.groupBytes
 }
 
-// leave unlocks the desk, and wakes the committer when there is enough for it.
+// unlockAndWake adds the caller to the open group's count and unlocks the sequencer. It wakes an
+// idle committer if the group has reached wakeAt calls or is full.
 func (l *Log) unlockAndWake() {
 	seq := &l.seq
 	seq.open.calls++
@@ -111,7 +118,8 @@ func (l *Log) unlockAndWake() {
 	}
 }
 
-// tellRoom wakes those who wait for room. The desk must be locked.
+// signalSpace wakes the callers that wait for space in the open group. The sequencer must be
+// locked.
 func (seq *sequencer) signalSpace() {
 	if seq.spaceAvailable != nil {
 		close(seq.spaceAvailable)
@@ -119,8 +127,8 @@ func (seq *sequencer) signalSpace() {
 	}
 }
 
-// next waits for something to commit and takes it, leaving the empty group in its place. It returns nil when the log is
-// closed and nothing is left.
+// nextGroup waits until the open group has at least one call, replaces it with empty, and returns
+// it. It returns nil when the log is closed and there is nothing left to commit.
 func (l *Log) nextGroup(empty *group) *group {
 	seq := &l.seq
 	seq.mu.Lock()
@@ -143,13 +151,16 @@ func (l *Log) nextGroup(empty *group) *group {
 	return g
 }
 
-// doze unlocks the desk; from then on who brings the group to so many calls wakes the committer.
+// unlockAndIdle marks the committer as idle and unlocks the sequencer. The caller that grows the
+// open group to want calls wakes the committer.
 func (l *Log) unlockAndIdle(want int) {
 	l.seq.idle, l.seq.wakeAt = true, want
 	l.seq.mu.Unlock()
 }
 
-// gather lets those append who are about to, so that one sync serves them too. It is called and returns with the desk locked.
+// fillGroup briefly lets more callers join the open group if it is smaller than recent groups, so
+// that one sync serves them too. The sequencer must be locked; fillGroup may release the lock
+// temporarily.
 func (l *Log) fillGroup() {
 	seq := &l.seq
 	typical := l.avgGroupCalls >> 3
@@ -166,11 +177,12 @@ func (l *Log) fillGroup() {
 	l.avgGroupCalls += seq.open.calls - typical
 }
 
-// maxLinger is how long a commit waits until its group is as large as the last ones. Only a log whose groups take longer than
-// that to make waits at all: it is short of processor time, of which each sync takes some.
+// maxLinger is the longest that a commit waits for its group to reach the size of recent groups.
+// Only a log whose groups take longer than this to build waits at all. Such a log is limited by CPU
+// time, and each sync uses some.
 const maxLinger = time.Millisecond
 
-// linger waits until the committer is woken, or for maxLinger.
+// linger waits until the committer is woken, but at most maxLinger.
 func (l *Log) linger() {
 	seq := &l.seq
 	timer := time.NewTimer(maxLinger)
@@ -184,12 +196,12 @@ func (l *Log) linger() {
 	idle := seq.idle
 	seq.idle = false
 	seq.mu.Unlock()
-	if !idle { // someone is waking us right now
+	if !idle { // A caller has cleared idle and is about to send on wake.
 		<-seq.wake
 	}
 }
 
-// close lets the committer end when it has written what is there.
+// close makes the committer exit after it has written the remaining groups.
 func (seq *sequencer) close() {
 	seq.mu.Lock()
 	seq.closed = true

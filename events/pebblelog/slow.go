@@ -6,26 +6,27 @@ import (
 	"time"
 )
 
-// slowCommit is how long a group may take to become durable before the log says that its disk is slow.
+// slowCommit is the commit duration at which the log warns of a slow disk.
 const slowCommit = time.Second
 
-// stuckWrite is after how long a write that hangs is told of while it does.
+// stuckWrite is the duration after which a write is reported while it is still blocked.
 const stuckWrite = 5 * time.Second
 
-// slowPause lies between two complaints, so that a disk that stays slow does not fill the log with them.
+// slowLogInterval is the minimum time between two warnings, so that a persistently slow disk does
+// not flood the logger.
 const slowLogInterval = time.Minute
 
-// slowness counts and tells how often the disk kept appenders waiting.
+// A slowDiskLog counts slow commits and logs rate-limited warnings about slow disk operations.
 type slowDiskLog struct {
 	log *slog.Logger
 
-	mu          sync.Mutex // guards what follows
-	total       uint64     // slow commits
-	suppressed  int        // since the last complaint
-	lastWarning time.Time  // of the last complaint; zero: never
+	mu          sync.Mutex // guards the fields below
+	total       uint64     // number of slow commits
+	suppressed  int        // number of warnings suppressed since lastWarning
+	lastWarning time.Time  // zero if no warning was logged yet
 }
 
-// commit judges a commit by how long it took.
+// observeCommit counts and reports a commit that took slowCommit or longer.
 func (s *slowDiskLog) observeCommit(took time.Duration, now time.Time) {
 	if took < slowCommit {
 		return
@@ -36,7 +37,7 @@ func (s *slowDiskLog) observeCommit(took time.Duration, now time.Time) {
 	s.warn("commit", took, now)
 }
 
-// tell complains of a write, unless it has done so lately.
+// warn logs a slow operation, unless a warning was logged within slowLogInterval.
 func (s *slowDiskLog) warn(operation string, took time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,11 +45,12 @@ func (s *slowDiskLog) warn(operation string, took time.Duration, now time.Time) 
 		s.suppressed++
 		return
 	}
-	s.log.Warn("event log waits for a slow disk", "operation", operation, "duration", took.Round(time.Millisecond), "more_since_last", s.suppressed)
+	s.log.Warn("event log is waiting for a slow disk", "operation", operation, "duration", took.Round(time.Millisecond), "more_since_last", s.suppressed)
 	s.lastWarning, s.suppressed = now, 0
 }
 
-// SlowCommits is how many groups of appends have taken longer than a second to become durable since the log was opened.
+// SlowCommits returns the number of group commits that have taken a second or longer since the log
+// was opened.
 func (l *Log) SlowCommits() uint64 {
 	s := &l.disk.slow
 	s.mu.Lock()

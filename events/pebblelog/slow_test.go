@@ -42,8 +42,8 @@ func (f *slowFile) SyncTo(n int64) (bool, error) {
 	return f.File.SyncTo(n)
 }
 
-// TestASlowDiskIsTold: an operator who wonders why everything waits finds the reason in the log, and not a thousand
-// times.
+// TestSlowDiskIsLoggedOnce checks that consecutive slow commits are all counted but produce a
+// single warning.
 func TestSlowDiskIsLoggedOnce(t *testing.T) {
 	var text bytes.Buffer
 	delay := new(atomic.Int64)
@@ -65,16 +65,17 @@ func TestSlowDiskIsLoggedOnce(t *testing.T) {
 		t.Error(err)
 	}
 	if n := strings.Count(text.String(), "slow disk"); n != 1 {
-		t.Errorf("told %d times:\n%s", n, &text)
+		t.Errorf("logged %d warnings, want 1:\n%s", n, &text)
 	}
 }
 
-// TestTheEngineWatchesTheDisk holds that a sync that hangs is told of before it ends.
+// TestPebbleHasDiskHealthChecks checks that Pebble's file system is wrapped in the health checks
+// that report a blocked sync.
 func TestPebbleHasDiskHealthChecks(t *testing.T) {
 	d := newGuardedFS(vfs.NewMem(), slog.New(slog.DiscardHandler))
 	po := Options{}.withDefaults().pebble(d, nil)
 	if po.FS == vfs.FS(d) || po.FS.Unwrap() != vfs.FS(d) {
-		t.Errorf("the engine writes to %T, which watches nothing", po.FS)
+		t.Errorf("Pebble writes to %T, which has no health checks", po.FS)
 	}
 }
 
@@ -87,6 +88,6 @@ func TestSlowDiskWarningsAreRateLimited(t *testing.T) {
 	}
 	s.observeCommit(slowCommit-1, at)
 	if lines := strings.Count(text.String(), "\n"); lines != 3 || s.total != 121 || !strings.Contains(text.String(), "more_since_last=59") {
-		t.Errorf("%d lines of %d slow commits:\n%s", lines, s.total, &text)
+		t.Errorf("%d warnings for %d slow commits:\n%s", lines, s.total, &text)
 	}
 }

@@ -10,22 +10,24 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// lookupBytes is from which size on a blob is looked for in the engine before it is written: a smaller one is written faster
-// than it is found. Reclaim erases such copies.
+// lookupBytes is the blob size at which Stage checks for an existing copy before it writes. A
+// smaller blob is faster to write again than to look up, and Reclaim erases the duplicates.
 const lookupBytes = 4 << 10
 
-// blob says where a staged blob lies.
+// A blob is the index entry of a staged blob.
 type blob struct {
-	sum     [32]byte
-	micros  int64  // when it was staged last
-	extent         // of its frame; zero: it was removed, or is inline
-	pending *group // not nil: it is on its way to the disk, and its offset is one in the group's frames
-	inline  []byte // of formats 1 and 2, which kept the content in the engine
+	sum    [32]byte
+	micros int64 // time of the latest Stage, in Unix microseconds
+	extent       // location of the frame; zero if the blob is removed or inline
+	// pending is the blob's group while that is not yet durable. The extent's offset is then
+	// relative to pending.frames.
+	pending *group
+	inline  []byte // the content, for formats 1 and 2, which stored it in Pebble
 }
 
 func (b *blob) removed() bool { return b.size == 0 && b.inline == nil }
 
-// blob returns what the generations know of a blob, or nil. The desk must be locked.
+// blob returns the newest in-memory entry for a blob, or nil. The sequencer must be locked.
 func (seq *sequencer) blob(sum [32]byte) *blob {
 	if b := seq.active.blobs.byKey[sum]; b != nil {
 		return b
@@ -33,15 +35,15 @@ func (seq *sequencer) blob(sum [32]byte) *blob {
 	return seq.previous.blobs.byKey[sum]
 }
 
-// note enters a blob in the young generation. The desk must be locked.
+// addBlob adds a blob entry to the active generation. The sequencer must be locked.
 func (seq *sequencer) addBlob(b blob) *blob {
 	entry := seq.active.blobs.add(b.sum)
 	*entry = b
 	return entry
 }
 
-// Stage takes a copy of a blob and places it before every append that begins later. It does not wait
-// for the disk, only for room in the open group.
+// Stage copies a blob into the log, ordered before every append that starts later. It does not wait
+// for the sync, only for space in the open group.
 func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	if err := events.CheckStaged(content); err != nil {
 		return err
@@ -64,7 +66,7 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	case stored.size > 0 && epoch == seq.blobEpoch:
 		stored.micros = now
 		seq.addBlob(stored)
-		seq.active.bytes++ // the index has something to learn
+		seq.active.bytes++ // Mark the generation as non-empty so that it is flushed.
 	default:
 		g, from := seq.open, len(seq.open.frames)
 		g.frames = appendFrame(g.frames, frameBlob, func(b []byte) []byte {
@@ -76,7 +78,8 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	return nil
 }
 
-// soundCopy looks for a blob that is durable and readable. What it finds holds while desk.forgotten stays as returned.
+// findIntactBlob returns the entry of a blob if it can be read and matches its hash, and the zero
+// blob otherwise. The entry is valid as long as sequencer.blobEpoch equals the returned epoch.
 func (l *Log) findIntactBlob(ctx context.Context, sum [32]byte) (b blob, epoch uint64) {
 	if l.beginCall(ctx) != nil {
 		return blob{}, 0
@@ -89,13 +92,13 @@ func (l *Log) findIntactBlob(ctx context.Context, sum [32]byte) (b blob, epoch u
 	if err == nil {
 		_, err = l.readBlob(&b)
 	}
-	if err != nil { // a new copy mends that
+	if err != nil { // Stage then writes a new copy, which repairs the blob.
 		return blob{}, 0
 	}
 	return b, epoch
 }
 
-// Staged returns what Stage kept.
+// Staged returns the content of a staged blob, or events.ErrNotFound.
 func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	if err := l.beginCall(ctx); err != nil {
 		return nil, err
@@ -110,11 +113,12 @@ func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 		if !errors.Is(err, events.ErrCorrupt) || b.extent == tried {
 			return data, err
 		}
-		tried = b.extent // Reclaim may just have erased this copy
+		tried = b.extent // Reclaim may have just erased this copy, so look the blob up again.
 	}
 }
 
-// findBlob says where a blob lies, or that it is removed. One that is on its way to the disk comes inline.
+// findBlob returns the entry of a blob; its removed method reports true if the blob does not exist.
+// A blob that is not yet durable is returned with its content inline.
 func (l *Log) findBlob(sum [32]byte) (b blob, err error) {
 	l.seq.mu.Lock()
 	known := l.seq.blob(sum)
@@ -141,7 +145,7 @@ func (l *Log) indexedBlob(sum [32]byte) (blob, error) {
 
 func (f frame) content() ([]byte, error) { return f.decompress(frameBlob, blobHeaderSize) }
 
-// content reads a blob and holds it against its name.
+// readBlob reads a blob's content and verifies it against its SHA-256.
 func (l *Log) readBlob(b *blob) (data []byte, err error) {
 	if b.removed() {
 		return nil, events.ErrNotFound
@@ -152,7 +156,7 @@ func (l *Log) readBlob(b *blob) (data []byte, err error) {
 		}
 	}
 	if sha256.Sum256(data) != b.sum {
-		return nil, fmt.Errorf("%w: blob %x is not what its name says", events.ErrCorrupt, b.sum)
+		return nil, fmt.Errorf("%w: blob %x does not match its SHA-256", events.ErrCorrupt, b.sum)
 	}
 	return data, nil
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
-// TestStagedBlobs outlive flushes and compactions, are copied, and go when they are removed.
+// TestStagedBlobs checks that staged blobs survive flushes and compactions, are included in
+// backups, and disappear when removed.
 func TestStagedBlobs(t *testing.T) {
 	l := open(t, t.TempDir(), Options{generationEntries: 10})
 	defer l.Close()
@@ -76,7 +77,8 @@ func TestStagedBlobs(t *testing.T) {
 	}
 }
 
-// TestReclaim: a removed blob is in no file of the log any more, and a backup that shared the file still has it.
+// TestReclaim checks that Reclaim erases a removed blob from the log's files but not from a backup
+// that shared them.
 func TestReclaim(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{generationEntries: 1})
@@ -106,6 +108,6 @@ func TestReclaim(t *testing.T) {
 		t.Errorf("copies of the removed, the large and the small blob, and of the removed one in the backup: %v", got)
 	}
 	if rep, err := Fsck(dir); err != nil || rep.Blobs != 2 {
-		t.Errorf("%+v, %v", rep, err)
+		t.Errorf("Fsck = %+v, %v; want 2 blobs", rep, err)
 	}
 }

@@ -10,39 +10,44 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// seen tells of most new streams that they are new, without asking the engine: three of seven appends of a short-lived job
-// begin a stream. The desk's lock guards it.
+// A streamFilter recognises most new streams as new without reading Pebble. This matters because
+// three of the seven appends of a short-lived job create a stream. The sequencer's lock guards it.
 //
-// Ids that sort by time fall into a gap behind those of their kind, which one look finds, however large the log is. Hashed ids
-// need filters that never miss a member, and these a scan of all streams. So the filters are made only once vain looks have
-// cost as much as that scan.
+// It uses two techniques. IDs that sort by time fall into a gap, an empty key range after the
+// existing streams with the same prefix. One lookup finds that gap, however large the log is.
+// Hashed IDs need Bloom filters, and building those requires a scan of all streams. The filters are
+// therefore built only after misses (lookups that find no stream) have cost as much as that scan.
 type streamFilter struct {
-	gaps       [8]gap // good until the next generation is dropped
-	nextGap    int    // which of them is replaced
-	drops      uint64 // generations dropped so far
-	streams    uint64 // about how many there are
-	missBudget uint64 // vain looks until the filters are made; 0: they are, or never will be
-	baseBudget uint64 // patience of an empty log
+	gaps       [8]gap // valid until the next generation is dropped
+	nextGap    int    // index of the gap to replace next
+	drops      uint64 // number of generations dropped so far
+	streams    uint64 // estimated number of streams
+	missBudget uint64 // misses left until the Bloom filters are built; 0 if they are built or disabled
+	baseBudget uint64 // missBudget of an empty log
 
-	seed    maphash.Seed
-	recent  *bloomFilter                // streams that were in a generation since then; nil: there are no filters
-	indexed atomic.Pointer[bloomFilter] // streams that the engine had; nil until all have been read
+	seed maphash.Seed
+	// streams that have been in memory since the filters were started; nil before that
+	recent  *bloomFilter
+	indexed atomic.Pointer[bloomFilter] // streams found by the scan of Pebble; nil until the scan completes
 }
 
 const (
-	// scanPerLookup is how many streams a scan reads in the time of one look that finds nothing in the cache.
+	// scanPerLookup is the number of streams that a scan reads in the time of one lookup that
+	// misses the cache.
 	scanPerLookup = 1024
-	// One vain look in forgivenPer streams does not count: gaps are found by such.
+	// streamsPerFreeMiss sets the refill rate of the miss budget: one miss per this many streams is
+	// free, because finding a gap costs a miss.
 	streamsPerFreeMiss = 64
 )
 
-// mostPatience is how many vain looks cost as much as the filters.
+// maxMissBudget returns the number of misses that cost as much as building the Bloom filters.
 func (s *streamFilter) maxMissBudget() uint64 { return s.baseBudget + s.streams/scanPerLookup }
 
-// gap is a range [from, to) of names of which the engine has none.
+// A gap is a range [from, to) of stream names that has no entries in Pebble.
 type gap struct{ from, to string }
 
-// add notes a stream that enters the young generation, and reports whether the engine may have it.
+// add records a stream that is entering the active generation, and reports whether Pebble may
+// contain it.
 func (s *streamFilter) add(stream string) bool {
 	if s.recent != nil {
 		h, indexed := maphash.String(s.seed, stream), s.indexed.Load()
@@ -60,7 +65,8 @@ func (s *streamFilter) inGap(stream string) bool {
 	return slices.ContainsFunc(s.gaps[:], func(g gap) bool { return g.from <= stream && stream < g.to })
 }
 
-// dropped follows a generation that only the engine knows from now on.
+// generationDropped updates the filter when g is dropped from memory. The gaps are cleared because
+// g's streams, which are now only in Pebble, may fall into them.
 func (s *streamFilter) generationDropped(g *generation) {
 	clear(s.gaps[:])
 	s.drops++
@@ -70,33 +76,35 @@ func (s *streamFilter) generationDropped(g *generation) {
 	}
 }
 
-// lookup is what the engine knows of a stream that is in no generation.
+// A lookup is the result of searching Pebble for a stream that is in neither generation.
 type lookup struct {
 	head head
-	gap  gap // begins with the stream if the engine lacks it, else zero
+	gap  gap // starts at the stream if Pebble does not contain it; otherwise zero
 }
 
-// lookUp reads the engine. It does not need the desk's lock.
+// lookUp searches Pebble for a stream. The sequencer need not be locked.
 func (l *Log) lookUp(stream string) (found lookup, err error) {
 	next, err := l.firstStreamFrom(stream)
 	if err == nil && next != stream {
 		return lookup{head: head{stream: stream}, gap: gap{stream, next}}, nil
 	}
-	if found.head, err = l.indexedHead(stream); err != nil { // a damaged neighbour does not count against this stream
+	// An error above is ignored, because it may come from a corrupt key of the next stream.
+	if found.head, err = l.indexedHead(stream); err != nil {
 		return found, fmt.Errorf("event log: stream %q: %w", stream, err)
 	}
 	return found, nil
 }
 
-// admit puts a stream that was looked up into the young generation, unless another call has done so. The desk must be locked,
-// and no generation may have been dropped since the lookup began.
+// installLookup adds a looked-up stream to the active generation, unless another call has already
+// done so. The sequencer must be locked, and no generation may have been dropped since the lookup
+// began.
 func (l *Log) installLookup(found lookup) {
 	seq, s, stream := &l.seq, &l.seq.filter, found.head.stream
 	if seq.inMemory(stream) {
 		return
 	}
 	seq.addHead(&found.head)
-	s.add(stream) // the filters may have been made during the lookup
+	s.add(stream) // The Bloom filters may have been started during the lookup.
 	if found.gap == (gap{}) || s.inGap(stream) {
 		return
 	}
@@ -107,8 +115,9 @@ func (l *Log) installLookup(found lookup) {
 	s.missBudget -= min(s.missBudget, 1)
 }
 
-// enterWith is enter for a call that judges streams: when it returns nil, each stream's head is in a generation. It reads the
-// engine with the desk unlocked, so that a slow read delays no other append and no commit.
+// lockWithHeads is like lockForWrite, but also ensures that the head of each part's stream is in
+// memory. It reads Pebble with the sequencer unlocked, so a slow read delays neither other appends
+// nor commits.
 func (l *Log) lockWithHeads(ctx context.Context, parts []part) error {
 	seq := &l.seq
 	var found []lookup
@@ -117,7 +126,7 @@ func (l *Log) lockWithHeads(ctx context.Context, parts []part) error {
 		if err := l.lockForWrite(ctx); err != nil {
 			return err
 		}
-		if drops == seq.filter.drops { // otherwise the engine may have learned more about these streams
+		if drops == seq.filter.drops { // Otherwise the lookups may be stale and are repeated.
 			for _, f := range found {
 				l.installLookup(f)
 			}
@@ -140,7 +149,8 @@ func (l *Log) lockWithHeads(ctx context.Context, parts []part) error {
 	}
 }
 
-// resolve reports whether a stream's head is known without the engine. The desk must be locked.
+// resolveInMemory reports whether the stream's head is known without reading Pebble. If the filter
+// shows that the stream is new, it adds an empty head. The sequencer must be locked.
 func (seq *sequencer) resolveInMemory(stream string) bool {
 	if seq.inMemory(stream) {
 		return true
@@ -166,7 +176,8 @@ func (l *Log) lookUpAll(ctx context.Context, streams []string) (found []lookup, 
 	return found, nil
 }
 
-// streamFrom is the engine's first stream that is not before this one, or a name behind all.
+// firstStreamFrom returns the first stream name in Pebble that sorts at or after stream, or keysEnd
+// if there is none.
 func (l *Log) firstStreamFrom(stream string) (string, error) {
 	next := keysEnd
 	err := l.withIterator(streamKey(nil, stream, 0), []byte(streamsEnd), func(it *pebble.Iterator) error {
@@ -180,7 +191,8 @@ func (l *Log) firstStreamFrom(stream string) (string, error) {
 	return next, err
 }
 
-// makeFilters begins them with the streams that the engine may still lack.
+// buildBloomFilters adds the streams of both generations, which may not be in Pebble yet, to a new
+// Bloom filter, and starts the scan of Pebble. The sequencer must be locked.
 func (l *Log) buildBloomFilters() {
 	if l.beginCall(context.Background()) != nil {
 		return
@@ -195,11 +207,14 @@ func (l *Log) buildBloomFilters() {
 	go l.scanIndexedStreams(s.streams)
 }
 
-// learn reads the streams that are in the engine, about so many. It runs in a goroutine of its own, which ends with the log.
+// scanIndexedStreams builds the Bloom filter of the streams in Pebble, given an estimate of their
+// number. It runs in its own goroutine and stops early if the log is closed.
 func (l *Log) scanIndexedStreams(streams uint64) {
 	defer l.calls.Done()
 	indexed := new(bloomFilter)
-	indexed.grow(int(min(streams+streams/16, maxBloomMembers))) // more come meanwhile, and one too many would triple its size
+	// Leave headroom for streams added during the scan, because overflowing the first layer would
+	// triple the filter's size.
+	indexed.grow(int(min(streams+streams/16, maxBloomMembers)))
 	err := eachKey(l.db, streamPrefix, streamsEnd, func(k, _ []byte) error {
 		stream, rev, err := parseStreamKey(k)
 		if err == nil && rev == 0 {
@@ -210,7 +225,7 @@ func (l *Log) scanIndexedStreams(streams uint64) {
 		}
 		return err
 	})
-	if err == nil { // whoever needs a damaged stream reports it
+	if err == nil { // A corrupt key is not reported here, but by the call that needs its stream.
 		l.seq.filter.indexed.Store(indexed)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
-// TestSieve holds the one promise of the filter, and that it is of use.
+// TestBloomFilter checks that the filter has no false negatives and few false positives.
 func TestBloomFilter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var s bloomFilter
@@ -32,29 +32,30 @@ func TestBloomFilter(t *testing.T) {
 	})
 	s := streamFilter{seed: maphash.MakeSeed(), recent: new(bloomFilter)}
 	s.indexed.Store(new(bloomFilter))
-	const n = firstLayerMembers + 1000 // two layers
+	const n = firstLayerMembers + 1000 // enough for two layers
 	for i := range n {
 		s.add(fmt.Sprint("member-", i))
 	}
 	falsePositives := 0
 	for i := range n {
 		if !s.add(fmt.Sprint("member-", i)) {
-			t.Fatalf("member %d never existed", i)
+			t.Fatalf("member %d is reported as new", i)
 		}
 		if s.add(fmt.Sprint("stranger-", i)) {
 			falsePositives++
 		}
 	}
 	if falsePositives > n/400 {
-		t.Errorf("%d of %d strangers pass", falsePositives, n)
+		t.Errorf("%d false positives among %d non-members", falsePositives, n)
 	}
 	full := bloomFilter{full: true}
 	if full.add(1); !full.has(2) {
-		t.Error("a full filter denies")
+		t.Error("a full filter reports a hash as absent")
 	}
 }
 
-// TestNoStreamIsBegunTwice, be it in a generation, in the engine, beside a gap, or from before the filters or the start.
+// TestNoStreamIsCreatedTwice checks that an existing stream is always recognised: in a generation,
+// in Pebble, next to a gap, and when it predates the Bloom filters or a restart.
 func TestNoStreamIsCreatedTwice(t *testing.T) {
 	for seed := range uint64(8) {
 		rng, begun := rand.New(rand.NewPCG(seed, 0)), map[string]bool{}
@@ -64,12 +65,12 @@ func TestNoStreamIsCreatedTwice(t *testing.T) {
 			must(t, err)
 			for i := range 600 {
 				stream := fmt.Sprintf("%c-%04d", 'a'+rng.IntN(2), rng.IntN(1000))
-				if i%2 == 0 { // nearly in order
+				if i%2 == 0 { // These names are nearly sorted.
 					stream = fmt.Sprintf("b-%04d", (600*round+i)/4+rng.IntN(12))
 				}
 				_, err := l.Append(t.Context(), stream, events.Absent, eventstest.Draft("A"))
 				if begun[stream] && !errors.Is(err, events.ErrConflict) || !begun[stream] && err != nil {
-					t.Fatalf("seed %d, round %d: %s, begun before: %v: %v", seed, round, stream, begun[stream], err)
+					t.Fatalf("seed %d, round %d: stream %s, existed: %v, append: %v", seed, round, stream, begun[stream], err)
 				}
 				begun[stream] = true
 			}
@@ -78,7 +79,8 @@ func TestNoStreamIsCreatedTwice(t *testing.T) {
 	}
 }
 
-// TestOnlyHashedNamesNeedFilters, and with them a scan of all streams.
+// TestOnlyHashedNamesNeedFilters checks that sorted names never trigger the Bloom filters and their
+// scan of all streams.
 func TestOnlyHashedNamesNeedFilters(t *testing.T) {
 	for _, hashed := range []bool{false, true} {
 		l, err := Open("log", Options{fs: vfs.NewMem(), generationEntries: 1024, missesBeforeBloom: 50})
@@ -100,7 +102,8 @@ func TestOnlyHashedNamesNeedFilters(t *testing.T) {
 	}
 }
 
-// TestPatienceIsNotSavedUp: after ten million jobs whose ids sort by time, the first large pipeline soon gets its filters.
+// TestMissBudgetIsCapped checks that the Bloom filters are still built promptly for the first large
+// pipeline after ten million jobs with time-sorted IDs.
 func TestMissBudgetIsCapped(t *testing.T) {
 	s, g := streamFilter{baseBudget: 4096, missBudget: 4096}, new(generation)
 	g.heads.used = 10_000
@@ -108,7 +111,7 @@ func TestMissBudgetIsCapped(t *testing.T) {
 		s.generationDropped(g)
 	}
 	if s.missBudget < 4096 || s.missBudget > 40_000 {
-		t.Errorf("%d vain looks until the filters are made", s.missBudget)
+		t.Errorf("miss budget = %d, want 4096 to 40000", s.missBudget)
 	}
 }
 
@@ -127,7 +130,7 @@ func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
 	l, err := Open("log", opts)
 	must(t, err)
 	defer func() { must(t, l.Close()) }()
-	churn := func() { // pushes every other stream out of memory
+	churn := func() { // churn pushes all other streams out of memory.
 		for range 200 {
 			_, err := l.Append(t.Context(), "busy", events.Any, eventstest.Draft("A"))
 			must(t, err)
@@ -139,7 +142,7 @@ func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
 	must(t, l.db.Flush())
 	l.iterators.expire()
 	for !l.db.Metrics().Table.InitialStatsCollectionComplete || l.db.Metrics().Table.PendingStatsCollectionCount > 0 {
-		runtime.Gosched() // the engine reads a new table once by itself
+		runtime.Gosched() // Pebble reads each new table once to collect statistics.
 	}
 
 	block.Store(true)
@@ -155,7 +158,7 @@ func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
 		t.Fatal("appends waited for the index read of another stream")
 	}
 	l.seq.mu.Lock()
-	l.seq.addHead(&head{stream: "cold", next: 1}) // as a second, faster lookup would
+	l.seq.addHead(&head{stream: "cold", next: 1}) // Simulate a second, faster lookup.
 	l.seq.mu.Unlock()
 	_, err = l.Append(t.Context(), "cold", events.At(0), eventstest.Draft("Early"))
 	churn()

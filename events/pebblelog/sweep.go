@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// StagedBefore yields the sums of the blobs that were last staged before the given time.
+// StagedBefore yields the SHA-256 sums of the blobs that were last staged before the given time.
 func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error] {
 	return readSeq(ctx, l, func(emit func([32]byte) error) error {
 		return l.eachBlob(func(b *blob) error {
@@ -25,7 +25,7 @@ func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte
 	})
 }
 
-// eachBlob shows every blob once.
+// eachBlob calls each once for every existing blob.
 func (l *Log) eachBlob(each func(*blob) error) error {
 	recent := map[[32]byte]blob{}
 	l.seq.mu.Lock()
@@ -52,7 +52,8 @@ func (l *Log) eachBlob(each func(*blob) error) error {
 	})
 }
 
-// eachKey goes through a range of keys. It takes a new iterator now and then, so that a slow caller keeps no old files.
+// eachKey calls each for every key in [lower, upper). It replaces its iterator periodically, so
+// that a slow caller does not keep obsolete tables on disk.
 func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) error {
 	const atOnce = 4096
 	for from := []byte(lower); from != nil; {
@@ -78,8 +79,8 @@ func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) e
 	return nil
 }
 
-// Unstage removes a blob, unless it was staged again at or after the given time. It tells whether it did. The bytes stay in
-// their segment until Reclaim.
+// Unstage removes a blob unless it was staged again at or after the given time, and reports whether
+// it removed the blob. The content stays in its segment until Reclaim runs.
 func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (removed bool, err error) {
 	seq := &l.seq
 	err = l.runWrite(ctx, nil, func() error {
@@ -101,8 +102,9 @@ func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (remo
 	return removed && err == nil, err
 }
 
-// Reclaim erases removed blobs, and surplus copies of others, from the segments that are in no archive. A segment that has
-// some is replaced by a file with holes in their place, so that no address changes, and no backup that shares the old file.
+// Reclaim erases removed blobs and duplicate copies of blobs from the segments that are not
+// archived. It replaces each affected segment with a sparse file that has holes where the blobs
+// were. Addresses therefore stay the same, and a backup that shares the old file is not modified.
 func (l *Log) Reclaim(ctx context.Context) error {
 	if err := l.beginCall(ctx); err != nil {
 		return err
@@ -149,7 +151,8 @@ func (l *Log) reclaim(ctx context.Context, n uint32) error {
 	if err != nil || !hasNewHoles {
 		return err
 	}
-	if err := l.runWrite(ctx, nil, func() error { return nil }); err != nil { // what has made them unused must be durable first
+	// The writes that made these blobs unused must be durable before the blobs are erased.
+	if err := l.runWrite(ctx, nil, func() error { return nil }); err != nil {
 		return err
 	}
 	name := l.segments.path(n)
@@ -160,7 +163,8 @@ func (l *Log) reclaim(ctx context.Context, n uint32) error {
 	return renameIntoPlace(l.opts.fs, name)
 }
 
-// addHole joins neighbours: a file system frees whole pages only.
+// addHole appends next to holes. It merges adjacent holes, because a file system frees only whole
+// pages.
 func addHole(holes []extent, next extent) []extent {
 	if n := len(holes) - 1; n >= 0 && holes[n].offset+holes[n].size == next.offset && holes[n].size+next.size < maxFrame {
 		holes[n].size += next.size
@@ -169,7 +173,8 @@ func addHole(holes []extent, next extent) []extent {
 	return append(holes, next)
 }
 
-// copy writes a segment up to an address into a new file, with erased frames in the holes, and syncs it.
+// copy writes a segment, up to the address end, to the new file name and syncs it. Each hole is
+// replaced by a frameErased.
 func (s *segments) copy(name string, end address, holes []extent) (err error) {
 	seg, err := s.acquire(end.segment)
 	if err != nil {

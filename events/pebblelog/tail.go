@@ -8,17 +8,18 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// tellEvery is after how many records that were filtered out a tail tells its place.
+// progressEvery is the number of filtered-out records after which a tail reports its position.
 const progressEvery = 512
 
-// tailRoom is how many records of a tail share one piece of memory.
+// tailBatch is the number of a tail's records that share one allocation.
 const tailBatch = 16
 
-// Tail yields the events after a position and then follows the log. What was just written comes from the system's cache.
+// Tail yields the events after the given position and then follows new appends. It reads from the
+// segments, where recent writes are served by the page cache.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return readSeq(ctx, l, func(emit func(events.Tick) error) (err error) {
 		at, reported, live := uint64(after), uint64(after), false
-		var buf []events.Record // made for many at a time
+		var buf []events.Record // allocated for up to tailBatch records at a time
 		record := func(r events.Record) error {
 			if len(buf) == cap(buf) {
 				buf = make([]events.Record, 0, min(l.durable.Load()+1-uint64(r.Pos), tailBatch))
@@ -42,7 +43,9 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 }
 
 func (l *Log) awaitDurable(ctx context.Context, after uint64) error {
-	wake := l.tails.next() // taken before the end is read: what comes in between closes it
+	// Get the channel before reading the durable position, so that a commit in between is not
+	// missed.
+	wake := l.tails.next()
 	if l.durable.Load() <= after {
 		select {
 		case <-wake:
@@ -53,10 +56,10 @@ func (l *Log) awaitDurable(ctx context.Context, after uint64) error {
 	return l.stopError(ctx)
 }
 
-// news wakes the tails. The news itself is in Log.durable.
+// A notifier wakes the waiting tails when Log.durable advances.
 type notifier struct {
 	mu   sync.Mutex
-	wake chan struct{} // not nil while a tail waits; guarded by mu
+	wake chan struct{} // non-nil while a tail waits; guarded by mu
 }
 
 func (n *notifier) notify() {
@@ -68,7 +71,7 @@ func (n *notifier) notify() {
 	}
 }
 
-// next returns a channel that is closed when something becomes durable after this call.
+// next returns a channel that is closed when more events become durable.
 func (n *notifier) next() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
-// TestTombstoneOutlivesTheProcess ends streams with and without a past, opens the log again and checks it.
+// TestTombstoneSurvivesReopen tombstones an existing and a new stream, and checks both after
+// reopening the log.
 func TestTombstoneSurvivesReopen(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{})
@@ -24,7 +25,7 @@ func TestTombstoneSurvivesReopen(t *testing.T) {
 		t.Fatal(err)
 	}
 	if rep, err := Fsck(dir); err != nil || rep.Events != 4 || rep.Streams != 2 {
-		t.Errorf("%+v, %v", rep, err)
+		t.Errorf("Fsck = %+v, %v", rep, err)
 	}
 	l = open(t, dir, Options{})
 	defer l.Close()

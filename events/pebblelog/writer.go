@@ -8,32 +8,34 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A sync of a file that has grown writes its size and its blocks too, which takes half as long again. So a small group that
-// reaches the end of the file brings zeros for the next ones to overwrite. For large groups that would only double the bytes.
+// Syncing a file that has grown also writes its size and block allocation, which takes about 50%
+// longer. A small group that reaches the end of the file therefore writes zeros after itself, for
+// the next groups to overwrite. Large groups do not, since that would only double the bytes
+// written.
 const (
 	smallGroup = 8 << 10
 	zerosAhead = 64 << 10
 	pageSize   = 4 << 10
 )
 
-// segmentWriter appends groups to the last segment. The committer owns it.
+// A segmentWriter appends groups to the last segment. The committer owns it.
 //
-// It never writes to a segment that it has not begun: what a crash has torn stays behind the end that the next segment
-// names, and a backup may share every segment but the last.
+// It writes only to segments that it created itself. A write torn by a crash thus stays beyond the
+// end that the next segment's header records, and a backup can share every segment except the last.
 type segmentWriter struct {
 	fs       vfs.FS
 	segments *segments
-	limit    uint32 // bytes after which a segment ends
+	limit    uint32 // size in bytes after which a new segment is started
 
 	tip           tip
-	file          vfs.File // nil: none was begun
+	file          vfs.File // nil until the first segment is created
 	salt          uint32
-	size          uint32 // up to which zeros were written
-	avgGroupBytes int    // bytes of recent groups, a moving average
+	size          uint32 // offset up to which the file is filled with zeros
+	avgGroupBytes int    // moving average of the bytes per group
 	out           []byte
 }
 
-// write makes a group durable, and notes in it where its frames lie.
+// write writes and syncs a group, and records the locations of its frames in g.
 func (w *segmentWriter) write(g *group, micros int64) error {
 	if w.file == nil || w.tip.end.offset >= w.limit || g.roll {
 		if err := w.beginSegment(); err != nil {
@@ -69,7 +71,7 @@ func (w *segmentWriter) write(g *group, micros int64) error {
 	return nil
 }
 
-// put writes at the tip.
+// writeAtTip writes b at the end of the log and, if groups are small, extends the file with zeros.
 func (w *segmentWriter) writeAtTip(b []byte) error {
 	_, err := w.file.WriteAt(b, int64(w.tip.end.offset))
 	w.avgGroupBytes += (len(b) - w.avgGroupBytes) / 16
@@ -77,7 +79,8 @@ func (w *segmentWriter) writeAtTip(b []byte) error {
 	if end <= w.size || w.avgGroupBytes >= smallGroup {
 		return err
 	}
-	// Page by page: Linux caches one long write as one large page, and each sync would go through all of it.
+	// Write one page at a time. Linux caches a long write as one large page, and every sync would
+	// then process all of it.
 	zeros := make([]byte, pageSize)
 	for w.size = end; w.size < end+zerosAhead && err == nil; w.size += pageSize - w.size%pageSize {
 		_, err = w.file.WriteAt(zeros[w.size%pageSize:], int64(w.size))
@@ -85,7 +88,8 @@ func (w *segmentWriter) writeAtTip(b []byte) error {
 	return err
 }
 
-// begin starts the next segment. It gets its name when its first frame is durable.
+// beginSegment creates the next segment. The file gets its final name after its first frame is
+// durable.
 func (w *segmentWriter) beginSegment() (err error) {
 	if err := w.close(); err != nil {
 		return err
@@ -130,7 +134,7 @@ func (w *segmentWriter) close() error {
 	return file.Close()
 }
 
-// giveName renames an unfinished file or folder, durably.
+// renameIntoPlace renames name+tempSuffix to name and syncs the parent directory.
 func renameIntoPlace(fs vfs.FS, name string) error {
 	if err := fs.Rename(name+tempSuffix, name); err != nil {
 		return err
@@ -138,7 +142,7 @@ func renameIntoPlace(fs vfs.FS, name string) error {
 	return syncDir(fs, filepath.Dir(name))
 }
 
-// makeDir makes a folder in one that is there, durably.
+// makeDir creates a directory and syncs its parent, which must already exist.
 func makeDir(fs vfs.FS, dir string) error {
 	if err := fs.MkdirAll(dir, 0o700); err != nil {
 		return err
