@@ -76,7 +76,7 @@ func (pg *ledgerPages) summary(ctx context.Context, q *pageRequest) (any, error)
 		{Name: "Height", Value: formatCount(now.GetHeight()), Href: linkBlocks()},
 		{Name: "Accounts", Value: formatCount(now.GetAccounts()), Href: linkAccounts()},
 		{Name: "Validators", Value: formatCount(len(now.GetValidators().GetValidators())), Href: linkLedger() + "#validators"},
-		{Name: "Pending transactions", Value: formatCount(now.GetConsensus().GetPending()), Href: linkTransactions()},
+		{Name: "Transactions pending on this node", Value: formatCount(now.GetConsensus().GetPending()), Href: linkTransactions()},
 	}
 	v.setSettlement(now.GetSettlement())
 	return v, nil
