@@ -73,7 +73,7 @@ func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, o
 		return err
 	}
 	if !c.hasRole(byAdmin) && !secrecy.Ends(v.job.State) {
-		return fmt.Errorf("%w: it is %s", errHidden, plain(v.job.State.String(), "JOB_STATE_"))
+		return fmt.Errorf("%w: it is %s", errHidden, enumName(v.job.State.String(), "JOB_STATE_"))
 	}
 	if err := a.audits.acquire(ctx); err != nil {
 		return err

@@ -57,7 +57,7 @@ func (v *jobView) isDeadLetterOrDiscarded() bool {
 }
 
 func (v *jobView) notDeadLetterError() error {
-	err := fmt.Errorf("%w: job %s is %s, not a dead letter", errNotFound, v.job.Id, plain(v.job.State.String(), "JOB_STATE_"))
+	err := fmt.Errorf("%w: job %s is %s, not a dead letter", errNotFound, v.job.Id, enumName(v.job.State.String(), "JOB_STATE_"))
 	if v.job.ReplacedBy != "" {
 		err = fmt.Errorf("%w: it was replaced by job %s", err, v.job.ReplacedBy)
 	}
@@ -75,7 +75,7 @@ func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDe
 	if !v.isDeadLetterOrDiscarded() {
 		return nil, v.notDeadLetterError()
 	}
-	slots, err := a.readSlots(ctx, req.Id, v.first, v.slots)
+	slots, err := a.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {
 		switch {
 		case r.Slot != *slot:
 		case r.Output == nil:
-			return nil, fmt.Errorf("slot %d: %w: it ended with %s", *slot, errNoOutput, plain(r.Status.String(), "RESULT_STATUS_"))
+			return nil, fmt.Errorf("slot %d: %w: it ended with %s", *slot, errNoOutput, enumName(r.Status.String(), "RESULT_STATUS_"))
 		case !v.canReadOutputs(c):
 			return nil, fmt.Errorf("slot %d: %w", *slot, errHidden)
 		default:

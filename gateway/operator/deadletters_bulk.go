@@ -263,7 +263,7 @@ func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successo
 		return fmt.Errorf("pipeline: %w", err)
 	}
 	if p.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-		return fmt.Errorf("%w: %s is %s", pipeline.ErrEnded, spec.Pipeline, plain(p.p.State.String(), "PIPELINE_STATE_"))
+		return fmt.Errorf("%w: %s is %s", pipeline.ErrEnded, spec.Pipeline, enumName(p.p.State.String(), "PIPELINE_STATE_"))
 	}
 	if spec.Stage != p.p.Stage || p.idle {
 		return fmt.Errorf("%w: %s has continued without chunk %d of stage %d", errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)

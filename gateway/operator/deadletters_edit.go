@@ -258,7 +258,7 @@ func labelText(labels []*eventv1.Label) string {
 }
 
 func outputText(o *eventv1.OutputSpec) string {
-	text := plain(o.GetDtype().String(), "ELEMENT_TYPE_")
+	text := enumName(o.GetDtype().String(), "ELEMENT_TYPE_")
 	if len(o.GetShape()) > 0 {
 		text += fmt.Sprint(o.Shape)
 	}

@@ -182,7 +182,7 @@ func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*opera
 	if err != nil {
 		return nil, err
 	}
-	slots, err := a.readSlots(ctx, req.Id, v.first, v.slots)
+	slots, err := a.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
 	if err != nil {
 		return nil, err
 	}
@@ -215,11 +215,11 @@ func (a *API) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest)
 	if err != nil {
 		return nil, err
 	}
-	slots, err := a.readSlots(ctx, req.Id, v.first, v.slots)
+	slots, err := a.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
 	if err != nil {
 		return nil, err
 	}
-	lines := v.story(slots)
+	lines := v.explain(slots)
 	if v.job.State == operatorv1.JobState_JOB_STATE_OPEN {
 		more, err := a.deps.Orchestrator.Explain(ctx, req.Id)
 		if err != nil {
@@ -237,7 +237,7 @@ func (a *API) DownloadResult(ctx context.Context, req *operatorv1.DownloadResult
 		return err
 	}
 	if v.job.State != operatorv1.JobState_JOB_STATE_VERIFIED {
-		return fmt.Errorf("%w: it is %s", errUndecided, plain(v.job.State.String(), "JOB_STATE_"))
+		return fmt.Errorf("%w: it is %s", errUndecided, enumName(v.job.State.String(), "JOB_STATE_"))
 	}
 	return a.sendContent(ctx, v.job.Verdict.GetOutput(), func(part []byte) error {
 		return out.Send(&operatorv1.DownloadResultResponse{Data: part})

@@ -16,12 +16,12 @@ import (
 
 // jobView folds a job's facts into what people read. It decides nothing.
 type jobView struct {
-	job      *operatorv1.Job
-	first    uint32 // the first slot; a ringer's need not be 0
-	slots    uint32 // one more than the last slot ever opened
-	deadAtUs int64
-	asked    bool // the referee, which has not answered
-	rounds   []*operatorv1.DeadLetterRound
+	job             *operatorv1.Job
+	firstSlot       uint32 // the first slot; a ringer's need not be 0
+	endSlot         uint32 // one more than the last slot ever opened
+	deadAtUs        int64
+	awaitingReferee bool // the referee, which has not answered
+	rounds          []*operatorv1.DeadLetterRound
 }
 
 func (v *jobView) apply(f events.Fact, atUs int64) {
@@ -34,16 +34,16 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	case *eventv1.JobSubmitted:
 		j.Spec, j.Policy = secrecy.WithoutAnswer(f.Spec), f.Policy
 		j.State, j.SubmittedUs, j.Wave, j.Round = operatorv1.JobState_JOB_STATE_OPEN, atUs, 1, 1
-		v.first, v.slots = f.FirstSlot, f.FirstSlot+f.Slots
+		v.firstSlot, v.endSlot = f.FirstSlot, f.FirstSlot+f.Slots
 	case *eventv1.ReplicaReturned:
 		j.Replicas = append(j.Replicas, f)
 	case *eventv1.WaveOpened:
 		j.Wave = f.Wave
-		v.slots = max(v.slots, f.FirstSlot+f.Slots)
+		v.endSlot = max(v.endSlot, f.FirstSlot+f.Slots)
 	case *eventv1.RefereeRequested:
-		v.asked = !f.Again
+		v.awaitingReferee = !f.Again
 	case *eventv1.RefereeDecided:
-		v.asked = false
+		v.awaitingReferee = false
 	case *eventv1.TaskVerified:
 		j.State, j.DecidedUs, j.Verdict = operatorv1.JobState_JOB_STATE_VERIFIED, atUs, f
 	case *eventv1.JobDeadLettered:
@@ -52,7 +52,7 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	case *eventv1.JobRequeued:
 		j.State, j.DecidedUs, j.DeadLetter = operatorv1.JobState_JOB_STATE_OPEN, 0, nil
 		j.Round, j.Wave = f.Round, 1
-		v.slots = max(v.slots, f.FirstSlot+f.Slots)
+		v.endSlot = max(v.endSlot, f.FirstSlot+f.Slots)
 	case *eventv1.JobCancelled:
 		j.State, j.DecidedUs = operatorv1.JobState_JOB_STATE_CANCELLED, atUs
 		j.EndedBy, j.EndedReason = f.By, f.Reason

@@ -34,7 +34,7 @@ func (r *LedgerRefusal) Error() string {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE:
 		return "the sender's balance does not cover the fee"
 	}
-	return "transaction would fail: " + plain(r.Code.String(), "RECEIPT_CODE_")
+	return "transaction would fail: " + enumName(r.Code.String(), "RECEIPT_CODE_")
 }
 
 // SubmitTransaction forwards a transaction to the validators and, if wait_ms is set, waits for the

@@ -220,7 +220,7 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 		return err
 	}
 	if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-		return fmt.Errorf("%w: it is %s", errNotCompleted, plain(v.p.State.String(), "PIPELINE_STATE_"))
+		return fmt.Errorf("%w: it is %s", errNotCompleted, enumName(v.p.State.String(), "PIPELINE_STATE_"))
 	}
 	at := uint64(0) // offset in the concatenated output
 	for _, chunk := range slices.Sorted(maps.Keys(v.outputs)) {

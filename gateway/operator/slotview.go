@@ -25,7 +25,7 @@ func newSlotView(slot uint32) *slotView {
 	return &slotView{slot: &operatorv1.Slot{Slot: slot, State: "waiting"}}
 }
 
-func (v *slotView) last() *operatorv1.Attempt {
+func (v *slotView) lastAttempt() *operatorv1.Attempt {
 	if len(v.attempts) == 0 {
 		v.attempts = append(v.attempts, &operatorv1.Attempt{Slot: v.slot.Slot})
 	}
@@ -34,7 +34,7 @@ func (v *slotView) last() *operatorv1.Attempt {
 
 func (v *slotView) end(state, outcome string, atUs int64) {
 	v.slot.State, v.slot.Detail = state, outcome
-	if a := v.last(); a.EndedUs == 0 {
+	if a := v.lastAttempt(); a.EndedUs == 0 {
 		a.EndedUs = atUs
 		if a.Outcome == "" {
 			a.Outcome = outcome
@@ -52,26 +52,26 @@ func (v *slotView) apply(f events.Fact, atUs int64) {
 	case *eventv1.TaskAcked:
 		v.slot.State = "running"
 	case *eventv1.AckTimedOut:
-		v.last().Outcome = "ack_timed_out"
+		v.lastAttempt().Outcome = "ack_timed_out"
 	case *eventv1.ExecutionTimedOut:
-		v.last().Outcome = "execution_timed_out"
+		v.lastAttempt().Outcome = "execution_timed_out"
 	case *eventv1.ResultRejected:
-		v.last().Outcome, v.last().Rejected = "result_rejected", f.Reason
+		v.lastAttempt().Outcome, v.lastAttempt().Rejected = "result_rejected", f.Reason
 	case *eventv1.AssignmentStripped:
-		why := "stripped_" + plain(f.Reason.String(), "STRIP_REASON_")
+		why := "stripped_" + enumName(f.Reason.String(), "STRIP_REASON_")
 		if f.Detail != "" {
 			why += ": " + f.Detail
 		}
 		v.end("waiting", why, atUs)
 		v.slot.Worker = nil
 	case *eventv1.ResultReturned:
-		outcome := plain(f.Status.String(), "RESULT_STATUS_")
+		outcome := enumName(f.Status.String(), "RESULT_STATUS_")
 		if f.Misfit != 0 {
 			outcome = "misfit"
 		}
 		v.end("returned", "returned_"+outcome, atUs)
 	case *eventv1.AssignmentDeadLettered:
-		v.slot.State, v.slot.Detail = "dead_lettered", plain(f.Reason.String(), "SLOT_FAILURE_")
+		v.slot.State, v.slot.Detail = "dead_lettered", enumName(f.Reason.String(), "SLOT_FAILURE_")
 	case *eventv1.AssignmentCancelled:
 		if v.slot.State == "waiting" {
 			v.slot.State, v.slot.Detail = "cancelled", f.Reason
@@ -82,7 +82,7 @@ func (v *slotView) apply(f events.Fact, atUs int64) {
 }
 
 // plain is an enum value's name for people: JOB_STATE_OPEN becomes open.
-func plain(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
+func enumName(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
 
 // readSlots folds the slots [first, opened) of a job, or the last of them.
 func (a *API) readSlots(ctx context.Context, job string, first, opened uint32) ([]*slotView, error) {

@@ -30,12 +30,12 @@ func (v *workerView) apply(f events.Fact, atUs int64) {
 	case *eventv1.ChallengePassed:
 		w.Proven = f.Proven
 	case *eventv1.ChallengeFailed:
-		v.last = "challenge failed: " + plain(f.Reason.String(), "REJECTION_REASON_")
+		v.last = "challenge failed: " + enumName(f.Reason.String(), "REJECTION_REASON_")
 	case *eventv1.WorkerAdmitted:
 		w.Tier, w.Proven, v.rejected, v.last = f.Tier, f.Proven, false, ""
 	case *eventv1.AdmissionRejected:
 		v.rejected, w.Tier = true, 0
-		v.last = plain(f.Reason.String(), "REJECTION_REASON_") + ": " + f.Detail
+		v.last = enumName(f.Reason.String(), "REJECTION_REASON_") + ": " + f.Detail
 	case *eventv1.TierChanged:
 		w.Tier, v.last = f.To, f.Why
 	case *eventv1.WorkerConnected:

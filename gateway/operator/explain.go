@@ -10,10 +10,10 @@ import (
 )
 
 // story tells what became of a job, one sentence a line.
-func (v *jobView) story(slots []*slotView) []string {
+func (v *jobView) explain(slots []*slotView) []string {
 	j := v.job
 	lines := []string{fmt.Sprintf("submitted %s by tenant %s: %s, %d replicas, margin %d",
-		stamp(j.SubmittedUs), j.Spec.Tenant, plain(j.Spec.Kind.String(), "JOB_KIND_"), j.Policy.GetRedundancy(), j.Policy.GetMargin())}
+		formatTime(j.SubmittedUs), j.Spec.Tenant, enumName(j.Spec.Kind.String(), "JOB_KIND_"), j.Policy.GetRedundancy(), j.Policy.GetMargin())}
 	if j.Spec.Pipeline != "" {
 		lines = append(lines, fmt.Sprintf("chunk %d of stage %d of pipeline %s", j.Spec.Chunk, j.Spec.Stage, j.Spec.Pipeline))
 	}
@@ -21,12 +21,12 @@ func (v *jobView) story(slots []*slotView) []string {
 		lines = append(lines, fmt.Sprintf("round %d, wave %d: earlier replicas did not agree or did not come", j.Round, j.Wave))
 	}
 	for _, s := range slots {
-		lines = append(lines, s.story())
+		lines = append(lines, s.explain())
 	}
 	switch j.State {
 	case operatorv1.JobState_JOB_STATE_VERIFIED:
-		line := fmt.Sprintf("verified %s by %s: %d agree, %d contradicted", stamp(j.DecidedUs),
-			plain(j.Verdict.GetBasis().String(), "VERDICT_BASIS_"), len(j.Verdict.GetAgreeing()), len(j.Verdict.GetContradicted()))
+		line := fmt.Sprintf("verified %s by %s: %d agree, %d contradicted", formatTime(j.DecidedUs),
+			enumName(j.Verdict.GetBasis().String(), "VERDICT_BASIS_"), len(j.Verdict.GetAgreeing()), len(j.Verdict.GetContradicted()))
 		if often := j.Verdict.GetCheckedPerMillion(); often > 0 {
 			line += fmt.Sprintf("; the referee checks %s like it", allowance.Often(often))
 		}
@@ -35,21 +35,21 @@ func (v *jobView) story(slots []*slotView) []string {
 		}
 		lines = append(lines, line)
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
-		lines = append(lines, fmt.Sprintf("dead-lettered %s: %s: %s", stamp(j.DecidedUs),
-			plain(j.DeadLetter.GetReason().String(), "DEAD_LETTER_REASON_"), j.DeadLetter.GetDetail()))
+		lines = append(lines, fmt.Sprintf("dead-lettered %s: %s: %s", formatTime(j.DecidedUs),
+			enumName(j.DeadLetter.GetReason().String(), "DEAD_LETTER_REASON_"), j.DeadLetter.GetDetail()))
 	case operatorv1.JobState_JOB_STATE_OPEN:
-		if v.asked {
+		if v.awaitingReferee {
 			lines = append(lines, "open: the referee computes it, or will when it has time (referee_cpu_ms_per_minute)")
 			break
 		}
 		lines = append(lines, "open: no verdict yet")
 	default:
-		lines = append(lines, plain(j.State.String(), "JOB_STATE_")+" "+stamp(j.DecidedUs))
+		lines = append(lines, enumName(j.State.String(), "JOB_STATE_")+" "+formatTime(j.DecidedUs))
 	}
 	return lines
 }
 
-func (v *slotView) story() string {
+func (v *slotView) explain() string {
 	s := v.slot
 	var line strings.Builder
 	line.WriteString(fmt.Sprintf("slot %d: %s", s.Slot, s.State))
@@ -70,4 +70,4 @@ func (v *slotView) story() string {
 	return line.String()
 }
 
-func stamp(us int64) string { return time.UnixMicro(us).UTC().Format(time.RFC3339) }
+func formatTime(us int64) string { return time.UnixMicro(us).UTC().Format(time.RFC3339) }
