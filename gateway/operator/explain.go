@@ -9,7 +9,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// story tells what became of a job, one sentence a line.
+// explain describes the job's history for ExplainJob, one statement per line.
 func (v *jobView) explain(slots []*slotView) []string {
 	j := v.job
 	lines := []string{fmt.Sprintf("submitted %s by tenant %s: %s, %d replicas, margin %d",
@@ -18,7 +18,7 @@ func (v *jobView) explain(slots []*slotView) []string {
 		lines = append(lines, fmt.Sprintf("chunk %d of stage %d of pipeline %s", j.Spec.Chunk, j.Spec.Stage, j.Spec.Pipeline))
 	}
 	if j.Round > 1 || j.Wave > 1 && !j.Policy.GetInTurn() || j.Wave > 2 {
-		lines = append(lines, fmt.Sprintf("round %d, wave %d: earlier replicas did not agree or did not come", j.Round, j.Wave))
+		lines = append(lines, fmt.Sprintf("round %d, wave %d: earlier replicas disagreed or returned no result", j.Round, j.Wave))
 	}
 	for _, s := range slots {
 		lines = append(lines, s.explain())
@@ -28,10 +28,10 @@ func (v *jobView) explain(slots []*slotView) []string {
 		line := fmt.Sprintf("verified %s by %s: %d agree, %d contradicted", formatTime(j.DecidedUs),
 			enumName(j.Verdict.GetBasis().String(), "VERDICT_BASIS_"), len(j.Verdict.GetAgreeing()), len(j.Verdict.GetContradicted()))
 		if often := j.Verdict.GetCheckedPerMillion(); often > 0 {
-			line += fmt.Sprintf("; the referee checks %s like it", allowance.Often(often))
+			line += fmt.Sprintf("; the referee checks %s such verdicts", allowance.Often(often))
 		}
 		if j.Verdict.GetCorrects() {
-			line += "; another result had been accepted before, which was wrong"
+			line += "; this corrects a wrong result that had been accepted earlier"
 		}
 		lines = append(lines, line)
 	case operatorv1.JobState_JOB_STATE_DEAD_LETTERED:
@@ -39,7 +39,7 @@ func (v *jobView) explain(slots []*slotView) []string {
 			enumName(j.DeadLetter.GetReason().String(), "DEAD_LETTER_REASON_"), j.DeadLetter.GetDetail()))
 	case operatorv1.JobState_JOB_STATE_OPEN:
 		if v.awaitingReferee {
-			lines = append(lines, "open: the referee computes it, or will when it has time (referee_cpu_ms_per_minute)")
+			lines = append(lines, "open: the referee is computing the job, or is waiting for CPU budget (referee_cpu_ms_per_minute)")
 			break
 		}
 		lines = append(lines, "open: no verdict yet")

@@ -14,13 +14,13 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// jobView folds a job's facts into what people read. It decides nothing.
+// jobView is a job's state as the API shows it, folded from the job's facts.
 type jobView struct {
 	job             *operatorv1.Job
-	firstSlot       uint32 // the first slot; a ringer's need not be 0
-	endSlot         uint32 // one more than the last slot ever opened
+	firstSlot       uint32 // not necessarily 0 for a ringer
+	endSlot         uint32 // one past the highest slot number ever opened
 	deadAtUs        int64
-	awaitingReferee bool // the referee, which has not answered
+	awaitingReferee bool // the referee was asked to decide the job and has not answered
 	rounds          []*operatorv1.DeadLetterRound
 }
 
@@ -62,8 +62,9 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	}
 }
 
-// hideOutputs takes away what the caller must not see: the results of a job that may still be computed, and every
-// result from those who see no content.
+// hideOutputs removes the outputs that the caller must not see. The replicas' outputs are hidden
+// while the job may still be computed, and all outputs are hidden from roles that may not read
+// content.
 func (v *jobView) hideOutputs(c *caller) {
 	if secrecy.Ends(v.job.State) && c.hasRole(submitters) {
 		return
@@ -84,7 +85,8 @@ func withoutOutput(f *eventv1.TaskVerified) *eventv1.TaskVerified {
 	return out
 }
 
-// readFacts yields a stream's facts with their times until do says stop.
+// readFacts calls do for each fact of a stream, with its record, until do returns false. It returns
+// errNotFound if the stream does not exist.
 func (a *API) readFacts(ctx context.Context, stream string, span events.Span, do func(events.Fact, events.Record) bool) error {
 	for r, err := range a.deps.Log.Read(ctx, stream, span) {
 		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
@@ -104,7 +106,8 @@ func (a *API) readFacts(ctx context.Context, stream string, span events.Span, do
 	return nil
 }
 
-// readJob folds a job, or says that it does not exist for the caller.
+// readJob returns a job's state, or errNotFound if the job does not exist or the caller may not
+// access it.
 func (a *API) readJob(ctx context.Context, c *caller, id string) (*jobView, error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
@@ -124,7 +127,8 @@ func (a *API) readJob(ctx context.Context, c *caller, id string) (*jobView, erro
 	return v, nil
 }
 
-// jobSpec reads whose job it is from the first fact.
+// jobSpec returns a job's spec from its first fact, or errNotFound if the job does not exist or the
+// caller may not access it.
 func (a *API) jobSpec(ctx context.Context, c *caller, id string) (*eventv1.JobSpec, error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
@@ -146,7 +150,8 @@ func (a *API) jobSpec(ctx context.Context, c *caller, id string) (*eventv1.JobSp
 	return spec, nil
 }
 
-// jobUpdate is what the last facts of a job say, as a watch tells it; nil when they change nothing.
+// jobUpdate returns the update for the last of the facts that changes the job's state, or nil if
+// none does. A submission yields no update.
 func jobUpdate(id string, facts []events.Fact) *operatorv1.JobUpdate {
 	for i := len(facts) - 1; i >= 0; i-- {
 		switch f := facts[i].(type) {

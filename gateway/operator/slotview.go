@@ -12,10 +12,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxShownSlots bounds the slots of one answer: those opened last.
+// maxShownSlots is the maximum number of slots in one response. The most recently opened slots are
+// shown.
 const maxShownSlots = 64
 
-// slotView folds a slot's facts into its state and the history of its attempts.
+// slotView is a slot's state and the history of its attempts, folded from the slot's facts.
 type slotView struct {
 	slot     *operatorv1.Slot
 	attempts []*operatorv1.Attempt
@@ -81,10 +82,10 @@ func (v *slotView) apply(f events.Fact, atUs int64) {
 	}
 }
 
-// plain is an enum value's name for people: JOB_STATE_OPEN becomes open.
+// enumName formats the name of an enum value for display. For example, JOB_STATE_OPEN becomes open.
 func enumName(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
 
-// readSlots folds the slots [first, opened) of a job, or the last of them.
+// readSlots returns the job's slots in [first, opened), or only the last maxShownSlots of them.
 func (a *API) readSlots(ctx context.Context, job string, first, opened uint32) ([]*slotView, error) {
 	first = max(min(first, opened), opened-min(opened, maxShownSlots))
 	views := make([]*slotView, 0, opened-first)
@@ -95,7 +96,7 @@ func (a *API) readSlots(ctx context.Context, job string, first, opened uint32) (
 			v.apply(f, r.Time.UnixMicro())
 			return true
 		})
-		if err != nil && !errors.Is(err, errNotFound) { // a slot without facts waits for its first worker
+		if err != nil && !errors.Is(err, errNotFound) { // A slot without facts is waiting for its first worker.
 			return nil, fmt.Errorf("slot %d: %w", slot, err)
 		}
 		views = append(views, v)
