@@ -13,7 +13,7 @@ import (
 )
 
 // gone is an address where nobody listens, nor will: it is the near end of a connection.
-func gone(t *testing.T) string {
+func deadAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,25 +29,25 @@ func gone(t *testing.T) string {
 }
 
 // closing is a process that can serve nobody, and counts who asked.
-func closing(t *testing.T) (at string, asked *atomic.Int32) {
-	asked = new(atomic.Int32)
+func unavailableServer(t *testing.T) (address string, requests *atomic.Int32) {
+	requests = new(atomic.Int32)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		asked.Add(1)
+		requests.Add(1)
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusServiceUnavailable)
 		_, _ = w.Write([]byte(`{"code":"unavailable","message":"the server is closing"}`))
 	}))
 	t.Cleanup(s.Close)
-	return s.URL, asked
+	return s.URL, requests
 }
 
-func TestAnotherAddressAnswers(t *testing.T) {
+func TestFailoverToNextAddress(t *testing.T) {
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
-	id := submitted(t, s, "x")
-	busy, asked := closing(t)
+	id := submitEcho(t, s, "x")
+	busy, asked := unavailableServer(t)
 	here := s.world.URL
-	for _, first := range []string{gone(t), busy} {
+	for _, first := range []string{deadAddress(t), busy} {
 		for _, args := range [][]string{{"job", "list"}, {"job", "describe", id}, {"status"}, {"module", "admit", "echo.wasm"}} {
 			if code := s.shardy(append([]string{"--address", first + "," + here}, args...)); code != 0 {
 				t.Errorf("%v at %s: exit code %d: %s", args, first, code, s.err)
@@ -58,18 +58,18 @@ func TestAnotherAddressAnswers(t *testing.T) {
 		t.Error("nobody asked the first address")
 	}
 
-	if code := s.shardy([]string{"--address", gone(t) + "," + here, "job", "cancel", id, "--yes"}); code != 0 {
+	if code := s.shardy([]string{"--address", deadAddress(t) + "," + here, "job", "cancel", id, "--yes"}); code != 0 {
 		t.Errorf("an order that nobody has heard is not given to the next: exit code %d: %s", code, s.err)
 	}
 }
 
 // TestOrdersAreNotRepeated: one that somebody may have heard is not given to another without a request id.
-func TestOrdersAreNotRepeated(t *testing.T) {
+func TestNonIdempotentCallsDoNotFailOver(t *testing.T) {
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
-	submitted(t, s, "x")
-	first, _ := closing(t)
-	second, asked := closing(t)
+	submitEcho(t, s, "x")
+	first, _ := unavailableServer(t)
+	second, asked := unavailableServer(t)
 	key := s.env["KEY"]
 	if code := s.shardy([]string{"--address", first + "," + second, "worker", "drain", key, "--yes"}); code != core.ExitUnavailable ||
 		!strings.Contains(s.err, first+" may have done it or not") || asked.Load() != 0 {
@@ -79,7 +79,7 @@ func TestOrdersAreNotRepeated(t *testing.T) {
 
 func TestErrorNamesAllAddresses(t *testing.T) {
 	s := newScript(t)
-	a, b := "http://"+gone(t), "http://"+gone(t)
+	a, b := "http://"+deadAddress(t), "http://"+deadAddress(t)
 	for _, args := range [][]string{{"job", "list"}, {"job", "watch"}, {"event", "tail"}, {"worker", "drain", s.env["KEY"], "--yes"}} {
 		code := s.shardy(append([]string{"--json", "--address", a + "," + b}, args...))
 		if code != core.ExitUnavailable || strings.Count(s.err, a+": ") != 1 || strings.Count(s.err, b+": ") != 1 || !strings.Contains(s.err, `"code":"unavailable"`) {
@@ -89,11 +89,11 @@ func TestErrorNamesAllAddresses(t *testing.T) {
 }
 
 // TestSubmittedOnce: the first address takes the work, and is gone before it can say so.
-func TestSubmittedOnce(t *testing.T) {
+func TestFailoverSubmitsJobOnce(t *testing.T) {
 	s := newScript(t)
-	module := admitted(t, s)
+	module := admitEcho(t, s)
 	s.write("payload", []byte("x"))
-	p := newWeakProxy(t, s.world.URL)
+	p := newFlakyProxy(t, s.world.URL)
 	p.mu.Lock()
 	p.budgets = []int64{1}
 	p.mu.Unlock()
@@ -110,12 +110,12 @@ func TestSubmittedOnce(t *testing.T) {
 }
 
 // TestWatchGoesOnElsewhere: the process that told of a job ends, and another one tells the rest.
-func TestWatchGoesOnElsewhere(t *testing.T) {
+func TestWatchResumesAtNextAddress(t *testing.T) {
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
-	id := submitted(t, s, "x")
-	a, b := newWeakProxy(t, s.world.URL), newWeakProxy(t, s.world.URL)
-	out, code := s.started(t.Context(), "--address", a.url+","+b.url, "job", "watch", id)
+	id := submitEcho(t, s, "x")
+	a, b := newFlakyProxy(t, s.world.URL), newFlakyProxy(t, s.world.URL)
+	out, code := s.start(t.Context(), "--address", a.url+","+b.url, "job", "watch", id)
 	eventually(t, "the watch tells that the job is open", func() bool { return strings.Contains(out.String(), "open") })
 	if b.connections() != 0 {
 		t.Error("the second address was asked although the first one answers")

@@ -26,7 +26,7 @@ import (
 )
 
 // echoed is the world's module over some input: what an honest worker returns.
-func echoed(t *testing.T, input string) (module []byte, fuel uint64) {
+func meteredEchoModule(t *testing.T, input string) (module []byte, fuel uint64) {
 	t.Helper()
 	module, err := wasm.Rewrite(operatortest.EchoModule, wasm.Options{})
 	if err != nil {
@@ -54,7 +54,7 @@ func mkCases(t *testing.T, dir string) string {
 	t.Helper()
 	const input = "an input that is echoed"
 	w := audittest.New(t)
-	module, fuel := echoed(t, input)
+	module, fuel := meteredEchoModule(t, input)
 	id := w.Submitted(func(s *eventv1.SubmitJob) {
 		s.Spec.Module, s.Spec.Input = w.Blob(module).Sha256, w.Blob([]byte(input))
 	})
@@ -62,11 +62,11 @@ func mkCases(t *testing.T, dir string) string {
 	for i := 0; len(w.Tasks) > 0; i++ {
 		task := w.Take(0)
 		w.Ack(task)
-		said := output
+		answer := output
 		if i == 1 {
-			said = "a lie"
+			answer = "a lie"
 		}
-		w.Answer(task, said, func(c *eventv1.ReturnResult) {
+		w.Answer(task, answer, func(c *eventv1.ReturnResult) {
 			c.Fuel = fuel
 			spec := w.SpecOf(task)
 			c.Attestation = proof.Statement{

@@ -30,7 +30,7 @@ func treeKey() string {
 }
 
 // treeFolder is the data folder of an orchestrator that has stopped: a log, and the signed tree over it.
-func treeFolder(t *testing.T) string {
+func signedDataDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "server.key"), treeSeed, 0o600); err != nil {
@@ -126,7 +126,7 @@ func shardy(t *testing.T, want int, args ...string) (out, errOut string) {
 }
 
 // resaved are files with a text as editors save it again.
-func resaved(t *testing.T, text []byte) (files []string) {
+func editorVariants(t *testing.T, text []byte) (files []string) {
 	t.Helper()
 	windows := bytes.ReplaceAll(text, []byte("\n"), []byte("\r\n"))
 	for i, data := range []string{"\ufeff" + string(text), string(windows), string(text) + "\n", "\ufeff" + string(windows) + "\r\n", string(text[:len(text)-1])} {
@@ -140,8 +140,8 @@ func resaved(t *testing.T, text []byte) (files []string) {
 }
 
 // TestTamperedDataFolder: one byte of one record is changed by someone who knows the format, and audit verify names it.
-func TestTamperedDataFolder(t *testing.T) {
-	dir := treeFolder(t)
+func TestVerifyFindsTamperedRecord(t *testing.T) {
+	dir := signedDataDir(t)
 	out, _ := shardy(t, core.ExitOK, "audit", "verify", "--data-dir", dir)
 	if !strings.Contains(out, "clean") || !strings.Contains(out, "1400 events") {
 		t.Errorf("%s", out)
@@ -155,7 +155,7 @@ func TestTamperedDataFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	shardy(t, core.ExitOK, "audit", "verify", "--data-dir", dir, "--checkpoint", checkpoint)
-	for _, saved := range resaved(t, kept[0].Signed) {
+	for _, saved := range editorVariants(t, kept[0].Signed) {
 		shardy(t, core.ExitOK, "audit", "verify", "--data-dir", dir, "--checkpoint", saved)
 	}
 
@@ -203,7 +203,7 @@ func TestTamperedDataFolder(t *testing.T) {
 
 // TestProveAndVerify: a proof made on one machine is checked on another, which has the public key and nothing else.
 func TestProveAndVerify(t *testing.T) {
-	dir := treeFolder(t)
+	dir := signedDataDir(t)
 	proof := filepath.Join(t.TempDir(), "record.tlog-proof")
 	_, errOut := shardy(t, core.ExitOK, "audit", "prove", "--data-dir", dir, "--stream", "assignment-3", "--revision", "17", "--out", proof)
 	if !strings.Contains(errOut, treeKey()) {
@@ -235,7 +235,7 @@ func TestProveAndVerify(t *testing.T) {
 			t.Errorf("%s", out)
 		}
 	}
-	for _, saved := range resaved(t, text) {
+	for _, saved := range editorVariants(t, text) {
 		shardy(t, core.ExitOK, "audit", "verify-proof", saved, "--key", treeKey())
 	}
 	shardy(t, core.ExitRefused, "audit", "verify-proof", proof, "--key", strings.Repeat("ab", 32))
@@ -251,8 +251,8 @@ func TestProveAndVerify(t *testing.T) {
 	shardy(t, core.ExitFailed, "audit", "verify-proof", forged, "--key", treeKey())
 }
 
-func TestTreeUsage(t *testing.T) {
-	dir := treeFolder(t)
+func TestAuditVerifyExitCodes(t *testing.T) {
+	dir := signedDataDir(t)
 	shardy(t, core.ExitUsage, "audit", "verify")
 	shardy(t, core.ExitNotFound, "audit", "verify", "--data-dir", dir+"/none")
 	shardy(t, core.ExitUsage, "audit", "verify", "--data-dir", dir, "--key", "no key")

@@ -51,8 +51,8 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	p.BoolVar(&a.Yes, "yes", false, "do not ask before something that cannot be undone")
 	p.DurationVar(&a.Timeout, "timeout", 0, "give up after this time, for example 30s (0: never)")
 	root.AddGroup(
-		&cobra.Group{ID: groupWork, Title: "Work:"}, &cobra.Group{ID: groupRun, Title: "Operate:"},
-		&cobra.Group{ID: groupLook, Title: "Look into things:"}, &cobra.Group{ID: groupLedger, Title: "Share a ledger:"},
+		&cobra.Group{ID: groupWork, Title: "Work:"}, &cobra.Group{ID: groupOperate, Title: "Operate:"},
+		&cobra.Group{ID: groupInspect, Title: "Look into things:"}, &cobra.Group{ID: groupLedger, Title: "Share a ledger:"},
 		&cobra.Group{ID: groupSelf, Title: "This program:"},
 	)
 	add := func(group string, cmds ...*cobra.Command) {
@@ -63,35 +63,35 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	}
 	add(groupWork, workcmd.RunCommand(a), infercmd.Command(a), examplecmd.Command(a), workcmd.JobCommand(a),
 		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), wasmcmd.WasmCommand(a), wasmcmd.GPUCommand(a))
-	add(groupRun, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
+	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
-	add(groupLook, admincmd.AssignmentCommand(a), admincmd.EventCommand(a), logcmd.Command(a), auditcmd.Command(a))
+	add(groupInspect, admincmd.AssignmentCommand(a), admincmd.EventCommand(a), logcmd.Command(a), auditcmd.Command(a))
 	add(groupLedger, ledgercmd.LedgerCommand(a), ledgercmd.GenesisCommand(a), admincmd.MeshCommand(a))
 	add(groupSelf, admincmd.ContextCommand(a), admincmd.VersionCommand(a))
 	core.TrackInputFlags(root)
-	graft(root, extra)
+	addExtraCommands(root, extra)
 	core.WrapUsageErrors(root)
 	core.ReadNumbers(root)
-	offerNames(a, root)
+	addCompletions(a, root)
 	core.FitHelp(root, core.TerminalWidth(out))
 	return root, a
 }
 
 // graft adds commands from outside. One that has the name of a noun here takes its place and its verbs: shardy worker
 // runs a worker, shardy worker list lists them.
-func graft(root *cobra.Command, extra []*cobra.Command) {
+func addExtraCommands(root *cobra.Command, extra []*cobra.Command) {
 	for _, c := range extra {
-		for _, own := range root.Commands() {
-			if own.Name() != c.Name() {
+		for _, existing := range root.Commands() {
+			if existing.Name() != c.Name() {
 				continue
 			}
-			verbs := own.Commands()
-			own.RemoveCommand(verbs...)
-			c.AddCommand(verbs...)
-			root.RemoveCommand(own)
+			subcommands := existing.Commands()
+			existing.RemoveCommand(subcommands...)
+			c.AddCommand(subcommands...)
+			root.RemoveCommand(existing)
 		}
 		if c.GroupID == "" {
-			c.GroupID = groupRun
+			c.GroupID = groupOperate
 		}
 		root.AddCommand(c)
 	}
@@ -99,10 +99,10 @@ func graft(root *cobra.Command, extra []*cobra.Command) {
 
 // The groups of the help.
 const (
-	groupWork = "work"
-	groupRun  = "operate"
-	groupLook = "look"
-	groupSelf = "self"
+	groupWork    = "work"
+	groupOperate = "operate"
+	groupInspect = "look"
+	groupSelf    = "self"
 
 	groupLedger = "ledger"
 )

@@ -13,13 +13,13 @@ import (
 )
 
 // trio is a cluster of anna, who answers, bert, who drains when asked, and carl, who is doubted.
-type trio struct{ draining bool }
+type fakeCluster struct{ draining bool }
 
 func serveCluster(t *testing.T) string {
-	return operatortest.StartWith(t, scriptConfig(), func(d *operator.Deps) { d.Cluster = new(trio) }).URL
+	return operatortest.StartWith(t, scriptConfig(), func(d *operator.Deps) { d.Cluster = new(fakeCluster) }).URL
 }
 
-func (c *trio) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
+func (c *fakeCluster) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
 	res := &operatorv1.GetClusterResponse{
 		Node: "anna", Member: true,
 		Members: []*operatorv1.ClusterMember{
@@ -41,7 +41,7 @@ func (c *trio) GetCluster(context.Context, *operatorv1.GetClusterRequest) (*oper
 	return res, nil
 }
 
-func (c *trio) DrainNode(_ context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
+func (c *fakeCluster) DrainNode(_ context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
 	if req.Node != "bert" {
 		return nil, fmt.Errorf("%w: %s", operator.ErrNoNode, req.Node)
 	}

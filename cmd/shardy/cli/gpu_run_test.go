@@ -10,20 +10,20 @@ import (
 )
 
 // TestCardByLibrary computes a kernel on the card that a library reaches, and measures it.
-func TestCardByLibrary(t *testing.T) {
+func TestGPUThroughLibrary(t *testing.T) {
 	library := os.Getenv("WEBGPU_LIBRARY")
 	if library == "" {
 		t.Skip("WEBGPU_LIBRARY names no library with the interface webgpu.h")
 	}
-	var out, said bytes.Buffer
+	var out, stderr bytes.Buffer
 	const primes = "../../../actors/admission/kernel/testdata/primes.wgsl"
-	code := run(t.Context(), []string{"gpu", "run", primes, "--gpu", library, "--check"}, bytes.NewReader(make([]byte, 4)), &out, &said, os.Getenv)
-	if want := []byte{6542 & 255, 6542 >> 8, 0, 0}; code != core.ExitOK || !bytes.Equal(out.Bytes(), want) || !strings.Contains(said.String(), "the processor computes the same") {
-		t.Errorf("exit code %d, %v\n%s", code, out.Bytes(), &said)
+	code := run(t.Context(), []string{"gpu", "run", primes, "--gpu", library, "--check"}, bytes.NewReader(make([]byte, 4)), &out, &stderr, os.Getenv)
+	if want := []byte{6542 & 255, 6542 >> 8, 0, 0}; code != core.ExitOK || !bytes.Equal(out.Bytes(), want) || !strings.Contains(stderr.String(), "the processor computes the same") {
+		t.Errorf("exit code %d, %v\n%s", code, out.Bytes(), &stderr)
 	}
 	out.Reset()
-	code = run(t.Context(), []string{"gpu", "bench", "--gpu", library, "--json"}, nil, &out, &said, os.Getenv)
+	code = run(t.Context(), []string{"gpu", "bench", "--gpu", library, "--json"}, nil, &out, &stderr, os.Getenv)
 	if code != core.ExitOK || !strings.Contains(out.String(), `"agrees":true`) {
-		t.Errorf("exit code %d, %s\n%s", code, &out, &said)
+		t.Errorf("exit code %d, %s\n%s", code, &out, &stderr)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // TestUsageErrorsHelp: what is missing, too much or misspelt is named.
-func TestUsageErrorsHelp(t *testing.T) {
+func TestUsageErrorsNameTheMistake(t *testing.T) {
 	for line, want := range map[string]string{
 		"jbo list":                   `unknown command "jbo" for "shardy": did you mean job?`,
 		"job descrbe x":              `unknown command "descrbe" for "shardy job": did you mean describe?`,

@@ -9,11 +9,11 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 )
 
-func TestInferOnCards(t *testing.T) {
+func TestInferOnGPU(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("halved.onnx", infertest.HalvingNetwork.Bytes())
-	s.write("line.onnx", line.Bytes())
+	s.write("line.onnx", linearNetwork.Bytes())
 	s.write("x.csv", []byte("1,2\n3,-4\n100,0.2\n"))
 	s.expect(t, 0, "can compute it: see --card", "infer", "halved.onnx")
 	s.expect(t, 0, `"card":true`, "infer", "halved.onnx", "--json")
@@ -29,7 +29,7 @@ func TestInferOnCards(t *testing.T) {
 }
 
 // The example's network takes bytes and gives sums; its pictures travel as bytes, too.
-func TestInferPicturesOnCards(t *testing.T) {
+func TestInferImagesOnGPU(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("fashion.onnx", examples.Fashion)

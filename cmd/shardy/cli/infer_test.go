@@ -14,14 +14,14 @@ import (
 )
 
 // line is a network that gives [a, b] -> [a + 10 b, a - b].
-var line = onnxtest.Graph{
+var linearNetwork = onnxtest.Graph{
 	Inputs: []onnxtest.Port{onnxtest.In("x", "batch", 2)}, Outputs: []onnxtest.Port{onnxtest.In("y", "batch", 2)},
 	Nodes:   []onnxtest.Node{{Op: "MatMul", In: "x w", Out: "y"}},
 	Weights: map[string]onnxtest.Tensor{"w": onnxtest.Floats([]int{2, 2}, 1, 1, 10, -1)},
 }
 
 // colors is a classifier: it gives the mean of each colour.
-var colors = onnxtest.Graph{
+var colorNetwork = onnxtest.Graph{
 	Inputs: []onnxtest.Port{onnxtest.In("picture", 1, 3, 8, 8)}, Outputs: []onnxtest.Port{onnxtest.In("scores")},
 	Nodes: []onnxtest.Node{{Op: "GlobalAveragePool", In: "picture", Out: "mean"}, {Op: "Flatten", In: "mean", Out: "scores"}},
 }
@@ -36,14 +36,14 @@ func (s *script) expect(t *testing.T, code int, want string, args ...string) {
 
 func TestInferDescribes(t *testing.T) {
 	s := newScript(t)
-	s.write("line.onnx", line.Bytes())
-	unknown := line
+	s.write("line.onnx", linearNetwork.Bytes())
+	unknown := linearNetwork
 	unknown.Nodes = []onnxtest.Node{{Op: "Unheard", In: "x", Out: "y"}}
 	s.write("unknown.onnx", unknown.Bytes())
-	open := line
+	open := linearNetwork
 	open.Inputs = []onnxtest.Port{onnxtest.In("x", "rows", "columns", 2)}
 	s.write("open.onnx", open.Bytes())
-	s.write("half.onnx", line.Bytes()[:100])
+	s.write("half.onnx", linearNetwork.Bytes()[:100])
 	s.expect(t, 0, "one sample:  8 operations", "infer", "line.onnx")
 	s.expect(t, 0, `"parameters":4,"computable":true,"operations":8`, "infer", "line.onnx", "--json")
 	s.expect(t, 0, `node "the y" (Unheard): this operator is not supported`, "infer", "unknown.onnx")
@@ -57,7 +57,7 @@ func TestInferDescribes(t *testing.T) {
 func TestInferNumbers(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
-	s.write("line.onnx", line.Bytes())
+	s.write("line.onnx", linearNetwork.Bytes())
 	s.write("plain.csv", []byte("a,b\n1,2\n3,4.5\n"))
 	s.write("excel.csv", []byte("\ufeffa;b\r\n1;2\r\n3;4,5"))
 	s.write("bare.csv", []byte("1,2\n"))
@@ -70,8 +70,8 @@ func TestInferNumbers(t *testing.T) {
 	s.expect(t, 0, `"samples":2`, "infer", "line.onnx", "--input", "plain.csv", "-o", "out.npy", "--json", "--timeout", "15m")
 	s.expect(t, 0, `{"outputs":{"y":[[33,49.5]]},"sample":"2"}`, "infer", "line.onnx", "--input", "out.npy", "--format", "json", "--timeout", "15m")
 
-	two := line
-	two.Inputs = append([]onnxtest.Port{{Name: "bias", Type: 1}}, line.Inputs...)
+	two := linearNetwork
+	two.Inputs = append([]onnxtest.Port{{Name: "bias", Type: 1}}, linearNetwork.Inputs...)
 	two.Nodes = []onnxtest.Node{{Op: "MatMul", In: "x w", Out: "a"}, {Op: "Add", In: "a bias", Out: "y"}}
 	s.write("two.onnx", two.Bytes())
 	s.expect(t, 0, "1,121,99\n", "infer", "two.onnx", "--input", "plain.csv", "--set", "bias=100", "--timeout", "15m")
@@ -93,12 +93,12 @@ func TestInferNumbers(t *testing.T) {
 	}
 }
 
-func TestInferPictures(t *testing.T) {
+func TestInferImages(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
-	s.write("colors.onnx", colors.Bytes())
+	s.write("colors.onnx", colorNetwork.Bytes())
 	s.write("names.txt", []byte("red\r\ngreen\r\nblue\r\n"))
-	picture := func(c color.Color) image.Image {
+	solidImage := func(c color.Color) image.Image {
 		p := image.NewRGBA(image.Rect(0, 0, 30, 20))
 		for i := range 600 {
 			p.Set(i%30, i/30, c)
@@ -106,10 +106,10 @@ func TestInferPictures(t *testing.T) {
 		return p
 	}
 	var a, b bytes.Buffer
-	if err := png.Encode(&a, picture(color.RGBA{51, 0, 255, 255})); err != nil {
+	if err := png.Encode(&a, solidImage(color.RGBA{51, 0, 255, 255})); err != nil {
 		t.Fatal(err)
 	}
-	if err := jpeg.Encode(&b, picture(color.RGBA{0, 255, 0, 255}), &jpeg.Options{Quality: 100}); err != nil {
+	if err := jpeg.Encode(&b, solidImage(color.RGBA{0, 255, 0, 255}), &jpeg.Options{Quality: 100}); err != nil {
 		t.Fatal(err)
 	}
 	s.write("photos/a.png", a.Bytes())

@@ -6,7 +6,7 @@ import (
 )
 
 // TestNoNumberIsForgotten: every number flag of every command reads numbers alike.
-func TestNoNumberIsForgotten(t *testing.T) {
+func TestCommandsUseSharedNumberSyntax(t *testing.T) {
 	root := NewRoot()
 	c, _, err := root.Find([]string{"job", "list"})
 	if err != nil {

@@ -59,7 +59,7 @@ func TestNoCommandOverwritesItsInput(t *testing.T) {
 	} {
 		s.check(line, core.ExitUsage, "would overwrite")
 	}
-	s.write("colors.onnx", colors.Bytes())
+	s.write("colors.onnx", colorNetwork.Bytes())
 	s.check("infer colors.onnx --input photos -o copies/a", core.ExitUsage, "would overwrite")
 	s.expectNothingSubmitted()
 	if _, err := os.Stat("photos/new"); err == nil {
@@ -128,10 +128,10 @@ func TestFailedFilesAreNamed(t *testing.T) {
 func TestInferReportsWhatItLeavesOut(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
-	s.write("line.onnx", line.Bytes())
+	s.write("line.onnx", linearNetwork.Bytes())
 	s.write("typo.csv", []byte("1,2o\n3,4\n"))
 	s.check("infer line.onnx --input typo.csv --timeout 1m", core.ExitOK, `line 1 of typo.csv is left out as a header, because "2o" is not a number`)
-	s.write("colors.onnx", colors.Bytes())
+	s.write("colors.onnx", colorNetwork.Bytes())
 	s.write("photos/Thumbs.db", nil)
 	s.write("photos/.a.png", nil)
 	s.check("infer colors.onnx --input photos", core.ExitUsage, "photos/Thumbs.db is left out")

@@ -18,28 +18,28 @@ import (
 )
 
 // crooked is an orchestrator that answers for runs of blocks in its own way.
-type crooked struct {
+type ledgerProxy struct {
 	op.LedgerServiceClient // of an honest one
-	runs                   func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error)
+	getBlocks              func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error)
 }
 
-func (c crooked) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
-	return c.runs(ctx, c.LedgerServiceClient, req)
+func (c ledgerProxy) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
+	return c.getBlocks(ctx, c.LedgerServiceClient, req)
 }
 
 // bend puts a crooked orchestrator in front of the honest one, until the test ends.
-func (d *desk) bend(t *testing.T, runs func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error)) {
+func (d *ledgerFixture) interceptGetBlocks(t *testing.T, getBlocks func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error)) {
 	honest := d.w.url
 	mux := http.NewServeMux()
-	mux.Handle(op.NewLedgerServiceHandler(crooked{op.NewLedgerServiceClient(http.DefaultClient, honest), runs}))
+	mux.Handle(op.NewLedgerServiceHandler(ledgerProxy{op.NewLedgerServiceClient(http.DefaultClient, honest), getBlocks}))
 	s := httptest.NewServer(mux)
 	t.Cleanup(func() { s.Close(); d.w.url = honest })
 	d.w.url = s.URL
 }
 
 // TestRunsOfAnySize: an orchestrator may answer fewer blocks than it is asked for, but not none and not more.
-func TestRunsOfAnySize(t *testing.T) {
-	d := newDesk(t)
+func TestVerifyChecksBatchSizes(t *testing.T) {
+	d := newLedgerFixture(t)
 	d.grow(23, 1)
 	for name, tt := range map[string]struct {
 		code int
@@ -56,7 +56,7 @@ func TestRunsOfAnySize(t *testing.T) {
 		"turned over": {core.ExitFailed, "block 1 is bad", func(res *operatorv1.GetBlocksResponse) { b := res.Blocks; b[0], b[1] = b[1], b[0] }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d.bend(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
+			d.interceptGetBlocks(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
 				res, err := honest.GetBlocks(ctx, req)
 				if err == nil {
 					tt.bend(res)
@@ -72,15 +72,15 @@ func TestRunsOfAnySize(t *testing.T) {
 }
 
 // TestVerifyAcrossRuns names a bad block far from the first, and does not wait for what it has asked for beyond it.
-func TestVerifyAcrossRuns(t *testing.T) {
-	d := newDesk(t)
+func TestVerifyFindsBadBlockInLaterBatch(t *testing.T) {
+	d := newLedgerFixture(t)
 	d.grow(600, 0)
-	d.w.spoils(func(height uint64, b *operator.LedgerBlock) {
+	d.w.setCorruptBlock(func(height uint64, b *operator.LedgerBlock) {
 		if height == 300 {
 			b.Block.Certificate = nil
 		}
 	})
-	d.bend(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
+	d.interceptGetBlocks(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
 		if req.From <= 300 {
 			return honest.GetBlocks(ctx, req)
 		}
@@ -94,11 +94,11 @@ func TestVerifyAcrossRuns(t *testing.T) {
 }
 
 // TestVerifyWhatCannotBeRead: where the reading ends, the command says at which block, and does not call the rest good.
-func TestVerifyWhatCannotBeRead(t *testing.T) {
-	d := newDesk(t)
+func TestVerifyReportsUnreadableBlock(t *testing.T) {
+	d := newLedgerFixture(t)
 	d.grow(600, 0)
 	var asked atomic.Int64
-	d.bend(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
+	d.interceptGetBlocks(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
 		if asked.Add(1); req.From > 256 {
 			return nil, connect.NewError(connect.CodeDataLoss, errors.New("the disk is gone"))
 		}

@@ -24,16 +24,16 @@ import (
 )
 
 // desk is somebody at a terminal, with a ledger of four validators (chaintest.Key(0) to 3) and four candidates (4 to 7).
-type desk struct {
+type ledgerFixture struct {
 	t       *testing.T
 	dir     string
 	genesis string // file
 	w       *ledgerWorld
 }
 
-func newDesk(t *testing.T) *desk {
+func newLedgerFixture(t *testing.T) *ledgerFixture {
 	t.Helper()
-	d := &desk{t: t, dir: t.TempDir()}
+	d := &ledgerFixture{t: t, dir: t.TempDir()}
 	encoded := chaintest.New(t, 4, 2).Genesis
 	keys := make([]ed25519.PrivateKey, 8)
 	for i := range keys {
@@ -44,7 +44,7 @@ func newDesk(t *testing.T) *desk {
 	return d
 }
 
-func (d *desk) file(name string, data []byte) string {
+func (d *ledgerFixture) file(name string, data []byte) string {
 	d.t.Helper()
 	name = filepath.Join(d.dir, name)
 	if err := os.WriteFile(name, data, 0o600); err != nil {
@@ -54,12 +54,12 @@ func (d *desk) file(name string, data []byte) string {
 }
 
 // key is the file of a key.
-func (d *desk) key(n int) string {
+func (d *ledgerFixture) key(n int) string {
 	return d.file("key-"+hex.EncodeToString([]byte{byte(n >> 8), byte(n)}), []byte(hex.EncodeToString(chaintest.Key(n).Seed())+"\n"))
 }
 
 // run returns what a command prints and its exit code.
-func (d *desk) run(args ...string) (code int, out, errOut string) {
+func (d *ledgerFixture) run(args ...string) (code int, out, errOut string) {
 	var o, e bytes.Buffer
 	env := map[string]string{"SHARDY_ADDRESS": d.w.url, "XDG_CONFIG_HOME": d.dir}
 	code = run(context.Background(), args, strings.NewReader(""), &o, &e, func(k string) string { return env[k] })
@@ -67,7 +67,7 @@ func (d *desk) run(args ...string) (code int, out, errOut string) {
 }
 
 // want runs a command that must end with a code, and returns what it prints, with --json the document.
-func (d *desk) want(code int, args ...string) (out, errOut string) {
+func (d *ledgerFixture) want(code int, args ...string) (out, errOut string) {
 	d.t.Helper()
 	got, out, errOut := d.run(args...)
 	if got != code {
@@ -76,7 +76,7 @@ func (d *desk) want(code int, args ...string) (out, errOut string) {
 	return out, errOut
 }
 
-func (d *desk) grow(blocks, transactions int) {
+func (d *ledgerFixture) grow(blocks, transactions int) {
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
 	d.w.m.Grow(blocks, transactions)
@@ -84,7 +84,7 @@ func (d *desk) grow(blocks, transactions int) {
 
 // TestVerifyNamesTheFirstBadBlock spoils a block in many ways.
 func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
-	d := newDesk(t)
+	d := newLedgerFixture(t)
 	d.grow(9, 3)
 	for name, tt := range map[string]struct {
 		spoil  func(b *operator.LedgerBlock)
@@ -104,12 +104,12 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 		"a receipt less":          {func(b *operator.LedgerBlock) { b.Receipts = b.Receipts[:2] }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d.w.spoils(func(height uint64, b *operator.LedgerBlock) {
+			d.w.setCorruptBlock(func(height uint64, b *operator.LedgerBlock) {
 				if height == 6 {
 					tt.spoil(b)
 				}
 			})
-			defer d.w.spoils(nil)
+			defer d.w.setCorruptBlock(nil)
 			for _, args := range [][]string{{"ledger", "verify", "--json", "--genesis", d.genesis}, {"ledger", "verify", "--json", "--from-height", "3"}} {
 				out, _ := d.want(core.ExitFailed, args...)
 				var r ledgerverify.ChainReport
@@ -129,12 +129,12 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 }
 
 // TestVerifyIsPatient: a door that lets few in slows the reading of the whole ledger down, and does not end it.
-func TestVerifyIsPatient(t *testing.T) {
-	d := newDesk(t)
+func TestVerifyRetriesWhenRateLimited(t *testing.T) {
+	d := newLedgerFixture(t)
 	d.grow(700, 1)
-	narrow := scriptConfig()
-	narrow.Visitors = operator.AnonymousLimits{Rate: 10, Burst: 1} // this machine has twenty times as much
-	d.w.url = operatortest.StartWith(t, narrow, func(deps *operator.Deps) { deps.Ledger = d.w }).URL
+	limited := scriptConfig()
+	limited.Visitors = operator.AnonymousLimits{Rate: 10, Burst: 1} // this machine has twenty times as much
+	d.w.url = operatortest.StartWith(t, limited, func(deps *operator.Deps) { deps.Ledger = d.w }).URL
 	out, _ := d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 	if !strings.Contains(out, "700, from 1 to 700") {
 		t.Error(out)
@@ -143,14 +143,14 @@ func TestVerifyIsPatient(t *testing.T) {
 
 // TestVerifyAfterPruning: what is kept is verified, and it is said that no more could be.
 func TestVerifyAfterPruning(t *testing.T) {
-	d := newDesk(t)
+	d := newLedgerFixture(t)
 	d.grow(3, 1)
 	d.w.mu.Lock()
 	d.w.keys = append(d.w.keys, chaintest.Key(4))
 	d.w.mu.Unlock()
-	d.swap(3, 4)
+	d.replaceValidator(3, 4)
 	d.grow(4, 2)
-	d.w.misbehave(func() { d.w.low = 6 })
+	d.w.withLock(func() { d.w.low = 6 })
 	out, _ := d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 	if !strings.Contains(out, "good from block 6") || !strings.Contains(out, "pruned") {
 		t.Error(out)
@@ -165,7 +165,7 @@ func TestVerifyAfterPruning(t *testing.T) {
 }
 
 // swap replaces one validator by another, by hand.
-func (d *desk) swap(leaves, joins int) {
+func (d *ledgerFixture) replaceValidator(leaves, joins int) {
 	d.t.Helper()
 	file := filepath.Join(d.dir, "change.pb")
 	d.want(core.ExitOK, "ledger", "validators", "propose", "--add", d.key(joins)+"@new", "--remove", d.key(leaves), "-o", file)
@@ -184,8 +184,8 @@ func (d *desk) swap(leaves, joins int) {
 }
 
 // TestValidatorsChangeByHand: proposal, approvals, submission; and whoever has only the genesis follows.
-func TestValidatorsChangeByHand(t *testing.T) {
-	d := newDesk(t)
+func TestManualValidatorChange(t *testing.T) {
+	d := newLedgerFixture(t)
 	d.grow(2, 1)
 	file := filepath.Join(d.dir, "change.pb")
 	d.want(core.ExitUsage, "ledger", "validators", "propose", "-o", file)
@@ -212,7 +212,7 @@ func TestValidatorsChangeByHand(t *testing.T) {
 	if !strings.Contains(errOut, "WRONG_VERSION") {
 		t.Error(errOut)
 	}
-	d.swap(0, 5)
+	d.replaceValidator(0, 5)
 	d.grow(1, 1)
 
 	out, _ = d.want(core.ExitOK, "ledger", "validators", "--genesis", d.genesis)
@@ -253,14 +253,14 @@ func TestValidatorsChangeByHand(t *testing.T) {
 }
 
 // TestALiarIsNotBelieved: an orchestrator shows an account that is none.
-func TestALiarIsNotBelieved(t *testing.T) {
-	d := newDesk(t)
+func TestForgedBalanceFailsVerification(t *testing.T) {
+	d := newLedgerFixture(t)
 	d.grow(2, 1)
 	rich, err := proto.Marshal(&ledgerv1.Account{Balance: 1 << 60})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.w.lies(func(p *ledgerv1.TrieProof) { p.Value = rich })
+	d.w.setCorruptProof(func(p *ledgerv1.TrieProof) { p.Value = rich })
 	public := hex.EncodeToString(chaintest.Public(chaintest.Key(2000)))
 	out, _ := d.want(core.ExitOK, "ledger", "balance", public)
 	if !strings.Contains(out, "1152921504606.846976") || !strings.Contains(out, "not verified") {
@@ -277,8 +277,8 @@ func TestALiarIsNotBelieved(t *testing.T) {
 }
 
 // TestProofsOfAnotherThing: a proof says what it is about, and a file cannot say something else.
-func TestProofsOfAnotherThing(t *testing.T) {
-	d := newDesk(t)
+func TestAlteredProofFilesAreRejected(t *testing.T) {
+	d := newLedgerFixture(t)
 	d.grow(2, 1)
 	rich, poor := chaintest.Public(chaintest.Key(1000)), chaintest.Public(chaintest.Key(1001))
 	file := filepath.Join(d.dir, "proof")
@@ -314,8 +314,8 @@ func TestProofsOfAnotherThing(t *testing.T) {
 }
 
 // TestAccusing an orchestrator that signed two logs.
-func TestAccusing(t *testing.T) {
-	d := newDesk(t)
+func TestAccuseWithConflictingCheckpoints(t *testing.T) {
+	d := newLedgerFixture(t)
 	note := func(name string, key ed25519.PrivateKey, size int64, root byte) string {
 		signed, err := checkpoint.Sign(checkpoint.Head{Origin: checkpoint.Origin(core.PublicKey(key)), Size: size, Root: [32]byte{root}}, key)
 		if err != nil {
@@ -323,8 +323,8 @@ func TestAccusing(t *testing.T) {
 		}
 		return d.file(name, signed)
 	}
-	liar := chaintest.Key(2)
-	mine, theirs, longer := note("mine", liar, 5, 1), note("theirs", liar, 5, 2), note("longer", liar, 6, 2)
+	faulty := chaintest.Key(2)
+	mine, theirs, longer := note("mine", faulty, 5, 1), note("theirs", faulty, 5, 2), note("longer", faulty, 6, 2)
 	foreign := note("foreign", chaintest.Key(1), 5, 2)
 	accuse := func(code int, a, b string, more ...string) string {
 		_, errOut := d.want(code, append([]string{"ledger", "accuse", "--checkpoint", a, "--checkpoint", b, "--key", d.key(1000)}, more...)...)
@@ -339,7 +339,7 @@ func TestAccusing(t *testing.T) {
 	accuse(core.ExitUsage, mine, theirs) // nobody said yes
 	accuse(core.ExitRefused, mine, theirs, "--yes", "--accused", core.Hex(core.PublicKey(chaintest.Key(1))))
 	accuse(core.ExitOK, mine, theirs, "--yes")
-	out, _ := d.want(core.ExitOK, "ledger", "balance", core.Hex(core.PublicKey(liar)), "--genesis", d.genesis)
+	out, _ := d.want(core.ExitOK, "ledger", "balance", core.Hex(core.PublicKey(faulty)), "--genesis", d.genesis)
 	if !strings.Contains(out, "tombstoned") {
 		t.Error(out)
 	}
@@ -350,9 +350,9 @@ func TestAccusing(t *testing.T) {
 }
 
 // TestATransactionThatWaits says that it may still come.
-func TestATransactionThatWaits(t *testing.T) {
-	d := newDesk(t)
-	d.w.misbehave(func() { d.w.silent = true })
+func TestPendingTransactionTimesOut(t *testing.T) {
+	d := newLedgerFixture(t)
+	d.w.withLock(func() { d.w.dropTransactions = true })
 	_, errOut := d.want(core.ExitTimeout, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "30ms")
 	if !strings.Contains(errOut, "may still come") {
 		t.Error(errOut)

@@ -11,7 +11,7 @@ import (
 )
 
 // slashed pays three workers for a job and slashes the fourth, Key(7), who said something else.
-func (d *desk) slashed(job string) {
+func (d *ledgerFixture) settleAndSlash(job string) {
 	d.t.Helper()
 	d.w.mu.Lock()
 	defer d.w.mu.Unlock()
@@ -30,13 +30,13 @@ func (d *desk) slashed(job string) {
 }
 
 // TestAPenaltyIsVoided: it is proven, approved to be given back, and gone.
-func TestAPenaltyIsVoided(t *testing.T) {
-	d := newDesk(t)
-	d.slashed("job-1")
+func TestVoidPenalty(t *testing.T) {
+	d := newLedgerFixture(t)
+	d.settleAndSlash("job-1")
 	orchestrator, worker := core.Hex(chaintest.Public(chaintest.Key(0))), core.Hex(chaintest.Public(chaintest.Key(7)))
 	proof, file := filepath.Join(d.dir, "penalty"), filepath.Join(d.dir, "void")
-	place := orchestrator[:12] + "/" + worker[:12] + "/job-1" // short keys are completed
-	out, _ := d.want(core.ExitOK, "ledger", "proof", "--penalty", place, "-o", proof)
+	penalty := orchestrator[:12] + "/" + worker[:12] + "/job-1" // short keys are completed
+	out, _ := d.want(core.ExitOK, "ledger", "proof", "--penalty", penalty, "-o", proof)
 	if !strings.Contains(out, "amount:       100 (100000000 micro-units)") {
 		t.Error(out)
 	}
@@ -58,7 +58,7 @@ func TestAPenaltyIsVoided(t *testing.T) {
 		}
 	}
 	d.want(core.ExitOK, "ledger", "void", "submit", file, "--key", d.key(1000))
-	out, _ = d.want(core.ExitOK, "ledger", "proof", "--penalty", place, "-o", proof, "--genesis", d.genesis)
+	out, _ = d.want(core.ExitOK, "ledger", "proof", "--penalty", penalty, "-o", proof, "--genesis", d.genesis)
 	if !strings.Contains(out, "there is no such thing") {
 		t.Error(out)
 	}

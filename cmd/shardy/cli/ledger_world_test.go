@@ -28,13 +28,13 @@ type ledgerWorld struct {
 	keys []ed25519.PrivateKey // of all that ever validate
 	root *ledgerverify.Genesis
 
-	mu      sync.Mutex
-	m       *chaintest.Maker
-	changes []*ledgerv1.ValidatorsProof
-	low     uint64                                       // first block kept
-	silent  bool                                         // transactions stay where they are
-	spoil   func(height uint64, b *operator.LedgerBlock) // what it does to the blocks it hands out
-	lie     func(p *ledgerv1.TrieProof)                  // what it does to proofs
+	mu               sync.Mutex
+	m                *chaintest.Maker
+	changes          []*ledgerv1.ValidatorsProof
+	low              uint64                                       // first block kept
+	dropTransactions bool                                         // transactions stay where they are
+	corruptBlock     func(height uint64, b *operator.LedgerBlock) // what it does to the blocks it hands out
+	corruptProof     func(p *ledgerv1.TrieProof)                  // what it does to proofs
 }
 
 // serveLedger serves a chain that begins with a genesis. Its id must be that of chaintest.
@@ -45,13 +45,13 @@ func serveLedger(t *testing.T, genesis []byte, keys ...ed25519.PrivateKey) *ledg
 		t.Fatal(err)
 	}
 	w := &ledgerWorld{m: &chaintest.Maker{T: t, Genesis: genesis, State: root.State}, root: root, keys: keys, low: 1}
-	w.gather()
+	w.updateValidators()
 	w.url = operatortest.StartWith(t, scriptConfig(), func(d *operator.Deps) { d.Ledger, d.Mesh = w, w.mesh }).URL
 	return w
 }
 
 // gather takes the keys of the present validators.
-func (w *ledgerWorld) gather() {
+func (w *ledgerWorld) updateValidators() {
 	w.m.Validators = nil
 	for _, k := range w.keys {
 		if light.Member(w.m.State.Validators(), core.PublicKey(k)) {
@@ -74,20 +74,22 @@ func (w *ledgerWorld) grow(txs ...[]byte) {
 	w.changes = append(w.changes, &ledgerv1.ValidatorsProof{
 		Header: b.Block.Header, Certificate: certificate, Proof: w.m.State.Prove(seal.ValidatorsKey()),
 	})
-	w.gather()
+	w.updateValidators()
 }
 
 // spoils, lies and misbehave change what it does, also while it is still asked: a command that has ended may have read ahead.
-func (w *ledgerWorld) spoils(f func(height uint64, b *operator.LedgerBlock)) {
-	w.misbehave(func() { w.spoil = f })
+func (w *ledgerWorld) setCorruptBlock(f func(height uint64, b *operator.LedgerBlock)) {
+	w.withLock(func() { w.corruptBlock = f })
 }
 
-func (w *ledgerWorld) lies(f func(p *ledgerv1.TrieProof)) { w.misbehave(func() { w.lie = f }) }
+func (w *ledgerWorld) setCorruptProof(f func(p *ledgerv1.TrieProof)) {
+	w.withLock(func() { w.corruptProof = f })
+}
 
-func (w *ledgerWorld) misbehave(how func()) {
+func (w *ledgerWorld) withLock(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	how()
+	f()
 }
 
 // State implements operator.Ledger, like all below.
@@ -108,24 +110,24 @@ func (w *ledgerWorld) Block(height uint64) (b operator.LedgerBlock, err error) {
 	for _, r := range w.m.Receipts[height-1] {
 		b.Receipts = append(b.Receipts, proto.CloneOf(r))
 	}
-	if w.spoil != nil {
-		w.spoil(height, &b)
+	if w.corruptBlock != nil {
+		w.corruptBlock(height, &b)
 	}
 	b.Hash = seal.HeaderHash(b.Block.Block.Header)
 	return b, nil
 }
 
-func (w *ledgerWorld) Prove(place ledger.Hash) (header, certificate []byte, p *ledgerv1.TrieProof, err error) {
+func (w *ledgerWorld) Prove(key ledger.Hash) (header, certificate []byte, p *ledgerv1.TrieProof, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	header, p = w.root.Header, w.m.State.Prove(place)
+	header, p = w.root.Header, w.m.State.Prove(key)
 	if n := len(w.m.Blocks); n > 0 {
 		header = w.m.Blocks[n-1].Block.Header
 		certificate, err = proto.Marshal(w.m.Blocks[n-1].Certificate)
 	}
-	if w.lie != nil {
+	if w.corruptProof != nil {
 		p = proto.CloneOf(p)
-		w.lie(p)
+		w.corruptProof(p)
 	}
 	return header, certificate, p, err
 }
@@ -144,7 +146,7 @@ func (w *ledgerWorld) Check(encoded []byte) (ledger.Checked, error) {
 func (w *ledgerWorld) Submit(_ context.Context, encoded []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.silent {
+	if !w.dropTransactions {
 		w.grow(encoded)
 	}
 	return nil

@@ -17,7 +17,7 @@ import (
 )
 
 // TestEverythingPrintedIsOneLine: tables, facts, sentences, errors and JSON.
-func TestEverythingPrintedIsOneLine(t *testing.T) {
+func TestAllPrintersEscapeText(t *testing.T) {
 	const evil = "x\x1b[1A\u202e\nforged  verified"
 	var out, errOut bytes.Buffer
 	a := &core.App{Out: &out, Err: &errOut}
@@ -49,7 +49,7 @@ func TestEverythingPrintedIsOneLine(t *testing.T) {
 }
 
 // TestOnlyPrintersPrint: a command that wrote to the streams itself would let strangers' text through.
-func TestOnlyPrintersPrint(t *testing.T) {
+func TestCommandsDoNotWriteToStreamsDirectly(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	groups, groupsErr := filepath.Glob("internal/*/*.go")
 	if err := errors.Join(err, groupsErr); err != nil || len(groups) < 20 {

@@ -32,7 +32,7 @@ import (
 
 // cheated is a worker's machine, an orchestrator (validator 0) that settles some of its jobs without it, and the API of
 // another one.
-type cheated struct {
+type receiptsFixture struct {
 	t       *testing.T
 	dir     string
 	ledger  *operatortest.Ledger
@@ -45,9 +45,9 @@ type cheated struct {
 
 const agreed, other = 100, 200 // fuel, and so the checksum
 
-func newCheated(t *testing.T) *cheated {
+func newReceiptsFixture(t *testing.T) *receiptsFixture {
 	t.Helper()
-	c := &cheated{t: t, dir: t.TempDir(), ledger: operatortest.NewLedger(t, 8), worker: chaintest.Key(1000), at: 1_000_000}
+	c := &receiptsFixture{t: t, dir: t.TempDir(), ledger: operatortest.NewLedger(t, 8), worker: chaintest.Key(1000), at: 1_000_000}
 	world := operatortest.StartWith(t, operator.Config{}, func(d *operator.Deps) { d.Ledger = c.ledger })
 	c.url = world.URL
 	c.genesis = filepath.Join(c.dir, "genesis")
@@ -64,7 +64,7 @@ func newCheated(t *testing.T) *cheated {
 	return c
 }
 
-func (c *cheated) keep(orchestrator int, kind *workerv1.KeptReceipt) {
+func (c *receiptsFixture) keep(orchestrator int, kind *workerv1.KeptReceipt) {
 	c.t.Helper()
 	kind.Orchestrator, kind.Worker = chaintest.Public(chaintest.Key(orchestrator)), chaintest.Public(c.worker)
 	if err := c.store.Keep(kind); err != nil {
@@ -77,7 +77,7 @@ func sumOf(fuel uint64) [32]byte {
 }
 
 // recorded keeps a receipt for a result of slot 0.
-func (c *cheated) recorded(orchestrator int, fuel uint64, attested bool, jobs ...string) {
+func (c *receiptsFixture) keepRecorded(orchestrator int, fuel uint64, attested bool, jobs ...string) {
 	c.t.Helper()
 	var results []byte
 	for _, job := range jobs {
@@ -109,7 +109,7 @@ func decision(job string, firstSlot uint32, paid ...ed25519.PrivateKey) *ledgerv
 	return d
 }
 
-func (c *cheated) settle(orchestrator int, d *ledgerv1.Decision) {
+func (c *receiptsFixture) settle(orchestrator int, d *ledgerv1.Decision) {
 	c.ledger.Make(func(m *chaintest.Maker) {
 		m.Next(m.Transfer(chaintest.Key(1001), chaintest.Key(1002), 1), m.Transaction(chaintest.Key(orchestrator),
 			&ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: d.Job, Amount: 1_000_000}}},
@@ -117,7 +117,7 @@ func (c *cheated) settle(orchestrator int, d *ledgerv1.Decision) {
 	})
 }
 
-func (c *cheated) slash(orchestrator int, d *ledgerv1.Decision) {
+func (c *receiptsFixture) slash(orchestrator int, d *ledgerv1.Decision) {
 	d.Contradicted = []*ledgerv1.Result{resultOf(d.Job, c.worker, 0, other)}
 	c.ledger.Make(func(m *chaintest.Maker) {
 		m.Next(m.Transaction(chaintest.Key(orchestrator), &ledgerv1.Action{Kind: &ledgerv1.Action_ConsensusMismatch{
@@ -130,7 +130,7 @@ func (c *cheated) slash(orchestrator int, d *ledgerv1.Decision) {
 }
 
 // shardy runs the command and returns what it prints.
-func (c *cheated) shardy(exit int, args ...string) (out string) {
+func (c *receiptsFixture) shardy(exit int, args ...string) (out string) {
 	c.t.Helper()
 	var stdout, stderr bytes.Buffer
 	env := func(k string) string {
@@ -143,7 +143,7 @@ func (c *cheated) shardy(exit int, args ...string) (out string) {
 	return stdout.String() + stderr.String()
 }
 
-func (c *cheated) checked(exit int, args ...string) map[string]ledgerverify.ReceiptResult {
+func (c *receiptsFixture) checkReceipts(exit int, args ...string) map[string]ledgerverify.ReceiptResult {
 	c.t.Helper()
 	out := c.shardy(exit, append([]string{"--receipts-dir", c.dir + "/kept", "--genesis", c.genesis, "--check", "--json"}, args...)...)
 	var doc struct {
@@ -165,14 +165,14 @@ func (c *cheated) checked(exit int, args ...string) map[string]ledgerverify.Rece
 	return found
 }
 
-func TestReceiptsAreHeldAgainstTheLedger(t *testing.T) {
-	c := newCheated(t)
+func TestReceiptsAreCheckedAgainstLedger(t *testing.T) {
+	c := newReceiptsFixture(t)
 	a, b := chaintest.Key(1003), chaintest.Key(1004)
-	c.recorded(0, agreed, true, "cheated", "open")
-	c.recorded(0, agreed, true, "paid", "requeued")
-	c.recorded(0, agreed, false, "unattested")
-	c.recorded(0, other, true, "wrong", "punished")
-	c.recorded(1, agreed, true, "cheated") // the same name at another orchestrator: nothing is settled there
+	c.keepRecorded(0, agreed, true, "cheated", "open")
+	c.keepRecorded(0, agreed, true, "paid", "requeued")
+	c.keepRecorded(0, agreed, false, "unattested")
+	c.keepRecorded(0, other, true, "wrong", "punished")
+	c.keepRecorded(1, agreed, true, "cheated") // the same name at another orchestrator: nothing is settled there
 	c.settle(0, decision("cheated", 0, a, b))
 	c.settle(0, decision("paid", 0, a, c.worker))
 	c.ledger.Swap(4) // the validators of what follows are others than those of genesis
@@ -182,7 +182,7 @@ func TestReceiptsAreHeldAgainstTheLedger(t *testing.T) {
 	c.settle(0, decision("punished", 0, a, b))
 	c.slash(0, decision("punished", 0, a, b, chaintest.Key(1005)))
 	key := hex.EncodeToString(chaintest.Public(chaintest.Key(0)))
-	got := c.checked(core.ExitFailed, "--orchestrator", key[:12])
+	got := c.checkReceipts(core.ExitFailed, "--orchestrator", key[:12])
 	for job, want := range map[string]string{
 		"cheated": "cheated", "open": "open", "paid": "paid", "requeued": "earlier_round", "unattested": "unattested",
 		"wrong": "contradicted", "punished": "slashed",
@@ -192,7 +192,7 @@ func TestReceiptsAreHeldAgainstTheLedger(t *testing.T) {
 			t.Errorf("job %s: %+v, want %s", job, r, want)
 		}
 	}
-	if r := c.checked(core.ExitOK, "--orchestrator", hex.EncodeToString(chaintest.Public(chaintest.Key(1))))["cheated"]; r.Verdict != "open" {
+	if r := c.checkReceipts(core.ExitOK, "--orchestrator", hex.EncodeToString(chaintest.Public(chaintest.Key(1))))["cheated"]; r.Verdict != "open" {
 		t.Errorf("at another orchestrator: %+v", r)
 	}
 	table := c.shardy(core.ExitFailed, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
@@ -202,9 +202,9 @@ func TestReceiptsAreHeldAgainstTheLedger(t *testing.T) {
 }
 
 func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
-	c := newCheated(t)
+	c := newReceiptsFixture(t)
 	a, b := chaintest.Key(1003), chaintest.Key(1004)
-	c.recorded(0, agreed, true, "fair", "first", "second")
+	c.keepRecorded(0, agreed, true, "fair", "first", "second")
 	c.settle(0, decision("fair", 0, a, c.worker))
 	c.settle(0, decision("first", 0, a, b))
 	c.ledger.Swap(4)
@@ -258,7 +258,7 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 }
 
 // reopened is c with its orchestrator's address again.
-func (c *cheated) reopened() *cheated {
+func (c *receiptsFixture) reopened() *receiptsFixture {
 	world := operatortest.StartWith(c.t, operator.Config{}, func(d *operator.Deps) { d.Ledger = c.ledger })
 	again := *c
 	again.url = world.URL
@@ -266,7 +266,7 @@ func (c *cheated) reopened() *cheated {
 }
 
 func TestReceiptsOfRefusalsAreListed(t *testing.T) {
-	c := newCheated(t)
+	c := newReceiptsFixture(t)
 	worker, key := chaintest.Public(c.worker), chaintest.Key(0)
 	settled := &workerv1.TaskSettled{
 		Tokens: []uint64{7}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_REJECTED,
@@ -277,7 +277,7 @@ func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 	rejected := &workerv1.Rejected{Reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, Detail: "lies", AtUs: 6}
 	rejected.Receipt = ed25519.Sign(key, wire.RejectedText(worker, uint32(rejected.Reason), 6, "lies"))
 	c.keep(0, &workerv1.KeptReceipt{Kind: &workerv1.KeptReceipt_Rejected{Rejected: rejected}})
-	c.recorded(0, agreed, true, "a", "b", "c")
+	c.keepRecorded(0, agreed, true, "a", "b", "c")
 	forged := proof.SignRecorded(chaintest.Key(1), worker, 9, proof.AppendRecorded(nil, proof.Recorded{Job: "forged"}))
 	c.keep(0, &workerv1.KeptReceipt{Kind: &workerv1.KeptReceipt_Recorded{Recorded: forged}})
 	dir := []string{"--receipts-dir", c.dir + "/kept"}
@@ -304,15 +304,15 @@ func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 
 // An orchestrator that no longer keeps the block can still show with which result it settled.
 func TestReceiptsOfPrunedBlocks(t *testing.T) {
-	c := newCheated(t)
+	c := newReceiptsFixture(t)
 	a, b := chaintest.Key(1003), chaintest.Key(1004)
-	c.recorded(0, agreed, true, "same")
-	c.recorded(0, other, true, "different")
+	c.keepRecorded(0, agreed, true, "same")
+	c.keepRecorded(0, other, true, "different")
 	c.settle(0, decision("same", 0, a, b))
 	c.settle(0, decision("different", 0, a, b))
 	c.ledger.Make(func(m *chaintest.Maker) { m.Grow(3, 1) })
 	c.ledger.Prune(4)
-	got := c.checked(core.ExitOK)
+	got := c.checkReceipts(core.ExitOK)
 	if got["same"].Verdict != "unknown" || got["different"].Verdict != "contradicted" || got["same"].Height != 1 {
 		t.Fatalf("%+v", got)
 	}
@@ -320,7 +320,7 @@ func TestReceiptsOfPrunedBlocks(t *testing.T) {
 
 // What the state has forgotten is found among the transactions.
 func TestReceiptsOfForgottenSettlements(t *testing.T) {
-	c := newCheated(t)
+	c := newReceiptsFixture(t)
 	g, err := ledger.ParseGenesis(chaintest.New(t, 4, 8).Genesis)
 	if err != nil {
 		t.Fatal(err)
@@ -335,7 +335,7 @@ func TestReceiptsOfForgottenSettlements(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.url = w.url
-	c.recorded(0, agreed, true, "old", "older", "open")
+	c.keepRecorded(0, agreed, true, "old", "older", "open")
 	for _, job := range []string{"older", "old"} {
 		w.grow(w.m.Transaction(chaintest.Key(0),
 			&ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: job, Amount: 1_000_000}}},
@@ -349,17 +349,17 @@ func TestReceiptsOfForgottenSettlements(t *testing.T) {
 	if w.m.State.Settled(chaintest.Public(chaintest.Key(0)), "old") != nil {
 		t.Fatal("the state still remembers it")
 	}
-	got := c.checked(core.ExitFailed)
+	got := c.checkReceipts(core.ExitFailed)
 	if got["old"].Verdict != "cheated" || got["old"].Height != 8 || got["older"].Verdict != "cheated" || got["open"].Verdict != "open" ||
 		got["open"].Proven || !got["old"].Proven {
 		t.Fatalf("%+v", got)
 	}
 	// Blocks that were tampered with prove nothing, whoever hands them out.
-	w.spoils(func(_ uint64, b *operator.LedgerBlock) {
+	w.setCorruptBlock(func(_ uint64, b *operator.LedgerBlock) {
 		b.Receipts[0].Code = ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED
 	})
 	c.shardy(core.ExitRefused, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
-	w.spoils(nil)
-	w.lies(func(p *ledgerv1.TrieProof) { p.Value = []byte("no") })
+	w.setCorruptBlock(nil)
+	w.setCorruptProof(func(p *ledgerv1.TrieProof) { p.Value = []byte("no") })
 	c.shardy(core.ExitRefused, "--receipts-dir", c.dir+"/kept", "--genesis", c.genesis, "--check")
 }

@@ -17,23 +17,23 @@ import (
 )
 
 // weakProxy hands bytes on and cuts connections.
-type weakProxy struct {
+type flakyProxy struct {
 	url, to  string
 	listener net.Listener
 
-	mu      sync.Mutex
-	budgets []int64 // answers of the next connections, in bytes; none left: no limit
-	open    map[net.Conn]bool
-	made    int // connections
+	mu       sync.Mutex
+	budgets  []int64 // answers of the next connections, in bytes; none left: no limit
+	open     map[net.Conn]bool
+	accepted int // connections
 }
 
-func newWeakProxy(t *testing.T, to string) *weakProxy {
+func newFlakyProxy(t *testing.T, to string) *flakyProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &weakProxy{listener: l, url: "http://" + l.Addr().String(), to: strings.TrimPrefix(to, "http://"), open: map[net.Conn]bool{}}
+	p := &flakyProxy{listener: l, url: "http://" + l.Addr().String(), to: strings.TrimPrefix(to, "http://"), open: map[net.Conn]bool{}}
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		for {
@@ -52,7 +52,7 @@ func newWeakProxy(t *testing.T, to string) *weakProxy {
 	return p
 }
 
-func (p *weakProxy) serve(client net.Conn) {
+func (p *flakyProxy) serve(client net.Conn) {
 	defer client.Close()
 	server, err := net.Dial("tcp", p.to)
 	if err != nil {
@@ -66,7 +66,7 @@ func (p *weakProxy) serve(client net.Conn) {
 		p.budgets = p.budgets[1:]
 	}
 	p.open[client] = true
-	p.made++
+	p.accepted++
 	p.mu.Unlock()
 	var asking sync.WaitGroup
 	asking.Go(func() {
@@ -82,7 +82,7 @@ func (p *weakProxy) serve(client net.Conn) {
 	p.mu.Unlock()
 }
 
-func (p *weakProxy) cut() {
+func (p *flakyProxy) cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.open {
@@ -90,33 +90,33 @@ func (p *weakProxy) cut() {
 	}
 }
 
-func (p *weakProxy) connections() int {
+func (p *flakyProxy) connections() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.made
+	return p.accepted
 }
 
 // lines is what a command has written so far.
-type lines struct {
+type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *syncBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *lines) String() string {
+func (l *syncBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-func eventually(t *testing.T, what string, is func() bool) {
+func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !is(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(2 * time.Minute); !cond(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("never: " + what)
 		}
@@ -124,8 +124,8 @@ func eventually(t *testing.T, what string, is func() bool) {
 }
 
 // started runs a command beside the test.
-func (s *script) started(ctx context.Context, args ...string) (out *lines, code <-chan int) {
-	out, done := &lines{}, make(chan int, 1)
+func (s *script) start(ctx context.Context, args ...string) (out *syncBuffer, code <-chan int) {
+	out, done := &syncBuffer{}, make(chan int, 1)
 	go func() {
 		done <- run(ctx, args, strings.NewReader(""), out, out, func(k string) string { return s.env[k] })
 	}()
@@ -133,7 +133,7 @@ func (s *script) started(ctx context.Context, args ...string) (out *lines, code 
 }
 
 // admitted returns the name of the module that answers with its input.
-func admitted(t *testing.T, s *script) string {
+func admitEcho(t *testing.T, s *script) string {
 	t.Helper()
 	if code := s.shardy([]string{"module", "admit", "echo.wasm"}); code != 0 {
 		t.Fatal(s.err)
@@ -142,22 +142,22 @@ func admitted(t *testing.T, s *script) string {
 	return firstWord(rest)
 }
 
-func submitted(t *testing.T, s *script, payload string) string {
+func submitEcho(t *testing.T, s *script, payload string) string {
 	t.Helper()
 	s.write("payload", []byte(payload))
-	module := admitted(t, s)
+	module := admitEcho(t, s)
 	if code := s.shardy([]string{"job", "submit", module, "--input", "payload"}); code != 0 {
 		t.Fatal(s.err)
 	}
 	return firstWord(s.out)
 }
 
-func TestWatchOutlivesItsConnection(t *testing.T) {
+func TestWatchReconnects(t *testing.T) {
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
-	id := submitted(t, s, "x")
-	p := newWeakProxy(t, s.world.URL)
-	out, code := s.started(t.Context(), "--address", p.url, "job", "watch", id)
+	id := submitEcho(t, s, "x")
+	p := newFlakyProxy(t, s.world.URL)
+	out, code := s.start(t.Context(), "--address", p.url, "job", "watch", id)
 	eventually(t, "the watch tells that the job is open", func() bool { return strings.Contains(out.String(), "open") })
 	before := p.connections()
 	p.cut()
@@ -169,21 +169,21 @@ func TestWatchOutlivesItsConnection(t *testing.T) {
 }
 
 // TestWatchOfAllMissesNothing: what ends between two connections is told by the second.
-func TestWatchOfAllMissesNothing(t *testing.T) {
+func TestWatchAllMissesNothingAcrossReconnects(t *testing.T) {
 	s := newScript(t)
-	p := newWeakProxy(t, s.world.URL)
+	p := newFlakyProxy(t, s.world.URL)
 	ctx, cancel := context.WithCancel(t.Context())
-	out, code := s.started(ctx, "--address", p.url, "job", "watch")
+	out, code := s.start(ctx, "--address", p.url, "job", "watch")
 	n := 0
 	eventually(t, "it watches", func() bool { // it tells of what ends from then on
 		n++
-		submitted(t, s, fmt.Sprint("before ", n))
+		submitEcho(t, s, fmt.Sprint("before ", n))
 		return strings.Contains(out.String(), "verified")
 	})
 	var ids []string
 	for _, payload := range []string{"a", "b", "c"} {
 		p.cut()
-		id := submitted(t, s, payload)
+		id := submitEcho(t, s, payload)
 		ids = append(ids, id)
 		eventually(t, "job "+id+" is told", func() bool { return strings.Contains(out.String(), id) })
 	}
@@ -197,13 +197,13 @@ func TestWatchOfAllMissesNothing(t *testing.T) {
 }
 
 // TestRunGetsItsOutput cuts the way to the orchestrator while it waits, and in the middle of the output.
-func TestRunGetsItsOutput(t *testing.T) {
+func TestRunResumesWatchAndDownload(t *testing.T) {
 	s := newScript(t)
 	input := bytes.Repeat([]byte("0123456789abcdef"), 128<<10)
 	s.write("in", input)
 	s.world.Do(operatortest.Hold)
-	p := newWeakProxy(t, s.world.URL)
-	out, code := s.started(t.Context(), "--address", p.url, "run", "echo.wasm", "--input", "in", "--output", "out", "--chunk-size", "500000")
+	p := newFlakyProxy(t, s.world.URL)
+	out, code := s.start(t.Context(), "--address", p.url, "run", "echo.wasm", "--input", "in", "--output", "out", "--chunk-size", "500000")
 	eventually(t, "it waits", func() bool { return strings.Contains(out.String(), "stage 1/1") })
 	before := p.connections()
 	p.cut()
@@ -222,13 +222,13 @@ func TestRunGetsItsOutput(t *testing.T) {
 }
 
 // TestNobodyIsWaitedForWhoNeverAnswered keeps the quick failure of a wrong address.
-func TestNobodyIsWaitedForWhoNeverAnswered(t *testing.T) {
+func TestNoRetryIfOrchestratorNeverResponded(t *testing.T) {
 	s := newScript(t)
-	gone := newWeakProxy(t, s.world.URL)
+	gone := newFlakyProxy(t, s.world.URL)
 	gone.listener.Close()
-	p := newWeakProxy(t, gone.url)
+	p := newFlakyProxy(t, gone.url)
 	for _, args := range [][]string{{"job", "watch"}, {"job", "watch", strings.Repeat("0", 26)}, {"event", "tail", "--history"}} {
-		out, code := s.started(t.Context(), append([]string{"--address", p.url}, args...)...)
+		out, code := s.start(t.Context(), append([]string{"--address", p.url}, args...)...)
 		if got := <-code; got != core.ExitUnavailable {
 			t.Errorf("%v: exit code %d\n%s", args, got, out)
 		}

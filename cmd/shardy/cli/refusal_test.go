@@ -87,13 +87,13 @@ func TestRefusalDuringUpload(t *testing.T) {
 	s.check("run echo.wasm --input in --detach --timeout 1m --address "+address+","+s.world.URL, core.ExitOK, "")
 }
 
-func TestOnlySubmittedWorkIsSaidToGoOn(t *testing.T) {
+func TestRetryMessageMentionsOnlySubmittedWork(t *testing.T) {
 	s := newScript(t)
 	s.write("in", []byte("text"))
 	for procedure, submitted := range map[string]bool{"PutBlob": false, "DownloadOutput": true} {
 		address, _ := s.proxyThatAnswers(procedure, respond(502, "text/html", ""))
 		ctx, cancel := context.WithCancel(t.Context())
-		out, code := s.started(ctx, "run", "echo.wasm", "--input", "in", "--address", address)
+		out, code := s.start(ctx, "run", "echo.wasm", "--input", "in", "--address", address)
 		eventually(t, "a retry is announced", func() bool { return strings.Contains(out.String(), "trying again") })
 		cancel()
 		if <-code; strings.Contains(out.String(), "the work goes on") != submitted {

@@ -105,7 +105,7 @@ func newScript(t *testing.T) *script {
 	s := &script{t: t, dir: t.TempDir(), world: w}
 	s.env = map[string]string{
 		"SHARDY_ADDRESS": w.URL, "SHARDY_TOKEN": "root", "XDG_CONFIG_HOME": s.path("config"),
-		"KEY": hex.EncodeToString(operatortest.Key(0)), "OTHER": strings.Repeat("5e", 32), "GONE": gone(t),
+		"KEY": hex.EncodeToString(operatortest.Key(0)), "OTHER": strings.Repeat("5e", 32), "GONE": deadAddress(t),
 	}
 	programs := map[string]string{"program.wasm": "echo", "listen.wasm": "listen"}
 	for name, file := range programs {
@@ -245,7 +245,7 @@ func (s *script) prepare(w []string) string {
 		s.env[w[1]] = firstWord(rest)
 	case "workers":
 		answers := map[string]operatortest.Answer{
-			"echo": operatortest.Echo, "trap": operatortest.Trap, "hold": operatortest.Hold, "starve": starve, "compute": computing(s.t),
+			"echo": operatortest.Echo, "trap": operatortest.Trap, "hold": operatortest.Hold, "starve": returnOutOfFuel, "compute": computeInSandbox(s.t),
 		}
 		s.world.Release(answers[w[1]])
 	case "mklog":
@@ -302,12 +302,12 @@ func (s *script) prepare(w []string) string {
 }
 
 // starve answers that the fuel was not enough.
-func starve(w *operatortest.World, t actors.Task) {
+func returnOutOfFuel(w *operatortest.World, t actors.Task) {
 	w.Return(t, eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL, nil)
 }
 
 // computing answers with what the module makes of the input.
-func computing(t *testing.T) operatortest.Answer {
+func computeInSandbox(t *testing.T) operatortest.Answer {
 	var mu sync.Mutex
 	var box *sandbox.Sandbox // the race detector makes compilations many times slower
 	return func(w *operatortest.World, task actors.Task) {

@@ -11,9 +11,9 @@ import (
 )
 
 // An upload goes on after breaks, and everything that it names is there.
-func TestUploadOutlivesItsConnection(t *testing.T) {
+func TestUploadReconnects(t *testing.T) {
 	s := newScript(t)
-	p := newWeakProxy(t, s.world.URL)
+	p := newFlakyProxy(t, s.world.URL)
 	a, api := &core.App{Err: io.Discard}, core.DialAt("root", p.url)
 	if _, err := api.GetStatus(t.Context(), &operatorv1.GetStatusRequest{}); err != nil {
 		t.Fatal(err)

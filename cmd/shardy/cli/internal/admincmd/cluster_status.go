@@ -36,27 +36,27 @@ func clusterStatus(a *core.App) *cobra.Command {
 			}
 			err := a.PrintTable("NODE SINCE SHARDS WORKERS LEDGER STATE URL", func(row func(...any)) {
 				for _, m := range c.Members {
-					row(m.Node, core.FormatTime(m.SinceUs), m.Shards, crewText(m), word(m.Ledger, "yes"), memberState(m), m.Url)
+					row(m.Node, core.FormatTime(m.SinceUs), m.Shards, workerCountText(m), textIf(m.Ledger, "yes"), memberState(m), m.Url)
 				}
 			})
 			if err != nil {
 				return err
 			}
-			answers := c.Node
+			reporter := c.Node
 			if !c.Member {
-				answers += ", which is no member now"
+				reporter += ", which is no member now"
 			}
 			if slices.ContainsFunc(c.Members, func(m *operatorv1.ClusterMember) bool { return m.Node == c.Node && m.LogUnavailableMs > 0 }) {
-				answers += "; it cannot reach the log, so this list may be out of date"
+				reporter += "; it cannot reach the log, so this list may be out of date"
 			}
 			n := c.GetCounters()
 			pairs := []any{
-				"answers", answers, "counted since", core.FormatTime(n.GetSinceUs()),
+				"answers", reporter, "counted since", core.FormatTime(n.GetSinceUs()),
 				"taken over", fmt.Sprintf("%d shards of processes that did not answer", n.GetTakeovers()),
 				"handed over", fmt.Sprintf("%d shards", n.GetMoved()),
 				"late writes", fmt.Sprintf("%d refused", n.GetLateWritesRefused()),
 			}
-			if free := unowned(c.Shards); free > 0 {
+			if free := countUnowned(c.Shards); free > 0 {
 				pairs = append(pairs, "waiting", fmt.Sprintf("%d shards that nobody has taken yet", free))
 			}
 			if len(c.Moves) > 0 {
@@ -68,17 +68,17 @@ func clusterStatus(a *core.App) *cobra.Command {
 }
 
 // crewText is how many workers a process has, as far as it is known.
-func crewText(m *operatorv1.ClusterMember) string {
+func workerCountText(m *operatorv1.ClusterMember) string {
 	if m.Workers != nil {
 		return fmt.Sprint(*m.Workers)
 	}
-	return word(m.Works, "yes")
+	return textIf(m.Works, "yes")
 }
 
 func memberState(m *operatorv1.ClusterMember) string {
 	var all []string
 	if m.Doubted {
-		all = append(all, strings.TrimSpace("doubted "+word(m.DoubtedBy != "", "by "+m.DoubtedBy)))
+		all = append(all, strings.TrimSpace("doubted "+textIf(m.DoubtedBy != "", "by "+m.DoubtedBy)))
 	}
 	if !m.Heard {
 		all = append(all, "not heard")
@@ -98,7 +98,7 @@ func memberState(m *operatorv1.ClusterMember) string {
 	return strings.Join(all, ", ")
 }
 
-func unowned(shards []*operatorv1.ClusterShard) (n int) {
+func countUnowned(shards []*operatorv1.ClusterShard) (n int) {
 	for _, s := range shards {
 		if s.Owner == "" {
 			n++
@@ -124,7 +124,7 @@ func clusterShards(a *core.App) *cobra.Command {
 				if s.Entities != nil {
 					entities = fmt.Sprint(*s.Entities)
 				}
-				return []any{s.Number, s.Owner, s.Epoch, entities, word(s.Next != "", "to "+s.Next)}
+				return []any{s.Number, s.Owner, s.Epoch, entities, textIf(s.Next != "", "to "+s.Next)}
 			})
 		}),
 	}

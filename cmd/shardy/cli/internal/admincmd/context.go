@@ -55,13 +55,13 @@ func contextAdd(a *core.App) *cobra.Command {
 					return core.Usagef("--token-stdin: want one line with a token")
 				}
 			}
-			return editBook(a, name, "added", func(b *core.Config) error {
-				if _, ok := b.Contexts[name]; ok && !a.Yes {
+			return editConfig(a, name, "added", func(cfg *core.Config) error {
+				if _, ok := cfg.Contexts[name]; ok && !a.Yes {
 					return core.Exitf(core.ExitRefused, "context %q exists: --yes replaces it", name)
 				}
-				b.Contexts[name] = s
-				if b.Selected == "" {
-					b.Selected = name
+				cfg.Contexts[name] = s
+				if cfg.Selected == "" {
+					cfg.Selected = name
 				}
 				return nil
 			})
@@ -74,15 +74,15 @@ func contextAdd(a *core.App) *cobra.Command {
 }
 
 // editBook changes the saved contexts and reports what was done to one of them.
-func editBook(a *core.App, name, what string, edit func(*core.Config) error) error {
-	b, err := a.ReadConfig()
+func editConfig(a *core.App, name, action string, edit func(*core.Config) error) error {
+	cfg, err := a.ReadConfig()
 	if err != nil {
 		return err
 	}
-	if err := edit(b); err != nil {
+	if err := edit(cfg); err != nil {
 		return err
 	}
-	return workcmd.ReportDone(a, a.WriteConfig(b), name, what)
+	return workcmd.ReportDone(a, a.WriteConfig(cfg), name, action)
 }
 
 // savedContext is a context as context list prints it.
@@ -97,21 +97,21 @@ func contextList(a *core.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the saved contexts", Args: cobra.NoArgs, Example: "  shardy context list",
 		RunE: a.RunE(func(context.Context, []string) error {
-			b, err := a.ReadConfig()
+			cfg, err := a.ReadConfig()
 			if err != nil {
 				return err
 			}
 			rows := []savedContext{}
-			for _, name := range slices.Sorted(maps.Keys(b.Contexts)) {
-				s := b.Contexts[name]
-				rows = append(rows, savedContext{name, redact.Passwords(s.Address), s.Token != "", name == b.Selected})
+			for _, name := range slices.Sorted(maps.Keys(cfg.Contexts)) {
+				s := cfg.Contexts[name]
+				rows = append(rows, savedContext{name, redact.Passwords(s.Address), s.Token != "", name == cfg.Selected})
 			}
 			if a.JSON {
 				return a.PrintJSON(map[string]any{"contexts": rows})
 			}
 			return a.PrintTable("NAME ADDRESS TOKEN SELECTED", func(row func(...any)) {
 				for _, r := range rows {
-					row(r.Name, r.Address, word(r.Token, "yes"), word(r.Selected, "*"))
+					row(r.Name, r.Address, textIf(r.Token, "yes"), textIf(r.Selected, "*"))
 				}
 			})
 		}),
@@ -122,11 +122,11 @@ func contextSelect(a *core.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "select NAME", Short: "Use a context from now on", Args: cobra.ExactArgs(1), Example: "  shardy context select prod",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
-			return editBook(a, args[0], "selected", func(b *core.Config) error {
-				if _, ok := b.Contexts[args[0]]; !ok {
+			return editConfig(a, args[0], "selected", func(cfg *core.Config) error {
+				if _, ok := cfg.Contexts[args[0]]; !ok {
 					return core.Exitf(core.ExitNotFound, "no context %q", args[0])
 				}
-				b.Selected = args[0]
+				cfg.Selected = args[0]
 				return nil
 			})
 		}),
@@ -160,21 +160,21 @@ func contextRemove(a *core.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Forget a context and its token", Args: cobra.ExactArgs(1), Example: "  shardy context remove old --yes",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
-			b, err := a.ReadConfig()
+			cfg, err := a.ReadConfig()
 			if err != nil {
 				return err
 			}
-			if _, ok := b.Contexts[args[0]]; !ok {
+			if _, ok := cfg.Contexts[args[0]]; !ok {
 				return core.Exitf(core.ExitNotFound, "no context %q", args[0])
 			}
 			if err := a.Confirm("forget context %q and its token", args[0]); err != nil {
 				return err
 			}
-			delete(b.Contexts, args[0])
-			if b.Selected == args[0] {
-				b.Selected = ""
+			delete(cfg.Contexts, args[0])
+			if cfg.Selected == args[0] {
+				cfg.Selected = ""
 			}
-			return workcmd.ReportDone(a, a.WriteConfig(b), args[0], "removed")
+			return workcmd.ReportDone(a, a.WriteConfig(cfg), args[0], "removed")
 		}),
 	}
 }

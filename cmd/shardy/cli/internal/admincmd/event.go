@@ -75,7 +75,7 @@ func readEvents(ctx context.Context, a *core.App, req *operatorv1.ReadEventsRequ
 }
 
 // shownEvent is an event as --json prints it.
-type shownEvent struct {
+type jsonEvent struct {
 	Position uint64 `json:"position"`
 	Stream   string `json:"stream"`
 	Revision uint64 `json:"revision"`
@@ -114,11 +114,11 @@ func printEvents(ctx context.Context, a *core.App, api *core.Client, req *operat
 
 func printEvent(a *core.App, e *operatorv1.Event) error {
 	if a.JSON {
-		return a.PrintJSON(shownEvent{
-			e.Position, e.Stream, e.Revision, core.Hex(e.Id), e.Type, e.TimeUs, plainFact(e), plainEnvelope(e),
+		return a.PrintJSON(jsonEvent{
+			e.Position, e.Stream, e.Revision, core.Hex(e.Id), e.Type, e.TimeUs, decodeFact(e), decodeEnvelope(e),
 		})
 	}
-	fact, err := json.Marshal(plainFact(e))
+	fact, err := json.Marshal(decodeFact(e))
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func printEvent(a *core.App, e *operatorv1.Event) error {
 }
 
 // plainFact decodes a fact as the contract has it. What this build does not know is shown as the server decoded it.
-func plainFact(e *operatorv1.Event) any {
+func decodeFact(e *operatorv1.Event) any {
 	fact, err := events.Decode(events.Record{Draft: events.Draft{Type: e.Type, Data: e.Data}})
 	if err != nil {
 		return rawJSON(e.DataJson)
@@ -134,7 +134,7 @@ func plainFact(e *operatorv1.Event) any {
 	return core.PopulatedFieldsToMap(fact.ProtoReflect())
 }
 
-func plainEnvelope(e *operatorv1.Event) any {
+func decodeEnvelope(e *operatorv1.Event) any {
 	env, err := events.DecodeEnvelope(events.Record{Draft: events.Draft{Meta: e.Meta}})
 	if err != nil {
 		return rawJSON(e.MetaJson)

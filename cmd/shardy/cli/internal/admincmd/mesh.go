@@ -60,7 +60,7 @@ func meshPeers(a *core.App) *cobra.Command {
 		RunE: meshView(a, func(m *operatorv1.GetMeshResponse) error {
 			return core.PrintList(a, "peers", m.Peers, "", "PEER NODE VOTES HEIGHT DIRECTION LATENCY SCORE IN OUT", func(p *operatorv1.MeshPeer) []any {
 				return []any{
-					peerText(p.Peer), clip(p.Node, 12), word(p.Validator, "yes"), p.Height, p.Direction, latencyText(p.LatencyUs), fmt.Sprintf("%.1f", p.Score),
+					peerText(p.Peer), truncateName(p.Node, 12), textIf(p.Validator, "yes"), p.Height, p.Direction, latencyText(p.LatencyUs), fmt.Sprintf("%.1f", p.Score),
 					core.FormatBytes(p.BytesIn), core.FormatBytes(p.BytesOut),
 				}
 			})
@@ -88,7 +88,7 @@ func meshOrchestrators(a *core.App) *cobra.Command {
 		RunE: meshView(a, func(m *operatorv1.GetMeshResponse) error {
 			return core.PrintList(a, "orchestrators", m.Orchestrators, "", "KEY NODE VERSION VOTES HEIGHT IDLE CREDITS SEEN", func(o *operatorv1.MeshOrchestrator) []any {
 				return []any{
-					core.ShortID(o.Key), clip(o.Node, 12), clip(o.Version, 8), word(o.Validator, "yes"), o.Height, strings.Trim(fmt.Sprint(o.Idle), "[]"), o.FreeCredits,
+					core.ShortID(o.Key), truncateName(o.Node, 12), truncateName(o.Version, 8), textIf(o.Validator, "yes"), o.Height, strings.Trim(fmt.Sprint(o.Idle), "[]"), o.FreeCredits,
 					core.FormatTime(o.SeenUs),
 				}
 			})
@@ -105,7 +105,7 @@ func peerText(id string) string {
 }
 
 // clip keeps the names that strangers give themselves short and harmless.
-func clip(s string, limit int) string {
+func truncateName(s string, limit int) string {
 	r := []rune(core.OneLine(s))
 	if len(r) > limit {
 		return string(r[:limit-1]) + "…"

@@ -42,15 +42,15 @@ func StatusCommand(a *core.App) *cobra.Command {
 				pairs = append(pairs, c.Name, c.Value)
 			}
 			if s.Draining || s.Recovering {
-				pairs = append(pairs, "state", strings.TrimSpace(word(s.Draining, "draining ")+word(s.Recovering, "recovering")))
+				pairs = append(pairs, "state", strings.TrimSpace(textIf(s.Draining, "draining ")+textIf(s.Recovering, "recovering")))
 			}
 			return a.PrintFields(pairs...)
 		}),
 	}
 }
 
-func word(is bool, text string) string {
-	if is {
+func textIf(cond bool, text string) string {
+	if cond {
 		return text
 	}
 	return ""

@@ -19,17 +19,17 @@ func WorkerCommand(a *core.App, extra ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: "worker", Short: "Look at workers, drain, ban and reinstate them"}
 	c.AddCommand(extra...)
 	c.AddCommand(workerList(a), workerDescribe(a), workerWatch(a),
-		workerRule(a, "drain", "Let a worker finish what it has and give it nothing new", "drained", false,
+		workerActionCommand(a, "drain", "Let a worker finish what it has and give it nothing new", "drained", false,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.DrainWorker(ctx, &operatorv1.DrainWorkerRequest{Key: key, Reason: reason})
 				return err
 			}),
-		workerRule(a, "ban", "Take a worker's work away and refuse it from now on", "banned", true,
+		workerActionCommand(a, "ban", "Take a worker's work away and refuse it from now on", "banned", true,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.BanWorker(ctx, &operatorv1.BanWorkerRequest{Key: key, Reason: reason})
 				return err
 			}),
-		workerRule(a, "reinstate", "End a drain or a ban", "reinstated", false,
+		workerActionCommand(a, "reinstate", "End a drain or a ban", "reinstated", false,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.ReinstateWorker(ctx, &operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
 				return err
@@ -77,14 +77,14 @@ func gflops(p *eventv1.Proven) string {
 }
 
 // cardText names a graphics card as its worker does, behind other words.
-func cardText(g *eventv1.Gpu) string {
+func gpuText(g *eventv1.Gpu) string {
 	if g == nil {
 		return ""
 	}
 	return ", graphics card " + cmp.Or(strings.Join(strings.Fields(g.Vendor+" "+g.Architecture+" "+g.Description), " "), "without a name")
 }
 
-func cardSpeed(p *eventv1.Proven) string {
+func gpuSpeedText(p *eventv1.Proven) string {
 	if p.GetGpuMops() == 0 {
 		return ""
 	}
@@ -107,8 +107,8 @@ func workerDescribe(a *core.App) *cobra.Command {
 			claim, r := w.GetClaim(), w.GetRecord()
 			return a.PrintFields("worker", core.Hex(w.Key), "state", w.State, "detail", w.Detail, "tier", w.Tier, "group", w.Group,
 				"claims", fmt.Sprintf("%.2f GFLOPS, %s, %d cores, %s/%s, %s", float64(claim.GetMflops())/1000,
-					core.FormatBytes(claim.GetMaxAllocationBytes()), claim.GetCores(), claim.GetOs(), claim.GetArch(), claim.GetAgent())+cardText(claim.GetGpu()),
-				"proved", gflops(w.Proven)+", "+core.FormatBytes(w.Proven.GetMemoryBytes())+cardSpeed(w.Proven),
+					core.FormatBytes(claim.GetMaxAllocationBytes()), claim.GetCores(), claim.GetOs(), claim.GetArch(), claim.GetAgent())+gpuText(claim.GetGpu()),
+				"proved", gflops(w.Proven)+", "+core.FormatBytes(w.Proven.GetMemoryBytes())+gpuSpeedText(w.Proven),
 				"holds", fmt.Sprintf("%d, %d credits", w.InFlight, w.Credits),
 				"record", fmt.Sprintf("%d agreed, %d contradicted, %d rejected, %d timed out, %d dropped, %d failed",
 					r.GetAgreed(), r.GetContradicted(), r.GetRejected(), r.GetTimedOut(), r.GetDropped(), r.GetFailed()),
@@ -141,9 +141,9 @@ func workerWatch(a *core.App) *cobra.Command {
 	}
 }
 
-type rule func(ctx context.Context, api *core.Client, key []byte, reason string) error
+type workerAction func(ctx context.Context, api *core.Client, key []byte, reason string) error
 
-func workerRule(a *core.App, verb, short, done string, dangerous bool, do rule) *cobra.Command {
+func workerActionCommand(a *core.App, verb, short, done string, dangerous bool, do workerAction) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
 		Use: verb + " KEY", Short: short, Args: cobra.ExactArgs(1),

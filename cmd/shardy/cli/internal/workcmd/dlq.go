@@ -22,15 +22,15 @@ func DLQCommand(a *core.App) *cobra.Command {
 }
 
 // letterFlags are the flags that narrow dead letters.
-type letterFlags struct {
+type deadLetterFlags struct {
 	reasons                []string
 	tenant, pipeline, kind string
 	module, since, until   string
 }
 
-var letterFlagNames = []string{"reason-code", "tenant", "pipeline", "kind", "module", "since", "until"}
+var deadLetterFlagNames = []string{"reason-code", "tenant", "pipeline", "kind", "module", "since", "until"}
 
-func (l *letterFlags) flags(c *cobra.Command) {
+func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringSliceVar(&l.reasons, "reason-code", nil, "why they died: delivery_exhausted, no_quorum, job_failed, ringer_failed; several with commas")
 	f.StringVar(&l.tenant, "tenant", "", "only this tenant's")
@@ -42,7 +42,7 @@ func (l *letterFlags) flags(c *cobra.Command) {
 }
 
 // filter makes a request's filter of the flags. Short names of modules and pipelines are completed.
-func (l *letterFlags) filter(ctx context.Context, api *core.Client) (*operatorv1.DeadLetterFilter, error) {
+func (l *deadLetterFlags) filter(ctx context.Context, api *core.Client) (*operatorv1.DeadLetterFilter, error) {
 	f := &operatorv1.DeadLetterFilter{Tenant: l.tenant}
 	for _, text := range l.reasons {
 		r, err := core.ParseEnum[eventv1.DeadLetterReason]("reason-code", text)
@@ -78,7 +78,7 @@ func (l *letterFlags) filter(ctx context.Context, api *core.Client) (*operatorv1
 
 func dlqList(a *core.App) *cobra.Command {
 	var p core.Paging
-	var l letterFlags
+	var filters deadLetterFlags
 	c := &cobra.Command{
 		Use: "list", Short: "List dead letters", Args: cobra.NoArgs,
 		Example: "  shardy dlq list --reason-code no_quorum,job_failed --since 24h",
@@ -87,7 +87,7 @@ func dlqList(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			filter, err := l.filter(ctx, api)
+			filter, err := filters.filter(ctx, api)
 			if err != nil {
 				return err
 			}
@@ -104,7 +104,7 @@ func dlqList(a *core.App) *cobra.Command {
 		}),
 	}
 	p.AddFlags(c)
-	l.flags(c)
+	filters.addFlags(c)
 	return c
 }
 
@@ -120,12 +120,12 @@ func dlqDescribe(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintMessage(res)
 			}
-			return describeLetter(a, res)
+			return describeDeadLetter(a, res)
 		}),
 	}
 }
 
-func describeLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse) error {
+func describeDeadLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse) error {
 	if err := describeJob(a, res.Job); err != nil {
 		return err
 	}
@@ -141,14 +141,14 @@ func describeLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse) err
 	a.PrintBlankLine()
 	err = a.PrintTable("PAYLOAD SIZE SHA256", func(row func(...any)) {
 		for _, p := range res.Payloads {
-			what := "input"
+			name := "input"
 			if !p.Input {
-				what = fmt.Sprintf("output of slot %d", p.Slot)
+				name = fmt.Sprintf("output of slot %d", p.Slot)
 			}
 			if p.Readable {
-				row(what, core.FormatBytes(p.Ref.GetSize()), core.Hex(p.Ref.GetSha256()))
+				row(name, core.FormatBytes(p.Ref.GetSize()), core.Hex(p.Ref.GetSha256()))
 			} else {
-				row(what, "hidden", "")
+				row(name, "hidden", "")
 			}
 		}
 	})
@@ -168,7 +168,7 @@ func describeLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse) err
 }
 
 // payload writes content that belongs to a dead letter.
-func payload(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer) error {
+func downloadPayload(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer) error {
 	_, err := core.Download(ctx, a, api, to, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadPayloadResponse], error) {
 		return api.DownloadPayload(ctx, req)
 	}, (*operatorv1.DownloadPayloadResponse).GetData)
@@ -191,7 +191,7 @@ func dlqPayload(a *core.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return out.Finish(payload(ctx, a, api, req, out))
+		return out.Finish(downloadPayload(ctx, a, api, req, out))
 	})
 	core.OutputFlag(c, &to, "out", "o", "-", "file to write, - for stdout")
 	c.Flags().Uint32Var(&slot, "output", 0, "what this slot returned, instead of the input")

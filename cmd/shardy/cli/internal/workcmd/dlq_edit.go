@@ -24,12 +24,12 @@ type editFlags struct {
 	priority            int32
 	labels              []string
 	noLabels            bool
-	wish                operatorv1.PolicyOverrides
+	overrides           operatorv1.PolicyOverrides
 	reason              string
-	dry, wait           bool
+	dryRun, wait        bool
 }
 
-func (e *editFlags) flags(c *cobra.Command) {
+func (e *editFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&e.module, "module", "", "another admitted module")
 	f.StringVar(&e.input, "input", "", "file with another input, - for stdin")
@@ -40,14 +40,14 @@ func (e *editFlags) flags(c *cobra.Command) {
 	f.StringArrayVar(&e.labels, "label", nil, "KEY=VALUE, may be repeated; replaces all labels")
 	f.BoolVar(&e.noLabels, "no-labels", false, "without labels")
 	f.Uint64Var(&e.maxOutput, "max-output", 0, "most bytes of an output (0: the deployment's limit)")
-	f.Uint32Var(&e.wish.Redundancy, "redundancy", 0, "replicas to begin with")
-	f.Uint32Var(&e.wish.Margin, "margin", 0, "lead over the runner-up that decides")
-	f.Uint32Var(&e.wish.MaxReplicas, "max-replicas", 0, "results before the referee is asked")
-	f.Uint32Var(&e.wish.MaxAttempts, "max-attempts", 0, "deliveries of a slot")
-	f.Uint32Var(&e.wish.AckTimeoutMs, "ack-timeout-ms", 0, "from the delivery to the acknowledgement")
-	f.Uint32Var(&e.wish.MaxExecutionTimeoutMs, "max-execution-timeout-ms", 0, "from the acknowledgement to the result")
+	f.Uint32Var(&e.overrides.Redundancy, "redundancy", 0, "replicas to begin with")
+	f.Uint32Var(&e.overrides.Margin, "margin", 0, "lead over the runner-up that decides")
+	f.Uint32Var(&e.overrides.MaxReplicas, "max-replicas", 0, "results before the referee is asked")
+	f.Uint32Var(&e.overrides.MaxAttempts, "max-attempts", 0, "deliveries of a slot")
+	f.Uint32Var(&e.overrides.AckTimeoutMs, "ack-timeout-ms", 0, "from the delivery to the acknowledgement")
+	f.Uint32Var(&e.overrides.MaxExecutionTimeoutMs, "max-execution-timeout-ms", 0, "from the acknowledgement to the result")
 	f.StringVar(&e.reason, "reason", "", "why, for the record")
-	f.BoolVar(&e.dry, "dry-run", false, "only show the job that would be submitted")
+	f.BoolVar(&e.dryRun, "dry-run", false, "only show the job that would be submitted")
 	f.BoolVar(&e.wait, "wait", false, "wait for the new job's verdict")
 }
 
@@ -60,83 +60,83 @@ func dlqEdit(a *core.App) *cobra.Command {
 		Example: "  shardy dlq edit 01k9x2 --fuel-limit 2e9 --reason 'ran out of fuel' --wait",
 	}
 	c.RunE = core.RunWithID(a, (*core.Client).ResolveDeadLetter, func(ctx context.Context, api *core.Client, id string) error {
-		if e.reason == "" && !e.dry {
+		if e.reason == "" && !e.dryRun {
 			return core.Usagef("--reason is needed")
 		}
-		edit, err := e.edit(ctx, a, api, id, c.Flags().Changed)
+		edit, err := e.buildEdit(ctx, a, api, id, c.Flags().Changed)
 		if err != nil {
 			return err
 		}
-		res, err := api.EditDeadLetter(ctx, &operatorv1.EditDeadLetterRequest{Id: id, Edit: edit, Reason: e.reason, DryRun: e.dry})
+		res, err := api.EditDeadLetter(ctx, &operatorv1.EditDeadLetterRequest{Id: id, Edit: edit, Reason: e.reason, DryRun: e.dryRun})
 		if err != nil {
 			return err
 		}
-		if e.wait && !e.dry {
+		if e.wait && !e.dryRun {
 			a.Logf("%s: replaced by %s", id, res.Id)
 			return watchJobs(ctx, a, api, []string{res.Id})
 		}
 		if a.JSON {
 			return a.PrintMessage(res)
 		}
-		return describeEdit(a, id, res, e.dry)
+		return describeEdit(a, id, res, e.dryRun)
 	})
-	e.flags(c)
+	e.addFlags(c)
 	return c
 }
 
 // edit makes a request of the flags that were given.
-func (e *editFlags) edit(ctx context.Context, a *core.App, api *core.Client, id string, given func(string) bool) (*operatorv1.DeadLetterEdit, error) {
-	x := &operatorv1.DeadLetterEdit{}
+func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client, id string, changed func(string) bool) (*operatorv1.DeadLetterEdit, error) {
+	edit := &operatorv1.DeadLetterEdit{}
 	var err error
-	if given("module") {
-		if x.Module, err = api.ResolveModule(ctx, e.module); err != nil {
+	if changed("module") {
+		if edit.Module, err = api.ResolveModule(ctx, e.module); err != nil {
 			return nil, err
 		}
 	}
-	if given("input") {
-		if x.Payload, err = a.ReadInput(e.input, MaxInput); err != nil {
+	if changed("input") {
+		if edit.Payload, err = a.ReadInput(e.input, MaxInput); err != nil {
 			return nil, err
 		}
-		if len(x.Payload) == 0 {
+		if len(edit.Payload) == 0 {
 			return nil, core.Usagef("--input %s is empty", e.input)
 		}
 	}
-	if given("fuel-limit") {
+	if changed("fuel-limit") {
 		fuel, err := parseFuel(e.fuel)
 		if err != nil {
 			return nil, err
 		}
-		x.FuelLimit = &fuel
+		edit.FuelLimit = &fuel
 	}
-	if given("min-tier") {
-		x.MinTier = &e.tier
+	if changed("min-tier") {
+		edit.MinTier = &e.tier
 	}
-	if given("min-memory") {
-		x.MinMemoryBytes = &e.memory
+	if changed("min-memory") {
+		edit.MinMemoryBytes = &e.memory
 	}
-	if given("priority") {
-		x.Priority = &e.priority
+	if changed("priority") {
+		edit.Priority = &e.priority
 	}
-	if given("label") || e.noLabels {
-		if x.Labels, err = e.labelList(); err != nil {
+	if changed("label") || e.noLabels {
+		if edit.Labels, err = e.labelList(); err != nil {
 			return nil, err
 		}
 	}
-	if given("max-output") {
+	if changed("max-output") {
 		// The output's form is changed as a whole: the rest of it is the dead letter's.
 		old, err := api.DescribeDeadLetter(ctx, &operatorv1.DescribeDeadLetterRequest{Id: id})
 		if err != nil {
 			return nil, err
 		}
-		if x.Output = old.Job.GetSpec().GetOutput(); x.Output == nil {
-			x.Output = &eventv1.OutputSpec{}
+		if edit.Output = old.Job.GetSpec().GetOutput(); edit.Output == nil {
+			edit.Output = &eventv1.OutputSpec{}
 		}
-		x.Output.MaxBytes = e.maxOutput
+		edit.Output.MaxBytes = e.maxOutput
 	}
-	if proto.Size(&e.wish) > 0 {
-		x.Overrides = &e.wish
+	if proto.Size(&e.overrides) > 0 {
+		edit.Overrides = &e.overrides
 	}
-	return x, nil
+	return edit, nil
 }
 
 func (e *editFlags) labelList() (*operatorv1.LabelList, error) {
@@ -169,12 +169,12 @@ func parseFuel(text string) (uint64, error) {
 	return uint64(f), nil
 }
 
-func describeEdit(a *core.App, old string, res *operatorv1.EditDeadLetterResponse, dry bool) error {
-	word := "replaced by"
-	if dry {
-		word = "would be replaced by"
+func describeEdit(a *core.App, old string, res *operatorv1.EditDeadLetterResponse, dryRun bool) error {
+	outcome := "replaced by"
+	if dryRun {
+		outcome = "would be replaced by"
 	}
-	a.Logf("%s: %s %s", old, word, res.Id)
+	a.Logf("%s: %s %s", old, outcome, res.Id)
 	err := a.PrintTable("FIELD BEFORE AFTER", func(row func(...any)) {
 		for _, c := range res.Changes {
 			row(c.Field, c.Before, c.After)
@@ -183,5 +183,5 @@ func describeEdit(a *core.App, old string, res *operatorv1.EditDeadLetterRespons
 	if err != nil {
 		return err
 	}
-	return a.PrintFields(fmt.Sprintf("new job%s", map[bool]string{true: ", not submitted", false: ""}[dry]), res.Id)
+	return a.PrintFields(fmt.Sprintf("new job%s", map[bool]string{true: ", not submitted", false: ""}[dryRun]), res.Id)
 }

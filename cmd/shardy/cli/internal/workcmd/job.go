@@ -185,14 +185,14 @@ func jobList(a *core.App) *cobra.Command {
 				return err
 			}
 			return core.PrintList(a, "jobs", rows, next, "ID STATE KIND TENANT PIPELINE SUBMITTED BECAUSE", func(j *operatorv1.JobRow) []any {
-				because := ""
+				reason := ""
 				switch {
 				case j.DeadLetter != 0:
-					because = core.EnumName(j.DeadLetter)
+					reason = core.EnumName(j.DeadLetter)
 				case j.Basis != 0:
-					because = core.EnumName(j.Basis)
+					reason = core.EnumName(j.Basis)
 				}
-				return []any{j.Id, core.EnumName(j.State), core.EnumName(j.Kind), j.Tenant, j.Pipeline, core.FormatTime(j.SubmittedUs), because}
+				return []any{j.Id, core.EnumName(j.State), core.EnumName(j.Kind), j.Tenant, j.Pipeline, core.FormatTime(j.SubmittedUs), reason}
 			})
 		}),
 	}
@@ -285,40 +285,40 @@ func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string)
 	}
 	if len(ids) == 1 {
 		begin := time.Now()
-		defer beside(ctx, a, api, waiting{
+		defer startExplainingWaits(ctx, a, api, waitTarget{
 			idle: func() time.Duration { return time.Since(begin) }, job: func(context.Context) string { return ids[0] },
 			note: func(line string) { a.Logf("%s", line) },
 		})()
 	}
-	open, lost := map[string]bool{}, 0 // true: it was told that the job is open
+	pending, unverified := map[string]bool{}, 0 // true: it was told that the job is open
 	for _, id := range ids {
-		open[id] = false
+		pending[id] = false
 	}
 	err := core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
-		return api.WatchJobs(ctx, &operatorv1.WatchJobsRequest{Ids: slices.Sorted(maps.Keys(open))})
+		return api.WatchJobs(ctx, &operatorv1.WatchJobsRequest{Ids: slices.Sorted(maps.Keys(pending))})
 	}, func(res *operatorv1.WatchJobsResponse) (bool, error) {
 		for _, u := range res.Updates {
-			told, left := open[u.Id]
+			reportedOpen, isPending := pending[u.Id]
 			isOpen := u.State == operatorv1.JobState_JOB_STATE_OPEN
-			if !left || told && isOpen {
+			if !isPending || reportedOpen && isOpen {
 				continue // told twice
 			}
 			if err := PrintUpdate(a, u); err != nil {
 				return true, err
 			}
 			if isOpen {
-				open[u.Id] = true
+				pending[u.Id] = true
 				continue
 			}
 			if u.State != operatorv1.JobState_JOB_STATE_VERIFIED {
-				lost++
+				unverified++
 			}
-			delete(open, u.Id)
+			delete(pending, u.Id)
 		}
-		return len(open) == 0, nil
+		return len(pending) == 0, nil
 	})
-	if err == nil && lost > 0 {
-		err = core.Exitf(core.ExitFailed, "%d of %d jobs ended without a verified result", lost, len(ids))
+	if err == nil && unverified > 0 {
+		err = core.Exitf(core.ExitFailed, "%d of %d jobs ended without a verified result", unverified, len(ids))
 	}
 	return err
 }
@@ -352,14 +352,14 @@ func jobCancel(a *core.App) *cobra.Command {
 }
 
 // done reports what a command has done to something.
-func ReportDone(a *core.App, err error, id, what string) error {
+func ReportDone(a *core.App, err error, id, action string) error {
 	if err != nil {
 		return err
 	}
 	if a.JSON {
-		return a.PrintJSON(map[string]string{"id": id, "done": what})
+		return a.PrintJSON(map[string]string{"id": id, "done": action})
 	}
-	a.Logf("%s: %s", id, what)
+	a.Logf("%s: %s", id, action)
 	return nil
 }
 

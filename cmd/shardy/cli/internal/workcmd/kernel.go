@@ -19,7 +19,7 @@ func ParseKernel(file string, text []byte) (*kernel.Kernel, error) {
 
 // suitKernel asks for the chunks, the fuel and the memory that a kernel needs, where the flags say nothing. It returns how long a
 // chunk is.
-func suitKernel(a *core.App, file string, text []byte, f *RunFlags) (chunk int, err error) {
+func applyKernelDefaults(a *core.App, file string, text []byte, f *RunFlags) (chunk int, err error) {
 	k, err := ParseKernel(file, text)
 	if err != nil {
 		return 0, err
@@ -70,7 +70,7 @@ func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err
 			return 0, core.Usagef("--data %s=%s: want a file of %d bytes, which is what the buffer holds", buffer.Name, path, buffer.Bytes)
 		}
 		for at := int64(0); at < in.Size; at += PartBytes {
-			p.SharedData.places = append(p.SharedData.places, place{in.file, at, int(min(in.Size-at, PartBytes)), in.as})
+			p.SharedData.extents = append(p.SharedData.extents, extent{in.file, at, int(min(in.Size-at, PartBytes)), in.modTime})
 		}
 		bytes += buffer.Bytes
 	}

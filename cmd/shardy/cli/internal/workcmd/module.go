@@ -24,7 +24,7 @@ func ModuleCommand(a *core.App) *cobra.Command {
 func moduleAdmit(a *core.App) *cobra.Command {
 	var canary string
 	var reviewed bool
-	program := ProgramFlags{whole: true}
+	program := ProgramFlags{embedAll: true}
 	c := &cobra.Command{
 		Use: "admit FILE", Short: "Have a module checked, metered and tried; prints its name", Args: cobra.ExactArgs(1),
 		Example: "  shardy module admit primes.wasm --canary one-chunk.bin",

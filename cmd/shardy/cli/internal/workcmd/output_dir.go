@@ -10,32 +10,32 @@ import (
 )
 
 // folder writes the outputs of chunks that were files into files of the same names.
-type folder struct {
-	create func(name string) (*core.Output, error)
-	at     string
-	names  []string
-	chunk  uint32 // whose output comes
-	open   *core.Output
-	is     uint32 // the chunk that is open
-	have   map[uint32]bool
+type dirWriter struct {
+	create    func(name string) (*core.Output, error)
+	dir       string
+	names     []string
+	chunk     uint32 // whose output comes
+	file      *core.Output
+	fileChunk uint32 // the chunk that is open
+	written   map[uint32]bool
 }
 
 // downloadFiles writes a pipeline's outputs into a folder and returns their size.
 func downloadFiles(ctx context.Context, a *core.App, api *core.Client, done RunResult, names []string) (uint64, error) {
-	to := &folder{
+	to := &dirWriter{
 		create: func(name string) (*core.Output, error) { return core.OpenFile(ctx, name) },
-		at:     done.Output, names: names, have: map[uint32]bool{},
+		dir:    done.Output, names: names, written: map[uint32]bool{},
 	}
-	size, err := outputsOf(ctx, a, api, done.ID, to, func(m *operatorv1.DownloadOutputResponse) []byte {
+	size, err := streamOutputs(ctx, a, api, done.ID, to, func(m *operatorv1.DownloadOutputResponse) []byte {
 		to.chunk = m.Chunk
 		return m.Data
 	})
-	if err = to.end(err); err != nil {
+	if err = to.finishFile(err); err != nil {
 		return size, err
 	}
 	for i, name := range names { // an empty output is not sent
 		switch to.chunk = uint32(i); {
-		case to.have[to.chunk]:
+		case to.written[to.chunk]:
 		case done.Failed > 0:
 			a.AddNotes(name + " has no new output: it failed, or its output is empty")
 		default:
@@ -44,35 +44,35 @@ func downloadFiles(ctx context.Context, a *core.App, api *core.Client, done RunR
 			}
 		}
 	}
-	return size, to.end(nil)
+	return size, to.finishFile(nil)
 }
 
-func (f *folder) Write(data []byte) (int, error) {
-	if f.open == nil || f.is != f.chunk {
-		if err := f.end(nil); err != nil {
+func (w *dirWriter) Write(data []byte) (int, error) {
+	if w.file == nil || w.fileChunk != w.chunk {
+		if err := w.finishFile(nil); err != nil {
 			return 0, err
 		}
-		name := filepath.Join(f.at, f.names[f.chunk])
+		name := filepath.Join(w.dir, w.names[w.chunk])
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 			return 0, err
 		}
-		out, err := f.create(name)
+		out, err := w.create(name)
 		if err != nil {
 			return 0, err
 		}
-		f.open, f.is, f.have[f.chunk] = out, f.chunk, true
+		w.file, w.fileChunk, w.written[w.chunk] = out, w.chunk, true
 	}
-	return f.open.Write(data)
+	return w.file.Write(data)
 }
 
 // end closes the file under way; after an error it does not appear.
-func (f *folder) end(err error) error {
-	if f.open == nil {
+func (w *dirWriter) finishFile(err error) error {
+	if w.file == nil {
 		return err
 	}
-	open := f.open
-	f.open = nil
-	return open.Finish(err)
+	file := w.file
+	w.file = nil
+	return file.Finish(err)
 }
 
 // outputFolder checks that files can be written where they shall go, before anything is computed.

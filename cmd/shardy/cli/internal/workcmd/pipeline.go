@@ -164,7 +164,7 @@ func pipelineOutput(a *core.App) *cobra.Command {
 		Use: "output PIPELINE", Short: "Download the outputs of the last stage, joined", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline output 01k9x2 --output picture.raw",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
-			_, err := download(ctx, a, api, id, to)
+			_, err := downloadOutput(ctx, a, api, id, to)
 			return err
 		}),
 	}
@@ -174,31 +174,31 @@ func pipelineOutput(a *core.App) *cobra.Command {
 
 // outputs writes what the last stage of a pipeline gave, in the order of its chunks.
 func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer) (uint64, error) {
-	return outputsOf(ctx, a, api, id, to, (*operatorv1.DownloadOutputResponse).GetData)
+	return streamOutputs(ctx, a, api, id, to, (*operatorv1.DownloadOutputResponse).GetData)
 }
 
 // outputsOf does so for who wants to see each message. After a break it asks for the rest.
-func outputsOf(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer, data func(*operatorv1.DownloadOutputResponse) []byte) (uint64, error) {
-	have := &arrived{Writer: to}
-	return core.Download(ctx, a, api, have, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
-		return api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: id, From: have.n})
+func streamOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer, data func(*operatorv1.DownloadOutputResponse) []byte) (uint64, error) {
+	counter := &countingWriter{Writer: to}
+	return core.Download(ctx, a, api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+		return api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: id, From: counter.n})
 	}, data)
 }
 
 // arrived counts what was written.
-type arrived struct {
+type countingWriter struct {
 	io.Writer
 	n uint64
 }
 
-func (c *arrived) Write(data []byte) (int, error) {
+func (c *countingWriter) Write(data []byte) (int, error) {
 	n, err := c.Writer.Write(data)
 	c.n += uint64(n)
 	return n, err
 }
 
 // download writes a pipeline's output and returns its size.
-func download(ctx context.Context, a *core.App, api *core.Client, id, to string) (size uint64, err error) {
+func downloadOutput(ctx context.Context, a *core.App, api *core.Client, id, to string) (size uint64, err error) {
 	out, err := a.OpenOutput(ctx, to)
 	if err != nil {
 		return 0, err

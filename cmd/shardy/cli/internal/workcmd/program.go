@@ -28,7 +28,7 @@ type ProgramFlags struct {
 	memory          uint64
 	lenient         bool
 
-	whole      bool   // small and large files of --data alike become part of the module
+	embedAll   bool   // small and large files of --data alike become part of the module
 	SharedData Chunks // what else belongs to the module once bind has returned: data that its chunks share
 }
 
@@ -58,7 +58,7 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 	if !link.IsProgram(module) {
 		return nil, core.Usagef("%s is no program: --arg, --env, --data, --memory and --lenient are for commands of WASI", file)
 	}
-	if err := readData(a, p, &s, len(module)); err != nil {
+	if err := readDataFiles(a, p, &s, len(module)); err != nil {
 		return nil, err
 	}
 	bound, err := link.Bind(module, s)
@@ -70,33 +70,33 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 
 // Files of --data beyond leastShared are no part of the program: workers fetch them once, in blobs of partBytes.
 const (
-	leastShared = 1 << 20
-	PartBytes   = 16 << 20
+	maxEmbeddedFile = 1 << 20
+	PartBytes       = 16 << 20
 )
 
-func readData(a *core.App, p *ProgramFlags, s *link.Settings, program int) error {
-	inside, beside := uint64(program), uint64(0)
+func readDataFiles(a *core.App, p *ProgramFlags, s *link.Settings, program int) error {
+	embedded, shared := uint64(program), uint64(0)
 	for _, d := range p.data {
 		name, path, _ := strings.Cut(d, "=")
 		if name == "" || path == "" || path == "-" {
 			return core.Usagef("--data %q: want NAME=FILE", d)
 		}
-		f, parts, size, err := dataFile(a, name, path, p.whole)
+		f, parts, size, err := readDataFile(a, name, path, p.embedAll)
 		if err != nil {
 			return fmt.Errorf("--data %s: %w", d, err)
 		}
 		if f.Shared > 0 {
-			beside += size
-			p.SharedData.places = append(p.SharedData.places, parts...)
+			shared += size
+			p.SharedData.extents = append(p.SharedData.extents, parts...)
 		} else {
-			inside += size
+			embedded += size
 		}
 		switch {
-		case inside > link.MaxProgram:
+		case embedded > link.MaxProgram:
 			return core.Usagef("--data %s: program and files have more than %s together", d, core.FormatBytes(link.MaxProgram))
-		case beside > job.MaxSharedBytes:
+		case shared > job.MaxSharedBytes:
 			return core.Usagef("--data %s: the files have %s together, at most %s are supported",
-				d, core.FormatBytes(beside), core.FormatBytes(job.MaxSharedBytes))
+				d, core.FormatBytes(shared), core.FormatBytes(job.MaxSharedBytes))
 		case p.SharedData.Count() > job.MaxShared:
 			return core.Usagef("--data %s: more than %d large files", d, job.MaxShared)
 		}
@@ -106,7 +106,7 @@ func readData(a *core.App, p *ProgramFlags, s *link.Settings, program int) error
 }
 
 // dataFile reads a small file. Of a large one it notes where its parts are.
-func dataFile(a *core.App, name, path string, whole bool) (f link.File, parts []place, size uint64, err error) {
+func readDataFile(a *core.App, name, path string, embedAll bool) (f link.File, parts []extent, size uint64, err error) {
 	f.Name = name
 	in, err := openInput(a, path)
 	if err != nil {
@@ -118,12 +118,12 @@ func dataFile(a *core.App, name, path string, whole bool) (f link.File, parts []
 		return f, nil, 0, core.Usagef("%s is no file, and has more than %s: save it first", path, core.FormatBytes(MaxInput))
 	case in.file == "":
 		f.Data = in.Data
-	case size <= leastShared || whole:
+	case size <= maxEmbeddedFile || embedAll:
 		f.Data, err = a.ReadInput(path, link.MaxProgram)
 	default:
 		f.Shared = uint32(min(size, math.MaxUint32))
 		for at := int64(0); at < in.Size && len(parts) <= job.MaxShared; at += PartBytes {
-			parts = append(parts, place{in.file, at, int(min(in.Size-at, PartBytes)), in.as})
+			parts = append(parts, extent{in.file, at, int(min(in.Size-at, PartBytes)), in.modTime})
 		}
 	}
 	return f, parts, size, err
@@ -134,11 +134,11 @@ func SharedData(p *Chunks) *sandbox.Shared {
 	if p.Count() == 0 {
 		return nil
 	}
-	x := &sandbox.Shared{Name: [32]byte{1}} // a sandbox here gets no other
+	shared := &sandbox.Shared{Name: [32]byte{1}} // a sandbox here gets no other
 	for i := range p.Count() {
-		x.Size += uint64(p.Size(i))
+		shared.Size += uint64(p.Size(i))
 	}
-	x.Load = func(context.Context) iter.Seq2[[]byte, error] {
+	shared.Load = func(context.Context) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) {
 			for _, read := range p.all() {
 				if part, err := read(); !yield(part, err) || err != nil {
@@ -147,20 +147,20 @@ func SharedData(p *Chunks) *sandbox.Shared {
 			}
 		}
 	}
-	return x
+	return shared
 }
 
 // sayWhatProgramSaid runs a chunk that a program failed on here once more, because what it wrote to standard error does not
 // travel: the run is the same on every machine. It reports whether there was something to say.
-func sayWhatProgramSaid(ctx context.Context, a *core.App, api *core.Client, b Batch, d *operatorv1.DeadLetter, dead *operatorv1.Job) bool {
+func reportProgramStderr(ctx context.Context, a *core.App, api *core.Client, b Batch, d *operatorv1.DeadLetter, dead *operatorv1.Job) bool {
 	if dead.GetDeadLetter().GetStatus() != eventv1.ResultStatus_RESULT_STATUS_TRAP || !link.IsProgram(b.Module) {
 		return false
 	}
 	var chunk bytes.Buffer
-	if err := payload(ctx, a, api, &operatorv1.DownloadPayloadRequest{Id: d.Id}, &chunk); err != nil {
+	if err := downloadPayload(ctx, a, api, &operatorv1.DownloadPayloadRequest{Id: d.Id}, &chunk); err != nil {
 		return false
 	}
-	form, err := link.Prepare(b.Module, false)
+	prepared, err := link.Prepare(b.Module, false)
 	if err != nil {
 		return false
 	}
@@ -169,16 +169,16 @@ func sayWhatProgramSaid(ctx context.Context, a *core.App, api *core.Client, b Ba
 		return false
 	}
 	defer box.Close()
-	name := wasm.Name(form.Metered)
-	if err := box.Load(ctx, name, form.Metered); err != nil {
+	name := wasm.Name(prepared.Metered)
+	if err := box.Load(ctx, name, prepared.Metered); err != nil {
 		return false
 	}
 	res, err := box.Run(ctx, sandbox.Task{Module: name, Shared: SharedData(&b.SharedData), Input: chunk.Bytes(), FuelLimit: dead.GetSpec().GetFuelLimit()})
 	if err != nil || res.Status != sandbox.Trap {
 		return false
 	}
-	what := "chunk " + b.chunkName(d.Chunk)
-	a.Logf("the program failed on %s: %s", what, res.Detail)
+	chunkLabel := "chunk " + b.chunkName(d.Chunk)
+	a.Logf("the program failed on %s: %s", chunkLabel, res.Detail)
 	PrintStderr(a, res.Errors)
 	return true
 }

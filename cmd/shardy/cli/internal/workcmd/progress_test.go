@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestRemaining(t *testing.T) {
+func TestEstimateText(t *testing.T) {
 	for _, c := range []struct {
 		took       time.Duration
 		done, left uint64
@@ -18,7 +18,7 @@ func TestRemaining(t *testing.T) {
 		{time.Minute, 0, 30, ""},
 		{time.Minute, 30, 0, ""},
 	} {
-		if got := remaining(c.took, c.done, c.left); got != c.want {
+		if got := estimateText(c.took, c.done, c.left); got != c.want {
 			t.Errorf("%d of %d in %s: %q, want %q", c.done, c.done+c.left, c.took, got, c.want)
 		}
 	}

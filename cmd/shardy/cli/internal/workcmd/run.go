@@ -26,7 +26,7 @@ type StageWork struct {
 }
 
 // laterStages admits the modules of all stages but the first, and says what they are to the pipeline.
-func laterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
+func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
 	for i, w := range b.LaterStages {
 		admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
 		if err != nil {
@@ -83,7 +83,7 @@ func RunCommand(a *core.App) *cobra.Command {
 	core.OutputFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout")
 	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "bytes of a chunk (0: the whole input is one, or as --split has it)")
 	c.Flags().StringVar(&f.split, "split", "", "where to cut: lines; csv, whose header goes to every chunk; bytes=N; files of a folder")
-	f.csv.flags(c)
+	f.csv.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
 	c.Flags().StringVar(&f.canary, "canary", "", "file with an input for the module's trial (default: the first chunk, up to 64 KiB)")
 	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "failed chunks to tolerate")
@@ -144,7 +144,7 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 		}
 	}
 	if !f.detach {
-		if err := outputReady(f.Output, b.Names != nil); err != nil {
+		if err := checkOutputSpace(f.Output, b.Names != nil); err != nil {
 			return err
 		}
 	}
@@ -159,7 +159,7 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 		done.OutputBytes, err = downloadFiles(ctx, a, api, done, b.Names)
 		done.Notes = a.Notes
 	} else {
-		done.OutputBytes, err = download(ctx, a, api, done.ID, f.Output)
+		done.OutputBytes, err = downloadOutput(ctx, a, api, done.ID, f.Output)
 	}
 	if err != nil {
 		a.Logf("the output is kept: %s", CommandLine(a, "pipeline output %s -o FILE", done.ID))
@@ -172,9 +172,9 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 }
 
 // outputReady finds out before anything is computed that there is no room for the output.
-func outputReady(name string, folder bool) error {
+func checkOutputSpace(name string, isDir bool) error {
 	dir := name
-	if folder {
+	if isDir {
 		if err := CheckOutputDir(name); err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
 	}
 	chunk := 0 // of a kernel
 	if kernel.Is(b.Module) {
-		if chunk, err = suitKernel(a, file, b.Module, f); err != nil {
+		if chunk, err = applyKernelDefaults(a, file, b.Module, f); err != nil {
 			return b, err
 		}
 	}
@@ -215,9 +215,9 @@ func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
 	}
 	b.SharedData = f.SharedData
 	if b.program = link.IsProgram(b.Module); b.program {
-		f.suit(b.Module)
+		f.applyProgramDefaults(b.Module)
 	}
-	if b.Chunks, err = cut(a, f); err != nil {
+	if b.Chunks, err = splitInput(a, f); err != nil {
 		return b, err
 	}
 	if chunk > 0 {
@@ -240,7 +240,7 @@ func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
 }
 
 // suit asks for the fuel and the memory that a program needs, where the flags say nothing.
-func (f *RunFlags) suit(program []byte) {
+func (f *RunFlags) applyProgramDefaults(program []byte) {
 	if !f.Changed("fuel") {
 		f.Fuel = ProgramFuel
 	}
@@ -268,28 +268,28 @@ func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *Run
 	if f.detach {
 		return done, nil
 	}
-	return done, await(ctx, a, api, &done, b)
+	return done, awaitPipeline(ctx, a, api, &done, b)
 }
 
 // await shows how a pipeline goes, why it waits, and what became of it.
-func await(ctx context.Context, a *core.App, api *core.Client, done *RunResult, b Batch) error {
-	show := newProgress(a)
-	stop := beside(ctx, a, api, waiting{
-		idle: show.idle, note: show.note, job: func(ctx context.Context) string { return openJob(ctx, api, done.ID) },
+func awaitPipeline(ctx context.Context, a *core.App, api *core.Client, done *RunResult, b Batch) error {
+	bar := newProgress(a)
+	stop := startExplainingWaits(ctx, a, api, waitTarget{
+		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, api, done.ID) },
 	})
 	state := operatorv1.PipelineState_PIPELINE_STATE_UNSPECIFIED
 	err := followPipeline(ctx, a, api, done.ID, func(p *operatorv1.Pipeline) error {
 		done.Failed, state = p.Failed, p.State
-		return show.show(p)
+		return bar.update(p)
 	})
 	stop()
-	show.leave()
+	bar.finish()
 	switch {
 	case err == nil || a.JSON:
 	case ctx.Err() != nil || core.ExitCode(err) == core.ExitTimeout: // the orchestrator may end the watch first
-		sayWhatGoesOn(a, done.ID)
+		reportStillRunning(a, done.ID)
 	case state == operatorv1.PipelineState_PIPELINE_STATE_FAILED:
-		sayWhatFailed(ctx, a, api, done.ID, b)
+		reportFailure(ctx, a, api, done.ID, b)
 	}
 	return err
 }
@@ -307,7 +307,7 @@ func submitRun(ctx context.Context, a *core.App, api *core.Client, module []byte
 	if err != nil {
 		return err
 	}
-	sayWhoIsMissing(ctx, a, api, work, b.largest())
+	warnIfNoWorkerFits(ctx, a, api, work, b.largest())
 	if work.Shared, err = Upload(ctx, a, api, &b.SharedData, f.requestID != ""); err != nil {
 		return fmt.Errorf("shared data: %w", err)
 	}
@@ -319,7 +319,7 @@ func submitRun(ctx context.Context, a *core.App, api *core.Client, module []byte
 	for _, r := range refs {
 		done.InputBytes += int(r.Size)
 	}
-	later, err := laterStages(ctx, a, api, b, f)
+	later, err := prepareLaterStages(ctx, a, api, b, f)
 	if err != nil {
 		return err
 	}

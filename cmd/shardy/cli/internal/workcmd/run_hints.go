@@ -28,21 +28,21 @@ func CommandLine(a *core.App, format string, args ...any) string {
 }
 
 // hintAfter is how long nothing may move before run says why.
-const hintAfter = 2 * time.Second
+const hintDelay = 2 * time.Second
 
 // waiting is something that a person waits for.
-type waiting struct {
+type waitTarget struct {
 	idle func() time.Duration         // for how long nothing has moved
 	job  func(context.Context) string // an open one; empty when there is none
 	note func(line string)
 }
 
 // explainWaits says why nothing moves, after two seconds and then ever more rarely, and the same reason once.
-func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waiting) {
-	tick := time.NewTicker(hintAfter / 4)
+func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarget) {
+	tick := time.NewTicker(hintDelay / 4)
 	defer tick.Stop()
-	var told []string
-	patience := hintAfter
+	var previous []string
+	threshold := hintDelay
 	for {
 		select {
 		case <-ctx.Done():
@@ -50,29 +50,29 @@ func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waiting)
 		case <-tick.C:
 		}
 		idle := w.idle()
-		if idle < hintAfter {
-			patience = hintAfter
+		if idle < hintDelay {
+			threshold = hintDelay
 		}
-		if idle < patience {
+		if idle < threshold {
 			continue
 		}
-		patience *= 2
+		threshold *= 2
 		id := w.job(ctx)
 		if id == "" {
 			continue
 		}
-		story, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})
+		explanation, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})
 		if err != nil {
 			continue // the watch itself says what is wrong
 		}
-		lines := []string{waitLine(story.Lines)}
+		lines := []string{waitLine(explanation.Lines)}
 		if strings.HasSuffix(lines[0], "worker is connected") { // none at all, or none of the tier
-			lines = append(lines, "  "+howToGetWorkers(ctx, a, api))
+			lines = append(lines, "  "+workerHint(ctx, a, api))
 		}
-		if lines[0] == "" || slices.Equal(lines, told) {
+		if lines[0] == "" || slices.Equal(lines, previous) {
 			continue
 		}
-		told = lines
+		previous = lines
 		for _, l := range lines {
 			w.note(l)
 		}
@@ -80,7 +80,7 @@ func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waiting)
 }
 
 // howToGetWorkers tells of those that are being tested, or how to start one.
-func howToGetWorkers(ctx context.Context, a *core.App, api *core.Client) string {
+func workerHint(ctx context.Context, a *core.App, api *core.Client) string {
 	res, err := api.ListWorkers(ctx, &operatorv1.ListWorkersRequest{PageSize: 1, Counts: true})
 	if err == nil { // a client may not be told
 		for _, c := range res.Counts {
@@ -97,7 +97,7 @@ func howToGetWorkers(ctx context.Context, a *core.App, api *core.Client) string 
 }
 
 // beside runs explainWaits until the returned function is called. With --json nobody reads it.
-func beside(ctx context.Context, a *core.App, api *core.Client, w waiting) (stop func()) {
+func startExplainingWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarget) (stop func()) {
 	if a.JSON {
 		return func() {}
 	}
@@ -112,7 +112,7 @@ func beside(ctx context.Context, a *core.App, api *core.Client, w waiting) (stop
 
 // sayWhoIsMissing tells before anything is sent that nobody who is connected could take the work: it would wait, and a person
 // with it.
-func sayWhoIsMissing(ctx context.Context, a *core.App, api *core.Client, work *eventv1.JobSpec, largest int) {
+func warnIfNoWorkerFits(ctx context.Context, a *core.App, api *core.Client, work *eventv1.JobSpec, largest int) {
 	status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil || a.JSON {
 		return // the next call says what is wrong
@@ -138,7 +138,7 @@ func sayWhoIsMissing(ctx context.Context, a *core.App, api *core.Client, work *e
 }
 
 // openJob returns a job of the pipeline that has not ended.
-func openJob(ctx context.Context, c *core.Client, pipeline string) string {
+func findOpenJob(ctx context.Context, c *core.Client, pipeline string) string {
 	res, err := c.ListJobs(ctx, &operatorv1.ListJobsRequest{Pipeline: pipeline, State: operatorv1.JobState_JOB_STATE_OPEN, PageSize: 1})
 	if err != nil || len(res.Jobs) == 0 {
 		return ""
@@ -162,7 +162,7 @@ func waitLine(lines []string) string {
 }
 
 // sayWhatGoesOn tells whoever stops watching that the work does not stop.
-func sayWhatGoesOn(a *core.App, id string) {
+func reportStillRunning(a *core.App, id string) {
 	a.Logf("the pipeline goes on without this command")
 	a.Logf("  follow it:       %s", CommandLine(a, "pipeline watch %s", id))
 	a.Logf("  get its output:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
@@ -170,8 +170,8 @@ func sayWhatGoesOn(a *core.App, id string) {
 }
 
 // lostJob waits for the first dead letter of a pipeline that failed: the lists are a moment behind the news.
-func lostJob(ctx context.Context, api *core.Client, id string) (*operatorv1.DeadLetter, *operatorv1.Job) {
-	ctx, cancel := context.WithTimeout(ctx, hintAfter)
+func findDeadLetter(ctx context.Context, api *core.Client, id string) (*operatorv1.DeadLetter, *operatorv1.Job) {
+	ctx, cancel := context.WithTimeout(ctx, hintDelay)
 	defer cancel()
 	for {
 		res, err := api.ListDeadLetters(ctx, &operatorv1.ListDeadLettersRequest{Filter: &operatorv1.DeadLetterFilter{Pipeline: id}, PageSize: 1})
@@ -195,17 +195,17 @@ func lostJob(ctx context.Context, api *core.Client, id string) (*operatorv1.Dead
 
 // sayWhatFailed names what a pipeline died of and the command that goes on. It cannot be mended: a pipeline that has failed
 // takes no more results, but the same work can be submitted again.
-func sayWhatFailed(ctx context.Context, a *core.App, api *core.Client, id string, b Batch) {
-	d, job := lostJob(ctx, api, id)
+func reportFailure(ctx context.Context, a *core.App, api *core.Client, id string, b Batch) {
+	d, job := findDeadLetter(ctx, api, id)
 	if d == nil {
 		return
 	}
-	if sayWhatProgramSaid(ctx, a, api, b, d, job) {
+	if reportProgramStderr(ctx, a, api, b, d, job) {
 		return
 	}
-	why, next := failureText(d, job, b.File)
-	a.Logf("%s", why)
-	for _, l := range next {
+	summary, steps := failureText(d, job, b.File)
+	a.Logf("%s", summary)
+	for _, l := range steps {
 		if strings.HasPrefix(l, "dlq ") {
 			l = CommandLine(a, "%s", l)
 		}
@@ -214,20 +214,20 @@ func sayWhatFailed(ctx context.Context, a *core.App, api *core.Client, id string
 }
 
 // failureText says what a lost job of a pipeline died of, and what to do about it.
-func failureText(d *operatorv1.DeadLetter, job *operatorv1.Job, module string) (why string, next []string) {
-	look := "dlq describe " + d.Id
+func failureText(d *operatorv1.DeadLetter, job *operatorv1.Job, module string) (summary string, steps []string) {
+	describe := "dlq describe " + d.Id
 	switch job.GetDeadLetter().GetStatus() {
 	case eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
 		fuel := job.GetSpec().GetFuelLimit()
 		return fmt.Sprintf("chunk %d ran out of fuel: %d were not enough", d.Chunk, fuel),
-			[]string{fmt.Sprintf("run it again with more, for example --fuel %d", max(10*fuel, fuel)), look}
+			[]string{fmt.Sprintf("run it again with more, for example --fuel %d", max(10*fuel, fuel)), describe}
 	case eventv1.ResultStatus_RESULT_STATUS_TRAP, eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT:
-		what := "the module trapped"
+		cause := "the module trapped"
 		if job.DeadLetter.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT {
-			what = "the module returned no valid output"
+			cause = "the module returned no valid output"
 		}
-		return fmt.Sprintf("%s on chunk %d; to see it here:", what, d.Chunk),
+		return fmt.Sprintf("%s on chunk %d; to see it here:", cause, d.Chunk),
 			[]string{"dlq payload " + d.Id + " -o chunk.bin", "shardy wasm run " + module + " --input chunk.bin"}
 	}
-	return fmt.Sprintf("chunk %d was lost: %s, %s", d.Chunk, core.EnumName(d.Reason), d.Detail), []string{look}
+	return fmt.Sprintf("chunk %d was lost: %s, %s", d.Chunk, core.EnumName(d.Reason), d.Detail), []string{describe}
 }

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	MaxChunks   = 100_000
-	leastPieces = 64 << 10  // bytes of a chunk of lines, when nobody says how large it shall be
-	mostPieces  = 512 << 10 // what the slowest worker of tier 1 is offered
+	MaxChunks       = 100_000
+	minDefaultChunk = 64 << 10  // bytes of a chunk of lines, when nobody says how large it shall be
+	maxDefaultChunk = 512 << 10 // what the slowest worker of tier 1 is offered
 )
 
 // pieces is what an input was cut into: chunks in memory, or places from which they are read when they are needed.
@@ -23,23 +23,23 @@ type Chunks struct {
 	pipe     *pipe // gives the chunks one after the other, in place of all that follows
 	InMemory [][]byte
 	Names    []string // of the files that the chunks are, relative to their folder; nil: one input was cut
-	places   []place
+	extents  []extent
 	data     []byte         // that places without a file are in
-	text     *split.Scanner // that found the places, and adds the header to each; nil: they are chunks as they are
+	scanner  *split.Scanner // that found the places, and adds the header to each; nil: they are chunks as they are
 	notes    []string       // what was left out of the input, or is changed in it
 	Sizes    []int          // of chunks that are made when they are needed
 	Load     func(i int) ([]byte, error)
 }
 
 // place is where a chunk lies.
-type place struct {
-	file string // empty: in memory
-	at   int64
-	size int
-	as   int64 // when the file was changed last, in nanoseconds: it must not change until it is sent
+type extent struct {
+	file    string // empty: in memory
+	offset  int64
+	size    int
+	modTime int64 // when the file was changed last, in nanoseconds: it must not change until it is sent
 }
 
-func (p *Chunks) Count() int { return len(p.InMemory) + len(p.places) + len(p.Sizes) }
+func (p *Chunks) Count() int { return len(p.InMemory) + len(p.extents) + len(p.Sizes) }
 
 // bytes is the size of a chunk.
 func (p *Chunks) Size(i int) int {
@@ -49,10 +49,10 @@ func (p *Chunks) Size(i int) int {
 	if p.Load != nil {
 		return p.Sizes[i]
 	}
-	if p.text != nil {
-		return len(p.text.Header()) + p.places[i].size
+	if p.scanner != nil {
+		return len(p.scanner.Header()) + p.extents[i].size
 	}
-	return p.places[i].size
+	return p.extents[i].size
 }
 
 // largest is the size of the largest chunk, of a pipe that of the first.
@@ -74,32 +74,32 @@ func (p *Chunks) Chunk(i int) ([]byte, error) {
 	if p.Load != nil {
 		return p.Load(i)
 	}
-	data, err := p.read(p.places[i])
-	if err == nil && p.text != nil {
-		data = p.text.Chunk(data)
+	data, err := p.read(p.extents[i])
+	if err == nil && p.scanner != nil {
+		data = p.scanner.Chunk(data)
 	}
 	return data, err
 }
 
-func (p *Chunks) read(x place) ([]byte, error) {
-	if x.file == "" {
-		return p.data[x.at:][:x.size:x.size], nil
+func (p *Chunks) read(e extent) ([]byte, error) {
+	if e.file == "" {
+		return p.data[e.offset:][:e.size:e.size], nil
 	}
-	f, err := os.Open(x.file)
+	f, err := os.Open(e.file)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	out := make([]byte, x.size)
-	n, err := f.ReadAt(out, x.at)
+	out := make([]byte, e.size)
+	n, err := f.ReadAt(out, e.offset)
 	info, serr := f.Stat()
 	switch {
 	case serr != nil:
 		return nil, serr
-	case n < x.size && !errors.Is(err, io.EOF):
+	case n < e.size && !errors.Is(err, io.EOF):
 		return nil, err
-	case n < x.size || info.ModTime().UnixNano() != x.as:
-		return nil, core.Exitf(core.ExitFailed, "%s was changed while it was read, and nothing was submitted: copy it first, or pipe it into --input -", x.file)
+	case n < e.size || info.ModTime().UnixNano() != e.modTime:
+		return nil, core.Exitf(core.ExitFailed, "%s was changed while it was read, and nothing was submitted: copy it first, or pipe it into --input -", e.file)
 	}
 	return out, nil
 }
@@ -120,11 +120,11 @@ func (p *Chunks) all() iter.Seq2[int, func() ([]byte, error)] {
 
 // input is what is to be cut: a file that is read piece by piece, something in memory, or a pipe.
 type Input struct {
-	file string // empty: data
-	Data []byte
-	Size int64
-	as   int64     // of a file: when it was changed last
-	rest io.Reader // of a pipe: what comes after data; nil: nothing does
+	file    string // empty: data
+	Data    []byte
+	Size    int64
+	modTime int64     // of a file: when it was changed last
+	rest    io.Reader // of a pipe: what comes after data; nil: nothing does
 }
 
 // openInput looks at a file. Of what is none, as standard input, it reads the beginning, which may be all.
@@ -146,7 +146,7 @@ func openInput(a *core.App, name string) (in Input, err error) {
 			return in, errors.Join(core.Usagef("%s is a directory: name a file, or use --input with --split files", name), f.Close())
 		}
 		if info.Mode().IsRegular() {
-			return Input{file: name, Size: info.Size(), as: info.ModTime().UnixNano()}, f.Close()
+			return Input{file: name, Size: info.Size(), modTime: info.ModTime().UnixNano()}, f.Close()
 		}
 		r = f // open until the end: whoever writes into a pipe would notice
 	}
@@ -163,44 +163,44 @@ func readStream(r io.Reader) (in Input, err error) {
 }
 
 // cut looks where the input can be cut as the flags say.
-func cut(a *core.App, f *RunFlags) (p Chunks, err error) {
-	how, size := f.split, f.chunk
-	if n, ok := strings.CutPrefix(how, "bytes="); ok {
+func splitInput(a *core.App, f *RunFlags) (p Chunks, err error) {
+	mode, size := f.split, f.chunk
+	if n, ok := strings.CutPrefix(mode, "bytes="); ok {
 		if size, err = strconv.ParseUint(n, 10, 64); err != nil || size == 0 || f.chunk != 0 {
-			return p, core.Usagef("--split %s: want a number of bytes, and no --chunk-size", how)
+			return p, core.Usagef("--split %s: want a number of bytes, and no --chunk-size", mode)
 		}
-		how = ""
+		mode = ""
 	}
-	text, err := f.csv.options(how)
+	text, err := f.csv.options(mode)
 	if err != nil {
 		return p, err
 	}
-	switch how {
+	switch mode {
 	case "", "lines", "csv":
 	case "files":
-		return readFolder(a, f.Input, f.Hidden)
+		return splitDir(a, f.Input, f.Hidden)
 	default:
-		return p, core.Usagef("--split %s: want lines, csv, bytes=N or files", how)
+		return p, core.Usagef("--split %s: want lines, csv, bytes=N or files", mode)
 	}
 	in, err := openInput(a, f.Input)
-	if err == nil && how != "" {
+	if err == nil && mode != "" {
 		in, err = in.decompressed()
 	}
 	switch {
 	case err != nil:
 		return p, err
-	case how == "" && in.rest != nil:
-		return in.cutPipeBytes(size)
-	case how == "":
-		return in.cutBytes(size)
+	case mode == "" && in.rest != nil:
+		return in.splitPipeBytes(size)
+	case mode == "":
+		return in.splitBytes(size)
 	case in.rest != nil:
-		return in.cutPipeText(size, text)
+		return in.splitPipeText(size, text)
 	}
 	return in.CutText(size, text)
 }
 
 // cutBytes cuts anywhere; the last chunk may be shorter.
-func (in Input) cutBytes(size uint64) (p Chunks, err error) {
+func (in Input) splitBytes(size uint64) (p Chunks, err error) {
 	if size == 0 {
 		size = uint64(max(in.Size, 1))
 	}
@@ -214,24 +214,24 @@ func (in Input) cutBytes(size uint64) (p Chunks, err error) {
 	}
 	p.data = in.Data
 	for at := int64(0); at < in.Size; at += int64(size) {
-		p.places = append(p.places, place{in.file, at, int(min(in.Size-at, int64(size))), in.as})
+		p.extents = append(p.extents, extent{in.file, at, int(min(in.Size-at, int64(size))), in.modTime})
 	}
 	return p, nil
 }
 
 // readFolder makes a chunk of every file below a directory, in the order of their names.
-func readFolder(a *core.App, folder string, hidden bool) (p Chunks, err error) {
-	if info, err := os.Stat(folder); err == nil && !info.IsDir() {
-		return p, core.Usagef("--split files: %s is no folder", folder)
+func splitDir(a *core.App, dir string, hidden bool) (p Chunks, err error) {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
+		return p, core.Usagef("--split files: %s is no folder", dir)
 	}
-	files, err := a.ListFiles(folder, hidden)
+	files, err := a.ListFiles(dir, hidden)
 	switch {
 	case err != nil:
 		return p, err
 	case len(files) == 0:
-		return p, core.Usagef("%s has no files", folder)
+		return p, core.Usagef("%s has no files", dir)
 	case len(files) > MaxChunks:
-		return p, core.Usagef("%s has more than 100,000 files", folder)
+		return p, core.Usagef("%s has more than 100,000 files", dir)
 	}
 	for _, f := range files {
 		if f.Info.Size() > MaxInput {
@@ -242,7 +242,7 @@ func readFolder(a *core.App, folder string, hidden bool) (p Chunks, err error) {
 			return p, err
 		}
 		opened.Close()
-		p.places = append(p.places, place{f.Path, 0, int(f.Info.Size()), f.Info.ModTime().UnixNano()})
+		p.extents = append(p.extents, extent{f.Path, 0, int(f.Info.Size()), f.Info.ModTime().UnixNano()})
 		p.Names = append(p.Names, f.Name)
 	}
 	return p, nil

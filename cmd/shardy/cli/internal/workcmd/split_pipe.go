@@ -19,7 +19,7 @@ type pipe struct {
 }
 
 // cutPipeBytes cuts a pipe anywhere, and reads the first chunk.
-func (in Input) cutPipeBytes(size uint64) (Chunks, error) {
+func (in Input) splitPipeBytes(size uint64) (Chunks, error) {
 	if size == 0 || size > MaxInput {
 		return Chunks{}, core.Usagef("an input of more than %s is cut into chunks: see --split and --chunk-size", core.FormatBytes(MaxInput))
 	}
@@ -38,7 +38,7 @@ func (in Input) cutPipeBytes(size uint64) (Chunks, error) {
 }
 
 // cutPipeText cuts a pipe between lines or records, and reads the first chunk. A size of 0 lets the chunks grow.
-func (in Input) cutPipeText(size uint64, o split.Options) (Chunks, error) {
+func (in Input) splitPipeText(size uint64, o split.Options) (Chunks, error) {
 	r, err := in.open()
 	if err != nil {
 		return Chunks{}, err
@@ -48,7 +48,7 @@ func (in Input) cutPipeText(size uint64, o split.Options) (Chunks, error) {
 		return Chunks{}, textError(err)
 	}
 	p, err := startPipe(func() ([]byte, error) {
-		records, err := s.Next(int(min(cmp.Or(size, max(mostPieces, uint64(s.Offset())/(MaxChunks/4))), MaxInput)))
+		records, err := s.Next(int(min(cmp.Or(size, max(maxDefaultChunk, uint64(s.Offset())/(MaxChunks/4))), MaxInput)))
 		if err != nil {
 			return nil, textError(err)
 		}
@@ -68,25 +68,25 @@ func startPipe(read func() ([]byte, error)) (p Chunks, err error) {
 }
 
 // next returns the next chunk, or io.EOF.
-func (x *pipe) next() (data []byte, err error) {
-	if data = x.first; data != nil {
-		x.first = nil
+func (p *pipe) next() (data []byte, err error) {
+	if data = p.first; data != nil {
+		p.first = nil
 		return data, nil
 	}
-	if data, err = x.read(); err != nil {
+	if data, err = p.read(); err != nil {
 		return nil, err
 	}
-	if x.count++; x.count > MaxChunks {
+	if p.count++; p.count > MaxChunks {
 		return nil, core.Usagef("the input has more than 100,000 chunks: see --chunk-size")
 	}
 	return data, nil
 }
 
 // all gives the chunks as they come. Each is there already, or what went wrong.
-func (x *pipe) all() iter.Seq2[int, func() ([]byte, error)] {
+func (p *pipe) all() iter.Seq2[int, func() ([]byte, error)] {
 	return func(yield func(int, func() ([]byte, error)) bool) {
 		for {
-			data, err := x.next()
+			data, err := p.next()
 			if errors.Is(err, io.EOF) {
 				return
 			}

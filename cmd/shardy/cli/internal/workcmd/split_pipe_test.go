@@ -16,18 +16,18 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-func (in Input) cutPipe(how string, size uint64) (Chunks, error) {
-	if how == "" {
-		return in.cutPipeBytes(size)
+func (in Input) splitPipe(mode string, size uint64) (Chunks, error) {
+	if mode == "" {
+		return in.splitPipeBytes(size)
 	}
-	return in.cutPipeText(size, split.Options{MaxChunk: MaxInput, CSV: how == "csv"})
+	return in.splitPipeText(size, split.Options{MaxChunk: MaxInput, CSV: mode == "csv"})
 }
 
 // piped cuts a text as if nobody had known its end.
-func piped(text string, how string, size uint64) (chunks [][]byte, err error) {
+func splitAsPipe(text string, mode string, size uint64) (chunks [][]byte, err error) {
 	half := len(text) / 2
 	in := Input{Data: []byte(text[:half]), rest: iotest.HalfReader(strings.NewReader(text[half:]))}
-	p, err := in.cutPipe(how, size)
+	p, err := in.splitPipe(mode, size)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func piped(text string, how string, size uint64) (chunks [][]byte, err error) {
 }
 
 // A pipe is cut as a file is, whatever is in it.
-func TestPipesAreCutLikeFiles(t *testing.T) {
+func TestPipesAreSplitLikeFiles(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		text := strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "bc", "\n", "\r\n", "\r", "\"", ",", "\ufeff"}), 2, 60).Draw(t, "text"), "")
@@ -56,19 +56,19 @@ func TestPipesAreCutLikeFiles(t *testing.T) {
 		if how == "" {
 			want = slices.Collect(slices.Chunk([]byte(text), int(size)))
 		} else {
-			want, failed = cutText(t, dir, text, size, how == "csv")
+			want, failed = splitBothWays(t, dir, text, size, how == "csv")
 		}
-		got, err := piped(text, how, size)
+		got, err := splitAsPipe(text, how, size)
 		if (err != nil) != (failed != nil) || !slices.EqualFunc(got, want, bytes.Equal) {
 			t.Fatalf("%q as a pipe gives %q, %v; as a file %q, %v", text, got, err, want, failed)
 		}
 	})
 }
 
-func TestPipesAreRefusedBeforeTheyAreRead(t *testing.T) {
+func TestInvalidChunkSizeIsRejectedBeforeReadingPipe(t *testing.T) {
 	for _, size := range []uint64{0, MaxInput + 1} {
 		in := Input{rest: iotest.ErrReader(errors.New("somebody read"))}
-		if _, err := in.cutPipe("", size); core.ExitCode(err) != core.ExitUsage {
+		if _, err := in.splitPipe("", size); core.ExitCode(err) != core.ExitUsage {
 			t.Errorf("in chunks of %d: %v", size, err)
 		}
 	}
@@ -78,7 +78,7 @@ func TestPipesAreRefusedBeforeTheyAreRead(t *testing.T) {
 func TestBrokenPipe(t *testing.T) {
 	for _, how := range []string{"", "lines"} {
 		in := Input{Data: []byte("one\ntwo\n"), rest: iotest.ErrReader(io.ErrClosedPipe)}
-		p, err := in.cutPipe(how, 4)
+		p, err := in.splitPipe(how, 4)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,7 +93,7 @@ func TestBrokenPipe(t *testing.T) {
 }
 
 // What is sent is what was cut: a file that is written to meanwhile is noticed.
-func TestChangedFileIsNoticed(t *testing.T) {
+func TestModifiedFileIsDetected(t *testing.T) {
 	file := t.TempDir() + "/input"
 	if err := os.WriteFile(file, []byte("one\ntwo\n"), 0o600); err != nil {
 		t.Fatal(err)

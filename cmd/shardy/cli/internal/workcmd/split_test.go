@@ -16,7 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-func TestCuttingTheInput(t *testing.T) {
+func TestSplitBytes(t *testing.T) {
 	for _, c := range []struct {
 		input string
 		size  uint64
@@ -24,7 +24,7 @@ func TestCuttingTheInput(t *testing.T) {
 	}{
 		{"abcdef", 2, "ab|cd|ef"}, {"abcde", 2, "ab|cd|e"}, {"abc", 0, "abc"}, {"abc", 100, "abc"}, {"a", 1, "a"},
 	} {
-		p, err := Input{Data: []byte(c.input), Size: int64(len(c.input))}.cutBytes(c.size)
+		p, err := Input{Data: []byte(c.input), Size: int64(len(c.input))}.splitBytes(c.size)
 		var parts []string
 		for i := range p.Count() {
 			part, _ := p.Chunk(i)
@@ -35,17 +35,17 @@ func TestCuttingTheInput(t *testing.T) {
 		}
 	}
 	for _, size := range []uint64{0, 1, MaxInput + 1} {
-		if _, err := (Input{}).cutBytes(size); core.ExitCode(err) != core.ExitUsage {
+		if _, err := (Input{}).splitBytes(size); core.ExitCode(err) != core.ExitUsage {
 			t.Errorf("nothing by %d: %v", size, err)
 		}
 	}
-	if _, err := (Input{Size: 200_000}).cutBytes(1); core.ExitCode(err) != core.ExitUsage {
+	if _, err := (Input{Size: 200_000}).splitBytes(1); core.ExitCode(err) != core.ExitUsage {
 		t.Errorf("too many chunks: %v", err)
 	}
 }
 
 // cutText cuts a text in memory and as a file; both give the same.
-func cutText(t interface {
+func splitBothWays(t interface {
 	Helper()
 	Fatalf(string, ...any)
 }, dir, text string, size uint64, table bool,
@@ -80,7 +80,7 @@ func cutText(t interface {
 	return chunks, nil
 }
 
-func TestCutText(t *testing.T) {
+func TestSplitText(t *testing.T) {
 	for _, c := range []struct {
 		what, input string
 		size        uint64
@@ -97,7 +97,7 @@ func TestCutText(t *testing.T) {
 		{"quoted lines", "a,b\n\"1\n2\",3\n4,\"5\"\"\n6\"\n", 1, true, []string{"a,b\n\"1\n2\",3\n", "a,b\n4,\"5\"\"\n6\"\n"}},
 		{"header alone", "a,b", 1, true, []string{"a,b"}},
 	} {
-		got, err := cutText(t, t.TempDir(), c.input, c.size, c.table)
+		got, err := splitBothWays(t, t.TempDir(), c.input, c.size, c.table)
 		var text []string
 		for _, chunk := range got {
 			text = append(text, string(chunk))
@@ -108,7 +108,7 @@ func TestCutText(t *testing.T) {
 	}
 }
 
-func TestCutTextRefuses(t *testing.T) {
+func TestSplitTextRejectsBadInput(t *testing.T) {
 	long := strings.Repeat("x", MaxInput+1)
 	for _, c := range []struct {
 		input, want string
@@ -121,19 +121,19 @@ func TestCutTextRefuses(t *testing.T) {
 		{"a,b\n1,2\n\"" + long, "line 3 is longer than a chunk may be, 16.0 MiB: is a quote left open?", true},
 		{strings.Repeat("\n", MaxChunks+1), "100,000", false},
 	} {
-		if _, err := cutText(t, t.TempDir(), c.input, 1, c.table); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := splitBothWays(t, t.TempDir(), c.input, 1, c.table); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.20q: %v, want %q", c.input, err, c.want)
 		}
 	}
 }
 
 // Whatever the text, its lines come back in order, none is cut, and no chunk is too long unless it is one line.
-func TestCutTextLosesNothing(t *testing.T) {
+func TestSplitTextLosesNothing(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		input := []byte(strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "bc", "\n", "\r\n", "\"", ","}), 1, 60).Draw(t, "text"), ""))
 		size := rapid.Uint64Range(1, 20).Draw(t, "size")
-		chunks, err := cutText(t, dir, string(input), size, false)
+		chunks, err := splitBothWays(t, dir, string(input), size, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func TestCutTextLosesNothing(t *testing.T) {
 }
 
 // One file that nobody may read is told before any other is sent.
-func TestUnreadableFileIsToldFirst(t *testing.T) {
+func TestUnreadableFileIsReportedBeforeUpload(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("root may read everything")
 	}
@@ -159,7 +159,7 @@ func TestUnreadableFileIsToldFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := readFolder((&core.App{}), dir, false); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), filepath.Join(dir, "b")) {
+	if _, err := splitDir((&core.App{}), dir, false); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), filepath.Join(dir, "b")) {
 		t.Errorf("%v", err)
 	}
 }

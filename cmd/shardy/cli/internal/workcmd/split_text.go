@@ -19,15 +19,15 @@ type csvFlags struct {
 	noQuotes   bool
 }
 
-func (f *csvFlags) flags(c *cobra.Command) {
+func (f *csvFlags) addFlags(c *cobra.Command) {
 	c.Flags().Uint32Var(&f.headerLine, "header-line", 0, "with --split csv: line number of the header; the lines above it are left out (0: the first line)")
 	c.Flags().StringVar(&f.delimiter, "delimiter", "", "with --split csv: character between fields, or tab (default: inferred)")
 	c.Flags().BoolVar(&f.noQuotes, "no-quotes", false, "with --split csv: treat quotes as ordinary characters, so that every line is a record")
 }
 
 // options returns the scanner's options for a value of --split.
-func (f csvFlags) options(how string) (split.Options, error) {
-	o := split.Options{MaxChunk: MaxInput, CSV: how == "csv", HeaderLine: int(f.headerLine), NoQuotes: f.noQuotes}
+func (f csvFlags) options(mode string) (split.Options, error) {
+	o := split.Options{MaxChunk: MaxInput, CSV: mode == "csv", HeaderLine: int(f.headerLine), NoQuotes: f.noQuotes}
 	switch d := f.delimiter; {
 	case !o.CSV && f != csvFlags{}:
 		return o, core.Usagef("--header-line, --delimiter and --no-quotes need --split csv")
@@ -79,22 +79,22 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 	}
 	if size == 0 {
 		rest := uint64(in.Size-s.Offset()) + uint64(len(s.Header()))
-		size = max(min(max(rest/32, leastPieces), mostPieces), uint64(in.Size)/(MaxChunks*9/10))
+		size = max(min(max(rest/32, minDefaultChunk), maxDefaultChunk), uint64(in.Size)/(MaxChunks*9/10))
 	}
 	size = min(size, MaxInput)
-	p = Chunks{data: in.Data, text: s, notes: s.Notes()}
+	p = Chunks{data: in.Data, scanner: s, notes: s.Notes()}
 	for {
 		at := s.Offset()
 		records, err := s.Next(int(size))
 		switch {
-		case errors.Is(err, io.EOF) && len(p.places) > 0:
+		case errors.Is(err, io.EOF) && len(p.extents) > 0:
 			return p, nil
 		case err != nil && !errors.Is(err, io.EOF): // a header without records is a chunk too
 			return p, textError(err)
-		case len(p.places) == MaxChunks:
+		case len(p.extents) == MaxChunks:
 			return p, core.Usagef("chunks of %s make more than 100,000 of them: see --chunk-size", core.FormatBytes(size))
 		}
-		p.places = append(p.places, place{in.file, at, len(records), in.as})
+		p.extents = append(p.extents, extent{in.file, at, len(records), in.modTime})
 	}
 }
 

@@ -15,45 +15,45 @@ import (
 
 const (
 	// uploadBytes is how much of them is in memory, a chunk's encoding and what the connection has of it apart.
-	uploadBytes = MaxInput
+	maxUploadMemory = MaxInput
 	// strangers is after how many chunks in a row that were not there it is no use to ask for more.
-	strangers = 2 * core.ParallelUploads
+	maxProbeMisses = 2 * core.ParallelUploads
 )
 
 // upload stores the chunks, each distinct one once, and returns their names in order. A run before may have sent some: of a
 // large input, or when again says so, it asks first.
-func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, again bool) ([]*eventv1.BlobRef, error) {
-	u := &upload{api: api, seen: make(map[[32]byte]bool), show: newUploading(a)}
+func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, probe bool) ([]*eventv1.BlobRef, error) {
+	u := &uploader{api: api, seen: make(map[[32]byte]bool), progress: newUploadProgress(a)}
 	for i := range p.Count() {
-		u.show.total += uint64(p.Size(i))
+		u.progress.total += uint64(p.Size(i))
 	}
-	if again || p.pipe != nil || u.show.total > MaxInput {
-		u.ask = strangers
+	if probe || p.pipe != nil || u.progress.total > MaxInput {
+		u.probesLeft = maxProbeMisses
 	}
 	refs := make([]*eventv1.BlobRef, 0, p.Count())
-	work, inner := errgroup.WithContext(ctx)
-	work.SetLimit(core.ParallelUploads)
-	room := semaphore.NewWeighted(uploadBytes)
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(core.ParallelUploads)
+	memory := semaphore.NewWeighted(maxUploadMemory)
 	for size, read := range p.all() {
-		held := min(int64(size), uploadBytes)
-		if room.Acquire(inner, held) != nil {
+		held := min(int64(size), maxUploadMemory)
+		if memory.Acquire(groupCtx, held) != nil {
 			break
 		}
 		ref := new(eventv1.BlobRef)
 		refs = append(refs, ref)
-		work.Go(func() error {
-			defer room.Release(held)
+		group.Go(func() error {
+			defer memory.Release(held)
 			data, err := read()
 			if err != nil {
 				return err
 			}
 			sum := sha256.Sum256(data)
 			ref.Sha256, ref.Size = sum[:], uint64(len(data))
-			return u.put(inner, sum, data)
+			return u.put(groupCtx, sum, data)
 		})
 	}
-	err := work.Wait()
-	u.show.leave()
+	err := group.Wait()
+	u.progress.finish()
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
@@ -64,45 +64,45 @@ func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, again
 }
 
 // send gives content to the orchestrator, which may be away for a while.
-func (u *upload) send(ctx context.Context, data []byte) error {
+func (u *uploader) send(ctx context.Context, data []byte) error {
 	for {
 		_, err := u.api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: data})
-		u.breaks.Lock() // the others wait meanwhile
+		u.outageMu.Lock() // the others wait meanwhile
 		if err == nil {
-			u.outage.Reset(u.show.app)
+			u.outage.Reset(u.progress.app)
 		}
-		again := err != nil && ctx.Err() == nil && core.IsConnectionError(err) && u.outage.Wait(ctx, u.show.app, "this input has not been submitted yet, ", err)
-		u.breaks.Unlock()
-		if !again {
+		retry := err != nil && ctx.Err() == nil && core.IsConnectionError(err) && u.outage.Wait(ctx, u.progress.app, "this input has not been submitted yet, ", err)
+		u.outageMu.Unlock()
+		if !retry {
 			return err
 		}
 	}
 }
 
-type upload struct {
-	breaks sync.Mutex // of outage
-	outage core.Outage
+type uploader struct {
+	outageMu sync.Mutex // of outage
+	outage   core.Outage
 
-	api  *core.Client
-	show *uploading
+	api      *core.Client
+	progress *uploadProgress
 
-	mu   sync.Mutex // of what follows
-	seen map[[32]byte]bool
-	ask  int // how many more may be missing until nobody asks any more
+	mu         sync.Mutex // of what follows
+	seen       map[[32]byte]bool
+	probesLeft int // how many more may be missing until nobody asks any more
 }
 
 // put sends a chunk unless it is there.
-func (u *upload) put(ctx context.Context, sum [32]byte, data []byte) error {
+func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 	u.mu.Lock()
-	known, ask := u.seen[sum], u.ask > 0
+	known, probe := u.seen[sum], u.probesLeft > 0
 	u.seen[sum] = true
 	u.mu.Unlock()
-	if !known && ask {
+	if !known && probe {
 		res, err := u.api.PutBlob(ctx, &operatorv1.PutBlobRequest{Sha256: sum[:]})
 		known = err == nil && string(res.GetRef().GetSha256()) == string(sum[:]) // an older orchestrator has stored an empty blob
 		u.mu.Lock()
-		if u.ask--; known {
-			u.ask = strangers
+		if u.probesLeft--; known {
+			u.probesLeft = maxProbeMisses
 		}
 		u.mu.Unlock()
 	}
@@ -111,6 +111,6 @@ func (u *upload) put(ctx context.Context, sum [32]byte, data []byte) error {
 			return err
 		}
 	}
-	u.show.add(uint64(len(data)), known)
+	u.progress.add(uint64(len(data)), known)
 	return nil
 }
