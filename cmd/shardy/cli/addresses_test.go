@@ -12,7 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
-// gone is an address where nobody listens, nor will: it is the near end of a connection.
+// deadAddress returns an address that refuses connections for the rest of the test. It is the local
+// end of an open connection, so no listener can take its port.
 func deadAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -28,7 +29,8 @@ func deadAddress(t *testing.T) string {
 	return c.LocalAddr().String()
 }
 
-// closing is a process that can serve nobody, and counts who asked.
+// unavailableServer starts a server that answers every request with Unavailable and counts the
+// requests.
 func unavailableServer(t *testing.T) (address string, requests *atomic.Int32) {
 	requests = new(atomic.Int32)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -55,15 +57,16 @@ func TestFailoverToNextAddress(t *testing.T) {
 		}
 	}
 	if asked.Load() == 0 {
-		t.Error("nobody asked the first address")
+		t.Error("the first address received no request")
 	}
 
 	if code := s.shardy([]string{"--address", deadAddress(t) + "," + here, "job", "cancel", id, "--yes"}); code != 0 {
-		t.Errorf("an order that nobody has heard is not given to the next: exit code %d: %s", code, s.err)
+		t.Errorf("an undelivered request was not retried at the next address: exit code %d: %s", code, s.err)
 	}
 }
 
-// TestOrdersAreNotRepeated: one that somebody may have heard is not given to another without a request id.
+// TestNonIdempotentCallsDoNotFailOver checks that a request without a request ID is not sent to a
+// second address if the first may have received it.
 func TestNonIdempotentCallsDoNotFailOver(t *testing.T) {
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
@@ -72,8 +75,8 @@ func TestNonIdempotentCallsDoNotFailOver(t *testing.T) {
 	second, asked := unavailableServer(t)
 	key := s.env["KEY"]
 	if code := s.shardy([]string{"--address", first + "," + second, "worker", "drain", key, "--yes"}); code != core.ExitUnavailable ||
-		!strings.Contains(s.err, first+" may have done it or not") || asked.Load() != 0 {
-		t.Errorf("exit code %d, the other was asked %d times: %s", code, asked.Load(), s.err)
+		!strings.Contains(s.err, first+" may or may not have executed the request") || asked.Load() != 0 {
+		t.Errorf("exit code %d, the second address received %d requests: %s", code, asked.Load(), s.err)
 	}
 }
 
@@ -88,7 +91,8 @@ func TestErrorNamesAllAddresses(t *testing.T) {
 	}
 }
 
-// TestSubmittedOnce: the first address takes the work, and is gone before it can say so.
+// TestFailoverSubmitsJobOnce checks that only one job exists if the first address accepts the
+// submission but its response is lost.
 func TestFailoverSubmitsJobOnce(t *testing.T) {
 	s := newScript(t)
 	module := admitEcho(t, s)
@@ -102,27 +106,28 @@ func TestFailoverSubmitsJobOnce(t *testing.T) {
 	}
 	id := firstWord(s.out)
 	if code := s.shardy([]string{"job", "list"}); code != 0 || strings.Count(s.out, id) != 1 || strings.Count(s.out, "\n") != 2 {
-		t.Errorf("want %s alone:\n%s%s", id, s.out, s.err)
+		t.Errorf("want only job %s:\n%s%s", id, s.out, s.err)
 	}
 	if p.connections() == 0 {
-		t.Error("the first address was not asked")
+		t.Error("the first address received no connection")
 	}
 }
 
-// TestWatchGoesOnElsewhere: the process that told of a job ends, and another one tells the rest.
+// TestWatchResumesAtNextAddress checks that a watch continues at the second address, without
+// duplicates, when the first one goes down.
 func TestWatchResumesAtNextAddress(t *testing.T) {
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
 	id := submitEcho(t, s, "x")
 	a, b := newFlakyProxy(t, s.world.URL), newFlakyProxy(t, s.world.URL)
 	out, code := s.start(t.Context(), "--address", a.url+","+b.url, "job", "watch", id)
-	eventually(t, "the watch tells that the job is open", func() bool { return strings.Contains(out.String(), "open") })
+	eventually(t, "the watch reports the job as open", func() bool { return strings.Contains(out.String(), "open") })
 	if b.connections() != 0 {
-		t.Error("the second address was asked although the first one answers")
+		t.Error("the second address was used although the first one is available")
 	}
 	a.listener.Close()
 	a.cut()
-	eventually(t, "it connects to the other", func() bool { return b.connections() > 0 })
+	eventually(t, "the watch connects to the second address", func() bool { return b.connections() > 0 })
 	s.world.Release(operatortest.Echo)
 	if got := <-code; got != 0 || strings.Count(out.String(), "open") != 1 || strings.Count(out.String(), "verified") != 1 {
 		t.Errorf("exit code %d\n%s", got, out)

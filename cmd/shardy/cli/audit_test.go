@@ -25,7 +25,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// echoed is the world's module over some input: what an honest worker returns.
+// meteredEchoModule returns the metered form of the echo module, and the fuel that it uses on
+// input.
 func meteredEchoModule(t *testing.T, input string) (module []byte, fuel uint64) {
 	t.Helper()
 	module, err := wasm.Rewrite(operatortest.EchoModule, wasm.Options{})
@@ -48,8 +49,9 @@ func meteredEchoModule(t *testing.T, input string) (module []byte, fuel uint64) 
 	return module, res.FuelUsed
 }
 
-// mkCases makes the data folder of a stopped orchestrator: a job with a liar, whose module can be run, and jobs with
-// other fates. It returns the first one's id.
+// mkCases creates the data directory of a stopped orchestrator. It contains one job with a runnable
+// module and a dishonest worker, and further jobs with other outcomes. It returns the ID of the
+// first job.
 func mkCases(t *testing.T, dir string) string {
 	t.Helper()
 	const input = "an input that is echoed"
@@ -83,12 +85,13 @@ func mkCases(t *testing.T, dir string) string {
 	return id
 }
 
-// casesKey signs the trees of mkCases.
+// casesKey returns the key that signs the checkpoints of mkCases.
 func casesKey() ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed([]byte(strings.Repeat("k", ed25519.SeedSize)))
 }
 
-// saveWorld writes a world as a data folder: log, content, key, and the tree with a signed checkpoint.
+// saveWorld writes w as a data directory with a log, blobs, a key, and a Merkle tree with a signed
+// checkpoint.
 func saveWorld(t *testing.T, w *audittest.World, dir string) {
 	t.Helper()
 	log, err := pebblelog.Open(logcmd.LogDir(dir), pebblelog.Options{})
@@ -133,7 +136,7 @@ func saveWorld(t *testing.T, w *audittest.World, dir string) {
 	}
 }
 
-// serveLog serves the log of a data folder until the test ends.
+// serveLog serves the log of a data directory until the test ends, and returns its URL.
 func serveLog(t *testing.T, dir string) string {
 	t.Helper()
 	log, err := logcmd.OpenLog(dir)

@@ -29,7 +29,8 @@ func treeKey() string {
 	return hex.EncodeToString(ed25519.NewKeyFromSeed(treeSeed).Public().(ed25519.PublicKey))
 }
 
-// treeFolder is the data folder of an orchestrator that has stopped: a log, and the signed tree over it.
+// signedDataDir creates the data directory of a stopped orchestrator, with a log and a signed
+// Merkle tree over it.
 func signedDataDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -86,8 +87,8 @@ func treeLog(t *testing.T, dir string) *pebblelog.Log {
 	return log
 }
 
-// tamper writes a data folder's log anew with one record changed: every checksum of the engine and of the record fits
-// what it holds now, and nothing but the tree can tell.
+// tamper rewrites the log of a data directory, passing each record through change. All checksums of
+// the new log are valid, so only the Merkle tree can reveal the change.
 func tamper(t *testing.T, dir string, change func(r *events.Record)) {
 	t.Helper()
 	log := treeLog(t, dir)
@@ -125,7 +126,8 @@ func shardy(t *testing.T, want int, args ...string) (out, errOut string) {
 	return o.String(), e.String()
 }
 
-// resaved are files with a text as editors save it again.
+// editorVariants writes text to several files as editors might save it, with a byte order mark or
+// different line endings, and returns their paths.
 func editorVariants(t *testing.T, text []byte) (files []string) {
 	t.Helper()
 	windows := bytes.ReplaceAll(text, []byte("\n"), []byte("\r\n"))
@@ -139,7 +141,8 @@ func editorVariants(t *testing.T, text []byte) (files []string) {
 	return files
 }
 
-// TestTamperedDataFolder: one byte of one record is changed by someone who knows the format, and audit verify names it.
+// TestVerifyFindsTamperedRecord changes one byte of a record, fixes up its checksums, and checks
+// that "audit verify" identifies the record.
 func TestVerifyFindsTamperedRecord(t *testing.T) {
 	dir := signedDataDir(t)
 	out, _ := shardy(t, core.ExitOK, "audit", "verify", "--data-dir", dir)
@@ -169,7 +172,7 @@ func TestVerifyFindsTamperedRecord(t *testing.T) {
 			victim = *r
 		}
 	})
-	shardy(t, core.ExitOK, "log", "fsck", "--data-dir", dir) // every checksum fits
+	shardy(t, core.ExitOK, "log", "fsck", "--data-dir", dir) // All checksums are valid.
 	out, errOut := shardy(t, core.ExitFailed, "audit", "verify", "--data-dir", dir, "--checkpoint", checkpoint)
 	if want := fmt.Sprintf("assignment-4 revision 40 (TaskAcked, position %d, leaf %d): changed: byte 1 of the data is 0x%02x, was 0x%02x, and the digest",
 		victim.Pos, victim.Pos-1, victim.Data[1], victim.Data[1]^0x40); !strings.Contains(out, want) || !strings.Contains(out, "DOES NOT MATCH") {
@@ -184,7 +187,8 @@ func TestVerifyFindsTamperedRecord(t *testing.T) {
 		r.Found[0].Stream != "assignment-4" || r.Found[0].Revision != 40 {
 		t.Errorf("%s: %v", out, err)
 	}
-	// The orchestrator does not sign over it either: the log's last records are as they were, but a rebuild finds it.
+	// The orchestrator does not sign the tampered log either. The last records are unchanged, but
+	// rebuilding the tree detects the change.
 	log := treeLog(t, dir)
 	defer log.Close()
 	if err := os.Remove(filepath.Join(dir, "tree", "edge")); err != nil {
@@ -201,7 +205,8 @@ func TestVerifyFindsTamperedRecord(t *testing.T) {
 	}
 }
 
-// TestProveAndVerify: a proof made on one machine is checked on another, which has the public key and nothing else.
+// TestProveAndVerify checks that an inclusion proof can be verified with only the public key, after
+// the data directory is gone.
 func TestProveAndVerify(t *testing.T) {
 	dir := signedDataDir(t)
 	proof := filepath.Join(t.TempDir(), "record.tlog-proof")
@@ -258,7 +263,8 @@ func TestAuditVerifyExitCodes(t *testing.T) {
 	shardy(t, core.ExitUsage, "audit", "verify", "--data-dir", dir, "--key", "no key")
 	shardy(t, core.ExitNotFound, "audit", "verify", "--data-dir", dir, "--checkpoint", dir+"/none")
 	shardy(t, core.ExitRefused, "audit", "verify", "--data-dir", dir, "--checkpoint", filepath.Join(dir, "server.key"))
-	shardy(t, core.ExitFailed, "audit", "verify", "--data-dir", dir, "--key", strings.Repeat("ab", 32)) // kept checkpoints are of another key
+	// The stored checkpoints are signed by a different key.
+	shardy(t, core.ExitFailed, "audit", "verify", "--data-dir", dir, "--key", strings.Repeat("ab", 32))
 	shardy(t, core.ExitUsage, "audit", "prove", "--data-dir", dir)
 	shardy(t, core.ExitNotFound, "audit", "prove", "--data-dir", dir, "--stream", "assignment-3", "--revision", "99999")
 	shardy(t, core.ExitNotFound, "audit", "prove", "--data-dir", dir, "--stream", "nobody", "--revision", "0")

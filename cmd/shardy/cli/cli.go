@@ -22,7 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// NewRoot returns the whole command with its subcommands and the given ones.
+// NewRoot returns the root command with all client commands and the given extra ones.
 func NewRoot(extra ...*cobra.Command) *cobra.Command {
 	root, _ := newRoot(os.Stdin, os.Stdout, os.Stderr, os.Getenv, extra)
 	return root
@@ -31,10 +31,9 @@ func NewRoot(extra ...*cobra.Command) *cobra.Command {
 func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra []*cobra.Command) (*cobra.Command, *core.App) {
 	a := &core.App{In: in, Out: out, Err: errOut, Env: env}
 	root := &cobra.Command{
-		Use:   "shardy",
-		Short: "Real work, verified by machines that nobody trusts",
-		Long: "Shardy hands work to many untrusted machines, compares what they return, and keeps every step in a log.\n\n" +
-			"Exit codes: 0 ok, 1 failed, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 timeout.",
+		Use:     "shardy",
+		Short:   "Run verified computations on untrusted machines",
+		Long:    "Shardy distributes work to untrusted machines, verifies their results, and records every step in an event log.\n\n" + "Exit codes: 0 ok, 1 failed, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 timeout.",
 		Version: core.ReadBuildInfo().String(), SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: false},
 	}
@@ -44,16 +43,16 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	root.SetErr(errOut)
 	root.SetFlagErrorFunc(core.FlagError)
 	p := root.PersistentFlags()
-	p.StringVar(&a.Flags.Address, "address", "", "API of the orchestrator, for example http://127.0.0.1:7420; of several in one cluster, with commas (env SHARDY_ADDRESS)")
-	p.StringVar(&a.Flags.Token, "token", "", "bearer token (env SHARDY_TOKEN: better, other users see flags)")
+	p.StringVar(&a.Flags.Address, "address", "", "URL of the orchestrator's API, for example http://127.0.0.1:7420, or a comma-separated list for a cluster (env SHARDY_ADDRESS)")
+	p.StringVar(&a.Flags.Token, "token", "", "bearer token for the API (prefer env SHARDY_TOKEN, because other users can see command lines)")
 	p.StringVar(&a.Flags.Context, "context", "", "saved context to use (env SHARDY_CONTEXT)")
-	p.BoolVar(&a.JSON, "json", false, "print JSON, one document a line")
-	p.BoolVar(&a.Yes, "yes", false, "do not ask before something that cannot be undone")
-	p.DurationVar(&a.Timeout, "timeout", 0, "give up after this time, for example 30s (0: never)")
+	p.BoolVar(&a.JSON, "json", false, "print JSON, one document per line")
+	p.BoolVar(&a.Yes, "yes", false, "do not ask for confirmation before irreversible actions")
+	p.DurationVar(&a.Timeout, "timeout", 0, "time limit for the command, for example 30s (0 for no limit)")
 	root.AddGroup(
 		&cobra.Group{ID: groupWork, Title: "Work:"}, &cobra.Group{ID: groupOperate, Title: "Operate:"},
-		&cobra.Group{ID: groupInspect, Title: "Look into things:"}, &cobra.Group{ID: groupLedger, Title: "Share a ledger:"},
-		&cobra.Group{ID: groupSelf, Title: "This program:"},
+		&cobra.Group{ID: groupInspect, Title: "Inspect:"}, &cobra.Group{ID: groupLedger, Title: "Ledger:"},
+		&cobra.Group{ID: groupSelf, Title: "Settings and version:"},
 	)
 	add := func(group string, cmds ...*cobra.Command) {
 		for _, c := range cmds {
@@ -77,8 +76,9 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	return root, a
 }
 
-// graft adds commands from outside. One that has the name of a noun here takes its place and its verbs: shardy worker
-// runs a worker, shardy worker list lists them.
+// addExtraCommands adds commands that are defined outside this package. An extra command replaces
+// an existing one of the same name and adopts its subcommands. For example, "shardy worker" runs a
+// worker while "shardy worker list" lists workers.
 func addExtraCommands(root *cobra.Command, extra []*cobra.Command) {
 	for _, c := range extra {
 		for _, existing := range root.Commands() {
@@ -97,7 +97,7 @@ func addExtraCommands(root *cobra.Command, extra []*cobra.Command) {
 	}
 }
 
-// The groups of the help.
+// These are the IDs of the command groups in the help.
 const (
 	groupWork    = "work"
 	groupOperate = "operate"
@@ -107,7 +107,8 @@ const (
 	groupLedger = "ledger"
 )
 
-// Main runs the command of this process and returns its exit code.
+// Main runs the command line of this process and returns the exit code. If the process was started
+// as a sandbox or GPU child, Main runs that child instead.
 func Main(extra ...*cobra.Command) int {
 	if len(os.Args) == 2 && os.Args[1] == sandbox.Argument {
 		if err := sandbox.Child(os.Stdin, os.Stdout); err != nil {

@@ -12,7 +12,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// trio is a cluster of anna, who answers, bert, who drains when asked, and carl, who is doubted.
+// fakeCluster is a cluster of three members: anna serves the API, bert drains on request, and carl
+// is suspected to have failed.
 type fakeCluster struct{ draining bool }
 
 func serveCluster(t *testing.T) string {

@@ -14,11 +14,12 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/examplecmd"
 )
 
-// completionTime bounds what the shell waits for when a key is pressed.
+// completionTimeout limits how long shell completion waits for the orchestrator.
 const completionTimeout = 2 * time.Second
 
-// offerNames makes the shell complete the first argument of each command where it is the name of something that is known:
-// the orchestrator is asked for ids. Other arguments are files, which the shell completes itself.
+// addCompletions adds shell completion to c and its subcommands wherever the first argument names a
+// known object, such as a job, whose IDs the orchestrator can list. Other arguments are files,
+// which the shell completes itself.
 func addCompletions(a *core.App, c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		addCompletions(a, sub)
@@ -48,7 +49,8 @@ func addCompletions(a *core.App, c *cobra.Command) {
 	}
 }
 
-// namesFor returns what lists the things that an argument of a noun's commands names; nil: it names none.
+// completionSource returns a function that lists the candidates for an argument, given the name of
+// the parent command and the argument's placeholder. It returns nil if there is no such list.
 func completionSource(a *core.App, parent, argument string) func(context.Context) []string {
 	switch parent + " " + argument {
 	case "dlq JOB":
@@ -77,7 +79,8 @@ func completionSource(a *core.App, parent, argument string) func(context.Context
 	return nil
 }
 
-// ids asks for the first page of a list. A shell that completes shows no errors: there is nothing to offer then.
+// firstPageOfIDs returns a function that fetches the first page of a list of IDs. Shell completion
+// cannot display errors, so a failure yields no candidates.
 func firstPageOfIDs(a *core.App, list func(*core.Client, context.Context) core.IDLister) func(context.Context) []string {
 	return func(ctx context.Context) []string {
 		api, err := a.Dial()

@@ -17,7 +17,8 @@ func everyCommand(c *cobra.Command, do func(*cobra.Command)) {
 	}
 }
 
-// TestEveryCommandIsDocumented: each has an example that it would take, and a place in the contract.
+// TestEveryCommandIsDocumented checks that every command has a description, a valid example and an
+// entry in JSON.md.
 func TestEveryCommandIsDocumented(t *testing.T) {
 	contract, err := os.ReadFile("../JSON.md")
 	if err != nil {
@@ -36,12 +37,12 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 		for line := range strings.SplitSeq(c.Example, "\n") {
 			fields := strings.Fields(regexp.MustCompile(`[<>].*|'[^']*'`).ReplaceAllString(line, "x"))
 			if len(fields) == 0 || fields[0] != "shardy" {
-				t.Errorf("%s: example %q is none", c.CommandPath(), line)
+				t.Errorf("%s: example %q does not start with shardy", c.CommandPath(), line)
 				continue
 			}
 			found, rest, err := root.Find(fields[1:])
 			if err != nil || found != c {
-				t.Errorf("%s: example %q is another command's", c.CommandPath(), line)
+				t.Errorf("%s: example %q runs a different command", c.CommandPath(), line)
 				continue
 			}
 			if err := found.ParseFlags(rest); err != nil {
@@ -49,10 +50,10 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 			}
 		}
 		if !strings.Contains(string(contract), "`"+strings.TrimPrefix(c.CommandPath(), "shardy ")+"`") {
-			t.Errorf("JSON.md does not speak of %s", c.CommandPath())
+			t.Errorf("JSON.md does not mention %s", c.CommandPath())
 		}
 	})
 	if seen < 40 {
-		t.Errorf("only %d commands: the walk is broken", seen)
+		t.Errorf("visited only %d commands, want at least 40", seen)
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 )
 
-// The ONNX file gives the scores that the module written by hand is known to give for all pictures, and the printed command works.
+// TestFashion checks that the exported ONNX model yields the same scores as the hand-written
+// module, and that the command that the export prints works.
 func TestFashion(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})

@@ -9,11 +9,11 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-// TestCardByLibrary computes a kernel on the card that a library reaches, and measures it.
+// TestGPUThroughLibrary runs a kernel and the benchmark on a GPU through a WebGPU library.
 func TestGPUThroughLibrary(t *testing.T) {
 	library := os.Getenv("WEBGPU_LIBRARY")
 	if library == "" {
-		t.Skip("WEBGPU_LIBRARY names no library with the interface webgpu.h")
+		t.Skip("WEBGPU_LIBRARY is not set to a library that implements webgpu.h")
 	}
 	var out, stderr bytes.Buffer
 	const primes = "../../../actors/admission/kernel/testdata/primes.wgsl"

@@ -10,16 +10,17 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-// TestUsageErrorsHelp: what is missing, too much or misspelt is named.
+// TestUsageErrorsNameTheMistake checks that a usage error names the missing, surplus or misspelt
+// word.
 func TestUsageErrorsNameTheMistake(t *testing.T) {
 	for line, want := range map[string]string{
 		"jbo list":                   `unknown command "jbo" for "shardy": did you mean job?`,
 		"job descrbe x":              `unknown command "descrbe" for "shardy job": did you mean describe?`,
 		"zzzzzz":                     `unknown command "zzzzzz" for "shardy"`,
-		"job describe":               `JOB is missing: shardy job describe JOB`,
-		"ledger transfer 77aa":       `AMOUNT is missing: shardy ledger transfer TO AMOUNT`,
-		"job describe a b":           `"b" is too much: shardy job describe JOB`,
-		"job list a":                 `"a" is too much: shardy job list`,
+		"job describe":               `missing argument JOB (usage: shardy job describe JOB)`,
+		"ledger transfer 77aa":       `missing argument AMOUNT (usage: shardy ledger transfer TO AMOUNT)`,
+		"job describe a b":           `unexpected argument "b" (usage: shardy job describe JOB)`,
+		"job list a":                 `unexpected argument "a" (usage: shardy job list)`,
 		"run m.wasm --inptu x":       `unknown flag: --inptu: did you mean --input?`,
 		"run m.wasm --zzzzzz":        `unknown flag: --zzzzzz`,
 		"genesis create --chain lab": `required flag(s) "validator", "endow", "output" not set`,
@@ -44,7 +45,8 @@ func TestVersionFlag(t *testing.T) {
 	}
 }
 
-// TestHelpFits: every line of every help fits into 80 columns, but for examples, which are to be copied.
+// TestHelpFits checks that all help wraps to 80 columns, except for examples, which must stay
+// intact for copying.
 func TestHelpFits(t *testing.T) {
 	var out bytes.Buffer
 	root, _ := newRoot(strings.NewReader(""), &out, &out, func(string) string { return "" }, nil)
@@ -63,7 +65,7 @@ func TestHelpFits(t *testing.T) {
 	})
 }
 
-// TestCompletion: the shell is offered what the orchestrator and this program know.
+// TestCompletion checks that shell completion offers IDs from the orchestrator and built-in names.
 func TestCompletion(t *testing.T) {
 	s := newScript(t)
 	s.shardy([]string{"job", "submit", core.Hex(s.world.Module(t)), "--input", "echo.wasm"})

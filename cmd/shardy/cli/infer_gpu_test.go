@@ -28,7 +28,8 @@ func TestInferOnGPU(t *testing.T) {
 	}
 }
 
-// The example's network takes bytes and gives sums; its pictures travel as bytes, too.
+// TestInferImagesOnGPU checks that --card gives the same scores as the default for a network with
+// byte inputs and integer outputs.
 func TestInferImagesOnGPU(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
@@ -48,6 +49,6 @@ func TestInferImagesOnGPU(t *testing.T) {
 	s.expect(t, 0, "3 samples, computed and verified", args...)
 	want := s.out
 	if s.expect(t, 0, "3 samples, computed and verified", append(args, "--card")...); s.out != want {
-		t.Errorf("%s, not\n%s", s.out, want)
+		t.Errorf("got %s, want\n%s", s.out, want)
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 )
 
-// Infer submits the stages as one pipeline.
+// TestInferInStages checks that a network that is split into the stages of one pipeline gives the
+// same output as in a single stage.
 func TestInferInStages(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
@@ -22,7 +23,7 @@ func TestInferInStages(t *testing.T) {
 		if n == 1 {
 			want = s.out
 		} else if s.out != want || want == "" {
-			t.Errorf("in %d stages:\n%s, not\n%s", n, s.out, want)
+			t.Errorf("with %d stages, got\n%s, want\n%s", n, s.out, want)
 		}
 	}
 }

@@ -13,20 +13,20 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 )
 
-// line is a network that gives [a, b] -> [a + 10 b, a - b].
+// linearNetwork maps [a, b] to [a + 10b, a - b].
 var linearNetwork = onnxtest.Graph{
 	Inputs: []onnxtest.Port{onnxtest.In("x", "batch", 2)}, Outputs: []onnxtest.Port{onnxtest.In("y", "batch", 2)},
 	Nodes:   []onnxtest.Node{{Op: "MatMul", In: "x w", Out: "y"}},
 	Weights: map[string]onnxtest.Tensor{"w": onnxtest.Floats([]int{2, 2}, 1, 1, 10, -1)},
 }
 
-// colors is a classifier: it gives the mean of each colour.
+// colorNetwork is a classifier that returns the mean of each colour channel.
 var colorNetwork = onnxtest.Graph{
 	Inputs: []onnxtest.Port{onnxtest.In("picture", 1, 3, 8, 8)}, Outputs: []onnxtest.Port{onnxtest.In("scores")},
 	Nodes: []onnxtest.Node{{Op: "GlobalAveragePool", In: "picture", Out: "mean"}, {Op: "Flatten", In: "mean", Out: "scores"}},
 }
 
-// expect runs a command and holds its exit code and a part of what it says against what is wanted.
+// expect runs a command and checks its exit code and that its output contains want.
 func (s *script) expect(t *testing.T, code int, want string, args ...string) {
 	t.Helper()
 	if got := s.shardy(args); got != code || !strings.Contains(s.out+s.err, want) {
@@ -135,7 +135,8 @@ func TestInferImages(t *testing.T) {
 	s.expect(t, 2, "notes.txt is no picture: want PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
 }
 
-// A network that reads text says for each column which letter it sees; the first class is none.
+// TestInferText checks the decoding of a text recognition network, which outputs one class per
+// column. The first class means "no letter".
 func TestInferText(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
@@ -144,7 +145,7 @@ func TestInferText(t *testing.T) {
 		Nodes: []onnxtest.Node{{Op: "Relu", In: "x", Out: "y"}},
 	}
 	s.write("reader.onnx", reader.Bytes())
-	s.write("letters.txt", []byte("o\nn\n")) // and a blank, which the file leaves out
+	s.write("letters.txt", []byte("o\nn\n")) // The space character is implied.
 	s.write("x.csv", []byte("0,0,1,0, 0,1,0,0, 0,1,0,0, 1,0,0,0, 0,1,0,0, 0,0,0,1\n"))
 	s.expect(t, 0, "sample,text,score\n1,noo ,1\n", "infer", "reader.onnx", "--input", "x.csv", "--text", "--classes", "letters.txt", "--timeout", "15m")
 	s.expect(t, 2, "name the file with the network's letters", "infer", "reader.onnx", "--input", "x.csv", "--text")

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestNoNumberIsForgotten: every number flag of every command reads numbers alike.
+// TestCommandsUseSharedNumberSyntax checks that both local and inherited numeric flags use the
+// number syntax of core.ReadNumbers.
 func TestCommandsUseSharedNumberSyntax(t *testing.T) {
 	root := NewRoot()
 	c, _, err := root.Find([]string{"job", "list"})
@@ -23,7 +24,7 @@ func TestCommandsUseSharedNumberSyntax(t *testing.T) {
 	if help := c.UsageString(); strings.Contains(help, "(default 0") || !strings.Contains(help, "(default 100)") {
 		t.Errorf("%s", help)
 	}
-	if err := c.ParseFlags([]string{"--timeout", "30"}); err == nil || !strings.Contains(err.Error(), "want a time with its unit") {
+	if err := c.ParseFlags([]string{"--timeout", "30"}); err == nil || !strings.Contains(err.Error(), "want a duration with a unit") {
 		t.Error(err)
 	}
 }

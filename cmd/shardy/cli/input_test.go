@@ -21,7 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
-// check is expect for a command line without quoting.
+// check is like expect but takes a command line, which it splits at spaces.
 func (s *script) check(line string, code int, want string) {
 	s.t.Helper()
 	s.expect(s.t, code, want, strings.Fields(line)...)
@@ -65,7 +65,8 @@ func TestNoCommandOverwritesItsInput(t *testing.T) {
 	if _, err := os.Stat("photos/new"); err == nil {
 		t.Error("a refused output directory was created")
 	}
-	s.check("run echo.wasm --split files --input photos/deep -o photos --timeout 1m", core.ExitOK, "") // the parent has no file b
+	// The parent has no file named b.
+	s.check("run echo.wasm --split files --input photos/deep -o photos --timeout 1m", core.ExitOK, "")
 }
 
 func TestRedirectedStreamsAreFilesToo(t *testing.T) {
@@ -142,7 +143,7 @@ func TestSurplusInputIsRefused(t *testing.T) {
 	s := newScript(t)
 	for _, command := range []string{"run m", "infer m", "wasm run m", "wasm bench m", "gpu run k", "job submit m", "dlq edit j", "example run ocr"} {
 		s.check(command+" --input a --input b", core.ExitUsage, `--input takes one value but was given "a" and "b"`)
-		s.check(command+" --input a b", core.ExitUsage, `"b" is too much`)
+		s.check(command+" --input a b", core.ExitUsage, `unexpected argument "b"`)
 	}
 	s.check("run echo.wasm --canary -", core.ExitUsage, "cannot both read stdin")
 	root, _ := newRoot(strings.NewReader(""), io.Discard, io.Discard, func(string) string { return "" }, nil)
@@ -194,7 +195,7 @@ func TestCSVFlags(t *testing.T) {
 	s.write("in", []byte("Title\ra\tb\r\"x\t1\ry\t2\r"))
 	s.check("run echo.wasm --input in --split csv --no-quotes", core.ExitUsage, "add --header-line 2")
 	s.check("run echo.wasm --input in --split csv --header-line 2", core.ExitUsage, "add --no-quotes")
-	s.check("run echo.wasm --input in --split lines --no-quotes", core.ExitUsage, "need --split csv")
+	s.check("run echo.wasm --input in --split lines --no-quotes", core.ExitUsage, "require --split csv")
 	s.check("run echo.wasm --input in --split csv --delimiter ab", core.ExitUsage, "one ASCII character")
 	s.check("run echo.wasm --input in --split csv --header-line 2 --no-quotes --delimiter tab --chunk-size 1 --timeout 1m", core.ExitOK, "is left out")
 	if want := "a\tb\n\"x\t1\na\tb\ny\t2\n"; s.out != want {

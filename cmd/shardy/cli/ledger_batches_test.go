@@ -17,9 +17,9 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// crooked is an orchestrator that answers for runs of blocks in its own way.
+// ledgerProxy forwards ledger calls to an honest orchestrator but handles GetBlocks itself.
 type ledgerProxy struct {
-	op.LedgerServiceClient // of an honest one
+	op.LedgerServiceClient // client of the honest orchestrator
 	getBlocks              func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error)
 }
 
@@ -27,7 +27,7 @@ func (c ledgerProxy) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksReq
 	return c.getBlocks(ctx, c.LedgerServiceClient, req)
 }
 
-// bend puts a crooked orchestrator in front of the honest one, until the test ends.
+// interceptGetBlocks routes the fixture's commands through a ledgerProxy until the test ends.
 func (d *ledgerFixture) interceptGetBlocks(t *testing.T, getBlocks func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error)) {
 	honest := d.w.url
 	mux := http.NewServeMux()
@@ -37,7 +37,8 @@ func (d *ledgerFixture) interceptGetBlocks(t *testing.T, getBlocks func(ctx cont
 	d.w.url = s.URL
 }
 
-// TestRunsOfAnySize: an orchestrator may answer fewer blocks than it is asked for, but not none and not more.
+// TestVerifyChecksBatchSizes checks that an orchestrator may return fewer blocks than requested,
+// but not none and not more.
 func TestVerifyChecksBatchSizes(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(23, 1)
@@ -52,8 +53,8 @@ func TestVerifyChecksBatchSizes(t *testing.T) {
 		"too many": {core.ExitRefused, "answers 24 blocks from 1 on, want 1 to 23", func(res *operatorv1.GetBlocksResponse) {
 			res.Blocks = append(res.Blocks, res.Blocks[0])
 		}},
-		"empty ones":  {core.ExitFailed, "block 1 is bad", func(res *operatorv1.GetBlocksResponse) { res.Blocks[0] = &operatorv1.GetBlockResponse{} }},
-		"turned over": {core.ExitFailed, "block 1 is bad", func(res *operatorv1.GetBlocksResponse) { b := res.Blocks; b[0], b[1] = b[1], b[0] }},
+		"empty block":    {core.ExitFailed, "block 1 is bad", func(res *operatorv1.GetBlocksResponse) { res.Blocks[0] = &operatorv1.GetBlockResponse{} }},
+		"swapped blocks": {core.ExitFailed, "block 1 is bad", func(res *operatorv1.GetBlocksResponse) { b := res.Blocks; b[0], b[1] = b[1], b[0] }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d.interceptGetBlocks(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
@@ -71,7 +72,8 @@ func TestVerifyChecksBatchSizes(t *testing.T) {
 	}
 }
 
-// TestVerifyAcrossRuns names a bad block far from the first, and does not wait for what it has asked for beyond it.
+// TestVerifyFindsBadBlockInLaterBatch checks that verification reports a bad block beyond the first
+// batch, without waiting for the batches that it has prefetched.
 func TestVerifyFindsBadBlockInLaterBatch(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(600, 0)
@@ -84,7 +86,7 @@ func TestVerifyFindsBadBlockInLaterBatch(t *testing.T) {
 		if req.From <= 300 {
 			return honest.GetBlocks(ctx, req)
 		}
-		<-ctx.Done() // there is no other end
+		<-ctx.Done() // Block until the client cancels.
 		return nil, ctx.Err()
 	})
 	_, errOut := d.want(core.ExitFailed, "ledger", "verify", "--genesis", d.genesis)
@@ -93,7 +95,8 @@ func TestVerifyFindsBadBlockInLaterBatch(t *testing.T) {
 	}
 }
 
-// TestVerifyWhatCannotBeRead: where the reading ends, the command says at which block, and does not call the rest good.
+// TestVerifyReportsUnreadableBlock checks that a read error names the block and that the ledger is
+// not reported as good.
 func TestVerifyReportsUnreadableBlock(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(600, 0)

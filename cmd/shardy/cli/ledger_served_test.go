@@ -9,7 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 )
 
-// serveMesh runs a whole orchestrator that shares a ledger, as shardy serve --mesh does, until the test ends.
+// serveMesh runs a real orchestrator with a ledger, as "shardy serve --mesh" does, until the test
+// ends. It returns the URL of the API.
 func serveMesh(t *testing.T, genesis []byte, dir string) string {
 	t.Helper()
 	o, err := orchestrator.New(t.Context(), orchestrator.Config{

@@ -23,11 +23,12 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// desk is somebody at a terminal, with a ledger of four validators (chaintest.Key(0) to 3) and four candidates (4 to 7).
+// ledgerFixture runs commands against a ledger with four validators (chaintest.Key(0) to 3) and
+// four candidates (4 to 7).
 type ledgerFixture struct {
 	t       *testing.T
 	dir     string
-	genesis string // file
+	genesis string // path of the genesis file
 	w       *ledgerWorld
 }
 
@@ -53,12 +54,12 @@ func (d *ledgerFixture) file(name string, data []byte) string {
 	return name
 }
 
-// key is the file of a key.
+// key writes chaintest.Key(n) to a file and returns its path.
 func (d *ledgerFixture) key(n int) string {
 	return d.file("key-"+hex.EncodeToString([]byte{byte(n >> 8), byte(n)}), []byte(hex.EncodeToString(chaintest.Key(n).Seed())+"\n"))
 }
 
-// run returns what a command prints and its exit code.
+// run runs a command and returns its exit code, stdout and stderr.
 func (d *ledgerFixture) run(args ...string) (code int, out, errOut string) {
 	var o, e bytes.Buffer
 	env := map[string]string{"SHARDY_ADDRESS": d.w.url, "XDG_CONFIG_HOME": d.dir}
@@ -66,7 +67,7 @@ func (d *ledgerFixture) run(args ...string) (code int, out, errOut string) {
 	return code, o.String(), e.String()
 }
 
-// want runs a command that must end with a code, and returns what it prints, with --json the document.
+// want runs a command, fails the test unless it exits with code, and returns its stdout and stderr.
 func (d *ledgerFixture) want(code int, args ...string) (out, errOut string) {
 	d.t.Helper()
 	got, out, errOut := d.run(args...)
@@ -82,7 +83,8 @@ func (d *ledgerFixture) grow(blocks, transactions int) {
 	d.w.m.Grow(blocks, transactions)
 }
 
-// TestVerifyNamesTheFirstBadBlock spoils a block in many ways.
+// TestVerifyNamesTheFirstBadBlock corrupts one block in various ways and checks that verification
+// stops there.
 func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(9, 3)
@@ -90,18 +92,18 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 		spoil  func(b *operator.LedgerBlock)
 		reason string
 	}{
-		"a byte of the header": {func(b *operator.LedgerBlock) { b.Block.Block.Header[len(b.Block.Block.Header)-1] ^= 1 }, ""},
-		"no certificate":       {func(b *operator.LedgerBlock) { b.Block.Certificate = nil }, "certificate"},
-		"too few signatures":   {func(b *operator.LedgerBlock) { b.Block.Certificate.Signatures = b.Block.Certificate.Signatures[:2] }, "too few validators"},
-		"a signature twice": {func(b *operator.LedgerBlock) {
+		"flipped header bit": {func(b *operator.LedgerBlock) { b.Block.Block.Header[len(b.Block.Block.Header)-1] ^= 1 }, ""},
+		"no certificate":     {func(b *operator.LedgerBlock) { b.Block.Certificate = nil }, "certificate"},
+		"too few signatures": {func(b *operator.LedgerBlock) { b.Block.Certificate.Signatures = b.Block.Certificate.Signatures[:2] }, "too few validators"},
+		"duplicate signature": {func(b *operator.LedgerBlock) {
 			s := b.Block.Certificate.Signatures
 			b.Block.Certificate.Signatures = append(s[:2:2], s[0])
 		}, "too few validators"},
-		"a transaction less":      {func(b *operator.LedgerBlock) { b.Block.Block.Transactions = b.Block.Block.Transactions[1:] }, "transactions"},
-		"another order":           {func(b *operator.LedgerBlock) { x := b.Block.Block.Transactions; x[0], x[1] = x[1], x[0] }, "transactions"},
-		"a forged transaction":    {func(b *operator.LedgerBlock) { x := b.Block.Block.Transactions[1]; x[len(x)-1] ^= 1 }, "transaction 1"},
-		"a receipt that flatters": {func(b *operator.LedgerBlock) { b.Receipts[2].Detail = "paid" }, ""},
-		"a receipt less":          {func(b *operator.LedgerBlock) { b.Receipts = b.Receipts[:2] }, ""},
+		"missing transaction":    {func(b *operator.LedgerBlock) { b.Block.Block.Transactions = b.Block.Block.Transactions[1:] }, "transactions"},
+		"reordered transactions": {func(b *operator.LedgerBlock) { x := b.Block.Block.Transactions; x[0], x[1] = x[1], x[0] }, "transactions"},
+		"a forged transaction":   {func(b *operator.LedgerBlock) { x := b.Block.Block.Transactions[1]; x[len(x)-1] ^= 1 }, "transaction 1"},
+		"altered receipt":        {func(b *operator.LedgerBlock) { b.Receipts[2].Detail = "paid" }, ""},
+		"missing receipt":        {func(b *operator.LedgerBlock) { b.Receipts = b.Receipts[:2] }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d.w.setCorruptBlock(func(height uint64, b *operator.LedgerBlock) {
@@ -128,12 +130,13 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 	}
 }
 
-// TestVerifyIsPatient: a door that lets few in slows the reading of the whole ledger down, and does not end it.
+// TestVerifyRetriesWhenRateLimited checks that a rate limit slows verification down but does not
+// make it fail.
 func TestVerifyRetriesWhenRateLimited(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(700, 1)
 	limited := scriptConfig()
-	limited.Visitors = operator.AnonymousLimits{Rate: 10, Burst: 1} // this machine has twenty times as much
+	limited.Visitors = operator.AnonymousLimits{Rate: 10, Burst: 1} // Loopback clients get twenty times this limit.
 	d.w.url = operatortest.StartWith(t, limited, func(deps *operator.Deps) { deps.Ledger = d.w }).URL
 	out, _ := d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 	if !strings.Contains(out, "700, from 1 to 700") {
@@ -141,7 +144,8 @@ func TestVerifyRetriesWhenRateLimited(t *testing.T) {
 	}
 }
 
-// TestVerifyAfterPruning: what is kept is verified, and it is said that no more could be.
+// TestVerifyAfterPruning checks that the remaining blocks are verified and that the report mentions
+// the pruning.
 func TestVerifyAfterPruning(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(3, 1)
@@ -160,11 +164,12 @@ func TestVerifyAfterPruning(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &r); err != nil || !r.Pruned || r.Executed || r.From != 6 || r.Height != 8 || r.Blocks != 3 {
 		t.Errorf("%+v, %v", r, err)
 	}
-	d.w.changes = nil // without them the new validators are strangers
+	d.w.changes = nil // Without these proofs, the new validators cannot be trusted.
 	d.want(core.ExitRefused, "ledger", "verify", "--genesis", d.genesis)
 }
 
-// swap replaces one validator by another, by hand.
+// replaceValidator replaces one validator with another through the propose, approve and submit
+// commands.
 func (d *ledgerFixture) replaceValidator(leaves, joins int) {
 	d.t.Helper()
 	file := filepath.Join(d.dir, "change.pb")
@@ -183,20 +188,22 @@ func (d *ledgerFixture) replaceValidator(leaves, joins int) {
 	d.want(core.ExitOK, "ledger", "validators", "submit", file, "--key", d.key(1000))
 }
 
-// TestValidatorsChangeByHand: proposal, approvals, submission; and whoever has only the genesis follows.
+// TestManualValidatorChange proposes, approves and submits a validator change, and checks that a
+// client that trusts only the genesis can follow it.
 func TestManualValidatorChange(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(2, 1)
 	file := filepath.Join(d.dir, "change.pb")
 	d.want(core.ExitUsage, "ledger", "validators", "propose", "-o", file)
 	d.want(core.ExitOK, "ledger", "validators", "propose", "--add", d.key(4)+"@dora,/ip4/192.0.2.4/tcp/7430", "--remove", d.key(3), "-o", file)
-	d.want(core.ExitUsage, "ledger", "validators", "submit", file, "--key", d.key(1000)) // nobody approves
-	d.want(core.ExitUsage, "ledger", "validators", "approve", file, "--key", d.key(0))   // nobody said yes
+	d.want(core.ExitUsage, "ledger", "validators", "submit", file, "--key", d.key(1000)) // no approvals yet
+	d.want(core.ExitUsage, "ledger", "validators", "approve", file, "--key", d.key(0))   // --yes is missing
 	_, errOut := d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(0), "--yes")
 	if !strings.Contains(errOut, "make version 2 of the validators") || !strings.Contains(errOut, "dora /ip4/192.0.2.4/tcp/7430") {
 		t.Error(errOut)
 	}
-	d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(0), "--yes") // once is enough
+	// A repeated approval counts once.
+	d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(0), "--yes")
 	d.want(core.ExitOK, "ledger", "validators", "approve", file, "--key", d.key(1), "--yes")
 	d.want(core.ExitRefused, "ledger", "void", "approve", file, "--key", d.key(1), "--yes")
 	_, errOut = d.want(core.ExitRefused, "ledger", "validators", "submit", file, "--key", d.key(1000))
@@ -252,7 +259,8 @@ func TestManualValidatorChange(t *testing.T) {
 	d.want(core.ExitRefused, "ledger", "validators", "approve", d.genesis, "--key", d.key(0), "--yes")
 }
 
-// TestALiarIsNotBelieved: an orchestrator shows an account that is none.
+// TestForgedBalanceFailsVerification checks that a balance that the orchestrator forged is marked
+// as unverified without --genesis and rejected with it.
 func TestForgedBalanceFailsVerification(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(2, 1)
@@ -272,11 +280,12 @@ func TestForgedBalanceFailsVerification(t *testing.T) {
 	}
 	d.want(core.ExitRefused, "ledger", "proof", public, "-o", filepath.Join(d.dir, "p"))
 	if _, err := os.Stat(filepath.Join(d.dir, "p")); err == nil {
-		t.Error("a proof that does not hold was written")
+		t.Error("an invalid proof was written")
 	}
 }
 
-// TestProofsOfAnotherThing: a proof says what it is about, and a file cannot say something else.
+// TestAlteredProofFilesAreRejected checks that a proof file is rejected if its subject, value or
+// evidence is changed.
 func TestAlteredProofFilesAreRejected(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.grow(2, 1)
@@ -288,14 +297,14 @@ func TestAlteredProofFilesAreRejected(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, spoil := range map[string]func(*operatorv1.ProofFile){
-		"of another account": func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor) },
-		"of nothing":         func(p *operatorv1.ProofFile) { p.Place = nil },
-		"of a short key":     func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor[:31]) },
-		"of another genesis": func(p *operatorv1.ProofFile) { p.Genesis[0] ^= 1 },
-		"without signatures": func(p *operatorv1.ProofFile) { p.State.Certificate = nil },
-		"without a state":    func(p *operatorv1.ProofFile) { p.State = nil },
-		"without a way":      func(p *operatorv1.ProofFile) { p.State.Proof = nil },
-		"of more money":      func(p *operatorv1.ProofFile) { p.State.Proof.Value = append(p.State.Proof.Value, 8, 99) },
+		"another account": func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor) },
+		"no subject":      func(p *operatorv1.ProofFile) { p.Place = nil },
+		"short key":       func(p *operatorv1.ProofFile) { p.Place = ledgerverify.AccountRequest(poor[:31]) },
+		"another genesis": func(p *operatorv1.ProofFile) { p.Genesis[0] ^= 1 },
+		"no certificate":  func(p *operatorv1.ProofFile) { p.State.Certificate = nil },
+		"no state":        func(p *operatorv1.ProofFile) { p.State = nil },
+		"no trie proof":   func(p *operatorv1.ProofFile) { p.State.Proof = nil },
+		"larger balance":  func(p *operatorv1.ProofFile) { p.State.Proof.Value = append(p.State.Proof.Value, 8, 99) },
 	} {
 		p := new(operatorv1.ProofFile)
 		if err := proto.Unmarshal(encoded, p); err != nil {
@@ -313,7 +322,7 @@ func TestAlteredProofFilesAreRejected(t *testing.T) {
 	d.want(core.ExitOK, "ledger", "proof", "--check", file, "--genesis", d.genesis)
 }
 
-// TestAccusing an orchestrator that signed two logs.
+// TestAccuseWithConflictingCheckpoints accuses an orchestrator that signed two different logs.
 func TestAccuseWithConflictingCheckpoints(t *testing.T) {
 	d := newLedgerFixture(t)
 	note := func(name string, key ed25519.PrivateKey, size int64, root byte) string {
@@ -336,7 +345,7 @@ func TestAccuseWithConflictingCheckpoints(t *testing.T) {
 			t.Error(got)
 		}
 	}
-	accuse(core.ExitUsage, mine, theirs) // nobody said yes
+	accuse(core.ExitUsage, mine, theirs) // --yes is missing
 	accuse(core.ExitRefused, mine, theirs, "--yes", "--accused", core.Hex(core.PublicKey(chaintest.Key(1))))
 	accuse(core.ExitOK, mine, theirs, "--yes")
 	out, _ := d.want(core.ExitOK, "ledger", "balance", core.Hex(core.PublicKey(faulty)), "--genesis", d.genesis)
@@ -349,7 +358,8 @@ func TestAccuseWithConflictingCheckpoints(t *testing.T) {
 	d.want(core.ExitOK, "ledger", "verify", "--genesis", d.genesis)
 }
 
-// TestATransactionThatWaits says that it may still come.
+// TestPendingTransactionTimesOut checks that the timeout message says that the transaction may
+// still be included.
 func TestPendingTransactionTimesOut(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.w.withLock(func() { d.w.dropTransactions = true })

@@ -10,7 +10,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// slashed pays three workers for a job and slashes the fourth, Key(7), who said something else.
+// settleAndSlash pays three workers for a job and slashes a fourth, Key(7), which returned a
+// different result.
 func (d *ledgerFixture) settleAndSlash(job string) {
 	d.t.Helper()
 	d.w.mu.Lock()
@@ -29,13 +30,14 @@ func (d *ledgerFixture) settleAndSlash(job string) {
 	act(&ledgerv1.Action{Kind: &ledgerv1.Action_ConsensusMismatch{ConsensusMismatch: &ledgerv1.Slash{Decision: wrong}}})
 }
 
-// TestAPenaltyIsVoided: it is proven, approved to be given back, and gone.
+// TestVoidPenalty proves a penalty, has the validators void it, and checks that the stake is
+// restored.
 func TestVoidPenalty(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.settleAndSlash("job-1")
 	orchestrator, worker := core.Hex(chaintest.Public(chaintest.Key(0))), core.Hex(chaintest.Public(chaintest.Key(7)))
 	proof, file := filepath.Join(d.dir, "penalty"), filepath.Join(d.dir, "void")
-	penalty := orchestrator[:12] + "/" + worker[:12] + "/job-1" // short keys are completed
+	penalty := orchestrator[:12] + "/" + worker[:12] + "/job-1" // Key prefixes are expanded.
 	out, _ := d.want(core.ExitOK, "ledger", "proof", "--penalty", penalty, "-o", proof)
 	if !strings.Contains(out, "amount:       100 (100000000 micro-units)") {
 		t.Error(out)
@@ -54,7 +56,7 @@ func TestVoidPenalty(t *testing.T) {
 	for n := range 3 {
 		_, errOut := d.want(core.ExitOK, "ledger", "void", "approve", file, "--key", d.key(n), "--yes")
 		if want := "void the penalty of " + worker + " for job job-1 of " + orchestrator; !strings.Contains(errOut, want) {
-			t.Errorf("%s is asked to approve without %q", errOut, want)
+			t.Errorf("the approval prompt %s does not contain %q", errOut, want)
 		}
 	}
 	d.want(core.ExitOK, "ledger", "void", "submit", file, "--key", d.key(1000))

@@ -21,23 +21,24 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ledgerWorld is a real ledger in memory behind a real API: every transaction becomes a block, signed by all the keys that
-// it holds. It lies when it is told to.
+// ledgerWorld serves a real in-memory ledger through the real API. Every transaction becomes a
+// block that all current validators sign. Tests can make it corrupt its responses.
 type ledgerWorld struct {
 	url  string
-	keys []ed25519.PrivateKey // of all that ever validate
+	keys []ed25519.PrivateKey // keys of all current and future validators
 	root *ledgerverify.Genesis
 
 	mu               sync.Mutex
 	m                *chaintest.Maker
 	changes          []*ledgerv1.ValidatorsProof
-	low              uint64                                       // first block kept
-	dropTransactions bool                                         // transactions stay where they are
-	corruptBlock     func(height uint64, b *operator.LedgerBlock) // what it does to the blocks it hands out
-	corruptProof     func(p *ledgerv1.TrieProof)                  // what it does to proofs
+	low              uint64                                       // lowest block that is not pruned
+	dropTransactions bool                                         // accept transactions but never include them
+	corruptBlock     func(height uint64, b *operator.LedgerBlock) // if set, modifies each block that is served
+	corruptProof     func(p *ledgerv1.TrieProof)                  // if set, modifies each proof that is served
 }
 
-// serveLedger serves a chain that begins with a genesis. Its id must be that of chaintest.
+// serveLedger serves a ledger that starts from genesis. The chain ID must be the one that chaintest
+// uses.
 func serveLedger(t *testing.T, genesis []byte, keys ...ed25519.PrivateKey) *ledgerWorld {
 	t.Helper()
 	root, err := ledgerverify.ParseGenesis(genesis)
@@ -50,7 +51,7 @@ func serveLedger(t *testing.T, genesis []byte, keys ...ed25519.PrivateKey) *ledg
 	return w
 }
 
-// gather takes the keys of the present validators.
+// updateValidators selects the keys of the current validators for signing.
 func (w *ledgerWorld) updateValidators() {
 	w.m.Validators = nil
 	for _, k := range w.keys {
@@ -60,7 +61,7 @@ func (w *ledgerWorld) updateValidators() {
 	}
 }
 
-// grow makes a block. w.mu is held.
+// grow appends a block with the given transactions. The caller must hold w.mu.
 func (w *ledgerWorld) grow(txs ...[]byte) {
 	before := w.m.State.Validators().Version
 	b := w.m.Next(txs...)
@@ -77,7 +78,8 @@ func (w *ledgerWorld) grow(txs ...[]byte) {
 	w.updateValidators()
 }
 
-// spoils, lies and misbehave change what it does, also while it is still asked: a command that has ended may have read ahead.
+// setCorruptBlock sets w.corruptBlock. Like the other setters it takes the lock, because the
+// read-ahead requests of a finished command may still be running.
 func (w *ledgerWorld) setCorruptBlock(f func(height uint64, b *operator.LedgerBlock)) {
 	w.withLock(func() { w.corruptBlock = f })
 }
@@ -92,7 +94,7 @@ func (w *ledgerWorld) withLock(f func()) {
 	f()
 }
 
-// State implements operator.Ledger, like all below.
+// State implements operator.Ledger, as do the methods below.
 func (w *ledgerWorld) State() ledger.State { w.mu.Lock(); defer w.mu.Unlock(); return w.m.State }
 
 func (w *ledgerWorld) Block(height uint64) (b operator.LedgerBlock, err error) {
@@ -135,7 +137,8 @@ func (w *ledgerWorld) Prove(key ledger.Hash) (header, certificate []byte, p *led
 func (w *ledgerWorld) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof, bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	rest := w.changes[min(max(int(after), 1)-1, len(w.changes)):] // no change here makes two versions
+	// Each change in these tests advances the version by exactly one.
+	rest := w.changes[min(max(int(after), 1)-1, len(w.changes)):]
 	return rest[:min(limit, len(rest))], len(rest) > limit, nil
 }
 

@@ -16,7 +16,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-// TestOutputFlags: every flag that names a file to write is looked at first and written by the one writer.
+// TestOutputFlags checks that every flag that names an output file was added with core.OutputFlag,
+// so that the file is checked in advance.
 func TestOutputFlags(t *testing.T) {
 	root, _ := newRoot(strings.NewReader(""), io.Discard, io.Discard, func(string) string { return "" }, nil)
 	seen := 0
@@ -27,12 +28,12 @@ func TestOutputFlags(t *testing.T) {
 				seen++
 			}
 			if writes := strings.Contains(f.Usage, "file to write") || f.Name == "export" || f.Shorthand == "o"; writes && !checked {
-				t.Errorf("%s --%s is no outputFlag", c.CommandPath(), f.Name)
+				t.Errorf("%s --%s was not added with core.OutputFlag", c.CommandPath(), f.Name)
 			}
 		})
 	})
 	if seen < 10 {
-		t.Errorf("only %d flags: the walk is broken", seen)
+		t.Errorf("found only %d output flags, want at least 10", seen)
 	}
 }
 
@@ -43,20 +44,20 @@ func TestOutputIsCheckedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{
-		"folder": "is a folder", "missing/file": "no such file", "file/below": "not a directory", "new/": "no such file",
+		"folder": "is a directory", "missing/file": "no such file", "file/below": "not a directory", "new/": "no such file",
 		"loop": "too many", "closed/file": "permission denied", "kept": "permission denied",
 	} {
 		if want == "permission denied" && os.Geteuid() == 0 {
-			continue // root may
+			continue // Root ignores permissions.
 		}
 		if err := core.CheckOutput(name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}
-	// nothing was read, let alone computed: the module that is missing is not what it complains about
+	// The output is checked before any input is read, so the error is not about the missing module.
 	var out, errOut bytes.Buffer
 	code := run(t.Context(), []string{"wasm", "run", "missing.wasm", "-o", "folder"}, strings.NewReader(""), &out, &errOut, func(string) string { return "" })
-	if code != core.ExitUsage || !strings.Contains(errOut.String(), "folder is a folder") {
+	if code != core.ExitUsage || !strings.Contains(errOut.String(), "folder is a directory") {
 		t.Errorf("exit %d, %s", code, errOut.String())
 	}
 }

@@ -16,7 +16,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestEverythingPrintedIsOneLine: tables, facts, sentences, errors and JSON.
+// TestAllPrintersEscapeText checks that tables, fields, messages, errors and JSON all escape
+// untrusted text.
 func TestAllPrintersEscapeText(t *testing.T) {
 	const evil = "x\x1b[1A\u202e\nforged  verified"
 	var out, errOut bytes.Buffer
@@ -48,7 +49,8 @@ func TestAllPrintersEscapeText(t *testing.T) {
 	}
 }
 
-// TestOnlyPrintersPrint: a command that wrote to the streams itself would let strangers' text through.
+// TestCommandsDoNotWriteToStreamsDirectly checks that commands print only through App's methods. A
+// direct write would let untrusted text reach the terminal unescaped.
 func TestCommandsDoNotWriteToStreamsDirectly(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	groups, groupsErr := filepath.Glob("internal/*/*.go")

@@ -30,8 +30,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// cheated is a worker's machine, an orchestrator (validator 0) that settles some of its jobs without it, and the API of
-// another one.
+// receiptsFixture consists of a worker's receipt store, a ledger on which an orchestrator
+// (validator 0) settles some jobs without paying that worker, and the API of another orchestrator.
 type receiptsFixture struct {
 	t       *testing.T
 	dir     string
@@ -39,11 +39,11 @@ type receiptsFixture struct {
 	url     string
 	worker  ed25519.PrivateKey
 	store   *receipts.Store
-	genesis string // file
+	genesis string // path of the genesis file
 	at      int64
 }
 
-const agreed, other = 100, 200 // fuel, and so the checksum
+const agreed, other = 100, 200 // fuel values, which also determine the checksums
 
 func newReceiptsFixture(t *testing.T) *receiptsFixture {
 	t.Helper()
@@ -76,7 +76,7 @@ func sumOf(fuel uint64) [32]byte {
 	return proof.Checksum(eventv1.ResultStatus_RESULT_STATUS_OK, fuel, sha256.Sum256(binary.BigEndian.AppendUint64(nil, fuel)))
 }
 
-// recorded keeps a receipt for a result of slot 0.
+// keepRecorded stores a receipt for a result in slot 0 of each job.
 func (c *receiptsFixture) keepRecorded(orchestrator int, fuel uint64, attested bool, jobs ...string) {
 	c.t.Helper()
 	var results []byte
@@ -96,7 +96,8 @@ func resultOf(job string, key ed25519.PrivateKey, slot uint32, fuel uint64) *led
 	}
 }
 
-// decision is for the agreed result; workers have the slots 0, 1, ...
+// decision returns a decision for the agreed result. The paid workers have consecutive slots after
+// firstSlot.
 func decision(job string, firstSlot uint32, paid ...ed25519.PrivateKey) *ledgerv1.Decision {
 	sum := sumOf(agreed)
 	d := &ledgerv1.Decision{
@@ -129,7 +130,8 @@ func (c *receiptsFixture) slash(orchestrator int, d *ledgerv1.Decision) {
 	})
 }
 
-// shardy runs the command and returns what it prints.
+// shardy runs "shardy worker receipts" with args, checks the exit code, and returns stdout and
+// stderr.
 func (c *receiptsFixture) shardy(exit int, args ...string) (out string) {
 	c.t.Helper()
 	var stdout, stderr bytes.Buffer
@@ -172,10 +174,10 @@ func TestReceiptsAreCheckedAgainstLedger(t *testing.T) {
 	c.keepRecorded(0, agreed, true, "paid", "requeued")
 	c.keepRecorded(0, agreed, false, "unattested")
 	c.keepRecorded(0, other, true, "wrong", "punished")
-	c.keepRecorded(1, agreed, true, "cheated") // the same name at another orchestrator: nothing is settled there
+	c.keepRecorded(1, agreed, true, "cheated") // The same job ID at another orchestrator, where nothing is settled.
 	c.settle(0, decision("cheated", 0, a, b))
 	c.settle(0, decision("paid", 0, a, c.worker))
-	c.ledger.Swap(4) // the validators of what follows are others than those of genesis
+	c.ledger.Swap(4) // From here on, the validators differ from those of the genesis.
 	c.settle(0, decision("requeued", 5, a, b))
 	c.settle(0, decision("unattested", 0, a, b))
 	c.settle(0, decision("wrong", 0, a, b))
@@ -211,16 +213,16 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 	c.settle(0, decision("second", 0, a, b))
 	kept := []string{"--receipts-dir", c.dir + "/kept", "--genesis", c.genesis}
 	file := filepath.Join(c.dir, "claim")
-	c.shardy(core.ExitUsage, append(kept, "--export", file)...) // which of the two?
+	c.shardy(core.ExitUsage, append(kept, "--export", file)...) // Two jobs qualify, so --job is required.
 	if _, err := os.Stat(file); err == nil {
-		t.Fatal("written although it was not said for which job")
+		t.Fatal("a claim was written although no job was specified")
 	}
 	c.shardy(core.ExitRefused, append(kept, "--export", file, "--job", "fair")...)
 	for _, job := range []string{"first", "second"} {
 		if out := c.shardy(core.ExitOK, append(kept, "--export", file, "--job", job)...); !strings.Contains(out, "the worker was cheated") {
 			t.Fatalf("export: %s", out)
 		}
-		c.url = "http://127.0.0.1:1" // nobody is asked
+		c.url = "http://127.0.0.1:1" // Verification must work offline.
 		out := c.shardy(core.ExitOK, "--verify", file, "--genesis", c.genesis, "--json")
 		for _, want := range []string{
 			`"job":"` + job + `"`, `"proven":true`, `"verdict":"cheated"`, `"price":7`, `"paid":["` + hex.EncodeToString(chaintest.Public(a)),
@@ -244,7 +246,7 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 				t.Fatal(err)
 			}
 			if out := c.shardy(core.ExitRefused, "--verify", spoiled, "--genesis", c.genesis); !strings.Contains(out, "proves nothing") && !strings.Contains(out, "is no claim") {
-				t.Errorf("spoiled at %d: %s", at, out)
+				t.Errorf("byte %d corrupted: %s", at, out)
 			}
 		}
 		stranger := filepath.Join(c.dir, "stranger")
@@ -257,7 +259,7 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 	}
 }
 
-// reopened is c with its orchestrator's address again.
+// reopened returns a copy of c with the address of a working orchestrator.
 func (c *receiptsFixture) reopened() *receiptsFixture {
 	world := operatortest.StartWith(c.t, operator.Config{}, func(d *operator.Deps) { d.Ledger = c.ledger })
 	again := *c
@@ -288,21 +290,22 @@ func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 		}
 	}
 	if strings.Contains(out, "forged\n") || strings.Contains(out, "\x1b") {
-		t.Errorf("it shows what it must not:\n%s", out)
+		t.Errorf("the output contains a forged receipt or an escape sequence:\n%s", out)
 	}
 	out = c.shardy(core.ExitOK, append(dir, "--json", "--limit", "2")...)
 	if !strings.Contains(out, `"job":"a"`) || strings.Contains(out, `"job":"c"`) || strings.Contains(out, "banned") {
 		t.Errorf("the two newest: %s", out)
 	}
 	if out := c.shardy(core.ExitOK, append(dir, "--json", "--job", "nothing")...); out != `{"receipts":[]}`+"\n" {
-		t.Errorf("of no job: %s", out)
+		t.Errorf("unknown job: %s", out)
 	}
 	if out := c.shardy(core.ExitOK, "--receipts-dir", c.dir+"/nowhere"); !strings.HasPrefix(out, "TIME") {
-		t.Errorf("no folder: %s", out)
+		t.Errorf("missing directory: %s", out)
 	}
 }
 
-// An orchestrator that no longer keeps the block can still show with which result it settled.
+// TestReceiptsOfPrunedBlocks checks that an orchestrator that has pruned a block can still prove
+// which result it settled.
 func TestReceiptsOfPrunedBlocks(t *testing.T) {
 	c := newReceiptsFixture(t)
 	a, b := chaintest.Key(1003), chaintest.Key(1004)
@@ -318,7 +321,8 @@ func TestReceiptsOfPrunedBlocks(t *testing.T) {
 	}
 }
 
-// What the state has forgotten is found among the transactions.
+// TestReceiptsOfForgottenSettlements checks that a settlement that has expired from the ledger's
+// state is found in the transactions.
 func TestReceiptsOfForgottenSettlements(t *testing.T) {
 	c := newReceiptsFixture(t)
 	g, err := ledger.ParseGenesis(chaintest.New(t, 4, 8).Genesis)
@@ -347,14 +351,14 @@ func TestReceiptsOfForgottenSettlements(t *testing.T) {
 		}
 	}
 	if w.m.State.Settled(chaintest.Public(chaintest.Key(0)), "old") != nil {
-		t.Fatal("the state still remembers it")
+		t.Fatal("the settlement has not expired from the state")
 	}
 	got := c.checkReceipts(core.ExitFailed)
 	if got["old"].Verdict != "cheated" || got["old"].Height != 8 || got["older"].Verdict != "cheated" || got["open"].Verdict != "open" ||
 		got["open"].Proven || !got["old"].Proven {
 		t.Fatalf("%+v", got)
 	}
-	// Blocks that were tampered with prove nothing, whoever hands them out.
+	// Tampered blocks and proofs are rejected.
 	w.setCorruptBlock(func(_ uint64, b *operator.LedgerBlock) {
 		b.Receipts[0].Code = ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED
 	})

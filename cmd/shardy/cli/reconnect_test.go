@@ -16,15 +16,17 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
-// weakProxy hands bytes on and cuts connections.
+// flakyProxy is a TCP proxy that can cut its connections.
 type flakyProxy struct {
 	url, to  string
 	listener net.Listener
 
-	mu       sync.Mutex
-	budgets  []int64 // answers of the next connections, in bytes; none left: no limit
+	mu sync.Mutex
+	// response bytes to forward on each of the next connections before cutting it; later ones are
+	// unlimited
+	budgets  []int64
 	open     map[net.Conn]bool
-	accepted int // connections
+	accepted int // number of connections so far
 }
 
 func newFlakyProxy(t *testing.T, to string) *flakyProxy {
@@ -73,7 +75,7 @@ func (p *flakyProxy) serve(client net.Conn) {
 		defer server.Close()
 		_, _ = io.Copy(server, client)
 	})
-	_, _ = io.Copy(client, answer) // an end is what this is for
+	_, _ = io.Copy(client, answer) // Errors are expected, because connections are cut on purpose.
 	client.Close()
 	server.Close()
 	asking.Wait()
@@ -96,7 +98,7 @@ func (p *flakyProxy) connections() int {
 	return p.accepted
 }
 
-// lines is what a command has written so far.
+// syncBuffer is a buffer that a test can read while a command writes to it.
 type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -118,12 +120,13 @@ func eventually(t *testing.T, what string, cond func() bool) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); !cond(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("never: " + what)
+			t.Fatal("timed out waiting until " + what)
 		}
 	}
 }
 
-// started runs a command beside the test.
+// start runs a command in the background. It returns the combined output and a channel for the exit
+// code.
 func (s *script) start(ctx context.Context, args ...string) (out *syncBuffer, code <-chan int) {
 	out, done := &syncBuffer{}, make(chan int, 1)
 	go func() {
@@ -132,7 +135,7 @@ func (s *script) start(ctx context.Context, args ...string) (out *syncBuffer, co
 	return out, done
 }
 
-// admitted returns the name of the module that answers with its input.
+// admitEcho admits the echo module and returns its name.
 func admitEcho(t *testing.T, s *script) string {
 	t.Helper()
 	if code := s.shardy([]string{"module", "admit", "echo.wasm"}); code != 0 {
@@ -158,24 +161,25 @@ func TestWatchReconnects(t *testing.T) {
 	id := submitEcho(t, s, "x")
 	p := newFlakyProxy(t, s.world.URL)
 	out, code := s.start(t.Context(), "--address", p.url, "job", "watch", id)
-	eventually(t, "the watch tells that the job is open", func() bool { return strings.Contains(out.String(), "open") })
+	eventually(t, "the watch reports the job as open", func() bool { return strings.Contains(out.String(), "open") })
 	before := p.connections()
 	p.cut()
-	eventually(t, "it connects again", func() bool { return p.connections() > before })
+	eventually(t, "the command reconnects", func() bool { return p.connections() > before })
 	s.world.Release(operatortest.Echo)
 	if got := <-code; got != 0 || strings.Count(out.String(), "open") != 1 || strings.Count(out.String(), "verified") != 1 {
 		t.Errorf("exit code %d\n%s", got, out)
 	}
 }
 
-// TestWatchOfAllMissesNothing: what ends between two connections is told by the second.
+// TestWatchAllMissesNothingAcrossReconnects checks that a job that ends between two connections is
+// reported exactly once.
 func TestWatchAllMissesNothingAcrossReconnects(t *testing.T) {
 	s := newScript(t)
 	p := newFlakyProxy(t, s.world.URL)
 	ctx, cancel := context.WithCancel(t.Context())
 	out, code := s.start(ctx, "--address", p.url, "job", "watch")
 	n := 0
-	eventually(t, "it watches", func() bool { // it tells of what ends from then on
+	eventually(t, "the watch has started", func() bool { // It reports only jobs that end after that.
 		n++
 		submitEcho(t, s, fmt.Sprint("before ", n))
 		return strings.Contains(out.String(), "verified")
@@ -185,18 +189,19 @@ func TestWatchAllMissesNothingAcrossReconnects(t *testing.T) {
 		p.cut()
 		id := submitEcho(t, s, payload)
 		ids = append(ids, id)
-		eventually(t, "job "+id+" is told", func() bool { return strings.Contains(out.String(), id) })
+		eventually(t, "job "+id+" is reported", func() bool { return strings.Contains(out.String(), id) })
 	}
 	cancel()
 	<-code
 	for _, id := range ids {
 		if strings.Count(out.String(), id) != 1 {
-			t.Errorf("%s was not told once:\n%s", id, out)
+			t.Errorf("%s was not reported exactly once:\n%s", id, out)
 		}
 	}
 }
 
-// TestRunGetsItsOutput cuts the way to the orchestrator while it waits, and in the middle of the output.
+// TestRunResumesWatchAndDownload cuts the connection while run waits for the pipeline, and again
+// during the download.
 func TestRunResumesWatchAndDownload(t *testing.T) {
 	s := newScript(t)
 	input := bytes.Repeat([]byte("0123456789abcdef"), 128<<10)
@@ -204,10 +209,10 @@ func TestRunResumesWatchAndDownload(t *testing.T) {
 	s.world.Do(operatortest.Hold)
 	p := newFlakyProxy(t, s.world.URL)
 	out, code := s.start(t.Context(), "--address", p.url, "run", "echo.wasm", "--input", "in", "--output", "out", "--chunk-size", "500000")
-	eventually(t, "it waits", func() bool { return strings.Contains(out.String(), "stage 1/1") })
+	eventually(t, "run shows progress", func() bool { return strings.Contains(out.String(), "stage 1/1") })
 	before := p.connections()
 	p.cut()
-	eventually(t, "it connects again", func() bool { return p.connections() > before })
+	eventually(t, "the command reconnects", func() bool { return p.connections() > before })
 	p.mu.Lock()
 	p.budgets = []int64{300_000, 1_100_000}
 	p.mu.Unlock()
@@ -221,7 +226,8 @@ func TestRunResumesWatchAndDownload(t *testing.T) {
 	}
 }
 
-// TestNobodyIsWaitedForWhoNeverAnswered keeps the quick failure of a wrong address.
+// TestNoRetryIfOrchestratorNeverResponded checks that a watch fails quickly if the address is
+// wrong.
 func TestNoRetryIfOrchestratorNeverResponded(t *testing.T) {
 	s := newScript(t)
 	gone := newFlakyProxy(t, s.world.URL)

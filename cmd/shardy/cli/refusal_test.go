@@ -18,7 +18,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
 
-// proxyThatAnswers passes requests on to the script's orchestrator, except those for one procedure. It counts those.
+// proxyThatAnswers starts a proxy to the script's orchestrator. It handles one procedure with
+// answer instead of forwarding it, and counts those requests.
 func (s *script) proxyThatAnswers(procedure string, answer http.HandlerFunc) (address string, requests *atomic.Int32) {
 	to, err := url.Parse(s.world.URL)
 	if err != nil {
@@ -64,13 +65,14 @@ func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
 	} {
 		address, requests := s.proxyThatAnswers(c.procedure, c.answer)
 		s.check("run echo.wasm --input in --timeout 1m --address "+address, core.ExitRefused, c.want)
-		if requests.Load() != 1 || strings.Contains(s.err, "the work goes on") {
+		if requests.Load() != 1 || strings.Contains(s.err, "the submitted work continues") {
 			t.Errorf("%s: %d requests, %s", c.want, requests.Load(), s.err)
 		}
 	}
 }
 
-// A proxy may answer and close the connection while the chunk is still being sent.
+// TestRefusalDuringUpload checks the case that a proxy responds and closes the connection while a
+// chunk is still being sent.
 func TestRefusalDuringUpload(t *testing.T) {
 	s := newScript(t)
 	s.write("in", bytes.Repeat([]byte("x"), workcmd.MaxInput))
@@ -94,9 +96,9 @@ func TestRetryMessageMentionsOnlySubmittedWork(t *testing.T) {
 		address, _ := s.proxyThatAnswers(procedure, respond(502, "text/html", ""))
 		ctx, cancel := context.WithCancel(t.Context())
 		out, code := s.start(ctx, "run", "echo.wasm", "--input", "in", "--address", address)
-		eventually(t, "a retry is announced", func() bool { return strings.Contains(out.String(), "trying again") })
+		eventually(t, "a retry is announced", func() bool { return strings.Contains(out.String(), "retrying") })
 		cancel()
-		if <-code; strings.Contains(out.String(), "the work goes on") != submitted {
+		if <-code; strings.Contains(out.String(), "the submitted work continues") != submitted {
 			t.Errorf("%s fails: %s", procedure, out)
 		}
 	}

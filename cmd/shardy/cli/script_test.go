@@ -36,26 +36,37 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// script runs the lines of one file of testdata/script; the words are those of Go's own script tests:
+// script runs one file of testdata/script. Its commands resemble those of Go's own script tests:
 //
-//	shardy ARGS         must exit with 0
-//	code N shardy ARGS  must exit with N
-//	[!] stdout REGEXP   of the last command, lines matched with (?m); likewise stderr
-//	cmp A B, cp A B, exists A, ! exists A, mode OCTAL A, chmod OCTAL A, stdin A, env K=V, setfirst K A, setafter K WORD A,
-//	replace REGEXP TEXT A
-//	workers HOW         what the workers of the world do with their tasks: echo, trap, starve (of fuel), hold, or compute
-//	mklog FOLDER        an empty event log
-//	mkcases FOLDER      a log with jobs of every fate, with content and a signed tree; JOB is one with a liar,
-//	                    SERVER the key that signed
-//	servelog FOLDER     the log of a data folder on a server; LOG is its address
-//	putblob FOLDER A    content in the store of a data folder that no fact names
-//	putbucket FOLDER A  the same in its blob directory, without a later event
-//	serveledger A KEY...  a ledger that begins with the genesis A, with the validators' data folders; LEDGER is its address
-//	servemesh A FOLDER  a whole orchestrator on its data folder, alone on the ledger with the genesis A; LEDGER is its address
-//	servecluster        a process of a cluster with anna, bert and carl; CLUSTER is its address
-//	spoil A B           B is A with its last byte changed
+//	shardy ARGS            run shardy, which must exit with 0
+//	code N shardy ARGS     run shardy, which must exit with N
+//	[!] stdout REGEXP      match the last command's stdout in (?m) mode; likewise stderr
+//	[!] exists A           check that A exists
+//	cmp A B                check that A and B are equal
+//	mode OCTAL A           check the permissions of A
+//	cp A B                 copy A to B
+//	spoil A B              copy A to B with its last byte changed
+//	chmod OCTAL A          set the permissions of A
+//	replace REGEXP TEXT A  replace all matches in A
+//	stdin A                use A as the next command's stdin
+//	env K=V                set a variable
+//	setfirst K A           set K to the first word of A
+//	setafter K WORD A      set K to the word that follows WORD in A
+//	workers MODE           set how workers answer: echo, trap, starve (out of fuel), hold or compute
+//	mklog DIR              create an empty event log
+//	mkcases DIR            create a log with jobs of every outcome, blobs and a signed tree;
+//	                       set JOB to a job with a dishonest worker and SERVER to the signing key
+//	servelog DIR           serve the log of a data directory; set LOG to its URL
+//	putblob DIR A          store A as a blob that no event refers to
+//	putbucket DIR A        the same, but in the blob directory and without a later event
+//	serveledger A DIR...   serve a ledger from genesis A, with the validators' data directories;
+//	                       set LEDGER to its URL
+//	servemesh A DIR        run a real orchestrator as the only node of the ledger with genesis A;
+//	                       set LEDGER to its URL
+//	servecluster           serve a fake cluster of anna, bert and carl; set CLUSTER to its URL
 //
-// GONE is an address where nobody listens. Files follow as "-- name --" and the text. A is a file, stdout or stderr.
+// A and B are files, or stdout or stderr as a source. GONE is an address that refuses connections.
+// Files follow the commands, each introduced by a line "-- name --".
 type script struct {
 	t        *testing.T
 	dir      string
@@ -89,7 +100,7 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// scriptConfig is who may do what.
+// scriptConfig returns an API configuration with an admin, a viewer and a client token.
 func scriptConfig() operator.Config {
 	token := func(name string, role operator.Role, tenants ...string) operator.Token {
 		return operator.Token{Name: name, SHA256: operator.HashToken(name), Role: role, Tenants: tenants}
@@ -149,7 +160,7 @@ func (s *script) read(name string) string {
 
 var fileMark = regexp.MustCompile(`(?m)^-- (\S+) --\n`)
 
-// unpack writes the files and returns the lines of the script.
+// unpack writes the files of a txtar archive and returns the lines of its script.
 func (s *script) unpack(text string) []string {
 	marks := fileMark.FindAllStringSubmatchIndex(text, -1)
 	end := len(text)
@@ -161,13 +172,13 @@ func (s *script) unpack(text string) []string {
 	return strings.Split(text[:end], "\n")
 }
 
-// words cuts a line at blanks outside single quotes. Variables count everywhere.
+// words expands variables, even in quotes, and splits a line at spaces outside single quotes.
 func (s *script) words(line string) []string {
 	line = os.Expand(line, func(k string) string {
 		if v, ok := s.env[k]; ok {
 			return v
 		}
-		return "$" + k // a regular expression's end of line
+		return "$" + k // Keep the $ of a regular expression.
 	})
 	var words []string
 	for i, part := range strings.Split(line, "'") {
@@ -187,7 +198,7 @@ func (s *script) shardy(args []string) int {
 	return code
 }
 
-// step does one line and says what is wrong.
+// step executes one line. It returns a description of the failure, or "" on success.
 func (s *script) step(w []string) string {
 	not := w[0] == "!"
 	if not {
@@ -208,7 +219,7 @@ func (s *script) step(w []string) string {
 			text = s.err
 		}
 		if regexp.MustCompile("(?m)"+strings.Join(w[1:], " ")).MatchString(text) == not {
-			return "not as expected"
+			return "the output does not match as expected"
 		}
 	case "cmp":
 		if a, b := s.read(w[1]), s.read(w[2]); a != b {
@@ -216,7 +227,7 @@ func (s *script) step(w []string) string {
 		}
 	case "exists":
 		if _, err := os.Stat(s.path(w[1])); (err == nil) == not {
-			return "not so"
+			return "the file is unexpectedly present or missing"
 		}
 	default:
 		return s.prepare(w)
@@ -224,7 +235,7 @@ func (s *script) step(w []string) string {
 	return ""
 }
 
-// prepare does the lines that check nothing.
+// prepare executes the remaining commands, most of which set up state.
 func (s *script) prepare(w []string) string {
 	var err error
 	switch w[0] {
@@ -293,7 +304,7 @@ func (s *script) prepare(w []string) string {
 			err = errors.New("mode is " + info.Mode().String())
 		}
 	default:
-		return "unknown word " + w[0]
+		return "unknown command " + w[0]
 	}
 	if err != nil {
 		return err.Error()
@@ -301,15 +312,15 @@ func (s *script) prepare(w []string) string {
 	return ""
 }
 
-// starve answers that the fuel was not enough.
+// returnOutOfFuel answers a task with an out-of-fuel result.
 func returnOutOfFuel(w *operatortest.World, t actors.Task) {
 	w.Return(t, eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL, nil)
 }
 
-// computing answers with what the module makes of the input.
+// computeInSandbox returns an Answer that runs each task's module on its input.
 func computeInSandbox(t *testing.T) operatortest.Answer {
 	var mu sync.Mutex
-	var box *sandbox.Sandbox // the race detector makes compilations many times slower
+	var box *sandbox.Sandbox // The compile timeout is long because the race detector slows compilation many times over.
 	return func(w *operatortest.World, task actors.Task) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -319,7 +330,7 @@ func computeInSandbox(t *testing.T) operatortest.Answer {
 				t.Error(err)
 				return
 			}
-			t.Cleanup(func() { _ = box.Close() }) // nothing is lost with it
+			t.Cleanup(func() { _ = box.Close() }) // A failure to close does not affect the test.
 		}
 		module, input := [32]byte(task.Spec.Module), [32]byte(task.Spec.Input.Sha256)
 		code, err := w.Blobs.Get(t.Context(), module, 1<<24)
@@ -354,14 +365,15 @@ func firstWord(text string) string {
 	return ""
 }
 
-// putInBucket puts content into the blob directory of a data directory, as an orchestrator on a remote log does.
+// putInBucket writes a blob to the blob directory of a data directory, as an orchestrator with a
+// remote log does.
 func putInBucket(dataDir string, data []byte) error {
 	name := filepath.Join(dataDir, "blobs", blobs.Key(sha256.Sum256(data)))
 	return errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, data, 0o600), os.Chtimes(name, time.Time{}, time.Now()))
 }
 
-// putBlob puts content into the store of a stopped orchestrator's data folder, and a fact after it: content that is
-// staged in the log becomes durable with an append.
+// putBlob stores a blob in the data directory of a stopped orchestrator. It then appends an event,
+// because a blob that is staged in the log becomes durable only with an append.
 func putBlob(dataDir string, data []byte) error {
 	log, err := logcmd.OpenLog(dataDir)
 	if err != nil {

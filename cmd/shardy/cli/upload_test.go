@@ -10,7 +10,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// An upload goes on after breaks, and everything that it names is there.
+// TestUploadReconnects checks that an upload survives cut connections and that every chunk arrives.
 func TestUploadReconnects(t *testing.T) {
 	s := newScript(t)
 	p := newFlakyProxy(t, s.world.URL)
@@ -36,7 +36,7 @@ func TestUploadReconnects(t *testing.T) {
 	if left > 0 {
 		t.Errorf("%d connections were not cut", left)
 	}
-	api = core.DialAt("root", s.world.URL) // the last of those connections may still break
+	api = core.DialAt("root", s.world.URL) // Bypass the proxy, whose last connection may still be cut.
 	for i, r := range refs {
 		if _, err := api.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Sha256: r.Sha256}); err != nil || r.Size != 1000 {
 			t.Errorf("chunk %d: %v", i, err)

@@ -26,7 +26,7 @@ func TestMemberWithoutLogHandsOverItsWorkers(t *testing.T) {
 	u.Poll("the member reports that it is not ready", func() bool { return !cut.ready(t) })
 	u.Poll("all workers are at the other member", func() bool { return healthy.workers(t) == 3 })
 	status := u.Shardy("--address", "http://"+cut.addr, "cluster", "status")
-	if !strings.Contains(status.Out, "cannot reach the log") || !strings.Contains(status.Out, "no member now") {
+	if !strings.Contains(status.Out, "cannot reach the log") || !strings.Contains(status.Out, "currently not a member") {
 		t.Errorf("cluster status at the member without a log:\n%s%s", status.Out, status.ErrOut)
 	}
 	u.Completed(l.pipeline)

@@ -32,12 +32,12 @@ func TestWhatCannotWorkIsToldFirst(t *testing.T) {
 		t.Errorf("it was submitted: %v", res.Pipelines)
 	}
 
-	const hint = "a chunk needs 512.0 MiB of memory, and no connected worker has more than 64.0 MiB"
+	const hint = "a chunk needs 512.0 MiB of memory, but no connected worker has more than 64.0 MiB"
 	if r := s.OK("run", wasm, "--input", input, "--memory", "512", "--detach"); !strings.Contains(r.ErrOut, hint) {
 		t.Errorf("it says %q", r.ErrOut)
 	}
 	large := s.File("large", make([]byte, 16<<20))
-	if r := s.OK("run", wasm, "--input", large, "--detach"); !strings.Contains(r.ErrOut, "a chunk has 16.0 MiB, and no connected worker takes more than") {
+	if r := s.OK("run", wasm, "--input", large, "--detach"); !strings.Contains(r.ErrOut, "a chunk is 16.0 MiB, but no connected worker accepts more than") {
 		t.Errorf("of a large chunk it says %q", r.ErrOut)
 	}
 	if r := s.OK("run", wasm, "--input", input, "--memory", "64", "--detach"); strings.Contains(r.ErrOut, "no connected worker") {

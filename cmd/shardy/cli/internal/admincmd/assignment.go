@@ -11,8 +11,9 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// AssignmentCommand returns "shardy assignment".
 func AssignmentCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "assignment", Short: "Look at the slots of a job: who holds which replica"}
+	c := &cobra.Command{Use: "assignment", Short: "Inspect the slots of a job and the workers assigned to them"}
 	c.AddCommand(assignmentList(a), assignmentDescribe(a), assignmentWatch(a))
 	return c
 }
@@ -44,9 +45,9 @@ func assignmentEvents(a *core.App, use, short, example string, follow bool) *cob
 }
 
 func assignmentDescribe(a *core.App) *cobra.Command {
-	return assignmentEvents(a, "describe", "Show what happened to a slot, event by event", "  shardy assignment describe 01k9x2-0", false)
+	return assignmentEvents(a, "describe", "Show the events of a slot", "  shardy assignment describe 01k9x2-0", false)
 }
 
 func assignmentWatch(a *core.App) *cobra.Command {
-	return assignmentEvents(a, "watch", "Follow a slot", "  shardy assignment watch 01k9x2-0", true)
+	return assignmentEvents(a, "watch", "Follow the events of a slot", "  shardy assignment watch 01k9x2-0", true)
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 )
 
+// ClusterCommand returns "shardy cluster".
 func ClusterCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "cluster", Short: "Run several processes as one orchestrator, and see how they share the work",
-		Long: "The processes of a cluster share one event log, split the work into 256 shards, and take over what a dead one held.",
+		Use: "cluster", Short: "Manage a cluster of orchestrator processes",
+		Long: "The members of a cluster act as one orchestrator. They share an event log and divide the work into 256 shards. If a member fails, the others take over its shards.",
 	}
 	c.AddCommand(clusterStatus(a), clusterShards(a), clusterDrain(a), clusterInvite(a))
 	return c
@@ -24,9 +25,8 @@ func ClusterCommand(a *core.App) *cobra.Command {
 func clusterInvite(a *core.App) *cobra.Command {
 	var dataDir string
 	c := &cobra.Command{
-		Use: "invite FILE", Short: "Write the secrets that all processes of a cluster share", Args: cobra.ExactArgs(1),
-		Long: "Invite writes a file that makes whoever has it a part of the cluster: keep it as you keep the server's key.\n" +
-			"With --data-dir the cluster goes on as the orchestrator of that folder: same key, same account on the ledger.",
+		Use: "invite FILE", Short: "Write a file with the secrets that the members of a cluster share", Args: cobra.ExactArgs(1),
+		Long:    "Write the cluster's shared secrets to FILE. Anyone who has this file can join the cluster, so protect it like the server's private key.\n" + "With --data-dir, the cluster keeps the identity of that directory's orchestrator: the same key and the same ledger account.",
 		Example: "  shardy cluster invite cluster.json\n  shardy cluster invite --data-dir /var/lib/shardy cluster.json",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			file := args[0]
@@ -38,7 +38,7 @@ func clusterInvite(a *core.App) *cobra.Command {
 				return err
 			}
 			if err := secrets.Write(file); errors.Is(err, fs.ErrExist) {
-				return core.Exitf(core.ExitRefused, "%s exists: a cluster's secrets are never overwritten", file)
+				return core.Exitf(core.ExitRefused, "%s already exists: cluster secrets are never overwritten", file)
 			} else if err != nil {
 				return err
 			}
@@ -47,11 +47,11 @@ func clusterInvite(a *core.App) *cobra.Command {
 				return a.PrintJSON(map[string]any{"file": file, "key": core.Hex(core.PublicKey(key))})
 			}
 			return a.PrintLines(
-				"Copy "+file+" to the machine of each process; whoever can read it is a part of the cluster.",
-				"Start each with: shardy serve --cluster "+file+" --node NAME --log URL --blob-url URL --data-dir DIR --cluster-listen HOST:PORT",
+				"Copy "+file+" to the machine of each member, and keep it secret: anyone who can read it can join the cluster.",
+				"Start each member with: shardy serve --cluster "+file+" --node NAME --log URL --blob-url URL --data-dir DIR --cluster-listen HOST:PORT",
 			)
 		}),
 	}
-	c.Flags().StringVar(&dataDir, "data-dir", "", "take the keys of this data folder (default: new ones)")
+	c.Flags().StringVar(&dataDir, "data-dir", "", "reuse the keys in this data directory (default: generate new keys)")
 	return c
 }

@@ -12,7 +12,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// clusterView makes a command that shows a part of what a process says of its cluster.
+// clusterView returns a RunE that fetches the cluster's state from one member and passes it to
+// show.
 func clusterView(a *core.App, show func(*operatorv1.GetClusterResponse) error) func(*cobra.Command, []string) error {
 	return a.RunE(func(ctx context.Context, _ []string) error {
 		api, err := a.Dial()
@@ -29,7 +30,7 @@ func clusterView(a *core.App, show func(*operatorv1.GetClusterResponse) error) f
 
 func clusterStatus(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Say which processes there are, and how they split the work", Args: cobra.NoArgs, Example: "  shardy cluster status --json",
+		Use: "status", Short: "Show the members of the cluster and their share of the work", Args: cobra.NoArgs, Example: "  shardy cluster status --json",
 		RunE: clusterView(a, func(c *operatorv1.GetClusterResponse) error {
 			if a.JSON {
 				return a.PrintMessage(c)
@@ -44,20 +45,20 @@ func clusterStatus(a *core.App) *cobra.Command {
 			}
 			reporter := c.Node
 			if !c.Member {
-				reporter += ", which is no member now"
+				reporter += ", which is currently not a member"
 			}
 			if slices.ContainsFunc(c.Members, func(m *operatorv1.ClusterMember) bool { return m.Node == c.Node && m.LogUnavailableMs > 0 }) {
 				reporter += "; it cannot reach the log, so this list may be out of date"
 			}
 			n := c.GetCounters()
 			pairs := []any{
-				"answers", reporter, "counted since", core.FormatTime(n.GetSinceUs()),
-				"taken over", fmt.Sprintf("%d shards of processes that did not answer", n.GetTakeovers()),
+				"reported by", reporter, "counted since", core.FormatTime(n.GetSinceUs()),
+				"taken over", fmt.Sprintf("%d shards from unresponsive members", n.GetTakeovers()),
 				"handed over", fmt.Sprintf("%d shards", n.GetMoved()),
 				"late writes", fmt.Sprintf("%d refused", n.GetLateWritesRefused()),
 			}
 			if free := countUnowned(c.Shards); free > 0 {
-				pairs = append(pairs, "waiting", fmt.Sprintf("%d shards that nobody has taken yet", free))
+				pairs = append(pairs, "waiting", fmt.Sprintf("%d shards without an owner", free))
 			}
 			if len(c.Moves) > 0 {
 				pairs = append(pairs, "last move", moveText(c.Moves[0]))
@@ -67,7 +68,8 @@ func clusterStatus(a *core.App) *cobra.Command {
 	}
 }
 
-// crewText is how many workers a process has, as far as it is known.
+// workerCountText returns the number of workers of a member. If the number is unknown, it returns
+// "yes" for a member that has workers and "" otherwise.
 func workerCountText(m *operatorv1.ClusterMember) string {
 	if m.Workers != nil {
 		return fmt.Sprint(*m.Workers)
@@ -117,7 +119,7 @@ func moveText(m *operatorv1.ClusterMove) string {
 
 func clusterShards(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "shards", Short: "List the shards and who has them", Args: cobra.NoArgs, Example: "  shardy cluster shards",
+		Use: "shards", Short: "List the shards and their owners", Args: cobra.NoArgs, Example: "  shardy cluster shards",
 		RunE: clusterView(a, func(c *operatorv1.GetClusterResponse) error {
 			return core.PrintList(a, "shards", c.Shards, "", "SHARD OWNER EPOCH ENTITIES MOVES", func(s *operatorv1.ClusterShard) []any {
 				entities := ""
@@ -132,9 +134,8 @@ func clusterShards(a *core.App) *cobra.Command {
 
 func clusterDrain(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "drain NODE", Short: "Have a process hand over its shards and workers, and stay out until it is started anew", Args: cobra.ExactArgs(1),
-		Long: "Drain asks a process to hand over and to leave. It returns when the process has agreed: shardy cluster status shows the\n" +
-			"rest. A process that is to end needs no drain: it hands over when it is told to end.",
+		Use: "drain NODE", Short: "Move a member's shards and workers to the other members", Args: cobra.ExactArgs(1),
+		Long:    "Ask a member to hand over its shards and workers and to leave the cluster until it is restarted. The command returns\n" + "as soon as the member has accepted; use \"shardy cluster status\" to follow the handover. You do not need to drain a\n" + "member before stopping it, because it hands over during a graceful shutdown.",
 		Example: "  shardy cluster drain bert",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			api, err := a.Dial()
@@ -148,13 +149,13 @@ func clusterDrain(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintJSON(map[string]any{"id": args[0], "done": "draining", "shards": res.Shards, "workers": res.Workers})
 			}
-			a.Logf("%s: draining: %d shards and %d workers go to others", args[0], res.Shards, res.Workers)
+			a.Logf("%s: draining: %d shards and %d workers are moving to other members", args[0], res.Shards, res.Workers)
 			return nil
 		}),
 	}
 }
 
-// nodes are the names that a shell completes.
+// NodeNames returns the names of the cluster's members for shell completion, or nil on any error.
 func NodeNames(ctx context.Context, a *core.App) (names []string) {
 	api, err := a.Dial()
 	if err != nil {

@@ -15,12 +15,11 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
+// ContextCommand returns "shardy context".
 func ContextCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "context", Short: "Save which orchestrators there are, and choose one",
-		Long: "A context is an address and a token (and the ledger's genesis), kept in $XDG_CONFIG_HOME/shardy/config.json (mode 0600).\n" +
-			"Of a cluster it holds several addresses: where one does not serve, the next one is asked.\n" +
-			"Flags come before the environment (SHARDY_ADDRESS, SHARDY_TOKEN, SHARDY_CONTEXT), that before the context.",
+		Use: "context", Short: "Manage saved connection settings",
+		Long: "A context is a named address and token, optionally with the hash of the ledger's genesis. Contexts are stored in\n" + "$XDG_CONFIG_HOME/shardy/config.json (mode 0600). A context for a cluster can list several addresses; if one is\n" + "unavailable, the next is tried.\n\n" + "Flags override the environment (SHARDY_ADDRESS, SHARDY_TOKEN, SHARDY_CONTEXT), which overrides the context.",
 	}
 	c.AddCommand(contextAdd(a), contextList(a), contextSelect(a), contextShow(a), contextRemove(a))
 	return c
@@ -30,20 +29,20 @@ func contextAdd(a *core.App) *cobra.Command {
 	var s core.Settings
 	var stdin bool
 	c := &cobra.Command{
-		Use: "add NAME", Short: "Save a context, and select it if it is the first", Args: cobra.ExactArgs(1),
+		Use: "add NAME", Short: "Save a context, and select it if no other is selected", Args: cobra.ExactArgs(1),
 		Example: "  shardy context add prod --to https://shardy.example --token-stdin < token.txt\n" +
 			"  shardy context add all --to http://anna:7420,http://bert:7420",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			name := args[0]
 			if name == "" || len(name) > 64 || strings.ContainsAny(name, " \t\n/") {
-				return core.Usagef("context %q: 1 to 64 characters without blanks and slashes", name)
+				return core.Usagef("invalid context name %q: want 1 to 64 characters without spaces or slashes", name)
 			}
 			all, err := core.CleanAddresses(s.Address)
 			if err != nil {
 				return err
 			}
 			if s.Genesis != "" && !core.IsHex32(s.Genesis) {
-				return core.Usagef("--genesis %q: want the hash that shardy genesis show prints", s.Genesis)
+				return core.Usagef("--genesis %q: want the hash that \"shardy genesis show\" prints", s.Genesis)
 			}
 			s.Address, s.Token = strings.Join(all, ","), a.Flags.Token
 			if stdin {
@@ -57,7 +56,7 @@ func contextAdd(a *core.App) *cobra.Command {
 			}
 			return editConfig(a, name, "added", func(cfg *core.Config) error {
 				if _, ok := cfg.Contexts[name]; ok && !a.Yes {
-					return core.Exitf(core.ExitRefused, "context %q exists: --yes replaces it", name)
+					return core.Exitf(core.ExitRefused, "context %q already exists: use --yes to replace it", name)
 				}
 				cfg.Contexts[name] = s
 				if cfg.Selected == "" {
@@ -67,13 +66,13 @@ func contextAdd(a *core.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringVar(&s.Address, "to", core.DefaultAddress, "API of the orchestrator; of several in one cluster, with commas")
+	c.Flags().StringVar(&s.Address, "to", core.DefaultAddress, "URL of the orchestrator's API, or a comma-separated list for a cluster")
 	c.Flags().BoolVar(&stdin, "token-stdin", false, "read the token from stdin")
-	c.Flags().StringVar(&s.Genesis, "genesis", "", "hash of the ledger's genesis: what it says of the ledger is held against it")
+	c.Flags().StringVar(&s.Genesis, "genesis", "", "hash of the ledger's genesis, against which the orchestrator's ledger responses are verified")
 	return c
 }
 
-// editBook changes the saved contexts and reports what was done to one of them.
+// editConfig applies edit to the config file and reports the action on the named context.
 func editConfig(a *core.App, name, action string, edit func(*core.Config) error) error {
 	cfg, err := a.ReadConfig()
 	if err != nil {
@@ -85,7 +84,7 @@ func editConfig(a *core.App, name, action string, edit func(*core.Config) error)
 	return workcmd.ReportDone(a, a.WriteConfig(cfg), name, action)
 }
 
-// savedContext is a context as context list prints it.
+// savedContext is one row of the output of "context list".
 type savedContext struct {
 	Name     string `json:"name"`
 	Address  string `json:"address"`
@@ -120,11 +119,11 @@ func contextList(a *core.App) *cobra.Command {
 
 func contextSelect(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "select NAME", Short: "Use a context from now on", Args: cobra.ExactArgs(1), Example: "  shardy context select prod",
+		Use: "select NAME", Short: "Make a context the default", Args: cobra.ExactArgs(1), Example: "  shardy context select prod",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			return editConfig(a, args[0], "selected", func(cfg *core.Config) error {
 				if _, ok := cfg.Contexts[args[0]]; !ok {
-					return core.Exitf(core.ExitNotFound, "no context %q", args[0])
+					return core.Exitf(core.ExitNotFound, "context %q does not exist", args[0])
 				}
 				cfg.Selected = args[0]
 				return nil
@@ -135,7 +134,7 @@ func contextSelect(a *core.App) *cobra.Command {
 
 func contextShow(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "show", Short: "Say which address and token hold, and where they come from", Args: cobra.NoArgs,
+		Use: "show", Short: "Show the address and token in effect, and their source", Args: cobra.NoArgs,
 		Example: "  shardy context show",
 		RunE: a.RunE(func(context.Context, []string) error {
 			r, err := a.ResolveSettings()
@@ -158,16 +157,16 @@ func contextShow(a *core.App) *cobra.Command {
 
 func contextRemove(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "Forget a context and its token", Args: cobra.ExactArgs(1), Example: "  shardy context remove old --yes",
+		Use: "remove NAME", Short: "Remove a context and its token", Args: cobra.ExactArgs(1), Example: "  shardy context remove old --yes",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			cfg, err := a.ReadConfig()
 			if err != nil {
 				return err
 			}
 			if _, ok := cfg.Contexts[args[0]]; !ok {
-				return core.Exitf(core.ExitNotFound, "no context %q", args[0])
+				return core.Exitf(core.ExitNotFound, "context %q does not exist", args[0])
 			}
-			if err := a.Confirm("forget context %q and its token", args[0]); err != nil {
+			if err := a.Confirm("remove context %q and its token", args[0]); err != nil {
 				return err
 			}
 			delete(cfg.Contexts, args[0])

@@ -13,6 +13,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// EventCommand returns "shardy event".
 func EventCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "event", Short: "Read the event log"}
 	c.AddCommand(eventRead(a), eventTail(a))
@@ -22,16 +23,16 @@ func EventCommand(a *core.App) *cobra.Command {
 func eventRead(a *core.App) *cobra.Command {
 	req := &operatorv1.ReadEventsRequest{}
 	c := &cobra.Command{
-		Use: "read [STREAM]", Short: "Print a stream, or the whole log", Args: cobra.MaximumNArgs(1),
+		Use: "read [STREAM]", Short: "Print the events of a stream, or of the whole log", Args: cobra.MaximumNArgs(1),
 		Example: "  shardy event read job-01k9x2v0000000000000000000\n  shardy event read --type TaskVerified --limit 10",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			return readEvents(ctx, a, req, args)
 		}),
 	}
-	c.Flags().Uint64Var(&req.After, "after", 0, "whole log: positions after this one")
-	c.Flags().Uint64Var(&req.From, "from", 0, "one stream: from this revision")
-	c.Flags().Uint32Var(&req.Limit, "limit", 0, "at most so many events, 0 for all")
-	c.Flags().StringArrayVar(&req.Types, "type", nil, "whole log: types that begin with this, may be repeated")
+	c.Flags().Uint64Var(&req.After, "after", 0, "start after this log position (whole log only)")
+	c.Flags().Uint64Var(&req.From, "from", 0, "start at this revision (single stream only)")
+	c.Flags().Uint32Var(&req.Limit, "limit", 0, "maximum number of events to print (0 for all)")
+	c.Flags().StringArrayVar(&req.Types, "type", nil, "filter by event type prefix (repeatable; whole log only)")
 	return c
 }
 
@@ -39,7 +40,7 @@ func eventTail(a *core.App) *cobra.Command {
 	req := &operatorv1.ReadEventsRequest{Follow: true}
 	var all bool
 	c := &cobra.Command{
-		Use: "tail [STREAM]", Short: "Follow a stream, or the whole log from now on", Args: cobra.MaximumNArgs(1),
+		Use: "tail [STREAM]", Short: "Follow a stream, or the new events of the whole log", Args: cobra.MaximumNArgs(1),
 		Example: "  shardy event tail --type Job --json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if len(args) == 0 && req.After == 0 && !all {
@@ -56,10 +57,10 @@ func eventTail(a *core.App) *cobra.Command {
 			return readEvents(ctx, a, req, args)
 		}),
 	}
-	c.Flags().Uint64Var(&req.After, "after", 0, "whole log: positions after this one")
-	c.Flags().BoolVar(&all, "history", false, "whole log: from its beginning")
-	c.Flags().Uint32Var(&req.Limit, "limit", 0, "end after so many events")
-	c.Flags().StringArrayVar(&req.Types, "type", nil, "whole log: types that begin with this, may be repeated")
+	c.Flags().Uint64Var(&req.After, "after", 0, "start after this log position (whole log only)")
+	c.Flags().BoolVar(&all, "history", false, "start at the beginning of the log (whole log only)")
+	c.Flags().Uint32Var(&req.Limit, "limit", 0, "exit after printing this many events (0 for no limit)")
+	c.Flags().StringArrayVar(&req.Types, "type", nil, "filter by event type prefix (repeatable; whole log only)")
 	return c
 }
 
@@ -74,7 +75,7 @@ func readEvents(ctx context.Context, a *core.App, req *operatorv1.ReadEventsRequ
 	return printEvents(ctx, a, api, req)
 }
 
-// shownEvent is an event as --json prints it.
+// jsonEvent is the form in which --json prints an event.
 type jsonEvent struct {
 	Position uint64 `json:"position"`
 	Stream   string `json:"stream"`
@@ -86,7 +87,8 @@ type jsonEvent struct {
 	Meta     any    `json:"meta"`
 }
 
-// printEvents prints what a request reads. Fact and envelope hold the fields that are set.
+// printEvents prints the events that req selects, and resumes after the last one if the connection
+// fails. It omits the unset fields of facts and envelopes.
 func printEvents(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ReadEventsRequest) error {
 	req = proto.CloneOf(req)
 	limited := req.Limit > 0
@@ -97,7 +99,7 @@ func printEvents(ctx context.Context, a *core.App, api *core.Client, req *operat
 			if err := printEvent(a, e); err != nil {
 				return true, err
 			}
-			if req.Stream == "" { // where to go on
+			if req.Stream == "" { // Record the position to resume from.
 				req.After = e.Position
 			} else {
 				req.From = e.Revision + 1
@@ -125,7 +127,8 @@ func printEvent(a *core.App, e *operatorv1.Event) error {
 	return a.PrintLine("%d  %s  %s/%d  %s  %s", e.Position, core.FormatTime(e.TimeUs), e.Stream, e.Revision, e.Type, fact)
 }
 
-// plainFact decodes a fact as the contract has it. What this build does not know is shown as the server decoded it.
+// decodeFact returns the fact of an event in the form that JSON.md specifies. If this build cannot
+// decode the fact, it returns the server's JSON.
 func decodeFact(e *operatorv1.Event) any {
 	fact, err := events.Decode(events.Record{Draft: events.Draft{Type: e.Type, Data: e.Data}})
 	if err != nil {

@@ -12,13 +12,14 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// MeshCommand returns "shardy mesh".
 func MeshCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "mesh", Short: "See which other orchestrators this one is connected with"}
+	c := &cobra.Command{Use: "mesh", Short: "Inspect the peer-to-peer connections to other orchestrators"}
 	c.AddCommand(meshStatus(a), meshPeers(a), meshTopics(a), meshOrchestrators(a))
 	return c
 }
 
-// meshView makes a command that shows a part of what the mesh says of itself.
+// meshView returns a RunE that fetches the orchestrator's mesh state and passes it to show.
 func meshView(a *core.App, show func(*operatorv1.GetMeshResponse) error) func(*cobra.Command, []string) error {
 	return a.RunE(func(ctx context.Context, _ []string) error {
 		api, err := a.Dial()
@@ -35,20 +36,20 @@ func meshView(a *core.App, show func(*operatorv1.GetMeshResponse) error) func(*c
 
 func meshStatus(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Say how this orchestrator's side of the mesh stands", Args: cobra.NoArgs, Example: "  shardy mesh status --json",
+		Use: "status", Short: "Show this orchestrator's mesh status", Args: cobra.NoArgs, Example: "  shardy mesh status --json",
 		RunE: meshView(a, func(m *operatorv1.GetMeshResponse) error {
 			if a.JSON {
 				return a.PrintMessage(m)
 			}
-			role := "no validator"
+			role := "not a validator"
 			if m.Validator {
 				role = "validator"
 			}
 			return a.PrintFields("peer", m.Peer, "node", strings.TrimSpace(m.Node+" "+m.Version), "chain", fmt.Sprintf("%s, height %d, %s", m.ChainId, m.Height, role),
-				"since", core.FormatTime(m.SinceUs), "listens", strings.Join(m.Listen, "\n\t"),
-				"peers", fmt.Sprintf("%d connected, %d in the table of routes, %d known", len(m.Peers), m.Routes, m.Known),
-				"validators", fmt.Sprintf("%d, of the others %d connected", m.Validators, m.ValidatorsReached), "alive", fmt.Sprintf("%d other orchestrators", len(m.Orchestrators)),
-				"refused", fmt.Sprintf("%d at the gate, %d messages beyond an allowance", m.Refused, m.Cut), "queued", fmt.Sprintf("%d transactions", m.Queued),
+				"since", core.FormatTime(m.SinceUs), "listening on", strings.Join(m.Listen, "\n\t"),
+				"peers", fmt.Sprintf("%d connected, %d in the routing table, %d known", len(m.Peers), m.Routes, m.Known),
+				"validators", fmt.Sprintf("%d in total, connected to %d others", m.Validators, m.ValidatorsReached), "alive", fmt.Sprintf("%d other orchestrators", len(m.Orchestrators)),
+				"refused", fmt.Sprintf("%d connections or streams, %d messages over the rate limit", m.Refused, m.Cut), "queued", fmt.Sprintf("%d transactions", m.Queued),
 				"traffic", fmt.Sprintf("%s in, %s out", core.FormatBytes(m.BytesIn), core.FormatBytes(m.BytesOut)))
 		}),
 	}
@@ -56,7 +57,7 @@ func meshStatus(a *core.App) *cobra.Command {
 
 func meshPeers(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "peers", Short: "List the peers that are connected", Args: cobra.NoArgs, Example: "  shardy mesh peers",
+		Use: "peers", Short: "List the connected peers", Args: cobra.NoArgs, Example: "  shardy mesh peers",
 		RunE: meshView(a, func(m *operatorv1.GetMeshResponse) error {
 			return core.PrintList(a, "peers", m.Peers, "", "PEER NODE VOTES HEIGHT DIRECTION LATENCY SCORE IN OUT", func(p *operatorv1.MeshPeer) []any {
 				return []any{
@@ -70,7 +71,7 @@ func meshPeers(a *core.App) *cobra.Command {
 
 func meshTopics(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "topics", Short: "List the topics of gossip and what became of their messages", Args: cobra.NoArgs, Example: "  shardy mesh topics",
+		Use: "topics", Short: "List the gossip topics and their message counts", Args: cobra.NoArgs, Example: "  shardy mesh topics",
 		RunE: meshView(a, func(m *operatorv1.GetMeshResponse) error {
 			return core.PrintList(a, "topics", m.Topics, "", "TOPIC PEERS ACCEPTED PUBLISHED BYTES AGAIN REJECTED IGNORED LOST", func(t *operatorv1.MeshTopic) []any {
 				return []any{
@@ -84,7 +85,7 @@ func meshTopics(a *core.App) *cobra.Command {
 
 func meshOrchestrators(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "orchestrators", Short: "List the other orchestrators that say they live", Args: cobra.NoArgs, Example: "  shardy mesh orchestrators",
+		Use: "orchestrators", Short: "List the other orchestrators that announce themselves", Args: cobra.NoArgs, Example: "  shardy mesh orchestrators",
 		RunE: meshView(a, func(m *operatorv1.GetMeshResponse) error {
 			return core.PrintList(a, "orchestrators", m.Orchestrators, "", "KEY NODE VERSION VOTES HEIGHT IDLE CREDITS SEEN", func(o *operatorv1.MeshOrchestrator) []any {
 				return []any{
@@ -96,7 +97,7 @@ func meshOrchestrators(a *core.App) *cobra.Command {
 	}
 }
 
-// peerText is the end of a peer id: all begin alike.
+// peerText abbreviates a peer ID to its end, because all peer IDs have the same prefix.
 func peerText(id string) string {
 	if len(id) <= 16 {
 		return id
@@ -104,7 +105,8 @@ func peerText(id string) string {
 	return "…" + id[len(id)-12:]
 }
 
-// clip keeps the names that strangers give themselves short and harmless.
+// truncateName escapes an untrusted name and shortens it to at most limit characters, including the
+// ellipsis.
 func truncateName(s string, limit int) string {
 	r := []rune(core.OneLine(s))
 	if len(r) > limit {

@@ -15,9 +15,10 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// StatusCommand returns "shardy status".
 func StatusCommand(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Say how the orchestrator stands", Args: cobra.NoArgs, Example: "  shardy status --json",
+		Use: "status", Short: "Show the status of the orchestrator", Args: cobra.NoArgs, Example: "  shardy status --json",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
 			if err != nil {
@@ -32,7 +33,7 @@ func StatusCommand(a *core.App) *cobra.Command {
 			}
 			pairs := []any{
 				"node", s.Node, "version", s.Version, "key", core.Hex(s.ServerKey), "started", core.FormatTime(s.StartedUs),
-				"log", fmt.Sprintf("position %d, lists %d behind", s.Head, s.Lag),
+				"log", fmt.Sprintf("position %d, read model %d behind", s.Head, s.Lag),
 				"jobs", fmt.Sprintf("%d open, %d slots waiting, %d in flight, %d dead letters", s.OpenJobs, s.WaitingSlots, s.InFlight, s.DeadLetters),
 			}
 			for _, t := range s.Workers {
@@ -56,6 +57,7 @@ func textIf(cond bool, text string) string {
 	return ""
 }
 
+// PolicyCommand returns "shardy policy".
 func PolicyCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "policy", Short: "Show and change the deployment's policy"}
 	c.AddCommand(policyShow(a), policySet(a))
@@ -64,7 +66,7 @@ func PolicyCommand(a *core.App) *cobra.Command {
 
 func policyShow(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "show", Short: "Print the policy as JSON that policy set takes back", Args: cobra.NoArgs,
+		Use: "show", Short: "Print the policy as JSON, in the form that \"policy set\" accepts", Args: cobra.NoArgs,
 		Example: "  shardy policy show > policy.json",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
@@ -82,7 +84,7 @@ func policyShow(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintJSON(json.RawMessage(text))
 			}
-			var lines bytes.Buffer // protojson's own blanks differ from build to build
+			var lines bytes.Buffer // Reindent, because protojson varies its whitespace between builds.
 			if err := json.Indent(&lines, text, "", "  "); err != nil {
 				return err
 			}
@@ -94,12 +96,12 @@ func policyShow(a *core.App) *cobra.Command {
 func policySet(a *core.App) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
-		Use: "set FILE", Short: "Replace the policy; jobs that were submitted keep theirs", Args: cobra.ExactArgs(1),
-		Long:    "Set takes a whole policy, as policy show prints it: what a file does not say is refused, not switched off.",
+		Use: "set FILE", Short: "Replace the policy for new jobs; existing jobs keep theirs", Args: cobra.ExactArgs(1),
+		Long:    "Replace the policy for new jobs. Existing jobs keep the policy that they were submitted with. FILE must contain a\n" + "complete policy, as printed by \"shardy policy show\". A missing rule is an error; it is not treated as switched off.",
 		Example: "  shardy policy set policy.json --reason 'more replicas' --yes",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if reason == "" {
-				return core.Usagef("--reason is needed")
+				return core.Usagef("--reason is required")
 			}
 			data, err := a.ReadInput(args[0], core.MaxPolicyFile)
 			if err != nil {
@@ -113,20 +115,21 @@ func policySet(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.Confirm("replace the policy of all jobs to come"); err != nil {
+			if err := a.Confirm("replace the policy for all future jobs"); err != nil {
 				return err
 			}
 			_, err = api.ChangePolicy(ctx, &operatorv1.ChangePolicyRequest{Policy: p, Reason: reason})
 			return workcmd.ReportDone(a, err, "policy", "changed")
 		}),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log (required)")
 	return c
 }
 
+// VersionCommand returns "shardy version".
 func VersionCommand(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Say which build this is", Args: cobra.NoArgs, Example: "  shardy version --json",
+		Use: "version", Short: "Print the version of this build", Args: cobra.NoArgs, Example: "  shardy version --json",
 		RunE: a.RunE(func(context.Context, []string) error {
 			b := core.ReadBuildInfo()
 			if a.JSON {

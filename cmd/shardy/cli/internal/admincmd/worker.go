@@ -14,22 +14,23 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// workerCommand manages workers. A command from outside that runs one takes over its verbs, see graft.
+// WorkerCommand returns the command that manages workers, with the given extra subcommands. In the
+// shardy binary, the command that runs a worker replaces it and adopts its subcommands.
 func WorkerCommand(a *core.App, extra ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{Use: "worker", Short: "Look at workers, drain, ban and reinstate them"}
+	c := &cobra.Command{Use: "worker", Short: "Inspect, drain, ban and reinstate workers"}
 	c.AddCommand(extra...)
 	c.AddCommand(workerList(a), workerDescribe(a), workerWatch(a),
-		workerActionCommand(a, "drain", "Let a worker finish what it has and give it nothing new", "drained", false,
+		workerActionCommand(a, "drain", "Stop assigning tasks to a worker and let it finish its current ones", "drained", false,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.DrainWorker(ctx, &operatorv1.DrainWorkerRequest{Key: key, Reason: reason})
 				return err
 			}),
-		workerActionCommand(a, "ban", "Take a worker's work away and refuse it from now on", "banned", true,
+		workerActionCommand(a, "ban", "Revoke a worker's tasks and reject it from now on", "banned", true,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.BanWorker(ctx, &operatorv1.BanWorkerRequest{Key: key, Reason: reason})
 				return err
 			}),
-		workerActionCommand(a, "reinstate", "End a drain or a ban", "reinstated", false,
+		workerActionCommand(a, "reinstate", "Undo the drain or ban of a worker", "reinstated", false,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.ReinstateWorker(ctx, &operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
 				return err
@@ -64,8 +65,8 @@ func workerList(a *core.App) *cobra.Command {
 		}),
 	}
 	p.AddFlags(c)
-	c.Flags().StringVar(&state, "state", "", "connected, disconnected, rejected, draining or banned")
-	c.Flags().Uint32Var(&tier, "tier", 0, "only this tier, 1 to 3")
+	c.Flags().StringVar(&state, "state", "", "filter by state: connected, disconnected, rejected, draining or banned")
+	c.Flags().Uint32Var(&tier, "tier", 0, "filter by tier, 1 to 3")
 	return c
 }
 
@@ -76,24 +77,24 @@ func gflops(p *eventv1.Proven) string {
 	return fmt.Sprintf("%.2f GFLOPS", float64(p.Mflops)/1000)
 }
 
-// cardText names a graphics card as its worker does, behind other words.
+// gpuText returns a suffix with the GPU name that a worker reported, or "" if it reported no GPU.
 func gpuText(g *eventv1.Gpu) string {
 	if g == nil {
 		return ""
 	}
-	return ", graphics card " + cmp.Or(strings.Join(strings.Fields(g.Vendor+" "+g.Architecture+" "+g.Description), " "), "without a name")
+	return ", GPU " + cmp.Or(strings.Join(strings.Fields(g.Vendor+" "+g.Architecture+" "+g.Description), " "), "(unnamed)")
 }
 
 func gpuSpeedText(p *eventv1.Proven) string {
 	if p.GetGpuMops() == 0 {
 		return ""
 	}
-	return fmt.Sprintf(", graphics card %.1f GOPS", float64(p.GpuMops)/1000)
+	return fmt.Sprintf(", GPU %.1f GOPS", float64(p.GpuMops)/1000)
 }
 
 func workerDescribe(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "describe KEY", Short: "Show a worker: claim, proof and record", Args: cobra.ExactArgs(1),
+		Use: "describe KEY", Short: "Show a worker's claimed and measured capabilities and its track record", Args: cobra.ExactArgs(1),
 		Example: "  shardy worker describe 9f3c",
 		RunE: core.RunWithID(a, (*core.Client).ResolveWorker, func(ctx context.Context, api *core.Client, key []byte) error {
 			res, err := api.GetWorker(ctx, &operatorv1.GetWorkerRequest{Key: key})
@@ -109,7 +110,7 @@ func workerDescribe(a *core.App) *cobra.Command {
 				"claims", fmt.Sprintf("%.2f GFLOPS, %s, %d cores, %s/%s, %s", float64(claim.GetMflops())/1000,
 					core.FormatBytes(claim.GetMaxAllocationBytes()), claim.GetCores(), claim.GetOs(), claim.GetArch(), claim.GetAgent())+gpuText(claim.GetGpu()),
 				"proved", gflops(w.Proven)+", "+core.FormatBytes(w.Proven.GetMemoryBytes())+gpuSpeedText(w.Proven),
-				"holds", fmt.Sprintf("%d, %d credits", w.InFlight, w.Credits),
+				"holds", fmt.Sprintf("%d tasks, %d credits", w.InFlight, w.Credits),
 				"record", fmt.Sprintf("%d agreed, %d contradicted, %d rejected, %d timed out, %d dropped, %d failed",
 					r.GetAgreed(), r.GetContradicted(), r.GetRejected(), r.GetTimedOut(), r.GetDropped(), r.GetFailed()),
 				"seen", core.FormatTime(w.LastSeenUs))
@@ -119,7 +120,7 @@ func workerDescribe(a *core.App) *cobra.Command {
 
 func workerWatch(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "watch [KEY]", Short: "Follow the events of a worker, or of all", Args: cobra.MaximumNArgs(1),
+		Use: "watch [KEY]", Short: "Follow the events of one worker, or of all workers", Args: cobra.MaximumNArgs(1),
 		Example: "  shardy worker watch 9f3c",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			api, err := a.Dial()
@@ -151,7 +152,7 @@ func workerActionCommand(a *core.App, verb, short, done string, dangerous bool, 
 		RunE: core.RunWithID(a, (*core.Client).ResolveWorker, func(ctx context.Context, api *core.Client, key []byte) error {
 			if dangerous {
 				if reason == "" {
-					return core.Usagef("--reason is needed")
+					return core.Usagef("--reason is required")
 				}
 				if err := a.Confirm("%s worker %x", verb, key); err != nil {
 					return err
@@ -160,6 +161,6 @@ func workerActionCommand(a *core.App, verb, short, done string, dangerous bool, 
 			return workcmd.ReportDone(a, do(ctx, api, key, reason), core.Hex(key), done)
 		}),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	return c
 }

@@ -20,16 +20,19 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// maxAddresses bounds how many orchestrators are named at once.
+// maxAddresses is the maximum length of an address list.
 const maxAddresses = 64
 
-// CleanAddresses takes one address or several with commas between them, each as [CleanAddress] does.
+// CleanAddresses applies [CleanAddress] to each address in a comma-separated list and removes
+// duplicates.
 func CleanAddresses(text string) ([]string, error) {
 	var all []string
 	for part := range strings.SplitSeq(text, ",") {
 		at, err := CleanAddress(strings.TrimSpace(part))
-		if hidden := redact.Passwords(text); err != nil && hidden != text { // a comma may have cut a password in two
-			return nil, Usagef("address %q: want http://host:port, with reserved characters escaped", hidden)
+		// A comma may have split a password, so that the error for one part would reveal half of
+		// it.
+		if hidden := redact.Passwords(text); err != nil && hidden != text {
+			return nil, Usagef("invalid address %q: want http://host:port, with reserved characters escaped", hidden)
 		}
 		if err != nil {
 			return nil, err
@@ -39,17 +42,18 @@ func CleanAddresses(text string) ([]string, error) {
 		}
 	}
 	if len(all) > maxAddresses {
-		return nil, Usagef("%d addresses: at most %d", len(all), maxAddresses)
+		return nil, Usagef("too many addresses: got %d, the maximum is %d", len(all), maxAddresses)
 	}
 	return all, nil
 }
 
-// addresses are where the processes of one cluster answer: each takes every call. One is in use until it fails.
+// An AddressList holds the API addresses of the members of one cluster. Any member can serve any
+// call. The client uses one address until it fails, and then moves on to the next.
 type AddressList struct {
-	all []string // at least one
+	all []string // never empty
 
 	mu    sync.Mutex
-	index int // index of the one in use
+	index int // of the current address; guarded by mu
 }
 
 func (l *AddressList) current() int {
@@ -58,7 +62,7 @@ func (l *AddressList) current() int {
 	return l.index
 }
 
-// leave goes on to the next address, unless somebody has left this one already.
+// advance moves on to the next address, unless another call has already moved past the failed one.
 func (l *AddressList) advance(failed int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,7 +73,9 @@ func (l *AddressList) advance(failed int) {
 
 type addressIndexKey struct{}
 
-// sender sends requests, which are made for the first address, to the one that their context names, or that is in use.
+// routingClient redirects requests, which the generated clients build for the first address. It
+// sends each request to the address whose index is in the request's context, or else to the current
+// address.
 type routingClient struct {
 	*http.Client
 	addresses *AddressList
@@ -98,18 +104,20 @@ func (c routingClient) Do(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// reaching brings a call to an orchestrator that answers. Reads, and calls whose repetition changes nothing, are made again
-// at the next address where one does not serve; any other only if nobody has heard it.
+// failover is an interceptor that retries a unary call at the next address when an orchestrator is
+// unavailable. It always retries idempotent calls. It retries other calls only if the request was
+// certainly not delivered.
 type failover struct {
 	addresses *AddressList
 	*callHistory
 }
 
-// ample is how long an address may take for a call that others could answer; the last one may take any time. A process that
-// is frozen accepts connections and says nothing.
+// failoverTimeout is how long a quick call waits for one address while others remain to be tried.
+// The last address has no such limit. The timeout is needed because a frozen process accepts
+// connections but never responds.
 const failoverTimeout = 5 * time.Second
 
-var errNoResponse = errors.New("no answer")
+var errNoResponse = errors.New("no response")
 
 func (f failover) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
@@ -135,7 +143,7 @@ func (f failover) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			case len(f.addresses.all) == 1:
 				return res, explainCallError(address, req.Spec().Procedure, err)
 			case !wasNotDelivered(err) && !isIdempotent(req):
-				return res, Exitf(ExitUnavailable, "%s may have done it or not, so no other was asked: %w", address, err)
+				return res, Exitf(ExitUnavailable, "%s may or may not have executed the request, so it was not retried at another address: %w", address, err)
 			}
 			if failures.add(address, err); last {
 				return res, &failures
@@ -158,23 +166,26 @@ func callAddress(ctx context.Context, index int, limited bool, next connect.Unar
 	return res, mapClosedConnection(ctx, err)
 }
 
-// isAway reports whether an error is of the way to an orchestrator, or says that this one cannot serve now.
+// shouldFailOver reports whether err is specific to one address: the connection failed, or that
+// orchestrator cannot serve requests at the moment.
 func shouldFailOver(err error) bool {
-	if isRefusal(err) { // the proxy of another address may accept the request, but credentials and paths are the same everywhere
+	// The proxy of another address may accept the request, but credentials and paths are the same
+	// everywhere.
+	if isRefusal(err) {
 		code := connect.CodeOf(err)
 		return code == connect.CodeResourceExhausted || code == connect.CodeFailedPrecondition
 	}
 	return IsConnectionError(err) && connect.CodeOf(err) != connect.CodeResourceExhausted
 }
 
-// unheard reports whether nobody was there who could have heard a call.
+// wasNotDelivered reports whether err proves that the request never reached an orchestrator.
 func wasNotDelivered(err error) bool {
 	e, ok := errors.AsType[*net.OpError](err)
 	return ok && e.Op == "dial" || isRefusal(err)
 }
 
-// repeatable reports whether a call may be made twice: it changes nothing, carries a request id, or names what it makes by
-// its content.
+// isIdempotent reports whether a call is safe to repeat, because it has no side effects, carries a
+// request ID, or identifies its result by content.
 func isIdempotent(req connect.AnyRequest) bool {
 	if req.Spec().IdempotencyLevel == connect.IdempotencyNoSideEffects {
 		return true
@@ -191,8 +202,10 @@ func isIdempotent(req connect.AnyRequest) bool {
 	return false
 }
 
-// requestID is what a submission carries: what the user has given, or, where it may be made again elsewhere, one of its own.
-// With one address there is none, and the orchestrator chooses an id that suits it.
+// RequestID returns the idempotency key for a submission. It is the given key if there is one.
+// Otherwise it is a random key if there are several addresses, because failover may repeat the
+// submission. With a single address it is empty, which lets the orchestrator choose the entity's ID
+// freely.
 func (l *AddressList) RequestID(given string) string {
 	if given != "" || len(l.all) == 1 {
 		return given
@@ -200,38 +213,42 @@ func (l *AddressList) RequestID(given string) string {
 	return rand.Text()
 }
 
-// isBrief reports whether a call is answered soon by who can, whatever the line: it may be made again where it is not.
+// expectsQuickResponse reports whether [failoverTimeout] applies to a call. That requires that the
+// call is safe to repeat and that a healthy orchestrator responds quickly even over a slow link.
 func expectsQuickResponse(req connect.AnyRequest) bool {
 	_, large := req.Any().(*operatorv1.PutBlobRequest)
-	return !large && !isLedgerProcedure(req.Spec().Procedure) && isIdempotent(req) // the ledger's are waited for, and read in bulk
+	// Ledger calls may wait for a block or read in bulk.
+	return !large && !isLedgerProcedure(req.Spec().Procedure) && isIdempotent(req)
 }
 
 func isLedgerProcedure(procedure string) bool {
 	return strings.HasPrefix(procedure, "/"+op.LedgerServiceName+"/")
 }
 
-// explained says where nobody answered, or where there is no ledger or cluster.
+// explainCallError adds the address and a hint to err if the orchestrator is unreachable, or if the
+// call needs a ledger or a cluster that the orchestrator does not have.
 func explainCallError(address, procedure string, err error) error {
 	e, ok := errors.AsType[*connect.Error](err)
 	switch {
 	case !ok:
 	case e.Code() == connect.CodeUnavailable && len(e.Details()) == 0:
-		return Exitf(ExitUnavailable, "no orchestrator answers at %s%s: %w", address, startHint(address), err)
+		return Exitf(ExitUnavailable, "cannot reach an orchestrator at %s%s: %w", address, startHint(address), err)
 	case e.Code() == connect.CodeUnimplemented && (isLedgerProcedure(procedure) || strings.HasPrefix(procedure, "/"+op.MeshServiceName+"/")):
-		return Exitf(ExitRefused, "the orchestrator at %s shares no ledger (serve --mesh): %w", address, err)
+		return Exitf(ExitRefused, "the orchestrator at %s has no ledger (see serve --mesh): %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && strings.HasPrefix(procedure, "/"+op.ClusterServiceName+"/"):
-		return Exitf(ExitRefused, "the orchestrator at %s is in no cluster (serve --cluster): %w", address, err)
+		return Exitf(ExitRefused, "the orchestrator at %s is not part of a cluster (see serve --cluster): %w", address, err)
 	}
 	return err
 }
 
-// startHint says how there would be an orchestrator on this machine.
+// startHint returns a hint on how to start an orchestrator if address is a loopback address, and ""
+// otherwise.
 func startHint(address string) string {
 	u, err := url.Parse(address)
 	if err != nil || u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
 		return ""
 	}
-	return " (shardy dev starts one with workers)"
+	return " (run \"shardy dev\" to start one with workers)"
 }
 
 func (f failover) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
@@ -242,7 +259,7 @@ func (f failover) WrapStreamingHandler(next connect.StreamingHandlerFunc) connec
 	return next
 }
 
-// unreached says why none of several addresses could serve.
+// allFailedError lists the error of each address after all of them have failed.
 type allFailedError struct {
 	addresses []string
 	errs      []error
@@ -257,7 +274,7 @@ func (u *allFailedError) Error() string {
 	for i, err := range u.errs {
 		all[i] = u.addresses[i] + ": " + err.Error()
 	}
-	return "none of the orchestrators serves: " + strings.Join(all, "; ")
+	return "no orchestrator is available: " + strings.Join(all, "; ")
 }
 
 func (u *allFailedError) Unwrap() []error { return u.errs }

@@ -26,7 +26,7 @@ func TestAmounts(t *testing.T) {
 	}
 }
 
-// TestAmountsAsTheyArePrinted can be typed in again.
+// TestAmountRoundTrip checks that every printed amount parses back to the same value.
 func TestAmountRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Uint64Range(0, ledger.MaxSupply).Draw(t, "n")

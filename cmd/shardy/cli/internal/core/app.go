@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// app is what all commands of one run share.
+// App holds the streams, global flags and state that the commands of one invocation share.
 type App struct {
 	In       io.Reader
 	Out, Err io.Writer
@@ -16,14 +16,15 @@ type App struct {
 
 	JSON    bool
 	Yes     bool
-	Flags   Settings // what the flags say
+	Flags   Settings // values of the global connection flags
 	Timeout time.Duration
 
 	Files FileGuard
-	Notes []string // what was left out of the input, or changed in it
+	Notes []string // messages about input that was skipped or changed
 }
 
-// call gives a command its time limit, and does not start one whose output could not be written or would replace its input.
+// RunE adapts do to cobra's RunE and applies --timeout to its context. It returns an error without
+// calling do if an output file is not writable or would overwrite an input.
 func (a *App) RunE(do func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		ctx := c.Context()

@@ -14,7 +14,7 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// api is the whole operator API.
+// Client is a client for all services of the operator API.
 type Client struct {
 	op.JobServiceClient
 	op.PipelineServiceClient
@@ -32,10 +32,11 @@ type Client struct {
 	*callHistory
 }
 
-// answers remembers whether any orchestrator has ever answered, and whether one has accepted work from this command.
+// callHistory records whether any orchestrator has responded to this command, and whether one has
+// accepted work from it.
 type callHistory struct{ answered, submitted atomic.Bool }
 
-// dial reads the settings; the first call connects.
+// Dial returns a client for the address and token in effect. The client connects on its first call.
 func (a *App) Dial() (*Client, error) {
 	r, err := a.ResolveSettings()
 	if err != nil {
@@ -48,7 +49,8 @@ func (a *App) Dial() (*Client, error) {
 	return DialAt(r.Token.Value, all...), nil
 }
 
-// dialAt speaks to an orchestrator, or to whichever of several serves.
+// DialAt returns a client that fails over between the given addresses, of which there must be at
+// least one.
 func DialAt(token string, all ...string) *Client {
 	addresses, history := &AddressList{all: all}, new(callHistory)
 	h, at := routingClient{&http.Client{Transport: bearerTransport{token, sharedTransport}}, addresses}, all[0]
@@ -62,10 +64,10 @@ func DialAt(token string, all ...string) *Client {
 	}
 }
 
-// uploads is how many chunks travel at once.
+// ParallelUploads is the number of chunks that are uploaded concurrently.
 const ParallelUploads = 8
 
-// connections are kept while an upload uses them.
+// sharedTransport keeps enough idle connections for all concurrent uploads to reuse theirs.
 var sharedTransport = func() *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.MaxIdleConnsPerHost = ParallelUploads
@@ -85,8 +87,8 @@ func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.next.RoundTrip(r)
 }
 
-// insistent asks again when the ledger's door says that this address has asked too often: to verify a ledger is to read all
-// of it.
+// retryLedgerReads retries, with backoff, ledger reads that exceeded the server's rate limit.
+// Verifying a ledger reads every block, so it can reach that limit in normal use.
 var retryLedgerReads = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		for wait := 100 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
@@ -104,7 +106,7 @@ var retryLedgerReads = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc)
 	}
 })
 
-// retryDelay is when the door says that one may come back; 0 when it does not.
+// retryDelay returns the retry delay that the server attached to err, or 0 if there is none.
 func retryDelay(err error) time.Duration {
 	e, ok := errors.AsType[*connect.Error](err)
 	if !ok {
@@ -120,7 +122,8 @@ func retryDelay(err error) time.Duration {
 	return 0
 }
 
-// receive hands every message of a stream to do, until the stream ends, or do says stop.
+// Receive calls do for each message of a stream until the stream ends or do returns true or an
+// error. If err, the error from opening the stream, is not nil, Receive returns it.
 func Receive[T any](stream *connect.ServerStreamForClient[T], err error, do func(*T) (stop bool, err error)) error {
 	if err != nil {
 		return err
@@ -135,8 +138,9 @@ func Receive[T any](stream *connect.ServerStreamForClient[T], err error, do func
 	return explainStreamError(stream.Err())
 }
 
-// closed tells a connection that was closed in the middle of a request, which connect reports as cancelled, from a request
-// that was given up here.
+// mapClosedConnection returns an Unavailable error if the connection was closed during a request.
+// Connect reports that case as a cancellation, so ctx is needed to distinguish it from a request
+// that the caller cancelled.
 func mapClosedConnection(ctx context.Context, err error) error {
 	if e, ok := errors.AsType[*connect.Error](err); ok && e.Code() == connect.CodeCanceled && len(e.Details()) == 0 && ctx.Err() == nil {
 		return connect.NewError(connect.CodeUnavailable, errors.New("the connection was closed"))
@@ -144,10 +148,11 @@ func mapClosedConnection(ctx context.Context, err error) error {
 	return err
 }
 
-// broken says in plain words that the connection ended in the middle of a stream.
+// explainStreamError replaces a bare EOF error in the middle of a stream with a message that names
+// the lost connection.
 func explainStreamError(err error) error {
 	if e, ok := errors.AsType[*connect.Error](err); ok && len(e.Details()) == 0 && strings.Contains(e.Message(), "EOF") {
-		return Exitf(ExitUnavailable, "the connection to the orchestrator broke: %w", err)
+		return Exitf(ExitUnavailable, "lost the connection to the orchestrator: %w", err)
 	}
 	return err
 }

@@ -19,7 +19,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// The exit codes; docs/api.md and help name them.
+// These are the exit codes of shardy. They are documented in docs/api.md and in the help of the
+// root command.
 const (
 	ExitOK          = 0
 	ExitFailed      = 1
@@ -30,7 +31,7 @@ const (
 	ExitTimeout     = 6
 )
 
-// exitError is an error that knows its exit code.
+// exitError is an error with an explicit exit code.
 type exitError struct {
 	code int
 	err  error
@@ -40,10 +41,12 @@ func (e *exitError) Error() string { return e.err.Error() }
 
 func (e *exitError) Unwrap() error { return e.err }
 
+// Usagef formats an error that makes the command exit with [ExitUsage].
 func Usagef(format string, args ...any) error {
 	return &exitError{ExitUsage, fmt.Errorf(format, args...)}
 }
 
+// Exitf formats an error that makes the command exit with the given code.
 func Exitf(code int, format string, args ...any) error {
 	return &exitError{code, fmt.Errorf(format, args...)}
 }
@@ -73,7 +76,8 @@ var exitCodes = map[connect.Code]int{
 	connect.CodeDeadlineExceeded:   ExitTimeout,
 }
 
-// exitCode is the one place where errors become exit codes.
+// ExitCode returns the exit code for a non-nil error. It is the only place that maps errors to exit
+// codes.
 func ExitCode(err error) int {
 	if e, ok := errors.AsType[*exitError](err); ok {
 		return e.code
@@ -101,27 +105,27 @@ func ExitCode(err error) int {
 	return ExitFailed
 }
 
-// failure is an error as --json prints it.
+// jsonError is the form in which --json prints an error.
 type jsonError struct {
 	Error  string `json:"error"`
 	Exit   int    `json:"exit"`
-	Code   string `json:"code,omitempty"`   // of the API, for example not_found
-	Reason string `json:"reason,omitempty"` // of the API or the ledger, for example JOB_DECIDED
+	Code   string `json:"code,omitempty"`   // Connect code, for example not_found
+	Reason string `json:"reason,omitempty"` // typed reason from the API or the ledger, for example JOB_DECIDED
 }
 
-// A reasoner is an error that supplies the reason field of a failure.
+// A reasoner is an error that supplies the reason field of a [jsonError].
 type reasoner interface {
 	error
 	FailureReason() string
 }
 
-// report prints an error and returns the exit code.
+// ReportError prints err to stderr and returns its exit code.
 func (a *App) ReportError(err error) int {
 	message := redact.Text(err.Error())
 	f := jsonError{Error: message, Exit: ExitCode(err)}
 	switch {
 	case f.Exit == ExitTimeout && a.Timeout > 0:
-		f.Error = fmt.Sprintf("gave up after %s", a.Timeout)
+		f.Error = fmt.Sprintf("timed out after %s", a.Timeout)
 	case errors.Is(err, context.Canceled) || connect.CodeOf(err) == connect.CodeCanceled:
 		f.Error = "interrupted"
 	}
@@ -140,7 +144,7 @@ func (a *App) ReportError(err error) int {
 			a.LogLine("shardy: " + f.Error)
 		}
 		if f.Exit == ExitUsage {
-			a.LogLine("shardy: see --help")
+			a.LogLine("shardy: see --help for usage")
 		}
 		return f.Exit
 	}
@@ -152,7 +156,8 @@ func (a *App) ReportError(err error) int {
 	return f.Exit
 }
 
-// errorLines is a line for each of several errors that were joined. A line break within one is text, whoever wrote it.
+// errorLines returns one line for each error that [errors.Join] combined into err. It does not
+// split the text of a single error, which may be untrusted, at its line breaks.
 func errorLines(err error) []string {
 	if e := errors.Unwrap(err); e != nil && e.Error() == err.Error() {
 		return errorLines(e)
@@ -165,7 +170,7 @@ func errorLines(err error) []string {
 	for _, e := range several.Unwrap() {
 		lines = append(lines, errorLines(e)...)
 	}
-	if strings.Join(lines, "\n") != err.Error() { // it says more than its parts
+	if strings.Join(lines, "\n") != err.Error() { // err adds text of its own to the errors that it wraps.
 		return []string{err.Error()}
 	}
 	return lines
@@ -182,10 +187,10 @@ func reasonOf(e *connect.Error) string {
 	return ""
 }
 
-// refusedJob is the refusal of one job of a batch as an error of its own.
+// RejectedJobError converts the rejection of one job in a batch to a Connect error.
 func RejectedJobError(j *operatorv1.SubmittedJob) error {
 	return connect.NewError(connect.Code(j.Code), errors.New(j.Detail))
 }
 
-// Usage makes an error one of usage: exit code 2.
+// Usage marks err as a usage error, which makes the command exit with code 2.
 func Usage(err error) error { return &exitError{ExitUsage, err} }

@@ -10,13 +10,15 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// maxTypos is how many letters may be wrong in a name that is guessed.
+// maxTypos is the maximum edit distance between a mistyped name and a suggestion.
 const maxTypos = 2
 
-// checkUsage makes wrong arguments, and nouns without a verb, errors of usage that name what is missing or meant.
+// WrapUsageErrors makes c and its subcommands report wrong arguments and unknown subcommands as
+// usage errors that name the missing argument or suggest a correction. It also makes help list
+// flags in the order of their definition.
 func WrapUsageErrors(c *cobra.Command) {
 	c.SuggestionsMinimumDistance = maxTypos
-	c.Flags().SortFlags, c.PersistentFlags().SortFlags = false, false // the common ones are defined first
+	c.Flags().SortFlags, c.PersistentFlags().SortFlags = false, false // Commands define their most common flags first.
 	if check := c.Args; check != nil {
 		c.Args = func(c *cobra.Command, args []string) error {
 			if err := check(c, args); err != nil {
@@ -39,7 +41,7 @@ func WrapUsageErrors(c *cobra.Command) {
 	}
 }
 
-// unknownVerb refuses a word that is no command, and names the one that it looks like.
+// unknownSubcommand returns the usage error for an unknown subcommand of c, with suggestions.
 func unknownSubcommand(c *cobra.Command, word string) error {
 	return Usagef("unknown command %q for %q%s", word, c.CommandPath(), didYouMean("", c.SuggestionsFor(word)))
 }
@@ -51,35 +53,40 @@ func didYouMean(prefix string, names []string) string {
 	return ": did you mean " + prefix + strings.Join(names, " or "+prefix) + "?"
 }
 
-// argumentError says which argument is missing, or which one is too many. The words of the command's usage are their names.
+// argumentError describes the missing or surplus argument that caused err. It takes the names of
+// the arguments from c.Use.
 func argumentError(c *cobra.Command, args []string, err error) string {
 	names := strings.Fields(c.Use)[1:]
 	many := strings.HasSuffix(c.Use, "...]") || strings.HasSuffix(c.Use, "...")
 	switch {
 	case len(args) < len(names) && !strings.HasPrefix(names[len(args)], "["):
-		return fmt.Sprintf("%s is missing: %s %s", names[len(args)], c.CommandPath(), strings.Join(names, " "))
-	case len(args) > 0 && c.HasSubCommands(): // a noun that does something itself
+		return fmt.Sprintf("missing argument %s (usage: %s %s)", names[len(args)], c.CommandPath(), strings.Join(names, " "))
+	// The command is runnable but also has subcommands, so the argument is probably a mistyped one.
+	case len(args) > 0 && c.HasSubCommands():
 		return strings.TrimSuffix(unknownSubcommand(c, args[0]).Error(), "\n")
 	case len(args) > len(names) && !many:
-		return fmt.Sprintf("%q is too much: %s", args[len(names)], strings.TrimSpace(c.CommandPath()+" "+strings.Join(names, " ")))
+		return fmt.Sprintf("unexpected argument %q (usage: %s)", args[len(names)], strings.TrimSpace(c.CommandPath()+" "+strings.Join(names, " ")))
 	}
 	return err.Error()
 }
 
-// flagError names the flag that an unknown one looks like.
+// FlagError converts a flag parsing error to a usage error. For an unknown flag it suggests similar
+// ones.
 func FlagError(c *cobra.Command, err error) error {
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok || unknown.GetSpecifiedShortnames() != "" {
 		return Usagef("%w", err)
 	}
-	known := &cobra.Command{SuggestionsMinimumDistance: maxTypos} // the library measures the distance between commands only
+	// Cobra computes suggestions only for commands, so each flag is added as a dummy command.
+	known := &cobra.Command{SuggestionsMinimumDistance: maxTypos}
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		known.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})
 	})
 	return Usagef("%w%s", err, didYouMean("--", known.SuggestionsFor(unknown.GetSpecifiedName())))
 }
 
-// fitHelp breaks the lines of the help where the terminal ends. Elsewhere they stay whole.
+// FitHelp wraps the help of all commands to the given terminal width. It does nothing for a width
+// below 40, which includes the 0 of an output that is not a terminal.
 func FitHelp(root *cobra.Command, width int) {
 	if width < 40 {
 		return
@@ -95,7 +102,8 @@ func FitHelp(root *cobra.Command, width int) {
 	})
 }
 
-// fit breaks sentences anew, and lines of lists under their second column. Examples stay: they are to be copied.
+// reflowHelp wraps the paragraphs of a help text, and wraps list entries with a hanging indent. It
+// leaves examples unchanged so that they can be copied.
 func reflowHelp(help string, width int) string {
 	about, lists, _ := strings.Cut(help, "Usage:\n")
 	lines := strings.Split("Usage:\n"+lists, "\n")
@@ -113,7 +121,8 @@ var (
 	commandColumn = regexp.MustCompile(`^ +\S+ +`)
 )
 
-// hang breaks one line of a list.
+// wrapListLine wraps one entry of a list of flags or commands. Continuation lines align with the
+// second column, or are indented by four spaces if that column starts too far to the right.
 func wrapListLine(line string, width int) string {
 	if len(line) <= width {
 		return line
@@ -129,11 +138,12 @@ func wrapListLine(line string, width int) string {
 	return first + strings.ReplaceAll(wrapText(line[len(first):], width-len(first)), "\n", "\n"+strings.Repeat(" ", len(first)))
 }
 
-// wrap breaks lines at blanks. A line that was long enough to be broken by hand goes on with the next one.
+// wrapText wraps text at spaces. A line of more than 90 bytes is assumed to have been broken by
+// hand and is joined with the next one.
 func wrapText(text string, width int) string {
 	var out strings.Builder
 	column := 0
-	previous := 0 // length of the line before
+	previous := 0 // length of the previous line
 	for i, line := range strings.Split(text, "\n") {
 		words := strings.Fields(line)
 		joined := i > 0 && previous > 90 && len(words) > 0 && !strings.HasPrefix(line, " ")
@@ -141,7 +151,7 @@ func wrapText(text string, width int) string {
 			out.WriteByte('\n')
 			column = 0
 		}
-		if strings.HasPrefix(line, " ") { // an example, a list
+		if strings.HasPrefix(line, " ") { // Indented lines are examples or lists and stay unchanged.
 			out.WriteString(line)
 			previous = 0
 			continue

@@ -11,34 +11,36 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxNotesShown bounds the notes about the input that are printed. The output of --json has all of them.
+// maxNotesShown is the maximum number of input notes printed to stderr. The output of --json
+// includes all of them.
 const maxNotesShown = 20
 
-// note tells the user that a part of the input is left out or changed.
+// AddNotes records and prints messages about parts of the input that were skipped or changed.
 func (a *App) AddNotes(texts ...string) {
 	for _, text := range texts {
 		switch a.Notes = append(a.Notes, text); {
 		case len(a.Notes) <= maxNotesShown:
 			a.Logf("input: %s", text)
 		case len(a.Notes) == maxNotesShown+1:
-			a.Logf("input: more is left out; --json lists everything")
+			a.Logf("input: further notes are not shown; use --json to list all of them")
 		}
 	}
 }
 
+// HiddenFlag adds the --hidden flag to c. Its value is the argument of [App.ListFiles].
 func HiddenFlag(c *cobra.Command, hidden *bool) {
 	c.Flags().BoolVar(hidden, "hidden", false, "if the input is a directory, include files and directories whose names begin with a dot")
 }
 
-// dirFile is a regular file below an input directory, or a symbolic link to one.
+// A DirFile is a regular file below an input directory, or a symbolic link to one.
 type DirFile struct {
 	Path string
 	Name string // relative to the input directory
 	Info fs.FileInfo
 }
 
-// listFiles returns the files below an input directory in the order of their names, and notes every entry that it leaves out.
-// A directory that cannot be read is an error.
+// ListFiles returns the files below an input directory, sorted by name, and adds a note for every
+// entry that it skips. It returns an error if a directory cannot be read.
 func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 	var walk func(path, name string) error
 	walk = func(path, name string) error {
@@ -69,7 +71,8 @@ func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 	return files, err
 }
 
-// examine returns what a directory entry leads to, or the reason why it is no input.
+// statEntry returns the file info of a directory entry, following symbolic links, or the reason for
+// skipping the entry.
 func statEntry(path string, e fs.DirEntry, hidden bool) (info fs.FileInfo, omitted string, err error) {
 	if !hidden && strings.HasPrefix(e.Name(), ".") {
 		return nil, "its name begins with a dot (--hidden includes it)", nil
@@ -81,7 +84,7 @@ func statEntry(path string, e fs.DirEntry, hidden bool) (info fs.FileInfo, omitt
 	case err != nil:
 		return nil, "", err
 	case link && info.IsDir():
-		return nil, "it is a symbolic link to a directory (name it as --input)", nil
+		return nil, "it is a symbolic link to a directory (pass it as --input to process it)", nil
 	case !info.IsDir() && !info.Mode().IsRegular():
 		return nil, "it is a pipe, a socket or a device", nil
 	}

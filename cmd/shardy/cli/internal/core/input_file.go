@@ -11,7 +11,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// parseTime reads a point in time, or how long ago it was, in microseconds; empty text is 0.
+// ParseTime parses an RFC 3339 time, or a duration before now such as 90m or 7d, and returns Unix
+// microseconds. It returns 0 for empty text.
 func ParseTime(flag, text string, now time.Time) (int64, error) {
 	if text == "" {
 		return 0, nil
@@ -26,17 +27,20 @@ func ParseTime(flag, text string, now time.Time) (int64, error) {
 		ago = time.Duration(n) * 24 * time.Hour
 	}
 	if err != nil || ago < 0 || now.Add(-ago).UnixMicro() <= 0 {
-		return 0, Usagef("--%s %q: want how long ago (90m, 7d) or a time like 2026-01-31T18:00:00Z", flag, text)
+		return 0, Usagef("--%s %q: want a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z", flag, text)
 	}
 	return now.Add(-ago).UnixMicro(), nil
 }
 
-// MaxPolicyFile bounds a file with a policy, in bytes.
+// MaxPolicyFile is the maximum size of a policy file, in bytes.
 const MaxPolicyFile = 1 << 20
 
-// ParsePolicy reads a whole policy, as policy show prints it. One that leaves a field out is refused: a rule that is not
-// there would be off. Only version, which is the orchestrator's, and no_worker_patience_ms, whose zero means the default, may
-// be missing; so must be every field that this form gets one day, or files of today would be refused.
+// ParsePolicy parses a complete policy in the form that "shardy policy show" prints. It rejects a
+// policy that omits a field, because the zero value would silently turn that rule off.
+//
+// The fields listed below are optional. The orchestrator assigns version, and a zero
+// no_worker_patience_ms selects the default. Every field added to the policy must be optional too,
+// or existing policy files would be rejected.
 func ParsePolicy(data []byte) (*eventv1.Policy, error) {
 	p := new(eventv1.Policy)
 	if err := written.Message(data, p); err != nil {
@@ -48,12 +52,13 @@ func ParsePolicy(data []byte) (*eventv1.Policy, error) {
 		return nil, err
 	}
 	if len(missing) > 0 {
-		return nil, fmt.Errorf("%w as a whole policy: it does not say %s (shardy policy show prints a whole one)", written.ErrText, strings.Join(missing, ", "))
+		return nil, fmt.Errorf("%w as a complete policy: missing %s (start from the output of \"shardy policy show\")", written.ErrText, strings.Join(missing, ", "))
 	}
 	return p, nil
 }
 
-// readSigned reads a file with a signed text, in the form that was signed.
+// ReadSigned reads a file that contains a signed text and returns the text in the form that was
+// signed.
 func ReadSigned(name string, limit int64) ([]byte, error) {
 	data, err := written.File(name, limit)
 	if errors.Is(err, written.ErrTooLarge) {
@@ -69,7 +74,8 @@ func ReadSigned(name string, limit int64) ([]byte, error) {
 	return signed, nil
 }
 
-// readBinary is readInput of a file that a command has made, and that no program for texts may touch.
+// ReadBinary is like [App.ReadInput] for a binary file that a command wrote. It rejects a file that
+// a text editor or a text conversion has visibly damaged.
 func (a *App) ReadBinary(name string, limit int64) ([]byte, error) {
 	data, err := a.ReadInput(name, limit)
 	if err != nil {

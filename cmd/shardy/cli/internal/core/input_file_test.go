@@ -15,8 +15,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent"
 )
 
-// TestPolicyFileOfToday: what policy show has printed into users' files stays a whole policy. A field that the policy gets
-// must be one that may be missing.
+// TestReleasedPolicyFileStillParses checks that a policy file that a released "policy show" printed
+// remains valid. Any new policy field must therefore be optional.
 func TestReleasedPolicyFileStillParses(t *testing.T) {
 	data, err := os.ReadFile("testdata/policy.json")
 	if err != nil {
@@ -51,7 +51,7 @@ func TestReleasedPolicyFileStillParses(t *testing.T) {
 	}
 	without(whole, "")
 	if tried != 48 {
-		t.Errorf("%d fields tried", tried)
+		t.Errorf("removed %d fields, want 48", tried)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestNumberFlags(t *testing.T) {
 		"--n=100,000": `invalid argument "100,000" for "--n" flag: cannot be read: 100,000: thousands separators are not allowed; write 100000`,
 		"--n=1.000":   "write 1000", "--n=many": "want a whole number", "--n=": "want a whole number", "--u=-1": "want a whole number",
 		"--u=99999999999": "out of range", "--f=5.000": "write 5 or 5000", "--f=0,5": "write 0.5", "--f=half": "want a number",
-		"--d=30": "want a time with its unit", "--d=7d": "want a time with its unit",
+		"--d=30": "want a duration with a unit", "--d=7d": "want a duration with a unit",
 	} {
 		c := &cobra.Command{Use: "try"}
 		c.Flags().Int("n", 0, "")
@@ -83,7 +83,8 @@ func TestNumberFlags(t *testing.T) {
 	}
 }
 
-// TestKeyFilesAsEditorsSaveThem: a worker's key is a line of text, and somebody opens it in an editor one day.
+// TestKeyFileSurvivesTextEditors checks that a worker's key file still loads after an editor has
+// changed its encoding, line endings or case.
 func TestKeyFileSurvivesTextEditors(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "worker.key")
 	key, err := agent.LoadKey(name)
@@ -101,10 +102,10 @@ func TestKeyFileSurvivesTextEditors(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := agent.LoadKey(name); err != nil || !got.Equal(key) {
-			t.Errorf("%q as the worker reads it: %v", saved, err)
+			t.Errorf("agent.LoadKey of %q: %v", saved, err)
 		}
 		if got, err := LoadSigner(name); err != nil || !got.Equal(key) {
-			t.Errorf("%q as a command reads it: %v", saved, err)
+			t.Errorf("LoadSigner of %q: %v", saved, err)
 		}
 	}
 }

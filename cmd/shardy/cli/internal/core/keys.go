@@ -15,12 +15,14 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// DecodeServerKey decodes a public key given as hex or as the verifier key of a signed note.
 func DecodeServerKey(text string) (ed25519.PublicKey, bool) {
 	text = strings.TrimSpace(text)
 	if b, err := hex.DecodeString(text); err == nil && len(b) == ed25519.PublicKeySize {
 		return b, true
 	}
-	parts := strings.SplitN(text, "+", 3) // name, number, base 64 of 1 and the key
+	// verifier key of a signed note: name, key ID, and base64 of the byte 1 and the key
+	parts := strings.SplitN(text, "+", 3)
 	if len(parts) != 3 {
 		return nil, false
 	}
@@ -31,14 +33,14 @@ func DecodeServerKey(text string) (ed25519.PublicKey, bool) {
 	return b[1:], true
 }
 
-// maxKeyFile bounds a file that holds a key.
+// MaxKeyFile is the maximum size of a key file, in bytes.
 const MaxKeyFile = 4096
 
-// loadSigner reads a private key: of a worker (one line of hex), of an orchestrator (32 bytes), or of the data folder of
-// one. It makes none.
+// LoadSigner reads a private key from a worker's key file (one line of hex), an orchestrator's key
+// file (32 raw bytes), or an orchestrator's data directory. It never creates a key.
 func LoadSigner(path string) (ed25519.PrivateKey, error) {
 	if path == "" {
-		return nil, Usagef("--key is empty")
+		return nil, Usagef("--key must not be empty")
 	}
 	info, err := os.Stat(path)
 	if err != nil {
@@ -51,7 +53,7 @@ func LoadSigner(path string) (ed25519.PrivateKey, error) {
 		}
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0 {
-		return nil, Exitf(ExitRefused, "%s holds a private key and others can read it: chmod 600 it", path)
+		return nil, Exitf(ExitRefused, "private key file %s is accessible by other users: run chmod 600 on it", path)
 	}
 	data, err := written.File(path, MaxKeyFile)
 	if err != nil {
@@ -60,10 +62,11 @@ func LoadSigner(path string) (ed25519.PrivateKey, error) {
 	if seed := decodeSeed(data); seed != nil {
 		return ed25519.NewKeyFromSeed(seed), nil
 	}
-	return nil, Exitf(ExitRefused, "%s holds no private key: neither 32 bytes nor a line of hex", path)
+	return nil, Exitf(ExitRefused, "%s does not contain a private key: want 32 raw bytes or one line of hex", path)
 }
 
-// decodeSeed reads a private key as workers and orchestrators keep it.
+// decodeSeed decodes the content of a worker's or an orchestrator's key file. It returns nil if the
+// content is invalid.
 func decodeSeed(data []byte) []byte {
 	if len(data) == ed25519.SeedSize {
 		return data
@@ -75,7 +78,8 @@ func decodeSeed(data []byte) []byte {
 	return seed
 }
 
-// decodePublic reads a public key as text: hex, base 64, or a verifier key as signed notes have it.
+// decodePublic decodes a public key given as hex, as base64, or as the verifier key of a signed
+// note.
 func decodePublic(text string) (ed25519.PublicKey, bool) {
 	if key, ok := DecodeServerKey(text); ok {
 		return key, true
@@ -84,15 +88,16 @@ func decodePublic(text string) (ed25519.PublicKey, bool) {
 	return key, err == nil && len(key) == ed25519.PublicKeySize
 }
 
-// publicOf reads a public key, or takes it from the file of a private one or from the data folder of an orchestrator. A line
-// of hex in a file is a worker's private key, unless the file is called .pub.
+// LoadPublicKey returns the public key that text denotes: a literal key, a public or private key
+// file, or an orchestrator's data directory. A file with one line of hex is taken for a worker's
+// private key unless its name ends in .pub. Errors refer to the key by name.
 func LoadPublicKey(name, text string) (ed25519.PublicKey, error) {
 	if key, ok := decodePublic(text); ok {
 		return key, nil
 	}
 	info, err := os.Stat(text)
 	if err != nil {
-		return nil, Usagef("%s %q: neither a public key (hex or base 64) nor a key file nor a data folder", name, text)
+		return nil, Usagef("%s %q is not a public key (hex or base64), a key file or a data directory", name, text)
 	}
 	if !info.IsDir() {
 		data, err := written.File(text, MaxKeyFile)
@@ -112,7 +117,8 @@ func LoadPublicKey(name, text string) (ed25519.PublicKey, error) {
 	return key.Public().(ed25519.PublicKey), nil
 }
 
-// accountKey is publicOf, or completes the first characters of an account's key.
+// ResolveAccount returns the key of a ledger account. It accepts everything that [LoadPublicKey]
+// does, and also a unique prefix of the key.
 func (c *Client) ResolveAccount(ctx context.Context, text string) ([]byte, error) {
 	if _, err := os.Stat(text); err == nil {
 		return LoadPublicKey("account", text)
@@ -137,12 +143,14 @@ func (c *Client) ResolveAccount(ctx context.Context, text string) ([]byte, error
 	return hex.DecodeString(id)
 }
 
-// shortID is the beginning of a key or hash, which commands complete.
+// ShortID returns the first 8 bytes of a key or hash in hex. Commands accept such a prefix in place
+// of the full value.
 func ShortID(b []byte) string { return Hex(b[:min(8, len(b))]) }
 
+// PublicKey returns the public half of key.
 func PublicKey(key ed25519.PrivateKey) ed25519.PublicKey { return key.Public().(ed25519.PublicKey) }
 
-// makeDir makes a data folder that is not there yet.
+// MakeDir creates a data directory, accessible only by its owner, unless it already exists.
 func MakeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return Exitf(ExitRefused, "%w", err)

@@ -13,7 +13,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent"
 )
 
-// TestKeysOfEveryKind: workers and orchestrators keep their keys as they do, and both can sign.
+// TestLoadKeysInEveryFormat checks that keys load from the files of both workers and orchestrators,
+// and from each text form.
 func TestLoadKeysInEveryFormat(t *testing.T) {
 	dir := t.TempDir()
 	worker, err := agent.LoadKey(filepath.Join(dir, "worker.key"))
@@ -59,9 +60,9 @@ func TestLoadKeysInEveryFormat(t *testing.T) {
 		write("open", []byte(hex.EncodeToString(worker.Seed())), 0o640): ExitRefused,
 		write("short", []byte("00ff"), 0o600):                           ExitRefused,
 		write("empty", nil, 0o600):                                      ExitRefused,
-		public:                                                          ExitRefused, // others may read it
+		public:                                                          ExitRefused, // readable by other users
 		filepath.Join(dir, "nowhere"):                                   ExitNotFound,
-		t.TempDir():                                                     ExitNotFound, // a folder without a key
+		t.TempDir():                                                     ExitNotFound, // a directory without a key
 		"":                                                              ExitUsage,
 	} {
 		if _, err := LoadSigner(path); ExitCode(err) != want {
@@ -72,6 +73,6 @@ func TestLoadKeysInEveryFormat(t *testing.T) {
 		t.Error(err)
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 7 {
-		t.Errorf("%d files, %v: reading makes none", len(entries), err)
+		t.Errorf("found %d files (error %v), want 7: loading a key must not create files", len(entries), err)
 	}
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// number is a flag whose text is read as people mean it. A configuration sets it by the same way.
+// numberValue wraps a numeric flag so that it parses numbers as people write them: leading zeros do
+// not mean octal, and ambiguous separators are rejected. Values from a configuration file are set
+// through it too.
 type numberValue struct{ pflag.Value }
 
 func (n numberValue) Set(text string) (err error) {
@@ -21,7 +23,7 @@ func (n numberValue) Set(text string) (err error) {
 	switch n.Type() {
 	case "duration":
 		if _, err := time.ParseDuration(text); err != nil {
-			return fmt.Errorf("%q: want a time with its unit, for example 500ms, 30s or 1h30m", text)
+			return fmt.Errorf("%q: want a duration with a unit, for example 500ms, 30s or 1h30m", text)
 		}
 	case "float32", "float64":
 		plain, err = written.Fraction(text)
@@ -39,7 +41,7 @@ func (n numberValue) Set(text string) (err error) {
 	return err
 }
 
-// ReadNumbers makes the number flags of a command, and of those below it, read numbers like that.
+// ReadNumbers wraps the numeric flags of c and of its subcommands in [numberValue].
 func ReadNumbers(c *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
 		switch f.Value.Type() {
@@ -47,7 +49,7 @@ func ReadNumbers(c *cobra.Command) {
 			if _, done := f.Value.(numberValue); !done {
 				f.Value = numberValue{f.Value}
 				if f.DefValue == "0s" {
-					f.DefValue = "0" // which the help leaves out
+					f.DefValue = "0" // Help omits a default of "0".
 				}
 			}
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-// printJSON prints one document on one line.
+// PrintJSON prints v as one line of JSON.
 func (a *App) PrintJSON(v any) error {
 	line, err := json.Marshal(v)
 	if err != nil {
@@ -27,14 +27,16 @@ func (a *App) PrintJSON(v any) error {
 	return a.PrintLines(string(line))
 }
 
-// printMessage prints a message as the contract has it.
+// PrintMessage prints m as one line of JSON in the form of [MessageToMap].
 func (a *App) PrintMessage(m proto.Message) error { return a.PrintJSON(MessageToMap(m.ProtoReflect())) }
 
-// plainMessage turns a message into what JSON.md promises: names as in the schema, every scalar, bytes in hex, 64-bit
-// numbers as numbers, enum values in lower case without their type's name; messages that are not set are left out.
+// MessageToMap converts a message to the form that JSON.md specifies. Fields have their schema
+// names, every scalar is present, bytes are hex, 64-bit integers are numbers, and enum values are
+// lower case without the type prefix. Unset nested messages are omitted.
 func MessageToMap(m protoreflect.Message) map[string]any { return messageToMap(m, true) }
 
-// setFields is plainMessage without the fields that are not set: facts are long enough.
+// PopulatedFieldsToMap is like [MessageToMap] but omits all unset fields. It keeps printed events
+// short.
 func PopulatedFieldsToMap(m protoreflect.Message) map[string]any { return messageToMap(m, false) }
 
 func messageToMap(m protoreflect.Message, all bool) map[string]any {
@@ -73,10 +75,11 @@ func fieldValue(f protoreflect.FieldDescriptor, v protoreflect.Value, all bool) 
 	}
 }
 
-// name is an enum value for people.
+// EnumName returns the name of an enum value in lower case, without the type prefix.
 func EnumName(e protoreflect.Enum) string { return phrase.Name(e.Descriptor(), e.Number()) }
 
-// parseEnum is the inverse of phrase.Name; empty text is the zero value.
+// ParseEnum is the inverse of [EnumName] for the value of the named flag. Empty text yields the
+// zero value.
 func ParseEnum[E interface {
 	protoreflect.Enum
 	~int32
@@ -100,7 +103,8 @@ func ParseEnum[E interface {
 	return zero, Usagef("--%s %q: want one of %s", flag, text, strings.Join(known, ", "))
 }
 
-// table prints aligned columns under a heading.
+// PrintTable prints aligned columns. The heading holds the column names, separated by spaces. An
+// empty cell is printed as "-".
 func (a *App) PrintTable(heading string, rows func(row func(cells ...any))) error {
 	w := tabwriter.NewWriter(a.Out, 2, 8, 2, ' ', 0)
 	fmt.Fprintln(w, strings.ReplaceAll(OneLine(heading), " ", "\t"))
@@ -120,7 +124,8 @@ func (a *App) PrintTable(heading string, rows func(row func(cells ...any))) erro
 	return w.Flush()
 }
 
-// facts prints names and values, one a line.
+// PrintFields prints alternating names and values as aligned "name: value" lines. It skips empty
+// values.
 func (a *App) PrintFields(pairs ...any) error {
 	w := tabwriter.NewWriter(a.Out, 2, 8, 2, ' ', 0)
 	for i := 0; i+1 < len(pairs); i += 2 {
@@ -131,6 +136,7 @@ func (a *App) PrintFields(pairs ...any) error {
 	return w.Flush()
 }
 
+// FormatTime formats Unix microseconds as RFC 3339 in UTC, with milliseconds. It returns "" for 0.
 func FormatTime(us int64) string {
 	if us == 0 {
 		return ""
@@ -138,8 +144,10 @@ func FormatTime(us int64) string {
 	return time.UnixMicro(us).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
+// Hex returns b in lower-case hexadecimal.
 func Hex(b []byte) string { return hex.EncodeToString(b) }
 
+// FormatBytes formats a size with a binary unit, for example "1.5 MiB".
 func FormatBytes(n uint64) string {
 	const unit = 1024
 	if n < unit {
@@ -153,12 +161,13 @@ func FormatBytes(n uint64) string {
 	return fmt.Sprintf("%.1f %ciB", size, "KMGTP"[i])
 }
 
+// IsTerminal reports whether the stream v is a terminal.
 func IsTerminal(v any) bool {
 	f, ok := v.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// terminalWidth is how many characters a line has; 0: it is no terminal.
+// TerminalWidth returns the width of the terminal v in columns, or 0 if v is not a terminal.
 func TerminalWidth(v any) int {
 	if !IsTerminal(v) {
 		return 0
@@ -170,14 +179,16 @@ func TerminalWidth(v any) int {
 	return width
 }
 
-// confirm asks before something that cannot be undone. Without a terminal to ask on, only --yes lets it happen.
+// Confirm asks the user to confirm an irreversible action, and returns an error if the user
+// declines. With --yes it does not ask. Without --yes and without a terminal it returns a usage
+// error.
 func (a *App) Confirm(format string, args ...any) error {
 	if a.Yes {
 		return nil
 	}
 	question := fmt.Sprintf(format, args...)
 	if !IsTerminal(a.In) || !IsTerminal(a.Err) {
-		return Usagef("%s? say --yes", question)
+		return Usagef("%s? use --yes to confirm", question)
 	}
 	fmt.Fprintf(a.Err, "%s? [y/N] ", OneLine(question))
 	line, err := bufio.NewReader(a.In).ReadString('\n')
@@ -190,7 +201,8 @@ func (a *App) Confirm(format string, args ...any) error {
 	return nil
 }
 
-// readInput reads a file, or stdin for "-", up to a limit.
+// ReadInput reads the named file, or stdin for "-". It returns a usage error if there are more than
+// limit bytes.
 func (a *App) ReadInput(name string, limit int64) ([]byte, error) {
 	if err := a.DeclareInput(name); err != nil {
 		return nil, err
@@ -206,7 +218,7 @@ func (a *App) ReadInput(name string, limit int64) ([]byte, error) {
 	}
 	data, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err == nil && int64(len(data)) > limit {
-		err = Usagef("%s is above %s", name, FormatBytes(uint64(limit)))
+		err = Usagef("%s exceeds the size limit of %s", name, FormatBytes(uint64(limit)))
 	}
 	return data, err
 }

@@ -17,11 +17,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// outputName is the value of a flag that names a file to write. A command that has one does nothing before it is known that
-// the file can be written: see call.
+// OutputFlagValue is the value of a flag that names an output file. [App.RunE] checks that the file
+// is writable before the command starts.
 type OutputFlagValue struct{ to *string }
 
-// outputFlag adds such a flag.
+// OutputFlag adds to c a flag that names an output file, with the default value.
 func OutputFlag(c *cobra.Command, to *string, name, short, value, usage string) {
 	*to = value
 	c.Flags().VarP(OutputFlagValue{to}, name, short, usage)
@@ -34,7 +34,8 @@ func (o OutputFlagValue) String() string {
 	return *o.to
 }
 
-// Set takes stdout's names in the file system for "-": what else goes to stdout depends on it.
+// Set sets the file name. It replaces the paths of stdout with "-", because commands test for "-"
+// to keep other output off stdout.
 func (o OutputFlagValue) Set(name string) error {
 	if slices.Contains([]string{"/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"}, name) {
 		name = "-"
@@ -45,15 +46,18 @@ func (o OutputFlagValue) Set(name string) error {
 
 func (o OutputFlagValue) Type() string { return "string" }
 
-// destination is where an output's name leads to.
+// A Destination is the file that an output name resolves to.
 type Destination struct {
-	Name   string      // behind all links
-	old    fs.FileInfo // nil: nothing is there yet
-	Direct bool        // written into, not replaced: a pipe, a device, an open file of a process
+	Name string      // path after following symbolic links
+	old  fs.FileInfo // nil if the file does not exist
+	// Direct is set for a pipe, a device or an open file descriptor, which is written in place
+	// instead of replaced.
+	Direct bool
 }
 
-// findDestination follows the name and says why nothing could be written there. It changes and opens nothing: the reader of
-// a pipe would take that for the end.
+// FindDestination resolves an output name and returns an error if it cannot be written. It does not
+// modify or open anything, because opening and closing a pipe would signal end of file to its
+// reader.
 func FindDestination(name string) (d Destination, err error) {
 	switch d.old, err = os.Stat(name); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -61,7 +65,7 @@ func FindDestination(name string) (d Destination, err error) {
 	case err != nil:
 		return d, err
 	case d.old.IsDir():
-		return d, Usagef("%s is a folder: name a file in it", name)
+		return d, Usagef("%s is a directory: specify a file name", name)
 	case !d.old.Mode().IsRegular():
 		d.Name, d.Direct = name, true
 		return d, CheckWritable(name)
@@ -77,27 +81,29 @@ func FindDestination(name string) (d Destination, err error) {
 	dir := DirOf(d.Name)
 	info, err := os.Stat(dir)
 	if err != nil {
-		return d, fmt.Errorf("the folder of %s: %w", name, err)
+		return d, fmt.Errorf("directory of %s: %w", name, err)
 	}
 	if !info.IsDir() {
-		return d, Usagef("%s is no folder", dir)
+		return d, Usagef("%s is not a directory", dir)
 	}
 	if err := CheckWritable(dir); err != nil {
-		return d, fmt.Errorf("the folder of %s: %w", name, err)
+		return d, fmt.Errorf("directory of %s: %w", name, err)
 	}
 	return d, nil
 }
 
-// maxLinks is how many links a name may lead through, as in Linux.
+// maxLinks is the maximum number of symbolic links to follow. Linux has the same limit.
 const maxLinks = 40
 
 var fdDirPattern = regexp.MustCompile(`^(/dev|/proc/[^/]+)/fd/$`)
 
-// followLinks returns the name at the end of the links, also when nothing is there. What a process has open goes by a name
-// too (/dev/fd/3): that file is written into, whoever opened it goes on with it.
+// followLinks follows symbolic links and returns the final path, which need not exist. It sets open
+// if the path names an open file descriptor, such as /dev/fd/3. Such a file must be written in
+// place, because the process that opened it continues to use it.
 func followLinks(name string) (end string, open bool, err error) {
 	for range maxLinks {
-		dir, _ := filepath.Split(name) // as it is: behind a link, ".." is not what the text says
+		// Split does not clean the path. After a symbolic link, ".." is not the lexical parent.
+		dir, _ := filepath.Split(name)
 		if fdDirPattern.MatchString(dir) {
 			return name, true, nil
 		}
@@ -117,9 +123,10 @@ func followLinks(name string) (end string, open bool, err error) {
 		}
 		name = to
 	}
-	return "", false, Usagef("%s: more than %d links", name, maxLinks)
+	return "", false, Usagef("%s: more than %d levels of symbolic links", name, maxLinks)
 }
 
+// DirOf returns the directory part of name. Unlike [filepath.Dir], it does not clean the path.
 func DirOf(name string) string {
 	if dir, _ := filepath.Split(name); dir != "" {
 		return dir
@@ -127,7 +134,8 @@ func DirOf(name string) string {
 	return "."
 }
 
-// checkOutput says whether an output could be written; "-" is stdout.
+// CheckOutput returns an error if the named output cannot be written. It accepts "" and "-", which
+// mean stdout.
 func CheckOutput(name string) error {
 	if name == "" || name == "-" {
 		return nil
@@ -136,8 +144,8 @@ func CheckOutput(name string) error {
 	return err
 }
 
-// checkOutputs does so for every flag of a command that names an output. Of run --split files it is a folder, which that
-// command looks at.
+// checkOutputs calls [CheckOutput] for every output flag of c. It skips "run --split files", whose
+// output is a directory that the command checks itself.
 func checkOutputs(c *cobra.Command) (err error) {
 	if split := c.Flags().Lookup("split"); split != nil && split.Value.String() == "files" {
 		return nil
@@ -150,17 +158,19 @@ func checkOutputs(c *cobra.Command) (err error) {
 	return err
 }
 
-// output is what a command writes its answer to: a file that appears whole or not at all, or stdout, a pipe, a device, which
-// take it as it comes.
+// An Output receives the result of a command. A regular file is replaced atomically when the output
+// is finished. Pipes, devices and stdout receive the data as it is written, except that a terminal
+// goes through a [TerminalWriter].
 type Output struct {
 	io.Writer
 	end func(error) error
 }
 
-// finish puts the file in its place, or takes it away when err says that it is not whole.
+// Finish closes the output. If err is nil, it moves the temporary file into place; otherwise it
+// removes that file. It returns err or any error of its own.
 func (o *Output) Finish(err error) error { return o.end(err) }
 
-// openOutput opens what a name leads to, or stdout for "-".
+// OpenOutput opens the named output, or stdout for "" and "-".
 func (a *App) OpenOutput(ctx context.Context, name string) (*Output, error) {
 	if name == "-" || name == "" {
 		if IsTerminal(a.Out) {
@@ -172,6 +182,8 @@ func (a *App) OpenOutput(ctx context.Context, name string) (*Output, error) {
 	return OpenFile(ctx, name)
 }
 
+// OpenFile is like [App.OpenOutput] but has no special case for stdout. A replaced file keeps its
+// permissions.
 func OpenFile(ctx context.Context, name string) (*Output, error) {
 	to, err := FindDestination(name)
 	if err != nil {
@@ -180,7 +192,7 @@ func OpenFile(ctx context.Context, name string) (*Output, error) {
 	if to.Direct {
 		return openDirect(ctx, to.Name)
 	}
-	mode := fs.FileMode(0o666) // less what the user's umask takes
+	mode := fs.FileMode(0o666) // reduced by the umask
 	if to.old != nil {
 		mode = to.old.Mode().Perm()
 	}
@@ -202,20 +214,21 @@ func OpenFile(ctx context.Context, name string) (*Output, error) {
 			err = os.Rename(f.Name(), to.Name)
 		}
 		if err != nil {
-			os.Remove(f.Name()) // what is left of a failure
+			os.Remove(f.Name()) // Clean up the temporary file.
 		}
 		return err
 	}}, nil
 }
 
-// openAsIs opens a pipe or device. Whoever waits for the reader of a pipe can still be interrupted.
+// openDirect opens a pipe, a device or a file descriptor for writing in place. Cancelling ctx
+// interrupts the wait for a pipe's reader, and any blocked write.
 func openDirect(ctx context.Context, name string) (*Output, error) {
 	type opened struct {
 		file *os.File
 		err  error
 	}
 	done := make(chan opened, 1)
-	go func() { // ends with the process when no reader ever comes
+	go func() { // If the pipe never gets a reader, this goroutine lasts until the process exits.
 		f, err := os.OpenFile(name, os.O_WRONLY|os.O_APPEND, 0)
 		done <- opened{f, err}
 	}()
@@ -227,7 +240,7 @@ func openDirect(ctx context.Context, name string) (*Output, error) {
 			return nil, o.err
 		}
 		stop := context.AfterFunc(ctx, func() {
-			_ = o.file.SetWriteDeadline(time.Unix(1, 0)) // a file that knows no deadlines does not wait either
+			_ = o.file.SetWriteDeadline(time.Unix(1, 0)) // Files that do not support deadlines do not block either.
 		})
 		return &Output{o.file, func(err error) error {
 			if !stop() && err != nil {
@@ -238,7 +251,7 @@ func openDirect(ctx context.Context, name string) (*Output, error) {
 	}
 }
 
-// writeOutput writes a file whole.
+// WriteOutput writes data to the named output and finishes it.
 func (a *App) WriteOutput(ctx context.Context, name string, data []byte) error {
 	out, err := a.OpenOutput(ctx, name)
 	if err != nil {
@@ -247,7 +260,8 @@ func (a *App) WriteOutput(ctx context.Context, name string, data []byte) error {
 	return out.Finish(WriteAll(out, data))
 }
 
-// WriteFile writes a file as every --output does: whole or not at all, and into what is no regular file.
+// WriteFile writes a file as the --output flags do. It replaces a regular file atomically and
+// writes directly to other files, such as pipes.
 func WriteFile(ctx context.Context, name string, data []byte) error {
 	out, err := OpenFile(ctx, name)
 	if err != nil {
@@ -256,6 +270,7 @@ func WriteFile(ctx context.Context, name string, data []byte) error {
 	return out.Finish(WriteAll(out, data))
 }
 
+// WriteAll writes data to w and returns only the error.
 func WriteAll(w io.Writer, data []byte) error {
 	_, err := w.Write(data)
 	return err

@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// CheckWritable knows only the mark against writing that such systems put on files.
+// CheckWritable returns an error if name is a regular file with the read-only attribute. It cannot
+// check other permissions on these systems.
 func CheckWritable(name string) error {
 	info, err := os.Stat(name)
 	if err == nil && info.Mode().IsRegular() && info.Mode().Perm()&0o200 == 0 {

@@ -43,7 +43,7 @@ func TestOutputPreservesModeAndSymlinks(t *testing.T) {
 	}
 	write("link", "3")
 	write("dangling", "4")
-	write("near/link", "5") // behind a link, .. is not what the name says
+	write("near/link", "5") // After a symbolic link, ".." is not the lexical parent.
 	for name, want := range map[string]string{"old": "3", "none": "4", "far/target": "5", "new": "1"} {
 		if got := readFile(t, name); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
@@ -51,15 +51,16 @@ func TestOutputPreservesModeAndSymlinks(t *testing.T) {
 	}
 	for _, name := range []string{"link", "dangling", "near/link"} {
 		if info, err := os.Lstat(name); err != nil || info.Mode()&fs.ModeSymlink == 0 {
-			t.Errorf("%s is no link any more: %v", name, err)
+			t.Errorf("%s is no longer a symbolic link: %v", name, err)
 		}
 	}
 	if left, err := filepath.Glob("{.,far,far/deep}/.shardy-*"); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("temporary files remain: %v, %v", left, err)
 	}
 }
 
-// TestOutputIntoPipe: looking at a pipe does not end its reader, and the answer arrives there.
+// TestOutputIntoPipe checks that CheckOutput does not signal end of file to a pipe's reader, and
+// that the output then reaches the reader.
 func TestOutputIntoPipe(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := errors.Join(syscall.Mkfifo("pipe", 0o600), os.Symlink("pipe", "link")); err != nil {
@@ -87,7 +88,8 @@ func TestOutputIntoPipe(t *testing.T) {
 	}
 }
 
-// TestOutputIsInterrupted: a pipe without a reader, or with one that does not read, holds nobody.
+// TestOutputIsInterrupted checks that cancellation interrupts a write to a pipe that has no reader
+// or is full.
 func TestOutputIsInterrupted(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := syscall.Mkfifo("pipe", 0o600); err != nil {
@@ -99,7 +101,7 @@ func TestOutputIsInterrupted(t *testing.T) {
 	if err := (&App{}).WriteOutput(ctx, "pipe", []byte("answer")); !errors.Is(err, gone) {
 		t.Errorf("without a reader: %v", err)
 	}
-	reader, err := os.OpenFile("pipe", os.O_RDWR, 0) // lets the first writer go too
+	reader, err := os.OpenFile("pipe", os.O_RDWR, 0) // This also unblocks the goroutine of the first write.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +113,7 @@ func TestOutputIsInterrupted(t *testing.T) {
 	}
 	wrote := make(chan error, 1)
 	go func() { wrote <- out.Finish(WriteAll(out, make([]byte, 1<<22))) }()
-	if _, err := io.ReadFull(reader, make([]byte, 1)); err != nil { // it is being written
+	if _, err := io.ReadFull(reader, make([]byte, 1)); err != nil { // Wait until the write has started.
 		t.Fatal(err)
 	}
 	cancel(gone)
@@ -120,7 +122,8 @@ func TestOutputIsInterrupted(t *testing.T) {
 	}
 }
 
-// TestOutputOfOpenFile: a file that a process has open is gone on with, not replaced.
+// TestOutputAppendsToOpenDescriptor checks that a file named through /dev/fd is appended to and not
+// replaced.
 func TestOutputAppendsToOpenDescriptor(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "log")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -146,7 +149,8 @@ func TestOutputAppendsToOpenDescriptor(t *testing.T) {
 	}
 }
 
-// TestStdoutByName: what is not to be mixed with the answer asks for "-".
+// TestStdoutPathsBecomeDash checks that every name of stdout becomes "-", which commands test for
+// to keep other output off stdout.
 func TestStdoutPathsBecomeDash(t *testing.T) {
 	for _, name := range []string{"/dev/stdout", "/dev/fd/1", "/proc/self/fd/1", "-"} {
 		var to string

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mayWrite asks the system whether this user may write to a file or folder.
+// CheckWritable returns an error if the current user may not write to the named file or directory.
 func CheckWritable(name string) error {
 	if err := unix.Access(name, unix.W_OK); err != nil {
 		return &fs.PathError{Op: "write to", Path: name, Err: err}
@@ -18,8 +18,8 @@ func CheckWritable(name string) error {
 	return nil
 }
 
-// keepOwner gives a file the owner of the one whose place it takes. Only root can, and for everybody else the owner is the
-// same, or becomes the one who writes.
+// copyOwner gives f the owner and group of the file that it replaces. It ignores errors: only root
+// may change the owner, and for other users the file belongs to the writing user.
 func copyOwner(f *os.File, old fs.FileInfo) {
 	if s, ok := old.Sys().(*syscall.Stat_t); ok {
 		_ = f.Chown(int(s.Uid), int(s.Gid))

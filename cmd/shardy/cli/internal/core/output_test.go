@@ -9,7 +9,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestPlainForm is the contract's rules, one by one.
+// TestMessageToMap checks each rule of JSON.md for messages.
 func TestMessageToMap(t *testing.T) {
 	m := &operatorv1.Job{
 		Id: "j", State: operatorv1.JobState_JOB_STATE_DEAD_LETTERED, SubmittedUs: 1 << 60, Wave: 1,

@@ -13,9 +13,10 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 )
 
-// fileGuard keeps a command from overwriting its own input. Commands declare their outputs and inputs, in either order, before
-// they submit any work. Files are compared by identity, so links and other spellings of a path make no difference. Only
-// existing regular files count: a terminal or a device may be both input and output.
+// FileGuard keeps a command from overwriting its own input. Commands declare their outputs and
+// inputs, in either order, before they submit any work. Files are compared by identity, so links
+// and other spellings of a path make no difference. Only existing regular files count: a terminal
+// or a device may be both input and output.
 //
 // The zero value is ready to use. It is not safe for concurrent use.
 type FileGuard struct{ inputs, outputs fileSet }
@@ -84,18 +85,20 @@ func declare(add func(string, fs.FileInfo) error, name string, stream any, strea
 	return add(name, info)
 }
 
-// reads declares an input of the command.
+// DeclareInput declares an input file of the command. It returns an error if the file is also an
+// output.
 func (a *App) DeclareInput(name string) error {
 	return declare(a.Files.addInput, name, a.In, "file on stdin")
 }
 
-// writes declares an output of the command.
+// DeclareOutput declares an output file of the command. It returns an error if the file is also an
+// input.
 func (a *App) DeclareOutput(name string) error {
 	return declare(a.Files.addOutput, name, a.Out, "stdout")
 }
 
-// writesFiles declares outputs with the given names in a directory. That must not be the input directory or lie in it, where
-// the next run would take the outputs for inputs.
+// DeclareOutputFiles declares the named files in dir as outputs. It returns an error if dir is the
+// input directory or lies inside it, because the next run would take the outputs for inputs.
 func (a *App) DeclareOutputFiles(dir string, names []string, input string) error {
 	if isWithin(dir, input) {
 		return Usagef("the output directory %s is the input directory %s or lies inside it, where outputs would overwrite inputs: "+
@@ -109,7 +112,7 @@ func (a *App) DeclareOutputFiles(dir string, names []string, input string) error
 	return nil
 }
 
-// isWithin reports whether a path, which need not exist yet, is a directory or lies below it.
+// isWithin reports whether path, which need not exist yet, is the directory dir or lies below it.
 func isWithin(path, dir string) bool {
 	want, err := os.Stat(dir)
 	if err != nil || !want.IsDir() {
@@ -125,7 +128,8 @@ func isWithin(path, dir string) bool {
 		here, err = os.Stat(path)
 	}
 	for !os.SameFile(here, want) {
-		path += string(filepath.Separator) + ".." // the system resolves it, past any symbolic links
+		// The operating system resolves "..", so symbolic links are handled correctly.
+		path += string(filepath.Separator) + ".."
 		parent, err := os.Stat(path)
 		if err != nil || os.SameFile(parent, here) {
 			return false
@@ -135,7 +139,7 @@ func isWithin(path, dir string) bool {
 	return true
 }
 
-// Flags that name input, in whichever command has them.
+// These lists classify the flags that name input, in all commands that have them.
 var (
 	// inputFlags name the data to process. They may not be repeated, because only the last value would count.
 	inputFlags = []string{"input", "canary", "classes", "fork", "check", "verify"}
@@ -145,7 +149,7 @@ var (
 	inputDirFlags = []string{"data-dir", "blobs", "tiles", "receipts-dir"}
 )
 
-// givenValues is the value of an input flag. It remembers everything that it was set to.
+// trackedValue wraps the value of an input flag and records every value that it is set to.
 type trackedValue struct {
 	pflag.Value
 	all []string
@@ -156,7 +160,8 @@ func (g *trackedValue) Set(text string) error {
 	return g.Value.Set(text)
 }
 
-// watchInputFlags makes the input flags of a command, and of those below it, remember their values for checkFiles.
+// TrackInputFlags wraps the input flags of c and of its subcommands so that [App.RunE] can detect a
+// repeated one.
 func TrackInputFlags(c *cobra.Command) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Value.Type() == "string" && slices.Contains(inputFlags, f.Name) {
@@ -168,7 +173,7 @@ func TrackInputFlags(c *cobra.Command) {
 	}
 }
 
-// checkFiles refuses a repeated input flag, and declares the files that a command's flags name.
+// checkFiles rejects a repeated input flag and declares the files that the flags of c name.
 func (a *App) checkFiles(c *cobra.Command) (err error) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if err == nil {
@@ -199,7 +204,8 @@ func (a *App) checkFileFlag(c *cobra.Command, f *pflag.Flag) error {
 	return a.DeclareInput(name)
 }
 
-// checkStores refuses an output that would replace a file in a directory that one of the inputDirFlags names.
+// checkInputDirs rejects an output that would replace a file in a directory that one of the
+// inputDirFlags names.
 func checkInputDirs(c *cobra.Command, output string) error {
 	target, err := filepath.EvalSymlinks(output)
 	if err != nil || output == "-" || output == "" {

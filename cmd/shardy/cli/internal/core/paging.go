@@ -7,18 +7,20 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// paging are the flags of every list.
+// Paging holds the pagination flags that all list commands have.
 type Paging struct {
 	limit uint32
 	token string
 }
 
+// AddFlags adds --limit and --page-token to c.
 func (p *Paging) AddFlags(c *cobra.Command) {
-	c.Flags().Uint32Var(&p.limit, "limit", 100, "rows to show, 0 for all")
-	c.Flags().StringVar(&p.token, "page-token", "", "go on where a list with --limit ended")
+	c.Flags().Uint32Var(&p.limit, "limit", 100, "maximum number of rows to show (0 for all)")
+	c.Flags().StringVar(&p.token, "page-token", "", "continue an earlier listing from the token that it printed")
 }
 
-// pages fetches rows until there are enough and returns the token to go on with.
+// FetchPages fetches pages until it has --limit rows or the list ends. It returns the rows and the
+// token of the next page, which is empty at the end of the list.
 func FetchPages[T any](ctx context.Context, p Paging, fetch func(ctx context.Context, size uint32, token string) ([]T, string, error)) ([]T, string, error) {
 	var rows []T
 	token := p.token
@@ -38,7 +40,8 @@ func FetchPages[T any](ctx context.Context, p Paging, fetch func(ctx context.Con
 	}
 }
 
-// printList prints rows as a table, or as one document with the rows under their name.
+// PrintList prints rows as a table. With --json it prints one document that has the rows in the
+// field name.
 func PrintList[T proto.Message](a *App, name string, rows []T, next, heading string, cells func(T) []any) error {
 	if a.JSON {
 		items := make([]any, len(rows))
@@ -53,7 +56,7 @@ func PrintList[T proto.Message](a *App, name string, rows []T, next, heading str
 		}
 	})
 	if next != "" {
-		a.Logf("there is more: --page-token %s", next)
+		a.Logf("more rows are available: use --page-token %s", next)
 	}
 	return err
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 )
 
-// Everything that goes to people goes through OneLine, whoever wrote it: names of workers, details of failures, labels, reasons
-// and the errors of servers come from strangers. That is why no command prints to app.out or app.err itself: line, say, table,
-// facts, document and report do (a test holds this).
+// All printed text passes through OneLine, because worker names, failure details, labels, reasons
+// and server errors are untrusted. Commands must therefore print with the methods of App and never
+// write to App.Out or App.Err directly. A test in package cli enforces this.
 
-// OneLine shows a text as one line that means what it looks like: what would move the cursor, colour or break the line, turn
-// the direction of writing around, or not be seen at all, is written as JSON escapes it. JSON stays the same JSON.
+// OneLine makes untrusted text safe to print as one line of a terminal. It replaces control
+// characters, invisible characters and bidirectional overrides with JSON escapes, so JSON text
+// keeps its meaning.
 func OneLine(s string) string {
-	if strings.IndexFunc(s, needsEscape) < 0 { // also true for U+FFFD, which bytes that are no text are read as
+	if strings.IndexFunc(s, needsEscape) < 0 { // Invalid UTF-8 decodes as U+FFFD, for which needsEscape is true.
 		return s
 	}
 	var b strings.Builder
@@ -46,25 +47,25 @@ func OneLine(s string) string {
 	return b.String()
 }
 
-// unseen are the characters that a terminal does not show as themselves.
+// needsEscape reports whether a terminal would not display r as a visible character of its own.
 func needsEscape(r rune) bool {
 	if r < utf8.RuneSelf {
 		return r < ' ' || r == 0x7f
 	}
-	return r == utf8.RuneError || !strconv.IsGraphic(r) || r == '\u2800' || // an empty pattern of Braille
+	return r == utf8.RuneError || !strconv.IsGraphic(r) || r == '\u2800' || // blank Braille pattern
 		unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
 }
 
-// line prints one line of an answer.
+// PrintLine prints one formatted line to stdout.
 func (a *App) PrintLine(format string, args ...any) error {
 	_, err := fmt.Fprintln(a.Out, OneLine(fmt.Sprintf(format, args...)))
 	return err
 }
 
-// gap prints an empty line between the parts of an answer.
+// PrintBlankLine prints an empty line to stdout.
 func (a *App) PrintBlankLine() { fmt.Fprintln(a.Out) }
 
-// lines prints an answer of several lines.
+// PrintLines prints each argument as one line to stdout.
 func (a *App) PrintLines(lines ...string) error {
 	for _, l := range lines {
 		if err := a.PrintLine("%s", l); err != nil {
@@ -74,17 +75,18 @@ func (a *App) PrintLines(lines ...string) error {
 	return nil
 }
 
-// document prints JSON that is laid out over several lines.
+// PrintDocument prints indented, multi-line JSON to stdout.
 func (a *App) PrintDocument(text []byte) error {
 	return a.PrintLines(strings.Split(string(text), "\n")...)
 }
 
-// say prints news for people: never data.
+// Logf prints a status message to stderr. It prints nothing with --json, so it must not be used for
+// data.
 func (a *App) Logf(format string, args ...any) {
 	if !a.JSON {
 		a.LogLine(fmt.Sprintf(format, args...))
 	}
 }
 
-// tell prints a line to stderr.
+// LogLine prints one line to stderr, with secrets redacted.
 func (a *App) LogLine(text string) { fmt.Fprintln(a.Err, OneLine(redact.Text(text))) }

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// TestOneLine: what strangers say steers no terminal and forges no line.
+// TestOneLine checks that untrusted text can neither control the terminal nor forge a line.
 func TestOneLine(t *testing.T) {
 	for in, want := range map[string]string{
 		"\x1b[2Jgone":              `\u001b[2Jgone`,

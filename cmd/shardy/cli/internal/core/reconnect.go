@@ -12,20 +12,23 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// How a stream is taken up again after its connection broke.
+// These constants control the retries after a lost connection.
 const (
 	initialBackoff    = 100 * time.Millisecond
 	maxBackoff        = 5 * time.Second
-	outageReportDelay = 2 * time.Second // what is mended by then is not worth a line
+	outageReportDelay = 2 * time.Second // Shorter outages are not reported to the user.
 	reconnectTimeout  = 10 * time.Minute
 )
 
-// silence is how long a stream may say nothing when others could go on with it: a living orchestrator says something every
-// 15 seconds.
+// streamIdleTimeout is how long a stream may be silent before the client tries another address. It
+// applies only if there are several addresses. A healthy orchestrator sends a message every 15
+// seconds.
 const streamIdleTimeout = 50 * time.Second
 
-// lasting receives a stream to its end, as receive does, and opens it anew where its connection breaks, at the next address
-// if there are several: open asks for what is still missing. An orchestrator is not waited for when none has ever answered.
+// ReceiveWithRetry is like [Receive] but reopens the stream when its connection fails, at the next
+// address if there are several. Each call of open must request the data that is still missing. If
+// no orchestrator has responded to this client yet, ReceiveWithRetry tries each address once and
+// does not wait.
 func ReceiveWithRetry[T any](
 	ctx context.Context, a *App, api *Client, open func(context.Context) (*connect.ServerStreamForClient[T], error), do func(*T) (stop bool, err error),
 ) error {
@@ -34,10 +37,10 @@ func ReceiveWithRetry[T any](
 	for {
 		at := api.Addresses.current()
 		streamCtx, watchdog := withIdleWatchdog(ctx, len(api.Addresses.all) > 1)
-		var handlerErr error // of do: no connection is to blame
+		var handlerErr error // error returned by do, which is never retried
 		stream, err := open(streamCtx)
 		err = Receive(stream, err, func(m *T) (bool, error) {
-			watchdog.Stop() // do may take any time
+			watchdog.Stop() // The time spent in do does not count as silence.
 			api.answered.Store(true)
 			outage.Reset(a)
 			failures = allFailedError{}
@@ -52,7 +55,7 @@ func ReceiveWithRetry[T any](
 		}
 		api.Addresses.advance(at)
 		failures.add(api.Addresses.all[at], err)
-		_, allTried := errors.AsType[*allFailedError](err) // the call that came before the stream has asked them
+		_, allTried := errors.AsType[*allFailedError](err) // A unary call inside open has already tried every address.
 		if !allTried && len(failures.errs) < len(api.Addresses.all) {
 			continue
 		}
@@ -62,7 +65,7 @@ func ReceiveWithRetry[T any](
 		failures = allFailedError{}
 		workStatus := ""
 		if api.submitted.Load() {
-			workStatus = "the work goes on, "
+			workStatus = "the submitted work continues, "
 		}
 		if !api.answered.Load() || !outage.Wait(ctx, a, workStatus, err) {
 			return err
@@ -70,7 +73,7 @@ func ReceiveWithRetry[T any](
 	}
 }
 
-// quiet ends a stream that says nothing for too long.
+// idleWatchdog cancels a stream that has been silent for [streamIdleTimeout].
 type idleWatchdog struct {
 	*time.Timer
 	enabled bool
@@ -94,7 +97,8 @@ func (w *idleWatchdog) start() {
 	}
 }
 
-// end frees what the stream held, and says of its error when silence was the cause.
+// end stops the watchdog and releases its context. If the watchdog cancelled the stream, end
+// replaces err with an Unavailable error that says so.
 func (w *idleWatchdog) end(err error) error {
 	w.Stop()
 	defer w.cancel(nil)
@@ -104,8 +108,9 @@ func (w *idleWatchdog) end(err error) error {
 	return err
 }
 
-// broke reports whether an error is the connection's, or one of a server that will be back: its refusals have details,
-// those of the way to it have none.
+// IsConnectionError reports whether err is a transport failure or a temporary server condition, so
+// that a retry may succeed. Where the code alone is ambiguous, it relies on error details: errors
+// from the orchestrator have them, and transport errors do not.
 func IsConnectionError(err error) bool {
 	e, ok := errors.AsType[*connect.Error](err)
 	if !ok {
@@ -114,7 +119,7 @@ func IsConnectionError(err error) bool {
 	switch e.Code() {
 	case connect.CodeUnavailable:
 		return true
-	case connect.CodeResourceExhausted: // too many requests, or a watcher that was too slow
+	case connect.CodeResourceExhausted: // rate limited, or a watcher that fell behind
 		return len(e.Details()) > 0
 	case connect.CodeUnknown, connect.CodeInternal, connect.CodeInvalidArgument:
 		return len(e.Details()) == 0
@@ -122,14 +127,17 @@ func IsConnectionError(err error) bool {
 	return false
 }
 
-// outage is the time since a connection broke. The zero value: it stands.
+// An Outage tracks the backoff while a connection is down. The zero value means that the connection
+// is up.
 type Outage struct {
 	since    time.Time
 	backoff  time.Duration
 	reported bool
 }
 
-// wait reports whether to try again, after a pause that grows. Meanwhile tells the user the state of the work.
+// Wait sleeps for an exponentially growing backoff and reports whether the caller should retry. It
+// returns false when ctx ends or the outage has lasted for [reconnectTimeout]. Once per outage,
+// after [outageReportDelay], it prints a message that includes workStatus and err.
 func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error) bool {
 	if o.since.IsZero() {
 		o.since, o.backoff = time.Now(), initialBackoff
@@ -140,7 +148,7 @@ func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error)
 	}
 	if elapsed > outageReportDelay && !o.reported {
 		o.reported = true
-		a.Logf("the connection to the orchestrator broke; %strying again for %s: %s", workStatus, reconnectTimeout, err)
+		a.Logf("lost the connection to the orchestrator; %sretrying for up to %s: %s", workStatus, reconnectTimeout, err)
 	}
 	select {
 	case <-time.After(o.backoff):
@@ -151,19 +159,21 @@ func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error)
 	return true
 }
 
+// Reset ends the outage. If Wait reported the outage to the user, Reset reports the recovery.
 func (o *Outage) Reset(a *App) {
 	if o.reported {
-		a.Logf("connected again after %s", time.Since(o.since).Round(time.Second))
+		a.Logf("reconnected after %s", time.Since(o.since).Round(time.Second))
 	}
 	*o = Outage{}
 }
 
-// fetch writes the content that a stream carries and returns its size. After a break it passes over what it has, unless the stream
-// says that it begins there: the content of a name never changes.
+// Download writes the content that a stream carries to a writer and returns its size. After a
+// reconnection it skips the bytes that it has already written, taking into account the offset that
+// a message may declare. This is correct because the content is immutable.
 func Download[T any](
 	ctx context.Context, a *App, api *Client, to io.Writer, open func(context.Context) (*connect.ServerStreamForClient[T], error), data func(*T) []byte,
 ) (size uint64, err error) {
-	var offset uint64 // of this connection's
+	var offset uint64 // position of the current stream in the content
 	err = ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[T], error) {
 		offset = 0
 		return open(ctx)
@@ -183,8 +193,9 @@ func Download[T any](
 	return size, err
 }
 
-// watchAll receives the news of every job from now on, and after a break from where it was. An orchestrator of before does
-// not say where that is: then its watch begins anew.
+// WatchAll calls do with the updates of all jobs from now on. After a reconnection it resumes from
+// the last log position that it received. An older orchestrator does not report positions, in which
+// case the watch restarts.
 func (a *App) WatchAll(ctx context.Context, api *Client, do func(*operatorv1.WatchJobsResponse) (stop bool, err error)) error {
 	var after *uint64
 	return ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {

@@ -12,7 +12,8 @@ import (
 	"connectrpc.com/connect"
 )
 
-// httpRefusal is an HTTP response that is not the API's and that a retry would not change. It usually comes from a proxy.
+// httpRefusal is an HTTP error response that does not come from the API and that a retry would not
+// change. It usually comes from a proxy.
 type httpRefusal string
 
 func (r httpRefusal) Error() string { return string(r) }
@@ -31,14 +32,15 @@ func isPermanent(status int) bool {
 	return status >= 300 && status < 500
 }
 
-// checkResponse returns an error that wraps an httpRefusal, and closes the response, if the response is one.
+// checkResponse closes res and returns an error that wraps an [httpRefusal] if res is such a
+// response. Otherwise it returns nil.
 func checkResponse(req *http.Request, res *http.Response) error {
 	contentType := res.Header.Get("Content-Type")
 	webPage := res.StatusCode == http.StatusOK && strings.HasPrefix(contentType, "text/html")
 	if !webPage && !isPermanent(res.StatusCode) {
 		return nil
 	}
-	body, _ := io.ReadAll(io.LimitReader(res.Body, maxRefusalBytes)) // the status says enough without it
+	body, _ := io.ReadAll(io.LimitReader(res.Body, maxRefusalBytes)) // The status alone is enough if reading fails.
 	var apiError struct{ Code connect.Code }
 	if json.Unmarshal(body, &apiError) == nil && apiError.Code != 0 || len(body) == maxRefusalBytes && contentType == "application/json" {
 		res.Body = struct {
@@ -71,7 +73,7 @@ func refusalRemedy(req *http.Request, res *http.Response) (connect.Code, string)
 	case res.StatusCode == http.StatusNotFound:
 		return connect.CodeUnimplemented, "check --address, and that any proxy passes all paths on"
 	case res.StatusCode == http.StatusOK:
-		return connect.CodeFailedPrecondition, "it sent a web page instead of an API response; check --address, and whether a proxy wants a login"
+		return connect.CodeFailedPrecondition, "it sent a web page instead of an API response; check --address, and whether a proxy requires a login"
 	}
 	return connect.CodeFailedPrecondition, "check --address, and that any proxy passes POST requests on unchanged"
 }

@@ -12,7 +12,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// slotID completes the job's part of JOB-SLOT.
+// ResolveSlot expands an abbreviated job ID in an assignment ID of the form JOB-SLOT.
 func (c *Client) ResolveSlot(ctx context.Context, text string) (string, error) {
 	job, slot, ok := strings.Cut(text, "-")
 	if !ok {
@@ -28,7 +28,7 @@ func (c *Client) ResolveSlot(ctx context.Context, text string) (string, error) {
 	return id + "-" + slot, nil
 }
 
-// transactionID completes the first characters of a transaction's id.
+// ResolveTransaction expands a unique prefix to a full transaction ID.
 func (c *Client) ResolveTransaction(ctx context.Context, text string) ([]byte, error) {
 	id, err := CompleteID("transaction", text, IsHex32, func(token string) ([]string, string, error) {
 		res, err := c.ListTransactions(ctx, &operatorv1.ListTransactionsRequest{PageSize: 256, PageToken: token})
@@ -48,21 +48,23 @@ func (c *Client) ResolveTransaction(ctx context.Context, text string) ([]byte, e
 }
 
 const (
-	minPrefix = 4    // characters of a short id
-	maxLookup = 5000 // rows that are looked at to complete a short id
+	minPrefix = 4    // minimum length of an abbreviated ID
+	maxLookup = 5000 // maximum number of IDs searched to expand a prefix
 )
 
-// candidates yields the ids of a list, page by page.
+// An IDLister returns one page of IDs and the token of the next page.
 type IDLister func(token string) (ids []string, next string, err error)
 
-// complete finds the one id that begins with the text. Whole ids are taken as they are.
+// CompleteID returns the only listed ID that begins with text. If isComplete accepts text, it
+// returns text in lower case without listing anything. Errors call the object by kind, for example
+// "job".
 func CompleteID(kind, text string, isComplete func(string) bool, list IDLister) (string, error) {
 	text = strings.ToLower(strings.TrimSpace(text))
 	if isComplete(text) {
 		return text, nil
 	}
 	if len(text) < minPrefix {
-		return "", Usagef("%s %q: give the whole id or its first characters, at least %d", kind, text, minPrefix)
+		return "", Usagef("%s %q: specify the full ID or a prefix of at least %d characters", kind, text, minPrefix)
 	}
 	var found []string
 	token, seen := "", 0
@@ -83,22 +85,25 @@ func CompleteID(kind, text string, isComplete func(string) bool, list IDLister) 
 	}
 	switch len(found) {
 	case 0:
-		return "", Exitf(ExitNotFound, "no %s begins with %q", kind, text)
+		return "", Exitf(ExitNotFound, "no %s has an ID that begins with %q", kind, text)
 	case 1:
 		return found[0], nil
 	default:
-		return "", Usagef("%s %q is not unique: %s, ...", kind, text, strings.Join(found[:2], ", "))
+		return "", Usagef("%s prefix %q is ambiguous: it matches %s, ...", kind, text, strings.Join(found[:2], ", "))
 	}
 }
 
+// IsEntityID reports whether s is a complete job or pipeline ID.
 func IsEntityID(s string) bool { return events.CheckEntityID(s) == nil }
 
+// IsHex32 reports whether s is the hex encoding of 32 bytes, such as a key or a hash.
 func IsHex32(s string) bool {
 	b, err := hex.DecodeString(s)
 	return err == nil && len(b) == 32
 }
 
-// about makes a command about the one thing that its first argument names.
+// RunWithID returns the RunE of a command whose first argument identifies one object. It creates a
+// client, resolves the argument and calls do.
 func RunWithID[T any](a *App, resolve func(*Client, context.Context, string) (T, error), do func(context.Context, *Client, T) error) func(*cobra.Command, []string) error {
 	return a.RunE(func(ctx context.Context, args []string) error {
 		api, err := a.Dial()
@@ -113,10 +118,12 @@ func RunWithID[T any](a *App, resolve func(*Client, context.Context, string) (T,
 	})
 }
 
+// ResolveJob expands a unique prefix to a full job ID.
 func (c *Client) ResolveJob(ctx context.Context, text string) (string, error) {
 	return CompleteID("job", text, IsEntityID, c.JobIDs(ctx))
 }
 
+// JobIDs returns a lister of job IDs.
 func (c *Client) JobIDs(ctx context.Context) IDLister {
 	return func(token string) ([]string, string, error) {
 		res, err := c.ListJobs(ctx, &operatorv1.ListJobsRequest{PageSize: 500, PageToken: token})
@@ -131,10 +138,12 @@ func (c *Client) JobIDs(ctx context.Context) IDLister {
 	}
 }
 
+// ResolveDeadLetter expands a unique prefix to the full ID of a dead-lettered job.
 func (c *Client) ResolveDeadLetter(ctx context.Context, text string) (string, error) {
 	return CompleteID("dead letter", text, IsEntityID, c.DeadLetterIDs(ctx))
 }
 
+// DeadLetterIDs returns a lister of the IDs of dead-lettered jobs.
 func (c *Client) DeadLetterIDs(ctx context.Context) IDLister {
 	return func(token string) ([]string, string, error) {
 		res, err := c.ListDeadLetters(ctx, &operatorv1.ListDeadLettersRequest{PageSize: 500, PageToken: token})
@@ -149,10 +158,12 @@ func (c *Client) DeadLetterIDs(ctx context.Context) IDLister {
 	}
 }
 
+// ResolvePipeline expands a unique prefix to a full pipeline ID.
 func (c *Client) ResolvePipeline(ctx context.Context, text string) (string, error) {
 	return CompleteID("pipeline", text, IsEntityID, c.PipelineIDs(ctx))
 }
 
+// PipelineIDs returns a lister of pipeline IDs.
 func (c *Client) PipelineIDs(ctx context.Context) IDLister {
 	return func(token string) ([]string, string, error) {
 		res, err := c.ListPipelines(ctx, &operatorv1.ListPipelinesRequest{PageSize: 500, PageToken: token})
@@ -167,6 +178,7 @@ func (c *Client) PipelineIDs(ctx context.Context) IDLister {
 	}
 }
 
+// ResolveWorker expands a unique hex prefix to a worker's key.
 func (c *Client) ResolveWorker(ctx context.Context, text string) ([]byte, error) {
 	id, err := CompleteID("worker", text, IsHex32, c.WorkerKeys(ctx))
 	if err != nil {
@@ -175,6 +187,7 @@ func (c *Client) ResolveWorker(ctx context.Context, text string) ([]byte, error)
 	return hex.DecodeString(id)
 }
 
+// WorkerKeys returns a lister of worker keys in hex.
 func (c *Client) WorkerKeys(ctx context.Context) IDLister {
 	return func(token string) ([]string, string, error) {
 		res, err := c.ListWorkers(ctx, &operatorv1.ListWorkersRequest{PageSize: 500, PageToken: token})
@@ -189,6 +202,7 @@ func (c *Client) WorkerKeys(ctx context.Context) IDLister {
 	}
 }
 
+// ResolveModule expands a unique hex prefix to a module's name.
 func (c *Client) ResolveModule(ctx context.Context, text string) ([]byte, error) {
 	id, err := CompleteID("module", text, IsHex32, c.ModuleNames(ctx))
 	if err != nil {
@@ -197,6 +211,7 @@ func (c *Client) ResolveModule(ctx context.Context, text string) ([]byte, error)
 	return hex.DecodeString(id)
 }
 
+// ModuleNames returns a lister of module names in hex.
 func (c *Client) ModuleNames(ctx context.Context) IDLister {
 	return func(token string) ([]string, string, error) {
 		res, err := c.ListModules(ctx, &operatorv1.ListModulesRequest{PageSize: 500, PageToken: token})

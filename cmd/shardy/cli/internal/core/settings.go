@@ -15,33 +15,33 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// DefaultAddress is where an orchestrator listens unless it is told otherwise.
+// DefaultAddress is the default address of an orchestrator's API.
 const DefaultAddress = "http://127.0.0.1:7420"
 
-// settings say which orchestrator to speak to, and as whom.
+// Settings select an orchestrator and the credentials for it.
 type Settings struct {
-	Address string `json:"address"` // of the processes of one cluster: several, with commas
+	Address string `json:"address"` // one address, or a comma-separated list for a cluster
 	Token   string `json:"token,omitempty"`
-	Genesis string `json:"genesis,omitempty"` // hash of the ledger's block 0 that its answers are held against
+	Genesis string `json:"genesis,omitempty"` // hash of the ledger's block 0, against which responses are verified
 	Context string `json:"-"`
 }
 
-// maxBook bounds the file of saved contexts.
+// maxConfigFile is the maximum size of the config file, in bytes.
 const maxConfigFile = 1 << 20
 
-// book is the file of saved contexts.
+// Config is the content of the config file, which stores the saved contexts.
 type Config struct {
 	Selected string              `json:"selected,omitempty"`
 	Contexts map[string]Settings `json:"contexts"`
 }
 
-// sourced is a setting and where it came from.
+// A Setting is a value together with its source.
 type Setting struct {
 	Value  string `json:"value"`
-	Source string `json:"source"` // flag, env NAME, context NAME, default
+	Source string `json:"source"` // "flag", "env NAME", "context NAME", "selected", "default" or "unset"
 }
 
-// resolved is what holds for this run.
+// ResolvedSettings are the settings in effect for this invocation.
 type ResolvedSettings struct {
 	Context Setting `json:"context"`
 	Address Setting `json:"address"`
@@ -61,12 +61,13 @@ func (a *App) configPath() (string, error) {
 	return filepath.Join(dir, "shardy", "config.json"), nil
 }
 
-// readBook reads the saved contexts. It refuses a file that others can read: it holds tokens.
+// ReadConfig reads the config file. A missing file is an empty config. Because the file contains
+// tokens, ReadConfig rejects one that other users can access.
 func (a *App) ReadConfig() (*Config, error) {
 	cfg := &Config{Contexts: map[string]Settings{}}
 	name, err := a.configPath()
 	if err != nil {
-		return cfg, nil // no home, no contexts
+		return cfg, nil // Without a home directory there are no saved contexts.
 	}
 	info, err := os.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -76,7 +77,7 @@ func (a *App) ReadConfig() (*Config, error) {
 		return nil, err
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return nil, Exitf(ExitRefused, "%s holds tokens and others can read it: chmod 600 it", name)
+		return nil, Exitf(ExitRefused, "%s contains tokens and is accessible by other users: run chmod 600 on it", name)
 	}
 	data, err := written.File(name, maxConfigFile)
 	if err != nil {
@@ -91,7 +92,7 @@ func (a *App) ReadConfig() (*Config, error) {
 	return cfg, nil
 }
 
-// writeBook replaces the file as a whole.
+// WriteConfig replaces the config file atomically.
 func (a *App) WriteConfig(cfg *Config) error {
 	name, err := a.configPath()
 	if err != nil {
@@ -107,7 +108,8 @@ func (a *App) WriteConfig(cfg *Config) error {
 	return durable.Replace(name, data, []byte{'\n'})
 }
 
-// resolve applies flag before environment before file before default.
+// ResolveSettings returns the settings in effect. In order of precedence, they come from flags, the
+// environment, the saved context and the defaults.
 func (a *App) ResolveSettings() (ResolvedSettings, error) {
 	cfg, err := a.ReadConfig()
 	if err != nil {
@@ -118,7 +120,7 @@ func (a *App) ResolveSettings() (ResolvedSettings, error) {
 	}
 	saved, ok := cfg.Contexts[r.Context.Value]
 	if !ok && r.Context.Value != "" {
-		return ResolvedSettings{}, Exitf(ExitUsage, "no context %q: see shardy context list", r.Context.Value)
+		return ResolvedSettings{}, Exitf(ExitUsage, "context %q does not exist: see \"shardy context list\"", r.Context.Value)
 	}
 	from := "context " + r.Context.Value
 	r.Address = firstSet(Setting{a.Flags.Address, "flag"}, Setting{a.Env("SHARDY_ADDRESS"), "env SHARDY_ADDRESS"},
@@ -139,19 +141,19 @@ func firstSet(choices ...Setting) Setting {
 	return Setting{"", "unset"}
 }
 
-// CleanAddress takes a URL, or host:port for short.
+// CleanAddress validates an API address, given as a URL or as host:port, and returns it as a URL.
 func CleanAddress(s string) (string, error) {
 	if !strings.Contains(s, "://") {
 		s = "http://" + s
 	}
 	u, err := url.Parse(s)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return "", Usagef("address %q: want http://host:port", redact.Passwords(s))
+		return "", Usagef("invalid address %q: want http://host:port", redact.Passwords(s))
 	}
 	return strings.TrimSuffix(s, "/"), nil
 }
 
-// masked shows that there is a token, not which.
+// MaskToken returns a placeholder that reveals only the length of token, or "" if token is empty.
 func MaskToken(token string) string {
 	if token == "" {
 		return ""

@@ -6,16 +6,17 @@ import (
 	"unicode/utf8"
 )
 
-// maxShown bounds an answer that a terminal gets.
+// maxTerminalOutput is the size, in bytes, of the largest output that is printed to a terminal.
 const maxTerminalOutput = 1 << 20
 
-// shown collects an answer that goes to a terminal. It appears if a person can read it.
+// A TerminalWriter buffers output that is destined for a terminal. When the output is finished, it
+// is printed only if it is text of at most [maxTerminalOutput] bytes.
 type TerminalWriter struct {
 	app  *App
-	text []byte // its beginning
+	text []byte // buffered output, at most maxTerminalOutput bytes
 	size uint64
 
-	Suppressed bool // it was no text
+	Suppressed bool // set if the output was binary or too large to print
 }
 
 func (s *TerminalWriter) Write(data []byte) (int, error) {
@@ -32,7 +33,7 @@ func (s *TerminalWriter) finish(err error) error {
 	}
 	if s.size > uint64(len(s.text)) || !isText(s.text) {
 		s.Suppressed = true
-		s.app.LogLine("the output is " + FormatBytes(s.size) + " and nothing to read on a terminal: write it with -o FILE, or into a pipe")
+		s.app.LogLine("the output (" + FormatBytes(s.size) + ") is binary or too large for a terminal: use -o FILE, or redirect stdout")
 		return nil
 	}
 	for line := range strings.Lines(string(s.text)) {
@@ -47,7 +48,8 @@ func (s *TerminalWriter) finish(err error) error {
 	return nil
 }
 
-// readable says whether bytes are text: letters and signs in lines.
+// isText reports whether data is valid UTF-8 without control characters other than tabs and line
+// endings.
 func isText(data []byte) bool {
 	return utf8.Valid(data) && strings.IndexFunc(string(data), func(r rune) bool {
 		return unicode.IsControl(r) && !strings.ContainsRune("\n\r\t", r) || r == utf8.RuneError

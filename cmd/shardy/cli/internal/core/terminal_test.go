@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestTerminalGetsText: a person reads text; bytes do not reach the terminal, nor does text that steers it.
+// TestTerminalReceivesOnlyText checks that text reaches a terminal, and that binary data and
+// control sequences do not.
 func TestTerminalReceivesOnlyText(t *testing.T) {
 	for in, want := range map[string]string{
 		"one\ntwo\tthree":          "one\ntwo\tthree\n",
@@ -24,7 +25,7 @@ func TestTerminalReceivesOnlyText(t *testing.T) {
 			t.Errorf("%.20q became %q, %v", in, out.String(), err)
 		}
 		if told := strings.Contains(errOut.String(), "-o FILE"); told != (want == "" && in != "") {
-			t.Errorf("%.20q: said %q", in, errOut.String())
+			t.Errorf("%.20q: stderr is %q", in, errOut.String())
 		}
 	}
 }

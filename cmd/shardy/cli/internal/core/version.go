@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// build is what version prints with --json.
+// BuildInfo describes this binary. It is the output of "shardy version --json".
 type BuildInfo struct {
 	Version  string `json:"version"`
 	Revision string `json:"revision,omitempty"`
@@ -15,6 +15,7 @@ type BuildInfo struct {
 	Go       string `json:"go"`
 }
 
+// ReadBuildInfo returns the version information that the Go toolchain embedded in this binary.
 func ReadBuildInfo() BuildInfo {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

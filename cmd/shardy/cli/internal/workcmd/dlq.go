@@ -15,13 +15,14 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// DLQCommand returns "shardy dlq", which manages the dead-letter queue.
 func DLQCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "dlq", Short: "Look into dead letters; requeue, edit and discard them"}
+	c := &cobra.Command{Use: "dlq", Short: "Inspect, requeue, edit and discard dead letters"}
 	c.AddCommand(dlqList(a), dlqDescribe(a), dlqPayload(a), dlqWatch(a), dlqRequeue(a), dlqDiscard(a), dlqEdit(a))
 	return c
 }
 
-// letterFlags are the flags that narrow dead letters.
+// deadLetterFlags are the flags that filter dead letters.
 type deadLetterFlags struct {
 	reasons                []string
 	tenant, pipeline, kind string
@@ -32,16 +33,16 @@ var deadLetterFlagNames = []string{"reason-code", "tenant", "pipeline", "kind", 
 
 func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringSliceVar(&l.reasons, "reason-code", nil, "why they died: delivery_exhausted, no_quorum, job_failed, ringer_failed; several with commas")
-	f.StringVar(&l.tenant, "tenant", "", "only this tenant's")
-	f.StringVar(&l.pipeline, "pipeline", "", "only this pipeline's")
-	f.StringVar(&l.kind, "kind", "", "standard, stress or lite_test")
-	f.StringVar(&l.module, "module", "", "only jobs of this module")
-	f.StringVar(&l.since, "since", "", "dead-lettered then or later: 90m, 7d (ago), or a time like 2026-01-31T18:00:00Z")
-	f.StringVar(&l.until, "until", "", "dead-lettered before")
+	f.StringSliceVar(&l.reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed")
+	f.StringVar(&l.tenant, "tenant", "", "filter by tenant")
+	f.StringVar(&l.pipeline, "pipeline", "", "filter by pipeline")
+	f.StringVar(&l.kind, "kind", "", "filter by job kind: standard, stress or lite_test")
+	f.StringVar(&l.module, "module", "", "filter by module")
+	f.StringVar(&l.since, "since", "", "only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
+	f.StringVar(&l.until, "until", "", "only jobs dead-lettered before this time, in the format of --since")
 }
 
-// filter makes a request's filter of the flags. Short names of modules and pipelines are completed.
+// filter converts the flags to an API filter. It expands abbreviated module and pipeline IDs.
 func (l *deadLetterFlags) filter(ctx context.Context, api *core.Client) (*operatorv1.DeadLetterFilter, error) {
 	f := &operatorv1.DeadLetterFilter{Tenant: l.tenant}
 	for _, text := range l.reasons {
@@ -50,7 +51,7 @@ func (l *deadLetterFlags) filter(ctx context.Context, api *core.Client) (*operat
 			return nil, err
 		}
 		if r == 0 {
-			return nil, core.Usagef("--reason-code is empty")
+			return nil, core.Usagef("--reason-code must not be empty")
 		}
 		f.Reasons = append(f.Reasons, r)
 	}
@@ -110,7 +111,7 @@ func dlqList(a *core.App) *cobra.Command {
 
 func dlqDescribe(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "describe JOB", Short: "Show a dead letter with its rounds, payloads and the history of its attempts", Args: cobra.ExactArgs(1),
+		Use: "describe JOB", Short: "Show a dead letter with its rounds, payloads and attempts", Args: cobra.ExactArgs(1),
 		Example: "  shardy dlq describe 01k9x2",
 		RunE: core.RunWithID(a, (*core.Client).ResolveDeadLetter, func(ctx context.Context, api *core.Client, id string) error {
 			res, err := api.DescribeDeadLetter(ctx, &operatorv1.DescribeDeadLetterRequest{Id: id})
@@ -167,7 +168,8 @@ func describeDeadLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse)
 	})
 }
 
-// payload writes content that belongs to a dead letter.
+// downloadPayload downloads the input of a dead letter, or the output of one of its slots, to a
+// writer.
 func downloadPayload(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer) error {
 	_, err := core.Download(ctx, a, api, to, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadPayloadResponse], error) {
 		return api.DownloadPayload(ctx, req)
@@ -179,7 +181,7 @@ func dlqPayload(a *core.App) *cobra.Command {
 	var to string
 	var slot uint32
 	c := &cobra.Command{
-		Use: "payload JOB", Short: "Download the input of a dead letter, or what one of its slots returned", Args: cobra.ExactArgs(1),
+		Use: "payload JOB", Short: "Download the input of a dead letter, or the output of one of its slots", Args: cobra.ExactArgs(1),
 		Example: "  shardy dlq payload 01k9x2 --out input.bin\n  shardy dlq payload 01k9x2 --output 1 --out slot1.bin",
 	}
 	c.RunE = core.RunWithID(a, (*core.Client).ResolveDeadLetter, func(ctx context.Context, api *core.Client, id string) error {
@@ -194,7 +196,7 @@ func dlqPayload(a *core.App) *cobra.Command {
 		return out.Finish(downloadPayload(ctx, a, api, req, out))
 	})
 	core.OutputFlag(c, &to, "out", "o", "-", "file to write, - for stdout")
-	c.Flags().Uint32Var(&slot, "output", 0, "what this slot returned, instead of the input")
+	c.Flags().Uint32Var(&slot, "output", 0, "download the output of the slot with this number instead of the input")
 	return c
 }
 
@@ -227,6 +229,6 @@ func dlqWatch(a *core.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringSliceVar(&reasons, "reason-code", nil, "only these: delivery_exhausted, no_quorum, job_failed, ringer_failed")
+	c.Flags().StringSliceVar(&reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed")
 	return c
 }

@@ -16,7 +16,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// editFlags are what can be edited. Only flags that were given count.
+// editFlags are the flags of "dlq edit". Only flags that are set on the command line change the
+// job.
 type editFlags struct {
 	module, input, fuel string
 	tier                uint32
@@ -31,37 +32,36 @@ type editFlags struct {
 
 func (e *editFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&e.module, "module", "", "another admitted module")
-	f.StringVar(&e.input, "input", "", "file with another input, - for stdin")
-	f.StringVar(&e.fuel, "fuel-limit", "", "fuel that the chunk may use, for example 2e9")
-	f.Uint32Var(&e.tier, "min-tier", 0, "least tier of the workers, 1 to 3 (0: as deployed)")
-	f.Uint64Var(&e.memory, "min-memory", 0, "least memory of the workers, in bytes")
-	f.Int32Var(&e.priority, "priority", 0, "-100 to 100, higher first")
-	f.StringArrayVar(&e.labels, "label", nil, "KEY=VALUE, may be repeated; replaces all labels")
-	f.BoolVar(&e.noLabels, "no-labels", false, "without labels")
-	f.Uint64Var(&e.maxOutput, "max-output", 0, "most bytes of an output (0: the deployment's limit)")
-	f.Uint32Var(&e.overrides.Redundancy, "redundancy", 0, "replicas to begin with")
-	f.Uint32Var(&e.overrides.Margin, "margin", 0, "lead over the runner-up that decides")
-	f.Uint32Var(&e.overrides.MaxReplicas, "max-replicas", 0, "results before the referee is asked")
-	f.Uint32Var(&e.overrides.MaxAttempts, "max-attempts", 0, "deliveries of a slot")
-	f.Uint32Var(&e.overrides.AckTimeoutMs, "ack-timeout-ms", 0, "from the delivery to the acknowledgement")
-	f.Uint32Var(&e.overrides.MaxExecutionTimeoutMs, "max-execution-timeout-ms", 0, "from the acknowledgement to the result")
-	f.StringVar(&e.reason, "reason", "", "why, for the record")
-	f.BoolVar(&e.dryRun, "dry-run", false, "only show the job that would be submitted")
+	f.StringVar(&e.module, "module", "", "replace the module with this admitted module")
+	f.StringVar(&e.input, "input", "", "replace the input with the content of this file, - for stdin")
+	f.StringVar(&e.fuel, "fuel-limit", "", "maximum fuel for the job, for example 2e9")
+	f.Uint32Var(&e.tier, "min-tier", 0, "minimum worker tier, 1 to 3 (0 for the deployment's default)")
+	f.Uint64Var(&e.memory, "min-memory", 0, "minimum worker memory, in bytes")
+	f.Int32Var(&e.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
+	f.StringArrayVar(&e.labels, "label", nil, "replace all labels with the given KEY=VALUE pairs (repeatable)")
+	f.BoolVar(&e.noLabels, "no-labels", false, "remove all labels")
+	f.Uint64Var(&e.maxOutput, "max-output", 0, "maximum size of the output, in bytes (0 for the deployment's limit)")
+	f.Uint32Var(&e.overrides.Redundancy, "redundancy", 0, "number of replicas in the first wave")
+	f.Uint32Var(&e.overrides.Margin, "margin", 0, "lead in votes over the runner-up that a result needs to be accepted")
+	f.Uint32Var(&e.overrides.MaxReplicas, "max-replicas", 0, "maximum number of results in a round before the referee decides")
+	f.Uint32Var(&e.overrides.MaxAttempts, "max-attempts", 0, "maximum number of delivery attempts per slot")
+	f.Uint32Var(&e.overrides.AckTimeoutMs, "ack-timeout-ms", 0, "time for a worker to acknowledge a delivered task, in milliseconds")
+	f.Uint32Var(&e.overrides.MaxExecutionTimeoutMs, "max-execution-timeout-ms", 0, "maximum time from a worker's acknowledgement to its result, in milliseconds")
+	f.StringVar(&e.reason, "reason", "", "reason to record in the event log (required unless --dry-run is set)")
+	f.BoolVar(&e.dryRun, "dry-run", false, "show the changes without submitting the job")
 	f.BoolVar(&e.wait, "wait", false, "wait for the new job's verdict")
 }
 
 func dlqEdit(a *core.App) *cobra.Command {
 	var e editFlags
 	c := &cobra.Command{
-		Use: "edit JOB", Short: "Submit a changed job in the place of a dead letter", Args: cobra.ExactArgs(1),
-		Long: "Submit a changed job in the place of a dead letter, which is discarded. What no flag names stays as it was. " +
-			"A chunk of a pipeline stays that chunk. Repeating an edit finds the same job.",
+		Use: "edit JOB", Short: "Replace a dead letter with a modified job", Args: cobra.ExactArgs(1),
+		Long:    "Submit a modified copy of a dead-lettered job and discard the dead letter. Settings that no flag changes keep their values. " + "If the job is a chunk of a pipeline, the new job takes its place there. Repeating the same edit returns the same new job.",
 		Example: "  shardy dlq edit 01k9x2 --fuel-limit 2e9 --reason 'ran out of fuel' --wait",
 	}
 	c.RunE = core.RunWithID(a, (*core.Client).ResolveDeadLetter, func(ctx context.Context, api *core.Client, id string) error {
 		if e.reason == "" && !e.dryRun {
-			return core.Usagef("--reason is needed")
+			return core.Usagef("--reason is required")
 		}
 		edit, err := e.buildEdit(ctx, a, api, id, c.Flags().Changed)
 		if err != nil {
@@ -84,7 +84,7 @@ func dlqEdit(a *core.App) *cobra.Command {
 	return c
 }
 
-// edit makes a request of the flags that were given.
+// buildEdit converts the flags that were set on the command line to an API edit.
 func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client, id string, changed func(string) bool) (*operatorv1.DeadLetterEdit, error) {
 	edit := &operatorv1.DeadLetterEdit{}
 	var err error
@@ -123,7 +123,7 @@ func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client
 		}
 	}
 	if changed("max-output") {
-		// The output's form is changed as a whole: the rest of it is the dead letter's.
+		// The API replaces the output spec as a whole, so start from that of the dead letter.
 		old, err := api.DescribeDeadLetter(ctx, &operatorv1.DescribeDeadLetterRequest{Id: id})
 		if err != nil {
 			return nil, err
@@ -142,7 +142,7 @@ func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client
 func (e *editFlags) labelList() (*operatorv1.LabelList, error) {
 	list := &operatorv1.LabelList{}
 	if e.noLabels && len(e.labels) > 0 {
-		return nil, core.Usagef("--label and --no-labels: want one of them")
+		return nil, core.Usagef("--label and --no-labels cannot be used together")
 	}
 	for _, l := range e.labels {
 		key, value, ok := strings.Cut(l, "=")
@@ -154,7 +154,7 @@ func (e *editFlags) labelList() (*operatorv1.LabelList, error) {
 	return list, nil
 }
 
-// parseFuel reads a whole number, also one like 2e9.
+// parseFuel parses a whole number, which may be in scientific notation such as 2e9.
 func parseFuel(text string) (uint64, error) {
 	if _, err := written.Whole(text); err != nil {
 		return 0, core.Usagef("--fuel-limit %w", err)

@@ -15,31 +15,31 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// letterCall is one call about many dead letters.
+// bulkRequest holds the parameters of one call that requeues or discards dead letters.
 type bulkRequest struct {
 	ids    []string
-	filter *operatorv1.DeadLetterFilter // without ids
+	filter *operatorv1.DeadLetterFilter // used if ids is nil
 	reason string
 	dryRun bool
 	limit  uint32
 	token  string
 }
 
-// letterAnswer is what both kinds of calls answer with.
+// bulkResponse is the common interface of the requeue and discard responses.
 type bulkResponse interface {
 	GetOutcomes() []*operatorv1.DeadLetterOutcome
 	GetNextPageToken() string
 }
 
-// settling is what a command does to dead letters.
+// A bulkAction describes an operation on dead letters: requeue or discard.
 type bulkAction struct {
 	verb, doneText, dryRunText string
-	alwaysConfirm              bool // ask even about a single one
+	alwaysConfirm              bool // ask for confirmation even if the dead letters are named explicitly
 	call                       func(ctx context.Context, api *core.Client, x bulkRequest) (bulkResponse, error)
 }
 
 func dlqRequeue(a *core.App) *cobra.Command {
-	return bulkCommand(a, "Open a new round for dead letters' jobs", bulkAction{
+	return bulkCommand(a, "Retry dead-lettered jobs in a new round", bulkAction{
 		verb: "requeue", doneText: "requeued", dryRunText: "would be requeued",
 		call: func(ctx context.Context, api *core.Client, r bulkRequest) (bulkResponse, error) {
 			req := &operatorv1.RequeueDeadLettersRequest{Reason: r.reason, DryRun: r.dryRun, Limit: r.limit, PageToken: r.token}
@@ -53,7 +53,7 @@ func dlqRequeue(a *core.App) *cobra.Command {
 }
 
 func dlqDiscard(a *core.App) *cobra.Command {
-	return bulkCommand(a, "Give dead letters up for good", bulkAction{
+	return bulkCommand(a, "Discard dead letters permanently", bulkAction{
 		verb: "discard", doneText: "discarded", dryRunText: "would be discarded", alwaysConfirm: true,
 		call: func(ctx context.Context, api *core.Client, r bulkRequest) (bulkResponse, error) {
 			req := &operatorv1.DiscardDeadLettersRequest{Reason: r.reason, DryRun: r.dryRun, Limit: r.limit, PageToken: r.token}
@@ -66,7 +66,7 @@ func dlqDiscard(a *core.App) *cobra.Command {
 	})
 }
 
-// maxBulk is what the orchestrator does in one call.
+// maxBulk is the maximum number of dead letters that the orchestrator processes in one call.
 const maxBulk = 10_000
 
 func bulkCommand(a *core.App, short string, action bulkAction) *cobra.Command {
@@ -82,11 +82,11 @@ func bulkCommand(a *core.App, short string, action bulkAction) *cobra.Command {
 		filtered := slices.ContainsFunc(deadLetterFlagNames, c.Flags().Changed)
 		switch {
 		case req.reason == "" && !req.dryRun:
-			return core.Usagef("--reason is needed")
+			return core.Usagef("--reason is required")
 		case all == (len(args) > 0):
-			return core.Usagef("name dead letters, or say --all")
+			return core.Usagef("specify either job IDs or --all")
 		case len(args) > 0 && (filtered || c.Flags().Changed("limit")):
-			return core.Usagef("filters and --limit go with --all")
+			return core.Usagef("filters and --limit require --all")
 		}
 		api, err := a.Dial()
 		if err != nil {
@@ -101,14 +101,15 @@ func bulkCommand(a *core.App, short string, action bulkAction) *cobra.Command {
 		return applyToAll(ctx, a, api, action, req)
 	})
 	filters.addFlags(c)
-	c.Flags().StringVar(&req.reason, "reason", "", "why, for the record")
-	c.Flags().BoolVar(&all, "all", false, "all dead letters that the filters let pass")
-	c.Flags().BoolVar(&req.dryRun, "dry-run", false, "only show what would be done, and what would be refused")
-	c.Flags().Uint32Var(&req.limit, "limit", 0, "with --all: at most so many, 0 for all")
+	c.Flags().StringVar(&req.reason, "reason", "", "reason to record in the event log (required unless --dry-run is set)")
+	c.Flags().BoolVar(&all, "all", false, "select all dead letters that match the filters")
+	c.Flags().BoolVar(&req.dryRun, "dry-run", false, "show what would be done or refused, without changing anything")
+	c.Flags().Uint32Var(&req.limit, "limit", 0, "maximum number of dead letters to process with --all (0 for no limit)")
 	return c
 }
 
-// settleNamed is about the dead letters that are named. The refusal of a single one is the command's own.
+// applyToNamed applies the action to the named dead letters. If there is only one and it is
+// refused, the refusal becomes the command's error.
 func applyToNamed(ctx context.Context, a *core.App, api *core.Client, action bulkAction, req bulkRequest, names []string) error {
 	for _, text := range names {
 		id, err := api.ResolveDeadLetter(ctx, text)
@@ -143,8 +144,9 @@ func applyToNamed(ctx context.Context, a *core.App, api *core.Client, action bul
 	return counts.report(a, action, req.dryRun)
 }
 
-// settleAll goes on until the filter lets nothing more pass. What dies again meanwhile is not done again: the list is
-// walked from the newest to the oldest, once.
+// applyToAll applies the action to every dead letter that matches the filter. It walks the list
+// once, from newest to oldest, so a job that is dead-lettered again in the meantime is not
+// processed twice.
 func applyToAll(ctx context.Context, a *core.App, api *core.Client, action bulkAction, req bulkRequest) error {
 	if !req.dryRun {
 		if err := confirmAll(ctx, a, api, action, req); err != nil {
@@ -176,7 +178,7 @@ func applyToAll(ctx context.Context, a *core.App, api *core.Client, action bulkA
 	return counts.report(a, action, req.dryRun)
 }
 
-// confirmAll asks with the number of dead letters that it is about.
+// confirmAll counts the affected dead letters with a dry run and asks the user for confirmation.
 func confirmAll(ctx context.Context, a *core.App, api *core.Client, action bulkAction, req bulkRequest) error {
 	if a.Yes {
 		return nil
@@ -201,10 +203,11 @@ func confirmAll(ctx context.Context, a *core.App, api *core.Client, action bulkA
 	return a.Confirm("%s %d%s dead letters", action.verb, n, more)
 }
 
-// tally counts what became of dead letters.
+// outcomeCounts counts the dead letters that were processed and those that were refused.
 type outcomeCounts struct{ done, refused int }
 
-// err says how it went; some that were refused make the command fail, but a dry run has done its work.
+// report prints the counts. It returns an error if any dead letter was refused, except in a dry
+// run.
 func (c outcomeCounts) report(a *core.App, action bulkAction, dry bool) error {
 	outcome := action.doneText
 	if dry {
@@ -217,7 +220,7 @@ func (c outcomeCounts) report(a *core.App, action bulkAction, dry bool) error {
 	return core.Exitf(core.ExitFailed, "%d of %d dead letters were refused", c.refused, c.done+c.refused)
 }
 
-// outcomeLine is one document of dlq requeue and dlq discard.
+// jsonOutcome is one line of the --json output of "dlq requeue" and "dlq discard".
 type jsonOutcome struct {
 	ID     string `json:"id"`
 	Done   string `json:"done"`
@@ -226,7 +229,7 @@ type jsonOutcome struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// printOutcomes prints one line for each: all of a dry run, otherwise what people must know.
+// printOutcomes prints one line per outcome and adds the outcomes to counts.
 func printOutcomes(a *core.App, outcomes []*operatorv1.DeadLetterOutcome, action bulkAction, dry bool, counts *outcomeCounts) error {
 	outcome := action.doneText
 	if dry {
@@ -261,7 +264,7 @@ func printOutcomes(a *core.App, outcomes []*operatorv1.DeadLetterOutcome, action
 	})
 }
 
-// refusedLetter is the refusal of a dead letter as an error of its own.
+// outcomeError converts the refusal of a dead letter to a Connect error.
 func outcomeError(o *operatorv1.DeadLetterOutcome) error {
 	err := connect.NewError(connect.Code(o.Code), errors.New(o.Detail))
 	if d, derr := connect.NewErrorDetail(&errdetails.ErrorInfo{Reason: o.Reason}); derr == nil {

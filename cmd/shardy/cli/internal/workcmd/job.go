@@ -17,13 +17,14 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// JobCommand returns "shardy job".
 func JobCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "job", Short: "Submit, follow and read single jobs"}
+	c := &cobra.Command{Use: "job", Short: "Submit and manage individual jobs"}
 	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobExplain(a), jobResult(a))
 	return c
 }
 
-// workFlags are the flags that say how work is to be done.
+// WorkFlags are the flags that set the resources, scheduling and verification of submitted jobs.
 type WorkFlags struct {
 	Fuel       uint64
 	Tier       uint32
@@ -40,21 +41,22 @@ type WorkFlags struct {
 	requestID  string
 }
 
+// AddFlags adds the flags to c.
 func (w *WorkFlags) AddFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "fuel that a chunk may use")
-	f.Uint32Var(&w.Tier, "min-tier", 0, "least tier of the workers, 1 to 3 (0: as deployed)")
-	f.Uint64Var(&w.Memory, "min-memory", 0, "least memory of the workers, in bytes")
-	f.Int32Var(&w.priority, "priority", 0, "-100 to 100, higher first")
-	f.StringVar(&w.tenant, "tenant", "", "whose work it is (default: the token's only tenant)")
-	f.StringVar(&w.kind, "kind", "", "standard or stress")
-	f.Uint32Var(&w.redundancy, "redundancy", 0, "replicas to begin with, at least the deployment's")
-	f.Uint32Var(&w.maxWrong, "max-wrong-per-million", 0, "wrong results that may be accepted, at most the deployment's")
-	f.Uint32Var(&w.value, "value", 0, "what a wrong result counts for against that, 1 to 1000")
-	f.BoolVar(&w.inTurn, "in-turn", false, "place a replica when the result before it is in: slower, and harder to collude on")
-	f.Uint64Var(&w.maxOutput, "max-output", 0, "most bytes of an output (0: the deployment's limit)")
-	f.StringArrayVar(&w.labels, "label", nil, "KEY=VALUE, may be repeated")
-	f.StringVar(&w.requestID, "request-id", "", "idempotency key: a repeat answers with the first id")
+	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk")
+	f.Uint32Var(&w.Tier, "min-tier", 0, "minimum worker tier, 1 to 3 (0 for the deployment's default)")
+	f.Uint64Var(&w.Memory, "min-memory", 0, "minimum worker memory, in bytes")
+	f.Int32Var(&w.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
+	f.StringVar(&w.tenant, "tenant", "", "tenant that owns the work (default: the token's tenant, if it has only one)")
+	f.StringVar(&w.kind, "kind", "", "job kind: standard or stress")
+	f.Uint32Var(&w.redundancy, "redundancy", 0, "number of replicas in the first wave; cannot be lower than the deployment's")
+	f.Uint32Var(&w.maxWrong, "max-wrong-per-million", 0, "average number of wrong results per million that may be accepted; cannot exceed the deployment's")
+	f.Uint32Var(&w.value, "value", 0, "weight of each job in the --max-wrong-per-million budget, 1 to 1000")
+	f.BoolVar(&w.inTurn, "in-turn", false, "assign each replica only after the previous result has arrived; slower, but makes collusion harder")
+	f.Uint64Var(&w.maxOutput, "max-output", 0, "maximum size of each output, in bytes (0 for the deployment's limit)")
+	f.StringArrayVar(&w.labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")
+	f.StringVar(&w.requestID, "request-id", "", "idempotency key; repeating a submission with the same key returns the original ID")
 }
 
 func (w *WorkFlags) spec(module []byte) (*eventv1.JobSpec, error) {
@@ -86,7 +88,8 @@ func (w *WorkFlags) overrides() *operatorv1.PolicyOverrides {
 	return o
 }
 
-// stagePolicy says the same of a pipeline's stage.
+// stagePolicy returns the policy overrides in the form that a pipeline stage takes, or nil if there
+// are none.
 func (w *WorkFlags) stagePolicy() *eventv1.JobPolicy {
 	o := w.overrides()
 	if o == nil {
@@ -102,7 +105,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 	var input string
 	var wait bool
 	c := &cobra.Command{
-		Use: "submit MODULE", Short: "Submit one job: an admitted module and its input", Args: cobra.ExactArgs(1),
+		Use: "submit MODULE", Short: "Submit a job that runs an admitted module on one input", Args: cobra.ExactArgs(1),
 		Example: "  shardy job submit 3f9a2c --input chunk.bin --wait",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			api, err := a.Dial()
@@ -135,12 +138,13 @@ func jobSubmit(a *core.App) *cobra.Command {
 			return a.PrintLine("%s", id)
 		}),
 	}
-	c.Flags().StringVar(&input, "input", "-", "file with the input, - for stdin")
+	c.Flags().StringVar(&input, "input", "-", "input file, - for stdin")
 	c.Flags().BoolVar(&wait, "wait", false, "wait for the verdict")
 	w.AddFlags(c)
 	return c
 }
 
+// MaxInput is the maximum size of a chunk, in bytes.
 const MaxInput = 16 << 20
 
 func submitOne(ctx context.Context, api *core.Client, job *operatorv1.NewJob) (string, error) {
@@ -149,7 +153,7 @@ func submitOne(ctx context.Context, api *core.Client, job *operatorv1.NewJob) (s
 		return "", err
 	}
 	if len(res.Jobs) != 1 {
-		return "", core.Exitf(core.ExitFailed, "the orchestrator answered for %d jobs, not 1", len(res.Jobs))
+		return "", core.Exitf(core.ExitFailed, "the orchestrator's response has %d jobs, want 1", len(res.Jobs))
 	}
 	if r := res.Jobs[0]; r.Code != 0 {
 		return "", core.RejectedJobError(r)
@@ -197,10 +201,10 @@ func jobList(a *core.App) *cobra.Command {
 		}),
 	}
 	p.AddFlags(c)
-	c.Flags().StringVar(&state, "state", "", "open, verified, dead_lettered, cancelled or discarded")
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's")
-	c.Flags().StringVar(&pipeline, "pipeline", "", "only this pipeline's")
-	c.Flags().StringVar(&kind, "kind", "", "standard, stress or lite_test")
+	c.Flags().StringVar(&state, "state", "", "filter by state: open, verified, dead_lettered, cancelled or discarded")
+	c.Flags().StringVar(&tenant, "tenant", "", "filter by tenant")
+	c.Flags().StringVar(&pipeline, "pipeline", "", "filter by pipeline")
+	c.Flags().StringVar(&kind, "kind", "", "filter by job kind: standard, stress or lite_test")
 	return c
 }
 
@@ -253,7 +257,7 @@ func verdictText(state operatorv1.JobState, v *eventv1.TaskVerified, d *eventv1.
 
 func jobWatch(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "watch [JOB...]", Short: "Follow jobs until each has ended; without a name, all jobs for ever",
+		Use: "watch [JOB...]", Short: "Follow the given jobs until they end, or all jobs indefinitely",
 		Example: "  shardy job watch 01k9x2 01k9x3 --timeout 1m",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			api, err := a.Dial()
@@ -271,7 +275,8 @@ func jobWatch(a *core.App) *cobra.Command {
 	}
 }
 
-// watchJobs prints updates until every named job has ended. A job that ended without a verdict makes it fail.
+// watchJobs prints updates until every job in ids has ended, and returns an error if any of them
+// was not verified. If ids is empty, it prints the updates of all jobs indefinitely.
 func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string) error {
 	if len(ids) == 0 {
 		return a.WatchAll(ctx, api, func(res *operatorv1.WatchJobsResponse) (bool, error) {
@@ -290,7 +295,7 @@ func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string)
 			note: func(line string) { a.Logf("%s", line) },
 		})()
 	}
-	pending, unverified := map[string]bool{}, 0 // true: it was told that the job is open
+	pending, unverified := map[string]bool{}, 0 // The value is true once the job has been printed as open.
 	for _, id := range ids {
 		pending[id] = false
 	}
@@ -301,7 +306,7 @@ func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string)
 			reportedOpen, isPending := pending[u.Id]
 			isOpen := u.State == operatorv1.JobState_JOB_STATE_OPEN
 			if !isPending || reportedOpen && isOpen {
-				continue // told twice
+				continue // duplicate update
 			}
 			if err := PrintUpdate(a, u); err != nil {
 				return true, err
@@ -323,6 +328,7 @@ func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string)
 	return err
 }
 
+// PrintUpdate prints a job's new state on one line.
 func PrintUpdate(a *core.App, u *operatorv1.JobUpdate) error {
 	if a.JSON {
 		return a.PrintMessage(u)
@@ -337,7 +343,7 @@ func PrintUpdate(a *core.App, u *operatorv1.JobUpdate) error {
 func jobCancel(a *core.App) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
-		Use: "cancel JOB", Short: "Stop an open job for good", Args: cobra.ExactArgs(1),
+		Use: "cancel JOB", Short: "Cancel an open job permanently", Args: cobra.ExactArgs(1),
 		Example: "  shardy job cancel 01k9x2 --reason 'wrong input' --yes",
 		RunE: core.RunWithID(a, (*core.Client).ResolveJob, func(ctx context.Context, api *core.Client, id string) error {
 			if err := a.Confirm("cancel job %s", id); err != nil {
@@ -347,11 +353,12 @@ func jobCancel(a *core.App) *cobra.Command {
 			return ReportDone(a, err, id, "cancelled")
 		}),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	return c
 }
 
-// done reports what a command has done to something.
+// ReportDone reports that action, such as "cancelled", was applied to the object id. If err is not
+// nil, it prints nothing and returns err.
 func ReportDone(a *core.App, err error, id, action string) error {
 	if err != nil {
 		return err
@@ -365,7 +372,7 @@ func ReportDone(a *core.App, err error, id, action string) error {
 
 func jobExplain(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "explain JOB", Short: "Say why a job is where it is", Args: cobra.ExactArgs(1),
+		Use: "explain JOB", Short: "Explain the current state of a job", Args: cobra.ExactArgs(1),
 		Example: "  shardy job explain 01k9x2",
 		RunE: core.RunWithID(a, (*core.Client).ResolveJob, func(ctx context.Context, api *core.Client, id string) error {
 			res, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})

@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-// parseKernel reads a kernel. What it refuses has the place as editors know it.
+// ParseKernel parses a WGSL kernel. Its errors start with file:line:column, which editors
+// understand.
 func ParseKernel(file string, text []byte) (*kernel.Kernel, error) {
 	k, err := kernel.Parse(text)
 	if e, ok := errors.AsType[*kernel.Error](err); ok {
@@ -17,8 +18,8 @@ func ParseKernel(file string, text []byte) (*kernel.Kernel, error) {
 	return k, err
 }
 
-// suitKernel asks for the chunks, the fuel and the memory that a kernel needs, where the flags say nothing. It returns how long a
-// chunk is.
+// applyKernelDefaults sets the chunk size, fuel and minimum memory that a kernel needs, unless
+// flags set them. It returns the size of the kernel's chunks in bytes.
 func applyKernelDefaults(a *core.App, file string, text []byte, f *RunFlags) (chunk int, err error) {
 	k, err := ParseKernel(file, text)
 	if err != nil {
@@ -35,31 +36,32 @@ func applyKernelDefaults(a *core.App, file string, text []byte, f *RunFlags) (ch
 	if !f.Changed("fuel") {
 		f.Fuel = k.Cost()
 	}
-	if memory := k.Memory(); memory > 64<<20 && !f.Changed("min-memory") { // every worker has 64 MiB
+	if memory := k.Memory(); memory > 64<<20 && !f.Changed("min-memory") { // Every worker has at least 64 MiB.
 		f.WorkFlags.Memory = memory
 	}
 	return chunk, nil
 }
 
-// fillBuffers takes the files of --data as what all chunks share. It goes before each of them, and so fills the first buffers.
+// fillBuffers turns the --data files into data that all chunks share, and returns its size. Shared
+// data precedes each chunk in the kernel's input, so it fills the first read buffers.
 func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err error) {
 	files := map[string]string{}
 	for _, d := range p.data {
 		name, path, _ := strings.Cut(d, "=")
 		if name == "" || path == "" || path == "-" || files[name] != "" {
-			return 0, core.Usagef("--data %q: want BUFFER=FILE, once for a buffer", d)
+			return 0, core.Usagef("--data %q: want BUFFER=FILE, at most once per buffer", d)
 		}
 		files[name] = path
 	}
 	inputs := k.Inputs()
 	for ; len(files) > 0; inputs = inputs[1:] {
 		if len(inputs) < 2 {
-			return 0, core.Usagef("--data: a kernel's chunk fills its last read buffer, and --data others by their names")
+			return 0, core.Usagef("--data must name read buffers of the kernel other than the last one, which receives the chunk")
 		}
 		buffer := inputs[0]
 		path := files[buffer.Name]
 		if path == "" {
-			return 0, core.Usagef("--data: %s has no file, and the buffers that have one come first: exchange them in the kernel", buffer.Name)
+			return 0, core.Usagef("--data: buffer %s has no file, but buffers filled by --data must come first: reorder them in the kernel", buffer.Name)
 		}
 		delete(files, buffer.Name)
 		in, err := openInput(a, path)
@@ -67,7 +69,7 @@ func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err
 			return 0, err
 		}
 		if in.file == "" || in.Size != int64(buffer.Bytes) {
-			return 0, core.Usagef("--data %s=%s: want a file of %d bytes, which is what the buffer holds", buffer.Name, path, buffer.Bytes)
+			return 0, core.Usagef("--data %s=%s: want a file of %d bytes, the size of the buffer", buffer.Name, path, buffer.Bytes)
 		}
 		for at := int64(0); at < in.Size; at += PartBytes {
 			p.SharedData.extents = append(p.SharedData.extents, extent{in.file, at, int(min(in.Size-at, PartBytes)), in.modTime})
@@ -78,11 +80,12 @@ func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err
 	return bytes, nil
 }
 
-// checkKernel refuses chunks that a kernel would not take. Those of a pipe are seen too late.
+// checkKernel returns an error unless every chunk has the size that the kernel expects. It cannot
+// check the chunks of a pipe, which have not been read yet.
 func (b *Batch) checkKernel(want int) error {
 	for i := range b.Count() {
 		if n := b.Size(i); n != want {
-			return core.Usagef("chunk %s has %d bytes, and %s takes %d at a time: fill the input up, or change the length of the kernel's buffers",
+			return core.Usagef("chunk %s has %d bytes, but %s requires %d per chunk: pad the input, or change the size of the kernel's buffers",
 				b.chunkName(uint32(i)), n, b.File, want)
 		}
 	}

@@ -10,11 +10,13 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// These are the maximum sizes of a module and of the input of its trial run, in bytes.
 const (
 	MaxModule = 32 << 20
 	MaxCanary = 64 << 10
 )
 
+// ModuleCommand returns "shardy module".
 func ModuleCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "module", Short: "Admit and list WebAssembly modules"}
 	c.AddCommand(moduleAdmit(a), moduleList(a))
@@ -26,7 +28,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	var reviewed bool
 	program := ProgramFlags{embedAll: true}
 	c := &cobra.Command{
-		Use: "admit FILE", Short: "Have a module checked, metered and tried; prints its name", Args: cobra.ExactArgs(1),
+		Use: "admit FILE", Short: "Validate, meter and test-run a module, and print its name", Args: cobra.ExactArgs(1),
 		Example: "  shardy module admit primes.wasm --canary one-chunk.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
@@ -58,8 +60,8 @@ func moduleAdmit(a *core.App) *cobra.Command {
 				"memory", core.FormatBytes(m.MemoryBytes), "size", core.FormatBytes(m.Size), "canary fuel", m.CanaryFuel, "canonical NaN", m.CanonicalNan)
 		}),
 	}
-	c.Flags().StringVar(&canary, "canary", "", "file with an input for the trial run, at most 64 KiB")
-	c.Flags().BoolVar(&reviewed, "reviewed", false, "admins: floats without canonical NaN")
+	c.Flags().StringVar(&canary, "canary", "", "input file for the trial run, at most 64 KiB")
+	c.Flags().BoolVar(&reviewed, "reviewed", false, "admit float SIMD code without NaN canonicalisation (requires the admin role)")
 	program.AddFlags(c)
 	return c
 }

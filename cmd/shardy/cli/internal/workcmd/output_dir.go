@@ -9,18 +9,20 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// folder writes the outputs of chunks that were files into files of the same names.
+// dirWriter writes the output of each chunk to a file in a directory, under the name of the chunk's
+// input file.
 type dirWriter struct {
 	create    func(name string) (*core.Output, error)
 	dir       string
 	names     []string
-	chunk     uint32 // whose output comes
+	chunk     uint32 // chunk that the next Write belongs to
 	file      *core.Output
-	fileChunk uint32 // the chunk that is open
+	fileChunk uint32 // chunk that file belongs to
 	written   map[uint32]bool
 }
 
-// downloadFiles writes a pipeline's outputs into a folder and returns their size.
+// downloadFiles writes the outputs of a pipeline to files in a directory and returns their total
+// size.
 func downloadFiles(ctx context.Context, a *core.App, api *core.Client, done RunResult, names []string) (uint64, error) {
 	to := &dirWriter{
 		create: func(name string) (*core.Output, error) { return core.OpenFile(ctx, name) },
@@ -33,7 +35,7 @@ func downloadFiles(ctx context.Context, a *core.App, api *core.Client, done RunR
 	if err = to.finishFile(err); err != nil {
 		return size, err
 	}
-	for i, name := range names { // an empty output is not sent
+	for i, name := range names { // The server sends nothing for an empty output.
 		switch to.chunk = uint32(i); {
 		case to.written[to.chunk]:
 		case done.Failed > 0:
@@ -65,7 +67,7 @@ func (w *dirWriter) Write(data []byte) (int, error) {
 	return w.file.Write(data)
 }
 
-// end closes the file under way; after an error it does not appear.
+// finishFile finishes the current file, if any. If err is not nil, the file is discarded.
 func (w *dirWriter) finishFile(err error) error {
 	if w.file == nil {
 		return err
@@ -75,10 +77,11 @@ func (w *dirWriter) finishFile(err error) error {
 	return file.Finish(err)
 }
 
-// outputFolder checks that files can be written where they shall go, before anything is computed.
+// CheckOutputDir creates the output directory if necessary and checks that it is writable. Commands
+// call it before they submit any work.
 func CheckOutputDir(name string) error {
 	if name == "-" || name == "" {
-		return core.Usagef("--split files writes a file for each: name a folder with --output")
+		return core.Usagef("--split files writes one output file per input file: specify a directory with --output")
 	}
 	if err := os.MkdirAll(name, 0o755); err != nil {
 		return err

@@ -14,17 +14,17 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// PipelineCommand returns "shardy pipeline".
 func PipelineCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "pipeline", Short: "Submit, follow and read pipelines"}
+	c := &cobra.Command{Use: "pipeline", Short: "Submit and manage pipelines"}
 	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a))
 	return c
 }
 
 func pipelineSubmit(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "submit FILE", Short: "Submit a pipeline from a JSON SubmitPipelineRequest (see the schema)", Args: cobra.ExactArgs(1),
-		Long: "Submit a pipeline from a file with a SubmitPipelineRequest in protobuf's JSON form (bytes are base64).\n" +
-			"For one module over one file, shardy run does all of it.",
+		Use: "submit FILE", Short: "Submit a pipeline that is defined in a JSON file", Args: cobra.ExactArgs(1),
+		Long:    "Submit a pipeline. FILE contains a SubmitPipelineRequest in protobuf JSON format (bytes are base64).\n" + "To run one module over one input, use \"shardy run\" instead.",
 		Example: "  shardy pipeline submit pipeline.json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			data, err := a.ReadInput(args[0], MaxInput)
@@ -84,8 +84,8 @@ func pipelineList(a *core.App) *cobra.Command {
 		}),
 	}
 	p.AddFlags(c)
-	c.Flags().StringVar(&state, "state", "", "running, completed, failed or cancelled")
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's")
+	c.Flags().StringVar(&state, "state", "", "filter by state: running, completed, failed or cancelled")
+	c.Flags().StringVar(&tenant, "tenant", "", "filter by tenant")
 	return c
 }
 
@@ -110,7 +110,7 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 
 func pipelineWatch(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "watch PIPELINE", Short: "Follow a pipeline until it has ended", Args: cobra.ExactArgs(1),
+		Use: "watch PIPELINE", Short: "Follow a pipeline until it ends", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline watch 01k9x2 --timeout 10m",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
 			return followPipeline(ctx, a, api, id, func(p *operatorv1.Pipeline) error {
@@ -123,20 +123,21 @@ func pipelineWatch(a *core.App) *cobra.Command {
 	}
 }
 
-// followPipeline shows every state of a pipeline until it has ended. Every end but completion is an error.
+// followPipeline calls show with each new state of a pipeline until the pipeline ends. It returns
+// an error unless the pipeline completed.
 func followPipeline(ctx context.Context, a *core.App, api *core.Client, id string, show func(*operatorv1.Pipeline) error) error {
 	var last *operatorv1.Pipeline
 	err := core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchPipelineResponse], error) {
 		return api.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
 	}, func(res *operatorv1.WatchPipelineResponse) (bool, error) {
 		if last != nil && proto.Equal(last, res.Pipeline) {
-			return false, nil // the stream only says that it lives
+			return false, nil // heartbeat
 		}
 		last = res.Pipeline
 		return last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING, show(last)
 	})
 	if err == nil && last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-		err = core.Exitf(core.ExitFailed, "pipeline %s is %s: %s", id, core.EnumName(last.GetState()), last.GetDetail())
+		err = core.Exitf(core.ExitFailed, "pipeline %s did not complete (%s): %s", id, core.EnumName(last.GetState()), last.GetDetail())
 	}
 	return err
 }
@@ -144,7 +145,7 @@ func followPipeline(ctx context.Context, a *core.App, api *core.Client, id strin
 func pipelineCancel(a *core.App) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
-		Use: "cancel PIPELINE", Short: "Stop a pipeline and its open jobs for good", Args: cobra.ExactArgs(1),
+		Use: "cancel PIPELINE", Short: "Cancel a pipeline and its open jobs permanently", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline cancel 01k9x2 --reason 'wrong model' --yes",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
 			if err := a.Confirm("cancel pipeline %s and its open jobs", id); err != nil {
@@ -154,15 +155,15 @@ func pipelineCancel(a *core.App) *cobra.Command {
 			return ReportDone(a, err, id, "cancelled")
 		}),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "why, for the record")
+	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	return c
 }
 
 func pipelineOutput(a *core.App) *cobra.Command {
 	var to string
 	c := &cobra.Command{
-		Use: "output PIPELINE", Short: "Download the outputs of the last stage, joined", Args: cobra.ExactArgs(1),
-		Example: "  shardy pipeline output 01k9x2 --output picture.raw",
+		Use: "output PIPELINE", Short: "Download the concatenated outputs of the last stage", Args: cobra.ExactArgs(1),
+		Example: "  shardy pipeline output 01k9x2 --output image.raw",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
 			_, err := downloadOutput(ctx, a, api, id, to)
 			return err
@@ -172,12 +173,14 @@ func pipelineOutput(a *core.App) *cobra.Command {
 	return c
 }
 
-// outputs writes what the last stage of a pipeline gave, in the order of its chunks.
+// WriteOutputs writes the outputs of a pipeline's last stage in chunk order and returns their total
+// size.
 func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer) (uint64, error) {
 	return streamOutputs(ctx, a, api, id, to, (*operatorv1.DownloadOutputResponse).GetData)
 }
 
-// outputsOf does so for who wants to see each message. After a break it asks for the rest.
+// streamOutputs is like [WriteOutputs] but calls data to extract the bytes from each message. After
+// a reconnection it requests only the remaining bytes.
 func streamOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer, data func(*operatorv1.DownloadOutputResponse) []byte) (uint64, error) {
 	counter := &countingWriter{Writer: to}
 	return core.Download(ctx, a, api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
@@ -185,7 +188,7 @@ func streamOutputs(ctx context.Context, a *core.App, api *core.Client, id string
 	}, data)
 }
 
-// arrived counts what was written.
+// countingWriter counts the bytes written through it.
 type countingWriter struct {
 	io.Writer
 	n uint64
@@ -197,7 +200,8 @@ func (c *countingWriter) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// download writes a pipeline's output and returns its size.
+// downloadOutput writes a pipeline's output to the named file, or to stdout for "-", and returns
+// its size.
 func downloadOutput(ctx context.Context, a *core.App, api *core.Client, id, to string) (size uint64, err error) {
 	out, err := a.OpenOutput(ctx, to)
 	if err != nil {
@@ -206,7 +210,7 @@ func downloadOutput(ctx context.Context, a *core.App, api *core.Client, id, to s
 	size, err = WriteOutputs(ctx, a, api, id, out)
 	err = out.Finish(err)
 	if s, ok := out.Writer.(*core.TerminalWriter); ok && s.Suppressed {
-		a.Logf("  it is kept:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
+		a.Logf("  to download it:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
 	}
 	return size, err
 }

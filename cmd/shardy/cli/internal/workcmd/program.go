@@ -19,29 +19,34 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// programFuel is what a chunk may use when a program is run and --fuel says nothing: some ten seconds.
+// ProgramFuel is the default fuel limit per chunk for WASI programs. It corresponds to roughly ten
+// seconds.
 const ProgramFuel = 100_000_000_000
 
-// programFlags are what an ordinary program is started with. They become part of the module.
+// ProgramFlags are the flags that configure a WASI program. Their values become part of the module.
 type ProgramFlags struct {
 	args, env, data []string
 	memory          uint64
 	lenient         bool
 
-	embedAll   bool   // small and large files of --data alike become part of the module
-	SharedData Chunks // what else belongs to the module once bind has returned: data that its chunks share
+	embedAll bool // embed all --data files in the module, even large ones
+	// SharedData holds the parts of the large --data files, which all chunks share. It is complete
+	// when BindProgram returns.
+	SharedData Chunks
 }
 
+// AddFlags adds the flags to c.
 func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVar(&p.args, "arg", nil, "argument of a program, may be repeated")
-	f.StringArrayVar(&p.env, "env", nil, "NAME=VALUE that a program finds in its environment, may be repeated")
-	f.StringArrayVar(&p.data, "data", nil, "NAME=FILE: a file that a program can read as /data/NAME, or that fills a kernel's buffer NAME for all chunks; may be repeated")
-	f.BoolVar(&p.lenient, "lenient", false, "take a program that could use the network or change files: such calls fail when they are made")
-	f.Uint64Var(&p.memory, "memory", 0, "memory of a program, chunk and output included, in MiB (0: 64, or more if it begins with more)")
+	f.StringArrayVar(&p.args, "arg", nil, "command-line argument for a WASI program (repeatable)")
+	f.StringArrayVar(&p.env, "env", nil, "environment variable for a WASI program, as NAME=VALUE (repeatable)")
+	f.StringArrayVar(&p.data, "data", nil, "file for all chunks, as NAME=FILE: a program reads it at /data/NAME, and a kernel in its buffer NAME (repeatable)")
+	f.BoolVar(&p.lenient, "lenient", false, "accept a program that contains network or file-modifying calls; such calls fail at run time")
+	f.Uint64Var(&p.memory, "memory", 0, "memory of a WASI program, including its chunk and output, in MiB (0 for 64, or more if its initial memory is larger)")
 }
 
-// bind writes the flags into a program. Modules have no use for them.
+// BindProgram embeds the values of the flags in a WASI program and returns the result. It returns
+// module unchanged if no flag is set, and an error if one is set but module is not a program.
 func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]byte, error) {
 	for _, e := range p.env {
 		if name, _, ok := strings.Cut(e, "="); !ok || name == "" {
@@ -49,14 +54,14 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 		}
 	}
 	if p.memory > link.MaxMemory>>20 {
-		return nil, core.Usagef("--memory %d: at most %d MiB", p.memory, link.MaxMemory>>20)
+		return nil, core.Usagef("--memory %d exceeds the maximum of %d MiB", p.memory, link.MaxMemory>>20)
 	}
 	s := link.Settings{Args: p.args, Env: p.env, Memory: p.memory << 20, Lenient: p.lenient}
 	if s.Empty() && len(p.data) == 0 {
 		return module, nil
 	}
 	if !link.IsProgram(module) {
-		return nil, core.Usagef("%s is no program: --arg, --env, --data, --memory and --lenient are for commands of WASI", file)
+		return nil, core.Usagef("%s is not a WASI program: --arg, --env, --data, --memory and --lenient apply only to WASI programs", file)
 	}
 	if err := readDataFiles(a, p, &s, len(module)); err != nil {
 		return nil, err
@@ -68,7 +73,8 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 	return bound, nil
 }
 
-// Files of --data beyond leastShared are no part of the program: workers fetch them once, in blobs of partBytes.
+// A --data file larger than maxEmbeddedFile is not embedded in the program. It is uploaded as blobs
+// of up to PartBytes, which each worker fetches once.
 const (
 	maxEmbeddedFile = 1 << 20
 	PartBytes       = 16 << 20
@@ -93,19 +99,20 @@ func readDataFiles(a *core.App, p *ProgramFlags, s *link.Settings, program int) 
 		}
 		switch {
 		case embedded > link.MaxProgram:
-			return core.Usagef("--data %s: program and files have more than %s together", d, core.FormatBytes(link.MaxProgram))
+			return core.Usagef("--data %s: the program and its embedded files exceed %s in total", d, core.FormatBytes(link.MaxProgram))
 		case shared > job.MaxSharedBytes:
-			return core.Usagef("--data %s: the files have %s together, at most %s are supported",
+			return core.Usagef("--data %s: the large files total %s, but at most %s is supported",
 				d, core.FormatBytes(shared), core.FormatBytes(job.MaxSharedBytes))
 		case p.SharedData.Count() > job.MaxShared:
-			return core.Usagef("--data %s: more than %d large files", d, job.MaxShared)
+			return core.Usagef("--data %s: the large files have more than %d parts", d, job.MaxShared)
 		}
 		s.Files = append(s.Files, f)
 	}
 	return nil
 }
 
-// dataFile reads a small file. Of a large one it notes where its parts are.
+// readDataFile reads a --data file that is to be embedded. For a large file that is to be shared,
+// it returns the extents of its parts instead.
 func readDataFile(a *core.App, name, path string, embedAll bool) (f link.File, parts []extent, size uint64, err error) {
 	f.Name = name
 	in, err := openInput(a, path)
@@ -115,7 +122,7 @@ func readDataFile(a *core.App, name, path string, embedAll bool) (f link.File, p
 	size = uint64(in.Size)
 	switch {
 	case in.rest != nil:
-		return f, nil, 0, core.Usagef("%s is no file, and has more than %s: save it first", path, core.FormatBytes(MaxInput))
+		return f, nil, 0, core.Usagef("%s is not a regular file and exceeds %s: save it to a file first", path, core.FormatBytes(MaxInput))
 	case in.file == "":
 		f.Data = in.Data
 	case size <= maxEmbeddedFile || embedAll:
@@ -129,12 +136,14 @@ func readDataFile(a *core.App, name, path string, embedAll bool) (f link.File, p
 	return f, parts, size, err
 }
 
-// given is shared data as a sandbox wants it.
+// SharedData converts the parts of the shared data to the form that a local sandbox takes. It
+// returns nil if there are none.
 func SharedData(p *Chunks) *sandbox.Shared {
 	if p.Count() == 0 {
 		return nil
 	}
-	shared := &sandbox.Shared{Name: [32]byte{1}} // a sandbox here gets no other
+	// Any name will do, because a local sandbox receives only this shared data.
+	shared := &sandbox.Shared{Name: [32]byte{1}}
 	for i := range p.Count() {
 		shared.Size += uint64(p.Size(i))
 	}
@@ -150,8 +159,9 @@ func SharedData(p *Chunks) *sandbox.Shared {
 	return shared
 }
 
-// sayWhatProgramSaid runs a chunk that a program failed on here once more, because what it wrote to standard error does not
-// travel: the run is the same on every machine. It reports whether there was something to say.
+// reportProgramStderr reruns a failed chunk locally and prints the program's stderr, which workers
+// do not return. Execution is deterministic, so the local run fails in the same way. It reports
+// whether it printed anything.
 func reportProgramStderr(ctx context.Context, a *core.App, api *core.Client, b Batch, d *operatorv1.DeadLetter, dead *operatorv1.Job) bool {
 	if dead.GetDeadLetter().GetStatus() != eventv1.ResultStatus_RESULT_STATUS_TRAP || !link.IsProgram(b.Module) {
 		return false
@@ -183,9 +193,11 @@ func reportProgramStderr(ctx context.Context, a *core.App, api *core.Client, b B
 	return true
 }
 
-// maxErrorLines is how much of a program's standard error is shown: its beginning and its end.
+// maxErrorLines is the maximum number of lines of a program's stderr to show. Longer output loses
+// its middle.
 const maxErrorLines = 40
 
+// PrintStderr prints the captured stderr of a program, quoted and limited to [maxErrorLines].
 func PrintStderr(a *core.App, text string) {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	for i, l := range lines {
@@ -194,7 +206,7 @@ func PrintStderr(a *core.App, text string) {
 		case len(lines) <= maxErrorLines, i < maxErrorLines/2, i >= len(lines)-maxErrorLines/2:
 			a.Logf("  | %s", strings.ReplaceAll(strings.TrimRight(l, "\r"), "\t", "    "))
 		case i == maxErrorLines/2:
-			a.Logf("  | [%d lines]", len(lines)-maxErrorLines)
+			a.Logf("  | [%d lines omitted]", len(lines)-maxErrorLines)
 		}
 	}
 }

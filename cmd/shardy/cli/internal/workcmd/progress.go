@@ -10,19 +10,20 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// progress draws one line on a terminal, or a line now and then elsewhere.
+// progress displays the progress of a pipeline. On a terminal it redraws one line; otherwise it
+// prints a line periodically.
 type progress struct {
 	app   *core.App
 	bar   bool
 	begin time.Time
 
-	mu         sync.Mutex // of what follows: hints come from beside the watch
+	mu         sync.Mutex // mu guards the fields below, because hints arrive from another goroutine than updates.
 	last       *operatorv1.Pipeline
-	first      *operatorv1.Pipeline // of the stage: what the time that is left is told by
-	firstAt    time.Time            // when first was seen
+	first      *operatorv1.Pipeline // first update of the current stage, the baseline of the time estimate
+	firstAt    time.Time            // when first arrived
 	printedAt  time.Time
-	advancedAt time.Time // when it was last seen that a job had ended
-	lineOpen   bool      // the cursor stands in the line
+	advancedAt time.Time // when a chunk last settled or the stage changed
+	lineOpen   bool      // the progress line is on the terminal, without a final newline
 }
 
 func newProgress(a *core.App) *progress {
@@ -86,17 +87,18 @@ func (p *progress) interval() time.Duration {
 	return 2 * time.Second
 }
 
-// idle is for how long no job has ended. The clock in the line goes on meanwhile.
+// idle returns the time since the pipeline last advanced. It also redraws the line, so that the
+// elapsed time keeps counting.
 func (p *progress) idle() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.lineOpen {
-		_ = p.draw() // the watch meets the error too
+		_ = p.draw() // The next update reports any write error.
 	}
 	return time.Since(p.advancedAt)
 }
 
-// note says something above the line.
+// note prints a message above the progress line.
 func (p *progress) note(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,11 +107,11 @@ func (p *progress) note(text string) {
 	}
 	p.app.Logf("%s", text)
 	if p.lineOpen {
-		_ = p.draw() // as above
+		_ = p.draw() // The next update reports any write error.
 	}
 }
 
-// leave ends the line when nobody goes on with it.
+// finish terminates the progress line if it is still open.
 func (p *progress) finish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,18 +121,19 @@ func (p *progress) finish() {
 	}
 }
 
-// uploading says how far an upload is, when it takes longer than a moment: in one line on a terminal, else now and then.
+// uploadProgress displays the progress of an upload that takes more than two seconds. On a terminal
+// it redraws one line; otherwise it prints a line periodically.
 type uploadProgress struct {
 	app   *core.App
 	bar   bool
 	begin time.Time
-	total uint64 // bytes; 0: nobody knows
+	total uint64 // in bytes; 0 if unknown
 
-	mu        sync.Mutex // of what follows
-	skipped   uint64     // bytes that need not be sent
+	mu        sync.Mutex // guards the fields below
+	skipped   uint64     // bytes that did not need to be sent
 	sent      uint64
 	printedAt time.Time
-	lineOpen  bool // the cursor stands in the line
+	lineOpen  bool // the progress line is on the terminal, without a final newline
 }
 
 func newUploadProgress(a *core.App) *uploadProgress {
@@ -157,7 +160,7 @@ func (p *uploadProgress) add(n uint64, skipped bool) {
 	done := p.skipped + p.sent
 	text := fmt.Sprintf("sent %s of %s%s", core.FormatBytes(done), core.FormatBytes(p.total), estimateText(took, p.sent, p.total-min(done, p.total)))
 	if p.total == 0 {
-		text = fmt.Sprintf("sent %s, %s a second", core.FormatBytes(done), core.FormatBytes(uint64(float64(done)/took.Seconds())))
+		text = fmt.Sprintf("sent %s, %s/s", core.FormatBytes(done), core.FormatBytes(uint64(float64(done)/took.Seconds())))
 	}
 	if !p.bar {
 		p.app.Logf("%s", text)
@@ -167,7 +170,7 @@ func (p *uploadProgress) add(n uint64, skipped bool) {
 	fmt.Fprintf(p.app.Err, "\r\x1b[K%s", text)
 }
 
-// leave takes the line away.
+// finish erases the progress line.
 func (p *uploadProgress) finish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -177,14 +180,15 @@ func (p *uploadProgress) finish() {
 	}
 }
 
-// remaining says how long the rest will take if it goes on as before; nothing before that can be told.
+// estimateText returns a suffix that estimates the remaining time at the rate so far. It returns ""
+// if nothing is left or it is too early to estimate.
 func estimateText(took time.Duration, done, left uint64) string {
 	if done == 0 || left == 0 || took < 2*time.Second {
 		return ""
 	}
 	estimate := time.Duration(float64(took) * min(float64(left)/float64(done), 1e6))
 	if estimate > 10*time.Minute {
-		return ", some " + strings.TrimSuffix(estimate.Round(time.Minute).String(), "0s") + " left"
+		return ", about " + strings.TrimSuffix(estimate.Round(time.Minute).String(), "0s") + " left"
 	}
-	return ", some " + estimate.Round(time.Second).String() + " left"
+	return ", about " + estimate.Round(time.Second).String() + " left"
 }

@@ -11,10 +11,10 @@ func TestEstimateText(t *testing.T) {
 		done, left uint64
 		want       string
 	}{
-		{10 * time.Second, 10, 30, ", some 30s left"},
-		{time.Minute, 1, 100, ", some 1h40m left"},
-		{time.Minute, 1, 12, ", some 12m left"},
-		{time.Second, 10, 30, ""}, // too early to tell
+		{10 * time.Second, 10, 30, ", about 30s left"},
+		{time.Minute, 1, 100, ", about 1h40m left"},
+		{time.Minute, 1, 12, ", about 12m left"},
+		{time.Second, 10, 30, ""}, // too early to estimate
 		{time.Minute, 0, 30, ""},
 		{time.Minute, 30, 0, ""},
 	} {

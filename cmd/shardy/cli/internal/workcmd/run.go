@@ -18,14 +18,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// stageWork is what the jobs of a stage need.
+// StageWork describes the module and the resources of one pipeline stage.
 type StageWork struct {
 	Module       []byte
-	Shared       [][]byte // data beside it
+	Shared       [][]byte // data that all chunks of the stage share
 	Fuel, Memory uint64
 }
 
-// laterStages admits the modules of all stages but the first, and says what they are to the pipeline.
+// prepareLaterStages admits the modules and uploads the shared data of all stages after the first,
+// and returns their specs.
 func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
 	for i, w := range b.LaterStages {
 		admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
@@ -46,6 +47,7 @@ func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Ba
 	return all, nil
 }
 
+// RunFlags are the flags of "shardy run".
 type RunFlags struct {
 	WorkFlags
 	ProgramFlags
@@ -57,18 +59,15 @@ type RunFlags struct {
 	failures              uint32
 	Name                  string
 	detach                bool
-	Changed               func(flag string) bool // on the command line
+	Changed               func(flag string) bool // reports whether a flag was set on the command line
 }
 
+// RunCommand returns "shardy run".
 func RunCommand(a *core.App) *cobra.Command {
 	var f RunFlags
 	c := &cobra.Command{
-		Use: "run MODULE", Short: "Run a program, a module or a kernel over a file, cut into chunks", Args: cobra.ExactArgs(1),
-		Long: "Run admits the module, cuts the input into chunks, has each chunk computed and verified, and writes the\n" +
-			"outputs one after the other. Progress goes to stderr.\n\n" +
-			"An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and\n" +
-			"writes its result to standard output. A kernel (WGSL) takes as much at a time as its buffers hold.\n\n" +
-			"With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.",
+		Use: "run MODULE", Short: "Run a program, module or GPU kernel over an input split into chunks", Args: cobra.ExactArgs(1),
+		Long: "Admit the module, split the input into chunks, have workers compute and verify each chunk, and write the\n" + "outputs in order. Progress is printed to stderr.\n\n" + "An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and\n" + "writes its result to standard output. For a WGSL kernel, the size of its buffers determines the chunk size.\n\n" + "With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.",
 		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
 			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
@@ -79,23 +78,23 @@ func RunCommand(a *core.App) *cobra.Command {
 			return run(ctx, a, api, args[0], &f)
 		}),
 	}
-	c.Flags().StringVar(&f.Input, "input", "-", "file to compute over, - for stdin")
+	c.Flags().StringVar(&f.Input, "input", "-", "input file, or directory with --split files; - for stdin")
 	core.OutputFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout")
-	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "bytes of a chunk (0: the whole input is one, or as --split has it)")
-	c.Flags().StringVar(&f.split, "split", "", "where to cut: lines; csv, whose header goes to every chunk; bytes=N; files of a folder")
+	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "chunk size in bytes (0 for a single chunk, or for an automatic size with --split)")
+	c.Flags().StringVar(&f.split, "split", "", "how to split the input: lines; csv (repeats the header in each chunk); bytes=N; or files (one chunk per file in a directory)")
 	f.csv.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
-	c.Flags().StringVar(&f.canary, "canary", "", "file with an input for the module's trial (default: the first chunk, up to 64 KiB)")
-	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "failed chunks to tolerate")
-	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file)")
-	c.Flags().BoolVar(&f.detach, "detach", false, "print the pipeline's id and do not wait")
+	c.Flags().StringVar(&f.canary, "canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
+	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "number of failed chunks to tolerate")
+	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
+	c.Flags().BoolVar(&f.detach, "detach", false, "print the pipeline's ID and exit without waiting")
 	f.WorkFlags.AddFlags(c)
 	f.ProgramFlags.AddFlags(c)
 	f.Changed = c.Flags().Changed
 	return c
 }
 
-// ran is what run prints with --json.
+// RunResult is the output of "shardy run --json".
 type RunResult struct {
 	ID          string   `json:"id"`
 	Module      string   `json:"module"`
@@ -104,21 +103,22 @@ type RunResult struct {
 	InputBytes  int      `json:"input_bytes"`
 	OutputBytes uint64   `json:"output_bytes"`
 	Output      string   `json:"output"`
-	Notes       []string `json:"notes,omitempty"` // what was left out of the input, or changed in it
+	Notes       []string `json:"notes,omitempty"` // messages about input that was skipped or changed
 }
 
-// batch is a module and the chunks that it is to compute.
+// A Batch is a module together with the chunks to run it on.
 type Batch struct {
 	Title          string
-	File           string // of the module
+	File           string // path of the module
 	Module, Canary []byte
-	program        bool   // the module is the user's own WASI program
-	SharedData     Chunks // that all chunks need beside the module
+	program        bool   // whether the module is the user's own WASI program
+	SharedData     Chunks // data that all chunks share
 	LaterStages    []StageWork
 	Chunks
 }
 
-// chunkName says which chunk a person has to look at.
+// chunkName identifies chunk i in messages, by its file name if it has one and otherwise by its
+// index.
 func (b Batch) chunkName(i uint32) string {
 	if int64(i) < int64(len(b.Names)) {
 		return b.Names[i]
@@ -128,10 +128,10 @@ func (b Batch) chunkName(i uint32) string {
 
 func run(ctx context.Context, a *core.App, api *core.Client, file string, f *RunFlags) error {
 	if a.JSON && !f.detach && (f.Output == "-" || f.Output == "") {
-		return core.Usagef("with --json the output needs a file: --output F")
+		return core.Usagef("--json uses stdout: specify a file for the output with --output")
 	}
 	if f.Input == "-" && f.canary == "-" {
-		return core.Usagef("--input and --canary cannot both read stdin: name a file for one of them")
+		return core.Usagef("--input and --canary cannot both read stdin: specify a file for one of them")
 	}
 	b, err := readBatch(a, file, f)
 	if err != nil {
@@ -162,7 +162,7 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 		done.OutputBytes, err = downloadOutput(ctx, a, api, done.ID, f.Output)
 	}
 	if err != nil {
-		a.Logf("the output is kept: %s", CommandLine(a, "pipeline output %s -o FILE", done.ID))
+		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", done.ID))
 		return err
 	}
 	if a.JSON {
@@ -171,7 +171,8 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 	return nil
 }
 
-// outputReady finds out before anything is computed that there is no room for the output.
+// checkOutputSpace writes and removes a 64 KiB file where the output will go, so that a full or
+// read-only file system is reported before any work is submitted.
 func checkOutputSpace(name string, isDir bool) error {
 	dir := name
 	if isDir {
@@ -204,7 +205,7 @@ func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
 	if b.Module, err = a.ReadInput(file, MaxModule); err != nil {
 		return b, err
 	}
-	chunk := 0 // of a kernel
+	chunk := 0 // size that a kernel requires; 0 for other modules
 	if kernel.Is(b.Module) {
 		if chunk, err = applyKernelDefaults(a, file, b.Module, f); err != nil {
 			return b, err
@@ -239,18 +240,21 @@ func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
 	return b, nil
 }
 
-// suit asks for the fuel and the memory that a program needs, where the flags say nothing.
+// applyProgramDefaults sets the fuel and minimum memory that a WASI program needs, unless flags set
+// them.
 func (f *RunFlags) applyProgramDefaults(program []byte) {
 	if !f.Changed("fuel") {
 		f.Fuel = ProgramFuel
 	}
 	memory, err := link.Memory(program)
-	if err == nil && memory > 64<<20 && !f.Changed("min-memory") { // every worker has 64 MiB; admission tells the error
+	// Every worker has at least 64 MiB. Module validation reports any error later.
+	if err == nil && memory > 64<<20 && !f.Changed("min-memory") {
 		f.WorkFlags.Memory = memory
 	}
 }
 
-// compute admits the module, submits the chunks and waits until they are verified, unless --detach says not to.
+// Compute admits the module and submits the chunks as a pipeline. Unless --detach is set, it waits
+// for the pipeline to end.
 func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (done RunResult, err error) {
 	admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
 	if err != nil {
@@ -271,7 +275,8 @@ func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *Run
 	return done, awaitPipeline(ctx, a, api, &done, b)
 }
 
-// await shows how a pipeline goes, why it waits, and what became of it.
+// awaitPipeline waits for a pipeline to end. It displays progress, explains long waits, and reports
+// the cause of a failure.
 func awaitPipeline(ctx context.Context, a *core.App, api *core.Client, done *RunResult, b Batch) error {
 	bar := newProgress(a)
 	stop := startExplainingWaits(ctx, a, api, waitTarget{
@@ -286,7 +291,8 @@ func awaitPipeline(ctx context.Context, a *core.App, api *core.Client, done *Run
 	bar.finish()
 	switch {
 	case err == nil || a.JSON:
-	case ctx.Err() != nil || core.ExitCode(err) == core.ExitTimeout: // the orchestrator may end the watch first
+	// The orchestrator may report the deadline before ctx expires.
+	case ctx.Err() != nil || core.ExitCode(err) == core.ExitTimeout:
 		reportStillRunning(a, done.ID)
 	case state == operatorv1.PipelineState_PIPELINE_STATE_FAILED:
 		reportFailure(ctx, a, api, done.ID, b)
@@ -301,7 +307,7 @@ func printRun(a *core.App, r RunResult) error {
 	return a.PrintLine("%s", r.ID)
 }
 
-// submitRun stores the chunks and submits the pipeline.
+// submitRun uploads the chunks and submits the pipeline.
 func submitRun(ctx context.Context, a *core.App, api *core.Client, module []byte, b Batch, f *RunFlags, done *RunResult) error {
 	work, err := f.spec(module)
 	if err != nil {

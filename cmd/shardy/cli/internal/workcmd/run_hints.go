@@ -15,7 +15,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// command is a command line that reaches the orchestrator that this one spoke to.
+// CommandLine returns a shardy command line to suggest to the user. It repeats the --context and
+// --address of this invocation, so that the command reaches the same orchestrator.
 func CommandLine(a *core.App, format string, args ...any) string {
 	line := "shardy "
 	if a.Flags.Context != "" {
@@ -27,17 +28,19 @@ func CommandLine(a *core.App, format string, args ...any) string {
 	return line + fmt.Sprintf(format, args...)
 }
 
-// hintAfter is how long nothing may move before run says why.
+// hintDelay is how long work may make no progress before the command explains why.
 const hintDelay = 2 * time.Second
 
-// waiting is something that a person waits for.
+// A waitTarget is a job or pipeline that the user is waiting for.
 type waitTarget struct {
-	idle func() time.Duration         // for how long nothing has moved
-	job  func(context.Context) string // an open one; empty when there is none
+	idle func() time.Duration         // returns the time since the last progress
+	job  func(context.Context) string // returns the ID of an open job, or "" if there is none
 	note func(line string)
 }
 
-// explainWaits says why nothing moves, after two seconds and then ever more rarely, and the same reason once.
+// explainWaits prints why the work is making no progress, until ctx ends. It first checks after
+// [hintDelay] and then at doubling intervals. It does not print the same explanation twice in a
+// row.
 func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarget) {
 	tick := time.NewTicker(hintDelay / 4)
 	defer tick.Stop()
@@ -63,10 +66,10 @@ func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarg
 		}
 		explanation, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})
 		if err != nil {
-			continue // the watch itself says what is wrong
+			continue // The watch reports connection problems itself.
 		}
 		lines := []string{waitLine(explanation.Lines)}
-		if strings.HasSuffix(lines[0], "worker is connected") { // none at all, or none of the tier
+		if strings.HasSuffix(lines[0], "worker is connected") { // This matches both "no worker" and "no tier N worker".
 			lines = append(lines, "  "+workerHint(ctx, a, api))
 		}
 		if lines[0] == "" || slices.Equal(lines, previous) {
@@ -79,24 +82,26 @@ func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarg
 	}
 }
 
-// howToGetWorkers tells of those that are being tested, or how to start one.
+// workerHint returns a message about the workers that are being benchmarked or, if there are none,
+// about how to start one.
 func workerHint(ctx context.Context, a *core.App, api *core.Client) string {
 	res, err := api.ListWorkers(ctx, &operatorv1.ListWorkersRequest{PageSize: 1, Counts: true})
-	if err == nil { // a client may not be told
+	if err == nil { // The token's role may not be allowed to list workers.
 		for _, c := range res.Counts {
 			if c.Tier == 0 && c.State == "connected" && c.Count > 0 {
-				return phrase.Count(int64(c.Count), "worker") + " being tested: it takes some seconds"
+				return phrase.Count(int64(c.Count), "worker") + " being benchmarked; this takes a few seconds"
 			}
 		}
 	}
 	r, err := a.ResolveSettings()
 	if err != nil {
-		return "start one with shardy worker"
+		return "to start one, run: shardy worker"
 	}
-	return "start one: shardy worker --server " + r.Address.Value
+	return "to start one, run: shardy worker --server " + r.Address.Value
 }
 
-// beside runs explainWaits until the returned function is called. With --json nobody reads it.
+// startExplainingWaits runs explainWaits in the background until stop is called. It does nothing
+// with --json, which suppresses the explanations.
 func startExplainingWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarget) (stop func()) {
 	if a.JSON {
 		return func() {}
@@ -110,12 +115,12 @@ func startExplainingWaits(ctx context.Context, a *core.App, api *core.Client, w 
 	}
 }
 
-// sayWhoIsMissing tells before anything is sent that nobody who is connected could take the work: it would wait, and a person
-// with it.
+// warnIfNoWorkerFits warns, before the upload, if the work would have to wait because no connected
+// worker has enough memory or accepts the largest chunk.
 func warnIfNoWorkerFits(ctx context.Context, a *core.App, api *core.Client, work *eventv1.JobSpec, largest int) {
 	status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil || a.JSON {
-		return // the next call says what is wrong
+		return // The next call reports any connection problem.
 	}
 	memory, input := uint64(0), uint64(0)
 	for _, t := range status.Workers {
@@ -127,17 +132,17 @@ func warnIfNoWorkerFits(ctx context.Context, a *core.App, api *core.Client, work
 		}
 	}
 	switch {
-	case memory == 0: // nobody is there: what the work waits for is told soon
+	case memory == 0: // No eligible worker is connected; explainWaits reports that shortly.
 	case memory < work.MinMemoryBytes:
-		a.Logf("a chunk needs %s of memory, and no connected worker has more than %s: the work will wait for one that does",
+		a.Logf("a chunk needs %s of memory, but no connected worker has more than %s: the work will wait for a larger worker",
 			core.FormatBytes(work.MinMemoryBytes), core.FormatBytes(memory))
 	case input < uint64(largest):
-		a.Logf("a chunk has %s, and no connected worker takes more than %s: the work will wait for one that does, unless you cut it smaller",
+		a.Logf("a chunk is %s, but no connected worker accepts more than %s: the work will wait for a larger worker unless you use smaller chunks",
 			core.FormatBytes(uint64(largest)), core.FormatBytes(input))
 	}
 }
 
-// openJob returns a job of the pipeline that has not ended.
+// findOpenJob returns the ID of an open job of the pipeline, or "" if it finds none.
 func findOpenJob(ctx context.Context, c *core.Client, pipeline string) string {
 	res, err := c.ListJobs(ctx, &operatorv1.ListJobsRequest{Pipeline: pipeline, State: operatorv1.JobState_JOB_STATE_OPEN, PageSize: 1})
 	if err != nil || len(res.Jobs) == 0 {
@@ -146,7 +151,9 @@ func findOpenJob(ctx context.Context, c *core.Client, pipeline string) string {
 	return res.Jobs[0].Id
 }
 
-// waitLine is the part of a job's story that says what is waited for, or who is at it.
+// waitLine selects, from the explanation of a job, the line that says what the job is waiting for
+// or which worker is computing it. It matches the wording of the orchestrator's ExplainJob
+// response.
 func waitLine(lines []string) string {
 	for _, l := range lines {
 		if strings.HasPrefix(l, "waiting for ") || strings.HasPrefix(l, "the event log is away") {
@@ -161,15 +168,17 @@ func waitLine(lines []string) string {
 	return ""
 }
 
-// sayWhatGoesOn tells whoever stops watching that the work does not stop.
+// reportStillRunning tells a user who stopped waiting that the pipeline continues, and how to
+// manage it.
 func reportStillRunning(a *core.App, id string) {
-	a.Logf("the pipeline goes on without this command")
+	a.Logf("the pipeline continues to run on the orchestrator")
 	a.Logf("  follow it:       %s", CommandLine(a, "pipeline watch %s", id))
 	a.Logf("  get its output:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
-	a.Logf("  stop it:         %s", CommandLine(a, "pipeline cancel %s", id))
+	a.Logf("  cancel it:       %s", CommandLine(a, "pipeline cancel %s", id))
 }
 
-// lostJob waits for the first dead letter of a pipeline that failed: the lists are a moment behind the news.
+// findDeadLetter returns a dead letter of a failed pipeline and its job, or nil for both. It polls
+// for up to [hintDelay], because the read model lags slightly behind the watch.
 func findDeadLetter(ctx context.Context, api *core.Client, id string) (*operatorv1.DeadLetter, *operatorv1.Job) {
 	ctx, cancel := context.WithTimeout(ctx, hintDelay)
 	defer cancel()
@@ -193,8 +202,8 @@ func findDeadLetter(ctx context.Context, api *core.Client, id string) (*operator
 	}
 }
 
-// sayWhatFailed names what a pipeline died of and the command that goes on. It cannot be mended: a pipeline that has failed
-// takes no more results, but the same work can be submitted again.
+// reportFailure prints why a pipeline failed and suggests the next commands. A failed pipeline
+// accepts no further results, so it cannot be repaired; the user has to submit the work again.
 func reportFailure(ctx context.Context, a *core.App, api *core.Client, id string, b Batch) {
 	d, job := findDeadLetter(ctx, api, id)
 	if d == nil {
@@ -213,21 +222,22 @@ func reportFailure(ctx context.Context, a *core.App, api *core.Client, id string
 	}
 }
 
-// failureText says what a lost job of a pipeline died of, and what to do about it.
+// failureText returns a summary of why a pipeline's job was dead-lettered, and the suggested next
+// steps.
 func failureText(d *operatorv1.DeadLetter, job *operatorv1.Job, module string) (summary string, steps []string) {
 	describe := "dlq describe " + d.Id
 	switch job.GetDeadLetter().GetStatus() {
 	case eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
 		fuel := job.GetSpec().GetFuelLimit()
-		return fmt.Sprintf("chunk %d ran out of fuel: %d were not enough", d.Chunk, fuel),
-			[]string{fmt.Sprintf("run it again with more, for example --fuel %d", max(10*fuel, fuel)), describe}
+		return fmt.Sprintf("chunk %d ran out of fuel at the limit of %d", d.Chunk, fuel),
+			[]string{fmt.Sprintf("run it again with a higher limit, for example --fuel %d", max(10*fuel, fuel)), describe}
 	case eventv1.ResultStatus_RESULT_STATUS_TRAP, eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT:
 		cause := "the module trapped"
 		if job.DeadLetter.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT {
 			cause = "the module returned no valid output"
 		}
-		return fmt.Sprintf("%s on chunk %d; to see it here:", cause, d.Chunk),
+		return fmt.Sprintf("%s on chunk %d; to reproduce this locally:", cause, d.Chunk),
 			[]string{"dlq payload " + d.Id + " -o chunk.bin", "shardy wasm run " + module + " --input chunk.bin"}
 	}
-	return fmt.Sprintf("chunk %d was lost: %s, %s", d.Chunk, core.EnumName(d.Reason), d.Detail), []string{describe}
+	return fmt.Sprintf("chunk %d was dead-lettered: %s, %s", d.Chunk, core.EnumName(d.Reason), d.Detail), []string{describe}
 }

@@ -13,35 +13,41 @@ import (
 )
 
 const (
-	MaxChunks       = 100_000
-	minDefaultChunk = 64 << 10  // bytes of a chunk of lines, when nobody says how large it shall be
-	maxDefaultChunk = 512 << 10 // what the slowest worker of tier 1 is offered
+	MaxChunks       = 100_000   // per pipeline
+	minDefaultChunk = 64 << 10  // lower bound of the automatic size of text chunks, in bytes
+	maxDefaultChunk = 512 << 10 // upper bound, which is the largest input offered to the slowest tier 1 worker
 )
 
-// pieces is what an input was cut into: chunks in memory, or places from which they are read when they are needed.
+// Chunks is an input that has been split. The chunks come from exactly one source: a pipe,
+// InMemory, extents that are read on demand, or Load.
 type Chunks struct {
-	pipe     *pipe // gives the chunks one after the other, in place of all that follows
+	pipe     *pipe // if set, yields the chunks sequentially and the other sources are unused
 	InMemory [][]byte
-	Names    []string // of the files that the chunks are, relative to their folder; nil: one input was cut
+	Names    []string // file of each chunk, relative to the input directory; nil unless a directory was split
 	extents  []extent
-	data     []byte         // that places without a file are in
-	scanner  *split.Scanner // that found the places, and adds the header to each; nil: they are chunks as they are
-	notes    []string       // what was left out of the input, or is changed in it
-	Sizes    []int          // of chunks that are made when they are needed
-	Load     func(i int) ([]byte, error)
+	data     []byte // content of the extents that have no file
+	// scanner found the extents and adds the header to each chunk. If it is nil, the extents are
+	// used unchanged.
+	scanner *split.Scanner
+	notes   []string // messages about input that was skipped or changed
+	Sizes   []int    // sizes of the chunks that Load produces on demand
+	Load    func(i int) ([]byte, error)
 }
 
-// place is where a chunk lies.
+// An extent is the location of a chunk in a file or in memory.
 type extent struct {
-	file    string // empty: in memory
-	offset  int64
-	size    int
-	modTime int64 // when the file was changed last, in nanoseconds: it must not change until it is sent
+	file   string // empty if the chunk is in memory
+	offset int64
+	size   int
+	// modTime is the file's modification time in Unix nanoseconds. It must not change until the
+	// chunk is uploaded.
+	modTime int64
 }
 
+// Count returns the number of chunks. It is 0 for a pipe, whose length is unknown.
 func (p *Chunks) Count() int { return len(p.InMemory) + len(p.extents) + len(p.Sizes) }
 
-// bytes is the size of a chunk.
+// Size returns the size of chunk i in bytes.
 func (p *Chunks) Size(i int) int {
 	if p.InMemory != nil {
 		return len(p.InMemory[i])
@@ -55,7 +61,7 @@ func (p *Chunks) Size(i int) int {
 	return p.extents[i].size
 }
 
-// largest is the size of the largest chunk, of a pipe that of the first.
+// largest returns the size of the largest chunk. For a pipe it returns the size of the first chunk.
 func (p *Chunks) largest() (n int) {
 	if p.pipe != nil {
 		return len(p.pipe.first)
@@ -66,7 +72,7 @@ func (p *Chunks) largest() (n int) {
 	return n
 }
 
-// chunk reads one.
+// Chunk returns the content of chunk i.
 func (p *Chunks) Chunk(i int) ([]byte, error) {
 	if p.InMemory != nil {
 		return p.InMemory[i], nil
@@ -99,12 +105,12 @@ func (p *Chunks) read(e extent) ([]byte, error) {
 	case n < e.size && !errors.Is(err, io.EOF):
 		return nil, err
 	case n < e.size || info.ModTime().UnixNano() != e.modTime:
-		return nil, core.Exitf(core.ExitFailed, "%s was changed while it was read, and nothing was submitted: copy it first, or pipe it into --input -", e.file)
+		return nil, core.Exitf(core.ExitFailed, "%s changed while it was being read, so nothing was submitted: copy it first, or pipe it into --input -", e.file)
 	}
 	return out, nil
 }
 
-// all gives every chunk's size and how to read it.
+// all yields the size of each chunk and a function that reads it.
 func (p *Chunks) all() iter.Seq2[int, func() ([]byte, error)] {
 	if p.pipe != nil {
 		return p.pipe.all()
@@ -118,16 +124,18 @@ func (p *Chunks) all() iter.Seq2[int, func() ([]byte, error)] {
 	}
 }
 
-// input is what is to be cut: a file that is read piece by piece, something in memory, or a pipe.
+// An Input is the data to split. It is a regular file that is read on demand, a buffer in memory,
+// or a pipe.
 type Input struct {
-	file    string // empty: data
+	file    string // empty if the content is in Data
 	Data    []byte
 	Size    int64
-	modTime int64     // of a file: when it was changed last
-	rest    io.Reader // of a pipe: what comes after data; nil: nothing does
+	modTime int64     // modification time of file, in Unix nanoseconds
+	rest    io.Reader // remainder of a pipe after Data; nil if Data is complete
 }
 
-// openInput looks at a file. Of what is none, as standard input, it reads the beginning, which may be all.
+// openInput opens the named input, or stdin for "-". It only examines a regular file. From any
+// other file it reads the beginning, which may be all of it.
 func openInput(a *core.App, name string) (in Input, err error) {
 	if err := a.DeclareInput(name); err != nil {
 		return in, err
@@ -143,17 +151,18 @@ func openInput(a *core.App, name string) (in Input, err error) {
 			return in, errors.Join(err, f.Close())
 		}
 		if info.IsDir() {
-			return in, errors.Join(core.Usagef("%s is a directory: name a file, or use --input with --split files", name), f.Close())
+			return in, errors.Join(core.Usagef("%s is a directory: specify a file, or use --input with --split files", name), f.Close())
 		}
 		if info.Mode().IsRegular() {
 			return Input{file: name, Size: info.Size(), modTime: info.ModTime().UnixNano()}, f.Close()
 		}
-		r = f // open until the end: whoever writes into a pipe would notice
+		r = f // f stays open until the command exits, because closing a pipe would affect its writer.
 	}
 	return readStream(r)
 }
 
-// readStream reads as much of a stream as one chunk may hold, which may be all of it.
+// readStream reads the beginning of r, up to one byte more than the maximum chunk size. It sets
+// rest if r may have more.
 func readStream(r io.Reader) (in Input, err error) {
 	in.Data, err = io.ReadAll(io.LimitReader(r, MaxInput+1))
 	if in.Size = int64(len(in.Data)); in.Size > MaxInput {
@@ -162,12 +171,12 @@ func readStream(r io.Reader) (in Input, err error) {
 	return in, err
 }
 
-// cut looks where the input can be cut as the flags say.
+// splitInput splits the input into chunks as the flags specify.
 func splitInput(a *core.App, f *RunFlags) (p Chunks, err error) {
 	mode, size := f.split, f.chunk
 	if n, ok := strings.CutPrefix(mode, "bytes="); ok {
 		if size, err = strconv.ParseUint(n, 10, 64); err != nil || size == 0 || f.chunk != 0 {
-			return p, core.Usagef("--split %s: want a number of bytes, and no --chunk-size", mode)
+			return p, core.Usagef("--split %s: want a positive number of bytes, and no --chunk-size", mode)
 		}
 		mode = ""
 	}
@@ -199,16 +208,17 @@ func splitInput(a *core.App, f *RunFlags) (p Chunks, err error) {
 	return in.CutText(size, text)
 }
 
-// cutBytes cuts anywhere; the last chunk may be shorter.
+// splitBytes splits the input into chunks of size bytes; the last one may be shorter. A size of 0
+// yields a single chunk.
 func (in Input) splitBytes(size uint64) (p Chunks, err error) {
 	if size == 0 {
 		size = uint64(max(in.Size, 1))
 	}
 	switch {
 	case size > MaxInput:
-		return p, core.Usagef("chunks of %s: the orchestrator takes at most %s, see --chunk-size", core.FormatBytes(size), core.FormatBytes(MaxInput))
+		return p, core.Usagef("a chunk of %s exceeds the orchestrator's limit of %s: set a smaller --chunk-size", core.FormatBytes(size), core.FormatBytes(MaxInput))
 	case uint64(in.Size)/size > MaxChunks:
-		return p, core.Usagef("--chunk-size %d makes more than 100,000 chunks", size)
+		return p, core.Usagef("--chunk-size %d would produce more than 100,000 chunks", size)
 	case in.Size == 0:
 		return p, core.Usagef("the input is empty")
 	}
@@ -219,25 +229,25 @@ func (in Input) splitBytes(size uint64) (p Chunks, err error) {
 	return p, nil
 }
 
-// readFolder makes a chunk of every file below a directory, in the order of their names.
+// splitDir makes one chunk of each file below dir, sorted by name.
 func splitDir(a *core.App, dir string, hidden bool) (p Chunks, err error) {
 	if info, err := os.Stat(dir); err == nil && !info.IsDir() {
-		return p, core.Usagef("--split files: %s is no folder", dir)
+		return p, core.Usagef("--split files: %s is not a directory", dir)
 	}
 	files, err := a.ListFiles(dir, hidden)
 	switch {
 	case err != nil:
 		return p, err
 	case len(files) == 0:
-		return p, core.Usagef("%s has no files", dir)
+		return p, core.Usagef("%s contains no files", dir)
 	case len(files) > MaxChunks:
-		return p, core.Usagef("%s has more than 100,000 files", dir)
+		return p, core.Usagef("%s contains more than 100,000 files", dir)
 	}
 	for _, f := range files {
 		if f.Info.Size() > MaxInput {
-			return p, core.Usagef("%s has %s: a chunk has at most %s", f.Path, core.FormatBytes(uint64(f.Info.Size())), core.FormatBytes(MaxInput))
+			return p, core.Usagef("%s is %s, which exceeds the maximum chunk size of %s", f.Path, core.FormatBytes(uint64(f.Info.Size())), core.FormatBytes(MaxInput))
 		}
-		opened, err := os.Open(f.Path) // an unreadable file is reported before the others are uploaded
+		opened, err := os.Open(f.Path) // Report an unreadable file before any other is uploaded.
 		if err != nil {
 			return p, err
 		}

@@ -10,18 +10,19 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-// pipe is an input that comes once, and whose size nobody knows. It is cut as a file of the same content is, up to 12 GiB; from
-// there on chunks grow, so that 100,000 suffice for long.
+// A pipe yields the chunks of an input of unknown size that can be read only once. Up to 12 GiB, it
+// produces the same chunks as a file with the same content. Beyond that, automatically sized chunks
+// grow, so that a very long input fits in [MaxChunks].
 type pipe struct {
 	read  func() ([]byte, error) // returns the next chunk, or io.EOF
 	count int
-	first []byte // read ahead, for the module's trial
+	first []byte // first chunk, read ahead for the module's trial run
 }
 
-// cutPipeBytes cuts a pipe anywhere, and reads the first chunk.
+// splitPipeBytes splits a pipe into chunks of size bytes and reads the first one.
 func (in Input) splitPipeBytes(size uint64) (Chunks, error) {
 	if size == 0 || size > MaxInput {
-		return Chunks{}, core.Usagef("an input of more than %s is cut into chunks: see --split and --chunk-size", core.FormatBytes(MaxInput))
+		return Chunks{}, core.Usagef("an input larger than %s must be split into smaller chunks: see --split and --chunk-size", core.FormatBytes(MaxInput))
 	}
 	r, err := in.open()
 	if err != nil {
@@ -37,7 +38,8 @@ func (in Input) splitPipeBytes(size uint64) (Chunks, error) {
 	})
 }
 
-// cutPipeText cuts a pipe between lines or records, and reads the first chunk. A size of 0 lets the chunks grow.
+// splitPipeText splits a pipe between lines or records and reads the first chunk. If size is 0, the
+// chunks grow with the input.
 func (in Input) splitPipeText(size uint64, o split.Options) (Chunks, error) {
 	r, err := in.open()
 	if err != nil {
@@ -54,7 +56,7 @@ func (in Input) splitPipeText(size uint64, o split.Options) (Chunks, error) {
 		}
 		return s.Chunk(records), nil
 	})
-	if errors.Is(err, io.EOF) { // a header without records is a chunk too
+	if errors.Is(err, io.EOF) { // A header without records is a chunk too.
 		p, err = Chunks{InMemory: [][]byte{s.Chunk(nil)}}, nil
 	}
 	p.notes = s.Notes()
@@ -77,12 +79,13 @@ func (p *pipe) next() (data []byte, err error) {
 		return nil, err
 	}
 	if p.count++; p.count > MaxChunks {
-		return nil, core.Usagef("the input has more than 100,000 chunks: see --chunk-size")
+		return nil, core.Usagef("the input has more than 100,000 chunks: set a larger --chunk-size")
 	}
 	return data, nil
 }
 
-// all gives the chunks as they come. Each is there already, or what went wrong.
+// all yields the chunks as they are read. Each yielded function returns a chunk that is already in
+// memory, or the read error.
 func (p *pipe) all() iter.Seq2[int, func() ([]byte, error)] {
 	return func(yield func(int, func() ([]byte, error)) bool) {
 		for {

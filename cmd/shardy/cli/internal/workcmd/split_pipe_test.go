@@ -23,7 +23,7 @@ func (in Input) splitPipe(mode string, size uint64) (Chunks, error) {
 	return in.splitPipeText(size, split.Options{MaxChunk: MaxInput, CSV: mode == "csv"})
 }
 
-// piped cuts a text as if nobody had known its end.
+// splitAsPipe splits text as if it came from a pipe.
 func splitAsPipe(text string, mode string, size uint64) (chunks [][]byte, err error) {
 	half := len(text) / 2
 	in := Input{Data: []byte(text[:half]), rest: iotest.HalfReader(strings.NewReader(text[half:]))}
@@ -37,14 +37,15 @@ func splitAsPipe(text string, mode string, size uint64) (chunks [][]byte, err er
 			return nil, err
 		}
 		if len(data) != n {
-			return nil, errors.New("a chunk has another size than was said")
+			return nil, errors.New("the size of a chunk differs from the size that was announced")
 		}
 		chunks = append(chunks, data)
 	}
 	return chunks, nil
 }
 
-// A pipe is cut as a file is, whatever is in it.
+// TestPipesAreSplitLikeFiles checks that a pipe yields the same chunks as a file with the same
+// content.
 func TestPipesAreSplitLikeFiles(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
@@ -67,14 +68,14 @@ func TestPipesAreSplitLikeFiles(t *testing.T) {
 
 func TestInvalidChunkSizeIsRejectedBeforeReadingPipe(t *testing.T) {
 	for _, size := range []uint64{0, MaxInput + 1} {
-		in := Input{rest: iotest.ErrReader(errors.New("somebody read"))}
+		in := Input{rest: iotest.ErrReader(errors.New("the pipe was read"))}
 		if _, err := in.splitPipe("", size); core.ExitCode(err) != core.ExitUsage {
 			t.Errorf("in chunks of %d: %v", size, err)
 		}
 	}
 }
 
-// A broken pipe ends the run with its error, not as if the input had ended.
+// TestBrokenPipe checks that a read error is reported and not mistaken for the end of the input.
 func TestBrokenPipe(t *testing.T) {
 	for _, how := range []string{"", "lines"} {
 		in := Input{Data: []byte("one\ntwo\n"), rest: iotest.ErrReader(io.ErrClosedPipe)}
@@ -92,7 +93,8 @@ func TestBrokenPipe(t *testing.T) {
 	}
 }
 
-// What is sent is what was cut: a file that is written to meanwhile is noticed.
+// TestModifiedFileIsDetected checks that reading a chunk fails if the file was modified after it
+// was split.
 func TestModifiedFileIsDetected(t *testing.T) {
 	file := t.TempDir() + "/input"
 	if err := os.WriteFile(file, []byte("one\ntwo\n"), 0o600); err != nil {
@@ -113,7 +115,7 @@ func TestModifiedFileIsDetected(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := p.Chunk(1); err == nil || !strings.Contains(err.Error(), "was changed while it was read") {
+		if _, err := p.Chunk(1); err == nil || !strings.Contains(err.Error(), "changed while it was being read") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

@@ -36,7 +36,7 @@ func TestSplitBytes(t *testing.T) {
 	}
 	for _, size := range []uint64{0, 1, MaxInput + 1} {
 		if _, err := (Input{}).splitBytes(size); core.ExitCode(err) != core.ExitUsage {
-			t.Errorf("nothing by %d: %v", size, err)
+			t.Errorf("empty input, chunk size %d: %v", size, err)
 		}
 	}
 	if _, err := (Input{Size: 200_000}).splitBytes(1); core.ExitCode(err) != core.ExitUsage {
@@ -44,7 +44,8 @@ func TestSplitBytes(t *testing.T) {
 	}
 }
 
-// cutText cuts a text in memory and as a file; both give the same.
+// splitBothWays splits text once from memory and once from a file, and checks that the chunks are
+// the same.
 func splitBothWays(t interface {
 	Helper()
 	Fatalf(string, ...any)
@@ -74,7 +75,7 @@ func splitBothWays(t interface {
 			chunks = append(chunks, chunk)
 		}
 		if before != nil && !slices.EqualFunc(chunks, before, bytes.Equal) {
-			t.Fatalf("a file is cut into %q, the same in memory into %q", chunks, before)
+			t.Fatalf("the file was split into %q, but the same text in memory into %q", chunks, before)
 		}
 	}
 	return chunks, nil
@@ -89,7 +90,7 @@ func TestSplitText(t *testing.T) {
 	}{
 		{"lines", "one\ntwo\nthree\n", 8, false, []string{"one\ntwo\n", "three\n"}},
 		{"no last newline", "one\ntwo", 4, false, []string{"one\n", "two"}},
-		{"mark and CRLF", "\ufeffone\r\ntwo\r\n", 5, false, []string{"one\r\n", "two\r\n"}},
+		{"byte order mark and CRLF", "\ufeffone\r\ntwo\r\n", 5, false, []string{"one\r\n", "two\r\n"}},
 		{"a long line is a chunk", "one\ntwenty-three\n\nfour\n", 6, false, []string{"one\n", "twenty-three\n", "\nfour\n"}},
 		{"empty lines", "\n\n\n", 1, false, []string{"\n", "\n", "\n"}},
 		{"default size", "one\ntwo\n", 0, false, []string{"one\ntwo\n"}},
@@ -127,7 +128,8 @@ func TestSplitTextRejectsBadInput(t *testing.T) {
 	}
 }
 
-// Whatever the text, its lines come back in order, none is cut, and no chunk is too long unless it is one line.
+// TestSplitTextLosesNothing checks that the chunks of any text concatenate to that text, end at
+// line boundaries, and exceed the chunk size only if they consist of one line.
 func TestSplitTextLosesNothing(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
@@ -148,10 +150,11 @@ func TestSplitTextLosesNothing(t *testing.T) {
 	})
 }
 
-// One file that nobody may read is told before any other is sent.
+// TestUnreadableFileIsReportedBeforeUpload checks that splitting a directory fails if one of its
+// files is unreadable.
 func TestUnreadableFileIsReportedBeforeUpload(t *testing.T) {
 	if os.Geteuid() == 0 {
-		t.Skip("root may read everything")
+		t.Skip("root can read every file")
 	}
 	dir := t.TempDir()
 	for name, mode := range map[string]os.FileMode{"a": 0o600, "b": 0, "c": 0o600} {

@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-// csvFlags say how to read a table whose format cannot be inferred.
+// csvFlags describe a CSV file whose format cannot be inferred.
 type csvFlags struct {
 	headerLine uint32
 	delimiter  string
@@ -20,8 +20,8 @@ type csvFlags struct {
 }
 
 func (f *csvFlags) addFlags(c *cobra.Command) {
-	c.Flags().Uint32Var(&f.headerLine, "header-line", 0, "with --split csv: line number of the header; the lines above it are left out (0: the first line)")
-	c.Flags().StringVar(&f.delimiter, "delimiter", "", "with --split csv: character between fields, or tab (default: inferred)")
+	c.Flags().Uint32Var(&f.headerLine, "header-line", 0, "with --split csv: line number of the header; the lines above it are skipped (0 for the first line)")
+	c.Flags().StringVar(&f.delimiter, "delimiter", "", "with --split csv: field separator, either one character or \"tab\" (default: inferred)")
 	c.Flags().BoolVar(&f.noQuotes, "no-quotes", false, "with --split csv: treat quotes as ordinary characters, so that every line is a record")
 }
 
@@ -30,7 +30,7 @@ func (f csvFlags) options(mode string) (split.Options, error) {
 	o := split.Options{MaxChunk: MaxInput, CSV: mode == "csv", HeaderLine: int(f.headerLine), NoQuotes: f.noQuotes}
 	switch d := f.delimiter; {
 	case !o.CSV && f != csvFlags{}:
-		return o, core.Usagef("--header-line, --delimiter and --no-quotes need --split csv")
+		return o, core.Usagef("--header-line, --delimiter and --no-quotes require --split csv")
 	case d == "tab" || d == `\t`:
 		o.Delimiter = '\t'
 	case len(d) == 1 && d != `"` && d != "\r" && d != "\n":
@@ -41,7 +41,7 @@ func (f csvFlags) options(mode string) (split.Options, error) {
 	return o, nil
 }
 
-// textError makes the scanner's refusals usage errors.
+// textError marks the scanner's errors about malformed input as usage errors.
 func textError(err error) error {
 	if _, refused := errors.AsType[split.Error](err); refused {
 		return core.Usage(err)
@@ -60,13 +60,14 @@ func (in Input) decompressed() (Input, error) {
 		return in, errors.Join(textError(err), raw.Close())
 	}
 	out, err := readStream(content)
-	if out.rest == nil { // otherwise the upload reads on, and the file stays open until the command ends
+	if out.rest == nil { // Otherwise the upload continues reading, and the file stays open until the command exits.
 		err = errors.Join(textError(err), raw.Close())
 	}
 	return out, err
 }
 
-// cutText cuts an input of known size between lines or records. It reads the input once, and keeps only the chunks' positions.
+// CutText splits an input of known size between lines or records. It reads the input once and keeps
+// only the positions of the chunks. If size is 0, it chooses a size automatically.
 func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 	text, err := in.open()
 	if err != nil {
@@ -89,10 +90,10 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 		switch {
 		case errors.Is(err, io.EOF) && len(p.extents) > 0:
 			return p, nil
-		case err != nil && !errors.Is(err, io.EOF): // a header without records is a chunk too
+		case err != nil && !errors.Is(err, io.EOF): // A header without records is a chunk too.
 			return p, textError(err)
 		case len(p.extents) == MaxChunks:
-			return p, core.Usagef("chunks of %s make more than 100,000 of them: see --chunk-size", core.FormatBytes(size))
+			return p, core.Usagef("a chunk size of %s would produce more than 100,000 chunks: set a larger --chunk-size", core.FormatBytes(size))
 		}
 		p.extents = append(p.extents, extent{in.file, at, len(records), in.modTime})
 	}

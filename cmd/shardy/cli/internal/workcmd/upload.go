@@ -14,14 +14,17 @@ import (
 )
 
 const (
-	// uploadBytes is how much of them is in memory, a chunk's encoding and what the connection has of it apart.
+	// maxUploadMemory limits the total size of the chunks in flight, in bytes. It does not count
+	// their encoded copies or the connections' buffers.
 	maxUploadMemory = MaxInput
-	// strangers is after how many chunks in a row that were not there it is no use to ask for more.
+	// maxProbeMisses is the number of consecutive chunks that the orchestrator may lack before the
+	// upload stops probing for existing ones.
 	maxProbeMisses = 2 * core.ParallelUploads
 )
 
-// upload stores the chunks, each distinct one once, and returns their names in order. A run before may have sent some: of a
-// large input, or when again says so, it asks first.
+// Upload stores the chunks on the orchestrator, sending each distinct chunk once, and returns their
+// references in order. An earlier run may have uploaded some of them, so if probe is set, or the
+// input is large or a pipe, Upload first asks whether a chunk exists.
 func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, probe bool) ([]*eventv1.BlobRef, error) {
 	u := &uploader{api: api, seen: make(map[[32]byte]bool), progress: newUploadProgress(a)}
 	for i := range p.Count() {
@@ -63,11 +66,11 @@ func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, probe
 	return refs, nil
 }
 
-// send gives content to the orchestrator, which may be away for a while.
+// send uploads one blob. It retries while the orchestrator is unavailable.
 func (u *uploader) send(ctx context.Context, data []byte) error {
 	for {
 		_, err := u.api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: data})
-		u.outageMu.Lock() // the others wait meanwhile
+		u.outageMu.Lock() // The other uploads wait during the backoff.
 		if err == nil {
 			u.outage.Reset(u.progress.app)
 		}
@@ -79,19 +82,20 @@ func (u *uploader) send(ctx context.Context, data []byte) error {
 	}
 }
 
+// uploader holds the state that the concurrent uploads of one [Upload] call share.
 type uploader struct {
-	outageMu sync.Mutex // of outage
+	outageMu sync.Mutex // guards outage
 	outage   core.Outage
 
 	api      *core.Client
 	progress *uploadProgress
 
-	mu         sync.Mutex // of what follows
+	mu         sync.Mutex // guards the fields below
 	seen       map[[32]byte]bool
-	probesLeft int // how many more may be missing until nobody asks any more
+	probesLeft int // number of further misses after which probing stops
 }
 
-// put sends a chunk unless it is there.
+// put uploads a chunk unless it is a duplicate or a probe finds it on the orchestrator.
 func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 	u.mu.Lock()
 	known, probe := u.seen[sum], u.probesLeft > 0
@@ -99,7 +103,8 @@ func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 	u.mu.Unlock()
 	if !known && probe {
 		res, err := u.api.PutBlob(ctx, &operatorv1.PutBlobRequest{Sha256: sum[:]})
-		known = err == nil && string(res.GetRef().GetSha256()) == string(sum[:]) // an older orchestrator has stored an empty blob
+		// An older orchestrator does not understand the probe and stores an empty blob instead.
+		known = err == nil && string(res.GetRef().GetSha256()) == string(sum[:])
 		u.mu.Lock()
 		if u.probesLeft--; known {
 			u.probesLeft = maxProbeMisses
