@@ -126,7 +126,7 @@ func TestFailedFilesAreNamed(t *testing.T) {
 	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", core.ExitOK, "bad has no new output")
 }
 
-func TestInferReportsWhatItLeavesOut(t *testing.T) {
+func TestInferReportsSkippedInput(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("line.onnx", linearNetwork.Bytes())

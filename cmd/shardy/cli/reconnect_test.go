@@ -116,11 +116,11 @@ func (l *syncBuffer) String() string {
 	return l.text.String()
 }
 
-func eventually(t *testing.T, what string, cond func() bool) {
+func eventually(t *testing.T, description string, cond func() bool) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); !cond(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatal("timed out waiting until " + what)
+			t.Fatal("timed out waiting until " + description)
 		}
 	}
 }
