@@ -72,15 +72,15 @@ func Promise(maxWrong uint32, p *eventv1.AllowancePolicy, part, whole int) Accou
 	if span == 0 {
 		span = DefaultSpan
 	}
-	const now, later = 400, 600 // thousandths of a promise; Wrong / perMillion = 1000
-	total := int64(min(uint64(maxWrong), perMillion) * min(span, MaxSpan) * now)
+	const upfront, earned = 400, 600 // thousandths of a promise; Wrong / perMillion = 1000
+	total := int64(min(uint64(maxWrong), perMillion) * min(span, MaxSpan) * upfront)
 	// Disputes are few, and strangers are to become known soon: an account of nine wrong results has one verdict in ten
 	// checked at least.
-	small := min(total/100*15, 9*Wrong*int64(Caution(p)))
+	smallCap := min(total/100*15, 9*Wrong*int64(Caution(p)))
 	var a Accounts
-	for i, m := range [...]int64{small, total - 2*small, small} {
-		m = m / int64(max(whole, 1)) * int64(part)
-		a[i] = Account{Balance: m, Cap: m, Rate: int64(maxWrong) * later}
+	for i, capacity := range [...]int64{smallCap, total - 2*smallCap, smallCap} {
+		capacity = capacity / int64(max(whole, 1)) * int64(part)
+		a[i] = Account{Balance: capacity, Cap: capacity, Rate: int64(maxWrong) * earned}
 	}
 	return a
 }
@@ -106,7 +106,7 @@ func Value(p *eventv1.JobPolicy) int64 { return int64(min(max(p.GetValue(), 1), 
 
 // Check reports whether the referee runs the job before its verdict counts, what the account pays if the verdict is
 // wrong, and how many in a million verdicts like this one are checked. Without a draw every verdict is.
-func Check(d *eventv1.Draw, value int64) (check bool, price int64, often uint32) {
+func Check(d *eventv1.Draw, value int64) (check bool, price int64, checkedPerMillion uint32) {
 	balance := uint64(max(d.GetBalance(), 0))
 	if d == nil || balance == 0 {
 		return true, 0, perMillion

@@ -9,12 +9,12 @@ import (
 )
 
 // liars all lie, whenever wants says so. They know everything but the draw.
-func liars(seed uint64, jobs int, maxWrong uint32, p *eventv1.AllowancePolicy, wants func(job int, a *Account) bool) (wrong, checks int) {
-	dice := rand.New(rand.NewPCG(seed, 1))
+func simulateDishonestWorkers(seed uint64, jobs int, maxWrong uint32, p *eventv1.AllowancePolicy, shouldLie func(job int, a *Account) bool) (wrong, checks int) {
+	rng := rand.New(rand.NewPCG(seed, 1))
 	a := Promise(maxWrong, p, 1, 1)[1]
 	for i := range jobs {
-		lie := wants(i, &a)
-		check, price, _ := Check(&eventv1.Draw{Number: dice.Uint64(), Balance: a.Balance, Caution: Caution(p)}, 1)
+		lie := shouldLie(i, &a)
+		check, price, _ := Check(&eventv1.Draw{Number: rng.Uint64(), Balance: a.Balance, Caution: Caution(p)}, 1)
 		switch {
 		case check:
 			checks++
@@ -31,7 +31,7 @@ func liars(seed uint64, jobs int, maxWrong uint32, p *eventv1.AllowancePolicy, w
 }
 
 // TestThePromiseHolds when every worker lies, always or only when it pays best.
-func TestThePromiseHolds(t *testing.T) {
+func TestWrongResultsStayWithinBudget(t *testing.T) {
 	const jobs, seeds, maxWrong = 100_000, 10, 1000
 	p := &eventv1.AllowancePolicy{Span: jobs}
 	for name, wants := range map[string]func(int, *Account) bool{
@@ -42,14 +42,14 @@ func TestThePromiseHolds(t *testing.T) {
 	} {
 		sum := 0
 		for seed := range uint64(seeds) {
-			wrong, _ := liars(seed, jobs, maxWrong, p, wants)
+			wrong, _ := simulateDishonestWorkers(seed, jobs, maxWrong, p, wants)
 			sum += wrong
 		}
 		if mean := sum / seeds; mean > jobs*maxWrong/1_000_000*115/100 || mean == 0 { // a tenth and a half: three deviations
 			t.Errorf("%s: %d wrong results of %d, promised are %d", name, mean, jobs, jobs*maxWrong/1_000_000)
 		}
 	}
-	if _, checks := liars(1, 1_000_000, maxWrong, nil, func(int, *Account) bool { return false }); checks > 8_000 {
+	if _, checks := simulateDishonestWorkers(1, 1_000_000, maxWrong, nil, func(int, *Account) bool { return false }); checks > 8_000 {
 		t.Errorf("of a million honest verdicts %d are checked", checks)
 	}
 }
@@ -85,19 +85,19 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-func TestKeysAreApart(t *testing.T) {
+func TestDrawsDifferByKeyAndRound(t *testing.T) {
 	seen := map[string]string{}
 	for _, secret := range []string{"a", "b"} {
 		for _, node := range []string{"one", "two"} {
 			for opening := range uint32(3) {
 				k := KeyOf([]byte(secret), node, opening)
 				for round := range uint32(2) {
-					what := fmt.Sprint(secret, node, opening, round)
+					label := fmt.Sprint(secret, node, opening, round)
 					n := fmt.Sprint(k.Number("job", round)) // both of them
 					if seen[n] != "" {
-						t.Errorf("%s draws like %s", what, seen[n])
+						t.Errorf("%s draws like %s", label, seen[n])
 					}
-					seen[n] = what
+					seen[n] = label
 				}
 			}
 		}

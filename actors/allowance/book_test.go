@@ -12,7 +12,7 @@ import (
 )
 
 // TestABookThatIsReadAgain holds no more than the one that was lost, whatever was under way, and all of it after an end.
-func TestABookThatIsReadAgain(t *testing.T) {
+func TestRestoredBookNeverExceedsOriginal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		full := func(of Name) Accounts { return Promise(of.MaxWrong, &eventv1.AllowancePolicy{Span: 1000}, 1, 1) }
 		names := []Name{{"a", 100_000}, {"a", 10_000}, {"b", 100_000}}
@@ -21,7 +21,7 @@ func TestABookThatIsReadAgain(t *testing.T) {
 		open := map[string]Name{}
 		note := func(end bool) {
 			if changed := b.Changed(end); len(changed) > 0 {
-				kept = kept.with(changed)
+				kept = kept.withAccounts(changed)
 			}
 		}
 		for i := range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -53,7 +53,7 @@ func TestABookThatIsReadAgain(t *testing.T) {
 		again := NewBook(full)
 		again.Restore(kept.Accounts)
 		for _, of := range names {
-			was, now := b.page(of).worth(), again.page(of).worth()
+			was, now := b.entry(of).settledBalances(), again.entry(of).settledBalances()
 			if now[0] > was[0] || now[1] > was[1] || now[2] > was[2] || end && now != was {
 				t.Fatalf("%v held %v, read again %v", of, was, now)
 			}

@@ -45,14 +45,14 @@ var EntityType = actors.EntityType[State]{
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_OpenDraws:
-		return s.open(k.OpenDraws)
+		return s.openDraws(k.OpenDraws)
 	case *eventv1.Command_NoteAllowance:
-		return s.note(k.NoteAllowance.Accounts)
+		return s.recordAccounts(k.NoteAllowance.Accounts)
 	}
 	return actors.Decision{}, fmt.Errorf("allowance: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 }
 
-func (s State) open(c *eventv1.OpenDraws) (actors.Decision, error) {
+func (s State) openDraws(c *eventv1.OpenDraws) (actors.Decision, error) {
 	if len(c.Commitment) != sha256.Size {
 		return actors.Decision{}, fmt.Errorf("%w: commitment of %d bytes", ErrInvalid, len(c.Commitment))
 	}
@@ -65,7 +65,7 @@ func (s State) open(c *eventv1.OpenDraws) (actors.Decision, error) {
 	return actors.Decision{Facts: []events.Fact{&eventv1.DrawsOpened{Commitment: c.Commitment, LastKey: c.LastKey}}}, nil
 }
 
-func (s State) note(accounts []*eventv1.Allowance) (actors.Decision, error) {
+func (s State) recordAccounts(accounts []*eventv1.Allowance) (actors.Decision, error) {
 	for _, a := range accounts {
 		if n := len(a.GetBalances()); a.GetFull() == (n > 0) || n != 0 && n != len(balances{}) {
 			return actors.Decision{}, fmt.Errorf("%w: %d balances", ErrInvalid, n)
@@ -77,7 +77,7 @@ func (s State) note(accounts []*eventv1.Allowance) (actors.Decision, error) {
 	if len(accounts) == 0 {
 		return actors.Decision{}, nil
 	}
-	if len(s.with(accounts).Accounts) > MaxAccounts {
+	if len(s.withAccounts(accounts).Accounts) > MaxAccounts {
 		return actors.Decision{}, fmt.Errorf("%w: more than %d accounts", ErrInvalid, MaxAccounts)
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.AllowanceNoted{Accounts: accounts}}}, nil
@@ -89,7 +89,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.DrawsOpened:
 		s.Openings, s.Commitment = s.Openings+1, f.Commitment
 	case *eventv1.AllowanceNoted:
-		s = s.with(f.Accounts)
+		s = s.withAccounts(f.Accounts)
 	default:
 		return s, fmt.Errorf("allowance: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))
 	}
@@ -97,10 +97,10 @@ func Evolve(s State, fact events.Fact) (State, error) {
 }
 
 // with is the state after accounts changed; full ones are forgotten.
-func (s State) with(changed []*eventv1.Allowance) State {
+func (s State) withAccounts(changed []*eventv1.Allowance) State {
 	accounts := slices.Clone(s.Accounts)
 	for _, a := range changed {
-		at, found := slices.BinarySearchFunc(accounts, a, compare)
+		at, found := slices.BinarySearchFunc(accounts, a, compareByName)
 		switch {
 		case found && a.GetFull():
 			accounts = slices.Delete(accounts, at, at+1)
@@ -114,7 +114,7 @@ func (s State) with(changed []*eventv1.Allowance) State {
 	return s
 }
 
-func compare(a, b *eventv1.Allowance) int {
+func compareByName(a, b *eventv1.Allowance) int {
 	if c := strings.Compare(a.GetTenant(), b.GetTenant()); c != 0 {
 		return c
 	}

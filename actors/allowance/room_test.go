@@ -23,7 +23,7 @@ func opened(c *eventv1.OpenDraws) *eventv1.DrawsOpened {
 	return &eventv1.DrawsOpened{Commitment: c.Commitment, LastKey: c.LastKey}
 }
 
-func TestKeysAreShownInTurn(t *testing.T) {
+func TestOpenDrawsRevealsPreviousKey(t *testing.T) {
 	story.Of(t, &allowance.EntityType, "n").
 		When(open(2, true)).Refuses(allowance.ErrWrongKey).
 		When(&eventv1.OpenDraws{}).Refuses(allowance.ErrInvalid).

@@ -9,7 +9,7 @@ import (
 )
 
 // atOnce decides as many jobs before the referee turns to the first of them. It returns how many were accepted unchecked.
-func atOnce(draws *rand.Rand, b *Book, jobs int, lies bool) (accepted int) {
+func decideBurst(draws *rand.Rand, b *Book, jobs int, lies bool) (accepted int) {
 	type check struct {
 		job  string
 		draw *eventv1.Draw
@@ -39,15 +39,15 @@ func atOnce(draws *rand.Rand, b *Book, jobs int, lies bool) (accepted int) {
 
 // TestManyAtOnce: a promise holds for lies that come together, and honest results that do are checked as seldom as
 // others.
-func TestManyAtOnce(t *testing.T) {
+func TestBudgetHoldsForBurstOfVerdicts(t *testing.T) {
 	const jobs, rounds = 2000, 200
 	draws := rand.New(rand.NewPCG(1, 2))
 	full := func(of Name) Accounts { return Promise(of.MaxWrong, &eventv1.AllowancePolicy{Span: 10_000}, 1, 1) }
 	allowed := int(full(Name{"", 100_000})[eventv1.Backing_BACKING_KNOWN].Cap / Wrong)
 	wrong, unchecked := 0, 0
 	for range rounds {
-		wrong += atOnce(draws, NewBook(full), jobs, true)
-		unchecked += atOnce(draws, NewBook(full), jobs, false)
+		wrong += decideBurst(draws, NewBook(full), jobs, true)
+		unchecked += decideBurst(draws, NewBook(full), jobs, false)
 	}
 	if mean := wrong / rounds; mean > allowed*21/20 || mean < allowed/2 {
 		t.Errorf("%d lies of %d were accepted, %d are allowed", mean, jobs, allowed)

@@ -28,7 +28,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case *eventv1.Command_AckTask:
 		return s.ack(k.AckTask, cmd.AtUs)
 	case *eventv1.Command_ReturnResult:
-		return s.returned(k.ReturnResult, cmd.AtUs)
+		return s.returnResult(k.ReturnResult, cmd.AtUs)
 	case *eventv1.Command_ExpireAck:
 		return s.expireAck(k.ExpireAck, cmd.AtUs)
 	case *eventv1.Command_ExpireExecution:
@@ -40,7 +40,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case *eventv1.Command_AbandonSlot:
 		return s.abandon(k.AbandonSlot)
 	case *eventv1.Command_OpenSlot:
-		return actors.Decision{Effects: s.open()}, nil
+		return actors.Decision{Effects: s.pendingEffects()}, nil
 	default:
 		return actors.Decision{}, fmt.Errorf("assignment: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 	}
@@ -57,7 +57,7 @@ func (s State) dispatch(c *eventv1.DispatchSlot, atUs int64) (actors.Decision, e
 		return actors.Decision{}, err
 	}
 	attempt := s.Attempt + 1
-	return fact(&eventv1.AssignmentDispatched{
+	return decideFact(&eventv1.AssignmentDispatched{
 		Attempt: attempt, Worker: c.Worker, Group: c.Group, Token: Token(c.Seed, attempt),
 		AckDeadlineUs: atUs + int64(c.AckTimeoutMs)*1000, ExecutionTimeoutMs: c.ExecutionTimeoutMs,
 		MaxAttempts: c.MaxAttempts, Candidates: c.Candidates, Seed: c.Seed, Head: c.Head, Opening: c.Opening,
@@ -100,19 +100,19 @@ func Token(seed []byte, attempt uint32) uint64 {
 }
 
 func (s State) ack(c *eventv1.AckTask, atUs int64) (actors.Decision, error) {
-	if err := s.admit(c.Token); err != nil {
+	if err := s.checkToken(c.Token); err != nil {
 		return actors.Decision{}, err
 	}
 	if s.Phase == Running {
 		return actors.Decision{}, nil
 	}
-	return fact(&eventv1.TaskAcked{
+	return decideFact(&eventv1.TaskAcked{
 		Attempt: s.Attempt, ExecutionDeadlineUs: atUs + int64(s.ExecutionTimeoutMs)*1000,
 	}), nil
 }
 
 // admit refuses a worker that does not hold the slot.
-func (s *State) admit(token uint64) error {
+func (s *State) checkToken(token uint64) error {
 	switch {
 	case s.Phase == Returned && token == s.Token:
 		return ErrDuplicate
@@ -124,22 +124,22 @@ func (s *State) admit(token uint64) error {
 	return nil
 }
 
-func (s State) returned(c *eventv1.ReturnResult, atUs int64) (actors.Decision, error) {
-	if err := s.admit(c.Token); err != nil {
+func (s State) returnResult(c *eventv1.ReturnResult, atUs int64) (actors.Decision, error) {
+	if err := s.checkToken(c.Token); err != nil {
 		return actors.Decision{}, err
 	}
 	if err := checkReturn(c); err != nil {
 		return actors.Decision{}, err
 	}
 	if c.Reject != eventv1.RejectReason_REJECT_REASON_UNSPECIFIED {
-		d := s.lose(&eventv1.ResultRejected{
+		d := s.loseAttempt(&eventv1.ResultRejected{
 			Attempt: s.Attempt, Reason: c.Reject, Detail: c.Detail, Status: c.Status, Output: c.Output, Fuel: c.Fuel,
 			Attestation: c.Attestation,
 		}, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED, "")
 		d.Reply = ReturnReply{Reject: c.Reject}
 		return d, nil
 	}
-	d := fact(&eventv1.ResultReturned{
+	d := decideFact(&eventv1.ResultReturned{
 		Attempt: s.Attempt, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Attestation: c.Attestation,
 		Proof: c.Proof, ProofSeed: c.ProofSeed, Misfit: c.Misfit, RunMs: s.runMs(c, atUs),
 	})
@@ -162,9 +162,9 @@ func (s State) expireAck(c *eventv1.ExpireAck, atUs int64) (actors.Decision, err
 		return actors.Decision{}, ErrStaleTimer
 	}
 	if atUs < s.AckDeadlineUs {
-		return actors.Decision{Effects: []actors.Effect{s.deadline()}}, nil // the clock was set back
+		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // the clock was set back
 	}
-	return s.lose(&eventv1.AckTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, ""), nil
+	return s.loseAttempt(&eventv1.AckTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, ""), nil
 }
 
 func (s State) expireExecution(c *eventv1.ExpireExecution, atUs int64) (actors.Decision, error) {
@@ -172,15 +172,15 @@ func (s State) expireExecution(c *eventv1.ExpireExecution, atUs int64) (actors.D
 		return actors.Decision{}, ErrStaleTimer
 	}
 	if atUs < s.ExecutionDeadlineUs {
-		return actors.Decision{Effects: []actors.Effect{s.deadline()}}, nil // the clock was set back
+		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // the clock was set back
 	}
-	return s.lose(
+	return s.loseAttempt(
 		&eventv1.ExecutionTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, "",
 	), nil
 }
 
 func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
-	if err := s.admit(c.Token); err != nil {
+	if err := s.checkToken(c.Token); err != nil {
 		return actors.Decision{}, err
 	}
 	switch c.Reason {
@@ -194,17 +194,17 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	if len(c.Detail) > MaxDetail || !utf8.ValidString(c.Detail) {
 		return actors.Decision{}, malformed("detail: want at most %d bytes of UTF-8", MaxDetail)
 	}
-	return s.lose(nil, c.Reason, c.Detail), nil
+	return s.loseAttempt(nil, c.Reason, c.Detail), nil
 }
 
 // lose takes the attempt away: the cause if there is one, the strip, and the dead letter when it was the last attempt.
-func (s *State) lose(cause events.Fact, reason eventv1.StripReason, detail string) actors.Decision {
+func (s *State) loseAttempt(cause events.Fact, reason eventv1.StripReason, detail string) actors.Decision {
 	facts := make([]events.Fact, 0, 3)
 	if cause != nil {
 		facts = append(facts, cause)
 	}
 	stripped := &eventv1.AssignmentStripped{
-		Attempt: s.Attempt, Reason: reason, Counts: counts(reason) || s.Free >= MaxFreeAttempts, Detail: detail,
+		Attempt: s.Attempt, Reason: reason, Counts: countsAsAttempt(reason) || s.Free >= MaxFreeAttempts, Detail: detail,
 	}
 	facts = append(facts, stripped)
 	if stripped.Counts && s.Counted+1 >= s.MaxAttempts {
@@ -225,7 +225,7 @@ func (s State) cancel(c *eventv1.CancelSlot) (actors.Decision, error) {
 	if len(c.Reason) > MaxDetail || !utf8.ValidString(c.Reason) {
 		return actors.Decision{}, malformed("reason: want at most %d bytes of UTF-8", MaxDetail)
 	}
-	return fact(&eventv1.AssignmentCancelled{Reason: c.Reason}), nil
+	return decideFact(&eventv1.AssignmentCancelled{Reason: c.Reason}), nil
 }
 
 // abandon gives up a slot that waits. Whoever asks for it has made sure that the slot is not the job's only hope.
@@ -240,10 +240,10 @@ func (s State) abandon(c *eventv1.AbandonSlot) (actors.Decision, error) {
 	case s.InFlight():
 		return actors.Decision{}, ErrInFlight
 	}
-	return fact(&eventv1.AssignmentDeadLettered{Reason: c.Reason, Attempts: s.Attempt}), nil
+	return decideFact(&eventv1.AssignmentDeadLettered{Reason: c.Reason, Attempts: s.Attempt}), nil
 }
 
-func fact(f events.Fact) actors.Decision { return actors.Decision{Facts: []events.Fact{f}} }
+func decideFact(f events.Fact) actors.Decision { return actors.Decision{Facts: []events.Fact{f}} }
 
 func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...)

@@ -25,7 +25,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Phase = Waiting
 		if f.Counts {
 			s.Counted++
-			s.exclude()
+			s.excludeLastWorker()
 		} else {
 			s.Free++
 		}
@@ -43,7 +43,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 }
 
 // exclude remembers the last holder, in a copy: an older State may still be looked at.
-func (s *State) exclude() {
+func (s *State) excludeLastWorker() {
 	if slices.ContainsFunc(s.Excluded, func(k []byte) bool { return bytes.Equal(k, s.Worker) }) {
 		return
 	}
@@ -57,7 +57,7 @@ func (s *State) exclude() {
 
 // counts reports whether an attempt that was lost for this reason counts against MAX_DELIVERY_ATTEMPTS. Losses that the
 // orchestrator brought about do not.
-func counts(r eventv1.StripReason) bool {
+func countsAsAttempt(r eventv1.StripReason) bool {
 	switch r {
 	case eventv1.StripReason_STRIP_REASON_NOT_RESUMED, eventv1.StripReason_STRIP_REASON_UNDELIVERED,
 		eventv1.StripReason_STRIP_REASON_DRAINED:

@@ -12,22 +12,22 @@ import (
 // may have died between the append and its effects.
 func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
-		return s.open()
+		return s.pendingEffects()
 	}
 	switch f := facts[len(facts)-1].(type) {
 	case *eventv1.AssignmentDispatched:
-		return []actors.Effect{actors.Deliver{Task: s.task()}, s.deadline()}
+		return []actors.Effect{actors.Deliver{Task: s.task()}, s.armDeadline()}
 	case *eventv1.TaskAcked:
-		return []actors.Effect{s.deadline()}
+		return []actors.Effect{s.armDeadline()}
 	case *eventv1.ResultReturned:
-		return []actors.Effect{actors.Disarm{}, s.release(), s.tellJob()}
+		return []actors.Effect{actors.Disarm{}, s.release(), s.notifyJob()}
 	case *eventv1.AssignmentStripped:
-		return s.lost(f.Reason)
+		return s.lostAttemptEffects(f.Reason)
 	case *eventv1.AssignmentDeadLettered:
 		if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER { // nobody held it
-			return []actors.Effect{s.tellJob()}
+			return []actors.Effect{s.notifyJob()}
 		}
-		return s.lost(stripReason(facts))
+		return s.lostAttemptEffects(stripReason(facts))
 	case *eventv1.AssignmentCancelled:
 		if !s.Recalled {
 			return nil
@@ -51,20 +51,20 @@ func stripReason(facts []events.Fact) eventv1.StripReason {
 }
 
 // lost follows an attempt that was taken away. Effects speak of the last holder, whom the state still knows.
-func (s *State) lost(reason eventv1.StripReason) []actors.Effect {
+func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 	effects := append(make([]actors.Effect, 0, 5), actors.Disarm{}, s.release())
-	if recalls(reason) {
+	if needsRecall(reason) {
 		effects = append(effects, actors.Recall{Worker: s.Worker, Token: s.Token, Reason: recallText(reason)})
 	}
-	if delta := tally(reason); delta != nil {
+	if delta := tallyFor(reason); delta != nil {
 		effects = append(effects, actors.CountWork{Worker: s.Worker, Delta: delta})
 	}
-	return append(effects, s.tellJob())
+	return append(effects, s.notifyJob())
 }
 
 // recalls reports whether the worker may still be at work on an attempt that was lost for this reason. A rejected
 // result was answered; one that gave up knows.
-func recalls(reason eventv1.StripReason) bool {
+func needsRecall(reason eventv1.StripReason) bool {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_RESULT_REJECTED, eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
 		eventv1.StripReason_STRIP_REASON_UNDELIVERED:
@@ -86,7 +86,7 @@ var recallTexts = map[eventv1.StripReason]string{
 func recallText(r eventv1.StripReason) string { return recallTexts[r] }
 
 // tally is what a lost attempt adds to its worker's record; nothing when it was not the worker's doing.
-func tally(reason eventv1.StripReason) *eventv1.Tally {
+func tallyFor(reason eventv1.StripReason) *eventv1.Tally {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT:
 		return &eventv1.Tally{TimedOut: 1}
@@ -102,24 +102,24 @@ func tally(reason eventv1.StripReason) *eventv1.Tally {
 
 // open repeats a slot's open effects: after loading, and when the job asks for them. Receivers know repeats: a worker
 // that holds nothing any more is released in vain.
-func (s *State) open() []actors.Effect {
+func (s *State) pendingEffects() []actors.Effect {
 	switch {
 	case s.InFlight():
 		return []actors.Effect{
-			actors.Hold{Job: s.Job, Holder: s.holder()}, actors.Deliver{Task: s.task(), Restored: true}, s.deadline(),
+			actors.Hold{Job: s.Job, Holder: s.holder()}, actors.Deliver{Task: s.task(), Restored: true}, s.armDeadline(),
 		}
 	case s.Phase == Cancelled && s.Recalled:
 		return []actors.Effect{s.release()}
 	case s.Phase == Cancelled:
 		return nil
 	case s.Attempt == 0:
-		return []actors.Effect{s.tellJob()}
+		return []actors.Effect{s.notifyJob()}
 	}
-	return []actors.Effect{s.release(), s.tellJob()}
+	return []actors.Effect{s.release(), s.notifyJob()}
 }
 
 // deadline arms the attempt's deadline: the acknowledgement's, then the execution's.
-func (s *State) deadline() actors.Effect {
+func (s *State) armDeadline() actors.Effect {
 	if s.Phase == Running {
 		return actors.Arm{AtUs: s.ExecutionDeadlineUs, LongestMs: s.ExecutionTimeoutMs, Command: &eventv1.Command{
 			Kind: &eventv1.Command_ExpireExecution{ExpireExecution: &eventv1.ExpireExecution{Attempt: s.Attempt}},
@@ -142,7 +142,7 @@ func (s *State) task() actors.Task {
 }
 
 // tellJob tells the job where the slot stands: it returned, it was given up, or it wants another worker.
-func (s *State) tellJob() actors.Effect {
+func (s *State) notifyJob() actors.Effect {
 	cmd := new(eventv1.Command)
 	switch s.Phase {
 	case Returned:

@@ -94,15 +94,15 @@ func recorded(attempt uint32, worker byte) actors.Effect {
 }
 
 const (
-	ackTimeout = eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT
-	dropped    = eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED
-	rejected   = eventv1.StripReason_STRIP_REASON_RESULT_REJECTED
-	notResumed = eventv1.StripReason_STRIP_REASON_NOT_RESUMED
-	nobody     = eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER
-	checksum   = eventv1.RejectReason_REJECT_REASON_CHECKSUM
+	ackTimeout       = eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT
+	dropped          = eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED
+	rejected         = eventv1.StripReason_STRIP_REASON_RESULT_REJECTED
+	notResumed       = eventv1.StripReason_STRIP_REASON_NOT_RESUMED
+	noEligibleWorker = eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER
+	checksum         = eventv1.RejectReason_REJECT_REASON_CHECKSUM
 )
 
-func TestHandedOutAckedReturned(t *testing.T) {
+func TestDispatchAckReturn(t *testing.T) {
 	story.Of(t, &assignment.EntityType, slot).
 		When(dispatch(1)).Then(dispatched(1, 1)).
 		Effects(actors.Deliver{Task: task(1, 1, false)}, armAck(1)).
@@ -120,7 +120,7 @@ func TestHandedOutAckedReturned(t *testing.T) {
 }
 
 // The upload of a result is not computing. Whoever says that it took longer than there was time is not measured.
-func TestUploadIsNoRunTime(t *testing.T) {
+func TestRunTimeExcludesUpload(t *testing.T) {
 	for transfer, run := range map[uint32]uint32{0: 40, 30: 10, 40: 0, 50: 0} {
 		r := result(1)
 		r.TransferMs = transfer
@@ -137,7 +137,7 @@ func TestReturnWithoutAckIsAccepted(t *testing.T) {
 }
 
 // An acknowledgement that its result has overtaken is not on record, but when it came is.
-func TestRunTimeWithoutAckOnRecord(t *testing.T) {
+func TestRunTimeWithoutRecordedAck(t *testing.T) {
 	for transfer, run := range map[uint32]uint32{0: 30, 10: 20, 40: 0} {
 		r := result(1)
 		r.SinceAckMs, r.TransferMs = 30, transfer
@@ -196,7 +196,7 @@ func TestDeadlines(t *testing.T) {
 		ThenTypes("ExecutionTimedOut", "AssignmentStripped", "AssignmentDeadLettered")
 }
 
-func TestWhichLossesCount(t *testing.T) {
+func TestStripReasonsThatCountAsAttempts(t *testing.T) {
 	for reason, want := range map[string]struct {
 		counts bool
 		tally  *eventv1.Tally
@@ -228,7 +228,7 @@ func TestWhichLossesCount(t *testing.T) {
 }
 
 // TestFreeLossesEnd holds that a slot whose attempts are lost without counting still comes to an end.
-func TestFreeLossesEnd(t *testing.T) {
+func TestUncountedAttemptsAreBounded(t *testing.T) {
 	s := story.Of(t, &assignment.EntityType, slot)
 	for attempt := uint32(1); ; attempt++ {
 		if attempt > 200 {
@@ -247,7 +247,7 @@ func TestFreeLossesEnd(t *testing.T) {
 	}
 }
 
-func TestRememberedWorkersAreBounded(t *testing.T) {
+func TestExcludedWorkersAreBounded(t *testing.T) {
 	var facts []events.Fact
 	for n := range byte(100) {
 		d := dispatched(uint32(n)+1, n)
@@ -276,21 +276,21 @@ func TestCancel(t *testing.T) {
 		IsDone(true).Reloaded(actors.Release{Job: job, Holder: holder(1)})
 }
 
-func TestAbandonedWhileItWaits(t *testing.T) {
-	gone := tell(&eventv1.RecordFailure{Slot: 3, Reason: nobody})
+func TestAbandonWaitingSlot(t *testing.T) {
+	gone := tell(&eventv1.RecordFailure{Slot: 3, Reason: noEligibleWorker})
 	story.Of(t, &assignment.EntityType, slot).
-		When(&eventv1.AbandonSlot{Reason: nobody}).Then(&eventv1.AssignmentDeadLettered{Reason: nobody}).
+		When(&eventv1.AbandonSlot{Reason: noEligibleWorker}).Then(&eventv1.AssignmentDeadLettered{Reason: noEligibleWorker}).
 		Effects(gone).
 		IsDone(true).
-		When(&eventv1.AbandonSlot{Reason: nobody}).Nothing().
+		When(&eventv1.AbandonSlot{Reason: noEligibleWorker}).Nothing().
 		When(dispatch(1)).Refuses(assignment.ErrClosed)
 	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), stripped(1, dropped, true)).
-		When(&eventv1.AbandonSlot{Reason: nobody}).Then(&eventv1.AssignmentDeadLettered{Reason: nobody, Attempts: 1}).
+		When(&eventv1.AbandonSlot{Reason: noEligibleWorker}).Then(&eventv1.AssignmentDeadLettered{Reason: noEligibleWorker, Attempts: 1}).
 		Effects(gone). // its last holder was released when the attempt was lost
 		Reloaded(actors.Release{Job: job, Holder: holder(1)}, gone)
 }
 
-func TestOpenSlotRepeatsWhatIsOpen(t *testing.T) {
+func TestOpenSlotRepeatsPendingEffects(t *testing.T) {
 	reseek := tell(&eventv1.ReseekSlot{Slot: 3, Excluded: [][]byte{key(1)}})
 	failure := tell(&eventv1.RecordFailure{Slot: 3, Reason: eventv1.SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED})
 	release := actors.Release{Job: job, Holder: holder(1)}
@@ -305,7 +305,7 @@ func TestOpenSlotRepeatsWhatIsOpen(t *testing.T) {
 		{"dispatched", []events.Fact{dispatched(1, 1)}, []actors.Effect{hold, actors.Deliver{Task: task(1, 1, false), Restored: true}, armAck(1)}},
 		{"running", []events.Fact{dispatched(1, 1), acked(1)}, []actors.Effect{hold, actors.Deliver{Task: task(1, 1, true), Restored: true}, armExecution(1)}},
 		{"returned", []events.Fact{dispatched(1, 1), returned(1)}, []actors.Effect{actors.Release{Job: job, Holder: holder(1), Returned: true}, recorded(1, 1)}},
-		{"abandoned", []events.Fact{&eventv1.AssignmentDeadLettered{Reason: nobody}}, []actors.Effect{tell(&eventv1.RecordFailure{Slot: 3, Reason: nobody})}},
+		{"abandoned", []events.Fact{&eventv1.AssignmentDeadLettered{Reason: noEligibleWorker}}, []actors.Effect{tell(&eventv1.RecordFailure{Slot: 3, Reason: noEligibleWorker})}},
 		{"dead-lettered", []events.Fact{dispatched(1, 1), stripped(1, dropped, true), &eventv1.AssignmentDeadLettered{Reason: 1, Attempts: 1}}, []actors.Effect{release, failure}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -315,9 +315,9 @@ func TestOpenSlotRepeatsWhatIsOpen(t *testing.T) {
 	}
 }
 
-func TestTableOfRefusals(t *testing.T) {
+func TestRefusals(t *testing.T) {
 	waiting := []events.Fact{dispatched(1, 1), stripped(1, dropped, true)}
-	inHand := []events.Fact{dispatched(1, 1)}
+	inFlight := []events.Fact{dispatched(1, 1)}
 	for _, c := range []struct {
 		name  string
 		given []events.Fact
@@ -329,22 +329,22 @@ func TestTableOfRefusals(t *testing.T) {
 		{"strip of a waiting slot", waiting, &eventv1.StripSlot{Token: token(1), Reason: dropped}, assignment.ErrStaleToken},
 		{"timer of a waiting slot", waiting, &eventv1.ExpireAck{Attempt: 1}, assignment.ErrStaleTimer},
 		{"token 0 of a slot never dispatched", nil, &eventv1.AckTask{}, assignment.ErrStaleToken},
-		{"dispatch of a slot in hand", inHand, dispatch(2), assignment.ErrNotWaiting},
-		{"wrong token", inHand, &eventv1.AckTask{Token: token(2)}, assignment.ErrStaleToken},
-		{"strip with a wrong token", inHand, &eventv1.StripSlot{Token: 1, Reason: dropped}, assignment.ErrStaleToken},
-		{"strip for a reason of the slot's own", inHand, &eventv1.StripSlot{Token: token(1), Reason: ackTimeout}, assignment.ErrInvalid},
-		{"strip for an unknown reason", inHand, &eventv1.StripSlot{Token: token(1), Reason: 99}, assignment.ErrInvalid},
-		{"strip with a novel", inHand, &eventv1.StripSlot{Token: token(1), Reason: dropped, Detail: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
-		{"cancel with a novel", inHand, &eventv1.CancelSlot{Reason: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
-		{"abandoning a slot in hand", inHand, &eventv1.AbandonSlot{Reason: nobody}, assignment.ErrInFlight},
-		{"abandoning a running slot", []events.Fact{dispatched(1, 1), acked(1)}, &eventv1.AbandonSlot{Reason: nobody}, assignment.ErrInFlight},
-		{"abandoning a returned slot", []events.Fact{dispatched(1, 1), returned(1)}, &eventv1.AbandonSlot{Reason: nobody}, assignment.ErrClosed},
-		{"abandoning a cancelled slot", []events.Fact{&eventv1.AssignmentCancelled{}}, &eventv1.AbandonSlot{Reason: nobody}, assignment.ErrClosed},
-		{"abandoning an exhausted slot", []events.Fact{&eventv1.AssignmentDeadLettered{Reason: 1}}, &eventv1.AbandonSlot{Reason: nobody}, assignment.ErrClosed},
+		{"dispatch of a slot in hand", inFlight, dispatch(2), assignment.ErrNotWaiting},
+		{"wrong token", inFlight, &eventv1.AckTask{Token: token(2)}, assignment.ErrStaleToken},
+		{"strip with a wrong token", inFlight, &eventv1.StripSlot{Token: 1, Reason: dropped}, assignment.ErrStaleToken},
+		{"strip for a reason of the slot's own", inFlight, &eventv1.StripSlot{Token: token(1), Reason: ackTimeout}, assignment.ErrInvalid},
+		{"strip for an unknown reason", inFlight, &eventv1.StripSlot{Token: token(1), Reason: 99}, assignment.ErrInvalid},
+		{"strip with a novel", inFlight, &eventv1.StripSlot{Token: token(1), Reason: dropped, Detail: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
+		{"cancel with a novel", inFlight, &eventv1.CancelSlot{Reason: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
+		{"abandoning a slot in hand", inFlight, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrInFlight},
+		{"abandoning a running slot", []events.Fact{dispatched(1, 1), acked(1)}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrInFlight},
+		{"abandoning a returned slot", []events.Fact{dispatched(1, 1), returned(1)}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrClosed},
+		{"abandoning a cancelled slot", []events.Fact{&eventv1.AssignmentCancelled{}}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrClosed},
+		{"abandoning an exhausted slot", []events.Fact{&eventv1.AssignmentDeadLettered{Reason: 1}}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrClosed},
 		{"abandoning for a reason of the slot's own", waiting, &eventv1.AbandonSlot{Reason: 1}, assignment.ErrInvalid},
 		{"abandoning for an unknown reason", waiting, &eventv1.AbandonSlot{Reason: 9}, assignment.ErrInvalid},
-		{"job's command", inHand, &eventv1.CancelJob{}, actors.ErrUnknownCommand},
-		{"time before all times", inHand, &eventv1.Command{AtUs: -1}, assignment.ErrInvalid},
+		{"job's command", inFlight, &eventv1.CancelJob{}, actors.ErrUnknownCommand},
+		{"time before all times", inFlight, &eventv1.Command{AtUs: -1}, assignment.ErrInvalid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			story.Of(t, &assignment.EntityType, slot).Given(c.given...).When(c.cmd).Refuses(c.want)
@@ -354,7 +354,7 @@ func TestTableOfRefusals(t *testing.T) {
 }
 
 func TestMalformedDispatchesAndResults(t *testing.T) {
-	for name, spoil := range map[string]func(*eventv1.DispatchSlot){
+	for name, mutate := range map[string]func(*eventv1.DispatchSlot){
 		"worker":              func(c *eventv1.DispatchSlot) { c.Worker = c.Worker[1:] },
 		"long group":          func(c *eventv1.DispatchSlot) { c.Group = strings.Repeat("g", 129) },
 		"group not UTF-8":     func(c *eventv1.DispatchSlot) { c.Group = "\xff" },
@@ -370,11 +370,11 @@ func TestMalformedDispatchesAndResults(t *testing.T) {
 	} {
 		t.Run("dispatch/"+name, func(t *testing.T) {
 			c := dispatch(1)
-			spoil(c)
+			mutate(c)
 			story.Of(t, &assignment.EntityType, slot).When(c).Refuses(assignment.ErrInvalid)
 		})
 	}
-	for name, spoil := range map[string]func(*eventv1.ReturnResult){
+	for name, mutate := range map[string]func(*eventv1.ReturnResult){
 		"no status":          func(c *eventv1.ReturnResult) { c.Status = 0 },
 		"unknown status":     func(c *eventv1.ReturnResult) { c.Status = 77 },
 		"no output":          func(c *eventv1.ReturnResult) { c.Output = nil },
@@ -389,7 +389,7 @@ func TestMalformedDispatchesAndResults(t *testing.T) {
 	} {
 		t.Run("result/"+name, func(t *testing.T) {
 			c := result(1)
-			spoil(c)
+			mutate(c)
 			story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).When(c).Refuses(assignment.ErrInvalid)
 		})
 	}

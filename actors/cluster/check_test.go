@@ -7,7 +7,7 @@ import (
 )
 
 // orphan begins to measure: the process dies or freezes while it owns open jobs.
-func (w *world) orphan(p *process) {
+func (w *world) startTakeoverClock(p *process) {
 	for _, j := range w.log.jobs {
 		if o := w.log.owners[j.shard]; j.ends == 0 && o == p.id {
 			w.orphans[j.shard] = orphaned{at: w.now, from: p.node}
@@ -22,7 +22,7 @@ type orphaned struct {
 }
 
 // wroteFor ends the measurement at the first write of a new owner.
-func (w *world) wroteFor(r record) {
+func (w *world) measureTakeover(r record) {
 	o, ok := w.orphans[r.shard]
 	switch {
 	case !ok:
@@ -48,11 +48,11 @@ func (w *world) byNode(node string) *process {
 }
 
 // Owned reports shards whose owner is not the one that the hash names, or that is not there.
-func (w *world) Owned() {
+func (w *world) CheckShardOwners() {
 	s := w.members()
 	for _, m := range s.Members {
 		if w.byNode(m.Node) == nil {
-			w.wrong("%v is a member, and dead", m.Run)
+			w.violation("%v is a member, and dead", m.Run)
 		}
 	}
 	owners := make([]cluster.Run, w.cfg.Shards)
@@ -63,18 +63,18 @@ func (w *world) Owned() {
 	}
 	for n, owner := range owners {
 		if want, ok := s.Place(n); !ok || owner != want.Run {
-			w.wrong("shard %d belongs to %v, not %v", n, owner, want)
+			w.violation("shard %d belongs to %v, not %v", n, owner, want)
 			return
 		}
 	}
 }
 
 // Whole reports processes that run and are no members.
-func (w *world) Whole() {
+func (w *world) CheckAllAreMembers() {
 	s := w.members()
 	for _, p := range w.procs {
 		if _, ok := s.ByNode(p.node); p.up && !ok {
-			w.wrong("%s is no member", p.node)
+			w.violation("%s is no member", p.node)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func (w *world) members() (s cluster.State) {
 }
 
 // Finished reports jobs without an end, and dead letters for want of a worker.
-func (w *world) Finished() {
+func (w *world) CheckJobsFinished() {
 	open, dead := 0, 0
 	for _, j := range w.log.jobs {
 		if j.ends == 0 {
@@ -101,15 +101,15 @@ func (w *world) Finished() {
 		}
 	}
 	if open > 0 {
-		w.wrong("%d of %d jobs have no end", open, len(w.log.jobs))
+		w.violation("%d of %d jobs have no end", open, len(w.log.jobs))
 	}
 	if dead > 0 {
-		w.wrong("%d of %d jobs were given up", dead, len(w.log.jobs))
+		w.violation("%d of %d jobs were given up", dead, len(w.log.jobs))
 	}
 }
 
 // Membership counts the facts of cluster-members so far.
-func (w *world) Membership() (n int) {
+func (w *world) MembershipFacts() (n int) {
 	for _, c := range w.Facts {
 		n += c
 	}
@@ -131,10 +131,10 @@ func (w *world) healthy(id cluster.Run) bool {
 }
 
 // Quiet makes every fact of cluster-members from here on a fault of the protocol.
-func (w *world) Quiet() { w.quiet = true }
+func (w *world) ForbidMembershipFacts() { w.quiet = true }
 
 // Count notes how many members there are now.
-func (w *world) Count() { w.InCut = len(w.members().Members) }
+func (w *world) CountMembers() { w.InCut = len(w.members().Members) }
 
 // Proc returns a process by its number.
 func (w *world) Proc(i int) *process { return w.procs[i] }

@@ -78,15 +78,15 @@ func (s State) NameTaken(me Run) bool {
 
 // yields reports whether a leaves when a and b are cut from each other: it reaches no workers, or hears fewer members,
 // or is the younger. The order is total, so of any set of members one always stays.
-func (s State) yields(a, b int) bool {
+func (s State) mustLeave(a, b int) bool {
 	if x, y := s.Members[a].Works, s.Members[b].Works; x != y {
 		return y
 	}
-	ha, hb := s.hears(a), s.hears(b)
+	ha, hb := s.reachableCount(a), s.reachableCount(b)
 	return ha < hb || ha == hb && a > b
 }
 
-func (s State) hears(i int) (n int) {
+func (s State) reachableCount(i int) (n int) {
 	for _, m := range s.Members {
 		if m.Run != s.Members[i].Run && slices.Contains(s.Members[i].Hears, m.Node) {
 			n++

@@ -59,16 +59,16 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 // view is what a process senses, less what it owes to its own pauses and outages of the log.
 type view struct {
 	me            Run
-	seat          *eventv1.MemberJoined
+	join          *eventv1.MemberJoined
 	peers         map[string]peer
-	told          time.Duration
+	sinceReport   time.Duration
 	outside, wait time.Duration
 	works         bool
 }
 
 type peer struct {
-	silent, cut, logAway, read, told time.Duration
-	broken                           bool
+	silent, cut, logUnavailable, sinceFact, sinceReport time.Duration
+	broken                                              bool
 }
 
 // forever is how long a member has been silent that was never heard.
@@ -79,25 +79,25 @@ func (s State) viewOf(w *eventv1.WatchMembers) (view, error) {
 	if me.Node == "" || len(me.Node) > shard.MaxNode || !utf8.ValidString(me.Node) || me.Number == 0 || len(w.Members) > MaxMembers {
 		return view{}, ErrInvalid
 	}
-	awake, back := span(w.AwakeMs), span(w.LogBackMs)
-	ears := awake
+	awake, logAvailable := fromMillis(w.AwakeMs), fromMillis(w.LogBackMs)
+	listening := awake
 	if !s.Has(me) { // who wants to join must have heard the others
-		ears = forever
+		listening = forever
 	}
 	v := view{
-		me: me, seat: w.Seat, peers: map[string]peer{}, told: span(w.ToldMs),
-		outside: span(w.OutsideMs), wait: span(w.WaitMs), works: w.Works,
+		me: me, join: w.Seat, peers: map[string]peer{}, sinceReport: fromMillis(w.ToldMs),
+		outside: fromMillis(w.OutsideMs), wait: fromMillis(w.WaitMs), works: w.Works,
 	}
 	for _, m := range w.Members {
 		v.peers[m.Node] = peer{
-			silent: min(span(m.SilentMs), ears), cut: min(span(m.CutMs), ears), broken: m.Broken,
-			logAway: min(span(m.LogAwayMs), back), read: min(span(m.ReadMs), awake, back), told: span(m.ToldMs),
+			silent: min(fromMillis(m.SilentMs), listening), cut: min(fromMillis(m.CutMs), listening), broken: m.Broken,
+			logUnavailable: min(fromMillis(m.LogAwayMs), logAvailable), sinceFact: min(fromMillis(m.ReadMs), awake, logAvailable), sinceReport: fromMillis(m.ToldMs),
 		}
 	}
 	return v, nil
 }
 
-func span(ms uint64) time.Duration {
+func fromMillis(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(forever/time.Millisecond))) * time.Millisecond
 }
 
@@ -105,19 +105,19 @@ func (v view) peer(node string) peer {
 	if p, ok := v.peers[node]; ok {
 		return p
 	}
-	return peer{silent: forever, cut: forever, read: forever, told: forever}
+	return peer{silent: forever, cut: forever, sinceFact: forever, sinceReport: forever}
 }
 
-func (p peer) suspect() bool { return p.broken || p.silent >= Silence || p.logAway >= Silence }
+func (p peer) suspect() bool { return p.broken || p.silent >= Silence || p.logUnavailable >= Silence }
 
 // watch returns the fact that the process should append now, if any.
 func (s State) watch(v view) events.Fact {
 	me := s.index(v.me)
 	if me < 0 {
-		return s.fromOutside(v)
+		return s.watchAsNonMember(v)
 	}
 	if s.Members[me].Doubted {
-		return &eventv1.MemberConfirmed{Who: v.me.Wire(), Hears: s.heardBy(v), Works: v.works}
+		return &eventv1.MemberConfirmed{Who: v.me.Wire(), Hears: s.reachableNodes(v), Works: v.works}
 	}
 	for i, m := range s.Members {
 		if i == me {
@@ -125,21 +125,21 @@ func (s State) watch(v view) events.Fact {
 		}
 		p := v.peer(m.Node)
 		if m.Doubted {
-			if p.read >= Answer && p.suspect() {
+			if p.sinceFact >= Answer && p.suspect() {
 				return &eventv1.MemberLost{Who: m.Wire(), By: v.me.Wire()}
 			}
 			continue
 		}
 		if p.cut >= Cut {
 			// Who leaves is chosen by what both wrote of whom they hear: it must be younger than the cut.
-			if max(p.told, v.told)+Settled > p.cut {
+			if max(p.sinceReport, v.sinceReport)+Settled > p.cut {
 				return s.doubt(m, v)
 			}
-			if s.yields(me, i) {
+			if s.mustLeave(me, i) {
 				return &eventv1.MemberLeft{Who: v.me.Wire()}
 			}
 		}
-		answered := m.Doubter != Run{} && p.read < Cut
+		answered := m.Doubter != Run{} && p.sinceFact < Cut
 		if p.suspect() && !answered {
 			return s.doubt(m, v)
 		}
@@ -148,27 +148,27 @@ func (s State) watch(v view) events.Fact {
 }
 
 // fromOutside decides for a process that is no member.
-func (s State) fromOutside(v view) events.Fact {
+func (s State) watchAsNonMember(v view) events.Fact {
 	if before, ok := s.ByNode(v.me.Node); ok { // an earlier run, or somebody else of the same name: does it answer?
-		return s.ask(before, v, 0)
+		return s.probe(before, v, 0)
 	}
-	hears := len(s.heardBy(v))
+	hears := len(s.reachableNodes(v))
 	switch {
 	case len(s.Members) == 0 || hears == len(s.Members) && v.outside >= v.wait:
-		if v.seat == nil || len(s.Members) >= MaxMembers {
+		if v.join == nil || len(s.Members) >= MaxMembers {
 			return nil
 		}
-		return v.seat
+		return v.join
 	case hears > 0 || v.outside < Silence:
 		return nil
 	}
 	// It hears nobody. If the oldest member lives, it looks after the others; if it does not, the next one is asked.
-	return s.ask(s.Members[0], v, min(v.outside/2, MaxAsk))
+	return s.probe(s.Members[0], v, min(v.outside/2, MaxAsk))
 }
 
 // ask finds out through the log alone whether a member lives, but not again before the pause is over.
-func (s State) ask(m Member, v view, pause time.Duration) events.Fact {
-	read := v.peer(m.Node).read
+func (s State) probe(m Member, v view, pause time.Duration) events.Fact {
+	read := v.peer(m.Node).sinceFact
 	switch {
 	case m.Doubted && read >= Answer:
 		return &eventv1.MemberLost{Who: m.Wire(), By: v.me.Wire()}
@@ -179,11 +179,11 @@ func (s State) ask(m Member, v view, pause time.Duration) events.Fact {
 }
 
 func (s State) doubt(m Member, v view) events.Fact {
-	return &eventv1.MemberDoubted{Who: m.Wire(), By: v.me.Wire(), Hears: s.heardBy(v), Works: v.works}
+	return &eventv1.MemberDoubted{Who: m.Wire(), By: v.me.Wire(), Hears: s.reachableNodes(v), Works: v.works}
 }
 
 // heardBy lists the members that the process hears both ways, in the order of the list.
-func (s State) heardBy(v view) (nodes []string) {
+func (s State) reachableNodes(v view) (nodes []string) {
 	for _, m := range s.Members {
 		if m.Node != v.me.Node && v.peer(m.Node).cut < Silence {
 			nodes = append(nodes, m.Node)

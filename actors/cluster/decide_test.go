@@ -27,7 +27,7 @@ func joined(nodes ...string) (facts []events.Fact) {
 const hour = uint64(time.Hour / time.Millisecond)
 
 // calm is what a process senses that hears a, b and c.
-func calm(me *eventv1.MemberId) *eventv1.WatchMembers {
+func healthyWatch(me *eventv1.MemberId) *eventv1.WatchMembers {
 	w := &eventv1.WatchMembers{
 		Me: me, Seat: &eventv1.MemberJoined{Who: me}, AwakeMs: hour, LogBackMs: hour, OutsideMs: hour, Works: true,
 	}
@@ -79,7 +79,7 @@ func TestDecide(t *testing.T) {
 		}},
 	} {
 		t.Run(x.what, func(t *testing.T) {
-			w := calm(x.me)
+			w := healthyWatch(x.me)
 			if x.sense != nil {
 				for _, m := range w.Members {
 					if m.Node == "b" || x.me.Node == "b" {
@@ -110,17 +110,17 @@ func TestRefusals(t *testing.T) {
 }
 
 // TestTwin: the process of that name answers, so the newcomer must end.
-func TestTwin(t *testing.T) {
+func TestDuplicateNodeName(t *testing.T) {
 	s := story.Of(t, &cluster.EntityType, cluster.ID).Given(joined("a")...).
-		When(calm(id("a", 7))).ThenTypes("MemberDoubted").
-		When(calm(id("a", 1))).ThenTypes("MemberConfirmed")
+		When(healthyWatch(id("a", 7))).ThenTypes("MemberDoubted").
+		When(healthyWatch(id("a", 1))).ThenTypes("MemberConfirmed")
 	state := s.State().(cluster.State)
 	if !state.NameTaken(cluster.Run{Node: "a", Number: 7}) || state.NameTaken(cluster.Run{Node: "a", Number: 1}) {
 		t.Errorf("who has the name: %+v", state)
 	}
 }
 
-func TestPlaceMovesLittle(t *testing.T) {
+func TestJoinMovesFewShards(t *testing.T) {
 	const shards = 256
 	place := func(nodes []string, shard int) string {
 		var s cluster.State

@@ -18,12 +18,12 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Members = slices.DeleteFunc(s.Members, func(m Member) bool { return m.Node == me.Node })
 		s.Members = append(s.Members, Member{Run: me, Seat: f})
 	case *eventv1.MemberDoubted:
-		s.heard(runOf(f.By), f.Hears, f.Works)
+		s.setReachable(runOf(f.By), f.Hears, f.Works)
 		if i := s.index(runOf(f.Who)); i >= 0 {
 			s.Members[i].Doubted, s.Members[i].Doubter = true, runOf(f.By)
 		}
 	case *eventv1.MemberConfirmed:
-		s.heard(runOf(f.Who), f.Hears, f.Works)
+		s.setReachable(runOf(f.Who), f.Hears, f.Works)
 		if i := s.index(runOf(f.Who)); i >= 0 {
 			s.Members[i].Doubted = false
 		}
@@ -38,14 +38,14 @@ func Evolve(s State, fact events.Fact) (State, error) {
 }
 
 // heard keeps what a member wrote of itself. The caller owns the list.
-func (s State) heard(by Run, hears []string, works bool) {
+func (s State) setReachable(by Run, hears []string, works bool) {
 	if i := s.index(by); i >= 0 {
 		s.Members[i].Hears, s.Members[i].Works = hears, works
 	}
 }
 
-func (s *State) remove(who Run) {
-	s.Members = slices.DeleteFunc(s.Members, func(m Member) bool { return m.Run == who })
+func (s *State) remove(run Run) {
+	s.Members = slices.DeleteFunc(s.Members, func(m Member) bool { return m.Run == run })
 }
 
 func runOf(id *eventv1.MemberId) Run { return Run{id.GetNode(), id.GetRun()} }

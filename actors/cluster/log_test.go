@@ -53,10 +53,10 @@ func (r record) stream() stream {
 	}
 }
 
-type answer uint8
+type appendResult uint8
 
 const (
-	written answer = iota
+	written appendResult = iota
 	conflict
 	fenced
 	unknown // no answer came: it may have been written
@@ -77,31 +77,31 @@ type job struct {
 
 // sharedLog is the log server and the road to it.
 type sharedLog struct {
-	w       *world
-	records []record
-	heads   map[stream]int // how many records a stream has
-	jobs    map[int]*job
-	ids     map[int]bool
-	down    bool
-	stalled time.Duration // answers nothing before this moment, then all in order
-	losing  int           // of 1000 appends, how many are written without an answer
-	buffers int           // of 1000 appends, how many lie in a buffer for up to 5 s
-	owners  map[int]cluster.Run
+	w            *world
+	records      []record
+	heads        map[stream]int // how many records a stream has
+	jobs         map[int]*job
+	ids          map[int]bool
+	down         bool
+	stalled      time.Duration // answers nothing before this moment, then all in order
+	dropReplies  int           // of 1000 appends, how many are written without an answer
+	delayAppends int           // of 1000 appends, how many lie in a buffer for up to 5 s
+	owners       map[int]cluster.Run
 }
 
 func newLog(w *world) *sharedLog {
-	return &sharedLog{w: w, heads: map[stream]int{}, jobs: map[int]*job{}, ids: map[int]bool{}, owners: map[int]cluster.Run{}, buffers: 2}
+	return &sharedLog{w: w, heads: map[stream]int{}, jobs: map[int]*job{}, ids: map[int]bool{}, owners: map[int]cluster.Run{}, delayAppends: 2}
 }
 
 const appendTimeout = time.Second
 
 // append sends a record to the log. want is how many records its stream should have. The answer arrives in the
 // process, or the append times out there.
-func (l *sharedLog) append(p *process, r record, want int, then func(answer)) {
+func (l *sharedLog) append(p *process, r record, want int, then func(appendResult)) {
 	w, done := l.w, false
 	r.by = p.id
-	answerTo := func(d time.Duration, a answer) {
-		w.push(&event{at: w.now + d, proc: p, life: p.life, fn: func() {
+	answerTo := func(d time.Duration, a appendResult) {
+		w.push(&event{at: w.now + d, proc: p, incarnation: p.incarnation, fn: func() {
 			if !done {
 				done = true
 				then(a)
@@ -112,23 +112,23 @@ func (l *sharedLog) append(p *process, r record, want int, then func(answer)) {
 	if !p.reachesLog() {
 		return
 	}
-	road := w.latency() + max(0, l.stalled-w.now)
-	if w.rng.IntN(1000) < l.buffers { // while its writer may be frozen, lost and replaced
-		road += w.between(0, 5*time.Second)
+	delay := w.latency() + max(0, l.stalled-w.now)
+	if w.rng.IntN(1000) < l.delayAppends { // while its writer may be frozen, lost and replaced
+		delay += w.between(0, 5*time.Second)
 	}
-	w.after(road, func() {
+	w.after(delay, func() {
 		if l.down {
 			return
 		}
 		a := l.commit(r, want)
-		if w.rng.IntN(1000) >= l.losing {
+		if w.rng.IntN(1000) >= l.dropReplies {
 			answerTo(w.latency(), a)
 		}
 	})
 }
 
 // commit is the committer: it checks the expected revision and the shard's condition, and writes.
-func (l *sharedLog) commit(r record, want int) answer {
+func (l *sharedLog) commit(r record, want int) appendResult {
 	s := r.stream()
 	switch {
 	case l.ids[r.id]:
@@ -154,7 +154,7 @@ func (l *sharedLog) check(r record) {
 	w := l.w
 	switch r.kind {
 	case member:
-		who, _ := parties(r.fact)
+		who, _ := subjectAndWriter(r.fact)
 		w.Facts[events.TypeOf(r.fact)]++
 		w.trace("%s: %v", events.TypeOf(r.fact), r.fact)
 		switch r.fact.(type) {
@@ -169,13 +169,13 @@ func (l *sharedLog) check(r record) {
 			}
 		}
 		if w.quiet {
-			w.wrong("%s: %v", events.TypeOf(r.fact), r.fact)
+			w.violation("%s: %v", events.TypeOf(r.fact), r.fact)
 		}
 		return
 	case taken:
 		w.Taken++
 		l.owners[r.shard] = r.by
-		w.wroteFor(r)
+		w.measureTakeover(r)
 		return
 	case submitted:
 		l.jobs[r.job] = &job{id: r.job, shard: r.shard}
@@ -190,18 +190,18 @@ func (l *sharedLog) check(r record) {
 	if r.by != l.owners[r.shard] {
 		w.Zombie++
 		if w.cfg.Conditions {
-			w.wrong("job %d: written by %v, the owner is %v", r.job, r.by, l.owners[r.shard])
+			w.violation("job %d: written by %v, the owner is %v", r.job, r.by, l.owners[r.shard])
 		}
 	}
 	switch r.kind {
 	case ended:
 		if j.ends++; j.ends > 1 {
-			w.wrong("job %d ended twice", r.job)
+			w.violation("job %d ended twice", r.job)
 		}
 		j.deadLettered = !j.returned
 	case dispatched:
 		if j.token != 0 || j.returned {
-			w.wrong("job %d: token %d beside live token %d", r.job, r.token, j.token)
+			w.violation("job %d: token %d beside live token %d", r.job, r.token, j.token)
 		}
 		j.token, j.worker, j.at = r.token, r.worker, r.at
 		j.tokens++
@@ -210,18 +210,18 @@ func (l *sharedLog) check(r record) {
 		j.token = 0
 	case returned:
 		if j.token != r.token {
-			w.wrong("job %d: result of token %d, live is %d", r.job, r.token, j.token)
+			w.violation("job %d: result of token %d, live is %d", r.job, r.token, j.token)
 		}
 		j.token, j.returned = 0, true
 	}
-	w.wroteFor(r)
+	w.measureTakeover(r)
 }
 
 // read answers with a job as it is in the log; nil: there is none. ok is false when no answer came.
 func (l *sharedLog) read(p *process, id int, then func(j *job, ok bool)) {
 	w, done := l.w, false
 	answerTo := func(d time.Duration, j *job, ok bool) {
-		w.push(&event{at: w.now + d, proc: p, life: p.life, fn: func() {
+		w.push(&event{at: w.now + d, proc: p, incarnation: p.incarnation, fn: func() {
 			if !done {
 				done = true
 				then(j, ok)
@@ -258,7 +258,7 @@ func (w *world) Down(down bool) {
 func (w *world) Stall(d time.Duration) { w.log.stalled = w.now + d; w.trace("log stalls for %v", d) }
 
 // Buffer makes so many of 1000 appends arrive up to 5 s late.
-func (w *world) Buffer(of1000 int) { w.log.buffers = of1000 }
+func (w *world) Buffer(of1000 int) { w.log.delayAppends = of1000 }
 
 // LoseAnswers makes the log write so many of 1000 appends without an answer.
-func (w *world) LoseAnswers(of1000 int) { w.log.losing = of1000 }
+func (w *world) LoseAnswers(of1000 int) { w.log.dropReplies = of1000 }

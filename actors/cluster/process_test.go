@@ -11,20 +11,20 @@ import (
 
 // process is one orchestrator process: the shell around the pure core.
 type process struct {
-	w       *world
-	index   int
-	node    string
-	id      cluster.Run
-	life    int
-	up      bool
-	paused  bool
-	backlog []*event
-	cutLog  bool          // does not reach the log
-	logBack time.Duration // finds the log again at this moment
-	logIs   time.Duration // see LogBack of cluster.View
-	woke    time.Duration // when its last pause ended
-	skew    time.Duration // of its wall clock
-	lag     time.Duration // it reads the log so much late
+	w                 *world
+	index             int
+	node              string
+	id                cluster.Run
+	incarnation       int
+	up                bool
+	paused            bool
+	backlog           []*event
+	cutLog            bool          // does not reach the log
+	logBack           time.Duration // finds the log again at this moment
+	logAvailableSince time.Duration // see LogBack of cluster.View
+	woke              time.Duration // when its last pause ended
+	skew              time.Duration // of its wall clock
+	lag               time.Duration // it reads the log so much late
 
 	state   cluster.State
 	facts   int     // how many state is the fold of: the place of the next one
@@ -33,17 +33,17 @@ type process struct {
 	peers   map[string]*peer
 	writing bool // a fact of ours is on its way to cluster-members
 
-	ticked   time.Duration
-	awake    time.Duration // see cluster.View
-	slept    bool          // a pause is not yet over
-	catching bool          // came out of a pause or outage, and has not read the log to its head
-	away     time.Duration // since when the log is away; 0: it is there
-	told     time.Duration // when we last read our own Doubted or Confirmed
-	outside  time.Duration
-	wait     time.Duration
-	joined   time.Duration
-	yielded  bool
-	draining bool
+	ticked              time.Duration
+	awake               time.Duration // see cluster.View
+	slept               bool          // a pause is not yet over
+	catchingUp          bool          // came out of a pause or outage, and has not read the log to its head
+	logUnavailableSince time.Duration // since when the log is away; 0: it is there
+	reportedAt          time.Duration // when we last read our own Doubted or Confirmed
+	outside             time.Duration
+	wait                time.Duration
+	joined              time.Duration
+	yielded             bool
+	draining            bool
 
 	shards []shard
 	runs   map[int]*run
@@ -51,13 +51,13 @@ type process struct {
 
 // peer is what a process remembers of another.
 type peer struct {
-	beat, both time.Duration // when its last beat came; when the last one came that names us
-	broken     bool
-	away       time.Duration // as its last beat said
-	works      bool          // it has workers, as its last beat said
-	joined     time.Duration // when we read that it joined
-	read       time.Duration // when we read the newest fact about it
-	told       time.Duration // when we read whom it hears
+	beat, both  time.Duration // when its last beat came; when the last one came that names us
+	broken      bool
+	away        time.Duration // as its last beat said
+	works       bool          // it has workers, as its last beat said
+	joined      time.Duration // when we read that it joined
+	sinceFact   time.Duration // when we read the newest fact about it
+	sinceReport time.Duration // when we read whom it hears
 }
 
 const never = -time.Hour
@@ -67,17 +67,17 @@ func (p *process) Start() {
 	w := p.w
 	w.runs++
 	p.id = cluster.Run{Node: p.node, Number: uint64(w.runs)}
-	p.life++
+	p.incarnation++
 	p.up, p.paused, p.backlog, p.draining = true, false, nil, false
 	p.state, p.facts, p.cursors, p.reading, p.writing = cluster.State{}, 0, [2]int{}, [2]bool{}, false
 	p.peers = map[string]*peer{}
-	p.ticked, p.awake, p.logIs, p.catching, p.slept, p.away = w.now, w.now, w.now, true, false, 0
+	p.ticked, p.awake, p.logAvailableSince, p.catchingUp, p.slept, p.logUnavailableSince = w.now, w.now, w.now, true, false, 0
 	p.outside, p.wait, p.yielded = w.now, 0, false
 	p.shards, p.runs = make([]shard, w.cfg.Shards), map[int]*run{}
 	w.trace("%s starts as run %d", p.node, p.id.Number)
 	p.catchUp()
-	p.do(w.between(0, 250*time.Millisecond), p.tick)
-	p.do(w.between(0, cluster.Beat), p.beat)
+	p.after(w.between(0, 250*time.Millisecond), p.tick)
+	p.after(w.between(0, cluster.Beat), p.beat)
 }
 
 // Kill ends the process at once. Its peers see the connections break.
@@ -86,15 +86,15 @@ func (p *process) Kill() {
 		return
 	}
 	p.w.trace("%s is killed", p.node)
-	p.w.orphan(p)
+	p.w.startTakeoverClock(p)
 	p.up = false
-	p.life++
+	p.incarnation++
 	for _, q := range p.w.procs {
 		if q != p && q.up && !p.w.cut[[2]int{p.index, q.index}] {
-			p.w.push(&event{at: p.w.now + p.w.latency(), proc: q, life: q.life, fn: func() { q.peer(p.node).broken = true; q.decide() }})
+			p.w.push(&event{at: p.w.now + p.w.latency(), proc: q, incarnation: q.incarnation, fn: func() { q.peer(p.node).broken = true; q.decide() }})
 		}
 	}
-	p.w.closeDoor(p)
+	p.w.closeGateway(p)
 }
 
 // Pause freezes the process for a while (SIGSTOP, SIGCONT).
@@ -102,14 +102,14 @@ func (p *process) Pause(d time.Duration) {
 	if !p.up || p.paused {
 		return
 	}
-	w, life := p.w, p.life
+	w, life := p.w, p.incarnation
 	w.trace("%s is frozen for %v", p.node, d)
 	if d > 3*time.Second {
-		w.orphan(p)
+		w.startTakeoverClock(p)
 	}
 	p.paused = true
 	w.after(d, func() {
-		if p.life != life {
+		if p.incarnation != life {
 			return
 		}
 		w.trace("%s goes on", p.node)
@@ -143,8 +143,8 @@ func (p *process) CutLog(cut bool) {
 func (p *process) Lag(d time.Duration) { p.lag = d; p.w.trace("%s reads %v late", p.node, d) }
 
 // do runs fn in the process after a while.
-func (p *process) do(d time.Duration, fn func()) {
-	p.w.push(&event{at: p.w.now + d, proc: p, life: p.life, fn: fn})
+func (p *process) after(d time.Duration, fn func()) {
+	p.w.push(&event{at: p.w.now + d, proc: p, incarnation: p.incarnation, fn: fn})
 }
 
 func (p *process) reachesLog() bool { return !p.cutLog && !p.w.log.down && p.w.now >= p.logBack }
@@ -152,7 +152,7 @@ func (p *process) reachesLog() bool { return !p.cutLog && !p.w.log.down && p.w.n
 func (p *process) peer(node string) *peer {
 	q := p.peers[node]
 	if q == nil {
-		q = &peer{beat: never, both: never, joined: never, read: never, told: never}
+		q = &peer{beat: never, both: never, joined: never, sinceFact: never, sinceReport: never}
 		p.peers[node] = q
 	}
 	return q
@@ -162,24 +162,24 @@ func (p *process) peer(node string) *peer {
 func (p *process) tick() {
 	const every = 250 * time.Millisecond
 	if p.w.now-p.ticked > every+time.Second {
-		p.catching, p.slept = true, true
+		p.catchingUp, p.slept = true, true
 	}
 	p.ticked = p.w.now
 	p.catchUp()
 	p.decide()
-	p.place()
+	p.takeAssignedShards()
 	for _, r := range sorted(p.runs) {
 		r.step()
 	}
-	p.w.push(&event{at: p.w.now + every, proc: p, life: p.life, tick: true, fn: p.tick})
+	p.w.push(&event{at: p.w.now + every, proc: p, incarnation: p.incarnation, tick: true, fn: p.tick})
 }
 
 // catchUp asks the log for its head: whether it is there, and whether we have read all.
 func (p *process) catchUp() {
 	w, done := p.w, false
-	p.do(appendTimeout, func() {
-		if !done && p.away == 0 {
-			p.away = w.now
+	p.after(appendTimeout, func() {
+		if !done && p.logUnavailableSince == 0 {
+			p.logUnavailableSince = w.now
 		}
 	})
 	if !p.reachesLog() {
@@ -187,16 +187,16 @@ func (p *process) catchUp() {
 	}
 	w.after(w.latency()+max(0, w.log.stalled-w.now), func() {
 		head := len(w.log.records)
-		p.do(w.latency(), func() {
+		p.after(w.latency(), func() {
 			done = true
-			if p.away != 0 {
-				if w.now-p.away >= time.Second {
-					p.logIs = w.now
+			if p.logUnavailableSince != 0 {
+				if w.now-p.logUnavailableSince >= time.Second {
+					p.logAvailableSince = w.now
 				}
-				p.away, p.catching = 0, true
+				p.logUnavailableSince, p.catchingUp = 0, true
 			}
-			if p.catching && min(p.cursors[0], p.cursors[1]) >= head {
-				p.catching = false
+			if p.catchingUp && min(p.cursors[0], p.cursors[1]) >= head {
+				p.catchingUp = false
 				if p.slept {
 					p.slept, p.awake = false, w.now
 				}
@@ -207,8 +207,8 @@ func (p *process) catchUp() {
 }
 
 // works reports whether a worker is connected.
-func (p *process) works() bool {
-	return slices.ContainsFunc(p.w.workers, func(wk *worker) bool { return wk.door == p.index })
+func (p *process) hasWorkers() bool {
+	return slices.ContainsFunc(p.w.workers, func(wk *worker) bool { return wk.gateway == p.index })
 }
 
 // beat tells all others that we are here, whom we hear, and whether we reach the log.
@@ -220,23 +220,23 @@ func (p *process) beat() {
 			hears = append(hears, q.node)
 		}
 	}
-	var away time.Duration
-	if p.away != 0 {
-		away = w.now - p.away + 1
+	var logUnavailable time.Duration
+	if p.logUnavailableSince != 0 {
+		logUnavailable = w.now - p.logUnavailableSince + 1
 	}
-	works := p.works()
+	works := p.hasWorkers()
 	for _, q := range w.procs {
 		if q != p {
 			w.send(p, q, func() {
 				from := q.peer(p.node)
-				from.beat, from.broken, from.away, from.works = w.now, false, away, works
+				from.beat, from.broken, from.away, from.works = w.now, false, logUnavailable, works
 				if slices.Contains(hears, q.node) {
 					from.both = w.now
 				}
 			})
 		}
 	}
-	p.do(cluster.Beat, p.beat)
+	p.after(cluster.Beat, p.beat)
 }
 
 // wake reads the tails, unless that is under way.
@@ -253,7 +253,7 @@ func (p *process) wake() {
 			lag = 0
 		}
 		p.reading[i] = true
-		p.do(p.w.latency()+lag, func() {
+		p.after(p.w.latency()+lag, func() {
 			p.reading[i] = false
 			if !p.reachesLog() {
 				return
@@ -268,24 +268,24 @@ func (p *process) read(tail int) {
 	records := p.w.log.records
 	from := p.cursors[tail]
 	p.cursors[tail] = len(records)
-	news := false
+	membersChanged := false
 	for _, r := range records[from:] {
 		switch {
 		case tail == 0 && r.kind == member:
-			p.member(r.fact)
-			news = true
+			p.applyMemberFact(r.fact)
+			membersChanged = true
 		case tail == 1 && r.kind != member:
-			p.work(r)
+			p.applyWorkRecord(r)
 		}
 	}
-	if news {
+	if membersChanged {
 		p.decide()
-		p.place()
+		p.takeAssignedShards()
 	}
 }
 
 // parties are whom a fact speaks of, and who wrote it.
-func parties(f events.Fact) (who, by cluster.Run) {
+func subjectAndWriter(f events.Fact) (subject, by cluster.Run) {
 	run := func(id *eventv1.MemberId) cluster.Run { return cluster.Run{Node: id.GetNode(), Number: id.GetRun()} }
 	switch f := f.(type) {
 	case *eventv1.MemberJoined:
@@ -311,13 +311,13 @@ func evolve(s cluster.State, f events.Fact) cluster.State {
 }
 
 // member takes in a fact of cluster-members.
-func (p *process) member(f events.Fact) {
+func (p *process) applyMemberFact(f events.Fact) {
 	now := p.w.now
-	who, by := parties(f)
+	who, by := subjectAndWriter(f)
 	was := p.state.Has(p.id)
 	p.state = evolve(p.state, f)
 	p.facts++
-	p.peer(who.Node).read = now
+	p.peer(who.Node).sinceFact = now
 	switch f.(type) {
 	case *eventv1.MemberJoined:
 		p.peer(who.Node).joined = now
@@ -325,9 +325,9 @@ func (p *process) member(f events.Fact) {
 			p.joined, p.yielded = now, false
 		}
 	case *eventv1.MemberDoubted, *eventv1.MemberConfirmed:
-		p.peer(by.Node).told = now
+		p.peer(by.Node).sinceReport = now
 		if by == p.id {
-			p.told = now
+			p.reportedAt = now
 		}
 	}
 	if !was || p.state.Has(p.id) {
@@ -342,7 +342,7 @@ func (p *process) member(f events.Fact) {
 	p.w.runs++
 	p.id = cluster.Run{Node: p.node, Number: uint64(p.w.runs)}
 	if p.yielded {
-		p.w.closeDoor(p)
+		p.w.closeGateway(p)
 	}
 }
 
@@ -351,8 +351,8 @@ func (p *process) watch() *eventv1.Command {
 	now := p.w.now
 	ms := func(since time.Duration) uint64 { return uint64((now - since) / time.Millisecond) }
 	v := &eventv1.WatchMembers{
-		Me: p.id.Wire(), Seat: &eventv1.MemberJoined{Who: p.id.Wire()}, AwakeMs: ms(p.awake), LogBackMs: ms(p.logIs),
-		ToldMs: ms(p.told), OutsideMs: ms(p.outside), WaitMs: uint64(p.wait / time.Millisecond), Works: p.works(),
+		Me: p.id.Wire(), Seat: &eventv1.MemberJoined{Who: p.id.Wire()}, AwakeMs: ms(p.awake), LogBackMs: ms(p.logAvailableSince),
+		ToldMs: ms(p.reportedAt), OutsideMs: ms(p.outside), WaitMs: uint64(p.wait / time.Millisecond), Works: p.hasWorkers(),
 	}
 	since := never
 	for _, m := range p.state.Members {
@@ -363,7 +363,7 @@ func (p *process) watch() *eventv1.Command {
 		v.Works = v.Works || q.works && now-q.both < cluster.Silence
 		v.Members = append(v.Members, &eventv1.SensedMember{
 			Node: m.Node, SilentMs: ms(max(q.beat, since)), CutMs: ms(max(q.both, since)), Broken: q.broken,
-			LogAwayMs: uint64(q.away / time.Millisecond), ReadMs: ms(q.read), ToldMs: ms(q.told),
+			LogAwayMs: uint64(q.away / time.Millisecond), ReadMs: ms(q.sinceFact), ToldMs: ms(q.sinceReport),
 		})
 	}
 	return &eventv1.Command{Kind: &eventv1.Command_WatchMembers{WatchMembers: v}}
@@ -371,14 +371,14 @@ func (p *process) watch() *eventv1.Command {
 
 // decide asks the core whether there is something to write, and writes it.
 func (p *process) decide() {
-	if p.writing || p.catching || p.away != 0 || p.draining {
+	if p.writing || p.catchingUp || p.logUnavailableSince != 0 || p.draining {
 		return
 	}
 	if p.state.NameTaken(p.id) {
 		p.w.trace("%s/%d refuses to run: the name is taken", p.node, p.id.Number)
 		p.up = false
-		p.life++
-		p.w.closeDoor(p)
+		p.incarnation++
+		p.w.closeGateway(p)
 		return
 	}
 	d, err := cluster.Decide(p.state, p.watch())
@@ -392,10 +392,10 @@ func (p *process) decide() {
 
 func (p *process) write(f events.Fact) {
 	p.writing = true
-	p.w.log.append(p, record{id: p.w.draw(), kind: member, fact: f}, p.facts, func(a answer) {
+	p.w.log.append(p, record{id: p.w.nextID(), kind: member, fact: f}, p.facts, func(a appendResult) {
 		p.writing = false
-		if a == unknown && p.away == 0 {
-			p.away = p.w.now
+		if a == unknown && p.logUnavailableSince == 0 {
+			p.logUnavailableSince = p.w.now
 		}
 		if a == conflict {
 			p.wake()
@@ -404,7 +404,7 @@ func (p *process) write(f events.Fact) {
 }
 
 // draw returns an id that no append had before.
-func (w *world) draw() int { w.seq++; return w.seq }
+func (w *world) nextID() int { w.seq++; return w.seq }
 
 // StartAgain starts the process unless it runs.
 func (p *process) StartAgain() {

@@ -14,22 +14,22 @@ var (
 )
 
 // usual is the world of most stories. conditions says whether the log can make an append depend on the newest ShardTaken.
-func usual(seed uint64, conditions bool) config {
+func defaultConfig(seed uint64, conditions bool) config {
 	return config{Seed: seed, Conditions: conditions, Procs: 3, Workers: 12, JobsEvery: 150 * time.Millisecond}
 }
 
 // TestStories plays each kind of trouble with both kinds of log: no job is lost, ends twice or has two live tokens, and
 // afterwards every shard belongs to the member that the hash names.
-func TestStories(t *testing.T) {
-	for _, st := range stories {
+func TestScenarios(t *testing.T) {
+	for _, st := range scenarios {
 		t.Run(st.name, func(t *testing.T) {
 			for i := range uint64(*seeds) {
 				for _, conditions := range []bool{true, false} {
-					cfg := usual(*first+i, conditions)
+					cfg := defaultConfig(*first+i, conditions)
 					if *trace {
 						cfg.Trace = func(line string) { t.Log(line) }
 					}
-					for _, wrong := range st.run(cfg).Wrong {
+					for _, wrong := range st.run(cfg).Violations {
 						t.Errorf("-run 'Stories/%s$' -seed %d -trace (conditions %v): %s", st.name, cfg.Seed, conditions, wrong)
 					}
 				}
@@ -39,23 +39,23 @@ func TestStories(t *testing.T) {
 }
 
 // A link that flaps for an hour must calm down: one side stays out for longer and longer.
-func TestFlappingCalmsDown(t *testing.T) {
-	cfg := usual(1, true)
+func TestFlappingLinkBacksOff(t *testing.T) {
+	cfg := defaultConfig(1, true)
 	cfg.JobsEvery = 0
 	w := newWorld(cfg)
 	r := rand.New(rand.NewPCG(1, 1))
 	for at := 20 * s; at < time.Hour; {
 		to := at + 500*ms + upTo(r, 7500*ms)
-		both(w, 0, 1, at, to)
+		cutBothWays(w, 0, 1, at, to)
 		at = to + 500*ms + upTo(r, 7500*ms)
 	}
 	before, taken := 0, 0
 	for at := 10 * time.Minute; at <= time.Hour; at += 10 * time.Minute {
 		w.Run(at)
-		t.Logf("until %v: %d member facts, %d shards taken", at, w.Membership()-before, w.Taken-taken)
-		if at > 10*time.Minute && w.Membership()-before > 60 {
-			t.Errorf("%d member facts in the 10 minutes before %v", w.Membership()-before, at)
+		t.Logf("until %v: %d member facts, %d shards taken", at, w.MembershipFacts()-before, w.Taken-taken)
+		if at > 10*time.Minute && w.MembershipFacts()-before > 60 {
+			t.Errorf("%d member facts in the 10 minutes before %v", w.MembershipFacts()-before, at)
 		}
-		before, taken = w.Membership(), w.Taken
+		before, taken = w.MembershipFacts(), w.Taken
 	}
 }

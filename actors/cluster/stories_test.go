@@ -6,10 +6,10 @@ import (
 )
 
 // trouble is one kind of trouble, between 20 s and 60 s.
-type trouble struct {
-	name, what string
-	prepare    func(*config)
-	faults     func(w *world, r *rand.Rand, procs int)
+type scenario struct {
+	name, description string
+	prepare           func(*config)
+	faults            func(w *world, r *rand.Rand, procs int)
 }
 
 const (
@@ -19,24 +19,24 @@ const (
 
 // run plays a story and lets it settle. Shards must have their owners 10 s after the last fault; a process that was
 // out may wait longer before it comes back.
-func (st trouble) run(cfg config) *world {
+func (st scenario) run(cfg config) *world {
 	if st.prepare != nil {
 		st.prepare(&cfg)
 	}
 	w := newWorld(cfg)
 	st.faults(w, rand.New(rand.NewPCG(cfg.Seed, 1)), cfg.Procs)
 	w.LastJob(70 * s)
-	w.At(39*s, w.Count)
+	w.At(39*s, w.CountMembers)
 	w.Run(72 * s)
-	w.Owned()
+	w.CheckShardOwners()
 	w.Run(150 * s)
-	w.Finished()
+	w.CheckJobsFinished()
 	w.Run(400 * s)
-	w.Owned()
+	w.CheckShardOwners()
 	if !cfg.Twin {
-		w.Whole()
+		w.CheckAllAreMembers()
 	}
-	w.Quiet()
+	w.ForbidMembershipFacts()
 	w.Run(430 * s)
 	return w
 }
@@ -46,13 +46,13 @@ func procs(n int) func(*config) { return func(c *config) { c.Procs = n } }
 // upTo draws a duration.
 func upTo(r *rand.Rand, d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
 
-func both(w *world, a, b int, from, to time.Duration) {
+func cutBothWays(w *world, a, b int, from, to time.Duration) {
 	w.At(from, func() { w.Cut(a, b); w.Cut(b, a) })
 	w.At(to, func() { w.Heal(a, b); w.Heal(b, a) })
 }
 
-var stories = []trouble{
-	{"idle", "nothing happens", nil, func(w *world, _ *rand.Rand, n int) { w.At(15*s, w.Quiet) }},
+var scenarios = []scenario{
+	{"idle", "nothing happens", nil, func(w *world, _ *rand.Rand, n int) { w.At(15*s, w.ForbidMembershipFacts) }},
 	{"kill", "one is killed, and started again 20 s later", nil, func(w *world, r *rand.Rand, n int) {
 		p, at := w.Proc(r.IntN(n)), 20*s+upTo(r, s)
 		w.At(at, p.Kill)
@@ -123,14 +123,14 @@ var stories = []trouble{
 	}},
 	{"bad-link", "one link of three is cut for 30 s", nil, func(w *world, r *rand.Rand, n int) {
 		a := r.IntN(n)
-		both(w, a, (a+1+r.IntN(n-1))%n, 20*s, 50*s)
+		cutBothWays(w, a, (a+1+r.IntN(n-1))%n, 20*s, 50*s)
 	}},
 	{"split", "five fall into parts that all reach the log", procs(5), func(w *world, r *rand.Rand, n int) {
 		side := 1 + r.IntN(1<<n-2)
 		for a := range n {
 			for b := range a {
 				if side>>a&1 != side>>b&1 {
-					both(w, a, b, 20*s, 50*s)
+					cutBothWays(w, a, b, 20*s, 50*s)
 				}
 			}
 		}
@@ -139,7 +139,7 @@ var stories = []trouble{
 		for a := range n {
 			for b := range a {
 				if r.IntN(3) == 0 {
-					both(w, a, b, 20*s+upTo(r, 5*s), 40*s+upTo(r, 10*s))
+					cutBothWays(w, a, b, 20*s+upTo(r, 5*s), 40*s+upTo(r, 10*s))
 				}
 			}
 		}
@@ -147,7 +147,7 @@ var stories = []trouble{
 	{"flap", "a link is up and down for 0.5 to 8 s each", nil, func(w *world, r *rand.Rand, n int) {
 		for at := 20 * s; at < 52*s; {
 			to := at + 500*ms + upTo(r, 7500*ms)
-			both(w, 0, 1, at, to)
+			cutBothWays(w, 0, 1, at, to)
 			at = to + 500*ms + upTo(r, 7500*ms)
 		}
 	}},
@@ -182,8 +182,8 @@ var stories = []trouble{
 		a := r.IntN(n)
 		b := (a + 1 + r.IntN(n-1)) % n
 		w.At(18*s, func() { w.Proc(a).Lag(3 * s) })
-		both(w, a, b, 20*s, 22*s+500*ms)
-		both(w, a, b, 30*s, 34*s)
+		cutBothWays(w, a, b, 20*s, 22*s+500*ms)
+		cutBothWays(w, a, b, 30*s, 34*s)
 		w.At(50*s, func() { w.Proc(a).Lag(0) })
 	}},
 	{
@@ -218,13 +218,13 @@ var stories = []trouble{
 		w.At(30*s, w.Proc(r.IntN(n)).Start)
 	}},
 	{"last-one", "a cut makes one leave, then all others die", nil, func(w *world, r *rand.Rand, n int) {
-		both(w, 0, n-1, 20*s, 70*s)
+		cutBothWays(w, 0, n-1, 20*s, 70*s)
 		for i := range n - 1 {
 			w.At(35*s, w.Proc(i).Kill)
 		}
 	}},
 	{"cut-dies", "two are cut from each other, then one dies", procs(2), func(w *world, r *rand.Rand, n int) {
-		both(w, 0, 1, 20*s, 70*s)
+		cutBothWays(w, 0, 1, 20*s, 70*s)
 		w.At(20*s+upTo(r, 10*s), w.Proc(r.IntN(n)).Kill)
 	}},
 	{"twins", "two processes have one node name", func(c *config) { c.Twin = true }, func(w *world, r *rand.Rand, n int) {}},
@@ -234,19 +234,19 @@ var stories = []trouble{
 		w.At(30*s, w.Proc(a).Start)
 		w.At(45*s, func() { w.Proc((a + 1) % n).Pause(8 * s) })
 	}},
-	{"one-door", "all workers are at the youngest, which is cut from the oldest", func(c *config) { c.OneDoor = true }, func(w *world, r *rand.Rand, n int) {
-		both(w, 0, n-1, 20*s, 58*s)
+	{"one-door", "all workers are at the youngest, which is cut from the oldest", func(c *config) { c.OneGateway = true }, func(w *world, r *rand.Rand, n int) {
+		cutBothWays(w, 0, n-1, 20*s, 58*s)
 	}},
-	{"borrower", "all workers are at one process, those who borrow them die", func(c *config) { c.OneDoor = true }, func(w *world, r *rand.Rand, n int) {
+	{"borrower", "all workers are at one process, those who borrow them die", func(c *config) { c.OneGateway = true }, func(w *world, r *rand.Rand, n int) {
 		for i := range 8 {
 			at := 20*s + time.Duration(i)*5*s
 			w.At(at, w.Proc(i%2).Kill)
 			w.At(at+2*s, w.Proc(i%2).Start)
 		}
 	}},
-	{"lend", "all workers are at one process, whose links break for moments", func(c *config) { c.OneDoor, c.JobsEvery = true, 100*ms }, func(w *world, r *rand.Rand, n int) {
+	{"lend", "all workers are at one process, whose links break for moments", func(c *config) { c.OneGateway, c.JobsEvery = true, 100*ms }, func(w *world, r *rand.Rand, n int) {
 		for at := 20 * s; at < 58*s; at += upTo(r, s) {
-			both(w, r.IntN(n-1), n-1, at, at+upTo(r, 300*ms))
+			cutBothWays(w, r.IntN(n-1), n-1, at, at+upTo(r, 300*ms))
 		}
 	}},
 	{"late", "a fifth of all appends arrive up to 5 s late, while their writers are frozen and replaced", nil, func(w *world, r *rand.Rand, n int) {
@@ -275,7 +275,7 @@ func chaos(w *world, r *rand.Rand, n int) {
 		case 1, 2:
 			w.At(at, func() { p.Pause(end - at) })
 		case 3:
-			both(w, a, b, at, end)
+			cutBothWays(w, a, b, at, end)
 		case 4:
 			w.At(at, func() { w.Cut(a, b) })
 			w.At(end, func() { w.Heal(a, b) })

@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	execution = 10 * time.Second
-	patience  = 30 * time.Second // for a worker, then the slot is given up
-	attempts  = 8
-	lease     = 2 * time.Second
-	release   = time.Second // that the owner before has to finish
-	resume    = time.Second // that the doors have to name the worker of a restored token
+	execution       = 10 * time.Second
+	noWorkerTimeout = 30 * time.Second // for a worker, then the slot is given up
+	attempts        = 8
+	lease           = 2 * time.Second
+	release         = time.Second // that the owner before has to finish
+	resume          = time.Second // that the doors have to name the worker of a restored token
 )
 
 // shard is what a process knows of one shard.
@@ -49,13 +49,13 @@ func sorted[V any](m map[int]V) []V {
 	return out
 }
 
-func (p *process) mine(n int) bool {
+func (p *process) ownsShard(n int) bool {
 	s := &p.shards[n]
 	return s.owner == p.id && s.epoch > 0 && !s.closed
 }
 
 // work takes in a record of the tail.
-func (p *process) work(r record) {
+func (p *process) applyWorkRecord(r record) {
 	s := &p.shards[r.shard]
 	switch r.kind {
 	case taken:
@@ -86,7 +86,7 @@ func (p *process) work(r record) {
 		delete(p.runs, r.job)
 		return
 	}
-	if p.mine(r.shard) && (r.by != p.id || p.runs[r.job] == nil) {
+	if p.ownsShard(r.shard) && (r.by != p.id || p.runs[r.job] == nil) {
 		run := p.run(r.job)
 		run.job = nil
 		run.step()
@@ -103,8 +103,8 @@ func (p *process) run(id int) *run {
 }
 
 // place takes the shards that the members' hash gives to us and that somebody else took last.
-func (p *process) place() {
-	if p.catching || p.away != 0 || !p.state.Has(p.id) {
+func (p *process) takeAssignedShards() {
+	if p.catchingUp || p.logUnavailableSince != 0 || !p.state.Has(p.id) {
 		return
 	}
 	for n := range p.shards {
@@ -115,13 +115,13 @@ func (p *process) place() {
 		s.taking, s.released = true, false
 		old, at := p.w.byNode(s.owner.Node), p.w.now
 		if s.epoch == 0 || old == nil || old == p || p.w.now-p.peer(s.owner.Node).beat > cluster.Silence {
-			p.take(n)
+			p.takeShard(n)
 			continue
 		}
 		p.w.send(p, old, func() { old.release(n, p) })
-		p.do(release, func() {
+		p.after(release, func() {
 			if s.taking && !s.released && p.w.now >= at+release {
-				p.take(n)
+				p.takeShard(n)
 			}
 		})
 	}
@@ -130,7 +130,7 @@ func (p *process) place() {
 // release gives a shard back: what is being appended is finished, nothing new begins.
 func (p *process) release(n int, to *process) {
 	s := &p.shards[n]
-	if p.mine(n) {
+	if p.ownsShard(n) {
 		p.w.closed[n] = p.w.now
 	}
 	s.closed = true
@@ -138,19 +138,19 @@ func (p *process) release(n int, to *process) {
 	wait = func() {
 		for _, r := range p.runs {
 			if r.shard == n && r.busy {
-				p.do(time.Millisecond, wait)
+				p.after(time.Millisecond, wait)
 				return
 			}
 		}
 		p.w.send(p, to, func() {
 			if s := &to.shards[n]; s.taking && !s.released {
 				s.released = true
-				to.take(n)
+				to.takeShard(n)
 			}
 		})
 	}
 	wait()
-	p.do(3*time.Second, func() { // nobody took it
+	p.after(3*time.Second, func() { // nobody took it
 		if s.owner == p.id {
 			s.closed = false
 		}
@@ -163,10 +163,10 @@ func (p *process) Drain() {
 		return
 	}
 	if p.state.Has(p.id) {
-		if !p.writing && !p.catching {
+		if !p.writing && !p.catchingUp {
 			p.write(&eventv1.MemberLeft{Who: p.id.Wire()})
 		}
-		p.do(100*time.Millisecond, p.Drain)
+		p.after(100*time.Millisecond, p.Drain)
 		return
 	}
 	p.draining = true
@@ -176,25 +176,25 @@ func (p *process) Drain() {
 	wait = func() {
 		for n := range p.shards {
 			if p.shards[n].owner.Node == p.node && p.w.now-began < 10*time.Second {
-				p.do(50*time.Millisecond, wait)
+				p.after(50*time.Millisecond, wait)
 				return
 			}
 		}
 		p.w.trace("%s ends", p.node)
 		p.up = false
-		p.life++
-		p.w.closeDoor(p)
+		p.incarnation++
+		p.w.closeGateway(p)
 	}
 	wait()
 }
 
-func (p *process) take(n int) {
+func (p *process) takeShard(n int) {
 	s := &p.shards[n]
-	p.w.log.append(p, record{id: p.w.draw(), kind: taken, shard: n}, s.epoch, func(a answer) {
+	p.w.log.append(p, record{id: p.w.nextID(), kind: taken, shard: n}, s.epoch, func(a appendResult) {
 		if a != written { // read on; the next tick looks again
 			s.taking = false
 		}
-		p.do(2*time.Second, func() { s.taking = false })
+		p.after(2*time.Second, func() { s.taking = false })
 	})
 }
 
@@ -202,10 +202,10 @@ func (p *process) take(n int) {
 func (r *run) write(rec record, want int, then func()) {
 	p := r.p
 	s := &p.shards[r.shard]
-	rec.id, rec.job, rec.shard, rec.epoch = p.w.draw(), r.id, r.shard, s.epoch
+	rec.id, rec.job, rec.shard, rec.epoch = p.w.nextID(), r.id, r.shard, s.epoch
 	r.busy = true
 	epoch := s.epoch
-	p.w.log.append(p, rec, want, func(a answer) {
+	p.w.log.append(p, rec, want, func(a appendResult) {
 		r.busy = false
 		switch {
 		case a == written:
@@ -216,8 +216,8 @@ func (r *run) write(rec record, want int, then func()) {
 		if a != written {
 			r.job = nil
 		}
-		if a == unknown && p.away == 0 {
-			p.away = p.w.now
+		if a == unknown && p.logUnavailableSince == 0 {
+			p.logUnavailableSince = p.w.now
 		}
 	})
 }
@@ -225,7 +225,7 @@ func (r *run) write(rec record, want int, then func()) {
 // step does what the job needs next.
 func (r *run) step() {
 	p, now := r.p, r.p.w.now
-	if r.busy || p.catching || p.away != 0 || !p.mine(r.shard) || p.runs[r.id] != r {
+	if r.busy || p.catchingUp || p.logUnavailableSince != 0 || !p.ownsShard(r.shard) || p.runs[r.id] != r {
 		return
 	}
 	j := r.job
@@ -251,14 +251,14 @@ func (r *run) step() {
 		p.w.trace("job %d has used its attempts", r.id)
 		r.end()
 	default:
-		if r.seeks == 0 || r.seeks < max(p.awake, p.logIs) { // what fell into a pause or outage was not the workers' doing
+		if r.seeks == 0 || r.seeks < max(p.awake, p.logAvailableSince) { // what fell into a pause or outage was not the workers' doing
 			r.seeks = now
 		}
-		if wk := p.idle(); wk != nil {
+		if wk := p.idleWorker(); wk != nil {
 			r.dispatch(wk, p)
 			return
 		}
-		if now-r.seeks > patience {
+		if now-r.seeks > noWorkerTimeout {
 			p.w.trace("job %d finds no worker", r.id)
 			r.end()
 			return
@@ -282,7 +282,7 @@ func (r *run) watch() {
 			r.asked = now
 			for _, q := range w.procs {
 				w.send(p, q, func() {
-					if wk := w.workers[r.job0().worker]; wk.door == q.index && wk.token == r.job0().token && wk.job == r.id {
+					if wk := w.workers[r.jobOrEmpty().worker]; wk.gateway == q.index && wk.token == r.jobOrEmpty().token && wk.job == r.id {
 						w.send(q, p, func() { r.hold() })
 					}
 				})
@@ -303,7 +303,7 @@ func (r *run) watch() {
 }
 
 // job0 is the job as we know it, or an empty one.
-func (r *run) job0() *job {
+func (r *run) jobOrEmpty() *job {
 	if r.job == nil {
 		return &job{}
 	}
@@ -317,22 +317,22 @@ func (r *run) hold() {
 	r.held, r.deadline = true, r.p.w.now+execution
 }
 
-func (r *run) dispatch(wk *worker, door *process) {
+func (r *run) dispatch(wk *worker, gateway *process) {
 	p, w := r.p, r.p.w
 	wk.reserved = w.now
-	token := w.draw()
+	token := w.nextID()
 	at := w.now + p.skew
 	r.write(record{kind: dispatched, worker: wk.index, token: token, at: at}, r.job.slots, func() {
 		r.job.slots++
 		r.job.tokens++
 		r.job.token, r.job.worker, r.job.at = token, wk.index, at
 		r.held, r.deadline, r.seeks = true, w.now+execution, 0
-		deliver := func() { wk.take(door, r.id, token) }
-		if door == p {
+		deliver := func() { wk.startTask(gateway, r.id, token) }
+		if gateway == p {
 			deliver()
 			return
 		}
-		w.send(p, door, deliver)
+		w.send(p, gateway, deliver)
 	})
 }
 
@@ -344,13 +344,13 @@ func (r *run) borrow() {
 			continue
 		}
 		w.send(p, q, func() {
-			wk := q.idle()
+			wk := q.idleWorker()
 			if wk == nil {
 				return
 			}
 			wk.reserved = w.now
 			w.send(q, p, func() {
-				if !r.busy && r.job != nil && r.job.token == 0 && !r.job.returned && p.runs[r.id] == r && p.mine(r.shard) && !p.catching {
+				if !r.busy && r.job != nil && r.job.token == 0 && !r.job.returned && p.runs[r.id] == r && p.ownsShard(r.shard) && !p.catchingUp {
 					r.dispatch(wk, q)
 					return
 				}
@@ -361,8 +361,8 @@ func (r *run) borrow() {
 }
 
 // result takes a worker's result; the answer says whether the door may forget it.
-func (p *process) result(id, token int, ack func()) {
-	if !p.mine(id%p.w.cfg.Shards) || p.catching {
+func (p *process) submitResult(id, token int, ack func()) {
+	if !p.ownsShard(id%p.w.cfg.Shards) || p.catchingUp {
 		return
 	}
 	r := p.runs[id]
@@ -393,17 +393,17 @@ func (w *world) submit() {
 	if !p.up {
 		return
 	}
-	p.do(w.latency(), func() {
+	p.after(w.latency(), func() {
 		var own []int
 		for n := range p.shards {
-			if p.mine(n) {
+			if p.ownsShard(n) {
 				own = append(own, n)
 			}
 		}
-		if len(own) == 0 || p.catching || p.away != 0 || w.last > 0 && w.now > w.last {
+		if len(own) == 0 || p.catchingUp || p.logUnavailableSince != 0 || w.last > 0 && w.now > w.last {
 			return
 		}
-		id := w.draw()*w.cfg.Shards + own[w.rng.IntN(len(own))]
+		id := w.nextID()*w.cfg.Shards + own[w.rng.IntN(len(own))]
 		r := p.run(id)
 		r.write(record{kind: submitted}, 0, func() { r.job = &job{id: id, shard: r.shard, revs: 1}; r.step() })
 	})

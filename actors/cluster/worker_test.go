@@ -7,7 +7,7 @@ type worker struct {
 	w          *world
 	index      int
 	knows      []int // processes whose door it can reach
-	door       int   // -1: not connected
+	gateway    int   // -1: not connected
 	session    int
 	reserved   time.Duration // since when the door keeps it for somebody; 0: it does not
 	job, token int           // 0: idle
@@ -29,8 +29,8 @@ func (wk *worker) connect() {
 			wk.connect()
 			return
 		}
-		wk.door, wk.reserved = d.index, 0
-		wk.offer()
+		wk.gateway, wk.reserved = d.index, 0
+		wk.sendResult()
 		wk.ping()
 	})
 }
@@ -42,8 +42,8 @@ func (wk *worker) ping() {
 		if wk.session != session {
 			return
 		}
-		if w.procs[wk.door].paused {
-			wk.door = -1
+		if w.procs[wk.gateway].paused {
+			wk.gateway = -1
 			wk.connect()
 			return
 		}
@@ -52,20 +52,20 @@ func (wk *worker) ping() {
 }
 
 // closeDoor ends the sessions of a process.
-func (w *world) closeDoor(p *process) {
+func (w *world) closeGateway(p *process) {
 	for _, wk := range w.workers {
-		if wk.door == p.index {
-			wk.door = -1
+		if wk.gateway == p.index {
+			wk.gateway = -1
 			wk.connect()
 		}
 	}
 }
 
 // idle returns a worker at this door that nobody has.
-func (p *process) idle() *worker {
+func (p *process) idleWorker() *worker {
 	for _, wk := range p.w.workers {
 		free := wk.reserved == 0 || p.w.now-wk.reserved > lease
-		if wk.door == p.index && wk.token == 0 && free {
+		if wk.gateway == p.index && wk.token == 0 && free {
 			return wk
 		}
 	}
@@ -73,32 +73,32 @@ func (p *process) idle() *worker {
 }
 
 // take gives the worker a task through its door.
-func (wk *worker) take(door *process, job, token int) {
+func (wk *worker) startTask(gateway *process, job, token int) {
 	w := wk.w
-	if wk.door != door.index || wk.token != 0 {
+	if wk.gateway != gateway.index || wk.token != 0 {
 		return // the owner's deadline finds out
 	}
 	wk.reserved, wk.job, wk.token, wk.began, wk.done = 0, job, token, w.now, false
-	w.computes(wk)
-	long := w.between(50*time.Millisecond, time.Second)
+	w.measureOverlap(wk)
+	duration := w.between(50*time.Millisecond, time.Second)
 	if w.rng.IntN(10) == 0 {
-		long = w.between(time.Second, 6*time.Second)
+		duration = w.between(time.Second, 6*time.Second)
 	}
-	w.after(long, func() {
+	w.after(duration, func() {
 		if wk.token == token {
 			wk.done = true
-			wk.offer()
+			wk.sendResult()
 		}
 	})
 }
 
 // offer hands the result to the door, which hands it to the job's owner until one takes it.
-func (wk *worker) offer() {
+func (wk *worker) sendResult() {
 	w, token, session := wk.w, wk.token, wk.session
-	if token == 0 || !wk.done || wk.door < 0 {
+	if token == 0 || !wk.done || wk.gateway < 0 {
 		return
 	}
-	door := w.procs[wk.door]
+	gateway := w.procs[wk.gateway]
 	try := func() {
 		if wk.token != token || wk.session != session {
 			return
@@ -108,38 +108,38 @@ func (wk *worker) offer() {
 				wk.token, wk.job, wk.done = 0, 0, false
 			}
 		}
-		owner := w.byNode(door.shards[wk.job%w.cfg.Shards].owner.Node)
+		owner := w.byNode(gateway.shards[wk.job%w.cfg.Shards].owner.Node)
 		switch {
-		case owner == door:
-			door.result(wk.job, token, ack)
+		case owner == gateway:
+			gateway.submitResult(wk.job, token, ack)
 		case owner != nil:
 			job := wk.job
-			w.send(door, owner, func() { owner.result(job, token, func() { w.send(owner, door, ack) }) })
+			w.send(gateway, owner, func() { owner.submitResult(job, token, func() { w.send(owner, gateway, ack) }) })
 		}
 	}
-	door.do(w.latency(), try)
+	gateway.after(w.latency(), try)
 	w.after(500*time.Millisecond, func() {
 		if wk.token == token && wk.session == session {
-			wk.offer()
+			wk.sendResult()
 		}
 	})
 }
 
 // computes measures how long two workers work on one slot.
-func (w *world) computes(wk *worker) {
+func (w *world) measureOverlap(wk *worker) {
 	for _, other := range w.workers {
 		if other == wk || other.job != wk.job || other.token == 0 || other.done {
 			continue
 		}
 		from, token, mine := w.now, other.token, wk.token
-		var look func()
-		look = func() {
+		var poll func()
+		poll = func() {
 			if other.token != token || other.done || wk.token != mine || wk.done {
 				w.Overlap = max(w.Overlap, w.now-from)
 				return
 			}
-			w.after(50*time.Millisecond, look)
+			w.after(50*time.Millisecond, poll)
 		}
-		look()
+		poll()
 	}
 }

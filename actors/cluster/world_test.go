@@ -12,7 +12,7 @@ type config struct {
 	Seed       uint64
 	Procs      int
 	Workers    int           // spread over the processes, unless OneDoor
-	OneDoor    bool          // all workers know the last process only
+	OneGateway bool          // all workers know the last process only
 	Together   bool          // all processes start at the same moment, not one a second
 	Twin       bool          // the last process has the node name of the first
 	Skew       time.Duration // clocks differ by up to so much
@@ -27,7 +27,7 @@ type config struct {
 type world struct {
 	cfg     config
 	now     time.Duration
-	queue   agenda
+	queue   eventQueue
 	seq     int
 	rng     *rand.Rand
 	log     *sharedLog
@@ -45,40 +45,40 @@ type world struct {
 
 // stats is what a run measured and what was wrong.
 type stats struct {
-	Wrong     []string
-	Facts     map[string]int  // records of cluster-members by type
-	Owners    []time.Duration // from a death or freeze to the ShardTaken of a shard with open jobs
-	Takeovers []time.Duration // the same to the new owner's first write for a job
-	Overlap   time.Duration   // the longest time that two workers computed one slot
-	Moves     []time.Duration // from the release of a shard until its next owner takes orders
-	Late      int             // appends refused by the condition
-	Zombie    int             // records of a shard that were not written by its owner
-	Needless  int             // members that were lost though nothing was wrong with them
-	Taken     int             // ShardTaken records
-	InCut     int             // members in the middle of the trouble
-	Jobs      int
-	Attempts  int
+	Violations []string
+	Facts      map[string]int  // records of cluster-members by type
+	Owners     []time.Duration // from a death or freeze to the ShardTaken of a shard with open jobs
+	Takeovers  []time.Duration // the same to the new owner's first write for a job
+	Overlap    time.Duration   // the longest time that two workers computed one slot
+	Moves      []time.Duration // from the release of a shard until its next owner takes orders
+	Late       int             // appends refused by the condition
+	Zombie     int             // records of a shard that were not written by its owner
+	Needless   int             // members that were lost though nothing was wrong with them
+	Taken      int             // ShardTaken records
+	InCut      int             // members in the middle of the trouble
+	Jobs       int
+	Attempts   int
 }
 
 type event struct {
-	at   time.Duration
-	seq  int
-	proc *process // runs in this process: waits while it is paused, is lost when it dies
-	life int
-	tick bool
-	fn   func()
+	at          time.Duration
+	seq         int
+	proc        *process // runs in this process: waits while it is paused, is lost when it dies
+	incarnation int
+	tick        bool
+	fn          func()
 }
 
 // agenda is a heap by time; container/heap's five methods.
-type agenda []*event
+type eventQueue []*event
 
-func (q agenda) Len() int { return len(q) }
-func (q agenda) Less(i, j int) bool {
+func (q eventQueue) Len() int { return len(q) }
+func (q eventQueue) Less(i, j int) bool {
 	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].seq < q[j].seq
 }
-func (q agenda) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *agenda) Push(x any)   { *q = append(*q, x.(*event)) }
-func (q *agenda) Pop() any {
+func (q eventQueue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
+func (q *eventQueue) Push(x any)   { *q = append(*q, x.(*event)) }
+func (q *eventQueue) Pop() any {
 	old := *q
 	e := old[len(old)-1]
 	*q = old[:len(old)-1]
@@ -105,9 +105,9 @@ func newWorld(cfg config) *world {
 		}
 	}
 	for i := range cfg.Workers {
-		wk := &worker{w: w, index: i, door: -1}
+		wk := &worker{w: w, index: i, gateway: -1}
 		for d := range cfg.Procs {
-			if !cfg.OneDoor || d == cfg.Procs-1 {
+			if !cfg.OneGateway || d == cfg.Procs-1 {
 				wk.knows = append(wk.knows, d)
 			}
 		}
@@ -137,7 +137,7 @@ func (w *world) Run(until time.Duration) {
 		switch p := e.proc; {
 		case p == nil:
 			e.fn()
-		case p.life != e.life:
+		case p.incarnation != e.incarnation:
 		case p.paused:
 			p.backlog = append(p.backlog, e)
 		default:
@@ -180,9 +180,9 @@ func (w *world) trace(format string, args ...any) {
 	}
 }
 
-func (w *world) wrong(format string, args ...any) {
-	if len(w.Wrong) < 20 {
-		w.Wrong = append(w.Wrong, fmt.Sprintf("%.3f: ", w.now.Seconds())+fmt.Sprintf(format, args...))
+func (w *world) violation(format string, args ...any) {
+	if len(w.Violations) < 20 {
+		w.Violations = append(w.Violations, fmt.Sprintf("%.3f: ", w.now.Seconds())+fmt.Sprintf(format, args...))
 	}
 	w.trace("WRONG: "+format, args...)
 }
@@ -192,7 +192,7 @@ func (w *world) send(from, to *process, fn func()) {
 	if w.cut[[2]int{from.index, to.index}] || !to.up {
 		return
 	}
-	w.push(&event{at: w.now + w.latency(), proc: to, life: to.life, fn: fn})
+	w.push(&event{at: w.now + w.latency(), proc: to, incarnation: to.incarnation, fn: fn})
 }
 
 // LastJob ends the clients' work at a moment.

@@ -25,22 +25,22 @@ type Slot struct {
 //
 // It places and removes nothing; Abandon does. It costs little: jobs that bar the same workers are looked at together,
 // and one eligible worker ends the search.
-func (m *Matcher) Abandoned(nowUs int64, patience time.Duration) []Slot {
+func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	m.nowUs = max(m.nowUs, nowUs)
 	m.sweep++
-	m.waits = patience.Microseconds()
+	m.abandonAfterUs = timeout.Microseconds()
 	if m.counts.connected == 0 {
 		return nil
 	}
 	var due []*job
-	paused := m.paused()
+	paused := m.pausedWorkers()
 	for _, q := range m.queues {
 		for _, f := range q.flows {
-			due = m.strandedIn(due, q, f, paused)
+			due = m.appendStranded(due, q, f, paused)
 		}
 	}
 	slices.SortFunc(due, func(a, b *job) int {
-		return cmp.Or(cmp.Compare(a.past.strandedUs, b.past.strandedUs), cmp.Compare(a.seq, b.seq))
+		return cmp.Or(cmp.Compare(a.hist.strandedSinceUs, b.hist.strandedSinceUs), cmp.Compare(a.seq, b.seq))
 	})
 	var slots []Slot
 	for _, j := range due {
@@ -54,20 +54,20 @@ func (m *Matcher) Abandoned(nowUs int64, patience time.Duration) []Slot {
 }
 
 // strandedIn marks the jobs of a flow that nobody may take, and appends those that are out of patience.
-func (m *Matcher) strandedIn(due []*job, q *queue, f *flow, paused []*worker) []*job {
-	if !slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned }) || m.eligible(q, &f.bars, paused) {
+func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker) []*job {
+	if !slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned }) || m.hasEligibleWorker(q, &f.excluded, paused) {
 		return due
 	}
 	for _, j := range f.jobs {
 		if !j.returned {
 			continue
 		}
-		p := j.remember()
-		if p.stranded == 0 || p.stranded != m.sweep-1 {
-			p.strandedUs = m.nowUs
+		p := j.mutableHistory()
+		if p.strandedSweep == 0 || p.strandedSweep != m.sweep-1 {
+			p.strandedSinceUs = m.nowUs
 		}
-		p.stranded = m.sweep
-		if m.nowUs-p.strandedUs >= m.waits {
+		p.strandedSweep = m.sweep
+		if m.nowUs-p.strandedSinceUs >= m.abandonAfterUs {
 			due = append(due, j)
 		}
 	}
@@ -75,14 +75,14 @@ func (m *Matcher) strandedIn(due []*job, q *queue, f *flow, paused []*worker) []
 }
 
 // eligible reports whether a connected worker, busy or paused, would get a slot sooner or later.
-func (m *Matcher) eligible(q *queue, b *bars, paused []*worker) bool {
-	return someone(q.pools, b, false) || slices.ContainsFunc(paused, func(w *worker) bool {
-		return w.cap.meets(q.need) && !b.bar(w, false)
+func (m *Matcher) hasEligibleWorker(q *queue, b *exclusions, paused []*worker) bool {
+	return hasUnbarredWorker(q.pools, b, false) || slices.ContainsFunc(paused, func(w *worker) bool {
+		return w.cap.meets(q.need) && !b.excludes(w, false)
 	})
 }
 
 // paused are the connected workers without credits that do not drain: no pool has them.
-func (m *Matcher) paused() []*worker {
+func (m *Matcher) pausedWorkers() []*worker {
 	var paused []*worker
 	for _, w := range m.workers {
 		if w.connected && !w.draining && w.credits == 0 {
@@ -102,22 +102,22 @@ func (m *Matcher) Abandon(s Slot) {
 	if !ok || j.slots[i].state != slotWaiting {
 		return
 	}
-	m.leave(j)
+	m.dequeue(j)
 	j.slots[i].state = slotIdle
 	j.waiting--
 	m.counts.waiting--
-	m.enter(j)
+	m.enqueue(j)
 }
 
 // Anyone reports whether some willing worker, busy or not, may take a job of this kind from which these are barred.
 func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 	j := &job{terms: m.termsOf(spec, nil), input: spec.GetInput().GetSize()}
 	for _, h := range barred {
-		j.remember().used = append(j.remember().used, party{string(h.Worker), h.Group})
+		j.mutableHistory().used = append(j.mutableHistory().used, identity{string(h.Worker), h.Group})
 	}
-	n, b := needOf(j), j.bars()
+	n, b := requirementOf(j), j.exclusions()
 	for _, p := range m.pools {
-		if p.cap.meets(n) && someone([]*pool{p}, &b, false) {
+		if p.cap.meets(n) && hasUnbarredWorker([]*pool{p}, &b, false) {
 			return true
 		}
 	}
@@ -125,15 +125,15 @@ func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 }
 
 // deadline says when a job's waiting slots will be given up; nothing when they will not.
-func (m *Matcher) deadline(j *job) string {
+func (m *Matcher) explainAbandonment(j *job) string {
 	p := j.history()
-	if p.stranded == 0 || p.stranded != m.sweep {
+	if p.strandedSweep == 0 || p.strandedSweep != m.sweep {
 		return ""
 	}
-	what := "the referee is asked"
+	outcome := "the referee is asked"
 	if j.terms.neverRefereed {
-		what = "the job is given up"
+		outcome = "the job is given up"
 	}
-	left := max(p.strandedUs+m.waits-m.nowUs, 0)
-	return fmt.Sprintf("nobody who is connected may have it: %s in %d s", what, (left+999_999)/1_000_000)
+	left := max(p.strandedSinceUs+m.abandonAfterUs-m.nowUs, 0)
+	return fmt.Sprintf("nobody who is connected may have it: %s in %d s", outcome, (left+999_999)/1_000_000)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // crowd is a matcher with idle workers and waiting jobs, which the workers cannot take when there are none.
-func crowd(workers, jobs int) *dispatch.Matcher {
+func populatedMatcher(workers, jobs int) *dispatch.Matcher {
 	m := dispatch.New(dispatch.Config{})
 	for i := range jobs {
 		s := seek(fmt.Sprintf("%026d", i), 0, 1)
@@ -20,12 +20,12 @@ func crowd(workers, jobs int) *dispatch.Matcher {
 		m.Seek(s)
 	}
 	for i := range workers {
-		m.Ready(numbered(i, 4))
+		m.Ready(numberedWorker(i, 4))
 	}
 	return m
 }
 
-func numbered(i int, credits uint32) dispatch.Worker {
+func numberedWorker(i int, credits uint32) dispatch.Worker {
 	key := make([]byte, 32)
 	binary.BigEndian.PutUint64(key, uint64(i)*0x9e3779b97f4a7c15)
 	return dispatch.Worker{
@@ -36,7 +36,7 @@ func numbered(i int, credits uint32) dispatch.Worker {
 
 // BenchmarkMatchIdleWorkers: one job of two slots comes, is placed with two of 15,000 idle workers, and ends.
 func BenchmarkMatchIdleWorkers(b *testing.B) {
-	m := crowd(15_000, 0)
+	m := populatedMatcher(15_000, 0)
 	s := seek("00000000000000000000000000", 0, 1)
 	placed := 0
 	for b.Loop() {
@@ -61,9 +61,9 @@ func BenchmarkMatchManyWorkers(b *testing.B) { saturated(b, 15_000) }
 
 func saturated(b *testing.B, workers int) {
 	const jobs = 100_000
-	m := crowd(0, jobs)
+	m := populatedMatcher(0, jobs)
 	for i := range workers {
-		w := numbered(i, 16)
+		w := numberedWorker(i, 16)
 		w.Tier, w.Group = 2, ""
 		m.Ready(w)
 	}
@@ -97,7 +97,7 @@ func BenchmarkMatchNothingFits(b *testing.B) {
 		m.Seek(s)
 	}
 	for i := range 15_000 {
-		m.Ready(numbered(i, 4))
+		m.Ready(numberedWorker(i, 4))
 	}
 	for b.Loop() {
 		if len(m.Match(0, 0, 64)) > 0 {
@@ -108,13 +108,13 @@ func BenchmarkMatchNothingFits(b *testing.B) {
 
 // BenchmarkReconnect: one of 15,000 workers goes and comes back while 100,000 jobs wait for others.
 func BenchmarkReconnect(b *testing.B) {
-	m := crowd(0, 100_000)
+	m := populatedMatcher(0, 100_000)
 	for i := range 15_000 {
-		w := numbered(i, 4)
+		w := numberedWorker(i, 4)
 		w.Tier = 1
 		m.Ready(w)
 	}
-	w := numbered(7, 4)
+	w := numberedWorker(7, 4)
 	w.Tier = 1
 	for b.Loop() {
 		m.Gone(w.Key)
@@ -132,11 +132,11 @@ func report(b *testing.B, placed int) {
 func BenchmarkAbandoned(b *testing.B) {
 	m := dispatch.New(dispatch.Config{})
 	for i := range 1000 {
-		m.Ready(numbered(i, 1))
+		m.Ready(numberedWorker(i, 1))
 	}
 	for i := range 100_000 {
 		s := seek(fmt.Sprint("j", i), 1)
-		s.Used = []actors.Holder{{Worker: numbered(i%1000, 1).Key}}
+		s.Used = []actors.Holder{{Worker: numberedWorker(i%1000, 1).Key}}
 		m.Seek(s)
 	}
 	m.Match(0, 0, 1000)

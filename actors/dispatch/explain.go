@@ -49,12 +49,12 @@ func (m *Matcher) Stats() Stats {
 			t = &TierStats{Tier: uint32(p.cap.tier)}
 			tiers[p.cap.tier] = t
 		}
-		t.MemoryBytes, t.ChunkBytes = max(t.MemoryBytes, upTo(p.cap.memory)), max(t.ChunkBytes, upTo(p.cap.chunk))
+		t.MemoryBytes, t.ChunkBytes = max(t.MemoryBytes, maxSizeOf(p.cap.memory)), max(t.ChunkBytes, maxSizeOf(p.cap.chunk))
 		for _, c := range p.all {
 			t.Workers += len(c.members)
 			t.Idle += len(c.idle)
 			for _, w := range c.members {
-				t.FreeCredits += int(w.free())
+				t.FreeCredits += int(w.freeCredits())
 				t.MFlops += w.mflops
 			}
 		}
@@ -76,11 +76,11 @@ func (m *Matcher) Explain(id string) []string {
 	}
 	var lines []string
 	if j.waiting > 0 {
-		lines = append(lines, fmt.Sprintf("waiting for %d of %s: %s", j.waiting, phrase.Count(j.replicas(), "worker"), m.why(j)))
-		if text := m.deadline(j); text != "" {
+		lines = append(lines, fmt.Sprintf("waiting for %d of %s: %s", j.waiting, phrase.Count(j.replicas(), "worker"), m.explainWait(j)))
+		if text := m.explainAbandonment(j); text != "" {
 			lines = append(lines, text)
 		}
-		if l := m.level(needOf(j).priority); l.waiting > 1 {
+		if l := m.level(requirementOf(j).priority); l.waiting > 1 {
 			lines = append(lines, fmt.Sprintf("%s at priority %d", phrase.Count(l.waiting, "job")+" waiting", l.priority))
 		}
 	}
@@ -88,9 +88,9 @@ func (m *Matcher) Explain(id string) []string {
 		sl := &j.slots[i]
 		switch sl.state {
 		case slotHeld:
-			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s", sl.number, shortKey(sl.party.key), m.age(sl)))
-		case slotPast:
-			lines = append(lines, fmt.Sprintf("slot %d was given back by worker %s", sl.number, shortKey(sl.party.key)))
+			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s", sl.number, shortKey(sl.holder.key), m.heldFor(sl)))
+		case slotReleased:
+			lines = append(lines, fmt.Sprintf("slot %d was given back by worker %s", sl.number, shortKey(sl.holder.key)))
 		}
 	}
 	if len(lines) == 0 {
@@ -104,14 +104,14 @@ func (j *job) replicas() int {
 	used := j.history().used
 	n := int(j.waiting+j.held) + len(used)
 	for i := range j.slots {
-		if sl := &j.slots[i]; sl.state == slotPast && !slices.Contains(used, sl.party) {
+		if sl := &j.slots[i]; sl.state == slotReleased && !slices.Contains(used, sl.holder) {
 			n++
 		}
 	}
 	return n
 }
 
-func (m *Matcher) age(sl *slot) string {
+func (m *Matcher) heldFor(sl *slot) string {
 	if sl.fromUs == 0 {
 		return " since before the restart"
 	}
@@ -120,19 +120,19 @@ func (m *Matcher) age(sl *slot) string {
 }
 
 // tally is what stands between a job and the connected workers.
-type tally struct{ tier, referee, other, memory, chunk, shared, draining, paused, barred, lost, busy, idle int }
+type obstacles struct{ tier, referee, other, memory, chunk, shared, draining, paused, barred, lost, busy, idle int }
 
 // why says why a job waits.
-func (m *Matcher) why(j *job) string {
-	n, b := needOf(j), j.bars()
-	hold := true // whether those that lost a slot stay barred
+func (m *Matcher) explainWait(j *job) string {
+	n, b := requirementOf(j), j.exclusions()
+	applySoft := true // whether those that lost a slot stay barred
 	if q := m.queues[n]; q != nil {
-		hold = someone(q.pools, &b, true)
+		applySoft = hasUnbarredWorker(q.pools, &b, true)
 	}
-	var t tally
+	var t obstacles
 	for _, w := range m.workers {
 		if w.connected {
-			t.add(w, n, &b, hold)
+			t.add(w, n, &b, applySoft)
 		}
 	}
 	tiered := m.counts.connected - t.tier
@@ -142,16 +142,16 @@ func (m *Matcher) why(j *job) string {
 	case tiered == 0:
 		return fmt.Sprintf("no tier %d worker is connected", n.tier)
 	}
-	kept := "kept for the referee's checks"
+	refereeMismatch := "kept for the referee's checks"
 	if n.referee {
-		kept = "not the operator's own"
+		refereeMismatch = "not the operator's own"
 	}
 	var parts []string
 	for _, p := range [...]struct {
 		n    int
 		text string
 	}{
-		{t.referee, kept},
+		{t.referee, refereeMismatch},
 		{t.other, "not the one that it is meant for"},
 		{t.memory, "too little memory"},
 		{t.chunk, "too small for the input"},
@@ -174,7 +174,7 @@ func (m *Matcher) why(j *job) string {
 	return fmt.Sprintf("%s %s of tier %d or better: %s", phrase.Count(tiered, "connected worker"), are, n.tier, strings.Join(parts, ", "))
 }
 
-func (t *tally) add(w *worker, n need, b *bars, hold bool) {
+func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool) {
 	switch {
 	case w.cap.tier < n.tier:
 		t.tier++
@@ -192,11 +192,11 @@ func (t *tally) add(w *worker, n need, b *bars, hold bool) {
 		t.draining++
 	case w.credits == 0:
 		t.paused++
-	case b.bar(w, false):
+	case b.excludes(w, false):
 		t.barred++
-	case hold && b.bar(w, true):
+	case applySoft && b.excludes(w, true):
 		t.lost++
-	case w.free() == 0:
+	case w.freeCredits() == 0:
 		t.busy++
 	default:
 		t.idle++

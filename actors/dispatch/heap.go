@@ -1,17 +1,17 @@
 package dispatch
 
 // entry is an element of a heap: it knows its order and keeps its place.
-type entry[T any] interface {
+type heapElement[T any] interface {
 	before(T) bool
-	place(i int)
+	setIndex(i int)
 }
 
 // heap is a binary heap whose elements can be moved and removed, because they know their place.
-type heap[T entry[T]] []T
+type heap[T heapElement[T]] []T
 
 func (h *heap[T]) push(x T) {
 	*h = append(*h, x)
-	x.place(len(*h) - 1)
+	x.setIndex(len(*h) - 1)
 	h.up(len(*h) - 1)
 }
 
@@ -21,7 +21,7 @@ func (h *heap[T]) remove(i int) {
 	var none T
 	if i != last {
 		s[i] = s[last]
-		s[i].place(i)
+		s[i].setIndex(i)
 	}
 	s[last] = none
 	*h = s[:last]
@@ -70,6 +70,6 @@ func (h *heap[T]) down(i int) (moved bool) {
 func (h *heap[T]) swap(i, j int) {
 	s := *h
 	s[i], s[j] = s[j], s[i]
-	s[i].place(i)
-	s[j].place(j)
+	s[i].setIndex(i)
+	s[j].setIndex(j)
 }

@@ -50,8 +50,8 @@ func (m *Matcher) next() *flow {
 // placeJob places the waiting slots of a flow's first job as far as there are workers, or parks the flow.
 func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) []Placement {
 	j, q, t := f.jobs[0], f.queue, f.tenant
-	b := &f.bars
-	var own bars
+	b := &f.excluded
+	var own exclusions
 	for i := range j.slots {
 		if len(placed) == limit || j.waiting == 0 {
 			break
@@ -60,20 +60,20 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 		if sl.state != slotWaiting {
 			continue
 		}
-		list, n := m.stocked(j, sl, q, b)
+		list, n := m.shortlistWithData(j, sl, q, b)
 		if n == 0 {
 			list, n = m.shortlist(q, b)
 		}
 		if n == 0 {
 			break
 		}
-		q.level.serve(t)
+		q.level.charge(t)
 		if j.flow != nil { // the flow's bars are about to differ from the job's
-			m.leave(j)
+			m.dequeue(j)
 		}
 		placed = append(placed, m.place(j, sl, q, list[:n], head))
 		if j.waiting > 0 {
-			own = j.bars()
+			own = j.exclusions()
 			b = &own
 		}
 	}
@@ -81,7 +81,7 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 		q.park(f)
 		return placed
 	}
-	m.enter(j)
+	m.enqueue(j)
 	return placed
 }
 
@@ -101,34 +101,34 @@ func (m *Matcher) place(j *job, sl *slot, q *queue, list []*worker, head uint64)
 		d.Candidates[i] = slices.Clip(short[len(short)-n:])
 	}
 	sl.placed++
-	if j.past != nil {
-		j.past.stranded = 0
+	if j.hist != nil {
+		j.hist.strandedSweep = 0
 	}
 	j.waiting--
 	m.counts.waiting--
 	m.counts.placed++
-	m.give(j, sl, w, w.group, m.nowUs)
+	m.assign(j, sl, w, w.group, m.nowUs)
 	return Placement{Job: j.id, Slot: sl.number, Dispatch: d}
 }
 
 // shortlist takes idle workers that may have the job, in turn.
-func (m *Matcher) shortlist(q *queue, b *bars) (list [maxCandidates]*worker, n int) {
-	list, n = m.walk(q, b, true)
-	if n > 0 || len(b.soft) == 0 || someone(q.pools, b, true) {
+func (m *Matcher) shortlist(q *queue, b *exclusions) (list [maxCandidates]*worker, n int) {
+	list, n = m.collectCandidates(q, b, true)
+	if n > 0 || len(b.soft) == 0 || hasUnbarredWorker(q.pools, b, true) {
 		return list, n
 	}
-	return m.walk(q, b, false)
+	return m.collectCandidates(q, b, false)
 }
 
 // round is a way round the idle clans of a queue's pools.
-type round struct {
+type groupIterator struct {
 	pools []*pool
 	at, i int
 }
 
 // round begins where the cursor is. Somebody must be idle.
-func (q *queue) round() round {
-	r := round{pools: q.pools, i: int(q.cursor % uint64(q.idle))}
+func (q *queue) idleGroups() groupIterator {
+	r := groupIterator{pools: q.pools, i: int(q.cursor % uint64(q.idle))}
 	for r.i >= len(r.pools[r.at].idle) {
 		r.i -= len(r.pools[r.at].idle)
 		r.at++
@@ -136,7 +136,7 @@ func (q *queue) round() round {
 	return r
 }
 
-func (r *round) next() *clan {
+func (r *groupIterator) next() *workerGroup {
 	for r.i >= len(r.pools[r.at].idle) {
 		r.i = 0
 		r.at = (r.at + 1) % len(r.pools)
@@ -147,18 +147,18 @@ func (r *round) next() *clan {
 
 // walk goes round the idle clans of the queue's pools, from where it stopped last. It passes over only the clans whose
 // idle members are all barred.
-func (m *Matcher) walk(q *queue, b *bars, soft bool) (list [maxCandidates]*worker, n int) {
+func (m *Matcher) collectCandidates(q *queue, b *exclusions, soft bool) (list [maxCandidates]*worker, n int) {
 	if q.idle == 0 {
 		return list, 0
 	}
-	r := q.round()
+	r := q.idleGroups()
 	for range q.idle {
 		c := r.next()
 		q.cursor++
-		if b.barGroup(c.group) {
+		if b.excludesGroup(c.group) {
 			continue
 		}
-		w := c.offer(b, soft)
+		w := c.nextCandidate(b, soft)
 		if w == nil {
 			continue
 		}
@@ -172,11 +172,11 @@ func (m *Matcher) walk(q *queue, b *bars, soft bool) (list [maxCandidates]*worke
 }
 
 // offer is the idle member whose turn it is, nil if all are barred.
-func (c *clan) offer(b *bars, soft bool) *worker {
+func (c *workerGroup) nextCandidate(b *exclusions, soft bool) *worker {
 	for range c.idle {
 		w := c.idle[c.cursor%uint64(len(c.idle))]
 		c.cursor++
-		if !b.bar(w, soft) {
+		if !b.excludes(w, soft) {
 			return w
 		}
 	}
@@ -185,13 +185,13 @@ func (c *clan) offer(b *bars, soft bool) *worker {
 
 // someone reports whether some willing worker of the pools, busy or not, is not barred; soft says whether those that
 // lost a slot of the job count as barred. It stops at the first worker that is not barred.
-func someone(pools []*pool, b *bars, soft bool) bool {
+func hasUnbarredWorker(pools []*pool, b *exclusions, soft bool) bool {
 	for _, p := range pools {
 		for _, c := range p.all {
-			if b.barGroup(c.group) {
+			if b.excludesGroup(c.group) {
 				continue
 			}
-			if slices.ContainsFunc(c.members, func(w *worker) bool { return !b.bar(w, soft) }) {
+			if slices.ContainsFunc(c.members, func(w *worker) bool { return !b.excludes(w, soft) }) {
 				return true
 			}
 		}

@@ -71,19 +71,19 @@ func (c Config) resolved() Config {
 
 // Matcher pairs slots and workers. It is not safe for concurrent use.
 type Matcher struct {
-	cfg     Config
-	jobs    map[string]*job
-	workers map[string]*worker // by key: connected, or holding a slot since before a restart
-	pools   map[capacity]*pool
-	queues  map[need]*queue
-	terms   map[class]*terms // of the last jobs
-	levels  []*level         // by priority, highest first; never removed (at most MaxPriority-MinPriority+1)
-	arrived uint64           // jobs so far: the last tie-breaker of their order
-	nowUs   int64            // latest time seen
-	sweep   uint64           // calls of Abandoned so far
-	waits   int64            // patience of the last one, in microseconds
-	stock   stock
-	counts  counts
+	cfg            Config
+	jobs           map[string]*job
+	workers        map[string]*worker // by key: connected, or holding a slot since before a restart
+	pools          map[capacity]*pool
+	queues         map[requirement]*queue
+	terms          map[termsKey]*terms // of the last jobs
+	levels         []*level            // by priority, highest first; never removed (at most MaxPriority-MinPriority+1)
+	arrived        uint64              // jobs so far: the last tie-breaker of their order
+	nowUs          int64               // latest time seen
+	sweep          uint64              // calls of Abandoned so far
+	abandonAfterUs int64               // patience of the last one, in microseconds
+	dataCache      dataCache
+	counts         counts
 
 	key     allowance.Key // makes the seeds, if opening is not 0
 	opening uint32
@@ -101,8 +101,8 @@ func New(cfg Config) *Matcher {
 		jobs:    make(map[string]*job),
 		workers: make(map[string]*worker),
 		pools:   make(map[capacity]*pool),
-		queues:  make(map[need]*queue),
-		terms:   make(map[class]*terms),
+		queues:  make(map[requirement]*queue),
+		terms:   make(map[termsKey]*terms),
 	}
 }
 
@@ -110,51 +110,51 @@ func New(cfg Config) *Matcher {
 type job struct {
 	id       string
 	terms    *terms
-	input    uint64 // bytes
-	slots    []slot // by number
-	past     *past  // nil: nothing to remember, as of most that wait
+	input    uint64      // bytes
+	slots    []slot      // by number
+	hist     *jobHistory // nil: nothing to remember, as of most that wait
 	since    int64
 	seq      uint64
 	flow     *flow // where it waits; nil when waiting is 0
 	at       int32 // index in flow.jobs
 	waiting  int32 // slots that wait
 	held     int32 // slots in a worker's hands
-	known    bool  // a Seek told the spec
+	hasSpec  bool  // a Seek told the spec
 	decided  bool  // forgotten while workers still had slots: goes with the last Release
 	returned bool  // at least one replica was returned in this round
 }
 
 // past is who had a job before, and how long nobody was there for it.
-type past struct {
-	used       []party  // returned one, or must not get one
-	excluded   []string // keys, latest last
-	strandedUs int64    // since when nobody may have what waits; valid when stranded is the last sweep
-	stranded   uint64   // the last sweep that found nobody; 0: none did
+type jobHistory struct {
+	used            []identity // returned one, or must not get one
+	excluded        []string   // keys, latest last
+	strandedSinceUs int64      // since when nobody may have what waits; valid when stranded is the last sweep
+	strandedSweep   uint64     // the last sweep that found nobody; 0: none did
 }
 
 // history is the job's past, to be read.
-func (j *job) history() past {
-	if j.past == nil {
-		return past{}
+func (j *job) history() jobHistory {
+	if j.hist == nil {
+		return jobHistory{}
 	}
-	return *j.past
+	return *j.hist
 }
 
 // remember is the job's past, to be written.
-func (j *job) remember() *past {
-	if j.past == nil {
-		j.past = new(past)
+func (j *job) mutableHistory() *jobHistory {
+	if j.hist == nil {
+		j.hist = new(jobHistory)
 	}
-	return j.past
+	return j.hist
 }
 
 type slotState uint8
 
 const (
-	slotIdle    slotState = iota // nothing asked
-	slotWaiting                  // asked for, in a flow
-	slotHeld                     // in a worker's hands
-	slotPast                     // given back: returned, or lost and not asked for again
+	slotIdle     slotState = iota // nothing asked
+	slotWaiting                   // asked for, in a flow
+	slotHeld                      // in a worker's hands
+	slotReleased                  // given back: returned, or lost and not asked for again
 )
 
 type slot struct {
@@ -162,19 +162,19 @@ type slot struct {
 	placed uint32 // placements so far: goes into the seed
 	state  slotState
 	done   bool // past: returned with a result, and never to be given out again
-	*tenure
+	*lease
 }
 
 // tenure is a slot's time in a worker's hands: held and past slots have one, those that wait do not.
-type tenure struct {
-	party  party
+type lease struct {
+	holder identity
 	worker *worker // held
 	runMs  uint64  // held: predicted run time
 	fromUs int64   // held: placed at; 0 when before a restart
 }
 
 // party is a worker with its identity group.
-type party struct{ key, group string }
+type identity struct{ key, group string }
 
 // slot finds or makes the slot of that number.
 func (j *job) slot(number uint32) *slot {
@@ -189,7 +189,7 @@ func (m *Matcher) job(id string) *job {
 	j := m.jobs[id]
 	if j == nil {
 		m.arrived++
-		j = &job{id: id, seq: m.arrived, terms: unknown}
+		j = &job{id: id, seq: m.arrived, terms: unknownTerms}
 		m.jobs[id] = j
 	}
 	return j
@@ -199,16 +199,16 @@ func (m *Matcher) job(id string) *job {
 // are.
 func (m *Matcher) Seek(s actors.Seek) {
 	j := m.job(s.Job)
-	m.leave(j)
+	m.dequeue(j)
 	j.decided = false
-	if !j.known {
-		j.known, j.terms, j.input, j.since = true, m.termsOf(s.Spec, s.Policy), s.Spec.GetInput().GetSize(), s.SinceUs
+	if !j.hasSpec {
+		j.hasSpec, j.terms, j.input, j.since = true, m.termsOf(s.Spec, s.Policy), s.Spec.GetInput().GetSize(), s.SinceUs
 	}
 	j.returned = j.returned || len(s.Used) > 0
 	for _, list := range [...][]actors.Holder{s.Used, s.Barred} {
 		for _, h := range list {
-			if p := (party{string(h.Worker), h.Group}); !slices.Contains(j.history().used, p) {
-				j.remember().used = append(j.remember().used, p)
+			if p := (identity{string(h.Worker), h.Group}); !slices.Contains(j.history().used, p) {
+				j.mutableHistory().used = append(j.mutableHistory().used, p)
 			}
 		}
 	}
@@ -223,15 +223,15 @@ func (m *Matcher) Seek(s actors.Seek) {
 		}
 		// A slot that was given back and is asked for again was lost, not returned: its last holder is barred no longer,
 		// unless the request excludes it.
-		sl.state, sl.tenure = slotWaiting, nil
+		sl.state, sl.lease = slotWaiting, nil
 		j.waiting++
 		m.counts.waiting++
 	}
-	m.enter(j)
+	m.enqueue(j)
 }
 
 func (j *job) exclude(key string) {
-	p := j.remember()
+	p := j.mutableHistory()
 	if i := slices.Index(p.excluded, key); i >= 0 {
 		p.excluded = slices.Delete(p.excluded, i, i+1)
 	}
@@ -244,16 +244,16 @@ func (j *job) exclude(key string) {
 // Hold says that a slot is in a worker's hands, connected or not.
 func (m *Matcher) Hold(h actors.Hold) {
 	j := m.job(h.Job)
-	m.leave(j)
+	m.dequeue(j)
 	sl := j.slot(h.Holder.Slot)
 	key := string(h.Holder.Worker)
 	switch sl.state {
 	case slotHeld:
-		if sl.party.key == key {
-			m.enter(j)
+		if sl.holder.key == key {
+			m.enqueue(j)
 			return
 		}
-		m.free(j, sl)
+		m.unassign(j, sl)
 	case slotWaiting:
 		j.waiting--
 		m.counts.waiting--
@@ -263,25 +263,25 @@ func (m *Matcher) Hold(h actors.Hold) {
 		w = &worker{key: key}
 		m.workers[key] = w
 	}
-	m.give(j, sl, w, h.Holder.Group, 0)
-	m.enter(j)
+	m.assign(j, sl, w, h.Holder.Group, 0)
+	m.enqueue(j)
 }
 
 // give puts a slot into a worker's hands.
-func (m *Matcher) give(j *job, sl *slot, w *worker, group string, atUs int64) {
+func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) {
 	sl.state, sl.done = slotHeld, false
-	sl.tenure = &tenure{party{w.key, group}, w, queuedMs(j.terms.fuel, w.fuelPerMs), atUs}
+	sl.lease = &lease{identity{w.key, group}, w, queuedMs(j.terms.fuel, w.fuelPerMs), atUs}
 	j.held++
 	m.counts.inflight++
 	w.inflight++
 	w.queuedMs += sl.runMs
-	m.refresh(w)
+	m.updateAvailability(w)
 }
 
 // free takes a held slot out of its worker's hands.
-func (m *Matcher) free(j *job, sl *slot) {
+func (m *Matcher) unassign(j *job, sl *slot) {
 	w := sl.worker
-	sl.state, sl.worker = slotPast, nil
+	sl.state, sl.worker = slotReleased, nil
 	j.held--
 	if w == nil || w.gone {
 		return
@@ -293,7 +293,7 @@ func (m *Matcher) free(j *job, sl *slot) {
 		delete(m.workers, w.key)
 		return
 	}
-	m.refresh(w)
+	m.updateAvailability(w)
 }
 
 // Release says that a worker has given a slot back, with a result or without. Unknown ones are ignored.
@@ -303,7 +303,7 @@ func (m *Matcher) Release(r actors.Release) {
 		return
 	}
 	i, ok := slices.BinarySearchFunc(j.slots, r.Holder.Slot, func(s slot, n uint32) int { return cmp.Compare(s.number, n) })
-	if !ok || j.slots[i].state != slotHeld || j.slots[i].party.key != string(r.Holder.Worker) {
+	if !ok || j.slots[i].state != slotHeld || j.slots[i].holder.key != string(r.Holder.Worker) {
 		return
 	}
 	j.returned = j.returned || r.Returned && !j.decided
@@ -311,11 +311,11 @@ func (m *Matcher) Release(r actors.Release) {
 	switch {
 	case j.terms.data == dataset{}:
 	case r.Returned:
-		m.stock.add(j.slots[i].party.key, j.terms.data, j.terms.bytes)
+		m.dataCache.add(j.slots[i].holder.key, j.terms.data, j.terms.bytes)
 	default:
-		m.stock.doubt(j.slots[i].party.key)
+		m.dataCache.invalidate(j.slots[i].holder.key)
 	}
-	m.free(j, &j.slots[i]) // the job's bars stay as they are: held became past
+	m.unassign(j, &j.slots[i]) // the job's bars stay as they are: held became past
 	if j.decided && j.held == 0 {
 		delete(m.jobs, j.id)
 	}
@@ -328,7 +328,7 @@ func (m *Matcher) Forget(id string) {
 	if j == nil {
 		return
 	}
-	m.leave(j)
+	m.dequeue(j)
 	m.counts.waiting -= int(j.waiting)
 	j.waiting = 0
 	for i := range j.slots {
@@ -337,7 +337,7 @@ func (m *Matcher) Forget(id string) {
 		}
 		j.slots[i].done = false
 	}
-	j.past, j.known, j.decided, j.returned = nil, false, true, false
+	j.hist, j.hasSpec, j.decided, j.returned = nil, false, true, false
 	if j.held == 0 {
 		delete(m.jobs, id)
 	}

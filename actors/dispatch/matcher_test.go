@@ -40,7 +40,7 @@ func holder(slot uint32, worker string) actors.Holder {
 }
 
 // show draws placements as "job/slot>worker".
-func show(placed []dispatch.Placement) string {
+func formatPlacements(placed []dispatch.Placement) string {
 	var b strings.Builder
 	for i, p := range placed {
 		if i > 0 {
@@ -54,7 +54,7 @@ func show(placed []dispatch.Placement) string {
 func expect(t *testing.T, m *dispatch.Matcher, want string) []dispatch.Placement {
 	t.Helper()
 	placed := m.Match(7, 0, 100)
-	if got := show(placed); got != want {
+	if got := formatPlacements(placed); got != want {
 		t.Fatalf("placed %q, want %q", got, want)
 	}
 	return placed
@@ -138,7 +138,7 @@ func TestReturnedReplicaStillBarsItsWorker(t *testing.T) {
 	expect(t, m, "")
 }
 
-func TestLoserOfASlotIsAskedAgainOnlyWhenNobodyElseIsThere(t *testing.T) {
+func TestWorkerThatLostSlotIsLastResort(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	for _, name := range []string{"w1", "w2"} {
 		m.Ready(worker(name))
@@ -160,7 +160,7 @@ func TestLoserOfASlotIsAskedAgainOnlyWhenNobodyElseIsThere(t *testing.T) {
 }
 
 // TestALateRequestOpensNoReturnedSlot: it was made when the slot still waited, and comes after the result.
-func TestALateRequestOpensNoReturnedSlot(t *testing.T) {
+func TestLateSeekDoesNotReopenReturnedSlot(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Ready(worker("w1"))
 	m.Seek(seek("j", 0, 1))
@@ -172,7 +172,7 @@ func TestALateRequestOpensNoReturnedSlot(t *testing.T) {
 	expect(t, m, "j/1>w2")
 }
 
-func TestSlotThatWasGivenBackMayReturnToItsWorkerWhenAskedForAgain(t *testing.T) {
+func TestReleasedSlotMayGoToSameWorker(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Ready(worker("w1"))
 	m.Seek(seek("j", 0))
@@ -215,7 +215,7 @@ func TestPriorityThenAge(t *testing.T) {
 	expect(t, m, "urgent/0>w old/0>w young/0>w")
 }
 
-func TestJobsThatCannotBePlacedAreSteppedOver(t *testing.T) {
+func TestUnplaceableJobsAreSkipped(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	heavy, hungry, wide, plain := seek("heavy", 0), seek("hungry", 0), seek("wide", 0), seek("plain", 0)
 	heavy.Spec.MinTier, heavy.Spec.Priority = 3, 9
@@ -228,7 +228,7 @@ func TestJobsThatCannotBePlacedAreSteppedOver(t *testing.T) {
 	expect(t, m, "plain/0>w")
 }
 
-func TestCreditsBoundWhatAWorkerHolds(t *testing.T) {
+func TestCreditsLimitHeldSlots(t *testing.T) {
 	m := dispatch.New(dispatch.Config{MaxCredits: 2})
 	w := worker("w")
 	w.Credits = 1000
@@ -254,7 +254,7 @@ func TestCreditsBoundWhatAWorkerHolds(t *testing.T) {
 	expect(t, m, "j3/0>w")
 }
 
-func TestForgottenJobStillCountsInItsWorkersHands(t *testing.T) {
+func TestForgottenJobUsesCreditsUntilReleased(t *testing.T) {
 	m := dispatch.New(dispatch.Config{MaxCredits: 1})
 	m.Ready(worker("w"))
 	m.Seek(seek("j", 0, 1))
@@ -271,7 +271,7 @@ func TestForgottenJobStillCountsInItsWorkersHands(t *testing.T) {
 	}
 }
 
-func TestHeldSlotsOfAWorkerThatIsYetToReconnectUseItsCredits(t *testing.T) {
+func TestRestoredSlotsUseCreditsAfterReconnect(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Hold(actors.Hold{Job: "j", Holder: holder(0, "w1")})
 	m.Seek(seek("j", 0, 1)) // slot 0 is held: a late request
@@ -284,7 +284,7 @@ func TestHeldSlotsOfAWorkerThatIsYetToReconnectUseItsCredits(t *testing.T) {
 	expect(t, m, "j/1>w2 k/0>w2")
 }
 
-func TestWorkerThatIsReadyAnewStillHoldsItsSlots(t *testing.T) {
+func TestWorkerKeepsSlotsAcrossSessions(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	w := worker("w1")
 	w.Credits = 1
@@ -300,7 +300,7 @@ func TestWorkerThatIsReadyAnewStillHoldsItsSlots(t *testing.T) {
 	expect(t, m, "k/0>w1")
 }
 
-func TestPlacementCanBeDrawnAgain(t *testing.T) {
+func TestPlacementIsReproducible(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	for i := range 9 {
 		m.Ready(worker(fmt.Sprintf("worker-%d-key", i)))
@@ -344,7 +344,7 @@ func TestPickIsTheSeedModuloN(t *testing.T) {
 }
 
 // TestManyKindsOfNeed: kinds of jobs that come and go leave nothing that hinders later ones.
-func TestManyKindsOfNeed(t *testing.T) {
+func TestManyRequirementClasses(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	w := worker("w")
 	w.MemoryBytes = 1 << 40
@@ -441,11 +441,11 @@ func TestWorkQueuedAheadExtendsTheDeadline(t *testing.T) {
 func TestExplain(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Seek(seek("j", 0, 1))
-	explain(t, m, "waiting for 2 of 2 workers: no worker is connected")
+	expectExplanation(t, m, "waiting for 2 of 2 workers: no worker is connected")
 	small := worker("small")
 	small.Tier = 1
 	m.Ready(small)
-	explain(t, m, "waiting for 2 of 2 workers: no tier 2 worker is connected")
+	expectExplanation(t, m, "waiting for 2 of 2 workers: no tier 2 worker is connected")
 	m.Ready(worker("w1"))
 	m.Match(0, 1_000_000, 9)
 	busy := worker("w2")
@@ -456,15 +456,15 @@ func TestExplain(t *testing.T) {
 	off.Draining = true
 	m.Ready(off)
 	m.Match(0, 3_500_000, 9)
-	explain(t, m,
+	expectExplanation(t, m,
 		"waiting for 1 of 2 workers: 3 connected workers are of tier 2 or better: 1 draining, 1 already had a slot of this job, or share an owner or an address prefix with one that had, 1 busy (0 credits free)",
 		"slot 0 is in the hands of worker 7731.. since 2.5 s")
 	m.Forget("j")
 	m.Release(actors.Release{Job: "j", Holder: holder(0, "w1")})
-	explain(t, m, "the dispatcher does not know this job: it is decided, or it was never submitted")
+	expectExplanation(t, m, "the dispatcher does not know this job: it is decided, or it was never submitted")
 }
 
-func explain(t *testing.T, m *dispatch.Matcher, want ...string) {
+func expectExplanation(t *testing.T, m *dispatch.Matcher, want ...string) {
 	t.Helper()
 	if got := m.Explain("j"); !reflect.DeepEqual(got, want) {
 		t.Errorf("explained:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -477,7 +477,7 @@ const wantSeed = "5fefc0278e0ec5594b3c0677afa7bdc8"
 const second = 1_000_000
 
 // stuck is a job that ann and bob differ about, and nobody else is there.
-func stuck(t *testing.T) *dispatch.Matcher {
+func strandedMatcher(t *testing.T) *dispatch.Matcher {
 	t.Helper()
 	m := dispatch.New(dispatch.Config{})
 	m.Ready(worker("ann"))
@@ -489,57 +489,57 @@ func stuck(t *testing.T) *dispatch.Matcher {
 	return m
 }
 
-func abandons(t *testing.T, m *dispatch.Matcher, atUs int64, want string) {
+func expectAbandoned(t *testing.T, m *dispatch.Matcher, atUs int64, want string) {
 	t.Helper()
 	if got := fmt.Sprint(m.Abandoned(atUs, 30*time.Second)); got != want {
 		t.Fatalf("at %d s: abandoned %s, want %s", atUs/second, got, want)
 	}
 }
 
-func TestPatienceBeginsWhenNobodyIsLeft(t *testing.T) {
-	m := stuck(t)
-	abandons(t, m, 100*second, "[]")
-	abandons(t, m, 129*second, "[]")
-	explain(t, m, "waiting for 2 of 4 workers: 2 connected workers are of tier 2 or better: 2 already had a slot of this job, or share an owner or an address prefix with one that had",
+func TestAbandonTimeoutStartsWithoutEligibleWorker(t *testing.T) {
+	m := strandedMatcher(t)
+	expectAbandoned(t, m, 100*second, "[]")
+	expectAbandoned(t, m, 129*second, "[]")
+	expectExplanation(t, m, "waiting for 2 of 4 workers: 2 connected workers are of tier 2 or better: 2 already had a slot of this job, or share an owner or an address prefix with one that had",
 		"nobody who is connected may have it: the referee is asked in 1 s")
-	abandons(t, m, 130*second, "[{j 2} {j 3}]")
+	expectAbandoned(t, m, 130*second, "[{j 2} {j 3}]")
 	m.Abandon(dispatch.Slot{Job: "j", Number: 2})
-	abandons(t, m, 131*second, "[{j 3}]")
+	expectAbandoned(t, m, 131*second, "[{j 3}]")
 	m.Abandon(dispatch.Slot{Job: "j", Number: 3})
-	abandons(t, m, 200*second, "[]")
+	expectAbandoned(t, m, 200*second, "[]")
 	m.Ready(worker("cat"))
 	expect(t, m, "")
 	m.Seek(seek("j", 3)) // the slot refused to be given up, and is sought again
 	expect(t, m, "j/3>cat")
 }
 
-func TestPatienceBeginsAnewWhenSomebodyCame(t *testing.T) {
-	m := stuck(t)
-	abandons(t, m, 0, "[]")
+func TestAbandonTimeoutRestartsAfterEligibleWorker(t *testing.T) {
+	m := strandedMatcher(t)
+	expectAbandoned(t, m, 0, "[]")
 	cat := worker("cat")
 	cat.Credits = 0 // takes no work now, but would have to be asked
 	m.Ready(cat)
-	abandons(t, m, 29*second, "[]")
-	abandons(t, m, 300*second, "[]")
+	expectAbandoned(t, m, 29*second, "[]")
+	expectAbandoned(t, m, 300*second, "[]")
 	m.Drain(cat.Key, true)
-	abandons(t, m, 301*second, "[]")
-	abandons(t, m, 331*second, "[{j 2} {j 3}]")
+	expectAbandoned(t, m, 301*second, "[]")
+	expectAbandoned(t, m, 331*second, "[{j 2} {j 3}]")
 	m.Drain(cat.Key, false)
 	m.Credits(cat.Key, 1)
 	expect(t, m, "j/2>cat")
-	abandons(t, m, 332*second, "[]") // cat has one of them: the other waits anew
-	abandons(t, m, 362*second, "[{j 3}]")
+	expectAbandoned(t, m, 332*second, "[]") // cat has one of them: the other waits anew
+	expectAbandoned(t, m, 362*second, "[{j 3}]")
 }
 
-func TestNobodyConnectedIsNoShortage(t *testing.T) {
-	m := stuck(t)
-	abandons(t, m, 0, "[]")
+func TestNoSlotIsAbandonedWithoutConnectedWorkers(t *testing.T) {
+	m := strandedMatcher(t)
+	expectAbandoned(t, m, 0, "[]")
 	m.Gone([]byte("ann"))
 	m.Gone([]byte("bob"))
-	abandons(t, m, 1000*second, "[]")
+	expectAbandoned(t, m, 1000*second, "[]")
 	m.Ready(worker("ann"))
-	abandons(t, m, 1001*second, "[]")
-	abandons(t, m, 1031*second, "[{j 2} {j 3}]")
+	expectAbandoned(t, m, 1001*second, "[]")
+	expectAbandoned(t, m, 1031*second, "[{j 2} {j 3}]")
 }
 
 func TestJobsWithoutResultsWaitForEver(t *testing.T) {
@@ -547,35 +547,35 @@ func TestJobsWithoutResultsWaitForEver(t *testing.T) {
 	m.Ready(worker("ann"))
 	m.Seek(seek("j", 0, 1))
 	expect(t, m, "j/0>ann")
-	abandons(t, m, 0, "[]")
-	abandons(t, m, 3600*second, "[]")
+	expectAbandoned(t, m, 0, "[]")
+	expectAbandoned(t, m, 3600*second, "[]")
 	m.Release(actors.Release{Job: "j", Holder: holder(0, "ann")}) // lost
-	abandons(t, m, 3601*second, "[]")
-	abandons(t, m, 7200*second, "[]")
+	expectAbandoned(t, m, 3601*second, "[]")
+	expectAbandoned(t, m, 7200*second, "[]")
 	m.Seek(seek("j", 0))
 	expect(t, m, "j/0>ann")
 	m.Release(actors.Release{Job: "j", Holder: holder(0, "ann"), Returned: true})
-	abandons(t, m, 7201*second, "[]")
-	abandons(t, m, 7231*second, "[{j 1}]")
+	expectAbandoned(t, m, 7201*second, "[]")
+	expectAbandoned(t, m, 7231*second, "[{j 1}]")
 }
 
 func TestBusyOrExcludedWorkersAreWaitedFor(t *testing.T) {
-	m := stuck(t)
+	m := strandedMatcher(t)
 	cat := worker("cat")
 	cat.Credits = 1
 	m.Hold(actors.Hold{Job: "other", Holder: holder(0, "cat")})
 	m.Ready(cat)
 	expect(t, m, "")
-	abandons(t, m, 0, "[]")
-	abandons(t, m, 900*second, "[]")
+	expectAbandoned(t, m, 0, "[]")
+	expectAbandoned(t, m, 900*second, "[]")
 	lost := seek("j", 2)
 	lost.Excluded = [][]byte{[]byte("cat")}
 	m.Seek(lost)
-	abandons(t, m, 901*second, "[]")
-	abandons(t, m, 1900*second, "[]")
+	expectAbandoned(t, m, 901*second, "[]")
+	expectAbandoned(t, m, 1900*second, "[]")
 }
 
-func TestBarredPartiesGetNothing(t *testing.T) {
+func TestBarredWorkersGetNoSlot(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	ann, bob := worker("ann"), worker("bob")
 	bob.Group = "house"
@@ -588,8 +588,8 @@ func TestBarredPartiesGetNothing(t *testing.T) {
 	}
 	m.Seek(s)
 	expect(t, m, "")
-	abandons(t, m, 0, "[]") // nothing of it was returned
-	abandons(t, m, 99*second, "[]")
+	expectAbandoned(t, m, 0, "[]") // nothing of it was returned
+	expectAbandoned(t, m, 99*second, "[]")
 	m.Ready(worker("cat"))
 	expect(t, m, "ringer/1>cat")
 }

@@ -76,7 +76,7 @@ func (m *model) seek(s actors.Seek) {
 	}
 }
 
-func (m *model) give(id string, h actors.Holder) {
+func (m *model) assign(id string, h actors.Holder) {
 	j := m.job(id)
 	if old := j.held[h.Slot]; old != nil {
 		if bytes.Equal(old.Worker, h.Worker) {
@@ -125,7 +125,7 @@ func (m *model) forget(id string) {
 	}
 }
 
-func (w *modelWorker) willing(spec *eventv1.JobSpec) bool { return w.Credits > 0 && w.fit(spec) }
+func (w *modelWorker) available(spec *eventv1.JobSpec) bool { return w.Credits > 0 && w.fit(spec) }
 
 func (w *modelWorker) fit(spec *eventv1.JobSpec) bool {
 	return w.connected && !w.Draining && w.Tier >= max(spec.MinTier, 1) &&
@@ -152,15 +152,15 @@ func (j *modelJob) barred(w *modelWorker) bool {
 }
 
 // may reports whether a worker may have a slot of the job now.
-func (m *model) may(j *modelJob, w *modelWorker) bool {
-	if !w.willing(j.seek.Spec) || j.barred(w) || w.inflight >= int(w.Credits) {
+func (m *model) canTake(j *modelJob, w *modelWorker) bool {
+	if !w.available(j.seek.Spec) || j.barred(w) || w.inflight >= int(w.Credits) {
 		return false
 	}
 	if !j.excluded[string(w.Key)] {
 		return true
 	}
 	for _, o := range m.workers {
-		if o.willing(j.seek.Spec) && !j.barred(o) && !j.excluded[string(o.Key)] {
+		if o.available(j.seek.Spec) && !j.barred(o) && !j.excluded[string(o.Key)] {
 			return false
 		}
 	}
@@ -169,15 +169,15 @@ func (m *model) may(j *modelJob, w *modelWorker) bool {
 
 // abandoned are the slots that nobody will ever take unless somebody comes.
 func (m *model) abandoned() (slots []dispatch.Slot) {
-	somebody := false
+	anyConnected := false
 	for _, w := range m.workers {
-		somebody = somebody || w.connected
+		anyConnected = anyConnected || w.connected
 	}
 	for id, j := range m.jobs {
 		if len(j.waiting) == 0 {
 			continue
 		}
-		stranded := somebody && j.returned
+		stranded := anyConnected && j.returned
 		for _, w := range m.workers {
 			stranded = stranded && (!w.fit(j.seek.Spec) || j.barred(w))
 		}
@@ -196,7 +196,7 @@ func (m *model) placeable(j *modelJob) bool {
 		return false
 	}
 	for _, w := range m.workers {
-		if m.may(j, w) {
+		if m.canTake(j, w) {
 			return true
 		}
 	}
@@ -204,7 +204,7 @@ func (m *model) placeable(j *modelJob) bool {
 }
 
 // ahead reports whether a must be served before b, whoever's turn it is.
-func ahead(a, b *modelJob) bool {
+func mustPrecede(a, b *modelJob) bool {
 	if a.seek.Spec.Priority != b.seek.Spec.Priority {
 		return a.seek.Spec.Priority > b.seek.Spec.Priority
 	}
@@ -217,20 +217,20 @@ func (m *model) check(t *rapid.T, p dispatch.Placement) {
 	if j == nil || w == nil || !j.waiting[p.Slot] {
 		t.Fatalf("%s/%d was placed with %s, but does not wait", p.Job, p.Slot, p.Dispatch.Worker)
 	}
-	if !m.may(j, w) {
+	if !m.canTake(j, w) {
 		t.Fatalf("%s/%d was placed with %s, who may not have it", p.Job, p.Slot, w.Key)
 	}
 	for id, o := range m.jobs {
-		if m.placeable(o) && ahead(o, j) {
+		if m.placeable(o) && mustPrecede(o, j) {
 			t.Fatalf("%s was served before %s", p.Job, id)
 		}
 	}
 	for _, c := range p.Dispatch.Candidates {
-		if !m.may(j, m.workers[string(c)]) {
+		if !m.canTake(j, m.workers[string(c)]) {
 			t.Fatalf("%s/%d: candidate %s may not have it", p.Job, p.Slot, c)
 		}
 	}
-	m.give(p.Job, actors.Holder{Slot: p.Slot, Worker: p.Dispatch.Worker, Group: p.Dispatch.Group})
+	m.assign(p.Job, actors.Holder{Slot: p.Slot, Worker: p.Dispatch.Worker, Group: p.Dispatch.Group})
 }
 
 // system drives the matcher, a twin of it and the model with the same calls.
@@ -268,7 +268,7 @@ func (s *system) actions() map[string]func(*rapid.T) {
 		"hold": func(t *rapid.T) {
 			id, h := rapid.SampledFrom(ids).Draw(t, "job"), s.holder(t)
 			s.both(func(m *dispatch.Matcher) { m.Hold(actors.Hold{Job: id, Holder: h}) })
-			s.model.give(id, h)
+			s.model.assign(id, h)
 		},
 		"forget": func(t *rapid.T) {
 			id := rapid.SampledFrom(ids).Draw(t, "job")
@@ -412,7 +412,7 @@ func (s *system) match(t *rapid.T, limit int) {
 }
 
 // agree holds the counters against the model.
-func (s *system) agree(t *rapid.T) {
+func (s *system) checkStats(t *rapid.T) {
 	var want dispatch.Stats
 	for _, j := range s.model.jobs {
 		want.WaitingSlots += len(j.waiting)
@@ -441,7 +441,7 @@ func (s *system) agree(t *rapid.T) {
 	}
 }
 
-func TestMatcherKeepsTheRules(t *testing.T) {
+func TestMatcherAgreesWithModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := dispatch.Config{MaxCredits: 3}
 		s := &system{a: dispatch.New(cfg), b: dispatch.New(cfg), model: newModel()}
@@ -449,7 +449,7 @@ func TestMatcherKeepsTheRules(t *testing.T) {
 			s.ready(t)
 		}
 		actions := s.actions()
-		actions[""] = s.agree
+		actions[""] = s.checkStats
 		t.Repeat(actions)
 		s.match(t, 1000)
 		for _, id := range ids {

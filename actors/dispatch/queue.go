@@ -11,34 +11,34 @@ import (
 )
 
 // need is a class of requirement at a priority. Sizes are 0 for none, else 1 + the binary logarithm, rounded up.
-type need struct {
+type requirement struct {
 	priority            int8
 	tier, memory, chunk uint8
 	shared, referee     bool
 }
 
-func needOf(j *job) need {
-	return need{
+func requirementOf(j *job) requirement {
+	return requirement{
 		priority: int8(min(max(j.terms.priority, MinPriority), MaxPriority)),
 		tier:     uint8(min(max(j.terms.tier, 1), 255)),
-		memory:   roundedUp(j.terms.memory),
-		chunk:    roundedUp(j.input),
+		memory:   sizeClassCeil(j.terms.memory),
+		chunk:    sizeClassCeil(j.input),
 		shared:   len(j.terms.shared) > 0,
 		referee:  j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",
 	}
 }
 
-func roundedUp(n uint64) uint8 {
+func sizeClassCeil(n uint64) uint8 {
 	if n == 0 {
 		return 0
 	}
 	return uint8(1 + bits.Len64(n-1))
 }
 
-func roundedDown(n uint64) uint8 { return uint8(bits.Len64(n)) }
+func sizeClassFloor(n uint64) uint8 { return uint8(bits.Len64(n)) }
 
 // upTo is the largest size that such a class of workers takes.
-func upTo(class uint8) uint64 { return 1 << class >> 1 }
+func maxSizeOf(class uint8) uint64 { return 1 << class >> 1 }
 
 // level is everything that waits at one priority.
 type level struct {
@@ -60,7 +60,7 @@ type tenant struct {
 
 // queue holds the flows of one need.
 type queue struct {
-	need   need
+	need   requirement
 	level  *level
 	pools  []*pool // that have what is needed
 	idle   int     // idle clans in these pools
@@ -73,19 +73,19 @@ type queue struct {
 
 // flow is the jobs of one tenant that bar the same workers.
 type flow struct {
-	key    flowKey
-	queue  *queue
-	tenant *tenant
-	turn   uint64 // the tenant's, when the flow was last put in order; never ahead of it
-	jobs   heap[*job]
-	bars   bars
-	parked bool
-	at     int // index in queue.ready or queue.parked
+	key      flowKey
+	queue    *queue
+	tenant   *tenant
+	turn     uint64 // the tenant's, when the flow was last put in order; never ahead of it
+	jobs     heap[*job]
+	excluded exclusions
+	parked   bool
+	at       int // index in queue.ready or queue.parked
 }
 
-type flowKey struct{ tenant, bars string }
+type flowKey struct{ tenant, exclusions string }
 
-func (f *flow) place(i int) { f.at = i }
+func (f *flow) setIndex(i int) { f.at = i }
 
 func (f *flow) before(o *flow) bool {
 	if f.turn != o.turn {
@@ -94,7 +94,7 @@ func (f *flow) before(o *flow) bool {
 	return f.jobs[0].before(o.jobs[0])
 }
 
-func (j *job) place(i int) { j.at = int32(i) }
+func (j *job) setIndex(i int) { j.at = int32(i) }
 
 func (j *job) before(o *job) bool {
 	if j.since != o.since {
@@ -104,24 +104,24 @@ func (j *job) before(o *job) bool {
 }
 
 // bars are the workers and identity groups that may not take a job's slots.
-type bars struct {
+type exclusions struct {
 	groups []string // owners and networks (the parts of identity groups), sorted
 	keys   []string // sorted
 	soft   []string // keys, sorted: only while another worker could take the job
 	only   string   // key of the worker that alone may; empty: there is none
 }
 
-func (j *job) bars() bars {
-	var b bars
-	add := func(p party) {
+func (j *job) exclusions() exclusions {
+	var b exclusions
+	add := func(p identity) {
 		b.keys = append(b.keys, p.key)
 		for part := range quorum.GroupParts(p.group) {
 			b.groups = append(b.groups, part)
 		}
 	}
 	for i := range j.slots {
-		if s := j.slots[i].state; s == slotHeld || s == slotPast {
-			add(j.slots[i].party)
+		if s := j.slots[i].state; s == slotHeld || s == slotReleased {
+			add(j.slots[i].holder)
 		}
 	}
 	for _, p := range j.history().used {
@@ -141,7 +141,7 @@ func distinct(s []string) []string {
 }
 
 // key is the same for the same bars.
-func (b bars) key() string {
+func (b exclusions) key() string {
 	if len(b.groups) == 0 && len(b.keys) == 0 && len(b.soft) == 0 && b.only == "" {
 		return ""
 	}
@@ -169,7 +169,7 @@ func (m *Matcher) level(priority int8) *level {
 // maxIdleQueues is how many queues stay although they may be empty: making one costs a walk over the pools.
 const maxIdleQueues = 256
 
-func (m *Matcher) queue(n need) *queue {
+func (m *Matcher) queue(n requirement) *queue {
 	q := m.queues[n]
 	if q != nil {
 		return q
@@ -180,7 +180,7 @@ func (m *Matcher) queue(n need) *queue {
 	q = &queue{need: n, level: m.level(n.priority), flows: make(map[flowKey]*flow)}
 	m.queues[n] = q
 	q.level.queues = append(q.level.queues, q)
-	m.connect(q)
+	m.linkQueue(q)
 	return q
 }
 
@@ -199,16 +199,16 @@ func (m *Matcher) sweepQueues() {
 }
 
 // enter queues a job if one of its slots waits.
-func (m *Matcher) enter(j *job) {
+func (m *Matcher) enqueue(j *job) {
 	if j.waiting == 0 {
 		return
 	}
-	q := m.queue(needOf(j))
-	b := j.bars()
+	q := m.queue(requirementOf(j))
+	b := j.exclusions()
 	key := flowKey{j.terms.tenant, b.key()}
 	q.jobs++
 	q.level.waiting++
-	t := q.level.join(key.tenant)
+	t := q.level.addJob(key.tenant)
 	f := q.flows[key]
 	if f != nil {
 		j.flow = f
@@ -218,7 +218,7 @@ func (m *Matcher) enter(j *job) {
 		}
 		return
 	}
-	f = &flow{key: key, queue: q, tenant: t, turn: t.turn, bars: b}
+	f = &flow{key: key, queue: q, tenant: t, turn: t.turn, excluded: b}
 	q.flows[key] = f
 	j.flow = f
 	f.jobs.push(j)
@@ -226,7 +226,7 @@ func (m *Matcher) enter(j *job) {
 }
 
 // leave takes a job out of its queue, if it is in one.
-func (m *Matcher) leave(j *job) {
+func (m *Matcher) dequeue(j *job) {
 	f := j.flow
 	if f == nil {
 		return
@@ -248,12 +248,12 @@ func (m *Matcher) leave(j *job) {
 	case first && !f.parked:
 		q.ready.fix(f.at)
 	}
-	q.level.part(f.tenant)
+	q.level.removeJob(f.tenant)
 }
 
 // join finds or makes the tenant's place and counts one more waiting job. Who comes back is not served before those who
 // stayed, and not before its last turn is over.
-func (l *level) join(name string) *tenant {
+func (l *level) addJob(name string) *tenant {
 	t := l.tenants[name]
 	if t == nil {
 		t = &tenant{name: name}
@@ -267,7 +267,7 @@ func (l *level) join(name string) *tenant {
 }
 
 // part counts one waiting job less.
-func (l *level) part(t *tenant) {
+func (l *level) removeJob(t *tenant) {
 	t.jobs--
 	switch {
 	case l.waiting == 0:
@@ -288,7 +288,7 @@ func (l *level) reset() {
 }
 
 // serve charges a tenant for one slot, and lets go of retired tenants whose turn is over.
-func (l *level) serve(t *tenant) {
+func (l *level) charge(t *tenant) {
 	l.clock = max(l.clock, t.turn)
 	t.turn = l.clock + 1
 	for range 2 {

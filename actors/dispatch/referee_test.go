@@ -10,7 +10,7 @@ import (
 )
 
 // The operator's own machine takes the referee's checks and nothing else; nobody else takes one.
-func TestChecksAreForTheOperatorsMachines(t *testing.T) {
+func TestChecksGoOnlyToRefereeMachines(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	own := worker("own")
 	own.Referee = true
@@ -19,7 +19,7 @@ func TestChecksAreForTheOperatorsMachines(t *testing.T) {
 	m.Seek(check)
 	m.Ready(worker("other"))
 	if placed := m.Match(0, 0, 9); len(placed) > 0 {
-		t.Fatalf("placed %s", show(placed))
+		t.Fatalf("placed %s", formatPlacements(placed))
 	}
 	if why := strings.Join(m.Explain("check"), "\n"); !strings.Contains(why, "1 not the operator's own") {
 		t.Error(why)
@@ -28,7 +28,7 @@ func TestChecksAreForTheOperatorsMachines(t *testing.T) {
 	m.Ready(own)
 	m.Seek(seek("plain", 0))
 	if placed := m.Match(0, 0, 9); len(placed) != 1 || placed[0].Job != "check" {
-		t.Errorf("placed %s", show(placed))
+		t.Errorf("placed %s", formatPlacements(placed))
 	}
 	if why := strings.Join(m.Explain("plain"), "\n"); !strings.Contains(why, "1 kept for the referee's checks") {
 		t.Error(why)
@@ -36,7 +36,7 @@ func TestChecksAreForTheOperatorsMachines(t *testing.T) {
 }
 
 // A check that is a question to one worker waits for that one, also after it has lost the slot.
-func TestAQuestionIsForOneWorker(t *testing.T) {
+func TestTargetedCheckWaitsForItsWorker(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	own := worker("own")
 	own.Referee = true
@@ -47,7 +47,7 @@ func TestAQuestionIsForOneWorker(t *testing.T) {
 	check.Spec.Kind, check.Spec.Only = eventv1.JobKind_JOB_KIND_CHECK, []byte("c")
 	m.Seek(check)
 	if placed := m.Match(0, 0, 9); len(placed) > 0 {
-		t.Fatalf("placed %s", show(placed))
+		t.Fatalf("placed %s", formatPlacements(placed))
 	}
 	if why := strings.Join(m.Explain("check"), "\n"); !strings.Contains(why, "2 not the one that it is meant for") {
 		t.Error(why)
@@ -56,7 +56,7 @@ func TestAQuestionIsForOneWorker(t *testing.T) {
 	for range 2 {
 		placed := m.Match(0, 0, 9)
 		if len(placed) != 1 || string(placed[0].Dispatch.Worker) != "c" {
-			t.Fatalf("placed %s", show(placed))
+			t.Fatalf("placed %s", formatPlacements(placed))
 		}
 		m.Release(actors.Release{Job: "check", Holder: actors.Holder{Worker: []byte("c")}})
 		check.Excluded = [][]byte{[]byte("c")}

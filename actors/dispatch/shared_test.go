@@ -18,7 +18,7 @@ func TestSharedDataNeedsAWorkerThatTakesIt(t *testing.T) {
 	m.Seek(s)
 	m.Ready(worker("old"))
 	if placed := m.Match(0, 0, 9); len(placed) > 0 {
-		t.Fatalf("placed %s", show(placed))
+		t.Fatalf("placed %s", formatPlacements(placed))
 	}
 	if why := strings.Join(m.Explain("data"), "\n"); !strings.Contains(why, "1 not able to take shared data") {
 		t.Error(why)
@@ -29,7 +29,7 @@ func TestSharedDataNeedsAWorkerThatTakesIt(t *testing.T) {
 	m.Seek(seek("plain", 0, 1))
 	placed := m.Match(0, 0, 9)
 	if len(placed) != 3 {
-		t.Fatalf("placed %s", show(placed))
+		t.Fatalf("placed %s", formatPlacements(placed))
 	}
 	for _, p := range placed {
 		if p.Job == "data" && (string(p.Dispatch.Worker) != "able" || p.Dispatch.ExecutionTimeoutMs < 100_000) {
@@ -39,13 +39,13 @@ func TestSharedDataNeedsAWorkerThatTakesIt(t *testing.T) {
 }
 
 // sharing is a job of two slots whose data of 25 MB other jobs have too.
-func sharing(job string) actors.Seek {
+func seekWithSharedData(job string) actors.Seek {
 	s := seek(job, 0, 1)
 	s.Spec.Shared = []*eventv1.BlobRef{{Sha256: []byte("data"), Size: 25_000_000}}
 	return s
 }
 
-func able(name string) dispatch.Worker {
+func sharedDataWorker(name string) dispatch.Worker {
 	w := worker(name)
 	w.SharedData = true
 	return w
@@ -61,37 +61,37 @@ func finish(m *dispatch.Matcher, returned bool, placed ...dispatch.Placement) {
 
 // Who has the data is preferred for one slot of a job. The other one goes round among all, so that those who were first cannot
 // keep every job to themselves.
-func TestDataIsSoughtOutForOneSlot(t *testing.T) {
+func TestLocalityAppliesOnlyToFirstSlot(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	for i := range 12 {
-		m.Ready(able(fmt.Sprintf("w%02d", i)))
+		m.Ready(sharedDataWorker(fmt.Sprintf("w%02d", i)))
 	}
-	m.Seek(sharing("first"))
+	m.Seek(seekWithSharedData("first"))
 	first := m.Match(0, 0, 9)
 	finish(m, true, first...)
 	has := map[string]bool{string(first[0].Dispatch.Worker): true, string(first[1].Dispatch.Worker): true}
-	strangers := 0
+	newHolders := 0
 	for i := range 10 {
-		m.Seek(sharing(fmt.Sprint("j", i)))
+		m.Seek(seekWithSharedData(fmt.Sprint("j", i)))
 		placed := m.Match(uint64(i), 0, 9)
 		if len(placed) != 2 || !has[string(placed[0].Dispatch.Worker)] {
-			t.Fatalf("job %d: placed %s; the data is at %v", i, show(placed), has)
+			t.Fatalf("job %d: placed %s; the data is at %v", i, formatPlacements(placed), has)
 		}
 		if other := string(placed[1].Dispatch.Worker); !has[other] {
-			strangers++
+			newHolders++
 			has[other] = true
 		}
 		finish(m, true, placed...)
 	}
-	if strangers < 3 {
-		t.Errorf("in 10 jobs %d workers got the data who had not had it", strangers)
+	if newHolders < 3 {
+		t.Errorf("in 10 jobs %d workers got the data who had not had it", newHolders)
 	}
 }
 
 // The time limit allows for fetching the data unless the worker has it for sure.
-func TestTimeLimitsCountTheDownloadWhereItIsNeeded(t *testing.T) {
+func TestTimeoutIncludesDownloadOfUncachedData(t *testing.T) {
 	m := dispatch.New(dispatch.Config{TransferBytesPerMs: 250})
-	only := able("only")
+	only := sharedDataWorker("only")
 	m.Ready(only)
 	run := 0
 	for _, c := range []struct {
@@ -108,29 +108,29 @@ func TestTimeLimitsCountTheDownloadWhereItIsNeeded(t *testing.T) {
 	} {
 		c.before()
 		run++
-		m.Seek(sharing(fmt.Sprint("j", run)))
+		m.Seek(seekWithSharedData(fmt.Sprint("j", run)))
 		placed := m.Match(0, 0, 9)
 		if len(placed) != 1 || (placed[0].Dispatch.ExecutionTimeoutMs >= 100_000) != c.fetches {
-			t.Errorf("%s: %s for %d ms", c.what, show(placed), placed[0].Dispatch.ExecutionTimeoutMs)
+			t.Errorf("%s: %s for %d ms", c.what, formatPlacements(placed), placed[0].Dispatch.ExecutionTimeoutMs)
 		}
 		finish(m, c.returned, placed...)
 	}
 }
 
 // A worker's cache may hold one set of data only: no time is taken off for what it used before the last one.
-func TestOnlyTheLatestDataIsAtHand(t *testing.T) {
+func TestOnlyLatestDatasetCountsAsCached(t *testing.T) {
 	m := dispatch.New(dispatch.Config{TransferBytesPerMs: 250})
-	m.Ready(able("only"))
+	m.Ready(sharedDataWorker("only"))
 	for i, c := range []struct {
 		data    string
 		fetches bool
 	}{{"a", true}, {"a", false}, {"b", true}, {"a", true}, {"a", false}} {
-		s := sharing(fmt.Sprint("j", i))
+		s := seekWithSharedData(fmt.Sprint("j", i))
 		s.Spec.Shared[0].Sha256 = []byte(c.data)
 		m.Seek(s)
 		placed := m.Match(0, 0, 9)
 		if len(placed) != 1 || (placed[0].Dispatch.ExecutionTimeoutMs >= 100_000) != c.fetches {
-			t.Errorf("task %d, with %s: %s for %d ms", i, c.data, show(placed), placed[0].Dispatch.ExecutionTimeoutMs)
+			t.Errorf("task %d, with %s: %s for %d ms", i, c.data, formatPlacements(placed), placed[0].Dispatch.ExecutionTimeoutMs)
 		}
 		finish(m, true, placed...)
 	}

@@ -7,12 +7,12 @@ import (
 // terms is what the matcher keeps of a job's spec and policy beside the size of its input. Jobs that ask for the same share
 // one: a hundred thousand specs of waiting jobs would be most of the memory.
 type terms struct {
-	class
+	termsKey
 	shared []*eventv1.BlobRef // as data names it
 }
 
 // class is terms that can be compared.
-type class struct {
+type termsKey struct {
 	priority int32
 	tier     uint32
 	tenant   string
@@ -28,13 +28,13 @@ type class struct {
 }
 
 // unknown are the terms of a job that only held slots tell of.
-var unknown = new(terms)
+var unknownTerms = new(terms)
 
 // maxTerms bounds how many terms are remembered for the next job. Jobs keep theirs.
 const maxTerms = 1024
 
 func (m *Matcher) termsOf(spec *eventv1.JobSpec, policy *eventv1.JobPolicy) *terms {
-	c := class{
+	c := termsKey{
 		priority: spec.GetPriority(), tier: spec.GetMinTier(), tenant: spec.GetTenant(), kind: spec.GetKind(),
 		only:   string(spec.GetOnly()),
 		memory: spec.GetMinMemoryBytes(), fuel: spec.GetFuelLimit(),

@@ -28,7 +28,7 @@ func (m *Matcher) Wanting(limit int) []Want {
 					for _, f := range flows {
 						if depth < len(f.jobs) {
 							more = true
-							wants = f.jobs[depth].want(wants, limit)
+							wants = f.jobs[depth].appendWants(wants, limit)
 						}
 					}
 				}
@@ -41,11 +41,11 @@ func (m *Matcher) Wanting(limit int) []Want {
 	return wants
 }
 
-func (j *job) want(wants []Want, limit int) []Want {
+func (j *job) appendWants(wants []Want, limit int) []Want {
 	var barred []actors.Holder
 	for i := range j.slots {
-		if s := &j.slots[i]; s.state == slotHeld || s.state == slotPast {
-			barred = append(barred, actors.Holder{Slot: s.number, Worker: []byte(s.party.key), Group: s.party.group})
+		if s := &j.slots[i]; s.state == slotHeld || s.state == slotReleased {
+			barred = append(barred, actors.Holder{Slot: s.number, Worker: []byte(s.holder.key), Group: s.holder.group})
 		}
 	}
 	for _, p := range j.history().used {
@@ -63,7 +63,7 @@ func (j *job) want(wants []Want, limit int) []Want {
 func (m *Matcher) Jobs() []string {
 	var ids []string
 	for id, j := range m.jobs {
-		if j.known {
+		if j.hasSpec {
 			ids = append(ids, id)
 		}
 	}
@@ -77,7 +77,7 @@ func (m *Matcher) Idle(key []byte) uint32 {
 	if w == nil || !w.connected || w.draining {
 		return 0
 	}
-	return w.free()
+	return w.freeCredits()
 }
 
 // Drop forgets a job altogether: the slots in workers' hands too.
@@ -89,7 +89,7 @@ func (m *Matcher) Drop(id string) {
 	}
 	for i := range slices.Clone(j.slots) {
 		if j.slots[i].state == slotHeld {
-			m.free(j, &j.slots[i])
+			m.unassign(j, &j.slots[i])
 		}
 	}
 	delete(m.jobs, id)
@@ -111,7 +111,7 @@ func (m *Matcher) Evict(selected func(job string) bool) (workers [][]byte) {
 		}
 		for _, s := range m.jobs[id].slots {
 			if s.state == slotHeld {
-				workers = append(workers, []byte(s.party.key))
+				workers = append(workers, []byte(s.holder.key))
 			}
 		}
 		m.Drop(id)

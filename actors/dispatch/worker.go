@@ -35,9 +35,9 @@ type worker struct {
 	draining  bool
 	gone      bool // its session ended: a later one is another worker struct
 
-	clan     *clan // nil: not willing
-	memberAt int   // index in clan.members
-	idleAt   int   // index in clan.idle, -1: busy
+	peers    *workerGroup // nil: not willing
+	memberAt int          // index in clan.members
+	idleAt   int          // index in clan.idle, -1: busy
 }
 
 // capacity is a class of workers. Sizes are 0 for none, else 1 + the binary logarithm, rounded down.
@@ -46,7 +46,7 @@ type capacity struct {
 	shared, referee     bool
 }
 
-func (c capacity) meets(n need) bool {
+func (c capacity) meets(n requirement) bool {
 	return c.tier >= n.tier && c.memory >= n.memory && c.chunk >= n.chunk && (c.shared || !n.shared) && c.referee == n.referee
 }
 
@@ -68,17 +68,17 @@ func compareBool(a, b bool) int {
 // pool is the willing workers (connected, not draining, with credits) of one capacity.
 type pool struct {
 	cap    capacity
-	clans  map[party]*clan
-	all    []*clan // every clan; order is of no matter, but the same for the same calls
-	idle   []*clan // clans with an idle worker
+	groups map[identity]*workerGroup
+	all    []*workerGroup // every clan; order is of no matter, but the same for the same calls
+	idle   []*workerGroup // clans with an idle worker
 	queues []*queue
 }
 
 // clan is the willing workers of a pool that share a network or, if they have none, an owner. A clan offers one
 // candidate per draw, so more owner keys in one network do not raise its chance of being drawn.
-type clan struct {
+type workerGroup struct {
 	group   string // the primary part of its members' identity groups; empty: one worker alone
-	id      party
+	id      identity
 	pool    *pool
 	members []*worker
 	idle    []*worker
@@ -95,20 +95,20 @@ func (m *Matcher) Ready(r Worker) {
 		m.workers[w.key] = w
 	}
 	if w.connected {
-		m.dismiss(w)
+		m.removeFromPool(w)
 		m.counts.connected--
 		if w.draining {
 			m.counts.draining--
 		}
 	}
 	w.connected, w.group, w.draining = true, r.Group, r.Draining
-	w.cap = capacity{uint8(min(r.Tier, 255)), roundedDown(r.MemoryBytes), roundedDown(r.ChunkBytes), r.SharedData, r.Referee}
+	w.cap = capacity{uint8(min(r.Tier, 255)), sizeClassFloor(r.MemoryBytes), sizeClassFloor(r.ChunkBytes), r.SharedData, r.Referee}
 	w.fuelPerMs, w.mflops, w.credits = r.FuelPerMs, r.MFlops, min(r.Credits, m.cfg.MaxCredits)
 	m.counts.connected++
 	if w.draining {
 		m.counts.draining++
 	}
-	m.refresh(w)
+	m.updateAvailability(w)
 }
 
 // Credits says how many slots a worker will hold at once, those that it holds included.
@@ -118,7 +118,7 @@ func (m *Matcher) Credits(key []byte, n uint32) {
 		return
 	}
 	w.credits = min(n, m.cfg.MaxCredits)
-	m.refresh(w)
+	m.updateAvailability(w)
 }
 
 // Drain says that a worker takes no new slots, or that it does again.
@@ -133,7 +133,7 @@ func (m *Matcher) Drain(key []byte, on bool) {
 	} else {
 		m.counts.draining--
 	}
-	m.refresh(w)
+	m.updateAvailability(w)
 }
 
 // Gone says that a worker's session ended. The slots that it held bar it from their jobs until they are asked for
@@ -143,8 +143,8 @@ func (m *Matcher) Gone(key []byte) {
 	if w == nil || !w.connected {
 		return
 	}
-	m.dismiss(w)
-	m.stock.doubt(w.key)
+	m.removeFromPool(w)
+	m.dataCache.invalidate(w.key)
 	delete(m.workers, w.key)
 	m.counts.connected--
 	if w.draining {
@@ -154,7 +154,7 @@ func (m *Matcher) Gone(key []byte) {
 	w.connected, w.gone = false, true
 }
 
-func (w *worker) free() uint32 {
+func (w *worker) freeCredits() uint32 {
 	if w.credits <= w.inflight {
 		return 0
 	}
@@ -162,85 +162,85 @@ func (w *worker) free() uint32 {
 }
 
 // refresh puts a worker where its state says it belongs.
-func (m *Matcher) refresh(w *worker) {
+func (m *Matcher) updateAvailability(w *worker) {
 	if !w.connected || w.draining || w.credits == 0 {
-		m.dismiss(w)
+		m.removeFromPool(w)
 		return
 	}
-	if w.clan == nil {
-		m.enlist(w)
+	if w.peers == nil {
+		m.addToPool(w)
 	}
-	idle := w.free() > 0
+	idle := w.freeCredits() > 0
 	if idle == (w.idleAt >= 0) {
 		return
 	}
 	if idle {
-		w.clan.rest(w)
-		for _, q := range w.clan.pool.queues {
-			q.wake(func(f *flow) bool { return !f.bars.bar(w, false) })
+		w.peers.markIdle(w)
+		for _, q := range w.peers.pool.queues {
+			q.wake(func(f *flow) bool { return !f.excluded.excludes(w, false) })
 		}
 		return
 	}
-	w.clan.busy(w)
+	w.peers.markBusy(w)
 }
 
 // enlist makes a worker a willing member of its clan.
-func (m *Matcher) enlist(w *worker) {
+func (m *Matcher) addToPool(w *worker) {
 	p := m.pools[w.cap]
 	if p == nil {
-		p = &pool{cap: w.cap, clans: make(map[party]*clan)}
+		p = &pool{cap: w.cap, groups: make(map[identity]*workerGroup)}
 		m.pools[w.cap] = p
-		m.open(p)
+		m.linkPool(p)
 	}
-	id := party{group: quorum.PrimaryPart(w.group)}
+	id := identity{group: quorum.PrimaryPart(w.group)}
 	if id.group == "" {
 		id.key = w.key
 	}
-	c := p.clans[id]
+	c := p.groups[id]
 	if c == nil {
-		c = &clan{group: id.group, id: id, pool: p, allAt: len(p.all), idleAt: -1}
-		p.clans[id] = c
+		c = &workerGroup{group: id.group, id: id, pool: p, allAt: len(p.all), idleAt: -1}
+		p.groups[id] = c
 		p.all = append(p.all, c)
 	}
-	w.clan, w.memberAt, w.idleAt = c, len(c.members), -1
+	w.peers, w.memberAt, w.idleAt = c, len(c.members), -1
 	c.members = append(c.members, w)
 }
 
 // dismiss takes a worker out of its clan, if it is in one, and empty clans and pools away.
-func (m *Matcher) dismiss(w *worker) {
-	c := w.clan
+func (m *Matcher) removeFromPool(w *worker) {
+	c := w.peers
 	if c == nil {
 		return
 	}
 	if w.idleAt >= 0 {
-		c.busy(w)
+		c.markBusy(w)
 	}
 	last := len(c.members) - 1
 	c.members[w.memberAt] = c.members[last]
 	c.members[w.memberAt].memberAt = w.memberAt
 	c.members[last] = nil
 	c.members = c.members[:last]
-	w.clan = nil
+	w.peers = nil
 	p := c.pool
 	for _, q := range p.queues { // it may have been the last that kept an excluded worker excluded
-		q.wake(func(f *flow) bool { return len(f.bars.soft) > 0 })
+		q.wake(func(f *flow) bool { return len(f.excluded.soft) > 0 })
 	}
 	if len(c.members) > 0 {
 		return
 	}
-	delete(p.clans, c.id)
+	delete(p.groups, c.id)
 	end := len(p.all) - 1
 	p.all[c.allAt] = p.all[end]
 	p.all[c.allAt].allAt = c.allAt
 	p.all[end] = nil
 	p.all = p.all[:end]
 	if len(p.all) == 0 {
-		m.close(p)
+		m.removePool(p)
 	}
 }
 
 // open connects a new pool with the queues that it can serve.
-func (m *Matcher) open(p *pool) {
+func (m *Matcher) linkPool(p *pool) {
 	for _, l := range m.levels {
 		for _, q := range l.queues {
 			if !p.cap.meets(q.need) {
@@ -254,7 +254,7 @@ func (m *Matcher) open(p *pool) {
 }
 
 // close takes an empty pool away.
-func (m *Matcher) close(p *pool) {
+func (m *Matcher) removePool(p *pool) {
 	delete(m.pools, p.cap)
 	for _, q := range p.queues {
 		q.pools = slices.DeleteFunc(q.pools, func(o *pool) bool { return o == p })
@@ -262,7 +262,7 @@ func (m *Matcher) close(p *pool) {
 }
 
 // connect connects a new queue with the pools that can serve it.
-func (m *Matcher) connect(q *queue) {
+func (m *Matcher) linkQueue(q *queue) {
 	for _, p := range m.pools {
 		if !p.cap.meets(q.need) {
 			continue
@@ -275,7 +275,7 @@ func (m *Matcher) connect(q *queue) {
 }
 
 // rest puts a member among the idle ones.
-func (c *clan) rest(w *worker) {
+func (c *workerGroup) markIdle(w *worker) {
 	w.idleAt = len(c.idle)
 	c.idle = append(c.idle, w)
 	if len(c.idle) > 1 {
@@ -290,7 +290,7 @@ func (c *clan) rest(w *worker) {
 }
 
 // busy takes a member off the idle ones.
-func (c *clan) busy(w *worker) {
+func (c *workerGroup) markBusy(w *worker) {
 	last := len(c.idle) - 1
 	c.idle[w.idleAt] = c.idle[last]
 	c.idle[w.idleAt].idleAt = w.idleAt
@@ -313,12 +313,12 @@ func (c *clan) busy(w *worker) {
 }
 
 // bar reports whether a worker may not take the job; soft says whether those that lost a slot of it count.
-func (b *bars) bar(w *worker, soft bool) bool {
-	return b.barGroup(w.group) || b.barKey(w.key, soft)
+func (b *exclusions) excludes(w *worker, soft bool) bool {
+	return b.excludesGroup(w.group) || b.excludesKey(w.key, soft)
 }
 
 // barGroup reports whether the owner or the network of an identity group is barred.
-func (b *bars) barGroup(group string) bool {
+func (b *exclusions) excludesGroup(group string) bool {
 	if len(b.groups) == 0 {
 		return false
 	}
@@ -330,6 +330,6 @@ func (b *bars) barGroup(group string) bool {
 	return false
 }
 
-func (b *bars) barKey(key string, soft bool) bool {
+func (b *exclusions) excludesKey(key string, soft bool) bool {
 	return slices.Contains(b.keys, key) || soft && slices.Contains(b.soft, key) || b.only != "" && b.only != key
 }

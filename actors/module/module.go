@@ -53,7 +53,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		if err := s.checkAdmit(c); err != nil {
 			return actors.Decision{}, err
 		}
-		return s.judge(c.Rewriter, &eventv1.ModuleAdmitted{
+		return s.recordVerdict(c.Rewriter, &eventv1.ModuleAdmitted{
 			Original: c.Original, Name: c.Name, Rewriter: c.Rewriter, Class: c.Class, MemoryBytes: c.MemoryBytes,
 			CanaryFuel: c.CanaryFuel, Size: c.Size, CanonicalNan: c.CanonicalNan,
 		}), nil
@@ -62,7 +62,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		if err := s.checkRefuse(c); err != nil {
 			return actors.Decision{}, err
 		}
-		return s.judge(c.Rewriter, &eventv1.ModuleRefused{
+		return s.recordVerdict(c.Rewriter, &eventv1.ModuleRefused{
 			Original: c.Original, Code: c.Code, Detail: c.Detail, Rewriter: c.Rewriter,
 		}), nil
 	default:
@@ -71,7 +71,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 }
 
 // judge records a verdict unless one of this version of the rewriter, or a newer one, stands.
-func (s *State) judge(rewriter uint32, verdict events.Fact) actors.Decision {
+func (s *State) recordVerdict(rewriter uint32, verdict events.Fact) actors.Decision {
 	switch {
 	case s.Admitted != nil && s.Admitted.Rewriter >= rewriter:
 		return actors.Decision{Reply: s.Admitted}

@@ -41,21 +41,21 @@ func refused(rewriter uint32, code string) *eventv1.ModuleRefused {
 	return &eventv1.ModuleRefused{Original: original, Code: code, Detail: "why", Rewriter: rewriter}
 }
 
-func TestFirstVerdictStands(t *testing.T) {
+func TestFirstVerdictIsKept(t *testing.T) {
 	s := story.Of(t, &module.EntityType, id)
 	s.When(admit(1, 6)).Then(admitted(1, 6)).Replies(admitted(1, 6)).IsDone(true)
 	s.When(admit(1, 7)).Nothing().Replies(admitted(1, 6))
 	s.When(refuse(1, "threads")).Nothing().Replies(admitted(1, 6))
 }
 
-func TestRefusalStandsAsWell(t *testing.T) {
+func TestFirstRefusalIsKept(t *testing.T) {
 	s := story.Of(t, &module.EntityType, id)
 	s.When(refuse(1, "threads")).Then(refused(1, "threads")).Replies(refused(1, "threads"))
 	s.When(admit(1, 6)).Nothing().Replies(refused(1, "threads"))
 	s.When(refuse(1, "imports")).Nothing().Replies(refused(1, "threads"))
 }
 
-func TestNewerRewriterJudgesAnew(t *testing.T) {
+func TestNewerRewriterReplacesVerdict(t *testing.T) {
 	s := story.Of(t, &module.EntityType, id)
 	s.When(refuse(1, "threads"))
 	s.When(admit(2, 6)).Then(admitted(2, 6))
@@ -65,7 +65,7 @@ func TestNewerRewriterJudgesAnew(t *testing.T) {
 	s.When(admit(4, 7)).Nothing().Replies(refused(4, "relaxed_simd"))
 }
 
-func TestMalformedFindingsAreRefused(t *testing.T) {
+func TestMalformedCommandsAreRefused(t *testing.T) {
 	change := func(f func(*eventv1.AdmitModule)) *eventv1.AdmitModule {
 		c := admit(1, 6)
 		f(c)

@@ -74,7 +74,7 @@ func checkStage(s *eventv1.StageSpec, anyBlob *eventv1.BlobRef) error {
 
 // same compares what a client asked for. Policies are not compared: they are resolved by the deployment, which may have
 // changed them since.
-func same(a, b *eventv1.PipelineSpec) bool {
+func sameRequest(a, b *eventv1.PipelineSpec) bool {
 	return proto.Equal(withoutPolicies(a), withoutPolicies(b))
 }
 

@@ -14,13 +14,13 @@ func corrected(chunk uint32, output uint32) *eventv1.SettledJob {
 	return j
 }
 
-func corruptly(j *eventv1.SettledJob) *eventv1.SettledJob {
+func asCorrection(j *eventv1.SettledJob) *eventv1.SettledJob {
 	j.Corrected = true
 	return j
 }
 
 // TestACorrectedChunk: while its stage runs, and in the result of the last one, the right output takes the wrong one's place.
-func TestACorrectedChunk(t *testing.T) {
+func TestCorrectionReplacesOutput(t *testing.T) {
 	s := submitted(t, spec(2, stage(each))).When(settle(0, verified(0))).ThenTypes("JobsSettled")
 	s.When(settle(0, corrected(0, 77))).ThenTypes("JobsSettled")
 	s.When(settle(0, corrected(0, 77))).Nothing()
@@ -31,11 +31,11 @@ func TestACorrectedChunk(t *testing.T) {
 	if out := st.Outputs(); st.Settled != 2 || st.Failures != 0 || string(out[0].Sha256) != string(ref(79).Sha256) || string(out[1].Sha256) != string(ref(78).Sha256) {
 		t.Errorf("%d settled, %d failures, outputs %v", st.Settled, st.Failures, out)
 	}
-	s.When(settle(0, corruptly(dead(1)))).ThenTypes("JobsSettled", "PipelineFailed")
+	s.When(settle(0, asCorrection(dead(1)))).ThenTypes("JobsSettled", "PipelineFailed")
 }
 
 // TestALaterStageHasBegun with the wrong output: the pipeline says so, and does not end as if all was well.
-func TestALaterStageHasBegun(t *testing.T) {
+func TestCorrectionOfConsumedOutputFailsPipeline(t *testing.T) {
 	s := submitted(t, spec(1, stage(each), stage(each))).
 		When(settle(0, verified(0))).ThenTypes("JobsSettled", "StageCompleted").
 		When(settle(0, corrected(0, 77))).ThenTypes("PipelineFailed")

@@ -37,7 +37,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 
 func (s State) submit(c *eventv1.SubmitPipeline) (actors.Decision, error) {
 	if s.Phase != Absent {
-		if !same(c.Spec, s.Spec) {
+		if !sameRequest(c.Spec, s.Spec) {
 			return actors.Decision{}, ErrRequestConflict
 		}
 		return actors.Decision{Reply: SubmitReply{ID: s.ID, Existing: true}}, nil
@@ -66,19 +66,19 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 		}
 	}
 	if s.Phase != Running || c.Stage != s.Stage {
-		if d, ok, err := s.correct(c); ok || err != nil {
+		if d, ok, err := s.applyLateCorrection(c); ok || err != nil {
 			return d, err
 		}
-		return actors.Decision{Effects: s.unneeded(c)}, nil
+		return actors.Decision{Effects: s.cancelLateJobs(c)}, nil
 	}
-	reopened := s.handOver(c.Jobs)
-	after, err := s.reopened(reopened)
+	reopened := s.transferClaims(c.Jobs)
+	after, err := s.applyReopened(reopened)
 	if err != nil {
 		return actors.Decision{}, err
 	}
-	fresh := after.news(c.Jobs)
+	fresh := after.newOutcomes(c.Jobs)
 	if len(fresh) == 0 && len(reopened.Chunks) == 0 {
-		return actors.Decision{Effects: dismiss(reopened.Unneeded)}, nil // nothing happened to the pipeline itself
+		return actors.Decision{Effects: cancelSuperseded(reopened.Unneeded)}, nil // nothing happened to the pipeline itself
 	}
 	var facts []events.Fact
 	if len(reopened.Chunks) > 0 || len(reopened.Unneeded) > 0 {
@@ -96,30 +96,30 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 
 // news leaves out what is known. A verified job fills the hole of a dead-lettered one, and a corrected end takes the place
 // of the wrong one.
-func (s *State) news(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
+func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 	var fresh []*eventv1.SettledJob
 	seen := make(map[uint32]int, len(jobs)) // places in fresh
 	for _, j := range jobs {
 		at, again := seen[j.Chunk]
-		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.knows(j) || s.claim(j.Chunk) != claimOf(j) {
+		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.alreadyRecorded(j) || s.claim(j.Chunk) != claimOf(j) {
 			continue
 		}
-		news := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk)}
+		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk)}
 		if j.Verified {
-			news.Verified, news.Output, news.Reason = true, j.Output, 0
+			outcome.Verified, outcome.Output, outcome.Reason = true, j.Output, 0
 		}
 		if again {
-			fresh[at] = news
+			fresh[at] = outcome
 			continue
 		}
 		seen[j.Chunk] = len(fresh)
-		fresh = append(fresh, news)
+		fresh = append(fresh, outcome)
 	}
 	return fresh
 }
 
 // knows reports whether a job's end changes nothing about its chunk.
-func (s *State) knows(j *eventv1.SettledJob) bool {
+func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	had := s.Results.Output(j.Chunk)
 	switch {
 	case !s.Results.Settled(j.Chunk):
@@ -132,18 +132,18 @@ func (s *State) knows(j *eventv1.SettledJob) bool {
 
 // correct is what follows from ends that turn out to be wrong when their stage is over. A result can still be put right;
 // later stages cannot, because they have begun with the wrong one.
-func (s State) correct(c *eventv1.SettleJobs) (d actors.Decision, ok bool, err error) {
+func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok bool, err error) {
 	wrong := slices.IndexFunc(c.Jobs, func(j *eventv1.SettledJob) bool { return j.Corrected })
 	if wrong < 0 || s.Phase == Failed || s.Phase == Cancelled || c.Stage > s.Stage {
 		return d, false, nil
 	}
 	if s.Phase != Completed || c.Stage != s.Stage {
-		return decided(&eventv1.PipelineFailed{Detail: fmt.Sprintf(
+		return decideFact(&eventv1.PipelineFailed{Detail: fmt.Sprintf(
 			"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again",
 			c.Jobs[wrong].Chunk, c.Stage,
 		)}), true, nil
 	}
-	fact := &eventv1.JobsSettled{Stage: s.Stage, Jobs: s.news(c.Jobs)}
+	fact := &eventv1.JobsSettled{Stage: s.Stage, Jobs: s.newOutcomes(c.Jobs)}
 	if len(fact.Jobs) == 0 {
 		return d, false, nil
 	}
@@ -197,11 +197,11 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	case each && int(c.Chunks) != len(s.Outputs()):
 		return actors.Decision{}, malformed("stage %d: %d chunks, want %d", c.Stage, c.Chunks, len(s.Outputs()))
 	case c.Chunks == 0 || c.Chunks > MaxChunks:
-		return decided(&eventv1.PipelineFailed{
+		return decideFact(&eventv1.PipelineFailed{
 			Detail: fmt.Sprintf("stage %d would have %d chunks: want 1 to %d", c.Stage, c.Chunks, MaxChunks),
 		}), nil
 	}
-	return decided(&eventv1.StageStarted{Stage: c.Stage, Manifest: c.Manifest, Chunks: c.Chunks}), nil
+	return decideFact(&eventv1.StageStarted{Stage: c.Stage, Manifest: c.Manifest, Chunks: c.Chunks}), nil
 }
 
 func (s State) fail(c *eventv1.FailPipeline) (actors.Decision, error) {
@@ -214,7 +214,7 @@ func (s State) fail(c *eventv1.FailPipeline) (actors.Decision, error) {
 	if !isText(c.Detail, MaxText) {
 		return actors.Decision{}, malformed("detail: want at most %d bytes of UTF-8", MaxText)
 	}
-	return decided(&eventv1.PipelineFailed{Detail: c.Detail}), nil
+	return decideFact(&eventv1.PipelineFailed{Detail: c.Detail}), nil
 }
 
 func (s State) cancel(c *eventv1.CancelPipeline) (actors.Decision, error) {
@@ -227,7 +227,7 @@ func (s State) cancel(c *eventv1.CancelPipeline) (actors.Decision, error) {
 	if !isText(c.By, MaxText) || !isText(c.Reason, MaxText) {
 		return actors.Decision{}, malformed("by and reason: want at most %d bytes of UTF-8", MaxText)
 	}
-	return decided(&eventv1.PipelineCancelled{By: c.By, Reason: c.Reason}), nil
+	return decideFact(&eventv1.PipelineCancelled{By: c.By, Reason: c.Reason}), nil
 }
 
-func decided(f events.Fact) actors.Decision { return actors.Decision{Facts: []events.Fact{f}} }
+func decideFact(f events.Fact) actors.Decision { return actors.Decision{Facts: []events.Fact{f}} }

@@ -19,9 +19,9 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Submitted = min(f.Chunks, Window)
 		s.Latest = Range{0, s.Submitted}
 	case *eventv1.JobsSettled:
-		return s.settled(f)
+		return s.applySettled(f)
 	case *eventv1.ChunksReopened:
-		return s.reopened(f)
+		return s.applyReopened(f)
 	case *eventv1.StageCompleted:
 		s.Phase = Gathering
 	case *eventv1.PipelineCompleted:
@@ -37,13 +37,13 @@ func Evolve(s State, fact events.Fact) (State, error) {
 }
 
 // settled counts a batch and moves the window on when half of it is free: few large hand-outs, not many small ones.
-func (s State) settled(f *eventv1.JobsSettled) (State, error) {
+func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 	for _, j := range f.Jobs {
 		if j.GetChunk() >= MaxChunks {
 			return s, fmt.Errorf("pipeline %s: %w: chunk %d", s.ID, events.ErrMalformed, j.GetChunk())
 		}
 	}
-	s.take(s.Results.with(f.Jobs))
+	s.setResults(s.Results.with(f.Jobs))
 	from := s.Submitted
 	if s.Submitted-min(s.Settled, s.Submitted) <= Window/2 {
 		s.Submitted = max(s.Submitted, min(s.Chunks, s.Settled+Window))
@@ -53,7 +53,7 @@ func (s State) settled(f *eventv1.JobsSettled) (State, error) {
 }
 
 // take replaces the stage's results and counts them.
-func (s *State) take(r Results) {
+func (s *State) setResults(r Results) {
 	_, before := s.Results.count()
 	s.Results = r
 	settled, failures := r.count()
@@ -62,7 +62,7 @@ func (s *State) take(r Results) {
 }
 
 // reopened takes back what chunks were settled with.
-func (s State) reopened(f *eventv1.ChunksReopened) (State, error) {
+func (s State) applyReopened(f *eventv1.ChunksReopened) (State, error) {
 	if len(f.Chunks) == 0 {
 		return s, nil
 	}
@@ -73,7 +73,7 @@ func (s State) reopened(f *eventv1.ChunksReopened) (State, error) {
 		}
 		chunks = append(chunks, c.Chunk)
 	}
-	s.Reopened = s.claimed(f.Chunks)
-	s.take(s.Results.without(chunks))
+	s.Reopened = s.withClaims(f.Chunks)
+	s.setResults(s.Results.without(chunks))
 	return s, nil
 }

@@ -19,14 +19,14 @@ import (
 
 // game plays a pipeline with its jobs, and is their host: it coalesces what jobs tell their pipeline, in any order, and
 // loses that in a crash.
-type game struct {
-	t     *rapid.T
-	scene *story.Scene
-	jobs  []string // every job that was ever submitted
-	taken int      // effects that were carried out
-	news  map[uint32][]*eventv1.SettledJob
-	edits int
-	known map[string]replayed
+type simulation struct {
+	t       *rapid.T
+	scene   *story.Scene
+	jobs    []string // every job that was ever submitted
+	applied int      // effects that were carried out
+	pending map[uint32][]*eventv1.SettledJob
+	edits   int
+	known   map[string]replayed
 }
 
 type replayed struct {
@@ -34,16 +34,16 @@ type replayed struct {
 	state job.State
 }
 
-func (g *game) do(to actors.Address, cmd proto.Message) error {
+func (g *simulation) do(to actors.Address, cmd proto.Message) error {
 	_, err := g.scene.Do(to, cmd)
-	g.carryOut()
+	g.applyEffects()
 	return err
 }
 
-func (g *game) carryOut() {
-	for g.taken < len(g.scene.Effects) {
-		e := g.scene.Effects[g.taken]
-		g.taken++
+func (g *simulation) applyEffects() {
+	for g.applied < len(g.scene.Effects) {
+		e := g.scene.Effects[g.applied]
+		g.applied++
 		switch x := e.(type) {
 		case actors.SubmitChunks:
 			for i := x.From; i < x.To; i++ {
@@ -60,12 +60,12 @@ func (g *game) carryOut() {
 				Stage: x.Stage, Manifest: ref(x.Stage), Chunks: uint32(len(x.Outputs)),
 			})
 		case actors.SettleChunk:
-			g.news[x.Stage] = append(g.news[x.Stage], x.Job)
+			g.pending[x.Stage] = append(g.pending[x.Stage], x.Job)
 		}
 	}
 }
 
-func (g *game) submit(jobID string, cmd *eventv1.SubmitJob) {
+func (g *simulation) submit(jobID string, cmd *eventv1.SubmitJob) {
 	if !slices.Contains(g.jobs, jobID) {
 		g.jobs = append(g.jobs, jobID)
 	}
@@ -75,7 +75,7 @@ func (g *game) submit(jobID string, cmd *eventv1.SubmitJob) {
 }
 
 // job replays a job, unless nothing has happened to it since the last time.
-func (g *game) job(jobID string) job.State {
+func (g *simulation) job(jobID string) job.State {
 	at := actors.JobAddress(jobID)
 	n := len(g.scene.History(at))
 	if k, ok := g.known[jobID]; ok && k.facts == n {
@@ -86,11 +86,11 @@ func (g *game) job(jobID string) job.State {
 	return s
 }
 
-func (g *game) pipeline() pipeline.State {
+func (g *simulation) pipeline() pipeline.State {
 	return g.scene.State(actors.PipelineAddress(id)).(pipeline.State)
 }
 
-func (g *game) in(phase job.Phase) []string {
+func (g *simulation) in(phase job.Phase) []string {
 	var found []string
 	for _, j := range g.jobs {
 		if g.job(j).Phase == phase {
@@ -101,12 +101,12 @@ func (g *game) in(phase job.Phase) []string {
 }
 
 // end lets a job end, well or not. Its output tells it from all others.
-func (g *game) end(jobID string, well bool) {
+func (g *simulation) endJob(jobID string, succeed bool) {
 	s := g.job(jobID)
 	for i := range s.Slots {
 		n := s.First + uint32(i)
 		var cmd proto.Message = &eventv1.RecordFailure{Slot: n, Reason: eventv1.SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED}
-		if well {
+		if succeed {
 			cmd = &eventv1.RecordReplica{
 				Slot: n, Attempt: 1, Worker: slices.Repeat([]byte{byte(i + 1)}, 32), Status: 1, Output: outputOf(jobID, s.Round), Fuel: 5,
 			}
@@ -124,34 +124,34 @@ func outputOf(jobID string, round uint32) *eventv1.BlobRef {
 }
 
 // edit submits the replacement and, unless the process dies between, discards the dead letter.
-func (g *game) edit(jobID string, cutShort bool) {
+func (g *simulation) edit(jobID string, cutShort bool) {
 	s := g.job(jobID)
 	g.edits++
 	replacement := events.DeriveEntityID([]byte(jobID), []byte{byte(g.edits)})
 	next := proto.CloneOf(s.Spec)
 	next.Replaces, next.ReplacedRound, next.FuelLimit = jobID, s.Round, s.Spec.FuelLimit+1
 	g.submit(replacement, &eventv1.SubmitJob{Spec: next, Policy: s.Policy})
-	g.carryOut()
+	g.applyEffects()
 	if !cutShort {
 		_ = g.do(actors.JobAddress(jobID), &eventv1.DiscardJob{ReplacedBy: replacement, Round: s.Round})
 	}
 }
 
 // tell delivers some of the news, out of order.
-func (g *game) tell(all bool) {
+func (g *simulation) deliver(all bool) {
 	for stage := range uint32(3) {
-		news := g.news[stage]
-		if len(news) == 0 {
+		reports := g.pending[stage]
+		if len(reports) == 0 {
 			continue
 		}
-		news = rapid.Permutation(news).Draw(g.t, "order")
-		n := len(news)
+		reports = rapid.Permutation(reports).Draw(g.t, "order")
+		n := len(reports)
 		if !all {
 			n = rapid.IntRange(0, n).Draw(g.t, "told")
 		}
-		g.news[stage] = slices.Clone(news[n:])
+		g.pending[stage] = slices.Clone(reports[n:])
 		if n > 0 {
-			if err := g.do(actors.PipelineAddress(id), &eventv1.SettleJobs{Stage: stage, Jobs: news[:n]}); err != nil {
+			if err := g.do(actors.PipelineAddress(id), &eventv1.SettleJobs{Stage: stage, Jobs: reports[:n]}); err != nil {
 				g.t.Fatal(err)
 			}
 		}
@@ -159,24 +159,24 @@ func (g *game) tell(all bool) {
 }
 
 // crash loses everything but the log; the host opens again what was open.
-func (g *game) crash() {
+func (g *simulation) crash() {
 	g.scene.Crash()
-	g.news = map[uint32][]*eventv1.SettledJob{}
+	g.pending = map[uint32][]*eventv1.SettledJob{}
 	for _, j := range g.in(job.Open) {
 		_ = g.do(actors.JobAddress(j), &eventv1.ReopenJob{})
 	}
 	_ = g.do(actors.PipelineAddress(id), &eventv1.ReopenPipeline{})
 }
 
-func (g *game) step() {
+func (g *simulation) step() {
 	open, dead := g.in(job.Open), g.in(job.DeadLettered)
 	switch n := rapid.IntRange(0, 12).Draw(g.t, "step"); {
 	case n == 0:
 		g.crash()
 	case n < 3:
-		g.tell(false)
+		g.deliver(false)
 	case n < 7 && len(open) > 0:
-		g.end(rapid.SampledFrom(open).Draw(g.t, "job"), rapid.IntRange(0, 2).Draw(g.t, "well") == 0)
+		g.endJob(rapid.SampledFrom(open).Draw(g.t, "job"), rapid.IntRange(0, 2).Draw(g.t, "well") == 0)
 	case n < 10 && len(dead) > 0:
 		_ = g.do(actors.JobAddress(rapid.SampledFrom(dead).Draw(g.t, "letter")), &eventv1.RequeueJob{By: "op", Reason: "again"})
 	case n < 12 && len(dead) > 0:
@@ -199,7 +199,7 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 			p.Stages = append(p.Stages, s)
 		}
 		p.MaxFailures = rapid.Uint32Range(0, 10).Draw(rt, "tolerated")
-		g := &game{t: rt, scene: story.NewScene(rt, &job.EntityType, &assignment.EntityType, &pipeline.EntityType), news: map[uint32][]*eventv1.SettledJob{}, known: map[string]replayed{}}
+		g := &simulation{t: rt, scene: story.NewScene(rt, &job.EntityType, &assignment.EntityType, &pipeline.EntityType), pending: map[uint32][]*eventv1.SettledJob{}, known: map[string]replayed{}}
 		if err := g.do(actors.PipelineAddress(id), &eventv1.SubmitPipeline{Spec: p}); err != nil {
 			rt.Fatal(err)
 		}
@@ -207,7 +207,7 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 			g.step()
 		}
 		g.finish()
-		filled += g.judge()
+		filled += g.checkOutcome()
 	})
 	if filled == 0 {
 		t.Error("no requeued or edited job ever filled a hole: the game plays nothing")
@@ -215,19 +215,19 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 }
 
 // finish lets everything end: nobody interferes any more.
-func (g *game) finish() {
+func (g *simulation) finish() {
 	for range 30 {
-		for len(g.news[0])+len(g.news[1]) > 0 {
-			g.tell(true)
+		for len(g.pending[0])+len(g.pending[1]) > 0 {
+			g.deliver(true)
 		}
 		open := g.in(job.Open)
-		g.quiet(open)
+		g.checkOpenJobs(open)
 		if pipeline.Done(g.pipeline()) {
 			return
 		}
 		for i, j := range open {
 			if i%2 == 0 && g.job(j).Phase == job.Open {
-				g.end(j, rapid.IntRange(0, 3).Draw(g.t, "well at last") > 0)
+				g.endJob(j, rapid.IntRange(0, 3).Draw(g.t, "well at last") > 0)
 			}
 		}
 		if rapid.IntRange(0, 4).Draw(g.t, "crash at last") == 0 {
@@ -239,7 +239,7 @@ func (g *game) finish() {
 
 // quiet holds what must be so when everything is told: no job is open for a pipeline that has ended or for a stage that
 // is over, and one job at most for a chunk.
-func (g *game) quiet(open []string) {
+func (g *simulation) checkOpenJobs(open []string) {
 	s, seen := g.pipeline(), map[uint32]string{}
 	for _, j := range open {
 		spec := g.job(j).Spec
@@ -254,7 +254,7 @@ func (g *game) quiet(open []string) {
 }
 
 // judge holds the outcome against the jobs, and counts the outputs that came from later rounds and edits.
-func (g *game) judge() (filled int) {
+func (g *simulation) checkOutcome() (filled int) {
 	s := g.pipeline()
 	failures := uint32(0)
 	for chunk := range s.Chunks {

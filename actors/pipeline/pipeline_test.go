@@ -135,7 +135,7 @@ func TestWindowMovesOnInLargeSteps(t *testing.T) {
 	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 127, To: 384}) // 200 with its neighbours
 }
 
-func TestHolesAreClosedUpWithinTheTolerance(t *testing.T) {
+func TestToleratedFailuresAreSkippedByNextStage(t *testing.T) {
 	p := spec(4, stage(each), stage(each))
 	p.MaxFailures = 1
 	s := submitted(t, p)
@@ -235,7 +235,7 @@ func TestMalformedPipelinesAreRefused(t *testing.T) {
 	submitted(t, spec(1, stage(each))).When(&eventv1.OpenSlot{}).Refuses(actors.ErrUnknownCommand)
 }
 
-func TestChunksBeyondAllBoundsDoNotFold(t *testing.T) {
+func TestEvolveRejectsChunkOutOfRange(t *testing.T) {
 	e := pipeline.EntityType.Open(id)
 	err := e.Evolve(&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Chunk: 1 << 31}}})
 	if err == nil {
@@ -244,19 +244,19 @@ func TestChunksBeyondAllBoundsDoNotFold(t *testing.T) {
 }
 
 // world is a host in small: it has the jobs that were handed out, and settles them in any order.
-type world struct {
+type fakeHost struct {
 	open    map[uint32]bool
 	settled map[uint32]*eventv1.SettledJob
 	pending *actors.GatherStage
 	stage   uint32
 }
 
-func (w *world) carryOut(t *rapid.T, effects []actors.Effect) {
+func (w *fakeHost) applyEffects(t *rapid.T, effects []actors.Effect) {
 	for _, e := range effects {
 		switch x := e.(type) {
 		case actors.SubmitChunks:
 			if x.Stage != w.stage {
-				*w = world{open: map[uint32]bool{}, settled: map[uint32]*eventv1.SettledJob{}, stage: x.Stage}
+				*w = fakeHost{open: map[uint32]bool{}, settled: map[uint32]*eventv1.SettledJob{}, stage: x.Stage}
 			}
 			for i := x.From; i < x.To; i++ {
 				if w.settled[i] == nil {
@@ -282,7 +282,7 @@ func TestAnyOrderOfSettling(t *testing.T) {
 			p.Stages = append(p.Stages, stage(rapid.SampledFrom([]eventv1.StageFeed{each, gather}).Draw(rt, "feed")))
 		}
 		p.MaxFailures = rapid.Uint32Range(0, 4).Draw(rt, "tolerated")
-		w := &world{open: map[uint32]bool{}, settled: map[uint32]*eventv1.SettledJob{}}
+		w := &fakeHost{open: map[uint32]bool{}, settled: map[uint32]*eventv1.SettledJob{}}
 		e, history := pipeline.EntityType.Open(id), []events.Fact(nil)
 		tell := func(cmd proto.Message) {
 			d, err := story.Decide(t, &pipeline.EntityType, id, e, history, story.Command(story.Start, cmd))
@@ -290,7 +290,7 @@ func TestAnyOrderOfSettling(t *testing.T) {
 				rt.Fatalf("%s: %v", story.Sketch(cmd), err)
 			}
 			history = append(history, d.Facts...)
-			w.carryOut(rt, d.Effects)
+			w.applyEffects(rt, d.Effects)
 		}
 		tell(&eventv1.SubmitPipeline{Spec: p})
 		for steps := 0; !e.Done(); steps++ {
@@ -299,21 +299,21 @@ func TestAnyOrderOfSettling(t *testing.T) {
 			}
 			if rapid.IntRange(0, 9).Draw(rt, "restart") == 0 {
 				e = story.Replay(t, &pipeline.EntityType, id, history)
-				w.carryOut(rt, e.React(nil))
+				w.applyEffects(rt, e.React(nil))
 			}
 			if g := w.pending; g != nil {
 				w.pending = nil
 				tell(&eventv1.StartStage{Stage: g.Stage, Manifest: ref(g.Stage), Chunks: uint32(len(g.Outputs))})
 				continue
 			}
-			tell(&eventv1.SettleJobs{Stage: w.stage, Jobs: w.end(rt)})
+			tell(&eventv1.SettleJobs{Stage: w.stage, Jobs: w.endJobs(rt)})
 		}
-		w.judge(rt, e.State().(pipeline.State))
+		w.checkOutcome(rt, e.State().(pipeline.State))
 	})
 }
 
 // end lets some open jobs end, and repeats some old news.
-func (w *world) end(t *rapid.T) []*eventv1.SettledJob {
+func (w *fakeHost) endJobs(t *rapid.T) []*eventv1.SettledJob {
 	var open []uint32
 	for i := range w.open {
 		open = append(open, i)
@@ -337,7 +337,7 @@ func (w *world) end(t *rapid.T) []*eventv1.SettledJob {
 	return jobs
 }
 
-func (w *world) judge(t *rapid.T, s pipeline.State) {
+func (w *fakeHost) checkOutcome(t *rapid.T, s pipeline.State) {
 	if s.Phase == pipeline.Failed {
 		if s.Failures <= s.Spec.MaxFailures && s.Results.Output(0) != nil {
 			t.Fatalf("failed with %d of %d failures", s.Failures, s.Spec.MaxFailures)

@@ -10,42 +10,42 @@ import (
 // chunks again (their jobs answer with their verdicts), gathers again, or cancels again.
 func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
-		return s.reopen()
+		return s.pendingEffects()
 	}
 	var effects []actors.Effect
 	if f, ok := facts[0].(*eventv1.ChunksReopened); ok {
-		effects = dismiss(f.Unneeded)
+		effects = cancelSuperseded(f.Unneeded)
 	}
 	switch facts[len(facts)-1].(type) {
 	case *eventv1.StageStarted, *eventv1.JobsSettled:
 		if s.Latest.From < s.Latest.To {
-			effects = append(effects, s.handOut(s.Latest))
+			effects = append(effects, s.submitChunks(s.Latest))
 		}
 	case *eventv1.StageCompleted:
 		effects = append(effects, s.gather())
 	case *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
-		effects = append(effects, s.recall()...)
+		effects = append(effects, s.cancelOpenJobs()...)
 	}
 	return effects
 }
 
-func (s *State) reopen() []actors.Effect {
+func (s *State) pendingEffects() []actors.Effect {
 	switch s.Phase {
 	case Running:
 		var effects []actors.Effect
-		for _, r := range joined(s.Open()) {
-			effects = append(effects, s.handOut(r))
+		for _, r := range mergeRanges(s.Open()) {
+			effects = append(effects, s.submitChunks(r))
 		}
-		return append(effects, s.askEdited()...)
+		return append(effects, s.reopenEditedJobs()...)
 	case Gathering:
 		return []actors.Effect{s.gather()}
 	case Failed, Cancelled:
-		return s.recall()
+		return s.cancelOpenJobs()
 	}
 	return nil
 }
 
-func (s *State) handOut(r Range) actors.Effect {
+func (s *State) submitChunks(r Range) actors.Effect {
 	return actors.SubmitChunks{
 		Pipeline: s.ID, Spec: s.Spec, Stage: s.Stage, Manifest: s.Manifest, From: r.From, To: r.To,
 	}
@@ -61,7 +61,7 @@ func (s *State) gather() actors.Effect {
 }
 
 // recall cancels the jobs that are still open.
-func (s *State) recall() []actors.Effect {
+func (s *State) cancelOpenJobs() []actors.Effect {
 	reason := "the pipeline failed"
 	if s.Phase == Cancelled {
 		reason = "the pipeline was cancelled"
@@ -72,19 +72,19 @@ func (s *State) recall() []actors.Effect {
 			Pipeline: s.ID, Stage: s.Stage, From: r.From, To: r.To, Reason: reason,
 		})
 	}
-	for _, job := range s.edited() {
+	for _, job := range s.editedJobs() {
 		effects = append(effects, cancel(job, reason))
 	}
 	return effects
 }
 
 // gap is how many settled chunks are handed out again to save a hand-out, which reads the manifest each time.
-const gap = 8
+const maxMergeGap = 8
 
-func joined(ranges []Range) []Range {
+func mergeRanges(ranges []Range) []Range {
 	var out []Range
 	for _, r := range ranges {
-		if n := len(out); n > 0 && r.From-out[n-1].To <= gap {
+		if n := len(out); n > 0 && r.From-out[n-1].To <= maxMergeGap {
 			out[n-1].To = r.To
 			continue
 		}

@@ -29,7 +29,7 @@ type Claim struct {
 type Reopened map[uint32]Claim
 
 // claimed is Reopened with the claims of a fact.
-func (s *State) claimed(chunks []*eventv1.ReopenedChunk) Reopened {
+func (s *State) withClaims(chunks []*eventv1.ReopenedChunk) Reopened {
 	next := make(Reopened, len(s.Reopened)+len(chunks))
 	maps.Copy(next, s.Reopened)
 	for _, c := range chunks {
@@ -63,17 +63,17 @@ func (s *State) jobOf(c Claim, stage, chunk uint32) string {
 
 // succeeds reports whether news comes from the successor of a claim: a later round of the same job, or the job that was
 // edited out of it. A successor may be heard of by its end first: news can overtake each other.
-func (s *State) succeeds(claim Claim, j *eventv1.SettledJob) bool {
-	news := claimOf(j)
-	if news.Job == claim.Job {
-		return news.Round > claim.Round
+func (s *State) isSuccessor(claim Claim, j *eventv1.SettledJob) bool {
+	reported := claimOf(j)
+	if reported.Job == claim.Job {
+		return reported.Round > claim.Round
 	}
 	return j.ReplacedRound >= claim.Round && j.Replaces == s.jobOf(claim, s.Stage, j.Chunk)
 }
 
 // handOver finds the claims that pass to a successor, and the jobs that are open for a chunk which has its output or
 // which somebody else stands for.
-func (s *State) handOver(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
+func (s *State) transferClaims(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 	next := Reopened{}
 	fact := &eventv1.ChunksReopened{Stage: s.Stage}
 	for _, j := range jobs {
@@ -84,13 +84,13 @@ func (s *State) handOver(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 		if !ok {
 			claim = s.claim(j.Chunk)
 		}
-		news := claimOf(j)
+		reported := claimOf(j)
 		switch {
-		case news == claim || news.Job == claim.Job && news.Round < claim.Round: // known, or old
-		case s.Results.Output(j.Chunk) == nil && s.succeeds(claim, j):
-			next[j.Chunk] = news
+		case reported == claim || reported.Job == claim.Job && reported.Round < claim.Round: // known, or old
+		case s.Results.Output(j.Chunk) == nil && s.isSuccessor(claim, j):
+			next[j.Chunk] = reported
 		case j.Open:
-			fact.Unneeded = append(fact.Unneeded, s.jobOf(news, s.Stage, j.Chunk))
+			fact.Unneeded = append(fact.Unneeded, s.jobOf(reported, s.Stage, j.Chunk))
 		}
 	}
 	for _, chunk := range slices.Sorted(maps.Keys(next)) {
@@ -103,7 +103,7 @@ func (s *State) handOver(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 }
 
 // dismiss cancels jobs whose chunk is in other hands.
-func dismiss(jobs []string) []actors.Effect {
+func cancelSuperseded(jobs []string) []actors.Effect {
 	var effects []actors.Effect
 	for _, job := range jobs {
 		effects = append(effects, cancel(job, "the pipeline's chunk is in other hands"))
@@ -112,7 +112,7 @@ func dismiss(jobs []string) []actors.Effect {
 }
 
 // unneeded cancels jobs that are open for a stage that does not run.
-func (s *State) unneeded(c *eventv1.SettleJobs) []actors.Effect {
+func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
 	reason := "the stage of the pipeline is over"
 	if s.Phase >= Completed {
 		reason = "the pipeline has ended"
@@ -127,7 +127,7 @@ func (s *State) unneeded(c *eventv1.SettleJobs) []actors.Effect {
 }
 
 // edited lists the jobs of unsettled chunks that the pipeline has not submitted itself.
-func (s *State) edited() []string {
+func (s *State) editedJobs() []string {
 	var jobs []string
 	for _, chunk := range slices.Sorted(maps.Keys(s.Reopened)) {
 		if c := s.Reopened[chunk]; c.Job != "" && !s.Results.Settled(chunk) {
@@ -138,9 +138,9 @@ func (s *State) edited() []string {
 }
 
 // askEdited asks the jobs that are not handed out again how they ended.
-func (s *State) askEdited() []actors.Effect {
+func (s *State) reopenEditedJobs() []actors.Effect {
 	var effects []actors.Effect
-	for _, job := range s.edited() {
+	for _, job := range s.editedJobs() {
 		effects = append(effects, actors.Tell{To: actors.JobAddress(job), Command: &eventv1.Command{
 			Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}},
 		}})

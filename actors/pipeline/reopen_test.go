@@ -16,13 +16,13 @@ func open(chunk, round uint32) *eventv1.SettledJob {
 }
 
 // in makes news those of a later round.
-func in(round uint32, j *eventv1.SettledJob) *eventv1.SettledJob {
+func inRound(round uint32, j *eventv1.SettledJob) *eventv1.SettledJob {
 	j.Round = round
 	return j
 }
 
 // by makes news those of a job that was edited out of another.
-func by(job, replaces string, replaced uint32, j *eventv1.SettledJob) *eventv1.SettledJob {
+func fromEditedJob(job, replaces string, replaced uint32, j *eventv1.SettledJob) *eventv1.SettledJob {
 	j.Job, j.Replaces, j.ReplacedRound = job, replaces, replaced
 	return j
 }
@@ -43,17 +43,17 @@ var (
 	second = events.DeriveEntityID([]byte("second edit"))
 )
 
-const otherHands = "the pipeline's chunk is in other hands"
+const supersededReason = "the pipeline's chunk is in other hands"
 
 // hole is a running pipeline of three chunks; chunk 1 is a hole.
-func hole(t *testing.T) *story.Story {
+func pipelineWithHole(t *testing.T) *story.Story {
 	p := spec(3, stage(each))
 	p.MaxFailures = 1
 	return submitted(t, p).When(settle(0, dead(1), verified(0)))
 }
 
 func TestStageWaitsForARequeuedJob(t *testing.T) {
-	s := hole(t)
+	s := pipelineWithHole(t)
 	s.When(settle(0, open(1, 2))).Then(reopened(&eventv1.ReopenedChunk{Chunk: 1, Job: own, Round: 2, Hole: true})).Effects()
 	s.When(settle(0, open(1, 2))).Nothing()
 	s.When(settle(0, dead(1))).Nothing() // of the round before
@@ -62,29 +62,29 @@ func TestStageWaitsForARequeuedJob(t *testing.T) {
 		t.Errorf("%d settled, %d failures, %s", st.Settled, st.Failures, st.Phase)
 	}
 	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: s.State().(pipeline.State).Spec, Manifest: ref(999), From: 1, To: 2})
-	s.When(settle(0, in(2, verified(1)))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
+	s.When(settle(0, inRound(2, verified(1)))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
 	if n := len(s.State().(pipeline.State).Results.Output(1).GetSha256()); n != 32 {
 		t.Error("the hole is not filled")
 	}
 }
 
-func TestRequeuedJobDiesAgain(t *testing.T) {
-	s := hole(t).When(settle(0, open(1, 2)))
-	s.When(settle(0, in(2, dead(1)))).ThenTypes("JobsSettled")
+func TestRequeuedJobIsDeadLetteredAgain(t *testing.T) {
+	s := pipelineWithHole(t).When(settle(0, open(1, 2)))
+	s.When(settle(0, inRound(2, dead(1)))).ThenTypes("JobsSettled")
 	s.When(settle(0, open(1, 2))).Nothing() // late
 	s.When(settle(0, open(1, 3), dead(2))).ThenTypes("ChunksReopened", "JobsSettled")
-	s.When(settle(0, in(3, dead(1)))).ThenTypes("JobsSettled", "PipelineFailed")
+	s.When(settle(0, inRound(3, dead(1)))).ThenTypes("JobsSettled", "PipelineFailed")
 }
 
 // TestNewsOvertakeEachOther: a job's end may be heard before its beginning, and both in one batch.
-func TestNewsOvertakeEachOther(t *testing.T) {
-	s := hole(t)
-	s.When(settle(0, in(2, dead(1)))).Then(
+func TestReportsOutOfOrder(t *testing.T) {
+	s := pipelineWithHole(t)
+	s.When(settle(0, inRound(2, dead(1)))).Then(
 		reopened(&eventv1.ReopenedChunk{Chunk: 1, Job: own, Round: 2, Hole: true}),
 		&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{dead(1)}},
 	)
 	s.When(settle(0, open(1, 2))).Nothing()
-	s.When(settle(0, open(1, 3), in(3, verified(1)), open(1, 2))).ThenTypes("ChunksReopened", "JobsSettled")
+	s.When(settle(0, open(1, 3), inRound(3, verified(1)), open(1, 2))).ThenTypes("ChunksReopened", "JobsSettled")
 
 	// The requeue is heard before the death that it follows: the chunk never was a hole.
 	p := spec(2, stage(each))
@@ -94,8 +94,8 @@ func TestNewsOvertakeEachOther(t *testing.T) {
 }
 
 func TestEditedJobTakesTheChunk(t *testing.T) {
-	s := hole(t)
-	s.When(settle(0, by(first, own, 1, open(1, 0)))).
+	s := pipelineWithHole(t)
+	s.When(settle(0, fromEditedJob(first, own, 1, open(1, 0)))).
 		Then(reopened(&eventv1.ReopenedChunk{Chunk: 1, Job: first, Round: 1, Hole: true})).Effects()
 	p := s.State().(pipeline.State).Spec
 	s.Reloaded(
@@ -104,25 +104,25 @@ func TestEditedJobTakesTheChunk(t *testing.T) {
 	)
 	s.When(settle(0, dead(1), verified(2))).ThenTypes("JobsSettled") // the discarded one answers the hand-out
 	s.When(settle(0, verified(1))).Nothing()                         // it stands for nothing any more
-	s.When(settle(0, by(first, own, 1, in(2, open(1, 2))))).ThenTypes("ChunksReopened")
-	s.When(settle(0, by(second, first, 2, open(1, 0)))).ThenTypes("ChunksReopened")
-	s.When(settle(0, by(first, own, 1, in(2, dead(1))))).Nothing()
-	s.When(settle(0, by(second, first, 2, verified(1)))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
+	s.When(settle(0, fromEditedJob(first, own, 1, inRound(2, open(1, 2))))).ThenTypes("ChunksReopened")
+	s.When(settle(0, fromEditedJob(second, first, 2, open(1, 0)))).ThenTypes("ChunksReopened")
+	s.When(settle(0, fromEditedJob(first, own, 1, inRound(2, dead(1))))).Nothing()
+	s.When(settle(0, fromEditedJob(second, first, 2, verified(1)))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
 }
 
-func TestOneJobStandsForAChunk(t *testing.T) {
+func TestOneJobClaimsAChunk(t *testing.T) {
 	// Somebody requeues the dead letter while somebody else edits it: whom the pipeline hears of first goes on.
-	requeued := hole(t).When(settle(0, open(1, 2)))
-	requeued.When(settle(0, by(first, own, 1, open(1, 0)))).Then().Effects(cancelled(first, otherHands))
-	edited := hole(t).When(settle(0, by(first, own, 1, open(1, 0))))
-	edited.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, otherHands))
-	edited.When(settle(0, by(second, own, 1, open(1, 0)))).Then().Effects(cancelled(second, otherHands))
+	requeued := pipelineWithHole(t).When(settle(0, open(1, 2)))
+	requeued.When(settle(0, fromEditedJob(first, own, 1, open(1, 0)))).Then().Effects(cancelled(first, supersededReason))
+	edited := pipelineWithHole(t).When(settle(0, fromEditedJob(first, own, 1, open(1, 0))))
+	edited.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, supersededReason))
+	edited.When(settle(0, fromEditedJob(second, own, 1, open(1, 0)))).Then().Effects(cancelled(second, supersededReason))
 
-	done := hole(t).When(settle(0, open(1, 2))).When(settle(0, in(2, verified(1))))
-	done.When(settle(0, by(first, own, 2, open(1, 0)))).Then().Effects(cancelled(first, otherHands))
+	done := pipelineWithHole(t).When(settle(0, open(1, 2))).When(settle(0, inRound(2, verified(1))))
+	done.When(settle(0, fromEditedJob(first, own, 2, open(1, 0)))).Then().Effects(cancelled(first, supersededReason))
 }
 
-func TestTooLateForTheStage(t *testing.T) {
+func TestJobReopenedAfterItsStageIsCancelled(t *testing.T) {
 	p := spec(2, stage(each), stage(each))
 	p.MaxFailures = 1
 	s := submitted(t, p).When(settle(0, verified(0), dead(1)))
@@ -130,14 +130,14 @@ func TestTooLateForTheStage(t *testing.T) {
 	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, over)) // while it gathers
 	s.When(&eventv1.StartStage{Stage: 1, Manifest: ref(50), Chunks: 1})
 	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, over))
-	s.When(settle(0, by(first, own, 1, open(1, 0)))).Then().Effects(cancelled(first, over))
+	s.When(settle(0, fromEditedJob(first, own, 1, open(1, 0)))).Then().Effects(cancelled(first, over))
 	s.When(settle(1, verified(0))).IsDone(true)
 	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, "the pipeline has ended"))
 	s.When(settle(0, dead(1))).Nothing().Effects()
 }
 
-func TestEndRecallsEditedJobs(t *testing.T) {
-	s := hole(t).When(settle(0, by(first, own, 1, open(1, 0))))
+func TestCancelReachesEditedJobs(t *testing.T) {
+	s := pipelineWithHole(t).When(settle(0, fromEditedJob(first, own, 1, open(1, 0))))
 	recall := []actors.Effect{
 		actors.CancelChunks{Pipeline: id, From: 1, To: 3, Reason: "the pipeline was cancelled"},
 		cancelled(first, "the pipeline was cancelled"),
@@ -145,11 +145,11 @@ func TestEndRecallsEditedJobs(t *testing.T) {
 	s.When(&eventv1.CancelPipeline{By: "ada"}).ThenTypes("PipelineCancelled").Effects(recall...).Reloaded(recall...)
 }
 
-func TestMalformedNews(t *testing.T) {
-	s := hole(t)
+func TestMalformedReports(t *testing.T) {
+	s := pipelineWithHole(t)
 	odd := verified(1)
 	odd.Open = true
-	for _, j := range []*eventv1.SettledJob{odd, by("not an id", own, 1, open(1, 0)), by(first, "x", 1, open(1, 0))} {
+	for _, j := range []*eventv1.SettledJob{odd, fromEditedJob("not an id", own, 1, open(1, 0)), fromEditedJob(first, "x", 1, open(1, 0))} {
 		s.When(settle(0, j)).Refuses(pipeline.ErrInvalid)
 	}
 	s.When(settle(0, open(200, 2))).Nothing().Effects() // no such chunk

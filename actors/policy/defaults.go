@@ -38,9 +38,9 @@ import (
 // not its attempts.
 func Default() *eventv1.Policy {
 	return &eventv1.Policy{
-		Standard: replicated(2, 2, 7, true, eventv1.RefereeMode_REFEREE_MODE_ON_NO_QUORUM),
-		Stress:   replicated(1, 1, 1, false, eventv1.RefereeMode_REFEREE_MODE_NEVER),
-		LiteTest: replicated(1, 1, 1, true, eventv1.RefereeMode_REFEREE_MODE_NEVER),
+		Standard: newJobPolicy(2, 2, 7, true, eventv1.RefereeMode_REFEREE_MODE_ON_NO_QUORUM),
+		Stress:   newJobPolicy(1, 1, 1, false, eventv1.RefereeMode_REFEREE_MODE_NEVER),
+		LiteTest: newJobPolicy(1, 1, 1, true, eventv1.RefereeMode_REFEREE_MODE_NEVER),
 		Admission: &eventv1.AdmissionPolicy{
 			Tiers: []*eventv1.TierFloor{
 				{Tier: 1, Mflops: 250, MemoryBytes: 64 << 20},
@@ -57,25 +57,25 @@ func Default() *eventv1.Policy {
 		RingerPerMillion:      10_000,
 		RefereeCpuMsPerMinute: 15_000,
 		Tier1Standard:         true,
-		NoWorkerPatienceMs:    defaultPatienceMs,
+		NoWorkerPatienceMs:    defaultNoWorkerTimeoutMs,
 	}
 }
 
-const defaultPatienceMs = 30_000
+const defaultNoWorkerTimeoutMs = 30_000
 
 // NoWorkerPatience is how long a slot of a job that has results waits while nobody who is connected may have it. Then
 // it is given up, and the referee decides.
 func NoWorkerTimeout(p *eventv1.Policy) time.Duration {
 	ms := p.GetNoWorkerPatienceMs()
 	if ms == 0 {
-		ms = defaultPatienceMs
+		ms = defaultNoWorkerTimeoutMs
 	}
 	return time.Duration(ms) * time.Millisecond
 }
 
-func replicated(redundancy, margin, most uint32, attested bool, referee eventv1.RefereeMode) *eventv1.JobPolicy {
+func newJobPolicy(redundancy, margin, maxReplicas uint32, attested bool, referee eventv1.RefereeMode) *eventv1.JobPolicy {
 	return &eventv1.JobPolicy{
-		Redundancy: redundancy, Margin: margin, MaxReplicas: most, MaxAttempts: 5,
+		Redundancy: redundancy, Margin: margin, MaxReplicas: maxReplicas, MaxAttempts: 5,
 		AckTimeoutMs: 5_000, MinExecutionTimeoutMs: 10_000, MaxExecutionTimeoutMs: 3600 * 1000, ExecutionSlack: 4,
 		RequireAttestation: attested, Referee: referee,
 	}

@@ -55,11 +55,11 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if !isText(c.By) || !isText(c.Reason) {
 		return actors.Decision{}, invalid("by and reason: want at most %d bytes of UTF-8", MaxText)
 	}
-	if proto.Equal(stamped(c.Policy, s.Version), s.Current()) {
+	if proto.Equal(withVersion(c.Policy, s.Version), s.Current()) {
 		return actors.Decision{}, nil
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.PolicyChanged{
-		Policy: stamped(c.Policy, s.Version+1), By: c.By, Reason: c.Reason,
+		Policy: withVersion(c.Policy, s.Version+1), By: c.By, Reason: c.Reason,
 	}}}, nil
 }
 
@@ -73,7 +73,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 }
 
 // stamped is a copy of the policy whose parts say which version they belong to.
-func stamped(p *eventv1.Policy, version uint64) *eventv1.Policy {
+func withVersion(p *eventv1.Policy, version uint64) *eventv1.Policy {
 	p = proto.CloneOf(p)
 	p.Standard.Version, p.Stress.Version, p.LiteTest.Version = version, version, version
 	return p

@@ -33,7 +33,7 @@ func TestDefaultsAreValid(t *testing.T) {
 }
 
 func TestValidate(t *testing.T) {
-	for name, spoil := range map[string]func(*eventv1.Policy){
+	for name, mutate := range map[string]func(*eventv1.Policy){
 		"no standard":          func(p *eventv1.Policy) { p.Standard = nil },
 		"no stress":            func(p *eventv1.Policy) { p.Stress = nil },
 		"no lite_test":         func(p *eventv1.Policy) { p.LiteTest = nil },
@@ -80,7 +80,7 @@ func TestValidate(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := policy.Default()
-			spoil(p)
+			mutate(p)
 			if err := policy.Validate(p); !errors.Is(err, policy.ErrInvalid) {
 				t.Errorf("got %v", err)
 			}
@@ -93,10 +93,10 @@ func TestValidate(t *testing.T) {
 
 func TestResolve(t *testing.T) {
 	for _, c := range []struct {
-		name string
-		kind eventv1.JobKind
-		wish *operatorv1.PolicyOverrides
-		want func(*eventv1.JobPolicy) // nil: refused
+		name      string
+		kind      eventv1.JobKind
+		requested *operatorv1.PolicyOverrides
+		want      func(*eventv1.JobPolicy) // nil: refused
 	}{
 		{"nothing wished", standard, nil, func(*eventv1.JobPolicy) {}},
 		{"unspecified is standard", 0, &operatorv1.PolicyOverrides{}, func(*eventv1.JobPolicy) {}},
@@ -116,7 +116,7 @@ func TestResolve(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			deployed := policy.Default()
-			got, err := policy.Resolve(deployed, c.kind, c.wish)
+			got, err := policy.Resolve(deployed, c.kind, c.requested)
 			if !proto.Equal(deployed, policy.Default()) {
 				t.Fatal("the deployment's policy was changed")
 			}
@@ -142,7 +142,7 @@ func TestResolve(t *testing.T) {
 }
 
 // TestNoWishGetsAroundTheDeployment draws wishes at random: what is granted is valid and within the deployment's policy.
-func TestNoWishGetsAroundTheDeployment(t *testing.T) {
+func TestOverridesStayWithinDeploymentPolicy(t *testing.T) {
 	n := rapid.OneOf(rapid.Uint32Range(0, 8), rapid.Uint32())
 	rapid.Check(t, func(t *rapid.T) {
 		d := policy.Default().Standard
@@ -165,10 +165,10 @@ func TestNoWishGetsAroundTheDeployment(t *testing.T) {
 }
 
 func TestChange(t *testing.T) {
-	wish := policy.Default()
-	wish.Standard.Redundancy = 3
-	wish.Stress.Version = 99 // not for the operator to say
-	stamped := proto.CloneOf(wish)
+	requested := policy.Default()
+	requested.Standard.Redundancy = 3
+	requested.Stress.Version = 99 // not for the operator to say
+	stamped := proto.CloneOf(requested)
 	stamped.Standard.Version, stamped.Stress.Version, stamped.LiteTest.Version = 1, 1, 1
 	changed := &eventv1.PolicyChanged{Policy: stamped, By: "op", Reason: "more certainty"}
 	bad := policy.Default()
@@ -176,8 +176,8 @@ func TestChange(t *testing.T) {
 
 	s := story.Of(t, &policy.EntityType, policy.ID).
 		When(&eventv1.ChangePolicy{Policy: policy.Default()}).Nothing(). // in force already
-		When(&eventv1.ChangePolicy{Policy: wish, By: "op", Reason: "more certainty"}).Then(changed).Effects().
-		When(&eventv1.ChangePolicy{Policy: wish}).Nothing().
+		When(&eventv1.ChangePolicy{Policy: requested, By: "op", Reason: "more certainty"}).Then(changed).Effects().
+		When(&eventv1.ChangePolicy{Policy: requested}).Nothing().
 		When(&eventv1.ChangePolicy{Policy: bad}).Refuses(policy.ErrInvalid).
 		When(&eventv1.ChangePolicy{}).Refuses(policy.ErrInvalid).
 		When(&eventv1.ChangePolicy{Policy: policy.Default(), By: strings.Repeat("x", policy.MaxText+1)}).Refuses(policy.ErrInvalid).

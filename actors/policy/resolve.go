@@ -40,11 +40,11 @@ func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverri
 		return deployed, nil
 	}
 	job := proto.CloneOf(deployed)
-	wishes := [...]struct {
-		name     string
-		wish     uint32
-		to       *uint32
-		from, up uint32
+	overrides := [...]struct {
+		name      string
+		requested uint32
+		to        *uint32
+		from, up  uint32
 	}{
 		{"redundancy", o.Redundancy, &job.Redundancy, deployed.Redundancy, deployed.MaxReplicas},
 		{"margin", o.Margin, &job.Margin, deployed.Margin, deployed.MaxReplicas},
@@ -61,14 +61,14 @@ func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverri
 	if (o.MaxWrongPerMillion > 0 || o.Value > 0) && deployed.MaxWrongPerMillion == 0 {
 		return nil, invalid("max_wrong_per_million and value: the deployment counts votes alone")
 	}
-	for _, w := range wishes {
-		if w.wish == 0 {
+	for _, w := range overrides {
+		if w.requested == 0 {
 			continue
 		}
-		if w.wish < w.from || w.wish > w.up {
-			return nil, invalid("%s %d: the deployment allows %d to %d", w.name, w.wish, w.from, w.up)
+		if w.requested < w.from || w.requested > w.up {
+			return nil, invalid("%s %d: the deployment allows %d to %d", w.name, w.requested, w.from, w.up)
 		}
-		*w.to = w.wish
+		*w.to = w.requested
 	}
 	job.InTurn = job.InTurn || o.InTurn
 	job.MinExecutionTimeoutMs = min(job.MinExecutionTimeoutMs, job.MaxExecutionTimeoutMs)

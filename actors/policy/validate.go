@@ -71,7 +71,7 @@ func validateAdmission(a *eventv1.AdmissionPolicy) error {
 	case a.MaxChunkBytes < 1 || a.MaxChunkBytes > MaxChunkBytes:
 		return invalid("admission: max_chunk_bytes %d: want 1 to %d", a.MaxChunkBytes, MaxChunkBytes)
 	}
-	var mflops, memory, card uint64
+	var mflops, memory, gpuMops uint64
 	for i, t := range a.Tiers {
 		switch {
 		case t.GetTier() != uint32(i)+1:
@@ -79,10 +79,10 @@ func validateAdmission(a *eventv1.AdmissionPolicy) error {
 		case i == 0 && t.GpuMops > 0:
 			return invalid("admission: tier 1 asks for a graphics card, and is for every worker: let a higher tier do so")
 		case t.Mflops < mflops || t.Mflops > MaxMflops || t.MemoryBytes < memory || t.MemoryBytes > MaxMemoryBytes ||
-			t.GpuMops < card || t.GpuMops > MaxMflops:
+			t.GpuMops < gpuMops || t.GpuMops > MaxMflops:
 			return invalid("admission: tier %d asks for less than the one below it, or for too much", t.Tier)
 		}
-		mflops, memory, card = t.Mflops, t.MemoryBytes, t.GpuMops
+		mflops, memory, gpuMops = t.Mflops, t.MemoryBytes, t.GpuMops
 	}
 	return nil
 }

@@ -58,10 +58,10 @@ func (FreivaldsI8) Verify(e Evidence) error {
 	if err != nil {
 		return err
 	}
-	dice := rand.NewChaCha8([seedSize]byte(e.Seed))
+	rng := rand.NewChaCha8([seedSize]byte(e.Seed))
 	x := make([]uint64, p.columns)
 	for j := range x {
-		x[j] = dice.Uint64()
+		x[j] = rng.Uint64()
 	}
 	bx := make([]uint64, p.inner)
 	for k := range bx {

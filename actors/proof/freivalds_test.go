@@ -52,11 +52,11 @@ func TestFreivaldsAcceptsProductsAndNothingElse(t *testing.T) {
 // Forgeries that cheaper checks let through: two errors of one row that cancel, a flipped sign bit, all zeroes.
 func TestFreivaldsCatchesForgeries(t *testing.T) {
 	const side, trials = 16, 2000
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	random := func() []byte {
 		b := make([]byte, side*side)
 		for i := range b {
-			b[i] = byte(dice.Uint32())
+			b[i] = byte(rng.Uint32())
 		}
 		return b
 	}
@@ -65,13 +65,13 @@ func TestFreivaldsCatchesForgeries(t *testing.T) {
 		binary.LittleEndian.PutUint32(c[4*at:], uint32(int32(binary.LittleEndian.Uint32(c[4*at:]))+v))
 	}
 	for name, forge := range map[string]func(c []byte){
-		"one element": func(c []byte) { add(c, dice.IntN(side*side), 1) },
+		"one element": func(c []byte) { add(c, rng.IntN(side*side), 1) },
 		"cancelling pair": func(c []byte) {
-			at := side*dice.IntN(side) + dice.IntN(side-1)
+			at := side*rng.IntN(side) + rng.IntN(side-1)
 			add(c, at, 1)
 			add(c, at+1, -1)
 		},
-		"sign bit": func(c []byte) { c[4*dice.IntN(side*side)+3] ^= 0x80 },
+		"sign bit": func(c []byte) { c[4*rng.IntN(side*side)+3] ^= 0x80 },
 		"zeroes":   func(c []byte) { clear(c) },
 	} {
 		for n := range uint64(trials) {

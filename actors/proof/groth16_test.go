@@ -24,7 +24,7 @@ func vector(t testing.TB) Evidence {
 	return Evidence{Input: []byte(`["7"]`), Output: read("public"), Proof: read("proof"), Key: read("verification_key")}
 }
 
-func TestGroth16AcceptsWhatSnarkjsProved(t *testing.T) {
+func TestGroth16AcceptsSnarkjsProof(t *testing.T) {
 	e := vector(t)
 	if err := (Groth16{}).Verify(e); err != nil {
 		t.Error(err)
@@ -39,7 +39,7 @@ func TestGroth16AcceptsWhatSnarkjsProved(t *testing.T) {
 	}
 }
 
-func TestGroth16ChecksKeysAlone(t *testing.T) {
+func TestGroth16CheckKey(t *testing.T) {
 	e := vector(t)
 	if err := (Groth16{}).CheckKey(e.Key); err != nil {
 		t.Error(err)

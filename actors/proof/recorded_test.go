@@ -26,7 +26,7 @@ func drawRecorded(t *rapid.T, n int) Recorded {
 }
 
 // What is written by hand is what the library writes.
-func TestRecordedReadsAsTheSchemaSays(t *testing.T) {
+func TestReceiptEncodingMatchesProtobuf(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key, worker := keyOf(1), publicOf(keyOf(2))
 		want := &workerv1.ReceiptsBody{Worker: worker, AtUs: rapid.Int64Range(1, 1<<60).Draw(t, "at")}
@@ -50,10 +50,10 @@ func TestRecordedReadsAsTheSchemaSays(t *testing.T) {
 	})
 }
 
-func TestRecordedRefuses(t *testing.T) {
+func TestInvalidReceiptsAreRefused(t *testing.T) {
 	key, worker := keyOf(1), publicOf(keyOf(2))
 	one := AppendRecorded(nil, Recorded{Job: "job", Token: 7})
-	sound := SignRecorded(key, worker, 1, one)
+	valid := SignRecorded(key, worker, 1, one)
 	many := func(n int) (all []byte) {
 		for i := range n {
 			all = AppendRecorded(all, Recorded{Job: "job", Token: uint64(i)})
@@ -72,9 +72,9 @@ func TestRecordedRefuses(t *testing.T) {
 		want    error
 	}{
 		"nothing":               {nil, key, ErrReceipt},
-		"no signature":          {&workerv1.Receipts{Body: sound.Body}, key, ErrReceipt},
-		"another orchestrator":  {sound, keyOf(3), ErrForged},
-		"signed without a tag":  {&workerv1.Receipts{Body: sound.Body, Signature: ed25519.Sign(key, sound.Body)}, key, ErrForged},
+		"no signature":          {&workerv1.Receipts{Body: valid.Body}, key, ErrReceipt},
+		"another orchestrator":  {valid, keyOf(3), ErrForged},
+		"signed without a tag":  {&workerv1.Receipts{Body: valid.Body, Signature: ed25519.Sign(key, valid.Body)}, key, ErrForged},
 		"another worker":        {SignRecorded(key, publicOf(keyOf(4)), 1, one), key, ErrNotOurs},
 		"no results":            {SignRecorded(key, worker, 1, nil), key, ErrReceipt},
 		"too many":              {SignRecorded(key, worker, 1, many(MaxRecorded+1)), key, ErrReceipt},
@@ -89,8 +89,8 @@ func TestRecordedRefuses(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
-	for i := range sound.Body {
-		changed := &workerv1.Receipts{Body: bytes.Clone(sound.Body), Signature: sound.Signature}
+	for i := range valid.Body {
+		changed := &workerv1.Receipts{Body: bytes.Clone(valid.Body), Signature: valid.Signature}
 		changed.Body[i] ^= 1
 		if _, err := VerifyRecorded(publicOf(key), worker, changed); !errors.Is(err, ErrForged) {
 			t.Fatalf("byte %d changed: %v", i, err)

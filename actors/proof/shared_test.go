@@ -7,7 +7,7 @@ import (
 )
 
 // Each set of shared data, in each order, is another input; none at all changes nothing.
-func TestBoundNamesAllOfAnInput(t *testing.T) {
+func TestBoundCoversAllSharedData(t *testing.T) {
 	a, b, input := [32]byte{1}, [32]byte{2}, [32]byte{3}
 	if Bound(input) != input {
 		t.Error("an input alone is not its own name")

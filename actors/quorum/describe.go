@@ -16,7 +16,7 @@ func (v *Verdict) Describe() string {
 	width := v.width()
 	for i := range v.Votes {
 		vote := &v.Votes[i]
-		fmt.Fprintf(&b, "%s  %x  %-13s slots%s\n", v.bar(i, width), vote.Checksum[:4], vote.ending(), list(vote.Slots))
+		fmt.Fprintf(&b, "%s  %x  %-13s slots%s\n", v.bar(i, width), vote.Checksum[:4], vote.statusText(), formatSlots(vote.Slots))
 	}
 	if len(v.Votes) == 0 {
 		b.WriteString("no results\n")
@@ -63,7 +63,7 @@ func (v *Verdict) bar(i, width int) string {
 	return bar + strings.Repeat(" ", width-min(width, len(bar)))
 }
 
-func (v *Vote) ending() string {
+func (v *Vote) statusText() string {
 	if v.Misfit != 0 {
 		return "misfit"
 	}
@@ -71,7 +71,7 @@ func (v *Vote) ending() string {
 	return strings.ReplaceAll(strings.ToLower(name), "_", " ")
 }
 
-func list(slots []uint32) string {
+func formatSlots(slots []uint32) string {
 	var b strings.Builder
 	for _, s := range slots {
 		fmt.Fprintf(&b, " %d", s)

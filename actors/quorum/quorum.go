@@ -111,7 +111,9 @@ type Vote struct {
 }
 
 // well reports whether the vote is for a result that the job can have.
-func (v *Vote) well() bool { return v.Status == eventv1.ResultStatus_RESULT_STATUS_OK && v.Misfit == 0 }
+func (v *Vote) succeeded() bool {
+	return v.Status == eventv1.ResultStatus_RESULT_STATUS_OK && v.Misfit == 0
+}
 
 // Verdict is what a set of results says.
 type Verdict struct {
@@ -126,7 +128,7 @@ type Verdict struct {
 // Decide counts the votes. The verdict depends on the set of results alone: order and repeats of a slot do not matter.
 // Slots that failed count for nothing. It keeps no reference to the slice.
 func Decide(results []Result, failed int, rule Rule) Verdict {
-	v := Verdict{Votes: count(results), Failed: failed, Rule: rule}
+	v := Verdict{Votes: groupVotes(results), Failed: failed, Rule: rule}
 	slots := uint32(0)
 	for i := range v.Votes {
 		slots += uint32(len(v.Votes[i].Slots))
@@ -138,7 +140,7 @@ func Decide(results []Result, failed int, rule Rule) Verdict {
 		v.Lead -= v.Votes[1].Groups
 	}
 	switch {
-	case len(v.Votes) > 0 && v.Lead >= rule.Margin && v.Votes[0].well():
+	case len(v.Votes) > 0 && v.Lead >= rule.Margin && v.Votes[0].succeeded():
 		v.Outcome = Verified
 	case len(v.Votes) > 0 && v.Lead >= rule.Margin:
 		v.Outcome = Failed
@@ -178,21 +180,21 @@ func (v *Verdict) Contradicted() []uint32 {
 
 // count groups results by checksum and orders the groups. There are few results (a dozen at most), so it compares them
 // all instead of hashing.
-func count(results []Result) []Vote {
+func groupVotes(results []Result) []Vote {
 	if len(results) == 0 {
 		return nil
 	}
 	votes := make([]Vote, 0, 1)
 	for i := range results {
 		r := &results[i]
-		v := find(&votes, r, len(results))
+		v := findOrAddVote(&votes, r, len(results))
 		if at, repeated := slices.BinarySearch(v.Slots, r.Slot); !repeated {
 			v.Slots = slices.Insert(v.Slots, at, r.Slot)
 			if at == 0 {
 				v.Output = r.Output // of the lowest slot, whichever came first
 			}
 		}
-		if counts(results, i) {
+		if isIndependent(results, i) {
 			v.Groups++
 		}
 	}
@@ -206,21 +208,21 @@ func count(results []Result) []Vote {
 }
 
 // find returns the vote that the result belongs to, opening it when it is the first of its kind.
-func find(votes *[]Vote, r *Result, room int) *Vote {
+func findOrAddVote(votes *[]Vote, r *Result, capacity int) *Vote {
 	for i := range *votes {
 		if (*votes)[i].Checksum == r.Checksum {
 			return &(*votes)[i]
 		}
 	}
 	*votes = append(*votes, Vote{
-		Checksum: r.Checksum, Status: r.Status, Misfit: r.Misfit, Fuel: r.Fuel, Output: r.Output, Slots: make([]uint32, 0, room),
+		Checksum: r.Checksum, Status: r.Status, Misfit: r.Misfit, Fuel: r.Fuel, Output: r.Output, Slots: make([]uint32, 0, capacity),
 	})
 	return &(*votes)[len(*votes)-1]
 }
 
 // counts reports whether results[i] adds a voice to its vote. It does not if a worker with the same owner or network
 // returned the same result for a lower slot. Slots, not arrival, decide this, so the count is the same in every order.
-func counts(results []Result, i int) bool {
+func isIndependent(results []Result, i int) bool {
 	r := &results[i]
 	for k := range results {
 		other := &results[k]

@@ -30,13 +30,13 @@ const (
 func ballot(text string) []quorum.Result {
 	var results []quorum.Result
 	for i, word := range strings.Fields(text) {
-		says, group, _ := strings.Cut(word, ":")
+		value, group, _ := strings.Cut(word, ":")
 		status := ok
-		if strings.HasPrefix(says, "!") {
+		if strings.HasPrefix(value, "!") {
 			status = trap
 		}
-		sum := sha256.Sum256([]byte(says))
-		output := &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(says))}
+		sum := sha256.Sum256([]byte(value))
+		output := &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(value))}
 		results = append(results, quorum.Result{
 			Slot: uint32(i), Attempt: 1, Worker: []byte{byte(i)}, Group: group, Status: status, Fuel: 9, Output: output,
 			Checksum: quorum.Checksum(status, 9, output),
@@ -45,7 +45,7 @@ func ballot(text string) []quorum.Result {
 	return results
 }
 
-func TestSharedOwnerOrNetworkIsOneVoice(t *testing.T) {
+func TestSharedOwnerOrNetworkCountsOnce(t *testing.T) {
 	for text, want := range map[string]uint32{
 		"a:ada+north a:bob+north":             1,
 		"a:ada+north a:ada+south":             1,

@@ -13,9 +13,9 @@ const (
 )
 
 // Open are the ringers that were submitted and are not decided, the oldest first.
-type Open []opened
+type Open []openRinger
 
-type opened struct {
+type openRinger struct {
 	id string
 	at time.Time
 }
@@ -31,13 +31,13 @@ func (o *Open) Admit(id string, now time.Time) (cancel string, ok bool) {
 		cancel = oldest.id
 		*o = slices.Delete(*o, 0, 1)
 	}
-	*o = append(*o, opened{id, now})
+	*o = append(*o, openRinger{id, now})
 	return cancel, true
 }
 
 // Close forgets a ringer that is decided; jobs that are none are not among them.
 func (o *Open) Close(id string) {
-	if i := slices.IndexFunc(*o, func(x opened) bool { return x.id == id }); i >= 0 {
+	if i := slices.IndexFunc(*o, func(x openRinger) bool { return x.id == id }); i >= 0 {
 		*o = slices.Delete(*o, i, i+1)
 	}
 }

@@ -30,19 +30,19 @@ import (
 
 // Key chooses ringers and names them. Who knows it knows every ringer.
 type Key struct {
-	secret []byte
-	choice [sha256.Size]byte // of the secret: the choice looks at every verified job, and must be cheap
+	secret    []byte
+	choiceKey [sha256.Size]byte // of the secret: the choice looks at every verified job, and must be cheap
 }
 
 // NewKey makes a key of a secret.
 func NewKey(secret []byte) *Key {
 	k := &Key{secret: slices.Clone(secret)}
-	k.choice = [sha256.Size]byte(k.draw("choose", ""))
+	k.choiceKey = [sha256.Size]byte(k.hash("choose", ""))
 	return k
 }
 
 // draw is the keyed hash of a job's id, for one purpose.
-func (k *Key) draw(purpose, id string) []byte {
+func (k *Key) hash(purpose, id string) []byte {
 	mac := hmac.New(sha256.New, k.secret)
 	mac.Write([]byte(purpose))
 	mac.Write([]byte{0})
@@ -56,7 +56,7 @@ func (k *Key) Chooses(id string, perMillion uint32) bool {
 		return false
 	}
 	var buf [sha256.Size + events.EntityIDLen]byte
-	sum := sha256.Sum256(append(append(buf[:0], k.choice[:]...), id...))
+	sum := sha256.Sum256(append(append(buf[:0], k.choiceKey[:]...), id...))
 	hi, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:8]), policy.PerMillion)
 	return hi < uint64(perMillion)
 }
@@ -76,7 +76,7 @@ func Fits(s *job.State) bool {
 
 // Of makes the ringer of a job that fits.
 func (k *Key) Of(s *job.State, deployed *eventv1.Policy) (*Ringer, error) {
-	rules, err := rulesOf(deployed, s.Policy)
+	rules, err := policyOf(deployed, s.Policy)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func specOf(s *job.State) (*eventv1.JobSpec, []actors.Holder) {
 
 // rulesOf is the deployment's policy for ringers, but with everything that a worker sees or feels taken from the
 // original's: deadlines, and whether results are signed.
-func rulesOf(deployed *eventv1.Policy, original *eventv1.JobPolicy) (*eventv1.JobPolicy, error) {
+func policyOf(deployed *eventv1.Policy, original *eventv1.JobPolicy) (*eventv1.JobPolicy, error) {
 	lite, err := policy.Resolve(deployed, eventv1.JobKind_JOB_KIND_LITE_TEST, nil)
 	if err != nil {
 		return nil, err
@@ -120,12 +120,12 @@ func rulesOf(deployed *eventv1.Policy, original *eventv1.JobPolicy) (*eventv1.Jo
 
 // slot is the number of one of the slots that the original opened with.
 func (k *Key) slot(s *job.State) uint32 {
-	return uint32(binary.BigEndian.Uint64(k.draw("slot", s.ID)) % uint64(max(s.Policy.Redundancy, 1)))
+	return uint32(binary.BigEndian.Uint64(k.hash("slot", s.ID)) % uint64(max(s.Policy.Redundancy, 1)))
 }
 
 // id is the ringer's id, always the same, and of the same form as the original's: sorted by time, or derived.
 func (k *Key) id(s *job.State) string {
-	drawn := k.draw("id", s.ID)
+	drawn := k.hash("id", s.ID)
 	if events.SortsByTime(s.ID) {
 		return events.NewEntityID(time.UnixMicro(s.DecidedUs), [10]byte(drawn))
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // A ringer is the same work: a worker that was given other data would be found wrong for being honest.
-func TestRingerHasTheWholeWork(t *testing.T) {
+func TestRingerCopiesWholeSpec(t *testing.T) {
 	spec := &eventv1.JobSpec{
 		Module: []byte("module"), Input: &eventv1.BlobRef{Size: 1}, Shared: []*eventv1.BlobRef{{Size: 2}, {Size: 3}}, FuelLimit: 4,
 		Output: &eventv1.OutputSpec{MaxBytes: 5}, MinTier: 2, MinMemoryBytes: 6, Priority: 7, Proof: &eventv1.ProofSpec{System: 1},

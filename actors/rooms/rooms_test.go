@@ -12,25 +12,25 @@ import (
 
 // TestEveryFactHasItsRoom holds that each fact in the registry is folded by exactly one room. An empty fact may be
 // refused for what it says, but only strangers refuse it as unknown.
-func TestEveryFactHasItsRoom(t *testing.T) {
+func TestEveryFactHasOneEntityType(t *testing.T) {
 	for _, name := range events.Types() {
-		var homes []string
+		var owners []string
 		for _, kind := range rooms.All() {
 			fact, err := events.NewFact(name)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if err := kind.Open("x-0").Evolve(fact); !errors.Is(err, actors.ErrUnknownFact) {
-				homes = append(homes, kind.Prefix())
+				owners = append(owners, kind.Prefix())
 			}
 		}
-		if len(homes) != 1 {
-			t.Errorf("%s is folded by %v: want one room", name, homes)
+		if len(owners) != 1 {
+			t.Errorf("%s is folded by %v: want one room", name, owners)
 		}
 	}
 }
 
-func TestRoomsAreFoundByStream(t *testing.T) {
+func TestByStream(t *testing.T) {
 	for _, c := range []struct{ stream, prefix, id string }{
 		{actors.JobAddress("01h").Stream(), "job", "01h"},
 		{actors.SlotAddress("01h", 3).Stream(), "assignment", "01h-3"},
@@ -52,7 +52,7 @@ func TestRoomsAreFoundByStream(t *testing.T) {
 	}
 }
 
-func TestRoomsAreDistinctAndDecideByTodaysRules(t *testing.T) {
+func TestEntityTypesAreDistinctAndSupportCurrentRules(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, kind := range rooms.All() {
 		if seen[kind.Prefix()] {

@@ -37,9 +37,9 @@ func JobOf(stream string) string {
 }
 
 // Holds reports whether a fact, or the command that it came of, holds results or answers. Either may be nil.
-func Holds(f events.Fact, c *eventv1.Command) bool { return factHolds(f) || commandHolds(c) }
+func Holds(f events.Fact, c *eventv1.Command) bool { return factHasSecret(f) || commandHasSecret(c) }
 
-func factHolds(f events.Fact) bool {
+func factHasSecret(f events.Fact) bool {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
 		return len(f.GetSpec().GetKnownChecksum()) > 0
@@ -49,7 +49,7 @@ func factHolds(f events.Fact) bool {
 	return false
 }
 
-func commandHolds(c *eventv1.Command) bool {
+func commandHasSecret(c *eventv1.Command) bool {
 	switch k := c.GetKind().(type) {
 	case *eventv1.Command_SubmitJob:
 		return len(k.SubmitJob.GetSpec().GetKnownChecksum()) > 0

@@ -24,7 +24,7 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 }
 
 // plant sets every secret field in and below a message and reports how many there are.
-func plant(m protoreflect.Message) (n int) {
+func setSecrets(m protoreflect.Message) (n int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
@@ -38,7 +38,7 @@ func plant(m protoreflect.Message) (n int) {
 			n++
 		case f.Kind() == protoreflect.MessageKind && f.ContainingOneof() == nil:
 			below := m.NewField(f)
-			if k := plant(below.Message()); k > 0 {
+			if k := setSecrets(below.Message()); k > 0 {
 				m.Set(f, below)
 				n += k
 			}
@@ -48,14 +48,14 @@ func plant(m protoreflect.Message) (n int) {
 }
 
 // left lists the secret fields that are still set.
-func left(m protoreflect.Message) (names []protoreflect.FullName) {
+func remainingSecrets(m protoreflect.Message) (names []protoreflect.FullName) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
 		case f.IsList() || f.IsMap():
 		case isSecret(f):
 			names = append(names, f.FullName())
 		case f.Kind() == protoreflect.MessageKind:
-			names = append(names, left(v.Message())...)
+			names = append(names, remainingSecrets(v.Message())...)
 		}
 		return true
 	})
@@ -64,7 +64,7 @@ func left(m protoreflect.Message) (names []protoreflect.FullName) {
 
 // TestFactsThatNameResultsAreCut walks all facts: whatever can name a result or an answer is cut, so that a fact to come
 // cannot be forgotten. A verdict is the end of the secret.
-func TestFactsThatNameResultsAreCut(t *testing.T) {
+func TestResultsAreRedactedFromFacts(t *testing.T) {
 	open := map[string]bool{"TaskVerified": true}
 	cuts := 0
 	for _, typ := range events.Types() {
@@ -72,15 +72,15 @@ func TestFactsThatNameResultsAreCut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if open[typ] || plant(f.ProtoReflect()) == 0 {
+		if open[typ] || setSecrets(f.ProtoReflect()) == 0 {
 			continue
 		}
 		cuts++
 		if !Holds(f, nil) {
 			t.Errorf("%s is shown before the verdict", typ)
 		}
-		if Cut(f, nil); len(left(f.ProtoReflect())) > 0 {
-			t.Errorf("%s still holds %v", typ, left(f.ProtoReflect()))
+		if Cut(f, nil); len(remainingSecrets(f.ProtoReflect())) > 0 {
+			t.Errorf("%s still holds %v", typ, remainingSecrets(f.ProtoReflect()))
 		}
 	}
 	if cuts < 5 {
@@ -89,7 +89,7 @@ func TestFactsThatNameResultsAreCut(t *testing.T) {
 }
 
 // TestCommandsThatNameResultsAreCut is the same for what was asked: commands travel in the envelopes of facts.
-func TestCommandsThatNameResultsAreCut(t *testing.T) {
+func TestResultsAreRedactedFromCommands(t *testing.T) {
 	kinds := (&eventv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	cuts := 0
 	for i := range kinds.Len() {
@@ -97,15 +97,15 @@ func TestCommandsThatNameResultsAreCut(t *testing.T) {
 		kind := kinds.Get(i)
 		body := c.ProtoReflect().NewField(kind)
 		c.ProtoReflect().Set(kind, body)
-		if Cut(nil, c); plant(body.Message()) == 0 {
+		if Cut(nil, c); setSecrets(body.Message()) == 0 {
 			continue
 		}
 		cuts++
 		if !Holds(nil, c) {
 			t.Errorf("command %s is shown before the verdict", kind.Name())
 		}
-		if Cut(nil, c); len(left(c.ProtoReflect())) > 0 {
-			t.Errorf("command %s still holds %v", kind.Name(), left(c.ProtoReflect()))
+		if Cut(nil, c); len(remainingSecrets(c.ProtoReflect())) > 0 {
+			t.Errorf("command %s still holds %v", kind.Name(), remainingSecrets(c.ProtoReflect()))
 		}
 	}
 	if cuts < 4 {
@@ -114,7 +114,7 @@ func TestCommandsThatNameResultsAreCut(t *testing.T) {
 }
 
 // TestACommandWithoutABodyIsCut: bytes from outside can name a kind and leave its message out.
-func TestACommandWithoutABodyIsCut(t *testing.T) {
+func TestCommandWithoutBodyDoesNotPanic(t *testing.T) {
 	for _, c := range []*eventv1.Command{
 		nil,
 		{},
@@ -129,7 +129,7 @@ func TestACommandWithoutABodyIsCut(t *testing.T) {
 }
 
 // TestTheSpecOfOthersIsLeftAlone: specs are shared with the state of the job.
-func TestTheSpecOfOthersIsLeftAlone(t *testing.T) {
+func TestWithoutAnswerDoesNotModifySpec(t *testing.T) {
 	ringer := &eventv1.JobSpec{Tenant: "acme", KnownChecksum: []byte{1}}
 	want := proto.CloneOf(ringer)
 	if got := WithoutAnswer(ringer); len(got.KnownChecksum) > 0 || got.Tenant != "acme" || !proto.Equal(ringer, want) {
@@ -137,7 +137,7 @@ func TestTheSpecOfOthersIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestWhoseSecret(t *testing.T) {
+func TestJobOfAndEnds(t *testing.T) {
 	for stream, want := range map[string]string{
 		actors.JobAddress("j1").Stream():     "j1",
 		actors.SlotAddress("j1", 3).Stream(): "j1",

@@ -11,12 +11,12 @@ import (
 	fast "github.com/oasisprotocol/curve25519-voi/primitives/ed25519"
 )
 
-var asStandard = &fast.Options{Verify: fast.VerifyOptionsStdLib}
+var stdlibRules = &fast.Options{Verify: fast.VerifyOptionsStdLib}
 
 // Verify reports whether the signature is the key's. A malformed key or signature is not.
 func Verify(key, text, signature []byte) bool {
 	return len(key) == ed25519.PublicKeySize && len(signature) == ed25519.SignatureSize &&
-		fast.VerifyWithOptions(key, text, signature, asStandard)
+		fast.VerifyWithOptions(key, text, signature, stdlibRules)
 }
 
 // Sign makes the signature that crypto/ed25519 makes.

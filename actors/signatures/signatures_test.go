@@ -15,10 +15,10 @@ import (
 )
 
 // order is that of the group, little endian.
-var order = unhex("edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010")
+var groupOrder = unhex("edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010")
 
 // small are all encodings of points of small order, those included that no encoder makes. Implementations differ over them.
-var small = [][]byte{
+var smallOrderPoints = [][]byte{
 	unhex("0100000000000000000000000000000000000000000000000000000000000000"),
 	unhex("0100000000000000000000000000000000000000000000000000000000000080"),
 	unhex("ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f"),
@@ -44,7 +44,7 @@ func unhex(s string) []byte {
 }
 
 // same checks a signature by both, and returns what they say.
-func same(t *testing.T, key, text, signature []byte) bool {
+func verifyAllWays(t *testing.T, key, text, signature []byte) bool {
 	t.Helper()
 	want := ed25519.Verify(key, text, signature)
 	if got := Verify(key, text, signature); got != want {
@@ -57,51 +57,51 @@ func same(t *testing.T, key, text, signature []byte) bool {
 }
 
 func TestSmallOrdersAsInTheStandardLibrary(t *testing.T) {
-	right, all := 0, 0
-	for _, key := range small {
-		for _, r := range small {
+	valid, all := 0, 0
+	for _, key := range smallOrderPoints {
+		for _, r := range smallOrderPoints {
 			for text := range uint32(8) {
-				for _, s := range [][]byte{make([]byte, 32), order} {
+				for _, s := range [][]byte{make([]byte, 32), groupOrder} {
 					all++
-					if same(t, key, binary.BigEndian.AppendUint32(nil, text), slices.Concat(r, s)) {
-						right++
+					if verifyAllWays(t, key, binary.BigEndian.AppendUint32(nil, text), slices.Concat(r, s)) {
+						valid++
 					}
 				}
 			}
 		}
 	}
-	if right == 0 || right == all {
-		t.Errorf("%d of %d are right: the test tests nothing", right, all)
+	if valid == 0 || valid == all {
+		t.Errorf("%d of %d are right: the test tests nothing", valid, all)
 	}
 }
 
 func TestChangedSignaturesAsInTheStandardLibrary(t *testing.T) {
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	seed, text := make([]byte, ed25519.SeedSize), make([]byte, 100)
 	for i := range 300 {
-		binary.LittleEndian.PutUint64(seed, dice.Uint64())
-		binary.LittleEndian.PutUint64(text, dice.Uint64())
+		binary.LittleEndian.PutUint64(seed, rng.Uint64())
+		binary.LittleEndian.PutUint64(text, rng.Uint64())
 		private := ed25519.NewKeyFromSeed(seed)
 		key := bytes.Clone(private.Public().(ed25519.PublicKey))
 		signature := ed25519.Sign(private, text)
 		if !bytes.Equal(Sign(private, text), signature) {
 			t.Fatal("the standard library signs otherwise")
 		}
-		if !same(t, key, text, signature) {
+		if !verifyAllWays(t, key, text, signature) {
 			t.Fatal("an honest signature is refused")
 		}
-		what := [][]byte{key, text, signature}[i%3]
-		what[dice.IntN(len(what))] ^= 1 << dice.IntN(8)
-		same(t, key, text, signature)
+		target := [][]byte{key, text, signature}[i%3]
+		target[rng.IntN(len(target))] ^= 1 << rng.IntN(8)
+		verifyAllWays(t, key, text, signature)
 	}
 	private := ed25519.NewKeyFromSeed(seed)
 	key, signature := private.Public().(ed25519.PublicKey), ed25519.Sign(private, text)
 	carry := 0
-	for i := range order { // the same number, plus the order
-		carry += int(signature[32+i]) + int(order[i])
+	for i := range groupOrder { // the same number, plus the order
+		carry += int(signature[32+i]) + int(groupOrder[i])
 		signature[32+i], carry = byte(carry), carry>>8
 	}
-	if same(t, key, text, signature) {
+	if verifyAllWays(t, key, text, signature) {
 		t.Error("one text has two signatures of a key")
 	}
 	for _, bad := range [][2][]byte{{key[:31], signature}, {key, signature[:63]}, {nil, nil}} {
@@ -114,12 +114,12 @@ func TestChangedSignaturesAsInTheStandardLibrary(t *testing.T) {
 func FuzzVerify(f *testing.F) {
 	private := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	f.Add([]byte(private.Public().(ed25519.PublicKey)), []byte("text"), ed25519.Sign(private, []byte("text")))
-	for _, p := range small {
+	for _, p := range smallOrderPoints {
 		f.Add(p, []byte("text"), slices.Concat(p, make([]byte, 32)))
 	}
 	f.Fuzz(func(t *testing.T, key, text, signature []byte) {
 		if len(key) == ed25519.PublicKeySize {
-			same(t, key, text, signature)
+			verifyAllWays(t, key, text, signature)
 		}
 	})
 }
@@ -127,8 +127,8 @@ func FuzzVerify(f *testing.F) {
 // TestMixedOrdersAsInTheStandardLibrary signs for keys with a part of small order. A rule with the cofactor takes all these
 // signatures, the standard library's only some.
 func TestMixedOrdersAsInTheStandardLibrary(t *testing.T) {
-	right, all := 0, 0
-	for _, encoded := range small {
+	valid, all := 0, 0
+	for _, encoded := range smallOrderPoints {
 		var point curve.EdwardsPoint
 		if _, err := point.SetCompressedY((*curve.CompressedEdwardsY)(encoded)); err != nil {
 			t.Fatal(err)
@@ -141,13 +141,13 @@ func TestMixedOrdersAsInTheStandardLibrary(t *testing.T) {
 			if err != nil || k.Add(k, scalar.One()).ToBytes(s) != nil {
 				t.Fatal(err)
 			}
-			if all++; same(t, key, text, slices.Concat(r, s)) {
-				right++
+			if all++; verifyAllWays(t, key, text, slices.Concat(r, s)) {
+				valid++
 			}
 		}
 	}
-	if right == 0 || right == all {
-		t.Errorf("%d of %d are right: the test tests nothing", right, all)
+	if valid == 0 || valid == all {
+		t.Errorf("%d of %d are right: the test tests nothing", valid, all)
 	}
 }
 

@@ -23,22 +23,22 @@ type Scene struct {
 	t     TB
 	kinds map[string]actors.Kind
 
-	AtUs    int64            // the time, starting at Start
-	Effects []actors.Effect  // asked for so far, but for Tell, Arm and Disarm
-	streams map[string]*part // what is durable
-	alive   map[actors.Address]actors.Entity
-	timers  map[actors.Address]actors.Arm
-	queue   []actors.Tell
-	script  strings.Builder
+	AtUs       int64              // the time, starting at Start
+	Effects    []actors.Effect    // asked for so far, but for Tell, Arm and Disarm
+	streams    map[string]*stream // what is durable
+	loaded     map[actors.Address]actors.Entity
+	timers     map[actors.Address]actors.Arm
+	queue      []actors.Tell
+	transcript strings.Builder
 }
 
-type part struct{ facts []events.Fact }
+type stream struct{ facts []events.Fact }
 
 // NewScene sets a scene for entities of these rooms.
 func NewScene(t TB, kinds ...actors.Kind) *Scene {
 	s := &Scene{
-		t: t, AtUs: Start, kinds: make(map[string]actors.Kind), streams: make(map[string]*part),
-		alive: make(map[actors.Address]actors.Entity), timers: make(map[actors.Address]actors.Arm),
+		t: t, AtUs: Start, kinds: make(map[string]actors.Kind), streams: make(map[string]*stream),
+		loaded: make(map[actors.Address]actors.Entity), timers: make(map[actors.Address]actors.Arm),
 	}
 	for _, k := range kinds {
 		s.kinds[k.Prefix()] = k
@@ -50,7 +50,7 @@ func NewScene(t TB, kinds ...actors.Kind) *Scene {
 func (s *Scene) Do(to actors.Address, cmd proto.Message) (reply any, err error) {
 	s.t.Helper()
 	reply, err = s.step(to, Command(s.AtUs, cmd))
-	s.settle()
+	s.deliverQueued()
 	return reply, err
 }
 
@@ -66,10 +66,10 @@ func (s *Scene) Pass(us int64) {
 		}
 		s.AtUs = max(s.AtUs, arm.AtUs)
 		delete(s.timers, to)
-		s.note("%s: deadline", to.Stream())
-		_, err := s.Do(to, retimed(arm.Command, s.AtUs))
+		s.logf("%s: deadline", to.Stream())
+		_, err := s.Do(to, withTime(arm.Command, s.AtUs))
 		if err != nil {
-			s.note("  refused: %v", err)
+			s.logf("  refused: %v", err)
 		}
 	}
 	s.t.Fatalf("deadlines do not end:\n%s", s.Transcript())
@@ -77,14 +77,14 @@ func (s *Scene) Pass(us int64) {
 
 // Crash loses everything but the log.
 func (s *Scene) Crash() {
-	s.alive = make(map[actors.Address]actors.Entity)
+	s.loaded = make(map[actors.Address]actors.Entity)
 	s.timers = make(map[actors.Address]actors.Arm)
 }
 
 // Transcript is what has happened since it was last asked for.
 func (s *Scene) Transcript() string {
-	text := s.script.String()
-	s.script.Reset()
+	text := s.transcript.String()
+	s.transcript.Reset()
 	return text
 }
 
@@ -107,7 +107,7 @@ func (s *Scene) Deadline(of actors.Address) (atUs int64, ok bool) {
 	return arm.AtUs, ok
 }
 
-func (s *Scene) settle() {
+func (s *Scene) deliverQueued() {
 	s.t.Helper()
 	for n := 0; len(s.queue) > 0; n++ {
 		if n == maxSteps {
@@ -115,8 +115,8 @@ func (s *Scene) settle() {
 		}
 		tell := s.queue[0]
 		s.queue = s.queue[1:]
-		if _, err := s.step(tell.To, retimed(tell.Command, s.AtUs)); err != nil {
-			s.note("  refused: %v", err)
+		if _, err := s.step(tell.To, withTime(tell.Command, s.AtUs)); err != nil {
+			s.logf("  refused: %v", err)
 		}
 	}
 }
@@ -131,35 +131,35 @@ func (s *Scene) step(to actors.Address, cmd *eventv1.Command) (any, error) {
 	if len(d.Facts) > 0 {
 		p := s.streams[to.Stream()]
 		if p == nil {
-			p = new(part)
+			p = new(stream)
 			s.streams[to.Stream()] = p
 		}
 		p.facts = append(p.facts, d.Facts...)
 	}
 	for _, f := range d.Facts {
-		s.note("%s: %s", to.Stream(), Sketch(f))
+		s.logf("%s: %s", to.Stream(), Sketch(f))
 	}
-	s.carryOut(to, d.Effects)
+	s.applyEffects(to, d.Effects)
 	return d.Reply, nil
 }
 
 func (s *Scene) load(to actors.Address) actors.Entity {
 	s.t.Helper()
-	if e := s.alive[to]; e != nil {
+	if e := s.loaded[to]; e != nil {
 		return e
 	}
 	e := Replay(s.t, s.kind(to), to.ID, s.History(to))
-	s.alive[to] = e
+	s.loaded[to] = e
 	if len(s.History(to)) > 0 {
-		s.note("%s: loaded", to.Stream())
-		s.carryOut(to, e.React(nil))
+		s.logf("%s: loaded", to.Stream())
+		s.applyEffects(to, e.React(nil))
 	}
 	return e
 }
 
-func (s *Scene) carryOut(from actors.Address, effects []actors.Effect) {
+func (s *Scene) applyEffects(from actors.Address, effects []actors.Effect) {
 	for _, effect := range effects {
-		s.note("  > %s", SketchEffect(effect))
+		s.logf("  > %s", SketchEffect(effect))
 		switch x := effect.(type) {
 		case actors.Tell:
 			s.queue = append(s.queue, x)
@@ -196,9 +196,9 @@ func (s *Scene) kind(of actors.Address) actors.Kind {
 	return k
 }
 
-func (s *Scene) note(format string, args ...any) { fmt.Fprintf(&s.script, format+"\n", args...) }
+func (s *Scene) logf(format string, args ...any) { fmt.Fprintf(&s.transcript, format+"\n", args...) }
 
-func retimed(cmd *eventv1.Command, atUs int64) *eventv1.Command {
+func withTime(cmd *eventv1.Command, atUs int64) *eventv1.Command {
 	cmd = proto.CloneOf(cmd)
 	cmd.AtUs = atUs
 	return cmd

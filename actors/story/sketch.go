@@ -87,7 +87,7 @@ func sketchValue(b *strings.Builder, f protoreflect.FieldDescriptor, v protorefl
 }
 
 // asked is the message inside a command.
-func asked(c *eventv1.Command) proto.Message {
+func commandBody(c *eventv1.Command) proto.Message {
 	m := c.ProtoReflect()
 	f := m.WhichOneof(m.Descriptor().Oneofs().ByName("kind"))
 	if f == nil {
@@ -127,7 +127,7 @@ func sketchStruct(b *strings.Builder, v reflect.Value, sep string) {
 func sketchGo(b *strings.Builder, v reflect.Value) {
 	if m, ok := v.Interface().(proto.Message); ok {
 		if c, ok := m.(*eventv1.Command); ok {
-			m = asked(c)
+			m = commandBody(c)
 		}
 		b.WriteString("(" + Sketch(m) + ")")
 		return

@@ -35,27 +35,27 @@ type Story struct {
 	at      int64
 	history []events.Fact
 
-	told    bool // a command was given and its outcome not yet looked at
-	err     error
-	facts   []events.Fact
-	effects []actors.Effect
-	reply   any
+	unchecked bool // a command was given and its outcome not yet looked at
+	err       error
+	facts     []events.Fact
+	effects   []actors.Effect
+	reply     any
 }
 
 // Of begins the story of the room's entity with this id.
 func Of(t testing.TB, kind actors.Kind, id string) *Story {
 	t.Helper()
 	s := &Story{t: t, kind: kind, id: id, entity: kind.Open(id), at: Start}
-	t.Cleanup(s.settled)
+	t.Cleanup(s.failIfRefused)
 	return s
 }
 
 // Given lets facts have happened.
 func (s *Story) Given(facts ...events.Fact) *Story {
 	s.t.Helper()
-	s.settled()
+	s.failIfRefused()
 	for _, f := range facts {
-		if err := s.entity.Evolve(recode(s.t, f)); err != nil {
+		if err := s.entity.Evolve(roundTrip(s.t, f)); err != nil {
 			s.t.Fatalf("given %s: %v", Sketch(f), err)
 		}
 	}
@@ -72,9 +72,9 @@ func (s *Story) At(us int64) *Story {
 // When gives the entity a command: an [eventv1.Command], or a command's message, which is wrapped with the story's time.
 func (s *Story) When(cmd proto.Message) *Story {
 	s.t.Helper()
-	s.settled()
+	s.failIfRefused()
 	step, err := Decide(s.t, s.kind, s.id, s.entity, s.history, Command(s.at, cmd))
-	s.told, s.err, s.facts, s.effects, s.reply = true, err, step.Facts, step.Effects, step.Reply
+	s.unchecked, s.err, s.facts, s.effects, s.reply = true, err, step.Facts, step.Effects, step.Reply
 	s.history = append(s.history, step.Facts...)
 	return s
 }
@@ -82,27 +82,27 @@ func (s *Story) When(cmd proto.Message) *Story {
 // Then expects exactly these facts.
 func (s *Story) Then(want ...events.Fact) *Story {
 	s.t.Helper()
-	s.accepted()
-	s.same("facts", want, s.facts)
+	s.requireAccepted()
+	s.requireEqual("facts", want, s.facts)
 	return s
 }
 
 // ThenTypes expects facts of exactly these types, for stories in which the contents do not matter.
 func (s *Story) ThenTypes(want ...string) *Story {
 	s.t.Helper()
-	s.accepted()
+	s.requireAccepted()
 	got := make([]string, len(s.facts))
 	for i, f := range s.facts {
 		got[i] = events.TypeOf(f)
 	}
-	s.same("fact types", want, got)
+	s.requireEqual("fact types", want, got)
 	return s
 }
 
 // Refuses expects a refusal that errors.Is the given one.
 func (s *Story) Refuses(want error) *Story {
 	s.t.Helper()
-	s.told = false
+	s.unchecked = false
 	if !errors.Is(s.err, want) {
 		s.t.Fatalf("want refusal %q, got %v with %s", want, s.err, SketchAll(s.facts))
 	}
@@ -112,16 +112,16 @@ func (s *Story) Refuses(want error) *Story {
 // Effects expects exactly these effects, in this order.
 func (s *Story) Effects(want ...actors.Effect) *Story {
 	s.t.Helper()
-	s.accepted()
-	s.same("effects", want, s.effects)
+	s.requireAccepted()
+	s.requireEqual("effects", want, s.effects)
 	return s
 }
 
 // Replies expects this reply.
 func (s *Story) Replies(want any) *Story {
 	s.t.Helper()
-	s.accepted()
-	s.same("reply", want, s.reply)
+	s.requireAccepted()
+	s.requireEqual("reply", want, s.reply)
 	return s
 }
 
@@ -134,8 +134,8 @@ func (s *Story) Nothing() *Story {
 // Reloaded expects these effects from an entity that was just loaded with the story's facts.
 func (s *Story) Reloaded(want ...actors.Effect) *Story {
 	s.t.Helper()
-	s.settled()
-	s.same("effects of loading", want, s.entity.React(nil))
+	s.failIfRefused()
+	s.requireEqual("effects of loading", want, s.entity.React(nil))
 	return s
 }
 
@@ -153,31 +153,31 @@ func (s *Story) State() any { return s.entity.State() }
 
 // Outcome returns what became of the last command, for tests that choose their next step by it.
 func (s *Story) Outcome() (actors.Decision, error) {
-	s.told = false
+	s.unchecked = false
 	return actors.Decision{Facts: s.facts, Effects: s.effects, Reply: s.reply}, s.err
 }
 
 // History is every fact so far.
 func (s *Story) History() []events.Fact { return s.history }
 
-func (s *Story) settled() {
+func (s *Story) failIfRefused() {
 	s.t.Helper()
-	if s.told && s.err != nil {
-		s.told = false
+	if s.unchecked && s.err != nil {
+		s.unchecked = false
 		s.t.Fatalf("refused: %v", s.err)
 	}
 }
 
-func (s *Story) accepted() {
+func (s *Story) requireAccepted() {
 	s.t.Helper()
-	s.settled()
-	s.told = false
+	s.failIfRefused()
+	s.unchecked = false
 }
 
-func (s *Story) same(what string, want, got any) {
+func (s *Story) requireEqual(label string, want, got any) {
 	s.t.Helper()
 	if d := diff(want, got); d != "" {
-		s.t.Fatalf("%s (-want +got):\n%s", what, d)
+		s.t.Fatalf("%s (-want +got):\n%s", label, d)
 	}
 }
 
@@ -188,13 +188,13 @@ func Decide(
 	t TB, kind actors.Kind, id string, e actors.Entity, history []events.Fact, cmd *eventv1.Command,
 ) (actors.Decision, error) {
 	t.Helper()
-	twin := Replay(t, kind, id, history)
-	asked := proto.Clone(cmd)
+	replayed := Replay(t, kind, id, history)
+	original := proto.Clone(cmd)
 	d, err := e.Decide(actors.Rules, cmd)
-	if !proto.Equal(asked, cmd) {
+	if !proto.Equal(original, cmd) {
 		t.Fatalf("Decide changed its command: %s", Sketch(cmd))
 	}
-	if delta := diff(twin.State(), e.State()); delta != "" {
+	if delta := diff(replayed.State(), e.State()); delta != "" {
 		t.Fatalf("Decide changed its state, or replay differs (-replayed +live):\n%s", delta)
 	}
 	if err != nil {
@@ -207,15 +207,15 @@ func Decide(
 		t.Fatalf("a decision with facts has effects of its own: %s", SketchAll(d.Facts))
 	}
 	for _, f := range d.Facts {
-		again := recode(t, f)
+		again := roundTrip(t, f)
 		if err := e.Evolve(f); err != nil {
 			t.Fatalf("evolve %s: %v", Sketch(f), err)
 		}
-		if err := twin.Evolve(again); err != nil {
+		if err := replayed.Evolve(again); err != nil {
 			t.Fatalf("replay %s: %v", Sketch(f), err)
 		}
 	}
-	if delta := diff(twin.State(), e.State()); delta != "" {
+	if delta := diff(replayed.State(), e.State()); delta != "" {
 		t.Fatalf("replay differs from live (-replayed +live):\n%s", delta)
 	}
 	if len(d.Facts) > 0 {
@@ -229,7 +229,7 @@ func Replay(t TB, kind actors.Kind, id string, history []events.Fact) actors.Ent
 	t.Helper()
 	e := kind.Open(id)
 	for _, f := range history {
-		if err := e.Evolve(recode(t, f)); err != nil {
+		if err := e.Evolve(roundTrip(t, f)); err != nil {
 			t.Fatalf("replay %s: %v", Sketch(f), err)
 		}
 	}
@@ -252,7 +252,7 @@ func Command(atUs int64, msg proto.Message) *eventv1.Command {
 	panic("no command is called " + string(msg.ProtoReflect().Descriptor().Name()))
 }
 
-func recode(t TB, f events.Fact) events.Fact {
+func roundTrip(t TB, f events.Fact) events.Fact {
 	t.Helper()
 	data, err := proto.Marshal(f)
 	if err != nil {

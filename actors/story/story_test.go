@@ -15,7 +15,7 @@ import (
 // ledger is a small room: it counts what it is told.
 type ledger struct{ Seen []string }
 
-func room() *actors.EntityType[*ledger] {
+func newEntityType() *actors.EntityType[*ledger] {
 	return &actors.EntityType[*ledger]{
 		Name: "ledger",
 		Zero: func(string) *ledger { return &ledger{} },
@@ -31,19 +31,19 @@ func room() *actors.EntityType[*ledger] {
 }
 
 // failing is a test that may fail without failing the one that watches it.
-type failing struct{}
+type panickingTB struct{}
 
 type failure struct{ text string }
 
-func (failing) Helper()                           {}
-func (failing) Fatalf(format string, args ...any) { panic(failure{fmt.Sprintf(format, args...)}) }
+func (panickingTB) Helper()                           {}
+func (panickingTB) Fatalf(format string, args ...any) { panic(failure{fmt.Sprintf(format, args...)}) }
 
 // TestLawsHaveTeeth breaks each law of all rooms on purpose.
-func TestLawsHaveTeeth(t *testing.T) {
+func TestInvariantViolationsAreDetected(t *testing.T) {
 	refusal := errors.New("no")
 	for _, c := range []struct {
 		name, want string
-		spoil      func(*actors.EntityType[*ledger])
+		mutate     func(*actors.EntityType[*ledger])
 	}{
 		{"nothing", "", func(*actors.EntityType[*ledger]) {}},
 		{"deciding changes the state", "changed its state", func(r *actors.EntityType[*ledger]) {
@@ -82,15 +82,15 @@ func TestLawsHaveTeeth(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := room()
-			c.spoil(r)
+			r := newEntityType()
+			c.mutate(r)
 			got := func() (text string) {
 				defer func() {
 					if f, ok := recover().(failure); ok {
 						text = f.text
 					}
 				}()
-				_, _ = story.NewScene(failing{}, r).Do(actors.Address{Room: "ledger", ID: "x"}, &eventv1.TakeShard{Node: "n"})
+				_, _ = story.NewScene(panickingTB{}, r).Do(actors.Address{Room: "ledger", ID: "x"}, &eventv1.TakeShard{Node: "n"})
 				return ""
 			}()
 			if (c.want == "") != (got == "") || !strings.Contains(got, c.want) {
@@ -100,8 +100,8 @@ func TestLawsHaveTeeth(t *testing.T) {
 	}
 }
 
-func TestStoryTells(t *testing.T) {
-	s := story.Of(t, room(), "x").Given(&eventv1.ShardTaken{Node: "a"}).
+func TestGivenWhenThen(t *testing.T) {
+	s := story.Of(t, newEntityType(), "x").Given(&eventv1.ShardTaken{Node: "a"}).
 		When(&eventv1.TakeShard{Node: "b"}).Then(&eventv1.ShardTaken{Node: "b"}).Effects().Replies(nil).IsDone(true)
 	if got := s.State().(*ledger).Seen; len(got) != 2 || got[0] != "a" || got[1] != "b" {
 		t.Errorf("got %v", got)

@@ -20,9 +20,9 @@ func checkTime(atUs int64) error {
 	return nil
 }
 
-func checkText(name, text string, most int) error {
-	if len(text) > most || !utf8.ValidString(text) {
-		return malformed("%s: want at most %d bytes of UTF-8", name, most)
+func checkText(name, text string, limit int) error {
+	if len(text) > limit || !utf8.ValidString(text) {
+		return malformed("%s: want at most %d bytes of UTF-8", name, limit)
 	}
 	return nil
 }
@@ -31,7 +31,7 @@ func (s *State) checkConnect(c *eventv1.ConnectWorker) error {
 	switch {
 	case len(c.Key) != ed25519.PublicKeySize:
 		return malformed("key: want %d bytes, got %d", ed25519.PublicKeySize, len(c.Key))
-	case !s.owns(c.Key):
+	case !s.hasKey(c.Key):
 		return malformed("key: is another worker's")
 	case len(c.Owner) != 0 && len(c.Owner) != ed25519.PublicKeySize:
 		return malformed("owner: want %d bytes, got %d", ed25519.PublicKeySize, len(c.Owner))

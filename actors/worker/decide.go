@@ -28,15 +28,15 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_ReportProfile:
-		return s.report(k.ReportProfile)
+		return s.reportProfile(k.ReportProfile)
 	case *eventv1.Command_RecordChallenge:
-		return s.challenge(k.RecordChallenge, cmd.AtUs)
+		return s.recordChallenge(k.RecordChallenge, cmd.AtUs)
 	case *eventv1.Command_AdmitWorker:
 		return s.admit(k.AdmitWorker, cmd.AtUs)
 	case *eventv1.Command_DisconnectWorker:
 		return s.disconnect(k.DisconnectWorker)
 	case *eventv1.Command_RecordWork:
-		return s.work(k.RecordWork)
+		return s.recordWork(k.RecordWork)
 	case *eventv1.Command_DrainWorker:
 		return s.drain(k.DrainWorker)
 	case *eventv1.Command_BanWorker:
@@ -76,21 +76,21 @@ func (s State) disconnect(c *eventv1.DisconnectWorker) (actors.Decision, error) 
 	if !s.Connected || !bytes.Equal(s.Session, c.Session) {
 		return actors.Decision{}, nil
 	}
-	return decided(&eventv1.WorkerDisconnected{Session: c.Session, Why: c.Why}), nil
+	return decideFact(&eventv1.WorkerDisconnected{Session: c.Session, Why: c.Why}), nil
 }
 
-func (s State) report(c *eventv1.ReportProfile) (actors.Decision, error) {
+func (s State) reportProfile(c *eventv1.ReportProfile) (actors.Decision, error) {
 	if err := admission.CheckProfile(c.Profile); err != nil {
-		return s.refuse(err)
+		return s.reject(err)
 	}
 	if proto.Equal(c.Profile, s.Profile) {
 		return actors.Decision{}, nil
 	}
-	return decided(&eventv1.ProfileReported{Profile: c.Profile}), nil
+	return decideFact(&eventv1.ProfileReported{Profile: c.Profile}), nil
 }
 
 // challenge adds to the standing proof, or begins one: all that is proven in a series expires together.
-func (s State) challenge(c *eventv1.RecordChallenge, atUs int64) (actors.Decision, error) {
+func (s State) recordChallenge(c *eventv1.RecordChallenge, atUs int64) (actors.Decision, error) {
 	if err := checkChallenge(c); err != nil {
 		return actors.Decision{}, err
 	}
@@ -101,16 +101,16 @@ func (s State) challenge(c *eventv1.RecordChallenge, atUs int64) (actors.Decisio
 		return actors.Decision{}, nil
 	}
 	if c.Failure != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
-		return decided(&eventv1.ChallengeFailed{Kind: c.Kind, Nonce: c.Nonce, Reason: c.Failure, Detail: c.Detail}), nil
+		return decideFact(&eventv1.ChallengeFailed{Kind: c.Kind, Nonce: c.Nonce, Reason: c.Failure, Detail: c.Detail}), nil
 	}
-	return decided(&eventv1.ChallengePassed{
-		Kind: c.Kind, Nonce: c.Nonce, Work: c.Work, ElapsedUs: c.ElapsedUs, Proven: s.prove(c, atUs),
+	return decideFact(&eventv1.ChallengePassed{
+		Kind: c.Kind, Nonce: c.Nonce, Work: c.Work, ElapsedUs: c.ElapsedUs, Proven: s.updatedProof(c, atUs),
 	}), nil
 }
 
 // prove is the proof with the challenge in it. Of several challenges of a kind the best counts: noise only ever makes a
 // machine slower.
-func (s *State) prove(c *eventv1.RecordChallenge, atUs int64) *eventv1.Proven {
+func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Proven {
 	p := &eventv1.Proven{}
 	if s.Proven != nil && atUs < s.Proven.ExpiresUs {
 		p = proto.Clone(s.Proven).(*eventv1.Proven)
@@ -145,11 +145,11 @@ func perMs(fuel, elapsedUs uint64) uint64 {
 
 func (s State) admit(c *eventv1.AdmitWorker, atUs int64) (actors.Decision, error) {
 	if s.Banned {
-		return s.refuse(&admission.Rejection{Reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, Detail: "the worker is banned"})
+		return s.reject(&admission.Rejection{Reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, Detail: "the worker is banned"})
 	}
 	tier, err := admission.PassesAdmission(s.Profile, s.Proven, c.Policy, atUs)
 	if err != nil {
-		return s.refuse(s.reason(err))
+		return s.reject(s.rejectionCause(err))
 	}
 	sure := admission.Sure(s.Profile, s.Proven)
 	chunk := admission.ChunkBytes(sure, c.Policy)
@@ -165,7 +165,7 @@ func (s State) admit(c *eventv1.AdmitWorker, atUs int64) (actors.Decision, error
 }
 
 // reason is the failed challenge where that is why the proof is missing.
-func (s *State) reason(err error) error {
+func (s *State) rejectionCause(err error) error {
 	var r *admission.Rejection
 	if s.Failure == nil || !errors.As(err, &r) || r.Reason != eventv1.RejectionReason_REJECTION_REASON_NO_PROOF {
 		return err
@@ -174,7 +174,7 @@ func (s *State) reason(err error) error {
 }
 
 // refuse records why the worker is not admitted, once for the same reason.
-func (s State) refuse(err error) (actors.Decision, error) {
+func (s State) reject(err error) (actors.Decision, error) {
 	var r *admission.Rejection
 	if !errors.As(err, &r) {
 		return actors.Decision{}, fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -188,48 +188,48 @@ func (s State) refuse(err error) (actors.Decision, error) {
 }
 
 // work adds to the record, and voids the proof of a worker that has become far slower than it.
-func (s State) work(c *eventv1.RecordWork) (actors.Decision, error) {
+func (s State) recordWork(c *eventv1.RecordWork) (actors.Decision, error) {
 	if proto.Size(c.Delta) == 0 && c.FastestFuelPerMs == 0 {
 		return actors.Decision{}, nil
 	}
-	d := decided(&eventv1.ReliabilityChanged{Delta: c.Delta, FastestFuelPerMs: c.FastestFuelPerMs})
+	d := decideFact(&eventv1.ReliabilityChanged{Delta: c.Delta, FastestFuelPerMs: c.FastestFuelPerMs})
 	if s.Tier == 0 || s.Proven == nil || c.FastestFuelPerMs == 0 {
 		return d, nil
 	}
 	speed := s.Speed.add(c.FastestFuelPerMs)
-	if why := speed.drift(s.Proven.FuelPerMs); why != "" {
+	if why := speed.driftReason(s.Proven.FuelPerMs); why != "" {
 		d.Facts = append(d.Facts, &eventv1.TierChanged{From: s.Tier, Why: why})
 	}
 	return d, nil
 }
 
 func (s State) drain(c *eventv1.DrainWorker) (actors.Decision, error) {
-	if err := checkAct(c.By, c.Reason); err != nil || s.Drained {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil || s.Drained {
 		return actors.Decision{}, err
 	}
-	return decided(&eventv1.WorkerDrained{By: c.By, Reason: c.Reason}), nil
+	return decideFact(&eventv1.WorkerDrained{By: c.By, Reason: c.Reason}), nil
 }
 
 func (s State) ban(c *eventv1.BanWorker) (actors.Decision, error) {
-	if err := checkAct(c.By, c.Reason); err != nil || s.Banned {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil || s.Banned {
 		return actors.Decision{}, err
 	}
-	return decided(&eventv1.WorkerBanned{By: c.By, Reason: c.Reason}), nil
+	return decideFact(&eventv1.WorkerBanned{By: c.By, Reason: c.Reason}), nil
 }
 
 // reinstate ends a drain and a ban.
 func (s State) reinstate(c *eventv1.ReinstateWorker) (actors.Decision, error) {
-	if err := checkAct(c.By, c.Reason); err != nil || !s.Banned && !s.Drained {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil || !s.Banned && !s.Drained {
 		return actors.Decision{}, err
 	}
-	return decided(&eventv1.WorkerReinstated{By: c.By, Reason: c.Reason}), nil
+	return decideFact(&eventv1.WorkerReinstated{By: c.By, Reason: c.Reason}), nil
 }
 
-func checkAct(by, reason string) error {
+func checkOperatorAction(by, reason string) error {
 	if err := checkText("by", by, MaxReason); err != nil {
 		return err
 	}
 	return checkText("reason", reason, MaxReason)
 }
 
-func decided(f events.Fact) actors.Decision { return actors.Decision{Facts: []events.Fact{f}} }
+func decideFact(f events.Fact) actors.Decision { return actors.Decision{Facts: []events.Fact{f}} }

@@ -41,7 +41,7 @@ func (w *Speed) last(i uint32) uint64 {
 }
 
 // drift says in words why the window contradicts the proven rate, or is empty.
-func (w *Speed) drift(proven uint64) string {
+func (w *Speed) driftReason(proven uint64) string {
 	var fastest uint64
 	i := uint32(0)
 	for _, rule := range driftRules {

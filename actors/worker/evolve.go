@@ -26,7 +26,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Proven, s.Nonce, s.Failure, s.Rejected = f.Proven, f.Nonce, nil, nil
 	case *eventv1.ChallengeFailed:
 		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU { // says nothing of the rest
-			s.Nonce, s.Proven = f.Nonce, withoutCard(s.Proven)
+			s.Nonce, s.Proven = f.Nonce, withoutGPU(s.Proven)
 			break
 		}
 		s.Nonce, s.Failure, s.Rejected = f.Nonce, f, nil
@@ -60,7 +60,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 }
 
 // withoutCard is a proof without what it says of a graphics card.
-func withoutCard(p *eventv1.Proven) *eventv1.Proven {
+func withoutGPU(p *eventv1.Proven) *eventv1.Proven {
 	if p.GetGpuMops() == 0 {
 		return p
 	}
@@ -71,20 +71,20 @@ func withoutCard(p *eventv1.Proven) *eventv1.Proven {
 
 func (r Record) plus(t *eventv1.Tally) Record {
 	return Record{
-		Agreed:        sum(r.Agreed, t.GetAgreed()),
-		Contradicted:  sum(r.Contradicted, t.GetContradicted()),
-		Rejected:      sum(r.Rejected, t.GetRejected()),
-		TimedOut:      sum(r.TimedOut, t.GetTimedOut()),
-		Dropped:       sum(r.Dropped, t.GetDropped()),
-		Failed:        sum(r.Failed, t.GetFailed()),
-		Fuel:          sum(r.Fuel, t.GetFuel()),
-		RingersPassed: sum(r.RingersPassed, t.GetRingersPassed()),
-		RingersFailed: sum(r.RingersFailed, t.GetRingersFailed()),
-		ChecksPassed:  sum(r.ChecksPassed, t.GetChecksPassed()),
+		Agreed:        saturatingAdd(r.Agreed, t.GetAgreed()),
+		Contradicted:  saturatingAdd(r.Contradicted, t.GetContradicted()),
+		Rejected:      saturatingAdd(r.Rejected, t.GetRejected()),
+		TimedOut:      saturatingAdd(r.TimedOut, t.GetTimedOut()),
+		Dropped:       saturatingAdd(r.Dropped, t.GetDropped()),
+		Failed:        saturatingAdd(r.Failed, t.GetFailed()),
+		Fuel:          saturatingAdd(r.Fuel, t.GetFuel()),
+		RingersPassed: saturatingAdd(r.RingersPassed, t.GetRingersPassed()),
+		RingersFailed: saturatingAdd(r.RingersFailed, t.GetRingersFailed()),
+		ChecksPassed:  saturatingAdd(r.ChecksPassed, t.GetChecksPassed()),
 	}
 }
 
-func sum(a, b uint64) uint64 {
+func saturatingAdd(a, b uint64) uint64 {
 	if a > math.MaxUint64-b {
 		return math.MaxUint64
 	}

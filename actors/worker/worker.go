@@ -117,4 +117,4 @@ func (s *State) ProofValid(atUs int64) bool {
 }
 
 // owns reports whether the stream is named after the key.
-func (s *State) owns(key []byte) bool { return hex.EncodeToString(key) == s.ID }
+func (s *State) hasKey(key []byte) bool { return hex.EncodeToString(key) == s.ID }

@@ -49,13 +49,13 @@ func claim() *eventv1.Profile {
 }
 
 // passed is a compute challenge of 5 GFLOPS (5,000 FLOP/us) at 1,000,000 fuel/ms.
-func passed(nonce byte) *eventv1.RecordChallenge {
+func computeChallenge(nonce byte) *eventv1.RecordChallenge {
 	return &eventv1.RecordChallenge{
 		Kind: compute, Nonce: []byte{nonce}, Work: 500_000_000, Fuel: 100_000_000, ElapsedUs: 100_000, ProofTtlS: 3600,
 	}
 }
 
-func filled(nonce byte, bytes uint64) *eventv1.RecordChallenge {
+func memoryChallenge(nonce byte, bytes uint64) *eventv1.RecordChallenge {
 	return &eventv1.RecordChallenge{Kind: memory, Nonce: []byte{nonce}, Work: bytes, ElapsedUs: 400_000, ProofTtlS: 3600}
 }
 
@@ -63,14 +63,14 @@ func filled(nonce byte, bytes uint64) *eventv1.RecordChallenge {
 func proven(t *testing.T) *story.Story {
 	s := story.Of(t, &worker.EntityType, id)
 	s.When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
-	return s.When(passed(1)).When(filled(2, 64*mib)).When(filled(3, 256*mib))
+	return s.When(computeChallenge(1)).When(memoryChallenge(2, 64*mib)).When(memoryChallenge(3, 256*mib))
 }
 
 func admitted(t *testing.T) *story.Story {
 	return proven(t).When(&eventv1.AdmitWorker{Policy: policy})
 }
 
-func TestWorkerIsAdmittedForWhatItHasProven(t *testing.T) {
+func TestTierFollowsProof(t *testing.T) {
 	sure := &eventv1.Proven{Mflops: 5_000, MemoryBytes: 512 * mib, FuelPerMs: 1_000_000, ExpiresUs: story.Start + hour}
 	s := proven(t).When(&eventv1.AdmitWorker{Policy: policy})
 	s.Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: sure, ChunkBytes: 8 * mib})
@@ -96,16 +96,16 @@ func TestReconnectOfAnAdmittedWorkerCostsOneFact(t *testing.T) {
 }
 
 // TestCardIsProvenApart: a graphics card adds to the proof, and one that fails takes away itself alone.
-func TestCardIsProvenApart(t *testing.T) {
-	const card = eventv1.ChallengeKind_CHALLENGE_KIND_GPU
-	withCard := claim()
-	withCard.Gpu = &eventv1.Gpu{Vendor: "acme"}
-	multiplied := &eventv1.RecordChallenge{Kind: card, Nonce: []byte{4}, Work: 1 << 31, ElapsedUs: 10_000, ProofTtlS: 3600}
+func TestGPUIsProvenIndependently(t *testing.T) {
+	const gpu = eventv1.ChallengeKind_CHALLENGE_KIND_GPU
+	withGPU := claim()
+	withGPU.Gpu = &eventv1.Gpu{Vendor: "acme"}
+	multiplied := &eventv1.RecordChallenge{Kind: gpu, Nonce: []byte{4}, Work: 1 << 31, ElapsedUs: 10_000, ProofTtlS: 3600}
 	sure := &eventv1.Proven{Mflops: 5_000, MemoryBytes: 512 * mib, FuelPerMs: 1_000_000, ExpiresUs: story.Start + hour, GpuMops: 214_748}
-	s := proven(t).When(&eventv1.ReportProfile{Profile: withCard}).When(multiplied).ThenTypes("ChallengePassed")
+	s := proven(t).When(&eventv1.ReportProfile{Profile: withGPU}).When(multiplied).ThenTypes("ChallengePassed")
 	s.When(&eventv1.AdmitWorker{Policy: policy}).Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: sure, ChunkBytes: 8 * mib})
 
-	s.When(&eventv1.RecordChallenge{Kind: card, Nonce: []byte{5}, Failure: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, Detail: "wrong"})
+	s.When(&eventv1.RecordChallenge{Kind: gpu, Nonce: []byte{5}, Failure: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, Detail: "wrong"})
 	s.ThenTypes("ChallengeFailed")
 	bare := proto.CloneOf(sure)
 	bare.GpuMops = 0
@@ -138,9 +138,9 @@ func TestMalformedCommandsAreRefused(t *testing.T) {
 	long.Group = strings.Repeat("g", worker.MaxGroup+1)
 	binary := connect(session)
 	binary.Node = "\xff"
-	instant := passed(9)
+	instant := computeChallenge(9)
 	instant.ElapsedUs = 0
-	forever := passed(9)
+	forever := computeChallenge(9)
 	forever.ProofTtlS = math.MaxUint64
 	for name, cmd := range map[string]proto.Message{
 		"another worker's key":   stranger,
@@ -159,12 +159,12 @@ func TestMalformedCommandsAreRefused(t *testing.T) {
 			proven(t).When(cmd).Refuses(worker.ErrInvalid)
 		})
 	}
-	story.Of(t, &worker.EntityType, id).When(connect(session)).When(passed(1)).Refuses(worker.ErrNoProfile)
+	story.Of(t, &worker.EntityType, id).When(connect(session)).When(computeChallenge(1)).Refuses(worker.ErrNoProfile)
 	admitted(t).When(&eventv1.OpenSlot{}).Refuses(actors.ErrUnknownCommand)
 }
 
 func TestProofIsTheBestOfItsSeriesAndNeverAboveTheClaim(t *testing.T) {
-	slow, quick := passed(1), passed(2)
+	slow, quick := computeChallenge(1), computeChallenge(2)
 	slow.ElapsedUs *= 4
 	quick.Work = math.MaxUint64
 	s := story.Of(t, &worker.EntityType, id).When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
@@ -179,11 +179,11 @@ func TestProofIsTheBestOfItsSeriesAndNeverAboveTheClaim(t *testing.T) {
 	s.At(5).When(quick)
 	check(500_000, 0, hour)
 	s.When(quick).Nothing() // a repeat
-	s.When(filled(4, 1<<40))
+	s.When(memoryChallenge(4, 1<<40))
 	check(500_000, 512*mib, hour)
 	s.At(hour - 1).When(slow)
 	check(500_000, 512*mib, hour)
-	s.At(hour).When(passed(5)) // the series has expired
+	s.At(hour).When(computeChallenge(5)) // the series has expired
 	check(5_000, 0, 2*hour)
 }
 
@@ -203,7 +203,7 @@ func TestMemoryIsProvenUpToTheFirstSizeThatFails(t *testing.T) {
 		eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT, eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED,
 	} {
 		s := story.Of(t, &worker.EntityType, id).When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
-		s.When(passed(1)).When(filled(2, 64*mib))
+		s.When(computeChallenge(1)).When(memoryChallenge(2, 64*mib))
 		s.When(&eventv1.RecordChallenge{Kind: memory, Nonce: []byte{3}, Failure: reason}).ThenTypes("ChallengeFailed")
 		s.When(&eventv1.AdmitWorker{Policy: policy}).ThenTypes("WorkerAdmitted")
 		if st := s.State().(worker.State); st.Tier != 1 || st.Sure.MemoryBytes != 64*mib {
@@ -243,11 +243,11 @@ func TestBanAndDrain(t *testing.T) {
 
 func TestBetterProofRaisesTheTier(t *testing.T) {
 	s := admitted(t)
-	quick := passed(8)
+	quick := computeChallenge(8)
 	quick.ElapsedUs = 10_000
 	big := claim()
 	big.MaxAllocationBytes = 4096 * mib
-	s.When(&eventv1.ReportProfile{Profile: big}).When(quick).When(filled(9, 1024*mib))
+	s.When(&eventv1.ReportProfile{Profile: big}).When(quick).When(memoryChallenge(9, 1024*mib))
 	s.When(&eventv1.AdmitWorker{Policy: policy}).ThenTypes("TierChanged", "WorkerAdmitted")
 	if st := s.State().(worker.State); st.Tier != 3 || st.Sure.MemoryBytes != 2048*mib {
 		t.Errorf("tier %d with %d bytes", st.Tier, st.Sure.MemoryBytes)
@@ -291,7 +291,7 @@ func TestOneQuickBatchClearsASlowOne(t *testing.T) {
 	}
 }
 
-func TestWorkThatSaysNothingWritesNothing(t *testing.T) {
+func TestEmptyWorkReportWritesNothing(t *testing.T) {
 	s := admitted(t)
 	s.When(&eventv1.RecordWork{}).Nothing()
 	s.When(&eventv1.RecordWork{Delta: &eventv1.Tally{}}).Nothing()
@@ -303,7 +303,7 @@ func TestWorkThatSaysNothingWritesNothing(t *testing.T) {
 }
 
 // TestAnyLife holds the laws of a worker's life over random commands.
-func TestAnyLife(t *testing.T) {
+func TestRandomCommandsKeepInvariants(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		at, e, history := story.Start, worker.EntityType.Open(id), []events.Fact(nil)
 		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
@@ -312,12 +312,12 @@ func TestAnyLife(t *testing.T) {
 			cmd := story.Command(at, anyCommand(rt))
 			d, err := story.Decide(t, &worker.EntityType, id, e, history, cmd)
 			history = append(history, d.Facts...)
-			check(rt, before, e.State().(worker.State), cmd, d, err)
+			checkInvariants(rt, before, e.State().(worker.State), cmd, d, err)
 		}
 	})
 }
 
-func check(t *rapid.T, before, after worker.State, cmd *eventv1.Command, d actors.Decision, err error) {
+func checkInvariants(t *rapid.T, before, after worker.State, cmd *eventv1.Command, d actors.Decision, err error) {
 	if err != nil && !errors.Is(err, worker.ErrInvalid) && !errors.Is(err, worker.ErrBanned) &&
 		!errors.Is(err, worker.ErrNotRegistered) && !errors.Is(err, worker.ErrNoProfile) {
 		t.Fatalf("refusal without a type: %v", err)
@@ -356,11 +356,11 @@ func anyCommand(t *rapid.T) proto.Message {
 		p.Mflops = rapid.SampledFrom([]uint64{0, 300, 5_000, 500_000}).Draw(t, "mflops")
 		return &eventv1.ReportProfile{Profile: p}
 	case 2, 3:
-		c := passed(nonce.Draw(t, "nonce"))
+		c := computeChallenge(nonce.Draw(t, "nonce"))
 		c.ElapsedUs = rapid.Uint64Range(1, 4_000_000).Draw(t, "elapsed")
 		return c
 	case 4:
-		return filled(nonce.Draw(t, "nonce"), rapid.SampledFrom([]uint64{mib, 64 * mib, 256 * mib, 1024 * mib}).Draw(t, "bytes"))
+		return memoryChallenge(nonce.Draw(t, "nonce"), rapid.SampledFrom([]uint64{mib, 64 * mib, 256 * mib, 1024 * mib}).Draw(t, "bytes"))
 	case 5:
 		return &eventv1.RecordChallenge{
 			Kind: compute, Nonce: []byte{nonce.Draw(t, "nonce")}, Failure: eventv1.RejectionReason(rapid.Int32Range(1, 9).Draw(t, "failure")),
