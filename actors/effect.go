@@ -8,63 +8,73 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Effect is what follows from facts once they are durable. The host carries effects out, at least once: after a
-// restart they are repeated, so every receiver answers repeats.
+// An Effect is an action that an entity asks the host to perform as a consequence of its facts. The
+// host performs each effect at least once. Effects are repeated after a restart, so every receiver
+// must handle duplicates.
+//
+// On the embedded log, effects between entities run as soon as the log has accepted the facts,
+// before it has synced them. This is safe because the log is ordered: a crash can lose only a
+// suffix of it. Effects that leave the process, such as the delivery of a task, wait until the
+// facts are durable. See "Durability" in docs/architecture.md.
 type Effect interface{ effect() }
 
-// Tell sends a command to an entity. The host fills in the time.
+// Tell sends a command to an entity. The host sets the command's time.
 type Tell struct {
 	To      Address
 	Command *eventv1.Command
 }
 
-// Arm sets the entity's one deadline; an earlier one is replaced. At the deadline the entity gets the command, even if
-// it has left memory meanwhile.
+// Arm sets the entity's only timer, replacing any previous one. At the deadline the entity receives
+// the command, even if it has been evicted from memory in the meantime.
 type Arm struct {
-	AtUs      int64
-	LongestMs uint32 // how far off it can be at most: the clock may have been set since; 0: not known
+	AtUs int64
+	// LongestMs is an upper bound on the time until the deadline, in case the clock has been
+	// adjusted since AtUs was computed. It is 0 if no bound is known.
+	LongestMs uint32
 	Command   *eventv1.Command
 }
 
-// Disarm removes the entity's deadline.
+// Disarm cancels the entity's timer.
 type Disarm struct{}
 
-// Seek asks the dispatcher for a worker for each of a job's slots.
+// Seek asks the dispatcher to find a worker for each of the given slots of a job.
 type Seek struct {
 	Job      string
 	Spec     *eventv1.JobSpec
 	Policy   *eventv1.JobPolicy
 	Slots    []uint32
-	Excluded [][]byte // workers that had one of the slots before
-	Used     []Holder // replicas of the job that were already returned
-	Barred   []Holder // who must not get one: a ringer's, who computed the original
-	SinceUs  int64    // when the job was submitted: its age
+	Excluded [][]byte // workers that held one of the slots before
+	Used     []Holder // holders of the replicas that were already returned
+	Barred   []Holder // workers that must not get a slot; for a ringer, those of the original job
+	SinceUs  int64    // submission time of the job; older jobs are served first
 }
 
-// Holder is a worker, with its identity group, that holds or held a slot of a job.
+// A Holder is a worker, with its identity group, that holds or held a slot of a job.
 type Holder struct {
 	Slot   uint32
 	Worker []byte
 	Group  string
 }
 
-// Hold tells the dispatcher after a restart that a slot is in a worker's hands.
+// Hold informs the dispatcher after a restart that a worker holds a slot.
 type Hold struct {
 	Job    string
 	Holder Holder
 }
 
-// Release tells the dispatcher that a worker's slot is free again. Returned says that it was given back with a result.
+// Release informs the dispatcher that a worker no longer holds a slot. Returned is true if the
+// worker returned a result.
 type Release struct {
 	Job      string
 	Holder   Holder
 	Returned bool
 }
 
-// Forget tells the dispatcher that a job is decided: its waiting slots leave the queue.
+// Forget informs the dispatcher that a job is decided, so that it removes the job's waiting slots
+// from the queue.
 type Forget struct{ Job string }
 
-// Task is an attempt as the courier delivers it.
+// A Task describes an attempt for the courier, the component that delivers it to the worker.
 type Task struct {
 	Job                string
 	Slot               uint32
@@ -79,45 +89,51 @@ type Task struct {
 	Policy             *eventv1.JobPolicy // filled in by the host
 }
 
-// Deliver hands an attempt to the courier. Restored says that it was delivered before a restart: the courier waits for
-// the worker to resume it.
+// Deliver passes an attempt to the courier. Restored is true if the attempt was delivered before a
+// restart, in which case the courier waits for the worker to resume it.
 type Deliver struct {
 	Task     Task
 	Restored bool
 }
 
-// Recall tells a worker to drop an attempt.
+// Recall asks a worker to abort an attempt.
 type Recall struct {
 	Worker []byte
 	Token  uint64
 	Reason string
 }
 
-// Referee asks for a run of the job's chunk in the orchestrator's own sandbox; RecordReferee answers.
+// Referee requests a run of the job's chunk in the orchestrator's own sandbox. The job receives the
+// outcome in a RecordReferee command.
 type Referee struct {
-	Job        string
-	Spec       *eventv1.JobSpec
-	Candidates []Candidate // who computes a part of the chunk may refute some instead; nil: the whole chunk is to be run
-	Check      *Check      // nil: the votes did not decide
-	Again      bool        // the verdict stands and is looked at again: there is no hurry
-	Spots      []byte      // the seed that draws the parts of the only candidate that are to be computed; nil: all of it is
+	Job  string
+	Spec *eventv1.JobSpec
+	// Candidates are the competing results. The referee may be able to refute some of them by
+	// computing only a part of the chunk. If it is nil, the whole chunk must be run.
+	Candidates []Candidate
+	Check      *Check // nil if the votes did not decide
+	Again      bool   // true for a recheck of an existing verdict, which is not urgent
+	// Spots is the seed that selects the parts of the only candidate to recompute in a spot check.
+	// If it is nil, the whole result is recomputed.
+	Spots []byte
 }
 
-// Candidate is one of the values that the results of a job have.
+// A Candidate is one of the distinct results of a job.
 type Candidate struct {
 	Slots   []uint32
-	Workers [][]byte // of the slots, in their order
+	Workers [][]byte // the worker of each slot, in the order of Slots
 	Status  eventv1.ResultStatus
 	Fuel    uint64
 	Output  *eventv1.BlobRef
 }
 
-// Check is a drawn check of what the votes decided. Its price is held until the referee has answered.
+// A Check is a randomly drawn verification, by the referee, of the result that won the vote. Its
+// price is reserved in the allowance until the referee has answered.
 type Check struct {
 	Policy  *eventv1.JobPolicy
-	Price   int64           // billionths of a wrong result
-	Backing eventv1.Backing // whose account pays
-	Draw    *eventv1.Draw   // that wanted it; nil: there was none
+	Price   int64           // in billionths of a wrong result
+	Backing eventv1.Backing // selects the account that pays
+	Draw    *eventv1.Draw   // the draw that selected the check, or nil if there was none
 }
 
 // SubmitChunks submits the jobs [From, To) of a pipeline's stage.
@@ -137,23 +153,26 @@ type CancelChunks struct {
 	Reason   string
 }
 
-// GatherStage joins the outputs of a stage, cuts them anew and answers with StartStage for the next one.
+// GatherStage collects the outputs of a stage as the input of the next one, splitting them into new
+// chunks if Recut is set. The host then sends StartStage for the next stage.
 type GatherStage struct {
 	Pipeline   string
-	Stage      uint32 // to start
+	Stage      uint32 // the stage to start
 	Outputs    []*eventv1.BlobRef
-	ChunkBytes uint64 // 0: one chunk; joined and cut only when Recut
+	ChunkBytes uint64 // size of the new chunks if Recut is set; 0 means a single chunk
 	Recut      bool
 }
 
-// SettleChunk tells a job's pipeline of its end. The host coalesces them into SettleJobs.
+// SettleChunk reports a job's outcome to its pipeline. The host coalesces these effects into
+// SettleJobs commands.
 type SettleChunk struct {
 	Pipeline string
 	Stage    uint32
 	Job      *eventv1.SettledJob
 }
 
-// CountWork adds to a worker's record. The host coalesces them into RecordWork.
+// CountWork adds to a worker's reliability record. The host coalesces these effects into RecordWork
+// commands.
 type CountWork struct {
 	Worker    []byte
 	Delta     *eventv1.Tally
@@ -176,7 +195,7 @@ func (GatherStage) effect()  {}
 func (SettleChunk) effect()  {}
 func (CountWork) effect()    {}
 
-// SlotID is the id of a job's assignment.
+// SlotID returns the ID of the assignment entity for a slot of a job.
 func SlotID(job string, slot uint32) string {
 	return job + "-" + strconv.FormatUint(uint64(slot), 10)
 }
@@ -194,14 +213,14 @@ func ParseSlotID(id string) (job string, slot uint32, err error) {
 	return id[:i], uint32(n), nil
 }
 
-// JobAddress names a job.
+// JobAddress returns the address of a job.
 func JobAddress(id string) Address { return Address{JobType, id} }
 
-// SlotAddress names a job's assignment.
+// SlotAddress returns the address of the assignment entity for a slot of a job.
 func SlotAddress(job string, slot uint32) Address { return Address{AssignmentType, SlotID(job, slot)} }
 
-// PipelineAddress names a pipeline.
+// PipelineAddress returns the address of a pipeline.
 func PipelineAddress(id string) Address { return Address{PipelineType, id} }
 
-// WorkerAddress names a worker by its key.
+// WorkerAddress returns the address of the worker with the given public key.
 func WorkerAddress(key []byte) Address { return Address{WorkerType, fmt.Sprintf("%x", key)} }

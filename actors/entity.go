@@ -8,67 +8,81 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Rules is the version of the decision code that decides today. It goes into every envelope; a change to what any
-// Decide answers MUST raise it and keep the old version callable in the room's Versions, or audits of old logs become
-// undecidable.
+// Rules is the current version of the decision code. It is recorded in every event envelope. A
+// change to the result of any Decide function MUST increment it and keep the old function in
+// [EntityType.Versions]; otherwise an audit cannot replay old logs.
 //
-// Version 2 has results that miss what their job asks for in the vote, and a limit on outputs in a job's policy. Commands
-// of version 1 have neither, and are decided by the same code.
+// In version 2, results that violate their job's output constraints take part in the vote, and a
+// job's policy can limit the output. Commands of version 1 use neither feature and are decided by
+// the same code.
 //
-// Version 3 has allowances: a job whose policy promises one is drawn for a check when its votes have decided. Jobs of
-// older versions promise none.
+// Version 3 adds allowances: if a job's policy sets a budget of wrong results, a random draw after
+// the vote may select the job for a check by the referee. Jobs of older versions have no such
+// budget.
 const Rules = 3
 
-// ErrUnknownFact is what a room answers to a fact that is none of its own: a stream written by newer code.
-var ErrUnknownFact = errors.New("fact does not belong to this room")
+// ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one
+// in a stream written by newer code.
+var ErrUnknownFact = errors.New("fact is unknown to this entity type")
 
-// ErrUnknownCommand is what a room answers to a command that is none of its own.
-var ErrUnknownCommand = errors.New("command does not belong to this room")
+// ErrUnknownCommand is returned by Decide for a command that the entity type does not handle.
+var ErrUnknownCommand = errors.New("command is unknown to this entity type")
 
-// ErrUndecidable is what a room answers when the rules version of a recorded decision is no longer there.
+// ErrUndecidable is returned by Decide if this build does not have the rules version of a recorded
+// decision.
 var ErrUndecidable = errors.New("rules version is not available")
 
-// Decision is the answer to a command. Facts are appended all or none; Effects belong to decisions that write nothing
-// (an answer to a repeat, or to a command that only asks for effects), everything else follows from the facts.
+// A Decision is the result of a command. Its Facts are appended atomically. Effects is set only in
+// decisions without facts, such as the response to a duplicate command or to a command that only
+// requests effects. All other effects are derived from the facts by React.
 type Decision struct {
 	Facts   []events.Fact
 	Effects []Effect
 	Reply   any
 }
 
-// DecideFunc is a room's pure decision. An error is a refusal: nothing is written.
+// A DecideFunc is the pure decision function of an entity type. If it returns an error, the command
+// is refused and nothing is written.
 type DecideFunc[S any] func(S, *eventv1.Command) (Decision, error)
 
-// Room is one kind of entity.
+// An EntityType defines the behaviour of one kind of entity, whose state has type S.
 type EntityType[S any] struct {
-	Name     string // prefix of its streams
-	Zero     func(id string) S
-	Versions map[uint32]DecideFunc[S] // by the rules version since which it decides so; 1 is always there
+	Name string // prefix of its stream names
+	Zero func(id string) S
+	// Versions maps a rules version to the decision function that applies from that version on. It
+	// always contains version 1.
+	Versions map[uint32]DecideFunc[S]
 	Evolve   func(S, events.Fact) (S, error)
-	React    func(S, []events.Fact) []Effect // nil facts: the entity was just loaded, repeat what is open. Nil: nothing ever follows
-	Done     func(S) bool                    // no effect is open and no command is expected: the entity may leave memory. Nil: always
+	// React returns the effects of the facts. It is called with nil facts when the entity has just
+	// been loaded, and must then repeat all pending effects. React is nil if the entity type has no
+	// effects.
+	React func(S, []events.Fact) []Effect
+	// Done reports whether the entity has no pending effects and expects no command, so that it may
+	// be evicted from memory. If Done is nil, the entity may always be evicted.
+	Done func(S) bool
 }
 
-// Entity is one instance of a room, without its type.
+// An Entity is an instance of an [EntityType], with the type of its state erased.
 type Entity interface {
 	// Decide MUST NOT change the entity.
 	Decide(rules uint32, cmd *eventv1.Command) (Decision, error)
 	Evolve(f events.Fact) error
 	React(facts []events.Fact) []Effect
 	Done() bool
-	// State is the room's State, for readers that know the room.
+	// State returns the entity's state, for callers that know its type.
 	State() any
-	// Look is a pointer to it, which is read at once, never kept and never written.
+	// Look returns a pointer to the state, which avoids a copy. The caller must read it
+	// immediately, and must neither retain nor modify it.
 	Look() any
 }
 
-// Kind is a room without its type.
+// A Kind is an [EntityType] with the type of its state erased.
 type Kind interface {
 	Prefix() string
 	Open(id string) Entity
 }
 
-// Prefix is the room's name.
+// Prefix returns the entity type's name, which is the prefix of its stream names.
 func (r *EntityType[S]) Prefix() string { return r.Name }
 
 // Open returns a new entity in its zero state.
@@ -81,7 +95,7 @@ type entity[S any] struct {
 
 func (e *entity[S]) Decide(rules uint32, cmd *eventv1.Command) (Decision, error) {
 	decide, ok := e.entityType.Versions[rules]
-	for v := rules; !ok && v > 1 && rules <= Rules; { // nothing changed in this room since
+	for v := rules; !ok && v > 1 && rules <= Rules; { // Fall back to the latest version in which this type changed.
 		v--
 		decide, ok = e.entityType.Versions[v]
 	}
@@ -111,16 +125,16 @@ func (e *entity[S]) Done() bool { return e.entityType.Done == nil || e.entityTyp
 func (e *entity[S]) State() any { return e.state }
 func (e *entity[S]) Look() any  { return &e.state }
 
-// Address names an entity.
+// An Address identifies an entity. Room is the name of its entity type.
 type Address struct {
 	Room string
 	ID   string
 }
 
-// Stream is the entity's stream in the log.
+// Stream returns the name of the entity's stream in the log.
 func (a Address) Stream() string { return a.Room + "-" + a.ID }
 
-// The rooms' names.
+// These are the names of the entity types.
 const (
 	JobType        = "job"
 	AssignmentType = "assignment"

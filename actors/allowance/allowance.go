@@ -1,16 +1,21 @@
-// Package allowance bounds how many wrong results are accepted, whoever lies and however many do.
+// Package allowance bounds the number of wrong results that are accepted, regardless of which
+// workers are dishonest and how many they are.
 //
-// An account holds the wrong results that may still be accepted. It earns a little with every verdict. When the votes
-// of a job have decided, a draw that nobody could foresee sends the job to the referee with probability
+// An account holds a budget: the number of wrong results that may still be accepted. Every verdict
+// adds a small amount to it. When the votes have decided a job, an unpredictable random draw sends
+// the job to the referee with probability
 //
 //	caution * value / (caution * value + balance)
 //
-// and a lie that is found costs balance / caution. So a lie gains on average what it costs, for every strategy: of any
-// n jobs in a row at most cap + rate*n wrong results are expected to be accepted.
+// and a wrong result that the referee detects costs the account balance / caution. The expected
+// cost of a wrong result to the account therefore equals its expected gain for the attacker, under
+// every strategy. Among any n consecutive jobs, the expected number of accepted wrong results is at
+// most cap + rate*n.
 //
-// The bound rests on a secret draw, on a referee that is right, and on every drawn check being run. It is a mean, not a
-// maximum, and it counts the results of real jobs: who submits jobs of his own refills his own account only, because
-// each tenant has one.
+// The bound assumes that the draw is secret, that the referee is correct, and that every drawn
+// check is run. It limits the mean, not the maximum. Each tenant has its own accounts, so an
+// attacker who submits jobs refills only the attacker's own budget, not that of other tenants'
+// jobs.
 package allowance
 
 import (
@@ -20,15 +25,16 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Wrong is one wrong result of a job of value 1, in the units of an account.
+// Wrong is the amount, in account units, of one wrong result of a job with value 1.
 const Wrong = 1_000_000_000
 
 const perMillion = 1_000_000
 
-// KnownAt is how many checks in a row make a worker known.
+// KnownAt is the number of consecutive checks that a worker must pass to count as known.
 const KnownAt = 10
 
-// Bounds and defaults of what a policy may say. They keep every sum below 2^63.
+// These are the limits and defaults of the allowance settings in a policy. The limits keep every
+// sum below 2^63.
 const (
 	MaxValue       = 1000
 	MaxCaution     = 16
@@ -40,23 +46,28 @@ const (
 	DefaultLookBack = 20
 )
 
-// Account is one allowance.
+// An Account is one budget of wrong results. Its amounts are in billionths of a wrong result; see
+// [Wrong].
 type Account struct {
-	Balance int64 // of wrong results; below zero when several lies were found at once
+	Balance int64 // negative if several wrong results were detected at once
 	Cap     int64
-	Rate    int64 // earned with a verdict of value 1
+	Rate    int64 // amount earned by a verdict of value 1
 }
 
-// Earn credits a verdict, or returns the price of a check that confirmed one.
+// Earn adds amount to the balance, up to the cap. It is used to credit a verdict, and to refund the
+// price of a check that confirmed one.
 func (a *Account) Earn(amount int64) { a.Balance = min(a.Cap, a.Balance+amount) }
 
-// Pay takes the price of a check before it runs, so that checks which overlap cannot spend the same allowance.
+// Pay deducts the price of a check. It is called before the check runs, so that concurrent checks
+// cannot spend the same budget.
 func (a *Account) Pay(price int64) { a.Balance -= price }
 
-// Accounts are those of one promise, by who stands behind a verdict: who spends one leaves the others full.
+// Accounts holds the three accounts of one budget, indexed by [eventv1.Backing]: for verdicts of
+// unknown workers who agree, for verdicts that a known worker supports, and for disputed verdicts.
+// An attack that drains one account does not affect the others.
 type Accounts [3]Account
 
-// Of is the account that answers for a verdict.
+// Of returns the account for verdicts with the given backing.
 func (a *Accounts) Of(b eventv1.Backing) *Account {
 	if b < 0 || int(b) >= len(a) {
 		b = 0
@@ -64,18 +75,20 @@ func (a *Accounts) Of(b eventv1.Backing) *Account {
 	return &a[b]
 }
 
-// Promise makes full accounts that keep a promise: of any span jobs, or more, at most maxWrong in a million are expected
-// to be wrong. Two fifths of that may come at once, the rest is earned verdict by verdict. part of whole says how much
-// of the promise is this process's.
+// Promise returns full accounts that enforce this bound: in any run of at least the policy's span
+// of jobs, the expected share of wrong results is at most maxWrong per million. Two fifths of that
+// budget are available at once, and the rest is earned verdict by verdict. This process's share of
+// the capacity is part/whole.
 func Promise(maxWrong uint32, p *eventv1.AllowancePolicy, part, whole int) Accounts {
 	span := p.GetSpan()
 	if span == 0 {
 		span = DefaultSpan
 	}
-	const upfront, earned = 400, 600 // thousandths of a promise; Wrong / perMillion = 1000
+	const upfront, earned = 400, 600 // in thousandths of the budget; Wrong / perMillion = 1000
 	total := int64(min(uint64(maxWrong), perMillion) * min(span, MaxSpan) * upfront)
-	// Disputes are few, and strangers are to become known soon: an account of nine wrong results has one verdict in ten
-	// checked at least.
+	// The accounts for unknown workers and for disputes are small, because disputes are rare and
+	// unknown workers should become known soon. With a cap of nine wrong results times the caution,
+	// at least one verdict in ten is checked.
 	smallCap := min(total/100*15, 9*Wrong*int64(Caution(p)))
 	var a Accounts
 	for i, capacity := range [...]int64{smallCap, total - 2*smallCap, smallCap} {
@@ -85,7 +98,8 @@ func Promise(maxWrong uint32, p *eventv1.AllowancePolicy, part, whole int) Accou
 	return a
 }
 
-// LookBack is how many verdicts of a caught worker are checked again: the policy's number, or the default.
+// LookBack returns the number of earlier verdicts that are checked again when a worker is caught
+// with a wrong result. It is the policy's setting or the default.
 func LookBack(p *eventv1.AllowancePolicy) int {
 	if n := p.GetLookBack(); n != 0 {
 		return int(min(n, MaxLookBack))
@@ -93,7 +107,7 @@ func LookBack(p *eventv1.AllowancePolicy) int {
 	return DefaultLookBack
 }
 
-// Caution is the policy's, or the default.
+// Caution returns the policy's caution factor or the default.
 func Caution(p *eventv1.AllowancePolicy) uint32 {
 	if c := p.GetCaution(); c != 0 {
 		return min(c, MaxCaution)
@@ -101,11 +115,12 @@ func Caution(p *eventv1.AllowancePolicy) uint32 {
 	return DefaultCaution
 }
 
-// Value is what a wrong result of a job counts for.
+// Value returns the weight of a wrong result of the job in the budget, from 1 to [MaxValue].
 func Value(p *eventv1.JobPolicy) int64 { return int64(min(max(p.GetValue(), 1), MaxValue)) }
 
-// Check reports whether the referee runs the job before its verdict counts, what the account pays if the verdict is
-// wrong, and how many in a million verdicts like this one are checked. Without a draw every verdict is.
+// Check reports whether the referee must run the job before its verdict takes effect. It also
+// returns the price that the account pays if the verdict is wrong, and the probability of a check
+// for such a verdict, per million. If d is nil, every verdict is checked.
 func Check(d *eventv1.Draw, value int64) (check bool, price int64, checkedPerMillion uint32) {
 	balance := uint64(max(d.GetBalance(), 0))
 	if d == nil || balance == 0 {
@@ -122,7 +137,8 @@ func Check(d *eventv1.Draw, value int64) (check bool, price int64, checkedPerMil
 	return true, int64((balance + caution - 1) / caution), max(uint32(share), 1)
 }
 
-// Often says for people how many in a million it is: "one in 20", "98 in 100".
+// Often formats a rate per million for display, as in "one in 20" or "98 in 100". Jobs record this
+// text in facts, so it must not change.
 func Often(rate uint32) string {
 	if rate > perMillion/2 {
 		return fmt.Sprintf("%d in 100", (uint64(rate)+5000)/10_000)

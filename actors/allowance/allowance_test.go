@@ -8,7 +8,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// liars all lie, whenever wants says so. They know everything but the draw.
+// simulateDishonestWorkers runs jobs for which all workers return the same wrong result whenever
+// shouldLie returns true. The workers know everything except the draw.
 func simulateDishonestWorkers(seed uint64, jobs int, maxWrong uint32, p *eventv1.AllowancePolicy, shouldLie func(job int, a *Account) bool) (wrong, checks int) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	a := Promise(maxWrong, p, 1, 1)[1]
@@ -30,7 +31,8 @@ func simulateDishonestWorkers(seed uint64, jobs int, maxWrong uint32, p *eventv1
 	return wrong, checks
 }
 
-// TestThePromiseHolds when every worker lies, always or only when it pays best.
+// TestWrongResultsStayWithinBudget checks the bound when every worker is dishonest, either always
+// or only when that is most profitable.
 func TestWrongResultsStayWithinBudget(t *testing.T) {
 	const jobs, seeds, maxWrong = 100_000, 10, 1000
 	p := &eventv1.AllowancePolicy{Span: jobs}
@@ -45,22 +47,23 @@ func TestWrongResultsStayWithinBudget(t *testing.T) {
 			wrong, _ := simulateDishonestWorkers(seed, jobs, maxWrong, p, wants)
 			sum += wrong
 		}
-		if mean := sum / seeds; mean > jobs*maxWrong/1_000_000*115/100 || mean == 0 { // a tenth and a half: three deviations
-			t.Errorf("%s: %d wrong results of %d, promised are %d", name, mean, jobs, jobs*maxWrong/1_000_000)
+		// 15% is three standard deviations
+		if mean := sum / seeds; mean > jobs*maxWrong/1_000_000*115/100 || mean == 0 {
+			t.Errorf("%s: %d of %d results are wrong, want at least 1 and at most about %d", name, mean, jobs, jobs*maxWrong/1_000_000)
 		}
 	}
 	if _, checks := simulateDishonestWorkers(1, 1_000_000, maxWrong, nil, func(int, *Account) bool { return false }); checks > 8_000 {
-		t.Errorf("of a million honest verdicts %d are checked", checks)
+		t.Errorf("%d of a million honest verdicts were checked, want at most 8000", checks)
 	}
 }
 
 func TestCheck(t *testing.T) {
 	full := Promise(1000, nil, 1, 1)
 	if full[0].Balance != 18*Wrong || full[1].Balance != 364*Wrong || full[2] != full[0] {
-		t.Errorf("a thousandth of a million jobs: %+v", full)
+		t.Errorf("accounts for 1000 wrong results per million = %+v", full)
 	}
 	if half := Promise(1000, nil, 128, 256); half[1].Cap != full[1].Cap/2 || half[1].Rate != full[1].Rate {
-		t.Errorf("half of the shards: %+v", half)
+		t.Errorf("accounts for half of the shards = %+v", half)
 	}
 	for name, c := range map[string]struct {
 		draw  *eventv1.Draw
@@ -93,9 +96,9 @@ func TestDrawsDifferByKeyAndRound(t *testing.T) {
 				k := KeyOf([]byte(secret), node, opening)
 				for round := range uint32(2) {
 					label := fmt.Sprint(secret, node, opening, round)
-					n := fmt.Sprint(k.Number("job", round)) // both of them
+					n := fmt.Sprint(k.Number("job", round)) // prints both numbers
 					if seen[n] != "" {
-						t.Errorf("%s draws like %s", label, seen[n])
+						t.Errorf("%s has the same draw as %s", label, seen[n])
 					}
 					seen[n] = label
 				}

@@ -6,37 +6,39 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Name is whose accounts they are: those of a tenant's jobs with the same promise.
+// A Name identifies a set of [Accounts]. All jobs of a tenant that have the same limit on wrong
+// results share one set.
 type Name struct {
 	Tenant   string
-	MaxWrong uint32 // in a million
+	MaxWrong uint32 // per million
 }
 
-// NameOf finds the accounts that answer for a job.
+// NameOf returns the name of the accounts that a job uses.
 func NameOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) Name {
 	return Name{spec.GetTenant(), p.GetMaxWrongPerMillion()}
 }
 
-// nameOf finds the accounts that were remembered.
+// nameOfRecord returns the name of the accounts that x records.
 func nameOfRecord(x *eventv1.Allowance) Name {
 	return Name{x.GetTenant(), x.GetMaxWrongPerMillion()}
 }
 
-// Book keeps the accounts of one process, with the prices of the checks that are under way. It belongs to whoever holds
-// its lock, and has no clock and no log: Changed says what is worth remembering.
+// A Book is the in-memory table of one process's accounts, together with the prices reserved for
+// pending checks. It is not safe for concurrent use. It uses neither a clock nor the log:
+// [Book.Changed] returns the balances that the caller should persist.
 type Book struct {
-	newAccounts func(Name) Accounts    // of accounts that nobody has used
-	entries     map[Name]*bookEntry    // those that are not there are full
-	held        map[string]reservation // by job
+	newAccounts func(Name) Accounts    // returns the initial, full accounts for a name
+	entries     map[Name]*bookEntry    // accounts without an entry are full
+	held        map[string]reservation // by job ID
 }
 
 type bookEntry struct {
 	Accounts
-	held     balances // prices of checks under way
-	recorded balances // what is remembered; below zero: nobody knows
+	held     balances // prices reserved for pending checks
+	recorded balances // balances last persisted; set to -1 if they are unknown
 }
 
-// balances are one figure for each account.
+// balances holds one amount for each of the three accounts.
 type balances [3]int64
 
 type reservation struct {
@@ -45,12 +47,14 @@ type reservation struct {
 	backing eventv1.Backing
 }
 
-// NewBook makes an empty book: every account is full.
+// NewBook returns a Book in which every account is full. The function full returns the initial
+// accounts for a name.
 func NewBook(full func(Name) Accounts) *Book {
 	return &Book{newAccounts: full, entries: map[Name]*bookEntry{}, held: map[string]reservation{}}
 }
 
-// page finds an account or opens it; nil when there are too many.
+// entry returns the entry for a name, creating it if necessary. It returns nil if the table already
+// has MaxAccounts entries and none can be dropped.
 func (b *Book) entry(name Name) *bookEntry {
 	p := b.entries[name]
 	if p != nil {
@@ -65,7 +69,7 @@ func (b *Book) entry(name Name) *bookEntry {
 	return p
 }
 
-// dropFull forgets the accounts that are as if new, and reports whether there were any.
+// dropFull deletes the entries that are equivalent to new ones, and reports whether there were any.
 func (b *Book) dropFull() (found bool) {
 	for name, p := range b.entries {
 		if p.held == (balances{}) && p.isFull() && p.recorded == p.settledBalances() {
@@ -84,7 +88,8 @@ func (p *bookEntry) isFull() bool {
 	return p.settledBalances() == full
 }
 
-// worth is what the accounts hold if all checks under way confirm the votes.
+// settledBalances returns the balances that the accounts will have if all pending checks confirm
+// the votes.
 func (p *bookEntry) settledBalances() (b balances) {
 	for i := range p.Accounts {
 		b[i] = min(p.Accounts[i].Balance+p.held[i], p.Accounts[i].Cap)
@@ -92,7 +97,8 @@ func (p *bookEntry) settledBalances() (b balances) {
 	return b
 }
 
-// Balance is what may still be wrong. Where there are too many accounts it is nothing, and every verdict is checked.
+// Balance returns the remaining budget of an account. It returns 0 if the table has no capacity for
+// the account, so that every verdict is checked.
 func (b *Book) Balance(name Name, backing eventv1.Backing) int64 {
 	if p := b.entry(name); p != nil {
 		return p.Of(backing).Balance
@@ -100,15 +106,17 @@ func (b *Book) Balance(name Name, backing eventv1.Backing) int64 {
 	return 0
 }
 
-// Trusts reports whether the results of known workers may stand alone: their account is large, and no lie was found
-// lately.
+// Trusts reports whether a known worker's result may be accepted without a second replica. This
+// requires that the account for known workers is large and nearly full, which means that no wrong
+// result was detected recently.
 func (b *Book) Trusts(name Name) bool {
 	const k = eventv1.Backing_BACKING_KNOWN
 	p := b.entry(name)
 	return p != nil && p.Accounts[k].Cap >= 100*Wrong && p.settledBalances()[k] >= p.Accounts[k].Cap/10*9
 }
 
-// Hold takes the price of a check that is about to run. A job asks again after a restart, and is held once.
+// Hold reserves the price of a check that is about to run. It does nothing if the job already has a
+// reservation, because a job repeats its request after a restart.
 func (b *Book) Hold(job string, name Name, price int64, backing eventv1.Backing) {
 	if _, ok := b.held[job]; ok {
 		return
@@ -120,12 +128,16 @@ func (b *Book) Hold(job string, name Name, price int64, backing eventv1.Backing)
 	}
 }
 
-// Turn looks at a check whose turn has come: it tells what the account holds now, and whether the draw still wants the check
-// with that. If so its price is held anew. Checks that wait hold their prices, and so make more checks: most of them are
-// spared here, and one long run of the referee does not have every later verdict checked.
+// Turn re-evaluates a check that has reached the head of the referee's queue. It returns the
+// account's current balance, and reports whether the draw still selects the check at that balance.
+// If so, it reserves the price again.
 //
-// The promise holds as if the votes had come only now: whatever the balance, a lie is accepted as often as its price
-// pays for.
+// Queued checks reserve their prices, which lowers the balance and causes more checks to be drawn.
+// Turn cancels most of those, so that one long run of the referee does not cause every later
+// verdict to be checked.
+//
+// The bound holds as if the votes had only just arrived: at any balance, the price of a detected
+// wrong result pays for the probability that one is accepted.
 func (b *Book) Turn(job string, d *eventv1.Draw, value int64) (balance int64, wanted bool) {
 	h, held := b.held[job]
 	if !held {
@@ -141,7 +153,8 @@ func (b *Book) Turn(job string, d *eventv1.Draw, value int64) (balance int64, wa
 	return balance, wanted
 }
 
-// Release ends a job's check: its price goes back unless a lie was found.
+// Release ends the reservation for a job's check. If refund is true, the price returns to the
+// account; callers pass false if the check found a wrong result.
 func (b *Book) Release(job string, refund bool) {
 	h, ok := b.held[job]
 	if !ok {
@@ -155,7 +168,7 @@ func (b *Book) Release(job string, refund bool) {
 	}
 }
 
-// Earn credits a verdict.
+// Earn credits a verdict of the given value to its account.
 func (b *Book) Earn(name Name, value int64, backing eventv1.Backing) {
 	if p := b.entry(name); p != nil {
 		a := p.Of(backing)
@@ -163,7 +176,8 @@ func (b *Book) Earn(name Name, value int64, backing eventv1.Backing) {
 	}
 }
 
-// Held lists the jobs whose checks are under way and that pass.
+// Held returns the sorted IDs of the jobs that have a pending check and for which match returns
+// true.
 func (b *Book) Held(match func(job string) bool) []string {
 	var jobs []string
 	for id := range b.held {
@@ -175,7 +189,8 @@ func (b *Book) Held(match func(job string) bool) []string {
 	return jobs
 }
 
-// Refit gives the accounts the size that they have now. Full ones stay full.
+// Refit resizes all accounts to the cap and rate that full returns. Accounts that were full remain
+// full.
 func (b *Book) Refit(full func(Name) Accounts) {
 	for name, p := range b.entries {
 		now := full(name)
@@ -193,7 +208,7 @@ func resize(account, target *Account, held int64) {
 	account.Balance = min(account.Balance, account.Cap)
 }
 
-// Restore takes in what was remembered. Checks may be under way already.
+// Restore loads persisted balances. Checks may already be pending; their prices remain reserved.
 func (b *Book) Restore(accounts []*eventv1.Allowance) {
 	for _, x := range accounts {
 		p := b.entry(nameOfRecord(x))
@@ -207,8 +222,10 @@ func (b *Book) Restore(accounts []*eventv1.Allowance) {
 	}
 }
 
-// Changed are the accounts that have shrunk since they were remembered, and those that have grown by a sixteenth; all
-// that differ at the end. They count as remembered from here on, unless Forgotten says otherwise.
+// Changed returns the accounts that should be persisted: those that, since they were last
+// persisted, have shrunk, have become full, or have grown by more than a sixteenth of their cap. If
+// final is true, it returns all accounts that differ. The returned accounts count as persisted
+// unless the caller passes them to [Book.Forgotten].
 func (b *Book) Changed(final bool) []*eventv1.Allowance {
 	var changed []*eventv1.Allowance
 	for name, p := range b.entries {
@@ -236,7 +253,8 @@ func (p *bookEntry) needsRecording(now balances) bool {
 	return false
 }
 
-// Forgotten says that accounts were not written down after all.
+// Forgotten records that accounts returned by [Book.Changed] could not be persisted, so that they
+// are returned again.
 func (b *Book) Forgotten(accounts []*eventv1.Allowance) {
 	for _, x := range accounts {
 		if p := b.entries[nameOfRecord(x)]; p != nil {

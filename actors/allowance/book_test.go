@@ -11,7 +11,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestABookThatIsReadAgain holds no more than the one that was lost, whatever was under way, and all of it after an end.
+// TestRestoredBookNeverExceedsOriginal checks that a Book restored from persisted balances has no
+// more budget than the original, whichever checks were pending. After a final flush it has exactly
+// the same budget.
 func TestRestoredBookNeverExceedsOriginal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		full := func(of Name) Accounts { return Promise(of.MaxWrong, &eventv1.AllowancePolicy{Span: 1000}, 1, 1) }
@@ -55,7 +57,7 @@ func TestRestoredBookNeverExceedsOriginal(t *testing.T) {
 		for _, of := range names {
 			was, now := b.entry(of).settledBalances(), again.entry(of).settledBalances()
 			if now[0] > was[0] || now[1] > was[1] || now[2] > was[2] || end && now != was {
-				t.Fatalf("%v held %v, read again %v", of, was, now)
+				t.Fatalf("%v: balances were %v, but %v after restoring", of, was, now)
 			}
 		}
 	})
@@ -67,10 +69,10 @@ func TestTooManyAccounts(t *testing.T) {
 		b.Hold(fmt.Sprint(i), Name{Tenant: fmt.Sprint(i), MaxWrong: 5}, 1, 0)
 	}
 	if got := b.Balance(Name{Tenant: "one more", MaxWrong: 5}, 0); got != 0 {
-		t.Errorf("one more account holds %d", got)
+		t.Errorf("balance of an account beyond the limit = %d, want 0", got)
 	}
 	b.Release("7", true)
 	if got := b.Balance(Name{Tenant: "one more", MaxWrong: 5}, 0); got == 0 {
-		t.Error("a full account makes no room")
+		t.Error("a full account was not dropped to free capacity")
 	}
 }

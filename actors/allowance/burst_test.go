@@ -8,7 +8,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// atOnce decides as many jobs before the referee turns to the first of them. It returns how many were accepted unchecked.
+// decideBurst decides the given number of jobs before the referee starts to check the first one. It
+// returns the number of verdicts that were accepted unchecked.
 func decideBurst(draws *rand.Rand, b *Book, jobs int, lies bool) (accepted int) {
 	type check struct {
 		job  string
@@ -37,8 +38,8 @@ func decideBurst(draws *rand.Rand, b *Book, jobs int, lies bool) (accepted int) 
 	return accepted
 }
 
-// TestManyAtOnce: a promise holds for lies that come together, and honest results that do are checked as seldom as
-// others.
+// TestBudgetHoldsForBurstOfVerdicts checks that the bound holds for wrong results that arrive
+// together, and that a burst of honest results causes no extra checks.
 func TestBudgetHoldsForBurstOfVerdicts(t *testing.T) {
 	const jobs, rounds = 2000, 200
 	draws := rand.New(rand.NewPCG(1, 2))
@@ -50,9 +51,9 @@ func TestBudgetHoldsForBurstOfVerdicts(t *testing.T) {
 		unchecked += decideBurst(draws, NewBook(full), jobs, false)
 	}
 	if mean := wrong / rounds; mean > allowed*21/20 || mean < allowed/2 {
-		t.Errorf("%d lies of %d were accepted, %d are allowed", mean, jobs, allowed)
+		t.Errorf("%d of %d wrong results were accepted; the budget is %d", mean, jobs, allowed)
 	}
 	if mean := unchecked / rounds; mean < jobs*98/100 {
-		t.Errorf("%d of %d honest results were spared a check", mean, jobs)
+		t.Errorf("%d of %d honest results were accepted unchecked, want at least 98%%", mean, jobs)
 	}
 }

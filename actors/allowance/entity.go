@@ -14,25 +14,26 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals.
+// These errors are the refusals of the allowance entity.
 var (
-	ErrWrongKey = errors.New("the key is not the one that the last draws were opened with")
+	ErrWrongKey = errors.New("the revealed key does not match the commitment of the previous draws")
 	ErrInvalid  = errors.New("allowance is malformed")
 )
 
-// MaxAccounts bounds the accounts that a node has beside the full ones.
+// MaxAccounts is the maximum number of account sets per node, not counting those that are full.
 const MaxAccounts = 4096
 
 const maxTenant = 64
 
-// State is what a node's draws and accounts were when they were last recorded.
+// State holds a node's draw key commitment and its account balances, as last recorded. Openings is
+// the number of keys that the node has committed to.
 type State struct {
 	Openings   uint32
-	Commitment []byte // of the key in use
+	Commitment []byte // SHA-256 of the key in use
 	Accounts   []*eventv1.Allowance
 }
 
-// Room is the room of allowances, one for each node.
+// EntityType defines the allowance entity. There is one for each node.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.AllowanceType,
 	Zero:     func(string) State { return State{} },
@@ -40,8 +41,9 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide answers a command under rules version 1. Opening with the key that is in use already writes nothing. A last key
-// that is lost may be left out: then nobody can make those draws again.
+// Decide handles a command under rules version 1. OpenDraws with the commitment that is already in
+// use writes nothing. If the previous key was lost, OpenDraws may omit it; the draws made with that
+// key then cannot be audited.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_OpenDraws:
@@ -71,7 +73,7 @@ func (s State) recordAccounts(accounts []*eventv1.Allowance) (actors.Decision, e
 			return actors.Decision{}, fmt.Errorf("%w: %d balances", ErrInvalid, n)
 		}
 		if len(a.GetTenant()) > maxTenant || !utf8.ValidString(a.GetTenant()) || a.GetMaxWrongPerMillion() == 0 {
-			return actors.Decision{}, fmt.Errorf("%w: want a tenant of at most %d bytes, and what was promised", ErrInvalid, maxTenant)
+			return actors.Decision{}, fmt.Errorf("%w: want a tenant of at most %d bytes of UTF-8 and a nonzero max_wrong_per_million", ErrInvalid, maxTenant)
 		}
 	}
 	if len(accounts) == 0 {
@@ -83,7 +85,7 @@ func (s State) recordAccounts(accounts []*eventv1.Allowance) (actors.Decision, e
 	return actors.Decision{Facts: []events.Fact{&eventv1.AllowanceNoted{Accounts: accounts}}}, nil
 }
 
-// Evolve folds a fact into the state. It refuses facts of other rooms.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.DrawsOpened:
@@ -96,7 +98,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// with is the state after accounts changed; full ones are forgotten.
+// withAccounts returns the state with the changed accounts merged in. Accounts that are full are
+// removed.
 func (s State) withAccounts(changed []*eventv1.Allowance) State {
 	accounts := slices.Clone(s.Accounts)
 	for _, a := range changed {

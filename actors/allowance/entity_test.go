@@ -31,7 +31,7 @@ func TestOpenDrawsRevealsPreviousKey(t *testing.T) {
 		When(open(1, false)).Nothing().
 		When(open(3, true)).Refuses(allowance.ErrWrongKey).
 		When(open(2, true)).Then(opened(open(2, true))).
-		When(open(4, false)).Then(opened(open(4, false))). // the key is lost
+		When(open(4, false)).Then(opened(open(4, false))). // The previous key was lost.
 		When(&eventv1.TakeShard{}).Refuses(actors.ErrUnknownCommand).
 		IsDone(true)
 }
@@ -55,6 +55,6 @@ func TestFullAccountsAreForgotten(t *testing.T) {
 		When(note(a("b", 9, false), a("a", 0, true), a("c", 0, true))).Then(noted(a("b", 9, false), a("a", 0, true), a("c", 0, true)))
 	left := s.State().(allowance.State).Accounts
 	if len(left) != 1 || left[0].Tenant != "b" || left[0].Balances[0] != 9 {
-		t.Errorf("left are %v", left)
+		t.Errorf("remaining accounts = %v, want only that of tenant b", left)
 	}
 }

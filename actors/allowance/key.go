@@ -6,11 +6,13 @@ import (
 	"encoding/binary"
 )
 
-// Key makes the draws of one opening. Its hash is recorded before the first draw and the key itself after the last, so
-// that an auditor can make all of them again.
+// A Key generates the random draws of one opening, which is the period during which a node uses
+// that key. The key's hash is recorded before the first draw and the key itself after the last, so
+// that an auditor can reproduce every draw.
 type Key [sha256.Size]byte
 
-// KeyOf derives the key of a node's opening, from 1, so that nothing but the secret has to be kept.
+// KeyOf derives the key of a node's opening, numbered from 1, from a secret. The secret is thus the
+// only value that must be stored.
 func KeyOf(secret []byte, node string, opening uint32) Key {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("draws\x00"))
@@ -19,11 +21,12 @@ func KeyOf(secret []byte, node string, opening uint32) Key {
 	return Key(mac.Sum(nil))
 }
 
-// Commitment is what is recorded before the key is used.
+// Commitment returns the hash of the key, which is recorded before the key is used.
 func (k Key) Commitment() [sha256.Size]byte { return sha256.Sum256(k[:]) }
 
-// Number is the draw of a job's round: the first eight bytes of HMAC-SHA256 over the round (four bytes) and the job's
-// id, numbers big endian. The next eight draw second opinions.
+// Number returns the random numbers for a round of a job. They come from HMAC-SHA256 over the round
+// (four bytes) and the job's ID, with all integers big-endian. The first eight bytes decide whether
+// the referee checks the verdict, and the next eight whether a second opinion is requested.
 func (k Key) Number(job string, round uint32) (check, opinion uint64) {
 	mac := hmac.New(sha256.New, k[:])
 	var buf [64]byte
@@ -32,9 +35,10 @@ func (k Key) Number(job string, round uint32) (check, opinion uint64) {
 	return binary.BigEndian.Uint64(sum), binary.BigEndian.Uint64(sum[8:])
 }
 
-// Seed places a slot: the first 16 bytes of HMAC-SHA256 over "seed", the log head (eight bytes), the slot and how often
-// it was placed before (four bytes each), and the job's id. Without the key nobody can tell who will get the other
-// replica.
+// Seed returns the seed for the placement of a slot. It is the first 16 bytes of HMAC-SHA256 over
+// "seed", the log head (eight bytes), the slot number and the number of its earlier placements
+// (four bytes each), and the job's ID. Without the key, it is impossible to predict which worker
+// gets the other replica.
 func (k Key) Seed(head uint64, job string, slot, placed uint32) [16]byte {
 	mac := hmac.New(sha256.New, k[:])
 	var buf [64]byte

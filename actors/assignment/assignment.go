@@ -1,8 +1,10 @@
-// Package assignment decides the life of one replica slot: it is handed to one worker at a time, each hand-over is an
-// attempt with a fencing token, and only the holder of the current token is heard.
+// Package assignment implements the state machine of one replica slot. A slot is assigned to one
+// worker at a time. Each assignment is an attempt with its own fencing token, and only commands
+// with the current token are accepted.
 //
-// It does not choose workers (the dispatcher does) and does not judge results (the door measures them, the job compares
-// them). What comes late, twice or with another token is refused and leaves no trace in the log.
+// The package does not choose workers, which the dispatcher does. Nor does it evaluate results: the
+// gateway validates them and the job compares them. A command that is late, is a duplicate or has
+// the wrong token is refused and leaves no trace in the log.
 package assignment
 
 import (
@@ -12,37 +14,39 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals.
+// These errors are the refusals of the assignment entity.
 var (
-	ErrInvalid    = errors.New("command to a slot is malformed")
+	ErrInvalid    = errors.New("malformed slot command")
 	ErrNotWaiting = errors.New("slot is not waiting for a worker")
-	ErrStaleToken = errors.New("token is not the slot's current one")
-	ErrStaleTimer = errors.New("deadline belongs to an attempt that is over")
-	ErrDuplicate  = errors.New("result was returned already")
+	ErrStaleToken = errors.New("token does not belong to the slot's current attempt")
+	ErrStaleTimer = errors.New("deadline belongs to an attempt that has ended")
+	ErrDuplicate  = errors.New("result was already returned")
 	ErrClosed     = errors.New("slot is closed")
-	ErrInFlight   = errors.New("slot is in the hands of a worker")
+	ErrInFlight   = errors.New("slot is held by a worker")
 )
 
-// Bounds. Lengths are bytes.
+// These are the limits of a slot. Lengths are in bytes.
 const (
-	MaxCandidates   = 64
-	CandidateSize   = 8
-	SeedSize        = 16
-	MaxGroup        = 128
-	MaxDetail       = 1024
-	MaxProofSeed    = 64
-	MaxExcluded     = 32 // workers that a slot remembers
-	MaxFreeAttempts = 64 // attempts that may be lost without counting; later ones count whatever their reason
+	MaxCandidates = 64
+	CandidateSize = 8
+	SeedSize      = 16
+	MaxGroup      = 128
+	MaxDetail     = 1024
+	MaxProofSeed  = 64
+	MaxExcluded   = 32 // workers that a slot remembers as excluded
+	// MaxFreeAttempts is the number of lost attempts that may be exempt from the attempt limit.
+	// Later ones count whatever their reason.
+	MaxFreeAttempts = 64
 )
 
-// Phase is where a slot stands.
+// A Phase is a stage in the life cycle of a slot.
 type Phase uint8
 
-// The phases. Returned, DeadLettered and Cancelled are final.
+// These are the phases of a slot. Returned, DeadLettered and Cancelled are final.
 const (
 	Waiting Phase = iota
 	Dispatched
-	Running // acknowledged
+	Running // acknowledged by the worker
 	Returned
 	DeadLettered
 	Cancelled
@@ -50,7 +54,7 @@ const (
 
 var phases = [...]string{"waiting", "dispatched", "running", "returned", "dead-lettered", "cancelled"}
 
-// String names the phase.
+// String returns the name of the phase.
 func (p Phase) String() string {
 	if int(p) < len(phases) {
 		return phases[p]
@@ -58,38 +62,42 @@ func (p Phase) String() string {
 	return "unknown"
 }
 
-// State is a slot as its facts tell it. Messages and slices in it belong to the log: they are read, never written.
+// State is the state of a slot, derived from its facts. Its messages and slices are shared with the
+// log and must not be modified.
 type State struct {
 	Job   string
 	Slot  uint32
 	Phase Phase
 
-	// The current attempt or, while the slot waits or is closed, the last one.
-	Attempt             uint32 // from 1; 0: never dispatched
+	// These fields describe the current attempt, or the last one if the slot is waiting or closed.
+	Attempt             uint32 // numbered from 1; 0 if never dispatched
 	Worker              []byte // ed25519 public key
 	Group               string // identity group
 	Token               uint64 // fencing token
 	AckDeadlineUs       int64
-	ExecutionDeadlineUs int64 // 0: not acknowledged
+	ExecutionDeadlineUs int64 // 0 until the task is acknowledged
 	ExecutionTimeoutMs  uint32
 
-	MaxAttempts uint32              // of the last dispatch
-	Counted     uint32              // attempts lost that count against MaxAttempts
-	Free        uint32              // attempts lost that do not
-	Excluded    [][]byte            // workers whose lost attempts counted, oldest first: others come before them
-	Failure     eventv1.SlotFailure // dead-lettered only: why
-	Recalled    bool                // the cancellation took the slot out of a worker's hands
+	MaxAttempts uint32 // attempt limit given in the last dispatch
+	Counted     uint32 // lost attempts that count towards MaxAttempts
+	Free        uint32 // lost attempts that do not count
+	// Excluded lists the workers whose lost attempts counted, oldest first. The dispatcher prefers
+	// other workers.
+	Excluded [][]byte
+	Failure  eventv1.SlotFailure // the reason, if dead-lettered
+	Recalled bool                // whether a worker held the slot when it was cancelled
 
-	Result *eventv1.ResultReturned // returned only
+	Result *eventv1.ResultReturned // set in phase Returned
 }
 
-// ReturnReply answers ReturnResult. Not accepted: the result was rejected, and that is on record.
+// ReturnReply is the reply to ReturnResult. If Accepted is false, the result was rejected and the
+// rejection has been recorded.
 type ReturnReply struct {
 	Accepted bool
 	Reject   eventv1.RejectReason
 }
 
-// Room is the room of assignments.
+// EntityType defines the assignment entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.AssignmentType,
 	Zero:     zero,
@@ -99,7 +107,8 @@ var EntityType = actors.EntityType[State]{
 	Done:     Done,
 }
 
-// zero is a slot that was never dispatched. An id that is not a slot's has no job; its commands are refused.
+// zero returns the state of a slot that was never dispatched. If id is not a slot ID, the state has
+// no job and Decide refuses all commands.
 func zero(id string) State {
 	job, slot, err := actors.ParseSlotID(id)
 	if err != nil {
@@ -108,7 +117,7 @@ func zero(id string) State {
 	return State{Job: job, Slot: slot}
 }
 
-// Done reports whether the slot is closed for good.
+// Done reports whether the slot is in a final phase.
 func Done(s State) bool { return s.Phase >= Returned }
 
 // InFlight reports whether a worker holds the slot.

@@ -10,8 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// checkReturn refuses a result that must not get into the log. One that the door has rejected is evidence, so it may
-// say anything as long as it is short.
+// checkReturn returns an error if a result must not be written to the log. A result that the
+// gateway has rejected is recorded as evidence, so only the sizes of its fields are checked.
 func checkReturn(c *eventv1.ReturnResult) error {
 	switch {
 	case eventv1.RejectReason_name[int32(c.Reject)] == "":

@@ -14,13 +14,13 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide answers a command under rules version 1.
+// Decide handles a command under rules version 1.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if s.Job == "" {
-		return actors.Decision{}, malformed("not a slot's id")
+		return actors.Decision{}, malformed("the entity's ID is not a slot ID")
 	}
 	if cmd.AtUs < 0 || cmd.AtUs > math.MaxInt64/2 {
-		return actors.Decision{}, malformed("at_us %d", cmd.AtUs)
+		return actors.Decision{}, malformed("at_us %d is out of range", cmd.AtUs)
 	}
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_DispatchSlot:
@@ -89,8 +89,9 @@ func checkDispatch(c *eventv1.DispatchSlot) error {
 	return nil
 }
 
-// Token derives an attempt's fencing token from the dice of its dispatch: the first eight bytes of
-// SHA-256(seed, attempt as four bytes, big endian), and never 0.
+// Token derives an attempt's fencing token from the random seed of its dispatch. The token is the
+// first eight bytes of the SHA-256 of the seed and the attempt number (four bytes, big-endian). It
+// is never 0.
 func Token(seed []byte, attempt uint32) uint64 {
 	var b [SeedSize + 4]byte
 	n := copy(b[:SeedSize], seed)
@@ -111,7 +112,7 @@ func (s State) ack(c *eventv1.AckTask, atUs int64) (actors.Decision, error) {
 	}), nil
 }
 
-// admit refuses a worker that does not hold the slot.
+// checkToken returns an error unless token belongs to the attempt that is in flight.
 func (s *State) checkToken(token uint64) error {
 	switch {
 	case s.Phase == Returned && token == s.Token:
@@ -147,7 +148,8 @@ func (s State) returnResult(c *eventv1.ReturnResult, atUs int64) (actors.Decisio
 	return d, nil
 }
 
-// runMs is how long after its acknowledgement the attempt had its result, without the transfer; 0 when it was never acknowledged.
+// runMs returns the time from the attempt's acknowledgement to its result, excluding the transfer
+// of the result. It returns 0 if the attempt was never acknowledged.
 func (s *State) runMs(c *eventv1.ReturnResult, atUs int64) uint32 {
 	if s.Phase != Running {
 		return c.SinceAckMs - min(c.TransferMs, c.SinceAckMs)
@@ -162,7 +164,7 @@ func (s State) expireAck(c *eventv1.ExpireAck, atUs int64) (actors.Decision, err
 		return actors.Decision{}, ErrStaleTimer
 	}
 	if atUs < s.AckDeadlineUs {
-		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // the clock was set back
+		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // The clock was set back.
 	}
 	return s.loseAttempt(&eventv1.AckTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, ""), nil
 }
@@ -172,7 +174,7 @@ func (s State) expireExecution(c *eventv1.ExpireExecution, atUs int64) (actors.D
 		return actors.Decision{}, ErrStaleTimer
 	}
 	if atUs < s.ExecutionDeadlineUs {
-		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // the clock was set back
+		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // The clock was set back.
 	}
 	return s.loseAttempt(
 		&eventv1.ExecutionTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, "",
@@ -186,7 +188,7 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	switch c.Reason {
 	case eventv1.StripReason_STRIP_REASON_UNSPECIFIED, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT,
 		eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED:
-		return actors.Decision{}, malformed("strip reason %v is the slot's own", c.Reason)
+		return actors.Decision{}, malformed("strip reason %v can only be set by the slot itself", c.Reason)
 	}
 	if eventv1.StripReason_name[int32(c.Reason)] == "" {
 		return actors.Decision{}, malformed("strip reason %d is unknown", c.Reason)
@@ -197,7 +199,8 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	return s.loseAttempt(nil, c.Reason, c.Detail), nil
 }
 
-// lose takes the attempt away: the cause if there is one, the strip, and the dead letter when it was the last attempt.
+// loseAttempt ends the current attempt without a result. The facts are the cause, if there is one,
+// then AssignmentStripped, and then the dead letter if this was the last permitted attempt.
 func (s *State) loseAttempt(cause events.Fact, reason eventv1.StripReason, detail string) actors.Decision {
 	facts := make([]events.Fact, 0, 3)
 	if cause != nil {
@@ -228,11 +231,12 @@ func (s State) cancel(c *eventv1.CancelSlot) (actors.Decision, error) {
 	return decideFact(&eventv1.AssignmentCancelled{Reason: c.Reason}), nil
 }
 
-// abandon gives up a slot that waits. Whoever asks for it has made sure that the slot is not the job's only hope.
+// abandon dead-letters a waiting slot. The sender of the command must have checked that the job can
+// be decided without this slot.
 func (s State) abandon(c *eventv1.AbandonSlot) (actors.Decision, error) {
 	switch {
 	case c.Reason != eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER:
-		return actors.Decision{}, malformed("slot failure %v is the slot's own, or unknown", c.Reason)
+		return actors.Decision{}, malformed("slot failure %v is unknown or can only be set by the slot itself", c.Reason)
 	case s.Phase == DeadLettered && s.Failure == c.Reason:
 		return actors.Decision{}, nil
 	case Done(s):

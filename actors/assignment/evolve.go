@@ -10,7 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Evolve folds a fact into the state. It refuses facts of other rooms.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
@@ -20,7 +20,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.TaskAcked:
 		s.Phase, s.ExecutionDeadlineUs = Running, f.ExecutionDeadlineUs
 	case *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.ResultRejected:
-		// Why the attempt was lost; AssignmentStripped takes it away.
+		// These facts only record why the attempt was lost. The AssignmentStripped that follows
+		// changes the state.
 	case *eventv1.AssignmentStripped:
 		s.Phase = Waiting
 		if f.Counts {
@@ -42,7 +43,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// exclude remembers the last holder, in a copy: an older State may still be looked at.
+// excludeLastWorker adds the last holder to Excluded. It copies the slice, because an older State
+// may still be in use.
 func (s *State) excludeLastWorker() {
 	if slices.ContainsFunc(s.Excluded, func(k []byte) bool { return bytes.Equal(k, s.Worker) }) {
 		return
@@ -55,8 +57,8 @@ func (s *State) excludeLastWorker() {
 	s.Excluded = append(append(excluded, keep...), s.Worker)
 }
 
-// counts reports whether an attempt that was lost for this reason counts against MAX_DELIVERY_ATTEMPTS. Losses that the
-// orchestrator brought about do not.
+// countsAsAttempt reports whether an attempt that was lost for this reason counts towards the
+// attempt limit (MAX_DELIVERY_ATTEMPTS). Losses that the orchestrator caused do not count.
 func countsAsAttempt(r eventv1.StripReason) bool {
 	switch r {
 	case eventv1.StripReason_STRIP_REASON_NOT_RESUMED, eventv1.StripReason_STRIP_REASON_UNDELIVERED,

@@ -8,8 +8,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// React says what follows from facts; without facts, what is open and has to be repeated after loading, for the process
-// may have died between the append and its effects.
+// React returns the effects of the facts. Without facts, it returns the pending effects. These must
+// be repeated after loading, because the process may have crashed between an append and its
+// effects.
 func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
 		return s.pendingEffects()
@@ -24,7 +25,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	case *eventv1.AssignmentStripped:
 		return s.lostAttemptEffects(f.Reason)
 	case *eventv1.AssignmentDeadLettered:
-		if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER { // nobody held it
+		if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER { // No worker held the slot.
 			return []actors.Effect{s.notifyJob()}
 		}
 		return s.lostAttemptEffects(stripReason(facts))
@@ -32,7 +33,8 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		if !s.Recalled {
 			return nil
 		}
-		// A slot that was loaded for this command has repeated its Hold after the job's own Forget, so it repeats that too.
+		// If the slot was loaded for this command, it has repeated its Hold after the job sent
+		// Forget. It therefore repeats Forget too.
 		return []actors.Effect{
 			actors.Disarm{}, s.release(), actors.Recall{Worker: s.Worker, Token: s.Token, Reason: f.Reason}, actors.Forget{Job: s.Job},
 		}
@@ -40,7 +42,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	return nil
 }
 
-// stripReason is why the attempt behind a dead letter was lost.
+// stripReason returns the reason why the attempt that led to a dead letter was lost.
 func stripReason(facts []events.Fact) eventv1.StripReason {
 	for _, f := range slices.Backward(facts) {
 		if stripped, ok := f.(*eventv1.AssignmentStripped); ok {
@@ -50,7 +52,8 @@ func stripReason(facts []events.Fact) eventv1.StripReason {
 	return eventv1.StripReason_STRIP_REASON_UNSPECIFIED
 }
 
-// lost follows an attempt that was taken away. Effects speak of the last holder, whom the state still knows.
+// lostAttemptEffects returns the effects of a lost attempt. They refer to the last holder, which is
+// still in the state.
 func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 	effects := append(make([]actors.Effect, 0, 5), actors.Disarm{}, s.release())
 	if needsRecall(reason) {
@@ -62,8 +65,9 @@ func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 	return append(effects, s.notifyJob())
 }
 
-// recalls reports whether the worker may still be at work on an attempt that was lost for this reason. A rejected
-// result was answered; one that gave up knows.
+// needsRecall reports whether the worker may still be computing an attempt that was lost for this
+// reason. It is not if its result was rejected, if it reported a failure itself, or if the task was
+// never delivered.
 func needsRecall(reason eventv1.StripReason) bool {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_RESULT_REJECTED, eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
@@ -77,7 +81,7 @@ var recallTexts = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT:       "not acknowledged in time",
 	eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT: "not returned in time",
 	eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED:    "the connection was lost",
-	eventv1.StripReason_STRIP_REASON_PROTOCOL:          "the session broke the protocol",
+	eventv1.StripReason_STRIP_REASON_PROTOCOL:          "the session violated the protocol",
 	eventv1.StripReason_STRIP_REASON_BANNED:            "the worker was banned",
 	eventv1.StripReason_STRIP_REASON_DRAINED:           "the worker is being drained",
 	eventv1.StripReason_STRIP_REASON_NOT_RESUMED:       "not resumed in time",
@@ -85,7 +89,8 @@ var recallTexts = map[eventv1.StripReason]string{
 
 func recallText(r eventv1.StripReason) string { return recallTexts[r] }
 
-// tally is what a lost attempt adds to its worker's record; nothing when it was not the worker's doing.
+// tallyFor returns the amount that a lost attempt adds to its worker's record, or nil if the worker
+// did not cause the loss.
 func tallyFor(reason eventv1.StripReason) *eventv1.Tally {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT:
@@ -100,8 +105,9 @@ func tallyFor(reason eventv1.StripReason) *eventv1.Tally {
 	return nil
 }
 
-// open repeats a slot's open effects: after loading, and when the job asks for them. Receivers know repeats: a worker
-// that holds nothing any more is released in vain.
+// pendingEffects returns the effects that a slot repeats after loading and when its job asks for
+// them. The receivers tolerate duplicates; for example, releasing a slot that the worker no longer
+// holds does nothing.
 func (s *State) pendingEffects() []actors.Effect {
 	switch {
 	case s.InFlight():
@@ -118,7 +124,8 @@ func (s *State) pendingEffects() []actors.Effect {
 	return []actors.Effect{s.release(), s.notifyJob()}
 }
 
-// deadline arms the attempt's deadline: the acknowledgement's, then the execution's.
+// armDeadline returns the effect that sets the attempt's timer: to the acknowledgement deadline at
+// first, and to the execution deadline once the task is acknowledged.
 func (s *State) armDeadline() actors.Effect {
 	if s.Phase == Running {
 		return actors.Arm{AtUs: s.ExecutionDeadlineUs, LongestMs: s.ExecutionTimeoutMs, Command: &eventv1.Command{
@@ -141,7 +148,8 @@ func (s *State) task() actors.Task {
 	}
 }
 
-// tellJob tells the job where the slot stands: it returned, it was given up, or it wants another worker.
+// notifyJob returns the command that reports the slot's state to the job: it has a result, it was
+// dead-lettered, or it needs another worker.
 func (s *State) notifyJob() actors.Effect {
 	cmd := new(eventv1.Command)
 	switch s.Phase {

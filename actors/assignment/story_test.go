@@ -119,7 +119,8 @@ func TestDispatchAckReturn(t *testing.T) {
 		When(&eventv1.ExpireExecution{Attempt: 1}).Refuses(assignment.ErrStaleTimer)
 }
 
-// The upload of a result is not computing. Whoever says that it took longer than there was time is not measured.
+// The time to upload a result is not run time. If the reported transfer took longer than the whole
+// attempt, the run time is 0, which means unmeasured.
 func TestRunTimeExcludesUpload(t *testing.T) {
 	for transfer, run := range map[uint32]uint32{0: 40, 30: 10, 40: 0, 50: 0} {
 		r := result(1)
@@ -136,7 +137,8 @@ func TestReturnWithoutAckIsAccepted(t *testing.T) {
 		Effects(actors.Disarm{}, actors.Release{Job: job, Holder: holder(1), Returned: true}, recorded(1, 1))
 }
 
-// An acknowledgement that its result has overtaken is not on record, but when it came is.
+// If a result overtakes its acknowledgement, the acknowledgement is not recorded, but the run time
+// is still measured from it.
 func TestRunTimeWithoutRecordedAck(t *testing.T) {
 	for transfer, run := range map[uint32]uint32{0: 30, 10: 20, 40: 0} {
 		r := result(1)
@@ -148,9 +150,9 @@ func TestRunTimeWithoutRecordedAck(t *testing.T) {
 
 func TestRejectedResultGoesToAnotherWorkerThenDeadLetters(t *testing.T) {
 	bad := result(1)
-	bad.Reject, bad.Detail, bad.Attestation = checksum, "not the payload's", make([]byte, 64)
+	bad.Reject, bad.Detail, bad.Attestation = checksum, "checksum does not match the payload", make([]byte, 64)
 	evidence := &eventv1.ResultRejected{
-		Attempt: 1, Reason: checksum, Detail: "not the payload's", Status: 1, Output: blob("x"), Fuel: 7,
+		Attempt: 1, Reason: checksum, Detail: "checksum does not match the payload", Status: 1, Output: blob("x"), Fuel: 7,
 		Attestation: make([]byte, 64),
 	}
 	again := result(2)
@@ -227,12 +229,13 @@ func TestStripReasonsThatCountAsAttempts(t *testing.T) {
 	}
 }
 
-// TestFreeLossesEnd holds that a slot whose attempts are lost without counting still comes to an end.
+// TestUncountedAttemptsAreBounded checks that a slot is eventually dead-lettered even if none of
+// its lost attempts would count.
 func TestUncountedAttemptsAreBounded(t *testing.T) {
 	s := story.Of(t, &assignment.EntityType, slot)
 	for attempt := uint32(1); ; attempt++ {
 		if attempt > 200 {
-			t.Fatal("the slot never ends")
+			t.Fatal("the slot was not dead-lettered after 200 attempts")
 		}
 		s.When(dispatch(1)).ThenTypes("AssignmentDispatched")
 		s.When(&eventv1.StripSlot{Token: token(attempt), Reason: notResumed})
@@ -240,7 +243,7 @@ func TestUncountedAttemptsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		} else if len(d.Facts) == 2 {
 			if attempt != assignment.MaxFreeAttempts+2 {
-				t.Errorf("ended after %d attempts", attempt)
+				t.Errorf("dead-lettered after %d attempts, want MaxFreeAttempts+2", attempt)
 			}
 			return
 		}
@@ -253,10 +256,11 @@ func TestExcludedWorkersAreBounded(t *testing.T) {
 		d := dispatched(uint32(n)+1, n)
 		facts = append(facts, d, stripped(d.Attempt, dropped, true))
 	}
-	facts = append(facts, dispatched(101, 99), stripped(101, dropped, true)) // once more: not twice in the list
+	// The same worker must not be listed twice.
+	facts = append(facts, dispatched(101, 99), stripped(101, dropped, true))
 	s := story.Of(t, &assignment.EntityType, slot).Given(facts...).State().(assignment.State)
 	if len(s.Excluded) != assignment.MaxExcluded || !bytes.Equal(s.Excluded[len(s.Excluded)-1], key(99)) {
-		t.Errorf("remembers %d workers, the last is %x", len(s.Excluded), s.Excluded[len(s.Excluded)-1][:1])
+		t.Errorf("%d workers are excluded and the last is %x, want MaxExcluded and 63", len(s.Excluded), s.Excluded[len(s.Excluded)-1][:1])
 	}
 }
 
@@ -286,7 +290,7 @@ func TestAbandonWaitingSlot(t *testing.T) {
 		When(dispatch(1)).Refuses(assignment.ErrClosed)
 	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), stripped(1, dropped, true)).
 		When(&eventv1.AbandonSlot{Reason: noEligibleWorker}).Then(&eventv1.AssignmentDeadLettered{Reason: noEligibleWorker, Attempts: 1}).
-		Effects(gone). // its last holder was released when the attempt was lost
+		Effects(gone). // The last holder was released when its attempt was lost.
 		Reloaded(actors.Release{Job: job, Holder: holder(1)}, gone)
 }
 
@@ -329,22 +333,22 @@ func TestRefusals(t *testing.T) {
 		{"strip of a waiting slot", waiting, &eventv1.StripSlot{Token: token(1), Reason: dropped}, assignment.ErrStaleToken},
 		{"timer of a waiting slot", waiting, &eventv1.ExpireAck{Attempt: 1}, assignment.ErrStaleTimer},
 		{"token 0 of a slot never dispatched", nil, &eventv1.AckTask{}, assignment.ErrStaleToken},
-		{"dispatch of a slot in hand", inFlight, dispatch(2), assignment.ErrNotWaiting},
+		{"dispatch of a slot in flight", inFlight, dispatch(2), assignment.ErrNotWaiting},
 		{"wrong token", inFlight, &eventv1.AckTask{Token: token(2)}, assignment.ErrStaleToken},
 		{"strip with a wrong token", inFlight, &eventv1.StripSlot{Token: 1, Reason: dropped}, assignment.ErrStaleToken},
-		{"strip for a reason of the slot's own", inFlight, &eventv1.StripSlot{Token: token(1), Reason: ackTimeout}, assignment.ErrInvalid},
+		{"strip for a reserved reason", inFlight, &eventv1.StripSlot{Token: token(1), Reason: ackTimeout}, assignment.ErrInvalid},
 		{"strip for an unknown reason", inFlight, &eventv1.StripSlot{Token: token(1), Reason: 99}, assignment.ErrInvalid},
-		{"strip with a novel", inFlight, &eventv1.StripSlot{Token: token(1), Reason: dropped, Detail: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
-		{"cancel with a novel", inFlight, &eventv1.CancelSlot{Reason: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
-		{"abandoning a slot in hand", inFlight, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrInFlight},
+		{"strip with too long a detail", inFlight, &eventv1.StripSlot{Token: token(1), Reason: dropped, Detail: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
+		{"cancel with too long a reason", inFlight, &eventv1.CancelSlot{Reason: strings.Repeat("x", 2000)}, assignment.ErrInvalid},
+		{"abandoning a dispatched slot", inFlight, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrInFlight},
 		{"abandoning a running slot", []events.Fact{dispatched(1, 1), acked(1)}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrInFlight},
 		{"abandoning a returned slot", []events.Fact{dispatched(1, 1), returned(1)}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrClosed},
 		{"abandoning a cancelled slot", []events.Fact{&eventv1.AssignmentCancelled{}}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrClosed},
 		{"abandoning an exhausted slot", []events.Fact{&eventv1.AssignmentDeadLettered{Reason: 1}}, &eventv1.AbandonSlot{Reason: noEligibleWorker}, assignment.ErrClosed},
-		{"abandoning for a reason of the slot's own", waiting, &eventv1.AbandonSlot{Reason: 1}, assignment.ErrInvalid},
+		{"abandoning for a reserved reason", waiting, &eventv1.AbandonSlot{Reason: 1}, assignment.ErrInvalid},
 		{"abandoning for an unknown reason", waiting, &eventv1.AbandonSlot{Reason: 9}, assignment.ErrInvalid},
 		{"job's command", inFlight, &eventv1.CancelJob{}, actors.ErrUnknownCommand},
-		{"time before all times", inFlight, &eventv1.Command{AtUs: -1}, assignment.ErrInvalid},
+		{"negative time", inFlight, &eventv1.Command{AtUs: -1}, assignment.ErrInvalid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			story.Of(t, &assignment.EntityType, slot).Given(c.given...).When(c.cmd).Refuses(c.want)
@@ -355,18 +359,18 @@ func TestRefusals(t *testing.T) {
 
 func TestMalformedDispatchesAndResults(t *testing.T) {
 	for name, mutate := range map[string]func(*eventv1.DispatchSlot){
-		"worker":              func(c *eventv1.DispatchSlot) { c.Worker = c.Worker[1:] },
-		"long group":          func(c *eventv1.DispatchSlot) { c.Group = strings.Repeat("g", 129) },
-		"group not UTF-8":     func(c *eventv1.DispatchSlot) { c.Group = "\xff" },
-		"no ack timeout":      func(c *eventv1.DispatchSlot) { c.AckTimeoutMs = 0 },
-		"endless ack":         func(c *eventv1.DispatchSlot) { c.AckTimeoutMs = 1 << 31 },
-		"no execution":        func(c *eventv1.DispatchSlot) { c.ExecutionTimeoutMs = 0 },
-		"endless execution":   func(c *eventv1.DispatchSlot) { c.ExecutionTimeoutMs = 1 << 31 },
-		"no attempts":         func(c *eventv1.DispatchSlot) { c.MaxAttempts = 0 },
-		"endless attempts":    func(c *eventv1.DispatchSlot) { c.MaxAttempts = 1 << 31 },
-		"short seed":          func(c *eventv1.DispatchSlot) { c.Seed = c.Seed[1:] },
-		"crowd of candidates": func(c *eventv1.DispatchSlot) { c.Candidates = make([][]byte, 65) },
-		"long candidate":      func(c *eventv1.DispatchSlot) { c.Candidates = [][]byte{key(1)} },
+		"worker":                     func(c *eventv1.DispatchSlot) { c.Worker = c.Worker[1:] },
+		"long group":                 func(c *eventv1.DispatchSlot) { c.Group = strings.Repeat("g", 129) },
+		"group not UTF-8":            func(c *eventv1.DispatchSlot) { c.Group = "\xff" },
+		"no ack timeout":             func(c *eventv1.DispatchSlot) { c.AckTimeoutMs = 0 },
+		"ack timeout too long":       func(c *eventv1.DispatchSlot) { c.AckTimeoutMs = 1 << 31 },
+		"no execution timeout":       func(c *eventv1.DispatchSlot) { c.ExecutionTimeoutMs = 0 },
+		"execution timeout too long": func(c *eventv1.DispatchSlot) { c.ExecutionTimeoutMs = 1 << 31 },
+		"no attempts":                func(c *eventv1.DispatchSlot) { c.MaxAttempts = 0 },
+		"too many attempts":          func(c *eventv1.DispatchSlot) { c.MaxAttempts = 1 << 31 },
+		"short seed":                 func(c *eventv1.DispatchSlot) { c.Seed = c.Seed[1:] },
+		"too many candidates":        func(c *eventv1.DispatchSlot) { c.Candidates = make([][]byte, 65) },
+		"long candidate":             func(c *eventv1.DispatchSlot) { c.Candidates = [][]byte{key(1)} },
 	} {
 		t.Run("dispatch/"+name, func(t *testing.T) {
 			c := dispatch(1)
@@ -399,12 +403,12 @@ func TestTokensDifferAndAreNeverZero(t *testing.T) {
 	seen := map[uint64]bool{0: true}
 	for attempt := range uint32(1000) {
 		if seen[token(attempt)] {
-			t.Fatalf("attempt %d has a token that was there before", attempt)
+			t.Fatalf("the token of attempt %d is zero or a duplicate", attempt)
 		}
 		seen[token(attempt)] = true
 	}
 	if token(1) == assignment.Token(key(9)[:16], 1) {
-		t.Error("the seed does not matter")
+		t.Error("the token does not depend on the seed")
 	}
 }
 

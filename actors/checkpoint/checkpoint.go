@@ -1,8 +1,9 @@
-// Package checkpoint reads and writes the signed heads of a server's log: origin, size and root as a signed note.
+// Package checkpoint encodes and decodes checkpoints of a server's log. A checkpoint is a signed
+// note that contains the log's origin, size and Merkle root.
 //
-// It promises that the same head always becomes the same bytes, and that what is opened was signed by the given key. It
-// knows nothing of the log behind it, so it cannot say whether two heads fit together; two of one size with different
-// roots never do.
+// Encoding is deterministic, and [Open] accepts only checkpoints that the given key signed. The
+// package has no access to the log, so it cannot check that two checkpoints are consistent. Two
+// checkpoints with the same size and different roots never are.
 package checkpoint
 
 import (
@@ -20,40 +21,42 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// Limits of what comes from outside.
+// These are the limits on untrusted input.
 const (
-	// MaxBytes bounds a signed checkpoint with all its signatures.
+	// MaxBytes is the maximum size of a signed checkpoint, including all its signatures.
 	MaxBytes = 16 << 10
-	// MaxSize bounds the size of a tree; the hashes of a larger one could not be numbered.
+	// MaxSize is the maximum number of leaves in a tree. The hash indexes of a larger tree would
+	// overflow.
 	MaxSize = 1 << 61
 )
 
 var (
-	// ErrMalformed refuses what is not a checkpoint.
+	// ErrMalformed is returned for input that is not a checkpoint.
 	ErrMalformed = errors.New("malformed checkpoint")
-	// ErrSignature refuses a checkpoint that the given key did not sign.
+	// ErrSignature is returned for a checkpoint that the given key did not sign.
 	ErrSignature = errors.New("checkpoint is not signed by this key")
 )
 
-// Head is a checkpoint: the head of a tree: what its first Size leaves hash to.
+// A Head is the content of a checkpoint: the root hash of the first Size leaves of a log's Merkle
+// tree.
 type Head struct {
-	Origin string    // names the log
+	Origin string    // name of the log
 	Size   int64     // number of leaves
 	Root   tlog.Hash // RFC 6962 tree hash
 }
 
-// Origin is the name under which the log of the server with this key is known.
+// Origin returns the name of the log of the server with this key.
 func Origin(server ed25519.PublicKey) string {
 	return "shardy/" + hex.EncodeToString(server[:min(8, len(server))])
 }
 
-// Text is what is signed.
+// Text returns the text that is signed.
 func (c Head) Text() string {
 	return fmt.Sprintf("%s\n%d\n%s\n", c.Origin, c.Size, base64.StdEncoding.EncodeToString(c.Root[:]))
 }
 
-// Parse reads the text of a checkpoint. Extension lines are passed over: they are signed, and nothing here
-// has a meaning for them.
+// Parse parses the text of a checkpoint. It ignores extension lines, which are signed but have no
+// meaning in this package.
 func Parse(text string) (Head, error) {
 	if len(text) > MaxBytes {
 		return Head{}, fmt.Errorf("%w: %d bytes, limit %d", ErrMalformed, len(text), MaxBytes)
@@ -77,10 +80,11 @@ func Parse(text string) (Head, error) {
 	return Head{Origin: lines[0], Size: size, Root: root}, nil
 }
 
-// ErrNumber refuses a size or an index.
+// ErrNumber is returned for an invalid size or index.
 var ErrNumber = errors.New("is not a decimal number in range")
 
-// ParseNumber reads a size or an index: decimal digits, no leading zero.
+// ParseNumber parses a size or an index, which must consist of decimal digits without a leading
+// zero.
 func ParseNumber(s string) (int64, error) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || n < 0 || n > MaxSize || strconv.FormatInt(n, 10) != s {
@@ -89,10 +93,10 @@ func ParseNumber(s string) (int64, error) {
 	return n, nil
 }
 
-// ErrHash refuses a root.
-var ErrHash = errors.New("is not a hash in base 64")
+// ErrHash is returned for an invalid root hash.
+var ErrHash = errors.New("is not a base64-encoded hash")
 
-// ParseHash reads a root: standard base 64, nothing but it.
+// ParseHash parses a root hash, which must be in canonical standard base64.
 func ParseHash(s string) (h tlog.Hash, err error) {
 	b, err := base64.StdEncoding.Strict().DecodeString(s)
 	if err != nil || len(b) != tlog.HashSize || base64.StdEncoding.EncodeToString(b) != s {
@@ -101,8 +105,8 @@ func ParseHash(s string) (h tlog.Hash, err error) {
 	return tlog.Hash(b), nil
 }
 
-// Sign makes the signed note of a checkpoint. Ed25519 has no dice: the same checkpoint always becomes the same
-// bytes.
+// Sign returns the checkpoint as a signed note. Ed25519 signatures are deterministic, so the same
+// checkpoint always yields the same bytes.
 func Sign(c Head, server ed25519.PrivateKey) ([]byte, error) {
 	s, err := newSigner(c.Origin, server)
 	if err != nil {
@@ -115,8 +119,8 @@ func Sign(c Head, server ed25519.PrivateKey) ([]byte, error) {
 	return signed, nil
 }
 
-// Open reads a signed checkpoint and checks that the server's key signed it under the checkpoint's origin.
-// Further signatures, those of witnesses, are passed over.
+// Open parses a signed checkpoint and verifies that the server's key signed it under the
+// checkpoint's origin. It ignores other signatures, such as those of witnesses.
 func Open(signed []byte, server ed25519.PublicKey) (Head, error) {
 	if len(signed) > MaxBytes {
 		return Head{}, fmt.Errorf("%w: %d bytes, limit %d", ErrMalformed, len(signed), MaxBytes)
@@ -143,7 +147,8 @@ func Open(signed []byte, server ed25519.PublicKey) (Head, error) {
 	return Parse(n.Text)
 }
 
-// Read reads a signed checkpoint without looking at its signatures: for those who have opened it before.
+// Read parses a signed checkpoint without verifying its signatures. Use it only for checkpoints
+// that have already passed [Open].
 func Read(signed []byte) (Head, error) {
 	if len(signed) > MaxBytes {
 		return Head{}, fmt.Errorf("%w: %d bytes, limit %d", ErrMalformed, len(signed), MaxBytes)
@@ -155,19 +160,19 @@ func Read(signed []byte) (Head, error) {
 	return Parse(string(signed[:end+1]))
 }
 
-// VerifierKey is the server's key as tools for signed notes take it.
+// VerifierKey returns the server's public key in the format that tools for signed notes use.
 func VerifierKey(server ed25519.PublicKey) (string, error) {
 	return note.NewEd25519VerifierKey(Origin(server), server)
 }
 
-// signer signs notes with a key as ed25519 has it.
+// signer implements [note.Signer] with a crypto/ed25519 private key.
 type signer struct {
 	name string
 	hash uint32
 	key  ed25519.PrivateKey
 }
 
-// ErrKey refuses a key to sign with.
+// ErrKey is returned for an invalid signing key.
 var ErrKey = errors.New("server key is not an ed25519 key")
 
 func newSigner(name string, key ed25519.PrivateKey) (note.Signer, error) {

@@ -29,7 +29,7 @@ func TestCheckpoint(t *testing.T) {
 	}
 	again, err := Sign(c, key)
 	if err != nil || !bytes.Equal(signed, again) {
-		t.Errorf("signed twice, not the same: %v", err)
+		t.Errorf("signing twice gave different bytes or an error: %v", err)
 	}
 	got, err := Open(signed, public(key))
 	if err != nil || got != c {
@@ -38,7 +38,7 @@ func TestCheckpoint(t *testing.T) {
 	if read, err := Read(signed); err != nil || read != c {
 		t.Fatalf("read %v, %v", read, err)
 	}
-	// Any tool for signed notes reads it.
+	// The checkpoint is an ordinary signed note.
 	vkey, err := VerifierKey(public(key))
 	if err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func TestCheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := note.Open(signed, note.VerifierList(v)); err != nil || n.Text != c.Text() {
-		t.Errorf("as a note: %v", err)
+		t.Errorf("note.Open: %v", err)
 	}
 	if _, err := Open(signed, public(testKey(2))); !errors.Is(err, ErrSignature) {
 		t.Errorf("other key: %v", err)
@@ -64,10 +64,10 @@ func TestCheckpoint(t *testing.T) {
 		t.Errorf("too long: %v", err)
 	}
 	if _, err := Sign(Head{Origin: "has space"}, key); err == nil {
-		t.Error("signed under an origin that no note can carry")
+		t.Error("Sign accepted an origin that is invalid in a note")
 	}
 	if _, err := Sign(c, key[:10]); err == nil {
-		t.Error("signed with half a key")
+		t.Error("Sign accepted a truncated key")
 	}
 }
 
@@ -98,7 +98,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add([]byte("o\n5\n" + tlog.Hash{}.String() + "\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := Open(b, public(key)); err == nil && c != (Head{Origin: "o", Size: 3}) {
-			t.Errorf("never signed, opened: %v", c)
+			t.Errorf("Open accepted a checkpoint that was never signed: %v", c)
 		}
 		if opened, err := Open(b, public(key)); err == nil {
 			if read, err := Read(b); err != nil || read != opened {
@@ -106,7 +106,7 @@ func FuzzOpen(f *testing.F) {
 			}
 		}
 		if c, err := Parse(string(b)); err == nil && !strings.HasPrefix(string(b), c.Text()) {
-			t.Errorf("second form of %v", c)
+			t.Errorf("Parse accepted a non-canonical encoding of %v", c)
 		}
 	})
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 )
 
-// orphan begins to measure: the process dies or freezes while it owns open jobs.
+// startTakeoverClock starts measuring the takeover time of each shard in which p has open jobs. It
+// is called when p dies or freezes.
 func (w *world) startTakeoverClock(p *process) {
 	for _, j := range w.log.jobs {
 		if o := w.log.owners[j.shard]; j.ends == 0 && o == p.id {
@@ -21,12 +22,12 @@ type orphaned struct {
 	took bool
 }
 
-// wroteFor ends the measurement at the first write of a new owner.
+// measureTakeover ends the measurement for a shard at the first write of its new owner.
 func (w *world) measureTakeover(r record) {
 	o, ok := w.orphans[r.shard]
 	switch {
 	case !ok:
-	case r.by.Node == o.from: // it woke up in time
+	case r.by.Node == o.from: // The old owner resumed before the takeover.
 		delete(w.orphans, r.shard)
 	case r.kind == taken && !o.took:
 		w.Owners = append(w.Owners, w.now-o.at)
@@ -47,12 +48,12 @@ func (w *world) byNode(node string) *process {
 	return nil
 }
 
-// Owned reports shards whose owner is not the one that the hash names, or that is not there.
+// CheckShardOwners reports dead members, and shards whose owner is not the one that Place chooses.
 func (w *world) CheckShardOwners() {
 	s := w.members()
 	for _, m := range s.Members {
 		if w.byNode(m.Node) == nil {
-			w.violation("%v is a member, and dead", m.Run)
+			w.violation("%v is dead but still a member", m.Run)
 		}
 	}
 	owners := make([]cluster.Run, w.cfg.Shards)
@@ -69,12 +70,12 @@ func (w *world) CheckShardOwners() {
 	}
 }
 
-// Whole reports processes that run and are no members.
+// CheckAllAreMembers reports running processes that are not members.
 func (w *world) CheckAllAreMembers() {
 	s := w.members()
 	for _, p := range w.procs {
 		if _, ok := s.ByNode(p.node); p.up && !ok {
-			w.violation("%s is no member", p.node)
+			w.violation("%s is running but is not a member", p.node)
 		}
 	}
 }
@@ -88,7 +89,7 @@ func (w *world) members() (s cluster.State) {
 	return s
 }
 
-// Finished reports jobs without an end, and dead letters for want of a worker.
+// CheckJobsFinished reports jobs that are still open or were dead-lettered.
 func (w *world) CheckJobsFinished() {
 	open, dead := 0, 0
 	for _, j := range w.log.jobs {
@@ -101,14 +102,14 @@ func (w *world) CheckJobsFinished() {
 		}
 	}
 	if open > 0 {
-		w.violation("%d of %d jobs have no end", open, len(w.log.jobs))
+		w.violation("%d of %d jobs are still open", open, len(w.log.jobs))
 	}
 	if dead > 0 {
-		w.violation("%d of %d jobs were given up", dead, len(w.log.jobs))
+		w.violation("%d of %d jobs were dead-lettered", dead, len(w.log.jobs))
 	}
 }
 
-// Membership counts the facts of cluster-members so far.
+// MembershipFacts returns the number of membership facts so far.
 func (w *world) MembershipFacts() (n int) {
 	for _, c := range w.Facts {
 		n += c
@@ -116,7 +117,7 @@ func (w *world) MembershipFacts() (n int) {
 	return n
 }
 
-// healthy reports whether a process runs, reaches the log and has no bad link.
+// healthy reports whether a process is running, can reach the log and has no broken link.
 func (w *world) healthy(id cluster.Run) bool {
 	p := w.byNode(id.Node)
 	if p == nil || p.id != id || p.paused || !p.reachesLog() || w.now-max(p.woke, p.logBack) < cluster.Silence {
@@ -130,11 +131,11 @@ func (w *world) healthy(id cluster.Run) bool {
 	return true
 }
 
-// Quiet makes every fact of cluster-members from here on a fault of the protocol.
+// ForbidMembershipFacts makes any further membership fact a violation.
 func (w *world) ForbidMembershipFacts() { w.quiet = true }
 
-// Count notes how many members there are now.
+// CountMembers records the current number of members.
 func (w *world) CountMembers() { w.InCut = len(w.members().Members) }
 
-// Proc returns a process by its number.
+// Proc returns the process with the given index.
 func (w *world) Proc(i int) *process { return w.procs[i] }

@@ -1,13 +1,21 @@
-// Package cluster decides who is a member of a cluster of processes that share one log, and which member a shard
-// belongs to.
+// Package cluster decides the membership of a cluster of processes that share one log, and the
+// placement of shards on its members.
 //
-// It promises that of members which cannot hear each other all but one side leave, that who does not answer a doubt is
-// lost whoever doubted it, and that a cluster in which nothing happens writes nothing. It guards no shard: two processes
-// may both think that they are members, and the condition on the newest ShardTaken tells whose append counts.
+// Members exchange heartbeats, which are never written to the log. A member that suspects another
+// one appends a doubt (MemberDoubted), and the suspect answers through the log (MemberConfirmed).
+// The protocol guarantees the following:
 //
-// One process's WatchMembers says what it senses, in its own monotonic time; clocks are never compared. The answer is at
-// most one fact, which the log takes only at the revision that the decision saw. Beats travel between processes and are
-// never written.
+//   - If members cannot reach each other, all but one side of the partition leave.
+//   - A member that does not answer a doubt is declared lost, regardless of which process raised
+//     the doubt.
+//   - A stable cluster writes nothing.
+//
+// Membership does not provide mutual exclusion for shards. Two processes may both believe that they
+// are members; the log's condition on the latest ShardTaken fact decides whose append succeeds.
+//
+// Each process reports its observations in a WatchMembers command, as durations on its own
+// monotonic clock, so clocks are never compared. The decision is at most one fact, which the log
+// accepts only at the revision on which the decision was based.
 package cluster
 
 import (
@@ -17,27 +25,27 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ID is the id of the one list of members that a log has.
+// ID is the entity ID of a log's only membership list.
 const ID = "members"
 
-// Address names the list of members.
+// Address is the address of the membership list.
 var Address = actors.Address{Room: actors.ClusterType, ID: ID}
 
-// Run is one run of a process. The node's name is the operator's and places shards; the number tells a restart from the
-// run before.
+// A Run identifies one incarnation of a process. The operator chooses the node name, which
+// determines shard placement. The number distinguishes a restarted process from its previous run.
 type Run struct {
 	Node   string
 	Number uint64
 }
 
-// Member is a process that joined and neither left nor was lost.
+// A Member is a process that has joined and has neither left nor been declared lost.
 type Member struct {
 	Run
-	Seat    *eventv1.MemberJoined // where others reach it; read, never written
-	Doubted bool                  // and has not answered
-	Doubter Run                   // who doubted it last
-	Hears   []string              // nodes, as it wrote last
-	Works   bool                  // it reaches workers, as it wrote last
+	Seat    *eventv1.MemberJoined // its join fact, with its addresses; must not be modified
+	Doubted bool                  // whether it has an unanswered doubt
+	Doubter Run                   // the process that doubted it last
+	Hears   []string              // the nodes that it can reach, as it last reported
+	Works   bool                  // whether it can reach workers, as it last reported
 }
 
 // State is the list of members, oldest first.
@@ -45,7 +53,7 @@ type State struct {
 	Members []Member
 }
 
-// Room is the room of the members.
+// EntityType defines the membership entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.ClusterType,
 	Zero:     func(string) State { return State{} },
@@ -60,7 +68,7 @@ func (s State) index(id Run) int {
 // Has reports whether this run of a process is a member.
 func (s State) Has(id Run) bool { return s.index(id) >= 0 }
 
-// ByNode returns the member of that name.
+// ByNode returns the member with the given node name.
 func (s State) ByNode(node string) (Member, bool) {
 	for _, m := range s.Members {
 		if m.Node == node {
@@ -70,14 +78,16 @@ func (s State) ByNode(node string) (Member, bool) {
 	return Member{}, false
 }
 
-// NameTaken reports whether another run of the same name answered a doubt of this one: then this one MUST end.
+// NameTaken reports whether another run with the same node name has answered a doubt raised by me.
+// If so, the process me MUST exit.
 func (s State) NameTaken(me Run) bool {
 	m, ok := s.ByNode(me.Node)
 	return ok && m.Run != me && !m.Doubted && m.Doubter == me
 }
 
-// yields reports whether a leaves when a and b are cut from each other: it reaches no workers, or hears fewer members,
-// or is the younger. The order is total, so of any set of members one always stays.
+// mustLeave reports whether member a is the one to leave if members a and b cannot reach each
+// other. The criteria are, in order: it cannot reach workers, it reaches fewer members, or it
+// joined later. This order is total, so one of any set of members always stays.
 func (s State) mustLeave(a, b int) bool {
 	if x, y := s.Members[a].Works, s.Members[b].Works; x != y {
 		return y

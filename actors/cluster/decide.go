@@ -12,29 +12,32 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals of the room.
+// These errors are the refusals of the membership entity.
 var (
-	ErrInvalid  = errors.New("member is malformed")
-	ErrNoMember = errors.New("not a member")
+	ErrInvalid  = errors.New("malformed membership command")
+	ErrNoMember = errors.New("the process is not a member of the cluster")
 )
 
-// The times of the protocol. Beat, Calm, Return and MaxWait are for the process that watches.
+// These are the durations of the protocol. Beat, Calm, Return and MaxWait are applied by the
+// process that sends WatchMembers, not by Decide. Beat is the interval between heartbeats.
 const (
 	Beat    = 500 * time.Millisecond
-	Silence = 2 * time.Second  // without a beat: a reason to doubt
-	Answer  = time.Second      // that a doubted member has, from the moment the doubt was read back
-	Cut     = 5 * time.Second  // without beats both ways, between two that answer: one leaves
-	Settled = 3 * time.Second  // into a cut, what both sides wrote of whom they hear is up to date
-	Return  = 5 * time.Second  // that a process waits before it joins again, doubled each time
-	MaxWait = 5 * time.Minute  // bounds that
-	MaxAsk  = 30 * time.Second // bounds the pauses between the doubts of a process outside
-	Calm    = 10 * time.Minute // as a member, after which Return begins anew
+	Silence = 2 * time.Second  // time without a heartbeat after which a member is doubted
+	Answer  = time.Second      // time for a doubted member to answer, from when the doubt was read back
+	Cut     = 5 * time.Second  // time without two-way heartbeats after which one of two live members leaves
+	Settled = 3 * time.Second  // time into a partition after which reachability reports count as current
+	Return  = 5 * time.Second  // delay before a process rejoins; doubled each time
+	MaxWait = 5 * time.Minute  // upper limit of the rejoin delay
+	MaxAsk  = 30 * time.Second // upper limit of the interval between a non-member's doubts
+	Calm    = 10 * time.Minute // time as a member after which the rejoin delay is reset
 )
 
-// MaxMembers bounds a cluster: everybody beats to everybody.
+// MaxMembers is the maximum size of a cluster. It is small because every member sends heartbeats to
+// every other.
 const MaxMembers = 64
 
-// Decide answers a command under rules version 1. To look around is never refused: most often there is nothing to write.
+// Decide handles a command under rules version 1. A well-formed WatchMembers is never refused, and
+// usually writes nothing.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_WatchMembers:
@@ -56,7 +59,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	return actors.Decision{}, fmt.Errorf("cluster: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 }
 
-// view is what a process senses, less what it owes to its own pauses and outages of the log.
+// A view holds a process's observations, with the durations reduced so that they exclude its own
+// pauses and log outages.
 type view struct {
 	me            Run
 	join          *eventv1.MemberJoined
@@ -71,7 +75,7 @@ type peer struct {
 	broken                                              bool
 }
 
-// forever is how long a member has been silent that was never heard.
+// forever is the duration of silence assumed for a member that never sent a heartbeat.
 const forever = 24 * time.Hour
 
 func (s State) viewOf(w *eventv1.WatchMembers) (view, error) {
@@ -81,7 +85,7 @@ func (s State) viewOf(w *eventv1.WatchMembers) (view, error) {
 	}
 	awake, logAvailable := fromMillis(w.AwakeMs), fromMillis(w.LogBackMs)
 	listening := awake
-	if !s.Has(me) { // who wants to join must have heard the others
+	if !s.Has(me) { // A joining process must actually have received heartbeats.
 		listening = forever
 	}
 	v := view{
@@ -131,7 +135,8 @@ func (s State) watch(v view) events.Fact {
 			continue
 		}
 		if p.cut >= Cut {
-			// Who leaves is chosen by what both wrote of whom they hear: it must be younger than the cut.
+			// The reachability reports of both sides decide which one leaves, so they must be newer
+			// than the partition.
 			if max(p.sinceReport, v.sinceReport)+Settled > p.cut {
 				return s.doubt(m, v)
 			}
@@ -147,9 +152,9 @@ func (s State) watch(v view) events.Fact {
 	return nil
 }
 
-// fromOutside decides for a process that is no member.
+// watchAsNonMember returns the fact that a process outside the cluster should append now, if any.
 func (s State) watchAsNonMember(v view) events.Fact {
-	if before, ok := s.ByNode(v.me.Node); ok { // an earlier run, or somebody else of the same name: does it answer?
+	if before, ok := s.ByNode(v.me.Node); ok { // This is an earlier run or another process with the same name.
 		return s.probe(before, v, 0)
 	}
 	hears := len(s.reachableNodes(v))
@@ -162,11 +167,13 @@ func (s State) watchAsNonMember(v view) events.Fact {
 	case hears > 0 || v.outside < Silence:
 		return nil
 	}
-	// It hears nobody. If the oldest member lives, it looks after the others; if it does not, the next one is asked.
+	// The process reaches no member. If the oldest member is alive, it will detect failures of the
+	// others. If it is not, it is declared lost and the next one is probed.
 	return s.probe(s.Members[0], v, min(v.outside/2, MaxAsk))
 }
 
-// ask finds out through the log alone whether a member lives, but not again before the pause is over.
+// probe uses only the log to find out whether a member is alive. It does not doubt the member again
+// until pause has elapsed.
 func (s State) probe(m Member, v view, pause time.Duration) events.Fact {
 	read := v.peer(m.Node).sinceFact
 	switch {
@@ -182,7 +189,8 @@ func (s State) doubt(m Member, v view) events.Fact {
 	return &eventv1.MemberDoubted{Who: m.Wire(), By: v.me.Wire(), Hears: s.reachableNodes(v), Works: v.works}
 }
 
-// heardBy lists the members that the process hears both ways, in the order of the list.
+// reachableNodes returns the members with which the process exchanges heartbeats in both
+// directions, in membership order.
 func (s State) reachableNodes(v view) (nodes []string) {
 	for _, m := range s.Members {
 		if m.Node != v.me.Node && v.peer(m.Node).cut < Silence {

@@ -16,7 +16,7 @@ import (
 
 func id(node string, run uint64) *eventv1.MemberId { return &eventv1.MemberId{Node: node, Run: run} }
 
-// joined lets nodes join, whose runs are 1, 2, ...
+// joined returns the join facts of the nodes, with run numbers 1, 2, and so on.
 func joined(nodes ...string) (facts []events.Fact) {
 	for i, n := range nodes {
 		facts = append(facts, &eventv1.MemberJoined{Who: id(n, uint64(i+1))})
@@ -26,7 +26,7 @@ func joined(nodes ...string) (facts []events.Fact) {
 
 const hour = uint64(time.Hour / time.Millisecond)
 
-// calm is what a process senses that hears a, b and c.
+// healthyWatch returns the observations of a process that reaches a, b and c.
 func healthyWatch(me *eventv1.MemberId) *eventv1.WatchMembers {
 	w := &eventv1.WatchMembers{
 		Me: me, Seat: &eventv1.MemberJoined{Who: me}, AwakeMs: hour, LogBackMs: hour, OutsideMs: hour, Works: true,
@@ -50,31 +50,31 @@ func TestDecide(t *testing.T) {
 		sense func(w *eventv1.WatchMembers, b *eventv1.SensedMember)
 		want  events.Fact
 	}{
-		{"a calm cluster writes nothing", members, a, nil, nil},
-		{"two seconds of silence are doubted", members, a, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
+		{"a stable cluster writes nothing", members, a, nil, nil},
+		{"two seconds of silence raise a doubt", members, a, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
 			b.SilentMs, b.CutMs = 2000, 2000
 		}, &eventv1.MemberDoubted{Who: b, By: a, Hears: []string{"c"}, Works: true}},
-		{"but not those of an own pause", members, a, func(w *eventv1.WatchMembers, b *eventv1.SensedMember) {
+		{"silence during the observer's own pause is ignored", members, a, func(w *eventv1.WatchMembers, b *eventv1.SensedMember) {
 			b.SilentMs, w.AwakeMs = 60_000, 500
 		}, nil},
-		{"nor again right after the answer", append(members, doubt, &eventv1.MemberConfirmed{Who: b}), a, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
+		{"no new doubt right after an answer", append(members, doubt, &eventv1.MemberConfirmed{Who: b}), a, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
 			b.SilentMs, b.CutMs, b.ReadMs = 2000, 2000, 1000
 		}, nil},
-		{"who is doubted answers", append(members, doubt), b, nil, &eventv1.MemberConfirmed{Who: b, Hears: []string{"a", "c"}, Works: true}},
-		{"who does not answer is lost, whoever doubted it", append(members, doubt), c, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
+		{"a doubted member answers", append(members, doubt), b, nil, &eventv1.MemberConfirmed{Who: b, Hears: []string{"a", "c"}, Works: true}},
+		{"any member declares an unresponsive member lost", append(members, doubt), c, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
 			b.SilentMs, b.ReadMs = 2000, 1000
 		}, &eventv1.MemberLost{Who: b, By: c}},
-		{"but not if it is heard again", append(members, doubt), a, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
+		{"a doubted member is not lost if its heartbeats resume", append(members, doubt), a, func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) {
 			b.ReadMs = 1000
 		}, nil},
-		{"of two that are cut the younger leaves", members, b, func(w *eventv1.WatchMembers, _ *eventv1.SensedMember) {
+		{"the younger of two partitioned members leaves", members, b, func(w *eventv1.WatchMembers, _ *eventv1.SensedMember) {
 			w.ToldMs = 1000
 			w.Members[0] = &eventv1.SensedMember{Node: "a", SilentMs: 5000, CutMs: 5000, ReadMs: 1000, ToldMs: 1000}
 		}, &eventv1.MemberLeft{Who: b}},
-		{"a newcomer joins when it hears all", members, id("d", 4), nil, &eventv1.MemberJoined{Who: id("d", 4)}},
-		{"not before", members, id("d", 4), func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) { b.CutMs = 60_000 }, nil},
-		{"nor before it has waited", members, id("d", 4), func(w *eventv1.WatchMembers, _ *eventv1.SensedMember) { w.WaitMs = 2 * hour }, nil},
-		{"a restart first doubts the run before", members, id("b", 9), nil, &eventv1.MemberDoubted{
+		{"a new process joins when it reaches all members", members, id("d", 4), nil, &eventv1.MemberJoined{Who: id("d", 4)}},
+		{"a new process does not join while a member is unreachable", members, id("d", 4), func(_ *eventv1.WatchMembers, b *eventv1.SensedMember) { b.CutMs = 60_000 }, nil},
+		{"a new process does not join before its delay has elapsed", members, id("d", 4), func(w *eventv1.WatchMembers, _ *eventv1.SensedMember) { w.WaitMs = 2 * hour }, nil},
+		{"a restarted process first doubts its previous run", members, id("b", 9), nil, &eventv1.MemberDoubted{
 			Who: b, By: id("b", 9), Hears: []string{"a", "c"}, Works: true,
 		}},
 	} {
@@ -109,14 +109,15 @@ func TestRefusals(t *testing.T) {
 		IsDone(true)
 }
 
-// TestTwin: the process of that name answers, so the newcomer must end.
+// TestDuplicateNodeName checks that a new process must exit if the member with its name answers the
+// doubt.
 func TestDuplicateNodeName(t *testing.T) {
 	s := story.Of(t, &cluster.EntityType, cluster.ID).Given(joined("a")...).
 		When(healthyWatch(id("a", 7))).ThenTypes("MemberDoubted").
 		When(healthyWatch(id("a", 1))).ThenTypes("MemberConfirmed")
 	state := s.State().(cluster.State)
 	if !state.NameTaken(cluster.Run{Node: "a", Number: 7}) || state.NameTaken(cluster.Run{Node: "a", Number: 1}) {
-		t.Errorf("who has the name: %+v", state)
+		t.Errorf("NameTaken must be true for the new run only; state: %+v", state)
 	}
 }
 

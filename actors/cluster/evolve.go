@@ -9,7 +9,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Evolve folds a fact into the state. It refuses facts of other rooms.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	s.Members = slices.Clone(s.Members)
 	switch f := fact.(type) {
@@ -37,7 +37,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// heard keeps what a member wrote of itself. The caller owns the list.
+// setReachable stores a member's reachability report. It modifies s.Members in place, so the caller
+// must own that slice.
 func (s State) setReachable(by Run, hears []string, works bool) {
 	if i := s.index(by); i >= 0 {
 		s.Members[i].Hears, s.Members[i].Works = hears, works
@@ -50,5 +51,5 @@ func (s *State) remove(run Run) {
 
 func runOf(id *eventv1.MemberId) Run { return Run{id.GetNode(), id.GetRun()} }
 
-// Wire is the run as facts name it.
+// Wire returns the run in the form that facts use.
 func (r Run) Wire() *eventv1.MemberId { return &eventv1.MemberId{Node: r.Node, Run: r.Number} }

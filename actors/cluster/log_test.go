@@ -11,7 +11,7 @@ import (
 type kind uint8
 
 const (
-	member    kind = iota // a fact of cluster-members
+	member    kind = iota // a membership fact
 	taken                 // ShardTaken
 	submitted             // JobSubmitted
 	ended                 // TaskVerified or JobDeadLettered
@@ -20,21 +20,21 @@ const (
 	returned
 )
 
-// record is one event of the log.
+// A record is one event in the simulated log.
 type record struct {
-	id     int // of the append, drawn by the writer
+	id     int // append ID, chosen by the writer
 	kind   kind
 	fact   events.Fact
 	by     cluster.Run
 	shard  int
-	epoch  int // of the writer: how many ShardTaken it knew
+	epoch  int // number of ShardTaken records that the writer had read
 	job    int
 	worker int
 	token  int
-	at     time.Duration // the writer's own clock, for deadlines
+	at     time.Duration // time on the writer's clock, for deadlines
 }
 
-// stream names where a record lies: a job's own facts and those of its slot are two streams.
+// A stream identifies the stream of a record. A job and its slot have separate streams.
 type stream struct {
 	kind kind // member, taken, submitted or dispatched
 	n    int
@@ -59,33 +59,33 @@ const (
 	written appendResult = iota
 	conflict
 	fenced
-	unknown // no answer came: it may have been written
+	unknown // No reply arrived; the record may have been written.
 )
 
-// job is what the log knows of one job and its only slot.
+// job is the state of a job and its only slot, according to the log.
 type job struct {
 	id, shard    int
-	revs, slots  int // records in the two streams
+	revs, slots  int // number of records in the job's stream and in the slot's
 	ends         int
-	token        int // the live one; 0: none
+	token        int // the live fencing token, or 0
 	worker       int
 	tokens       int
-	at           time.Duration // of the dispatch, by the writer's clock
+	at           time.Duration // dispatch time, on the writer's clock
 	returned     bool
 	deadLettered bool
 }
 
-// sharedLog is the log server and the road to it.
+// sharedLog simulates the log server and the network path to it.
 type sharedLog struct {
 	w            *world
 	records      []record
-	heads        map[stream]int // how many records a stream has
+	heads        map[stream]int // number of records in each stream
 	jobs         map[int]*job
 	ids          map[int]bool
 	down         bool
-	stalled      time.Duration // answers nothing before this moment, then all in order
-	dropReplies  int           // of 1000 appends, how many are written without an answer
-	delayAppends int           // of 1000 appends, how many lie in a buffer for up to 5 s
+	stalled      time.Duration // requests are held until this time, then served in order
+	dropReplies  int           // appends per 1000 that are written without a reply
+	delayAppends int           // appends per 1000 that are delayed by up to 5 s
 	owners       map[int]cluster.Run
 }
 
@@ -95,8 +95,8 @@ func newLog(w *world) *sharedLog {
 
 const appendTimeout = time.Second
 
-// append sends a record to the log. want is how many records its stream should have. The answer arrives in the
-// process, or the append times out there.
+// append sends a record to the log; want is the expected number of records in its stream. It calls
+// then in the process with the reply, or with unknown after a timeout.
 func (l *sharedLog) append(p *process, r record, want int, then func(appendResult)) {
 	w, done := l.w, false
 	r.by = p.id
@@ -113,7 +113,7 @@ func (l *sharedLog) append(p *process, r record, want int, then func(appendResul
 		return
 	}
 	delay := w.latency() + max(0, l.stalled-w.now)
-	if w.rng.IntN(1000) < l.delayAppends { // while its writer may be frozen, lost and replaced
+	if w.rng.IntN(1000) < l.delayAppends { // Meanwhile the writer may be frozen, declared lost and replaced.
 		delay += w.between(0, 5*time.Second)
 	}
 	w.after(delay, func() {
@@ -127,7 +127,7 @@ func (l *sharedLog) append(p *process, r record, want int, then func(appendResul
 	})
 }
 
-// commit is the committer: it checks the expected revision and the shard's condition, and writes.
+// commit checks the expected revision and the shard's epoch, and writes the record.
 func (l *sharedLog) commit(r record, want int) appendResult {
 	s := r.stream()
 	switch {
@@ -149,7 +149,7 @@ func (l *sharedLog) commit(r record, want int) appendResult {
 	return written
 }
 
-// check folds a record into its job and reports what must never be in a log.
+// check applies a record to its job and reports violations of the log's invariants.
 func (l *sharedLog) check(r record) {
 	w := l.w
 	switch r.kind {
@@ -161,7 +161,7 @@ func (l *sharedLog) check(r record) {
 		case *eventv1.MemberLost:
 			if w.healthy(who) {
 				w.Needless++
-				w.trace("needless: %v", who)
+				w.trace("healthy member declared lost: %v", who)
 			}
 		case *eventv1.MemberJoined:
 			if p := w.byNode(who.Node); w.onJoin != nil && p != nil {
@@ -201,7 +201,7 @@ func (l *sharedLog) check(r record) {
 		j.deadLettered = !j.returned
 	case dispatched:
 		if j.token != 0 || j.returned {
-			w.violation("job %d: token %d beside live token %d", r.job, r.token, j.token)
+			w.violation("job %d: token %d was issued while token %d is live", r.job, r.token, j.token)
 		}
 		j.token, j.worker, j.at = r.token, r.worker, r.at
 		j.tokens++
@@ -210,14 +210,15 @@ func (l *sharedLog) check(r record) {
 		j.token = 0
 	case returned:
 		if j.token != r.token {
-			w.violation("job %d: result of token %d, live is %d", r.job, r.token, j.token)
+			w.violation("job %d: result has token %d, but the live token is %d", r.job, r.token, j.token)
 		}
 		j.token, j.returned = 0, true
 	}
 	w.measureTakeover(r)
 }
 
-// read answers with a job as it is in the log; nil: there is none. ok is false when no answer came.
+// read calls then with the job's state in the log, or with nil if the job does not exist. If no
+// reply arrives, ok is false.
 func (l *sharedLog) read(p *process, id int, then func(j *job, ok bool)) {
 	w, done := l.w, false
 	answerTo := func(d time.Duration, j *job, ok bool) {
@@ -245,7 +246,8 @@ func (l *sharedLog) read(p *process, id int, then func(j *job, ok bool)) {
 	})
 }
 
-// Down takes the log server away, or brings it back: then each process finds it again within its own pause.
+// Down stops or restarts the log server. After a restart, each process reconnects after a random
+// delay.
 func (w *world) Down(down bool) {
 	w.log.down = down
 	w.trace("log down: %v", down)
@@ -254,11 +256,11 @@ func (w *world) Down(down bool) {
 	}
 }
 
-// Stall makes the log server answer nothing for a while, then everything.
+// Stall makes the log server hold all requests for the duration d.
 func (w *world) Stall(d time.Duration) { w.log.stalled = w.now + d; w.trace("log stalls for %v", d) }
 
-// Buffer makes so many of 1000 appends arrive up to 5 s late.
+// Buffer sets how many of 1000 appends are delayed by up to 5 s.
 func (w *world) Buffer(of1000 int) { w.log.delayAppends = of1000 }
 
-// LoseAnswers makes the log write so many of 1000 appends without an answer.
+// LoseAnswers sets how many of 1000 appends are written without a reply.
 func (w *world) LoseAnswers(of1000 int) { w.log.dropReplies = of1000 }

@@ -9,7 +9,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// process is one orchestrator process: the shell around the pure core.
+// process simulates an orchestrator process, the imperative shell around the pure decisions.
 type process struct {
 	w                 *world
 	index             int
@@ -19,26 +19,26 @@ type process struct {
 	up                bool
 	paused            bool
 	backlog           []*event
-	cutLog            bool          // does not reach the log
-	logBack           time.Duration // finds the log again at this moment
-	logAvailableSince time.Duration // see LogBack of cluster.View
+	cutLog            bool          // whether it is cut off from the log
+	logBack           time.Duration // when it reconnects to the log
+	logAvailableSince time.Duration // when the last log outage ended; see WatchMembers.LogBackMs
 	woke              time.Duration // when its last pause ended
-	skew              time.Duration // of its wall clock
-	lag               time.Duration // it reads the log so much late
+	skew              time.Duration // offset of its wall clock
+	lag               time.Duration // delay with which it reads the log
 
 	state   cluster.State
-	facts   int     // how many state is the fold of: the place of the next one
-	cursors [2]int  // how far the tails of members and of work have come
-	reading [2]bool // a read of that tail is under way
+	facts   int     // number of facts applied to state; the next revision
+	cursors [2]int  // read positions of the membership tail and the work tail
+	reading [2]bool // whether a read of that tail is in progress
 	peers   map[string]*peer
-	writing bool // a fact of ours is on its way to cluster-members
+	writing bool // whether an append of a membership fact is in progress
 
 	ticked              time.Duration
-	awake               time.Duration // see cluster.View
-	slept               bool          // a pause is not yet over
-	catchingUp          bool          // came out of a pause or outage, and has not read the log to its head
-	logUnavailableSince time.Duration // since when the log is away; 0: it is there
-	reportedAt          time.Duration // when we last read our own Doubted or Confirmed
+	awake               time.Duration // when it caught up after its last pause; see WatchMembers.AwakeMs
+	slept               bool          // whether it is still recovering from a pause
+	catchingUp          bool          // whether it has yet to read the log to its head after a pause or outage
+	logUnavailableSince time.Duration // 0 while the log is available
+	reportedAt          time.Duration // when it last read its own MemberDoubted or MemberConfirmed
 	outside             time.Duration
 	wait                time.Duration
 	joined              time.Duration
@@ -49,15 +49,15 @@ type process struct {
 	runs   map[int]*run
 }
 
-// peer is what a process remembers of another.
+// peer holds a process's observations of another process.
 type peer struct {
-	beat, both  time.Duration // when its last beat came; when the last one came that names us
+	beat, both  time.Duration // times of its last heartbeat, and of the last one that listed this process
 	broken      bool
-	away        time.Duration // as its last beat said
-	works       bool          // it has workers, as its last beat said
-	joined      time.Duration // when we read that it joined
-	sinceFact   time.Duration // when we read the newest fact about it
-	sinceReport time.Duration // when we read whom it hears
+	away        time.Duration // duration of its log outage, according to its last heartbeat
+	works       bool          // whether it has workers, according to its last heartbeat
+	joined      time.Duration // when its join fact was read
+	sinceFact   time.Duration // when the latest fact about it was read
+	sinceReport time.Duration // when its last reachability report was read
 }
 
 const never = -time.Hour
@@ -80,7 +80,7 @@ func (p *process) Start() {
 	p.after(w.between(0, cluster.Beat), p.beat)
 }
 
-// Kill ends the process at once. Its peers see the connections break.
+// Kill terminates the process immediately. Its peers observe broken connections.
 func (p *process) Kill() {
 	if !p.up {
 		return
@@ -97,7 +97,7 @@ func (p *process) Kill() {
 	p.w.closeGateway(p)
 }
 
-// Pause freezes the process for a while (SIGSTOP, SIGCONT).
+// Pause freezes the process for the duration d, like SIGSTOP followed by SIGCONT.
 func (p *process) Pause(d time.Duration) {
 	if !p.up || p.paused {
 		return
@@ -112,7 +112,7 @@ func (p *process) Pause(d time.Duration) {
 		if p.incarnation != life {
 			return
 		}
-		w.trace("%s goes on", p.node)
+		w.trace("%s resumes", p.node)
 		p.paused, p.woke = false, w.now
 		late := w.rng.IntN(2) == 0 // whether the ticker is the last to run
 		slices.SortStableFunc(p.backlog, func(a, b *event) int {
@@ -132,17 +132,17 @@ func (p *process) Pause(d time.Duration) {
 	})
 }
 
-// CutLog keeps the process from the log, or ends that.
+// CutLog disconnects the process from the log, or reconnects it.
 func (p *process) CutLog(cut bool) {
 	p.cutLog = cut
 	p.logBack = p.w.now + p.w.between(20*time.Millisecond, 1200*time.Millisecond)
 	p.w.trace("%s is cut from the log: %v", p.node, cut)
 }
 
-// Lag makes the process read the log so much late.
+// Lag delays the process's reads of the log by d.
 func (p *process) Lag(d time.Duration) { p.lag = d; p.w.trace("%s reads %v late", p.node, d) }
 
-// do runs fn in the process after a while.
+// after runs fn in the process after the delay d.
 func (p *process) after(d time.Duration, fn func()) {
 	p.w.push(&event{at: p.w.now + d, proc: p, incarnation: p.incarnation, fn: fn})
 }
@@ -158,7 +158,7 @@ func (p *process) peer(node string) *peer {
 	return q
 }
 
-// tick is the 250 ms ticker.
+// tick runs the process's periodic work every 250 ms.
 func (p *process) tick() {
 	const every = 250 * time.Millisecond
 	if p.w.now-p.ticked > every+time.Second {
@@ -174,7 +174,8 @@ func (p *process) tick() {
 	p.w.push(&event{at: p.w.now + every, proc: p, incarnation: p.incarnation, tick: true, fn: p.tick})
 }
 
-// catchUp asks the log for its head: whether it is there, and whether we have read all.
+// catchUp queries the log's head, to find out whether the log is available and whether the process
+// has read all of it.
 func (p *process) catchUp() {
 	w, done := p.w, false
 	p.after(appendTimeout, func() {
@@ -206,12 +207,13 @@ func (p *process) catchUp() {
 	})
 }
 
-// works reports whether a worker is connected.
+// hasWorkers reports whether any worker is connected to the process.
 func (p *process) hasWorkers() bool {
 	return slices.ContainsFunc(p.w.workers, func(wk *worker) bool { return wk.gateway == p.index })
 }
 
-// beat tells all others that we are here, whom we hear, and whether we reach the log.
+// beat sends a heartbeat to every other process. It lists the nodes whose heartbeats arrive, and
+// reports whether the log is reachable.
 func (p *process) beat() {
 	w := p.w
 	var hears []string
@@ -239,7 +241,7 @@ func (p *process) beat() {
 	p.after(cluster.Beat, p.beat)
 }
 
-// wake reads the tails, unless that is under way.
+// wake starts a read of each tail that is not already being read.
 func (p *process) wake() {
 	if !p.up {
 		return
@@ -249,7 +251,7 @@ func (p *process) wake() {
 			continue
 		}
 		lag := p.lag
-		if i == 0 { // members are read by a tail of their own, not behind all work
+		if i == 0 { // The membership tail is separate, so it does not lag behind the work.
 			lag = 0
 		}
 		p.reading[i] = true
@@ -263,7 +265,7 @@ func (p *process) wake() {
 	}
 }
 
-// read takes in what is new in a tail: 0 is that of the members, 1 that of everything else.
+// read applies the new records of a tail: 0 for membership facts, 1 for all others.
 func (p *process) read(tail int) {
 	records := p.w.log.records
 	from := p.cursors[tail]
@@ -284,7 +286,7 @@ func (p *process) read(tail int) {
 	}
 }
 
-// parties are whom a fact speaks of, and who wrote it.
+// subjectAndWriter returns the process that a fact is about and the process that wrote it.
 func subjectAndWriter(f events.Fact) (subject, by cluster.Run) {
 	run := func(id *eventv1.MemberId) cluster.Run { return cluster.Run{Node: id.GetNode(), Number: id.GetRun()} }
 	switch f := f.(type) {
@@ -310,7 +312,7 @@ func evolve(s cluster.State, f events.Fact) cluster.State {
 	return next
 }
 
-// member takes in a fact of cluster-members.
+// applyMemberFact applies a membership fact to the process's state.
 func (p *process) applyMemberFact(f events.Fact) {
 	now := p.w.now
 	who, by := subjectAndWriter(f)
@@ -346,7 +348,7 @@ func (p *process) applyMemberFact(f events.Fact) {
 	}
 }
 
-// watch is the command that says what the process senses.
+// watch returns the command that reports the process's observations.
 func (p *process) watch() *eventv1.Command {
 	now := p.w.now
 	ms := func(since time.Duration) uint64 { return uint64((now - since) / time.Millisecond) }
@@ -357,7 +359,7 @@ func (p *process) watch() *eventv1.Command {
 	since := never
 	for _, m := range p.state.Members {
 		q := p.peer(m.Node)
-		if p.state.Has(p.id) { // who joins has as long as everybody to be heard
+		if p.state.Has(p.id) { // Silence is measured only from the later of the two joins.
 			since = max(q.joined, p.joined)
 		}
 		v.Works = v.Works || q.works && now-q.both < cluster.Silence
@@ -369,7 +371,7 @@ func (p *process) watch() *eventv1.Command {
 	return &eventv1.Command{Kind: &eventv1.Command_WatchMembers{WatchMembers: v}}
 }
 
-// decide asks the core whether there is something to write, and writes it.
+// decide calls cluster.Decide and appends the resulting fact, if any.
 func (p *process) decide() {
 	if p.writing || p.catchingUp || p.logUnavailableSince != 0 || p.draining {
 		return
@@ -403,10 +405,10 @@ func (p *process) write(f events.Fact) {
 	})
 }
 
-// draw returns an id that no append had before.
+// nextID returns a unique ID.
 func (w *world) nextID() int { w.seq++; return w.seq }
 
-// StartAgain starts the process unless it runs.
+// StartAgain starts the process unless it is running.
 func (p *process) StartAgain() {
 	if !p.up {
 		p.Start()

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// trouble is one kind of trouble, between 20 s and 60 s.
+// A scenario is one kind of fault, injected between 20 s and 60 s.
 type scenario struct {
 	name, description string
 	prepare           func(*config)
@@ -17,8 +17,8 @@ const (
 	ms = time.Millisecond
 )
 
-// run plays a story and lets it settle. Shards must have their owners 10 s after the last fault; a process that was
-// out may wait longer before it comes back.
+// run runs a scenario until the cluster is stable again. Shards must have the right owners 10 s
+// after the last fault. A process that left may take longer to rejoin.
 func (st scenario) run(cfg config) *world {
 	if st.prepare != nil {
 		st.prepare(&cfg)
@@ -43,7 +43,7 @@ func (st scenario) run(cfg config) *world {
 
 func procs(n int) func(*config) { return func(c *config) { c.Procs = n } }
 
-// upTo draws a duration.
+// upTo returns a random duration below d.
 func upTo(r *rand.Rand, d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
 
 func cutBothWays(w *world, a, b int, from, to time.Duration) {
@@ -85,11 +85,11 @@ var scenarios = []scenario{
 			}
 		})
 	}},
-	{"outage", "the log is away for 0.1 to 30 s", nil, func(w *world, r *rand.Rand, n int) {
+	{"outage", "the log is unavailable for 0.1 to 30 s", nil, func(w *world, r *rand.Rand, n int) {
 		w.At(20*s, func() { w.Down(true) })
 		w.At(20*s+100*ms+upTo(r, 30*s), func() { w.Down(false) })
 	}},
-	{"blips", "the log is away for 0.1 to 1 s, ten times", nil, func(w *world, r *rand.Rand, n int) {
+	{"blips", "the log is unavailable for 0.1 to 1 s, ten times", nil, func(w *world, r *rand.Rand, n int) {
 		for i := range 10 {
 			at := 20*s + time.Duration(i)*3*s
 			w.At(at, func() { w.Down(true) })
@@ -106,7 +106,7 @@ var scenarios = []scenario{
 		w.At(20*s, func() { p.CutLog(true) })
 		w.At(21*s+upTo(r, 19*s), func() { p.CutLog(false) })
 	}},
-	{"mute", "one hears all, and nobody hears it, for 30 s", nil, func(w *world, r *rand.Rand, n int) {
+	{"mute", "one receives messages but cannot send any for 30 s", nil, func(w *world, r *rand.Rand, n int) {
 		a := r.IntN(n)
 		for b := range n {
 			if b != a {
@@ -125,7 +125,7 @@ var scenarios = []scenario{
 		a := r.IntN(n)
 		cutBothWays(w, a, (a+1+r.IntN(n-1))%n, 20*s, 50*s)
 	}},
-	{"split", "five fall into parts that all reach the log", procs(5), func(w *world, r *rand.Rand, n int) {
+	{"split", "five are split into partitions that all reach the log", procs(5), func(w *world, r *rand.Rand, n int) {
 		side := 1 + r.IntN(1<<n-2)
 		for a := range n {
 			for b := range a {
@@ -234,17 +234,17 @@ var scenarios = []scenario{
 		w.At(30*s, w.Proc(a).Start)
 		w.At(45*s, func() { w.Proc((a + 1) % n).Pause(8 * s) })
 	}},
-	{"one-door", "all workers are at the youngest, which is cut from the oldest", func(c *config) { c.OneGateway = true }, func(w *world, r *rand.Rand, n int) {
+	{"one-door", "all workers are connected to the youngest, which is cut off from the oldest", func(c *config) { c.OneGateway = true }, func(w *world, r *rand.Rand, n int) {
 		cutBothWays(w, 0, n-1, 20*s, 58*s)
 	}},
-	{"borrower", "all workers are at one process, those who borrow them die", func(c *config) { c.OneGateway = true }, func(w *world, r *rand.Rand, n int) {
+	{"borrower", "all workers are connected to one process, and the processes that borrow them die", func(c *config) { c.OneGateway = true }, func(w *world, r *rand.Rand, n int) {
 		for i := range 8 {
 			at := 20*s + time.Duration(i)*5*s
 			w.At(at, w.Proc(i%2).Kill)
 			w.At(at+2*s, w.Proc(i%2).Start)
 		}
 	}},
-	{"lend", "all workers are at one process, whose links break for moments", func(c *config) { c.OneGateway, c.JobsEvery = true, 100*ms }, func(w *world, r *rand.Rand, n int) {
+	{"lend", "all workers are connected to one process, whose links break briefly", func(c *config) { c.OneGateway, c.JobsEvery = true, 100*ms }, func(w *world, r *rand.Rand, n int) {
 		for at := 20 * s; at < 58*s; at += upTo(r, s) {
 			cutBothWays(w, r.IntN(n-1), n-1, at, at+upTo(r, 300*ms))
 		}

@@ -8,18 +8,19 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", 1, "seeds for each story")
-	first = flag.Uint64("seed", 1000, "the first one")
-	trace = flag.Bool("trace", false, "print the facts of cluster-members and the faults")
+	seeds = flag.Int("seeds", 1, "number of seeds to run for each scenario")
+	first = flag.Uint64("seed", 1000, "first seed")
+	trace = flag.Bool("trace", false, "print the membership facts and the injected faults")
 )
 
-// usual is the world of most stories. conditions says whether the log can make an append depend on the newest ShardTaken.
+// defaultConfig returns the configuration of most scenarios. The argument conditions sets whether
+// the log can make an append conditional on the latest ShardTaken.
 func defaultConfig(seed uint64, conditions bool) config {
 	return config{Seed: seed, Conditions: conditions, Procs: 3, Workers: 12, JobsEvery: 150 * time.Millisecond}
 }
 
-// TestStories plays each kind of trouble with both kinds of log: no job is lost, ends twice or has two live tokens, and
-// afterwards every shard belongs to the member that the hash names.
+// TestScenarios runs each fault scenario with both kinds of log. No job may be lost, end twice or
+// have two live tokens, and afterwards every shard must belong to the member that Place chooses.
 func TestScenarios(t *testing.T) {
 	for _, st := range scenarios {
 		t.Run(st.name, func(t *testing.T) {
@@ -30,7 +31,7 @@ func TestScenarios(t *testing.T) {
 						cfg.Trace = func(line string) { t.Log(line) }
 					}
 					for _, wrong := range st.run(cfg).Violations {
-						t.Errorf("-run 'Stories/%s$' -seed %d -trace (conditions %v): %s", st.name, cfg.Seed, conditions, wrong)
+						t.Errorf("-run 'Scenarios/%s$' -seed %d -trace (conditions %v): %s", st.name, cfg.Seed, conditions, wrong)
 					}
 				}
 			}
@@ -38,7 +39,8 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// A link that flaps for an hour must calm down: one side stays out for longer and longer.
+// If a link flaps for an hour, membership changes must become rare, because one side stays out for
+// longer each time.
 func TestFlappingLinkBacksOff(t *testing.T) {
 	cfg := defaultConfig(1, true)
 	cfg.JobsEvery = 0

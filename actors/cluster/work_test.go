@@ -11,33 +11,33 @@ import (
 
 const (
 	execution       = 10 * time.Second
-	noWorkerTimeout = 30 * time.Second // for a worker, then the slot is given up
+	noWorkerTimeout = 30 * time.Second // after which a waiting slot is abandoned
 	attempts        = 8
 	lease           = 2 * time.Second
-	release         = time.Second // that the owner before has to finish
-	resume          = time.Second // that the doors have to name the worker of a restored token
+	release         = time.Second // time for a shard's previous owner to finish
+	resume          = time.Second // time for the gateways to confirm the holder of a restored token
 )
 
-// shard is what a process knows of one shard.
+// shard is a process's view of one shard.
 type shard struct {
-	epoch    int // how many ShardTaken it has read
+	epoch    int // number of ShardTaken records read
 	owner    cluster.Run
-	open     map[int]bool // jobs without an end
+	open     map[int]bool // IDs of open jobs
 	taking   bool
 	released bool
-	closed   bool // given back, or fenced: takes no orders
+	closed   bool // released or fenced, so it accepts no requests
 }
 
-// run is a job in the memory of its owner.
+// A run is the in-memory state of a job in the process that owns it.
 type run struct {
 	p         *process
 	id, shard int
-	job       *job // as we know it; nil: not loaded
+	job       *job // nil until loaded
 	busy      bool
-	held      bool // a door says that the worker has the token
+	held      bool // whether a gateway has confirmed that the worker holds the token
 	asked     time.Duration
 	deadline  time.Duration
-	seeks     time.Duration // since when it waits for a worker
+	seeks     time.Duration // when it started waiting for a worker
 	borrowed  time.Duration
 }
 
@@ -54,7 +54,7 @@ func (p *process) ownsShard(n int) bool {
 	return s.owner == p.id && s.epoch > 0 && !s.closed
 }
 
-// work takes in a record of the tail.
+// applyWorkRecord applies a record from the work tail.
 func (p *process) applyWorkRecord(r record) {
 	s := &p.shards[r.shard]
 	switch r.kind {
@@ -102,7 +102,8 @@ func (p *process) run(id int) *run {
 	return r
 }
 
-// place takes the shards that the members' hash gives to us and that somebody else took last.
+// takeAssignedShards takes the shards that Place assigns to this process and that another process
+// still owns.
 func (p *process) takeAssignedShards() {
 	if p.catchingUp || p.logUnavailableSince != 0 || !p.state.Has(p.id) {
 		return
@@ -127,7 +128,8 @@ func (p *process) takeAssignedShards() {
 	}
 }
 
-// release gives a shard back: what is being appended is finished, nothing new begins.
+// release hands a shard over to another process. It waits for pending appends and starts no new
+// ones.
 func (p *process) release(n int, to *process) {
 	s := &p.shards[n]
 	if p.ownsShard(n) {
@@ -150,14 +152,15 @@ func (p *process) release(n int, to *process) {
 		})
 	}
 	wait()
-	p.after(3*time.Second, func() { // nobody took it
+	p.after(3*time.Second, func() { // Reopen the shard if no other process has taken it.
 		if s.owner == p.id {
 			s.closed = false
 		}
 	})
 }
 
-// Drain ends the process without haste: it leaves, and stays until others have taken its shards.
+// Drain shuts the process down gracefully. It leaves the cluster, then waits until other processes
+// have taken its shards.
 func (p *process) Drain() {
 	if !p.up || p.draining {
 		return
@@ -191,14 +194,15 @@ func (p *process) Drain() {
 func (p *process) takeShard(n int) {
 	s := &p.shards[n]
 	p.w.log.append(p, record{id: p.w.nextID(), kind: taken, shard: n}, s.epoch, func(a appendResult) {
-		if a != written { // read on; the next tick looks again
+		if a != written { // The next tick retries.
 			s.taking = false
 		}
 		p.after(2*time.Second, func() { s.taking = false })
 	})
 }
 
-// write appends a record of a job, and loads the job anew unless it was written.
+// write appends a record of a job. Unless the append is known to have succeeded, the job is
+// reloaded.
 func (r *run) write(rec record, want int, then func()) {
 	p := r.p
 	s := &p.shards[r.shard]
@@ -211,7 +215,7 @@ func (r *run) write(rec record, want int, then func()) {
 		case a == written:
 			then()
 		case a == fenced && s.epoch == epoch:
-			s.closed = true // until the tail says who owns it
+			s.closed = true // until the tail reveals the new owner
 		}
 		if a != written {
 			r.job = nil
@@ -222,7 +226,7 @@ func (r *run) write(rec record, want int, then func()) {
 	})
 }
 
-// step does what the job needs next.
+// step performs the job's next action.
 func (r *run) step() {
 	p, now := r.p, r.p.w.now
 	if r.busy || p.catchingUp || p.logUnavailableSince != 0 || !p.ownsShard(r.shard) || p.runs[r.id] != r {
@@ -234,7 +238,7 @@ func (r *run) step() {
 		r.busy = true
 		p.w.log.read(p, r.id, func(j *job, ok bool) {
 			r.busy, r.job, r.held, r.asked = false, j, false, 0
-			if ok && j == nil && !p.shards[r.shard].open[r.id] { // else the tail was faster than this read
+			if ok && j == nil && !p.shards[r.shard].open[r.id] { // If it is open, the tail has overtaken this read.
 				delete(p.runs, r.id)
 			}
 			if j != nil {
@@ -251,7 +255,8 @@ func (r *run) step() {
 		p.w.trace("job %d has used its attempts", r.id)
 		r.end()
 	default:
-		if r.seeks == 0 || r.seeks < max(p.awake, p.logAvailableSince) { // what fell into a pause or outage was not the workers' doing
+		// Time spent in a pause or outage does not count.
+		if r.seeks == 0 || r.seeks < max(p.awake, p.logAvailableSince) {
 			r.seeks = now
 		}
 		if wk := p.idleWorker(); wk != nil {
@@ -274,7 +279,8 @@ func (r *run) end() {
 	r.write(record{kind: ended}, r.job.revs, func() { r.job.ends++ })
 }
 
-// watch looks after a live token: first it asks all doors who holds it, then it waits for the deadline.
+// watch monitors a live token. It first asks all gateways whether the worker holds the token, and
+// then waits for the deadline.
 func (r *run) watch() {
 	p, w, now := r.p, r.p.w, r.p.w.now
 	if !r.held {
@@ -302,7 +308,7 @@ func (r *run) watch() {
 	})
 }
 
-// job0 is the job as we know it, or an empty one.
+// jobOrEmpty returns the loaded job, or an empty one.
 func (r *run) jobOrEmpty() *job {
 	if r.job == nil {
 		return &job{}
@@ -336,7 +342,7 @@ func (r *run) dispatch(wk *worker, gateway *process) {
 	})
 }
 
-// borrow asks other doors for a worker.
+// borrow asks the other processes for an idle worker.
 func (r *run) borrow() {
 	p, w := r.p, r.p.w
 	for _, q := range w.procs {
@@ -360,7 +366,7 @@ func (r *run) borrow() {
 	}
 }
 
-// result takes a worker's result; the answer says whether the door may forget it.
+// submitResult records a worker's result. It calls ack when the gateway may discard the result.
 func (p *process) submitResult(id, token int, ack func()) {
 	if !p.ownsShard(id%p.w.cfg.Shards) || p.catchingUp {
 		return
@@ -368,7 +374,7 @@ func (p *process) submitResult(id, token int, ack func()) {
 	r := p.runs[id]
 	if r == nil {
 		if !p.shards[id%p.w.cfg.Shards].open[id] {
-			ack() // it has ended
+			ack() // The job has ended.
 		}
 		return
 	}
@@ -386,7 +392,8 @@ func (p *process) submitResult(id, token int, ack func()) {
 	}
 }
 
-// submit is a client that submits a job somewhere, and the next one later.
+// submit simulates a client. It submits a job to a random process and schedules the next
+// submission.
 func (w *world) submit() {
 	p := w.procs[w.rng.IntN(len(w.procs))]
 	w.after(w.cfg.JobsEvery, w.submit)

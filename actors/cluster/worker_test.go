@@ -2,20 +2,21 @@ package cluster_test
 
 import "time"
 
-// worker computes one task at a time and keeps its result until an owner has taken it.
+// A worker computes one task at a time, and keeps its result until the job's owner has acknowledged
+// it.
 type worker struct {
 	w          *world
 	index      int
-	knows      []int // processes whose door it can reach
-	gateway    int   // -1: not connected
+	knows      []int // processes whose gateway it can reach
+	gateway    int   // index of the process that it is connected to, or -1
 	session    int
-	reserved   time.Duration // since when the door keeps it for somebody; 0: it does not
-	job, token int           // 0: idle
+	reserved   time.Duration // when the gateway reserved it for a job; 0 if it is not reserved
+	job, token int           // 0 if idle
 	began      time.Duration
 	done       bool
 }
 
-// connect looks for an open door.
+// connect tries random gateways until one accepts the worker.
 func (wk *worker) connect() {
 	w := wk.w
 	wk.session++
@@ -35,7 +36,7 @@ func (wk *worker) connect() {
 	})
 }
 
-// ping leaves a door that has been frozen for long.
+// ping checks the gateway every 10 s, and reconnects if its process is frozen.
 func (wk *worker) ping() {
 	w, session := wk.w, wk.session
 	w.after(10*time.Second, func() {
@@ -51,7 +52,7 @@ func (wk *worker) ping() {
 	})
 }
 
-// closeDoor ends the sessions of a process.
+// closeGateway ends all worker sessions of a process.
 func (w *world) closeGateway(p *process) {
 	for _, wk := range w.workers {
 		if wk.gateway == p.index {
@@ -61,7 +62,7 @@ func (w *world) closeGateway(p *process) {
 	}
 }
 
-// idle returns a worker at this door that nobody has.
+// idleWorker returns a worker of this process that is neither busy nor reserved, or nil.
 func (p *process) idleWorker() *worker {
 	for _, wk := range p.w.workers {
 		free := wk.reserved == 0 || p.w.now-wk.reserved > lease
@@ -72,11 +73,11 @@ func (p *process) idleWorker() *worker {
 	return nil
 }
 
-// take gives the worker a task through its door.
+// startTask delivers a task to the worker through its gateway.
 func (wk *worker) startTask(gateway *process, job, token int) {
 	w := wk.w
 	if wk.gateway != gateway.index || wk.token != 0 {
-		return // the owner's deadline finds out
+		return // The owner's deadline detects the lost task.
 	}
 	wk.reserved, wk.job, wk.token, wk.began, wk.done = 0, job, token, w.now, false
 	w.measureOverlap(wk)
@@ -92,7 +93,8 @@ func (wk *worker) startTask(gateway *process, job, token int) {
 	})
 }
 
-// offer hands the result to the door, which hands it to the job's owner until one takes it.
+// sendResult sends the result through the gateway to the job's owner, and retries until it is
+// acknowledged.
 func (wk *worker) sendResult() {
 	w, token, session := wk.w, wk.token, wk.session
 	if token == 0 || !wk.done || wk.gateway < 0 {
@@ -125,7 +127,7 @@ func (wk *worker) sendResult() {
 	})
 }
 
-// computes measures how long two workers work on one slot.
+// measureOverlap measures how long two workers compute the same slot concurrently.
 func (w *world) measureOverlap(wk *worker) {
 	for _, other := range w.workers {
 		if other == wk || other.job != wk.job || other.token == 0 || other.done {

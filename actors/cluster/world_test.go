@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// config is one story's world.
+// config configures one simulation.
 type config struct {
 	Seed       uint64
 	Procs      int
-	Workers    int           // spread over the processes, unless OneDoor
-	OneGateway bool          // all workers know the last process only
-	Together   bool          // all processes start at the same moment, not one a second
+	Workers    int           // spread over the processes, unless OneGateway is set
+	OneGateway bool          // all workers connect to the last process
+	Together   bool          // all processes start at once, instead of one per second
 	Twin       bool          // the last process has the node name of the first
-	Skew       time.Duration // clocks differ by up to so much
-	Shards     int           // 0: 32
-	Conditions bool          // the log can make an append depend on the newest ShardTaken
-	JobsEvery  time.Duration // 0: none
+	Skew       time.Duration // maximum offset of a wall clock
+	Shards     int           // default 32
+	Conditions bool          // the log can make an append conditional on the latest ShardTaken
+	JobsEvery  time.Duration // interval between submissions; 0 for no jobs
 	Trace      func(string)
 }
 
-// world is one run: processes, workers, links and one log in virtual time, with everything that can go wrong between
-// them. The same seed tells the same story. Nothing in it runs at the same time as anything else.
+// A world is one simulation of processes, workers, links and a log in virtual time, with fault
+// injection. It is single-threaded, and deterministic for a given seed.
 type world struct {
 	cfg     config
 	now     time.Duration
@@ -33,29 +33,29 @@ type world struct {
 	log     *sharedLog
 	procs   []*process
 	workers []*worker
-	cut     map[[2]int]bool // messages from one process to another are lost
+	cut     map[[2]int]bool // directed links on which messages are lost
 	runs    int
 	closed  map[int]time.Duration // when a shard was released
-	quiet   bool                  // no member fact may be written
+	quiet   bool                  // whether membership facts are forbidden
 	orphans map[int]orphaned      // by shard
 	onJoin  func(*process)        // called when a process has joined; may be nil
-	last    time.Duration         // no job is submitted after this moment; 0: no end
+	last    time.Duration         // no job is submitted after this time; 0 for no limit
 	stats
 }
 
-// stats is what a run measured and what was wrong.
+// stats holds the measurements and violations of a simulation.
 type stats struct {
 	Violations []string
-	Facts      map[string]int  // records of cluster-members by type
+	Facts      map[string]int  // membership facts by type
 	Owners     []time.Duration // from a death or freeze to the ShardTaken of a shard with open jobs
-	Takeovers  []time.Duration // the same to the new owner's first write for a job
+	Takeovers  []time.Duration // from a death or freeze to the new owner's first write for a job
 	Overlap    time.Duration   // the longest time that two workers computed one slot
-	Moves      []time.Duration // from the release of a shard until its next owner takes orders
+	Moves      []time.Duration // from the release of a shard until its next owner accepts requests
 	Late       int             // appends refused by the condition
 	Zombie     int             // records of a shard that were not written by its owner
-	Needless   int             // members that were lost though nothing was wrong with them
+	Needless   int             // healthy members that were declared lost
 	Taken      int             // ShardTaken records
-	InCut      int             // members in the middle of the trouble
+	InCut      int             // number of members midway through the faults
 	Jobs       int
 	Attempts   int
 }
@@ -63,13 +63,13 @@ type stats struct {
 type event struct {
 	at          time.Duration
 	seq         int
-	proc        *process // runs in this process: waits while it is paused, is lost when it dies
+	proc        *process // the event is deferred while this process is paused, and dropped if it dies
 	incarnation int
 	tick        bool
 	fn          func()
 }
 
-// agenda is a heap by time; container/heap's five methods.
+// eventQueue implements heap.Interface, ordered by time.
 type eventQueue []*event
 
 func (q eventQueue) Len() int { return len(q) }
@@ -85,7 +85,7 @@ func (q *eventQueue) Pop() any {
 	return e
 }
 
-// newWorld builds a world; its processes start at once.
+// newWorld creates a world and schedules the start of its processes.
 func newWorld(cfg config) *world {
 	if cfg.Shards == 0 {
 		cfg.Shards = 32
@@ -129,7 +129,7 @@ func newWorld(cfg config) *world {
 	return w
 }
 
-// Run lets time pass until the given moment.
+// Run advances the simulation to the given time.
 func (w *world) Run(until time.Duration) {
 	for len(w.queue) > 0 && w.queue[0].at <= until {
 		e := heap.Pop(&w.queue).(*event)
@@ -147,10 +147,10 @@ func (w *world) Run(until time.Duration) {
 	w.now = until
 }
 
-// At lets a fault happen at a moment.
+// At schedules fn at the given time.
 func (w *world) At(at time.Duration, fn func()) { w.push(&event{at: at, fn: fn}) }
 
-// After lets a fault happen after a while.
+// After schedules fn after the delay d.
 func (w *world) After(d time.Duration, fn func()) { w.after(d, fn) }
 
 func (w *world) after(d time.Duration, fn func()) { w.push(&event{at: w.now + d, fn: fn}) }
@@ -161,12 +161,13 @@ func (w *world) push(e *event) {
 	heap.Push(&w.queue, e)
 }
 
-// between draws a duration.
+// between returns a random duration from a to b.
 func (w *world) between(a, b time.Duration) time.Duration {
 	return a + time.Duration(w.rng.Int64N(int64(b-a)+1))
 }
 
-// latency is that of a message on a busy network: mostly a millisecond, now and then much more.
+// latency returns a random message delay for a busy network. It is usually about a millisecond and
+// occasionally much longer.
 func (w *world) latency() time.Duration {
 	if w.rng.IntN(1000) == 0 {
 		return w.between(50*time.Millisecond, 800*time.Millisecond)
@@ -195,14 +196,14 @@ func (w *world) send(from, to *process, fn func()) {
 	w.push(&event{at: w.now + w.latency(), proc: to, incarnation: to.incarnation, fn: fn})
 }
 
-// LastJob ends the clients' work at a moment.
+// LastJob sets the time after which no job is submitted.
 func (w *world) LastJob(at time.Duration) { w.last = at }
 
-// OnJoin lets a fault follow a join.
+// OnJoin sets a function to call when a process has joined.
 func (w *world) OnJoin(fn func(p *process)) { w.onJoin = fn }
 
-// Cut loses all messages from a to b, until Heal.
+// Cut drops all messages from a to b until Heal is called.
 func (w *world) Cut(a, b int) { w.cut[[2]int{a, b}] = true; w.trace("cut: n%d -> n%d", a, b) }
 
-// Heal ends the cut from a to b.
+// Heal restores the link from a to b.
 func (w *world) Heal(a, b int) { delete(w.cut, [2]int{a, b}); w.trace("healed: n%d -> n%d", a, b) }

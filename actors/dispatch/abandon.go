@@ -10,21 +10,26 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Slot names a slot of a job.
+// A Slot identifies a slot of a job.
 type Slot struct {
 	Job    string
 	Number uint32
 }
 
-// Abandoned lists, those first that wait longest, the slots to be given up: of jobs with at least one returned replica,
-// waiting although for the length of patience no connected worker that does not drain would have been eligible, had all
-// of them free credits. Call it every few seconds: a job's patience begins with the first call that finds nobody, and
-// anew after one that finds somebody. While no worker at all is connected nobody is out of patience: that is an outage,
-// which ends, and not a shortage. nowUs is as for Match: with a clock that was set back patience would begin anew only
-// when it has caught up.
+// Abandoned returns the slots that should be abandoned, longest waiting first. A waiting slot
+// qualifies if its job has at least one returned replica and has been stranded for the length of
+// timeout. A job is stranded if no connected, non-draining worker would be eligible for it, even if
+// all workers had free credits.
 //
-// It places and removes nothing; Abandon does. It costs little: jobs that bar the same workers are looked at together,
-// and one eligible worker ends the search.
+// Call Abandoned every few seconds. A job's timeout starts at the first call that finds no eligible
+// worker, and starts again after a call that finds one. No slot times out while no worker at all is
+// connected, because that is a temporary outage and not a shortage of eligible workers. As for
+// Match, nowUs must come from a monotonic clock; if it went backwards, timeouts would not advance
+// until it had caught up.
+//
+// Abandoned neither places nor removes slots; use [Matcher.Abandon] to remove them. It is cheap,
+// because jobs that exclude the same workers are examined together and the search stops at the
+// first eligible worker.
 func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	m.nowUs = max(m.nowUs, nowUs)
 	m.sweep++
@@ -53,7 +58,8 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	return slots
 }
 
-// strandedIn marks the jobs of a flow that nobody may take, and appends those that are out of patience.
+// appendStranded marks the jobs of a flow as stranded if no worker is eligible for them, and
+// appends those whose timeout has expired to due.
 func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker) []*job {
 	if !slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned }) || m.hasEligibleWorker(q, &f.excluded, paused) {
 		return due
@@ -74,14 +80,16 @@ func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker
 	return due
 }
 
-// eligible reports whether a connected worker, busy or paused, would get a slot sooner or later.
+// hasEligibleWorker reports whether any connected worker, even a busy or paused one, could
+// eventually take a slot from the queue under the given exclusions.
 func (m *Matcher) hasEligibleWorker(q *queue, b *exclusions, paused []*worker) bool {
 	return hasUnbarredWorker(q.pools, b, false) || slices.ContainsFunc(paused, func(w *worker) bool {
 		return w.cap.meets(q.need) && !b.excludes(w, false)
 	})
 }
 
-// paused are the connected workers without credits that do not drain: no pool has them.
+// pausedWorkers returns the connected, non-draining workers that have no credits. They are not in
+// any pool.
 func (m *Matcher) pausedWorkers() []*worker {
 	var paused []*worker
 	for _, w := range m.workers {
@@ -92,7 +100,7 @@ func (m *Matcher) pausedWorkers() []*worker {
 	return paused
 }
 
-// Abandon takes a slot that waits out of the queue. The job is still remembered.
+// Abandon removes a waiting slot from the queue. The matcher still tracks its job.
 func (m *Matcher) Abandon(s Slot) {
 	j := m.jobs[s.Job]
 	if j == nil {
@@ -109,7 +117,8 @@ func (m *Matcher) Abandon(s Slot) {
 	m.enqueue(j)
 }
 
-// Anyone reports whether some willing worker, busy or not, may take a job of this kind from which these are barred.
+// Anyone reports whether some available worker, busy or not, is eligible for a job with this spec
+// and these barred workers.
 func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 	j := &job{terms: m.termsOf(spec, nil), input: spec.GetInput().GetSize()}
 	for _, h := range barred {
@@ -124,16 +133,17 @@ func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 	return false
 }
 
-// deadline says when a job's waiting slots will be given up; nothing when they will not.
+// explainAbandonment describes when a job's waiting slots will be abandoned. It returns "" if the
+// job is not stranded.
 func (m *Matcher) explainAbandonment(j *job) string {
 	p := j.history()
 	if p.strandedSweep == 0 || p.strandedSweep != m.sweep {
 		return ""
 	}
-	outcome := "the referee is asked"
+	outcome := "the referee will take over"
 	if j.terms.neverRefereed {
-		outcome = "the job is given up"
+		outcome = "the job will be abandoned"
 	}
 	left := max(p.strandedSinceUs+m.abandonAfterUs-m.nowUs, 0)
-	return fmt.Sprintf("nobody who is connected may have it: %s in %d s", outcome, (left+999_999)/1_000_000)
+	return fmt.Sprintf("no connected worker is eligible: %s in %d s", outcome, (left+999_999)/1_000_000)
 }

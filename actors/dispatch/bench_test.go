@@ -10,7 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// crowd is a matcher with idle workers and waiting jobs, which the workers cannot take when there are none.
+// populatedMatcher returns a matcher with the given numbers of idle workers and waiting jobs.
 func populatedMatcher(workers, jobs int) *dispatch.Matcher {
 	m := dispatch.New(dispatch.Config{})
 	for i := range jobs {
@@ -34,7 +34,8 @@ func numberedWorker(i int, credits uint32) dispatch.Worker {
 	}
 }
 
-// BenchmarkMatchIdleWorkers: one job of two slots comes, is placed with two of 15,000 idle workers, and ends.
+// BenchmarkMatchIdleWorkers measures requesting, placing and finishing a job of two slots with
+// 15,000 idle workers.
 func BenchmarkMatchIdleWorkers(b *testing.B) {
 	m := populatedMatcher(15_000, 0)
 	s := seek("00000000000000000000000000", 0, 1)
@@ -50,13 +51,15 @@ func BenchmarkMatchIdleWorkers(b *testing.B) {
 	report(b, placed)
 }
 
-// BenchmarkMatchSaturated: 100,000 jobs wait, every slot that 100 workers give back is placed anew.
+// BenchmarkMatchSaturated measures refilling the credits of 100 workers while 100,000 jobs are
+// waiting.
 func BenchmarkMatchSaturated(b *testing.B) { saturated(b, 100) }
 
-// BenchmarkMatchTwoWorkers: the same with two workers, so that each job's second slot waits for the other one.
+// BenchmarkMatchTwoWorkers is like BenchmarkMatchSaturated with two workers, so that each job's
+// second slot waits for the other worker.
 func BenchmarkMatchTwoWorkers(b *testing.B) { saturated(b, 2) }
 
-// BenchmarkMatchManyWorkers: the same with 15,000 workers.
+// BenchmarkMatchManyWorkers is like BenchmarkMatchSaturated with 15,000 workers.
 func BenchmarkMatchManyWorkers(b *testing.B) { saturated(b, 15_000) }
 
 func saturated(b *testing.B, workers int) {
@@ -88,7 +91,8 @@ func saturated(b *testing.B, workers int) {
 	report(b, placed)
 }
 
-// BenchmarkMatchNothingFits: 100,000 jobs wait that none of 15,000 idle workers may take; what a call costs.
+// BenchmarkMatchNothingFits measures a call to Match when none of 15,000 idle workers can take any
+// of 100,000 waiting jobs.
 func BenchmarkMatchNothingFits(b *testing.B) {
 	m := dispatch.New(dispatch.Config{})
 	for i := range 100_000 {
@@ -101,12 +105,13 @@ func BenchmarkMatchNothingFits(b *testing.B) {
 	}
 	for b.Loop() {
 		if len(m.Match(0, 0, 64)) > 0 {
-			b.Fatal("placed what nobody can hold")
+			b.Fatal("placed a job for which no worker has enough memory")
 		}
 	}
 }
 
-// BenchmarkReconnect: one of 15,000 workers goes and comes back while 100,000 jobs wait for others.
+// BenchmarkReconnect measures the reconnection of one of 15,000 workers while 100,000 jobs wait for
+// a higher tier.
 func BenchmarkReconnect(b *testing.B) {
 	m := populatedMatcher(0, 100_000)
 	for i := range 15_000 {
@@ -123,12 +128,14 @@ func BenchmarkReconnect(b *testing.B) {
 	}
 }
 
-// report counts everything that a placement takes: its share of Seek and Forget, Match, and Release.
+// report reports the total time per placement, including its share of Seek, Match, Release and
+// Forget.
 func report(b *testing.B, placed int) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(max(placed, 1)), "ns/placement")
 }
 
-// BenchmarkAbandoned asks which of 100,000 waiting jobs, each with a result of another worker, nobody may take.
+// BenchmarkAbandoned measures Abandoned with 100,000 waiting jobs, each of which has a result from
+// one of 1,000 workers.
 func BenchmarkAbandoned(b *testing.B) {
 	m := dispatch.New(dispatch.Config{})
 	for i := range 1000 {

@@ -8,32 +8,34 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-// Stats is the matcher at a glance.
+// Stats summarises the state of a Matcher.
 type Stats struct {
-	Workers      int // connected
+	Workers      int // connected workers
 	Draining     int
-	Idle         int // connected workers with free credits that do not drain
-	FreeCredits  int // theirs
-	Jobs         int // remembered
+	Idle         int // connected, non-draining workers with free credits
+	FreeCredits  int // total over the idle workers
+	Jobs         int // jobs that the matcher tracks
 	WaitingJobs  int
 	WaitingSlots int
-	InFlight     int    // slots in the hands of connected workers, or of ones that may come back after a restart
+	InFlight     int    // slots held by connected workers, or by workers that may reconnect after a restart
 	Placed       uint64 // placements so far
 	Tiers        []TierStats
 }
 
-// TierStats is the willing workers (connected, not draining, with credits) of one tier.
+// TierStats summarises the available workers of one tier: those that are connected, are not
+// draining and have credits.
 type TierStats struct {
 	Tier        uint32
 	Workers     int
 	Idle        int
 	FreeCredits int
-	MFlops      uint64 // proven milli-GFLOPS of all of them
-	MemoryBytes uint64 // the most that a job may ask for
-	ChunkBytes  uint64 // the largest input that one of them takes
+	MFlops      uint64 // total measured speed, in MFLOPS
+	MemoryBytes uint64 // largest memory requirement that one of them can meet
+	ChunkBytes  uint64 // largest input that one of them accepts
 }
 
-// Stats counts. It looks at every worker: ask for it now and then, not per job.
+// Stats returns the current statistics. It visits every worker, so it should not be called for each
+// job.
 func (m *Matcher) Stats() Stats {
 	s := Stats{
 		Workers: m.counts.connected, Draining: m.counts.draining, Jobs: len(m.jobs),
@@ -68,11 +70,15 @@ func (m *Matcher) Stats() Stats {
 	return s
 }
 
-// Explain says in words what a job waits for and who has its slots. It looks at every worker.
+// Explain describes, in lines of text for users, why a job is waiting and which workers hold its
+// slots. It visits every worker.
+//
+// The CLI, including released versions, recognises lines by the phrases "waiting for ", "worker is connected" and
+// " is in the hands of worker ", so these must not change.
 func (m *Matcher) Explain(id string) []string {
 	j := m.jobs[id]
 	if j == nil || j.decided {
-		return []string{"the dispatcher does not know this job: it is decided, or it was never submitted"}
+		return []string{"the job is not in the dispatcher's queue: it is already decided, or was never submitted"}
 	}
 	var lines []string
 	if j.waiting > 0 {
@@ -90,16 +96,17 @@ func (m *Matcher) Explain(id string) []string {
 		case slotHeld:
 			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s", sl.number, shortKey(sl.holder.key), m.heldFor(sl)))
 		case slotReleased:
-			lines = append(lines, fmt.Sprintf("slot %d was given back by worker %s", sl.number, shortKey(sl.holder.key)))
+			lines = append(lines, fmt.Sprintf("slot %d was released by worker %s", sl.number, shortKey(sl.holder.key)))
 		}
 	}
 	if len(lines) == 0 {
-		lines = append(lines, "nothing of the job waits: every slot was given back, the verdict is pending")
+		lines = append(lines, "no slot is waiting: all slots were released, and the verdict is pending")
 	}
 	return lines
 }
 
-// replicas is how many workers the job has, had and wants.
+// replicas returns the number of workers that hold or held a slot of the job, plus the number that
+// it is waiting for.
 func (j *job) replicas() int {
 	used := j.history().used
 	n := int(j.waiting+j.held) + len(used)
@@ -116,16 +123,17 @@ func (m *Matcher) heldFor(sl *slot) string {
 		return " since before the restart"
 	}
 	tenths := max(m.nowUs-sl.fromUs, 0) / 100_000
-	return fmt.Sprintf(" since %d.%d s", tenths/10, tenths%10)
+	return fmt.Sprintf(" for %d.%d s", tenths/10, tenths%10)
 }
 
-// tally is what stands between a job and the connected workers.
+// obstacles counts the connected workers by the reason why they have not received a job's waiting
+// slot.
 type obstacles struct{ tier, referee, other, memory, chunk, shared, draining, paused, barred, lost, busy, idle int }
 
-// why says why a job waits.
+// explainWait describes why a job is waiting.
 func (m *Matcher) explainWait(j *job) string {
 	n, b := requirementOf(j), j.exclusions()
-	applySoft := true // whether those that lost a slot stay barred
+	applySoft := true // whether workers that lost a slot of the job remain excluded
 	if q := m.queues[n]; q != nil {
 		applySoft = hasUnbarredWorker(q.pools, &b, true)
 	}
@@ -142,9 +150,9 @@ func (m *Matcher) explainWait(j *job) string {
 	case tiered == 0:
 		return fmt.Sprintf("no tier %d worker is connected", n.tier)
 	}
-	refereeMismatch := "kept for the referee's checks"
+	refereeMismatch := "reserved for the referee's checks"
 	if n.referee {
-		refereeMismatch = "not the operator's own"
+		refereeMismatch = "not among the operator's referee machines"
 	}
 	var parts []string
 	for _, p := range [...]struct {
@@ -152,16 +160,16 @@ func (m *Matcher) explainWait(j *job) string {
 		text string
 	}{
 		{t.referee, refereeMismatch},
-		{t.other, "not the one that it is meant for"},
-		{t.memory, "too little memory"},
-		{t.chunk, "too small for the input"},
-		{t.shared, "not able to take shared data"},
+		{t.other, "not the worker that this check is addressed to"},
+		{t.memory, "with too little memory"},
+		{t.chunk, "with a chunk size limit below the input's size"},
+		{t.shared, "without support for shared data"},
 		{t.draining, "draining"},
-		{t.paused, "taking no work (0 credits)"},
-		{t.barred, "already had a slot of this job, or share an owner or an address prefix with one that had"},
-		{t.lost, "lost a slot of this job before"},
+		{t.paused, "paused (0 credits)"},
+		{t.barred, "excluded (same worker, owner or network as another replica)"},
+		{t.lost, "excluded after losing a slot of this job"},
 		{t.busy, "busy (0 credits free)"},
-		{t.idle, "idle: next in turn"},
+		{t.idle, "idle (about to be matched)"},
 	} {
 		if p.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", p.n, p.text))
@@ -171,7 +179,7 @@ func (m *Matcher) explainWait(j *job) string {
 	if tiered == 1 {
 		are = "is"
 	}
-	return fmt.Sprintf("%s %s of tier %d or better: %s", phrase.Count(tiered, "connected worker"), are, n.tier, strings.Join(parts, ", "))
+	return fmt.Sprintf("%s %s of tier %d or higher: %s", phrase.Count(tiered, "connected worker"), are, n.tier, strings.Join(parts, ", "))
 }
 
 func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool) {
@@ -203,7 +211,7 @@ func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool)
 	}
 }
 
-// shortKey names a worker by the first four bytes of its key.
+// shortKey abbreviates a worker's key to its first four bytes.
 func shortKey(key string) string {
 	return fmt.Sprintf("%x..", key[:min(len(key), 4)])
 }

@@ -1,12 +1,13 @@
 package dispatch
 
-// entry is an element of a heap: it knows its order and keeps its place.
+// A heapElement can be ordered and stores its own index in the heap.
 type heapElement[T any] interface {
 	before(T) bool
 	setIndex(i int)
 }
 
-// heap is a binary heap whose elements can be moved and removed, because they know their place.
+// heap is a binary min-heap. Its elements store their index, so they can be reordered and removed
+// in place.
 type heap[T heapElement[T]] []T
 
 func (h *heap[T]) push(x T) {
@@ -30,7 +31,7 @@ func (h *heap[T]) remove(i int) {
 	}
 }
 
-// fix restores the order after the element at i changed.
+// fix restores the heap order after the element at index i has changed.
 func (h *heap[T]) fix(i int) {
 	if !h.down(i) {
 		h.up(i)

@@ -7,7 +7,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// dataset names the shared data of a job; the zero value is none.
+// A dataset identifies the shared data of a job. The zero value means that there is none.
 type dataset [16]byte
 
 func datasetOf(shared []*eventv1.BlobRef) (name dataset, size uint64) {
@@ -23,26 +23,29 @@ func datasetOf(shared []*eventv1.BlobRef) (name dataset, size uint64) {
 	return name, size
 }
 
-// stock is the shared data that workers have, as their results tell: who returned one had the data. Nobody is asked, and a
-// worker that pretends gets less time for its next task.
+// dataCache tracks which shared data each worker has cached. This is inferred from results, because
+// a worker that returned one must have had the data. Workers are never asked, and a worker that
+// only pretended to have the data gets a shorter timeout for its next task.
 type dataCache struct {
-	young, old map[string][]cachedDataset // by worker; forgotten by halves
+	young, old map[string][]cachedDataset // by worker key
 }
 
-// stocked is one set of data that a worker has.
+// A cachedDataset is a dataset that a worker has used.
 type cachedDataset struct {
 	data      dataset
 	size      uint64
-	confirmed bool // it has used it since it connected, and lost no slot since
+	confirmed bool // used since the worker connected, with no slot lost since
 }
 
 const (
-	maxCachedWorkers     = 32 << 10  // workers in one half
-	maxDatasetsPerWorker = 8         // sets of a worker: the latest
-	maxBytesPerWorker    = 512 << 20 // of a worker, unless the latest set has more: its cache keeps other things, too
+	maxCachedWorkers     = 32 << 10 // workers tracked; the least recently updated is evicted
+	maxDatasetsPerWorker = 8        // most recent datasets tracked for each worker
+	// maxBytesPerWorker limits the total size of the datasets tracked for a worker, because its
+	// cache holds other content too. The most recent dataset is tracked even if it is larger.
+	maxBytesPerWorker = 512 << 20
 )
 
-// of is what a worker has, latest last.
+// datasetsOf returns the datasets of a worker, most recent last.
 func (s *dataCache) datasetsOf(worker string) []cachedDataset {
 	if list, ok := s.young[worker]; ok {
 		return list
@@ -50,7 +53,8 @@ func (s *dataCache) datasetsOf(worker string) []cachedDataset {
 	return s.old[worker]
 }
 
-// has tells whether a worker has the data, and whether it is at hand: what was used last. A cache may have dropped the rest.
+// has reports whether a worker has used the dataset, and whether the dataset is fresh, which means
+// confirmed and most recently used. The worker may have evicted any other dataset.
 func (s *dataCache) has(worker string, data dataset) (has, fresh bool) {
 	list := s.datasetsOf(worker)
 	for i, x := range list {
@@ -61,7 +65,7 @@ func (s *dataCache) has(worker string, data dataset) (has, fresh bool) {
 	return false, false
 }
 
-// add notes that a worker has used the data.
+// add records that a worker has used the dataset.
 func (s *dataCache) add(worker string, data dataset, size uint64) {
 	if _, fresh := s.has(worker, data); fresh && s.young[worker] != nil {
 		return
@@ -85,7 +89,8 @@ func (s *dataCache) add(worker string, data dataset, size uint64) {
 	s.young[worker] = list
 }
 
-// doubt notes that a worker may have lost what it had: it was away, or lost a slot.
+// invalidate records that a worker may have lost its cached data, because it disconnected or lost a
+// slot.
 func (s *dataCache) invalidate(worker string) {
 	for i := range s.datasetsOf(worker) {
 		s.datasetsOf(worker)[i].confirmed = false
@@ -93,13 +98,17 @@ func (s *dataCache) invalidate(worker string) {
 }
 
 const (
-	localityGroups  = 16 // idle clans among which somebody with the data is looked for
-	localityMembers = 4  // idle members of each
+	localityGroups  = 16 // idle groups searched for a worker that has the data
+	localityMembers = 4  // idle members examined in each group
 )
 
-// stocked takes those of the idle workers whose turn is near that have the job's data and little to do. Only a job's first slot
-// is placed so: whoever got hold of the data early could else have both slots of every job with it. The draw for the other
-// slots is as it is for all jobs, and so is the chance that two who collude get a job to themselves. Where the first result may be enough, its slot is drawn like the others, too.
+// shortlistWithData returns candidates that have the job's shared data and use less than half of
+// their credits. It searches only the idle workers near the front of the round-robin order.
+//
+// Only a job's first slot is placed in this way; otherwise the workers that obtained the data early
+// could get both slots of every job that uses it. The other slots are drawn as for any job, so the
+// probability that two colluding workers get a job to themselves does not change. If a single
+// result may be enough to decide the job, the first slot is drawn normally too.
 func (m *Matcher) shortlistWithData(j *job, sl *slot, q *queue, b *exclusions) (list [maxCandidates]*worker, n int) {
 	if j.terms.data == (dataset{}) || sl.number != 0 || q.idle == 0 || j.terms.knownAlone {
 		return list, 0

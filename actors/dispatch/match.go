@@ -6,15 +6,17 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Placement is a slot with the worker that is to have it: the command for the assignment.
+// A Placement assigns a slot to a worker. Dispatch is the command to send to the slot's assignment
+// entity.
 type Placement struct {
 	Job      string
 	Slot     uint32
 	Dispatch *eventv1.DispatchSlot
 }
 
-// Match places at most limit waiting slots. Head is a log position that nobody could choose; nowUs is the time, in
-// microseconds of a clock that never jumps, and changes no placement.
+// Match places at most limit waiting slots. The argument head is a log position that no participant
+// could choose; it goes into the seeds. The argument nowUs is the time of a monotonic clock, in
+// microseconds, and does not affect the placements.
 func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	m.nowUs = max(m.nowUs, nowUs)
 	var placed []Placement
@@ -28,7 +30,7 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	return placed
 }
 
-// next is the flow that is served next, nil when nothing that waits can be placed.
+// next returns the flow to serve next, or nil if no waiting slot can be placed.
 func (m *Matcher) next() *flow {
 	for _, l := range m.levels {
 		if l.waiting == 0 {
@@ -47,7 +49,8 @@ func (m *Matcher) next() *flow {
 	return nil
 }
 
-// placeJob places the waiting slots of a flow's first job as far as there are workers, or parks the flow.
+// placeJob places as many waiting slots of the flow's first job as there are workers for. If it can
+// place none, it parks the flow.
 func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) []Placement {
 	j, q, t := f.jobs[0], f.queue, f.tenant
 	b := &f.excluded
@@ -68,7 +71,7 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 			break
 		}
 		q.level.charge(t)
-		if j.flow != nil { // the flow's bars are about to differ from the job's
+		if j.flow != nil { // The placement changes the job's exclusions, and thus its flow.
 			m.dequeue(j)
 		}
 		placed = append(placed, m.place(j, sl, q, list[:n], head))
@@ -85,7 +88,7 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 	return placed
 }
 
-// place gives a slot to one of the candidates.
+// place assigns a slot to one of the candidates, which the seed selects.
 func (m *Matcher) place(j *job, sl *slot, q *queue, list []*worker, head uint64) Placement {
 	seed := m.seed(head, j.id, sl.number, sl.placed)
 	w := list[Pick(seed, len(list))]
@@ -111,7 +114,9 @@ func (m *Matcher) place(j *job, sl *slot, q *queue, list []*worker, head uint64)
 	return Placement{Job: j.id, Slot: sl.number, Dispatch: d}
 }
 
-// shortlist takes idle workers that may have the job, in turn.
+// shortlist returns the candidates for a slot: the next eligible idle workers in round-robin order.
+// It includes workers that lost a slot of the job only if no other worker, busy or not, is
+// eligible.
 func (m *Matcher) shortlist(q *queue, b *exclusions) (list [maxCandidates]*worker, n int) {
 	list, n = m.collectCandidates(q, b, true)
 	if n > 0 || len(b.soft) == 0 || hasUnbarredWorker(q.pools, b, true) {
@@ -120,13 +125,14 @@ func (m *Matcher) shortlist(q *queue, b *exclusions) (list [maxCandidates]*worke
 	return m.collectCandidates(q, b, false)
 }
 
-// round is a way round the idle clans of a queue's pools.
+// A groupIterator cycles through the idle worker groups of a queue's pools.
 type groupIterator struct {
 	pools []*pool
 	at, i int
 }
 
-// round begins where the cursor is. Somebody must be idle.
+// idleGroups returns an iterator that starts at the queue's cursor. At least one group must be
+// idle.
 func (q *queue) idleGroups() groupIterator {
 	r := groupIterator{pools: q.pools, i: int(q.cursor % uint64(q.idle))}
 	for r.i >= len(r.pools[r.at].idle) {
@@ -145,8 +151,9 @@ func (r *groupIterator) next() *workerGroup {
 	return r.pools[r.at].idle[r.i-1]
 }
 
-// walk goes round the idle clans of the queue's pools, from where it stopped last. It passes over only the clans whose
-// idle members are all barred.
+// collectCandidates takes one eligible worker from each idle group of the queue's pools, continuing
+// from where the last call stopped, until the shortlist is full. It skips a group only if all of
+// its idle members are excluded.
 func (m *Matcher) collectCandidates(q *queue, b *exclusions, soft bool) (list [maxCandidates]*worker, n int) {
 	if q.idle == 0 {
 		return list, 0
@@ -171,7 +178,8 @@ func (m *Matcher) collectCandidates(q *queue, b *exclusions, soft bool) (list [m
 	return list, n
 }
 
-// offer is the idle member whose turn it is, nil if all are barred.
+// nextCandidate returns the next idle member in round-robin order that is not excluded, or nil if
+// there is none.
 func (c *workerGroup) nextCandidate(b *exclusions, soft bool) *worker {
 	for range c.idle {
 		w := c.idle[c.cursor%uint64(len(c.idle))]
@@ -183,8 +191,9 @@ func (c *workerGroup) nextCandidate(b *exclusions, soft bool) *worker {
 	return nil
 }
 
-// someone reports whether some willing worker of the pools, busy or not, is not barred; soft says whether those that
-// lost a slot of the job count as barred. It stops at the first worker that is not barred.
+// hasUnbarredWorker reports whether any worker in the pools, busy or not, is not excluded. If soft
+// is true, workers that lost a slot of the job count as excluded. It stops at the first such
+// worker.
 func hasUnbarredWorker(pools []*pool, b *exclusions, soft bool) bool {
 	for _, p := range pools {
 		for _, c := range p.all {

@@ -1,31 +1,40 @@
-// Package dispatch matches waiting slots with idle workers. It promises that no job gives two slots to one worker, one
-// owner or one network, that no worker holds more than it has credits for, and that a slot which some idle worker may take
-// does not wait; the same calls in the same order give the same placements, and each placement carries what an auditor
-// needs to draw it again.
+// Package dispatch matches waiting slots with idle workers. It guarantees the following:
 //
-// Its limits: it belongs to one goroutine and remembers nothing across restarts (Seek and Hold rebuild it). A worker's
-// memory and chunk size count as rounded down to a power of two, so that jobs can queue by class of requirement;
-// priorities beyond MinPriority..MaxPriority count as these. Every Placement must end in a Release, also when the slot
-// refuses it.
+//   - No two slots of a job go to the same worker, owner or network.
+//   - No worker holds more slots than it has credits.
+//   - A slot does not wait while an eligible worker is idle.
+//   - The same calls in the same order produce the same placements, and each placement contains the
+//     data that an auditor needs to reproduce the draw.
+//
+// A [Matcher] must be used by one goroutine at a time. It keeps no state across restarts; Seek and
+// Hold rebuild it. A worker's memory and chunk size are rounded down to a power of two, so that
+// jobs can be queued by requirement class. Priorities are clamped to the range from MinPriority to
+// MaxPriority. Every Placement must eventually be followed by a Release, even if the slot refuses
+// it.
 //
 // # Order
 //
-// Higher priorities first; within a priority the tenants take turns, one slot each (start-time fair queueing: Goyal, Vin
-// and Cheng, 1996); within a tenant the older job first. All waiting slots of a job are placed together when there are
-// workers for them. Jobs that nobody can take now (their class has no idle worker, or the idle ones had a slot of the
-// job already) are stepped over. A job that has results, and waits for somebody who is not there, is pointed out by
-// Abandoned when patience is over; one without results waits for ever.
+// Higher priorities are served first. Within a priority, tenants take turns, one slot each
+// (start-time fair queueing: Goyal, Vin and Cheng, 1996). Within a tenant, the oldest job is first.
+// All waiting slots of a job are placed together if there are enough workers. Jobs that no worker
+// can take now are skipped; this happens if their class has no idle worker, or if the idle workers
+// already had a slot of the job. If a job has results and no connected worker is eligible for its
+// waiting slots, [Matcher.Abandoned] reports them after a timeout. A job without results waits
+// indefinitely.
 //
-// # Who may take a slot
+// # Eligibility
 //
-// A connected worker that is not draining, has free credits, and has the job's tier, memory and chunk size, and takes
-// shared data if the job has some. Barred for
-// good are the workers that hold a slot of the job, returned one (Seek.Used) or must not get one (Seek.Barred), and all
-// workers that share an owner or a network with them. A worker that lost
-// a slot of the job (Seek.Excluded) is barred as long as another worker, busy or not, could take it, and is taken again
-// when there is none: two workers finish their jobs after one of them dropped its socket.
+// A worker can take a slot if it is connected, is not draining, has free credits, meets the job's
+// tier, memory and chunk size, and supports shared data if the job has any.
 //
-// The first slot of a job with shared data goes to a worker that has the data, if one whose turn is near has little to do.
+// Workers that hold a slot of the job, have returned one (Seek.Used) or must not get one
+// (Seek.Barred) are permanently excluded, as are all workers that share an owner or a network with
+// them. A worker that lost a slot of the job (Seek.Excluded) is excluded only while another worker,
+// busy or not, is eligible. A deployment with two workers can thus finish its jobs after one of
+// them has lost its connection.
+//
+// For the first slot of a job with shared data, the matcher prefers a worker that has the data
+// cached, if one is lightly loaded and near the front of the round-robin order.
 package dispatch
 
 import (
@@ -36,24 +45,24 @@ import (
 	"github.com/shardy-network/orchestrator/actors/allowance"
 )
 
-// Priorities beyond these bounds count as the bounds.
+// Priorities are clamped to this range.
 const (
 	MinPriority = -100
 	MaxPriority = 100
 )
 
-// Config holds the matcher's limits. Zero fields take the defaults.
+// Config holds the matcher's limits. Zero fields use the defaults.
 type Config struct {
-	MaxCredits         uint32 // a worker's credits are capped to this; default 256
-	Candidates         int    // length of the short list, 1..4; default 4
-	TransferBytesPerMs uint64 // slowest link that deadlines allow for; default 250 (2 Mbit/s)
+	MaxCredits         uint32 // upper limit on a worker's credits; default 256
+	Candidates         int    // length of the shortlist from which a worker is drawn, 1 to 4; default 4
+	TransferBytesPerMs uint64 // speed of the slowest link that timeouts allow for; default 250 (2 Mbit/s)
 }
 
 const (
 	defaultMaxCredits = 256
 	maxCandidates     = 4
 	defaultTransfer   = 250
-	maxExcluded       = 64 // workers remembered per job as having lost a slot: the latest
+	maxExcluded       = 64 // per job, the number of most recent workers remembered as having lost a slot
 )
 
 func (c Config) resolved() Config {
@@ -69,23 +78,23 @@ func (c Config) resolved() Config {
 	return c
 }
 
-// Matcher pairs slots and workers. It is not safe for concurrent use.
+// A Matcher assigns slots to workers. It is not safe for concurrent use.
 type Matcher struct {
 	cfg            Config
 	jobs           map[string]*job
-	workers        map[string]*worker // by key: connected, or holding a slot since before a restart
+	workers        map[string]*worker // by key; includes disconnected workers that hold a slot from before a restart
 	pools          map[capacity]*pool
 	queues         map[requirement]*queue
-	terms          map[termsKey]*terms // of the last jobs
+	terms          map[termsKey]*terms // interned terms of recent jobs
 	levels         []*level            // by priority, highest first; never removed (at most MaxPriority-MinPriority+1)
-	arrived        uint64              // jobs so far: the last tie-breaker of their order
+	arrived        uint64              // number of jobs so far; the final tie-breaker in their order
 	nowUs          int64               // latest time seen
-	sweep          uint64              // calls of Abandoned so far
-	abandonAfterUs int64               // patience of the last one, in microseconds
+	sweep          uint64              // number of calls to Abandoned so far
+	abandonAfterUs int64               // timeout passed to the last call of Abandoned
 	dataCache      dataCache
 	counts         counts
 
-	key     allowance.Key // makes the seeds, if opening is not 0
+	key     allowance.Key // generates the seeds if opening is not 0
 	opening uint32
 }
 
@@ -106,33 +115,34 @@ func New(cfg Config) *Matcher {
 	}
 }
 
-// job is what the matcher remembers of a job, from its first Seek or Hold until Forget.
+// job is the matcher's state for a job, kept from its first Seek or Hold until Forget.
 type job struct {
 	id       string
 	terms    *terms
-	input    uint64      // bytes
-	slots    []slot      // by number
-	hist     *jobHistory // nil: nothing to remember, as of most that wait
+	input    uint64      // size in bytes
+	slots    []slot      // sorted by number
+	hist     *jobHistory // nil if empty, as it is for most waiting jobs
 	since    int64
 	seq      uint64
-	flow     *flow // where it waits; nil when waiting is 0
+	flow     *flow // the flow that it is queued in; nil when waiting is 0
 	at       int32 // index in flow.jobs
-	waiting  int32 // slots that wait
-	held     int32 // slots in a worker's hands
-	hasSpec  bool  // a Seek told the spec
-	decided  bool  // forgotten while workers still had slots: goes with the last Release
+	waiting  int32 // number of waiting slots
+	held     int32 // number of slots that workers hold
+	hasSpec  bool  // whether a Seek has supplied the spec
+	decided  bool  // Forget was called while slots were held; the last Release deletes the job
 	returned bool  // at least one replica was returned in this round
 }
 
-// past is who had a job before, and how long nobody was there for it.
+// jobHistory records the workers that a job excludes, and how long it has been stranded without an
+// eligible worker.
 type jobHistory struct {
-	used            []identity // returned one, or must not get one
-	excluded        []string   // keys, latest last
-	strandedSinceUs int64      // since when nobody may have what waits; valid when stranded is the last sweep
-	strandedSweep   uint64     // the last sweep that found nobody; 0: none did
+	used            []identity // workers that returned a slot or must not get one
+	excluded        []string   // keys of workers that lost a slot, most recent last
+	strandedSinceUs int64      // valid if strandedSweep is the latest sweep
+	strandedSweep   uint64     // the last sweep that found no eligible worker; 0 if none
 }
 
-// history is the job's past, to be read.
+// history returns a copy of the job's history, for reading.
 func (j *job) history() jobHistory {
 	if j.hist == nil {
 		return jobHistory{}
@@ -140,7 +150,7 @@ func (j *job) history() jobHistory {
 	return *j.hist
 }
 
-// remember is the job's past, to be written.
+// mutableHistory returns the job's history for modification, allocating it if necessary.
 func (j *job) mutableHistory() *jobHistory {
 	if j.hist == nil {
 		j.hist = new(jobHistory)
@@ -151,32 +161,33 @@ func (j *job) mutableHistory() *jobHistory {
 type slotState uint8
 
 const (
-	slotIdle     slotState = iota // nothing asked
-	slotWaiting                   // asked for, in a flow
-	slotHeld                      // in a worker's hands
-	slotReleased                  // given back: returned, or lost and not asked for again
+	slotIdle     slotState = iota // not requested
+	slotWaiting                   // requested, and queued in a flow
+	slotHeld                      // held by a worker
+	slotReleased                  // returned, or lost and not yet requested again
 )
 
 type slot struct {
 	number uint32
-	placed uint32 // placements so far: goes into the seed
+	placed uint32 // number of placements so far; an input to the seed
 	state  slotState
-	done   bool // past: returned with a result, and never to be given out again
+	done   bool // released with a result, so it must never be placed again
 	*lease
 }
 
-// tenure is a slot's time in a worker's hands: held and past slots have one, those that wait do not.
+// A lease records a slot's assignment to a worker. Held and released slots have one; waiting slots
+// do not.
 type lease struct {
 	holder identity
-	worker *worker // held
-	runMs  uint64  // held: predicted run time
-	fromUs int64   // held: placed at; 0 when before a restart
+	worker *worker // nil once the slot is released
+	runMs  uint64  // predicted run time
+	fromUs int64   // time of the placement; 0 if it was before a restart
 }
 
-// party is a worker with its identity group.
+// An identity is a worker's key together with its identity group.
 type identity struct{ key, group string }
 
-// slot finds or makes the slot of that number.
+// slot returns the slot with the given number, creating it if necessary.
 func (j *job) slot(number uint32) *slot {
 	i, ok := slices.BinarySearchFunc(j.slots, number, func(s slot, n uint32) int { return cmp.Compare(s.number, n) })
 	if !ok {
@@ -195,8 +206,8 @@ func (m *Matcher) job(id string) *job {
 	return j
 }
 
-// Seek asks for workers for a job's slots. Slots that wait already, are in a worker's hands or were returned are left as they
-// are.
+// Seek requests workers for slots of a job. It does not change slots that are already waiting, are
+// held by a worker or have been returned.
 func (m *Matcher) Seek(s actors.Seek) {
 	j := m.job(s.Job)
 	m.dequeue(j)
@@ -218,11 +229,11 @@ func (m *Matcher) Seek(s actors.Seek) {
 	j.slots = slices.Grow(j.slots, len(s.Slots))
 	for _, number := range s.Slots {
 		sl := j.slot(number)
-		if sl.state == slotWaiting || sl.state == slotHeld || sl.done { // the request may be older than what happened since
+		if sl.state == slotWaiting || sl.state == slotHeld || sl.done { // The request may be stale.
 			continue
 		}
-		// A slot that was given back and is asked for again was lost, not returned: its last holder is barred no longer,
-		// unless the request excludes it.
+		// A released slot that is requested again was lost, not returned. Its last holder is no
+		// longer excluded, unless the request excludes it.
 		sl.state, sl.lease = slotWaiting, nil
 		j.waiting++
 		m.counts.waiting++
@@ -241,7 +252,7 @@ func (j *job) exclude(key string) {
 	}
 }
 
-// Hold says that a slot is in a worker's hands, connected or not.
+// Hold records that a worker holds a slot, whether or not the worker is connected.
 func (m *Matcher) Hold(h actors.Hold) {
 	j := m.job(h.Job)
 	m.dequeue(j)
@@ -267,7 +278,7 @@ func (m *Matcher) Hold(h actors.Hold) {
 	m.enqueue(j)
 }
 
-// give puts a slot into a worker's hands.
+// assign records that w holds the slot.
 func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) {
 	sl.state, sl.done = slotHeld, false
 	sl.lease = &lease{identity{w.key, group}, w, queuedMs(j.terms.fuel, w.fuelPerMs), atUs}
@@ -278,7 +289,7 @@ func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) 
 	m.updateAvailability(w)
 }
 
-// free takes a held slot out of its worker's hands.
+// unassign marks a held slot as released and frees its worker's credit.
 func (m *Matcher) unassign(j *job, sl *slot) {
 	w := sl.worker
 	sl.state, sl.worker = slotReleased, nil
@@ -296,7 +307,8 @@ func (m *Matcher) unassign(j *job, sl *slot) {
 	m.updateAvailability(w)
 }
 
-// Release says that a worker has given a slot back, with a result or without. Unknown ones are ignored.
+// Release records that a worker no longer holds a slot, with or without a result. It does nothing
+// if the worker does not hold that slot.
 func (m *Matcher) Release(r actors.Release) {
 	j := m.jobs[r.Job]
 	if j == nil {
@@ -315,14 +327,14 @@ func (m *Matcher) Release(r actors.Release) {
 	default:
 		m.dataCache.invalidate(j.slots[i].holder.key)
 	}
-	m.unassign(j, &j.slots[i]) // the job's bars stay as they are: held became past
+	m.unassign(j, &j.slots[i]) // The job's exclusions do not change, because they cover released slots too.
 	if j.decided && j.held == 0 {
 		delete(m.jobs, j.id)
 	}
 }
 
-// Forget says that a job is decided: nothing of it waits any more. Credits of workers that still have a slot come back
-// with their Release.
+// Forget records that a job is decided and removes its waiting slots. Workers that still hold one
+// of its slots regain the credit on Release.
 func (m *Matcher) Forget(id string) {
 	j := m.jobs[id]
 	if j == nil {

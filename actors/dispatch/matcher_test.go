@@ -39,7 +39,7 @@ func holder(slot uint32, worker string) actors.Holder {
 	return actors.Holder{Slot: slot, Worker: []byte(worker)}
 }
 
-// show draws placements as "job/slot>worker".
+// formatPlacements formats each placement as "job/slot>worker".
 func formatPlacements(placed []dispatch.Placement) string {
 	var b strings.Builder
 	for i, p := range placed {
@@ -79,7 +79,7 @@ func TestReplicasGoToDifferentIdentityGroups(t *testing.T) {
 	}
 	m.Seek(seek("j", 0, 1))
 	if n := len(m.Match(7, 0, 10)); n != 1 {
-		t.Fatalf("%d replicas in one house", n)
+		t.Fatalf("%d replicas were placed in one identity group, want 1", n)
 	}
 	other := worker("w4")
 	other.Group = "elsewhere"
@@ -108,7 +108,7 @@ func TestReplicasDifferInOwnerAndNetwork(t *testing.T) {
 			}
 			expect(t, m, "")
 			if m.Anyone(s.Spec, []actors.Holder{first}) {
-				t.Error("a worker with the same owner or network would be lent")
+				t.Error("Anyone accepts a worker with the same owner or network")
 			}
 			ready("other", "bob+south")
 			expect(t, m, "j/1>other")
@@ -154,12 +154,13 @@ func TestWorkerThatLostSlotIsLastResort(t *testing.T) {
 	m.Ready(busy)
 	m.Hold(actors.Hold{Job: "other", Holder: holder(0, "w3")})
 	m.Seek(again)
-	expect(t, m, "") // w3 is busy, but it is there
+	expect(t, m, "") // w3 is busy but eligible.
 	m.Gone([]byte("w3"))
 	expect(t, m, "j/0>"+lost)
 }
 
-// TestALateRequestOpensNoReturnedSlot: it was made when the slot still waited, and comes after the result.
+// TestLateSeekDoesNotReopenReturnedSlot covers a request that was made while the slot was waiting
+// but arrives after the result.
 func TestLateSeekDoesNotReopenReturnedSlot(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Ready(worker("w1"))
@@ -167,7 +168,7 @@ func TestLateSeekDoesNotReopenReturnedSlot(t *testing.T) {
 	expect(t, m, "j/0>w1")
 	m.Release(actors.Release{Job: "j", Holder: holder(0, "w1"), Returned: true})
 	m.Seek(seek("j", 0))
-	expect(t, m, "") // neither slot is for w1
+	expect(t, m, "") // Neither slot may go to w1.
 	m.Ready(worker("w2"))
 	expect(t, m, "j/1>w2")
 }
@@ -240,7 +241,7 @@ func TestCreditsLimitHeldSlots(t *testing.T) {
 	m.Release(actors.Release{Job: "j9", Holder: holder(0, "w")})
 	m.Release(actors.Release{Job: "j0", Holder: holder(0, "v")})
 	expect(t, m, "")
-	for range 2 { // the second is a repeat
+	for range 2 { // The second release is a duplicate.
 		m.Release(actors.Release{Job: "j0", Holder: holder(0, "w")})
 	}
 	expect(t, m, "j2/0>w")
@@ -267,14 +268,14 @@ func TestForgottenJobUsesCreditsUntilReleased(t *testing.T) {
 	m.Release(actors.Release{Job: "k", Holder: holder(0, "w")})
 	m.Forget("k")
 	if s := m.Stats(); s.Jobs != 0 || s.WaitingSlots != 0 || s.InFlight != 0 || s.WaitingJobs != 0 {
-		t.Fatalf("left over: %+v", s)
+		t.Fatalf("state remains after all jobs ended: %+v", s)
 	}
 }
 
 func TestRestoredSlotsUseCreditsAfterReconnect(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Hold(actors.Hold{Job: "j", Holder: holder(0, "w1")})
-	m.Seek(seek("j", 0, 1)) // slot 0 is held: a late request
+	m.Seek(seek("j", 0, 1)) // The request is stale, because slot 0 is held.
 	w := worker("w1")
 	w.Credits = 1
 	m.Ready(w)
@@ -291,7 +292,7 @@ func TestWorkerKeepsSlotsAcrossSessions(t *testing.T) {
 	m.Ready(w)
 	m.Seek(seek("j", 0))
 	expect(t, m, "j/0>w1")
-	m.Credits(w.Key, 0) // its session was replaced: nothing until the new one is admitted
+	m.Credits(w.Key, 0) // Its session was replaced, and the new one is not ready yet.
 	m.Seek(seek("k", 0))
 	expect(t, m, "")
 	m.Ready(w)
@@ -343,7 +344,8 @@ func TestPickIsTheSeedModuloN(t *testing.T) {
 	})
 }
 
-// TestManyKindsOfNeed: kinds of jobs that come and go leave nothing that hinders later ones.
+// TestManyRequirementClasses checks that creating and removing many queues does not affect later
+// jobs.
 func TestManyRequirementClasses(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	w := worker("w")
@@ -360,7 +362,7 @@ func TestManyRequirementClasses(t *testing.T) {
 		}
 	}
 	if n := m.Stats().WaitingSlots; n != 1500 {
-		t.Errorf("%d slots wait", n)
+		t.Errorf("%d slots are waiting, want 1500", n)
 	}
 	expect(t, m, "")
 	for i := range 4 {
@@ -386,10 +388,10 @@ func TestDeadlines(t *testing.T) {
 		input     uint64
 		ack, exec uint32
 	}{
-		{"short work gets the least", 1_000, 1000, 0, 5000, 10_000},
-		{"slack times the run", 5_000_000, 1000, 0, 5000, 20_000},
-		{"transfer counts twice over", 5_000_000, 1000, 500_000, 7000, 22_000},
-		{"never more than the most", huge, 1, 0, 5000, 600_000},
+		{"short job gets the minimum", 1_000, 1000, 0, 5000, 10_000},
+		{"slack times the run time", 5_000_000, 1000, 0, 5000, 20_000},
+		{"transfer extends both timeouts", 5_000_000, 1000, 500_000, 7000, 22_000},
+		{"capped at the maximum", huge, 1, 0, 5000, 600_000},
 		{"unknown rate", 5_000_000, 0, 0, 5000, 600_000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -408,12 +410,12 @@ func TestDeadlines(t *testing.T) {
 	}
 }
 
-// Machines that are slow, or busy, cost a job time and not its attempts.
+// Slow or busy machines should delay a job, not exhaust its attempts.
 func TestLaterAttemptsHaveMoreTime(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	m.Ready(worker("w"))
 	s := seek("j", 0)
-	s.Spec.FuelLimit, s.Spec.Input.Size = 30_000_000, 0 // 30 s, four times over
+	s.Spec.FuelLimit, s.Spec.Input.Size = 30_000_000, 0 // 30 s, times a slack of 4
 	for attempt, want := range []uint32{1, 2, 4, 4, 4} {
 		m.Seek(s)
 		d := m.Match(0, 0, 1)[0].Dispatch
@@ -434,7 +436,7 @@ func TestWorkQueuedAheadExtendsTheDeadline(t *testing.T) {
 	}
 	placed := m.Match(0, 0, 2)
 	if got := placed[1].Dispatch.ExecutionTimeoutMs - placed[0].Dispatch.ExecutionTimeoutMs; got != 30_000 {
-		t.Errorf("second gets %d ms more", got)
+		t.Errorf("the second job's timeout is %d ms longer, want 30000", got)
 	}
 }
 
@@ -457,11 +459,11 @@ func TestExplain(t *testing.T) {
 	m.Ready(off)
 	m.Match(0, 3_500_000, 9)
 	expectExplanation(t, m,
-		"waiting for 1 of 2 workers: 3 connected workers are of tier 2 or better: 1 draining, 1 already had a slot of this job, or share an owner or an address prefix with one that had, 1 busy (0 credits free)",
-		"slot 0 is in the hands of worker 7731.. since 2.5 s")
+		"waiting for 1 of 2 workers: 3 connected workers are of tier 2 or higher: 1 draining, 1 excluded (same worker, owner or network as another replica), 1 busy (0 credits free)",
+		"slot 0 is in the hands of worker 7731.. for 2.5 s")
 	m.Forget("j")
 	m.Release(actors.Release{Job: "j", Holder: holder(0, "w1")})
-	expectExplanation(t, m, "the dispatcher does not know this job: it is decided, or it was never submitted")
+	expectExplanation(t, m, "the job is not in the dispatcher's queue: it is already decided, or was never submitted")
 }
 
 func expectExplanation(t *testing.T, m *dispatch.Matcher, want ...string) {
@@ -476,7 +478,8 @@ const wantSeed = "5fefc0278e0ec5594b3c0677afa7bdc8"
 
 const second = 1_000_000
 
-// stuck is a job that ann and bob differ about, and nobody else is there.
+// strandedMatcher returns a matcher with a job that needs two more replicas, although its only
+// workers, ann and bob, have both returned one.
 func strandedMatcher(t *testing.T) *dispatch.Matcher {
 	t.Helper()
 	m := dispatch.New(dispatch.Config{})
@@ -500,8 +503,8 @@ func TestAbandonTimeoutStartsWithoutEligibleWorker(t *testing.T) {
 	m := strandedMatcher(t)
 	expectAbandoned(t, m, 100*second, "[]")
 	expectAbandoned(t, m, 129*second, "[]")
-	expectExplanation(t, m, "waiting for 2 of 4 workers: 2 connected workers are of tier 2 or better: 2 already had a slot of this job, or share an owner or an address prefix with one that had",
-		"nobody who is connected may have it: the referee is asked in 1 s")
+	expectExplanation(t, m, "waiting for 2 of 4 workers: 2 connected workers are of tier 2 or higher: 2 excluded (same worker, owner or network as another replica)",
+		"no connected worker is eligible: the referee will take over in 1 s")
 	expectAbandoned(t, m, 130*second, "[{j 2} {j 3}]")
 	m.Abandon(dispatch.Slot{Job: "j", Number: 2})
 	expectAbandoned(t, m, 131*second, "[{j 3}]")
@@ -509,7 +512,7 @@ func TestAbandonTimeoutStartsWithoutEligibleWorker(t *testing.T) {
 	expectAbandoned(t, m, 200*second, "[]")
 	m.Ready(worker("cat"))
 	expect(t, m, "")
-	m.Seek(seek("j", 3)) // the slot refused to be given up, and is sought again
+	m.Seek(seek("j", 3)) // The slot refused to be abandoned and is requested again.
 	expect(t, m, "j/3>cat")
 }
 
@@ -517,7 +520,7 @@ func TestAbandonTimeoutRestartsAfterEligibleWorker(t *testing.T) {
 	m := strandedMatcher(t)
 	expectAbandoned(t, m, 0, "[]")
 	cat := worker("cat")
-	cat.Credits = 0 // takes no work now, but would have to be asked
+	cat.Credits = 0 // The worker is paused but eligible.
 	m.Ready(cat)
 	expectAbandoned(t, m, 29*second, "[]")
 	expectAbandoned(t, m, 300*second, "[]")
@@ -527,7 +530,7 @@ func TestAbandonTimeoutRestartsAfterEligibleWorker(t *testing.T) {
 	m.Drain(cat.Key, false)
 	m.Credits(cat.Key, 1)
 	expect(t, m, "j/2>cat")
-	expectAbandoned(t, m, 332*second, "[]") // cat has one of them: the other waits anew
+	expectAbandoned(t, m, 332*second, "[]") // cat holds one slot, and the timeout of the other restarts.
 	expectAbandoned(t, m, 362*second, "[{j 3}]")
 }
 
@@ -549,7 +552,7 @@ func TestJobsWithoutResultsWaitForEver(t *testing.T) {
 	expect(t, m, "j/0>ann")
 	expectAbandoned(t, m, 0, "[]")
 	expectAbandoned(t, m, 3600*second, "[]")
-	m.Release(actors.Release{Job: "j", Holder: holder(0, "ann")}) // lost
+	m.Release(actors.Release{Job: "j", Holder: holder(0, "ann")}) // The slot is lost.
 	expectAbandoned(t, m, 3601*second, "[]")
 	expectAbandoned(t, m, 7200*second, "[]")
 	m.Seek(seek("j", 0))
@@ -584,11 +587,11 @@ func TestBarredWorkersGetNoSlot(t *testing.T) {
 	s := seek("ringer", 1)
 	s.Barred = []actors.Holder{{Worker: []byte("ann")}, {Worker: []byte("old"), Group: "house"}}
 	if m.Anyone(s.Spec, s.Barred) || !m.Anyone(s.Spec, s.Barred[:1]) {
-		t.Error("Anyone does not tell who may have it")
+		t.Error("Anyone does not respect the barred workers")
 	}
 	m.Seek(s)
 	expect(t, m, "")
-	expectAbandoned(t, m, 0, "[]") // nothing of it was returned
+	expectAbandoned(t, m, 0, "[]") // The job has no results.
 	expectAbandoned(t, m, 99*second, "[]")
 	m.Ready(worker("cat"))
 	expect(t, m, "ringer/1>cat")

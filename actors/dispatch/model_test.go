@@ -15,7 +15,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// model is the matcher's rules written down plainly: every question walks over everything.
+// model is a naive implementation of the matcher's rules that answers every query by a full scan.
 type model struct {
 	workers map[string]*modelWorker
 	jobs    map[string]*modelJob
@@ -32,16 +32,16 @@ type modelJob struct {
 	waiting  map[uint32]bool
 	held     map[uint32]*modelHold
 	past     map[uint32]actors.Holder
-	done     map[uint32]bool // returned
+	done     map[uint32]bool // slots that were returned
 	used     []actors.Holder
 	excluded map[string]bool
 	decided  bool
-	returned bool // a replica
+	returned bool // whether any replica was returned
 }
 
 type modelHold struct {
 	actors.Holder
-	by *modelWorker // of one session
+	by *modelWorker // the worker's session at the time
 }
 
 func newModel() *model {
@@ -151,7 +151,7 @@ func (j *modelJob) barred(w *modelWorker) bool {
 	return slices.ContainsFunc(j.used, same)
 }
 
-// may reports whether a worker may have a slot of the job now.
+// canTake reports whether a worker can take a slot of the job now.
 func (m *model) canTake(j *modelJob, w *modelWorker) bool {
 	if !w.available(j.seek.Spec) || j.barred(w) || w.inflight >= int(w.Credits) {
 		return false
@@ -167,7 +167,8 @@ func (m *model) canTake(j *modelJob, w *modelWorker) bool {
 	return true
 }
 
-// abandoned are the slots that nobody will ever take unless somebody comes.
+// abandoned returns the waiting slots, of jobs with results, for which no connected worker is
+// eligible.
 func (m *model) abandoned() (slots []dispatch.Slot) {
 	anyConnected := false
 	for _, w := range m.workers {
@@ -190,7 +191,7 @@ func (m *model) abandoned() (slots []dispatch.Slot) {
 	return slots
 }
 
-// placeable reports whether somebody may have a slot of the job now.
+// placeable reports whether any worker can take a slot of the job now.
 func (m *model) placeable(j *modelJob) bool {
 	if len(j.waiting) == 0 {
 		return false
@@ -203,7 +204,7 @@ func (m *model) placeable(j *modelJob) bool {
 	return false
 }
 
-// ahead reports whether a must be served before b, whoever's turn it is.
+// mustPrecede reports whether a must be served before b, regardless of which tenant's turn it is.
 func mustPrecede(a, b *modelJob) bool {
 	if a.seek.Spec.Priority != b.seek.Spec.Priority {
 		return a.seek.Spec.Priority > b.seek.Spec.Priority
@@ -211,14 +212,14 @@ func mustPrecede(a, b *modelJob) bool {
 	return a.seek.Spec.Tenant == b.seek.Spec.Tenant && a.seek.SinceUs < b.seek.SinceUs
 }
 
-// check holds a placement against the rules and then makes it.
+// check validates a placement against the model and then applies it.
 func (m *model) check(t *rapid.T, p dispatch.Placement) {
 	j, w := m.jobs[p.Job], m.workers[string(p.Dispatch.Worker)]
 	if j == nil || w == nil || !j.waiting[p.Slot] {
-		t.Fatalf("%s/%d was placed with %s, but does not wait", p.Job, p.Slot, p.Dispatch.Worker)
+		t.Fatalf("%s/%d was placed with %s, but is not waiting", p.Job, p.Slot, p.Dispatch.Worker)
 	}
 	if !m.canTake(j, w) {
-		t.Fatalf("%s/%d was placed with %s, who may not have it", p.Job, p.Slot, w.Key)
+		t.Fatalf("%s/%d was placed with %s, which is not eligible", p.Job, p.Slot, w.Key)
 	}
 	for id, o := range m.jobs {
 		if m.placeable(o) && mustPrecede(o, j) {
@@ -227,13 +228,13 @@ func (m *model) check(t *rapid.T, p dispatch.Placement) {
 	}
 	for _, c := range p.Dispatch.Candidates {
 		if !m.canTake(j, m.workers[string(c)]) {
-			t.Fatalf("%s/%d: candidate %s may not have it", p.Job, p.Slot, c)
+			t.Fatalf("%s/%d: candidate %s is not eligible", p.Job, p.Slot, c)
 		}
 	}
 	m.assign(p.Job, actors.Holder{Slot: p.Slot, Worker: p.Dispatch.Worker, Group: p.Dispatch.Group})
 }
 
-// system drives the matcher, a twin of it and the model with the same calls.
+// system makes the same calls on two matchers, to check determinism, and on the model.
 type system struct {
 	a, b  *dispatch.Matcher
 	model *model
@@ -307,7 +308,7 @@ func (s *system) seek(t *rapid.T) {
 	sk := actors.Seek{
 		Job:     rapid.SampledFrom(ids).Draw(t, "job"),
 		Slots:   rapid.SliceOfNDistinct(rapid.Uint32Range(0, 2), 1, 3, rapid.ID).Draw(t, "slots"),
-		SinceUs: (s.since * 7) % 101, // distinct, in no order
+		SinceUs: (s.since * 7) % 101, // distinct and unordered
 		Spec: &eventv1.JobSpec{
 			Priority: rapid.Int32Range(0, 1).Draw(t, "priority"), Tenant: rapid.SampledFrom([]string{"ada", "bob"}).Draw(t, "tenant"),
 			MinTier: rapid.Uint32Range(0, 2).Draw(t, "tier"), MinMemoryBytes: rapid.SampledFrom(sizes).Draw(t, "memory"),
@@ -369,15 +370,16 @@ func (s *system) release(t *rapid.T) {
 	s.model.release(r.Job, r.Holder, r.Returned)
 }
 
-// abandon gives up some of what nobody may take, patience being over at once.
+// abandon compares Abandoned, with a timeout of zero, with the model, and then abandons some of the
+// slots.
 func (s *system) abandon(t *rapid.T) {
 	got, twin, want := s.a.Abandoned(0, 0), s.b.Abandoned(0, 0), s.model.abandoned()
 	if !slices.Equal(got, twin) {
-		t.Fatalf("abandoned %v, the twin %v", got, twin)
+		t.Fatalf("abandoned %v, but the second matcher abandoned %v", got, twin)
 	}
 	for _, slot := range got {
 		if !slices.Contains(want, slot) {
-			t.Fatalf("%v is abandoned, but somebody may have it: %v", slot, s.a.Explain(slot.Job))
+			t.Fatalf("%v is abandoned although a worker is eligible: %v", slot, s.a.Explain(slot.Job))
 		}
 	}
 	if len(got) != len(want) {
@@ -393,11 +395,11 @@ func (s *system) match(t *rapid.T, limit int) {
 	head := rapid.Uint64Range(0, 9).Draw(t, "head")
 	placed, twin := s.a.Match(head, 0, limit), s.b.Match(head, 0, limit)
 	if len(placed) != len(twin) || len(placed) > limit {
-		t.Fatalf("%d placements, the twin made %d, limit %d", len(placed), len(twin), limit)
+		t.Fatalf("%d placements, but %d by the second matcher; the limit is %d", len(placed), len(twin), limit)
 	}
 	for i, p := range placed {
 		if p.Job != twin[i].Job || p.Slot != twin[i].Slot || !proto.Equal(p.Dispatch, twin[i].Dispatch) {
-			t.Fatalf("%v differs from the twin's %v", p, twin[i])
+			t.Fatalf("%v differs from the second matcher's %v", p, twin[i])
 		}
 		s.model.check(t, p)
 	}
@@ -406,12 +408,12 @@ func (s *system) match(t *rapid.T, limit int) {
 	}
 	for id, j := range s.model.jobs {
 		if s.model.placeable(j) {
-			t.Fatalf("%s waits, but somebody may have it: %v", id, s.a.Explain(id))
+			t.Fatalf("%s is waiting although a worker can take it: %v", id, s.a.Explain(id))
 		}
 	}
 }
 
-// agree holds the counters against the model.
+// checkStats compares the matcher's statistics with the model.
 func (s *system) checkStats(t *rapid.T) {
 	var want dispatch.Stats
 	for _, j := range s.model.jobs {
@@ -462,12 +464,13 @@ func TestMatcherAgreesWithModel(t *testing.T) {
 			}
 		}
 		if st := s.a.Stats(); st.Jobs != 0 || st.WaitingSlots != 0 || st.WaitingJobs != 0 {
-			t.Fatalf("left over after everything was forgotten: %+v", st)
+			t.Fatalf("state remains after all jobs were forgotten: %+v", st)
 		}
 	})
 }
 
-// TestNoTenantStarves: tenants that always have a job waiting are served equally, give or take one job's slots.
+// TestNoTenantStarves checks that tenants that always have a waiting job are served equally, within
+// a few slots.
 func TestNoTenantStarves(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := dispatch.New(dispatch.Config{})

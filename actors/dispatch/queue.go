@@ -10,7 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// need is a class of requirement at a priority. Sizes are 0 for none, else 1 + the binary logarithm, rounded up.
+// A requirement is the class of workers that a job needs, together with its priority. A size is
+// encoded as 0 for zero, and otherwise as 1 plus its binary logarithm, rounded up.
 type requirement struct {
 	priority            int8
 	tier, memory, chunk uint8
@@ -37,46 +38,46 @@ func sizeClassCeil(n uint64) uint8 {
 
 func sizeClassFloor(n uint64) uint8 { return uint8(bits.Len64(n)) }
 
-// upTo is the largest size that such a class of workers takes.
+// maxSizeOf returns the largest size that a worker of the given size class accepts.
 func maxSizeOf(class uint8) uint64 { return 1 << class >> 1 }
 
-// level is everything that waits at one priority.
+// A level holds all waiting jobs of one priority.
 type level struct {
 	priority int8
-	queues   []*queue // in order of their making
+	queues   []*queue // in order of creation
 	tenants  map[string]*tenant
-	retired  []*tenant // nothing waits, but their turn is still ahead of the clock
-	clock    uint64    // turn of the tenant that was served last
-	waiting  int       // jobs
+	retired  []*tenant // tenants without waiting jobs whose turn is still ahead of clock
+	clock    uint64    // virtual time: the turn of the tenant that was served last
+	waiting  int       // number of waiting jobs
 }
 
-// tenant is a tenant's place in the turns of one level.
+// tenant is the fair queueing state of a tenant within one level.
 type tenant struct {
 	name    string
-	turn    uint64 // the lowest turn is served next
-	jobs    int    // that wait in this level
+	turn    uint64 // virtual start time; the lowest is served next
+	jobs    int    // number of its jobs waiting in this level
 	retired bool
 }
 
-// queue holds the flows of one need.
+// A queue holds the flows of one requirement.
 type queue struct {
 	need   requirement
 	level  *level
-	pools  []*pool // that have what is needed
-	idle   int     // idle clans in these pools
-	cursor uint64  // where the next short list begins
+	pools  []*pool // pools that meet the requirement
+	idle   int     // number of idle groups in these pools
+	cursor uint64  // position at which the next shortlist starts
 	flows  map[flowKey]*flow
 	ready  heap[*flow]
-	parked []*flow // no idle worker may take them; those that come idle wake them
+	parked []*flow // flows with no eligible idle worker; woken when one becomes idle
 	jobs   int
 }
 
-// flow is the jobs of one tenant that bar the same workers.
+// A flow holds the jobs of one tenant that exclude the same workers.
 type flow struct {
 	key      flowKey
 	queue    *queue
 	tenant   *tenant
-	turn     uint64 // the tenant's, when the flow was last put in order; never ahead of it
+	turn     uint64 // the tenant's turn when the flow was last ordered; may lag behind it
 	jobs     heap[*job]
 	excluded exclusions
 	parked   bool
@@ -103,12 +104,12 @@ func (j *job) before(o *job) bool {
 	return j.seq < o.seq
 }
 
-// bars are the workers and identity groups that may not take a job's slots.
+// exclusions lists the workers and identity groups that must not take a job's slots.
 type exclusions struct {
 	groups []string // owners and networks (the parts of identity groups), sorted
 	keys   []string // sorted
-	soft   []string // keys, sorted: only while another worker could take the job
-	only   string   // key of the worker that alone may; empty: there is none
+	soft   []string // keys, sorted, that are excluded only while another worker is eligible
+	only   string   // key of the only eligible worker; empty if there is no such restriction
 }
 
 func (j *job) exclusions() exclusions {
@@ -140,7 +141,7 @@ func distinct(s []string) []string {
 	return slices.Compact(s)
 }
 
-// key is the same for the same bars.
+// key returns a string that is equal for equal exclusions.
 func (b exclusions) key() string {
 	if len(b.groups) == 0 && len(b.keys) == 0 && len(b.soft) == 0 && b.only == "" {
 		return ""
@@ -157,7 +158,7 @@ func (b exclusions) key() string {
 	return text.String()
 }
 
-// level finds or makes the level of a priority.
+// level returns the level of a priority, creating it if necessary.
 func (m *Matcher) level(priority int8) *level {
 	i, ok := slices.BinarySearchFunc(m.levels, priority, func(l *level, p int8) int { return int(p) - int(l.priority) })
 	if !ok {
@@ -166,7 +167,8 @@ func (m *Matcher) level(priority int8) *level {
 	return m.levels[i]
 }
 
-// maxIdleQueues is how many queues stay although they may be empty: making one costs a walk over the pools.
+// maxIdleQueues is the number of queues at which the empty ones are removed. They are kept until
+// then because creating a queue visits every pool.
 const maxIdleQueues = 256
 
 func (m *Matcher) queue(n requirement) *queue {
@@ -198,7 +200,7 @@ func (m *Matcher) sweepQueues() {
 	}
 }
 
-// enter queues a job if one of its slots waits.
+// enqueue adds a job to its flow if it has a waiting slot.
 func (m *Matcher) enqueue(j *job) {
 	if j.waiting == 0 {
 		return
@@ -225,7 +227,7 @@ func (m *Matcher) enqueue(j *job) {
 	q.ready.push(f)
 }
 
-// leave takes a job out of its queue, if it is in one.
+// dequeue removes a job from its flow, if it is in one.
 func (m *Matcher) dequeue(j *job) {
 	f := j.flow
 	if f == nil {
@@ -251,8 +253,9 @@ func (m *Matcher) dequeue(j *job) {
 	q.level.removeJob(f.tenant)
 }
 
-// join finds or makes the tenant's place and counts one more waiting job. Who comes back is not served before those who
-// stayed, and not before its last turn is over.
+// addJob counts one more waiting job for a tenant and returns the tenant, creating it if necessary.
+// A tenant that becomes active again is not served before those that stayed active, or before its
+// previous turn has passed.
 func (l *level) addJob(name string) *tenant {
 	t := l.tenants[name]
 	if t == nil {
@@ -266,7 +269,7 @@ func (l *level) addJob(name string) *tenant {
 	return t
 }
 
-// part counts one waiting job less.
+// removeJob counts one waiting job fewer for a tenant.
 func (l *level) removeJob(t *tenant) {
 	t.jobs--
 	switch {
@@ -281,13 +284,14 @@ func (l *level) removeJob(t *tenant) {
 	}
 }
 
-// reset begins the turns anew: nothing waits.
+// reset clears the fair queueing state. It is called when no job is waiting.
 func (l *level) reset() {
 	clear(l.tenants)
 	l.retired, l.clock = nil, 0
 }
 
-// serve charges a tenant for one slot, and lets go of retired tenants whose turn is over.
+// charge advances a tenant's turn by one slot, and removes up to two retired tenants whose turn has
+// passed.
 func (l *level) charge(t *tenant) {
 	l.clock = max(l.clock, t.turn)
 	t.turn = l.clock + 1
@@ -308,14 +312,14 @@ func (l *level) charge(t *tenant) {
 	}
 }
 
-// park sets a flow aside until a worker that may take it comes idle.
+// park sets a flow aside until an eligible worker becomes idle.
 func (q *queue) park(f *flow) {
 	q.ready.remove(f.at)
 	f.parked, f.at = true, len(q.parked)
 	q.parked = append(q.parked, f)
 }
 
-// unpark takes a flow off the parked ones. Its place among the ready ones is the caller's business.
+// unpark removes a flow from the parked list. It does not add the flow to the ready heap.
 func (q *queue) unpark(f *flow) {
 	last := len(q.parked) - 1
 	q.parked[f.at] = q.parked[last]
@@ -325,7 +329,7 @@ func (q *queue) unpark(f *flow) {
 	f.parked = false
 }
 
-// wake makes the parked flows ready that the test picks.
+// wake moves the parked flows for which test returns true to the ready heap.
 func (q *queue) wake(test func(*flow) bool) {
 	for i := 0; i < len(q.parked); {
 		f := q.parked[i]
@@ -339,7 +343,7 @@ func (q *queue) wake(test func(*flow) bool) {
 	}
 }
 
-// next is the flow whose turn it is, nil if none is ready or no worker of the class is idle.
+// next returns the flow whose turn it is, or nil if no flow is ready or no suitable worker is idle.
 func (q *queue) next() *flow {
 	if q.idle == 0 || len(q.ready) == 0 {
 		return nil

@@ -9,7 +9,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The operator's own machine takes the referee's checks and nothing else; nobody else takes one.
+// The operator's referee machines take only checks, and no other worker takes one.
 func TestChecksGoOnlyToRefereeMachines(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	own := worker("own")
@@ -21,7 +21,7 @@ func TestChecksGoOnlyToRefereeMachines(t *testing.T) {
 	if placed := m.Match(0, 0, 9); len(placed) > 0 {
 		t.Fatalf("placed %s", formatPlacements(placed))
 	}
-	if why := strings.Join(m.Explain("check"), "\n"); !strings.Contains(why, "1 not the operator's own") {
+	if why := strings.Join(m.Explain("check"), "\n"); !strings.Contains(why, "1 not among the operator's referee machines") {
 		t.Error(why)
 	}
 	m.Gone([]byte("other"))
@@ -30,12 +30,13 @@ func TestChecksGoOnlyToRefereeMachines(t *testing.T) {
 	if placed := m.Match(0, 0, 9); len(placed) != 1 || placed[0].Job != "check" {
 		t.Errorf("placed %s", formatPlacements(placed))
 	}
-	if why := strings.Join(m.Explain("plain"), "\n"); !strings.Contains(why, "1 kept for the referee's checks") {
+	if why := strings.Join(m.Explain("plain"), "\n"); !strings.Contains(why, "1 reserved for the referee's checks") {
 		t.Error(why)
 	}
 }
 
-// A check that is a question to one worker waits for that one, also after it has lost the slot.
+// A check that is addressed to one worker waits for that worker, even after the worker has lost the
+// slot.
 func TestTargetedCheckWaitsForItsWorker(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	own := worker("own")
@@ -49,7 +50,7 @@ func TestTargetedCheckWaitsForItsWorker(t *testing.T) {
 	if placed := m.Match(0, 0, 9); len(placed) > 0 {
 		t.Fatalf("placed %s", formatPlacements(placed))
 	}
-	if why := strings.Join(m.Explain("check"), "\n"); !strings.Contains(why, "2 not the one that it is meant for") {
+	if why := strings.Join(m.Explain("check"), "\n"); !strings.Contains(why, "2 not the worker that this check is addressed to") {
 		t.Error(why)
 	}
 	m.Ready(worker("c"))

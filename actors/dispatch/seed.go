@@ -7,10 +7,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/allowance"
 )
 
-// UseKey makes the seeds from here on with a key, so that nobody can foresee a placement.
+// UseKey makes the matcher derive all further seeds from a secret key, so that placements cannot be
+// predicted.
 func (m *Matcher) UseKey(key allowance.Key, opening uint32) { m.key, m.opening = key, opening }
 
-// MaxPlaced bounds the count that goes into a seed; then it starts anew. An auditor tries them all.
+// MaxPlaced is the modulus of the placement count that goes into a seed. An auditor tries every
+// count below it.
 const MaxPlaced = 1000
 
 func (m *Matcher) seed(head uint64, job string, slot, placed uint32) [16]byte {
@@ -21,9 +23,12 @@ func (m *Matcher) seed(head uint64, job string, slot, placed uint32) [16]byte {
 	return m.key.Seed(head, job, slot, placed)
 }
 
-// Seed is the first 16 bytes of the SHA-256 over the log head (eight bytes), the job's id, the slot (four bytes) and
-// how often this matcher placed that slot before (four bytes); numbers big endian. The count starts anew when the
-// dispatcher does, and also has the placements that never became an attempt, since the log was away.
+// Seed returns the seed of a placement without a key. It is the first 16 bytes of the SHA-256 of
+// the log head (eight bytes), the job's ID, the slot number (four bytes) and the number of times
+// that this matcher has placed the slot before (four bytes), with all integers big-endian.
+//
+// The count restarts with the dispatcher. It includes placements that never became an attempt
+// because the log was unavailable.
 func Seed(head uint64, job string, slot, placed uint32) [16]byte {
 	b := make([]byte, 0, 64)
 	b = binary.BigEndian.AppendUint64(b, head)
@@ -34,7 +39,8 @@ func Seed(head uint64, job string, slot, placed uint32) [16]byte {
 	return [16]byte(sum[:16])
 }
 
-// Pick is the index of the chosen one among n > 0 candidates: the seed as a number, big endian, modulo n.
+// Pick returns the index of the chosen candidate among n > 0. It is the seed, read as a big-endian
+// integer, modulo n.
 func Pick(seed [16]byte, n int) int {
 	if n <= 1 {
 		return 0
@@ -42,6 +48,6 @@ func Pick(seed [16]byte, n int) int {
 	m := uint64(n)
 	hi := binary.BigEndian.Uint64(seed[:8]) % m
 	lo := binary.BigEndian.Uint64(seed[8:]) % m
-	shift := (1 << 32 % m) * (1 << 32 % m) % m // 2^64 mod n; n is an int32 at most in any short list
+	shift := (1 << 32 % m) * (1 << 32 % m) % m // 2^64 mod n; the length of a shortlist fits in an int32
 	return int((hi*shift + lo) % m)
 }

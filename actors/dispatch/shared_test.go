@@ -10,7 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A job with shared data waits for a worker that takes such, and its deadline allows for fetching it.
+// A job with shared data waits for a worker that supports shared data, and its timeout includes the
+// download.
 func TestSharedDataNeedsAWorkerThatTakesIt(t *testing.T) {
 	m := dispatch.New(dispatch.Config{TransferBytesPerMs: 250})
 	s := seek("data", 0)
@@ -20,7 +21,7 @@ func TestSharedDataNeedsAWorkerThatTakesIt(t *testing.T) {
 	if placed := m.Match(0, 0, 9); len(placed) > 0 {
 		t.Fatalf("placed %s", formatPlacements(placed))
 	}
-	if why := strings.Join(m.Explain("data"), "\n"); !strings.Contains(why, "1 not able to take shared data") {
+	if why := strings.Join(m.Explain("data"), "\n"); !strings.Contains(why, "1 without support for shared data") {
 		t.Error(why)
 	}
 	able := worker("able")
@@ -33,12 +34,13 @@ func TestSharedDataNeedsAWorkerThatTakesIt(t *testing.T) {
 	}
 	for _, p := range placed {
 		if p.Job == "data" && (string(p.Dispatch.Worker) != "able" || p.Dispatch.ExecutionTimeoutMs < 100_000) {
-			t.Errorf("with worker %s for %d ms", p.Dispatch.Worker, p.Dispatch.ExecutionTimeoutMs)
+			t.Errorf("placed with worker %s and a timeout of %d ms", p.Dispatch.Worker, p.Dispatch.ExecutionTimeoutMs)
 		}
 	}
 }
 
-// sharing is a job of two slots whose data of 25 MB other jobs have too.
+// seekWithSharedData requests two slots of a job with 25 MB of shared data, which is the same for
+// all such jobs.
 func seekWithSharedData(job string) actors.Seek {
 	s := seek(job, 0, 1)
 	s.Spec.Shared = []*eventv1.BlobRef{{Sha256: []byte("data"), Size: 25_000_000}}
@@ -51,7 +53,7 @@ func sharedDataWorker(name string) dispatch.Worker {
 	return w
 }
 
-// finish has the placed slots returned, or lost, and the job decided.
+// finish releases the placed slots, as returned or as lost, and forgets their job.
 func finish(m *dispatch.Matcher, returned bool, placed ...dispatch.Placement) {
 	for _, p := range placed {
 		m.Release(actors.Release{Job: p.Job, Holder: holder(p.Slot, string(p.Dispatch.Worker)), Returned: returned})
@@ -59,8 +61,8 @@ func finish(m *dispatch.Matcher, returned bool, placed ...dispatch.Placement) {
 	m.Forget(placed[0].Job)
 }
 
-// Who has the data is preferred for one slot of a job. The other one goes round among all, so that those who were first cannot
-// keep every job to themselves.
+// Workers that have the data are preferred for one slot of a job. The other slot rotates among all
+// workers, so that the first workers to have the data cannot monopolise the jobs.
 func TestLocalityAppliesOnlyToFirstSlot(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})
 	for i := range 12 {
@@ -75,7 +77,7 @@ func TestLocalityAppliesOnlyToFirstSlot(t *testing.T) {
 		m.Seek(seekWithSharedData(fmt.Sprint("j", i)))
 		placed := m.Match(uint64(i), 0, 9)
 		if len(placed) != 2 || !has[string(placed[0].Dispatch.Worker)] {
-			t.Fatalf("job %d: placed %s; the data is at %v", i, formatPlacements(placed), has)
+			t.Fatalf("job %d: placed %s; workers with the data: %v", i, formatPlacements(placed), has)
 		}
 		if other := string(placed[1].Dispatch.Worker); !has[other] {
 			newHolders++
@@ -84,11 +86,11 @@ func TestLocalityAppliesOnlyToFirstSlot(t *testing.T) {
 		finish(m, true, placed...)
 	}
 	if newHolders < 3 {
-		t.Errorf("in 10 jobs %d workers got the data who had not had it", newHolders)
+		t.Errorf("%d new workers received the data in 10 jobs, want at least 3", newHolders)
 	}
 }
 
-// The time limit allows for fetching the data unless the worker has it for sure.
+// The execution timeout includes the download unless the worker is known to have the data.
 func TestTimeoutIncludesDownloadOfUncachedData(t *testing.T) {
 	m := dispatch.New(dispatch.Config{TransferBytesPerMs: 250})
 	only := sharedDataWorker("only")
@@ -104,7 +106,7 @@ func TestTimeoutIncludesDownloadOfUncachedData(t *testing.T) {
 		{"once it has returned a result", func() {}, false, false},
 		{"after it has lost a slot", func() {}, true, true},
 		{"again", func() {}, true, false},
-		{"after a break", func() { m.Gone(only.Key); m.Ready(only) }, true, true},
+		{"after a reconnect", func() { m.Gone(only.Key); m.Ready(only) }, true, true},
 	} {
 		c.before()
 		run++
@@ -117,7 +119,8 @@ func TestTimeoutIncludesDownloadOfUncachedData(t *testing.T) {
 	}
 }
 
-// A worker's cache may hold one set of data only: no time is taken off for what it used before the last one.
+// A worker's cache may hold only one dataset, so the timeout includes the download of any dataset
+// but the most recent.
 func TestOnlyLatestDatasetCountsAsCached(t *testing.T) {
 	m := dispatch.New(dispatch.Config{TransferBytesPerMs: 250})
 	m.Ready(sharedDataWorker("only"))

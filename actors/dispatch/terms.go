@@ -4,33 +4,34 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// terms is what the matcher keeps of a job's spec and policy beside the size of its input. Jobs that ask for the same share
-// one: a hundred thousand specs of waiting jobs would be most of the memory.
+// terms holds the parts of a job's spec and policy that the matcher needs, except for the input
+// size. Jobs with equal terms share one value, because the specs of a hundred thousand waiting jobs
+// would otherwise use most of the memory.
 type terms struct {
 	termsKey
-	shared []*eventv1.BlobRef // as data names it
+	shared []*eventv1.BlobRef // the blobs that data identifies
 }
 
-// class is terms that can be compared.
+// termsKey is the comparable part of terms.
 type termsKey struct {
 	priority int32
 	tier     uint32
 	tenant   string
 	kind     eventv1.JobKind
-	only     string // key of the worker that alone may have the job; empty: there is none
+	only     string // key of the only eligible worker; empty if there is no such restriction
 	memory   uint64
 	fuel     uint64
-	data     dataset // that the job shares with others
-	bytes    uint64  // of the data
+	data     dataset // the job's shared data
+	bytes    uint64  // size of the shared data
 
 	maxAttempts, ackTimeoutMs, minExecutionMs, maxExecutionMs, slack uint32
 	knownAlone, neverRefereed                                        bool
 }
 
-// unknown are the terms of a job that only held slots tell of.
+// unknownTerms is used for a job that is known only from Hold calls.
 var unknownTerms = new(terms)
 
-// maxTerms bounds how many terms are remembered for the next job. Jobs keep theirs.
+// maxTerms limits the number of interned terms. Clearing the table does not affect existing jobs.
 const maxTerms = 1024
 
 func (m *Matcher) termsOf(spec *eventv1.JobSpec, policy *eventv1.JobPolicy) *terms {
@@ -54,7 +55,7 @@ func (m *Matcher) termsOf(spec *eventv1.JobSpec, policy *eventv1.JobPolicy) *ter
 	return t
 }
 
-// spec has what a matcher asks of a job's spec, and no more.
+// spec returns a job spec with only the fields that a matcher uses.
 func (j *job) spec() *eventv1.JobSpec {
 	return &eventv1.JobSpec{
 		Input: &eventv1.BlobRef{Size: j.input}, FuelLimit: j.terms.fuel, Kind: j.terms.kind, MinTier: j.terms.tier,

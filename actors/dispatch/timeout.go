@@ -7,13 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 )
 
-// Predicted times are capped to 2^32-1 ms (49 days) each, so that sums of them cannot overflow.
+// Each predicted time is capped at 2^32-1 ms (49 days), so that sums of them cannot overflow.
 
 func runMs(fuel, fuelPerMs uint64) uint64 {
 	return min(fuel/max(fuelPerMs, 1), math.MaxUint32)
 }
 
-// queuedMs is what a held slot adds to its worker's queue; nothing when the worker's rate is not known.
+// queuedMs returns the predicted time that a held slot adds to its worker's backlog, or 0 if the
+// worker's speed is unknown.
 func queuedMs(fuel, fuelPerMs uint64) uint64 {
 	if fuelPerMs == 0 {
 		return 0
@@ -21,12 +22,13 @@ func queuedMs(fuel, fuelPerMs uint64) uint64 {
 	return runMs(fuel, fuelPerMs)
 }
 
-// transferMs allows for moving the input over the slowest link that is reckoned with.
+// transferMs returns the time to transfer the job's input over the slowest supported link.
 func (m *Matcher) transferMs(j *job) uint64 {
 	return min(j.input/m.cfg.TransferBytesPerMs, math.MaxUint32)
 }
 
-// sharedMs allows for fetching the shared data, which a worker does once, after its acknowledgement.
+// sharedMs returns the time that the worker needs to download the job's shared data, or 0 if it has
+// the data cached. A worker downloads the data once, after it has acknowledged the task.
 func (m *Matcher) sharedMs(j *job, w *worker) uint64 {
 	if j.terms.bytes == 0 {
 		return 0
@@ -37,19 +39,23 @@ func (m *Matcher) sharedMs(j *job, w *worker) uint64 {
 	return min(j.terms.bytes/m.cfg.TransferBytesPerMs, math.MaxUint32)
 }
 
-// patience is how many times as long as the first holder of a slot the next one gets: when all machines are slow, or share
-// one that is, a job takes longer instead of running out of attempts.
+// timeoutFactor returns the multiplier for the timeouts of the slot's next attempt. If all machines
+// are slow, or several workers share one slow machine, a job then takes longer instead of running
+// out of attempts.
 func (sl *slot) timeoutFactor() uint64 { return 1 << min(sl.placed, maxDoublings) }
 
 const maxDoublings = 2
 
-// ackTimeoutMs is the policy's ack timeout and the transfer, doubled for later attempts.
+// ackTimeoutMs returns the policy's acknowledgement timeout plus the transfer time, multiplied by
+// timeoutFactor.
 func (m *Matcher) ackTimeoutMs(j *job, sl *slot) uint32 {
 	return uint32(min((uint64(j.terms.ackTimeoutMs)+m.transferMs(j))*sl.timeoutFactor(), policy.MaxTimeoutMs))
 }
 
-// executionTimeoutMs is slack times the predicted run time, and the transfer and what the worker has to do before,
-// doubled for later attempts, within the policy's bounds.
+// executionTimeoutMs returns the execution timeout of a slot on a worker. It is the sum of the
+// predicted run time multiplied by the policy's slack, the transfer times and the worker's backlog.
+// The sum is raised to the policy's minimum, multiplied by timeoutFactor, and capped at the
+// policy's maximum.
 func (m *Matcher) executionTimeoutMs(j *job, sl *slot, w *worker) uint32 {
 	limit := uint64(j.terms.maxExecutionMs)
 	if limit == 0 {

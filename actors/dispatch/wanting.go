@@ -8,20 +8,21 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Want is a slot that waits for a worker.
+// A Want is a slot that is waiting for a worker.
 type Want struct {
 	Slot
 	Spec    *eventv1.JobSpec
-	Barred  []actors.Holder // who may not have it
+	Barred  []actors.Holder // workers that must not take it
 	SinceUs int64
 }
 
-// Wanting lists at most limit slots that nobody who is idle may take: higher priorities first, and of each kind of job
-// those that wait longest. Call it after Match, which has placed all others.
+// Wanting returns at most limit slots that no idle worker can take. Higher priorities come first,
+// and the longest-waiting jobs of each flow are preferred. Call it after Match, which places all
+// other slots.
 func (m *Matcher) Wanting(limit int) []Want {
 	var wants []Want
 	for _, l := range m.levels {
-		for depth := 0; len(wants) < limit; depth++ { // one of each flow in turn
+		for depth := 0; len(wants) < limit; depth++ { // Take one job from each flow in turn.
 			more := false
 			for _, q := range l.queues {
 				for _, flows := range [...][]*flow{q.ready, q.parked} {
@@ -59,7 +60,7 @@ func (j *job) appendWants(wants []Want, limit int) []Want {
 	return wants
 }
 
-// Jobs lists the jobs that are sought for, in order.
+// Jobs returns the sorted IDs of the jobs for which Seek was called and Forget was not.
 func (m *Matcher) Jobs() []string {
 	var ids []string
 	for id, j := range m.jobs {
@@ -71,7 +72,7 @@ func (m *Matcher) Jobs() []string {
 	return ids
 }
 
-// Idle says how many more slots a worker would take now.
+// Idle returns the number of additional slots that a worker can take now.
 func (m *Matcher) Idle(key []byte) uint32 {
 	w := m.workers[string(key)]
 	if w == nil || !w.connected || w.draining {
@@ -80,7 +81,7 @@ func (m *Matcher) Idle(key []byte) uint32 {
 	return w.freeCredits()
 }
 
-// Drop forgets a job altogether: the slots in workers' hands too.
+// Drop removes a job completely. Unlike Forget, it also releases the slots that workers hold.
 func (m *Matcher) Drop(id string) {
 	m.Forget(id)
 	j := m.jobs[id]
@@ -95,7 +96,7 @@ func (m *Matcher) Drop(id string) {
 	delete(m.jobs, id)
 }
 
-// InFlight is the number of slots that count against a worker's credits.
+// InFlight returns the number of slots that currently use a worker's credits.
 func (m *Matcher) InFlight(key []byte) uint32 {
 	if w := m.workers[string(key)]; w != nil {
 		return w.inflight

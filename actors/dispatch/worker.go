@@ -7,19 +7,19 @@ import (
 	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
-// Worker is what the gateway says of an admitted, connected worker.
+// Worker describes a connected worker that has passed the benchmark, as reported by the gateway.
 type Worker struct {
 	Key         []byte
-	Group       string // identity group (see quorum.JoinGroup); empty: the worker is its own
-	Tier        uint32 // proven, from 1
-	MemoryBytes uint64 // proven; counts as rounded down to a power of two
-	ChunkBytes  uint64 // largest input offered to it; counts as rounded down to a power of two
-	MFlops      uint64 // proven milli-GFLOPS; for statistics alone
-	FuelPerMs   uint64 // proven; 0 counts as 1
-	Credits     uint32 // slots that it will hold at once, capped by Config.MaxCredits
+	Group       string // identity group (see quorum.JoinGroup); if empty, the worker is a group of its own
+	Tier        uint32 // measured; numbered from 1
+	MemoryBytes uint64 // measured; treated as rounded down to a power of two
+	ChunkBytes  uint64 // largest input offered to it; treated as rounded down to a power of two
+	MFlops      uint64 // measured speed in MFLOPS; used only for statistics
+	FuelPerMs   uint64 // measured; 0 is treated as 1
+	Credits     uint32 // slots that it accepts at once, capped by Config.MaxCredits
 	Draining    bool
-	SharedData  bool // takes jobs with shared data
-	Referee     bool // takes the referee's checks, and nothing else
+	SharedData  bool // supports jobs with shared data
+	Referee     bool // takes only the referee's checks
 }
 
 type worker struct {
@@ -30,17 +30,18 @@ type worker struct {
 	mflops    uint64
 	credits   uint32
 	inflight  uint32
-	queuedMs  uint64 // predicted run time of what it holds
+	queuedMs  uint64 // predicted total run time of the slots that it holds
 	connected bool
 	draining  bool
-	gone      bool // its session ended: a later one is another worker struct
+	gone      bool // its session has ended; a later session gets a new worker value
 
-	peers    *workerGroup // nil: not willing
-	memberAt int          // index in clan.members
-	idleAt   int          // index in clan.idle, -1: busy
+	peers    *workerGroup // nil if the worker is not in a pool
+	memberAt int          // index in peers.members
+	idleAt   int          // index in peers.idle, or -1 if busy
 }
 
-// capacity is a class of workers. Sizes are 0 for none, else 1 + the binary logarithm, rounded down.
+// A capacity is a class of workers. A size is encoded as 0 for zero, and otherwise as 1 plus its
+// binary logarithm, rounded down.
 type capacity struct {
 	tier, memory, chunk uint8
 	shared, referee     bool
@@ -65,29 +66,31 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-// pool is the willing workers (connected, not draining, with credits) of one capacity.
+// A pool holds the available workers of one capacity: those that are connected, are not draining
+// and have credits.
 type pool struct {
 	cap    capacity
 	groups map[identity]*workerGroup
-	all    []*workerGroup // every clan; order is of no matter, but the same for the same calls
-	idle   []*workerGroup // clans with an idle worker
+	all    []*workerGroup // all groups, in an arbitrary but deterministic order
+	idle   []*workerGroup // groups with an idle worker
 	queues []*queue
 }
 
-// clan is the willing workers of a pool that share a network or, if they have none, an owner. A clan offers one
-// candidate per draw, so more owner keys in one network do not raise its chance of being drawn.
+// A workerGroup holds the workers of a pool that share a network or, if they have none, an owner. A
+// group provides one candidate per draw, so using more owner keys in one network does not raise its
+// chance of being drawn.
 type workerGroup struct {
-	group   string // the primary part of its members' identity groups; empty: one worker alone
+	group   string // primary part of the members' identity groups; empty for a worker on its own
 	id      identity
 	pool    *pool
 	members []*worker
 	idle    []*worker
-	cursor  uint64 // which idle member is offered next
+	cursor  uint64 // selects the idle member that is the next candidate
 	allAt   int    // index in pool.all
-	idleAt  int    // index in pool.idle, -1: nobody is idle
+	idleAt  int    // index in pool.idle, or -1 if no member is idle
 }
 
-// Ready says that a worker is connected and admitted, or that its figures changed.
+// Ready records that a worker is connected and has passed the benchmark, or updates its properties.
 func (m *Matcher) Ready(r Worker) {
 	w := m.workers[string(r.Key)]
 	if w == nil {
@@ -111,7 +114,8 @@ func (m *Matcher) Ready(r Worker) {
 	m.updateAvailability(w)
 }
 
-// Credits says how many slots a worker will hold at once, those that it holds included.
+// Credits sets the number of slots that a worker accepts at once, including those that it already
+// holds.
 func (m *Matcher) Credits(key []byte, n uint32) {
 	w := m.workers[string(key)]
 	if w == nil || !w.connected {
@@ -121,7 +125,7 @@ func (m *Matcher) Credits(key []byte, n uint32) {
 	m.updateAvailability(w)
 }
 
-// Drain says that a worker takes no new slots, or that it does again.
+// Drain sets whether a worker is draining. A draining worker receives no new slots.
 func (m *Matcher) Drain(key []byte, on bool) {
 	w := m.workers[string(key)]
 	if w == nil || !w.connected || w.draining == on {
@@ -136,8 +140,8 @@ func (m *Matcher) Drain(key []byte, on bool) {
 	m.updateAvailability(w)
 }
 
-// Gone says that a worker's session ended. The slots that it held bar it from their jobs until they are asked for
-// again; its credits are forgotten at once.
+// Gone records that a worker's session has ended. The worker remains excluded from the jobs whose
+// slots it held until those slots are requested again. Its credits are discarded immediately.
 func (m *Matcher) Gone(key []byte) {
 	w := m.workers[string(key)]
 	if w == nil || !w.connected {
@@ -161,7 +165,8 @@ func (w *worker) freeCredits() uint32 {
 	return w.credits - w.inflight
 }
 
-// refresh puts a worker where its state says it belongs.
+// updateAvailability moves a worker into or out of its pool and its group's idle list, according to
+// its state.
 func (m *Matcher) updateAvailability(w *worker) {
 	if !w.connected || w.draining || w.credits == 0 {
 		m.removeFromPool(w)
@@ -184,7 +189,7 @@ func (m *Matcher) updateAvailability(w *worker) {
 	w.peers.markBusy(w)
 }
 
-// enlist makes a worker a willing member of its clan.
+// addToPool adds a worker to its group, creating the group and the pool if necessary.
 func (m *Matcher) addToPool(w *worker) {
 	p := m.pools[w.cap]
 	if p == nil {
@@ -206,7 +211,8 @@ func (m *Matcher) addToPool(w *worker) {
 	c.members = append(c.members, w)
 }
 
-// dismiss takes a worker out of its clan, if it is in one, and empty clans and pools away.
+// removeFromPool removes a worker from its group, if it is in one, and deletes the group and the
+// pool if they become empty.
 func (m *Matcher) removeFromPool(w *worker) {
 	c := w.peers
 	if c == nil {
@@ -222,7 +228,7 @@ func (m *Matcher) removeFromPool(w *worker) {
 	c.members = c.members[:last]
 	w.peers = nil
 	p := c.pool
-	for _, q := range p.queues { // it may have been the last that kept an excluded worker excluded
+	for _, q := range p.queues { // This may have been the last alternative to a worker that lost a slot.
 		q.wake(func(f *flow) bool { return len(f.excluded.soft) > 0 })
 	}
 	if len(c.members) > 0 {
@@ -239,7 +245,7 @@ func (m *Matcher) removeFromPool(w *worker) {
 	}
 }
 
-// open connects a new pool with the queues that it can serve.
+// linkPool links a new pool to the queues that it can serve.
 func (m *Matcher) linkPool(p *pool) {
 	for _, l := range m.levels {
 		for _, q := range l.queues {
@@ -253,7 +259,7 @@ func (m *Matcher) linkPool(p *pool) {
 	}
 }
 
-// close takes an empty pool away.
+// removePool deletes an empty pool.
 func (m *Matcher) removePool(p *pool) {
 	delete(m.pools, p.cap)
 	for _, q := range p.queues {
@@ -261,7 +267,7 @@ func (m *Matcher) removePool(p *pool) {
 	}
 }
 
-// connect connects a new queue with the pools that can serve it.
+// linkQueue links a new queue to the pools that can serve it.
 func (m *Matcher) linkQueue(q *queue) {
 	for _, p := range m.pools {
 		if !p.cap.meets(q.need) {
@@ -274,7 +280,7 @@ func (m *Matcher) linkQueue(q *queue) {
 	slices.SortFunc(q.pools, compareCapacity)
 }
 
-// rest puts a member among the idle ones.
+// markIdle adds a member to the group's idle list.
 func (c *workerGroup) markIdle(w *worker) {
 	w.idleAt = len(c.idle)
 	c.idle = append(c.idle, w)
@@ -289,7 +295,7 @@ func (c *workerGroup) markIdle(w *worker) {
 	}
 }
 
-// busy takes a member off the idle ones.
+// markBusy removes a member from the group's idle list.
 func (c *workerGroup) markBusy(w *worker) {
 	last := len(c.idle) - 1
 	c.idle[w.idleAt] = c.idle[last]
@@ -312,12 +318,13 @@ func (c *workerGroup) markBusy(w *worker) {
 	}
 }
 
-// bar reports whether a worker may not take the job; soft says whether those that lost a slot of it count.
+// excludes reports whether a worker must not take the job. If soft is true, workers that lost a
+// slot of the job count as excluded.
 func (b *exclusions) excludes(w *worker, soft bool) bool {
 	return b.excludesGroup(w.group) || b.excludesKey(w.key, soft)
 }
 
-// barGroup reports whether the owner or the network of an identity group is barred.
+// excludesGroup reports whether the owner or the network of an identity group is excluded.
 func (b *exclusions) excludesGroup(group string) bool {
 	if len(b.groups) == 0 {
 		return false

@@ -71,7 +71,7 @@ func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 		id := f.submitRefereed(1)
 		time.Sleep(22 * time.Second)
 		lines, err := f.host.Explain(t.Context(), id)
-		if err != nil || !strings.Contains(strings.Join(lines, "\n"), "the referee is asked in 15 s") {
+		if err != nil || !strings.Contains(strings.Join(lines, "\n"), "the referee will take over in 15 s") {
 			t.Errorf("explained after 22 s: %q, %v", lines, err)
 		}
 		<-f.decided

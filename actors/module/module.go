@@ -1,9 +1,11 @@
-// Package module remembers what admission found out about a WebAssembly module: the name of its rewritten form, or why
-// it was refused.
+// Package module records the outcome of validating a WebAssembly module: the hash of its rewritten
+// form, or the reason why it was refused.
 //
-// It looks into no module (actors/admission/wasm and a trial run do) and runs none. The first verdict of a version of
-// the rewriter stands: repeats get it as answer, whatever they say. A newer rewriter may judge the original anew; the
-// form that was admitted earlier stays valid, because jobs name modules by the hash of the rewritten bytes.
+// The package neither inspects nor runs modules; package actors/admission/wasm and a trial run do
+// that. The first verdict of each rewriter version is final, and later commands for that version
+// receive it as their reply, whatever they contain. A newer rewriter may validate the original
+// again. A form that was accepted earlier remains valid, because jobs refer to modules by the hash
+// of the rewritten bytes.
 package module
 
 import (
@@ -18,10 +20,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrInvalid refuses a finding that is malformed or another module's.
-var ErrInvalid = errors.New("finding about a module is malformed")
+// ErrInvalid is returned for a validation result that is malformed or belongs to another module.
+var ErrInvalid = errors.New("malformed module validation result")
 
-// Bounds. Lengths are bytes.
+// These are the limits on the fields of a validation result, in bytes.
 const (
 	MaxCode   = 64
 	MaxDetail = 1024
@@ -29,15 +31,16 @@ const (
 	MaxSize   = uint64(1) << 32
 )
 
-// State is what is known of a module. Messages in it belong to the log: they are read, never written.
+// State is the validation state of a module. At most one of Admitted and Refused is set, and
+// neither before the first verdict. The messages are shared with the log and must not be modified.
 type State struct {
-	ID       string                  // hex of the original's SHA-256
-	Admitted *eventv1.ModuleAdmitted // the standing verdict is this
-	Refused  *eventv1.ModuleRefused  // or this; both nil: none yet
+	ID       string                  // SHA-256 of the original module, in hexadecimal
+	Admitted *eventv1.ModuleAdmitted // the current verdict, if the module was accepted
+	Refused  *eventv1.ModuleRefused  // the current verdict, if the module was refused
 }
 
-// Room is the room of modules. Its commands are answered with the standing verdict: an *eventv1.ModuleAdmitted or an
-// *eventv1.ModuleRefused.
+// EntityType defines the module entity. The reply to each command is the current verdict: an
+// *eventv1.ModuleAdmitted or an *eventv1.ModuleRefused.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.ModuleType,
 	Zero:     func(id string) State { return State{ID: id} },
@@ -45,7 +48,7 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide answers a command under rules version 1.
+// Decide handles a command under rules version 1.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_AdmitModule:
@@ -70,7 +73,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}
 }
 
-// judge records a verdict unless one of this version of the rewriter, or a newer one, stands.
+// recordVerdict records a verdict, unless there already is one from the same or a newer rewriter
+// version.
 func (s *State) recordVerdict(rewriter uint32, verdict events.Fact) actors.Decision {
 	switch {
 	case s.Admitted != nil && s.Admitted.Rewriter >= rewriter:
@@ -81,7 +85,7 @@ func (s *State) recordVerdict(rewriter uint32, verdict events.Fact) actors.Decis
 	return actors.Decision{Facts: []events.Fact{verdict}, Reply: verdict}
 }
 
-// Evolve folds a fact into the state. It refuses facts of other rooms.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.ModuleAdmitted:
@@ -97,7 +101,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 func (s *State) checkAdmit(c *eventv1.AdmitModule) error {
 	switch {
 	case !s.isOriginal(c.Original):
-		return malformed("original: is another module's")
+		return malformed("original: not the SHA-256 of this module")
 	case len(c.Name) != sha256.Size:
 		return malformed("name: want %d bytes, got %d", sha256.Size, len(c.Name))
 	case c.Rewriter == 0:
@@ -115,7 +119,7 @@ func (s *State) checkAdmit(c *eventv1.AdmitModule) error {
 func (s *State) checkRefuse(c *eventv1.RefuseModule) error {
 	switch {
 	case !s.isOriginal(c.Original):
-		return malformed("original: is another module's")
+		return malformed("original: not the SHA-256 of this module")
 	case c.Code == "" || len(c.Code) > MaxCode || !utf8.ValidString(c.Code):
 		return malformed("code: want 1 to %d bytes of UTF-8", MaxCode)
 	case len(c.Detail) > MaxDetail || !utf8.ValidString(c.Detail):

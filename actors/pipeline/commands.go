@@ -20,7 +20,8 @@ func isBlob(b *eventv1.BlobRef) bool { return len(b.GetSha256()) == sha256.Size 
 
 func isText(s string, limit int) bool { return len(s) <= limit && utf8.ValidString(s) }
 
-// Check refuses a pipeline that is malformed or out of bounds. It does not ask whether modules and manifest exist.
+// Check returns an error if a pipeline spec is malformed or out of bounds. It does not check that
+// the modules and the manifest exist.
 func Check(p *eventv1.PipelineSpec) error {
 	switch {
 	case p == nil:
@@ -56,13 +57,13 @@ func checkStage(s *eventv1.StageSpec, anyBlob *eventv1.BlobRef) error {
 	case eventv1.StageFeed_name[int32(s.Feed)] == "":
 		return malformed("feed %d is unknown", s.Feed)
 	case t.Input != nil || t.Pipeline != "" || t.Stage != 0 || t.Chunk != 0:
-		return malformed("template: input, pipeline, stage and chunk are filled in for each job")
+		return malformed("template: input, pipeline, stage and chunk must be unset, because they are filled in for each job")
 	case t.Replaces != "":
-		return malformed("template: only an edited job replaces another")
+		return malformed("template: replaces must be unset; it is only for edited jobs")
 	case t.RequestId != "":
-		return malformed("template: request_id belongs to the pipeline")
+		return malformed("template: request_id must be unset; set it on the pipeline instead")
 	case t.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST:
-		return malformed("template: a lite_test is a single job")
+		return malformed("template: kind lite_test is only allowed for single jobs")
 	}
 	whole := proto.Clone(t).(*eventv1.JobSpec)
 	whole.Input = &eventv1.BlobRef{Sha256: anyBlob.Sha256}
@@ -72,8 +73,8 @@ func checkStage(s *eventv1.StageSpec, anyBlob *eventv1.BlobRef) error {
 	return nil
 }
 
-// same compares what a client asked for. Policies are not compared: they are resolved by the deployment, which may have
-// changed them since.
+// sameRequest reports whether two specs are the same client request. It ignores the policies,
+// because they are resolved from the deployment's policy, which may have changed in between.
 func sameRequest(a, b *eventv1.PipelineSpec) bool {
 	return proto.Equal(withoutPolicies(a), withoutPolicies(b))
 }
@@ -93,21 +94,22 @@ func checkSettled(j *eventv1.SettledJob) error {
 	case j == nil:
 		return malformed("settled job is missing")
 	case j.Open && j.Verified:
-		return malformed("chunk %d: a verified job is not open", j.Chunk)
+		return malformed("chunk %d: a job cannot be both verified and open", j.Chunk)
 	case j.Job != "" && events.CheckEntityID(j.Job) != nil || j.Replaces != "" && events.CheckEntityID(j.Replaces) != nil:
-		return malformed("chunk %d: no id of a job", j.Chunk)
+		return malformed("chunk %d: invalid job ID", j.Chunk)
 	case j.Verified && !isBlob(j.Output):
-		return malformed("chunk %d: a verified job has an output", j.Chunk)
+		return malformed("chunk %d: a verified job must have an output", j.Chunk)
 	case eventv1.DeadLetterReason_name[int32(j.Reason)] == "":
 		return malformed("chunk %d: dead-letter reason %d is unknown", j.Chunk, j.Reason)
 	}
 	return nil
 }
 
-// checkID refuses a stream that no pipeline can have: its id goes into every job.
+// checkID returns an error if id is not a valid entity ID. The pipeline's ID is copied into each of
+// its jobs.
 func checkID(id string) error {
 	if events.CheckEntityID(id) != nil {
-		return malformed("id %q", id)
+		return malformed("invalid ID %q", id)
 	}
 	return nil
 }

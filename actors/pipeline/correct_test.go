@@ -7,7 +7,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// corrected is the news that a chunk's first end was wrong.
+// corrected returns a report that replaces a chunk's wrong output.
 func corrected(chunk uint32, output uint32) *eventv1.SettledJob {
 	j := verified(chunk)
 	j.Output, j.Corrected = ref(output), true
@@ -19,7 +19,8 @@ func asCorrection(j *eventv1.SettledJob) *eventv1.SettledJob {
 	return j
 }
 
-// TestACorrectedChunk: while its stage runs, and in the result of the last one, the right output takes the wrong one's place.
+// TestCorrectionReplacesOutput checks that a correction replaces the wrong output while the stage
+// is running, and also in the result of a completed pipeline.
 func TestCorrectionReplacesOutput(t *testing.T) {
 	s := submitted(t, spec(2, stage(each))).When(settle(0, verified(0))).ThenTypes("JobsSettled")
 	s.When(settle(0, corrected(0, 77))).ThenTypes("JobsSettled")
@@ -34,7 +35,8 @@ func TestCorrectionReplacesOutput(t *testing.T) {
 	s.When(settle(0, asCorrection(dead(1)))).ThenTypes("JobsSettled", "PipelineFailed")
 }
 
-// TestALaterStageHasBegun with the wrong output: the pipeline says so, and does not end as if all was well.
+// TestCorrectionOfConsumedOutputFailsPipeline checks that the pipeline fails with an explanation if
+// a later stage has consumed the wrong output.
 func TestCorrectionOfConsumedOutputFailsPipeline(t *testing.T) {
 	s := submitted(t, spec(1, stage(each), stage(each))).
 		When(settle(0, verified(0))).ThenTypes("JobsSettled", "StageCompleted").

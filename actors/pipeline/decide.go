@@ -11,7 +11,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide answers a command under rules version 1.
+// Decide handles a command under rules version 1. The Detail texts of PipelineFailed are recorded
+// in the log and compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if k, ok := cmd.Kind.(*eventv1.Command_SubmitPipeline); ok {
 		return s.submit(k.SubmitPipeline)
@@ -29,7 +30,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case *eventv1.Command_CancelPipeline:
 		return s.cancel(k.CancelPipeline)
 	case *eventv1.Command_ReopenPipeline:
-		return actors.Decision{}, nil // loading the pipeline has repeated its effects
+		return actors.Decision{}, nil // Loading the pipeline has already repeated its effects.
 	default:
 		return actors.Decision{}, fmt.Errorf("pipeline: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 	}
@@ -57,8 +58,9 @@ func (s State) submit(c *eventv1.SubmitPipeline) (actors.Decision, error) {
 	}, nil
 }
 
-// settle records the ends of jobs, and which of them are open again. News of another stage, of an ended pipeline, of a
-// chunk that is settled already, or from a job that does not stand for its chunk, are old.
+// settle records the outcomes of jobs, and the jobs that were reopened. A report is stale if it
+// concerns another stage, a pipeline that has ended or a chunk that is already settled, or if it
+// comes from a job that does not hold the claim to its chunk.
 func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	for _, j := range c.Jobs {
 		if err := checkSettled(j); err != nil {
@@ -78,7 +80,8 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	}
 	fresh := after.newOutcomes(c.Jobs)
 	if len(fresh) == 0 && len(reopened.Chunks) == 0 {
-		return actors.Decision{Effects: cancelSuperseded(reopened.Unneeded)}, nil // nothing happened to the pipeline itself
+		// The pipeline's state does not change.
+		return actors.Decision{Effects: cancelSuperseded(reopened.Unneeded)}, nil
 	}
 	var facts []events.Fact
 	if len(reopened.Chunks) > 0 || len(reopened.Unneeded) > 0 {
@@ -94,11 +97,11 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	return actors.Decision{Facts: append(append(facts, fact), after.conclude()...)}, nil
 }
 
-// news leaves out what is known. A verified job fills the hole of a dead-lettered one, and a corrected end takes the place
-// of the wrong one.
+// newOutcomes returns the reports that change the state of a chunk. A verified job fills the hole
+// that a dead-lettered one left, and a corrected outcome replaces the wrong one.
 func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 	var fresh []*eventv1.SettledJob
-	seen := make(map[uint32]int, len(jobs)) // places in fresh
+	seen := make(map[uint32]int, len(jobs)) // index in fresh, by chunk
 	for _, j := range jobs {
 		at, again := seen[j.Chunk]
 		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.alreadyRecorded(j) || s.claim(j.Chunk) != claimOf(j) {
@@ -118,7 +121,7 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 	return fresh
 }
 
-// knows reports whether a job's end changes nothing about its chunk.
+// alreadyRecorded reports whether a job's outcome would leave its chunk unchanged.
 func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	had := s.Results.Output(j.Chunk)
 	switch {
@@ -130,8 +133,10 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	return !j.Verified || had != nil
 }
 
-// correct is what follows from ends that turn out to be wrong when their stage is over. A result can still be put right;
-// later stages cannot, because they have begun with the wrong one.
+// applyLateCorrection handles outcomes that are found to be wrong after their stage has ended. The
+// result of a completed pipeline can still be corrected. An earlier stage cannot, because the next
+// stage has consumed the wrong output, so the pipeline fails. The result ok is false if there is
+// nothing to correct.
 func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok bool, err error) {
 	wrong := slices.IndexFunc(c.Jobs, func(j *eventv1.SettledJob) bool { return j.Corrected })
 	if wrong < 0 || s.Phase == Failed || s.Phase == Cancelled || c.Stage > s.Stage {
@@ -154,7 +159,8 @@ func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok
 	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude()...)}, true, nil
 }
 
-// conclude is what follows from the jobs settled so far.
+// conclude returns the facts that end the stage or the pipeline, if the jobs settled so far call
+// for any.
 func (s *State) conclude() []events.Fact {
 	if s.Failures > s.Spec.GetMaxFailures() {
 		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf(
@@ -179,7 +185,7 @@ func (s *State) conclude() []events.Fact {
 	return facts
 }
 
-// start begins the stage that was gathered.
+// start starts the stage whose input has been gathered.
 func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	if s.Phase >= Completed {
 		return actors.Decision{}, ErrEnded
@@ -193,7 +199,7 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	each := s.Spec.Stages[c.Stage].Feed != eventv1.StageFeed_STAGE_FEED_GATHER
 	switch {
 	case !isBlob(c.Manifest):
-		return actors.Decision{}, malformed("manifest of stage %d", c.Stage)
+		return actors.Decision{}, malformed("stage %d: the manifest is missing or has no valid SHA-256", c.Stage)
 	case each && int(c.Chunks) != len(s.Outputs()):
 		return actors.Decision{}, malformed("stage %d: %d chunks, want %d", c.Stage, c.Chunks, len(s.Outputs()))
 	case c.Chunks == 0 || c.Chunks > MaxChunks:

@@ -8,7 +8,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Evolve folds a fact into the state. It refuses facts of other rooms, and chunks that no pipeline has.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types and for
+// chunk numbers that are out of range.
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
@@ -36,7 +37,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// settled counts a batch and moves the window on when half of it is free: few large hand-outs, not many small ones.
+// applySettled records a batch of outcomes. It advances the window only when half of it is free, so
+// that chunks are submitted in a few large batches instead of many small ones.
 func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 	for _, j := range f.Jobs {
 		if j.GetChunk() >= MaxChunks {
@@ -52,7 +54,7 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 	return s, nil
 }
 
-// take replaces the stage's results and counts them.
+// setResults replaces the stage's results and updates the counters.
 func (s *State) setResults(r Results) {
 	_, before := s.Results.count()
 	s.Results = r
@@ -61,7 +63,7 @@ func (s *State) setResults(r Results) {
 	s.Failures = s.Failures - before + failures
 }
 
-// reopened takes back what chunks were settled with.
+// applyReopened marks chunks as unsettled again and records their new claims.
 func (s State) applyReopened(f *eventv1.ChunksReopened) (State, error) {
 	if len(f.Chunks) == 0 {
 		return s, nil

@@ -17,13 +17,13 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// game plays a pipeline with its jobs, and is their host: it coalesces what jobs tell their pipeline, in any order, and
-// loses that in a crash.
+// simulation runs a pipeline together with its jobs and acts as their host. It batches the jobs'
+// reports to the pipeline, reorders them, and loses them in a crash.
 type simulation struct {
 	t       *rapid.T
 	scene   *story.Scene
 	jobs    []string // every job that was ever submitted
-	applied int      // effects that were carried out
+	applied int      // number of the scene's effects that have been applied
 	pending map[uint32][]*eventv1.SettledJob
 	edits   int
 	known   map[string]replayed
@@ -74,7 +74,7 @@ func (g *simulation) submit(jobID string, cmd *eventv1.SubmitJob) {
 	}
 }
 
-// job replays a job, unless nothing has happened to it since the last time.
+// job returns a job's state. It replays the job only if it has new facts.
 func (g *simulation) job(jobID string) job.State {
 	at := actors.JobAddress(jobID)
 	n := len(g.scene.History(at))
@@ -100,7 +100,7 @@ func (g *simulation) in(phase job.Phase) []string {
 	return found
 }
 
-// end lets a job end, well or not. Its output tells it from all others.
+// endJob makes a job succeed or fail. The output is unique to the job and its round.
 func (g *simulation) endJob(jobID string, succeed bool) {
 	s := g.job(jobID)
 	for i := range s.Slots {
@@ -123,7 +123,8 @@ func outputOf(jobID string, round uint32) *eventv1.BlobRef {
 	return &eventv1.BlobRef{Sha256: sum, Size: 1}
 }
 
-// edit submits the replacement and, unless the process dies between, discards the dead letter.
+// edit submits the replacement of a dead letter and then discards the dead letter. If cutShort is
+// true, it simulates a crash between the two steps.
 func (g *simulation) edit(jobID string, cutShort bool) {
 	s := g.job(jobID)
 	g.edits++
@@ -137,7 +138,7 @@ func (g *simulation) edit(jobID string, cutShort bool) {
 	}
 }
 
-// tell delivers some of the news, out of order.
+// deliver sends all or some of the pending reports to the pipeline, in random order.
 func (g *simulation) deliver(all bool) {
 	for stage := range uint32(3) {
 		reports := g.pending[stage]
@@ -158,7 +159,7 @@ func (g *simulation) deliver(all bool) {
 	}
 }
 
-// crash loses everything but the log; the host opens again what was open.
+// crash discards everything but the log, then reloads the open entities as the host would.
 func (g *simulation) crash() {
 	g.scene.Crash()
 	g.pending = map[uint32][]*eventv1.SettledJob{}
@@ -186,9 +187,9 @@ func (g *simulation) step() {
 	}
 }
 
-// TestRequeuedAndEditedJobsSettleTheirChunks: jobs are requeued, edited and discarded in any order, news are reordered
-// and lost in crashes; yet every stage ends, with what the jobs that stand for its chunks returned, and no job is left
-// open for a pipeline that has ended.
+// TestRequeuedAndEditedJobsSettleTheirChunks requeues, edits and discards jobs in random order,
+// while reports are reordered and lost in crashes. Every stage must end with the outputs of the
+// jobs that claim its chunks, and no job may remain open after the pipeline has ended.
 func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 	filled := 0
 	rapid.Check(t, func(rt *rapid.T) {
@@ -210,11 +211,11 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 		filled += g.checkOutcome()
 	})
 	if filled == 0 {
-		t.Error("no requeued or edited job ever filled a hole: the game plays nothing")
+		t.Error("no requeued or edited job filled a hole, so the simulation did not cover that case")
 	}
 }
 
-// finish lets everything end: nobody interferes any more.
+// finish runs the pipeline to its end without further requeues or edits.
 func (g *simulation) finish() {
 	for range 30 {
 		for len(g.pending[0])+len(g.pending[1]) > 0 {
@@ -227,18 +228,18 @@ func (g *simulation) finish() {
 		}
 		for i, j := range open {
 			if i%2 == 0 && g.job(j).Phase == job.Open {
-				g.endJob(j, rapid.IntRange(0, 3).Draw(g.t, "well at last") > 0)
+				g.endJob(j, rapid.IntRange(0, 3).Draw(g.t, "final success") > 0)
 			}
 		}
-		if rapid.IntRange(0, 4).Draw(g.t, "crash at last") == 0 {
+		if rapid.IntRange(0, 4).Draw(g.t, "final crash") == 0 {
 			g.crash()
 		}
 	}
-	g.t.Fatalf("no end: %s, open jobs %v\n%s", g.pipeline().Phase, g.in(job.Open), g.scene.Transcript())
+	g.t.Fatalf("the pipeline did not end: %s, open jobs %v\n%s", g.pipeline().Phase, g.in(job.Open), g.scene.Transcript())
 }
 
-// quiet holds what must be so when everything is told: no job is open for a pipeline that has ended or for a stage that
-// is over, and one job at most for a chunk.
+// checkOpenJobs checks the invariants that hold once all reports are delivered. No job is open for
+// a pipeline or a stage that has ended, and at most one job is open for each chunk.
 func (g *simulation) checkOpenJobs(open []string) {
 	s, seen := g.pipeline(), map[uint32]string{}
 	for _, j := range open {
@@ -253,7 +254,8 @@ func (g *simulation) checkOpenJobs(open []string) {
 	}
 }
 
-// judge holds the outcome against the jobs, and counts the outputs that came from later rounds and edits.
+// checkOutcome compares the pipeline's results with its jobs. It returns the number of outputs that
+// came from requeued or edited jobs.
 func (g *simulation) checkOutcome() (filled int) {
 	s := g.pipeline()
 	failures := uint32(0)
@@ -274,11 +276,11 @@ func (g *simulation) checkOutcome() (filled int) {
 		}
 		j := g.job(holder)
 		if j.Phase != job.Verified || !proto.Equal(out, outputOf(holder, j.Round)) {
-			g.t.Fatalf("chunk %d has an output that is not of job %s, which is %s", chunk, holder, j.Phase)
+			g.t.Fatalf("the output of chunk %d does not come from job %s, which is %s", chunk, holder, j.Phase)
 		}
 	}
 	if len(s.Spec.Stages) == 1 && failures != s.Failures {
-		g.t.Fatalf("%d failures counted, %d are there", s.Failures, failures)
+		g.t.Fatalf("the pipeline counts %d failures, but %d chunks have failed", s.Failures, failures)
 	}
 	if s.Phase == pipeline.Completed && s.Failures > s.Spec.MaxFailures {
 		g.t.Fatalf("completed with %d failures", s.Failures)

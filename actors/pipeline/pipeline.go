@@ -1,16 +1,20 @@
-// Package pipeline decides the life of what a client submits: stages, each a module applied to chunks, each stage's
-// outputs feeding the next.
+// Package pipeline implements the state machine of a pipeline, the unit of work that a client
+// submits. A pipeline is a sequence of stages. Each stage applies a module to a list of chunks, and
+// its outputs are the input of the next stage.
 //
-// It promises that every chunk of every stage is settled once and that no more than [Window] jobs of a pipeline are open
-// at a time. It does not look into chunks, and cuts none: blobs are gathered and cut by the host.
+// Every chunk of every stage is settled once, meaning that the outcome of its job is recorded, and
+// at most [Window] jobs of a pipeline are open at a time. The package neither reads nor splits
+// data; the host does that.
 //
-// A chunk whose job was dead-lettered leaves a hole. Up to max_failures holes, over all stages, are tolerated; later
-// stages get the verified outputs only, in order and closed up, so that chunk numbers of two stages need not speak of
-// the same data once there are holes. A stage of which nothing was verified fails the pipeline whatever it tolerates.
+// A chunk whose job was dead-lettered leaves a hole in the stage's output. A pipeline tolerates up
+// to max_failures holes over all of its stages. The next stage receives only the verified outputs,
+// in order and without gaps, so the same chunk number in two stages may refer to different data. A
+// stage without any verified output always fails the pipeline.
 //
-// A job that is requeued, or edited into another, while its stage is still running opens its chunk again: the stage
-// waits for it, and it fills the hole. One job stands for a chunk at a time; any other that would is cancelled, and so
-// is one that comes when the stage is over. Reopened chunks come on top of the window.
+// If a job is requeued, or replaced by an edited copy, while its stage is running, its chunk is
+// reopened. The stage then waits for that job, which can fill the hole. Only one job at a time
+// holds the claim to a chunk. A competing job is cancelled, as is a job that is reopened after its
+// stage has ended. Reopened chunks do not count towards the window.
 package pipeline
 
 import (
@@ -20,32 +24,32 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals.
+// These errors are the refusals of the pipeline entity.
 var (
 	ErrNotFound        = errors.New("no such pipeline")
 	ErrInvalid         = errors.New("pipeline is malformed")
-	ErrRequestConflict = errors.New("another pipeline was submitted with this request id")
+	ErrRequestConflict = errors.New("a different pipeline was already submitted with this request id")
 	ErrEnded           = errors.New("pipeline has ended")
-	ErrNotGathering    = errors.New("pipeline does not wait for this stage")
+	ErrNotGathering    = errors.New("pipeline is not waiting to start this stage")
 )
 
-// Bounds. Lengths are bytes.
+// These are the limits of a pipeline. Lengths are in bytes.
 const (
-	Window    = 256 // open jobs of a pipeline
+	Window    = 256 // open jobs per pipeline
 	MaxStages = 16
-	MaxChunks = 100_000 // of a stage
+	MaxChunks = 100_000 // per stage
 	MaxName   = 128
-	MaxText   = 1024 // who, why, detail
+	MaxText   = 1024 // for the by, reason and detail fields
 )
 
-// Phase is where a pipeline stands.
+// A Phase is a step in the life cycle of a pipeline.
 type Phase uint8
 
-// The phases. Completed, Failed and Cancelled are final.
+// These are the phases of a pipeline. Completed, Failed and Cancelled are final.
 const (
 	Absent    Phase = iota
-	Running         // the stage's jobs are being settled
-	Gathering       // the stage is complete, the next one is being cut
+	Running         // waiting for the jobs of the current stage
+	Gathering       // the stage is complete, and the next stage's input is being prepared
 	Completed
 	Failed
 	Cancelled
@@ -53,7 +57,7 @@ const (
 
 var phases = [...]string{"absent", "running", "gathering", "completed", "failed", "cancelled"}
 
-// String names the phase.
+// String returns the name of the phase.
 func (p Phase) String() string {
 	if int(p) < len(phases) {
 		return phases[p]
@@ -61,35 +65,37 @@ func (p Phase) String() string {
 	return "unknown"
 }
 
-// State is a pipeline as its facts tell it. Messages in it belong to the log: they are read, never written.
+// State is the state of a pipeline, derived from its facts. Its messages are shared with the log
+// and must not be modified.
 type State struct {
 	ID    string
 	Phase Phase
 	Spec  *eventv1.PipelineSpec
 
-	// The current stage, or the last one.
+	// These fields describe the current stage, or the last one that ran.
 	Stage     uint32
 	Manifest  *eventv1.BlobRef
 	Chunks    uint32
-	Submitted uint32 // chunks [0, Submitted) were handed out
-	Settled   uint32 // of them
-	Latest    Range  // of them: those that the last fact handed out
+	Submitted uint32 // jobs were submitted for the chunks [0, Submitted)
+	Settled   uint32 // number of submitted chunks that are settled
+	Latest    Range  // the chunks that the last fact added to the window
 	Results   Results
 	Reopened  Reopened
 
 	Failures    uint32 // dead-lettered jobs of all stages
-	OutputBytes uint64 // of a completed pipeline
-	Detail      string // failed and cancelled: why
-	By          string // cancelled: who
+	OutputBytes uint64 // total output size, once completed
+	Detail      string // the reason, if failed or cancelled
+	By          string // the user who cancelled it
 }
 
-// SubmitReply answers SubmitPipeline. Existing says that the pipeline was there already.
+// SubmitReply is the reply to SubmitPipeline. Existing is true if the pipeline had already been
+// submitted.
 type SubmitReply struct {
 	ID       string
 	Existing bool
 }
 
-// Room is the room of pipelines.
+// EntityType defines the pipeline entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.PipelineType,
 	Zero:     func(id string) State { return State{ID: id} },
@@ -102,8 +108,9 @@ var EntityType = actors.EntityType[State]{
 // Done reports whether the pipeline has ended, or was never submitted.
 func Done(s State) bool { return s.Phase == Absent || s.Phase >= Completed }
 
-// Outputs are the verified outputs of the current stage, in the order of its chunks; of a completed pipeline its result.
+// Outputs returns the verified outputs of the current stage in chunk order. For a completed
+// pipeline they are its result.
 func (s *State) Outputs() []*eventv1.BlobRef { return s.Results.outputs(s.Chunks) }
 
-// Open lists the jobs of the stage that were handed out and are not settled, as ranges.
+// Open returns the ranges of the current stage's chunks that are submitted but not settled.
 func (s *State) Open() []Range { return s.Results.open(s.Submitted) }

@@ -20,7 +20,7 @@ import (
 
 var id = events.DeriveEntityID([]byte("pipeline under test"))
 
-// ref is a blob that is told apart by its number.
+// ref returns a blob reference that is unique to n.
 func ref(n uint32) *eventv1.BlobRef {
 	sum := make([]byte, 32)
 	binary.BigEndian.PutUint32(sum, n)
@@ -80,8 +80,8 @@ func TestOneStage(t *testing.T) {
 
 	s.When(settle(0, verified(2), verified(0))).Then(&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{verified(2), verified(0)}}).Effects()
 	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 1, To: 2})
-	s.When(settle(0, verified(2), verified(0))).Nothing() // repeats
-	s.When(settle(1, verified(1))).Nothing()              // of another stage
+	s.When(settle(0, verified(2), verified(0))).Nothing() // duplicates
+	s.When(settle(1, verified(1))).Nothing()              // another stage
 	s.When(settle(0, verified(3))).Nothing()              // no such chunk
 	s.When(settle(0, verified(1), verified(1))).Then(
 		&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{verified(1)}}, &eventv1.StageCompleted{},
@@ -127,12 +127,13 @@ func TestWindowMovesOnInLargeSteps(t *testing.T) {
 	p := spec(1000, stage(each))
 	s := submitted(t, p)
 	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), To: pipeline.Window})
-	s.When(settle(0, verified(300))).Nothing() // was never handed out
+	s.When(settle(0, verified(300))).Nothing() // not submitted yet
 	s.When(settle(0, verifiedRange(0, 127)...)).Effects()
 	s.When(settle(0, verified(200))).Effects(
 		actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 256, To: 384},
 	)
-	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 127, To: 384}) // 200 with its neighbours
+	// includes the settled chunk 200
+	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 127, To: 384})
 }
 
 func TestToleratedFailuresAreSkippedByNextStage(t *testing.T) {
@@ -159,7 +160,7 @@ func TestRequeuedJobFillsItsHole(t *testing.T) {
 	s.When(settle(0, dead(1)))
 	s.When(settle(0, verified(1))).ThenTypes("JobsSettled")
 	s.When(settle(0, dead(1))).Nothing()
-	s.When(settle(0, dead(2))).ThenTypes("JobsSettled") // one hole again
+	s.When(settle(0, dead(2))).ThenTypes("JobsSettled") // There is one hole again.
 	s.When(settle(0, verified(0))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
 }
 
@@ -176,7 +177,7 @@ func TestSubmittingTwiceIsOnePipeline(t *testing.T) {
 	p := spec(2, stage(each))
 	s := submitted(t, p)
 	again := proto.Clone(p).(*eventv1.PipelineSpec)
-	again.Stages[0].Policy.Redundancy = 3 // the deployment's policy changed meanwhile
+	again.Stages[0].Policy.Redundancy = 3 // The deployment's policy has changed in between.
 	s.When(&eventv1.SubmitPipeline{Spec: again}).Nothing().Replies(pipeline.SubmitReply{ID: id, Existing: true})
 	again.Chunks = 3
 	s.When(&eventv1.SubmitPipeline{Spec: again}).Refuses(pipeline.ErrRequestConflict)
@@ -184,8 +185,8 @@ func TestSubmittingTwiceIsOnePipeline(t *testing.T) {
 
 func TestCancelAndFail(t *testing.T) {
 	s := submitted(t, spec(3, stage(each))).When(settle(0, verified(1)))
-	s.When(&eventv1.CancelPipeline{By: "ada", Reason: "wrong picture"}).Then(
-		&eventv1.PipelineCancelled{By: "ada", Reason: "wrong picture"},
+	s.When(&eventv1.CancelPipeline{By: "ada", Reason: "wrong image"}).Then(
+		&eventv1.PipelineCancelled{By: "ada", Reason: "wrong image"},
 	).Effects(
 		actors.CancelChunks{Pipeline: id, From: 0, To: 1, Reason: "the pipeline was cancelled"},
 		actors.CancelChunks{Pipeline: id, From: 2, To: 3, Reason: "the pipeline was cancelled"},
@@ -199,7 +200,7 @@ func TestCancelAndFail(t *testing.T) {
 	f.When(&eventv1.FailPipeline{Detail: "again"}).Nothing()
 
 	g := submitted(t, spec(1, stage(each), stage(each))).When(settle(0, verified(0)))
-	g.When(&eventv1.CancelPipeline{}).ThenTypes("PipelineCancelled").Effects() // no job is open while gathering
+	g.When(&eventv1.CancelPipeline{}).ThenTypes("PipelineCancelled").Effects() // No job is open while gathering.
 }
 
 func TestMalformedPipelinesAreRefused(t *testing.T) {
@@ -243,7 +244,7 @@ func TestEvolveRejectsChunkOutOfRange(t *testing.T) {
 	}
 }
 
-// world is a host in small: it has the jobs that were handed out, and settles them in any order.
+// fakeHost tracks the submitted jobs and settles them in random order.
 type fakeHost struct {
 	open    map[uint32]bool
 	settled map[uint32]*eventv1.SettledJob
@@ -272,8 +273,8 @@ func (w *fakeHost) applyEffects(t *rapid.T, effects []actors.Effect) {
 	}
 }
 
-// TestAnyOrderOfSettling: however jobs end, in whatever batches, with repeats and restarts, the pipeline ends, and its
-// outputs are the verified ones in order.
+// TestAnyOrderOfSettling ends jobs in random order and batches, with duplicates and restarts. The
+// pipeline must end, and its outputs must be the verified ones in chunk order.
 func TestAnyOrderOfSettling(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		stages := rapid.IntRange(1, 3).Draw(rt, "stages")
@@ -312,7 +313,7 @@ func TestAnyOrderOfSettling(t *testing.T) {
 	})
 }
 
-// end lets some open jobs end, and repeats some old news.
+// endJobs ends some open jobs and returns their reports, including a duplicate.
 func (w *fakeHost) endJobs(t *rapid.T) []*eventv1.SettledJob {
 	var open []uint32
 	for i := range w.open {

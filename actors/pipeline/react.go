@@ -6,8 +6,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// React says what follows from facts. A pipeline that was just loaded repeats what is open: it hands out its unsettled
-// chunks again (their jobs answer with their verdicts), gathers again, or cancels again.
+// React returns the effects of the facts. Without facts, it returns the pending effects of a
+// pipeline that was just loaded. Depending on the phase, these submit the unsettled chunks again
+// (jobs that are already decided respond with their verdicts), gather the stage again, or cancel
+// the open jobs again.
 func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
 		return s.pendingEffects()
@@ -60,7 +62,7 @@ func (s *State) gather() actors.Effect {
 	return g
 }
 
-// recall cancels the jobs that are still open.
+// cancelOpenJobs returns the effects that cancel all jobs that are still open.
 func (s *State) cancelOpenJobs() []actors.Effect {
 	reason := "the pipeline failed"
 	if s.Phase == Cancelled {
@@ -78,7 +80,8 @@ func (s *State) cancelOpenJobs() []actors.Effect {
 	return effects
 }
 
-// gap is how many settled chunks are handed out again to save a hand-out, which reads the manifest each time.
+// maxMergeGap is the largest number of settled chunks that are submitted again in order to merge
+// two ranges. Merging saves work because each SubmitChunks effect reads the manifest.
 const maxMergeGap = 8
 
 func mergeRanges(ranges []Range) []Range {

@@ -10,7 +10,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// JobID is the id of the job that a pipeline submits for a chunk: always the same.
+// JobID returns the ID of the job that a pipeline submits for a chunk. It is deterministic.
 func JobID(pipeline string, stage, chunk uint32) string {
 	var b [8]byte
 	binary.BigEndian.PutUint32(b[:], stage)
@@ -18,17 +18,18 @@ func JobID(pipeline string, stage, chunk uint32) string {
 	return events.DeriveEntityID([]byte("chunk"), []byte(pipeline), b[:4], b[4:])
 }
 
-// Claim is a job, in one of its rounds, that stands for a chunk: the chunk is settled with its end alone.
+// A Claim identifies the job, and the round of that job, that is responsible for a chunk. Only its
+// outcome can settle the chunk.
 type Claim struct {
-	Job   string // edited out of another; empty: the job that the pipeline submitted
+	Job   string // ID of an edited job; empty for the job that the pipeline submitted
 	Round uint32
 }
 
-// Reopened are the claims to the chunks of a stage that were opened again; every other chunk is claimed by round 1 of
-// the job that the pipeline submitted. It is a value: a change makes a copy.
+// Reopened maps each reopened chunk of a stage to its claim. Every other chunk is claimed by round
+// 1 of the job that the pipeline submitted. The map is copied on write.
 type Reopened map[uint32]Claim
 
-// claimed is Reopened with the claims of a fact.
+// withClaims returns a copy of s.Reopened with the given claims added.
 func (s *State) withClaims(chunks []*eventv1.ReopenedChunk) Reopened {
 	next := make(Reopened, len(s.Reopened)+len(chunks))
 	maps.Copy(next, s.Reopened)
@@ -42,7 +43,7 @@ func (s *State) withClaims(chunks []*eventv1.ReopenedChunk) Reopened {
 	return next
 }
 
-// claim is who stands for a chunk of the stage.
+// claim returns the current claim to a chunk of the stage.
 func (s *State) claim(chunk uint32) Claim {
 	if c, ok := s.Reopened[chunk]; ok {
 		return c
@@ -50,10 +51,10 @@ func (s *State) claim(chunk uint32) Claim {
 	return Claim{Round: 1}
 }
 
-// claimOf is the claim that a job's news makes.
+// claimOf returns the claim that a job's report makes.
 func claimOf(j *eventv1.SettledJob) Claim { return Claim{j.Job, max(j.Round, 1)} }
 
-// jobOf is the id of a claim's job.
+// jobOf returns the ID of a claim's job.
 func (s *State) jobOf(c Claim, stage, chunk uint32) string {
 	if c.Job == "" {
 		return JobID(s.ID, stage, chunk)
@@ -61,8 +62,9 @@ func (s *State) jobOf(c Claim, stage, chunk uint32) string {
 	return c.Job
 }
 
-// succeeds reports whether news comes from the successor of a claim: a later round of the same job, or the job that was
-// edited out of it. A successor may be heard of by its end first: news can overtake each other.
+// isSuccessor reports whether j comes from a successor of the claim: a later round of the same job,
+// or an edited job that replaces it. Reports can be reordered, so the first report of a successor
+// may be its outcome.
 func (s *State) isSuccessor(claim Claim, j *eventv1.SettledJob) bool {
 	reported := claimOf(j)
 	if reported.Job == claim.Job {
@@ -71,8 +73,8 @@ func (s *State) isSuccessor(claim Claim, j *eventv1.SettledJob) bool {
 	return j.ReplacedRound >= claim.Round && j.Replaces == s.jobOf(claim, s.Stage, j.Chunk)
 }
 
-// handOver finds the claims that pass to a successor, and the jobs that are open for a chunk which has its output or
-// which somebody else stands for.
+// transferClaims returns a fact that lists the claims that pass to a successor. It also lists the
+// open jobs that are not needed, because their chunk has an output or is claimed by another job.
 func (s *State) transferClaims(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 	next := Reopened{}
 	fact := &eventv1.ChunksReopened{Stage: s.Stage}
@@ -86,7 +88,8 @@ func (s *State) transferClaims(jobs []*eventv1.SettledJob) *eventv1.ChunksReopen
 		}
 		reported := claimOf(j)
 		switch {
-		case reported == claim || reported.Job == claim.Job && reported.Round < claim.Round: // known, or old
+		// The report is a duplicate or stale.
+		case reported == claim || reported.Job == claim.Job && reported.Round < claim.Round:
 		case s.Results.Output(j.Chunk) == nil && s.isSuccessor(claim, j):
 			next[j.Chunk] = reported
 		case j.Open:
@@ -102,7 +105,8 @@ func (s *State) transferClaims(jobs []*eventv1.SettledJob) *eventv1.ChunksReopen
 	return fact
 }
 
-// dismiss cancels jobs whose chunk is in other hands.
+// cancelSuperseded returns the effects that cancel jobs whose chunk has an output or is claimed by
+// another job. The reason is recorded in each job's stream.
 func cancelSuperseded(jobs []string) []actors.Effect {
 	var effects []actors.Effect
 	for _, job := range jobs {
@@ -111,7 +115,7 @@ func cancelSuperseded(jobs []string) []actors.Effect {
 	return effects
 }
 
-// unneeded cancels jobs that are open for a stage that does not run.
+// cancelLateJobs returns the effects that cancel open jobs of a stage that is not running.
 func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
 	reason := "the stage of the pipeline is over"
 	if s.Phase >= Completed {
@@ -126,7 +130,8 @@ func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
 	return effects
 }
 
-// edited lists the jobs of unsettled chunks that the pipeline has not submitted itself.
+// editedJobs returns the edited jobs that claim unsettled chunks. The pipeline did not submit these
+// jobs itself.
 func (s *State) editedJobs() []string {
 	var jobs []string
 	for _, chunk := range slices.Sorted(maps.Keys(s.Reopened)) {
@@ -137,7 +142,8 @@ func (s *State) editedJobs() []string {
 	return jobs
 }
 
-// askEdited asks the jobs that are not handed out again how they ended.
+// reopenEditedJobs returns the effects that make edited jobs report their outcome again. They need
+// this because SubmitChunks does not reach them.
 func (s *State) reopenEditedJobs() []actors.Effect {
 	var effects []actors.Effect
 	for _, job := range s.editedJobs() {

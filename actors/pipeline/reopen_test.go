@@ -10,18 +10,18 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// open is the news that a job of the pipeline's own is open again.
+// open returns a report that a job that the pipeline submitted is open again.
 func open(chunk, round uint32) *eventv1.SettledJob {
 	return &eventv1.SettledJob{Chunk: chunk, Round: round, Open: true}
 }
 
-// in makes news those of a later round.
+// inRound sets the round of a report.
 func inRound(round uint32, j *eventv1.SettledJob) *eventv1.SettledJob {
 	j.Round = round
 	return j
 }
 
-// by makes news those of a job that was edited out of another.
+// fromEditedJob marks a report as coming from an edited job that replaces another.
 func fromEditedJob(job, replaces string, replaced uint32, j *eventv1.SettledJob) *eventv1.SettledJob {
 	j.Job, j.Replaces, j.ReplacedRound = job, replaces, replaced
 	return j
@@ -45,7 +45,7 @@ var (
 
 const supersededReason = "the pipeline's chunk is in other hands"
 
-// hole is a running pipeline of three chunks; chunk 1 is a hole.
+// pipelineWithHole returns a running pipeline of three chunks, of which chunk 1 has failed.
 func pipelineWithHole(t *testing.T) *story.Story {
 	p := spec(3, stage(each))
 	p.MaxFailures = 1
@@ -56,7 +56,7 @@ func TestStageWaitsForARequeuedJob(t *testing.T) {
 	s := pipelineWithHole(t)
 	s.When(settle(0, open(1, 2))).Then(reopened(&eventv1.ReopenedChunk{Chunk: 1, Job: own, Round: 2, Hole: true})).Effects()
 	s.When(settle(0, open(1, 2))).Nothing()
-	s.When(settle(0, dead(1))).Nothing() // of the round before
+	s.When(settle(0, dead(1))).Nothing() // from the previous round
 	s.When(settle(0, verified(2))).ThenTypes("JobsSettled")
 	if st := s.State().(pipeline.State); st.Settled != 2 || st.Failures != 0 || st.Phase != pipeline.Running {
 		t.Errorf("%d settled, %d failures, %s", st.Settled, st.Failures, st.Phase)
@@ -76,7 +76,8 @@ func TestRequeuedJobIsDeadLetteredAgain(t *testing.T) {
 	s.When(settle(0, inRound(3, dead(1)))).ThenTypes("JobsSettled", "PipelineFailed")
 }
 
-// TestNewsOvertakeEachOther: a job's end may be heard before its beginning, and both in one batch.
+// TestReportsOutOfOrder covers a job's outcome that arrives before the report of its reopening, or
+// in the same batch.
 func TestReportsOutOfOrder(t *testing.T) {
 	s := pipelineWithHole(t)
 	s.When(settle(0, inRound(2, dead(1)))).Then(
@@ -86,7 +87,8 @@ func TestReportsOutOfOrder(t *testing.T) {
 	s.When(settle(0, open(1, 2))).Nothing()
 	s.When(settle(0, open(1, 3), inRound(3, verified(1)), open(1, 2))).ThenTypes("ChunksReopened", "JobsSettled")
 
-	// The requeue is heard before the death that it follows: the chunk never was a hole.
+	// The requeue arrives in the same batch as the dead letter before it, so the chunk never
+	// becomes a hole.
 	p := spec(2, stage(each))
 	quick := submitted(t, p).When(settle(0, dead(0), &eventv1.SettledJob{Chunk: 0, Round: 2, Open: true}))
 	quick.Then(reopened(&eventv1.ReopenedChunk{Chunk: 0, Job: pipeline.JobID(id, 0, 0), Round: 2}))
@@ -102,8 +104,9 @@ func TestEditedJobTakesTheChunk(t *testing.T) {
 		actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 1, To: 3},
 		actors.Tell{To: actors.JobAddress(first), Command: &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}},
 	)
-	s.When(settle(0, dead(1), verified(2))).ThenTypes("JobsSettled") // the discarded one answers the hand-out
-	s.When(settle(0, verified(1))).Nothing()                         // it stands for nothing any more
+	// The discarded job responds to the repeated submission.
+	s.When(settle(0, dead(1), verified(2))).ThenTypes("JobsSettled")
+	s.When(settle(0, verified(1))).Nothing() // It no longer holds the claim.
 	s.When(settle(0, fromEditedJob(first, own, 1, inRound(2, open(1, 2))))).ThenTypes("ChunksReopened")
 	s.When(settle(0, fromEditedJob(second, first, 2, open(1, 0)))).ThenTypes("ChunksReopened")
 	s.When(settle(0, fromEditedJob(first, own, 1, inRound(2, dead(1))))).Nothing()
@@ -111,7 +114,8 @@ func TestEditedJobTakesTheChunk(t *testing.T) {
 }
 
 func TestOneJobClaimsAChunk(t *testing.T) {
-	// Somebody requeues the dead letter while somebody else edits it: whom the pipeline hears of first goes on.
+	// One operator requeues the dead letter while another edits it. The job whose report arrives
+	// first wins.
 	requeued := pipelineWithHole(t).When(settle(0, open(1, 2)))
 	requeued.When(settle(0, fromEditedJob(first, own, 1, open(1, 0)))).Then().Effects(cancelled(first, supersededReason))
 	edited := pipelineWithHole(t).When(settle(0, fromEditedJob(first, own, 1, open(1, 0))))
@@ -127,7 +131,7 @@ func TestJobReopenedAfterItsStageIsCancelled(t *testing.T) {
 	p.MaxFailures = 1
 	s := submitted(t, p).When(settle(0, verified(0), dead(1)))
 	over := "the stage of the pipeline is over"
-	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, over)) // while it gathers
+	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, over)) // The pipeline is gathering.
 	s.When(&eventv1.StartStage{Stage: 1, Manifest: ref(50), Chunks: 1})
 	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, over))
 	s.When(settle(0, fromEditedJob(first, own, 1, open(1, 0)))).Then().Effects(cancelled(first, over))
@@ -155,7 +159,7 @@ func TestMalformedReports(t *testing.T) {
 	s.When(settle(0, open(200, 2))).Nothing().Effects() // no such chunk
 	for _, c := range []*eventv1.ReopenedChunk{{Chunk: 1 << 31, Job: own, Round: 1}, {Job: "x", Round: 1}, {Job: own}, nil} {
 		if err := pipeline.EntityType.Open(id).Evolve(reopened(c)); err == nil {
-			t.Errorf("%v folds", c)
+			t.Errorf("Evolve accepted %v", c)
 		}
 	}
 }

@@ -9,20 +9,20 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// pageSize is how many chunks share a page.
+// pageSize is the number of chunks per page.
 const pageSize = 256
 
-// Results is what became of a stage's chunks. It is a value: pages are copied before they are written, so an older
-// Results stays what it was, and settling a batch costs the pages that it touches.
+// Results holds the outcome of each chunk of a stage. It is immutable. Pages are copied on write,
+// so an older Results remains valid and settling a batch copies only the pages that it touches.
 type Results struct{ pages []*page }
 
 type page struct {
 	verified [pageSize]*eventv1.BlobRef
-	settled  [pageSize / 64]uint64 // a bit per chunk
-	failures uint16                // settled without an output
+	settled  [pageSize / 64]uint64 // one bit per chunk
+	failures uint16                // number of chunks settled without an output
 }
 
-// Range is the chunks [From, To).
+// A Range is the half-open range of chunks [From, To).
 type Range struct{ From, To uint32 }
 
 func (r Results) page(chunk uint32) *page {
@@ -33,7 +33,7 @@ func (r Results) page(chunk uint32) *page {
 	return r.pages[i]
 }
 
-// Output is a verified chunk's output; nil when it is not verified.
+// Output returns the output of a chunk, or nil if the chunk is not verified.
 func (r Results) Output(chunk uint32) *eventv1.BlobRef {
 	if p := r.page(chunk); p != nil {
 		return p.verified[chunk%pageSize]
@@ -50,7 +50,8 @@ func (r Results) Settled(chunk uint32) bool {
 // Failed reports whether the chunk's job ended without a verified output.
 func (r Results) Failed(chunk uint32) bool { return r.Settled(chunk) && r.Output(chunk) == nil }
 
-// with adds settled jobs. Chunks must be below MaxChunks.
+// with returns a copy of r with the outcomes of the jobs added. Chunk numbers must be below
+// MaxChunks.
 func (r Results) with(jobs []*eventv1.SettledJob) Results {
 	pages := slices.Clone(r.pages)
 	fresh := make(map[uint32]bool)
@@ -87,7 +88,8 @@ func (p *page) settle(j *eventv1.SettledJob) {
 	}
 }
 
-// without takes back how chunks were settled. Chunks must be below MaxChunks.
+// without returns a copy of r in which the chunks are unsettled. Chunk numbers must be below
+// MaxChunks.
 func (r Results) without(chunks []uint32) Results {
 	pages := slices.Clone(r.pages)
 	fresh := make(map[uint32]bool)
@@ -114,7 +116,7 @@ func (p *page) reopen(i uint32) {
 	p.verified[i] = nil
 }
 
-// Equal reports whether two Results say the same.
+// Equal reports whether r and o hold the same outcomes.
 func (r Results) Equal(o Results) bool {
 	for i := range uint32(max(len(r.pages), len(o.pages)) * pageSize) {
 		if r.Settled(i) != o.Settled(i) || !proto.Equal(r.Output(i), o.Output(i)) {
@@ -124,7 +126,7 @@ func (r Results) Equal(o Results) bool {
 	return true
 }
 
-// count is how many chunks are settled, and how many of them without an output.
+// count returns the number of settled chunks, and the number of those without an output.
 func (r Results) count() (settled, failures uint32) {
 	for _, p := range r.pages {
 		if p == nil {
@@ -148,7 +150,7 @@ func (r Results) outputs(chunks uint32) []*eventv1.BlobRef {
 	return list
 }
 
-// open lists the unsettled ones of the first chunks, as ranges.
+// open returns the ranges of unsettled chunks below submitted.
 func (r Results) open(submitted uint32) []Range {
 	var ranges []Range
 	for i := uint32(0); i < submitted; {

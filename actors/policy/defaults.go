@@ -6,36 +6,41 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Default is the policy of a deployment that has not chosen its own. Every call makes a new one.
+// Default returns the policy of a deployment that has not set its own. Each call returns a new
+// value.
 //
 //	                            standard   stress   lite_test
-//	redundancy                  2          1        1          replicas of the first wave
-//	margin                      2          1        1          lead over the runner-up that decides
-//	max_replicas                7          1        1          results per round, then the referee
+//	redundancy                  2          1        1          replicas in the first wave
+//	margin                      2          1        1          lead over the runner-up that decides the vote
+//	max_replicas                7          1        1          results per round before the referee decides
 //	max_attempts                5          5        5          deliveries per slot
-//	ack_timeout                 5 s        5 s      5 s        from delivery to task_ack, plus transfer
+//	ack_timeout                 5 s        5 s      5 s        from delivery to task_ack, plus transfer time
 //	min_execution_timeout       10 s       10 s     10 s
 //	max_execution_timeout       1 h        1 h      1 h
-//	execution_slack             4          4        4          times the predicted run time
+//	execution_slack             4          4        4          multiple of the predicted run time
 //	require_attestation         yes        no       yes
 //	referee                     no quorum  never    never
 //
-//	tier 1                      0.25 GFLOPS    64 MiB          proven, not claimed
+// The worker benchmark has these settings:
+//
+//	tier 1                      0.25 GFLOPS    64 MiB          as measured, not as claimed
 //	tier 2                      2 GFLOPS       256 MiB
 //	tier 3                      40 GFLOPS      2 GiB
-//	proof_ttl                   24 h                           then a worker is measured again
+//	proof_ttl                   24 h                           time until a worker is benchmarked again
 //	max_chunk                   16 MiB
 //
-//	reconnect_grace             15 s                           after an orchestrator's restart
+// The other settings are:
+//
+//	reconnect_grace             15 s                           after an orchestrator restarts
 //	max_fuel                    10^12                          per job
 //	max_input, max_output       16 MiB
 //	ringer_per_million          10,000                         1 % of a worker's standard jobs
 //	referee_cpu_ms_per_minute   15,000
-//	tier1_standard              yes                            where the job's min_tier says so
-//	no_worker_patience          30 s                           then the referee is asked, when others have returned
+//	tier1_standard              yes                            if the job's min_tier allows tier 1
+//	no_worker_patience          30 s                           see NoWorkerTimeout
 //
-// The second attempt of a slot has twice the timeouts, later ones have four times as much: slow machines cost a job time,
-// not its attempts.
+// Timeouts are doubled for the second attempt of a slot and quadrupled for later ones, so that slow
+// machines delay a job but do not exhaust its attempts.
 func Default() *eventv1.Policy {
 	return &eventv1.Policy{
 		Standard: newJobPolicy(2, 2, 7, true, eventv1.RefereeMode_REFEREE_MODE_ON_NO_QUORUM),
@@ -63,8 +68,8 @@ func Default() *eventv1.Policy {
 
 const defaultNoWorkerTimeoutMs = 30_000
 
-// NoWorkerPatience is how long a slot of a job that has results waits while nobody who is connected may have it. Then
-// it is given up, and the referee decides.
+// NoWorkerTimeout returns how long a slot may wait while no connected worker is eligible for it, if
+// its job already has results. After that the slot is abandoned and the referee decides the job.
 func NoWorkerTimeout(p *eventv1.Policy) time.Duration {
 	ms := p.GetNoWorkerPatienceMs()
 	if ms == 0 {

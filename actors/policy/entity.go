@@ -11,21 +11,21 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ID is the id of the one policy that a deployment has.
+// ID is the entity ID of a deployment's only policy.
 const ID = "default"
 
-// MaxText bounds who changed the policy, and why, in bytes.
+// MaxText is the maximum length, in bytes, of the author and of the reason of a policy change.
 const MaxText = 1024
 
-// State is the policy in force.
+// State holds the policy that is in effect.
 type State struct {
-	Policy  *eventv1.Policy // nil: Default
-	Version uint64          // changes so far; 0: the built-in defaults
-	By      string          // of the last change
+	Policy  *eventv1.Policy // nil means Default
+	Version uint64          // number of changes; 0 for the built-in defaults
+	By      string          // author of the last change
 	Reason  string
 }
 
-// Current is the policy in force. It is read, never written.
+// Current returns the policy that is in effect. The caller must not modify it.
 func (s State) Current() *eventv1.Policy {
 	if s.Policy == nil {
 		return Default()
@@ -33,7 +33,7 @@ func (s State) Current() *eventv1.Policy {
 	return s.Policy
 }
 
-// Room is the room of the policy.
+// EntityType defines the policy entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.PolicyType,
 	Zero:     func(string) State { return State{} },
@@ -41,8 +41,8 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide answers a command under rules version 1. The change's version is written into the jobs' parts of the policy.
-// Setting what is in force already writes nothing.
+// Decide handles a command under rules version 1. It writes the new version number into each job
+// policy. A change to the policy that is already in effect writes nothing.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	k, ok := cmd.Kind.(*eventv1.Command_ChangePolicy)
 	if !ok {
@@ -63,7 +63,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}}}, nil
 }
 
-// Evolve folds a fact into the state. It refuses facts of other rooms.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	f, ok := fact.(*eventv1.PolicyChanged)
 	if !ok {
@@ -72,7 +72,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return State{Policy: f.Policy, Version: s.Version + 1, By: f.By, Reason: f.Reason}, nil
 }
 
-// stamped is a copy of the policy whose parts say which version they belong to.
+// withVersion returns a copy of p in which each job policy has the given version.
 func withVersion(p *eventv1.Policy, version uint64) *eventv1.Policy {
 	p = proto.CloneOf(p)
 	p.Standard.Version, p.Stress.Version, p.LiteTest.Version = version, version, version

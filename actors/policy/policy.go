@@ -1,7 +1,8 @@
-// Package policy holds the rules of a deployment: their defaults, their bounds, and what they mean for one job.
+// Package policy defines the policy of a deployment: its defaults, its limits, and how it is
+// resolved for a single job.
 //
-// Nothing here looks at a running system: a job carries the policy that was resolved for it when it was submitted, so
-// a change of policy never reaches jobs that exist.
+// The package does not depend on a running system. A job stores the policy that was resolved when
+// it was submitted, so a policy change never affects existing jobs.
 package policy
 
 import (
@@ -12,10 +13,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrInvalid refuses a policy that is out of bounds. The text says which field.
+// ErrInvalid is returned for a policy that is out of bounds. The wrapping error names the field.
 var ErrInvalid = errors.New("policy is out of bounds")
 
-// Bounds that no deployment can pass: they keep the state of one job small, and sums of times far from overflow.
+// No deployment can exceed these limits. They keep the state of a job small and prevent sums of
+// durations from overflowing.
 const (
 	MaxReplicas   = 15
 	MaxAttempts   = 100
@@ -27,7 +29,7 @@ const (
 	MaxGraceMs    = 3600 * 1000
 )
 
-// CheckJob refuses a job's policy that is out of bounds or contradicts itself.
+// CheckJob returns an error if a job policy is out of bounds or inconsistent.
 func CheckJob(p *eventv1.JobPolicy) error {
 	switch {
 	case p == nil:
@@ -43,15 +45,15 @@ func CheckJob(p *eventv1.JobPolicy) error {
 	case p.MaxWrongPerMillion > PerMillion:
 		return invalid("max_wrong_per_million %d: want at most %d", p.MaxWrongPerMillion, PerMillion)
 	case p.MaxWrongPerMillion > 0 && p.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER:
-		return invalid("max_wrong_per_million wants a referee")
+		return invalid("max_wrong_per_million requires a referee mode other than never")
 	case p.KnownAlone && (p.MaxWrongPerMillion == 0 || !p.InTurn):
-		return invalid("known_alone wants max_wrong_per_million and in_turn")
+		return invalid("known_alone requires max_wrong_per_million and in_turn")
 	case p.Value > allowance.MaxValue:
 		return invalid("value %d: want at most %d", p.Value, allowance.MaxValue)
 	case p.AckTimeoutMs < 1 || p.AckTimeoutMs > MaxTimeoutMs:
 		return invalid("ack_timeout_ms %d: want 1 to %d", p.AckTimeoutMs, MaxTimeoutMs)
 	case p.MinExecutionTimeoutMs < 1 || p.MinExecutionTimeoutMs > p.MaxExecutionTimeoutMs:
-		return invalid("min_execution_timeout_ms %d: want 1 to the maximum", p.MinExecutionTimeoutMs)
+		return invalid("min_execution_timeout_ms %d: want 1 to max_execution_timeout_ms", p.MinExecutionTimeoutMs)
 	case p.MaxExecutionTimeoutMs > MaxTimeoutMs:
 		return invalid("max_execution_timeout_ms %d: want at most %d", p.MaxExecutionTimeoutMs, MaxTimeoutMs)
 	case p.ExecutionSlack < 1 || p.ExecutionSlack > MaxSlack:

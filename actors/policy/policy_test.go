@@ -28,61 +28,61 @@ func TestDefaultsAreValid(t *testing.T) {
 	a, b := policy.Default(), policy.Default()
 	a.Standard.Redundancy = 5
 	if b.Standard.Redundancy != 2 || policy.Default().Standard.Redundancy != 2 {
-		t.Error("one caller's defaults are another's")
+		t.Error("Default returned shared state")
 	}
 }
 
 func TestValidate(t *testing.T) {
 	for name, mutate := range map[string]func(*eventv1.Policy){
-		"no standard":          func(p *eventv1.Policy) { p.Standard = nil },
-		"no stress":            func(p *eventv1.Policy) { p.Stress = nil },
-		"no lite_test":         func(p *eventv1.Policy) { p.LiteTest = nil },
-		"no redundancy":        func(p *eventv1.Policy) { p.Standard.Redundancy = 0 },
-		"too redundant":        func(p *eventv1.Policy) { p.Standard.Redundancy = p.Standard.MaxReplicas + 1 },
-		"too many replicas":    func(p *eventv1.Policy) { p.Standard.MaxReplicas = policy.MaxReplicas + 1 },
-		"no margin":            func(p *eventv1.Policy) { p.Standard.Margin = 0 },
-		"margin out of reach":  func(p *eventv1.Policy) { p.Standard.Margin = p.Standard.MaxReplicas + 1 },
-		"no attempts":          func(p *eventv1.Policy) { p.Standard.MaxAttempts = 0 },
-		"endless attempts":     func(p *eventv1.Policy) { p.Standard.MaxAttempts = policy.MaxAttempts + 1 },
-		"no ack timeout":       func(p *eventv1.Policy) { p.Standard.AckTimeoutMs = 0 },
-		"endless ack":          func(p *eventv1.Policy) { p.Standard.AckTimeoutMs = policy.MaxTimeoutMs + 1 },
-		"no execution":         func(p *eventv1.Policy) { p.Standard.MinExecutionTimeoutMs = 0 },
-		"crossed execution":    func(p *eventv1.Policy) { p.Standard.MaxExecutionTimeoutMs = p.Standard.MinExecutionTimeoutMs - 1 },
-		"endless execution":    func(p *eventv1.Policy) { p.Standard.MaxExecutionTimeoutMs = policy.MaxTimeoutMs + 1 },
-		"no slack":             func(p *eventv1.Policy) { p.Standard.ExecutionSlack = 0 },
-		"endless slack":        func(p *eventv1.Policy) { p.Standard.ExecutionSlack = policy.MaxSlack + 1 },
-		"referee":              func(p *eventv1.Policy) { p.Standard.Referee = 9 },
-		"no admission":         func(p *eventv1.Policy) { p.Admission = nil },
-		"no tiers":             func(p *eventv1.Policy) { p.Admission.Tiers = nil },
-		"card for tier 1":      func(p *eventv1.Policy) { p.Admission.Tiers[0].GpuMops = 1 },
-		"card for tier 2 only": func(p *eventv1.Policy) { p.Admission.Tiers[1].GpuMops = 1 },
-		"four tiers":           func(p *eventv1.Policy) { p.Admission.Tiers = make([]*eventv1.TierFloor, 4) },
-		"gap in tiers":         func(p *eventv1.Policy) { p.Admission.Tiers[1].Tier = 3 },
-		"empty tier":           func(p *eventv1.Policy) { p.Admission.Tiers[1] = nil },
-		"falling tiers":        func(p *eventv1.Policy) { p.Admission.Tiers[2].Mflops = 1 },
-		"falling memory":       func(p *eventv1.Policy) { p.Admission.Tiers[2].MemoryBytes = 1 },
-		"absurd tier":          func(p *eventv1.Policy) { p.Admission.Tiers[2].Mflops = policy.MaxMflops + 1 },
-		"proofs for nothing":   func(p *eventv1.Policy) { p.Admission.ProofTtlS = 0 },
-		"endless proofs":       func(p *eventv1.Policy) { p.Admission.ProofTtlS = policy.MaxProofTTLS + 1 },
-		"no chunk":             func(p *eventv1.Policy) { p.Admission.MaxChunkBytes = 0 },
-		"giant chunk":          func(p *eventv1.Policy) { p.Admission.MaxChunkBytes = policy.MaxChunkBytes + 1 },
-		"no grace":             func(p *eventv1.Policy) { p.ReconnectGraceMs = 0 },
-		"endless grace":        func(p *eventv1.Policy) { p.ReconnectGraceMs = policy.MaxGraceMs + 1 },
-		"no fuel":              func(p *eventv1.Policy) { p.MaxFuel = 0 },
-		"endless fuel":         func(p *eventv1.Policy) { p.MaxFuel = policy.MaxFuel + 1 },
-		"no input":             func(p *eventv1.Policy) { p.MaxInputBytes = 0 },
-		"giant input":          func(p *eventv1.Policy) { p.MaxInputBytes = policy.MaxInputBytes + 1 },
-		"no output":            func(p *eventv1.Policy) { p.MaxOutputBytes = 0 },
-		"giant output":         func(p *eventv1.Policy) { p.MaxOutputBytes = policy.MaxInputBytes + 1 },
-		"patience":             func(p *eventv1.Policy) { p.NoWorkerPatienceMs = policy.MaxTimeoutMs + 1 },
-		"ringers":              func(p *eventv1.Policy) { p.RingerPerMillion = policy.PerMillion + 1 },
-		"referee budget":       func(p *eventv1.Policy) { p.RefereeCpuMsPerMinute = policy.MaxRefereeCPUMs + 1 },
+		"no standard":                     func(p *eventv1.Policy) { p.Standard = nil },
+		"no stress":                       func(p *eventv1.Policy) { p.Stress = nil },
+		"no lite_test":                    func(p *eventv1.Policy) { p.LiteTest = nil },
+		"no redundancy":                   func(p *eventv1.Policy) { p.Standard.Redundancy = 0 },
+		"too redundant":                   func(p *eventv1.Policy) { p.Standard.Redundancy = p.Standard.MaxReplicas + 1 },
+		"too many replicas":               func(p *eventv1.Policy) { p.Standard.MaxReplicas = policy.MaxReplicas + 1 },
+		"no margin":                       func(p *eventv1.Policy) { p.Standard.Margin = 0 },
+		"margin out of reach":             func(p *eventv1.Policy) { p.Standard.Margin = p.Standard.MaxReplicas + 1 },
+		"no attempts":                     func(p *eventv1.Policy) { p.Standard.MaxAttempts = 0 },
+		"too many attempts":               func(p *eventv1.Policy) { p.Standard.MaxAttempts = policy.MaxAttempts + 1 },
+		"no ack timeout":                  func(p *eventv1.Policy) { p.Standard.AckTimeoutMs = 0 },
+		"ack timeout too long":            func(p *eventv1.Policy) { p.Standard.AckTimeoutMs = policy.MaxTimeoutMs + 1 },
+		"no execution timeout":            func(p *eventv1.Policy) { p.Standard.MinExecutionTimeoutMs = 0 },
+		"min above max execution timeout": func(p *eventv1.Policy) { p.Standard.MaxExecutionTimeoutMs = p.Standard.MinExecutionTimeoutMs - 1 },
+		"execution timeout too long":      func(p *eventv1.Policy) { p.Standard.MaxExecutionTimeoutMs = policy.MaxTimeoutMs + 1 },
+		"no slack":                        func(p *eventv1.Policy) { p.Standard.ExecutionSlack = 0 },
+		"too much slack":                  func(p *eventv1.Policy) { p.Standard.ExecutionSlack = policy.MaxSlack + 1 },
+		"referee":                         func(p *eventv1.Policy) { p.Standard.Referee = 9 },
+		"no admission":                    func(p *eventv1.Policy) { p.Admission = nil },
+		"no tiers":                        func(p *eventv1.Policy) { p.Admission.Tiers = nil },
+		"GPU for tier 1":                  func(p *eventv1.Policy) { p.Admission.Tiers[0].GpuMops = 1 },
+		"GPU for tier 2 only":             func(p *eventv1.Policy) { p.Admission.Tiers[1].GpuMops = 1 },
+		"four tiers":                      func(p *eventv1.Policy) { p.Admission.Tiers = make([]*eventv1.TierFloor, 4) },
+		"gap in tiers":                    func(p *eventv1.Policy) { p.Admission.Tiers[1].Tier = 3 },
+		"empty tier":                      func(p *eventv1.Policy) { p.Admission.Tiers[1] = nil },
+		"falling tiers":                   func(p *eventv1.Policy) { p.Admission.Tiers[2].Mflops = 1 },
+		"falling memory":                  func(p *eventv1.Policy) { p.Admission.Tiers[2].MemoryBytes = 1 },
+		"tier above the maximum":          func(p *eventv1.Policy) { p.Admission.Tiers[2].Mflops = policy.MaxMflops + 1 },
+		"no proof TTL":                    func(p *eventv1.Policy) { p.Admission.ProofTtlS = 0 },
+		"proof TTL too long":              func(p *eventv1.Policy) { p.Admission.ProofTtlS = policy.MaxProofTTLS + 1 },
+		"no chunk":                        func(p *eventv1.Policy) { p.Admission.MaxChunkBytes = 0 },
+		"giant chunk":                     func(p *eventv1.Policy) { p.Admission.MaxChunkBytes = policy.MaxChunkBytes + 1 },
+		"no grace":                        func(p *eventv1.Policy) { p.ReconnectGraceMs = 0 },
+		"grace too long":                  func(p *eventv1.Policy) { p.ReconnectGraceMs = policy.MaxGraceMs + 1 },
+		"no fuel":                         func(p *eventv1.Policy) { p.MaxFuel = 0 },
+		"too much fuel":                   func(p *eventv1.Policy) { p.MaxFuel = policy.MaxFuel + 1 },
+		"no input":                        func(p *eventv1.Policy) { p.MaxInputBytes = 0 },
+		"giant input":                     func(p *eventv1.Policy) { p.MaxInputBytes = policy.MaxInputBytes + 1 },
+		"no output":                       func(p *eventv1.Policy) { p.MaxOutputBytes = 0 },
+		"giant output":                    func(p *eventv1.Policy) { p.MaxOutputBytes = policy.MaxInputBytes + 1 },
+		"patience":                        func(p *eventv1.Policy) { p.NoWorkerPatienceMs = policy.MaxTimeoutMs + 1 },
+		"ringers":                         func(p *eventv1.Policy) { p.RingerPerMillion = policy.PerMillion + 1 },
+		"referee budget":                  func(p *eventv1.Policy) { p.RefereeCpuMsPerMinute = policy.MaxRefereeCPUMs + 1 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := policy.Default()
 			mutate(p)
 			if err := policy.Validate(p); !errors.Is(err, policy.ErrInvalid) {
-				t.Errorf("got %v", err)
+				t.Errorf("got %v, want ErrInvalid", err)
 			}
 		})
 	}
@@ -96,9 +96,9 @@ func TestResolve(t *testing.T) {
 		name      string
 		kind      eventv1.JobKind
 		requested *operatorv1.PolicyOverrides
-		want      func(*eventv1.JobPolicy) // nil: refused
+		want      func(*eventv1.JobPolicy) // nil if the overrides are refused
 	}{
-		{"nothing wished", standard, nil, func(*eventv1.JobPolicy) {}},
+		{"no overrides", standard, nil, func(*eventv1.JobPolicy) {}},
 		{"unspecified is standard", 0, &operatorv1.PolicyOverrides{}, func(*eventv1.JobPolicy) {}},
 		{"more certainty", standard, &operatorv1.PolicyOverrides{Redundancy: 3, Margin: 3}, func(p *eventv1.JobPolicy) { p.Redundancy, p.Margin = 3, 3 }},
 		{"fewer replicas", standard, &operatorv1.PolicyOverrides{MaxReplicas: 3}, func(p *eventv1.JobPolicy) { p.MaxReplicas = 3 }},
@@ -141,7 +141,8 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// TestNoWishGetsAroundTheDeployment draws wishes at random: what is granted is valid and within the deployment's policy.
+// TestOverridesStayWithinDeploymentPolicy generates random overrides and checks that every resolved
+// policy is valid and within the deployment's limits.
 func TestOverridesStayWithinDeploymentPolicy(t *testing.T) {
 	n := rapid.OneOf(rapid.Uint32Range(0, 8), rapid.Uint32())
 	rapid.Check(t, func(t *rapid.T) {
@@ -159,7 +160,7 @@ func TestOverridesStayWithinDeploymentPolicy(t *testing.T) {
 		if p.Redundancy < d.Redundancy || p.Margin < d.Margin || p.MaxReplicas > d.MaxReplicas || p.MaxAttempts > d.MaxAttempts ||
 			p.AckTimeoutMs > d.AckTimeoutMs || p.MaxExecutionTimeoutMs > d.MaxExecutionTimeoutMs ||
 			p.RequireAttestation != d.RequireAttestation || p.Referee != d.Referee {
-			t.Fatalf("granted %v", p)
+			t.Fatalf("resolved policy %v exceeds the deployment's limits", p)
 		}
 	})
 }
@@ -167,7 +168,7 @@ func TestOverridesStayWithinDeploymentPolicy(t *testing.T) {
 func TestChange(t *testing.T) {
 	requested := policy.Default()
 	requested.Standard.Redundancy = 3
-	requested.Stress.Version = 99 // not for the operator to say
+	requested.Stress.Version = 99 // Decide ignores a version that the operator sets.
 	stamped := proto.CloneOf(requested)
 	stamped.Standard.Version, stamped.Stress.Version, stamped.LiteTest.Version = 1, 1, 1
 	changed := &eventv1.PolicyChanged{Policy: stamped, By: "op", Reason: "more certainty"}
@@ -175,7 +176,7 @@ func TestChange(t *testing.T) {
 	bad.Standard = nil
 
 	s := story.Of(t, &policy.EntityType, policy.ID).
-		When(&eventv1.ChangePolicy{Policy: policy.Default()}).Nothing(). // in force already
+		When(&eventv1.ChangePolicy{Policy: policy.Default()}).Nothing(). // This policy is already in effect.
 		When(&eventv1.ChangePolicy{Policy: requested, By: "op", Reason: "more certainty"}).Then(changed).Effects().
 		When(&eventv1.ChangePolicy{Policy: requested}).Nothing().
 		When(&eventv1.ChangePolicy{Policy: bad}).Refuses(policy.ErrInvalid).

@@ -10,7 +10,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ForKind is the deployment's policy for jobs of a kind; unspecified is read as standard.
+// ForKind returns the deployment's policy for jobs of the given kind. An unspecified kind means
+// standard.
 func ForKind(p *eventv1.Policy, kind eventv1.JobKind) (*eventv1.JobPolicy, error) {
 	switch kind {
 	case eventv1.JobKind_JOB_KIND_UNSPECIFIED, eventv1.JobKind_JOB_KIND_STANDARD:
@@ -23,11 +24,14 @@ func ForKind(p *eventv1.Policy, kind eventv1.JobKind) (*eventv1.JobPolicy, error
 	return nil, invalid("job kind %d is unknown", kind)
 }
 
-// Resolve is the policy of one job: the deployment's for its kind with the job's wishes applied. Overrides may be nil,
-// and a zero wishes nothing. A job may ask for more certainty than the deployment, never for less, and never for more
-// work than the deployment allows any job: redundancy and margin lie between the deployment's own and its max_replicas;
-// its value can only be raised, all other figures can only be lowered. The result is read, never written: it may be the
-// deployment's own.
+// Resolve returns the policy of one job: the deployment's policy for its kind, with the job's
+// overrides applied. The overrides may be nil, and zero fields override nothing.
+//
+// A job may request more certainty than the deployment's policy but never less, and never more work
+// than the deployment allows. Redundancy and margin must lie between the deployment's values and
+// its max_replicas. The job's value can only be raised, and all other settings can only be lowered.
+//
+// The caller must not modify the result, which may be the deployment's own policy.
 func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverrides) (*eventv1.JobPolicy, error) {
 	deployed, err := ForKind(p, kind)
 	if err != nil {
@@ -59,7 +63,7 @@ func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverri
 		{"value", o.Value, &job.Value, max(deployed.Value, 1), allowance.MaxValue},
 	}
 	if (o.MaxWrongPerMillion > 0 || o.Value > 0) && deployed.MaxWrongPerMillion == 0 {
-		return nil, invalid("max_wrong_per_million and value: the deployment counts votes alone")
+		return nil, invalid("max_wrong_per_million and value cannot be set, because the deployment's policy has no max_wrong_per_million and decides by votes alone")
 	}
 	for _, w := range overrides {
 		if w.requested == 0 {
@@ -72,7 +76,7 @@ func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverri
 	}
 	job.InTurn = job.InTurn || o.InTurn
 	job.MinExecutionTimeoutMs = min(job.MinExecutionTimeoutMs, job.MaxExecutionTimeoutMs)
-	if err := CheckJob(job); err != nil { // for example max_replicas below redundancy
+	if err := CheckJob(job); err != nil { // For example, max_replicas may now be below redundancy.
 		return nil, err
 	}
 	return job, nil

@@ -7,7 +7,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Bounds of admission and budgets.
+// These are the limits of the worker benchmark settings and of the budgets.
 const (
 	MaxProofTTLS    = 365 * 24 * 3600
 	MaxChunkBytes   = uint64(1) << 30
@@ -17,7 +17,7 @@ const (
 	PerMillion      = 1_000_000
 )
 
-// Validate refuses a deployment's policy that is out of bounds or contradicts itself.
+// Validate returns an error if a deployment's policy is out of bounds or inconsistent.
 func Validate(p *eventv1.Policy) error {
 	if p == nil {
 		return invalid("missing")
@@ -59,7 +59,8 @@ func Validate(p *eventv1.Policy) error {
 	return nil
 }
 
-// validateAdmission wants tiers from 1 on without a gap, each asking for at least as much as the one below it.
+// validateAdmission checks the worker benchmark settings. Tiers must be numbered consecutively from
+// 1, and each must require at least as much as the one below it.
 func validateAdmission(a *eventv1.AdmissionPolicy) error {
 	switch {
 	case a == nil:
@@ -75,12 +76,12 @@ func validateAdmission(a *eventv1.AdmissionPolicy) error {
 	for i, t := range a.Tiers {
 		switch {
 		case t.GetTier() != uint32(i)+1:
-			return invalid("admission: tier %d stands at place %d", t.GetTier(), i+1)
+			return invalid("admission: tier %d is at position %d; list the tiers in order, starting with 1", t.GetTier(), i+1)
 		case i == 0 && t.GpuMops > 0:
-			return invalid("admission: tier 1 asks for a graphics card, and is for every worker: let a higher tier do so")
+			return invalid("admission: tier 1 must not require a GPU, because it is the tier for every worker; require one in a higher tier")
 		case t.Mflops < mflops || t.Mflops > MaxMflops || t.MemoryBytes < memory || t.MemoryBytes > MaxMemoryBytes ||
 			t.GpuMops < gpuMops || t.GpuMops > MaxMflops:
-			return invalid("admission: tier %d asks for less than the one below it, or for too much", t.Tier)
+			return invalid("admission: a requirement of tier %d is lower than in the tier below it, or exceeds the maximum", t.Tier)
 		}
 		mflops, memory, gpuMops = t.Mflops, t.MemoryBytes, t.GpuMops
 	}

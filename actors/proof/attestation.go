@@ -9,8 +9,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Checksum is the consensus key of a result: SHA-256 over the status (one byte), the fuel used (eight bytes, big
-// endian) and the SHA-256 of the output. Replicas agree when their checksums are equal.
+// Checksum returns the value by which replicas of a result are compared. It is the SHA-256 of the
+// status (one byte), the fuel used (eight bytes, big-endian) and the SHA-256 of the output.
+// Replicas agree if their checksums are equal.
 func Checksum(status eventv1.ResultStatus, fuel uint64, output [32]byte) [32]byte {
 	var b [1 + 8 + 32]byte
 	b[0] = byte(status)
@@ -21,11 +22,11 @@ func Checksum(status eventv1.ResultStatus, fuel uint64, output [32]byte) [32]byt
 
 const attestationTag = "shardy/result/v1\x00"
 
-// Statement is what a worker signs.
+// A Statement is the description of a result that a worker signs.
 type Statement struct {
 	Job    string
 	Slot   uint32
-	Token  uint64 // of the attempt: a signature cannot be replayed for another one
+	Token  uint64 // fencing token, which prevents replay of the signature for another attempt
 	Module [32]byte
 	Input  [32]byte // see InputOf
 	Status eventv1.ResultStatus
@@ -33,8 +34,9 @@ type Statement struct {
 	Output [32]byte // SHA-256
 }
 
-// Bytes is the signed text: the domain tag, the job's id behind its length (two bytes), then slot (4), token (8),
-// module (32), input (32), status (1), checksum (32), fuel (8); numbers big endian.
+// Bytes returns the signed message. It consists of the domain tag, the job's ID with a two-byte
+// length prefix, and then these fields with their sizes in bytes: slot (4), token (8), module (32),
+// input (32), status (1), checksum (32) and fuel (8). Integers are big-endian.
 func (s Statement) Bytes() []byte {
 	b := make([]byte, 0, len(attestationTag)+2+len(s.Job)+4+8+32+32+1+32+8)
 	b = append(b, attestationTag...)
@@ -50,14 +52,15 @@ func (s Statement) Bytes() []byte {
 	return binary.BigEndian.AppendUint64(b, s.Fuel)
 }
 
-// Sign makes the worker's attestation.
+// Sign returns the worker's attestation, which is its signature of the statement.
 func (s Statement) Sign(key ed25519.PrivateKey) []byte { return signatures.Sign(key, s.Bytes()) }
 
-// Verify reports whether the attestation is the worker's. A malformed key or signature is not.
+// Verify reports whether signature is the worker's attestation of the statement. It returns false
+// for a malformed key or signature.
 func (s Statement) Verify(worker, signature []byte) bool {
 	return signatures.Verify(worker, s.Bytes(), signature)
 }
 
-// Attested reports whether an attestation is the worker's. It MUST answer as Statement.Verify does; it may remember what it
-// has verified.
+// Attested is a function that reports whether signature is the worker's attestation of s. It MUST
+// return the same result as [Statement.Verify], and may cache results.
 type Attested func(s Statement, worker, signature []byte) bool

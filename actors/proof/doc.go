@@ -1,6 +1,7 @@
-// Package proof holds what makes a result checkable: the consensus checksum, the worker's attestation, the orchestrator's
-// receipt for recorded results, and the pluggable verifiers of further proofs.
+// Package proof provides the means to check a result: the checksum by which replicas are compared,
+// the worker's signed attestation, the orchestrator's receipt for recorded results, and pluggable
+// verifiers for other kinds of proof.
 //
-// It promises that equal results have equal checksums and that a signature binds a result to one attempt of one slot.
-// It does not say that a result is right: that is the verdict's business.
+// Equal results have equal checksums, and an attestation binds a result to one attempt of one slot.
+// Neither shows that a result is correct; the job's verdict decides that.
 package proof

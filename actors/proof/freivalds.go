@@ -6,23 +6,26 @@ import (
 	"math/rand/v2"
 )
 
-// FreivaldsI8 checks products of int8 matrices (Freivalds 1977): it compares a(bx) with cx for a random vector x instead
-// of ab with c, so it needs one multiplication for every element it reads.
+// FreivaldsI8 verifies products of int8 matrices (Freivalds 1977). Instead of comparing ab with c,
+// it compares a(bx) with cx for a random vector x, which takes one multiplication per matrix
+// element.
 //
-// Input: u32 rows, inner, columns, zero, little-endian, then a (rows x inner) and b (inner x columns), one int8 each,
-// row by row. Output: c (rows x columns), little-endian int32, row by row. It is the layout of the example matmul8.
+// The input is four little-endian uint32 values (rows, inner, columns and zero), followed by a
+// (rows x inner) and b (inner x columns) as int8 values in row-major order. The output is c (rows x
+// columns) as little-endian int32 values in row-major order. The matmul8 example uses this layout.
 //
-// It computes modulo 2^64 with uniform 64-bit x. A row that is wrong anywhere passes with a probability of at most
-// 2^-33: the difference of two int32 has at most 31 trailing zero bits. That holds against a worker who did not know the
-// seed when it answered.
+// The check computes modulo 2^64 with uniformly random 64-bit elements of x. A row with any wrong
+// element passes with a probability of at most 2^-33, because the difference of two int32 values
+// has at most 31 trailing zero bits. This holds if the worker did not know the seed when it
+// returned its result.
 type FreivaldsI8 struct{}
 
 const (
-	maxSide  = 1 << 16 // with it no sum leaves the range of int32
+	maxSide  = 1 << 16 // keeps every sum within the range of int32
 	seedSize = 32
 )
 
-// product is a decoded claim c = a b.
+// product is a decoded claim that c is the matrix product of a and b.
 type product struct {
 	rows, inner, columns int
 	a, b, c              []byte
@@ -49,7 +52,8 @@ func decodeProduct(input, output []byte) (product, error) {
 	return product{int(rows), int(inner), int(columns), input[16 : 16+sizeA], input[16+sizeA:], output}, nil
 }
 
-// Verify needs a seed of 32 bytes.
+// Verify checks that the output is the product of the input matrices. It requires a seed of 32
+// bytes.
 func (FreivaldsI8) Verify(e Evidence) error {
 	if len(e.Seed) != seedSize {
 		return fmt.Errorf("%w: %d bytes, want %d", ErrSeed, len(e.Seed), seedSize)
@@ -70,7 +74,7 @@ func (FreivaldsI8) Verify(e Evidence) error {
 	for i := range p.rows {
 		want := dotI8(p.a[i*p.inner:(i+1)*p.inner], bx)
 		if got := dotI32(p.c[4*i*p.columns:4*(i+1)*p.columns], x); got != want {
-			return fmt.Errorf("%w: row %d is not that of the product", ErrRefuted, i)
+			return fmt.Errorf("%w: row %d differs from the matrix product", ErrRefuted, i)
 		}
 	}
 	return nil

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// multiply is the definition.
+// multiply computes a matrix product naively and returns the encoded input and output.
 func multiply(a, b []byte, rows, inner, columns int) (input, output []byte) {
 	for _, v := range []int{rows, inner, columns, 0} {
 		input = binary.LittleEndian.AppendUint32(input, uint32(v))
@@ -49,7 +49,8 @@ func TestFreivaldsAcceptsProductsAndNothingElse(t *testing.T) {
 	})
 }
 
-// Forgeries that cheaper checks let through: two errors of one row that cancel, a flipped sign bit, all zeroes.
+// Cheaper checks would accept some of these forgeries: two errors in one row that cancel out, a
+// flipped sign bit, and all zeroes.
 func TestFreivaldsCatchesForgeries(t *testing.T) {
 	const side, trials = 16, 2000
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -97,16 +98,16 @@ func TestFreivaldsRefusesMalformedEvidence(t *testing.T) {
 		e    Evidence
 		kind error
 	}{
-		"no seed":         {Evidence{Input: input, Output: output}, ErrSeed},
-		"short seed":      {Evidence{Input: input, Output: output, Seed: make([]byte, 8)}, ErrSeed},
-		"no input":        {Evidence{Output: output, Seed: seedOf(1)}, ErrMalformed},
-		"cut input":       {Evidence{Input: input[:len(input)-1], Output: output, Seed: seedOf(1)}, ErrMalformed},
-		"cut output":      {Evidence{Input: input, Output: output[:3], Seed: seedOf(1)}, ErrMalformed},
-		"no output":       {Evidence{Input: input, Seed: seedOf(1)}, ErrMalformed},
-		"no rows":         {Evidence{Input: header(0, 2, 1, 0), Output: output, Seed: seedOf(1)}, ErrMalformed},
-		"giant matrix":    {Evidence{Input: header(1<<31, 1<<31, 4, 0), Output: output, Seed: seedOf(1)}, ErrMalformed},
-		"reserved word":   {Evidence{Input: header(1, 2, 1, 1), Output: output, Seed: seedOf(1)}, ErrMalformed},
-		"other dimension": {Evidence{Input: header(2, 1, 1, 0), Output: output, Seed: seedOf(1)}, ErrMalformed},
+		"no seed":          {Evidence{Input: input, Output: output}, ErrSeed},
+		"short seed":       {Evidence{Input: input, Output: output, Seed: make([]byte, 8)}, ErrSeed},
+		"no input":         {Evidence{Output: output, Seed: seedOf(1)}, ErrMalformed},
+		"truncated input":  {Evidence{Input: input[:len(input)-1], Output: output, Seed: seedOf(1)}, ErrMalformed},
+		"truncated output": {Evidence{Input: input, Output: output[:3], Seed: seedOf(1)}, ErrMalformed},
+		"no output":        {Evidence{Input: input, Seed: seedOf(1)}, ErrMalformed},
+		"no rows":          {Evidence{Input: header(0, 2, 1, 0), Output: output, Seed: seedOf(1)}, ErrMalformed},
+		"giant matrix":     {Evidence{Input: header(1<<31, 1<<31, 4, 0), Output: output, Seed: seedOf(1)}, ErrMalformed},
+		"reserved word":    {Evidence{Input: header(1, 2, 1, 1), Output: output, Seed: seedOf(1)}, ErrMalformed},
+		"other dimension":  {Evidence{Input: header(2, 1, 1, 0), Output: output, Seed: seedOf(1)}, ErrMalformed},
 	} {
 		if err := (FreivaldsI8{}).Verify(c.e); !errors.Is(err, c.kind) {
 			t.Errorf("%s: %v, want %v", name, err, c.kind)

@@ -7,15 +7,19 @@ import (
 	"github.com/consensys/gnark-crypto/ecc/bn254/fr"
 )
 
-// Groth16 checks zero-knowledge proofs over BN254 (Groth 2016) in the JSON of snarkjs.
+// Groth16 verifies zero-knowledge proofs over BN254 (Groth 2016) in the JSON format of snarkjs. It
+// interprets the fields of [Evidence] as follows:
 //
-// Key: verification_key.json. Output: public.json, the public signals, with the proof in Proof; or, when Proof is empty,
-// {"proof": ..., "publicSignals": ...} as snarkjs.groth16.fullProve returns it. Input: a JSON array of the public inputs,
-// which must equal the last of the public signals (circuits put their outputs first), so that a proof of another
-// statement is no proof for this chunk.
+//   - Key is verification_key.json.
+//   - Output is public.json, the public signals, and Proof is the proof. If Proof is empty, Output
+//     is {"proof": ..., "publicSignals": ...}, as snarkjs.groth16.fullProve returns it.
+//   - Input is a JSON array of the public inputs. They must equal the last of the public signals,
+//     because circuits list their outputs first. This prevents a proof of another statement from
+//     passing for this chunk.
 //
-// A verification key is as trustworthy as its ceremony, and a Groth16 proof can be turned into another valid proof of
-// the same statement by anybody: count statements, not proofs.
+// A verification key is only as trustworthy as its setup ceremony. Groth16 proofs are malleable:
+// anyone can turn one into another valid proof of the same statement, so callers should count
+// statements and not proofs.
 type Groth16 struct{}
 
 // Verify runs the pairing check after the range, curve and subgroup checks of every point.
@@ -40,13 +44,13 @@ func (Groth16) Verify(e Evidence) error {
 	}
 	for i, want := range inputs {
 		if signals[len(signals)-len(inputs)+i] != want {
-			return fmt.Errorf("%w: the proof is about another input", ErrRefuted)
+			return fmt.Errorf("%w: the proof is for a different input", ErrRefuted)
 		}
 	}
 	return claim.check(key, signals)
 }
 
-// CheckKey refuses with ErrKey what Verify could not use as a verification key.
+// CheckKey returns an error that wraps ErrKey if Verify could not use key as a verification key.
 func (Groth16) CheckKey(key []byte) error {
 	_, err := decodeKey(key)
 	return err
@@ -56,7 +60,7 @@ func (Groth16) CheckKey(key []byte) error {
 type groth16Key struct {
 	alpha              bn254.G1Affine
 	beta, gamma, delta bn254.G2Affine
-	ic                 []bn254.G1Affine // one more than there are public signals
+	ic                 []bn254.G1Affine // one more than the number of public signals
 }
 
 // groth16Claim is a decoded proof.
@@ -65,7 +69,7 @@ type groth16Claim struct {
 	b    bn254.G2Affine
 }
 
-// check tests e(a, b) = e(alpha, beta) e(statement, gamma) e(c, delta).
+// check verifies the pairing equation e(a, b) = e(alpha, beta) e(statement, gamma) e(c, delta).
 func (p groth16Claim) check(key groth16Key, signals []fr.Element) error {
 	statement := key.ic[0]
 	for i := range signals {

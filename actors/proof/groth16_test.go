@@ -11,7 +11,7 @@ import (
 	"github.com/consensys/gnark-crypto/ecc/bn254/fp"
 )
 
-// vector is a proof made by snarkjs; see testdata/groth16/README.md.
+// vector returns a proof made by snarkjs; see testdata/groth16/README.md.
 func vector(t testing.TB) Evidence {
 	t.Helper()
 	read := func(name string) []byte {
@@ -120,7 +120,7 @@ func TestGroth16RefusesMalformedEvidence(t *testing.T) {
 		{"signal with a sign", outputPart, constant(`["-1","7"]`), ErrMalformed},
 		{"signal of many digits", outputPart, constant(`["` + strings.Repeat("9", 1000) + `","7"]`), ErrMalformed},
 		{"many signals", outputPart, constant(`[` + strings.Repeat(`"1",`, maxSignals) + `"1"]`), ErrMalformed},
-		{"input that is no list", inputPart, constant(`raw bytes`), ErrMalformed},
+		{"input is not a list", inputPart, constant(`raw bytes`), ErrMalformed},
 		{"more inputs than signals", inputPart, constant(`["1","1066793175","7"]`), ErrMalformed},
 	} {
 		e := vector(t)
@@ -137,7 +137,7 @@ func proofPart(e *Evidence) *[]byte  { return &e.Proof }
 func outputPart(e *Evidence) *[]byte { return &e.Output }
 func inputPart(e *Evidence) *[]byte  { return &e.Input }
 
-// The twisted curve has points outside the group; a pairing with one of them proves nothing.
+// The twisted curve has points outside the subgroup, and a pairing with one of them proves nothing.
 func TestGroth16RefusesPointsOutsideTheGroup(t *testing.T) {
 	var p bn254.G2Affine
 	for x := uint64(1); ; x++ {
@@ -156,7 +156,7 @@ func TestGroth16RefusesPointsOutsideTheGroup(t *testing.T) {
 		}
 	}
 	if !p.IsOnCurve() || p.IsInSubGroup() {
-		t.Fatal("not the point this test needs")
+		t.Fatal("the test point must be on the curve and outside the subgroup")
 	}
 	text := func(e fp.Element) string { return e.String() }
 	_, err := decodeG2(jsonG2{{text(p.X.A0), text(p.X.A1)}, {text(p.Y.A0), text(p.Y.A1)}, {"1", "0"}})
@@ -165,7 +165,7 @@ func TestGroth16RefusesPointsOutsideTheGroup(t *testing.T) {
 	}
 }
 
-// FuzzGroth16 feeds all four documents: whatever they say, the answer is typed.
+// FuzzGroth16 fuzzes all four documents. Every error must wrap one of the package's errors.
 func FuzzGroth16(f *testing.F) {
 	e := vector(f)
 	f.Add(e.Key, e.Output, e.Proof, e.Input)

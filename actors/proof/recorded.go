@@ -15,38 +15,40 @@ import (
 
 const recordedTag = "shardy/recorded/v1\x00"
 
-// Limits of receipts for recorded results.
+// These are the limits of a receipt for recorded results.
 const (
-	MaxRecorded      = 256 // results of one receipt
+	MaxRecorded      = 256 // results per receipt
 	MaxRecordedBytes = 128 << 10
 	maxRecordedJob   = 256
 )
 
-// The refusals of receipts.
+// These errors are returned for invalid receipts.
 var (
 	ErrReceipt   = errors.New("malformed receipt")
 	ErrForged    = errors.New("receipt is not signed by the orchestrator")
-	ErrNotOurs   = errors.New("receipt of another worker")
-	errDuplicate = fmt.Errorf("%w: a token is there twice", ErrReceipt)
+	ErrNotOurs   = errors.New("receipt belongs to another worker")
+	errDuplicate = fmt.Errorf("%w: an attempt is listed twice", ErrReceipt)
 )
 
-// Recorded is one result that an orchestrator has in its log.
+// Recorded describes a result that an orchestrator has recorded in its log.
 type Recorded struct {
 	Job      string
 	Slot     uint32
 	Token    uint64
 	Checksum [32]byte
-	Attested bool // it came with a valid attestation
+	Attested bool // whether it had a valid attestation
 }
 
-// The numbers of fields in ReceiptsBody and RecordedResult: what a door writes thousands of times a second is written
-// without the library's reflection; the bytes are the same.
+// These are the field numbers of ReceiptsBody and RecordedResult. A gateway encodes these messages
+// thousands of times a second, so they are encoded without the protobuf library's reflection. The
+// bytes are the same.
 const (
 	fieldWorker, fieldAtUs, fieldResults                          = 1, 2, 3
 	fieldJob, fieldSlot, fieldToken, fieldChecksum, fieldAttested = 1, 2, 3, 4, 5
 )
 
-// AppendRecorded appends a result to the results of a ReceiptsBody, of which SignRecorded makes the receipt.
+// AppendRecorded appends r to the encoded results field of a ReceiptsBody. [SignRecorded] turns
+// that field into a receipt.
 func AppendRecorded(results []byte, r Recorded) []byte {
 	size := 1 + protowire.SizeBytes(sha256.Size)
 	if r.Job != "" {
@@ -84,7 +86,8 @@ func AppendRecorded(results []byte, r Recorded) []byte {
 	return b
 }
 
-// SignRecorded makes the receipt of results that AppendRecorded has encoded. It keeps nothing of them.
+// SignRecorded returns a signed receipt for results that [AppendRecorded] has encoded. It does not
+// retain results.
 func SignRecorded(key ed25519.PrivateKey, worker []byte, atUs int64, results []byte) *workerv1.Receipts {
 	text := make([]byte, 0, len(recordedTag)+2*(2+ed25519.PublicKeySize)+len(results))
 	text = append(text, recordedTag...)
@@ -98,12 +101,13 @@ func SignRecorded(key ed25519.PrivateKey, worker []byte, atUs int64, results []b
 	return &workerv1.Receipts{Body: text[len(recordedTag):], Signature: signatures.Sign(key, text)}
 }
 
-// RecordedText is what an orchestrator signs of an encoded ReceiptsBody.
+// RecordedText returns the message that an orchestrator signs for an encoded ReceiptsBody.
 func RecordedText(body []byte) []byte {
 	return append(append(make([]byte, 0, len(recordedTag)+len(body)), recordedTag...), body...)
 }
 
-// VerifyRecorded returns what a receipt says, if it is the orchestrator's and for the worker. A worker of nil means any.
+// VerifyRecorded checks that a receipt was signed by the orchestrator and issued to the worker, and
+// returns its body. If worker is nil, it accepts a receipt for any worker.
 func VerifyRecorded(orchestrator, worker []byte, r *workerv1.Receipts) (*workerv1.ReceiptsBody, error) {
 	if len(r.GetBody()) == 0 || len(r.Body) > MaxRecordedBytes || len(r.Signature) != ed25519.SignatureSize {
 		return nil, fmt.Errorf("%w: body of %d bytes, signature of %d", ErrReceipt, len(r.GetBody()), len(r.GetSignature()))
@@ -126,7 +130,7 @@ func VerifyRecorded(orchestrator, worker []byte, r *workerv1.Receipts) (*workerv
 
 func checkRecorded(body *workerv1.ReceiptsBody) error {
 	if len(body.Worker) != ed25519.PublicKeySize || body.AtUs <= 0 {
-		return fmt.Errorf("%w: worker of %d bytes at %d", ErrReceipt, len(body.Worker), body.AtUs)
+		return fmt.Errorf("%w: worker key of %d bytes, timestamp %d", ErrReceipt, len(body.Worker), body.AtUs)
 	}
 	if len(body.Results) == 0 || len(body.Results) > MaxRecorded {
 		return fmt.Errorf("%w: %d results, want 1 to %d", ErrReceipt, len(body.Results), MaxRecorded)
@@ -139,7 +143,7 @@ func checkRecorded(body *workerv1.ReceiptsBody) error {
 	seen := make(map[attempt]bool, len(body.Results))
 	for _, r := range body.Results {
 		if r.GetJob() == "" || len(r.Job) > maxRecordedJob || len(r.Checksum) != sha256.Size {
-			return fmt.Errorf("%w: job of %d bytes, checksum of %d", ErrReceipt, len(r.GetJob()), len(r.GetChecksum()))
+			return fmt.Errorf("%w: job ID of %d bytes, checksum of %d", ErrReceipt, len(r.GetJob()), len(r.GetChecksum()))
 		}
 		at := attempt{r.Job, r.Slot, r.Token}
 		if seen[at] {

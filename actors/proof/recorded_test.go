@@ -25,7 +25,7 @@ func drawRecorded(t *rapid.T, n int) Recorded {
 	return r
 }
 
-// What is written by hand is what the library writes.
+// The custom encoder must produce the same bytes as the protobuf library.
 func TestReceiptEncodingMatchesProtobuf(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key, worker := keyOf(1), publicOf(keyOf(2))
@@ -61,7 +61,7 @@ func TestInvalidReceiptsAreRefused(t *testing.T) {
 		return all
 	}
 	if _, err := VerifyRecorded(publicOf(key), worker, SignRecorded(key, worker, 1, many(MaxRecorded))); err != nil {
-		t.Fatalf("a full one: %v", err)
+		t.Fatalf("receipt with MaxRecorded results: %v", err)
 	}
 	signed := func(body []byte) *workerv1.Receipts {
 		return &workerv1.Receipts{Body: body, Signature: ed25519.Sign(key, RecordedText(body))}
@@ -71,19 +71,19 @@ func TestInvalidReceiptsAreRefused(t *testing.T) {
 		key     ed25519.PrivateKey
 		want    error
 	}{
-		"nothing":               {nil, key, ErrReceipt},
-		"no signature":          {&workerv1.Receipts{Body: valid.Body}, key, ErrReceipt},
-		"another orchestrator":  {valid, keyOf(3), ErrForged},
-		"signed without a tag":  {&workerv1.Receipts{Body: valid.Body, Signature: ed25519.Sign(key, valid.Body)}, key, ErrForged},
-		"another worker":        {SignRecorded(key, publicOf(keyOf(4)), 1, one), key, ErrNotOurs},
-		"no results":            {SignRecorded(key, worker, 1, nil), key, ErrReceipt},
-		"too many":              {SignRecorded(key, worker, 1, many(MaxRecorded+1)), key, ErrReceipt},
-		"no time":               {SignRecorded(key, worker, 0, one), key, ErrReceipt},
-		"no worker":             {SignRecorded(key, nil, 1, one), key, ErrReceipt},
-		"no job":                {SignRecorded(key, worker, 1, AppendRecorded(nil, Recorded{Token: 7})), key, ErrReceipt},
-		"one result twice":      {SignRecorded(key, worker, 1, append(append([]byte{}, one...), one...)), key, ErrReceipt},
-		"signed, but no body":   {signed([]byte{0xff, 0xff}), key, ErrReceipt},
-		"longer than the limit": {signed(make([]byte, MaxRecordedBytes+1)), key, ErrReceipt},
+		"nothing":                     {nil, key, ErrReceipt},
+		"no signature":                {&workerv1.Receipts{Body: valid.Body}, key, ErrReceipt},
+		"another orchestrator":        {valid, keyOf(3), ErrForged},
+		"signed without a tag":        {&workerv1.Receipts{Body: valid.Body, Signature: ed25519.Sign(key, valid.Body)}, key, ErrForged},
+		"another worker":              {SignRecorded(key, publicOf(keyOf(4)), 1, one), key, ErrNotOurs},
+		"no results":                  {SignRecorded(key, worker, 1, nil), key, ErrReceipt},
+		"too many":                    {SignRecorded(key, worker, 1, many(MaxRecorded+1)), key, ErrReceipt},
+		"no time":                     {SignRecorded(key, worker, 0, one), key, ErrReceipt},
+		"no worker":                   {SignRecorded(key, nil, 1, one), key, ErrReceipt},
+		"no job":                      {SignRecorded(key, worker, 1, AppendRecorded(nil, Recorded{Token: 7})), key, ErrReceipt},
+		"one result twice":            {SignRecorded(key, worker, 1, append(append([]byte{}, one...), one...)), key, ErrReceipt},
+		"signed but undecodable body": {signed([]byte{0xff, 0xff}), key, ErrReceipt},
+		"longer than the limit":       {signed(make([]byte, MaxRecordedBytes+1)), key, ErrReceipt},
 	} {
 		if _, err := VerifyRecorded(publicOf(c.key), worker, c.receipt); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
@@ -98,7 +98,7 @@ func TestInvalidReceiptsAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzRecorded has whatever bytes signed: an orchestrator may sign nonsense too.
+// FuzzRecorded signs arbitrary bytes, because a faulty orchestrator may sign a malformed body.
 func FuzzRecorded(f *testing.F) {
 	key, worker := keyOf(1), publicOf(keyOf(2))
 	f.Add(SignRecorded(key, worker, 1, AppendRecorded(nil, Recorded{Job: "job", Token: 7, Attested: true})).Body)
@@ -106,9 +106,9 @@ func FuzzRecorded(f *testing.F) {
 		got, err := VerifyRecorded(publicOf(key), nil, &workerv1.Receipts{Body: body, Signature: ed25519.Sign(key, RecordedText(body))})
 		switch {
 		case err != nil && !errors.Is(err, ErrReceipt):
-			t.Fatalf("untyped %v", err)
+			t.Fatalf("error does not wrap ErrReceipt: %v", err)
 		case err == nil && (len(got.Results) == 0 || len(got.Worker) != 32):
-			t.Fatalf("passed %v", got)
+			t.Fatalf("accepted an invalid receipt: %v", got)
 		}
 	})
 }

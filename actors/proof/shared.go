@@ -8,8 +8,9 @@ import (
 
 const sharedTag = "shardy/shared/v1\x00"
 
-// Bound is what a Statement names as the input of a job with shared data: the SHA-256 of a tag, of the SHA-256 of each shared
-// blob in order, and of that of the input. Without shared data it is the input's own.
+// Bound returns the value of Statement.Input, which binds a job's input to its shared data. It is
+// the SHA-256 of a tag, the SHA-256 of each shared blob in order, and the SHA-256 of the input.
+// Without shared data it is just the SHA-256 of the input.
 func Bound(input [32]byte, shared ...[32]byte) [32]byte {
 	if len(shared) == 0 {
 		return input
@@ -22,7 +23,8 @@ func Bound(input [32]byte, shared ...[32]byte) [32]byte {
 	return sha256.Sum256(append(b, input[:]...))
 }
 
-// InputOf is Bound for a job; not ok: one of its names is no SHA-256.
+// InputOf returns [Bound] for a job. It reports false if one of the job's blob references is not a
+// SHA-256.
 func InputOf(spec *eventv1.JobSpec) (sum [32]byte, ok bool) {
 	names := make([][32]byte, 0, 8)
 	for _, b := range append(spec.GetShared()[:len(spec.GetShared()):len(spec.GetShared())], spec.GetInput()) {

@@ -6,17 +6,18 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Each set of shared data, in each order, is another input; none at all changes nothing.
+// Bound must differ for each list of shared data, including its order, and must return the input's
+// hash if the list is empty.
 func TestBoundCoversAllSharedData(t *testing.T) {
 	a, b, input := [32]byte{1}, [32]byte{2}, [32]byte{3}
 	if Bound(input) != input {
-		t.Error("an input alone is not its own name")
+		t.Error("Bound without shared data differs from the input's hash")
 	}
 	seen := map[[32]byte]bool{input: true}
 	for _, shared := range [][][32]byte{{a}, {b}, {a, b}, {b, a}, {a, a}, {a, b, input}} {
 		sum := Bound(input, shared...)
 		if seen[sum] {
-			t.Errorf("%x: a name that another input has", shared)
+			t.Errorf("Bound with shared data %x collides with another case", shared)
 		}
 		seen[sum] = true
 	}
@@ -36,7 +37,7 @@ func TestInputOf(t *testing.T) {
 	spec.Shared[0].Sha256 = a[:31]
 	for _, bad := range []*eventv1.JobSpec{nil, {}, spec} {
 		if _, ok := InputOf(bad); ok {
-			t.Errorf("%v has an input", bad)
+			t.Errorf("InputOf accepted %v", bad)
 		}
 	}
 }

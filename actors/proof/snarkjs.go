@@ -10,12 +10,12 @@ import (
 	"github.com/consensys/gnark-crypto/ecc/bn254/fr"
 )
 
-// Bounds of the JSON documents.
+// These are the limits on the JSON documents.
 const (
 	maxKeyBytes   = 512 << 10
 	maxProofBytes = 64 << 10
 	maxSignals    = 512
-	maxDigits     = 77 // of a number below the modulus
+	maxDigits     = 77 // decimal digits of a number below the modulus
 )
 
 type (
@@ -44,8 +44,8 @@ type jsonProof struct {
 
 func newInt() *big.Int { return new(big.Int) }
 
-// decodeKey reads verification_key.json. The points of a key must be proper ones, except that a signal which the circuit
-// does not use has infinity in IC.
+// decodeKey decodes verification_key.json. No point of a key may be the point at infinity, except
+// for the IC entry of a signal that the circuit does not use.
 func decodeKey(b []byte) (key groth16Key, err error) {
 	defer func() {
 		if err != nil {
@@ -60,7 +60,7 @@ func decodeKey(b []byte) (key groth16Key, err error) {
 		return key, err
 	}
 	if j.Public < 0 || j.Public > maxSignals || len(j.IC) != j.Public+1 {
-		return key, fmt.Errorf("%d public signals, %d points", j.Public, len(j.IC))
+		return key, fmt.Errorf("%d public signals and %d IC points, want one more point than signals", j.Public, len(j.IC))
 	}
 	if key.alpha, err = decodeG1(j.Alpha, false); err != nil {
 		return key, fmt.Errorf("alpha: %w", err)
@@ -147,22 +147,23 @@ func decodeJSON(b []byte, limit int, to any) error {
 	return nil
 }
 
-// checkSystem accepts both names of the curve; snarkjs says bn128.
+// checkSystem checks the protocol and the curve. It accepts both names of the curve, because
+// snarkjs calls it bn128.
 func checkSystem(protocol, curve string) error {
 	if protocol != "groth16" || curve != "bn128" && curve != "bn254" {
-		return fmt.Errorf("%w: protocol %.20q over %.20q", ErrMalformed, protocol, curve)
+		return fmt.Errorf("%w: protocol %.20q over %.20q, want groth16 over bn128 or bn254", ErrMalformed, protocol, curve)
 	}
 	return nil
 }
 
-// decodeNumber reads the one decimal form of a number below the modulus.
+// decodeNumber parses a canonical decimal number that is below the modulus.
 func decodeNumber(text string, modulus *big.Int) (*big.Int, error) {
 	canonical := text != "" && len(text) <= maxDigits && (text[0] != '0' || text == "0")
 	for _, digit := range []byte(text[:min(len(text), maxDigits)]) {
 		canonical = canonical && digit >= '0' && digit <= '9'
 	}
 	if !canonical {
-		return nil, fmt.Errorf("%w: %.80q is no decimal number", ErrMalformed, text)
+		return nil, fmt.Errorf("%w: %.80q is not a canonical decimal number", ErrMalformed, text)
 	}
 	v, _ := newInt().SetString(text, 10)
 	if v.Cmp(modulus) >= 0 {
@@ -179,7 +180,8 @@ func decodeCoordinate(text string, to *fp.Element) error {
 	return err
 }
 
-// decodeG1 reads a point that snarkjs writes with z = 1, or (0, 1, 0) for infinity. The group has no smaller subgroup.
+// decodeG1 decodes a point, which snarkjs writes with z = 1, or as (0, 1, 0) for infinity. G1 has
+// prime order, so no subgroup check is needed.
 func decodeG1(j jsonG1, infinity bool) (p bn254.G1Affine, err error) {
 	if len(j) != 3 {
 		return p, fmt.Errorf("%w: point of %d coordinates", ErrMalformed, len(j))
@@ -199,7 +201,7 @@ func decodeG1(j jsonG1, infinity bool) (p bn254.G1Affine, err error) {
 	return p, nil
 }
 
-// decodeG2 reads a point of the twisted curve, whose right subgroup has to be checked.
+// decodeG2 decodes a point of the twisted curve and checks that it is in the correct subgroup.
 func decodeG2(j jsonG2) (p bn254.G2Affine, err error) {
 	if len(j) != 3 || len(j[0]) != 2 || len(j[1]) != 2 || len(j[2]) != 2 {
 		return p, fmt.Errorf("%w: not three pairs of coordinates", ErrMalformed)

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Describe draws the vote, one line per group of identical results: a bar of identity groups, the margin it would need
-// as a mark, the checksum's first bytes and the slots. For example:
+// Describe renders the vote as text, with one line per group of identical results. Each line has a
+// bar with an x for each independent identity group, the first bytes of the checksum, the status
+// and the slots. A | in the leader's bar marks the count that it needs to win. For example:
 //
 //	xxx|   ba7816bf  ok            slots 0 2 3
 //	x      cb8379ac  ok            slots 1
@@ -35,7 +36,7 @@ func (v *Verdict) Describe() string {
 	return b.String()
 }
 
-// width leaves room for the longest bar and for the mark that the leader has to reach.
+// width returns the column width that fits the longest bar and the leader's mark.
 func (v *Verdict) width() int {
 	w := int(v.goal()) + 1
 	for i := range v.Votes {
@@ -44,7 +45,7 @@ func (v *Verdict) width() int {
 	return w
 }
 
-// goal is how many groups the leader needs: the runner-up's and the margin.
+// goal returns the number of groups that the leader needs: those of the runner-up plus the margin.
 func (v *Verdict) goal() uint32 {
 	if len(v.Votes) > 1 {
 		return v.Votes[1].Groups + v.Rule.Margin
@@ -52,7 +53,7 @@ func (v *Verdict) goal() uint32 {
 	return v.Rule.Margin
 }
 
-// bar draws a vote's groups; the leader's bar shows the mark that decides.
+// bar renders the bar of a vote. The leader's bar includes the mark for the goal.
 func (v *Verdict) bar(i, width int) string {
 	bar := strings.Repeat("x", int(v.Votes[i].Groups))
 	if i == 0 {

@@ -5,11 +5,12 @@ import (
 	"strings"
 )
 
-// An identity group names what a worker has in common with others: its owner, its network, both, or nothing (the empty
-// string). Two workers are not independent if their groups share a part. This relation is not transitive.
+// An identity group lists the attributes that a worker may share with others: its owner, its
+// network, both, or neither (the empty string). Two workers are not independent if their groups
+// share a part. This relation is not transitive.
 //
-// Groups are stored in facts. A group without the separator has one part, so it overlaps only with itself and with
-// groups that contain it.
+// Groups are stored in facts. A group without the separator has one part, so it overlaps only with
+// itself and with groups that contain it.
 const groupSeparator = "+"
 
 // JoinGroup returns the identity group of a worker with this owner and network. Either may be empty, and neither may

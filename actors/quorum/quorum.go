@@ -1,7 +1,9 @@
-// Package quorum decides what a set of replicated results says, the same for every order in which they arrived.
+// Package quorum computes the verdict of a set of replicated results, independently of the order in
+// which they arrived.
 //
-// It counts votes and nothing else: it does not know whether a wave is still open, who is honest, or what a result
-// contains. Identity groups with free keys are free votes; what they cost is decided elsewhere.
+// It only counts votes. It does not know whether a wave is still open, which workers are honest, or
+// the content of a result. Every identity group has a vote, so other packages must make identity
+// groups costly to create.
 package quorum
 
 import (
@@ -14,27 +16,28 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Result is one replica's result. Slot and Attempt tell where its signature is kept.
+// A Result is the result of one replica. Slot and Attempt locate its signature in the log.
 type Result struct {
 	Slot, Attempt uint32
 	Worker        []byte // ed25519 public key
-	Group         string // identity group (see JoinGroup); empty: the worker stands for itself
+	Group         string // identity group (see JoinGroup); if empty, the worker is a group of its own
 	Status        eventv1.ResultStatus
 	Fuel          uint64
 	Output        *eventv1.BlobRef
 	Checksum      [32]byte // see Checksum
-	RunMs         uint32   // how long it ran, 0: not measured
+	RunMs         uint32   // run time; 0 if not measured
 	Misfit        eventv1.OutputMisfit
 }
 
-// emptyOutput is the SHA-256 of no bytes: a module that trapped has no output, whether its result says so or leaves it
-// out.
+// emptyOutput is the SHA-256 of the empty string. A module that trapped has no output, and its
+// result may either refer to an empty blob or omit the output.
 var emptyOutput = [32]byte{
 	0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9, 0x24,
 	0x27, 0xae, 0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52, 0xb8, 0x55,
 }
 
-// Checksum is what replicas are compared by: status, fuel and output (see [proof.Checksum]).
+// Checksum returns the value by which replicas are compared. It covers the status, the fuel and the
+// output; see [proof.Checksum].
 func Checksum(status eventv1.ResultStatus, fuel uint64, output *eventv1.BlobRef) [32]byte {
 	sum := emptyOutput
 	if len(output.GetSha256()) == len(sum) {
@@ -43,11 +46,12 @@ func Checksum(status eventv1.ResultStatus, fuel uint64, output *eventv1.BlobRef)
 	return proof.Checksum(status, fuel, sum)
 }
 
-// ErrMalformed refuses a result that cannot be compared. The text says why.
+// ErrMalformed is returned for a result that cannot be compared. The wrapping error gives the
+// reason.
 var ErrMalformed = errors.New("result is malformed")
 
-// Check refuses a result that cannot be compared: an unknown status, or an output that is not named by its SHA-256.
-// Only a module that failed may leave its output out.
+// Check returns an error if a result cannot be compared, because its status is unknown or its
+// output has no valid SHA-256. The output may be omitted only if the module failed.
 func Check(status eventv1.ResultStatus, output *eventv1.BlobRef) error {
 	switch {
 	case status == eventv1.ResultStatus_RESULT_STATUS_UNSPECIFIED || eventv1.ResultStatus_name[int32(status)] == "":
@@ -60,38 +64,42 @@ func Check(status eventv1.ResultStatus, output *eventv1.BlobRef) error {
 	return nil
 }
 
-// CheckMisfit refuses a misfit that is unknown, or of a run that has no output.
+// CheckMisfit returns an error if the output violation m is unknown, or is set for a run that
+// failed and thus has no output.
 func CheckMisfit(status eventv1.ResultStatus, m eventv1.OutputMisfit) error {
 	if eventv1.OutputMisfit_name[int32(m)] == "" || m != 0 && status != eventv1.ResultStatus_RESULT_STATUS_OK {
-		return fmt.Errorf("%w: misfit %d of a run that ended with %v", ErrMalformed, m, status)
+		return fmt.Errorf("%w: output violation %d is not valid for a run with status %v", ErrMalformed, m, status)
 	}
 	return nil
 }
 
-// Rule says when a set of results is decided.
+// A Rule defines when a set of results is decided.
 type Rule struct {
 	Margin      uint32 // identity groups by which the leader must be ahead of the runner-up; at least 1
-	MaxReplicas uint32 // results that may be collected
+	MaxReplicas uint32 // maximum number of results to collect
 }
 
-// Outcome is what a set of results says.
+// An Outcome is the conclusion of a vote.
 type Outcome uint8
 
 const (
-	// NeedMore: undecided, and exactly Need further results could decide it.
+	// NeedMore means that the vote is undecided, and that at least Verdict.Need more results are
+	// required to decide it.
 	NeedMore Outcome = iota
-	// Verified: the leader is far enough ahead and its module ended well.
+	// Verified means that the leading result has the required margin and that its run succeeded.
 	Verified
-	// Failed: the leader is far enough ahead, and what it agrees on is that the module fails, or gives what the job does
-	// not allow. Nobody is to blame.
+	// Failed means that the leading result has the required margin, and is a failure of the module
+	// or an output that violates the job's constraints. The workers that returned it are not to
+	// blame.
 	Failed
-	// Exhausted: undecided, and what could decide it would exceed MaxReplicas.
+	// Exhausted means that the vote is undecided, and that deciding it would take more than
+	// MaxReplicas results.
 	Exhausted
 )
 
 var outcomes = [...]string{"undecided", "verified", "failed", "undecided at the cap"}
 
-// String names the outcome.
+// String returns the name of the outcome.
 func (o Outcome) String() string {
 	if int(o) < len(outcomes) {
 		return outcomes[o]
@@ -99,34 +107,35 @@ func (o Outcome) String() string {
 	return "unknown"
 }
 
-// Vote is one group of identical results.
+// A Vote is a group of identical results.
 type Vote struct {
 	Checksum [32]byte
 	Status   eventv1.ResultStatus
-	Misfit   eventv1.OutputMisfit // follows from the output and from what the job asks for: the same for all
-	Fuel     uint64
-	Output   *eventv1.BlobRef
-	Slots    []uint32 // ascending
-	Groups   uint32   // results that share neither an owner nor a network; this is the number that counts
+	// output violation, if any; the same for all, as it depends only on the output and the job
+	Misfit eventv1.OutputMisfit
+	Fuel   uint64
+	Output *eventv1.BlobRef
+	Slots  []uint32 // ascending
+	Groups uint32   // number of results that share neither an owner nor a network; the vote's weight
 }
 
-// well reports whether the vote is for a result that the job can have.
+// succeeded reports whether the vote is for a successful run with a valid output.
 func (v *Vote) succeeded() bool {
 	return v.Status == eventv1.ResultStatus_RESULT_STATUS_OK && v.Misfit == 0
 }
 
-// Verdict is what a set of results says.
+// A Verdict is the result of counting the votes.
 type Verdict struct {
 	Outcome Outcome
 	Votes   []Vote // most groups first, then by checksum
 	Lead    uint32 // groups by which the first vote is ahead of the second
-	Need    uint32 // results that the lead lacks; 0 when decided
-	Failed  int    // slots that were given up: they have no voice, but the account of the vote tells them
+	Need    uint32 // additional results that the leader needs; 0 when decided
+	Failed  int    // number of slots that failed; they do not vote and are only reported
 	Rule    Rule
 }
 
-// Decide counts the votes. The verdict depends on the set of results alone: order and repeats of a slot do not matter.
-// Slots that failed count for nothing. It keeps no reference to the slice.
+// Decide counts the votes. The verdict depends only on the set of results, not on their order or on
+// duplicates of a slot. Failed slots do not affect the outcome. Decide does not retain the slice.
 func Decide(results []Result, failed int, rule Rule) Verdict {
 	v := Verdict{Votes: groupVotes(results), Failed: failed, Rule: rule}
 	slots := uint32(0)
@@ -157,7 +166,7 @@ func Decide(results []Result, failed int, rule Rule) Verdict {
 // Mismatch reports whether the results differ.
 func (v *Verdict) Mismatch() bool { return len(v.Votes) > 1 }
 
-// Winner is the vote that decided, or nil.
+// Winner returns the winning vote, or nil if the verdict is undecided.
 func (v *Verdict) Winner() *Vote {
 	if v.Outcome != Verified && v.Outcome != Failed {
 		return nil
@@ -165,7 +174,8 @@ func (v *Verdict) Winner() *Vote {
 	return &v.Votes[0]
 }
 
-// Contradicted are the slots whose results differ from the winner's, ascending; none when undecided.
+// Contradicted returns the slots whose results differ from the winner's, in ascending order. It
+// returns nil if the verdict is undecided.
 func (v *Verdict) Contradicted() []uint32 {
 	if v.Winner() == nil || len(v.Votes) == 1 {
 		return nil
@@ -178,8 +188,8 @@ func (v *Verdict) Contradicted() []uint32 {
 	return slots
 }
 
-// count groups results by checksum and orders the groups. There are few results (a dozen at most), so it compares them
-// all instead of hashing.
+// groupVotes groups results by checksum and sorts the groups. There are only about a dozen results
+// at most, so it compares them pairwise instead of using a map.
 func groupVotes(results []Result) []Vote {
 	if len(results) == 0 {
 		return nil
@@ -191,7 +201,7 @@ func groupVotes(results []Result) []Vote {
 		if at, repeated := slices.BinarySearch(v.Slots, r.Slot); !repeated {
 			v.Slots = slices.Insert(v.Slots, at, r.Slot)
 			if at == 0 {
-				v.Output = r.Output // of the lowest slot, whichever came first
+				v.Output = r.Output // Use the lowest slot, regardless of the order of arrival.
 			}
 		}
 		if isIndependent(results, i) {
@@ -207,7 +217,7 @@ func groupVotes(results []Result) []Vote {
 	return votes
 }
 
-// find returns the vote that the result belongs to, opening it when it is the first of its kind.
+// findOrAddVote returns the vote that the result belongs to, adding a new one if necessary.
 func findOrAddVote(votes *[]Vote, r *Result, capacity int) *Vote {
 	for i := range *votes {
 		if (*votes)[i].Checksum == r.Checksum {
@@ -220,8 +230,9 @@ func findOrAddVote(votes *[]Vote, r *Result, capacity int) *Vote {
 	return &(*votes)[len(*votes)-1]
 }
 
-// counts reports whether results[i] adds a voice to its vote. It does not if a worker with the same owner or network
-// returned the same result for a lower slot. Slots, not arrival, decide this, so the count is the same in every order.
+// isIndependent reports whether results[i] adds to the weight of its vote. It does not if a worker
+// with the same owner or network returned the same result for a lower slot. Using slot numbers
+// makes the count independent of the order of arrival.
 func isIndependent(results []Result, i int) bool {
 	r := &results[i]
 	for k := range results {

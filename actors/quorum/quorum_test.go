@@ -18,15 +18,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
+var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
 const (
 	ok   = eventv1.ResultStatus_RESULT_STATUS_OK
 	trap = eventv1.ResultStatus_RESULT_STATUS_TRAP
 )
 
-// ballot builds results from a text such as "a:one a:two b:one", a word for each slot: what it says, and the identity
-// group. A word that begins with "!" is a trap.
+// ballot builds results from a text such as "a:one a:two b:one". Each word describes one slot, as
+// its output and an optional identity group. A word that begins with "!" is a trap.
 func ballot(text string) []quorum.Result {
 	var results []quorum.Result
 	for i, word := range strings.Fields(text) {
@@ -58,7 +58,7 @@ func TestSharedOwnerOrNetworkCountsOnce(t *testing.T) {
 		results := ballot(text)
 		for range 2 {
 			if got := quorum.Decide(results, 0, quorum.Rule{Margin: 2, MaxReplicas: 5}).Lead; got != want {
-				t.Errorf("%s: %d voices, want %d", text, got, want)
+				t.Errorf("%s: lead is %d, want %d", text, got, want)
 			}
 			slices.Reverse(results)
 		}
@@ -82,12 +82,12 @@ func TestDecide(t *testing.T) {
 		{"three ways", "a b c", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.NeedMore, 0, 2, nil},
 		{"runner-up counts, not the sum of the others", "a a a b c", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.Verified, 2, 0, []uint32{3, 4}},
 		{"one and a lost slot", "a", 1, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.NeedMore, 1, 1, nil},
-		{"nothing came", "", 2, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.NeedMore, 0, 2, nil},
+		{"no results", "", 2, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.NeedMore, 0, 2, nil},
 		{"single", "a", 0, quorum.Rule{Margin: 1, MaxReplicas: 1}, quorum.Verified, 1, 0, nil},
 		{"agreed trap", "!a !a", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.Failed, 2, 0, nil},
 		{"trap against a result", "!a b", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.NeedMore, 0, 2, nil},
 		{"one group votes once", "a:x a:x", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.NeedMore, 1, 1, nil},
-		{"a crowd of one group does not outvote two", "b:x b:x b:x b:x a:y a:z a:w", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.Verified, 2, 0, []uint32{0, 1, 2, 3}},
+		{"many workers of one group do not outvote other groups", "b:x b:x b:x b:x a:y a:z a:w", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.Verified, 2, 0, []uint32{0, 1, 2, 3}},
 		{"a group on both sides counts on both", "a:x b:x a:y a:z", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.Verified, 2, 0, []uint32{1}},
 		{"cap", "a b a b a b a", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.Exhausted, 1, 1, nil},
 		{"cap before it is reached", "a b c d e f", 0, quorum.Rule{Margin: 2, MaxReplicas: 7}, quorum.Exhausted, 0, 2, nil},
@@ -141,7 +141,8 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// anyResults draws slots that say one of a few things, from one of a few groups or from nobody's.
+// anyResults generates results with a few distinct outputs, each from one of a few identity groups
+// or from none.
 func anyResults() *rapid.Generator[[]quorum.Result] {
 	return rapid.Custom(func(t *rapid.T) []quorum.Result {
 		words := rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "c", "!a"}), 0, 9).Draw(t, "says")
@@ -164,7 +165,7 @@ func TestVerdictIsAFunctionOfTheSet(t *testing.T) {
 		results, rule := anyResults().Draw(t, "results"), anyRule().Draw(t, "rule")
 		want := quorum.Decide(results, 1, rule)
 		shuffled := rapid.Permutation(results).Draw(t, "order")
-		if len(results) > 0 { // and a slot that is told twice changes nothing
+		if len(results) > 0 { // A duplicate of a slot must not change the verdict either.
 			shuffled = append(shuffled, rapid.SampledFrom(results).Draw(t, "again"))
 		}
 		before := slices.Clone(shuffled)
@@ -176,13 +177,13 @@ func TestVerdictIsAFunctionOfTheSet(t *testing.T) {
 			t.Fatalf("Decide changed its input:\n%s", d)
 		}
 		if got.Describe() != want.Describe() {
-			t.Fatal("the drawing depends on the order")
+			t.Fatal("Describe depends on the order")
 		}
 	})
 }
 
-// TestNeedIsExact holds the promise behind a wave's size: that many votes for the leader from new groups decide, and
-// one vote fewer never does.
+// TestNeedIsExact checks the property that determines the size of a wave: Need votes for the leader
+// from new groups decide the verdict, and fewer never do.
 func TestNeedIsExact(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		results := anyResults().Draw(t, "results")
@@ -245,7 +246,7 @@ func golden(t *testing.T, name, got string) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(string(want), got); d != "" {
-		t.Errorf("%s (-want +got; -rewrite writes it anew):\n%s", name, d)
+		t.Errorf("%s (-want +got; use -rewrite to update it):\n%s", name, d)
 	}
 }
 

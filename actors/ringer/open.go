@@ -6,13 +6,13 @@ import (
 )
 
 const (
-	// MaxOpen bounds the ringers that are open at once.
+	// MaxOpen is the maximum number of ringers that are open at once.
 	MaxOpen = 1024
-	// Life is how long a ringer is open before it makes room for others.
+	// Life is the age after which an open ringer may be cancelled in favour of a new one.
 	Life = time.Hour
 )
 
-// Open are the ringers that were submitted and are not decided, the oldest first.
+// Open lists the ringers that are submitted but not decided, oldest first.
 type Open []openRinger
 
 type openRinger struct {
@@ -20,8 +20,9 @@ type openRinger struct {
 	at time.Time
 }
 
-// Admit takes in a ringer. When they are too many, one that has been open for long is to be cancelled: those whom it
-// could have tested are gone.
+// Admit adds a ringer and reports whether there was capacity for it. If the list is full and its
+// oldest ringer has reached the age [Life], Admit removes that ringer and returns its ID for the
+// caller to cancel. The workers that it could have tested are presumably gone.
 func (o *Open) Admit(id string, now time.Time) (cancel string, ok bool) {
 	if len(*o) >= MaxOpen {
 		oldest := (*o)[0]
@@ -35,7 +36,7 @@ func (o *Open) Admit(id string, now time.Time) (cancel string, ok bool) {
 	return cancel, true
 }
 
-// Close forgets a ringer that is decided; jobs that are none are not among them.
+// Close removes a ringer that is decided. It does nothing if id is not an open ringer.
 func (o *Open) Close(id string) {
 	if i := slices.IndexFunc(*o, func(x openRinger) bool { return x.id == id }); i >= 0 {
 		*o = slices.Delete(*o, i, i+1)

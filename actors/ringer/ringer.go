@@ -1,14 +1,16 @@
-// Package ringer chooses the verified jobs that are issued again, as jobs of kind lite_test whose answer is known: a
-// worker that lies where it believes that nobody compares is found out.
+// Package ringer selects verified jobs to be issued again as ringers. A ringer is a job of kind
+// lite_test whose answer is already known. It catches workers that return wrong results when they
+// believe that no other replica will be compared.
 //
-// The policy says how many (ringer_per_million); which ones is a keyed hash of the job's id, so that nobody without the
-// key can tell. What a worker is told of a ringer is what it would be told of the original: the same module, input and
-// limits, an id of the same form, the number of one of its slots. Those who computed the original, and their identity
-// groups, never get the ringer.
+// The policy sets the share of jobs (ringer_per_million). A keyed hash of the job's ID selects
+// them, so the selection cannot be predicted without the key. To a worker, a ringer looks like its
+// original: it has the same module, input and limits, an ID of the same form, and one of the
+// original's slot numbers. The workers that computed the original, and their identity groups, never
+// receive the ringer.
 //
-// Its limits: workers of several identities who tell each other what they computed recognise an input that they have
-// seen; so does one who could download the output, for which reason inner stages of pipelines make the best ringers, yet
-// any job is taken.
+// Colluding workers with different identities can recognise an input that one of them has seen, and
+// so can a worker that is able to download the job's output. Inner stages of pipelines therefore
+// make the best ringers, but jobs are selected regardless of their stage.
 package ringer
 
 import (
@@ -28,20 +30,22 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Key chooses ringers and names them. Who knows it knows every ringer.
+// A Key selects ringers and derives their IDs. It must be kept secret, because it identifies every
+// ringer.
 type Key struct {
-	secret    []byte
-	choiceKey [sha256.Size]byte // of the secret: the choice looks at every verified job, and must be cheap
+	secret []byte
+	// derived from secret once, because Chooses runs for every verified job and must be cheap
+	choiceKey [sha256.Size]byte
 }
 
-// NewKey makes a key of a secret.
+// NewKey derives a Key from a secret.
 func NewKey(secret []byte) *Key {
 	k := &Key{secret: slices.Clone(secret)}
 	k.choiceKey = [sha256.Size]byte(k.hash("choose", ""))
 	return k
 }
 
-// draw is the keyed hash of a job's id, for one purpose.
+// hash returns the keyed hash of a job's ID, domain-separated by purpose.
 func (k *Key) hash(purpose, id string) []byte {
 	mac := hmac.New(sha256.New, k.secret)
 	mac.Write([]byte(purpose))
@@ -50,7 +54,7 @@ func (k *Key) hash(purpose, id string) []byte {
 	return mac.Sum(nil)
 }
 
-// Chooses reports whether the job is among the share that is issued again.
+// Chooses reports whether the job is selected to be issued again as a ringer.
 func (k *Key) Chooses(id string, perMillion uint32) bool {
 	if perMillion == 0 {
 		return false
@@ -61,20 +65,20 @@ func (k *Key) Chooses(id string, perMillion uint32) bool {
 	return hi < uint64(perMillion)
 }
 
-// Ringer is a verified job under another name.
+// A Ringer is a copy of a verified job with a new ID.
 type Ringer struct {
-	ID     string // the same whenever the ringer is made anew
+	ID     string // deterministic, so creating the ringer again yields the same ID
 	Submit *eventv1.SubmitJob
-	Barred []actors.Holder // those from whom it is kept, as in Submit
+	Barred []actors.Holder // workers that must not receive it; also listed in Submit
 }
 
-// Fits reports whether a job can be issued again: a standard one that is verified.
+// Fits reports whether a job can be used as a ringer, which requires a verified standard job.
 func Fits(s *job.State) bool {
 	k := s.Spec.GetKind()
 	return s.Phase == job.Verified && (k == eventv1.JobKind_JOB_KIND_STANDARD || k == eventv1.JobKind_JOB_KIND_UNSPECIFIED)
 }
 
-// Of makes the ringer of a job that fits.
+// Of returns the ringer for a job that satisfies [Fits].
 func (k *Key) Of(s *job.State, deployed *eventv1.Policy) (*Ringer, error) {
 	rules, err := policyOf(deployed, s.Policy)
 	if err != nil {
@@ -86,7 +90,8 @@ func (k *Key) Of(s *job.State, deployed *eventv1.Policy) (*Ringer, error) {
 	}, nil
 }
 
-// specOf is the work of a verified job without whose it was, and those from whom it is kept.
+// specOf returns the ringer's spec, which describes the job's computation but not its tenant or
+// pipeline. It also returns the workers that must not receive the ringer.
 func specOf(s *job.State) (*eventv1.JobSpec, []actors.Holder) {
 	spec := &eventv1.JobSpec{
 		Module: s.Spec.Module, Input: s.Spec.Input, FuelLimit: s.Spec.FuelLimit, Output: s.Spec.Output,
@@ -104,8 +109,8 @@ func specOf(s *job.State) (*eventv1.JobSpec, []actors.Holder) {
 	return spec, barred
 }
 
-// rulesOf is the deployment's policy for ringers, but with everything that a worker sees or feels taken from the
-// original's: deadlines, and whether results are signed.
+// policyOf returns the deployment's policy for ringers, with the settings that a worker can observe
+// copied from the original: the timeouts, and whether results must be signed.
 func policyOf(deployed *eventv1.Policy, original *eventv1.JobPolicy) (*eventv1.JobPolicy, error) {
 	lite, err := policy.Resolve(deployed, eventv1.JobKind_JOB_KIND_LITE_TEST, nil)
 	if err != nil {
@@ -118,12 +123,13 @@ func policyOf(deployed *eventv1.Policy, original *eventv1.JobPolicy) (*eventv1.J
 	return p, policy.CheckJob(p)
 }
 
-// slot is the number of one of the slots that the original opened with.
+// slot returns the ringer's slot number, which is one of those in the original's first wave.
 func (k *Key) slot(s *job.State) uint32 {
 	return uint32(binary.BigEndian.Uint64(k.hash("slot", s.ID)) % uint64(max(s.Policy.Redundancy, 1)))
 }
 
-// id is the ringer's id, always the same, and of the same form as the original's: sorted by time, or derived.
+// id returns the ringer's ID. It is deterministic and has the same form as the original's, either
+// time-ordered or derived.
 func (k *Key) id(s *job.State) string {
 	drawn := k.hash("id", s.ID)
 	if events.SortsByTime(s.ID) {

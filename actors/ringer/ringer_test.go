@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// TestChoiceIsSecret: the share is as wished, and without the key nobody can tell which jobs make it.
+// TestChoiceIsSecret checks that the requested share of jobs is selected, and that different keys
+// select independently.
 func TestChoiceIsSecret(t *testing.T) {
 	one, two := NewKey([]byte("one")), NewKey([]byte("two"))
 	const n, share = 100_000, 10_000
@@ -17,13 +18,13 @@ func TestChoiceIsSecret(t *testing.T) {
 		id := events.DeriveEntityID(fmt.Append(nil, i))
 		a, b := one.Chooses(id, share), two.Chooses(id, share)
 		if a != one.Chooses(id, share) {
-			t.Fatal("the choice changes")
+			t.Fatal("Chooses is not deterministic")
 		}
 		if a && !one.Chooses(id, share*2) {
 			t.Fatal("a larger share leaves out a job of the smaller")
 		}
 		if one.Chooses(id, 0) || !one.Chooses(id, policy.PerMillion) {
-			t.Fatal("none and all are not what they are called")
+			t.Fatal("a share of 0 must select no job, and a share of a million every job")
 		}
 		for _, c := range []struct {
 			yes bool
@@ -44,7 +45,7 @@ func TestChoiceIsSecret(t *testing.T) {
 	}
 }
 
-// BenchmarkChoice is what every verified job pays for the few that are issued again.
+// BenchmarkChoice measures the cost of the selection, which runs for every verified job.
 func BenchmarkChoice(b *testing.B) {
 	k := NewKey([]byte("one"))
 	id := events.DeriveEntityID([]byte("job"))

@@ -9,7 +9,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A ringer is the same work: a worker that was given other data would be found wrong for being honest.
+// A ringer must describe the same computation as the original; otherwise an honest worker would be
+// judged wrong.
 func TestRingerCopiesWholeSpec(t *testing.T) {
 	spec := &eventv1.JobSpec{
 		Module: []byte("module"), Input: &eventv1.BlobRef{Size: 1}, Shared: []*eventv1.BlobRef{{Size: 2}, {Size: 3}}, FuelLimit: 4,

@@ -1,6 +1,7 @@
-// Package rooms lists every kind of entity there is, for those who open them by name: the host and the audit.
+// Package rooms is the registry of all entity types. The host and the audit use it to open entities
+// by name.
 //
-// It only lists; what a room does is told in the room.
+// Each entity type is documented in its own package.
 package rooms
 
 import (
@@ -20,7 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/worker"
 )
 
-// All lists the rooms. The slice belongs to the caller.
+// All returns all entity types. The caller may modify the slice.
 func All() []actors.Kind {
 	return []actors.Kind{
 		&job.EntityType, &assignment.EntityType, &worker.EntityType, &pipeline.EntityType, &module.EntityType, &policy.EntityType, &shard.EntityType, &cluster.EntityType,
@@ -36,13 +37,14 @@ var byPrefix = func() map[string]actors.Kind {
 	return m
 }()
 
-// Of finds a room by its name.
+// Of returns the entity type with the given name.
 func Of(prefix string) (actors.Kind, bool) {
 	k, ok := byPrefix[prefix]
 	return k, ok
 }
 
-// ByStream finds the room and the id that a stream's name speaks of. A stream of no room is not ok.
+// ByStream returns the entity type and the entity ID of a stream. It reports false if the stream
+// does not belong to an entity.
 func ByStream(stream string) (kind actors.Kind, id string, ok bool) {
 	prefix, id, found := strings.Cut(stream, "-")
 	if !found || id == "" {

@@ -10,8 +10,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestEveryFactHasItsRoom holds that each fact in the registry is folded by exactly one room. An empty fact may be
-// refused for what it says, but only strangers refuse it as unknown.
+// TestEveryFactHasOneEntityType checks that exactly one entity type handles each registered fact.
+// That type may reject an empty fact for its content, but only the other types return
+// ErrUnknownFact.
 func TestEveryFactHasOneEntityType(t *testing.T) {
 	for _, name := range events.Types() {
 		var owners []string
@@ -25,7 +26,7 @@ func TestEveryFactHasOneEntityType(t *testing.T) {
 			}
 		}
 		if len(owners) != 1 {
-			t.Errorf("%s is folded by %v: want one room", name, owners)
+			t.Errorf("%s is handled by %v, want exactly one entity type", name, owners)
 		}
 	}
 }
@@ -56,7 +57,7 @@ func TestEntityTypesAreDistinctAndSupportCurrentRules(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, kind := range rooms.All() {
 		if seen[kind.Prefix()] {
-			t.Errorf("two rooms are called %s", kind.Prefix())
+			t.Errorf("two entity types are named %s", kind.Prefix())
 		}
 		seen[kind.Prefix()] = true
 		if found, ok := rooms.Of(kind.Prefix()); !ok || found != kind {

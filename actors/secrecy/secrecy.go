@@ -1,8 +1,10 @@
-// Package secrecy says what of a job nobody may read before the job is decided, and takes it out of facts and commands.
+// Package secrecy defines which data of a job must stay hidden until the job is decided, and
+// redacts it from facts and commands.
 //
-// It promises that what it leaves of a fact or a command names no result and no answer of a ringer: the second replica
-// of a job must not be able to copy the first. It knows no readers: who may see what anyway is for the doors to say. What
-// is cut can no longer be encoded to the bytes that were recorded, so a door sends the bytes only when nothing was cut.
+// A redacted fact or command reveals neither a result nor the expected answer of a ringer, so the
+// second replica of a job cannot copy the first. The package does not know the reader; the API
+// endpoints decide which callers may see unredacted data. A redacted message no longer encodes to
+// the recorded bytes, so an endpoint sends those bytes only if nothing was redacted.
 package secrecy
 
 import (
@@ -16,14 +18,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Ends reports whether no replica of a job in this state will be computed any more: only then may its results be seen.
-// A dead letter may be requeued.
+// Ends reports whether the results of a job in this state may be revealed, which is the case when
+// no more replicas will be computed. It is false for a dead letter, which may be requeued.
 func Ends(s operatorv1.JobState) bool {
 	return s == operatorv1.JobState_JOB_STATE_VERIFIED || s == operatorv1.JobState_JOB_STATE_CANCELLED ||
 		s == operatorv1.JobState_JOB_STATE_DISCARDED
 }
 
-// JobOf is the job whose stream, or whose slot's stream, it is: the one that must be decided. Empty: none.
+// JobOf returns the ID of the job that must be decided before the stream's results may be revealed.
+// It returns "" unless the stream belongs to a job or to a slot.
 func JobOf(stream string) string {
 	if id, ok := strings.CutPrefix(stream, actors.JobType+"-"); ok {
 		return id
@@ -36,7 +39,8 @@ func JobOf(stream string) string {
 	return ""
 }
 
-// Holds reports whether a fact, or the command that it came of, holds results or answers. Either may be nil.
+// Holds reports whether a fact, or the command that caused it, contains a result or a ringer's
+// answer. Either argument may be nil.
 func Holds(f events.Fact, c *eventv1.Command) bool { return factHasSecret(f) || commandHasSecret(c) }
 
 func factHasSecret(f events.Fact) bool {
@@ -59,7 +63,8 @@ func commandHasSecret(c *eventv1.Command) bool {
 	return false
 }
 
-// Cut takes results and answers out of a fact and its command, which MUST have been decoded for one reader alone.
+// Cut redacts results and ringer answers from a fact and its command in place. Both MUST have been
+// decoded for this reader alone.
 func Cut(f events.Fact, c *eventv1.Command) {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
@@ -93,7 +98,8 @@ func Cut(f events.Fact, c *eventv1.Command) {
 	}
 }
 
-// WithoutAnswer is a spec without the answer of a ringer: the same one where it has none, a copy otherwise.
+// WithoutAnswer returns the spec without a ringer's expected answer. It returns spec itself if
+// there is no answer, and otherwise a copy.
 func WithoutAnswer(spec *eventv1.JobSpec) *eventv1.JobSpec {
 	if len(spec.GetKnownChecksum()) == 0 {
 		return spec

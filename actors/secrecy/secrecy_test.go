@@ -12,10 +12,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// secrets are the names of fields that say what a replica returned, or what it should return.
+// secrets holds the names of the fields that reveal a replica's actual or expected result.
 var secrets = map[protoreflect.Name]bool{"output": true, "proof": true, "known_checksum": true}
 
-// isSecret leaves out the fields of the same name that say what is wanted.
+// isSecret reports whether a field reveals a result. It is false for fields of the same name that
+// describe a job's requirements.
 func isSecret(f protoreflect.FieldDescriptor) bool {
 	if !secrets[f.Name()] {
 		return false
@@ -23,7 +24,7 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 	return f.Kind() == protoreflect.BytesKind || f.Kind() == protoreflect.MessageKind && f.Message().Name() == "BlobRef"
 }
 
-// plant sets every secret field in and below a message and reports how many there are.
+// setSecrets sets every secret field of a message, recursively, and returns their number.
 func setSecrets(m protoreflect.Message) (n int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
@@ -47,7 +48,7 @@ func setSecrets(m protoreflect.Message) (n int) {
 	return n
 }
 
-// left lists the secret fields that are still set.
+// remainingSecrets returns the names of the secret fields that are still set.
 func remainingSecrets(m protoreflect.Message) (names []protoreflect.FullName) {
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
@@ -62,8 +63,9 @@ func remainingSecrets(m protoreflect.Message) (names []protoreflect.FullName) {
 	return names
 }
 
-// TestFactsThatNameResultsAreCut walks all facts: whatever can name a result or an answer is cut, so that a fact to come
-// cannot be forgotten. A verdict is the end of the secret.
+// TestResultsAreRedactedFromFacts checks every registered fact type, so that a new type with a
+// result or an answer cannot be overlooked. TaskVerified is exempt, because the result is public
+// after the verdict.
 func TestResultsAreRedactedFromFacts(t *testing.T) {
 	open := map[string]bool{"TaskVerified": true}
 	cuts := 0
@@ -84,11 +86,12 @@ func TestResultsAreRedactedFromFacts(t *testing.T) {
 		}
 	}
 	if cuts < 5 {
-		t.Errorf("%d facts name results: the walk is broken", cuts)
+		t.Errorf("only %d fact types have secret fields, so the test's traversal is broken", cuts)
 	}
 }
 
-// TestCommandsThatNameResultsAreCut is the same for what was asked: commands travel in the envelopes of facts.
+// TestResultsAreRedactedFromCommands checks every command type, because commands are stored in the
+// envelopes of facts.
 func TestResultsAreRedactedFromCommands(t *testing.T) {
 	kinds := (&eventv1.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	cuts := 0
@@ -109,11 +112,12 @@ func TestResultsAreRedactedFromCommands(t *testing.T) {
 		}
 	}
 	if cuts < 4 {
-		t.Errorf("%d commands name results: the walk is broken", cuts)
+		t.Errorf("only %d command types have secret fields, so the test's traversal is broken", cuts)
 	}
 }
 
-// TestACommandWithoutABodyIsCut: bytes from outside can name a kind and leave its message out.
+// TestCommandWithoutBodyDoesNotPanic covers untrusted input that sets a command's kind but omits
+// its message.
 func TestCommandWithoutBodyDoesNotPanic(t *testing.T) {
 	for _, c := range []*eventv1.Command{
 		nil,
@@ -128,12 +132,12 @@ func TestCommandWithoutBodyDoesNotPanic(t *testing.T) {
 	}
 }
 
-// TestTheSpecOfOthersIsLeftAlone: specs are shared with the state of the job.
+// TestWithoutAnswerDoesNotModifySpec matters because specs are shared with the job's state.
 func TestWithoutAnswerDoesNotModifySpec(t *testing.T) {
 	ringer := &eventv1.JobSpec{Tenant: "acme", KnownChecksum: []byte{1}}
 	want := proto.CloneOf(ringer)
 	if got := WithoutAnswer(ringer); len(got.KnownChecksum) > 0 || got.Tenant != "acme" || !proto.Equal(ringer, want) {
-		t.Errorf("cut to %v, and the spec itself is %v", got, ringer)
+		t.Errorf("redacted spec = %v, original afterwards = %v", got, ringer)
 	}
 }
 
@@ -153,7 +157,7 @@ func TestJobOfAndEnds(t *testing.T) {
 	ends := map[operatorv1.JobState]bool{
 		operatorv1.JobState_JOB_STATE_UNSPECIFIED:   false,
 		operatorv1.JobState_JOB_STATE_OPEN:          false,
-		operatorv1.JobState_JOB_STATE_DEAD_LETTERED: false, // another round may come
+		operatorv1.JobState_JOB_STATE_DEAD_LETTERED: false, // It may be requeued.
 		operatorv1.JobState_JOB_STATE_VERIFIED:      true,
 		operatorv1.JobState_JOB_STATE_CANCELLED:     true,
 		operatorv1.JobState_JOB_STATE_DISCARDED:     true,
@@ -161,7 +165,7 @@ func TestJobOfAndEnds(t *testing.T) {
 	for n := range operatorv1.JobState_name {
 		want, known := ends[operatorv1.JobState(n)]
 		if got := Ends(operatorv1.JobState(n)); !known || got != want {
-			t.Errorf("%v ends the secret: %v; known to this test: %v", operatorv1.JobState(n), got, known)
+			t.Errorf("Ends(%v) = %v; state is listed in this test: %v", operatorv1.JobState(n), got, known)
 		}
 	}
 }

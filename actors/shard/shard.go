@@ -1,8 +1,9 @@
-// Package shard records which process owns a shard: the revision of the last ShardTaken is the epoch that its owner
-// writes under.
+// Package shard records which process owns a shard. The stream revision of the last ShardTaken fact
+// is the epoch under which the owner writes.
 //
-// It does not decide who should own a shard, nor whether the last owner is alive: whoever appends next owns it, and the
-// one before finds out by its epoch.
+// The package does not decide which process should own a shard, or whether the last owner is alive.
+// The process that appends the next ShardTaken becomes the owner, and the previous owner detects
+// this because its epoch is stale.
 package shard
 
 import (
@@ -15,25 +16,27 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrInvalid refuses a node name that is empty, longer than MaxNode bytes or not UTF-8.
+// ErrInvalid is returned for a node name that is empty, longer than MaxNode bytes or not valid
+// UTF-8.
 var ErrInvalid = errors.New("node name is malformed")
 
-// MaxNode bounds a node's name, in bytes.
+// MaxNode is the maximum length of a node name, in bytes.
 const MaxNode = 128
 
-// State is who owns the shard.
+// State records the owner of a shard.
 type State struct {
-	Node  string // empty: nobody yet
-	Taken uint64 // how often it was taken; the epoch of the owner is one less
+	Node  string // empty if the shard was never taken
+	Taken uint64 // number of times it was taken; the owner's epoch is one less
 }
 
-// Epoch is the revision of the fact by which the owner took the shard; meaningless while nobody has.
+// Epoch returns the revision of the fact with which the owner took the shard. It is meaningless if
+// the shard was never taken.
 func (s State) Epoch() uint64 { return max(s.Taken, 1) - 1 }
 
-// TakeReply answers TakeShard.
+// TakeReply is the reply to TakeShard.
 type TakeReply struct{ Epoch uint64 }
 
-// Room is the room of shards.
+// EntityType defines the shard entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.ShardType,
 	Zero:     func(string) State { return State{} },
@@ -41,8 +44,9 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide answers a command under rules version 1. Taking is never refused, not even to the owner: a process that comes
-// back takes its shards anew, so that what it wrote before it went away is fenced.
+// Decide handles a command under rules version 1. A valid TakeShard always succeeds, even for the
+// current owner. A process that returns takes its shards again, which fences any writes still in
+// flight from its previous epoch.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	k, ok := cmd.Kind.(*eventv1.Command_TakeShard)
 	if !ok {
@@ -58,7 +62,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}, nil
 }
 
-// Evolve folds a fact into the state. It refuses facts of other rooms.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	f, ok := fact.(*eventv1.ShardTaken)
 	if !ok {

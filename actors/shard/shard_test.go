@@ -16,7 +16,8 @@ func TestTake(t *testing.T) {
 		Replies(shard.TakeReply{Epoch: 0}).Effects().
 		When(&eventv1.TakeShard{Node: "b"}).Then(&eventv1.ShardTaken{Node: "b"}).
 		Replies(shard.TakeReply{Epoch: 1}).
-		When(&eventv1.TakeShard{Node: "b"}).Then(&eventv1.ShardTaken{Node: "b"}). // it fences its own past
+		// The owner fences its own previous epoch.
+		When(&eventv1.TakeShard{Node: "b"}).Then(&eventv1.ShardTaken{Node: "b"}).
 		Replies(shard.TakeReply{Epoch: 2}).
 		When(&eventv1.TakeShard{}).Refuses(shard.ErrInvalid).
 		When(&eventv1.TakeShard{Node: "\xff"}).Refuses(shard.ErrInvalid).

@@ -8,14 +8,14 @@ import (
 	"github.com/oasisprotocol/curve25519-voi/curve/scalar"
 )
 
-// Prepared is a public key with a table of its multiples, 40 KB, which saves a check all its doublings. It is safe for
-// concurrent use.
+// Prepared is a public key with a precomputed table of its multiples (40 KB), which avoids all
+// point doublings during verification. It is safe for concurrent use.
 type Prepared struct {
 	key       [ed25519.PublicKeySize]byte
-	multiples *curve.EdwardsBasepointTable // nil: the key is no point
+	multiples *curve.EdwardsBasepointTable // nil if the key is not a curve point
 }
 
-// Prepare takes as long as a few checks.
+// Prepare precomputes the table for a key. It takes as long as a few verifications.
 func Prepare(key [ed25519.PublicKeySize]byte) *Prepared {
 	p := &Prepared{key: key}
 	if point, err := curve.NewEdwardsPoint().SetCompressedY((*curve.CompressedEdwardsY)(&key)); err == nil {
@@ -24,8 +24,8 @@ func Prepare(key [ed25519.PublicKeySize]byte) *Prepared {
 	return p
 }
 
-// Verify answers as the function of that name does: [S]B - [k]A must encode to R (RFC 8032, section 5.1.7, without the
-// cofactor).
+// Verify returns the same result as the package-level [Verify]. A signature is valid if [S]B - [k]A
+// encodes to R (RFC 8032, section 5.1.7, without the cofactor).
 func (p *Prepared) Verify(text, signature []byte) bool {
 	if p.multiples == nil || len(signature) != ed25519.SignatureSize {
 		return false

@@ -1,8 +1,11 @@
-// Package signatures makes and verifies Ed25519 signatures as crypto/ed25519 does, in about half the time: two are checked for
-// every verified job, and the ledger checks one for every transaction.
+// Package signatures creates and verifies Ed25519 signatures with the same results as
+// crypto/ed25519, in about half the time. Speed matters because two signatures are verified for
+// every verified job, and the ledger verifies one for every transaction.
 //
-// Every process, and every audit, MUST come to the same answer, for keys and signatures made to cause a dispute too. So there is one
-// rule, the standard library's, and no batches: these answer otherwise for some of them.
+// All processes and audits MUST agree on whether a signature is valid, even for keys and signatures
+// that were crafted to make implementations disagree. The package therefore follows the standard
+// library's rules exactly. It does not use batch verification, which gives different results for
+// some of those inputs.
 package signatures
 
 import (
@@ -13,11 +16,12 @@ import (
 
 var stdlibRules = &fast.Options{Verify: fast.VerifyOptionsStdLib}
 
-// Verify reports whether the signature is the key's. A malformed key or signature is not.
+// Verify reports whether signature is a valid signature of text by key. It returns false for a
+// malformed key or signature.
 func Verify(key, text, signature []byte) bool {
 	return len(key) == ed25519.PublicKeySize && len(signature) == ed25519.SignatureSize &&
 		fast.VerifyWithOptions(key, text, signature, stdlibRules)
 }
 
-// Sign makes the signature that crypto/ed25519 makes.
+// Sign returns the same signature as crypto/ed25519.
 func Sign(key ed25519.PrivateKey, text []byte) []byte { return fast.Sign(fast.PrivateKey(key), text) }

@@ -14,10 +14,11 @@ import (
 	"github.com/oasisprotocol/curve25519-voi/curve/scalar"
 )
 
-// order is that of the group, little endian.
+// groupOrder is the order of the prime-order subgroup, little-endian.
 var groupOrder = unhex("edd3f55c1a631258d69cf7a2def9de1400000000000000000000000000000010")
 
-// small are all encodings of points of small order, those included that no encoder makes. Implementations differ over them.
+// smallOrderPoints holds all encodings of points of small order, including non-canonical ones.
+// Implementations disagree on them.
 var smallOrderPoints = [][]byte{
 	unhex("0100000000000000000000000000000000000000000000000000000000000000"),
 	unhex("0100000000000000000000000000000000000000000000000000000000000080"),
@@ -43,12 +44,13 @@ func unhex(s string) []byte {
 	return b
 }
 
-// same checks a signature by both, and returns what they say.
+// verifyAllWays checks that Verify and Prepared.Verify agree with the standard library, and returns
+// the result.
 func verifyAllWays(t *testing.T, key, text, signature []byte) bool {
 	t.Helper()
 	want := ed25519.Verify(key, text, signature)
 	if got := Verify(key, text, signature); got != want {
-		t.Errorf("key %x, text %x, signature %x: %v, and %v by the standard library", key, text, signature, got, want)
+		t.Errorf("key %x, text %x, signature %x: Verify = %v, but the standard library returns %v", key, text, signature, got, want)
 	}
 	if got := Prepare([32]byte(key)).Verify(text, signature); got != want {
 		t.Errorf("prepared key %x, text %x, signature %x: %v", key, text, signature, got)
@@ -71,7 +73,7 @@ func TestSmallOrdersAsInTheStandardLibrary(t *testing.T) {
 		}
 	}
 	if valid == 0 || valid == all {
-		t.Errorf("%d of %d are right: the test tests nothing", valid, all)
+		t.Errorf("%d of %d signatures are valid, want both valid and invalid ones", valid, all)
 	}
 }
 
@@ -85,10 +87,10 @@ func TestChangedSignaturesAsInTheStandardLibrary(t *testing.T) {
 		key := bytes.Clone(private.Public().(ed25519.PublicKey))
 		signature := ed25519.Sign(private, text)
 		if !bytes.Equal(Sign(private, text), signature) {
-			t.Fatal("the standard library signs otherwise")
+			t.Fatal("Sign differs from the standard library")
 		}
 		if !verifyAllWays(t, key, text, signature) {
-			t.Fatal("an honest signature is refused")
+			t.Fatal("a valid signature was refused")
 		}
 		target := [][]byte{key, text, signature}[i%3]
 		target[rng.IntN(len(target))] ^= 1 << rng.IntN(8)
@@ -97,16 +99,16 @@ func TestChangedSignaturesAsInTheStandardLibrary(t *testing.T) {
 	private := ed25519.NewKeyFromSeed(seed)
 	key, signature := private.Public().(ed25519.PublicKey), ed25519.Sign(private, text)
 	carry := 0
-	for i := range groupOrder { // the same number, plus the order
+	for i := range groupOrder { // Add the group order to S.
 		carry += int(signature[32+i]) + int(groupOrder[i])
 		signature[32+i], carry = byte(carry), carry>>8
 	}
 	if verifyAllWays(t, key, text, signature) {
-		t.Error("one text has two signatures of a key")
+		t.Error("a signature with a non-canonical S was accepted")
 	}
 	for _, bad := range [][2][]byte{{key[:31], signature}, {key, signature[:63]}, {nil, nil}} {
 		if Verify(bad[0], text, bad[1]) {
-			t.Error("something too short is right")
+			t.Error("a truncated key or signature was accepted")
 		}
 	}
 }
@@ -124,8 +126,8 @@ func FuzzVerify(f *testing.F) {
 	})
 }
 
-// TestMixedOrdersAsInTheStandardLibrary signs for keys with a part of small order. A rule with the cofactor takes all these
-// signatures, the standard library's only some.
+// TestMixedOrdersAsInTheStandardLibrary uses keys that have a component of small order. Cofactored
+// verification accepts all of these signatures, but the standard library accepts only some.
 func TestMixedOrdersAsInTheStandardLibrary(t *testing.T) {
 	valid, all := 0, 0
 	for _, encoded := range smallOrderPoints {
@@ -134,7 +136,7 @@ func TestMixedOrdersAsInTheStandardLibrary(t *testing.T) {
 			t.Fatal(err)
 		}
 		key := curve.NewCompressedEdwardsY().SetEdwardsPoint(point.Add(&point, curve.ED25519_BASEPOINT_POINT))[:]
-		for i := range byte(16) { // secret and nonce are 1
+		for i := range byte(16) { // The secret scalar and the nonce are both 1.
 			r, text, s := curve.ED25519_BASEPOINT_COMPRESSED[:], []byte{i}, make([]byte, 32)
 			sum := sha512.Sum512(slices.Concat(r, key, text))
 			k, err := scalar.NewFromBytesModOrderWide(sum[:])
@@ -147,7 +149,7 @@ func TestMixedOrdersAsInTheStandardLibrary(t *testing.T) {
 		}
 	}
 	if valid == 0 || valid == all {
-		t.Errorf("%d of %d are right: the test tests nothing", valid, all)
+		t.Errorf("%d of %d signatures are valid, want both valid and invalid ones", valid, all)
 	}
 }
 

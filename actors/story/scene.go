@@ -13,19 +13,20 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// maxSteps bounds the commands that one command may lead to: rooms that talk in circles fail their test.
+// maxSteps limits the number of commands that one command may cause, so that entities that send
+// commands in an endless loop fail their test.
 const maxSteps = 1000
 
-// Scene plays several entities together as the host would: it delivers what they tell each other and keeps their
-// deadlines. Everything else that they ask for is written into the transcript and kept in Effects. Every decision is
-// held to the laws of Decide.
+// A Scene runs several entities together, as the host would. It delivers the commands that they
+// send to each other and manages their timers. All other effects are written to the transcript and
+// collected in Effects. Every decision is checked for the invariants of [Decide].
 type Scene struct {
 	t     TB
 	kinds map[string]actors.Kind
 
-	AtUs       int64              // the time, starting at Start
-	Effects    []actors.Effect    // asked for so far, but for Tell, Arm and Disarm
-	streams    map[string]*stream // what is durable
+	AtUs       int64              // current time, initially Start
+	Effects    []actors.Effect    // all effects so far except Tell, Arm and Disarm
+	streams    map[string]*stream // the simulated log, which survives Crash
 	loaded     map[actors.Address]actors.Entity
 	timers     map[actors.Address]actors.Arm
 	queue      []actors.Tell
@@ -34,7 +35,7 @@ type Scene struct {
 
 type stream struct{ facts []events.Fact }
 
-// NewScene sets a scene for entities of these rooms.
+// NewScene returns a Scene for entities of the given types.
 func NewScene(t TB, kinds ...actors.Kind) *Scene {
 	s := &Scene{
 		t: t, AtUs: Start, kinds: make(map[string]actors.Kind), streams: make(map[string]*stream),
@@ -46,7 +47,8 @@ func NewScene(t TB, kinds ...actors.Kind) *Scene {
 	return s
 }
 
-// Do gives an entity a command and plays on until nobody has anything to tell. The answer is the first entity's.
+// Do sends a command to an entity, then delivers all resulting commands until none is left. It
+// returns the first entity's reply.
 func (s *Scene) Do(to actors.Address, cmd proto.Message) (reply any, err error) {
 	s.t.Helper()
 	reply, err = s.step(to, Command(s.AtUs, cmd))
@@ -54,7 +56,7 @@ func (s *Scene) Do(to actors.Address, cmd proto.Message) (reply any, err error) 
 	return reply, err
 }
 
-// Pass lets time go by and fires the deadlines that come due, earliest first.
+// Pass advances the time by us microseconds and fires the timers that become due, earliest first.
 func (s *Scene) Pass(us int64) {
 	s.t.Helper()
 	end := s.AtUs + us
@@ -72,28 +74,28 @@ func (s *Scene) Pass(us int64) {
 			s.logf("  refused: %v", err)
 		}
 	}
-	s.t.Fatalf("deadlines do not end:\n%s", s.Transcript())
+	s.t.Fatalf("timers keep firing without end:\n%s", s.Transcript())
 }
 
-// Crash loses everything but the log.
+// Crash discards the loaded entities and their timers, and keeps the log.
 func (s *Scene) Crash() {
 	s.loaded = make(map[actors.Address]actors.Entity)
 	s.timers = make(map[actors.Address]actors.Arm)
 }
 
-// Transcript is what has happened since it was last asked for.
+// Transcript returns the transcript of everything that happened since the previous call.
 func (s *Scene) Transcript() string {
 	text := s.transcript.String()
 	s.transcript.Reset()
 	return text
 }
 
-// State is an entity's state, replayed from its facts.
+// State returns an entity's state, replayed from its facts.
 func (s *Scene) State(of actors.Address) any {
 	return Replay(s.t, s.kind(of), of.ID, s.History(of)).State()
 }
 
-// History is an entity's facts.
+// History returns an entity's facts.
 func (s *Scene) History(of actors.Address) []events.Fact {
 	if p := s.streams[of.Stream()]; p != nil {
 		return p.facts
@@ -101,7 +103,8 @@ func (s *Scene) History(of actors.Address) []events.Fact {
 	return nil
 }
 
-// Deadline is an entity's deadline, in microseconds.
+// Deadline returns the time at which an entity's timer fires, in microseconds, and whether it has
+// one.
 func (s *Scene) Deadline(of actors.Address) (atUs int64, ok bool) {
 	arm, ok := s.timers[of]
 	return arm.AtUs, ok
@@ -111,7 +114,7 @@ func (s *Scene) deliverQueued() {
 	s.t.Helper()
 	for n := 0; len(s.queue) > 0; n++ {
 		if n == maxSteps {
-			s.t.Fatalf("entities talk in circles:\n%s", s.Transcript())
+			s.t.Fatalf("entities send commands in an endless loop:\n%s", s.Transcript())
 		}
 		tell := s.queue[0]
 		s.queue = s.queue[1:]
@@ -173,7 +176,8 @@ func (s *Scene) applyEffects(from actors.Address, effects []actors.Effect) {
 	}
 }
 
-// nextDeadline is the earliest one; among equals the order is that of the names, so that a scene plays always alike.
+// nextDeadline returns the earliest timer. Ties are broken by stream name, so that a scene is
+// deterministic.
 func (s *Scene) nextDeadline() (to actors.Address, arm actors.Arm, ok bool) {
 	var due []actors.Address
 	for a := range s.timers {
@@ -191,7 +195,7 @@ func (s *Scene) nextDeadline() (to actors.Address, arm actors.Arm, ok bool) {
 func (s *Scene) kind(of actors.Address) actors.Kind {
 	k := s.kinds[of.Room]
 	if k == nil {
-		s.t.Fatalf("the scene has no room %q", of.Room)
+		s.t.Fatalf("the scene has no entity type %q", of.Room)
 	}
 	return k
 }

@@ -16,7 +16,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// emptyIsNil compares an empty slice with none as equal: an encoded fact cannot tell them apart.
+// emptyIsNil treats empty and nil slices as equal, because an encoded fact does not distinguish
+// them.
 var emptyIsNil = cmp.FilterValues(func(x, y any) bool {
 	a, b := reflect.ValueOf(x), reflect.ValueOf(y)
 	return a.IsValid() && b.IsValid() && a.Type() == b.Type() && a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0
@@ -26,8 +27,8 @@ func protoValue(m proto.Message) protoreflect.Value {
 	return protoreflect.ValueOfMessage(m.ProtoReflect())
 }
 
-// Sketch is a message on one line, for transcripts: fields in the order of the schema, bytes as the first four in hex,
-// enums without their prefix.
+// Sketch formats a message on one line, for transcripts. Fields appear in schema order, byte
+// strings as their first four bytes in hexadecimal, and enum values without their prefix.
 func Sketch(m proto.Message) string {
 	var b strings.Builder
 	b.WriteString(string(m.ProtoReflect().Descriptor().Name()))
@@ -35,7 +36,7 @@ func Sketch(m proto.Message) string {
 	return b.String()
 }
 
-// SketchAll sketches facts, joined by semicolons.
+// SketchAll formats facts with [Sketch] and joins them with semicolons.
 func SketchAll(facts []events.Fact) string {
 	lines := make([]string, len(facts))
 	for i, f := range facts {
@@ -86,7 +87,7 @@ func sketchValue(b *strings.Builder, f protoreflect.FieldDescriptor, v protorefl
 	}
 }
 
-// asked is the message inside a command.
+// commandBody returns the message inside a command, or the command itself if it has none.
 func commandBody(c *eventv1.Command) proto.Message {
 	m := c.ProtoReflect()
 	f := m.WhichOneof(m.Descriptor().Oneofs().ByName("kind"))
@@ -103,7 +104,8 @@ func shortHex(p []byte) string {
 	return hex.EncodeToString(p)
 }
 
-// SketchEffect is an effect on one line, for transcripts. Zero fields and specs are left out.
+// SketchEffect formats an effect on one line, for transcripts. It omits zero fields, specs and
+// policies.
 func SketchEffect(e actors.Effect) string {
 	v := reflect.ValueOf(e)
 	var b strings.Builder

@@ -1,7 +1,9 @@
-// Package story tells the stories of rooms in tests: given facts, when a command, then facts, replies and effects.
+// Package story provides Given/When/Then tests for entity types: given some facts, when a command
+// arrives, then certain facts, replies and effects follow.
 //
-// Every step also holds the laws that all rooms share: Decide leaves its state as it was, facts survive encoding, and a
-// room that replays its facts stands where the live one stands. It is for tests alone; no product code imports it.
+// Every step also checks the invariants that all entity types share: Decide does not modify its
+// state, facts survive encoding, and replaying the facts yields the same state as the live entity
+// has. The package is only for tests, and no production code imports it.
 package story
 
 import (
@@ -17,16 +19,17 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Start is the time of a story's first command, in microseconds, unless At says otherwise.
+// Start is the time of a story's commands, in microseconds, unless [Story.At] sets another.
 const Start = int64(1_700_000_000_000_000)
 
-// TB is what is asked of a test: a testing.TB, or a *rapid.T.
+// TB is the subset of testing.TB that this package needs. A *rapid.T also implements it.
 type TB interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-// Story is one entity's life. Methods return the story, so that a test reads as a sentence.
+// A Story is a Given/When/Then test of one entity. Most methods return the Story, so that calls can
+// be chained.
 type Story struct {
 	t       testing.TB
 	kind    actors.Kind
@@ -35,14 +38,14 @@ type Story struct {
 	at      int64
 	history []events.Fact
 
-	unchecked bool // a command was given and its outcome not yet looked at
+	unchecked bool // whether the outcome of the last command is still unchecked
 	err       error
 	facts     []events.Fact
 	effects   []actors.Effect
 	reply     any
 }
 
-// Of begins the story of the room's entity with this id.
+// Of starts a Story for the entity with the given type and ID.
 func Of(t testing.TB, kind actors.Kind, id string) *Story {
 	t.Helper()
 	s := &Story{t: t, kind: kind, id: id, entity: kind.Open(id), at: Start}
@@ -50,7 +53,7 @@ func Of(t testing.TB, kind actors.Kind, id string) *Story {
 	return s
 }
 
-// Given lets facts have happened.
+// Given applies facts to the entity as its history.
 func (s *Story) Given(facts ...events.Fact) *Story {
 	s.t.Helper()
 	s.failIfRefused()
@@ -69,7 +72,8 @@ func (s *Story) At(us int64) *Story {
 	return s
 }
 
-// When gives the entity a command: an [eventv1.Command], or a command's message, which is wrapped with the story's time.
+// When sends the entity a command. The argument is either an [eventv1.Command] or the message of a
+// command, which is wrapped with the story's current time.
 func (s *Story) When(cmd proto.Message) *Story {
 	s.t.Helper()
 	s.failIfRefused()
@@ -87,7 +91,8 @@ func (s *Story) Then(want ...events.Fact) *Story {
 	return s
 }
 
-// ThenTypes expects facts of exactly these types, for stories in which the contents do not matter.
+// ThenTypes expects facts of exactly these types. It is for tests in which their content does not
+// matter.
 func (s *Story) ThenTypes(want ...string) *Story {
 	s.t.Helper()
 	s.requireAccepted()
@@ -99,7 +104,7 @@ func (s *Story) ThenTypes(want ...string) *Story {
 	return s
 }
 
-// Refuses expects a refusal that errors.Is the given one.
+// Refuses expects the command to fail with an error that matches want according to errors.Is.
 func (s *Story) Refuses(want error) *Story {
 	s.t.Helper()
 	s.unchecked = false
@@ -131,15 +136,16 @@ func (s *Story) Nothing() *Story {
 	return s.Then().Effects()
 }
 
-// Reloaded expects these effects from an entity that was just loaded with the story's facts.
+// Reloaded expects the entity to return these effects when it has just been loaded from the story's
+// facts.
 func (s *Story) Reloaded(want ...actors.Effect) *Story {
 	s.t.Helper()
 	s.failIfRefused()
-	s.requireEqual("effects of loading", want, s.entity.React(nil))
+	s.requireEqual("effects after loading", want, s.entity.React(nil))
 	return s
 }
 
-// IsDone expects the room's Done to answer so.
+// IsDone expects the entity's Done method to return want.
 func (s *Story) IsDone(want bool) *Story {
 	s.t.Helper()
 	if got := s.entity.Done(); got != want {
@@ -148,23 +154,23 @@ func (s *Story) IsDone(want bool) *Story {
 	return s
 }
 
-// State is the entity's state, for tests that assert what a reader would see.
+// State returns the entity's state.
 func (s *Story) State() any { return s.entity.State() }
 
-// Outcome returns what became of the last command, for tests that choose their next step by it.
+// Outcome returns the result of the last command, for tests whose next step depends on it.
 func (s *Story) Outcome() (actors.Decision, error) {
 	s.unchecked = false
 	return actors.Decision{Facts: s.facts, Effects: s.effects, Reply: s.reply}, s.err
 }
 
-// History is every fact so far.
+// History returns all facts so far.
 func (s *Story) History() []events.Fact { return s.history }
 
 func (s *Story) failIfRefused() {
 	s.t.Helper()
 	if s.unchecked && s.err != nil {
 		s.unchecked = false
-		s.t.Fatalf("refused: %v", s.err)
+		s.t.Fatalf("unexpected refusal: %v", s.err)
 	}
 }
 
@@ -181,9 +187,10 @@ func (s *Story) requireEqual(label string, want, got any) {
 	}
 }
 
-// Decide takes one decision of an entity and holds the laws of all rooms: the state is not changed by deciding, the
-// facts survive encoding, and the replayed entity equals the live one. It evolves the entity and returns the facts with
-// all effects: the decision's own, then those of React.
+// Decide runs one command on an entity and checks the invariants of all entity types: deciding does
+// not modify the state or the command, the facts survive encoding, and the replayed entity equals
+// the live one. It applies the facts to the entity. The returned decision contains all effects: its
+// own if it has no facts, and otherwise those of React.
 func Decide(
 	t TB, kind actors.Kind, id string, e actors.Entity, history []events.Fact, cmd *eventv1.Command,
 ) (actors.Decision, error) {
@@ -224,7 +231,7 @@ func Decide(
 	return d, nil
 }
 
-// Replay opens an entity and folds facts into it, each encoded and decoded first.
+// Replay opens an entity and applies the facts to it, encoding and decoding each one first.
 func Replay(t TB, kind actors.Kind, id string, history []events.Fact) actors.Entity {
 	t.Helper()
 	e := kind.Open(id)
@@ -236,7 +243,8 @@ func Replay(t TB, kind actors.Kind, id string, history []events.Fact) actors.Ent
 	return e
 }
 
-// Command wraps a command's message. A Command is passed through.
+// Command wraps the message of a command in an [eventv1.Command] with the given time. If msg
+// already is one, it is returned unchanged.
 func Command(atUs int64, msg proto.Message) *eventv1.Command {
 	if c, ok := msg.(*eventv1.Command); ok {
 		return c
@@ -249,7 +257,7 @@ func Command(atUs int64, msg proto.Message) *eventv1.Command {
 			return c
 		}
 	}
-	panic("no command is called " + string(msg.ProtoReflect().Descriptor().Name()))
+	panic("not the message of a command: " + string(msg.ProtoReflect().Descriptor().Name()))
 }
 
 func roundTrip(t TB, f events.Fact) events.Fact {

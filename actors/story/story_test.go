@@ -12,7 +12,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ledger is a small room: it counts what it is told.
+// ledger is the state of a minimal entity type, which records the node name of each command.
 type ledger struct{ Seen []string }
 
 func newEntityType() *actors.EntityType[*ledger] {
@@ -30,7 +30,8 @@ func newEntityType() *actors.EntityType[*ledger] {
 	}
 }
 
-// failing is a test that may fail without failing the one that watches it.
+// panickingTB is a story.TB that panics on failure, so that a test can observe the failure without
+// failing itself.
 type panickingTB struct{}
 
 type failure struct{ text string }
@@ -38,7 +39,7 @@ type failure struct{ text string }
 func (panickingTB) Helper()                           {}
 func (panickingTB) Fatalf(format string, args ...any) { panic(failure{fmt.Sprintf(format, args...)}) }
 
-// TestLawsHaveTeeth breaks each law of all rooms on purpose.
+// TestInvariantViolationsAreDetected violates each invariant on purpose and expects a failure.
 func TestInvariantViolationsAreDetected(t *testing.T) {
 	refusal := errors.New("no")
 	for _, c := range []struct {

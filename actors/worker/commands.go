@@ -15,7 +15,7 @@ func malformed(format string, args ...any) error {
 
 func checkTime(atUs int64) error {
 	if atUs < 0 || atUs > math.MaxInt64/2 {
-		return malformed("at_us %d", atUs)
+		return malformed("at_us %d is out of range", atUs)
 	}
 	return nil
 }
@@ -32,7 +32,7 @@ func (s *State) checkConnect(c *eventv1.ConnectWorker) error {
 	case len(c.Key) != ed25519.PublicKeySize:
 		return malformed("key: want %d bytes, got %d", ed25519.PublicKeySize, len(c.Key))
 	case !s.hasKey(c.Key):
-		return malformed("key: is another worker's")
+		return malformed("key: belongs to another worker")
 	case len(c.Owner) != 0 && len(c.Owner) != ed25519.PublicKeySize:
 		return malformed("owner: want %d bytes, got %d", ed25519.PublicKeySize, len(c.Owner))
 	case len(c.Session) != SessionSize:
@@ -47,11 +47,11 @@ func (s *State) checkConnect(c *eventv1.ConnectWorker) error {
 func checkChallenge(c *eventv1.RecordChallenge) error {
 	switch {
 	case c.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_UNSPECIFIED || eventv1.ChallengeKind_name[int32(c.Kind)] == "":
-		return malformed("kind %d", c.Kind)
+		return malformed("challenge kind %d is unknown", c.Kind)
 	case len(c.Nonce) == 0 || len(c.Nonce) > MaxNonce:
 		return malformed("nonce: want 1 to %d bytes, got %d", MaxNonce, len(c.Nonce))
 	case eventv1.RejectionReason_name[int32(c.Failure)] == "":
-		return malformed("failure %d", c.Failure)
+		return malformed("failure reason %d is unknown", c.Failure)
 	case c.ProofTtlS > MaxProofTTL:
 		return malformed("proof_ttl_s %d: want at most %d", c.ProofTtlS, MaxProofTTL)
 	}
@@ -59,7 +59,7 @@ func checkChallenge(c *eventv1.RecordChallenge) error {
 		return err
 	}
 	if c.Failure == eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED && (c.Work == 0 || c.ElapsedUs == 0) {
-		return malformed("work %d in %d us", c.Work, c.ElapsedUs)
+		return malformed("work %d in %d us: both must be positive for a passed challenge", c.Work, c.ElapsedUs)
 	}
 	return nil
 }

@@ -15,7 +15,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide answers a command under rules version 1.
+// Decide handles a command under rules version 1. The Why and Detail texts that it writes into
+// facts are compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if err := checkTime(cmd.AtUs); err != nil {
 		return actors.Decision{}, err
@@ -48,7 +49,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}
 }
 
-// connect records a session; one that is open is replaced, because the door has closed it.
+// connect records a new session. It replaces any open session, because the gateway has already
+// closed that one.
 func (s State) connect(c *eventv1.ConnectWorker, atUs int64) (actors.Decision, error) {
 	if err := s.checkConnect(c); err != nil {
 		return actors.Decision{}, err
@@ -68,7 +70,7 @@ func (s State) connect(c *eventv1.ConnectWorker, atUs int64) (actors.Decision, e
 	return d, nil
 }
 
-// disconnect ends the session that is open; the end of an older one is old news.
+// disconnect ends the current session. It ignores a command for an earlier session.
 func (s State) disconnect(c *eventv1.DisconnectWorker) (actors.Decision, error) {
 	if err := checkText("why", c.Why, MaxReason); err != nil {
 		return actors.Decision{}, err
@@ -89,7 +91,8 @@ func (s State) reportProfile(c *eventv1.ReportProfile) (actors.Decision, error) 
 	return decideFact(&eventv1.ProfileReported{Profile: c.Profile}), nil
 }
 
-// challenge adds to the standing proof, or begins one: all that is proven in a series expires together.
+// recordChallenge records the outcome of a benchmark challenge. A passed challenge extends the
+// current proof or starts a new one. All measurements in a proof expire together.
 func (s State) recordChallenge(c *eventv1.RecordChallenge, atUs int64) (actors.Decision, error) {
 	if err := checkChallenge(c); err != nil {
 		return actors.Decision{}, err
@@ -97,7 +100,7 @@ func (s State) recordChallenge(c *eventv1.RecordChallenge, atUs int64) (actors.D
 	if s.Profile == nil {
 		return actors.Decision{}, ErrNoProfile
 	}
-	if bytes.Equal(c.Nonce, s.Nonce) { // a repeat: nonces are used once
+	if bytes.Equal(c.Nonce, s.Nonce) { // This is a duplicate, because nonces are used only once.
 		return actors.Decision{}, nil
 	}
 	if c.Failure != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
@@ -108,8 +111,9 @@ func (s State) recordChallenge(c *eventv1.RecordChallenge, atUs int64) (actors.D
 	}), nil
 }
 
-// prove is the proof with the challenge in it. Of several challenges of a kind the best counts: noise only ever makes a
-// machine slower.
+// updatedProof returns the worker's proof with a passed challenge added. For CPU speed and memory
+// the best measurement counts, because noise can only make a machine look slower. For the GPU the
+// latest one counts.
 func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Proven {
 	p := &eventv1.Proven{}
 	if s.Proven != nil && atUs < s.Proven.ExpiresUs {
@@ -126,10 +130,10 @@ func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Pr
 		p.MemoryBytes = max(p.MemoryBytes, min(c.Work, s.Profile.MaxAllocationBytes))
 		return p
 	case eventv1.ChallengeKind_CHALLENGE_KIND_GPU:
-		p.GpuMops = max(c.Work/c.ElapsedUs, 1) // the slowest card is one, too
+		p.GpuMops = max(c.Work/c.ElapsedUs, 1) // At least 1, because 0 would mean that there is no GPU.
 		return p
 	}
-	p.Mflops = max(p.Mflops, min(c.Work/c.ElapsedUs, s.Profile.Mflops)) // FLOP per microsecond are milli-GFLOPS
+	p.Mflops = max(p.Mflops, min(c.Work/c.ElapsedUs, s.Profile.Mflops)) // FLOP per microsecond equal MFLOPS.
 	p.FuelPerMs = max(p.FuelPerMs, perMs(c.Fuel, c.ElapsedUs))
 	return p
 }
@@ -155,7 +159,7 @@ func (s State) admit(c *eventv1.AdmitWorker, atUs int64) (actors.Decision, error
 	chunk := admission.ChunkBytes(sure, c.Policy)
 	d := actors.Decision{Reply: AdmitReply{Tier: uint32(tier), Proven: sure, ChunkBytes: chunk}}
 	if s.Tier == uint32(tier) && s.ChunkBytes == chunk && proto.Equal(s.Sure, sure) {
-		return d, nil // admitted already: a reconnect writes nothing
+		return d, nil // The worker is already admitted, so a reconnect writes nothing.
 	}
 	if s.Tier != 0 && s.Tier != uint32(tier) {
 		d.Facts = append(d.Facts, &eventv1.TierChanged{From: s.Tier, To: uint32(tier), Why: "tested again"})
@@ -164,7 +168,8 @@ func (s State) admit(c *eventv1.AdmitWorker, atUs int64) (actors.Decision, error
 	return d, nil
 }
 
-// reason is the failed challenge where that is why the proof is missing.
+// rejectionCause returns the failed challenge as the rejection if err reports a missing proof.
+// Otherwise it returns err.
 func (s *State) rejectionCause(err error) error {
 	var r *admission.Rejection
 	if s.Failure == nil || !errors.As(err, &r) || r.Reason != eventv1.RejectionReason_REJECTION_REASON_NO_PROOF {
@@ -173,7 +178,7 @@ func (s *State) rejectionCause(err error) error {
 	return &admission.Rejection{Reason: s.Failure.Reason, Detail: s.Failure.Detail}
 }
 
-// refuse records why the worker is not admitted, once for the same reason.
+// reject records why the worker is not admitted, unless the same rejection is already recorded.
 func (s State) reject(err error) (actors.Decision, error) {
 	var r *admission.Rejection
 	if !errors.As(err, &r) {
@@ -187,7 +192,8 @@ func (s State) reject(err error) (actors.Decision, error) {
 	return d, nil
 }
 
-// work adds to the record, and voids the proof of a worker that has become far slower than it.
+// recordWork adds to the worker's record. It invalidates the proof if the worker has become much
+// slower than the proof states.
 func (s State) recordWork(c *eventv1.RecordWork) (actors.Decision, error) {
 	if proto.Size(c.Delta) == 0 && c.FastestFuelPerMs == 0 {
 		return actors.Decision{}, nil

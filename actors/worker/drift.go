@@ -5,27 +5,30 @@ import (
 	"math/bits"
 )
 
-// Speed is a sliding window over the fuel rates of completed work, one figure (the fastest) a batch, in fuel per
-// millisecond.
+// Speed is a sliding window of the speeds of completed work, in fuel per millisecond. It holds one
+// sample per batch of results, the fastest.
 type Speed struct {
-	Rates [driftWindow]uint64 // a ring
-	Next  uint32              // index in Rates of the next figure
-	Count uint32              // figures in it
+	Rates [driftWindow]uint64 // ring buffer
+	Next  uint32              // index in Rates of the next sample
+	Count uint32              // number of samples in Rates
 }
 
 const driftWindow = 32
 
-// driftRules void a proof when the fastest of the last n figures is slower than the proven rate by theta, in halves.
-// They were found by simulation: claims a hundred times too high are caught after one figure, twice too high after 32,
-// and an honest worker with light noise is not demoted in a thousand.
+// driftRules define when a proof is invalidated: when the fastest of the last n samples, multiplied
+// by Allowance, is slower than the proven speed by a factor of more than halfThetas/2. The values
+// were found by simulation. A speed that is overstated a hundredfold is detected after one sample,
+// and one overstated twofold after 32. An honest worker with light noise is not demoted in a
+// thousand samples.
 var driftRules = [...]struct {
 	n          uint32
 	halfThetas uint64
 }{{1, 48}, {2, 24}, {4, 12}, {8, 6}, {16, 4}, {32, 3}}
 
-// Allowance is how many times slower than the challenge honest work may look: the rules were made for rates of one
-// module, but workers run all sorts, and the time counts from the acknowledgement, so tasks that wait their turn in the
-// worker look slow.
+// Allowance is the factor by which honest work may appear slower than the benchmark. It is
+// unrelated to the budget in package allowance. The drift rules were calibrated for a single
+// module, but workers run many different ones. Run time also counts from the acknowledgement, so
+// tasks that are queued in the worker appear slow.
 const Allowance = 8
 
 func (w Speed) add(rate uint64) Speed {
@@ -35,12 +38,13 @@ func (w Speed) add(rate uint64) Speed {
 	return w
 }
 
-// last is the figure i places back; 0 is the latest.
+// last returns the sample i positions before the latest one, which is last(0).
 func (w *Speed) last(i uint32) uint64 {
 	return w.Rates[(w.Next+2*driftWindow-1-i)%driftWindow]
 }
 
-// drift says in words why the window contradicts the proven rate, or is empty.
+// driftReason describes how the samples contradict the proven speed, or returns "" if they do not.
+// The text is recorded in a fact and must not change.
 func (w *Speed) driftReason(proven uint64) string {
 	var fastest uint64
 	i := uint32(0)
@@ -51,7 +55,7 @@ func (w *Speed) driftReason(proven uint64) string {
 		for ; i < rule.n; i++ {
 			fastest = max(fastest, w.last(i))
 		}
-		// fastest x allowance x theta < proven
+		// Test whether fastest * Allowance * theta < proven.
 		hi, lo := bits.Mul64(fastest, Allowance*rule.halfThetas)
 		if hi == 0 && lo/2 < proven {
 			return fmt.Sprintf("the fastest of the last %d ran at %d fuel/ms, %d are proven", rule.n, fastest, proven)

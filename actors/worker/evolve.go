@@ -11,7 +11,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Evolve folds a fact into the state. It refuses facts of other rooms.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.WorkerRegistered:
@@ -25,13 +25,15 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.ChallengePassed:
 		s.Proven, s.Nonce, s.Failure, s.Rejected = f.Proven, f.Nonce, nil, nil
 	case *eventv1.ChallengeFailed:
-		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU { // says nothing of the rest
+		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU { // A GPU failure does not affect the rest of the proof.
 			s.Nonce, s.Proven = f.Nonce, withoutGPU(s.Proven)
 			break
 		}
 		s.Nonce, s.Failure, s.Rejected = f.Nonce, f, nil
 		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE && f.Reason == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
-			s.Proven = nil // a wrong answer taints the others; memory is proven up to the first size that fails
+			// A wrong compute answer invalidates the whole proof. In contrast, memory remains
+			// proven up to the first size that fails.
+			s.Proven = nil
 		}
 	case *eventv1.WorkerAdmitted:
 		s.Tier, s.Sure, s.ChunkBytes, s.Rejected, s.Speed = f.Tier, f.Proven, f.ChunkBytes, nil, Speed{}
@@ -59,7 +61,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// withoutCard is a proof without what it says of a graphics card.
+// withoutGPU returns the proof without its GPU measurement.
 func withoutGPU(p *eventv1.Proven) *eventv1.Proven {
 	if p.GetGpuMops() == 0 {
 		return p

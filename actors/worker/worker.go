@@ -1,9 +1,11 @@
-// Package worker decides the life of a worker: who it is, what it claims, what it has proven, whether it is admitted,
-// and what became of its results.
+// Package worker implements the state machine of a worker. It records the worker's identity, its
+// claimed hardware profile, its benchmark results (its proof), whether it is admitted, and the
+// outcomes of its results.
 //
-// It promises that a tier is only ever given for a proof that stands, and that work which comes back far slower than
-// the proof says voids it. It never punishes: slowness costs the tier until the worker is tested again, a ban is an
-// operator's act, and money is the ledger's. Results are counted in batches, so the record lags behind the verdicts.
+// A worker gets a tier only with a valid proof, and the proof is invalidated if work comes back
+// much slower than it states. The package imposes no penalties. A slow worker only loses its tier
+// until it is benchmarked again, bans are issued by operators, and money is handled by the ledger.
+// Results are counted in batches, so the record lags behind the verdicts.
 package worker
 
 import (
@@ -16,15 +18,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals.
+// These errors are the refusals of the worker entity.
 var (
-	ErrInvalid       = errors.New("command to a worker is malformed")
+	ErrInvalid       = errors.New("malformed worker command")
 	ErrNotRegistered = errors.New("worker is not registered")
 	ErrBanned        = errors.New("worker is banned")
 	ErrNoProfile     = errors.New("worker has not reported a profile")
 )
 
-// Lengths in bytes.
+// These are the lengths and length limits of command fields, in bytes.
 const (
 	SessionSize = 16
 	MaxGroup    = 128
@@ -33,32 +35,34 @@ const (
 	MaxNonce    = 64
 )
 
-// DefaultProofTTL is how long a proof stands when the challenge does not say, in seconds; MaxProofTTL is the most.
+// DefaultProofTTL is the lifetime of a proof, in seconds, if the challenge does not specify one.
+// MaxProofTTL is the upper limit.
 const (
 	DefaultProofTTL = 24 * 3600
 	MaxProofTTL     = 90 * 24 * 3600
 )
 
-// State is a worker as its facts tell it. Messages and slices in it belong to the log: they are read, never written.
+// State is the state of a worker, derived from its facts. Its messages and slices are shared with
+// the log and must not be modified.
 type State struct {
-	ID    string // hex of the key
-	Key   []byte // ed25519 public key; nil: not registered
-	Owner []byte // nil: none
+	ID    string // the key in hexadecimal
+	Key   []byte // ed25519 public key; nil if not registered
+	Owner []byte // the owner's public key; nil if there is none
 
-	// The last session.
+	// These fields describe the latest session.
 	Connected bool
 	Session   []byte
 	Group     string // identity group
 	Node      string
 
-	Profile    *eventv1.Profile // the claim
-	Proven     *eventv1.Proven  // the proof that stands or stood; nil: none since it was voided
-	Nonce      []byte           // of the last challenge
+	Profile    *eventv1.Profile // the hardware that the worker claims
+	Proven     *eventv1.Proven  // the latest proof, possibly expired; nil if there is none or it was invalidated
+	Nonce      []byte           // nonce of the last challenge
 	Failure    *eventv1.ChallengeFailed
-	Tier       uint32 // 0: not admitted
+	Tier       uint32 // 0 if not admitted
 	Sure       *eventv1.Proven
 	ChunkBytes uint64
-	Rejected   *eventv1.AdmissionRejected // the standing refusal
+	Rejected   *eventv1.AdmissionRejected // the current rejection, if any
 
 	Drained bool
 	Banned  bool
@@ -67,15 +71,16 @@ type State struct {
 	Speed  Speed
 }
 
-// Record is what became of the worker's results; sums stop at the largest number.
+// Record counts the outcomes of a worker's results. The counters saturate instead of overflowing.
 type Record struct {
 	Agreed, Contradicted, Rejected, TimedOut, Dropped, Failed uint64
-	Fuel                                                      uint64 // agreed work
+	Fuel                                                      uint64 // fuel used by agreed results
 	RingersPassed, RingersFailed                              uint64
 	ChecksPassed                                              uint64 // agreed results that the referee confirmed
 }
 
-// ConnectReply answers ConnectWorker: what need not be asked again.
+// ConnectReply is the reply to ConnectWorker. It contains the recorded data that the gateway need
+// not request or measure again.
 type ConnectReply struct {
 	Tier       uint32
 	Profile    *eventv1.Profile
@@ -84,15 +89,15 @@ type ConnectReply struct {
 	Drained    bool
 }
 
-// AdmitReply answers AdmitWorker, and ReportProfile when the claim is absurd.
+// AdmitReply is the reply to AdmitWorker, and to a ReportProfile with an implausible profile.
 type AdmitReply struct {
-	Tier       uint32               // 0: rejected
-	Proven     *eventv1.Proven      // what may be relied on: capped by the claim, memory as far as it is believed
+	Tier       uint32               // 0 if rejected
+	Proven     *eventv1.Proven      // the capabilities that can be relied on; see admission.Sure
 	ChunkBytes uint64               // largest input to offer
-	Rejection  *admission.Rejection // nil: admitted
+	Rejection  *admission.Rejection // nil if admitted
 }
 
-// Room is the room of workers.
+// EntityType defines the worker entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.WorkerType,
 	Zero:     func(id string) State { return State{ID: id} },
@@ -102,10 +107,11 @@ var EntityType = actors.EntityType[State]{
 	Done:     Done,
 }
 
-// Done reports whether the worker is away.
+// Done reports whether the worker is disconnected.
 func Done(s State) bool { return !s.Connected }
 
-// React says what follows from facts: nothing. Doors watch the facts of the workers that they hold.
+// React returns no effects. Instead, gateways observe the facts of the workers that are connected
+// to them.
 func React(State, []events.Fact) []actors.Effect { return nil }
 
 // Registered reports whether the worker ever connected.
@@ -116,5 +122,5 @@ func (s *State) ProofValid(atUs int64) bool {
 	return s.Proven.GetMflops() > 0 && s.Proven.GetMemoryBytes() > 0 && atUs < s.Proven.ExpiresUs
 }
 
-// owns reports whether the stream is named after the key.
+// hasKey reports whether key is the one from which the worker's ID is derived.
 func (s *State) hasKey(key []byte) bool { return hex.EncodeToString(key) == s.ID }

@@ -48,7 +48,8 @@ func claim() *eventv1.Profile {
 	return &eventv1.Profile{Mflops: 500_000, MaxAllocationBytes: 512 * mib, Arch: "amd64"}
 }
 
-// passed is a compute challenge of 5 GFLOPS (5,000 FLOP/us) at 1,000,000 fuel/ms.
+// computeChallenge returns a passed compute challenge of 5 GFLOPS (5,000 FLOP/us) at 1,000,000
+// fuel/ms.
 func computeChallenge(nonce byte) *eventv1.RecordChallenge {
 	return &eventv1.RecordChallenge{
 		Kind: compute, Nonce: []byte{nonce}, Work: 500_000_000, Fuel: 100_000_000, ElapsedUs: 100_000, ProofTtlS: 3600,
@@ -59,7 +60,7 @@ func memoryChallenge(nonce byte, bytes uint64) *eventv1.RecordChallenge {
 	return &eventv1.RecordChallenge{Kind: memory, Nonce: []byte{nonce}, Work: bytes, ElapsedUs: 400_000, ProofTtlS: 3600}
 }
 
-// proven is the story of a worker that has passed everything.
+// proven returns the story of a worker that has passed its compute and memory challenges.
 func proven(t *testing.T) *story.Story {
 	s := story.Of(t, &worker.EntityType, id)
 	s.When(connect(session)).When(&eventv1.ReportProfile{Profile: claim()})
@@ -95,7 +96,8 @@ func TestReconnectOfAnAdmittedWorkerCostsOneFact(t *testing.T) {
 	})
 }
 
-// TestCardIsProvenApart: a graphics card adds to the proof, and one that fails takes away itself alone.
+// TestGPUIsProvenIndependently checks that a GPU challenge adds to the proof, and that a failed one
+// removes only the GPU from it.
 func TestGPUIsProvenIndependently(t *testing.T) {
 	const gpu = eventv1.ChallengeKind_CHALLENGE_KIND_GPU
 	withGPU := claim()
@@ -111,7 +113,7 @@ func TestGPUIsProvenIndependently(t *testing.T) {
 	bare.GpuMops = 0
 	s.When(&eventv1.AdmitWorker{Policy: policy}).Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: bare, ChunkBytes: 8 * mib})
 	if p := s.State().(worker.State); p.Proven.Mflops != 5_000 || p.Failure != nil {
-		t.Errorf("a wrong card is held against the worker: %v, %v", p.Proven, p.Failure)
+		t.Errorf("a failed GPU challenge affected the rest of the proof: %v, %v", p.Proven, p.Failure)
 	}
 }
 
@@ -123,7 +125,7 @@ func TestSessions(t *testing.T) {
 	)
 	s.When(connect(session)).Nothing()
 	s.When(connect(later)).ThenTypes("WorkerConnected")
-	s.When(&eventv1.DisconnectWorker{Session: session}).Nothing() // of the session that was replaced
+	s.When(&eventv1.DisconnectWorker{Session: session}).Nothing() // This session was replaced.
 	s.When(&eventv1.DisconnectWorker{Session: later}).ThenTypes("WorkerDisconnected")
 	s.When(&eventv1.DisconnectWorker{Session: later}).Nothing()
 	owned := connect(session)
@@ -143,17 +145,17 @@ func TestMalformedCommandsAreRefused(t *testing.T) {
 	forever := computeChallenge(9)
 	forever.ProofTtlS = math.MaxUint64
 	for name, cmd := range map[string]proto.Message{
-		"another worker's key":   stranger,
-		"long group":             long,
-		"group that is not text": binary,
-		"short session":          connect([]byte{1}),
-		"no elapsed time":        instant,
-		"endless proof":          forever,
-		"unknown challenge":      &eventv1.RecordChallenge{Kind: 9, Nonce: []byte{1}},
-		"no nonce":               &eventv1.RecordChallenge{Kind: compute, Work: 1, ElapsedUs: 1},
-		"no policy":              &eventv1.AdmitWorker{},
-		"long reason":            &eventv1.BanWorker{Reason: strings.Repeat("r", worker.MaxReason+1)},
-		"time before 1970":       &eventv1.Command{AtUs: -1, Kind: &eventv1.Command_BanWorker{BanWorker: &eventv1.BanWorker{}}},
+		"another worker's key": stranger,
+		"long group":           long,
+		"node not UTF-8":       binary,
+		"short session":        connect([]byte{1}),
+		"no elapsed time":      instant,
+		"proof TTL too long":   forever,
+		"unknown challenge":    &eventv1.RecordChallenge{Kind: 9, Nonce: []byte{1}},
+		"no nonce":             &eventv1.RecordChallenge{Kind: compute, Work: 1, ElapsedUs: 1},
+		"no policy":            &eventv1.AdmitWorker{},
+		"long reason":          &eventv1.BanWorker{Reason: strings.Repeat("r", worker.MaxReason+1)},
+		"time before 1970":     &eventv1.Command{AtUs: -1, Kind: &eventv1.Command_BanWorker{BanWorker: &eventv1.BanWorker{}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			proven(t).When(cmd).Refuses(worker.ErrInvalid)
@@ -178,12 +180,12 @@ func TestProofIsTheBestOfItsSeriesAndNeverAboveTheClaim(t *testing.T) {
 	check(1_250, 0, hour)
 	s.At(5).When(quick)
 	check(500_000, 0, hour)
-	s.When(quick).Nothing() // a repeat
+	s.When(quick).Nothing() // a duplicate
 	s.When(memoryChallenge(4, 1<<40))
 	check(500_000, 512*mib, hour)
 	s.At(hour - 1).When(slow)
 	check(500_000, 512*mib, hour)
-	s.At(hour).When(computeChallenge(5)) // the series has expired
+	s.At(hour).When(computeChallenge(5)) // The previous proof has expired.
 	check(5_000, 0, 2*hour)
 }
 
@@ -195,7 +197,7 @@ func TestWrongAnswerVoidsTheProof(t *testing.T) {
 	s.When(&eventv1.AdmitWorker{Policy: policy}).Then(&eventv1.AdmissionRejected{
 		Reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, Detail: "wrong digest",
 	})
-	s.When(&eventv1.AdmitWorker{Policy: policy}).Nothing() // the same answer again
+	s.When(&eventv1.AdmitWorker{Policy: policy}).Nothing() // The rejection is already recorded.
 }
 
 func TestMemoryIsProvenUpToTheFirstSizeThatFails(t *testing.T) {
@@ -254,12 +256,13 @@ func TestBetterProofRaisesTheTier(t *testing.T) {
 	}
 }
 
-// TestDrift: a worker whose work comes back at a given part of the proven rate is demoted after so many batches.
+// TestDrift checks after how many batches a worker is demoted if its work is slower than its proof
+// by a given factor.
 func TestDrift(t *testing.T) {
 	const rate = 1_000_000
 	for _, c := range []struct {
-		slower  uint64 // times
-		batches int    // until demoted; 0: never within 100
+		slower  uint64 // factor
+		batches int    // batches until demotion; 0 if not within 100
 	}{
 		{1, 0}, {11, 0}, {13, 32}, {17, 16}, {25, 8}, {49, 4}, {97, 2}, {193, 1}, {1000, 1},
 	} {
@@ -302,7 +305,7 @@ func TestEmptyWorkReportWritesNothing(t *testing.T) {
 	}
 }
 
-// TestAnyLife holds the laws of a worker's life over random commands.
+// TestRandomCommandsKeepInvariants checks a worker's invariants under random commands.
 func TestRandomCommandsKeepInvariants(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		at, e, history := story.Start, worker.EntityType.Open(id), []events.Fact(nil)
@@ -320,7 +323,7 @@ func TestRandomCommandsKeepInvariants(t *testing.T) {
 func checkInvariants(t *rapid.T, before, after worker.State, cmd *eventv1.Command, d actors.Decision, err error) {
 	if err != nil && !errors.Is(err, worker.ErrInvalid) && !errors.Is(err, worker.ErrBanned) &&
 		!errors.Is(err, worker.ErrNotRegistered) && !errors.Is(err, worker.ErrNoProfile) {
-		t.Fatalf("refusal without a type: %v", err)
+		t.Fatalf("refusal wraps none of the package's errors: %v", err)
 	}
 	if after.Banned && after.Tier > 0 {
 		t.Fatal("banned with a tier")
@@ -336,7 +339,7 @@ func checkInvariants(t *rapid.T, before, after worker.State, cmd *eventv1.Comman
 			t.Fatal("admitted without a valid proof")
 		}
 	}
-	// Asked the same again at the same time, nothing more is written.
+	// Repeating the command at the same time must write nothing.
 	if cmd.GetRecordWork() != nil {
 		return
 	}

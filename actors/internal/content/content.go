@@ -1,4 +1,5 @@
-// Package content records who uploaded a piece of content. There is one entity per SHA-256, and one fact per owner.
+// Package content records the owners that have uploaded a piece of content. There is one entity per
+// SHA-256, and one fact per owner.
 package content
 
 import (
@@ -11,13 +12,13 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// ErrNoOwner refuses a claim that names no owner.
-var ErrNoOwner = errors.New("a claim of content needs an owner")
+// ErrNoOwner is returned for a claim without an owner.
+var ErrNoOwner = errors.New("content claim has no owner")
 
-// State is the owners of the content, in the order of their claims.
+// State lists the owners of the content, in the order of their claims.
 type State struct{ Owners []string }
 
-// Room is the entity type. Its commands have no reply.
+// EntityType defines the content entity. Its commands have no reply.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.ContentType,
 	Zero:     func(string) State { return State{} },

@@ -10,18 +10,18 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The refusals of IdentifyDeployment.
+// These errors are the refusals of IdentifyDeployment.
 var (
-	ErrInvalid    = errors.New("a deployment identity has 16 bytes")
+	ErrInvalid    = errors.New("a deployment identity must have 16 bytes")
 	ErrIdentified = errors.New("the log already has a deployment identity")
 )
 
 const idBytes = 16
 
-// State says whether the log has an identity.
+// State records whether the log has an identity.
 type State struct{ Identified bool }
 
-// Room is the entity type of the deployment.
+// EntityType defines the deployment entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.DeploymentType,
 	Zero:     func(string) State { return State{} },
@@ -43,7 +43,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	return actors.Decision{Facts: []events.Fact{&eventv1.DeploymentIdentified{Id: c.Id}}}, nil
 }
 
-// Evolve folds a fact into the state. It refuses the facts of other entity types.
+// Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
 	if _, ok := fact.(*eventv1.DeploymentIdentified); !ok {
 		return s, fmt.Errorf("deployment: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))
