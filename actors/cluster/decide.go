@@ -157,14 +157,14 @@ func (s State) watchAsNonMember(v view) events.Fact {
 	if before, ok := s.ByNode(v.me.Node); ok { // This is an earlier run or another process with the same name.
 		return s.probe(before, v, 0)
 	}
-	hears := len(s.reachableNodes(v))
+	reachable := len(s.reachableNodes(v))
 	switch {
-	case len(s.Members) == 0 || hears == len(s.Members) && v.outside >= v.wait:
+	case len(s.Members) == 0 || reachable == len(s.Members) && v.outside >= v.wait:
 		if v.join == nil || len(s.Members) >= MaxMembers {
 			return nil
 		}
 		return v.join
-	case hears > 0 || v.outside < Silence:
+	case reachable > 0 || v.outside < Silence:
 		return nil
 	}
 	// The process reaches no member. If the oldest member is alive, it will detect failures of the

@@ -44,7 +44,7 @@ func TestDecide(t *testing.T) {
 	doubt := &eventv1.MemberDoubted{Who: b, By: a}
 	members := joined("a", "b", "c")
 	for _, x := range []struct {
-		what  string
+		name  string
 		given []events.Fact
 		me    *eventv1.MemberId
 		sense func(w *eventv1.WatchMembers, b *eventv1.SensedMember)
@@ -78,7 +78,7 @@ func TestDecide(t *testing.T) {
 			Who: b, By: id("b", 9), Hears: []string{"a", "c"}, Works: true,
 		}},
 	} {
-		t.Run(x.what, func(t *testing.T) {
+		t.Run(x.name, func(t *testing.T) {
 			w := healthyWatch(x.me)
 			if x.sense != nil {
 				for _, m := range w.Members {

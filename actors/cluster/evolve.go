@@ -39,9 +39,9 @@ func Evolve(s State, fact events.Fact) (State, error) {
 
 // setReachable stores a member's reachability report. It modifies s.Members in place, so the caller
 // must own that slice.
-func (s State) setReachable(by Run, hears []string, works bool) {
+func (s State) setReachable(by Run, reachable []string, works bool) {
 	if i := s.index(by); i >= 0 {
-		s.Members[i].Hears, s.Members[i].Works = hears, works
+		s.Members[i].Hears, s.Members[i].Works = reachable, works
 	}
 }
 

@@ -154,17 +154,17 @@ func (l *sharedLog) check(r record) {
 	w := l.w
 	switch r.kind {
 	case member:
-		who, _ := subjectAndWriter(r.fact)
+		subject, _ := subjectAndWriter(r.fact)
 		w.Facts[events.TypeOf(r.fact)]++
 		w.trace("%s: %v", events.TypeOf(r.fact), r.fact)
 		switch r.fact.(type) {
 		case *eventv1.MemberLost:
-			if w.healthy(who) {
+			if w.healthy(subject) {
 				w.Needless++
-				w.trace("healthy member declared lost: %v", who)
+				w.trace("healthy member declared lost: %v", subject)
 			}
 		case *eventv1.MemberJoined:
-			if p := w.byNode(who.Node); w.onJoin != nil && p != nil {
+			if p := w.byNode(subject.Node); w.onJoin != nil && p != nil {
 				w.onJoin(p)
 			}
 		}

@@ -216,10 +216,10 @@ func (p *process) hasWorkers() bool {
 // reports whether the log is reachable.
 func (p *process) beat() {
 	w := p.w
-	var hears []string
+	var reachable []string
 	for _, q := range w.procs {
 		if w.now-p.peer(q.node).beat < cluster.Silence {
-			hears = append(hears, q.node)
+			reachable = append(reachable, q.node)
 		}
 	}
 	var logUnavailable time.Duration
@@ -232,7 +232,7 @@ func (p *process) beat() {
 			w.send(p, q, func() {
 				from := q.peer(p.node)
 				from.beat, from.broken, from.away, from.works = w.now, false, logUnavailable, works
-				if slices.Contains(hears, q.node) {
+				if slices.Contains(reachable, q.node) {
 					from.both = w.now
 				}
 			})
@@ -315,15 +315,15 @@ func evolve(s cluster.State, f events.Fact) cluster.State {
 // applyMemberFact applies a membership fact to the process's state.
 func (p *process) applyMemberFact(f events.Fact) {
 	now := p.w.now
-	who, by := subjectAndWriter(f)
+	subject, by := subjectAndWriter(f)
 	was := p.state.Has(p.id)
 	p.state = evolve(p.state, f)
 	p.facts++
-	p.peer(who.Node).sinceFact = now
+	p.peer(subject.Node).sinceFact = now
 	switch f.(type) {
 	case *eventv1.MemberJoined:
-		p.peer(who.Node).joined = now
-		if who == p.id {
+		p.peer(subject.Node).joined = now
+		if subject == p.id {
 			p.joined, p.yielded = now, false
 		}
 	case *eventv1.MemberDoubted, *eventv1.MemberConfirmed:

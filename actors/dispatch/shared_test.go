@@ -97,7 +97,7 @@ func TestTimeoutIncludesDownloadOfUncachedData(t *testing.T) {
 	m.Ready(only)
 	run := 0
 	for _, c := range []struct {
-		what     string
+		name     string
 		before   func()
 		returned bool
 		fetches  bool
@@ -113,7 +113,7 @@ func TestTimeoutIncludesDownloadOfUncachedData(t *testing.T) {
 		m.Seek(seekWithSharedData(fmt.Sprint("j", run)))
 		placed := m.Match(0, 0, 9)
 		if len(placed) != 1 || (placed[0].Dispatch.ExecutionTimeoutMs >= 100_000) != c.fetches {
-			t.Errorf("%s: %s for %d ms", c.what, formatPlacements(placed), placed[0].Dispatch.ExecutionTimeoutMs)
+			t.Errorf("%s: %s for %d ms", c.name, formatPlacements(placed), placed[0].Dispatch.ExecutionTimeoutMs)
 		}
 		finish(m, c.returned, placed...)
 	}
