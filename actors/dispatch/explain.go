@@ -213,5 +213,5 @@ func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool)
 
 // shortKey abbreviates a worker's key to its first four bytes.
 func shortKey(key string) string {
-	return fmt.Sprintf("%x..", key[:min(len(key), 4)])
+	return phrase.ShortHex([]byte(key), 4) + ".."
 }

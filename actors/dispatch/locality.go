@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"slices"
 
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -27,7 +29,12 @@ func datasetOf(shared []*eventv1.BlobRef) (name dataset, size uint64) {
 // a worker that returned one must have had the data. Workers are never asked, and a worker that
 // only pretended to have the data gets a shorter timeout for its next task.
 type dataCache struct {
-	young, old map[string][]cachedDataset // by worker key
+	workers *simplelru.LRU[string, []cachedDataset] // by worker key; only add changes the eviction order
+}
+
+func newDataCache() dataCache {
+	workers, _ := simplelru.NewLRU[string, []cachedDataset](maxCachedWorkers, nil) // fails only for a size below 1
+	return dataCache{workers}
 }
 
 // A cachedDataset is a dataset that a worker has used.
@@ -38,7 +45,7 @@ type cachedDataset struct {
 }
 
 const (
-	maxCachedWorkers     = 32 << 10 // workers tracked; the least recently updated is evicted
+	maxCachedWorkers     = 64 << 10 // workers tracked; the least recently updated is evicted
 	maxDatasetsPerWorker = 8        // most recent datasets tracked for each worker
 	// maxBytesPerWorker limits the total size of the datasets tracked for a worker, because its
 	// cache holds other content too. The most recent dataset is tracked even if it is larger.
@@ -47,10 +54,8 @@ const (
 
 // datasetsOf returns the datasets of a worker, most recent last.
 func (s *dataCache) datasetsOf(worker string) []cachedDataset {
-	if list, ok := s.young[worker]; ok {
-		return list
-	}
-	return s.old[worker]
+	list, _ := s.workers.Peek(worker)
+	return list
 }
 
 // has reports whether a worker has used the dataset, and whether the dataset is fresh, which means
@@ -67,10 +72,10 @@ func (s *dataCache) has(worker string, data dataset) (has, fresh bool) {
 
 // add records that a worker has used the dataset.
 func (s *dataCache) add(worker string, data dataset, size uint64) {
-	if _, fresh := s.has(worker, data); fresh && s.young[worker] != nil {
+	before, _ := s.workers.Get(worker)
+	if n := len(before); n > 0 && before[n-1].data == data && before[n-1].confirmed {
 		return
 	}
-	before := s.datasetsOf(worker)
 	list, left := []cachedDataset{{data, size, true}}, maxBytesPerWorker-min(size, maxBytesPerWorker)
 	for _, x := range slices.Backward(before) {
 		if x.data == data {
@@ -83,17 +88,15 @@ func (s *dataCache) add(worker string, data dataset, size uint64) {
 		list = append(list, x)
 	}
 	slices.Reverse(list)
-	if s.young == nil || len(s.young) >= maxCachedWorkers {
-		s.old, s.young = s.young, make(map[string][]cachedDataset)
-	}
-	s.young[worker] = list
+	s.workers.Add(worker, list)
 }
 
 // invalidate records that a worker may have lost its cached data, because it disconnected or lost a
 // slot.
 func (s *dataCache) invalidate(worker string) {
-	for i := range s.datasetsOf(worker) {
-		s.datasetsOf(worker)[i].confirmed = false
+	list := s.datasetsOf(worker)
+	for i := range list {
+		list[i].confirmed = false
 	}
 }
 

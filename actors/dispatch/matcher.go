@@ -106,12 +106,13 @@ type counts struct {
 // New returns an empty matcher.
 func New(cfg Config) *Matcher {
 	return &Matcher{
-		cfg:     cfg.resolved(),
-		jobs:    make(map[string]*job),
-		workers: make(map[string]*worker),
-		pools:   make(map[capacity]*pool),
-		queues:  make(map[requirement]*queue),
-		terms:   make(map[termsKey]*terms),
+		cfg:       cfg.resolved(),
+		jobs:      make(map[string]*job),
+		workers:   make(map[string]*worker),
+		pools:     make(map[capacity]*pool),
+		queues:    make(map[requirement]*queue),
+		terms:     make(map[termsKey]*terms),
+		dataCache: newDataCache(),
 	}
 }
 

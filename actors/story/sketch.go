@@ -1,7 +1,6 @@
 package story
 
 import (
-	"encoding/hex"
 	"fmt"
 	"reflect"
 	"strings"
@@ -77,7 +76,7 @@ func sketchValue(b *strings.Builder, f protoreflect.FieldDescriptor, v protorefl
 		sketchFields(b, v.Message(), "")
 		b.WriteByte('}')
 	case protoreflect.BytesKind:
-		b.WriteString(shortHex(v.Bytes()))
+		b.WriteString(phrase.ShortHex(v.Bytes(), 4))
 	case protoreflect.StringKind:
 		fmt.Fprintf(b, "%q", v.String())
 	case protoreflect.EnumKind:
@@ -95,13 +94,6 @@ func commandBody(c *eventv1.Command) proto.Message {
 		return c
 	}
 	return m.Get(f).Message().Interface()
-}
-
-func shortHex(p []byte) string {
-	if len(p) > 4 {
-		p = p[:4]
-	}
-	return hex.EncodeToString(p)
 }
 
 // SketchEffect formats an effect on one line, for transcripts. It omits zero fields, specs and
@@ -136,7 +128,7 @@ func sketchGo(b *strings.Builder, v reflect.Value) {
 	}
 	switch x := v.Interface().(type) {
 	case []byte:
-		b.WriteString(shortHex(x))
+		b.WriteString(phrase.ShortHex(x, 4))
 	case actors.Address:
 		b.WriteString(x.Stream())
 	case string:
