@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -41,6 +42,7 @@ func decideBurst(draws *rand.Rand, b *Book, jobs int, lies bool) (accepted int) 
 // TestBudgetHoldsForBurstOfVerdicts checks that the bound holds for wrong results that arrive
 // together, and that a burst of honest results causes no extra checks.
 func TestBudgetHoldsForBurstOfVerdicts(t *testing.T) {
+	soaktest.SkipShort(t)
 	const jobs, rounds = 2000, 200
 	draws := rand.New(rand.NewPCG(1, 2))
 	full := func(of Name) Accounts { return Promise(of.MaxWrong, &eventv1.AllowancePolicy{Span: 10_000}, 1, 1) }

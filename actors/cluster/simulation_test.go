@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var (
@@ -22,10 +24,20 @@ func defaultConfig(seed uint64, conditions bool) config {
 // TestScenarios runs each fault scenario with both kinds of log. No job may be lost, end twice or
 // have two live tokens, and afterwards every shard must belong to the member that Place chooses.
 func TestScenarios(t *testing.T) {
-	for _, st := range scenarios {
+	for n, st := range scenarios {
 		t.Run(st.name, func(t *testing.T) {
+			if st.name != "kill" {
+				soaktest.SkipShort(t)
+			}
+			t.Parallel()
+			// Outside soak runs, scenarios alternate between the two kinds of log. Both kinds run if a
+			// flag asks for more seeds or for a trace.
+			logKinds := []bool{true, false}
+			if !soaktest.Enabled() && *seeds == 1 && !*trace {
+				logKinds = logKinds[n%2:][:1]
+			}
 			for i := range uint64(*seeds) {
-				for _, conditions := range []bool{true, false} {
+				for _, conditions := range logKinds {
 					cfg := defaultConfig(*first+i, conditions)
 					if *trace {
 						cfg.Trace = func(line string) { t.Log(line) }
@@ -42,6 +54,8 @@ func TestScenarios(t *testing.T) {
 // If a link flaps for an hour, membership changes must become rare, because one side stays out for
 // longer each time.
 func TestFlappingLinkBacksOff(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	cfg := defaultConfig(1, true)
 	cfg.JobsEvery = 0
 	w := newWorld(cfg)

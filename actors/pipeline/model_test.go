@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -191,8 +192,9 @@ func (g *simulation) step() {
 // while reports are reordered and lost in crashes. Every stage must end with the outputs of the
 // jobs that claim its chunks, and no job may remain open after the pipeline has ended.
 func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
+	soaktest.SkipShort(t)
 	filled := 0
-	rapid.Check(t, func(rt *rapid.T) {
+	property := func(rt *rapid.T) {
 		p := spec(rapid.Uint32Range(1, 4).Draw(rt, "chunks"))
 		for range rapid.IntRange(1, 2).Draw(rt, "stages") {
 			s := stage(each)
@@ -209,7 +211,11 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 		}
 		g.finish()
 		filled += g.checkOutcome()
-	})
+	}
+	// A small batch of cases may fill no hole by chance, so further batches are run until one does.
+	for i := 0; i < 4 && filled == 0; i++ {
+		rapid.Check(t, property)
+	}
 	if filled == 0 {
 		t.Error("no requeued or edited job filled a hole, so the simulation did not cover that case")
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/oasisprotocol/curve25519-voi/curve"
 	"github.com/oasisprotocol/curve25519-voi/curve/scalar"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // groupOrder is the order of the prime-order subgroup, little-endian.
@@ -62,7 +64,7 @@ func TestSmallOrdersAsInTheStandardLibrary(t *testing.T) {
 	valid, all := 0, 0
 	for _, key := range smallOrderPoints {
 		for _, r := range smallOrderPoints {
-			for text := range uint32(8) {
+			for text := range soaktest.Size[uint32](1, 8, 8) {
 				for _, s := range [][]byte{make([]byte, 32), groupOrder} {
 					all++
 					if verifyAllWays(t, key, binary.BigEndian.AppendUint32(nil, text), slices.Concat(r, s)) {

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -259,6 +260,7 @@ func TestBetterProofRaisesTheTier(t *testing.T) {
 // TestDrift checks after how many batches a worker is demoted if its work is slower than its proof
 // by a given factor.
 func TestDrift(t *testing.T) {
+	soaktest.SkipShort(t)
 	const rate = 1_000_000
 	for _, c := range []struct {
 		slower  uint64 // factor

@@ -1,0 +1,14 @@
+package worker_test
+
+import (
+	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
+)
+
+// TestMain runs fewer cases of each property test outside soak runs, because each case replays a worker's
+// history after every command.
+func TestMain(m *testing.M) {
+	soaktest.SetRapidChecks(25, 100, 100)
+	m.Run()
+}
