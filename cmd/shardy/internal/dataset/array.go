@@ -35,100 +35,100 @@ func ArrayHeader(dims []int, samples int) []byte {
 }
 
 var (
-	arrayType    = regexp.MustCompile(`'descr': *'([<>|=]?)([a-zA-Z])(\d+)'`)
-	arrayColumns = regexp.MustCompile(`'fortran_order': *True`)
-	arrayShape   = regexp.MustCompile(`'shape': *\(([\d, ]*)\)`)
+	arrayType         = regexp.MustCompile(`'descr': *'([<>|=]?)([a-zA-Z])(\d+)'`)
+	arrayFortranOrder = regexp.MustCompile(`'fortran_order': *True`)
+	arrayShape        = regexp.MustCompile(`'shape': *\(([\d, ]*)\)`)
 )
 
 // array is a file of NumPy's format.
 type array struct {
-	name    string
-	from    io.ReaderAt
-	at      int64 // of the first number
-	dims    []int
-	count   int // numbers
-	width   int // bytes of one
-	read    func([]byte) float32
-	columns []float32 // all numbers, if the file has them column by column: a row's lie all over it
+	name       string
+	src        io.ReaderAt
+	dataOffset int64 // of the first number
+	dims       []int
+	count      int // numbers
+	width      int // bytes of one
+	decode     func([]byte) float32
+	buffered   []float32 // all numbers, if the file has them column by column: a row's lie all over it
 }
 
-func openArray(name string, from io.ReaderAt, size int64) (*array, error) {
-	refuse := func(format string, args ...any) (*array, error) {
+func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
+	invalid := func(format string, args ...any) (*array, error) {
 		return nil, inputErrorf("%s: %s", name, fmt.Sprintf(format, args...))
 	}
 	start := make([]byte, min(size, 12))
-	if _, err := from.ReadAt(start, 0); err != nil {
+	if _, err := src.ReadAt(start, 0); err != nil {
 		return nil, err
 	}
 	if len(start) < 12 || !bytes.HasPrefix(start, []byte(arrayMagic)) {
-		return refuse("this is no NumPy array")
+		return invalid("this is no NumPy array")
 	}
 	length, at := int64(binary.LittleEndian.Uint16(start[8:])), int64(10)
 	if start[6] > 1 {
 		length, at = int64(binary.LittleEndian.Uint32(start[8:])), 12
 	}
 	if length > size-at {
-		return refuse("the array is cut short")
+		return invalid("the array is cut short")
 	}
 	if length > 1<<16 {
-		return refuse("its elements are no plain numbers")
+		return invalid("its elements are no plain numbers")
 	}
 	head := make([]byte, length)
-	if _, err := from.ReadAt(head, at); err != nil {
+	if _, err := src.ReadAt(head, at); err != nil {
 		return nil, err
 	}
 	kind, shape := arrayType.FindStringSubmatch(string(head)), arrayShape.FindStringSubmatch(string(head))
 	if kind == nil || shape == nil {
-		return refuse("its elements are no plain numbers: %.100s", head)
+		return invalid("its elements are no plain numbers: %.100s", head)
 	}
-	a := &array{name: name, from: from, at: at + length, count: 1}
+	a := &array{name: name, src: src, dataOffset: at + length, count: 1}
 	for d := range strings.FieldsFuncSeq(shape[1], func(r rune) bool { return r == ',' || r == ' ' }) {
 		n, err := strconv.Atoi(d)
-		if err != nil || n > 0 && a.count > maxArray/n {
-			return refuse("an array of %s is too large", shape[1])
+		if err != nil || n > 0 && a.count > maxArrayElements/n {
+			return invalid("an array of %s is too large", shape[1])
 		}
 		a.dims, a.count = append(a.dims, n), a.count*n
 	}
-	if a.read, a.width = numberReader(kind[2], kind[3], kind[1] == ">"); a.read == nil {
-		return refuse("numbers of type %s%s are not supported: save them as float32", kind[2], kind[3])
+	if a.decode, a.width = elementDecoder(kind[2], kind[3], kind[1] == ">"); a.decode == nil {
+		return invalid("numbers of type %s%s are not supported: save them as float32", kind[2], kind[3])
 	}
-	if size-a.at != int64(a.count)*int64(a.width) {
-		return refuse("an array of %s has not %d bytes: the file is cut short", FormatDims(a.dims), size-a.at)
+	if size-a.dataOffset != int64(a.count)*int64(a.width) {
+		return invalid("an array of %s has not %d bytes: the file is cut short", FormatDims(a.dims), size-a.dataOffset)
 	}
-	if arrayColumns.Match(head) && len(a.dims) > 1 {
+	if arrayFortranOrder.Match(head) && len(a.dims) > 1 {
 		if a.count > maxBufferedBytes/4 {
-			return refuse("an array of this size must be saved row by row: numpy.ascontiguousarray")
+			return invalid("an array of this size must be saved row by row: numpy.ascontiguousarray")
 		}
-		numbers, err := a.numbers(0, a.count)
+		numbers, err := a.readElements(0, a.count)
 		if err != nil {
 			return nil, err
 		}
-		a.columns = byRows(a.dims, numbers)
+		a.buffered = toRowMajor(a.dims, numbers)
 	}
 	return a, nil
 }
 
 // maxArray bounds the numbers of an array, so that their bytes can be counted.
-const maxArray = 1 << 50
+const maxArrayElements = 1 << 50
 
 // numbers reads some of them.
-func (a *array) numbers(first, count int) ([]float32, error) {
-	if a.columns != nil {
-		return a.columns[first : first+count], nil
+func (a *array) readElements(first, count int) ([]float32, error) {
+	if a.buffered != nil {
+		return a.buffered[first : first+count], nil
 	}
 	data := make([]byte, count*a.width)
-	if _, err := a.from.ReadAt(data, a.at+int64(first)*int64(a.width)); err != nil {
+	if _, err := a.src.ReadAt(data, a.dataOffset+int64(first)*int64(a.width)); err != nil {
 		return nil, fmt.Errorf("%s became shorter while it was read: %w", a.name, err)
 	}
 	out := make([]float32, count)
 	for i := range out {
-		out[i] = a.read(data[i*a.width:])
+		out[i] = a.decode(data[i*a.width:])
 	}
 	return out, nil
 }
 
 // numberReader knows NumPy's types of numbers.
-func numberReader(kind, width string, big bool) (read func([]byte) float32, bytes int) {
+func elementDecoder(kind, width string, big bool) (read func([]byte) float32, bytes int) {
 	var order binary.ByteOrder = binary.LittleEndian
 	if big {
 		order = binary.BigEndian
@@ -159,7 +159,7 @@ func numberReader(kind, width string, big bool) (read func([]byte) float32, byte
 }
 
 // byRows puts an array that was saved column by column into the order of its rows.
-func byRows(dims []int, from []float32) []float32 {
+func toRowMajor(dims []int, from []float32) []float32 {
 	to := make([]float32, len(from))
 	index := make([]int, len(dims))
 	for i := range to {
@@ -179,9 +179,9 @@ func byRows(dims []int, from []float32) []float32 {
 	return to
 }
 
-func readArray(ports []plan.Port, in *kept) (*Samples, error) {
+func readArray(ports []plan.Port, in *inputFile) (*Samples, error) {
 	if len(ports) > 1 {
-		return nil, inputErrorf("the network has %d inputs, %s: save them together with numpy.savez", len(ports), portsText(ports))
+		return nil, inputErrorf("the network has %d inputs, %s: save them together with numpy.savez", len(ports), formatPorts(ports))
 	}
 	a, err := openArray(in.name, in, in.size)
 	if err != nil {
@@ -194,7 +194,7 @@ func readArray(ports []plan.Port, in *kept) (*Samples, error) {
 func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
 	s := &Samples{Count: -1}
 	for i, p := range ports {
-		n, err := samplesIn(p, arrays[i].dims)
+		n, err := countSamples(p, arrays[i].dims)
 		if err != nil {
 			return nil, err
 		}
@@ -208,7 +208,7 @@ func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
 	s.Read = func(at, count int) (all []byte, err error) {
 		parts := make([][]float32, len(ports))
 		for j, p := range ports {
-			if parts[j], err = arrays[j].numbers(at*p.Count(), count*p.Count()); err != nil {
+			if parts[j], err = arrays[j].readElements(at*p.Count(), count*p.Count()); err != nil {
 				return nil, err
 			}
 		}
@@ -225,7 +225,7 @@ func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
 }
 
 // readArchive reads what numpy.savez writes: an array for each input, by its name. Packed ones are unpacked into temporary files.
-func readArchive(ports []plan.Port, in *kept) (*Samples, error) {
+func readArchive(ports []plan.Port, in *inputFile) (*Samples, error) {
 	z, err := zip.NewReader(in, in.size)
 	if err != nil {
 		return nil, inputErrorf("%s: %w", in.name, err)
@@ -235,12 +235,12 @@ func readArchive(ports []plan.Port, in *kept) (*Samples, error) {
 	for _, p := range ports {
 		at := slices.IndexFunc(z.File, func(f *zip.File) bool { return f.Name == p.Name+".npy" || len(ports) == 1 && len(z.File) == 1 })
 		if at < 0 {
-			return nil, inputErrorf("%s has no array %q: the network wants %s", in.name, p.Name, portsText(ports))
+			return nil, inputErrorf("%s has no array %q: the network wants %s", in.name, p.Name, formatPorts(ports))
 		}
 		f := z.File[at]
 		used[f] = true
 		name := in.name + ": " + f.Name
-		from, size, err := in.member(f)
+		from, size, err := in.openZipEntry(f)
 		if err != nil {
 			return nil, inputErrorf("%s: %w", name, err)
 		}
@@ -260,25 +260,25 @@ func readArchive(ports []plan.Port, in *kept) (*Samples, error) {
 }
 
 // member makes a part of an archive one that can be read anywhere.
-func (k *kept) member(f *zip.File) (io.ReaderAt, int64, error) {
+func (in *inputFile) openZipEntry(f *zip.File) (io.ReaderAt, int64, error) {
 	if f.Method == zip.Store {
 		at, err := f.DataOffset()
-		return io.NewSectionReader(k, at, int64(f.CompressedSize64)), int64(f.CompressedSize64), err
+		return io.NewSectionReader(in, at, int64(f.CompressedSize64)), int64(f.CompressedSize64), err
 	}
 	r, err := f.Open()
 	if err != nil {
 		return nil, 0, err
 	}
 	defer r.Close()
-	part, err := keep(f.Name, r)
+	part, err := spoolToTempFile(f.Name, r)
 	if err != nil {
 		return nil, 0, err
 	}
-	before := k.end
-	k.end = func() error {
+	previous := in.cleanup
+	in.cleanup = func() error {
 		err := part.close()
-		if before != nil {
-			err = errors.Join(err, before())
+		if previous != nil {
+			err = errors.Join(err, previous())
 		}
 		return err
 	}

@@ -28,12 +28,12 @@ type ImageOptions struct {
 const maxPixels = 200_000_000
 
 // otherPictures are formats that people have and that are not read, by how a file begins.
-var otherPictures = []struct{ at, name string }{
+var unsupportedFormats = []struct{ at, name string }{
 	{"GIF8", "GIF"}, {"BM", "BMP"}, {"II*\x00", "TIFF"}, {"MM\x00*", "TIFF"}, {"RIFF", "WebP"}, {"%PDF", "PDF"}, {"<svg", "SVG"},
 }
 
 // pictureKind names the format of a picture; empty: it is none.
-func pictureKind(data []byte) string {
+func imageFormat(data []byte) string {
 	switch {
 	case bytes.HasPrefix(data, []byte("\x89PNG")):
 		return "PNG"
@@ -42,7 +42,7 @@ func pictureKind(data []byte) string {
 	case len(data) > 12 && string(data[4:8]) == "ftyp":
 		return "HEIC or AVIF"
 	}
-	for _, o := range otherPictures {
+	for _, o := range unsupportedFormats {
 		if bytes.HasPrefix(data, []byte(o.at)) {
 			return o.name
 		}
@@ -52,18 +52,18 @@ func pictureKind(data []byte) string {
 
 // target is what the network wants of a picture.
 type ImageTarget struct {
-	port                  plan.Port
-	colors, height, width int
-	last                  bool // the colours are the last axis
-	fit                   string
-	low, size             float32 // numbers for dark, and from there to bright
-	mean, deviation       []float32
-	order                 []int // which colour comes first
+	port                    plan.Port
+	channels, height, width int
+	channelsLast            bool // the colours are the last axis
+	fit                     string
+	low, span               float32 // numbers for dark, and from there to bright
+	mean, deviation         []float32
+	channelOrder            []int // which colour comes first
 }
 
 func (r *Reader) newImageTarget() (*ImageTarget, error) {
 	if len(r.Inputs) != 1 {
-		return nil, inputErrorf("the network has %d inputs, %s: pictures fit networks with one", len(r.Inputs), portsText(r.Inputs))
+		return nil, inputErrorf("the network has %d inputs, %s: pictures fit networks with one", len(r.Inputs), formatPorts(r.Inputs))
 	}
 	t := &ImageTarget{port: r.Inputs[0]}
 	dims := t.port.Dims
@@ -73,18 +73,18 @@ func (r *Reader) newImageTarget() (*ImageTarget, error) {
 	ok := func(colors int) bool { return colors == 1 || colors == 3 }
 	switch {
 	case len(dims) == 3 && ok(dims[0]):
-		t.colors, t.height, t.width = dims[0], dims[1], dims[2]
+		t.channels, t.height, t.width = dims[0], dims[1], dims[2]
 	case len(dims) == 3 && ok(dims[2]):
-		t.height, t.width, t.colors, t.last = dims[0], dims[1], dims[2], true
+		t.height, t.width, t.channels, t.channelsLast = dims[0], dims[1], dims[2], true
 	default:
 		return nil, inputErrorf("input %s takes %s, which is no picture: give it a NumPy array or a table", t.port.Name, FormatDims(t.port.Dims))
 	}
-	return t, t.scale(r.Metadata, &r.Images)
+	return t, t.configure(r.Metadata, &r.Images)
 }
 
 // scale decides which numbers pixels become.
-func (t *ImageTarget) scale(metadata map[string]string, f *ImageOptions) error {
-	about := func(key string) string { // keys and values may be written in any case
+func (t *ImageTarget) configure(metadata map[string]string, f *ImageOptions) error {
+	lookup := func(key string) string { // keys and values may be written in any case
 		for k, v := range metadata {
 			if strings.EqualFold(k, key) {
 				return strings.ToLower(v)
@@ -95,7 +95,7 @@ func (t *ImageTarget) scale(metadata map[string]string, f *ImageOptions) error {
 	pixels, colors := f.Pixels, strings.ToLower(f.Colors)
 	if pixels == "" {
 		known := map[string]string{"normalized_0_1": "0..1", "normalized_1_1": "-1..1", "nominalrange_0_255": "0..255"}
-		switch pixels = known[about("Image.NominalPixelRange")]; {
+		switch pixels = known[lookup("Image.NominalPixelRange")]; {
 		case pixels == "" && t.port.Type.Whole():
 			pixels = "0..255"
 		case pixels == "" && f.Mean != nil:
@@ -104,7 +104,7 @@ func (t *ImageTarget) scale(metadata map[string]string, f *ImageOptions) error {
 			return inputErrorf("the file does not say which numbers the network wants for dark to bright: --pixels 0..1, -1..1, 0..255 or imagenet (networks of torchvision)")
 		}
 	}
-	if colors == "" && strings.HasPrefix(about("Image.BitmapPixelFormat"), "bgr") {
+	if colors == "" && strings.HasPrefix(lookup("Image.BitmapPixelFormat"), "bgr") {
 		colors = "bgr"
 	}
 	if colors != "" && colors != "rgb" && colors != "bgr" {
@@ -113,16 +113,16 @@ func (t *ImageTarget) scale(metadata map[string]string, f *ImageOptions) error {
 	if !slices.Contains([]string{"crop", "stretch", "pad"}, f.Fit) {
 		return inputErrorf("--fit %s: want crop, stretch or pad", f.Fit)
 	}
-	t.low, t.size = 0, 1
-	t.mean, t.deviation = slices.Repeat([]float32{0}, t.colors), slices.Repeat([]float32{1}, t.colors)
+	t.low, t.span = 0, 1
+	t.mean, t.deviation = slices.Repeat([]float32{0}, t.channels), slices.Repeat([]float32{1}, t.channels)
 	switch pixels {
 	case "0..1":
 	case "-1..1":
-		t.low, t.size = -1, 2
+		t.low, t.span = -1, 2
 	case "0..255":
-		t.size = 255
+		t.span = 255
 	case "imagenet": // what the pictures of that collection have, and all networks of torchvision want
-		if f.Mean != nil || f.Deviation != nil || t.colors != 3 {
+		if f.Mean != nil || f.Deviation != nil || t.channels != 3 {
 			return inputErrorf("--pixels imagenet: it has its own --mean and --std, for three colours")
 		}
 		t.mean, t.deviation = []float32{0.485, 0.456, 0.406}, []float32{0.229, 0.224, 0.225}
@@ -137,32 +137,32 @@ func (t *ImageTarget) scale(metadata map[string]string, f *ImageOptions) error {
 		switch len(o.from) {
 		case 0:
 		case 1:
-			copy(o.to, slices.Repeat(o.from, t.colors))
-		case t.colors:
+			copy(o.to, slices.Repeat(o.from, t.channels))
+		case t.channels:
 			copy(o.to, o.from)
 		default:
-			return inputErrorf("--%s has %d numbers, the network takes %d colours", o.flag, len(o.from), t.colors)
+			return inputErrorf("--%s has %d numbers, the network takes %d colours", o.flag, len(o.from), t.channels)
 		}
 	}
 	if slices.Contains(t.deviation, 0) {
 		return inputErrorf("--std: it cannot be 0")
 	}
 	order := []int{0, 1, 2}
-	if colors == "bgr" && t.colors == 3 {
+	if colors == "bgr" && t.channels == 3 {
 		order = []int{2, 1, 0}
 	}
-	t.order, t.fit = order[:t.colors], f.Fit
+	t.channelOrder, t.fit = order[:t.channels], f.Fit
 	return nil
 }
 
 // pixels says it to the plan: (low + pixel size / 255 - mean) / deviation, for each colour.
 func (t *ImageTarget) Pixels() *plan.Pixels {
 	p := &plan.Pixels{Axis: len(t.port.Dims) - 3}
-	if t.last {
+	if t.channelsLast {
 		p.Axis = len(t.port.Dims) - 1
 	}
-	for c := range t.colors {
-		p.By = append(p.By, t.size/255/t.deviation[c])
+	for c := range t.channels {
+		p.By = append(p.By, t.span/255/t.deviation[c])
 		p.Shift = append(p.Shift, (t.low-t.mean[c])/t.deviation[c])
 	}
 	return p
@@ -181,10 +181,10 @@ func (r *Reader) ReadImages(files, names []string) (*Samples, error) {
 	}
 	return &Samples{Count: len(files), names: names, Images: t, Read: func(at, count int) (all []byte, err error) {
 		for i := at; i < at+count && err == nil; i++ {
-			var picture image.Image
-			var turned int
-			if picture, turned, err = OpenImage(files[i], names[i]); err == nil {
-				all = append(all, t.read(picture, turned)...)
+			var img image.Image
+			var orient int
+			if img, orient, err = OpenImage(files[i], names[i]); err == nil {
+				all = append(all, t.encode(img, orient)...)
 			}
 		}
 		return all, err
@@ -203,45 +203,45 @@ func CheckImage(file, name string) (size image.Point, err error) {
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return size, err
 	}
-	switch kind := pictureKind(head[:n]); kind {
+	switch kind := imageFormat(head[:n]); kind {
 	case "":
 		return size, inputErrorf("%s is no picture: want PNG or JPEG", name)
 	case "PNG", "JPEG":
 	default:
 		return size, inputErrorf("%s is %s: save it as PNG or JPEG", name, kind)
 	}
-	about, _, err := image.DecodeConfig(io.MultiReader(bytes.NewReader(head[:n]), f))
+	config, _, err := image.DecodeConfig(io.MultiReader(bytes.NewReader(head[:n]), f))
 	if err != nil {
 		return size, inputErrorf("%s is damaged: %w", name, err)
 	}
-	if about.Width < 1 || about.Height < 1 || about.Width > maxPixels/about.Height {
-		return size, inputErrorf("%s has %d x %d pixels, at most %d million are read", name, about.Width, about.Height, maxPixels/1_000_000)
+	if config.Width < 1 || config.Height < 1 || config.Width > maxPixels/config.Height {
+		return size, inputErrorf("%s has %d x %d pixels, at most %d million are read", name, config.Width, config.Height, maxPixels/1_000_000)
 	}
-	if orientation(head[:n]) >= 5 {
-		return image.Pt(about.Height, about.Width), nil
+	if exifOrientation(head[:n]) >= 5 {
+		return image.Pt(config.Height, config.Width), nil
 	}
-	return image.Pt(about.Width, about.Height), nil
+	return image.Pt(config.Width, config.Height), nil
 }
 
 // openPicture reads a picture, and how the camera was held.
-func OpenImage(file, name string) (picture image.Image, turned int, err error) {
+func OpenImage(file, name string) (img image.Image, orient int, err error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return nil, 0, err
 	}
-	if picture, _, err = image.Decode(bytes.NewReader(data)); err != nil {
+	if img, _, err = image.Decode(bytes.NewReader(data)); err != nil {
 		return nil, 0, inputErrorf("%s is damaged: %w", name, err)
 	}
-	return picture, orientation(data), nil
+	return img, exifOrientation(data), nil
 }
 
 // read brings a picture to the size that is wanted, and its colours into their order.
-func (t *ImageTarget) read(picture image.Image, turned int) []byte {
+func (t *ImageTarget) encode(img image.Image, orient int) []byte {
 	width, height := t.width, t.height
-	if turned >= 5 { // it lies on its side
+	if orient >= 5 { // it lies on its side
 		width, height = height, width
 	}
-	from, to := picture.Bounds(), image.Rect(0, 0, width, height)
+	from, to := img.Bounds(), image.Rect(0, 0, width, height)
 	switch w, h := from.Dx(), from.Dy(); t.fit {
 	case "crop": // the middle
 		cut := image.Pt(min(w, max(h*width/height, 1)), min(h, max(w*height/width, 1)))
@@ -252,21 +252,21 @@ func (t *ImageTarget) read(picture image.Image, turned int) []byte {
 		to.Min = image.Pt((width-size.X)/2, (height-size.Y)/2)
 		to.Max = to.Min.Add(size)
 	}
-	small := image.NewRGBA(image.Rect(0, 0, width, height))
-	draw.Draw(small, small.Bounds(), image.NewUniform(color.Black), image.Point{}, draw.Src)
-	draw.BiLinear.Scale(small, to, picture, from, draw.Over, nil)
+	scaled := image.NewRGBA(image.Rect(0, 0, width, height))
+	draw.Draw(scaled, scaled.Bounds(), image.NewUniform(color.Black), image.Point{}, draw.Src)
+	draw.BiLinear.Scale(scaled, to, img, from, draw.Over, nil)
 	pixels := make([]byte, t.port.Count())
 	for y := range t.height {
 		for x := range t.width {
-			p := small.PixOffset(StoredPosition(turned, x, y, t.width, t.height))
-			rgb := small.Pix[p : p+3]
-			if t.colors == 1 {
+			p := scaled.PixOffset(StoredPosition(orient, x, y, t.width, t.height))
+			rgb := scaled.Pix[p : p+3]
+			if t.channels == 1 {
 				rgb = []byte{color.GrayModel.Convert(color.RGBA{rgb[0], rgb[1], rgb[2], 255}).(color.Gray).Y}
 			}
-			for c, from := range t.order {
+			for c, from := range t.channelOrder {
 				at := (c*t.height+y)*t.width + x
-				if t.last {
-					at = (y*t.width+x)*t.colors + c
+				if t.channelsLast {
+					at = (y*t.width+x)*t.channels + c
 				}
 				pixels[at] = rgb[from]
 			}
@@ -276,8 +276,8 @@ func (t *ImageTarget) read(picture image.Image, turned int) []byte {
 }
 
 // upright finds the pixel of a picture as it was stored that is seen at a place, as Exif numbers the ways in which cameras are held.
-func StoredPosition(turned, x, y, width, height int) (int, int) {
-	switch turned {
+func StoredPosition(orient, x, y, width, height int) (int, int) {
+	switch orient {
 	case 2:
 		return width - 1 - x, y
 	case 3:
@@ -297,7 +297,7 @@ func StoredPosition(turned, x, y, width, height int) (int, int) {
 }
 
 // orientation is how the camera was held, from a JPEG's Exif data: 1 to 8, 1 if it does not say.
-func orientation(data []byte) int {
+func exifOrientation(data []byte) int {
 	for at := 2; at+4 <= len(data) && data[0] == 0xff && data[at] == 0xff && data[at+1] != 0xda; {
 		size := int(binary.BigEndian.Uint16(data[at+2:]))
 		if size < 2 || size > len(data)-at-2 {

@@ -3,26 +3,26 @@ package dataset
 import "testing"
 
 // Cameras do not turn pictures, they say how they were held.
-func TestUpright(t *testing.T) {
+func TestExifOrientation(t *testing.T) {
 	// A picture of 3 x 2 that is to be seen, as it is stored for each way to hold a camera.
-	seen := [2][3]int{{1, 2, 3}, {4, 5, 6}}
-	for turned, stored := range map[int][][]int{
+	upright := [2][3]int{{1, 2, 3}, {4, 5, 6}}
+	for orient, stored := range map[int][][]int{
 		1: {{1, 2, 3}, {4, 5, 6}}, 2: {{3, 2, 1}, {6, 5, 4}}, 3: {{6, 5, 4}, {3, 2, 1}}, 4: {{4, 5, 6}, {1, 2, 3}},
 		5: {{1, 4}, {2, 5}, {3, 6}}, 6: {{3, 6}, {2, 5}, {1, 4}}, 7: {{6, 3}, {5, 2}, {4, 1}}, 8: {{4, 1}, {5, 2}, {6, 3}},
 	} {
 		for y := range 2 {
 			for x := range 3 {
-				if sx, sy := StoredPosition(turned, x, y, 3, 2); stored[sy][sx] != seen[y][x] {
-					t.Errorf("orientation %d: %d at %d, %d", turned, stored[sy][sx], x, y)
+				if sx, sy := StoredPosition(orient, x, y, 3, 2); stored[sy][sx] != upright[y][x] {
+					t.Errorf("orientation %d: %d at %d, %d", orient, stored[sy][sx], x, y)
 				}
 			}
 		}
 	}
 	exif := "\xff\xd8\xff\xe1\x00\x22Exif\x00\x00II*\x00\x08\x00\x00\x00\x01\x00\x12\x01\x03\x00\x01\x00\x00\x00\x06\x00\x00\x00\x00\x00\x00\x00"
-	if got := orientation([]byte(exif)); got != 6 {
+	if got := exifOrientation([]byte(exif)); got != 6 {
 		t.Errorf("orientation %d", got)
 	}
 	for i := range len(exif) {
-		orientation([]byte(exif[:i])) // cut short anywhere, it returns
+		exifOrientation([]byte(exif[:i])) // cut short anywhere, it returns
 	}
 }

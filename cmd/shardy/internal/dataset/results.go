@@ -34,8 +34,8 @@ type ResultWriter struct {
 	ports       []plan.Port
 	samples     *Samples
 	PaddedCount int // results with those of no sample, which are last
-	parts       *SampleSplitter
-	text        *bufio.Writer
+	splitter    *SampleSplitter
+	buffered    *bufio.Writer
 	table       *csv.Writer
 }
 
@@ -78,13 +78,13 @@ func NewResultWriter(outputs []plan.Port, o ResultOptions) (*ResultWriter, error
 			return nil, err
 		}
 	}
-	if r.top > 0 && !r.row() {
-		return nil, inputErrorf("--top: the network does not give one row of numbers, but %s", portsText(r.ports))
+	if r.top > 0 && !r.hasScoreVector() {
+		return nil, inputErrorf("--top: the network does not give one row of numbers, but %s", formatPorts(r.ports))
 	}
 	return r, nil
 }
 
-func portsText(ports []plan.Port) string {
+func formatPorts(ports []plan.Port) string {
 	var all []string
 	for _, p := range ports {
 		all = append(all, p.Name+" of "+FormatDims(p.Dims))
@@ -93,7 +93,7 @@ func portsText(ports []plan.Port) string {
 }
 
 // row tells whether a sample gives one row of numbers, as a classifier does.
-func (r *ResultWriter) row() bool {
+func (r *ResultWriter) hasScoreVector() bool {
 	return len(r.ports) == 1 && r.ports[0].Count() > 1 && slices.Max(r.ports[0].Dims) == r.ports[0].Count()
 }
 
@@ -107,8 +107,8 @@ func (r *ResultWriter) readClasses(file string) (err error) {
 	if r.classes, err = ReadNames(file); err != nil {
 		return err
 	}
-	if want := r.ports[0].Count(); !r.row() || len(r.classes) != want {
-		return inputErrorf("--classes: %s has %d names, the network gives %s", file, len(r.classes), portsText(r.ports))
+	if want := r.ports[0].Count(); !r.hasScoreVector() || len(r.classes) != want {
+		return inputErrorf("--classes: %s has %d names, the network gives %s", file, len(r.classes), formatPorts(r.ports))
 	}
 	if r.top < 0 {
 		r.top = 1
@@ -121,7 +121,7 @@ func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	r.samples, r.ports = s, ports
 	if r.top < 0 {
 		r.top = 0
-		if s.Images != nil && r.row() && r.Format != "npy" {
+		if s.Images != nil && r.hasScoreVector() && r.Format != "npy" {
 			r.top = 1
 		}
 	}
@@ -130,33 +130,33 @@ func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 
 // Write takes the outputs of the chunks in their order.
 func (r *ResultWriter) Write(data []byte) (int, error) {
-	if r.text == nil {
-		if err := r.head(); err != nil {
+	if r.buffered == nil {
+		if err := r.writeHeader(); err != nil {
 			return 0, err
 		}
-		r.parts = NewSampleSplitter(r.ports, func(i int, data []byte) error {
+		r.splitter = NewSampleSplitter(r.ports, func(i int, data []byte) error {
 			if i >= r.samples.Count {
 				if i < r.PaddedCount {
 					return nil
 				}
 				return fmt.Errorf("there are more results than samples")
 			}
-			return r.sample(r.samples.Name(i), data)
+			return r.writeSample(r.samples.Name(i), data)
 		})
 	}
-	return r.parts.Write(data)
+	return r.splitter.Write(data)
 }
 
 // parts cuts what arrives into samples.
 type SampleSplitter struct {
-	size int
-	rest []byte // of a sample that has not arrived whole
-	next int
-	do   func(i int, data []byte) error
+	size    int
+	partial []byte // of a sample that has not arrived whole
+	next    int
+	handle  func(i int, data []byte) error
 }
 
-func NewSampleSplitter(ports []plan.Port, do func(i int, data []byte) error) *SampleSplitter {
-	p := &SampleSplitter{do: do}
+func NewSampleSplitter(ports []plan.Port, handle func(i int, data []byte) error) *SampleSplitter {
+	p := &SampleSplitter{handle: handle}
 	for _, out := range ports {
 		p.size += 4 * out.Count()
 	}
@@ -164,28 +164,28 @@ func NewSampleSplitter(ports []plan.Port, do func(i int, data []byte) error) *Sa
 }
 
 func (p *SampleSplitter) Write(data []byte) (int, error) {
-	p.rest = append(p.rest, data...)
+	p.partial = append(p.partial, data...)
 	at := 0
-	for ; len(p.rest)-at >= p.size; at += p.size {
-		if err := p.do(p.next, p.rest[at:at+p.size]); err != nil {
+	for ; len(p.partial)-at >= p.size; at += p.size {
+		if err := p.handle(p.next, p.partial[at:at+p.size]); err != nil {
 			return 0, err
 		}
 		p.next++
 	}
-	p.rest = append(p.rest[:0], p.rest[at:]...)
+	p.partial = append(p.partial[:0], p.partial[at:]...)
 	return len(data), nil
 }
 
 // end says whether the results of all samples have come.
 func (p *SampleSplitter) Finish(samples int) error {
-	if p == nil || p.next != samples || len(p.rest) > 0 {
+	if p == nil || p.next != samples || len(p.partial) > 0 {
 		return fmt.Errorf("there are not as many results as samples")
 	}
 	return nil
 }
 
 func (r *ResultWriter) Finish() error {
-	if err := r.parts.Finish(max(r.samples.Count, r.PaddedCount)); err != nil {
+	if err := r.splitter.Finish(max(r.samples.Count, r.PaddedCount)); err != nil {
 		return err
 	}
 	if r.table != nil {
@@ -194,19 +194,19 @@ func (r *ResultWriter) Finish() error {
 			return err
 		}
 	}
-	return r.text.Flush()
+	return r.buffered.Flush()
 }
 
-func (r *ResultWriter) head() error {
-	r.text = bufio.NewWriterSize(r.Out, 1<<16)
+func (r *ResultWriter) writeHeader() error {
+	r.buffered = bufio.NewWriterSize(r.Out, 1<<16)
 	switch r.Format {
 	case "npy":
-		_, err := r.text.Write(ArrayHeader(r.ports[0].Dims, r.samples.Count))
+		_, err := r.buffered.Write(ArrayHeader(r.ports[0].Dims, r.samples.Count))
 		return err
 	case "json":
 		return nil
 	}
-	r.table = csv.NewWriter(r.text)
+	r.table = csv.NewWriter(r.buffered)
 	if r.letters != nil {
 		return r.table.Write([]string{"sample", "text", "score"})
 	}
@@ -226,29 +226,29 @@ func (r *ResultWriter) head() error {
 	return r.table.Write(head)
 }
 
-func (r *ResultWriter) sample(name string, data []byte) error {
+func (r *ResultWriter) writeSample(name string, data []byte) error {
 	if r.Format == "npy" {
-		_, err := r.text.Write(data)
+		_, err := r.buffered.Write(data)
 		return err
 	}
 	numbers := DecodeFloats(data)
 	switch {
 	case r.letters != nil:
-		return r.line(name, numbers)
+		return r.writeText(name, numbers)
 	case r.top > 0:
-		return r.best(name, numbers)
+		return r.writeTopClasses(name, numbers)
 	case r.Format == "json":
 		outputs := map[string]any{}
 		for _, p := range r.ports {
-			outputs[p.Name] = nested(p, p.Dims, numbers[:p.Count()])
+			outputs[p.Name] = nestByShape(p, p.Dims, numbers[:p.Count()])
 			numbers = numbers[p.Count():]
 		}
-		return r.document(map[string]any{"sample": name, "outputs": outputs})
+		return r.writeJSON(map[string]any{"sample": name, "outputs": outputs})
 	}
 	row := []string{name}
 	for _, p := range r.ports {
 		for _, x := range numbers[:p.Count()] {
-			row = append(row, numberText(x))
+			row = append(row, formatNumber(x))
 		}
 		numbers = numbers[p.Count():]
 	}
@@ -263,10 +263,10 @@ func DecodeFloats(data []byte) []float32 {
 	return numbers
 }
 
-func numberText(x float32) string { return strconv.FormatFloat(float64(x), 'g', -1, 32) }
+func formatNumber(x float32) string { return strconv.FormatFloat(float64(x), 'g', -1, 32) }
 
 // best writes the largest numbers with their classes. Of equal ones the first comes first.
-func (r *ResultWriter) best(name string, numbers []float32) error {
+func (r *ResultWriter) writeTopClasses(name string, numbers []float32) error {
 	type class struct {
 		Class string `json:"class"`
 		Score any    `json:"score"`
@@ -290,29 +290,29 @@ func (r *ResultWriter) best(name string, numbers []float32) error {
 		if r.classes != nil {
 			c = r.classes[i]
 		}
-		all = append(all, class{c, plainNumber(numbers[i])})
+		all = append(all, class{c, jsonNumber(numbers[i])})
 		if r.Format == "csv" {
-			if err := r.table.Write([]string{name, c, numberText(numbers[i])}); err != nil {
+			if err := r.table.Write([]string{name, c, formatNumber(numbers[i])}); err != nil {
 				return err
 			}
 		}
 	}
 	if r.Format == "json" {
-		return r.document(map[string]any{"sample": name, "classes": all})
+		return r.writeJSON(map[string]any{"sample": name, "classes": all})
 	}
 	return nil
 }
 
-func (r *ResultWriter) document(v any) error {
+func (r *ResultWriter) writeJSON(v any) error {
 	line, err := json.Marshal(v)
 	if err == nil {
-		_, err = r.text.Write(append(line, '\n'))
+		_, err = r.buffered.Write(append(line, '\n'))
 	}
 	return err
 }
 
 // plainNumber is what JSON has for a number: nothing for infinite ones.
-func plainNumber(x float32) any {
+func jsonNumber(x float32) any {
 	if f := float64(x); math.IsNaN(f) || math.IsInf(f, 0) {
 		return nil
 	}
@@ -320,14 +320,14 @@ func plainNumber(x float32) any {
 }
 
 // nested gives numbers their shape.
-func nested(p plan.Port, dims []int, numbers []float32) any {
+func nestByShape(p plan.Port, dims []int, numbers []float32) any {
 	if len(dims) == 0 {
-		return plainNumber(numbers[0])
+		return jsonNumber(numbers[0])
 	}
 	out := make([]any, dims[0])
 	each := len(numbers) / max(dims[0], 1)
 	for i := range out {
-		out[i] = nested(p, dims[1:], numbers[i*each:(i+1)*each])
+		out[i] = nestByShape(p, dims[1:], numbers[i*each:(i+1)*each])
 	}
 	return out
 }

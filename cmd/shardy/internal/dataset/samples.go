@@ -20,7 +20,7 @@ type Samples struct {
 	Read        func(at, count int) ([]byte, error) // as the workers get them; several may call it at once
 	Images      *ImageTarget                        // nil: they are none
 	Notes       []string                            // what was left out of the input
-	input       *kept                               // that they are read from; may be nil
+	input       *inputFile                          // that they are read from; may be nil
 }
 
 func (s *Samples) Name(i int) string {
@@ -38,25 +38,25 @@ func (s *Samples) Close() error {
 }
 
 // kept is an input that can be read anywhere.
-type kept struct {
+type inputFile struct {
 	*os.File
-	name string // for people
-	size int64
-	end  func() error // takes away what was laid aside
+	name    string // for people
+	size    int64
+	cleanup func() error // takes away what was laid aside
 }
 
-func (k *kept) close() error {
-	err := k.Close()
-	if k.end != nil {
-		err = errors.Join(err, k.end())
+func (in *inputFile) close() error {
+	err := in.Close()
+	if in.cleanup != nil {
+		err = errors.Join(err, in.cleanup())
 	}
 	return err
 }
 
 // openKept opens a file. What is none, as standard input, is laid into one first.
-func openKept(name string, stdin io.Reader) (*kept, error) {
+func openInput(name string, stdin io.Reader) (*inputFile, error) {
 	if name == "-" {
-		return keep("standard input", stdin)
+		return spoolToTempFile("standard input", stdin)
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -64,29 +64,29 @@ func openKept(name string, stdin io.Reader) (*kept, error) {
 	}
 	info, err := f.Stat()
 	if err == nil && info.Mode().IsRegular() {
-		return &kept{File: f, name: filepath.Base(name), size: info.Size()}, nil
+		return &inputFile{File: f, name: filepath.Base(name), size: info.Size()}, nil
 	}
 	defer f.Close()
 	if err != nil {
 		return nil, err
 	}
-	return keep(filepath.Base(name), f)
+	return spoolToTempFile(filepath.Base(name), f)
 }
 
 // keep lays what a reader gives into a temporary file.
-func keep(name string, r io.Reader) (k *kept, err error) {
+func spoolToTempFile(name string, r io.Reader) (in *inputFile, err error) {
 	f, err := os.CreateTemp("", "shardy-input-")
 	if err != nil {
 		return nil, err
 	}
-	k = &kept{File: f, name: name, end: func() error { return os.Remove(f.Name()) }}
-	if k.size, err = io.Copy(f, io.LimitReader(r, maxBufferedBytes+1)); err == nil && k.size > maxBufferedBytes {
+	in = &inputFile{File: f, name: name, cleanup: func() error { return os.Remove(f.Name()) }}
+	if in.size, err = io.Copy(f, io.LimitReader(r, maxBufferedBytes+1)); err == nil && in.size > maxBufferedBytes {
 		err = inputErrorf("%s is above %.1f GiB: save it as a file", name, float64(maxBufferedBytes)/(1<<30))
 	}
 	if err != nil {
-		return nil, errors.Join(err, k.close())
+		return nil, errors.Join(err, in.close())
 	}
-	return k, nil
+	return in, nil
 }
 
 // A Reader reads samples for the inputs of one network.
@@ -99,7 +99,7 @@ type Reader struct {
 // ReadFile opens the named file, or stdin if name is "-", and detects its format from its content.
 // The caller must close the samples.
 func (r *Reader) ReadFile(name string, stdin io.Reader) (s *Samples, err error) {
-	in, err := openKept(name, stdin)
+	in, err := openInput(name, stdin)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (r *Reader) ReadFile(name string, stdin io.Reader) (s *Samples, err error) 
 	return s, nil
 }
 
-func (r *Reader) samplesOf(in *kept, head []byte) (*Samples, error) {
+func (r *Reader) samplesOf(in *inputFile, head []byte) (*Samples, error) {
 	switch {
 	case len(head) == 0:
 		return nil, inputErrorf("the input is empty")
@@ -122,14 +122,14 @@ func (r *Reader) samplesOf(in *kept, head []byte) (*Samples, error) {
 		return readArray(r.Inputs, in)
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
 		return readArchive(r.Inputs, in)
-	case pictureKind(head) != "":
+	case imageFormat(head) != "":
 		return r.ReadImages([]string{in.Name()}, []string{in.name})
 	}
 	return readTable(r.Inputs, in, head)
 }
 
 // samplesIn holds the shape of an array against an input: one sample, or many along the first axis.
-func samplesIn(p plan.Port, dims []int) (count int, err error) {
+func countSamples(p plan.Port, dims []int) (count int, err error) {
 	rest := p.Dims
 	if len(rest) > 0 && rest[0] == 1 {
 		rest = rest[1:]

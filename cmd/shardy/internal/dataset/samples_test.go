@@ -16,7 +16,7 @@ import (
 )
 
 // Samples are read from anywhere in an input, in any order, and nothing stays behind.
-func TestSamplesAreReadInParts(t *testing.T) {
+func TestSamplesRandomAccess(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	const rows = 20_000 // some marks of a table
 	var text strings.Builder
@@ -62,7 +62,7 @@ func TestSamplesAreReadInParts(t *testing.T) {
 }
 
 // Numbers that were saved column by column come in the order of their rows, and those of other types as float32.
-func TestArraysByColumns(t *testing.T) {
+func TestColumnMajorArray(t *testing.T) {
 	head := "{'descr': '>i2', 'fortran_order': True, 'shape': (2, 3), }\n"
 	file := append(binary.LittleEndian.AppendUint16([]byte(arrayMagic+"\x01\x00"), uint16(len(head))), head...)
 	file = append(file, 0, 1, 0, 4, 0, 2, 0, 5, 0, 3, 0, 6)
@@ -70,7 +70,7 @@ func TestArraysByColumns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := a.numbers(1, 4); err != nil || !slices.Equal(got, []float32{2, 3, 4, 5}) {
+	if got, err := a.readElements(1, 4); err != nil || !slices.Equal(got, []float32{2, 3, 4, 5}) {
 		t.Errorf("%v, %v", got, err)
 	}
 }

@@ -17,7 +17,7 @@ func (r *ResultWriter) readLetters(file string) error {
 	}
 	dims := r.ports[0].Dims
 	if len(r.ports) != 1 || len(dims) < 2 {
-		return inputErrorf("--text: the network does not give rows of letters, but %s", portsText(r.ports))
+		return inputErrorf("--text: the network does not give rows of letters, but %s", formatPorts(r.ports))
 	}
 	switch want := dims[len(dims)-1]; want - len(letters) {
 	case 0:
@@ -26,7 +26,7 @@ func (r *ResultWriter) readLetters(file string) error {
 	case 2:
 		letters = append(append([]string{""}, letters...), " ")
 	default:
-		return inputErrorf("--classes: %s has %d letters, the network gives %s", file, len(letters), portsText(r.ports))
+		return inputErrorf("--classes: %s has %d letters, the network gives %s", file, len(letters), formatPorts(r.ports))
 	}
 	r.letters, r.top = letters, 0
 	return nil
@@ -49,10 +49,10 @@ func DecodeLine(classes, scores []float32, letters []string) (line string, score
 	return text.String(), float32(sum / float64(max(count, 1)))
 }
 
-func (r *ResultWriter) line(name string, numbers []float32) error {
+func (r *ResultWriter) writeText(name string, numbers []float32) error {
 	text, score := DecodeLine(numbers[:len(numbers)/2], numbers[len(numbers)/2:], r.letters)
 	if r.Format == "json" {
-		return r.document(map[string]any{"sample": name, "text": text, "score": plainNumber(score)})
+		return r.writeJSON(map[string]any{"sample": name, "text": text, "score": jsonNumber(score)})
 	}
-	return r.table.Write([]string{name, text, numberText(score)})
+	return r.table.Write([]string{name, text, formatNumber(score)})
 }

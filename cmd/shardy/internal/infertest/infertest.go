@@ -55,20 +55,20 @@ type (
 	Attributes = map[string]any
 )
 
-func WriteFile(t *testing.T, folder, name string, data []byte) {
+func WriteFile(t *testing.T, dir, name string, data []byte) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(folder, name), data, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // deepNetwork has three layers, a way around the second one, and an output in its middle.
 func DeepNetwork() onnxtest.Graph {
-	dice := rand.New(rand.NewPCG(5, 6))
+	rng := rand.New(rand.NewPCG(5, 6))
 	matrix := func() onnxtest.Tensor {
 		v := make([]float32, 40*40)
 		for i := range v {
-			v[i] = dice.Float32() - 0.5
+			v[i] = rng.Float32() - 0.5
 		}
 		return onnxtest.Floats([]int{40, 40}, v...)
 	}

@@ -51,50 +51,50 @@ type badBlock struct {
 
 // verifyChain verifies all blocks up to the height at which the ledger stood. It returns an error only when it cannot go
 // on; a bad block is in the report.
-func VerifyChain(ctx context.Context, api Source, root *Genesis, stand *operatorv1.GetLedgerResponse, from uint64) (ChainReport, error) {
-	begin, used := time.Now(), cpuTime()
+func VerifyChain(ctx context.Context, api Source, genesis *Genesis, status *operatorv1.GetLedgerResponse, from uint64) (ChainReport, error) {
+	begin, cpuBefore := time.Now(), cpuTime()
 	r := ChainReport{
-		ChainID: root.State.Chain(), Genesis: hex.EncodeToString(root.Hash[:]), From: max(from, 1), LowHeight: stand.LowHeight, Pruned: stand.LowHeight > 1,
+		ChainID: genesis.State.Chain(), Genesis: hex.EncodeToString(genesis.Hash[:]), From: max(from, 1), LowHeight: status.LowHeight, Pruned: status.LowHeight > 1,
 	}
-	r.From = max(r.From, stand.LowHeight)
-	var check checker = &executing{state: root.State}
+	r.From = max(r.From, status.LowHeight)
+	var verifier blockVerifier = &executingVerifier{state: genesis.State}
 	if r.Executed = r.From == 1; !r.Executed {
-		check = &linking{ctx: ctx, api: api, client: root.LightClient()}
+		verifier = &lightVerifier{ctx: ctx, api: api, client: genesis.LightClient()}
 	}
-	if !bytes.Equal(stand.Genesis, root.Hash[:]) {
-		return r, rejectf("the orchestrator's ledger begins with %x, not with %x", stand.Genesis, root.Hash)
+	if !bytes.Equal(status.Genesis, genesis.Hash[:]) {
+		return r, rejectf("the orchestrator's ledger begins with %x, not with %x", status.Genesis, genesis.Hash)
 	}
-	r.Hash, r.State = hex.EncodeToString(root.Hash[:]), hexRoot(root.State.Root())
-	err := eachBlock(ctx, api, r.From, stand.Height, func(height uint64, res *operatorv1.GetBlockResponse) error {
-		txs, err := check.block(height, res)
-		if bad, ok := errors.AsType[*badError](err); ok {
+	r.Hash, r.State = hex.EncodeToString(genesis.Hash[:]), hexRoot(genesis.State.Root())
+	err := forEachBlock(ctx, api, r.From, status.Height, func(height uint64, res *operatorv1.GetBlockResponse) error {
+		txs, err := verifier.block(height, res)
+		if bad, ok := errors.AsType[*badBlockError](err); ok {
 			r.Bad = &badBlock{Height: height, Hash: hex.EncodeToString(res.GetHash()), Reason: bad.Error()}
-			return errEnough
+			return errStopAtBadBlock
 		}
 		if err == nil {
-			r.count(height, res, txs)
+			r.addBlock(height, res, txs)
 		}
 		return err
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopAtBadBlock) {
 		err = nil
 	}
-	if err == nil && r.Bad == nil && stand.Height >= r.From && (r.Hash != hex.EncodeToString(stand.Block) || r.State != hex.EncodeToString(stand.State)) {
-		r.Bad = &badBlock{Height: stand.Height, Hash: hex.EncodeToString(stand.Block), Reason: "it is not the last block that the orchestrator named before"}
+	if err == nil && r.Bad == nil && status.Height >= r.From && (r.Hash != hex.EncodeToString(status.Block) || r.State != hex.EncodeToString(status.State)) {
+		r.Bad = &badBlock{Height: status.Height, Hash: hex.EncodeToString(status.Block), Reason: "it is not the last block that the orchestrator named before"}
 	}
-	r.Seconds, r.CPUSeconds = time.Since(begin).Seconds(), (cpuTime() - used).Seconds()
+	r.Seconds, r.CPUSeconds = time.Since(begin).Seconds(), (cpuTime() - cpuBefore).Seconds()
 	return r, err
 }
 
 func hexRoot(h ledger.Hash) string { return hex.EncodeToString(h[:]) }
 
 // count adds a good block to the report.
-func (r *ChainReport) count(height uint64, res *operatorv1.GetBlockResponse, txs []ledger.Checked) {
+func (r *ChainReport) addBlock(height uint64, res *operatorv1.GetBlockResponse, txs []ledger.Checked) {
 	b := res.GetBlock()
 	r.Height, r.Blocks, r.Transactions = height, r.Blocks+1, r.Transactions+len(txs)
 	r.Signatures += len(b.GetCertificate().GetSignatures())
 	for _, t := range txs {
-		r.Signatures += signaturesOf(t.Body())
+		r.Signatures += countSignatures(t.Body())
 	}
 	r.Bytes += proto.Size(b)
 	for _, t := range res.GetReceipts() {
@@ -110,7 +110,7 @@ func (r *ChainReport) count(height uint64, res *operatorv1.GetBlockResponse, txs
 }
 
 // signaturesOf is how many signatures a transaction holds: its own, and those of its evidence.
-func signaturesOf(t *ledgerv1.Transaction) int {
+func countSignatures(t *ledgerv1.Transaction) int {
 	n := 1
 	for _, a := range t.GetActions() {
 		switch k := a.GetKind().(type) {
@@ -131,40 +131,40 @@ func signaturesOf(t *ledgerv1.Transaction) int {
 	return n
 }
 
-var errEnough = errors.New("a bad block was found")
+var errStopAtBadBlock = errors.New("a bad block was found")
 
 // badError is what is wrong with a block.
-type badError struct{ error }
+type badBlockError struct{ error }
 
-func (e *badError) Unwrap() error { return e.error }
+func (e *badBlockError) Unwrap() error { return e.error }
 
-func bad(format string, args ...any) error { return &badError{fmt.Errorf(format, args...)} }
+func badBlockf(format string, args ...any) error { return &badBlockError{fmt.Errorf(format, args...)} }
 
 // checker verifies blocks in order, and returns their transactions.
-type checker interface {
+type blockVerifier interface {
 	block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error)
 }
 
 // executing verifies like a node: it has the state before each block.
-type executing struct{ state ledger.State }
+type executingVerifier struct{ state ledger.State }
 
-func (e *executing) block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error) {
+func (e *executingVerifier) block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error) {
 	b := res.GetBlock().GetBlock()
 	if err := light.VerifyCertificate(b.GetHeader(), e.state.Validators(), res.GetBlock().GetCertificate()); err != nil {
-		return nil, bad("certificate: %w", err)
+		return nil, badBlockf("certificate: %w", err)
 	}
-	txs, err := checkAll(e.state.Chain(), b.GetTransactions())
+	txs, err := checkTransactions(e.state.Chain(), b.GetTransactions())
 	if err != nil {
 		return nil, err
 	}
 	next, err := e.state.Verify(b.GetHeader(), txs)
 	if err != nil {
-		return nil, &badError{err}
+		return nil, &badBlockError{err}
 	}
 	if next.State.Height() != height {
-		return nil, bad("it is block %d", next.State.Height())
+		return nil, badBlockf("it is block %d", next.State.Height())
 	}
-	if err := sameReceipts(next.Receipts, res.GetReceipts()); err != nil {
+	if err := compareReceipts(next.Receipts, res.GetReceipts()); err != nil {
 		return nil, err
 	}
 	e.state = next.State
@@ -172,37 +172,37 @@ func (e *executing) block(height uint64, res *operatorv1.GetBlockResponse) ([]le
 }
 
 // sameReceipts holds the receipts that came with a block against those that come out.
-func sameReceipts(want, got []*ledgerv1.Receipt) error {
+func compareReceipts(want, got []*ledgerv1.Receipt) error {
 	if len(got) != len(want) {
-		return bad("the orchestrator has %d receipts for %d transactions", len(got), len(want))
+		return badBlockf("the orchestrator has %d receipts for %d transactions", len(got), len(want))
 	}
 	for i := range want {
 		if !proto.Equal(want[i], got[i]) {
-			return bad("the orchestrator's receipt of transaction %d says %s, what comes out is %s", i, enumName(got[i].GetCode()), enumName(want[i].GetCode()))
+			return badBlockf("the orchestrator's receipt of transaction %d says %s, what comes out is %s", i, enumName(got[i].GetCode()), enumName(want[i].GetCode()))
 		}
 	}
 	return nil
 }
 
 // linking verifies without a state: it follows the validators alone.
-type linking struct {
-	ctx    context.Context
-	api    Source
-	client *light.Client
-	last   []byte // header of the block before; nil at first
+type lightVerifier struct {
+	ctx        context.Context
+	api        Source
+	client     *light.Client
+	prevHeader []byte // header of the block before; nil at first
 }
 
-func (l *linking) block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error) {
+func (l *lightVerifier) block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error) {
 	b := res.GetBlock().GetBlock()
 	h, err := light.ParseHeader(l.client.Chain, b.GetHeader())
 	switch {
 	case err != nil:
-		return nil, &badError{err}
+		return nil, &badBlockError{err}
 	case h.Height != height:
-		return nil, bad("it is block %d", h.Height)
+		return nil, badBlockf("it is block %d", h.Height)
 	}
-	if parent := seal.HeaderHash(l.last); l.last != nil && !bytes.Equal(parent[:], h.Parent) {
-		return nil, bad("its parent is %x, not %x", h.Parent, parent)
+	if parent := seal.HeaderHash(l.prevHeader); l.prevHeader != nil && !bytes.Equal(parent[:], h.Parent) {
+		return nil, badBlockf("its parent is %x, not %x", h.Parent, parent)
 	}
 	if h.ValidatorsVersion > l.client.Validators.Version {
 		if _, err := followValidators(l.ctx, l.api, l.client, h.ValidatorsVersion); err != nil {
@@ -210,24 +210,24 @@ func (l *linking) block(height uint64, res *operatorv1.GetBlockResponse) ([]ledg
 		}
 	}
 	if _, err := l.client.Block(b.GetHeader(), res.GetBlock().GetCertificate()); err != nil {
-		return nil, bad("certificate: %w", err)
+		return nil, badBlockf("certificate: %w", err)
 	}
-	txs, err := checkAll(l.client.Chain, b.GetTransactions())
+	txs, err := checkTransactions(l.client.Chain, b.GetTransactions())
 	if err != nil {
 		return nil, err
 	}
 	if got := seal.Root(b.GetTransactions()); !bytes.Equal(got[:], h.Transactions) {
-		return nil, bad("root of transactions is %x, want %x", h.Transactions, got)
+		return nil, badBlockf("root of transactions is %x, want %x", h.Transactions, got)
 	}
 	if got := seal.Root(ledger.EncodeReceipts(res.GetReceipts())); len(res.GetReceipts()) > 0 && !bytes.Equal(got[:], h.Results) {
-		return nil, bad("root of results is %x, want %x", h.Results, got)
+		return nil, badBlockf("root of results is %x, want %x", h.Results, got)
 	}
-	l.last = b.GetHeader()
+	l.prevHeader = b.GetHeader()
 	return txs, nil
 }
 
 // checkAll checks the transactions of a block, on all processors.
-func checkAll(chain string, encoded [][]byte) ([]ledger.Checked, error) {
+func checkTransactions(chain string, encoded [][]byte) ([]ledger.Checked, error) {
 	out := make([]ledger.Checked, len(encoded))
 	var next atomic.Int64
 	var g errgroup.Group
@@ -240,7 +240,7 @@ func checkAll(chain string, encoded [][]byte) ([]ledger.Checked, error) {
 				}
 				var err error
 				if out[i], err = ledger.Check(chain, encoded[i]); err != nil {
-					return bad("transaction %d: %w", i, err)
+					return badBlockf("transaction %d: %w", i, err)
 				}
 			}
 		})
@@ -249,19 +249,19 @@ func checkAll(chain string, encoded [][]byte) ([]ledger.Checked, error) {
 }
 
 // eachBlock hands out blocks in order, and fetches the next ones meanwhile.
-func eachBlock(ctx context.Context, c Source, from, to uint64, do func(height uint64, res *operatorv1.GetBlockResponse) error) error {
+func forEachBlock(ctx context.Context, c Source, from, to uint64, visit func(height uint64, res *operatorv1.GetBlockResponse) error) error {
 	ctx, stop := context.WithCancel(ctx)
 	var fetching errgroup.Group
-	defer func() { stop(); _ = fetching.Wait() }()    // whoever has enough need not know how it ended
-	runs := make(chan []*operatorv1.GetBlockResponse) // without room: one is looked at, and the next one waits here
+	defer func() { stop(); _ = fetching.Wait() }()       // whoever has enough need not know how it ended
+	batches := make(chan []*operatorv1.GetBlockResponse) // without room: one is looked at, and the next one waits here
 	fetching.Go(func() error {
-		defer close(runs)
-		return fetchBlocks(ctx, c, from, to, runs)
+		defer close(batches)
+		return fetchBlocks(ctx, c, from, to, batches)
 	})
 	height := from
-	for run := range runs {
-		for _, res := range run {
-			if err := do(height, res); err != nil {
+	for batch := range batches {
+		for _, res := range batch {
+			if err := visit(height, res); err != nil {
 				return err
 			}
 			height++
@@ -271,12 +271,12 @@ func eachBlock(ctx context.Context, c Source, from, to uint64, do func(height ui
 }
 
 // maxRun is how many blocks are asked for at once. They come in fewer answers or more, as large as the orchestrator likes.
-const maxRun = 256
+const maxBlocksPerRequest = 256
 
 // fetchBlocks sends blocks on in order, until it has all or the context ends.
-func fetchBlocks(ctx context.Context, c Source, from, to uint64, runs chan<- []*operatorv1.GetBlockResponse) error {
+func fetchBlocks(ctx context.Context, c Source, from, to uint64, batches chan<- []*operatorv1.GetBlockResponse) error {
 	for from <= to {
-		limit := min(to-from+1, maxRun)
+		limit := min(to-from+1, maxBlocksPerRequest)
 		res, err := c.GetBlocks(ctx, &operatorv1.GetBlocksRequest{From: from, Limit: uint32(limit)})
 		if err != nil {
 			return fmt.Errorf("block %d: %w", from, err)
@@ -286,7 +286,7 @@ func fetchBlocks(ctx context.Context, c Source, from, to uint64, runs chan<- []*
 			return rejectf("the orchestrator answers %d blocks from %d on, want 1 to %d", n, from, limit)
 		}
 		select {
-		case runs <- res.Blocks:
+		case batches <- res.Blocks:
 			from += n
 		case <-ctx.Done():
 			return context.Cause(ctx)

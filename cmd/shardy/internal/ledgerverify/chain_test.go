@@ -20,7 +20,7 @@ func BenchmarkVerify(b *testing.B) {
 		checks[i] = &operatorv1.GetBlockResponse{Block: block, Receipts: m.Receipts[i]}
 	}
 	for b.Loop() {
-		e := &executing{state: root.State}
+		e := &executingVerifier{state: root.State}
 		for i, res := range checks {
 			if _, err := e.block(uint64(i)+1, res); err != nil {
 				b.Fatal(err)

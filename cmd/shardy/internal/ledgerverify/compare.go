@@ -30,7 +30,7 @@ type Comparison struct {
 	Trusted bool       `json:"genesis_trusted"`
 	Height  uint64     `json:"height"` // the highest that all have
 	Agree   bool       `json:"agree"`
-	Parties []PeerView `json:"orchestrators"`
+	Peers   []PeerView `json:"orchestrators"`
 	Fork    *fork      `json:"fork,omitempty"`
 }
 
@@ -47,10 +47,10 @@ type PeerView struct {
 
 // fork is two blocks of one height.
 type fork struct {
-	Height uint64     `json:"height"` // the first at which they differ
-	Sides  []forkSide `json:"sides"`
-	Both   []string   `json:"signed_both"` // validators
-	View   bool       `json:"same_view"`   // their votes for both are for one view: equivocation that the ledger punishes
+	Height     uint64     `json:"height"` // the first at which they differ
+	Sides      []forkSide `json:"sides"`
+	SignedBoth []string   `json:"signed_both"` // validators
+	SameView   bool       `json:"same_view"`   // their votes for both are for one view: equivocation that the ledger punishes
 }
 
 // forkSide is the evidence for one block of a fork.
@@ -68,20 +68,20 @@ type forkSide struct {
 }
 
 // ask fills in what each says of the common height, and looks for the fork if they differ.
-func (c *Comparison) Compare(ctx context.Context, parties []Peer) error {
+func (c *Comparison) Compare(ctx context.Context, peers []Peer) error {
 	other := -1
-	for i, p := range parties {
-		side, h, err := p.side(ctx, c.Height)
+	for i, p := range peers {
+		side, h, err := p.fetchSide(ctx, c.Height)
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.Address, err)
 		}
-		c.Parties = append(c.Parties, PeerView{
-			At: p.Address, Last: p.Status.Height, Hash: side.Hash, State: hex.EncodeToString(h.State), Signers: side.Signers, Validators: len(p.set(ctx, h)), Problem: side.Problem,
+		c.Peers = append(c.Peers, PeerView{
+			At: p.Address, Last: p.Status.Height, Hash: side.Hash, State: hex.EncodeToString(h.State), Signers: side.Signers, Validators: len(p.validators(ctx, h)), Problem: side.Problem,
 		})
 		if side.Problem != "" {
 			c.Agree = false
 		}
-		if side.Hash != c.Parties[0].Hash && other < 0 {
+		if side.Hash != c.Peers[0].Hash && other < 0 {
 			other = i
 		}
 	}
@@ -90,12 +90,12 @@ func (c *Comparison) Compare(ctx context.Context, parties []Peer) error {
 	}
 	c.Agree = false
 	var err error
-	c.Fork, err = findFork(ctx, parties[0], parties[other], c.Height)
+	c.Fork, err = findFork(ctx, peers[0], peers[other], c.Height)
 	return err
 }
 
 // set are the validators who agree on a block, as far as they can be verified.
-func (p Peer) set(ctx context.Context, h *ledgerv1.Header) []*ledgerv1.Validator {
+func (p Peer) validators(ctx context.Context, h *ledgerv1.Header) []*ledgerv1.Validator {
 	client := p.Genesis.LightClient()
 	if _, err := followValidators(ctx, p.Source, client, h.ValidatorsVersion); err != nil {
 		return nil
@@ -104,7 +104,7 @@ func (p Peer) set(ctx context.Context, h *ledgerv1.Header) []*ledgerv1.Validator
 }
 
 // side is one orchestrator's block of a height with its certificate, verified.
-func (p Peer) side(ctx context.Context, height uint64) (s forkSide, h *ledgerv1.Header, err error) {
+func (p Peer) fetchSide(ctx context.Context, height uint64) (s forkSide, h *ledgerv1.Header, err error) {
 	res, err := p.Source.GetBlock(ctx, BlockRequest(height))
 	if err != nil {
 		return s, nil, err
@@ -138,7 +138,7 @@ func (p Peer) side(ctx context.Context, height uint64) (s forkSide, h *ledgerv1.
 	if _, err := client.Block(header, b.GetCertificate()); err != nil {
 		s.Problem = err.Error()
 	}
-	for _, key := range signers(p.Genesis.State.Chain(), client.Validators, b.GetCertificate()) {
+	for _, key := range validSigners(p.Genesis.State.Chain(), client.Validators, b.GetCertificate()) {
 		s.Signers = append(s.Signers, hex.EncodeToString(key))
 	}
 	return s, h, nil
@@ -153,8 +153,8 @@ func findFork(ctx context.Context, a, b Peer, height uint64) (*fork, error) {
 			return true
 		}
 		at := low + uint64(i)
-		x, _, err := a.side(ctx, at)
-		y, _, err2 := b.side(ctx, at)
+		x, _, err := a.fetchSide(ctx, at)
+		y, _, err2 := b.fetchSide(ctx, at)
 		if err != nil || err2 != nil {
 			failure = cmp.Or(err, err2)
 		}
@@ -163,19 +163,19 @@ func findFork(ctx context.Context, a, b Peer, height uint64) (*fork, error) {
 	if failure != nil {
 		return nil, failure
 	}
-	f := &fork{Height: min(low, height) + uint64(n), Both: []string{}}
+	f := &fork{Height: min(low, height) + uint64(n), SignedBoth: []string{}}
 	for _, p := range []Peer{a, b} {
-		s, _, err := p.side(ctx, f.Height)
+		s, _, err := p.fetchSide(ctx, f.Height)
 		if err != nil {
 			return nil, err
 		}
 		f.Sides = append(f.Sides, s)
 	}
-	f.View = f.Sides[0].view == f.Sides[1].view
+	f.SameView = f.Sides[0].view == f.Sides[1].view
 	for _, key := range f.Sides[0].Signers {
 		for _, other := range f.Sides[1].Signers {
 			if key == other {
-				f.Both = append(f.Both, key)
+				f.SignedBoth = append(f.SignedBoth, key)
 			}
 		}
 	}

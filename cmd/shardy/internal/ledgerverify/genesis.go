@@ -41,11 +41,11 @@ func FetchGenesis(ctx context.Context, c Source) (*Genesis, error) {
 	if err != nil {
 		return nil, err
 	}
-	root, err := ParseGenesis(res.Genesis)
+	genesis, err := ParseGenesis(res.Genesis)
 	if err != nil {
 		return nil, rejectf("the orchestrator's genesis: %w", err)
 	}
-	return root, nil
+	return genesis, nil
 }
 
 // client knows the ledger's first validators.
@@ -78,11 +78,11 @@ func followValidators(ctx context.Context, c Source, client *light.Client, versi
 
 // lightError gives what a check of the ledger refuses its exit code.
 func ClassifyError(err error) error {
-	for _, refusal := range []error{
+	for _, sentinel := range []error{
 		light.ErrMalformed, light.ErrChain, light.ErrQuorum, light.ErrValidators, light.ErrCertificate, light.ErrProof,
 		ledger.ErrMalformed, ledger.ErrTooLarge, ledger.ErrSignature, ledger.ErrChain, ledger.ErrEvidence, ledger.ErrBlock,
 	} {
-		if errors.Is(err, refusal) {
+		if errors.Is(err, sentinel) {
 			return rejectf("%w", err)
 		}
 	}
@@ -90,7 +90,7 @@ func ClassifyError(err error) error {
 }
 
 // signers are the validators of a set whose signatures a certificate holds.
-func signers(chain string, set *ledgerv1.ValidatorSet, c *ledgerv1.Certificate) (keys [][]byte) {
+func validSigners(chain string, set *ledgerv1.ValidatorSet, c *ledgerv1.Certificate) (keys [][]byte) {
 	vote := seal.VoteOf(c, set.GetVersion())
 	seen := map[string]bool{}
 	for _, s := range c.GetSignatures() {

@@ -38,30 +38,30 @@ func AccountRequest(key []byte) *operatorv1.GetProofRequest {
 }
 
 // placeOf is where in the state a thing lies, and what kind of message lies there.
-func StateKey(r *operatorv1.GetProofRequest) (place ledger.Hash, kind proto.Message, err error) {
+func StateKey(r *operatorv1.GetProofRequest) (key ledger.Hash, kind proto.Message, err error) {
 	switch p := r.GetPlace().(type) {
 	case *operatorv1.GetProofRequest_Account:
-		return seal.AccountKey(p.Account), new(ledgerv1.Account), keySize(p.Account)
+		return seal.AccountKey(p.Account), new(ledgerv1.Account), checkKeySizes(p.Account)
 	case *operatorv1.GetProofRequest_Validators:
 		return seal.ValidatorsKey(), new(ledgerv1.ValidatorSet), nil
 	case *operatorv1.GetProofRequest_Anchor:
-		return seal.AnchorKey(p.Anchor), new(ledgerv1.Anchor), keySize(p.Anchor)
+		return seal.AnchorKey(p.Anchor), new(ledgerv1.Anchor), checkKeySizes(p.Anchor)
 	case *operatorv1.GetProofRequest_Settled:
-		return seal.SettledKey(p.Settled.GetOrchestrator(), p.Settled.GetJob()), new(ledgerv1.Settled), keySize(p.Settled.GetOrchestrator())
+		return seal.SettledKey(p.Settled.GetOrchestrator(), p.Settled.GetJob()), new(ledgerv1.Settled), checkKeySizes(p.Settled.GetOrchestrator())
 	case *operatorv1.GetProofRequest_Escrow:
-		return seal.EscrowKey(p.Escrow.GetOrchestrator(), p.Escrow.GetJob()), new(ledgerv1.Escrow), keySize(p.Escrow.GetOrchestrator())
+		return seal.EscrowKey(p.Escrow.GetOrchestrator(), p.Escrow.GetJob()), new(ledgerv1.Escrow), checkKeySizes(p.Escrow.GetOrchestrator())
 	case *operatorv1.GetProofRequest_Supply:
 		return seal.SupplyKey(), new(ledgerv1.Supply), nil
 	case *operatorv1.GetProofRequest_Params:
 		return seal.ParamsKey(), new(ledgerv1.Params), nil
 	case *operatorv1.GetProofRequest_Penalty:
 		q := p.Penalty
-		return seal.PenaltyKey(q.GetOrchestrator(), q.GetWorker(), q.GetJob()), new(ledgerv1.Penalty), keySize(q.GetOrchestrator(), q.GetWorker())
+		return seal.PenaltyKey(q.GetOrchestrator(), q.GetWorker(), q.GetJob()), new(ledgerv1.Penalty), checkKeySizes(q.GetOrchestrator(), q.GetWorker())
 	}
-	return place, nil, fmt.Errorf("%w: it is of nothing that is known", light.ErrProof)
+	return key, nil, fmt.Errorf("%w: it is of nothing that is known", light.ErrProof)
 }
 
-func keySize(keys ...[]byte) error {
+func checkKeySizes(keys ...[]byte) error {
 	for _, k := range keys {
 		if len(k) != ed25519.PublicKeySize {
 			return fmt.Errorf("%w: a key has %d bytes", light.ErrProof, len(k))
@@ -78,24 +78,24 @@ type StateValue struct {
 }
 
 // checkProof holds a proof against a genesis.
-func CheckProof(root *Genesis, file *operatorv1.ProofFile) (h StateValue, err error) {
-	if !bytes.Equal(file.GetGenesis(), root.Hash[:]) {
-		return h, fmt.Errorf("%w: it is for genesis %x, not for %x", light.ErrChain, file.GetGenesis(), root.Hash)
+func CheckProof(genesis *Genesis, file *operatorv1.ProofFile) (h StateValue, err error) {
+	if !bytes.Equal(file.GetGenesis(), genesis.Hash[:]) {
+		return h, fmt.Errorf("%w: it is for genesis %x, not for %x", light.ErrChain, file.GetGenesis(), genesis.Hash)
 	}
 	state := file.GetState()
-	header, err := light.ParseHeader(root.State.Chain(), state.GetHeader())
+	header, err := light.ParseHeader(genesis.State.Chain(), state.GetHeader())
 	if err != nil {
 		return h, err
 	}
-	client := root.LightClient()
+	client := genesis.LightClient()
 	if err := client.FollowTo(header.ValidatorsVersion, file.GetChanges()); err != nil {
 		return h, err
 	}
-	place, kind, err := StateKey(file.GetPlace())
+	key, kind, err := StateKey(file.GetPlace())
 	if err != nil {
 		return h, err
 	}
-	value, header, err := client.Held(state.GetHeader(), state.GetCertificate(), state.GetProof(), place)
+	value, header, err := client.Held(state.GetHeader(), state.GetCertificate(), state.GetProof(), key)
 	if err != nil {
 		return h, err
 	}
@@ -105,21 +105,21 @@ func CheckProof(root *Genesis, file *operatorv1.ProofFile) (h StateValue, err er
 	}
 	block := seal.HeaderHash(state.GetHeader())
 	h.Verification = &Verification{
-		Genesis: hex.EncodeToString(root.Hash[:]), Height: header.Height, Block: hex.EncodeToString(block[:]), Version: header.ValidatorsVersion,
+		Genesis: hex.EncodeToString(genesis.Hash[:]), Height: header.Height, Block: hex.EncodeToString(block[:]), Version: header.ValidatorsVersion,
 		Signers: []string{}, Validators: len(client.Validators.GetValidators()),
 	}
 	if header.Height > 0 { // nobody signs genesis
-		for _, key := range signers(root.State.Chain(), client.Validators, certificate) {
+		for _, key := range validSigners(genesis.State.Chain(), client.Validators, certificate) {
 			h.Verification.Signers = append(h.Verification.Signers, hex.EncodeToString(key))
 		}
 	}
 	h.Header = header
-	h.Value, err = decodeHeld(value, kind)
+	h.Value, err = decodeStateValue(value, kind)
 	return h, err
 }
 
 // decodeHeld reads what lies at a place. Nil: nothing does.
-func decodeHeld(value []byte, kind proto.Message) (proto.Message, error) {
+func decodeStateValue(value []byte, kind proto.Message) (proto.Message, error) {
 	if len(value) == 0 {
 		return nil, nil
 	}
@@ -130,43 +130,43 @@ func decodeHeld(value []byte, kind proto.Message) (proto.Message, error) {
 }
 
 // prove fetches a proof of a place, and all that leads to it from genesis.
-func FetchProof(ctx context.Context, c Source, root *Genesis, place *operatorv1.GetProofRequest) (*operatorv1.ProofFile, error) {
-	state, err := c.GetProof(ctx, place)
+func FetchProof(ctx context.Context, c Source, genesis *Genesis, req *operatorv1.GetProofRequest) (*operatorv1.ProofFile, error) {
+	state, err := c.GetProof(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	header, err := light.ParseHeader(root.State.Chain(), state.GetHeader())
+	header, err := light.ParseHeader(genesis.State.Chain(), state.GetHeader())
 	if err != nil {
 		return nil, ClassifyError(err)
 	}
-	changes, err := followValidators(ctx, c, root.LightClient(), header.ValidatorsVersion)
+	changes, err := followValidators(ctx, c, genesis.LightClient(), header.ValidatorsVersion)
 	if err != nil {
 		return nil, err
 	}
-	return &operatorv1.ProofFile{Genesis: root.Hash[:], Place: place, Changes: changes, State: state}, nil
+	return &operatorv1.ProofFile{Genesis: genesis.Hash[:], Place: req, Changes: changes, State: state}, nil
 }
 
 // held asks what lies at a place, and verifies it if there is a genesis to do it with.
-func FetchValue(ctx context.Context, c Source, root *Genesis, place *operatorv1.GetProofRequest) (h StateValue, err error) {
-	if root != nil {
-		file, err := FetchProof(ctx, c, root, place)
+func FetchValue(ctx context.Context, c Source, genesis *Genesis, req *operatorv1.GetProofRequest) (h StateValue, err error) {
+	if genesis != nil {
+		file, err := FetchProof(ctx, c, genesis, req)
 		if err != nil {
 			return h, err
 		}
-		h, err = CheckProof(root, file)
+		h, err = CheckProof(genesis, file)
 		return h, ClassifyError(err)
 	}
-	_, kind, err := StateKey(place)
+	_, kind, err := StateKey(req)
 	if err != nil {
 		return h, ClassifyError(err)
 	}
-	res, err := c.GetProof(ctx, place)
+	res, err := c.GetProof(ctx, req)
 	if err != nil {
 		return h, err
 	}
 	if h.Header, err = light.ParseHeader("", res.GetHeader()); err != nil {
 		return h, ClassifyError(err)
 	}
-	h.Value, err = decodeHeld(res.GetProof().GetValue(), kind)
+	h.Value, err = decodeStateValue(res.GetProof().GetValue(), kind)
 	return h, ClassifyError(err)
 }

@@ -25,9 +25,9 @@ type ReceiptRow struct {
 	Detail       string         `json:"detail"`   // refused and rejected
 	Check        *ReceiptResult `json:"check,omitempty"`
 
-	kept   *workerv1.KeptReceipt
-	result *workerv1.RecordedResult // recorded
-	index  int                      // of result
+	receipt *workerv1.KeptReceipt
+	result  *workerv1.RecordedResult // recorded
+	index   int                      // of result
 }
 
 // receiptResult is what the ledger says of a recorded result.
@@ -46,8 +46,8 @@ type ReceiptResult struct {
 
 // rowsOf opens a kept receipt. ok says that its signature is in order.
 func ReceiptRows(k *workerv1.KeptReceipt) (rows []*ReceiptRow, ok bool) {
-	base := ReceiptRow{Orchestrator: hex.EncodeToString(k.Orchestrator), Worker: hex.EncodeToString(k.Worker), kept: k}
-	sound := func(text, signature []byte) bool {
+	base := ReceiptRow{Orchestrator: hex.EncodeToString(k.Orchestrator), Worker: hex.EncodeToString(k.Worker), receipt: k}
+	validSignature := func(text, signature []byte) bool {
 		return len(k.Orchestrator) == ed25519.PublicKeySize && ed25519.Verify(k.Orchestrator, text, signature)
 	}
 	switch kind := k.Kind.(type) {
@@ -65,14 +65,14 @@ func ReceiptRows(k *workerv1.KeptReceipt) (rows []*ReceiptRow, ok bool) {
 		return rows, true
 	case *workerv1.KeptReceipt_Refused:
 		s := kind.Refused.GetSettled()
-		if len(s.GetTokens()) != 1 || !sound(wire.RefusedText(k.Worker, s.Tokens[0], s.Reason, s.AtUs), s.Receipt) {
+		if len(s.GetTokens()) != 1 || !validSignature(wire.RefusedText(k.Worker, s.Tokens[0], s.Reason, s.AtUs), s.Receipt) {
 			return nil, false
 		}
 		base.Kind, base.AtUs, base.Job, base.Slot, base.Token = "refused", s.AtUs, kind.Refused.Job, kind.Refused.Slot, s.Tokens[0]
 		base.Reason, base.Detail = enumName(eventv1.RejectReason(s.Reason)), s.Detail
 	case *workerv1.KeptReceipt_Rejected:
 		r := kind.Rejected
-		if !sound(wire.RejectedText(k.Worker, uint32(r.GetReason()), r.GetAtUs(), r.GetDetail()), r.GetReceipt()) {
+		if !validSignature(wire.RejectedText(k.Worker, uint32(r.GetReason()), r.GetAtUs(), r.GetDetail()), r.GetReceipt()) {
 			return nil, false
 		}
 		base.Kind, base.AtUs, base.Reason, base.Detail = "rejected", r.AtUs, enumName(r.Reason), r.Detail

@@ -32,48 +32,48 @@ var verdicts = map[claim.Fate]string{
 }
 
 // jobOf is a job as the ledger knows it: two orchestrators may use one name.
-type jobOf struct{ orchestrator, job string } // key as raw bytes
+type jobKey struct{ orchestrator, job string } // key as raw bytes
 
 // heldBlock is a block that was verified.
-type heldBlock struct {
+type verifiedBlock struct {
 	claim.Evidence // of Index and Action none yet
 	header         *ledgerv1.Header
 	hash           ledger.Hash
-	settled        map[jobOf]settledAt
+	settled        map[jobKey]blockSettlement
 }
 
 // settledAt is a settlement that was carried out.
-type settledAt struct {
+type blockSettlement struct {
 	index, action int
 	id            ledger.Hash
 	settlement    *ledgerv1.Settlement
 }
 
 // examiner holds receipts against the ledger. Nothing that an orchestrator says is believed without a quorum's signatures.
-type examiner struct {
-	api    Source
-	root   *Genesis
-	blocks map[uint64]*heldBlock // nil: not kept
-	claims []*ledgerv1.Claim     // of the cheated, in the order of their rows
+type receiptChecker struct {
+	api     Source
+	genesis *Genesis
+	blocks  map[uint64]*verifiedBlock // nil: not kept
+	claims  []*ledgerv1.Claim         // of the cheated, in the order of their rows
 }
 
 // CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in the row's Check field.
 // It returns a claim for each result that was left out of its job's settlement.
-func CheckReceipts(ctx context.Context, api Source, root *Genesis, rows []*ReceiptRow) ([]*ledgerv1.Claim, error) {
-	x := &examiner{api: api, root: root, blocks: map[uint64]*heldBlock{}}
-	if err := x.examine(ctx, rows); err != nil {
+func CheckReceipts(ctx context.Context, api Source, genesis *Genesis, rows []*ReceiptRow) ([]*ledgerv1.Claim, error) {
+	x := &receiptChecker{api: api, genesis: genesis, blocks: map[uint64]*verifiedBlock{}}
+	if err := x.checkRows(ctx, rows); err != nil {
 		return nil, ClassifyError(err)
 	}
 	return x.claims, nil
 }
 
-func (x *examiner) examine(ctx context.Context, rows []*ReceiptRow) error {
+func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) error {
 	var open []*ReceiptRow
 	for _, r := range rows {
 		if r.Kind != "recorded" {
 			continue
 		}
-		at, err := x.find(ctx, r)
+		at, err := x.findSettlement(ctx, r)
 		if err != nil {
 			return err
 		}
@@ -81,19 +81,19 @@ func (x *examiner) examine(ctx context.Context, rows []*ReceiptRow) error {
 			open = append(open, r)
 			continue
 		}
-		if err := x.judge(ctx, r, at); err != nil {
+		if err := x.classify(ctx, r, at); err != nil {
 			return err
 		}
 	}
-	return x.search(ctx, open)
+	return x.searchTransactions(ctx, open)
 }
 
 // find asks the state in which block a job was settled, and fills in what that alone says. 0: the ledger does not know, or
 // no longer.
-func (x *examiner) find(ctx context.Context, r *ReceiptRow) (height uint64, err error) {
-	h, err := patient(ctx, func() (StateValue, error) {
-		return FetchValue(ctx, x.api, x.root, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{
-			Settled: &operatorv1.JobPlace{Orchestrator: r.kept.Orchestrator, Job: r.Job},
+func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (height uint64, err error) {
+	h, err := retryRateLimited(ctx, func() (StateValue, error) {
+		return FetchValue(ctx, x.api, x.genesis, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{
+			Settled: &operatorv1.JobPlace{Orchestrator: r.receipt.Orchestrator, Job: r.Job},
 		}})
 	})
 	if err != nil {
@@ -102,7 +102,7 @@ func (x *examiner) find(ctx context.Context, r *ReceiptRow) (height uint64, err 
 	r.Check = &ReceiptResult{Verdict: verdictOpen, AsOf: h.Header.Height}
 	settled, _ := h.Value.(*ledgerv1.Settled)
 	if settled == nil { // what was settled long ago is forgotten
-		r.Check.Proven = h.Header.Height <= x.root.State.Params().EvidenceBlocks
+		r.Check.Proven = h.Header.Height <= x.genesis.State.Params().EvidenceBlocks
 		return 0, nil
 	}
 	r.Check.Proven = true
@@ -111,8 +111,8 @@ func (x *examiner) find(ctx context.Context, r *ReceiptRow) (height uint64, err 
 }
 
 // judge says what the settlement of a block means for a receipt.
-func (x *examiner) judge(ctx context.Context, r *ReceiptRow, height uint64) error {
-	b, err := x.block(ctx, height)
+func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uint64) error {
+	b, err := x.fetchBlock(ctx, height)
 	if err != nil {
 		return err
 	}
@@ -124,32 +124,32 @@ func (x *examiner) judge(ctx context.Context, r *ReceiptRow, height uint64) erro
 		}
 		return nil
 	}
-	at, ok := b.settled[jobOf{string(r.kept.Orchestrator), r.Job}]
+	at, ok := b.settled[jobKey{string(r.receipt.Orchestrator), r.Job}]
 	if !ok {
 		return fmt.Errorf("%w: block %d does not settle job %s, though the state says so", ledger.ErrBlock, height, r.Job)
 	}
-	fate := claim.Judge(r.kept.Worker, r.result, at.settlement.Decision)
-	c.Verdict, c.Height, c.Block, c.TimeUs = verdicts[fate], height, hex.EncodeToString(b.hash[:]), b.header.TimeUs
+	outcome := claim.Judge(r.receipt.Worker, r.result, at.settlement.Decision)
+	c.Verdict, c.Height, c.Block, c.TimeUs = verdicts[outcome], height, hex.EncodeToString(b.hash[:]), b.header.TimeUs
 	c.Transaction, c.Checksum = hex.EncodeToString(at.id[:]), hex.EncodeToString(at.settlement.Decision.Checksum)
-	switch fate {
+	switch outcome {
 	case claim.LeftOut:
-		return x.accuse(r, b, at)
+		return x.addClaim(r, b, at)
 	case claim.Contradicted:
-		return x.slashed(ctx, r, height)
+		return x.findSlash(ctx, r, height)
 	}
 	return nil
 }
 
 // accuse makes the proof, and checks it as everybody else would.
-func (x *examiner) accuse(r *ReceiptRow, b *heldBlock, at settledAt) error {
+func (x *receiptChecker) addClaim(r *ReceiptRow, b *verifiedBlock, at blockSettlement) error {
 	e := b.Evidence
-	e.Orchestrator, e.Receipts, e.Result = r.kept.Orchestrator, r.kept.GetRecorded(), r.index
+	e.Orchestrator, e.Receipts, e.Result = r.receipt.Orchestrator, r.receipt.GetRecorded(), r.index
 	e.Index, e.Action = at.index, at.action
 	c, err := claim.Make(e)
 	if err != nil {
 		return err
 	}
-	v, err := claim.Check(c, *x.root.LightClient())
+	v, err := claim.Check(c, *x.genesis.LightClient())
 	if err != nil {
 		return err
 	}
@@ -159,11 +159,11 @@ func (x *examiner) accuse(r *ReceiptRow, b *heldBlock, at settledAt) error {
 }
 
 // block fetches a block and verifies it. Nil: it is no longer kept.
-func (x *examiner) block(ctx context.Context, height uint64) (*heldBlock, error) {
+func (x *receiptChecker) fetchBlock(ctx context.Context, height uint64) (*verifiedBlock, error) {
 	if b, ok := x.blocks[height]; ok {
 		return b, nil
 	}
-	res, err := patient(ctx, func() (*operatorv1.GetBlockResponse, error) {
+	res, err := retryRateLimited(ctx, func() (*operatorv1.GetBlockResponse, error) {
 		return x.api.GetBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: height}})
 	})
 	if connect.CodeOf(err) == connect.CodeNotFound {
@@ -173,20 +173,20 @@ func (x *examiner) block(ctx context.Context, height uint64) (*heldBlock, error)
 	if err != nil {
 		return nil, err
 	}
-	b, err := x.verify(ctx, height, res)
+	b, err := x.verifyBlock(ctx, height, res)
 	if err == nil {
 		x.blocks[height] = b
 	}
 	return b, err
 }
 
-func (x *examiner) verify(ctx context.Context, height uint64, res *operatorv1.GetBlockResponse) (*heldBlock, error) {
+func (x *receiptChecker) verifyBlock(ctx context.Context, height uint64, res *operatorv1.GetBlockResponse) (*verifiedBlock, error) {
 	inner := res.GetBlock().GetBlock()
-	h, err := light.ParseHeader(x.root.State.Chain(), inner.GetHeader())
+	h, err := light.ParseHeader(x.genesis.State.Chain(), inner.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	client := x.root.LightClient()
+	client := x.genesis.LightClient()
 	changes, err := followValidators(ctx, x.api, client, h.ValidatorsVersion)
 	if err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func (x *examiner) verify(ctx context.Context, height uint64, res *operatorv1.Ge
 	if h.Height != height || len(res.Receipts) != len(inner.Transactions) || !bytes.Equal(txs[:], h.Transactions) || !bytes.Equal(results[:], h.Results) {
 		return nil, fmt.Errorf("%w: block %d holds something else than its header says", ledger.ErrBlock, height)
 	}
-	b := &heldBlock{header: h, hash: seal.HeaderHash(inner.Header), settled: map[jobOf]settledAt{}}
+	b := &verifiedBlock{header: h, hash: seal.HeaderHash(inner.Header), settled: map[jobKey]blockSettlement{}}
 	b.Block, b.Results, b.Changes = res.Block, res.Receipts, changes
 	for i, encoded := range inner.Transactions {
 		t, err := DecodeTransaction(encoded)
@@ -210,7 +210,7 @@ func (x *examiner) verify(ctx context.Context, height uint64, res *operatorv1.Ge
 		}
 		for j, action := range t.Body.Actions {
 			if s := action.GetTaskVerified(); s != nil {
-				b.settled[jobOf{string(t.Body.Sender), s.GetDecision().GetJob()}] = settledAt{i, j, t.Id, s}
+				b.settled[jobKey{string(t.Body.Sender), s.GetDecision().GetJob()}] = blockSettlement{i, j, t.ID, s}
 			}
 		}
 	}
@@ -219,29 +219,29 @@ func (x *examiner) verify(ctx context.Context, height uint64, res *operatorv1.Ge
 
 // search looks through the transactions of orchestrators for settlements that the state no longer remembers. A settlement
 // comes after its results were recorded, so it need not look further back than the oldest receipt.
-func (x *examiner) search(ctx context.Context, open []*ReceiptRow) error {
-	wanted := map[jobOf][]*ReceiptRow{}
+func (x *receiptChecker) searchTransactions(ctx context.Context, open []*ReceiptRow) error {
+	wanted := map[jobKey][]*ReceiptRow{}
 	oldest := map[string]int64{}
 	for _, r := range open {
-		who := string(r.kept.Orchestrator)
-		wanted[jobOf{who, r.Job}] = append(wanted[jobOf{who, r.Job}], r)
-		if t, ok := oldest[who]; !ok || r.AtUs < t {
-			oldest[who] = r.AtUs
+		orchestrator := string(r.receipt.Orchestrator)
+		wanted[jobKey{orchestrator, r.Job}] = append(wanted[jobKey{orchestrator, r.Job}], r)
+		if t, ok := oldest[orchestrator]; !ok || r.AtUs < t {
+			oldest[orchestrator] = r.AtUs
 		}
 	}
-	for who, since := range oldest {
-		req := &operatorv1.ListTransactionsRequest{Account: []byte(who)}
-		err := x.transactions(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
+	for orchestrator, since := range oldest {
+		req := &operatorv1.ListTransactionsRequest{Account: []byte(orchestrator)}
+		err := x.forEachTransaction(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
 			for _, action := range v.GetBody().GetActions() {
 				if action.GetTaskVerified() == nil {
 					continue
 				}
-				at := jobOf{who, action.GetTaskVerified().GetDecision().GetJob()}
-				if err := x.judgeAll(ctx, wanted[at], at, v.Height); err != nil {
+				at := jobKey{orchestrator, action.GetTaskVerified().GetDecision().GetJob()}
+				if err := x.classifyAll(ctx, wanted[at], at, v.Height); err != nil {
 					return false, err
 				}
 			}
-			return v.TimeUs > since-clockSkew.Microseconds(), nil
+			return v.TimeUs > since-maxClockSkew.Microseconds(), nil
 		})
 		if err != nil {
 			return err
@@ -251,11 +251,11 @@ func (x *examiner) search(ctx context.Context, open []*ReceiptRow) error {
 }
 
 // judgeAll judges receipts by a block that is said to settle their job. Whether it was carried out, the block says.
-func (x *examiner) judgeAll(ctx context.Context, rows []*ReceiptRow, at jobOf, height uint64) error {
+func (x *receiptChecker) classifyAll(ctx context.Context, rows []*ReceiptRow, at jobKey, height uint64) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	b, err := x.block(ctx, height)
+	b, err := x.fetchBlock(ctx, height)
 	if err != nil {
 		return err
 	}
@@ -267,7 +267,7 @@ func (x *examiner) judgeAll(ctx context.Context, rows []*ReceiptRow, at jobOf, h
 	}
 	for _, r := range rows {
 		r.Check.Proven = true
-		if err := x.judge(ctx, r, height); err != nil {
+		if err := x.classify(ctx, r, height); err != nil {
 			return err
 		}
 	}
@@ -275,16 +275,16 @@ func (x *examiner) judgeAll(ctx context.Context, rows []*ReceiptRow, at jobOf, h
 }
 
 // clockSkew is how far the clocks of orchestrators and validators may be apart.
-const clockSkew = time.Hour
+const maxClockSkew = time.Hour
 
 // slashed looks for the punishment of a contradicted worker.
-func (x *examiner) slashed(ctx context.Context, r *ReceiptRow, settled uint64) error {
-	req := &operatorv1.ListTransactionsRequest{Account: r.kept.Worker, Job: r.Job}
-	return x.transactions(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
-		if !r.punishedBy(v.GetBody()) {
+func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled uint64) error {
+	req := &operatorv1.ListTransactionsRequest{Account: r.receipt.Worker, Job: r.Job}
+	return x.forEachTransaction(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
+		if !r.slashedBy(v.GetBody()) {
 			return v.Height > settled, nil
 		}
-		b, err := x.block(ctx, v.Height)
+		b, err := x.fetchBlock(ctx, v.Height)
 		if err != nil || b == nil {
 			return true, err
 		}
@@ -293,34 +293,34 @@ func (x *examiner) slashed(ctx context.Context, r *ReceiptRow, settled uint64) e
 			return v.Height > settled, nil
 		}
 		t, err := DecodeTransaction(txs[v.Index])
-		if err != nil || !r.punishedBy(t.Body) {
+		if err != nil || !r.slashedBy(t.Body) {
 			return v.Height > settled, err
 		}
-		r.Check.Verdict, r.Check.Slash = verdictSlashed, hex.EncodeToString(t.Id[:])
+		r.Check.Verdict, r.Check.Slash = verdictSlashed, hex.EncodeToString(t.ID[:])
 		return false, nil
 	})
 }
 
 // punishedBy reports whether a transaction of the receipt's orchestrator punishes its worker for its job.
-func (r *ReceiptRow) punishedBy(t *ledgerv1.Transaction) bool {
-	return bytes.Equal(t.GetSender(), r.kept.Orchestrator) && slices.ContainsFunc(t.GetActions(), func(action *ledgerv1.Action) bool {
+func (r *ReceiptRow) slashedBy(t *ledgerv1.Transaction) bool {
+	return bytes.Equal(t.GetSender(), r.receipt.Orchestrator) && slices.ContainsFunc(t.GetActions(), func(action *ledgerv1.Action) bool {
 		d := action.GetConsensusMismatch().GetDecision()
 		return d.GetJob() == r.Job && slices.ContainsFunc(d.GetContradicted(), func(c *ledgerv1.Result) bool {
-			return bytes.Equal(c.GetWorker(), r.kept.Worker)
+			return bytes.Equal(c.GetWorker(), r.receipt.Worker)
 		})
 	})
 }
 
 // transactions calls do for transactions, the newest first, until do has seen enough.
-func (x *examiner) transactions(ctx context.Context, req *operatorv1.ListTransactionsRequest, do func(*operatorv1.TransactionView) (more bool, err error)) error {
+func (x *receiptChecker) forEachTransaction(ctx context.Context, req *operatorv1.ListTransactionsRequest, visit func(*operatorv1.TransactionView) (more bool, err error)) error {
 	req.PageSize = 256
 	for {
-		res, err := patient(ctx, func() (*operatorv1.ListTransactionsResponse, error) { return x.api.ListTransactions(ctx, req) })
+		res, err := retryRateLimited(ctx, func() (*operatorv1.ListTransactionsResponse, error) { return x.api.ListTransactions(ctx, req) })
 		if err != nil {
 			return err
 		}
 		for _, v := range res.Transactions {
-			if more, err := do(v); err != nil || !more {
+			if more, err := visit(v); err != nil || !more {
 				return err
 			}
 		}
@@ -331,15 +331,15 @@ func (x *examiner) transactions(ctx context.Context, req *operatorv1.ListTransac
 }
 
 // patient repeats a question that an orchestrator has no time for: its ledger is open to everybody, at a rate.
-func patient[T any](ctx context.Context, ask func() (T, error)) (T, error) {
+func retryRateLimited[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
-		answer, err := ask()
+		res, err := call()
 		if connect.CodeOf(err) != connect.CodeResourceExhausted {
-			return answer, err
+			return res, err
 		}
 		select {
 		case <-ctx.Done():
-			return answer, err
+			return res, err
 		case <-time.After(pause):
 		}
 	}

@@ -15,7 +15,7 @@ func BlockRequest(height uint64) *operatorv1.GetBlockRequest {
 
 // opened is a transaction of a block, taken apart.
 type Transaction struct {
-	Id   ledger.Hash
+	ID   ledger.Hash
 	Body *ledgerv1.Transaction
 }
 

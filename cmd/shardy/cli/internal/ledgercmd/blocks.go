@@ -219,7 +219,7 @@ func showBlock(a *core.App, res *operatorv1.GetBlockResponse) error {
 	if a.JSON {
 		rows := make([]any, len(txs))
 		for i, t := range txs {
-			row := map[string]any{"id": core.Hex(t.Id[:]), "body": core.MessageToMap(t.Body.ProtoReflect()), "encoded": core.Hex(encoded.Transactions[i])}
+			row := map[string]any{"id": core.Hex(t.ID[:]), "body": core.MessageToMap(t.Body.ProtoReflect()), "encoded": core.Hex(encoded.Transactions[i])}
 			if r := receipt(i); r != nil {
 				row["receipt"] = core.MessageToMap(r.ProtoReflect())
 			}
@@ -242,7 +242,7 @@ func showBlock(a *core.App, res *operatorv1.GetBlockResponse) error {
 	a.PrintBlankLine()
 	return a.PrintTable("TRANSACTION RESULT SENDER WHAT", func(row func(...any)) {
 		for i, t := range txs {
-			row(core.ShortID(t.Id[:]), strings.TrimSpace(core.EnumName(receipt(i).GetCode())+" "+receipt(i).GetDetail()), core.ShortID(t.Body.Sender), actionsText(t.Body))
+			row(core.ShortID(t.ID[:]), strings.TrimSpace(core.EnumName(receipt(i).GetCode())+" "+receipt(i).GetDetail()), core.ShortID(t.Body.Sender), actionsText(t.Body))
 		}
 	})
 }

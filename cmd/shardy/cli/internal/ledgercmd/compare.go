@@ -69,7 +69,7 @@ func showComparison(a *core.App, c ledgerverify.Comparison) error {
 	}
 	a.PrintBlankLine()
 	err = a.PrintTable("ORCHESTRATOR LAST BLOCK STATE SIGNED PROBLEM", func(row func(...any)) {
-		for _, p := range c.Parties {
+		for _, p := range c.Peers {
 			row(p.At, p.Last, p.Hash[:16], p.State[:16], fmt.Sprintf("%d/%d", len(p.Signers), p.Validators), p.Problem)
 		}
 	})
@@ -87,10 +87,10 @@ func showComparison(a *core.App, c ledgerverify.Comparison) error {
 		}
 	}
 	pairs := []any{}
-	for _, key := range c.Fork.Both {
+	for _, key := range c.Fork.SignedBoth {
 		pairs = append(pairs, "signed both", key)
 	}
-	if c.Fork.View && len(c.Fork.Both) > 0 {
+	if c.Fork.SameView && len(c.Fork.SignedBoth) > 0 {
 		pairs = append(pairs, "that is", "equivocation: two votes for one height and view")
 	}
 	a.PrintBlankLine()
