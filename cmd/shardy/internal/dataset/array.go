@@ -16,10 +16,11 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// arrayMagic begins every file of NumPy's format, version 1 to 3.
+// arrayMagic is the prefix of a NumPy .npy file, in format versions 1 to 3.
 const arrayMagic = "\x93NUMPY"
 
-// arrayHead begins a file with the outputs of some samples, one after the other along the first axis.
+// ArrayHeader returns the .npy header for a float32 array of the given number of samples, each of
+// shape dims, stacked along the first axis.
 func ArrayHeader(dims []int, samples int) []byte {
 	if len(dims) == 0 || dims[0] != 1 {
 		dims = append([]int{1}, dims...)
@@ -30,7 +31,7 @@ func ArrayHeader(dims []int, samples int) []byte {
 		fmt.Fprintf(&shape, " %d,", d)
 	}
 	text := fmt.Sprintf("{'descr': '<f4', 'fortran_order': False, 'shape': (%s), }", shape.String())
-	text += strings.Repeat(" ", 63-(len(text)+10)%64) + "\n" // the numbers begin at a multiple of 64
+	text += strings.Repeat(" ", 63-(len(text)+10)%64) + "\n" // align the data to 64 bytes
 	return append(binary.LittleEndian.AppendUint16([]byte(arrayMagic+"\x01\x00"), uint16(len(text))), text...)
 }
 
@@ -40,16 +41,18 @@ var (
 	arrayShape        = regexp.MustCompile(`'shape': *\(([\d, ]*)\)`)
 )
 
-// array is a file of NumPy's format.
+// array is an open NumPy .npy file.
 type array struct {
 	name       string
 	src        io.ReaderAt
-	dataOffset int64 // of the first number
+	dataOffset int64 // file offset of the first element
 	dims       []int
-	count      int // numbers
-	width      int // bytes of one
+	count      int // number of elements
+	width      int // bytes per element
 	decode     func([]byte) float32
-	buffered   []float32 // all numbers, if the file has them column by column: a row's lie all over it
+	// buffered holds all elements in row-major order if the file is column-major, because a row is
+	// then scattered over the whole file. Otherwise it is nil.
+	buffered []float32
 }
 
 func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
@@ -61,17 +64,17 @@ func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
 		return nil, err
 	}
 	if len(start) < 12 || !bytes.HasPrefix(start, []byte(arrayMagic)) {
-		return invalid("this is no NumPy array")
+		return invalid("not a NumPy array")
 	}
 	length, at := int64(binary.LittleEndian.Uint16(start[8:])), int64(10)
 	if start[6] > 1 {
 		length, at = int64(binary.LittleEndian.Uint32(start[8:])), 12
 	}
 	if length > size-at {
-		return invalid("the array is cut short")
+		return invalid("the array is truncated")
 	}
 	if length > 1<<16 {
-		return invalid("its elements are no plain numbers")
+		return invalid("the array's elements are not plain numbers")
 	}
 	head := make([]byte, length)
 	if _, err := src.ReadAt(head, at); err != nil {
@@ -79,25 +82,25 @@ func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
 	}
 	kind, shape := arrayType.FindStringSubmatch(string(head)), arrayShape.FindStringSubmatch(string(head))
 	if kind == nil || shape == nil {
-		return invalid("its elements are no plain numbers: %.100s", head)
+		return invalid("the array's elements are not plain numbers: %.100s", head)
 	}
 	a := &array{name: name, src: src, dataOffset: at + length, count: 1}
 	for d := range strings.FieldsFuncSeq(shape[1], func(r rune) bool { return r == ',' || r == ' ' }) {
 		n, err := strconv.Atoi(d)
 		if err != nil || n > 0 && a.count > maxArrayElements/n {
-			return invalid("an array of %s is too large", shape[1])
+			return invalid("an array of shape (%s) is too large", shape[1])
 		}
 		a.dims, a.count = append(a.dims, n), a.count*n
 	}
 	if a.decode, a.width = elementDecoder(kind[2], kind[3], kind[1] == ">"); a.decode == nil {
-		return invalid("numbers of type %s%s are not supported: save them as float32", kind[2], kind[3])
+		return invalid("element type %s%s is not supported: save the array as float32", kind[2], kind[3])
 	}
 	if size-a.dataOffset != int64(a.count)*int64(a.width) {
-		return invalid("an array of %s has not %d bytes: the file is cut short", FormatDims(a.dims), size-a.dataOffset)
+		return invalid("an array of shape %s does not match the %d bytes of data: the file is truncated or corrupt", FormatDims(a.dims), size-a.dataOffset)
 	}
 	if arrayFortranOrder.Match(head) && len(a.dims) > 1 {
 		if a.count > maxBufferedBytes/4 {
-			return invalid("an array of this size must be saved row by row: numpy.ascontiguousarray")
+			return invalid("an array of this size must be saved in row-major order: use numpy.ascontiguousarray")
 		}
 		numbers, err := a.readElements(0, a.count)
 		if err != nil {
@@ -108,17 +111,17 @@ func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
 	return a, nil
 }
 
-// maxArray bounds the numbers of an array, so that their bytes can be counted.
+// maxArrayElements limits the elements of an array, so that its size in bytes cannot overflow.
 const maxArrayElements = 1 << 50
 
-// numbers reads some of them.
+// readElements returns count elements, in row-major order, starting at index first.
 func (a *array) readElements(first, count int) ([]float32, error) {
 	if a.buffered != nil {
 		return a.buffered[first : first+count], nil
 	}
 	data := make([]byte, count*a.width)
 	if _, err := a.src.ReadAt(data, a.dataOffset+int64(first)*int64(a.width)); err != nil {
-		return nil, fmt.Errorf("%s became shorter while it was read: %w", a.name, err)
+		return nil, fmt.Errorf("%s was truncated while it was being read: %w", a.name, err)
 	}
 	out := make([]float32, count)
 	for i := range out {
@@ -127,7 +130,8 @@ func (a *array) readElements(first, count int) ([]float32, error) {
 	return out, nil
 }
 
-// numberReader knows NumPy's types of numbers.
+// elementDecoder returns the decoder and the size in bytes of a NumPy element type, or nil if the
+// type is not supported.
 func elementDecoder(kind, width string, big bool) (read func([]byte) float32, bytes int) {
 	var order binary.ByteOrder = binary.LittleEndian
 	if big {
@@ -158,7 +162,7 @@ func elementDecoder(kind, width string, big bool) (read func([]byte) float32, by
 	return nil, 0
 }
 
-// byRows puts an array that was saved column by column into the order of its rows.
+// toRowMajor converts an array from column-major to row-major order.
 func toRowMajor(dims []int, from []float32) []float32 {
 	to := make([]float32, len(from))
 	index := make([]int, len(dims))
@@ -181,7 +185,7 @@ func toRowMajor(dims []int, from []float32) []float32 {
 
 func readArray(ports []plan.Port, in *inputFile) (*Samples, error) {
 	if len(ports) > 1 {
-		return nil, inputErrorf("the network has %d inputs, %s: save them together with numpy.savez", len(ports), formatPorts(ports))
+		return nil, inputErrorf("the network has %d inputs (%s): save them in one file with numpy.savez", len(ports), formatPorts(ports))
 	}
 	a, err := openArray(in.name, in, in.size)
 	if err != nil {
@@ -190,7 +194,7 @@ func readArray(ports []plan.Port, in *inputFile) (*Samples, error) {
 	return samplesOfArrays(ports, []*array{a})
 }
 
-// samplesOfArrays joins arrays, one for each input.
+// samplesOfArrays combines one array per network input into samples.
 func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
 	s := &Samples{Count: -1}
 	for i, p := range ports {
@@ -199,7 +203,7 @@ func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
 			return nil, err
 		}
 		if s.Count >= 0 && n != s.Count {
-			return nil, inputErrorf("%s has %d samples, the input before it %d", arrays[i].name, n, s.Count)
+			return nil, inputErrorf("%s has %d samples, but the previous input has %d", arrays[i].name, n, s.Count)
 		}
 		if s.Count = n; n == 0 {
 			return nil, inputErrorf("%s has no samples", arrays[i].name)
@@ -224,7 +228,8 @@ func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
 	return s, nil
 }
 
-// readArchive reads what numpy.savez writes: an array for each input, by its name. Packed ones are unpacked into temporary files.
+// readArchive reads an .npz archive, as written by numpy.savez, that has one array named after each
+// network input. Compressed arrays are extracted to temporary files.
 func readArchive(ports []plan.Port, in *inputFile) (*Samples, error) {
 	z, err := zip.NewReader(in, in.size)
 	if err != nil {
@@ -235,7 +240,7 @@ func readArchive(ports []plan.Port, in *inputFile) (*Samples, error) {
 	for _, p := range ports {
 		at := slices.IndexFunc(z.File, func(f *zip.File) bool { return f.Name == p.Name+".npy" || len(ports) == 1 && len(z.File) == 1 })
 		if at < 0 {
-			return nil, inputErrorf("%s has no array %q: the network wants %s", in.name, p.Name, formatPorts(ports))
+			return nil, inputErrorf("%s has no array %q: the network expects %s", in.name, p.Name, formatPorts(ports))
 		}
 		f := z.File[at]
 		used[f] = true
@@ -253,13 +258,14 @@ func readArchive(ports []plan.Port, in *inputFile) (*Samples, error) {
 	s, err := samplesOfArrays(ports, arrays)
 	for _, f := range z.File {
 		if err == nil && !used[f] {
-			s.Notes = append(s.Notes, fmt.Sprintf("%s in %s is left out: the network has no such input", f.Name, in.name))
+			s.Notes = append(s.Notes, fmt.Sprintf("ignoring %s in %s: the network has no such input", f.Name, in.name))
 		}
 	}
 	return s, err
 }
 
-// member makes a part of an archive one that can be read anywhere.
+// openZipEntry returns a random-access reader for an entry of the archive, and the entry's size. It
+// extracts a compressed entry to a temporary file, which is removed when the archive is closed.
 func (in *inputFile) openZipEntry(f *zip.File) (io.ReaderAt, int64, error) {
 	if f.Method == zip.Store {
 		at, err := f.DataOffset()

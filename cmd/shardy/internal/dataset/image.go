@@ -6,7 +6,7 @@ import (
 	"errors"
 	"image"
 	"image/color"
-	_ "image/jpeg" // the formats that pictures may have
+	_ "image/jpeg" // registers the decoder
 	_ "image/png"
 	"io"
 	"os"
@@ -18,21 +18,23 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// pictureFlags say how a picture becomes numbers.
+// ImageOptions controls how images are converted to network input.
 type ImageOptions struct {
 	Pixels, Colors, Fit string
 	Mean, Deviation     []float32
 }
 
-// maxPixels bounds a picture: a small file can claim a very large one.
+// maxPixels limits the size of an image, because a small file can declare huge dimensions.
 const maxPixels = 200_000_000
 
-// otherPictures are formats that people have and that are not read, by how a file begins.
+// unsupportedFormats lists the magic prefixes of common image formats that this package does not
+// decode.
 var unsupportedFormats = []struct{ at, name string }{
 	{"GIF8", "GIF"}, {"BM", "BMP"}, {"II*\x00", "TIFF"}, {"MM\x00*", "TIFF"}, {"RIFF", "WebP"}, {"%PDF", "PDF"}, {"<svg", "SVG"},
 }
 
-// pictureKind names the format of a picture; empty: it is none.
+// imageFormat returns the name of the image format of data, or "" if data is not a recognised
+// image.
 func imageFormat(data []byte) string {
 	switch {
 	case bytes.HasPrefix(data, []byte("\x89PNG")):
@@ -50,20 +52,20 @@ func imageFormat(data []byte) string {
 	return ""
 }
 
-// target is what the network wants of a picture.
+// An ImageTarget describes the image size, layout and value range that a network expects.
 type ImageTarget struct {
 	port                    plan.Port
 	channels, height, width int
-	channelsLast            bool // the colours are the last axis
+	channelsLast            bool // whether the colour channels are the last axis
 	fit                     string
-	low, span               float32 // numbers for dark, and from there to bright
+	low, span               float32 // black maps to low, and white to low+span
 	mean, deviation         []float32
-	channelOrder            []int // which colour comes first
+	channelOrder            []int // for each input channel, its index in RGB
 }
 
 func (r *Reader) newImageTarget() (*ImageTarget, error) {
 	if len(r.Inputs) != 1 {
-		return nil, inputErrorf("the network has %d inputs, %s: pictures fit networks with one", len(r.Inputs), formatPorts(r.Inputs))
+		return nil, inputErrorf("the network has %d inputs (%s), but images require a network with one input", len(r.Inputs), formatPorts(r.Inputs))
 	}
 	t := &ImageTarget{port: r.Inputs[0]}
 	dims := t.port.Dims
@@ -77,14 +79,14 @@ func (r *Reader) newImageTarget() (*ImageTarget, error) {
 	case len(dims) == 3 && ok(dims[2]):
 		t.height, t.width, t.channels, t.channelsLast = dims[0], dims[1], dims[2], true
 	default:
-		return nil, inputErrorf("input %s takes %s, which is no picture: give it a NumPy array or a table", t.port.Name, FormatDims(t.port.Dims))
+		return nil, inputErrorf("input %s has shape %s, which is not an image: use a NumPy array or a CSV table", t.port.Name, FormatDims(t.port.Dims))
 	}
 	return t, t.configure(r.Metadata, &r.Images)
 }
 
-// scale decides which numbers pixels become.
+// configure sets the value range, channel order and fit from the options and the model's metadata.
 func (t *ImageTarget) configure(metadata map[string]string, f *ImageOptions) error {
-	lookup := func(key string) string { // keys and values may be written in any case
+	lookup := func(key string) string { // keys and values are case-insensitive
 		for k, v := range metadata {
 			if strings.EqualFold(k, key) {
 				return strings.ToLower(v)
@@ -101,7 +103,7 @@ func (t *ImageTarget) configure(metadata map[string]string, f *ImageOptions) err
 		case pixels == "" && f.Mean != nil:
 			pixels = "0..1"
 		case pixels == "":
-			return inputErrorf("the file does not say which numbers the network wants for dark to bright: --pixels 0..1, -1..1, 0..255 or imagenet (networks of torchvision)")
+			return inputErrorf("the model does not specify its range of pixel values: set --pixels to 0..1, -1..1, 0..255 or imagenet (for torchvision models)")
 		}
 	}
 	if colors == "" && strings.HasPrefix(lookup("Image.BitmapPixelFormat"), "bgr") {
@@ -121,9 +123,9 @@ func (t *ImageTarget) configure(metadata map[string]string, f *ImageOptions) err
 		t.low, t.span = -1, 2
 	case "0..255":
 		t.span = 255
-	case "imagenet": // what the pictures of that collection have, and all networks of torchvision want
+	case "imagenet": // the statistics of ImageNet, which torchvision models expect
 		if f.Mean != nil || f.Deviation != nil || t.channels != 3 {
-			return inputErrorf("--pixels imagenet: it has its own --mean and --std, for three colours")
+			return inputErrorf("--pixels imagenet requires three colour channels and cannot be combined with --mean or --std")
 		}
 		t.mean, t.deviation = []float32{0.485, 0.456, 0.406}, []float32{0.229, 0.224, 0.225}
 	default:
@@ -141,11 +143,11 @@ func (t *ImageTarget) configure(metadata map[string]string, f *ImageOptions) err
 		case t.channels:
 			copy(o.to, o.from)
 		default:
-			return inputErrorf("--%s has %d numbers, the network takes %d colours", o.flag, len(o.from), t.channels)
+			return inputErrorf("--%s has %d values, but the network has %d colour channels", o.flag, len(o.from), t.channels)
 		}
 	}
 	if slices.Contains(t.deviation, 0) {
-		return inputErrorf("--std: it cannot be 0")
+		return inputErrorf("--std must not be 0")
 	}
 	order := []int{0, 1, 2}
 	if colors == "bgr" && t.channels == 3 {
@@ -155,7 +157,8 @@ func (t *ImageTarget) configure(metadata map[string]string, f *ImageOptions) err
 	return nil
 }
 
-// pixels says it to the plan: (low + pixel size / 255 - mean) / deviation, for each colour.
+// Pixels returns the normalisation for the plan to apply to each channel: (low + pixel*span/255 -
+// mean) / deviation.
 func (t *ImageTarget) Pixels() *plan.Pixels {
 	p := &plan.Pixels{Axis: len(t.port.Dims) - 3}
 	if t.channelsLast {
@@ -168,13 +171,13 @@ func (t *ImageTarget) Pixels() *plan.Pixels {
 	return p
 }
 
-// readPictures makes a sample of each file.
+// ReadImages returns one sample per image file. names has the display name of each file.
 func (r *Reader) ReadImages(files, names []string) (*Samples, error) {
 	t, err := r.newImageTarget()
 	if err != nil {
 		return nil, err
 	}
-	for i, file := range files { // before anything is computed
+	for i, file := range files { // report a bad file before any computation starts
 		if _, err := CheckImage(file, names[i]); err != nil {
 			return nil, err
 		}
@@ -191,31 +194,32 @@ func (r *Reader) ReadImages(files, names []string) (*Samples, error) {
 	}}, nil
 }
 
-// checkPicture says why a file is no picture that can be read, as far as its beginning tells, and its size upright.
+// CheckImage checks the header of an image file and returns the image's size after its Exif
+// orientation is applied. name is used in error messages.
 func CheckImage(file, name string) (size image.Point, err error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return size, err
 	}
 	defer f.Close()
-	head := make([]byte, 128<<10) // with what a camera says about how it was held
+	head := make([]byte, 128<<10) // large enough to include the Exif data
 	n, err := io.ReadFull(f, head)
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return size, err
 	}
 	switch kind := imageFormat(head[:n]); kind {
 	case "":
-		return size, inputErrorf("%s is no picture: want PNG or JPEG", name)
+		return size, inputErrorf("%s is not an image: want PNG or JPEG", name)
 	case "PNG", "JPEG":
 	default:
-		return size, inputErrorf("%s is %s: save it as PNG or JPEG", name, kind)
+		return size, inputErrorf("%s has the unsupported format %s: save it as PNG or JPEG", name, kind)
 	}
 	config, _, err := image.DecodeConfig(io.MultiReader(bytes.NewReader(head[:n]), f))
 	if err != nil {
-		return size, inputErrorf("%s is damaged: %w", name, err)
+		return size, inputErrorf("%s is corrupt: %w", name, err)
 	}
 	if config.Width < 1 || config.Height < 1 || config.Width > maxPixels/config.Height {
-		return size, inputErrorf("%s has %d x %d pixels, at most %d million are read", name, config.Width, config.Height, maxPixels/1_000_000)
+		return size, inputErrorf("%s has %d x %d pixels; the limit is %d million pixels", name, config.Width, config.Height, maxPixels/1_000_000)
 	}
 	if exifOrientation(head[:n]) >= 5 {
 		return image.Pt(config.Height, config.Width), nil
@@ -223,27 +227,28 @@ func CheckImage(file, name string) (size image.Point, err error) {
 	return image.Pt(config.Width, config.Height), nil
 }
 
-// openPicture reads a picture, and how the camera was held.
+// OpenImage decodes an image file and returns the image and its Exif orientation.
 func OpenImage(file, name string) (img image.Image, orient int, err error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return nil, 0, err
 	}
 	if img, _, err = image.Decode(bytes.NewReader(data)); err != nil {
-		return nil, 0, inputErrorf("%s is damaged: %w", name, err)
+		return nil, 0, inputErrorf("%s is corrupt: %w", name, err)
 	}
 	return img, exifOrientation(data), nil
 }
 
-// read brings a picture to the size that is wanted, and its colours into their order.
+// encode scales and rotates an image to the target size and returns its pixels in the network's
+// layout and channel order.
 func (t *ImageTarget) encode(img image.Image, orient int) []byte {
 	width, height := t.width, t.height
-	if orient >= 5 { // it lies on its side
+	if orient >= 5 { // the stored image is rotated by 90 degrees
 		width, height = height, width
 	}
 	from, to := img.Bounds(), image.Rect(0, 0, width, height)
 	switch w, h := from.Dx(), from.Dy(); t.fit {
-	case "crop": // the middle
+	case "crop": // keep the centre
 		cut := image.Pt(min(w, max(h*width/height, 1)), min(h, max(w*height/width, 1)))
 		from.Min = from.Min.Add(image.Pt((w-cut.X)/2, (h-cut.Y)/2))
 		from.Max = from.Min.Add(cut)
@@ -275,7 +280,8 @@ func (t *ImageTarget) encode(img image.Image, orient int) []byte {
 	return pixels
 }
 
-// upright finds the pixel of a picture as it was stored that is seen at a place, as Exif numbers the ways in which cameras are held.
+// StoredPosition maps the pixel (x, y) of an upright image of the given size to its position in the
+// stored image, whose Exif orientation is orient.
 func StoredPosition(orient, x, y, width, height int) (int, int) {
 	switch orient {
 	case 2:
@@ -296,7 +302,8 @@ func StoredPosition(orient, x, y, width, height int) (int, int) {
 	return x, y
 }
 
-// orientation is how the camera was held, from a JPEG's Exif data: 1 to 8, 1 if it does not say.
+// exifOrientation returns the Exif orientation of a JPEG image, from 1 to 8. It returns 1 if the
+// image has none.
 func exifOrientation(data []byte) int {
 	for at := 2; at+4 <= len(data) && data[0] == 0xff && data[at] == 0xff && data[at+1] != 0xda; {
 		size := int(binary.BigEndian.Uint16(data[at+2:]))

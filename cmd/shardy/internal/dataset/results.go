@@ -17,23 +17,24 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
+// FormatDims formats a shape for messages, for example as "1x3x224x224".
 func FormatDims(dims []int) string {
 	if len(dims) == 0 {
-		return "one number"
+		return "scalar"
 	}
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(dims), "[]"), " ", "x")
 }
 
-// results writes what a network gave for each sample, as it arrives.
+// A ResultWriter formats the network's output for each sample as it arrives.
 type ResultWriter struct {
 	Out         io.Writer
 	Format      string
 	top         int
 	classes     []string
-	letters     []string // with --text: of each class; the first is none
+	letters     []string // with --text, the letter of each class; class 0 is the CTC blank
 	ports       []plan.Port
 	samples     *Samples
-	PaddedCount int // results with those of no sample, which are last
+	PaddedCount int // number of results including the padding that follows the last sample
 	splitter    *SampleSplitter
 	buffered    *bufio.Writer
 	table       *csv.Writer
@@ -62,10 +63,10 @@ func NewResultWriter(outputs []plan.Port, o ResultOptions) (*ResultWriter, error
 	}
 	if r.Format == "npy" {
 		if len(r.ports) > 1 {
-			return nil, inputErrorf("the network has %d outputs, a NumPy file has one: write them as json", len(r.ports))
+			return nil, inputErrorf("the network has %d outputs, but a NumPy file holds only one: use --format json", len(r.ports))
 		}
 		if r.top > 0 {
-			return nil, inputErrorf("--top is for csv and json")
+			return nil, inputErrorf("--top requires the csv or json format")
 		}
 	}
 	switch {
@@ -79,7 +80,7 @@ func NewResultWriter(outputs []plan.Port, o ResultOptions) (*ResultWriter, error
 		}
 	}
 	if r.top > 0 && !r.hasScoreVector() {
-		return nil, inputErrorf("--top: the network does not give one row of numbers, but %s", formatPorts(r.ports))
+		return nil, inputErrorf("--top requires a network that outputs one vector of scores, but this one outputs %s", formatPorts(r.ports))
 	}
 	return r, nil
 }
@@ -87,16 +88,18 @@ func NewResultWriter(outputs []plan.Port, o ResultOptions) (*ResultWriter, error
 func formatPorts(ports []plan.Port) string {
 	var all []string
 	for _, p := range ports {
-		all = append(all, p.Name+" of "+FormatDims(p.Dims))
+		all = append(all, p.Name+" ["+FormatDims(p.Dims)+"]")
 	}
 	return strings.Join(all, ", ")
 }
 
-// row tells whether a sample gives one row of numbers, as a classifier does.
+// hasScoreVector reports whether the output of a sample is a single vector, as that of a classifier
+// is.
 func (r *ResultWriter) hasScoreVector() bool {
 	return len(r.ports) == 1 && r.ports[0].Count() > 1 && slices.Max(r.ports[0].Dims) == r.ports[0].Count()
 }
 
+// ReadNames returns the lines of a text file, without a byte order mark or line endings.
 func ReadNames(file string) ([]string, error) {
 	data, err := os.ReadFile(file)
 	text := strings.ReplaceAll(strings.TrimPrefix(string(data), "\ufeff"), "\r\n", "\n")
@@ -108,7 +111,7 @@ func (r *ResultWriter) readClasses(file string) (err error) {
 		return err
 	}
 	if want := r.ports[0].Count(); !r.hasScoreVector() || len(r.classes) != want {
-		return inputErrorf("--classes: %s has %d names, the network gives %s", file, len(r.classes), formatPorts(r.ports))
+		return inputErrorf("--classes: %s has %d names, but the network outputs %s", file, len(r.classes), formatPorts(r.ports))
 	}
 	if r.top < 0 {
 		r.top = 1
@@ -116,7 +119,7 @@ func (r *ResultWriter) readClasses(file string) (err error) {
 	return nil
 }
 
-// begin is told the samples before anything is computed.
+// Begin sets the samples and the outputs. It must be called before Write.
 func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	r.samples, r.ports = s, ports
 	if r.top < 0 {
@@ -128,7 +131,7 @@ func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	r.top = min(r.top, r.ports[0].Count())
 }
 
-// Write takes the outputs of the chunks in their order.
+// Write consumes the outputs of the chunks, which must be written in order.
 func (r *ResultWriter) Write(data []byte) (int, error) {
 	if r.buffered == nil {
 		if err := r.writeHeader(); err != nil {
@@ -147,14 +150,16 @@ func (r *ResultWriter) Write(data []byte) (int, error) {
 	return r.splitter.Write(data)
 }
 
-// parts cuts what arrives into samples.
+// A SampleSplitter is an io.Writer that splits a stream of network outputs into samples and passes
+// each to a callback.
 type SampleSplitter struct {
 	size    int
-	partial []byte // of a sample that has not arrived whole
+	partial []byte // the start of an incomplete sample
 	next    int
 	handle  func(i int, data []byte) error
 }
 
+// NewSampleSplitter returns a splitter that calls handle with the index and the outputs of each sample.
 func NewSampleSplitter(ports []plan.Port, handle func(i int, data []byte) error) *SampleSplitter {
 	p := &SampleSplitter{handle: handle}
 	for _, out := range ports {
@@ -176,14 +181,15 @@ func (p *SampleSplitter) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// end says whether the results of all samples have come.
+// Finish returns an error unless exactly the given number of samples was written.
 func (p *SampleSplitter) Finish(samples int) error {
 	if p == nil || p.next != samples || len(p.partial) > 0 {
-		return fmt.Errorf("there are not as many results as samples")
+		return fmt.Errorf("the number of results differs from the number of samples")
 	}
 	return nil
 }
 
+// Finish checks that all results have arrived and flushes the output.
 func (r *ResultWriter) Finish() error {
 	if err := r.splitter.Finish(max(r.samples.Count, r.PaddedCount)); err != nil {
 		return err
@@ -255,6 +261,7 @@ func (r *ResultWriter) writeSample(name string, data []byte) error {
 	return r.table.Write(row)
 }
 
+// DecodeFloats decodes little-endian float32 values.
 func DecodeFloats(data []byte) []float32 {
 	numbers := make([]float32, len(data)/4)
 	for i := range numbers {
@@ -265,7 +272,7 @@ func DecodeFloats(data []byte) []float32 {
 
 func formatNumber(x float32) string { return strconv.FormatFloat(float64(x), 'g', -1, 32) }
 
-// best writes the largest numbers with their classes. Of equal ones the first comes first.
+// writeTopClasses writes the highest scores and their classes. Ties are broken by class index.
 func (r *ResultWriter) writeTopClasses(name string, numbers []float32) error {
 	type class struct {
 		Class string `json:"class"`
@@ -277,7 +284,7 @@ func (r *ResultWriter) writeTopClasses(name string, numbers []float32) error {
 	}
 	slices.SortStableFunc(order, func(a, b int) int {
 		switch x, y := numbers[a], numbers[b]; {
-		case x > y, x == x && y != y: // what is no number comes last
+		case x > y, x == x && y != y: // NaN sorts last
 			return -1
 		case x < y, x != x && y == y:
 			return 1
@@ -311,7 +318,7 @@ func (r *ResultWriter) writeJSON(v any) error {
 	return err
 }
 
-// plainNumber is what JSON has for a number: nothing for infinite ones.
+// jsonNumber returns x, or nil if x is NaN or infinite, which JSON cannot represent.
 func jsonNumber(x float32) any {
 	if f := float64(x); math.IsNaN(f) || math.IsInf(f, 0) {
 		return nil
@@ -319,7 +326,7 @@ func jsonNumber(x float32) any {
 	return x
 }
 
-// nested gives numbers their shape.
+// nestByShape arranges numbers as nested slices of shape dims.
 func nestByShape(p plan.Port, dims []int, numbers []float32) any {
 	if len(dims) == 0 {
 		return jsonNumber(numbers[0])

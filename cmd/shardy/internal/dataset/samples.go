@@ -12,17 +12,21 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// samples are what a network is to compute. They are read when they are sent, so that few of them are in memory at a time.
+// Samples is the input of a network. Samples are read only when they are sent, so that few are in
+// memory at a time.
 type Samples struct {
 	Count       int
-	MaxPerChunk int                                 // of them in a chunk; 0: as many as a job takes
-	names       []string                            // for people; nil: they are numbered
-	Read        func(at, count int) ([]byte, error) // as the workers get them; several may call it at once
-	Images      *ImageTarget                        // nil: they are none
-	Notes       []string                            // what was left out of the input
-	input       *inputFile                          // that they are read from; may be nil
+	MaxPerChunk int      // 0 means as many as fit in a job
+	names       []string // display names; if nil, samples are numbered from 1
+	// Read returns count samples, starting at index at, encoded as workers receive them. It is safe
+	// for concurrent use.
+	Read   func(at, count int) ([]byte, error)
+	Images *ImageTarget // nil unless the samples are images
+	Notes  []string     // warnings about ignored parts of the input
+	input  *inputFile   // the file that Read reads; may be nil
 }
 
+// Name returns the display name of sample i.
 func (s *Samples) Name(i int) string {
 	if s.names != nil {
 		return s.names[i]
@@ -30,6 +34,7 @@ func (s *Samples) Name(i int) string {
 	return strconv.Itoa(i + 1)
 }
 
+// Close closes the input and removes its temporary files.
 func (s *Samples) Close() error {
 	if s.input == nil {
 		return nil
@@ -37,12 +42,12 @@ func (s *Samples) Close() error {
 	return s.input.close()
 }
 
-// kept is an input that can be read anywhere.
+// inputFile is an input that supports random access.
 type inputFile struct {
 	*os.File
-	name    string // for people
+	name    string // display name
 	size    int64
-	cleanup func() error // takes away what was laid aside
+	cleanup func() error // removes temporary files; may be nil
 }
 
 func (in *inputFile) close() error {
@@ -53,7 +58,8 @@ func (in *inputFile) close() error {
 	return err
 }
 
-// openKept opens a file. What is none, as standard input, is laid into one first.
+// openInput opens the named file, or stdin if name is "-". An input that is not a regular file is
+// first copied to a temporary file.
 func openInput(name string, stdin io.Reader) (*inputFile, error) {
 	if name == "-" {
 		return spoolToTempFile("standard input", stdin)
@@ -73,7 +79,7 @@ func openInput(name string, stdin io.Reader) (*inputFile, error) {
 	return spoolToTempFile(filepath.Base(name), f)
 }
 
-// keep lays what a reader gives into a temporary file.
+// spoolToTempFile copies r to a temporary file, up to maxBufferedBytes.
 func spoolToTempFile(name string, r io.Reader) (in *inputFile, err error) {
 	f, err := os.CreateTemp("", "shardy-input-")
 	if err != nil {
@@ -81,7 +87,7 @@ func spoolToTempFile(name string, r io.Reader) (in *inputFile, err error) {
 	}
 	in = &inputFile{File: f, name: name, cleanup: func() error { return os.Remove(f.Name()) }}
 	if in.size, err = io.Copy(f, io.LimitReader(r, maxBufferedBytes+1)); err == nil && in.size > maxBufferedBytes {
-		err = inputErrorf("%s is above %.1f GiB: save it as a file", name, float64(maxBufferedBytes)/(1<<30))
+		err = inputErrorf("%s is larger than %.1f GiB: save it as a regular file", name, float64(maxBufferedBytes)/(1<<30))
 	}
 	if err != nil {
 		return nil, errors.Join(err, in.close())
@@ -128,7 +134,8 @@ func (r *Reader) samplesOf(in *inputFile, head []byte) (*Samples, error) {
 	return readTable(r.Inputs, in, head)
 }
 
-// samplesIn holds the shape of an array against an input: one sample, or many along the first axis.
+// countSamples returns the number of samples for input p in an array of shape dims. The array may
+// be a single sample, or several stacked along the first axis.
 func countSamples(p plan.Port, dims []int) (count int, err error) {
 	rest := p.Dims
 	if len(rest) > 0 && rest[0] == 1 {
@@ -142,8 +149,9 @@ func countSamples(p plan.Port, dims []int) (count int, err error) {
 	case len(dims) == len(p.Dims)+1 && fmt.Sprint(dims[1:]) == fmt.Sprint(p.Dims):
 		return dims[0], nil
 	}
-	return 0, inputErrorf("an array of %s does not fit input %s, which takes %s: see --size", FormatDims(dims), p.Name, FormatDims(p.Dims))
+	return 0, inputErrorf("an array of shape %s does not match input %s, which has shape %s: see --size", FormatDims(dims), p.Name, FormatDims(p.Dims))
 }
 
-// maxRunInput bounds the samples of a network that are read into memory.
+// maxBufferedBytes limits the input that is copied to a temporary file or read into memory as a
+// whole.
 const maxBufferedBytes = 4 << 30

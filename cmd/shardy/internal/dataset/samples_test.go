@@ -15,10 +15,10 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 )
 
-// Samples are read from anywhere in an input, in any order, and nothing stays behind.
+// Samples can be read at any index and in any order, and Close removes all temporary files.
 func TestSamplesRandomAccess(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	const rows = 20_000 // some marks of a table
+	const rows = 20_000 // enough for several index entries in a table
 	var text strings.Builder
 	var numbers []float32
 	for i := range rows {
@@ -40,7 +40,7 @@ func TestSamplesRandomAccess(t *testing.T) {
 	}
 	r := &Reader{Inputs: []plan.Port{{Name: "x", Dims: []int{1, 2}}}}
 	for name, input := range map[string][]byte{
-		"table": []byte("a,b\n" + text.String()), "array": array, "archive": archive(zip.Store), "packed archive": archive(zip.Deflate),
+		"table": []byte("a,b\n" + text.String()), "array": array, "archive": archive(zip.Store), "compressed archive": archive(zip.Deflate),
 	} {
 		s, err := r.ReadFile("-", bytes.NewReader(input))
 		if err != nil || s.Count != rows {
@@ -49,7 +49,7 @@ func TestSamplesRandomAccess(t *testing.T) {
 		for _, at := range []int{19_990, 0, 7_777, 12_345, 1} {
 			got, err := s.Read(at, 10)
 			if err != nil || !bytes.Equal(got, infertest.EncodeFloats(numbers[2*at:2*at+20])) {
-				t.Errorf("%s, from %d: %v, %v", name, at, infertest.DecodeFloats(got), err)
+				t.Errorf("%s: Read(%d, 10) = %v, %v", name, at, infertest.DecodeFloats(got), err)
 			}
 		}
 		if err := s.Close(); err != nil {
@@ -57,11 +57,12 @@ func TestSamplesRandomAccess(t *testing.T) {
 		}
 	}
 	if left, err := os.ReadDir(os.TempDir()); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("temporary files remain: %v, %v", left, err)
 	}
 }
 
-// Numbers that were saved column by column come in the order of their rows, and those of other types as float32.
+// A column-major array is read in row-major order, and its integer elements are converted to
+// float32.
 func TestColumnMajorArray(t *testing.T) {
 	head := "{'descr': '>i2', 'fortran_order': True, 'shape': (2, 3), }\n"
 	file := append(binary.LittleEndian.AppendUint16([]byte(arrayMagic+"\x01\x00"), uint16(len(head))), head...)
@@ -71,6 +72,6 @@ func TestColumnMajorArray(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := a.readElements(1, 4); err != nil || !slices.Equal(got, []float32{2, 3, 4, 5}) {
-		t.Errorf("%v, %v", got, err)
+		t.Errorf("readElements(1, 4) = %v, %v, want [2 3 4 5]", got, err)
 	}
 }

@@ -15,27 +15,30 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// table is rows of numbers in a file: all inputs of a sample one after the other, perhaps below a header.
+// table is a CSV file with an optional header. Each row holds all inputs of one sample,
+// concatenated.
 type table struct {
 	in      *inputFile
 	comma   rune
 	inputs  []plan.Port
-	columns int // numbers in a row
+	columns int // number of values per row
 	index   []rowOffset
 }
 
-// mark is where a row begins, so that nobody has to read all before it.
+// rowOffset is an entry of a table's sparse index, which allows reading a row without parsing all
+// rows before it.
 type rowOffset struct {
 	row    int
 	offset int64
 }
 
-const indexIntervalBytes = 64 << 10 // from mark to mark
+const indexIntervalBytes = 64 << 10 // minimum distance between index entries
 
-// readTable holds every row against the network, and remembers only where some of them are.
+// readTable checks every row against the network's inputs and builds a sparse index of the rows. It
+// does not keep their values.
 func readTable(ports []plan.Port, in *inputFile, head []byte) (*Samples, error) {
 	if bytes.ContainsRune(head[:min(len(head), 1000)], 0) {
-		return nil, inputErrorf("%s is no table, picture (PNG, JPEG) or NumPy array", in.name)
+		return nil, inputErrorf("%s is not a CSV table, an image (PNG, JPEG) or a NumPy array", in.name)
 	}
 	t := &table{in: in, inputs: ports}
 	for _, p := range ports {
@@ -62,15 +65,15 @@ func readTable(ports []plan.Port, in *inputFile, head []byte) (*Samples, error) 
 		_, bad := t.appendRow(nil, fields)
 		if bad != "" && row == 1 {
 			if slices.ContainsFunc(fields, t.isNumber) {
-				notes = append(notes, fmt.Sprintf("line %d of %s is left out as a header, because %q is not a number", line, in.name, bad))
+				notes = append(notes, fmt.Sprintf("skipping line %d of %s as a header, because %q is not a number", line, in.name, bad))
 			}
-			continue // the header
+			continue // skip the header
 		}
 		if len(fields) != t.columns {
-			return nil, inputErrorf("%s: line %d has %d numbers, the network takes %d: %s", in.name, line, len(fields), t.columns, formatPorts(ports))
+			return nil, inputErrorf("%s: line %d has %d values, but the network expects %d (%s)", in.name, line, len(fields), t.columns, formatPorts(ports))
 		}
 		if bad != "" {
-			return nil, inputErrorf("%s: line %d has %q, which is no number", in.name, line, bad)
+			return nil, inputErrorf("%s: line %d: %q is not a number", in.name, line, bad)
 		}
 		if len(t.index) == 0 || at-t.index[len(t.index)-1].offset >= indexIntervalBytes {
 			t.index = append(t.index, rowOffset{count, at})
@@ -94,7 +97,8 @@ func (t *table) readerAt(at int64) *csv.Reader {
 	return r
 }
 
-// numbers appends a row as the workers get it; bad is the first field that is none.
+// appendRow appends the fields to to as little-endian float32 values. bad is the first field that
+// is not a number.
 func (t *table) appendRow(to []byte, fields []string) (all []byte, bad string) {
 	for _, field := range fields {
 		text := strings.TrimSpace(field)
@@ -120,20 +124,21 @@ func (t *table) read(at, count int) ([]byte, error) {
 	for row := t.index[i].row; row < at+count; row++ {
 		fields, err := r.Read()
 		if err != nil {
-			return nil, inputErrorf("%s changed while it was read: %w", t.in.name, err)
+			return nil, inputErrorf("%s changed while it was being read: %w", t.in.name, err)
 		}
 		if row < at {
 			continue
 		}
 		var bad string
 		if all, bad = t.appendRow(all, fields); bad != "" || len(fields) != t.columns {
-			return nil, inputErrorf("%s changed while it was read", t.in.name)
+			return nil, inputErrorf("%s changed while it was being read", t.in.name)
 		}
 	}
 	return all, nil
 }
 
-// delimiter is what stands between the numbers of a row: whichever makes as many as are wanted.
+// detectDelimiter returns the first of comma, semicolon and tab that splits one of the first two
+// lines into want fields. The default is a comma.
 func detectDelimiter(data []byte, want int) rune {
 	lines := bytes.SplitN(data, []byte("\n"), 3)
 	for _, c := range ",;\t" {

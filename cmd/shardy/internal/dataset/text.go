@@ -2,14 +2,15 @@ package dataset
 
 import "strings"
 
-// readLetters is for networks that read lines of text. They give a row of classes for each column of the picture: the first class
-// stands for no letter, and some have a blank behind the letters of their file.
+// readLetters loads the alphabet of a text recognition network. Such a network outputs a vector of
+// class scores for each column of the image. Class 0 is the CTC blank, and some networks add a
+// class for the space after the letters in the file.
 func (r *ResultWriter) readLetters(file string) error {
 	if file == "" {
-		return inputErrorf("--text: name the file with the network's letters, --classes FILE")
+		return inputErrorf("--text requires --classes FILE, which lists the network's letters")
 	}
 	if r.Format == "npy" || r.top > 0 {
-		return inputErrorf("--text is for csv and json, without --top")
+		return inputErrorf("--text requires the csv or json format and cannot be combined with --top")
 	}
 	letters, err := ReadNames(file)
 	if err != nil {
@@ -17,7 +18,7 @@ func (r *ResultWriter) readLetters(file string) error {
 	}
 	dims := r.ports[0].Dims
 	if len(r.ports) != 1 || len(dims) < 2 {
-		return inputErrorf("--text: the network does not give rows of letters, but %s", formatPorts(r.ports))
+		return inputErrorf("--text requires a network that outputs a sequence of letter scores, but this one outputs %s", formatPorts(r.ports))
 	}
 	switch want := dims[len(dims)-1]; want - len(letters) {
 	case 0:
@@ -26,14 +27,15 @@ func (r *ResultWriter) readLetters(file string) error {
 	case 2:
 		letters = append(append([]string{""}, letters...), " ")
 	default:
-		return inputErrorf("--classes: %s has %d letters, the network gives %s", file, len(letters), formatPorts(r.ports))
+		return inputErrorf("--classes: %s has %d letters, but the network outputs %s", file, len(letters), formatPorts(r.ports))
 	}
 	r.letters, r.top = letters, 0
 	return nil
 }
 
-// readLine puts the best classes of all columns together, without repetitions and without those that stand for no letter. The score is
-// their mean.
+// DecodeLine performs greedy CTC decoding. Given the best class of each column and its score, it
+// collapses repeated classes and drops blanks. The returned score is the mean score of the
+// remaining letters.
 func DecodeLine(classes, scores []float32, letters []string) (line string, score float32) {
 	var text strings.Builder
 	last, sum, count := 0, float64(0), 0

@@ -11,7 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 )
 
-// halved is a quantised network: it gives half of each number and a bit of the other.
+// HalvingNetwork is a quantised network with two inputs. Each output is half of the corresponding
+// input, plus or minus an eighth of the other.
 var HalvingNetwork = onnxtest.Graph{
 	Inputs: Ports{onnxtest.In("x", 1, 2)}, Outputs: Ports{onnxtest.In("y")},
 	Nodes: Nodes{
@@ -24,6 +25,7 @@ var HalvingNetwork = onnxtest.Graph{
 	},
 }
 
+// EncodeFloats encodes v as little-endian float32 values.
 func EncodeFloats(v []float32) (b []byte) {
 	for _, x := range v {
 		b = binary.LittleEndian.AppendUint32(b, math.Float32bits(x))
@@ -31,6 +33,7 @@ func EncodeFloats(v []float32) (b []byte) {
 	return b
 }
 
+// DecodeFloats decodes little-endian float32 values.
 func DecodeFloats(b []byte) []float32 {
 	v := make([]float32, len(b)/4)
 	for i := range v {
@@ -39,7 +42,7 @@ func DecodeFloats(b []byte) []float32 {
 	return v
 }
 
-// counted is 1, 2, 3, ...
+// Sequence returns the numbers 1 to n.
 func Sequence(n int) []float32 {
 	v := make([]float32, n)
 	for i := range v {
@@ -55,6 +58,7 @@ type (
 	Attributes = map[string]any
 )
 
+// WriteFile writes a file in dir and fails the test on error.
 func WriteFile(t *testing.T, dir, name string, data []byte) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
@@ -62,7 +66,8 @@ func WriteFile(t *testing.T, dir, name string, data []byte) {
 	}
 }
 
-// deepNetwork has three layers, a way around the second one, and an output in its middle.
+// DeepNetwork returns a network with three layers, a skip connection around the second, and an
+// additional output after the first.
 func DeepNetwork() onnxtest.Graph {
 	rng := rand.New(rand.NewPCG(5, 6))
 	matrix := func() onnxtest.Tensor {
@@ -88,11 +93,12 @@ func DeepNetwork() onnxtest.Graph {
 }
 
 const (
-	Uint8s = 2 // types of ONNX
+	Uint8s = 2 // ONNX tensor element types
 	Int8s  = 3
 	Int32s = 6
 )
 
+// Quantized returns an integer tensor of the given ONNX element type.
 func Quantized(kind int64, dims []int, v ...int64) onnxtest.Tensor {
 	return onnxtest.Tensor{Dims: dims, Ints: v, Type: kind}
 }

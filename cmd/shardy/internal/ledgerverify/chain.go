@@ -20,37 +20,42 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// chainReport is what ledger verify prints with --json.
+// A ChainReport is the result of [VerifyChain]. "shardy ledger verify --json" prints it.
 type ChainReport struct {
-	ChainID      string    `json:"chain_id"`
-	Genesis      string    `json:"genesis"`
-	Trusted      bool      `json:"genesis_trusted"` // it was given, not taken from the orchestrator
+	ChainID string `json:"chain_id"`
+	Genesis string `json:"genesis"`
+	// whether the user supplied the genesis, as opposed to the orchestrator
+	Trusted      bool      `json:"genesis_trusted"`
 	From         uint64    `json:"from"`
-	Height       uint64    `json:"height"` // of the last block that is good
-	Hash         string    `json:"hash"`   // of it
-	State        string    `json:"state"`  // after it
+	Height       uint64    `json:"height"` // height of the last valid block
+	Hash         string    `json:"hash"`   // hash of that block
+	State        string    `json:"state"`  // state root after that block
 	LowHeight    uint64    `json:"low_height"`
 	Pruned       bool      `json:"pruned"`
 	Executed     bool      `json:"executed"`
 	Blocks       int       `json:"blocks"`
 	Transactions int       `json:"transactions"`
-	Failed       int       `json:"failed"`     // of them
-	Signatures   int       `json:"signatures"` // of transactions, of the evidence in them, and of certificates
+	Failed       int       `json:"failed"`     // number of transactions that failed
+	Signatures   int       `json:"signatures"` // in transactions, their evidence, and certificates
 	Bytes        int       `json:"bytes"`
 	Seconds      float64   `json:"seconds"`
 	CPUSeconds   float64   `json:"cpu_seconds"`
 	Bad          *badBlock `json:"bad,omitempty"`
 }
 
-// badBlock is the first block that does not hold.
+// badBlock describes the first block that failed verification.
 type badBlock struct {
 	Height uint64 `json:"height"`
 	Hash   string `json:"hash"`
 	Reason string `json:"reason"`
 }
 
-// verifyChain verifies all blocks up to the height at which the ledger stood. It returns an error only when it cannot go
-// on; a bad block is in the report.
+// VerifyChain verifies the blocks from height from up to the height in status. If it starts at
+// block 1, it re-executes every transaction. Otherwise, as when the orchestrator has pruned its
+// history, it checks the blocks as a light client.
+//
+// An invalid block is recorded in the report's Bad field. VerifyChain returns an error only if
+// verification cannot proceed.
 func VerifyChain(ctx context.Context, api Source, genesis *Genesis, status *operatorv1.GetLedgerResponse, from uint64) (ChainReport, error) {
 	begin, cpuBefore := time.Now(), cpuTime()
 	r := ChainReport{
@@ -62,7 +67,7 @@ func VerifyChain(ctx context.Context, api Source, genesis *Genesis, status *oper
 		verifier = &lightVerifier{ctx: ctx, api: api, client: genesis.LightClient()}
 	}
 	if !bytes.Equal(status.Genesis, genesis.Hash[:]) {
-		return r, rejectf("the orchestrator's ledger begins with %x, not with %x", status.Genesis, genesis.Hash)
+		return r, rejectf("the orchestrator's ledger has genesis %x, not %x", status.Genesis, genesis.Hash)
 	}
 	r.Hash, r.State = hex.EncodeToString(genesis.Hash[:]), hexRoot(genesis.State.Root())
 	err := forEachBlock(ctx, api, r.From, status.Height, func(height uint64, res *operatorv1.GetBlockResponse) error {
@@ -80,7 +85,7 @@ func VerifyChain(ctx context.Context, api Source, genesis *Genesis, status *oper
 		err = nil
 	}
 	if err == nil && r.Bad == nil && status.Height >= r.From && (r.Hash != hex.EncodeToString(status.Block) || r.State != hex.EncodeToString(status.State)) {
-		r.Bad = &badBlock{Height: status.Height, Hash: hex.EncodeToString(status.Block), Reason: "it is not the last block that the orchestrator named before"}
+		r.Bad = &badBlock{Height: status.Height, Hash: hex.EncodeToString(status.Block), Reason: "it differs from the last block that the orchestrator reported earlier"}
 	}
 	r.Seconds, r.CPUSeconds = time.Since(begin).Seconds(), (cpuTime() - cpuBefore).Seconds()
 	return r, err
@@ -88,7 +93,7 @@ func VerifyChain(ctx context.Context, api Source, genesis *Genesis, status *oper
 
 func hexRoot(h ledger.Hash) string { return hex.EncodeToString(h[:]) }
 
-// count adds a good block to the report.
+// addBlock adds a verified block to the report.
 func (r *ChainReport) addBlock(height uint64, res *operatorv1.GetBlockResponse, txs []ledger.Checked) {
 	b := res.GetBlock()
 	r.Height, r.Blocks, r.Transactions = height, r.Blocks+1, r.Transactions+len(txs)
@@ -104,12 +109,13 @@ func (r *ChainReport) addBlock(height uint64, res *operatorv1.GetBlockResponse, 
 	}
 	hash := seal.HeaderHash(b.GetBlock().GetHeader())
 	r.Hash = hex.EncodeToString(hash[:])
-	if h, err := light.ParseHeader("", b.GetBlock().GetHeader()); err == nil { // it was verified
+	if h, err := light.ParseHeader("", b.GetBlock().GetHeader()); err == nil { // cannot fail: the header was verified
 		r.State = hex.EncodeToString(h.State)
 	}
 }
 
-// signaturesOf is how many signatures a transaction holds: its own, and those of its evidence.
+// countSignatures returns the number of signatures in a transaction: the sender's, and those in its
+// evidence.
 func countSignatures(t *ledgerv1.Transaction) int {
 	n := 1
 	for _, a := range t.GetActions() {
@@ -133,19 +139,20 @@ func countSignatures(t *ledgerv1.Transaction) int {
 
 var errStopAtBadBlock = errors.New("a bad block was found")
 
-// badError is what is wrong with a block.
+// A badBlockError reports why a block is invalid.
 type badBlockError struct{ error }
 
 func (e *badBlockError) Unwrap() error { return e.error }
 
 func badBlockf(format string, args ...any) error { return &badBlockError{fmt.Errorf(format, args...)} }
 
-// checker verifies blocks in order, and returns their transactions.
+// A blockVerifier verifies blocks in height order and returns their transactions.
 type blockVerifier interface {
 	block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error)
 }
 
-// executing verifies like a node: it has the state before each block.
+// executingVerifier verifies blocks as a full node does, by executing each one on the state that
+// precedes it.
 type executingVerifier struct{ state ledger.State }
 
 func (e *executingVerifier) block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error) {
@@ -162,7 +169,7 @@ func (e *executingVerifier) block(height uint64, res *operatorv1.GetBlockRespons
 		return nil, &badBlockError{err}
 	}
 	if next.State.Height() != height {
-		return nil, badBlockf("it is block %d", next.State.Height())
+		return nil, badBlockf("its header has height %d", next.State.Height())
 	}
 	if err := compareReceipts(next.Receipts, res.GetReceipts()); err != nil {
 		return nil, err
@@ -171,25 +178,27 @@ func (e *executingVerifier) block(height uint64, res *operatorv1.GetBlockRespons
 	return txs, nil
 }
 
-// sameReceipts holds the receipts that came with a block against those that come out.
+// compareReceipts checks that the receipts served with a block (got) equal those that executing it
+// produced (want).
 func compareReceipts(want, got []*ledgerv1.Receipt) error {
 	if len(got) != len(want) {
-		return badBlockf("the orchestrator has %d receipts for %d transactions", len(got), len(want))
+		return badBlockf("the orchestrator returned %d receipts for %d transactions", len(got), len(want))
 	}
 	for i := range want {
 		if !proto.Equal(want[i], got[i]) {
-			return badBlockf("the orchestrator's receipt of transaction %d says %s, what comes out is %s", i, enumName(got[i].GetCode()), enumName(want[i].GetCode()))
+			return badBlockf("the orchestrator's receipt for transaction %d is %s, but executing it gives %s", i, enumName(got[i].GetCode()), enumName(want[i].GetCode()))
 		}
 	}
 	return nil
 }
 
-// linking verifies without a state: it follows the validators alone.
+// lightVerifier verifies blocks without the ledger's state. It checks hashes and signatures, and
+// tracks only the validator set.
 type lightVerifier struct {
 	ctx        context.Context
 	api        Source
 	client     *light.Client
-	prevHeader []byte // header of the block before; nil at first
+	prevHeader []byte // header of the previous block; nil before the first
 }
 
 func (l *lightVerifier) block(height uint64, res *operatorv1.GetBlockResponse) ([]ledger.Checked, error) {
@@ -199,7 +208,7 @@ func (l *lightVerifier) block(height uint64, res *operatorv1.GetBlockResponse) (
 	case err != nil:
 		return nil, &badBlockError{err}
 	case h.Height != height:
-		return nil, badBlockf("it is block %d", h.Height)
+		return nil, badBlockf("its header has height %d", h.Height)
 	}
 	if parent := seal.HeaderHash(l.prevHeader); l.prevHeader != nil && !bytes.Equal(parent[:], h.Parent) {
 		return nil, badBlockf("its parent is %x, not %x", h.Parent, parent)
@@ -226,7 +235,7 @@ func (l *lightVerifier) block(height uint64, res *operatorv1.GetBlockResponse) (
 	return txs, nil
 }
 
-// checkAll checks the transactions of a block, on all processors.
+// checkTransactions checks the transactions of a block in parallel, on all CPUs.
 func checkTransactions(chain string, encoded [][]byte) ([]ledger.Checked, error) {
 	out := make([]ledger.Checked, len(encoded))
 	var next atomic.Int64
@@ -248,12 +257,14 @@ func checkTransactions(chain string, encoded [][]byte) ([]ledger.Checked, error)
 	return out, g.Wait()
 }
 
-// eachBlock hands out blocks in order, and fetches the next ones meanwhile.
+// forEachBlock calls visit for each block in the inclusive range, in order, while it prefetches the
+// next batch.
 func forEachBlock(ctx context.Context, c Source, from, to uint64, visit func(height uint64, res *operatorv1.GetBlockResponse) error) error {
 	ctx, stop := context.WithCancel(ctx)
 	var fetching errgroup.Group
-	defer func() { stop(); _ = fetching.Wait() }()       // whoever has enough need not know how it ended
-	batches := make(chan []*operatorv1.GetBlockResponse) // without room: one is looked at, and the next one waits here
+	defer func() { stop(); _ = fetching.Wait() }() // after an early return, the fetch error is irrelevant
+	// The channel is unbuffered, so at most one batch is prefetched.
+	batches := make(chan []*operatorv1.GetBlockResponse)
 	fetching.Go(func() error {
 		defer close(batches)
 		return fetchBlocks(ctx, c, from, to, batches)
@@ -270,10 +281,12 @@ func forEachBlock(ctx context.Context, c Source, from, to uint64, visit func(hei
 	return fetching.Wait()
 }
 
-// maxRun is how many blocks are asked for at once. They come in fewer answers or more, as large as the orchestrator likes.
+// maxBlocksPerRequest is the number of blocks that one request asks for. The orchestrator may
+// return fewer.
 const maxBlocksPerRequest = 256
 
-// fetchBlocks sends blocks on in order, until it has all or the context ends.
+// fetchBlocks sends the blocks in the inclusive range to batches, in order. It returns early if ctx
+// is done.
 func fetchBlocks(ctx context.Context, c Source, from, to uint64, batches chan<- []*operatorv1.GetBlockResponse) error {
 	for from <= to {
 		limit := min(to-from+1, maxBlocksPerRequest)
@@ -283,7 +296,7 @@ func fetchBlocks(ctx context.Context, c Source, from, to uint64, batches chan<- 
 		}
 		n := uint64(len(res.Blocks))
 		if n == 0 || n > limit {
-			return rejectf("the orchestrator answers %d blocks from %d on, want 1 to %d", n, from, limit)
+			return rejectf("the orchestrator returned %d blocks starting at height %d, want 1 to %d", n, from, limit)
 		}
 		select {
 		case batches <- res.Blocks:

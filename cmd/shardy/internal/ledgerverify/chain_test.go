@@ -7,7 +7,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// BenchmarkVerify is what it costs to verify blocks of twenty transfers that four validators agreed on.
+// BenchmarkVerify measures the verification of blocks that have twenty transfers each, on a chain
+// with four validators.
 func BenchmarkVerify(b *testing.B) {
 	m := chaintest.New(b, 4, 2)
 	root, err := ParseGenesis(m.Genesis)

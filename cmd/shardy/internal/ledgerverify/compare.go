@@ -15,7 +15,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// party is one orchestrator of a comparison.
+// A Peer is one of the orchestrators in a [Comparison].
 type Peer struct {
 	Address string
 	Source  Source
@@ -23,34 +23,37 @@ type Peer struct {
 	Genesis *Genesis
 }
 
-// comparison is what ledger verify --at prints with --json.
+// A Comparison reports whether several orchestrators serve the same chain. "shardy ledger verify
+// --at --json" prints it.
 type Comparison struct {
 	ChainID string     `json:"chain_id"`
 	Genesis string     `json:"genesis"`
 	Trusted bool       `json:"genesis_trusted"`
-	Height  uint64     `json:"height"` // the highest that all have
+	Height  uint64     `json:"height"` // the greatest height that all peers have reached
 	Agree   bool       `json:"agree"`
 	Peers   []PeerView `json:"orchestrators"`
 	Fork    *fork      `json:"fork,omitempty"`
 }
 
-// partyView is what one says of the common height.
+// A PeerView describes one peer's block at the common height.
 type PeerView struct {
 	At         string   `json:"at"`
-	Last       uint64   `json:"last"` // its own height
+	Last       uint64   `json:"last"` // the peer's own latest height
 	Hash       string   `json:"hash"`
 	State      string   `json:"state"`
-	Signers    []string `json:"signers"` // of the certificate, those that are validators and have signed
+	Signers    []string `json:"signers"` // validators with a valid signature in the certificate
 	Validators int      `json:"validators"`
-	Problem    string   `json:"problem,omitempty"` // why what it says does not hold
+	Problem    string   `json:"problem,omitempty"` // why the block failed verification
 }
 
-// fork is two blocks of one height.
+// A fork is a pair of different blocks at the same height.
 type fork struct {
-	Height     uint64     `json:"height"` // the first at which they differ
+	Height     uint64     `json:"height"` // the first height at which the chains differ
 	Sides      []forkSide `json:"sides"`
-	SignedBoth []string   `json:"signed_both"` // validators
-	SameView   bool       `json:"same_view"`   // their votes for both are for one view: equivocation that the ledger punishes
+	SignedBoth []string   `json:"signed_both"` // validators that signed both blocks
+	// SameView reports whether both certificates are for the same view. Signing both is then an
+	// equivocation, which the ledger punishes.
+	SameView bool `json:"same_view"`
 }
 
 // forkSide is the evidence for one block of a fork.
@@ -67,7 +70,8 @@ type forkSide struct {
 	view uint64
 }
 
-// ask fills in what each says of the common height, and looks for the fork if they differ.
+// Compare fetches each peer's block at c.Height and records it in c.Peers. It clears c.Agree if a
+// block is invalid or the blocks differ, and in the latter case locates the fork.
 func (c *Comparison) Compare(ctx context.Context, peers []Peer) error {
 	other := -1
 	for i, p := range peers {
@@ -94,7 +98,8 @@ func (c *Comparison) Compare(ctx context.Context, peers []Peer) error {
 	return err
 }
 
-// set are the validators who agree on a block, as far as they can be verified.
+// validators returns the validator set that must certify the block with header h, or nil if that
+// set cannot be verified.
 func (p Peer) validators(ctx context.Context, h *ledgerv1.Header) []*ledgerv1.Validator {
 	client := p.Genesis.LightClient()
 	if _, err := followValidators(ctx, p.Source, client, h.ValidatorsVersion); err != nil {
@@ -103,7 +108,8 @@ func (p Peer) validators(ctx context.Context, h *ledgerv1.Header) []*ledgerv1.Va
 	return client.Validators.GetValidators()
 }
 
-// side is one orchestrator's block of a height with its certificate, verified.
+// fetchSide fetches and verifies the peer's block at the given height. A failed verification is
+// recorded in s.Problem.
 func (p Peer) fetchSide(ctx context.Context, height uint64) (s forkSide, h *ledgerv1.Header, err error) {
 	res, err := p.Source.GetBlock(ctx, BlockRequest(height))
 	if err != nil {
@@ -124,11 +130,11 @@ func (p Peer) fetchSide(ctx context.Context, height uint64) (s forkSide, h *ledg
 		Proposer: hex.EncodeToString(h.Proposer), TimeUs: h.TimeUs, Signers: []string{}, view: b.GetCertificate().GetView(),
 	}
 	if h.Height != height {
-		s.Problem = fmt.Sprintf("it is block %d", h.Height)
+		s.Problem = fmt.Sprintf("its header has height %d", h.Height)
 		return s, h, nil
 	}
 	if height == 0 {
-		return s, h, nil // the genesis was compared
+		return s, h, nil // the caller has already compared the genesis
 	}
 	client := p.Genesis.LightClient()
 	if _, err := followValidators(ctx, p.Source, client, h.ValidatorsVersion); err != nil {
@@ -144,7 +150,8 @@ func (p Peer) fetchSide(ctx context.Context, height uint64) (s forkSide, h *ledg
 	return s, h, nil
 }
 
-// findFork looks for the first height at which two orchestrators differ; they do at the given one.
+// findFork finds the first height at which the blocks of a and b differ, by binary search. They
+// must differ at height.
 func findFork(ctx context.Context, a, b Peer, height uint64) (*fork, error) {
 	low := max(a.Status.LowHeight, b.Status.LowHeight, 1)
 	var failure error

@@ -4,5 +4,5 @@ package ledgerverify
 
 import "time"
 
-// cpuTime is not known here.
+// cpuTime returns 0, because CPU time is not measured on this platform.
 func cpuTime() time.Duration { return 0 }

@@ -16,19 +16,20 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
+// EquivocationAction wraps e in a ledger action.
 func EquivocationAction(e *ledgerv1.Equivocation) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_Equivocation{Equivocation: e}}
 }
 
-// votesTwice finds the validators that voted for both blocks of a fork in one view. Votes whose signatures
-// are wrong are nobody's.
+// ConflictingVotes returns the votes of the validators that signed both blocks of a fork in the
+// same view. data is a [Comparison] encoded as JSON. Votes with an invalid signature are ignored.
 func ConflictingVotes(data []byte) (pairs []*ledgerv1.VotePair, err error) {
 	var c Comparison
 	if data, err = written.Text(data); err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(data, &c); err != nil || c.Fork == nil || len(c.Fork.Sides) != 2 {
-		return nil, errors.New("it shows no fork: want what ledger verify --at --json printed")
+		return nil, errors.New("the file does not describe a fork: want the output of ledger verify --at --json")
 	}
 	votes := make([]map[string]*ledgerv1.Vote, 2)
 	for i, side := range c.Fork.Sides {
@@ -44,12 +45,12 @@ func ConflictingVotes(data []byte) (pairs []*ledgerv1.VotePair, err error) {
 		}
 	}
 	if len(pairs) == 0 {
-		return nil, errors.New("no validator has signed both sides in one view")
+		return nil, errors.New("no validator signed both blocks in the same view")
 	}
 	return pairs, nil
 }
 
-// votes are the votes under one side of a fork, by key.
+// votes returns the validly signed votes in the certificate of s, keyed by validator.
 func (s forkSide) votes(chain string) (map[string]*ledgerv1.Vote, error) {
 	header, err := hex.DecodeString(s.Header)
 	if err != nil {
@@ -78,7 +79,9 @@ func (s forkSide) votes(chain string) (map[string]*ledgerv1.Vote, error) {
 	return votes, nil
 }
 
-// contradict refuses two checkpoints that can both be heads of one log, and returns its origin.
+// CheckConflictingCheckpoints returns the origin of a log if the two checkpoints conflict, that is,
+// if they have the same origin and size but different roots. Otherwise it returns a
+// [RejectedError].
 func CheckConflictingCheckpoints(first, second []byte) (origin string, err error) {
 	a, err := checkpoint.Read(first)
 	if err != nil {
@@ -89,11 +92,11 @@ func CheckConflictingCheckpoints(first, second []byte) (origin string, err error
 	case err != nil:
 		return "", rejectf("%w", err)
 	case a.Origin != b.Origin:
-		return "", rejectf("they are of two logs, %s and %s", a.Origin, b.Origin)
+		return "", rejectf("the checkpoints belong to different logs, %s and %s", a.Origin, b.Origin)
 	case a.Size != b.Size:
-		return "", rejectf("they have %d and %d records: both can be heads of one log", a.Size, b.Size)
+		return "", rejectf("the checkpoints have different sizes (%d and %d records), so they may both be valid", a.Size, b.Size)
 	case a.Root == b.Root:
-		return "", rejectf("they agree")
+		return "", rejectf("the checkpoints agree")
 	}
 	return a.Origin, nil
 }

@@ -12,7 +12,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// FuzzFork: an accusation that is made of a file is one that the ledger takes.
+// FuzzFork checks that the ledger accepts every accusation that ConflictingVotes extracts from a
+// file.
 func FuzzFork(f *testing.F) {
 	m := chaintest.New(f, 4, 2)
 	side := func(amount uint64) forkSide {
@@ -29,7 +30,7 @@ func FuzzFork(f *testing.F) {
 		f.Fatal(err)
 	}
 	if pairs, err := ConflictingVotes(seed); err != nil || len(pairs) != 3 {
-		f.Fatalf("%d pairs, %v", len(pairs), err)
+		f.Fatalf("ConflictingVotes returned %d pairs and error %v, want 3 pairs", len(pairs), err)
 	}
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -40,7 +41,7 @@ func FuzzFork(f *testing.F) {
 		for _, p := range pairs {
 			tx := m.Transaction(chaintest.Key(1000), EquivocationAction(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}}))
 			if _, err := ledger.Check(chaintest.ChainID, tx); err != nil {
-				t.Fatal(err) // nobody here can sign for another chain
+				t.Fatal(err) // the fuzzer cannot forge signatures for another chain
 			}
 		}
 	})

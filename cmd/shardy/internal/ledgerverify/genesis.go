@@ -13,16 +13,16 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// chainRoot is what somebody who checks a ledger begins with.
+// A Genesis is the root of trust from which a ledger is verified.
 type Genesis struct {
 	Encoded  []byte
 	Document *ledgerv1.Genesis
 	State    ledger.State
-	Header   []byte      // of block 0
-	Hash     ledger.Hash // of that header: it names the chain
+	Header   []byte      // header of block 0
+	Hash     ledger.Hash // hash of Header, which identifies the chain
 }
 
-// readRoot reads an encoded genesis.
+// ParseGenesis decodes a genesis document and derives the initial state from it.
 func ParseGenesis(encoded []byte) (*Genesis, error) {
 	g, err := ledger.ParseGenesis(encoded)
 	if err != nil {
@@ -35,7 +35,8 @@ func ParseGenesis(encoded []byte) (*Genesis, error) {
 	return &Genesis{Encoded: encoded, Document: g, State: state, Header: header, Hash: seal.HeaderHash(header)}, nil
 }
 
-// claimedRoot is the genesis that an orchestrator says its ledger begins with.
+// FetchGenesis returns the genesis that the orchestrator reports. Nothing proves that it is the
+// right one.
 func FetchGenesis(ctx context.Context, c Source) (*Genesis, error) {
 	res, err := c.GetGenesis(ctx, &operatorv1.GetGenesisRequest{})
 	if err != nil {
@@ -43,17 +44,18 @@ func FetchGenesis(ctx context.Context, c Source) (*Genesis, error) {
 	}
 	genesis, err := ParseGenesis(res.Genesis)
 	if err != nil {
-		return nil, rejectf("the orchestrator's genesis: %w", err)
+		return nil, rejectf("invalid genesis from the orchestrator: %w", err)
 	}
 	return genesis, nil
 }
 
-// client knows the ledger's first validators.
+// LightClient returns a new light client that trusts the initial validator set.
 func (r *Genesis) LightClient() *light.Client {
 	return &light.Client{Chain: r.State.Chain(), Validators: r.State.Validators(), Genesis: r.Hash}
 }
 
-// follow brings a client to the validators of a version, and returns the proofs that led there.
+// followValidators advances client to the given version of the validator set and returns the proofs
+// that it applied.
 func followValidators(ctx context.Context, c Source, client *light.Client, version uint64) (proofs []*ledgerv1.ValidatorsProof, err error) {
 	for client.Validators.Version < version {
 		res, err := c.ListValidatorChanges(ctx, &operatorv1.ListValidatorChangesRequest{AfterVersion: client.Validators.Version})
@@ -76,7 +78,8 @@ func followValidators(ctx context.Context, c Source, client *light.Client, versi
 	return proofs, ClassifyError(client.FollowTo(version, nil))
 }
 
-// lightError gives what a check of the ledger refuses its exit code.
+// ClassifyError wraps err in a [RejectedError] if it is a verification error of package light or
+// ledger. It returns other errors unchanged.
 func ClassifyError(err error) error {
 	for _, sentinel := range []error{
 		light.ErrMalformed, light.ErrChain, light.ErrQuorum, light.ErrValidators, light.ErrCertificate, light.ErrProof,
@@ -89,7 +92,7 @@ func ClassifyError(err error) error {
 	return err
 }
 
-// signers are the validators of a set whose signatures a certificate holds.
+// validSigners returns the keys of the validators in set that have a valid signature in c.
 func validSigners(chain string, set *ledgerv1.ValidatorSet, c *ledgerv1.Certificate) (keys [][]byte) {
 	vote := seal.VoteOf(c, set.GetVersion())
 	seen := map[string]bool{}
@@ -102,7 +105,8 @@ func validSigners(chain string, set *ledgerv1.ValidatorSet, c *ledgerv1.Certific
 	return keys
 }
 
-// parseCertificate reads an encoded certificate; nothing is one without signatures, as genesis has.
+// parseCertificate decodes a certificate. Empty input yields a certificate without signatures, like
+// that of the genesis.
 func parseCertificate(encoded []byte) (*ledgerv1.Certificate, error) {
 	c := new(ledgerv1.Certificate)
 	if len(encoded) > light.MaxCertificateBytes || proto.Unmarshal(encoded, c) != nil {

@@ -16,7 +16,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// verification is what an answer was held against.
+// A Verification describes the block and the signatures against which a value was verified.
 type Verification struct {
 	Genesis    string   `json:"genesis"`
 	Height     uint64   `json:"height"`
@@ -28,16 +28,18 @@ type Verification struct {
 
 func (v *Verification) String() string {
 	if v.Height == 0 {
-		return "it is the genesis " + v.Genesis
+		return "the value is part of genesis " + v.Genesis
 	}
 	return fmt.Sprintf("against genesis %s, signed by %d of %d validators", v.Genesis, len(v.Signers), v.Validators)
 }
 
+// AccountRequest returns a request for the proof of the account with the given key.
 func AccountRequest(key []byte) *operatorv1.GetProofRequest {
 	return &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: key}}
 }
 
-// placeOf is where in the state a thing lies, and what kind of message lies there.
+// StateKey returns the key of the state entry that r selects, and an empty message of the entry's
+// type.
 func StateKey(r *operatorv1.GetProofRequest) (key ledger.Hash, kind proto.Message, err error) {
 	switch p := r.GetPlace().(type) {
 	case *operatorv1.GetProofRequest_Account:
@@ -58,29 +60,29 @@ func StateKey(r *operatorv1.GetProofRequest) (key ledger.Hash, kind proto.Messag
 		q := p.Penalty
 		return seal.PenaltyKey(q.GetOrchestrator(), q.GetWorker(), q.GetJob()), new(ledgerv1.Penalty), checkKeySizes(q.GetOrchestrator(), q.GetWorker())
 	}
-	return key, nil, fmt.Errorf("%w: it is of nothing that is known", light.ErrProof)
+	return key, nil, fmt.Errorf("%w: unknown kind of state entry", light.ErrProof)
 }
 
 func checkKeySizes(keys ...[]byte) error {
 	for _, k := range keys {
 		if len(k) != ed25519.PublicKeySize {
-			return fmt.Errorf("%w: a key has %d bytes", light.ErrProof, len(k))
+			return fmt.Errorf("%w: invalid key length of %d bytes", light.ErrProof, len(k))
 		}
 	}
 	return nil
 }
 
-// holding is what lies at a place of the state after a block.
+// A StateValue is the value of a state entry after a block.
 type StateValue struct {
-	Value        proto.Message // nil: nothing does
+	Value        proto.Message // nil if the entry does not exist
 	Header       *ledgerv1.Header
-	Verification *Verification // nil: nobody has checked it
+	Verification *Verification // nil if the value was not verified
 }
 
-// checkProof holds a proof against a genesis.
+// CheckProof verifies a proof against genesis and returns the proven value.
 func CheckProof(genesis *Genesis, file *operatorv1.ProofFile) (h StateValue, err error) {
 	if !bytes.Equal(file.GetGenesis(), genesis.Hash[:]) {
-		return h, fmt.Errorf("%w: it is for genesis %x, not for %x", light.ErrChain, file.GetGenesis(), genesis.Hash)
+		return h, fmt.Errorf("%w: the proof is for genesis %x, not %x", light.ErrChain, file.GetGenesis(), genesis.Hash)
 	}
 	state := file.GetState()
 	header, err := light.ParseHeader(genesis.State.Chain(), state.GetHeader())
@@ -108,7 +110,7 @@ func CheckProof(genesis *Genesis, file *operatorv1.ProofFile) (h StateValue, err
 		Genesis: hex.EncodeToString(genesis.Hash[:]), Height: header.Height, Block: hex.EncodeToString(block[:]), Version: header.ValidatorsVersion,
 		Signers: []string{}, Validators: len(client.Validators.GetValidators()),
 	}
-	if header.Height > 0 { // nobody signs genesis
+	if header.Height > 0 { // the genesis is not signed
 		for _, key := range validSigners(genesis.State.Chain(), client.Validators, certificate) {
 			h.Verification.Signers = append(h.Verification.Signers, hex.EncodeToString(key))
 		}
@@ -118,18 +120,20 @@ func CheckProof(genesis *Genesis, file *operatorv1.ProofFile) (h StateValue, err
 	return h, err
 }
 
-// decodeHeld reads what lies at a place. Nil: nothing does.
+// decodeStateValue decodes value into kind. It returns nil if value is empty, which means that the
+// entry does not exist.
 func decodeStateValue(value []byte, kind proto.Message) (proto.Message, error) {
 	if len(value) == 0 {
 		return nil, nil
 	}
 	if err := proto.Unmarshal(value, kind); err != nil {
-		return nil, fmt.Errorf("%w: its value does not parse", light.ErrMalformed)
+		return nil, fmt.Errorf("%w: cannot decode the state entry", light.ErrMalformed)
 	}
 	return kind, nil
 }
 
-// prove fetches a proof of a place, and all that leads to it from genesis.
+// FetchProof fetches the proof of a state entry, together with the validator changes that link it
+// to genesis.
 func FetchProof(ctx context.Context, c Source, genesis *Genesis, req *operatorv1.GetProofRequest) (*operatorv1.ProofFile, error) {
 	state, err := c.GetProof(ctx, req)
 	if err != nil {
@@ -146,7 +150,7 @@ func FetchProof(ctx context.Context, c Source, genesis *Genesis, req *operatorv1
 	return &operatorv1.ProofFile{Genesis: genesis.Hash[:], Place: req, Changes: changes, State: state}, nil
 }
 
-// held asks what lies at a place, and verifies it if there is a genesis to do it with.
+// FetchValue fetches a state entry. It verifies the value unless genesis is nil.
 func FetchValue(ctx context.Context, c Source, genesis *Genesis, req *operatorv1.GetProofRequest) (h StateValue, err error) {
 	if genesis != nil {
 		file, err := FetchProof(ctx, c, genesis, req)

@@ -10,7 +10,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// receiptRow is one receipt: of a receipt for many recorded results, one result.
+// A ReceiptRow describes one receipt. A receipt that covers several recorded results has one row
+// per result.
 type ReceiptRow struct {
 	Kind         string         `json:"kind"` // recorded, refused or rejected
 	Orchestrator string         `json:"orchestrator"`
@@ -19,32 +20,35 @@ type ReceiptRow struct {
 	Job          string         `json:"job"`
 	Slot         uint32         `json:"slot"`
 	Token        uint64         `json:"token"`
-	Checksum     string         `json:"checksum"` // recorded
-	Attested     bool           `json:"attested"` // recorded
-	Reason       string         `json:"reason"`   // refused and rejected
-	Detail       string         `json:"detail"`   // refused and rejected
+	Checksum     string         `json:"checksum"` // only for recorded results
+	Attested     bool           `json:"attested"` // only for recorded results
+	Reason       string         `json:"reason"`   // only if refused or rejected
+	Detail       string         `json:"detail"`   // only if refused or rejected
 	Check        *ReceiptResult `json:"check,omitempty"`
 
 	receipt *workerv1.KeptReceipt
-	result  *workerv1.RecordedResult // recorded
-	index   int                      // of result
+	result  *workerv1.RecordedResult // only for recorded results
+	index   int                      // index of result within the receipt
 }
 
-// receiptResult is what the ledger says of a recorded result.
+// A ReceiptResult is the outcome of a recorded result according to the ledger.
 type ReceiptResult struct {
-	Verdict     string `json:"verdict"` // paid, cheated, contradicted, slashed, unattested, earlier_round, crowded, open or unknown
-	Proven      bool   `json:"proven"`  // against the genesis: a quorum of validators signed what it rests on
-	AsOf        uint64 `json:"as_of"`   // height of the ledger's last block then
-	Height      uint64 `json:"height"`  // of the settlement; 0: none
+	Verdict string `json:"verdict"` // paid, cheated, contradicted, slashed, unattested, earlier_round, crowded, open or unknown
+	// Proven reports whether the outcome was verified against the genesis, that is, whether a
+	// quorum of validators signed the data from which it follows.
+	Proven      bool   `json:"proven"`
+	AsOf        uint64 `json:"as_of"`  // the ledger's height at the time of the check
+	Height      uint64 `json:"height"` // height of the settlement, or 0 if there is none
 	Block       string `json:"block"`
 	TimeUs      int64  `json:"time_us"`
 	Transaction string `json:"transaction"`
-	Checksum    string `json:"checksum"` // that the job was settled with
-	Slash       string `json:"slash"`    // transaction that punished this worker for the job
+	Checksum    string `json:"checksum"` // checksum with which the job was settled
+	Slash       string `json:"slash"`    // ID of the transaction that slashed this worker for the job
 	Detail      string `json:"detail"`
 }
 
-// rowsOf opens a kept receipt. ok says that its signature is in order.
+// ReceiptRows converts a stored receipt to rows. ok reports whether the receipt is well formed and
+// its signature is valid.
 func ReceiptRows(k *workerv1.KeptReceipt) (rows []*ReceiptRow, ok bool) {
 	base := ReceiptRow{Orchestrator: hex.EncodeToString(k.Orchestrator), Worker: hex.EncodeToString(k.Worker), receipt: k}
 	validSignature := func(text, signature []byte) bool {

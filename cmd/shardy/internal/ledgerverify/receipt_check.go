@@ -18,7 +18,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// What the ledger may say of a recorded result.
+// Values of [ReceiptResult.Verdict]. The remaining values are in verdicts.
 const (
 	VerdictCheated = "cheated"
 	verdictSlashed = "slashed"
@@ -31,30 +31,32 @@ var verdicts = map[claim.Fate]string{
 	claim.EarlierRound: "earlier_round", claim.Crowded: "crowded",
 }
 
-// jobOf is a job as the ledger knows it: two orchestrators may use one name.
-type jobKey struct{ orchestrator, job string } // key as raw bytes
+// jobKey identifies a job in the ledger. It includes the orchestrator, because two orchestrators
+// may use the same job name.
+type jobKey struct{ orchestrator, job string } // orchestrator is the raw public key
 
-// heldBlock is a block that was verified.
+// verifiedBlock is a block whose certificate and contents have been verified.
 type verifiedBlock struct {
-	claim.Evidence // of Index and Action none yet
+	claim.Evidence // Index and Action are not set
 	header         *ledgerv1.Header
 	hash           ledger.Hash
 	settled        map[jobKey]blockSettlement
 }
 
-// settledAt is a settlement that was carried out.
+// blockSettlement is a settlement in a successful transaction, with its position in the block.
 type blockSettlement struct {
 	index, action int
 	id            ledger.Hash
 	settlement    *ledgerv1.Settlement
 }
 
-// examiner holds receipts against the ledger. Nothing that an orchestrator says is believed without a quorum's signatures.
+// receiptChecker compares receipts with the ledger. It trusts data from the orchestrator only if a
+// quorum has signed it.
 type receiptChecker struct {
 	api     Source
 	genesis *Genesis
-	blocks  map[uint64]*verifiedBlock // nil: not kept
-	claims  []*ledgerv1.Claim         // of the cheated, in the order of their rows
+	blocks  map[uint64]*verifiedBlock // cache by height; nil for a pruned block
+	claims  []*ledgerv1.Claim         // one per row with VerdictCheated
 }
 
 // CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in the row's Check field.
@@ -88,8 +90,9 @@ func (x *receiptChecker) checkRows(ctx context.Context, rows []*ReceiptRow) erro
 	return x.searchTransactions(ctx, open)
 }
 
-// find asks the state in which block a job was settled, and fills in what that alone says. 0: the ledger does not know, or
-// no longer.
+// findSettlement looks up the row's job in the ledger's state, initialises r.Check from that entry
+// alone, and returns the height of the block that settled the job. It returns 0 if the job is not
+// settled or its entry has expired.
 func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (height uint64, err error) {
 	h, err := retryRateLimited(ctx, func() (StateValue, error) {
 		return FetchValue(ctx, x.api, x.genesis, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{
@@ -101,7 +104,7 @@ func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (hei
 	}
 	r.Check = &ReceiptResult{Verdict: verdictOpen, AsOf: h.Header.Height}
 	settled, _ := h.Value.(*ledgerv1.Settled)
-	if settled == nil { // what was settled long ago is forgotten
+	if settled == nil { // the state drops entries of old settlements
 		r.Check.Proven = h.Header.Height <= x.genesis.State.Params().EvidenceBlocks
 		return 0, nil
 	}
@@ -110,7 +113,7 @@ func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (hei
 	return settled.Height, nil
 }
 
-// judge says what the settlement of a block means for a receipt.
+// classify sets r.Check from the job's settlement in the block at the given height.
 func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uint64) error {
 	b, err := x.fetchBlock(ctx, height)
 	if err != nil {
@@ -118,7 +121,7 @@ func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uin
 	}
 	c := r.Check
 	if b == nil {
-		c.Detail = "the block is no longer kept here: ask another orchestrator"
+		c.Detail = "this orchestrator has pruned the block: query another orchestrator"
 		if c.Checksum != "" && c.Checksum != r.Checksum {
 			c.Verdict = verdicts[claim.Contradicted]
 		}
@@ -126,7 +129,7 @@ func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uin
 	}
 	at, ok := b.settled[jobKey{string(r.receipt.Orchestrator), r.Job}]
 	if !ok {
-		return fmt.Errorf("%w: block %d does not settle job %s, though the state says so", ledger.ErrBlock, height, r.Job)
+		return fmt.Errorf("%w: the state records that block %d settles job %s, but the block does not", ledger.ErrBlock, height, r.Job)
 	}
 	outcome := claim.Judge(r.receipt.Worker, r.result, at.settlement.Decision)
 	c.Verdict, c.Height, c.Block, c.TimeUs = verdicts[outcome], height, hex.EncodeToString(b.hash[:]), b.header.TimeUs
@@ -140,7 +143,8 @@ func (x *receiptChecker) classify(ctx context.Context, r *ReceiptRow, height uin
 	return nil
 }
 
-// accuse makes the proof, and checks it as everybody else would.
+// addClaim builds the proof that a result was left out of its settlement, verifies it as a third
+// party would, and appends it to x.claims.
 func (x *receiptChecker) addClaim(r *ReceiptRow, b *verifiedBlock, at blockSettlement) error {
 	e := b.Evidence
 	e.Orchestrator, e.Receipts, e.Result = r.receipt.Orchestrator, r.receipt.GetRecorded(), r.index
@@ -158,7 +162,8 @@ func (x *receiptChecker) addClaim(r *ReceiptRow, b *verifiedBlock, at blockSettl
 	return nil
 }
 
-// block fetches a block and verifies it. Nil: it is no longer kept.
+// fetchBlock fetches, verifies and caches a block. It returns nil if the orchestrator has pruned
+// the block.
 func (x *receiptChecker) fetchBlock(ctx context.Context, height uint64) (*verifiedBlock, error) {
 	if b, ok := x.blocks[height]; ok {
 		return b, nil
@@ -196,7 +201,7 @@ func (x *receiptChecker) verifyBlock(ctx context.Context, height uint64, res *op
 	}
 	txs, results := seal.Root(inner.GetTransactions()), seal.Root(ledger.EncodeReceipts(res.GetReceipts()))
 	if h.Height != height || len(res.Receipts) != len(inner.Transactions) || !bytes.Equal(txs[:], h.Transactions) || !bytes.Equal(results[:], h.Results) {
-		return nil, fmt.Errorf("%w: block %d holds something else than its header says", ledger.ErrBlock, height)
+		return nil, fmt.Errorf("%w: the contents of block %d do not match its header", ledger.ErrBlock, height)
 	}
 	b := &verifiedBlock{header: h, hash: seal.HeaderHash(inner.Header), settled: map[jobKey]blockSettlement{}}
 	b.Block, b.Results, b.Changes = res.Block, res.Receipts, changes
@@ -217,8 +222,9 @@ func (x *receiptChecker) verifyBlock(ctx context.Context, height uint64, res *op
 	return b, nil
 }
 
-// search looks through the transactions of orchestrators for settlements that the state no longer remembers. A settlement
-// comes after its results were recorded, so it need not look further back than the oldest receipt.
+// searchTransactions scans each orchestrator's transactions for settlements that have expired from
+// the state. A job is settled after its results are recorded, so the scan stops at the time of the
+// oldest receipt, less maxClockSkew.
 func (x *receiptChecker) searchTransactions(ctx context.Context, open []*ReceiptRow) error {
 	wanted := map[jobKey][]*ReceiptRow{}
 	oldest := map[string]int64{}
@@ -250,7 +256,9 @@ func (x *receiptChecker) searchTransactions(ctx context.Context, open []*Receipt
 	return nil
 }
 
-// judgeAll judges receipts by a block that is said to settle their job. Whether it was carried out, the block says.
+// classifyAll classifies rows by the block that, according to the unverified transaction list,
+// settles their job. It leaves the rows unchanged unless the verified block contains a successful
+// settlement of that job.
 func (x *receiptChecker) classifyAll(ctx context.Context, rows []*ReceiptRow, at jobKey, height uint64) error {
 	if len(rows) == 0 {
 		return nil
@@ -274,10 +282,12 @@ func (x *receiptChecker) classifyAll(ctx context.Context, rows []*ReceiptRow, at
 	return nil
 }
 
-// clockSkew is how far the clocks of orchestrators and validators may be apart.
+// maxClockSkew is the largest assumed difference between the clocks of orchestrators and
+// validators.
 const maxClockSkew = time.Hour
 
-// slashed looks for the punishment of a contradicted worker.
+// findSlash searches for a transaction that slashed the row's worker for a contradicted result, and
+// records it in r.Check.
 func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled uint64) error {
 	req := &operatorv1.ListTransactionsRequest{Account: r.receipt.Worker, Job: r.Job}
 	return x.forEachTransaction(ctx, req, func(v *operatorv1.TransactionView) (bool, error) {
@@ -288,7 +298,7 @@ func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled u
 		if err != nil || b == nil {
 			return true, err
 		}
-		txs := b.Block.GetBlock().GetTransactions() // the view says what it likes; the block is signed
+		txs := b.Block.GetBlock().GetTransactions() // v is untrusted; use the signed block
 		if int(v.Index) >= len(txs) || b.Results[v.Index].GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 			return v.Height > settled, nil
 		}
@@ -301,7 +311,8 @@ func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled u
 	})
 }
 
-// punishedBy reports whether a transaction of the receipt's orchestrator punishes its worker for its job.
+// slashedBy reports whether t was sent by the receipt's orchestrator and slashes its worker for its
+// job.
 func (r *ReceiptRow) slashedBy(t *ledgerv1.Transaction) bool {
 	return bytes.Equal(t.GetSender(), r.receipt.Orchestrator) && slices.ContainsFunc(t.GetActions(), func(action *ledgerv1.Action) bool {
 		d := action.GetConsensusMismatch().GetDecision()
@@ -311,7 +322,8 @@ func (r *ReceiptRow) slashedBy(t *ledgerv1.Transaction) bool {
 	})
 }
 
-// transactions calls do for transactions, the newest first, until do has seen enough.
+// forEachTransaction calls visit for each transaction that matches req, newest first, until visit
+// returns false.
 func (x *receiptChecker) forEachTransaction(ctx context.Context, req *operatorv1.ListTransactionsRequest, visit func(*operatorv1.TransactionView) (more bool, err error)) error {
 	req.PageSize = 256
 	for {
@@ -330,7 +342,8 @@ func (x *receiptChecker) forEachTransaction(ctx context.Context, req *operatorv1
 	}
 }
 
-// patient repeats a question that an orchestrator has no time for: its ledger is open to everybody, at a rate.
+// retryRateLimited retries call with exponential backoff for as long as the orchestrator reports
+// that its rate limit is exceeded. The ledger API is public, but rate limited.
 func retryRateLimited[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
 		res, err := call()
