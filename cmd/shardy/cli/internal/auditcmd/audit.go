@@ -16,7 +16,7 @@ import (
 func Command(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "audit", Short: "Check an orchestrator's log against the rules it was decided by"}
 	c.AddCommand(auditReplay(a), auditExplain(a), auditBundle(a), auditCheck(a), auditWhatIf(a))
-	c.AddCommand(auditTree(a)...)
+	c.AddCommand(treeCommands(a)...)
 	return c
 }
 
@@ -57,8 +57,8 @@ func replay(ctx context.Context, from logcmd.Flags, skip bool) (r audit.Report, 
 		return r, err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	_, conditions := log.Log.(events.Atomic)
-	opts := audit.Options{SkipEvidence: skip, Unfenced: !conditions}
+	_, atomic := log.Log.(events.Atomic)
+	opts := audit.Options{SkipEvidence: skip, Unfenced: !atomic}
 	if !skip {
 		opts.Blobs = log.Blobs
 	}

@@ -21,14 +21,14 @@ import (
 
 // bundleFlags say what goes into a bundle.
 type bundleFlags struct {
-	from      treeFlags
+	tree      treeFlags
 	to        string
 	noContent bool
 	noProof   bool
 }
 
 // bundledFile is what audit bundle prints with --json.
-type bundledFile struct {
+type bundleResult struct {
 	audit.Bundled
 	File string `json:"file"`
 	Key  string `json:"key"` // hex; empty without proofs
@@ -59,8 +59,8 @@ func auditBundle(a *core.App) *cobra.Command {
 			return showBundled(a, b)
 		}),
 	}
-	f.from.flags(c)
-	c.Flags().StringVar(&f.from.from.Blobs, "blobs", "", "where the content is (default: the data folder's)")
+	f.tree.addFlags(c)
+	c.Flags().StringVar(&f.tree.log.Blobs, "blobs", "", "where the content is (default: the data folder's)")
 	core.OutputFlag(c, &f.to, "output", "o", "", "file to write, - for stdout (default: JOB.bundle)")
 	c.Flags().BoolVar(&f.noContent, "no-content", false, "leave module, input and outputs out; their hashes stay")
 	c.Flags().BoolVar(&f.noProof, "no-proof", false, "leave the proofs out: nothing then ties the records to a log")
@@ -68,11 +68,11 @@ func auditBundle(a *core.App) *cobra.Command {
 }
 
 // writeBundle writes the file and returns its name.
-func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundledFile, err error) {
-	if !f.from.from.IsSet() {
-		return bundleThere(ctx, a, f, text)
+func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundleResult, err error) {
+	if !f.tree.log.IsSet() {
+		return fetchBundle(ctx, a, f, text)
 	}
-	log, err := openForAudit(ctx, &f.from.from)
+	log, err := openForAudit(ctx, &f.tree.log)
 	if err != nil {
 		return "", b, err
 	}
@@ -90,7 +90,7 @@ func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 		opts.Content = log.Blobs
 	}
 	if !f.noProof {
-		prover, closeTree, err := treeProver(ctx, a, f.from, log)
+		prover, closeTree, err := treeProver(ctx, a, f.tree, log)
 		if err != nil {
 			return "", b, err
 		}
@@ -99,7 +99,7 @@ func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 			opts.Prover, b.Key = prover, hex.EncodeToString(prover.Key)
 		}
 	}
-	name, err = toBundleFile(ctx, a, f.to, id, func(to io.Writer) error {
+	name, err = writeBundleFile(ctx, a, f.to, id, func(to io.Writer) error {
 		b.Bundled, err = job.WriteBundle(ctx, to, opts)
 		return treeError(err)
 	})
@@ -107,8 +107,8 @@ func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 }
 
 // bundleThere asks the orchestrator for the file, and reads from it what it says of itself.
-func bundleThere(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundledFile, err error) {
-	if f.noProof || f.from.tiles != "" || f.from.key != "" || f.from.from.Blobs != "" {
+func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundleResult, err error) {
+	if f.noProof || f.tree.tiles != "" || f.tree.key != "" || f.tree.log.Blobs != "" {
 		return "", b, core.Usagef("--no-proof, --tiles, --key and --blobs are for logs that are read here: give --data-dir or --log")
 	}
 	api, err := a.Dial()
@@ -138,11 +138,11 @@ func bundleThere(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 		return "", b, core.Exitf(core.ExitFailed, "the orchestrator sent no bundle: %w", err)
 	}
 	b.Key = hex.EncodeToString(key)
-	name, err = toBundleFile(ctx, a, f.to, id, func(to io.Writer) error { return core.WriteAll(to, file.Bytes()) })
+	name, err = writeBundleFile(ctx, a, f.to, id, func(to io.Writer) error { return core.WriteAll(to, file.Bytes()) })
 	return name, b, err
 }
 
-func toBundleFile(ctx context.Context, a *core.App, name, job string, write func(io.Writer) error) (string, error) {
+func writeBundleFile(ctx context.Context, a *core.App, name, job string, write func(io.Writer) error) (string, error) {
 	if name == "" {
 		name = job + ".bundle"
 	}
@@ -154,28 +154,28 @@ func toBundleFile(ctx context.Context, a *core.App, name, job string, write func
 }
 
 // treeProver opens the tree beside the log. Without one it answers nil.
-func treeProver(ctx context.Context, a *core.App, from treeFlags, log *heldLog) (*audit.TreeProver, func(), error) {
-	none := func() {}
-	dir := from.folder()
+func treeProver(ctx context.Context, a *core.App, from treeFlags, log *auditLog) (*audit.TreeProver, func(), error) {
+	noop := func() {}
+	dir := from.treeDir()
 	if dir == "" {
 		a.Logf("there is no tree beside the log: nothing will tie the records to it")
-		return nil, none, nil
+		return nil, noop, nil
 	}
-	key, err := from.public()
+	key, err := from.publicKey()
 	if err != nil {
-		return nil, none, err
+		return nil, noop, err
 	}
 	if key == nil {
-		return nil, none, core.Usagef("whose signatures? give --key")
+		return nil, noop, core.Usagef("whose signatures? give --key")
 	}
 	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{})
 	if err != nil {
-		return nil, none, treeError(err)
+		return nil, noop, treeError(err)
 	}
 	return &audit.TreeProver{Tree: tree, Key: key}, func() { _ = tree.Close() }, nil // it was only read
 }
 
-func showBundled(a *core.App, b bundledFile) error {
+func showBundled(a *core.App, b bundleResult) error {
 	if a.JSON {
 		return a.PrintJSON(b)
 	}

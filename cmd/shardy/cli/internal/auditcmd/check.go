@@ -87,7 +87,7 @@ func showChecked(a *core.App, r audit.Checked, story bool) error {
 	if a.JSON {
 		err = a.PrintJSON(r)
 	} else {
-		err = tellChecked(a, r, story)
+		err = printCheckResult(a, r, story)
 	}
 	switch {
 	case err != nil:
@@ -102,7 +102,7 @@ func showChecked(a *core.App, r audit.Checked, story bool) error {
 	return nil
 }
 
-func tellChecked(a *core.App, r audit.Checked, story bool) error {
+func printCheckResult(a *core.App, r audit.Checked, story bool) error {
 	verdict := "sound: nothing in it is wrong"
 	if !r.Sound {
 		verdict = "NOT SOUND"
@@ -115,12 +115,12 @@ func tellChecked(a *core.App, r audit.Checked, story bool) error {
 		"contents", fmt.Sprintf("%d verified, %d not in the bundle", r.Contents, len(r.Missing)),
 	}
 	if at := r.Anchor; at != nil {
-		whose := "the bundle's own key, which I trust for want of --key"
+		keySource := "the bundle's own key, which I trust for want of --key"
 		if at.Trusted {
-			whose = "the key that you gave"
+			keySource = "the key that you gave"
 		}
 		pairs = append(pairs, "log", fmt.Sprintf("%d records proven in %s, %d leaves", at.Proofs, at.Origin, at.Size),
-			"signed by", fmt.Sprintf("%s, fingerprint %s", whose, at.Fingerprint))
+			"signed by", fmt.Sprintf("%s, fingerprint %s", keySource, at.Fingerprint))
 	}
 	if v := r.Verdict; v != nil {
 		pairs = append(pairs, "verdict", rulingText(v))
@@ -129,7 +129,7 @@ func tellChecked(a *core.App, r audit.Checked, story bool) error {
 		pairs = append(pairs, "run again", fmt.Sprintf("%s, %d fuel, value %s: %s", x.Status, x.Fuel, x.Checksum, agreement(x.Agrees)))
 	}
 	for _, x := range r.Contradicted {
-		pairs = append(pairs, "contradicted", against(x))
+		pairs = append(pairs, "contradicted", contradictionText(x))
 	}
 	if err := a.PrintFields(pairs...); err != nil {
 		return err
@@ -169,7 +169,7 @@ func agreement(agrees bool) string {
 }
 
 // against says what is proven against a worker.
-func against(x audit.Contradiction) string {
+func contradictionText(x audit.Contradiction) string {
 	verb := "returned"
 	if x.Signed {
 		verb = "signed"

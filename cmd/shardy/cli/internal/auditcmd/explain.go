@@ -44,7 +44,7 @@ func auditExplain(a *core.App) *cobra.Command {
 // explain tells a story from the log that is named.
 func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (story *auditv1.Story, err error) {
 	if !from.IsSet() {
-		return explainThere(ctx, a, text)
+		return fetchExplanation(ctx, a, text)
 	}
 	log, err := openForAudit(ctx, &from)
 	if err != nil {
@@ -59,7 +59,7 @@ func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (
 }
 
 // explainThere asks the orchestrator.
-func explainThere(ctx context.Context, a *core.App, text string) (*auditv1.Story, error) {
+func fetchExplanation(ctx context.Context, a *core.App, text string) (*auditv1.Story, error) {
 	api, err := a.Dial()
 	if err != nil {
 		return nil, err

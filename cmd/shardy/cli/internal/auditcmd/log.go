@@ -19,7 +19,7 @@ import (
 )
 
 // heldLog is a log that is open for reading, with the content beside it.
-type heldLog struct {
+type auditLog struct {
 	events.Log
 	Blobs audit.Blobs // nil: no content is there
 	Dir   string      // data folder; empty for a log that a server has
@@ -27,12 +27,12 @@ type heldLog struct {
 }
 
 // open opens the log that the flags name. The caller closes it.
-func openForAudit(ctx context.Context, l *logcmd.Flags) (*heldLog, error) {
+func openForAudit(ctx context.Context, l *logcmd.Flags) (*auditLog, error) {
 	log, err := openEventLog(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	h := &heldLog{Log: log, Dir: l.Dir}
+	h := &auditLog{Log: log, Dir: l.Dir}
 	content := l.Blobs
 	if content == "" && l.Dir != "" {
 		content = filepath.Join(l.Dir, "blobs")
@@ -63,7 +63,7 @@ func openEventLog(ctx context.Context, l *logcmd.Flags) (events.Log, error) {
 }
 
 // Close closes the content and the log.
-func (h *heldLog) Close() error {
+func (h *auditLog) Close() error {
 	var err error
 	if h.store != nil {
 		err = h.store.Close()
@@ -83,7 +83,7 @@ func (b auditBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 }
 
 // jobID completes a job's short id from the names of the log's streams.
-func (h *heldLog) jobID(ctx context.Context, text string) (string, error) {
+func (h *auditLog) jobID(ctx context.Context, text string) (string, error) {
 	return core.CompleteID("job", text, core.IsEntityID, func(string) ([]string, string, error) {
 		var ids []string
 		prefix := actors.JobAddress(strings.ToLower(strings.TrimSpace(text))).Stream()

@@ -21,20 +21,20 @@ import (
 )
 
 // auditTree are the commands about the log's Merkle tree.
-func auditTree(a *core.App) []*cobra.Command {
+func treeCommands(a *core.App) []*cobra.Command {
 	return []*cobra.Command{auditVerify(a), auditProve(a), auditVerifyProof(a)}
 }
 
 // treeFlags say which log and which tree a command reads, and whose signatures it believes.
 type treeFlags struct {
-	from  logcmd.Flags
+	log   logcmd.Flags
 	tiles string
 	key   string
 }
 
-func (f *treeFlags) flags(c *cobra.Command) {
-	c.Flags().StringVar(&f.from.Dir, "data-dir", "", "data folder of a stopped orchestrator, or a backup of one")
-	c.Flags().StringVar(&f.from.URI, "log", "", "log on a server, for example esdb://127.0.0.1:2113?tls=false")
+func (f *treeFlags) addFlags(c *cobra.Command) {
+	c.Flags().StringVar(&f.log.Dir, "data-dir", "", "data folder of a stopped orchestrator, or a backup of one")
+	c.Flags().StringVar(&f.log.URI, "log", "", "log on a server, for example esdb://127.0.0.1:2113?tls=false")
 	c.Flags().StringVar(&f.tiles, "tiles", "", "folder of the tree (default: tree in the data folder)")
 	keyFlag(c, &f.key)
 }
@@ -44,14 +44,14 @@ func keyFlag(c *cobra.Command, to *string) {
 }
 
 // folder is where the tree is. Empty: nowhere.
-func (f *treeFlags) folder() string {
+func (f *treeFlags) treeDir() string {
 	switch {
 	case f.tiles != "":
 		return f.tiles
-	case f.from.Dir == "":
+	case f.log.Dir == "":
 		return ""
 	}
-	dir := filepath.Join(f.from.Dir, "tree")
+	dir := filepath.Join(f.log.Dir, "tree")
 	if _, err := os.Stat(dir); err != nil {
 		return ""
 	}
@@ -59,14 +59,14 @@ func (f *treeFlags) folder() string {
 }
 
 // public is the key that was given, or the data folder's own. Nil: there is none.
-func (f *treeFlags) public() (ed25519.PublicKey, error) {
+func (f *treeFlags) publicKey() (ed25519.PublicKey, error) {
 	if f.key != "" {
 		return parseServerKey(f.key)
 	}
-	if f.from.Dir == "" {
+	if f.log.Dir == "" {
 		return nil, nil
 	}
-	seed, err := os.ReadFile(filepath.Join(f.from.Dir, "server.key"))
+	seed, err := os.ReadFile(filepath.Join(f.log.Dir, "server.key"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -74,7 +74,7 @@ func (f *treeFlags) public() (ed25519.PublicKey, error) {
 		return nil, err
 	}
 	if len(seed) != ed25519.SeedSize {
-		return nil, core.Exitf(core.ExitRefused, "server.key in %s has %d bytes, want %d", f.from.Dir, len(seed), ed25519.SeedSize)
+		return nil, core.Exitf(core.ExitRefused, "server.key in %s has %d bytes, want %d", f.log.Dir, len(seed), ed25519.SeedSize)
 	}
 	return ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey), nil
 }
@@ -123,14 +123,14 @@ func auditVerify(a *core.App) *cobra.Command {
 			return err
 		}),
 	}
-	from.flags(c)
+	from.addFlags(c)
 	c.Flags().StringArrayVar(&outside, "checkpoint", nil, "file with a signed checkpoint that was kept elsewhere (may be repeated)")
 	return c
 }
 
 func verifyLog(ctx context.Context, from treeFlags, outside []string) (r transparency.Report, err error) {
 	opts := transparency.VerifyOptions{}
-	if opts.Key, err = from.public(); err != nil {
+	if opts.Key, err = from.publicKey(); err != nil {
 		return r, err
 	}
 	for _, name := range outside {
@@ -140,12 +140,12 @@ func verifyLog(ctx context.Context, from treeFlags, outside []string) (r transpa
 		}
 		opts.Outside = append(opts.Outside, signed)
 	}
-	log, err := openEventLog(ctx, &from.from)
+	log, err := openEventLog(ctx, &from.log)
 	if err != nil {
 		return r, err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	dir := from.folder()
+	dir := from.treeDir()
 	if dir == "" && len(outside) == 0 {
 		return r, core.Exitf(core.ExitNotFound, "nothing to compare with: no tree beside the log; give --tiles or --checkpoint")
 	}
@@ -189,12 +189,12 @@ func showVerified(a *core.App, r transparency.Report) error {
 		"tree", fmt.Sprintf("%d leaves, signed up to %d; %d of %s match", r.TreeSize, r.Signed, r.Matched, phrase.Count(r.Checkpoints, "checkpoint")),
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds))
 	for _, o := range r.Outside {
-		word := "matches"
+		result := "matches"
 		if !o.Matches {
-			word = "DOES NOT MATCH"
+			result = "DOES NOT MATCH"
 		}
 		if err == nil {
-			err = a.PrintFields("checkpoint from outside", fmt.Sprintf("%s, %d leaves: %s", o.Origin, o.Size, word))
+			err = a.PrintFields("checkpoint from outside", fmt.Sprintf("%s, %d leaves: %s", o.Origin, o.Size, result))
 		}
 	}
 	for _, f := range r.Found {
@@ -236,14 +236,14 @@ func auditProve(a *core.App) *cobra.Command {
 			"c2sp.org/tlog-proof. It verifies offline: shardy audit verify-proof, or any tool for that format.",
 		Example: "  shardy audit prove --data-dir /var/lib/shardy --stream job-01jd2h7k3m5n7p9r1t3v5x7z9b --revision 4 --out verdict.tlog-proof",
 		RunE: a.RunE(func(ctx context.Context, _ []string) (err error) {
-			key, err := from.public()
+			key, err := from.publicKey()
 			if err != nil {
 				return err
 			}
 			if key == nil {
 				return core.Usagef("whose signatures? give --key")
 			}
-			dir := from.folder()
+			dir := from.treeDir()
 			if dir == "" {
 				return core.Exitf(core.ExitNotFound, "no tree beside the log; give --tiles")
 			}
@@ -275,7 +275,7 @@ func auditProve(a *core.App) *cobra.Command {
 			return nil
 		}),
 	}
-	from.flags(c)
+	from.addFlags(c)
 	c.Flags().StringVar(&stream, "stream", "", "stream of the record, for example job-01jd2h7k3m5n7p9r1t3v5x7z9b")
 	c.Flags().Uint64Var(&rev, "revision", 0, "revision of the record in its stream, from 0")
 	core.OutputFlag(c, &to, "out", "", "-", "file to write the proof to, - for stdout")
@@ -288,7 +288,7 @@ func auditProve(a *core.App) *cobra.Command {
 }
 
 func proveRecord(ctx context.Context, from treeFlags, dir, stream string, rev uint64) (e transparency.Evidence, err error) {
-	log, err := openEventLog(ctx, &from.from)
+	log, err := openEventLog(ctx, &from.log)
 	if err != nil {
 		return e, err
 	}

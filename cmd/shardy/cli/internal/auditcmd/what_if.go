@@ -119,18 +119,18 @@ func showWhatIf(a *core.App, r audit.Comparison) error {
 
 // alternativeLines say what would be others under one policy.
 func alternativeLines(p audit.AltAccount) (lines []string) {
-	say := func(format string, args ...any) { lines = append(lines, p.Name+": "+fmt.Sprintf(format, args...)) }
+	add := func(format string, args ...any) { lines = append(lines, p.Name+": "+fmt.Sprintf(format, args...)) }
 	if p.Refused > 0 {
-		say("does not fit %d jobs: %s", p.Refused, p.Why)
+		add("does not fit %d jobs: %s", p.Refused, p.Why)
 	}
 	for _, j := range p.Jobs {
-		say("job %s: %s -> %s", j.Job, j.Recorded, j.Then)
+		add("job %s: %s -> %s", j.Job, j.Recorded, j.Then)
 	}
 	if n := int(p.Changed) - len(p.Jobs); n > 0 {
-		say("and %d more jobs", n)
+		add("and %d more jobs", n)
 	}
 	for _, w := range p.Workers {
-		say("worker %s: rewarded %d -> %d, contradicted %d -> %d", w.Worker,
+		add("worker %s: rewarded %d -> %d, contradicted %d -> %d", w.Worker,
 			w.Rewarded[0], w.Rewarded[1], w.Contradicted[0], w.Contradicted[1])
 	}
 	return lines

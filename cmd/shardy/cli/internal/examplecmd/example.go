@@ -29,7 +29,7 @@ func Command(a *core.App) *cobra.Command {
 }
 
 // aboutPrograms says what each module and kernel does.
-var aboutPrograms = map[string]string{
+var descriptions = map[string]string{
 	"raytrace":  "render a picture",
 	"cnn8":      "classify images of clothes with a neural network, written by hand",
 	"primes":    "count primes",
@@ -52,15 +52,15 @@ func allExamples(a *core.App) []example {
 	var list []example
 	for _, name := range slices.Concat(examples.Names(), examples.Kernels()) {
 		list = append(list, example{
-			name: name, about: aboutPrograms[name],
+			name: name, about: descriptions[name],
 			chunks: func() (few, full int, err error) {
 				return len(examples.New(name, true).OutputSizes()), len(examples.New(name, false).OutputSizes()), nil
 			},
 			run: func(ctx context.Context, api *core.Client, full bool, to string) error {
 				return runExample(ctx, a, api, examples.New(name, !full), full, to)
 			},
-			export: func(ctx context.Context, folder string, full bool) error {
-				return exportProgram(ctx, a, examples.New(name, !full), folder)
+			export: func(ctx context.Context, dir string, full bool) error {
+				return exportProgram(ctx, a, examples.New(name, !full), dir)
 			},
 		})
 	}
@@ -73,7 +73,7 @@ func allExamples(a *core.App) []example {
 					return 0, 0, err
 				}
 				input, _ := s.InOut()
-				chunks, err := cutSource(s, files[input])
+				chunks, err := splitSourceInput(s, files[input])
 				if err != nil {
 					return 0, 0, err
 				}
@@ -82,7 +82,7 @@ func allExamples(a *core.App) []example {
 			run: func(ctx context.Context, api *core.Client, _ bool, to string) error {
 				return runSource(ctx, a, api, s, to)
 			},
-			export: func(_ context.Context, folder string, _ bool) error { return exportSource(a, s, folder) },
+			export: func(_ context.Context, dir string, _ bool) error { return exportSource(a, s, dir) },
 		})
 	}
 	return append(list, example{
@@ -91,11 +91,11 @@ func allExamples(a *core.App) []example {
 		run: func(ctx context.Context, api *core.Client, _ bool, to string) error {
 			return runFashion(ctx, a, api, to)
 		},
-		export: func(ctx context.Context, folder string, full bool) error { return exportFashion(ctx, a, folder, full) },
+		export: func(ctx context.Context, dir string, full bool) error { return exportFashion(ctx, a, dir, full) },
 	}, example{
 		name: "ocr", about: "read the text of scanned pages with three neural networks",
-		chunks: func() (few, full int, err error) { return sheetChunks, sheetChunks, nil },
-		export: func(ctx context.Context, folder string, _ bool) error { return exportOCR(ctx, a, folder) },
+		chunks: func() (few, full int, err error) { return samplePageChunks, samplePageChunks, nil },
+		export: func(ctx context.Context, dir string, _ bool) error { return exportOCR(ctx, a, dir) },
 	})
 }
 
@@ -116,7 +116,7 @@ func Names(a *core.App) (names []string) {
 }
 
 // listedExample is a program as example list prints it.
-type listedExample struct {
+type exampleInfo struct {
 	Name       string `json:"name"`
 	About      string `json:"about"`
 	Chunks     int    `json:"chunks"`
@@ -127,13 +127,13 @@ func exampleList(a *core.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the example programs", Args: cobra.NoArgs, Example: "  shardy example list",
 		RunE: a.RunE(func(context.Context, []string) error {
-			rows := []listedExample{}
+			rows := []exampleInfo{}
 			for _, e := range allExamples(a) {
 				few, full, err := e.chunks()
 				if err != nil {
 					return err
 				}
-				rows = append(rows, listedExample{e.name, e.about, few, full})
+				rows = append(rows, exampleInfo{e.name, e.about, few, full})
 			}
 			if a.JSON {
 				return a.PrintJSON(map[string]any{"examples": rows})
@@ -148,7 +148,7 @@ func exampleList(a *core.App) *cobra.Command {
 }
 
 // ranExample is what example run prints with --json.
-type ranExample struct {
+type runResult struct {
 	ID      string `json:"id"` // of the pipeline
 	Example string `json:"example"`
 	Answer  string `json:"answer"`
@@ -202,11 +202,11 @@ func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.P
 	if err != nil {
 		return err
 	}
-	return showExample(ctx, a, ranExample{ID: done.ID, Example: name, Chunks: len(chunks), Output: to}, p, result, full)
+	return showExample(ctx, a, runResult{ID: done.ID, Example: name, Chunks: len(chunks), Output: to}, p, result, full)
 }
 
 // showExample writes what an example has computed, and says whether it is right.
-func showExample(ctx context.Context, a *core.App, e ranExample, p examples.Program, result []byte, full bool) error {
+func showExample(ctx context.Context, a *core.App, e runResult, p examples.Program, result []byte, full bool) error {
 	answer, err := p.Describe(result)
 	if err != nil {
 		return err
@@ -217,8 +217,8 @@ func showExample(ctx context.Context, a *core.App, e ranExample, p examples.Prog
 	}
 	to := e.Output
 	e.Answer, e.Right = answer, examples.Digest(result) == want
-	if picture, ok := p.(interface{ PNG([]byte) ([]byte, error) }); ok && to != "" {
-		if result, err = picture.PNG(result); err != nil {
+	if encoder, ok := p.(interface{ PNG([]byte) ([]byte, error) }); ok && to != "" {
+		if result, err = encoder.PNG(result); err != nil {
 			return err
 		}
 	}
@@ -235,10 +235,10 @@ func showExample(ctx context.Context, a *core.App, e ranExample, p examples.Prog
 	default:
 		err = a.PrintLine("%s", answer)
 	}
-	return judgeExample(a, e.Example, e.Right, err)
+	return reportCorrectness(a, e.Example, e.Right, err)
 }
 
-func judgeExample(a *core.App, name string, right bool, err error) error {
+func reportCorrectness(a *core.App, name string, right bool, err error) error {
 	if err == nil && !right {
 		return core.Exitf(core.ExitFailed, "this is not the output that %s is known to have", name)
 	}
@@ -260,7 +260,7 @@ func assemble(p examples.Program, joined []byte) ([]byte, error) {
 }
 
 // exported is what example export prints with --json.
-type exported struct {
+type exportResult struct {
 	Module    string `json:"module"`
 	Input     string `json:"input"`
 	ChunkSize int    `json:"chunk_size"`
@@ -278,22 +278,22 @@ func exampleExport(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			folder := "."
+			dir := "."
 			if len(args) > 1 {
-				folder = args[1]
-				if err := os.MkdirAll(folder, 0o755); err != nil {
+				dir = args[1]
+				if err := os.MkdirAll(dir, 0o755); err != nil {
 					return err
 				}
 			}
-			return e.export(ctx, folder, full)
+			return e.export(ctx, dir, full)
 		}),
 	}
 	c.Flags().BoolVar(&full, "full", false, "the whole size: some ten times the work")
 	return c
 }
 
-func exportProgram(ctx context.Context, a *core.App, p examples.Program, folder string) error {
-	e := exported{Module: filepath.Join(folder, examples.File(p.Module())), Input: filepath.Join(folder, p.Module()+".bin"), Fuel: p.Fuel()}
+func exportProgram(ctx context.Context, a *core.App, p examples.Program, dir string) error {
+	e := exportResult{Module: filepath.Join(dir, examples.File(p.Module())), Input: filepath.Join(dir, p.Module()+".bin"), Fuel: p.Fuel()}
 	var input []byte
 	for i, chunk := range p.Chunks() {
 		if i == 0 {

@@ -22,7 +22,7 @@ const fashionChunks = 10 // small ones, which slow workers take too
 
 // runFashion has the pictures of cnn8 classified as infer does it, and wants the same scores.
 func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) error {
-	pictures, err := examples.Photographs()
+	images, err := examples.Photographs()
 	if err != nil {
 		return err
 	}
@@ -30,15 +30,15 @@ func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) e
 	if err != nil {
 		return err
 	}
-	s := &dataset.Samples{Count: len(pictures), MaxPerChunk: len(pictures) / fashionChunks, Read: func(at, count int) (all []byte, err error) {
-		for _, p := range pictures[at : at+count] {
+	s := &dataset.Samples{Count: len(images), MaxPerChunk: len(images) / fashionChunks, Read: func(at, count int) (all []byte, err error) {
+		for _, p := range images[at : at+count] {
 			all = append(all, p.Pix...)
 		}
 		return all, nil
 	}}
 	var scores []byte
-	asTheyAre := &plan.Pixels{Axis: 1, By: []float32{1}, Shift: []float32{0}}
-	done, err := infercmd.ComputeNetwork(ctx, a, api, n, asTheyAre, "example fashion", s, func(_ int, numbers []float32) error {
+	identity := &plan.Pixels{Axis: 1, By: []float32{1}, Shift: []float32{0}}
+	done, err := infercmd.ComputeNetwork(ctx, a, api, n, identity, "example fashion", s, func(_ int, numbers []float32) error {
 		for _, x := range numbers {
 			scores = binary.LittleEndian.AppendUint32(scores, uint32(int32(x)))
 		}
@@ -47,7 +47,7 @@ func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) e
 	if err != nil {
 		return err
 	}
-	return showExample(ctx, a, ranExample{ID: done.ID, Example: "fashion", Chunks: done.Chunks, Output: to}, examples.NewCNN(false), scores, true)
+	return showExample(ctx, a, runResult{ID: done.ID, Example: "fashion", Chunks: done.Chunks, Output: to}, examples.NewCNN(false), scores, true)
 }
 
 // exportedNetwork is what example export fashion prints with --json.
@@ -60,21 +60,21 @@ type ExportedNetwork struct {
 
 const SmallSampleCount = 200 // without --full
 
-func exportFashion(ctx context.Context, a *core.App, folder string, full bool) error {
-	pictures, err := examples.Photographs()
+func exportFashion(ctx context.Context, a *core.App, dir string, full bool) error {
+	images, err := examples.Photographs()
 	if err != nil {
 		return err
 	}
 	if !full {
-		pictures = pictures[:SmallSampleCount]
+		images = images[:SmallSampleCount]
 	}
-	name := filepath.Join(folder, "fashion")
+	name := filepath.Join(dir, "fashion")
 	e := ExportedNetwork{Model: name + ".onnx", Input: name, Classes: name + ".txt"}
 	e.Run = workcmd.CommandLine(a, "infer %s --input %s --classes %s -o %s.csv", e.Model, e.Input, e.Classes, name)
 	if err := os.MkdirAll(e.Input, 0o755); err != nil {
 		return err
 	}
-	for _, p := range pictures {
+	for _, p := range images {
 		var b bytes.Buffer
 		if err := png.Encode(&b, p); err != nil {
 			return err
@@ -92,5 +92,5 @@ func exportFashion(ctx context.Context, a *core.App, folder string, full bool) e
 	if a.JSON {
 		return a.PrintJSON(e)
 	}
-	return a.PrintFields("network", e.Model, "pictures", fmt.Sprintf("%d in %s", len(pictures), e.Input), "run it", e.Run)
+	return a.PrintFields("network", e.Model, "pictures", fmt.Sprintf("%d in %s", len(images), e.Input), "run it", e.Run)
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-const sheetChunks = 9 // of the page that the example brings along, for all networks
+const samplePageChunks = 9 // of the page that the example brings along, for all networks
 
 type ocrFlags struct {
 	input, output, models string
@@ -49,43 +49,43 @@ func exampleOCR(a *core.App) *cobra.Command {
 }
 
 // pagesAtOnce bounds the lines in memory.
-const pagesAtOnce = 8
+const pagesPerBatch = 8
 
 // readPage is a page as example run ocr prints it with --json.
-type readPage struct {
-	Page  string        `json:"page"`
-	Lines []readLetters `json:"lines"`
+type pageResult struct {
+	Page  string       `json:"page"`
+	Lines []lineResult `json:"lines"`
 }
 
-type readLetters struct {
+type lineResult struct {
 	Text    string        `json:"text"`
 	Score   float32       `json:"score"`
 	Corners [4][2]float64 `json:"corners"` // in pixels, from where the text begins, around the line
 }
 
 // ranOCR is what it prints as a whole.
-type ranOCR struct {
-	Example   string     `json:"example"`
-	Pipelines []string   `json:"pipelines"`
-	Right     *bool      `json:"right,omitempty"` // of the page that the example brings along
-	Pages     []readPage `json:"pages"`
-	Output    string     `json:"output,omitempty"`
-	Notes     []string   `json:"notes,omitempty"`
+type ocrResult struct {
+	Example   string       `json:"example"`
+	Pipelines []string     `json:"pipelines"`
+	Right     *bool        `json:"right,omitempty"` // of the page that the example brings along
+	Pages     []pageResult `json:"pages"`
+	Output    string       `json:"output,omitempty"`
+	Notes     []string     `json:"notes,omitempty"`
 }
 
 func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
-	pages, err := f.pages(a)
+	pages, err := f.listPages(a)
 	if err != nil {
 		return err
 	}
 	if err := f.checkOutput(a, pages); err != nil {
 		return err
 	}
-	r := reading{App: a}
-	if r.folder, err = ocrModels(ctx, a, f.models); err != nil {
+	r := ocrRun{App: a}
+	if r.modelDir, err = ocrModels(ctx, a, f.models); err != nil {
 		return err
 	}
-	names, err := dataset.ReadNames(filepath.Join(r.folder, ocr.Letters))
+	names, err := dataset.ReadNames(filepath.Join(r.modelDir, ocr.Letters))
 	if err != nil {
 		return err
 	}
@@ -93,17 +93,17 @@ func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
 	if r.api, err = a.Dial(); err != nil {
 		return err
 	}
-	for some := range slices.Chunk(pages, pagesAtOnce) {
-		if err := r.read(ctx, some); err != nil {
+	for batch := range slices.Chunk(pages, pagesPerBatch) {
+		if err := r.readPages(ctx, batch); err != nil {
 			return err
 		}
 	}
 	texts, lines := make([]string, len(pages)), 0
-	done := ranOCR{Example: "ocr", Pipelines: r.pipelines, Notes: a.Notes}
+	done := ocrResult{Example: "ocr", Pipelines: r.pipelines, Notes: a.Notes}
 	for i, p := range pages {
 		texts[i] = p.text()
 		lines += len(p.lines)
-		done.Pages = append(done.Pages, p.described())
+		done.Pages = append(done.Pages, p.result())
 	}
 	if err := f.write(ctx, a, pages, texts); err != nil {
 		return err
@@ -119,7 +119,7 @@ func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
 		err = a.PrintJSON(done)
 	}
 	if f.input == "" {
-		return judgeExample(a, "ocr", *done.Right, err)
+		return reportCorrectness(a, "ocr", *done.Right, err)
 	}
 	a.Logf("%s on %s, read and verified", phrase.Count(lines, "line"), phrase.Count(len(pages), "page"))
 	return err
@@ -140,11 +140,11 @@ func (p *scan) text() string {
 	return text.String()
 }
 
-func (p *scan) described() readPage {
-	out := readPage{Page: p.name, Lines: []readLetters{}}
+func (p *scan) result() pageResult {
+	out := pageResult{Page: p.name, Lines: []lineResult{}}
 	for _, row := range ocr.Rows(p.lines) {
 		for _, l := range row {
-			one := readLetters{Text: l.Text, Score: l.Score}
+			one := lineResult{Text: l.Text, Score: l.Score}
 			for i, c := range l.Corners() {
 				one.Corners[i] = [2]float64{float64(int(c.X + 0.5)), float64(int(c.Y + 0.5))}
 			}
@@ -155,13 +155,13 @@ func (p *scan) described() readPage {
 }
 
 // pages looks at what is to be read.
-func (f *ocrFlags) pages(a *core.App) ([]*scan, error) {
+func (f *ocrFlags) listPages(a *core.App) ([]*scan, error) {
 	if f.input == "" {
-		picture, err := ocr.DrawSheet()
+		img, err := ocr.DrawSheet()
 		if err != nil {
 			return nil, err
 		}
-		page := ocr.NewPage(picture)
+		page := ocr.NewPage(img)
 		return []*scan{{name: "page", size: page.Rect.Size(), open: func() (ocr.Page, error) { return page, nil }}}, nil
 	}
 	info, err := os.Stat(f.input)
@@ -181,14 +181,14 @@ func (f *ocrFlags) pages(a *core.App) ([]*scan, error) {
 			return nil, err
 		}
 		p := &scan{name: names[i], size: size, open: func() (ocr.Page, error) {
-			picture, turned, err := dataset.OpenImage(file, names[i])
+			img, orient, err := dataset.OpenImage(file, names[i])
 			if err != nil {
 				return ocr.Page{}, err
 			}
-			if turned > 1 {
-				picture = held{picture, turned}
+			if orient > 1 {
+				img = orientedImage{img, orient}
 			}
-			return ocr.NewPage(picture), nil
+			return ocr.NewPage(img), nil
 		}}
 		pages = append(pages, p)
 	}
@@ -196,7 +196,7 @@ func (f *ocrFlags) pages(a *core.App) ([]*scan, error) {
 }
 
 // inFolder tells whether every page gets a file of its own.
-func (f *ocrFlags) inFolder() bool {
+func (f *ocrFlags) outputIsDir() bool {
 	info, err := os.Stat(f.output)
 	return strings.HasSuffix(f.output, "/") || err == nil && info.IsDir()
 }
@@ -205,7 +205,7 @@ func (f *ocrFlags) checkOutput(a *core.App, pages []*scan) error {
 	if f.output == "" {
 		f.output = "-"
 	}
-	if !f.inFolder() {
+	if !f.outputIsDir() {
 		return errors.Join(a.DeclareOutput(f.output), core.CheckOutput(f.output))
 	}
 	names := make([]string, len(pages))
@@ -219,7 +219,7 @@ func (f *ocrFlags) checkOutput(a *core.App, pages []*scan) error {
 }
 
 func (f *ocrFlags) write(ctx context.Context, a *core.App, pages []*scan, texts []string) error {
-	if f.inFolder() {
+	if f.outputIsDir() {
 		for i, p := range pages {
 			name := filepath.Join(f.output, p.name+".txt")
 			if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
@@ -243,20 +243,20 @@ func (f *ocrFlags) write(ctx context.Context, a *core.App, pages []*scan, texts 
 }
 
 // exportOCR writes the page that the example reads.
-func exportOCR(ctx context.Context, a *core.App, folder string) error {
-	picture, err := ocr.DrawSheet()
+func exportOCR(ctx context.Context, a *core.App, dir string) error {
+	img, err := ocr.DrawSheet()
 	if err != nil {
 		return err
 	}
-	name := filepath.Join(folder, "page.png")
+	name := filepath.Join(dir, "page.png")
 	out, err := a.OpenOutput(ctx, name)
 	if err != nil {
 		return err
 	}
-	if err := out.Finish(png.Encode(out, picture)); err != nil {
+	if err := out.Finish(png.Encode(out, img)); err != nil {
 		return err
 	}
-	e := exportedPage{name, workcmd.CommandLine(a, "example run ocr --input %s", name)}
+	e := ocrExportResult{name, workcmd.CommandLine(a, "example run ocr --input %s", name)}
 	if a.JSON {
 		return a.PrintJSON(e)
 	}
@@ -264,29 +264,29 @@ func exportOCR(ctx context.Context, a *core.App, folder string) error {
 }
 
 // exportedPage is what example export ocr prints with --json.
-type exportedPage struct {
+type ocrExportResult struct {
 	Input string `json:"input"`
 	Run   string `json:"run"`
 }
 
 // held is a picture as it is seen when it is held as the camera was.
-type held struct {
+type orientedImage struct {
 	image.Image
-	turned int
+	orient int
 }
 
-func (h held) Bounds() image.Rectangle {
+func (h orientedImage) Bounds() image.Rectangle {
 	b := h.Image.Bounds()
-	if h.turned >= 5 { // it lies on its side
+	if h.orient >= 5 { // it lies on its side
 		return image.Rect(0, 0, b.Dy(), b.Dx())
 	}
 	return image.Rect(0, 0, b.Dx(), b.Dy())
 }
 
 // At finds the pixel as it was stored.
-func (h held) At(x, y int) color.Color {
+func (h orientedImage) At(x, y int) color.Color {
 	size := h.Bounds()
-	x, y = dataset.StoredPosition(h.turned, x, y, size.Dx(), size.Dy())
+	x, y = dataset.StoredPosition(h.orient, x, y, size.Dx(), size.Dy())
 	from := h.Image.Bounds().Min
 	return h.Image.At(from.X+x, from.Y+y)
 }

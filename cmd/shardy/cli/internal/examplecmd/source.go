@@ -33,7 +33,7 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.So
 	f := workcmd.RunFlags{Name: "example " + s.Name}
 	f.Fuel, f.Tier = workcmd.ProgramFuel, 1
 	b := workcmd.Batch{Title: f.Name, File: s.Name + ".wasm", Module: module}
-	if b.Chunks, err = cutSource(s, files[input]); err != nil {
+	if b.Chunks, err = splitSourceInput(s, files[input]); err != nil {
 		return err
 	}
 	if b.Canary, err = b.Chunk(0); err != nil {
@@ -59,18 +59,18 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.So
 	lines := bytes.Count(result.Bytes(), []byte("\n"))
 	answer, _, _ := strings.Cut(result.String(), "\n")
 	if a.JSON && to != "-" {
-		err = a.PrintJSON(ranExample{done.ID, s.Name, answer, right, b.Count(), to})
+		err = a.PrintJSON(runResult{done.ID, s.Name, answer, right, b.Count(), to})
 	} else if to != "-" {
 		err = a.PrintLine("%s", answer)
 		if to == "" {
 			a.Logf("the first of %d lines: see all with -o FILE", lines)
 		}
 	}
-	return judgeExample(a, s.Name, right, err)
+	return reportCorrectness(a, s.Name, right, err)
 }
 
 // cutSource makes a few chunks of a program's input, which is small.
-func cutSource(s examples.Source, text []byte) (workcmd.Chunks, error) {
+func splitSourceInput(s examples.Source, text []byte) (workcmd.Chunks, error) {
 	return workcmd.Input{Data: text, Size: int64(len(text))}.CutText(uint64(len(text)/2), split.Options{MaxChunk: workcmd.MaxInput, CSV: s.Split == "csv"})
 }
 
@@ -89,20 +89,20 @@ func writeSource(s examples.Source, dir string) (map[string][]byte, error) {
 }
 
 // exportedSource is what example export prints of an ordinary program with --json.
-type exportedSource struct {
+type sourceExportResult struct {
 	Source string `json:"source"`
 	Input  string `json:"input"`
 	Build  string `json:"build"` // the command that makes the module, in that folder
 	Run    string `json:"run"`   // the command that computes it, there too
 }
 
-func exportSource(a *core.App, s examples.Source, folder string) error {
-	if _, err := writeSource(s, folder); err != nil {
+func exportSource(a *core.App, s examples.Source, dir string) error {
+	if _, err := writeSource(s, dir); err != nil {
 		return err
 	}
 	input, _ := s.InOut()
-	e := exportedSource{
-		Source: filepath.Join(folder, s.File), Input: filepath.Join(folder, input), Build: strings.Join(s.Build, " "),
+	e := sourceExportResult{
+		Source: filepath.Join(dir, s.File), Input: filepath.Join(dir, input), Build: strings.Join(s.Build, " "),
 		Run: workcmd.CommandLine(a, "run %s.wasm --input %s --split %s", s.Name, input, s.Split),
 	}
 	if a.JSON {

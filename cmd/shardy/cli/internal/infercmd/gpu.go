@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	cardMemory  = 128 << 20 // that the numbers of a chunk may take on a card, beside the weights
-	fewestApart = 64 << 10  // bytes of weights that are data which all chunks share; fewer go along with each
+	gpuChunkMemory       = 128 << 20 // that the numbers of a chunk may take on a card, beside the weights
+	minSharedWeightBytes = 64 << 10  // bytes of weights that are data which all chunks share; fewer go along with each
 )
 
 // onCard is a network as a kernel, for chunks of some samples.
-type onCard struct {
+type gpuKernel struct {
 	*shader.Kernel
 	parsed *kernel.Kernel
 }
 
 // listed is the network as cards could compute it.
-func (n *Network) listed() (*plan.Listing, error) {
-	if n.refused != nil {
-		return nil, n.refused
+func (n *Network) listing() (*plan.Listing, error) {
+	if n.planErr != nil {
+		return nil, n.planErr
 	}
 	return plan.List(n.model, n.sizes, n.pixels)
 }
 
-func cardKernel(l *plan.Listing, samples int) (k onCard, err error) {
+func compileKernel(l *plan.Listing, samples int) (k gpuKernel, err error) {
 	if k.Kernel, err = shader.Write(l, samples); err != nil {
 		return k, err
 	}
@@ -45,36 +45,36 @@ func cardKernel(l *plan.Listing, samples int) (k onCard, err error) {
 }
 
 // forCards tells why cards cannot compute the network. Nil: they can.
-func (n *Network) forCards() error {
-	l, err := n.listed()
+func (n *Network) checkGPUSupport() error {
+	l, err := n.listing()
 	if err == nil {
-		_, err = cardKernel(l, 1)
+		_, err = compileKernel(l, 1)
 	}
 	return err
 }
 
 // cardBatch is batch for a kernel. Its chunks are of one size, so the last one is filled up with zeros: filled is how many samples the
 // result has with those.
-func (n *Network) cardBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batch, filled int, err error) {
-	l, err := n.listed()
+func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batch, padded int, err error) {
+	l, err := n.listing()
 	if err != nil {
-		return b, 0, n.noCard(err)
+		return b, 0, n.gpuUnsupportedError(err)
 	}
-	k, err := cardKernel(l, 1)
+	k, err := compileKernel(l, 1)
 	if err != nil {
-		return b, 0, n.noCard(err)
+		return b, 0, n.gpuUnsupportedError(err)
 	}
 	in, out := n.stages[0].sampleBytes()
-	each := min(s.Count, int(chunkFuel/k.parsed.Cost()), chunkBytes/max(in, 1), chunkBytes/max(out, 1), cardMemory/max(int(k.parsed.Memory())-len(k.Weights), 1))
+	perChunk := min(s.Count, int(chunkFuel/k.parsed.Cost()), chunkBytes/max(in, 1), chunkBytes/max(out, 1), gpuChunkMemory/max(int(k.parsed.Memory())-len(k.Weights), 1))
 	if s.MaxPerChunk > 0 {
-		each = min(each, s.MaxPerChunk)
+		perChunk = min(perChunk, s.MaxPerChunk)
 	}
-	if each = max(each, 1); each > 1 {
-		if k, err = cardKernel(l, each); err != nil {
-			return b, 0, n.noCard(err)
+	if perChunk = max(perChunk, 1); perChunk > 1 {
+		if k, err = compileKernel(l, perChunk); err != nil {
+			return b, 0, n.gpuUnsupportedError(err)
 		}
 	}
-	chunks := (s.Count + each - 1) / each
+	chunks := (s.Count + perChunk - 1) / perChunk
 	if chunks > workcmd.MaxChunks {
 		return b, 0, core.Usagef("%d samples make more than 100,000 chunks: run them in parts", s.Count)
 	}
@@ -83,15 +83,15 @@ func (n *Network) cardBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.
 		b.Title = filepath.Base(n.file)
 	}
 	head, size := k.Weights, k.parsed.Input()
-	if len(head) >= fewestApart {
+	if len(head) >= minSharedWeightBytes {
 		b.SharedData.InMemory = slices.Collect(slices.Chunk(head, workcmd.PartBytes))
 		head, size = nil, size-len(head)
 	}
 	for i := range chunks {
-		b.Sizes, b.Names = append(b.Sizes, size), append(b.Names, s.Name(i*each))
+		b.Sizes, b.Names = append(b.Sizes, size), append(b.Names, s.Name(i*perChunk))
 	}
 	b.Load = func(i int) ([]byte, error) {
-		data, err := s.Read(i*each, min(each, s.Count-i*each))
+		data, err := s.Read(i*perChunk, min(perChunk, s.Count-i*perChunk))
 		chunk := make([]byte, size)
 		copy(chunk[copy(chunk, head):], data)
 		return chunk, err
@@ -107,9 +107,9 @@ func (n *Network) cardBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.
 	if memory := k.parsed.Memory(); memory > 64<<20 && !f.Changed("min-memory") { // every worker has 64 MiB
 		f.WorkFlags.Memory = memory
 	}
-	return b, chunks * each, nil
+	return b, chunks * perChunk, nil
 }
 
-func (n *Network) noCard(err error) error {
+func (n *Network) gpuUnsupportedError(err error) error {
 	return core.Exitf(core.ExitRefused, "%s: cards cannot compute it, leave --card out: %w", n.file, err)
 }

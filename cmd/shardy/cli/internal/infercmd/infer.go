@@ -31,7 +31,7 @@ type inferFlags struct {
 	classes string
 	text    bool
 	stages  int
-	card    bool
+	gpu     bool
 }
 
 func Command(a *core.App) *cobra.Command {
@@ -48,7 +48,7 @@ func Command(a *core.App) *cobra.Command {
 			if f.stages < 0 || f.stages > maxStages {
 				return core.Usagef("--stages %d: want 1 to %d", f.stages, maxStages)
 			}
-			if f.card && f.stages > 1 {
+			if f.gpu && f.stages > 1 {
 				return core.Usagef("--card and --stages exclude each other: a kernel is the whole network")
 			}
 			n, err := OpenNetwork(a, args[0], f.sizes, f.fixed, f.stages)
@@ -73,7 +73,7 @@ func Command(a *core.App) *cobra.Command {
 	fl.BoolVar(&f.text, "text", false, "the network reads lines of text (CTC): write what it read, with the letters of --classes")
 	addImageFlags(&f.ImageOptions, c)
 	fl.IntVar(&f.stages, "stages", 0, "cut the network into so many stages of a pipeline, each with its own weights (0: as many as the memory of a job demands)")
-	fl.BoolVar(&f.card, "card", false, "compute a quantised network as a kernel, which graphics cards run; other workers take longer for it")
+	fl.BoolVar(&f.gpu, "card", false, "compute a quantised network as a kernel, which graphics cards run; other workers take longer for it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the network's file)")
 	f.WorkFlags.AddFlags(c)
 	f.Changed = fl.Changed
@@ -82,17 +82,17 @@ func Command(a *core.App) *cobra.Command {
 
 // network is a model, and its plan or why there is none.
 type Network struct {
-	file        string
-	weightFiles []string // beside it
-	bytes       int
-	model       *onnx.Model
-	plan        *plan.Plan // of all stages together: what goes in, what comes out, and how much work it is
-	stages      []stage
-	refused     error
-	sizes       map[string][]int // of the inputs, as the user says
-	pixels      *plan.Pixels     // nil: inputs are numbers
-	wanted      int              // stages; 0: as many as there must be
-	room        uint64           // memory of a job
+	file            string
+	weightFiles     []string // beside it
+	bytes           int
+	model           *onnx.Model
+	plan            *plan.Plan // of all stages together: what goes in, what comes out, and how much work it is
+	stages          []stage
+	planErr         error
+	sizes           map[string][]int // of the inputs, as the user says
+	pixels          *plan.Pixels     // nil: inputs are numbers
+	requestedStages int              // stages; 0: as many as there must be
+	jobMemory       uint64           // memory of a job
 }
 
 // openNetwork reads a model. Only a file that is none is an error: what cannot be computed can still be described.
@@ -114,19 +114,19 @@ func OpenNetwork(a *core.App, file string, sizes, fixed []string, stages int) (*
 }
 
 func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n *Network, err error) {
-	n = &Network{file: file, bytes: len(data), wanted: stages, room: usualMemory}
+	n = &Network{file: file, bytes: len(data), requestedStages: stages, jobMemory: defaultJobMemory}
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
-	dims, err := readSizes(n.model, sizes)
+	dims, err := parseSizes(n.model, sizes)
 	if err != nil {
 		return nil, err
 	}
-	if err := fixInputs(n.model, fixed, dims); err != nil {
+	if err := setConstantInputs(n.model, fixed, dims); err != nil {
 		return nil, err
 	}
 	if weights := n.model.Graph.Parameters() * 4; weights > maxWeights {
-		n.refused = fmt.Errorf("the network has %s of weights, at most %s are supported", core.FormatBytes(uint64(weights)), core.FormatBytes(maxWeights))
+		n.planErr = fmt.Errorf("the network has %s of weights, at most %s are supported", core.FormatBytes(uint64(weights)), core.FormatBytes(maxWeights))
 		return n, nil
 	}
 	if err := n.attachWeights(); err != nil {
@@ -138,7 +138,7 @@ func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n 
 }
 
 // readSizes reads --size: NAME=1x3x48x320, or without a name when there is one input.
-func readSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
+func parseSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
 	dims := map[string][]int{}
 	inputs := plan.Inputs(m)
 	for _, s := range sizes {
@@ -165,7 +165,7 @@ func readSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
 }
 
 // fixInputs makes weights of the inputs that --set gives a number.
-func fixInputs(m *onnx.Model, fixed []string, sizes map[string][]int) error {
+func setConstantInputs(m *onnx.Model, fixed []string, sizes map[string][]int) error {
 	for _, s := range fixed {
 		i := strings.LastIndexByte(s, '=')
 		number, err := strconv.ParseFloat(s[i+1:], 64)
@@ -199,13 +199,13 @@ func fixInputs(m *onnx.Model, fixed []string, sizes map[string][]int) error {
 // attachWeights reads the files beside a model in which it keeps its weights.
 func (n *Network) attachWeights() error {
 	file, m := n.file, n.model
-	have := map[string][]byte{}
+	loaded := map[string][]byte{}
 	for _, name := range slices.Sorted(maps.Keys(m.Graph.Weights)) {
 		w := m.Graph.Weights[name]
 		if w.File == "" {
 			continue
 		}
-		data, ok := have[w.File]
+		data, ok := loaded[w.File]
 		if !ok {
 			if !filepath.IsLocal(w.File) {
 				return fmt.Errorf("its weights are in %q, which is not beside it", w.File)
@@ -221,7 +221,7 @@ func (n *Network) attachWeights() error {
 			if data, err = os.ReadFile(path); err != nil {
 				return err
 			}
-			have[w.File], n.weightFiles = data, append(n.weightFiles, path)
+			loaded[w.File], n.weightFiles = data, append(n.weightFiles, path)
 		}
 		if err := w.Attach(name, data); err != nil {
 			return err
@@ -231,48 +231,48 @@ func (n *Network) attachWeights() error {
 }
 
 // described is what infer prints with --json and without --input.
-type description struct {
-	Producer   string          `json:"producer"`
-	Opset      int64           `json:"opset"`
-	Inputs     []describedPort `json:"inputs"`
-	Outputs    []describedPort `json:"outputs"`
-	Operators  map[string]int  `json:"operators"`
-	Parameters int64           `json:"parameters"`
-	Computable bool            `json:"computable"`
-	Why        string          `json:"why,omitempty"` // it is not
-	Operations int64           `json:"operations,omitempty"`
-	Memory     uint64          `json:"memory_bytes,omitempty"` // of the stage that needs most
-	Stages     int             `json:"stages,omitempty"`
-	Card       bool            `json:"card"`
-	WhyNoCard  string          `json:"why_no_card,omitempty"`
+type networkDescription struct {
+	Producer   string            `json:"producer"`
+	Opset      int64             `json:"opset"`
+	Inputs     []portDescription `json:"inputs"`
+	Outputs    []portDescription `json:"outputs"`
+	Operators  map[string]int    `json:"operators"`
+	Parameters int64             `json:"parameters"`
+	Computable bool              `json:"computable"`
+	Why        string            `json:"why,omitempty"` // it is not
+	Operations int64             `json:"operations,omitempty"`
+	Memory     uint64            `json:"memory_bytes,omitempty"` // of the stage that needs most
+	Stages     int               `json:"stages,omitempty"`
+	Card       bool              `json:"card"`
+	WhyNoCard  string            `json:"why_no_card,omitempty"`
 }
 
-type describedPort struct {
+type portDescription struct {
 	Name  string `json:"name"`
 	Type  string `json:"type"`
 	Shape string `json:"shape"`
 }
 
 func describeNetwork(a *core.App, n *Network) error {
-	d := description{
+	d := networkDescription{
 		Producer: n.model.Producer, Opset: n.model.Opset, Operators: map[string]int{}, Parameters: n.model.Graph.Parameters(),
-		Computable: n.refused == nil, Inputs: []describedPort{}, Outputs: []describedPort{},
+		Computable: n.planErr == nil, Inputs: []portDescription{}, Outputs: []portDescription{},
 	}
 	for _, v := range plan.Inputs(n.model) {
-		d.Inputs = append(d.Inputs, describedPort{v.Name, v.Type.String(), plan.Shape(v)})
+		d.Inputs = append(d.Inputs, portDescription{v.Name, v.Type.String(), plan.Shape(v)})
 	}
 	for _, v := range n.model.Graph.Outputs {
-		d.Outputs = append(d.Outputs, describedPort{v.Name, v.Type.String(), plan.Shape(v)})
+		d.Outputs = append(d.Outputs, portDescription{v.Name, v.Type.String(), plan.Shape(v)})
 	}
 	countOperators(n.model.Graph, d.Operators)
-	if n.refused != nil {
-		d.Why = n.refused.Error()
+	if n.planErr != nil {
+		d.Why = n.planErr.Error()
 	} else {
 		d.Operations, d.Stages = n.plan.Operations, len(n.stages)
 		for _, s := range n.stages {
 			d.Memory = max(d.Memory, s.memory)
 		}
-		if err := n.forCards(); err != nil {
+		if err := n.checkGPUSupport(); err != nil {
 			d.WhyNoCard = err.Error()
 		}
 		d.Card = d.WhyNoCard == ""
@@ -280,15 +280,15 @@ func describeNetwork(a *core.App, n *Network) error {
 	if a.JSON {
 		return a.PrintJSON(d)
 	}
-	facts := []any{"made by", d.Producer}
+	fields := []any{"made by", d.Producer}
 	for _, p := range d.Inputs {
-		facts = append(facts, "input", fmt.Sprintf("%s: %s, %s", p.Name, p.Type, p.Shape))
+		fields = append(fields, "input", fmt.Sprintf("%s: %s, %s", p.Name, p.Type, p.Shape))
 	}
 	for i, p := range d.Outputs {
 		if n.plan != nil {
 			p.Shape = dataset.FormatDims(n.plan.Outputs[i].Dims)
 		}
-		facts = append(facts, "output", fmt.Sprintf("%s: %s, %s", p.Name, p.Type, p.Shape))
+		fields = append(fields, "output", fmt.Sprintf("%s: %s, %s", p.Name, p.Type, p.Shape))
 	}
 	ops := slices.SortedFunc(maps.Keys(d.Operators), func(x, y string) int {
 		return cmp.Or(cmp.Compare(d.Operators[y], d.Operators[x]), cmp.Compare(x, y))
@@ -296,20 +296,20 @@ func describeNetwork(a *core.App, n *Network) error {
 	for i, op := range ops {
 		ops[i] = fmt.Sprintf("%d %s", d.Operators[op], op)
 	}
-	facts = append(facts, "operators", strings.Join(ops, ", "), "parameters", amountText(d.Parameters))
-	if n.refused != nil {
-		return a.PrintFields(append(facts, "cannot be computed", d.Why)...)
+	fields = append(fields, "operators", strings.Join(ops, ", "), "parameters", formatCount(d.Parameters))
+	if n.planErr != nil {
+		return a.PrintFields(append(fields, "cannot be computed", d.Why)...)
 	}
-	facts = append(facts, "one sample", fmt.Sprintf("%s operations, %s of memory", amountText(d.Operations), core.FormatBytes(d.Memory)))
+	fields = append(fields, "one sample", fmt.Sprintf("%s operations, %s of memory", formatCount(d.Operations), core.FormatBytes(d.Memory)))
 	if len(n.stages) > 1 {
-		facts = append(facts, "stages", n.cutText())
+		fields = append(fields, "stages", n.formatStages())
 	}
 	if d.Card {
-		facts = append(facts, "cards", "can compute it: see --card")
+		fields = append(fields, "cards", "can compute it: see --card")
 	} else {
-		facts = append(facts, "cards", "cannot compute it: "+d.WhyNoCard)
+		fields = append(fields, "cards", "cannot compute it: "+d.WhyNoCard)
 	}
-	return a.PrintFields(facts...)
+	return a.PrintFields(fields...)
 }
 
 // countOperators counts those of the branches of If, too.
@@ -325,7 +325,7 @@ func countOperators(g *onnx.Graph, count map[string]int) {
 }
 
 // amountText is a large number as people say it.
-func amountText(n int64) string {
+func formatCount(n int64) string {
 	for _, unit := range []struct {
 		size float64
 		name string
@@ -338,15 +338,15 @@ func amountText(n int64) string {
 }
 
 // refusal says why a network cannot be computed, as the command's error.
-func (n *Network) refusal() error {
-	if p, ok := errors.AsType[*plan.Error](n.refused); ok && strings.Contains(p.Detail, "--size") {
-		return core.Usagef("%w", n.refused)
+func (n *Network) planError() error {
+	if p, ok := errors.AsType[*plan.Error](n.planErr); ok && strings.Contains(p.Detail, "--size") {
+		return core.Usagef("%w", n.planErr)
 	}
-	return core.Exitf(core.ExitRefused, "%s: %w", n.file, n.refused)
+	return core.Exitf(core.ExitRefused, "%s: %w", n.file, n.planErr)
 }
 
 // keepBest has the workers say for each column only which class is the best one, and its score: a thousandth of what they would send.
-func (n *Network) KeepBest() {
+func (n *Network) ReduceToTopClass() {
 	g := *n.model.Graph
 	row, last := g.Outputs[0].Name, &onnx.Attribute{Kind: onnx.Int, Int: -1}
 	node := func(op, out string, attributes map[string]*onnx.Attribute) {

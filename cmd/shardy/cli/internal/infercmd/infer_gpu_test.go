@@ -19,7 +19,7 @@ import (
 )
 
 // cardKernelOf is a network's kernel for so many samples.
-func cardKernelOf(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samples int) onCard {
+func mustCompileKernel(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samples int) gpuKernel {
 	t.Helper()
 	m, err := onnx.Read(g.Bytes())
 	if err != nil {
@@ -29,7 +29,7 @@ func cardKernelOf(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samples i
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := cardKernel(l, samples)
+	k, err := compileKernel(l, samples)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, k.Text)
 	}
@@ -37,36 +37,36 @@ func cardKernelOf(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samples i
 }
 
 // compute has it computed as workers without a card do.
-func (k onCard) compute(t *testing.T, box *sandbox.Sandbox, samples []byte) []byte {
+func (k gpuKernel) compute(t *testing.T, box *sandbox.Sandbox, samples []byte) []byte {
 	t.Helper()
-	return inferHere(t, box, k.Text, slices.Concat(k.Weights, samples))
+	return runInSandbox(t, box, k.Text, slices.Concat(k.Weights, samples))
 }
 
 // A quantised network has the same results as a kernel and as a program.
-func TestKernelsOfNetworks(t *testing.T) {
+func TestKernelMatchesProgram(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer box.Close()
 	for seed := range uint64(8) {
-		dice := rand.New(rand.NewPCG(seed, 1))
-		g := onnxtest.Quantized(dice, 9)
-		samples, dims := 1+dice.IntN(3), g.Inputs[0].Dims
+		rng := rand.New(rand.NewPCG(seed, 1))
+		g := onnxtest.Quantized(rng, 9)
+		samples, dims := 1+rng.IntN(3), g.Inputs[0].Dims
 		x := make([]float32, samples*dims[1].(int)*dims[2].(int)*dims[3].(int))
 		for i := range x {
-			x[i] = float32(3 * dice.NormFloat64())
+			x[i] = float32(3 * rng.NormFloat64())
 		}
-		in, program, pixels := infertest.EncodeFloats(x), planned(t, g), (*plan.Pixels)(nil)
+		in, program, pixels := infertest.EncodeFloats(x), compileProgram(t, g), (*plan.Pixels)(nil)
 		if seed%4 == 3 { // pictures
 			pixels = &plan.Pixels{Axis: 1, By: make([]float32, dims[1].(int)), Shift: make([]float32, dims[1].(int))}
 			for i := range pixels.By {
-				pixels.By[i], pixels.Shift[i] = dice.Float32()/30, dice.Float32()-1
+				pixels.By[i], pixels.Shift[i] = rng.Float32()/30, rng.Float32()-1
 			}
-			in, program = in[:len(x)], pictured(t, g, pixels)
+			in, program = in[:len(x)], compileWithPixels(t, g, pixels)
 		}
-		want := inferHere(t, box, program, in)
-		k := cardKernelOf(t, g, pixels, samples)
+		want := runInSandbox(t, box, program, in)
+		k := mustCompileKernel(t, g, pixels, samples)
 		if got := k.compute(t, box, append(in, make([]byte, k.parsed.Input()-len(k.Weights)-len(in))...)); !bytes.Equal(got, want) {
 			t.Errorf("seed %d: %v, not %v", seed, infertest.DecodeFloats(got), infertest.DecodeFloats(want))
 		}
@@ -74,7 +74,7 @@ func TestKernelsOfNetworks(t *testing.T) {
 }
 
 // pictured is the program of a network for pictures; nil: for numbers.
-func pictured(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []byte {
+func compileWithPixels(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []byte {
 	t.Helper()
 	m, err := onnx.Read(g.Bytes())
 	if err != nil {
@@ -92,25 +92,25 @@ func pictured(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []byte {
 }
 
 // Kernels have no floats: what they compute in whole numbers has the bits of float32.
-func TestArithmeticOfKernels(t *testing.T) {
+func TestKernelFloatArithmetic(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer box.Close()
 	const n = 1 << 13
-	dice := rand.New(rand.NewPCG(5, 6))
+	rng := rand.New(rand.NewPCG(5, 6))
 	x, y := make([]float32, n), make([]float32, n)
 	special := []uint32{0, 1 << 31, 1, 0x7fffff, 0x800000, 0x3f800000, 0x7f7fffff, 0x7f800000, 0xff800000, 0x7fc00000}
 	for i := range n {
-		a, b := dice.Uint32(), dice.Uint32()
+		a, b := rng.Uint32(), rng.Uint32()
 		switch i % 4 {
 		case 0: // close to each other
-			b = a ^ 1<<31&dice.Uint32() ^ dice.Uint32N(1<<dice.IntN(28))
+			b = a ^ 1<<31&rng.Uint32() ^ rng.Uint32N(1<<rng.IntN(28))
 		case 1:
-			a = special[dice.IntN(len(special))]
+			a = special[rng.IntN(len(special))]
 		case 2:
-			b = special[dice.IntN(len(special))]
+			b = special[rng.IntN(len(special))]
 		}
 		x[i], y[i] = math.Float32frombits(a), math.Float32frombits(b)
 	}
@@ -120,7 +120,7 @@ func TestArithmeticOfKernels(t *testing.T) {
 		"Mul": func(x, y float32) float32 { return x * y },
 		"Div": func(x, y float32) float32 { return x / y },
 	} {
-		k := cardKernelOf(t, onnxtest.Graph{
+		k := mustCompileKernel(t, onnxtest.Graph{
 			Inputs: infertest.Ports{onnxtest.In("x", n), onnxtest.In("y", n)}, Outputs: infertest.Ports{onnxtest.In("z")}, Nodes: infertest.Nodes{{Op: op, In: "x y", Out: "z"}},
 		}, nil, 1)
 		got := infertest.DecodeFloats(k.compute(t, box, infertest.EncodeFloats(slices.Concat(x, y))))
@@ -133,26 +133,26 @@ func TestArithmeticOfKernels(t *testing.T) {
 }
 
 // A sum of whole numbers, of whatever size, times whatever scale is rounded like float32.
-func TestScalesOfKernels(t *testing.T) {
+func TestKernelScaleRounding(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer box.Close()
 	const n = 1 << 13
-	dice := rand.New(rand.NewPCG(7, 8))
+	rng := rand.New(rand.NewPCG(7, 8))
 	sums, scales := make([]int64, n), make([]float32, n)
 	for i := range n {
-		sums[i] = int64(int32(dice.Uint32()) >> dice.IntN(32))
-		scales[i] = float32(dice.Float64() * 300 / max(1, math.Abs(float64(sums[i]))))
+		sums[i] = int64(int32(rng.Uint32()) >> rng.IntN(32))
+		scales[i] = float32(rng.Float64() * 300 / max(1, math.Abs(float64(sums[i]))))
 		switch i % 8 {
 		case 0: // between two numbers
-			scales[i] = float32(math.Ldexp(1, -dice.IntN(31)))
+			scales[i] = float32(math.Ldexp(1, -rng.IntN(31)))
 		case 1:
-			scales[i] = math.Float32frombits(dice.Uint32N(0x7f800000))
+			scales[i] = math.Float32frombits(rng.Uint32N(0x7f800000))
 		}
 	}
-	k := cardKernelOf(t, onnxtest.Graph{
+	k := mustCompileKernel(t, onnxtest.Graph{
 		Inputs: infertest.Ports{{Name: "x", Type: infertest.Uint8s, Dims: []any{1, n, 1, 1}}}, Outputs: infertest.Ports{onnxtest.In("y")},
 		Nodes: infertest.Nodes{{Op: "QLinearConv", In: "x one zero w by zero one rise bias", Out: "y", Attributes: infertest.Attributes{"group": n}}},
 		Weights: infertest.Weights{
@@ -169,15 +169,15 @@ func TestScalesOfKernels(t *testing.T) {
 }
 
 // A kernel takes chunks of one length: the last one is filled up, and what comes out for that is dropped.
-func TestLastChunkOfCards(t *testing.T) {
+func TestLastGPUChunkIsPadded(t *testing.T) {
 	n, err := NewNetwork("halved.onnx", infertest.HalvingNetwork.Bytes(), nil, nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &dataset.Samples{Count: 5, MaxPerChunk: 2, Read: func(_, count int) ([]byte, error) { return make([]byte, 8*count), nil }}
-	b, filled, err := n.cardBatch(s, &workcmd.RunFlags{Changed: func(string) bool { return false }})
-	if err != nil || filled != 6 || b.Count() != 3 {
-		t.Fatalf("%d chunks for %d samples, %v", b.Count(), filled, err)
+	b, padded, err := n.gpuBatch(s, &workcmd.RunFlags{Changed: func(string) bool { return false }})
+	if err != nil || padded != 6 || b.Count() != 3 {
+		t.Fatalf("%d chunks for %d samples, %v", b.Count(), padded, err)
 	}
 	for i := range 3 {
 		if data, err := b.Load(i); err != nil || len(data) != b.Size(i) || len(data) != b.Size(0) {
@@ -185,7 +185,7 @@ func TestLastChunkOfCards(t *testing.T) {
 		}
 	}
 	var out bytes.Buffer
-	r := &dataset.ResultWriter{Out: &out, Format: "csv", PaddedCount: filled}
+	r := &dataset.ResultWriter{Out: &out, Format: "csv", PaddedCount: padded}
 	r.Begin(s, n.plan.Outputs)
 	if _, err = r.Write(make([]byte, 6*8)); err == nil {
 		err = r.Finish()

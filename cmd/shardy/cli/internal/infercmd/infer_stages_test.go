@@ -13,7 +13,7 @@ import (
 )
 
 // A network gives the same bits, wherever it is cut.
-func TestStagesGiveTheSameBits(t *testing.T) {
+func TestStagesPreserveOutput(t *testing.T) {
 	m, err := onnx.Read(infertest.DeepNetwork().Bytes())
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestStagesGiveTheSameBits(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			data = inferHere(t, box, program, data)
+			data = runInSandbox(t, box, program, data)
 			largest = max(largest, len(p.Bytes))
 		}
 		if count == 1 {
@@ -57,7 +57,7 @@ func TestStagesGiveTheSameBits(t *testing.T) {
 }
 
 // A network that a job has no memory for is cut into as many stages as it takes, and not when that would not help.
-func TestStagesForMemory(t *testing.T) {
+func TestStageCountFollowsMemory(t *testing.T) {
 	g := infertest.DeepNetwork()
 	const n = 1000 // 4 MB of weights in each layer
 	for name := range g.Weights {
@@ -68,10 +68,10 @@ func TestStagesForMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for room, want := range map[uint64]int{64 << 20: 1, 18 << 20: 2, 14 << 20: 3, 8 << 20: 0} { // 9 of them are the program's and the output's
-		n := &Network{model: m, room: room}
-		if n.makePlan(nil); len(n.stages) != want || (n.refused == nil) != (want > 0) {
-			t.Errorf("%d MiB: %d stages, not %d: %v", room>>20, len(n.stages), want, n.refused)
+	for memory, want := range map[uint64]int{64 << 20: 1, 18 << 20: 2, 14 << 20: 3, 8 << 20: 0} { // 9 of them are the program's and the output's
+		n := &Network{model: m, jobMemory: memory}
+		if n.makePlan(nil); len(n.stages) != want || (n.planErr == nil) != (want > 0) {
+			t.Errorf("%d MiB: %d stages, not %d: %v", memory>>20, len(n.stages), want, n.planErr)
 		}
 	}
 }

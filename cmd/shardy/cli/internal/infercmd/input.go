@@ -44,23 +44,23 @@ func readSamples(a *core.App, n *Network, f *inferFlags) (*dataset.Samples, erro
 }
 
 // clutter is what systems leave in folders.
-var clutter = map[string]bool{"Thumbs.db": true, "desktop.ini": true}
+var windowsSystemFiles = map[string]bool{"Thumbs.db": true, "desktop.ini": true}
 
 // pictureFiles finds every file below a directory that should be a picture, in the order of their names.
-func ImageFiles(a *core.App, folder string, hidden bool) (files, names []string, err error) {
-	all, err := a.ListFiles(folder, hidden)
+func ImageFiles(a *core.App, dir string, hidden bool) (files, names []string, err error) {
+	all, err := a.ListFiles(dir, hidden)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, f := range all {
-		if clutter[filepath.Base(f.Name)] {
+		if windowsSystemFiles[filepath.Base(f.Name)] {
 			a.AddNotes(f.Path + " is left out: it is a system file of Windows")
 		} else {
 			files, names = append(files, f.Path), append(names, f.Name)
 		}
 	}
 	if len(files) == 0 {
-		err = core.Usagef("%s has no pictures", folder)
+		err = core.Usagef("%s has no pictures", dir)
 	}
 	return files, names, err
 }

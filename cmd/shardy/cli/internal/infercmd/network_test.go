@@ -27,19 +27,19 @@ import (
 )
 
 // inferV8 runs the programs of a folder in V8.
-func inferV8(t *testing.T, folder string) {
+func runInV8(t *testing.T, dir string) {
 	t.Helper()
 	node, err := exec.LookPath("node")
 	if err != nil {
 		t.Skip("node is not installed")
 	}
-	if out, err := exec.CommandContext(t.Context(), node, "testdata/infer.mjs", folder).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), node, "testdata/infer.mjs", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 }
 
 // inferHere computes samples as a worker does.
-func inferHere(t *testing.T, box *sandbox.Sandbox, program, input []byte, shared ...[]byte) []byte {
+func runInSandbox(t *testing.T, box *sandbox.Sandbox, program, input []byte, shared ...[]byte) []byte {
 	t.Helper()
 	form, err := link.Prepare(program, false)
 	if err != nil {
@@ -56,9 +56,9 @@ func inferHere(t *testing.T, box *sandbox.Sandbox, program, input []byte, shared
 	return res.Output
 }
 
-func planned(t *testing.T, g onnxtest.Graph) []byte {
+func compileProgram(t *testing.T, g onnxtest.Graph) []byte {
 	t.Helper()
-	return pictured(t, g, nil)
+	return compileWithPixels(t, g, nil)
 }
 
 // networks are small enough to be worked out by hand.
@@ -146,27 +146,27 @@ var networks = map[string]struct {
 }
 
 // Every engine gives the same bits, also after admission has counted the program's fuel; and they are right.
-func TestNetworksAreTheSameEverywhere(t *testing.T) {
-	folder := t.TempDir()
+func TestEnginesAgreeOnNetworks(t *testing.T) {
+	dir := t.TempDir()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer box.Close()
-	here := map[string][]byte{}
+	outputs := map[string][]byte{}
 	for name, n := range networks {
-		program := planned(t, n.Graph)
-		here[name] = inferHere(t, box, program, infertest.EncodeFloats(n.in))
-		got := infertest.DecodeFloats(here[name])
+		program := compileProgram(t, n.Graph)
+		outputs[name] = runInSandbox(t, box, program, infertest.EncodeFloats(n.in))
+		got := infertest.DecodeFloats(outputs[name])
 		if !slices.EqualFunc(got, n.want, func(a, b float32) bool { return math.Abs(float64(a-b)) <= 1e-7 }) {
 			t.Errorf("%s: %v, not %v", name, got, n.want)
 		}
-		infertest.WriteFile(t, folder, name+".wasm", program)
-		infertest.WriteFile(t, folder, name+".in", infertest.EncodeFloats(n.in))
+		infertest.WriteFile(t, dir, name+".wasm", program)
+		infertest.WriteFile(t, dir, name+".in", infertest.EncodeFloats(n.in))
 	}
-	inferV8(t, folder)
-	for name, want := range here {
-		if got, err := os.ReadFile(filepath.Join(folder, name+".out")); err != nil || !bytes.Equal(got, want) {
+	runInV8(t, dir)
+	for name, want := range outputs {
+		if got, err := os.ReadFile(filepath.Join(dir, name+".out")); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%s: V8 gives %v, wazero %v, %v", name, infertest.DecodeFloats(got), infertest.DecodeFloats(want), err)
 		}
 	}
@@ -186,10 +186,10 @@ func TestLargeNetwork(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "large.onnx")
 	infertest.WriteFile(t, filepath.Dir(file), "large.onnx", g.Bytes())
 	network, err := OpenNetwork((&core.App{}), file, nil, nil, 0)
-	if err != nil || network.refused != nil {
-		t.Fatal(err, network.refused)
+	if err != nil || network.planErr != nil {
+		t.Fatal(err, network.planErr)
 	}
-	works, err := network.works(1, &workcmd.RunFlags{})
+	works, err := network.stageWork(1, &workcmd.RunFlags{})
 	if err != nil || len(works) != 1 || len(works[0].Module) > 1<<20 || len(works[0].Shared) != 2 {
 		t.Fatal(works, err)
 	}
@@ -198,7 +198,7 @@ func TestLargeNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer box.Close()
-	got := infertest.DecodeFloats(inferHere(t, box, works[0].Module, infertest.EncodeFloats(infertest.Sequence(n)), works[0].Shared...))
+	got := infertest.DecodeFloats(runInSandbox(t, box, works[0].Module, infertest.EncodeFloats(infertest.Sequence(n)), works[0].Shared...))
 	for i, x := range got {
 		if x != float32(2*(i+1)) {
 			t.Fatalf("%g at %d", x, i)
@@ -207,17 +207,17 @@ func TestLargeNetwork(t *testing.T) {
 }
 
 // operatorTests are the conformance tests of ONNX, where Debian's libonnx-testdata puts them.
-const operatorTests = "/usr/share/libonnx-testdata/data"
+const conformanceDir = "/usr/share/libonnx-testdata/data"
 
 // TestOperators runs the conformance tests of every operator that is claimed. A test may be refused, with a reason; a wrong number
 // is a failure.
 func TestOperators(t *testing.T) {
-	files, _ := filepath.Glob(operatorTests + "/*/*/model.onnx")
+	files, _ := filepath.Glob(conformanceDir + "/*/*/model.onnx")
 	if len(files) == 0 {
-		t.Skip("no tests in " + operatorTests + ": apt-get install libonnx-testdata")
+		t.Skip("no tests in " + conformanceDir + ": apt-get install libonnx-testdata")
 	}
 	known, tally := plan.Operators(), map[string]int{}
-	folder, wants := t.TempDir(), map[string][]onnxOutput{}
+	dir, wants := t.TempDir(), map[string][]onnxOutput{}
 	for _, file := range files {
 		data, err := os.ReadFile(file)
 		if err != nil {
@@ -229,19 +229,19 @@ func TestOperators(t *testing.T) {
 			continue
 		}
 		name := filepath.Base(filepath.Dir(file))
-		program, input, want, err := operatorTest(m, filepath.Dir(file))
+		program, input, want, err := prepareOperatorTest(m, filepath.Dir(file))
 		if err != nil {
 			tally["refused"]++
 			t.Logf("%s: %v", name, err)
 			continue
 		}
 		wants[name] = want
-		infertest.WriteFile(t, folder, name+".wasm", program)
-		infertest.WriteFile(t, folder, name+".in", input)
+		infertest.WriteFile(t, dir, name+".wasm", program)
+		infertest.WriteFile(t, dir, name+".in", input)
 	}
-	inferV8(t, folder)
+	runInV8(t, dir)
 	for _, name := range slices.Sorted(maps.Keys(wants)) {
-		data, err := os.ReadFile(filepath.Join(folder, name+".out"))
+		data, err := os.ReadFile(filepath.Join(dir, name+".out"))
 		if wrong := compareOutputs(infertest.DecodeFloats(data), wants[name]); err != nil || wrong != "" {
 			t.Errorf("%s: %s %v", name, wrong, err)
 		}
@@ -278,13 +278,13 @@ func compareOutputs(got []float32, want []onnxOutput) string {
 
 // operatorTest prepares one test. What tests give as inputs, networks often have as weights: shapes, indices. So each is tried with
 // all inputs computed first, then with the first one alone.
-func operatorTest(m *onnx.Model, folder string) (program, input []byte, want []onnxOutput, err error) {
+func prepareOperatorTest(m *onnx.Model, dir string) (program, input []byte, want []onnxOutput, err error) {
 	read := func(kind string, i int) (*onnx.Tensor, error) {
-		b, err := os.ReadFile(fmt.Sprintf("%s/test_data_set_0/%s_%d.pb", folder, kind, i))
+		b, err := os.ReadFile(fmt.Sprintf("%s/test_data_set_0/%s_%d.pb", dir, kind, i))
 		if err != nil {
 			return nil, err
 		}
-		return tensorOf(b)
+		return parseTensor(b)
 	}
 	var p *plan.Plan
 	inputs := plan.Inputs(m)
@@ -336,7 +336,7 @@ func operatorTest(m *onnx.Model, folder string) (program, input []byte, want []o
 }
 
 // tensorOf reads a file with one tensor, by putting it into a network as its only weight.
-func tensorOf(b []byte) (*onnx.Tensor, error) {
+func parseTensor(b []byte) (*onnx.Tensor, error) {
 	message := func(to []byte, field protowire.Number, b []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(to, field, protowire.BytesType), b)
 	}
@@ -349,7 +349,7 @@ func tensorOf(b []byte) (*onnx.Tensor, error) {
 }
 
 // The manual's table of operators is the one that is true.
-func TestManualNamesOperators(t *testing.T) {
+func TestManualListsOperators(t *testing.T) {
 	manual, err := os.ReadFile("../../../../../docs/networks.md")
 	if err != nil {
 		t.Fatal(err)

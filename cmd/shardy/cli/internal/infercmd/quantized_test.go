@@ -12,22 +12,22 @@ import (
 )
 
 // Sums of quantised numbers are exact, also where float32 would lose some: they are compared with whole numbers of 64 bits.
-func TestWholeSumsAreExact(t *testing.T) {
+func TestIntegerSumsAreExact(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer box.Close()
 	const in, zero, shift = 3000, 7, -3
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	x, w, want := make([]float32, in), make([]int64, in*3), make([]float32, 3)
 	for i := range x {
-		x[i] = float32(200 + dice.IntN(56))
+		x[i] = float32(200 + rng.IntN(56))
 	}
 	for o := range 3 {
 		sum := int64(0)
 		for i := range in {
-			w[i*3+o] = 100 + dice.Int64N(28)
+			w[i*3+o] = 100 + rng.Int64N(28)
 			sum += (int64(x[i]) - zero) * (w[i*3+o] - shift)
 		}
 		if want[o] = float32(sum); sum < 1<<25 {
@@ -41,7 +41,7 @@ func TestWholeSumsAreExact(t *testing.T) {
 			"w": infertest.Quantized(infertest.Int8s, []int{in, 3}, w...), "zero": infertest.Quantized(infertest.Uint8s, nil, zero), "shift": infertest.Quantized(infertest.Int8s, nil, shift),
 		},
 	}
-	if got := infertest.DecodeFloats(inferHere(t, box, planned(t, g), infertest.EncodeFloats(x))); !slices.Equal(got, want) {
+	if got := infertest.DecodeFloats(runInSandbox(t, box, compileProgram(t, g), infertest.EncodeFloats(x))); !slices.Equal(got, want) {
 		t.Errorf("%v, not %v", got, want)
 	}
 }
@@ -53,19 +53,19 @@ func TestQuantizedConvolutions(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer box.Close()
-	dice := rand.New(rand.NewPCG(3, 4))
+	rng := rand.New(rand.NewPCG(3, 4))
 	for _, c := range []struct{ groups, in, out int }{{1, 5, 9}, {2, 6, 4}, {1, 1, 1}, {8, 8, 8}} {
 		const side, zero, shift, rise = 5, 130, 3, 20
 		each := c.in / c.groups
 		x, w, bias, by := make([]float32, c.in*side*side), make([]int64, c.out*each*9), make([]int64, c.out), make([]float32, c.out)
 		for i := range x {
-			x[i] = float32(dice.IntN(256))
+			x[i] = float32(rng.IntN(256))
 		}
 		for i := range w {
-			w[i] = dice.Int64N(256) - 128
+			w[i] = rng.Int64N(256) - 128
 		}
 		for i := range bias {
-			bias[i], by[i] = dice.Int64N(20_000)-10_000, float32(1+i)/16384
+			bias[i], by[i] = rng.Int64N(20_000)-10_000, float32(1+i)/16384
 		}
 		var want []float32
 		for o := range c.out {
@@ -92,7 +92,7 @@ func TestQuantizedConvolutions(t *testing.T) {
 				"w": infertest.Quantized(infertest.Int8s, []int{c.out, each, 3, 3}, w...), "bias": infertest.Quantized(infertest.Int32s, []int{c.out}, bias...),
 			},
 		}
-		if got := infertest.DecodeFloats(inferHere(t, box, planned(t, g), infertest.EncodeFloats(x))); !slices.Equal(got, want) {
+		if got := infertest.DecodeFloats(runInSandbox(t, box, compileProgram(t, g), infertest.EncodeFloats(x))); !slices.Equal(got, want) {
 			t.Errorf("%d groups, %d to %d channels:\n%v, not\n%v", c.groups, c.in, c.out, got, want)
 		}
 	}

@@ -17,7 +17,7 @@ const (
 	maxStages  = 16      // of a pipeline
 	maxWeights = 1 << 30 // of a network, in bytes: planning takes some times as much here
 
-	usualMemory = 512 << 20 // of a worker that was told nothing else: larger networks are cut
+	defaultJobMemory = 512 << 20 // of a worker that was told nothing else: larger networks are cut
 )
 
 // stage is a part of a network that a job has room for: mostly all of it.
@@ -31,40 +31,40 @@ type stage struct {
 func (n *Network) makePlan(pixels *plan.Pixels) {
 	n.plan, n.stages, n.pixels = nil, nil, pixels
 	whole, err := plan.Prepare(n.model, n.sizes, pixels)
-	if n.refused = err; err != nil {
+	if n.planErr = err; err != nil {
 		return
 	}
-	if n.wanted > 0 {
-		n.refused = n.cut(whole, n.wanted)
+	if n.requestedStages > 0 {
+		n.planErr = n.splitStages(whole, n.requestedStages)
 		return
 	}
 	count := 1
-	if all := 2 * whole.WeightBytes(); all > n.room { // in two places of the memory
-		count += int(all / n.room)
+	if all := 2 * whole.WeightBytes(); all > n.jobMemory { // in two places of the memory
+		count += int(all / n.jobMemory)
 	}
 	var first error
 	for ; count <= maxStages; count++ {
-		if n.refused = n.cut(whole, count); n.refused == nil {
+		if n.planErr = n.splitStages(whole, count); n.planErr == nil {
 			return
 		}
 		if first == nil {
-			first = n.refused
+			first = n.planErr
 		}
-		if tight, ok := errors.AsType[*tooTight](n.refused); !ok || tight.without > n.room {
+		if memErr, ok := errors.AsType[*memoryError](n.planErr); !ok || memErr.withoutWeights > n.jobMemory {
 			break // smaller stages would not help
 		}
 	}
-	n.refused = first
+	n.planErr = first
 }
 
 // tooTight refuses a stage that a job has no memory for.
-type tooTight struct{ needs, without uint64 } // without its weights
+type memoryError struct{ needs, withoutWeights uint64 } // without its weights
 
-func (e *tooTight) Error() string {
-	return fmt.Sprintf("a sample needs %s of memory, a job has %s", core.FormatBytes(e.needs), core.FormatBytes(usualMemory))
+func (e *memoryError) Error() string {
+	return fmt.Sprintf("a sample needs %s of memory, a job has %s", core.FormatBytes(e.needs), core.FormatBytes(defaultJobMemory))
 }
 
-func (n *Network) cut(whole *plan.Network, count int) error {
+func (n *Network) splitStages(whole *plan.Network, count int) error {
 	plans, err := whole.Stages(count)
 	if err != nil {
 		return err
@@ -74,14 +74,14 @@ func (n *Network) cut(whole *plan.Network, count int) error {
 	for _, p := range plans {
 		s := stage{plan: p}
 		if len(p.Bytes) > kernel.MaxPlan {
-			return &tooTight{needs: 2 * uint64(len(p.Bytes))}
+			return &memoryError{needs: 2 * uint64(len(p.Bytes))}
 		}
 		if s.program, s.memory, err = kernel.Program(p.Bytes, p.MemoryBytes); err != nil {
 			return err
 		}
 		in, _ := s.sampleBytes()
-		if needs := s.settings(in).Memory; needs > n.room {
-			return &tooTight{needs, needs - min(needs, 2*uint64(len(p.Bytes)))}
+		if needs := s.settings(in).Memory; needs > n.jobMemory {
+			return &memoryError{needs, needs - min(needs, 2*uint64(len(p.Bytes)))}
 		}
 		stages = append(stages, s)
 		all.Steps, all.Operations, all.Work = all.Steps+p.Steps, all.Operations+p.Operations, all.Work+p.Work
@@ -91,7 +91,7 @@ func (n *Network) cut(whole *plan.Network, count int) error {
 }
 
 // cutText says where the network is cut.
-func (n *Network) cutText() string {
+func (n *Network) formatStages() string {
 	var text strings.Builder
 	text.WriteString(fmt.Sprintf("%d, with", len(n.stages)))
 	for i, s := range n.stages {
@@ -128,26 +128,26 @@ func (s *stage) fuel() uint64 {
 }
 
 // perChunk is how many samples go together, through all stages.
-func (n *Network) perChunk() (int, error) {
-	most := workcmd.MaxInput
+func (n *Network) samplesPerChunk() (int, error) {
+	limit := workcmd.MaxInput
 	for _, s := range n.stages {
 		in, out := s.sampleBytes()
-		if in > workcmd.MaxInput || out > min(in+spareBytes, workcmd.MaxInput) {
+		if in > workcmd.MaxInput || out > min(in+maxOutputGrowth, workcmd.MaxInput) {
 			return 0, core.Exitf(core.ExitRefused, "%s: a sample takes %s and gives %s: a job takes at most %s, and gives at most %s more than it takes",
-				n.file, core.FormatBytes(uint64(in)), core.FormatBytes(uint64(out)), core.FormatBytes(workcmd.MaxInput), core.FormatBytes(spareBytes))
+				n.file, core.FormatBytes(uint64(in)), core.FormatBytes(uint64(out)), core.FormatBytes(workcmd.MaxInput), core.FormatBytes(maxOutputGrowth))
 		}
-		most = min(most, int(chunkFuel/s.fuel()), chunkBytes/max(in, 1), chunkBytes/max(out, 1))
+		limit = min(limit, int(chunkFuel/s.fuel()), chunkBytes/max(in, 1), chunkBytes/max(out, 1))
 		if out > in {
-			most = min(most, spareBytes/(out-in))
+			limit = min(limit, maxOutputGrowth/(out-in))
 		}
-		most = min(most, 1+int((n.room-s.settings(in).Memory)/uint64(2*max(in, 1))))
+		limit = min(limit, 1+int((n.jobMemory-s.settings(in).Memory)/uint64(2*max(in, 1))))
 	}
-	return max(most, 1), nil
+	return max(limit, 1), nil
 }
 
 // settings are those of the program for chunks of a size: its memory, and its plan if that is a file beside it.
 func (s *stage) settings(chunk int) link.Settings {
-	set := link.Settings{Memory: s.memory + uint64(chunk+min(chunk+spareBytes, workcmd.MaxInput)) + 1<<20}
+	set := link.Settings{Memory: s.memory + uint64(chunk+min(chunk+maxOutputGrowth, workcmd.MaxInput)) + 1<<20}
 	if large := len(s.plan.Bytes); large > kernel.MaxInside {
 		set.Files = []link.File{{Name: kernel.File, Shared: uint32(large)}}
 		set.Memory += uint64(large) // it is there twice: as a file, and where it is worked off
@@ -156,25 +156,25 @@ func (s *stage) settings(chunk int) link.Settings {
 }
 
 // works returns them for chunks of some samples. What the flags say counts for every stage.
-func (n *Network) works(samples int, f *workcmd.RunFlags) (all []workcmd.StageWork, err error) {
-	given := f.Changed
-	if given == nil {
-		given = func(string) bool { return false }
+func (n *Network) stageWork(samples int, f *workcmd.RunFlags) (all []workcmd.StageWork, err error) {
+	changed := f.Changed
+	if changed == nil {
+		changed = func(string) bool { return false }
 	}
 	for _, s := range n.stages {
 		in, _ := s.sampleBytes()
 		set := s.settings(in * samples)
 		w := workcmd.StageWork{Fuel: f.Fuel, Memory: f.WorkFlags.Memory}
 		if w.Module, err = link.Bind(s.program, set); err != nil {
-			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, &tooTight{needs: set.Memory})
+			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, &memoryError{needs: set.Memory})
 		}
 		if len(set.Files) > 0 {
 			w.Shared = slices.Collect(slices.Chunk(s.plan.Bytes, workcmd.PartBytes))
 		}
-		if !given("fuel") {
+		if !changed("fuel") {
 			w.Fuel = 1_000_000_000 + 4*uint64(samples)*s.fuel()
 		}
-		if !given("min-memory") && set.Memory > 64<<20 {
+		if !changed("min-memory") && set.Memory > 64<<20 {
 			w.Memory = set.Memory
 		}
 		all = append(all, w)

@@ -17,9 +17,9 @@ import (
 )
 
 func ledgerAccuse(a *core.App) *cobra.Command {
-	var s sending
+	var s txFlags
 	var files []string
-	var who, fork string
+	var accused, fork string
 	c := &cobra.Command{
 		Use: "accuse", Short: "Have an orchestrator punished that signed two logs, or validators that signed two blocks of one height", Args: cobra.NoArgs,
 		Long: "With --checkpoint (twice) it hands in two checkpoints of one log, both signed by its orchestrator, of one size and with\n" +
@@ -31,22 +31,22 @@ func ledgerAccuse(a *core.App) *cobra.Command {
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			switch {
 			case fork != "" && len(files) == 0:
-				return accuseVoters(ctx, a, &s, fork)
+				return accuseValidators(ctx, a, &s, fork)
 			case fork == "" && len(files) == 2:
-				return accuseLog(ctx, a, &s, files, who)
+				return accuseLog(ctx, a, &s, files, accused)
 			}
 			return core.Usagef("want two files, --checkpoint A --checkpoint B, or --fork FILE")
 		}),
 	}
-	s.flags(c)
+	s.addFlags(c)
 	c.Flags().StringArrayVar(&files, "checkpoint", nil, "file with a signed checkpoint (twice)")
-	c.Flags().StringVar(&who, "accused", "", "the orchestrator's public key (default: the account whose key the checkpoints' origin begins)")
+	c.Flags().StringVar(&accused, "accused", "", "the orchestrator's public key (default: the account whose key the checkpoints' origin begins)")
 	c.Flags().StringVar(&fork, "fork", "", "file with what ledger verify --at --json printed")
 	return c
 }
 
 // accuseLog hands in two checkpoints.
-func accuseLog(ctx context.Context, a *core.App, s *sending, files []string, who string) error {
+func accuseLog(ctx context.Context, a *core.App, s *txFlags, files []string, accusedFlag string) error {
 	pair := make([][]byte, 2)
 	for i, file := range files {
 		var err error
@@ -58,7 +58,7 @@ func accuseLog(ctx context.Context, a *core.App, s *sending, files []string, who
 	if err != nil {
 		return err
 	}
-	accused, err := accused(ctx, a, who, origin)
+	accused, err := resolveAccused(ctx, a, accusedFlag, origin)
 	if err != nil {
 		return err
 	}
@@ -70,18 +70,18 @@ func accuseLog(ctx context.Context, a *core.App, s *sending, files []string, who
 	if err := a.Confirm("accuse %x of signing two logs", accused); err != nil {
 		return err
 	}
-	return send(ctx, a, s, ledgerverify.EquivocationAction(&ledgerv1.Equivocation{
+	return sendTransaction(ctx, a, s, ledgerverify.EquivocationAction(&ledgerv1.Equivocation{
 		Kind: &ledgerv1.Equivocation_Checkpoints{Checkpoints: &ledgerv1.CheckpointPair{Orchestrator: accused, First: pair[0], Second: pair[1]}},
 	}))
 }
 
 // maxFork bounds a file of a comparison.
-const maxFork = 1 << 20
+const maxForkFileBytes = 1 << 20
 
 // accuseVoters hands in every validator that signed both sides of a fork, each in a transaction of its own: one that was
 // punished already does not save the others.
-func accuseVoters(ctx context.Context, a *core.App, s *sending, file string) error {
-	data, err := a.ReadInput(file, maxFork)
+func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string) error {
+	data, err := a.ReadInput(file, maxForkFileBytes)
 	if err != nil {
 		return err
 	}
@@ -96,13 +96,13 @@ func accuseVoters(ctx context.Context, a *core.App, s *sending, file string) err
 	}
 	var errs []error
 	for _, p := range pairs {
-		errs = append(errs, send(ctx, a, s, ledgerverify.EquivocationAction(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})))
+		errs = append(errs, sendTransaction(ctx, a, s, ledgerverify.EquivocationAction(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})))
 	}
 	return cmp.Or(errs...)
 }
 
 // accused is whose log it is. The origin of an orchestrator's log holds the beginning of its key.
-func accused(ctx context.Context, a *core.App, given, origin string) ([]byte, error) {
+func resolveAccused(ctx context.Context, a *core.App, given, origin string) ([]byte, error) {
 	api, err := a.Dial()
 	if err != nil {
 		return nil, err

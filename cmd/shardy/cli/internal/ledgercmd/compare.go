@@ -11,13 +11,13 @@ import (
 )
 
 // compareLedgers asks several orchestrators about the highest block that all have.
-func compareLedgers(ctx context.Context, a *core.App, at []string, genesis string) error {
-	if len(at) < 2 {
+func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesis string) error {
+	if len(addresses) < 2 {
 		return core.Usagef("--at: want two orchestrators or more")
 	}
-	parties := make([]ledgerverify.Peer, len(at))
+	peers := make([]ledgerverify.Peer, len(addresses))
 	c := ledgerverify.Comparison{Agree: true}
-	for i, text := range at {
+	for i, text := range addresses {
 		clean, err := core.CleanAddress(text)
 		if err != nil {
 			return err
@@ -27,20 +27,20 @@ func compareLedgers(ctx context.Context, a *core.App, at []string, genesis strin
 		if p.Status, err = api.GetLedger(ctx, &operatorv1.GetLedgerRequest{}); err != nil {
 			return fmt.Errorf("%s: %w", clean, err)
 		}
-		if p.Genesis, c.Trusted, err = anyGenesis(ctx, a, api, genesis); err != nil {
+		if p.Genesis, c.Trusted, err = trustedOrFetchedGenesis(ctx, a, api, genesis); err != nil {
 			return fmt.Errorf("%s: %w", clean, err)
 		}
-		parties[i] = p
-		if root := parties[0].Genesis; root.Hash != p.Genesis.Hash || !bytes.Equal(p.Status.Genesis, root.Hash[:]) {
+		peers[i] = p
+		if root := peers[0].Genesis; root.Hash != p.Genesis.Hash || !bytes.Equal(p.Status.Genesis, root.Hash[:]) {
 			return core.Exitf(core.ExitRefused, "the ledger of %s begins with %x, not with %x: it is another one", p.Address, p.Status.Genesis, root.Hash)
 		}
 		if i == 0 || p.Status.Height < c.Height {
 			c.Height = p.Status.Height
 		}
 	}
-	root := parties[0].Genesis
+	root := peers[0].Genesis
 	c.ChainID, c.Genesis = root.State.Chain(), core.Hex(root.Hash[:])
-	err := c.Compare(ctx, parties)
+	err := c.Compare(ctx, peers)
 	if err != nil {
 		return err
 	}

@@ -51,8 +51,8 @@ func FuzzProofFile(f *testing.F) {
 		if err != nil {
 			return
 		}
-		placeText(file.Place)
-		valueFacts(h.Value)
+		describeEntry(file.Place)
+		valueFields(h.Value)
 		if string(file.Place.GetAccount()) != string(key) {
 			return
 		}
@@ -79,7 +79,7 @@ func FuzzPetition(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_, before := petitionText(p)
+		_, before := signedText(p)
 		if got := len(petitionLines(p)); got < 1+len(before) {
 			t.Fatalf("%d lines for %d approvals", got, len(before))
 		}

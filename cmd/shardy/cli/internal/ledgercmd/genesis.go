@@ -73,12 +73,12 @@ func genesisCreate(a *core.App) *cobra.Command {
 	fl.StringArrayVar(&f.params, "param", nil, "NAME=VALUE, a rule other than the default (may be repeated)")
 	fl.StringVar(&f.time, "time", "", "when the chain begins, like 2026-01-31T18:00:00Z (default: now)")
 	core.OutputFlag(c, &f.to, "output", "o", "", "file to write, - for stdout")
-	need(c, "chain", "validator", "endow", "output")
+	requireFlags(c, "chain", "validator", "endow", "output")
 	return c
 }
 
 // need makes flags of a command required.
-func need(c *cobra.Command, flags ...string) {
+func requireFlags(c *cobra.Command, flags ...string) {
 	for _, name := range flags {
 		if err := c.MarkFlagRequired(name); err != nil {
 			panic(err) // the command does not define it
@@ -131,12 +131,12 @@ func stakeHint(g *ledgerv1.Genesis) string {
 
 // parseValidator reads KEY[@NAME[,MULTIADDR...]].
 func parseValidator(flag, text string) (*ledgerv1.Validator, error) {
-	who, addresses, _ := strings.Cut(text, ",")
+	keyText, addresses, _ := strings.Cut(text, ",")
 	name := ""
-	if i := strings.LastIndexByte(who, '@'); i >= 0 {
-		who, name = who[:i], who[i+1:]
+	if i := strings.LastIndexByte(keyText, '@'); i >= 0 {
+		keyText, name = keyText[:i], keyText[i+1:]
 	}
-	key, err := core.LoadPublicKey(flag, who)
+	key, err := core.LoadPublicKey(flag, keyText)
 	if err != nil {
 		return nil, err
 	}
@@ -242,7 +242,7 @@ func showGenesis(a *core.App, root *ledgerverify.Genesis) error {
 	pairs := []any{
 		"chain", g.ChainId, "hash", core.Hex(root.Hash[:]), "begins", core.FormatTime(g.TimeUs), "money", core.FormatMoney(root.State.Supply().Total),
 	}
-	err := a.PrintFields(append(pairs, ruleFacts(g.Params)...)...)
+	err := a.PrintFields(append(pairs, paramFields(g.Params)...)...)
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func showGenesis(a *core.App, root *ledgerverify.Genesis) error {
 }
 
 // ruleFacts are the rules for people.
-func ruleFacts(p *ledgerv1.Params) []any {
+func paramFields(p *ledgerv1.Params) []any {
 	basis := "the referee confirms"
 	if p.GetSlashOnQuorum() {
 		basis = "a margin of two is enough"

@@ -9,7 +9,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-func TestRulesByName(t *testing.T) {
+func TestSetParam(t *testing.T) {
 	p := ledger.DefaultParams()
 	for _, text := range []string{"fee=7", "slash_on_quorum=true", "unbonding_blocks=1000"} {
 		if err := setParam(p, text); err != nil {
@@ -26,7 +26,7 @@ func TestRulesByName(t *testing.T) {
 	}
 }
 
-func TestEndowments(t *testing.T) {
+func TestParseEndowment(t *testing.T) {
 	key := strings.Repeat("ab", 32)
 	for text, want := range map[string][2]uint64{
 		"100000": {100_000, 0}, "100000,20000": {100_000, 20_000}, "1000,20000": {1000, 20_000}, "0,20000": {0, 20_000},

@@ -39,12 +39,12 @@ func ledgerStatus(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintMessage(s)
 			}
-			return a.PrintFields(ledgerFacts(s)...)
+			return a.PrintFields(statusFields(s)...)
 		}),
 	}
 }
 
-func ledgerFacts(s *operatorv1.GetLedgerResponse) []any {
+func statusFields(s *operatorv1.GetLedgerResponse) []any {
 	c, p := s.GetConsensus(), s.GetSupply()
 	role := c.GetRole()
 	if len(c.GetLeader()) > 0 {
@@ -52,7 +52,7 @@ func ledgerFacts(s *operatorv1.GetLedgerResponse) []any {
 	}
 	pairs := []any{
 		"chain", s.ChainId, "genesis", core.Hex(s.Genesis), "height", fmt.Sprintf("%d, %s", s.Height, core.FormatTime(s.TimeUs)),
-		"block", core.Hex(s.Block), "state", core.Hex(s.State), "kept", keptText(s),
+		"block", core.Hex(s.Block), "state", core.Hex(s.State), "kept", retentionText(s),
 		"validators", fmt.Sprintf("%d, version %d", len(s.GetValidators().GetValidators()), s.GetValidators().GetVersion()),
 		"accounts", s.Accounts, "money", core.FormatMoney(p.GetTotal()),
 		"of it", fmt.Sprintf("%s balances, %s stakes, %s escrows, %s frozen, %s treasury, %s burned", core.FormatUnits(p.GetBalances()),
@@ -69,7 +69,7 @@ func ledgerFacts(s *operatorv1.GetLedgerResponse) []any {
 	return pairs
 }
 
-func keptText(s *operatorv1.GetLedgerResponse) string {
+func retentionText(s *operatorv1.GetLedgerResponse) string {
 	text := fmt.Sprintf("blocks from %d", s.LowHeight)
 	if s.SnapshotHeight > 0 {
 		text += fmt.Sprintf(", snapshot of %d", s.SnapshotHeight)
@@ -150,7 +150,7 @@ func ledgerBalance(a *core.App) *cobra.Command {
 }
 
 // balance is what ledger balance prints with --json, beside the account.
-type balance struct {
+type balanceResult struct {
 	Key      string                     `json:"key"`
 	Known    bool                       `json:"known"`
 	Account  any                        `json:"account,omitempty"`
@@ -163,32 +163,32 @@ func showBalance(ctx context.Context, a *core.App, api *core.Client, key []byte,
 	if err != nil {
 		return err
 	}
-	held, err := ledgerverify.FetchValue(ctx, api, root, ledgerverify.AccountRequest(key))
+	entry, err := ledgerverify.FetchValue(ctx, api, root, ledgerverify.AccountRequest(key))
 	if err != nil {
 		return err
 	}
-	b := balance{Key: core.Hex(key), Known: held.Value != nil, Height: held.Header.Height, Verified: held.Verification}
-	account, _ := held.Value.(*ledgerv1.Account)
+	b := balanceResult{Key: core.Hex(key), Known: entry.Value != nil, Height: entry.Header.Height, Verified: entry.Verification}
+	account, _ := entry.Value.(*ledgerv1.Account)
 	if a.JSON {
 		if account != nil {
 			b.Account = core.MessageToMap(account.ProtoReflect())
 		}
 		return a.PrintJSON(b)
 	}
-	word := "not verified: this is what the orchestrator says (--genesis FILE verifies it)"
+	verified := "not verified: this is what the orchestrator says (--genesis FILE verifies it)"
 	if b.Verified != nil {
-		word = b.Verified.String()
+		verified = b.Verified.String()
 	}
 	pairs := []any{"account", b.Key}
 	if account == nil {
 		pairs = append(pairs, "state", "there is no such account")
 	} else {
-		pairs = append(pairs, accountFacts(account)...)
+		pairs = append(pairs, accountFields(account)...)
 	}
-	return a.PrintFields(append(pairs, "height", b.Height, "verified", word)...)
+	return a.PrintFields(append(pairs, "height", b.Height, "verified", verified)...)
 }
 
-func accountFacts(c *ledgerv1.Account) []any {
+func accountFields(c *ledgerv1.Account) []any {
 	pairs := []any{"balance", core.FormatMoney(c.Balance), "stake", core.FormatMoney(c.Stake)}
 	for _, u := range c.Unbonding {
 		pairs = append(pairs, "unbonding", fmt.Sprintf("%s, free at height %d", core.FormatMoney(u.Amount), u.Release))

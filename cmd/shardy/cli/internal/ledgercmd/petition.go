@@ -21,7 +21,7 @@ import (
 )
 
 // maxPetition bounds a file of a petition: it must fit into a transaction.
-const maxPetition = 64 << 10
+const maxPetitionBytes = 64 << 10
 
 func ledgerValidators(a *core.App) *cobra.Command {
 	var genesis string
@@ -64,12 +64,12 @@ func listValidators(ctx context.Context, a *core.App, genesis string) error {
 		}
 		return a.PrintJSON(doc)
 	}
-	word := "no: this is what the orchestrator says"
+	verified := "no: this is what the orchestrator says"
 	if h.Verification != nil {
-		word = h.Verification.String()
+		verified = h.Verification.String()
 	}
 	n := len(set.Validators)
-	err = a.PrintFields("version", set.Version, "quorum", fmt.Sprintf("%d of %d, %d may lie", light.Quorum(n), n, light.Faults(n)), "verified", word)
+	err = a.PrintFields("version", set.Version, "quorum", fmt.Sprintf("%d of %d, %d may lie", light.Quorum(n), n, light.Faults(n)), "verified", verified)
 	if err != nil {
 		return err
 	}
@@ -120,17 +120,17 @@ func validatorsPropose(a *core.App) *cobra.Command {
 				}
 				body.Remove = append(body.Remove, key)
 			}
-			stand, err := stand(ctx, a, api, genesis)
+			status, err := fetchStatus(ctx, a, api, genesis)
 			if err != nil {
 				return err
 			}
-			body.Version = stand.GetValidators().GetVersion() + 1
+			body.Version = status.GetValidators().GetVersion() + 1
 			encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(body)
 			if err != nil {
 				return err
 			}
 			return writePetition(ctx, a, to, &operatorv1.Petition{
-				ChainId: stand.ChainId, What: &operatorv1.Petition_Validators{Validators: &ledgerv1.ValidatorChange{Body: encoded}},
+				ChainId: status.ChainId, What: &operatorv1.Petition_Validators{Validators: &ledgerv1.ValidatorChange{Body: encoded}},
 			})
 		}),
 	}
@@ -138,7 +138,7 @@ func validatorsPropose(a *core.App) *cobra.Command {
 	c.Flags().StringArrayVar(&remove, "remove", nil, "KEY who leaves (may be repeated)")
 	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout")
 	genesisFlag(c, &genesis)
-	need(c, "output")
+	requireFlags(c, "output")
 	return c
 }
 
@@ -159,7 +159,7 @@ func voidPropose(a *core.App) *cobra.Command {
 			if body.Worker, err = api.ResolveAccount(ctx, worker); err != nil {
 				return err
 			}
-			stand, err := stand(ctx, a, api, genesis)
+			status, err := fetchStatus(ctx, a, api, genesis)
 			if err != nil {
 				return err
 			}
@@ -168,7 +168,7 @@ func voidPropose(a *core.App) *cobra.Command {
 				return err
 			}
 			return writePetition(ctx, a, to, &operatorv1.Petition{
-				ChainId: stand.ChainId, What: &operatorv1.Petition_Void{Void: &ledgerv1.SlashVoid{Body: encoded}},
+				ChainId: status.ChainId, What: &operatorv1.Petition_Void{Void: &ledgerv1.SlashVoid{Body: encoded}},
 			})
 		}),
 	}
@@ -177,11 +177,11 @@ func voidPropose(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&job, "job", "", "for which job")
 	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout")
 	genesisFlag(c, &genesis)
-	need(c, "orchestrator", "worker", "job", "output")
+	requireFlags(c, "orchestrator", "worker", "job", "output")
 	return c
 }
 
-func petitionApprove(a *core.App, noun string, fits func(*operatorv1.Petition) bool) *cobra.Command {
+func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition) bool) *cobra.Command {
 	var key, to string
 	c := &cobra.Command{
 		Use: "approve FILE", Short: "Sign what a file proposes, as a validator", Args: cobra.ExactArgs(1),
@@ -194,7 +194,7 @@ func petitionApprove(a *core.App, noun string, fits func(*operatorv1.Petition) b
 				return err
 			}
 			a.Files = core.FileGuard{} // the flags have been checked, and the approval may replace the petition that it extends
-			p, err := readPetition(a, args[0], fits)
+			p, err := readPetition(a, args[0], isKind)
 			if err != nil {
 				return err
 			}
@@ -216,21 +216,21 @@ func petitionApprove(a *core.App, noun string, fits func(*operatorv1.Petition) b
 	}
 	c.Flags().StringVar(&key, "key", "", "who approves: data folder or key file of a validator")
 	core.OutputFlag(c, &to, "output", "o", "", "file to write (default: the same)")
-	need(c, "key")
+	requireFlags(c, "key")
 	return c
 }
 
-func petitionSubmit(a *core.App, noun string, fits func(*operatorv1.Petition) bool) *cobra.Command {
-	var s sending
+func petitionSubmit(a *core.App, noun string, isKind func(*operatorv1.Petition) bool) *cobra.Command {
+	var s txFlags
 	c := &cobra.Command{
 		Use: "submit FILE", Short: "Hand in what enough validators have approved", Args: cobra.ExactArgs(1),
 		Example: "  shardy ledger " + noun + " submit change.pb --key /var/lib/shardy",
-		RunE: act(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) {
-			p, err := readPetition(a, args[0], fits)
+		RunE: runAction(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) {
+			p, err := readPetition(a, args[0], isKind)
 			if err != nil {
 				return nil, err
 			}
-			if _, approvals := petitionText(p); len(approvals) == 0 {
+			if _, approvals := signedText(p); len(approvals) == 0 {
 				return nil, core.Usagef("%s: nobody has approved it", args[0])
 			}
 			if v := p.GetVoid(); v != nil {
@@ -239,12 +239,12 @@ func petitionSubmit(a *core.App, noun string, fits func(*operatorv1.Petition) bo
 			return &ledgerv1.Action{Kind: &ledgerv1.Action_ValidatorSet{ValidatorSet: p.GetValidators()}}, nil
 		}),
 	}
-	s.flags(c)
+	s.addFlags(c)
 	return c
 }
 
 // petitionText is what is signed to approve a petition, and who has.
-func petitionText(p *operatorv1.Petition) (text []byte, approvals []*ledgerv1.ValidatorSignature) {
+func signedText(p *operatorv1.Petition) (text []byte, approvals []*ledgerv1.ValidatorSignature) {
 	if v := p.GetVoid(); v != nil {
 		return seal.VoidText(p.ChainId, v.Body), v.Approvals
 	}
@@ -253,7 +253,7 @@ func petitionText(p *operatorv1.Petition) (text []byte, approvals []*ledgerv1.Va
 
 // approve adds a signature, in place of one by the same key.
 func approve(p *operatorv1.Petition, key ed25519.PrivateKey) {
-	text, approvals := petitionText(p)
+	text, approvals := signedText(p)
 	public := core.PublicKey(key)
 	approvals = slices.DeleteFunc(approvals, func(s *ledgerv1.ValidatorSignature) bool { return bytes.Equal(s.GetValidator(), public) })
 	approvals = append(approvals, &ledgerv1.ValidatorSignature{Validator: public, Signature: ed25519.Sign(key, text)})
@@ -265,8 +265,8 @@ func approve(p *operatorv1.Petition, key ed25519.PrivateKey) {
 }
 
 // readPetition reads a petition of one kind. Signatures that are none are refused here, where the culprit is at hand.
-func readPetition(a *core.App, file string, fits func(*operatorv1.Petition) bool) (*operatorv1.Petition, error) {
-	encoded, err := a.ReadBinary(file, maxPetition)
+func readPetition(a *core.App, file string, isKind func(*operatorv1.Petition) bool) (*operatorv1.Petition, error) {
+	encoded, err := a.ReadBinary(file, maxPetitionBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +274,7 @@ func readPetition(a *core.App, file string, fits func(*operatorv1.Petition) bool
 	switch {
 	case err != nil:
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
-	case !fits(p):
+	case !isKind(p):
 		return nil, core.Exitf(core.ExitRefused, "%s is about something else: %s", file, petitionLines(p)[0])
 	}
 	return p, nil
@@ -294,7 +294,7 @@ func parsePetition(encoded []byte) (*operatorv1.Petition, error) {
 	if err != nil {
 		return nil, fmt.Errorf("it is no petition: %w", err)
 	}
-	text, approvals := petitionText(p)
+	text, approvals := signedText(p)
 	for _, s := range approvals {
 		if !seal.Verify(s.GetValidator(), text, s.GetSignature()) {
 			return nil, fmt.Errorf("the approval of %x is not signed by it", s.GetValidator())
@@ -320,7 +320,7 @@ func petitionLines(p *operatorv1.Petition) (lines []string) {
 			lines = append(lines, fmt.Sprintf("  remove %x", key))
 		}
 	}
-	_, approvals := petitionText(p)
+	_, approvals := signedText(p)
 	for _, s := range approvals {
 		lines = append(lines, fmt.Sprintf("  approved by %x", s.Validator))
 	}
@@ -335,7 +335,7 @@ func writePetition(ctx context.Context, a *core.App, to string, p *operatorv1.Pe
 	if err := a.WriteOutput(ctx, to, encoded); err != nil || to == "-" {
 		return err
 	}
-	_, approvals := petitionText(p)
+	_, approvals := signedText(p)
 	if a.JSON {
 		keys := []string{}
 		for _, s := range approvals {

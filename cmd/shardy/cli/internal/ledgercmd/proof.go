@@ -18,7 +18,7 @@ import (
 const maxProofFile = 64 << 20
 
 // placeText says what a proof is about.
-func placeText(r *operatorv1.GetProofRequest) string {
+func describeEntry(r *operatorv1.GetProofRequest) string {
 	switch p := r.GetPlace().(type) {
 	case *operatorv1.GetProofRequest_Account:
 		return fmt.Sprintf("account %x", p.Account)
@@ -79,7 +79,7 @@ func ledgerProof(a *core.App) *cobra.Command {
 }
 
 // place is the one thing that the arguments name.
-func (f proofFlags) place(ctx context.Context, api *core.Client, args []string) (*operatorv1.GetProofRequest, error) {
+func (f proofFlags) request(ctx context.Context, api *core.Client, args []string) (*operatorv1.GetProofRequest, error) {
 	var found []*operatorv1.GetProofRequest
 	add := func(p *operatorv1.GetProofRequest, err error) error {
 		found = append(found, p)
@@ -98,17 +98,17 @@ func (f proofFlags) place(ctx context.Context, api *core.Client, args []string) 
 	}
 	if f.settled != "" && err == nil {
 		var at *operatorv1.JobPlace
-		at, err = jobPlace(ctx, api, "settled", f.settled)
+		at, err = parseJobRef(ctx, api, "settled", f.settled)
 		err = add(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Settled{Settled: at}}, err)
 	}
 	if f.escrow != "" && err == nil {
 		var at *operatorv1.JobPlace
-		at, err = jobPlace(ctx, api, "escrow", f.escrow)
+		at, err = parseJobRef(ctx, api, "escrow", f.escrow)
 		err = add(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Escrow{Escrow: at}}, err)
 	}
 	if f.penalty != "" && err == nil {
 		var at *operatorv1.PenaltyPlace
-		at, err = penaltyPlace(ctx, api, f.penalty)
+		at, err = parsePenaltyRef(ctx, api, f.penalty)
 		err = add(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Penalty{Penalty: at}}, err)
 	}
 	if err != nil {
@@ -129,16 +129,16 @@ func (f proofFlags) place(ctx context.Context, api *core.Client, args []string) 
 	return found[0], nil
 }
 
-func jobPlace(ctx context.Context, c *core.Client, flag, text string) (*operatorv1.JobPlace, error) {
-	who, job, ok := strings.Cut(text, "/")
+func parseJobRef(ctx context.Context, c *core.Client, flag, text string) (*operatorv1.JobPlace, error) {
+	orchestrator, job, ok := strings.Cut(text, "/")
 	if !ok || job == "" {
 		return nil, core.Usagef("--%s %q: want ORCHESTRATOR/JOB", flag, text)
 	}
-	key, err := c.ResolveAccount(ctx, who)
+	key, err := c.ResolveAccount(ctx, orchestrator)
 	return &operatorv1.JobPlace{Orchestrator: key, Job: job}, err
 }
 
-func penaltyPlace(ctx context.Context, c *core.Client, text string) (*operatorv1.PenaltyPlace, error) {
+func parsePenaltyRef(ctx context.Context, c *core.Client, text string) (*operatorv1.PenaltyPlace, error) {
 	parts := strings.SplitN(text, "/", 3)
 	if len(parts) != 3 || parts[2] == "" {
 		return nil, core.Usagef("--penalty %q: want ORCHESTRATOR/WORKER/JOB", text)
@@ -159,15 +159,15 @@ func writeProof(ctx context.Context, a *core.App, args []string, f proofFlags) e
 	if err != nil {
 		return err
 	}
-	root, trusted, err := anyGenesis(ctx, a, api, f.genesis)
+	root, trusted, err := trustedOrFetchedGenesis(ctx, a, api, f.genesis)
 	if err != nil {
 		return err
 	}
-	place, err := f.place(ctx, api, args)
+	req, err := f.request(ctx, api, args)
 	if err != nil {
 		return err
 	}
-	file, err := ledgerverify.FetchProof(ctx, api, root, place)
+	file, err := ledgerverify.FetchProof(ctx, api, root, req)
 	if err != nil {
 		return err
 	}
@@ -226,11 +226,11 @@ func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h
 		}
 		return a.PrintJSON(doc)
 	}
-	pairs := []any{"proven", placeText(file.Place)}
+	pairs := []any{"proven", describeEntry(file.Place)}
 	if h.Value == nil {
 		pairs = append(pairs, "state", "there is no such thing")
 	} else {
-		pairs = append(pairs, valueFacts(h.Value)...)
+		pairs = append(pairs, valueFields(h.Value)...)
 	}
 	pairs = append(pairs, "after block", fmt.Sprintf("%d, %s", h.Header.Height, core.FormatTime(h.Header.TimeUs)), "verified", h.Verification,
 		"file", fmt.Sprintf("%s, %s", name, core.FormatBytes(uint64(size))))
@@ -238,10 +238,10 @@ func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h
 }
 
 // valueFacts are what lies in the state, for people.
-func valueFacts(m proto.Message) []any {
+func valueFields(m proto.Message) []any {
 	switch v := m.(type) {
 	case *ledgerv1.Account:
-		return accountFacts(v)
+		return accountFields(v)
 	case *ledgerv1.ValidatorSet:
 		pairs := []any{"version", v.Version}
 		for _, m := range v.Validators {
@@ -264,7 +264,7 @@ func valueFacts(m proto.Message) []any {
 			"frozen", core.FormatMoney(v.Penalties), "treasury", core.FormatMoney(v.Treasury), "burned", core.FormatMoney(v.Burned),
 		}
 	case *ledgerv1.Params:
-		return ruleFacts(v)
+		return paramFields(v)
 	case *ledgerv1.Penalty:
 		return []any{"amount", core.FormatMoney(v.Amount), "due at", v.Due, "to", fmt.Sprintf("%d who were right", len(v.Beneficiaries))}
 	}

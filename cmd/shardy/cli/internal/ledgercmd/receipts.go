@@ -38,7 +38,7 @@ func workerReceipts(a *core.App) *cobra.Command {
 			if f.verify != "" {
 				return verifyClaim(a, f)
 			}
-			rows, err := keptReceipts(a, f)
+			rows, err := loadReceipts(a, f)
 			if err != nil {
 				return err
 			}
@@ -62,17 +62,17 @@ func workerReceipts(a *core.App) *cobra.Command {
 }
 
 // keptReceipts reads what is wanted, the newest first. A receipt whose signature is not in order is none.
-func keptReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, error) {
+func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, error) {
 	dir := f.dir
 	if dir == "" {
 		dir = receipts.Beside(f.keyFile)
 	}
 	var rows []*ledgerverify.ReceiptRow
-	unsound := 0
+	invalid := 0
 	torn, err := receipts.Read(dir, func(k *workerv1.KeptReceipt) bool {
 		more, ok := ledgerverify.ReceiptRows(k)
 		if !ok {
-			unsound++
+			invalid++
 		}
 		for _, r := range more {
 			if (f.job == "" || r.Job == f.job) && strings.HasPrefix(r.Orchestrator, strings.ToLower(f.orchestrator)) {
@@ -87,8 +87,8 @@ func keptReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, erro
 	if torn > 0 {
 		a.Logf("%d files in %s end in the middle of a receipt, as after a crash", torn, dir)
 	}
-	if unsound > 0 {
-		a.Logf("%d entries in %s are not signed by the orchestrator that they name: passed over", unsound, dir)
+	if invalid > 0 {
+		a.Logf("%d entries in %s are not signed by the orchestrator that they name: passed over", invalid, dir)
 	}
 	slices.SortStableFunc(rows, func(x, y *ledgerverify.ReceiptRow) int { return int(min(max(y.AtUs-x.AtUs, -1), 1)) })
 	if f.limit > 0 && len(rows) > int(f.limit) {
@@ -114,15 +114,15 @@ func printReceipts(a *core.App, rows []*ledgerverify.ReceiptRow, checked bool) e
 		for _, r := range rows {
 			result := strings.TrimSpace(r.Reason + " " + r.Detail)
 			if r.Kind == "recorded" {
-				result = shorten(r.Checksum)
+				result = shortHash(r.Checksum)
 			}
-			cells := []any{core.FormatTime(r.AtUs), r.Kind, r.Job, r.Slot, result, shorten(r.Orchestrator)}
+			cells := []any{core.FormatTime(r.AtUs), r.Kind, r.Job, r.Slot, result, shortHash(r.Orchestrator)}
 			if c := r.Check; checked && c != nil {
 				block := any("")
 				if c.Height > 0 {
 					block = c.Height
 				}
-				cells = append(cells, ledgerText(c), block, shorten(c.Transaction))
+				cells = append(cells, verdictText(c), block, shortHash(c.Transaction))
 			} else if checked {
 				cells = append(cells, "", "", "")
 			}
@@ -132,7 +132,7 @@ func printReceipts(a *core.App, rows []*ledgerverify.ReceiptRow, checked bool) e
 }
 
 // ledgerText is a verdict for people.
-func ledgerText(c *ledgerverify.ReceiptResult) string {
+func verdictText(c *ledgerverify.ReceiptResult) string {
 	text := strings.ReplaceAll(c.Verdict, "_", " ")
 	if c.Verdict == ledgerverify.VerdictCheated && c.Proven {
 		text += ": proven"
@@ -141,7 +141,7 @@ func ledgerText(c *ledgerverify.ReceiptResult) string {
 }
 
 // shorten is the beginning of a hash or key.
-func shorten(hex string) string { return hex[:min(16, len(hex))] }
+func shortHash(hex string) string { return hex[:min(16, len(hex))] }
 
 // checkReceipts answers what became of every recorded result.
 func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*ledgerverify.ReceiptRow) error {
@@ -149,7 +149,7 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*led
 	if err != nil {
 		return err
 	}
-	root, trusted, err := anyGenesis(ctx, a, api, f.genesis)
+	root, trusted, err := trustedOrFetchedGenesis(ctx, a, api, f.genesis)
 	if err != nil {
 		return err
 	}

@@ -18,50 +18,50 @@ import (
 )
 
 const (
-	mostValid = 100              // blocks that a transaction of this program may wait
-	mostWait  = 30 * time.Second // that one call waits for a block: proxies cut a quiet connection after a minute
+	maxValidityBlocks = 100              // blocks that a transaction of this program may wait
+	maxWaitPerRequest = 30 * time.Second // that one call waits for a block: proxies cut a quiet connection after a minute
 )
 
 // sending is how a transaction is signed and waited for.
-type sending struct {
+type txFlags struct {
 	key     string
 	genesis string
 	wait    time.Duration
 }
 
-func (s *sending) flags(c *cobra.Command) {
+func (s *txFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&s.key, "key", "", "who signs: key file of a worker or orchestrator, or data folder of an orchestrator")
-	s.otherFlags(c)
-	need(c, "key")
+	s.addCommonFlags(c)
+	requireFlags(c, "key")
 }
 
-func (s *sending) otherFlags(c *cobra.Command) {
+func (s *txFlags) addCommonFlags(c *cobra.Command) {
 	c.Flags().DurationVar(&s.wait, "wait", 30*time.Second, "how long to wait for the block, 0: not at all")
 	genesisFlag(c, &s.genesis)
 }
 
 // act makes a command that sends one action. What it is may depend on who signs, and on how the ledger stands.
-func act(a *core.App, s *sending, do func(ctx context.Context, args []string) (*ledgerv1.Action, error)) func(*cobra.Command, []string) error {
+func runAction(a *core.App, s *txFlags, build func(ctx context.Context, args []string) (*ledgerv1.Action, error)) func(*cobra.Command, []string) error {
 	return a.RunE(func(ctx context.Context, args []string) error {
-		action, err := do(ctx, args)
+		action, err := build(ctx, args)
 		if err != nil {
 			return err
 		}
-		return send(ctx, a, s, action)
+		return sendTransaction(ctx, a, s, action)
 	})
 }
 
 // actAmount completes a command that sends one action, of an AMOUNT.
-func actAmount(a *core.App, c *cobra.Command, flags func(*sending, *cobra.Command), action func(text string) (*ledgerv1.Action, error)) *cobra.Command {
-	var s sending
+func amountCommand(a *core.App, c *cobra.Command, flags func(*txFlags, *cobra.Command), action func(text string) (*ledgerv1.Action, error)) *cobra.Command {
+	var s txFlags
 	c.Args = cobra.ExactArgs(1)
-	c.RunE = act(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) { return action(args[0]) })
+	c.RunE = runAction(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) { return action(args[0]) })
 	flags(&s, c)
 	return c
 }
 
 // send signs a transaction, hands it to the orchestrator, waits for its block and says what became of it.
-func send(ctx context.Context, a *core.App, s *sending, actions ...*ledgerv1.Action) error {
+func sendTransaction(ctx context.Context, a *core.App, s *txFlags, actions ...*ledgerv1.Action) error {
 	key, err := core.LoadSigner(s.key)
 	if err != nil {
 		return err
@@ -70,11 +70,11 @@ func send(ctx context.Context, a *core.App, s *sending, actions ...*ledgerv1.Act
 	if err != nil {
 		return err
 	}
-	stand, err := stand(ctx, a, api, s.genesis)
+	status, err := fetchStatus(ctx, a, api, s.genesis)
 	if err != nil {
 		return err
 	}
-	tx, err := signed(stand, key, actions)
+	tx, err := signTransaction(status, key, actions)
 	if err != nil {
 		return err
 	}
@@ -86,8 +86,8 @@ func send(ctx context.Context, a *core.App, s *sending, actions ...*ledgerv1.Act
 }
 
 // stand is how the ledger stands. One with another genesis than the trusted one is refused.
-func stand(ctx context.Context, a *core.App, api *core.Client, genesis string) (*operatorv1.GetLedgerResponse, error) {
-	stand, err := api.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
+func fetchStatus(ctx context.Context, a *core.App, api *core.Client, genesis string) (*operatorv1.GetLedgerResponse, error) {
+	status, err := api.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -95,21 +95,21 @@ func stand(ctx context.Context, a *core.App, api *core.Client, genesis string) (
 	if err != nil {
 		return nil, err
 	}
-	if root != nil && (!bytes.Equal(stand.Genesis, root.Hash[:]) || stand.ChainId != root.State.Chain()) {
-		return nil, core.Exitf(core.ExitRefused, "the orchestrator's ledger %s begins with %x, not with %x", stand.ChainId, stand.Genesis, root.Hash)
+	if root != nil && (!bytes.Equal(status.Genesis, root.Hash[:]) || status.ChainId != root.State.Chain()) {
+		return nil, core.Exitf(core.ExitRefused, "the orchestrator's ledger %s begins with %x, not with %x", status.ChainId, status.Genesis, root.Hash)
 	}
-	return stand, nil
+	return status, nil
 }
 
 // signed makes a transaction that is good for the next blocks.
-func signed(stand *operatorv1.GetLedgerResponse, key ed25519.PrivateKey, actions []*ledgerv1.Action) ([]byte, error) {
+func signTransaction(status *operatorv1.GetLedgerResponse, key ed25519.PrivateKey, actions []*ledgerv1.Action) ([]byte, error) {
 	salt := make([]byte, 16)
 	rand.Read(salt) // never fails
 	tx := ledger.Sign(&ledgerv1.Transaction{
-		ChainId: stand.ChainId, Sender: core.PublicKey(key), Salt: salt,
-		ValidUntil: stand.Height + min(max(stand.GetParams().GetWindowBlocks(), 1), mostValid), Actions: actions,
+		ChainId: status.ChainId, Sender: core.PublicKey(key), Salt: salt,
+		ValidUntil: status.Height + min(max(status.GetParams().GetWindowBlocks(), 1), maxValidityBlocks), Actions: actions,
 	}, key)
-	if _, err := ledger.Check(stand.ChainId, tx); err != nil {
+	if _, err := ledger.Check(status.ChainId, tx); err != nil {
 		return nil, core.Usagef("%w", err)
 	}
 	return tx, nil
@@ -121,9 +121,9 @@ func submit(ctx context.Context, c *core.Client, tx []byte, wait time.Duration) 
 	for {
 		left := max(time.Until(end), 0)
 		res, err := c.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{
-			Transaction: tx, WaitMs: uint32(min(left, mostWait).Milliseconds()),
+			Transaction: tx, WaitMs: uint32(min(left, maxWaitPerRequest).Milliseconds()),
 		})
-		if err != nil || res.Height != 0 || left <= mostWait {
+		if err != nil || res.Height != 0 || left <= maxWaitPerRequest {
 			return res, err
 		}
 	}
@@ -182,11 +182,11 @@ func showSent(a *core.App, res *operatorv1.SubmitTransactionResponse, wait time.
 }
 
 func ledgerStake(a *core.App) *cobra.Command {
-	return actAmount(a, &cobra.Command{
+	return amountCommand(a, &cobra.Command{
 		Use: "stake AMOUNT", Short: "Bind money of your balance until your stake is this high",
 		Long:    "Stake raises the stake of the key to AMOUNT; one that is that high stays as it is, so a repeat does no harm.\n" + core.AmountHelp,
 		Example: "  shardy ledger stake 20000 --key /var/lib/shardy",
-	}, (*sending).flags, stakeAction)
+	}, (*txFlags).addFlags, stakeAction)
 }
 
 func stakeAction(text string) (*ledgerv1.Action, error) {
@@ -200,19 +200,19 @@ func unstakeAction(text string) (*ledgerv1.Action, error) {
 }
 
 func ledgerUnstake(a *core.App) *cobra.Command {
-	return actAmount(a, &cobra.Command{
+	return amountCommand(a, &cobra.Command{
 		Use: "unstake AMOUNT", Short: "Take money out of your stake; it is free when the unbonding is over",
 		Long: core.AmountHelp, Example: "  shardy ledger unstake 12.5 --key /var/lib/shardy",
-	}, (*sending).flags, unstakeAction)
+	}, (*txFlags).addFlags, unstakeAction)
 }
 
 func ledgerTransfer(a *core.App) *cobra.Command {
-	var s sending
+	var s txFlags
 	c := &cobra.Command{
 		Use: "transfer TO AMOUNT", Short: "Give money to another key", Args: cobra.ExactArgs(2),
 		Long:    "TO is a whole public key (hex or base 64), a key file or a data folder: not the first characters of a key.\n" + core.AmountHelp,
 		Example: "  shardy ledger transfer 9f3c8a51e07d44b2c6a90b1f5e7d3c28aa41f06be9d25c7780134e5f6a7b8c9d 12.5 --key /var/lib/shardy",
-		RunE: act(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) {
+		RunE: runAction(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) {
 			to, err := core.LoadPublicKey("receiver", args[0])
 			if err != nil {
 				return nil, err
@@ -221,18 +221,18 @@ func ledgerTransfer(a *core.App) *cobra.Command {
 			return &ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: to, Amount: n}}}, err
 		}),
 	}
-	s.flags(c)
+	s.addFlags(c)
 	return c
 }
 
 func ledgerUnjail(a *core.App) *cobra.Command {
-	var s sending
+	var s txFlags
 	c := &cobra.Command{
 		Use: "unjail", Short: "End your jail when its time is over", Args: cobra.NoArgs, Example: "  shardy ledger unjail --key worker.key",
-		RunE: act(a, &s, func(context.Context, []string) (*ledgerv1.Action, error) {
+		RunE: runAction(a, &s, func(context.Context, []string) (*ledgerv1.Action, error) {
 			return &ledgerv1.Action{Kind: &ledgerv1.Action_Unjail{Unjail: &ledgerv1.Unjail{}}}, nil
 		}),
 	}
-	s.flags(c)
+	s.addFlags(c)
 	return c
 }

@@ -42,7 +42,7 @@ func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given st
 }
 
 // anyRoot is the genesis that is trusted, or else the one that the orchestrator claims.
-func anyGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (root *ledgerverify.Genesis, trusted bool, err error) {
+func trustedOrFetchedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (root *ledgerverify.Genesis, trusted bool, err error) {
 	if root, err = trustedGenesis(ctx, a, api, given); root != nil || err != nil {
 		return root, true, err
 	}

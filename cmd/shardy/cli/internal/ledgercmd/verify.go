@@ -40,15 +40,15 @@ func verifyLedger(ctx context.Context, a *core.App, genesis string, from uint64)
 	if err != nil {
 		return err
 	}
-	stand, err := stand(ctx, a, api, genesis)
+	status, err := fetchStatus(ctx, a, api, genesis)
 	if err != nil {
 		return err
 	}
-	root, trusted, err := anyGenesis(ctx, a, api, genesis)
+	root, trusted, err := trustedOrFetchedGenesis(ctx, a, api, genesis)
 	if err != nil {
 		return err
 	}
-	r, err := ledgerverify.VerifyChain(ctx, api, root, stand, from)
+	r, err := ledgerverify.VerifyChain(ctx, api, root, status, from)
 	r.Trusted = trusted
 	if err != nil {
 		return err

@@ -24,9 +24,9 @@ func workerKeyFlag(c *cobra.Command, to *string) {
 }
 
 // workerFlags are those of a transaction that the worker signs.
-func (s *sending) workerFlags(c *cobra.Command) {
+func (s *txFlags) addWorkerFlags(c *cobra.Command) {
 	workerKeyFlag(c, &s.key)
-	s.otherFlags(c)
+	s.addCommonFlags(c)
 }
 
 // WorkerCommands returns the subcommands of "shardy worker" that use the ledger.
@@ -35,18 +35,18 @@ func WorkerCommands(a *core.App) []*cobra.Command {
 }
 
 func workerStake(a *core.App) *cobra.Command {
-	return actAmount(a, &cobra.Command{
+	return amountCommand(a, &cobra.Command{
 		Use: "stake AMOUNT", Short: "Bind money of this worker's balance until its stake is this high",
 		Long:    "Stake raises what the worker earns and what a wrong result costs it. One that is that high stays as it is.\n" + core.AmountHelp,
 		Example: "  shardy worker stake 50",
-	}, (*sending).workerFlags, stakeAction)
+	}, (*txFlags).addWorkerFlags, stakeAction)
 }
 
 func workerUnstake(a *core.App) *cobra.Command {
-	return actAmount(a, &cobra.Command{
+	return amountCommand(a, &cobra.Command{
 		Use: "unstake AMOUNT", Short: "Take money out of this worker's stake; it is free when the unbonding is over",
 		Long: core.AmountHelp, Example: "  shardy worker unstake 12.5",
-	}, (*sending).workerFlags, unstakeAction)
+	}, (*txFlags).addWorkerFlags, unstakeAction)
 }
 
 func workerBalance(a *core.App) *cobra.Command {

@@ -15,7 +15,7 @@ import (
 )
 
 // adopted is what log adopt prints with --json.
-type adopted struct {
+type adoptResult struct {
 	Deployment string `json:"deployment"`
 	Shorter    bool   `json:"shorter"`
 }
@@ -40,7 +40,7 @@ func logAdopt(a *core.App) *cobra.Command {
 					tree + " elsewhere. Do not move it if this deployment is on a ledger.")
 			}
 			if a.JSON {
-				return a.PrintJSON(adopted{res.ID.String(), res.Shorter})
+				return a.PrintJSON(adoptResult{res.ID.String(), res.Shorter})
 			}
 			return a.PrintFields("deployment", res.ID, "log", "adopted")
 		}),

@@ -13,10 +13,10 @@ import (
 )
 
 // archived is what log archive prints with --json.
-type archived struct {
-	Until  uint64 `json:"until"` // last position that is in an archive
-	Head   uint64 `json:"head"`
-	Folder string `json:"folder"`
+type archiveResult struct {
+	Until uint64 `json:"until"` // last position that is in an archive
+	Head  uint64 `json:"head"`
+	Dir   string `json:"folder"`
 }
 
 func logArchive(a *core.App) *cobra.Command {
@@ -44,11 +44,11 @@ func logArchive(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			res := archived{uint64(until), uint64(head), filepath.Join(LogDir(dir), "archive")}
+			res := archiveResult{uint64(until), uint64(head), filepath.Join(LogDir(dir), "archive")}
 			if a.JSON {
 				return a.PrintJSON(res)
 			}
-			return a.PrintFields("archived", fmt.Sprintf("%d of %d events", res.Until, res.Head), "folder", res.Folder)
+			return a.PrintFields("archived", fmt.Sprintf("%d of %d events", res.Until, res.Head), "folder", res.Dir)
 		}),
 	}
 	DataDirFlag(c, &dir)

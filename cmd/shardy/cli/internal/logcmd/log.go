@@ -31,7 +31,7 @@ func LogDir(dataDir string) string {
 }
 
 // needLog refuses a data folder without a log: opening it would make one.
-func needLog(dataDir string) error {
+func requireLog(dataDir string) error {
 	if _, err := os.Stat(LogDir(dataDir)); err != nil {
 		return core.Exitf(core.ExitNotFound, "no event log in %s: %w", dataDir, err)
 	}
@@ -40,7 +40,7 @@ func needLog(dataDir string) error {
 
 // openLog opens the log of a data folder.
 func OpenLog(dataDir string) (*pebblelog.Log, error) {
-	if err := needLog(dataDir); err != nil {
+	if err := requireLog(dataDir); err != nil {
 		return nil, err
 	}
 	return pebblelog.Open(LogDir(dataDir), pebblelog.Options{Logger: slog.New(slog.DiscardHandler)})
@@ -54,7 +54,7 @@ func DataDirFlag(c *cobra.Command, to *string) {
 }
 
 // checked is what log fsck prints with --json.
-type checked struct {
+type fsckResult struct {
 	Clean    bool   `json:"clean"`
 	Events   uint64 `json:"events"` // up to the first damage, like the other figures
 	Streams  uint64 `json:"streams"`
@@ -70,14 +70,14 @@ func logFsck(a *core.App) *cobra.Command {
 		Use: "fsck", Short: "Read the whole log and hold it against its format; changes nothing", Args: cobra.NoArgs,
 		Example: "  shardy log fsck --data-dir /var/lib/shardy",
 		RunE: a.RunE(func(context.Context, []string) error {
-			if err := needLog(dir); err != nil {
+			if err := requireLog(dir); err != nil {
 				return err
 			}
 			r, err := pebblelog.Fsck(LogDir(dir))
 			if err != nil && !errors.Is(err, events.ErrCorrupt) {
 				return err
 			}
-			res := checked{Clean: err == nil, Events: r.Events, Streams: r.Streams, Blobs: r.Blobs, Head: uint64(r.Head), Unsealed: r.Unsealed}
+			res := fsckResult{Clean: err == nil, Events: r.Events, Streams: r.Streams, Blobs: r.Blobs, Head: uint64(r.Head), Unsealed: r.Unsealed}
 			if err != nil {
 				res.Damage = err.Error()
 			}

@@ -29,11 +29,11 @@ func (l *Flags) AddFlags(c *cobra.Command) {
 func (l *Flags) IsSet() bool { return l.Dir != "" || l.URI != "" }
 
 // serverPatience is how long a log's server is waited for.
-const serverPatience = 15 * time.Second
+const connectTimeout = 15 * time.Second
 
 // openServed connects to a server that has a log. The guard may be nil.
 func OpenRemote(ctx context.Context, uri string, guard *kurrent.Guard) (events.Log, error) {
-	ctx, cancel := context.WithTimeout(ctx, serverPatience)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	log, err := kurrent.Open(ctx, uri, kurrent.Options{Guard: guard})
 	switch {

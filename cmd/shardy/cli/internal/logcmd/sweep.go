@@ -18,7 +18,7 @@ import (
 )
 
 // swept is what log sweep prints with --json.
-type swept struct {
+type sweepResult struct {
 	Kept         int   `json:"kept"`
 	Removed      int   `json:"removed"`
 	RemovedBytes int64 `json:"removed_bytes"`
@@ -67,7 +67,7 @@ func logSweep(a *core.App) *cobra.Command {
 }
 
 // sweptBucket is the bucket that the flags name.
-func sweptBucket(from Flags) (at string, none bool, err error) {
+func bucketToSweep(from Flags) (at string, none bool, err error) {
 	switch {
 	case !from.IsSet():
 		return "", false, core.Usagef("which log? give --data-dir or --log")
@@ -88,8 +88,8 @@ func sweptBucket(from Flags) (at string, none bool, err error) {
 }
 
 // sweep holds an embedded log open all the while, so that no orchestrator can start.
-func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry bool) (res swept, err error) {
-	at, none, err := sweptBucket(from)
+func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry bool) (res sweepResult, err error) {
+	at, none, err := bucketToSweep(from)
 	if err != nil {
 		return res, err
 	}
@@ -107,15 +107,15 @@ func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry 
 		return res, err
 	}
 	if !identified && from.URI != "" {
-		return res, core.Exitf(core.ExitRefused, "the log has no deployment identity, so it may not be the log of this blob store. %s", identifyFirst)
+		return res, core.Exitf(core.ExitRefused, "the log has no deployment identity, so it may not be the log of this blob store. %s", missingIdentityHint)
 	}
 	begin := time.Now()
-	named, err := projections.References(ctx, s.Log, store)
+	referenced, err := projections.References(ctx, s.Log, store)
 	if err != nil {
 		return res, err
 	}
 	if !identified {
-		if err := refuseNewerContent(ctx, s.Log, store, named); err != nil {
+		if err := refuseNewerContent(ctx, s.Log, store, referenced); err != nil {
 			return res, err
 		}
 	}
@@ -126,25 +126,25 @@ func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry 
 	if dry {
 		do = store.Orphans
 	}
-	done, err := do(ctx, named.Has, age+time.Since(begin)) // the age counts from the moment at which the names were complete
-	return swept{
-		Kept: done.Kept, Removed: done.Removed, RemovedBytes: done.Bytes, Leftovers: done.Leftovers, Named: len(named), DryRun: dry,
+	done, err := do(ctx, referenced.Has, age+time.Since(begin)) // the age counts from the moment at which the names were complete
+	return sweepResult{
+		Kept: done.Kept, Removed: done.Removed, RemovedBytes: done.Bytes, Leftovers: done.Leftovers, Named: len(referenced), DryRun: dry,
 	}, err
 }
 
-const identifyFirst = "Start the orchestrator once with this version and its usual flags, which records the identity, and sweep then"
+const missingIdentityHint = "Start the orchestrator once with this version and its usual flags, which records the identity, and sweep then"
 
 // refuseNewerContent protects a bucket without an identity. An earlier release left the embedded log behind when a data
 // directory moved to a remote log, and content that is newer than the log's last event may be the remote log's.
-func refuseNewerContent(ctx context.Context, log events.Log, store *blobs.Store, named projections.BlobSet) error {
+func refuseNewerContent(ctx context.Context, log events.Log, store *blobs.Store, referenced projections.BlobSet) error {
 	last, err := deployment.LastEvent(ctx, log, 0)
 	if err != nil {
 		return err
 	}
-	key, err := store.UnwantedSince(ctx, named.Has, last.Time)
+	key, err := store.UnwantedSince(ctx, referenced.Has, last.Time)
 	if err != nil || key == "" {
 		return err
 	}
 	return core.Exitf(core.ExitRefused, "the log has no deployment identity, and the blob %s is newer than its last event, so another log may be "+
-		"using this blob store. %s", key, identifyFirst)
+		"using this blob store. %s", key, missingIdentityHint)
 }

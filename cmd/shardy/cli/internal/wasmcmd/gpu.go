@@ -20,7 +20,7 @@ func GPUCommand(a *core.App) *cobra.Command {
 }
 
 // lintedKernel is what gpu lint prints with --json.
-type lintedKernel struct {
+type kernelLintResult struct {
 	Name        string        `json:"name"`
 	Cost        uint64        `json:"cost"`
 	InputBytes  int           `json:"input_bytes"`
@@ -46,7 +46,7 @@ func gpuLint(a *core.App) *cobra.Command {
 			}
 			_, twin, _ := k.Twin()
 			name, plan := wasm.Name(twin), k.Plan()
-			l := lintedKernel{
+			l := kernelLintResult{
 				Name: core.Hex(name[:]), Cost: k.Cost(), InputBytes: k.Input(), OutputBytes: k.Output(), MemoryBytes: k.Memory(),
 				Passes: plan.Passes, Shader: plan.Shader,
 			}
@@ -56,14 +56,14 @@ func gpuLint(a *core.App) *cobra.Command {
 			if shader {
 				return a.PrintLines(strings.Split(strings.TrimSuffix(l.Shader, "\n"), "\n")...)
 			}
-			facts := []any{
+			fields := []any{
 				"name", l.Name, "cost", fmt.Sprintf("%d fuel", l.Cost), "input", core.FormatBytes(uint64(l.InputBytes)),
 				"output", core.FormatBytes(uint64(l.OutputBytes)), "memory", core.FormatBytes(l.MemoryBytes),
 			}
 			for i, p := range l.Passes {
-				facts = append(facts, fmt.Sprintf("pass %d", i+1), fmt.Sprintf("%d x %d x %d workgroups", p.Groups[0], p.Groups[1], p.Groups[2]))
+				fields = append(fields, fmt.Sprintf("pass %d", i+1), fmt.Sprintf("%d x %d x %d workgroups", p.Groups[0], p.Groups[1], p.Groups[2]))
 			}
-			return a.PrintFields(facts...)
+			return a.PrintFields(fields...)
 		}),
 	}
 	c.Flags().BoolVar(&shader, "shader", false, "print the shader that graphics cards get")

@@ -24,24 +24,24 @@ import (
 const Browser = "browser"
 
 // openedCard is this machine's graphics card, whatever reaches it.
-type openedCard struct {
+type localGPU struct {
 	card.Runner
 	name  string
 	close func()
 }
 
 // gpuFlag adds the flag that says what reaches the card.
-func gpuFlag(c *cobra.Command, by *string) {
-	c.Flags().StringVar(by, "gpu", Browser, "what reaches the card: browser (an installed Chromium), or the file of wgpu-native's library")
+func gpuFlag(c *cobra.Command, backend *string) {
+	c.Flags().StringVar(backend, "gpu", Browser, "what reaches the card: browser (an installed Chromium), or the file of wgpu-native's library")
 }
 
-func openCard(ctx context.Context, by string) (*openedCard, error) {
-	if by != Browser {
-		c, err := gpu.Open(ctx, gpu.Config{Library: by})
+func openGPU(ctx context.Context, backend string) (*localGPU, error) {
+	if backend != Browser {
+		c, err := gpu.Open(ctx, gpu.Config{Library: backend})
 		if err != nil {
 			return nil, fmt.Errorf("--gpu: %w", err)
 		}
-		return &openedCard{c, c.Name.String(), c.Close}, nil
+		return &localGPU{c, c.Name.String(), c.Close}, nil
 	}
 	if err := headless.Sandboxed(); err != nil {
 		return nil, core.Usagef("%w, or name a library with --gpu", err)
@@ -50,11 +50,11 @@ func openCard(ctx context.Context, by string) (*openedCard, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &openedCard{c, c.Name, c.Close}, nil
+	return &localGPU{c, c.Name, c.Close}, nil
 }
 
 // ranKernel is what gpu run prints with --json.
-type ranKernel struct {
+type kernelRunResult struct {
 	Card        string  `json:"card"`
 	Seconds     float64 `json:"seconds"`
 	Fuel        uint64  `json:"fuel"`
@@ -66,9 +66,9 @@ type ranKernel struct {
 }
 
 func gpuRun(a *core.App) *cobra.Command {
-	var from, to, by string
+	var inputFile, outputFile, backend string
 	var check bool
-	var spots int
+	var spotWords int
 	c := &cobra.Command{
 		Use: "run FILE", Short: "Compute a kernel over one input on this machine's graphics card", Args: cobra.ExactArgs(1),
 		Long: "Compute a kernel over one input on this machine's graphics card, which an installed Chromium reaches, or the library\n" +
@@ -77,8 +77,8 @@ func gpuRun(a *core.App) *cobra.Command {
 			"one pass that uses no atomics on its result.",
 		Example: "  shardy gpu run primes.wgsl --input first.bin --output out.bin --check",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			if a.JSON && to == "-" {
-				to = ""
+			if a.JSON && outputFile == "-" {
+				outputFile = ""
 			}
 			text, err := a.ReadInput(args[0], kernel.MaxBytes+1)
 			if err != nil {
@@ -88,17 +88,17 @@ func gpuRun(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			input, err := a.ReadInput(from, kernel.MaxMemory)
+			input, err := a.ReadInput(inputFile, kernel.MaxMemory)
 			if err != nil {
 				return err
 			}
 			if len(input) != k.Input() {
 				return core.Usagef("--input has %d bytes, and %s takes %d at a time", len(input), args[0], k.Input())
 			}
-			if _, ok := k.Writers(0); spots != 0 && (!ok || spots < 0 || spots > maxSpots) {
-				return core.Usagef("--spot-check takes 1 to %d words, of a kernel with one pass and no atomics on its result; --check takes every kernel", maxSpots)
+			if _, ok := k.Writers(0); spotWords != 0 && (!ok || spotWords < 0 || spotWords > maxSpotCheckWords) {
+				return core.Usagef("--spot-check takes 1 to %d words, of a kernel with one pass and no atomics on its result; --check takes every kernel", maxSpotCheckWords)
 			}
-			c, err := openCard(ctx, by)
+			c, err := openGPU(ctx, backend)
 			if err != nil {
 				return err
 			}
@@ -108,37 +108,37 @@ func gpuRun(a *core.App) *cobra.Command {
 				return err
 			}
 			sum := sha256.Sum256(output)
-			r := ranKernel{
+			r := kernelRunResult{
 				Card: c.name, Seconds: took.Seconds(), Fuel: k.Cost(), InputBytes: len(input), OutputBytes: len(output), Output: core.Hex(sum[:]),
 			}
 			switch {
 			case check:
-				twin, err := runTwin(ctx, k, input)
+				twin, err := runOnCPU(ctx, k, input)
 				if err != nil {
 					return err
 				}
 				agrees := bytes.Equal(twin, output)
 				r.Agrees = &agrees
-			case spots > 0:
-				groups, same, err := spotCheck(ctx, k, input, output, spots)
+			case spotWords > 0:
+				groups, same, err := spotCheck(ctx, k, input, output, spotWords)
 				if err != nil {
 					return err
 				}
 				r.Groups, r.Agrees = &groups, &same
 			}
-			return finishKernel(ctx, a, r, output, to)
+			return reportKernelRun(ctx, a, r, output, outputFile)
 		}),
 	}
-	c.Flags().StringVar(&from, "input", "-", "file with the input, - for stdin")
+	c.Flags().StringVar(&inputFile, "input", "-", "file with the input, - for stdin")
 	c.Flags().BoolVar(&check, "check", false, "compare with what the processor computes")
-	c.Flags().IntVar(&spots, "spot-check", 0, "compare so many random words, and what their workgroups write besides")
+	c.Flags().IntVar(&spotWords, "spot-check", 0, "compare so many random words, and what their workgroups write besides")
 	c.MarkFlagsMutuallyExclusive("check", "spot-check")
-	gpuFlag(c, &by)
-	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
+	gpuFlag(c, &backend)
+	core.OutputFlag(c, &outputFile, "output", "o", "-", "file to write, - for stdout")
 	return c
 }
 
-func finishKernel(ctx context.Context, a *core.App, r ranKernel, output []byte, to string) error {
+func reportKernelRun(ctx context.Context, a *core.App, r kernelRunResult, output []byte, to string) error {
 	if to != "" {
 		if err := a.WriteOutput(ctx, to, output); err != nil {
 			return err
@@ -163,20 +163,20 @@ func finishKernel(ctx context.Context, a *core.App, r ranKernel, output []byte, 
 }
 
 // runTwin computes a kernel on the processor.
-func runTwin(ctx context.Context, k *kernel.Kernel, input []byte) ([]byte, error) {
+func runOnCPU(ctx context.Context, k *kernel.Kernel, input []byte) ([]byte, error) {
 	_, module, _ := k.Twin()
-	return runOnce(ctx, k, module, k.Cost(), input)
+	return runKernelModule(ctx, k, module, k.Cost(), input)
 }
 
-const maxSpots = 1000
+const maxSpotCheckWords = 1000
 
 // spotCheck computes the workgroups that write some words of a card's result, drawn at random, and says how many they were.
 func spotCheck(ctx context.Context, k *kernel.Kernel, input, output []byte, words int) (count int, agrees bool, err error) {
-	drawn := make([]int, words)
+	sampled := make([]int, words)
 	var groups [][3]uint32
-	for i := range drawn {
+	for i := range sampled {
 		word := rand.IntN(len(output) / 4)
-		drawn[i] = word
+		sampled[i] = word
 		writers, ok := k.Writers(word)
 		if !ok {
 			return 0, false, core.Exitf(core.ExitFailed, "too many workgroups may write word %d of the result: use --check", word)
@@ -188,15 +188,15 @@ func spotCheck(ctx context.Context, k *kernel.Kernel, input, output []byte, word
 		}
 	}
 	module, fuel := k.Part(groups)
-	part, err := runOnce(ctx, k, module, fuel, input)
+	part, err := runKernelModule(ctx, k, module, fuel, input)
 	if err != nil {
 		return 0, false, err
 	}
-	return len(groups), kernel.Fits(part, output, drawn), nil
+	return len(groups), kernel.Fits(part, output, sampled), nil
 }
 
 // runOnce runs a module that was made of a kernel.
-func runOnce(ctx context.Context, k *kernel.Kernel, module []byte, fuel uint64, input []byte) ([]byte, error) {
+func runKernelModule(ctx context.Context, k *kernel.Kernel, module []byte, fuel uint64, input []byte) ([]byte, error) {
 	box, err := sandbox.New(sandbox.Config{MaxModuleMemory: max(k.Memory(), 1<<26), MaxPayload: max(uint64(len(input)), 1<<26)})
 	if err != nil {
 		return nil, err
@@ -214,7 +214,7 @@ func runOnce(ctx context.Context, k *kernel.Kernel, module []byte, fuel uint64, 
 }
 
 // measuredCard is what gpu bench prints with --json.
-type measuredCard struct {
+type gpuBenchResult struct {
 	Card   string  `json:"card"`
 	GOPS   float64 `json:"gops"`
 	Side   int     `json:"side"`
@@ -223,14 +223,14 @@ type measuredCard struct {
 }
 
 func gpuBench(a *core.App) *cobra.Command {
-	var by string
+	var backend string
 	c := &cobra.Command{
 		Use: "bench", Short: "Measure this machine's graphics card as an orchestrator does", Args: cobra.NoArgs,
 		Long: "Multiply matrices of int8 on this machine's graphics card, which an installed Chromium reaches, or the library that\n" +
 			"--gpu names, and compute some of their rows again on the processor.",
 		Example: "  shardy gpu bench",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
-			c, err := openCard(ctx, by)
+			c, err := openGPU(ctx, backend)
 			if err != nil {
 				return err
 			}
@@ -239,7 +239,7 @@ func gpuBench(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			m := measuredCard{Card: c.name, GOPS: float64(s.Mops) / 1000, Side: s.Side, Ms: float64(s.Took.Microseconds()) / 1000, Agrees: s.Agrees}
+			m := gpuBenchResult{Card: c.name, GOPS: float64(s.Mops) / 1000, Side: s.Side, Ms: float64(s.Took.Microseconds()) / 1000, Agrees: s.Agrees}
 			if a.JSON {
 				err = a.PrintJSON(m)
 			} else {
@@ -251,6 +251,6 @@ func gpuBench(a *core.App) *cobra.Command {
 			return err
 		}),
 	}
-	gpuFlag(c, &by)
+	gpuFlag(c, &backend)
 	return c
 }

@@ -21,7 +21,7 @@ func TestSpotCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	input := bytes.Repeat([]byte{3, 1, 4, 1, 5, 9, 2, 6}, k.Input()/8)
-	right, err := runTwin(t.Context(), k, input)
+	right, err := runOnCPU(t.Context(), k, input)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func WasmCommand(a *core.App) *cobra.Command {
 }
 
 // linted is what wasm lint prints with --json.
-type linted struct {
+type lintResult struct {
 	Original     string `json:"original"`
 	Name         string `json:"name"`
 	Class        string `json:"class"`
@@ -39,7 +39,7 @@ type linted struct {
 }
 
 // prepare lints a module and rewrites it as admission does.
-func prepare(a *core.App, file string, p *workcmd.ProgramFlags) (original, rewritten []byte, l linted, err error) {
+func prepareModule(a *core.App, file string, p *workcmd.ProgramFlags) (original, rewritten []byte, l lintResult, err error) {
 	if original, err = a.ReadInput(file, workcmd.MaxModule); err != nil {
 		return nil, nil, l, err
 	}
@@ -52,7 +52,7 @@ func prepare(a *core.App, file string, p *workcmd.ProgramFlags) (original, rewri
 	}
 	info, rewritten := form.Info, form.Metered
 	first, second := wasm.Name(original), wasm.Name(rewritten)
-	return original, rewritten, linted{
+	return original, rewritten, lintResult{
 		Original: core.Hex(first[:]), Name: core.Hex(second[:]), Class: classNames[info.Class],
 		MemoryBytes: uint64(info.MemoryPages) << 16, Functions: info.Functions, Loops: info.Loops,
 		Instructions: info.Instructions, CallDepth: info.CallDepth, SIMD: info.SIMD,
@@ -67,7 +67,7 @@ func wasmLint(a *core.App) *cobra.Command {
 		Use: "lint FILE", Short: "Say whether a module could be admitted, and as what", Args: cobra.ExactArgs(1),
 		Example: "  shardy wasm lint primes.wasm",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
-			_, _, l, err := prepare(a, args[0], &workcmd.ProgramFlags{})
+			_, _, l, err := prepareModule(a, args[0], &workcmd.ProgramFlags{})
 			if err != nil {
 				return err
 			}
@@ -82,11 +82,11 @@ func wasmLint(a *core.App) *cobra.Command {
 }
 
 // localRun is one run of a module in a sandbox child.
-type localRun struct {
+type sandboxFlags struct {
 	workcmd.ProgramFlags
 	file, input string
 	fuel        uint64
-	limit       time.Duration
+	timeout     time.Duration
 	interpreter bool
 	engine      string
 }
@@ -97,18 +97,18 @@ func EngineFlag(c *cobra.Command, engine *string) {
 		"what computes: wazero, or wasmtime in a binary built with -tags wasmtime; the results are the same")
 }
 
-func (r *localRun) flags(c *cobra.Command) {
+func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	r.ProgramFlags.AddFlags(c)
 	c.Flags().StringVar(&r.input, "input", "-", "file with the input, - for stdin")
 	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "fuel limit")
-	c.Flags().DurationVar(&r.limit, "run-timeout", time.Minute, "kill the sandbox after this time")
+	c.Flags().DurationVar(&r.timeout, "run-timeout", time.Minute, "kill the sandbox after this time")
 	EngineFlag(c, &r.engine)
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "run in the interpreter, some 300 times slower")
 }
 
 // open starts a sandbox with the module loaded.
-func openSandbox(ctx context.Context, a *core.App, r *localRun) (*sandbox.Sandbox, sandbox.Task, error) {
-	_, rewritten, l, err := prepare(a, r.file, &r.ProgramFlags)
+func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sandbox, sandbox.Task, error) {
+	_, rewritten, l, err := prepareModule(a, r.file, &r.ProgramFlags)
 	if err != nil {
 		return nil, sandbox.Task{}, err
 	}
@@ -116,7 +116,7 @@ func openSandbox(ctx context.Context, a *core.App, r *localRun) (*sandbox.Sandbo
 	if err != nil {
 		return nil, sandbox.Task{}, err
 	}
-	box, err := sandbox.New(sandbox.Config{Engine: r.engine, RunTimeout: r.limit, MaxModuleMemory: max(l.MemoryBytes, 1<<26)})
+	box, err := sandbox.New(sandbox.Config{Engine: r.engine, RunTimeout: r.timeout, MaxModuleMemory: max(l.MemoryBytes, 1<<26)})
 	if err != nil {
 		return nil, sandbox.Task{}, core.Usage(err)
 	}
@@ -125,11 +125,11 @@ func openSandbox(ctx context.Context, a *core.App, r *localRun) (*sandbox.Sandbo
 		box.Close()
 		return nil, sandbox.Task{}, core.Exitf(core.ExitRefused, "%s: %w", r.file, err)
 	}
-	return box, sandbox.Task{Module: name, Shared: workcmd.SharedData(&r.SharedData), Input: input, FuelLimit: r.fuel, Timeout: r.limit, Interpreter: r.interpreter}, nil
+	return box, sandbox.Task{Module: name, Shared: workcmd.SharedData(&r.SharedData), Input: input, FuelLimit: r.fuel, Timeout: r.timeout, Interpreter: r.interpreter}, nil
 }
 
 // outcome is what wasm run prints with --json.
-type outcome struct {
+type runResult struct {
 	Status      string  `json:"status"`
 	Fuel        uint64  `json:"fuel"`
 	Seconds     float64 `json:"seconds"`
@@ -140,15 +140,15 @@ type outcome struct {
 }
 
 func wasmRun(a *core.App) *cobra.Command {
-	var r localRun
-	var to string
+	var r sandboxFlags
+	var outputFile string
 	c := &cobra.Command{
 		Use: "run FILE", Short: "Run a module over one input in a sandbox", Args: cobra.ExactArgs(1),
 		Example: "  shardy wasm run primes.wasm --input chunk.bin --output out.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			r.file = args[0]
-			if a.JSON && to == "-" {
-				to = ""
+			if a.JSON && outputFile == "-" {
+				outputFile = ""
 			}
 			box, task, err := openSandbox(ctx, a, &r)
 			if err != nil {
@@ -161,19 +161,19 @@ func wasmRun(a *core.App) *cobra.Command {
 				return err
 			}
 			sum := sha256.Sum256(res.Output)
-			o := outcome{
+			o := runResult{
 				Status: res.Status.String(), Fuel: res.FuelUsed, Seconds: time.Since(begin).Seconds(), Detail: res.Detail,
 				InputBytes: len(task.Input), OutputBytes: len(res.Output), Output: core.Hex(sum[:]),
 			}
-			return finishRun(ctx, a, o, res, to)
+			return reportRun(ctx, a, o, res, outputFile)
 		}),
 	}
-	r.flags(c)
-	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
+	r.addFlags(c)
+	core.OutputFlag(c, &outputFile, "output", "o", "-", "file to write, - for stdout")
 	return c
 }
 
-func finishRun(ctx context.Context, a *core.App, o outcome, res sandbox.Result, to string) error {
+func reportRun(ctx context.Context, a *core.App, o runResult, res sandbox.Result, to string) error {
 	if res.Status == sandbox.OK && to != "" {
 		out, err := a.OpenOutput(ctx, to)
 		if err != nil {
@@ -197,7 +197,7 @@ func finishRun(ctx context.Context, a *core.App, o outcome, res sandbox.Result, 
 }
 
 // measured is what wasm bench prints with --json.
-type measured struct {
+type benchResult struct {
 	Runs       int     `json:"runs"`
 	Fuel       uint64  `json:"fuel"`
 	MedianMs   float64 `json:"median_ms"`
@@ -208,7 +208,7 @@ type measured struct {
 }
 
 func wasmBench(a *core.App) *cobra.Command {
-	var r localRun
+	var r sandboxFlags
 	var runs int
 	c := &cobra.Command{
 		Use: "bench FILE", Short: "Measure a module over one input in a sandbox", Args: cobra.ExactArgs(1),
@@ -235,13 +235,13 @@ func wasmBench(a *core.App) *cobra.Command {
 				"rate", fmt.Sprintf("%.0f fuel/ms", m.FuelPerMs))
 		}),
 	}
-	r.flags(c)
+	r.addFlags(c)
 	c.Flags().IntVar(&runs, "runs", 10, "how often to run it, after one run to warm up")
 	return c
 }
 
-func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs int) (measured, error) {
-	m := measured{Runs: runs}
+func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs int) (benchResult, error) {
+	m := benchResult{Runs: runs}
 	took := make([]float64, 0, runs)
 	for i := range runs + 1 {
 		begin := time.Now()
